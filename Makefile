@@ -4,7 +4,7 @@
 GO       ?= go
 PKGS     ?= ./... ./.ci/gotest
 BIN      ?= bin/ganglion
-VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+VERSION  ?= $(shell packaging/version.sh)
 LDFLAGS  := -s -w -X main.version=$(VERSION)
 LINT     := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.12.2
 NFPM     := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.2
@@ -25,15 +25,16 @@ export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)
 .PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide endurance qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
+# No target links debug data, so none is compiled.
 export CGO_ENABLED := 0
-export GOFLAGS += -trimpath
+export GOFLAGS += -trimpath -gcflags=all=-dwarf=false
 # Compilers, linkers and linters need less CPU time with more memory.
-vet check quick lint deps mutants package packages macos: export GOGC ?= 400
+build vet check quick lint deps mutants package packages macos: export GOGC ?= 400
 quick soak: export RAPID_SEED = $(SEED)
 quick soak pairs: export GANGLION_TEST_SEED = $(SEED)
 
 build:
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/ganglion
+	$(GO) build -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/ganglion
 
 vet:
 	@test -z "$$(gofmt -l .)" || { echo "gofmt: these files are not formatted:"; gofmt -l .; exit 1; }
@@ -80,8 +81,8 @@ bench:
 	@packaging/test-deps.sh bench
 	$(GO) test -run '^$$' -bench . -benchtime 1x -timeout 60m $(PKGS)
 
-demo:
-	$(GO) run ./cmd/ganglion demo
+demo: build
+	$(BIN) demo
 
 # The generated parts of the manual, EVENTS.md and SECURITY.md.
 .PHONY: docs

@@ -24,9 +24,9 @@ func (r runner) environment() []string {
 
 func (r runner) goTest(args ...string) []string {
 	if r.race {
-		args = append([]string{"-race", "-gcflags=all=-dwarf=false"}, args...) // no other build shares these objects
+		args = append([]string{"-race"}, args...)
 	}
-	return append([]string{"go", "test", "-trimpath"}, args...)
+	return append([]string{"go", "test", "-trimpath", "-gcflags=all=-dwarf=false"}, args...)
 }
 
 // binary returns the path of the test binary of p.

@@ -1,18 +1,37 @@
 package main
 
-import "runtime/debug"
+import (
+	"runtime/debug"
+	"strings"
+)
+
+// release is the number of this release. packaging/version.sh reads this line.
+const release = "v0.5.0"
 
 // version is set at build time by -ldflags "-X main.version=…".
 var version = ""
 
-// buildVersion returns the version of this binary: the one that the build set,
-// else that of the module, which go install and go build note.
+// buildVersion returns the version of this binary: the one that the build set, else one from Go's
+// build information.
 func buildVersion() string {
 	if version != "" {
 		return version
 	}
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
-		return info.Main.Version
+	var module string
+	if info, ok := debug.ReadBuildInfo(); ok {
+		module = info.Main.Version
 	}
-	return "dev"
+	return versionOfModule(module)
+}
+
+// versionOfModule returns the version of a build by the go command alone. Go names a commit without
+// a tag v0.0.0-TIME-COMMIT, and a build outside of version control "(devel)".
+func versionOfModule(module string) string {
+	if module == "" || module == "(devel)" {
+		return release + "-dev"
+	}
+	if timeAndCommit, untagged := strings.CutPrefix(module, "v0.0.0-"); untagged {
+		return release + "-" + timeAndCommit
+	}
+	return module
 }
