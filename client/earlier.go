@@ -41,7 +41,7 @@ func knownRole(err error) error {
 	return err
 }
 
-// addLaterFields fills the fields of a status that leaders up to release eba3b67 do not send.
+// addLaterFields fills the fields of a status that leaders up to release 0.2 do not send.
 // It matches their wording, which is final, and changes no field that the leader has set.
 func addLaterFields(st *AppStatus) {
 	var n int

@@ -91,13 +91,13 @@ services:
 	}
 }
 
-// A project of the last release restarts nothing, before and after the upgrade, and then keeps its uploads.
-func TestMountsOfTheLastRelease(t *testing.T) {
+// A project of release 0.3 restarts nothing, before and after the upgrade, and then keeps its uploads.
+func TestMountsOfLevel7(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 1)
 	p := mountsProject{t, r.Hosts[0]}
 	present := p.Binary
-	p.Binary = rig.Released(t, rig.LastRelease)
+	p.Binary = rig.Released(t, rig.Level7Release)
 	r.Start()
 	p.sh(`ganglion image push site <"$1"; mkdir -p site/uploads movies; echo 1 | tee site/theme site/uploads/1.jpg settings.json app.conf; chown -R 1000 .`)
 	p.File("shop/compose.yaml", `{volumes: {bare: }, services: {web: {`+dropsRoot+`, deploy: {update_config: {monitor: 100ms}},

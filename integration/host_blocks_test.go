@@ -103,6 +103,39 @@ host "*" {
 	}
 }
 
+// Host blocks reach the hosts of both releases, whichever of them leads, and outlast an upgrade and
+// the way back.
+func TestHostBlocksOfTwoReleases(t *testing.T) {
+	t.Parallel()
+	last, this := rig.Released(t, rig.LastRelease), rig.Binary(t)
+	r := rig.New(t, 2) // the first alone votes
+	leader, follower := r.Hosts[0], r.Hosts[1]
+	leader.Binary, follower.Binary = last, this
+	r.Start("--allow-host-blocks")
+
+	allServeMetrics := func(port int) {
+		t.Helper()
+		for _, h := range r.Hosts {
+			rig.Await(t, func() error { return answersHTTP(h, fmt.Sprintf("http://%s:%d/metrics", h.Addr, port)) })
+		}
+	}
+	declare := func(via *rig.Host, port int) {
+		t.Helper()
+		via.Must("apply", via.File("hosts.hcl", fmt.Sprintf(`host "*" { http = ":%d" }`, port)))
+		allServeMetrics(port)
+	}
+	declare(follower, 7980)
+
+	for h, binary := range map[*rig.Host]string{leader: this, follower: last} {
+		h.StopAgent()
+		h.Binary = binary
+		h.StartAgent("--allow-host-blocks")
+		r.AwaitHosts(2)
+	}
+	allServeMetrics(7980)
+	declare(leader, 7981)
+}
+
 func TestHostBlocksNeedAnAdministratorAndCutNoHostOff(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 1)

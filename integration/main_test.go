@@ -34,6 +34,7 @@ func TestBuildBinary(t *testing.T) { rig.Binary(t) }
 
 func TestBuildReleases(t *testing.T) {
 	rig.Released(t, rig.LastRelease)
+	rig.Released(t, rig.Level7Release)
 	rig.Released(t, rig.Level6Release)
 	rig.Released(t, rig.FirstRelease)
 }

@@ -3,15 +3,15 @@
 # machine alone, and make packages.
 #
 #   ARCHS    amd64 arm64    FORMATS  deb rpm    DIST  dist
-#   VERSION  as git describes it: v1.2.0, v1.2.0-rc1, v1.2.0-3-gabcdef, or a commit
+#   VERSION  v1.2.0, v1.2.0-rc1, v1.2.0-3-gabcdef or a commit; the default is that of version.sh
 set -eu
 cd "$(dirname "$0")/.."
-VERSION=${VERSION:-dev}
+VERSION=${VERSION:-$(packaging/version.sh)}
 DIST=${DIST:-dist}
 : "${NFPM:?the nfpm command, as go run takes it}"
 
 # pkg_version writes a version in the one form that deb and rpm order alike:
-# 1.2.0~rc1 < 1.2.0 < 1.2.0+3.gabcdef. Without a tag it counts by time.
+# 1.2.0~rc1 < 1.2.0 < 1.2.0+3.gabcdef. A bare commit counts by time.
 pkg_version() {
 	v=${1#v}
 	case "$v" in

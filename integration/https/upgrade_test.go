@@ -22,7 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
-func TestBuildReleases(t *testing.T) { rig.Released(t, rig.LastRelease) }
+func TestBuildReleases(t *testing.T) { rig.EachRecentRelease(t, func(*testing.T, string) {}) }
 
 func TestBuildImages(t *testing.T) { images.Archive(t, "static") }
 
@@ -79,13 +79,17 @@ const ledgerTarget = `backup_target "disk" {
 }
 `
 
-// The last release writes mirrors, a backup, a Compose project and a certificate, and this release
+// An earlier release writes mirrors, a backup, a Compose project and a certificate, and this release
 // takes them over host by host. h3 is lost before the upgrade, so that no round of this release
 // can replace the mirror of its app.
 func TestUpgradeKeepsWhatTheLastReleaseWrote(t *testing.T) {
 	t.Parallel()
+	rig.EachRecentRelease(t, upgradeKeepsWhatWasWritten)
+}
+
+func upgradeKeepsWhatWasWritten(t *testing.T, earlier string) {
 	repository := restictest.Quick(t)
-	u := startLastRelease(t)
+	u := startRelease(t, earlier)
 	h1, h2, h3 := u.mesh[0], u.mesh[1], u.mesh[2]
 	project := u.deployProject()
 	u.deployLedgers(repository)
@@ -132,21 +136,20 @@ func TestUpgradeKeepsWhatTheLastReleaseWrote(t *testing.T) {
 	}
 }
 
-// upgrading is a mesh of three hosts that begins with the last release.
+// upgrading is a mesh of three hosts that begins with an earlier release.
 type upgrading struct {
 	*certified
 	leader *rig.Host // the only voter
 }
 
-func startLastRelease(t *testing.T) upgrading {
-	last := rig.Released(t, rig.LastRelease)
+func startRelease(t *testing.T, binary string) upgrading {
 	r := rig.New(t, 4)
 	all := r.Hosts
 	c := &certified{Rig: r, t: t, mesh: all[:3], outside: all[3], roots: x509.NewCertPool()}
 	c.pebble = pebbletest.Start(t, pebbletest.Config{IP: c.outside.Addr, In: func(f func() error) error { return rig.In(c.outside.Netns(), f) }})
 	c.roots.AppendCertsFromPEM([]byte(c.pebble.IssuingRoot()))
 	for i, h := range c.mesh {
-		if h.Binary = last; i > 0 {
+		if h.Binary = binary; i > 0 {
 			h.Flags = []string{"--voter", "never"}
 		}
 	}

@@ -37,7 +37,7 @@ func TestPrivateUserOwnsItsFiles(t *testing.T) {
 				if got := a.property(a.units(app)[0], "OOMPolicy"); got != "continue" {
 					t.Errorf("a worker that is killed for memory ends all of %s: OOMPolicy=%s", app, got)
 				}
-				// Restored files belong to root, and those of release eba3b67 on systemd 257 to nobody.
+				// Restored files belong to root, and those of release 0.2 on systemd 257 to nobody.
 				for _, owner := range []string{"0:0", "65534:65534"} {
 					a.must("ganglion", "stop", app)
 					a.must("sh", "-c", "chown -R "+owner+" /var/lib/private/ganglion*/apps/"+app+"/0")

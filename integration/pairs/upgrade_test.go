@@ -9,16 +9,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-func TestBuildReleases(t *testing.T) { rig.Released(t, rig.LastRelease) }
+func TestBuildReleases(t *testing.T) { rig.EachRecentRelease(t, func(*testing.T, string) {}) }
 
-// A mesh of the last release is upgraded host by host under writes. Its home loses power while one
+// A mesh of an earlier release is upgraded host by host under writes. Its home loses power while one
 // holder is of each release.
 func TestUpgradeKeepsTheRightCopy(t *testing.T) {
+	rig.EachRecentRelease(t, upgradeKeepsTheRightCopy)
+}
+
+func upgradeKeepsTheRightCopy(t *testing.T, earlier string) {
 	for name, homeFirst := range map[string]bool{"old home": false, "new home": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			const copy = "single/0"
-			w := newRealWorld(t, rig.Released(t, rig.LastRelease))
+			w := newRealWorld(t, earlier)
 			h := begin(t, w, w.book, rand.New(rand.NewPCG(1, 0)), []shape{{kind: singleton, mirrors: 2, backup: true}})
 			must(t, h.backUp("single", patience))
 			home, holders, other := h.roles(copy)

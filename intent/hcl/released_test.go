@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
 )
 
-var record = flag.Bool("record", false, "write testdata/released.txt; only in a checkout of release 0715f4f")
+var record = flag.Bool("record", false, "write testdata/released.txt; only in a checkout of release 0.3")
 
 // Values of every type, good and bad, that each attribute gets in turn.
 var tryValues = []string{`0`, `-1`, `1.5`, `""`, `"x"`, `"0s"`, `"$${a}"`, `"${a.b}"`, `true`, `false`, `[]`, `["x", 1]`, `{ a = "b" }`, `null`}
@@ -24,7 +24,7 @@ var (
 	takesList     = regexp.MustCompile(`This place takes [\w, ]+`)
 )
 
-// TestReleasedForms holds printed forms, versions and messages against those of release 0715f4f.
+// TestReleasedForms holds printed forms, versions and messages against those of release 0.3.
 // testdata/released.hcl sets each field of that release.
 func TestReleasedForms(t *testing.T) {
 	src, err := os.ReadFile("testdata/released.hcl")

@@ -44,7 +44,7 @@ func TestOtherFilesAreRefused(t *testing.T) {
 func TestRelease(t *testing.T) {
 	for version, want := range map[string]string{
 		"1.2.0": "v1.2.0", "1.2.0-1": "v1.2.0", "1.2.0~rc.1": "v1.2.0-rc.1", "1.2.0~rc1+3.gabcdef.dirty-1": "v1.2.0-rc1-3-gabcdef-dirty",
-		"0.0.0~20260102030405.abcdef.dirty": "abcdef-dirty",
+		"0.5.0+2900.gabcdef12": "v0.5.0-2900-gabcdef12", "0.0.0~20260102030405.abcdef.dirty": "abcdef-dirty",
 	} {
 		if got := (Info{Version: version}).Release(); got != want {
 			t.Errorf("%s is the release %s, want %s", version, got, want)

@@ -1,4 +1,4 @@
-# The apps that commit eba3b67 makes of photos.yaml.
+# The apps that release 0.2 makes of photos.yaml.
 
 app "proxy" {
   after = ["web"]

@@ -30,7 +30,7 @@ func execAgent(t *testing.T, end api.ExecEnd) (addr string) {
 		if err != nil {
 			t.Error(err)
 		}
-		if kind != api.FrameStart { // as release 0715f4f
+		if kind != api.FrameStart { // as release 0.3
 			w.Header().Set("Connection", "close")
 			api.WriteError(w, api.Errorf(api.CodeInvalid, "run a command in web/0: the request does not say what to run"))
 			return
