@@ -80,7 +80,7 @@ type Condition struct {
 // expression is not boolean, could cost too much, or names an unknown variable, for
 // which it suggests a known one.
 func (v *Vars) Compile(src string) (*Condition, error) {
-	parsed, err := parse(v.env, src)
+	parsed, err := parseWithSizes(v.env, src)
 	if err != nil {
 		return nil, err
 	}

@@ -59,7 +59,7 @@ func CheckSyntax(src string) error {
 	if err != nil {
 		return fmt.Errorf("make environment: %w", err)
 	}
-	_, err = parse(env, src)
+	_, err = parseWithSizes(env, src)
 	return err
 }
 

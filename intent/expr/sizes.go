@@ -1,0 +1,52 @@
+package expr
+
+import (
+	"errors"
+	"regexp"
+	"strings"
+
+	"cel.dev/cel-go/cel"
+	"cel.dev/cel-go/common/ast"
+	"cel.dev/cel-go/common/types"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// sizeOrText matches a size such as 2GiB or 1.5 GB as its first group. It also matches strings and
+// names, so that no size is found within them.
+var sizeOrText = regexp.MustCompile(`(?i)"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[a-z_]\w*|\b(\d+(?:\.\d+)? ?[kmgt]i?b)\b`)
+
+// parseWithSizes parses a condition in which numbers may be written as sizes. CEL has no such literal.
+// So a name of the same length stands in for each during parsing, which keeps the columns of errors.
+func parseWithSizes(env *cel.Env, src string) (*cel.Ast, error) {
+	if len(src) > maxSource {
+		return parse(env, src) // refuses it
+	}
+	masked, sizes := []byte(src), map[int]intent.Bytes{} // by the offset in characters
+	for _, match := range sizeOrText.FindAllStringSubmatchIndex(src, -1) {
+		from, to := match[2], match[3]
+		var size intent.Bytes
+		if from < 0 || size.UnmarshalText([]byte(src[from:to])) != nil {
+			continue
+		}
+		sizes[len([]rune(src[:from]))] = size
+		copy(masked[from:], strings.Repeat("_", to-from))
+	}
+
+	parsed, err := parse(env, string(masked))
+	if bad, ok := errors.AsType[*Error](err); ok {
+		bad.Source = src
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	tree := parsed.NativeRep()
+	ast.PostOrderVisit(tree.Expr(), ast.NewExprVisitor(func(e ast.Expr) {
+		at, _ := tree.SourceInfo().GetOffsetRange(e.ID())
+		if size, ok := sizes[int(at.Start)]; ok && e.Kind() == ast.IdentKind {
+			e.SetKindCase(ast.NewExprFactory().NewLiteral(e.ID(), types.Int(size)))
+		}
+	}))
+	return parsed, nil
+}
