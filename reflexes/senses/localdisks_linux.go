@@ -80,6 +80,9 @@ func mountsOf(proc, pid string) (map[string]procfs.Mount, error) {
 // agent's unit has read-only mounts of its own, such as /boot: where the agent sees one,
 // that of PID 1 counts if it can be seen.
 func (d *localDisk) readOnly(proc string, st *unix.Statfs_t) bool {
+	if d.stoppedAfterError() {
+		return true
+	}
 	if st.Flags&unix.ST_RDONLY == 0 {
 		return false
 	}
@@ -89,6 +92,20 @@ func (d *localDisk) readOnly(proc string, st *unix.Statfs_t) bool {
 	}
 	m, ok := mountOf(d.path, host)
 	return !ok || m.Device != d.Device || m.ReadOnly || slices.Contains(strings.Split(m.Options, ","), "ro")
+}
+
+// stoppedAfterError reports whether ext4 refuses writes after an error. Since Linux 6.12 it no longer
+// marks such a file system as read-only. From 6.15 on an option shows the state. Before that it is
+// the same as a shutdown, in which even reading an attribute fails.
+func (d *localDisk) stoppedAfterError() bool {
+	if !strings.HasPrefix(d.Type, "ext") {
+		return false
+	}
+	if slices.Contains(strings.Split(d.Options, ","), "emergency_ro") {
+		return true
+	}
+	_, err := unix.Getxattr(d.Point, "user.ganglion", nil)
+	return errors.Is(err, unix.EIO)
 }
 
 // mountOf finds the mount of a path by its name, without following links.
