@@ -13,10 +13,10 @@ import (
 )
 
 // Pending actions are the names of the actions that hosts want to take now. A host that
-// sees the same action pending on others can distinguish a common cause from a fault of
-// its own. They are small, expire after a minute, and are sent only while there are any.
-// Like all gossip they are only evidence: a forged one can hold a host back, but cannot
-// make it act.
+// sees the same action pending on others can take turns with
+// them. They are small, expire after a minute, and are sent only while there are any.
+// Like all gossip they are only evidence: a forged one can hold a host back or give it
+// an early turn, but cannot make its rule fire.
 
 // The wire form of one host's pending actions: kind 1, version 1, host 8, then for each
 // action the hash of its name 8 and its age 2, in units of 100 ms, rounded down.
@@ -123,7 +123,7 @@ func (w *pendingActions) note(host uint64, list []pendingAction, now time.Time) 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, x := range list {
-		if now.Sub(x.at) >= PendingFor {
+		if now.Sub(x.at) >= PendingFor || !w.supersede(host, x) {
 			continue
 		}
 		hosts := w.heard[x.name]
@@ -211,8 +211,8 @@ func (c *pendingCast) Message() []byte {
 
 func (c *pendingCast) Finished() {}
 
-// Name lets a newer announcement replace the same older one in the queue, but not the
-// host's other messages.
+// Name lets a newer announcement replace the same older one in the queue, or that of an earlier
+// phase, but not the host's other messages.
 func (c *pendingCast) Name() string {
 	return strconv.FormatUint(c.host, 36) + "/" + strconv.FormatUint(c.first(), 36)
 }
@@ -221,7 +221,7 @@ func (c *pendingCast) first() uint64 {
 	if len(c.list) == 0 {
 		return 0
 	}
-	return c.list[0].name
+	return c.list[0].name &^ (phaseCount - 1)
 }
 
 func (c *pendingCast) Invalidates(other memberlist.Broadcast) bool {
