@@ -1,0 +1,74 @@
+package output
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io/fs"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// maxScan bounds the bytes of one stream that one Scan reads, and so the CPU time that a flood costs.
+const maxScan = 1 << 20
+
+// Scanner reads the new lines of a copy. It costs the collector nothing, because it reads what
+// that has written.
+type Scanner struct {
+	store   *Store
+	id      workload.CopyID
+	at      Cursor
+	partial map[string][]byte // by stream: the beginning of a line
+}
+
+// NewScanner returns a Scanner that begins at the present end of a copy's output.
+func (s *Store) NewScanner(id workload.CopyID) *Scanner {
+	scanner := &Scanner{store: s, id: id, partial: map[string][]byte{}}
+	scanner.at = scanner.end()
+	return scanner
+}
+
+func (s *Scanner) end() Cursor {
+	var streams [len(names)]*stream
+	for i, name := range names {
+		streams[i] = s.store.peek(s.id, name)
+	}
+	end, _ := ends(streams, s.at)
+	return end
+}
+
+// Scan calls visit for each whole line since the last call, without its line ending. ended reports
+// whether the process that wrote the line has exited. Of a flood, Scan reads only the last part.
+func (s *Scanner) Scan(ctx context.Context, visit func(line []byte, ended bool)) error {
+	end := s.end()
+	if end == s.at {
+		return nil
+	}
+	for i, name := range names {
+		if newest := end.of(i) - maxScan; newest > s.at.of(i) || end.of(i) < s.at.of(i) { // a flood, or a purge
+			s.at.set(i, max(newest, 0))
+			delete(s.partial, name)
+		}
+	}
+
+	err := s.store.Read(ctx, s.id, ReadOptions{From: s.at, Until: &end}, func(c Chunk) error {
+		s.at = c.Next
+		ended := !c.Ended.IsZero()
+		for line := range bytes.Lines(c.Data) {
+			if begun := s.partial[c.Stream]; begun != nil {
+				line = append(begun, line...)
+				delete(s.partial, c.Stream)
+			}
+			if line[len(line)-1] != '\n' && !ended && len(line) < chunkBytes {
+				s.partial[c.Stream] = bytes.Clone(line)
+				continue
+			}
+			visit(bytes.TrimRight(line, "\r\n"), ended)
+		}
+		return nil
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil // the copy has not started yet
+	}
+	return err
+}
