@@ -42,6 +42,12 @@ func (m *member) traffic(ctx context.Context) ([]api.Traffic, error) {
 
 func wireTraffic(t proxy.Traffic) api.Traffic {
 	out := api.Traffic{App: t.App, Version: t.Version, Codes: t.Codes, Seconds: t.Durations.Sum, Abandoned: t.Abandoned, Hanging: t.Hanging, Open: t.Open}
+	if len(t.Copies) > 0 {
+		out.Copies = make(map[int]api.CopyTraffic, len(t.Copies))
+	}
+	for n, counts := range t.Copies {
+		out.Copies[n] = api.CopyTraffic(counts)
+	}
 	for i, n := range t.Durations.Counts {
 		if out.Timed += n; i < len(proxy.Bounds) {
 			out.Durations = append(out.Durations, api.Bucket{LE: proxy.Bounds[i].Seconds(), Count: out.Timed})

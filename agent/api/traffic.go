@@ -22,6 +22,26 @@ type Traffic struct {
 	Abandoned uint64 `json:"abandoned,omitempty"` // requests whose client left after a second or more without an answer
 	Hanging   uint64 `json:"hanging,omitempty"`   // requests that wait now, and have done so for a minute
 	Open      uint64 `json:"open,omitempty"`      // requests to the app that have begun and are not in Codes yet; only without Version
+
+	// Copies has the requests to each copy, by its number. Plus and TrafficSince do not compute it.
+	Copies map[int]CopyTraffic `json:"copies,omitempty"`
+}
+
+// CopyTraffic counts the requests that an ingress has sent to one copy.
+type CopyTraffic struct {
+	Requests uint64 `json:"requests"`
+	Failed   uint64 `json:"failed"` // with status 5xx, or abandoned
+}
+
+// TrafficOfCopy returns the requests to a copy in one reading of an ingress, over all versions. It
+// reports whether that ingress has a route to the app.
+func TrafficOfCopy(reading []Traffic, app string, n int) (sum CopyTraffic, routed bool) {
+	for _, t := range reading {
+		if t.App == app {
+			sum.Requests, sum.Failed, routed = sum.Requests+t.Copies[n].Requests, sum.Failed+t.Copies[n].Failed, true
+		}
+	}
+	return sum, routed
 }
 
 // Bucket counts the requests that took at most LE seconds.

@@ -40,7 +40,7 @@ func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
 			continue
 		}
 		for _, b := range port.Backends {
-			t.Backends[route.Target()] = append(t.Backends[route.Target()], proxy.Backend{Addr: b.Addr, Version: b.Version})
+			t.Backends[route.Target()] = append(t.Backends[route.Target()], proxy.Backend{Addr: b.Addr, Version: b.Version, Copy: b.N})
 		}
 	}
 	return t

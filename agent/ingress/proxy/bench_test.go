@@ -50,7 +50,7 @@ func TestMain(m *testing.M) {
 }
 
 func (b benchServer) serve() {
-	table := web(Backend{b.Copy, "v1"})
+	table := web(Backend{Addr: b.Copy, Version: "v1"})
 	for i := 1; i < b.Routes; i++ {
 		// Half are other names, and half are other paths of the name that is asked for.
 		route := Route{Name: fmt.Sprint("app", i, ".test"), Path: "/", App: fmt.Sprint("app", i), Port: "http"}
@@ -58,7 +58,7 @@ func (b benchServer) serve() {
 			route.Name, route.Path = "web.test", "/"+route.App
 		}
 		table.Routes = append(table.Routes, route)
-		table.Backends[route.Target()] = []Backend{{b.Copy, "v1"}}
+		table.Backends[route.Target()] = []Backend{{Addr: b.Copy, Version: "v1"}}
 	}
 	go ReleaseMemory(context.Background())
 	s := New(slog.Default())

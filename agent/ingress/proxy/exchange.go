@@ -282,7 +282,7 @@ func (x *exchange) count(code int) {
 		counter = x.asked.counter
 	}
 	x.endOpen()
-	counter.count(code, x.took)
+	counter.count(code, x.took, x.asked)
 	x.code = 0
 }
 

@@ -88,7 +88,7 @@ func TestFailedDialGoesToAnotherCopy(t *testing.T) {
 
 func TestDeadHostDelaysFewRequests(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
-		table := web(Backend{deadHost, "v1"}, r.copy("a", echo), r.copy("b", echo))
+		table := web(Backend{Addr: deadHost, Version: "v1"}, r.copy("a", echo), r.copy("b", echo))
 		r.SetTable(table)
 		c := r.client(2)
 		for range 3 {

@@ -42,7 +42,7 @@ func (r *rig) rawCopy(text string, thenClose bool) Backend {
 			go serve(c)
 		}
 	}()
-	return Backend{netip.MustParseAddrPort(l.Addr().String()), "v1"}
+	return Backend{Addr: netip.MustParseAddrPort(l.Addr().String()), Version: "v1"}
 }
 
 // Whatever a copy answers, the next request gets its own answer.
@@ -134,7 +134,7 @@ func TestKeptLinkMakesRoomForAPost(t *testing.T) {
 		l, s, c := r.listen(), &http.Server{Handler: http.HandlerFunc(echo)}, r.client(1)
 		go s.Serve(netutil.LimitListener(l, 1))
 		defer s.Close()
-		r.SetTable(web(Backend{netip.MustParseAddrPort(l.Addr().String()), "v1"}))
+		r.SetTable(web(Backend{Addr: netip.MustParseAddrPort(l.Addr().String()), Version: "v1"}))
 		get(c)
 		a := post(c)
 		want(t, "POST", fmt.Sprint(a.code, a.took), "200 0s")

@@ -48,6 +48,7 @@ func (p *pool) followSleep(asleep bool, before *pool) {
 type backend struct {
 	*endpoint
 	counter *counter
+	copy    int
 }
 
 // newPool takes over the endpoints of the table before. The caller holds s.mu.
@@ -62,7 +63,7 @@ func (s *Server) newPool(r Route, backends []Backend, before map[netip.AddrPort]
 			s.endpoints[b.Addr] = s.newEndpoint(b.Addr)
 		}
 		s.endpoints[b.Addr].sockets.givenUp.Store(r.Down)
-		p.backends = append(p.backends, backend{s.endpoints[b.Addr], s.counters.use(r.App, b.Version)})
+		p.backends = append(p.backends, backend{s.endpoints[b.Addr], s.counters.use(r.App, b.Version), b.Copy})
 	}
 	return p
 }

@@ -90,7 +90,7 @@ func TestGRPC(t *testing.T) {
 	must(t, err)
 
 	r := onLoopback(t)
-	r.SetTable(web(Backend{netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), port), "v1"}))
+	r.SetTable(web(Backend{Addr: netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), port), Version: "v1"}))
 	for address, root := range map[string][]byte{r.plain: nil, r.secure: r.pem} {
 		client := exec.Command(python, peer, address, string(root))
 		client.Stderr = t.Output()

@@ -157,14 +157,14 @@ func (r *rig) serve(version string, s *http.Server) Backend {
 	l := r.listen()
 	go s.Serve(l)
 	r.t.Cleanup(func() { s.Close() })
-	return Backend{netip.MustParseAddrPort(l.Addr().String()), version}
+	return Backend{Addr: netip.MustParseAddrPort(l.Addr().String()), Version: version}
 }
 
 // refusing returns a copy in virtual time that does not listen.
 func (r *rig) refusing(version string) Backend {
 	l := r.listen()
 	l.Close()
-	return Backend{netip.MustParseAddrPort(l.Addr().String()), version}
+	return Backend{Addr: netip.MustParseAddrPort(l.Addr().String()), Version: version}
 }
 
 // web returns a table with one plain route, which both ports serve.

@@ -75,7 +75,7 @@ func TestBusyCopyIsNoSilentHost(t *testing.T) {
 // A dial gets no answer from a dead host, nor from a copy whose backlog is full.
 func TestUnansweredDial(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
-		silent, c := Backend{deadHost, "v1"}, r.client(1)
+		silent, c := Backend{Addr: deadHost, Version: "v1"}, r.client(1)
 		down := web(silent)
 		down.Routes[0].Down = true
 		for outcome, next := range map[string]Table{"200 9s": web(r.copy("v1", echo)), "502 11s": down, "502 1m0s": web(silent)} {

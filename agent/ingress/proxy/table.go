@@ -60,4 +60,5 @@ func (r Route) Target() string { return r.App + ":" + r.target().port }
 type Backend struct {
 	Addr    netip.AddrPort `json:"addr"`
 	Version string         `json:"version,omitempty"`
+	Copy    int            `json:"copy,omitempty"` // its number
 }

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"cmp"
+	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -26,6 +27,14 @@ type Traffic struct {
 	Abandoned uint64 `json:"abandoned,omitempty"` // requests whose client left after abandonedAfter
 	Hanging   uint64 `json:"hanging,omitempty"`   // requests without a body that have waited for hangsAfter, and still do
 	Open      uint64 `json:"open,omitempty"`      // requests to the app that have begun and are not in Codes yet; only without Version
+
+	Copies map[int]CopyTraffic `json:"copies,omitempty"` // by Backend.Copy; Add leaves it out
+}
+
+// CopyTraffic counts the requests to one copy.
+type CopyTraffic struct {
+	Requests uint64 `json:"requests"`
+	Failed   uint64 `json:"failed"` // with status 5xx, or abandoned
 }
 
 const (
@@ -73,7 +82,7 @@ func (s *Server) Traffic() []Traffic {
 		c.mu.Lock()
 		c.counts.Hanging, c.counts.Open = c.hanging(), uint64(c.open.Load())
 		if len(c.counts.Codes) > 0 || c.counts.Hanging+c.counts.Open > 0 {
-			t := Traffic{App: key.app, Version: key.version}
+			t := Traffic{App: key.app, Version: key.version, Copies: maps.Clone(c.counts.Copies)}
 			t.Add(c.counts)
 			all = append(all, t)
 		}
@@ -115,21 +124,32 @@ func (c *counter) hanging() (n uint64) {
 	return n
 }
 
-func (c *counter) count(code int, took time.Duration) {
+// count counts a request. asked is nil if it reached no copy.
+func (c *counter) count(code int, took time.Duration, asked *backend) {
 	bucket, _ := slices.BinarySearch(Bounds[:], took)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.counts.Codes == nil {
-		c.counts.Codes = map[int]uint64{}
+		c.counts.Codes, c.counts.Copies = map[int]uint64{}, map[int]CopyTraffic{}
 	}
+
+	abandoned := code == StatusClientLeft && took >= abandonedAfter
 	if code < http.StatusBadRequest {
 		c.slowest = max(c.slowest, took)
-	} else if code == StatusClientLeft && took >= abandonedAfter {
+	} else if abandoned {
 		c.counts.Abandoned++
 	}
 	c.counts.Codes[code]++
 	c.counts.Durations.Counts[bucket]++
 	c.counts.Durations.Sum += took.Seconds()
+
+	if asked != nil {
+		counts := c.counts.Copies[asked.copy]
+		if counts.Requests++; abandoned || code/100 == 5 {
+			counts.Failed++
+		}
+		c.counts.Copies[asked.copy] = counts
+	}
 }
 
 type appVersion struct{ app, version string }

@@ -20,10 +20,23 @@ func TestRequestsThatHang(t *testing.T) {
 	c.wait(&exchange{begun: time.Now()}, true)
 	expect(0, 1)
 	c.wait(old, false)
-	c.count(StatusClientLeft, time.Millisecond)
-	c.count(StatusClientLeft, abandonedAfter)
+	c.count(StatusClientLeft, time.Millisecond, nil)
+	c.count(StatusClientLeft, abandonedAfter, nil)
 	expect(1, 0)
 	c.wait(old, true)
-	c.count(http.StatusOK, 5*time.Minute) // a long poll
+	c.count(http.StatusOK, 5*time.Minute, nil) // a long poll
 	expect(1, 0)
+}
+
+func TestFailuresAreCountedForEachCopy(t *testing.T) {
+	var c counter
+	sick, well := &backend{copy: 2}, &backend{copy: 0}
+	c.count(http.StatusBadGateway, time.Millisecond, sick)
+	c.count(StatusClientLeft, abandonedAfter, sick)
+	c.count(StatusClientLeft, time.Millisecond, well)
+	c.count(http.StatusNotFound, time.Millisecond, well)
+	c.count(http.StatusServiceUnavailable, time.Millisecond, nil)
+	if got := c.counts.Copies; len(got) != 2 || got[2] != (CopyTraffic{2, 2}) || got[0] != (CopyTraffic{2, 0}) {
+		t.Errorf("%+v", got)
+	}
 }
