@@ -67,6 +67,8 @@ type Config struct {
 	HostPaths []string
 	// ReflexUnits are the systemd units on which reflexes may act.
 	ReflexUnits []string
+	// LocalRepairs are the command lines and systemd units that reflexes may use without a leader.
+	LocalRepairs []string
 	// ReflexAddresses maps each network in which reflexes may claim addresses to its interface:
 	// 10.0.0.0/24 = eth0.
 	ReflexAddresses map[string]string
@@ -217,6 +219,9 @@ func (c *Config) validate() error {
 		}
 	}
 	if err := cmp.Or(c.checkNATS(), new(*c).checkStream()); err != nil { // a host block may yet set the bounds
+		return err
+	}
+	if err := reflexer.CheckRepairs(c.LocalRepairs); err != nil {
 		return err
 	}
 	if err := reflexer.CheckUnits(c.ReflexUnits); err != nil {

@@ -54,6 +54,7 @@ func (c Config) with(h intent.Host) Config {
 	take(&c, "allow_upgrade", &c.AllowUpgrade, on(h.AllowUpgrade))
 	take(&c, "reflex_addresses", &c.ReflexAddresses, h.ReflexAddresses)
 	take(&c, "reflex_units", &c.ReflexUnits, h.ReflexUnits)
+	take(&c, "local_repairs", &c.LocalRepairs, h.LocalRepairs)
 	take(&c, "host_paths", &c.HostPaths, h.HostPaths)
 	take(&c, "http", &c.HTTP, h.HTTP)
 	take(&c, "nats_stream", &c.NATSStream, h.NATSStream)
@@ -75,7 +76,7 @@ func take[T any](c *Config, key string, field *T, value T) {
 func (c Config) block() intent.Host {
 	return intent.Host{
 		Labels: c.Labels, AllowRun: &c.AllowRun, AllowReboot: &c.AllowReboot, AllowUpgrade: &c.AllowUpgrade,
-		ReflexAddresses: c.ReflexAddresses, ReflexUnits: c.ReflexUnits, HostPaths: c.HostPaths, HTTP: c.HTTP,
+		ReflexAddresses: c.ReflexAddresses, ReflexUnits: c.ReflexUnits, LocalRepairs: c.LocalRepairs, HostPaths: c.HostPaths, HTTP: c.HTTP,
 		NATSStream: c.NATSStream, NATSStreamAge: intent.Duration(c.NATSStreamBounds.Age), NATSStreamSize: intent.Bytes(c.NATSStreamBounds.Bytes),
 	}
 }

@@ -99,6 +99,7 @@ func (r *hostSurvey) report() api.Report {
 		rep.Kernel, _ = r.self.Clock()
 	}
 	rep.Stages, rep.KindedNotes = r.reflexes.Stages(), append(r.notes.All(), scratchNotes(rep.Disk, rep.Stored)...)
+	rep.Reflexes = r.reflexes.Troubles()
 	r.addAddress(&rep)
 	rep.Notes = mesh.NoteTexts(rep.KindedNotes)
 	rep.Copies = make([]api.CopyReport, 0, len(all))

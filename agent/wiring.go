@@ -124,7 +124,7 @@ func (m *member) openWork() error {
 		DataDir: m.cfg.DataDir, Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies, Freeze: m.freeze, Leader: m.leader,
 		NATS: m.upstream(), Emit: m.monitor.counting(m.events.record), Guard: m.panics, Logger: m.log,
 		Labels: m.cfg.Labels, AllowRun: m.cfg.AllowRun, Units: m.cfg.ReflexUnits, Networks: m.cfg.ReflexAddresses, Source: m.cfg.declared.source, ReportNow: m.reportNow,
-		Interfaces: m.cfg.Seams.Interfaces,
+		Repairs: m.cfg.LocalRepairs, Output: m.driver.outputs, Traffic: m.traffic, Interfaces: m.cfg.Seams.Interfaces,
 		AddressesChanged: func() {
 			m.leaseHolder.wake()
 			notify.Send(m.reportNow)

@@ -28,6 +28,8 @@ type Host struct {
 	NATSStream     bool     `json:"nats_stream,omitempty"`                    // keep events in a JetStream stream; only for all hosts
 	NATSStreamAge  Duration `json:"nats_stream_age,omitempty" hcl:",nonzero"` // how long the stream keeps an event; default 7d
 	NATSStreamSize Bytes    `json:"nats_stream_size,omitempty"`               // size of the stream on each voter; default 256MiB
+
+	LocalRepairs []string `json:"local_repairs,omitempty"` // command lines and systemd units that reflexes may use without a leader
 }
 
 const (
@@ -66,6 +68,7 @@ func (h Host) problems() []Problem {
 	}
 	f.at("reflex_addresses").failIf(hostconfig.CheckAddresses(h.ReflexAddresses))
 	f.at("reflex_units").failIf(hostconfig.CheckUnits(h.ReflexUnits))
+	f.at("local_repairs").failIf(hostconfig.CheckRepairs(h.LocalRepairs))
 	f.at("host_paths").failIf(hostconfig.CheckPaths(h.HostPaths))
 	if h.HTTP != "" && h.HTTP != "off" {
 		port, err := hostconfig.HTTPPort(h.HTTP)

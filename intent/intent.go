@@ -263,6 +263,7 @@ type Reflex struct {
 	Limit    string   `json:"limit,omitempty"`             // most actions on one host; default "5/10m", and more for rules that only report or that restart exited copies
 	Scope    string   `json:"scope,omitempty"`             // the targets; default "copy:APP" in an app, else "host"
 	Mode     string   `json:"mode,omitempty"`              // ModeEnforce (the default), or ModeObserve, which only reports
+	Output   string   `json:"output,omitempty"`            // a regular expression (RE2); output.matches_1m counts the lines of a copy that match it
 }
 
 // Action is one thing that a reflex does. Op is one of restart, stop, signal,

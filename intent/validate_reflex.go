@@ -2,9 +2,14 @@ package intent
 
 import (
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 )
+
+// maxOutputPattern bounds Reflex.Output, which a host matches against each line of a copy.
+const maxOutputPattern = 256
 
 // actionTargets says for each action whether it takes a target: an app, an event, a URL,
 // a program or an address.
@@ -51,6 +56,11 @@ func (r Reflex) check(f field) {
 	f.at("max_age").span(r.MaxAge)
 	f.at("cooldown").span(r.Cooldown)
 	f.at("scope").text(r.Scope, MaxText)
+	f.at("output").text(r.Output, maxOutputPattern)
+	if len(r.Output) <= maxOutputPattern {
+		_, err := regexp.Compile(r.Output)
+		f.at("output").failIf(err)
+	}
 	if r.Mode != "" {
 		f.at("mode").word(r.Mode, ModeEnforce, ModeObserve)
 	}
@@ -117,6 +127,19 @@ func (a Action) check(f field) {
 			f.at("target").failIf(err)
 		}
 	}
+}
+
+// Unit returns the systemd unit that an action names, as in restart("unit:nginx.service").
+func (a Action) Unit() (unit string, ok bool) {
+	if unit, ok = strings.CutPrefix(a.Target, "unit:"); ok && slices.Contains([]string{"restart", "stop", "signal", "throttle"}, a.Op) {
+		return unit, true
+	}
+	return "", false
+}
+
+// NamesUnit reports whether an action of the reflex names a systemd unit.
+func (r Reflex) NamesUnit() bool {
+	return slices.ContainsFunc(r.Act, func(a Action) bool { _, ok := a.Unit(); return ok })
 }
 
 // checkRate validates a limit such as "3/10m".

@@ -75,8 +75,10 @@ type Rung struct {
 	text string
 	// revives is the result of Revives.
 	revives bool
-	// app is the app, copy or unit to act on, if that is not the rule's own target.
+	// app is the app or copy to act on, if that is not the rule's own target.
 	app string
+	// unit is the unit that the action names itself, as in restart("unit:nginx.service").
+	unit string
 }
 
 // Class returns the class of the step's action.
@@ -140,6 +142,8 @@ func (r *Rung) targetFor(t Target) Target {
 	switch {
 	case r.op.onHost:
 		return Host()
+	case r.unit != "":
+		return Target{ScopeUnit, r.unit}
 	case !r.op.onApp || r.app == "":
 		return t
 	case strings.Contains(r.app, "/"):
@@ -167,7 +171,6 @@ const (
 	gapDoubt       = 2 * time.Second  // a longer pause of the host causes self-doubt
 	listen         = 2 * time.Second  // how long a mesh-wide action waits to hear whether other hosts want the same
 	announceEvery  = 10 * time.Second // how often pending actions are announced to other hosts
-	correlated     = 3                // hosts on which one rule fires: a common cause
 	maxDepth       = 2                // actions in a chain of causes
 	maxLimit       = 1000             // actions that a limit may allow
 )

@@ -21,6 +21,11 @@ type targetState struct {
 // hasHealth reports whether a known variable shows the target's health.
 func (t *targetState) hasHealth() bool { return t.cells.healthOf(t.target) != nil }
 
+// healthyFor reports whether the target has been healthy for d, or has no variable that shows its health.
+func (t *targetState) healthyFor(now Boot, d time.Duration) bool {
+	return !t.hasHealth() || t.healthy != unset && now-t.healthy >= d
+}
+
 // seen records whether the target is healthy. Only a whole stable period resets the streak.
 func (t *targetState) seen(now Boot, healthy bool) {
 	switch {

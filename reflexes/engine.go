@@ -126,8 +126,14 @@ type Firing struct {
 	Sensed Boot   // when the last of these was seen
 	Stage  uint64 // Staging.ID of the rule
 	Dry    bool   // the action is only reported, not performed
-	id     uint64
-	in     *instance
+	// Held is set while the host waits for its turn. It then should not ask for a copy of the
+	// disruption budget, which the host with the turn may need.
+	Held bool
+	// Awaited are the hosts that belong into Authority.Others as PhaseLost if they are unreachable.
+	Awaited []string
+
+	id uint64
+	in *instance
 }
 
 // Step applies facts. It returns the rules that fire, and the time of the next Step if
@@ -243,7 +249,7 @@ func (e *Engine) SetRules(now Boot, rules []*Rule) {
 			old = slices.Delete(slices.Clone(old), i, i+1)
 			continue
 		}
-		s := &ruleState{rule: r, wanted: unset, shown: unset, why: e.config.unable(r), stage: r.stage}
+		s := &ruleState{rule: r, wanted: unset, shown: unset, loaded: now, why: e.config.unable(r), stage: r.stage, turn: turn{queuedAt: unset}}
 		e.carryRule(s, now)
 		e.rules.list = append(e.rules.list, s)
 	}
@@ -289,9 +295,14 @@ func (e *Engine) addInstance(now Boot, s *ruleState, t Target) {
 	in := &instance{
 		shared: s, rule: s.rule, target: t, view: view{rule: s.rule, guard: e.guard}, slot: -1, wake: never, last: now, since: now,
 		falseSince: unset, rested: unset, edged: unset, checked: true, unknown: unset, acted: unset, reportedAt: unset, calledAt: unset, passed: unset,
+		blockedSince: unset,
 	}
 	e.rules.instances[k] = in
 	for _, id := range in.rule.reads {
+		if id == OutputMatches {
+			in.read(e.cells.get(id, in.rule.OutputTarget(t)))
+			continue
+		}
 		in.read(e.cells.readBy(id, t))
 		if guarded(id) {
 			in.read(e.cells.get(CheckTimeouts, t))
@@ -317,11 +328,17 @@ func (e *Engine) addInstance(now Boot, s *ruleState, t Target) {
 // dropInstance removes an instance.
 func (e *Engine) dropInstance(k instanceKey, in *instance) {
 	in.dead = true
+	if in.onTrial && in.rung().Do.Op == "evict" {
+		in.shared.turn.provenUntil = e.now + provenFor // the copy has left, as it should
+	}
 	e.agenda.heap.set(in, never)
 	delete(e.rules.instances, k)
 	for _, c := range in.view.cells {
 		c.readers = slices.DeleteFunc(c.readers, func(o *instance) bool { return o == in })
 		c.edgeReaders = slices.DeleteFunc(c.edgeReaders, func(o *instance) bool { return o == in })
+		if c.id == OutputMatches && len(c.readers) == 0 {
+			delete(e.cells, cellKey{c.id, c.target})
+		}
 	}
 	e.guard.peerReaders = slices.DeleteFunc(e.guard.peerReaders, func(o *instance) bool { return o == in })
 	e.agenda.wanting = slices.DeleteFunc(e.agenda.wanting, func(o *instance) bool { return o == in })

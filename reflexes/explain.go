@@ -66,6 +66,9 @@ func (in *instance) explain(now Boot) Explanation {
 	}
 	if in.wantsToAct() && in.refused != ReasonNone {
 		x.Why, x.Retry = in.refused.String(), max(in.retry-now, 0)
+		if in.refused == ReasonCorrelated {
+			x.Why += " (" + in.lacks + ")"
+		}
 	}
 	if in.state == StateOff {
 		x.Why = ReasonNoEffect.String()
@@ -103,7 +106,7 @@ func (e *Engine) Known(now Boot, id VarID) []Seen {
 		if c.expired(now) {
 			v = Value{}
 		}
-		out = append(out, Seen{id, k.t, v, now - c.at})
+		out = append(out, Seen{id, subjectOf(id, k.t), v, now - c.at})
 	}
 	slices.SortFunc(out, func(a, b Seen) int { return cmp.Compare(a.Target.Name, b.Target.Name) })
 	return out

@@ -49,12 +49,20 @@ type instance struct {
 
 	refused    Reason
 	retry      Boot   // when a refused action is tried again
-	lacks      string // why no token is held
+	lacks      string // the detail of the refusal
 	times      int    // refusals for that reason since the last was emitted
 	reportedAt Boot
 	calledAt   Boot
 	observed   dryRun // the last dry run emitted in this incident
 	passed     Boot   // when an edge skipped for its chain was last reported
+
+	blockedSince Boot   // since when it wants to act and may not; unset if it is not blocked
+	blockedBy    Reason // the last reason for that
+
+	onTrial    bool // it has taken an action that takes turns, and that has not helped yet
+	lastFailed bool // its last action ended with an error
+	absent     bool // its last action had nothing to act on
+	resumed    bool // it wanted to act when the last agent ended, and has not acted since
 }
 
 // dryRun is the action that a rule would have taken if it were not observing or staged.
@@ -83,6 +91,9 @@ func (in *instance) enter(now Boot, s State) {
 	if in.state != s {
 		in.state, in.since = s, now
 	}
+	if s == StateInactive || s == StateCooling {
+		in.blockedSince, in.resumed = unset, false
+	}
 }
 
 // active reports whether the rule has fired and has not cleared.
@@ -90,6 +101,8 @@ func (in *instance) active() bool { return in.state >= StateFiring }
 
 // wantsToAct reports whether the rule would act now if permitted.
 func (in *instance) wantsToAct() bool { return in.state == StateFiring || in.state == StateExhausted }
+
+func (in *instance) conditionHolds() bool { return in.truth == expr.True }
 
 // deadline returns when the instance needs evaluation even without new facts.
 func (in *instance) deadline(now Boot) Boot {

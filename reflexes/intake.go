@@ -18,13 +18,17 @@ func (e *Engine) applyFact(now Boot, f *Fact) {
 		e.stats.Refused++
 		return
 	}
-	if !value.Known() && !e.targets.known[f.Target] {
+	subject := subjectOf(f.Var, f.Target)
+	if !value.Known() && !e.targets.known[subject] {
 		return // the target is already forgotten
 	}
 	at := min(f.At, now)
-	e.addTarget(now, f.Target)
+	e.addTarget(now, subject)
 	c := e.cells[cellKey{f.Var, f.Target}]
 	if c == nil {
+		if f.Var == OutputMatches {
+			return // no rule has this pattern
+		}
 		if len(e.cells) >= maxCells {
 			e.stats.Refused++
 			return

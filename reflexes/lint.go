@@ -85,7 +85,7 @@ func (l *linter) matchAll() {
 	for i := range r.Rungs {
 		rung := &r.Rungs[i]
 		switch {
-		case !rung.op.onApp:
+		case !rung.op.onApp, rung.unit != "":
 		case strings.Contains(rung.Do.Target, "*"):
 			l.add(LintMatchAll, true, r.actPath(rung), fmt.Sprintf("%s names no single target", rung), "name the app or the copy; a pattern belongs into scope")
 		case rung.app == "" && !rung.revives && strings.Trim(r.pattern, "*") == "":
@@ -193,6 +193,9 @@ func (l *linter) selfTrigger() {
 
 // actsOnOwn reports whether a step acts on the rule's own target.
 func (r *Rule) actsOnOwn(g *Rung) bool {
+	if g.unit != "" {
+		return r.Scope == ScopeUnit && matches(r.pattern, g.unit)
+	}
 	return g.app == "" || r.Scope != ScopeHost && matches(r.pattern, g.app) || r.Scope == ScopeCopy && strings.HasPrefix(g.app+"/", r.pattern+"/")
 }
 
@@ -298,6 +301,9 @@ func meets(a *Rule, x *Rung, b *Rule, y *Rung) bool {
 
 // object returns the pattern of a step's targets, and whether they are units.
 func (r *Rule) object(g *Rung) (pattern string, unit bool) {
+	if g.unit != "" {
+		return g.unit, true
+	}
 	if g.app != "" {
 		return g.app, false
 	}

@@ -1,7 +1,6 @@
 package reflexes
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -312,9 +311,10 @@ func (m *machine) judgeEffect(now Boot, in *instance) {
 // and notifications do, so an incident is notified only once.
 func (in *instance) lasting() bool { return in.state == StateCooling && in.lasts }
 
-// alerts reports whether the current step only notifies about a level.
+// alerts reports whether the current step only notifies about a level. So does a last step whose
+// action has nothing to act on.
 func (in *instance) alerts() bool {
-	return len(in.rule.edges) == 0 && in.rung().op.class == ClassTell
+	return len(in.rule.edges) == 0 && (in.rung().op.class == ClassTell || in.absent && in.step == len(in.rule.Rungs)-1)
 }
 
 func (m *machine) fireAgain(now Boot, in *instance) {
@@ -342,7 +342,8 @@ func (m *machine) countNoEffect(now Boot, in *instance) {
 		in.step++
 		in.tries = 0
 	case rung.revives, rung.op.leased, rung.op.class == ClassTell: // they disturb nothing
-	case slices.Equal(in.rule.edges, []VarID{SenseCount}): // the next change of a file, or event, is no sign that the action failed
+	case in.absent: // nothing was tried
+	case in.rule.firesOnEachEvent(): // the next change of a file, or event, is no sign that the action failed
 	default:
 		in.edges = 0
 		in.enter(now, StateOff)
@@ -365,5 +366,6 @@ func (m *machine) reset(now Boot, in *instance) {
 	in.enter(now, StateInactive)
 	in.resetSteps()
 	in.held, in.edges, in.refused, in.acted = 0, 0, ReasonNone, unset
+	in.onTrial, in.shared.turn.awaited = false, nil
 	m.agenda.mark(in)
 }

@@ -35,7 +35,7 @@ func Unknown(rules []*Rule, mesh Declared) (found []Finding) {
 			look("scope", "sense", r.pattern, mesh.Senses)
 		}
 		for i := range r.Rungs {
-			if rung := &r.Rungs[i]; rung.op.onApp && !r.OnUnit(rung) {
+			if rung := &r.Rungs[i]; rung.op.onApp && r.UnitOf(rung) == "" {
 				look(r.actPath(rung), "app", rung.app, mesh.Apps)
 			}
 		}

@@ -24,6 +24,11 @@ type Authority struct {
 	Staged     string   // for class B: why the rule is not in force on this host now; empty if it is
 	Scarce     bool     // acting would leave too few ready copies
 	Listening  bool     // for an action that takes a ready copy: other hosts may be about to announce that they take one too
+	Absent     bool     // the action is on an app or a copy that this host does not have
+	Repair     bool     // for class B: the host has consented to the action as a local repair, which needs no leader
+
+	Others      []HostPhase // of the rule, on the other hosts that have announced one
+	JustStarted bool        // this agent may not have heard all phases yet
 }
 
 // Act is a permitted action. It is already recorded and charged to the limits, whether
@@ -41,6 +46,7 @@ type Act struct {
 	Chain   string // chain for the action's effects: the rules that led to it, then its own
 	Sensed  Boot   // when the triggering fact was seen
 	Facts   []Fact
+	Absent  bool // see Authority.Absent; only Tell is to be done
 }
 
 // proposed is a placeholder for the ID of an action that is not permitted yet.
@@ -52,9 +58,6 @@ func (e *Engine) propose(now Boot, in *instance) {
 		return
 	}
 	rung := in.rung()
-	if rung.op.class != ClassTell && !rung.revives {
-		e.safeguards.notePending(now, in.shared)
-	}
 	ts := e.targets.state(rung.targetFor(in.target))
 	in.on = ts
 	if len(in.rule.edges) == 0 || in.refused == ReasonNone {
@@ -76,6 +79,7 @@ func (e *Engine) propose(now Boot, in *instance) {
 	e.firings = append(e.firings, Firing{
 		Rule: in.rule.Name, Target: in.target, On: ts.target, Rung: rung, Class: rung.op.class,
 		Facts: in.view.seen, Sensed: in.view.sensed, Stage: in.shared.stage.ID, Dry: in.dry(), id: in.id, in: in,
+		Held: in.shared.turn.held && !in.shared.turn.granted, Awaited: in.shared.turn.awaited,
 	})
 }
 
@@ -95,14 +99,24 @@ func (e *Engine) Permit(now Boot, f Firing, a Authority) (Act, bool) {
 	if r == ReasonNone {
 		r, retry = e.safeguards.checkLocal(now, in, ts)
 	}
+
 	staged := in.staged()
 	if staged == "" && rung.op.class == ClassB {
 		staged = a.Staged
 	}
+	in.absent = a.Absent
 	switch {
 	case r == ReasonNone && staged != "":
 		r, in.lacks = ReasonStaged, staged
-	case r == ReasonNone:
+		if rung.takesTurns() && !a.Absent {
+			e.safeguards.notePending(now, in.shared) // so that the hosts of the first stages take turns
+		}
+	case r == ReasonNone && a.Absent && len(rung.Tell) == 0 && !in.rule.Observe:
+		e.machine.skip(now, in)
+		e.evaluate(now)
+		return Act{}, false
+	case r == ReasonNone && !a.Absent:
+		e.machine.endTrialIfHelped(now, in)
 		r = e.safeguards.checkMesh(now, in, a)
 		retry = now + time.Second
 		switch r {
@@ -112,6 +126,7 @@ func (e *Engine) Permit(now Boot, f Firing, a Authority) (Act, bool) {
 			in.lacks = a.Lacks
 		}
 	}
+
 	switch {
 	case in.rule.Observe, staged != "":
 		e.machine.observe(now, in, r)
@@ -166,7 +181,7 @@ func (e *Engine) start(now Boot, in *instance, ts *targetState, rung *Rung) Act 
 		Action: rung.text, Rung: in.step, Durable: rung.op.durable, Revives: rung.revives, Leased: rung.op.leased, Facts: in.view.seen,
 	}
 	rec.Chain = e.journal.chain(in.cause(now))
-	before := undo{edges: in.edges, refused: in.refused, times: in.times, streak: ts.streak, ready: ts.ready, acted: ts.acted, healthy: ts.healthy}
+	before := undo{onTrial: in.onTrial, edges: in.edges, refused: in.refused, times: in.times, streak: ts.streak, ready: ts.ready, acted: ts.acted, healthy: ts.healthy}
 	e.safeguards.charge(now, in.shared, ts, rung)
 	if rung.occupies() {
 		ts.acting, ts.by = e.lastAction, in
@@ -174,18 +189,21 @@ func (e *Engine) start(now Boot, in *instance, ts *targetState, rung *Rung) Act 
 	e.journal.add(e.flights.add(flight{intent: rec, sensed: in.view.sensed, in: in, ts: ts, before: before}))
 	in.id, in.edges, in.checked = 0, 0, false
 	in.lasts = false
+	if rung.takesTurns() && !in.absent {
+		in.onTrial, in.shared.turn.granted = true, in.shared.turn.joined && now >= in.shared.turn.provenUntil
+	}
 	in.refused, in.times, in.retry = ReasonNone, 0, 0
 	in.enter(now, StateActing)
 	e.outbox.emit(Outcome{Kind: Fired, Rule: in.rule.Name, Target: in.target, Action: rung.text, Act: e.lastAction, At: now, Sensed: in.view.sensed, Facts: in.view.seen})
 	return Act{
 		ID: e.lastAction, Rule: in.rule.Name, Target: in.target, On: ts.target, Tell: rung.Tell, Do: rung.Do,
 		Class: rung.op.class, Durable: rung.op.durable, Stage: in.shared.stage.ID, Sensed: in.view.sensed, Facts: in.view.seen,
-		Chain: rec.Through(),
+		Chain: rec.Through(), Absent: in.absent,
 	}
 }
 
 // Wants returns the rules that took or wanted a disruptive action on this host within
-// the last minute. Hosts exchange these lists to detect a common cause.
+// the last minute. Hosts exchange these lists to learn that a rule holds on many of them.
 func (e *Engine) Wants(now Boot) []string {
 	var out []string
 	for _, s := range e.rules.list {

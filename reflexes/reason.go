@@ -23,7 +23,7 @@ const (
 	ReasonNoEffect           // actions brought no improvement
 	ReasonFrozen             // the mesh, or the app, is frozen
 	ReasonDoubt              // self-doubt after a pause of this host
-	ReasonCorrelated         // the same rule fires on other hosts
+	ReasonCorrelated         // the same rule fires on many hosts, and its action has not helped
 	ReasonGate               // too many hosts look unhealthy
 	ReasonDeadMan            // no leader can be asked for a permit
 	ReasonTokens             // the leader has denied the permit
@@ -40,6 +40,8 @@ const (
 	ReasonListening          // other hosts may be about to say that they want the same
 	ReasonStaged             // the rule is new, or was changed, and not in force on this host
 	ReasonNotDone            // it was permitted, but blocked afterwards
+	ReasonTurn               // the same rule fires on many hosts, and others act first
+	ReasonAbsent             // the app of the action has no copy on this host
 )
 
 var reasonTexts = [...]string{
@@ -76,6 +78,8 @@ var reasonTexts = [...]string{
 	ReasonStaged:      "not yet in force on this host",
 	ReasonNeedless:    "the action is already done or under way",
 	ReasonNotDone:     "it could not be done",
+	ReasonTurn:        "the same rule fires on other hosts, which act first",
+	ReasonAbsent:      "this host has nothing to act on",
 }
 
 // String returns the reason for people.

@@ -12,6 +12,7 @@ func (m *machine) refuse(now Boot, in *instance, r Reason, retry Boot) {
 		m.wouldRefuse(now, in, r)
 		return
 	}
+	in.noteBlocked(now, r)
 	if r == ReasonAsking || r == ReasonListening {
 		if !in.awaitsLeader() {
 			in.refused, in.reportedAt = r, unset
@@ -44,7 +45,7 @@ func (m *machine) refuse(now Boot, in *instance, r Reason, retry Boot) {
 			o.Detail = ts.by.rule.Name
 		}
 	}
-	if r == ReasonTokens || r == ReasonDeadMan || r == ReasonLease {
+	if r == ReasonTokens || r == ReasonDeadMan || r == ReasonLease || r == ReasonCorrelated {
 		o.Detail = in.lacks
 	}
 	m.outbox.emit(o)
@@ -76,6 +77,19 @@ func (m *machine) observe(now Boot, in *instance, r Reason) {
 		in.shared.spent.spend(l, now)
 	}
 	in.edges, in.checked, in.lasts, in.acted = 0, true, false, now
+	in.enter(now, StateCooling)
+	m.agenda.mark(in)
+}
+
+// skip passes over an action that has nothing to act on. The rule goes through its steps at the usual
+// pace, so that a later step still comes. Nothing is charged, and the outcome is emitted once.
+func (m *machine) skip(now Boot, in *instance) {
+	in.release()
+	if in.refused != ReasonAbsent {
+		m.outbox.emit(Outcome{Kind: Suppressed, Reason: ReasonAbsent, Rule: in.rule.Name, Target: in.target, Action: in.rung().text, At: now, Facts: in.view.seen})
+	}
+	in.refused, in.acted, in.edges = ReasonAbsent, now, 0
+	in.checked, in.lasts, in.onTrial = len(in.rule.edges) > 0, false, false
 	in.enter(now, StateCooling)
 	m.agenda.mark(in)
 }

@@ -180,13 +180,22 @@ func (p *player) until(at Boot) {
 func (p *player) step(facts []Fact) {
 	now := p.now - p.offset
 	shifted := slices.Clone(facts)
+	for _, f := range facts { // a story counts the lines of a copy for all patterns at once
+		for _, r := range p.rules {
+			if f.Var == OutputMatches && r.source.Output != "" {
+				shifted = append(shifted, Fact{Var: f.Var, Target: r.OutputTarget(f.Target), Value: f.Value, At: f.At, Cause: f.Cause})
+			}
+		}
+	}
 	for i := range shifted {
 		shifted[i].At -= p.offset
 	}
 	firings, _ := p.engine.Step(now, shifted)
 	for _, f := range firings {
 		a := p.auth
-		a.SameRule = p.others[f.Rule]
+		if a.SameRule = p.others[f.Rule]; a.SameRule >= manyHosts {
+			a.Others = []HostPhase{{Host: "h2", Phase: PhaseFailed}}
+		}
 		a.Permitted, a.NoToken = p.leader.permits(p.now)
 		a.Leased = true
 		if act, ok := p.engine.Permit(now, f, a); ok {

@@ -35,6 +35,7 @@ type undo struct {
 	edges                 int64
 	times                 int
 	refused               Reason
+	onTrial               bool
 	streak                int
 	ready, acted, healthy Boot
 }
@@ -105,7 +106,7 @@ func (e *Engine) end(now Boot, act ActID, r Result, detail string) {
 	if in == nil {
 		return
 	}
-	in.acted = now
+	in.acted, in.lastFailed = now, r == Failed
 	in.enter(now, StateCooling)
 	if in.lasts = ok && (in.rung().op.leased || in.alerts()); in.lasts { // no improvement is expected of it
 		in.tries = 0
@@ -130,7 +131,7 @@ func (e *Engine) heldBack(now Boot, f *flight, r Result, detail string) {
 	if in := f.in; in != nil {
 		in.shared.spent.giveBack(rec.At)
 		in.enter(now, StateFiring)
-		in.checked = true
+		in.checked, in.onTrial = true, f.before.onTrial
 		if r == Denied { // the rule fires again at once, and Permit emits the reason
 			b := f.before
 			in.edges, in.times, in.refused = max(in.edges, b.edges), b.times, cmp.Or(b.refused, ReasonAsking)
@@ -143,6 +144,7 @@ func (e *Engine) heldBack(now Boot, f *flight, r Result, detail string) {
 			return
 		}
 		in.refused, in.reportedAt = ReasonNotDone, now
+		in.noteBlocked(now, ReasonNotDone)
 		in.retry = max(now+settle, now+min(in.rule.cooldown, maxBackoff), f.ts.ready)
 		o.Retry = in.retry
 		e.agenda.mark(in)

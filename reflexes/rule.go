@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
 )
 
 // Rule is a compiled reflex. It is immutable.
@@ -90,6 +91,7 @@ func (c *Compiler) Compile(r intent.Reflex, app string) (*Rule, error) {
 	slices.Sort(b.rule.reads)
 	b.scope(r.Scope)
 	b.edges()
+	b.output()
 	b.actions()
 	b.caps(r)
 	if b.problems != nil {
@@ -256,31 +258,32 @@ func (b *builder) edges() {
 	}
 }
 
-// OnUnit reports whether a step acts on the unit that the rule is about.
-func (r *Rule) OnUnit(rung *Rung) bool {
-	return r.Scope == ScopeUnit && rung.op.onApp && rung.Do.Op != "evict" && rung.Do.Target == ""
+// UnitOf returns the systemd unit that a step acts on, or "": the one that the action names, or else
+// the one that the rule is about.
+func (r *Rule) UnitOf(rung *Rung) string {
+	if rung.unit == "" && r.Scope == ScopeUnit && rung.op.onApp && rung.Do.Op != "evict" && rung.Do.Target == "" {
+		return r.pattern
+	}
+	return rung.unit
 }
 
-// Unit returns the unit of systemd on which the rule may act, and by which
-// operations; empty: none.
-func (r *Rule) Unit() (unit string, ops []string) {
-	for i := range r.Rungs {
-		if rung := &r.Rungs[i]; r.OnUnit(rung) {
-			unit, ops = r.pattern, append(ops, rung.Do.Op)
-		}
-	}
-	return unit, ops
-}
+// firesOnEachEvent reports whether the rule answers each change of a file or event of a sense.
+func (r *Rule) firesOnEachEvent() bool { return len(r.edges) == 1 && r.edges[0] == SenseCount }
 
 // actions sets the target and the class of each step.
 func (b *builder) actions() {
 	r := b.rule
 	for i := range r.Rungs {
 		rung := &r.Rungs[i]
-		if r.OnUnit(rung) {
+		rung.unit, _ = rung.Do.Unit()
+		if unit := r.UnitOf(rung); unit != "" {
 			// A unit is not a copy, and its dependents are unknown.
 			rung.op.class, rung.op.durable = ClassB, true
-			if strings.Contains(r.pattern, "*") {
+			if rung.unit != "" {
+				if err := hostconfig.CheckUnits([]string{unit}); err != nil {
+					b.fail(r.actPath(rung)+".target", "%v", err)
+				}
+			} else if strings.Contains(unit, "*") {
 				b.fail(r.actPath(rung), "%s() of a unit needs its name, as in scope = \"unit:nginx.service\"", rung.Do.Op)
 			}
 		}
@@ -289,7 +292,7 @@ func (b *builder) actions() {
 		}
 		r.class = max(r.class, rung.op.class)
 		b.meshWide(rung)
-		if !rung.op.onApp {
+		if !rung.op.onApp || rung.unit != "" {
 			continue
 		}
 		path := r.actPath(rung) + ".target"

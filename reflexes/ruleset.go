@@ -15,6 +15,8 @@ type ruleState struct {
 	wanted Boot // when an instance last wanted a disruptive action; unset if never
 	since  Boot // since when it has wanted one, ignoring breaks under a minute
 	shown  Boot // when that was last announced to other hosts; unset if never
+	loaded Boot // when this engine got the rule
+	turn   turn
 	gone   bool
 	why    string // why this host cannot run it; "" if it can
 	stage  Staging

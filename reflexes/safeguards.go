@@ -67,13 +67,45 @@ func (sg *safeguards) checkMesh(now Boot, in *instance, a Authority) Reason {
 		return ReasonFrozen
 	case rung.revives:
 		return ReasonNone // nothing that runs is disturbed
-	case a.SameRule >= correlated && !rung.op.leased:
-		return ReasonCorrelated
-	case a.Scarce:
+	case rung.op.leased:
+		return sg.checkMeshWide(now, in, a)
+	}
+
+	// A dry run reports what would block it, and keeps no other host waiting.
+	turn := &in.shared.turn
+	if !in.rule.Observe && !a.Needless {
+		sg.notePending(now, in.shared)
+	}
+	turn.hear(in, a.Others, a.SameRule)
+	if why := turn.checkCommonCause(in, a.Others); why != ReasonNone && !a.Needless {
+		return why
+	}
+	if a.Scarce {
 		return ReasonDisruption
-	case a.Listening:
+	}
+	if rung.op.class == ClassB {
+		if why := sg.checkMeshWide(now, in, a); why != ReasonNone {
+			return why
+		}
+	}
+	if in.rule.Observe {
+		return ReasonNone
+	}
+
+	if why := turn.checkQueue(now, in, a); why != ReasonNone {
+		return why
+	}
+	if a.Listening || rung.op.class == ClassB && now < in.shared.since+listen {
 		return ReasonListening
-	case rung.op.class == ClassA:
+	}
+	return ReasonNone
+}
+
+// checkMeshWide checks self-doubt, the failure gate, and the permit or the lease. A local repair needs
+// none of them: it must work on a host that is cut off.
+func (sg *safeguards) checkMeshWide(now Boot, in *instance, a Authority) Reason {
+	switch {
+	case a.Repair:
 		return ReasonNone
 	case now < sg.guard.doubtUntil && !in.needsOnlyLease():
 		return ReasonDoubt
@@ -83,11 +115,10 @@ func (sg *safeguards) checkMesh(now Boot, in *instance, a Authority) Reason {
 		return ReasonNeedless
 	case in.rule.Observe:
 		return ReasonNone // a dry run needs no permit
-	case rung.op.leased:
+	case in.rung().op.leased:
 		return sg.checkLease(a)
-	}
-	if now < in.shared.since+listen {
-		return ReasonListening
+	case now < in.shared.since+listen:
+		return ReasonNone // checkMesh listens first; a leader may answer by then
 	}
 	return checkPermit(a)
 }
@@ -113,8 +144,7 @@ func (sg *safeguards) checkLease(a Authority) Reason {
 	return ReasonLease
 }
 
-// checkPermit checks whether a mesh-wide action may ask for its permit. It comes last, so that
-// no permit is requested in vain.
+// checkPermit checks whether a mesh-wide action may ask for its permit.
 func checkPermit(a Authority) Reason {
 	switch {
 	case a.Permitted:

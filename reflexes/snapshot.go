@@ -315,6 +315,8 @@ func (e *Engine) carryInstance(in *instance, now Boot) {
 	if in.active() || in.acted != unset {
 		in.on = e.targets.state(in.rung().targetFor(in.target))
 	}
+	in.resumed = in.wantsToAct() && in.rung().takesTurns()
+	in.onTrial = in.rule.Rungs[0].takesTurns() && !in.dry() && (!in.checked || in.tries > 0 || in.step > 0) && in.acted != unset
 	switch in.state {
 	case StatePending:
 		in.held = min(in.held, in.rule.for_)

@@ -71,23 +71,23 @@ func TestUnitsReachFurther(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if name, ops := r.Unit(); r.Class() != ClassB || name != "nginx.service" || len(ops) != 1 || ops[0] != "restart" || !r.Rungs[0].op.durable {
-		t.Errorf("class %s, %s of unit %q, durable %v", r.Class(), ops, name, r.Rungs[0].op.durable)
+	if name := r.UnitOf(&r.Rungs[0]); r.Class() != ClassB || name != "nginx.service" || r.Rungs[0].Do.Op != "restart" || !r.Rungs[0].op.durable {
+		t.Errorf("class %s, %s of unit %q, durable %v", r.Class(), &r.Rungs[0], name, r.Rungs[0].op.durable)
 	}
 	for _, do := range []intent.Action{{Op: "stop"}, {Op: "signal", Args: map[string]string{"signal": "SIGHUP"}}} {
 		r, err := c.Compile(unit("unit:nginx.service", do), "")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if name, ops := r.Unit(); r.Class() != ClassB || name != "nginx.service" || ops[0] != do.Op || !r.Rungs[0].op.durable {
-			t.Errorf("class %s, %s of unit %q", r.Class(), ops, name)
+		if name := r.UnitOf(&r.Rungs[0]); r.Class() != ClassB || name != "nginx.service" || r.Rungs[0].Do.Op != do.Op || !r.Rungs[0].op.durable {
+			t.Errorf("class %s, %s of unit %q", r.Class(), &r.Rungs[0], name)
 		}
 	}
 	if on := r.Rungs[0].targetFor(Target{ScopeUnit, "nginx.service"}); on.Scope != ScopeUnit || on.Name != "nginx.service" {
 		t.Errorf("it acts on %s", on)
 	}
 	r, err = c.Compile(unit("unit:nginx.service", intent.Action{Op: "restart", Target: "web"}), "")
-	if name, _ := r.Unit(); err != nil || r.Class() != ClassA || name != "" {
+	if name := r.UnitOf(&r.Rungs[0]); err != nil || r.Class() != ClassA || name != "" {
 		t.Errorf("the restart of an app because of a unit: %v, %+v", err, r)
 	}
 	bare := unit("unit:nginx.service", restart)

@@ -70,6 +70,9 @@ const (
 	OOMCount10m
 	CheckFailures
 	CheckTimeouts
+	OutputMatches
+	RequestsFailed
+	RequestsFailedRatio
 	LinkUp
 	LinkAddresses
 	LinkDefault
@@ -225,6 +228,12 @@ var table = [...]Var{
 		Doc: "failures in a row of the check that fails longest; 0 when all pass"},
 	CheckTimeouts: {Name: "check.timeouts", Type: expr.IntType, Scope: ScopeCopy, Source: "checks",
 		Doc: "timeouts in a row at the end of those failures"},
+	OutputMatches: {Name: "output.matches_1m", Type: expr.IntType, Unit: "lines", Scope: ScopeCopy, Source: "stdout, stderr", MaxAge: 5 * time.Second,
+		Doc: "lines of its output within a minute that match the rule's `output`"},
+	RequestsFailed: {Name: "requests.failed_1m", Type: expr.IntType, Unit: "requests", Scope: ScopeCopy, Source: "ingress", MaxAge: 20 * time.Second,
+		Doc: "requests through a route within a minute that ended with status 5xx, or whose client gave up after a second or more"},
+	RequestsFailedRatio: {Name: "requests.failed_ratio", Type: expr.FloatType, Unit: "ratio", Scope: ScopeCopy, Source: "ingress", MaxAge: 20 * time.Second,
+		Doc: "the same, as a share of all its requests in that minute; 0 without requests"},
 	LinkUp: {Name: "link.up", Type: expr.BoolType, Scope: ScopeLink, Source: "rtnetlink",
 		Doc: "the link is up and has a carrier"},
 	LinkAddresses: {Name: "link.addresses", Type: expr.IntType, Scope: ScopeLink, Source: "rtnetlink",
@@ -246,7 +255,7 @@ var table = [...]Var{
 	DiskFullIn: {Name: "disk.full_in_seconds", Type: expr.FloatType, Unit: "seconds", Scope: ScopeDisk, Source: "statfs", MaxAge: 30 * time.Second,
 		Doc: "when it will be full at the pace of the last five minutes; 1e9 if it does not fill"},
 	DiskReadOnly: {Name: "disk.read_only", Type: expr.BoolType, Scope: ScopeDisk, Source: "statfs", MaxAge: 15 * time.Second,
-		Doc: "it is mounted, or was remounted, read-only"},
+		Doc: "it is mounted read-only, or the kernel has stopped its writes after an error"},
 	DiskBusy: {Name: "disk.busy_ratio", Type: expr.FloatType, Unit: "ratio", Scope: ScopeDisk, Source: "/proc/diskstats", MaxAge: 5 * time.Second,
 		Doc: "share of the last second in which its device was busy; Unknown without a device"},
 	UnitState: {Name: "unit.state", Type: expr.StringType, Scope: ScopeUnit, Source: "systemd",

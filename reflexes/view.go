@@ -72,7 +72,7 @@ func (w *view) remember(now Boot) {
 		if !v.Known() && c.id.Info().With != 0 {
 			continue
 		}
-		w.seen = append(w.seen, Fact{Var: c.id, Target: c.target, Value: v, At: c.at, Cause: c.cause})
+		w.seen = append(w.seen, Fact{Var: c.id, Target: subjectOf(c.id, c.target), Value: v, At: c.at, Cause: c.cause})
 		w.sensed = max(w.sensed, c.at)
 	}
 }

@@ -165,6 +165,9 @@ type Host struct {
 	Data []topology.AppData `json:"data,omitempty"`
 
 	Stale bool `json:"stale,omitempty"` // no leader gave this answer; see Leaderless
+
+	// Reflexes lists the reflexes that need a person on this host.
+	Reflexes []ReflexTrouble `json:"reflexes,omitempty"`
 }
 
 // HostSettings says where a host has the keys from that a host block can set.
@@ -478,6 +481,8 @@ type Report struct {
 	Failing []FailingReport `json:"failing,omitempty"`
 
 	KindedNotes []Note `json:"kinded_notes,omitempty"` // Notes with their kinds
+
+	Reflexes []ReflexTrouble `json:"reflexes,omitempty"` // that need a person
 
 	HostPaths topology.HostPaths  `json:"host_paths,omitempty"` // of its configuration
 	Paths     []topology.HostPath `json:"paths,omitempty"`      // those of the last ReportAck.Paths

@@ -205,6 +205,7 @@ func sameReport(a, b api.Report) bool {
 		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) && slices.EqualFunc(a.Backups, b.Backups, sameBackup) && sameMaintenance(a.Maintenance, b.Maintenance) &&
 		(a.Settings == nil || b.Settings == nil || a.Settings.Given == b.Settings.Given) &&
 		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Lineages, b.Lineages) && slices.Equal(a.Rests, b.Rests) && len(a.Kept) == len(b.Kept) && len(a.Failing) == len(b.Failing) &&
+		slices.Equal(a.Reflexes, b.Reflexes) &&
 		slices.EqualFunc(a.Trials, b.Trials, func(x, y api.TrialReport) bool { return x.Errors == y.Errors }) &&
 		slices.EqualFunc(a.Copies, b.Copies, func(x, y api.CopyReport) bool {
 			x.ReadyMS, x.AgeMS, x.UnreadyMS, x.BestMS = 0, 0, 0, 0

@@ -65,7 +65,12 @@ func (c *addressClaims) addressDevice(addr netip.Addr) (string, error) {
 }
 
 // check returns why reflexes may not claim the address on this host, or nil.
-func (c *addressClaims) check(_ *reflexes.Rule, do intent.Action) error {
+func (c *addressClaims) check(_ *reflexes.Rule, step *reflexes.Rung) error {
+	return c.mayClaim(step.Do)
+}
+
+// mayClaim returns why this host cannot take the address of an action over, or nil.
+func (c *addressClaims) mayClaim(do intent.Action) error {
 	a, err := do.Address()
 	if err == nil {
 		_, err = c.addressDevice(a.Addr())
@@ -129,7 +134,7 @@ func (c *addressClaims) want(f reflexes.Firing) {
 
 // claim takes an address over for the duration of the incident.
 func (c *addressClaims) claim(_ context.Context, o Order) (said string, err error) {
-	if err := c.check(nil, o.Do); err != nil {
+	if err := c.mayClaim(o.Do); err != nil {
 		return "", err
 	}
 	if err := c.staging.still(o, appOf(o.Target)); err != nil {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -113,8 +112,8 @@ func (c *copyActions) throttle(ctx context.Context, id workload.CopyID, o Order,
 	return c.throttles.begin(ctx, id, o)
 }
 
-func (c *copyActions) checkThrottle(_ *reflexes.Rule, do intent.Action) error {
-	return checkThrottle(do, c.copies.CanThrottle)
+func (c *copyActions) checkThrottle(_ *reflexes.Rule, step *reflexes.Rung) error {
+	return checkThrottle(step.Do, c.copies.CanThrottle)
 }
 
 // awaitReady waits until a copy is ready, so that the next is not restarted

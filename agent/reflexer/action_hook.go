@@ -40,6 +40,7 @@ type hooks struct {
 	self     *mesh.Self
 	freeze   Freeze
 	allowRun bool
+	repairs  localRepairs
 	source   hostconfig.Source
 	hookTag  string
 	requests *leaderRequests
@@ -48,8 +49,11 @@ type hooks struct {
 
 }
 
-func (x *hooks) check(*reflexes.Rule, intent.Action) error {
-	if !x.allowRun {
+func (x *hooks) check(_ *reflexes.Rule, step *reflexes.Rung) error { return x.mayRun(step.Do) }
+
+// mayRun returns why this host does not run a command, or nil. A local repair needs no allow_run.
+func (x *hooks) mayRun(do intent.Action) error {
+	if !x.allowRun && !x.repairs.coverCommand(do) {
 		return noRun(x.source)
 	}
 	return nil
@@ -57,8 +61,8 @@ func (x *hooks) check(*reflexes.Rule, intent.Action) error {
 
 // run runs the command of a run action and returns its output. The action's record is already on disk.
 func (x *hooks) run(ctx context.Context, o Order) (said string, err error) {
-	if !x.allowRun {
-		return "", noRun(x.source)
+	if err := x.mayRun(o.Do); err != nil {
+		return "", err
 	}
 	h, err := o.Do.Hook()
 	if err != nil {

@@ -29,13 +29,20 @@ type unitActions struct {
 	throttles *throttles
 
 	allowed []string
+	repairs localRepairs
 	source  hostconfig.Source
 }
 
-// mayOnUnit returns why reflexes may not do something to a unit of this host, or nil.
-func (u *unitActions) mayOnUnit(op, unit string) error {
-	if !slices.Contains(u.allowed, unit) {
-		return fmt.Errorf("this host does not let reflexes %s %s: it is not in reflex_units; %s", op, unit, u.source.Advice("*", "reflex_units", fmt.Sprintf("[%q]", unit)))
+// mayOnUnit returns why a reflex may not do something to a unit of this host, or nil. An action that
+// names the unit itself must be a local repair.
+func (u *unitActions) mayOnUnit(do intent.Action, unit string) error {
+	op, list := do.Op, fmt.Sprintf("[%q]", unit)
+	switch _, named := do.Unit(); {
+	case slices.Contains(u.repairs, unit):
+	case named:
+		return fmt.Errorf("this host does not let reflexes %s %s: it is not in local_repairs; %s", op, unit, u.source.Advice("*", "local_repairs", list))
+	case !slices.Contains(u.allowed, unit):
+		return fmt.Errorf("this host does not let reflexes %s %s: it is not in reflex_units; %s", op, unit, u.source.Advice("*", "reflex_units", list))
 	}
 	if (op == "signal" || op == "throttle") && !strings.HasSuffix(unit, ".service") {
 		return fmt.Errorf("%s %s: only a service has processes of its own", op, unit)
@@ -46,22 +53,22 @@ func (u *unitActions) mayOnUnit(op, unit string) error {
 	return nil
 }
 
-func (u *unitActions) check(r *reflexes.Rule, do intent.Action) error {
-	unit, _ := r.Unit()
-	return u.mayOnUnit(do.Op, unit)
+func (u *unitActions) check(r *reflexes.Rule, step *reflexes.Rung) error {
+	return u.mayOnUnit(step.Do, r.UnitOf(step))
 }
 
-func (u *unitActions) checkThrottle(r *reflexes.Rule, do intent.Action) error {
-	if err := u.check(r, do); err != nil {
+func (u *unitActions) checkThrottle(r *reflexes.Rule, step *reflexes.Rung) error {
+	if err := u.check(r, step); err != nil {
 		return err
 	}
-	return checkThrottle(do, systemd.CanThrottle) // whichever driver the copies have
+	return checkThrottle(step.Do, systemd.CanThrottle) // whichever driver the copies have
 }
 
-// permitted runs do on the unit of an order if this host and the leader allow it.
+// permitted runs do on the unit of an order if this host allows it, and the leader too unless it is a
+// local repair.
 func (u *unitActions) permitted(do func(context.Context, Order) error) func(context.Context, Order) (string, error) {
 	return func(ctx context.Context, o Order) (string, error) {
-		if err := u.mayOnUnit(o.Do.Op, o.On.Name); err != nil {
+		if err := u.mayOnUnit(o.Do, o.On.Name); err != nil {
 			return "", err
 		}
 		if err := u.requests.permitLocal(ctx, o); err != nil {

@@ -4,21 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
 // action is one operation that a rule can order.
 type action struct {
 	// check returns why this host cannot perform the step of a rule. Nil: every host can.
-	check func(*reflexes.Rule, intent.Action) error
+	check func(*reflexes.Rule, *reflexes.Rung) error
 	// do performs the action and returns its output.
 	do func(context.Context, Order) (output string, err error)
 	// alreadyDone reports whether the goal is met, so that no token is spent. It may be nil.
@@ -55,7 +52,9 @@ func actionTable(c *copyActions, u *unitActions, h *hooks, a *addressClaims, l *
 // actions checks the safeguards of a firing and performs its action.
 type actions struct {
 	self    *mesh.Self
-	pool    *gossip.Pool
+	copies  Copies
+	turns   *turns
+	repairs localRepairs
 	freeze  Freeze
 	history *copyHistory
 	staging *staging
@@ -79,8 +78,8 @@ func (x *actions) find(op string, onUnit bool) action {
 func (x *actions) check(r *reflexes.Rule) error {
 	for i := range r.Rungs {
 		step := &r.Rungs[i]
-		if check := x.find(step.Do.Op, r.OnUnit(step)).check; check != nil {
-			if err := check(r, step.Do); err != nil {
+		if check := x.find(step.Do.Op, r.UnitOf(step) != "").check; check != nil {
+			if err := check(r, step); err != nil {
 				return err
 			}
 		}
@@ -96,14 +95,26 @@ func (x *actions) authority(f reflexes.Firing) reflexes.Authority {
 	}
 	frozen, hard := x.freeze.View().Holds(app)
 	a := reflexes.Authority{Frozen: frozen, Hard: hard}
+	if f.Class == reflexes.ClassTell || f.Rung.Revives() {
+		return a // no lookup on the path from exit to restart
+	}
+
+	// An action on the rule's own target has that target here.
+	if f.On != f.Target && appOf(f.On) != "" && len(onHere(x.copies, f.On)) == 0 {
+		a.Absent = true
+		return a
+	}
 	if !frozen {
 		a.Scarce, a.Listening = x.budget.short(f)
 	}
-	if f.Class != reflexes.ClassTell && !f.Rung.Revives() {
-		a.SameRule = 1 + x.pool.PendingHosts(plainRule(f.Rule))
-	}
+	x.turns.describe(f, &a)
+
 	if f.Class == reflexes.ClassB {
-		a.Staged = x.staging.notInForce(reflexes.Version{Rule: f.Rule, Stage: f.Stage})
+		version := reflexes.Version{Rule: f.Rule, Stage: f.Stage}
+		a.Staged = x.staging.notInForce(version)
+		if a.Repair = x.repairs.cover(f.Rung.Do, f.On); a.Repair && a.Staged == "" && !f.Dry && !f.Held && !frozen {
+			x.staging.noteRepair(version) // the report leaves while the host listens for others
+		}
 		done := x.find(f.Rung.Do.Op, false).alreadyDone
 		a.GateShut, a.Needless = x.gate.shut(time.Now()), done != nil && done(f.On)
 		// A host that is cut off does not even ask: a request is recorded as an action, whose
@@ -122,6 +133,9 @@ func (x *actions) authority(f reflexes.Firing) reflexes.Authority {
 // supervisors, and the mesh through the leader.
 func (x *actions) act(ctx context.Context, o Order) (said string, err error) {
 	x.history.setEventID(o.ID, events.ActID(time.Now(), x.self.ID(), uint64(o.ID)))
+	if o.Absent {
+		return fmt.Sprintf("nothing of %s is on this host", o.On), nil
+	}
 	if o.Class == reflexes.ClassB {
 		if why := x.staging.notInForce(reflexes.Version{Rule: o.Rule, Stage: o.Stage}); why != "" {
 			return "", notDoneError{fmt.Errorf("it is not in force on this host any more (%s)", why)}
@@ -166,12 +180,3 @@ func (e notDoneError) Is(target error) bool { return target == ErrNotDone }
 
 // Unwrap returns the reason.
 func (e notDoneError) Unwrap() error { return e.error }
-
-// announce gossips which rules want to act here. Two versions of a rule are one
-// cause.
-func announce(pool *gossip.Pool, rules []string) {
-	for i := range rules {
-		rules[i] = plainRule(rules[i])
-	}
-	pool.AnnouncePending(slices.Compact(slices.Sorted(slices.Values(rules))))
-}

@@ -110,7 +110,9 @@ func (t *disruptionBudget) short(f reflexes.Firing) (scarce, listening bool) {
 	if len(ids) == 0 {
 		return false, false
 	}
-	return t.taking(ids[0], !f.Dry)
+	scarce, listening = t.taking(ids[0], !f.Dry && !f.Held)
+	// A host that gets its turn now has yet to announce that it wants the copy.
+	return scarce, listening || f.Held && readyHere(t.copies)[ids[0]] && t.shared(ids[0].App)
 }
 
 // takes reports whether an action ends running processes.

@@ -115,10 +115,10 @@ func means(t reflexes.Target, id workload.CopyID) bool {
 }
 
 // permitLocal gets the permit for a mesh-wide action that this host performs itself. It checks
-// freeze, stage and failure gate again after the answer.
+// freeze, stage and failure gate again after the answer. A local repair needs no permit.
 func (q *leaderRequests) permitLocal(ctx context.Context, o Order) error {
 	app := appOf(o.On)
-	if err := q.staging.still(o, app); err != nil {
+	if err := q.staging.still(o, app); err != nil || o.Repair {
 		return err
 	}
 	why := fmt.Sprintf("%s of %s by reflex %s", o.Do.Op, cmp.Or(o.Do.Target, o.On.Name), o.Rule)

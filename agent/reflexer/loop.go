@@ -18,6 +18,13 @@ import (
 // snapshotEvery is how often the engine's state goes to disk while it changes.
 const snapshotEvery = 5 * time.Second
 
+// The phases and troubles of the rules are reviewed soon after each firing or outcome, and then
+// regularly while time alone can change them. A review reads all instances, so one serves a burst.
+const (
+	reviewSoon  = 50 * time.Millisecond
+	reviewTurns = time.Second
+)
+
 // factSource is where facts come from: a *senses.Set.
 type factSource interface {
 	// Ready signals that there are facts to take.
@@ -28,7 +35,7 @@ type factSource interface {
 	NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID)
 }
 
-// loopConfig configures a loop. Disabled, Announce, Lease, Guard and Logger are optional.
+// loopConfig configures a loop. Disabled, Announce, Phase, Troubles, Lease, Guard and Logger are optional.
 type loopConfig struct {
 	Dir    string // for state and journal; created if missing
 	Host   string // seeds the jitter of back-offs
@@ -43,6 +50,10 @@ type loopConfig struct {
 	// Announce gossips which rules have a disruptive action pending here. It is called every ten
 	// seconds while any has, and must not block.
 	Announce func(rules []string)
+	// Phase gossips the progress of a rule here. It must not block.
+	Phase func(reflexes.Announcement)
+	// Troubles receives the rules that need a person, changed or not. It must not block.
+	Troubles func([]reflexes.Trouble)
 	// Lease is called once a second while an action needs only its lease, and must not block. Call
 	// Leased when the lease arrives. If it is nil, none does.
 	Lease func(f reflexes.Firing)
@@ -68,6 +79,7 @@ var (
 type Order struct {
 	reflexes.Act
 	Revives bool // see reflexes.Rung
+	Repair  bool // see reflexes.Authority
 }
 
 // outcome is an outcome of the engine, with details of its action.
@@ -92,6 +104,12 @@ func (c *loopConfig) validate() error {
 	}
 	if err := errors.Join(missing...); err != nil {
 		return fmt.Errorf("configure reflexes: %w", err)
+	}
+	if c.Phase == nil {
+		c.Phase = func(reflexes.Announcement) {}
+	}
+	if c.Troubles == nil {
+		c.Troubles = func([]reflexes.Trouble) {}
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
@@ -122,6 +140,8 @@ type loop struct {
 	stored  string // the last snapshot on disk, without its time
 	touched bool   // the state may have changed since the last snapshot
 	storing bool   // a snapshot is scheduled
+
+	eventful bool // a firing or an outcome has come since the last review
 
 	rules   []*reflexes.Rule // the last that were set; nil: none yet
 	rest    time.Duration    // the last pause after a panic with these rules; 0: none
@@ -217,7 +237,7 @@ func (r *loop) SetRules(rules []*reflexes.Rule) {
 func (r *loop) rule() {
 	r.engine.SetRules(r.now(), r.rules)
 	r.cfg.Senses.NeedFor(r.rules, guards(r.rules))
-	r.ruled, r.resting = true, false
+	r.ruled, r.resting, r.eventful = true, false, true
 	r.cfg.Guard.Report(partEngine, nil)
 }
 

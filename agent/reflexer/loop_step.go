@@ -68,12 +68,20 @@ func (r *loop) serve(ctx context.Context, disk *flusher) {
 	defer timer.Stop()
 	store := time.NewTimer(0)
 	defer store.Stop()
+	review, reviewIsSoon := time.NewTimer(time.Hour), false
+	defer review.Stop()
+
 	for ctx.Err() == nil {
 		r.setTimer(timer)
 		if r.touched && !r.storing {
 			r.storing = true
 			store.Reset(snapshotEvery)
 		}
+		if r.eventful && !reviewIsSoon {
+			reviewIsSoon = true
+			review.Reset(reviewSoon)
+		}
+
 		select {
 		case <-ctx.Done():
 		case <-r.bell:
@@ -92,12 +100,41 @@ func (r *loop) serve(ctx context.Context, disk *flusher) {
 			r.step(ctx)
 		case <-timer.C:
 			r.step(ctx)
+		case <-review.C:
+			reviewIsSoon = false
+			r.review(review)
 		case <-store.C:
 			r.touched, r.storing = false, false
+			r.review(review) // a variable that turns unknown has no outcome at once
+			reviewIsSoon = false
 			if data, changed := r.snapshot(); changed && disk.store(data) {
 				r.stored = withoutTime(data)
 			}
 		}
+	}
+}
+
+// review passes the phases and the troubles of the rules on, and sets the timer of the next review.
+func (r *loop) review(next *time.Timer) {
+	r.eventful = false
+	if !r.ruled {
+		return
+	}
+
+	due, takingTurns := r.engine.Announcements(r.now())
+	for _, a := range due {
+		r.cfg.Phase(a)
+	}
+	troubles, mayChange := r.engine.Troubles(r.now())
+	r.cfg.Troubles(troubles)
+
+	switch {
+	case takingTurns:
+		next.Reset(reviewTurns)
+	case mayChange:
+		next.Reset(pause.Tick(snapshotEvery))
+	default:
+		next.Stop()
 	}
 }
 
@@ -129,7 +166,7 @@ func (r *loop) answer() {
 	r.mu.Lock()
 	calls := len(r.wait)
 	r.mu.Unlock()
-	r.touched = true
+	r.touched, r.eventful = true, true
 	for range calls {
 		r.mu.Lock() // one at a time, so that a panic loses no other
 		f := r.wait[0]
@@ -162,14 +199,16 @@ func (r *loop) step(ctx context.Context) {
 // start, plus a flush for a durable action.
 func (r *loop) fire(ctx context.Context, f reflexes.Firing) {
 	now := r.now()
-	act, ok := r.engine.Permit(now, f, r.denial.restrict(f, r.cfg.Authority(f), now))
+	r.eventful = true
+	authority := r.denial.restrict(f, r.cfg.Authority(f), now)
+	act, ok := r.engine.Permit(now, f, authority)
 	if unleased := r.engine.Unleased(); !ok {
 		if unleased && r.cfg.Lease != nil {
 			r.cfg.Lease(f)
 		}
 		return
 	}
-	order := Order{Act: act, Revives: f.Rung.Revives()}
+	order := Order{Act: act, Revives: f.Rung.Revives(), Repair: authority.Repair}
 	order.Facts = slices.Clone(act.Facts) // the engine reuses its own
 	file, err := r.journal.append(r.engine.TakeRecords())
 	r.flights[act.ID] = flight{acted: r.now(), tells: act.Tell}
@@ -177,7 +216,7 @@ func (r *loop) fire(ctx context.Context, f reflexes.Firing) {
 		if err == nil && act.Durable {
 			err = r.journal.sync(file)
 		}
-		e := ended{act: act.ID, result: reflexes.NotDone, meshWide: f.Class == reflexes.ClassB && !f.Rung.Leased()}
+		e := ended{act: act.ID, result: reflexes.NotDone, meshWide: f.Class == reflexes.ClassB && !f.Rung.Leased() && !order.Repair}
 		if err != nil {
 			e.detail = "its record could not be written: " + err.Error()
 		} else {
@@ -248,6 +287,7 @@ func (r *loop) note() {
 		r.log.Warn("write the journal of reflexes", "error", err)
 	}
 	for _, o := range r.engine.TakeOutcomes() {
+		r.eventful = true
 		f := r.flights[o.Act]
 		r.cfg.Emit(outcome{Outcome: o, Acted: f.acted, Tells: f.tells})
 	}

@@ -72,9 +72,20 @@ func (s *ruleSet) NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID) {
 
 // reads reports whether a rule reads a variable.
 func (s *ruleSet) reads(id reflexes.VarID) bool {
+	rules, _ := s.readers(id)
+	return len(rules) > 0
+}
+
+// readers returns the rules that read one of the variables, and whether a user looks at all variables.
+func (s *ruleSet) readers(ids ...reflexes.VarID) (rules []*reflexes.Rule, watching bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.ruling, func(r *reflexes.Rule) bool { return slices.Contains(r.Reads(), id) })
+	for _, r := range s.ruling {
+		if slices.ContainsFunc(r.Reads(), func(id reflexes.VarID) bool { return slices.Contains(ids, id) }) {
+			rules = append(rules, r)
+		}
+	}
+	return rules, s.watching
 }
 
 // need passes the required variables to the senses. The caller holds mu.

@@ -26,6 +26,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/hook"
+	"github.com/ganglion-mesh/ganglion/workload/output"
 )
 
 const (
@@ -58,7 +59,12 @@ type Config struct {
 	AllowRun bool              // whether hooks and senses may run commands
 	Units    []string          // systemd units on which reflexes may act
 	Networks map[string]string // networks of which reflexes may claim addresses, with the interface
-	Source   hostconfig.Source // of these four
+	Repairs  []string          // command lines and units that need no leader
+	Source   hostconfig.Source // of these five
+
+	Output *output.Store // of the copies; nil if the driver keeps none
+	// Traffic reads the counts of this host's ingress.
+	Traffic func(context.Context) ([]api.Traffic, error)
 
 	Interfaces addresses.Kernel // in place of those of the kernel
 }
@@ -101,6 +107,8 @@ type Runtime struct {
 	claims     *addressClaims
 	actions    *actions
 	outcomes   *outcomes
+	turns      *turns
+	troubles   *troubleList
 }
 
 // New restores the state of an earlier run of the agent. It starts nothing.
@@ -108,10 +116,17 @@ func New(cfg Config) (_ *Runtime, err error) {
 	r := &Runtime{cfg: cfg, assigned: make(chan struct{}, 1), rules: &ruleSet{requested: map[string]senseRequest{}}}
 	r.history = &copyHistory{copies: map[string]*copyRecord{}, eventIDs: map[reflexes.ActID]string{}}
 	r.history.found(cfg.Assignments.Current().Assignments)
+	r.turns = &turns{pool: cfg.Mesh.Pool, revoked: cfg.Mesh.Roster.Revoked, started: time.Now()}
+	r.troubles = &troubleList{reportNow: cfg.ReportNow}
+
 	// The loop calls back only once it runs, when the other parts exist.
 	r.loop, err = newLoop(loopConfig{
 		Dir: filepath.Join(cfg.DataDir, Dir), Host: cfg.Mesh.Self.Name, Senses: r.rules, Clock: cfg.Mesh.Self.Clock, Guard: cfg.Guard, Logger: cfg.Logger,
-		Announce:  func(rules []string) { announce(cfg.Mesh.Pool, rules) },
+		Announce: r.turns.announceWants, Troubles: r.troubles.replace,
+		Phase: func(a reflexes.Announcement) {
+			r.turns.announcePhase(a)
+			r.staging.judgePhase(a)
+		},
 		Authority: func(f reflexes.Firing) reflexes.Authority { return r.actions.authority(f) },
 		Lease:     func(f reflexes.Firing) { r.claims.want(f) },
 		Act:       func(ctx context.Context, o Order) (string, error) { return r.actions.act(ctx, o) },
@@ -161,6 +176,8 @@ func (r *Runtime) openSenses(cfg *Config) error {
 		watched: watched, assignments: cfg.Assignments, loop: r.loop,
 	}
 	list = append(list, r.copySense,
+		&outputSense{self: self, store: cfg.Output, copies: cfg.Copies, rules: r.rules, history: r.history},
+		&requestSense{self: self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, local: cfg.Traffic, copies: cfg.Copies, assignments: cfg.Assignments, rules: r.rules},
 		&meshSense{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, labels: cfg.Labels},
 		&peerSense{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool}, own)
 	r.rules.set, err = senses.New(senses.Config{Senses: list, Now: self.Uptime, Logger: cfg.Logger})
@@ -172,6 +189,7 @@ func (r *Runtime) openActions(cfg *Config) (err error) {
 		reportNow:   cfg.ReportNow,
 		assignments: cfg.Assignments, freeze: cfg.Freeze, loop: r.loop, rules: r.rules,
 		wrong: map[reflexes.Version]string{}, has: map[reflexes.Version]bool{}, bell: make(chan struct{}, 1),
+		repaired: map[reflexes.Version]time.Time{},
 	}
 	if r.throttles, err = openThrottles(cfg, r.rules); err != nil {
 		return err
@@ -196,13 +214,13 @@ func (r *Runtime) openActions(cfg *Config) (err error) {
 	onCopies := &copyActions{
 		self: cfg.Mesh.Self, copies: cfg.Copies, freeze: cfg.Freeze, history: r.history, budget: budget, throttles: r.throttles, requests: requests,
 	}
-	onUnits := &unitActions{requests: requests, throttles: r.throttles, allowed: cfg.Units, source: cfg.Source}
+	onUnits := &unitActions{requests: requests, throttles: r.throttles, allowed: cfg.Units, repairs: cfg.Repairs, source: cfg.Source}
 	hooks := &hooks{
 		self: cfg.Mesh.Self, freeze: cfg.Freeze, allowRun: cfg.AllowRun, source: cfg.Source, hookTag: hookTag(cfg.DataDir), requests: requests,
-		slots: make(chan struct{}, hooksAtOnce),
+		repairs: cfg.Repairs, slots: make(chan struct{}, hooksAtOnce),
 	}
 	r.actions = &actions{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, freeze: cfg.Freeze, history: r.history, staging: r.staging, gate: gate,
+		self: cfg.Mesh.Self, copies: cfg.Copies, turns: r.turns, repairs: cfg.Repairs, freeze: cfg.Freeze, history: r.history, staging: r.staging, gate: gate,
 		budget: budget, claims: r.claims, router: cfg.Mesh.Router, table: actionTable(onCopies, onUnits, hooks, r.claims, requests),
 	}
 	return nil

@@ -26,6 +26,8 @@ const (
 	// times after each change of stage, while the leader chooses a first host.
 	stageScan  = time.Second
 	stageScans = 10
+	// repairingFor is how long after a local repair the failure of its host counts against a staged rule.
+	repairingFor = time.Minute
 )
 
 // staging tracks the targets and failures of staged rules on this host. It is safe for concurrent use.
@@ -42,6 +44,7 @@ type staging struct {
 	scanned map[reflexes.Version]bool   // the result of the last scan, confirmed or not
 	bell    chan struct{}               // cap 1: the stages have changed
 
+	repaired map[reflexes.Version]time.Time // when a version last was about to make a local repair
 }
 
 // variant is one rule that this host makes of a declared reflex.
@@ -129,6 +132,13 @@ func (s *staging) judgeOutcome(t outcome) {
 	}
 }
 
+// judgePhase records that the action of a staged rule has not helped here, while other hosts wait for it.
+func (s *staging) judgePhase(a reflexes.Announcement) {
+	if a.Many && a.Phase == reflexes.PhaseFailed {
+		s.blame(a.Version, reflexes.ReasonCorrelated.String())
+	}
+}
+
 // blame notes trouble with a version of a rule that is on trial here: this host holds it back
 // at once, and a report notifies the leader.
 func (s *staging) blame(v reflexes.Version, why string) {
@@ -141,6 +151,21 @@ func (s *staging) blame(v reflexes.Version, why string) {
 		s.wrong[v] = clip.Text(why)
 		notify.Send(s.reportNow)
 	}
+}
+
+// noteRepair lets the leader know that a version on trial is about to make a local repair. The host
+// does not wait for that.
+func (s *staging) noteRepair(v reflexes.Version) {
+	if v.Stage == 0 {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.repaired, func(_ reflexes.Version, at time.Time) bool { return time.Since(at) >= repairingFor })
+	if _, reported := s.repaired[v]; !reported {
+		notify.Send(s.reportNow)
+	}
+	s.repaired[v] = time.Now()
 }
 
 // run scans for the targets of staged rules until ctx ends.
@@ -214,8 +239,9 @@ func (s *staging) report() (out []topology.StageObs) {
 	for _, st := range s.assignments.Current().Stages {
 		v := reflexes.Version{Rule: st.Rule, Stage: st.Begun}
 		has, looked := s.has[v]
-		if wrong := s.wrong[v]; looked || wrong != "" {
-			out = append(out, topology.StageObs{Rule: st.Rule, Begun: st.Begun, Has: has, Trouble: wrong})
+		repairing := time.Since(s.repaired[v]) < repairingFor
+		if wrong := s.wrong[v]; looked || wrong != "" || repairing {
+			out = append(out, topology.StageObs{Rule: st.Rule, Begun: st.Begun, Has: has, Trouble: wrong, Repairing: repairing})
 		}
 	}
 	return out

@@ -63,6 +63,7 @@ func (s *hostsAPI) list(r *http.Request, state *topology.State) []api.Host {
 			line.Notes = append(mesh.NotesOf(health.HostNetwork, closed[h.Name]...), line.Notes...)
 		}
 		line.Notes, line.Note = mesh.ShowNotes(line.Notes)
+		line.Reflexes = visibleReflexTroubles(r, line.Reflexes)
 		line.Settings = settingsOf(h, obs.Hosts[h.Name], waits[h.Name], topology.SettingsTurn(state))
 		if waits[h.Name] != "" && rightsOf(r).Scoped() {
 			line.Settings.Waits = "it is not its turn, or its agent restarts" // the reason may name other apps
@@ -136,7 +137,7 @@ func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Mem
 	note := func(kind health.Kind, text string) { line.Notes = append(line.Notes, api.Note{Kind: kind, Text: text}) }
 	r, age, ok := s.reports.Last(h.Name, now)
 	line.Vitals = mesh.FresherVitals(line.Vitals, r.Vitals, s.reports.Age(h.Name, now))
-	line.NeverVoter = r.Voter == "never"
+	line.NeverVoter, line.Reflexes = r.Voter == "never", api.BoundReflexTroubles(r.Reflexes)
 	line.Addresses = addressesAt(h.Name, state.HeldAddresses(), r, ok && mesh.Reports(age))
 	switch {
 	case ok && r.HostID != h.ID:

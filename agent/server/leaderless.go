@@ -23,6 +23,7 @@ type leaderlessAPI struct {
 	router      *mesh.Router
 	host        Host
 	notes       *mesh.Notes
+	reflexes    Reflexes
 	assignments mesh.Assignments
 	freeze      *freeze.Keeper
 	to          *dispatcher
@@ -142,6 +143,7 @@ func (s *leaderlessAPI) getHosts(r *http.Request, state *topology.State) (any, e
 		h.Vitals, h.Copies = mesh.VitalsOf(s.pool, h.Name), copiesOn(state, h.Name)+running[h.Name]
 		if h.Name == s.self.Name {
 			h.Notes, h.Note = mesh.ShowNotes(s.notes.All())
+			h.Reflexes = visibleReflexTroubles(r, s.reflexes.Troubles())
 		}
 	}
 	return ownHost(r, hosts), nil

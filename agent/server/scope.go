@@ -193,6 +193,11 @@ func visibleUsage(r *http.Request, u api.HostUsage) api.HostUsage {
 	return u
 }
 
+// visibleReflexTroubles leaves a caller with rights to some apps only the reflexes within those.
+func visibleReflexTroubles(r *http.Request, list []api.ReflexTrouble) []api.ReflexTrouble {
+	return visible(r, list, func(t api.ReflexTrouble) string { return t.App })
+}
+
 // visibleFrozen returns a freeze as it applies to the caller's apps; nil if it does not.
 func visibleFrozen(r *http.Request, f *api.Frozen) *api.Frozen {
 	if f == nil || len(f.Apps) == 0 {

@@ -49,7 +49,7 @@ var allowedFields = map[string]string{
 	"Apps.Update":         "Strategy Parallel Canary HealthyFor Deadline OnFailure MaxErrorRate Order MinReady",
 	"Apps.Disconnect":     "Policy Grace",
 	"Apps.Stop":           "Signal Grace Delay",
-	"Apps.Reflexes":       "Name When Clear For ClearFor MaxAge Cooldown Limit Mode",
+	"Apps.Reflexes":       "Name When Clear For ClearFor MaxAge Cooldown Limit Mode Output",
 	"Apps.Files":          "Source Content Mode Owner Writable OnChange", // its path is a key; see TestConfinedToken
 	"Apps.Routes":         "Path Port Clients Redirect Sticky",
 }

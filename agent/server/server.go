@@ -150,6 +150,8 @@ type Reflexes interface {
 	// Explain returns the state of the reflexes of a name, or of all with "".
 	Explain(ctx context.Context, name string) ([]api.LocalReflex, error)
 	Vars(context.Context) ([]api.ReflexVar, error)
+	// Troubles returns the reflexes of this host that need a person.
+	Troubles() []api.ReflexTrouble
 	Mute(api.ReflexMute) error
 	Reset(context.Context, api.ReflexAbout) error
 }
@@ -206,7 +208,7 @@ func New(cfg Config) *Server {
 	view := &leaderView{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports}
 	s.stale = &leaderlessAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, router: cfg.Mesh.Router,
-		host: cfg.Host, notes: cfg.Notes, assignments: cfg.Assignments, freeze: cfg.Freeze, to: to,
+		host: cfg.Host, notes: cfg.Notes, reflexes: cfg.Reflexes, assignments: cfg.Assignments, freeze: cfg.Freeze, to: to,
 	}
 	pkgs := s.routePackages(&cfg, to)
 	live := s.routeLive(&cfg, to, view)

@@ -107,6 +107,11 @@ func (p *stagePlanner) trouble(st *topology.Stage) string {
 			if o.Rule == st.Rule && o.Begun == st.Begun && o.Trouble != "" {
 				return topology.Clip("host " + h.Name + ": " + o.Trouble)
 			}
+			// A fresh report is from a host that the repair has brought back, whatever gossip still says.
+			silent := h.unhealthy() && !h.obs.Left && h.obs.ReportAge >= topology.MissedReport
+			if o.Rule == st.Rule && o.Begun == st.Begun && o.Repairing && silent {
+				return "host " + h.Name + " has gone silent, right after the reflex repaired it"
+			}
 		}
 	}
 	for _, a := range st.Acts {

@@ -228,6 +228,37 @@ func TestStageTakenBack(t *testing.T) {
 	}
 }
 
+// The log has no record of a local repair, so the last report of its host is the evidence.
+func TestRuleIsTakenBackIfItsRepairSilencesTheHost(t *testing.T) {
+	for name, c := range map[string]struct {
+		change    func(*HostObs)
+		takenBack bool
+	}{
+		"the host goes silent":      {func(*HostObs) {}, true},
+		"it has made no repair":     {func(o *HostObs) { o.Stages[0].Repairing = false }, false},
+		"the repair brings it back": {func(o *HostObs) { o.ReportAge = 0 }, false},
+	} {
+		s := newStaged(t, "a", "a", "b", "b")
+		s.Must(putFar(flee("x")))
+		s.fetch(s.names()...)
+		s.decide()
+		first := s.stage().First
+		s.fetch(first)
+		s.hosts[first].alive = false
+		s.now += 20 * time.Second
+
+		obs := s.obs()
+		host := obs.Hosts[first]
+		host.Stages[0].Repairing = true
+		c.change(&host)
+		obs.Hosts[first] = host
+		takenBack := slices.ContainsFunc(Decide(s.State, obs).Commands, func(c Command) bool { return c.SetStage != nil && c.SetStage.Reach == ReachTaken })
+		if takenBack != c.takenBack {
+			t.Errorf("%s: taken back: %v", name, takenBack)
+		}
+	}
+}
+
 // TestStageWithoutZones: a tenth of the hosts stands in for a zone. Lost hosts are replaced,
 // and each new host gets the full stage time.
 func TestStageWithoutZones(t *testing.T) {

@@ -124,6 +124,7 @@ type PutIntents struct {
 	Labels  bool `json:"labels,omitempty"`  // see expr.IndexesLabels
 	Bodies  bool `json:"bodies,omitempty"`  // see intent.Reflex.HasBody
 	Wide    bool `json:"wide,omitempty"`    // see intent.App.WideForms
+	Units   bool `json:"units,omitempty"`   // see intent.Reflex.NamesUnit
 
 	// Secrets are the values that travel with the apps, each as in PutSecret.Value.
 	Secrets map[string]SecretValue `json:"secrets,omitempty"`

@@ -54,6 +54,7 @@ func DeclaredSettings(s *State, host string) intent.Host {
 	h.AllowRun, h.AllowReboot, h.AllowUpgrade = cmp.Or(own.AllowRun, h.AllowRun), cmp.Or(own.AllowReboot, h.AllowReboot), cmp.Or(own.AllowUpgrade, h.AllowUpgrade)
 	h.Labels, h.ReflexAddresses = Overlaid(h.Labels, own.Labels), Overlaid(h.ReflexAddresses, own.ReflexAddresses)
 	h.HostPaths, h.ReflexUnits = united(h.HostPaths, own.HostPaths), united(h.ReflexUnits, own.ReflexUnits)
+	h.LocalRepairs = united(h.LocalRepairs, own.LocalRepairs)
 	return h
 }
 

@@ -8,7 +8,7 @@ import (
 // Level is the highest mesh level that this release understands. A release that adds a
 // command, or a field of a command or of the state, raises Level and lists the addition in
 // features.
-const Level = 8
+const Level = 9
 
 // AccessLevel is the level of secrets, bounded tokens, operators and key rotation.
 const AccessLevel = 5
@@ -18,6 +18,9 @@ const RetentionLevel = 7
 
 // LineageLevel is the level from which the state records the lineage of data.
 const LineageLevel = 8
+
+// RepairLevel is the level of local repairs, and of reflexes that read the output of copies.
+const RepairLevel = 9
 
 // Release describes the log entries that a release understands.
 type Release struct {

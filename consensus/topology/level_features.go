@@ -298,6 +298,10 @@ var features = []Feature{
 		"topology.Home.Lineage", "topology.RecordData.Lineages", "topology.Source.Lineage", "topology.Source.Bytes",
 		"topology.Transfer.Unplaced", "topology.Lease.RenewedAt", "topology.Alert.Warning", "topology.Alert.Cause",
 	}},
+
+	{Level: RepairLevel, Name: "local_repairs", Fields: []string{"intent.Host.LocalRepairs"}},
+	{Level: RepairLevel, Name: "output of a reflex", Fields: []string{"intent.Reflex.Output"}},
+	{Level: RepairLevel, Name: "an action that names a unit", Fields: []string{"topology.PutIntents.Units"}},
 }
 
 func anyCheck(uses func(intent.Check) bool) func(intent.App) bool {

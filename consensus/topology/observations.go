@@ -221,6 +221,8 @@ type StageObs struct {
 	Begun   uint64 `json:"begun"`
 	Has     bool   `json:"has,omitempty"`     // the host has a target of the reflex
 	Trouble string `json:"trouble,omitempty"` // the problem with the reflex on this host
+	// Repairing is set from just before a local repair until a minute after it. The log has no record of one.
+	Repairing bool `json:"repairing,omitempty"`
 }
 
 // MissedReport is the HostObs.ReportAge at which a host counts as silent.

@@ -13,7 +13,7 @@ import (
 // agentKeys are the keys of the agent's configuration that users were promised.
 var agentKeys = []string{
 	"name", "data_dir", "socket", "bind", "advertise", "init", "seeds", "token_file", "labels", "voter", "ports",
-	"port_range", "nats", "nats_ca", "nats_creds", "nats_stream", "nats_stream_age", "nats_stream_size", "http", "driver", "services", "dns", "firewall", "allow_host_blocks", "allow_run", "allow_reboot", "allow_upgrade", "reflex_addresses", "reflex_units", "host_paths", "artifact_cache", "artifact_rate",
+	"port_range", "nats", "nats_ca", "nats_creds", "nats_stream", "nats_stream_age", "nats_stream_size", "http", "driver", "services", "dns", "firewall", "allow_host_blocks", "allow_run", "allow_reboot", "allow_upgrade", "reflex_addresses", "reflex_units", "local_repairs", "host_paths", "artifact_cache", "artifact_rate",
 }
 
 // entries returns the names in the first column of all tables, on any page, whose header begins

@@ -217,8 +217,8 @@ func emptied(t *testing.T, m *Mesh, host string) {
 	m.AwaitReady(30*time.Second, "rest", 6)
 }
 
-// TestCommonCause: if a rule fires on all hosts at once, each learns of the others and none
-// acts, with or without a leader. Events record the suppression.
+// TestCommonCause: if a rule fires on all hosts at once, one acts. That does not help, so no
+// other follows, with or without a leader. Events record the suppression.
 func TestCommonCause(t *testing.T) {
 	Run(t, Config{Hosts: 5, Seed: 3}, func(t *testing.T, m *Mesh) {
 		m.Form()
@@ -243,7 +243,7 @@ func TestCommonCause(t *testing.T) {
 		}
 		Sleep(30 * time.Second)
 		list, refused := acts(t, m)
-		if len(list) > 0 {
+		if len(list) != 1 {
 			t.Errorf("acts on a common cause: %+v", list)
 		}
 		said := 0

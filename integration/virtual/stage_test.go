@@ -76,8 +76,8 @@ func stageOf(ctx context.Context, m *Mesh, name string) (string, error) {
 
 // TestStagedReflex: a rule that fires wherever an app runs acts only on the first host, and
 // only observes on the app's next host. It comes into force everywhere on time although the
-// leader dies. A new version that fires on many hosts at once is reverted on the first host's
-// evidence before it acts, and the former version stays.
+// leader dies. A new version that fires on many hosts at once and does not help is reverted after
+// its action on the first host, and the former version stays.
 func TestStagedReflex(t *testing.T) {
 	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	zones := map[string]map[string]string{"h1": {"zone": "a"}, "h2": {"zone": "a"}, "h3": {"zone": "b"}, "h4": {"zone": "b"}, "h5": {"zone": "b"}}
@@ -159,9 +159,12 @@ func firstStage(t *testing.T, m *Mesh) (list []act, dry int) {
 	return list, dry
 }
 
-// takenBack changes the rule so that it fires on all hosts, and checks that none acts.
+// takenBack changes the rule so that it fires on all hosts, and checks that only one acts.
 func takenBack(t *testing.T, m *Mesh, rule intent.Reflex, before int) {
 	t.Helper()
+	m.Apply(App("web", 0))
+	Sleep(8 * time.Minute) // until the action budget has its token again
+
 	bad := rule
 	bad.Scope, bad.When, bad.Act = "host", "peers.alive < 100", []intent.Action{{Op: "drain_self"}}
 	declare(t, m, bad)
@@ -178,10 +181,8 @@ func takenBack(t *testing.T, m *Mesh, rule intent.Reflex, before int) {
 		t.Errorf("taken back: %+v", reverted)
 	}
 	list, _ := acts(t, m)
-	for _, a := range list {
-		if strings.HasPrefix(a.Action, "drain_self") {
-			t.Errorf("%+v", a)
-		}
+	if len(list) != before+1 || !strings.HasPrefix(list[before].Action, "drain_self") {
+		t.Errorf("%d acts before, and now %+v", before, list)
 	}
 	withinBudget(t, list, 5)
 	var local []api.LocalReflex

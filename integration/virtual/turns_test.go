@@ -13,7 +13,7 @@ import (
 )
 
 // leaky is an app whose copies are restarted after some uptime, and are slow to stop. Each
-// copy has its own rule, so that no common cause is detected.
+// copy has its own rule, so that only the disruption budget orders the hosts.
 func leaky(name string, count int, after time.Duration) intent.App {
 	a := Stubborn(name, count, 3*time.Second)
 	a.Update.HealthyFor = intent.Duration(time.Second)

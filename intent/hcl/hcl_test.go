@@ -368,6 +368,7 @@ app "all" {
     max_age   = "2s"
     scope     = "copy"
     mode      = "observe"
+    output    = "panic:"
     act = [
       throttle("all", { cpu = "50%" }), signal("all", "SIGHUP"), run("/bin/hook", "a", "b"), drain_self(),
       evict(), emit("gave-up", "critical"), webhook("https://example.org/h"), claim("10.0.0.10/24"), stop("all"),

@@ -12,6 +12,8 @@ func TestHostRefusals(t *testing.T) {
 		`host "*" { http = ":22" }`:                                        "want 1024 to 32767",
 		`host "*" { http = "7980" }`:                                       "an IP address and a port",
 		`host "*" { host_paths = ["srv"] }`:                                "an absolute path",
+		`host "*" { local_repairs = ["ip link set eth0 up"] }`:             "absolute path",
+		`host "*" { local_repairs = ["ganglion.service"] }`:                "ganglion's own",
 		`host "*" { reflex_units = ["ganglion.service"] }`:                 "ganglion's own",
 		`host "h" { reflex_addresses = { "10.0.0.1/24" = "eth0" } }`:       "its network is 10.0.0.0/24",
 		`host "h" { nats_stream = true }`:                                  `move them to host "*"`,

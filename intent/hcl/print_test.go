@@ -232,6 +232,7 @@ app "web" {
     limit     = "3/10m"
     scope     = "copy"
     mode      = "observe"
+    output    = "panic: \\d+"
   }
 }
 
@@ -449,6 +450,7 @@ host "*" {
   nats_stream      = true
   nats_stream_age  = "12h"
   nats_stream_size = "1GiB"
+  local_repairs    = ["/bin/ip link set eth0 up", "nginx.service"]
 }
 `
 

@@ -63,6 +63,15 @@ const (
 	MeshBackupLate Kind = "mesh-backup-late"
 	TargetCheck    Kind = "target-check"
 	WritesLost     Kind = "writes-lost"
+
+	ReflexCritical    Kind = "reflex-critical"
+	ReflexWarning     Kind = "reflex-warning"
+	ReflexNotice      Kind = "reflex-notice"
+	ReflexGaveUp      Kind = "reflex-gave-up"
+	ReflexCommonCause Kind = "reflex-common-cause"
+	ReflexBlocked     Kind = "reflex-blocked"
+	ReflexBlind       Kind = "reflex-blind"
+	ReflexUnable      Kind = "reflex-unable"
 )
 
 // Row describes a kind of trouble.
@@ -93,6 +102,8 @@ const switchover = 30 * time.Second
 const (
 	appKey         = "app/{app}"
 	certificateKey = "certificate/{app}"
+	reflexKey      = "reflex/{RULE}"
+	seeHistory     = "See what it has done:"
 	aboutHosts     = "{Host|Hosts} {names} "
 	seeWhy         = "See what led to it:"
 	mendVersion    = "Mend it and apply it again. Its output:"
@@ -225,6 +236,24 @@ var Table = []Row{
 		Kind: BackupLate, Level: Critical, Delay: keepsFailing, Causes: append([]Kind{TargetCheck, MeshBackupLate}, hostFails...),
 		Text: "The {backup|backups} of {names} {is|are} late.", Advice: "Mend the cause, and try again:", Command: "backup now {copy}",
 	},
+
+	{Kind: ReflexCritical, Level: Critical, Key: reflexKey, Text: "Reflex {RULE} reports a critical incident on {names}.", Advice: seeHistory, Command: "reflex history {RULE}"},
+	{
+		Kind: ReflexGaveUp, Level: Critical, Key: reflexKey, Text: "Reflex {RULE} has given up on {names}.",
+		Advice: "Fix the cause. The rule is on again once all has been well for a minute. See what it has tried:", Command: "reflex history {RULE}",
+	},
+	{
+		Kind: ReflexCommonCause, Level: Critical, Key: reflexKey, Text: "Reflex {RULE} holds on {names}, and has stopped: they have a common cause.",
+		Advice: "Look for a fault in something that these hosts share. See what it has tried:", Command: "reflex history {RULE}",
+	},
+	{Kind: ReflexWarning, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} reports a warning on {names}.", Advice: seeHistory, Command: "reflex history {RULE}"},
+	{Kind: ReflexBlocked, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} may not act on {names}.", Advice: "See why:", Command: "reflex history {RULE}"},
+	{
+		Kind: ReflexBlind, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} cannot read its sense on {names}.",
+		Advice: "Fix the sense, or keep the rule off these hosts by a label. On one of them, see its values:", Command: "reflex show {RULE}",
+	},
+	{Kind: ReflexUnable, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} cannot work on {names}.", Advice: "On one of them, see its state:", Command: "reflex show {RULE}"},
+	{Kind: ReflexNotice, Level: Notice, Key: reflexKey, Text: "Reflex {RULE} reports a notice on {names}.", Advice: seeHistory, Command: "reflex history {RULE}"},
 
 	{Kind: NeedsStopped, Level: Notice, Text: "App {app} may not work.", Advice: "Start it:", Command: "start {name}"},
 	{Kind: Restarted, Level: Notice, Text: "{names} exited and {was|were} restarted{, N times} in the last 5 minutes.", Advice: "Read its output:", Command: "logs {copy}"},

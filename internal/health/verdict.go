@@ -68,7 +68,7 @@ func (f finder) findings() []finding {
 	if fault := f.in.Fault; fault != nil && !fault.NoLeader {
 		return []finding{{kind: AgentSilent, why: phrase.Sentence(fault.Error)}}
 	}
-	all := slices.Concat(f.maintenance(), f.lostHosts(), f.voters(), f.hostNotes(), f.lowDisks(), f.powerCuts())
+	all := slices.Concat(f.maintenance(), f.lostHosts(), f.voters(), f.hostNotes(), f.lowDisks(), f.powerCuts(), f.reflexes())
 	if f.in.Fault != nil {
 		return all
 	}

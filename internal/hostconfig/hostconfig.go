@@ -22,7 +22,8 @@ const (
 	MinStreamAge  = time.Minute
 	MinStreamSize = 1 << 20
 
-	maxPath = 1 << 10
+	maxPath    = 1 << 10
+	maxRepairs = 64
 )
 
 var (
@@ -49,6 +50,33 @@ func CheckUnits(units []string) error {
 		}
 	}
 	return nil
+}
+
+// CheckRepairs validates local_repairs. An entry is a command line, which begins with a slash, or a unit.
+func CheckRepairs(repairs []string) error {
+	if len(repairs) > maxRepairs {
+		return fmt.Errorf("%d entries; at most %d are allowed", len(repairs), maxRepairs)
+	}
+	for _, entry := range repairs {
+		switch {
+		case len(entry) > maxPath || !utf8.ValidString(entry) || strings.ContainsFunc(entry, unicode.IsControl):
+			return fmt.Errorf("%.80q: want one line of at most %d bytes", entry, maxPath)
+		case path.IsAbs(strings.TrimSpace(entry)):
+		case !unitRE.MatchString(entry):
+			return fmt.Errorf("%.80q: want a command with its absolute path, as in \"/usr/sbin/ip link set eth0 up\", or a unit such as nginx.service", entry)
+		default:
+			if err := CheckUnits([]string{entry}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// RepairsCommand reports whether local_repairs has a command with exactly these words. A consent to
+// a program alone would allow any arguments.
+func RepairsCommand(repairs, argv []string) bool {
+	return slices.ContainsFunc(repairs, func(entry string) bool { return slices.Equal(strings.Fields(entry), argv) })
 }
 
 // CheckAddresses validates reflex_addresses.

@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
 // Well returns three hosts and the app web, which has a copy on h1 and h2, a route, mirrors and backups.
@@ -48,6 +49,7 @@ func Each(t *testing.T, now time.Time, f func(t *testing.T, in health.Input, wan
 				in.Hosts[0].Notes = []api.Note{{Kind: row.Kind, Text: "the cause; the remedy"}}
 			}
 			breakMesh(&in, row.Kind, now)
+			breakReflex(&in, row.Kind)
 			breakApp(&in, &in.Apps[0], row.Kind, now)
 			all := health.Find(in, now).All
 			i := slices.IndexFunc(all, func(t health.Trouble) bool { return t.Kind == row.Kind })
@@ -56,6 +58,25 @@ func Each(t *testing.T, now time.Time, f func(t *testing.T, in health.Input, wan
 			}
 			f(t, in, all[i])
 		})
+	}
+}
+
+func breakReflex(in *health.Input, kind health.Kind) {
+	t, found := map[health.Kind]api.ReflexTrouble{
+		health.ReflexCritical:    {State: reflexes.TroubleEmitted, Emit: "disk-full", Severity: intent.SeverityCritical},
+		health.ReflexWarning:     {State: reflexes.TroubleEmitted, Emit: "disk-full", Severity: intent.SeverityWarning},
+		health.ReflexNotice:      {State: reflexes.TroubleEmitted, Emit: "disk-full", Severity: intent.SeverityNotice},
+		health.ReflexGaveUp:      {State: reflexes.TroubleGaveUp},
+		health.ReflexCommonCause: {State: reflexes.TroubleCommonCause},
+		health.ReflexBlocked:     {State: reflexes.TroubleBlocked},
+		health.ReflexBlind:       {State: reflexes.TroubleBlind},
+		health.ReflexUnable:      {State: reflexes.TroubleUnable},
+	}[kind]
+	t.Reflex, t.Target, t.Why = "disk", "disk:/var", "a reason"
+	for i := range in.Hosts {
+		if found {
+			in.Hosts[i].Reflexes = []api.ReflexTrouble{t}
+		}
 	}
 }
 

@@ -150,7 +150,7 @@ func (v values) config() (agent.Config, error) {
 		Labels: v["labels"].pairs, Voter: v["voter"].text, Driver: v["driver"].text,
 		Services: v["services"].text, DNS: v["dns"].text, Firewall: v["firewall"].text,
 		AllowReboot: v["allow_reboot"].on, AllowUpgrade: v["allow_upgrade"].on,
-		AllowRun: v["allow_run"].on, ReflexUnits: v["reflex_units"].list, HostPaths: v["host_paths"].list,
+		AllowRun: v["allow_run"].on, ReflexUnits: v["reflex_units"].list, LocalRepairs: v["local_repairs"].list, HostPaths: v["host_paths"].list,
 		ReflexAddresses: v["reflex_addresses"].pairs,
 		NATSCA:          v["nats_ca"].text, NATSCreds: v["nats_creds"].text, NATSStream: v["nats_stream"].on,
 	}

@@ -64,6 +64,7 @@ var settings = []setting{
 	{"allow_upgrade", kindBool, "let ganglion upgrade install packages of ganglion on this host (default false)"},
 	{"reflex_addresses", kindMap, "networks of which reflexes may take addresses over, with the interface: 10.0.0.0/24=eth0,… (default none)"},
 	{"host_paths", kindList, "paths of this host at and below which apps may mount; PATH:ro allows only reading (default none)"},
+	{"local_repairs", kindList, "command lines and systemd units that reflexes may use without a leader (default none)"},
 	{"reflex_units", kindList, "systemd units of this host that reflexes may restart, stop, signal and throttle (default none)"},
 }
 

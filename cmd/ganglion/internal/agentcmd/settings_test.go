@@ -73,6 +73,7 @@ allow_upgrade = true
 reflex_addresses = { "10.0.0.0/24" = "eth0", "fd00::/64" = "br0" }
 host_paths = ["/srv/music", "/mnt:ro"]
 reflex_units = ["nginx.service", "a@b.timer"]
+local_repairs = ["/bin/ip link set eth0 up"]
 artifact_cache = "2GiB"
 artifact_rate  = "20MiB"
 `
@@ -90,6 +91,7 @@ func TestEveryKeyParses(t *testing.T) {
 		NATS: []string{"nats://x:4222"}, NATSCA: "/ca", NATSCreds: "/creds", Driver: "process", Services: "forward", DNS: "off", Firewall: "off", AllowRun: true, AllowReboot: true, AllowUpgrade: true, ReflexUnits: []string{"nginx.service", "a@b.timer"}, Version: "v1", Built: builtAt(debug.ReadBuildInfo()),
 		ReflexAddresses: map[string]string{"10.0.0.0/24": "eth0", "fd00::/64": "br0"},
 		HostPaths:       []string{"/srv/music", "/mnt:ro"},
+		LocalRepairs:    []string{"/bin/ip link set eth0 up"},
 		ArtifactCache:   2 << 30, ArtifactRate: 20 << 20, HTTP: "[::1]:7980", NATSStream: true,
 	}
 	wanted.NATSStreamBounds.Age, wanted.NATSStreamBounds.Bytes = 48*time.Hour, 1<<30

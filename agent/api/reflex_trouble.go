@@ -1,0 +1,43 @@
+package api
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/reflexes"
+)
+
+// Bounds on the ReflexTroubles of one host, since reports are untrusted.
+const (
+	maxReflexTroubles = 64
+	maxReflexWhy      = 300
+)
+
+// ReflexTrouble is a reflex that needs a person on one host.
+type ReflexTrouble struct {
+	Reflex string                `json:"reflex"`
+	App    string                `json:"app,omitempty"`    // the app that contains it
+	Target string                `json:"target,omitempty"` // the most urgent one, such as copy:web/2
+	State  reflexes.TroubleState `json:"state"`            // gave-up, common-cause, blocked, emitted, blind or unable
+	Why    string                `json:"why"`              // for emitted: the condition
+	// Emit and Severity are those of the most urgent emit that the incident has reached.
+	Emit     string          `json:"emit,omitempty"`
+	Severity intent.Severity `json:"severity,omitempty"`
+}
+
+// BoundReflexTroubles returns the most urgent of a host's troubles, with texts of bounded length.
+func BoundReflexTroubles(all []ReflexTrouble) []ReflexTrouble {
+	list := slices.SortedStableFunc(slices.Values(all), func(a, b ReflexTrouble) int {
+		return cmp.Or(a.Severity.Compare(b.Severity), a.State.Compare(b.State))
+	})
+	list = list[:min(len(list), maxReflexTroubles)]
+	for i := range list {
+		t := &list[i]
+		t.Reflex, t.App, t.Target, t.Emit = clip.Text(t.Reflex), clip.Text(t.App), clip.Text(t.Target), clip.Text(t.Emit)
+		t.State, t.Severity = reflexes.TroubleState(clip.Text(string(t.State))), intent.Severity(clip.Text(string(t.Severity)))
+		t.Why = clip.To(t.Why, maxReflexWhy)
+	}
+	return list
+}

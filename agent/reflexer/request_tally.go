@@ -1,0 +1,90 @@
+package reflexer
+
+import (
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/reflexes"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// requestTally turns the rising counts of ingresses into the requests of the last minute. The zero
+// value is ready.
+type requestTally struct {
+	copies map[workload.CopyID]*copyRequests
+}
+
+// copyRequests are the requests to one process of a copy.
+type copyRequests struct {
+	pid         int
+	all, failed minuteCount
+	byHost      map[string]ingressReading
+}
+
+// ingressReading is the last count of one ingress for a copy.
+type ingressReading struct {
+	api.CopyTraffic
+	at reflexes.Boot
+}
+
+// senders returns the hosts whose ingress has sent requests to a copy.
+func (t *requestTally) senders() map[string]bool {
+	hosts := map[string]bool{}
+	for _, c := range t.copies {
+		for host, reading := range c.byHost {
+			hosts[host] = hosts[host] || reading.Requests > 0
+		}
+	}
+	return hosts
+}
+
+// add takes the readings of some ingresses, by host, and returns the facts of the copies in pids. A
+// new process begins at 0, so that the counts show whether a restart has helped.
+func (t *requestTally) add(pids map[workload.CopyID]int, readings map[string][]api.Traffic, now reflexes.Boot) (facts []reflexes.Fact) {
+	report := func(id workload.CopyID, failed, ratio reflexes.Value) {
+		target := reflexes.CopyTarget(id.String())
+		facts = append(facts,
+			reflexes.Fact{Var: reflexes.RequestsFailed, Target: target, Value: failed, At: now},
+			reflexes.Fact{Var: reflexes.RequestsFailedRatio, Target: target, Value: ratio, At: now})
+	}
+	for id := range t.copies {
+		if _, stays := pids[id]; !stays {
+			report(id, reflexes.Value{}, reflexes.Value{})
+		}
+	}
+
+	next := map[workload.CopyID]*copyRequests{}
+	for id, pid := range pids {
+		c := t.copies[id]
+		if c == nil || c.pid != pid {
+			c = &copyRequests{pid: pid, byHost: map[string]ingressReading{}}
+		}
+		next[id] = c
+		if c.take(id, readings, now) {
+			failed := c.failed.sum(now)
+			report(id, reflexes.Int(failed), reflexes.Float(float64(failed)/float64(max(c.all.sum(now), 1))))
+		}
+	}
+	t.copies = next
+	return facts
+}
+
+// take counts the requests since the last reading of each ingress. It reports whether any has the app.
+func (c *copyRequests) take(id workload.CopyID, readings map[string][]api.Traffic, now reflexes.Boot) (known bool) {
+	for host, traffic := range readings {
+		counts, routed := api.TrafficOfCopy(traffic, id.App, id.N)
+		if !routed {
+			continue
+		}
+		known = true
+
+		// The first reading only sets the base. So does one after a long gap, or after the counts fell.
+		before, had := c.byHost[host]
+		c.byHost[host] = ingressReading{counts, now}
+		if had && now-before.at < time.Minute && counts.Requests >= before.Requests && counts.Failed >= before.Failed {
+			c.all.add(now, int64(counts.Requests-before.Requests))
+			c.failed.add(now, int64(counts.Failed-before.Failed))
+		}
+	}
+	return known
+}

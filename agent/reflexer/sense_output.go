@@ -1,0 +1,137 @@
+package reflexer
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/copies"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/reflexes"
+	"github.com/ganglion-mesh/ganglion/reflexes/senses"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/output"
+)
+
+// scanEvery is how often new output is matched.
+const scanEvery = 250 * time.Millisecond
+
+// outputSense counts the lines of copies that match the patterns of rules. It reads the output only of
+// the copies that such a rule is about.
+type outputSense struct {
+	self    *mesh.Self
+	store   *output.Store // may be nil
+	copies  Copies
+	rules   *ruleSet
+	history *copyHistory
+}
+
+// scannedCopy is a copy whose output is matched.
+type scannedCopy struct {
+	scanner  *output.Scanner
+	pid      int
+	patterns map[reflexes.Target]*linePattern // by the target of their facts
+}
+
+type linePattern struct {
+	expression *regexp.Regexp
+	matches    minuteCount
+}
+
+// Name implements senses.Sense.
+func (s *outputSense) Name() string { return "output" }
+
+// Vars implements senses.Sense.
+func (s *outputSense) Vars() []reflexes.VarID { return []reflexes.VarID{reflexes.OutputMatches} }
+
+// Run implements senses.Sense.
+func (s *outputSense) Run(ctx context.Context, emit senses.Emit) error {
+	if s.store == nil {
+		return errors.New("the driver keeps no output of copies")
+	}
+	var scanned map[workload.CopyID]*scannedCopy
+	for {
+		rules, _ := s.rules.readers(reflexes.OutputMatches)
+		next := map[workload.CopyID]*scannedCopy{}
+		for _, report := range s.copies.Reports() {
+			if c := s.follow(scanned[report.ID], report, rules); c != nil {
+				next[report.ID] = c
+				s.scan(ctx, c, report)
+			}
+		}
+		if facts := matchFacts(scanned, next, s.self.Uptime()); len(facts) > 0 {
+			emit(facts)
+		}
+		scanned = next
+
+		if !pause.For(ctx, scanEvery) {
+			return nil
+		}
+	}
+}
+
+// follow returns a copy with the patterns that the rules have for it now, or nil if they have none.
+// before may be nil.
+func (s *outputSense) follow(before *scannedCopy, report copies.CopyReport, rules []*reflexes.Rule) *scannedCopy {
+	target := reflexes.CopyTarget(report.ID.String())
+	patterns := map[reflexes.Target]*linePattern{}
+	for _, rule := range rules {
+		if !rule.About(target) {
+			continue
+		}
+		key := rule.OutputTarget(target)
+		if before != nil && before.patterns[key] != nil {
+			patterns[key] = before.patterns[key]
+		} else if expression, err := regexp.Compile(rule.Source().Output); err == nil { // apply has checked it
+			patterns[key] = &linePattern{expression: expression}
+		}
+	}
+
+	switch {
+	case len(patterns) == 0:
+		return nil
+	case before == nil:
+		return &scannedCopy{scanner: s.store.NewScanner(report.ID), pid: report.Pid, patterns: patterns}
+	}
+	return &scannedCopy{scanner: before.scanner, pid: before.pid, patterns: patterns}
+}
+
+// scan counts the new lines of a copy. After a restart by a reflex the count begins at 0, so that it
+// shows whether the restart has helped. The last lines of a copy that has crashed still count.
+func (s *outputSense) scan(ctx context.Context, c *scannedCopy, report copies.CopyReport) {
+	now := s.self.Uptime()
+	restarted := c.pid != report.Pid && s.history.attribute(report.ID.String(), now).Kind == reflexes.CauseAct
+	if c.pid = report.Pid; restarted {
+		for _, pattern := range c.patterns {
+			pattern.matches = minuteCount{}
+		}
+	}
+
+	// After an error the next scan reads the same lines.
+	_ = c.scanner.Scan(ctx, func(line []byte, ended bool) {
+		for _, pattern := range c.patterns {
+			if !(restarted && ended) && pattern.expression.Match(line) {
+				pattern.matches.add(now, 1)
+			}
+		}
+	})
+}
+
+// matchFacts returns the counts of the present patterns, and makes those of the earlier ones unknown.
+func matchFacts(before, now map[workload.CopyID]*scannedCopy, at reflexes.Boot) (facts []reflexes.Fact) {
+	for _, c := range now {
+		for target, pattern := range c.patterns {
+			facts = append(facts, reflexes.Fact{Var: reflexes.OutputMatches, Target: target, Value: reflexes.Int(pattern.matches.sum(at)), At: at})
+		}
+	}
+	for id, c := range before {
+		for target := range c.patterns {
+			if now[id] == nil || now[id].patterns[target] == nil {
+				facts = append(facts, reflexes.Fact{Var: reflexes.OutputMatches, Target: target, At: at})
+			}
+		}
+	}
+	return facts
+}

@@ -1,0 +1,124 @@
+package reflexer
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/reflexes"
+	"github.com/ganglion-mesh/ganglion/reflexes/senses"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+const (
+	// The ingress of other hosts is read at this interval, and has this long to answer.
+	requestsEvery   = 5 * time.Second
+	requestsTimeout = 2 * time.Second
+	// A round asks so many of the hosts that have sent requests, and as many of the others in turn.
+	hostsPerRound = 16
+)
+
+// requestSense counts the requests to this host's copies, and those that failed. A request may enter at
+// any host, so it asks their ingresses. That needs no leader.
+type requestSense struct {
+	self        *mesh.Self
+	pool        *gossip.Pool
+	links       *mesh.Links
+	local       func(context.Context) ([]api.Traffic, error)
+	copies      Copies
+	assignments mesh.Assignments
+	rules       *ruleSet
+}
+
+var requestVars = []reflexes.VarID{reflexes.RequestsFailed, reflexes.RequestsFailedRatio}
+
+// Name implements senses.Sense.
+func (s *requestSense) Name() string { return "requests" }
+
+// Vars implements senses.Sense.
+func (s *requestSense) Vars() []reflexes.VarID { return requestVars }
+
+// Run implements senses.Sense.
+func (s *requestSense) Run(ctx context.Context, emit senses.Emit) error {
+	var tally requestTally
+	for round := 0; ; round++ {
+		pids := s.routedCopies()
+		var readings map[string][]api.Traffic
+		if len(pids) > 0 {
+			readings = s.read(ctx, s.hostsToAsk(tally.senders(), round))
+		}
+		if facts := tally.add(pids, readings, s.self.Uptime()); len(facts) > 0 {
+			emit(facts)
+		}
+		if !pause.For(ctx, requestsEvery) {
+			return nil
+		}
+	}
+}
+
+// routedCopies returns the process id of each copy that has a route and a reader.
+func (s *requestSense) routedCopies() map[workload.CopyID]int {
+	routed := map[string]bool{}
+	for _, a := range s.assignments.Current().Assignments {
+		routed[a.Placement.App] = len(a.Spec.Routes) > 0
+	}
+
+	rules, watching := s.rules.readers(requestVars...)
+	pids := map[workload.CopyID]int{}
+	for _, report := range s.copies.Reports() {
+		target := reflexes.CopyTarget(report.ID.String())
+		if routed[report.ID.App] && (watching || slices.ContainsFunc(rules, func(r *reflexes.Rule) bool { return r.About(target) })) {
+			pids[report.ID] = report.Pid
+		}
+	}
+	return pids
+}
+
+// hostsToAsk returns the other hosts of one round. In a small mesh that is all of them.
+func (s *requestSense) hostsToAsk(senders map[string]bool, round int) (hosts []gossip.Member) {
+	var others []gossip.Member
+	for _, m := range s.pool.Members() {
+		switch {
+		case m.Status != gossip.StatusAlive || m.Name == s.self.Name:
+		case senders[m.Name] && len(hosts) < hostsPerRound:
+			hosts = append(hosts, m)
+		default:
+			others = append(others, m)
+		}
+	}
+	for i := range min(len(others), hostsPerRound) {
+		hosts = append(hosts, others[(round*hostsPerRound+i)%len(others)])
+	}
+	return hosts
+}
+
+// read returns the counts of this host's ingress and of the given hosts, by host. It leaves out those
+// that do not answer.
+func (s *requestSense) read(ctx context.Context, hosts []gossip.Member) map[string][]api.Traffic {
+	ctx, cancel := context.WithTimeout(ctx, requestsTimeout)
+	defer cancel()
+	answers := make([]api.HostUsage, len(hosts))
+	var asking sync.WaitGroup
+	for i, m := range hosts {
+		asking.Go(func() {
+			if s.links.To(m).Get(ctx, "/v1/local/usage", nil, &answers[i]) != nil {
+				answers[i] = api.HostUsage{}
+			}
+		})
+	}
+	own, _ := s.local(ctx) // an ingress that does not answer is a trouble of its own
+	asking.Wait()
+
+	readings := map[string][]api.Traffic{s.self.Name: own}
+	for i, m := range hosts {
+		if answers[i].Host == m.Name { // another host may have taken over the address
+			readings[m.Name] = answers[i].Traffic
+		}
+	}
+	return readings
+}

@@ -1,0 +1,121 @@
+package health
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/reflexes"
+)
+
+// hostReflex is the trouble of a reflex on one host.
+type hostReflex struct {
+	api.ReflexTrouble
+	host string
+}
+
+// reflexes finds the reflexes that need a person, each once for all hosts.
+func (f finder) reflexes() (out []finding) {
+	byRule, up := map[string][]hostReflex{}, 0
+	for _, h := range f.in.Hosts {
+		if h.Status == hostFailed {
+			continue
+		}
+		up++
+		for _, t := range h.Reflexes {
+			rule := api.RuleName(t.Reflex, t.App)
+			byRule[rule] = append(byRule[rule], hostReflex{t, h.Name})
+		}
+	}
+
+	for _, rule := range slices.Sorted(maps.Keys(byRule)) {
+		list := byRule[rule]
+		// A rule of the mesh is on all hosts, also on those that it is not meant for.
+		able := slices.DeleteFunc(slices.Clone(list), func(t hostReflex) bool { return t.State == reflexes.TroubleUnable })
+		if list[0].App == "" && (len(able) > 0 || len(list) < up) {
+			list = able
+		}
+		if len(list) > 0 {
+			out = append(out, reflexFinding(rule, list))
+		}
+	}
+	return out
+}
+
+// reflexFinding gives a rule the kind of its most urgent host, and says what holds on which hosts.
+func reflexFinding(rule string, list []hostReflex) finding {
+	slices.SortStableFunc(list, func(a, b hostReflex) int {
+		return rank(reflexKind(a.ReflexTrouble)) - rank(reflexKind(b.ReflexTrouble))
+	})
+	found := finding{kind: reflexKind(list[0].ReflexTrouble), detail: rule, app: appOfReflex(list[0].ReflexTrouble)}
+
+	var texts []string
+	subjects := map[string][]string{} // by text
+	for _, t := range list {
+		found.hosts = append(found.hosts, t.host)
+		text := reflexText(t.ReflexTrouble)
+		if subjects[text] == nil {
+			texts = append(texts, text)
+		}
+		subjects[text] = append(subjects[text], reflexSubject(t))
+	}
+	for _, text := range texts[:min(len(texts), phrase.MaxListed)] {
+		found.why = phrase.Sentences(found.why, phrase.List(subjects[text])+": "+text+".")
+	}
+	slices.Sort(found.hosts)
+	found.hosts = slices.Compact(found.hosts)
+	return found
+}
+
+// reflexKind returns the kind of a trouble. The author of a rule chooses its level by an emit, but a
+// rule that is stuck is at least a warning.
+func reflexKind(t api.ReflexTrouble) Kind {
+	switch {
+	case t.State == reflexes.TroubleGaveUp && t.Severity != intent.SeverityWarning:
+		return ReflexGaveUp
+	case t.State == reflexes.TroubleCommonCause && t.Severity != intent.SeverityWarning:
+		return ReflexCommonCause
+	case t.Severity == intent.SeverityCritical:
+		return ReflexCritical
+	case t.Severity == intent.SeverityWarning:
+		return ReflexWarning
+	case t.State == reflexes.TroubleEmitted:
+		return ReflexNotice
+	case t.State == reflexes.TroubleBlind:
+		return ReflexBlind
+	case t.State == reflexes.TroubleUnable:
+		return ReflexUnable
+	}
+	return ReflexBlocked
+}
+
+func reflexText(t api.ReflexTrouble) string {
+	switch {
+	case t.State == reflexes.TroubleEmitted:
+		return t.Emit + " (" + t.Why + ")"
+	case t.State == reflexes.TroubleCommonCause:
+		return "stopped, because " + t.Why
+	}
+	return t.Why
+}
+
+// reflexSubject names a target and its host, as in "copy:web/2 on h1".
+func reflexSubject(t hostReflex) string {
+	if t.Target == "" || t.Target == reflexes.Host().String() || t.State == reflexes.TroubleUnable {
+		return t.host
+	}
+	return t.Target + " on " + t.host
+}
+
+// appOfReflex returns the app that contains a reflex, or that it is about; "" if there is none.
+func appOfReflex(t api.ReflexTrouble) string {
+	target, _ := reflexes.ParseTarget(t.Target) // an invalid one has no scope
+	if t.App != "" || target.Scope != reflexes.ScopeCopy && target.Scope != reflexes.ScopeApp {
+		return t.App
+	}
+	app, _, _ := strings.Cut(target.Name, "/")
+	return app
+}
