@@ -108,6 +108,7 @@ func (d *demo) steps(ctx context.Context) error {
 		{"A whole host is lost: its agent and all its copies", d.hostStep},
 		{"A bad version is shipped", d.badStep},
 		{"A live program makes workers follow a queue", func(ctx context.Context) error { return d.liveStep(ctx, livePath, noLive) }},
+		{"A rule heals a copy on a host that has no leader", d.ruleStep},
 	} {
 		d.narrator.title(s.title)
 		step, cancel := context.WithTimeout(ctx, stepLimit)

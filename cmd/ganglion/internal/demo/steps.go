@@ -31,6 +31,8 @@ func (d *demo) demoApp(count int) intent.App {
 		Checks: []intent.Check{{Type: intent.CheckHTTP, Path: "/healthz", Every: 500 * intent.Millisecond}},
 		Update: intent.Update{HealthyFor: intent.Second, Parallel: 3},
 		Stop:   intent.Stop{Grace: 2 * intent.Second, Delay: 100 * intent.Millisecond},
+
+		Reflexes: []intent.Reflex{jamRule()},
 	}
 }
 

@@ -65,7 +65,17 @@ func runWorkload() error {
 		os.Exit(0)
 	}()
 	var jobs atomic.Int64
+	var jammed atomic.Bool
 	return http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == jamPath {
+			jammed.Store(true)
+		}
+		if jammed.Load() && r.URL.Path != "/healthz" {
+			fmt.Fprintln(os.Stderr, "accept:", jamLine)
+			http.Error(w, jamLine, http.StatusInternalServerError)
+			return
+		}
+
 		switch r.URL.Path {
 		case storePath:
 			relayStore(w, r)
