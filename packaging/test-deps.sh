@@ -1,7 +1,7 @@
 #!/bin/sh
 # Installs what the tests use and a bare machine lacks: namespaces, firewalls,
 # a bootable host for the systemd tests, resolvers, a browser, a terminal, an image
-# registry, what users sign packages with, restic, an S3 server, an ACME authority and the nats tool; with the argument
+# registry, what users sign packages with, restic, an S3 server, an ACME authority, the nats tool and the NATS client for Node; with the argument
 # "bench" also the supervisors, the container runtime, rsync and the proxies, which benchmarks are
 # set beside; with "qemu" also the emulator; with "docker" also dockerd; with "compose" dockerd and Compose.
 # Does nothing where it may not, or where everything is there; the tests
@@ -12,7 +12,7 @@ want="ip:iproute2 nft:nftables nsenter:util-linux debootstrap:debootstrap system
 	musl-gcc:musl-tools dnsmasq:dnsmasq-base iptables-restore:iptables mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs"
 want="$want prometheus:prometheus chromium:chromium tmux:tmux /usr/sbin/sshd:openssh-server docker-registry:docker-registry secilc:secilc"
 want="$want redis-server:redis-server /usr/bin/python3:python3 restic:restic sqlite3:sqlite3 pg_ctlcluster:postgresql buildah:buildah"
-want="$want curl:curl certutil:libnss3-tools"
+want="$want curl:curl certutil:libnss3-tools node:nodejs npm:npm"
 /usr/bin/python3 -c 'import grpc' 2>/dev/null || want="$want python3-grpcio:python3-grpcio"
 if [ "${1-}" = bench ]; then
 	want="$want runsv:runit s6-supervise:s6 supervisord:supervisor monit:monit crun:crun rsync:rsync nginx:nginx-light caddy:caddy"
@@ -39,6 +39,7 @@ tool() {
 	fi
 }
 from_go() { GOBIN=$dir go install -ldflags='-s -w' "$1@$2"; }
+from_npm() { npm install --silent --no-audit --no-fund --ignore-scripts --prefix "$dir" "$1@$2"; }
 from_conda() { micromamba create -y -q -p "$dir" -c conda-forge "$1" >/dev/null; }
 
 cd "$(dirname "$0")/.."
@@ -60,19 +61,25 @@ missing=
 for pair in $want; do
 	command -v "${pair%%:*}" >/dev/null 2>&1 || missing="$missing ${pair#*:}"
 done
-[ -n "$missing" ] || exit 0
-if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null 2>&1; then
-	echo "test-deps: not installed:$missing; the tests that need them will skip" >&2
-	exit 0
-fi
-policy=/usr/sbin/policy-rc.d
-if [ ! -e "$policy" ]; then # what is installed here is not to be started
-	printf '#!/bin/sh\nexit 101\n' >"$policy"
-	chmod 755 "$policy"
-	trap 'rm -f "$policy"' EXIT
-fi
-export DEBIAN_FRONTEND=noninteractive
-# shellcheck disable=SC2086 # a list of words
-if ! { apt-get update -qq && apt-get install -y -qq --no-install-recommends $missing >/dev/null; }; then
-	echo "test-deps: could not install$missing; the tests that need them will skip" >&2
-fi
+
+install_missing() {
+	if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null 2>&1; then
+		echo "test-deps: not installed:$missing; the tests that need them will skip" >&2
+		return
+	fi
+	policy=/usr/sbin/policy-rc.d
+	if [ ! -e "$policy" ]; then # what is installed here is not to be started
+		printf '#!/bin/sh\nexit 101\n' >"$policy"
+		chmod 755 "$policy"
+		trap 'rm -f "$policy"' EXIT
+	fi
+	export DEBIAN_FRONTEND=noninteractive
+	# shellcheck disable=SC2086 # a list of words
+	if ! { apt-get update -qq && apt-get install -y -qq --no-install-recommends $missing >/dev/null; }; then
+		echo "test-deps: could not install$missing; the tests that need them will skip" >&2
+	fi
+}
+[ -z "$missing" ] || install_missing
+
+# This one comes last, because it needs npm.
+[ $# != 0 ] || tool nats-node 3.4.0 from_npm @nats-io/transport-node

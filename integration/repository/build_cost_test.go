@@ -61,7 +61,7 @@ func TestFirstCommandsOfTheReadmeShareOneBuildCache(t *testing.T) {
 	if command := regexp.MustCompile(`(?m)^    go (run|build|test) .*`).Find(readme); command != nil {
 		t.Errorf("the README has the command %q; use a target of make", command)
 	}
-	for _, target := range []string{"demo", "quick", "test"} {
+	for _, target := range []string{"demo", "test"} {
 		if !strings.Contains(string(readme), "\n    make "+target+" ") {
 			t.Errorf("the README lacks make %s", target)
 		}

@@ -122,6 +122,9 @@ func TestDocsGo(t *testing.T) {
 			if f.lang == "go excerpt" {
 				continue // package examples compares it with its program
 			}
+			if f.lang == "go subscriber" {
+				continue // it needs an agent: integration/subscribers runs it
+			}
 			found++
 			name := filepath.Join(t.TempDir(), "main.go")
 			if err := os.WriteFile(name, []byte(f.body), 0o600); err != nil {
