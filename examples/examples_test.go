@@ -31,7 +31,7 @@ func names(t *testing.T) []string {
 	}
 	var dirs []string
 	for _, e := range entries {
-		if e.IsDir() && !slices.Contains([]string{"cookbook", "shop", "redis-sentinel", "postgres"}, e.Name()) && !slices.Contains(live, e.Name()) { // they have one form, and run in the integration tests
+		if e.IsDir() && !slices.Contains([]string{"cookbook", "symptoms", "shop", "redis-sentinel", "postgres"}, e.Name()) && !slices.Contains(live, e.Name()) { // they have one form, and run in the integration tests
 			dirs = append(dirs, e.Name())
 		}
 	}

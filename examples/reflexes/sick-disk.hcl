@@ -1,6 +1,6 @@
 # The kernel has remounted /var read-only, so the disk is failing. Alert a person
 # and drain the host while that is still possible. The action budget lets only a few
-# hosts drain at once, and none drains if three have the same fault.
+# hosts drain at once, and only the first drains if three have the same fault.
 reflex "sick-disk" {
   scope    = "disk:/var"
   when     = "disk.read_only"

@@ -103,16 +103,41 @@ func (f *fleet) step(name string, do func()) {
 	}
 }
 
-func openFleet(t *testing.T) *fleet {
-	f := &fleet{shop: &shop{T: t, lan: fmt.Sprintf("gt%d-fleet", os.Getpid())}}
-	nspawn.Prepare(t, nspawn.Options{}) // it skips the test where hosts cannot boot
+// bootFleet boots three hosts on a network of their own. prefix begins their names.
+func bootFleet(t *testing.T, prefix string, opt nspawn.Options) *fleet {
+	f := &fleet{shop: &shop{T: t, lan: fmt.Sprintf("gt%d-%s-fleet", os.Getpid(), prefix)}}
+	nspawn.Prepare(t, opt) // it skips the test where hosts cannot boot
 	f.sh("ip netns add $0; ip -n $0 link add br0 up type bridge", f.lan)
 	t.Cleanup(func() { f.sh("ip netns del $0", f.lan) })
 	for i := range 3 {
-		h := boot(t, fmt.Sprint("m", i+1), fmt.Sprint("10.88.6.", i+1))
+		h := bootWith(t, opt, fmt.Sprint(prefix, i+1), fmt.Sprint("10.88.6.", i+1))
 		f.hosts = append(f.hosts, h)
 		f.sh(`ip -n $0 link add to$2 up master br0 type veth peer name eth0 netns $1
 			ip -n $1 addr add $2/24 dev eth0; ip -n $1 link set eth0 up`, f.lan, h.Netns, h.addr)
+	}
+	f.admin = f.hosts[0]
+	return f
+}
+
+// form makes one mesh of the installed agents, and waits until all vote.
+func (f *fleet) form() {
+	join := strings.Fields(joinCommand.FindString(f.ganglion("init")))
+	for _, h := range f.hosts[1:] {
+		h.must(join...)
+	}
+	f.admin.hostsAlive(3)
+	f.admin.await(func() error {
+		roles, err := f.admin.try("ganglion", "hosts")
+		if strings.Count(roles, " voter ") < 2 {
+			err = errors.New(roles)
+		}
+		return err
+	})
+}
+
+func openFleet(t *testing.T) *fleet {
+	f := bootFleet(t, "m", nspawn.Options{})
+	for i, h := range f.hosts {
 		h.write(configFile, fleetConfig, 0o640)
 		format, install := "deb", "dpkg --install"
 		if i == 2 {
@@ -122,12 +147,7 @@ func openFleet(t *testing.T) *fleet {
 		h.CopyIn(t, build(t, oldVersion, format), "/root/old", 0o644)
 		h.must("sh", "-ec", install+" /root/old; rm /root/old")
 	}
-	f.admin = f.hosts[0]
-	join := strings.Fields(joinCommand.FindString(f.ganglion("init")))
-	for _, h := range f.hosts[1:] {
-		h.must(join...)
-	}
-	f.admin.hostsAlive(3)
+	f.form()
 	f.ganglion("mesh", "set", "reflex_stage=off") // or only one host may claim in the first minutes
 	f.admin.write("/root/apps.hcl", fleetApps+fleetClaim, 0o644)
 	f.ganglion("apply", "/root/apps.hcl")
@@ -135,13 +155,6 @@ func openFleet(t *testing.T) *fleet {
 		f.admin.CopyIn(t, build(t, newVersion, format), "/root/new."+format, 0o644)
 	}
 	f.admin.must("sh", "-ec", breakDeb)
-	f.admin.await(func() error {
-		roles, err := f.admin.try("ganglion", "hosts")
-		if strings.Count(roles, " voter ") < 2 {
-			err = errors.New(roles)
-		}
-		return err
-	})
 	return f
 }
 

@@ -1,0 +1,8 @@
+# systemd has given a unit up.
+reflex "failed-unit" {
+  scope    = "unit:nginx.service"
+  when     = "unit.state == 'failed'"
+  act      = [restart(), emit("failed-unit", "critical")]
+  cooldown = "1m"
+  limit    = "6/1h"
+}
