@@ -19,6 +19,9 @@ func (r runner) environment() []string {
 	if r.race {
 		env = []string{"env", "CGO_ENABLED=1", "GORACE=atexit_sleep_ms=0"} // the default is a second for each process
 	}
+	if r.stage == pure && !r.race {
+		env = append(env, "GOGC=400", "GOMEMLIMIT=3GiB") // simulations make much garbage of a small heap
+	}
 	return append(env, fmt.Sprint("RAPID_SEED=", r.seed), fmt.Sprint("GANGLION_TEST_SEED=", r.seed))
 }
 
