@@ -93,10 +93,10 @@ func reflexKind(t api.ReflexTrouble) Kind {
 }
 
 func reflexText(t api.ReflexTrouble) string {
-	switch {
-	case t.State == reflexes.TroubleEmitted:
+	switch t.State {
+	case reflexes.TroubleEmitted:
 		return t.Emit + " (" + t.Why + ")"
-	case t.State == reflexes.TroubleCommonCause:
+	case reflexes.TroubleCommonCause:
 		return "stopped, because " + t.Why
 	}
 	return t.Why
