@@ -1,8 +1,8 @@
-# A copy has exited five times within a minute. Stop restarting it, and call a person.
-# ganglion start --local starts it again.
+# A copy has exited five times within ten minutes, and still does. Stop restarting it, and call a person.
+# ganglion restart --local starts it again.
 reflex "crash-loop" {
   scope = "copy:web"
-  when  = "exit.count_1m >= 5"
+  when  = "exit.count_10m >= 5 && exit.count_1m > 0"
   clear = "app.ready && exit.count_1m == 0"
   act   = [emit("crash-loop", "critical"), stop()]
 }

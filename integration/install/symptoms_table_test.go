@@ -105,7 +105,7 @@ var reportedSymptoms = []symptom{
 		rule: "crash-loop", port: 9009,
 		provoke: "ill 9009 crash", healed: "ganglion status --local | grep crash-loop/ | grep -q stopped",
 		cure: `find /var/lib -name crashes -delete
-			ganglion start --local "$(ganglion status --local | grep -o 'crash-loop/[0-9]*' | head -n 1)"`,
+			ganglion restart --local "$(ganglion status --local | grep -o 'crash-loop/[0-9]*' | head -n 1)"`,
 	},
 	{
 		rule: "disk-filling", edits: []string{"disk:/var", "disk:/srv/full", `"1m"`, `"5s"`}, setup: "small /srv/full",
@@ -124,7 +124,9 @@ var reportedSymptoms = []symptom{
 	// The hosts share one kernel, so files stand in for its swap, its log and its arrays.
 	{
 		rule: "swap", edits: []string{`"2m"`, `"5s"`},
-		setup:   `{ echo 'SwapTotal: 1000 kB'; echo 'SwapFree: 999 kB'; grep -v ^Swap /proc/meminfo; } >/srv/meminfo; mount --bind /srv/meminfo /proc/meminfo`,
+		setup: `{ echo 'SwapTotal: 1000 kB'; echo 'SwapFree: 999 kB'; grep -v ^Swap /proc/meminfo; } >/srv/meminfo
+			mkdir /etc/systemd/system/ganglion.service.d
+			printf '[Service]\nBindReadOnlyPaths=/srv/meminfo:/proc/meminfo\n' >/etc/systemd/system/ganglion.service.d/swap.conf`,
 		provoke: `printf 'SwapTotal: 1000 kB\nSwapFree: 100 kB\n' 1<>/srv/meminfo`, cure: `printf 'SwapTotal: 1000 kB\nSwapFree: 999 kB\n' 1<>/srv/meminfo`,
 	},
 	{
