@@ -29,6 +29,7 @@ type Authority struct {
 
 	Others      []HostPhase // of the rule, on the other hosts that have announced one
 	JustStarted bool        // this agent may not have heard all phases yet
+	CutOff      bool        // this host reaches no other, so their silence says nothing about them
 }
 
 // Act is a permitted action. It is already recorded and charged to the limits, whether

@@ -76,7 +76,7 @@ func (sg *safeguards) checkMesh(now Boot, in *instance, a Authority) Reason {
 	if !in.rule.Observe && !a.Needless {
 		sg.notePending(now, in.shared)
 	}
-	turn.hear(in, a.Others, a.SameRule)
+	turn.hear(in, a)
 	if why := turn.checkCommonCause(in, a.Others); why != ReasonNone && !a.Needless {
 		return why
 	}

@@ -316,7 +316,7 @@ func (e *Engine) carryInstance(in *instance, now Boot) {
 		in.on = e.targets.state(in.rung().targetFor(in.target))
 	}
 	in.resumed = in.wantsToAct() && in.rung().takesTurns()
-	in.onTrial = in.rule.Rungs[0].takesTurns() && !in.dry() && (!in.checked || in.tries > 0 || in.step > 0) && in.acted != unset
+	in.onTrial = in.rule.Rungs[0].takesTurns() && !in.dry() && (!in.checked || in.tries > 0 || in.step > 0) && e.hasActed(in)
 	switch in.state {
 	case StatePending:
 		in.held = min(in.held, in.rule.for_)
@@ -326,4 +326,13 @@ func (e *Engine) carryInstance(in *instance, now Boot) {
 	if in.state == StateCooling && in.rung().occupies() {
 		in.on.acted = max(in.on.acted, in.acted)
 	}
+}
+
+// hasActed reports whether a restored instance has disturbed a target. It may have skipped its steps
+// instead, for lack of one.
+func (e *Engine) hasActed(in *instance) bool {
+	return in.acted != unset && slices.ContainsFunc(in.rule.Rungs[:in.step+1], func(r Rung) bool {
+		target, known := e.targets.states[r.targetFor(in.target)]
+		return r.takesTurns() && known && target.acted != unset
+	})
 }

@@ -33,7 +33,7 @@ const (
 	PhaseTrying                // it has acted, and the effect is not known yet
 	PhaseHelped                // its action has helped
 	PhaseFailed                // its action has not helped
-	PhaseLost                  // never announced: it was trying or had failed, and is now unreachable
+	PhaseLost                  // never announced: it was awaited, and is now unreachable
 )
 
 // HostPhase is the phase of a rule on another host.
@@ -56,7 +56,7 @@ type turn struct {
 	joined  bool     // the rule has held on many hosts, so this host needs a turn until it wants nothing
 	granted bool     // this host has the turn
 	held    bool     // the last decision was to wait or to stop
-	awaited []string // the other hosts that were trying or had failed when last heard
+	awaited []string // the other hosts that may have acted without success when last heard
 
 	queuedSince, queuedAt Boot // when only the turn was missing, first and last; unset if never
 	provenUntil           Boot
@@ -71,21 +71,28 @@ type turn struct {
 
 func (r *Rung) takesTurns() bool { return r.occupies() && !r.revives }
 
-// hear takes in the phases of the other hosts. sameRule counts hosts of earlier releases too.
-func (t *turn) hear(in *instance, others []HostPhase, sameRule int) {
-	t.awaited = t.awaited[:0]
+// hear takes in the phases of the other hosts, and whether the rule holds on many of them.
+func (t *turn) hear(in *instance, a Authority) {
+	trying, helped := 0, 0
 	involved := 1
-	for _, other := range others {
-		if other.Phase == PhaseTrying || other.Phase == PhaseFailed || other.Phase == PhaseLost {
+	for _, other := range a.Others {
+		trying += b2i(other.Phase == PhaseTrying)
+		helped += b2i(other.Phase == PhaseHelped)
+		involved += b2i(other.Phase != PhaseIdle && other.Phase != PhaseHelped)
+	}
+
+	// While a turn is free, a host ahead is about to take it. Its action can cut it off before it says so.
+	free := trying < batch(helped)
+	t.awaited = t.awaited[:0]
+	for _, other := range a.Others {
+		acted := other.Phase == PhaseTrying || other.Phase == PhaseFailed || other.Phase == PhaseLost
+		if !a.CutOff && (acted || free && other.queuesAhead(t.onTrial || in.onTrial)) {
 			t.awaited = append(t.awaited, other.Host)
-		}
-		if other.Phase != PhaseIdle && other.Phase != PhaseHelped {
-			involved++
 		}
 	}
 
 	// The last agent has not stored why it waited, so a new one assumes that it was for its turn.
-	t.joined = t.joined || max(involved, sameRule) >= manyHosts || in.resumed && involved > 1
+	t.joined = t.joined || max(involved, a.SameRule) >= manyHosts || in.resumed && involved > 1
 }
 
 // checkCommonCause refuses an action that has not helped elsewhere. The host that has the turn goes
@@ -136,7 +143,7 @@ func (t *turn) checkQueue(now Boot, in *instance, a Authority) Reason {
 	}
 
 	ahead, helped := countAhead(a.Others, t.onTrial || in.onTrial)
-	if t.held = ahead >= min(1+helped, MaxBatch); !t.held {
+	if t.held = ahead >= batch(helped); !t.held {
 		return ReasonNone
 	}
 	if helped > 0 {
@@ -147,20 +154,27 @@ func (t *turn) checkQueue(now Boot, in *instance, a Authority) Reason {
 
 func (t *turn) queued(now Boot) bool { return sinceOf(now, t.queuedAt) < queuedFor }
 
+// batch returns how many hosts may try an action at a time.
+func batch(helped int) int { return min(1+helped, MaxBatch) }
+
 // countAhead returns how many hosts have a turn or get one before this host, and how many the action
-// has helped. Hosts that have acted already come first, so that a harmful action reaches no other.
+// has helped.
 func countAhead(others []HostPhase, retrying bool) (ahead, helped int) {
 	for _, other := range others {
 		switch {
 		case other.Phase == PhaseHelped:
 			helped++
-		case other.Phase == PhaseTrying,
-			other.Phase == PhaseRetrying && (other.Before || !retrying),
-			other.Phase == PhaseWaiting && other.Before && !retrying:
+		case other.Phase == PhaseTrying, other.queuesAhead(retrying):
 			ahead++
 		}
 	}
 	return ahead, helped
+}
+
+// queuesAhead reports whether a host waits for a turn, and gets it before this host. Hosts that have
+// acted already come first, so that a harmful action reaches no other.
+func (h HostPhase) queuesAhead(retrying bool) bool {
+	return h.Phase == PhaseRetrying && (h.Before || !retrying) || h.Phase == PhaseWaiting && h.Before && !retrying
 }
 
 func (t *turn) phase(now Boot) Phase {

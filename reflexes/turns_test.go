@@ -25,6 +25,7 @@ const (
 	doesNothing
 	helpsBriefly // the condition returns within a minute
 	killsTheHost
+	killsTheHostAtOnce // before it can announce that it has acted
 )
 
 const simTick = 250 * time.Millisecond
@@ -36,6 +37,7 @@ type simHost struct {
 	started  Boot
 	sickFrom Boot // never while it is well
 	dead     bool
+	cutOff   bool
 	absent   bool // it has nothing to act on
 	acted    []Boot
 
@@ -138,7 +140,7 @@ func (m *simMesh) step(i int, h *simHost) {
 
 func (m *simMesh) gossip(from int, hear func(to *simHost)) {
 	for i, to := range m.hosts {
-		if i != from {
+		if i != from && !m.hosts[from].dead && !m.hosts[from].cutOff && !to.cutOff {
 			m.after(m.within(time.Second), func() { hear(to) })
 		}
 	}
@@ -146,6 +148,7 @@ func (m *simMesh) gossip(from int, hear func(to *simHost)) {
 
 func (m *simMesh) authority(self int, h *simHost, f Firing) Authority {
 	a := Authority{Repair: true, GateShut: true, SameRule: 1, JustStarted: m.now-h.started < PhaseRepeat+listen}
+	a.CutOff = h.cutOff
 	a.Absent = h.absent && f.Class != ClassTell
 	for i, other := range m.hosts {
 		if at, wished := h.wishes[i]; wished && m.now-at < time.Minute {
@@ -153,7 +156,7 @@ func (m *simMesh) authority(self int, h *simHost, f Firing) Authority {
 		}
 		if heard, ok := h.phases[i]; ok && m.now-heard.at < PhaseExpiry {
 			a.Others = append(a.Others, HostPhase{other.name, heard.phase, i < self})
-		} else if other.dead && slices.Contains(f.Awaited, other.name) {
+		} else if (other.dead || h.cutOff) && slices.Contains(f.Awaited, other.name) {
 			a.Others = append(a.Others, HostPhase{Host: other.name, Phase: PhaseLost})
 		}
 	}
@@ -169,6 +172,8 @@ func (m *simMesh) perform(h *simHost) {
 		h.sickFrom = m.now + m.within(40*time.Second)
 	case killsTheHost:
 		m.after(m.within(10*time.Second), func() { h.dead = true })
+	case killsTheHostAtOnce:
+		h.dead = true
 	}
 }
 
@@ -257,11 +262,11 @@ func TestBatchesGrow(t *testing.T) {
 func TestHarmfulRuleStopsAfterTheFirstHost(t *testing.T) {
 	rules := compile(t, repairRule)
 	eachSeed(t, 100, func(t *testing.T, seed uint64) {
-		effect := []actionEffect{doesNothing, helpsBriefly, killsTheHost}[seed%3]
+		effect := []actionEffect{doesNothing, helpsBriefly, killsTheHost, killsTheHostAtOnce}[seed%4]
 		m := newSimMesh(t, rules, seed, 3+int(seed%7), effect)
 		for i, h := range m.hosts {
 			switch {
-			case effect == killsTheHost: // a new agent does not know of a host that has gone silent before
+			case effect >= killsTheHost: // a new agent does not know of a host that has gone silent before
 			case i >= manyHosts && m.rnd.IntN(3) == 0:
 				h.sickFrom += m.within(5 * time.Minute)
 			case m.rnd.IntN(3) == 0:
@@ -307,6 +312,36 @@ func TestEachWayOutOfACommonCause(t *testing.T) {
 		if times := m.firstActions(); len(times) != len(m.hosts) {
 			t.Errorf("%s: hosts acted at %v", name, times)
 		}
+	}
+}
+
+// A host that loses its link while it waits finds the first host unreachable. Nobody can reset it there.
+func TestHostThatIsCutOffWhileItWaitsActsByItself(t *testing.T) {
+	m := newSimMesh(t, compile(t, repairRule), 1, 3, helps)
+	m.pass(20 * time.Second)
+	last := m.hosts[2]
+	if len(last.acted) > 0 {
+		t.Fatalf("the last host has not waited: %v", last.acted)
+	}
+	last.cutOff = true
+	m.pass(PhaseExpiry + 5*time.Second)
+	if len(last.acted) == 0 {
+		t.Errorf("it has not acted, and has %+v", last.trouble(m.now))
+	}
+}
+
+func TestNewAgentWithNothingToActOnStopsNobody(t *testing.T) {
+	m := newSimMesh(t, compile(t, repairRule), 1, 4, helps)
+	idle := m.hosts[0]
+	idle.absent = true
+	for _, h := range m.hosts[1:] {
+		h.sickFrom = 6 * time.Minute
+	}
+	m.pass(5 * time.Minute) // it has come to the last step
+	m.restartAgent(idle)
+	m.pass(6 * time.Minute)
+	if times := m.firstActions(); len(times) != 3 {
+		t.Errorf("hosts acted at %v", times)
 	}
 }
 

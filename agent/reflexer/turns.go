@@ -42,6 +42,7 @@ func (t *turns) describe(f reflexes.Firing, a *reflexes.Authority) {
 	}
 
 	// An action that takes its host off the network leaves no announcement of its failure.
+	a.CutOff = len(f.Awaited) > 0 && !t.reachesAnother()
 	for _, host := range f.Awaited {
 		heard := slices.ContainsFunc(a.Others, func(other reflexes.HostPhase) bool { return other.Host == host })
 		if !heard && t.isUnreachable(host) {
@@ -54,5 +55,14 @@ func (t *turns) describe(f reflexes.Firing, a *reflexes.Authority) {
 func (t *turns) isUnreachable(host string) bool {
 	return slices.ContainsFunc(t.pool.Members(), func(m gossip.Member) bool {
 		return m.Name == host && m.Status != gossip.StatusAlive && !t.revoked(m.Tags[mesh.TagHostID])
+	})
+}
+
+// reachesAnother reports whether a host has lately answered a probe of this one. The list of members
+// cannot tell: a host that is cut off from a large mesh takes minutes to find all of them failed.
+func (t *turns) reachesAnother() bool {
+	return slices.ContainsFunc(t.pool.Members(), func(m gossip.Member) bool {
+		_, age, answered := t.pool.RTT(m.Name)
+		return answered && age < reflexes.PhaseExpiry
 	})
 }

@@ -62,6 +62,35 @@ func TestRuleThatDoesNotHelpStopsAndCallsAPerson(t *testing.T) {
 	})
 }
 
+// The first host falls silent after its action, and so does one that waits. That one acts by itself.
+// The two that still reach each other stop.
+func TestSilentFirstHostStopsOnlyHostsThatReachAnother(t *testing.T) {
+	Run(t, Config{Hosts: 4, Seed: 1}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		m.AwaitVoters(60*time.Second, 3)
+		web := Stubborn("web", 4, 3*time.Second)
+		web.Update.Parallel = 4
+		web.Reflexes = []intent.Reflex{{Name: "leak", When: "app.uptime_seconds > 180", Act: []intent.Action{{Op: "restart"}}}}
+		m.Apply(web)
+		m.AwaitReady(30*time.Second, "web", 4)
+		Sleep(200 * time.Second)
+
+		list, _ := acts(t, m)
+		if len(list) != 1 {
+			t.Fatalf("want one action so far: %+v", list)
+		}
+		first := list[0].host
+		alone := m.Hosts[slices.IndexFunc(m.Hosts, func(h *Host) bool { return h.Name != first })].Name
+		m.CutLinks(func(from, to string) bool { return from == first || to == first || from == alone || to == alone })
+		Sleep(2 * time.Minute)
+
+		if list, refused := acts(t, m); len(list) != 2 || list[1].host != alone {
+			t.Errorf("want an action on %s and one on %s: %+v; refused: %v", first, alone, list, refused)
+		}
+		m.Heal()
+	})
+}
+
 func TestHostsWithNothingToActOnBlockNobody(t *testing.T) {
 	Run(t, Config{Hosts: 4, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
