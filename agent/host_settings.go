@@ -55,6 +55,7 @@ func (c Config) with(h intent.Host) Config {
 	take(&c, "reflex_addresses", &c.ReflexAddresses, h.ReflexAddresses)
 	take(&c, "reflex_units", &c.ReflexUnits, h.ReflexUnits)
 	take(&c, "local_repairs", &c.LocalRepairs, h.LocalRepairs)
+	c.dropRefusedRepairs()
 	take(&c, "host_paths", &c.HostPaths, h.HostPaths)
 	take(&c, "http", &c.HTTP, h.HTTP)
 	take(&c, "nats_stream", &c.NATSStream, h.NATSStream)
@@ -62,6 +63,25 @@ func (c Config) with(h intent.Host) Config {
 	take(&c, "nats_stream_size", &c.NATSStreamBounds.Bytes, int64(h.NATSStreamSize))
 	c.Labels = topology.Overlaid(h.Labels, c.Labels)
 	return c
+}
+
+// dropRefusedRepairs takes from the local_repairs of a block what the host's own keys refuse.
+func (c *Config) dropRefusedRepairs() {
+	own := c.declared.source.Own
+	if slices.Contains(own, "local_repairs") {
+		return
+	}
+	c.LocalRepairs = slices.DeleteFunc(slices.Clone(c.LocalRepairs), func(entry string) bool {
+		key, refused := "reflex_units", !slices.Contains(c.ReflexUnits, entry)
+		if hostconfig.IsCommand(entry) {
+			key, refused = "allow_run", !c.AllowRun
+		}
+		if !refused || !slices.Contains(own, key) {
+			return false
+		}
+		c.declared.fault = fmt.Sprintf("%s in agent.hcl refuses the local repair %q; to allow it, write local_repairs there too", key, entry)
+		return true
+	})
 }
 
 func take[T any](c *Config, key string, field *T, value T) {

@@ -61,7 +61,7 @@ func CheckRepairs(repairs []string) error {
 		switch {
 		case len(entry) > maxPath || !utf8.ValidString(entry) || strings.ContainsFunc(entry, unicode.IsControl):
 			return fmt.Errorf("%.80q: want one line of at most %d bytes", entry, maxPath)
-		case path.IsAbs(strings.TrimSpace(entry)):
+		case IsCommand(entry):
 		case !unitRE.MatchString(entry):
 			return fmt.Errorf("%.80q: want a command with its absolute path, as in \"/usr/sbin/ip link set eth0 up\", or a unit such as nginx.service", entry)
 		default:
@@ -72,6 +72,9 @@ func CheckRepairs(repairs []string) error {
 	}
 	return nil
 }
+
+// IsCommand reports whether an entry of local_repairs is a command line, and not a unit.
+func IsCommand(entry string) bool { return path.IsAbs(strings.TrimSpace(entry)) }
 
 // RepairsCommand reports whether local_repairs has a command with exactly these words. A consent to
 // a program alone would allow any arguments.
