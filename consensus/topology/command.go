@@ -125,6 +125,8 @@ type PutIntents struct {
 	Bodies  bool `json:"bodies,omitempty"`  // see intent.Reflex.HasBody
 	Wide    bool `json:"wide,omitempty"`    // see intent.App.WideForms
 	Units   bool `json:"units,omitempty"`   // see intent.Reflex.NamesUnit
+	// Conditions is set if a reflex has a size or failed requests in its condition.
+	Conditions bool `json:"conditions,omitempty"`
 
 	// Secrets are the values that travel with the apps, each as in PutSecret.Value.
 	Secrets map[string]SecretValue `json:"secrets,omitempty"`

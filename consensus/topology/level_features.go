@@ -302,6 +302,7 @@ var features = []Feature{
 	{Level: RepairLevel, Name: "local_repairs", Fields: []string{"intent.Host.LocalRepairs"}},
 	{Level: RepairLevel, Name: "output of a reflex", Fields: []string{"intent.Reflex.Output"}},
 	{Level: RepairLevel, Name: "an action that names a unit", Fields: []string{"topology.PutIntents.Units"}},
+	{Level: RepairLevel, Name: "a size or requests in the condition of a reflex", Fields: []string{"topology.PutIntents.Conditions"}},
 }
 
 func anyCheck(uses func(intent.Check) bool) func(intent.App) bool {

@@ -34,10 +34,19 @@ func proposedIntents(s *State, put PutIntents) PutIntents {
 		put.Labels = put.Labels || slices.ContainsFunc(slices.Concat(spec.Place.Require, spec.Place.Prefer), expr.IndexesLabels)
 		put.Bodies = put.Bodies || slices.ContainsFunc(spec.Reflexes, intent.Reflex.HasBody)
 		put.Units = put.Units || slices.ContainsFunc(spec.Reflexes, intent.Reflex.NamesUnit)
+		put.Conditions = put.Conditions || slices.ContainsFunc(spec.Reflexes, hasSizeOrRequests)
 	}
 	put.Bodies = put.Bodies || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.HasBody)
 	put.Units = put.Units || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.NamesUnit)
+	put.Conditions = put.Conditions || slices.ContainsFunc(put.Intents.Reflexes, hasSizeOrRequests)
 	return put
+}
+
+// hasSizeOrRequests reports whether the condition of a reflex has a size, or reads failed requests.
+func hasSizeOrRequests(r intent.Reflex) bool {
+	return slices.ContainsFunc([]string{r.When, r.Clear}, func(condition string) bool {
+		return expr.HasSize(condition) || expr.ReadsGroup(condition, "requests")
+	})
 }
 
 // explicitDaysLevel is the level from which voters read the result of cron.Explicit.

@@ -32,6 +32,31 @@ func TestNewFormsOfTextNeedTheirLevel(t *testing.T) {
 	}
 }
 
+func TestNewFormsOfReflexesNeedTheirLevel(t *testing.T) {
+	for _, c := range []struct {
+		reflex intent.Reflex
+		new    bool
+	}{
+		{intent.Reflex{When: "app.mem_bytes > 2147483648"}, false},
+		{intent.Reflex{When: "sense.value == '2GiB of requests'"}, false},
+		{intent.Reflex{When: "app.mem_bytes > 2GiB"}, true},
+		{intent.Reflex{When: "!app.ready", Clear: "app.mem_bytes < 1 gb"}, true},
+		{intent.Reflex{When: "requests.failed_1m > 5"}, true},
+		{intent.Reflex{Act: []intent.Action{{Op: "restart", Target: "unit:a.service"}}}, true},
+	} {
+		reflexes := []intent.Reflex{c.reflex}
+		for _, in := range []intent.Intents{{Reflexes: reflexes}, {Apps: []intent.App{{Reflexes: reflexes}}}} {
+			put := New().Proposal(Command{PutIntents: &PutIntents{Intents: in}})
+			if err := ThisRelease().Fits(put, RepairLevel-1); errors.As(err, new(*AboveLevelError)) != c.new {
+				t.Errorf("%+v below its level: %v", c.reflex, err)
+			}
+			if err := ThisRelease().Fits(put, RepairLevel); err != nil {
+				t.Errorf("%+v: %v", c.reflex, err)
+			}
+		}
+	}
+}
+
 func TestDaysBecomeExplicitWithTheirLevel(t *testing.T) {
 	in := intent.Intents{Apps: []intent.App{{Schedule: "0 0 */2 * MON"}}}
 	for level, want := range map[uint]string{3: "0 0 */2 * MON", 4: "0 0 */2 * &MON"} {

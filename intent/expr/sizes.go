@@ -3,6 +3,7 @@ package expr
 import (
 	"errors"
 	"regexp"
+	"slices"
 	"strings"
 
 	"cel.dev/cel-go/cel"
@@ -14,7 +15,17 @@ import (
 
 // sizeOrText matches a size such as 2GiB or 1.5 GB as its first group. It also matches strings and
 // names, so that no size is found within them.
-var sizeOrText = regexp.MustCompile(`(?i)"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[a-z_]\w*|\b(\d+(?:\.\d+)? ?[kmgt]i?b)\b`)
+var sizeOrText = regexp.MustCompile(`(?i)"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[a-z_]\w*|((?:\b\d+(?:\.\d+)?|\.\d+) ?[kmgt]i?b)\b`)
+
+// HasSize reports whether a condition writes a number as a size.
+func HasSize(src string) bool {
+	return slices.ContainsFunc(sizeOrText.FindAllStringSubmatch(src, -1), func(match []string) bool { return match[1] != "" })
+}
+
+// ReadsGroup reports whether a condition names a variable of a group, such as requests.
+func ReadsGroup(src, group string) bool {
+	return slices.Contains(sizeOrText.FindAllString(src, -1), group)
+}
 
 // parseWithSizes parses a condition in which numbers may be written as sizes. CEL has no such literal.
 // So a name of the same length stands in for each during parsing, which keeps the columns of errors.

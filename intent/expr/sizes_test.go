@@ -22,6 +22,7 @@ func TestSizesAreNumbers(t *testing.T) {
 	for src, value := range map[string]Value{
 		"bytes == 2GiB":                   Int(2 << 30),
 		"bytes == 1.5 gib":                Int(3 << 29),
+		"bytes == .5GiB":                  Int(1 << 29),
 		"bytes==500MB":                    Int(500e6),
 		"bytes == 1KiB + 2*1MiB":          Int(1<<10 + 2<<20),
 		"bytes == -1kB":                   Int(-1000),
