@@ -289,9 +289,12 @@ func TestReflexOfTheHost(t *testing.T) {
 	if got := h.fired(t, "shed"); got.Result != "ok" {
 		t.Errorf("shed: %+v", got)
 	}
-	if got := h.fired(t, "none"); !strings.Contains(got.Result, "nothing of app:cache is on this host") {
-		t.Errorf("none: %+v", got)
-	}
+	waittest.For(t, "none is skipped", func() error {
+		if told := texts(h.told(t, "reflex.none.>")); !strings.Contains(told, "this host has nothing to act on") {
+			return fmt.Errorf("all that was told: %s", told)
+		}
+		return nil
+	})
 	h.another(t, before.Pid)
 	for _, name := range []string{"shed", "none"} {
 		if err := h.Delete(t.Context(), "/v1/reflexes/"+name, nil); err != nil {

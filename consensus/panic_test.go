@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"reflect"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"github.com/hashicorp/raft"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -15,8 +17,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/panics"
 )
 
-// breakState gives a server a state on which commands panic, and returns the state that it had.
-func breakState(n *Node) *topology.State { return n.machine.state.Swap(&topology.State{}) }
+// breakState gives a server a state on which put panics, and returns the state that it had. The tree
+// of tokens in the new state is a nil pointer.
+func breakState(n *Node) *topology.State {
+	broken := *n.State()
+	tree := reflect.ValueOf(&broken).Elem().FieldByName("tokens").FieldByName("untyped").FieldByName("hidden")
+	*(*any)(tree.Addr().UnsafePointer()) = (*iradix.Tree[any])(nil)
+	return n.machine.state.Swap(&broken)
+}
 
 // TestCommandThatPanicsIsNotProposed: the entry would halt every server (S14).
 func TestCommandThatPanicsIsNotProposed(t *testing.T) {
