@@ -91,8 +91,16 @@ func (r *runner) readMail(ctx context.Context, in *mail) time.Time {
 	}
 	// Before the order, so that a copy which the order starts is not started
 	// twice; another generation is a restart by itself.
-	if in.restart && in.order.target.Generation == r.order.target.Generation {
+	restart := in.restart && in.order.target.Generation == r.order.target.Generation
+	wasStopped := r.order.target.Stopped != ""
+	if restart {
 		r.step(ctx, workload.RestartAsked{})
 	}
-	return r.consider(ctx, *in.order)
+	wake := r.consider(ctx, *in.order)
+
+	// A stopped copy has ignored that request, and is now back in its back-off.
+	if restart && wasStopped && r.sup.Status().Instance == nil {
+		return r.step(ctx, workload.RestartAsked{})
+	}
+	return wake
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -145,6 +146,29 @@ func TestAPortThatIsAboutToBeLeft(t *testing.T) {
 		pass(time.Second)
 		if rep := r.report(copyOf("new", 0)); rep.State != topology.CopyRunning {
 			t.Errorf("%+v", rep)
+		}
+	})
+}
+
+func TestLocalRestartOfAStoppedCopySkipsItsBackoff(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		web := copyOf("web", 0)
+		r.set(assign("web", 0, 1))
+		for range 4 {
+			r.host.Kill(web, syscall.SIGKILL)
+			pass(8 * time.Second)
+		}
+		r.host.Kill(web, syscall.SIGKILL) // waits 6 s
+		synctest.Wait()
+
+		for _, do := range []func(workload.CopyID) error{r.m.StopLocal, r.m.RestartLocal} {
+			if err := do(web); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+		if rep := r.report(web); rep.State != topology.CopyRunning || r.startsOf(web) != 6 {
+			t.Errorf("%+v, %d starts", rep, r.startsOf(web))
 		}
 	})
 }
