@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -15,6 +16,16 @@ import (
 type hostReflex struct {
 	api.ReflexTrouble
 	host string
+}
+
+// OfReflexes returns only the troubles of reflexes on some hosts. The worst comes first.
+func OfReflexes(hosts []api.Host, now time.Time) (troubles []Trouble) {
+	for _, found := range (finder{in: Input{Hosts: hosts}, now: now}).reflexes() {
+		if found.kind != ReflexUnable { // that depends on all hosts
+			troubles = append(troubles, found.trouble(now))
+		}
+	}
+	return sorted(troubles)
 }
 
 // reflexes finds the reflexes that need a person, each once for all hosts.

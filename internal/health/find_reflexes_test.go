@@ -46,3 +46,13 @@ func TestReflexThatSomeHostsCannotRunIsNoTrouble(t *testing.T) {
 	in.Hosts[0].Reflexes = []api.ReflexTrouble{unable}
 	expect(t, outline(in), "warning reflex-unable")
 }
+
+func TestReflexesOfOneHostNeedNoLeader(t *testing.T) {
+	own := api.Host{Name: "h1", Reflexes: []api.ReflexTrouble{
+		{Reflex: "raid", State: reflexes.TroubleUnable, Why: "allow_run is off"},
+		{Reflex: "leak", State: reflexes.TroubleGaveUp, Why: "restart() brought no improvement"},
+	}}
+	if got := OfReflexes([]api.Host{own}, now); len(got) != 1 || got[0].Kind != ReflexGaveUp {
+		t.Errorf("%+v", got)
+	}
+}

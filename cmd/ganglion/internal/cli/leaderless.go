@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
@@ -18,6 +20,12 @@ func (c *cli) printLeaderless(l *api.Leaderless) {
 		fmt.Fprintln(c.errs, c.colour(c.errTerm, yellow, textfile.OneLine(l.Trouble())))
 		fmt.Fprintln(c.errs, c.colour(c.errTerm, yellow, textfile.OneLine(l.Source())))
 	}
+}
+
+// printOwnReflexes prints the troubles of this host's reflexes, which no leader can report.
+func (c *cli) printOwnReflexes(ctx context.Context) {
+	hosts, _ := c.mesh().Stale().Hosts(ctx) // the status stands without them
+	c.printTroubles(c.errs, c.errTerm, health.OfReflexes(hosts, time.Now()), health.Warning)
 }
 
 // readStale runs a command that prints what it reads. If no leader has answered, it marks the

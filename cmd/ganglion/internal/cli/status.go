@@ -145,6 +145,9 @@ func (v *statusCmd) show(ctx context.Context, list []topology.AppStatus) error {
 		for _, note := range hostNotes(list) {
 			fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, dim, note))
 		}
+		if !v.local && v.app+v.project == "" {
+			v.cli.printOwnReflexes(ctx)
+		}
 		return nil
 	}
 	troubles := verdict.Troubles
