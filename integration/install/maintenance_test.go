@@ -82,7 +82,7 @@ type fleet struct {
 func TestUpgradeAndReboot(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	f := openFleet(t)
-	stop := f.request()
+	stop := f.request(80)
 	f.step("broken package", f.brokenUpgrade)
 	f.step("upgrade", f.upgrade)
 	f.step("reboot --all", f.rebootAll)
@@ -160,7 +160,7 @@ func openFleet(t *testing.T) *fleet {
 
 // request asks web at its service address, from each host in turn. The network of a host outlasts
 // its reboot.
-func (f *fleet) request() (stop func()) {
+func (f *fleet) request(port int) (stop func()) {
 	var url string
 	get := func(h *host) error {
 		client := http.Client{Timeout: waittest.Patience, Transport: &http.Transport{
@@ -183,7 +183,7 @@ func (f *fleet) request() (stop func()) {
 			if err != nil {
 				return err
 			}
-			url = "http://" + strings.Fields(out)[0]
+			url = fmt.Sprintf("http://%s:%d", strings.Fields(out)[0], port)
 			return get(h)
 		})
 	}
@@ -332,13 +332,13 @@ func (f *fleet) plainReboot() {
 		return err
 	})
 	f.Logf("the singleton and the address were on another host after %v", time.Since(begun).Round(100*time.Millisecond))
+	f.bootNext() // if it was the leader, the move may be in its own events only
 	f.admin.await(func() error {
 		if moves := f.ganglion("events", "--since", "5m", "app.cron.*.moved"); !strings.Contains(moves, "host "+from.Name+" gave its lease back") {
 			return errors.New(moves)
 		}
 		return nil
 	})
-	f.bootNext()
 	if log := from.must("journalctl", "--unit=ganglion", "--output=cat"); !strings.Contains(log, `why="this host or its agent shuts down"`) {
 		f.Errorf("%s did not give the address back:\n%s", from.Name, log)
 	}

@@ -66,7 +66,7 @@ func TestReflexesHealThreeHosts(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	leak := appSymptoms[0]
 	c := openClinic(t, "r", leak, linkSymptom)
-	stop := c.request()
+	stop := c.request(leak.port)
 	c.treat("on all hosts", []symptom{leak}, c.hosts)
 	if stop(); c.served.Load() == 0 {
 		t.Error("no request was served")
