@@ -2,6 +2,7 @@ package planner
 
 import (
 	"fmt"
+	"syscall"
 	"testing"
 	"time"
 
@@ -141,6 +142,15 @@ func BenchmarkApplyPlace(b *testing.B) {
 	}
 }
 
+// processCPU returns the CPU time so far. Unlike the clock, it does not depend on other programs.
+func processCPU(t *testing.T) time.Duration {
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		t.Fatal(err)
+	}
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
 // The leader decides after every report: on a mesh of 1,000 hosts that must
 // stay far from a second even on a slow machine.
 func TestDecideIsFastEnough(t *testing.T) {
@@ -151,12 +161,12 @@ func TestDecideIsFastEnough(t *testing.T) {
 	if n := len(s.Placements()); n != 5000 {
 		t.Fatalf("%d placements", n)
 	}
-	r := testing.Benchmark(func(b *testing.B) {
-		for b.Loop() {
-			Decide(s, obs)
-		}
-	})
-	if per := time.Duration(r.NsPerOp()); per > time.Second {
+	const decisions = 10
+	before := processCPU(t)
+	for range decisions {
+		Decide(s, obs)
+	}
+	if per := (processCPU(t) - before) / decisions; per > time.Second {
 		t.Errorf("a decision takes %s", per)
 	}
 }
