@@ -134,12 +134,20 @@ func (c *cgroups) enableV2() {
 	}
 }
 
-// removeBase removes the bases if no group is left in them.
+// removeBase removes the empty groups, such as those that a killed agent has left, and then the empty
+// bases. The kernel refuses to remove a group with a process.
 func (c *cgroups) removeBase() {
-	for _, dir := range []string{c.v2, c.v1memory, c.v1cpu} {
-		if dir != "" {
-			_ = unix.Rmdir(dir)
+	for _, base := range []string{c.v2, c.v1memory, c.v1cpu} {
+		if base == "" {
+			continue
 		}
+		entries, _ := os.ReadDir(base) // it may not exist
+		for _, entry := range entries {
+			if _, ofCopy := parseCopyName(entry.Name()); ofCopy && entry.IsDir() {
+				_ = unix.Rmdir(filepath.Join(base, entry.Name()))
+			}
+		}
+		_ = unix.Rmdir(base)
 	}
 }
 
