@@ -79,7 +79,8 @@ func TestDemo(t *testing.T) {
 			for _, line := range []string{
 				"h2 and h3 joined", "three copies of web", "all three copies of store", "its agent restarted it by itself", "was elected and committed the change",
 				"adopted it: the same pids", "what it ran runs elsewhere", "web called store", "500 jobs were added, and 5 workers run",
-				"ganglion why worker: infra raised the count to 5: jobs_waiting was 500", "no process, no file", "Every step held",
+				"ganglion why worker: infra raised the count to 5: jobs_waiting was 500",
+				"is alone, and has no leader", "the rule jammed restarted it", "a NATS subscriber got", "no process, no file", "Every step held",
 			} {
 				if !strings.Contains(string(out), line) {
 					t.Errorf("the story lacks %q:\n%s", line, out)

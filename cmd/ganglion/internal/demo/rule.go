@@ -48,7 +48,7 @@ func (d *demo) ruleStep(ctx context.Context) error {
 	if err := other.kill(); err != nil {
 		return err
 	}
-	if _, err := awaitMesh(ctx, alone, func(m api.Mesh) bool { return m.Leader == "" }); err != nil {
+	if err := alone.awaitNoLeader(ctx); err != nil {
 		return err
 	}
 	d.narrator.seen(time.Since(begun), "the agent of %s is killed too: %s is alone, and has no leader", other.name, alone.name)

@@ -3,6 +3,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -48,6 +49,20 @@ func (h *localHost) awaitHosts(ctx context.Context, n int) error {
 		}
 	}
 	return nil
+}
+
+// awaitNoLeader waits until this host answers from its own state, because it reaches no leader.
+func (h *localHost) awaitNoLeader(ctx context.Context) error {
+	for {
+		reads := h.client.Stale()
+		_, err := reads.Mesh(ctx)
+		if err == nil && reads.Leaderless != nil {
+			return nil
+		}
+		if !pause.For(ctx, 20*time.Millisecond) {
+			return h.blame(fmt.Errorf("the host still has a leader (%w)", cmp.Or(err, ctx.Err())))
+		}
+	}
 }
 
 // awaitMesh waits until the mesh, asked through h, satisfies ok.
