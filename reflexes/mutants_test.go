@@ -66,6 +66,7 @@ func TestSeededBugsAreCaught(t *testing.T) {
 		"TestOffEndsAfterAQuietTime", "TestSuspendedTimeDoesNotCount", "TestRestartsByOthersCount", "TestWhatIsGoneIsForgotten",
 		"TestChainOverTheStory", "TestLimitAndFreezeHoldOverRestarts",
 		"TestLocalRepairNeedsNoLeaderButKeepsToAFreeze", "TestWhichRulesAreTroubles", "TestTwoHostsTakeNoTurns", "TestBatchesGrow", "TestEachWayOutOfACommonCause",
+		"TestHostThatIsCutOffWhileItWaitsActsByItself", "TestNewAgentWithNothingToActOnStopsNobody",
 		"TestHostsThatActedTogetherTakeTurnsAfterwards", "TestHarmfulRuleStopsAfterTheFirstHost", "TestHelpfulRuleActsEverywhere",
 	)
 }
