@@ -34,9 +34,6 @@ func (p *rolloutPlanner) withdraw(a *appPlan) {
 
 	serving := a.want
 	if a.stopsFirst() {
-		if soon == 0 {
-			return // the next copy is changed now, or not within the delay
-		}
 		serving -= a.parallel
 	}
 	spare := min(healthy+soon-serving, a.parallel-late, healthy-1)

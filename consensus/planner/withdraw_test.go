@@ -53,6 +53,7 @@ func TestStopFirstWithdrawsTheNextCopyWhileTheLastIsProved(t *testing.T) {
 		"the next":             {3, 4500 * time.Millisecond, "[web/1]"},
 		"too early":            {3, 3 * time.Second, "[]"},
 		"the only proved copy": {2, 4500 * time.Millisecond, "[]"},
+		"it is changed now":    {3, 5 * time.Second, "[web/1]"}, // or it would lose the delay that has passed
 	} {
 		w, ports := newJobWorld(t, "h1", "h2", "h3"), Declaring(map[string]intent.Port{"http": {}})
 		w.Put(NewApp("web", c.count, ports))
@@ -63,7 +64,7 @@ func TestStopFirstWithdrawsTheNextCopyWhileTheLastIsProved(t *testing.T) {
 		w.settle()
 		first := w.State.PlacementsOf("web")[0]
 		w.obs[first.Host].Copies[first.Key()] = CopyObs{Generation: first.Generation, State: CopyRunning, Ready: true, ReadyFor: c.readyFor}
-		if d := Decide(w.State, w.observations()); fmt.Sprint(d.Withdrawn) != c.want || len(acts(d)) > 0 {
+		if d := Decide(w.State, w.observations()); fmt.Sprint(d.Withdrawn) != c.want || (len(acts(d)) > 0) != (c.readyFor >= 5*time.Second) {
 			t.Errorf("%s: %+v; want %s withdrawn", name, d, c.want)
 		}
 	}
