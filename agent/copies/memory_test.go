@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
 
@@ -54,15 +55,20 @@ func TestADoneOneShotIsRemembered(t *testing.T) {
 	})
 }
 
+// crashFourTimes kills a copy four times, and waits for each restart. Its next exit has a back-off of 6 s.
+func (r *rig) crashFourTimes(id workload.CopyID) {
+	for range 4 {
+		r.host.Kill(id, syscall.SIGKILL)
+		pass(8 * time.Second)
+	}
+}
+
 // The back-off of a crash loop survives restarts of the agent. A reboot resets it.
 func TestBackoffSurvivesTheAgent(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.set(assign("web", 0, 1))
-		for range 4 {
-			r.host.Kill(web, syscall.SIGKILL)
-			pass(8 * time.Second)
-		}
+		r.crashFourTimes(web)
 		if n := r.startsOf(web); n != 5 {
 			t.Fatalf("%d starts", n)
 		}

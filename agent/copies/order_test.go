@@ -154,10 +154,7 @@ func TestLocalRestartOfAStoppedCopySkipsItsBackoff(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.set(assign("web", 0, 1))
-		for range 4 {
-			r.host.Kill(web, syscall.SIGKILL)
-			pass(8 * time.Second)
-		}
+		r.crashFourTimes(web)
 		r.host.Kill(web, syscall.SIGKILL) // waits 6 s
 		synctest.Wait()
 
