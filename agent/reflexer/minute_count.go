@@ -6,8 +6,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// minuteCount sums what has happened within the last minute, by whole seconds. Nothing counts for
-// longer than 59 s. So after the default cooldown a rule no longer sees what it has answered.
+// minuteCount counts events in buckets of one second. The window is 59 s, so the events that made
+// a rule fire have expired when its default cooldown of one minute ends.
 type minuteCount struct {
 	seconds [59]struct{ at, n int64 }
 }
