@@ -20,6 +20,9 @@ const Timeout = 10 * time.Second
 // answerBytes is how much of the body of a refusal is kept.
 const answerBytes = 200
 
+// unknownCheck is what healthchecks.io answers, with status 200, at the address of a check that it does not have.
+const unknownCheck = "OK (not found)"
+
 // Message is the content of a post.
 type Message struct {
 	ID     string // the same in each try, so that a receiver can drop a repetition
@@ -91,11 +94,20 @@ func (send Sender) Post(ctx context.Context, address string, m Message) error {
 		return err
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode/100 == 2 {
+	succeeds := resp.StatusCode/100 == 2
+	if succeeds && resp.ContentLength != int64(len(unknownCheck)) { // the body of another success may never end
 		return nil
 	}
+
+	text, _ := io.ReadAll(io.LimitReader(resp.Body, answerBytes)) // a cut body still explains
 	refusal := &Refusal{resp.StatusCode, resp.Status}
-	if text, _ := io.ReadAll(io.LimitReader(resp.Body, answerBytes)); len(bytes.TrimSpace(text)) > 0 { // a cut body still explains
+	if succeeds {
+		if string(text) != unknownCheck {
+			return nil
+		}
+		refusal.Code = http.StatusNotFound
+	}
+	if len(bytes.TrimSpace(text)) > 0 {
 		refusal.Answer += ": " + strconv.Quote(strings.Join(strings.Fields(string(text)), " "))
 	}
 	return refusal
