@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/google/nftables"
 )
@@ -15,6 +16,11 @@ func AllowCommand(from netip.Prefix) string {
 	if conn, err := nftables.New(); err == nil {
 		chains, _ = conn.ListChains() // without the right to list them, the last case applies
 	}
+	return allowCommand(chains, from)
+}
+
+func allowCommand(chains []*nftables.Chain, from netip.Prefix) string {
+	chains = slices.DeleteFunc(chains, func(c *nftables.Chain) bool { return strings.HasPrefix(c.Table.Name, tableName) })
 	match, iptables := "ip", "iptables"
 	if from.Addr().Is6() {
 		match, iptables = "ip6", "ip6tables"
