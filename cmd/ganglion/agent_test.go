@@ -103,9 +103,6 @@ func TestAgentUnderSystemd(t *testing.T) {
 	}
 	m.hears(t, "WATCHDOG=1")
 	m.hears(t, "WATCHDOG=1")
-	if _, err := os.Stat(dir + "/data/watchdog"); err != nil {
-		t.Error("the watchdog is fed without a write to the disk")
-	}
 	cmd.Process.Signal(syscall.SIGTERM)
 	m.hears(t, "STOPPING=1")
 	if err := cmd.Wait(); err != nil {

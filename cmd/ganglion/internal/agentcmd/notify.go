@@ -6,12 +6,10 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -19,12 +17,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
-
-// probeFile is written and flushed in data_dir at the start, and whenever the agent waits for a disk.
-const probeFile = "watchdog"
 
 // notifySystemd notifies systemd, if it started this process, when the agent is ready. It
 // then feeds the watchdog while the agent makes progress, until ctx ends. It never sends
@@ -42,7 +36,7 @@ func notifySystemd(ctx context.Context, cfg agent.Config, ready <-chan struct{})
 		return
 	}
 	w := watchdog{
-		socket: cmp.Or(cfg.Socket, client.DefaultSocket), dir: cmp.Or(cfg.DataDir, "/var/lib/ganglion"),
+		socket: cmp.Or(cfg.Socket, client.DefaultSocket), threads: os.DirFS("/proc/self/task"),
 		timeout: interval / 2,
 	}
 	for pause.For(ctx, interval/3) {
@@ -60,14 +54,13 @@ func notify(log *slog.Logger, state string) {
 	}
 }
 
-// watchdog checks that the agent makes progress: its socket answers, its copy manager
-// answers, and a disk that it waits for takes a write. A hung disk hangs the probe, so that systemd's
-// watchdog is not fed. The leader and the network are not checked, because a restart would
-// not repair them.
+// watchdog checks that the agent makes progress: its socket answers, and so does its copy manager. The
+// leader, the network and the disk are not checked, because a restart would not repair them. On a hung
+// disk the agent has to stay: it cordons its host, and sends the traffic elsewhere.
 type watchdog struct {
-	socket, dir string
-	timeout     time.Duration
-	proved      bool // the last write was answered
+	socket  string
+	threads fs.FS // of this process, as in /proc
+	timeout time.Duration
 }
 
 func (w *watchdog) probe(ctx context.Context) error {
@@ -79,38 +72,20 @@ func (w *watchdog) probe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if v.Mesh != "" { // without one there are no copies to ask for
-		if _, err := own.Local().Apps(ctx, ""); err != nil {
-			return fmt.Errorf("look at copies: %w", err)
-		}
+	if v.Mesh == "" { // there are no copies to ask for
+		return nil
 	}
-	if !w.proved || waitsForDisk(os.DirFS("/proc/self/task")) {
-		err = w.probeDisk()
-		w.proved = err == nil
+	if _, err := own.Local().Apps(ctx, ""); err != nil && !waitsForDisk(w.threads) {
+		return fmt.Errorf("look at copies: %w", err)
 	}
-	return err
+	return nil
 }
 
-// waitsForDisk reports whether one of the threads is in uninterruptible sleep. An idle agent
-// records its vitals each minute, so it meets a hung disk by then.
+// waitsForDisk reports whether one of the threads is in uninterruptible sleep.
 func waitsForDisk(threads fs.FS) bool {
 	all, _ := fs.ReadDir(threads, ".")
-	return len(all) == 0 || slices.ContainsFunc(all, func(thread fs.DirEntry) bool {
+	return slices.ContainsFunc(all, func(thread fs.DirEntry) bool {
 		stat, _ := fs.ReadFile(threads, thread.Name()+"/stat") // the thread may have ended
 		return bytes.Contains(stat, []byte(") D "))
 	})
-}
-
-// probeDisk fails if the disk does not answer. A refused write counts as an answer,
-// because a restart of the agent would not help.
-func (w *watchdog) probeDisk() error {
-	f, err := os.OpenFile(filepath.Join(w.dir, probeFile), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
-	if err == nil {
-		_, err = f.WriteString(time.Now().UTC().Format(time.RFC3339) + "\n")
-		err = errors.Join(err, f.Sync(), f.Close())
-	}
-	if err != nil && durable.Refusal(err) == "" {
-		return fmt.Errorf("probe data_dir: %w", err)
-	}
-	return nil
 }
