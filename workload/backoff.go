@@ -14,7 +14,7 @@ const firstBackoff = time.Second
 // crash loop costs.
 type backoff struct {
 	streak  int         // restarts since the last stable period
-	history []time.Time // of the last restarts, at most Limit of them
+	history []time.Time // of the last restarts, as many as Limit and Crashes need
 }
 
 // next counts a restart at now and returns how long it waits, and whether the
@@ -29,7 +29,7 @@ func (b *backoff) next(now time.Time, p Policy, jitter float64) (wait time.Durat
 	}
 	b.streak++
 	b.history = append(b.history, now)
-	if n := len(b.history) - p.Limit; n > 0 {
+	if n := len(b.history) - max(p.Limit, manyCrashes); n > 0 {
 		b.history = append(b.history[:0], b.history[n:]...)
 	}
 	return wait, over
@@ -39,6 +39,36 @@ func (b *backoff) next(now time.Time, p Policy, jitter float64) (wait time.Durat
 func (b *backoff) over(now time.Time, p Policy) bool {
 	n := len(b.history)
 	return n >= p.Limit && n > 0 && now.Sub(b.history[n-p.Limit]) < p.Window
+}
+
+// A copy crashes repeatedly if it has had manyCrashes within crashWindow, until crashesEnd has passed without one.
+const (
+	manyCrashes = 3
+	crashWindow = 20 * time.Minute
+	crashesEnd  = 10 * time.Minute
+)
+
+// Crashes counts the failures of a copy that led to a restart, within crashWindow of the last one.
+type Crashes struct {
+	Count int
+	Last  time.Time
+}
+
+// Repeated returns Count while the copy crashes repeatedly, and else 0.
+func (c Crashes) Repeated(now time.Time) int {
+	if c.Count < manyCrashes || now.Sub(c.Last) >= crashesEnd {
+		return 0
+	}
+	return c.Count
+}
+
+func (b *backoff) crashes() (c Crashes) {
+	for _, at := range b.history {
+		if c.Last = b.history[len(b.history)-1]; c.Last.Sub(at) < crashWindow {
+			c.Count++
+		}
+	}
+	return c
 }
 
 // stable forgets the streak; the history ages by itself.

@@ -25,6 +25,9 @@ const (
 	// muteFor is how long all probes of a check may be Unknown before they count as
 	// failed: it may be the copy itself that keeps its host busy.
 	muteFor = time.Minute
+	// doubtAfter is how long a check must go without a pass until the copy is doubtful. With the
+	// default interval, that is the second probe.
+	doubtAfter = 4 * time.Second
 )
 
 // health judges one start of a copy by its checks.
@@ -45,6 +48,8 @@ type checkState struct {
 	fails    int       // in a row, past the grace
 	timeouts int       // how many of the latest failures were timeouts
 	mute     time.Time // since when all probes have been Unknown; zero: the last was not
+	missing  time.Time // since when no probe has passed; zero: the last one has
+	doubtful bool      // that has lasted for doubtAfter
 	why      string
 }
 
@@ -80,6 +85,13 @@ func (h *health) result(now time.Time, in Probed) {
 	c, p := &h.checks[in.Check], h.policy.Checks[in.Check]
 	c.inFlight = false
 	c.tries++
+	if in.Outcome == Passed || p.Selects != "" {
+		c.missing = time.Time{}
+	} else if c.missing.IsZero() {
+		c.missing = now
+	}
+	c.doubtful = !c.missing.IsZero() && now.Sub(c.missing) >= doubtAfter
+
 	switch {
 	case in.Outcome != Unknown:
 		c.mute = time.Time{}
@@ -127,6 +139,17 @@ func (h *health) ready(now time.Time) bool {
 		}
 	}
 	return now.Sub(h.began) >= h.policy.Settle
+}
+
+// doubt names a check that has not passed lately, or returns "". Unlike unhealthy, it makes no
+// allowance for a busy host: it only steers traffic, and restarts nothing.
+func (h *health) doubt() string {
+	for i := range h.checks {
+		if h.checks[i].doubtful {
+			return h.policy.Checks[i].Name + " has not passed lately, so other copies get its traffic"
+		}
+	}
+	return ""
 }
 
 // checkFailure is a check that makes a copy unhealthy.

@@ -97,3 +97,32 @@ func TestUnknownCountsInTheEnd(t *testing.T) {
 		}
 	}
 }
+
+// On a busy host a timeout is Unknown, and restarts nothing. It still steers the traffic away.
+func TestCopyIsDoubtedWhileItsCheckDoesNotPass(t *testing.T) {
+	h := newHealth(epoch, oneCheck(3, 0), false)
+	for _, probe := range []struct {
+		at      time.Duration
+		outcome Outcome
+		doubted bool
+	}{{0, Passed, false}, {5, Unknown, false}, {10, Unknown, true}, {15, Passed, false}, {20, Failed, false}, {25, Failed, true}} {
+		now := epoch.Add(probe.at * time.Second)
+		h.result(now, Probed{Outcome: probe.outcome})
+		if (h.doubt() != "") != probe.doubted || !h.ready(now) {
+			t.Errorf("%+v: the doubt is %q; ready: %v", probe, h.doubt(), h.ready(now))
+		}
+	}
+}
+
+func TestCrashesThatRepeat(t *testing.T) {
+	for runs, repeated := range map[time.Duration]bool{3 * time.Minute: true, 15 * time.Minute: false} {
+		w := newWorld(t, half)
+		w.program = exitsAfter(runs, 1)
+		w.want("v1", 1)
+		w.run(time.Hour + time.Minute)
+		crashes := w.s.Status().Crashes
+		if (crashes.Repeated(w.now) > 0) != repeated || crashes.Repeated(w.now.Add(crashesEnd)) > 0 {
+			t.Errorf("a crash every %v: %+v at %v", runs, crashes, w.now)
+		}
+	}
+}

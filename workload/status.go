@@ -18,9 +18,11 @@ type Status struct {
 	PortTaken  bool      // a dynamic port is held by something else
 	Failures   int       // consecutive failures of the check that has failed longest
 	Timeouts   int       // how many of the latest failures were timeouts
-	Lapse      Lapse     // the generation's longest since the agent started; zero: none
-	Why        string    // why it does not run, or is not ready; empty if it is
-	OOM        OOM       // of the generation's last run that ended, also while the next one runs
+	Doubt      string    // why a copy that is ready, or was when it was adopted, may not serve
+	Crashes    Crashes
+	Lapse      Lapse  // the generation's longest since the agent started; zero: none
+	Why        string // why it does not run, or is not ready; empty if it is
+	OOM        OOM    // of the generation's last run that ended, also while the next one runs
 }
 
 // Lapse records that a ready copy exited by itself or failed its checks.
@@ -54,9 +56,11 @@ func (s *Supervisor) Status() Status {
 		Lapse:      s.lapse,
 		Why:        s.why,
 		OOM:        s.oom,
+		Crashes:    s.backoff.crashes(),
 	}
 	if s.inst != nil {
 		st.Failures, st.Timeouts = s.health.failures()
+		st.Doubt = s.health.doubt()
 	}
 	if st.Ready {
 		st.Selected = s.health.selected()

@@ -490,5 +490,5 @@ func (s *Supervisor) needsHuman(now time.Time, out *Output) {
 		return
 	}
 	s.emittedNeedsHuman = now
-	out.emit(Note{Kind: NoteNeedsHuman, Cause: s.restart, Why: s.why, Count: len(s.backoff.history)})
+	out.emit(Note{Kind: NoteNeedsHuman, Cause: s.restart, Why: s.why, Count: min(len(s.backoff.history), s.want.Policy.Limit)})
 }
