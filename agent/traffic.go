@@ -41,7 +41,7 @@ func (m *member) traffic(ctx context.Context) ([]api.Traffic, error) {
 }
 
 func wireTraffic(t proxy.Traffic) api.Traffic {
-	out := api.Traffic{App: t.App, Version: t.Version, Codes: t.Codes, Seconds: t.Durations.Sum, Abandoned: t.Abandoned, Hanging: t.Hanging, Open: t.Open}
+	out := api.Traffic{App: t.App, Version: t.Version, Codes: t.Codes, Seconds: t.Durations.Sum, Abandoned: t.Abandoned, Hanging: t.Hanging, Open: t.Open, Stray: t.Stray}
 	if len(t.Copies) > 0 {
 		out.Copies = make(map[int]api.CopyTraffic, len(t.Copies))
 	}

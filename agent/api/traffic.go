@@ -23,6 +23,9 @@ type Traffic struct {
 	Hanging   uint64 `json:"hanging,omitempty"`   // requests that wait now, and have done so for a minute
 	Open      uint64 `json:"open,omitempty"`      // requests to the app that have begun and are not in Codes yet; only without Version
 
+	// Stray counts the answers with status 5xx for one URL that has never worked, as a crawler finds them.
+	Stray uint64 `json:"stray,omitempty"`
+
 	// Copies has the requests to each copy, by its number. Plus and TrafficSince do not compute it.
 	Copies map[int]CopyTraffic `json:"copies,omitempty"`
 }
@@ -30,7 +33,8 @@ type Traffic struct {
 // CopyTraffic counts the requests that an ingress has sent to one copy.
 type CopyTraffic struct {
 	Requests uint64 `json:"requests"`
-	Failed   uint64 `json:"failed"` // with status 5xx, or abandoned
+	Failed   uint64 `json:"failed"`            // with status 5xx, abandoned, or kept from the copy because it is an outlier
+	Outlier  bool   `json:"outlier,omitempty"` // the ingress leaves the copy out
 }
 
 // TrafficOfCopy returns the requests to a copy in one reading of an ingress, over all versions. It
@@ -95,6 +99,7 @@ func (t Traffic) Plus(o Traffic) Traffic {
 		codes[code] += n
 	}
 	t.Abandoned, t.Hanging, t.Open = t.Abandoned+o.Abandoned, t.Hanging+o.Hanging, t.Open+o.Open
+	t.Stray += o.Stray
 	switch t.Codes = codes; {
 	case t.Durations == nil:
 		t.Durations, t.Timed, t.Seconds = o.Durations, o.Timed, o.Seconds
@@ -111,7 +116,8 @@ func (t Traffic) Plus(o Traffic) Traffic {
 func (t Traffic) since(before Traffic) Traffic {
 	d := t
 	d.Codes, d.Durations, d.Timed, d.Seconds = maps.Clone(t.Codes), slices.Clone(t.Durations), t.Timed-before.Timed, t.Seconds-before.Seconds
-	if d.Abandoned -= before.Abandoned; t.Timed < before.Timed || t.Abandoned < before.Abandoned {
+	d.Abandoned, d.Stray = t.Abandoned-before.Abandoned, t.Stray-before.Stray
+	if t.Timed < before.Timed || t.Abandoned < before.Abandoned || t.Stray < before.Stray {
 		return t
 	}
 	for code, n := range before.Codes {

@@ -38,12 +38,15 @@ type exchange struct {
 	upload   *upload   // nil without a body, and for gRPC
 	buffered time.Time // when the wait for a copy began
 
-	target  appPort
-	grpc    bool
-	sticky  bool
-	backlog bool     // a dial of this round got no answer
-	asked   *backend // the copy that the outcome counts against; nil if there is none
-	open    *counter // has the request as open; nil once it is counted
+	target    appPort
+	routePath string
+	trial     bool          // asked is an outlier
+	inTrials  time.Duration // lost in failed trials; it must not count as the time of an answer
+	grpc      bool
+	sticky    bool
+	backlog   bool     // a dial of this round got no answer
+	asked     *backend // the copy that the outcome counts against; nil if there is none
+	open      *counter // has the request as open; nil once it is counted
 
 	code     int // of the copy's answer, until it is counted
 	took     time.Duration
@@ -52,7 +55,7 @@ type exchange struct {
 }
 
 func (x *exchange) forward(route *Route) {
-	x.target, x.sticky = route.target(), route.Sticky
+	x.target, x.routePath, x.sticky = route.target(), route.Path, route.Sticky
 	x.grpc = x.in.ProtoMajor == 2 && hasType(x.in.Header, "application/grpc")
 	x.open = x.table.pools[x.target].unasked
 	x.open.open.Add(1)
@@ -99,7 +102,7 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	repeatable := r.Body == nil && !x.grpc && (r.Method == http.MethodGet || r.Method == http.MethodHead)
 	for {
 		table := x.server.routing.Load()
-		b := x.pick(table.pools[x.target], tried)
+		b := x.pick(table.pools[x.target], tried, repeatable)
 		if b == nil {
 			if !x.hold(table, len(tried) > 0) {
 				return nil, failure
@@ -107,7 +110,15 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			tried, x.backlog = tried[:0], false
 			continue
 		}
-		x.asked = b
+		x.asked, x.trial = b, b.record.isOutlier()
+		if x.trial && repeatable && table.pools[x.target].hasOther(b, tried) {
+			if resp := x.tryOutlier(r, b); resp != nil {
+				return resp, nil
+			}
+			tried, x.trial = append(tried, b.endpoint), false
+			continue
+		}
+
 		resp, err := x.send(r, b, attempt{repeatable: repeatable, impatient: repeatable && len(table.pools[x.target].backends) > 1})
 		if err == nil || r.Context().Err() != nil {
 			return resp, err
@@ -115,6 +126,7 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		tried, failure = append(tried, b.endpoint), err
 		switch {
 		case isDialError(err):
+			b.record.unsent()
 			timeout, ok := errors.AsType[net.Error](err)
 			x.backlog = x.backlog || ok && timeout.Timeout()
 		case repeatable && errors.Is(err, errSilent):
@@ -136,13 +148,13 @@ func (x *exchange) retry(r *http.Request, tried []*endpoint, failure error) (*ht
 	first := x.asked
 	first.idle.closeAll(false) // they may be as dead as the one that failed
 	for {
-		b := x.server.routing.Load().pools[x.target].pick(tried)
+		b := x.server.routing.Load().pools[x.target].pick(tried, false)
 		if b == nil {
 			b = first
 		}
 		resp, err := x.send(r, b, attempt{})
 		if !isDialError(err) {
-			x.asked = b
+			x.asked, x.trial = b, b.record.isOutlier()
 			return resp, err
 		}
 		if b == first {
@@ -190,6 +202,9 @@ func (x *exchange) send(r *http.Request, b *backend, a attempt) (*http.Response,
 	if r.Body == nil { // an upload may take any time
 		b.counter.wait(x, true)
 		defer b.counter.wait(x, false)
+		if since, hangs := b.record.sent(time.Now(), b.counter.slowAfter(unansweredAfter)); hangs {
+			x.server.routing.Load().pools[x.target].ejectIfAlone(b, since, true)
+		}
 	}
 	return b.send(r, a)
 }
@@ -273,6 +288,11 @@ func (x *exchange) finish() {
 	if _, bodyErr := x.client.bodyState(); x.answer.broken && bodyErr == nil && x.in.Context().Err() == nil {
 		x.code = http.StatusBadGateway
 	}
+	if paths := x.table.pools[x.target].unasked.paths; x.code < http.StatusBadRequest {
+		paths.noteWorks(x.in.URL.Path)
+	} else if x.code/100 == 5 && paths.isStray(x.in, x.routePath, time.Now()) {
+		defer x.asked.counter.countStray() // after the count, so that no reading has more strays than errors
+	}
 	x.count(x.code)
 }
 
@@ -280,9 +300,10 @@ func (x *exchange) count(code int) {
 	counter := x.table.pools[x.target].unasked
 	if x.asked != nil {
 		counter = x.asked.counter
+		x.judge(code)
 	}
 	x.endOpen()
-	counter.count(code, x.took, x.asked)
+	counter.count(code, x.took-x.inTrials, x.asked)
 	x.code = 0
 }
 

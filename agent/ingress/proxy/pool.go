@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"net"
@@ -72,28 +73,31 @@ func (p *pool) has(e *endpoint) bool {
 	return p != nil && slices.ContainsFunc(p.backends, func(b backend) bool { return b.endpoint == e })
 }
 
-// pick returns the next copy in turn that was not tried, or nil. A copy that is being avoided
-// comes last.
-func (p *pool) pick(tried []*endpoint) *backend {
+// pick returns the next copy in turn that was not tried, or nil. A copy that is being avoided,
+// or is an outlier, comes last. repeatable is that of the request.
+func (p *pool) pick(tried []*endpoint, repeatable bool) *backend {
 	if p == nil {
 		return nil
 	}
-	var avoided *backend
+	var avoided, outlier *backend
 	turn, n := p.turn.Add(1), uint32(len(p.backends))
 	for i := range n {
 		b := &p.backends[(turn%n+i)%n]
 		if slices.Contains(tried, b.endpoint) {
 			continue
 		}
-		if b.admit() {
+		switch {
+		case !b.record.admit(repeatable):
+			b.counter.divert(b)
+			outlier = cmp.Or(outlier, b)
+		case b.admit():
 			p.turn.Add(i) // or the copy after an avoided one would get both shares
 			return b
-		}
-		if avoided == nil {
-			avoided = b
+		default:
+			avoided = cmp.Or(avoided, b)
 		}
 	}
-	return avoided
+	return cmp.Or(outlier, avoided) // an outlier at least takes connections
 }
 
 // endpoint holds the connections to one address. It lasts as long as tables list the address.
@@ -108,6 +112,7 @@ type endpoint struct {
 	grpc       *http.Transport
 	avoidUntil atomic.Pointer[time.Time] // nil unless the last dial failed
 	speaksGRPC atomic.Bool
+	record     record
 }
 
 // dialError means that no byte of the request was sent.

@@ -14,17 +14,17 @@ func digest(text string) string {
 }
 
 // pick returns the copy that the request's cookie names, if it can take the request, or else the next in turn.
-func (x *exchange) pick(p *pool, tried []*endpoint) *backend {
+func (x *exchange) pick(p *pool, tried []*endpoint, repeatable bool) *backend {
 	if p == nil || !x.sticky {
-		return p.pick(tried)
+		return p.pick(tried, repeatable)
 	}
 	if c, err := x.in.Cookie(p.cookie); err == nil {
 		i := slices.IndexFunc(p.backends, func(b backend) bool { return b.id == c.Value })
-		if i >= 0 && !slices.Contains(tried, p.backends[i].endpoint) && p.backends[i].admit() {
+		if i >= 0 && !slices.Contains(tried, p.backends[i].endpoint) && !p.backends[i].record.isOutlier() && p.backends[i].admit() {
 			return &p.backends[i]
 		}
 	}
-	return p.pick(tried)
+	return p.pick(tried, repeatable)
 }
 
 // stick makes the cookie name the copy that has answered.

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"cmp"
+	"hash/maphash"
 	"maps"
 	"net/http"
 	"slices"
@@ -28,13 +29,16 @@ type Traffic struct {
 	Hanging   uint64 `json:"hanging,omitempty"`   // requests without a body that have waited for hangsAfter, and still do
 	Open      uint64 `json:"open,omitempty"`      // requests to the app that have begun and are not in Codes yet; only without Version
 
+	Stray uint64 `json:"stray,omitempty"` // answers with status 5xx that say nothing about the app; see knownPaths
+
 	Copies map[int]CopyTraffic `json:"copies,omitempty"` // by Backend.Copy; Add leaves it out
 }
 
 // CopyTraffic counts the requests to one copy.
 type CopyTraffic struct {
 	Requests uint64 `json:"requests"`
-	Failed   uint64 `json:"failed"` // with status 5xx, or abandoned
+	Failed   uint64 `json:"failed"` // with status 5xx, abandoned, or kept from the copy because it is an outlier
+	Outlier  bool   `json:"outlier,omitempty"`
 }
 
 const (
@@ -56,6 +60,7 @@ func (t *Traffic) Add(other Traffic) {
 	}
 	t.Abandoned, t.Hanging, t.Open = t.Abandoned+other.Abandoned, t.Hanging+other.Hanging, t.Open+other.Open
 	t.Durations.Sum += other.Durations.Sum
+	t.Stray += other.Stray
 }
 
 // Bounds are the inclusive upper bounds of the buckets of a Histogram.
@@ -77,6 +82,15 @@ func (s *Server) Traffic() []Traffic {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.counters.expire()
+	outliers := map[*counter][]int{}
+	for _, p := range s.routing.Load().pools {
+		for _, b := range p.backends {
+			if b.record.isOutlier() {
+				outliers[b.counter] = append(outliers[b.counter], b.copy)
+			}
+		}
+	}
+
 	var all []Traffic
 	for key, c := range s.counters {
 		c.mu.Lock()
@@ -84,6 +98,11 @@ func (s *Server) Traffic() []Traffic {
 		if len(c.counts.Codes) > 0 || c.counts.Hanging+c.counts.Open > 0 {
 			t := Traffic{App: key.app, Version: key.version, Copies: maps.Clone(c.counts.Copies)}
 			t.Add(c.counts)
+			for _, n := range outliers[c] { // a sibling has answered, so the map exists
+				counts := t.Copies[n]
+				counts.Outlier = true
+				t.Copies[n] = counts
+			}
 			all = append(all, t)
 		}
 		c.mu.Unlock()
@@ -95,8 +114,9 @@ func (s *Server) Traffic() []Traffic {
 }
 
 type counter struct {
-	left time.Time // when the version left the table; guarded by Server.mu
-	open atomic.Int64
+	left  time.Time // when the version left the table; guarded by Server.mu
+	open  atomic.Int64
+	paths *knownPaths // only without a version
 
 	mu      sync.Mutex
 	counts  Traffic
@@ -122,6 +142,30 @@ func (c *counter) hanging() (n uint64) {
 		}
 	}
 	return n
+}
+
+// slowAfter returns the time after which an answer of this version is overdue. It is at least least.
+func (c *counter) slowAfter(least time.Duration) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return max(least, 2*c.slowest)
+}
+
+// divert counts a request as failed for an outlier that has not got it. A reflex on the copy's failed
+// requests then still sees the fault.
+func (c *counter) divert(outlier *backend) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if counts := c.counts.Copies[outlier.copy]; c.counts.Copies != nil {
+		counts.Requests, counts.Failed = counts.Requests+1, counts.Failed+1
+		c.counts.Copies[outlier.copy] = counts
+	}
+}
+
+func (c *counter) countStray() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.counts.Stray++
 }
 
 // count counts a request. asked is nil if it reached no copy.
@@ -171,6 +215,9 @@ func (cs counters) use(app, version string) *counter {
 	key := appVersion{app, version}
 	if cs[key] == nil {
 		cs[key] = &counter{waiting: map[*exchange]struct{}{}}
+		if version == "" {
+			cs[key].paths = &knownPaths{seed: maphash.MakeSeed()}
+		}
 	}
 	cs[key].left = time.Time{}
 	return cs[key]

@@ -1,13 +1,14 @@
 package proxy
 
 import (
+	"log/slog"
 	"net/http"
 	"testing"
 	"time"
 )
 
 func TestRequestsThatHang(t *testing.T) {
-	s := &Server{counters: counters{}}
+	s := New(slog.New(slog.DiscardHandler))
 	c := s.counters.use("web", "v1")
 	expect := func(abandoned, hanging uint64) {
 		t.Helper()
@@ -36,7 +37,7 @@ func TestFailuresAreCountedForEachCopy(t *testing.T) {
 	c.count(StatusClientLeft, time.Millisecond, well)
 	c.count(http.StatusNotFound, time.Millisecond, well)
 	c.count(http.StatusServiceUnavailable, time.Millisecond, nil)
-	if got := c.counts.Copies; len(got) != 2 || got[2] != (CopyTraffic{2, 2}) || got[0] != (CopyTraffic{2, 0}) {
+	if got := c.counts.Copies; len(got) != 2 || got[2] != (CopyTraffic{Requests: 2, Failed: 2}) || got[0] != (CopyTraffic{Requests: 2}) {
 		t.Errorf("%+v", got)
 	}
 }
