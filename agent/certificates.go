@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/certificates"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -21,7 +20,7 @@ func (m *member) certificatesConfig() certificates.Config {
 		},
 		Ingresses: func(state *topology.State) (list []certificates.Ingress) {
 			for _, host := range topology.IngressHosts(state) {
-				if r, silence, ok := m.leader.Reports().Last(host, time.Now()); ok && mesh.Reports(silence) {
+				if r, ok := m.leader.Reports().Of(host, time.Now()).Current(); ok {
 					list = append(list, certificates.Ingress{IP: r.Addr, Ready: r.Ingress != nil && r.Ingress.Ready})
 				}
 			}

@@ -131,7 +131,9 @@ type Seams struct {
 	NoWatch bool
 	// WatchDisk keeps the disk watch on in spite of NoWatch.
 	WatchDisk bool
-	Fstab     string // in place of /etc/fstab
+	// Disk is called before each look of that watch. A test blocks in it, or returns the error of a write.
+	Disk  func() error
+	Fstab string // in place of /etc/fstab
 	// RunProgram runs a live program in place of the sandbox. It gets the content of the executable.
 	RunProgram func(program, view []byte) (output []byte, err error)
 	// CertificateLife is the life of the certificates that this host signs for hosts; default 90 days.

@@ -21,9 +21,17 @@ const diskNote = "disk"
 // changes that free a full disk: stopping, changing or deleting apps.
 const decisionLog = dirRaft + "/raft/log.db"
 
+func (m *member) newRoomWatch() *room.Watch {
+	return room.New(room.Config{
+		Dir: m.store.dir, Grows: []string{m.store.path(decisionLog)}, Changed: m.roomChanged, Logger: m.log,
+		Low: func(lacks int64) { m.cache.packages.FreeSpace(lacks) }, Fault: m.cfg.Seams.Disk,
+	})
+}
+
 // roomChanged emits one event when the disk begins to refuse writes, and one when it recovers.
 // On recovery it saves the state that the disk refused.
 func (m *member) roomChanged(c room.Change) {
+	m.cordon.DiskChanged(c.Why) // first: an event waits for a disk that hangs
 	subject := events.HostSubject(m.self.Name)
 	if c.Why != "" {
 		m.notes.Set(health.HostDisk, diskNote, diskRemedy(c.Why, m.store.dir)+"; until then it gets no new copies")
@@ -43,7 +51,7 @@ func diskRemedy(why, dir string) string {
 	switch why {
 	case durable.ReadOnly:
 		remedy = "repair and remount it"
-	case durable.Broken:
+	case durable.Broken, durable.Hangs:
 		remedy = "look for its errors in the kernel's log"
 	case durable.OverQuota:
 		remedy = "raise the quota or remove files"

@@ -11,11 +11,12 @@ import (
 func (m *member) followIngress(ctx context.Context) error {
 	for {
 		changed := m.ingress.Changed()
-		m.reflexes.Addresses().IngressReady(m.ingress.Ready())
+		m.reflexes.Addresses().IngressReady(m.ingress.Ready() && !m.yieldsAddress.Load())
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
+		case <-m.yieldChanged:
 		}
 	}
 }

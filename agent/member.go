@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/backups"
@@ -18,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
 	"github.com/ganglion-mesh/ganglion/agent/hostpaths"
 	"github.com/ganglion-mesh/ganglion/agent/ingress"
+	"github.com/ganglion-mesh/ganglion/agent/internal/cordon"
 	"github.com/ganglion-mesh/ganglion/agent/keys"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
@@ -26,7 +28,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/notifier"
 	"github.com/ganglion-mesh/ganglion/agent/programs"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
-	"github.com/ganglion-mesh/ganglion/agent/room"
+	"github.com/ganglion-mesh/ganglion/agent/samples"
 	"github.com/ganglion-mesh/ganglion/agent/server"
 	"github.com/ganglion-mesh/ganglion/agent/services"
 	"github.com/ganglion-mesh/ganglion/agent/trials"
@@ -103,6 +105,7 @@ type member struct {
 	paths        *hostpaths.Guard
 	copies       *copies.Manager
 	usage        usageMeter
+	scrapes      samples.Scrapes
 	names        *services.Replica
 	services     *services.Keeper
 	ingress      *ingress.Keeper
@@ -112,6 +115,10 @@ type member struct {
 	decommission *decommission
 	maintainer   *maintainer
 	guard        *identityGuard
+
+	cordon        *cordon.Keeper
+	yieldsAddress atomic.Bool   // see api.ReportAck
+	yieldChanged  chan struct{} // cap 1
 
 	// Its events.
 	events    *eventLog
@@ -141,13 +148,14 @@ func newMember(cfg *Config, adm admission, st *store, driver hostDriver, monitor
 	m.notes = mesh.NewNotes(m.log, m.reportNow)
 	m.panics = &panics.Guard{Logger: m.log, Note: func(part, text string) { m.notes.Set(health.HostFault, part, text) }, Inject: cfg.Seams.Fault}
 	m.assignments = &assignmentStore{self: m.self, store: m.store, log: m.log}
+	m.cordon, m.yieldChanged = m.newCordon(), make(chan struct{}, 1)
 	var opened closers
 	defer func() {
 		if err != nil {
 			opened.close()
 		}
 	}()
-	m.events = &eventLog{log: m.log, room: room.New(room.Config{Dir: st.dir, Grows: []string{st.path(decisionLog)}, Changed: m.roomChanged, Logger: m.log})}
+	m.events = &eventLog{log: m.log, room: m.newRoomWatch()}
 	m.events.recorder, err = events.OpenRecorder(events.RecorderConfig{Dir: st.path(dirEvents), Host: cfg.Name, Logger: m.log})
 	if err != nil {
 		return nil, err
@@ -212,11 +220,12 @@ func (m *member) run(ctx context.Context) error {
 	}
 	reports := &reporter{
 		mesh: m.membership(), leader: m.leader, copies: m.copies, freeze: m.freeze, notes: m.notes, prober: m.prober,
-		reportNow: m.reportNow, keys: m.keys, elected: newCongestionWatch(m).election, held: m.guard.heldAt, log: m.log,
+		reportNow: m.reportNow, keys: m.keys, elected: newCongestionWatch(m).election, held: m.guard.heldAt, acked: m.followAck, log: m.log,
 		survey: &hostSurvey{
 			self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
 			reflexes: m.reflexes, copies: m.copies, services: m.services, ingress: m.ingress, trials: m.trials, failing: m.failing, data: m.data, mirrors: m.mirrors, stored: m.stored, paths: m.paths,
 			driver: m.driver, decommission: m.decommission, maintainer: m.maintainer, room: m.events.room, shutdown: down, settings: settings, memory: totalMemory(),
+			cordon: m.cordon, started: time.Now(),
 		},
 	}
 	load := &loadWatch{meter: &m.load, raft: m.raft, notes: m.notes, log: m.log}
@@ -239,6 +248,7 @@ func (m *member) run(ctx context.Context) error {
 		{"address", address.run},
 		{"freeze", m.freeze.Run},
 		{"gossip tags", func(ctx context.Context) error { return m.tags.Run(ctx, m.pool, m.log) }},
+		{"cordon", m.cordon.Run},
 		{"vitals", m.shareVitals},
 		{"raft port", m.raftPort.Run},
 		{"raft", m.raft.Run},
@@ -344,6 +354,7 @@ func (m *member) applyAssignments(now, before topology.HostAssignments) {
 	})
 	m.decommission.wake()
 	m.keys.Wake()
+	m.cordon.Wake()
 	if now.Drain != topology.DrainNone && before.Drain == topology.DrainNone && now.Gone == nil && now.Maintenance == nil {
 		m.log.Info("this host is being emptied: it gets no copies until ganglion undrain", "drain", now.Drain, "removing", now.Removing)
 	}

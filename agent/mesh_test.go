@@ -39,7 +39,7 @@ func startMesh(t *testing.T, n int) []*host {
 		waittest.For(t, h.cfg.Name+" has reported", func() error {
 			for _, other := range hosts {
 				l := other.agent.member.Load().leader
-				if _, _, ok := l.Reports().Last(h.cfg.Name, time.Now()); ok && l.Leading() {
+				if _, ok := l.Reports().Of(h.cfg.Name, time.Now()).LastKnown(); ok && l.Leading() {
 					return nil
 				}
 			}

@@ -88,7 +88,7 @@ func startStar(t *testing.T, n int) []*host {
 	}
 	for _, h := range hosts {
 		waittest.For(t, h.cfg.Name+" knows all, and has reported", func() error {
-			_, _, reported := hosts[0].agent.member.Load().leader.Reports().Last(h.cfg.Name, time.Now())
+			_, reported := hosts[0].agent.member.Load().leader.Reports().Of(h.cfg.Name, time.Now()).LastKnown()
 			if !reported || len(h.agent.member.Load().pool.Members()) < n {
 				return errors.New("not yet")
 			}

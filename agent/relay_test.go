@@ -39,7 +39,7 @@ func TestReportsAndLogsWithoutTheLeader(t *testing.T) {
 	s := leader.agent.member.Load()
 	waittest.For(t, "at the leader", func() error {
 		own.call(t, "POST", "/v1/report", report(2)) // its agent goes on reporting too
-		if r, _, _ := s.leader.Reports().Last(plain.cfg.Name, time.Now()); r.Boot != "test" || r.HostID != plain.agent.member.Load().self.ID() {
+		if r, _ := s.leader.Reports().Of(plain.cfg.Name, time.Now()).LastKnown(); r.Boot != "test" || r.HostID != plain.agent.member.Load().self.ID() {
 			return fmt.Errorf("the leader has %+v", r)
 		}
 		return nil

@@ -39,9 +39,10 @@ type reporter struct {
 	keys      *keys.Keeper
 	notes     *mesh.Notes
 	prober    *mesh.PortProber
-	reportNow chan struct{}   // cap 1: a report would say something new
-	elected   func()          // called when gossip names a later leader
-	held      func(ip string) // called with api.ReportAck.Holder of each answer
+	reportNow chan struct{}       // cap 1: a report would say something new
+	elected   func()              // called when gossip names a later leader
+	held      func(ip string)     // called with api.ReportAck.Holder of each answer
+	acked     func(api.ReportAck) // called with each answer
 	log       *slog.Logger
 
 	seq    uint64
@@ -179,6 +180,7 @@ func (r *reporter) send(ctx context.Context, timeout time.Duration) (every time.
 	r.survey.shutdown.reported.Store(leaving)
 	r.keys.Acknowledged(ack)
 	r.held(ack.Holder)
+	r.acked(ack)
 	r.survey.mirrors.Fetch(ack.Rounds)
 	if ack.Paths != nil {
 		r.survey.paths.Ask(*ack.Paths)

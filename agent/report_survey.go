@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/failing"
 	"github.com/ganglion-mesh/ganglion/agent/hostpaths"
 	"github.com/ganglion-mesh/ganglion/agent/ingress"
+	"github.com/ganglion-mesh/ganglion/agent/internal/cordon"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/mirrors"
@@ -48,11 +49,16 @@ type hostSurvey struct {
 	room         *room.Watch
 	shutdown     *shutdown
 	settings     *settingsWatch
+	cordon       *cordon.Keeper
+	started      time.Time
 
 	memory  int64
 	restic  resticProbe
 	unready map[string]leader.Unready // copies that are not ready, by id
 }
+
+// startingFor is how long an agent needs to find what is wrong with its host. Most of that is in memory alone.
+const startingFor = time.Minute
 
 // totalMemory returns the memory of this host in bytes, 0 if it cannot be read.
 func totalMemory() int64 {
@@ -91,7 +97,11 @@ func (r *hostSurvey) report() api.Report {
 		rep.Labels, rep.Settings = own.Labels, r.cfg.declared.report(r.settings.given.Load())
 	}
 	rep.Maintenance = r.maintainer.report()
-	rep.Ingress, rep.Trials, rep.Failing = r.ingress.Report(), r.trials.Reports(), r.failing.Reports()
+	rep.Ingress, rep.Trials = r.ingress.Report(), r.trials.Reports()
+	requests := r.failing.Findings()
+	rep.Failing, rep.Served, rep.Outliers = requests.Failing, requests.Served, requests.Outliers
+	rep.Cordon = r.cordon.Current()
+	rep.Starting = time.Since(r.started) < startingFor || r.reflexes.Undecided()
 	rep.Reach = new(r.prober.Result())
 	rep.Clock = r.cfg.Seams.now().UnixMilli()
 	rep.Ended, rep.Wants = append(ended, r.reflexes.Addresses().Ended()...), r.reflexes.Addresses().Wants()

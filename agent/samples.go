@@ -14,6 +14,6 @@ func (m *member) sample(ctx context.Context, req api.SampleRequest) api.Samples 
 	}
 	return samples.Sampler{
 		HostAddr: m.self.IP, Assignments: m.assignments.Current, Reports: m.copies.Reports, Measure: m.usage.Measure,
-		Senses: m.reflexes.Sample, Traffic: m.traffic,
+		Senses: m.reflexes.Sample, Traffic: m.traffic, Scrapes: &m.scrapes,
 	}.Sample(ctx, req)
 }

@@ -40,7 +40,7 @@ func (c *Config) networks(log *slog.Logger) netns.Config {
 func (m *member) openServices(replica *services.Replica, directory *services.Directory) {
 	m.services = services.New(services.Config{
 		Host: m.cfg.servicesHost(), Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies,
-		Replica: replica, Fetch: m.fetchNames, Directory: directory, SetNeighbours: m.driver.setNeighbours,
+		Replica: replica, Fetch: m.fetchNames, Directory: directory, Dialer: m.cfg.network(), SetNeighbours: m.driver.setNeighbours,
 		Notes: m.notes, SparePort: m.cfg.PortRange[1], ReportNow: m.reportNow, Logger: m.log,
 	})
 }

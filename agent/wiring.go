@@ -53,7 +53,7 @@ func (m *member) connect() {
 	m.waits = mesh.NewAssignmentWaits(m.raft, m.membership().Pace)
 	m.roster = mesh.NewRoster(m.self, m.pool, m.raft, m.assignments, m.log)
 	m.links.Refuse, m.raftPort.Roster = m.roster.RevokedPeer, m.roster
-	m.prober = mesh.NewPortProber(m.membership(), m.reportNow, m.log)
+	m.prober = mesh.NewPortProber(m.membership(), m.reportNow, func(host string) { m.services.DoubtHost(host) }, m.log)
 	m.cache = &packageCache{
 		self: m.self, pool: m.pool, links: m.links, raft: m.raft,
 		cfg: m.cfg, store: m.store, assignments: m.assignments, notes: m.notes, log: m.log, runsImages: m.driver.imageArch != "",
@@ -124,7 +124,7 @@ func (m *member) openWork() error {
 		DataDir: m.cfg.DataDir, Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies, Freeze: m.freeze, Leader: m.leader,
 		NATS: m.upstream(), Emit: m.monitor.counting(m.events.record), Guard: m.panics, Logger: m.log,
 		Labels: m.cfg.Labels, AllowRun: m.cfg.AllowRun, Units: m.cfg.ReflexUnits, Networks: m.cfg.ReflexAddresses, Source: m.cfg.declared.source, ReportNow: m.reportNow,
-		Repairs: m.cfg.LocalRepairs, Output: m.driver.outputs, Traffic: m.traffic, Interfaces: m.cfg.Seams.Interfaces,
+		Repairs: m.cfg.LocalRepairs, Cordon: m.cordon.RulesChanged, Output: m.driver.outputs, Traffic: m.traffic, Interfaces: m.cfg.Seams.Interfaces,
 		AddressesChanged: func() {
 			m.leaseHolder.wake()
 			notify.Send(m.reportNow)

@@ -31,7 +31,7 @@ func (h *host) addWorker(t *testing.T, name string, slice int) *host {
 	}
 	waittest.Until(t, name+" has reported", func() bool {
 		m := h.agent.member.Load()
-		_, _, reported := m.leader.Reports().Last(name, time.Now())
+		_, reported := m.leader.Reports().Of(name, time.Now()).LastKnown()
 		_, gossips := gossip.Find(m.pool.Members(), name)
 		return reported && gossips
 	})

@@ -134,6 +134,11 @@ func (r *Rebuild) restoreSettings(ctx context.Context) error {
 			return err
 		}
 	}
+	if s.SelfCordon().Off {
+		if _, err := c.SetMesh(ctx, api.MeshSettings{SelfCordon: s.SelfCordon().String()}); err != nil {
+			return err
+		}
+	}
 	if b := topology.BoundariesOf(s); b != topology.BoundariesOf(topology.New()) {
 		if _, err := c.SetMesh(ctx, api.MeshSettings{Boundaries: b}); err != nil {
 			return err

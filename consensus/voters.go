@@ -29,7 +29,7 @@ type Candidate struct {
 	// host. Its server is replaced or removed at once, without the delay that a silent host
 	// gets.
 	Leaving bool
-	// Drained means that the host is to be empty. Its server keeps its vote, but does
+	// Drained means that the host is to be empty, or is cordoned. Its server keeps its vote, but does
 	// not lead if another can.
 	Drained bool
 	// Unreachable is since when other hosts cannot reach its mesh port, or it theirs;
@@ -285,7 +285,7 @@ func (b *voterPolicy) handOver() Step {
 	case self.leaving():
 		why = "the leader's host leaves"
 	case self.drained():
-		why = "the leader's host is drained"
+		why = "the leader's host is drained or cordoned"
 	case self.unreachable():
 		why = "the leader's host and other hosts cannot reach each other"
 	case self.cand == nil && self.unlisted >= b.stability:

@@ -67,6 +67,7 @@ func Catalogue() []Kind {
 		kindOf[HostRecovered](host), kindOf[HostLeft](host), kindOf[HostDraining](host),
 		kindOf[HostDrained](host), kindOf[HostUndrained](host), kindOf[HostRemoved](host), kindOf[HostVitals](host),
 		kindOf[HostBooted](host), kindOf[HostPaused](host), kindOf[HostDiskBlocked](host), kindOf[HostDiskRecovered](host),
+		kindOf[HostCordoned](host), kindOf[HostUncordoned](host),
 		kindOf[HostCertificateRenewed](host), kindOf[HostMaintenance](host), kindOf[HostMaintenanceFailed](host), kindOf[HostConfigured](host),
 
 		kindOf[AppPlaced](app), kindOf[AppUnplaced](app), kindOf[AppStarted](app),

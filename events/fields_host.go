@@ -88,9 +88,19 @@ type HostPaused struct {
 	GapMS int64 `json:"gap_ms"` // length of the gap between two clock ticks
 }
 
+// HostCordoned: the host has taken itself out of service. It gets no new copies, and no traffic that others can serve.
+type HostCordoned struct {
+	Cause string `json:"cause"` // disk, disk-full, unreachable or rule
+}
+
+// HostUncordoned: the host is in service again.
+type HostUncordoned struct {
+	AfterMS int64 `json:"after_ms"` // for how long this leader has seen it cordoned
+}
+
 // HostDiskBlocked: the disk below the host's data_dir takes no writes.
 type HostDiskBlocked struct {
-	Reason    string `json:"reason"`     // disk full, disk out of inodes, disk quota exceeded, file system read-only or I/O errors
+	Reason    string `json:"reason"`     // disk full, disk out of inodes, disk quota exceeded, file system read-only, I/O errors or disk hangs
 	FreeBytes int64  `json:"free_bytes"` // free space
 }
 

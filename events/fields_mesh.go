@@ -144,7 +144,7 @@ type IntentRemoved struct {
 
 // MeshChanged: a mesh-wide setting has changed.
 type MeshChanged struct {
-	Setting string `json:"setting"`        // rebalance, reflex_stage, service_range, image_root, workers, confined_reach, copy_range, link, link_port, link_mtu, image (a name and its digest), gossip_key, authority (a digest of the root of the mesh's authority), tokens, live (a live program, and whether it was applied, paused, resumed or deleted), secret (its name and current version), signatures (whether packages must be signed), or keys (whose signatures count)
+	Setting string `json:"setting"`        // rebalance, reflex_stage, service_range, image_root, self_cordon, workers, confined_reach, copy_range, link, link_port, link_mtu, image (a name and its digest), gossip_key, authority (a digest of the root of the mesh's authority), tokens, live (a live program, and whether it was applied, paused, resumed or deleted), secret (its name and current version), signatures (whether packages must be signed), or keys (whose signatures count)
 	From    string `json:"from,omitempty"` // old value, as users write it; for keys, the name and key that is no longer trusted; for tokens, a token before it was used or revoked
 	To      string `json:"to,omitempty"`   // new value; for keys, the name and key that is now trusted; for gossip_key, the phase that begins and the number of its key; for tokens, a token that was made or used
 	By      string `json:"by,omitempty"`   // who changed it

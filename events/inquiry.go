@@ -222,7 +222,7 @@ func (q *Inquiry) inOrder(list []Event) []Event {
 // calm reports whether a subject is healthy when e is its latest event.
 func (e Event) calm() bool {
 	switch e.Kind() {
-	case "app.ready", "intent.applied", "intent.removed", "rollout.started", "rollout.done", "host.joined", "host.recovered", "host.disk_recovered":
+	case "app.ready", "intent.applied", "intent.removed", "rollout.started", "rollout.done", "host.joined", "host.recovered", "host.disk_recovered", "host.uncordoned":
 		return true
 	}
 	return false

@@ -17,6 +17,8 @@ func (HostRemoved) EventType() string       { return "host.removed" }
 func (HostVitals) EventType() string        { return "host.vitals" }
 func (HostBooted) EventType() string        { return "host.booted" }
 func (HostPaused) EventType() string        { return "host.paused" }
+func (HostCordoned) EventType() string      { return "host.cordoned" }
+func (HostUncordoned) EventType() string    { return "host.uncordoned" }
 func (HostDiskBlocked) EventType() string   { return "host.disk_blocked" }
 func (HostDiskRecovered) EventType() string { return "host.disk_recovered" }
 

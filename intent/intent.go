@@ -267,7 +267,7 @@ type Reflex struct {
 }
 
 // Action is one thing that a reflex does. Op is one of restart, stop, signal,
-// throttle, run, drain_self, evict, emit, webhook and claim.
+// throttle, run, cordon, drain_self, evict, emit, webhook and claim.
 type Action struct {
 	Op     string            `json:"op"`
 	Target string            `json:"target,omitempty"`

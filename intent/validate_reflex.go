@@ -15,7 +15,7 @@ const maxOutputPattern = 256
 // a program or an address.
 var actionTargets = map[string]targeting{
 	"restart": targetOptional, "stop": targetOptional, "signal": targetOptional, "throttle": targetOptional,
-	"evict": targetOptional, "drain_self": targetNone,
+	"evict": targetOptional, "drain_self": targetNone, "cordon": targetNone,
 	"run": targetRequired, "emit": targetRequired, "webhook": targetRequired, "claim": targetRequired,
 }
 
@@ -120,6 +120,8 @@ func (a Action) check(f field) {
 	case "throttle":
 		_, err := a.Throttle()
 		args.failIf(err)
+	case "cordon":
+		args.failIf(a.known())
 	case "claim":
 		args.failIf(a.known())
 		if a.Target != "" {
@@ -140,6 +142,11 @@ func (a Action) Unit() (unit string, ok bool) {
 // NamesUnit reports whether an action of the reflex names a systemd unit.
 func (r Reflex) NamesUnit() bool {
 	return slices.ContainsFunc(r.Act, func(a Action) bool { _, ok := a.Unit(); return ok })
+}
+
+// Cordons reports whether the reflex has the action cordon().
+func (r Reflex) Cordons() bool {
+	return slices.ContainsFunc(r.Act, func(a Action) bool { return a.Op == "cordon" })
 }
 
 // checkRate validates a limit such as "3/10m".

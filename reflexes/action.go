@@ -56,6 +56,7 @@ type operation struct {
 var operations = map[string]operation{
 	"emit":       {class: ClassTell},
 	"webhook":    {class: ClassTell, rank: 1},
+	"cordon":     {class: ClassTell, rank: 1}, // it only states that the host is unfit; see Engine.Cordons
 	"signal":     {class: ClassA, rank: 2, onApp: true},
 	"throttle":   {class: ClassA, rank: 3, onApp: true},
 	"run":        {class: ClassA, rank: 4, durable: true},

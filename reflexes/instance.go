@@ -28,6 +28,7 @@ type instance struct {
 	since      Boot // when the state was entered
 	begun      Boot // when the incident began
 	falseSince Boot // since when the condition has been seen false without a break, else unset
+	everFalse  bool // when has been false in the life of this engine
 	rested     Boot // when it had last been false for a stable period; unset if never
 	unknown    Boot // since when it is Unknown, else unset
 	missing    VarID

@@ -45,7 +45,7 @@ func (m *machine) judgeLevel(now Boot, in *instance) {
 		in.rest(now)
 		in.falseSince = unset
 	case in.falseSince == unset:
-		in.falseSince = now
+		in.falseSince, in.everFalse = now, true
 	}
 	if !in.active() {
 		m.judgeInactive(now, in)

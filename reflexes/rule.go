@@ -93,6 +93,7 @@ func (c *Compiler) Compile(r intent.Reflex, app string) (*Rule, error) {
 	b.edges()
 	b.output()
 	b.actions()
+	b.checkCordon(r)
 	b.caps(r)
 	if b.problems != nil {
 		return nil, &intent.ValidationError{Problems: b.problems}

@@ -165,3 +165,14 @@ func (in *instance) noteBlocked(now Boot, why Reason) {
 		}
 	}
 }
+
+// Undecided reports whether a rule's condition has held ever since this engine began, but not yet for as
+// long as the rule asks. An earlier engine may have found it a trouble.
+func (e *Engine) Undecided() bool {
+	for _, in := range e.rules.instances {
+		if in.state == StatePending && !in.everFalse {
+			return true
+		}
+	}
+	return false
+}

@@ -64,6 +64,10 @@ type track struct {
 	// loop with moments of readiness adds up, and short faults do not.
 	held  time.Duration
 	quiet time.Duration // for how long it has been well without a break
+
+	proved    bool     // it has been seen well since it was last not
+	witnesses []string // of the last alarm
+	inherited bool     // only an earlier sender has seen the alarm, so any host may be a witness
 }
 
 // Step returns the alerts after a look at the mesh. A trouble becomes an alert when it has lasted
@@ -71,7 +75,7 @@ type track struct {
 func (t *Tracker) Step(now time.Time, after time.Duration, seen health.Alarms, list []topology.Alert) []topology.Alert {
 	list = slices.Clone(list)
 	alarms := withOverflow(seen.List, list)
-	t.advance(now, alarms, seen.Pending, list)
+	t.advance(now, alarms, seen, list)
 	for i, a := range list {
 		if tr := t.tracks[a.Key]; a.Until == 0 && tr.last == well && tr.quiet >= after/2 {
 			list[i].Until = max(now.Add(-tr.quiet).Unix(), a.Since, 1)
@@ -123,7 +127,7 @@ func toRaise(alarms []health.Alarm, ripe map[string]bool) []health.Alarm {
 }
 
 // advance credits the time since the last look to the conditions of that look, and notes the new ones.
-func (t *Tracker) advance(now time.Time, alarms []health.Alarm, unproved map[string]bool, list []topology.Alert) {
+func (t *Tracker) advance(now time.Time, alarms []health.Alarm, seen health.Alarms, list []topology.Alert) {
 	tracks, passed := map[string]*track{}, now.Sub(t.looked)
 	for key, tr := range t.tracks {
 		switch tr.last {
@@ -138,21 +142,33 @@ func (t *Tracker) advance(now time.Time, alarms []health.Alarm, unproved map[str
 	}
 	for _, a := range list {
 		if a.Until == 0 && tracks[a.Key] == nil { // of an earlier sender
-			tracks[a.Key] = &track{since: now}
+			tracks[a.Key] = &track{since: now, inherited: true}
 		}
 	}
 	for key, tr := range tracks {
-		if tr.last = well; unproved[key] {
-			tr.last, tr.quiet = pending, 0
+		// Without evidence an alert stays open. A trouble that has not been sent fades as usual.
+		unknown := isOpen(list, key) && !tr.proved && (seen.Unproved[key] || tr.unobserved(key, seen))
+		if tr.last, tr.proved = well, true; seen.Pending[key] || unknown {
+			tr.last, tr.quiet, tr.proved = pending, 0, false
 		}
 	}
 	for _, alarm := range alarms {
 		if tracks[alarm.Key] == nil {
 			tracks[alarm.Key] = &track{since: now}
 		}
-		tracks[alarm.Key].last, tracks[alarm.Key].quiet = critical, 0
+		tr := tracks[alarm.Key]
+		tr.last, tr.quiet, tr.proved = critical, 0, false
+		tr.witnesses, tr.inherited = alarm.Witnesses, false
 	}
 	t.tracks, t.looked = tracks, now
+}
+
+// unobserved reports whether a host that would show the trouble cannot do so now.
+func (tr *track) unobserved(key string, seen health.Alarms) bool {
+	if tr.inherited {
+		return len(seen.Starting) > 0 && health.HasWitnesses(key)
+	}
+	return slices.ContainsFunc(tr.witnesses, func(host string) bool { return seen.Silent[host] || seen.Starting[host] })
 }
 
 func indexOf(list []topology.Alert, key string) int {

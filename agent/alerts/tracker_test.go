@@ -267,3 +267,29 @@ func TestCauseAndEffectAreOneMessage(t *testing.T) {
 		t.Errorf("with a short effect: got %+v", s.got)
 	}
 }
+
+// An alert ends only on evidence: a request that succeeds, or the word of the host that has seen the trouble.
+func TestUnknownStateResolvesNothing(t *testing.T) {
+	const key = "host-disk/h2"
+	for name, c := range map[string]struct {
+		unknown   health.Alarms
+		newSender bool
+	}{
+		"no requests":               {unknown: health.Alarms{Unproved: map[string]bool{key: true}}},
+		"a silent witness":          {unknown: health.Alarms{Silent: map[string]bool{"h2": true}}},
+		"its agent restarts":        {unknown: health.Alarms{Starting: map[string]bool{"h2": true}}},
+		"and the leader's does too": {unknown: health.Alarms{Starting: map[string]bool{"h2": true}}, newSender: true},
+	} {
+		s, seen := newSender(), down(key)
+		seen.List[0].Witnesses = []string{"h2"}
+		if s.run(2*after, seen); c.newSender {
+			s.Tracker = Tracker{}
+		}
+		if s.run(time.Hour, c.unknown); s.heard(key) != "b" {
+			t.Errorf("%s: the webhook has got %q", name, s.heard(key))
+		}
+		if s.run(2*after, health.Alarms{Silent: map[string]bool{"h3": true}}); s.heard(key) != "be" {
+			t.Errorf("%s: with evidence the webhook has got %q", name, s.heard(key))
+		}
+	}
+}

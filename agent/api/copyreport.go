@@ -31,6 +31,8 @@ type CopyReport struct {
 
 	SlowStart bool `json:"slow_start,omitempty"` // it runs on although its first checks fail
 
+	Crashes int `json:"crashes,omitempty"` // see topology.CopyStatus
+
 	Selected topology.Selection `json:"selected,omitempty"`
 
 	OutOfMemory bool  `json:"out_of_memory,omitempty"` // the last run that ended was killed for memory
@@ -52,7 +54,7 @@ func NewCopyReport(id string, o topology.CopyObs) CopyReport {
 		AgeMS: o.Age.Milliseconds(), Failed: o.Failed, Why: o.Why, SlowStart: o.SlowStart, Selected: o.Selected,
 		Done: o.Done, Pid: o.Pid, Restarts: o.Restarts, Addr: o.Addr,
 		LapsedMS: o.LapsedAfter.Milliseconds(), LapsedWhy: o.LapsedWhy, OutOfMemory: o.OutOfMemory, MemoryLimit: o.MemoryLimit,
-		Smoke: o.Smoke, SmokeEnd: o.SmokeEnd, SmokeWhy: o.SmokeWhy, DataBytes: o.DataBytes,
+		Smoke: o.Smoke, SmokeEnd: o.SmokeEnd, SmokeWhy: o.SmokeWhy, DataBytes: o.DataBytes, Crashes: o.Crashes,
 	}
 	if !o.DataWritten.IsZero() {
 		c.DataWritten = new(o.DataWritten)
@@ -72,7 +74,7 @@ func (c CopyReport) Obs(age time.Duration) topology.CopyObs {
 		Age: time.Duration(c.AgeMS)*time.Millisecond + age, Failed: c.Failed, Why: c.Why, SlowStart: c.SlowStart, Selected: c.Selected,
 		Done: c.Done, Pid: c.Pid, Restarts: c.Restarts, Addr: c.Addr, OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit,
 		LapsedAfter: time.Duration(c.LapsedMS) * time.Millisecond, LapsedWhy: c.LapsedWhy,
-		Smoke: c.Smoke, SmokeEnd: c.SmokeEnd, SmokeWhy: c.SmokeWhy, DataBytes: c.DataBytes,
+		Smoke: c.Smoke, SmokeEnd: c.SmokeEnd, SmokeWhy: c.SmokeWhy, DataBytes: c.DataBytes, Crashes: c.Crashes,
 	}
 	if c.DataWritten != nil {
 		o.DataWritten = *c.DataWritten

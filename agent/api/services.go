@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -22,6 +23,9 @@ type ServicesReport struct {
 	Why   string        `json:"why,omitempty"` // why the kernel is not used
 	Ready []names.Ready `json:"ready,omitempty"`
 	Link  LinkReport    `json:"link,omitzero"`
+
+	Paths     []reach.PathReport `json:"paths,omitempty"`     // to other hosts, unless all is well
+	Unreached []string           `json:"unreached,omitempty"` // apps of which the host can connect to no ready copy
 }
 
 // LinkReport describes a host's part of the network of copies. It is zero for a host that does not

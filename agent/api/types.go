@@ -50,9 +50,10 @@ type Mesh struct {
 	Rebalance string       `json:"rebalance"`         // the setting: "off", or "10/10m"
 	Balance   string       `json:"balance,omitempty"` // the current activity of rebalancing, or why it waits
 
-	ReflexStage  string `json:"reflex_stage"`         // the setting: "off", or "2m"
-	ServiceRange string `json:"service_range"`        // the setting: "198.19.0.0/17"
-	ImageRoot    string `json:"image_root,omitempty"` // the setting: "on" or "off"
+	ReflexStage  string `json:"reflex_stage"`          // the setting: "off", or "2m"
+	ServiceRange string `json:"service_range"`         // the setting: "198.19.0.0/17"
+	ImageRoot    string `json:"image_root,omitempty"`  // the setting: "on" or "off"
+	SelfCordon   string `json:"self_cordon,omitempty"` // the setting: "on" or "off"
 
 	CopyRange string `json:"copy_range,omitempty"` // the setting: "10.198.0.0/16"
 	Link      string `json:"link,omitempty"`       // the setting: "wireguard" or "vxlan"; empty until the mesh needs a link
@@ -67,9 +68,18 @@ type Mesh struct {
 
 	Notifies []NotifyStatus `json:"notifies,omitempty"` // not for an operator of named apps
 
+	// ExpiringTokens are the tokens of operators that need a successor; not for an operator of named apps.
+	ExpiringTokens []ExpiringToken `json:"expiring_tokens,omitempty"`
+
 	Addresses []MeshAddress `json:"addresses,omitempty"` // an operator of named apps gets only that of the ingress
 
 	Stale bool `json:"stale,omitempty"` // no leader gave this answer; see Leaderless
+}
+
+// ExpiringToken is a token that is in use and expires soon.
+type ExpiringToken struct {
+	Operator string    `json:"operator"`
+	Expires  time.Time `json:"expires"`
 }
 
 // MeshSettings is the body of POST /v1/mesh. Empty fields leave their settings unchanged.
@@ -79,6 +89,7 @@ type MeshSettings struct {
 	ReflexStage  string `json:"reflex_stage,omitempty"`  // "off", "on", or how long each stage has to be calm: "2m"
 	ServiceRange string `json:"service_range,omitempty"` // an IPv4 network: "198.19.0.0/17"
 	ImageRoot    string `json:"image_root,omitempty"`    // "on" or "off"
+	SelfCordon   string `json:"self_cordon,omitempty"`   // "on" or "off"
 
 	CopyRange string `json:"copy_range,omitempty"` // an IPv4 network: "10.198.0.0/16"
 	Link      string `json:"link,omitempty"`       // "wireguard" or "vxlan"
@@ -168,6 +179,24 @@ type Host struct {
 
 	// Reflexes lists the reflexes that need a person on this host.
 	Reflexes []ReflexTrouble `json:"reflexes,omitempty"`
+
+	// Cordon is set while the host has taken itself out of service.
+	Cordon *Cordon `json:"cordon,omitempty"`
+	// Disk is why the host's disk takes no writes. DiskFull is set if free space would end that.
+	Disk     string `json:"disk,omitempty"`
+	DiskFull bool   `json:"disk_full,omitempty"`
+	// Reporting is set while the host reports to the leader. Otherwise its notes and reflexes are old.
+	Reporting bool `json:"reporting,omitempty"`
+	// Starting is set while its agent is too young to have found all that is wrong.
+	Starting bool `json:"starting,omitempty"`
+}
+
+// Cordon says why a host has taken itself out of service.
+type Cordon struct {
+	Cause topology.Cordon `json:"cause"`
+	Why   string          `json:"why,omitempty"` // the fault of the disk, or the names of the reflexes
+	// Ignored says why the mesh does not act on the cordon. Only the leader sets it.
+	Ignored string `json:"ignored,omitempty"`
 }
 
 // HostSettings says where a host has the keys from that a host block can set.
@@ -480,6 +509,13 @@ type Report struct {
 	// Failing lists the versions whose requests mostly fail at the ingress of the host.
 	Failing []FailingReport `json:"failing,omitempty"`
 
+	// Served lists the apps whose requests have just succeeded there, and Outliers the copies that the ingress leaves out.
+	Served   []string `json:"served,omitempty"`
+	Outliers []string `json:"outliers,omitempty"`
+
+	Cordon   Cordon `json:"cordon,omitzero"`
+	Starting bool   `json:"starting,omitempty"` // see Host
+
 	KindedNotes []Note `json:"kinded_notes,omitempty"` // Notes with their kinds
 
 	Reflexes []ReflexTrouble `json:"reflexes,omitempty"` // that need a person
@@ -650,6 +686,13 @@ type ReportAck struct {
 
 	// Paths replaces the paths of the host on which it is to report; null: they stay.
 	Paths *[]string `json:"paths,omitempty"`
+
+	// Probe lists the paths that the host is to try, because another host doubts them.
+	Probe []reach.Path `json:"probe,omitempty"`
+	// Reached is the verdict of other hosts on the paths to this one.
+	Reached reach.Verdict `json:"reached,omitempty"`
+	// YieldAddress is set while the host is cordoned, and another host would take the address of the ingress.
+	YieldAddress bool `json:"yield_address,omitempty"`
 
 	GossipStep uint64 `json:"gossip_step,omitempty"` // see topology.GossipRotation
 	MeshTime   int64  `json:"mesh_time,omitempty"`   // by which the leader checks certificates, in Unix milliseconds

@@ -23,6 +23,7 @@ type awaited struct {
 // consider takes an order, or defers it until it can start. An order that starts nothing waits
 // for nothing.
 func (r *runner) consider(ctx context.Context, o order) time.Time {
+	r.viewAge.beginWork()
 	arrival, named, fetched := r.m.cfg.Packages.Changed(), r.m.cfg.Services.Changed(), r.m.cfg.Secrets.Changed()
 	if o.unfilled != "" {
 		o = o.filled(&r.m.cfg)

@@ -30,6 +30,7 @@ type CopyReport struct {
 	Declared  map[string]intent.Port // the declarations of Ports; read-only
 	Selects   []string               // the declared ports whose copies a check selects
 	Unchecked bool                   // the process was adopted or reloaded, and its checks have no result yet
+	Doubtful  bool                   // it should get traffic only if no other copy can take it
 	Loading   bool                   // the copy has yet to load its dump, and must get no clients
 	PortTaken []int                  // dynamic ports that another program was recently seen to use
 	Failures  int                    // consecutive failures of the check that has failed longest
@@ -74,6 +75,7 @@ func (m *Manager) Survey() (copies []CopyReport, index uint64) {
 	for _, id := range slices.SortedFunc(maps.Keys(m.runners), workload.CopyID.Compare) {
 		r := m.runners[id]
 		rep := r.view.report(id, now)
+		r.viewAge.correct(&rep, now)
 		rep.Token = r.lease.token
 		if s := m.displaced[id]; s.why != "" && s.pid == rep.Pid && rep.Why == "" {
 			rep.Why = s.why
@@ -125,6 +127,10 @@ func (v *view) report(id workload.CopyID, now time.Time) CopyReport {
 		ID: id, Net: v.net.Net, NetApp: v.net.owner.ID.App, Ports: v.ports, Declared: v.declared, Selects: v.selects, Unchecked: v.unchecked, Loading: v.loading, PortTaken: v.taken, Failures: v.st.Failures, Timeouts: v.st.Timeouts,
 	}
 	rep.LapsedAfter, rep.LapsedWhy = v.st.Lapse.After, v.st.Lapse.Why
+	rep.Crashes, rep.Doubtful = v.st.Crashes.Repeated(now), v.st.Doubt != ""
+	if rep.Ready && rep.Why == "" {
+		rep.Why = v.st.Doubt
+	}
 	if rep.Failed || workload.Ended(rep.Why) {
 		rep.Why = workload.Reason(v.last, rep.Why)
 	}
@@ -157,7 +163,8 @@ func (v *view) same(o *view) bool {
 	return a.Version == b.Version && a.Generation == b.Generation && a.State == b.State && a.Ready == b.Ready && a.Selected == b.Selected &&
 		v.st.ReadySince.Equal(o.st.ReadySince) && v.st.Born.Equal(o.st.Born) && a.Failed == b.Failed && a.SlowStart == b.SlowStart && a.Done == b.Done && a.Why == b.Why && a.Pid == b.Pid &&
 		a.Restarts == b.Restarts && maps.Equal(v.held, o.held) && maps.Equal(a.Ports, b.Ports) && slices.Equal(a.PortTaken, b.PortTaken) &&
-		v.net == o.net && v.smoke == o.smoke && v.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter && a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked && a.Loading == b.Loading
+		v.net == o.net && v.smoke == o.smoke && v.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter && a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked && a.Loading == b.Loading &&
+		a.Doubtful == b.Doubtful && v.st.Crashes == o.st.Crashes
 }
 
 // portsOf reads the ports of a running copy out of its environment, for one
@@ -200,6 +207,7 @@ func (r *runner) publish() {
 	v.smoke, v.best, v.last = r.checks.smoke, r.history.bestReady(was, st), r.history.lastOutput(st)
 	r.m.mu.Lock()
 	defer r.m.mu.Unlock()
+	r.viewAge.notePublished()
 	if !v.same(&r.view) {
 		r.view = v
 		r.m.announce()

@@ -22,6 +22,8 @@ type runner struct {
 	lease copyLease
 	view  view
 
+	viewAge viewAge // has a lock of its own
+
 	// The rest belongs to the runner's goroutine.
 	sup     *workload.Supervisor
 	checks  checker
@@ -115,6 +117,7 @@ func (r *runner) run(ctx context.Context) {
 	}
 	for ctx.Err() == nil {
 		setTimer(timer, wake)
+		r.viewAge.endWork()
 		select {
 		case exit, ok := <-r.exits:
 			if !ok {
@@ -170,6 +173,7 @@ func (r *runner) run(ctx context.Context) {
 // exited handles an exit that no stop requested.
 func (r *runner) exited(ctx context.Context, exit workload.Exit) time.Time {
 	if exit.Successor == nil {
+		r.viewAge.noteExit()
 		exit.Fenced = exit.Fenced || r.lease.wasFenced()
 		job := r.order.spec.Once || r.handle != nil && r.handle.Instance().Spec.Once // an adopted job may have no order yet
 		r.handle, r.held, r.endKept = nil, nil, true
@@ -194,6 +198,7 @@ func setTimer(t *time.Timer, at time.Time) {
 // step feeds the supervisor and executes its actions until none is left. It returns the
 // time of the next step.
 func (r *runner) step(ctx context.Context, in ...workload.Input) time.Time {
+	r.viewAge.beginWork()
 	var out workload.Output
 	for queue := in; len(queue) > 0 && ctx.Err() == nil; queue = queue[1:] {
 		freeze := r.m.cfg.Frozen(r.id.App)

@@ -82,6 +82,7 @@ var admitted = map[string]string{
 	"events.FreezeFrozen":      "Apps By User",
 	"events.FreezeThawed":      "By User",
 	"events.HostBooted":        "Reason",
+	"events.HostCordoned":      "Cause",
 	"events.HostDiskBlocked":   "Reason",
 	"events.HostDraining":      "By",
 	"events.HostFailed":        "Reason",

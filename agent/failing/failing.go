@@ -1,5 +1,5 @@
 // Package failing finds the versions of apps whose requests mostly fail at the ingress of this host.
-// A host reports only those, so a healthy mesh sends no counts.
+// A host reports the counts of only those. Of the other apps it names the ones that have just served.
 package failing
 
 import (
@@ -26,7 +26,9 @@ const (
 	halfLife = 10 * time.Second
 	// fewest is the number of failures below which nothing is reported.
 	fewest = 5
-	// forgetAfter ends a spell without requests.
+	// servedFor is how long a success is evidence that an app works. It outlasts two looks of the notifier.
+	servedFor = 45 * time.Second
+	// forgetAfter ends a spell without requests. The app is then unknown, and not served.
 	forgetAfter = 10 * time.Minute
 	// hangs is for how long the requests of api.Traffic.Hanging have waited.
 	hangs = time.Minute
@@ -38,6 +40,7 @@ type version struct{ app, version string }
 type track struct {
 	bad, all float64   // recent requests, weighted by their age
 	seen     time.Time // the last reading with requests
+	served   time.Time // the last one with a success outside of a spell
 
 	// The rest describes a spell in which most requests have failed.
 	first, last time.Time // zero: there is none
@@ -65,10 +68,11 @@ func (t *Tracker) Add(reading []api.Traffic, now time.Time) {
 }
 
 func (t *track) add(more api.Traffic, now time.Time) {
-	bad, all := more.Errors()+more.Abandoned, more.Requests()
+	stray := min(more.Stray, more.Errors())
+	bad, all := more.Errors()+more.Abandoned-stray, more.Requests()-stray
 	if t.hanging = more.Hanging; all+t.hanging == 0 {
 		if now.Sub(t.seen) > forgetAfter || t.counts.Failed == 0 {
-			*t = track{}
+			*t = track{served: t.served}
 		}
 		return
 	}
@@ -76,9 +80,12 @@ func (t *track) add(more api.Traffic, now time.Time) {
 	t.bad, t.all, t.seen = t.bad*weight+float64(bad), t.all*weight+float64(all), now
 	if 2*t.bad+float64(t.hanging) <= t.all {
 		t.first, t.counts = time.Time{}, topology.Failing{}
+		if all > bad {
+			t.served = now
+		}
 		return
 	}
-	if t.first.IsZero() {
+	if t.served = (time.Time{}); t.first.IsZero() {
 		t.first = now
 	}
 	if t.hanging > 0 && now.Sub(t.first) < hangs {
@@ -106,16 +113,44 @@ func (t *Tracker) Reports() (list []api.FailingReport) {
 	return list
 }
 
+// Findings are what the ingress of a host has seen, as api.Report has it.
+type Findings struct {
+	Failing          []api.FailingReport
+	Served, Outliers []string
+}
+
+// Findings returns the findings of the last reading, which was taken at now.
+func (t *Tracker) Findings(now time.Time) Findings {
+	f := Findings{Failing: t.Reports()}
+	for key, tr := range t.tracks {
+		if now.Sub(tr.served) < servedFor {
+			f.Served = append(f.Served, key.app)
+		}
+	}
+	for _, traffic := range t.before {
+		for n, counts := range traffic.Copies {
+			if counts.Outlier {
+				f.Outliers = append(f.Outliers, topology.CopyKey{App: traffic.App, N: n}.String())
+			}
+		}
+	}
+
+	slices.Sort(f.Served)
+	slices.Sort(f.Outliers)
+	f.Served = slices.Compact(f.Served)
+	return f
+}
+
 // Watch runs a Tracker while this host has an ingress with routes. All exported fields are required.
 // It is safe for concurrent use.
 type Watch struct {
 	Routed  func() bool
 	Changed chan struct{} // cap 1: the routes or their copies have changed
 	Read    func(context.Context) ([]api.Traffic, error)
-	Found   func() // called when Reports has another length
+	Found   func() // called when other versions or copies fail
 
-	mu      sync.Mutex
-	reports []api.FailingReport
+	mu       sync.Mutex
+	findings Findings
 }
 
 // Run reads until ctx ends.
@@ -136,13 +171,13 @@ func (w *Watch) Run(ctx context.Context) error {
 		}
 		if !w.Routed() {
 			t, due = Tracker{}, nil
-			w.set(nil)
+			w.set(Findings{})
 			continue
 		}
 		now, wait := time.Now(), every
 		if reading, err := w.Read(ctx); err == nil { // an ingress that does not answer is a trouble of its own
 			t.Add(reading, now)
-			w.set(t.Reports())
+			w.set(t.Findings(now))
 		}
 		if now.Before(eager) {
 			wait = time.Second
@@ -151,19 +186,19 @@ func (w *Watch) Run(ctx context.Context) error {
 	}
 }
 
-func (w *Watch) set(list []api.FailingReport) {
+func (w *Watch) set(next Findings) {
 	w.mu.Lock()
-	news := len(list) != len(w.reports)
-	w.reports = list
+	changed := len(next.Failing) != len(w.findings.Failing) || !slices.Equal(next.Outliers, w.findings.Outliers)
+	w.findings = next
 	w.mu.Unlock()
-	if news {
+	if changed {
 		w.Found()
 	}
 }
 
-// Reports returns the last result of Tracker.Reports. The caller must not change it.
-func (w *Watch) Reports() []api.FailingReport {
+// Findings returns the last result of Tracker.Findings. The caller must not change it.
+func (w *Watch) Findings() Findings {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.reports
+	return w.findings
 }

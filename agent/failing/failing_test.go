@@ -12,7 +12,7 @@ import (
 type step struct {
 	readings                   int
 	good, bad, left, abandoned uint64
-	hanging                    uint64
+	hanging, stray             uint64
 }
 
 func TestSpells(t *testing.T) {
@@ -30,6 +30,8 @@ func TestSpells(t *testing.T) {
 		"one burst":                  {[]step{{readings: 1, bad: 50}, {readings: 30}}, 0},
 		"one burst long ago":         {[]step{{readings: 1, bad: 50}, {readings: 61}}, none},
 		"mended":                     {[]step{{readings: 20, bad: 50}, {readings: 2, good: 50}}, none},
+		"a crawler at one URL":       {[]step{{readings: 20, bad: 2, stray: 2}}, none},
+		"a crawler in an outage":     {[]step{{readings: 7, bad: 9, stray: 2}}, 60},
 		"clients give up":            {[]step{{readings: 7, abandoned: 9}}, 60},
 		"clients wait":               {[]step{{readings: 3, good: 50}, {readings: 6}, {readings: 1, hanging: 9}}, 60},
 		"a few wait, most are well":  {[]step{{readings: 20, good: 50, hanging: 9}}, none},
@@ -45,7 +47,7 @@ func TestSpells(t *testing.T) {
 			for range s.readings {
 				now, sum.Codes = now.Add(every), maps.Clone(sum.Codes)
 				sum.Codes[200], sum.Codes[500], sum.Codes[499] = sum.Codes[200]+s.good, sum.Codes[500]+s.bad, sum.Codes[499]+s.left+s.abandoned
-				sum.Abandoned, sum.Hanging = sum.Abandoned+s.abandoned, s.hanging
+				sum.Abandoned, sum.Hanging, sum.Stray = sum.Abandoned+s.abandoned, s.hanging, sum.Stray+s.stray
 				tracker.Add([]api.Traffic{sum}, now)
 			}
 		}
@@ -56,5 +58,30 @@ func TestSpells(t *testing.T) {
 		if got != c.seconds {
 			t.Errorf("%s: %+v, want %d seconds", name, tracker.Reports(), c.seconds)
 		}
+	}
+}
+
+func TestOnlyARecentSuccessShowsThatAnAppServes(t *testing.T) {
+	var tracker Tracker
+	now := time.Unix(1e9, 0)
+	serves := func(after time.Duration, good, bad uint64) bool {
+		now = now.Add(after)
+		tracker.Add([]api.Traffic{{App: "web", Version: "v1", Codes: map[int]uint64{200: good, 500: bad}}}, now)
+		return len(tracker.Findings(now).Served) > 0
+	}
+
+	switch {
+	case serves(0, 0, 0):
+		t.Error("it serves before any request")
+	case !serves(every, 1, 0):
+		t.Error("a success does not count")
+	case serves(every, 1, 50):
+		t.Error("it serves while it fails")
+	case serves(2*forgetAfter, 1, 50):
+		t.Error("it serves because its visitors have left")
+	case !serves(every, 9, 50):
+		t.Error("it does not serve after the repair")
+	case serves(servedFor, 9, 50):
+		t.Error("an old success counts")
 	}
 }

@@ -3,8 +3,11 @@ package ingress
 import (
 	"encoding/json"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
@@ -17,6 +20,52 @@ const (
 	// certificatesFile lies among the secrets of a slot, on a tmpfs.
 	certificatesFile = "certificates.json"
 )
+
+// storeTimeout is how long the Keeper waits for the disk to take a table.
+const storeTimeout = time.Second
+
+// tableStore writes the latest table. A disk that hangs must not keep later tables from the process.
+type tableStore struct {
+	dir    string
+	log    *slog.Logger
+	writer sync.WaitGroup
+
+	mu      sync.Mutex
+	next    *proxy.Table // nil: all were written
+	writing bool
+}
+
+// store returns once the table is on disk, unless the disk is slow.
+func (s *tableStore) store(t *proxy.Table) {
+	s.mu.Lock()
+	busy := s.writing
+	s.next, s.writing = t, true
+	s.mu.Unlock()
+	if busy {
+		return
+	}
+
+	done := make(chan struct{})
+	s.writer.Go(func() {
+		defer close(done)
+		for t := s.take(); t != nil; t = s.take() {
+			if err := writeTable(s.dir, *t); err != nil {
+				s.log.Warn("store the table of the ingress: its next start will wait for the agent", "error", err)
+			}
+		}
+	})
+	select {
+	case <-done:
+	case <-time.After(storeTimeout):
+	}
+}
+
+func (s *tableStore) take() (t *proxy.Table) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t, s.next, s.writing = s.next, nil, s.next != nil
+	return t
+}
 
 // writeTable replaces the table in dir, or else removes it. It does not flush: after a boot the
 // agent builds the table anew.

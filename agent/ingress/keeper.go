@@ -70,6 +70,7 @@ type Keeper struct {
 	slots   [2]*slot
 	wake    chan struct{} // cap 1
 	adopted chan []workload.Handle
+	stored  tableStore
 
 	mu       sync.Mutex
 	assigned topology.HostAssignments
@@ -91,6 +92,7 @@ type shown struct {
 // restart of the agent.
 func New(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg, wake: make(chan struct{}, 1), adopted: make(chan []workload.Handle, 1), changed: make(chan struct{})}
+	k.stored.dir, k.stored.log = cfg.Dir, cfg.Logger
 	_, err := os.Stat(cfg.Dir)
 	k.shown.runs = err == nil
 	for n := range k.slots {
@@ -237,9 +239,7 @@ func (k *Keeper) provide(order *topology.IngressOrder, view names.View) {
 	if k.cfg.Driver == nil || c.table == was.table {
 		return
 	}
-	if err := writeTable(k.cfg.Dir, *c.table); err != nil {
-		k.cfg.Logger.Warn("store the table of the ingress: its next start will wait for the agent", "error", err)
-	}
+	k.stored.store(c.table)
 }
 
 func (k *Keeper) setContent(c content) {
@@ -297,6 +297,7 @@ func (k *Keeper) remove() {
 	}
 	if !runs && (k.Runs() || k.content != content{}) {
 		k.setContent(content{})
+		k.stored.writer.Wait()
 		if err := os.RemoveAll(k.cfg.Dir); err != nil {
 			k.cfg.Logger.Warn("remove the table of the ingress", "error", err)
 		}

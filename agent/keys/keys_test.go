@@ -14,9 +14,12 @@ import (
 
 type reports map[string]*api.KeysReport
 
-func (r reports) Last(host string, _ time.Time) (api.Report, time.Duration, bool) {
+func (r reports) Of(host string, _ time.Time) mesh.Reported {
 	keys, ok := r[host]
-	return api.Report{HostID: host, Keys: keys}, 0, ok
+	if !ok {
+		return mesh.Reported{}
+	}
+	return mesh.NewReported(api.Report{HostID: host, Keys: keys}, 0, 0)
 }
 
 // installing returns a mesh of the hosts a, b and c in the first phase of a rotation.

@@ -16,8 +16,7 @@ import (
 
 // Reports holds the last report of each host at the leader.
 type Reports interface {
-	// Last returns the last report of a host, and its mesh.Silence since.
-	Last(host string, now time.Time) (r api.Report, silence time.Duration, ok bool)
+	Of(host string, now time.Time) mesh.Reported
 }
 
 // Status returns the keys of each host as the leader sees them, and what a rotation waits for.
@@ -26,12 +25,14 @@ func Status(state *topology.State, members []gossip.Member, reports Reports, now
 	st := api.KeyStatus{Generation: rotation.Generation(), Phase: rotation.Phase(), Hosts: []api.HostKeys{}}
 	for _, h := range state.Hosts() {
 		m := gossiped[h.Name]
-		r, silence, reported := reports.Last(h.Name, now)
+		last := reports.Of(h.Name, now)
+		r, reported := last.LastKnown()
+		_, current := last.Current()
 		reported = reported && r.HostID == h.ID
 		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // no tag: the first level
 		one := api.HostKeys{
 			Host:           h.Name,
-			Away:           m.Status != gossip.StatusAlive && (!reported || !mesh.Reports(silence)),
+			Away:           m.Status != gossip.StatusAlive && (!reported || !current),
 			EarlierRelease: reported && r.Keys == nil || !reported && m.Name != "" && level < topology.AccessLevel,
 			Current:        rotation.Step == 0,
 		}

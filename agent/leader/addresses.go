@@ -124,7 +124,7 @@ func (v addressView) ingressWhy(hosts []string) string {
 
 // obstacle returns why an ingress host does not want the address.
 func (v addressView) obstacle(host string) string {
-	r, _, _ := v.reports.Last(host, time.Now())
+	r, _ := v.reports.Of(host, time.Now()).LastKnown() // the first case covers an old one
 	h, _ := v.state.Host(host)
 	switch {
 	case !v.answers(host):

@@ -149,8 +149,8 @@ func (c *closedPorts) unfit(members []gossip.Member, now time.Time) map[string]b
 		confirmed := f.Out || len(f.From) > 1 || slices.Contains(f.From, c.self)
 		if f.Host == c.self && !f.Out { // their reports do not arrive either
 			confirmed = !slices.ContainsFunc(f.From, func(host string) bool {
-				_, age, ok := c.reports.Last(host, now)
-				return ok && mesh.Reports(age)
+				_, reports := c.reports.Of(host, now).Current()
+				return reports
 			})
 		}
 		if confirmed {

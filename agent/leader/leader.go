@@ -82,6 +82,7 @@ type Leader struct {
 	ages    ageTracker
 	taken   takenCopies
 	last    atomic.Pointer[planner.Decision] // of the present term
+	inquiry atomic.Pointer[pathInquiry]      // likewise; nil until the hosts have reported
 	current atomic.Uint64                    // term in which this host leads and has passed its barrier; 0: none
 
 	gateMu sync.Mutex
@@ -207,6 +208,7 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 		beside.Go(func() { l.cfg.Beside(ctx, node) })
 	}
 	l.last.Store(nil)
+	l.inquiry.Store(nil)
 	l.current.Store(term)
 	defer l.current.Store(0)
 	l.cfg.Tags.Set(mesh.TagLeader, strconv.FormatUint(term, 10))
@@ -272,6 +274,11 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	frozen := l.cfg.Freeze.View()
 	l.pardonRemoved(state)
 	obs := l.observe(state, members, frozen, now)
+	if obs.Settled {
+		l.inquiry.Store(l.reports.inquire(state, obs, now))
+		l.inquiry.Load().markUnreachable(obs)
+	}
+	l.voters.cordoned = cordonedHosts(state, obs)
 	if !frozen.Until.IsZero() && !obs.Now.Before(frozen.Until) {
 		l.thawExpired(ctx, node, state, frozen)
 	}
@@ -279,6 +286,7 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	l.ports.poll(ctx, obs, members, now)
 	l.publisher.obs = obs
 	l.publisher.suspects(obs, l.reports, state.Revision())
+	l.publisher.cordons(obs, state.Revision(), now)
 	setNetwork := l.links.step(state, &obs, l.reports, now)
 	d := planner.Decide(state, obs)
 	l.reports.setWithdrawn(l.reports.Withdrawn().Next(d.Withdrawn, state, obs, now))
@@ -352,6 +360,9 @@ func (l *Leader) Retire(hostID string) { l.voters.retire(hostID, time.Now()) }
 
 // RenewLeases renews leases of a host and returns those that are valid now.
 func (l *Leader) RenewLeases(ctx context.Context, req api.LeaseRequest, hostID string) ([]topology.LeaseRef, error) {
+	if node := l.cfg.Mesh.Raft.Node(); node != nil {
+		req.Leases = l.renewable(node.State(), req)
+	}
 	return l.lessor.renew(ctx, req, hostID)
 }
 

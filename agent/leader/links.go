@@ -26,7 +26,7 @@ func (k *linkKeeper) step(state *topology.State, obs *topology.Observations, rep
 	k.idle = map[string]time.Time{}
 	links := map[string]api.LinkReport{}
 	for h := range state.EachHost() {
-		r, _, _ := reports.Last(h.Name, now)
+		r, _ := reports.Of(h.Name, now).LastKnown()
 		if r.HostID != h.ID || r.Services == nil {
 			continue
 		}

@@ -221,5 +221,6 @@ func sameServices(a, b *api.ServicesReport) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return a.Mode == b.Mode && a.Why == b.Why && a.Link == b.Link && slices.EqualFunc(a.Ready, b.Ready, names.Ready.Equal)
+	return a.Mode == b.Mode && a.Why == b.Why && a.Link == b.Link && slices.EqualFunc(a.Ready, b.Ready, names.Ready.Equal) &&
+		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Unreached, b.Unreached)
 }

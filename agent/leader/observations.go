@@ -21,6 +21,7 @@ func (l *Leader) Observations(state *topology.State) topology.Observations {
 // freeze. Decisions, status and plans all use it, so they agree.
 func (l *Leader) observe(state *topology.State, members []gossip.Member, frozen *freeze.View, now time.Time) topology.Observations {
 	obs := l.reports.observe(state.Hosts(), members, now)
+	l.inquiry.Load().markUnreachable(obs)
 	topology.DeclareLabels(state, obs)
 	topology.ConfineWorkers(state, obs)
 	obs.GateShut, obs.CalmFor = l.readGate(now)
@@ -121,7 +122,10 @@ func (l *Leader) Report(rep api.Report) api.ReportAck {
 		ack.Paths = l.paths.of(node.State(), rep, now)
 	}
 	if d := l.Decision(); d != nil {
-		ack.Rounds = d.Rounds[rep.Host]
+		ack.Rounds, ack.YieldAddress = d.Rounds[rep.Host], d.YieldsAddress == rep.Host
+	}
+	if q := l.inquiry.Load(); q != nil {
+		ack.Probe, ack.Reached = q.Probes[rep.Host], q.OfHost(rep.Host)
 	}
 	if ack.Freeze != rep.Freeze {
 		ack.Freezes = l.cfg.Freeze.Records()
@@ -129,7 +133,11 @@ func (l *Leader) Report(rep api.Report) api.ReportAck {
 	return ack
 }
 
-// ClosedPorts returns, by host, a sentence for each of its ports that is closed.
+// ClosedPorts returns, by host, a sentence for each of its ports that is closed and each path to it that is broken.
 func (l *Leader) ClosedPorts(members []gossip.Member, now time.Time) map[string][]string {
-	return l.ports.notes(members, now)
+	notes := l.ports.notes(members, now)
+	if node := l.cfg.Mesh.Raft.Node(); node != nil {
+		l.inquiry.Load().addNotes(notes, node.State().Network().Port)
+	}
+	return notes
 }

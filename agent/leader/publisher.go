@@ -16,15 +16,16 @@ import (
 // each and not all. It reads decisions from the facts in the state, whichever leader made them.
 // It belongs to the leader's loop.
 type publisher struct {
-	emit   func(events.Draft) (events.Event, error)
-	host   string
-	seen   map[string]gossip.Member    // nil: this leader has not looked yet
-	listed []gossip.Member             // the source of seen
-	vacant time.Time                   // when the previous leader was last heard
-	begun  map[string]int64            // start of each rollout or drain, as Fact.At
-	why    map[topology.CopyKey]string // the reason last emitted for each unplaced copy
-	doubt  map[string]time.Time        // since when each host that gossip calls alive has not reported
-	sick   map[string]string           // id of the event that called each host suspect or failed
+	emit     func(events.Draft) (events.Event, error)
+	host     string
+	seen     map[string]gossip.Member    // nil: this leader has not looked yet
+	listed   []gossip.Member             // the source of seen
+	vacant   time.Time                   // when the previous leader was last heard
+	begun    map[string]int64            // start of each rollout or drain, as Fact.At
+	why      map[topology.CopyKey]string // the reason last emitted for each unplaced copy
+	doubt    map[string]time.Time        // since when each host that gossip calls alive has not reported
+	sick     map[string]string           // id of the event that called each host suspect or failed
+	cordoned map[string]time.Time        // since when this leader has seen each cordon
 	// skipped holds, by app, the run for which an overlap was last emitted.
 	skipped     map[string]uint64
 	last        topology.Fact         // the last that this leader published
@@ -37,7 +38,7 @@ type publisher struct {
 func newPublisher(host string, emit func(events.Draft) (events.Event, error)) *publisher {
 	return &publisher{
 		emit: emit, host: host,
-		begun: map[string]int64{}, doubt: map[string]time.Time{}, sick: map[string]string{},
+		begun: map[string]int64{}, doubt: map[string]time.Time{}, sick: map[string]string{}, cordoned: map[string]time.Time{},
 		why: map[topology.CopyKey]string{}, skipped: map[string]uint64{},
 	}
 }
@@ -115,7 +116,7 @@ func (t *publisher) suspects(obs topology.Observations, reports *HostReports, re
 		case !o.Alive:
 			delete(t.doubt, host)
 		case mesh.Suspect(o) && !doubted:
-			age := max(reports.Age(host, time.Now()), o.ReportAge)
+			age := max(reports.Of(host, time.Now()).Age, o.ReportAge)
 			t.doubt[host] = time.Now().Add(-age)
 			t.health(host, events.HostSuspect{
 				Reason: "gossip reaches it, but it has not reported to the leader for " + age.Round(100*time.Millisecond).String(),

@@ -60,6 +60,7 @@ type received struct {
 	api.Report
 	paths   *topology.HostPathsObs // of Report
 	at      time.Time
+	since   time.Time          // from when the host has reported without a break
 	every   time.Duration      // the heartbeat that the host was given
 	unready map[string]Unready // copies that are not ready, by id
 }
@@ -148,11 +149,15 @@ func (o *HostReports) report(r api.Report, now time.Time) (every time.Duration) 
 		return last.every
 	}
 	delete(o.bases, r.Host)
+	since := now
 	if mesh.Reports(o.silence(last, now)) {
 		o.selected.note(last.Copies, now) // the last report was true until now
+		if ok && last.Boot == r.Boot {
+			since = last.since
+		}
 	}
 	o.selected.note(r.Copies, now)
-	o.byHost[r.Host] = received{Report: r, paths: &topology.HostPathsObs{Allowed: r.HostPaths, Found: r.Paths, Settings: r.Settings}, at: now, every: every, unready: UnreadySince(last.unready, r, now)}
+	o.byHost[r.Host] = received{Report: r, paths: &topology.HostPathsObs{Allowed: r.HostPaths, Found: r.Paths, Settings: r.Settings}, at: now, since: since, every: every, unready: UnreadySince(last.unready, r, now)}
 	if !ok || !sameReport(last.Report, r) {
 		o.seen++
 		close(o.fresh)
@@ -164,8 +169,8 @@ func (o *HostReports) report(r api.Report, now time.Time) (every time.Duration) 
 // holder returns the address of another machine that currently reports with the identity of r,
 // empty if there is none.
 func (o *HostReports) holder(r api.Report, now time.Time) string {
-	last, silence, ok := o.Last(r.Host, now)
-	if !ok || !mesh.Reports(silence) || last.HostID != r.HostID || last.Boot == r.Boot || last.Addr == r.Addr || r.Addr == "" {
+	last, ok := o.Of(r.Host, now).Current()
+	if !ok || last.HostID != r.HostID || last.Boot == r.Boot || last.Addr == r.Addr || r.Addr == "" {
 		return ""
 	}
 	return last.Addr
@@ -205,7 +210,7 @@ func sameReport(a, b api.Report) bool {
 		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) && slices.EqualFunc(a.Backups, b.Backups, sameBackup) && sameMaintenance(a.Maintenance, b.Maintenance) &&
 		(a.Settings == nil || b.Settings == nil || a.Settings.Given == b.Settings.Given) &&
 		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Lineages, b.Lineages) && slices.Equal(a.Rests, b.Rests) && len(a.Kept) == len(b.Kept) && len(a.Failing) == len(b.Failing) &&
-		slices.Equal(a.Reflexes, b.Reflexes) &&
+		slices.Equal(a.Reflexes, b.Reflexes) && a.Cordon == b.Cordon && slices.Equal(a.Outliers, b.Outliers) &&
 		slices.EqualFunc(a.Trials, b.Trials, func(x, y api.TrialReport) bool { return x.Errors == y.Errors }) &&
 		slices.EqualFunc(a.Copies, b.Copies, func(x, y api.CopyReport) bool {
 			x.ReadyMS, x.AgeMS, x.UnreadyMS, x.BestMS = 0, 0, 0, 0
@@ -278,22 +283,20 @@ func (o *HostReports) Version() uint64 {
 	return o.seen
 }
 
-// Last returns the last report of host, and its mesh.Silence since.
-func (o *HostReports) Last(host string, now time.Time) (api.Report, time.Duration, bool) {
+// Of returns the last report of a host.
+func (o *HostReports) Of(host string, now time.Time) mesh.Reported {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	r, ok := o.byHost[host]
-	return r.Report, o.silence(r, now), ok
+	return o.reported(host, now)
 }
 
-// Age returns the time since a host last reported, or since this leader began to wait for it.
-func (o *HostReports) Age(host string, now time.Time) time.Duration {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if r, ok := o.byHost[host]; ok {
-		return now.Sub(r.at)
+// reported is Of for a caller that holds mu.
+func (o *HostReports) reported(host string, now time.Time) mesh.Reported {
+	r, ok := o.byHost[host]
+	if !ok {
+		return mesh.Reported{Age: now.Sub(o.since)}
 	}
-	return now.Sub(o.since)
+	return mesh.NewReported(r.Report, now.Sub(r.at), o.silence(r, now))
 }
 
 // reaches returns the probe results by host. Unless always is set, it returns none if no host
@@ -405,13 +408,16 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 		ho.LevelsBehind = uint(topology.Level - min(max(level, 0), topology.Level))
 	}
 	r, ok := o.byHost[h.Name]
+	if ok && r.HostID == h.ID || !ok && !mesh.Reports(ho.ReportAge) { // a new leader first waits for the report
+		ho.Cordon = cordonOf(o.reported(h.Name, now), m)
+	}
 	if !ok || r.HostID != h.ID {
 		return ho
 	}
 	age := now.Sub(r.at)
 	ho.Reported, ho.ReportAge = true, reportAge(age, max(r.every, o.paced), ho.DownFor)
 	ho.Labels, ho.CPU, ho.Memory = r.Labels, r.CPU, r.Memory
-	ho.OwnLabels, ho.Settings = r.Labels, r.Settings
+	ho.OwnLabels, ho.Settings, ho.Misses = r.Labels, r.Settings, missesOf(r.Report)
 	ho.PortMin, ho.PortMax, ho.Ports, ho.CanUser = r.PortMin, r.PortMax, r.PortsTaken, r.CanUser
 	ho.Boot, ho.Slice, ho.Stages, ho.Disk = r.Kernel, r.SliceIndex, r.Stages, clip.Text(r.Disk)
 	ho.NoImages, ho.ImageArch = r.ImageArch == "", clip.Text(r.ImageArch)

@@ -29,17 +29,18 @@ const retireFor = 30 * time.Second
 // voterKeeper applies the voter policy of package consensus: it supplies the candidates, and
 // sends the resulting orders to them. Only the leader's loop uses it.
 type voterKeeper struct {
-	pool    *gossip.Pool
-	tags    *mesh.Tags
-	pace    mesh.Pace
-	reports *HostReports
-	links   *mesh.Links
-	log     *slog.Logger
-	next    time.Time
-	calls   sync.WaitGroup // requests in flight
-	asks    voterAsks
-	ports   *closedPorts
-	unfit   map[string]time.Time // since when the mesh port is blocked to or from a host
+	pool     *gossip.Pool
+	tags     *mesh.Tags
+	pace     mesh.Pace
+	reports  *HostReports
+	links    *mesh.Links
+	log      *slog.Logger
+	next     time.Time
+	calls    sync.WaitGroup // requests in flight
+	asks     voterAsks
+	ports    *closedPorts
+	cordoned []string             // hosts that do not lead if another can
+	unfit    map[string]time.Time // since when the mesh port is blocked to or from a host
 
 	mu       sync.Mutex
 	retiring map[string]time.Time // when a host last said that it is leaving; by id, because a new host may take the name
@@ -124,7 +125,7 @@ func (k *voterKeeper) candidates(state *topology.State, servers []consensus.Peer
 	var out []consensus.Candidate
 	for _, h := range state.Hosts() {
 		m, known := members[h.Name]
-		r, _, reported := k.reports.Last(h.Name, now)
+		r, reported := k.reports.Of(h.Name, now).LastKnown()
 		if h.Worker || reported && r.Voter == "never" {
 			continue
 		}
@@ -139,7 +140,8 @@ func (k *voterKeeper) candidates(state *topology.State, servers []consensus.Peer
 			Host:  h.Name,
 			Alive: known && m.Status == gossip.StatusAlive && m.Tags[mesh.TagHostID] == h.ID && h.Drain == topology.DrainNone,
 			Since: m.Since, Leaving: k.isRetiring(h.ID, now), Level: uint(level), LacksKeys: m.Tags[mesh.TagSecretKeys] != keys,
-			Drained: h.Drain != topology.DrainNone || maintenance.Vacates(h.Name), Unreachable: earlier(k.asks.silent(h.Name, m.Tags[mesh.TagRaftID] != "", m.Since, now), k.unfit[h.Name]),
+			Drained:     h.Drain != topology.DrainNone || maintenance.Vacates(h.Name) || slices.Contains(k.cordoned, h.Name),
+			Unreachable: earlier(k.asks.silent(h.Name, m.Tags[mesh.TagRaftID] != "", m.Since, now), k.unfit[h.Name]),
 		})
 	}
 	k.asks.forget(func(host string) bool { return members[host].Name != "" })

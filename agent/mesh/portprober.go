@@ -32,8 +32,9 @@ type PortProber struct {
 	links   *Links
 	pace    Pace
 	log     *slog.Logger
-	changed chan<- struct{} // cap 1: a report would carry another result
-	wake    chan struct{}   // cap 1
+	changed chan<- struct{}   // cap 1: a report would carry another result
+	wake    chan struct{}     // cap 1
+	missed  func(host string) // see NewPortProber
 	calls   sync.WaitGroup
 
 	mu      sync.Mutex
@@ -41,11 +42,12 @@ type PortProber struct {
 	doubted time.Time
 }
 
-// NewPortProber returns a PortProber that signals each new result on changed.
-func NewPortProber(m Membership, changed chan<- struct{}, log *slog.Logger) *PortProber {
+// NewPortProber returns a PortProber that signals each new result on changed. It calls missed after
+// each failure at the mesh port of a host.
+func NewPortProber(m Membership, changed chan<- struct{}, missed func(host string), log *slog.Logger) *PortProber {
 	return &PortProber{
 		name: m.Self.Name, pool: m.Pool, net: m.Links.net, links: m.Links, pace: m.Pace, log: log,
-		changed: changed, wake: make(chan struct{}, 1),
+		changed: changed, missed: missed, wake: make(chan struct{}, 1),
 	}
 }
 
@@ -113,6 +115,9 @@ func (r *PortProber) try(ctx context.Context, t reach.Try, to gossip.Member) {
 	r.mu.Unlock()
 	if err != nil {
 		notify.Send(r.wake) // it is due again soon
+	}
+	if err != nil && t.Port == reach.Mesh {
+		r.missed(t.Host)
 	}
 	if !news {
 		return

@@ -26,6 +26,7 @@ const (
 	TagSecretKeys = "sk"    // a digest of the wrapping keys that the log names and the host has
 	TagNotified   = "ntf"   // set: the host has sent the loss of the leader to a webhook, and not yet its end
 	TagWorker     = "wk"    // set: the host is a worker, see IsWorker
+	TagCordon     = "cor"   // a topology.Cordon, while the host is out of service
 	TagTried      = "try"   // set: its NATS ports may be probed with an empty connection; older agents log that as a fault
 )
 

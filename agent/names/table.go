@@ -74,6 +74,9 @@ type Listening struct {
 	// Unready marks a copy that runs and is not ready. Its address as a peer leads to it. With Own
 	// and a Service it gets requests while its app has no ready copy, as a container of Docker would.
 	Unready bool `json:"unready,omitempty"`
+	// Doubtful marks a copy whose checks have not passed lately, or whose state is unknown. It gets new
+	// connections only if no other copy can take them.
+	Doubtful bool `json:"doubtful,omitempty"`
 }
 
 // Ready is a ready copy as its host reports it.
@@ -86,7 +89,7 @@ type Ready struct {
 func (r Ready) Equal(o Ready) bool { return r.Copy == o.Copy && r.equal(o.Listening) }
 
 func (l Listening) equal(o Listening) bool {
-	return l.Assumed == o.Assumed && l.Unready == o.Unready && l.Own == o.Own && maps.Equal(l.Ports, o.Ports) && maps.Equal(l.Loopback, o.Loopback)
+	return l.Assumed == o.Assumed && l.Unready == o.Unready && l.Doubtful == o.Doubtful && l.Own == o.Own && maps.Equal(l.Ports, o.Ports) && maps.Equal(l.Loopback, o.Loopback)
 }
 
 func (a App) equal(o App) bool {

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -22,6 +23,10 @@ type Observer struct {
 	Reported
 	// Down reports whether gossip holds another host for failed or gone.
 	Down func(host string) bool
+	// Cordons holds the hosts that are out of service, the observer among them.
+	Cordons map[string]topology.Cordon
+	// Paths holds the paths on which the observer has lately failed to connect.
+	Paths map[reach.Path]reach.PathState
 }
 
 // View is the table as one host uses it, in the address family of that host.
@@ -64,6 +69,11 @@ type Port struct {
 	// Down has the copies on hosts that are down, if no other copy is left. Selected ones are no Backends,
 	// because they may have lost the role. Their open connections stay: a copy may outlive its agent.
 	Down []Backend `json:"-"`
+	// Spared has the selected copies that get no new connections, because others are in a better state.
+	// Their open connections stay.
+	Spared []Backend `json:"-"`
+	// Unreachable is set if the host can connect to none of Backends, although their hosts are up.
+	Unreachable bool `json:"unreachable,omitempty"`
 	// Busy lists the ports of a published range that programs of this host use. They are left to those.
 	Busy []int `json:"busy,omitempty"`
 }
@@ -81,7 +91,7 @@ type Backend struct {
 }
 
 // View returns the services with their backends. The observer's own copies count as it sees
-// them. Copies on hosts that are down are passed over, unless no other copy is left.
+// them. Each port gets the copies of the best standing that it has, so it loses its last copy to no doubt.
 func (t Table) View(o Observer) View {
 	v := View{Range: t.Range, Services: []Service{}}
 	if o.Addr.Is6() {
@@ -176,19 +186,23 @@ func (t Table) addNetwork(s *Service, o Observer, running, ready []Copy) {
 
 // others returns Service.Others.
 func (o Observer) others(copies []Copy) []Backend {
-	return o.backends(copies, func(c Copy) netip.AddrPort { return netip.AddrPortFrom(c.Own, 0) })
+	best, _, _ := o.backends(copies, false, func(c Copy) netip.AddrPort { return netip.AddrPortFrom(c.Own, 0) })
+	return best
 }
 
 // port returns a port with its backends.
 func (o Observer) port(p topology.ServicePort, copies []Copy) Port {
-	backends := o.backends(copies, func(c Copy) netip.AddrPort { return o.portOf(c, p.Name) })
+	best, worse, rank := o.backends(copies, p.Local, func(c Copy) netip.AddrPort { return o.portOf(c, p.Name) })
+	port := Port{ServicePort: p, Backends: best, Unreachable: rank == unreachable}
 	switch {
-	case len(backends) == 0 || backends[0].Host == o.Name || !o.Down(backends[0].Host):
-		return Port{ServicePort: p, Backends: backends}
+	case rank == hostDown && p.Selected:
+		port.Backends, port.Down = []Backend{}, best
+	case rank == hostDown:
+		port.Down = best
 	case p.Selected:
-		return Port{ServicePort: p, Backends: []Backend{}, Down: backends}
+		port.Spared = worse
 	}
-	return Port{ServicePort: p, Backends: backends, Down: backends}
+	return port
 }
 
 // running returns the ready and the Unready copies of an app. An own copy must be in the table too, because only
@@ -226,35 +240,44 @@ func (o Observer) portOf(c Copy, port string) netip.AddrPort {
 	return netip.AddrPortFrom(addr, uint16(number))
 }
 
-// backends returns the copies that get new connections, among those with a valid address.
-func (o Observer) backends(ready []Copy, address func(Copy) netip.AddrPort) []Backend {
-	up, down := make([]Backend, 0, len(ready)), []Backend{}
-	var withdrawn []Backend
+// backends returns the copies that get new connections and their standing, among those with a valid
+// address. worse has the other copies on hosts that are up. With local, the observer's own copies
+// are the only ones for a published port, so they always stay.
+func (o Observer) backends(ready []Copy, local bool, address func(Copy) netip.AddrPort) (best, worse []Backend, rank standing) {
+	var byStanding [hostDown + 1][]Backend
+	byStanding[inService] = make([]Backend, 0, len(ready))
+	var kept []Backend
 	for _, c := range ready {
 		b := Backend{c.N, c.Host, address(c), c.Version}
-		switch {
-		case !b.Addr.IsValid():
-		case c.Host != o.Name && o.Down(c.Host):
-			down = append(down, b)
-		case c.Withdrawn:
-			withdrawn = append(withdrawn, b)
-		default:
-			up = append(up, b)
+		if !b.Addr.IsValid() {
+			continue
+		}
+		s := o.standing(c, b.Addr)
+		if byStanding[s] = append(byStanding[s], b); local && c.Host == o.Name && s > withdrawn {
+			kept = append(kept, b)
 		}
 	}
-	if len(up) == 0 {
-		up = withdrawn
+
+	rank = standing(max(slices.IndexFunc(byStanding[:], func(list []Backend) bool { return len(list) > 0 }), 0))
+	best = byStanding[rank]
+	for s := max(rank, withdrawn) + 1; s < hostDown; s++ {
+		worse = append(worse, byStanding[s]...)
 	}
-	if len(up) == 0 {
-		up = down
+	if !slices.ContainsFunc(best, func(b Backend) bool { return b.Host == o.Name }) {
+		best = append(best, kept...)
 	}
-	if len(up) <= MaxBackends {
-		return up
+	return o.share(best), worse, rank
+}
+
+// share returns the observer's part of more than MaxBackends copies.
+func (o Observer) share(all []Backend) []Backend {
+	if len(all) <= MaxBackends {
+		return all
 	}
 	hash := fnv.New32a()
 	_, _ = hash.Write([]byte(o.Name)) // never fails
-	first := int(hash.Sum32() % uint32(len(up)))
-	return slices.Concat(up[first:], up[:first])[:MaxBackends]
+	first := int(hash.Sum32() % uint32(len(all)))
+	return slices.Concat(all[first:], all[:first])[:MaxBackends]
 }
 
 // Up reports whether an app has a checked, ready copy on a host that is not down, or is a
@@ -312,6 +335,6 @@ func (s Service) Port(name string) (Port, bool) {
 // Equal reports whether two services have the same address, ports and backends.
 func (s Service) Equal(o Service) bool {
 	return s.App == o.App && s.Addr == o.Addr && s.Unready == o.Unready && slices.Equal(s.Others, o.Others) && slices.EqualFunc(s.Ports, o.Ports, func(a, b Port) bool {
-		return a.ServicePort == b.ServicePort && slices.Equal(a.Backends, b.Backends) && slices.Equal(a.Down, b.Down)
+		return a.ServicePort == b.ServicePort && slices.Equal(a.Backends, b.Backends) && slices.Equal(a.Down, b.Down) && slices.Equal(a.Spared, b.Spared)
 	})
 }

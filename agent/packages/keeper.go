@@ -137,6 +137,7 @@ type Keeper struct {
 	jobs  sync.WaitGroup
 
 	freeing chan struct{} // cap 1: held while space is freed
+	low     chan int64    // cap 1: see FreeSpace
 	saving  sync.Mutex    // held while ages are saved; taken before mu
 
 	mu       sync.Mutex
@@ -153,6 +154,8 @@ type Keeper struct {
 	givenUp  map[artifact.Digest]time.Time // when a spare package was removed, or could not be had
 	offered  map[artifact.Digest]time.Time // when a pinned package was pushed again
 	short    shortage
+
+	lowAt, relievedAt time.Time // see FreeSpace
 }
 
 // ask is a request for a package from Get, Store or Fetch.
@@ -174,7 +177,7 @@ func New(cfg Config) (*Keeper, error) {
 	return &Keeper{
 		cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), slots: make(chan struct{}, atOnce),
 		wanted: map[Ref]bool{}, pinned: map[artifact.Digest]bool{}, asked: map[Ref]ask{}, running: map[Ref]*job{},
-		idle: idleSince(cfg.Store.LoadAges()), changed: make(chan struct{}), freeing: make(chan struct{}, 1),
+		idle: idleSince(cfg.Store.LoadAges()), changed: make(chan struct{}), freeing: make(chan struct{}, 1), low: make(chan int64, 1),
 		spare: map[Ref]bool{}, givenUp: map[artifact.Digest]time.Time{}, offered: map[artifact.Digest]time.Time{},
 	}, nil
 }
@@ -294,6 +297,8 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case <-k.wake:
 		case <-tick.C:
 			k.tend(ctx)
+		case lacks := <-k.low:
+			k.jobs.Go(func() { k.relieve(ctx, lacks) }) // it may wait for a leader
 		}
 	}
 }
@@ -306,7 +311,7 @@ func (k *Keeper) reconcile(ctx context.Context) {
 	need := maps.Clone(k.wanted)
 	maps.DeleteFunc(k.givenUp, func(_ artifact.Digest, at time.Time) bool { return now.Sub(at) >= k.cfg.Grace })
 	for ref := range k.spare {
-		if _, given := k.givenUp[ref.Digest]; !given {
+		if _, given := k.givenUp[ref.Digest]; !given && now.Sub(k.lowAt) >= lowLasts {
 			need[ref] = true
 		}
 	}

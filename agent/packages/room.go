@@ -219,3 +219,49 @@ func (k *Keeper) reviewShortage() {
 		k.cfg.Short(false)
 	}
 }
+
+// lowLasts is how long a call of FreeSpace keeps spare packages from being fetched, and the least time
+// between two removals for it.
+const lowLasts = 15 * time.Second
+
+// FreeSpace has Run remove unused packages, because the disk lacks so many bytes. It never blocks.
+func (k *Keeper) FreeSpace(lacks int64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.lowAt = time.Now(); k.informed && time.Since(k.relievedAt) >= lowLasts {
+		k.relievedAt = time.Now()
+		select {
+		case k.low <- lacks:
+		default:
+		}
+	}
+}
+
+// relieve frees up to lacks bytes, in the order of MakeRoom. It takes what it can get, because the
+// space is for the data of apps. The packages for a rollback without a target stay.
+func (k *Keeper) relieve(ctx context.Context, lacks int64) {
+	if k.lock(ctx) != nil {
+		return
+	}
+	defer k.unlock()
+	store, grace := k.cfg.Store, min(settling, k.cfg.Grace)
+	goal := store.Size() - lacks
+	if k.collect(max(goal, 0), grace); store.Size() <= max(goal, 0) {
+		return
+	}
+
+	earlier, err := k.cfg.Earlier(ctx)
+	if err != nil {
+		k.log.Debug("find the packages of earlier versions; they stay", "error", err)
+		return
+	}
+	earlier = slices.DeleteFunc(earlier, func(e Earlier) bool { return e.Previous })
+	for len(earlier) > 0 && store.Size() > goal {
+		n := 1 // the packages of the oldest version
+		for n < len(earlier) && earlier[n].Applied == earlier[0].Applied {
+			n++
+		}
+		k.warn(k.removeEarlier(earlier[:n], grace))
+		earlier = earlier[n:]
+	}
+}

@@ -4,12 +4,15 @@ import (
 	"archive/tar"
 	"bytes"
 	"context"
+	"maps"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
@@ -93,4 +96,32 @@ func TestEarlierImagesGiveWay(t *testing.T) {
 	earlier.Store(new(all[:6]))
 	r.await(run, "ready", func(s State) bool { return s.Ready })
 	waittest.Until(t, "the shortage is over", func() bool { return !short.Load() })
+}
+
+func TestLowDiskEvictsUnusedPackagesOldestFirst(t *testing.T) {
+	var earlier []Earlier
+	r := newRig(t, func(c *Config, _ *artifact.Config) {
+		c.Grace = time.Nanosecond
+		c.Earlier = func(context.Context) ([]Earlier, error) { return slices.Clone(earlier), nil }
+	})
+	pinned := map[artifact.Digest]bool{}
+	var all []artifact.Digest // two earlier versions, the previous one and the current one
+	for _, letter := range "abcd" {
+		d := put(t, r.store, strings.Repeat(string(letter), 1000))
+		all, pinned[d] = append(all, d), true
+		r.k.Want(Wanted{Pinned: maps.Clone(pinned), Assigned: maps.Clone(pinned)})
+	}
+	earlier = []Earlier{{Digest: all[0], Applied: 1}, {Digest: all[1], Applied: 2}, {Digest: all[2], Applied: 3, Previous: true}}
+	kept := func() (n int) {
+		for i := len(all) - 1; i >= 0 && r.store.Has(all[i]); i-- {
+			n++
+		}
+		return n
+	}
+
+	r.k.FreeSpace(1)
+	waittest.Until(t, "the oldest has gone", func() bool { return kept() == 3 })
+	if r.k.relieve(t.Context(), 1<<30); kept() != 2 {
+		t.Errorf("%d packages are kept, want the current and the previous one", kept())
+	}
 }

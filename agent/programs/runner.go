@@ -43,8 +43,7 @@ type Config struct {
 
 // Reports holds the last report of each host.
 type Reports interface {
-	Last(host string, now time.Time) (r api.Report, silence time.Duration, ok bool)
-	Age(host string, now time.Time) time.Duration
+	Of(host string, now time.Time) mesh.Reported
 }
 
 // atOnce is how many programs run at the same time.
@@ -240,8 +239,9 @@ func (r *Runner) View(state *topology.State, obs topology.Observations, rights t
 		wall = now
 	}
 	return live.View(live.Source{State: state, Obs: obs, Now: wall, Rights: rights, Vitals: func(host string) *intent.Vitals {
-		report, _, _ := r.cfg.Reports.Last(host, now)
-		v := mesh.FresherVitals(mesh.VitalsOf(r.cfg.Mesh.Pool, host), report.Vitals, r.cfg.Reports.Age(host, now))
+		last := r.cfg.Reports.Of(host, now)
+		report, _ := last.LastKnown() // vitals have an age of their own
+		v := mesh.FresherVitals(mesh.VitalsOf(r.cfg.Mesh.Pool, host), report.Vitals, last.Age)
 		if v.AgeMS < 0 || v.AgeMS > staleVitals.Milliseconds() {
 			return nil
 		}
@@ -258,7 +258,7 @@ func (r *Runner) HasData(state *topology.State) func(app string) bool {
 	apps := sync.OnceValue(func() map[string]bool {
 		has, now := map[string]bool{}, time.Now()
 		for h := range state.EachHost() {
-			report, _, reported := r.cfg.Reports.Last(h.Name, now)
+			report, reported := r.cfg.Reports.Of(h.Name, now).LastKnown()
 			for _, st := range report.Stored {
 				has[st.App] = has[st.App] || st.Bytes > 0
 			}

@@ -270,7 +270,7 @@ func (w *worker) awaited(obs topology.Observations, rights topology.Rights) (rea
 		apps := map[string]bool{}
 		for _, h := range obs.Hosts {
 			for key, c := range h.Copies {
-				apps[key.App] = apps[key.App] || c.Ready
+				apps[key.App] = apps[key.App] || c.Ready && h.Reports()
 			}
 		}
 		return apps

@@ -2,6 +2,7 @@ package reach
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -72,4 +73,36 @@ func portText(list []Finding, number func(string, Port) int) (text, it string) {
 		return "port " + parts[0], "it"
 	}
 	return "ports " + strings.Join(parts, ", "), "them"
+}
+
+// PathNotes describes the broken paths in the reports of hosts, by the host at their end. A host that
+// is unreachable itself gets the only note about its paths. linkPort is the UDP port of the link.
+func (q Inquiry) PathNotes(reports map[string][]PathReport, linkPort int) map[Path]string {
+	from := map[Path][]string{}
+	for _, witness := range slices.Sorted(maps.Keys(reports)) {
+		broken := func(p Path) bool {
+			return slices.ContainsFunc(reports[witness], func(r PathReport) bool { return r.Path == p && r.Broken() })
+		}
+		for _, r := range reports[witness] {
+			// A wider fault explains a narrower one.
+			explained := r.Port.IsValid() && broken(r.Whole()) || r.Link && broken(Path{Host: r.Host})
+			ownFault := q.OfPath(Path{Host: witness, Link: r.Link}) == Unreachable && q.OfPath(r.Whole()) != Unreachable
+			if r.Broken() && !explained && !ownFault {
+				from[r.Path] = append(from[r.Path], witness)
+			}
+		}
+	}
+
+	notes := make(map[Path]string, len(from))
+	for p, witnesses := range from {
+		switch names := strings.Join(witnesses, ", "); {
+		case p.Port.IsValid():
+			notes[p] = fmt.Sprintf("%s cannot be reached at %s from %s: check the firewalls between them, and whether the copy there is overloaded", p.Host, p.Port, names)
+		case p.Link:
+			notes[p] = fmt.Sprintf("%s cannot be reached through the link of own networks from %s: let UDP port %d pass between them", p.Host, names, linkPort)
+		default:
+			notes[p] = fmt.Sprintf("%s cannot be reached from %s: check the network and the firewalls between them", p.Host, names)
+		}
+	}
+	return notes
 }

@@ -2,7 +2,8 @@
 // follows from the answers. A host that gossips may still be unreachable: a firewall may close
 // any port, in either direction.
 //
-// Each host tries a constant number of others, so the cost does not grow with the mesh.
+// Each host tries a constant number of others, so the cost does not grow with the mesh. Besides, it
+// probes each Path on which its own traffic has failed, and the leader has witnesses try the same.
 package reach
 
 import (

@@ -29,7 +29,7 @@ type actionKey struct {
 }
 
 // actionTable lists every action. Emit and webhook have no rows: outcomes sends them with the
-// event of the step.
+// event of the step. Cordon has none either: the loop reports it as a state.
 func actionTable(c *copyActions, u *unitActions, h *hooks, a *addressClaims, l *leaderRequests) map[actionKey]action {
 	return map[actionKey]action{
 		{op: "restart"}:  {do: c.each(c.restart)},

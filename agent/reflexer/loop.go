@@ -7,6 +7,7 @@ import (
 	"hash/fnv"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -35,7 +36,7 @@ type factSource interface {
 	NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID)
 }
 
-// loopConfig configures a loop. Disabled, Announce, Phase, Troubles, Lease, Guard and Logger are optional.
+// loopConfig configures a loop. Disabled, Announce, Phase, Troubles, Cordons, Lease, Guard and Logger are optional.
 type loopConfig struct {
 	Dir    string // for state and journal; created if missing
 	Host   string // seeds the jitter of back-offs
@@ -54,6 +55,8 @@ type loopConfig struct {
 	Phase func(reflexes.Announcement)
 	// Troubles receives the rules that need a person, changed or not. It must not block.
 	Troubles func([]reflexes.Trouble)
+	// Cordons likewise receives the rules that cordon the host.
+	Cordons func(rules []string)
 	// Lease is called once a second while an action needs only its lease, and must not block. Call
 	// Leased when the lease arrives. If it is nil, none does.
 	Lease func(f reflexes.Firing)
@@ -108,6 +111,9 @@ func (c *loopConfig) validate() error {
 	if c.Phase == nil {
 		c.Phase = func(reflexes.Announcement) {}
 	}
+	if c.Cordons == nil {
+		c.Cordons = func([]string) {}
+	}
 	if c.Troubles == nil {
 		c.Troubles = func([]reflexes.Trouble) {}
 	}
@@ -120,6 +126,8 @@ func (c *loopConfig) validate() error {
 // loop runs the reflexes of a host. Its methods may be called from any
 // goroutine.
 type loop struct {
+	undecided atomic.Bool // see reflexes.Engine.Undecided
+
 	cfg loopConfig
 	log *slog.Logger
 

@@ -114,7 +114,7 @@ func (r *loop) serve(ctx context.Context, disk *flusher) {
 	}
 }
 
-// review passes the phases and the troubles of the rules on, and sets the timer of the next review.
+// review passes the phases, troubles and cordons of the rules on, and sets the timer of the next review.
 func (r *loop) review(next *time.Timer) {
 	r.eventful = false
 	if !r.ruled {
@@ -127,6 +127,8 @@ func (r *loop) review(next *time.Timer) {
 	}
 	troubles, mayChange := r.engine.Troubles(r.now())
 	r.cfg.Troubles(troubles)
+	r.undecided.Store(r.engine.Undecided())
+	r.cfg.Cordons(r.engine.Cordons(r.now()))
 
 	switch {
 	case takingTurns:

@@ -62,6 +62,9 @@ type Config struct {
 	Repairs  []string          // command lines and units that need no leader
 	Source   hostconfig.Source // of these five
 
+	// Cordon gets the names of the rules that cordon this host, changed or not. It must not block.
+	Cordon func(rules []string)
+
 	Output *output.Store // of the copies; nil if the driver keeps none
 	// Traffic reads the counts of this host's ingress.
 	Traffic func(context.Context) ([]api.Traffic, error)
@@ -122,7 +125,7 @@ func New(cfg Config) (_ *Runtime, err error) {
 	// The loop calls back only once it runs, when the other parts exist.
 	r.loop, err = newLoop(loopConfig{
 		Dir: filepath.Join(cfg.DataDir, Dir), Host: cfg.Mesh.Self.Name, Senses: r.rules, Clock: cfg.Mesh.Self.Clock, Guard: cfg.Guard, Logger: cfg.Logger,
-		Announce: r.turns.announceWants, Troubles: r.troubles.replace,
+		Announce: r.turns.announceWants, Troubles: r.troubles.replace, Cordons: r.cordon,
 		Phase: func(a reflexes.Announcement) {
 			r.turns.announcePhase(a)
 			r.staging.judgePhase(a)

@@ -51,3 +51,17 @@ func (r *Runtime) Troubles() []api.ReflexTrouble {
 	}
 	return api.BoundReflexTroubles(list)
 }
+
+// cordon passes on the rules that cordon this host, by the names that users know.
+func (r *Runtime) cordon(rules []string) {
+	if r.cfg.Cordon == nil {
+		return
+	}
+	for i, rule := range rules {
+		rules[i] = plainRule(rule)
+	}
+	r.cfg.Cordon(slices.Compact(rules))
+}
+
+// Undecided reports whether a rule may still turn out to have a trouble from before the agent's start.
+func (r *Runtime) Undecided() bool { return r.loop.undecided.Load() }

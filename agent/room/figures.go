@@ -55,6 +55,15 @@ func (f figures) short(was bool) string {
 	return ""
 }
 
+// A disk is low with less than lowBelow free, or a fifth of a small disk. A database needs room to work.
+const (
+	lowBelow = 1 << 30
+	lowPart  = 5
+)
+
+// lacks returns how many bytes have to be freed until the disk is not low.
+func (f figures) lacks() int64 { return min(lowBelow, f.size/lowPart) - f.free }
+
 // Full reports whether the file system of a directory has too little room for writes.
 func Full(dir string) bool {
 	f, err := statfs(dir)

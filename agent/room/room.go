@@ -3,6 +3,7 @@
 package room
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -17,6 +18,10 @@ import (
 
 const (
 	lookEvery = 2 * time.Second
+	// Each touchLooks-th look touches the disk, and one that lasts for hangSteps of lookEvery finds it
+	// hung. A busy disk may need several seconds for a flush.
+	touchLooks = 2
+	hangSteps  = 9
 	// tryEvery is how often a write is tried on a disk that seems well: no figure of the
 	// file system shows a quota. A disk whose free space has changed by less than restBytes
 	// is idle, and is tried after restFor.
@@ -41,9 +46,14 @@ type Config struct {
 	Grows   []string     // files below Dir that must be able to grow on a full disk
 	Changed func(Change) // called from Run
 	Logger  *slog.Logger // default: none
+	// Low is called at each look while the disk has little free space, with the bytes that it lacks. It must not block.
+	Low func(lacks int64)
+	// Fault is for tests. It is called in each look, and its error counts as that of a write.
+	Fault func() error
 
-	look func(dir string) (figures, error) // statfs, except in tests
-	try  func(dir string) error            // a write, except in tests
+	look  func(dir string) (figures, error) // statfs, except in tests
+	try   func(dir string) error            // a write, except in tests
+	touch func(dir string) error
 }
 
 // Watch watches one file system.
@@ -52,9 +62,11 @@ type Watch struct {
 	doubt chan struct{} // cap 1: a write was refused
 	why   atomic.Pointer[string]
 
-	// The last test write; they belong to Run.
-	wrote time.Time
-	free  int64
+	// These belong to the one look that is under way.
+	looks int
+	tried time.Time
+	wrote time.Time // the last test write
+	free  int64     // at that write
 }
 
 // New returns a Watch, which does nothing before Run.
@@ -67,6 +79,9 @@ func New(cfg Config) *Watch {
 	}
 	if cfg.try == nil {
 		cfg.try = durable.Try
+	}
+	if cfg.touch == nil {
+		cfg.touch = touch
 	}
 	w := &Watch{cfg: cfg, doubt: make(chan struct{}, 1)}
 	w.why.Store(new(string))
@@ -87,35 +102,49 @@ func (w *Watch) Refused(err error) {
 	}
 }
 
-// Run watches until ctx ends.
+// Run watches until ctx ends. It does not wait for a disk that hangs then.
 func (w *Watch) Run(ctx context.Context) error {
-	var since, tried time.Time
-	doubted := true // at the start nothing is known
-	for {
-		f, err := w.cfg.look(w.cfg.Dir)
-		if err != nil {
-			w.cfg.Logger.Warn("look at the disk of data_dir", "dir", w.cfg.Dir, "error", err)
-		}
+	var since time.Time
+	change := func(why string, free int64) {
 		before := w.Why()
-		why := f.short(before != "")
-		if why == "" && (doubted || before != "" || time.Since(tried) >= tryEvery) {
-			tried = time.Now()
-			why = w.try(f, doubted || before != "")
+		if why == before {
+			return
 		}
-		if why != before {
-			w.why.Store(&why)
-			c := Change{Why: why, Free: f.free}
-			if before == "" {
-				since = time.Now()
-			} else if why == "" {
-				c.After = time.Since(since)
+		w.why.Store(&why)
+		c := Change{Why: why, Free: free}
+		if before == "" {
+			since = time.Now()
+		} else if why == "" {
+			c.After = time.Since(since)
+		}
+		w.cfg.Changed(c)
+	}
+
+	looked := make(chan finding, 1)
+	doubted := true // at the start nothing is known
+	for free := int64(0); ; {
+		go func() { looked <- w.look(doubted) }()
+		var found finding
+		for waits, steps := true, 0; waits; {
+			select {
+			case <-ctx.Done():
+				return nil
+			case found = <-looked:
+				waits = false
+			case <-time.After(lookEvery): // steps and not time, so that a pause of the agent is no hung disk
+				if steps++; steps == hangSteps {
+					change(durable.Hangs, free)
+				}
 			}
-			w.cfg.Changed(c)
 		}
-		select {
-		case <-ctx.Done():
+		free = found.free
+		change(found.why, free)
+		if lacks := found.lacks(); lacks > 0 && w.cfg.Low != nil {
+			w.cfg.Low(lacks)
+		}
+
+		if !pause.For(ctx, pause.Tick(lookEvery)) {
 			return nil
-		case <-time.After(pause.Tick(lookEvery)):
 		}
 		select {
 		case <-w.doubt:
@@ -124,6 +153,34 @@ func (w *Watch) Run(ctx context.Context) error {
 			doubted = false
 		}
 	}
+}
+
+// finding is the result of one look.
+type finding struct {
+	figures
+	why string // why the disk refuses writes
+}
+
+// look asks the file system, which may take for ever. With doubted it makes a test write.
+func (w *Watch) look(doubted bool) finding {
+	f, err := w.cfg.look(w.cfg.Dir)
+	if err != nil {
+		w.cfg.Logger.Warn("look at the disk of data_dir", "dir", w.cfg.Dir, "error", err)
+	}
+	refused := w.Why() != ""
+	why := f.short(refused)
+	if w.cfg.Fault != nil {
+		why = cmp.Or(durable.Refusal(w.cfg.Fault()), why)
+	}
+
+	if w.looks++; w.looks%touchLooks == 0 && durable.Refusal(w.cfg.touch(w.cfg.Dir)) != "" {
+		doubted = true
+	}
+	if why == "" && (doubted || refused || time.Since(w.tried) >= tryEvery) {
+		w.tried = time.Now()
+		why = w.try(f, doubted || refused)
+	}
+	return finding{f, why}
 }
 
 // try makes a test write, unless the disk is idle and not doubted, and then provides the spare
@@ -146,7 +203,7 @@ func (w *Watch) try(f figures, doubted bool) string {
 }
 
 func (w *Watch) provide() error {
-	errs := []error{durable.Provide(w.cfg.Dir)}
+	errs := []error{durable.Provide(w.cfg.Dir), provideTouched(w.cfg.Dir)}
 	for _, path := range w.cfg.Grows {
 		errs = append(errs, durable.Reserve(path, growth))
 	}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -98,13 +99,47 @@ func TestWatch(t *testing.T) {
 // On a disk with room there are spare files.
 func TestSpares(t *testing.T) {
 	dir := t.TempDir()
-	w := New(Config{Dir: dir, Changed: func(c Change) { t.Errorf("%+v", c) }})
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if err := w.Run(ctx); err != nil {
-		t.Fatal(err)
+	w := New(Config{Dir: dir})
+	if found := w.look(true); found.why != "" {
+		t.Fatal(found.why)
+	}
+	if err := touch(dir); err != nil {
+		t.Error(err)
 	}
 	if spare, err := os.ReadDir(filepath.Join(dir, "spare")); err != nil || len(spare) == 0 {
 		t.Errorf("%d spare files, %v", len(spare), err)
 	}
+}
+
+// The disk is idle, so the watch makes no test write. Its touch has to find both faults.
+func TestIdleDiskThatHangsOrTurnsReadOnly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var disk atomic.Pointer[func() error]
+		set := func(f func() error) { disk.Store(&f) }
+		access := func(string) error { return (*disk.Load())() }
+		set(func() error { return nil })
+		w := New(Config{
+			Dir: t.TempDir(), Changed: func(Change) {}, try: access, touch: access,
+			look: func(string) (figures, error) { return figures{free: 1 << 30, size: 1 << 40}, nil },
+		})
+		go w.Run(t.Context())
+		expect := func(after time.Duration, why string) {
+			t.Helper()
+			time.Sleep(after)
+			if synctest.Wait(); w.Why() != why {
+				t.Errorf("%q, want %q", w.Why(), why)
+			}
+		}
+		expect(time.Minute, "")
+
+		thawed := make(chan struct{})
+		set(func() error { <-thawed; return nil })
+		expect(15*time.Second, "")
+		expect(7*time.Second, "disk hangs")
+		close(thawed)
+		expect(0, "")
+
+		set(func() error { return syscall.EROFS })
+		expect(5*time.Second, "file system read-only")
+	})
 }

@@ -152,13 +152,14 @@ func locate(reads []intent.Read, state *topology.State, obs topology.Observation
 	return sources, why
 }
 
-// readyCopies returns the ready copies on alive hosts, by app. It leaves out orphans: a host that
+// readyCopies returns the ready copies on hosts that report, by app. It leaves out orphans: a host that
 // was cut off returns with copies that run elsewhere by now, and they would count twice.
 func readyCopies(state *topology.State, obs topology.Observations) map[string][]source {
 	ready := map[string][]source{}
 	for name, host := range obs.Hosts {
-		for key, c := range host.Copies {
-			if p, _ := state.Placement(key); host.Alive && c.Ready && p.Host == name {
+		for key := range host.Copies {
+			c, _ := host.Runs(key)
+			if p, _ := state.Placement(key); c.Ready && p.Host == name {
 				ready[key.App] = append(ready[key.App], source{host: name, n: key.N, pid: c.Pid})
 			}
 		}

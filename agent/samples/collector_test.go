@@ -69,7 +69,7 @@ func withRig(t *testing.T, test func(*rig)) {
 func (r *rig) enrol(hosts ...string) {
 	r.world.Enrol(hosts...)
 	for _, h := range hosts {
-		r.obs.Hosts[h] = topology.HostObs{Alive: true, Copies: map[topology.CopyKey]topology.CopyObs{}}
+		r.obs.Hosts[h] = topology.HostObs{Alive: true, Reported: true, Copies: map[topology.CopyKey]topology.CopyObs{}}
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Sampler measures on one host. It has no state, and is safe for concurrent use.
+// Sampler measures on one host. It is safe for concurrent use.
 type Sampler struct {
 	HostAddr    func() string
 	Assignments func() topology.HostAssignments
@@ -23,10 +23,11 @@ type Sampler struct {
 	Measure     func([]copies.CopyReport) []api.CopyUsage
 	Traffic     func(context.Context) ([]api.Traffic, error) // of the ingress
 	// Senses returns the readings of senses, and keeps those senses running for a time.
-	Senses func(names []string, keep time.Duration) map[string]api.SenseSample
+	Senses  func(names []string, keep time.Duration) map[string]api.SenseSample
+	Scrapes *Scrapes
 }
 
-// Sample measures what req names. It returns within about scrapeTimeout.
+// Sample measures what req names. It returns within about sampleTimeout.
 func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples {
 	var senses []string
 	metrics, metered, routed := map[string][]string{}, map[string]bool{}, map[string]bool{} // by app
@@ -47,7 +48,7 @@ func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples 
 	if len(senses) > 0 {
 		out.Senses = s.Senses(senses, time.Duration(req.KeepMS)*time.Millisecond)
 	}
-	ctx, cancel := context.WithTimeout(ctx, scrapeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	reports, usage := s.Reports(), map[string]*api.CopyUsage{}
 	if len(metered) > 0 {
@@ -86,7 +87,7 @@ func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples 
 				if r.Addr.IsValid() { // the host's port of that number belongs to another program
 					addrs = []string{r.Addr.String()}
 				}
-				c.Metrics, c.Failed = scrapeCopy(ctx, addrs, r.Ports, declared[topology.CopyKey{App: app, N: r.ID.N}], metrics[app])
+				c.Metrics, c.Failed = s.scrape(ctx, r, addrs, declared[topology.CopyKey(r.ID)], metrics[app])
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -95,4 +96,21 @@ func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples 
 	}
 	scraping.Wait()
 	return out
+}
+
+// scrape returns the named metrics of a copy, and the reason for each one that it lacks.
+func (s Sampler) scrape(ctx context.Context, r copies.CopyReport, addrs []string, declared map[string]intent.Port, names []string) (map[string][]intent.Sample, map[string]string) {
+	result, ended := s.Scrapes.await(ctx, newScrapeKey(r.ID.String(), r.Pid, names), func(ctx context.Context) (result scraped) {
+		result.found, result.failed = scrapeCopy(ctx, addrs, r.Ports, declared, names)
+		return result
+	})
+	if ended {
+		return result.found, result.failed
+	}
+
+	failed := map[string]string{}
+	for _, name := range names {
+		failed[name] = "no complete answer within " + sampleTimeout.String()
+	}
+	return map[string][]intent.Sample{}, failed
 }

@@ -60,6 +60,7 @@ func sample(t *testing.T, ports []int, names ...string) (texts []string) {
 		req.Reads = append(req.Reads, intent.Read{Topic: intent.TopicMetric, App: "queue", Name: name})
 	}
 	got := Sampler{
+		Scrapes:     &Scrapes{},
 		HostAddr:    func() string { return hostAddr },
 		Assignments: func() topology.HostAssignments { return assigned },
 		Reports:     func() []copies.CopyReport { return reports },
@@ -129,15 +130,18 @@ func TestFailedScrapes(t *testing.T) {
 			w.Header().Set("Content-Length", "6")
 			io.WriteString(w, "x 9")
 		},
-		"no complete answer within 1s": func(w http.ResponseWriter, r *http.Request) {
-			io.WriteString(w, "x 1\n")
-			w.(http.Flusher).Flush()
-			<-r.Context().Done()
-		},
 	} {
 		if got := sample(t, []int{good, serve(t, "127.0.0.1", h)}, "x"); got[0] != "GET /metrics: "+want {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+	unfinished := serve(t, "127.0.0.1", func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, "x 1\n")
+		w.(http.Flusher).Flush()
+		<-t.Context().Done()
+	})
+	if got := sample(t, []int{good, unfinished}, "x"); got[0] != "no complete answer within 1s" {
+		t.Errorf("with a page that does not end: %q", got)
 	}
 	if got := sample(t, nil, "x"); got[0] != "its version has no port with scrape" {
 		t.Errorf("without a port: %q", got)

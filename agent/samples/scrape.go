@@ -24,10 +24,11 @@ import (
 )
 
 const (
-	scrapeTimeout = time.Second // for all copies of a host together; below askTimeout
-	maxBody       = 16 << 20    // of one scrape
-	maxLine       = 4 << 10     // of a wanted series
-	maxSeries     = 500         // of one name in one copy
+	sampleTimeout = time.Second      // for all copies of a host together; below askTimeout
+	scrapeTimeout = 10 * time.Second // a scrape that outlasts its request serves a later one
+	maxBody       = 16 << 20         // of one scrape
+	maxLine       = 4 << 10          // of a wanted series
+	maxSeries     = 500              // of one name in one copy
 )
 
 // scrapeCopy reads the named metrics from each port of a copy that has a scrape path. A name

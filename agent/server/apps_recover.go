@@ -158,7 +158,7 @@ func (s *appsAPI) awaitNewsOfHome(ctx context.Context, state *topology.State, ke
 	home, _ := app.Home(key.N)
 	const tick = 250 * time.Millisecond // also the time for a last report that is on its way
 	for after := time.Now().Add(tick); s.view.leader.Observations(state).Hosts[home.Host].Alive && pause.For(ctx, tick); {
-		if s.view.reports.Age(home.Host, time.Now()) < time.Since(after) {
+		if s.view.reports.Of(home.Host, time.Now()).Age < time.Since(after) {
 			return
 		}
 	}

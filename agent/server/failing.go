@@ -5,31 +5,83 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// addFailing sets AppStatus.Failing from the reports of the ingress hosts. Of two failing versions
-// that still serve, the declared one counts. all is sorted by app.
-func addFailing(all []topology.AppStatus, state *topology.State, reports HostReports) {
+// appStatuses is the status of all apps, sorted by app.
+type appStatuses []topology.AppStatus
+
+// find returns nil for an unknown app.
+func (all appStatuses) find(app string) *topology.AppStatus {
+	i, ok := slices.BinarySearchFunc(all, app, func(st topology.AppStatus, app string) int { return strings.Compare(st.App, app) })
+	if !ok {
+		return nil
+	}
+	return &all[i]
+}
+
+// addRequests adds what the ingress hosts report of the requests to apps.
+func (all appStatuses) addRequests(state *topology.State, obs topology.Observations, reports HostReports) {
 	now := time.Now()
 	for _, host := range topology.IngressHosts(state) {
-		r, silence, ok := reports.Last(host, now)
-		if !ok || !mesh.Reports(silence) {
+		r, _ := reports.Of(host, now).Current()
+		for _, f := range r.Failing {
+			addFailing(all.find(f.App), host, f)
+		}
+		for _, id := range r.Outliers {
+			all.addOutlier(id, host)
+		}
+
+		for _, app := range r.Served {
+			if st := all.find(app); st != nil {
+				st.Served = true
+			}
+		}
+		for i := 0; obs.Hosts[host].LevelsBehind > 0 && i < len(all); i++ {
+			all[i].Served = true // an agent of an earlier release reports only failures
+		}
+	}
+}
+
+// addFailing adds the report of one ingress to AppStatus.Failing. Of two failing versions that still
+// serve, the declared one counts. st may be nil.
+func addFailing(st *topology.AppStatus, host string, f api.FailingReport) {
+	if st == nil || !slices.ContainsFunc(st.Copies, func(c topology.CopyStatus) bool { return c.Ready && c.Version == f.Version }) {
+		return
+	}
+	if st.Failing == nil || st.Failing.Version != f.Version && f.Version == st.Version {
+		st.Failing = &topology.Failing{Version: f.Version}
+	}
+	if sum := st.Failing; sum.Version == f.Version {
+		sum.Seconds, sum.Hosts = max(sum.Seconds, f.Seconds), append(sum.Hosts, host)
+		sum.Requests, sum.Failed, sum.Hung = sum.Requests+f.Requests, sum.Failed+f.Failed, sum.Hung+f.Hung
+	}
+}
+
+func (all appStatuses) addOutlier(copyID, host string) {
+	id, _ := workload.ParseCopyID(copyID) // an invalid one names no app
+	st := all.find(id.App)
+	if st == nil {
+		return
+	}
+	if i := slices.IndexFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == copyID && c.Ready }); i >= 0 {
+		st.Copies[i].LeftOutBy = append(st.Copies[i].LeftOutBy, host)
+	}
+}
+
+// addUnreached sets AppStatus.UnreachableFrom. A worker's word raises no alarm.
+func (all appStatuses) addUnreached(state *topology.State, reports HostReports) {
+	now := time.Now()
+	for h := range state.EachHost() {
+		r, _ := reports.Of(h.Name, now).Current()
+		if h.Worker || r.Services == nil {
 			continue
 		}
-		for _, f := range r.Failing {
-			i, ok := slices.BinarySearchFunc(all, f.App, func(st topology.AppStatus, app string) int { return strings.Compare(st.App, app) })
-			if !ok || !slices.ContainsFunc(all[i].Copies, func(c topology.CopyStatus) bool { return c.Ready && c.Version == f.Version }) {
-				continue
-			}
-			st := &all[i]
-			if st.Failing == nil || st.Failing.Version != f.Version && f.Version == st.Version {
-				st.Failing = &topology.Failing{Version: f.Version}
-			}
-			if sum := st.Failing; sum.Version == f.Version {
-				sum.Seconds, sum.Hosts = max(sum.Seconds, f.Seconds), append(sum.Hosts, host)
-				sum.Requests, sum.Failed, sum.Hung = sum.Requests+f.Requests, sum.Failed+f.Failed, sum.Hung+f.Hung
+		for _, app := range r.Services.Unreached {
+			if st := all.find(app); st != nil && st.Ready > 0 {
+				st.UnreachableFrom = append(st.UnreachableFrom, h.Name)
 			}
 		}
 	}

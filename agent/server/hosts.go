@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
@@ -56,11 +57,15 @@ func (s *hostsAPI) list(r *http.Request, state *topology.State) []api.Host {
 	members, obs, closed := mesh.ByName(all), s.leader.Observations(state), s.leader.ClosedPorts(all, now)
 	maintenance := planner.DescribeMaintenance(state, obs)
 	waits := planner.RollSettings(state, obs, s.leader.Voters).Waits
+	cordonsIgnored := planner.CordonsIgnored(state, obs)
 	out, ingress := []api.Host{}, topology.IngressHosts(state)
 	for _, h := range state.Hosts() {
 		line := s.hostLine(state, h, mesh.MemberOf(members, h), obs.Hosts[h.Name], roles[h.Name], now)
 		if line.Status != statusJoining {
 			line.Notes = append(mesh.NotesOf(health.HostNetwork, closed[h.Name]...), line.Notes...)
+		}
+		if line.Cordon != nil {
+			line.Cordon.Ignored = cordonsIgnored
 		}
 		line.Notes, line.Note = mesh.ShowNotes(line.Notes)
 		line.Reflexes = visibleReflexTroubles(r, line.Reflexes)
@@ -86,11 +91,11 @@ func (s *hostsAPI) list(r *http.Request, state *topology.State) []api.Host {
 
 // ingressAt returns the state of the ingress on a host that is to run it.
 func (s *hostsAPI) ingressAt(host string, joining bool, now time.Time) *api.IngressReport {
-	r, age, ok := s.reports.Last(host, now)
+	r, current := s.reports.Of(host, now).Current()
 	switch {
 	case joining:
 		return &api.IngressReport{Why: api.IngressStarts}
-	case !ok || !mesh.Reports(age):
+	case !current:
 		return &api.IngressReport{Why: "the host does not report to the leader"}
 	case r.Ingress == nil:
 		return &api.IngressReport{Why: "the host runs no ingress: if that lasts, upgrade its agent"}
@@ -135,10 +140,18 @@ func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Mem
 		line.Role = roleAgent
 	}
 	note := func(kind health.Kind, text string) { line.Notes = append(line.Notes, api.Note{Kind: kind, Text: text}) }
-	r, age, ok := s.reports.Last(h.Name, now)
-	line.Vitals = mesh.FresherVitals(line.Vitals, r.Vitals, s.reports.Age(h.Name, now))
+
+	// What was wrong at the last report stays wrong until another says otherwise.
+	last := s.reports.Of(h.Name, now)
+	r, ok := last.LastKnown()
+	_, line.Reporting = last.Current()
+	line.Starting, line.Disk, line.Vitals = r.Starting, o.Disk, mesh.FresherVitals(line.Vitals, r.Vitals, last.Age)
+	line.DiskFull = durable.LacksSpace(o.Disk)
+	if o.Cordon != "" {
+		line.Cordon = &api.Cordon{Cause: o.Cordon, Why: mesh.JoinNotes([]string{r.Cordon.Why})}
+	}
 	line.NeverVoter, line.Reflexes = r.Voter == "never", api.BoundReflexTroubles(r.Reflexes)
-	line.Addresses = addressesAt(h.Name, state.HeldAddresses(), r, ok && mesh.Reports(age))
+	line.Addresses = addressesAt(h.Name, state.HeldAddresses(), r, line.Reporting)
 	switch {
 	case ok && r.HostID != h.ID:
 		note(health.HostIdentity, "another host reports under this name")
@@ -153,10 +166,10 @@ func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Mem
 	if h.Removing {
 		note(health.HostLeaving, "is being removed: ganglion remove "+h.Name+" goes on, ganglion undrain takes it back")
 	}
-	if m.Status == gossip.StatusAlive && !o.Joining && (!ok || !mesh.Reports(age)) {
+	if m.Status == gossip.StatusAlive && !o.Joining && !line.Reporting {
 		note(health.HostSilent, "gossips, but does not report to the leader")
 	}
-	if m.Status == gossip.StatusFailed && ok && mesh.Reports(age) {
+	if m.Status == gossip.StatusFailed && line.Reporting {
 		note(health.HostNetwork, fmt.Sprintf("reports to the leader, but gossip does not reach it: check port %d (TCP and UDP)", m.Port))
 	}
 	if line.Notes = append(line.Notes, r.KindedNotes...); len(r.KindedNotes) == 0 { // an earlier release

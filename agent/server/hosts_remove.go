@@ -66,8 +66,8 @@ func (s *hostsAPI) answers(h topology.Host, now time.Time) bool {
 	if known && m.Status != gossip.StatusFailed && m.Status != gossip.StatusLeft {
 		return true
 	}
-	r, age, ok := s.reports.Last(h.Name, now)
-	return ok && r.HostID == h.ID && mesh.Reports(age)
+	r, ok := s.reports.Of(h.Name, now).Current()
+	return ok && r.HostID == h.ID
 }
 
 // emptied drains a host and checks that it has removed its files. It returns the reason to
@@ -85,9 +85,9 @@ func (s *hostsAPI) emptied(r *http.Request, state *topology.State, h topology.Ho
 	if h.Drain != topology.DrainDrained {
 		return s.stillOn(state, h.Name), nil
 	}
-	rep, age, ok := s.reports.Last(h.Name, time.Now())
+	rep, ok := s.reports.Of(h.Name, time.Now()).Current()
 	switch {
-	case !ok || rep.HostID != h.ID || !mesh.Reports(age) || rep.SliceIndex < state.AssignmentsOf(h.Name).Index:
+	case !ok || rep.HostID != h.ID || rep.SliceIndex < state.AssignmentsOf(h.Name).Index:
 		return "it has not yet reported its remaining copies and files", nil
 	case len(rep.Copies) > 0:
 		return fmt.Sprintf("%d copies still run there", len(rep.Copies)), nil

@@ -64,7 +64,7 @@ func (s *keptAPI) deleteKept(r *http.Request, _ []byte) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), keptPatience)
 	defer cancel()
 	for pause.For(ctx, 20*time.Millisecond) {
-		if rep, _, _ := s.view.reports.Last(k.Host, time.Now()); !slices.ContainsFunc(rep.Kept, func(x topology.KeptData) bool { return x.ID == k.ID }) {
+		if rep, _ := s.view.reports.Of(k.Host, time.Now()).LastKnown(); !slices.ContainsFunc(rep.Kept, func(x topology.KeptData) bool { return x.ID == k.ID }) {
 			break
 		}
 	}

@@ -66,6 +66,7 @@ func (s *meshAPI) describe(r *http.Request, state *topology.State) api.Mesh {
 		m.Addresses = slices.DeleteFunc(m.Addresses, func(a api.MeshAddress) bool { return a.Rule != "" })
 	} else {
 		m.BackupChores, m.Notifies = s.backups.Chores(), notifyStatuses(state)
+		m.ExpiringTokens = expiringTokens(state.Tokens(), time.Now())
 	}
 	return m
 }
@@ -77,7 +78,7 @@ func meshIn(state *topology.State) api.Mesh {
 		ID: state.MeshID(), Name: state.MeshName(), Revision: state.Revision(), Voters: []string{},
 		Rebalance: state.Rebalance().String(), ReflexStage: state.ReflexStage().String(), ServiceRange: state.Services().Range().String(),
 		ImageRoot: topology.ImagesOf(state).Root(), Signing: meshSigning(state.Signing()), Boundaries: topology.BoundariesOf(state),
-		CopyRange: network.Range, Link: network.Link, LinkPort: network.Port, LinkMTU: network.MTU,
+		SelfCordon: state.SelfCordon().String(), CopyRange: network.Range, Link: network.Link, LinkPort: network.Port, LinkMTU: network.MTU,
 	}
 }
 
@@ -167,6 +168,13 @@ func meshCommands(req api.MeshSettings) (cmds []topology.Command, set api.MeshSe
 		}
 		cmds, set.ImageRoot = append(cmds, topology.Command{ImageRoot: &v}), req.ImageRoot
 	}
+	if req.SelfCordon != "" {
+		v, err := topology.ParseSelfCordon(req.SelfCordon)
+		if err != nil {
+			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
+		}
+		cmds, set.SelfCordon = append(cmds, topology.Command{SelfCordon: &v}), req.SelfCordon
+	}
 	if b := req.Boundaries; b != (topology.Boundaries{}) {
 		if err := topology.CheckBoundaries(b); err != nil {
 			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
@@ -181,7 +189,7 @@ func meshCommands(req api.MeshSettings) (cmds []topology.Command, set api.MeshSe
 		set.CopyRange, set.Link, set.LinkPort, set.LinkMTU = n.Range, n.Link, n.Port, n.MTU
 	}
 	if len(cmds) == 0 {
-		return nil, set, api.Errorf(api.CodeInvalid, "set mesh: no setting is named; there are rebalance, reflex_stage, service_range, image_root, workers, confined_reach, copy_range, link, link_port and link_mtu")
+		return nil, set, api.Errorf(api.CodeInvalid, "set mesh: no setting is named; there are rebalance, reflex_stage, service_range, image_root, self_cordon, workers, confined_reach, copy_range, link, link_port and link_mtu")
 	}
 	return cmds, set, nil
 }

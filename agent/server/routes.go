@@ -44,7 +44,7 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *
 	s.mux.HandleFunc("DELETE /v1/kept/{id}", writeMesh, to.atLeader(kept.deleteKept))
 	s.mux.HandleFunc("DELETE /v1/local/kept/{id}", asAgent, to.here(kept.deleteLocalKept))
 
-	status := &statusAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view, live: live}
+	status := &statusAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view, live: live, vault: cfg.Vault}
 	s.status = status
 	s.mux.HandleFunc("GET /v1/status", readAny, s.stale.or(status.getStatus, s.stale.getStatus))
 	s.mux.HandleFunc("GET /v1/endpoints/{app}", readApp, to.atLeader(status.getEndpoints))

@@ -22,7 +22,7 @@ func addUnselected(st topology.AppStatus, obs topology.Observations, reports Hos
 	}
 	for _, c := range st.Copies {
 		for key, o := range obs.Hosts[c.Host].Copies {
-			if key.App == st.App {
+			if key.App == st.App && obs.Hosts[c.Host].Reports() {
 				ready = max(ready, o.ReadyFor)
 			}
 		}

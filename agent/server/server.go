@@ -120,10 +120,7 @@ type Leader interface {
 
 // HostReports holds the last report of each host at the leader.
 type HostReports interface {
-	// Last returns the last report of a host, and its mesh.Silence since.
-	Last(host string, now time.Time) (r api.Report, silence time.Duration, ok bool)
-	// Age returns the time since that report.
-	Age(host string, now time.Time) time.Duration
+	Of(host string, now time.Time) mesh.Reported
 	// LastSelected returns the last time at which a port may have had a selected copy.
 	LastSelected(app, port string) time.Time
 	// Complete applies changes of size bytes. It reports false if the host has to send a complete report.

@@ -156,7 +156,7 @@ func serviceNotes(state *topology.State, st topology.AppStatus, reports HostRepo
 		}
 	}
 	for _, c := range st.Copies {
-		r, _, _ := reports.Last(c.Host, now)
+		r, _ := reports.Of(c.Host, now).LastKnown()
 		if r.Services == nil {
 			continue
 		}

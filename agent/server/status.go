@@ -10,6 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/secrets"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -37,6 +38,7 @@ type statusAPI struct {
 	reports HostReports
 	view    *leaderView
 	live    *liveAPI
+	vault   *secrets.Vault
 }
 
 // getStatus answers with the status of all apps, or with ?app= of one. With
@@ -119,10 +121,12 @@ func (s *statusAPI) statuses(r *http.Request) ([]topology.AppStatus, error) {
 func (s *statusAPI) list(r *http.Request, state *topology.State) []topology.AppStatus {
 	obs := s.leader.Observations(state)
 	all := planner.Status(state, obs)
-	addFailing(all, state, s.reports)
+	appStatuses(all).addRequests(state, obs, s.reports)
+	appStatuses(all).addUnreached(state, s.reports)
 	for i := range all {
 		s.addAddrs(all[i].Copies)
 		nameCopies(&all[i])
+		s.addStalePairs(r.Context(), state, all[i])
 		addUnselected(all[i], obs, s.reports)
 		all[i].Live = s.live.ofApp(r, state, all[i].App)
 		all[i].Undeclared = s.view.undeclared(state, all[i].App)
@@ -195,7 +199,7 @@ func nameCopies(st *topology.AppStatus) {
 func (s *statusAPI) addAddrs(copies []topology.CopyStatus) {
 	now := time.Now()
 	for i, c := range copies {
-		if r, _, ok := s.reports.Last(c.Host, now); ok {
+		if r, ok := s.reports.Of(c.Host, now).LastKnown(); ok {
 			copies[i].SetHostAddr(r.Addr)
 			copies[i].HostNote = mesh.JoinNotes(r.Notes)
 		}

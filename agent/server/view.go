@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"path/filepath"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -65,16 +67,18 @@ func (s *leaderView) quorum() []api.Peer {
 	if node == nil {
 		return []api.Peer{}
 	}
-	hostOf := map[string]string{}
+	hostOf := map[string]string{} // by the id of a server, or of a host whose broken disk has ended its server
 	for _, m := range s.pool.Members() {
 		if id := m.Tags[mesh.TagRaftID]; id != "" {
+			hostOf[id] = m.Name
+		} else if id := m.Tags[mesh.TagHostID]; id != "" && m.Tags[mesh.TagCordon] != "" {
 			hostOf[id] = m.Name
 		}
 	}
 	hostOf[node.ServerID()] = s.self.Name
 	out := []api.Peer{}
 	for _, p := range node.Status().Peers {
-		name := hostOf[p.ID]
+		name := cmp.Or(hostOf[p.ID], hostOf[consensus.HostOf(p.ID)])
 		if name == "" {
 			name = p.ID // gossip has forgotten its host
 		}
@@ -124,7 +128,7 @@ func (s *leaderView) dataOn(state *topology.State, h topology.Host, now time.Tim
 // reportedData lists the data of apps on a host, from its last report. For an agent that reports no
 // sizes, it lists the apps that have copies there.
 func (s *leaderView) reportedData(state *topology.State, h topology.Host, now time.Time) (out []topology.AppData) {
-	r, _, ok := s.reports.Last(h.Name, now)
+	r, ok := s.reports.Of(h.Name, now).LastKnown()
 	if !ok || r.HostID != h.ID {
 		return nil
 	}
@@ -158,7 +162,7 @@ func (s *leaderView) undeclared(state *topology.State, app string) (out []topolo
 	}
 	now, seen := time.Now(), map[string]bool{}
 	for _, p := range state.PlacementsOf(app) {
-		r, _, ok := s.reports.Last(p.Host, now)
+		r, ok := s.reports.Of(p.Host, now).LastKnown()
 		if !ok || seen[p.Host] {
 			continue
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -15,13 +16,16 @@ import (
 
 // snapshot is the result of one step of the Keeper. It is not modified once it is published.
 type snapshot struct {
-	table    names.Table
-	current  bool
-	observer names.Observer
-	view     names.View
-	hosts    map[string]netip.Addr // of all hosts that gossip knows
-	sets     resolver.Sets         // empty without view.Network
+	table     names.Table
+	current   bool
+	observer  names.Observer
+	view      names.View
+	unreached []string              // of view
+	hosts     map[string]netip.Addr // of all hosts that gossip knows
+	sets      resolver.Sets         // empty without view.Network
 	provided
+
+	ports func() map[netip.AddrPort]reach.Path // returns names.Table.PathsTo, which it computes once; nil before the first step
 }
 
 // Directory answers the questions of copies about other apps. It shows a state only after the

@@ -7,6 +7,7 @@ import (
 	"context"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/agent/services/firewall"
 	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -57,6 +59,7 @@ type Config struct {
 	Replica     *Replica
 	Fetch       Fetch
 	Directory   *Directory
+	Dialer      mesh.Dialer // for probes of other hosts
 	Notes       *mesh.Notes
 	SparePort   int             // a port in the range of copies, at which usually nothing listens
 	ReportNow   chan<- struct{} // cap 1: a report would say something new
@@ -76,6 +79,7 @@ type Keeper struct {
 	link     *meshLink
 	naming   *naming
 	tries    *tries
+	paths    *pathWatch
 }
 
 // New takes the nftables table of this network namespace, if it may. It changes nothing, and
@@ -89,6 +93,10 @@ func New(cfg Config) *Keeper {
 	k.tries = &tries{
 		mesh: cfg.Mesh, own: k.own, directory: cfg.Directory, notes: cfg.Notes, sparePort: cfg.SparePort,
 		rules: make(chan struct{}, 1), outcomes: map[int]api.PortReach{},
+	}
+	k.paths = &pathWatch{
+		pool: cfg.Mesh.Pool, dialer: cfg.Dialer, directory: cfg.Directory, inKernel: k.provider.balancer != nil, log: cfg.Logger,
+		changed: func() { k.Wake(); notify.Send(cfg.ReportNow) }, wake: make(chan struct{}, 1),
 	}
 	cfg.Directory.publish(&snapshot{provided: k.provider.idle()})
 	return k
@@ -111,6 +119,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	walls := newFirewalls(k.cfg.Host.Firewall, k.cfg.Notes, k.cfg.Logger)
 	probe := &linkProbe{tries: k.tries, rules: make(chan struct{}, 1)}
 	parts.Go(func() { k.cfg.Replica.follow(ctx, k.cfg.Fetch, k.cfg.Mesh) })
+	parts.Go(func() { k.paths.run(ctx) })
 	if k.cfg.Host.Mode != ModeSimulated {
 		parts.Go(func() { k.naming.run(ctx, k.cfg.Directory) })
 		parts.Go(func() { k.tries.run(ctx) })
@@ -168,14 +177,20 @@ func (k *Keeper) step() *snapshot {
 	s.observer = names.Observer{Name: k.cfg.Mesh.Self.Name, Reported: names.NewReported(k.provider.localAddr(self), k.own.ready(running, index))}
 	s.observer.Version = versionsOf(running)
 	s.hosts, s.observer.Down = observeHosts(k.cfg.Mesh.Pool)
+	s.observer.Paths = k.paths.states()
+	if !k.cfg.Assignments.Current().SelfCordonOff {
+		s.observer.Cordons = mesh.Cordons(k.cfg.Mesh.Pool.Members())
+	}
+	s.ports = sync.OnceValue(func() map[netip.AddrPort]reach.Path { return s.table.PathsTo(s.observer) })
 	s.table.Network = k.link.provide(s, k.provider.idle().mode == api.ServicesKernel)
 	s.view = s.table.View(s.observer)
+	s.unreached = s.view.Unreached()
 	k.nameNeighbours(before, s)
 	s.provided = k.provider.provide(s, k.cfg.Assignments.Current(), running)
 	k.cfg.Directory.publish(s)
 	k.cfg.Notes.Set(health.HostNetwork, "services", s.note())
 	k.cfg.Notes.Replace("published", s.unpublished...)
-	if s.mode != before.mode || s.why != before.why {
+	if s.mode != before.mode || s.why != before.why || !slices.Equal(s.unreached, before.unreached) {
 		notify.Send(k.cfg.ReportNow)
 	}
 	return s
@@ -221,7 +236,10 @@ func observeHosts(pool *gossip.Pool) (map[string]netip.Addr, func(host string) b
 // Report returns this host's part of its report, given the result of copies.Manager.Survey.
 func (k *Keeper) Report(running []copies.CopyReport, index uint64) *api.ServicesReport {
 	s, _ := k.cfg.Directory.watch()
-	return &api.ServicesReport{Mode: s.mode, Why: s.why, Ready: k.own.ready(running, index), Link: k.link.report(s.mode)}
+	return &api.ServicesReport{
+		Mode: s.mode, Why: s.why, Ready: k.own.ready(running, index), Link: k.link.report(s.mode),
+		Paths: k.paths.reports(), Unreached: s.unreached,
+	}
 }
 
 // Describe returns the service addresses as this host has them.

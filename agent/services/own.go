@@ -50,8 +50,9 @@ type inspection struct {
 // upgrade of an agent would take its copies out of the table.
 func (o *ownCopies) ready(running []copies.CopyReport, index uint64) (out []names.Ready) {
 	table := o.replica.Table()
-	assume := func(key topology.CopyKey) bool {
+	assume := func(key topology.CopyKey, doubtful bool) bool {
 		c, _ := table.Copy(key, o.self.Name)
+		c.Doubtful = c.Doubtful || doubtful
 		if c.Assumed = c.Ready || c.Withdrawn || c.Unready; c.Assumed {
 			out = append(out, names.Ready{Copy: key, Listening: c.Listening})
 		}
@@ -60,7 +61,7 @@ func (o *ownCopies) ready(running []copies.CopyReport, index uint64) (out []name
 	if index == 0 { // the copies are not adopted yet
 		for _, app := range slices.Sorted(maps.Keys(table.Apps)) {
 			for _, c := range table.Apps[app].Copies {
-				assume(topology.CopyKey{App: app, N: c.N})
+				assume(topology.CopyKey{App: app, N: c.N}, false)
 			}
 		}
 		return out
@@ -79,9 +80,9 @@ func (o *ownCopies) ready(running []copies.CopyReport, index uint64) (out []name
 		c.Ports = withAliases(c)
 		switch key := topology.CopyKey(c.ID); {
 		case c.Loading:
-		case c.Unchecked && assume(key):
+		case c.Unchecked && assume(key, c.Doubtful):
 		case c.Ready && !c.Unchecked:
-			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: offered(c), Own: c.Addr, Loopback: o.look(c, before[key], sockets)}})
+			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: offered(c), Own: c.Addr, Loopback: o.look(c, before[key], sockets), Doubtful: c.Doubtful}})
 		case inhabited[c.Addr] && c.State != topology.CopyStopping && table.Apps[key.App].Service != "", c.Pid > 0 && table.IsPeer(key):
 			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: offered(c), Own: c.Addr, Unready: true}})
 		}

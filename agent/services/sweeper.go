@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
@@ -79,6 +80,11 @@ func needsSweep(before, now *snapshot) bool {
 	}
 	for host := range now.hosts {
 		if now.observer.Down(host) && !before.observer.Down(host) {
+			return true
+		}
+	}
+	for p, state := range now.observer.Paths { // a connect that waits for such a copy gets another
+		if state == reach.PathSilent && before.observer.Paths[p] != state {
 			return true
 		}
 	}

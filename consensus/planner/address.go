@@ -52,7 +52,7 @@ func (p *addressPlanner) owned(addr string) bool {
 func (p *addressPlanner) wanted() map[string][]*hostPlan {
 	wanted := map[string][]*hostPlan{}
 	for _, h := range p.view.hosts {
-		if !h.fresh || h.Drain != topology.DrainNone || h.obs.Boot == "" {
+		if !h.mayHoldAddress() {
 			continue
 		}
 		for _, addr := range h.obs.Wants {
@@ -71,8 +71,15 @@ func (p *addressPlanner) wanted() map[string][]*hostPlan {
 	return wanted
 }
 
-// chooseAddressHost prefers the last holder, then the host with the fewest addresses.
+func (h *hostPlan) mayHoldAddress() bool {
+	return h.fresh && h.Drain == topology.DrainNone && h.obs.Boot != ""
+}
+
+// chooseAddressHost prefers a host in service, then the last holder, then the host with the fewest addresses.
 func chooseAddressHost(hosts []*hostPlan, last string) *hostPlan {
+	if inService := slices.DeleteFunc(slices.Clone(hosts), func(h *hostPlan) bool { return h.cordon != "" }); len(inService) > 0 {
+		hosts = inService
+	}
 	return slices.MinFunc(hosts, func(a, b *hostPlan) int {
 		if (a.Name == last) != (b.Name == last) {
 			if a.Name == last {

@@ -43,6 +43,7 @@ type planner struct {
 	leases       *leasePlanner
 	placements   *placementPlanner
 	lostHosts    *lostHostPlanner
+	cordons      *cordonPlanner
 	jobs         *jobPlanner
 	rollouts     *rolloutPlanner
 	groups       *groupPlanner
@@ -66,6 +67,7 @@ func newPlanner(s *topology.State, obs topology.Observations) *planner {
 	p.leases = &leasePlanner{view, gate, sc, d, p.moves}
 	p.placements = &placementPlanner{view, sc, d, p.surge, p.leases}
 	p.lostHosts = &lostHostPlanner{gate, sc, d, p.leases, p.placements}
+	p.cordons = &cordonPlanner{view, gate, sc, d, p.replacements, p.moves}
 	p.jobs = &jobPlanner{view, gate, sc, d, p.moves, p.placements, p.lostHosts}
 	p.rollouts = &rolloutPlanner{view, sc, d, p.surge, p.moves}
 	p.groups = &groupPlanner{view, gate, sc, d, p.jobs}
@@ -104,6 +106,7 @@ func (p *planner) decide() Decision {
 		}
 		p.transfers.plan(a)
 		p.lostHosts.replace(a)
+		p.cordons.plan(a)
 		p.moves.finish(a)
 	}
 	// New copies are placed in a second pass, so that they cannot take the room of copies that
@@ -130,6 +133,7 @@ func (p *planner) decide() Decision {
 	}
 	p.moves.stopUnmovable()
 	p.addresses.plan()
+	p.draft.out.YieldsAddress = p.view.yieldsAddress()
 	p.leases.end()
 	p.balance.plan()
 	return p.draft.decision()
@@ -153,6 +157,8 @@ type Decision struct {
 	Wake     time.Duration       // decide again after this delay even if nothing changes; 0: no need
 
 	Rounds map[string][]topology.CopyRest // the last rounds that each holder is to fetch
+
+	YieldsAddress string // the cordoned host that is to give up the address of the ingress
 
 	Withdrawn []topology.CopyKey // ready copies that are about to be changed, and should get no new connections
 }

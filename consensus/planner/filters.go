@@ -110,6 +110,9 @@ var hostFilters = []filter{
 		check:   func(_ *need, h *hostPlan) bool { return h.obs.Disk == "" },
 		explain: func(_ *need, h *hostPlan) string { return "unable to write to its disk (" + h.obs.Disk + ")" },
 	}, {
+		check:   (*need).cordonAllows,
+		explain: func(_ *need, h *hostPlan) string { return "cordoned (" + h.cordon.Describe() + ")" },
+	}, {
 		check:   (*need).leaseAllows,
 		explain: func(n *need, h *hostPlan) string { return n.leaseRefuses(h) },
 	}, {

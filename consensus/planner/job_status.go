@@ -70,6 +70,9 @@ func (sb *statusBuilder) jobStatus(a *appPlan, reasons []topology.Unplaced, held
 	if a.Job.Active() && !a.Stopped {
 		st.Began, st.Skipped = unix(a.Job.Run.Began), a.skippedRuns()
 	}
+	if a.Job.Last.Version == a.Version && !a.Stopped {
+		st.FailedRuns = a.Job.Failures
+	}
 	st.State, st.Why = a.jobState(st, why, sb.view.obs.Now)
 	st.Why += sb.view.expiryNote(a)
 	return st

@@ -562,3 +562,21 @@ func TestRecordRunsRefused(t *testing.T) {
 		w.Refuse(RejectUnknown, Command{RestartApp: &RestartApp{App: "job", N: &n}})
 	}
 }
+
+func TestFailedRunsAreCountedInARow(t *testing.T) {
+	w := newJobWorld(t, "h1")
+	w.Must(Command{SetLevel: &SetLevel{Level: Level}})
+	w.Put(scheduled("job", "@hourly"))
+	w.settle()
+	for i, want := range []int{1, 2, 0, 1} {
+		w.now = w.now.Add(time.Hour)
+		if w.settle(); want == 0 {
+			w.done("job")
+		} else {
+			w.fails("job")
+		}
+		if got := w.status("job").FailedRuns; got != want {
+			t.Errorf("after run %d: %d failed runs, want %d", i+1, got, want)
+		}
+	}
+}

@@ -39,6 +39,8 @@ func (a *appPlan) awayWhy(h *hostPlan) string {
 	switch {
 	case h.expected > 0 && !a.lost(h):
 		return why + "; it is being rebooted or upgraded, and keeps its copies"
+	case h.obs.Reports() && h.obs.DownFor >= topology.MissedReport:
+		return "gossip does not reach host " + h.Name + ", but it reports to the leader, and so is not lost"
 	case a.Spec.PerHost || a.Stopped:
 		return why
 	case a.KeepsData() && !a.Spec.BeginsEmpty():

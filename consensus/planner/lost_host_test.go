@@ -32,7 +32,7 @@ func TestNewLeaderResetsNoGrace(t *testing.T) {
 		w.Must(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{web}}}})
 		lose(obs, 0, "h3")
 		o := obs.Hosts["h3"]
-		o.DownFor, o.ReportAge = c.down, c.silence
+		o.DownFor, o.ReportAge, o.Reported = c.down, c.silence, c.silence >= c.down // a new leader has no report
 		obs.Hosts["h3"] = o
 		d := Decide(w.State, obs)
 		if moved := len(d.Moves) > 0; moved != c.moves {
@@ -104,5 +104,13 @@ func TestHungAgentKeepsItsCopies(t *testing.T) {
 		if said := why(Status(w.State, obs)[0], "h3"); c.hung && !c.moves && !strings.Contains(said, "its agent hangs") {
 			t.Errorf("%s: status says %q", c.what, said)
 		}
+	}
+}
+
+func TestHostThatReportsIsNotSaidToBeReplaced(t *testing.T) {
+	w, obs := ten(t)
+	observe(obs, "h3", func(o *HostObs) { o.Alive, o.DownFor = false, time.Hour })
+	if got := why(Status(w.State, obs)[0], "h3"); !strings.Contains(got, "is not lost") || len(Decide(w.State, obs).Moves) > 0 {
+		t.Errorf("status says %q", got)
 	}
 }

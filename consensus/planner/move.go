@@ -79,7 +79,7 @@ func (p *movePlanner) postpone(a *appPlan, c *copyPlan, reason string) bool {
 		why = p.gate.why()
 	case p.gate.wary:
 		return true // too short to report
-	case c.Evicted != "" || p.mayGiveUp(c.Host): // an Evict has paid for itself
+	case c.Evicted != "" || c.leavesCordon() || p.mayGiveUp(c.Host): // an Evict has paid for itself, and cordons have a bound of their own
 		return false
 	case p.draft.givesUp != "":
 		return true // the next decision knows more
@@ -205,6 +205,9 @@ func (c *copyPlan) mustLeave() string {
 	}
 	if c.mustYield() {
 		return "host " + c.Host + " has " + c.app.rivalText(c.yieldsTo, c.host)
+	}
+	if c.stopsForCordon() {
+		return c.host.cordonWhy()
 	}
 	return ""
 }

@@ -45,12 +45,13 @@ func (p *replacementPlanner) plan(a *appPlan) {
 }
 
 // stillWanted reports whether the reason for a replacement still holds: rebalancing, a drain,
-// an eviction or a user's move.
+// an eviction, a user's move or a cordon.
 func (p *replacementPlanner) stillWanted(c, old *copyPlan) bool {
 	if c.Relief.Balance {
 		return p.view.state.Rebalance().Moves > 0
 	}
-	return old.leavesHere()
+	// A cordon that the mesh has ceased to act on may still leave the old copy of no use.
+	return old.leavesHere() || old.host.obs.Cordon != "" || old.host.obs.Unreachable
 }
 
 // replaced returns the copy that a replacement takes over from. It returns nil if that copy
@@ -96,7 +97,14 @@ func (p *replacementPlanner) dropIfLost(a *appPlan, c *copyPlan) {
 // stop-first moves: the drain was requested, and the replacement has proved itself.
 func (p *replacementPlanner) mayTakeOver(a *appPlan, c, old *copyPlan) bool {
 	held := p.gate.blocks() && old.host.Drain == topology.DrainNone
-	if !c.settled || c.host.obs.Suspect || held || !old.host.fresh && !(a.replace && a.lost(old.host)) {
+	if !c.settled || c.host.obs.Suspect || held {
+		return false
+	}
+	if !c.Relief.Balance && !old.leavesHere() { // only a cordon asks for it
+		if !old.leavesCordon() && !a.lost(old.host) || p.view.lastReachable(old) {
+			return false
+		}
+	} else if !old.host.fresh && !(a.replace && a.lost(old.host)) {
 		return false
 	}
 	return !old.ready || !slices.ContainsFunc(a.copies, func(x *copyPlan) bool {

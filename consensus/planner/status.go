@@ -167,7 +167,10 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 	}
 	if c.known {
 		o := c.obs
-		cs.State, cs.Pid, cs.Restarts, cs.Since = o.State, o.Pid, o.Restarts, o.Since
+		cs.State, cs.Restarts, cs.Since, cs.Crashes = o.State, o.Restarts, o.Since, o.Crashes
+		if c.host.obs.Reports() { // the process of an old report may have ended
+			cs.Pid = o.Pid
+		}
 		cs.OutOfMemory, cs.MemoryLimit = o.OutOfMemory, o.MemoryLimit
 		cs.SlowStart = c.startsSlowly()
 		if o.Version != "" {

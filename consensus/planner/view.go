@@ -28,6 +28,7 @@ type meshView struct {
 	apps    []*appPlan                       // sorted by name
 	orphans map[topology.CopyKey][]*hostPlan // hosts that may still run a copy that is not placed there
 	groups  []*groupPlan                     // by their first members
+	cutOff  []*hostPlan                      // hosts that cannot connect to some others
 	swept   []topology.Orphan                // orphans that their hosts have reported gone
 }
 
@@ -38,6 +39,7 @@ type hostPlan struct {
 	obs        topology.HostObs
 	fresh      bool                                  // alive by gossip, and its reports arrive
 	current    bool                                  // its last report is based on its current assignments
+	cordon     topology.Cordon                       // empty also if the mesh does not act on it
 	copies     int                                   // placed here
 	orphans    int                                   // orphans that may still run here
 	kept       map[topology.CopyKey]*topology.Orphan // those of them that have ports or memory
@@ -180,13 +182,14 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 			o.Boot = "" // Apply would reject a grant, and the whole Place with it
 		}
 		h := &hostPlan{
-			Host: *e, obs: o, fresh: o.Alive && o.Reported && o.ReportAge < topology.MissedReport,
+			Host: *e, obs: o, fresh: o.Alive && o.Reports(),
 			current: o.Reported && o.Slice >= index, perApp: map[string]int{}, ports: map[int]topology.CopyKey{}, published: published,
 		}
 		v.hosts = append(v.hosts, h)
 		v.byName[e.Name] = h
 	}
 	v.numberLabels()
+	v.markCordons()
 	for e := range s.AppEntries() {
 		v.apps = append(v.apps, v.planApp(e))
 	}
@@ -325,14 +328,14 @@ func or(d, otherwise time.Duration) time.Duration {
 	return otherwise
 }
 
-// countOrphans counts an app's orphans on hosts that report.
+// countOrphans counts an app's orphans on hosts that report, and can stop them.
 func (v *meshView) countOrphans(a *appPlan) (n int) {
 	for key, hosts := range v.orphans { // order does not matter
 		if key.App != a.Spec.Name {
 			continue
 		}
 		for _, h := range hosts {
-			if h.fresh {
+			if h.fresh && h.obs.Cordon != topology.CordonDisk {
 				n++
 			}
 		}

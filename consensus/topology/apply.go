@@ -291,6 +291,8 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return ed.secrets.share(*c.ShareSecrets)
 	case c.Boundaries != nil:
 		return ed.settings.setBoundaries(*c.Boundaries)
+	case c.SelfCordon != nil:
+		return ed.settings.setSelfCordon(*c.SelfCordon)
 	case c.ImageRoot != nil:
 		return ed.settings.setImageRoot(*c.ImageRoot)
 	case c.NameImage != nil:

@@ -54,6 +54,8 @@ type HostAssignments struct {
 
 	ImageRootOff bool `json:"image_root_off,omitempty"` // Images.RootOff
 
+	SelfCordonOff bool `json:"self_cordon_off,omitempty"` // see SetSelfCordon
+
 	OneOffs []OneOffOrder `json:"one_offs,omitempty"` // by ID
 
 	Transfers []TransferOrder `json:"transfers,omitempty"` // that the host takes part in, by app
@@ -95,7 +97,7 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 	if s.level >= AccessLevel {
 		out.Level, out.GossipStep = s.level, s.trust.Rotation.Step
 	}
-	out.Leases, out.ImageRootOff = share.leases(), s.images.RootOff
+	out.Leases, out.ImageRootOff, out.SelfCordonOff = share.leases(), s.images.RootOff, s.selfCordonOff
 	for p := range prefixed(s.onHost, host) {
 		app, _ := s.apps.Get([]byte(p.App))
 		as := app.assignment(*p)

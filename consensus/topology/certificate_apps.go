@@ -104,3 +104,20 @@ func (a App) renewalOf(version string) bool {
 		return had
 	}))
 }
+
+// StalePair returns the oldest version of a route's pair that a placed copy of an app has, if the mesh has renewed it since.
+func StalePair(s *State, app, route string) (pair SecretRef, stale bool) {
+	e, declared := s.apps.Get([]byte(app))
+	c, _ := CertificateOf(s, route)
+	if !declared || !OwnSecret(c.Pair.Name) {
+		return pair, false
+	}
+
+	pair = SecretRef{Name: c.Pair.Name, Version: c.Pair.Version}
+	for p := range s.EachPlacementOf(app) {
+		if has, binds := BoundSecret(e.Versions[p.Version], pair.Name); binds && !p.Stopped {
+			pair.Version = min(pair.Version, has)
+		}
+	}
+	return pair, pair.Version != c.Pair.Version
+}

@@ -111,3 +111,25 @@ func TestRestoredAppGetsANewPairForALostOne(t *testing.T) {
 	w.Must(putPair(w.State, "new"))
 	w.expectOn(0, 1, 1)
 }
+
+func TestCopyKeepsAStalePairUntilItIsUpdated(t *testing.T) {
+	w := newPairWorld(t)
+	w.Enrol("h1")
+	place := func() {
+		w.Must(Command{Place: &Place{Put: []Placement{{App: "web", Host: "h1", Version: w.App("web").Version}}}})
+	}
+	place()
+	if pair, stale := StalePair(w.State, "web", certified); stale {
+		t.Errorf("before a renewal: %+v", pair)
+	}
+
+	w.Must(putPair(w.State, "second"))
+	w.expectOn(60, 2, 1, 2)
+	if pair, stale := StalePair(w.State, "web", certified); !stale || pair.Version != 1 {
+		t.Errorf("after a renewal: %+v, %v", pair, stale)
+	}
+	place()
+	if pair, stale := StalePair(w.State, "web", certified); stale {
+		t.Errorf("after the update: %+v", pair)
+	}
+}

@@ -73,6 +73,7 @@ type Command struct {
 	DeleteHostBlock  *DeleteHostBlock  `json:"delete_host_block,omitempty"`
 	GiveSettings     *GiveSettings     `json:"give_settings,omitempty"`
 	Boundaries       *Boundaries       `json:"set_boundaries,omitempty"`
+	SelfCordon       *SetSelfCordon    `json:"set_self_cordon,omitempty"`
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
 	// an accepted one changes nothing and returns the first result. The last MaxRequests keys
@@ -127,6 +128,7 @@ type PutIntents struct {
 	Units   bool `json:"units,omitempty"`   // see intent.Reflex.NamesUnit
 	// Conditions is set if a reflex has a size or failed requests in its condition.
 	Conditions bool `json:"conditions,omitempty"`
+	Cordons    bool `json:"cordons,omitempty"` // see intent.Reflex.Cordons
 
 	// Secrets are the values that travel with the apps, each as in PutSecret.Value.
 	Secrets map[string]SecretValue `json:"secrets,omitempty"`

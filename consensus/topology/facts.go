@@ -9,6 +9,7 @@ const (
 	SettingReflexStage  = "reflex_stage"
 	SettingServiceRange = "service_range"
 	SettingGossipKey    = "gossip_key" // To names a phase and the number of a key, never the key
+	SettingSelfCordon   = "self_cordon"
 	SettingImageRoot    = "image_root"
 	SettingImage        = "image"  // the digest that a name stands for
 	SettingSecret       = "secret" // the current version of a secret

@@ -53,6 +53,8 @@ type RouteStatus struct {
 	Why   string `json:"why,omitempty"`   // why no certificate, or no new one, has come
 	// Failing is when the attempts to get a certificate began to fail, in Unix seconds; 0: none has.
 	Failing int64 `json:"failing,omitempty"`
+	// AppUntil is when an older certificate that the app still has as a secret expires, if that is soon or past.
+	AppUntil int64 `json:"app_until,omitempty"`
 }
 
 // IngressOf returns the settings of the ingress with all defaults, also if none is declared.

@@ -13,6 +13,8 @@ type Job struct {
 	From     int64  `json:"from,omitempty"` // due times up to this one are settled
 	Run      Run    `json:"run,omitzero"`   // the last that began
 	Last     Run    `json:"last,omitzero"`  // the last that ended; it may be the same
+	// Failures counts the runs of one version that have failed in a row, up to Last.
+	Failures int `json:"failures,omitempty"`
 }
 
 // Run is one run of a job: a copy that runs to completion, with retries.
@@ -160,6 +162,9 @@ func (ed *jobEditor) recordRun(a App, r RunRecord) {
 	if r.Outcome != "" {
 		run := &a.Job.Run
 		run.Outcome, run.Why, run.Host, run.Ended = r.Outcome, r.Why, r.Host, r.At
+		if ed.state.level >= RepairLevel {
+			a.Job.Failures = a.Job.failuresAfter(*run)
+		}
 		a.Job.Last = *run
 		if r.Outcome == RunDone {
 			a.Stable = run.Version
@@ -174,6 +179,17 @@ func (ed *jobEditor) recordRun(a App, r RunRecord) {
 	}
 	ed.tx.setApp(a)
 	ed.tx.syncStopped(a)
+}
+
+// failuresAfter returns Failures once another run has ended.
+func (j Job) failuresAfter(run Run) int {
+	switch {
+	case run.Outcome != RunFailed:
+		return 0
+	case run.Version != j.Last.Version:
+		return 1
+	}
+	return j.Failures + 1
 }
 
 // rebase clears the recorded runs and a pending restart when a job changes its kind. For a

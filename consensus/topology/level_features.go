@@ -303,6 +303,9 @@ var features = []Feature{
 	{Level: RepairLevel, Name: "output of a reflex", Fields: []string{"intent.Reflex.Output"}},
 	{Level: RepairLevel, Name: "an action that names a unit", Fields: []string{"topology.PutIntents.Units"}},
 	{Level: RepairLevel, Name: "a size or requests in the condition of a reflex", Fields: []string{"topology.PutIntents.Conditions"}},
+	{Level: RepairLevel, Name: "the action cordon()", Fields: []string{"topology.PutIntents.Cordons"}},
+	{Level: RepairLevel, Name: "the setting self_cordon", Fields: []string{"topology.Command.SelfCordon", "topology.image.SelfCordonOff"}},
+	{Level: RepairLevel, Fields: []string{"topology.Job.Failures"}},
 }
 
 func anyCheck(uses func(intent.Check) bool) func(intent.App) bool {

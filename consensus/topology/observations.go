@@ -77,6 +77,12 @@ type HostObs struct {
 	// copies. Snapshot files omit the field, because the first release could not read them
 	// otherwise.
 	Disk string `json:"-"`
+	// Cordon is the cause for which the host has taken itself out of service.
+	Cordon Cordon `json:"-"`
+	// Unreachable is set while no host that has tried can connect to it. Its cordon follows from that.
+	Unreachable bool `json:"-"`
+	// Misses lists the hosts that it cannot connect to.
+	Misses []MissedHost `json:"-"`
 	// LevelsBehind is Level minus the level of its agent; 0: the agent is of this level, a later
 	// one, or unknown. See UnknownFeature.
 	LevelsBehind uint `json:"-"`
@@ -130,6 +136,18 @@ type HostObs struct {
 	Copies map[CopyKey]CopyObs
 }
 
+// Reports reports whether the host's last report is recent enough to describe it now.
+func (o HostObs) Reports() bool { return o.Reported && o.ReportAge < MissedReport }
+
+// Runs returns a copy as the host has it now. It reports false if the host lacks the copy, or if the
+// host's state is unknown: Copies then holds an old report.
+func (o HostObs) Runs(key CopyKey) (CopyObs, bool) {
+	if c, ok := o.Copies[key]; ok && o.Alive && o.Reports() {
+		return c, true
+	}
+	return CopyObs{}, false
+}
+
 // NoNetwork is a reason why a host cannot give a copy a network of its own.
 type NoNetwork string
 
@@ -169,9 +187,10 @@ type CopyObs struct {
 	Selected Selection `json:"-"`
 
 	// For Status alone.
-	Pid   int
-	Since time.Time
-	Addr  netip.Addr `json:"-"` // of a copy with a network of its own
+	Crashes int `json:"-"` // see CopyStatus
+	Pid     int
+	Since   time.Time
+	Addr    netip.Addr `json:"-"` // of a copy with a network of its own
 	// OutOfMemory and MemoryLimit are those of CopyStatus.
 	OutOfMemory bool  `json:"-"`
 	MemoryLimit int64 `json:"-"`

@@ -39,6 +39,7 @@ func proposedIntents(s *State, put PutIntents) PutIntents {
 	put.Bodies = put.Bodies || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.HasBody)
 	put.Units = put.Units || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.NamesUnit)
 	put.Conditions = put.Conditions || slices.ContainsFunc(put.Intents.Reflexes, hasSizeOrRequests)
+	put.Cordons = put.Cordons || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.Cordons)
 	return put
 }
 

@@ -70,6 +70,7 @@ type image struct {
 	HostBlocks    []HostBlock    `json:"host_blocks,omitempty"`
 	SettingsTurn  string         `json:"settings_turn,omitempty"`
 	Boundaries    Boundaries     `json:"boundaries,omitzero"`
+	SelfCordonOff bool           `json:"self_cordon_off,omitempty"`
 
 	Maintenance Maintenance `json:"maintenance,omitzero"`
 
@@ -130,7 +131,7 @@ func (s *State) image() image {
 		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listed(s.services),
 		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(), Maintenance: s.maintenance,
 		Network: s.network, LastBlock: s.lastBlock, OneOffs: s.oneOffs, Ingress: s.ingress, Certificates: s.certificates.saved(),
-		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), SettingsTurn: s.settingsTurn, Boundaries: s.boundaries,
+		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), SettingsTurn: s.settingsTurn, Boundaries: s.boundaries, SelfCordonOff: s.selfCordonOff,
 		Requests: make(map[string]remembered, s.requests.Len()),
 	}
 	for e := range radix.Values(s.hosts) {
@@ -251,7 +252,7 @@ func (im image) state() (*State, error) {
 		s.targets = insert(s.targets, t.Spec.Name, &t)
 	}
 	s.certificates, s.notifies = loadCertificates(im.Certificates), im.Notifies
-	s.settingsTurn, s.boundaries = im.SettingsTurn, im.Boundaries
+	s.settingsTurn, s.boundaries, s.selfCordonOff = im.SettingsTurn, im.Boundaries, im.SelfCordonOff
 	for _, b := range im.HostBlocks {
 		s.hostBlocks = insert(s.hostBlocks, b.Spec.Name, &b)
 	}

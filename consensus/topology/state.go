@@ -69,6 +69,8 @@ type State struct {
 	settingsTurn string
 	boundaries   Boundaries
 
+	selfCordonOff bool
+
 	keyring keyring
 	secrets Secrets
 	images  Images

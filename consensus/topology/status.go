@@ -74,6 +74,10 @@ type AppStatus struct {
 	Routes []RouteStatus `json:"routes,omitempty"`
 	// Failing is set while most requests to a version fail at an ingress.
 	Failing *Failing `json:"failing,omitempty"`
+	// Served is set if most requests have just succeeded at an ingress. Only the leader knows it.
+	Served bool `json:"-"`
+	// UnreachableFrom lists the hosts that can connect to no ready copy.
+	UnreachableFrom []string `json:"unreachable_from,omitempty"`
 	// Notes name the limits on how the app reaches others, or is reached.
 	Notes []string `json:"notes,omitempty"`
 
@@ -81,6 +85,8 @@ type AppStatus struct {
 	Last    *RunStatus `json:"last,omitempty"`    // how the last run of a job ended
 	Began   time.Time  `json:"began,omitzero"`    // of the run that is under way
 	Skipped int        `json:"skipped,omitempty"` // due runs that it has kept from beginning; the count ends at 1000
+	// FailedRuns counts the last runs of a job that have failed in a row.
+	FailedRuns int `json:"failed_runs,omitempty"`
 
 	Data []CopyData `json:"data,omitempty"` // of the copies, of an app with volumes
 	// Undeclared lists large data outside of volumes, which a move leaves behind.
@@ -236,6 +242,10 @@ type CopyStatus struct {
 	SlowStart bool `json:"slow_start,omitempty"`
 	// Selected lists the ports of ServiceStatus.Selected that lead to the copy.
 	Selected []string `json:"selected,omitempty"`
+	// Crashes counts its recent exits and restarts by a check, if there were several.
+	Crashes int `json:"crashes,omitempty"`
+	// LeftOutBy lists the hosts whose ingress sends it no requests, because it fails and its siblings do not.
+	LeftOutBy []string `json:"left_out_by,omitempty"`
 }
 
 // SetHostAddr records the address of the copy's host.

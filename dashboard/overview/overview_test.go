@@ -159,7 +159,7 @@ warning: Apps a0 and a1 are frozen. No copy is moved, no reflex acts, and copies
 		}, `All 3 apps are well. Any one host may be lost.
 warning: Host h1 cannot write to its disk. disk full: free some room
 warning: Hosts h3 and h4 have a problem with a certificate or a key. the certificate of mesh main ends on 2027-01-01: create a new mesh
-warning: Host h2 has almost no disk space left. The disk below data_dir is more than 95 % full. A host with a full disk gets no new copies. Free some space.`},
+warning: Host h2 has almost no disk space left. The disk below data_dir is more than 95 % full. A host with a full disk gets no new copies. Free some space. To remove the packages of earlier versions: ganglion artifact prune`},
 		"no leader": {func(in *Input) { in.Fault, in.Hosts[1].Status = &Fault{NoLeader: true}, hostFailed }, `The state of the apps is not known.
 critical: No leader answers. Voter h2 is missing. Copies run on and are restarted, but nothing is moved or changed, and singletons stop. A leader needs a majority of the voters. Bring the voters back. This host's own copies: ganglion status --local
 - warning: Host h2 is lost.`},

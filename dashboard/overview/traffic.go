@@ -29,6 +29,9 @@ func TrafficRates(before, now []api.HostUsage, apart time.Duration) map[string]s
 		if out[app] = figure(n/apart.Seconds()) + "/s"; n > 0 {
 			out[app] += ", " + figure(100*float64(sum.Errors())/n) + "% 5xx"
 		}
+		if unanswered := float64(sum.Abandoned + sum.Hanging); unanswered > 0 {
+			out[app] += ", " + figure(100*unanswered/(n+float64(sum.Hanging))) + "% unanswered"
+		}
 		if seconds, ok := sum.Quantile(0.95); ok {
 			out[app] += ", p95 " + figure(1000*seconds) + "ms"
 		}

@@ -26,6 +26,7 @@ type lifeDriver struct {
 	program []string                     // as Host.program
 	fault   func(part string, input any) // as Config.Fault
 	memory  string                       // stands for the tmpfs of files with secrets
+	disk    *disk
 	once    sync.Once
 	gone    chan struct{}
 }
@@ -50,6 +51,9 @@ func (d *lifeDriver) alive(ctx context.Context) error {
 // Start implements workload.Driver.
 func (d *lifeDriver) Start(ctx context.Context, spec workload.Spec, n int) (workload.Handle, error) {
 	if err := d.alive(ctx); err != nil {
+		return nil, err
+	}
+	if err := d.disk.write(ctx.Done()); err != nil {
 		return nil, err
 	}
 	if d.fault != nil {

@@ -31,3 +31,14 @@ func (m *Mesh) Heal() {
 	m.Net.Cut(nil)
 	m.ledger.over(func(t Trouble) bool { return t.What == linkCut })
 }
+
+// SetInbound sets whether other hosts can open connections to this one. Open connections and gossip
+// go on, as behind a stateful firewall.
+func (h *Host) SetInbound(open bool) {
+	h.mesh.Net.setClosed(h.Name, !open)
+	if open {
+		h.mesh.ledger.over(func(t Trouble) bool { return t.A == h.Name && t.What == noInbound })
+	} else {
+		h.mesh.ledger.trouble(h.Name, "", noInbound)
+	}
+}

@@ -48,6 +48,7 @@ type Host struct {
 	token   string   // the file with the token for those seeds; empty: none
 	program []string // replaces the command of each copy, for apps that name real programs
 	boot    int
+	disk    disk
 	kernel  *workloadtest.Host // since the last boot; nil while switched off
 	links   *interfaces        // of that kernel
 	life    *life              // the current or last run of its agent
@@ -117,6 +118,7 @@ func (h *Host) Start() {
 	}
 	l := &life{driver: newLifeDriver(h.kernel, h.CopyDir("")), done: make(chan struct{})}
 	l.driver.program, l.driver.fault, l.driver.memory = h.program, h.mesh.cfg.Fault, filepath.Join(h.dir, "run")
+	l.driver.disk = &h.disk
 	cfg := h.config(l, local)
 	if _, err := os.Stat(filepath.Join(h.dataDir(), "duplicate.json")); err == nil {
 		cfg.Seams.Gossip.Shutdown() //nolint:errcheck // a machine that gave way has no gossip port
@@ -147,7 +149,7 @@ func (h *Host) Start() {
 	}()
 	<-a.Ready()
 	h.Client = h.client()
-	h.mesh.ledger.over(func(t Trouble) bool { return t.A == h.Name && t.B == "" })
+	h.mesh.ledger.over(func(t Trouble) bool { return t.A == h.Name && t.B == "" && t.What != diskFault && t.What != noInbound })
 }
 
 // Worker reports whether the host joins as a worker.
@@ -266,6 +268,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 			Serve:     h.mesh.freshness.serve,
 			Lead:      func(leads bool) { h.mesh.ledger.leads(h.Name, leads) },
 			BootClock: h.bootClock(),
+			Disk:      func() error { return h.disk.write(l.done) },
 			Fault:     h.mesh.cfg.Fault, HostStops: l.stops.Load, AgentStops: l.stays.Load,
 			Interfaces: lifeInterfaces{h.links, l.driver.gone},
 

@@ -221,4 +221,6 @@ const (
 	agentDown = "no agent"
 	hostDown  = "host down"
 	linkCut   = "cut"
+	diskFault = "disk"
+	noInbound = "no inbound connections"
 )

@@ -38,6 +38,7 @@ type Network struct {
 	rng       *rand.Rand
 	cut       func(from, to string) bool
 	power     map[string]power
+	closed    map[string]bool      // hosts that take no new connections from others
 	listeners map[string]*listener // by address
 	links     map[*link]bool
 	stopped   int // messages, and attempts to connect, that a fault held up
@@ -49,7 +50,7 @@ func newNetwork(seed uint64, latency time.Duration) *Network {
 	n := &Network{
 		gossip: gossiptest.NewNetwork(seed), latency: latency,
 		rng:   rand.New(rand.NewPCG(seed, 7)),
-		power: map[string]power{}, listeners: map[string]*listener{}, links: map[*link]bool{},
+		power: map[string]power{}, closed: map[string]bool{}, listeners: map[string]*listener{}, links: map[*link]bool{},
 	}
 	n.gossip.Cut(n.holdUp)
 	return n
@@ -63,6 +64,15 @@ func (n *Network) Cut(f func(from, to string) bool) {
 	n.cut = f
 	n.mu.Unlock()
 	n.lookAgain()
+}
+
+// setClosed sets whether a host drops the new connections of others.
+func (n *Network) setClosed(host string, closed bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if delete(n.closed, host); closed {
+		n.closed[host] = true
+	}
 }
 
 // Stopped returns how many messages and connection attempts faults have blocked. It shows
@@ -224,9 +234,11 @@ func (n *Network) find(from, key string) (*listener, error) {
 	n.mu.Lock()
 	l := n.listeners[key]
 	gone := l == nil || n.power[l.host] == agentOff || n.power[from] == agentOff
+	ip, _, _ := net.SplitHostPort(key)
+	closed := len(n.closed) > 0 && n.closed[hostOf(ip)] && hostOf(ip) != from
 	n.mu.Unlock()
 	switch {
-	case l == nil && n.silent(key):
+	case closed, l == nil && n.silent(key):
 		return nil, nil
 	case gone:
 		return nil, syscall.ECONNREFUSED

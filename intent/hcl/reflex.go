@@ -19,6 +19,7 @@ var positional = map[string][]string{
 	"signal":     {"signal"},
 	"throttle":   {"cpu"},
 	"drain_self": {},
+	"cordon":     {},
 	"evict":      {},
 	"emit":       {"severity"},
 	"webhook":    {},

@@ -18,6 +18,7 @@ const (
 	ReadOnly  = "file system read-only"
 	Broken    = "I/O errors"
 	NoInodes  = "disk out of inodes"
+	Hangs     = "disk hangs" // no error says so: only a caller that waits can know
 )
 
 // Refusal returns in a few words why a file system refused a write, empty if err is of
@@ -36,6 +37,9 @@ func Refusal(err error) string {
 	}
 	return ""
 }
+
+// LacksSpace reports whether a reason of Refusal ends once files are removed.
+func LacksSpace(why string) bool { return why == Full || why == OverQuota || why == NoInodes }
 
 // noRoom reports whether a write failed only for want of blocks or inodes.
 func noRoom(err error) bool {

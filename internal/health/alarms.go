@@ -16,6 +16,8 @@ type Alarm struct {
 	Planned bool // a reboot or an upgrade of a host may be its cause
 	// Under is the key of the alarm of its cause, if it has one.
 	Under string
+	// Witnesses are the hosts whose reports alone show the trouble.
+	Witnesses []string
 }
 
 // Alarms are the troubles for a webhook at one moment.
@@ -24,6 +26,12 @@ type Alarms struct {
 	// Pending holds the keys that are not in List, although their subjects do not work yet. An
 	// earlier alarm with such a key has not ended.
 	Pending map[string]bool
+	// Unproved holds the keys of subjects of which nothing is known, such as a site without requests. An
+	// earlier alarm ends only once its key has been in none of these sets.
+	Unproved map[string]bool
+	// Silent and Starting hold the hosts that would not show a trouble now. The alarms that they have
+	// witnessed do not end. Starting ends by itself.
+	Silent, Starting map[string]bool
 }
 
 // warningKey precedes the key of a warning, so that it is sent again if it becomes critical.
@@ -32,7 +40,8 @@ const warningKey = "warning/"
 // Alarms selects the troubles of at least a level. Each critical one is an alarm, because each ends by
 // itself. A warning that has a cause is only named in the alarm of that cause.
 func (v Verdict) Alarms(level Level) Alarms {
-	out, listed, planned := Alarms{Pending: v.starting()}, map[string]bool{}, v.planned()
+	out, listed, planned := Alarms{Pending: v.starting(), Unproved: v.unproved()}, map[string]bool{}, v.planned()
+	out.Silent, out.Starting = v.unknownHosts()
 	for _, cause := range v.Troubles {
 		under := ""
 		for i, t := range append([]Trouble{v.own(cause)}, cause.Effects...) {
@@ -42,11 +51,11 @@ func (v Verdict) Alarms(level Level) Alarms {
 				out.Pending[key] = out.Pending[key] || young(t, v.now)
 			case t.Level == Critical && !listed[key]:
 				listed[key], out.Pending[warningKey+key] = true, true
-				out.List = append(out.List, Alarm{t, planned[t.App], under})
+				out.List = append(out.List, Alarm{t, planned[t.App], under, v.witnesses(t)})
 			case t.Level == Warning && level == Warning && !listed[warningKey+key]:
 				listed[warningKey+key] = true
-				t.Key, t.Why = warningKey+key, phrase.Sentences(t.Why, warningsOf(cause))
-				out.List = append(out.List, Alarm{t, planned[""], under})
+				t.Key, t.Why = warningKey+key, withEffects(t.Why, warningsOf(cause))
+				out.List = append(out.List, Alarm{t, planned[""], under, v.witnesses(t)})
 			}
 			if i == 0 && listed[t.Key] {
 				under = t.Key
@@ -73,6 +82,15 @@ func warningsOf(cause Trouble) (text string) {
 	return text
 }
 
+// withEffects joins the reason of a trouble and its effects. The note of a host comes last, because it
+// has no full stop and may end with a command.
+func withEffects(why, effects string) string {
+	if strings.HasSuffix(why, ".") {
+		return phrase.Sentences(why, effects)
+	}
+	return phrase.Sentences(effects, why)
+}
+
 // starting returns the keys of the subjects that are on their way without a trouble.
 func (v Verdict) starting() map[string]bool {
 	keys := map[string]bool{}
@@ -91,6 +109,67 @@ func (v Verdict) starting() map[string]bool {
 		keys[Table[rank(NoIngress)].Key] = true
 	}
 	return keys
+}
+
+// unproved returns Alarms.Unproved.
+func (v Verdict) unproved() map[string]bool {
+	keys := map[string]bool{}
+	for _, st := range v.in.Apps {
+		if isRouted(st) && st.Want > 0 && !st.Served {
+			keys[finding{kind: RequestsFail, app: st.App}.trouble(v.now).Key] = true
+		}
+	}
+	return keys
+}
+
+func (v Verdict) unknownHosts() (silent, starting map[string]bool) {
+	silent, starting = map[string]bool{}, map[string]bool{}
+	for _, h := range v.in.Hosts {
+		if !h.Reporting {
+			silent[h.Name] = true
+		} else if h.Starting {
+			starting[h.Name] = true
+		}
+	}
+	return silent, starting
+}
+
+// witnessed reports whether only the reports of hosts show a kind of trouble. The leader itself sees
+// that a host is lost or silent.
+func witnessed(row Row) bool {
+	if row.Note {
+		return row.Kind != HostSilent && row.Kind != HostLeaving
+	}
+	return row.Key == reflexKey || slices.Contains([]Kind{HostCordoned, DataDisk, CopyFails, Crashes, AppUnreachable}, row.Kind)
+}
+
+// HasWitnesses reports whether the alarm of a key has Witnesses.
+func HasWitnesses(key string) bool {
+	group, _, _ := strings.Cut(strings.TrimPrefix(key, warningKey), "/")
+	return slices.ContainsFunc(Table, func(row Row) bool {
+		return witnessed(row) && (group == string(row.Kind) || strings.HasPrefix(row.Key, group+"/"))
+	})
+}
+
+func (v Verdict) witnesses(t Trouble) []string {
+	if !witnessed(Table[rank(t.Kind)]) {
+		return nil
+	}
+	if len(t.Hosts) > 0 {
+		return t.Hosts
+	}
+	return witnessesOfApp(v.in.Apps[slices.IndexFunc(v.in.Apps, func(st topology.AppStatus) bool { return st.App == t.App })], t)
+}
+
+func witnessesOfApp(st topology.AppStatus, t Trouble) []string {
+	i := slices.IndexFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == t.Copy })
+	switch {
+	case t.Kind == AppUnreachable:
+		return st.UnreachableFrom
+	case t.Kind == CopyFails:
+		return st.Copies[i].LeftOutBy
+	}
+	return []string{st.Copies[i].Host}
 }
 
 // planned returns the apps that a reboot or an upgrade may take down, and "" for the mesh.

@@ -136,7 +136,7 @@ func (f finder) shortApp(st topology.AppStatus) finding {
 		t.kind = JobHangs
 		return t
 	case IsJob(st):
-		t.kind = JobFails
+		t.kind, t.suspects = JobFails, append(t.suspects, subject{app: st.App})
 	case copiesLevel(st) == Critical:
 		t.kind = AppDown
 	case st.Ready < st.Want:
@@ -179,6 +179,41 @@ func (f finder) unselected(st topology.AppStatus) []finding {
 			t.suspects = append(t.suspects, hostSubjects(c.Host, c.WaitsFor)...)
 		}
 	}
+	return []finding{f.explain(st, t)}
+}
+
+// crashes finds the copies of a version in service that crash again and again. A version that fails in an
+// update has a trouble of its own.
+func (f finder) crashes(st topology.AppStatus) []finding {
+	if IsJob(st) || st.State != topology.AppSteady && st.State != topology.AppDegraded {
+		return nil
+	}
+
+	t := finding{kind: Crashes, app: st.App, suspects: []subject{{app: st.App}}}
+	for _, c := range st.Copies {
+		if c.Crashes == 0 || c.State == topology.CopyStopped || c.State == topology.CopyLost {
+			continue
+		}
+		if t.names = append(t.names, c.ID); t.copy == "" {
+			t.copy, t.remedy = c.ID, exitRemedy(st.App, c)
+			t.why = fmt.Sprintf("%s on %s was restarted at least %d times within 20 minutes.", c.ID, c.Host, c.Crashes)
+		}
+	}
+	if t.copy == "" {
+		return nil
+	}
+	return []finding{t}
+}
+
+// keepsFailingFrom is the number of failed runs in a row from which a job is critical. Each has had its retries.
+const keepsFailingFrom = 2
+
+// failingJob finds a scheduled job whose last runs have all failed.
+func (f finder) failingJob(st topology.AppStatus) []finding {
+	if st.Kind != intent.KindSchedule || st.FailedRuns < keepsFailingFrom || st.Last == nil {
+		return nil
+	}
+	t := finding{kind: JobKeepsFailing, app: st.App, detail: fmt.Sprint(st.FailedRuns), why: phrase.Sentence(st.Last.Why), suspects: hostSubjects(st.Last.Host)}
 	return []finding{f.explain(st, t)}
 }
 

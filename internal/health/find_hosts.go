@@ -1,9 +1,7 @@
 package health
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -20,9 +18,12 @@ func (f finder) hostsWith(match func(api.Host) bool) (names []string) {
 	return names
 }
 
-// isLost reports whether a host has failed, and is not carrying out a reboot or an upgrade.
+// isAway reports whether both gossip and the reports of a host have ended.
+func isAway(h api.Host) bool { return h.Status == hostFailed && !h.Reporting }
+
+// isLost reports whether a host is away, and is not carrying out a reboot or an upgrade.
 func isLost(h api.Host) bool {
-	return h.Status == hostFailed && (h.Maintenance == nil || !h.Maintenance.Active() || h.Maintenance.Phase != topology.HostOrdered)
+	return isAway(h) && (h.Maintenance == nil || !h.Maintenance.Active() || h.Maintenance.Phase != topology.HostOrdered)
 }
 
 // lostHosts finds each lost host with the copies that wait for it. Many lost hosts are one trouble.
@@ -77,13 +78,17 @@ func notesOf(h api.Host) []api.Note {
 
 // hostNotes finds the notes of hosts that are not lost, each note once.
 func (f finder) hostNotes() (out []finding) {
+	var notes []api.Note // in the order of their hosts: a host lists its widest fault first
 	byNote, up := map[api.Note][]string{}, 0
 	for _, h := range f.in.Hosts {
 		if h.Status == hostAlive && !h.Worker {
 			up++
 		}
-		if h.Status != hostFailed {
+		if !isAway(h) {
 			for _, n := range notesOf(h) {
+				if byNote[n] == nil {
+					notes = append(notes, n)
+				}
 				byNote[n] = append(byNote[n], h.Name)
 			}
 		}
@@ -94,7 +99,7 @@ func (f finder) hostNotes() (out []finding) {
 			unbound[n.App] += len(hosts)
 		}
 	}
-	for _, n := range slices.SortedFunc(maps.Keys(byNote), func(a, b api.Note) int { return cmp.Or(cmp.Compare(a.Text, b.Text), cmp.Compare(a.Kind, b.Kind)) }) {
+	for _, n := range notes {
 		t := finding{kind: n.Kind, hosts: byNote[n], app: n.App, why: n.Text, remedy: &remedy{}} // the text may end with a command
 		if n.Kind == HostSilent {
 			t.why, t.remedy = phrase.Sentence(n.Text), nil

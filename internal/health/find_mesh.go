@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -13,7 +14,7 @@ import (
 // voters finds missing voters, or the loss of the leader.
 func (f finder) voters() []finding {
 	voters := f.in.Mesh.Voters
-	alive := f.hostsWith(func(h api.Host) bool { return h.Status == hostAlive })
+	alive := f.hostsWith(func(h api.Host) bool { return h.Status == hostAlive && !hasBrokenDisk(h) })
 	missing := slices.DeleteFunc(slices.Clone(voters), func(name string) bool { return slices.Contains(alive, name) })
 	slices.SortFunc(missing, phrase.CompareNames)
 	absent := finding{kind: VoterMissing, names: missing, suspects: hostSubjects(missing...)}
@@ -73,6 +74,14 @@ func (f finder) notifies() (out []finding) {
 		if n.Failure != "" {
 			out = append(out, t)
 		}
+	}
+	return out
+}
+
+// tokens finds the tokens of operators that expire soon.
+func (f finder) tokens() (out []finding) {
+	for _, t := range f.in.Mesh.ExpiringTokens {
+		out = append(out, finding{kind: TokenExpires, names: []string{t.Operator}, detail: "on " + t.Expires.Format(time.DateOnly), why: "It is in use, and its commands will fail."})
 	}
 	return out
 }

@@ -32,7 +32,7 @@ func OfReflexes(hosts []api.Host, now time.Time) (troubles []Trouble) {
 func (f finder) reflexes() (out []finding) {
 	byRule, up := map[string][]hostReflex{}, 0
 	for _, h := range f.in.Hosts {
-		if h.Status == hostFailed {
+		if isAway(h) {
 			continue
 		}
 		up++

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -78,6 +79,44 @@ func (f finder) requests(st topology.AppStatus) []finding {
 		t.remedy = advise("Read its output. If the last release is the cause:", "rollback", st.App)
 	}
 	return []finding{f.explain(st, t)}
+}
+
+// outliers finds the copies of an app that an ingress leaves out.
+func (f finder) outliers(st topology.AppStatus) []finding {
+	t := finding{kind: CopyFails, app: st.App}
+	for _, c := range st.Copies {
+		if len(c.LeftOutBy) == 0 {
+			continue
+		}
+		t.names, t.suspects = append(t.names, c.ID), append(t.suspects, subject{host: c.Host})
+		if t.copy == "" {
+			t.copy = c.ID
+			t.why = "At the ingress of " + phrase.List(c.LeftOutBy) + ", " + c.ID + " on " + c.Host + " has answered 5xx or nothing, and other copies work."
+		}
+	}
+	if t.copy == "" {
+		return nil
+	}
+	return []finding{t}
+}
+
+// oldCertificates finds the certificates that an app has as secrets, and that expire before a renewal has reached it.
+func (f finder) oldCertificates(st topology.AppStatus) []finding {
+	t, first := finding{kind: AppCertificate, app: st.App, detail: "expires soon"}, int64(0)
+	for _, r := range st.Routes {
+		if r.AppUntil != 0 && !slices.Contains(t.names, r.Name) {
+			t.names, first = append(t.names, r.Name), min(cmp.Or(first, r.AppUntil), r.AppUntil)
+		}
+	}
+	if first == 0 {
+		return nil
+	}
+
+	if first <= f.now.Unix() {
+		t.detail = "has expired"
+	}
+	t.why = "The ingress has a new one. That of the app is valid until " + time.Unix(first, 0).UTC().Format(time.DateTime) + " UTC."
+	return []finding{t}
 }
 
 // endsSoon is the remaining life from which a certificate that is not renewed is critical.

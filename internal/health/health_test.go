@@ -65,7 +65,7 @@ func TestRowsAreWhole(t *testing.T) {
 // withoutH1 is a mesh whose host h1 is off. It ran a copy of web, and the only one of db, which api needs.
 func withoutH1() Input {
 	in := healthtest.Well()
-	in.Hosts[0].Status = "failed"
+	in.Hosts[0].Status, in.Hosts[0].Reporting = "failed", false
 	healthtest.Fail(&in.Apps[0], 0, topology.CopyLost)
 	data := in.Apps[0].Data[0]
 	data.Mirror.Late, data.Backup.Late = true, true
@@ -155,7 +155,7 @@ func TestPortWithoutASelectedCopy(t *testing.T) {
 			healthtest.Fail(st, 1, topology.CopyBackoff)
 		}, "critical app-down; app/web"},
 		{func(in *Input, st *topology.AppStatus) {
-			in.Hosts[0].Status = "failed"
+			in.Hosts[0].Status, in.Hosts[0].Reporting = "failed", false
 			healthtest.Fail(st, 0, topology.CopyLost)
 		}, "critical host-lost, critical none-selected, warning voter-missing, warning app-short; warning/host-lost/h1 none-selected/web"},
 	} {
@@ -164,4 +164,24 @@ func TestPortWithoutASelectedCopy(t *testing.T) {
 		c.change(&in, &in.Apps[0])
 		expect(t, outline(in)+"; "+keys(in, Warning), c.want)
 	}
+}
+
+func TestFullDiskUnderAVolumeIsOneCriticalTrouble(t *testing.T) {
+	in := healthtest.Well()
+	h := &in.Hosts[0]
+	h.Disk, h.DiskFull, h.Cordon = "disk full", true, &api.Cordon{Cause: topology.CordonDiskFull}
+	h.Notes = []api.Note{{Kind: HostDisk, Text: "disk full"}}
+	expect(t, outline(in), "critical host-disk, critical data-disk, warning host-cordoned")
+}
+
+func TestHostThatOnlyGossipMissesIsNotLost(t *testing.T) {
+	in := healthtest.Well()
+	in.Hosts[2].Status, in.Hosts[2].Notes = "failed", []api.Note{{Kind: HostNetwork, Text: "gossip does not reach it"}}
+	expect(t, keys(in, Warning), "warning/host-network/h3")
+}
+
+func TestFirstNoteOfAHostNamesItsTrouble(t *testing.T) {
+	in := healthtest.Well()
+	in.Hosts[2].Notes = []api.Note{{Kind: HostNetwork, Text: "h3 cannot be reached"}, {Kind: HostNetwork, Text: "UDP port 7949 is closed"}}
+	expect(t, Find(in, now).Alarms(Warning).List[0].Why, "h3 cannot be reached")
 }

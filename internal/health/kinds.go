@@ -13,6 +13,7 @@ const (
 	Maintenance        Kind = "maintenance"
 	MaintenanceStopped Kind = "maintenance-stopped"
 	NotifyFails        Kind = "notify-fails"
+	TokenExpires       Kind = "token-expires"
 	LiveHeld           Kind = "live-held"
 	LivePaused         Kind = "live-paused"
 
@@ -30,23 +31,28 @@ const (
 	HostOverloaded  Kind = "host-overloaded"
 	HostLeaving     Kind = "host-leaving"
 	HostFault       Kind = "host-fault"
+	HostCordoned    Kind = "host-cordoned"
 	PowerCut        Kind = "power-cut"
 
-	AppDown      Kind = "app-down"
-	NoneSelected Kind = "none-selected"
-	AppShort     Kind = "app-short"
-	AppAstray    Kind = "app-not-as-declared"
-	VersionHeld  Kind = "version-held"
-	VersionWaits Kind = "version-waits"
-	SlowStart    Kind = "slow-start"
-	RollingBack  Kind = "rolling-back"
-	RolledBack   Kind = "rolled-back"
-	JobFails     Kind = "job-fails"
-	JobHangs     Kind = "job-hangs"
-	NeedsStopped Kind = "needs-stopped"
-	Restarted    Kind = "restarted"
-	OneHost      Kind = "one-host"
-	Connections  Kind = "connections"
+	AppDown         Kind = "app-down"
+	AppUnreachable  Kind = "app-unreachable"
+	CopyFails       Kind = "copy-fails"
+	Crashes         Kind = "crashes"
+	JobKeepsFailing Kind = "job-keeps-failing"
+	NoneSelected    Kind = "none-selected"
+	AppShort        Kind = "app-short"
+	AppAstray       Kind = "app-not-as-declared"
+	VersionHeld     Kind = "version-held"
+	VersionWaits    Kind = "version-waits"
+	SlowStart       Kind = "slow-start"
+	RollingBack     Kind = "rolling-back"
+	RolledBack      Kind = "rolled-back"
+	JobFails        Kind = "job-fails"
+	JobHangs        Kind = "job-hangs"
+	NeedsStopped    Kind = "needs-stopped"
+	Restarted       Kind = "restarted"
+	OneHost         Kind = "one-host"
+	Connections     Kind = "connections"
 
 	NoIngress          Kind = "no-ingress"
 	AddressUnheld      Kind = "address-unheld"
@@ -55,7 +61,9 @@ const (
 	NoCertificate      Kind = "no-certificate"
 	CertificateEnds    Kind = "certificate-ends"
 	CertificateRenewal Kind = "certificate-renewal"
+	AppCertificate     Kind = "app-certificate"
 
+	DataDisk       Kind = "data-disk"
 	MirrorLate     Kind = "mirror-late"
 	MirrorShort    Kind = "mirror-short"
 	MirrorPause    Kind = "mirror-pause"
@@ -103,7 +111,7 @@ const (
 	appKey         = "app/{app}"
 	certificateKey = "certificate/{app}"
 	reflexKey      = "reflex/{RULE}"
-	seeHistory     = "See what it has done:"
+	seeHistory     = "See its actions:"
 	aboutHosts     = "{Host|Hosts} {names} "
 	seeWhy         = "See what led to it:"
 	mendVersion    = "Mend it and apply it again. Its output:"
@@ -112,7 +120,7 @@ const (
 
 var (
 	hostAway  = []Kind{HostLost, Maintenance}
-	hostFails = []Kind{HostLost, Maintenance, HostSilent, HostDisk}
+	hostFails = []Kind{HostLost, Maintenance, HostSilent, HostDisk, HostCordoned}
 	appFails  = append([]Kind{AppDown, JobFails}, hostFails...)
 )
 
@@ -144,11 +152,11 @@ var Table = []Row{
 		Advice: "Bring it back. If it is gone for good:", Command: "remove {name} --force",
 	},
 	{
-		Kind: VoterMissing, Level: Warning, Causes: []Kind{HostLost, Maintenance, HostSilent}, Text: "{Voter|Voters} {names} {is|are} missing.",
+		Kind: VoterMissing, Level: Warning, Causes: []Kind{HostLost, Maintenance, HostSilent, HostCordoned, HostNetwork}, Text: "{Voter|Voters} {names} {is|are} missing.",
 		Advice: "Bring the host back, or join another. The voters:", Command: "peers",
 	},
 
-	{Kind: HostSilent, Level: Warning, Note: true, Causes: []Kind{Maintenance, HostNetwork}, Text: aboutHosts + "{does|do} not report.", Advice: seeWhy, Command: "why {name}"},
+	{Kind: HostSilent, Level: Warning, Note: true, Causes: []Kind{Maintenance, HostNetwork, HostDisk, HostCordoned}, Text: aboutHosts + "{does|do} not report.", Advice: seeWhy, Command: "why {name}"},
 	{Kind: HostDisk, Level: Warning, Note: true, Text: aboutHosts + "cannot write to {its disk|their disks}."},
 	{Kind: HostIdentity, Level: Warning, Note: true, Text: aboutHosts + "{shares its|share their} identity with another machine."},
 	{Kind: HostCertificate, Level: Warning, Note: true, Text: aboutHosts + "{has|have} a problem with a certificate or a key."},
@@ -156,11 +164,15 @@ var Table = []Row{
 	{Kind: HostNetwork, Level: Warning, Note: true, Text: aboutHosts + "{has|have} a network problem."},
 	{Kind: HostIngress, Level: Warning, Note: true, Text: aboutHosts + "{has|have} a problem with the ingress."},
 	{Kind: HostPort, Level: Warning, Note: true, Text: aboutHosts + "cannot publish a port."},
-	{Kind: HostEvents, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: aboutHosts + "cannot store or send all events."},
+	{Kind: HostEvents, Level: Warning, Note: true, Causes: []Kind{HostDisk, HostNetwork}, Text: aboutHosts + "cannot store or send all events."},
 	{Kind: HostOverloaded, Level: Warning, Note: true, Text: aboutHosts + "{is|are} overloaded."},
 	{Kind: HostLeaving, Level: Notice, Note: true, Text: aboutHosts + "{is|are} being removed."},
 	{Kind: HostFault, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: aboutHosts + "{does|do} not work as {it|they} should."},
-	{Kind: HostDiskLow, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: aboutHosts + "{has|have} almost no disk space left.", Advice: "Free some space."},
+	{Kind: HostDiskLow, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: aboutHosts + "{has|have} almost no disk space left.", Advice: "Free some space. To remove the packages of earlier versions:", Command: "artifact prune"},
+	{
+		Kind: HostCordoned, Level: Warning, Causes: []Kind{HostDisk, HostNetwork}, Text: "Host {name} is cordoned: {CAUSE}.",
+		Advice: "It returns by itself once the cause has ended.",
+	},
 	{Kind: PowerCut, Level: Notice, Text: aboutHosts + "booted in the last 5 minutes.", Advice: "See the events:", Command: "why {name}"},
 
 	{Kind: LiveHeld, Level: Warning, Text: "Live program {name} is held.", Advice: "The mesh keeps its last good output. See its decisions:", Command: "live show {name}"},
@@ -177,8 +189,16 @@ var Table = []Row{
 		Kind: NotifyFails, Level: Warning, Text: "Notify {name} cannot send {N troubles}.",
 		Advice: "Mend the cause. The leader tries again by itself. Send a test message:", Command: "notify test {name}",
 	},
+	{
+		Kind: TokenExpires, Level: Warning, Text: "The token of {name} expires {SOON}.",
+		Advice: "Create another token of that name, and give it to its user. The rights of this one:", Command: "token list",
+	},
 
 	{Kind: AppDown, Level: Critical, Key: appKey, Causes: appFails, Text: "App {app} is down: no copy is ready.", Advice: seeWhy, Command: "why {app}"},
+	{
+		Kind: AppUnreachable, Level: Critical, Causes: []Kind{HostCordoned, HostNetwork}, Text: "No copy of {app} can be reached from {names}.",
+		Advice: "Repair the network between the hosts. The broken paths:", Command: "hosts",
+	},
 	{
 		Kind: NoneSelected, Level: Critical, Delay: switchover, Causes: appFails, Text: "No copy of {app} is selected for {port|ports} {names}.",
 		Advice: "See why no copy takes the role:", Command: "logs {app}",
@@ -196,7 +216,8 @@ var Table = []Row{
 	},
 	{Kind: AppShort, Level: Warning, Key: appKey, Causes: appFails, Text: "App {app} is below its count: {N of M copies are ready}.", Advice: seeWhy, Command: "why {app}"},
 	{Kind: AppAstray, Level: Warning, Key: appKey, Causes: appFails, Text: "App {app} is not as declared.", Advice: seeWhy, Command: "why {app}"},
-	{Kind: JobFails, Level: Warning, Key: appKey, Causes: appFails, Text: "Job {app} failed or cannot run.", Advice: seeWhy, Command: "why {app}"},
+	{Kind: JobKeepsFailing, Level: Critical, Causes: append([]Kind{AppDown}, hostFails...), Text: "Job {app} has failed {N} times in a row.", Advice: "Read its output:", Command: "logs {app}"},
+	{Kind: JobFails, Level: Warning, Key: appKey, Causes: append([]Kind{JobKeepsFailing}, appFails...), Text: "Job {app} failed or cannot run.", Advice: seeWhy, Command: "why {app}"},
 	{
 		Kind: JobHangs, Level: Warning, Key: appKey, Text: "Job {app} hangs, or runs longer than its schedule allows.",
 		Advice: "End this run and begin another:", Command: "restart {app} --detach",
@@ -206,6 +227,11 @@ var Table = []Row{
 		Kind: RequestsFail, Level: Critical, Delay: time.Minute, Causes: []Kind{AppDown}, Text: "Most requests to {app} fail.",
 		Advice: "Read its output:", Command: "logs {app}",
 	},
+	{
+		Kind: CopyFails, Level: Warning, Causes: hostFails, Text: "{names} {fails its|fail their} requests, and the ingress leaves {it|them} out.",
+		Advice: "The ingress tries again by itself. Read the output:", Command: "logs {copy}",
+	},
+	{Kind: Crashes, Level: Warning, Causes: []Kind{AppDown, AppShort}, Text: "{names} {keeps|keep} crashing.", Advice: "Read its output:", Command: "logs {copy}"},
 	{Kind: PortUnbound, Level: Critical, Text: "No host can publish a port of {app}."},
 	{
 		Kind: NoCertificate, Level: Critical, Delay: time.Minute, Key: certificateKey, Causes: []Kind{NoIngress},
@@ -219,7 +245,15 @@ var Table = []Row{
 		Kind: CertificateRenewal, Level: Warning, Key: certificateKey, Causes: []Kind{NoIngress},
 		Text: "{names} {needs|need} a new certificate.", Advice: renew, Command: "certificate renew {NAME}",
 	},
+	{
+		Kind: AppCertificate, Level: Critical, Text: "App {app} has an old certificate of {names}, which {has expired}.",
+		Advice: "The rollout of the new one has failed, or waits. See why:", Command: "why {app}",
+	},
 
+	{
+		Kind: DataDisk, Level: Critical, Causes: []Kind{HostDisk}, Text: "{names} cannot write {its|their} data.",
+		Advice: "Repair the disk. If it is beyond repair, turn the host off; status then names the ways to start from a mirror or a backup.",
+	},
 	{
 		Kind: MirrorLate, Level: Critical, Delay: keepsFailing, Causes: hostFails, Text: "The {mirror|mirrors} of {names} {is|are} late.",
 		Advice: "Mend the cause; the mirror then catches up by itself. Its state:", Command: "volume list {app}",

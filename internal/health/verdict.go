@@ -68,13 +68,14 @@ func (f finder) findings() []finding {
 	if fault := f.in.Fault; fault != nil && !fault.NoLeader {
 		return []finding{{kind: AgentSilent, why: phrase.Sentence(fault.Error)}}
 	}
-	all := slices.Concat(f.maintenance(), f.lostHosts(), f.voters(), f.hostNotes(), f.lowDisks(), f.powerCuts(), f.reflexes())
+	all := slices.Concat(f.maintenance(), f.lostHosts(), f.voters(), f.hostNotes(), f.cordons(), f.lowDisks(), f.powerCuts(), f.reflexes())
 	if f.in.Fault != nil {
 		return all
 	}
-	all = slices.Concat(all, f.noIngress(), f.unheldAddresses(), f.holds(), f.livePrograms(), f.chores(), f.notifies(), f.connections())
+	all = slices.Concat(all, f.noIngress(), f.unheldAddresses(), f.holds(), f.livePrograms(), f.chores(), f.notifies(), f.tokens(), f.connections())
 	for _, st := range f.in.Apps {
 		all = append(all, slices.Concat(f.copies(st), f.unselected(st), f.requests(st), f.certificates(st), f.lateData(st), f.notices(st))...)
+		all = append(all, slices.Concat(f.unreached(st), f.outliers(st), f.crashes(st), f.failingJob(st), f.oldCertificates(st), f.dataDisks(st))...)
 	}
 	return all
 }

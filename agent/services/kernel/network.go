@@ -128,6 +128,7 @@ func (r *ruleset) addIsolation() {
 		slices.Concat(ctState(expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), accept()),
 		slices.Concat(ourLink(expr.MetaKeyIIFNAME, expr.CmpOpNeq), accept()),
 		slices.Concat(ctState(expr.CtStateBitINVALID), drop()), // it would stay untranslated, and get a reset
+		r.answerProbes(),
 		slices.Concat(link(expr.MetaKeyIIFNAME, expr.CmpOpEq, netns.MeshLink), accept()),
 		slices.Concat(toPort(unix.IPPROTO_UDP, uint16(r.network.port)), drop()), // a copy must not write into the link
 		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.prefix), goTo("isolate")),

@@ -118,7 +118,7 @@ func (r *ruleset) addBase(self netip.Addr) {
 			&expr.Cmp{Op: expr.CmpOpNeq, Register: reg, Data: word(unix.RTN_LOCAL)},
 			&expr.Masq{},
 		}))...)
-	r.base("clamp-postrouting", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, priorityRefuse, r.clampSegments())
+	r.base("clamp-postrouting", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, priorityRefuse, r.clampSegments(), r.noteUnanswered())
 	r.base("prompt-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, priorityUntracked, r.untrackPrompts())
 	// A copy would answer a container of its own host from the bridge's address, which UDP drops.
 	r.base("masquerade-input", nftables.ChainTypeNAT, nftables.ChainHookInput, prioritySource, slices.Concat(

@@ -26,7 +26,7 @@ const App = memo(({ app, go }) => html`
     <td class="number" data-name="CPU">${cpu(app.cpu)}</td>
     <td class="number" data-name="memory">${bytes(app.memory)}</td>
     <td class="mono address"><${Address} address=${app.address} />
-      ${app.traffic && html`<small class="traffic" title="Recent requests through the ingress: their rate, the share with status 5xx, and the time within which 95 % were answered">${app.traffic}</small>`}</td>
+      ${app.traffic && html`<small class="traffic" title="Recent requests through the ingress: their rate, the shares with status 5xx and without an answer, and the time within which 95 % were answered">${app.traffic}</small>`}</td>
   </tr>`);
 
 // byProject splits apps, which come sorted by project, into one list for each.

@@ -31,6 +31,8 @@ var phrases = map[string]string{
 	"host.paused":         "Host ${it} did not run for ${gap_ms}",
 	"host.disk_blocked":   "The disk of host ${it} takes no writes",
 	"host.disk_recovered": "The disk of host ${it} takes writes again",
+	"host.cordoned":       "Host ${it} has taken itself out of service (${cause})",
+	"host.uncordoned":     "Host ${it} is in service again",
 	"app.placed":          "${it} was placed on ${host}",
 	"app.unplaced":        "${it} has no host",
 	"app.started":         "${it} started on ${here} with version ${version}, pid ${pid}",

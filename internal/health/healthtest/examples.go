@@ -21,7 +21,7 @@ func Well() health.Input {
 	}
 	in := health.Input{Mesh: api.Mesh{Name: "main", Voters: []string{"h1", "h2", "h3"}}}
 	for _, name := range in.Mesh.Voters {
-		in.Hosts = append(in.Hosts, api.Host{Name: name, Status: "alive", Ingress: &api.IngressReport{Ready: true}})
+		in.Hosts = append(in.Hosts, api.Host{Name: name, Status: "alive", Reporting: true, Ingress: &api.IngressReport{Ready: true}})
 	}
 	for i, id := range []string{"web/0", "web/1"} {
 		host := in.Hosts[i].Name
@@ -88,13 +88,19 @@ func breakMesh(in *health.Input, kind health.Kind, now time.Time) {
 	case health.NoLeader:
 		in.Fault = &health.Fault{NoLeader: true}
 	case health.GateShut:
-		m.Held, m.GateShut, h.Status = "a reason", true, "failed"
+		m.Held, m.GateShut, h.Status, h.Reporting = "a reason", true, "failed", false
 	case health.MovesHeld:
 		m.Held, m.GateShut = "a reason", true
 	case health.Frozen:
 		m.Frozen = &api.Frozen{}
 	case health.VoterMissing, health.HostLost:
-		h.Status = "failed"
+		h.Status, h.Reporting = "failed", false
+	case health.HostCordoned:
+		h.Cordon = &api.Cordon{Cause: topology.CordonRule, Why: "battery"}
+	case health.DataDisk:
+		in.Hosts[0].Disk, in.Hosts[0].DiskFull = "disk full", true
+	case health.TokenExpires:
+		m.ExpiringTokens = []api.ExpiringToken{{Operator: "ci", Expires: now.Add(72 * time.Hour)}}
 	case health.Maintenance:
 		h.Maintenance = &topology.MaintenanceStatus{ID: 1, Step: topology.StepReboot, Host: h.Name}
 	case health.MaintenanceStopped:
@@ -130,6 +136,16 @@ func breakApp(in *health.Input, web *topology.AppStatus, kind health.Kind, now t
 		fallthrough
 	case health.AppShort:
 		Fail(web, 0, topology.CopyBackoff)
+	case health.AppUnreachable:
+		web.UnreachableFrom = []string{"h3"}
+	case health.CopyFails:
+		web.Copies[0].LeftOutBy = []string{"h1", "h3"}
+	case health.Crashes:
+		web.Copies[0].Crashes = 4
+	case health.JobKeepsFailing:
+		web.Kind, web.FailedRuns, web.Last = intent.KindSchedule, 3, &topology.RunStatus{Outcome: topology.RunFailed, Why: "exit 1"}
+	case health.AppCertificate:
+		route.AppUntil = since.Unix()
 	case health.NoneSelected:
 		web.Service = &topology.ServiceStatus{Selected: []string{"primary"}, UnselectedSince: since}
 	case health.AppAstray:

@@ -210,6 +210,9 @@ func meshCommand(c *cli) *cobra.Command {
 		if m.ImageRoot == "off" {
 			fmt.Fprintln(c.out, "No copy of an image has the rights of root (image_root=off).")
 		}
+		if m.SelfCordon == "off" {
+			fmt.Fprintln(c.out, "No host takes itself out of service (self_cordon=off).")
+		}
 		if m.Workers == topology.BoundaryOptIn {
 			fmt.Fprintln(c.out, "Workers get only apps that allow it (workers=opt-in).")
 		}
@@ -278,6 +281,9 @@ func hostTable(hosts []api.Host, wide bool) *table {
 }
 
 func drainWord(h api.Host) string {
+	if h.Cordon != nil && (h.Drain == "" || h.Drain == topology.DrainNone) {
+		return "cordoned"
+	}
 	if h.Drain == "" {
 		return "none"
 	}

@@ -37,6 +37,9 @@ service_range=NET  the IPv4 network of the apps' service addresses, from /16 to 
 image_root=off     no copy of an image runs as root, gains privileges by a setuid
                    program, or gets capabilities or devices. on is the default.
 
+self_cordon=off    no host takes itself out of service, whatever its disk, other
+                   hosts or a reflex say. on is the default.
+
 workers=opt-in     a worker gets only apps that allow it. any is the default.
 
 confined_reach=own a confined token adds no reference or after to an app of
@@ -80,7 +83,7 @@ link_mtu=1420      the highest MTU of the link, from 576. A host takes at most t
 		if set.ImageRoot != "" {
 			fmt.Fprintln(c.out, "image_root="+set.ImageRoot)
 		}
-		if set.Network() != (topology.NetworkSettings{}) || set.Boundaries != (topology.Boundaries{}) {
+		if set.SelfCordon != "" || set.Network() != (topology.NetworkSettings{}) || set.Boundaries != (topology.Boundaries{}) {
 			fmt.Fprintln(c.out, args[0])
 		}
 		if set.Link == topology.LinkVXLAN {
@@ -111,6 +114,9 @@ func meshSetting(arg string) (req api.MeshSettings, err error) {
 	case "image_root":
 		_, err = topology.ParseImageRoot(value)
 		req.ImageRoot = value
+	case "self_cordon":
+		_, err = topology.ParseSelfCordon(value)
+		req.SelfCordon = value
 	case "workers":
 		req.Workers = topology.Boundary(value)
 	case "confined_reach":
@@ -124,7 +130,7 @@ func meshSetting(arg string) (req api.MeshSettings, err error) {
 	case "link_mtu":
 		req.LinkMTU, _ = strconv.Atoi(value)
 	default:
-		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, reflex_stage, service_range, image_root, workers, confined_reach, copy_range, link, link_port and link_mtu", arg, key)
+		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, reflex_stage, service_range, image_root, self_cordon, workers, confined_reach, copy_range, link, link_port and link_mtu", arg, key)
 	}
 	if err = cmp.Or(err, req.Network().Check(), topology.CheckBoundaries(req.Boundaries)); err == nil && req == (api.MeshSettings{}) {
 		err = fmt.Errorf("set %s to %q: it takes no such value; see ganglion mesh set --help", key, value)

@@ -1,0 +1,31 @@
+package agent
+
+import (
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/cordon"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+)
+
+func (m *member) newCordon() *cordon.Keeper {
+	return cordon.New(cordon.Config{
+		Limits: func() (cordon.Limits, <-chan struct{}) {
+			changed := m.freeze.Changed()
+			return cordon.Limits{Off: m.assignments.Current().SelfCordonOff, Frozen: m.freeze.View().Whole()}, changed
+		},
+		Changed: func(c api.Cordon) {
+			m.tags.Set(mesh.TagCordon, string(c.Cause))
+			notify.Send(m.reportNow)
+			m.log.Info("the cordon of this host has changed", "cause", c.Cause, "why", c.Why)
+		},
+	})
+}
+
+// followAck passes on what the leader's answer to a report says about paths and cordons.
+func (m *member) followAck(ack api.ReportAck) {
+	m.services.Probe(ack.Probe)
+	m.cordon.Judged(ack.Reached)
+	if m.yieldsAddress.Swap(ack.YieldAddress) != ack.YieldAddress {
+		notify.Send(m.yieldChanged)
+	}
+}

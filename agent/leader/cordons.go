@@ -1,0 +1,61 @@
+package leader
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/gossip"
+)
+
+// cordonedHosts returns the hosts on whose cordons the mesh acts.
+func cordonedHosts(state *topology.State, obs topology.Observations) (hosts []string) {
+	for name, o := range obs.Hosts {
+		if o.Cordon != "" {
+			hosts = append(hosts, name)
+		}
+	}
+	if len(hosts) == 0 || obs.Freeze.All || planner.CordonsIgnored(state, obs) != "" {
+		return nil
+	}
+	return hosts
+}
+
+// renewable returns the leases of a request without those of singletons that are to leave a host with
+// a broken disk. Such a host cannot store that order, so only the end of the lease stops the copy.
+func (l *Leader) renewable(state *topology.State, req api.LeaseRequest) []topology.LeaseRef {
+	member, _ := gossip.Find(l.cfg.Mesh.Pool.Members(), req.Host)
+	if cordonOf(l.reports.Of(req.Host, time.Now()), member) != topology.CordonDisk {
+		return req.Leases
+	}
+	return slices.DeleteFunc(slices.Clone(req.Leases), func(ref topology.LeaseRef) bool {
+		return slices.ContainsFunc(state.PlacementsOf(ref.App), func(p topology.Placement) bool { return p.Host == req.Host && p.Leaving != "" })
+	})
+}
+
+// cordons emits an event when a host takes itself out of service, and when it returns. The host itself
+// may be unable to record one.
+func (t *publisher) cordons(obs topology.Observations, revision uint64, now time.Time) {
+	changed := map[string]bool{}
+	for host, o := range obs.Hosts {
+		_, known := t.cordoned[host]
+		if begins := o.Cordon != "" && o.Cordon != topology.CordonReturning; !known && begins || known && o.Cordon == "" && o.Reports() {
+			changed[host] = true
+		}
+	}
+
+	for _, host := range slices.Sorted(maps.Keys(changed)) {
+		if since, known := t.cordoned[host]; known {
+			delete(t.cordoned, host)
+			t.health(host, events.HostUncordoned{AfterMS: now.Sub(since).Milliseconds()}, revision)
+			delete(t.sick, host)
+			continue
+		}
+		t.cordoned[host] = now
+		t.health(host, events.HostCordoned{Cause: string(obs.Hosts[host].Cordon)}, revision)
+	}
+}

@@ -1,0 +1,119 @@
+package leader
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/reach"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+)
+
+const (
+	// awaitedFor is how long witnesses are asked about a host that has stopped reporting. Its link may be flapping.
+	awaitedFor = time.Minute
+	// presentAfter is how long witnesses need to notice that a host has returned.
+	presentAfter = 6 * time.Second
+)
+
+// pathInquiry is the leader's judgement of the paths between hosts, with the reports that it rests on.
+type pathInquiry struct {
+	reach.Inquiry
+	reports map[string][]reach.PathReport // of witnesses
+}
+
+// inquire judges the paths that hosts doubt. A worker is no witness: several could take a host out of service.
+func (o *HostReports) inquire(state *topology.State, obs topology.Observations, now time.Time) *pathInquiry {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	testifies := func(h *topology.Host) bool {
+		return !h.Worker && obs.Hosts[h.Name].Reports() && obs.Hosts[h.Name].LevelsBehind == 0 && o.byHost[h.Name].Services != nil
+	}
+	q := &pathInquiry{reports: map[string][]reach.PathReport{}}
+	for name, r := range o.byHost {
+		if r.Services == nil || len(r.Services.Paths) == 0 {
+			continue
+		}
+		if h, ok := state.Host(name); ok && testifies(&h) {
+			q.reports[name] = r.Services.Paths[:min(len(r.Services.Paths), reach.MaxPaths)]
+		}
+	}
+	if len(q.reports) == 0 {
+		return q
+	}
+
+	var witnesses []reach.Witness
+	for h := range state.EachHost() {
+		if testifies(h) {
+			witnesses = append(witnesses, reach.Witness{Name: h.Name, Linked: o.byHost[h.Name].Services.Link.Kernel && obs.Hosts[h.Name].NoNetwork == ""})
+		}
+	}
+	q.Inquiry = reach.Inquire(witnesses, q.reports, func(host string) reach.Presence {
+		switch r, ok := o.byHost[host]; {
+		case !ok || now.Sub(r.at) >= awaitedFor:
+			return reach.Gone
+		case !obs.Hosts[host].Reports() || now.Sub(r.since) < presentAfter:
+			return reach.Unsteady
+		}
+		return reach.Present
+	})
+	return q
+}
+
+// markUnreachable sets HostObs.Unreachable. q may be nil.
+func (q *pathInquiry) markUnreachable(obs topology.Observations) {
+	if q == nil {
+		return
+	}
+	for _, list := range q.reports {
+		for _, r := range list {
+			if o, ok := obs.Hosts[r.Host]; ok && q.OfHost(r.Host) == reach.Unreachable {
+				o.Unreachable = true
+				obs.Hosts[r.Host] = o
+			}
+		}
+	}
+}
+
+// addNotes adds a sentence for each broken path to notes, which hold the closed ports by host. q may be nil.
+func (q *pathInquiry) addNotes(notes map[string][]string, linkPort int) {
+	if q == nil {
+		return
+	}
+	closed, found := maps.Clone(notes), q.PathNotes(q.reports, linkPort)
+	for _, p := range slices.SortedFunc(maps.Keys(found), reach.Path.Compare) {
+		if p.Link || len(closed[p.Host]) == 0 { // a closed port says more than a silent address
+			notes[p.Host] = append(notes[p.Host], found[p])
+		}
+	}
+}
+
+// missesOf returns HostObs.Misses.
+func missesOf(r api.Report) (misses []topology.MissedHost) {
+	if r.Services == nil {
+		return nil
+	}
+	for _, p := range r.Services.Paths[:min(len(r.Services.Paths), reach.MaxPaths)] {
+		if !p.Port.IsValid() && p.State.Fails() {
+			misses = append(misses, topology.MissedHost{Host: p.Host, Link: p.Link})
+		}
+	}
+	return misses
+}
+
+// cordonOf returns the cordon of a host by its current report. Gossip counts only while reports are
+// missing, as from a host whose disk hangs: alone, it moves nothing.
+func cordonOf(r mesh.Reported, m gossip.Member) topology.Cordon {
+	if report, ok := r.Current(); ok {
+		return topology.Cordon(clip.Text(string(report.Cordon.Cause)))
+	}
+	if m.Status != gossip.StatusAlive {
+		return ""
+	}
+	return topology.Cordon(m.Tags[mesh.TagCordon])
+}

@@ -1,0 +1,32 @@
+package mesh
+
+import (
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+)
+
+// Cordons returns the cordoned hosts among members. It returns none if the mesh has too many hosts
+// out of service to do without them; see topology.CordonsApply.
+func Cordons(members []gossip.Member) (cordons map[string]topology.Cordon) {
+	hosts, impaired := 0, 0
+	for _, m := range members {
+		cause := topology.Cordon(m.Tags[TagCordon])
+		if m.Status == gossip.StatusLeft {
+			continue
+		}
+		if hosts++; cause != "" || m.Status != gossip.StatusAlive {
+			impaired++
+		}
+		if cause != "" {
+			if cordons == nil {
+				cordons = map[string]topology.Cordon{}
+			}
+			cordons[m.Name] = cause
+		}
+	}
+
+	if !topology.CordonsApply(hosts, impaired) {
+		return nil
+	}
+	return cordons
+}

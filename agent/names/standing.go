@@ -1,0 +1,85 @@
+package names
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/reach"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// standing orders the ready copies of a port by how likely they are to serve one host. The lowest
+// one that a port has gets its new connections.
+type standing int
+
+const (
+	inService standing = iota
+	withdrawn          // an update is about to change it
+	avoided            // its host is cordoned, or the path to it has only just returned
+	doubtful           // see Listening.Doubtful
+	unreachable
+	hostDown
+)
+
+// standing returns the standing of a copy whose port is at addr.
+func (o Observer) standing(c Copy, addr netip.AddrPort) standing {
+	own := c.Host == o.Name
+	whole := reach.Path{Host: c.Host, Link: c.Own.IsValid()}
+	path, port := o.Paths[whole], o.Paths[reach.Path{Host: c.Host, Link: whole.Link, Port: addr}]
+
+	// A host that others cannot reach still reaches its own copies, and perhaps no others.
+	cordon := o.Cordons[c.Host]
+	cordoned := cordon != "" && (!own || cordon != topology.CordonUnreachable)
+
+	switch {
+	case !own && o.Down(c.Host):
+		return hostDown
+	case path == reach.PathSilent, port == reach.PathSilent:
+		return unreachable
+	case c.Doubtful:
+		return doubtful
+	case cordoned, path == reach.PathReturning, path == reach.PathFlapping: // a port returns at once: its copy may only have been busy
+		return avoided
+	case c.Withdrawn:
+		return withdrawn
+	}
+	return inService
+}
+
+// PathsTo returns the path to each port of a ready copy on another host, by its address.
+func (t Table) PathsTo(o Observer) map[netip.AddrPort]reach.Path {
+	paths := map[netip.AddrPort]reach.Path{}
+	for _, a := range t.Apps {
+		for _, c := range a.Copies {
+			for name := range c.Ports {
+				if addr := o.portOf(c, name); addr.IsValid() && c.Host != o.Name {
+					paths[addr] = reach.Path{Host: c.Host, Link: c.Own.IsValid(), Port: addr}
+				}
+			}
+		}
+	}
+	return paths
+}
+
+// HostOf returns the host whose block has the address of a copy. n may be nil.
+func (n *Network) HostOf(addr netip.Addr) (host string, found bool) {
+	if n == nil || !n.Range.Contains(addr) {
+		return "", false
+	}
+	for name, p := range n.Hosts {
+		if p.Block.Contains(addr) {
+			return name, true
+		}
+	}
+	return "", false
+}
+
+// Unreached returns the apps with a port whose copies are all out of this host's reach.
+func (v View) Unreached() (apps []string) {
+	for _, s := range v.Services {
+		if !s.IsPeer() && !s.Unready && slices.ContainsFunc(s.Ports, func(p Port) bool { return p.Unreachable }) {
+			apps = append(apps, s.App)
+		}
+	}
+	return apps
+}

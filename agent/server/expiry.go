@@ -1,0 +1,62 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// expiryWarning is how long before a certificate or a token expires a person hears of it. A short life
+// has a short warning: one lifeShare of it. A certificate is renewed twice as early.
+const (
+	expiryWarning = 7 * 24 * time.Hour
+	lifeShare     = 6
+)
+
+func expiresSoon(from, until, now time.Time) bool {
+	return until.Sub(now) < min(expiryWarning, until.Sub(from)/lifeShare)
+}
+
+// addStalePairs sets RouteStatus.AppUntil. The state has the dates only of the current certificate, so
+// it reads those of an older one from the secret.
+func (s *statusAPI) addStalePairs(ctx context.Context, state *topology.State, st topology.AppStatus) {
+	for i, route := range st.Routes {
+		pair, stale := topology.StalePair(state, st.App, route.Name)
+		if !stale {
+			continue
+		}
+		text, err := s.vault.Open(ctx, state, pair.Name, pair.Version)
+		if err != nil {
+			continue // a copy that lacks its secret says so itself
+		}
+		if cert, err := tls.X509KeyPair(text, text); err == nil && expiresSoon(cert.Leaf.NotBefore, cert.Leaf.NotAfter, time.Now()) {
+			st.Routes[i].AppUntil = cert.Leaf.NotAfter.Unix()
+		}
+	}
+}
+
+// expiringTokens returns the tokens of operators that are in use, expire soon, and have no successor of
+// their name. A token for less than a week is meant to expire.
+func expiringTokens(tokens []topology.PutToken, now time.Time) (list []api.ExpiringToken) {
+	for _, t := range tokens {
+		if !t.OfOperator() || t.Terms.Expires == 0 || t.Expired(now) || t.Terms.LastUsed == 0 && len(t.Terms.Keys) == 0 {
+			continue
+		}
+		created, expires := time.UnixMilli(t.Terms.Created), time.UnixMilli(t.Terms.Expires).UTC()
+		if expires.Sub(created) < expiryWarning || !expiresSoon(created, expires, now) {
+			continue
+		}
+
+		succeeds := func(o topology.PutToken) bool {
+			return o.OfOperator() && o.Terms.Operator == t.Terms.Operator && (o.Terms.Expires == 0 || o.Terms.Expires > t.Terms.Expires)
+		}
+		if !slices.ContainsFunc(tokens, succeeds) {
+			list = append(list, api.ExpiringToken{Operator: t.Terms.Operator, Expires: expires})
+		}
+	}
+	return list
+}

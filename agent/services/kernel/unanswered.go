@@ -1,0 +1,101 @@
+package kernel
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+)
+
+// The table notes the destination of each SYN that this host sends or forwards a second time. So the
+// traffic itself shows which copies do not answer, and an idle host probes none.
+const (
+	// UnansweredFor is how long a destination stays in the set.
+	UnansweredFor = 3 * time.Second
+	// ProbePort is the port of a host's gateway address at which its table refuses each connection,
+	// ahead of any other firewall. That refusal proves that the link carries packets both ways.
+	ProbePort = 9
+
+	setUnanswered = "unanswered"
+	maxUnanswered = 1024
+
+	ctSeenReply = 1 << 1
+	ctConfirmed = 1 << 3 // an earlier packet of the connection has left the host
+)
+
+func (r *ruleset) unansweredSet() *nftables.Set {
+	return &nftables.Set{
+		Table: r.table, Name: setUnanswered, KeyType: nftables.MustConcatSetType(r.family.addrType, nftables.TypeInetService),
+		Dynamic: true, HasTimeout: true, Timeout: UnansweredFor, Size: maxUnanswered,
+	}
+}
+
+// noteUnanswered adds the set, and returns the rule that fills it. The rule belongs after the translation.
+func (r *ruleset) noteUnanswered() []expr.Any {
+	set := r.unansweredSet()
+	r.err = cmp.Or(r.err, r.conn.AddSet(set, nil))
+	size := r.family.addrType.Bytes
+	return slices.Concat(
+		tcpFlags(tcpSYN),
+		one(&expr.Ct{Key: expr.CtKeySTATUS, Register: reg}), masked(word(ctConfirmed|ctSeenReply), word(ctConfirmed)),
+		[]expr.Any{
+			&expr.Payload{DestRegister: firstWord, Base: expr.PayloadBaseNetworkHeader, Offset: r.family.daddrOffset, Len: size},
+			loadPort(firstWord + size/4),
+			&expr.Dynset{SrcRegKey: firstWord, SetName: set.Name, SetID: set.ID, Operation: unix.NFT_DYNSET_OP_UPDATE},
+		})
+}
+
+// answerProbes returns the rule that refuses connections to ProbePort.
+func (r *ruleset) answerProbes() []expr.Any {
+	return slices.Concat(
+		r.daddr(), equals(r.network.gateway().AsSlice()), toPort(unix.IPPROTO_TCP, ProbePort), one(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}))
+}
+
+// Unanswered reads the destinations of repeated SYNs. It has a connection of its own, so that it may
+// run beside the Balancer. The zero value is ready.
+type Unanswered struct {
+	conn *nftables.Conn
+}
+
+// Read returns the destinations of the last UnansweredFor, in the table that balances a range. It
+// returns none while that table is missing.
+func (u *Unanswered) Read(services netip.Prefix) (list []netip.AddrPort, err error) {
+	if u.conn == nil {
+		if u.conn, err = nftables.New(nftables.AsLasting()); err != nil {
+			return nil, fmt.Errorf("read unanswered connections: %w", err)
+		}
+	}
+
+	r := newRuleset(u.conn, services)
+	elements, err := u.conn.GetSetElements(r.unansweredSet())
+	if err != nil {
+		if u.Close(); errors.Is(err, unix.ENOENT) { // the socket may hold stale answers
+			return nil, nil
+		}
+		return nil, fmt.Errorf("read unanswered connections: %w", err)
+	}
+
+	size := int(r.family.addrType.Bytes)
+	for _, e := range elements {
+		if len(e.Key) >= size+2 {
+			addr, _ := netip.AddrFromSlice(e.Key[:size])
+			list = append(list, netip.AddrPortFrom(addr, binary.BigEndian.Uint16(e.Key[size:])))
+		}
+	}
+	return list, nil
+}
+
+// Close closes the connection. A later Read opens another.
+func (u *Unanswered) Close() {
+	if u.conn != nil {
+		_ = u.conn.CloseLasting()
+		u.conn = nil
+	}
+}

@@ -1,0 +1,225 @@
+package services
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/reach"
+	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+const (
+	// readEvery is how often the kernel is asked for unanswered connections. It is below kernel.UnansweredFor.
+	readEvery = 2 * time.Second
+
+	// A probe takes probeSteps of probeStep, and begins a connection at each of the first probeDials.
+	// The kernel repeats each SYN once. So if half of all attempts fail, one probe in 65,000 does.
+	probeStep  = 125 * time.Millisecond
+	probeSteps = 16
+	probeDials = 8
+
+	// deadHostFor is how long the paths to a host are still probed after gossip has called it failed.
+	deadHostFor = time.Minute
+)
+
+// pathWatch finds the paths on which this host cannot connect to copies. It is safe for concurrent use.
+type pathWatch struct {
+	pool      *gossip.Pool
+	dialer    mesh.Dialer
+	directory *Directory
+	inKernel  bool   // the nftables table may be read
+	changed   func() // called when reports has another result
+	log       *slog.Logger
+	wake      chan struct{} // cap 1
+
+	mu      sync.Mutex
+	paths   reach.Paths
+	current []reach.PathReport
+}
+
+// run sends the probes that are due until ctx ends. It sleeps while the mesh has no service and no doubt.
+func (w *pathWatch) run(ctx context.Context) {
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	var unanswered kernel.Unanswered
+	defer unanswered.Close()
+
+	for {
+		s, published := w.directory.watch()
+		reads := w.inKernel && s.mode == api.ServicesKernel && len(s.view.Services) > 0 && len(s.hosts) > 1
+		if reads {
+			list, err := unanswered.Read(s.view.Range)
+			if err != nil {
+				w.log.Debug("find copies that do not answer", "error", err)
+			}
+			w.doubtAll(s, list)
+		}
+
+		due, watching := w.step(s)
+		for _, p := range due {
+			probes.Go(func() { w.probe(ctx, s, p) })
+		}
+
+		var tick <-chan time.Time
+		if reads || watching {
+			tick, published = time.After(pause.Tick(readEvery)), nil
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-w.wake:
+		case <-tick:
+		case <-published:
+		}
+	}
+}
+
+// doubtAll doubts the paths to those of the addresses that belong to copies on other hosts.
+func (w *pathWatch) doubtAll(s *snapshot, unanswered []netip.AddrPort) {
+	if len(unanswered) == 0 {
+		return
+	}
+	ports := s.ports()
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, addr := range unanswered {
+		if p, declared := ports[addr]; declared {
+			w.paths.Doubt(p.Whole())
+			w.paths.Doubt(p)
+		} else if host, ok := s.view.Network.HostOf(addr.Addr()); ok && host != s.observer.Name && addr.Port() != kernel.ProbePort {
+			w.paths.Doubt(reach.Path{Host: host, Link: true})
+		}
+	}
+}
+
+// step returns the paths to probe now, and whether any path needs a later step.
+func (w *pathWatch) step(s *snapshot) (due []reach.Path, watching bool) {
+	w.mu.Lock()
+	now := time.Now()
+	w.paths.Forget(now, func(p reach.Path, asked bool) bool {
+		m, _ := gossip.Find(w.pool.Members(), p.Host)
+		dead := m.Status != gossip.StatusAlive && now.Sub(m.Since) >= deadHostFor
+		return dead && !asked || !probeAddr(s, m, p).IsValid()
+	})
+	due, watching = w.paths.Due(now), w.paths.Len() > 0
+
+	next := w.paths.Reports(now)
+	changed := !slices.Equal(next, w.current)
+	w.current = next
+	w.mu.Unlock()
+
+	if changed {
+		w.changed()
+	}
+	return due, watching
+}
+
+// probeAddr returns the address that answers for a path to host m. It is not valid if the path leads nowhere.
+func probeAddr(s *snapshot, m gossip.Member, p reach.Path) (addr netip.AddrPort) {
+	switch {
+	case p.Host == s.observer.Name:
+	case p.Port.IsValid(): // only doubtAll adds such a path, after the first step
+		addr = s.ports()[p.Port].Port
+	case !p.Link:
+		addr, _ = netip.ParseAddrPort(m.Tags[mesh.TagMesh])
+	case s.view.Network != nil:
+		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // the table of an earlier release does not answer
+		if peer, ok := s.view.Network.Peer(p.Host); ok && s.view.Network.Linked(peer) && level >= topology.RepairLevel {
+			addr = netip.AddrPortFrom(peer.Gateway(), kernel.ProbePort)
+		}
+	}
+	return addr
+}
+
+func (w *pathWatch) probe(ctx context.Context, s *snapshot, p reach.Path) {
+	m, _ := gossip.Find(w.pool.Members(), p.Host)
+	answered := answers(ctx, w.dialer, probeAddr(s, m, p))
+	if ctx.Err() != nil {
+		return
+	}
+
+	w.mu.Lock()
+	w.paths.Note(p, answered, time.Now())
+	w.mu.Unlock()
+	notify.Send(w.wake)
+}
+
+// answers reports whether the kernel at addr accepts or refuses a connection. It counts steps and not
+// time, so that a host which lacks CPU time does not blame the network.
+func answers(ctx context.Context, dialer mesh.Dialer, addr netip.AddrPort) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	var dials sync.WaitGroup
+	defer dials.Wait()
+	defer cancel()
+
+	answered := make(chan struct{}, 1)
+	for step := range probeSteps {
+		if step < probeDials {
+			dials.Go(func() {
+				conn, err := dialer.Dial(ctx, addr.String())
+				if err == nil {
+					conn.Close()
+				}
+				if err == nil || errors.Is(err, syscall.ECONNREFUSED) {
+					notify.Send(answered)
+				}
+			})
+		}
+		select {
+		case <-answered:
+			return true
+		case <-ctx.Done():
+			return false
+		case <-time.After(probeStep):
+		}
+	}
+	return len(answered) > 0
+}
+
+// reports returns the last state of the paths. The caller must not change it.
+func (w *pathWatch) reports() []reach.PathReport {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.current
+}
+
+// states returns names.Observer.Paths.
+func (w *pathWatch) states() map[reach.Path]reach.PathState {
+	states := map[reach.Path]reach.PathState{}
+	for _, r := range w.reports() {
+		states[r.Path] = r.State
+	}
+	return states
+}
+
+// DoubtHost has the path to a host's address probed, after a failure to connect there. It never blocks.
+func (k *Keeper) DoubtHost(host string) {
+	k.paths.mu.Lock()
+	defer k.paths.mu.Unlock()
+	k.paths.paths.Doubt(reach.Path{Host: host})
+	notify.Send(k.paths.wake)
+}
+
+// Probe has the paths probed that the leader asks about. It never blocks.
+func (k *Keeper) Probe(paths []reach.Path) {
+	k.paths.mu.Lock()
+	defer k.paths.mu.Unlock()
+	for _, p := range paths {
+		k.paths.paths.Ask(p.Whole(), time.Now())
+		notify.Send(k.paths.wake)
+	}
+}

@@ -1,0 +1,76 @@
+package topology
+
+import "fmt"
+
+// Cordon is the cause for which a host has taken itself out of service. It is an observation, and
+// never enters the log. The empty value means that the host is in service.
+type Cordon string
+
+// The causes of a cordon. They travel in gossip and are part of the API.
+const (
+	CordonDisk        Cordon = "disk"        // its disk hangs, is read-only or has errors, so it cannot take orders
+	CordonUnreachable Cordon = "unreachable" // other hosts cannot connect to it
+	CordonDiskFull    Cordon = "disk-full"
+	CordonRule        Cordon = "rule"      // a reflex has the action cordon()
+	CordonReturning   Cordon = "returning" // the cause has ended, and the host waits to see that this lasts
+)
+
+// Describe returns the cause in a few words, with the host as "it".
+func (c Cordon) Describe() string {
+	switch c {
+	case CordonDisk:
+		return "its disk takes no writes"
+	case CordonUnreachable:
+		return "other hosts cannot reach it"
+	case CordonDiskFull:
+		return "its disk is full"
+	case CordonRule:
+		return "a reflex holds"
+	case CordonReturning:
+		return "it has just recovered"
+	}
+	return "its agent finds it unfit" // a cause of a later release
+}
+
+// CordonsApply reports whether the mesh acts on cordons while so many of its hosts are cordoned or
+// unhealthy. The bound is that of the failure gate (S9): beyond it, the rest could not take the work.
+func CordonsApply(hosts, impaired int) bool { return impaired*10 <= max(10, hosts*3) }
+
+// SetSelfCordon sets whether hosts may cordon themselves.
+type SetSelfCordon struct {
+	Off bool `json:"off,omitempty"`
+}
+
+// ParseSelfCordon reads the value of the setting self_cordon.
+func ParseSelfCordon(value string) (SetSelfCordon, error) {
+	if value != "on" && value != "off" {
+		return SetSelfCordon{}, fmt.Errorf("set self_cordon: %.40q is neither on nor off", value)
+	}
+	return SetSelfCordon{Off: value == "off"}, nil
+}
+
+// String returns the setting as users write it.
+func (c SetSelfCordon) String() string {
+	if c.Off {
+		return "off"
+	}
+	return "on"
+}
+
+// SelfCordon returns the mesh's setting.
+func (s *State) SelfCordon() SetSelfCordon { return SetSelfCordon{Off: s.selfCordonOff} }
+
+func (ed *settingsEditor) setSelfCordon(c SetSelfCordon) *Rejected {
+	if before := ed.state.SelfCordon(); before != c {
+		ed.tx.noteSetting(SettingSelfCordon, before.String(), c.String())
+		ed.state.selfCordonOff, ed.tx.changed = c.Off, true
+		ed.tx.touchAll() // assignments name the setting
+	}
+	return nil
+}
+
+// MissedHost is a host that another one cannot connect to.
+type MissedHost struct {
+	Host string
+	Link bool // through the link of own networks; else at the host's address
+}

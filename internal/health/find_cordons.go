@@ -1,0 +1,109 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
+)
+
+// cordons finds the hosts that have taken themselves out of service, each with the data that stays there.
+func (f finder) cordons() (out []finding) {
+	for _, h := range f.in.Hosts {
+		if h.Cordon == nil || isAway(h) {
+			continue
+		}
+		c := *h.Cordon
+		t := finding{kind: HostCordoned, hosts: []string{h.Name}, detail: c.Cause.Describe()}
+		if c.Why != "" && c.Cause != topology.CordonDiskFull {
+			t.detail += " (" + c.Why + ")"
+		}
+
+		switch {
+		case c.Ignored != "":
+			t.why = "It keeps its copies and its traffic, because " + c.Ignored + "."
+		case c.Cause == topology.CordonReturning:
+			t.why, t.remedy = "A host that has been cordoned again and again stays out for longer.", &remedy{advice: "It returns by itself."}
+		default:
+			t.why = "It gets no new copies, and no traffic that others can serve."
+			f.addStayingData(&t, h)
+		}
+		out = append(out, t)
+	}
+	return out
+}
+
+// addStayingData names the copies with data on a cordoned host, and the way to take them away. A host
+// with a broken disk or network can hand over no data; the troubles of those copies have the remedy.
+func (f finder) addStayingData(t *finding, h api.Host) {
+	var copies []string
+	for _, st := range f.in.Apps {
+		copies = append(copies, dataOn(st, h.Name)...)
+	}
+	if len(copies) == 0 {
+		return
+	}
+
+	t.why = phrase.Sentences(t.why, phrase.List(copies)+phrase.Plural(len(copies), " stays with its data.", " stay with their data."))
+	if cause := h.Cordon.Cause; cause == topology.CordonRule || cause == topology.CordonDiskFull {
+		t.remedy = advise("It returns by itself once the cause has ended. To move the data away, with a short stop of each copy:", "drain", h.Name, "--move-data")
+	}
+}
+
+// dataOn lists the copies of an app with volumes that are to run on a host.
+func dataOn(st topology.AppStatus, host string) (ids []string) {
+	for _, c := range st.Copies {
+		if c.Host == host && len(st.Data) > 0 && st.State != topology.AppStopped {
+			ids = append(ids, c.ID)
+		}
+	}
+	return ids
+}
+
+// hasBrokenDisk goes by the cordon, which gossip carries also while the host's reports hang.
+func hasBrokenDisk(h api.Host) bool { return h.Cordon != nil && h.Cordon.Cause == topology.CordonDisk }
+
+// dataDisks finds the copies of an app whose data is on a disk that takes no writes.
+func (f finder) dataDisks(st topology.AppStatus) []finding {
+	t := finding{kind: DataDisk, app: st.App}
+	for i := 0; len(st.Data) > 0 && i < len(f.in.Hosts); i++ {
+		h := &f.in.Hosts[i]
+		if h.Disk == "" && !hasBrokenDisk(*h) || isAway(*h) || len(dataOn(st, h.Name)) == 0 {
+			continue
+		}
+
+		ids := dataOn(st, h.Name)
+		t.names, t.suspects = append(t.names, ids...), append(t.suspects, subject{host: h.Name})
+		if t.copy != "" {
+			continue
+		}
+		t.copy, t.why = ids[0], "Host "+h.Name+": "+cmp.Or(h.Disk, topology.CordonDisk.Describe())+"."
+		if h.DiskFull {
+			t.remedy = advise("Free some space or enlarge the disk. To remove the packages of earlier versions:", "artifact", "prune")
+		}
+	}
+	if len(t.names) == 0 {
+		return nil
+	}
+	return []finding{t}
+}
+
+// unreached finds an app of which some hosts can connect to no copy.
+func (f finder) unreached(st topology.AppStatus) []finding {
+	if len(st.UnreachableFrom) == 0 {
+		return nil
+	}
+
+	var hosts []string
+	for _, c := range st.Copies {
+		if c.Ready && !slices.Contains(hosts, c.Host) {
+			hosts = append(hosts, c.Host)
+		}
+	}
+	return []finding{{
+		kind: AppUnreachable, app: st.App, names: st.UnreachableFrom, suspects: hostSubjects(slices.Concat(hosts, st.UnreachableFrom)...),
+		why: "It runs on " + phrase.List(hosts) + ", and the mesh relays no traffic through a third host.",
+	}}
+}
