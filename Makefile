@@ -15,14 +15,15 @@ SOAK     ?= 1h
 ENDURANCE ?= 2h
 HISTORY  ?= 3m
 PAIRS    ?= 20
+PARTIAL  ?= 8
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= guide symptoms ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release endurance
+TRIALS   ?= guide symptoms partial ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release endurance
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms endurance qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms partial endurance qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 # No target links debug data, so none is compiled.
@@ -135,6 +136,13 @@ guide: deps
 # Each rule of examples/symptoms against its condition: on one host, on three, again, and cut off.
 symptoms: deps
 	$(GO) test -count=1 -v -run '^TestSymptoms$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -symptoms
+
+# Faults of the network, the disk and copies that leave a host running: each alone, and PARTIAL pairs from a new seed.
+# Then a thousand histories of such faults in virtual time.
+partial: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
+partial: deps
+	GANGLION_TEST_SEED=$(SEED) $(GO) test -count=1 -v -run '^TestPartialFaults$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -partial $(PARTIAL)
+	GANGLION_SEEDS=100 $(GO) test -count=1 -run '^TestPartialFaultHistories$$' -timeout 0 ./integration/virtual
 
 # The recipe of docs/sites.md over WireGuard, with delay and an MTU of 1280.
 sites: deps

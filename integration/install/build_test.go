@@ -12,7 +12,10 @@ import (
 
 const repo = "../.."
 
-const liveProgram = "integration/install/testdata/live"
+const (
+	liveProgram    = "integration/install/testdata/live"
+	fragileProgram = "integration/install/testdata/fragile"
+)
 
 // The versions that the tests install and upgrade to.
 const (
@@ -24,6 +27,7 @@ func TestBuildPackages(t *testing.T) {
 	build(t, oldVersion, "deb")
 	build(t, newVersion, "deb")
 	tiertest.Program(t, liveProgram)
+	tiertest.Program(t, fragileProgram)
 }
 
 // build makes the package of one version as make packages does, and returns its path.

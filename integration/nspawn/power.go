@@ -18,6 +18,9 @@ import (
 func (h *Host) device() string     { return filepath.Join(h.dir, "disk.img") }
 func (h *Host) mountPoint() string { return filepath.Join(h.dir, "disk") }
 
+// DiskPath returns where this machine has mounted the file system of Options.Disk.
+func (h *Host) DiskPath() string { return h.mountPoint() }
+
 // makeDevice puts the host's disk on a loop device.
 func (h *Host) makeDevice() error {
 	if err := command("sh", "-ec", `truncate -s 4G "$0"; "mkfs.$1" -q "$0"`, h.device(), h.fs); err != nil {
@@ -33,6 +36,12 @@ func (h *Host) mountDevice() error {
 	// Another test's mount namespace may still hold the device from before a cut.
 	options := map[string]string{"ext4": ",noinit_itable", "xfs": ",nouuid"}[h.fs]
 	return command("mount", "-t", h.fs, "-o", "loop"+options, h.device(), h.mountPoint())
+}
+
+// Remount mounts the disk of a host that is off anew, as a boot does.
+func (h *Host) Remount() error {
+	return errors.Join(syscall.Unmount(h.mountPoint(), syscall.MNT_DETACH),
+		command("sh", "-ec", `cp --sparse=always "$0" "$0.cut"; mv "$0.cut" "$0"`, h.device()), h.mountDevice()) // see mountDevice
 }
 
 // CutPower ends hosts at one instant. Their disks keep only the writes that had reached the device.
