@@ -60,7 +60,7 @@ func listed[T any](g ganglion, command string, match func(T) bool) int {
 
 func (g ganglion) whole() bool {
 	return listed(g, "peers", func(p api.Peer) bool { return p.Voter }) == hostCount &&
-		listed(g, "hosts", func(h api.Host) bool { return h.Status == "alive" }) == hostCount
+		listed(g, "hosts", func(h api.Host) bool { return h.Status == "alive" && h.Cordon == nil }) == hostCount
 }
 
 func (g ganglion) leads(h *host) bool {
@@ -84,9 +84,12 @@ func (g ganglion) startRelays() {
 }
 
 func (g ganglion) deploy(version tag, o order) []string {
-	var update string
+	var blocks string
 	if o == stopFirst {
-		update = `update { order = "stop-first" }`
+		blocks = `update { order = "stop-first" }`
+	}
+	if version == checkedWeb {
+		blocks += fmt.Sprintf("\ncheck \"http\" {\nevery = %q\ntimeout = %q\nfailures = %d\n}", checkInterval, checkTimeout, checkFailures)
 	}
 	g.via.write("/root/web.hcl", fmt.Sprintf(`app "web" {
   count = %d
@@ -96,10 +99,12 @@ func (g ganglion) deploy(version tag, o order) []string {
   }
   port "http" { static = 8080 }
   %s
-}`, hostCount, g.image(version), update))
+}`, hostCount, g.image(version), blocks))
 	return []string{"ganglion", "apply", "/root/web.hcl"}
 }
 
 func (g ganglion) scale(count int) { g.via.sh("ganglion scale web %d --detach", count) }
 
 func (ganglion) status() []string { return []string{"ganglion", "status", "web"} }
+
+func (ganglion) overlayPort() int { return 7949 }

@@ -82,6 +82,7 @@ job "web" {
       name     = "web"
       port     = "http"
       provider = "nomad"
+      %s
     }
     task "web" {
       driver = "docker"
@@ -91,6 +92,14 @@ job "web" {
       }
     }
   }
+}`
+
+const nomadCheck = `check {
+  type     = "http"
+  path     = "/"
+  interval = %q
+  timeout  = %q
+  check_restart { limit = %d }
 }`
 
 func (n nomad) install(h *host) string {
@@ -121,8 +130,12 @@ func (n nomad) startRelays() {
 }
 
 func (n nomad) deploy(version tag, _ order) []string {
+	var check string
+	if version == checkedWeb {
+		check = fmt.Sprintf(nomadCheck, checkInterval, checkTimeout, checkFailures)
+	}
 	for _, h := range n.hosts { // any of them may scale it
-		h.write("/root/web.hcl", fmt.Sprintf(nomadWeb, hostCount, n.image(version)))
+		h.write("/root/web.hcl", fmt.Sprintf(nomadWeb, hostCount, check, n.image(version)))
 	}
 	return []string{"nomad", "job", "run", "/root/web.hcl"}
 }
@@ -131,3 +144,5 @@ func (n nomad) deploy(version tag, _ order) []string {
 func (n nomad) scale(count int) { n.via.sh("nomad job run -detach -var count=%d /root/web.hcl", count) }
 
 func (nomad) status() []string { return []string{"nomad", "job", "status", "web"} }
+
+func (nomad) overlayPort() int { return 0 }

@@ -37,7 +37,7 @@ type system interface {
 	install(h *host) (unit string)
 	// join makes one cluster of the started hosts.
 	join()
-	// whole reports whether all hosts are up and vote.
+	// whole reports whether all hosts are in service and vote.
 	whole() bool
 	leads(h *host) bool
 	// startRelays publishes the relay on each host.
@@ -48,6 +48,8 @@ type system interface {
 	scale(count int)
 	// status returns the command that shows the copies of web.
 	status() []string
+	// overlayPort returns the UDP port that carries the traffic between copies, or 0.
+	overlayPort() int
 }
 
 // BenchmarkPeers prints the table of docs/scale.md. A side that fails keeps the figures that it has.

@@ -37,6 +37,8 @@ const (
 	firstWeb  tag = "web-1"
 	secondWeb tag = "web-2"
 	thirdWeb  tag = "web-3"
+	// checkedWeb runs with a health check. Swarm takes it from the image.
+	checkedWeb tag = "web-4"
 )
 
 // fillRegistry returns a registry that has all images in memory. The versions of web share two
@@ -46,9 +48,11 @@ func fillRegistry(b *testing.B) http.Handler {
 	server := httptest.NewServer(handler)
 	defer server.Close()
 	push := func(t tag, layers ...v1.Layer) {
-		img, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{
-			OS: "linux", Architecture: runtime.GOARCH, RootFS: v1.RootFS{Type: "layers"}, Config: v1.Config{Cmd: []string{"/app", string(t)}},
-		})
+		config := v1.Config{Cmd: []string{"/app", string(t)}}
+		if t == checkedWeb {
+			config.Healthcheck = &v1.HealthConfig{Test: []string{"CMD", "/app", "probe"}, Interval: checkInterval, Timeout: checkTimeout, Retries: checkFailures}
+		}
+		img, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", Architecture: runtime.GOARCH, RootFS: v1.RootFS{Type: "layers"}, Config: config})
 		check(b, err)
 		img, err = mutate.AppendLayers(img, layers...)
 		check(b, err)
@@ -62,7 +66,7 @@ func fillRegistry(b *testing.B) http.Handler {
 	push(relay, app)
 	left := *imageMB * 1e6
 	programs, text := layer(b, goFiles(b, "pkg", &left)), layer(b, goFiles(b, "src", &left))
-	for _, t := range []tag{firstWeb, secondWeb, thirdWeb} {
+	for _, t := range []tag{firstWeb, secondWeb, thirdWeb, checkedWeb} {
 		code := make([]byte, 1e6)
 		rand.Read(code)
 		push(t, app, programs, text, layer(b, fstest.MapFS{"code": {Data: code, Mode: 0o644}}))

@@ -18,11 +18,17 @@ type row struct {
 // lossLimit ends the wait for the replacement of a lost copy. The figure is then overLimit.
 const lossLimit = time.Minute
 
-var overLimit = math.Inf(1)
+var (
+	overLimit = math.Inf(1)
+	notHealed = math.MaxFloat64 // requests fail for as long as a fault lasts
+)
 
 func (r row) format(value float64) string {
-	if value == overLimit {
+	switch value {
+	case overLimit:
 		return fmt.Sprint("over ", lossLimit.Seconds())
+	case notHealed:
+		return "not healed"
 	}
 	return fmt.Sprintf("%.*f", r.decimals, value)
 }
@@ -30,6 +36,7 @@ func (r row) format(value float64) string {
 type (
 	shipRows    struct{ first, all, command, cpu, received row }
 	requestRows struct{ failed, slow row }
+	partialRows struct{ healed, failed row }
 	memoryRows  struct{ all, anonymous, processes row }
 	lossRows    struct {
 		replaced, badSeconds row
@@ -61,6 +68,13 @@ var (
 	grownMemory       = rowsOfMemory("30 copies")
 	crowded           = row{"30 to 3 copies: most on one host", 0, 0}
 	leaderRows        = rowsOfLoss("leader lost")
+
+	followerCutRows = rowsOfPartial("cut between followers")
+	leaderCutRows   = rowsOfPartial("cut from the leader")
+	inboundRows     = rowsOfPartial("no inbound connections")
+	overlayRows     = rowsOfPartial("overlay port closed")
+	hangRows        = rowsOfPartial("a copy hangs")
+	errorRows       = rowsOfPartial("a copy answers 500")
 )
 
 // allRows is the order of the table.
@@ -72,6 +86,8 @@ var allRows = []row{
 	killRunning, killServing, killRequests.failed, killRequests.slow,
 	followerRows.replaced, followerRows.badSeconds, followerRows.requests.failed, followerRows.requests.slow, returned,
 	leaderRows.replaced, leaderRows.badSeconds, leaderRows.requests.failed, leaderRows.requests.slow,
+	followerCutRows.healed, followerCutRows.failed, leaderCutRows.healed, leaderCutRows.failed, inboundRows.healed, inboundRows.failed,
+	overlayRows.healed, overlayRows.failed, hangRows.healed, hangRows.failed, errorRows.healed, errorRows.failed,
 	grown, growthCPU, grownMemory.all, grownMemory.anonymous, grownMemory.processes, crowded,
 	idleMemory.all, idleMemory.anonymous, idleMemory.processes, idleLeader, idleFollower, idleWrites,
 	statusWall, statusCPU,
@@ -89,6 +105,10 @@ func rowsOfShipping(step string) shipRows {
 
 func rowsOfRequests(step string, noise float64) requestRows {
 	return requestRows{failed: row{step + ": failed requests", 0, noise}, slow: row{step + ": slow requests", 0, noise}}
+}
+
+func rowsOfPartial(fault string) partialRows {
+	return partialRows{healed: row{fault + ": s to the last failure", 1, 3}, failed: row{fault + ": failed requests", 0, 20}}
 }
 
 func rowsOfMemory(step string) memoryRows {

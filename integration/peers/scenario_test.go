@@ -29,9 +29,13 @@ func (s scenario) play(on side) {
 	s.idle()
 	s.askStatus()
 	s.underLoad(killRequests, s.hosts, func(*load) { s.killCopies() })
-	s.powerOn(s.lose(followerRows, s.byRole()[1]))
+	s.note(returned, s.powerOn(s.lose(followerRows, s.byRole()[1])).Seconds())
 	s.grow()
-	s.lose(leaderRows, s.byRole()[0])
+	lost := s.lose(leaderRows, s.byRole()[0])
+	if on != processSide && on != releaseSide { // these faults take minutes, and no driver has a part in them
+		s.powerOn(lost)
+		s.breakHalf()
+	}
 }
 
 func (s scenario) note(r row, value float64) {
@@ -236,15 +240,17 @@ func (s scenario) lose(rows lossRows, lost *host) *host {
 	return lost
 }
 
-func (s scenario) powerOn(h *host) {
+// powerOn returns the time until the host serves.
+func (s scenario) powerOn(h *host) time.Duration {
 	s.scale(1) // so that the host gets a copy afterwards
 	s.resetNetwork(h)
 	begun := time.Now()
 	h.PowerOn(s.b)
 	s.await(h.Name+" serves again", func() bool { return s.get(h, relayPort, "/one") != "" })
-	s.noteSince(returned, begun)
+	took := time.Since(begun)
 	s.await("all hosts vote again", s.whole)
 	s.scaleTo(hostCount)
+	return took
 }
 
 func (s scenario) grow() {

@@ -52,3 +52,5 @@ func (s swarm) deploy(version tag, _ order) []string {
 func (s swarm) scale(count int) { s.via.sh("docker service scale --detach web=%d", count) }
 
 func (swarm) status() []string { return []string{"docker", "service", "ps", "web"} }
+
+func (swarm) overlayPort() int { return 4789 }

@@ -29,6 +29,9 @@ type (
 // drift is the share by which the speed of an idle machine may differ between two sides.
 const drift = 0.2
 
+// healsWithin bounds the seconds from a partial fault to the last failed request.
+const healsWithin = 15
+
 // losses lists the figures that exceed their bounds. A bound applies if both sides have the figure.
 func (t table) losses() (losses []string) {
 	hold := func(ours, theirs side, r row, share float64) {
@@ -42,6 +45,11 @@ func (t table) losses() (losses []string) {
 		hold(ours, swarmSide, stopFirstRows.command, 0)
 		if failed := t[ours][stopFirstRequests.failed]; failed > 0 {
 			losses = append(losses, fmt.Sprintf("%s: %s has %.0f; the bound is 0", stopFirstRequests.failed.label, ours, failed))
+		}
+	}
+	for _, rows := range []partialRows{followerCutRows, leaderCutRows, inboundRows, overlayRows, hangRows, errorRows} {
+		if took := t[systemdSide][rows.healed]; took > healsWithin {
+			losses = append(losses, fmt.Sprintf("%s: %s has %s; the bound is %d", rows.healed.label, systemdSide, rows.healed.format(took), healsWithin))
 		}
 	}
 	for _, r := range allRows {
@@ -82,7 +90,7 @@ func (c column) cell(r row) string {
 }
 
 func (c column) ratio(other column, r row) string {
-	if value, ok := c[r]; ok && other[r] > 0 && max(value, other[r]) < overLimit {
+	if value, ok := c[r]; ok && other[r] > 0 && max(value, other[r]) < notHealed {
 		return fmt.Sprintf("%.2f", value/other[r])
 	}
 	return ""
@@ -105,6 +113,8 @@ func TestBounds(t *testing.T) {
 		{voting, processSide, releaseSide, 7.9, 5, false},
 		{voting, processSide, releaseSide, 8.1, 5, true},
 		{updateRequests.failed, processSide, releaseSide, 1, 0, true},
+		{hangRows.healed, systemdSide, swarmSide, 14, 5, false},
+		{hangRows.healed, systemdSide, swarmSide, notHealed, notHealed, true},
 		{leaderRows.replaced, processSide, releaseSide, overLimit, 7, true},
 	} {
 		if losses := (table{c.ours: {c.row: c.our}, c.theirs: {c.row: c.their}}).losses(); (len(losses) > 0) != c.lost {

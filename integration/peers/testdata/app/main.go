@@ -3,6 +3,8 @@
 //	/     its version and the time of its start, in one line
 //	/one  the answer of one copy of web, without a retry
 //	/all  the answers of all copies of web
+//
+// From SIGUSR1 to SIGUSR2, / answers 500. "app probe" is a health check of the local copy.
 package main
 
 import (
@@ -16,13 +18,35 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
 
 func main() {
+	if os.Args[1] == "probe" {
+		if fetch(context.Background(), "127.0.0.1:8080", time.Minute) == nil {
+			os.Exit(1)
+		}
+		return
+	}
+
+	var broken atomic.Bool
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGUSR1, syscall.SIGUSR2)
+	go func() {
+		for s := range signals {
+			broken.Store(s == syscall.SIGUSR1)
+		}
+	}()
+
 	identity := fmt.Sprintln(os.Args[1], time.Now().UnixNano())
-	http.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, identity) })
+	http.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+		if broken.Load() {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+		io.WriteString(w, identity)
+	})
 	http.HandleFunc("/one", relayToOne)
 	http.HandleFunc("/all", relayToAll)
 	stopped, cancel := signal.NotifyContext(context.Background(), syscall.SIGTERM)
@@ -86,7 +110,7 @@ func fetch(ctx context.Context, target string, limit time.Duration) []byte {
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	if err != nil {
+	if err != nil || resp.StatusCode != http.StatusOK {
 		return nil
 	}
 	return body
