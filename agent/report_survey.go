@@ -58,7 +58,11 @@ type hostSurvey struct {
 }
 
 // startingFor is how long an agent needs to find what is wrong with its host. Most of that is in memory alone.
-const startingFor = time.Minute
+// A rule with a long "for" extends that, up to undecidedFor.
+const (
+	startingFor  = time.Minute
+	undecidedFor = 15 * time.Minute
+)
 
 // totalMemory returns the memory of this host in bytes, 0 if it cannot be read.
 func totalMemory() int64 {
@@ -101,7 +105,8 @@ func (r *hostSurvey) report() api.Report {
 	requests := r.failing.Findings()
 	rep.Failing, rep.Served, rep.Outliers = requests.Failing, requests.Served, requests.Outliers
 	rep.Cordon = r.cordon.Current()
-	rep.Starting = time.Since(r.started) < startingFor || r.reflexes.Undecided()
+	age := time.Since(r.started)
+	rep.Starting = age < startingFor || age < undecidedFor && r.reflexes.Undecided()
 	rep.Reach = new(r.prober.Result())
 	rep.Clock = r.cfg.Seams.now().UnixMilli()
 	rep.Ended, rep.Wants = append(ended, r.reflexes.Addresses().Ended()...), r.reflexes.Addresses().Wants()

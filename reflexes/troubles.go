@@ -170,7 +170,7 @@ func (in *instance) noteBlocked(now Boot, why Reason) {
 // long as the rule asks. An earlier engine may have found it a trouble.
 func (e *Engine) Undecided() bool {
 	for _, in := range e.rules.instances {
-		if in.state == StatePending && !in.everFalse {
+		if in.state == StatePending && in.conditionHolds() && !in.everFalse {
 			return true
 		}
 	}

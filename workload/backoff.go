@@ -15,6 +15,7 @@ const firstBackoff = time.Second
 type backoff struct {
 	streak  int         // restarts since the last stable period
 	history []time.Time // of the last restarts, as many as Limit and Crashes need
+	clean   bool        // the last exit was a success, as of a worker that ends after each batch
 }
 
 // next counts a restart at now and returns how long it waits, and whether the
@@ -63,6 +64,9 @@ func (c Crashes) Repeated(now time.Time) int {
 }
 
 func (b *backoff) crashes() (c Crashes) {
+	if b.clean {
+		return c
+	}
 	for _, at := range b.history {
 		if c.Last = b.history[len(b.history)-1]; c.Last.Sub(at) < crashWindow {
 			c.Count++

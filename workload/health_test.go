@@ -126,3 +126,12 @@ func TestCrashesThatRepeat(t *testing.T) {
 		}
 	}
 }
+
+func TestExitsWithSuccessAreNoCrashes(t *testing.T) {
+	w := newWorld(t, half)
+	w.program = exitsAfter(3*time.Minute, 0)
+	w.want("v1", 1)
+	if w.run(time.Hour); len(w.starts) < 10 || w.s.Status().Crashes.Repeated(w.now) > 0 {
+		t.Errorf("%d starts, %+v", len(w.starts), w.s.Status().Crashes)
+	}
+}

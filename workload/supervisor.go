@@ -281,7 +281,7 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 		s.inst = exit.Successor
 		return
 	}
-	s.why, s.oom = describe(exit), exit.OOM
+	s.why, s.oom, s.backoff.clean = describe(exit), exit.OOM, exit.Succeeded()
 	if s.want.Policy.Once && exit.Succeeded() || s.want.Policy.MayEnd && exit.Succeeded() && exit.Successor == nil {
 		s.completed, s.failure, s.restart = s.generation, failure{}, ""
 		return
@@ -354,7 +354,7 @@ func (s *Supervisor) onStopEnded(now time.Time, in StopEnded, out *Output) {
 		s.restart, s.why = "", s.stopWhy
 		s.gaveUp, s.failure = true, failure{state: StateFailed, bad: true}
 	case sick:
-		s.restart = NoteStopped
+		s.restart, s.backoff.clean = NoteStopped, false
 		s.countFailure(now, out)
 	case s.asked:
 		s.restart = NoteStopped

@@ -67,6 +67,7 @@ type track struct {
 
 	proved    bool     // it has been seen well since it was last not
 	witnesses []string // of the last alarm
+	passing   bool     // see health.Alarm.EndsWithWitnesses
 	inherited bool     // only an earlier sender has seen the alarm, so any host may be a witness
 }
 
@@ -158,7 +159,7 @@ func (t *Tracker) advance(now time.Time, alarms []health.Alarm, seen health.Alar
 		}
 		tr := tracks[alarm.Key]
 		tr.last, tr.quiet, tr.proved = critical, 0, false
-		tr.witnesses, tr.inherited = alarm.Witnesses, false
+		tr.witnesses, tr.passing, tr.inherited = alarm.Witnesses, alarm.EndsWithWitnesses(), false
 	}
 	t.tracks, t.looked = tracks, now
 }
@@ -168,7 +169,9 @@ func (tr *track) unobserved(key string, seen health.Alarms) bool {
 	if tr.inherited {
 		return len(seen.Starting) > 0 && health.HasWitnesses(key)
 	}
-	return slices.ContainsFunc(tr.witnesses, func(host string) bool { return seen.Silent[host] || seen.Starting[host] })
+	return slices.ContainsFunc(tr.witnesses, func(host string) bool {
+		return seen.Starting[host] || seen.Silent[host] && (!tr.passing || !seen.Lost[host])
+	})
 }
 
 func indexOf(list []topology.Alert, key string) int {

@@ -293,3 +293,14 @@ func TestUnknownStateResolvesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestCrashesEndWithTheirHostAndABrokenDiskDoesNot(t *testing.T) {
+	for kind, want := range map[health.Kind]string{health.Crashes: "be", health.DataDisk: "b"} {
+		s, seen, h2 := newSender(), down("key"), map[string]bool{"h2": true}
+		seen.List[0].Kind, seen.List[0].Witnesses = kind, []string{"h2"}
+		s.run(2*after, seen)
+		if s.run(time.Hour, health.Alarms{Silent: h2, Lost: h2}); s.heard("key") != want {
+			t.Errorf("%s: the webhook has got %q, want %q", kind, s.heard("key"), want)
+		}
+	}
+}

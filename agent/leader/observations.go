@@ -7,6 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -124,6 +125,7 @@ func (l *Leader) Report(rep api.Report) api.ReportAck {
 	if d := l.Decision(); d != nil {
 		ack.Rounds, ack.YieldAddress = d.Rounds[rep.Host], d.YieldsAddress == rep.Host
 	}
+	ack.Reached = reach.Undecided
 	if q := l.inquiry.Load(); q != nil {
 		ack.Probe, ack.Reached = q.Probes[rep.Host], q.OfHost(rep.Host)
 	}

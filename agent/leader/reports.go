@@ -418,6 +418,11 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	ho.Reported, ho.ReportAge = true, reportAge(age, max(r.every, o.paced), ho.DownFor)
 	ho.Labels, ho.CPU, ho.Memory = r.Labels, r.CPU, r.Memory
 	ho.OwnLabels, ho.Settings, ho.Misses = r.Labels, r.Settings, missesOf(r.Report)
+	for i := 0; ho.Cordon != "" && i < len(r.Stored); i++ {
+		if st := r.Stored[i]; st.Bytes >= topology.MuchData || st.Scratch > 0 || st.File != "" {
+			ho.Undeclared = append(ho.Undeclared, st.App)
+		}
+	}
 	ho.PortMin, ho.PortMax, ho.Ports, ho.CanUser = r.PortMin, r.PortMax, r.PortsTaken, r.CanUser
 	ho.Boot, ho.Slice, ho.Stages, ho.Disk = r.Kernel, r.SliceIndex, r.Stages, clip.Text(r.Disk)
 	ho.NoImages, ho.ImageArch = r.ImageArch == "", clip.Text(r.ImageArch)

@@ -44,5 +44,5 @@ func dropSilent(copies []Copy, port string, silent func(host string) bool) (cont
 // Keeps reports whether an open connection through p to a copy may go on.
 func (p Port) Keeps(to netip.AddrPort) bool {
 	is := func(b Backend) bool { return b.Addr == to }
-	return !p.Selected || slices.ContainsFunc(p.Backends, is) || slices.ContainsFunc(p.Down, is) || slices.ContainsFunc(p.Spared, is)
+	return !p.Selected || slices.ContainsFunc(p.Backends, is) || slices.ContainsFunc(p.Down, is)
 }

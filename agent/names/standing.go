@@ -14,15 +14,16 @@ type standing int
 
 const (
 	inService standing = iota
-	withdrawn          // an update is about to change it
 	avoided            // its host is cordoned, or the path to it has only just returned
+	withdrawn          // an update is about to stop it
 	doubtful           // see Listening.Doubtful
 	unreachable
 	hostDown
 )
 
-// standing returns the standing of a copy whose port is at addr.
-func (o Observer) standing(c Copy, addr netip.AddrPort) standing {
+// standing returns the standing of a copy whose port is at addr. A selected copy that leaves the backends
+// loses its open connections, so only a silent path or its own check takes it out.
+func (o Observer) standing(c Copy, addr netip.AddrPort, selected bool) standing {
 	own := c.Host == o.Name
 	whole := reach.Path{Host: c.Host, Link: c.Own.IsValid()}
 	path, port := o.Paths[whole], o.Paths[reach.Path{Host: c.Host, Link: whole.Link, Port: addr}]
@@ -36,12 +37,14 @@ func (o Observer) standing(c Copy, addr netip.AddrPort) standing {
 		return hostDown
 	case path == reach.PathSilent, port == reach.PathSilent:
 		return unreachable
-	case c.Doubtful:
+	case c.Doubtful && !selected:
 		return doubtful
-	case cordoned, path == reach.PathReturning, path == reach.PathFlapping: // a port returns at once: its copy may only have been busy
-		return avoided
 	case c.Withdrawn:
 		return withdrawn
+	case selected:
+		return inService
+	case cordoned, path == reach.PathReturning, path == reach.PathFlapping: // a port returns at once: its copy may only have been busy
+		return avoided
 	}
 	return inService
 }

@@ -69,9 +69,6 @@ type Port struct {
 	// Down has the copies on hosts that are down, if no other copy is left. Selected ones are no Backends,
 	// because they may have lost the role. Their open connections stay: a copy may outlive its agent.
 	Down []Backend `json:"-"`
-	// Spared has the selected copies that get no new connections, because others are in a better state.
-	// Their open connections stay.
-	Spared []Backend `json:"-"`
 	// Unreachable is set if the host can connect to none of Backends, although their hosts are up.
 	Unreachable bool `json:"unreachable,omitempty"`
 	// Busy lists the ports of a published range that programs of this host use. They are left to those.
@@ -186,21 +183,19 @@ func (t Table) addNetwork(s *Service, o Observer, running, ready []Copy) {
 
 // others returns Service.Others.
 func (o Observer) others(copies []Copy) []Backend {
-	best, _, _ := o.backends(copies, false, func(c Copy) netip.AddrPort { return netip.AddrPortFrom(c.Own, 0) })
+	best, _ := o.backends(copies, topology.ServicePort{}, func(c Copy) netip.AddrPort { return netip.AddrPortFrom(c.Own, 0) })
 	return best
 }
 
 // port returns a port with its backends.
 func (o Observer) port(p topology.ServicePort, copies []Copy) Port {
-	best, worse, rank := o.backends(copies, p.Local, func(c Copy) netip.AddrPort { return o.portOf(c, p.Name) })
+	best, rank := o.backends(copies, p, func(c Copy) netip.AddrPort { return o.portOf(c, p.Name) })
 	port := Port{ServicePort: p, Backends: best, Unreachable: rank == unreachable}
 	switch {
 	case rank == hostDown && p.Selected:
 		port.Backends, port.Down = []Backend{}, best
 	case rank == hostDown:
 		port.Down = best
-	case p.Selected:
-		port.Spared = worse
 	}
 	return port
 }
@@ -241,9 +236,8 @@ func (o Observer) portOf(c Copy, port string) netip.AddrPort {
 }
 
 // backends returns the copies that get new connections and their standing, among those with a valid
-// address. worse has the other copies on hosts that are up. With local, the observer's own copies
-// are the only ones for a published port, so they always stay.
-func (o Observer) backends(ready []Copy, local bool, address func(Copy) netip.AddrPort) (best, worse []Backend, rank standing) {
+// address. The observer's own copies are the only ones for a local published port, so they stay.
+func (o Observer) backends(ready []Copy, p topology.ServicePort, address func(Copy) netip.AddrPort) (best []Backend, rank standing) {
 	var byStanding [hostDown + 1][]Backend
 	byStanding[inService] = make([]Backend, 0, len(ready))
 	var kept []Backend
@@ -252,21 +246,18 @@ func (o Observer) backends(ready []Copy, local bool, address func(Copy) netip.Ad
 		if !b.Addr.IsValid() {
 			continue
 		}
-		s := o.standing(c, b.Addr)
-		if byStanding[s] = append(byStanding[s], b); local && c.Host == o.Name && s > withdrawn {
+		s := o.standing(c, b.Addr, p.Selected)
+		if byStanding[s] = append(byStanding[s], b); p.Local && c.Host == o.Name && !c.Withdrawn {
 			kept = append(kept, b)
 		}
 	}
 
 	rank = standing(max(slices.IndexFunc(byStanding[:], func(list []Backend) bool { return len(list) > 0 }), 0))
 	best = byStanding[rank]
-	for s := max(rank, withdrawn) + 1; s < hostDown; s++ {
-		worse = append(worse, byStanding[s]...)
-	}
 	if !slices.ContainsFunc(best, func(b Backend) bool { return b.Host == o.Name }) {
 		best = append(best, kept...)
 	}
-	return o.share(best), worse, rank
+	return o.share(best), rank
 }
 
 // share returns the observer's part of more than MaxBackends copies.
@@ -335,6 +326,6 @@ func (s Service) Port(name string) (Port, bool) {
 // Equal reports whether two services have the same address, ports and backends.
 func (s Service) Equal(o Service) bool {
 	return s.App == o.App && s.Addr == o.Addr && s.Unready == o.Unready && slices.Equal(s.Others, o.Others) && slices.EqualFunc(s.Ports, o.Ports, func(a, b Port) bool {
-		return a.ServicePort == b.ServicePort && slices.Equal(a.Backends, b.Backends) && slices.Equal(a.Down, b.Down) && slices.Equal(a.Spared, b.Spared)
+		return a.ServicePort == b.ServicePort && slices.Equal(a.Backends, b.Backends) && slices.Equal(a.Down, b.Down)
 	})
 }

@@ -128,13 +128,13 @@ func TestVerdictOfWitnesses(t *testing.T) {
 		want   Verdict
 	}{
 		"nobody doubts":            {3, nil, Reachable},
-		"a witness is yet to say":  {3, []PathState{PathSilent}, ""},
+		"a witness is yet to say":  {3, []PathState{PathSilent}, Undecided},
 		"a cut between two":        {3, []PathState{PathSilent, PathOpen}, Reachable},
 		"all witnesses miss it":    {3, []PathState{PathSilent, PathSilent}, Unreachable},
-		"all have only one miss":   {3, []PathState{PathDoubted, PathDoubted}, ""},
+		"all have only one miss":   {3, []PathState{PathDoubted, PathDoubted}, Undecided},
 		"it answers again":         {3, []PathState{PathSilent, PathReturning}, Reachable},
 		"it flaps":                 {3, []PathState{PathFlapping, PathReturning}, Unreachable},
-		"one witness is too few":   {2, []PathState{PathSilent}, ""},
+		"one witness is too few":   {2, []PathState{PathSilent}, Undecided},
 		"three of many":            {1000, []PathState{PathSilent, PathSilent, PathSilent}, Unreachable},
 		"a fourth host reaches it": {1000, []PathState{PathSilent, PathSilent, PathSilent, PathOpen}, Reachable},
 	} {
@@ -160,7 +160,7 @@ func TestLargeMeshAsksThreeWitnesses(t *testing.T) {
 }
 
 func TestMissesWhileAHostWasDownAreNoVerdict(t *testing.T) {
-	if got := inquire(3, Unsteady, PathSilent, PathSilent).OfHost("h0000"); got != "" {
+	if got := inquire(3, Unsteady, PathSilent, PathSilent).OfHost("h0000"); got != Undecided {
 		t.Errorf("the verdict is %q", got)
 	}
 }

@@ -6,11 +6,12 @@ import (
 	"strings"
 )
 
-// Verdict says whether other hosts can connect to a host. The empty value means that they have yet to find out.
+// Verdict says whether other hosts can connect to a host.
 type Verdict string
 
 // The verdicts. They are part of the leader's answer to a report.
 const (
+	Undecided   Verdict = "undecided" // the witnesses have yet to find out
 	Reachable   Verdict = "reachable"
 	Unreachable Verdict = "unreachable"
 )
@@ -106,13 +107,13 @@ func judge(asked []string, states map[string]PathState, presence Presence) Verdi
 	case count[PathOpen] > 0, len(asked) < fewestWitnesses && count[PathSilent] == 0:
 		return Reachable
 	case waits, len(asked) < fewestWitnesses:
-		return ""
+		return Undecided
 	case count[PathFlapping] > 0, count[PathSilent] > 0 && count[PathReturning] == 0 && presence == Present:
 		return Unreachable
 	case count[PathReturning] > 0:
 		return Reachable
 	}
-	return ""
+	return Undecided
 }
 
 // OfPath returns the verdict on a whole path.

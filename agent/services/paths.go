@@ -147,7 +147,16 @@ func probeAddr(s *snapshot, m gossip.Member, p reach.Path) (addr netip.AddrPort)
 
 func (w *pathWatch) probe(ctx context.Context, s *snapshot, p reach.Path) {
 	m, _ := gossip.Find(w.pool.Members(), p.Host)
-	answered := answers(ctx, w.dialer, probeAddr(s, m, p))
+	addrs := []netip.AddrPort{probeAddr(s, m, p)}
+	if p == (reach.Path{Host: p.Host}) && s.ports != nil { // a firewall may close only the mesh port
+		for addr, to := range s.ports() {
+			if to.Whole() == p {
+				addrs = append(addrs, addr)
+				break
+			}
+		}
+	}
+	answered := answers(ctx, w.dialer, addrs)
 	if ctx.Err() != nil {
 		return
 	}
@@ -158,9 +167,9 @@ func (w *pathWatch) probe(ctx context.Context, s *snapshot, p reach.Path) {
 	notify.Send(w.wake)
 }
 
-// answers reports whether the kernel at addr accepts or refuses a connection. It counts steps and not
-// time, so that a host which lacks CPU time does not blame the network.
-func answers(ctx context.Context, dialer mesh.Dialer, addr netip.AddrPort) bool {
+// answers reports whether the kernel accepts or refuses a connection at one of addrs, which take turns.
+// It counts steps and not time, so that a host which lacks CPU time does not blame the network.
+func answers(ctx context.Context, dialer mesh.Dialer, addrs []netip.AddrPort) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	var dials sync.WaitGroup
 	defer dials.Wait()
@@ -170,7 +179,7 @@ func answers(ctx context.Context, dialer mesh.Dialer, addr netip.AddrPort) bool 
 	for step := range probeSteps {
 		if step < probeDials {
 			dials.Go(func() {
-				conn, err := dialer.Dial(ctx, addr.String())
+				conn, err := dialer.Dial(ctx, addrs[step%len(addrs)].String())
 				if err == nil {
 					conn.Close()
 				}

@@ -33,13 +33,19 @@ func CordonsIgnored(s *topology.State, obs topology.Observations) string {
 
 // markCordons sets hostPlan.cordon, and lists the hosts that cannot reach all others.
 func (v *meshView) markCordons() {
-	apply := slices.ContainsFunc(v.hosts, func(h *hostPlan) bool { return h.obs.Cordon != "" }) && CordonsIgnored(v.state, v.obs) == ""
+	v.hasCordons = slices.ContainsFunc(v.hosts, func(h *hostPlan) bool { return h.obs.Cordon != "" }) && CordonsIgnored(v.state, v.obs) == ""
 	for _, h := range v.hosts {
-		if apply {
+		if v.hasCordons {
 			h.cordon = h.obs.Cordon
 		}
-		if len(h.obs.Misses) > 0 && h.obs.Reports() {
-			v.cutOff = append(v.cutOff, h)
+		if len(h.obs.Misses) == 0 || !h.obs.Reports() {
+			continue
+		}
+		v.cutOff = append(v.cutOff, h)
+		for _, m := range h.obs.Misses {
+			if to := v.byName[m.Host]; to != nil {
+				to.linkMissed, to.addressMissed = to.linkMissed || m.Link, to.addressMissed || !m.Link
+			}
 		}
 	}
 }
@@ -47,17 +53,19 @@ func (v *meshView) markCordons() {
 // cordonAllows reports whether a host's cordon lets a copy be placed there. A copy that has no other
 // choice may: a cordon must not be the cause of an outage.
 func (n *need) cordonAllows(h *hostPlan) bool {
-	return h.cordon == "" || n.home != nil || n.group.pinned() || n.stays == h
+	return h.cordon == "" || n.home != nil || n.group.pinned() || n.stays == h || n.lastResort
 }
 
 // stuck reports whether a cordoned host may be unable to stop a copy.
-func (h *hostPlan) stuck() bool {
-	return h.cordon == topology.CordonDisk || h.cordon != "" && !h.obs.Reports()
-}
+func (h *hostPlan) stuck() bool { return h.cordon == topology.CordonDisk }
 
 // leavesCordon reports whether a copy is to leave its cordoned host. Data stays, and so do jobs and the
 // apps that are bound to their hosts.
-func (c *copyPlan) leavesCordon() bool {
+func (c *copyPlan) leavesCordon() bool { return c.mayLeaveCordon() && !c.hasUndeclaredData() }
+
+func (c *copyPlan) hasUndeclaredData() bool { return slices.Contains(c.host.obs.Undeclared, c.App) }
+
+func (c *copyPlan) mayLeaveCordon() bool {
 	a := c.app
 	if c.host.cordon == "" || c.host.cordon == topology.CordonReturning {
 		return false
@@ -81,11 +89,16 @@ func (c *copyPlan) stopsForCordon() bool {
 		return true
 	case a.startsFirst() || c.host.stuck():
 		return false
-	case !c.ready || c.host.cordon == topology.CordonUnreachable:
+	case !c.ready:
 		return true
 	}
+
 	alone := a.Spec.Singleton || a.numbered || a.stopsFirst() || usesNumber(a.Versions[c.Version])
-	return alone && c.host.cordon == topology.CordonRule
+	missed := c.host.addressMissed
+	if a.Versions[c.Version].Run.OwnNetwork() {
+		missed = c.host.linkMissed
+	}
+	return alone && (c.host.cordon == topology.CordonRule || c.host.cordon == topology.CordonUnreachable && missed)
 }
 
 func (h *hostPlan) cordonWhy() string {
@@ -115,6 +128,26 @@ func (v *meshView) lastReachable(c *copyPlan) bool {
 	})
 }
 
+// replacing counts the replacements that update.parallel bounds. A ready one that waits beside the copy
+// of a cordoned host may wait for long, and must not hold up a drain.
+func (a *appPlan) replacing() (n int) {
+	for _, r := range a.replacements {
+		if old := a.replaced(r); old == nil || !r.settled || r.Relief.Balance || old.leavesHere() {
+			n++
+		}
+	}
+	return n
+}
+
+// chooseAny is choose for a copy that runs nowhere. It takes a cordoned host if there is no other.
+func (sc *scheduler) chooseAny(n *need) *hostPlan {
+	if h := sc.choose(n); h != nil || n.busy || !sc.view.hasCordons {
+		return h
+	}
+	n.lastResort, n.ranks = true, nil
+	return sc.choose(n)
+}
+
 // cordonPlanner replaces the copies of cordoned hosts. movePlanner has those that stop first.
 type cordonPlanner struct {
 	view         *meshView
@@ -127,7 +160,7 @@ type cordonPlanner struct {
 
 func (p *cordonPlanner) plan(a *appPlan) {
 	for _, c := range slices.Clone(a.copies) {
-		if !c.leavesCordon() || c.stopsForCordon() || c.touched || p.draft.full() || !c.host.obs.Alive && !c.host.obs.Reports() {
+		if !c.mayLeaveCordon() || c.stopsForCordon() || c.touched || p.draft.full() || !c.host.obs.Alive && !c.host.obs.Reports() {
 			continue
 		}
 		if slices.ContainsFunc(a.replacements, func(r *copyPlan) bool { return r.Relief.N == c.N }) {
@@ -135,6 +168,8 @@ func (p *cordonPlanner) plan(a *appPlan) {
 		}
 
 		switch {
+		case c.hasUndeclaredData():
+			p.stays(c, "it has data outside of volumes, which a move would leave behind")
 		case a.frozen:
 			p.stays(c, frozenWhy)
 		case p.gate.shut:
@@ -175,8 +210,14 @@ func (p *cordonPlanner) startReplacement(a *appPlan, c *copyPlan) {
 // abandon treats a copy that does not work, and that its host cannot stop, like that of a lost host. A
 // singleton only gets the order to leave: the leader then lets its lease run out.
 func (p *cordonPlanner) abandon(a *appPlan, c *copyPlan) {
-	if c.seen && c.host.fresh && c.unready() < a.grace {
-		p.draft.wake(a.grace - c.unready())
+	failing := a.grace // a copy that its host has never started waits for nothing
+	if !c.host.obs.Reports() {
+		failing = c.host.obs.ReportAge
+	} else if c.seen {
+		failing = c.unready()
+	}
+	if failing < a.grace {
+		p.draft.wake(a.grace - failing)
 		return
 	}
 

@@ -3,6 +3,7 @@ package planner
 import (
 	"slices"
 	"testing"
+	"time"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
@@ -62,10 +63,13 @@ func TestCopiesThatStayOnACordonedHost(t *testing.T) {
 		app    func(*intent.App)
 		change func(*World, *Observations)
 	}{
-		"with data":             {app: func(a *intent.App) { a.Volumes = map[string]intent.Volume{"data": {}} }},
-		"with the policy keep":  {app: func(a *intent.App) { a.Disconnect.Policy = intent.DisconnectKeep }},
-		"bound to the host":     {app: func(a *intent.App) { a.Place.Host = "h1" }},
-		"the setting is off":    {change: func(w *World, _ *Observations) { w.Must(Command{SelfCordon: &SetSelfCordon{Off: true}}) }},
+		"with data":            {app: func(a *intent.App) { a.Volumes = map[string]intent.Volume{"data": {}} }},
+		"with the policy keep": {app: func(a *intent.App) { a.Disconnect.Policy = intent.DisconnectKeep }},
+		"bound to the host":    {app: func(a *intent.App) { a.Place.Host = "h1" }},
+		"the setting is off":   {change: func(w *World, _ *Observations) { w.Must(Command{SelfCordon: &SetSelfCordon{Off: true}}) }},
+		"with undeclared data": {change: func(_ *World, obs *Observations) {
+			observe(*obs, "h1", func(o *HostObs) { o.Undeclared = []string{"web"} })
+		}},
 		"a freeze":              {change: func(_ *World, obs *Observations) { obs.Freeze.All = true }},
 		"another host is sick":  {change: func(_ *World, obs *Observations) { cordon(*obs, "h2", CordonRule) }},
 		"the host is returning": {change: func(_ *World, obs *Observations) { cordon(*obs, "h1", CordonReturning) }},
@@ -115,5 +119,57 @@ func TestCopyOfASilentHostHasNoPid(t *testing.T) {
 	lose(obs, 2*MissedReport, "h1")
 	if c := Status(w.State, obs)[0].Copies[0]; c.Pid != 0 || c.Ready {
 		t.Errorf("%+v", c)
+	}
+}
+
+func TestCordonedHostIsTheLastResort(t *testing.T) {
+	w, obs := ward(t)
+	cordon(obs, "h2", CordonReturning)
+	w.Put(NewApp("api", 1, func(a *intent.App) { a.Place.Host = "h2" }))
+	if converge(w, obs); !slices.Equal(placedOn(w, "api"), []string{"h2"}) {
+		t.Errorf("api is on %v", placedOn(w, "api"))
+	}
+}
+
+func TestWhenACopyThatCannotRunTwiceLeavesACordon(t *testing.T) {
+	for name, c := range map[string]struct {
+		cause  Cordon
+		silent time.Duration
+		misses []MissedHost // of h2
+		leaves bool
+	}{
+		"a rule":                       {cause: CordonRule, leaves: true},
+		"a rule, and reports pause":    {cause: CordonRule, silent: time.Hour},
+		"it serves on a full disk":     {cause: CordonDiskFull},
+		"others miss it":               {cause: CordonUnreachable, misses: []MissedHost{{Host: "h1"}}, leaves: true},
+		"they miss only the link":      {cause: CordonUnreachable, misses: []MissedHost{{Host: "h1", Link: true}}},
+		"a hung disk within the grace": {cause: CordonDisk, silent: 30 * time.Second},
+		"a hung disk after the grace":  {cause: CordonDisk, silent: time.Minute, leaves: true},
+	} {
+		w, obs := ward(t, func(a *intent.App) {
+			a.Run.Env, a.Disconnect.Grace = map[string]string{"N": "${copy.n}"}, intent.Minute
+		})
+		observe(obs, "h1", func(o *HostObs) { o.Cordon, o.ReportAge = c.cause, c.silent })
+		observe(obs, "h2", func(o *HostObs) { o.Misses = c.misses })
+		if d := Decide(w.State, obs); (len(acts(d)) > 0) != c.leaves {
+			t.Errorf("%s: %+v", name, d.Commands)
+		}
+	}
+}
+
+func TestWaitingReplacementHoldsUpNoDrain(t *testing.T) {
+	w, obs := ten(t)
+	w.Put(NewApp("web", 10, Declaring(map[string]intent.Port{"http": {}})))
+	converge(w, obs)
+	observe(obs, "h1", func(o *HostObs) {
+		o.Cordon, o.Unreachable, o.Misses = CordonUnreachable, true, []MissedHost{{Host: "h2"}}
+	})
+	if converge(w, obs); len(placedOn(w, "web")) != 11 {
+		t.Fatalf("web is on %v", placedOn(w, "web"))
+	}
+
+	w.Must(Command{SetDrain: &SetDrain{Host: "h9", Drain: DrainDraining}})
+	if converge(w, obs); slices.Contains(placedOn(w, "web"), "h9") {
+		t.Errorf("web is on %v", placedOn(w, "web"))
 	}
 }

@@ -44,7 +44,7 @@ func (p *replacementPlanner) startForDrain(a *appPlan, c *copyPlan, reason strin
 	if !c.leavesHere() || !c.ready || !a.startsFirst() {
 		return false
 	}
-	if slices.ContainsFunc(a.replacements, func(r *copyPlan) bool { return r.Relief.N == c.N }) || len(a.replacements)+t.leaving+p.view.countOrphans(a) >= a.parallel {
+	if slices.ContainsFunc(a.replacements, func(r *copyPlan) bool { return r.Relief.N == c.N }) || a.replacing()+t.leaving+p.view.countOrphans(a) >= a.parallel {
 		return true
 	}
 	n, ok := p.need(a)

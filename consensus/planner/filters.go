@@ -31,6 +31,8 @@ type need struct {
 	stays   *hostPlan      // the host on which it may stay beside a rival; may be nil
 	ranks   *ranking       // spares choose its pass over all hosts; may be nil
 
+	lastResort bool // a cordoned host will do
+
 	unknown map[levelCase]string // results of unknownFeature
 }
 

@@ -48,7 +48,7 @@ func (p *movePlanner) start(a *appPlan, t *tally) {
 		if p.draft.keeps(c, "waits to leave "+c.Host) || c.goesLater(nil) {
 			continue
 		}
-		if !c.seen || t.leaving+len(a.replacements) >= a.parallel || c.ready && !a.mayTake(t) {
+		if !c.seen || t.leaving+a.replacing() >= a.parallel || c.ready && !a.mayTake(t) {
 			continue
 		}
 		settled := c.settled

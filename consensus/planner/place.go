@@ -114,7 +114,7 @@ func (p *placementPlanner) target(n *need) (*hostPlan, string) {
 		if why := p.leases.firstWaitReason(n.app); why != "" {
 			return nil, why
 		}
-		if h := p.scheduler.choose(n); h != nil {
+		if h := p.scheduler.chooseAny(n); h != nil {
 			return h, ""
 		}
 		return nil, p.scheduler.refusal(n)
@@ -127,12 +127,12 @@ func (p *placementPlanner) target(n *need) (*hostPlan, string) {
 	}
 	switch len(holders) {
 	case 0:
-		if h := p.scheduler.choose(n); h != nil {
+		if h := p.scheduler.chooseAny(n); h != nil {
 			return h, ""
 		}
 		return nil, p.scheduler.refusal(n)
 	case 1:
-		if holders[0].accepts(n) {
+		if n.lastResort = true; holders[0].accepts(n) {
 			return holders[0], ""
 		}
 		fallthrough

@@ -30,6 +30,8 @@ type meshView struct {
 	groups  []*groupPlan                     // by their first members
 	cutOff  []*hostPlan                      // hosts that cannot connect to some others
 	swept   []topology.Orphan                // orphans that their hosts have reported gone
+
+	hasCordons bool // the mesh acts on the cordon of some host
 }
 
 // hostPlan is a host with its observation and the resources in use.
@@ -57,6 +59,8 @@ type hostPlan struct {
 	reboots  bool          // it counts as draining only because it is about to reboot
 	goesDown bool          // its copies are being stopped for a reboot
 	expected time.Duration // a maintenance takes it away: it is not lost before this much silence
+
+	addressMissed, linkMissed bool // another host cannot connect to it in that way
 }
 
 // appPlan is an app with its copies.

@@ -34,7 +34,9 @@ func (c Cordon) Describe() string {
 
 // CordonsApply reports whether the mesh acts on cordons while so many of its hosts are cordoned or
 // unhealthy. The bound is that of the failure gate (S9): beyond it, the rest could not take the work.
-func CordonsApply(hosts, impaired int) bool { return impaired*10 <= max(10, hosts*3) }
+func CordonsApply(hosts, impaired int) bool {
+	return impaired < hosts && impaired*10 <= max(10, hosts*3)
+}
 
 // SetSelfCordon sets whether hosts may cordon themselves.
 type SetSelfCordon struct {

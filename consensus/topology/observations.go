@@ -81,6 +81,8 @@ type HostObs struct {
 	Cordon Cordon `json:"-"`
 	// Unreachable is set while no host that has tried can connect to it. Its cordon follows from that.
 	Unreachable bool `json:"-"`
+	// Undeclared lists the apps that have data there outside of volumes; only while the host is cordoned.
+	Undeclared []string `json:"-"`
 	// Misses lists the hosts that it cannot connect to.
 	Misses []MissedHost `json:"-"`
 	// LevelsBehind is Level minus the level of its agent; 0: the agent is of this level, a later

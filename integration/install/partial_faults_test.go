@@ -41,6 +41,7 @@ type harm struct {
 	healsWithin time.Duration
 	blocks      func(s *stream, to *host) bool // the copy on that host cannot serve the stream
 	spares      func(s *stream) bool           // no mesh could save the stream
+	costsVoter  bool                           // two such faults may cost the quorum, which then is the cause to name
 	sickHost    *host                          // is to lose its copies
 	named       string                         // a regular expression for the cause in a message; empty: no message
 	repair      func()
@@ -48,7 +49,7 @@ type harm struct {
 
 var noInbound = partialFault{name: "no inbound connections", kind: ofNetwork, cause: func(w *ward, on, _ *host) harm {
 	return harm{
-		healsWithin: healsNetwork, sickHost: on, named: on.Name + " cannot be reached",
+		healsWithin: healsNetwork, costsVoter: true, sickHost: on, named: on.Name + " cannot be reached",
 		blocks: func(s *stream, to *host) bool { return to == on && s.at != on },
 		spares: func(s *stream) bool { return s.at == on && s.by != byService },
 		repair: w.drop(on, "inbound", "ct state new"),
@@ -77,7 +78,7 @@ var partialFaults = []partialFault{
 		return diskHarm(on, "disk hangs", thaw)
 	}},
 	{name: "disk read-only", kind: ofDisk, cause: func(w *ward, on, _ *host) harm {
-		w.sh(`mount -o remount,errors=remount-ro $0; echo test >/sys/fs/ext4/$(basename $(findmnt -no SOURCE $0))/trigger_fs_error`, on.DiskPath())
+		w.sh(`sync -f $0; mount -o remount,errors=remount-ro $0; echo test >/sys/fs/ext4/$(basename $(findmnt -no SOURCE $0))/trigger_fs_error`, on.DiskPath())
 		return diskHarm(on, "read-only", func() { // only a new mount ends that state
 			if err := errors.Join(on.Crash(w.Context()), on.Remount()); err != nil {
 				w.Fatal(err)
@@ -126,6 +127,7 @@ func dropRules(table, match string) string {
 // cut drops the packets from b to a, and with both those from a to b.
 func (w *ward) cut(a, b *host, both bool) harm {
 	h := cutHarm(a, b)
+	h.costsVoter = b == w.leader
 	h.repair = w.drop(a, "cut", "ip saddr "+b.addr)
 	if both {
 		first, second := h.repair, w.drop(b, "cut", "ip saddr "+a.addr)
@@ -160,7 +162,7 @@ func (w *ward) flap(a, b *host) harm {
 }
 
 func diskHarm(on *host, named string, repair func()) harm {
-	return harm{healsWithin: healsDisk, sickHost: on, named: named, repair: repair, blocks: func(_ *stream, to *host) bool { return to == on }}
+	return harm{healsWithin: healsDisk, costsVoter: true, sickHost: on, named: named, repair: repair, blocks: func(_ *stream, to *host) bool { return to == on }}
 }
 
 // signalCopies breaks the copies of web and bare on a host. Only web has a check that restarts it.

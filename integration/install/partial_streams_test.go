@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -37,10 +39,43 @@ type stream struct {
 	from string // a network namespace
 	addr string
 
+	control *control
+
 	mu        sync.Mutex
-	failed    time.Time // when the last failed request began
-	cause     error
-	succeeded int // since then
+	failures  []failure
+	succeeded int // since the last one
+}
+
+type failure struct {
+	begun time.Time
+	cause error
+}
+
+// control does the work of a request without the mesh: it writes a file on the leader's disk. While that
+// is slow, the test machine stands still, and a timeout says nothing about the mesh.
+type control struct {
+	mu     sync.Mutex
+	stalls [][2]time.Time
+}
+
+func (c *control) run(ctx context.Context, file string) {
+	for last, tick := time.Now(), time.Tick(streamEvery); ctx.Err() == nil; last = time.Now() {
+		<-tick
+		os.WriteFile(file, make([]byte, 8<<10), 0o600)
+		if os.Remove(file); time.Since(last) > streamTimeout/2 {
+			c.mu.Lock()
+			c.stalls = append(c.stalls, [2]time.Time{last, time.Now()})
+			c.mu.Unlock()
+		}
+	}
+}
+
+func (c *control) excuses(f failure) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return os.IsTimeout(f.cause) && slices.ContainsFunc(c.stalls, func(stall [2]time.Time) bool {
+		return f.begun.Before(stall[1]) && f.begun.Add(streamTimeout).After(stall[0])
+	})
 }
 
 func (s *stream) String() string { return fmt.Sprintf("%s by the %s of %s", s.app, s.by, s.at.Name) }
@@ -67,14 +102,16 @@ func (w *ward) startStreams() {
 
 	var running sync.WaitGroup
 	w.Cleanup(running.Wait) // the test's context ends before
+	running.Go(func() { w.control.run(w.Context(), w.leader.DiskPath()+"/control") })
 	for _, s := range w.streams {
+		s.control = &w.control
 		running.Go(func() { s.run(w.Context()) })
 	}
 	for _, s := range w.streams {
 		waittest.For(w.T, s.String(), func() error {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			return errorIf(s.succeeded < 6, fmt.Sprint("the last failure: ", s.cause))
+			return errorIf(s.succeeded < 6, fmt.Sprint("the last failure: ", s.failures[max(0, len(s.failures)-1):]))
 		})
 	}
 }
@@ -108,16 +145,18 @@ func (s *stream) send(client *http.Client) {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch {
-	case err == nil:
-		s.succeeded++
-	case begun.After(s.failed):
-		s.failed, s.cause, s.succeeded = begun, err, 0
+	if s.succeeded++; err != nil {
+		s.failures, s.succeeded = append(s.failures, failure{begun, err}), 0
 	}
 }
 
 func (s *stream) lastFailure() (begun time.Time, cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.failed, s.cause
+	for _, f := range s.failures {
+		if f.begun.After(begun) && !s.control.excuses(f) {
+			begun, cause = f.begun, f.cause
+		}
+	}
+	return begun, cause
 }

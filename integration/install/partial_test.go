@@ -112,13 +112,15 @@ func TestPartialFaults(t *testing.T) {
 // drawPairs returns pairs of different kinds of faults. Two faults of the network could cut a host
 // off, which is the loss of a host.
 func drawPairs(random *rand.Rand, n int) (pairs [][]partialFault) {
-	for len(pairs) < n {
-		a, b := partialFaults[random.IntN(len(partialFaults))], partialFaults[random.IntN(len(partialFaults))]
-		if a.kind != b.kind && !a.loadsMachine && !b.loadsMachine {
-			pairs = append(pairs, []partialFault{a, b})
+	for _, a := range partialFaults {
+		for _, b := range partialFaults {
+			if a.kind != b.kind && !a.loadsMachine && !b.loadsMachine {
+				pairs = append(pairs, []partialFault{a, b})
+			}
 		}
 	}
-	return pairs
+	random.Shuffle(len(pairs), func(i, j int) { pairs[i], pairs[j] = pairs[j], pairs[i] })
+	return pairs[:min(n, len(pairs))]
 }
 
 // ward is three hosts with the package, three apps under requests, and a webhook.
@@ -127,6 +129,7 @@ type ward struct {
 	leader, other, victim *host // the victim has the copy of lone
 
 	streams  []*stream
+	control  control
 	hook     *virtual.Webhook
 	messages []message
 }
@@ -247,7 +250,9 @@ func (w *ward) judgeRequests(begun time.Time, harms []harm) {
 			slowest = max(slowest, took)
 		}
 	}
-	w.Logf("%d of %d streams could be served; the last request failed after %v", judged, len(w.streams), slowest.Round(100*time.Millisecond))
+	w.control.mu.Lock()
+	defer w.control.mu.Unlock()
+	w.Logf("the machine has stalled %d times; %d of %d streams could be served; the last request failed after %v", len(w.control.stalls), judged, len(w.streams), slowest.Round(100*time.Millisecond))
 }
 
 // canServe reports whether a stream has a way to a copy that works. After a single fault of its host,
@@ -277,6 +282,9 @@ func (w *ward) judgeMessages(harms []harm) {
 			continue
 		}
 		cause := regexp.MustCompile(h.named)
+		if len(harms) == 2 && harms[0].costsVoter && harms[1].costsVoter {
+			cause = regexp.MustCompile(h.named + "|no leader")
+		}
 		first := slices.IndexFunc(messages, func(m message) bool { return cause.MatchString(m.Text) })
 		if first < 0 || first > 0 && len(harms) == 1 {
 			w.Errorf("message %d of %d is the first that matches %q", first+1, len(messages), h.named)

@@ -235,7 +235,8 @@ func (n *Network) find(from, key string) (*listener, error) {
 	l := n.listeners[key]
 	gone := l == nil || n.power[l.host] == agentOff || n.power[from] == agentOff
 	ip, _, _ := net.SplitHostPort(key)
-	closed := len(n.closed) > 0 && n.closed[hostOf(ip)] && hostOf(ip) != from
+	to := hostOf(ip)
+	closed := ip != "" && to != from && (n.closed[to] || l == nil && n.cut != nil && n.cut(from, to))
 	n.mu.Unlock()
 	switch {
 	case closed, l == nil && n.silent(key):

@@ -32,6 +32,8 @@ type Alarms struct {
 	// Silent and Starting hold the hosts that would not show a trouble now. The alarms that they have
 	// witnessed do not end. Starting ends by itself.
 	Silent, Starting map[string]bool
+	// Lost holds those of Silent that gossip has lost too. Their copies and clients have gone with them.
+	Lost map[string]bool
 }
 
 // warningKey precedes the key of a warning, so that it is sent again if it becomes critical.
@@ -41,7 +43,7 @@ const warningKey = "warning/"
 // itself. A warning that has a cause is only named in the alarm of that cause.
 func (v Verdict) Alarms(level Level) Alarms {
 	out, listed, planned := Alarms{Pending: v.starting(), Unproved: v.unproved()}, map[string]bool{}, v.planned()
-	out.Silent, out.Starting = v.unknownHosts()
+	out.Silent, out.Starting, out.Lost = v.unknownHosts()
 	for _, cause := range v.Troubles {
 		under := ""
 		for i, t := range append([]Trouble{v.own(cause)}, cause.Effects...) {
@@ -122,16 +124,16 @@ func (v Verdict) unproved() map[string]bool {
 	return keys
 }
 
-func (v Verdict) unknownHosts() (silent, starting map[string]bool) {
-	silent, starting = map[string]bool{}, map[string]bool{}
+func (v Verdict) unknownHosts() (silent, starting, lost map[string]bool) {
+	silent, starting, lost = map[string]bool{}, map[string]bool{}, map[string]bool{}
 	for _, h := range v.in.Hosts {
 		if !h.Reporting {
-			silent[h.Name] = true
+			silent[h.Name], lost[h.Name] = true, isLost(h)
 		} else if h.Starting {
 			starting[h.Name] = true
 		}
 	}
-	return silent, starting
+	return silent, starting, lost
 }
 
 // witnessed reports whether only the reports of hosts show a kind of trouble. The leader itself sees
@@ -141,6 +143,11 @@ func witnessed(row Row) bool {
 		return row.Kind != HostSilent && row.Kind != HostLeaving
 	}
 	return row.Key == reflexKey || slices.Contains([]Kind{HostCordoned, DataDisk, CopyFails, Crashes, AppUnreachable}, row.Kind)
+}
+
+// EndsWithWitnesses reports whether the trouble is over once its witnesses are lost. A broken disk is not.
+func (a Alarm) EndsWithWitnesses() bool {
+	return a.Kind == CopyFails || a.Kind == Crashes || a.Kind == AppUnreachable
 }
 
 // HasWitnesses reports whether the alarm of a key has Witnesses.

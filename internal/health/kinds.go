@@ -197,7 +197,7 @@ var Table = []Row{
 	{Kind: AppDown, Level: Critical, Key: appKey, Causes: appFails, Text: "App {app} is down: no copy is ready.", Advice: seeWhy, Command: "why {app}"},
 	{
 		Kind: AppUnreachable, Level: Critical, Causes: []Kind{HostCordoned, HostNetwork}, Text: "No copy of {app} can be reached from {names}.",
-		Advice: "Repair the network between the hosts. The broken paths:", Command: "hosts",
+		Advice: "Repair the network between the hosts, unless the copies are overloaded. The broken paths:", Command: "hosts",
 	},
 	{
 		Kind: NoneSelected, Level: Critical, Delay: switchover, Causes: appFails, Text: "No copy of {app} is selected for {port|ports} {names}.",

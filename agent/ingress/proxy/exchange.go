@@ -42,6 +42,7 @@ type exchange struct {
 	routePath string
 	trial     bool          // asked is an outlier
 	inTrials  time.Duration // lost in failed trials; it must not count as the time of an answer
+	stray     bool          // see knownPaths
 	grpc      bool
 	sticky    bool
 	backlog   bool     // a dial of this round got no answer
@@ -126,7 +127,7 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		tried, failure = append(tried, b.endpoint), err
 		switch {
 		case isDialError(err):
-			b.record.unsent()
+			b.record.forgetWaiting()
 			timeout, ok := errors.AsType[net.Error](err)
 			x.backlog = x.backlog || ok && timeout.Timeout()
 		case repeatable && errors.Is(err, errSilent):
@@ -212,6 +213,7 @@ func (x *exchange) send(r *http.Request, b *backend, a attempt) (*http.Response,
 // answered runs when the header of the copy's answer has arrived.
 func (x *exchange) answered(resp *http.Response) error {
 	x.code, x.took = resp.StatusCode, time.Since(x.begun)
+	x.asked.record.forgetWaiting()
 	if x.code < http.StatusContinue || x.code > 999 { // only in HTTP/2; WriteHeader would panic
 		return errStatus
 	}
@@ -291,6 +293,7 @@ func (x *exchange) finish() {
 	if paths := x.table.pools[x.target].unasked.paths; x.code < http.StatusBadRequest {
 		paths.noteWorks(x.in.URL.Path)
 	} else if x.code/100 == 5 && paths.isStray(x.in, x.routePath, time.Now()) {
+		x.stray = true
 		defer x.asked.counter.countStray() // after the count, so that no reading has more strays than errors
 	}
 	x.count(x.code)
@@ -299,8 +302,9 @@ func (x *exchange) finish() {
 func (x *exchange) count(code int) {
 	counter := x.table.pools[x.target].unasked
 	if x.asked != nil {
-		counter = x.asked.counter
-		x.judge(code)
+		if counter = x.asked.counter; !x.stray {
+			x.judge(code)
+		}
 	}
 	x.endOpen()
 	counter.count(code, x.took-x.inTrials, x.asked)

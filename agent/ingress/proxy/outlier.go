@@ -58,8 +58,8 @@ func (r *record) sent(now time.Time, limit time.Duration) (since time.Time, hang
 	return r.waiting, r.unanswered > outlierStreak && now.Sub(r.waiting) >= limit && r.ejected.IsZero()
 }
 
-// unsent forgets the requests that wait: a copy that takes no connection is avoided anyway.
-func (r *record) unsent() {
+// forgetWaiting notes that the copy does not hang: it has begun an answer, or takes no connection.
+func (r *record) forgetWaiting() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.unanswered = 0

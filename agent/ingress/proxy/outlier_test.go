@@ -155,3 +155,34 @@ func TestOnlyReadsOfOnePathThatNeverWorkedAreStray(t *testing.T) {
 		})
 	}
 }
+
+// The first copy gets every second request.
+func TestCopyIsNoOutlierForTheRequestsThatItHappensToGet(t *testing.T) {
+	for _, path := range []string{"/download", "/broken"} {
+		t.Run(path, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T, r *rig) {
+				site := func(w http.ResponseWriter, req *http.Request) {
+					switch req.URL.Path {
+					case "/download":
+						w.(http.Flusher).Flush()
+						time.Sleep(time.Minute)
+					case "/broken":
+						w.WriteHeader(http.StatusInternalServerError)
+					}
+				}
+				r.SetTable(web(r.copy("v1", site), r.copy("v1", site)))
+				client := r.client(1)
+				for range 10 {
+					go ask(client, request("GET", "http://web.test"+path, nil))
+					time.Sleep(time.Second)
+					get(client)
+				}
+
+				if got := r.Traffic(); got[len(got)-1].Copies[0].Outlier {
+					t.Errorf("the counts are %+v", got)
+				}
+				time.Sleep(2 * time.Minute)
+			})
+		})
+	}
+}

@@ -98,7 +98,10 @@ func (s *Server) Traffic() []Traffic {
 		if len(c.counts.Codes) > 0 || c.counts.Hanging+c.counts.Open > 0 {
 			t := Traffic{App: key.app, Version: key.version, Copies: maps.Clone(c.counts.Copies)}
 			t.Add(c.counts)
-			for _, n := range outliers[c] { // a sibling has answered, so the map exists
+			for _, n := range outliers[c] {
+				if t.Copies == nil {
+					t.Copies = map[int]CopyTraffic{}
+				}
 				counts := t.Copies[n]
 				counts.Outlier = true
 				t.Copies[n] = counts

@@ -81,10 +81,10 @@ func (k *Keeper) DiskChanged(why string) {
 	}
 }
 
-// Judged takes the verdict of other hosts. Without one, the last verdict stands.
+// Judged takes the verdict of other hosts. While they are undecided, the last one stands.
 func (k *Keeper) Judged(verdict reach.Verdict) {
 	switch verdict {
-	case reach.Reachable:
+	case reach.Reachable, "": // a leader of an earlier release asks nobody
 		k.find(Witnesses, api.Cordon{})
 	case reach.Unreachable:
 		k.find(Witnesses, api.Cordon{Cause: topology.CordonUnreachable})
