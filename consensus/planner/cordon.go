@@ -187,11 +187,12 @@ func (p *cordonPlanner) stays(c *copyPlan, why string) {
 	p.draft.unplaced(c.Key(), "stays on "+c.Host+" although "+c.host.cordonWhy()+"; "+why)
 }
 
-// startReplacement does not wait for update.parallel. As after the loss of a host, only the new
-// hosts set the pace.
+// maySurge reports whether the log would take another replacement.
+func (a *appPlan) maySurge() bool { return len(a.replacements) < a.SurgeLimit(a.want) }
+
 func (p *cordonPlanner) startReplacement(a *appPlan, c *copyPlan) {
 	n, ok := p.replacements.need(a)
-	if !ok {
+	if !ok || len(a.replacements)+p.view.countOrphans(a) >= a.SurgeLimit(a.want) { // an old copy may still be stopping
 		return
 	}
 

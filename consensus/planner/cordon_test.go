@@ -173,3 +173,11 @@ func TestWaitingReplacementHoldsUpNoDrain(t *testing.T) {
 		t.Errorf("web is on %v", placedOn(w, "web"))
 	}
 }
+
+func TestCopiesOfOneAppLeaveACordonWithinItsSurge(t *testing.T) {
+	w, obs := ward(t, func(a *intent.App) { a.Count = new(4) })
+	cordon(obs, "h1", CordonRule)
+	if converge(w, obs); !slices.Equal(placedOn(w, "web"), []string{"h2", "h2", "h3", "h3"}) {
+		t.Errorf("web is on %v", placedOn(w, "web"))
+	}
+}

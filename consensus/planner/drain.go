@@ -48,7 +48,7 @@ func (p *replacementPlanner) startForDrain(a *appPlan, c *copyPlan, reason strin
 		return true
 	}
 	n, ok := p.need(a)
-	if !ok {
+	if !ok || !a.maySurge() { // the copy that waits beside a cordoned one then covers the gap
 		return false
 	}
 	n.goal = c.Goal

@@ -179,7 +179,7 @@ func inService(ctx context.Context, m *Mesh, counts map[string]int) error {
 	return errors.Join(errs...)
 }
 
-var wardCounts = map[string]int{"web": 3, "lone": 1, "db": 1}
+var wardCounts = map[string]int{"web": 5, "lone": 1, "db": 1}
 
 // withWard runs a mesh with the apps of wardCounts. db is a singleton.
 func withWard(t *testing.T, hosts int, seed uint64, f func(t *testing.T, m *Mesh)) {
@@ -187,7 +187,7 @@ func withWard(t *testing.T, hosts int, seed uint64, f func(t *testing.T, m *Mesh
 		m.Form()
 		db := singleton("db")
 		db.Ports = map[string]intent.Port{"http": {}}
-		m.Apply(served("web", 3), served("lone", 1), db)
+		m.Apply(served("web", 5), served("lone", 1), db)
 		m.Await(time.Minute, "all apps serve", func(ctx context.Context) error { return inService(ctx, m, wardCounts) })
 		Sleep(5 * time.Second) // the tables are on disk
 
