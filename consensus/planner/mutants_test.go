@@ -44,7 +44,7 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "a rollback goes through the canary", File: "consensus/planner/rollout.go", Old: "a.Rollout.Back || a.Spec.Singleton || a.IsJob()", New: "a.Spec.Singleton || a.IsJob()"},
 	{Name: "well new copies stop before the old are back", File: "consensus/planner/surge.go", Old: "		return c.host.fresh && !c.ready\n", New: "		return true\n"},
 	{Name: "surge copies go when the change is done in part", File: "consensus/planner/surge.go", Old: "return t.unsettled > t.helping", New: "return false"},
-	{Name: "the ledger does not know drains", File: "consensus/planner/move.go", Old: "t.leaving+len(a.replacements) >= a.parallel || c.ready && !a.mayTake(t)", New: "t.leaving+len(a.replacements) >= a.parallel"},
+	{Name: "the ledger does not know drains", File: "consensus/planner/move.go", Old: "t.leaving+a.replacing() >= a.parallel || c.ready && !a.mayTake(t)", New: "t.leaving+a.replacing() >= a.parallel"},
 	{Name: "the ledger does not know changes of count", File: "consensus/planner/disruption_budget.go", Old: "t.unsettled = max(0, a.want-len(a.copies)-a.unplaceable)", New: "_ = 0"},
 	{Name: "new copies of a change of count get the version on trial", File: "consensus/planner/disruption_budget.go", Old: "return !a.halted && !a.usesSecondSet() && a.tally().exposed < allowed", New: "return true"},
 	{Name: "drained copies stop before others have taken over", File: "consensus/planner/move.go", Old: "if p.replacements.startForDrain(a, c, reason, t) {", New: "if false {"},

@@ -117,6 +117,7 @@ func TestOriginalComesBackAfterItsClone(t *testing.T) {
 // meets only hosts that know the name at its own address. The clone was first, and continues.
 func TestOriginalEntersThroughAHostThatMissedItsClone(t *testing.T) {
 	Run(t, Config{Hosts: 4}, func(t *testing.T, m *Mesh) {
+		m.Hosts[3].voter = "never" // or each side of the cut would have a quorum, and either machine could win
 		m.Form()
 		leader, original := m.Leader(), m.Hosts[3]
 		unaware := m.Hosts[(indexOf(m, leader)+1)%3]

@@ -170,10 +170,10 @@ func (v Verdict) witnesses(t Trouble) []string {
 
 func witnessesOfApp(st topology.AppStatus, t Trouble) []string {
 	i := slices.IndexFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == t.Copy })
-	switch {
-	case t.Kind == AppUnreachable:
+	switch t.Kind {
+	case AppUnreachable:
 		return st.UnreachableFrom
-	case t.Kind == CopyFails:
+	case CopyFails:
 		return st.Copies[i].LeftOutBy
 	}
 	return []string{st.Copies[i].Host}
