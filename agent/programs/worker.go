@@ -62,11 +62,12 @@ type worker struct {
 	exe       *executable
 	images    map[string]image.Image
 
-	runs    int
-	last    *live.Record   // the last good run
-	seen    string         // the hash of its view
-	intents intent.Intents // its intents, pinned and normalized
-	missing time.Time      // since when it lacks values
+	runs        int
+	last        *live.Record   // the last good run
+	seen        string         // the hash of its view
+	intents     intent.Intents // its intents, pinned and normalized
+	missing     time.Time      // since when it lacks values
+	scrapeFails time.Time      // since when a scrape has failed
 	// firstRead holds since when each measured read could have had a value; zero once it has had one.
 	firstRead map[intent.Read]time.Time
 	decided   uint64 // the revision at which the mesh had all of its output; 0: not known
@@ -152,7 +153,7 @@ func (w *worker) step(ctx context.Context, request approval) error {
 		return changedMeanwhile(w.set)
 	}
 	v, err := w.decide(ctx, op, request)
-	v.Holds = append(v.Holds, w.missingHolds(why)...)
+	v.Holds = w.withFailedScrape(append(v.Holds, w.missingHolds(why)...))
 	w.publish(ctx, v)
 	return err
 }
@@ -308,6 +309,21 @@ func (w *worker) missingHolds(why map[intent.Read]string) (holds []topology.Hold
 		holds = append(holds, topology.Hold{Kind: kind, Why: live.MissingText(r, cmp.Or(w.last.AbsentApp(r), why[r]))})
 	}
 	return holds
+}
+
+// withFailedScrape adds a hold for a scrape that keeps failing, which a program hides if it asks Known.
+func (w *worker) withFailedScrape(holds []topology.Hold) []topology.Hold {
+	hold, fails := w.collector.FailedScrape()
+	if !fails {
+		w.scrapeFails = time.Time{}
+		return holds
+	}
+
+	w.scrapeFails = cmp.Or(w.scrapeFails, time.Now())
+	if time.Since(w.scrapeFails) < missingFor || slices.ContainsFunc(holds, func(h topology.Hold) bool { return h.Kind == topology.HoldMissing }) {
+		return holds
+	}
+	return append(holds, hold)
 }
 
 // decide commits what may be applied of the last output.

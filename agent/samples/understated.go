@@ -41,3 +41,18 @@ func (c *Collector) Understated(app string, state *topology.State, obs topology.
 	}
 	return topology.Hold{}, false
 }
+
+// FailedScrape returns a hold for a metric that the last Collect lacks because a scrape fails.
+func (c *Collector) FailedScrape() (topology.Hold, bool) {
+	for _, read := range c.reads {
+		if read.Topic != intent.TopicMetric && read.Topic != intent.TopicRate {
+			continue
+		}
+		for _, from := range c.sources[read] {
+			if r := c.readings[from]; r.at.Before(c.oldest) && r.failure != "" {
+				return topology.Hold{Kind: topology.HoldMissing, App: read.App, Why: fmt.Sprintf("the %s is missing: %s", read, r.failure)}, true
+			}
+		}
+	}
+	return topology.Hold{}, false
+}

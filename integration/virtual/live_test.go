@@ -259,6 +259,10 @@ func TestFailedScrapeLowersNoCount(t *testing.T) {
 		if took := m.AwaitReady(time.Minute, "queue", 1); took < 20*time.Second {
 			t.Errorf("the count went down %s after the first good scrape", took)
 		}
+
+		q.jobs.Store(-1) // no count is to go down now, and the failure still shows
+		Sleep(time.Minute)
+		awaitHold(m, topology.HoldMissing, "queue/0 on h1: status 500")
 	})
 }
 
