@@ -94,11 +94,19 @@ func (c *copyPlan) stopsForCordon() bool {
 	}
 
 	alone := a.Spec.Singleton || a.numbered || a.stopsFirst() || usesNumber(a.Versions[c.Version])
+	return alone && (c.host.cordon == topology.CordonRule || c.host.cordon == topology.CordonUnreachable && c.servesMoreElsewhere())
+}
+
+// servesMoreElsewhere reports whether other hosts miss a ready copy, and its own host can do without it.
+// The only ready copy leaves in any case, because the other hosts are more.
+func (c *copyPlan) servesMoreElsewhere() bool {
 	missed := c.host.addressMissed
-	if a.Versions[c.Version].Run.OwnNetwork() {
+	if c.app.Versions[c.Version].Run.OwnNetwork() {
 		missed = c.host.linkMissed
 	}
-	return alone && (c.host.cordon == topology.CordonRule || c.host.cordon == topology.CordonUnreachable && missed)
+
+	others := slices.DeleteFunc(slices.Clone(c.app.copies), func(o *copyPlan) bool { return o == c || !o.ready })
+	return missed && (len(others) == 0 || slices.ContainsFunc(others, c.host.reaches))
 }
 
 func (h *hostPlan) cordonWhy() string {

@@ -181,3 +181,21 @@ func TestCopiesOfOneAppLeaveACordonWithinItsSurge(t *testing.T) {
 		t.Errorf("web is on %v", placedOn(w, "web"))
 	}
 }
+
+func TestCopyThatStopsFirstStaysForTheClientsOfItsHost(t *testing.T) {
+	w, obs := ward(t)
+	w.Put(NewApp("api", 3, Declaring(map[string]intent.Port{"http": {}}), func(a *intent.App) { a.Update.Order = intent.OrderStopFirst }))
+	converge(w, obs)
+	observe(obs, "h2", func(o *HostObs) { o.Misses = []MissedHost{{Host: "h3"}} })
+	observe(obs, "h3", func(o *HostObs) {
+		o.Cordon, o.Unreachable, o.Misses = CordonUnreachable, true, []MissedHost{{Host: "h2"}}
+	})
+	if d := Decide(w.State, obs); len(acts(d)) > 0 || !slices.Contains(placedOn(w, "api"), "h3") {
+		t.Errorf("api is on %v: %+v", placedOn(w, "api"), d.Commands)
+	}
+
+	observe(obs, "h3", func(o *HostObs) { o.Misses = nil })
+	if d := Decide(w.State, obs); len(acts(d)) == 0 {
+		t.Error("the copy stays although its host reaches the others")
+	}
+}

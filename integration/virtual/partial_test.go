@@ -19,8 +19,11 @@ import (
 )
 
 // noticedWithin is how long a host may need to notice a fault of the network. These hosts send no
-// traffic, so only their regular probes find it.
-const noticedWithin = 45 * time.Second
+// traffic, so only their regular probes find it. Those reach all others only in a mesh of allProbedUpTo hosts.
+const (
+	noticedWithin = 45 * time.Second
+	allProbedUpTo = 3
+)
 
 // halfBroken draws the partial faults of a mesh, and knows which host truly reaches which.
 type halfBroken struct {
@@ -142,7 +145,7 @@ func (b *halfBroken) judgeTable(history History, h *Host) {
 		reachable := slices.ContainsFunc(history.Running(app), func(s Span) bool {
 			return b.reaches(h.Name, s.Host) && history.Now-s.From > noticedWithin
 		})
-		if !reachable || history.Now-b.changed <= noticedWithin {
+		if !reachable || history.Now-b.changed <= noticedWithin || len(b.Hosts) > allProbedUpTo {
 			continue
 		}
 		if slices.ContainsFunc(port.Backends, func(to names.Backend) bool { return !b.reaches(h.Name, to.Host) }) {
