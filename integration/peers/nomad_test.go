@@ -75,6 +75,7 @@ const nomadWeb = `variable "count" { default = %d }
 job "web" {
   group "web" {
     count = var.count
+    %s
     network {
       port "http" { to = 8080 }
     }
@@ -130,12 +131,13 @@ func (n nomad) startRelays() {
 }
 
 func (n nomad) deploy(version tag, _ order) []string {
-	var check string
+	var spread, check string
 	if version == checkedWeb {
+		spread = `spread { attribute = "${node.unique.id}" }` // each fault needs a copy on each host
 		check = fmt.Sprintf(nomadCheck, checkInterval, checkTimeout, checkFailures)
 	}
 	for _, h := range n.hosts { // any of them may scale it
-		h.write("/root/web.hcl", fmt.Sprintf(nomadWeb, hostCount, check, n.image(version)))
+		h.write("/root/web.hcl", fmt.Sprintf(nomadWeb, hostCount, spread, check, n.image(version)))
 	}
 	return []string{"nomad", "job", "run", "/root/web.hcl"}
 }
