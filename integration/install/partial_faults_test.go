@@ -41,6 +41,7 @@ type harm struct {
 	healsWithin time.Duration
 	blocks      func(s *stream, to *host) bool // the copy on that host cannot serve the stream
 	spares      func(s *stream) bool           // no mesh could save the stream
+	cordons     bool                           // two such faults are beyond the failure gate
 	costsVoter  bool                           // two such faults may cost the quorum, which then is the cause to name
 	sickHost    *host                          // is to lose its copies
 	named       string                         // a regular expression for the cause in a message; empty: no message
@@ -49,7 +50,7 @@ type harm struct {
 
 var noInbound = partialFault{name: "no inbound connections", kind: ofNetwork, cause: func(w *ward, on, _ *host) harm {
 	return harm{
-		healsWithin: healsNetwork, costsVoter: true, sickHost: on, named: on.Name + " cannot be reached",
+		healsWithin: healsNetwork, cordons: true, costsVoter: true, sickHost: on, named: on.Name + " cannot be reached",
 		blocks: func(s *stream, to *host) bool { return to == on && s.at != on },
 		spares: func(s *stream) bool { return s.at == on && s.by != byService },
 		repair: w.drop(on, "inbound", "ct state new"),
@@ -63,7 +64,7 @@ var partialFaults = []partialFault{
 	noInbound,
 	{name: "port of the overlay", kind: ofNetwork, cause: func(w *ward, on, _ *host) harm {
 		return harm{
-			healsWithin: healsNetwork, named: "port 7949",
+			healsWithin: healsNetwork, cordons: true, named: "port 7949",
 			blocks: func(s *stream, to *host) bool { return s.app == "web" && (to == on) != (s.at == on) },
 			repair: w.drop(on, "overlay", "udp dport 7949"),
 		}
@@ -162,7 +163,7 @@ func (w *ward) flap(a, b *host) harm {
 }
 
 func diskHarm(on *host, named string, repair func()) harm {
-	return harm{healsWithin: healsDisk, costsVoter: true, sickHost: on, named: named, repair: repair, blocks: func(_ *stream, to *host) bool { return to == on }}
+	return harm{healsWithin: healsDisk, cordons: true, costsVoter: true, sickHost: on, named: named, repair: repair, blocks: func(_ *stream, to *host) bool { return to == on }}
 }
 
 // signalCopies breaks the copies of web and bare on a host. Only web has a check that restarts it.

@@ -261,6 +261,9 @@ func (w *ward) canServe(s *stream, harms []harm) bool {
 	if slices.ContainsFunc(harms, func(h harm) bool { return h.spares != nil && h.spares(s) }) {
 		return false
 	}
+	if len(harms) == 2 && harms[0].cordons && harms[1].cordons {
+		return false
+	}
 	if s.app == "lone" && len(harms) == 1 && harms[0].sickHost != nil {
 		return true
 	}

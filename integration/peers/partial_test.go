@@ -28,8 +28,6 @@ const (
 func (s scenario) breakHalf() {
 	check(s.b, s.via.try(s.deploy(checkedWeb, stopFirst)...).err)
 
-	s.suffer(followerCutRows, func(_, other, victim *host) func() { return s.cut(victim, other) })
-	s.suffer(leaderCutRows, func(leader, _, victim *host) func() { return s.cut(victim, leader) })
 	s.suffer(hangRows, func(_, _, victim *host) func() { return s.signal(victim, syscall.SIGSTOP, syscall.SIGCONT) })
 	s.suffer(errorRows, func(_, _, victim *host) func() { return s.signal(victim, syscall.SIGUSR1, syscall.SIGUSR2) })
 	if port := s.overlayPort(); port != 0 {
@@ -38,11 +36,17 @@ func (s scenario) breakHalf() {
 	s.suffer(inboundRows, func(leader, other, victim *host) func() {
 		return s.drop(victim, fmt.Sprintf("ip saddr { %s, %s } ct state new", leader.link.Addr, other.link.Addr))
 	})
+	s.suffer(followerCutRows, func(_, other, victim *host) func() { return s.cut(victim, other) })
+	s.suffer(leaderCutRows, func(leader, _, victim *host) func() { return s.cut(victim, leader) })
 }
 
 // suffer measures the requests to all hosts during a fault of a follower.
 func (s scenario) suffer(rows partialRows, cause func(leader, other, victim *host) (repair func())) {
 	s.await("all hosts are in service", s.whole)
+	if n, ok := s.system.(nomad); ok { // it does not always bring back what it has lost in a cut
+		n.startRelays()
+		n.scale(hostCount)
+	}
 	s.await("3 copies answer", func() bool { return len(s.serving()) == hostCount && sum(s.placement()) == hostCount })
 	s.spread()
 	hosts := s.byRole()

@@ -138,14 +138,14 @@ func (b *halfBroken) judgeTable(history History, h *Host) {
 	for _, app := range []string{"web", "lone"} {
 		service, _ := table.Service(app)
 		port, _ := service.Port("http")
-		if len(port.Backends) == 0 {
+		reachableFor := func(d time.Duration) bool {
+			return slices.ContainsFunc(history.Running(app), func(s Span) bool { return b.reaches(h.Name, s.Host) && history.Now-s.From > d })
+		}
+		if len(port.Backends) == 0 && reachableFor(3*time.Second) { // the successor of a lost copy needs a moment
 			b.t.Fatalf("%s: %s has no backend of %s", history.Now, h.Name, app)
 		}
 
-		reachable := slices.ContainsFunc(history.Running(app), func(s Span) bool {
-			return b.reaches(h.Name, s.Host) && history.Now-s.From > noticedWithin
-		})
-		if !reachable || history.Now-b.changed <= noticedWithin || len(b.Hosts) > allProbedUpTo {
+		if !reachableFor(noticedWithin) || history.Now-b.changed <= noticedWithin || len(b.Hosts) > allProbedUpTo {
 			continue
 		}
 		if slices.ContainsFunc(port.Backends, func(to names.Backend) bool { return !b.reaches(h.Name, to.Host) }) {
