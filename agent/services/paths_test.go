@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+
+	"github.com/ganglion-mesh/ganglion/agent/names"
 )
 
 // dropping drops the connections to each address for which it has no error.
@@ -36,5 +38,21 @@ func TestWhatAnswersAProbe(t *testing.T) {
 				t.Errorf("%s: %v", name, got)
 			}
 		})
+	}
+}
+
+// The kernel remembers an unanswered connect for minutes, and sends a later one from the same port the same way.
+func TestFlowsAreSweptWhenAnUnreachableCopyIsReplaced(t *testing.T) {
+	with := func(host string, unreachable bool) *snapshot {
+		port := names.Port{Backends: []names.Backend{{Host: host}}, Unreachable: unreachable}
+		return &snapshot{
+			observer: names.Observer{Down: func(string) bool { return false }},
+			view:     names.View{Services: []names.Service{{App: "web", Ports: []names.Port{port}}}},
+		}
+	}
+	for _, unreachable := range []bool{false, true} {
+		if got := needsSweep(with("h2", unreachable), with("h3", false)); got != unreachable {
+			t.Errorf("unreachable: %v; sweep: %v", unreachable, got)
+		}
 	}
 }

@@ -102,7 +102,7 @@ func needsSweep(before, now *snapshot) bool {
 		for _, p := range old.Ports {
 			port, _ := service.Port(p.Name)
 			for _, b := range p.Backends {
-				if (p.Port().UDP() || now.observer.Down(b.Host)) && !slices.Contains(port.Backends, b) {
+				if (p.Port().UDP() || p.Unreachable || now.observer.Down(b.Host)) && !slices.Contains(port.Backends, b) {
 					return true
 				}
 			}
