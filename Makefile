@@ -88,7 +88,7 @@ demo: build
 # The generated parts of the manual, EVENTS.md and SECURITY.md.
 .PHONY: docs
 docs:
-	$(GO) test -count=1 -run '^Test(ReferenceIsGenerated|Docs|VarsPage|SensesPage|AccessIsAsPublished)$$' -p 1 \
+	$(GO) test -count=1 -run '^Test(ReferenceIsGenerated|ManualShowsRealOutput|Docs|VarsPage|SensesPage|AccessIsAsPublished)$$' -p 1 \
 	  ./cmd/ganglion/internal/cli ./intent/hcl ./agent ./internal/health ./events ./reflexes ./reflexes/senses -update
 
 # The pictures of the page in the docs, from a mesh that has run for HISTORY.
@@ -114,7 +114,7 @@ soak: deps
 # light hosts, and 200 real agents with half the CPU time that they want.
 scale: deps
 	GOGC=200 $(GO) test -count=1 -v -run '^TestScale$$' -timeout 0 ./integration/virtual -scale $(HOSTS)
-	$(GO) test -run '^$$' -bench '^BenchmarkCrowd$$' -benchtime 1x -timeout 0 ./integration
+	$(GO) test -run '^$$' -bench '^Benchmark(Crowd|IdleCrowdBesideRelease)$$' -benchtime 1x -timeout 0 ./integration
 	$(GO) test -count=1 -v -run '^TestOverload$$' -timeout 0 ./integration -overload 200 -overload-for 1m
 
 # All daemons of the cookbook, with both drivers; make test leaves the slow ones out. The first run installs them into an image.
@@ -190,7 +190,7 @@ stream: deps
 
 # Operations on data together with faults, from a new seed: 120 histories in virtual time, and PAIRS on real agents.
 pairs: deps
-	GANGLION_SEEDS=$(or $(GANGLION_SEEDS),20) $(GO) test -count=1 -run '^TestHistories$$' -timeout 0 ./integration/pairs
+	GANGLION_SEEDS=$(or $(GANGLION_SEEDS),20) $(GO) test -count=1 -run '^Test(Histories|HistoriesWithDamage|FirstAdvice.*)$$' -timeout 0 ./integration/pairs
 	$(GO) test -count=1 -v -run '^TestHistoriesOnRealAgents$$' -parallel 10 -timeout 0 ./integration/pairs -real $(PAIRS)
 
 # Fifty mirrors each of PostgreSQL and SQLite under writes; make test opens three.
@@ -198,7 +198,10 @@ mirrors: deps
 	GANGLION_TEST_MIRRORS=50 $(GO) test -count=1 -v -run '^TestMirrorsOfDatabasesOpen$$' -timeout 0 ./integration/install
 
 # PostgreSQL of 10 GB with 2 GB free is dumped and restored; make test takes 10 MB. It needs 40 GB.
+# Before that, the cookbook's dump of MariaDB is proved and restored.
 dumps: deps
+	@packaging/test-deps.sh dumps
+	$(GO) test -count=1 -v -run '^TestRecipeOfMariaDB$$' -timeout 0 ./integration -mariadb
 	$(GO) test -count=1 -v -run '^TestDumpOfPostgreSQL$$' -timeout 0 ./integration -dump-mb 10240
 
 # All nine container images, with both drivers; make test runs five of them.
@@ -225,10 +228,11 @@ docker:
 	@packaging/test-deps.sh docker
 	$(GO) test -count=1 -v -run '^TestBesideDocker$$' ./workload/process -docker
 
-# The life of one project under docker compose and under ganglion. The engine has namespaces of its own.
+# Random edits and the life of one project, under docker compose and under ganglion. The engine has namespaces of its own.
 life: deps
+	$(GO) test -count=1 -run '^(TestEditsOfAProject|TestProjectKeepsItsFilesInAFailover)$$' -timeout 0 ./cmd/ganglion/internal/cli -edits 100 -edits.seed $$(date +%s) -failovers 20
 	@packaging/test-deps.sh compose
-	$(GO) test -count=1 -v -run '^TestLifeBesideCompose$$' -timeout 0 ./integration/projects -compose $(abspath bin/docker-compose/bin/docker-compose)
+	$(GO) test -count=1 -v -run '^Test(Life|Edits)BesideCompose$$' -timeout 0 ./integration/projects -edits.seed $$(date +%s) -compose $(abspath bin/docker-compose/bin/docker-compose)
 
 # The table of docs/scale.md beside Docker Swarm and Nomad. SIDES is an expression that chooses columns.
 peers:

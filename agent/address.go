@@ -9,71 +9,79 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/internal/hostaddr"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload/vip"
 )
 
 const (
-	// goneFor is how long the advertised address must be missing before it counts as
-	// gone: links flap. If its interface has another one that would do, as after a new
-	// DHCP lease, replacedFor is enough: the mesh takes a host for lost after 5 s.
-	goneFor     = 3 * time.Second
-	replacedFor = time.Second
+	// goneAfter is how long the advertised address must be missing before it counts as gone, because links flap. The
+	// shorter replacedAfter applies if the same interface has another usable address, as after a new DHCP lease: the
+	// mesh considers a silent host lost after 5 s.
+	goneAfter     = 3 * time.Second
+	replacedAfter = time.Second
 	// pollInterval is how often the interfaces are read without a notification from the kernel.
 	pollInterval = time.Minute
 	// coalesceDelay batches changes that arrive together.
 	coalesceDelay = 100 * time.Millisecond
 )
 
-// addressWatch chooses the advertised address from this host's interfaces. It is pure.
+// addressWatch chooses the advertised address from this host's interfaces. It does no I/O.
 type addressWatch struct {
-	ip    net.IP
-	roams bool      // another address may replace ip
-	had   bool      // the host had it since the agent started; behind NAT it never has
-	dev   string    // the interface that had it last
-	since time.Time // when it went missing; zero: it is present
-	gone  bool      // it is missing and has no replacement
+	ip            net.IP
+	mayChange     bool      // another address may replace ip
+	everPresent   bool      // the host has had ip at some time since the agent started; never true behind NAT
+	lastInterface string    // the interface that last had ip
+	missingSince  time.Time // when ip went missing; zero while it is present
+	gone          bool      // ip is missing and has no replacement
 }
 
-// observe takes the current interfaces. It returns the new address to advertise, nil if
+// observeInterfaces takes the current interfaces. It returns the new address to advertise, nil if
 // unchanged, and the longest time until the next call.
-func (w *addressWatch) observe(found []iface, now time.Time) (next net.IP, again time.Duration) {
-	has, rank := false, rankNone
+func (w *addressWatch) observeInterfaces(found []hostaddr.Interface, now time.Time) (next net.IP, recheckAfter time.Duration) {
+	has, rank := false, hostaddr.RankNone
 	for _, i := range found {
-		if slices.ContainsFunc(i.addrs, w.ip.Equal) {
-			has, rank, w.dev = true, max(rank, i.rank(w.ip)), i.name
+		if slices.ContainsFunc(i.Addrs, w.ip.Equal) {
+			has, rank, w.lastInterface = true, max(rank, i.Rank(w.ip)), i.Name
 		}
 	}
-	best, most := likeliest(found)
-	if has && (!w.roams || rank > rankBridge || most <= rankBridge) || !has && !w.had {
-		w.had, w.since, w.gone = w.had || has, time.Time{}, false
+
+	// Keep the address if it is present, unless it is only a bridge's and a better one exists. Also keep an address that
+	// the host never had, as behind NAT.
+	best, bestRank := hostaddr.Best(found)
+	if has && (!w.mayChange || rank > hostaddr.RankBridge || bestRank <= hostaddr.RankBridge) || !has && !w.everPresent {
+		w.everPresent, w.missingSince, w.gone = w.everPresent || has, time.Time{}, false
 		return nil, pollInterval
 	}
-	if w.since.IsZero() {
-		w.since = now
+
+	if w.missingSince.IsZero() {
+		w.missingSince = now
 	}
-	missing := goneFor
-	if !has && w.roams && w.replaced(found, best) {
-		missing = replacedFor
+	grace := goneAfter
+	if !has && w.mayChange && w.sameInterfaceHas(found, best) {
+		grace = replacedAfter
 	}
-	if left := missing - now.Sub(w.since); left > 0 {
+	if left := grace - now.Sub(w.missingSince); left > 0 {
 		return nil, left
 	}
-	if !w.roams || best == nil {
+
+	if !w.mayChange || best == nil {
 		w.gone = true
 		return nil, pollInterval
 	}
-	w.ip, w.had, w.since, w.gone = best, true, time.Time{}, false
+	w.ip, w.everPresent, w.missingSince, w.gone = best, true, time.Time{}, false
 	return best, pollInterval
 }
 
-// replaced reports whether the interface that had the address has ip.
-func (w *addressWatch) replaced(found []iface, ip net.IP) bool {
-	return slices.ContainsFunc(found, func(i iface) bool { return i.name == w.dev && slices.ContainsFunc(i.addrs, ip.Equal) })
+// sameInterfaceHas reports whether ip is on the interface that last had the advertised address.
+func (w *addressWatch) sameInterfaceHas(found []hostaddr.Interface, ip net.IP) bool {
+	return slices.ContainsFunc(found, func(i hostaddr.Interface) bool {
+		return i.Name == w.lastInterface && slices.ContainsFunc(i.Addrs, ip.Equal)
+	})
 }
 
 // addressFollower follows the host to a new IP address.
@@ -86,22 +94,22 @@ type addressFollower struct {
 
 	moveTo func(ip string)
 
-	network netip.Prefix // of the mesh, see fileNetwork; belongs to run
-	settles chan *settlement
+	network  netip.Prefix // the network in which to choose the address, see fileNetwork; only run uses it
+	requests chan *addressRequest
 }
 
-// settlement asks an addressFollower to advertise addr, and to keep to its network.
-type settlement struct {
+// addressRequest asks an addressFollower to advertise addr, and from then on to prefer addresses in network.
+type addressRequest struct {
 	addr    netip.Addr
 	network netip.Prefix
 	done    chan struct{}
 }
 
-// settle returns when addr is advertised, or ctx has ended.
-func (f *addressFollower) settle(ctx context.Context, addr netip.Addr, network netip.Prefix) error {
-	s := &settlement{addr: addr, network: network, done: make(chan struct{})}
+// switchTo makes the follower advertise addr and prefer network. It returns when addr is advertised or ctx has ended.
+func (f *addressFollower) switchTo(ctx context.Context, addr netip.Addr, network netip.Prefix) error {
+	s := &addressRequest{addr: addr, network: network, done: make(chan struct{})}
 	select {
-	case f.settles <- s:
+	case f.requests <- s:
 		<-s.done
 		return nil
 	case <-ctx.Done():
@@ -112,39 +120,42 @@ func (f *addressFollower) settle(ctx context.Context, addr netip.Addr, network n
 // run advertises another address when the current one leaves this host's interfaces, until ctx ends.
 func (f *addressFollower) run(ctx context.Context) error {
 	if f.cfg.Seams.Network != nil {
-		return waitDone(ctx) // its addresses are on no interface
+		return waitForContextEnd(ctx) // the addresses of a simulated network are on no interface
 	}
-	news := make(chan struct{}, 1)
+
+	changed := make(chan struct{}, 1)
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	watching.Go(func() {
-		if err := (vip.Kernel{}).Watch(ctx, func() { notify.Send(news); f.reflexes.Addresses().Recheck() }); err != nil {
+		if err := (vip.Kernel{}).Watch(ctx, func() { wakeup.Send(changed); f.reflexes.Addresses().Recheck() }); err != nil {
 			f.log.Warn("cannot watch addresses; polling every minute instead", "error", err)
 		}
 	})
-	w := addressWatch{ip: net.ParseIP(f.self.IP()), roams: f.cfg.roams, had: f.cfg.roams}
+
+	w := addressWatch{ip: net.ParseIP(f.self.IP()), mayChange: f.cfg.addressMayChange, everPresent: f.cfg.addressMayChange}
 	for {
-		again := pollInterval
-		if found, err := interfaces(); err != nil {
+		recheckAfter := pollInterval
+		if found, err := hostaddr.Interfaces(); err != nil {
 			f.log.Warn("list the addresses of this host", "error", err)
 		} else {
 			var next net.IP
-			next, again = w.observe(within(f.withoutClaimed(found), f.network), time.Now())
+			next, recheckAfter = w.observeInterfaces(hostaddr.RestrictToNetwork(f.withoutFloatingAddresses(found), f.network), time.Now())
 			if next != nil {
 				f.moveTo(next.String())
 			}
 		}
-		f.noteAddress(&w)
-		timer := time.NewTimer(again)
+		f.updateLostAddressNote(&w)
+
+		timer := time.NewTimer(recheckAfter)
 		select {
 		case <-ctx.Done():
 		case <-timer.C:
-		case s := <-f.settles:
+		case s := <-f.requests:
 			f.network, w.ip = s.network, s.addr.AsSlice()
 			f.moveTo(s.addr.String())
 			close(s.done)
-		case <-news:
-			pause.For(ctx, coalesceDelay)
+		case <-changed:
+			sleep.For(ctx, coalesceDelay)
 		}
 		timer.Stop()
 		if ctx.Err() != nil {
@@ -153,23 +164,23 @@ func (f *addressFollower) run(ctx context.Context) error {
 	}
 }
 
-// noteAddress sets or clears the host note about a lost address.
-func (f *addressFollower) noteAddress(w *addressWatch) {
+// updateLostAddressNote sets or clears the host note about a lost address.
+func (f *addressFollower) updateLostAddressNote(w *addressWatch) {
 	switch {
 	case !w.gone:
 		f.notes.Set(health.HostNetwork, "address", "")
-	case w.roams:
+	case w.mayChange:
 		f.notes.Set(health.HostNetwork, "address", "its address "+w.ip.String()+" is gone and it has no other; connect it to a network")
 	default:
 		f.notes.Set(health.HostNetwork, "address", "advertise or bind is "+w.ip.String()+", which this host no longer has; set advertise to another address or remove it, then restart the agent")
 	}
 }
 
-// withoutClaimed leaves out the addresses that reflexes have taken over: they belong to
-// whichever host has their lease.
-func (f *addressFollower) withoutClaimed(found []iface) []iface {
+// withoutFloatingAddresses removes from found the floating addresses that reflexes have claimed. Such an address belongs to
+// whichever host has its lease.
+func (f *addressFollower) withoutFloatingAddresses(found []hostaddr.Interface) []hostaddr.Interface {
 	for i := range found {
-		found[i].addrs = slices.DeleteFunc(found[i].addrs, func(ip net.IP) bool {
+		found[i].Addrs = slices.DeleteFunc(found[i].Addrs, func(ip net.IP) bool {
 			a, ok := netip.AddrFromSlice(ip)
 			return ok && f.reflexes.Addresses().Has(a.Unmap())
 		})
@@ -177,10 +188,10 @@ func (f *addressFollower) withoutClaimed(found []iface) []iface {
 	return found
 }
 
-// currentIP finds the address to advertise anew: it may have changed since the agent was configured.
-func (c *Config) currentIP(network netip.Prefix) string {
-	if c.roams {
-		if ip, err := advertised(c.Bind, network); err == nil {
+// findAdvertiseIP finds the address to advertise anew: it may have changed since the agent was configured.
+func (c *Config) findAdvertiseIP(network netip.Prefix) string {
+	if c.addressMayChange {
+		if ip, err := hostaddr.Choose(c.Bind, network); err == nil {
 			return ip
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/internal/hostaddr"
 )
 
 // Each case lists the changes of the advertised address by second: an address is advertised from
@@ -30,19 +32,19 @@ func TestAddressWatch(t *testing.T) {
 		{"set, and on this host never: behind NAT", "203.0.113.5", true, []string{own, other}, nil},
 		{"set to loopback", "127.0.0.1", true, []string{"127.0.0.1 " + own}, nil},
 	} {
-		w := addressWatch{ip: net.ParseIP(c.ip), roams: !c.set, had: !c.set}
+		w := addressWatch{ip: net.ParseIP(c.ip), mayChange: !c.set, everPresent: !c.set}
 		now, wake, gone := time.Now(), time.Duration(0), false
 		for s := range 20 {
-			i := iface{name: "eth0"}
+			i := hostaddr.Interface{Name: "eth0"}
 			for _, a := range strings.Fields(c.has[min(s, len(c.has)-1)]) {
-				i.addrs = append(i.addrs, net.ParseIP(a))
+				i.Addrs = append(i.Addrs, net.ParseIP(a))
 			}
-			docker := iface{name: "docker0"}
-			if len(i.addrs) > 0 && i.addrs[0].String() == bridge {
-				docker = iface{name: "docker0", addrs: i.addrs[:1], bridge: true}
-				i.addrs = i.addrs[1:]
+			docker := hostaddr.Interface{Name: "docker0"}
+			if len(i.Addrs) > 0 && i.Addrs[0].String() == bridge {
+				docker = hostaddr.Interface{Name: "docker0", Addrs: i.Addrs[:1], Bridge: true}
+				i.Addrs = i.Addrs[1:]
 			}
-			next, again := w.observe([]iface{i, docker}, now)
+			next, again := w.observeInterfaces([]hostaddr.Interface{i, docker}, now)
 			got := ""
 			switch {
 			case next != nil:

@@ -18,8 +18,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // host is an agent of a test, in this process, on loopback.
@@ -164,9 +164,9 @@ func (h *host) awaitReady(t *testing.T, app string, ready int) topology.AppStatu
 	return st
 }
 
-// TestSetOfWhatIsUnchanged: an apply that only names the set must be committed. Otherwise a
+// TestApplyThatOnlyChangesTheSetIsCommitted: an apply that only names the set must be committed. Otherwise a
 // later prune would keep apps that the set has dropped.
-func TestSetOfWhatIsUnchanged(t *testing.T) {
+func TestApplyThatOnlyChangesTheSetIsCommitted(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	apply := func(req api.ApplyRequest, names ...string) (r api.ApplyResponse) {
@@ -227,7 +227,7 @@ func TestOneHostRunsAnApp(t *testing.T) {
 
 // A restarted agent can get a request before it is a member again. It answers as a member, and
 // does not claim to have no mesh.
-func TestAskedAtOnceAfterARestart(t *testing.T) {
+func TestRequestRightAfterARestartWaitsForTheMember(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	for range 3 {

@@ -16,12 +16,12 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-// TestEarlierVersionsGiveWay releases versions of 2 MiB on a disk that holds five of them, packed
+// TestEarlierPackagesAreEvictedForSpace releases versions of 2 MiB on a disk that holds five of them, packed
 // or unpacked.
-func TestEarlierVersionsGiveWay(t *testing.T) {
+func TestEarlierPackagesAreEvictedForSpace(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("needs root to mount a small tmpfs")
@@ -52,7 +52,7 @@ func TestEarlierVersionsGiveWay(t *testing.T) {
 			app, _ := m.raft.Node().State().App("web")
 			return app.Stable == version && app.Rollout.Outcome != ""
 		})
-		h.agent.member.Load().cache.update()
+		h.agent.member.Load().cache.updateWantedPackages()
 	}
 	release := func() {
 		t.Helper()

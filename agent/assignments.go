@@ -7,7 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
 // assignmentStore keeps the last accepted assignments of this host, in memory and on disk.
@@ -16,7 +16,7 @@ type assignmentStore struct {
 	store *store
 	log   *slog.Logger
 
-	mu  sync.Mutex // held while they are written
+	mu  sync.Mutex // held while the assignments are written
 	cur atomic.Pointer[storedAssignments]
 }
 
@@ -24,9 +24,9 @@ type assignmentStore struct {
 // directories. One file keeps the two consistent.
 type storedAssignments struct {
 	topology.HostAssignments
-	Kept kept `json:"kept,omitempty"`
+	Kept copyDirs `json:"kept,omitempty"`
 
-	withVolumes map[string]bool // the assigned apps that have volumes, and their lenders
+	withVolumes map[string]bool // the assigned apps that have volumes, and the apps whose volumes they borrow
 }
 
 // restore loads the stored assignments, so that the host resumes its work without a leader.
@@ -39,13 +39,13 @@ func (s *assignmentStore) restore() error {
 	if held.MeshID != s.self.MeshID() {
 		return nil // none, or of another mesh
 	}
-	held.Kept = held.Kept.with(held.Assignments) // an older agent did not record it
-	s.show(held)
+	held.Kept = held.Kept.withAssignedCopies(held.Assignments) // an older agent did not record it
+	s.setCurrent(held)
 	return nil
 }
 
-// show makes held current.
-func (s *assignmentStore) show(held storedAssignments) {
+// setCurrent makes held the current assignments in memory.
+func (s *assignmentStore) setCurrent(held storedAssignments) {
 	held.withVolumes = map[string]bool{}
 	for i := range held.Assignments {
 		if a := &held.Assignments[i]; a.Spec.KeepsData() {
@@ -69,16 +69,16 @@ func (s *assignmentStore) stored() storedAssignments {
 	return storedAssignments{}
 }
 
-// save writes held to disk and then makes it current. The order ensures no older assignments
-// (S3) after a crash. The caller holds mu.
+// save writes held to disk and only then makes it current, so that a crash never brings back older assignments (S3). The
+// caller holds mu.
 func (s *assignmentStore) save(held storedAssignments) error {
-	held.Kept = held.Kept.with(held.Assignments)
+	held.Kept = held.Kept.withAssignedCopies(held.Assignments)
 	if err := s.store.save(fileAssignments, held); err != nil {
 		return err
 	}
-	s.show(held)
+	s.setCurrent(held)
 	return nil
 }
 
-// keepsData reports whether an app that is placed here has volumes.
-func (s *assignmentStore) keepsData(app string) bool { return s.stored().withVolumes[app] }
+// appHasVolumes reports whether an app that is placed here has volumes.
+func (s *assignmentStore) appHasVolumes(app string) bool { return s.stored().withVolumes[app] }

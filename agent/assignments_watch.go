@@ -11,19 +11,20 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
+	"github.com/ganglion-mesh/ganglion/agent/internal/duplicate"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// askFirst is how long a starting host waits for a leader to confirm its stored assignments
-// before it starts their copies alone.
-const askFirst = 5 * time.Second
+// confirmTimeout is how long a starting host waits for a leader to confirm its stored assignments. After that, the host
+// starts their copies without a confirmation.
+const confirmTimeout = 5 * time.Second
 
-// assignmentWatch fetches this host's assignments. It writes them to disk before they are
-// carried out, and accepts no older assignments (S3).
+// assignmentWatch fetches this host's assignments. It writes them to disk before they are applied, and never accepts
+// older ones (S3).
 type assignmentWatch struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
@@ -38,7 +39,7 @@ type assignmentWatch struct {
 	log         *slog.Logger
 
 	apply     func(now, before topology.HostAssignments) // carries out new assignments
-	onConfirm func()                                     // called whenever the mesh has confirmed the current ones
+	onConfirm func()                                     // called whenever the mesh has confirmed the current assignments
 }
 
 // run follows the assignments until ctx ends. The first read goes to the leader, because a
@@ -48,32 +49,35 @@ func (w *assignmentWatch) run(ctx context.Context) error {
 	defer wg.Wait()
 	aloneCtx, stopAlone := context.WithCancel(ctx)
 	defer stopAlone()
-	wg.Go(func() { goOnAlone(aloneCtx, w.refused, w.copies.Alone) })
+	wg.Go(func() { startUnconfirmedAfterTimeout(aloneCtx, w.isNameInUse, w.copies.Alone) })
 	var failed atomic.Bool
-	wg.Go(func() { w.noteIfAhead(ctx, &failed) })
-	next, admitted := w.confirmed, false
-	var retry pause.Backoff
+	wg.Go(func() { w.warnWhileAheadOfLeader(ctx, &failed) })
+
+	next, admitted := w.readFromLeader, false
+	var retry sleep.Backoff
 	for ctx.Err() == nil {
 		if w.assignments.Current().Gone != nil {
 			<-ctx.Done() // no further assignments follow
 			return nil
 		}
-		sl, err := next(ctx)
+
+		assigned, err := next(ctx)
 		if err == nil {
-			err = w.accept(sl)
+			err = w.accept(assigned)
 		}
 		if err == nil && !admitted {
-			err = w.admitted(ctx)
+			err = w.awaitGossipAdmission(ctx)
 		}
 		if err == nil {
 			admitted = true
 			stopAlone()
 			w.copies.Confirm()
 			w.onConfirm()
-			next = w.next
+			next = w.awaitNewer
 			retry.Reset()
 			continue
 		}
+
 		if ctx.Err() == nil {
 			w.log.Debug("watch assignments", "error", err)
 		}
@@ -83,16 +87,16 @@ func (w *assignmentWatch) run(ctx context.Context) error {
 	return nil
 }
 
-// admitted waits until this host has joined gossip, and fails if the other hosts refuse its
-// name. The leader cannot distinguish a cloned machine from the original, and both would start
-// the same copies. If gossip does not answer in time, the leader's answer is enough.
-func (w *assignmentWatch) admitted(ctx context.Context) error {
-	late := time.After(askFirst)
+// awaitGossipAdmission waits until this host has joined gossip, and fails if the other hosts refuse its name. This stops
+// a cloned machine, which the leader cannot distinguish from the original: both would start the same copies. If gossip
+// does not answer in time, awaitGossipAdmission returns nil.
+func (w *assignmentWatch) awaitGossipAdmission(ctx context.Context) error {
+	late := time.After(confirmTimeout)
 	for {
 		changed := w.pool.Changed()
 		joined, err := w.pool.JoinState()
 		switch {
-		case refusedName(err):
+		case duplicate.IsNameRefused(err):
 			return err
 		case joined || len(w.pool.Unmet()) == 0:
 			return nil
@@ -107,54 +111,53 @@ func (w *assignmentWatch) admitted(ctx context.Context) error {
 	}
 }
 
-// refused reports whether others refuse this host because its name is in use: another
+// isNameInUse reports whether others refuse this host because its name is in use: another
 // machine may run the same copies.
-func (w *assignmentWatch) refused() bool {
+func (w *assignmentWatch) isNameInUse() bool {
 	_, err := w.pool.JoinState()
-	return refusedName(err)
+	return duplicate.IsNameRefused(err)
 }
 
-// goOnAlone calls alone unless the stored assignments are confirmed within askFirst, which ends
-// ctx. The time restarts while the host is refused, so that the leader has the full time to
-// answer afterwards.
-func goOnAlone(ctx context.Context, refused func() bool, alone func()) {
+// startUnconfirmedAfterTimeout calls alone after confirmTimeout, unless a confirmation of the stored assignments cancels
+// ctx first. The timeout restarts while gossip refuses the host, so that the leader has the full time afterwards.
+func startUnconfirmedAfterTimeout(ctx context.Context, gossipRefuses func() bool, startCopies func()) {
 	since := time.Now()
-	for wait := askFirst; pause.For(ctx, wait); wait = time.Second {
-		if refused() {
+	for wait := confirmTimeout; sleep.For(ctx, wait); wait = time.Second {
+		if gossipRefuses() {
 			since = time.Now()
-		} else if time.Since(since) >= askFirst {
-			alone()
+		} else if time.Since(since) >= confirmTimeout {
+			startCopies()
 			return
 		}
 	}
 }
 
-// confirmed reads the current assignments from the leader.
-func (w *assignmentWatch) confirmed(ctx context.Context) (topology.HostAssignments, error) {
+// readFromLeader reads the current assignments from the leader.
+func (w *assignmentWatch) readFromLeader(ctx context.Context) (topology.HostAssignments, error) {
 	if w.leader.Leading() {
 		return w.raft.SettledAssignments(ctx, w.self.Name)
 	}
-	return w.read(ctx, url.Values{"confirm": {"true"}})
+	return w.readFromVoters(ctx, url.Values{"confirm": {"true"}})
 }
 
-// next waits for newer assignments, with a timeout. It asks the leader first, then another
+// awaitNewer waits for newer assignments, with a timeout. It asks the leader first, then another
 // voter or this host's own log.
-func (w *assignmentWatch) next(ctx context.Context) (topology.HostAssignments, error) {
+func (w *assignmentWatch) awaitNewer(ctx context.Context) (topology.HostAssignments, error) {
 	n := w.raft.Node()
 	if n == nil || !w.leader.Leading() {
-		sl, err := w.read(ctx, url.Values{})
+		assigned, err := w.readFromVoters(ctx, url.Values{})
 		if err == nil || n == nil || !mesh.FreshVoter(n.Status()) {
-			return sl, err
+			return assigned, err
 		}
 	}
-	sl := w.assignments.Current()
+	assigned := w.assignments.Current()
 	return w.waits.Await(ctx, n, mesh.AssignmentsRead{
-		Host: w.self.Name, HostID: w.self.ID(), After: mesh.Mark{Era: sl.Era, Index: sl.Index}, Wait: mesh.AssignmentsWait,
+		Host: w.self.Name, HostID: w.self.ID(), After: mesh.Mark{Era: assigned.Era, Index: assigned.Index}, Wait: mesh.AssignmentsWait,
 	})
 }
 
-// read asks voters for the assignments, the likeliest leader first.
-func (w *assignmentWatch) read(ctx context.Context, q url.Values) (topology.HostAssignments, error) {
+// readFromVoters asks voters for the assignments, the likeliest leader first.
+func (w *assignmentWatch) readFromVoters(ctx context.Context, q url.Values) (topology.HostAssignments, error) {
 	q.Set("host", w.self.Name)
 	cur := w.assignments.Current()
 	q.Set("era", strconv.FormatUint(cur.Era, 10))
@@ -170,44 +173,47 @@ func (w *assignmentWatch) read(ctx context.Context, q url.Values) (topology.Host
 	return *answer, nil
 }
 
-// accept stores and applies sl if it is newer than the current assignments.
-func (w *assignmentWatch) accept(sl topology.HostAssignments) error {
+// accept stores and applies assigned if it is newer than the current assignments.
+func (w *assignmentWatch) accept(assigned topology.HostAssignments) error {
 	w.assignments.mu.Lock()
 	defer w.assignments.mu.Unlock()
-	if sl.MeshID != w.self.MeshID() || sl.Host != w.self.Name {
-		return api.Errorf(api.CodeInvalid, "accept assignments: they are for host %s of mesh %s", sl.Host, sl.MeshID)
+	if assigned.MeshID != w.self.MeshID() || assigned.Host != w.self.Name {
+		return api.Errorf(api.CodeInvalid, "accept assignments: they are for host %s of mesh %s", assigned.Host, assigned.MeshID)
 	}
-	if sl.Gone != nil && sl.Gone.ID != w.self.ID() {
-		return api.Errorf(api.CodeInvalid, "accept assignments: they remove host id %s, this is %s", sl.Gone.ID, w.self.ID())
+	if assigned.Gone != nil && assigned.Gone.ID != w.self.ID() {
+		return api.Errorf(api.CodeInvalid, "accept assignments: they remove host id %s, this is %s", assigned.Gone.ID, w.self.ID())
 	}
+
 	cur := w.assignments.Current()
-	if older(sl, cur) {
-		return api.Errorf(api.CodeRejected, "accept assignments: (%d, %d, %d) is older than (%d, %d, %d)", sl.Era, sl.Term, sl.Index, cur.Era, cur.Term, cur.Index)
+	if areAssignmentsOlder(assigned, cur) {
+		return api.Errorf(api.CodeRejected, "accept assignments: (%d, %d, %d) is older than (%d, %d, %d)", assigned.Era, assigned.Term, assigned.Index, cur.Era, cur.Term, cur.Index)
 	}
-	same := sl.Era == cur.Era && sl.Index == cur.Index
-	if same && sl.Term == cur.Term {
+	same := assigned.Era == cur.Era && assigned.Index == cur.Index
+	if same && assigned.Term == cur.Term {
 		return nil
 	}
+
 	dirs := w.assignments.stored().Kept
-	if topology.Recoveries(sl.Index) > topology.Recoveries(cur.Index) {
+	if topology.Recoveries(assigned.Index) > topology.Recoveries(cur.Index) {
 		dirs = nil // the recovered log may lack their apps, which then look deleted
 	}
-	if err := w.assignments.save(storedAssignments{HostAssignments: sl, Kept: dirs}); err != nil {
+	if err := w.assignments.save(storedAssignments{HostAssignments: assigned, Kept: dirs}); err != nil {
 		return err
 	}
+
 	if accepted := w.cfg.Seams.Accept; accepted != nil {
-		accepted(sl)
+		accepted(assigned)
 	}
 	if !same {
-		w.apply(sl, cur)
+		w.apply(assigned, cur)
 	}
 	return nil
 }
 
-// older reports whether a must not follow b. Only committed state is served, so within an era a
-// later state has a higher index; a lower term is a voter that has missed an election and may
-// miss more.
-func older(a, b topology.HostAssignments) bool {
+// areAssignmentsOlder reports whether the assignments a are older than b, and so must not replace them. Voters serve only
+// committed state, so within an era a later state has a higher index. A lower term comes from a voter that has missed an
+// election, and may miss more.
+func areAssignmentsOlder(a, b topology.HostAssignments) bool {
 	if a.Era != b.Era {
 		return a.Era < b.Era
 	}

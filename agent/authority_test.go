@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -129,6 +129,10 @@ var endpoints = []struct {
 	{"DELETE /v1/local/kept/{id}", "/v1/local/kept/0123456789", nil, "host handed-on-agent"},
 	{"GET /v1/backups", "", nil, anyMember},
 	{"POST /v1/backup-targets/{name}/check", "/v1/backup-targets/none/check", nil, anyMember},
+	{"GET /v1/backup-targets/{name}/check", "/v1/backup-targets/none/check", nil, anyMember},
+	{"POST /v1/apps/{app}/verify", "/v1/apps/none/verify", nil, anyMember},
+	{"POST /v1/backup-files/{app}/{host}", "/v1/backup-files/none/h1", nil, "handed-on operator local"},
+	{"POST /v1/local/backup-files/{app}", "/v1/local/backup-files/none", nil, "handed-on operator local"},
 	{"POST /v1/backup-targets/{name}/mesh", "/v1/backup-targets/none/mesh", nil, anyMember},
 	{"POST /v1/backup-targets/{name}/init", "/v1/backup-targets/none/init", nil, anyMember},
 	{"DELETE /v1/ingress", "/v1/ingress", nil, anyMember},
@@ -345,9 +349,9 @@ func aJoin(t *testing.T, h *host) trust.JoinRequest {
 	return trust.JoinRequest{TokenID: token.ID, Secret: token.Secret, Host: "x", HostID: "x"}
 }
 
-// TestLaterReleasesAreHeard: a host that was upgraded before the leader sends unknown fields in
+// TestReportWithUnknownFieldsIsAccepted: a host that was upgraded before the leader sends unknown fields in
 // its reports.
-func TestLaterReleasesAreHeard(t *testing.T) {
+func TestReportWithUnknownFieldsIsAccepted(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	body := struct {
@@ -363,7 +367,7 @@ func TestLaterReleasesAreHeard(t *testing.T) {
 	})
 }
 
-func TestTheMatrixIsWhole(t *testing.T) {
+func TestAccessMatrixCoversEveryRoute(t *testing.T) {
 	src, err := os.ReadFile("server/routes.go")
 	if err != nil {
 		t.Fatal(err)

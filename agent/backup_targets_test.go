@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
@@ -70,15 +70,21 @@ func TestCheckOfATargetRemovesOldBackups(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(files, "state"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+	h, c := targetHost(t, "another password")
+	mesh, err := c.Mesh(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
 	var ids []string
 	for _, name := range []string{"db/0", "db/0", "gone/0"} {
-		made, err := repo.Backup(t.Context(), restic.Backup{Subject: restic.Subject{Mesh: "test", Name: name}, Dir: files, Paths: []string{"state"}})
+		made, err := repo.Backup(t.Context(), restic.Backup{
+			Subject: restic.Subject{Mesh: "test", Name: name}, Labels: restic.Labels{MeshID: mesh.ID}, Dir: files, Paths: []string{"state"},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		ids = append(ids, made.ID)
 	}
-	h, c := targetHost(t, "another password")
 	db := sleeper("db", 0)
 	db.Volumes = map[string]intent.Volume{"data": {Backup: &intent.Backup{To: "nas", Keep: intent.Keep{Last: 1}}}}
 	h.declareTarget(t, intent.BackupTarget{Name: "nas", Repository: repo.Location, Password: "pw", Check: rarely()}, db)

@@ -10,22 +10,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload/process"
 )
 
-// bootFile names the boot in which an agent last ran.
+// bootFile records the boot of the host during which an agent last ran.
 type bootFile struct {
 	Boot    string `json:"boot"`
-	Stopped bool   `json:"stopped,omitempty"` // the agent ended in order
+	Stopped bool   `json:"stopped,omitempty"` // the agent shut down cleanly
 }
 
-// bootWatch records that the host has booted. Its file is a hint: without it, one boot has no event.
+// bootWatch detects that the host has rebooted, and emits the event. If its file is lost, only that event is missing.
 type bootWatch struct {
 	store  *store
 	boot   string
-	last   bootFile // as the last agent left it
-	causes sync.Map // by bootedCopy, the id of the event
+	last   bootFile // the file as the previous agent left it
+	causes sync.Map // maps a bootedCopy to the id of the boot event
 }
 
 // bootedCopy is a copy that starts because its host has booted.
@@ -34,13 +34,13 @@ type bootedCopy struct {
 	generation uint64
 }
 
-// newBootWatch reads the boot of the last agent. After a boot, it removes the records that a loss
-// of power has left blank, so it must precede their readers. They were of no use beyond their
-// boot. A record that goes blank within a boot is damaged, and its reader says so.
+// newBootWatch reads the boot id that the previous agent saved. After a reboot, it removes the state files that a power
+// loss has left blank, so it must run before their readers. Those files are valid only within one boot. A file that goes
+// blank within a boot is damaged, and its reader reports that.
 func newBootWatch(st *store, boot string) *bootWatch {
 	b := &bootWatch{store: st, boot: boot}
 	_ = durable.Read(st.path(fileBoot), fileFormat, &b.last)
-	if !b.booted() {
+	if !b.hasRebooted() {
 		return b
 	}
 	reflexes := []string{filepath.Join(st.dir, reflexer.Dir, reflexer.ThrottlesFile), filepath.Join(st.dir, reflexer.Dir, reflexer.AddressesFile)}
@@ -50,11 +50,12 @@ func newBootWatch(st *store, boot string) *bootWatch {
 	return b
 }
 
-func (b *bootWatch) booted() bool { return b.last.Boot != "" && b.last.Boot != b.boot }
+func (b *bootWatch) hasRebooted() bool { return b.last.Boot != "" && b.last.Boot != b.boot }
 
-// begin emits the event if the last agent ran in another boot. It must precede the starts of copies.
-func (b *bootWatch) begin(log *eventLog, assigned topology.HostAssignments) {
-	if b.booted() && assigned.Host != "" {
+// recordBoot emits HostBooted if the previous agent ran in another boot, and saves the current boot id. It must run before
+// any copy starts.
+func (b *bootWatch) recordBoot(log *eventLog, assigned topology.HostAssignments) {
+	if b.hasRebooted() && assigned.Host != "" {
 		booted := events.HostBooted{Clean: b.last.Stopped}
 		if !b.last.Stopped {
 			booted.Reason = "it had lost power or crashed"
@@ -75,8 +76,8 @@ func (b *bootWatch) save(stopped bool) {
 	_ = b.store.save(fileBoot, bootFile{b.boot, stopped})
 }
 
-// cause returns the id of the boot's event for a copy's first start after it, or "".
-func (b *bootWatch) cause(p topology.Placement) string {
+// takeBootEventID returns the id of the boot event if this is the copy's first start after a reboot, and "" otherwise.
+func (b *bootWatch) takeBootEventID(p topology.Placement) string {
 	found, _ := b.causes.LoadAndDelete(bootedCopy{p.Key(), p.Generation})
 	id, _ := found.(string)
 	return id

@@ -7,8 +7,9 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/agent/internal/enrolment"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -16,41 +17,39 @@ import (
 // has an identity on disk, which nothing may replace.
 var errClaimed = api.Errorf(api.CodeRejected, "this host is being made a member of a mesh already; look with ganglion mesh")
 
-// claim ensures that a host becomes a member only once per run of the agent, even if init and
-// join race.
-type claim struct {
+// membershipClaim ensures that a host becomes a member only once per run of the agent, even if init and join race.
+type membershipClaim struct {
 	mu    sync.Mutex
 	taken bool
 }
 
-// make calls keep unless the host has an identity. If keep fails the host may be
-// claimed again.
-func (c *claim) make(keep func() error) error {
+// take calls keep, which saves the identity, unless the claim is already taken. If keep fails, the claim stays free.
+func (c *membershipClaim) take(saveIdentity func() error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.taken {
 		return errClaimed
 	}
-	err := keep()
+	err := saveIdentity()
 	c.taken = err == nil
 	return err
 }
 
-// found creates a mesh. It saves the founding commands before the identity, so that the next
-// start recovers from a crash in between. done, if not nil, receives the result of newMember.
-func (a *Agent) found(name string, done chan error) (*trust.Identity, error) {
-	if err := checkClock(time.Now(), a.cfg.Built); err != nil {
+// createMesh creates a mesh. It saves the founding commands before the identity, so that the next start recovers from a
+// crash in between. done, if not nil, receives the result of newMember.
+func (a *Agent) createMesh(name string, done chan error) (*trust.Identity, error) {
+	if err := checkClockAfterBuild(time.Now(), a.cfg.Built); err != nil {
 		return nil, err
 	}
-	id, founding, err := found(name, a.cfg.Name, a.cfg.Seams.certificateLife())
+	id, founding, err := enrolment.NewMesh(name, a.cfg.Name, a.cfg.Seams.certificateLife())
 	if err != nil {
 		return nil, err
 	}
-	return id, a.claim.make(func() error {
+	return id, a.claim.take(func() error {
 		if err := a.store.save(fileFounding, founding); err != nil {
 			return err
 		}
-		return a.admitAs(admission{id: id, founding: founding, done: done})
+		return a.saveAndActivateIdentity(admittedIdentity{id: id, founding: founding, done: done})
 	})
 }
 
@@ -66,23 +65,24 @@ func (a *Agent) join(ctx context.Context, seeds []string, token string, done cha
 	if err != nil {
 		return nil, err
 	}
-	return id, a.claim.make(func() error {
+
+	return id, a.claim.take(func() error {
 		if err := a.store.save(filePeers, peers); err != nil {
 			return err
 		}
-		if err := a.cfg.keepNetwork(a.store, peers); err != nil {
+		if err := a.cfg.saveMeshNetwork(a.store, peers); err != nil {
 			return err
 		}
 		if err := a.store.remove(fileFounding); err != nil { // left by an interrupted init
 			return err
 		}
-		return a.admitAs(admission{id: id, done: done})
+		return a.saveAndActivateIdentity(admittedIdentity{id: id, done: done})
 	})
 }
 
-// admitAs saves an identity and passes it to Agent.live. The caller holds the claim, so the
-// send does not block.
-func (a *Agent) admitAs(adm admission) error {
+// saveAndActivateIdentity saves an identity and passes it to Agent.runMember. The caller holds the claim, so the send does
+// not block.
+func (a *Agent) saveAndActivateIdentity(adm admittedIdentity) error {
 	if err := trust.SaveIdentity(a.store.path(dirIdentity), adm.id); err != nil {
 		return err
 	}
@@ -91,10 +91,10 @@ func (a *Agent) admitAs(adm admission) error {
 }
 
 // joinKey returns the key with which this host joins, and creates it on first use.
-func (a *Agent) joinKey() (joinKey, error) {
+func (a *Agent) joinKey() (enrolment.Key, error) {
 	a.claim.mu.Lock()
 	defer a.claim.mu.Unlock()
-	var k joinKey
+	var k enrolment.Key
 	if a.claim.taken {
 		return k, errClaimed
 	}
@@ -102,17 +102,17 @@ func (a *Agent) joinKey() (joinKey, error) {
 	if err != nil || len(k.Key) > 0 {
 		return k, err
 	}
-	if k, err = newJoinKey(a.cfg.Name); err != nil {
+	if k, err = enrolment.NewKey(a.cfg.Name); err != nil {
 		return k, err
 	}
 	return k, a.store.save(fileJoinKey, k)
 }
 
-// foundForEver creates a mesh as the configuration says, as soon as the clock is set.
-func (a *Agent) foundForEver(ctx context.Context) error {
-	var retry pause.Backoff
+// createMeshWhenClockIsSet waits until the clock is plausible, and then creates the mesh that the configuration asks for.
+func (a *Agent) createMeshWhenClockIsSet(ctx context.Context) error {
+	var retry sleep.Backoff
 	for {
-		err := checkClock(time.Now(), a.cfg.Built)
+		err := checkClockAfterBuild(time.Now(), a.cfg.Built)
 		if err == nil {
 			break
 		}
@@ -121,19 +121,20 @@ func (a *Agent) foundForEver(ctx context.Context) error {
 			return nil
 		}
 	}
-	_, err := a.found(a.cfg.MeshName, nil)
+
+	_, err := a.createMesh(a.cfg.MeshName, nil)
 	if errors.Is(err, errClaimed) { // a request through the socket was first
 		return nil
 	}
 	return err
 }
 
-// joinForEver enrols through the configured seeds, retried with jitter until the
-// host is a member, by whatever way, or ctx ends.
-func (a *Agent) joinForEver(ctx context.Context) {
-	var retry pause.Backoff
+// joinWithRetry enrols this host through the configured seeds. It retries with jitter until ctx ends or the host has
+// become a member, which may also happen through the socket.
+func (a *Agent) joinWithRetry(ctx context.Context) {
+	var retry sleep.Backoff
 	for {
-		token, err := readToken(a.cfg.TokenFile)
+		token, err := enrolment.ReadToken(a.cfg.TokenFile)
 		if err == nil {
 			_, err = a.join(ctx, a.cfg.Seeds, token, nil)
 		}

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -140,14 +140,14 @@ func TestMeshIsFoundHoweverEarlyItIsAskedFor(t *testing.T) {
 	}
 	// The socket is served before the rest of the agent has started.
 	made := make(chan error, 1)
-	_, err = a.found("early", made)
+	_, err = a.createMesh("early", made)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- a.Run(ctx) }()
-	if _, err := a.become(ctx, made); err != nil {
+	if _, err := a.awaitMember(ctx, made); err != nil {
 		t.Errorf("become a member: %v", err)
 	}
 	cancel()

@@ -6,18 +6,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// earliest is the lower bound of a plausible clock if Config.Built is not set.
-var earliest = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+// earliestPlausibleTime is the lower bound of a plausible clock if Config.Built is not set.
+var earliestPlausibleTime = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// builtSlack is how far ahead the clock of the build machine may have been.
-const builtSlack = 24 * time.Hour
+// buildClockSlack is how far ahead the clock of the build machine may have been.
+const buildClockSlack = 24 * time.Hour
 
-// checkClock refuses a clock that shows a time before the program was built: the
-// certificates of a mesh that it creates would expire as soon as the clock is right.
-func checkClock(now, built time.Time) error {
-	built = built.Add(-builtSlack)
-	if built.Before(earliest) {
-		built = earliest
+// checkClockAfterBuild refuses a clock that shows a time before the program was built. The certificates of a mesh created by such
+// a clock would expire as soon as the clock is corrected.
+func checkClockAfterBuild(now, built time.Time) error {
+	built = built.Add(-buildClockSlack)
+	if built.Before(earliestPlausibleTime) {
+		built = earliestPlausibleTime
 	}
 	if !now.Before(built) {
 		return nil

@@ -15,13 +15,13 @@ func TestCheckClock(t *testing.T) {
 		ok         bool
 	}{
 		{time.Date(1971, 1, 1, 0, 0, 5, 0, time.UTC), time.Time{}, false},
-		{earliest, time.Time{}, true},
+		{earliestPlausibleTime, time.Time{}, true},
 		{time.Date(1971, 1, 1, 0, 0, 5, 0, time.UTC), built, false},
 		{built.Add(-48 * time.Hour), built, false},
 		{built.Add(-time.Hour), built, true},
 		{built.Add(20 * 365 * 24 * time.Hour), built, true},
 	} {
-		if err := checkClock(c.now, c.built); (err == nil) != c.ok {
+		if err := checkClockAfterBuild(c.now, c.built); (err == nil) != c.ok {
 			t.Errorf("at %s, built %s: %v", c.now, c.built, err)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -19,19 +18,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
+	"github.com/ganglion-mesh/ganglion/agent/internal/hostaddr"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/metrics"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/output"
 )
 
-// Config is the agent's configuration: the keys of agent.hcl, and the seams
-// that tests replace.
+// Config is the agent's configuration: the keys of agent.hcl, and the parts that tests replace.
 type Config struct {
 	Name      string   // unique in the mesh; default: first label of the hostname
 	DataDir   string   // default /var/lib/ganglion
@@ -39,7 +39,7 @@ type Config struct {
 	Bind      string   // default 0.0.0.0
 	Advertise string   // IP by which others reach this host; default: first private address
 	Init      bool     // create a mesh if DataDir has none
-	MeshName  string   // of a mesh made by Init; default main
+	MeshName  string   // the name of the mesh that Init creates; default main
 	Seeds     []string // mesh addresses to join through, with TokenFile
 	TokenFile string
 	Labels    map[string]string
@@ -48,18 +48,18 @@ type Config struct {
 	HTTP      string   // IP:PORT for metrics and health; empty: off
 	PortRange [2]int   // first and last dynamic port of copies; default 20000-29999
 	NATS      []string // empty: embedded; else URLs of an existing NATS
-	NATSCA    string   // PEM file of the authorities of an existing NATS; empty: those of the system
+	NATSCA    string   // PEM file with the CAs of an existing NATS; empty: the system's CAs
 	NATSCreds string   // file with credentials for an existing NATS
 	Driver    string   // auto, process or systemd
 	Services  string   // how service addresses are provided: auto, kernel, forward or off
-	DNS       string   // whether they get names: auto or off
-	Firewall  string   // whether the agent opens other firewalls for own networks: auto or off
+	DNS       string   // whether service addresses get DNS names: auto or off
+	Firewall  string   // whether the agent opens the host's firewalls for the networks of copies: auto or off
 	HostRoot  string   // the directory below which /etc/hosts is written; default /
 	AllowRun  bool     // whether hooks and user-defined senses may run commands on this host
-	// AllowReboot and AllowUpgrade are the consent of this host to ganglion reboot and ganglion upgrade.
+	// AllowReboot and AllowUpgrade permit ganglion reboot and ganglion upgrade on this host.
 	AllowReboot, AllowUpgrade bool
-	// AllowHostBlocks lets the mesh's host blocks set the keys that this Config leaves zero, except for
-	// those in OwnKeys, which has names as in agent.hcl. Run then may return ErrSettings.
+	// AllowHostBlocks lets the mesh's host blocks set the keys that this Config leaves zero. OwnKeys lists the keys,
+	// named as in agent.hcl, that no block may set. With AllowHostBlocks, Run may return ErrSettings.
 	AllowHostBlocks bool
 	OwnKeys         []string
 	// HostPaths are the paths at and below which copies may mount: /srv/music, or /mnt/media:ro for
@@ -72,7 +72,7 @@ type Config struct {
 	// ReflexAddresses maps each network in which reflexes may claim addresses to its interface:
 	// 10.0.0.0/24 = eth0.
 	ReflexAddresses map[string]string
-	Lease           topology.Timers // of singletons; default topology.DefaultTimers
+	Lease           topology.Timers // the lease timers of singletons; default topology.DefaultTimers
 
 	// NATSStream keeps events in a JetStream stream, on the voters or on the servers in NATS.
 	NATSStream       bool
@@ -82,7 +82,7 @@ type Config struct {
 	ArtifactRate  int64 // bytes a second at which packages are fetched; 0: unbounded
 
 	Version string
-	Built   time.Time // when the program was built: no mesh is created by a clock that shows an earlier time
+	Built   time.Time // when the program was built; the agent creates no mesh while the clock shows an earlier time
 	Logger  *slog.Logger
 	// Collector is the command line of the process that collects the output of copies, such as the
 	// ganglion binary and "collector". Default: this program, if it has called RunHelper. Without a
@@ -90,15 +90,15 @@ type Config struct {
 	Collector []string
 	Seams     Seams
 
-	roams   bool           // Advertise was found by the agent, and may change while it runs
-	natsTLS *tls.Config    // from NATSCA
-	keptLog *debuginfo.Log // the last lines of Logger
-	helpers helperProgram
+	addressMayChange bool           // Advertise was found by the agent, and may change while it runs
+	natsTLS          *tls.Config    // from NATSCA
+	recentLog        *debuginfo.Log // the last lines of Logger
+	helpers          helperProgram
 
-	declared declared
+	hostBlocks hostBlockState
 }
 
-// Ports of the agent. Zero means any free one, chosen once and kept.
+// Ports are the ports of the agent. For a zero port, the agent chooses a free one once and keeps it across restarts.
 type Ports struct {
 	Gossip      int `json:"gossip"`       // tcp and udp; default 7946
 	Mesh        int `json:"mesh"`         // default 7947
@@ -119,11 +119,11 @@ type Seams struct {
 	Lead  func(leads bool) // called when this host gains or loses leadership
 	// BootClock returns the kernel's boot id and the uptime, including suspension.
 	BootClock func() (boot string, up time.Duration)
-	// Interfaces gets the claimed addresses, in place of the kernel.
+	// Interfaces replaces the kernel as the place where claimed addresses are added and removed.
 	Interfaces addresses.Kernel
-	// HostStops reports whether the host shuts down, in place of PID 1.
+	// HostStops replaces the question to PID 1 whether the host is shutting down.
 	HostStops func() bool
-	// AgentStops reports whether the agent is stopped and not restarted, in place of PID 1.
+	// AgentStops replaces the question to PID 1 whether the agent is being stopped rather than restarted.
 	AgentStops func() bool
 	NoNATS     bool // no embedded server and no publisher
 	// NoWatch polls files instead of watching them, and turns the disk watch off. Virtual time
@@ -131,12 +131,12 @@ type Seams struct {
 	NoWatch bool
 	// WatchDisk keeps the disk watch on in spite of NoWatch.
 	WatchDisk bool
-	// Disk is called before each look of that watch. A test blocks in it, or returns the error of a write.
+	// Disk is called before each check of the disk watch. A test blocks in it, or returns a write error.
 	Disk  func() error
 	Fstab string // in place of /etc/fstab
 	// RunProgram runs a live program in place of the sandbox. It gets the content of the executable.
 	RunProgram func(program, view []byte) (output []byte, err error)
-	// CertificateLife is the life of the certificates that this host signs for hosts; default 90 days.
+	// CertificateLife is the validity period of the host certificates that this host signs; default 90 days.
 	CertificateLife time.Duration
 	// ClockError is added to the wall clock that this host reports and checks certificates by.
 	ClockError time.Duration
@@ -144,8 +144,8 @@ type Seams struct {
 	Fault func(part string, input any)
 	// Sample replaces the measuring of metrics, CPU, memory and senses for live programs.
 	Sample func(api.SampleRequest) api.Samples
-	// Traffic counts the requests to the ingress of a host with Network or Driver, where no ingress
-	// process runs. It gets the host's table.
+	// Traffic replaces the ingress's request counts on a host with Network or Driver, where no ingress process runs. It
+	// gets the host's routing table.
 	Traffic func(proxy.Table) []proxy.Traffic
 	// Reboot and Upgrade replace systemd and the package manager in a maintenance.
 	Reboot, Upgrade MaintenanceFunc
@@ -166,7 +166,8 @@ func (c *Config) network() Network {
 	return mesh.TCP{}
 }
 
-// bootClock is the clock that leases are counted on.
+// bootClock returns the clock on which leases expire. The clock returns the id of the current boot and the time since that
+// boot.
 func (c *Config) bootClock() func() (string, time.Duration) {
 	if c.Seams.BootClock != nil {
 		return c.Seams.BootClock
@@ -174,17 +175,18 @@ func (c *Config) bootClock() func() (string, time.Duration) {
 	return bootclock.Read
 }
 
-var nameRE = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`)
+var nameRE = lazyregexp.New(`^[a-z0-9][a-z0-9-]{0,62}$`)
 
-// validate fills defaults and rejects what cannot work.
+// validate fills in the defaults and rejects invalid settings.
 func (c *Config) validate() error {
-	if err := c.defaults(); err != nil {
+	if err := c.fillDefaults(); err != nil {
 		return err
 	}
-	if !nameRE.MatchString(c.Name) {
+
+	if !nameRE().MatchString(c.Name) {
 		return fmt.Errorf("name %q: want 1 to 63 of a-z, 0-9 and -, not starting with -; set name", clip.Text(c.Name))
 	}
-	if !nameRE.MatchString(c.MeshName) {
+	if !nameRE().MatchString(c.MeshName) {
 		return fmt.Errorf("mesh name %q: want 1 to 63 of a-z, 0-9 and -, not starting with -", clip.Text(c.MeshName))
 	}
 	if net.ParseIP(c.Bind) == nil {
@@ -199,6 +201,7 @@ func (c *Config) validate() error {
 	if lo, hi := c.PortRange[0], c.PortRange[1]; lo < 1 || hi > 65535 || lo > hi {
 		return fmt.Errorf("port_range %d-%d: want two ports, the lower first", lo, hi)
 	}
+
 	switch c.Driver {
 	case "auto", "process", "systemd":
 	default:
@@ -215,14 +218,16 @@ func (c *Config) validate() error {
 	if c.Firewall != "auto" && c.Firewall != "off" {
 		return fmt.Errorf("firewall %q: want auto or off", c.Firewall)
 	}
+
 	if c.HTTP != "" {
 		if err := metrics.CheckAddr(c.HTTP); err != nil {
 			return err
 		}
 	}
-	if err := cmp.Or(c.checkNATS(), new(*c).checkStream()); err != nil { // a host block may yet set the bounds
+	if err := cmp.Or(c.checkNATS(), new(*c).checkEventStreamLimits()); err != nil { // a host block may yet set the bounds
 		return err
 	}
+
 	if err := reflexer.CheckRepairs(c.LocalRepairs); err != nil {
 		return err
 	}
@@ -238,13 +243,14 @@ func (c *Config) validate() error {
 	if err := c.Lease.Check(); err != nil {
 		return err
 	}
+
 	if len(c.Seeds) > 0 && c.TokenFile == "" {
 		return errors.New("seeds without token_file: a host needs a token to enrol; make one with ganglion token create")
 	}
 	return nil
 }
 
-func (c *Config) defaults() error {
+func (c *Config) fillDefaults() error {
 	if c.Name == "" {
 		host, err := os.Hostname()
 		if err != nil {
@@ -253,6 +259,7 @@ func (c *Config) defaults() error {
 		first, _, _ := strings.Cut(host, ".")
 		c.Name = strings.ToLower(first)
 	}
+
 	setDefault(&c.DataDir, "/var/lib/ganglion")
 	setDefault(&c.Socket, defaultSocket)
 	setDefault(&c.Bind, "0.0.0.0")
@@ -271,6 +278,7 @@ func (c *Config) defaults() error {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
+
 	var err error
 	if c.helpers, err = findHelperProgram(); err != nil {
 		return err
@@ -278,12 +286,13 @@ func (c *Config) defaults() error {
 	if len(c.Collector) == 0 {
 		c.Collector = c.helpers.command(output.Command)
 	}
+
 	if c.DataDir, err = filepath.Abs(c.DataDir); err != nil {
 		return fmt.Errorf("data_dir: %w", err)
 	}
 	if c.Advertise == "" {
-		c.roams = net.ParseIP(c.Bind).IsUnspecified()
-		c.Advertise, err = advertised(c.Bind, netip.Prefix{})
+		c.addressMayChange = net.ParseIP(c.Bind).IsUnspecified()
+		c.Advertise, err = hostaddr.Choose(c.Bind, netip.Prefix{})
 	}
 	return err
 }
@@ -297,7 +306,7 @@ func (c *Config) gossipSeeds() []string {
 	}
 	var out []string
 	for _, seed := range c.Seeds {
-		if host, _, err := net.SplitHostPort(withPort(seed, port)); err == nil && host != "" {
+		if host, _, err := net.SplitHostPort(hostaddr.WithPort(seed, port)); err == nil && host != "" {
 			out = append(out, net.JoinHostPort(host, strconv.Itoa(port)))
 		}
 	}

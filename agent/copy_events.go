@@ -25,9 +25,9 @@ type copyEvents struct {
 	log         *slog.Logger
 }
 
-// lastOutput returns the line of a copy's output that explains its exit. It is empty if there
+// exitOutputLine returns the line of a copy's output that explains its exit. It is empty if there
 // is no output, or the driver keeps none.
-func (c *copyEvents) lastOutput(id workload.CopyID) string {
+func (c *copyEvents) exitOutputLine(id workload.CopyID) string {
 	if c.driver.outputs == nil {
 		return ""
 	}
@@ -38,8 +38,8 @@ func (c *copyEvents) lastOutput(id workload.CopyID) string {
 	return workload.Cause(c.redact(id.App, last))
 }
 
-// markOutput marks a start or an end in the output of a copy.
-func (c *copyEvents) markOutput(e copies.Event) {
+// writeRunMarker writes a marker for the start or the end of a run into the output of a copy.
+func (c *copyEvents) writeRunMarker(e copies.Event) {
 	if c.driver.outputs == nil {
 		return
 	}
@@ -61,36 +61,36 @@ func (c *copyEvents) markOutput(e copies.Event) {
 	}
 }
 
-// emitCopy records an event of a copy with one plain write. spread notifies the publishers and
-// the reflexes.
-func (c *copyEvents) emitCopy(e copies.Event) (id string, spread func()) {
-	c.markOutput(e)
+// recordCopyEvent records an event of a copy with one plain write, and notifies nobody yet. The returned function spread
+// notifies the publishers and the reflexes.
+func (c *copyEvents) recordCopyEvent(e copies.Event) (id string, spread func()) {
+	c.writeRunMarker(e)
 	d := events.New(events.AppSubject(e.Copy.App, strconv.Itoa(e.Copy.N)), e.Data)
 	chain, act := c.reflexes.Cause(e.Copy)
 	d = d.With(cmp.Or(e.Cause, act, c.placementCause(e)), c.assignments.Current().Index).Along(chain)
 	recorded, err := c.events.recorder.AppendQuietly(d)
-	c.events.unrecorded(d, err)
+	c.events.logRecordError(d, err)
 	return recorded.ID, func() {
 		c.reflexes.CopyEvent(e, recorded.ID)
 		c.events.recorder.Announce()
 	}
 }
 
-// placementCause returns the id of the boot or the leader's event that led to the start, reload or
-// stop of a copy, empty if there is none.
+// placementCause returns the id of the event that caused the start, reload or stop of a copy: the host's boot, or an
+// event of the leader. It returns "" if there is none.
 func (c *copyEvents) placementCause(e copies.Event) string {
 	stopped := e.Type == string(workload.NoteStopped)
 	if !stopped && e.Type != string(workload.NoteStarted) && e.Type != string(workload.NoteReloaded) {
 		return "" // no lookup between an exit and its restart
 	}
-	sl := c.assignments.Current()
-	i := slices.IndexFunc(sl.Assignments, func(a topology.Assignment) bool { return a.Placement.Key() == topology.CopyKey(e.Copy) })
+	assigned := c.assignments.Current()
+	i := slices.IndexFunc(assigned.Assignments, func(a topology.Assignment) bool { return a.Placement.Key() == topology.CopyKey(e.Copy) })
 	if i < 0 {
 		return ""
 	}
-	p := sl.Assignments[i].Placement
+	p := assigned.Assignments[i].Placement
 	if stopped && !p.Stopped && p.Generation == e.Generation {
 		return "" // this host has stopped it by itself
 	}
-	return cmp.Or(c.boot.cause(p), leader.CauseID(p.Cause, sl.MeshID))
+	return cmp.Or(c.boot.takeBootEventID(p), leader.CauseID(p.Cause, assigned.MeshID))
 }

@@ -4,10 +4,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/cordon"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-func (m *member) newCordon() *cordon.Keeper {
+func (m *member) newCordonKeeper() *cordon.Keeper {
 	return cordon.New(cordon.Config{
 		Limits: func() (cordon.Limits, <-chan struct{}) {
 			changed := m.freeze.Changed()
@@ -15,17 +15,8 @@ func (m *member) newCordon() *cordon.Keeper {
 		},
 		Changed: func(c api.Cordon) {
 			m.tags.Set(mesh.TagCordon, string(c.Cause))
-			notify.Send(m.reportNow)
+			wakeup.Send(m.reportNow)
 			m.log.Info("the cordon of this host has changed", "cause", c.Cause, "why", c.Why)
 		},
 	})
-}
-
-// followAck passes on what the leader's answer to a report says about paths and cordons.
-func (m *member) followAck(ack api.ReportAck) {
-	m.services.Probe(ack.Probe)
-	m.cordon.Judged(ack.Reached)
-	if m.yieldsAddress.Swap(ack.YieldAddress) != ack.YieldAddress {
-		notify.Send(m.yieldChanged)
-	}
 }

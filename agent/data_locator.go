@@ -20,17 +20,17 @@ type dataLocator struct {
 	links *mesh.Links
 }
 
-// dataSource returns the client and URL that fetch a transfer from another host.
-func (l *dataLocator) dataSource(host string, id uint64) (*http.Client, string, error) {
-	return l.bulk(host, "/v1/local/data/"+strconv.FormatUint(id, 10))
+// transferEndpoint returns the client and URL that fetch a transfer from another host.
+func (l *dataLocator) transferEndpoint(host string, id uint64) (*http.Client, string, error) {
+	return l.bulkClient(host, "/v1/local/data/"+strconv.FormatUint(id, 10))
 }
 
-// mirrorHome returns the client and URL that fetch a round of a mirror.
-func (l *dataLocator) mirrorHome(o topology.MirrorOrder) (*http.Client, string, error) {
-	return l.bulk(o.Home, fmt.Sprintf("/v1/local/mirrors/%s/%d?copy=%d", o.Copy.App, o.Holder.ID, o.Copy.N))
+// mirrorSyncEndpoint returns the client and URL with which a mirror's holder fetches a sync round from the copy's home.
+func (l *dataLocator) mirrorSyncEndpoint(o topology.MirrorOrder) (*http.Client, string, error) {
+	return l.bulkClient(o.Home, fmt.Sprintf("/v1/local/mirrors/%s/%d?copy=%d", o.Copy.App, o.Holder.ID, o.Copy.N))
 }
 
-func (l *dataLocator) bulk(host, path string) (*http.Client, string, error) {
+func (l *dataLocator) bulkClient(host, path string) (*http.Client, string, error) {
 	for _, h := range l.pool.Members() {
 		if addr := h.Tags[mesh.TagMesh]; h.Name == host && h.Status == gossip.StatusAlive && addr != "" {
 			return &http.Client{Transport: l.links.BulkTo(h)}, "https://" + addr + path, nil
@@ -39,8 +39,8 @@ func (l *dataLocator) bulk(host, path string) (*http.Client, string, error) {
 	return nil, "", fmt.Errorf("host %s does not answer", host)
 }
 
-// whereData asks the leader which hosts have the data of an app's copies.
-func (l *dataLocator) whereData(ctx context.Context, app string) (list []topology.CopyData, known bool, err error) {
+// locateData asks the leader which hosts have the data of an app's copies.
+func (l *dataLocator) locateData(ctx context.Context, app string) (list []topology.CopyData, known bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, mesh.LeaderTimeout)
 	defer cancel()
 	var st topology.AppStatus

@@ -23,7 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/debuginfo/debuginfotest"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 

@@ -10,31 +10,31 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/room"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
 // diskNote is the key of the host note about a disk that refuses writes.
 const diskNote = "disk"
 
-// decisionLog is the file of this host's Raft log. While it has room to grow, it can record the
-// changes that free a full disk: stopping, changing or deleting apps.
-const decisionLog = dirRaft + "/raft/log.db"
+// raftLogFile is the file of this host's Raft log. While it has space to grow, the mesh can record the changes that free
+// a full disk: stopping, changing or deleting apps.
+const raftLogFile = dirRaft + "/raft/log.db"
 
-func (m *member) newRoomWatch() *room.Watch {
+func (m *member) newDiskWatch() *room.Watch {
 	return room.New(room.Config{
-		Dir: m.store.dir, Grows: []string{m.store.path(decisionLog)}, Changed: m.roomChanged, Logger: m.log,
+		Dir: m.store.dir, Grows: []string{m.store.path(raftLogFile)}, Changed: m.diskStateChanged, Logger: m.log,
 		Low: func(lacks int64) { m.cache.packages.FreeSpace(lacks) }, Fault: m.cfg.Seams.Disk,
 	})
 }
 
-// roomChanged emits one event when the disk begins to refuse writes, and one when it recovers.
-// On recovery it saves the state that the disk refused.
-func (m *member) roomChanged(c room.Change) {
+// diskStateChanged emits one event when the disk begins to refuse writes, and one when it recovers. On recovery it saves
+// the state that could not be written.
+func (m *member) diskStateChanged(c room.Change) {
 	m.cordon.DiskChanged(c.Why) // first: an event waits for a disk that hangs
 	subject := events.HostSubject(m.self.Name)
 	if c.Why != "" {
-		m.notes.Set(health.HostDisk, diskNote, diskRemedy(c.Why, m.store.dir)+"; until then it gets no new copies")
+		m.notes.Set(health.HostDisk, diskNote, describeDiskFault(c.Why, m.store.dir)+"; until then it gets no new copies")
 		m.events.emit(events.New(subject, events.HostDiskBlocked{Reason: c.Why, FreeBytes: c.Free}))
 		return
 	}
@@ -45,8 +45,8 @@ func (m *member) roomChanged(c room.Change) {
 	}
 }
 
-// diskRemedy explains why the disk refuses writes, with a remedy.
-func diskRemedy(why, dir string) string {
+// describeDiskFault explains why the disk refuses writes, with a remedy.
+func describeDiskFault(why, dir string) string {
 	remedy := "free some room"
 	switch why {
 	case durable.ReadOnly:
@@ -61,9 +61,9 @@ func diskRemedy(why, dir string) string {
 	return why + " below " + dir + ": " + remedy
 }
 
-// scratchNotes names the app with the most scratch files, if the disk is full.
-func scratchNotes(why string, stored []api.Stored) []api.Note {
-	if why != durable.Full || len(stored) == 0 {
+// scratchFileNotes names the app with the most scratch files, if the disk is full.
+func scratchFileNotes(diskFault string, stored []api.Stored) []api.Note {
+	if diskFault != durable.Full || len(stored) == 0 {
 		return nil
 	}
 	most := slices.MaxFunc(stored, func(a, b api.Stored) int { return cmp.Compare(a.Scratch, b.Scratch) })

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/data"
@@ -26,7 +27,7 @@ type hostDriver struct {
 	driver    workload.Driver
 	outputs   *output.Store // nil: the driver keeps no output files
 	canUser   bool          // whether copies can run as other users
-	imageArch string        // of the images that it can run; empty: none
+	imageArch string        // the architecture of the images that the host can run; empty if it runs none
 	apps      string        // holds the directories of copies, as <app>/<n>; empty: data_dir/apps
 	removed   *removed.Store
 	dirs      workload.Dirs
@@ -59,10 +60,11 @@ func openDriver(cfg *Config) (hostDriver, error) {
 			dirs = data.Plain{Apps: apps, Removed: kept}
 		}
 		return hostDriver{
-			name: "test", driver: d, canUser: true, imageArch: runtime.GOARCH, run: waitDone, close: func() error { return nil },
+			name: "test", driver: d, canUser: true, imageArch: runtime.GOARCH, run: waitForContextEnd, close: func() error { return nil },
 			removed: kept, dirs: dirs, setNeighbours: func(container.Neighbours) {},
 		}, nil
 	}
+
 	root := os.Getuid() == 0
 	name := cfg.Driver
 	if name == "auto" {
@@ -71,6 +73,7 @@ func openDriver(cfg *Config) (hostDriver, error) {
 			name = "systemd"
 		}
 	}
+
 	var d realDriver
 	var err error
 	if name == "systemd" {
@@ -84,6 +87,7 @@ func openDriver(cfg *Config) (hostDriver, error) {
 	if err != nil {
 		return hostDriver{}, fmt.Errorf("open %s driver: %w", name, err)
 	}
+
 	h := hostDriver{
 		name: name, driver: d, outputs: d.Output(), canUser: root, apps: d.AppsDir(), removed: d.Removed(), dirs: d, run: d.Run, close: d.Close,
 		setNeighbours: d.SetNeighbours,
@@ -104,17 +108,26 @@ func openSystemd(cfg *Config) (realDriver, error) {
 	})
 }
 
-func waitDone(ctx context.Context) error {
+func waitForContextEnd(ctx context.Context) error {
 	<-ctx.Done()
 	return nil
 }
 
-// isPID1Systemd reports whether systemd runs this host, as sd_booted(3) does, and is not merely
-// that of an outer namespace.
+// isPID1Systemd reports whether systemd is PID 1 of this host. It checks like sd_booted(3), and also rules out the
+// systemd of an outer namespace.
 func isPID1Systemd() bool {
 	if _, err := os.Stat("/run/systemd/system"); err != nil {
 		return false
 	}
 	comm, err := os.ReadFile("/proc/1/comm")
 	return err == nil && strings.TrimSpace(string(comm)) == "systemd"
+}
+
+// appDirs returns the parent directories of the copies' directories, which are named <app>/<n> below them.
+func appDirs(st *store, host hostDriver) []string {
+	dirs := []string{st.path(dirApps)}
+	if host.apps != "" && !slices.Contains(dirs, host.apps) {
+		dirs = append(dirs, host.apps)
+	}
+	return dirs
 }

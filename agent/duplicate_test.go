@@ -1,25 +1,22 @@
 package agent
 
 import (
-	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/enrolment"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -59,49 +56,10 @@ func (h *host) changes(t *testing.T) {
 	h.run(t)
 }
 
-// The original may run the first release, which lacks the route. Its key is enough to identify
-// it.
-func TestCopyAsksAnOlderAgent(t *testing.T) {
-	id, _, err := found("m", "h1", trust.HostLife)
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	mux, err := trust.NewMux(trust.MuxConfig{Listener: l, TLS: id.ServerTLS(trust.ALPNH2)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	srv := &http.Server{
-		Handler: http.NotFoundHandler(), ReadHeaderTimeout: time.Second,
-		TLSConfig: &tls.Config{NextProtos: []string{trust.ALPNH2}, MinVersion: tls.VersionTLS13},
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	defer running.Wait()
-	defer cancel()
-	running.Go(func() { _ = mux.Run(ctx) })
-	running.Go(func() { _ = serveHTTP(ctx, mux.Listener(trust.ALPNH2), srv) })
-
-	links := mesh.NewLinks(id, mesh.TCP{})
-	defer links.Close()
-	original := l.Addr().String()
-	d := duplicate{HostID: id.Credentials().HostID, Addr: "127.0.0.2:1", Peers: []string{original}}
-	if got := askHolder(t.Context(), links, "life", "h1", d, false); got != original {
-		t.Errorf("the identity is used at %q, want %q", got, original)
-	}
-	d.HostID = "another"
-	if got := askHolder(t.Context(), links, "life", "h1", d, false); got != "" {
-		t.Errorf("another host at %s is taken for the original", got)
-	}
-}
-
 // A join whose answer was lost may have enrolled the new name: only the same key can have
 // it again.
-func TestCopyRepeatsAJoinWithItsKey(t *testing.T) {
-	var c copied
+func TestCloneRetriesAJoinWithTheSameKey(t *testing.T) {
+	var c clonedHost
 	var ids []string
 	for _, name := range []string{"h4", "h4", "h5"} {
 		key, err := c.joinKey(name)
@@ -121,14 +79,14 @@ func TestCopyRepeatsAJoinWithItsKey(t *testing.T) {
 
 // Of two commands that give a cloned machine an identity, only the first is carried out, even if
 // the agent is already stopping when the second runs.
-func TestCopyGetsOneIdentity(t *testing.T) {
-	id, _, err := found("m", "h1", trust.HostLife)
+func TestCloneGetsOnlyOneNewIdentity(t *testing.T) {
+	id, _, err := enrolment.NewMesh("m", "h1", trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}
 	a := &Agent{cfg: Config{Name: "h1", Logger: slog.New(slog.DiscardHandler)}}
-	c := &copied{agent: a, id: id, links: mesh.NewLinks(id, mesh.TCP{}), changed: make(chan error, 1)}
-	if err := c.end(errRenamed); err != nil {
+	c := &clonedHost{agent: a, id: id, links: mesh.NewLinks(id, mesh.TCP{}), changed: make(chan error, 1)}
+	if err := c.stopWithError(errRenamed); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.run(t.Context()); !errors.Is(err, errRenamed) {
@@ -137,15 +95,15 @@ func TestCopyGetsOneIdentity(t *testing.T) {
 	if _, err := c.join(t.Context(), api.JoinRequest{Name: "h5"}); !errors.Is(err, errClaimed) {
 		t.Errorf("another name after the first: %v", err)
 	}
-	if _, err := c.answer(httptest.NewRequest(http.MethodPost, "/v1/leave", nil)); !errors.Is(err, errClaimed) {
+	if _, err := c.handleRequest(httptest.NewRequest(http.MethodPost, "/v1/leave", nil)); !errors.Is(err, errClaimed) {
 		t.Errorf("a leave after the first name: %v", err)
 	}
 }
 
-// TestCopyOfAMachineGivesWay clones a host of a mesh. The clone stops its own copies and none of
+// TestCloneYieldsToTheOriginalMachine clones a host of a mesh. The clone stops its own copies and none of
 // the original. Both sides name the two addresses, and the command that the clone suggests makes
 // it a separate host.
-func TestCopyOfAMachineGivesWay(t *testing.T) {
+func TestCloneYieldsToTheOriginalMachine(t *testing.T) {
 	hosts := startMesh(t, 3)
 	h1, h3 := hosts[0], hosts[2]
 	h1.apply(t, sleeper("web", 3))

@@ -2,121 +2,87 @@ package agent
 
 import (
 	"context"
-	"crypto/rand"
-	"errors"
 	"fmt"
 	"net"
-	"os"
-	"strconv"
-	"strings"
-	"time"
+	"net/netip"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/enrolment"
+	"github.com/ganglion-mesh/ganglion/agent/internal/hostaddr"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// joinKey is the key that a host enrols with, and the request to sign it.
-type joinKey struct {
-	Key []byte `json:"key"` // PEM
-	CSR []byte `json:"csr"` // PEM
+// maxJoinAddrs bounds the addresses in a request to join.
+const maxJoinAddrs = 64
+
+// enrol exchanges a join token for an identity of the host that cfg describes.
+func enrol(ctx context.Context, cfg *Config, key enrolment.Key, seeds []string, token string) (*trust.Identity, []string, error) {
+	host := enrolment.Config{Host: cfg.Name, Key: key, Dialer: cfg.network(), DefaultPort: DefaultPorts().Mesh}
+	host.Addrs, host.Advertise = cfg.joinAddrs()
+	return enrolment.Enrol(ctx, host, seeds, token)
 }
 
-func newJoinKey(host string) (joinKey, error) {
-	csr, key, err := trust.NewCSR(host)
-	return joinKey{Key: key, CSR: csr}, err
-}
-
-// found makes the trust of a new mesh and the identity of its first host. The
-// state that the first Raft server will hold comes back as commands.
-func found(name, host string, life time.Duration) (*trust.Identity, []topology.Command, error) {
-	meshID := mesh.NewID()
-	authority, err := trust.NewAuthority(meshID, name)
-	if err != nil {
-		return nil, nil, err
-	}
-	gossipKey := make([]byte, topology.GossipKeyBytes)
-	rand.Read(gossipKey) //nolint:errcheck // never fails
-	key, err := newJoinKey(host)
-	if err != nil {
-		return nil, nil, err
-	}
-	hostID, err := mesh.CSRID(key.CSR)
-	if err != nil {
-		return nil, nil, err
-	}
-	cert, err := authority.SignHost(key.CSR, host, time.Now(), life)
-	if err != nil {
-		return nil, nil, err
-	}
-	id, err := trust.NewIdentity(trust.Credentials{
-		MeshID: meshID, MeshName: name, Host: host, HostID: hostID, Role: trust.RoleAgent,
-		CertPEM: cert, KeyPEM: key.Key, CAPEM: authority.CertPEM, GossipKey: gossipKey,
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-	return id, []topology.Command{
-		{Found: &topology.Found{MeshID: meshID, Name: name, CACert: authority.CertPEM, CAKey: authority.KeyPEM, GossipKey: gossipKey}},
-		{SetLevel: &topology.SetLevel{Level: topology.Level}}, // a new mesh has no voter of an earlier release
-		{EnrolHost: &topology.EnrolHost{Name: host, ID: hostID}},
-	}, nil
-}
-
-// enrol trades a token for an identity through the first seed that answers. It skips
-// unreachable seeds, and stops at a final refusal.
-func enrol(ctx context.Context, cfg *Config, key joinKey, seeds []string, token string) (*trust.Identity, []string, error) {
-	t, err := trust.ParseToken(token)
-	if err != nil {
-		return nil, nil, api.Errorf(api.CodeInvalid, "%v", err)
-	}
-	if t.Role != trust.RoleAgent && t.Role != trust.RoleWorker {
-		return nil, nil, api.Errorf(api.CodeInvalid, "join mesh: token %s is for an operator and admits no host; use it with ganglion login", t.ID)
-	}
-	hostID, err := mesh.CSRID(key.CSR)
-	if err != nil {
-		return nil, nil, err
-	}
-	req := trust.JoinRequest{TokenID: t.ID, Secret: t.Secret, Host: cfg.Name, HostID: hostID, CSR: key.CSR, Renews: true}
-	req.Addrs, req.Advertise = cfg.joinAddrs()
-	var failures []error
-	for _, seed := range seeds {
-		resp, err := trust.JoinVia(ctx, cfg.network().Dial, withPort(seed, DefaultPorts().Mesh), t, req)
-		if errors.Is(err, context.DeadlineExceeded) { // mesh.APIError would blame the quorum
-			err = errors.New(err.Error())
-		}
-		if err != nil {
-			failures = append(failures, fmt.Errorf("%s: %w%s", seed, err, ownSeedHint(seed, req.Addrs, err)))
-			var refused *trust.JoinRefused
-			if errors.As(err, &refused) && !refused.Retry || errors.Is(err, trust.ErrOtherMesh) {
-				break
+// newJoinPort builds the port at which other hosts join. A join may make follower advertise another address.
+func (m *member) newJoinPort(follower *addressFollower) *enrolment.Port {
+	return enrolment.NewPort(enrolment.PortConfig{
+		Listener: m.mux.Listener(trust.ALPNJoin), Self: m.self, Links: m.links, Raft: m.raft, GossipPort: m.ports.Gossip, Logger: m.log,
+		AddressMayChange: m.cfg.addressMayChange,
+		SwitchAddress: func(ctx context.Context, addr netip.Addr, network netip.Prefix) error {
+			if err := m.store.save(fileNetwork, network); err != nil {
+				return err
 			}
-			continue
+			return follower.switchTo(ctx, addr, network)
+		},
+	})
+}
+
+// joinAddrs returns the IP addresses that this host names when it asks to join: those of its interfaces, and the
+// advertised one if that is fixed. They are trust.JoinRequest.Addrs and Advertise.
+func (c *Config) joinAddrs() (addrs []netip.Addr, advertise netip.Addr) {
+	if c.Seams.Network != nil {
+		return nil, advertise
+	}
+	if !c.addressMayChange {
+		advertise = hostaddr.FromIP(net.ParseIP(c.Advertise))
+	}
+	found, _ := hostaddr.Interfaces() // without addresses the seed checks nothing
+	addrs = hostaddr.WithMinRank(found, hostaddr.RankBridge)
+	return addrs[:min(len(addrs), maxJoinAddrs)], advertise
+}
+
+// alternativeSeedAddrs returns this host's addresses other than the advertised one, at which hosts may try to join it. It
+// returns nil if the advertised address is fixed. The result is api.InitResponse.OtherSeeds.
+func (c *Config) alternativeSeedAddrs(self *mesh.Self) (seeds []string) {
+	if !c.addressMayChange {
+		return nil
+	}
+	found, _ := hostaddr.Interfaces() // the advertised address is the usual seed
+	for _, addr := range hostaddr.WithMinRank(found, hostaddr.RankPrivate) {
+		if addr.String() != self.IP() {
+			seeds = append(seeds, hostaddr.WithPort(addr.String(), self.Port))
 		}
-		id, err := trust.NewIdentity(trust.Credentials{
-			MeshID: resp.MeshID, MeshName: resp.MeshName, Host: cfg.Name, HostID: req.HostID, Role: resp.Role,
-			CertPEM: resp.Cert, KeyPEM: key.Key, CAPEM: resp.CA, GossipKey: resp.GossipKey,
-		})
-		return id, resp.Seeds, err
 	}
-	return nil, nil, fmt.Errorf("join mesh as %s: %w", cfg.Name, errors.Join(failures...))
+	return seeds
 }
 
-// withPort adds the port to an address that names none.
-func withPort(addr string, port int) string {
-	if _, _, err := net.SplitHostPort(addr); err == nil {
-		return addr
+// saveMeshNetwork stores the network through which a joining host reaches the members at the addresses peers. It does so
+// only if the host would otherwise advertise an address in another network.
+func (c *Config) saveMeshNetwork(st *store, peers []string) error {
+	if !c.addressMayChange {
+		return nil
 	}
-	return net.JoinHostPort(strings.Trim(addr, "[]"), strconv.Itoa(port))
-}
-
-// readToken reads a token file.
-func readToken(path string) (string, error) {
-	b, err := os.ReadFile(path)
+	found, err := hostaddr.Interfaces()
 	if err != nil {
-		return "", fmt.Errorf("read token_file: %w", err)
+		return fmt.Errorf("list addresses: %w; set advertise", err)
 	}
-	return strings.TrimSpace(string(textfile.Decode(b))), nil
+	var sources []net.IP
+	for _, p := range peers {
+		if at, err := netip.ParseAddrPort(p); err == nil {
+			sources = append(sources, hostaddr.RouteSource(at.Addr()))
+		}
+	}
+	if network := hostaddr.MeshNetwork(found, sources); network.IsValid() {
+		return st.save(fileNetwork, network)
+	}
+	return st.remove(fileNetwork) // left by an interrupted join
 }

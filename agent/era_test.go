@@ -24,7 +24,7 @@ func TestLaterEraIsNewerAtAnyIndex(t *testing.T) {
 		{at(1, 4, 8), at(1, 3, 9), true},
 		{at(1, 4, 9), at(1, 3, 9), false},
 	} {
-		if got := older(c.a, c.b); got != c.older {
+		if got := areAssignmentsOlder(c.a, c.b); got != c.older {
 			t.Errorf("%+v older than %+v: %t", c.a, c.b, got)
 		}
 	}

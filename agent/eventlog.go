@@ -5,15 +5,15 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/room"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// eventLog records the events of this host. It logs a failed write, and reports a full
-// disk to room. It is safe for concurrent use.
+// eventLog records the events of this host. It logs a failed write, and reports a full disk to the disk watch. It is
+// safe for concurrent use.
 type eventLog struct {
-	recorder *events.Recorder
-	room     *room.Watch
-	log      *slog.Logger
+	recorder  *events.Recorder
+	diskWatch *room.Watch
+	log       *slog.Logger
 }
 
 // emit records one event.
@@ -28,14 +28,14 @@ func (l *eventLog) record(d events.Draft) events.Event {
 // Append is like record, and also returns the error.
 func (l *eventLog) Append(d events.Draft) (events.Event, error) {
 	e, err := l.recorder.Append(d)
-	l.unrecorded(d, err)
+	l.logRecordError(d, err)
 	return e, err
 }
 
-// unrecorded logs err, if recording an event failed.
-func (l *eventLog) unrecorded(d events.Draft, err error) {
-	if durable.Refusal(err) != "" { // roomChanged reports it once
-		l.room.Refused(err)
+// logRecordError logs why the event d could not be recorded. It does nothing if err is nil.
+func (l *eventLog) logRecordError(d events.Draft, err error) {
+	if durable.Refusal(err) != "" { // diskStateChanged reports a refusing disk once
+		l.diskWatch.Refused(err)
 		l.log.Debug("record event", "type", d.Type, "subject", d.Subject, "error", err)
 	} else if err != nil {
 		l.log.Warn("record event", "type", d.Type, "subject", d.Subject, "error", err)

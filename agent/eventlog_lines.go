@@ -9,10 +9,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/front/eventtext"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// logFrom writes the events from a seq on to the agent's log, until ctx ends. It follows the
+// logFrom writes the events from sequence number from onwards to the agent's log, until ctx ends. It reads them from the
 // recorder, so that a slow log never delays a restart or the leader.
 func (l *eventLog) logFrom(ctx context.Context, from uint64) error {
 	for {
@@ -26,12 +26,12 @@ func (l *eventLog) logFrom(ctx context.Context, from uint64) error {
 			return nil
 		}
 		l.log.Warn("events are not logged for a minute; ganglion events may have them", "error", err)
-		pause.For(ctx, time.Minute)
+		sleep.For(ctx, time.Minute)
 		from = l.recorder.Last() + 1
 	}
 }
 
-// logLevel returns the level of an event, and reports whether the log needs the event.
+// logLevel returns the log level of an event, and reports whether the event is logged at all.
 func logLevel(e events.Event) (slog.Level, bool) {
 	switch e.Kind() {
 	case "host.joined", "host.recovered", "host.draining", "host.drained", "host.left", "host.removed",

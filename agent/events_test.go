@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // follow collects the marks that h streams until the test ends.
@@ -82,7 +82,7 @@ func TestFollowerMissesNothingInABreak(t *testing.T) {
 }
 
 // A follower without a start time receives only new events.
-func TestFollowerIsNotToldThePast(t *testing.T) {
+func TestEventFollowerGetsOnlyNewEvents(t *testing.T) {
 	h := startHost(t, "h2", nil)
 	h.init(t)
 	const past = 5
@@ -154,9 +154,9 @@ func TestEventsRightAfterARestart(t *testing.T) {
 	})
 }
 
-// TestStreamTellsWhereItBegins: a follower whose stream breaks before the first
+// TestEventStreamReportsItsStartPosition: a follower whose stream breaks before the first
 // event goes on from there.
-func TestStreamTellsWhereItBegins(t *testing.T) {
+func TestEventStreamReportsItsStartPosition(t *testing.T) {
 	h := startHost(t, "h2", nil)
 	h.init(t)
 	ctx, cancel := context.WithCancel(t.Context())

@@ -7,20 +7,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
 
-// openFreeze loads the freeze state, before any part can act.
-func (m *member) openFreeze() (err error) {
-	watch, ask := m.watchAsk, m.store.path(askFreeze)
-	if m.self.Worker() { // no other host takes its freeze, so no thaw would end it
+// loadFreezeState loads the freeze state, before any part can act.
+func (m *member) loadFreezeState() (err error) {
+	watch, ask := m.watchFreezeRequest, m.store.path(fileFreezeRequest)
+	if m.self.Worker() { // other hosts ignore a worker's freeze, so no thaw would end it
 		ask = ""
 	}
 	if m.cfg.Seams.NoWatch {
 		watch = nil
 	}
+
 	path := m.store.path(fileFreeze)
 	const then = "the other hosts send the freeze again; if there are none, run ganglion freeze again"
 	m.freeze, err = freeze.New(freeze.Config{
@@ -42,17 +43,17 @@ func (m *member) openFreeze() (err error) {
 	return err
 }
 
-// watchAsk calls there whenever the file that requests a freeze may have appeared.
-func (m *member) watchAsk(ctx context.Context, there func()) error {
-	path, err := filepath.Abs(m.store.path(askFreeze))
+// watchFreezeRequest calls there whenever the file that requests a freeze may have appeared.
+func (m *member) watchFreezeRequest(ctx context.Context, onRequest func()) error {
+	path, err := filepath.Abs(m.store.path(fileFreezeRequest))
 	if err != nil {
 		return err
 	}
-	files, err := senses.NewFiles(senses.FilesConfig{Target: askFreeze, Paths: []string{path}, Now: func() reflexes.Boot { return m.self.Uptime() }})
+	files, err := senses.NewFiles(senses.FilesConfig{Target: fileFreezeRequest, Paths: []string{path}, Now: func() reflexes.Boot { return m.self.Uptime() }})
 	if err != nil {
 		return err
 	}
-	return files.Run(ctx, func([]reflexes.Fact) { there() })
+	return files.Run(ctx, func([]reflexes.Fact) { onRequest() })
 }
 
 // freezeChanged records a freeze or a thaw, and notifies the copies and the reflexes.

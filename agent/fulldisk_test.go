@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable/durabletest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable/durabletest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // TestFullDisk: the only voter of a mesh takes small decisions while its disk is full. An

@@ -9,15 +9,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/ingress"
 	"github.com/ganglion-mesh/ganglion/agent/services/forward"
 	"github.com/ganglion-mesh/ganglion/agent/upgrade"
-	"github.com/ganglion-mesh/ganglion/internal/resident"
+	"github.com/ganglion-mesh/ganglion/internal/lib/resident"
 	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
 	"github.com/ganglion-mesh/ganglion/workload/output"
 	"github.com/ganglion-mesh/ganglion/workload/pauses"
 )
 
-// runsHelpers is set once RunHelper has returned. It is a fact about the program, not about one
-// agent.
+// runsHelpers is set once RunHelper has returned. It is global because it describes the program, not one agent.
 var runsHelpers atomic.Bool
 
 // RunHelper runs this process as a helper process and exits, if an agent has started it as one.
@@ -34,9 +33,9 @@ var runsHelpers atomic.Bool
 //	PROGRAM collector DIR   collects the output of copies
 //	PROGRAM upgrade-guard DIR   installs another release of the package ganglion
 //
-// An agent never starts a program that has not called RunHelper. A copy that needs one of the
-// first five helpers then does not start or is not paused, and the reason names this function. For
-// the collector, see Config.Collector.
+// An agent never starts a program that has not called RunHelper. In such a program, a copy that needs one of the first
+// five helpers does not start or is not paused, and the reported reason names this function. For the collector, see
+// Config.Collector.
 func RunHelper() {
 	var err error
 	switch args := os.Args; {

@@ -12,62 +12,63 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// ErrSettings is returned by Run when the host blocks of a host with AllowHostBlocks have changed. A
-// new agent with the same Config takes them.
+// ErrSettings is returned by Run when AllowHostBlocks is set and the host blocks for this host have changed. A new agent
+// with the same Config applies the new settings.
 var ErrSettings = errors.New("the host blocks of this host have changed")
 
-// settingsRest is how long an agent runs in its mesh before it takes other settings, and before the
-// next host does. It renews its leases meanwhile.
-const settingsRest = 2 * time.Second
+// settingsDelay is how long an agent runs in its mesh before it acts on changed host blocks, and so before the next host
+// gets its turn. The agent renews its leases meanwhile.
+const settingsDelay = 2 * time.Second
 
-// declared records what host blocks have added to a Config.
-type declared struct {
-	own    *Config // without them; nil: the host takes none
-	source hostconfig.Source
-	taken  intent.Host // Config.block at the start
-	fault  string      // why a key has no effect
+// hostBlockState records what host blocks have added to a Config.
+type hostBlockState struct {
+	ownConfig *Config // the Config without host blocks; nil if the host accepts none
+	source    hostconfig.Source
+	atStart   intent.Host // the result of Config.asHostBlock when the agent started
+	fault     string      // why a key has no effect
 }
 
-// report returns nil for a host that takes no blocks.
-func (d declared) report(given uint64) *topology.SettingsReport {
-	if d.own == nil {
+// settingsReport returns the host's settings for its report, or nil if the host accepts no host blocks.
+func (d hostBlockState) settingsReport(given uint64) *topology.SettingsReport {
+	if d.ownConfig == nil {
 		return nil
 	}
 	return &topology.SettingsReport{Given: given, Own: d.source.Own}
 }
 
-// with returns c with the keys of h that it does not set itself.
-func (c Config) with(h intent.Host) Config {
-	c.declared = declared{own: new(c), source: hostconfig.Source{Blocks: true}}
+// withHostBlock returns c plus those keys of the host block h that c does not set itself.
+func (c Config) withHostBlock(h intent.Host) Config {
+	c.hostBlocks = hostBlockState{ownConfig: new(c), source: hostconfig.Source{Blocks: true}}
 	on := func(b *bool) bool { return b != nil && *b }
 	if h.HTTP == "off" {
 		h.HTTP = ""
 	}
-	take(&c, "allow_run", &c.AllowRun, on(h.AllowRun))
-	take(&c, "allow_reboot", &c.AllowReboot, on(h.AllowReboot))
-	take(&c, "allow_upgrade", &c.AllowUpgrade, on(h.AllowUpgrade))
-	take(&c, "reflex_addresses", &c.ReflexAddresses, h.ReflexAddresses)
-	take(&c, "reflex_units", &c.ReflexUnits, h.ReflexUnits)
-	take(&c, "local_repairs", &c.LocalRepairs, h.LocalRepairs)
-	c.dropRefusedRepairs()
-	take(&c, "host_paths", &c.HostPaths, h.HostPaths)
-	take(&c, "http", &c.HTTP, h.HTTP)
-	take(&c, "nats_stream", &c.NATSStream, h.NATSStream)
-	take(&c, "nats_stream_age", &c.NATSStreamBounds.Age, h.NATSStreamAge.Std())
-	take(&c, "nats_stream_size", &c.NATSStreamBounds.Bytes, int64(h.NATSStreamSize))
+
+	setUnlessConfiguredLocally(&c, "allow_run", &c.AllowRun, on(h.AllowRun))
+	setUnlessConfiguredLocally(&c, "allow_reboot", &c.AllowReboot, on(h.AllowReboot))
+	setUnlessConfiguredLocally(&c, "allow_upgrade", &c.AllowUpgrade, on(h.AllowUpgrade))
+	setUnlessConfiguredLocally(&c, "reflex_addresses", &c.ReflexAddresses, h.ReflexAddresses)
+	setUnlessConfiguredLocally(&c, "reflex_units", &c.ReflexUnits, h.ReflexUnits)
+	setUnlessConfiguredLocally(&c, "local_repairs", &c.LocalRepairs, h.LocalRepairs)
+	c.dropForbiddenLocalRepairs()
+	setUnlessConfiguredLocally(&c, "host_paths", &c.HostPaths, h.HostPaths)
+	setUnlessConfiguredLocally(&c, "http", &c.HTTP, h.HTTP)
+	setUnlessConfiguredLocally(&c, "nats_stream", &c.NATSStream, h.NATSStream)
+	setUnlessConfiguredLocally(&c, "nats_stream_age", &c.NATSStreamBounds.Age, h.NATSStreamAge.Std())
+	setUnlessConfiguredLocally(&c, "nats_stream_size", &c.NATSStreamBounds.Bytes, int64(h.NATSStreamSize))
 	c.Labels = topology.Overlaid(h.Labels, c.Labels)
 	return c
 }
 
-// dropRefusedRepairs takes from the local_repairs of a block what the host's own keys refuse.
-func (c *Config) dropRefusedRepairs() {
-	own := c.declared.source.Own
+// dropForbiddenLocalRepairs removes those local_repairs of a host block that the keys in agent.hcl forbid.
+func (c *Config) dropForbiddenLocalRepairs() {
+	own := c.hostBlocks.source.Own
 	if slices.Contains(own, "local_repairs") {
 		return
 	}
@@ -79,21 +80,21 @@ func (c *Config) dropRefusedRepairs() {
 		if !refused || !slices.Contains(own, key) {
 			return false
 		}
-		c.declared.fault = fmt.Sprintf("%s in agent.hcl refuses the local repair %q; to allow it, write local_repairs there too", key, entry)
+		c.hostBlocks.fault = fmt.Sprintf("%s in agent.hcl refuses the local repair %q; to allow it, write local_repairs there too", key, entry)
 		return true
 	})
 }
 
-func take[T any](c *Config, key string, field *T, value T) {
+func setUnlessConfiguredLocally[T any](c *Config, key string, field *T, value T) {
 	if slices.Contains(c.OwnKeys, key) || !reflect.ValueOf(*field).IsZero() {
-		c.declared.source.Own = append(c.declared.source.Own, key)
+		c.hostBlocks.source.Own = append(c.hostBlocks.source.Own, key)
 	} else {
 		*field = value
 	}
 }
 
-// block returns the keys of c that a host block can set.
-func (c Config) block() intent.Host {
+// asHostBlock returns the keys of c that a host block can set.
+func (c Config) asHostBlock() intent.Host {
 	return intent.Host{
 		Labels: c.Labels, AllowRun: &c.AllowRun, AllowReboot: &c.AllowReboot, AllowUpgrade: &c.AllowUpgrade,
 		ReflexAddresses: c.ReflexAddresses, ReflexUnits: c.ReflexUnits, LocalRepairs: c.LocalRepairs, HostPaths: c.HostPaths, HTTP: c.HTTP,
@@ -101,30 +102,31 @@ func (c Config) block() intent.Host {
 	}
 }
 
-// takeSettings adds the settings in the stored assignments to the configuration, so that a host has
-// them after a boot without a leader.
-func (a *Agent) takeSettings() {
+// applyHostBlocks adds the host blocks in the stored assignments to the configuration, so that they apply after a boot
+// even without a leader.
+func (a *Agent) applyHostBlocks() {
 	if a.cfg.AllowHostBlocks {
 		var held storedAssignments
 		err := durable.Read(a.store.path(fileAssignments), fileFormat, &held)
-		if err != nil || a.known == nil || held.MeshID != a.known.id.Credentials().MeshID {
+		if err != nil || a.storedAdmission == nil || held.MeshID != a.storedAdmission.id.Credentials().MeshID {
 			held.Settings = nil // the member reports a damaged file
 		}
-		a.cfg = a.cfg.with(held.Settings.Get().Spec)
-		a.cfg.declared.taken = a.cfg.block()
+		a.cfg = a.cfg.withHostBlock(held.Settings.Get().Spec)
+		a.cfg.hostBlocks.atStart = a.cfg.asHostBlock()
 	}
-	if err := a.cfg.checkStream(); err != nil { // a block has turned it on, with bounds of agent.hcl
-		a.cfg.NATSStream, a.cfg.declared.fault = false, err.Error()
+	if err := a.cfg.checkEventStreamLimits(); err != nil { // a host block enabled the stream, and the bounds in agent.hcl are invalid
+		a.cfg.NATSStream, a.cfg.hostBlocks.fault = false, err.Error()
 	}
 }
 
-// openHTTP opens the port of the key http. One of a host block never keeps the agent from starting.
+// openHTTP opens the port of the setting http. If the setting comes from a host block, a failure is only recorded and
+// the agent still starts.
 func (a *Agent) openHTTP() (err error) {
 	c := &a.cfg
 	if c.HTTP == "" {
 		return nil
 	}
-	isDeclared := c.declared.own != nil && c.declared.own.HTTP == ""
+	isDeclared := c.hostBlocks.ownConfig != nil && c.hostBlocks.ownConfig.HTTP == ""
 	port, _ := hostconfig.HTTPPort(c.HTTP) // it was validated
 	if p := c.Ports; isDeclared && slices.Contains([]int{p.Gossip, p.Mesh, p.NATS, p.NATSCluster}, port) {
 		err = fmt.Errorf("open http port: the agent needs port %d itself; set http to another", port)
@@ -132,14 +134,14 @@ func (a *Agent) openHTTP() (err error) {
 		a.monitor, err = openMonitor(c, &a.member)
 	}
 	if err != nil && isDeclared {
-		c.HTTP, c.declared.fault, err = "", err.Error(), nil
+		c.HTTP, c.hostBlocks.fault, err = "", err.Error(), nil
 	}
 	return err
 }
 
-// settingsWatch ends the agent when its assignments bring other settings.
+// settingsWatch ends the agent with ErrSettings when its assignments contain changed host blocks.
 type settingsWatch struct {
-	declared    declared
+	hostBlocks  hostBlockState
 	assignments *assignmentStore
 	reportNow   chan<- struct{}
 	log         *slog.Logger
@@ -149,23 +151,23 @@ type settingsWatch struct {
 }
 
 func (w *settingsWatch) run(ctx context.Context) error {
-	for rest := settingsRest; ; rest = 0 {
+	for rest := settingsDelay; ; rest = 0 {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-w.confirmed:
 		}
-		if !pause.For(ctx, rest) {
+		if !sleep.For(ctx, rest) {
 			return nil
 		}
 		assigned := w.assignments.Current()
 		settings := assigned.Settings.Get()
-		if assigned.Gone == nil && !reflect.DeepEqual(w.declared.own.with(settings.Spec).block(), w.declared.taken) {
+		if assigned.Gone == nil && !reflect.DeepEqual(w.hostBlocks.ownConfig.withHostBlock(settings.Spec).asHostBlock(), w.hostBlocks.atStart) {
 			w.log.Info("the host blocks have changed; the agent restarts, and copies run on")
 			return ErrSettings
 		}
 		if w.given.Swap(settings.Given) != settings.Given {
-			notify.Send(w.reportNow)
+			wakeup.Send(w.reportNow)
 		}
 	}
 }

@@ -24,9 +24,9 @@ func TestOwnKeysRefuseTheRepairsOfABlock(t *testing.T) {
 			Config{OwnKeys: []string{"allow_run"}, LocalRepairs: []string{command}}, []string{command}, false,
 		},
 	} {
-		got := c.own.with(block)
-		if !slices.Equal(got.LocalRepairs, c.want) || (got.declared.fault != "") != c.faulty {
-			t.Errorf("%s: repairs %q, fault %q", name, got.LocalRepairs, got.declared.fault)
+		got := c.own.withHostBlock(block)
+		if !slices.Equal(got.LocalRepairs, c.want) || (got.hostBlocks.fault != "") != c.faulty {
+			t.Errorf("%s: repairs %q, fault %q", name, got.LocalRepairs, got.hostBlocks.fault)
 		}
 	}
 }

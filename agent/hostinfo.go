@@ -5,6 +5,8 @@ import (
 	"os"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/duplicate"
+	"github.com/ganglion-mesh/ganglion/agent/internal/leaving"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/natsserver"
 	"github.com/ganglion-mesh/ganglion/agent/reach"
@@ -18,9 +20,9 @@ type hostInfo struct {
 	store        *store
 	prober       *mesh.PortProber
 	driver       hostDriver
-	decommission *decommission
-	guard        *identityGuard
-	room         *room.Watch
+	decommission *leaving.Manager
+	guard        *duplicate.Guard
+	diskWatch    *room.Watch
 	nats         *natsserver.Slot
 	router       *mesh.Router
 }
@@ -31,18 +33,18 @@ func (h *hostInfo) Version() api.Version {
 
 func (h *hostInfo) Reach() reach.Result { return h.prober.Result() }
 
-func (h *hostInfo) Leave(ctx context.Context) error { return h.decommission.leave(ctx) }
+func (h *hostInfo) Leave(ctx context.Context) error { return h.decommission.Leave(ctx) }
 
-func (h *hostInfo) ForceLeave(ctx context.Context) error { return h.decommission.forceLeave(ctx) }
+func (h *hostInfo) ForceLeave(ctx context.Context) error { return h.decommission.ForceLeave(ctx) }
 
-func (h *hostInfo) NoteDuplicate(addr string, over bool) { h.guard.noteDuplicate(addr, over) }
+func (h *hostInfo) NoteDuplicate(addr string, over bool) { h.guard.NoteDuplicate(addr, over) }
 
-func (h *hostInfo) GivesWay() bool { return h.guard.givesWay.Load() }
+func (h *hostInfo) GivesWay() bool { return h.guard.GivesWay() }
 
 func (h *hostInfo) NoLeader() error {
-	if why := h.room.Why(); why != "" {
+	if why := h.diskWatch.Why(); why != "" {
 		return api.Errorf(api.CodeNoLeader, "find leader of mesh %s: none was elected within %s; on this host: %s. Nothing was changed; ganglion status, stop, start and logs work with --local",
-			h.self.MeshName(), mesh.LeaderTimeout, diskRemedy(why, h.store.dir))
+			h.self.MeshName(), mesh.LeaderTimeout, describeDiskFault(why, h.store.dir))
 	}
 	if err := h.self.Identity.CheckValidity(h.self.Identity.Now()); err != nil {
 		return api.Errorf(api.CodeNoLeader, "find leader of mesh %s: %v", h.self.MeshName(), err)

@@ -6,13 +6,13 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/hostpaths"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/systemd"
 )
 
-// newPathGuard returns the guard of host_paths. It closes the directories that hold keys, secrets
-// and the data of copies.
+// newPathGuard returns the guard of host_paths. The guard forbids mounts of the directories that hold keys, secrets and
+// the data of copies.
 func (m *member) newPathGuard() *hostpaths.Guard {
 	closed := map[string]fs.FileMode{m.cfg.DataDir: 0, "/etc/ganglion": 0, filepath.Dir(defaultSocket): 0}
 	if m.driver.apps != "" {
@@ -26,9 +26,10 @@ func (m *member) newPathGuard() *hostpaths.Guard {
 			closed[filepath.Join(dir, "../../..")] = 0o755 // the root of all secrets comes and goes
 		}
 	}
+
 	socket, _ := filepath.Abs(m.cfg.Socket) // the agent has opened it
 	return hostpaths.New(hostpaths.Config{
-		Host: m.self.Name, Allowed: m.cfg.HostPaths, Settings: m.cfg.declared.report(0), Closed: closed, Socket: socket, Changed: func() { notify.Send(m.reportNow) },
+		Host: m.self.Name, Allowed: m.cfg.HostPaths, Settings: m.cfg.hostBlocks.settingsReport(0), Closed: closed, Socket: socket, Changed: func() { wakeup.Send(m.reportNow) },
 	})
 }
 

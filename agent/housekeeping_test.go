@@ -5,19 +5,20 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/internal/enrolment"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 func TestCertificateNote(t *testing.T) {
-	id, _, err := found("test", "h1", trust.HostLife)
+	id, _, err := enrolment.NewMesh("test", "h1", trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ends := time.Now().Add(trust.LongLife)
-	if note := certificateNote(id, ends.Add(-certificateNotice-time.Hour)); note != "" {
+	if note := caExpiryWarning(id, ends.Add(-certificateNotice-time.Hour)); note != "" {
 		t.Errorf("too early: %s", note)
 	}
-	note := certificateNote(id, ends.Add(-certificateNotice+time.Hour))
+	note := caExpiryWarning(id, ends.Add(-certificateNotice+time.Hour))
 	if !strings.HasPrefix(note, "the certificate of mesh test ends on 20") || !strings.Contains(note, ": create a new mesh") {
 		t.Errorf("got %q", note)
 	}

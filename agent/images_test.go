@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/packages"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
@@ -200,7 +200,7 @@ func TestOnlyHostsThatRunImagesPrefetchThem(t *testing.T) {
 	}}
 	for runs, want := range map[bool][]packages.Ref{true: {{Digest: artifact.Digest(noPackage), Image: true}}, false: nil} {
 		w := packages.Wanted{Pinned: map[artifact.Digest]bool{}}
-		(&packageCache{runsImages: runs}).wantAssigned(&w, assigned)
+		(&packageCache{runsImages: runs}).addAssignedPackages(&w, assigned)
 		if !slices.Equal(w.Unpacked, want) || !w.Pinned[artifact.Digest(layer)] {
 			t.Errorf("runs images: %v: %+v", runs, w)
 		}

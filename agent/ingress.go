@@ -6,20 +6,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/ingress"
 	"github.com/ganglion-mesh/ganglion/agent/services"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// newIngress builds the keeper of this host's ingress.
+// newIngress builds the part that runs this host's ingress.
 func (m *member) newIngress(directory *services.Directory) *ingress.Keeper {
 	cfg := ingress.Config{
 		Dir: m.store.path(dirIngress), Command: m.cfg.helpers.command(ingress.Command),
 		Services: directory, Secrets: m.secrets.cache, Traffic: m.cfg.Seams.Traffic, Logger: m.log,
-		Rerouted: func() { notify.Send(m.failing.Changed) },
+		Rerouted: func() { wakeup.Send(m.failing.Changed) },
 		Reported: func(fault string) {
 			m.notes.Set(health.HostIngress, "ingress", fault)
-			m.decommission.wake()
-			notify.Send(m.reportNow)
+			m.decommission.Wake()
+			wakeup.Send(m.reportNow)
 		},
 	}
 	if net.ParseIP(m.cfg.Bind).IsLoopback() {

@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
-// followIngress passes the readiness of this host's ingress to the keeper of its address, until ctx ends.
-func (m *member) followIngress(ctx context.Context) error {
+// watchIngressReadiness tells the address keeper whether this host's ingress is ready for the ingress's address, until ctx ends.
+func (m *member) watchIngressReadiness(ctx context.Context) error {
 	for {
 		changed := m.ingress.Changed()
 		m.reflexes.Addresses().IngressReady(m.ingress.Ready() && !m.yieldsAddress.Load())
@@ -21,8 +21,8 @@ func (m *member) followIngress(ctx context.Context) error {
 	}
 }
 
-// addAddress adds to a report why this host cannot hold the address of the ingress.
-func (r *hostSurvey) addAddress(rep *api.Report) {
+// addIngressAddressProblem adds to a report why this host cannot hold the address of the ingress.
+func (r *hostSurvey) addIngressAddressProblem(rep *api.Report) {
 	if why, own := r.reflexes.Addresses().IngressObstacle(); why != "" {
 		rep.Address = &api.AddressReport{Why: why, Own: own}
 		rep.KindedNotes = append(rep.KindedNotes, api.Note{Kind: health.HostIngress, Text: "cannot hold the address of the ingress: " + why})

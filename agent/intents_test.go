@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // TestRollbackAfterRollback: the mesh rolls back a failing version. A user's rollback after that
@@ -62,9 +62,9 @@ func (h *host) awaitOutcome(t *testing.T, app string) {
 	})
 }
 
-// TestDeclaredIsGivenBack: the mesh's declarations, printed as a file and applied again, change
+// TestReapplyingExportedIntentsChangesNothing: the mesh's declarations, printed as a file and applied again, change
 // nothing. They include a count that scale has changed.
-func TestDeclaredIsGivenBack(t *testing.T) {
+func TestReapplyingExportedIntentsChangesNothing(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	var in intent.Intents

@@ -8,18 +8,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// kept lists the copy directories that this mesh may remove: those of copies that it placed
-// here. The value is the index at which the app was declared, 0 if unknown. Directories left by
-// another mesh, or by an agent that kept no list, are never removed.
-type kept map[topology.CopyKey]uint64
+// copyDirs lists the copy directories that this mesh may remove: those of copies that it placed here. The value is the
+// Raft index at which the app was declared, or 0 if unknown. Directories left by another mesh, or by an agent that kept
+// no list, are never removed.
+type copyDirs map[topology.CopyKey]uint64
 
-// with returns k plus the placed copies and their lenders. A copy adopts an existing directory, unless that
-// belongs to an earlier app of the same name. Such an entry stays until the directory is
-// removed.
-func (k kept) with(placed []topology.Assignment) kept {
+// withAssignedCopies returns k plus the placed copies, and the copies whose volumes they borrow. A copy adopts an existing
+// directory, unless that belongs to an earlier app of the same name. The entry of the earlier app stays until its
+// directory is removed.
+func (k copyDirs) withAssignedCopies(placed []topology.Assignment) copyDirs {
 	next := maps.Clone(k)
 	if next == nil {
-		next = kept{}
+		next = copyDirs{}
 	}
 	for _, a := range data.WithLenders(placed) {
 		if key := a.Placement.Key(); next[key] == 0 {
@@ -29,27 +29,28 @@ func (k kept) with(placed []topology.Assignment) kept {
 	return next
 }
 
-// stale reports whether a copy's directory was left by an earlier, deleted app of the same
-// name. An app that a restore brings back is the older one, and clears nothing.
-func (k kept) stale(key topology.CopyKey, created uint64) bool {
+// isFromDeletedApp reports whether a copy's directory was left by an earlier, deleted app of the same name. An app that a restore
+// brings back is older than the directory, which therefore is not stale.
+func (k copyDirs) isFromDeletedApp(key topology.CopyKey, created uint64) bool {
 	return k[key] != 0 && k[key] < created
 }
 
-// earlier is data.Config.Earlier.
-func (s *assignmentStore) earlier(id workload.CopyID, created uint64, clear func() error) error {
+// clearDirOfDeletedApp calls clear if the copy's directory belongs to an earlier app of the same name, and then records the
+// directory as the new app's. It implements data.Config.Earlier.
+func (s *assignmentStore) clearDirOfDeletedApp(id workload.CopyID, created uint64, clear func() error) error {
 	key := topology.CopyKey(id)
-	if !s.stored().Kept.stale(key, created) {
+	if !s.stored().Kept.isFromDeletedApp(key, created) {
 		return nil
 	}
 	s.log.Info("the app was deleted and declared again: removing its files from this host", "copy", id.String())
 	if err := clear(); err != nil {
 		return err
 	}
-	return s.amend(func(k kept) { k[key] = created })
+	return s.updateCopyDirs(func(k copyDirs) { k[key] = created })
 }
 
-// amend changes the list of directories, durably.
-func (s *assignmentStore) amend(change func(kept)) error {
+// updateCopyDirs changes the list of directories, durably.
+func (s *assignmentStore) updateCopyDirs(change func(copyDirs)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	held := s.stored()
@@ -58,9 +59,9 @@ func (s *assignmentStore) amend(change func(kept)) error {
 	return s.save(held)
 }
 
-// forget drops purged directories from the list. Copies that were placed since stay listed.
-func (s *assignmentStore) forget(purged kept) error {
-	return s.amend(func(k kept) {
+// forgetCopyDirs drops purged directories from the list. Copies that were placed since stay listed.
+func (s *assignmentStore) forgetCopyDirs(purged copyDirs) error {
+	return s.updateCopyDirs(func(k copyDirs) {
 		maps.DeleteFunc(k, func(key topology.CopyKey, created uint64) bool {
 			was, ok := purged[key]
 			return ok && was == created

@@ -15,32 +15,32 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // A copy's data is removed only if it is known to belong to a deleted app. It stays if another
 // mesh or an older agent left it, or if a restore brought the app back.
-func TestWhoseDataItIs(t *testing.T) {
+func TestOnlyDataOfDeletedAppsIsStale(t *testing.T) {
 	db := topology.CopyKey{App: "db"}
 	placed := func(created uint64) []topology.Assignment {
 		return []topology.Assignment{{Placement: topology.Placement{App: "db"}, Created: created}}
 	}
 	for _, c := range []struct {
 		name    string
-		before  kept
+		before  copyDirs
 		created uint64 // of the app that is placed now
 		stale   bool
 		after   uint64
 	}{
 		{"nothing is known", nil, 20, false, 20},
-		{"an older agent did not say of which app it is", kept{db: 0}, 20, false, 20},
-		{"an older voter does not say which app it is", kept{db: 10}, 0, false, 10},
-		{"the same app", kept{db: 20}, 20, false, 20},
-		{"deleted and declared again", kept{db: 10}, 20, true, 10},
-		{"an earlier one was restored", kept{db: 20}, 10, false, 20},
+		{"an older agent did not say of which app it is", copyDirs{db: 0}, 20, false, 20},
+		{"an older voter does not say which app it is", copyDirs{db: 10}, 0, false, 10},
+		{"the same app", copyDirs{db: 20}, 20, false, 20},
+		{"deleted and declared again", copyDirs{db: 10}, 20, true, 10},
+		{"an earlier one was restored", copyDirs{db: 20}, 10, false, 20},
 	} {
-		k := c.before.with(placed(c.created))
-		if got := k.stale(db, c.created); got != c.stale || k[db] != c.after {
+		k := c.before.withAssignedCopies(placed(c.created))
+		if got := k.isFromDeletedApp(db, c.created); got != c.stale || k[db] != c.after {
 			t.Errorf("%s: stale %t, noted as of %d; want %t, %d", c.name, got, k[db], c.stale, c.after)
 		}
 	}
@@ -74,7 +74,7 @@ func TestDataEndsWithItsApp(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	m.housekeeper().purge(t.Context())
+	m.housekeeper().purgeDeletedApps(t.Context())
 	there("of another mesh", true)
 
 	h.apply(t, sleeper("db", 1))
@@ -113,7 +113,7 @@ func TestDataEndsWithItsApp(t *testing.T) {
 			return errors.New("still there")
 		}
 		m = h.agent.member.Load()
-		m.housekeeper().purge(t.Context())
+		m.housekeeper().purgeDeletedApps(t.Context())
 		if _, err := os.Stat(filepath.Join(h.cfg.DataDir, "apps", "db")); !os.IsNotExist(err) {
 			return errors.New("its directory is")
 		}

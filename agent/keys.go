@@ -4,22 +4,23 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/internal/hostaddr"
 	"github.com/ganglion-mesh/ganglion/agent/keys"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// newKeyKeeper builds the part that renews the certificate of a member and follows the gossip keys.
-func newKeyKeeper(m *member, farewell func(topology.HostAssignments) error) *keys.Keeper {
+// newKeyKeeper builds the part that renews this host's certificate and follows rotations of the gossip key.
+func newKeyKeeper(m *member, onFinalAssignments func(topology.HostAssignments) error) *keys.Keeper {
 	seeds := make([]string, len(m.cfg.Seeds))
 	for i, seed := range m.cfg.Seeds {
-		seeds[i] = withPort(seed, DefaultPorts().Mesh)
+		seeds[i] = hostaddr.WithPort(seed, DefaultPorts().Mesh)
 	}
 	return keys.New(keys.Config{
 		Mesh: m.membership(), Assignments: m.assignments, Notes: m.notes, Ring: m.ring, Invite: m.invite,
 		Dir: m.store.path(dirIdentity), Seeds: seeds, Life: m.cfg.Seams.certificateLife(), Now: m.cfg.Seams.now(),
-		Leading: m.leader.Leading, Farewell: farewell, Changed: func() { notify.Send(m.reportNow) },
+		Leading: m.leader.Leading, Farewell: onFinalAssignments, Changed: func() { wakeup.Send(m.reportNow) },
 		Emit: m.events.emit, Logger: m.log,
 	})
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// leaseHolder renews this host's leases of singletons and addresses, and passes the deadlines
-// to their keepers. If a renewal fails, the keepers and the kernel enforce the deadline.
+// leaseHolder renews this host's leases of singletons and addresses, and passes each new deadline to the copy manager or
+// the address keeper. If a renewal fails, those parts and the kernel enforce the deadline.
 type leaseHolder struct {
 	self     *mesh.Self
 	links    *mesh.Links
@@ -28,16 +28,16 @@ type leaseHolder struct {
 	copies   *copies.Manager
 	log      *slog.Logger
 
-	news chan struct{} // cap 1: the leases may have changed
+	changed chan struct{} // cap 1: the leases may have changed
 
-	mu     sync.Mutex // guards holder: answers arrive concurrently
-	holder leases.Holder
-	asks   sync.WaitGroup
+	mu       sync.Mutex // guards holder: answers arrive concurrently
+	holder   leases.Holder
+	requests sync.WaitGroup
 }
 
 // run renews the leases until ctx ends. A request that hangs does not delay the next.
 func (t *leaseHolder) run(ctx context.Context) error {
-	defer t.asks.Wait()
+	defer t.requests.Wait()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -46,10 +46,10 @@ func (t *leaseHolder) run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-t.news:
+		case <-t.changed:
 		case <-timer.C:
 		}
-		again, after := t.step(ctx)
+		again, after := t.renewDue(ctx)
 		if timer.Stop(); again {
 			timer.Reset(after)
 		}
@@ -58,11 +58,11 @@ func (t *leaseHolder) run(ctx context.Context) error {
 
 // wake makes run read the leases again. It never blocks.
 func (t *leaseHolder) wake() {
-	notify.Send(t.news)
+	wakeup.Send(t.changed)
 }
 
-// step sends the renewals that are due, and returns whether and when to run again without a change.
-func (t *leaseHolder) step(ctx context.Context) (again bool, after time.Duration) {
+// renewDue sends the renewals that are due, and returns whether and when to run again without a change.
+func (t *leaseHolder) renewDue(ctx context.Context) (again bool, after time.Duration) {
 	held := append(t.copies.Leases(), t.reflexes.Addresses().Leases()...)
 	boot, now := t.self.Clock() // before anything is sent
 	tick := t.tick(now, held)
@@ -72,16 +72,18 @@ func (t *leaseHolder) step(ctx context.Context) (again bool, after time.Duration
 		t.copies.Fence(ctx)
 		return true, 0
 	}
+
 	if len(tick.Ask) == 0 {
 		return tick.Next > 0, tick.Next
 	}
+
 	holds := make(map[topology.LeaseRef]time.Duration, len(held))
 	var longest time.Duration
 	for _, l := range held {
 		holds[topology.LeaseRef{App: l.App, Token: l.Token}] = l.Hold
 		longest = max(longest, l.Hold)
 	}
-	t.asks.Go(func() {
+	t.requests.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, longest) // a later answer is useless
 		defer cancel()
 		t.renew(ctx, api.LeaseRequest{Host: t.self.Name, Boot: boot, Leases: tick.Ask}, tick.Sent, holds)
@@ -98,7 +100,7 @@ func (t *leaseHolder) tick(now time.Duration, held []topology.HeldLease) leases.
 // renew requests a renewal and extends the leases. A deadline counts from when the request was
 // sent, never from the answer.
 func (t *leaseHolder) renew(ctx context.Context, req api.LeaseRequest, sent leases.Sent, holds map[topology.LeaseRef]time.Duration) {
-	good, err := t.ask(ctx, req)
+	good, err := t.requestRenewal(ctx, req)
 	if err != nil {
 		t.log.Debug("renew leases", "error", err)
 		t.mu.Lock()
@@ -106,6 +108,7 @@ func (t *leaseHolder) renew(ctx context.Context, req api.LeaseRequest, sent leas
 		t.holder.Missed(sent, req.Leases)
 		return
 	}
+
 	for _, ref := range good {
 		t.mu.Lock()
 		until, ok := t.holder.Deadline(sent, holds[ref])
@@ -119,7 +122,7 @@ func (t *leaseHolder) renew(ctx context.Context, req api.LeaseRequest, sent leas
 	}
 }
 
-// extend passes a deadline to the keeper of the address or singleton.
+// extend passes a lease's new deadline to the address keeper, or for a singleton to the copy manager.
 func (t *leaseHolder) extend(ctx context.Context, ref topology.LeaseRef, until time.Duration) error {
 	if topology.IsAddress(ref.App) {
 		return t.reflexes.Addresses().Extend(ref.App, ref.Token, until)
@@ -127,8 +130,8 @@ func (t *leaseHolder) extend(ctx context.Context, ref topology.LeaseRef, until t
 	return t.copies.Extend(ctx, ref.App, ref.Token, until)
 }
 
-// ask sends a renewal to the leader, through another voter if the leader is unreachable.
-func (t *leaseHolder) ask(ctx context.Context, req api.LeaseRequest) ([]topology.LeaseRef, error) {
+// requestRenewal sends a renewal to the leader, through another voter if the leader is unreachable.
+func (t *leaseHolder) requestRenewal(ctx context.Context, req api.LeaseRequest) ([]topology.LeaseRef, error) {
 	if t.leader.Leading() {
 		return t.leader.RenewLeases(ctx, req, t.self.ID())
 	}

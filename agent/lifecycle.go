@@ -8,6 +8,9 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/internal/duplicate"
+	"github.com/ganglion-mesh/ganglion/agent/internal/leaving"
 )
 
 // service is a part of the agent with its own goroutine. run blocks until ctx ends or the part fails.
@@ -30,6 +33,7 @@ func runServices(ctx context.Context, log *slog.Logger, services []service) erro
 		done   chan struct{}
 	}
 	started := make([]running, 0, len(services))
+
 	for _, s := range services {
 		sctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		r := running{service: s, cancel: cancel, done: make(chan struct{})}
@@ -45,16 +49,18 @@ func runServices(ctx context.Context, log *slog.Logger, services []service) erro
 			}
 		}()
 	}
+
 	var first error
 	select {
 	case <-ctx.Done():
 	case e := <-failed:
 		first = fmt.Errorf("%s: %w", e.name, e.err)
-		if errors.Is(e.err, errLeft) || errors.Is(e.err, errGaveWay) || errors.Is(e.err, errRenamed) || errors.Is(e.err, ErrSettings) {
+		if errors.Is(e.err, leaving.ErrLeft) || errors.Is(e.err, duplicate.ErrGaveWay) || errors.Is(e.err, errRenamed) || errors.Is(e.err, ErrSettings) {
 			break
 		}
 		log.Error("a part of the agent cannot go on", "part", e.name, "error", e.err)
 	}
+
 	for i := len(started) - 1; i >= 0; i-- {
 		begun := time.Now()
 		started[i].cancel()
@@ -64,7 +70,7 @@ func runServices(ctx context.Context, log *slog.Logger, services []service) erro
 	return first
 }
 
-// serveHTTP runs srv on l until ctx ends, then lets open requests finish for a moment.
+// serveHTTP runs srv on l until ctx ends, and then gives open requests one second to finish.
 func serveHTTP(ctx context.Context, l net.Listener, srv *http.Server) error {
 	done := make(chan error, 1)
 	go func() { done <- srv.Serve(l) }()

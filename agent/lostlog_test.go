@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/copies"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // The only voter of a mesh loses its log. Its copies run on, nothing is decided from an

@@ -20,6 +20,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/hostpaths"
 	"github.com/ganglion-mesh/ganglion/agent/ingress"
 	"github.com/ganglion-mesh/ganglion/agent/internal/cordon"
+	"github.com/ganglion-mesh/ganglion/agent/internal/duplicate"
+	"github.com/ganglion-mesh/ganglion/agent/internal/leaving"
+	"github.com/ganglion-mesh/ganglion/agent/internal/loads"
+	"github.com/ganglion-mesh/ganglion/agent/internal/maintenance"
+	"github.com/ganglion-mesh/ganglion/agent/internal/proofs"
 	"github.com/ganglion-mesh/ganglion/agent/keys"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
@@ -37,38 +42,40 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/overload"
-	"github.com/ganglion-mesh/ganglion/internal/panics"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/overload"
+	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 // The directories of a member below data_dir.
 const (
 	dirIdentity = "identity"
-	dirLeft     = "identity.left" // of a mesh that this host is leaving
+	dirLeft     = "identity.left" // the identity of a mesh that this host is leaving
 	dirRaft     = "raft"
 	dirSerf     = "gossip"
 	dirEvents   = "events"
-	dirApps     = "apps"   // of copies' directories
-	dirOutput   = "output" // of copies
+	dirApps     = "apps"   // the directories of copies
+	dirOutput   = "output" // the output of copies
 
 	dirIngress    = "ingress"
 	dirArtifacts  = "artifacts"
 	dirUpgrade    = "upgrade"
 	dirRestic     = "restic"      // the cache of restic
 	dirMeshBackup = "mesh-backup" // a backup of the mesh, while restic reads it
+	dirLoads      = "loads"       // the dumps that running copies read
+	dirProofImage = "proof-image" // the image in which a program of the host verifies a backup
 )
 
-// member is this host as part of one mesh. It builds the parts, gives each the others that
-// it needs, and runs them until its context ends or the host leaves. No part knows member.
+// member is this host as part of one mesh. It builds the parts of the agent, wires them together, and runs them until
+// its context ends or the host leaves. No part refers back to member.
 type member struct {
 	cfg      *Config
 	store    *store
 	driver   hostDriver
 	monitor  *monitor           // nil: http is off
-	founding []topology.Command // still to commit, in a new mesh
+	founding []topology.Command // the commands that a new mesh must still commit
 	log      *slog.Logger
 
 	// Connections to the other hosts.
@@ -91,7 +98,7 @@ type member struct {
 	load      overload.Meter
 	notes     *mesh.Notes
 	panics    *panics.Guard
-	reportNow chan struct{} // cap 1: a report would say something new
+	reportNow chan struct{} // cap 1: triggers a report to the leader
 
 	// The work of this host.
 	assignments  *assignmentStore
@@ -101,7 +108,9 @@ type member struct {
 	boot         *bootWatch
 	data         *data.Keeper
 	mirrors      *mirrors.Keeper
-	stored       *data.Meter
+	prover       *proofs.Prover
+	loader       *loads.Loader
+	dataMeter    *data.Meter
 	paths        *hostpaths.Guard
 	copies       *copies.Manager
 	usage        usageMeter
@@ -112,21 +121,21 @@ type member struct {
 	trials       *trials.Counter
 	failing      *failing.Watch
 	leaseHolder  *leaseHolder
-	decommission *decommission
-	maintainer   *maintainer
-	guard        *identityGuard
+	decommission *leaving.Manager
+	maintainer   *maintenance.Runner
+	guard        *duplicate.Guard
 
 	cordon        *cordon.Keeper
 	yieldsAddress atomic.Bool   // see api.ReportAck
 	yieldChanged  chan struct{} // cap 1
 
-	// Its events.
+	// The events of this host.
 	events    *eventLog
 	publisher *events.Publisher
 	nats      *natsserver.Slot
 	stream    *events.Stream // nil: nats_stream is off
 
-	// Its roles.
+	// The roles of this host in the mesh.
 	leader   *leader.Leader
 	programs *programs.Runner
 	backups  *backups.Keeper
@@ -137,50 +146,55 @@ type member struct {
 
 // newMember acquires everything a member needs and starts nothing. On error
 // nothing stays open.
-func newMember(cfg *Config, adm admission, st *store, driver hostDriver, monitor *monitor) (m *member, err error) {
+func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, monitor *monitor) (m *member, err error) {
 	m = &member{
 		cfg: cfg, store: st, driver: driver, monitor: monitor, founding: adm.founding, reportNow: make(chan struct{}, 1),
 		self: &mesh.Self{Name: cfg.Name, Identity: adm.id, Life: mesh.NewID(), Clock: cfg.bootClock()},
 		log:  cfg.Logger.With(slog.String("mesh", adm.id.Credentials().MeshName)),
 	}
+
 	boot, _ := m.self.Clock()
 	m.boot = newBootWatch(st, boot)
 	m.notes = mesh.NewNotes(m.log, m.reportNow)
 	m.panics = &panics.Guard{Logger: m.log, Note: func(part, text string) { m.notes.Set(health.HostFault, part, text) }, Inject: cfg.Seams.Fault}
 	m.assignments = &assignmentStore{self: m.self, store: m.store, log: m.log}
-	m.cordon, m.yieldChanged = m.newCordon(), make(chan struct{}, 1)
+	m.cordon, m.yieldChanged = m.newCordonKeeper(), make(chan struct{}, 1)
+
 	var opened closers
 	defer func() {
 		if err != nil {
 			opened.close()
 		}
 	}()
-	m.events = &eventLog{log: m.log, room: m.newRoomWatch()}
+	m.events = &eventLog{log: m.log, diskWatch: m.newDiskWatch()}
 	m.events.recorder, err = events.OpenRecorder(events.RecorderConfig{Dir: st.path(dirEvents), Host: cfg.Name, Logger: m.log})
 	if err != nil {
 		return nil, err
 	}
 	opened.add(m.events.recorder.Close)
+
 	if err := m.openPorts(&opened); err != nil {
 		return nil, err
 	}
-	m.connect()
-	m.maintainer = newMaintainer(m)
-	// The freeze is loaded before the assignments: it stands even if its host was removed since.
-	for _, open := range []func() error{m.cache.open, m.openFreeze, m.assignments.restore, m.openStream, m.openWork} {
+	m.buildMeshClients()
+
+	// Load the freeze before the assignments, so that it stays in force even if the host that froze was removed since.
+	for _, open := range []func() error{m.cache.open, m.loadFreezeState, m.assignments.restore, m.openEventStream, m.openWorkloadParts} {
 		if err := open(); err != nil {
 			return nil, err
 		}
 	}
 	opened.add(m.services.Close)
+
 	m.openAPI()
 	m.publisher, err = events.NewPublisher(events.PublisherConfig{
-		Recorder: m.events.recorder, Mesh: m.self.MeshName(), Logger: m.log, Upstream: m.upstream(),
+		Recorder: m.events.recorder, Mesh: m.self.MeshName(), Logger: m.log, Upstream: m.natsUpstream(),
 		Embedded: len(cfg.NATS) == 0, Trouble: func(note string) { m.notes.Set(health.HostEvents, "events", note) },
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	if len(m.founding) > 0 {
 		_, err = m.raft.Found()
 		return m, err
@@ -197,41 +211,35 @@ func (m *member) run(ctx context.Context) error {
 		ReadHeaderTimeout: 10 * time.Second,
 		ErrorLog:          slog.NewLogLogger(m.log.Handler(), slog.LevelDebug),
 	}
+
 	address := &addressFollower{
-		self: m.self, cfg: m.cfg, notes: m.notes, reflexes: m.reflexes, log: m.log, moveTo: m.moveTo, network: m.network, settles: make(chan *settlement),
+		self: m.self, cfg: m.cfg, notes: m.notes, reflexes: m.reflexes, log: m.log, moveTo: m.advertiseIP, network: m.network, requests: make(chan *addressRequest),
 	}
-	joins := &joinPort{
-		self: m.self, links: m.links, log: m.log, listener: m.mux.Listener(trust.ALPNJoin),
-		shared: &sharedAddresses{self: m.self, cfg: m.cfg, raft: m.raft, store: m.store, follower: address, gossipPort: m.ports.Gossip},
-	}
-	settings := &settingsWatch{declared: m.cfg.declared, assignments: m.assignments, reportNow: m.reportNow, log: m.log, confirmed: make(chan struct{}, 1)}
+	joins := m.newJoinPort(address)
+
+	settings := &settingsWatch{hostBlocks: m.cfg.hostBlocks, assignments: m.assignments, reportNow: m.reportNow, log: m.log, confirmed: make(chan struct{}, 1)}
 	watch := &assignmentWatch{
 		self: m.self, pool: m.pool, waits: m.waits, raft: m.raft, router: m.router, cfg: m.cfg, assignments: m.assignments,
 		leader: m.leader, copies: m.copies, notes: m.notes, log: m.log, apply: m.applyAssignments,
 		onConfirm: func() {
-			m.maintainer.confirmed()
-			notify.Send(settings.confirmed)
+			m.maintainer.AssignmentsConfirmed()
+			wakeup.Send(settings.confirmed)
 		},
 	}
 	m.keys = newKeyKeeper(m, watch.accept)
-	down := &shutdown{
-		cfg: m.cfg, assignments: m.assignments, copies: m.copies, addresses: m.reflexes.Addresses(), frozen: m.frozen, reportNow: m.reportNow, log: m.log,
+
+	down := &shutdownHandler{
+		cfg: m.cfg, assignments: m.assignments, copies: m.copies, addresses: m.reflexes.Addresses(), frozen: m.freezeOf, reportNow: m.reportNow, log: m.log,
 		raft: m.raft, mirrors: m.mirrors,
 	}
-	reports := &reporter{
-		mesh: m.membership(), leader: m.leader, copies: m.copies, freeze: m.freeze, notes: m.notes, prober: m.prober,
-		reportNow: m.reportNow, keys: m.keys, elected: newCongestionWatch(m).election, held: m.guard.heldAt, acked: m.followAck, log: m.log,
-		survey: &hostSurvey{
-			self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
-			reflexes: m.reflexes, copies: m.copies, services: m.services, ingress: m.ingress, trials: m.trials, failing: m.failing, data: m.data, mirrors: m.mirrors, stored: m.stored, paths: m.paths,
-			driver: m.driver, decommission: m.decommission, maintainer: m.maintainer, room: m.events.room, shutdown: down, settings: settings, memory: totalMemory(),
-			cordon: m.cordon, started: time.Now(),
-		},
-	}
-	load := &loadWatch{meter: &m.load, raft: m.raft, notes: m.notes, log: m.log}
+	reports := m.newReporter(down, settings)
+	load := &overloadWatch{meter: &m.load, raft: m.raft, notes: m.notes, log: m.log}
+
 	unlogged := m.events.recorder.Last() + 1
-	m.boot.begin(m.events, m.assignments.Current())
+	m.boot.recordBoot(m.events, m.assignments.Current())
 	defer m.boot.save(true)
+
+	// The services start in this order, and stop in reverse.
 	parts := []service{
 		{"recorder", m.events.recorder.Run},
 		{"log of events", func(ctx context.Context) error { return m.events.logFrom(ctx, unlogged) }},
@@ -243,6 +251,8 @@ func (m *member) run(ctx context.Context) error {
 		{"copies", m.copies.Run},
 		{"data of copies", m.data.Run},
 		{"mirrors", m.mirrors.Run},
+		{"proofs of backups", m.prover.Run},
+		{"loads of dumps", m.loader.Run},
 		{"mesh port", m.mux.Run},
 		{"gossip", m.pool.Run},
 		{"address", address.run},
@@ -254,38 +264,39 @@ func (m *member) run(ctx context.Context) error {
 		{"raft", m.raft.Run},
 		{"reads of assignments", m.waits.Run},
 		{"overload", load.run},
-		{"joins", joins.run},
+		{"joins", joins.Run},
 		{"keys of other hosts", func(ctx context.Context) error { return m.keys.Serve(ctx, m.mux.Listener(trust.ALPNKeys)) }},
 		{"nats through the mesh port", func(ctx context.Context) error { return m.nats.ServeMesh(ctx, m.mux.Listener(trust.ALPNNATS)) }},
 		{"api", func(ctx context.Context) error { return serveHTTP(ctx, m.mux.Listener(trust.ALPNH2), api) }},
 		{"assignments", watch.run},
 		{"service addresses", m.services.Run},
 		{"ingress", m.ingress.Run},
-		{"address of the ingress", m.followIngress},
+		{"address of the ingress", m.watchIngressReadiness},
 		{"requests to versions on trial", m.trials.Run},
 		{"failing requests", m.failing.Run},
-		{"decommission", m.decommission.run},
-		{"maintenance", m.maintainer.run},
+		{"decommission", m.decommission.Run},
+		{"maintenance", m.maintainer.Run},
 		{"keys", m.keys.Run},
 		{"recoveries", m.keys.WatchRecoveries},
 		{"package cache", m.cache.run},
-		{"reports", reports.run},
+		{"reports", reports.Run},
 		{"port probes", m.prober.Run},
 		{"leader", m.leader.Run},
 		{"notify", m.notifier.Run},
 		{"leases", m.leaseHolder.run},
 		{"housekeeping", m.housekeeper().run},
-		{"stored data", m.stored.Run},
+		{"stored data", m.dataMeter.Run},
 		{"host paths", m.paths.Run},
 		{"version of restic", m.watchRestic},
-		{"identity", m.guard.run},
-		{"leave", m.decommission.awaitLeft},
+		{"identity", m.guard.Run},
+		{"leave", m.decommission.AwaitLeft},
 	}
+
 	if !m.cfg.Seams.NoWatch || m.cfg.Seams.WatchDisk {
-		parts = append(parts, service{"room on the disk", m.events.room.Run})
+		parts = append(parts, service{"room on the disk", m.events.diskWatch.Run})
 	}
 	if m.cfg.AllowHostBlocks {
-		m.notes.Set(health.HostFault, "host blocks", m.cfg.declared.fault)
+		m.notes.Set(health.HostFault, "host blocks", m.cfg.hostBlocks.fault)
 		parts = append(parts, service{"host blocks", settings.run})
 	}
 	if !m.cfg.Seams.NoNATS {
@@ -294,21 +305,21 @@ func (m *member) run(ctx context.Context) error {
 			parts = append(parts, service{"nats", m.nats.Run})
 		}
 	}
-	parts = append(parts, m.streamServices()...)
+	parts = append(parts, m.eventStreamServices()...)
 	if len(m.founding) > 0 {
-		parts = append(parts, service{"founding", m.found})
+		parts = append(parts, service{"founding", m.commitMeshCreation})
 	}
+
 	err := runServices(ctx, m.log, append(parts, service{"shutdown", down.run}))
-	joins.joins.Wait()
+	joins.Wait()
 	m.router.Close()
 	return errors.Join(err, m.events.recorder.Close())
 }
 
-// found makes this host the first of a new mesh: the commands that give the
-// mesh its identity are committed, then forgotten. It is repeated at each start
-// until that is done.
-func (m *member) found(ctx context.Context) error {
-	var retry pause.Backoff
+// commitMeshCreation commits the commands that create a new mesh with this host as its first, and then deletes their file.
+// It runs at each start of the agent until that has succeeded.
+func (m *member) commitMeshCreation(ctx context.Context) error {
+	var retry sleep.Backoff
 	for _, cmd := range m.founding {
 		for {
 			var res topology.Result
@@ -328,6 +339,7 @@ func (m *member) found(ctx context.Context) error {
 			}
 		}
 	}
+
 	if err := m.store.remove(fileFounding); err != nil {
 		return fmt.Errorf("found mesh: %w", err)
 	}
@@ -335,31 +347,35 @@ func (m *member) found(ctx context.Context) error {
 	return nil
 }
 
-// partAssignments names the work on assignments in the note about a panic (S14).
+// partAssignments is the name under which a panic in applying assignments is reported (S14).
 const partAssignments = "assignments"
 
-// applyAssignments gives new assignments to every part. Packages are pinned, and reflexes
-// muted, before a copy starts or stops.
+// applyAssignments passes new assignments to every part of the agent. It pins packages and mutes reflexes before any
+// copy starts or stops.
 func (m *member) applyAssignments(now, before topology.HostAssignments) {
 	_ = m.panics.Do(partAssignments, now, func() { // the guard reports it, and the next assignments are tried again
-		m.cache.update()
+		m.cache.updateWantedPackages()
 		m.secrets.cache.Want(now)
 		m.reflexes.Deploying(now)
 		m.mirrors.Set(now)
 		m.data.Set(now)
 		m.copies.Set(now)
+		m.prover.Set(now)
+		m.loader.Set(now)
 		m.services.Wake()
 		m.ingress.Set(now)
 		m.reflexes.Assigned(now)
 	})
-	m.decommission.wake()
+
+	m.decommission.Wake()
 	m.keys.Wake()
 	m.cordon.Wake()
 	if now.Drain != topology.DrainNone && before.Drain == topology.DrainNone && now.Gone == nil && now.Maintenance == nil {
 		m.log.Info("this host is being emptied: it gets no copies until ganglion undrain", "drain", now.Drain, "removing", now.Removing)
 	}
 	m.leaseHolder.wake()
-	notify.Send(m.reportNow) // the leader waits for the new index
+	wakeup.Send(m.reportNow) // the leader waits for the new index
+
 	if !slices.Equal(now.Revoked, before.Revoked) {
 		m.nats.HostsRemoved()
 	}
@@ -368,8 +384,8 @@ func (m *member) applyAssignments(now, before topology.HostAssignments) {
 	}
 }
 
-// moveTo advertises another IP address. Copies keep running.
-func (m *member) moveTo(ip string) {
+// advertiseIP advertises another IP address. Copies keep running.
+func (m *member) advertiseIP(ip string) {
 	m.log.Info("this host has another address; advertising it", "from", m.self.IP(), "to", ip)
 	m.self.SetIP(ip) // NATS follows by itself
 	m.tags.Set(mesh.TagMesh, m.self.Addr())
@@ -377,5 +393,5 @@ func (m *member) moveTo(ip string) {
 	m.raft.Readdress()
 	m.pool.Move(ip)
 	m.publisher.Reconnect()
-	notify.Send(m.reportNow)
+	wakeup.Send(m.reportNow)
 }

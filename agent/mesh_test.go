@@ -10,7 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // startMesh starts n agents in this process and makes one mesh of them.
@@ -147,7 +147,7 @@ func TestLeaderLossIsSurvived(t *testing.T) {
 	}
 }
 
-func TestEventsOfAllHostsAreTold(t *testing.T) {
+func TestEventsOfAllHostsAreStreamed(t *testing.T) {
 	hosts := startMesh(t, 3)
 	hosts[1].apply(t, sleeper("web", 3))
 	hosts[1].awaitReady(t, "web", 3)

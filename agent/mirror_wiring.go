@@ -7,26 +7,30 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/backups"
+	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/data"
+	"github.com/ganglion-mesh/ganglion/agent/internal/loads"
+	"github.com/ganglion-mesh/ganglion/agent/internal/proofs"
 	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// secretPatience is for how long a backup waits for the voters to send the secrets of its target.
-const secretPatience = 30 * time.Second
+// secretTimeout is how long a backup waits for the voters to send the secrets of its target.
+const secretTimeout = 30 * time.Second
 
-// openData builds the keepers of the copies' data and of the mirrors.
-func (m *member) openData() (err error) {
+// openDataAndMirrors builds the parts that manage the data of copies and their mirrors.
+func (m *member) openDataAndMirrors() (err error) {
 	locator := &dataLocator{self: m.self, pool: m.pool, links: m.links}
 	cfg := m.dataConfig(locator)
 	cfg.Mirrors = mirrors.Config{
-		Mesh: m.self.MeshName(), Home: locator.mirrorHome, Repository: m.repository,
-		Pause: func(ctx context.Context, id workload.CopyID, limit time.Duration) (workload.Pause, error) {
-			return m.copies.Pause(ctx, id, limit)
+		Mesh: m.self.MeshName(), MeshID: m.self.MeshID(), Home: locator.mirrorSyncEndpoint, Repository: m.backupRepository,
+		Pause: func(ctx context.Context, ids []workload.CopyID, limit time.Duration) (workload.Pause, error) {
+			return m.copies.Pause(ctx, ids, limit)
 		},
-		Ready: func(id workload.CopyID) bool { return m.copies.Ready(id) },
+		Ready:    func(id workload.CopyID) bool { return m.copies.Ready(id) },
+		Selected: func(id workload.CopyID, port string) bool { return m.copies.Selected(id, port) },
 		Dump: func(ctx context.Context, id workload.CopyID, argv []string, w io.Writer) error {
 			return m.copies.Dump(ctx, id, argv, w)
 		},
@@ -37,9 +41,32 @@ func (m *member) openData() (err error) {
 	return err
 }
 
-// repository returns the repository of a target, once this host has its secrets.
-func (m *member) repository(ctx context.Context, o topology.TargetOrder) (restic.Repository, error) {
-	ctx, cancel := context.WithTimeout(ctx, secretPatience)
+func (m *member) newBackupProver() *proofs.Prover {
+	return proofs.New(proofs.Config{
+		Mesh: m.self.MeshName(), MeshID: m.self.MeshID(),
+		AppDirs: appDirs(m.store, m.driver), CopyDir: m.driver.dirs.CopyDir, ImageDir: m.store.path(dirProofImage),
+		Repository: m.backupRepository, HostPath: m.paths.Bind, Hidden: m.paths.Hidden, Logger: m.log,
+		RunScratch:     func(ctx context.Context, req copies.Scratch) error { return m.copies.RunScratch(ctx, req) },
+		AwaitNoScratch: func(ctx context.Context, id workload.CopyID) error { return m.copies.AwaitNoScratch(ctx, id) },
+		Report:         m.reportProofOrLoadResult,
+	})
+}
+
+func (m *member) newDumpLoader() *loads.Loader {
+	return loads.New(loads.Config{
+		Dir: m.store.path(dirLoads), Repository: m.backupRepository, Report: m.reportProofOrLoadResult, Logger: m.log,
+		Load: func(ctx context.Context, id workload.CopyID, dir string) error { return m.copies.Load(ctx, id, dir) },
+	})
+}
+
+// reportProofOrLoadResult sends the leader the result of verifying a backup or of loading a dump.
+func (m *member) reportProofOrLoadResult(ctx context.Context, id uint64, result topology.ProofResult) error {
+	return m.links.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name, Result: &result}, nil)
+}
+
+// backupRepository returns the restic repository of a backup target, once this host has the target's secrets.
+func (m *member) backupRepository(ctx context.Context, o topology.TargetOrder) (restic.Repository, error) {
+	ctx, cancel := context.WithTimeout(ctx, secretTimeout)
 	defer cancel()
 	return backups.Repository(o, func(name string, version int) ([]byte, error) {
 		for {

@@ -18,8 +18,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
-// monitor is the port of the setting http. It is open before the host has a mesh. A nil
-// monitor stands for http = off.
+// monitor serves metrics and health on the port of the setting http. The port is open before the host has a mesh. A nil
+// monitor means that http is off.
 type monitor struct {
 	listener net.Listener
 	exporter *metrics.Exporter
@@ -40,14 +40,14 @@ func (o *monitor) run(ctx context.Context) error {
 	return serveHTTP(ctx, o.listener, o.exporter.Server())
 }
 
-func (o *monitor) committed(took time.Duration) {
+func (o *monitor) observeCommit(took time.Duration) {
 	if o != nil {
 		o.exporter.Committed(took)
 	}
 }
 
-// counting returns record with a count of the events of reflexes added.
-func (o *monitor) counting(record func(events.Draft) events.Event) func(events.Draft) events.Event {
+// countReflexEvents wraps record, so that the events of reflexes are also counted in the metrics.
+func (o *monitor) countReflexEvents(record func(events.Draft) events.Event) func(events.Draft) events.Event {
 	if o == nil {
 		return record
 	}
@@ -63,7 +63,7 @@ func (o *monitor) InMesh() bool { return o.member.Load() != nil }
 // Targets implements metrics.Host.
 func (o *monitor) Targets() []api.TargetGroup {
 	if m := o.member.Load(); m != nil && len(m.pool.Members()) > 0 { // gossip has started
-		return m.targets()
+		return m.prometheusTargets()
 	}
 	return nil
 }
@@ -74,25 +74,29 @@ func (o *monitor) Snapshot() *metrics.Snapshot {
 	if m == nil {
 		return nil
 	}
+
 	frozen, sent := m.freeze.View(), m.publisher.Delivered()
 	s := &metrics.Snapshot{
 		Members: m.pool.Members(), HasLeader: m.router.Contact.Holds(), Copies: measureCopies(m), Leases: m.copies.LeasesLeft(),
 		Frozen: frozen.Whole(), FrozenApps: len(frozen.Apps()),
 		CertExpires: m.self.Identity.Expires(), UnsentEvents: max(m.events.recorder.Last(), sent) - sent, Slowdown: m.load.Slowdown(),
 	}
+
 	if node := m.raft.Node(); node != nil {
 		st := node.Status()
 		s.Voter = slices.ContainsFunc(st.Peers, func(p consensus.Peer) bool { return p.ID == st.ID && p.Voter })
 		if s.Leader = st.Leader && m.leader.Leading(); s.Leader {
 			state := node.State()
-			if in, ok := m.describe(context.Background(), state); ok {
+			if in, ok := m.healthInput(context.Background(), state); ok {
 				s.Mesh = meshMetrics(in, m.leader.Observations(state), st.Peers)
 				s.Mesh.LiveHeld = m.programs.Held(state)
 			}
 		}
 	}
-	s.Traffic, _ = m.traffic(context.Background())   // the series pause while the ingress does not answer
-	s.Reflexes = reflexesOf(m.assignments.Current()) // last: the counts of all others are dropped
+
+	s.Traffic, _ = m.readIngressTraffic(context.Background()) // the series pause while the ingress does not answer
+	// read last, because the exporter drops the counts of reflexes that are not listed
+	s.Reflexes = reflexesOf(m.assignments.Current())
 	return s
 }
 
@@ -115,7 +119,7 @@ func meshMetrics(in health.Input, obs topology.Observations, peers []consensus.P
 	return out
 }
 
-// reflexesOf lists the reflexes of a host. That of an app is listed once for each copy.
+// reflexesOf lists the reflexes of a host. An app's reflex is listed once for each copy.
 func reflexesOf(a topology.HostAssignments) (out []metrics.Reflex) {
 	for _, r := range a.Reflexes {
 		out = append(out, metrics.Reflex{Name: r.Name})
@@ -142,9 +146,9 @@ func measureCopies(m *member) []metrics.Copy {
 	return out
 }
 
-// targets returns the list for Prometheus, from gossip and this host's names table. A failed
+// prometheusTargets returns the list for Prometheus, from gossip and this host's names table. A failed
 // host stays in it, so that Prometheus shows it as down.
-func (m *member) targets() []api.TargetGroup {
+func (m *member) prometheusTargets() []api.TargetGroup {
 	var agents []metrics.Agent
 	for _, h := range m.pool.Members() {
 		bound, err := netip.ParseAddrPort(h.Tags[mesh.TagHTTP])

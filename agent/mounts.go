@@ -14,8 +14,8 @@ import (
 // started on the empty mount point would not know the running copies.
 var ErrNotMounted = errors.New("the disk of data_dir is not mounted yet")
 
-// checkMounted returns ErrNotMounted if no agent has used dir as it is now, and fstab
-// names a file system for it, or for a directory above, that is not mounted.
+// checkMounted returns ErrNotMounted if fstab names a file system at or above dir that is not mounted. It skips the
+// check if dir already has an agent's lock file.
 func checkMounted(dir, fstab string) error {
 	if real, err := filepath.EvalSymlinks(dir); err == nil {
 		dir = real
@@ -23,6 +23,7 @@ func checkMounted(dir, fstab string) error {
 	if _, err := os.Lstat(filepath.Join(dir, lockName)); err == nil {
 		return nil
 	}
+
 	declared, err := os.ReadFile(fstab)
 	if err != nil {
 		return nil // nothing is declared
@@ -31,15 +32,14 @@ func checkMounted(dir, fstab string) error {
 	if err != nil {
 		return nil //nolint:nilerr // a system without mountinfo does not apply its fstab
 	}
-	if point := unmounted(dir, string(declared), string(mounted)); point != "" {
+	if point := missingMount(dir, string(declared), string(mounted)); point != "" {
 		return fmt.Errorf("open data_dir %s: %w: %s names %s; mount it, or remove the entry", dir, ErrNotMounted, fstab, point)
 	}
 	return nil
 }
 
-// unmounted returns the mount point nearest to dir, at it or above, that fstab names, if
-// it is not mounted; else nothing.
-func unmounted(dir, fstab, mountinfo string) string {
+// missingMount returns the nearest mount point at or above dir that fstab names, if it is not mounted. Otherwise it returns "".
+func missingMount(dir, fstab, mountinfo string) string {
 	nearest := ""
 	for line := range strings.Lines(fstab) {
 		fields := strings.Fields(line)
@@ -51,6 +51,7 @@ func unmounted(dir, fstab, mountinfo string) string {
 			nearest = point
 		}
 	}
+
 	if nearest == "/" {
 		return ""
 	}

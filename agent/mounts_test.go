@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestUnmounted(t *testing.T) {
+func TestMissingMountIsFoundInFstab(t *testing.T) {
 	const fstab = "# <file system> <mount point>\nUUID=1 / ext4 defaults 0 1\nUUID=2 /srv/big\\040disk xfs nofail 0 2\n/dev/sdc1 /srv ext4 defaults 0 2\nnone none swap sw 0 0\n"
 	mount := func(point string) string {
 		return "36 25 8:1 / " + strings.ReplaceAll(point, " ", `\040`) + " rw,relatime shared:1 - ext4 /dev/sda1 rw\n"
@@ -22,7 +22,7 @@ func TestUnmounted(t *testing.T) {
 		{"mounted", "/srv/big disk/ganglion", mount("/") + mount("/srv") + mount("/srv/big disk"), ""},
 		{"another name that begins alike", "/srvother/ganglion", mount("/"), ""},
 	} {
-		if got := unmounted(c.dir, fstab, c.mounts); got != c.want {
+		if got := missingMount(c.dir, fstab, c.mounts); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}

@@ -11,13 +11,13 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 // A removed host receives nothing through its open connections, neither its agent's nor its
 // programs'.
-func TestRemovedHostHearsNoMore(t *testing.T) {
+func TestRemovedHostGetsNothingOnOpenConnections(t *testing.T) {
 	hosts := startStar(t, 2) // only the first host votes and runs a NATS server
 	own, links := hosts[1].agent.member.Load(), hosts[1].agent.member.Load().links
 	var conn net.Conn

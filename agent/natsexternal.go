@@ -12,16 +12,15 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// checkNATS refuses files for an external NATS that cannot be used, and reads the
-// authorities.
+// checkNATS checks the CA and credentials files for an external NATS, and loads the CAs into natsTLS.
 func (c *Config) checkNATS() (err error) {
 	if len(c.NATS) == 0 && c.NATSCA+c.NATSCreds != "" {
 		return errors.New("nats_ca and nats_creds are for existing servers: name these in nats, or remove the two keys")
 	}
-	if c.natsTLS, err = readAuthorities(c.NATSCA); err != nil || c.NATSCreds == "" {
+	if c.natsTLS, err = readCAs(c.NATSCA); err != nil || c.NATSCreds == "" {
 		return err
 	}
 	text, err := os.ReadFile(c.NATSCreds)
@@ -35,9 +34,8 @@ func (c *Config) checkNATS() (err error) {
 	return nil
 }
 
-// readAuthorities returns a TLS configuration that trusts the authorities in path; nil if path
-// is empty.
-func readAuthorities(path string) (*tls.Config, error) {
+// readCAs returns a TLS configuration that trusts the CAs in path, or nil if path is empty.
+func readCAs(path string) (*tls.Config, error) {
 	if path == "" {
 		return nil, nil
 	}

@@ -23,7 +23,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 func writeFile(t *testing.T, name string, text []byte) string {
@@ -109,7 +109,7 @@ func TestExternalNATSWithAuthorityAndCredentials(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	p, err := events.NewPublisher(events.PublisherConfig{Recorder: r, Mesh: "main", Settle: -1, Upstream: (&member{cfg: cfg}).upstream()})
+	p, err := events.NewPublisher(events.PublisherConfig{Recorder: r, Mesh: "main", Settle: -1, Upstream: (&member{cfg: cfg}).natsUpstream()})
 	if err != nil {
 		t.Fatal(err)
 	}

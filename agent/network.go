@@ -18,13 +18,13 @@ type Network interface {
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// GossipTransport replaces the gossip port in such tests.
+// GossipTransport replaces the gossip port in tests that run whole meshes in virtual time.
 type GossipTransport = gossip.Transport
 
-// meshDialer returns the network for the calls of an agent whose mesh port is port.
+// meshDialer returns the Network through which this agent calls mesh ports. port is its own mesh port.
 func (c *Config) meshDialer(port int) Network {
 	advertised, err := netip.ParseAddr(c.Advertise)
-	if err != nil || c.roams || c.Seams.Network != nil { // an address that roams may pass to another host
+	if err != nil || c.addressMayChange || c.Seams.Network != nil { // a dynamic address may pass to another host
 		return c.network()
 	}
 	bind, _ := netip.ParseAddr(c.Bind)

@@ -5,17 +5,17 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/notifier"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// fileAlerts exists from this host's message about a lost leader until the message about its end.
+// fileAlerts holds the alerts that this host has sent about a lost leader. It exists until their resolution is sent.
 const fileAlerts = "alerts.json"
 
 func (m *member) newNotifier() *notifier.Notifier {
 	return notifier.New(notifier.Config{
 		Mesh: m.membership(), Tags: m.tags, Dialer: m.cfg.network(), Secret: m.secrets.vault.Open, Guard: m.panics, Logger: m.log,
-		Read: m.describe,
+		Read: m.healthInput,
 		Load: func() (own map[string][]topology.Alert) {
 			if err := durable.ReadOrSetAside(m.store.path(fileAlerts), fileFormat, &own, m.log, "a webhook may miss the end of a trouble"); err != nil {
 				return nil
@@ -31,9 +31,9 @@ func (m *member) newNotifier() *notifier.Notifier {
 	})
 }
 
-// describe returns the mesh, its hosts and its apps from this leader. It reports false while the leader waits
-// for reports: all apps would look degraded.
-func (m *member) describe(ctx context.Context, state *topology.State) (in health.Input, ok bool) {
+// healthInput returns the leader's view of the mesh, its hosts and its apps. It reports false on other hosts, and while
+// a new leader still waits for reports, when all apps would look degraded.
+func (m *member) healthInput(ctx context.Context, state *topology.State) (in health.Input, ok bool) {
 	if ok = m.leader.Leading() && m.leader.Observations(state).Settled; ok {
 		in.Mesh, in.Hosts, in.Apps = m.api.Describe(ctx, state)
 	}

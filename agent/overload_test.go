@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/overload"
+	"github.com/ganglion-mesh/ganglion/internal/lib/overload"
 )
 
 func TestCongestionSlowsOnlyALargeMesh(t *testing.T) {
@@ -16,12 +16,12 @@ func TestCongestionSlowsOnlyALargeMesh(t *testing.T) {
 		afterHandshake, afterElections int
 	}{{200, false, 8, 8}, {200, true, 1, 8}, {32, false, 1, 1}} {
 		var meter overload.Meter
-		w := congestionWatch{meter: &meter, hosts: func() int { return c.hosts }, led: func() bool { return c.led }, log: slog.New(slog.DiscardHandler)}
-		if w.handshake(5 * time.Second); meter.Slowdown() != c.afterHandshake {
+		w := congestionWatch{meter: &meter, hosts: func() int { return c.hosts }, hasLeader: func() bool { return c.led }, log: slog.New(slog.DiscardHandler)}
+		if w.observeHandshake(5 * time.Second); meter.Slowdown() != c.afterHandshake {
 			t.Errorf("%+v: slowdown %d after a late handshake", c, meter.Slowdown())
 		}
-		w.election()
-		if w.election(); meter.Slowdown() != c.afterElections || meter.Own() != 1 {
+		w.observeElection()
+		if w.observeElection(); meter.Slowdown() != c.afterElections || meter.Own() != 1 {
 			t.Errorf("%+v: slowdown %d after two elections, its own %d", c, meter.Slowdown(), meter.Own())
 		}
 	}

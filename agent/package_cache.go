@@ -20,7 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
@@ -38,15 +38,15 @@ type packageCache struct {
 	log         *slog.Logger
 	runsImages  bool
 
-	artifacts *artifact.Store
-	packages  *packages.Keeper
-	raftMoved chan struct{} // cap 1: this host's Raft server came or went
-	updating  sync.Mutex    // held for the whole of update
+	artifacts   *artifact.Store
+	packages    *packages.Keeper
+	raftChanged chan struct{} // cap 1: this host's Raft server has started or stopped
+	updating    sync.Mutex    // held for the whole of update
 
 }
 
-// maxAsked is how many hosts are asked for a package at once, besides the voters.
-const maxAsked = 24
+// maxPackageSources is how many hosts are asked for a package at once, besides the voters.
+const maxPackageSources = 24
 
 func (k *packageCache) open() error {
 	store, err := artifact.Open(artifact.Config{
@@ -59,16 +59,16 @@ func (k *packageCache) open() error {
 	if err != nil {
 		return err
 	}
-	k.artifacts, k.raftMoved = store, make(chan struct{}, 1)
+	k.artifacts, k.raftChanged = store, make(chan struct{}, 1)
 	k.packages, err = packages.New(packages.Config{
-		Store: store, Fetcher: fetcher, Sources: k.packageSources, Bound: k.cfg.ArtifactCache, Admit: k.admitPackage,
-		Earlier: k.earlierPackages, Short: k.noteShortage, Logger: k.log,
+		Store: store, Fetcher: fetcher, Sources: k.packageSources, Bound: k.cfg.ArtifactCache, Admit: k.verifyBeforeUnpack,
+		Earlier: k.packagesOfEarlierVersions, Short: k.setDiskShortageNote, Logger: k.log,
 	})
 	return err
 }
 
-// earlierPackages asks the leader for the packages that only earlier versions use.
-func (k *packageCache) earlierPackages(ctx context.Context) ([]packages.Earlier, error) {
+// packagesOfEarlierVersions asks the leader for the packages that only earlier versions use.
+func (k *packageCache) packagesOfEarlierVersions(ctx context.Context) ([]packages.Earlier, error) {
 	ctx, cancel := context.WithTimeout(ctx, mesh.LeaderTimeout)
 	defer cancel()
 	var list []topology.EarlierPackage
@@ -82,7 +82,7 @@ func (k *packageCache) earlierPackages(ctx context.Context) ([]packages.Earlier,
 	return out, nil
 }
 
-func (k *packageCache) noteShortage(short bool) {
+func (k *packageCache) setDiskShortageNote(short bool) {
 	text := ""
 	if short {
 		text = "no space for a package below " + k.store.path(dirArtifacts) + ", and removing earlier versions does not make enough: free some room or enlarge the disk"
@@ -90,20 +90,20 @@ func (k *packageCache) noteShortage(short bool) {
 	k.notes.Set(health.HostFault, "packages", text)
 }
 
-// update gives the keeper the packages that this host needs now. It runs before the copies get
-// new assignments, so that their packages cannot be removed.
-func (k *packageCache) update() {
+// updateWantedPackages tells the package keeper which packages this host needs now. It runs before the copies get new
+// assignments, so that their packages cannot be evicted.
+func (k *packageCache) updateWantedPackages() {
 	k.updating.Lock()
 	defer k.updating.Unlock()
 	w := packages.Wanted{Pinned: map[artifact.Digest]bool{}}
-	k.wantAssigned(&w, k.assignments.Current())
+	k.addAssignedPackages(&w, k.assignments.Current())
 	w.Assigned = maps.Clone(w.Pinned)
-	k.wantShare(&w)
+	k.addVoterShareOfPackages(&w)
 	k.packages.Want(w)
 }
 
-// wantAssigned adds the packages that this host's copies run from, or soon will.
-func (k *packageCache) wantAssigned(w *packages.Wanted, sl topology.HostAssignments) {
+// addAssignedPackages adds the packages that this host's copies run from, or soon will.
+func (k *packageCache) addAssignedPackages(w *packages.Wanted, assigned topology.HostAssignments) {
 	add := func(run intent.Run, unpack bool) {
 		ref, ok, err := packages.RefOf(run)
 		if !ok || err != nil {
@@ -114,7 +114,7 @@ func (k *packageCache) wantAssigned(w *packages.Wanted, sl topology.HostAssignme
 			w.Unpacked = append(w.Unpacked, ref)
 		}
 	}
-	for _, a := range sl.Assignments {
+	for _, a := range assigned.WithProofs() {
 		add(a.Spec.Run, true)
 		for _, source := range a.Spec.Sources() {
 			add(topology.Package{Artifact: source}.Run(), true)
@@ -123,17 +123,19 @@ func (k *packageCache) wantAssigned(w *packages.Wanted, sl topology.HostAssignme
 			add(topology.Package{Artifact: b.Source}.Run(), true)
 		}
 	}
-	for _, p := range sl.Packages {
+	for _, p := range assigned.Packages {
 		add(p.Run(), p.Next && (p.Kind != topology.PackageImage || k.runsImages))
 	}
 }
 
-// wantShare adds a voter's share of all packages of apps, named images and live programs, and pins the rest.
-func (k *packageCache) wantShare(w *packages.Wanted) {
+// addVoterShareOfPackages adds the packages that this voter must store: its share of all packages of apps, named images and live
+// programs. It pins the packages outside its share, so that they are kept if present.
+func (k *packageCache) addVoterShareOfPackages(w *packages.Wanted) {
 	node := k.raft.Node()
 	if node == nil || !mesh.InQuorum(node.Status()) {
 		return
 	}
+
 	var voters []string
 	peers := node.Status().Peers
 	for _, p := range peers {
@@ -141,9 +143,10 @@ func (k *packageCache) wantShare(w *packages.Wanted) {
 			voters = append(voters, p.ID)
 		}
 	}
+
 	var all []topology.Package
 	state := node.State()
-	mirrored := map[topology.Package]bool{} // on every voter, since any may be the last
+	mirrored := map[topology.Package]bool{} // these go to every voter, since any may be the last survivor
 	for _, app := range state.Apps() {
 		list := app.Packages()
 		if all = append(all, list...); hasMirror(state, app) {
@@ -153,22 +156,25 @@ func (k *packageCache) wantShare(w *packages.Wanted) {
 		}
 	}
 	all = append(all, state.StandingPackages()...)
+
 	for _, p := range state.Programs() { // every voter, so that a new leader fetches nothing
 		if d, ok := p.Binaries[runtime.GOARCH]; ok {
 			w.Stored = append(w.Stored, packages.Ref{Digest: artifact.Digest(d)})
 		}
 	}
-	if m := state.Maintenance(); m.Active() { // every voter, since one at a time is away
+	if m := state.Maintenance(); m.Active() { // every voter, since the maintenance takes one down at a time
 		for _, p := range m.Packages {
 			if d, err := artifact.ParseDigest(p.Digest); err == nil {
 				w.Stored = append(w.Stored, packages.Ref{Digest: d})
 			}
 		}
 	}
+
 	earlier := map[artifact.Digest]bool{}
 	for _, p := range topology.EarlierPackages(state, topology.Observations{}) {
 		earlier[artifact.Digest(p.Digest)] = true
 	}
+
 	for _, p := range all {
 		ref, ok, err := packages.RefOf(p.Run())
 		if !ok || err != nil {
@@ -208,13 +214,13 @@ func (k *packageCache) run(ctx context.Context) error {
 		if node := k.raft.Node(); node != nil {
 			moved = node.Changed(node.State().Revision())
 		}
-		k.update()
+		k.updateWantedPackages()
 		t := time.NewTimer(look)
 		select {
 		case <-ctx.Done():
-		case <-k.raftMoved:
+		case <-k.raftChanged:
 		case <-moved:
-			pause.For(ctx, 100*time.Millisecond) // changes come in bursts
+			sleep.For(ctx, 100*time.Millisecond) // changes come in bursts
 		case <-t.C:
 		}
 		t.Stop()
@@ -224,15 +230,15 @@ func (k *packageCache) run(ctx context.Context) error {
 	}
 }
 
-// packageSources lists the hosts to ask for a package: from, which is known to have it; then
-// the hosts with a Raft server, which hold all packages of apps; then some others.
+// packageSources lists the hosts to ask for a package, in order: the host from, which is known to have it; the hosts
+// with a Raft server, which together hold all packages of apps; and some others at random.
 func (k *packageCache) packageSources(from string) []artifact.Source {
 	var first, voters, others []artifact.Source
 	for _, h := range k.pool.Members() {
 		if h.Status != gossip.StatusAlive || h.Name == k.self.Name || h.Tags[mesh.TagMesh] == "" {
 			continue
 		}
-		src := &meshSource{name: h.Name, client: api.New("https://"+h.Tags[mesh.TagMesh], k.links.BulkTo(h), h.Tags[mesh.TagMesh])}
+		src := &meshPackageSource{name: h.Name, client: api.New("https://"+h.Tags[mesh.TagMesh], k.links.BulkTo(h), h.Tags[mesh.TagMesh])}
 		switch {
 		case k.self.Worker() && h.Tags[mesh.TagRaftID] == "": // only a Raft server knows which packages a worker may read
 		case h.Name == from:
@@ -244,24 +250,24 @@ func (k *packageCache) packageSources(from string) []artifact.Source {
 		}
 	}
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-	return append(append(first, voters...), others[:min(len(others), maxAsked)]...)
+	return append(append(first, voters...), others[:min(len(others), maxPackageSources)]...)
 }
 
-// meshSource is another host of the mesh as a source of packages.
-type meshSource struct {
+// meshPackageSource is another host of the mesh as a source of packages.
+type meshPackageSource struct {
 	name   string
 	client *api.Client
 }
 
-func (s *meshSource) String() string { return s.name }
+func (s *meshPackageSource) String() string { return s.name }
 
-func (s *meshSource) Describe(ctx context.Context, d artifact.Digest) (artifact.Described, error) {
+func (s *meshPackageSource) Describe(ctx context.Context, d artifact.Digest) (artifact.Described, error) {
 	var out artifact.Described
 	err := s.client.Get(ctx, "/v1/local/artifacts/"+string(d), nil, &out)
 	return out, packageError(err)
 }
 
-func (s *meshSource) Read(ctx context.Context, d artifact.Digest, off, n int64) (io.ReadCloser, error) {
+func (s *meshPackageSource) Read(ctx context.Context, d artifact.Digest, off, n int64) (io.ReadCloser, error) {
 	r, err := s.client.ReadArtifact(ctx, string(d), fmt.Sprintf("bytes=%d-%d", off, off+n-1))
 	return r, packageError(err)
 }
@@ -274,11 +280,10 @@ func packageError(err error) error {
 	return err
 }
 
-// admitPackage refuses a package that the assignments do not admit, before it is unpacked. The
-// leader checked the signature when the app was declared; this check covers the bytes that are
-// about to run. An unpacked package is not checked again, so no running copy depends on the
-// check.
-func (k *packageCache) admitPackage(_ context.Context, d artifact.Digest) error {
+// verifyBeforeUnpack checks a package's signature against the assignments before the package is unpacked. The leader checked
+// the signature when the app was declared; this check covers the bytes that are about to run. An unpacked package is not
+// checked again, so no running copy depends on the check.
+func (k *packageCache) verifyBeforeUnpack(_ context.Context, d artifact.Digest) error {
 	sig, err := k.assignments.Current().Admission(string(d))
 	switch {
 	case err != nil:
@@ -286,10 +291,10 @@ func (k *packageCache) admitPackage(_ context.Context, d artifact.Digest) error 
 	case sig == nil:
 		return nil
 	}
-	return k.checkAdmission(d, *sig)
+	return k.verifySignature(d, *sig)
 }
 
-func (k *packageCache) checkAdmission(d artifact.Digest, kept topology.Signature) error {
+func (k *packageCache) verifySignature(d artifact.Digest, kept topology.Signature) error {
 	key, err := signature.ParseKey(kept.Key)
 	if err != nil {
 		return fmt.Errorf("%w: the key that let in package %s: %w", artifact.ErrRefused, d.Short(), err)

@@ -11,24 +11,26 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// openPorts takes the mesh port and the gossip port.
+// openPorts opens the mesh port and the gossip port, and chooses the NATS ports.
 func (m *member) openPorts(opened *closers) error {
-	if m.cfg.roams {
+	if m.cfg.addressMayChange {
 		if err := durable.ReadOrSetAside(m.store.path(fileNetwork), fileFormat, &m.network, m.log, "the agent chooses among all addresses of this host; set advertise if other hosts do not reach it"); err != nil {
 			return err
 		}
 	}
-	m.self.SetIP(m.cfg.currentIP(m.network))
+	m.self.SetIP(m.cfg.findAdvertiseIP(m.network))
+
 	m.ports = m.cfg.Ports
 	kept := Ports{}
 	if err := durable.ReadOrSetAside(m.store.path(filePorts), fileFormat, &kept, m.log, "ports that are not configured are chosen anew, and the other hosts learn them by gossip"); err != nil {
 		return err
 	}
-	m.ports.keep(kept)
+	m.ports.fillFromSaved(kept)
+
 	l, err := m.cfg.network().Listen(net.JoinHostPort(m.cfg.Bind, strconv.Itoa(m.ports.Mesh)))
 	if err != nil {
 		return fmt.Errorf("open mesh port: %w; stop what uses it, or set ports", err)
@@ -46,6 +48,7 @@ func (m *member) openPorts(opened *closers) error {
 	}
 	m.self.Port, m.links = m.ports.Mesh, mesh.NewLinks(m.self.Identity, m.cfg.meshDialer(m.ports.Mesh))
 	m.links.Slowdown = m.load.Slowdown
+
 	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(topology.Level)}
 	if m.cfg.Version != "" {
 		tags[mesh.TagVersion] = strings.ToValidUTF8(m.cfg.Version[:min(len(m.cfg.Version), 48)], "") // all tags share 512 bytes
@@ -57,6 +60,7 @@ func (m *member) openPorts(opened *closers) error {
 		tags[mesh.TagHTTP] = m.monitor.listener.Addr().String()
 	}
 	m.tags = mesh.NewTags(tags)
+
 	if err := os.MkdirAll(m.store.path(dirSerf), 0o700); err != nil {
 		return fmt.Errorf("open gossip port: %w", err)
 	}
@@ -79,19 +83,21 @@ func (m *member) openPorts(opened *closers) error {
 	}
 	opened.add(m.pool.Close)
 	_, m.ports.Gossip = m.pool.LocalAddr()
+
 	if m.ports.NATS == 0 || m.ports.NATSCluster == 0 {
 		if err := m.ports.pickNATS(m.cfg.Bind); err != nil {
 			return err
 		}
 	}
+
 	if m.ports == kept {
 		return nil // nothing is written, so that it works on a full disk
 	}
 	return m.store.save(filePorts, m.ports)
 }
 
-// keep fills unconfigured ports with those chosen earlier.
-func (p *Ports) keep(kept Ports) {
+// fillFromSaved fills unconfigured ports with those chosen earlier.
+func (p *Ports) fillFromSaved(kept Ports) {
 	for _, f := range []struct{ port, kept *int }{
 		{&p.Gossip, &kept.Gossip}, {&p.Mesh, &kept.Mesh}, {&p.NATS, &kept.NATS}, {&p.NATSCluster, &kept.NATSCluster},
 	} {

@@ -9,14 +9,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/docstest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/docstest"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
 // TestReferenceIsGenerated lists the ports with the defaults that the code has.
 func TestReferenceIsGenerated(t *testing.T) {
 	cfg, ingress := Config{Name: "h1"}, intent.Ingress{}.WithDefaults()
-	if err := cfg.defaults(); err != nil {
+	if err := cfg.fillDefaults(); err != nil {
 		t.Fatal(err)
 	}
 	table := "| port | open to | use | set by |\n|---|---|---|---|\n"

@@ -20,7 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -118,9 +118,9 @@ func (h *host) another(t *testing.T, pid int) (c topology.CopyStatus) {
 	return c
 }
 
-// TestReflexRestartsWhatIsSick: a running copy fails its check. The rule of its app restarts it
+// TestReflexRestartsAnUnhealthyCopy: a running copy fails its check. The rule of its app restarts it
 // once, through the supervisor, and events record each part.
-func TestReflexRestartsWhatIsSick(t *testing.T) {
+func TestReflexRestartsAnUnhealthyCopy(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	app, sicken := sickly(t, "web")
@@ -415,9 +415,9 @@ func TestVariablesAreShown(t *testing.T) {
 	})
 }
 
-// TestReflexesThatReachNowhere: evict is refused for copies that cannot move, and an app's rule
+// TestReflexesWithImpossibleActionsAreRefused: evict is refused for copies that cannot move, and an app's rule
 // may not drain a host that other apps share.
-func TestReflexesThatReachNowhere(t *testing.T) {
+func TestReflexesWithImpossibleActionsAreRefused(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	for want, change := range map[string]func(a *intent.App, r *intent.Reflex){

@@ -10,9 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// ReleaseUnits ends all throttles that reflexes have put on systemd's units of this
-// host, and removes its service addresses, their names and the networks of its copies. The removal
-// of the package calls it, since no agent would do so later. It fails while an agent uses the data directory.
+// ReleaseUnits ends all throttles that reflexes have put on this host's systemd units. It also removes the service
+// addresses, their names and the networks of copies. Uninstalling the ganglion package calls it, since no agent would
+// clean up later. It fails while an agent uses the data directory.
 func ReleaseUnits(ctx context.Context, cfg Config) error {
 	if err := cfg.validate(); err != nil {
 		return err
@@ -25,5 +25,5 @@ func ReleaseUnits(ctx context.Context, cfg Config) error {
 		return err
 	}
 	boot, _ := cfg.bootClock()()
-	return errors.Join(reflexer.ReleaseUnits(ctx, cfg.DataDir, boot), netns.Remove(cfg.networks(nil)), services.Remove(cfg.servicesHost()), st.close())
+	return errors.Join(reflexer.ReleaseUnits(ctx, cfg.DataDir, boot), netns.Remove(cfg.copyNetworksConfig(nil)), services.Remove(cfg.servicesHost()), st.close())
 }

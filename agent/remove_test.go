@@ -11,7 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // remove asks for the removal of a host until it is done or refused.
@@ -59,9 +59,9 @@ func eventsOf(t *testing.T, h *host, filter string) (all string) {
 	return all
 }
 
-// TestRemoveProves: a host with copies and their files is decommissioned, and
+// TestRemovalVerifiesThatNothingIsLeft: a host with copies and their files is decommissioned, and
 // nothing of it is left anywhere.
-func TestRemoveProves(t *testing.T) {
+func TestRemovalVerifiesThatNothingIsLeft(t *testing.T) {
 	hosts := startMesh(t, 3)
 	web := sleeper("web", 3)
 	web.Update.HealthyFor = intent.Duration(100 * time.Millisecond)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 )
@@ -15,12 +15,12 @@ import (
 const (
 	// expireEvery is how often a host looks for expired removed data.
 	expireEvery = time.Minute
-	// expireNext is how long a file system may take to show the room that a deletion made.
+	// expireNext is the pause after a deletion, because a file system may take that long to show the freed space.
 	expireNext = 5 * time.Second
 )
 
-// dataRemoved records where the data of a copy is after its removal.
-func (m *member) dataRemoved(e removed.Entry) {
+// emitCopyDataRemoved logs and emits where the data of a removed copy was moved to, and until when it is kept.
+func (m *member) emitCopyDataRemoved(e removed.Entry) {
 	until := e.Until.UTC().Format(time.RFC3339)
 	m.log.Info("data was moved aside", "app", e.App, "copy", e.Part, "path", e.Path, "until", until)
 	if id, err := workload.ParseCopyID(e.App + "/" + e.Part); err == nil {
@@ -28,14 +28,14 @@ func (m *member) dataRemoved(e removed.Entry) {
 	}
 }
 
-// expireRemoved deletes removed data that has been kept for long enough, until ctx ends.
-// A host that has left its mesh does it too.
-func (a *Agent) expireRemoved(ctx context.Context) error {
+// expireKeptData deletes the data of removed copies once its retention time has passed, until ctx ends. It also runs on
+// a host that has left its mesh.
+func (a *Agent) expireKeptData(ctx context.Context) error {
 	needed := func(e removed.Entry) bool {
 		m := a.member.Load()
 		return m != nil && m.data.Needs(e)
 	}
-	for next := expireEvery; pause.For(ctx, next); {
+	for next := expireEvery; sleep.For(ctx, next); {
 		if next = expireEvery; data.Expire(a.driver.removed, needed, a.cfg.Logger) {
 			next = expireNext
 		}

@@ -13,6 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/hostpaths"
 	"github.com/ganglion-mesh/ganglion/agent/ingress"
 	"github.com/ganglion-mesh/ganglion/agent/internal/cordon"
+	"github.com/ganglion-mesh/ganglion/agent/internal/leaving"
+	"github.com/ganglion-mesh/ganglion/agent/internal/maintenance"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/mirrors"
@@ -41,13 +43,13 @@ type hostSurvey struct {
 	failing      *failing.Watch
 	data         *data.Keeper
 	mirrors      *mirrors.Keeper
-	stored       *data.Meter
+	dataMeter    *data.Meter
 	paths        *hostpaths.Guard
 	driver       hostDriver
-	decommission *decommission
-	maintainer   *maintainer
-	room         *room.Watch
-	shutdown     *shutdown
+	decommission *leaving.Manager
+	maintainer   *maintenance.Runner
+	diskWatch    *room.Watch
+	shutdown     *shutdownHandler
 	settings     *settingsWatch
 	cordon       *cordon.Keeper
 	started      time.Time
@@ -57,8 +59,8 @@ type hostSurvey struct {
 	unready map[string]leader.Unready // copies that are not ready, by id
 }
 
-// startingFor is how long an agent needs to find what is wrong with its host. Most of that is in memory alone.
-// A rule with a long "for" extends that, up to undecidedFor.
+// startingFor is how long a host reports that it is starting. A new agent needs that time to detect its host's troubles
+// again, most of which are kept only in memory. A reflex with a long "for" extends the time, up to undecidedFor.
 const (
 	startingFor  = time.Minute
 	undecidedFor = 15 * time.Minute
@@ -73,11 +75,11 @@ func totalMemory() int64 {
 	return int64(vm.Total)
 }
 
-// report returns the state of the host at this instant, without the fields of the protocol.
+// report returns the current state of the host. The reporter adds the protocol's own fields, such as Seq.
 func (r *hostSurvey) report() api.Report {
 	ended := r.copies.Ended() // read first, so that it excludes leases that end after the survey
 	all, index := r.copies.Survey()
-	done, left := r.decommission.state(index)
+	done, left := r.decommission.CleanupState(index)
 	rep := api.Report{
 		Host: r.self.Name, HostID: r.self.ID(), Boot: r.self.Life,
 		SliceIndex: index, Cleared: done, Left: left, Addr: r.self.IP(), Labels: r.cfg.Labels,
@@ -88,23 +90,26 @@ func (r *hostSurvey) report() api.Report {
 	if gossip.RefreshInterval(r.pool.Size()) > gossip.SampleInterval {
 		rep.Vitals = mesh.VitalsOf(r.pool, r.self.Name)
 	}
-	rep.Disk, rep.Services = r.room.Why(), r.services.Report(all, index)
-	rep.Stored, rep.Removed = r.stored.List(), r.driver.removed.Dir()
+
+	rep.Disk, rep.Services = r.diskWatch.Why(), r.services.Report(all, index)
+	rep.Stored, rep.Removed = r.dataMeter.List(), r.driver.removed.Dir()
 	rep.Data, rep.Mirrors, rep.Backups = r.data.Checkpoints(), r.mirrors.Reports(), r.mirrors.Backups()
 	inv := r.data.Inventory()
 	rep.Lineages, rep.Kept, rep.Free = inv.Lineages, inv.Kept, inv.Free
 	if index != 0 { // the running copies are adopted
 		rep.Rests = r.mirrors.Rests(func(id workload.CopyID) (uint64, bool) { return r.copies.WritersStopped(all, id) })
 	}
+
 	rep.HostPaths, rep.Paths = r.cfg.HostPaths, r.paths.Report()
-	if own := r.cfg.declared.own; own != nil { // the leader adds the declared labels
-		rep.Labels, rep.Settings = own.Labels, r.cfg.declared.report(r.settings.given.Load())
+	if own := r.cfg.hostBlocks.ownConfig; own != nil { // the leader adds the declared labels
+		rep.Labels, rep.Settings = own.Labels, r.cfg.hostBlocks.settingsReport(r.settings.given.Load())
 	}
-	rep.Maintenance = r.maintainer.report()
+	rep.Maintenance = r.maintainer.Report()
 	rep.Ingress, rep.Trials = r.ingress.Report(), r.trials.Reports()
 	requests := r.failing.Findings()
 	rep.Failing, rep.Served, rep.Outliers = requests.Failing, requests.Served, requests.Outliers
 	rep.Cordon = r.cordon.Current()
+
 	age := time.Since(r.started)
 	rep.Starting = age < startingFor || age < undecidedFor && r.reflexes.Undecided()
 	rep.Reach = new(r.prober.Result())
@@ -113,20 +118,23 @@ func (r *hostSurvey) report() api.Report {
 	if !r.shutdown.begun.Load() { // a leader grants no lease to a host without a boot id
 		rep.Kernel, _ = r.self.Clock()
 	}
-	rep.Stages, rep.KindedNotes = r.reflexes.Stages(), append(r.notes.All(), scratchNotes(rep.Disk, rep.Stored)...)
+
+	rep.Stages, rep.KindedNotes = r.reflexes.Stages(), append(r.notes.All(), scratchFileNotes(rep.Disk, rep.Stored)...)
 	rep.Reflexes = r.reflexes.Troubles()
-	r.addAddress(&rep)
+	r.addIngressAddressProblem(&rep)
 	rep.Notes = mesh.NoteTexts(rep.KindedNotes)
+
 	rep.Copies = make([]api.CopyReport, 0, len(all))
 	for _, c := range all {
 		rep.PortsTaken = append(rep.PortsTaken, c.PortTaken...)
-		rep.Copies = append(rep.Copies, r.withData(api.NewCopyReport(c.ID.String(), c.CopyObs), c.ID))
+		rep.Copies = append(rep.Copies, r.withDataSize(api.NewCopyReport(c.ID.String(), c.CopyObs), c.ID))
 	}
 	for _, t := range r.data.Reports() {
 		rep.Transfers = append(rep.Transfers, api.TransferReport{ID: t.ID, Synced: t.Synced, Done: t.Done, Bytes: t.Bytes, Total: t.Total, Why: t.Why})
 	}
+
 	now := time.Now()
-	rep.Restic = r.restic.installed(now)
+	rep.Restic = r.restic.isInstalled(now)
 	r.unready = leader.UnreadySince(r.unready, rep, now)
 	for i, c := range rep.Copies {
 		if u, ok := r.unready[c.ID]; ok {
@@ -136,12 +144,12 @@ func (r *hostSurvey) report() api.Report {
 	return rep
 }
 
-// withData adds the size of a copy's data to its report, if the app has volumes.
-func (r *hostSurvey) withData(rep api.CopyReport, id workload.CopyID) api.CopyReport {
-	if !r.assignments.keepsData(id.App) {
+// withDataSize adds the size of a copy's data to its report, if the app has volumes.
+func (r *hostSurvey) withDataSize(rep api.CopyReport, id workload.CopyID) api.CopyReport {
+	if !r.assignments.appHasVolumes(id.App) {
 		return rep
 	}
-	if c := r.stored.Copy(id); !c.Written.IsZero() {
+	if c := r.dataMeter.Copy(id); !c.Written.IsZero() {
 		rep.DataBytes, rep.DataWritten = c.Bytes, &c.Written
 	}
 	return rep

@@ -8,32 +8,32 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// resticEvery is how long the result of a look for restic is used.
+// resticEvery is how long the result of checking for restic is cached.
 const resticEvery = 30 * time.Second
 
 // resticProbe notices whether restic is installed. The zero value is ready for one goroutine.
 type resticProbe struct {
-	found  bool
-	looked time.Time
+	found     bool
+	checkedAt time.Time
 }
 
-func (p *resticProbe) installed(now time.Time) bool {
-	if p.looked.IsZero() || now.Sub(p.looked) >= resticEvery {
-		p.found, p.looked = restic.Installed(), now
+func (p *resticProbe) isInstalled(now time.Time) bool {
+	if p.checkedAt.IsZero() || now.Sub(p.checkedAt) >= resticEvery {
+		p.found, p.checkedAt = restic.Installed(), now
 	}
 	return p.found
 }
 
-// watchRestic keeps a note while this host has a use for restic, and an old one. It asks each
-// installed file only once.
+// watchRestic sets a host note while this host needs restic and the installed version is too old. It asks for the
+// version again only when the executable has changed.
 func (m *member) watchRestic(ctx context.Context) error {
 	var asked os.FileInfo
 	var version restic.Version
-	for pause.For(ctx, pause.Tick(resticEvery)) {
+	for sleep.For(ctx, sleep.Tick(resticEvery)) {
 		var file os.FileInfo
 		if node := m.raft.Node(); len(m.assignments.Current().Targets) > 0 || node != nil && len(node.State().BackupTargets()) > 0 {
 			path, _ := exec.LookPath("restic") // apply and each backup name a missing restic

@@ -7,13 +7,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/samples"
 )
 
-// sample measures on this host the values that live programs read.
-func (m *member) sample(ctx context.Context, req api.SampleRequest) api.Samples {
+// sampleForLivePrograms measures on this host the values that live programs read. A live program is a user's program that
+// the leader runs to compute declarations, like an autoscaler.
+func (m *member) sampleForLivePrograms(ctx context.Context, req api.SampleRequest) api.Samples {
 	if m.cfg.Seams.Sample != nil {
 		return m.cfg.Seams.Sample(req)
 	}
 	return samples.Sampler{
 		HostAddr: m.self.IP, Assignments: m.assignments.Current, Reports: m.copies.Reports, Measure: m.usage.Measure,
-		Senses: m.reflexes.Sample, Traffic: m.traffic, Scrapes: &m.scrapes,
+		Senses: m.reflexes.Sample, Traffic: m.readIngressTraffic, Scrapes: &m.scrapes,
 	}.Sample(ctx, req)
 }

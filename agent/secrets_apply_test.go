@@ -25,13 +25,14 @@ func TestOnlyWritersOfSecretsCompareValues(t *testing.T) {
 		c, may := h.login(t, token).at(t, h), token.Name == "admin"
 		plan := func(value string) string {
 			var p topology.Preview
-			if err := c.Post(t.Context(), "/v1/plan", nil, with(value), &p); err != nil {
-				t.Fatal(err)
+			err := c.Post(t.Context(), "/v1/plan", nil, with(value), &p)
+			if (err != nil) != (token.Name == "ann") { // a writer's plan is refused like the apply
+				t.Fatalf("%s: plan: %v", token.Name, err)
 			}
-			return fmt.Sprint(p.Changes, p.Warnings)
+			return fmt.Sprint(p.Changes, p.Warnings, err)
 		}
 		right, wrong := plan("right"), plan("wrong")
-		if (right != wrong) != may || strings.Contains(right, "not compared") == may {
+		if (right != wrong) != may || strings.Contains(right, "not compared") != (token.Name == "reader") {
 			t.Errorf("%s: plans %s and %s", token.Name, right, wrong)
 		}
 		if err := c.Post(t.Context(), "/v1/apply", nil, with("right"), nil); (err == nil) != may {

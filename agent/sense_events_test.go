@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // TestReflexesHearTheStory: rules on all hosts answer the event of one host's rule. No rule may
@@ -88,8 +88,8 @@ func TestReflexesHearTheStory(t *testing.T) {
 	}
 }
 
-// TestPatternsOfNoEvent are refused when they are declared.
-func TestPatternsOfNoEvent(t *testing.T) {
+// TestInvalidEventPatternsAreRefused are refused when they are declared.
+func TestInvalidEventPatternsAreRefused(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	for _, pattern := range []string{"app.web.*.sick", "ganglion.main.app.>", "app..x", "orders.>"} {
@@ -101,9 +101,9 @@ func TestPatternsOfNoEvent(t *testing.T) {
 	}
 }
 
-// TestPeersAreSensed: a host senses another host's vitals and the link to it. The variables
+// TestOtherHostsAreSensed: a host senses another host's vitals and the link to it. The variables
 // become unknown when that host is gone.
-func TestPeersAreSensed(t *testing.T) {
+func TestOtherHostsAreSensed(t *testing.T) {
 	hosts := startMesh(t, 2)
 	known := func(want bool) error {
 		var list []api.ReflexVar

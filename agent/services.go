@@ -29,25 +29,25 @@ func (c *Config) servicesHost() services.Host {
 	return h
 }
 
-// networks returns the settings for the networks of this host's copies.
-func (c *Config) networks(log *slog.Logger) netns.Config {
+// copyNetworksConfig returns the settings for the networks of this host's copies.
+func (c *Config) copyNetworksConfig(log *slog.Logger) netns.Config {
 	return netns.Config{
 		Dir: netns.Dir(c.DataDir, c.Socket == defaultSocket), ForPID1: isPID1Systemd(), Simulated: c.Seams.Network != nil || c.Seams.Driver != nil, Logger: log,
 	}
 }
 
-// openServices builds the keeper of service addresses.
+// openServices builds the part that provides the service addresses on this host.
 func (m *member) openServices(replica *services.Replica, directory *services.Directory) {
 	m.services = services.New(services.Config{
 		Host: m.cfg.servicesHost(), Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies,
-		Replica: replica, Fetch: m.fetchNames, Directory: directory, Dialer: m.cfg.network(), SetNeighbours: m.driver.setNeighbours,
+		Replica: replica, Fetch: m.fetchNamesTableUpdate, Directory: directory, Dialer: m.cfg.network(), SetNeighbours: m.driver.setNeighbours,
 		Notes: m.notes, SparePort: m.cfg.PortRange[1], ReportNow: m.reportNow, Logger: m.log,
 	})
 }
 
-// fetchNames waits for changes of the names table. A voter forwards the request if this host
+// fetchNamesTableUpdate waits for changes of the names table. A voter forwards the request if this host
 // cannot reach the leader.
-func (m *member) fetchNames(ctx context.Context, at names.Cursor) (u names.Update, err error) {
+func (m *member) fetchNamesTableUpdate(ctx context.Context, at names.Cursor) (u names.Update, err error) {
 	if m.leader.Leading() {
 		return m.leader.Names().After(ctx, names.Read{At: at, Patch: true}, mesh.AssignmentsWait)
 	}

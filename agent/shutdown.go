@@ -12,26 +12,26 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// The waits of an agent whose host shuts down. Together they stay below TimeoutStopSec of its unit.
+// The timeouts of an agent whose host shuts down. Together they stay below TimeoutStopSec of the agent's unit.
 const (
 	shutdownAsk    = 2 * time.Second  // for PID 1 to say whether the host shuts down
 	shutdownStop   = 20 * time.Second // for the singletons to end
 	shutdownReport = 3 * time.Second  // for a leader to take the leases back
-	shutdownRound  = 10 * time.Second // for the last rounds of their mirrors, within shutdownStop
+	shutdownRound  = 10 * time.Second // for the last sync rounds of the singletons' mirrors, within shutdownStop
 	shutdownMove   = time.Second      // for addresses to reach their next holders
 	shutdownPoll   = 20 * time.Millisecond
 )
 
-// shutdown gives the leases of singletons and addresses back when the agent ends because its
-// host shuts down. If the agent alone is stopped, it gives the addresses back, because they would
-// soon expire. At a restart it does nothing.
-type shutdown struct {
+// shutdownHandler releases the leases of singletons and addresses when the agent ends because its host shuts down. If only the
+// agent is stopped, it releases just the addresses, whose leases would soon expire. If the agent restarts, it does
+// nothing.
+type shutdownHandler struct {
 	cfg         *Config
 	assignments *assignmentStore
 	raft        *mesh.RaftSlot
@@ -44,88 +44,93 @@ type shutdown struct {
 
 	begun    atomic.Bool // the host takes no new lease
 	leaving  atomic.Bool // the host wants no address
-	reported atomic.Bool // a leader knows that
+	reported atomic.Bool // a leader has received a report made after leaving was set
 }
 
-// run acts when ctx ends. It must be stopped before the parts that report and renew.
-func (s *shutdown) run(ctx context.Context) error {
+// run waits until ctx ends, and then releases the leases. It must be stopped before the parts that report and renew.
+func (s *shutdownHandler) run(ctx context.Context) error {
 	<-ctx.Done()
 	ctx = context.WithoutCancel(ctx)
 	assigned := func() []topology.HeldLease { return s.assignments.Current().Leases }
 	if len(assigned()) == 0 && !s.addresses.Any() {
 		return nil
 	}
+
 	switch {
-	case s.ask(ctx, s.cfg.Seams.HostStops, pid1.Stopping):
+	case s.askSystemd(ctx, s.cfg.Seams.HostStops, pid1.Stopping):
 		begun := time.Now()
 		s.begun.Store(true)
 		s.haltAddresses()
 		s.copies.HaltSingletons()
 		inUse := func() []topology.HeldLease { return append(s.copies.Leases(), s.addresses.Leases()...) }
-		if s.await(ctx, shutdownStop, inUse) && s.await(ctx, shutdownReport, assigned) {
+		if s.awaitNoLeases(ctx, shutdownStop, inUse) && s.awaitNoLeases(ctx, shutdownReport, assigned) {
 			s.log.Info("this host shuts down, and has given its leases back")
 			for until := min(time.Since(begun)+shutdownRound, shutdownStop); !s.mirrors.Sent() && time.Since(begun) < until; {
-				pause.For(ctx, shutdownPoll)
+				sleep.For(ctx, shutdownPoll)
 			}
 		} else {
 			s.log.Warn("this host shuts down, and could not give all leases back: other hosts wait until they expire")
 		}
-	case s.addresses.Any() && !s.anyFrozen() && s.ask(ctx, s.cfg.Seams.AgentStops, pid1.UnitStops):
+	case s.addresses.Any() && !s.isAnyFreezeActive() && s.askSystemd(ctx, s.cfg.Seams.AgentStops, pid1.UnitStops):
 		s.haltAddresses()
-		s.await(ctx, shutdownReport, func() []topology.HeldLease {
+		s.awaitNoLeases(ctx, shutdownReport, func() []topology.HeldLease {
 			return slices.DeleteFunc(slices.Clone(assigned()), func(l topology.HeldLease) bool { return !topology.IsAddress(l.App) })
 		})
 	default:
 		return nil
 	}
+
+	// Stay up briefly, until the leader knows and the addresses have reached their next hosts.
 	ctx, cancel := context.WithTimeout(ctx, shutdownMove)
 	defer cancel()
-	for !s.reported.Load() || s.moving() {
-		if !pause.For(ctx, shutdownPoll) {
+	for !s.reported.Load() || s.isAddressMoving() {
+		if !sleep.For(ctx, shutdownPoll) {
 			break
 		}
 	}
 	return nil
 }
 
-// anyFrozen reports whether a freeze might keep all hosts from claiming an address again.
-func (s *shutdown) anyFrozen() bool {
+// isAnyFreezeActive reports whether a freeze might keep all hosts from claiming an address again.
+func (s *shutdownHandler) isAnyFreezeActive() bool {
 	return s.frozen("").Frozen || slices.ContainsFunc(s.assignments.Current().Assignments, func(a topology.Assignment) bool {
 		return s.frozen(a.Placement.App).Frozen
 	})
 }
 
-func (s *shutdown) haltAddresses() {
+func (s *shutdownHandler) haltAddresses() {
 	s.addresses.Halt()
 	s.leaving.Store(true)
-	notify.Send(s.reportNow)
+	wakeup.Send(s.reportNow)
 }
 
-// moving reports whether this host leads, and an address has a new lease that has yet to be renewed.
-// Its next holder cannot use it before, and a change of leader would delay that.
-func (s *shutdown) moving() bool {
+// isAddressMoving reports whether this host leads and an address has a new lease that has not been renewed yet. The next
+// holder cannot use the address before that renewal, which a change of leader would delay.
+func (s *shutdownHandler) isAddressMoving() bool {
 	node := s.raft.Node()
 	return node != nil && node.Status().Leader && slices.ContainsFunc(node.State().Leases(), func(l topology.Lease) bool {
 		return topology.IsAddress(l.App) && l.Renewed == l.Token
 	})
 }
 
-// await reports whether list became empty in time. It ignores frozen apps, which keep their leases.
-func (s *shutdown) await(ctx context.Context, longest time.Duration, list func() []topology.HeldLease) bool {
+// awaitNoLeases waits up to longest until list returns no leases, and reports whether that happened. It ignores frozen
+// apps, which keep their leases.
+func (s *shutdownHandler) awaitNoLeases(ctx context.Context, longest time.Duration, list func() []topology.HeldLease) bool {
 	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
 	for slices.ContainsFunc(list(), func(l topology.HeldLease) bool { return topology.IsAddress(l.App) || !s.frozen(l.App).Frozen }) {
-		if !pause.For(ctx, shutdownPoll) {
+		if !sleep.For(ctx, shutdownPoll) {
 			return false
 		}
 	}
 	return true
 }
 
-// ask asks PID 1, or the seam in its place, why the agent ends. Only systemd can say so.
-func (s *shutdown) ask(ctx context.Context, seam func() bool, question func(context.Context) (bool, error)) bool {
-	if seam != nil {
-		return seam()
+// askSystemd asks systemd a question about why the agent ends, or calls seam if a test has set it. Without systemd, the
+// answer is false.
+func (s *shutdownHandler) askSystemd(ctx context.Context, testOverride func() bool, question func(context.Context) (bool, error)) bool {
+	if testOverride != nil {
+		return testOverride()
 	}
 	if !isPID1Systemd() {
 		return false

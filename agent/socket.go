@@ -17,31 +17,32 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/server"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// localAPI is the API on the socket: that of the mesh this host is in, or the
-// few things that can be done without one.
+// localAPI returns the handler for the local socket. It serves the full API while this host is in a mesh, and otherwise
+// only version, init and join.
 func (a *Agent) localAPI() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /v1/version", a.outside(a.getVersion))
-	mux.HandleFunc("POST /v1/init", a.outside(a.postInit))
-	mux.HandleFunc("POST /v1/join", a.outside(a.postJoin))
-	mux.HandleFunc("/", a.outside(func(r *http.Request, _ []byte) (any, error) {
-		if a.copied != nil {
-			return a.copied.answer(r)
+	mux.HandleFunc("GET /v1/version", a.handlerBeforeMembership(a.getVersion))
+	mux.HandleFunc("POST /v1/init", a.handlerBeforeMembership(a.postInit))
+	mux.HandleFunc("POST /v1/join", a.handlerBeforeMembership(a.postJoin))
+	mux.HandleFunc("/", a.handlerBeforeMembership(func(r *http.Request, _ []byte) (any, error) {
+		if a.clone != nil {
+			return a.clone.handleRequest(r)
 		}
-		if a.known != nil {
+		if a.storedAdmission != nil {
 			return nil, api.Errorf(api.CodeNoLeader, "the agent of this host (%s) is ending: nothing was done; ask again when it runs", a.cfg.Name)
 		}
 		return nil, api.Errorf(api.CodeNoMesh, "this host (%s) has no mesh yet: create one with ganglion init, or join one with ganglion join SEED --token T", a.cfg.Name)
 	}))
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		m := a.member.Load()
-		if m == nil && a.copied == nil && (a.known != nil || a.cfg.Init && checkClock(time.Now(), a.cfg.Built) == nil) {
+		if m == nil && a.clone == nil && (a.storedAdmission != nil || a.cfg.Init && checkClockAfterBuild(time.Now(), a.cfg.Built) == nil) {
 			select { // the member is about to start
-			case <-a.lives:
+			case <-a.memberDecided:
 			case <-r.Context().Done():
 			}
 			m = a.member.Load()
@@ -54,8 +55,8 @@ func (a *Agent) localAPI() http.Handler {
 	})
 }
 
-// outside serves a request of a host without a mesh.
-func (a *Agent) outside(h func(r *http.Request, body []byte) (any, error)) http.HandlerFunc {
+// handlerBeforeMembership adapts h into a handler for a host that has no mesh.
+func (a *Agent) handlerBeforeMembership(h func(r *http.Request, body []byte) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(api.HeaderHost, a.cfg.Name)
 		body, err := server.ReadBody(r)
@@ -73,14 +74,13 @@ func (a *Agent) outside(h func(r *http.Request, body []byte) (any, error)) http.
 
 func (a *Agent) getVersion(*http.Request, []byte) (any, error) {
 	v := api.Version{Version: a.cfg.Version, Host: a.cfg.Name, Driver: a.driver.name, Pid: os.Getpid()}
-	if a.copied != nil {
-		v.Mesh = a.copied.id.Credentials().MeshName
+	if a.clone != nil {
+		v.Mesh = a.clone.id.Credentials().MeshName
 	}
 	return v, nil
 }
 
-// postInit creates a mesh with this host as its first voter, and a token for
-// the next.
+// postInit creates a mesh with this host as its first voter, and a join token for the next host.
 func (a *Agent) postInit(r *http.Request, body []byte) (any, error) {
 	var req api.InitRequest
 	if err := server.Decode(body, &req); err != nil {
@@ -89,26 +89,28 @@ func (a *Agent) postInit(r *http.Request, body []byte) (any, error) {
 	if req.Name == "" {
 		req.Name = a.cfg.MeshName
 	}
-	if a.copied != nil {
-		return nil, a.copied.refuse()
+	if a.clone != nil {
+		return nil, a.clone.conflictError()
 	}
-	if !nameRE.MatchString(req.Name) {
+	if !nameRE().MatchString(req.Name) {
 		return nil, api.Errorf(api.CodeInvalid, "create mesh %q: want 1 to 63 of a-z, 0-9 and -, not starting with -", clip.Text(req.Name))
 	}
+
 	done := make(chan error, 1)
-	id, err := a.found(req.Name, done)
+	id, err := a.createMesh(req.Name, done)
 	if err != nil {
 		return nil, err
 	}
-	m, err := a.become(r.Context(), done)
+	m, err := a.awaitMember(r.Context(), done)
 	if err != nil {
 		return nil, err
 	}
-	token, err := m.firstToken(r.Context())
+
+	token, err := m.createFirstJoinToken(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	return api.InitResponse{MeshID: id.Peer().MeshID, Name: req.Name, Seed: m.self.Addr(), OtherSeeds: a.cfg.otherSeeds(m.self), Token: token.Token, Expires: token.Expires}, nil
+	return api.InitResponse{MeshID: id.Peer().MeshID, Name: req.Name, Seed: m.self.Addr(), OtherSeeds: a.cfg.alternativeSeedAddrs(m.self), Token: token.Token, Expires: token.Expires}, nil
 }
 
 // postJoin enrols this host.
@@ -117,8 +119,8 @@ func (a *Agent) postJoin(r *http.Request, body []byte) (any, error) {
 	if err := server.Decode(body, &req); err != nil {
 		return nil, err
 	}
-	if a.copied != nil {
-		return a.copied.join(r.Context(), req)
+	if a.clone != nil {
+		return a.clone.join(r.Context(), req)
 	}
 	if req.Name != "" {
 		return nil, api.Errorf(api.CodeRejected, "join as %s: only a copy of another host gets its name by join; set name in the configuration of the agent, then ganglion join SEED --token T", clip.Text(req.Name))
@@ -126,25 +128,26 @@ func (a *Agent) postJoin(r *http.Request, body []byte) (any, error) {
 	if len(req.Seeds) == 0 {
 		return nil, api.Errorf(api.CodeInvalid, "join: no seed was named; want ganglion join HOST[:PORT] --token T")
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), joinPatience)
+
+	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout)
 	defer cancel()
 	done := make(chan error, 1)
 	id, err := a.join(ctx, req.Seeds, req.Token, done)
 	if err != nil {
 		return nil, err
 	}
-	m, err := a.become(r.Context(), done)
+	m, err := a.awaitMember(r.Context(), done)
 	if err != nil {
 		return nil, err
 	}
 	return api.JoinResponse{MeshID: id.Peer().MeshID, Name: m.self.MeshName(), Host: a.cfg.Name}, nil
 }
 
-// joinPatience bounds a manual join. A join through configured seeds is retried for ever.
-const joinPatience = 30 * time.Second
+// joinTimeout bounds a manual join. A join through configured seeds is retried for ever.
+const joinTimeout = 30 * time.Second
 
-// become waits until the new identity has made this host a member.
-func (a *Agent) become(ctx context.Context, done <-chan error) (*member, error) {
+// awaitMember waits until the new identity has made this host a member.
+func (a *Agent) awaitMember(ctx context.Context, done <-chan error) (*member, error) {
 	select {
 	case err := <-done:
 		if err != nil {
@@ -157,14 +160,14 @@ func (a *Agent) become(ctx context.Context, done <-chan error) (*member, error) 
 		if m := a.member.Load(); m != nil {
 			return m, nil
 		}
-		if !pause.For(ctx, 5*time.Millisecond) {
+		if !sleep.For(ctx, 5*time.Millisecond) {
 			return nil, ctx.Err()
 		}
 	}
 }
 
-// firstToken makes the token that init prints, once the new mesh can commit.
-func (m *member) firstToken(ctx context.Context) (api.Token, error) {
+// createFirstJoinToken makes the token that init prints, once the new mesh can commit.
+func (m *member) createFirstJoinToken(ctx context.Context) (api.Token, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	for {
@@ -174,10 +177,11 @@ func (m *member) firstToken(ctx context.Context) (api.Token, error) {
 				break
 			}
 		}
-		if !pause.For(ctx, 20*time.Millisecond) {
+		if !sleep.For(ctx, 20*time.Millisecond) {
 			return api.Token{}, api.Errorf(api.CodeUnknown, "create mesh: the first voter has not elected itself in time; look with ganglion mesh")
 		}
 	}
+
 	node := m.raft.Node()
 	if node == nil {
 		return api.Token{}, &consensus.NotLeaderError{}
@@ -193,12 +197,12 @@ func (m *member) firstToken(ctx context.Context) (api.Token, error) {
 	return made, err
 }
 
-// openLocal opens the listener of the local API.
-func openLocal(cfg *Config) (net.Listener, error) {
+// openLocalAPIListener opens the listener of the local API.
+func openLocalAPIListener(cfg *Config) (net.Listener, error) {
 	if l := cfg.Seams.Local; l != nil {
 		return l, nil
 	}
-	return listenLocal(cfg.Socket)
+	return listenUnixSocket(cfg.Socket)
 }
 
 func (a *Agent) removeSocket() {
@@ -210,9 +214,9 @@ func (a *Agent) removeSocket() {
 	}
 }
 
-// listenLocal opens the local socket: root and the group ganglion may use it. A
-// socket that a dead agent left is taken over, a live one is not.
-func listenLocal(path string) (net.Listener, error) {
+// listenUnixSocket opens the local socket, which root and the group ganglion may use. It replaces a socket that a dead agent
+// left, and fails if another agent still serves it.
+func listenUnixSocket(path string) (net.Listener, error) {
 	if conn, err := net.Dial("unix", path); err == nil {
 		conn.Close()
 		return nil, fmt.Errorf("open socket %s: another agent serves it; stop that one or set another socket", path)
@@ -223,10 +227,12 @@ func listenLocal(path string) (net.Listener, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("open socket: %w", err)
 	}
+
 	l, err := net.Listen("unix", path)
 	if err != nil {
 		return nil, fmt.Errorf("open socket: %w; set socket", err)
 	}
+
 	err = os.Chmod(path, 0o660)
 	if g, lookup := user.LookupGroup("ganglion"); lookup == nil && os.Getuid() == 0 {
 		if gid, bad := strconv.Atoi(g.Gid); bad == nil {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/container"
 )
@@ -27,7 +27,7 @@ type store struct {
 // lockName is the first file that an agent creates in its data directory.
 const lockName = "lock"
 
-// openStore makes the data directory and takes it for this process alone.
+// openStore creates the data directory and locks it for this process.
 func openStore(dir string) (*store, error) {
 	if err := os.MkdirAll(dir, 0o711); err != nil {
 		return nil, fmt.Errorf("make data_dir: %w", err)
@@ -46,16 +46,16 @@ func openStore(dir string) (*store, error) {
 	return &store{dir: dir, lock: lock}, nil
 }
 
-// lockPatience is how long a lock may outlive its agent: between fork and exec, a child holds
-// the lock even if the agent was killed.
-const lockPatience = 2 * time.Second
+// lockTimeout is how long a new agent waits for the lock. The lock can outlive a killed agent, because a child process
+// holds it between fork and exec.
+const lockTimeout = 2 * time.Second
 
 func lockFile(f *os.File) error {
 	tick := time.NewTicker(20 * time.Millisecond) // a blocking flock cannot be cancelled
 	defer tick.Stop()
 	for begun := time.Now(); ; <-tick.C {
 		err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-		if err == nil || time.Since(begun) > lockPatience {
+		if err == nil || time.Since(begun) > lockTimeout {
 			return err
 		}
 	}
@@ -73,7 +73,7 @@ func dataDirInUse(dir string) bool {
 
 func (s *store) close() error { return s.lock.Close() }
 
-// path returns a private directory below the data directory.
+// path returns the path of a file or directory below the data directory.
 func (s *store) path(name string) string { return filepath.Join(s.dir, name) }
 
 const (
@@ -88,8 +88,8 @@ const (
 	fileMasks       = "masks.json"
 	fileBoot        = "boot.json"
 
-	fileFreeze = "freeze.json"
-	askFreeze  = "freeze" // its presence requests a freeze
+	fileFreeze        = "freeze.json"
+	fileFreezeRequest = "freeze" // its presence requests a freeze
 
 	fileJoinKey  = "joinkey.json"  // the key that this host enrols with
 	fileFounding = "founding.json" // commands that a new mesh must still commit
@@ -101,9 +101,8 @@ const (
 	fileRenamed   = "renamed.json"   // the name of a host that was given an identity of its own
 )
 
-// leaveMesh removes everything that ties this host to its mesh. The identity goes
-// first, by a rename: after a crash in between the host is no member, and the next
-// start removes the rest.
+// leaveMesh removes all files that tie this host to its mesh. It first renames the identity away: after a crash the host
+// is then no member, and the next start removes the rest.
 func (s *store) leaveMesh() error {
 	if err := s.remove(fileJoinKey); err != nil {
 		return err
@@ -121,9 +120,8 @@ func (s *store) leaveMesh() error {
 	return s.forgetMesh()
 }
 
-// orphaned reports whether this host has the data of a mesh that it did not leave.
-// It is for a host without an identity.
-func (s *store) orphaned() bool {
+// hasOrphanedMeshData reports whether a host without an identity has the data of a mesh that it never left.
+func (s *store) hasOrphanedMeshData() bool {
 	there := func(name string) bool {
 		_, err := os.Lstat(s.path(name))
 		return err == nil
@@ -135,7 +133,7 @@ func (s *store) orphaned() bool {
 func (s *store) forgetMesh() error {
 	var errs []error
 	for _, name := range []string{
-		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, fileMasks, fileBoot, filePeers, fileNetwork, fileFreeze, fileAlerts, dirEvents, dirStream, dirRestic, dirMeshBackup, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
+		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, fileMasks, fileBoot, filePeers, fileNetwork, fileFreeze, fileAlerts, dirEvents, dirStream, dirRestic, dirMeshBackup, dirProofImage, dirLoads, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
 	} {
 		errs = append(errs, os.RemoveAll(s.path(name)), os.RemoveAll(s.path(name+durable.DamagedSuffix)))
 	}

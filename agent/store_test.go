@@ -33,9 +33,9 @@ func TestLockOutlivesItsAgent(t *testing.T) {
 	s.close()
 }
 
-// TestForgottenMesh: all state that refers to a mesh's log is removed with the mesh. The data of
+// TestForgetMeshRemovesMeshStateAndKeepsData: all state that refers to a mesh's log is removed with the mesh. The data of
 // copies stays.
-func TestForgottenMesh(t *testing.T) {
+func TestForgetMeshRemovesMeshStateAndKeepsData(t *testing.T) {
 	s := &store{dir: t.TempDir()}
 	gone := []string{"slice.json", "leases-ended.json", "local-stops.json", "supervision/db.0.json", "reflexes/addresses.json"}
 	stay := []string{"apps/db/0/state/file", "ports.json", "reflexes/throttles.json"}

@@ -12,35 +12,38 @@ import (
 // dirStream holds a voter's replica of the event stream.
 const dirStream = "stream"
 
-// checkStream refuses bounds that are too small, and fills in the defaults.
-func (c *Config) checkStream() error {
+// checkEventStreamLimits refuses bounds of the event stream that are too small, and fills in their defaults.
+func (c *Config) checkEventStreamLimits() error {
 	if !c.NATSStream {
 		return nil
 	}
 	return c.NATSStreamBounds.Check()
 }
 
-// replicaConfig returns nil unless the stream is on the embedded servers.
-func (m *member) replicaConfig() *natsserver.ReplicaConfig {
+// eventStreamReplicaConfig returns the settings for this host's replica of the event stream, or nil unless the stream is on the
+// embedded NATS servers.
+func (m *member) eventStreamReplicaConfig() *natsserver.ReplicaConfig {
 	if !m.cfg.NATSStream || len(m.cfg.NATS) > 0 {
 		return nil
 	}
-	return &natsserver.ReplicaConfig{Dir: m.store.path(dirStream), Bounds: m.cfg.NATSStreamBounds, DiskFull: func() bool { return m.events.room.Why() != "" }}
+	return &natsserver.ReplicaConfig{Dir: m.store.path(dirStream), Bounds: m.cfg.NATSStreamBounds, DiskFull: func() bool { return m.events.diskWatch.Why() != "" }}
 }
 
-// openStream builds the client of the stream if that is on. It deletes a replica that is no longer used.
-func (m *member) openStream() (err error) {
+// openEventStream builds the client of the event stream if nats_stream is on. It deletes a replica that is no longer used.
+func (m *member) openEventStream() (err error) {
 	external := len(m.cfg.NATS) > 0
-	unknown := m.cfg.AllowHostBlocks && m.assignments.Current().MeshID == "" // a damaged file may have had it on
+	// the assignments are lost, and their host block may have enabled the stream
+	unknown := m.cfg.AllowHostBlocks && m.assignments.Current().MeshID == ""
 	if !m.cfg.NATSStream && !unknown || external {
 		if err := os.RemoveAll(m.store.path(dirStream)); err != nil {
 			m.log.Warn("delete the replica of the event stream", "error", err)
 		}
 	}
+
 	if !m.cfg.NATSStream || m.cfg.Seams.NoNATS {
 		return nil
 	}
-	upstream := m.upstream()
+	upstream := m.natsUpstream()
 	if !external {
 		upstream = m.nats.StreamUpstream(upstream)
 	}
@@ -51,8 +54,8 @@ func (m *member) openStream() (err error) {
 	return err
 }
 
-// streamServices returns nothing while the stream is off.
-func (m *member) streamServices() []service {
+// eventStreamServices returns the services of the event stream, or nil while the stream is off.
+func (m *member) eventStreamServices() []service {
 	if m.stream == nil {
 		return nil
 	}

@@ -6,11 +6,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// survivor returns this host's assignments, copies and transfers, for a recovery of the quorum.
-func (m *member) survivor() topology.Survivor {
+// stateForQuorumRecovery returns this host's assignments, copies and transfers, for a recovery of the quorum.
+func (m *member) stateForQuorumRecovery() topology.Survivor {
 	s := topology.Survivor{Assignments: m.assignments.Current()}
 	s.Assignments.OneOffs = nil // they were never placed, so the recovery must not adopt them
 	s.Assignments.Assignments = slices.DeleteFunc(slices.Clone(s.Assignments.Assignments), func(a topology.Assignment) bool { return a.Standby })
+
 	table, _ := m.names.Latest()
 	for name, app := range table.Apps { // order does not matter
 		if app.Slot != 0 {
@@ -20,6 +21,7 @@ func (m *member) survivor() topology.Survivor {
 	if self, ok := table.Network.Peer(m.self.Name); ok {
 		s.Network = &topology.SurvivingNetwork{Settings: table.Network.Settings(), Block: self.Block}
 	}
+
 	for _, c := range m.copies.Reports() {
 		if c.State == topology.CopyRunning {
 			s.Running = append(s.Running, topology.CopyKey(c.ID))

@@ -9,15 +9,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/trials"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// trafficTimeout bounds a reading of the ingress, so that one that hangs delays no scrape for long.
+// trafficTimeout bounds a request for the ingress's counts, so that a hung ingress does not delay a scrape for long.
 const trafficTimeout = time.Second
 
-// traffic reads the counts of this host's ingress, if it has one. It adds an empty entry for each
+// readIngressTraffic reads the counts of this host's ingress, if it has one. It adds an empty entry for each
 // routed app without a request, so that readers can distinguish an idle app from an unknown one.
-func (m *member) traffic(ctx context.Context) ([]api.Traffic, error) {
+func (m *member) readIngressTraffic(ctx context.Context) ([]api.Traffic, error) {
 	order := m.assignments.Current().Ingress
 	if order == nil {
 		return nil, nil
@@ -28,9 +28,10 @@ func (m *member) traffic(ctx context.Context) ([]api.Traffic, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	list, listed := make([]api.Traffic, 0, len(counted)), map[string]bool{}
 	for _, t := range counted {
-		list, listed[t.App] = append(list, wireTraffic(t)), true
+		list, listed[t.App] = append(list, toAPITraffic(t)), true
 	}
 	for _, r := range order.Routes {
 		if !listed[r.App] {
@@ -40,7 +41,7 @@ func (m *member) traffic(ctx context.Context) ([]api.Traffic, error) {
 	return list, nil
 }
 
-func wireTraffic(t proxy.Traffic) api.Traffic {
+func toAPITraffic(t proxy.Traffic) api.Traffic {
 	out := api.Traffic{App: t.App, Version: t.Version, Codes: t.Codes, Seconds: t.Durations.Sum, Abandoned: t.Abandoned, Hanging: t.Hanging, Open: t.Open, Stray: t.Stray}
 	if len(t.Copies) > 0 {
 		out.Copies = make(map[int]api.CopyTraffic, len(t.Copies))
@@ -56,9 +57,9 @@ func wireTraffic(t proxy.Traffic) api.Traffic {
 	return out
 }
 
-// trialCounter returns the counter of the requests to versions on trial. changed is that of the
-// services.Directory, which follows both the names table and the assignments.
-func (m *member) trialCounter(changed func() <-chan struct{}) *trials.Counter {
+// newTrialRequestCounter returns the counter of the requests to app versions that are on trial. changed must be
+// services.Directory.Changed, which follows both the names table and the assignments.
+func (m *member) newTrialRequestCounter(changed func() <-chan struct{}) *trials.Counter {
 	return &trials.Counter{
 		Apps: func() map[string]names.App {
 			if m.assignments.Current().Ingress == nil {
@@ -66,18 +67,18 @@ func (m *member) trialCounter(changed func() <-chan struct{}) *trials.Counter {
 			}
 			return m.names.Table().Apps
 		},
-		Changed: changed, Read: m.traffic, Counted: func() { notify.Send(m.reportNow) },
+		Changed: changed, Read: m.readIngressTraffic, Counted: func() { wakeup.Send(m.reportNow) },
 		Every: func() time.Duration { return m.membership().Pace.Heartbeat() / 2 },
 	}
 }
 
-// failingWatch returns the watch for requests that mostly fail.
-func (m *member) failingWatch() *failing.Watch {
+// newFailingAppWatch returns the watch that detects apps whose requests mostly fail.
+func (m *member) newFailingAppWatch() *failing.Watch {
 	return &failing.Watch{
 		Routed: func() bool {
 			order := m.assignments.Current().Ingress
 			return order != nil && len(order.Routes) > 0
 		},
-		Changed: make(chan struct{}, 1), Read: m.traffic, Found: func() { notify.Send(m.reportNow) },
+		Changed: make(chan struct{}, 1), Read: m.readIngressTraffic, Found: func() { wakeup.Send(m.reportNow) },
 	}
 }

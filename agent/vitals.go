@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 )
 
@@ -17,10 +17,11 @@ func (m *member) shareVitals(ctx context.Context) error {
 	emitted := time.Now()
 	for {
 		v := sampler.Sample(ctx)
-		if n := m.raft.Node(); m.events.room.Why() != "" || n != nil && n.Status().LowSpace {
+		if n := m.raft.Node(); m.events.diskWatch.Why() != "" || n != nil && n.Status().LowSpace {
 			v.Bits |= mesh.BitLowSpace
 		}
 		m.pool.PublishVitals(v)
+
 		if time.Since(emitted) >= vitalsEventEvery {
 			emitted = time.Now()
 			m.events.emit(events.New(events.HostSubject(m.self.Name), events.HostVitals{
@@ -28,19 +29,20 @@ func (m *member) shareVitals(ctx context.Context) error {
 				Copies: len(m.copies.Reports()),
 			}))
 		}
-		interval := pause.Tick(gossip.SampleInterval * time.Duration(m.load.Slowdown()))
+
+		interval := sleep.Tick(gossip.SampleInterval * time.Duration(m.load.Slowdown()))
 		before := bootclock.Now()
-		if !pause.For(ctx, interval) {
+		if !sleep.For(ctx, interval) {
 			return nil
 		}
-		if now := bootclock.Now(); now-before >= interval+pausedFrom {
+		if now := bootclock.Now(); now-before >= interval+minPauseGap {
 			m.events.emit(events.New(events.HostSubject(m.self.Name), events.HostPaused{GapMS: (now - before - interval).Milliseconds()}))
 		}
 	}
 }
 
-// pausedFrom is how far the agent must oversleep to emit an event: the host was suspended or starved.
-const pausedFrom = 2 * time.Second
+// minPauseGap is how late the agent must wake up to emit HostPaused: the host was suspended or starved of CPU.
+const minPauseGap = 2 * time.Second
 
 // vitalsEventEvery is how often a host's vitals become an event: rarely, so that they do not
 // push other events out of the recorder.

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/enrolment"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/trust"
@@ -12,7 +13,7 @@ import (
 // TestOnlyVotersOrderTheEndOfAServer: without a leader, a host accepts only an order with the
 // seal of the mesh.
 func TestOnlyVotersOrderTheEndOfAServer(t *testing.T) {
-	id, cmds, err := found("main", "h1", trust.HostLife)
+	id, cmds, err := enrolment.NewMesh("main", "h1", trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -20,7 +21,7 @@ func TestOnlyVotersOrderTheEndOfAServer(t *testing.T) {
 	if res.Err != nil {
 		t.Fatal(res.Err)
 	}
-	_, foreign, err := found("main", "h1", trust.HostLife)
+	_, foreign, err := enrolment.NewMesh("main", "h1", trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/certificates"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/data"
+	"github.com/ganglion-mesh/ganglion/agent/internal/duplicate"
+	"github.com/ganglion-mesh/ganglion/agent/internal/leaving"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/natsserver"
@@ -24,7 +26,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
@@ -37,20 +39,22 @@ func (m *member) membership() mesh.Membership {
 	}
 }
 
-// connect builds the parts that talk to other hosts through the open ports.
-func (m *member) connect() {
+// buildMeshClients builds the parts that talk to other hosts through the open ports.
+func (m *member) buildMeshClients() {
 	m.raftPort = mesh.NewRaftPort(m.mux, m.links)
 	m.raft = mesh.NewRaftSlot(mesh.RaftConfig{
 		Dir: m.store.path(dirRaft), Watermark: m.store.path(fileWatermark), Superseded: m.store.path(fileSuperseded),
-		Self: m.self, Pool: m.pool, Port: m.raftPort, Notes: m.notes, Committed: m.monitor.committed, Slowdown: m.load.Own, Logger: m.log,
+		Self: m.self, Pool: m.pool, Port: m.raftPort, Notes: m.notes, Committed: m.monitor.observeCommit, Slowdown: m.load.Own, Logger: m.log,
 		Moved: func() {
 			m.tags.Set(mesh.TagRaftID, m.raft.ServerID())
-			notify.Send(m.cache.raftMoved)
+			wakeup.Send(m.cache.raftChanged)
 		},
 	})
+
 	m.router = mesh.NewRouter(m.membership())
-	m.links.Handshake = newCongestionWatch(m).handshake
+	m.links.Handshake = newCongestionWatch(m).observeHandshake
 	m.waits = mesh.NewAssignmentWaits(m.raft, m.membership().Pace)
+
 	m.roster = mesh.NewRoster(m.self, m.pool, m.raft, m.assignments, m.log)
 	m.links.Refuse, m.raftPort.Roster = m.roster.RevokedPeer, m.roster
 	m.prober = mesh.NewPortProber(m.membership(), m.reportNow, func(host string) { m.services.DoubtHost(host) }, m.log)
@@ -61,22 +65,22 @@ func (m *member) connect() {
 	m.nats = m.newNATS()
 }
 
-// permitProgram refuses the output of a live program where an apply would be refused.
-func (m *member) permitProgram(op api.Operator, state *topology.State, in intent.Intents) error {
+// permitLiveProgramOutput refuses the output of a live program where an apply would be refused.
+func (m *member) permitLiveProgramOutput(op api.Operator, state *topology.State, in intent.Intents) error {
 	return cmp.Or(server.Permit(op, state, in), server.CheckPublished(state, m.pool.Members, in))
 }
 
 func (m *member) newNATS() *natsserver.Slot {
 	return natsserver.New(natsserver.Config{
 		Mesh: m.membership(), Tags: m.tags, Bind: m.cfg.Bind, Port: m.ports.NATS, ClusterPort: m.ports.NATSCluster,
-		Started: func() { m.publisher.Reconnect() }, Replica: m.replicaConfig(), Logger: m.log,
+		Started: func() { m.publisher.Reconnect() }, Replica: m.eventStreamReplicaConfig(), Logger: m.log,
 		AliasFile: filepath.Join(m.store.path(dirEvents), "nats-aliases.json"),
 	})
 }
 
-// openWork builds the leader, the copies, the reflexes and the service addresses, and resumes
+// openWorkloadParts builds the leader, the copies, the reflexes and the service addresses, and resumes
 // the stored assignments.
-func (m *member) openWork() error {
+func (m *member) openWorkloadParts() error {
 	table, err := services.OpenReplica(m.store.path(fileNames), m.log)
 	if err != nil {
 		return err
@@ -86,6 +90,7 @@ func (m *member) openWork() error {
 	}
 	m.names = table
 	directory := services.NewDirectory()
+
 	m.leader = leader.New(leader.Config{
 		Mesh: m.membership(), Tags: m.tags, Dialer: m.cfg.network(), Freeze: m.freeze, Events: m.events,
 		Lease: m.cfg.Lease, Names: table.Latest, OnLead: m.cfg.Seams.Lead, Guard: m.panics, Logger: m.log,
@@ -98,55 +103,65 @@ func (m *member) openWork() error {
 			m.programs.Lead(ctx, node)
 		},
 	})
+
 	m.programs = programs.New(programs.Config{
 		Mesh: m.membership(), Observe: m.leader.Observations, Reports: m.leader.Reports(), Artifacts: m.cache.artifacts, Packages: m.cache.packages,
-		Permit: m.permitProgram, Run: m.cfg.Seams.RunProgram, Logger: m.log,
+		Permit: m.permitLiveProgramOutput, Run: m.cfg.Seams.RunProgram, Logger: m.log,
 	})
 	m.backups = backups.New(backups.Config{
-		Raft: m.raft, Secret: m.secrets.vault.Open, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
+		Raft: m.raft, Observe: m.leader.Observations, Secret: m.secrets.vault.Open, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Snapshot: func(ctx context.Context) (topology.Backup, error) { return m.api.Snapshot(ctx) },
 		CacheDir: m.store.path(dirRestic), StagingDir: m.store.path(dirMeshBackup), Logger: m.log,
 	})
 	m.notifier = m.newNotifier()
-	m.driver.removed.Notify(m.dataRemoved)
-	m.stored = data.NewMeter(appDirs(m.store, m.driver), m.assignments.keepsData, container.NewHost(m.cfg.DataDir).Written)
-	if err := m.openData(); err != nil {
+	m.maintainer = m.newMaintainer()
+
+	m.driver.removed.Notify(m.emitCopyDataRemoved)
+	m.dataMeter = data.NewMeter(appDirs(m.store, m.driver), m.assignments.appHasVolumes, container.NewHost(m.cfg.DataDir).Written)
+	if err := m.openDataAndMirrors(); err != nil {
 		return err
 	}
 	m.paths, m.ingress = m.newPathGuard(), m.newIngress(directory)
-	m.trials, m.failing = m.trialCounter(directory.Changed), m.failingWatch()
+	m.prover, m.loader = m.newBackupProver(), m.newDumpLoader()
+	m.trials, m.failing = m.newTrialRequestCounter(directory.Changed), m.newFailingAppWatch()
+
 	recorded := &copyEvents{boot: m.boot, assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
 	if m.copies, err = copies.New(m.copiesConfig(recorded, directory)); err != nil {
 		return err
 	}
-	m.stored.Changed = m.copies.ChangedFiles
+	m.dataMeter.Changed = m.copies.ChangedFiles
+
 	m.reflexes, err = reflexer.New(reflexer.Config{
 		DataDir: m.cfg.DataDir, Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies, Freeze: m.freeze, Leader: m.leader,
-		NATS: m.upstream(), Emit: m.monitor.counting(m.events.record), Guard: m.panics, Logger: m.log,
-		Labels: m.cfg.Labels, AllowRun: m.cfg.AllowRun, Units: m.cfg.ReflexUnits, Networks: m.cfg.ReflexAddresses, Source: m.cfg.declared.source, ReportNow: m.reportNow,
-		Repairs: m.cfg.LocalRepairs, Cordon: m.cordon.RulesChanged, Output: m.driver.outputs, Traffic: m.traffic, Interfaces: m.cfg.Seams.Interfaces,
+		NATS: m.natsUpstream(), Emit: m.monitor.countReflexEvents(m.events.record), Guard: m.panics, Logger: m.log,
+		Labels: m.cfg.Labels, AllowRun: m.cfg.AllowRun, Units: m.cfg.ReflexUnits, Networks: m.cfg.ReflexAddresses, Source: m.cfg.hostBlocks.source, ReportNow: m.reportNow,
+		Repairs: m.cfg.LocalRepairs, Cordon: m.cordon.RulesChanged, Output: m.driver.outputs, Traffic: m.readIngressTraffic, Interfaces: m.cfg.Seams.Interfaces,
 		AddressesChanged: func() {
 			m.leaseHolder.wake()
-			notify.Send(m.reportNow)
+			wakeup.Send(m.reportNow)
 		},
 	})
 	if err != nil {
 		return err
 	}
 	recorded.reflexes = m.reflexes
+
 	m.openServices(table, directory)
 	m.leaseHolder = &leaseHolder{
 		self: m.self, links: m.links, router: m.router,
 		leader: m.leader, reflexes: m.reflexes, copies: m.copies,
-		log: m.log, news: make(chan struct{}, 1),
+		log: m.log, changed: make(chan struct{}, 1),
 	}
+
 	if stored := m.assignments.Current(); stored.MeshID != "" {
 		_ = m.panics.Do(partAssignments, stored, func() { // the guard reports it, and the copies run on
-			m.cache.update()
+			m.cache.updateWantedPackages()
 			m.secrets.cache.Want(stored)
 			m.mirrors.Set(stored)
 			m.data.Set(stored)
 			m.copies.Resume(stored)
+			m.prover.Set(stored)
+			m.loader.Set(stored)
 			m.ingress.Set(stored)
 		})
 	}
@@ -155,29 +170,30 @@ func (m *member) openWork() error {
 
 // openAPI builds the server, and the parts that end this host's membership.
 func (m *member) openAPI() {
-	m.decommission = &decommission{
-		self: m.self, pool: m.pool, links: m.links, raft: m.raft, router: m.router, store: m.store, assignments: m.assignments,
-		leader: m.leader, copies: m.copies, ingress: m.ingress, data: m.data, driver: m.driver, log: m.log,
-		reportNow: m.reportNow, kick: make(chan struct{}, 1), left: make(chan struct{}, 1),
-	}
-	m.guard = &identityGuard{
-		self: m.self, pool: m.pool, links: m.links,
-		store: m.store, notes: m.notes, decommission: m.decommission, events: m.events, outranked: make(chan struct{}, 1),
-	}
 	host := &hostInfo{
 		self: m.self, cfg: m.cfg, store: m.store, prober: m.prober, driver: m.driver,
-		decommission: m.decommission, guard: m.guard, room: m.events.room, nats: m.nats, router: m.router,
+		diskWatch: m.events.diskWatch, nats: m.nats, router: m.router,
 	}
-	m.decommission.noLeader = host.NoLeader
+	m.decommission = leaving.New(leaving.Config{
+		Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies, Ingress: m.ingress, Data: m.data,
+		AppDirs: appDirs(m.store, m.driver), OutputDir: m.store.path(dirOutput),
+		Leading: m.leader.Leading, NoLeader: host.NoLeader, ReportNow: m.reportNow, Logger: m.log,
+	})
+	m.guard = duplicate.NewGuard(duplicate.Config{
+		Self: m.self, Pool: m.pool, Links: m.links, Notes: m.notes, Emit: m.events.emit, EndCopies: m.decommission.EndCopies,
+		Save: func(r duplicate.Record) error { return m.store.save(fileDuplicate, r) },
+	})
+	host.decommission, host.guard = m.decommission, m.guard
+
 	m.api = server.New(server.Config{
 		Mesh: m.membership(), Host: host, Notes: m.notes, Assignments: m.assignments, Waits: m.waits, Freeze: m.freeze,
 		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes, Programs: m.programs, Backups: m.backups,
-		Names: m.leader.Names(), Services: m.services, Targets: m.targets, Dialer: m.cfg.network(),
-		Copies: m.copies, Usage: &m.usage, Traffic: m.traffic, Sample: m.sample, Outputs: m.driver.outputs, Data: m.data, Mirrors: m.mirrors, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
+		Names: m.leader.Names(), Services: m.services, Targets: m.prometheusTargets, Dialer: m.cfg.network(),
+		Copies: m.copies, Usage: &m.usage, Traffic: m.readIngressTraffic, Sample: m.sampleForLivePrograms, Outputs: m.driver.outputs, Data: m.data, Mirrors: m.mirrors, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Stream: m.stream, Emit: m.events.emit, Logger: m.log,
 		CertificateLife: m.cfg.Seams.certificateLife(), NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
-		Log: m.cfg.keptLog, DataDir: m.store.dir, TestNotify: m.notifier.Test,
-		Quorum: quorum.New(quorum.Config{Mesh: m.membership(), Vault: m.secrets.vault, Timers: m.cfg.Lease, Local: m.survivor, Logger: m.log}),
+		Log: m.cfg.recentLog, DataDir: m.store.dir, TestNotify: m.notifier.Test,
+		Quorum: quorum.New(quorum.Config{Mesh: m.membership(), Vault: m.secrets.vault, Timers: m.cfg.Lease, Local: m.stateForQuorumRecovery, Logger: m.log}),
 	})
 }
 
@@ -188,12 +204,12 @@ func (m *member) housekeeper() *housekeeper {
 	}
 }
 
-// eventsWaitFrom is the slowdown from which a host opens no connection to another host's NATS
-// server, because the handshakes would time out. Its events stay on disk meanwhile.
+// eventsWaitFrom is the slowdown factor at which an overloaded host stops connecting to other hosts' NATS servers,
+// because the handshakes would time out. Its events stay on disk meanwhile.
 const eventsWaitFrom = 8
 
-// upstream returns the NATS servers of the mesh.
-func (m *member) upstream() events.Upstream {
+// natsUpstream returns the NATS servers of the mesh.
+func (m *member) natsUpstream() events.Upstream {
 	if len(m.cfg.NATS) > 0 {
 		return events.Upstream{Servers: func() []string { return m.cfg.NATS }, TLS: m.cfg.natsTLS, Creds: m.cfg.NATSCreds}
 	}
@@ -206,16 +222,16 @@ func (m *member) upstream() events.Upstream {
 	return events.Upstream{Local: m.nats.Local, Servers: servers, TLS: m.self.Identity.ClientTLS(), Refuse: m.roster.RevokedPeer}
 }
 
-// starvedAbove is the share of time in which tasks of this host wait for CPU,
-// memory or I/O above which a check that timed out says nothing about the copy.
+// starvedAbove is the pressure above which a health check that timed out says nothing about the copy. Pressure is the
+// share of time in which tasks of this host wait for CPU, memory or I/O.
 const starvedAbove = 0.6
 
 func (m *member) copiesConfig(recorded *copyEvents, directory *services.Directory) copies.Config {
 	d := m.driver.driver
 	return copies.Config{
-		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock, HostBoot: m.maintainer.boot,
-		Emit: recorded.emitCopy, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: recorded.lastOutput, Frozen: m.frozen,
-		Networks: netns.New(m.cfg.networks(m.log)), Clear: m.data.Claim, Data: m.data.Settle, Flush: m.data.Flush,
+		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock, HostBoot: m.maintainer.BootID(),
+		Emit: recorded.recordCopyEvent, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: recorded.exitOutputLine, Frozen: m.freezeOf,
+		Networks: netns.New(m.cfg.copyNetworksConfig(m.log)), Clear: m.data.Claim, Data: m.data.Settle, Flush: m.data.Flush,
 		Volumes: sharedVolumes{m.driver.dirs, m.data}, HostPath: m.paths.Bind, Ingress: m.ingress.Adopt,
 		EndOneOff: func(ctx context.Context, id uint64) error {
 			return m.links.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name}, nil)
@@ -227,8 +243,8 @@ func (m *member) copiesConfig(recorded *copyEvents, directory *services.Director
 	}
 }
 
-// frozen returns the freeze that applies to an app's copies.
-func (m *member) frozen(app string) workload.Freeze {
+// freezeOf returns the freeze that applies to an app's copies.
+func (m *member) freezeOf(app string) workload.Freeze {
 	frozen, hard := m.freeze.View().Holds(app)
 	return workload.Freeze{Frozen: frozen, Hard: hard}
 }
@@ -242,8 +258,8 @@ func (m *member) dataConfig(locator *dataLocator) data.Config {
 	}
 	return data.Config{
 		Host: m.self.Name, Dir: filepath.Join(apps, data.DirName, m.self.MeshID()), Dirs: m.driver.dirs,
-		Source: locator.dataSource, Where: locator.whereData, Changed: func() { notify.Send(m.reportNow) }, Logger: m.log,
-		Usage: m.stored.Copy, Removed: m.driver.removed, Purge: m.driver.driver.Purge, Earlier: m.assignments.earlier,
+		Source: locator.transferEndpoint, Where: locator.locateData, Changed: func() { wakeup.Send(m.reportNow) }, Logger: m.log,
+		Usage: m.dataMeter.Copy, Removed: m.driver.removed, Purge: m.driver.driver.Purge, Earlier: m.assignments.clearDirOfDeletedApp,
 		Runs: func(p topology.Placement) bool {
 			all, _ := m.copies.Survey()
 			return slices.ContainsFunc(all, func(c copies.CopyReport) bool {

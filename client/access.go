@@ -7,22 +7,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// CreateToken makes a token for hosts that join, or for an operator.
+// CreateToken creates a join token for hosts, or an access token for an operator.
 func (c *Client) CreateToken(ctx context.Context, req api.TokenRequest) (api.Token, error) {
 	t, err := postOnce[api.Token](ctx, c, "/v1/tokens", req)
-	return t, knownRole(err)
+	return t, explainUnknownRole(err)
 }
 
 // Tokens lists the tokens, without their secrets.
 func (c *Client) Tokens(ctx context.Context) ([]api.TokenInfo, error) {
 	list, err := get[[]api.TokenInfo](ctx, c, "/v1/tokens", nil)
-	return list, fromOlderAgent("list tokens", err)
+	return list, explainUnknownMethod("list tokens", err)
 }
 
-// RevokeToken ends a token at once.
+// RevokeToken invalidates a token immediately.
 func (c *Client) RevokeToken(ctx context.Context, id string) (api.TokenInfo, error) {
-	t, err := remove[api.TokenInfo](ctx, c, "/v1/tokens/"+url.PathEscape(id))
-	return t, fromOlderAgent("revoke token", err)
+	t, err := sendDelete[api.TokenInfo](ctx, c, "/v1/tokens/"+url.PathEscape(id))
+	return t, explainUnknownMethod("revoke token", err)
 }
 
 // Operator returns the name and the rights of the operator whose token has this id.

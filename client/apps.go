@@ -33,11 +33,11 @@ func (c *Client) Status(ctx context.Context, app string) (AppStatus, error) {
 // cursor of an earlier answer it first waits until something may have changed. Watch is the loop
 // around it.
 func (c *Client) StatusAfter(ctx context.Context, app, after string) (list []AppStatus, cursor string, err error) {
-	list, head, err := c.status(ctx, queryOf("app", app, "after", after))
+	list, head, err := c.fetchStatus(ctx, queryOf("app", app, "after", after))
 	return list, head.Get(api.HeaderCursor), err
 }
 
-func (c *Client) status(ctx context.Context, query url.Values) (list []AppStatus, head http.Header, err error) {
+func (c *Client) fetchStatus(ctx context.Context, query url.Values) (list []AppStatus, head http.Header, err error) {
 	if !query.Has("app") {
 		list, head, err = getWithHeader[[]AppStatus](ctx, c, "/v1/status", query)
 	} else {
@@ -64,42 +64,43 @@ func (c *Client) History(ctx context.Context, app string) ([]api.AppVersion, err
 	return get[[]api.AppVersion](ctx, c, appPath(app, "history"), nil)
 }
 
-// Selection chooses declarations. The zero value chooses all.
+// Selection says which declarations Client.Declared returns. The zero value selects all.
 type Selection struct {
 	Name    string // an app, reflex/NAME, sense/NAME or backup_target/NAME
-	Version string // of the app Name; empty: the present one
+	Version string // a version of the app in Name; empty: the current one
 	Set     string
 }
 
 // Declared returns declarations of the mesh, in a form that Apply accepts.
 func (c *Client) Declared(ctx context.Context, which Selection) (intent.Intents, error) {
-	in, err := get[intent.Intents](ctx, c, "/v1/intents", which.query())
-	return in, knownRoute(err)
+	in, err := get[intent.Intents](ctx, c, "/v1/intents", which.toQuery())
+	return in, explainUnknownRoute(err)
 }
 
-func (s Selection) query() url.Values {
+func (s Selection) toQuery() url.Values {
 	return queryOf("name", s.Name, "version", s.Version, "set", s.Set)
 }
 
 // Scale changes the count of an app.
 func (c *Client) Scale(ctx context.Context, app string, count int) (*Change[api.ApplyResponse], error) {
 	resp, err := postOnce[api.ApplyResponse](ctx, c, appPath(app, "scale"), api.ScaleRequest{Count: count})
-	return newChange(c, resp, knownRoute(err), rollout(resp.Versions, 2*time.Minute))
+	return newChange(c, resp, explainUnknownRoute(err), rolloutGoal(resp.Versions, 2*time.Minute))
 }
 
-// Rollback takes an app back to a version of its History, or for "" to the last one that was
-// proved. Unplaced copies do not fail its Wait. If a path would no longer show the files of a
-// volume, the error is an *api.Error with Parted.
+// Rollback returns an app to a version from its History. An empty version means the last one that rolled out successfully.
+// Unplaced copies do not fail its Wait. If a path would no longer show the files of a volume, the error is an *api.Error
+// whose Parted field lists those volumes.
 func (c *Client) Rollback(ctx context.Context, app, version string) (*Change[api.RollbackResponse], error) {
 	return c.RollbackWith(ctx, app, api.RollbackRequest{To: version})
 }
 
-// RollbackWith is Rollback with a request that may give the consent PartVolumes.
+// RollbackWith is Rollback with a full request. Its PartVolumes field allows a rollback after which the app no longer sees
+// files of its volumes.
 func (c *Client) RollbackWith(ctx context.Context, app string, req api.RollbackRequest) (*Change[api.RollbackResponse], error) {
-	resp, err := postParting[api.RollbackResponse](ctx, c, appPath(app, "rollback"), api.RollbackRequest{To: req.To}, req, req.PartVolumes)
-	g := rollout(resp.Versions, 2*time.Minute)
+	resp, err := postWithPartConsent[api.RollbackResponse](ctx, c, appPath(app, "rollback"), api.RollbackRequest{To: req.To}, req, req.PartVolumes)
+	g := rolloutGoal(resp.Versions, 2*time.Minute)
 	g.judge = func(_ context.Context, list []AppStatus) verdict {
-		v := applied(resp.Versions, list)
+		v := judgeRollout(resp.Versions, list)
 		v.shortfall = nil
 		return v
 	}
@@ -111,28 +112,28 @@ const deleteTimeout = 5 * time.Minute
 // Delete removes an app. Its hosts keep its data for 7 days. Wait ends when all its copies have
 // ended, except those on lost hosts.
 func (c *Client) Delete(ctx context.Context, app string) (*Change[api.ApplyResponse], error) {
-	resp, err := remove[api.ApplyResponse](ctx, c, "/v1/apps/"+url.PathEscape(app))
+	resp, err := sendDelete[api.ApplyResponse](ctx, c, "/v1/apps/"+url.PathEscape(app))
 	judge := func(ctx context.Context, list []AppStatus) verdict {
 		if len(list) == 0 {
 			return verdict{done: true}
 		}
-		return c.withHosts(gone)(ctx, list)
+		return c.judgeWithHosts(judgeDeletion)(ctx, list)
 	}
-	return newChange(c, resp, err, goal{app: app, judge: judge, limit: limit{timeout: deleteTimeout}})
+	return newChange(c, resp, err, waitGoal{app: app, judge: judge, limit: waitLimit{timeout: deleteTimeout}})
 }
 
-// gone judges whether all copies of a deleted app have ended, those on lost hosts aside.
-func gone(list []AppStatus, hosts []api.Host) verdict {
-	st, there := list[0], map[string]bool{}
+// judgeDeletion checks whether all copies of a deleted app have ended. It ignores copies on lost hosts.
+func judgeDeletion(list []AppStatus, hosts []api.Host) verdict {
+	st, isUp := list[0], map[string]bool{}
 	for _, h := range hosts {
-		there[h.Name] = h.Status == "alive" || h.Status == "suspect"
+		isUp[h.Name] = h.Status == "alive" || h.Status == "suspect"
 	}
 	for _, cp := range st.Copies {
-		if there[cp.Host] {
-			return verdict{wait: statustext.Copy(cp)}
+		if isUp[cp.Host] {
+			return verdict{waitReason: statustext.Copy(cp)}
 		}
 	}
-	return verdict{done: len(st.Copies) > 0, wait: st.App + " is still there", result: Result{Lost: st.Copies}}
+	return verdict{done: len(st.Copies) > 0, waitReason: st.App + " is still there", result: Result{Lost: st.Copies}}
 }
 
 // Reflexes lists the declared reflexes.
@@ -142,10 +143,10 @@ func (c *Client) Reflexes(ctx context.Context) ([]api.Reflex, error) {
 
 // DeleteReflex removes a reflex that is declared outside of apps.
 func (c *Client) DeleteReflex(ctx context.Context, name string) error {
-	return errOf(remove[ignored](ctx, c, "/v1/reflexes/"+url.PathEscape(name)))
+	return errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/reflexes/"+url.PathEscape(name)))
 }
 
 // DeleteSense removes a sense.
 func (c *Client) DeleteSense(ctx context.Context, name string) error {
-	return errOf(remove[ignored](ctx, c, "/v1/senses/"+url.PathEscape(name)))
+	return errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/senses/"+url.PathEscape(name)))
 }

@@ -13,66 +13,31 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// This file backs up and restores the apps of a set. An app writes a file before the row that names
-// it, so no row lacks its file if the database is taken first.
+// This file backs up and restores the apps of a set (apps that were applied together, such as a Compose project). An app
+// writes a file before the database row that names it, so no row lacks its file if the database is backed up first.
 
-// backupRanks returns the place of each app in the order of backups. An app comes after those that it
-// needs. One with a shared volume comes after its equals, and one with backup.files after all others:
-// neither is a database.
+// backupRanks returns the position of each app in the backup order. Lower ranks are backed up first.
 func backupRanks(apps []intent.App) map[string]int {
-	byName := map[string]intent.App{}
-	for _, a := range apps {
-		byName[a.Name] = a
-	}
-	ranks := map[string]int{}
-	for _, a := range apps {
-		reached := map[string]bool{a.Name: true}
-		var reach func(intent.App)
-		reach = func(user intent.App) {
-			needs := slices.Clone(user.After)
-			for _, ref := range user.References() {
-				needs = append(needs, ref.App)
-			}
-			for _, name := range needs {
-				if other, ok := byName[name]; ok && !reached[name] {
-					reached[name] = true
-					reach(other)
-				}
-			}
-		}
-		reach(a)
-		shared := 0
-		for _, v := range a.Volumes {
-			if v.Shared {
-				shared = 1
-			}
-		}
-		for name := range reached { // an app reaches more than each app that it needs
-			if _, saved := byName[name].Backup(); saved {
-				ranks[a.Name] += 2
-			}
-		}
-		ranks[a.Name] += shared
-		if b, _ := a.Backup(); b.Files {
-			ranks[a.Name] += 2 * len(apps)
-		}
-	}
-	return ranks
+	return topology.DataRanks(apps, func(a intent.App) bool { _, saved := a.Backup(); return saved })
 }
 
-// savedCopy is a copy that has backups.
-type savedCopy struct {
+// backedUpCopy is a copy that has backups.
+type backedUpCopy struct {
 	topology.CopyData
 	app  string
 	rank int
+	// isClusterMember is set if the copy belongs to a running cluster (an app with peers) whose copies each have
+	// their own backups.
+	isClusterMember bool
 }
 
-// savedCopies returns the copies of a set that have backups, by rank.
-func (c *Client) savedCopies(ctx context.Context, verb, set string) (list []savedCopy, err error) {
-	in, err := c.Declared(ctx, Selection{Set: set})
+// copiesWithBackups returns the copies of a set or of one app that have backups, sorted by backup rank.
+func (c *Client) copiesWithBackups(ctx context.Context, verb string, which Selection) (list []backedUpCopy, err error) {
+	in, err := c.Declared(ctx, which)
 	if err != nil {
 		return nil, err
 	}
+
 	ranks := backupRanks(in.Apps)
 	for _, app := range in.Apps {
 		if _, saved := app.Backup(); !saved {
@@ -90,22 +55,23 @@ func (c *Client) savedCopies(ctx context.Context, verb, set string) (list []save
 		}
 		for _, d := range st.Data {
 			if d.Backup != nil {
-				list = append(list, savedCopy{d, app.Name, ranks[app.Name]})
+				list = append(list, backedUpCopy{d, app.Name, ranks[app.Name], HasMembers(st) && st.State != topology.AppStopped})
 			}
 		}
 	}
+
 	if len(list) == 0 {
-		return nil, api.Invalidf("%s project %s: none of its copies has a backup; add backup { to = \"TARGET\" } to a volume", verb, set)
+		return nil, api.Invalidf("%s %s: none of its copies has a backup; add backup { to = \"TARGET\" } to a volume", verb, cmp.Or(which.Name, "project "+which.Set))
 	}
-	slices.SortStableFunc(list, func(a, b savedCopy) int { return cmp.Compare(a.rank, b.rank) })
+	slices.SortStableFunc(list, func(a, b backedUpCopy) int { return cmp.Compare(a.rank, b.rank) })
 	return list, nil
 }
 
-// BackUpSet backs up the apps of a set one after the other, each after those that it needs. It goes on
-// after a failure, and returns the copies that are saved with the first error. timeout is as in Wait.
+// BackUpSet backs up the apps of a set one at a time, each after the apps that it depends on. It continues after a
+// failure, and returns the copies that were backed up together with the first error. timeout is as in Change.Wait.
 func (c *Client) BackUpSet(ctx context.Context, set string, timeout time.Duration) (saved []topology.CopyData, err error) {
-	copies, err := c.savedCopies(ctx, "back up", set)
-	for _, cp := range slices.CompactFunc(copies, func(a, b savedCopy) bool { return a.app == b.app }) {
+	copies, err := c.copiesWithBackups(ctx, "back up", Selection{Set: set})
+	for _, cp := range slices.CompactFunc(copies, func(a, b backedUpCopy) bool { return a.app == b.app }) {
 		var result Result
 		change, failure := c.BackUp(ctx, cp.app)
 		if failure == nil {
@@ -123,30 +89,34 @@ func (c *Client) BackUpSet(ctx context.Context, set string, timeout time.Duratio
 	return saved, err
 }
 
-// SetRestoreRequest selects the backups of a set. Only Set is required.
+// SetRestoreRequest says which backups to restore for a set, which is a group of apps that were applied together, such as
+// a Compose project. One of the fields Set and App must be given; all other fields are optional.
 type SetRestoreRequest struct {
 	Set          string
+	App          string    // in place of Set: all copies of one app
 	Target, Mesh string    // as in api.BackupChoice
-	At           time.Time // likewise
+	At           time.Time // as in api.BackupChoice
 	Host         string    // as in api.RecoverRequest
-	// Choose is called for each copy with several series of backups. It returns last, which ends the
-	// default series, or one of doubt.Others. Without it, the default is taken with a warning.
+	// Choose is called for each copy that has several series of backups. It returns the backup whose series to restore:
+	// last, which ends the default series, or one of doubt.Others. If Choose is nil, the default is used with a warning.
 	Choose func(last api.Backup, doubt api.BackupDoubt) (api.Backup, error)
 }
 
 // SetRestore is the plan to restore the copies of a set.
 type SetRestore struct {
-	Copies   []api.RecoverResponse // of dry runs, in the order of their backups
+	Copies   []api.RecoverResponse // the responses of dry runs, in backup order
 	Warnings []string
+	// Stops lists the clustered apps (those with peers). They stay stopped until all their copies have their data.
+	Stops []string
 
 	client *Client
 	req    SetRestoreRequest
 }
 
-// PlanSetRestore chooses backups that fit together: none is newer than that of an app which needs it.
-// It changes nothing, and fails if one copy cannot be restored.
+// PlanSetRestore chooses consistent backups for the apps of a set: no app's backup is newer than the backup of an app that
+// depends on it. It changes nothing, and fails if any copy cannot be restored.
 func (c *Client) PlanSetRestore(ctx context.Context, req SetRestoreRequest) (*SetRestore, error) {
-	copies, err := c.savedCopies(ctx, "restore", req.Set)
+	copies, err := c.copiesWithBackups(ctx, "restore", Selection{Set: req.Set, Name: req.App})
 	if err != nil {
 		return nil, err
 	}
@@ -154,6 +124,7 @@ func (c *Client) PlanSetRestore(ctx context.Context, req SetRestoreRequest) (*Se
 	if err != nil {
 		return nil, err
 	}
+
 	plan := &SetRestore{client: c, req: req}
 	var series []rankedSeries
 	for _, cp := range copies {
@@ -162,11 +133,17 @@ func (c *Client) PlanSetRestore(ctx context.Context, req SetRestoreRequest) (*Se
 			return nil, err
 		}
 		series = append(series, rankedSeries{cp.rank, backups})
+		if cp.isClusterMember && !slices.Contains(plan.Stops, cp.app) {
+			plan.Stops = append(plan.Stops, cp.app)
+		}
 	}
-	chosen, warnings := fitting(series)
+
+	chosen, warnings := chooseConsistentBackups(series)
 	plan.Warnings = append(plan.Warnings, warnings...)
+
+	// Dry runs show whether each copy can be restored.
 	for _, b := range chosen {
-		planned, err := plan.recover(ctx, b, true)
+		planned, err := plan.recoverFromBackup(ctx, b, true)
 		if err != nil {
 			return nil, err
 		}
@@ -176,30 +153,32 @@ func (c *Client) PlanSetRestore(ctx context.Context, req SetRestoreRequest) (*Se
 }
 
 // seriesOf returns the backups among which the plan chooses for a copy, oldest first.
-func (p *SetRestore) seriesOf(cp savedCopy, all api.Backups) ([]api.Backup, error) {
+func (p *SetRestore) seriesOf(cp backedUpCopy, all api.Backups) ([]api.Backup, error) {
 	target := cmp.Or(p.req.Target, cp.Backup.Target)
 	for _, t := range all.Targets {
 		if t.Name == target && t.Error != "" {
 			return nil, api.Errorf(api.CodeRejected, "restore %s: backup target %s: %s", cp.Copy, t.Name, t.Error)
 		}
 	}
+
 	list := slices.DeleteFunc(slices.Clone(all.Backups), func(b api.Backup) bool { return b.Copy != cp.Copy || b.Target != target })
-	series, doubt := api.ChooseSeries(list, cp.Lineage, p.req.At)
+	series, doubt := api.ChooseSeries(list, cmp.Or(cp.Backup.Series, cp.Lineage), p.req.At)
 	switch {
 	case len(series) == 0:
-		return nil, api.Errorf(api.CodeNotFound, "restore project %s: there is no such backup of %s (ganglion backup list %[2]s); restore the other apps one by one", p.req.Set, cp.Copy)
+		return nil, api.Errorf(api.CodeNotFound, "restore %s: there is no such backup of %s (ganglion backup list %[2]s); restore the others one by one", cmp.Or(p.req.App, "project "+p.req.Set), cp.Copy)
 	case len(doubt.Others) == 0 || p.req.Choose == nil:
 		p.Warnings = append(p.Warnings, doubt.Warnings()...)
 		return series, nil
 	}
+
 	last, err := p.req.Choose(series[len(series)-1], doubt)
 	if err != nil {
 		return nil, err
 	}
-	if series = api.SeriesOf(list, last.Lineage); !slices.Contains(series, last) {
+	if !slices.Contains(list, last) {
 		return nil, api.Invalidf("restore %s: the chosen backup is not one of this copy", cp.Copy)
 	}
-	return series[:slices.Index(series, last)+1], nil
+	return api.LeadingUpTo(list, last), nil
 }
 
 type rankedSeries struct {
@@ -207,9 +186,9 @@ type rankedSeries struct {
 	backups []api.Backup // oldest first; not empty
 }
 
-// fitting returns the last backup of each series that is not newer than a chosen one of a higher rank.
-// The list is ordered by rank.
-func fitting(list []rankedSeries) (chosen []api.Backup, warnings []string) {
+// chooseConsistentBackups returns, for each series, the newest backup that is not newer than the backups chosen for higher
+// ranks. list must be sorted by rank.
+func chooseConsistentBackups(list []rankedSeries) (chosen []api.Backup, warnings []string) {
 	chosen = make([]api.Backup, len(list))
 	for i, s := range slices.Backward(list) {
 		var bound api.Backup
@@ -224,7 +203,7 @@ func fitting(list []rankedSeries) (chosen []api.Backup, warnings []string) {
 			chosen[i] = last
 		case 0:
 			chosen[i] = s.backups[0]
-			warnings = append(warnings, misfit(last.Copy, bound.Copy))
+			warnings = append(warnings, inconsistencyWarning(last.Copy, bound.Copy))
 		default:
 			chosen[i] = s.backups[n-1]
 			warnings = append(warnings, fmt.Sprintf("%s has a backup of %s, which may name files that the backup of %s lacks; to take it anyway, run afterwards: ganglion backup restore %[1]s --id %[4]s",
@@ -234,32 +213,51 @@ func fitting(list []rankedSeries) (chosen []api.Backup, warnings []string) {
 	return chosen, warnings
 }
 
-func misfit(rows, files string) string {
+func inconsistencyWarning(rows, files string) string {
 	return fmt.Sprintf("the backup of %s is newer than that of %s, and may name files that are not there", rows, files)
 }
 
-func (p *SetRestore) recover(ctx context.Context, b api.Backup, dry bool) (*Change[api.RecoverResponse], error) {
-	return p.client.Recover(ctx, b.Copy, api.RecoverRequest{Host: p.req.Host, DryRun: dry, Backup: &api.BackupChoice{Target: b.Target, Mesh: p.req.Mesh, ID: b.ID}})
+func (p *SetRestore) recoverFromBackup(ctx context.Context, b api.Backup, dry bool) (*Change[api.RecoverResponse], error) {
+	return p.client.Recover(ctx, b.Copy, api.RecoverRequest{Host: p.req.Host, DryRun: dry, WithPeers: len(p.Stops) > 0, Backup: &api.BackupChoice{Target: b.Target, Mesh: p.req.Mesh, ID: b.ID}})
 }
 
-// Run restores the copies, and waits until they are ready. It returns those that have got their data,
-// also with an error. The database comes last, so that no row stays whose file a later step replaces.
+// Run restores the copies, and waits until they are ready. It returns the copies that have received their data, even
+// together with an error. The database is restored last, so that no row refers to a file that a later step replaces.
 func (p *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api.RecoverResponse, err error) {
+	// A running cluster member would overwrite a restored one. So a clustered app also stays stopped after a failure.
+	if err := p.setRunning(ctx, Stop, timeout); err != nil {
+		return nil, err
+	}
+	stopped := len(p.Stops) > 0
+	defer func() {
+		if err != nil && stopped {
+			err = fmt.Errorf("%w; %s stays stopped until a restore has succeeded and you run ganglion start", err, strings.Join(p.Stops, ", "))
+		}
+	}()
+
 	var changes []*Change[api.RecoverResponse]
 	for _, planned := range slices.Backward(p.Copies) {
-		change, err := p.recover(ctx, *planned.Backup, false)
+		change, err := p.recoverFromBackup(ctx, *planned.Backup, false)
 		if err != nil {
 			return done, err
 		}
-		// A copy may be ready only with the data of the next one, and a group may wait for it.
+		// Wait only for the data here: a copy may need the next copy's data to become ready, and a group may wait for that
+		// too.
 		if changes = append(changes, change); change.Response.Waits == "" {
 			arrival := *change
-			arrival.goal.judge = func(_ context.Context, list []AppStatus) verdict { return judgeArrival(change.Response, list) }
+			if !change.Response.Live {
+				arrival.goal.judge = func(_ context.Context, list []AppStatus) verdict { return judgeDataArrival(change.Response, list) }
+			}
 			if _, err := arrival.Wait(ctx, timeout); err != nil {
 				return done, fmt.Errorf("restore %s: %w", planned.Copy, err)
 			}
 		}
 		done = append(done, change.Response)
+	}
+
+	stopped = false
+	if err := p.setRunning(ctx, Start, timeout); err != nil {
+		return done, err
 	}
 	for _, change := range slices.Backward(changes) {
 		if _, err := change.Wait(ctx, timeout); err != nil {
@@ -269,13 +267,32 @@ func (p *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api
 	return done, nil
 }
 
-// misfits returns a warning for each restored copy of a set whose backup is newer than that of a copy
-// with a higher rank.
-func misfits(apps []topology.App, restored []api.Backup) (warnings []string) {
+// setRunning stops or starts all apps of Stops, and waits for them.
+func (p *SetRestore) setRunning(ctx context.Context, verb Verb, timeout time.Duration) error {
+	var changes []*Change[api.ApplyResponse]
+	for _, app := range p.Stops {
+		change, err := p.client.Control(ctx, verb, app)
+		if err != nil {
+			return err
+		}
+		changes = append(changes, change)
+	}
+	for _, change := range changes {
+		if _, err := change.Wait(ctx, timeout); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// inconsistencyWarnings returns a warning for each restored copy whose backup is newer than that of a copy that comes
+// later in the backup order of the same set.
+func inconsistencyWarnings(apps []topology.App, restored []api.Backup) (warnings []string) {
 	sets, setOf := map[string][]intent.App{}, map[string]string{}
 	for _, a := range apps {
 		sets[a.Set], setOf[a.Spec.Name] = append(sets[a.Set], a.Spec), a.Set
 	}
+
 	ranks := map[string]map[string]int{}
 	for _, b := range restored {
 		app, _, _ := strings.Cut(b.Copy, "/")
@@ -289,7 +306,7 @@ func misfits(apps []topology.App, restored []api.Backup) (warnings []string) {
 			other, _, _ := strings.Cut(files.Copy, "/")
 			return ranks[set][other] > ranks[set][app] && files.Taken.Before(b.Taken)
 		}); i >= 0 {
-			warnings = append(warnings, misfit(b.Copy, restored[i].Copy)+"; to go back to backups that fit together: ganglion backup restore "+set+"/")
+			warnings = append(warnings, inconsistencyWarning(b.Copy, restored[i].Copy)+"; to go back to backups that fit together: ganglion backup restore "+set+"/")
 		}
 	}
 	return warnings

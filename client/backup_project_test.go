@@ -27,14 +27,14 @@ func TestDatabaseRanksBeforeFiles(t *testing.T) {
 		}
 		stored := []topology.App{{Spec: apps[0], Set: "shop"}, {Spec: apps[1], Set: "shop"}, {Spec: apps[2], Set: "shop"}}
 		for dbTaken, want := range map[int64]int{1: 0, 3: 1} {
-			if got := misfits(stored, []api.Backup{{Copy: "db/0", Taken: time.Unix(dbTaken, 0)}, {Copy: "web/0", Taken: time.Unix(2, 0)}}); len(got) != want {
+			if got := inconsistencyWarnings(stored, []api.Backup{{Copy: "db/0", Taken: time.Unix(dbTaken, 0)}, {Copy: "web/0", Taken: time.Unix(2, 0)}}); len(got) != want {
 				t.Errorf("%s: warnings %q, want %d", what, got, want)
 			}
 		}
 	}
 }
 
-func TestBackupsThatFitTogether(t *testing.T) {
+func TestChooseConsistentBackups(t *testing.T) {
 	series := func(rank int, times ...int64) (s rankedSeries) {
 		for _, at := range times {
 			s.backups = append(s.backups, api.Backup{ID: fmt.Sprint(at), Taken: time.Unix(at, 0)})
@@ -52,7 +52,7 @@ func TestBackupsThatFitTogether(t *testing.T) {
 		{[]rankedSeries{series(1, 1, 4), series(2, 2, 6), series(3, 5)}, "[1 2 5]", "--id 4"},
 		{[]rankedSeries{series(1, 3, 5), series(2, 2)}, "[3 2]", "files that are not there"},
 	} {
-		chosen, warnings := fitting(c.list)
+		chosen, warnings := chooseConsistentBackups(c.list)
 		var ids []string
 		for _, b := range chosen {
 			ids = append(ids, b.ID)

@@ -11,52 +11,87 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
 // Backups lists the backups in the targets. A target that cannot be read has an Error in the result.
 func (c *Client) Backups(ctx context.Context, q api.BackupQuery) (api.Backups, error) {
 	list, err := get[api.Backups](ctx, c, "/v1/backups", queryOf("target", q.Target, "of", q.Of, "mesh", q.Mesh))
-	return list, knownRoute(err)
+	return list, explainUnknownRoute(err)
 }
 
 // CheckBackupTarget has the leader check the repository of a target and remove old backups, and waits
 // for the outcome, which is in Why. The check goes on if ctx ends.
 func (c *Client) CheckBackupTarget(ctx context.Context, name string) (api.BackupChore, error) {
-	return c.doChore(ctx, "check backup target "+name, name, "check")
+	return c.runTargetChore(ctx, "check backup target "+name, name, "check", struct{}{})
 }
 
-// InitBackupTarget has a target accept the repository that the leader finds at its location, or
-// initialise one if there is none. For a target that has its repository, it is CheckBackupTarget.
+// TargetCheck is the outcome of a check of a backup target, with a report of the data that was read and removed. A leader
+// of an earlier release leaves the report empty.
+type TargetCheck struct {
+	api.BackupChore
+	api.CheckReport
+}
+
+// RunBackupCheck is CheckBackupTarget with options and a report.
+func (c *Client) RunBackupCheck(ctx context.Context, name string, req api.CheckRequest) (done TargetCheck, err error) {
+	report := "/v1/backup-targets/" + url.PathEscape(name) + "/check"
+	if req.ReadAll { // an earlier release would ignore it
+		if _, err := get[api.CheckReport](ctx, c, report, nil); err != nil {
+			return done, explainUnknownRoute(err)
+		}
+	}
+	if done.BackupChore, err = c.runTargetChore(ctx, "check backup target "+name, name, "check", req); err == nil {
+		done.CheckReport, _ = get[api.CheckReport](ctx, c, report, nil) // the outcome counts without it
+	}
+	return done, err
+}
+
+// ExpiredBackups returns the backups that a check of a target would remove now.
+func (c *Client) ExpiredBackups(ctx context.Context, name string) ([]api.Backup, error) {
+	// An earlier release lacks this route, and marks no backup.
+	if _, err := get[api.CheckReport](ctx, c, "/v1/backup-targets/"+url.PathEscape(name)+"/check", nil); err != nil {
+		return nil, explainUnknownRoute(err)
+	}
+	list, err := c.Backups(ctx, api.BackupQuery{Target: name})
+	if err == nil && list.Targets[0].Error != "" {
+		err = api.Errorf(api.CodeRejected, "backup target %s: %s", name, list.Targets[0].Error)
+	}
+	return slices.DeleteFunc(list.Backups, func(b api.Backup) bool { return !b.Expired }), err
+}
+
+// InitBackupTarget makes a backup target adopt the repository at its location, or initialises a repository if there is
+// none. If the target already has its repository, the call acts like CheckBackupTarget.
 func (c *Client) InitBackupTarget(ctx context.Context, name string) (api.BackupChore, error) {
-	return c.doChore(ctx, "initialise backup target "+name, name, "init")
+	return c.runTargetChore(ctx, "initialise backup target "+name, name, "init", struct{}{})
 }
 
 // BackUpMesh has the leader back up the mesh to a target. It waits like CheckBackupTarget.
 func (c *Client) BackUpMesh(ctx context.Context, target string) (api.BackupChore, error) {
-	return c.doChore(ctx, "back up the mesh to "+target, target, "mesh")
+	return c.runTargetChore(ctx, "back up the mesh to "+target, target, "mesh", struct{}{})
 }
 
-// doChore posts to a route of a target, and waits for the chore that this begins.
-func (c *Client) doChore(ctx context.Context, what, name, route string) (api.BackupChore, error) {
-	before, err := postOnce[api.BackupChore](ctx, c, "/v1/backup-targets/"+url.PathEscape(name)+"/"+route, struct{}{})
+// runTargetChore posts to an API route of a backup target, and waits until the chore that the request starts has ended.
+func (c *Client) runTargetChore(ctx context.Context, operation, name, route string, body any) (api.BackupChore, error) {
+	before, err := postOnce[api.BackupChore](ctx, c, "/v1/backup-targets/"+url.PathEscape(name)+"/"+route, body)
 	if err != nil {
-		return before, knownRoute(err)
+		return before, explainUnknownRoute(err)
 	}
-	for wait := 100 * time.Millisecond; pause.For(ctx, wait); wait = min(wait*3/2, 5*time.Second) {
+
+	for wait := 100 * time.Millisecond; sleep.For(ctx, wait); wait = min(wait*3/2, 5*time.Second) {
 		m, err := get[api.Mesh](ctx, c, "/v1/mesh", nil)
 		if err != nil {
 			return before, err
 		}
 		i := slices.IndexFunc(m.BackupChores, func(x api.BackupChore) bool { return x.Target == name && x.Kind == before.Kind })
 		if i < 0 {
-			return before, fmt.Errorf("%s: it was deleted meanwhile", what)
+			return before, fmt.Errorf("%s: it was deleted meanwhile", operation)
 		}
 		switch now := m.BackupChores[i]; {
 		case now.Running:
 		case now.Tried.IsZero(), now.Tried.Equal(before.Tried) && now.Successes == before.Successes && now.Failures == before.Failures:
-			return now, fmt.Errorf("%s: the leader or the target has changed meanwhile; try again", what)
+			return now, fmt.Errorf("%s: the leader or the target has changed meanwhile; try again", operation)
 		default:
 			return now, nil
 		}
@@ -94,11 +129,11 @@ func (c *Client) restorePackage(ctx context.Context, path, digest string) error 
 	if err != nil {
 		return err
 	}
-	return c.pushSaved(ctx, digest, f, info.Size())
+	return c.pushBackedUpPackage(ctx, digest, f, info.Size())
 }
 
-// pushSaved sends a package of a backup as it is.
-func (c *Client) pushSaved(ctx context.Context, digest string, content io.Reader, size int64) error {
+// pushBackedUpPackage uploads a package from a backup unchanged, and waits until enough hosts have it.
+func (c *Client) pushBackedUpPackage(ctx context.Context, digest string, content io.Reader, size int64) error {
 	agent, err := c.API()
 	if err != nil {
 		return err
@@ -106,11 +141,13 @@ func (c *Client) pushSaved(ctx context.Context, digest string, content io.Reader
 	if err := agent.PutArtifact(ctx, digest, "", content, size); err != nil {
 		return err
 	}
-	_, err = c.spread(ctx, digest)
+	_, err = c.awaitSpread(ctx, digest)
 	return err
 }
 
 // DeleteBackupTarget removes a backup target that no app uses. Its repository stays as it is.
 func (c *Client) DeleteBackupTarget(ctx context.Context, name string) error {
-	return knownRoute(errOf(remove[ignored](ctx, c, "/v1/backup-targets/"+url.PathEscape(name))))
+	resp, err := sendDelete[api.ApplyResponse](ctx, c, "/v1/backup-targets/"+url.PathEscape(name))
+	c.warnOfLostProtection(resp)
+	return explainUnknownRoute(err)
 }

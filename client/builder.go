@@ -14,36 +14,36 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// builder is a program that builds images.
-type builder struct {
+// imageBuilder is a program that builds images.
+type imageBuilder struct {
 	name string // one of builderNames
 	path string
 }
 
-// builderNames are the builders in the order in which they are tried.
+// builderNames are the supported image builders, in the order in which they are tried.
 var builderNames = []string{"docker", "podman", "buildah"}
 
 // errNoBuilder is the cause when the user has chosen no builder, and none works.
 var errNoBuilder = errors.New("this machine has no builder")
 
-// probeFor is how long a builder may take to show that it works.
-const probeFor = 20 * time.Second
+// builderProbeTimeout is how long a builder may take to show that it works.
+const builderProbeTimeout = 20 * time.Second
 
 // findBuilder returns the builder that GANGLION_BUILDER names, or else the first one that works.
-func (c *Client) findBuilder(ctx context.Context) (builder, error) {
+func (c *Client) findBuilder(ctx context.Context) (imageBuilder, error) {
 	switch chosen, _ := c.cfg.LookupEnv("GANGLION_BUILDER"); chosen {
 	case "":
 	case "none":
-		return builder{}, fmt.Errorf("%w (GANGLION_BUILDER is none)", errNoBuilder)
+		return imageBuilder{}, fmt.Errorf("%w (GANGLION_BUILDER is none)", errNoBuilder)
 	default:
 		for _, name := range builderNames {
 			if filepath.Base(chosen) != name {
 				continue
 			}
-			b := builder{name: name}
+			b := imageBuilder{name: name}
 			if b.path, _ = filepath.Abs(chosen); chosen == name {
 				b.path = c.lookPath(name)
 			}
@@ -52,11 +52,12 @@ func (c *Client) findBuilder(ctx context.Context) (builder, error) {
 			}
 			return b, nil
 		}
-		return builder{}, api.Invalidf("GANGLION_BUILDER is %s; write docker, podman, buildah, the path of one of them, or none", textfile.AsTyped(chosen))
+		return imageBuilder{}, api.Invalidf("GANGLION_BUILDER is %s; write docker, podman, buildah, the path of one of them, or none", textfile.AsTyped(chosen))
 	}
+
 	var causes []string
 	for _, name := range builderNames {
-		b := builder{name, c.lookPath(name)}
+		b := imageBuilder{name, c.lookPath(name)}
 		err := b.probe(ctx)
 		switch {
 		case err == nil:
@@ -68,9 +69,9 @@ func (c *Client) findBuilder(ctx context.Context) (builder, error) {
 		}
 	}
 	if len(causes) == 0 {
-		return builder{}, errNoBuilder
+		return imageBuilder{}, errNoBuilder
 	}
-	return builder{}, fmt.Errorf("%w that works (%s)", errNoBuilder, strings.Join(causes, "; "))
+	return imageBuilder{}, fmt.Errorf("%w that works (%s)", errNoBuilder, strings.Join(causes, "; "))
 }
 
 // lookPath returns the path of a program in the PATH of Config.LookupEnv, or "".
@@ -84,14 +85,14 @@ func (c *Client) lookPath(name string) string {
 	return ""
 }
 
-// probe fails for a builder that is missing, or that is a client without an engine.
-func (b builder) probe(ctx context.Context) error {
+// probe returns an error if the builder is not installed, or cannot reach its engine.
+func (b imageBuilder) probe(ctx context.Context) error {
 	if b.path == "" {
 		return fmt.Errorf("%s is not in PATH", b.name)
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, probeFor, fmt.Errorf("no answer in %v", probeFor))
+	ctx, cancel := context.WithTimeoutCause(ctx, builderProbeTimeout, fmt.Errorf("no answer in %v", builderProbeTimeout))
 	defer cancel()
-	verb := "version" // it asks the engine too
+	verb := "version" // this subcommand also contacts the engine
 	if b.name == "buildah" {
 		verb = "info"
 	}
@@ -100,28 +101,35 @@ func (b builder) probe(ctx context.Context) error {
 	return b.run(ctx, cmd, func(string) {})
 }
 
-// save writes the image of a tag to a file, in the format of docker save.
-func (b builder) save(ctx context.Context, tag, file string) error {
-	cmd := b.command(ctx, "save", "--output="+file, tag)
+// saveImage writes the image of a tag to a file, in the format of docker save.
+func (b imageBuilder) saveImage(ctx context.Context, tag, file string) error {
 	if b.name == "buildah" {
-		cmd = b.command(ctx, "push", "--quiet", tag, "docker-archive:"+file)
+		return b.run(ctx, b.command(ctx, "push", "--quiet", tag, "docker-archive:"+file), func(string) {})
 	}
-	return b.run(ctx, cmd, func(string) {})
+
+	out, err := os.Create(file) // the builder may not see this directory, as Docker's snap does not
+	if err != nil {
+		return err
+	}
+	cmd := b.command(ctx, "save", tag)
+	cmd.Stdout = out
+	return errors.Join(b.run(ctx, cmd, func(string) {}), out.Close())
 }
 
-func (b builder) command(ctx context.Context, args ...string) *exec.Cmd {
+func (b imageBuilder) command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, b.path, args...)
-	// Only Docker's format keeps a HEALTHCHECK, and without layers buildah has no cache. Unlike
-	// options, variables also reach a podman that is installed as docker. The user's own come later, and win.
+	// Only Docker's image format keeps a HEALTHCHECK, and buildah caches only with layers. These are environment variables
+	// and not options, so that they also reach a podman that is installed as docker. The user's own variables come later,
+	// and win.
 	cmd.Env = append([]string{"BUILDAH_FORMAT=docker", "BUILDAH_LAYERS=true"}, os.Environ()...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = 5 * time.Second
 	return cmd
 }
 
-// run runs a command, and passes each line of its output to show, on the caller's goroutine. The
-// error has the last line.
-func (b builder) run(ctx context.Context, cmd *exec.Cmd, show func(string)) error {
+// run runs a builder command, and passes each line of its output to show, on the caller's goroutine. An error includes the
+// last line of output.
+func (b imageBuilder) run(ctx context.Context, cmd *exec.Cmd, show func(string)) error {
 	r, w := io.Pipe()
 	if cmd.Stderr = w; cmd.Stdout == nil {
 		cmd.Stdout = w
@@ -131,6 +139,7 @@ func (b builder) run(ctx context.Context, cmd *exec.Cmd, show func(string)) erro
 		ended <- cmd.Run()
 		w.Close()
 	}()
+
 	last := ""
 	for lines := bufio.NewReader(r); ; {
 		line, _, err := lines.ReadLine() // a long line comes in pieces
@@ -143,6 +152,7 @@ func (b builder) run(ctx context.Context, cmd *exec.Cmd, show func(string)) erro
 			last = text
 		}
 	}
+
 	switch err := <-ended; {
 	case err == nil || errors.Is(err, exec.ErrWaitDelay): // a child of the builder still holds the output
 		return nil

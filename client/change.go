@@ -8,18 +8,18 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // Change is a committed change, which the hosts carry out whether or not anybody waits for it.
 type Change[R any] struct {
-	Response R // of the leader
+	Response R // the leader's response to the request
 
 	client *Client
-	goal   goal
+	goal   waitGoal
 }
 
-// Result is the state in which a change has succeeded.
+// Result describes the state of the mesh after a change has succeeded.
 type Result struct {
 	Apps  []AppStatus         // the apps that the change concerns; their unplaced copies have NoPlace
 	Run   *topology.RunStatus // after the restart of a job: its run
@@ -27,7 +27,7 @@ type Result struct {
 	Lost  []CopyStatus        // after Delete: copies on lost hosts, which end when those return
 }
 
-// Outcome is how a change has ended that did not succeed.
+// Outcome classifies how an unsuccessful change ended.
 type Outcome string
 
 // The outcomes of a ChangeError.
@@ -42,8 +42,8 @@ const (
 	OutcomeUnknown    Outcome = "unknown"     // the agent's answer was lost, or the context has ended
 )
 
-// ChangeError is every error of Wait. A call that returns a Change also returns one, with
-// OutcomeUnknown, if the change may or may not have been committed.
+// ChangeError is the type of all errors that Change.Wait returns. A call that creates a Change also returns a ChangeError,
+// with OutcomeUnknown, if it is unknown whether the change was committed.
 type ChangeError struct {
 	Outcome Outcome
 	App     AppStatus // the app that has decided the outcome, if there is one
@@ -61,29 +61,30 @@ func (e *ChangeError) Error() string {
 // Unwrap returns the cause.
 func (e *ChangeError) Unwrap() error { return e.err }
 
-// goal is the state for which Wait waits.
-type goal struct {
-	app    string                                     // whose status is followed; empty: all
-	host   string                                     // that is being emptied
-	only   map[string]string                          // the apps of the result, as keys; nil: all that are followed
-	judge  func(context.Context, []AppStatus) verdict // gets nil if there is no such app
-	renews bool                                       // progress restarts any timeout
-	limit  limit                                      // applies if the caller gives no timeout
+// waitGoal describes the state that Change.Wait waits for.
+type waitGoal struct {
+	app        string            // the app to watch; empty: all apps
+	host       string            // the host that is being drained, if any
+	resultApps map[string]string // its keys are the apps to put into the Result; nil: all watched apps
+	// judge checks the latest status. It gets a nil list if the app does not exist.
+	judge                 func(context.Context, []AppStatus) verdict
+	progressResetsTimeout bool      // progress restarts the timeout, even one that the caller gave
+	limit                 waitLimit // applies if the caller gives no timeout
 }
 
-// limit bounds a wait.
-type limit struct {
-	timeout time.Duration
-	renews  bool // progress restarts the timeout
-	// pauses reports whether the wait is for something that ends by a rule of its app, such as
-	// stop.grace. The timeout stands still meanwhile. Nil: never.
+// waitLimit is the timeout of a wait, with the rules that extend it.
+type waitLimit struct {
+	timeout          time.Duration
+	resetsOnProgress bool // progress restarts the timeout
+	// pauses reports whether the app is in a phase that has its own time limit, such as stop.grace. The timeout is paused
+	// meanwhile. Nil: it is never paused.
 	pauses func(AppStatus) bool
 }
 
-// rollout is the goal that each app runs at its version in versions.
-func rollout(versions map[string]string, timeout time.Duration) goal {
-	g := goal{only: versions, renews: true, limit: limit{timeout: timeout}}
-	g.judge = func(_ context.Context, list []AppStatus) verdict { return applied(versions, list) }
+// rolloutGoal returns the goal that each app in versions runs at the version given there.
+func rolloutGoal(versions map[string]string, timeout time.Duration) waitGoal {
+	g := waitGoal{resultApps: versions, progressResetsTimeout: true, limit: waitLimit{timeout: timeout}}
+	g.judge = func(_ context.Context, list []AppStatus) verdict { return judgeRollout(versions, list) }
 	for app := range versions {
 		if len(versions) == 1 {
 			g.app = app // one app needs no list of all
@@ -92,8 +93,8 @@ func rollout(versions map[string]string, timeout time.Duration) goal {
 	return g
 }
 
-// newChange returns the results of a call whose write has ended with resp and err.
-func newChange[R any](c *Client, resp R, err error, g goal) (*Change[R], error) {
+// newChange turns the response and error of a write into a Change, or into the error for the caller.
+func newChange[R any](c *Client, resp R, err error, g waitGoal) (*Change[R], error) {
 	switch {
 	case isCode(err, api.CodeUnknown):
 		return nil, &ChangeError{Outcome: OutcomeUnknown, err: err}
@@ -111,20 +112,22 @@ func newChange[R any](c *Client, resp R, err error, g goal) (*Change[R], error) 
 func (ch *Change[R]) Wait(ctx context.Context, timeout time.Duration) (Result, error) {
 	bound := ch.goal.limit
 	if timeout > 0 {
-		bound = limit{timeout: timeout}
+		bound = waitLimit{timeout: timeout}
 	}
-	bound.renews = bound.renews || ch.goal.renews
-	return ch.client.await(ctx, ch.goal, bound)
+	bound.resetsOnProgress = bound.resetsOnProgress || ch.goal.progressResetsTimeout
+	return ch.client.awaitGoal(ctx, ch.goal, bound)
 }
 
-func (c *Client) await(ctx context.Context, g goal, bound limit) (Result, error) {
+// awaitGoal watches the status until the goal is reached, the goal has become unreachable, or the timeout has passed.
+func (c *Client) awaitGoal(ctx context.Context, g waitGoal, bound waitLimit) (Result, error) {
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
 	timer := newCountdown(bound.timeout, cancel)
 	defer timer.pause(true)
-	defer c.progress("")
-	w := &watch{client: c, app: g.app}
-	last, noted := verdict{wait: "nothing is known yet"}, ""
+	defer c.showProgress("")
+
+	w := &statusWatch{client: c, app: g.app}
+	last, noted := verdict{waitReason: "nothing is known yet"}, ""
 	var since time.Time
 	for {
 		list, err := w.next(waiting)
@@ -132,39 +135,42 @@ func (c *Client) await(ctx context.Context, g goal, bound limit) (Result, error)
 		case isCode(err, api.CodeNotFound):
 			list = nil
 		case ctx.Err() != nil:
-			return Result{}, &ChangeError{Outcome: OutcomeUnknown, err: interrupted{ctx.Err()}}
-		case waiting.Err() != nil && last.wait == "" && last.outcome() != nil: // done, but not yet stable
-			return Result{}, last.outcome()
+			return Result{}, &ChangeError{Outcome: OutcomeUnknown, err: interruptedError{ctx.Err()}}
+		case waiting.Err() != nil && last.waitReason == "" && last.finalError() != nil: // done, but not yet stable
+			return Result{}, last.finalError()
 		case waiting.Err() != nil:
-			return Result{}, &ChangeError{Outcome: OutcomeTimedOut, err: fmt.Errorf("not done after %s: %s", bound.timeout, last.wait)}
+			return Result{}, &ChangeError{Outcome: OutcomeTimedOut, err: fmt.Errorf("not done after %s: %s", bound.timeout, last.waitReason)}
 		case err != nil:
 			return Result{}, &ChangeError{Outcome: OutcomeUnknown, err: err}
 		}
-		before := last.mark
-		if last = g.judge(ctx, list).withNeeded(g, list).onceStable(&since); bound.renews && last.mark != before {
+
+		before := last.progressMark
+		if last = g.judge(ctx, list).withMinReadyNote(g, list).requireStable(&since); bound.resetsOnProgress && last.progressMark != before {
 			timer.reset(bound.timeout)
 		}
 		timer.pause(bound.pauses != nil && slices.ContainsFunc(list, bound.pauses))
-		if last.done || last.fail != nil {
-			last.result.Apps = slices.DeleteFunc(list, func(st AppStatus) bool { return g.only != nil && g.only[st.App] == "" })
-			return last.result, last.outcome()
-		}
-		if last.note != "" && last.note != noted {
+
+		if !last.done && last.note != "" && last.note != noted {
 			c.notifyf(NoticeNote, "%s", last.note)
 			noted = last.note
 		}
-		c.progress(last.wait + last.details)
+		if last.done || last.fail != nil {
+			last.result.Apps = slices.DeleteFunc(list, func(st AppStatus) bool { return g.resultApps != nil && g.resultApps[st.App] == "" })
+			return last.result, last.finalError()
+		}
+
+		c.showProgress(last.waitReason + last.details)
 		// A fast stream of changes must not become a fast stream of reads.
 		if w.cursor == "" || isCode(err, api.CodeNotFound) {
-			pause.For(waiting, retryPause)
+			sleep.For(waiting, retryPause)
 		}
 	}
 }
 
-// interrupted is the error of a wait whose context has ended.
-type interrupted struct{ cause error }
+// interruptedError is the error of a wait whose context has ended.
+type interruptedError struct{ cause error }
 
-func (interrupted) Error() string {
+func (interruptedError) Error() string {
 	return "interrupted; the committed change goes on (ganglion status)"
 }
-func (e interrupted) Unwrap() error { return e.cause }
+func (e interruptedError) Unwrap() error { return e.cause }

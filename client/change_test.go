@@ -19,7 +19,7 @@ func oneApp() Declaration {
 }
 
 // Each way in which an apply of version v2 can end has its outcome, whatever the agent's words are.
-func TestOutcomes(t *testing.T) {
+func TestWaitReportsEachOutcomeOfAnApply(t *testing.T) {
 	one := func(cp CopyStatus) []CopyStatus { return []CopyStatus{cp} }
 	back := func(o topology.Outcome) topology.Rollout { return topology.Rollout{Failed: "v2", Outcome: o} }
 	for name, tc := range map[string]struct {
@@ -60,6 +60,12 @@ func TestOutcomes(t *testing.T) {
 				t.Errorf("%s: %#v, want %s", name, err, tc.want)
 			case tc.want != "" && tc.want != OutcomeTimedOut && tc.want != OutcomeUnknown && failed.App.App != "web":
 				t.Errorf("%s: the error names the app %q", name, failed.App.App)
+			}
+
+			// The first read finds the rollback ended.
+			noted := len(agent.notes) == 1 && strings.HasPrefix(agent.notes[0], "web is rolled back to version v1")
+			if noted != (st.Rollout.Failed != "") {
+				t.Errorf("%s: the notes are %q", name, agent.notes)
 			}
 		})
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// The agent's answers that come from the state of the mesh.
+// These aliases name the types in which the agent reports the state of the mesh.
 type (
 	// AppStatus is the status of an app.
 	AppStatus = topology.AppStatus
@@ -42,10 +42,10 @@ type Config struct {
 	Login string
 	// Agent is an existing connection to use in place of Addr.
 	Agent *api.Client
-	// Root leads to the socket of any host of the mesh. Over https, it gets the requests that no token
-	// allows. Nil: they are refused.
+	// Root is a transport to the local socket of any host of the mesh. When the client uses https, Root carries the
+	// requests that no access token permits. Nil: such requests are refused.
 	Root http.RoundTripper
-	// LookupEnv reads those variables and the variables of Compose files. Nil: os.LookupEnv.
+	// LookupEnv reads the GANGLION_* variables and the variables of Compose files. Nil: os.LookupEnv.
 	LookupEnv func(string) (string, bool)
 	// Vars holds the values that Load gives to the variables of HCL files and Go programs, as --var does.
 	Vars map[string]string
@@ -53,14 +53,13 @@ type Config struct {
 	Stdin io.Reader
 	// Notify gets progress and warnings, on the goroutine of the call. Nil: they are dropped.
 	Notify func(Notice)
-	// NotifyHost gets a line when calls go on at another host, or a stream breaks off. It may be
-	// called from several goroutines at once. Nil: the lines are dropped.
+	// NotifyHost receives a message when calls fail over to another host, or a stream is interrupted. It may be called
+	// from several goroutines at once. Nil: the messages are dropped.
 	NotifyHost func(text string)
 }
 
-// Client calls one agent, which passes requests on to the leader. With a login or several addresses
-// it goes on at another host when that one fails, and never has a write carried out twice. It is
-// safe for concurrent use.
+// Client calls one agent, which forwards requests to the leader. With a login or several addresses it fails over to
+// another host when that agent fails, and no write is carried out twice. It is safe for concurrent use.
 type Client struct {
 	cfg        Config
 	connection func() (connection, error)
@@ -76,8 +75,8 @@ func Connect(ctx context.Context, cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// New returns a client that connects at the first call that needs an agent. Load, Validate and
-// PlanFrom need none.
+// New returns a client that connects at the first call that needs an agent. Load, Validate and PlanFrom work without an
+// agent.
 func New(cfg Config) *Client {
 	if cfg.LookupEnv == nil {
 		cfg.LookupEnv = os.LookupEnv
@@ -94,17 +93,17 @@ func New(cfg Config) *Client {
 	return &Client{cfg: cfg, connection: sync.OnceValues(cfg.dial)}
 }
 
-func (c *Client) agent() (*api.Client, error) {
+func (c *Client) apiClient() (*api.Client, error) {
 	conn, err := c.connection()
 	return conn.agent, err
 }
 
 // API returns the connection to the agent, for requests that have no method here.
-func (c *Client) API() (*api.Client, error) { return c.agent() }
+func (c *Client) API() (*api.Client, error) { return c.apiClient() }
 
 // Close closes idle connections. A later call opens a new one.
 func (c *Client) Close() {
-	if agent, err := c.agent(); err == nil {
+	if agent, err := c.apiClient(); err == nil {
 		agent.CloseIdle()
 	}
 }

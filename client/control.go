@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // Verb is a way to control an app without changing its declaration.
@@ -25,9 +25,9 @@ const (
 	Restart Verb = "restart" // by the app's update rule; a job runs again
 )
 
-// check refuses a request that the agent would take for a different one: "web/" would reach all
-// copies, and another verb another route.
-func (v Verb) check(target string) error {
+// validate refuses a verb or target that the agent would misread: the target "web/" would address all copies, and an unknown
+// verb would address another API route.
+func (v Verb) validate(target string) error {
 	switch {
 	case v != Stop && v != Start && v != Restart:
 		return api.Invalidf("control %s: unknown verb %q; use stop, start or restart", target, v)
@@ -40,74 +40,78 @@ func (v Verb) check(target string) error {
 // Control stops, starts or restarts an app, or one copy such as "web/2". Unplaced copies do not
 // fail the Wait for a whole app.
 func (c *Client) Control(ctx context.Context, verb Verb, target string) (*Change[api.ApplyResponse], error) {
-	if err := verb.check(target); err != nil {
+	if err := verb.validate(target); err != nil {
 		return nil, err
 	}
 	app, query := splitTarget(target)
 	resp, err := post[api.ApplyResponse](ctx, c, appPath(app, string(verb)), query, nil)
-	a := control{verb: verb, app: app, revision: resp.Revision}
+	a := controlAction{verb: verb, app: app, revision: resp.Revision}
 	if target != app {
 		a.copy = target
 	}
-	return newChange(c, resp, err, goal{app: app, judge: a.judge, limit: limit{timeout: 2 * time.Minute, pauses: a.pauses}})
+	return newChange(c, resp, err, waitGoal{app: app, judge: a.judge, limit: waitLimit{timeout: 2 * time.Minute, pauses: a.pausesTimeout}})
 }
 
-// control is a committed stop, start or restart.
-type control struct {
+// controlAction is a committed stop, start or restart.
+type controlAction struct {
 	verb     Verb
 	app      string
 	copy     string // its ID; empty: all copies
 	revision uint64
 }
 
-// pauses reports whether the default timeout stands still: while a copy stops or has its last round, and while the run
-// that a restart began is at work or between two tries.
-func (a control) pauses(st AppStatus) bool {
+// pausesTimeout reports whether the default timeout is paused. It is paused while a copy is stopping or sends its last
+// writes to its mirror, and while a restarted job is running or waiting to retry.
+func (a controlAction) pausesTimeout(st AppStatus) bool {
 	awaitsRun := a.verb == Restart && (st.Kind == intent.KindOnce || st.Kind == intent.KindSchedule)
-	return anyCopyIs(st, topology.CopyStopping) || a.lastRound(st) != "" || awaitsRun && anyCopyIs(st, topology.CopyRunning, topology.CopyBackoff)
+	return anyCopyIs(st, topology.CopyStopping) || a.finalMirrorSyncReason(st) != "" || awaitsRun && anyCopyIs(st, topology.CopyRunning, topology.CopyBackoff)
 }
 
 // judge checks whether the stop, start or restart has taken effect.
-func (a control) judge(_ context.Context, list []AppStatus) verdict {
+func (a controlAction) judge(_ context.Context, list []AppStatus) verdict {
 	if len(list) == 0 {
-		return deleted(a.app)
+		return deletedVerdict(a.app)
 	}
 	st := list[0]
-	// A start, or a restart of one copy, does not end a hold. But the cause may be mended by now.
+	// A start, or a restart of one copy, does not release a held rollout. But the cause may have been fixed by now.
 	held := st.State == topology.AppHeld && a.verb != Stop
 	unplaced := len(st.Copies) == 0 || slices.ContainsFunc(st.Copies, func(cp CopyStatus) bool { return cp.Host == "" || cp.NoPlace != "" })
 	if held && (a.verb == Restart && a.copy == "" || unplaced) {
 		return heldVerdict(st)
 	}
+
 	if a.verb != Stop && (st.Kind == intent.KindOnce || st.Kind == intent.KindSchedule) {
 		return a.judgeJob(st)
 	}
-	if err := a.failure(st); err != nil { // it must last, because it may be from before the request
-		return verdict{done: true, stableFor: outcomeLate, shortfall: err, wait: statustext.NotSteady(st)}
+	if err := a.startFailure(st); err != nil { // the failure must persist, because it may predate the request
+		return verdict{done: true, stableFor: outcomeDelay, shortfall: err, waitReason: statustext.NotSteady(st)}
 	}
 	if a.copy == "" && a.verb != Stop && !held {
 		return judgeSteady(st)
 	}
+
 	for _, cp := range st.Copies {
 		if a.copy != "" && cp.ID != a.copy {
 			continue
 		}
 		if a.copy != "" && a.verb != Stop && cp.NoPlace != "" {
-			return failed(OutcomeNoPlace, st, "%s; the copy starts once it is placed", statustext.Waits(cp, nil))
+			return failedVerdict(OutcomeNoPlace, st, "%s; the copy starts once it is placed", statustext.Waits(cp, nil))
 		}
-		if a.verb == Stop && !atRest(cp) || a.verb != Stop && !cp.Ready && !cp.Done {
-			return verdict{wait: statustext.Copy(cp)}
+		if a.verb == Stop && !isAtRest(cp) || a.verb != Stop && !cp.Ready && !cp.Done {
+			return verdict{waitReason: statustext.Copy(cp)}
 		}
 	}
+
 	if a.verb == Restart && st.State == topology.AppRolling {
-		return verdict{wait: statustext.NotSteady(st)}
+		return verdict{waitReason: statustext.NotSteady(st)}
 	}
-	wait := a.lastRound(st)
-	return verdict{done: wait == "", wait: wait}
+	wait := a.finalMirrorSyncReason(st)
+	return verdict{done: wait == "", waitReason: wait}
 }
 
-// lastRound returns a line while a stop waits for a mirror.
-func (a control) lastRound(st AppStatus) string {
+// finalMirrorSyncReason returns a progress line while a stopped copy still sends its last writes to its mirror, or else
+// "".
+func (a controlAction) finalMirrorSyncReason(st AppStatus) string {
 	for _, d := range st.Data {
 		if a.verb == Stop && (a.copy == "" || d.Copy == a.copy) && d.Mirror != nil && d.Mirror.LastRound {
 			return d.Copy + ": its mirror gets the last writes"
@@ -117,36 +121,37 @@ func (a control) lastRound(st AppStatus) string {
 }
 
 func heldVerdict(st AppStatus) verdict {
-	return failed(OutcomeHeld, st, "%s is held: %s", st.App, statustext.Held(st))
+	return failedVerdict(OutcomeHeld, st, "%s is held: %s", st.App, statustext.Held(st))
 }
 
-// failure returns an error if a copy that was to start has failed.
-func (a control) failure(st AppStatus) error {
+// startFailure returns an error if a copy that was to start has failed.
+func (a controlAction) startFailure(st AppStatus) error {
 	for _, cp := range st.Copies {
 		switch {
 		case a.verb == Stop || a.copy != "" && cp.ID != a.copy:
 		case st.State == topology.AppHeld && (cp.State == topology.CopyFailed || cp.State == topology.CopyBackoff):
 			return heldVerdict(st).fail
-		case cp.State == topology.CopyFailed && (a.copy != "" || len(st.Copies) == 1): // among several, its turn may not have come
-			return failed(OutcomeFailed, st, "%s cannot run: %s", a.app, statustext.Copy(cp)).fail
+		// with several copies, this one may not have been restarted yet
+		case cp.State == topology.CopyFailed && (a.copy != "" || len(st.Copies) == 1):
+			return failedVerdict(OutcomeFailed, st, "%s cannot run: %s", a.app, statustext.Copy(cp)).fail
 		}
 	}
 	return nil
 }
 
 // judgeJob checks whether a started or restarted job has ended, or a schedule is active.
-func (a control) judgeJob(st AppStatus) verdict {
+func (a controlAction) judgeJob(st AppStatus) verdict {
 	switch {
 	case a.verb == Restart && st.Last != nil && st.Last.Index > a.revision:
 		return a.judgeRun(st)
 	case a.verb == Restart && st.State == topology.AppStopped:
-		return failed(OutcomeStopped, st, "%s is stopped; its run begins after ganglion start %s", st.App, st.App)
+		return failedVerdict(OutcomeStopped, st, "%s is stopped; its run begins after ganglion start %s", st.App, st.App)
 	case a.verb == Restart && st.Kind == intent.KindSchedule:
 		return a.judgeRun(st)
 	case st.Kind == intent.KindSchedule:
-		return verdict{done: scheduled(st), wait: statustext.NotSteady(st)}
+		return verdict{done: isScheduleActive(st), waitReason: statustext.NotSteady(st)}
 	case st.State == topology.AppDegraded:
-		return failed(OutcomeFailed, st, "%s has failed: %s", st.App, textfile.OneLine(st.Why))
+		return failedVerdict(OutcomeFailed, st, "%s has failed: %s", st.App, textfile.OneLine(st.Why))
 	}
 	return judgeSteady(st)
 }
@@ -154,26 +159,26 @@ func (a control) judgeJob(st AppStatus) verdict {
 // judgeSteady checks whether an app is as declared. Unplaced copies do not count: they must
 // not fail a restart of the others.
 func judgeSteady(st AppStatus) verdict {
-	if v := allPlaced(st.Version, st); v.done {
-		return verdict{done: true, stableFor: v.stableFor, wait: statustext.NotSteady(st)}
+	if v := judgePlacedCopies(st.Version, st); v.done {
+		return verdict{done: true, stableFor: v.stableFor, waitReason: statustext.NotSteady(st)}
 	}
-	return verdict{done: st.State == topology.AppSteady, wait: statustext.NotSteady(st)}
+	return verdict{done: st.State == topology.AppSteady, waitReason: statustext.NotSteady(st)}
 }
 
 // judgeRun checks the outcome of the run that a restart of a job began.
-func (a control) judgeRun(st AppStatus) verdict {
+func (a controlAction) judgeRun(st AppStatus) verdict {
 	last := st.Last
 	switch {
 	case last != nil && last.Index == 0: // a leader of an earlier release does not say which run it was
-		return verdict{done: scheduled(st), wait: statustext.NotSteady(st)}
+		return verdict{done: isScheduleActive(st), waitReason: statustext.NotSteady(st)}
 	case last == nil || last.Index <= a.revision:
 		wait := fmt.Sprintf("the run of %s is under way", st.App)
 		if len(st.Copies) > 0 {
 			wait += ": " + statustext.Copy(st.Copies[0])
 		}
-		return verdict{wait: wait}
+		return verdict{waitReason: wait}
 	case last.Outcome != topology.RunDone:
-		return failed(OutcomeFailed, st, "its run has %s: %s", outcomeVerb(last.Outcome), cmp.Or(textfile.OneLine(last.Why), "-"))
+		return failedVerdict(OutcomeFailed, st, "its run has %s: %s", outcomeVerb(last.Outcome), cmp.Or(textfile.OneLine(last.Why), "-"))
 	}
 	return verdict{done: true, result: Result{Run: last}}
 }
@@ -185,8 +190,8 @@ func outcomeVerb(o topology.RunOutcome) string {
 	return "been " + string(o)
 }
 
-// atRest reports whether a copy has no process, or is on a lost host.
-func atRest(cp CopyStatus) bool {
+// isAtRest reports whether a copy has no process, or is on a lost host.
+func isAtRest(cp CopyStatus) bool {
 	rests := cp.State == topology.CopyStopped || cp.State == topology.CopyPending || cp.State == topology.CopyFailed
 	return cp.State == topology.CopyLost || cp.Pid == 0 && rests
 }

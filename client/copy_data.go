@@ -14,32 +14,33 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/engine"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/filecopy"
 )
 
-// LocalData is a local directory whose files are the first content of a volume. In an app with an
-// image they keep their numeric owners.
+// LocalData is a local directory whose files become the initial content of a volume. If the app runs an image, the files
+// keep their numeric owners.
 type LocalData struct{ App, Volume, Dir string }
 
-// placeTimeout bounds the wait for the host of an app that is to get data.
+// placeTimeout is how long an app that is to receive data may take to be placed on hosts.
 const placeTimeout = 30 * time.Second
 
-// transfer is the first content of a volume.
-type transfer struct {
+// volumeTransfer describes the files to copy into one volume as its initial content.
+type volumeTransfer struct {
 	app, volume string
-	copies      []engine.Content // by the order of the copies; the last one serves all further copies
+	copies      []engine.Content // one entry per copy of the app; the last entry serves all further copies
 }
 
-// homelessPart is a volume of an engine for which an app has no place.
-type homelessPart struct {
+// unmatchedVolume is a Docker or podman volume for which the app declares no volume of its own.
+type unmatchedVolume struct {
 	app string
 	engine.Part
 }
 
-// transfers returns the files that this machine and its engines have for the volumes of the deployment.
-func (dep *Deployment) transfers() (list []transfer, homeless []homelessPart) {
+// volumeTransfers returns the local directories and container-engine volumes that can fill the deployment's volumes, and
+// the engine volumes that match no volume of an app.
+func (dep *Deployment) volumeTransfers() (list []volumeTransfer, unmatched []unmatchedVolume) {
 	for _, a := range dep.decl.Intents.Apps {
 		dirs, found := map[string]string{}, map[string][]engine.Content{}
 		for _, d := range dep.decl.Data {
@@ -47,28 +48,29 @@ func (dep *Deployment) transfers() (list []transfer, homeless []homelessPart) {
 				dirs[d.Volume], found[d.Volume] = d.Dir, []engine.Content{{{Dir: d.Dir}}}
 			}
 		}
-		if e := dep.engines; e.home != nil {
+		if e := dep.engines; e.withProject != nil {
 			var parts []engine.Part
-			found, parts = e.home.Contents(e.project, a, dirs)
+			found, parts = e.withProject.Contents(e.project, a, dirs)
 			for _, p := range parts {
-				homeless = append(homeless, homelessPart{a.Name, p})
+				unmatched = append(unmatched, unmatchedVolume{a.Name, p})
 			}
 		}
 		for _, name := range slices.Sorted(maps.Keys(found)) {
-			list = append(list, transfer{a.Name, name, found[name]})
+			list = append(list, volumeTransfer{a.Name, name, found[name]})
 		}
 	}
-	return list, homeless
+	return list, unmatched
 }
 
-// presentApps are the apps of the mesh.
+// presentApps describes the apps that the mesh already has.
 type presentApps struct {
-	specs   map[string]intent.App
-	waiting []string // for the end of an interrupted copy
+	specs        map[string]intent.App
+	stopped      map[string]bool
+	awaitingData []string // the apps that still wait for data because an earlier data copy was interrupted
 }
 
 func (c *Client) presentApps(ctx context.Context) (presentApps, error) {
-	mesh := presentApps{specs: map[string]intent.App{}}
+	mesh := presentApps{specs: map[string]intent.App{}, stopped: map[string]bool{}}
 	in, err := c.Declared(ctx, Selection{})
 	if err != nil {
 		return mesh, err
@@ -78,36 +80,41 @@ func (c *Client) presentApps(ctx context.Context) (presentApps, error) {
 	}
 	list, err := c.Apps(ctx)
 	for _, st := range list {
+		mesh.stopped[st.App] = st.State == topology.AppStopped
 		if st.AwaitsData {
-			mesh.waiting = append(mesh.waiting, st.App)
+			mesh.awaitingData = append(mesh.awaitingData, st.App)
 		}
 	}
 	return mesh, err
 }
 
-func (m presentApps) has(app, volume string) bool {
+func (m presentApps) hasVolume(app, volume string) bool {
 	_, exists := m.specs[app].Volumes[volume]
 	return exists
 }
 
-// arriving reports whether an app is new, or still waits for its data.
-func (m presentApps) arriving(app string) bool {
-	return m.specs[app].Name == "" || slices.Contains(m.waiting, app)
+// isArriving reports whether an app is new to the mesh, or still waits for its data.
+func (m presentApps) isArriving(app string) bool {
+	return m.specs[app].Name == "" || slices.Contains(m.awaitingData, app)
 }
 
-// awaits reports whether a volume may still get its first content.
-func (m presentApps) awaits(app, volume string) bool { return m.arriving(app) || !m.has(app, volume) }
+// awaitsContent reports whether a volume may still get its initial content.
+func (m presentApps) awaitsContent(app, volume string) bool {
+	return m.isArriving(app) || !m.hasVolume(app, volume)
+}
 
-// awaitingData returns the apps that must not start before the data is copied: those with a new
-// volume, their groups, and the new apps, which may need them. After an interrupted copy they are
-// the apps that still wait.
-func awaitingData(apps []intent.App, list []transfer, mesh presentApps) []string {
+// appsAwaitingData returns the apps that must not start before the data is copied: apps with a new volume, the apps
+// grouped with those, and new apps, which may depend on them. Apps that still wait after an interrupted data copy are
+// included too.
+func appsAwaitingData(apps []intent.App, list []volumeTransfer, mesh presentApps) []string {
 	held := map[string]bool{}
 	for _, t := range list {
-		if !mesh.has(t.app, t.volume) {
+		if !mesh.hasVolume(t.app, t.volume) {
 			held[t.app] = true
 		}
 	}
+
+	// Add the partners of held apps, until no more are found.
 	for grown := len(held) > 0; grown; {
 		before := len(held)
 		for _, a := range apps {
@@ -119,20 +126,21 @@ func awaitingData(apps []intent.App, list []transfer, mesh presentApps) []string
 		}
 		grown = len(held) > before
 	}
+
 	var names []string
 	for _, a := range apps {
-		if held[a.Name] || mesh.arriving(a.Name) && len(held) > 0 || slices.Contains(mesh.waiting, a.Name) {
+		if held[a.Name] || mesh.isArriving(a.Name) && len(held) > 0 || slices.Contains(mesh.awaitingData, a.Name) {
 			names = append(names, a.Name)
 		}
 	}
 	return names
 }
 
-// dataPlan is what CopyData does.
+// dataPlan lists the work that Declaration.CopyData causes: the volumes to fill, and the apps to keep stopped meanwhile.
 type dataPlan struct {
-	held       []string // ApplyRequest.AwaitData
-	copy, kept []transfer
-	services   []string // of the apps that move in
+	heldApps         []string // the apps that stay stopped until the data is copied (ApplyRequest.AwaitData)
+	toCopy, existing []volumeTransfer
+	services         []string // the Compose services of the apps that are new or still wait for data
 }
 
 func (dep *Deployment) newDataPlan(ctx context.Context) (plan dataPlan, _ error) {
@@ -140,53 +148,56 @@ func (dep *Deployment) newDataPlan(ctx context.Context) (plan dataPlan, _ error)
 	if !d.CopyData {
 		return plan, nil
 	}
+
 	for _, data := range d.Data {
 		declares := func(a intent.App) bool { _, ok := a.Volumes[data.Volume]; return ok && a.Name == data.App }
 		if !slices.ContainsFunc(d.Intents.Apps, declares) {
 			return plan, api.Invalidf("apply: copy data: the declaration has no app %q with the volume %q", data.App, data.Volume)
 		}
 	}
+
 	mesh, err := dep.client.presentApps(ctx)
 	if err != nil {
 		return plan, err
 	}
-	list, _ := dep.transfers()
-	plan.held = awaitingData(d.Intents.Apps, list, mesh)
+
+	list, _ := dep.volumeTransfers()
+	plan.heldApps = appsAwaitingData(d.Intents.Apps, list, mesh)
 	for _, t := range list {
-		if mesh.awaits(t.app, t.volume) {
-			plan.copy = append(plan.copy, t)
+		if mesh.awaitsContent(t.app, t.volume) {
+			plan.toCopy = append(plan.toCopy, t)
 		} else {
-			plan.kept = append(plan.kept, t)
+			plan.existing = append(plan.existing, t)
 		}
 	}
 	for _, a := range d.Intents.Apps {
-		if mesh.arriving(a.Name) {
+		if mesh.isArriving(a.Name) {
 			plan.services = append(plan.services, a.Service)
 		}
 	}
 	return plan, nil
 }
 
-// planData returns the plan, if its files can be read and no container uses them.
-func (dep *Deployment) planData(ctx context.Context) (dataPlan, error) {
+// checkedDataPlan returns the plan for copying data. It fails if the files cannot be read, or a container uses them.
+func (dep *Deployment) checkedDataPlan(ctx context.Context) (dataPlan, error) {
 	plan, err := dep.newDataPlan(ctx)
-	if err != nil || len(plan.copy) == 0 {
+	if err != nil || len(plan.toCopy) == 0 {
 		return plan, err
 	}
 	var all engine.Content
-	for _, t := range plan.copy {
+	for _, t := range plan.toCopy {
 		all = append(all, slices.Concat(t.copies...)...)
 	}
-	if err := dep.checkIdle(ctx, all, plan.services); err != nil {
+	if err := dep.checkNoContainerUses(ctx, all, plan.services); err != nil {
 		return plan, fmt.Errorf("apply: copy data: %w", err)
 	}
 	if err := all.Check(ctx); err != nil {
-		return plan, api.Invalidf("apply: copy data: %w", asRoot(escapedError{err}))
+		return plan, api.Invalidf("apply: copy data: %w", withRootHint(escapedError{err}))
 	}
 	return plan, nil
 }
 
-func (dep *Deployment) checkIdle(ctx context.Context, content engine.Content, services []string) error {
+func (dep *Deployment) checkNoContainerUses(ctx context.Context, content engine.Content, services []string) error {
 	for _, e := range dep.engines.all {
 		if err := e.CheckIdle(ctx, content, dep.engines.project, services); err != nil {
 			return err
@@ -195,47 +206,48 @@ func (dep *Deployment) checkIdle(ctx context.Context, content engine.Content, se
 	return nil
 }
 
-// notePlannedData says what Apply would copy. The containers may still run.
+// notePlannedData reports as notices which files Apply would copy. It does not require the source containers to be
+// stopped.
 func (dep *Deployment) notePlannedData(ctx context.Context) error {
 	plan, err := dep.newDataPlan(ctx)
-	for _, t := range plan.copy {
+	for _, t := range plan.toCopy {
 		dep.client.notifyf(NoticeNote, "%s: volume %s gets the files of %s", t.app, t.volume, t.copies[0])
 	}
-	for _, t := range plan.kept {
-		dep.client.noteKept(t)
+	for _, t := range plan.existing {
+		dep.client.noteVolumeExists(t)
 	}
 	return err
 }
 
-func (c *Client) noteKept(t transfer) {
+func (c *Client) noteVolumeExists(t volumeTransfer) {
 	c.notifyf(NoticeNote, "%s: volume %s exists already, so %s is not copied", t.app, t.volume, t.copies[0])
 }
 
-// asRoot adds the remedy to an error about the files of another user.
-func asRoot(err error) error {
+// withRootHint adds the advice to run as root to a permission error.
+func withRootHint(err error) error {
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w; run the command as root", err)
 	}
 	return err
 }
 
-// copyData fills the volumes of the held apps, and then starts them. A volume appears only when it
-// is complete, so a repeated call goes on with those that are missing.
+// copyData fills the volumes of the apps that wait for data, and then starts those apps. A volume appears only when it is
+// complete, so a repeated call continues with the missing volumes.
 func (dep *Deployment) copyData(ctx context.Context, plan dataPlan) error {
 	c := dep.client
-	for _, t := range plan.kept {
-		c.noteKept(t)
+	for _, t := range plan.existing {
+		c.noteVolumeExists(t)
 	}
-	for _, t := range plan.copy {
-		if err := dep.fill(ctx, t); err != nil {
+	for _, t := range plan.toCopy {
+		if err := dep.fillVolume(ctx, t); err != nil {
 			if ctx.Err() != nil {
 				err = errors.New("interrupted")
 			}
 			return fmt.Errorf("apply: copy %s into volume %s of %s: %w. The apps are declared, and stay stopped until apply --copy-data is repeated",
-				t.copies[0], t.volume, t.app, asRoot(err))
+				t.copies[0], t.volume, t.app, withRootHint(err))
 		}
 	}
-	for _, app := range plan.held {
+	for _, app := range plan.heldApps {
 		if _, err := c.Control(ctx, Start, app); err != nil {
 			return fmt.Errorf("apply: start %s after its data was copied: %w; repeat the command", app, err)
 		}
@@ -243,53 +255,57 @@ func (dep *Deployment) copyData(ctx context.Context, plan dataPlan) error {
 	return nil
 }
 
-// fill copies the files into the volume of each copy that has files of its own.
-func (dep *Deployment) fill(ctx context.Context, t transfer) error {
+// fillVolume waits until the app is placed, and then copies the files into the volume of each of its copies. A shared
+// volume is filled only through copy 0.
+func (dep *Deployment) fillVolume(ctx context.Context, t volumeTransfer) error {
 	c := dep.client
 	i := slices.IndexFunc(dep.decl.Intents.Apps, func(a intent.App) bool { return a.Name == t.app })
 	app := dep.decl.Intents.Apps[i]
 	if app.Count != nil && *app.Count == 0 {
 		return errors.New("the app has no copy")
 	}
+
 	placed := map[string]bool{}
 	judge := func(_ context.Context, list []AppStatus) verdict {
 		if len(list) == 0 {
-			return deleted(app.Name)
+			return deletedVerdict(app.Name)
 		}
 		clear(placed)
 		for _, cp := range list[0].Copies {
 			if cp.Host == "" {
-				return verdict{wait: cp.ID + " has no host: " + textfile.OneLine(cp.Why)}
+				return verdict{waitReason: cp.ID + " has no host: " + textfile.OneLine(cp.Why)}
 			}
 			placed[cp.ID] = true
 		}
-		return verdict{done: len(placed) >= max(app.Copies(), 1), wait: app.Name + " has yet to be placed"}
+		return verdict{done: len(placed) >= max(app.Copies(), 1), waitReason: app.Name + " has yet to be placed"}
 	}
-	if _, err := c.await(ctx, goal{app: app.Name, judge: judge}, limit{timeout: placeTimeout}); err != nil {
+
+	if _, err := c.awaitGoal(ctx, waitGoal{app: app.Name, judge: judge}, waitLimit{timeout: placeTimeout}); err != nil {
 		return err
 	}
+
 	for n, id := range slices.Sorted(maps.Keys(placed)) {
 		if app.Volumes[t.volume].Shared && id != app.Name+"/0" {
 			continue
 		}
-		if err := dep.fillCopy(ctx, id, t, t.copies[min(n, len(t.copies)-1)]); err != nil {
+		if err := dep.fillVolumeOfCopy(ctx, id, t, t.copies[min(n, len(t.copies)-1)]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (dep *Deployment) fillCopy(ctx context.Context, id string, t transfer, content engine.Content) error {
+func (dep *Deployment) fillVolumeOfCopy(ctx context.Context, id string, t volumeTransfer, content engine.Content) error {
 	c := dep.client
 	size := &writeMeter{show: func(int64) {}}
 	end, err := c.upload(ctx, id, api.CpStart{Into: true, Fill: t.volume}, fmt.Sprintf("copying %s:", content), func(ctx context.Context, w io.Writer) (int, error) {
 		size.w = w
-		return content.Pack(ctx, size, func() error { return dep.checkIdle(ctx, content, nil) })
+		return content.Pack(ctx, size, func() error { return dep.checkNoContainerUses(ctx, content, nil) })
 	})
 	switch {
 	case end.Exists:
 		if err = dep.checkCopied(ctx, id, t, content); err == nil {
-			c.noteKept(t)
+			c.noteVolumeExists(t)
 		}
 	case err == nil:
 		c.notifyf(NoticeNote, "%s: copied %s into volume %s (%s)", id, content, t.volume, artifact.Bytes(size.n))
@@ -297,9 +313,9 @@ func (dep *Deployment) fillCopy(ctx context.Context, id string, t transfer, cont
 	return err
 }
 
-// checkCopied fails if a volume that an interrupted apply has filled differs from its source. The
-// project has then run in its engine meanwhile, and its volumes would be of different times.
-func (dep *Deployment) checkCopied(ctx context.Context, id string, t transfer, content engine.Content) error {
+// checkCopied fails if a volume that an interrupted apply filled now differs from its source. In that case the project has
+// run in Docker or podman since, and its volumes would hold data from different points in time.
+func (dep *Deployment) checkCopied(ctx context.Context, id string, t volumeTransfer, content engine.Content) error {
 	c := dep.client
 	history, err := c.History(ctx, t.app)
 	ran := func(v api.AppVersion) bool {
@@ -308,6 +324,7 @@ func (dep *Deployment) checkCopied(ctx context.Context, id string, t transfer, c
 	if err != nil || slices.ContainsFunc(history, ran) { // the app has written to it
 		return err
 	}
+
 	var copied map[string]string
 	err = c.download(ctx, id, t.volume+"/.", fmt.Sprintf("comparing with %s:", content), func(r io.Reader) (err error) {
 		copied, err = filecopy.Sums(r)
@@ -316,6 +333,8 @@ func (dep *Deployment) checkCopied(ctx context.Context, id string, t transfer, c
 	if err != nil {
 		return err
 	}
+
+	// Pack the source again, only to compute its checksums.
 	r, w := io.Pipe()
 	ended := make(chan struct{})
 	go func() {

@@ -10,8 +10,8 @@ import (
 // countdown is a timer that can be paused.
 type countdown struct {
 	timer *time.Timer
-	left  time.Duration // at since
-	since time.Time     // zero: paused
+	left  time.Duration // the time that remained at the moment in since
+	since time.Time     // when the countdown last resumed; zero while it is paused
 }
 
 func newCountdown(d time.Duration, expire func()) *countdown {

@@ -26,8 +26,8 @@ func (c *Client) CopyFrom(ctx context.Context, target, path, dest string) error 
 
 // CopyOptions are the options of CopyFromWith and CopyToWith.
 type CopyOptions struct {
-	// Owners keeps the numeric owners, and the setgid and sticky bits of directories. On this machine
-	// that needs root, and in a volume an app with an image.
+	// Owners keeps the numeric owners, and the setgid and sticky bits of directories. Copying to this machine then needs
+	// root, and copying into a volume needs an app that runs an image.
 	Owners bool
 }
 
@@ -46,21 +46,21 @@ func (c *Client) CopyFromWith(ctx context.Context, target, path, dest string, o 
 	})
 }
 
-// download passes the stream of a path in a copy to read. what begins the lines of progress.
-func (c *Client) download(ctx context.Context, target, path, what string, read func(io.Reader) error) error {
+// download streams the files at a path in a copy to the function read. label is the prefix of the progress lines.
+func (c *Client) download(ctx context.Context, target, path, label string, read func(io.Reader) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answer, err := c.cp(ctx, target, api.CpStart{Path: path}, io.NopCloser(strings.NewReader("")))
+	answer, err := c.openCpStream(ctx, target, api.CpStart{Path: path}, io.NopCloser(strings.NewReader("")))
 	if err != nil {
 		return err
 	}
 	defer answer.Close()
-	defer c.progress("")
+	defer c.showProgress("")
 	files := &api.CpReader{R: answer}
-	if err = read(&meter{r: files, show: c.showBytes(what)}); err == nil {
+	if err = read(&readMeter{r: files, show: c.byteProgressFunc(label)}); err == nil {
 		_, err = io.Copy(io.Discard, files)
 	}
-	return c.copied(ctx, files.End.Skipped, err)
+	return c.finishFileCopy(ctx, files.End.Skipped, err)
 }
 
 // CopyTo is the reverse of CopyFrom. When it returns nil, the files are on the disk of the copy's
@@ -88,43 +88,47 @@ func (c *Client) CopyToWith(ctx context.Context, source, target, path string, o 
 	return err
 }
 
-// packer writes a stream as filecopy.Pack does.
-type packer func(context.Context, io.Writer) (skipped int, err error)
+// packFunc writes files as a stream in the format of filecopy.Pack.
+type packFunc func(context.Context, io.Writer) (skipped int, err error)
 
-// upload sends a stream to a copy. what begins the lines of progress. end is the last frame of the
-// answer, if there is one.
-func (c *Client) upload(ctx context.Context, target string, start api.CpStart, what string, pack packer) (end api.CpEnd, _ error) {
+// upload streams the files that pack writes to a copy. label is the prefix of the progress lines. end is the last frame of
+// the agent's answer, if there is one.
+func (c *Client) upload(ctx context.Context, target string, start api.CpStart, label string, pack packFunc) (end api.CpEnd, _ error) {
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r, w := io.Pipe()
-	answer, err := c.cp(call, target, start, r)
+	answer, err := c.openCpStream(call, target, start, r)
 	if err != nil {
 		return end, err
 	}
 	defer answer.Close()
-	defer c.progress("")
+	defer c.showProgress("")
+
 	ended, frames := make(chan error, 1), &api.CpReader{R: answer}
 	go func() {
 		_, err := io.Copy(io.Discard, frames)
 		ended <- err
 		cancel() // stop the upload: the agent stops reading after an error
 	}()
-	sent := &writeMeter{w: api.FrameWriter{W: w, Kind: api.FrameStdin}, show: c.showBytes(what)}
+
+	sent := &writeMeter{w: api.FrameWriter{W: w, Kind: api.FrameStdin}, show: c.byteProgressFunc(label)}
 	out := bufio.NewWriterSize(sent, 128<<10)
 	skipped, err := pack(ctx, out)
 	if err != nil && !sent.failed {
 		cancel()
 		<-ended
-		return frames.End, c.copied(ctx, 0, err)
+		return frames.End, c.finishFileCopy(ctx, 0, err)
 	}
+
 	_ = cmp.Or(out.Flush(), api.WriteFrame(w, api.FrameStdin, nil), w.Close()) // the answer explains a failure
 	err = <-ended
-	return frames.End, c.copied(ctx, skipped, err)
+	return frames.End, c.finishFileCopy(ctx, skipped, err)
 }
 
-// cp sends start and then the frames of rest. It closes rest when ctx ends.
-func (c *Client) cp(ctx context.Context, target string, start api.CpStart, rest io.ReadCloser) (io.ReadCloser, error) {
-	agent, err := c.agent()
+// openCpStream starts a file transfer with a copy: it sends the start frame, and then the frames in rest. It closes rest
+// when ctx ends.
+func (c *Client) openCpStream(ctx context.Context, target string, start api.CpStart, rest io.ReadCloser) (io.ReadCloser, error) {
+	agent, err := c.apiClient()
 	if err != nil {
 		return nil, err
 	}
@@ -137,18 +141,18 @@ func (c *Client) cp(ctx context.Context, target string, start api.CpStart, rest 
 		io.Reader
 		io.Closer
 	}{io.MultiReader(&first, rest), rest})
-	if lacksRoute(err) {
+	if isUnknownRoute(err) {
 		return nil, api.Errorf(api.CodeNotFound, "this agent or that of the copy's host is of an earlier release; upgrade it (ganglion hosts shows the versions)")
 	}
 	return answer, err
 }
 
-func (c *Client) showBytes(what string) func(int64) {
-	return func(n int64) { c.progress(what + " " + artifact.Bytes(n).String()) }
+func (c *Client) byteProgressFunc(label string) func(int64) {
+	return func(n int64) { c.showProgress(label + " " + artifact.Bytes(n).String()) }
 }
 
-// copied reports how the copying of files has ended.
-func (c *Client) copied(ctx context.Context, skipped int, err error) error {
+// finishFileCopy returns the final error of a file transfer. After a success it warns about skipped special files.
+func (c *Client) finishFileCopy(ctx context.Context, skipped int, err error) error {
 	if err != nil {
 		return cmp.Or[error](ctx.Err(), escapedError{err})
 	}
@@ -158,8 +162,8 @@ func (c *Client) copied(ctx context.Context, skipped int, err error) error {
 	return nil
 }
 
-// openLocal opens the directory at a local path, or else the one above it. It returns the name of
-// the path in that directory.
+// openLocal opens a local path as a root if it is a directory, and else opens its parent directory. It also returns the
+// name of the path relative to that root.
 func openLocal(path string) (root *os.Root, name string, err error) {
 	slash := ""
 	if strings.HasSuffix(path, "/") || strings.HasSuffix(path, "/.") {

@@ -20,11 +20,11 @@ import (
 )
 
 const (
-	debugAtOnce   = 32               // hosts that are asked at the same time
-	debugPatience = 15 * time.Second // for one host, beside its CPU profile
-	debugTimeout  = 3 * time.Minute
-	debugMaxBytes = 256 << 20
-	// debugEvents is the number of events of all hosts together, if they are many.
+	debugConcurrency = 32               // hosts that are asked at the same time
+	debugHostTimeout = 15 * time.Second // for one host, in addition to the time of its CPU profile
+	debugTimeout     = 3 * time.Minute
+	debugMaxBytes    = 256 << 20
+	// debugEvents is the most events to collect in total. It is divided evenly among the hosts.
 	debugEvents = 100_000
 )
 
@@ -38,7 +38,7 @@ type DebugOptions struct {
 	Version  string // of the calling program
 }
 
-// DebugIndex describes an archive of Client.Debug, which has it as index.json.
+// DebugIndex describes the content of an archive written by Client.Debug. The archive contains it as index.json.
 type DebugIndex struct {
 	Taken     time.Time       `json:"taken"`
 	Version   string          `json:"version"`
@@ -54,21 +54,23 @@ type DebugGap struct {
 	Why  string `json:"why"`
 }
 
-// Debug writes a tar.gz archive for a bug report to w. It needs no leader. A host that does not
-// answer is no error: the index lists it. After an error the archive is incomplete.
+// Debug writes a tar.gz archive for a bug report to w. It needs no leader. A host that does not answer causes no error,
+// and is listed in the index as missing. After an error the archive is incomplete.
 func (c *Client) Debug(ctx context.Context, w io.Writer, opts DebugOptions) (DebugIndex, error) {
 	index := DebugIndex{Taken: time.Now().UTC().Truncate(time.Second), Version: opts.Version, Collected: []string{}, Missing: []DebugGap{}}
 	if opts.CPU < 0 || opts.CPU > api.MaxDebugCPU || opts.Timeout < 0 || opts.MaxBytes < 0 {
 		return index, api.Errorf(api.CodeInvalid, "debug: want a CPU profile of at most %v, and no negative limit", api.MaxDebugCPU)
 	}
-	agent, err := c.agent()
+	agent, err := c.apiClient()
 	if err != nil {
 		return index, err
 	}
+
 	asking, stop := context.WithTimeoutCause(ctx, cmp.Or(opts.Timeout, debugTimeout), errors.New("the time for the archive is over; name the host"))
 	defer stop()
 	asking, full := context.WithCancelCause(asking)
 	defer full(nil)
+
 	if err := agent.Get(asking, "/v1/debug", nil, &index.Hosts); err != nil {
 		return index, fmt.Errorf("debug: list hosts: %w", err)
 	}
@@ -76,18 +78,20 @@ func (c *Client) Debug(ctx context.Context, w io.Writer, opts DebugOptions) (Deb
 	if err != nil {
 		return index, err
 	}
+
 	zipped := gzip.NewWriter(w)
-	archive := &debugArchive{tar: tar.NewWriter(zipped), index: &index, room: cmp.Or(opts.MaxBytes, debugMaxBytes), stop: full}
+	archive := &debugArchive{tar: tar.NewWriter(zipped), index: &index, freeBytes: cmp.Or(opts.MaxBytes, debugMaxBytes), stop: full}
 	done := 0
 	for part := range askDebugHosts(asking, agent, hosts, opts.CPU) {
 		archive.addHost(part)
 		done++
 		c.cfg.Notify(Notice{Kind: NoticeProgress, Text: fmt.Sprintf("asked %d of %d hosts", done, len(hosts))})
 	}
+
 	slices.Sort(index.Collected)
 	slices.SortStableFunc(index.Missing, func(a, b DebugGap) int { return cmp.Compare(a.Host, b.Host) })
 	text, err := json.MarshalIndent(index, "", " ")
-	archive.add("index.json", text)
+	archive.addFile("index.json", text)
 	return index, cmp.Or(ctx.Err(), err, archive.err, archive.tar.Close(), zipped.Close())
 }
 
@@ -101,7 +105,7 @@ func selectDebugHosts(known []api.DebugHost, names []string) ([]api.DebugHost, e
 	return slices.DeleteFunc(slices.Clone(known), func(h api.DebugHost) bool { return len(names) > 0 && !slices.Contains(names, h.Name) }), nil
 }
 
-// debugPart is the answer of one host.
+// debugPart is one host's answer to the request for its debug files.
 type debugPart struct {
 	api.DebugFiles
 	host string
@@ -111,7 +115,7 @@ type debugPart struct {
 // askDebugHosts yields one part for each host, also after ctx has ended. Read the channel to its end.
 func askDebugHosts(ctx context.Context, agent *api.Client, hosts []api.DebugHost, cpu time.Duration) <-chan debugPart {
 	q := url.Values{"cpu": {cpu.String()}, "events": {strconv.Itoa(min(api.MaxDebugEvents, debugEvents/max(len(hosts), 1)))}}
-	parts, slots := make(chan debugPart), make(chan struct{}, debugAtOnce)
+	parts, slots := make(chan debugPart), make(chan struct{}, debugConcurrency)
 	go func() {
 		defer close(parts)
 		var asking sync.WaitGroup
@@ -120,7 +124,7 @@ func askDebugHosts(ctx context.Context, agent *api.Client, hosts []api.DebugHost
 			slots <- struct{}{}
 			asking.Go(func() {
 				defer func() { <-slots }()
-				ctx, cancel := context.WithTimeoutCause(ctx, cpu+debugPatience, fmt.Errorf("no answer within %v (gossip: %s)", cpu+debugPatience, h.Status))
+				ctx, cancel := context.WithTimeoutCause(ctx, cpu+debugHostTimeout, fmt.Errorf("no answer within %v (gossip: %s)", cpu+debugHostTimeout, h.Status))
 				defer cancel()
 				part := debugPart{host: h.Name}
 				if err := agent.Get(ctx, "/v1/debug/"+url.PathEscape(h.Name), q, &part.DebugFiles); err != nil {
@@ -135,11 +139,11 @@ func askDebugHosts(ctx context.Context, agent *api.Client, hosts []api.DebugHost
 
 // debugArchive writes files below one directory, and keeps the first error.
 type debugArchive struct {
-	tar   *tar.Writer
-	index *DebugIndex
-	room  int         // bytes
-	stop  func(error) // ends the requests
-	err   error
+	tar       *tar.Writer
+	index     *DebugIndex
+	freeBytes int         // how many more bytes of host files fit into the archive
+	stop      func(error) // cancels the requests to the hosts
+	err       error
 }
 
 var errDebugFull = errors.New("the archive has reached its size limit; name the host")
@@ -148,11 +152,11 @@ func (a *debugArchive) addHost(p debugPart) {
 	size := 0
 	for name, data := range p.Files {
 		size += len(data)
-		if !plainFileName(name) || !plainFileName(p.host) {
+		if !isPlainFileName(name) || !isPlainFileName(p.host) {
 			p.err = fmt.Errorf("it names a file %.80q", p.host+"/"+name)
 		}
 	}
-	if p.err == nil && size > a.room {
+	if p.err == nil && size > a.freeBytes {
 		p.err = errDebugFull
 		a.stop(p.err)
 	}
@@ -160,22 +164,24 @@ func (a *debugArchive) addHost(p debugPart) {
 		a.index.Missing = append(a.index.Missing, DebugGap{Host: p.host, Why: p.err.Error()})
 		return
 	}
-	a.room -= size
+
+	a.freeBytes -= size
 	a.index.Collected = append(a.index.Collected, p.host)
 	for _, name := range slices.Sorted(maps.Keys(p.Files)) {
-		a.add("hosts/"+p.host+"/"+name, p.Files[name])
+		a.addFile("hosts/"+p.host+"/"+name, p.Files[name])
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Missing)) {
 		a.index.Missing = append(a.index.Missing, DebugGap{p.host, name, p.Missing[name]})
 	}
 }
 
-// plainFileName reports whether a file of that name is unpacked inside its directory.
-func plainFileName(name string) bool {
+// isPlainFileName reports whether a name is safe in an archive: printable ASCII, with no space, path separator or leading
+// dot.
+func isPlainFileName(name string) bool {
 	return name != "" && name[0] != '.' && !slices.ContainsFunc([]byte(name), func(b byte) bool { return b <= ' ' || b > '~' || b == '/' || b == '\\' })
 }
 
-func (a *debugArchive) add(name string, data []byte) {
+func (a *debugArchive) addFile(name string, data []byte) {
 	if a.err != nil {
 		return
 	}

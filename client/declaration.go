@@ -12,14 +12,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// Declaration is what one apply declares. Load reads one; a program may also build one.
+// Declaration is the input of one apply: the intents and the options. Load reads one; a program may also build one.
 type Declaration struct {
 	Intents intent.Intents
 	// Path is the file or directory that the intents came from. Local packages and image archives
 	// are relative to it. Empty: the working directory.
 	Path string
-	// Set names the set that the intents belong to. With Prune, Apply also removes the intents
-	// of that set that Intents lacks. It does not ask: Preview.Data lists the data that would go.
+	// Set names the set (a group of intents that are applied together) that the intents belong to. With Prune, Apply also
+	// removes the intents of that set that Intents lacks. Apply does not ask first; Preview.Data lists the data that would
+	// be removed.
 	Set   string
 	Prune bool
 	// PartVolumes allows a change after which an app no longer sees files of its volumes.
@@ -28,18 +29,18 @@ type Declaration struct {
 	// RequireRegistry makes it an error that a registry cannot be reached. Otherwise an app keeps
 	// its image, and KeptImages of the response lists it.
 	RequireRegistry bool
-	// Pull overrides Run.Pull. It is one value of that field for all apps, or it lists the services or
-	// apps whose registries are asked. The others then keep the images that they have.
+	// Pull overrides Run.Pull. It holds either one pull policy for all apps, or the names of the services or apps whose
+	// images are pulled. In the second case the other apps keep their current images.
 	Pull []string
 	// ConfirmUpgrade decides whether a moved tag may upgrade apps that write data and have no Run.Pull.
 	// If it returns false, they keep their image. Nil: they are upgraded, with a warning.
 	ConfirmUpgrade func(MovedTag) bool
-	// Secrets holds values by name, which Apply stores together with the apps. They belong to Set. A
-	// value is not empty. It is sent only if an app of Intents declares its secret.
+	// Secrets holds secret values by name, which Apply stores together with the apps. They belong to Set. A value must not
+	// be empty, and is sent only if an app of Intents declares that secret.
 	Secrets map[string][]byte
 	// Take allows the apply to replace intents of other sets, and to move them to Set.
 	Take bool
-	// Keep lists apps of the set that Prune leaves: the services of a project's inactive profiles.
+	// Keep lists apps of the set that Prune must not remove: the services of a Compose project's inactive profiles.
 	Keep []string
 	// With CopyData, Apply copies Data into the volumes that are new, before their apps start. A
 	// Compose project also takes its volumes and images from Docker or podman.
@@ -53,9 +54,12 @@ type Declaration struct {
 // Project describes the Compose project of a Declaration.
 type Project struct {
 	Dropped []string // the apps of its set that its files no longer have
+	// Stranger is set if the files share so few services with the deployed set that they may be a different project with
+	// the same name.
+	Stranger bool
 
-	unchecked error // why it was not compared with the mesh
-	engine    engine.Project
+	compareErr error // why the project could not be compared with the mesh; nil if it was
+	engine     engine.Project
 }
 
 // LoadOptions are the options of LoadWith.
@@ -69,14 +73,14 @@ type LoadOptions struct {
 	// From reads a Compose project for the mesh of a snapshot. The result is for PlanFromBackup.
 	From *topology.Backup
 
-	lenient bool // a mesh that does not answer is like Offline
+	lenient bool // if the mesh does not answer, load as with Offline
 }
 
-// Load reads an HCL file, a directory of them, a Compose file or its directory, or a directory
-// with a Go program that calls intent.Main. The path "-" is Config.Stdin, with HCL, Compose or JSON.
+// Load reads an HCL file, a directory of them, a Compose file or its directory, or a directory with a Go program that
+// calls intent.Main. The path "-" is Config.Stdin, with HCL, Compose or JSON.
 //
-// The apps of a Compose project depend on those of the mesh, so Load asks the agent. If that fails,
-// the Declaration serves Validate, and Plan and Apply return the error.
+// The conversion of a Compose project depends on the apps in the mesh, so Load asks the agent. If that fails, the
+// Declaration can still be passed to Validate, but Plan and Apply return the error.
 func (c *Client) Load(ctx context.Context, path string) (Declaration, error) {
 	return c.LoadWith(ctx, path, LoadOptions{lenient: true})
 }
@@ -89,20 +93,22 @@ func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Decl
 	l.Mesh = func(ctx context.Context) (mesh *load.Mesh, _ error) {
 		switch {
 		case o.From != nil:
-			return meshIn(o.From.State), nil
+			return meshFromState(o.From.State), nil
 		case o.Offline:
 			return nil, nil
 		}
-		mesh, unchecked = c.meshFor(ctx)
+		mesh, unchecked = c.readMeshForProject(ctx)
 		if unchecked != nil && o.lenient {
 			return nil, nil
 		}
 		return mesh, unchecked
 	}
+
 	in, project, err := l.Read(ctx, path)
 	d := Declaration{Intents: in, Path: path, Set: o.Set, Take: o.Take, Pull: o.Pull, CopyData: o.Project.CopyData}
 	if project != nil {
-		d.Set, d.Secrets, d.Keep, d.Project = project.Set, project.Secrets, project.Inactive, &Project{Dropped: project.Dropped, unchecked: unchecked}
+		d.Set, d.Secrets, d.Keep, d.Project = project.Set, project.Secrets, project.Inactive, &Project{Dropped: project.Dropped, compareErr: unchecked}
+		d.Project.Stranger = project.Added > 0 && len(project.Dropped) >= max(project.Stays, 1) && len(project.Dropped)+project.Added > 2
 		d.Project.engine = engine.Project{Name: project.Name, Volumes: project.Named}
 		for _, data := range project.Data {
 			d.Data = append(d.Data, LocalData{data.App, data.Volume, data.Source})
@@ -111,9 +117,9 @@ func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Decl
 	return d, err
 }
 
-// checkDeclares refuses a declaration of nothing. With Prune, a file that a failed generator left
-// empty would remove the whole set; an explicit empty list may do that.
-func (d Declaration) checkDeclares(verb string) error {
+// checkNotEmpty refuses an empty declaration: with Prune, a file that a failed generator left empty would remove the whole
+// set. An explicit empty list of apps is allowed to do that.
+func (d Declaration) checkNotEmpty(verb string) error {
 	in, what := d.Intents, strings.TrimSpace(verb+" "+d.Path)
 	switch {
 	case !in.Empty(), d.Prune && in.Apps != nil:
@@ -132,8 +138,9 @@ func (c *Client) Validate(ctx context.Context, d Declaration) error {
 		return err
 	}
 	defer dep.Close()
+
 	in := &dep.decl.Intents
-	if err := dep.images.resolve(ctx, in, func(r intent.Run) bool { return intent.IsImagePath(r.Image) && r.Digest == "" }); err != nil {
+	if err := dep.images.resolveApps(ctx, in, func(r intent.Run) bool { return intent.IsImagePath(r.Image) && r.Digest == "" }); err != nil {
 		return err
 	}
 	for _, job := range buildJobs(in, d.Path) {
@@ -141,6 +148,7 @@ func (c *Client) Validate(ctx context.Context, d Declaration) error {
 			c.notifyf(NoticeWarning, "%v", err)
 		}
 	}
+
 	if err := api.CheckDeclared(*in); err != nil {
 		return err
 	}

@@ -26,32 +26,39 @@ func (c *Client) Apply(ctx context.Context, d Declaration) (*Change[api.ApplyRes
 	return dep.Apply(ctx)
 }
 
-// Deployment is a declaration whose packages and images are pinned by their digests. Its Apply
-// commits what its Plan has shown, even if a file or a tag changes in between.
+// Deployment is a declaration whose packages and images are pinned by their digests. Its Apply method commits exactly the
+// change that its Plan method showed, even if a file or a tag changes in between.
 type Deployment struct {
 	client   *Client
 	decl     Declaration
 	packages *packageSet
 	images   *imageSet
 	pushed   bool
+	planOnly bool // it will not be applied, so it must not start a stopped Docker
 
-	engines    engines
+	engines    localEngines
 	leavesData bool
 
-	hostChanges []intent.Change // that ApplyHosts has committed
+	committedChanges []intent.Change // the changes that ApplyHosts and StartSuccessors have already committed
 }
 
 // Prepare packs the local packages of a declaration, and builds and resolves its images. It changes
 // nothing in the mesh. The caller must close the Deployment.
 func (c *Client) Prepare(ctx context.Context, d Declaration) (*Deployment, error) {
-	if d.Project != nil && d.Project.unchecked != nil { // its apps might stand beside those of an earlier release
-		return nil, d.Project.unchecked
+	return c.prepare(ctx, d, false)
+}
+
+func (c *Client) prepare(ctx context.Context, d Declaration, planOnly bool) (*Deployment, error) {
+	if d.Project != nil && d.Project.compareErr != nil { // its apps might duplicate those that an earlier release deployed
+		return nil, d.Project.compareErr
 	}
 	dep, err := c.prepareOffline(ctx, d)
 	if err != nil {
 		return nil, err
 	}
-	if err = dep.packages.keepLegacy(ctx, &dep.decl.Intents); err == nil {
+
+	dep.planOnly = planOnly
+	if err = dep.packages.keepLegacyFormat(ctx, &dep.decl.Intents); err == nil {
 		err = dep.resolveProject(ctx)
 	}
 	if err != nil {
@@ -72,14 +79,22 @@ func (c *Client) prepareOffline(ctx context.Context, d Declaration) (*Deployment
 	}
 	d.Secrets = secrets
 	d.Intents.Apps = slices.Clone(d.Intents.Apps) // digests must not reach the caller's apps
-	if err := choosePulls(d.Intents.Apps, d.Pull); err != nil {
+	if err := applyPullPolicy(d.Intents.Apps, d.Pull); err != nil {
 		return nil, err
 	}
-	packages, err := c.pack(ctx, &d.Intents, d.Path)
+	packages, err := c.packLocalPackages(ctx, &d.Intents, d.Path)
 	if err != nil {
 		return nil, err
 	}
-	return &Deployment{client: c, decl: d, packages: packages, images: &imageSet{client: c, path: d.Path, requireRegistry: d.RequireRegistry, confirm: d.ConfirmUpgrade}}, nil
+
+	images := &imageSet{client: c, path: d.Path, requireRegistry: d.RequireRegistry, confirm: d.ConfirmUpgrade}
+	if d.Project != nil {
+		images.project = append(images.project, d.Project.Dropped...)
+		for _, app := range d.Intents.Apps {
+			images.project = append(images.project, app.Name)
+		}
+	}
+	return &Deployment{client: c, decl: d, packages: packages, images: images}, nil
 }
 
 // Close removes the temporary files.
@@ -91,15 +106,16 @@ func (dep *Deployment) Close() {
 // Push sends the packages, their signatures and the layers that the mesh lacks. Apply calls it
 // unless it has succeeded before.
 func (dep *Deployment) Push(ctx context.Context) error {
-	if err := dep.decl.checkDeclares("apply"); err != nil || dep.pushed {
+	if err := dep.decl.checkNotEmpty("apply"); err != nil || dep.pushed {
 		return err
 	}
-	if _, err := dep.planData(ctx); err != nil {
+	if _, err := dep.checkedDataPlan(ctx); err != nil {
 		return err
 	}
-	if err := dep.checkPublished(ctx); err != nil {
+	if err := dep.checkPublishedPorts(ctx); err != nil {
 		return err
 	}
+
 	err := dep.packages.push(ctx)
 	if err == nil {
 		dep.images.reportMoved()
@@ -117,36 +133,40 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 	if err := dep.Push(ctx); err != nil {
 		return nil, err
 	}
-	req := dep.request(WhatIf{})
-	data, err := dep.planData(ctx)
+
+	req := dep.applyRequest(WhatIf{})
+	data, err := dep.checkedDataPlan(ctx)
 	if err != nil {
 		return nil, err
 	}
-	req.AwaitData = data.held
+	req.AwaitData = data.heldApps
+
 	agreed := req
 	agreed.PartVolumes = true
-	resp, err := postParting[api.ApplyResponse](ctx, dep.client, "/v1/apply", req, agreed, dep.decl.PartVolumes)
+	resp, err := postWithPartConsent[api.ApplyResponse](ctx, dep.client, "/v1/apply", req, agreed, dep.decl.PartVolumes)
 	if err == nil {
-		err = dep.images.nameTaken(ctx)
+		err = dep.images.nameImportedImages(ctx)
 	}
 	if err == nil {
 		err = dep.copyData(ctx, data)
 	}
-	resp.KeptImages, resp.Changes = dep.images.kept(), append(resp.Changes, dep.hostChanges...)
+	resp.KeptImages, resp.Changes = dep.images.keptImages(), append(resp.Changes, dep.committedChanges...)
 	return newChange(dep.client, resp, err, applyGoal(resp.Versions, longestDeadline(dep.decl.Intents)))
 }
 
-// applyGoal is the goal of an apply. A rollout of many copies takes many deadlines, as each copy has its own.
-func applyGoal(versions map[string]string, deadline time.Duration) goal {
-	g := rollout(versions, deadline)
-	g.renews, g.limit.renews = false, true
+// applyGoal returns the goal that an apply waits for. Progress restarts the default timeout, because each copy of a
+// rollout has its own deadline.
+func applyGoal(versions map[string]string, deadline time.Duration) waitGoal {
+	g := rolloutGoal(versions, deadline)
+	g.progressResetsTimeout, g.limit.resetsOnProgress = false, true
 	g.limit.pauses = func(st AppStatus) bool { return versions[st.App] != "" && anyCopyIs(st, topology.CopyStopping) }
 	return g
 }
 
-// postParting posts plain. If the leader asks for the consent PartVolumes and the caller agrees, it
-// posts agreed. It cannot begin with that one, because leaders of earlier releases refuse the field.
-func postParting[T any](ctx context.Context, c *Client, path string, plain, agreed any, agrees bool) (T, error) {
+// postWithPartConsent posts the request plain. If the leader refuses it because an app would lose sight of files in its
+// volumes, and agrees is set, it posts agreed, which has PartVolumes set. It cannot send agreed first, because leaders of
+// earlier releases refuse that field.
+func postWithPartConsent[T any](ctx context.Context, c *Client, path string, plain, agreed any, agrees bool) (T, error) {
 	resp, err := postOnce[T](ctx, c, path, plain)
 	refusal, ok := errors.AsType[*api.Error](err)
 	if !ok || len(refusal.Parted) == 0 || !agrees {
@@ -163,7 +183,7 @@ func postParting[T any](ctx context.Context, c *Client, path string, plain, agre
 // Intents returns the intents as Apply commits them: with digests, and with the defaults of images.
 func (dep *Deployment) Intents() intent.Intents { return dep.decl.Intents }
 
-func (dep *Deployment) request(what WhatIf) api.ApplyRequest {
+func (dep *Deployment) applyRequest(what WhatIf) api.ApplyRequest {
 	req := api.ApplyRequest{Intents: dep.decl.Intents, Set: dep.decl.Set, Prune: dep.decl.Prune, Lose: what.Lose, Drain: what.Drain, Secrets: dep.decl.Secrets}
 	if req.Take = dep.decl.Take; req.Prune {
 		req.Keep = dep.decl.Keep
@@ -171,9 +191,9 @@ func (dep *Deployment) request(what WhatIf) api.ApplyRequest {
 	return req
 }
 
-// outcomeLate is how long the outcome of a deadline may take to arrive: one report, one
-// decision and one poll.
-const outcomeLate = 5 * time.Second
+// outcomeDelay is how long after a deadline its outcome may reach the client: the time for one host report, one decision
+// of the leader and one poll.
+const outcomeDelay = 5 * time.Second
 
 // longestDeadline returns how long to wait for the outcome of the slowest app. A copy
 // fails at its deadline, or healthy_for after it.
@@ -182,5 +202,5 @@ func longestDeadline(in intent.Intents) time.Duration {
 	for _, app := range in.Normalize().Apps {
 		d = max(d, app.Update.Deadline.Std()+app.Update.HealthyFor.Std())
 	}
-	return d + outcomeLate
+	return d + outcomeDelay
 }

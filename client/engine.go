@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -12,18 +13,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/engine"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// engines are the engines of this machine, as a Compose project that moves in has found them.
-type engines struct {
-	project engine.Project
-	all     []*engine.Engine // those that have answered
-	home    *engine.Engine   // the first that has the project, or nil
-	failed  error            // of the first that is installed and has not answered
+// localEngines holds the container engines (Docker, podman) of this machine, as queried for the import of a Compose
+// project.
+type localEngines struct {
+	project     engine.Project
+	all         []*engine.Engine // those that have answered
+	withProject *engine.Engine   // the first that has the project, or nil
+	firstErr    error            // the error of the first engine that is installed but did not answer
 }
 
-// engineCommands returns the paths of the engines to ask, by name.
+// engineCommands returns the executable paths of the container engines to query, by engine name.
 func (c *Client) engineCommands() (map[string]string, error) {
 	chosen, _ := c.cfg.LookupEnv("GANGLION_ENGINE")
 	paths := map[string]string{}
@@ -40,76 +42,86 @@ func (c *Client) engineCommands() (map[string]string, error) {
 	return paths, nil
 }
 
-// askEngines sets dep.engines.
-func (dep *Deployment) askEngines(ctx context.Context, paths map[string]string) error {
+// queryEngines queries the container engines at paths, and stores the results in dep.engines. Only an apply with CopyData
+// may start a stopped Docker through its socket.
+func (dep *Deployment) queryEngines(ctx context.Context, paths map[string]string) error {
 	e := &dep.engines
 	e.project = dep.decl.Project.engine
+	mayStart := dep.decl.CopyData && !dep.planOnly
 	for _, name := range slices.Sorted(maps.Keys(paths)) {
-		found, err := engine.Open(ctx, name, paths[name])
-		if err != nil {
-			e.failed = cmp.Or(e.failed, err)
+		if name == "docker" && !mayStart && engine.DockerSleeps(dep.client.cfg.LookupEnv) {
+			e.firstErr = cmp.Or(e.firstErr, errors.New("docker is stopped, and a question would start it"))
 			continue
 		}
-		if e.all = append(e.all, found); e.home == nil && found.Has(e.project) {
-			e.home = found
+		found, err := engine.Open(ctx, name, paths[name])
+		if err != nil {
+			e.firstErr = cmp.Or(e.firstErr, err)
+			continue
+		}
+		if e.all = append(e.all, found); e.withProject == nil && found.Has(e.project) {
+			e.withProject = found
 		}
 	}
 	return ctx.Err()
 }
 
-// resolveProject resolves the images of the deployment, and looks for its data in the engines. Without
-// CopyData it asks them only if the deployment makes a volume.
+// resolveProject resolves the images of the deployment, and looks for a Compose project's data in Docker and podman.
+// Without CopyData it queries those engines only if the deployment creates a volume.
 func (dep *Deployment) resolveProject(ctx context.Context) error {
 	d := &dep.decl
 	if d.Project == nil || d.Project.engine.Name == "" {
 		return dep.images.resolveOnline(ctx, &d.Intents)
 	}
+
 	paths, err := dep.client.engineCommands()
 	if err != nil {
 		return err
 	}
 	if d.CopyData {
-		return dep.prepareMoveIn(ctx, paths)
+		return dep.prepareEngineImport(ctx, paths)
 	}
+
 	if err := dep.images.resolveOnline(ctx, &d.Intents); err != nil || len(paths) == 0 {
 		return err
 	}
 	mesh, err := dep.client.presentApps(ctx)
-	if err != nil || len(dep.startingEmpty(mesh, nil)) == 0 {
+	if err != nil || len(dep.volumesStartingEmpty(mesh, nil)) == 0 {
 		return err
 	}
-	if err = dep.askEngines(ctx, paths); err == nil {
-		dep.reportLeft(mesh)
+
+	if err = dep.queryEngines(ctx, paths); err == nil {
+		dep.warnOfDataLeftBehind(mesh)
 	}
 	return err
 }
 
-func (dep *Deployment) prepareMoveIn(ctx context.Context, paths map[string]string) error {
+func (dep *Deployment) prepareEngineImport(ctx context.Context, paths map[string]string) error {
 	mesh, err := dep.client.presentApps(ctx)
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(dep.askEngines(ctx, paths), dep.checkSource(mesh)); err != nil {
+	if err := cmp.Or(dep.queryEngines(ctx, paths), dep.checkDataSource(mesh)); err != nil {
 		return err
 	}
-	if err := dep.takeImages(ctx, mesh); err != nil {
+
+	if err := dep.importEngineImages(ctx, mesh); err != nil {
 		return err
 	}
 	if err := dep.images.resolveOnline(ctx, &dep.decl.Intents); err != nil {
 		return err
 	}
-	if err = dep.checkSource(mesh); err == nil { // the images may have added volumes
-		dep.reportUncopied(mesh)
+	if err = dep.checkDataSource(mesh); err == nil { // the images may have added volumes
+		dep.warnOfUncopiedData(mesh)
 	}
 	return err
 }
 
-// startingEmpty returns the new volumes that get no files from a source or a transfer, as APP:VOLUME.
-func (dep *Deployment) startingEmpty(mesh presentApps, list []transfer) (names []string) {
+// volumesStartingEmpty returns the new volumes that get no files from a source or a transfer, as APP:VOLUME.
+func (dep *Deployment) volumesStartingEmpty(mesh presentApps, list []volumeTransfer) (names []string) {
 	for _, a := range dep.decl.Intents.Apps {
 		for _, name := range slices.Sorted(maps.Keys(a.Volumes)) {
-			filled := slices.ContainsFunc(list, func(t transfer) bool { return t.app == a.Name && t.volume == name })
-			if v := a.Volumes[name]; v.Path != "" && v.From == "" && v.Source == "" && !filled && mesh.awaits(a.Name, name) {
+			filled := slices.ContainsFunc(list, func(t volumeTransfer) bool { return t.app == a.Name && t.volume == name })
+			if v := a.Volumes[name]; v.Path != "" && v.From == "" && v.Source == "" && !filled && mesh.awaitsContent(a.Name, name) {
 				names = append(names, a.Name+":"+name)
 			}
 		}
@@ -121,54 +133,58 @@ func (dep *Deployment) startingEmpty(mesh presentApps, list []transfer) (names [
 // or for which Declaration.CopyData has found none. Prepare has named such volumes in warnings.
 func (dep *Deployment) LeavesData() bool { return dep.leavesData }
 
-// reportLeft warns of the volumes of an engine that stay behind.
-func (dep *Deployment) reportLeft(mesh presentApps) {
-	list, _ := dep.transfers()
+// warnOfDataLeftBehind warns about each new volume that starts empty although Docker or podman has data for it.
+func (dep *Deployment) warnOfDataLeftBehind(mesh presentApps) {
+	list, _ := dep.volumeTransfers()
 	for _, t := range list {
-		if !mesh.has(t.app, t.volume) {
+		if !mesh.hasVolume(t.app, t.volume) {
 			dep.leavesData = true
 			dep.client.notifyf(NoticeWarning, "%s: volume %s starts empty, and its data stays in %s; apply --copy-data brings it along", t.app, t.volume, t.copies[0])
 		}
 	}
-	if e := dep.engines; e.home == nil && e.failed != nil {
-		dep.client.notifyf(NoticeNote, "new volumes start empty; whether an engine has data for them is not known: %v", e.failed)
+	if e := dep.engines; e.withProject == nil && e.firstErr != nil {
+		dep.client.notifyf(NoticeNote, "new volumes start empty; whether an engine has data for them is not known: %v", e.firstErr)
 	}
 }
 
-// checkSource fails if the engine that is the only possible source of new volumes does not answer, and
-// if an interrupted copy has lost its source.
-func (dep *Deployment) checkSource(mesh presentApps) error {
-	list, _ := dep.transfers()
-	e, empty := dep.engines, strings.Join(dep.startingEmpty(mesh, list), ", ")
-	resumed := slices.ContainsFunc(dep.decl.Intents.Apps, func(a intent.App) bool { return slices.Contains(mesh.waiting, a.Name) })
+// checkDataSource fails in two cases: a container engine that may hold or write the files of new volumes does not answer,
+// or an interrupted data copy is resumed on a machine that lacks the files.
+func (dep *Deployment) checkDataSource(mesh presentApps) error {
+	list, _ := dep.volumeTransfers()
+	e, empty := dep.engines, strings.Join(dep.volumesStartingEmpty(mesh, list), ", ")
+	resumed := slices.ContainsFunc(dep.decl.Intents.Apps, func(a intent.App) bool { return slices.Contains(mesh.awaitingData, a.Name) })
 	switch {
-	case empty == "" || e.home != nil:
-	case e.failed != nil && (resumed || len(list) == 0):
-		return fmt.Errorf("copy data: %w; start the engine or run the command as root, or set GANGLION_ENGINE=none if it has no data", e.failed)
-	case resumed && len(list) == 0:
+	case e.withProject != nil:
+	case e.firstErr != nil && (empty != "" || slices.ContainsFunc(list, func(t volumeTransfer) bool { return mesh.awaitsContent(t.app, t.volume) })):
+		return fmt.Errorf("copy data: %w; start the engine or run the command as root, or set GANGLION_ENGINE=none if it has no data", e.firstErr)
+	case empty != "" && resumed && len(list) == 0:
 		return fmt.Errorf("copy data: this machine has no files for %s; repeat the command where it was interrupted, or run the apps as they are: ganglion start %s", empty, dep.decl.Set)
 	}
 	return nil
 }
 
-// reportUncopied warns of what CopyData cannot bring along.
-func (dep *Deployment) reportUncopied(mesh presentApps) {
+// warnOfUncopiedData warns about data that CopyData cannot copy, and about containers that their engine would start again.
+func (dep *Deployment) warnOfUncopiedData(mesh presentApps) {
 	warn := func(format string, args ...any) {
 		dep.leavesData = true
 		dep.client.notifyf(NoticeWarning, format, args...)
 	}
-	list, homeless := dep.transfers()
-	for _, h := range homeless {
-		if mesh.arriving(h.app) {
+	if e := dep.engines; e.withProject != nil && len(e.withProject.Restarting(e.project)) > 0 {
+		dep.client.notifyf(NoticeWarning, "%s starts these containers again with its daemon, beside the apps; after the move, run: %[1]s update --restart=no %s",
+			e.withProject.Name, strings.Join(e.withProject.Restarting(e.project), " "))
+	}
+
+	list, unmatched := dep.volumeTransfers()
+	for _, h := range unmatched {
+		if mesh.isArriving(h.app) {
 			warn("%s: %s is not copied, because the app has no volume of its own at %s; list that path in the volumes of the service", h.app, h.Part, textfile.AsTyped(h.At))
 		}
 	}
-	switch e, empty := dep.engines, strings.Join(dep.startingEmpty(mesh, list), ", "); {
+
+	switch e, empty := dep.engines, strings.Join(dep.volumesStartingEmpty(mesh, list), ", "); {
 	case empty == "":
-	case e.home != nil:
-		warn("%s has no data for these volumes, so they start empty: %s", e.home.Name, empty)
-	case e.failed != nil:
-		warn("these volumes start empty: %s; %v", empty, e.failed)
+	case e.withProject != nil:
+		warn("%s has no data for these volumes, so they start empty: %s", e.withProject.Name, empty)
 	default:
 		warn("no engine of this machine has project %s, so these volumes start empty: %s", textfile.AsTyped(e.project.Name), empty)
 	}

@@ -13,74 +13,79 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/image/source"
 )
 
-// takenImage is the image that an app has run in an engine.
-type takenImage struct {
+// engineImage is the image that an app ran in Docker or podman before its import into the mesh.
+type engineImage struct {
 	*resolvedImage
-	local bool // it has come from no registry
+	local bool // the image was not pulled from a registry
 }
 
-// takeImages gives the apps that move in the images that they have run, in place of a pull or a build.
-func (dep *Deployment) takeImages(ctx context.Context, mesh presentApps) error {
+// importEngineImages gives the apps that are imported from Docker or podman the images that they ran there, instead of a
+// pull or a build.
+func (dep *Deployment) importEngineImages(ctx context.Context, mesh presentApps) error {
 	s, e := dep.images, dep.engines
-	if e.home == nil {
+	if e.withProject == nil {
 		return nil
 	}
-	if err := s.connect(ctx); err != nil {
+	if err := s.loadMeshImages(ctx); err != nil {
 		return err
 	}
-	s.taken = map[string]takenImage{}
+	s.imported = map[string]engineImage{}
 	for i := range dep.decl.Intents.Apps {
 		app := &dep.decl.Intents.Apps[i]
-		if !mesh.arriving(app.Name) {
+		if !mesh.isArriving(app.Name) {
 			continue
 		}
-		if err := s.take(ctx, e, app); err != nil {
-			return fmt.Errorf("take the image of %s from %s: %w; nothing was changed", app.Name, e.home.Name, err)
+		if err := s.importEngineImage(ctx, e, app); err != nil {
+			return fmt.Errorf("take the image of %s from %s: %w; nothing was changed", app.Name, e.withProject.Name, err)
 		}
 	}
 	return nil
 }
 
-func (s *imageSet) take(ctx context.Context, e engines, app *intent.App) error {
-	name, built := imageOf(app), app.Run.Build != nil
-	ran, found, err := e.home.ImageOf(ctx, e.project, app.Service, name, built)
+func (s *imageSet) importEngineImage(ctx context.Context, e localEngines, app *intent.App) error {
+	name, built := imageNameOf(app), app.Run.Build != nil
+	ran, found, err := e.withProject.ImageOf(ctx, e.project, app.Service, name, built)
 	if err != nil {
 		return err
 	}
 	if !found || !slices.Contains(s.archsFor(name), ran.Architecture) {
-		s.client.notifyf(NoticeWarning, "%s: %s has no image %s for the hosts, so the app may get another version than the one that ran", app.Name, e.home.Name, name)
+		s.client.notifyf(NoticeWarning, "%s: %s has no image %s for the hosts, so the app may get another version than the one that ran", app.Name, e.withProject.Name, name)
 		return nil
 	}
-	// The image of another app with this name stays as it is, because it has no such pin.
-	i := slices.IndexFunc(s.images, func(im *resolvedImage) bool { return im.name == name && im.pinned == e.home.Name+ran.ID })
+
+	// Apps that ran the same image share one entry. Another app's image of this name is unaffected, because it lacks this
+	// pin.
+	i := slices.IndexFunc(s.images, func(im *resolvedImage) bool { return im.name == name && im.pinnedDigest == e.withProject.Name+ran.ID })
 	if i < 0 {
-		src, err := s.readBuilt(ctx, builder{e.home.Name, e.home.Path}, ran.ID, s.archsFor(name))
+		src, err := s.readBuiltImage(ctx, imageBuilder{e.withProject.Name, e.withProject.Path}, ran.ID, s.archsFor(name))
 		if err != nil {
-			return err
+			s.client.notifyf(NoticeWarning, "%s: the app may get another version of %s than the one that ran: %v", app.Name, name, err)
+			return ctx.Err()
 		}
-		s.client.warnOfArchs(name, src)
+		s.client.warnOfMissingArchs(name, src)
 		if built {
 			src.Image.Platforms[0].ID = "" // as in runBuild, so that the same build is no change
 		}
 		im, err := newResolvedImage(name, src.Image, src)
-		im.pinned, i, s.images = e.home.Name+ran.ID, len(s.images), append(s.images, im)
+		im.pinnedDigest, i, s.images = e.withProject.Name+ran.ID, len(s.images), append(s.images, im)
 		if err != nil {
 			return err
 		}
 	}
-	s.client.notifyf(NoticeNote, "%s: takes the image %s from %s", app.Name, name, e.home.Name)
-	s.taken[app.Name], app.Run.Build = takenImage{s.images[i], !ran.Pulled()}, nil
+
+	s.client.notifyf(NoticeNote, "%s: takes the image %s from %s", app.Name, name, e.withProject.Name)
+	s.imported[app.Name], app.Run.Build = engineImage{s.images[i], !ran.Pulled()}, nil
 	return nil
 }
 
-// nameTaken keeps the taken images that no registry has under their names, as PushImage does. A later
-// apply finds them there, from any machine.
-func (s *imageSet) nameTaken(ctx context.Context) error {
+// nameImportedImages registers the names of imported images that came from no registry, as PushImage does. A later apply
+// then finds them in the mesh, from any machine.
+func (s *imageSet) nameImportedImages(ctx context.Context) error {
 	var named []string
-	for _, app := range slices.Sorted(maps.Keys(s.taken)) {
-		im := s.taken[app]
+	for _, app := range slices.Sorted(maps.Keys(s.imported)) {
+		im := s.imported[app]
 		name, err := source.Name(im.name)
-		if err != nil || !im.local || slices.Contains(named, name) || s.pushed(im.name, app) != "" {
+		if err != nil || !im.local || slices.Contains(named, name) || s.pushedDigest(im.name, app) != "" {
 			continue
 		}
 		named = append(named, name)
@@ -96,10 +101,10 @@ func (s *imageSet) nameTaken(ctx context.Context) error {
 	return nil
 }
 
-// preferPresent returns the app's present image if a registry has only compressed its layers. So the
-// apply after a move from an engine sees no moved tag.
+// preferPresent returns the app's current image instead of the pulled one if they differ only in the compression of their
+// layers. So the first apply after an import from Docker or podman does not see a moved tag.
 func (s *imageSet) preferPresent(ctx context.Context, app intent.App, pulled *resolvedImage) *resolvedImage {
-	before := s.used(app)
+	before := s.currentImage(app)
 	if !s.online || pulled.source == nil || intent.IsImagePath(pulled.name) || before.App != app.Name || before.Digest == pulled.digest {
 		return pulled
 	}
@@ -108,7 +113,7 @@ func (s *imageSet) preferPresent(ctx context.Context, app intent.App, pulled *re
 		return pulled
 	}
 	held := &imagePush{client: s.client}
-	if held.listPackages(ctx) != nil || slices.ContainsFunc(partsOf(present), func(p imagePart) bool { return !held.has[p.Digest] }) {
+	if held.listPackages(ctx) != nil || slices.ContainsFunc(imageParts(present), func(p imagePart) bool { return !held.inMesh[p.Digest] }) {
 		return pulled
 	}
 	pulled.close()

@@ -20,25 +20,25 @@ type Event struct {
 // EventOptions selects events. The zero value selects all past events.
 type EventOptions struct {
 	Filter  string               // a subject pattern without ganglion.MESH., such as app.web.>
-	Follow  bool                 // go on with new events; past ones then need Since
+	Follow  bool                 // keep streaming new events; past events are then sent only with Since
 	Since   time.Duration        // how far back
-	Missing func(hosts []string) // gets the hosts whose recorders could not be asked
+	Missing func(hosts []string) // is called with the hosts whose event logs could not be read
 }
 
-// Events yields the events from the recorders of all hosts, the oldest first. It needs no leader.
-// Over mesh ports, Follow goes on after a break, without a gap or a repeated event.
+// Events yields the recorded events of all hosts, the oldest first. It needs no leader. Over https, a followed stream
+// resumes after a broken connection, without a gap or a repeated event.
 func (c *Client) Events(ctx context.Context, o EventOptions) iter.Seq2[Event, error] {
-	return c.events(ctx, "/v1/events", o)
+	return c.streamEvents(ctx, "/v1/events", o)
 }
 
-func (c *Client) events(ctx context.Context, path string, o EventOptions) iter.Seq2[Event, error] {
+func (c *Client) streamEvents(ctx context.Context, path string, o EventOptions) iter.Seq2[Event, error] {
 	query := queryOf("filter", o.Filter, "follow", flagText(o.Follow), "since", positiveText(o.Since))
-	f := follower[Event]{what: "events", path: path, query: query, past: max(o.Since, 0), parse: func(line []byte) (Event, error) {
+	f := follower[Event]{label: "events", path: path, query: query, past: max(o.Since, 0), parse: func(line []byte) (Event, error) {
 		line = bytes.Clone(line) // the stream reuses its buffer
 		e, err := events.Parse(line)
 		return Event{e, line}, err
 	}}
-	return follow(ctx, c, o.Missing, f, func() position[Event] { return eventPosition{} })
+	return followStream(ctx, c, o.Missing, f, func() streamPosition[Event] { return eventPosition{} })
 }
 
 // Why returns the events that led to the state of an app, a copy such as "web/2", or a host. Each

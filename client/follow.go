@@ -11,54 +11,54 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
-	// replayWindow is how far before its last line a stream is read again. It covers hosts whose
-	// lines came late.
+	// replayWindow is how far before its last line a resumed stream is read again. It covers hosts whose lines arrived
+	// late.
 	replayWindow = time.Hour
-	// leastMargin allows for the time until an agent reads ?since=.
-	leastMargin = 2 * time.Second
+	// minReplayMargin is the least time added to ?since= on a resume, to allow for the delay until the agent evaluates it.
+	minReplayMargin = 2 * time.Second
 )
 
-// position is how far a followed stream was read.
-type position[T any] interface {
-	// advance records a value, and reports whether it lies behind all that were recorded.
+// streamPosition tracks how far a followed stream was read.
+type streamPosition[T any] interface {
+	// advance records a value, and reports whether it is newer than all values recorded before.
 	advance(T) bool
 	// resume adds the position to the query of the next request.
 	resume(url.Values)
 }
 
-// follower reads a stream without an end from the mesh ports. After a break it asks for the past
-// again, and drops the values that it has yielded.
+// follower reads an endless stream over https. After a broken connection it requests the recent past again, and drops the
+// values that it has already yielded.
 type follower[T any] struct {
-	agent  *api.Client
-	notify func(string)
-	what   string // is followed, for people
-	path   string
-	query  url.Values
-	parse  func([]byte) (T, error)
-	at     position[T]
-	// past is how far back the query reaches. It is negative for all of the past.
+	agent    *api.Client
+	notify   func(string)
+	label    string // names the stream in messages
+	path     string
+	query    url.Values
+	parse    func([]byte) (T, error)
+	position streamPosition[T]
+	// past is how far back in time the query reaches. A negative value means the whole history.
 	past time.Duration
 
-	from    time.Time     // a later request reaches back to this time; zero: to the beginning
-	margin  time.Duration // and so much further
-	resumes bool          // an agent has answered before
-	lost    bool          // the user knows that no host answers
+	from         time.Time     // a resumed request reaches back to this time; zero: to the beginning
+	margin       time.Duration // a resumed request reaches this much further back
+	resumes      bool          // an agent has answered before, so the next request is a resume
+	reportedLoss bool          // the user has been told that no host answers
 }
 
-// follow is stream for a query with follow. Only a stream from the mesh ports is resumed.
-func follow[T any](ctx context.Context, c *Client, missing func([]string), f follower[T], start func() position[T]) iter.Seq2[T, error] {
+// followStream is like streamLines, but resumes after a broken connection if the query has "follow" and the client uses https.
+func followStream[T any](ctx context.Context, c *Client, missing func([]string), f follower[T], start func() streamPosition[T]) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
-		conn, _ := c.connection() // stream reports the error
+		conn, _ := c.connection() // streamLines reports the error
 		if conn.remote == nil || !f.query.Has("follow") {
-			stream(ctx, c, f.path, f.query, missing, f.parse)(yield)
+			streamLines(ctx, c, f.path, f.query, missing, f.parse)(yield)
 			return
 		}
 		f := f
-		f.agent, f.notify, f.at, f.margin = conn.agent, c.cfg.NotifyHost, start(), leastMargin
+		f.agent, f.notify, f.position, f.margin = conn.agent, c.cfg.NotifyHost, start(), minReplayMargin
 		if f.past >= 0 {
 			f.from = time.Now().Add(-f.past)
 		}
@@ -68,12 +68,12 @@ func follow[T any](ctx context.Context, c *Client, missing func([]string), f fol
 	}
 }
 
-// run returns nil once yield has returned false.
+// run reads the stream, and reconnects after each break. It returns nil once yield has returned false.
 func (f *follower[T]) run(ctx context.Context, yield func(T, error) bool) error {
-	var retry pause.Backoff
+	var retry sleep.Backoff
 	for wanted := true; ; {
 		began := time.Now()
-		opened, err := f.read(ctx, func(v T, err error) bool {
+		opened, err := f.readOnce(ctx, func(v T, err error) bool {
 			wanted = yield(v, err)
 			return wanted
 		})
@@ -82,15 +82,15 @@ func (f *follower[T]) run(ctx context.Context, yield func(T, error) bool) error 
 			return nil
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case opened: // the next request shows whether the cause lasts, also for a denial
-			if time.Since(began) > leastMargin {
+		case opened: // retry even after a denial: the next request shows whether the cause persists
+			if time.Since(began) > minReplayMargin {
 				retry.Reset()
 			}
 		case !f.resumes || !Transient(err):
 			return err
-		case !f.lost:
-			f.lost = true
-			f.notify(fmt.Sprintf("follow %s: %v; trying again", f.what, err))
+		case !f.reportedLoss:
+			f.reportedLoss = true
+			f.notify(fmt.Sprintf("follow %s: %v; trying again", f.label, err))
 		}
 		if !retry.Wait(ctx) {
 			return ctx.Err()
@@ -98,18 +98,19 @@ func (f *follower[T]) run(ctx context.Context, yield func(T, error) bool) error 
 	}
 }
 
-// read makes one request. opened reports whether an agent began the stream.
-func (f *follower[T]) read(ctx context.Context, yield func(T, error) bool) (opened bool, err error) {
+// readOnce requests the stream once, and yields its new values. opened reports whether an agent began the stream.
+func (f *follower[T]) readOnce(ctx context.Context, yield func(T, error) bool) (opened bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	query, replays, asked, tooLate := f.query, f.resumes, time.Now(), false
 	if replays {
 		query = maps.Clone(query)
 		query.Del("tail")
-		if f.at.resume(query); !f.from.IsZero() {
-			query.Set("since", (elapsed(f.from) + f.margin).Round(time.Millisecond).String())
+		if f.position.resume(query); !f.from.IsZero() {
+			query.Set("since", (elapsedIncludingSleep(f.from) + f.margin).Round(time.Millisecond).String())
 		}
 	}
+
 	head := func(http.Header) {
 		if opened { // these are the trailers
 			return
@@ -119,11 +120,12 @@ func (f *follower[T]) read(ctx context.Context, yield func(T, error) bool) (open
 		if tooLate = replays && !f.from.IsZero() && took > f.margin; tooLate { // the replay would begin after f.from
 			f.margin = 2 * took
 			cancel()
-		} else if f.margin = leastMargin; replays {
-			f.lost = false
-			f.notify("the stream of " + f.what + " broke off, and goes on from there")
+		} else if f.margin = minReplayMargin; replays {
+			f.reportedLoss = false
+			f.notify("the stream of " + f.label + " broke off, and goes on from there")
 		}
 	}
+
 	err = f.agent.StreamWithHeader(ctx, f.path, query, head, func(line []byte) bool {
 		if tooLate {
 			return false
@@ -135,23 +137,25 @@ func (f *follower[T]) read(ctx context.Context, yield func(T, error) bool) (open
 		if time.Since(asked) > replayWindow {
 			f.from = time.Now().Add(-replayWindow)
 		}
-		return !f.at.advance(v) && replays || yield(v, nil)
+		return !f.position.advance(v) && replays || yield(v, nil)
 	})
 	return opened, err
 }
 
-// elapsed is time.Since that also counts the time for which this machine slept.
-func elapsed(t time.Time) time.Duration { return max(time.Since(t), time.Since(t.Round(0))) }
+// elapsedIncludingSleep is time.Since that also counts the time for which this machine slept.
+func elapsedIncludingSleep(t time.Time) time.Duration {
+	return max(time.Since(t), time.Since(t.Round(0)))
+}
 
-// mark is the greatest offsets and the latest time of one source. A source whose offsets start
-// again, as a host does that joins anew, still advances in time.
-type mark struct {
+// highWaterMark holds the greatest offsets and the latest time seen from one source. The time covers a source whose
+// offsets restart, such as a host that joins the mesh again.
+type highWaterMark struct {
 	offsets [2]uint64
 	time    time.Time
 }
 
 // advance records a value of the source, and reports whether it is new.
-func (m *mark) advance(a, b uint64, at time.Time) bool {
+func (m *highWaterMark) advance(a, b uint64, at time.Time) bool {
 	isNew := a > m.offsets[0] || b > m.offsets[1] || at.After(m.time)
 	if m.offsets = [2]uint64{max(a, m.offsets[0]), max(b, m.offsets[1])}; at.After(m.time) {
 		m.time = at
@@ -159,8 +163,8 @@ func (m *mark) advance(a, b uint64, at time.Time) bool {
 	return isNew
 }
 
-// eventPosition holds a mark for each host.
-type eventPosition map[string]mark
+// eventPosition holds how far the events of each host were read.
+type eventPosition map[string]highWaterMark
 
 func (p eventPosition) advance(e Event) bool {
 	m := p[e.Source]
@@ -171,17 +175,17 @@ func (p eventPosition) advance(e Event) bool {
 
 func (eventPosition) resume(url.Values) {}
 
-// logPosition holds a place for each copy and host.
-type logPosition map[string]logPlace
+// logPosition holds how far the output of each copy was read, keyed by copy and host.
+type logPosition map[string]copyLogPosition
 
-type logPlace struct {
-	mark        // for agents of earlier releases, which ignore ?resume=
-	next string // of the last chunk
+type copyLogPosition struct {
+	highWaterMark        // for agents of earlier releases, which ignore ?resume=
+	next          string // the resume cursor of the last chunk
 }
 
 func (p logPosition) advance(c api.LogChunk) bool {
 	var stdout, stderr uint64
-	if _, err := fmt.Sscanf(c.Next, "%d,%d", &stdout, &stderr); err != nil { // a chunk with an error has no place
+	if _, err := fmt.Sscanf(c.Next, "%d,%d", &stdout, &stderr); err != nil { // a chunk with an error has no offsets
 		return true
 	}
 	key := c.Copy + " " + c.Host

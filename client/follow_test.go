@@ -77,8 +77,8 @@ func TestAStreamThatNeverBeganFails(t *testing.T) {
 	}
 }
 
-func TestAMarkKnowsASourceThatStartsAgain(t *testing.T) {
-	var m mark
+func TestHighWaterMarkSurvivesRestartedOffsets(t *testing.T) {
+	var m highWaterMark
 	var got []bool
 	for _, e := range [][2]int64{{7, 10}, {8, 9}, {7, 10}, {1, 20}, {8, 9}, {1, 20}, {2, 21}} { // seq and time
 		got = append(got, m.advance(uint64(e[0]), 0, time.Unix(e[1], 0)))

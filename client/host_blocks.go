@@ -10,63 +10,66 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// turnPatience is how long AwaitHostBlocks waits for one more host, unless it is given a time.
-const turnPatience = 2 * time.Minute
+// hostBlockTimeout is how long AwaitHostBlocks waits by default for the next host to apply its settings.
+const hostBlockTimeout = 2 * time.Minute
 
 // DeleteHostBlock removes a host block. The hosts stay in the mesh.
 func (c *Client) DeleteHostBlock(ctx context.Context, name string) error {
-	return knownRoute(errOf(remove[ignored](ctx, c, "/v1/host-blocks/"+url.PathEscape(name))))
+	return explainUnknownRoute(errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/host-blocks/"+url.PathEscape(name))))
 }
 
-// ChangesHosts reports whether one of the changes is that of a host block.
+// ChangesHosts reports whether any of the changes concerns a host block.
 func ChangesHosts(changes []intent.Change) bool {
 	return slices.ContainsFunc(changes, func(ch intent.Change) bool { return ch.Kind == intent.ChangeHost })
 }
 
-// ApplyHosts commits the changed host blocks of a deployment that also has apps, and waits as
-// AwaitHostBlocks does. Call it before Apply: copies that need a new path would else all go to the first
-// host that allows it. The response of Apply includes these changes.
+// ApplyHosts commits the changed host blocks of a deployment that also has apps, and waits as AwaitHostBlocks does. Call
+// it before Apply: otherwise all copies that need a newly allowed host path would go to the first host that allows it. The
+// response of Apply includes these changes.
 func (dep *Deployment) ApplyHosts(ctx context.Context, patience time.Duration) error {
-	c, req := dep.client, dep.request(WhatIf{})
+	c, req := dep.client, dep.applyRequest(WhatIf{})
 	if len(req.Intents.Hosts) == 0 || len(req.Intents.Apps) == 0 {
 		return nil
 	}
 	if err := dep.Push(ctx); err != nil {
 		return err
 	}
+
 	whole, err := post[topology.Preview](ctx, c, "/v1/plan", nil, req)
 	if refused := len(whole.Refused) > 0 || len(whole.Parted) > 0 && !dep.decl.PartVolumes; err != nil || refused || !ChangesHosts(whole.Changes) {
 		return err // Apply explains a refusal
 	}
+
 	resp, err := postOnce[api.ApplyResponse](ctx, c, "/v1/apply", api.ApplyRequest{Intents: intent.Intents{Hosts: req.Intents.Hosts}, Set: req.Set, Take: req.Take})
 	if err != nil {
 		return err
 	}
-	dep.hostChanges = resp.Changes
+	dep.committedChanges = resp.Changes
 	if err := c.AwaitHostBlocks(ctx, patience); err != nil {
 		return fmt.Errorf("apply: %w; the apps are not applied yet, so run this again", err)
 	}
 	return nil
 }
 
-// AwaitHostBlocks waits until the hosts have taken their host blocks, except those that are off. It
-// fails if no host does so for the time patience; 0 means two minutes.
+// AwaitHostBlocks waits until all hosts that are up have applied their host blocks. It fails if no further host does so
+// within patience; 0 means two minutes.
 func (c *Client) AwaitHostBlocks(ctx context.Context, patience time.Duration) error {
-	defer c.progress("")
+	defer c.showProgress("")
 	if patience == 0 {
-		patience = turnPatience
+		patience = hostBlockTimeout
 	}
-	for since, fewest := time.Now(), topology.MaxHosts; pause.For(ctx, maintenancePoll); {
-		once, cancel := context.WithTimeout(ctx, maintenancePatience)
+	for since, fewest := time.Now(), topology.MaxHosts; sleep.For(ctx, maintenancePoll); {
+		once, cancel := context.WithTimeout(ctx, maintenanceRequestTimeout)
 		hosts, err := c.Hosts(once)
 		late := once.Err() != nil
 		cancel()
 		if err != nil && !late && !Transient(err) {
 			return err
 		}
+
 		if err == nil {
 			hosts = slices.DeleteFunc(hosts, func(h api.Host) bool { return h.Settings == nil || h.Settings.Waits == "" })
 			i := slices.IndexFunc(hosts, func(h api.Host) bool { return h.Settings.Turn })
@@ -83,8 +86,9 @@ func (c *Client) AwaitHostBlocks(ctx context.Context, patience time.Duration) er
 				since, fewest = time.Now(), len(hosts)
 			}
 			err = fmt.Errorf("%s has yet to take them: %s", hosts[i].Name, hosts[i].Settings.Waits)
-			c.progress("host blocks: " + err.Error())
+			c.showProgress("host blocks: " + err.Error())
 		}
+
 		if time.Since(since) > patience {
 			return fmt.Errorf("the host blocks are declared, but after %s: %w (ganglion hosts)", patience, err)
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // Hosts lists the hosts of the mesh.
@@ -35,39 +35,40 @@ func (c *Client) Drain(ctx context.Context, host string, req api.DrainRequest) (
 	if req != (api.DrainRequest{}) {
 		body = req
 	}
-	_, err := postOnce[ignored](ctx, c, hostPath(host, "drain"), body)
+	_, err := postOnce[ignoredBody](ctx, c, hostPath(host, "drain"), body)
 	// The moves of all apps empty the host, so the wait follows them all.
-	judge := c.withHosts(func(list []AppStatus, hosts []api.Host) verdict {
+	judge := c.judgeWithHosts(func(list []AppStatus, hosts []api.Host) verdict {
 		i := slices.IndexFunc(hosts, func(h api.Host) bool { return h.Name == host })
 		if i < 0 {
-			return failed(OutcomeSuperseded, AppStatus{}, "host %s is not in the mesh any more", host)
+			return failedVerdict(OutcomeSuperseded, AppStatus{}, "host %s is not in the mesh any more", host)
 		}
 		return drainVerdict(hosts[i], list, req.Stop)
 	})
-	return newChange(c, struct{}{}, err, goal{host: host, judge: judge, renews: req.MoveData, limit: limit{timeout: 10 * time.Minute}})
+	return newChange(c, struct{}{}, err, waitGoal{host: host, judge: judge, progressResetsTimeout: req.MoveData, limit: waitLimit{timeout: 10 * time.Minute}})
 }
 
-// withHosts returns a judge that also reads the hosts.
-func (c *Client) withHosts(judge func([]AppStatus, []api.Host) verdict) func(context.Context, []AppStatus) verdict {
+// judgeWithHosts adapts a judge function that also needs the list of hosts: the result fetches that list on each check.
+func (c *Client) judgeWithHosts(judge func([]AppStatus, []api.Host) verdict) func(context.Context, []AppStatus) verdict {
 	return func(ctx context.Context, list []AppStatus) verdict {
 		hosts, err := c.Hosts(ctx)
 		if err != nil {
-			return verdict{wait: err.Error()}
+			return verdict{waitReason: err.Error()}
 		}
 		return judge(list, hosts)
 	}
 }
 
-// drainVerdict judges how far a host is emptied. Unless mayStop is set, copies that no
-// other host takes end the wait once nothing else is left to move.
+// drainVerdict checks the progress of a host's drain. Unless mayStop is set, copies that fit on no other host end the wait
+// once nothing else is left to move.
 func drainVerdict(h api.Host, list []AppStatus, mayStop bool) verdict {
 	switch h.Drain {
 	case topology.DrainDrained:
 		return verdict{done: true}
 	case topology.DrainDraining:
 	default:
-		return failed(OutcomeSuperseded, AppStatus{}, "the drain was ended by somebody else (ganglion undrain)")
+		return failedVerdict(OutcomeSuperseded, AppStatus{}, "the drain was ended by somebody else (ganglion undrain)")
 	}
+
 	var stay []string
 	first, moving := "", false
 	data := map[string]topology.CopyData{}
@@ -96,28 +97,29 @@ func drainVerdict(h api.Host, list []AppStatus, mayStop bool) verdict {
 			}
 		}
 	}
+
 	if len(stay) > 0 && !moving && !mayStop {
-		return verdict{done: true, shortfall: failed(OutcomeNoPlace, AppStatus{}, "%s. Nothing else is left to move. To stop it there: ganglion drain %s --yes; to take the host back: ganglion undrain %s", strings.Join(stay, "; "), h.Name, h.Name).fail}
+		return verdict{done: true, shortfall: failedVerdict(OutcomeNoPlace, AppStatus{}, "%s. Nothing else is left to move. To stop it there: ganglion drain %s --yes; to take the host back: ganglion undrain %s", strings.Join(stay, "; "), h.Name, h.Name).fail}
 	}
 	wait := fmt.Sprintf("%d copies are still on it", h.Copies)
 	if first != "" {
 		wait += ": " + first
 	}
-	return verdict{wait: wait, mark: wait}
+	return verdict{waitReason: wait, progressMark: wait}
 }
 
 // Undrain allows copies on a drained host again.
 func (c *Client) Undrain(ctx context.Context, host string) error {
-	return errOf(postOnce[ignored](ctx, c, hostPath(host, "undrain"), nil))
+	return errorOnly(postOnce[ignoredBody](ctx, c, hostPath(host, "undrain"), nil))
 }
 
-// RemoveHost drains and decommissions a host, and returns the proof that nothing of it is left.
-// It repeats its request until the removal is done or timeout has passed, so the removal survives
-// restarts of agents and changes of the leader.
+// RemoveHost drains and decommissions a host, and returns the report that confirms that nothing of the host is left in the
+// mesh. It repeats its request until the removal is done or timeout has passed, so the removal survives restarts of agents
+// and changes of the leader.
 func (c *Client) RemoveHost(ctx context.Context, host string, req api.RemoveRequest, timeout time.Duration) (api.Removal, error) {
 	limit, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	defer c.progress("")
+	defer c.showProgress("")
 	answered, last := time.Now(), "nothing is known yet"
 	for {
 		now, err := postOnce[api.Removal](limit, c, hostPath(host, "remove"), req)
@@ -131,8 +133,8 @@ func (c *Client) RemoveHost(ctx context.Context, host string, req api.RemoveRequ
 		case limit.Err() == nil && (!Transient(err) || time.Since(answered) > readRetryLimit):
 			return now, err
 		}
-		c.progress(host + ": " + last)
-		if !pause.For(limit, retryPause) && ctx.Err() == nil {
+		c.showProgress(host + ": " + last)
+		if !sleep.For(limit, retryPause) && ctx.Err() == nil {
 			return now, fmt.Errorf("remove %s: not done after %s: %s; remove it again, or take it back (ganglion undrain %s)", host, timeout, last, host)
 		}
 	}

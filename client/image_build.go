@@ -16,16 +16,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/load"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/image/source"
 )
 
 // buildJob is one run of the builder, for all apps with an equal build.
 type buildJob struct {
-	context string   // an absolute path, or a URL
-	words   []string // the options, other than the tags and the platform
-	inline  string
-	apps    []*intent.App
+	context          string   // an absolute path, or a URL
+	options          []string // the builder's options, other than the tags and the platform
+	inlineDockerfile string
+	apps             []*intent.App
 }
 
 // buildJobs returns the distinct builds of in, in the order of their first apps.
@@ -45,87 +45,92 @@ func buildJobs(in *intent.Intents, path string) (jobs []*buildJob) {
 	return jobs
 }
 
-// newBuildJob joins each value to its option by "=", so that no value can be taken for an option.
+// newBuildJob translates a build declaration into the builder's options. It joins each value to its option by "=", so that
+// no value can be mistaken for an option.
 func newBuildJob(b intent.Build, path string) *buildJob {
 	plain := func(s string) string { return strings.ReplaceAll(s, intent.LiteralOpen, "${") }
-	job := &buildJob{context: b.Context, inline: plain(b.Inline)}
-	if !job.remote() {
+	job := &buildJob{context: b.Context, inlineDockerfile: plain(b.Inline)}
+	if !job.hasRemoteContext() {
 		job.context, _ = filepath.Abs(resolveFrom(path, b.Context)) // without a working directory, checkContext fails
 		if b.Dockerfile != "" && !filepath.IsAbs(b.Dockerfile) {
 			b.Dockerfile = filepath.Join(job.context, b.Dockerfile) // docker would look in the working directory
 		}
 	}
+
 	for _, word := range b.Options {
-		job.words = append(job.words, plain(word))
+		job.options = append(job.options, plain(word))
 	}
 	switch {
 	case b.Inline != "":
-		job.words = append(job.words, "--file=-")
+		job.options = append(job.options, "--file=-")
 	case b.Dockerfile != "":
-		job.words = append(job.words, "--file="+b.Dockerfile)
+		job.options = append(job.options, "--file="+b.Dockerfile)
 	}
 	if b.Target != "" {
-		job.words = append(job.words, "--target="+b.Target)
+		job.options = append(job.options, "--target="+b.Target)
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.Args)) {
-		job.words = append(job.words, "--build-arg="+name+"="+plain(b.Args[name]))
+		job.options = append(job.options, "--build-arg="+name+"="+plain(b.Args[name]))
 	}
 	return job
 }
 
-func (j *buildJob) remote() bool {
+func (j *buildJob) hasRemoteContext() bool {
 	return slices.ContainsFunc([]string{"https://", "http://", "git://", "ssh://", "git@"}, func(p string) bool { return strings.HasPrefix(j.context, p) })
 }
 
-// tag names the result in the builder's store. Each build has its own, so that two applies at once
-// cannot take each other's result, and so that an app named nginx does not replace its base image.
+// tag returns the tag of the result in the builder's image store. Each distinct build has its own tag, so that concurrent
+// applies cannot take each other's result, and so that an app named nginx does not replace its base image.
 func (j *buildJob) tag() string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", j.context, j.words, j.inline))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", j.context, j.options, j.inlineDockerfile))
 	return fmt.Sprintf("localhost/ganglion-build:%x", sum[:8])
 }
 
 func (j *buildJob) checkContext() error {
-	if j.remote() || load.IsDir(j.context) {
+	if j.hasRemoteContext() || load.IsDir(j.context) {
 		return nil
 	}
 	return api.Invalidf("app.%s.run.build.context: %s is not a directory", j.apps[0].Name, textfile.AsTyped(j.context))
 }
 
-// imageOf returns the name of an app's image.
-func imageOf(app *intent.App) string { return cmp.Or(app.Run.Image, app.Name) }
+// imageNameOf returns the name of an app's image.
+func imageNameOf(app *intent.App) string { return cmp.Or(app.Run.Image, app.Name) }
 
-// build runs the builds of in, and replaces each by the name of its result. Without a builder, the
-// name must be that of a pushed image.
-func (s *imageSet) build(ctx context.Context, in *intent.Intents) error {
+// runBuilds builds the images that the intents declare, and replaces each build block by the name of its result. If this
+// machine has no builder, an image of that name must have been pushed.
+func (s *imageSet) runBuilds(ctx context.Context, in *intent.Intents) error {
 	jobs := buildJobs(in, s.path)
 	if len(jobs) == 0 {
 		return nil
 	}
-	b, lacking := s.client.findBuilder(ctx)
+
+	// Check all jobs before the first build starts.
+	b, builderErr := s.client.findBuilder(ctx)
 	for _, job := range jobs {
 		var err error
-		if errors.Is(lacking, errNoBuilder) {
-			err = s.checkPushed(job, lacking)
+		if errors.Is(builderErr, errNoBuilder) {
+			err = s.checkPushed(job, builderErr)
 		} else {
-			err = cmp.Or(lacking, job.checkContext())
+			err = cmp.Or(builderErr, job.checkContext())
 		}
 		if err != nil {
 			return err
 		}
 	}
+
 	for _, job := range jobs {
-		if lacking == nil {
+		if builderErr == nil {
 			im, err := s.runBuild(ctx, b, job)
 			if err != nil {
 				return fmt.Errorf("app.%s.run.build: %w; nothing was changed", job.apps[0].Name, err)
 			}
 			s.images = append(s.images, im)
 			for _, app := range job.apps {
-				s.built = append(s.built, builtImage{app.Name, imageOf(app), im})
+				s.built = append(s.built, builtImage{app.Name, imageNameOf(app), im})
 			}
 		}
 		for _, app := range job.apps {
-			app.Run.Image, app.Run.Build = imageOf(app), nil
+			app.Run.Image, app.Run.Build = imageNameOf(app), nil
 		}
 	}
 	return nil
@@ -134,8 +139,8 @@ func (s *imageSet) build(ctx context.Context, in *intent.Intents) error {
 // checkPushed refuses a build without a builder, unless its images were pushed.
 func (s *imageSet) checkPushed(job *buildJob, cause error) error {
 	for _, app := range job.apps {
-		name := imageOf(app)
-		if s.pushed(name, app.Name) == "" {
+		name := imageNameOf(app)
+		if s.pushedDigest(name, app.Name) == "" {
 			return fmt.Errorf("app.%s.run.build: %w; install docker, podman or buildah, or build %s elsewhere and push it: docker save %[3]s | ganglion image push %[3]s", app.Name, cause, name)
 		}
 		s.client.notifyf(NoticeNote, "app %s is not built, because %v; it runs the image that was pushed as %s", app.Name, cause, name)
@@ -144,10 +149,10 @@ func (s *imageSet) checkPushed(job *buildJob, cause error) error {
 }
 
 // runBuild builds for one architecture of the hosts: that of this machine, if a host has it.
-func (s *imageSet) runBuild(ctx context.Context, b builder, job *buildJob) (*resolvedImage, error) {
-	name := imageOf(job.apps[0])
-	archs, args := s.archsFor(name), append([]string{"build"}, job.words...)
-	chosen := slices.ContainsFunc(job.words, func(w string) bool { return strings.HasPrefix(w, "--platform") })
+func (s *imageSet) runBuild(ctx context.Context, b imageBuilder, job *buildJob) (*resolvedImage, error) {
+	name := imageNameOf(job.apps[0])
+	archs, args := s.archsFor(name), append([]string{"build"}, job.options...)
+	chosen := slices.ContainsFunc(job.options, func(w string) bool { return strings.HasPrefix(w, "--platform") })
 	if !chosen && !slices.Contains(archs, runtime.GOARCH) {
 		args = append(args, "--platform=linux/"+archs[0])
 	}
@@ -157,24 +162,26 @@ func (s *imageSet) runBuild(ctx context.Context, b builder, job *buildJob) (*res
 			args = append(args, tag)
 		}
 	}
+
 	s.client.notifyf(NoticeNote, "building %s with %s", name, b.name)
 	cmd := b.command(ctx, append(args, "--", job.context)...)
-	cmd.Stdin = strings.NewReader(job.inline)
-	if !job.remote() {
+	cmd.Stdin = strings.NewReader(job.inlineDockerfile)
+	if !job.hasRemoteContext() {
 		cmd.Dir = job.context // for relative paths in the options
 	}
 	if err := b.run(ctx, cmd, func(line string) { s.client.notifyf(NoticeBuild, "  %s", line) }); err != nil {
 		return nil, err
 	}
-	src, err := s.readBuilt(ctx, b, job.tag(), archs)
+
+	src, err := s.readBuiltImage(ctx, b, job.tag(), archs)
 	if err != nil {
 		return nil, err
 	}
 	if s.online {
-		s.client.warnOfArchs(name, src)
+		s.client.warnOfMissingArchs(name, src)
 	}
 	for i := range src.Image.Platforms {
-		src.Image.Platforms[i].ID = "" // it covers the time of the build, which is no change
+		src.Image.Platforms[i].ID = "" // the ID includes the build time, which must not count as a change
 	}
 	im, err := newResolvedImage(name, src.Image, src)
 	if err != nil {
@@ -183,16 +190,16 @@ func (s *imageSet) runBuild(ctx context.Context, b builder, job *buildJob) (*res
 	return im, err
 }
 
-func (s *imageSet) readBuilt(ctx context.Context, b builder, tag string, archs []string) (*source.Source, error) {
-	defer s.client.progress("")
-	s.client.progress("reading the image from " + b.name)
+func (s *imageSet) readBuiltImage(ctx context.Context, b imageBuilder, tag string, archs []string) (*source.Source, error) {
+	defer s.client.showProgress("")
+	s.client.showProgress("reading the image from " + b.name)
 	dir, err := os.MkdirTemp("", "ganglion-build-")
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir) //nolint:errcheck // a temporary directory; the source keeps its file open
 	file := filepath.Join(dir, "image.tar")
-	if err := b.save(ctx, tag, file); err != nil {
+	if err := b.saveImage(ctx, tag, file); err != nil {
 		return nil, err
 	}
 	src, err := source.File(ctx, file, archs)
@@ -208,10 +215,10 @@ type builtImage struct {
 	image     *resolvedImage
 }
 
-// builtFor returns the result of an app's build, or else that of the first build of the image that
-// the app names. An image that is taken from an engine counts as built. It returns nil if there is none.
+// builtFor returns the image that was built for an app, or else the first built image with the name that the app uses. An
+// image imported from Docker or podman counts as built. It returns nil if there is none.
 func (s *imageSet) builtFor(app intent.App) *resolvedImage {
-	if im, ok := s.taken[app.Name]; ok {
+	if im, ok := s.imported[app.Name]; ok {
 		return im.resolvedImage
 	}
 	i := slices.IndexFunc(s.built, func(b builtImage) bool { return b.app == app.Name })

@@ -8,17 +8,18 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// MovedTag is the name of an image that its registry has given to other content.
+// MovedTag describes an image tag that now points to different content in its registry.
 type MovedTag struct {
 	Name   string
-	Digest string   // that it has now
-	Apps   []string // that have another image of that name, and write data
+	Digest string   // the digest that the tag points to now
+	Apps   []string // the apps that write data and still run another image under this tag
 }
 
 // String describes the upgrade in one line.
@@ -26,8 +27,8 @@ func (m MovedTag) String() string {
 	return fmt.Sprintf("the tag %s has moved to %s, which may migrate the data of %s", textfile.AsTyped(m.Name), artifact.Digest(m.Digest).Short(), strings.Join(m.Apps, ", "))
 }
 
-// choosePulls writes Declaration.Pull into the apps.
-func choosePulls(apps []intent.App, pull []string) error {
+// applyPullPolicy sets Run.Pull of each app according to Declaration.Pull.
+func applyPullPolicy(apps []intent.App, pull []string) error {
 	if len(pull) == 0 {
 		return nil
 	}
@@ -51,11 +52,11 @@ func choosePulls(apps []intent.App, pull []string) error {
 	return nil
 }
 
-// mayPull reports whether the image of an app comes from a registry, unless Run.Pull prevents it.
-// A snapshot holds no images, so nothing is kept without an agent.
+// mayPull reports whether the image of an app would come from a registry if Run.Pull allowed it. It is false without an
+// agent, because a snapshot holds no images that an app could keep.
 func (s *imageSet) mayPull(app intent.App) bool {
 	run := app.Run
-	return s.online && intent.IsImageName(run.Image) && run.Digest == "" && s.builtFor(app) == nil && s.pushed(run.Image, app.Name) == ""
+	return s.online && intent.IsImageName(run.Image) && run.Digest == "" && s.builtFor(app) == nil && s.pushedDigest(run.Image, app.Name) == ""
 }
 
 // pinnedDigest returns the digest that the image of an app must have, or "" if any will do.
@@ -63,16 +64,16 @@ func (s *imageSet) pinnedDigest(app intent.App) (string, error) {
 	if pull := app.Run.Pull; !s.mayPull(app) || pull != intent.PullMissing && pull != intent.PullNever {
 		return app.Run.Digest, nil
 	}
-	digest := s.used(app).Digest
+	digest := s.currentImage(app).Digest
 	if digest == "" && app.Run.Pull == intent.PullNever {
 		return "", api.Invalidf("the mesh has no image of that name, and the pull policy is never; push one with ganglion image push, or add --pull %s", cmp.Or(app.Service, app.Name))
 	}
 	return digest, nil
 }
 
-// confirmMoved asks once for each tag that would upgrade apps with data. A refusal holds for all apps
-// with that tag and no Run.Pull, so that they stay at one release.
-func (s *imageSet) confirmMoved(ctx context.Context, apps []intent.App) error {
+// confirmMovedTags asks once for each moved tag that would upgrade apps with data. A refusal applies to all apps with that
+// tag and no Run.Pull, so that they stay at the same release.
+func (s *imageSet) confirmMovedTags(ctx context.Context, apps []intent.App) error {
 	moved, err := s.movedTags(ctx, apps)
 	for _, m := range moved {
 		if s.confirm == nil {
@@ -87,29 +88,78 @@ func (s *imageSet) confirmMoved(ctx context.Context, apps []intent.App) error {
 				apps[i].Run.Pull = intent.PullMissing
 			}
 		}
-		s.images = slices.DeleteFunc(s.images, func(im *resolvedImage) bool {
-			refused := im.name == m.Name && im.digest == m.Digest
-			if refused {
-				im.close()
-			}
-			return refused
-		})
+		s.dropImage(m.Name, m.Digest)
 	}
 	return err
+}
+
+// dropImage drops a resolved image, so that it is not pushed.
+func (s *imageSet) dropImage(name, digest string) {
+	s.images = slices.DeleteFunc(s.images, func(im *resolvedImage) bool {
+		refused := im.name == name && im.digest == digest
+		if refused {
+			im.close()
+		}
+		return refused
+	})
+}
+
+// skipRolledBackImages lets each app without Run.Pull keep its current image if its tag points to an image that was rolled
+// back. A new service of a Compose project gets the image that the project runs.
+func (s *imageSet) skipRolledBackImages(ctx context.Context, apps []intent.App) error {
+	for i, app := range apps {
+		before := s.currentImage(app)
+		if app.Run.Pull != "" || !s.mayPull(app) || !s.isOfProject(before, app) {
+			continue
+		}
+		im, err := s.findImage(ctx, app)
+		if err != nil {
+			return imageError(app, err)
+		}
+		if im.digest == before.Digest {
+			continue
+		}
+
+		if s.projectRolledBack(ctx, app, im.digest) {
+			s.client.notifyf(NoticeWarning, "%s keeps its image, because %s is still %s, which was rolled back; to try that again, add --pull %s",
+				app.Name, textfile.AsTyped(im.name), artifact.Digest(im.digest).Short(), cmp.Or(app.Service, app.Name))
+			apps[i].Run.Pull = intent.PullMissing
+			s.dropImage(im.name, im.digest)
+		}
+	}
+	return nil
+}
+
+// projectRolledBack reports whether an image was rolled back in app, or in an app of its project that has the same tag.
+func (s *imageSet) projectRolledBack(ctx context.Context, app intent.App, digest string) bool {
+	return slices.ContainsFunc(s.mesh.Images, func(im api.Image) bool {
+		if im.Name != app.Run.Image || !s.isOfProject(im, app) {
+			return false
+		}
+		history, _ := s.client.History(ctx, im.App) // without a history, the tag decides
+		return wasRolledBack(history, digest)
+	})
+}
+
+// wasRolledBack reports whether the newest version that used this image digest was rolled back, by the mesh or by a user.
+// history has the newest version first.
+func wasRolledBack(history []api.AppVersion, digest string) bool {
+	i := slices.IndexFunc(history, func(v api.AppVersion) bool { return v.Digest == digest })
+	return i >= 0 && (history[i].Outcome == string(topology.OutcomeRolledBack) || i > 0 && history[i-1].Back)
 }
 
 // movedTags returns the tags that would upgrade apps which write data and have no Run.Pull.
 func (s *imageSet) movedTags(ctx context.Context, apps []intent.App) (moved []MovedTag, err error) {
 	for _, app := range apps {
-		before := s.used(app)
+		before := s.currentImage(app)
 		if app.Run.Pull != "" || !s.mayPull(app) || before.App != app.Name {
 			continue
 		}
-		im, err := s.find(ctx, app)
+		im, err := s.findImage(ctx, app)
 		if err != nil {
 			return nil, imageError(app, err)
 		}
-		full, _, _ := image.Defaults(app, im.image.Platforms[0].Config) // resolve reports the error
+		full, _, _ := image.Defaults(app, im.image.Platforms[0].Config) // resolveApps reports the error
 		if im.digest == before.Digest || !full.WritesData() {
 			continue
 		}

@@ -12,16 +12,16 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// imagePush sends images to the mesh. It is safe to repeat at any point.
+// imagePush uploads images to the mesh. A push is safe to repeat at any point.
 type imagePush struct {
 	client *Client
-	has    map[string]bool // the packages that some host has; nil until it is first needed
+	inMesh map[string]bool // the packages that some host has; nil until it is first needed
 }
 
 // push pushes and checks all images.
@@ -35,14 +35,14 @@ func (s *imageSet) push(ctx context.Context) error {
 	return nil
 }
 
-// imagePart is a package of an image: a layer, or the image's own.
+// imagePart is one of the packages that make up an image: a layer, or the image's manifest.
 type imagePart struct {
 	image.Layer
-	what string // for people
+	label string // names the part in messages
 }
 
-// partsOf returns the distinct layers of all platforms, the lowest first, and then the image's own package.
-func partsOf(im *resolvedImage) (parts []imagePart) {
+// imageParts returns the distinct layers of all platforms, the lowest first, and then the image's manifest.
+func imageParts(im *resolvedImage) (parts []imagePart) {
 	for _, platform := range im.image.Platforms {
 		for _, l := range platform.Layers {
 			if !slices.Contains(parts, imagePart{Layer: l}) {
@@ -51,17 +51,17 @@ func partsOf(im *resolvedImage) (parts []imagePart) {
 		}
 	}
 	for i := range parts {
-		parts[i].what = fmt.Sprintf("layer %d of %d of %s", i+1, len(parts), textfile.AsTyped(im.name))
+		parts[i].label = fmt.Sprintf("layer %d of %d of %s", i+1, len(parts), textfile.AsTyped(im.name))
 	}
 	return append(parts, imagePart{image.Layer{Digest: im.digest, Size: int64(len(im.content))}, textfile.AsTyped(im.name)})
 }
 
-// push pushes one image, and goes on at the next host if its own is lost.
+// push pushes one image, and retries at another host if the connected host is lost.
 func (p *imagePush) push(ctx context.Context, im *resolvedImage) error {
-	return p.client.atAnyHost(ctx, func() error {
+	return p.client.retryOnFailover(ctx, func() error {
 		err := p.pushOnce(ctx, im)
 		if err != nil {
-			p.has = nil // the lost host may be the only one with a layer
+			p.inMesh = nil // the lost host may be the only one with a layer
 		}
 		return err
 	})
@@ -70,19 +70,21 @@ func (p *imagePush) push(ctx context.Context, im *resolvedImage) error {
 // pushOnce sends the packages of an image that no host has, and has the agent check the image.
 // Meanwhile each package spreads to enough hosts, and pushOnce waits for that too.
 func (p *imagePush) pushOnce(ctx context.Context, im *resolvedImage) error {
-	defer p.client.progress("")
+	defer p.client.showProgress("")
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	parts := partsOf(im)
+
+	parts := imageParts(im)
 	arrived, spread := make(chan imagePart, len(parts)), make(chan error, 1)
 	go func() {
-		err := p.spread(ctx, arrived)
+		err := p.awaitSpread(ctx, arrived)
 		if err != nil {
 			cancel(err)
 		}
 		spread <- err
 	}()
-	size, sent, err := p.send(ctx, im, parts, arrived)
+
+	size, sent, err := p.sendParts(ctx, im, parts, arrived)
 	close(arrived)
 	if err != nil {
 		cancel(err)
@@ -91,8 +93,9 @@ func (p *imagePush) pushOnce(ctx context.Context, im *resolvedImage) error {
 		}
 		return err
 	}
-	err = p.check(ctx, im)
-	p.client.progress("waiting until enough hosts have " + textfile.AsTyped(im.name))
+
+	err = p.checkImage(ctx, im)
+	p.client.showProgress("waiting until enough hosts have " + textfile.AsTyped(im.name))
 	if err := cmp.Or(<-spread, err); err != nil {
 		return err
 	}
@@ -100,69 +103,71 @@ func (p *imagePush) pushOnce(ctx context.Context, im *resolvedImage) error {
 	return nil
 }
 
-// send sends the parts that the mesh lacks, and passes each part on once a host has it. It reports
-// each layer, unless the mesh has them all. It returns the bytes of all layers, and of those sent.
-func (p *imagePush) send(ctx context.Context, im *resolvedImage, parts []imagePart, arrived chan<- imagePart) (size, sent int64, err error) {
+// sendParts uploads the parts that the mesh lacks, and writes each part to arrived once a host has it. It emits a notice
+// for each layer, unless the mesh has them all. It returns the size of all layers, and of those that were sent.
+func (p *imagePush) sendParts(ctx context.Context, im *resolvedImage, parts []imagePart, arrived chan<- imagePart) (size, sent int64, err error) {
 	if im.source != nil {
 		if err := p.listPackages(ctx); err != nil {
 			return 0, 0, err
 		}
 	}
-	lacks := func(part imagePart) bool { return im.source != nil && !p.has[part.Digest] }
+
+	lacks := func(part imagePart) bool { return im.source != nil && !p.inMesh[part.Digest] }
 	report := slices.ContainsFunc(parts[:len(parts)-1], lacks)
 	for _, part := range parts {
 		outcome, n := "already there", int64(0)
 		if lacks(part) {
-			if err := p.put(ctx, im, part); err != nil {
+			if err := p.uploadPart(ctx, im, part); err != nil {
 				return 0, 0, err
 			}
-			p.has[part.Digest], outcome, n = true, "sent", part.Size
+			p.inMesh[part.Digest], outcome, n = true, "sent", part.Size
 		}
 		if arrived <- part; part.Digest == im.digest {
 			break
 		}
 		if size, sent = size+part.Size, sent+n; report {
-			p.client.notifyf(NoticeLayer, "%s: %s, %s, %s", part.what, artifact.Digest(part.Digest).Short(), artifact.Bytes(part.Size), outcome)
+			p.client.notifyf(NoticeLayer, "%s: %s, %s, %s", part.label, artifact.Digest(part.Digest).Short(), artifact.Bytes(part.Size), outcome)
 		}
 	}
 	return size, sent, nil
 }
 
-// spread waits until enough hosts have each part. It runs beside the call, so it reports no progress.
-func (p *imagePush) spread(ctx context.Context, parts <-chan imagePart) error {
+// awaitSpread waits until enough hosts have each part. It runs on its own goroutine, so it reports no progress.
+func (p *imagePush) awaitSpread(ctx context.Context, parts <-chan imagePart) error {
 	for part := range parts {
-		if _, err := p.client.spreadQuietly(ctx, part.Digest); err != nil {
-			return fmt.Errorf("push %s: %w", part.what, err)
+		if _, err := p.client.awaitSpreadQuietly(ctx, part.Digest); err != nil {
+			return fmt.Errorf("push %s: %w", part.label, err)
 		}
 	}
 	return nil
 }
 
 func (p *imagePush) listPackages(ctx context.Context) error {
-	if p.has != nil {
+	if p.inMesh != nil {
 		return nil
 	}
 	list, err := p.client.Packages(ctx)
 	if err != nil {
 		return err
 	}
-	p.has = map[string]bool{}
+	p.inMesh = map[string]bool{}
 	for _, a := range list {
-		p.has[a.Digest] = len(a.Hosts) > 0
+		p.inMesh[a.Digest] = len(a.Hosts) > 0
 	}
 	return nil
 }
 
-func (p *imagePush) put(ctx context.Context, im *resolvedImage, part imagePart) error {
+func (p *imagePush) uploadPart(ctx context.Context, im *resolvedImage, part imagePart) error {
 	agent, err := p.client.API()
 	if err != nil {
 		return err
 	}
-	l, what := part.Layer, part.what
+	l, what := part.Layer, part.label
 	show := func(n int64) {
-		p.client.progress(fmt.Sprintf("pushing %s: %s of %s", what, artifact.Bytes(n), artifact.Bytes(l.Size)))
+		p.client.showProgress(fmt.Sprintf("pushing %s: %s of %s", what, artifact.Bytes(n), artifact.Bytes(l.Size)))
 	}
 	show(0)
+
 	name, r := im.name[strings.LastIndexByte(im.name, '/')+1:], io.NopCloser(bytes.NewReader(im.content))
 	if l.Digest != im.digest {
 		name += ".layer"
@@ -171,7 +176,8 @@ func (p *imagePush) put(ctx context.Context, im *resolvedImage, part imagePart) 
 		}
 	}
 	defer r.Close()
-	content := &meter{r: r, show: show}
+
+	content := &readMeter{r: r, show: show}
 	err = agent.PutArtifact(ctx, l.Digest, name, content, l.Size)
 	switch unread := content.failed.Load(); {
 	case err != nil && unread != nil:
@@ -184,10 +190,10 @@ func (p *imagePush) put(ctx context.Context, im *resolvedImage, part imagePart) 
 	return nil
 }
 
-// check has the agent list the layers, and look for the users and programs of the apps in them.
-func (p *imagePush) check(ctx context.Context, im *resolvedImage) error {
-	p.client.progress("checking " + textfile.AsTyped(im.name))
-	for heard := time.Now(); ; pause.For(ctx, 100*time.Millisecond) {
+// checkImage asks the agent to list the image's layers, and to verify that the apps' users and programs exist in them.
+func (p *imagePush) checkImage(ctx context.Context, im *resolvedImage) error {
+	p.client.showProgress("checking " + textfile.AsTyped(im.name))
+	for lastProgress := time.Now(); ; sleep.For(ctx, 100*time.Millisecond) {
 		out, err := post[api.ImageChecked](ctx, p.client, "/v1/images/"+im.digest+"/check", nil, api.ImageCheck{Apps: im.apps})
 		switch {
 		case err != nil:
@@ -195,10 +201,10 @@ func (p *imagePush) check(ctx context.Context, im *resolvedImage) error {
 		case out.Waiting == "":
 			return nil
 		case !out.Stuck:
-			heard = time.Now()
-		case time.Since(heard) > stuckFor:
+			lastProgress = time.Now()
+		case time.Since(lastProgress) > stuckTimeout:
 			return fmt.Errorf("check %s: %s; nothing was changed", textfile.AsTyped(im.name), out.Waiting)
 		}
-		p.client.progress("checking " + textfile.AsTyped(im.name) + ": " + out.Waiting)
+		p.client.showProgress("checking " + textfile.AsTyped(im.name) + ": " + out.Waiting)
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 	"github.com/ganglion-mesh/ganglion/workload/image/source"
@@ -23,16 +23,16 @@ var imageArchs = []string{"amd64", "arm64"}
 
 // resolvedImage is an image with its digest in the mesh.
 type resolvedImage struct {
-	name    string // as written
-	pinned  string // run.digest, as written
-	pushed  string // the digest that the name has in the mesh for its apps
-	digest  string
-	image   image.Image
-	content []byte
-	source  *source.Source // nil: the mesh has all of it
-	kept    error          // why its registry cannot be reached; it is then the image that an app has
-	was     []string       // the other digests that its apps had for the name
-	apps    []intent.App
+	name            string // as written
+	pinnedDigest    string // run.digest, as written
+	pushedDigest    string // the digest that was pushed to the mesh under this name for these apps
+	digest          string
+	image           image.Image
+	content         []byte
+	source          *source.Source // where to read the layers; nil if the mesh has the whole image
+	registryErr     error          // why the registry gave no image; if set, this is the image that an app already has
+	previousDigests []string       // the other digests that the apps had under this name
+	apps            []intent.App
 }
 
 func newResolvedImage(name string, im image.Image, src *source.Source) (*resolvedImage, error) {
@@ -51,13 +51,14 @@ func (e escapedError) Unwrap() error { return e.error }
 
 // imageSet resolves the images that intents name.
 type imageSet struct {
-	client *Client
-	path   string // of the intents
-	mesh   api.Images
-	online bool // an agent can be asked for the images that the mesh has
-	images []*resolvedImage
-	built  []builtImage
-	taken  map[string]takenImage // by app
+	client   *Client
+	path     string // the file or directory that the intents came from
+	mesh     api.Images
+	online   bool // an agent can be asked for the images that the mesh has
+	images   []*resolvedImage
+	built    []builtImage
+	imported map[string]engineImage // by app
+	project  []string               // the apps of a Compose project, also those that its files no longer have
 
 	requireRegistry bool
 	confirm         func(MovedTag) bool
@@ -68,30 +69,33 @@ func hasImages(in intent.Intents) bool {
 	return slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Run.Image != "" || a.Run.Build != nil })
 }
 
-// resolveOnline resolves the images of in for the agent's mesh. It sends nothing.
+// resolveOnline resolves the images of the intents against the agent's mesh. It uploads nothing.
 func (s *imageSet) resolveOnline(ctx context.Context, in *intent.Intents) error {
 	if !hasImages(*in) {
 		return nil
 	}
-	if err := s.connect(ctx); err != nil {
+	if err := s.loadMeshImages(ctx); err != nil {
 		return err
 	}
 	return s.resolveAll(ctx, in)
 }
 
-// resolveAll runs the builds of in, and resolves all its images.
+// resolveAll runs the builds that the intents declare, and resolves all their images.
 func (s *imageSet) resolveAll(ctx context.Context, in *intent.Intents) error {
-	if err := s.build(ctx, in); err != nil {
+	if err := s.runBuilds(ctx, in); err != nil {
 		return err
 	}
-	if err := s.confirmMoved(ctx, in.Apps); err != nil {
+	if err := s.skipRolledBackImages(ctx, in.Apps); err != nil {
 		return err
 	}
-	return s.resolve(ctx, in, func(intent.Run) bool { return true })
+	if err := s.confirmMovedTags(ctx, in.Apps); err != nil {
+		return err
+	}
+	return s.resolveApps(ctx, in, func(intent.Run) bool { return true })
 }
 
-// connect reads the images and the architectures of the agent's mesh, once.
-func (s *imageSet) connect(ctx context.Context) (err error) {
+// loadMeshImages fetches the images and the host architectures of the mesh from the agent, once.
+func (s *imageSet) loadMeshImages(ctx context.Context) (err error) {
 	if s.online {
 		return nil
 	}
@@ -107,21 +111,23 @@ func (s *imageSet) connect(ctx context.Context) (err error) {
 
 var errNoImageHosts = errors.New("no host of the mesh can run images: that needs an agent of this release that runs as root, on amd64 or arm64")
 
-// resolve sets the digest, the layers and the defaults of each app whose image is chosen by which.
-func (s *imageSet) resolve(ctx context.Context, in *intent.Intents, which func(intent.Run) bool) error {
+// resolveApps sets the digest, the layers and the image defaults of each app that has an image and for which include returns
+// true.
+func (s *imageSet) resolveApps(ctx context.Context, in *intent.Intents, include func(intent.Run) bool) error {
 	for i, app := range in.Apps {
-		if app.Run.Image == "" || !which(app.Run) {
+		if app.Run.Image == "" || !include(app.Run) {
 			continue
 		}
-		im, err := s.find(ctx, app)
+		im, err := s.findImage(ctx, app)
 		if err != nil {
 			return imageError(app, err)
 		}
-		if in.Apps[i], err = s.complete(app, im); err != nil {
+		if in.Apps[i], err = s.applyImageDefaults(app, im); err != nil {
 			return api.Invalidf("app.%s.%w", app.Name, err)
 		}
-		if before := s.used(app); before.App == app.Name && before.Digest == im.digest {
-			in.Apps[i].Run.Image = before.Name // the name is part of the version, and another path to the same content is no change
+		if before := s.currentImage(app); before.App == app.Name && before.Digest == im.digest {
+			// the name is part of the version, so keep it: a new path to the same content must cause no rollout
+			in.Apps[i].Run.Image = before.Name
 		}
 		im.apps = append(im.apps, in.Apps[i])
 	}
@@ -135,8 +141,8 @@ func imageError(app intent.App, err error) error {
 	return fmt.Errorf("app.%s.run.image: %s: %w", app.Name, textfile.AsTyped(app.Run.Image), escapedError{err})
 }
 
-// complete fills an app from its image.
-func (s *imageSet) complete(app intent.App, im *resolvedImage) (intent.App, error) {
+// applyImageDefaults returns the app with the digest, the layers and the default settings of its image.
+func (s *imageSet) applyImageDefaults(app intent.App, im *resolvedImage) (intent.App, error) {
 	ownPorts := len(app.Ports) > 0
 	app, notes, err := image.Defaults(app, im.image.Platforms[0].Config)
 	if err != nil {
@@ -154,46 +160,54 @@ func (s *imageSet) complete(app intent.App, im *resolvedImage) (intent.App, erro
 	return app, nil
 }
 
-// find returns the image of an app. Apps with one name get one image, even if its tag moves
-// meanwhile. Without the registry, each keeps its own.
-func (s *imageSet) find(ctx context.Context, app intent.App) (im *resolvedImage, err error) {
+// findImage returns the image of an app. Apps that name the same image get the same content, even if its tag moves
+// meanwhile. If the registry is unavailable, each app keeps its current image.
+func (s *imageSet) findImage(ctx context.Context, app intent.App) (im *resolvedImage, err error) {
 	if app.Run.Digest, err = s.pinnedDigest(app); err != nil {
 		return nil, err
 	}
-	run, before, pushed := app.Run, s.used(app), s.pushed(app.Run.Image, app.Name)
+
+	run, before, pushed := app.Run, s.currentImage(app), s.pushedDigest(app.Run.Image, app.Name)
 	i := slices.IndexFunc(s.images, func(im *resolvedImage) bool {
-		return im.name == run.Image && im.pinned == run.Digest && im.pushed == pushed && (im.kept == nil || im.digest == before.Digest)
+		return im.name == run.Image && im.pinnedDigest == run.Digest && im.pushedDigest == pushed && (im.registryErr == nil || im.digest == before.Digest)
 	})
 	if built := s.builtFor(app); built != nil {
 		im = built
 	} else if i >= 0 {
 		im = s.images[i]
-	} else if im, err = s.load(ctx, app); err != nil {
+	} else if im, err = s.loadImage(ctx, app); err != nil {
 		return nil, err
 	} else {
-		im.pinned, im.pushed, s.images = run.Digest, pushed, append(s.images, im)
+		im.pinnedDigest, im.pushedDigest, s.images = run.Digest, pushed, append(s.images, im)
 	}
-	if before.App == app.Name && before.Digest != im.digest && !slices.Contains(im.was, before.Digest) {
-		im.was = append(im.was, before.Digest)
+
+	if before.App == app.Name && before.Digest != im.digest && !slices.Contains(im.previousDigests, before.Digest) {
+		im.previousDigests = append(im.previousDigests, before.Digest)
 	}
 	return im, nil
 }
 
-// used returns the image that the mesh has for an app's run.image: that of the app itself, or else
-// that of another app. An app's own image counts under any path. It returns the zero value if there
-// is none.
-func (s *imageSet) used(app intent.App) (found api.Image) {
+// currentImage returns the image that the mesh now uses for an app's run.image: that of the app itself, or else that of
+// another app, preferably of its project. An app's own image archive matches even if its path has changed. It returns the
+// zero value if there is none.
+func (s *imageSet) currentImage(app intent.App) (found api.Image) {
 	for _, im := range s.mesh.Images {
 		moved := im.App == app.Name && intent.IsImagePath(im.Name) && intent.IsImagePath(app.Run.Image)
-		if moved || im.App != "" && im.Name == app.Run.Image && (found.App == "" || im.App == app.Name) {
+		closer := found.App == "" || im.App == app.Name || s.isOfProject(im, app) && !s.isOfProject(found, app)
+		if moved || im.App != "" && im.Name == app.Run.Image && closer {
 			found = im
 		}
 	}
 	return found
 }
 
-// archsFor returns the architectures to resolve a name for. Those that apps have stay, because
-// their hosts may just be off.
+// isOfProject reports whether an image is that of app, or of another app of its Compose project.
+func (s *imageSet) isOfProject(im api.Image, app intent.App) bool {
+	return im.App == app.Name || slices.Contains(s.project, im.App)
+}
+
+// archsFor returns the architectures for which to resolve an image name: those of the hosts, and those for which apps
+// already have the image. The latter stay because their hosts may only be switched off.
 func (s *imageSet) archsFor(name string) []string {
 	archs := slices.Clone(s.mesh.Architectures)
 	for _, im := range s.mesh.Images {
@@ -208,20 +222,25 @@ func (s *imageSet) archsFor(name string) []string {
 	return slices.Compact(archs)
 }
 
-// load takes an image from the mesh if it is named by digest or was pushed under its name, and
+// loadImage takes an image from the mesh if it is named by digest or was pushed under its name, and
 // else from its file or registry.
-func (s *imageSet) load(ctx context.Context, app intent.App) (*resolvedImage, error) {
+func (s *imageSet) loadImage(ctx context.Context, app intent.App) (*resolvedImage, error) {
 	run := app.Run
 	if strings.HasPrefix(run.Image, "sha256:") {
 		return s.fromMesh(ctx, run.Image, run.Image)
 	}
 	if run.Digest != "" && s.online {
 		im, err := s.fromMesh(ctx, run.Image, run.Digest)
-		if err == nil && !s.lostLayer(ctx, im) || err != nil && api.CodeOf(err) != api.CodeNotFound {
+		if err == nil && !s.hasLostLayer(ctx, im) || err != nil && api.CodeOf(err) != api.CodeNotFound {
 			return im, err
 		}
 	}
-	im, err := s.fromSource(ctx, run.Image, s.pushed(run.Image, app.Name), s.used(app))
+
+	im, err := s.fromSource(ctx, run.Image, s.pushedDigest(run.Image, app.Name), s.currentImage(app))
+	if before := s.currentImage(app); errors.As(err, new(source.RefusedError)) && s.isOfProject(before, app) && run.Pull == "" && run.Digest == "" && s.online && !s.requireRegistry {
+		return s.keepPresent(ctx, run.Image, before, err)
+	}
+
 	if err == nil && run.Digest == "" {
 		im = s.preferPresent(ctx, app, im)
 	}
@@ -232,8 +251,8 @@ func (s *imageSet) load(ctx context.Context, app intent.App) (*resolvedImage, er
 	return im, err
 }
 
-// lostLayer reports whether an image of an earlier version has a layer that all hosts have removed.
-func (s *imageSet) lostLayer(ctx context.Context, im *resolvedImage) bool {
+// hasLostLayer reports whether the image of an earlier app version has a layer that all hosts have removed.
+func (s *imageSet) hasLostLayer(ctx context.Context, im *resolvedImage) bool {
 	if slices.ContainsFunc(s.mesh.Images, func(kept api.Image) bool { return kept.Digest == im.digest }) {
 		return false
 	}
@@ -244,8 +263,8 @@ func (s *imageSet) lostLayer(ctx context.Context, im *resolvedImage) bool {
 
 // fromSource reads the image of a name. pushed is the digest that the name has in the mesh, or "".
 func (s *imageSet) fromSource(ctx context.Context, name, pushed string, before api.Image) (*resolvedImage, error) {
-	defer s.client.progress("")
-	s.client.progress("reading " + textfile.AsTyped(name))
+	defer s.client.showProgress("")
+	s.client.showProgress("reading " + textfile.AsTyped(name))
 	archs := s.archsFor(cmp.Or(before.Name, name))
 	var src *source.Source
 	var err error
@@ -257,34 +276,42 @@ func (s *imageSet) fromSource(ctx context.Context, name, pushed string, before a
 	} else {
 		src, err = source.Registry(ctx, name, archs)
 	}
-	if cause := err; errors.Is(cause, source.ErrUnreachable) && before.Digest != "" && s.online && !s.requireRegistry {
-		s.client.notifyf(NoticeWarning, "%s stays %s: %v", name, artifact.Digest(before.Digest).Short(), cause)
-		im, err := s.fromMesh(ctx, name, before.Digest)
-		if err == nil {
-			im.kept = cause
-		}
-		return im, err
+
+	if errors.Is(err, source.ErrUnreachable) && before.Digest != "" && s.online && !s.requireRegistry {
+		return s.keepPresent(ctx, name, before, err)
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	if src.Warning != "" {
 		s.client.notifyf(NoticeWarning, "%s", src.Warning)
 	}
 	if s.online {
-		s.client.warnOfArchs(name, src)
+		s.client.warnOfMissingArchs(name, src)
 	}
 	return newResolvedImage(name, src.Image, src)
 }
 
-func (c *Client) warnOfArchs(name string, src *source.Source) {
+// keepPresent falls back to the image that the mesh already has for a name, because its registry is unreachable or
+// refuses.
+func (s *imageSet) keepPresent(ctx context.Context, name string, before api.Image, cause error) (*resolvedImage, error) {
+	s.client.notifyf(NoticeWarning, "%s stays %s: %v", name, artifact.Digest(before.Digest).Short(), cause)
+	im, err := s.fromMesh(ctx, name, before.Digest)
+	if err == nil {
+		im.registryErr = cause
+	}
+	return im, err
+}
+
+func (c *Client) warnOfMissingArchs(name string, src *source.Source) {
 	if len(src.Lacks) > 0 {
 		c.notifyf(NoticeWarning, "%s is not for %s, so the hosts of that architecture get no copies", textfile.AsTyped(name), strings.Join(src.Lacks, " or "))
 	}
 }
 
-// pushed returns the digest that was pushed under a name and holds for an app, or "".
-func (s *imageSet) pushed(name, app string) string {
+// pushedDigest returns the digest of the image that was pushed under a name and that the app may use, or "".
+func (s *imageSet) pushedDigest(name, app string) string {
 	name, _ = source.Name(name)
 	if apps, limited := s.mesh.For[name]; limited && !slices.Contains(apps, app) {
 		return ""
@@ -312,23 +339,23 @@ func (s *imageSet) fromMesh(ctx context.Context, name, digest string) (*resolved
 	return &resolvedImage{name: name, digest: digest, image: im}, nil
 }
 
-// kept returns the images that stay because their registries cannot be reached.
-func (s *imageSet) kept() (list []api.KeptImage) {
+// keptImages returns the images that were not updated because their registries were unavailable.
+func (s *imageSet) keptImages() (list []api.KeptImage) {
 	for _, im := range s.images {
-		if im.kept != nil {
-			list = append(list, api.KeptImage{Name: im.name, Digest: im.digest, Why: im.kept.Error()})
+		if im.registryErr != nil {
+			list = append(list, api.KeptImage{Name: im.name, Digest: im.digest, Why: im.registryErr.Error()})
 		}
 	}
 	return list
 }
 
-// reportMoved reports the names that stand for another image than before, once.
+// reportMoved emits one notice for each image name whose digest has changed. A second call repeats none.
 func (s *imageSet) reportMoved() {
 	for _, im := range s.images {
-		for _, was := range im.was {
+		for _, was := range im.previousDigests {
 			s.client.notifyf(NoticePushed, "%s is now %s, was %s", textfile.AsTyped(im.name), im.digest, was)
 		}
-		im.was = nil
+		im.previousDigests = nil
 	}
 }
 

@@ -24,7 +24,7 @@ func (c *Client) Images(ctx context.Context) (api.Images, error) {
 // layers that the mesh lacks. The mesh keeps the image under name, and Apply takes it for a
 // Run.Image of that name.
 func (c *Client) PushImage(ctx context.Context, name string) (pushed api.ImageName, err error) {
-	if pushed.Name, err = imageName(name); err != nil {
+	if pushed.Name, err = normalizeImageName(name); err != nil {
 		return pushed, err
 	}
 	mesh, err := c.Images(ctx)
@@ -39,7 +39,7 @@ func (c *Client) PushImage(ctx context.Context, name string) (pushed api.ImageNa
 		return pushed, api.Invalidf("read standard input: %w", escapedError{err})
 	}
 	defer src.Close()
-	c.warnOfArchs(name, src)
+	c.warnOfMissingArchs(name, src)
 	im, err := newResolvedImage(pushed.Name, src.Image, src)
 	if err != nil {
 		return pushed, err
@@ -51,18 +51,18 @@ func (c *Client) PushImage(ctx context.Context, name string) (pushed api.ImageNa
 	return postOnce[api.ImageName](ctx, c, "/v1/images", pushed)
 }
 
-// RemoveImage removes the name of a pushed image, and returns it in the form that the mesh kept.
-// Apps that run the image keep it.
+// RemoveImage removes the name of a pushed image, and returns that name in its normalized form. Apps that run the image
+// keep it.
 func (c *Client) RemoveImage(ctx context.Context, name string) (string, error) {
-	name, err := imageName(name)
+	name, err := normalizeImageName(name)
 	if err != nil {
 		return "", fmt.Errorf("image remove: %w", err)
 	}
-	return name, errOf(remove[ignored](ctx, c, "/v1/images/"+url.PathEscape(name)))
+	return name, errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/images/"+url.PathEscape(name)))
 }
 
-// imageName returns the name under which the mesh keeps an image.
-func imageName(typed string) (string, error) {
+// normalizeImageName returns the name under which the mesh keeps an image.
+func normalizeImageName(typed string) (string, error) {
 	name, err := source.Name(typed)
 	if err != nil || !intent.IsImageName(typed) {
 		return "", api.Invalidf("%q is not the name of an image, such as shop:1.2; the image itself comes through standard input", typed)

@@ -14,11 +14,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/live"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// Live controls the live programs of a mesh.
+// Live controls the live programs of a mesh: Go programs that the leader runs repeatedly to compute a set of intents.
 type Live struct{ client *Client }
 
 // Live returns the calls about live programs.
@@ -43,68 +43,68 @@ func (l Live) Status(ctx context.Context, set string) (api.LiveStatus, error) {
 // LastRun names the latest run of a program, whether or not it has changed anything.
 const LastRun = "last"
 
-// Run returns the view and the output of a run: LastRun, or the index of a decision.
+// Run returns the input (view) and the output of one run of a live program. run is LastRun, or the index of a decision.
 func (l Live) Run(ctx context.Context, set, run string) (api.LiveRun, error) {
 	return get[api.LiveRun](ctx, l.client, livePath(set, "/runs/"+url.PathEscape(run)), nil)
 }
 
-// Replay has the leader run the present program on the view of a run. It changes nothing.
+// Replay has the leader run the current program on the input (view) of an earlier run. It changes nothing.
 func (l Live) Replay(ctx context.Context, set, run string) (api.LiveRun, error) {
 	return post[api.LiveRun](ctx, l.client, livePath(set, "/runs/"+url.PathEscape(run)+"/replay"), nil, struct{}{})
 }
 
-// Approve applies the output of a program at once, unless its holds have changed since a status
-// with that Pending.
+// Approve applies the output of a live program that waits for approval. pending is the Pending value of a status that the
+// caller has read; nothing is approved if the program's holds have changed since.
 func (l Live) Approve(ctx context.Context, set, pending string) (api.LiveStatus, error) {
 	return post[api.LiveStatus](ctx, l.client, livePath(set, "/approve"), nil, api.LiveApproval{Pending: pending})
 }
 
 // Pause stops a program, so that users can change the intents of its set.
 func (l Live) Pause(ctx context.Context, set string) error {
-	return errOf(postOnce[ignored](ctx, l.client, livePath(set, "/pause"), struct{}{}))
+	return errorOnly(postOnce[ignoredBody](ctx, l.client, livePath(set, "/pause"), struct{}{}))
 }
 
-// Resume gives a set back to its program.
+// Resume undoes Pause: the live program controls the intents of its set again.
 func (l Live) Resume(ctx context.Context, set string) error {
-	return errOf(postOnce[ignored](ctx, l.client, livePath(set, "/resume"), struct{}{}))
+	return errorOnly(postOnce[ignoredBody](ctx, l.client, livePath(set, "/resume"), struct{}{}))
 }
 
 // Delete removes a program. The intents of its set stay as they are.
 func (l Live) Delete(ctx context.Context, set string) error {
-	return errOf(remove[ignored](ctx, l.client, livePath(set, "")))
+	return errorOnly(sendDelete[ignoredBody](ctx, l.client, livePath(set, "")))
 }
 
-// View returns the present view, with the measured values that the live programs of the mesh read.
+// View returns the current state of the mesh as live programs see it, with the measured values that they read.
 func (l Live) View(ctx context.Context) (intent.ViewData, error) {
 	list, err := l.List(ctx)
 	if err != nil {
 		return intent.ViewData{}, err
 	}
-	step, err := l.step(ctx, api.LivePlanRequest{})
+	step, err := l.planStep(ctx, api.LivePlanRequest{})
 	values := measurements{live: l}
 	for _, st := range list {
 		if err == nil {
-			_, err = values.add(ctx, st.Reads)
+			_, err = values.measureNew(ctx, st.Reads)
 		}
 	}
 	values.samples.AddTo(&step.View)
 	return step.View, err
 }
 
-func (l Live) step(ctx context.Context, req api.LivePlanRequest) (api.LivePlan, error) {
+func (l Live) planStep(ctx context.Context, req api.LivePlanRequest) (api.LivePlan, error) {
 	return post[api.LivePlan](ctx, l.client, "/v1/live-plan", nil, req)
 }
 
-// measurements holds measured values. Each is measured once, so that it is the same in all steps
-// of a rehearsal.
+// measurements caches the measured values that a live program reads. Each is measured once, so that it is the same in all
+// steps of a dry run.
 type measurements struct {
 	live    Live
 	samples live.Measured
-	why     map[intent.Read]string // has every read that was measured
+	why     map[intent.Read]string // why a read has no value; has a key for every read that was measured
 }
 
-// add measures the values that are new, and reports whether there were any.
-func (m *measurements) add(ctx context.Context, reads []intent.Read) (bool, error) {
+// measureNew measures the reads that are not cached yet, and reports whether there were any.
+func (m *measurements) measureNew(ctx context.Context, reads []intent.Read) (bool, error) {
 	reads = slices.DeleteFunc(slices.Clone(reads), func(r intent.Read) bool {
 		_, known := m.why[r]
 		return known || !r.Measured()
@@ -115,8 +115,8 @@ func (m *measurements) add(ctx context.Context, reads []intent.Read) (bool, erro
 	if m.why == nil {
 		m.samples, m.why = live.Measured{}, map[intent.Read]string{}
 	}
-	defer m.live.client.progress("")
-	m.live.client.progress("measuring the " + reads[0].String())
+	defer m.live.client.showProgress("")
+	m.live.client.showProgress("measuring the " + reads[0].String())
 	list, err := post[[]api.Measure](ctx, m.live.client, "/v1/measure", nil, reads)
 	for _, x := range list {
 		m.samples[x.Read], m.why[x.Read] = x.Samples, x.Why
@@ -124,7 +124,7 @@ func (m *measurements) add(ctx context.Context, reads []intent.Read) (bool, erro
 	return true, err
 }
 
-// LiveChange is a live program that is declared. The leader runs it whether or not anybody waits.
+// LiveChange is the committed declaration of a live program. The leader runs the program whether or not anybody waits.
 type LiveChange struct {
 	Set     string
 	Applied uint64 // as api.LiveStatus.Applied
@@ -134,31 +134,34 @@ type LiveChange struct {
 }
 
 const (
-	// missingGrace is how long a value may stay missing after all declared apps are ready.
+	// missingGrace is how long a value that a live program reads may stay missing after all its apps are ready.
 	missingGrace = 10 * time.Second
-	// failureGrace covers a second run, because a busy leader can time out a good program.
+	// failureGrace is how long a failed run is tolerated. It allows a second run, because a busy leader can time out a
+	// good program.
 	failureGrace = 5 * time.Second
 )
 
-// Wait follows the program until the mesh has its output, apart from counts that are yet to go
-// down, and those apps run and are ready. It returns the last status also with an error, which is a
-// *ChangeError. A timeout of 0 is that of ganglion apply.
+// Wait waits until the mesh has applied the live program's output, and its apps are ready. It does not wait for delayed
+// scale-downs. It returns the last status even with an error, which is a *ChangeError. A timeout of 0 is the default of
+// ganglion apply.
 func (ch *LiveChange) Wait(ctx context.Context, timeout time.Duration) (st api.LiveStatus, err error) {
 	var ready time.Time // since when only values are missing
-	for rounds := 0; ; pause.For(ctx, retryPause) {
-		if st, err = ch.decided(ctx, cmp.Or(timeout, time.Minute)); err != nil {
+	for rounds := 0; ; sleep.For(ctx, retryPause) {
+		if st, err = ch.awaitDecision(ctx, cmp.Or(timeout, time.Minute)); err != nil {
 			return st, err
 		}
 		for _, h := range st.Holds {
 			if h.Kind != topology.HoldLowering && (h.Kind != topology.HoldMissing || !ready.IsZero() && time.Since(ready) > missingGrace) {
-				return st, ch.held(h)
+				return st, ch.heldError(h)
 			}
 		}
+
 		err = ch.awaitApps(ctx, st, timeout)
 		if failure, ok := errors.AsType[*ChangeError](err); ok && failure.Outcome == OutcomeSuperseded && rounds < 3 {
 			rounds++ // the program has changed the app again
 			continue
 		}
+
 		if err != nil || !slices.ContainsFunc(st.Holds, func(h topology.Hold) bool { return h.Kind == topology.HoldMissing }) {
 			return st, err
 		}
@@ -166,7 +169,7 @@ func (ch *LiveChange) Wait(ctx context.Context, timeout time.Duration) (st api.L
 	}
 }
 
-func (ch *LiveChange) held(h topology.Hold) error {
+func (ch *LiveChange) heldError(h topology.Hold) error {
 	advice := "ganglion live show "
 	if h.Kind == topology.HoldApproval {
 		advice = "to go on anyway, run ganglion live approve "
@@ -174,17 +177,17 @@ func (ch *LiveChange) held(h topology.Hold) error {
 	return &ChangeError{Outcome: OutcomeHeld, err: fmt.Errorf("live program %s is declared, but held: %s (%s%[1]s)", ch.Set, textfile.OneLine(h.Why), advice)}
 }
 
-// decided waits until the leader has run the program and committed what it can.
-func (ch *LiveChange) decided(ctx context.Context, timeout time.Duration) (api.LiveStatus, error) {
-	defer ch.live.client.progress("")
-	for begun := time.Now(); ; pause.For(ctx, retryPause) {
+// awaitDecision waits until the leader has run the program and committed the part of its output that is not held back.
+func (ch *LiveChange) awaitDecision(ctx context.Context, timeout time.Duration) (api.LiveStatus, error) {
+	defer ch.live.client.showProgress("")
+	for begun := time.Now(); ; sleep.For(ctx, retryPause) {
 		st, err := ch.live.Status(ctx, ch.Set)
 		waits := slices.IndexFunc(st.Holds, func(h topology.Hold) bool {
 			return h.Kind == topology.HoldStarting || h.Kind == topology.HoldPace || h.Kind == topology.HoldFailed && time.Since(begun) < min(failureGrace, timeout)
 		})
 		switch {
 		case ctx.Err() != nil:
-			return st, &ChangeError{Outcome: OutcomeUnknown, err: interrupted{ctx.Err()}}
+			return st, &ChangeError{Outcome: OutcomeUnknown, err: interruptedError{ctx.Err()}}
 		case isCode(err, api.CodeNotFound), err == nil && (st.Applied != ch.Applied || st.Paused):
 			return st, &ChangeError{Outcome: OutcomeSuperseded, err: fmt.Errorf("live program %s was changed, paused or deleted meanwhile", ch.Set)}
 		case err != nil: // a new leader, or an agent that restarts
@@ -201,7 +204,7 @@ func (ch *LiveChange) decided(ctx context.Context, timeout time.Duration) (api.L
 		if time.Since(begun) > timeout {
 			return st, &ChangeError{Outcome: OutcomeTimedOut, err: fmt.Errorf("live program %s is not done after %s: %w", ch.Set, timeout, err)}
 		}
-		ch.live.client.progress(ch.Set + ": " + err.Error())
+		ch.live.client.showProgress(ch.Set + ": " + err.Error())
 	}
 }
 
@@ -216,6 +219,6 @@ func (ch *LiveChange) awaitApps(ctx context.Context, st api.LiveStatus, timeout 
 	if len(versions) == 0 {
 		return nil
 	}
-	_, err := (&Change[ignored]{client: ch.live.client, goal: applyGoal(versions, deadline)}).Wait(ctx, timeout)
+	_, err := (&Change[ignoredBody]{client: ch.live.client, goal: applyGoal(versions, deadline)}).Wait(ctx, timeout)
 	return err
 }

@@ -16,12 +16,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/load"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 	"github.com/ganglion-mesh/ganglion/workload/sandbox"
 )
 
-// LiveDeclaration is what one apply --live declares.
+// LiveDeclaration is the input of ganglion apply --live: a live program and the set that it controls.
 type LiveDeclaration struct {
 	// Path is a directory with a Go program that calls intent.Live, a static executable, or a directory
 	// with one for each architecture. Local packages and image archives are relative to it.
@@ -32,7 +32,8 @@ type LiveDeclaration struct {
 	RequireRegistry bool // as in Declaration
 }
 
-// LiveProgram is a live program that runs on this machine, to be rehearsed and applied.
+// LiveProgram is a user's program that computes declarations from the state of the mesh. It is built for this machine, so
+// that it can be dry-run (Plan) and applied.
 type LiveProgram struct {
 	client *Client
 	decl   LiveDeclaration
@@ -58,22 +59,24 @@ func (l Live) Prepare(ctx context.Context, d LiveDeclaration) (_ *LiveProgram, e
 			p.Close()
 		}
 	}()
+
 	for _, line := range p.source.ClockWarnings() {
 		c.notifyf(NoticeWarning, "%s", line)
 	}
-	defer c.progress("")
-	c.progress("building " + textfile.AsTyped(d.Path))
+	defer c.showProgress("")
+	c.showProgress("building " + textfile.AsTyped(d.Path))
 	path, err := p.source.Local(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
 	if p.local, err = sandbox.Load(file); err != nil {
-		return nil, p.invalid(err)
+		return nil, p.invalidError(err)
 	}
 	return p, nil
 }
@@ -90,18 +93,18 @@ func (p *LiveProgram) Close() {
 	p.source.Close()
 }
 
-func (p *LiveProgram) invalid(err error) error {
+func (p *LiveProgram) invalidError(err error) error {
 	return api.Invalidf("run live program %s: %w", textfile.AsTyped(p.decl.Path), err)
 }
 
-// localTime bounds a run on this machine, which may be busy with a compiler.
-const localTime = 5 * time.Second
+// localRunTimeout limits one run of a live program on this machine, which may be busy with a compiler.
+const localRunTimeout = 5 * time.Second
 
 // Run runs the program once on a view.
 func (p *LiveProgram) Run(ctx context.Context, view intent.ViewData) (out intent.Output, err error) {
 	text, err := json.Marshal(view)
 	if err == nil {
-		text, err = p.local.Run(ctx, text, sandbox.Limits{Time: localTime, Output: intent.MaxIntents})
+		text, err = p.local.Run(ctx, text, sandbox.Limits{Time: localRunTimeout, Output: intent.MaxIntents})
 	}
 	if err == nil {
 		if out, err = intent.ParseOutput(text); err != nil {
@@ -109,51 +112,51 @@ func (p *LiveProgram) Run(ctx context.Context, view intent.ViewData) (out intent
 		}
 	}
 	if err != nil {
-		return out, p.invalid(err)
+		return out, p.invalidError(err)
 	}
 	return out, nil
 }
 
-// maxRounds bounds the runs that look for the values to measure, and the steps of a rehearsal.
-const maxRounds = 20
+// maxProgramRuns limits the runs that discover which values to measure, and also the steps of a dry run.
+const maxProgramRuns = 20
 
 // runMeasured runs the program on a view, after it has added the measured values that the program reads.
 func (p *LiveProgram) runMeasured(ctx context.Context, view *intent.ViewData) (out intent.Output, err error) {
-	for round, more := 0, true; more && err == nil && round < maxRounds; round++ {
+	for round, more := 0, true; more && err == nil && round < maxProgramRuns; round++ {
 		p.values.samples.AddTo(view)
 		live.SpreadCPU(*view)
 		if out, err = p.Run(ctx, *view); err == nil {
-			more, err = p.values.add(ctx, out.Reads)
+			more, err = p.values.measureNew(ctx, out.Reads)
 		}
 	}
 	return out, err
 }
 
-// View returns the present view, with the measured values that the program reads.
+// View returns the current state of the mesh as the program sees it, with the measured values that it reads.
 func (p *LiveProgram) View(ctx context.Context) (intent.ViewData, error) {
-	step, err := p.client.Live().step(ctx, api.LivePlanRequest{})
+	step, err := p.client.Live().planStep(ctx, api.LivePlanRequest{})
 	if err == nil {
 		_, err = p.runMeasured(ctx, &step.View)
 	}
 	return step.View, err
 }
 
-// LivePreview is the result of a rehearsal.
+// LivePreview is the result of a dry run of a live program.
 type LivePreview struct {
-	Preview                   // from the present mesh to the end of the rehearsal
+	Preview                   // the changes from the current mesh to the end of the dry run
 	Runs    int               `json:"runs"`
-	Rests   bool              `json:"rests"`             // the last output has led to a view that gives the same output
-	Holds   []topology.Hold   `json:"holds,omitempty"`   // the parts of that output that wait, or are not applied
-	Because map[string]string `json:"because,omitempty"` // of that output
-	Flips   []intent.Change   `json:"flips,omitempty"`   // unless it rests: the difference of the last two outputs
+	Rests   bool              `json:"rests"`             // the output has converged: another run gives the same one
+	Holds   []topology.Hold   `json:"holds,omitempty"`   // the parts of the last output that wait or are not applied
+	Because map[string]string `json:"because,omitempty"` // the reasons that the last output gives
+	Flips   []intent.Change   `json:"flips,omitempty"`   // without convergence: how the last two outputs differ
 
-	output        intent.Output // the last, pinned
+	output        intent.Output // the last output, with digests in place of names
 	architectures []string
 }
 
-// Plan rehearses the program: it takes the hosts away, and then runs the program on the view that
-// its last output leads to, until the output stays the same. The time and the measured values keep
-// their present values. Plan changes nothing.
+// Plan dry-runs the live program. It simulates the loss or drain of the hosts in what, and then runs the program
+// repeatedly on the state that its last output would produce, until the output stays the same. The time and the measured
+// values stay fixed. Plan changes nothing.
 func (p *LiveProgram) Plan(ctx context.Context, what WhatIf) (plan LivePreview, err error) {
 	return p.PlanAt(ctx, what, time.Time{})
 }
@@ -163,34 +166,40 @@ func (p *LiveProgram) PlanAt(ctx context.Context, what WhatIf, at time.Time) (pl
 	if _, err := p.client.Live().List(ctx); err != nil {
 		return plan, err
 	}
+
 	req := api.LivePlanRequest{Set: p.decl.Set, Lose: what.Lose, Drain: what.Drain, Partial: true}
-	step, err := p.client.Live().step(ctx, req)
+	step, err := p.client.Live().planStep(ctx, req)
 	first := step.View
 	if !at.IsZero() {
 		first.Time = at.UTC().Truncate(time.Second)
 	}
+
 	for seen := []string{}; err == nil; plan.Runs++ {
 		step.View.Time = first.Time
 		for name, h := range step.View.Hosts {
 			h.Vitals = first.Hosts[name].Vitals
 			step.View.Hosts[name] = h
 		}
+
 		before := plan.output.Intents
 		if plan.output, err = p.runPinned(ctx, &step.View); err != nil {
 			break
 		}
 		if len(plan.output.Missing) > 0 { // each step begins at the present mesh, which lacks the earlier outputs
-			plan.output.Intents = overlaid(before, plan.output.Intents)
+			plan.output.Intents = overlayIntents(before, plan.output.Intents)
 		}
+
+		// Stop when an output repeats: the program has converged, or it cycles.
 		sum := live.Sum(plan.output.Intents)
-		if plan.Rests = len(seen) > 0 && seen[len(seen)-1] == sum; slices.Contains(seen, sum) || len(seen) == maxRounds {
+		if plan.Rests = len(seen) > 0 && seen[len(seen)-1] == sum; slices.Contains(seen, sum) || len(seen) == maxProgramRuns {
 			plan.Flips = intent.Diff(before, plan.output.Intents)
 			break
 		}
 		seen = append(seen, sum)
 		req.Intents, req.Partial, req.Limits = &plan.output.Intents, req.Partial && len(plan.output.Missing) > 0, plan.output.Limits
-		step, err = p.client.Live().step(ctx, req)
+		step, err = p.client.Live().planStep(ctx, req)
 	}
+
 	plan.Preview, plan.Holds, plan.architectures = withAllLists(step.Preview), step.Holds, step.Architectures
 	plan.Runs, plan.Because = plan.Runs+1, plan.output.Because
 	for _, r := range plan.output.Missing {
@@ -205,8 +214,8 @@ func (p *LiveProgram) PlanAt(ctx context.Context, what WhatIf, at time.Time) (pl
 	return plan, err
 }
 
-// overlaid returns the intents of a partial output, and those earlier ones that it lacks.
-func overlaid(earlier, partial intent.Intents) intent.Intents {
+// overlayIntents returns the intents of a partial output, together with the earlier intents that it does not replace.
+func overlayIntents(earlier, partial intent.Intents) intent.Intents {
 	keys := topology.KeysOf(partial)
 	apps := slices.DeleteFunc(slices.Clone(earlier.Apps), func(a intent.App) bool { return slices.Contains(keys, a.Name) })
 	reflexes := slices.DeleteFunc(slices.Clone(earlier.Reflexes), func(r intent.Reflex) bool { return slices.Contains(keys, topology.ReflexKey(r.Name)) })
@@ -220,15 +229,17 @@ func (p *LiveProgram) runPinned(ctx context.Context, view *intent.ViewData) (int
 	if err != nil {
 		return out, err
 	}
+
 	apps := slices.Clone(out.Apps)
 	for _, run := range out.Pins {
 		apps = append(apps, intent.App{Name: "pinned", Run: run})
 	}
 	for _, app := range apps {
-		if err := p.pin(ctx, app); err != nil {
+		if err := p.pinApp(ctx, app); err != nil {
 			return out, err
 		}
 	}
+
 	sources := slices.Clone(out.Sources)
 	for _, app := range out.Apps {
 		sources = append(sources, app.Sources()...)
@@ -238,16 +249,17 @@ func (p *LiveProgram) runPinned(ctx context.Context, view *intent.ViewData) (int
 			return out, err
 		}
 	}
-	out.Intents, err = live.Pinned(out.Intents, p.pins, func(digest string) (image.Image, error) { return p.image(digest).image, nil })
+
+	out.Intents, err = live.Pinned(out.Intents, p.pins, func(digest string) (image.Image, error) { return p.imageByDigest(digest).image, nil })
 	return out, api.Invalid(err)
 }
 
-func (p *LiveProgram) image(digest string) *resolvedImage {
+func (p *LiveProgram) imageByDigest(digest string) *resolvedImage {
 	return p.images.images[slices.IndexFunc(p.images.images, func(im *resolvedImage) bool { return im.digest == digest })]
 }
 
-// pin packs the package of an app, or resolves its image, unless that is done.
-func (p *LiveProgram) pin(ctx context.Context, app intent.App) error {
+// pinApp packs the package of an app or resolves its image, and records the digest in p.pins, unless it is there already.
+func (p *LiveProgram) pinApp(ctx context.Context, app intent.App) error {
 	pin := topology.Pin{Source: app.Run.Source()}
 	switch {
 	case app.Run.Build != nil: // live.Pinned refuses it
@@ -255,11 +267,11 @@ func (p *LiveProgram) pin(ctx context.Context, app intent.App) error {
 	case pin.Source == "" || slices.ContainsFunc(p.pins, func(old topology.Pin) bool { return old.Source == pin.Source }):
 		return nil
 	case len(p.pins) == intent.MaxPins:
-		return p.invalid(fmt.Errorf("it names more than %d images and packages; split it into several sets", intent.MaxPins))
+		return p.invalidError(fmt.Errorf("it names more than %d images and packages; split it into several sets", intent.MaxPins))
 	case app.Run.Image == "":
 		app.Files, app.Volumes = nil, nil // pinSource packs their sources
 		in := intent.Intents{Apps: []intent.App{app}}
-		set, err := p.client.pack(ctx, &in, p.decl.Path)
+		set, err := p.client.packLocalPackages(ctx, &in, p.decl.Path)
 		if err != nil {
 			return err
 		}
@@ -269,10 +281,10 @@ func (p *LiveProgram) pin(ctx context.Context, app intent.App) error {
 			pin.Digest = in.Apps[0].Run.Artifact
 		}
 	default:
-		if err := p.images.connect(ctx); err != nil {
+		if err := p.images.loadMeshImages(ctx); err != nil {
 			return err
 		}
-		im, err := p.images.find(ctx, app)
+		im, err := p.images.findImage(ctx, app)
 		if err != nil {
 			return fmt.Errorf("app.%s.run.image: %s: %w", app.Name, textfile.AsTyped(app.Run.Image), escapedError{err})
 		}
@@ -282,25 +294,25 @@ func (p *LiveProgram) pin(ctx context.Context, app intent.App) error {
 	return nil
 }
 
-// pinSource packs the source of a file or a volume, unless that is done.
+// pinSource packs the local source of a file or a volume, and records the digest in p.pins, unless it is there already.
 func (p *LiveProgram) pinSource(ctx context.Context, source string) error {
 	name := intent.SourcePin(source)
 	switch {
 	case !intent.LocalSource(source) || slices.ContainsFunc(p.pins, func(old topology.Pin) bool { return old.Source == name }):
 		return nil
 	case len(p.pins) == intent.MaxPins:
-		return p.invalid(fmt.Errorf("it names more than %d images, packages and sources; split it into several sets", intent.MaxPins))
+		return p.invalidError(fmt.Errorf("it names more than %d images, packages and sources; split it into several sets", intent.MaxPins))
 	}
 	in := intent.Intents{Apps: []intent.App{{Name: p.decl.Set, Files: map[string]intent.File{source: {Source: source}}}}}
-	set, err := p.client.pack(ctx, &in, p.decl.Path)
+	set, err := p.client.packLocalPackages(ctx, &in, p.decl.Path)
 	if err == nil {
 		p.packages, p.pins = append(p.packages, set), append(p.pins, topology.Pin{Source: name, Digest: in.Apps[0].Files[source].Source})
 	}
 	return err
 }
 
-// Apply rehearses the program, builds it for the hosts, pushes it with its packages and images, and
-// declares it. It refuses a program that never rests.
+// Apply dry-runs the program, builds it for the hosts, pushes it with its packages and images, and declares it. It refuses
+// a program whose output never converges.
 func (p *LiveProgram) Apply(ctx context.Context) (*LiveChange, error) {
 	plan, err := p.Plan(ctx, WhatIf{})
 	if err == nil {
@@ -314,32 +326,36 @@ func (p *LiveProgram) Apply(ctx context.Context) (*LiveChange, error) {
 			p.client.notifyf(NoticeWarning, "live program %s: %s", p.decl.Set, h.Why)
 		}
 	}
+
 	req := api.LiveRequest{Binaries: map[string]string{}, Pins: p.pins, Limits: plan.output.Limits, Adopt: topology.KeysOf(plan.output.Intents)}
-	defer p.client.progress("")
-	p.client.progress("building " + textfile.AsTyped(p.decl.Path))
+	defer p.client.showProgress("")
+	p.client.showProgress("building " + textfile.AsTyped(p.decl.Path))
 	files, err := p.source.For(ctx, plan.architectures)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, arch := range slices.Sorted(maps.Keys(files)) {
 		in := intent.Intents{Apps: []intent.App{{Name: p.decl.Set, Run: intent.Run{Artifact: files[arch]}}}}
-		set, err := p.client.pack(ctx, &in, "-")
+		set, err := p.client.packLocalPackages(ctx, &in, "-")
 		if err != nil {
 			return nil, err
 		}
 		p.packages, req.Binaries[arch] = append(p.packages, set), in.Apps[0].Run.Artifact
 	}
+
 	for _, app := range plan.output.Apps {
 		if app.Run.Image != "" {
-			im := p.image(app.Run.Digest)
+			im := p.imageByDigest(app.Run.Digest)
 			im.apps = append(im.apps, app)
 		}
 	}
 	if err := p.push(ctx); err != nil {
 		return nil, fmt.Errorf("apply: %w", err)
 	}
+
 	resp, err := postOnce[api.ApplyResponse](ctx, p.client, livePath(p.decl.Set, ""), req)
-	if _, err := newChange(p.client, resp, err, goal{}); err != nil {
+	if _, err := newChange(p.client, resp, err, waitGoal{}); err != nil {
 		return nil, err
 	}
 	return &LiveChange{Set: p.decl.Set, Applied: resp.Revision, live: p.client.Live(), approve: p.decl.Approve}, nil

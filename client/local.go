@@ -9,9 +9,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// Local has the calls that concern only the agent's own host. They need no leader.
-// Of several hosts they ask only the first, or the one that was typed at the login. Hosts, Freeze
-// and Sets describe the whole mesh, and any host answers them.
+// Local groups the calls that concern only the agent's own host. They need no leader. A client with several hosts asks
+// only the first, or the one that was typed at the login. Hosts, Freeze and Sets describe the whole mesh, so any host may
+// answer them.
 type Local struct{ client *Client }
 
 // Local returns the calls for the agent's own host.
@@ -25,7 +25,7 @@ func (l Local) Apps(ctx context.Context, app string) ([]AppStatus, error) {
 // Control stops, starts or restarts the host's copies of an app, or one of them. It returns the
 // name of the host.
 func (l Local) Control(ctx context.Context, verb Verb, target string) (host string, err error) {
-	if err := verb.check(target); err != nil {
+	if err := verb.validate(target); err != nil {
 		return "", err
 	}
 	app, query := splitTarget(target)
@@ -40,17 +40,17 @@ func (l Local) Logs(ctx context.Context, target string, o LogOptions) iter.Seq2[
 	}
 	app, n, _ := strings.Cut(target, "/")
 	route := strings.TrimSuffix("/v1/local/logs/"+url.PathEscape(app)+"/"+url.PathEscape(n), "/")
-	return l.client.logs(ctx, route, o.query(), o)
+	return l.client.streamLogs(ctx, route, o.toQuery(), o)
 }
 
 // Runs is Client.Runs for the host's copies.
 func (l Local) Runs(ctx context.Context, target string, last int) (list []api.Run, missing []string, err error) {
-	return l.client.runs(ctx, "/v1/local/runs/", target, last)
+	return l.client.listRuns(ctx, "/v1/local/runs/", target, last)
 }
 
-// Events is Client.Events for the host's recorder.
+// Events is Client.Events for the events that this host has recorded.
 func (l Local) Events(ctx context.Context, o EventOptions) iter.Seq2[Event, error] {
-	return l.client.events(ctx, "/v1/local/events", o)
+	return l.client.streamEvents(ctx, "/v1/local/events", o)
 }
 
 // Hosts lists the hosts as this host's gossip sees them.
@@ -63,7 +63,7 @@ func (l Local) Services(ctx context.Context) (api.Services, error) {
 	return get[api.Services](ctx, l.client, "/v1/local/services", nil)
 }
 
-// Freeze returns the host's view of the freeze.
+// Freeze returns the freeze of automatic actions as this host knows it.
 func (l Local) Freeze(ctx context.Context) (api.FreezeState, error) {
 	return get[api.FreezeState](ctx, l.client, "/v1/local/freeze", nil)
 }
@@ -78,12 +78,12 @@ func (l Local) Reflexes(ctx context.Context, name string) ([]api.LocalReflex, er
 	return get[[]api.LocalReflex](ctx, l.client, "/v1/local/reflexes", queryOf("name", name))
 }
 
-// MuteReflex keeps reflexes from acting on the host for a time. A time of 0 ends that.
+// MuteReflex keeps reflexes from acting on the host for a duration. A duration of 0 unmutes them.
 func (l Local) MuteReflex(ctx context.Context, req api.ReflexMute) error {
-	return errOf(postOnce[ignored](ctx, l.client, "/v1/local/reflexes/mute", req))
+	return errorOnly(postOnce[ignoredBody](ctx, l.client, "/v1/local/reflexes/mute", req))
 }
 
 // ResetReflex resets the back-off of a reflex on the host.
 func (l Local) ResetReflex(ctx context.Context, req api.ReflexAbout) error {
-	return errOf(postOnce[ignored](ctx, l.client, "/v1/local/reflexes/reset", req))
+	return errorOnly(postOnce[ignoredBody](ctx, l.client, "/v1/local/reflexes/reset", req))
 }

@@ -12,16 +12,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// LogOptions selects output. The zero value selects all past output.
+// LogOptions selects the log output of copies. The zero value selects all past output.
 type LogOptions struct {
-	Follow  bool          // go on with new output
+	Follow  bool          // keep streaming new output
 	Tail    int           // only the last lines
-	Since   time.Duration // only the output of this last time
+	Since   time.Duration // only output that is at most this old
 	Version string        // only the output of this version
-	Run     *api.Run      // only the output of this one of Runs
+	Run     *api.Run      // only the output of this run, as listed by Runs
 }
 
-func (o LogOptions) query() url.Values {
+func (o LogOptions) toQuery() url.Values {
 	query := queryOf("follow", flagText(o.Follow), "tail", positiveText(o.Tail), "since", positiveText(o.Since), "version", o.Version)
 	if o.Run != nil {
 		query.Set("from", o.Run.From)
@@ -30,28 +30,27 @@ func (o LogOptions) query() url.Values {
 	return query
 }
 
-// Logs yields the output of an app or of a copy such as "web/2", in the order of writing. A chunk
-// with an Error stands for a copy whose output cannot be read at the moment. Over mesh ports, Follow
-// goes on after a break as that of Events does.
+// Logs yields the output of an app or of a copy such as "web/2", in the order of writing. A chunk with an Error stands for
+// a copy whose output cannot be read at the moment. Over https, a followed stream resumes after a broken connection.
 func (c *Client) Logs(ctx context.Context, target string, o LogOptions) iter.Seq2[api.LogChunk, error] {
-	query := o.query()
+	query := o.toQuery()
 	if o.Run != nil {
 		target = o.Run.Copy
 		query.Set("host", o.Run.Host)
 	}
 	app, copyQuery := splitTarget(target)
 	maps.Copy(query, copyQuery)
-	return c.logs(ctx, "/v1/logs/"+url.PathEscape(app), query, o)
+	return c.streamLogs(ctx, "/v1/logs/"+url.PathEscape(app), query, o)
 }
 
-func (c *Client) logs(ctx context.Context, path string, query url.Values, o LogOptions) iter.Seq2[api.LogChunk, error] {
-	f := follower[api.LogChunk]{what: "output", path: path, query: query, past: -1, parse: parseChunk}
+func (c *Client) streamLogs(ctx context.Context, path string, query url.Values, o LogOptions) iter.Seq2[api.LogChunk, error] {
+	f := follower[api.LogChunk]{label: "output", path: path, query: query, past: -1, parse: parseChunk}
 	if o.Tail > 0 {
 		f.past = 0
 	} else if o.Since > 0 {
 		f.past = o.Since
 	}
-	return follow(ctx, c, nil, f, func() position[api.LogChunk] { return logPosition{} })
+	return followStream(ctx, c, nil, f, func() streamPosition[api.LogChunk] { return logPosition{} })
 }
 
 func parseChunk(line []byte) (chunk api.LogChunk, err error) {
@@ -61,13 +60,13 @@ func parseChunk(line []byte) (chunk api.LogChunk, err error) {
 	return chunk, err
 }
 
-// Runs lists the last runs of a job, or the placements of another app's copies, the newest first.
-// A last of 0 means 20. missing names the hosts that gave no list.
+// Runs lists the latest runs of a job, or the placements of another app's copies, the newest first. last limits their
+// number; 0 means 20. missing names the hosts that returned no list.
 func (c *Client) Runs(ctx context.Context, target string, last int) (list []api.Run, missing []string, err error) {
-	return c.runs(ctx, "/v1/runs/", target, last)
+	return c.listRuns(ctx, "/v1/runs/", target, last)
 }
 
-func (c *Client) runs(ctx context.Context, route, target string, last int) ([]api.Run, []string, error) {
+func (c *Client) listRuns(ctx context.Context, route, target string, last int) ([]api.Run, []string, error) {
 	app, query := splitTarget(target)
 	maps.Copy(query, queryOf("last", positiveText(last)))
 	list, head, err := getWithHeader[[]api.Run](ctx, c, route+url.PathEscape(app), query)

@@ -7,14 +7,14 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// maintenancePoll is how often FollowMaintenance asks, and maintenancePatience how long it waits for
-// one answer: a host that reboots may leave a connection open.
+// maintenancePoll is the polling interval of FollowMaintenance. maintenanceRequestTimeout limits each request, because a
+// host that reboots may leave a connection open.
 const (
-	maintenancePoll     = 500 * time.Millisecond
-	maintenancePatience = 15 * time.Second
+	maintenancePoll           = 500 * time.Millisecond
+	maintenanceRequestTimeout = 15 * time.Second
 )
 
 // Maintain begins to reboot or upgrade hosts, one at a time, and returns the plan. The leader
@@ -28,20 +28,19 @@ func (c *Client) Maintenance(ctx context.Context) (topology.MaintenanceStatus, e
 	return get[topology.MaintenanceStatus](ctx, c, "/v1/maintenance", nil)
 }
 
-// CancelMaintenance ends the reboot or upgrade that is under way, or dismisses one that failed. A
-// host that has got its order carries it out.
+// CancelMaintenance cancels the reboot or upgrade that is under way, or dismisses one that failed. A host that has already
+// been told to reboot or upgrade still does so.
 func (c *Client) CancelMaintenance(ctx context.Context) (topology.MaintenanceStatus, error) {
 	return postOnce[topology.MaintenanceStatus](ctx, c, "/v1/maintenance/cancel", nil)
 }
 
-// FollowMaintenance waits until the maintenance with this id has ended, and returns its last status.
-// It calls seen, unless nil, with each status that it reads. While the agent or the leader is away,
-// it keeps asking for as long as patience.
+// FollowMaintenance waits until the maintenance with this id has ended, and returns its last status. It calls seen, unless
+// nil, with each status that it reads. It tolerates an unreachable agent or leader for up to patience.
 func (c *Client) FollowMaintenance(ctx context.Context, id uint64, patience time.Duration, seen func(topology.MaintenanceStatus)) (topology.MaintenanceStatus, error) {
-	defer c.progress("")
+	defer c.showProgress("")
 	var last topology.MaintenanceStatus
-	for answered := time.Now(); ; pause.For(ctx, maintenancePoll) {
-		once, cancel := context.WithTimeout(ctx, maintenancePatience)
+	for answered := time.Now(); ; sleep.For(ctx, maintenancePoll) {
+		once, cancel := context.WithTimeout(ctx, maintenanceRequestTimeout)
 		st, err := c.Maintenance(once)
 		cancel()
 		switch {
@@ -50,17 +49,18 @@ func (c *Client) FollowMaintenance(ctx context.Context, id uint64, patience time
 		case err != nil && (!Transient(err) && once.Err() != context.DeadlineExceeded || time.Since(answered) > patience): //nolint:errorlint // a context's own error
 			return last, err
 		case err != nil:
-			c.progress("waiting for the agent or a leader to answer")
+			c.showProgress("waiting for the agent or a leader to answer")
 			continue
 		case st.ID != id:
 			return last, fmt.Errorf("it has ended, and another %s has begun", st.Step)
 		}
+
 		if answered, last = time.Now(), st; seen != nil {
 			seen(st)
 		}
 		if !st.Active() {
 			return st, nil
 		}
-		c.progress(st.String())
+		c.showProgress(st.String())
 	}
 }

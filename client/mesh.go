@@ -23,13 +23,13 @@ func (c *Client) Join(ctx context.Context, req api.JoinRequest) (api.JoinRespons
 
 // Leave drains the agent's host, which then leaves the mesh and forgets its identity.
 func (c *Client) Leave(ctx context.Context) error {
-	return errOf(postOnce[ignored](ctx, c, "/v1/leave", nil))
+	return errorOnly(postOnce[ignoredBody](ctx, c, "/v1/leave", nil))
 }
 
-// ForceLeave stops the copies of the agent's host, which then forgets its mesh. It needs no
-// leader. The other hosts keep the host on their roster until RemoveHost.
+// ForceLeave stops the copies of the agent's host, which then forgets its mesh. It needs no leader. The other hosts keep
+// it in their list of hosts until RemoveHost is called.
 func (c *Client) ForceLeave(ctx context.Context) error {
-	return errOf(post[ignored](ctx, c, "/v1/leave", queryOf("force", "true"), nil))
+	return errorOnly(post[ignoredBody](ctx, c, "/v1/leave", queryOf("force", "true"), nil))
 }
 
 // Mesh returns the name, the leader, the voters and the settings of the mesh.
@@ -58,17 +58,18 @@ func (c *Client) NATS(ctx context.Context) (api.NATS, error) {
 	return get[api.NATS](ctx, c, "/v1/nats", nil)
 }
 
-// Usage returns the CPU time and the memory of all copies, by host.
+// Usage returns the CPU time and the memory use of all copies, by host.
 func (c *Client) Usage(ctx context.Context) ([]api.HostUsage, error) {
 	return get[[]api.HostUsage](ctx, c, "/v1/usage", nil)
 }
 
-// Freeze stops automatic action. It needs no leader.
+// Freeze suspends the automatic actions of the mesh. It needs no leader.
 func (c *Client) Freeze(ctx context.Context, req api.FreezeRequest) (api.FreezeState, error) {
 	return postOnce[api.FreezeState](ctx, c, "/v1/freeze", req)
 }
 
-// Thaw ends all freezes that the leader knows or req names. Local.Freeze returns such records.
+// Thaw resumes automatic actions: it ends all freezes that the leader knows, and those listed in req. Local.Freeze returns
+// the records to list.
 func (c *Client) Thaw(ctx context.Context, req api.ThawRequest) (api.FreezeState, error) {
 	return postOnce[api.FreezeState](ctx, c, "/v1/thaw", req)
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-func TestControlRefusesAnotherRequest(t *testing.T) {
+func TestControlRefusesBadVerbsAndTargets(t *testing.T) {
 	f := newFakeAgent()
 	f.answer("/", api.ApplyResponse{})
 	for verb, target := range map[Verb]string{Stop: "web/", "rollback": "web"} {
@@ -19,7 +19,7 @@ func TestControlRefusesAnotherRequest(t *testing.T) {
 	}
 }
 
-func TestRetryEndsAtAnOutcome(t *testing.T) {
+func TestKnownOutcomeIsNotTransient(t *testing.T) {
 	back := &ChangeError{Outcome: OutcomeRolledBack}
 	for err, want := range map[error]bool{nil: false, back: false, io.EOF: true, &ChangeError{Outcome: OutcomeUnknown, err: io.EOF}: true} {
 		if Transient(err) != want {

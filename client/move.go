@@ -17,22 +17,23 @@ import (
 func (c *Client) Move(ctx context.Context, target string, req api.MoveRequest) (*Change[api.MoveResponse], error) {
 	app, query := splitTarget(target)
 	resp, err := post[api.MoveResponse](ctx, c, appPath(app, "move"), query, req)
-	if lacksRoute(err) {
+	if isUnknownRoute(err) {
 		err = fmt.Errorf("move %s: the agents of this mesh are of an earlier release, which moves no single copies: upgrade them, or drain the host", target)
 	}
 	judge := func(_ context.Context, list []AppStatus) verdict { return judgeMove(resp, list) }
-	return newChange(c, resp, err, goal{app: app, judge: judge, renews: true, limit: limit{timeout: 10 * time.Minute}})
+	return newChange(c, resp, err, waitGoal{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
 }
 
 // judgeMove checks the progress of a move. A copy without data may get a new name. Its move is
 // done when a ready copy is on the target host and the original is gone.
 func judgeMove(m api.MoveResponse, list []AppStatus) verdict {
 	if len(list) == 0 {
-		return failed(OutcomeSuperseded, AppStatus{}, "its app was deleted meanwhile")
+		return failedVerdict(OutcomeSuperseded, AppStatus{}, "its app was deleted meanwhile")
 	}
 	if g := list[0].Group; g != nil {
 		return judgeGroupMove(m, list[0])
 	}
+
 	var own, there *CopyStatus
 	for i, cp := range list[0].Copies {
 		if cp.ID == m.Copy {
@@ -42,26 +43,28 @@ func judgeMove(m api.MoveResponse, list []AppStatus) verdict {
 			there = &list[0].Copies[i]
 		}
 	}
+
 	for _, d := range list[0].Data {
 		if d.Copy != m.Copy {
 			continue
 		}
 		if d.Moving != nil {
-			return verdict{wait: statustext.Moving(d), mark: fmt.Sprint(d.Moving.Bytes, d.Moving.Stopped)}
+			return verdict{waitReason: statustext.Moving(d), progressMark: fmt.Sprint(d.Moving.Bytes, d.Moving.Stopped)}
 		}
 		if d.Host != m.To {
-			return failed(OutcomeFailed, list[0], "it stays on %s: %s", d.Host, cmp.Or(d.Stayed, "the move was ended by somebody else"))
+			return failedVerdict(OutcomeFailed, list[0], "it stays on %s: %s", d.Host, cmp.Or(d.Stayed, "the move was ended by somebody else"))
 		}
 	}
+
 	switch {
 	case own != nil && own.Host == m.To:
-		return verdict{done: own.Ready || own.State == topology.CopyStopped, wait: statustext.Copy(*own), result: Result{Moved: m.Copy}}
+		return verdict{done: own.Ready || own.State == topology.CopyStopped, waitReason: statustext.Copy(*own), result: Result{Moved: m.Copy}}
 	case own == nil && there != nil:
 		return verdict{done: true, result: Result{Moved: there.ID}}
 	case own != nil:
-		return verdict{wait: statustext.Copy(*own)}
+		return verdict{waitReason: statustext.Copy(*own)}
 	}
-	return verdict{wait: statustext.NotSteady(list[0])}
+	return verdict{waitReason: statustext.NotSteady(list[0])}
 }
 
 // judgeGroupMove checks the progress of the move of a group. It is done when all copies have started
@@ -70,15 +73,15 @@ func judgeGroupMove(m api.MoveResponse, st AppStatus) verdict {
 	g := st.Group
 	switch {
 	case g.To != "":
-		return verdict{wait: statustext.Group(g), mark: fmt.Sprint(g.Bytes, g.Why)}
+		return verdict{waitReason: statustext.Group(g), progressMark: fmt.Sprint(g.Bytes, g.Why)}
 	case g.Host != m.To:
-		return failed(OutcomeFailed, st, "its group stays on %s: %s", g.Host, cmp.Or(g.Why, "the move was ended by somebody else"))
+		return failedVerdict(OutcomeFailed, st, "its group stays on %s: %s", g.Host, cmp.Or(g.Why, "the move was ended by somebody else"))
 	case g.Starting != "":
-		return verdict{wait: g.Starting + " starts on " + m.To}
+		return verdict{waitReason: g.Starting + " starts on " + m.To}
 	}
 	for _, cp := range st.Copies {
 		if cp.ID == m.Copy && st.Kind != intent.KindOnce && st.Kind != intent.KindSchedule && st.State != topology.AppStopped && !cp.Ready && cp.State != topology.CopyStopped {
-			return verdict{wait: statustext.Copy(cp)}
+			return verdict{waitReason: statustext.Copy(cp)}
 		}
 	}
 	return verdict{done: true, result: Result{Moved: m.Copy}}

@@ -9,7 +9,7 @@ type Notice struct {
 	Text string
 }
 
-// NoticeKind says how to show a Notice.
+// NoticeKind classifies a Notice, so that the caller can choose how to show it.
 type NoticeKind string
 
 // The kinds of notices.
@@ -18,11 +18,11 @@ const (
 	NoticeLayer    NoticeKind = "layer"    // a layer of an image was sent, or the mesh has it already
 	NoticeBuild    NoticeKind = "build"    // a line of the output of docker, podman or buildah
 	NoticePushed   NoticeKind = "pushed"   // a package or an image, with its digest
-	NoticeWarning  NoticeKind = "warning"  // the call goes on, but the result may surprise
+	NoticeWarning  NoticeKind = "warning"  // the call continues, but its result may be unexpected
 	NoticeNote     NoticeKind = "note"     // input that is left out, or a rollback that has begun
 )
 
-func (c *Client) progress(text string) { c.cfg.Notify(Notice{NoticeProgress, text}) }
+func (c *Client) showProgress(text string) { c.cfg.Notify(Notice{NoticeProgress, text}) }
 
 func (c *Client) notifyf(kind NoticeKind, format string, args ...any) {
 	c.cfg.Notify(Notice{kind, fmt.Sprintf(format, args...)})

@@ -10,41 +10,41 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// mostFileChanges is how many differing files of one package a plan names.
-const mostFileChanges = 20
+// maxFileChanges is the most differing files of one package that a plan lists.
+const maxFileChanges = 20
 
-// compare lists the differing files for each change of run.artifact or of a source. It leaves out a package that
+// diffPackages lists the differing files for each change of run.artifact or of a source. It leaves out a package that
 // cannot be listed: the change itself still shows.
-func (b *packageSet) compare(ctx context.Context, changes []intent.Change) (list []topology.PackageChange) {
+func (ps *packageSet) diffPackages(ctx context.Context, changes []intent.Change) (list []topology.PackageChange) {
 	for _, ch := range changes {
 		i := slices.IndexFunc(ch.Fields, func(f intent.FieldChange) bool { return f.Path == "run.artifact" })
 		if ch.Kind != intent.ChangeApp || i < 0 {
 			continue
 		}
-		was, ok := b.files(ctx, ch.Fields[i].From)
+		was, ok := ps.listFiles(ctx, ch.Fields[i].From)
 		if !ok {
 			continue
 		}
-		if is, ok := b.files(ctx, ch.Fields[i].To); ok {
+		if is, ok := ps.listFiles(ctx, ch.Fields[i].To); ok {
 			list = append(list, compareFiles(ch.Name, was, is))
 		}
 	}
-	return append(list, b.compareSources(ctx, changes)...)
+	return append(list, ps.compareSources(ctx, changes)...)
 }
 
-// files lists the package that a value of run.artifact names, from this machine or from the mesh.
-func (b *packageSet) files(ctx context.Context, value any) (_ map[string]string, ok bool) {
+// listFiles returns the files of the package that a value of run.artifact names, from this machine or from the mesh.
+func (ps *packageSet) listFiles(ctx context.Context, value any) (_ map[string]string, ok bool) {
 	digest, _ := value.(string)
 	if !strings.HasPrefix(digest, "sha256:") {
 		return nil, false
 	}
-	for _, l := range b.local {
+	for _, l := range ps.local {
 		if string(l.Digest) == digest {
 			files, err := l.Files(ctx)
 			return files, err == nil
 		}
 	}
-	files, err := get[map[string]string](ctx, b.client, "/v1/artifacts/"+digest+"/files", nil)
+	files, err := get[map[string]string](ctx, ps.client, "/v1/artifacts/"+digest+"/files", nil)
 	return files, err == nil
 }
 
@@ -58,7 +58,7 @@ func compareFiles(app string, was, is map[string]string) topology.PackageChange 
 		switch {
 		case was[path] == is[path]:
 			continue
-		case len(out.Files) == mostFileChanges:
+		case len(out.Files) == maxFileChanges:
 			out.More++
 			continue
 		case was[path] == "":

@@ -9,21 +9,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-// keepLegacy replaces a local package by the form that the first release made of the same
-// content, if an app still uses that form. A new digest would be a new version of the app,
-// and would restart it.
-func (b *packageSet) keepLegacy(ctx context.Context, in *intent.Intents) error {
-	if len(b.local) == len(b.sources) {
+// keepLegacyFormat repacks a local package in the format of the first release, if an app in the mesh still uses the same
+// content in that format. Otherwise the new digest would be a new version of the app, and would restart it.
+func (ps *packageSet) keepLegacyFormat(ctx context.Context, in *intent.Intents) error {
+	if len(ps.local) == len(ps.sources) {
 		return nil
 	}
-	known, err := b.client.Packages(ctx)
+	known, err := ps.client.Packages(ctx)
 	if err != nil {
 		return nil // an agent that cannot be asked fails the request that follows
 	}
+
 	needed := func(l *artifact.Local) bool {
 		return slices.ContainsFunc(known, func(a api.Artifact) bool { return a.Digest == string(l.Digest) && len(a.Apps) > 0 })
 	}
-	for i, l := range b.local {
+	for i, l := range ps.local {
 		if needed(l) {
 			continue
 		}
@@ -38,13 +38,14 @@ func (b *packageSet) keepLegacy(ctx context.Context, in *intent.Intents) error {
 			earlier.Close() //nolint:errcheck // a temporary file
 			continue
 		}
+
 		for j := range in.Apps {
 			if run := &in.Apps[j].Run; run.Artifact == string(l.Digest) {
 				run.Artifact = string(earlier.Digest)
 			}
 		}
-		b.from[string(earlier.Digest)] = b.from[string(l.Digest)]
-		b.local[i] = earlier
+		ps.pathByDigest[string(earlier.Digest)] = ps.pathByDigest[string(l.Digest)]
+		ps.local[i] = earlier
 		l.Close() //nolint:errcheck // a temporary file
 	}
 	return nil

@@ -21,7 +21,7 @@ func TestAProgramForMacOSIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		in := intent.Intents{Apps: []intent.App{{Name: "web", Run: intent.Run{Artifact: dir, Command: []string{"./serve"}}}}}
-		packed, err := New(Config{}).pack(t.Context(), &in, "-")
+		packed, err := New(Config{}).packLocalPackages(t.Context(), &in, "-")
 		if err == nil {
 			packed.close()
 		}

@@ -22,28 +22,29 @@ import (
 // packageSet holds the packages that intents name. Local packages must be pushed before the
 // intents are committed.
 type packageSet struct {
-	client  *Client
-	local   []*artifact.Local // each once
-	from    map[string]string // the paths of local, by digest
-	sources map[string]string // the digests of the sources among local, by path
-	remote  []string          // digests that were named as such
-	urls    map[string]string // addresses at servers outside of the mesh, by digest
+	client       *Client
+	local        []*artifact.Local // the packages made on this machine, without duplicates
+	pathByDigest map[string]string // the paths of the local packages, by digest
+	sources      map[string]string // the digests of the local packages for file and volume sources, by path
+	remote       []string          // packages that the intents name by digest
+	urls         map[string]string // the URLs of packages on external servers, by digest
 
-	policy *api.Signing // the mesh's signing policy; nil until first read
-	signed []string     // signers, as of the last signature submitted
-	origin *http.Client // fetches signatures from package URLs; nil: httpsOnly
+	policy  *api.Signing // the mesh's signing policy; nil until first read
+	signers []string     // the signers that the mesh reported for the last submitted signature
+	origin  *http.Client // fetches signatures from package URLs; nil: newHTTPSOnlyClient
 }
 
-// pack makes packages of the local artifacts and sources in in, which are relative to path,
-// and names them by their digests. It sends nothing.
-func (c *Client) pack(ctx context.Context, in *intent.Intents, path string) (_ *packageSet, err error) {
-	b := &packageSet{client: c, from: map[string]string{}, sources: map[string]string{}, urls: map[string]string{}}
+// packLocalPackages packs the local artifacts and sources of the intents, and replaces their paths by digests. Relative
+// paths are resolved against path. It uploads nothing.
+func (c *Client) packLocalPackages(ctx context.Context, in *intent.Intents, path string) (_ *packageSet, err error) {
+	b := &packageSet{client: c, pathByDigest: map[string]string{}, sources: map[string]string{}, urls: map[string]string{}}
 	defer func() {
 		if err != nil {
 			b.close()
 		}
 	}()
-	defer c.progress("")
+	defer c.showProgress("")
+
 	type source struct {
 		file  string
 		whole bool
@@ -57,6 +58,7 @@ func (c *Client) pack(ctx context.Context, in *intent.Intents, path string) (_ *
 		if err != nil {
 			return nil, api.Invalidf("app.%s.%w", in.Apps[i].Name, err)
 		}
+
 		run := &in.Apps[i].Run
 		switch {
 		case strings.HasPrefix(run.Artifact, "sha256:"):
@@ -65,15 +67,15 @@ func (c *Client) pack(ctx context.Context, in *intent.Intents, path string) (_ *
 			b.urls[run.Digest] = run.Artifact
 		case run.LocalArtifact():
 			file := program.OnDisk(resolveFrom(path, run.Artifact))
-			src := source{file, namesZip(in.Apps[i], filepath.Base(file))}
+			src := source{file, namesPackageFile(in.Apps[i], filepath.Base(file))}
 			if made[src] == nil {
-				c.progress("packing " + file)
+				c.showProgress("packing " + file)
 				l, err := artifact.PrepareFor(ctx, file, src.whole)
 				if err != nil {
 					return nil, api.Invalidf("app.%s.run.artifact: %w", in.Apps[i].Name, err)
 				}
 				b.local = append(b.local, l)
-				made[src], b.from[string(l.Digest)] = l, file
+				made[src], b.pathByDigest[string(l.Digest)] = l, file
 			}
 			if err := checkContents(in.Apps[i], made[src]); err != nil {
 				return nil, api.Invalidf("app.%s.%w", in.Apps[i].Name, err)
@@ -100,49 +102,51 @@ func resolveFrom(path, name string) string {
 	return filepath.Join(base, name)
 }
 
-func (b *packageSet) close() {
-	for _, l := range b.local {
+func (ps *packageSet) close() {
+	for _, l := range ps.local {
 		l.Close() //nolint:errcheck // a temporary file at most
 	}
 }
 
 // push uploads the packages that the agent lacks, and waits until enough hosts have them.
-func (b *packageSet) push(ctx context.Context) error {
-	for _, l := range b.local {
-		spread, err := b.send(ctx, l)
+func (ps *packageSet) push(ctx context.Context) error {
+	for _, l := range ps.local {
+		spread, err := ps.pushPackage(ctx, l)
 		if err != nil {
 			return err
 		}
-		b.client.notifyf(NoticePushed, "%s: %s, %s, on %s", l.Name, l.Digest, artifact.Bytes(l.Size), strings.Join(spread.Hosts, ", "))
-		if err := b.submitBeside(ctx, string(l.Digest), b.from[string(l.Digest)]); err != nil {
+		ps.client.notifyf(NoticePushed, "%s: %s, %s, on %s", l.Name, l.Digest, artifact.Bytes(l.Size), strings.Join(spread.Hosts, ", "))
+		if err := ps.submitAdjacentSignatures(ctx, string(l.Digest), ps.pathByDigest[string(l.Digest)]); err != nil {
 			return err
 		}
 	}
-	for _, digest := range slices.Sorted(maps.Keys(b.urls)) {
-		if err := b.submitFromOrigin(ctx, b.urls[digest], digest); err != nil {
+
+	for _, digest := range slices.Sorted(maps.Keys(ps.urls)) {
+		if err := ps.submitSignaturesFromURL(ctx, ps.urls[digest], digest); err != nil {
 			return err
 		}
 	}
-	for _, digest := range b.remote {
-		if _, err := b.client.spread(ctx, digest); err != nil {
+	for _, digest := range ps.remote {
+		if _, err := ps.client.awaitSpread(ctx, digest); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// send pushes one package, and goes on at the next host if its own is lost.
-func (b *packageSet) send(ctx context.Context, l *artifact.Local) (spread api.ArtifactSpread, err error) {
-	err = b.client.atAnyHost(ctx, func() (err error) {
-		spread, err = b.sendOnce(ctx, l)
+// pushPackage pushes one package, and retries at another host if the connected host is lost.
+func (ps *packageSet) pushPackage(ctx context.Context, l *artifact.Local) (spread api.ArtifactSpread, err error) {
+	err = ps.client.retryOnFailover(ctx, func() (err error) {
+		spread, err = ps.pushPackageOnce(ctx, l)
 		return err
 	})
 	return spread, err
 }
 
-// sendOnce is safe to repeat at any point.
-func (b *packageSet) sendOnce(ctx context.Context, l *artifact.Local) (api.ArtifactSpread, error) {
-	agent, err := b.client.API()
+// pushPackageOnce uploads a package unless the agent has it, and waits until enough hosts have it. It is safe to repeat at any
+// point.
+func (ps *packageSet) pushPackageOnce(ctx context.Context, l *artifact.Local) (api.ArtifactSpread, error) {
+	agent, err := ps.client.API()
 	if err != nil {
 		return api.ArtifactSpread{}, err
 	}
@@ -150,34 +154,35 @@ func (b *packageSet) sendOnce(ctx context.Context, l *artifact.Local) (api.Artif
 	if err != nil {
 		return api.ArtifactSpread{}, fmt.Errorf("push %s: %w", l.Name, err)
 	}
+
 	if !has {
 		r, err := l.Reader()
 		if err != nil {
 			return api.ArtifactSpread{}, fmt.Errorf("push %s: %w", l.Name, err)
 		}
-		err = agent.PutArtifact(ctx, string(l.Digest), l.Name, &meter{r: r, show: func(n int64) {
-			b.client.progress(fmt.Sprintf("pushing %s: %s of %s", l.Name, artifact.Bytes(n), artifact.Bytes(l.Size)))
+		err = agent.PutArtifact(ctx, string(l.Digest), l.Name, &readMeter{r: r, show: func(n int64) {
+			ps.client.showProgress(fmt.Sprintf("pushing %s: %s of %s", l.Name, artifact.Bytes(n), artifact.Bytes(l.Size)))
 		}}, l.Size)
-		b.client.progress("")
+		ps.client.showProgress("")
 		if err != nil {
 			return api.ArtifactSpread{}, fmt.Errorf("push %s: %w; nothing was changed, try again", l.Name, err)
 		}
 	}
-	return b.client.spread(ctx, string(l.Digest))
+	return ps.client.awaitSpread(ctx, string(l.Digest))
 }
 
-// meter is a reader that reports its progress every 4 MiB, and each second on a slow link.
-type meter struct {
+// readMeter is a reader that reports its progress every 4 MiB, and each second on a slow link.
+type readMeter struct {
 	r     io.Reader
 	n     int64
 	shown int64
 	at    time.Time // of the last report
 	show  func(int64)
 
-	failed atomic.Pointer[error] // of r; the transport reads on a goroutine of its own
+	failed atomic.Pointer[error] // the read error of r; atomic because the transport reads on its own goroutine
 }
 
-func (m *meter) Read(p []byte) (int, error) {
+func (m *readMeter) Read(p []byte) (int, error) {
 	if m.at.IsZero() {
 		m.at = time.Now()
 	}
@@ -192,13 +197,13 @@ func (m *meter) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// spread waits until enough hosts have a package.
-func (c *Client) spread(ctx context.Context, digest string) (api.ArtifactSpread, error) {
-	defer c.progress("")
-	c.progress("waiting until enough hosts have " + digest)
-	return c.spreadQuietly(ctx, digest)
+// awaitSpread waits until enough hosts have a package.
+func (c *Client) awaitSpread(ctx context.Context, digest string) (api.ArtifactSpread, error) {
+	defer c.showProgress("")
+	c.showProgress("waiting until enough hosts have " + digest)
+	return c.awaitSpreadQuietly(ctx, digest)
 }
 
-func (c *Client) spreadQuietly(ctx context.Context, digest string) (api.ArtifactSpread, error) {
+func (c *Client) awaitSpreadQuietly(ctx context.Context, digest string) (api.ArtifactSpread, error) {
 	return post[api.ArtifactSpread](ctx, c, "/v1/artifacts/"+digest+"/spread", nil, struct{}{})
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-// namesZip reports whether the command or the environment of an app names the file of its
-// package, as in java -jar shop.jar. A zip is then not unpacked. An app that runs the content,
-// as with java -cp ., keeps its digest.
-func namesZip(app intent.App, name string) bool {
+// namesPackageFile reports whether the command or the environment of an app mentions the file name of its package, as in
+// java -jar shop.jar. Such a zip is not unpacked. An app that uses the unpacked content, as with java -cp ., is unaffected
+// and keeps its digest.
+func namesPackageFile(app intent.App, name string) bool {
 	if filepath.Ext(name) == "" {
 		return false
 	}

@@ -34,7 +34,7 @@ func zipOf(t *testing.T, name, body string) string {
 func packed(t *testing.T, run intent.Run) (string, error) {
 	t.Helper()
 	in := intent.Intents{Apps: []intent.App{{Name: "web", Run: run}}}
-	b, err := New(Config{}).pack(t.Context(), &in, "-")
+	b, err := New(Config{}).packLocalPackages(t.Context(), &in, "-")
 	if err == nil {
 		b.close()
 	}

@@ -13,8 +13,8 @@ func (c *Client) Packages(ctx context.Context) ([]api.Artifact, error) {
 	return get[[]api.Artifact](ctx, c, "/v1/artifacts", nil)
 }
 
-// PushPackage sends an archive as it is, or packs and sends a directory or another file. It
-// submits the signatures beside path, and the given ones, which must be valid.
+// PushPackage uploads an archive unchanged, or packs and uploads a directory or another file. It submits the signature
+// files next to path, and also the given signatures, which must be valid.
 func (c *Client) PushPackage(ctx context.Context, path string, signatures ...string) (api.Artifact, error) {
 	l, err := artifact.Prepare(ctx, path)
 	if err != nil {
@@ -22,28 +22,28 @@ func (c *Client) PushPackage(ctx context.Context, path string, signatures ...str
 	}
 	defer l.Close() //nolint:errcheck // a temporary file at most
 	b := &packageSet{client: c}
-	out, err := b.send(ctx, l)
+	out, err := b.pushPackage(ctx, l)
 	if err == nil {
-		err = b.submitBeside(ctx, out.Digest, path)
+		err = b.submitAdjacentSignatures(ctx, out.Digest, path)
 	}
 	for _, text := range signatures {
 		if err == nil {
-			err = b.submit(ctx, out.Digest, text, "")
+			err = b.submitSignature(ctx, out.Digest, text, "")
 		}
 	}
 	if err != nil {
 		return api.Artifact{}, err
 	}
-	return api.Artifact{Digest: out.Digest, Name: l.Name, Size: l.Size, Hosts: out.Hosts, Apps: []string{}, SignedBy: append([]string{}, b.signed...)}, nil
+	return api.Artifact{Digest: out.Digest, Name: l.Name, Size: l.Size, Hosts: out.Hosts, Apps: []string{}, SignedBy: append([]string{}, b.signers...)}, nil
 }
 
 // RemovePackage removes a package that no app names from all hosts.
 func (c *Client) RemovePackage(ctx context.Context, digest string) error {
-	return errOf(remove[ignored](ctx, c, "/v1/artifacts/"+url.PathEscape(digest)))
+	return errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/artifacts/"+url.PathEscape(digest)))
 }
 
-// PrunePackages has every host remove unused packages, those of earlier versions, and unpacked
-// files that nothing runs from. The result has a line for each host, also for one that failed.
+// PrunePackages has every host remove unused packages, those of earlier versions, and unpacked files that no copy runs
+// from. The result has an entry for each host, including hosts that failed.
 func (c *Client) PrunePackages(ctx context.Context, req api.ArtifactPrune) ([]api.ArtifactPruned, error) {
 	return post[[]api.ArtifactPruned](ctx, c, "/v1/artifacts/prune", nil, req)
 }
@@ -60,7 +60,7 @@ func (c *Client) Signing(ctx context.Context) (api.Signing, error) {
 
 // SetSigning sets whether packages must be signed.
 func (c *Client) SetSigning(ctx context.Context, req api.SigningRequest) error {
-	return errOf(postOnce[ignored](ctx, c, "/v1/signing", req))
+	return errorOnly(postOnce[ignoredBody](ctx, c, "/v1/signing", req))
 }
 
 // Trust adds a signing key.
@@ -68,7 +68,7 @@ func (c *Client) Trust(ctx context.Context, req api.TrustRequest) (api.SigningKe
 	return postOnce[api.SigningKey](ctx, c, "/v1/signing/keys", req)
 }
 
-// Distrust removes a signing key. Packages that it has let in keep running.
+// Distrust removes a signing key. Packages that were accepted with that key keep running.
 func (c *Client) Distrust(ctx context.Context, name string) (api.DistrustResponse, error) {
-	return remove[api.DistrustResponse](ctx, c, "/v1/signing/keys/"+url.PathEscape(name))
+	return sendDelete[api.DistrustResponse](ctx, c, "/v1/signing/keys/"+url.PathEscape(name))
 }

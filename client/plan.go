@@ -10,24 +10,23 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
 
-// WhatIf names hosts that a plan takes away.
+// WhatIf names the hosts whose loss or drain a plan simulates.
 type WhatIf struct {
 	Lose  []string
 	Drain []string
 }
 
-// Plan previews the Apply of a declaration, which may be empty, together with the loss or the
-// drain of hosts. It changes nothing. Preview.Refused lists the packages that Apply would be
-// refused for.
+// Plan previews the Apply of a declaration, which may be empty, together with the loss or the drain of hosts. It changes
+// nothing. Preview.Refused lists the packages that would make Apply fail.
 func (c *Client) Plan(ctx context.Context, d Declaration, what WhatIf) (Preview, error) {
-	dep, err := c.Prepare(ctx, d)
+	dep, err := c.prepare(ctx, d, true)
 	if err != nil {
 		return Preview{}, err
 	}
 	defer dep.Close()
 	p, err := dep.Plan(ctx, what)
 	if err == nil {
-		p.Packages = dep.packages.compare(ctx, p.Changes)
+		p.Packages = dep.packages.diffPackages(ctx, p.Changes)
 		err = dep.notePlannedData(ctx)
 	}
 	return p, err
@@ -38,7 +37,7 @@ func (dep *Deployment) Plan(ctx context.Context, what WhatIf) (Preview, error) {
 	if err := dep.beginPlan(); err != nil {
 		return Preview{}, err
 	}
-	p, err := post[Preview](ctx, dep.client, "/v1/plan", nil, dep.request(what))
+	p, err := post[Preview](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(what))
 	if err == nil && len(p.Refused) > 0 {
 		var keys []signature.Key
 		if keys, err = dep.client.keysOfMesh(ctx); err == nil {
@@ -65,6 +64,7 @@ func (c *Client) PlanFromBackup(ctx context.Context, b topology.Backup, d Declar
 		return Preview{}, err
 	}
 	defer dep.Close()
+
 	dep.images.mesh = api.ImagesOf(b.State, b.Seen)
 	if err := dep.images.resolveAll(ctx, &dep.decl.Intents); err != nil {
 		return Preview{}, err
@@ -72,6 +72,7 @@ func (c *Client) PlanFromBackup(ctx context.Context, b topology.Backup, d Declar
 	if err := dep.beginPlan(); err != nil {
 		return Preview{}, err
 	}
+
 	in, err := api.CheckIntents(dep.decl.Intents)
 	if err != nil {
 		return Preview{}, err
@@ -79,16 +80,18 @@ func (c *Client) PlanFromBackup(ctx context.Context, b topology.Backup, d Declar
 	if why := b.State.CheckTaking(d.Set, in); why != nil && !d.Take {
 		return Preview{}, why
 	}
-	change, err := dep.request(what).WhatIf(b.State.ExplicitDays(in), b.Voters)
+
+	change, err := dep.applyRequest(what).WhatIf(b.State.ExplicitDays(in), b.Voters)
 	if err != nil {
 		return Preview{}, err
 	}
 	var uncompared []string
 	if change.Put != nil {
-		if change.Put.Secrets, uncompared, err = dep.request(what).PlannedSecrets(b.State, in, nil); err != nil {
+		if change.Put.Secrets, uncompared, err = dep.applyRequest(what).PlannedSecrets(b.State, in, nil); err != nil {
 			return Preview{}, err
 		}
 	}
+
 	p := planner.Plan(b.State, b.Seen, change)
 	if p.Err != nil {
 		return p, p.Err
@@ -97,12 +100,13 @@ func (c *Client) PlanFromBackup(ctx context.Context, b topology.Backup, d Declar
 	p.Warnings = append(p.Warnings, api.UnknownLabels(in, b.Seen)...)
 	p.Warnings = append(p.Warnings, api.UnknownPlaces(in, b.State)...)
 	p.Warnings = append(p.Warnings, api.LinkWarnings(in, b.State)...)
+
 	if len(p.Refused) > 0 {
 		var lines []string
 		for _, k := range b.State.Signing().Keys {
 			lines = append(lines, k.Key)
 		}
-		p.Refused, err = dep.packages.stillRefused(ctx, p.Refused, trustedKeys(lines), false)
+		p.Refused, err = dep.packages.stillRefused(ctx, p.Refused, parseTrustedKeys(lines), false)
 	}
 	return withAllLists(p), err
 }
@@ -111,7 +115,7 @@ func (c *Client) PlanFromBackup(ctx context.Context, b topology.Backup, d Declar
 // that have changed.
 func (dep *Deployment) beginPlan() error {
 	if dep.decl.Prune && dep.decl.Path != "" {
-		if err := dep.decl.checkDeclares("plan"); err != nil {
+		if err := dep.decl.checkNotEmpty("plan"); err != nil {
 			return err
 		}
 	}
@@ -119,7 +123,7 @@ func (dep *Deployment) beginPlan() error {
 	return nil
 }
 
-// withAllLists adds the lists that an agent of another release may omit.
+// withAllLists replaces nil lists of a preview by empty ones, because an agent of another release may omit them.
 func withAllLists(p Preview) Preview {
 	emptyIfNil(&p.Changes)
 	emptyIfNil(&p.Moves)

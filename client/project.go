@@ -14,38 +14,38 @@ import (
 // ProjectOptions say how LoadWith reads a Compose project. They are the flags of ganglion apply.
 type ProjectOptions = load.ProjectOptions
 
-// The values of ProjectOptions.Form, for a project whose services have the names of apps that an
-// earlier release has deployed. By default LoadWith compares them, and doubt is an error.
+// The values of ProjectOptions.Form. They matter if the services of a project have the names of apps that an earlier
+// release deployed. By default LoadWith compares services and apps, and fails if it is unsure whether they match.
 const (
-	FormEarlier = load.FormEarlier // they are the project's, and keep their form
-	FormNew     = load.FormNew     // they belong to something else
-	FormConvert = load.FormConvert // they are the project's, and get the present form
+	FormEarlier = load.FormEarlier // the apps belong to the project, and keep the earlier release's form
+	FormNew     = load.FormNew     // the apps do not belong to the project
+	FormConvert = load.FormConvert // the apps belong to the project, and are converted to the current form
 )
 
 // Sets lists the apps with their sets and service names. A leader of an earlier release answers with
 // the code api.CodeNotFound.
 func (c *Client) Sets(ctx context.Context) (api.Sets, error) {
 	sets, err := get[api.Sets](ctx, c, "/v1/sets", nil)
-	return sets, knownRoute(err)
+	return sets, explainUnknownRoute(err)
 }
 
-// Sets is Client.Sets.
+// Sets is like Client.Sets, but also answers when the mesh has no leader.
 func (s *Stale) Sets(ctx context.Context) (api.Sets, error) {
 	sets, err := getStale[api.Sets](ctx, s, "/v1/sets", queryOf())
-	return sets, knownRoute(err)
+	return sets, explainUnknownRoute(err)
 }
 
-// Sets is Client.Sets as the agent or the nearest voter knows them, which may be behind.
+// Sets is like Client.Sets, but the agent or the nearest voter answers from its own state, which may be stale.
 func (l Local) Sets(ctx context.Context) (api.Sets, error) {
 	sets, err := get[api.Sets](ctx, l.client, "/v1/sets", queryOf("stale", api.StaleNow))
-	return sets, knownRoute(err)
+	return sets, explainUnknownRoute(err)
 }
 
-// meshFor reads the apps, secrets and capabilities of the mesh, for the conversion of a project.
-func (c *Client) meshFor(ctx context.Context) (*load.Mesh, error) {
+// readMeshForProject reads the apps, secrets and capabilities of the mesh, for the conversion of a project.
+func (c *Client) readMeshForProject(ctx context.Context) (*load.Mesh, error) {
 	sets, err := get[api.Sets](ctx, c, "/v1/sets", queryOf("able", "true"))
-	if lacksRoute(err) {
-		return c.earlierMesh(ctx)
+	if isUnknownRoute(err) {
+		return c.readEarlierMesh(ctx)
 	} else if err != nil {
 		return nil, err
 	}
@@ -53,6 +53,7 @@ func (c *Client) meshFor(ctx context.Context) (*load.Mesh, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	mesh := &load.Mesh{Earlier: sets.Level < topology.RetentionLevel, NoNetworks: !sets.OwnNetworks, SecretSets: map[string]string{}}
 	mesh.Dev, mesh.BelowLineage = sets.Dev, sets.Level < topology.LineageLevel
 	setOf := map[string]string{}
@@ -62,10 +63,11 @@ func (c *Client) meshFor(ctx context.Context) (*load.Mesh, error) {
 	for _, spec := range in.Apps {
 		set, known := setOf[spec.Name]
 		if !known { // it was declared between the two reads
-			return c.meshFor(ctx)
+			return c.readMeshForProject(ctx)
 		}
 		mesh.Add(set, spec)
 	}
+
 	secrets, err := c.Secrets(ctx)
 	for _, x := range secrets {
 		mesh.SecretSets[x.Name] = x.OfSet
@@ -73,9 +75,9 @@ func (c *Client) meshFor(ctx context.Context) (*load.Mesh, error) {
 	return mesh, err
 }
 
-// earlierMesh is meshFor for a leader of an earlier release, which has the sets only in its
-// snapshot. A caller who may not read that gets the apps without their sets.
-func (c *Client) earlierMesh(ctx context.Context) (*load.Mesh, error) {
+// readEarlierMesh is readMeshForProject for a leader of an earlier release, which exposes the sets only in its snapshot. A
+// caller who may not read the snapshot gets the apps without their sets.
+func (c *Client) readEarlierMesh(ctx context.Context) (*load.Mesh, error) {
 	snapshot, err := c.Snapshot(ctx)
 	if isCode(err, api.CodeDenied) {
 		mesh := &load.Mesh{Earlier: true}
@@ -91,13 +93,14 @@ func (c *Client) earlierMesh(ctx context.Context) (*load.Mesh, error) {
 	if err != nil {
 		return nil, err
 	}
-	mesh := meshIn(b.State)
+	mesh := meshFromState(b.State)
 	mesh.Earlier = true
 	return mesh, nil
 }
 
-// meshIn is meshFor for the state of a snapshot.
-func meshIn(state *topology.State) *load.Mesh {
+// meshFromState extracts the apps, secrets and capabilities that the conversion of a project needs from a snapshot's
+// state.
+func meshFromState(state *topology.State) *load.Mesh {
 	mesh := &load.Mesh{SecretSets: map[string]string{}, BelowLineage: state.Level() < topology.LineageLevel}
 	for _, a := range state.Apps() {
 		mesh.Add(a.Set, a.Spec)
@@ -108,10 +111,11 @@ func meshIn(state *topology.State) *load.Mesh {
 	return mesh
 }
 
-// DeleteSet removes all intents of a set, such as a Compose project, in one step. Data and Wait are
-// as for Delete. An operator of named apps may not call it, but that of the set may.
+// DeleteSet removes all intents of a set, such as a Compose project, in one step. Data is kept and Wait ends as for
+// Delete. An operator who is limited to this set may call it; one who is limited to named apps may not.
 func (c *Client) DeleteSet(ctx context.Context, set string) (*Change[api.ApplyResponse], error) {
 	resp, err := postOnce[api.ApplyResponse](ctx, c, "/v1/apply", api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{}}, Set: set, Prune: true})
+	c.warnOfLostProtection(resp)
 	judge := func(ctx context.Context, list []AppStatus) verdict {
 		all := verdict{done: true}
 		for _, st := range list {
@@ -119,7 +123,7 @@ func (c *Client) DeleteSet(ctx context.Context, set string) (*Change[api.ApplyRe
 			if !slices.ContainsFunc(resp.Changes, removed) {
 				continue
 			}
-			v := c.withHosts(gone)(ctx, []AppStatus{st})
+			v := c.judgeWithHosts(judgeDeletion)(ctx, []AppStatus{st})
 			if !v.done {
 				return v
 			}
@@ -127,5 +131,11 @@ func (c *Client) DeleteSet(ctx context.Context, set string) (*Change[api.ApplyRe
 		}
 		return all
 	}
-	return newChange(c, resp, err, goal{only: map[string]string{}, judge: judge, limit: limit{timeout: deleteTimeout}})
+	return newChange(c, resp, err, waitGoal{resultApps: map[string]string{}, judge: judge, limit: waitLimit{timeout: deleteTimeout}})
+}
+
+func (c *Client) warnOfLostProtection(resp api.ApplyResponse) {
+	for _, line := range resp.Unguarded {
+		c.notifyf(NoticeWarning, "%s", line)
+	}
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// checkPublished asks for a plan if the deployment publishes a port, so that a port which is taken
-// is refused before any push. Other failures are left to the steps that follow.
-func (dep *Deployment) checkPublished(ctx context.Context) error {
+// checkPublishedPorts asks the leader for a plan if the deployment publishes a port, so that a port conflict is refused
+// before any upload. Other failures are left to the steps that follow.
+func (dep *Deployment) checkPublishedPorts(ctx context.Context) error {
 	publishes := false
 	for _, app := range dep.decl.Intents.Apps {
 		for _, p := range app.EffectivePorts() {
@@ -18,7 +18,7 @@ func (dep *Deployment) checkPublished(ctx context.Context) error {
 	if !publishes {
 		return nil
 	}
-	_, err := post[Preview](ctx, dep.client, "/v1/plan", nil, dep.request(WhatIf{}))
+	_, err := post[Preview](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(WhatIf{}))
 	if code := api.CodeOf(err); code == api.CodeInvalid || code == api.CodeRejected {
 		return err
 	}

@@ -16,13 +16,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// RebuildRequest names the backup from which a mesh returns that has lost all its hosts.
+// RebuildRequest names the backup from which to rebuild a mesh that has lost all its hosts.
 type RebuildRequest struct {
 	Repository string // as restic takes it
 	Password   string
 	Environ    []string  // as os.Environ; restic gets the variables of its storage services
-	Mesh       string    // empty: the only one in the repository, or that of the agent
-	At         time.Time // no backup is newer; zero: the last ones
+	Mesh       string    // NAME or NAME@ID; empty: the only one in the repository, or that of the agent
+	At         time.Time // use no backup newer than this time; zero: use the latest
 }
 
 // MeshChoiceError is the error of PlanRebuild if the request has to name one of several meshes.
@@ -34,32 +34,37 @@ func (e *MeshChoiceError) Error() string {
 
 // Rebuild is the plan to bring a mesh back on the agent's host. It holds the keys of the lost mesh.
 type Rebuild struct {
+	// Clusters lists the clustered apps (with peers) whose backup is a single dump. Their copies start empty, and then
+	// load the dump.
+	Clusters []string
+
 	Mesh   string
 	Backup string    // restic's id of the backup of the mesh
 	Taken  time.Time // of that backup
-	// Creates is set if the host is in no mesh yet.
+	// Creates is set if the host is in no mesh yet, so that Run creates one.
 	Creates bool
-	// Resumes is set if the declarations are back already. They then stay as they are.
-	Resumes    bool
-	Changes    []intent.Change
-	Secrets    int
-	Copies     []RebuildCopy // that wait for their data
-	Undeclared []string      // copies that have backups in the repository, of apps that the backup of the mesh lacks
-	// Missing lists those of them that were backed up after the mesh. The others are of deleted apps.
+	// Resumes is set if an earlier run has already restored the declarations. They then stay as they are.
+	Resumes bool
+	Changes []intent.Change
+	Secrets int
+	Copies  []RebuildCopy // the copies that wait for their data
+	// Undeclared lists the copies that have backups in the repository, but whose apps are not in the backup of the mesh.
+	Undeclared []string
+	// Missing lists the Undeclared copies that were backed up after the mesh was. The other ones belong to deleted apps.
 	Missing []string
 
-	client  *Client
-	repo    repository
-	at      time.Time
-	saved   *topology.State
-	restore topology.Restore
+	client     *Client
+	repo       repository
+	at         time.Time
+	savedState *topology.State
+	restore    topology.Restore
 }
 
 // RebuildCopy is a copy whose data a Rebuild is to bring back.
 type RebuildCopy struct {
 	Copy   string
 	Target string    // empty: its app declares no backup
-	Taken  time.Time // of its last backup in the repository of the request; zero: it has none there
+	Taken  time.Time // the time of its last backup in the request's repository; zero: there is none
 }
 
 // repository is the part of a restic repository that a Rebuild reads.
@@ -72,10 +77,12 @@ type repository interface {
 type savedBackup struct {
 	id, mesh, subject string
 	taken             time.Time
+	meshID            string // empty if an earlier release made the backup
+	formerMeshes      []string
 }
 
-// PlanRebuild reads the last backup of a lost mesh, and changes nothing. It needs Linux and restic.
-// The agent's host is in no mesh, in an empty one of the same name, or in that of an earlier Rebuild.
+// PlanRebuild reads the last backup of a lost mesh, and changes nothing. It needs Linux and restic. The agent's host must
+// be in no mesh, in an empty mesh of the same name, or in the mesh of an earlier Rebuild.
 func (c *Client) PlanRebuild(ctx context.Context, req RebuildRequest) (*Rebuild, error) {
 	host, err := c.Version(ctx)
 	if err != nil {
@@ -85,32 +92,44 @@ func (c *Client) PlanRebuild(ctx context.Context, req RebuildRequest) (*Rebuild,
 	if r.repo, err = openRepository(req); err != nil {
 		return nil, err
 	}
-	defer c.progress("")
-	c.progress("reading the repository")
+
+	defer c.showProgress("")
+	c.showProgress("reading the repository")
 	list, err := r.repo.backups(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if r.Mesh, err = chooseMesh(list, req.Mesh, host.Mesh); err != nil {
+
+	name, id, _ := strings.Cut(req.Mesh, "@")
+	if r.Mesh, err = chooseMesh(list, name, host.Mesh); err != nil {
+		return nil, err
+	}
+	if list, err = chooseAmongNamesakes(list, r.Mesh, id, host.MeshID); err != nil {
 		return nil, err
 	}
 	if !r.Creates && host.Mesh != r.Mesh {
 		return nil, api.Errorf(api.CodeRejected, "recover mesh %q: host %s is in mesh %s; use a host that is in no mesh", r.Mesh, host.Host, host.Mesh)
 	}
+
 	last := lastBackups(list, r.Mesh, req.At)
-	if err := r.readSaved(ctx, last[restic.MeshSubject]); err != nil {
+	if err := r.readMeshSnapshot(ctx, last[restic.MeshSubject]); err != nil {
 		return nil, err
 	}
+	if req.At.IsZero() && slices.ContainsFunc(list, func(b savedBackup) bool { return b.subject == restic.MeshSubject && b.taken.After(r.Taken) }) {
+		c.notifyf(NoticeWarning, "backups of the mesh that are dated in the future are left out; if the clock of this host is behind, set it first")
+	}
+
 	present := topology.New()
 	if !r.Creates {
 		if present, err = c.presentState(ctx); err != nil {
 			return nil, err
 		}
 	}
-	return r, r.plan(present, last)
+	return r, r.planRestore(present, last)
 }
 
-// chooseMesh returns the mesh that is to return. own is that of the agent.
+// chooseMesh returns the name of the mesh to rebuild. wanted is the user's choice, and own is the agent's mesh; both may
+// be empty.
 func chooseMesh(list []savedBackup, wanted, own string) (string, error) {
 	var meshes []string
 	for _, b := range list {
@@ -134,19 +153,25 @@ func chooseMesh(list []savedBackup, wanted, own string) (string, error) {
 	return "", &MeshChoiceError{meshes}
 }
 
-// lastBackups returns the last backup of each subject of a mesh, up to a time unless that is zero.
+// lastBackups returns the last backup of a mesh and of each of its copies, by subject. Unless at is zero, newer backups
+// are ignored. If it is zero, a backup that is dated in the future counts only if all of its subject are.
 func lastBackups(list []savedBackup, mesh string, at time.Time) map[string]savedBackup {
-	last := map[string]savedBackup{}
+	last, horizon := map[string]savedBackup{}, time.Now().Add(api.BackupSkew)
 	for _, b := range list {
-		if b.mesh == mesh && (at.IsZero() || !b.taken.Truncate(time.Second).After(at)) {
+		earlier, found := last[b.subject]
+		tooNew := b.taken.Truncate(time.Second).After(at)
+		if at.IsZero() {
+			tooNew = found && b.taken.After(horizon) && !earlier.taken.After(horizon)
+		}
+		if b.mesh == mesh && !tooNew {
 			last[b.subject] = b
 		}
 	}
 	return last
 }
 
-// readSaved reads the snapshot in a backup of the mesh into memory.
-func (r *Rebuild) readSaved(ctx context.Context, b savedBackup) error {
+// readMeshSnapshot reads the snapshot in a backup of the mesh into memory.
+func (r *Rebuild) readMeshSnapshot(ctx context.Context, b savedBackup) error {
 	if b.id == "" {
 		return api.Errorf(api.CodeNotFound, "recover mesh %q: all its backups are newer than %s; give a later time", r.Mesh, r.at.UTC().Format(time.RFC3339))
 	}
@@ -158,7 +183,7 @@ func (r *Rebuild) readSaved(ctx context.Context, b savedBackup) error {
 	if err != nil {
 		return fmt.Errorf("recover mesh %q from backup %s: %w; --at takes an older backup", r.Mesh, b.id, err)
 	}
-	r.Backup, r.Taken, r.saved = b.id, b.taken, saved.State
+	r.Backup, r.Taken, r.savedState = b.id, b.taken, saved.State
 	return nil
 }
 
@@ -171,30 +196,36 @@ func (c *Client) presentState(ctx context.Context) (*topology.State, error) {
 	return b.State, err
 }
 
-// plan lists the declarations and volumes that the present mesh still lacks. One commit restores all
-// declarations and raises the era, so declarations in era 1 do not come from a rebuild.
-func (r *Rebuild) plan(present *topology.State, last map[string]savedBackup) error {
+// planRestore lists the declarations and volumes that the present mesh still lacks. A rebuild restores all declarations in one
+// commit, which raises the mesh's era above 1. So declarations in era 1 do not come from a rebuild, and are refused.
+func (r *Rebuild) planRestore(present *topology.State, last map[string]savedBackup) error {
 	r.Resumes = len(topology.RestoreChanges(present, topology.Restore{})) > 0
 	if r.Resumes && present.Era() == 1 {
 		return api.Errorf(api.CodeRejected, "recover mesh %s: it runs on this host and has declarations; use a host that is in no mesh, or take this mesh back with ganglion snapshot restore", r.Mesh)
 	}
+
 	apps := present.Apps()
 	if !r.Resumes {
-		r.restore = r.saved.Restoration()
+		r.restore = r.savedState.Restoration()
 		for i, a := range r.restore.Apps {
 			r.restore.Apps[i].Homes = assumedHomes(a, last)
 		}
-		r.Changes, r.Secrets = topology.RestoreChanges(present, r.restore), len(topology.SecretsOf(r.saved).OfUsers())
+		r.Changes, r.Secrets = topology.RestoreChanges(present, r.restore), len(topology.SecretsOf(r.savedState).OfUsers())
 		apps = r.restore.Into(present).Apps
 	}
+
 	for _, a := range apps {
 		backup, _ := a.Spec.Backup()
+		if a.Spec.DumpPort() != "" { // its dump is loaded into a running cluster, so it starts no copy
+			backup.To, r.Clusters = "", append(r.Clusters, a.Spec.Name)
+		}
 		for _, h := range a.Homes {
 			if id := (topology.CopyKey{App: a.Spec.Name, N: h.N}).String(); h.Foreign() && !a.BeginsWithout(h) {
 				r.Copies = append(r.Copies, RebuildCopy{Copy: id, Target: backup.To, Taken: last[id].taken})
 			}
 		}
 	}
+
 	for _, subject := range slices.Sorted(maps.Keys(last)) {
 		name, _, isCopy := strings.Cut(subject, "/")
 		if isCopy && !slices.ContainsFunc(apps, func(a topology.App) bool { return a.Spec.Name == name }) {
@@ -209,8 +240,9 @@ func (r *Rebuild) plan(present *topology.State, last map[string]savedBackup) err
 // unknownHome stands for the host of a copy that was placed after the backup of the mesh.
 const unknownHome = "(unknown)"
 
-// assumedHomes returns a home with files for each copy of an app that may have had data. The backup
-// of the mesh can be older than a copy's first file, and even than its placement.
+// assumedHomes returns a home (the record of where a copy's data lives) for each copy of an app that may have had data,
+// and marks its volumes as filled. The backup of the mesh can be older than a copy's first file, and even than its
+// placement.
 func assumedHomes(a topology.App, last map[string]savedBackup) (homes []topology.Home) {
 	if !a.KeepsData() {
 		return nil
@@ -221,6 +253,7 @@ func assumedHomes(a topology.App, last map[string]savedBackup) (homes []topology
 	} else if a.Spec.PerHost && len(a.Homes) > 0 {
 		declared = 0 // the numbers of removed hosts are gaps
 	}
+
 	for n := range intent.MaxCopies {
 		h, had := a.Home(n)
 		if !had {

@@ -3,19 +3,19 @@ package client
 import (
 	"context"
 	"path/filepath"
-	"regexp"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-var remoteStorage = regexp.MustCompile(`^[a-z0-9]+:`)
+var remoteStorage = lazyregexp.New(`^[a-z0-9]+:`)
 
 type resticRepository struct{ restic.Repository }
 
 func openRepository(req RebuildRequest) (_ repository, err error) {
 	r := restic.Repository{Location: req.Repository, Password: req.Password, Env: map[string]string{}}
-	if !remoteStorage.MatchString(r.Location) {
+	if !remoteStorage().MatchString(r.Location) {
 		r.Location, err = filepath.Abs(r.Location)
 		return resticRepository{r}, err
 	}
@@ -30,7 +30,7 @@ func openRepository(req RebuildRequest) (_ repository, err error) {
 func (r resticRepository) backups(ctx context.Context) (list []savedBackup, err error) {
 	snapshots, err := r.Snapshots(ctx)
 	for _, s := range snapshots {
-		list = append(list, savedBackup{id: s.ID, mesh: s.Mesh, subject: s.Name, taken: s.Taken})
+		list = append(list, savedBackup{id: s.ID, mesh: s.Mesh, subject: s.Name, taken: s.Taken, meshID: s.MeshID, formerMeshes: strings.Fields(s.FormerMeshes)})
 	}
 	return list, err
 }

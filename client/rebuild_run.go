@@ -17,24 +17,23 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// RebuildResult is what a Rebuild has done, also if it has failed.
+// RebuildResult reports the work that Rebuild.Run has done, even if it failed.
 type RebuildResult struct {
 	Created  *api.InitResponse   // nil: the mesh was there
 	Restored []topology.CopyData // the copies that have their data
 	Waiting  []WaitingCopy
 }
 
-// WaitingCopy is a copy whose data is not back.
+// WaitingCopy is a copy whose data could not be restored.
 type WaitingCopy struct {
 	Copy string
 	Why  error
 }
 
-// Run carries the plan out, and returns when each copy has its data or cannot get it now. timeout
-// limits a restore that makes no progress; 0 is 10 minutes.
-// After any failure, a new plan goes on from there.
+// Run carries out the plan, and returns when each copy has its data or cannot get it now. timeout limits a restore that
+// makes no progress; 0 is 10 minutes. After a failure, a new plan continues where this one stopped.
 func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildResult, err error) {
-	defer r.client.progress("")
+	defer r.client.showProgress("")
 	if r.Creates {
 		created, err := r.client.Init(ctx, api.InitRequest{Name: r.Mesh})
 		if err != nil {
@@ -43,16 +42,17 @@ func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildR
 		done.Created = &created
 	}
 	if !r.Resumes {
-		if err := r.declare(ctx); err != nil {
+		if err := r.restoreMeshState(ctx); err != nil {
 			return done, err
 		}
 	}
-	if ChangesHosts(r.Changes) { // agents restart for them, and copies may need their paths
+	if ChangesHosts(r.Changes) { // agents restart to apply host blocks, and copies may need the paths that those allow
 		if err := r.client.AwaitHostBlocks(ctx, timeout); err != nil {
 			return done, err
 		}
 	}
-	// One at a time, because the choice of a host counts only the copies that are placed.
+
+	// Restore one copy at a time, because the choice of a host considers only the copies that are already placed.
 	var taken []api.Backup
 	for _, cp := range r.Copies {
 		restored, err := r.restoreCopy(ctx, cp, timeout, &taken)
@@ -65,11 +65,12 @@ func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildR
 			done.Restored = append(done.Restored, restored)
 		}
 	}
-	for _, line := range misfits(r.saved.Apps(), taken) {
+
+	for _, line := range inconsistencyWarnings(r.savedState.Apps(), taken) {
 		r.client.notifyf(NoticeWarning, "%s", line)
 	}
 	done.Restored = slices.DeleteFunc(done.Restored, func(d topology.CopyData) bool {
-		err := r.awaitLoad(ctx, d, timeout)
+		err := r.awaitDumpLoad(ctx, d, timeout)
 		if err != nil {
 			done.Waiting = append(done.Waiting, WaitingCopy{d.Copy, err})
 		}
@@ -78,24 +79,24 @@ func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildR
 	return done, ctx.Err()
 }
 
-// awaitLoad waits until a copy whose app declares a dump has loaded it. Its start may need the data
-// of other copies.
-func (r *Rebuild) awaitLoad(ctx context.Context, d topology.CopyData, timeout time.Duration) error {
+// awaitDumpLoad waits until a copy whose app declares a dump has loaded that dump. To start, the copy may need the data of
+// other copies.
+func (r *Rebuild) awaitDumpLoad(ctx context.Context, d topology.CopyData, timeout time.Duration) error {
 	name, _ := splitTarget(d.Copy)
-	app, _ := r.saved.App(name)
+	app, _ := r.savedState.App(name)
 	if b, _ := app.Spec.Backup(); b.Dump == nil {
 		return nil
 	}
 	judge := func(_ context.Context, list []AppStatus) verdict {
 		return judgeRecovery(api.RecoverResponse{Copy: d.Copy, To: d.Host, Backup: &api.Backup{Dump: true}}, list)
 	}
-	_, err := r.client.await(ctx, goal{app: name, judge: judge}, limit{timeout: cmp.Or(timeout, 10*time.Minute), renews: true})
+	_, err := r.client.awaitGoal(ctx, waitGoal{app: name, judge: judge}, waitLimit{timeout: cmp.Or(timeout, 10*time.Minute), resetsOnProgress: true})
 	return err
 }
 
-// declare restores all but the volumes. Each step can be repeated. The declarations come last,
-// because they mark this part as done, and the new mesh then backs itself up.
-func (r *Rebuild) declare(ctx context.Context) error {
+// restoreMeshState restores everything except the volumes. Each step can be repeated. The declarations come last, because
+// they mark this part as done, and the new mesh then backs itself up.
+func (r *Rebuild) restoreMeshState(ctx context.Context) error {
 	c := r.client
 	if err := r.restoreSettings(ctx); err != nil {
 		return fmt.Errorf("restore the settings: %w", err)
@@ -103,7 +104,7 @@ func (r *Rebuild) declare(ctx context.Context) error {
 	if err := r.restorePackages(ctx); err != nil {
 		return fmt.Errorf("restore the packages: %w", err)
 	}
-	for _, im := range topology.ImagesOf(r.saved).Named {
+	for _, im := range topology.ImagesOf(r.savedState).Named {
 		_, err := postOnce[api.ImageName](ctx, c, "/v1/images", api.ImageName{Name: im.Name, Digest: im.Digest})
 		if isCode(err, api.CodeNotFound) {
 			c.notifyf(NoticeWarning, "image %s is not in the backup; push it again", im.Name)
@@ -111,16 +112,16 @@ func (r *Rebuild) declare(ctx context.Context) error {
 			return fmt.Errorf("restore image %s: %w", im.Name, err)
 		}
 	}
-	resp, err := c.Restore(ctx, api.RestoreRequest{Restore: r.restore, NewMesh: true, SecretKeys: r.saved.Trust().SecretKeys})
+	resp, err := c.Restore(ctx, api.RestoreRequest{Restore: r.restore, NewMesh: true, SecretKeys: r.savedState.Trust().SecretKeys})
 	for _, name := range resp.LostSecrets {
 		c.notifyf(NoticeWarning, "secret %s is lost, because the backup lacks its key; its apps wait for ganglion secret set %[1]s", name)
 	}
 	return err
 }
 
-// restoreSettings restores the settings and the signing policy, which are no part of a Restore.
+// restoreSettings restores the mesh settings and the signing policy, which Client.Restore does not cover.
 func (r *Rebuild) restoreSettings(ctx context.Context) error {
-	c, s := r.client, r.saved
+	c, s := r.client, r.savedState
 	for _, setting := range []api.MeshSettings{
 		{Rebalance: s.Rebalance().String()}, {ReflexStage: s.ReflexStage().String()},
 		{ServiceRange: s.Services().Range().String()}, {ImageRoot: topology.ImagesOf(s).Root()},
@@ -129,6 +130,7 @@ func (r *Rebuild) restoreSettings(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if n := s.Network(); n != topology.New().Network() {
 		if _, err := c.SetMesh(ctx, api.MeshSettings{CopyRange: n.Range, Link: n.Link, LinkPort: n.Port, LinkMTU: n.MTU}); err != nil {
 			return err
@@ -144,6 +146,7 @@ func (r *Rebuild) restoreSettings(ctx context.Context) error {
 			return err
 		}
 	}
+
 	for _, k := range s.Signing().Keys {
 		if _, err := c.Trust(ctx, api.TrustRequest{Name: k.Name, Key: k.Key}); err != nil {
 			return err
@@ -169,6 +172,7 @@ func (r *Rebuild) restorePackages(ctx context.Context) error {
 		from.Close()
 		<-dumped
 	}()
+
 	files := tar.NewReader(from)
 	for {
 		file, err := files.Next()
@@ -188,11 +192,11 @@ func (r *Rebuild) restorePackages(ctx context.Context) error {
 }
 
 func (r *Rebuild) restorePackage(ctx context.Context, d artifact.Digest, content io.Reader, size int64) error {
-	r.client.progress("restoring package " + d.Short())
-	if err := r.client.pushSaved(ctx, string(d), content, size); err != nil {
+	r.client.showProgress("restoring package " + d.Short())
+	if err := r.client.pushBackedUpPackage(ctx, string(d), content, size); err != nil {
 		return err
 	}
-	for _, text := range topology.SignaturesOf(r.saved, string(d)) {
+	for _, text := range topology.SignaturesOf(r.savedState, string(d)) {
 		if _, err := r.client.SignPackage(ctx, string(d), text); err != nil {
 			return err
 		}
@@ -204,13 +208,17 @@ func (r *Rebuild) restorePackage(ctx context.Context, d artifact.Digest, content
 // copy is ready, which may need the data of another copy. It adds the backup to taken.
 func (r *Rebuild) restoreCopy(ctx context.Context, cp RebuildCopy, timeout time.Duration, taken *[]api.Backup) (topology.CopyData, error) {
 	c := r.client
+	if app, _ := splitTarget(cp.Copy); slices.Contains(r.Clusters, app) {
+		return topology.CopyData{}, api.Errorf(api.CodeNotFound, "its dump needs a running cluster; start each copy with ganglion move %s HOST --empty, and then run ganglion backup restore %s", cp.Copy, app)
+	}
 	if cp.Target == "" {
 		return topology.CopyData{}, fmt.Errorf("its app declares no backup; to begin without the data: ganglion move %s HOST --empty", cp.Copy)
 	}
-	c.progress("restoring " + cp.Copy)
+
+	c.showProgress("restoring " + cp.Copy)
 	app, _ := splitTarget(cp.Copy)
 	st, err := c.Status(ctx, app)
-	if d := dataOf(st, cp.Copy); err == nil && d.Number == 0 && d.Moving == nil { // else an earlier run has begun it
+	if d := dataOfCopy(st, cp.Copy); err == nil && d.Number == 0 && d.Moving == nil { // else an earlier run has begun it
 		var change *Change[api.RecoverResponse]
 		if change, err = c.Recover(ctx, cp.Copy, api.RecoverRequest{Backup: &api.BackupChoice{At: r.at}}); err == nil {
 			*taken = append(*taken, *change.Response.Backup)
@@ -222,17 +230,18 @@ func (r *Rebuild) restoreCopy(ctx context.Context, cp RebuildCopy, timeout time.
 	if err != nil {
 		return topology.CopyData{}, err
 	}
+
 	judge := func(_ context.Context, list []AppStatus) verdict {
-		return judgeArrival(api.RecoverResponse{Copy: cp.Copy, Revision: 1}, list) // any data of this mesh
+		return judgeDataArrival(api.RecoverResponse{Copy: cp.Copy, Revision: 1}, list) // any data of this mesh
 	}
-	result, err := c.await(ctx, goal{app: app, judge: judge}, limit{timeout: cmp.Or(timeout, 10*time.Minute), renews: true})
+	result, err := c.awaitGoal(ctx, waitGoal{app: app, judge: judge}, waitLimit{timeout: cmp.Or(timeout, 10*time.Minute), resetsOnProgress: true})
 	if err != nil {
 		return topology.CopyData{}, err
 	}
-	return dataOf(result.Apps[0], cp.Copy), nil
+	return dataOfCopy(result.Apps[0], cp.Copy), nil
 }
 
-func dataOf(st AppStatus, id string) topology.CopyData {
+func dataOfCopy(st AppStatus, id string) topology.CopyData {
 	for _, d := range st.Data {
 		if d.Copy == id {
 			return d

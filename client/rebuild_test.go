@@ -14,8 +14,8 @@ import (
 
 func TestRebuildChoosesMeshAndBackups(t *testing.T) {
 	list := []savedBackup{
-		{"1", "prod", "mesh", time.Unix(10, 5)}, {"2", "lab", "db/0", time.Unix(20, 0)},
-		{"3", "test", "mesh", time.Unix(30, 0)}, {"4", "prod", "mesh", time.Unix(40, 0)},
+		{id: "1", mesh: "prod", subject: "mesh", taken: time.Unix(10, 5)}, {id: "2", mesh: "lab", subject: "db/0", taken: time.Unix(20, 0)},
+		{id: "3", mesh: "test", subject: "mesh", taken: time.Unix(30, 0)}, {id: "4", mesh: "prod", subject: "mesh", taken: time.Unix(40, 0)},
 	}
 	for _, tc := range []struct {
 		backups           int
@@ -40,6 +40,19 @@ func TestRebuildChoosesMeshAndBackups(t *testing.T) {
 		if got := lastBackups(list, "prod", at); got["mesh"].id != want || len(got) > 1 {
 			t.Errorf("up to %v: %v, want %q", at, got, want)
 		}
+	}
+}
+
+func TestRebuildDistrustsBackupsDatedInTheFuture(t *testing.T) {
+	inYears := func(id string, years int) savedBackup {
+		return savedBackup{id: id, mesh: "main", subject: "mesh", taken: time.Now().AddDate(years, 0, 0)}
+	}
+	list := []savedBackup{inYears("real", 0), inYears("misdated", 1), inYears("last", 2)}
+	if got := lastBackups(list, "main", time.Time{})["mesh"].id; got != "real" {
+		t.Errorf("it takes the backup %q", got)
+	}
+	if got := lastBackups(list[1:], "main", time.Time{})["mesh"].id; got != "last" {
+		t.Errorf("with a clock that is behind all backups, it takes %q", got)
 	}
 }
 
@@ -72,15 +85,15 @@ func TestRebuildAssumesDataThatTheSnapshotMissed(t *testing.T) {
 func TestRebuildLeavesARunningMeshAlone(t *testing.T) {
 	w := topologytest.NewWorld(t)
 	w.Put(topologytest.NewApp("web", 1))
-	r := &Rebuild{Mesh: "prod", saved: topology.New()}
-	if err := r.plan(w.State, nil); err == nil || !strings.Contains(err.Error(), "has declarations") {
+	r := &Rebuild{Mesh: "prod", savedState: topology.New()}
+	if err := r.planRestore(w.State, nil); err == nil || !strings.Contains(err.Error(), "has declarations") {
 		t.Errorf("plan: %v", err)
 	}
 }
 
 func TestRebuildNamesAppsThatDoNotReturn(t *testing.T) {
-	r := &Rebuild{Mesh: "prod", saved: topology.New()}
-	err := r.plan(topology.New(), map[string]savedBackup{"deleted/0": {taken: time.Unix(10, 0)}, "mesh": {taken: time.Unix(20, 0)}, "new/0": {taken: time.Unix(30, 0)}})
+	r := &Rebuild{Mesh: "prod", savedState: topology.New()}
+	err := r.planRestore(topology.New(), map[string]savedBackup{"deleted/0": {taken: time.Unix(10, 0)}, "mesh": {taken: time.Unix(20, 0)}, "new/0": {taken: time.Unix(30, 0)}})
 	if got := fmt.Sprint(r.Undeclared, r.Missing); err != nil || got != "[deleted/0 new/0] [new/0]" {
 		t.Errorf("%s, %v", got, err)
 	}

@@ -12,19 +12,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
 	"github.com/ganglion-mesh/ganglion/internal/front/failover"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// connection is the way to the agents.
+// connection holds the API client for the agent, and its failover transport if there is one.
 type connection struct {
 	agent  *api.Client
-	remote *failover.Transport // nil at a socket, and with Config.Agent
+	remote *failover.Transport // nil for a unix socket, and with Config.Agent
 }
 
 func (cfg Config) dial() (connection, error) {
 	if cfg.Agent != nil {
 		return connection{agent: cfg.Agent}, nil
 	}
+
 	getenv := func(key string) string {
 		value, _ := cfg.LookupEnv(key)
 		return value
@@ -42,7 +43,7 @@ func (cfg Config) dial() (connection, error) {
 	remote := failover.Config{Notify: cfg.NotifyHost}
 	if target.Addr == "" {
 		login := *target.Login
-		remote.Hosts, remote.Last, remote.Learn = hostsOf(login), login.Last, learner(login)
+		remote.Hosts, remote.Last, remote.Learn = hostsOf(login), login.Last, loginUpdater(login)
 		remote.List = len(login.Hosts) < credentials.MaxHosts || login.ListIsOld() // the list of a large mesh is costly
 		target.Addr = "of login " + login.Name
 	} else if remote.Hosts, err = parseHosts(target.Addr); err != nil {
@@ -51,6 +52,7 @@ func (cfg Config) dial() (connection, error) {
 	if remote.TLS, err = target.TLS(); err != nil {
 		return connection{}, api.Invalid(err)
 	}
+
 	t := failover.New(remote)
 	if cfg.Root != nil {
 		return connection{api.New("https://mesh", failover.OrRoot{Transport: t, Root: cfg.Root}, target.Addr), t}, nil
@@ -96,21 +98,22 @@ func hostsOf(l credentials.Login) []failover.Host {
 	return hosts
 }
 
-// learner returns the function that keeps a login current.
-func learner(l credentials.Login) func(string, []api.Host) []failover.Host {
+// loginUpdater returns a callback that saves the last used host and the current host list in a login.
+func loginUpdater(l credentials.Login) func(string, []api.Host) []failover.Host {
 	return func(addr string, listed []api.Host) []failover.Host {
 		var hosts []credentials.Host
 		if listed != nil {
 			hosts = failover.Worth(listed, l.Hosts, addr)
 			l.Hosts = hosts
 		}
-		_ = l.Remember(addr, hosts) // the command works without it, as in a home that is read-only
+		_ = l.Remember(addr, hosts) // optional: the home directory may be read-only
 		return hostsOf(l)
 	}
 }
 
-// atAnyHost runs a step that is safe to repeat, and repeats it if its host was lost meanwhile.
-func (c *Client) atAnyHost(ctx context.Context, step func() error) error {
+// retryOnFailover runs a step that is safe to repeat, and repeats it if the client failed over to another host meanwhile.
+// It makes at most three attempts.
+func (c *Client) retryOnFailover(ctx context.Context, step func() error) error {
 	conn, _ := c.connection() // step reports the error
 	if conn.remote == nil {
 		return step()

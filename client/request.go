@@ -14,31 +14,31 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// ignored is the type of an answer whose body is discarded.
-type ignored struct{}
+// ignoredBody is the type of an answer whose body is discarded.
+type ignoredBody struct{}
 
-// request sends one request, and decodes the answer as a T.
-func request[T any](c *Client, send func(agent *api.Client, into any) error) (T, error) {
+// callAgent sends one request, and decodes the answer as a T.
+func callAgent[T any](c *Client, send func(agent *api.Client, into any) error) (T, error) {
 	var answer T
-	agent, err := c.agent()
+	agent, err := c.apiClient()
 	if err != nil {
 		return answer, err
 	}
 	var into any = &answer
-	if _, discard := into.(*ignored); discard {
+	if _, discard := into.(*ignoredBody); discard {
 		into = nil
 	}
 	err = send(agent, into)
-	return answer, addMissing(err)
+	return answer, addMissingKind(err)
 }
 
 func get[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {
-	return request[T](c, func(agent *api.Client, into any) error { return agent.Get(ctx, path, query, into) })
+	return callAgent[T](c, func(agent *api.Client, into any) error { return agent.Get(ctx, path, query, into) })
 }
 
 func getWithHeader[T any](ctx context.Context, c *Client, path string, query url.Values) (T, http.Header, error) {
 	var head http.Header
-	answer, err := request[T](c, func(agent *api.Client, into any) (err error) {
+	answer, err := callAgent[T](c, func(agent *api.Client, into any) (err error) {
 		head, err = agent.GetWithHeader(ctx, path, query, into)
 		return err
 	})
@@ -46,23 +46,23 @@ func getWithHeader[T any](ctx context.Context, c *Client, path string, query url
 }
 
 func post[T any](ctx context.Context, c *Client, path string, query url.Values, body any) (T, error) {
-	return request[T](c, func(agent *api.Client, into any) error { return agent.Post(ctx, path, query, body, into) })
+	return callAgent[T](c, func(agent *api.Client, into any) error { return agent.Post(ctx, path, query, body, into) })
 }
 
-// postOnce sends a write under a new idempotency key, so that agents can pass it on again.
+// postOnce sends a write under a new idempotency key, so that agents can safely retry it.
 func postOnce[T any](ctx context.Context, c *Client, path string, body any) (T, error) {
 	return postKeyed[T](ctx, c, path, rand.Text(), body)
 }
 
 func postKeyed[T any](ctx context.Context, c *Client, path, key string, body any) (T, error) {
-	return request[T](c, func(agent *api.Client, into any) error { return agent.PostOnce(ctx, path, key, body, into) })
+	return callAgent[T](c, func(agent *api.Client, into any) error { return agent.PostOnce(ctx, path, key, body, into) })
 }
 
-func remove[T any](ctx context.Context, c *Client, path string) (T, error) {
-	return request[T](c, func(agent *api.Client, into any) error { return agent.Delete(ctx, path, into) })
+func sendDelete[T any](ctx context.Context, c *Client, path string) (T, error) {
+	return callAgent[T](c, func(agent *api.Client, into any) error { return agent.Delete(ctx, path, into) })
 }
 
-func errOf(_ ignored, err error) error { return err }
+func errorOnly(_ ignoredBody, err error) error { return err }
 
 func isCode(err error, code api.Code) bool { return err != nil && api.CodeOf(err) == code }
 
@@ -85,7 +85,7 @@ func splitTarget(target string) (app string, query url.Values) {
 
 func appPath(app, verb string) string { return "/v1/apps/" + url.PathEscape(app) + "/" + verb }
 
-// flagText and positiveText are values for queryOf, which leaves out false and 0.
+// flagText formats a flag for queryOf. It returns "" for false, so that queryOf leaves the key out.
 func flagText(on bool) string {
 	if !on {
 		return ""
@@ -100,16 +100,16 @@ func positiveText[N int | time.Duration](n N) string {
 	return fmt.Sprint(n)
 }
 
-// stream yields the parsed lines of an answer, and last the error that has ended it, if any.
-// missing, unless nil, gets the hosts whose part of the answer is missing.
-func stream[T any](ctx context.Context, c *Client, path string, query url.Values, missing func([]string), parse func([]byte) (T, error)) iter.Seq2[T, error] {
+// streamLines yields the parsed lines of a streamed answer, and then the error that ended it, if any. The callback missing,
+// unless nil, gets the hosts whose part of the answer is missing.
+func streamLines[T any](ctx context.Context, c *Client, path string, query url.Values, missing func([]string), parse func([]byte) (T, error)) iter.Seq2[T, error] {
 	head := func(h http.Header) {
 		if hosts := h.Values(api.HeaderMissing); missing != nil && len(hosts) > 0 {
 			missing(hosts)
 		}
 	}
 	return func(yield func(T, error) bool) {
-		agent, err := c.agent()
+		agent, err := c.apiClient()
 		if err == nil { // it returns nil once yield has returned false
 			err = agent.StreamWithHeader(ctx, path, query, head, func(line []byte) bool { return yield(parse(line)) })
 		}

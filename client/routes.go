@@ -10,26 +10,27 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// routesPatience is how long AwaitRoutes waits. An order that works takes a few seconds.
-const routesPatience = 20 * time.Second
+// routesTimeout is how long AwaitRoutes waits. A certificate order that succeeds takes a few seconds.
+const routesTimeout = 20 * time.Second
 
-// AwaitRoutes waits for a short time until an ingress runs, and each route of the apps has its
-// certificate or a reason why not. It returns the latest status of those apps. The error says why no
-// ingress runs.
+// AwaitRoutes waits briefly until an ingress runs, and each route of the apps has a certificate or has failed to get one.
+// It returns the latest status of those apps. The error says why no ingress runs.
 func (c *Client) AwaitRoutes(ctx context.Context, apps []AppStatus) (_ []AppStatus, fault error) {
 	c.warnOfServiceNames(apps)
 	apps = slices.DeleteFunc(slices.Clone(apps), func(st AppStatus) bool { return len(st.Routes) == 0 })
 	if len(apps) == 0 {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, routesPatience)
+
+	ctx, cancel := context.WithTimeout(ctx, routesTimeout)
 	defer cancel()
 	var hosts []api.Host
 	defer func() { c.warnOfOpenRoutes(apps, hosts) }()
-	defer c.progress("")
+	defer c.showProgress("")
+
 	fault = errors.New("no ingress host is up (ganglion hosts)")
 	for {
 		if now, err := c.Hosts(ctx); err == nil {
@@ -38,7 +39,7 @@ func (c *Client) AwaitRoutes(ctx context.Context, apps []AppStatus) (_ []AppStat
 		if fault == nil && !slices.ContainsFunc(apps, awaitsCertificate) {
 			return apps, nil
 		}
-		if c.progress("waiting for the ingress and its certificates"); !pause.For(ctx, retryPause) {
+		if c.showProgress("waiting for the ingress and its certificates"); !sleep.For(ctx, retryPause) {
 			return apps, fault
 		}
 		if all, err := c.Apps(ctx); err == nil {
@@ -49,7 +50,7 @@ func (c *Client) AwaitRoutes(ctx context.Context, apps []AppStatus) (_ []AppStat
 	}
 }
 
-// warnOfOpenRoutes names a route of each app that has a private name, and takes all clients at a public address.
+// warnOfOpenRoutes warns, once per app, about a route that has a private name but accepts any client at a public address.
 func (c *Client) warnOfOpenRoutes(apps []AppStatus, hosts []api.Host) {
 	at := slices.IndexFunc(hosts, func(h api.Host) bool { return h.Ingress != nil && h.Ingress.Public.IsValid() })
 	for _, st := range apps {
@@ -61,7 +62,8 @@ func (c *Client) warnOfOpenRoutes(apps []AppStatus, hosts []api.Host) {
 	}
 }
 
-// warnOfServiceNames names the apps whose service has the name of a route of apps.
+// warnOfServiceNames warns about each app whose service name is also the name of a route, because the service hides the
+// route inside the mesh.
 func (c *Client) warnOfServiceNames(apps []AppStatus) {
 	routed := map[string]bool{}
 	for _, st := range apps {
@@ -77,17 +79,17 @@ func (c *Client) warnOfServiceNames(apps []AppStatus) {
 	}
 }
 
-// ingressFault returns nil if the ingress of some host answers. Else it returns the reason that a
-// host gives, or otherwise.
-func ingressFault(hosts []api.Host, otherwise error) error {
+// ingressFault returns nil if the ingress of some host is ready. Else it returns the reason that a host gives, or fallback
+// if no host gives one.
+func ingressFault(hosts []api.Host, fallback error) error {
 	for _, h := range hosts {
 		if h.Ingress != nil && h.Ingress.Ready {
 			return nil
 		} else if h.Ingress != nil && h.Ingress.Why != "" {
-			otherwise = fmt.Errorf("host %s: %s", h.Name, h.Ingress.Why)
+			fallback = fmt.Errorf("host %s: %s", h.Name, h.Ingress.Why)
 		}
 	}
-	return otherwise
+	return fallback
 }
 
 func awaitsCertificate(st AppStatus) bool {
@@ -96,5 +98,5 @@ func awaitsCertificate(st AppStatus) bool {
 
 // DeleteIngress takes the ingress back to its default settings.
 func (c *Client) DeleteIngress(ctx context.Context) error {
-	return knownRoute(errOf(remove[ignored](ctx, c, "/v1/ingress")))
+	return explainUnknownRoute(errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/ingress")))
 }

@@ -10,11 +10,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Run runs a one-off command in the setting of an app, or of a copy such as "db/1". The app need not
-// be running. The streams are those of Exec, but the first frame of in is an api.RunStart. The
-// command ends with ctx, or with the end of in.
+// Run runs a one-off command with the configuration of an app, or of a copy such as "db/1". The app need not be running.
+// The streams are as for Exec, but the first input frame is an api.RunStart. The command ends when ctx or the input ends.
 func (c *Client) Run(ctx context.Context, target string, in io.ReadCloser) (io.ReadCloser, error) {
-	agent, err := c.agent()
+	agent, err := c.apiClient()
 	if err != nil {
 		return nil, err
 	}
@@ -28,5 +27,5 @@ func (c *Client) Run(ctx context.Context, target string, in io.ReadCloser) (io.R
 		return nil, err
 	}
 	out, err := agent.Run(ctx, o, in)
-	return out, knownRoute(err)
+	return out, explainUnknownRoute(err)
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -12,43 +13,76 @@ import (
 // Secrets lists the secrets and the apps that use them. No call returns a value.
 func (c *Client) Secrets(ctx context.Context) ([]api.Secret, error) {
 	list, err := get[[]api.Secret](ctx, c, "/v1/secrets", nil)
-	return list, knownRoute(err)
+	return list, explainUnknownRoute(err)
 }
 
 // SetSecret sets, generates or rolls back the value of a secret. Each app that declares the secret
 // gets a new version.
 func (c *Client) SetSecret(ctx context.Context, name string, req api.SetSecretRequest) (*Change[api.SetSecretResponse], error) {
 	resp, err := postOnce[api.SetSecretResponse](ctx, c, "/v1/secrets/"+url.PathEscape(name), req)
-	return newChange(c, resp, knownRoute(err), secretRollout(resp.Versions))
+	return newChange(c, resp, explainUnknownRoute(err), secretRolloutGoal(resp.Versions))
 }
 
-// RollOutSecrets gives each app the current values of these secrets in one version. It follows
-// calls of SetSecret with NoRollout, as for a certificate and its key.
+// EarlierValues finds the secrets of a set whose values changed together with the current versions of the given apps. It
+// maps each secret's name to the version of the value that those apps had when they last worked.
+func (c *Client) EarlierValues(ctx context.Context, set string, apps []string) (map[string]int, error) {
+	secrets, err := c.Secrets(ctx)
+	if err != nil {
+		return nil, err
+	}
+	secrets = slices.DeleteFunc(secrets, func(x api.Secret) bool { return x.OfSet != set })
+	if len(secrets) == 0 {
+		return nil, nil
+	}
+
+	values := map[string]int{}
+	for _, app := range apps {
+		history, err := c.History(ctx, app) // the newest first
+		if err != nil {
+			return nil, err
+		}
+		worked := slices.IndexFunc(history, func(v api.AppVersion) bool {
+			return v.Outcome == string(topology.OutcomeDone) && v.Version != history[0].Version
+		})
+		if worked < 0 || history[0].Back {
+			continue
+		}
+		for _, x := range secrets {
+			if was := history[worked].Secrets[x.Name]; was != 0 && was != x.Version && history[0].Secrets[x.Name] == x.Version {
+				values[x.Name] = was
+			}
+		}
+	}
+	return values, nil
+}
+
+// RollOutSecrets gives each app the current values of these secrets in one new version. Call it after several SetSecret
+// calls with NoRollout, such as for a certificate and its key.
 func (c *Client) RollOutSecrets(ctx context.Context, names ...string) (*Change[api.ApplyResponse], error) {
 	resp, err := postOnce[api.ApplyResponse](ctx, c, "/v1/secret-rollout", api.SecretRolloutRequest{Names: names})
-	return newChange(c, resp, knownRoute(err), secretRollout(resp.Versions))
+	return newChange(c, resp, explainUnknownRoute(err), secretRolloutGoal(resp.Versions))
 }
 
-func secretRollout(versions map[string]string) goal {
-	g := rollout(versions, 10*time.Minute)
-	g.judge = func(_ context.Context, list []AppStatus) verdict { return secretRolledOut(versions, list) }
+func secretRolloutGoal(versions map[string]string) waitGoal {
+	g := rolloutGoal(versions, 10*time.Minute)
+	g.judge = func(_ context.Context, list []AppStatus) verdict { return judgeSecretRollout(versions, list) }
 	return g
 }
 
-// secretRolledOut is applied for the apps that run. A stopped app gets the value at its next start.
-func secretRolledOut(versions map[string]string, list []AppStatus) verdict {
+// judgeSecretRollout checks the rollout of a secret for the apps that run. A stopped app gets the value at its next start.
+func judgeSecretRollout(versions map[string]string, list []AppStatus) verdict {
 	running := map[string]string{}
 	for _, st := range list {
 		if version, ok := versions[st.App]; ok && st.State != topology.AppStopped {
 			running[st.App] = version
 		}
 	}
-	v := applied(running, list)
-	v.shortfall = nil // copies without a host are no fault of the value
+	v := judgeRollout(running, list)
+	v.shortfall = nil // unplaced copies are not caused by the new value
 	return v
 }
 
 // DeleteSecret deletes a secret that no app uses.
 func (c *Client) DeleteSecret(ctx context.Context, name string) error {
-	return knownRoute(errOf(remove[ignored](ctx, c, "/v1/secrets/"+url.PathEscape(name))))
+	return explainUnknownRoute(errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/secrets/"+url.PathEscape(name))))
 }

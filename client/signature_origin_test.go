@@ -36,7 +36,7 @@ func TestSignaturesAtAnAddress(t *testing.T) {
 	}))
 	defer origin.Close()
 	web, address := origin.Client(), origin.URL+"/x.tar.gz?v=1"
-	web.CheckRedirect = httpsOnly().CheckRedirect
+	web.CheckRedirect = newHTTPSOnlyClient().CheckRedirect
 	for _, required := range []bool{false, true} {
 		var submitted []api.SignatureRequest
 		agent := newFakeAgent()

@@ -11,26 +11,27 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/front/load"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
 
-// stillRefused drops the refusals that apply would avoid by submitting a valid signature
-// from beside the package. To the other refusals it adds why the signature found there is
-// not valid.
-func (b *packageSet) stillRefused(ctx context.Context, refused []topology.Refusal, keys []signature.Key, online bool) ([]topology.Refusal, error) {
-	defer b.client.progress("")
-	b.client.progress("checking signatures")
+// stillRefused filters the packages that a plan refuses for lack of a signature. It drops those with a valid signature
+// file next to them, because Apply would submit that file. For the others it adds why a signature that it found is not
+// valid.
+func (ps *packageSet) stillRefused(ctx context.Context, refused []topology.Refusal, keys []signature.Key, online bool) ([]topology.Refusal, error) {
+	defer ps.client.showProgress("")
+	ps.client.showProgress("checking signatures")
+
 	var left []topology.Refusal
 	for _, r := range refused {
 		why := errors.New("")
 		switch {
-		case b.from[r.Package] != "":
-			why = b.signedBeside(r.Package, keys)
-		case b.urls[r.Package] != "" && online:
-			why = b.signedAt(ctx, r.Package, keys)
-		case b.urls[r.Package] != "":
+		case ps.pathByDigest[r.Package] != "":
+			why = ps.checkLocalSignature(r.Package, keys)
+		case ps.urls[r.Package] != "" && online:
+			why = ps.checkRemoteSignature(ctx, r.Package, keys)
+		case ps.urls[r.Package] != "":
 			why = errors.New("whether a signature lies beside it at its address was not looked for")
 		}
 		if ctx.Err() != nil {
@@ -47,20 +48,20 @@ func (b *packageSet) stillRefused(ctx context.Context, refused []topology.Refusa
 	return left, nil
 }
 
-// signedBeside returns nil if a valid signature lies beside a local package. The error
-// describes an invalid signature, and has no text if there is none.
-func (b *packageSet) signedBeside(digest string, keys []signature.Key) error {
-	i := slices.IndexFunc(b.local, func(l *artifact.Local) bool { return string(l.Digest) == digest })
+// checkLocalSignature returns nil if a valid signature file lies next to a local package. Otherwise the error describes
+// the invalid signature, or has an empty text if there is no signature file.
+func (ps *packageSet) checkLocalSignature(digest string, keys []signature.Key) error {
+	i := slices.IndexFunc(ps.local, func(l *artifact.Local) bool { return string(l.Digest) == digest })
 	found := errors.New("")
 	for _, ending := range signatureSuffixes {
-		name := filepath.Clean(b.from[digest]) + ending
+		name := filepath.Clean(ps.pathByDigest[digest]) + ending
 		text, err := load.SignatureFile(name)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			continue
 		case err == nil:
-			err = checkFor(text, keys, digest, func() (io.ReadCloser, error) {
-				r, err := b.local[i].Reader()
+			err = verifySignature(text, keys, digest, func() (io.ReadCloser, error) {
+				r, err := ps.local[i].Reader()
 				return io.NopCloser(r), err
 			})
 		}
@@ -72,32 +73,33 @@ func (b *packageSet) signedBeside(digest string, keys []signature.Key) error {
 	return found
 }
 
-// signedAt is signedBeside for a package at a URL. A signature of the content is assumed
-// to be valid, because checking it would need the content.
-func (b *packageSet) signedAt(ctx context.Context, digest string, keys []signature.Key) error {
+// checkRemoteSignature is checkLocalSignature for a package at a URL. A signature over the content (rather than the
+// digest) is assumed to be valid, because checking it would need a download.
+func (ps *packageSet) checkRemoteSignature(ctx context.Context, digest string, keys []signature.Key) error {
 	found := errors.New("")
 	for _, ending := range signatureSuffixes {
-		text, err := fetchSignature(ctx, b.origin, b.urls[digest], ending)
+		text, err := fetchSignature(ctx, ps.origin, ps.urls[digest], ending)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			continue
 		case err == nil:
-			err = checkFor(text, keys, digest, nil)
+			err = verifySignature(text, keys, digest, nil)
 		}
 		if err == nil || errors.Is(err, signature.ErrNeedsContent) {
 			return nil
 		}
-		found = fmt.Errorf("%s is not accepted: %w", artifact.PlainName(b.urls[digest])+ending, err)
+		found = fmt.Errorf("%s is not accepted: %w", artifact.PlainName(ps.urls[digest])+ending, err)
 	}
 	return found
 }
 
-// checkFor checks that text is a signature of the package by one of the keys.
-func checkFor(text string, keys []signature.Key, digest string, open func() (io.ReadCloser, error)) error {
+// verifySignature checks that text is a signature of the package by one of the keys.
+func verifySignature(text string, keys []signature.Key, digest string, open func() (io.ReadCloser, error)) error {
 	sig, err := signature.Parse([]byte(text))
 	if err != nil {
 		return err
 	}
+
 	err = signature.ErrOtherKey
 	for _, k := range keys {
 		if k.ID() != sig.KeyID() {
@@ -107,6 +109,7 @@ func checkFor(text string, keys []signature.Key, digest string, open func() (io.
 			return nil
 		}
 	}
+
 	switch {
 	case errors.Is(err, signature.ErrOtherKey):
 		return fmt.Errorf("key %s has made it, which this mesh does not trust", sig.KeyID())
@@ -116,8 +119,8 @@ func checkFor(text string, keys []signature.Key, digest string, open func() (io.
 	return err
 }
 
-// trustedKeys parses the keys of a policy. It skips kinds that only a later release knows.
-func trustedKeys(lines []string) (keys []signature.Key) {
+// parseTrustedKeys parses the keys of a policy. It skips kinds that only a later release knows.
+func parseTrustedKeys(lines []string) (keys []signature.Key) {
 	for _, line := range lines {
 		if k, err := signature.ParseKey(line); err == nil {
 			keys = append(keys, k)
@@ -136,5 +139,5 @@ func (c *Client) keysOfMesh(ctx context.Context) ([]signature.Key, error) {
 	for _, k := range p.Keys {
 		lines = append(lines, k.Key)
 	}
-	return trustedKeys(lines), nil
+	return parseTrustedKeys(lines), nil
 }

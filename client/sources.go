@@ -15,13 +15,14 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/linediff"
+	"github.com/ganglion-mesh/ganglion/internal/lib/linediff"
 	"github.com/ganglion-mesh/ganglion/workload/appfiles"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-// packSource makes a package of the source of a file or a volume, once, and returns its digest.
-func (b *packageSet) packSource(ctx context.Context, file string, directory bool) (string, error) {
+// packSource packs the local source of a file or volume declaration, and returns its digest. Each source is packed only
+// once.
+func (ps *packageSet) packSource(ctx context.Context, file string, directory bool) (string, error) {
 	info, err := os.Stat(file)
 	if err != nil {
 		return "", err
@@ -29,17 +30,17 @@ func (b *packageSet) packSource(ctx context.Context, file string, directory bool
 	if directory && !info.IsDir() {
 		return "", errors.New(file + " is not a directory; for a single file, give the volume a file, as in file = \"settings.json\"")
 	}
-	if digest, ok := b.sources[file]; ok {
+	if digest, ok := ps.sources[file]; ok {
 		return digest, nil
 	}
-	b.client.progress("packing " + file)
+	ps.client.showProgress("packing " + file)
 	abs, _ := filepath.Abs(file) // only for the name
 	l, err := artifact.PrepareTar(ctx, filepath.Base(abs), func(ctx context.Context, w io.Writer) error { return appfiles.Pack(ctx, w, file) })
 	if err != nil {
 		return "", fmt.Errorf("pack %s: %w", file, err)
 	}
-	b.local = append(b.local, l)
-	b.sources[file], b.from[string(l.Digest)] = string(l.Digest), file
+	ps.local = append(ps.local, l)
+	ps.sources[file], ps.pathByDigest[string(l.Digest)] = string(l.Digest), file
 	return string(l.Digest), nil
 }
 
@@ -49,7 +50,7 @@ func (c *Client) CompareSources(ctx context.Context, changes []intent.Change) []
 	return (&packageSet{client: c}).compareSources(ctx, changes)
 }
 
-func (b *packageSet) compareSources(ctx context.Context, changes []intent.Change) (list []topology.PackageChange) {
+func (ps *packageSet) compareSources(ctx context.Context, changes []intent.Change) (list []topology.PackageChange) {
 	for _, ch := range changes {
 		for _, f := range ch.Fields {
 			before, _ := f.From.(string)
@@ -58,7 +59,7 @@ func (b *packageSet) compareSources(ctx context.Context, changes []intent.Change
 			if ch.Kind != intent.ChangeApp || of != "files" && of != "volumes" || !strings.HasSuffix(f.Path, ".source") || after == "" {
 				continue
 			}
-			if p, err := b.compareSource(ctx, before, after); err == nil {
+			if p, err := ps.compareSource(ctx, before, after); err == nil {
 				p.App, p.Field = ch.Name, f.Path
 				list = append(list, p)
 			}
@@ -67,31 +68,33 @@ func (b *packageSet) compareSources(ctx context.Context, changes []intent.Change
 	return list
 }
 
-// maxDiffed is the size of the largest file whose lines are compared.
-const maxDiffed = 256 << 10
+// maxDiffedFileSize is the size of the largest file whose lines are compared.
+const maxDiffedFileSize = 256 << 10
 
 // compareSource compares two sources by their digests. before is empty for a new source.
-func (b *packageSet) compareSource(ctx context.Context, before, after string) (topology.PackageChange, error) {
-	was, errWas := b.entries(ctx, before)
-	is, errIs := b.entries(ctx, after)
+func (ps *packageSet) compareSource(ctx context.Context, before, after string) (topology.PackageChange, error) {
+	was, errWas := ps.listEntries(ctx, before)
+	is, errIs := ps.listEntries(ctx, after)
 	if err := errors.Join(errWas, errIs); err != nil {
 		return topology.PackageChange{}, err
 	}
-	out := compareFiles("", summaries(was, is), summaries(is, was))
+	out := compareFiles("", entrySummaries(was, is), entrySummaries(is, was))
+
 	var names []string
 	for i, f := range out.Files {
 		old, now := was[f.Path], is[f.Path]
-		if out.Files[i].Note = noteOf(old, now); now.Kind != appfiles.File || old.Sum == now.Sum || before == "" && f.Path != "." {
+		if out.Files[i].Note = entryChangeNote(old, now); now.Kind != appfiles.File || old.Sum == now.Sum || before == "" && f.Path != "." {
 			continue
 		}
-		if why := cmp.Or(withoutLines(old), withoutLines(now)); why != "" {
+		if why := cmp.Or(reasonToHideLines(old), reasonToHideLines(now)); why != "" {
 			out.Files[i].Note = why
 		} else {
 			names = append(names, now.Data())
 		}
 	}
-	oldTexts, errWas := b.texts(ctx, before, names...)
-	newTexts, errIs := b.texts(ctx, after, names...)
+
+	oldTexts, errWas := ps.readTextFiles(ctx, before, names...)
+	newTexts, errIs := ps.readTextFiles(ctx, after, names...)
 	for i, f := range out.Files {
 		name := is[f.Path].Data()
 		old, oldText := oldTexts[name]
@@ -109,9 +112,9 @@ func (b *packageSet) compareSource(ctx context.Context, before, after string) (t
 	return out, errors.Join(errWas, errIs)
 }
 
-// summaries maps the paths of a source to texts that differ if the entries do. A directory that
-// other lacks is left out if its content shows that too.
-func summaries(entries, other map[string]appfiles.Entry) map[string]string {
+// entrySummaries maps each path of a source to a text that differs whenever the entry does. It leaves out a non-empty
+// directory that the other source lacks, because the directory's content already shows the difference.
+func entrySummaries(entries, other map[string]appfiles.Entry) map[string]string {
 	out := map[string]string{}
 	for name, e := range entries {
 		out[name] = fmt.Sprint(e)
@@ -124,7 +127,7 @@ func summaries(entries, other map[string]appfiles.Entry) map[string]string {
 	return out
 }
 
-func noteOf(old, now appfiles.Entry) string {
+func entryChangeNote(old, now appfiles.Entry) string {
 	switch {
 	case now.Kind == appfiles.Link:
 		return "link to " + now.Target
@@ -138,21 +141,21 @@ func noteOf(old, now appfiles.Entry) string {
 
 const notePrivate = "private"
 
-// withoutLines returns why the lines of a file are not shown, or "".
-func withoutLines(e appfiles.Entry) string {
+// reasonToHideLines returns why the lines of a file are not shown, or "".
+func reasonToHideLines(e appfiles.Entry) string {
 	switch {
 	case e.Kind != appfiles.File:
 	case e.Private:
 		return notePrivate
-	case e.Size > maxDiffed:
+	case e.Size > maxDiffedFileSize:
 		return artifact.Bytes(e.Size).String()
 	}
 	return ""
 }
 
-// entries lists a source. An empty digest has no entries.
-func (b *packageSet) entries(ctx context.Context, digest string) (map[string]appfiles.Entry, error) {
-	texts, err := b.texts(ctx, digest, appfiles.ListName)
+// listEntries returns the entries of a packed source, by path. An empty digest has no entries.
+func (ps *packageSet) listEntries(ctx context.Context, digest string) (map[string]appfiles.Entry, error) {
+	texts, err := ps.readTextFiles(ctx, digest, appfiles.ListName)
 	if err != nil || digest == "" {
 		return nil, err
 	}
@@ -160,16 +163,16 @@ func (b *packageSet) entries(ctx context.Context, digest string) (map[string]app
 	return list.ByPath(), err
 }
 
-// texts reads text files of a package, on this machine or in the mesh.
-func (b *packageSet) texts(ctx context.Context, digest string, names ...string) (map[string]string, error) {
+// readTextFiles reads text files of a package, on this machine or in the mesh.
+func (ps *packageSet) readTextFiles(ctx context.Context, digest string, names ...string) (map[string]string, error) {
 	if digest == "" || len(names) == 0 {
 		return nil, nil
 	}
 	if _, err := artifact.ParseDigest(digest); err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(b.local, func(l *artifact.Local) bool { return string(l.Digest) == digest }); i >= 0 {
-		return b.local[i].Texts(ctx, names)
+	if i := slices.IndexFunc(ps.local, func(l *artifact.Local) bool { return string(l.Digest) == digest }); i >= 0 {
+		return ps.local[i].Texts(ctx, names)
 	}
-	return get[map[string]string](ctx, b.client, "/v1/artifacts/"+digest+"/files", url.Values{"text": names})
+	return get[map[string]string](ctx, ps.client, "/v1/artifacts/"+digest+"/files", url.Values{"text": names})
 }

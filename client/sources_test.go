@@ -23,13 +23,13 @@ func TestSourcesAreComparedByLinesUnlessPrivateOrBinary(t *testing.T) {
 		}
 		in.Apps = append(in.Apps, intent.App{Name: "web", Files: map[string]intent.File{"/srv": {Source: dir}}})
 	}
-	set, err := newFakeAgent().client().pack(t.Context(), &in, "-")
+	set, err := newFakeAgent().client().packLocalPackages(t.Context(), &in, "-")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer set.close()
 	var got []string
-	for _, p := range set.compare(t.Context(), intent.Diff(intent.Intents{Apps: in.Apps[:1]}, intent.Intents{Apps: in.Apps[1:]})) {
+	for _, p := range set.diffPackages(t.Context(), intent.Diff(intent.Intents{Apps: in.Apps[:1]}, intent.Intents{Apps: in.Apps[1:]})) {
 		for _, f := range p.Files {
 			got = append(got, strings.Join(slices.Concat([]string{f.Op, f.Path}, strings.Fields(f.Note), f.Lines), " "))
 		}

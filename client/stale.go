@@ -8,15 +8,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Stale has reads that also answer without a leader, from what the reachable hosts know. They
-// wait for an election unless too many voters are lost for one. Show their answers to people;
-// for decisions use the reads of Client, which only the leader answers.
+// Stale offers reads that also answer without a leader, from the state of the reachable hosts. They wait for an election
+// unless too many voters are lost for one. Show their answers to people; for decisions use the reads of Client, which only
+// the leader answers.
 //
-// A Stale is for one look at the mesh, by one goroutine: once a read has found no leader, the
-// later ones do not look for one.
+// Use a Stale for one batch of reads, from one goroutine: once a read has found no leader, the later ones do not look for
+// one.
 type Stale struct {
 	client *Client
-	// Leaderless describes the last answer that no leader gave; nil if the leader gave all.
+	// Leaderless describes the last answer that came without a leader. It is nil if the leader gave all answers.
 	Leaderless *api.Leaderless
 }
 
@@ -24,15 +24,15 @@ type Stale struct {
 func (c *Client) Stale() *Stale { return &Stale{client: c} }
 
 func getStale[T any](ctx context.Context, s *Stale, path string, query url.Values) (T, error) {
-	answer, head, err := getWithHeader[T](ctx, s.client, path, s.allow(query))
+	answer, head, err := getWithHeader[T](ctx, s.client, path, s.withStaleParam(query))
 	if mark := api.LeaderlessIn(head); mark != nil {
 		s.Leaderless = mark
 	}
 	return answer, err
 }
 
-// allow adds the parameter that allows an answer without a leader.
-func (s *Stale) allow(query url.Values) url.Values {
+// withStaleParam adds the parameter that allows an answer without a leader.
+func (s *Stale) withStaleParam(query url.Values) url.Values {
 	if query.Set("stale", api.StaleAllowed); s.Leaderless != nil {
 		query.Set("stale", api.StaleNow)
 	}
@@ -41,7 +41,7 @@ func (s *Stale) allow(query url.Values) url.Values {
 
 // Apps is Client.StatusAfter without a wait. The cursor is empty if no leader has answered.
 func (s *Stale) Apps(ctx context.Context, app string) (list []AppStatus, cursor string, err error) {
-	list, head, err := s.client.status(ctx, s.allow(queryOf("app", app)))
+	list, head, err := s.client.fetchStatus(ctx, s.withStaleParam(queryOf("app", app)))
 	if mark := api.LeaderlessIn(head); mark != nil {
 		s.Leaderless = mark
 	}
@@ -53,20 +53,20 @@ func (s *Stale) Hosts(ctx context.Context) ([]api.Host, error) {
 	return getStale[[]api.Host](ctx, s, "/v1/hosts", url.Values{})
 }
 
-// Mesh is Client.Mesh.
+// Mesh is like Client.Mesh, but also answers when the mesh has no leader.
 func (s *Stale) Mesh(ctx context.Context) (api.Mesh, error) {
 	return getStale[api.Mesh](ctx, s, "/v1/mesh", url.Values{})
 }
 
-// Peers is Client.Peers.
+// Peers lists the Raft servers like Client.Peers, but also answers when the mesh has no leader.
 func (s *Stale) Peers(ctx context.Context) ([]api.Peer, error) {
 	return getStale[[]api.Peer](ctx, s, "/v1/peers", url.Values{})
 }
 
 // Declared is Client.Declared. It fails if no reachable host has the state of the mesh.
 func (s *Stale) Declared(ctx context.Context, which Selection) (intent.Intents, error) {
-	in, err := getStale[intent.Intents](ctx, s, "/v1/intents", which.query())
-	return in, knownRoute(err)
+	in, err := getStale[intent.Intents](ctx, s, "/v1/intents", which.toQuery())
+	return in, explainUnknownRoute(err)
 }
 
 // Snapshot is Client.Snapshot. It fails if no reachable host has the state of the mesh.

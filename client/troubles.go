@@ -9,13 +9,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
-// Trouble is one thing that is wrong. docs/troubles.md lists the kinds.
+// Trouble is one problem that the mesh has detected. docs/troubles.md lists the kinds.
 type Trouble = api.Trouble
 
-// Troubles returns the troubles of the mesh, the worst first. Each cause is listed once, with its
-// effects. With the names of apps, it returns only their troubles, and each names its cause.
+// Troubles returns the troubles of the mesh, the worst first. Each cause is listed once, with its effects. With the names
+// of apps, it returns only their troubles, and each names its cause.
 //
-// A mesh without a leader is a trouble, and no error. Notices about recent restarts and boots are left out.
+// A missing leader is returned as a trouble, not as an error. Notices about recent restarts and boots are left out.
 func (c *Client) Troubles(ctx context.Context, apps ...string) ([]Trouble, error) {
 	var in health.Input
 	var err error
@@ -31,10 +31,12 @@ func (c *Client) Troubles(ctx context.Context, apps ...string) ([]Trouble, error
 	} else if err != nil {
 		return nil, err
 	}
+
 	v := health.Find(in, time.Now())
 	if len(apps) == 0 || in.Fault != nil {
 		return v.Troubles, nil
 	}
+
 	selected := slices.DeleteFunc(slices.Clone(in.Apps), func(st AppStatus) bool { return !slices.Contains(apps, st.App) })
 	for _, app := range apps {
 		if !slices.ContainsFunc(selected, func(st AppStatus) bool { return st.App == app }) {

@@ -6,13 +6,12 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/syspackage"
 )
 
-// Release is the package files of one release of ganglion. Version and Packages go into the
-// request of an upgrade.
+// Release holds the deb and rpm files of one release of ganglion. Version and Packages go into the request of an upgrade.
 type Release struct {
 	Version  string
 	Packages []topology.AgentPackage
@@ -23,9 +22,9 @@ type Release struct {
 // OpenRelease reads debs and rpms of ganglion: all of one version, and at most one for a format and
 // architecture. It sends nothing. The caller must close the result.
 func (c *Client) OpenRelease(ctx context.Context, paths ...string) (*Release, error) {
-	r := &Release{files: packageSet{client: c, from: map[string]string{}}}
+	r := &Release{files: packageSet{client: c, pathByDigest: map[string]string{}}}
 	for _, path := range paths {
-		if err := r.add(ctx, path); err != nil {
+		if err := r.addPackageFile(ctx, path); err != nil {
 			r.Close()
 			return nil, api.Invalidf("upgrade with %s: %w", textfile.AsTyped(path), err)
 		}
@@ -33,7 +32,7 @@ func (c *Client) OpenRelease(ctx context.Context, paths ...string) (*Release, er
 	return r, nil
 }
 
-func (r *Release) add(ctx context.Context, path string) error {
+func (r *Release) addPackageFile(ctx context.Context, path string) error {
 	file, err := artifact.Verbatim(ctx, path)
 	if err != nil {
 		return err
@@ -43,13 +42,15 @@ func (r *Release) add(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
+
 	if r.Version != "" && info.Release() != r.Version {
 		return fmt.Errorf("it has version %s, and the files before it have %s; name the files of one release", info.Release(), r.Version)
 	}
 	if other, ok := topology.PackageFor(r.Packages, info.Format, info.Arch); ok {
-		return fmt.Errorf("%s is the %s for %s too; name one of them", textfile.AsTyped(r.files.from[other.Digest]), info.Format, info.Arch)
+		return fmt.Errorf("%s is the %s for %s too; name one of them", textfile.AsTyped(r.files.pathByDigest[other.Digest]), info.Format, info.Arch)
 	}
-	r.Version, r.files.from[string(file.Digest)] = info.Release(), path
+
+	r.Version, r.files.pathByDigest[string(file.Digest)] = info.Release(), path
 	r.Packages = append(r.Packages, topology.AgentPackage{Format: info.Format, Arch: info.Arch, Digest: string(file.Digest)})
 	return nil
 }

@@ -6,35 +6,35 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // verdict is the result of one check of an awaited condition.
 type verdict struct {
-	done bool
-	fail error  // the condition can no longer be met
-	wait string // the reason to keep waiting, in one line
-	mark string // changes between two checks if there was progress
+	done         bool
+	fail         error  // the condition can no longer be met
+	waitReason   string // the reason to keep waiting, in one line
+	progressMark string // a fingerprint that differs between two checks if there was progress
 
-	details   string        // for the progress: indented lines, each behind a line break
-	stableFor time.Duration // for how long it must stay done before it counts
+	details   string        // extra progress text: indented lines, each preceded by a newline
+	stableFor time.Duration // how long done must stay true before it counts
 	shortfall error         // with done: the part of the request that cannot be met
-	note      string        // a message to report at once, while the wait goes on
+	note      string        // a message to report at once, unless the goal is reached
 
 	result Result // with done; Wait adds the apps
 }
 
-// outcome returns the error with which the wait ends, if any.
-func (v verdict) outcome() error {
+// finalError returns the error with which the wait ends, if any.
+func (v verdict) finalError() error {
 	if v.fail != nil {
 		return v.fail
 	}
 	return v.shortfall
 }
 
-// onceStable withholds done until it has lasted for v.stableFor. since tracks when done was
-// first seen, and is zero otherwise.
-func (v verdict) onceStable(since *time.Time) verdict {
+// requireStable clears v.done until it has been true for v.stableFor. *since records when done was first seen, and is
+// reset to zero when done is false.
+func (v verdict) requireStable(since *time.Time) verdict {
 	switch {
 	case !v.done || v.stableFor == 0:
 		*since = time.Time{}
@@ -48,16 +48,19 @@ func (v verdict) onceStable(since *time.Time) verdict {
 	return v
 }
 
-// withNeeded adds why update.min_ready keeps a copy of the goal running.
-func (v verdict) withNeeded(g goal, list []AppStatus) verdict {
+// withMinReadyNote adds to the verdict why update.min_ready keeps one of the awaited copies running.
+func (v verdict) withMinReadyNote(g waitGoal, list []AppStatus) verdict {
+	if v.fail != nil {
+		return v
+	}
 	for _, st := range list {
 		for _, cp := range st.Copies {
-			if cp.Needed == "" || st.App != g.app && g.only[st.App] == "" && cp.Host != g.host {
+			if cp.Needed == "" || st.App != g.app && g.resultApps[st.App] == "" && cp.Host != g.host {
 				continue
 			}
 			why := cp.ID + " " + textfile.OneLine(cp.Needed)
-			if v.note = cmp.Or(v.note, why); !strings.Contains(v.wait, cp.Needed) {
-				v.wait += "; " + why
+			if v.note = cmp.Or(v.note, why); !strings.Contains(v.waitReason, cp.Needed) {
+				v.waitReason += "; " + why
 			}
 			return v
 		}
@@ -65,12 +68,12 @@ func (v verdict) withNeeded(g goal, list []AppStatus) verdict {
 	return v
 }
 
-// failed is the verdict on a change that cannot succeed any more.
-func failed(outcome Outcome, st AppStatus, format string, args ...any) verdict {
+// failedVerdict returns the verdict for a change that can no longer succeed.
+func failedVerdict(outcome Outcome, st AppStatus, format string, args ...any) verdict {
 	return verdict{fail: &ChangeError{Outcome: outcome, App: st, err: fmt.Errorf(format, args...)}}
 }
 
-// deleted is the verdict on a change whose app is gone.
-func deleted(app string) verdict {
-	return failed(OutcomeSuperseded, AppStatus{App: app}, "%s was deleted meanwhile", app)
+// deletedVerdict returns the verdict for a change whose app was deleted meanwhile.
+func deletedVerdict(app string) verdict {
+	return failedVerdict(OutcomeSuperseded, AppStatus{App: app}, "%s was deleted meanwhile", app)
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// applied judges whether all apps run at the versions that were committed. It fails at the
+// judgeRollout judges whether all apps run at the versions that were committed. It fails at the
 // first app that can no longer reach its version.
-func applied(versions map[string]string, list []AppStatus) verdict {
+func judgeRollout(versions map[string]string, list []AppStatus) verdict {
 	byName := map[string]AppStatus{}
 	for _, st := range list {
 		byName[st.App] = st
@@ -25,22 +25,25 @@ func applied(versions map[string]string, list []AppStatus) verdict {
 	var missing, fetching []string
 	var marks strings.Builder
 	var all verdict
+
 	for _, app := range slices.Sorted(maps.Keys(versions)) {
 		st, ok := byName[app]
 		if !ok {
-			return deleted(app)
+			return deletedVerdict(app)
 		}
-		v := appliedApp(versions[app], st).onceSelected(st)
+
+		v := judgeAppRollout(versions[app], st).requireSelectedPorts(st)
 		if job := st.AwaitedJob; v.fail != nil && st.Version == versions[app] && versions[job] != "" {
-			v = verdict{wait: statustext.NotSteady(st)} // the job's own verdict has the cause
+			v = verdict{waitReason: statustext.NotSteady(st)} // the job's own verdict has the cause
 		}
 		if v.fail != nil {
-			return v.withHeld(app, list)
+			return v.withBlockedApps(app, list)
 		}
+
 		if !v.done {
-			missing = append(missing, v.wait)
-			fetching = append(fetching, awaitingPackage(st)...)
-			marks.WriteString(app + v.mark)
+			missing = append(missing, v.waitReason)
+			fetching = append(fetching, fetchProgressLines(st)...)
+			marks.WriteString(app + v.progressMark)
 		}
 		all.stableFor = max(all.stableFor, v.stableFor)
 		if all.shortfall == nil {
@@ -50,30 +53,32 @@ func applied(versions map[string]string, list []AppStatus) verdict {
 			all.note = v.note
 		}
 	}
-	all.done, all.wait, all.mark = len(missing) == 0, strings.Join(missing, "\n"), marks.String()
-	if len(fetching) > maxDetails {
-		fetching = append(fetching[:maxDetails-1], fmt.Sprintf("\n  and %d more", len(fetching)-maxDetails+1))
+
+	all.done, all.waitReason, all.progressMark = len(missing) == 0, strings.Join(missing, "\n"), marks.String()
+	if len(fetching) > maxDetailLines {
+		fetching = append(fetching[:maxDetailLines-1], fmt.Sprintf("\n  and %d more", len(fetching)-maxDetailLines+1))
 	}
 	all.details = strings.Join(fetching, "")
 	return all
 }
 
-// onceSelected withholds success while a port of the app has no selected copy.
-func (v verdict) onceSelected(st AppStatus) verdict {
+// requireSelectedPorts keeps the wait going while a port of the app has no copy that passes the check which selects its
+// backends.
+func (v verdict) requireSelectedPorts(st AppStatus) verdict {
 	ports := st.UnselectedPorts()
 	if !v.done || v.shortfall != nil || len(ports) == 0 {
 		return v
 	}
-	return verdict{mark: "unselected", wait: fmt.Sprintf("%s runs, but no copy passes the check that selects %s %s (%s)",
+	return verdict{progressMark: "unselected", waitReason: fmt.Sprintf("%s runs, but no copy passes the check that selects %s %s (%s)",
 		st.App, phrase.Plural(len(ports), "port", "ports"), phrase.List(ports), phrase.Command("logs", st.App))}
 }
 
-// maxDetails is how many lines of details the progress has.
-const maxDetails = 8
+// maxDetailLines is the most lines of details in a progress message.
+const maxDetailLines = 8
 
-// awaitingPackage returns a line of details for each copy whose host fetches or unpacks its package.
-// The previous version runs during that time, and its reason has the progress.
-func awaitingPackage(st AppStatus) (lines []string) {
+// fetchProgressLines returns a line for each copy whose host is fetching or unpacking its package. The previous version
+// keeps running meanwhile, and its Why field holds the progress.
+func fetchProgressLines(st AppStatus) (lines []string) {
 	for _, cp := range st.Copies {
 		if cp.Why != "" && (cp.State == topology.CopyFetching || cp.Ready && cp.Version != st.Version) {
 			lines = append(lines, fmt.Sprintf("\n  %s on %s: %s", cp.ID, cp.Host, textfile.OneLine(cp.Why)))
@@ -82,8 +87,8 @@ func awaitingPackage(st AppStatus) (lines []string) {
 	return lines
 }
 
-// withHeld adds the apps whose versions wait for a job to that job's failure.
-func (v verdict) withHeld(job string, list []AppStatus) verdict {
+// withBlockedApps extends the error of a failed job by the apps whose rollouts wait for that job.
+func (v verdict) withBlockedApps(job string, list []AppStatus) verdict {
 	var held []string
 	for _, st := range list {
 		if st.AwaitedJob == job {
@@ -96,88 +101,101 @@ func (v verdict) withHeld(job string, list []AppStatus) verdict {
 	return v
 }
 
-func appliedApp(version string, st AppStatus) verdict {
+func judgeAppRollout(version string, st AppStatus) verdict {
 	switch {
 	case st.Version != version:
-		return notApplied(version, st)
-	case st.State == topology.AppSteady, st.Kind == intent.KindSchedule && scheduled(st):
+		return judgeOtherVersion(version, st)
+	case st.State == topology.AppSteady, st.Kind == intent.KindSchedule && isScheduleActive(st):
 		return verdict{done: true}
 	case st.Kind == intent.KindOnce && st.State == topology.AppDegraded:
-		return jobFailed(st, textfile.OneLine(st.Why))
+		return jobFailedVerdict(st, textfile.OneLine(st.Why))
 	case st.State == topology.AppHeld:
-		return failed(OutcomeHeld, st, "%s is held: %s; fix the cause and apply again", st.App, statustext.Held(st))
+		return failedVerdict(OutcomeHeld, st, "%s is held: %s; fix the cause and apply again", st.App, statustext.Held(st))
 	case st.Migrated:
-		return migrated(st)
+		return migratedDataVerdict(st)
 	case st.AwaitsData:
-		return failed(OutcomeStopped, st, "%s is stopped: %s", st.App, textfile.OneLine(st.Why))
+		return failedVerdict(OutcomeStopped, st, "%s is stopped: %s", st.App, textfile.OneLine(st.Why))
 	case st.State == topology.AppStopped:
-		return failed(OutcomeStopped, st, "%s is stopped: it was declared, but runs only after ganglion start %s, or apply --start", st.App, st.App)
+		return failedVerdict(OutcomeStopped, st, "%s is stopped: it was declared, but runs only after ganglion start %s, or apply --start", st.App, st.App)
 	case st.AwaitedJob != "":
-		return verdict{wait: st.App + ": " + textfile.OneLine(st.Why)}
+		return verdict{waitReason: st.App + ": " + textfile.OneLine(st.Why)}
 	}
-	if v := allPlaced(version, st); v.done {
+
+	if v := judgePlacedCopies(version, st); v.done {
 		return v
 	}
+
 	if !st.Rollout.Trial() { // during a trial, the rollout judges a failing copy
 		for _, cp := range st.Copies {
 			if cp.State != topology.CopyFailed || cp.Version != version {
 				continue
 			}
 			if st.Kind == intent.KindOnce { // the leader has yet to record the end of the run
-				return jobFailed(st, statustext.Copy(cp))
+				return jobFailedVerdict(st, statustext.Copy(cp))
 			}
-			return failed(OutcomeFailed, st, "%s cannot run: %s", st.App, statustext.Copy(cp))
+			return failedVerdict(OutcomeFailed, st, "%s cannot run: %s", st.App, statustext.Copy(cp))
 		}
 	}
-	v := verdict{wait: statustext.NotSteady(st), mark: progressOf(version, st)}
+
+	v := verdict{waitReason: statustext.NotSteady(st), progressMark: rolloutProgressMark(version, st)}
 	if i := slices.IndexFunc(st.Copies, func(cp CopyStatus) bool { return cp.SlowStart }); i >= 0 {
-		v.mark += " slow" // the wait begins anew, once
+		v.progressMark += " slow" // changing the marker restarts the timeout, once
 		v.note = fmt.Sprintf("%s has not passed its checks yet; it may be migrating data, so it runs on, and the update ends by itself once they pass", st.Copies[i].ID)
 	}
 	return v
 }
 
-func jobFailed(st AppStatus, why string) verdict {
-	return failed(OutcomeFailed, st, "%s has failed: %s; fix the cause and apply again", st.App, why)
+func jobFailedVerdict(st AppStatus, why string) verdict {
+	return failedVerdict(OutcomeFailed, st, "%s has failed: %s; fix the cause and apply again", st.App, why)
 }
 
-// notApplied judges an app that has another version than the one applied: it
+// judgeOtherVersion judges an app that has another version than the one applied: it
 // was rolled back, or somebody else changed it.
-func notApplied(version string, st AppStatus) verdict {
+func judgeOtherVersion(version string, st AppStatus) verdict {
 	r := st.Rollout
+	if r.Failed != version {
+		return failedVerdict(OutcomeSuperseded, st, "%s was changed by another apply meanwhile: it is now version %s, not %s", st.App, st.Version, version)
+	}
+
+	back := fmt.Sprintf("%s is rolled back to version %s: %s", st.App, st.Version, textfile.OneLine(r.Reason))
+	var v verdict
 	switch {
-	case r.Failed != version:
-		return failed(OutcomeSuperseded, st, "%s was changed by another apply meanwhile: it is now version %s, not %s", st.App, st.Version, version)
 	case st.Migrated:
-		return migrated(st)
+		v = migratedDataVerdict(st)
 	case r.Outcome == "":
-		back := fmt.Sprintf("%s is rolled back to version %s: %s", st.App, st.Version, textfile.OneLine(r.Reason))
-		return verdict{note: back, wait: back + "; " + statustext.NotSteady(st), mark: progressOf(st.Version, st)}
+		v = verdict{waitReason: back + "; " + statustext.NotSteady(st), progressMark: rolloutProgressMark(st.Version, st)}
 	case r.Outcome == topology.OutcomeRolledBack:
 		runs := statustext.Steady(st.Kind)
 		if st.Ready < st.Want {
 			runs = fmt.Sprintf("runs, with %d of %d ready", st.Ready, st.Want)
 		}
-		return failed(OutcomeRolledBack, st, "%s was rolled back to version %s, which %s: %s%s", st.App, st.Version, runs, textfile.OneLine(r.Reason), aheadOf(st))
+		v = failedVerdict(OutcomeRolledBack, st, "%s was rolled back to version %s, which %s: %s%s", st.App, st.Version, runs, textfile.OneLine(r.Reason), aheadSuffix(st))
+	default:
+		v = failedVerdict(OutcomeHeld, st, "%s goes back to version %s, and that does not work either: %s", st.App, st.Version, statustext.Held(st))
 	}
-	return failed(OutcomeHeld, st, "%s goes back to version %s, and that does not work either: %s", st.App, st.Version, statustext.Held(st))
+
+	// A rollback can begin and end between two reads. The output is the same then.
+	v.note = back
+	return v
 }
 
-// migrated is the verdict on an app that fails after a rollback. Its reason names the ways out.
-func migrated(st AppStatus) verdict {
-	return failed(OutcomeHeld, st, "%s does not work after its rollback: %s%s", st.App, statustext.Held(st), aheadOf(st))
+// migratedDataVerdict returns the verdict for an app that fails after a rollback, as its data may have been migrated. The
+// app's reason names the remedies.
+func migratedDataVerdict(st AppStatus) verdict {
+	return failedVerdict(OutcomeHeld, st, "%s does not work after its rollback: %s%s", st.App, statustext.Held(st), aheadSuffix(st))
 }
 
-// aheadOf returns a suffix that names the apps which an automatic rollback has not taken back, or "".
-func aheadOf(st AppStatus) string {
+// aheadSuffix returns a message suffix that names the apps of the set which an automatic rollback left at their new
+// version, or "".
+func aheadSuffix(st AppStatus) string {
 	if len(st.Ahead) == 0 {
 		return ""
 	}
 	return "; " + textfile.OneLine(topology.AheadReason(st.Ahead)+"; "+phrase.Command("rollback", st.Set+"/")+" takes them back")
 }
 
-// progressOf returns a string that changes whenever the rollout makes progress.
-func progressOf(version string, st AppStatus) string {
+// rolloutProgressMark returns a string that changes whenever the rollout makes progress.
+func rolloutProgressMark(version string, st AppStatus) string {
 	updated, ready := 0, 0
 	for _, cp := range st.Copies {
 		if cp.Version == version {
@@ -190,8 +208,8 @@ func progressOf(version string, st AppStatus) string {
 	return fmt.Sprint(st.Version, st.Rollout.Phase, len(st.Copies), updated, ready)
 }
 
-// scheduled reports whether a schedule is active. The outcomes of its runs do not matter.
-func scheduled(st AppStatus) bool {
+// isScheduleActive reports whether a schedule is active. The outcomes of its runs do not matter.
+func isScheduleActive(st AppStatus) bool {
 	return st.State != topology.AppPending && st.State != topology.AppStopped
 }
 
@@ -199,14 +217,15 @@ func scheduled(st AppStatus) bool {
 // that reason. Hosts that have just started need a moment to report.
 const unplacedGrace = 3 * time.Second
 
-// allPlaced judges an app by its placed copies. It is done when all of them are ready at
-// the version and the rollout has ended. If no copy is placed, that must last for a
-// moment. The verdict has a shortfall if a copy never had a place and waits for no host.
-func allPlaced(version string, st AppStatus) (v verdict) {
+// judgePlacedCopies judges an app that has unplaced copies by its placed ones. The verdict is done when all of those are
+// ready at the version and the rollout has ended. If no copy is placed, that must last for unplacedGrace. The verdict has
+// a shortfall if a copy was never placed and waits for no particular host.
+func judgePlacedCopies(version string, st AppStatus) (v verdict) {
 	without := statustext.Unplaced(st)
 	if len(without) == 0 {
 		return verdict{}
 	}
+
 	runs := false
 	for _, cp := range st.Copies {
 		if cp.NoPlace != "" || cp.State == topology.CopyStopped {
@@ -216,15 +235,17 @@ func allPlaced(version string, st AppStatus) (v verdict) {
 			return verdict{}
 		}
 	}
+
 	switch {
 	case !runs:
 		v.stableFor = unplacedGrace
 	case st.Rollout.Outcome == "":
 		return verdict{}
 	}
+
 	for _, cp := range without {
 		if cp.WaitsFor == "" && !cp.HadPlace {
-			v.shortfall = failed(OutcomeNoPlace, st, "%s", statustext.Placement(st, nil)).fail
+			v.shortfall = failedVerdict(OutcomeNoPlace, st, "%s", statustext.Placement(st, nil)).fail
 			break
 		}
 	}

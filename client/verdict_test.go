@@ -26,7 +26,7 @@ func TestApplyOfJobs(t *testing.T) {
 		{intent.KindSchedule, topology.AppStopped, false, "job is stopped"},
 	} {
 		st := topology.AppStatus{App: "job", Kind: tc.kind, Version: "v1", State: tc.state, Why: "exit 3"}
-		v := appliedApp("v1", st)
+		v := judgeAppRollout("v1", st)
 		if v.done != tc.done || (v.fail == nil) != (tc.fail == "") || v.fail != nil && !strings.Contains(v.fail.Error(), tc.fail) {
 			t.Errorf("%s %s: %+v", tc.kind, tc.state, v)
 		}
@@ -37,7 +37,7 @@ func TestApplyOfJobs(t *testing.T) {
 func TestFailedJobHasOneWording(t *testing.T) {
 	st := topology.AppStatus{App: "job", Kind: intent.KindOnce, Version: "v1", State: topology.AppRolling}
 	st.Copies = []topology.CopyStatus{{ID: "job/0", Host: "h1", Version: "v1", State: topology.CopyFailed, Why: "exit 3"}}
-	if v := appliedApp("v1", st); v.fail == nil || !strings.Contains(v.fail.Error(), "job has failed: job/0 on h1: exit 3") {
+	if v := judgeAppRollout("v1", st); v.fail == nil || !strings.Contains(v.fail.Error(), "job has failed: job/0 on h1: exit 3") {
 		t.Errorf("%+v", v)
 	}
 }
@@ -58,7 +58,7 @@ func TestRestartOfJobs(t *testing.T) {
 	} {
 		for _, copy := range []string{"", "job/0"} { // a job has one copy
 			st := topology.AppStatus{App: "job", Kind: tc.kind, Version: "v1", State: tc.state, Why: "exit 3"}
-			if v := (control{verb: Restart, app: "job", copy: copy}).judge(t.Context(), []topology.AppStatus{st}); v.done != tc.done || (v.fail != nil) != tc.fails {
+			if v := (controlAction{verb: Restart, app: "job", copy: copy}).judge(t.Context(), []topology.AppStatus{st}); v.done != tc.done || (v.fail != nil) != tc.fails {
 				t.Errorf("%s %s: %+v", tc.kind, tc.state, v)
 			}
 		}
@@ -71,14 +71,14 @@ func TestProgressNamesEachFetchingHost(t *testing.T) {
 		{ID: "web/1", Host: "h2", Version: "v1", State: topology.CopyRunning, Ready: true, Why: "version v2 waits: fetching image"},
 		{ID: "web/2", Host: "h3", Version: "v1", State: topology.CopyRunning, Ready: true},
 	}}
-	details := func() string { return applied(map[string]string{"web": "v2"}, []AppStatus{st}).details }
+	details := func() string { return judgeRollout(map[string]string{"web": "v2"}, []AppStatus{st}).details }
 	if got, want := details(), "\n  web/0 on h1: unpacking image\n  web/1 on h2: version v2 waits: fetching image"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	for range 20 {
 		st.Copies = append(st.Copies, st.Copies[0])
 	}
-	if got := details(); strings.Count(got, "\n") != maxDetails || !strings.HasSuffix(got, "\n  and 15 more") {
+	if got := details(); strings.Count(got, "\n") != maxDetailLines || !strings.HasSuffix(got, "\n  and 15 more") {
 		t.Errorf("%q", got)
 	}
 }

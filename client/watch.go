@@ -7,17 +7,17 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
 	// readRetryLimit is for how long reads are tried again while the agent
 	// restarts or the mesh has no leader.
 	readRetryLimit = 20 * time.Second
-	// longPoll is how long one blocking read is waited for. The server's own wait is longer; a
+	// longPollTimeout is how long one blocking read is waited for. The server's own wait is longer; a
 	// short one here bounds the delay after a missed change.
-	longPoll = 5 * time.Second
-	// retryPause is between two tries of a read.
+	longPollTimeout = 5 * time.Second
+	// retryPause is the delay between two attempts of a read.
 	retryPause = 200 * time.Millisecond
 )
 
@@ -26,34 +26,33 @@ const (
 // errors and goes on, until the loop ends or ctx is done.
 func (c *Client) Watch(ctx context.Context, app string) iter.Seq2[[]AppStatus, error] {
 	return func(yield func([]AppStatus, error) bool) {
-		w := &watch{client: c, app: app}
+		w := &statusWatch{client: c, app: app}
 		for {
 			list, err := w.next(ctx)
 			if ctx.Err() != nil || !yield(list, err) {
 				return
 			}
-			if (err != nil || w.cursor == "") && !pause.For(ctx, time.Second) {
+			if (err != nil || w.cursor == "") && !sleep.For(ctx, time.Second) {
 				return
 			}
 		}
 	}
 }
 
-// watch follows the status of all apps, or of one, over restarts of the agent
-// and changes of the leader. The first next answers at once, each later one
-// when something may have changed.
-type watch struct {
+// statusWatch follows the status of all apps, or of one, across restarts of the agent and changes of the leader. The first
+// call of next returns at once; each later call returns when something may have changed.
+type statusWatch struct {
 	client *Client
 	app    string // empty: all
 	cursor string
 }
 
-// next returns the status, of one app as a list of one. A missing app is an error with
-// api.CodeNotFound.
-func (w *watch) next(ctx context.Context) ([]AppStatus, error) {
+// next returns the next status, and retries transient errors. The status of a single app is a list of one. A missing app
+// is an error with api.CodeNotFound.
+func (w *statusWatch) next(ctx context.Context) ([]AppStatus, error) {
 	var since time.Time
 	for {
-		list, err := w.read(ctx)
+		list, err := w.poll(ctx)
 		if err == nil || ctx.Err() != nil || !Transient(err) {
 			return list, err
 		}
@@ -63,27 +62,27 @@ func (w *watch) next(ctx context.Context) ([]AppStatus, error) {
 		if time.Since(since) >= readRetryLimit {
 			return nil, err
 		}
-		if !pause.For(ctx, retryPause) {
+		if !sleep.For(ctx, retryPause) {
 			return nil, err
 		}
 	}
 }
 
-// read is one read, blocking if there is a cursor.
-func (w *watch) read(ctx context.Context) ([]AppStatus, error) {
+// poll fetches the status once. With a cursor it blocks until a change, for at most longPollTimeout.
+func (w *statusWatch) poll(ctx context.Context) ([]AppStatus, error) {
 	if w.cursor == "" {
-		return w.get(ctx, "")
+		return w.fetchAfter(ctx, "")
 	}
-	short, cancel := context.WithTimeout(ctx, longPoll)
+	short, cancel := context.WithTimeout(ctx, longPollTimeout)
 	defer cancel()
-	list, err := w.get(short, w.cursor)
+	list, err := w.fetchAfter(short, w.cursor)
 	if err != nil && short.Err() != nil && ctx.Err() == nil {
-		return w.get(ctx, "")
+		return w.fetchAfter(ctx, "")
 	}
 	return list, err
 }
 
-func (w *watch) get(ctx context.Context, after string) ([]AppStatus, error) {
+func (w *statusWatch) fetchAfter(ctx context.Context, after string) ([]AppStatus, error) {
 	list, cursor, err := w.client.StatusAfter(ctx, w.app, after)
 	if err == nil {
 		w.cursor = cursor

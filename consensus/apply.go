@@ -11,25 +11,27 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// proposeTimeout bounds how long a call without a deadline waits for the
-// leader's loop to take it.
+// proposeTimeout is how long a call without a deadline waits for Raft's leader loop to accept it.
 const proposeTimeout = 10 * time.Second
 
-// Apply commits a command, with the time it was proposed at, and returns its result,
-// rejections included. Errors: *NotLeaderError (not proposed, ask another),
-// ErrUnknownOutcome (read before trying again), ErrStopped (not proposed),
-// *topology.AboveLevelError (not proposed: some voter may not understand it),
-// ErrNoEncoding (not proposed, and never will be), or that of ctx if it ended before
-// anything was proposed.
+// Apply commits a command and returns its result, which may be a rejection. It sets the command's At to the current
+// time.
+//
+// ErrUnknownOutcome means that the command may have been committed, so the caller must read the state before it
+// retries. With every other error nothing was proposed. *NotLeaderError: ask another server. ErrStopped: the node is
+// not running. *topology.AboveLevelError: some voter may not understand the command. ErrNoEncoding: the command can
+// never be proposed. The error of ctx: the context ended first.
 func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result, error) {
 	cmd = n.State().Proposal(cmd)
 	if err := n.checkLevel(ctx, cmd, time.Time{}, levelWait); err != nil {
 		return topology.Result{}, fmt.Errorf("apply: nothing was proposed: %w", err)
 	}
+
+	// Try the command locally first. A committed entry that panics would halt every server.
 	cmd.At = time.Now().UnixMilli()
 	data, err := topology.EncodeCommand(cmd)
 	if err == nil && cmd.Heartbeat == nil {
-		err = n.machine.try(data)
+		err = n.machine.dryRun(data)
 	}
 	if err != nil {
 		return topology.Result{}, fmt.Errorf("apply: %w: %w", ErrNoEncoding, err)
@@ -37,14 +39,15 @@ func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result
 	if err := ctx.Err(); err != nil {
 		return topology.Result{}, fmt.Errorf("apply: nothing was proposed: %w", err)
 	}
-	var out outcome
+
+	var out applyOutcome
 	proposed := time.Now()
-	err = n.call(ctx, func(r *raft.Raft) error {
-		f := r.Apply(data, remaining(ctx))
+	err = n.callRaft(ctx, func(r *raft.Raft) error {
+		f := r.Apply(data, timeUntilDeadline(ctx))
 		if err := f.Error(); err != nil {
 			return err
 		}
-		out = f.Response().(outcome)
+		out = f.Response().(applyOutcome)
 		return out.err
 	})
 	switch {
@@ -56,16 +59,16 @@ func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result
 	case errors.Is(err, ErrStopped), errors.Is(err, ErrUnknownOutcome):
 		return topology.Result{}, fmt.Errorf("apply: %w", err)
 	}
-	if refused, ok := n.refused(err); ok {
+	if refused, ok := n.asRefusal(err); ok {
 		return topology.Result{}, refused
 	}
 	return topology.Result{}, fmt.Errorf("apply: %w: %w", ErrUnknownOutcome, err)
 }
 
-// call runs one blocking call into raft, and stops waiting for it when ctx ends: raft's
-// futures know no context. The call itself ends soon after, with the leader's loop or with
-// raft. Variables that do sets may be read only if call returns nil.
-func (n *Node) call(ctx context.Context, do func(*raft.Raft) error) error {
+// callRaft runs one blocking call into Raft, and stops waiting when ctx ends, because Raft's futures take no context. The
+// call itself ends soon after, when the leader loop or Raft stops. The caller may read variables that do sets only if
+// call returns nil.
+func (n *Node) callRaft(ctx context.Context, do func(*raft.Raft) error) error {
 	if !n.calls.enter() {
 		return ErrStopped
 	}
@@ -74,17 +77,19 @@ func (n *Node) call(ctx context.Context, do func(*raft.Raft) error) error {
 		n.calls.leave()
 		return ErrStopped
 	}
+
 	done := make(chan error, 1)
 	ended := n.Working()
 	go func() {
 		err := do(r)
 		if err != nil && r.State() == raft.Leader {
-			n.work.fail()
+			n.diskWork.recordFailure()
 		}
 		ended()
-		n.calls.leave() // first, or the caller's next read would need a barrier
+		n.calls.leave() // before the send, or the caller's next read would need a barrier
 		done <- err
 	}()
+
 	select {
 	case err := <-done:
 		return err
@@ -93,8 +98,8 @@ func (n *Node) call(ctx context.Context, do func(*raft.Raft) error) error {
 	}
 }
 
-// remaining is the time that is left to hand something to the leader's loop.
-func remaining(ctx context.Context) time.Duration {
+// timeUntilDeadline returns the time until the deadline of ctx, or proposeTimeout if it has none.
+func timeUntilDeadline(ctx context.Context) time.Duration {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return proposeTimeout

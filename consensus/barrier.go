@@ -12,52 +12,52 @@ import (
 )
 
 const (
-	// barrierWindow is how long the first reader waits for others to share its round.
+	// barrierWindow is how long the first caller of Barrier waits so that other callers can share its log entry.
 	barrierWindow = 3 * time.Millisecond
-	// barrierTimeout bounds one round, whose readers may have longer deadlines.
+	// barrierTimeout limits one barrier round, even if its callers have longer deadlines.
 	barrierTimeout = 10 * time.Second
 )
 
-// barrier gathers readers into rounds. A reader joins the round that has not
-// begun yet: an entry proposed before it came would prove nothing to it.
-type barrier struct {
-	mu    sync.Mutex
-	next  *round
-	ended bool
-	kick  chan struct{}
+// barrierBatcher batches concurrent calls of Barrier and Settle into rounds. A caller always joins a round that has not
+// begun yet, because an entry proposed before the call would prove nothing to that caller.
+type barrierBatcher struct {
+	mu           sync.Mutex
+	next         *barrierRound
+	ended        bool
+	roundPending chan struct{}
 
-	passed atomic.Pointer[position] // of the last round that succeeded
+	lastPassed atomic.Pointer[logPosition] // the entry of the last successful round
 }
 
-// position identifies an entry of the log.
-type position struct{ term, index uint64 }
+// logPosition identifies an entry of the log.
+type logPosition struct{ term, index uint64 }
 
-type round struct {
-	done  chan struct{}
-	err   error // valid once done
-	write bool  // a caller needs a log entry
+type barrierRound struct {
+	done       chan struct{}
+	err        error // valid once done
+	needsEntry bool  // a caller needs a log entry
 }
 
-func newBarrier() *barrier { return &barrier{kick: make(chan struct{}, 1)} }
+func newBarrier() *barrierBatcher { return &barrierBatcher{roundPending: make(chan struct{}, 1)} }
 
-func (b *barrier) join(write bool) *round {
+func (b *barrierBatcher) joinNextRound(write bool) *barrierRound {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.ended {
 		return endedRound()
 	}
 	if b.next == nil {
-		b.next = &round{done: make(chan struct{})}
+		b.next = &barrierRound{done: make(chan struct{})}
 		select {
-		case b.kick <- struct{}{}:
+		case b.roundPending <- struct{}{}:
 		default:
 		}
 	}
-	b.next.write = b.next.write || write
+	b.next.needsEntry = b.next.needsEntry || write
 	return b.next
 }
 
-func (b *barrier) take() *round {
+func (b *barrierBatcher) takeNextRound() *barrierRound {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	r := b.next
@@ -65,22 +65,21 @@ func (b *barrier) take() *round {
 	return r
 }
 
-// Barrier returns once State contains every write that was acknowledged
-// before Barrier was called, anywhere in the mesh: it commits an entry in the
-// leader's own term, which a deposed leader cannot. Reads call Settle, which
-// spares the disks. Callers that come within a few milliseconds share an
-// entry. Errors: *NotLeaderError, ErrStopped, that of ctx, or a deadline's.
+// Barrier returns once State contains every write that was acknowledged anywhere in the mesh before the call. It
+// commits an entry in the leader's own term, which a deposed leader cannot do. Calls within a few milliseconds share
+// one entry. Readers should call Settle, which avoids the disk write. The error is *NotLeaderError, ErrStopped, that of
+// ctx, or a timeout.
 func (n *Node) Barrier(ctx context.Context) error { return n.awaitRound(ctx, true) }
 
-// Settle gives the guarantee of Barrier and has its errors. It writes no entry if this leader has
-// passed a barrier in its term and has applied all that was proposed.
+// Settle gives the same guarantee and errors as Barrier. It writes no log entry if this leader has already passed a
+// barrier in its term and has applied every proposal.
 func (n *Node) Settle(ctx context.Context) error { return n.awaitRound(ctx, false) }
 
 func (n *Node) awaitRound(ctx context.Context, write bool) error {
 	if n.raft.Load() == nil {
 		return fmt.Errorf("barrier: %w", ErrStopped)
 	}
-	r := n.barrier.join(write)
+	r := n.barrier.joinNextRound(write)
 	select {
 	case <-r.done:
 		return r.err
@@ -91,29 +90,30 @@ func (n *Node) awaitRound(ctx context.Context, write bool) error {
 	}
 }
 
-// serveBarriers runs the rounds, one after another.
+// serveBarriers runs the barrier rounds one after another, until ctx ends.
 func (n *Node) serveBarriers(ctx context.Context) {
 	window := time.NewTimer(barrierWindow)
 	defer window.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			n.barrier.end()
+			n.barrier.shutDown()
 			return
-		case <-n.barrier.kick:
+		case <-n.barrier.roundPending:
 		}
+
 		window.Reset(barrierWindow)
 		select {
 		case <-ctx.Done():
 		case <-window.C:
 		}
-		r := n.barrier.take()
-		r.err = n.oneRound(ctx, r.write)
+		r := n.barrier.takeNextRound()
+		r.err = n.runBarrierRound(ctx, r.needsEntry)
 		close(r.done)
 	}
 }
 
-func (b *barrier) end() {
+func (b *barrierBatcher) shutDown() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.ended = true
@@ -124,48 +124,53 @@ func (b *barrier) end() {
 	}
 }
 
-func endedRound() *round {
-	r := &round{done: make(chan struct{}), err: fmt.Errorf("barrier: %w", ErrStopped)}
+func endedRound() *barrierRound {
+	r := &barrierRound{done: make(chan struct{}), err: fmt.Errorf("barrier: %w", ErrStopped)}
 	close(r.done)
 	return r
 }
 
-// caughtUp reports whether this server has passed a barrier in the present term, and has applied
+// isCaughtUp reports whether this server has passed a barrier in the present term, and has applied
 // every proposal since.
-func (n *Node) caughtUp() (term uint64, ok bool) {
-	r, passed := n.raft.Load(), n.barrier.passed.Load()
-	if r == nil || passed == nil || passed.term != r.CurrentTerm() || n.calls.active() {
+func (n *Node) isCaughtUp() (term uint64, ok bool) {
+	r, passed := n.raft.Load(), n.barrier.lastPassed.Load()
+	if r == nil || passed == nil || passed.term != r.CurrentTerm() || n.calls.hasActiveCalls() {
 		return 0, false
 	}
-	return passed.term, r.LastIndex() <= max(passed.index, n.machine.index.Load(), n.machine.conf.Load())
+	return passed.term, r.LastIndex() <= max(passed.index, n.machine.index.Load(), n.machine.confIndex.Load())
 }
 
-func (n *Node) oneRound(ctx context.Context, write bool) error {
+func (n *Node) runBarrierRound(ctx context.Context, write bool) error {
 	ctx, cancel := context.WithTimeout(ctx, barrierTimeout)
 	defer cancel()
-	if term, ok := n.caughtUp(); ok && !write {
+
+	// A read needs no log entry if a heartbeat can confirm the leadership.
+	if term, ok := n.isCaughtUp(); ok && !write {
 		if err := n.Confirm(ctx, term); !errors.Is(err, context.Canceled) {
 			return err
 		}
 		return fmt.Errorf("barrier: %w", ErrStopped)
 	}
-	err := n.call(ctx, func(r *raft.Raft) error {
+
+	err := n.callRaft(ctx, func(r *raft.Raft) error {
 		term, f := r.CurrentTerm(), r.Barrier(barrierTimeout)
 		if entry, ok := f.(raft.IndexFuture); f.Error() == nil && ok && r.CurrentTerm() == term {
-			n.barrier.passed.Store(&position{term, entry.Index()})
+			n.barrier.lastPassed.Store(&logPosition{term, entry.Index()})
 		}
 		return f.Error()
 	})
+
 	if err == nil {
-		// Raft takes entries off a halted state machine as if it applied them.
+		// Raft completes the barrier even if the state machine has halted and applies nothing.
 		return n.fatal.get()
 	}
-	// A barrier changes nothing, so nothing about it is unknown: it failed.
-	switch refused, ok := n.refused(err); {
+
+	// A barrier changes nothing, so an unknown outcome can be reported as a plain failure.
+	switch refused, ok := n.asRefusal(err); {
 	case ok:
 		return refused
 	case errors.Is(err, raft.ErrLeadershipLost):
-		return &NotLeaderError{Leader: n.otherLeader()}
+		return &NotLeaderError{Leader: n.otherLeaderAddr()}
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("barrier: no answer from a majority: %w", context.DeadlineExceeded)
 	default:

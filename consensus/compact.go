@@ -7,22 +7,22 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
-	// logAge is how long the log keeps an entry at least, unless raft's own limits drop it.
+	// logAge is the minimum time that an entry stays in the log, unless Raft's own limits drop it earlier.
 	logAge = 6 * time.Hour
-	// idleEntries is how many older entries without a change are not worth a snapshot.
+	// idleEntries is the number of old no-op entries below which compacting the log is not worth a snapshot.
 	idleEntries = 256
 )
 
-// compactByAge drops old entries. Raft compacts by their number alone, so a quiet mesh would keep the
-// large declarations and the deleted secrets of months.
+// compactByAge periodically drops log entries older than logAge. Raft compacts only by the number of entries, so a
+// quiet mesh would otherwise keep large declarations and deleted secrets for months.
 func (n *Node) compactByAge(ctx context.Context, r *raft.Raft) {
 	for {
 		old, changed := r.LastIndex(), n.State().Revision()
-		if !pause.For(ctx, logAge) {
+		if !sleep.For(ctx, logAge) {
 			return
 		}
 		first, err := n.store.FirstIndex()
@@ -35,14 +35,14 @@ func (n *Node) compactByAge(ctx context.Context, r *raft.Raft) {
 	}
 }
 
-// compact takes a snapshot, and leaves so many entries in the log.
+// compact takes a snapshot, and leaves the last keep entries in the log.
 func (n *Node) compact(r *raft.Raft, keep uint64) error {
-	trail := func(entries uint64) error {
-		n.patience.mu.Lock() // it reloads the configuration too
-		defer n.patience.mu.Unlock()
+	setTrailingLogs := func(entries uint64) error {
+		n.timeoutScaler.mu.Lock() // timeoutScaler.apply reloads the configuration too
+		defer n.timeoutScaler.mu.Unlock()
 		rc := r.ReloadableConfig()
 		rc.TrailingLogs = entries
 		return r.ReloadConfig(rc)
 	}
-	return errors.Join(trail(keep), r.Snapshot().Error(), trail(trailingLogs))
+	return errors.Join(setTrailingLogs(keep), r.Snapshot().Error(), setTrailingLogs(trailingLogs))
 }

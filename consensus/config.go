@@ -21,7 +21,7 @@ const (
 	snapshotsRetained = 2
 	trailingLogs      = 10240
 	commitTimeout     = 2500 * time.Millisecond
-	beatEvery         = 500 * time.Millisecond
+	heartbeatInterval = 500 * time.Millisecond
 	logCacheEntries   = 16 // serves retries to followers; small, because an entry may be large
 	ioTimeout         = 10 * time.Second
 	connectionsPooled = 3
@@ -36,8 +36,7 @@ type StreamLayer interface {
 	Dial(serverID, addr string, timeout time.Duration) (net.Conn, error)
 }
 
-// Store holds the log and Raft's few durable values. It is a seam for tests;
-// the node's own is a file.
+// Store holds the Raft log and Raft's few durable values. Tests supply their own; by default the node uses a file.
 type Store interface {
 	raft.LogStore
 	raft.StableStore
@@ -53,36 +52,35 @@ type Config struct {
 	Store     Store          // in place of a file, in tests
 	Logger    *slog.Logger   // discards if nil
 
-	// HostID becomes part of the id of a new server, see HostOf. May be empty.
+	// HostID is embedded in the id of a new server; see HostOf. It may be empty.
 	HostID string
 
-	// Watermark is a file outside of Dir that records how far the log has reached. A log that
-	// ends earlier counts as lost. Empty: an older copy of the log is not detected.
+	// Watermark is the path of a file outside Dir that records how far the log has reached. A log that ends earlier is
+	// treated as lost. If Watermark is empty, the node cannot detect that its log was replaced by an older copy.
 	Watermark string
 
-	// Resolve gives the present address of a server, if it is known better than
-	// the Raft configuration knows it. May be nil; called from many goroutines;
-	// must not block.
+	// Resolve returns the current address of a server, if the caller knows a newer one than the Raft configuration has.
+	// It may be nil. It is called from many goroutines and must not block.
 	Resolve func(serverID string) (addr string, ok bool)
 
-	// LowOn reports whether the disk of another server is known to be nearly full, as its
-	// Status.LowSpace says. May be nil; must not block.
+	// LowOn reports whether the disk of another server is known to be nearly full; see Status.LowSpace. It may be nil,
+	// and must not block.
 	LowOn func(serverID string) bool
 
 	// Committed is called with the duration of each Apply that commits. May be nil; called from
 	// many goroutines; must not block.
 	Committed func(time.Duration)
 
-	// Slowdown returns the factor by which this server waits longer because it lacks CPU time.
-	// Call Node.Slowed when it changes. May be nil; must not block.
+	// Slowdown returns the factor by which this server extends its timeouts because it lacks CPU time. Call Node.Slowed
+	// when the factor changes. It may be nil, and must not block.
 	Slowdown func() int
 
 	Timing         int           // multiplies Raft's timeouts, 1 to 10; default 1, for a LAN
-	HeartbeatEvery time.Duration // how often a leader proves that its log commits while nothing waits; default 10 min
-	StuckAfter     time.Duration // how long that proof may take before Run gives up; default 10 s
-	Stability      time.Duration // how long a server must be lost or steady before it is replaced or replaces; default 10 s
+	HeartbeatEvery time.Duration // how often an idle leader commits a test entry; default 10 min
+	StuckAfter     time.Duration // how long a test entry may take before Run fails; default 10 s
+	Stability      time.Duration // how long a server must be lost, or its replacement healthy; default 10 s
 	LowSpace       int64         // bytes free below which this server gives leadership away; default 64 MiB, negative: never
-	Reserve        int64         // bytes kept in a file to be given up when the disk is full; default 16 MiB, negative: none
+	Reserve        int64         // bytes held in a file that is deleted on a full disk; default 16 MiB, negative: none
 }
 
 func (c *Config) validate() error {
@@ -102,14 +100,15 @@ func (c *Config) validate() error {
 	if c.HeartbeatEvery < 0 || c.StuckAfter < 0 || c.Stability < 0 {
 		errs = append(errs, errors.New("a duration is negative"))
 	}
+
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("configure consensus: %w", err)
 	}
-	c.defaults()
+	c.applyDefaults()
 	return nil
 }
 
-func (c *Config) defaults() {
+func (c *Config) applyDefaults() {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -136,17 +135,19 @@ func (c *Config) defaults() {
 	}
 }
 
-// beat is how often a follower hears from its leader: often enough that
-// one may come late by half a timeout.
-func (c *Config) beat() time.Duration { return beatEvery * time.Duration(c.Timing) }
+// heartbeatInterval returns the interval between the leader's heartbeats. It is short enough that a heartbeat may
+// arrive half a timeout late.
+func (c *Config) heartbeatInterval() time.Duration {
+	return heartbeatInterval * time.Duration(c.Timing)
+}
 
-// raftConfig is Raft's own configuration. Pre-vote is on by default; a removed
-// server stays up and says so in Status.
+// raftConfig returns the configuration for the Raft library. Pre-vote is on by default. A server that was removed keeps
+// running, and reports the removal in Status.
 func (c *Config) raftConfig(id string) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(id)
 	rc.HeartbeatTimeout, rc.ElectionTimeout = c.timeouts(1, false)
-	rc.LeaderLeaseTimeout = rc.HeartbeatTimeout // of beats that are paced; see link.pace
+	rc.LeaderLeaseTimeout = rc.HeartbeatTimeout // long enough for delayed heartbeats; see delayHeartbeat
 	// Raft repeats its last append after CommitTimeout, needed or not. The default of 50 ms costs an
 	// idle leader more than all its other work. A follower that is behind does not wait for the
 	// repeat: watchLog commits an entry for it.

@@ -7,33 +7,37 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// Confirm returns nil if no leader of a later term was elected before the call. It uses no
-// disk: a majority answers a heartbeat that was sent after the call. (Raft's VerifyLeader also
-// counts answers to older heartbeats, as after a pause of the process.) Errors are those of Barrier.
+// Confirm returns nil if no leader of a term later than term was elected before the call. It writes nothing to disk: it
+// waits until a majority has answered a heartbeat sent after the call. Raft's own VerifyLeader is not enough, because
+// it also counts answers to older heartbeats, as after a pause of the process. Confirm returns the same errors as
+// Barrier.
 func (n *Node) Confirm(ctx context.Context, term uint64) error {
-	r, l := n.raft.Load(), n.link.Load()
+	r, l := n.raft.Load(), n.transport.Load()
 	if r == nil || l == nil {
 		return fmt.Errorf("confirm leadership: %w", ErrStopped)
 	}
-	poll := l.polls.open()
+
+	poll := l.polls.openPoll()
 	for {
-		role, answered := n.Leadership(), l.polls.answered.wait()
+		role, answered := n.Leadership(), l.polls.answered.nextChange()
 		if err := n.fatal.get(); err != nil {
 			return fmt.Errorf("confirm leadership: %w: %w", ErrStopped, err)
 		}
-		if r.CurrentTerm() != term || r.State() != raft.Leader || r.CurrentTerm() != term { // two values that change apart
-			return &NotLeaderError{Leader: n.otherLeader()}
+		if r.CurrentTerm() != term || r.State() != raft.Leader || r.CurrentTerm() != term { // term and role are not read atomically
+			return &NotLeaderError{Leader: n.otherLeaderAddr()}
 		}
-		won, ask := l.polls.count(poll, term, l.id, r.GetConfiguration().Configuration().Servers)
+
+		won, ask := l.polls.tallyPoll(poll, term, l.id, r.GetConfiguration().Configuration().Servers)
 		if won {
 			return nil
 		}
 		for _, s := range ask {
-			go l.ask(s, term) // ends with its connection at the latest
+			go l.sendConfirmHeartbeat(s, term) // ends with its connection at the latest
 		}
+
 		select {
 		case <-answered:
 		case <-role:
@@ -44,77 +48,84 @@ func (n *Node) Confirm(ctx context.Context, term uint64) error {
 	}
 }
 
-// ask sends a heartbeat beside raft. It leaves progress alone: pace would hold back raft's own
-// heartbeats, and raft would miss their answers.
-func (l *link) ask(s raft.Server, term uint64) {
-	defer l.polls.returned(s.ID)
+// sendConfirmHeartbeat sends an extra heartbeat for Confirm, outside of Raft. It does not record the answer in the
+// progress tracker, because delayHeartbeat would then hold back Raft's own heartbeats, and Raft would miss their
+// answers.
+func (l *trackingTransport) sendConfirmHeartbeat(s raft.Server, term uint64) {
+	defer l.polls.recordHeartbeatDone(s.ID)
 	if !l.closed.Load() {
 		req := &raft.AppendEntriesRequest{RPCHeader: l.header(), Term: term}
-		_ = l.send(s.ID, s.Address, req, &raft.AppendEntriesResponse{}) // raft's next heartbeat counts too
+		_ = l.sendAppend(s.ID, s.Address, req, &raft.AppendEntriesResponse{}) // raft's next heartbeat counts too
 	}
 }
 
-// send makes one append or heartbeat. Its answer counts for the polls that were opened before.
-func (l *link) send(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	poll := l.polls.last()
+// sendAppend sends one append or heartbeat. A successful answer confirms the leadership for the Confirm calls that began
+// before the send.
+func (l *trackingTransport) sendAppend(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	poll := l.polls.latestPoll()
 	err := l.Transport.AppendEntries(id, l.route(id, to), req, resp)
 	switch {
 	case err != nil:
 	case resp.Term > req.Term:
-		notify.Send(l.lagging) // raft steps down only at the answer to an append
+		wakeup.Send(l.followerLags) // raft steps down only at the answer to an append
 	case resp.Success:
-		l.polls.agree(id, req.Term, poll)
+		l.polls.recordConfirmation(id, req.Term, poll)
 	}
 	return err
 }
 
-// polls numbers the calls of Confirm, and records up to which number each follower has answered.
-type polls struct {
-	answered *edge
+// leadershipPolls tracks the calls of Confirm. Each call opens a numbered poll, and for each follower the tracker
+// records the latest poll that the follower has confirmed.
+type leadershipPolls struct {
+	answered *changeNotifier
 
 	mu        sync.Mutex
 	opened    uint64
-	followers map[raft.ServerID]pollee
+	followers map[raft.ServerID]polledFollower
 }
 
-type pollee struct {
-	term, agreed uint64 // it followed in term after poll agreed was opened
-	asked        uint64 // the last poll that ask has covered
-	asking       bool   // ask has not returned; a silent follower costs one call at a time
+type polledFollower struct {
+	term, agreed uint64 // the follower accepted the leader of term after this poll was opened
+	asked        uint64 // the latest poll for which an extra heartbeat was sent
+	asking       bool   // an extra heartbeat is in flight; at most one per follower
 }
 
-func newPolls() *polls { return &polls{answered: newEdge(), followers: map[raft.ServerID]pollee{}} }
+func newLeadershipPolls() *leadershipPolls {
+	return &leadershipPolls{answered: newChangeNotifier(), followers: map[raft.ServerID]polledFollower{}}
+}
 
-func (p *polls) open() uint64 {
+func (p *leadershipPolls) openPoll() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.opened++
 	return p.opened
 }
 
-func (p *polls) last() uint64 {
+func (p *leadershipPolls) latestPoll() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.opened
 }
 
-// count reports whether a majority has agreed to a poll. If not, it returns the voters that the caller must ask.
-func (p *polls) count(poll, term uint64, self raft.ServerID, servers []raft.Server) (won bool, ask []raft.Server) {
+// tallyPoll reports whether a majority of voters has confirmed a poll. If not, it returns the voters to which the caller
+// must send a heartbeat.
+func (p *leadershipPolls) tallyPoll(poll, term uint64, self raft.ServerID, servers []raft.Server) (won bool, ask []raft.Server) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	lead := 0 // of those who agree over the others
+	margin := 0 // voters that have confirmed, minus those that have not
 	for _, s := range servers {
 		switch f := p.followers[s.ID]; {
 		case s.Suffrage != raft.Voter:
 		case s.ID == self || f.term == term && f.agreed >= poll:
-			lead++
+			margin++
 		default:
-			if lead--; !f.asking && f.asked < poll {
+			if margin--; !f.asking && f.asked < poll {
 				ask = append(ask, s)
 			}
 		}
 	}
-	if lead > 0 {
+
+	if margin > 0 {
 		return true, nil
 	}
 	for _, s := range ask {
@@ -125,21 +136,21 @@ func (p *polls) count(poll, term uint64, self raft.ServerID, servers []raft.Serv
 	return false, ask
 }
 
-func (p *polls) agree(id raft.ServerID, term, poll uint64) {
+func (p *leadershipPolls) recordConfirmation(id raft.ServerID, term, poll uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if f := p.followers[id]; term > f.term || term == f.term && poll > f.agreed {
 		f.term, f.agreed = term, poll
 		p.followers[id] = f
-		p.answered.raise()
+		p.answered.notifyAll()
 	}
 }
 
-func (p *polls) returned(id raft.ServerID) {
+func (p *leadershipPolls) recordHeartbeatDone(id raft.ServerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f := p.followers[id]
 	f.asking = false
 	p.followers[id] = f
-	p.answered.raise()
+	p.answered.notifyAll()
 }

@@ -67,7 +67,7 @@ func TestOldAnswersConfirmNoLeader(t *testing.T) {
 		_ = within(t, time.Millisecond, func(ctx context.Context) error { return put(ctx, old.node, "k", "v") })
 		arrive := make(chan struct{})
 		until.Store(&arrive)
-		time.Sleep(beatEvery + 200*time.Millisecond)
+		time.Sleep(heartbeatInterval + 200*time.Millisecond)
 		r.net.Isolate(addrOf(old.name))
 		eventually(t, 8*time.Second, "another leader", func() bool { return r.hosts["h2"].node.Status().Leader || r.hosts["h3"].node.Status().Leader })
 

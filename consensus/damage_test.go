@@ -113,7 +113,7 @@ func damagedServerBeginsAnew(t *testing.T) {
 		dir := copyServer(t, written)
 		damage(t, filepath.Join(dir, c.file), c.do)
 		n := fileNode(t, dir)
-		aside, _ := filepath.Glob(filepath.Join(dir, asidePrefix+"*", logFileName))
+		aside, _ := filepath.Glob(filepath.Join(dir, damagedLogPrefix+"*", logFileName))
 		if anew := n.ServerID() != id; anew != c.anew || len(aside) == 1 != c.anew {
 			t.Errorf("%s: another server %v, want %v; set aside: %v", name, anew, c.anew, aside)
 		}
@@ -280,19 +280,19 @@ func TestLogOfAnEarlierReleaseKeepsItsID(t *testing.T) {
 	}
 }
 
-func TestSetAsideIsBounded(t *testing.T) {
+func TestKeptDamagedLogsAreBounded(t *testing.T) {
 	dir, now := t.TempDir(), time.Now()
 	for i := range 6 {
 		if err := os.MkdirAll(filepath.Join(dir, raftDirName), dirMode); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := setAside(dir, now.Add(time.Duration(i)*24*time.Hour)); err != nil {
+		if _, err := moveDamagedLogAside(dir, now.Add(time.Duration(i)*24*time.Hour)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for days, want := range map[int]int{5: asideMost, 11: 1, 20: 0} {
+	for days, want := range map[int]int{5: maxDamagedLogs, 11: 1, 20: 0} {
 		trial := copyServer(t, dir)
-		if err := pruneAside(trial, now.Add(time.Duration(days)*24*time.Hour+time.Hour)); err != nil {
+		if err := pruneDamagedLogs(trial, now.Add(time.Duration(days)*24*time.Hour+time.Hour)); err != nil {
 			t.Fatal(err)
 		}
 		if left, _ := os.ReadDir(trial); len(left) != want {

@@ -13,30 +13,29 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
-	diskTick      = 2 * time.Second
-	transferAgain = 10 * time.Second // between attempts to give leadership away
-	leastRoom     = 1 << 20          // bytes
-	pruneEvery    = time.Hour
+	diskTick              = 2 * time.Second
+	transferRetryInterval = 10 * time.Second // between attempts to give leadership away
+	minFreeBytes          = 1 << 20          // bytes
+	pruneEvery            = time.Hour
 )
 
-// diskGuard watches the space left for the log. Below the mark this server
-// gives leadership away; when a write fails for want of space it gives up the
-// reserve, so that the next start can open and extend the log, and service
-// resumes by itself once there is room.
+// diskGuard watches the free space for the log. Below a threshold, this server gives up leadership. When a write fails
+// for lack of space, the guard deletes its reserve file, so that the next start can open and extend the log. Service
+// then resumes by itself once space is free.
 type diskGuard struct {
-	dir     string
-	mark    int64
-	reserve int64
-	free    func(dir string) (int64, error) // statfs, but for tests
-	low     atomic.Bool
+	dir          string
+	lowThreshold int64
+	reserve      int64
+	free         func(dir string) (int64, error) // statfs; tests replace it
+	low          atomic.Bool
 }
 
 func newDiskGuard(dir string, mark, reserve int64) *diskGuard {
-	return &diskGuard{dir: dir, mark: mark, reserve: reserve, free: freeSpace}
+	return &diskGuard{dir: dir, lowThreshold: mark, reserve: reserve, free: freeSpace}
 }
 
 func freeSpace(dir string) (int64, error) {
@@ -50,34 +49,34 @@ func freeSpace(dir string) (int64, error) {
 	return int64(st.Bavail) * st.Bsize, nil
 }
 
-// HasRoom reports whether a server in dir that ended on a full disk can go on for some
-// entries.
+// HasRoom reports whether dir has enough free space to restart a server that stopped on a full disk. It also returns
+// true if the space cannot be measured.
 func HasRoom(dir string) bool {
 	free, err := freeSpace(dir)
-	return err != nil || free >= leastRoom
+	return err != nil || free >= minFreeBytes
 }
 
-// check measures the free space, and restores the reserve when there is enough. To avoid
-// flapping, low is cleared only at 1.25 times the mark.
+// check measures the free space, and recreates the reserve file when there is enough. To avoid flapping, low is cleared
+// only at 1.25 times the threshold.
 func (g *diskGuard) check() error {
 	free, err := g.free(g.dir)
 	if err != nil {
 		return err
 	}
 	switch {
-	case free < g.mark:
+	case free < g.lowThreshold:
 		g.low.Store(true)
-	case free >= g.mark+g.mark/4:
+	case free >= g.lowThreshold+g.lowThreshold/4:
 		g.low.Store(false)
 	}
-	if g.reserve > 0 && free >= g.mark+2*g.reserve {
-		return g.fill()
+	if g.reserve > 0 && free >= g.lowThreshold+2*g.reserve {
+		return g.createReserve()
 	}
 	return nil
 }
 
-// fill creates the reserve file, with its blocks allocated.
-func (g *diskGuard) fill() error {
+// createReserve creates the reserve file, with its blocks allocated.
+func (g *diskGuard) createReserve() error {
 	path := filepath.Join(g.dir, reserveName)
 	if st, err := os.Stat(path); err == nil && st.Size() >= g.reserve {
 		return nil
@@ -96,14 +95,14 @@ func (g *diskGuard) fill() error {
 	return nil
 }
 
-// release gives the reserve up.
-func (g *diskGuard) release() {
-	// A failure leaves things as they are, and the next failed write comes here again.
+// releaseReserve deletes the reserve file, to free its space.
+func (g *diskGuard) releaseReserve() {
+	// If the removal fails, the next failed write tries it again.
 	_ = os.Remove(filepath.Join(g.dir, reserveName))
 }
 
-// watchDisk gives leadership away when space is short, marks this host as one that was
-// part of a mesh, and removes damaged logs that were set aside long ago.
+// watchDisk runs the periodic disk duties. It gives up leadership when space is low, writes the marker that this host
+// has been part of a mesh, and deletes damaged logs that were moved aside long ago.
 func (n *Node) watchDisk(ctx context.Context) {
 	var tried, pruned time.Time
 	marked := false
@@ -111,27 +110,29 @@ func (n *Node) watchDisk(ctx context.Context) {
 		if err := n.disk.check(); err != nil && !errors.Is(err, unix.ENOSPC) {
 			n.log.Warn("consensus: the disk cannot be watched", "error", err)
 		}
+
 		st, now := n.Status(), time.Now()
-		marked = marked || n.markMember(st)
-		if now.Sub(tried) >= transferAgain && n.transferIfLow(ctx, st) {
+		marked = marked || n.writeMemberMarker(st)
+		if now.Sub(tried) >= transferRetryInterval && n.transferIfLow(ctx, st) {
 			tried = now
 		}
 		if now.Sub(pruned) >= pruneEvery {
 			pruned = now
-			if err := pruneAside(n.cfg.Dir, now); err != nil {
+			if err := pruneDamagedLogs(n.cfg.Dir, now); err != nil {
 				n.log.Warn("consensus: "+err.Error(), "dir", n.cfg.Dir)
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(pause.Tick(diskTick)):
+		case <-time.After(sleep.Tick(diskTick)):
 		}
 	}
 }
 
-// transferIfLow gives leadership away if the disk is nearly full and another voter has room. It
-// reports whether it tried.
+// transferIfLow transfers leadership if the disk is nearly full and another voter has free space. It reports whether it
+// tried.
 func (n *Node) transferIfLow(ctx context.Context, st Status) bool {
 	successor, ok := n.voterWithSpace(st)
 	if !ok || !st.Leader || !n.disk.low.Load() {
@@ -144,9 +145,9 @@ func (n *Node) transferIfLow(ctx context.Context, st Status) bool {
 	return true
 }
 
-// voterWithSpace returns a healthy voter whose disk is not nearly full. Disks fill up alike,
-// because they hold the same log. If all are low, transfers would only start one term
-// after another.
+// voterWithSpace returns another healthy voter whose disk is not nearly full. The disks of all voters tend to fill up
+// together, because they hold the same log. If all are low, passing leadership around would only start one term after
+// another.
 func (n *Node) voterWithSpace(st Status) (successor Peer, ok bool) {
 	for _, p := range st.Peers {
 		if p.Voter && p.Healthy && p.ID != st.ID && (n.cfg.LowOn == nil || !n.cfg.LowOn(p.ID)) {
@@ -156,9 +157,9 @@ func (n *Node) voterWithSpace(st Status) (successor Peer, ok bool) {
 	return Peer{}, false
 }
 
-// markMember notes, once, that this host is part of a mesh: it must never found
-// another with an empty log.
-func (n *Node) markMember(st Status) bool {
+// writeMemberMarker writes the marker that this host is part of a mesh, so that it never founds a second mesh with an
+// empty log. It reports whether the marker is in place.
+func (n *Node) writeMemberMarker(st Status) bool {
 	if len(st.Peers) == 0 {
 		return false
 	}

@@ -44,7 +44,7 @@ func TestDiskGuard(t *testing.T) {
 	if !g.low.Load() {
 		t.Error("it flaps just above the mark")
 	}
-	g.release()
+	g.releaseReserve()
 	look(101 << 20)
 	if reserve() != 0 {
 		t.Error("the reserve was filled on a disk that is nearly full")

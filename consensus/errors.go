@@ -12,9 +12,9 @@ var (
 	// ErrFatal is wrapped by Run's error when the server cannot go on. A new Node may be
 	// opened on the same directory after a pause.
 	ErrFatal = errors.New("the Raft server cannot go on")
-	// ErrStuckDisk means that this server led, but its log did not commit for too
-	// long: its disk hangs, or replication does. Only leaving helps, since a
-	// leader with a hung disk heartbeats for ever. Wrapped with ErrFatal.
+	// ErrStuckDisk means that this server was the leader, but its log did not commit for too long, because its disk or
+	// the replication hangs. The server must stop, since a leader with a hung disk keeps sending heartbeats and is
+	// never replaced. It is wrapped with ErrFatal.
 	ErrStuckDisk = errors.New("the log does not commit")
 	// ErrStore means that the disk refused a write of the log. The state after a failed flush
 	// is unknown, so the write is never retried. Wrapped with ErrFatal.
@@ -26,7 +26,7 @@ var (
 	// ErrUnknownOutcome means that a command may or may not have been committed:
 	// read before trying again, or repeat it with the same request id.
 	ErrUnknownOutcome = errors.New("the outcome is unknown: the command may or may not have been committed")
-	// ErrNoEncoding means that a command makes no log entry that voters could read and apply.
+	// ErrNoEncoding means that a command cannot be encoded as a log entry that voters could read and apply.
 	ErrNoEncoding = errors.New("the command cannot be proposed")
 	// ErrStopped means that the node does not run (yet, or any more).
 	ErrStopped = errors.New("consensus is not running")
@@ -49,20 +49,20 @@ func (e *NotLeaderError) Error() string {
 	return "not the leader: ask " + e.Leader
 }
 
-// refused maps a raft error that is a definite refusal to an error of this package. ok is
-// false if the outcome is unknown.
-func (n *Node) refused(err error) (mapped error, ok bool) {
+// asRefusal maps a Raft error that definitely refuses a proposal to an error of this package. ok is false if the outcome
+// is unknown.
+func (n *Node) asRefusal(err error) (mapped error, ok bool) {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return &NotLeaderError{Leader: n.otherLeader()}, true
+		return &NotLeaderError{Leader: n.otherLeaderAddr()}, true
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return fmt.Errorf("propose: the leader is busy, nothing was proposed: %w", context.DeadlineExceeded), true
 	}
 	return nil, false
 }
 
-// otherLeader is the address of the leader if that is not this server.
-func (n *Node) otherLeader() string {
+// otherLeaderAddr returns the address of the leader, or "" if this server leads or no leader is known.
+func (n *Node) otherLeaderAddr() string {
 	r := n.raft.Load()
 	if r == nil {
 		return ""

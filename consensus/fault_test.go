@@ -39,7 +39,7 @@ func TestLeaderWithHungDiskGivesUp(t *testing.T) {
 			}
 			leader.node = nil
 			mustPut(t, r.leader().node, "k", "v")
-			if took := time.Since(hung); took > 15*time.Second || took > noticed+beatEvery {
+			if took := time.Since(hung); took > 15*time.Second || took > noticed+heartbeatInterval {
 				t.Errorf("the leader gave up after %v, and changes went on only after %v", noticed, took)
 			}
 			if err := within(t, time.Second, old.Settle); !errors.Is(err, ErrStopped) {
@@ -143,7 +143,7 @@ func TestUnknownEntryHalts(t *testing.T) {
 		if err := fed.Error(); err != nil {
 			t.Fatal(err)
 		}
-		if out := fed.Response().(outcome); !errors.Is(out.err, ErrHalted) {
+		if out := fed.Response().(applyOutcome); !errors.Is(out.err, ErrHalted) {
 			t.Errorf("the proposer was told %v", out.err)
 		}
 		err := <-h.done
@@ -160,10 +160,10 @@ func TestUnknownEntryHalts(t *testing.T) {
 
 func TestHaltedMachineAppliesAndSnapshotsNothing(t *testing.T) {
 	halts := 0
-	f := &fsm{published: newPublished(), halt: func(error) { halts++ }}
+	f := &fsm{published: newPublishedState(), halt: func(error) { halts++ }}
 	f.Apply(&raft.Log{Index: 1, Data: []byte("?")})
 	good := encoded(t, "k", "v")
-	if out := f.Apply(&raft.Log{Index: 2, Data: good}).(outcome); !errors.Is(out.err, ErrHalted) {
+	if out := f.Apply(&raft.Log{Index: 2, Data: good}).(applyOutcome); !errors.Is(out.err, ErrHalted) {
 		t.Errorf("an entry after the unknown one: %v", out.err)
 	}
 	if _, ok := f.state.Load().Token("k"); ok {
@@ -181,7 +181,7 @@ func TestLowDiskGivesLeadershipAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		leader := r.mesh(3)
-		leader.node.disk.mark = 64 << 20
+		leader.node.disk.lowThreshold = 64 << 20
 		leader.node.disk.free = func(string) (int64, error) { return 1 << 20, nil }
 		eventually(t, 10*time.Second, "it leads no more", func() bool { return !leader.node.Status().Leader })
 		if !leader.node.Status().LowSpace {
@@ -193,7 +193,7 @@ func TestLowDiskGivesLeadershipAway(t *testing.T) {
 
 // Disks that hold the same log fill up alike. Leadership moves at once to a voter with free
 // space and stays there. If no voter has space, leadership does not move.
-func TestLeadershipGoesToADiskWithRoom(t *testing.T) {
+func TestLeadershipMovesToVoterWithFreeSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		var full atomic.Value // names

@@ -6,9 +6,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Founded returns a state that holds the mesh's authority and level; nothing else in it may be
-// used. It is State once that has them. A server that restarts without a snapshot applies no entry
-// before a leader is elected, and it needs the authority for the election.
+// Founded returns a state that has the mesh's CA and level; the caller must use nothing else in it. It returns State
+// once that has both. Founded exists because a server that restarts without a snapshot applies no entry until a leader
+// is elected, but needs the CA to take part in the election.
 func (n *Node) Founded() *topology.State {
 	if s := n.State(); s.MeshID() != "" && s.Level() >= n.founded.Level() {
 		return s
@@ -16,9 +16,9 @@ func (n *Node) Founded() *topology.State {
 	return n.founded
 }
 
-// readFounding applies the entries of a log that found the mesh and raise its level. A log that no
-// longer begins with them has a snapshot in their place.
-func readFounding(store raft.LogStore) *topology.State {
+// readFoundingState builds a state from only those log entries that found the mesh or raise its level. It returns an
+// empty state if the log's beginning was compacted, because a snapshot then supplies these values.
+func readFoundingState(store raft.LogStore) *topology.State {
 	state := topology.New()
 	first, _ := store.FirstIndex() // checkLog has read all of these
 	last, _ := store.LastIndex()

@@ -11,42 +11,42 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 )
 
-// published is the state that readers see: immutable, replaced as a whole by
-// the only goroutine that applies entries.
+// published holds the current state for readers. The state is immutable, and only the goroutine that applies entries
+// replaces it.
 type published struct {
-	state atomic.Pointer[topology.State]
-	index atomic.Uint64 // of the last entry applied
-	conf  atomic.Uint64 // index of the last Raft configuration applied from the log; see tending.latest
+	state     atomic.Pointer[topology.State]
+	index     atomic.Uint64 // of the last entry applied
+	confIndex atomic.Uint64 // index of the last Raft configuration applied from the log
 
-	mu    sync.Mutex
-	moved chan struct{} // closed and replaced when the revision moves
+	mu              sync.Mutex
+	revisionChanged chan struct{} // closed and replaced when the revision moves
 }
 
-func newPublished() *published {
-	p := &published{moved: make(chan struct{})}
+func newPublishedState() *published {
+	p := &published{revisionChanged: make(chan struct{})}
 	p.state.Store(topology.New())
 	return p
 }
 
-// put makes a state visible, and wakes waiters if its revision differs.
-func (p *published) put(s *topology.State, index uint64) {
+// publish makes a state visible, and wakes waiters if its revision differs.
+func (p *published) publish(s *topology.State, index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	before := p.state.Load().Revision()
 	p.state.Store(s)
 	p.index.Store(index)
 	if s.Revision() != before {
-		close(p.moved)
-		p.moved = make(chan struct{})
+		close(p.revisionChanged)
+		p.revisionChanged = make(chan struct{})
 	}
 }
 
-// lastChange returns the index of the last entry that changed the revision or the servers. The
-// first entry always does.
-func (p *published) lastChange() uint64 { return max(1, p.state.Load().Revision(), p.conf.Load()) }
+// lastChange returns the index of the last entry that changed the revision or the Raft configuration. It is at least 1,
+// because the first entry always does.
+func (p *published) lastChange() uint64 { return max(1, p.state.Load().Revision(), p.confIndex.Load()) }
 
 // changed returns a channel that is closed once the revision is, or may be,
 // above rev.
@@ -58,7 +58,7 @@ func (p *published) changed(rev uint64) <-chan struct{} {
 		close(done)
 		return done
 	}
-	return p.moved
+	return p.revisionChanged
 }
 
 var _ raft.ConfigurationStore = (*fsm)(nil)
@@ -68,27 +68,28 @@ var _ raft.ConfigurationStore = (*fsm)(nil)
 type fsm struct {
 	*published
 	release topology.Release // the commands that this server understands
-	halt    func(error)      // notifies the node; must not block
+	halt    func(error)      // notifies the node of a fatal error; must not block
 	halted  error            // set once: nothing is applied or snapshotted any more
 
-	applying sync.Mutex // keeps try and Apply from building on one state at the same time
+	applying sync.Mutex // keeps dryRun and Apply from building on one state at the same time
 }
 
-// outcome is the result that Apply returns to the proposer.
-type outcome struct {
+// applyOutcome is the result that Apply returns to the proposer.
+type applyOutcome struct {
 	result topology.Result
 	err    error
 }
 
-// Apply applies one entry. An entry that cannot be understood halts this
-// server, and so does one that panics: to skip it would be to diverge from those that apply it.
+// Apply applies one committed entry. An entry that cannot be decoded, or that causes a panic, halts this server.
+// Skipping it would make the server diverge from those that apply it.
 func (f *fsm) Apply(entry *raft.Log) any {
 	if f.halted != nil {
-		return outcome{err: f.halted}
+		return applyOutcome{err: f.halted}
 	}
+
 	f.applying.Lock()
 	defer f.applying.Unlock()
-	next, result, err := f.next(entry.Index, entry.Data)
+	next, result, err := f.stateAfter(entry.Index, entry.Data)
 	if err != nil {
 		remedy := "run the version that wrote it"
 		if errors.As(err, new(*panics.Error)) {
@@ -96,14 +97,15 @@ func (f *fsm) Apply(entry *raft.Log) any {
 		}
 		f.halted = fmt.Errorf("apply entry %d: %w: %w: %s", entry.Index, ErrHalted, err, remedy)
 		f.halt(f.halted)
-		return outcome{err: f.halted}
+		return applyOutcome{err: f.halted}
 	}
-	f.put(next, entry.Index)
-	return outcome{result: result}
+
+	f.publish(next, entry.Index)
+	return applyOutcome{result: result}
 }
 
-// next returns the state after an entry. The caller holds applying.
-func (f *fsm) next(index uint64, data []byte) (next *topology.State, result topology.Result, err error) {
+// stateAfter returns the state after an entry. The caller must hold f.applying.
+func (f *fsm) stateAfter(index uint64, data []byte) (next *topology.State, result topology.Result, err error) {
 	bug := panics.Catch(func() {
 		var cmd topology.Command
 		if cmd, err = topology.DecodeCommand(data); err == nil {
@@ -116,12 +118,12 @@ func (f *fsm) next(index uint64, data []byte) (next *topology.State, result topo
 	return next, result, cmp.Or(bug, err)
 }
 
-// try applies an entry and drops the outcome. It returns only a panic, which would halt every
-// server if the entry were committed (S14).
-func (f *fsm) try(data []byte) error {
+// dryRun applies an entry to the current state and discards the result. It returns an error only for a panic, which would
+// halt every server if the entry were committed (S14).
+func (f *fsm) dryRun(data []byte) error {
 	f.applying.Lock()
 	defer f.applying.Unlock()
-	_, _, err := f.next(f.state.Load().Revision()+1, data)
+	_, _, err := f.stateAfter(f.state.Load().Revision()+1, data)
 	if errors.As(err, new(*panics.Error)) {
 		return err
 	}
@@ -130,12 +132,12 @@ func (f *fsm) try(data []byte) error {
 
 // StoreConfiguration records the log index of the present configuration, which raft does
 // not expose.
-func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) { f.conf.Store(index) }
+func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) { f.confIndex.Store(index) }
 
 // Snapshot captures the state without copying it: it is immutable.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if f.halted != nil {
-		// Raft would file it under the index of entries that were not applied.
+		// Raft would label the snapshot with the index of entries that were not applied.
 		return nil, f.halted
 	}
 	return snapshot{f.state.Load()}, nil
@@ -149,10 +151,11 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	if err = errors.Join(bug, err, r.Close()); err != nil {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
+
 	if state.Level() > f.release.Level {
 		return fmt.Errorf("restore snapshot: the mesh is at level %d, this release understands %d: upgrade ganglion", state.Level(), f.release.Level)
 	}
-	f.put(state, max(f.index.Load(), state.Revision()))
+	f.publish(state, max(f.index.Load(), state.Revision()))
 	return nil
 }
 
@@ -168,5 +171,5 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	return sink.Close()
 }
 
-// Release has nothing to free.
+// Release implements raft.FSMSnapshot. There is nothing to free.
 func (s snapshot) Release() {}

@@ -17,33 +17,33 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// repeatAfter is how long the same message of raft is not repeated: it would
-// report a dead peer at every attempt, several times a second.
+// repeatAfter is the minimum interval between two identical Raft messages above debug level. Raft would otherwise
+// report a dead server several times a second.
 const repeatAfter = 10 * time.Second
 
 // raftLogger implements hclog.Logger over slog. It lowers raft's levels by one: a raft
 // error, such as a peer that did not answer, is a warning here.
 type raftLogger struct {
-	to   *slog.Logger
-	name string
-	args []any
-	mute *mute
+	to      *slog.Logger
+	name    string
+	args    []any
+	limiter *logLimiter
 }
 
 var _ hclog.Logger = (*raftLogger)(nil)
 
 func newRaftLogger(to *slog.Logger) *raftLogger {
-	return &raftLogger{to: to, name: "raft", mute: &mute{last: map[string]time.Time{}}}
+	return &raftLogger{to: to, name: "raft", limiter: &logLimiter{last: map[string]time.Time{}}}
 }
 
-// mute remembers when a message was last let through. Raft's messages are
-// constants, so it stays small.
-type mute struct {
+// logLimiter rate-limits log messages by remembering when each was last written. Raft's messages are constants, so the
+// map stays small.
+type logLimiter struct {
 	mu   sync.Mutex
 	last map[string]time.Time
 }
 
-func (m *mute) pass(msg string) bool {
+func (m *logLimiter) allow(msg string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
@@ -65,10 +65,10 @@ func slogLevel(l hclog.Level) slog.Level {
 	}
 }
 
-// routine reports whether a message of raft is of use only for debugging. Most of its warnings are
-// normal steps of an election or of a server that catches up. Of the errors about a peer that is
-// off, the failed heartbeat is enough.
-func routine(level hclog.Level, msg string, args []any) bool {
+// isRoutineMessage reports whether a Raft log message is useful only for debugging. Most of Raft's warnings are normal
+// steps of an election or of a server that catches up. Of the errors about an unreachable server, only the failed
+// heartbeat is worth reporting.
+func isRoutineMessage(level hclog.Level, msg string, args []any) bool {
 	switch msg {
 	case "failed to contact quorum of nodes, stepping down", "failed to append entry", "failed to get log entry":
 		return false
@@ -84,20 +84,20 @@ func routine(level hclog.Level, msg string, args []any) bool {
 // Log writes one message.
 func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	to := slogLevel(level)
-	if routine(level, msg, args) {
+	if isRoutineMessage(level, msg, args) {
 		to = slog.LevelDebug
 	}
 	if !l.to.Enabled(context.Background(), to) {
 		return
 	}
-	if to > slog.LevelDebug && !l.mute.pass(msg) {
+	if to > slog.LevelDebug && !l.limiter.allow(msg) {
 		to = slog.LevelDebug
 	}
-	l.to.Log(context.Background(), to, l.name+": "+msg, plain(args)...)
+	l.to.Log(context.Background(), to, l.name+": "+msg, formatLazyArgs(args)...)
 }
 
-// plain turns hclog's lazily formatted values into strings.
-func plain(args []any) []any {
+// formatLazyArgs turns hclog's lazily formatted values into strings.
+func formatLazyArgs(args []any) []any {
 	for i, a := range args {
 		if f, ok := a.(hclog.Format); ok && len(f) > 0 {
 			args[i] = fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
@@ -128,15 +128,15 @@ func (l *raftLogger) SetLevel(hclog.Level)             {}
 func (l *raftLogger) GetLevel() hclog.Level            { return hclog.NoLevel }
 
 func (l *raftLogger) derive(name string, args []any) hclog.Logger {
-	return &raftLogger{to: l.to.With(plain(args)...), name: name, args: append(l.args[:len(l.args):len(l.args)], args...), mute: l.mute}
+	return &raftLogger{to: l.to.With(formatLazyArgs(args)...), name: name, args: append(l.args[:len(l.args):len(l.args)], args...), limiter: l.limiter}
 }
 
-// StandardLogger is for code that knows only package log.
+// StandardLogger returns an adapter for code that needs a *log.Logger.
 func (l *raftLogger) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
 	return log.New(l.StandardWriter(nil), "", 0)
 }
 
-// StandardWriter takes lines.
+// StandardWriter returns a writer that logs each line as a message.
 func (l *raftLogger) StandardWriter(*hclog.StandardLoggerOptions) io.Writer {
 	return lineWriter{l}
 }

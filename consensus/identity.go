@@ -7,39 +7,39 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// Files of a server, below Config.Dir. The log holds the server's id, and the file beside
-// it a copy. A host that loses the log therefore loses the id, and can never vote as the
-// server that knew more. The marker lives outside, so that a host that lost its log cannot
-// found a second mesh under the first one's name.
+// The files of a server, below Config.Dir. The log stores the server's id, and a file beside it has a copy. A host that
+// loses its log therefore loses its id, and can never vote as the server that had more entries. The membership marker
+// is outside the Raft directory, so that a host that lost its log cannot found a second mesh under the first one's
+// name.
 const (
-	raftDirName   = "raft"
-	idFileName    = "server-id"
-	logFileName   = "log.db"
-	markerName    = "was-member"
-	reserveName   = "reserve"
-	wipedDirName  = "raft.wiped"
-	asidePrefix   = "raft.damaged-" // and the time, in seconds
-	asideFor      = 7 * 24 * time.Hour
-	asideMost     = 3
-	dirMode       = 0o700
-	fileMode      = 0o600
-	idBytes       = 16
-	idTextPattern = `^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$`
+	raftDirName         = "raft"
+	idFileName          = "server-id"
+	logFileName         = "log.db"
+	markerName          = "was-member"
+	reserveName         = "reserve"
+	wipedDirName        = "raft.wiped"
+	damagedLogPrefix    = "raft.damaged-" // and the time, in seconds
+	damagedLogRetention = 7 * 24 * time.Hour
+	maxDamagedLogs      = 3
+	dirMode             = 0o700
+	fileMode            = 0o600
+	idBytes             = 16
+	idTextPattern       = `^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$`
 )
 
-var idText = regexp.MustCompile(idTextPattern)
+var idText = lazyregexp.New(idTextPattern)
 
-// readServerID returns the id in the file of a server, empty if it holds none, and whether
-// there is a file.
+// readServerID returns the id in the server-id file, and reports whether the file exists. The id is empty if the file
+// has no valid one.
 func readServerID(raftDir string) (id string, exists bool, err error) {
 	b, err := os.ReadFile(filepath.Join(raftDir, idFileName))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -48,7 +48,7 @@ func readServerID(raftDir string) (id string, exists bool, err error) {
 	if err != nil {
 		return "", false, fmt.Errorf("read server id: %w", err)
 	}
-	return idText.FindString(strings.TrimSpace(string(b))), true, nil
+	return idText().FindString(strings.TrimSpace(string(b))), true, nil
 }
 
 func writeServerID(raftDir, id string) error {
@@ -58,10 +58,10 @@ func writeServerID(raftDir, id string) error {
 	return nil
 }
 
-// setAside moves the files of a damaged server away, and returns where they are. They stay
+// moveDamagedLogAside moves the files of a damaged server to a new directory, and returns its path. The files are kept
 // there for some days.
-func setAside(dir string, now time.Time) (string, error) {
-	aside := filepath.Join(dir, asidePrefix+strconv.FormatInt(now.Unix(), 10))
+func moveDamagedLogAside(dir string, now time.Time) (string, error) {
+	aside := filepath.Join(dir, damagedLogPrefix+strconv.FormatInt(now.Unix(), 10))
 	err := os.RemoveAll(aside)
 	if err == nil {
 		err = os.Rename(filepath.Join(dir, raftDirName), aside)
@@ -72,15 +72,15 @@ func setAside(dir string, now time.Time) (string, error) {
 	return aside, nil
 }
 
-// pruneAside removes damaged logs that are older than asideFor, and keeps at most
-// asideMost.
-func pruneAside(dir string, now time.Time) error {
-	found, err := filepath.Glob(filepath.Join(dir, asidePrefix+"*"))
+// pruneDamagedLogs deletes the damaged logs that are older than damagedLogRetention, and all but the newest
+// maxDamagedLogs.
+func pruneDamagedLogs(dir string, now time.Time) error {
+	found, err := filepath.Glob(filepath.Join(dir, damagedLogPrefix+"*"))
 	slices.Sort(found)
 	for i, path := range found {
 		_, at, _ := strings.Cut(filepath.Base(path), "-")
 		seconds, _ := strconv.ParseInt(at, 10, 64)
-		if len(found)-i > asideMost || now.Sub(time.Unix(seconds, 0)) > asideFor {
+		if len(found)-i > maxDamagedLogs || now.Sub(time.Unix(seconds, 0)) > damagedLogRetention {
 			err = errors.Join(err, os.RemoveAll(path))
 		}
 	}
@@ -99,8 +99,7 @@ func newServerID() string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
-// readMarker returns the id of this host's server that was part of a mesh; empty if none
-// was.
+// readMarker returns the server id in the membership marker, or "" if this host was never part of a mesh.
 func readMarker(dir string) (string, error) {
 	b, err := os.ReadFile(filepath.Join(dir, markerName))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -139,7 +138,7 @@ func Wipe(dir string) error {
 	if err := os.RemoveAll(dead); err != nil {
 		return fmt.Errorf("wipe server: %w", err)
 	}
-	// Renamed first: a crash in the middle must not leave half a log with an id.
+	// Rename the directory first, so that a crash cannot leave half a log with an id.
 	if err := os.Rename(live, dead); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("wipe server: %w", err)
 	}

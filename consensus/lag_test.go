@@ -25,7 +25,7 @@ func atEachPhase(t *testing.T, f func(t *testing.T, r *rig, leader, follower *ri
 func TestFollowerAppliesAWriteAfterOneBeat(t *testing.T) {
 	atEachPhase(t, func(t *testing.T, _ *rig, leader, follower *rigHost) {
 		mustPut(t, leader.node, "k", "v")
-		eventually(t, beatEvery+100*time.Millisecond, "applied by the follower", func() bool { return get(follower.node, "k") == "v" })
+		eventually(t, heartbeatInterval+100*time.Millisecond, "applied by the follower", func() bool { return get(follower.node, "k") == "v" })
 	})
 }
 
@@ -48,7 +48,7 @@ func TestIdleLeaderCallsEachFollowerOnceABeat(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		before := r.net.Calls()
 		time.Sleep(time.Minute)
-		if calls, most := r.net.Calls()-before, 2*int(time.Minute/beatEvery+time.Minute/commitTimeout); calls > most {
+		if calls, most := r.net.Calls()-before, 2*int(time.Minute/heartbeatInterval+time.Minute/commitTimeout); calls > most {
 			t.Errorf("%d calls in a minute, want at most %d", calls, most)
 		}
 	})

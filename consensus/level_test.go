@@ -63,8 +63,8 @@ func TestVotersOfTwoReleasesMix(t *testing.T) {
 
 // Voters can go back to the earlier release for one day, unless a new feature is used.
 func TestLevelRestsBeforeItRises(t *testing.T) {
-	var l levels
-	if _, noted := l.in(1); !noted.IsZero() {
+	var l levelTracker
+	if _, noted := l.levelInTerm(1); !noted.IsZero() {
 		t.Error("a leader knows levels before it has looked")
 	}
 	now := time.Now()
@@ -79,10 +79,10 @@ func TestLevelRestsBeforeItRises(t *testing.T) {
 		{2, 1, levelStableFor, false}, {2, 1, levelStableFor, true},
 	} {
 		now = now.Add(c.after)
-		if got := l.note(c.term, c.all, now); got != c.want {
+		if got := l.record(c.term, c.all, now); got != c.want {
 			t.Errorf("term %d, level %d, %s later: rested %v", c.term, c.all, c.after, got)
 		}
-		if all, noted := l.in(c.term); !noted.Equal(now) || all != c.all {
+		if all, noted := l.levelInTerm(c.term); !noted.Equal(now) || all != c.all {
 			t.Errorf("term %d: level %d, noted at %v", c.term, all, noted)
 		}
 	}
@@ -124,7 +124,7 @@ func TestLevelIsUnknownWithoutARoster(t *testing.T) {
 }
 
 // A request can arrive before the leader has heard of the last voter's upgrade.
-func TestCheckLevelWaitsForNewsOfAnUpgrade(t *testing.T) {
+func TestCheckLevelWaitsForGossipOfAnUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.alter = func(_ string, n *Node) { n.machine.release = releases()[1] }

@@ -7,37 +7,37 @@ import (
 	"time"
 )
 
-// edge broadcasts changes: a channel taken before a change is closed after it.
-type edge struct {
+// changeNotifier notifies any number of waiters of changes. A channel obtained before a change is closed by that change.
+type changeNotifier struct {
 	mu sync.Mutex
 	ch chan struct{}
 }
 
-func newEdge() *edge { return &edge{ch: make(chan struct{})} }
+func newChangeNotifier() *changeNotifier { return &changeNotifier{ch: make(chan struct{})} }
 
-func (s *edge) raise() {
+func (s *changeNotifier) notifyAll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	close(s.ch)
 	s.ch = make(chan struct{})
 }
 
-func (s *edge) wait() <-chan struct{} {
+func (s *changeNotifier) nextChange() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.ch
 }
 
-// failure holds the first fatal error.
-type failure struct {
+// fatalError holds the first fatal error.
+type fatalError struct {
 	mu   sync.Mutex
 	err  error
 	done chan struct{}
 }
 
-func newFailure() *failure { return &failure{done: make(chan struct{})} }
+func newFatalError() *fatalError { return &fatalError{done: make(chan struct{})} }
 
-func (f *failure) set(err error) {
+func (f *fatalError) set(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.err == nil {
@@ -49,20 +49,19 @@ func (f *failure) set(err error) {
 	}
 }
 
-func (f *failure) get() error {
+func (f *fatalError) get() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.err
 }
 
-// calls counts the calls into raft, so that Run can let them end before it
-// takes raft away: raft forgets to answer those that it had accepted but not
-// applied.
-type calls struct {
-	mu    sync.Mutex
-	phase int // calls are admitted only when open
-	n     int
-	idle  chan struct{} // closed when n is zero
+// callTracker counts the calls into Raft that are in progress, so that Run can wait for them before it shuts Raft down.
+// After a shutdown, Raft never answers the calls that it had accepted but not applied.
+type callTracker struct {
+	mu         sync.Mutex
+	phase      int // calls are admitted only when open
+	inProgress int
+	idle       chan struct{} // closed when n is zero
 }
 
 const (
@@ -71,14 +70,14 @@ const (
 	callsClosed
 )
 
-func newCalls() *calls {
-	c := &calls{idle: make(chan struct{})}
+func newCallTracker() *callTracker {
+	c := &callTracker{idle: make(chan struct{})}
 	close(c.idle)
 	return c
 }
 
 // open starts admitting calls. It returns false after an earlier open or close.
-func (c *calls) open() bool {
+func (c *callTracker) open() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.phase != callsFresh {
@@ -90,7 +89,7 @@ func (c *calls) open() bool {
 
 // close stops admitting calls. It reports whether neither open nor close was called
 // before.
-func (c *calls) close() bool {
+func (c *callTracker) close() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	fresh := c.phase == callsFresh
@@ -98,35 +97,35 @@ func (c *calls) close() bool {
 	return fresh
 }
 
-func (c *calls) enter() bool {
+func (c *callTracker) enter() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.phase != callsOpen {
 		return false
 	}
-	if c.n == 0 {
+	if c.inProgress == 0 {
 		c.idle = make(chan struct{})
 	}
-	c.n++
+	c.inProgress++
 	return true
 }
 
-func (c *calls) leave() {
+func (c *callTracker) leave() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.n--; c.n == 0 {
+	if c.inProgress--; c.inProgress == 0 {
 		close(c.idle)
 	}
 }
 
-// active reports whether a call is in progress.
-func (c *calls) active() bool {
+// hasActiveCalls reports whether a call is in progress.
+func (c *callTracker) hasActiveCalls() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.n > 0
+	return c.inProgress > 0
 }
 
-func (c *calls) wait(limit time.Duration) {
+func (c *callTracker) waitUntilIdle(limit time.Duration) {
 	c.mu.Lock()
 	idle := c.idle
 	c.mu.Unlock()

@@ -1,11 +1,9 @@
-// Package consensus keeps the desired topology the same on every voter: a Raft
-// log under the pure state machine of package topology.
+// Package consensus replicates the desired state of the mesh to every voter. It runs the pure state machine of package
+// topology on a Raft log.
 //
-// A Node is one server. It is voter, non-voter, or not yet in any
-// configuration; hosts that carry no voter run no Node at all. Reads of State
-// are local and free; Settle makes them linearizable; Apply changes the
-// state, on the leader only. Tend, on the leader, keeps the right number of
-// voters.
+// A Node is one Raft server. It is a voter, a non-voter, or not yet in any configuration; other hosts run no Node at
+// all. State reads the local state at no cost, and Settle makes such reads linearizable. Apply changes the state, and
+// works only on the leader. Tend, also on the leader, maintains the right number of voters.
 package consensus
 
 import (
@@ -23,7 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Bounds of an orderly end.
+// Timeouts of an orderly shutdown.
 const (
 	drainTimeout    = 2 * time.Second  // for calls in progress
 	shutdownTimeout = 10 * time.Second // for raft's goroutines
@@ -36,41 +34,40 @@ type Node struct {
 	id  string
 	log *slog.Logger
 
-	store    *guardedStore
-	snaps    raft.SnapshotStore
-	machine  *fsm
-	progress *progress
-	barrier  *barrier
-	tending  *tending
-	levels   levels
-	patience patience
-	disk     *diskGuard
-	changes  *edge
-	calls    *calls
-	work     work
+	store         *guardedStore
+	snaps         raft.SnapshotStore
+	machine       *fsm
+	progress      *followerTracker
+	barrier       *barrierBatcher
+	tending       *tendState
+	levels        levelTracker
+	timeoutScaler timeoutScaler
+	disk          *diskGuard
+	changes       *changeNotifier
+	calls         *callTracker
+	diskWork      diskWorkTracker
 
 	founded   *topology.State // see Founded
-	watermark watermark       // as on disk; belongs to keepWatermark once the node runs
+	watermark watermark       // the value on disk; only keepWatermark uses it once the node runs
 
-	raft  atomic.Pointer[raft.Raft] // set while it runs
-	link  atomic.Pointer[link]      // as raft
-	at    atomic.Pointer[string]    // host:port by which others reach this server
-	fatal *failure
+	raft          atomic.Pointer[raft.Raft]         // set while it runs
+	transport     atomic.Pointer[trackingTransport] // set while the node runs
+	advertiseAddr atomic.Pointer[string]            // host:port by which others reach this server
+	fatal         *fatalError
 }
 
-// New opens the server's files, and makes them in a fresh directory. It starts
-// nothing: call Run, or Close.
+// New opens the server's files, or creates them in a fresh directory. It starts no goroutine: call Run, or else Close.
 func New(cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	n := &Node{
-		cfg: cfg, log: cfg.Logger, progress: newProgress(), barrier: newBarrier(), tending: newTending(),
-		changes: newEdge(), calls: newCalls(), fatal: newFailure(),
+		cfg: cfg, log: cfg.Logger, progress: newFollowerTracker(), barrier: newBarrier(), tending: newTendState(),
+		changes: newChangeNotifier(), calls: newCallTracker(), fatal: newFatalError(),
 		disk: newDiskGuard(cfg.Dir, cfg.LowSpace, cfg.Reserve),
 	}
-	n.at.Store(&cfg.Addr)
-	n.machine = &fsm{published: newPublished(), release: topology.ThisRelease(), halt: n.fatal.set}
+	n.advertiseAddr.Store(&cfg.Addr)
+	n.machine = &fsm{published: newPublishedState(), release: topology.ThisRelease(), halt: n.fatal.set}
 	if err := n.open(); err != nil {
 		return nil, err
 	}
@@ -88,31 +85,31 @@ func (n *Node) Close() error {
 	return n.store.Close()
 }
 
-// ServerID is this server's id: a UUID that lives and dies with its log.
+// ServerID returns this server's id. It is a UUID that is created with the log, and lost with it.
 func (n *Node) ServerID() string { return n.id }
 
-func (n *Node) addr() string { return *n.at.Load() }
+func (n *Node) addr() string { return *n.advertiseAddr.Load() }
 
 // SetAddr changes the host:port at which other servers reach this one. Tend, on the
 // leader, updates the configuration. Connections are closed, because those from the old
 // address may hang.
 func (n *Node) SetAddr(addr string) {
-	n.at.Store(&addr)
-	if l := n.link.Load(); l != nil {
-		l.hangUp()
+	n.advertiseAddr.Store(&addr)
+	if l := n.transport.Load(); l != nil {
+		l.closeConnections()
 	}
-	n.changes.raise()
+	n.changes.notifyAll()
 }
 
-// Bootstrap founds a mesh with this server as its only voter. It is refused
-// on a host that was ever part of one, also when its log is gone since. It may
-// be called before Run or during it.
+// Bootstrap founds a mesh with this server as its only voter. It fails on a host that was ever part of a mesh, even if
+// the host has lost its log since. It may be called before or during Run.
 func (n *Node) Bootstrap() error {
 	marker, err := readMarker(n.cfg.Dir)
 	if err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
-	// A marker of this very id without a log is a bootstrap that was cut short.
+
+	// A marker with this server's own id but without a log means that an earlier bootstrap was interrupted.
 	if marker != "" && marker != n.id {
 		return fmt.Errorf("bootstrap: %w", ErrBootstrapped)
 	}
@@ -129,6 +126,7 @@ func (n *Node) Bootstrap() error {
 	if has {
 		return fmt.Errorf("bootstrap: %w", ErrBootstrapped)
 	}
+
 	if err := writeMarker(n.cfg.Dir, n.id); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
@@ -138,7 +136,7 @@ func (n *Node) Bootstrap() error {
 	if r := n.raft.Load(); r != nil {
 		err = r.BootstrapCluster(first).Error()
 	} else {
-		err = n.attempt(func() error {
+		err = n.runGuarded(func() error {
 			return raft.BootstrapCluster(n.cfg.raftConfig(n.id), n.store, n.store, n.snaps, nil, first)
 		})
 	}
@@ -155,7 +153,7 @@ var (
 	keyServerID = []byte("ServerID")
 )
 
-// errNotFound is the error text of every store for a missing key.
+// errNotFound is the error text with which every store reports a missing key.
 const errNotFound = "not found"
 
 // undoBootstrap undoes an interrupted bootstrap. Raft saves the first term before the first
@@ -171,13 +169,12 @@ func (n *Node) undoBootstrap() error {
 	if term, err := n.store.GetUint64(keyTerm); err != nil || term != 1 {
 		return nil //nolint:nilerr // there is none, or raft will say what is wrong with it
 	}
-	return n.attempt(func() error { return n.store.SetUint64(keyTerm, 0) })
+	return n.runGuarded(func() error { return n.store.SetUint64(keyTerm, 0) })
 }
 
-// attempt runs a function that may save one of raft's durable values while raft is not
-// running. A failed save parks its goroutine (see guardedStore), and attempt ends that
-// goroutine.
-func (n *Node) attempt(do func() error) error {
+// runGuarded runs a function that may save one of Raft's durable values while Raft is not running. A failed save blocks
+// its goroutine (see guardedStore), so the function runs in a goroutine of its own, which is then ended.
+func (n *Node) runGuarded(do func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		defer close(done)
@@ -195,15 +192,15 @@ func (n *Node) attempt(do func() error) error {
 	return n.fatal.get()
 }
 
-// Run runs the server until ctx ends (nil) or it cannot go on (wraps
-// ErrFatal). At the end it hands leadership over if it leads and others vote,
-// and joins everything it started. Only with ErrStuckDisk does it leave goroutines
-// behind: they end and close the log once the disk answers. A node runs once.
+// Run runs the server until ctx ends, and then returns nil, or until a fatal error, which wraps ErrFatal. Before it
+// returns, it hands leadership to another voter if it can, and waits for its goroutines. Only with ErrStuckDisk does it
+// leave goroutines behind; they close the log once the disk responds. Run may be called only once.
 func (n *Node) Run(ctx context.Context) error {
 	r, l, err := n.start()
 	if err != nil {
 		return err
 	}
+
 	loops, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	var wg sync.WaitGroup
@@ -218,28 +215,29 @@ func (n *Node) Run(ctx context.Context) error {
 	case <-ctx.Done():
 		n.handOver()
 		n.calls.close()
-		n.calls.wait(drainTimeout)
+		n.calls.waitUntilIdle(drainTimeout)
 	case <-n.fatal.done:
 		n.calls.close()
-		n.resign(r, l)
+		n.triggerElection(r, l)
 	}
 	stop()
 	return n.teardown(r, l, &wg)
 }
 
-func (n *Node) start() (*raft.Raft, *link, error) {
+func (n *Node) start() (*raft.Raft, *trackingTransport, error) {
 	if !n.calls.open() {
 		return nil, nil, fmt.Errorf("run consensus: %w: it runs only once", ErrStopped)
 	}
-	l, err := n.newLink()
+	l, err := n.newTransport()
 	if err != nil {
 		n.calls.close()
 		return nil, nil, errors.Join(err, n.store.Close())
 	}
+
 	var r *raft.Raft
 	logs, err := raft.NewLogCache(logCacheEntries, n.store)
 	if err == nil {
-		err = n.attempt(func() (err error) {
+		err = n.runGuarded(func() (err error) {
 			r, err = raft.NewRaft(n.cfg.raftConfig(n.id), n.machine, logs, n.store, n.snaps, l)
 			return err
 		})
@@ -247,19 +245,20 @@ func (n *Node) start() (*raft.Raft, *link, error) {
 	if err != nil {
 		n.calls.close()
 		if errors.Is(err, syscall.ENOSPC) {
-			n.disk.release() // so that the next start finds room
+			n.disk.releaseReserve() // so that the next start has free space
 		}
 		return nil, nil, errors.Join(fmt.Errorf("run consensus: %w", err), l.Close(), n.store.Close())
 	}
-	n.link.Store(l)
+
+	n.transport.Store(l)
 	n.raft.Store(r)
-	n.changes.raise()
+	n.changes.notifyAll()
 	return r, l, nil
 }
 
-// teardown ends raft and closes the files. Heartbeats end first: whatever
-// hangs after, the others can elect.
-func (n *Node) teardown(r *raft.Raft, l *link, wg *sync.WaitGroup) error {
+// teardown stops Raft and closes the files. It stops the heartbeats first, so that the other servers can elect a leader
+// even if a later step hangs.
+func (n *Node) teardown(r *raft.Raft, l *trackingTransport, wg *sync.WaitGroup) error {
 	err := n.fatal.get()
 	n.raft.Store(nil)
 	future := r.Shutdown()
@@ -267,16 +266,18 @@ func (n *Node) teardown(r *raft.Raft, l *link, wg *sync.WaitGroup) error {
 	if closeErr := l.Close(); closeErr != nil { // calls under way end, and raft with them
 		n.log.Debug("consensus: close connections", "error", closeErr)
 	}
+
 	done := make(chan error, 1)
 	go func() { // with a hung disk, this ends and unlocks the log only when the disk answers
 		err := future.Error()
 		wg.Wait()
-		n.calls.wait(drainTimeout)
+		n.calls.waitUntilIdle(drainTimeout)
 		done <- errors.Join(err, n.store.Close())
 	}()
 	if errors.Is(err, ErrStuckDisk) {
 		return err
 	}
+
 	timer := time.NewTimer(shutdownTimeout)
 	defer timer.Stop()
 	select {
@@ -285,18 +286,18 @@ func (n *Node) teardown(r *raft.Raft, l *link, wg *sync.WaitGroup) error {
 	case <-timer.C:
 		err = errors.Join(err, fmt.Errorf("%w: raft did not stop within %v: %w", ErrFatal, shutdownTimeout, ErrStuckDisk))
 	}
+
 	if errors.Is(err, syscall.ENOSPC) {
-		n.disk.release() // so that the next start finds room
+		n.disk.releaseReserve() // so that the next start has free space
 	}
-	n.changes.raise()
+	n.changes.notifyAll()
 	return err
 }
 
-// State is the state as this server has it: immutable, never nil, possibly
-// behind. Call Settle first for one that is not.
+// State returns this server's current state. It is immutable and never nil, but may lag behind the leader's. Call
+// Settle first for a linearizable read.
 func (n *Node) State() *topology.State { return n.machine.state.Load() }
 
-// Changed returns a channel that is closed once State's revision is above rev.
-// It is level-triggered, so no change can be missed; it may also close early:
-// look at State again.
+// Changed returns a channel that is closed once the revision of State is above rev, so no change can be missed. The
+// channel may also close early, so check State again.
 func (n *Node) Changed(rev uint64) <-chan struct{} { return n.machine.changed(rev) }

@@ -12,16 +12,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// errDamaged means that a server has lost part of its files. With the rest it would vote
-// as if it had never seen the entries that it acknowledged.
+// errDamaged means that a server has lost part of its files. If it ran with the rest, it would vote as if it had never
+// seen entries that it has acknowledged.
 var errDamaged = errors.New("lost or damaged")
 
-// open opens the files of the server. Damaged ones are moved aside, and the server begins
-// anew: with another id, which no leader has given a vote.
+// open opens the server's files. If they are damaged, it moves them aside and starts a new server. That server has a
+// new id, and so no vote until a leader admits it.
 func (n *Node) open() error {
 	err := n.openServer()
 	if errors.Is(err, errDamaged) {
-		aside, moveErr := setAside(n.cfg.Dir, time.Now())
+		aside, moveErr := moveDamagedLogAside(n.cfg.Dir, time.Now())
 		if moveErr == nil {
 			n.log.Error("consensus: the Raft log of this host is lost or damaged and was moved aside; the host has no vote until the leader admits it anew. "+
 				"If no majority of voters is left, stop the agent, put the directory back from a backup and delete the watermark file",
@@ -30,8 +30,9 @@ func (n *Node) open() error {
 		}
 		err = moveErr
 	}
+
 	if errors.Is(err, syscall.ENOSPC) {
-		n.disk.release()
+		n.disk.releaseReserve()
 	}
 	if err != nil {
 		return fmt.Errorf("open consensus: %w", err)
@@ -44,6 +45,7 @@ func (n *Node) openServer() error {
 	if err := os.MkdirAll(raftDir, dirMode); err != nil {
 		return err
 	}
+
 	files, err := raft.NewFileSnapshotStoreWithLogger(raftDir, snapshotsRetained, newRaftLogger(n.log))
 	if err != nil {
 		return err
@@ -52,18 +54,20 @@ func (n *Node) openServer() error {
 	if err != nil {
 		return err
 	}
+
 	store := n.cfg.Store
 	if store == nil {
 		if store, err = openStore(raftDir); err != nil {
 			return err
 		}
 	}
-	id, err := identify(store, snaps, raftDir, n.cfg.HostID)
+
+	id, err := loadOrAssignServerID(store, snaps, raftDir, n.cfg.HostID)
 	if err == nil {
 		err = checkLog(store, snaps)
 	}
 	if err == nil {
-		err = dropSuperseded(store, snaps)
+		err = dropEntriesBeforeRecovery(store, snaps)
 	}
 	if err == nil {
 		n.watermark, err = loadWatermark(n.cfg.Watermark, id, n.log)
@@ -74,41 +78,44 @@ func (n *Node) openServer() error {
 	if err != nil {
 		return errors.Join(err, store.Close())
 	}
-	n.id, n.snaps, n.founded = id, snaps, readFounding(store)
+
+	n.id, n.snaps, n.founded = id, snaps, readFoundingState(store)
 	closed := make(chan struct{})
 	n.store = &guardedStore{Store: store, failed: n.fatal.set, closed: closed, release: sync.OnceFunc(func() { close(closed) })}
 	return nil
 }
 
-// identify returns the id of the server whose log store is, and gives a new log a new id.
-// The log itself holds the id, so that one cannot be there without the other.
-func identify(store Store, snaps *snapshotStore, raftDir, hostID string) (string, error) {
-	filed, exists, err := readServerID(raftDir)
+// loadOrAssignServerID returns the server id that is stored in the log, and assigns one to a log that has none. The id
+// is stored in the log itself, so that neither can exist without the other.
+func loadOrAssignServerID(store Store, snaps *snapshotStore, raftDir, hostID string) (string, error) {
+	idInFile, exists, err := readServerID(raftDir)
 	if err != nil {
 		return "", err
 	}
-	noted, err := store.Get(keyServerID)
+	idInLog, err := store.Get(keyServerID)
 	if err != nil && err.Error() != errNotFound {
 		return "", fmt.Errorf("read server id: %w", err)
 	}
-	id := string(noted)
+
+	id := string(idInLog)
 	if id == "" {
-		if id, err = adopt(store, snaps, filed, exists, hostID); err != nil {
+		if id, err = chooseServerID(store, snaps, idInFile, exists, hostID); err != nil {
 			return "", err
 		}
 		if err := store.Set(keyServerID, []byte(id)); err != nil {
 			return "", fmt.Errorf("write server id: %w", err)
 		}
 	}
-	if id == filed {
+
+	if id == idInFile {
 		return id, nil
 	}
 	return id, writeServerID(raftDir, id) // for people, and for releases that read it there
 }
 
-// adopt returns the id for a log that holds none: a new one, or that of the file where an
-// earlier release wrote the log.
-func adopt(store Store, snaps *snapshotStore, filed string, exists bool, hostID string) (string, error) {
+// chooseServerID returns the server id for a log that stores none. A log of an earlier release gets the id from the
+// server-id file, and a new log gets a new id.
+func chooseServerID(store Store, snaps *snapshotStore, idInFile string, exists bool, hostID string) (string, error) {
 	used, err := raft.HasExistingState(store, store, snaps)
 	if err != nil {
 		return "", fmt.Errorf("read log: %w", err)
@@ -121,16 +128,17 @@ func adopt(store Store, snaps *snapshotStore, filed string, exists bool, hostID 
 	if err != nil && err.Error() != errNotFound {
 		return "", fmt.Errorf("read log: %w", err)
 	}
+
 	empty := last == 0 && term == 0
 	switch {
-	case !empty && filed != "":
-		return filed, nil
+	case !empty && idInFile != "":
+		return idInFile, nil
 	case !empty:
 		return "", fmt.Errorf("log %w: the server id is missing", errDamaged)
 	case exists || used:
 		return "", fmt.Errorf("log %w: it is empty beside other files of a server", errDamaged)
 	}
-	return serverIDOn(hostID), nil
+	return newServerIDForHost(hostID), nil
 }
 
 // checkLog checks the data that raft reads at its start, because raft panics on damage.
@@ -145,6 +153,7 @@ func checkLog(store Store, snaps *snapshotStore) (err error) {
 			return fmt.Errorf("read log: %w", err)
 		}
 	}
+
 	first, err := store.FirstIndex()
 	if err != nil {
 		return fmt.Errorf("read log: %w", err)
@@ -153,21 +162,23 @@ func checkLog(store Store, snaps *snapshotStore) (err error) {
 	if err != nil {
 		return fmt.Errorf("read log: %w", err)
 	}
-	whole, newest, err := snaps.newest()
+	intact, newest, err := snaps.newestIndexes()
 	if err != nil {
 		return err
 	}
-	if whole < newest && last < newest {
+	if intact < newest && last < newest {
 		return fmt.Errorf("snapshot %w: no other snapshot holds the entries up to %d", errDamaged, newest)
 	}
-	// Entries that a snapshot has may be missing, and followers may want those that are there.
-	for i := max(first, whole-min(whole, trailingLogs)); i <= last; i++ {
-		if err := checkEntry(store, i); err != nil && !(i <= whole && errors.Is(err, raft.ErrLogNotFound)) {
+
+	// Entries that the snapshot covers may be missing. Check those that are present, because followers may request
+	// them.
+	for i := max(first, intact-min(intact, trailingLogs)); i <= last; i++ {
+		if err := checkEntry(store, i); err != nil && !(i <= intact && errors.Is(err, raft.ErrLogNotFound)) {
 			return fmt.Errorf("entry %d of the log %w: %w", i, errDamaged, err)
 		}
 	}
-	if last > whole && first > whole+1 {
-		return fmt.Errorf("log %w: it begins at entry %d, and the snapshot ends at %d", errDamaged, first, whole)
+	if last > intact && first > intact+1 {
+		return fmt.Errorf("log %w: it begins at entry %d, and the snapshot ends at %d", errDamaged, first, intact)
 	}
 	return nil
 }
@@ -180,7 +191,7 @@ func checkEntry(store Store, index uint64) error {
 	if l.Index != index {
 		return fmt.Errorf("the stored index is %d", l.Index)
 	}
-	if err := unseal(&l); err != nil {
+	if err := verifyAndStripChecksum(&l); err != nil {
 		return err
 	}
 	if l.Type == raft.LogConfiguration {

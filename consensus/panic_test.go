@@ -14,7 +14,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
-	"github.com/ganglion-mesh/ganglion/internal/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 )
 
 // breakState gives a server a state on which put panics, and returns the state that it had. The tree
@@ -78,7 +78,7 @@ func (*panicking) Write([]byte) (int, error) { panic("poison") }
 
 // TestSnapshotThatPanicsIsAnError: raft then keeps its log and its state (S14).
 func TestSnapshotThatPanicsIsAnError(t *testing.T) {
-	f := &fsm{published: newPublished()}
+	f := &fsm{published: newPublishedState()}
 	before := f.state.Load()
 	if err := f.Restore(io.NopCloser(&panicking{})); !errors.As(err, new(*panics.Error)) || f.state.Load() != before {
 		t.Errorf("restore: %v", err)

@@ -10,22 +10,22 @@ import (
 // Slowed applies a new value of Config.Slowdown.
 func (n *Node) Slowed() {
 	if r := n.raft.Load(); r != nil {
-		n.patience.apply(r, &n.cfg)
+		n.timeoutScaler.apply(r, &n.cfg)
 	}
 }
 
-// patience stretches raft's timeouts by the slowdown, so that a starved follower does not depose a
-// leader that it merely hears late, and a starved candidate waits for its votes.
+// timeoutScaler multiplies Raft's timeouts by Config.Slowdown. A follower that lacks CPU time then does not depose a
+// leader that it merely hears late, and such a candidate waits long enough for its votes.
 //
-// The server that led last keeps the short timeout of a follower. Raft derives the pace of
-// heartbeats from it, and the leader's lease cannot grow. And if that server steps down because it
-// was late, it campaigns first, so that the hosts keep their connections.
-type patience struct {
+// The server that led last keeps the normal follower timeout. Raft derives the heartbeat interval from that timeout,
+// and the leader's lease cannot grow. Also, if that server steps down because it was late, it campaigns first, so that
+// the hosts keep their connections.
+type timeoutScaler struct {
 	mu      sync.Mutex
 	ledLast bool
 }
 
-func (p *patience) apply(r *raft.Raft, cfg *Config) {
+func (p *timeoutScaler) apply(r *raft.Raft, cfg *Config) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if _, id := r.LeaderWithID(); id != "" {

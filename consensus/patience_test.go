@@ -9,7 +9,7 @@ import (
 func TestTimeoutsOfAStarvedServer(t *testing.T) {
 	for _, ledLast := range []bool{false, true} {
 		c := Config{}
-		c.defaults()
+		c.applyDefaults()
 		rc := c.raftConfig("id")
 		follower, candidate := rc.HeartbeatTimeout, rc.ElectionTimeout
 		rc.HeartbeatTimeout, rc.ElectionTimeout = c.timeouts(8, ledLast)

@@ -7,61 +7,61 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// progress tracks the followers of a leader by their answers. Raft has the same data but
-// does not expose it.
-type progress struct {
+// followerTracker tracks, on the leader, how far each follower has replicated and when it last answered. Raft has the
+// same data but does not expose it.
+type followerTracker struct {
 	mu    sync.Mutex
 	term  uint64
 	began time.Time // when the first answer of this term was awaited
-	peers map[raft.ServerID]*follower
+	peers map[raft.ServerID]*followerProgress
 }
 
-type follower struct {
-	match  uint64    // last entry known to be in its log
-	commit uint64    // last entry that it is known to count as committed
-	last   time.Time // when it last answered
-	steady time.Time // since when it has answered without a gap
-	term   uint64    // its own, as of its last answer to an append or a heartbeat
+type followerProgress struct {
+	match       uint64    // last entry known to be in its log
+	commit      uint64    // last entry that it is known to count as committed
+	lastAnswer  time.Time // when it last answered
+	steadySince time.Time // since when it has answered without a gap
+	term        uint64    // its own, as of its last answer to an append or a heartbeat
 }
 
-func newProgress() *progress {
-	return &progress{peers: map[raft.ServerID]*follower{}}
+func newFollowerTracker() *followerTracker {
+	return &followerTracker{peers: map[raft.ServerID]*followerProgress{}}
 }
 
-// lead drops the progress of earlier terms: a follower may have had to discard entries of
-// another leader.
-func (p *progress) lead(term uint64) {
+// beginTerm begins a leader's term and drops the progress of earlier terms, because a follower may have had to discard
+// entries of another leader.
+func (p *followerTracker) beginTerm(term uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.enter(term)
+	p.beginTermLocked(term)
 }
 
-func (p *progress) enter(term uint64) {
+func (p *followerTracker) beginTermLocked(term uint64) {
 	if term > p.term {
 		p.term, p.began = term, time.Now()
 		clear(p.peers)
 	}
 }
 
-func (p *progress) follower(id raft.ServerID, term uint64) *follower {
-	p.enter(term)
+func (p *followerTracker) follower(id raft.ServerID, term uint64) *followerProgress {
+	p.beginTermLocked(term)
 	if term < p.term {
-		return &follower{} // a straggler of an earlier term
+		return &followerProgress{} // a late answer from an earlier term
 	}
 	f := p.peers[id]
 	if f == nil {
-		f = &follower{}
+		f = &followerProgress{}
 		p.peers[id] = f
 	}
 	return f
 }
 
-// heard notes the answer to an append or a heartbeat.
-func (p *progress) heard(id raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
+// recordAnswer records a follower's answer to an append or a heartbeat.
+func (p *followerTracker) recordAnswer(id raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f := p.follower(id, req.Term)
-	f.touch()
+	f.recordContact()
 	f.term = resp.Term
 	if !resp.Success {
 		return
@@ -73,9 +73,9 @@ func (p *progress) heard(id raft.ServerID, req *raft.AppendEntriesRequest, resp 
 	f.match, f.commit = max(f.match, match), max(f.commit, min(req.LeaderCommitIndex, match))
 }
 
-// unanswered notes a call that failed. The follower is then behind: it has missed entries, or has
-// restarted and knows no commit.
-func (p *progress) unanswered(id raft.ServerID) {
+// recordFailure records that a call to a follower failed. The follower then counts as behind, because it has missed
+// entries, or has restarted and knows no commit index.
+func (p *followerTracker) recordFailure(id raft.ServerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if f := p.peers[id]; f != nil {
@@ -83,64 +83,64 @@ func (p *progress) unanswered(id raft.ServerID) {
 	}
 }
 
-// behind reports whether a follower has yet to learn that the entry at index is committed.
-func (p *progress) behind(id raft.ServerID, index uint64) bool {
+// isBehind reports whether a follower has yet to learn that the entry at index is committed.
+func (p *followerTracker) isBehind(id raft.ServerID, index uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f := p.peers[id]
 	return f != nil && f.commit < index
 }
 
-// matched notes that a snapshot up to index arrived.
-func (p *progress) matched(id raft.ServerID, term, index uint64) {
+// recordSnapshot records that a follower has installed a snapshot up to index.
+func (p *followerTracker) recordSnapshot(id raft.ServerID, term, index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f := p.follower(id, term)
-	f.touch()
+	f.recordContact()
 	f.match = max(f.match, index)
 }
 
-func (f *follower) touch() {
+func (f *followerProgress) recordContact() {
 	now := time.Now()
-	if f.steady.IsZero() || now.Sub(f.last) > freshContact {
-		f.steady = now
+	if f.steadySince.IsZero() || now.Sub(f.lastAnswer) > freshContact {
+		f.steadySince = now
 	}
-	f.last = now
+	f.lastAnswer = now
 }
 
-// contact sums up one server. last is the leader's last entry, conf the entry
-// of the present configuration.
-func (p *progress) contact(id string, last, conf uint64) contact {
+// statusOf returns the replication status of one server. last is the index of the leader's last entry, and conf the
+// index of the current configuration.
+func (p *followerTracker) statusOf(id string, last, conf uint64) contact {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
 	f := p.peers[raft.ServerID(id)]
-	if f == nil || f.last.IsZero() {
+	if f == nil || f.lastAnswer.IsZero() {
 		return contact{silence: now.Sub(p.began), lag: last}
 	}
-	c := contact{silence: now.Sub(f.last), synced: f.match >= conf}
+	c := contact{silence: now.Sub(f.lastAnswer), synced: f.match >= conf}
 	if last > f.match {
 		c.lag = last - f.match
 	}
 	if c.silence <= freshContact {
-		c.steady = now.Sub(f.steady)
+		c.steady = now.Sub(f.steadySince)
 	}
 	return c
 }
 
-// silence is how long ago a follower last answered this leader.
-func (p *progress) silence(id raft.ServerID) time.Duration {
+// sinceLastAnswer returns the time since a follower last answered this leader, or since the term began.
+func (p *followerTracker) sinceLastAnswer(id raft.ServerID) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if f := p.peers[id]; f != nil {
-		return time.Since(f.last)
+		return time.Since(f.lastAnswer)
 	}
 	return time.Since(p.began)
 }
 
-// furthest returns the voter with the longest log among those that follow this server in term.
+// mostUpToDateVoter returns the voter with the longest log among those that follow this server in term.
 // It returns false if there is none, or if any server has moved on to a later term.
-func (p *progress) furthest(servers []raft.Server, term uint64) (best raft.Server, ok bool) {
+func (p *followerTracker) mostUpToDateVoter(servers []raft.Server, term uint64) (best raft.Server, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, s := range servers {
@@ -151,7 +151,7 @@ func (p *progress) furthest(servers []raft.Server, term uint64) (best raft.Serve
 		if f.term > term {
 			return raft.Server{}, false
 		}
-		follows := s.Suffrage == raft.Voter && f.term == term && time.Since(f.last) <= freshContact
+		follows := s.Suffrage == raft.Voter && f.term == term && time.Since(f.lastAnswer) <= freshContact
 		if follows && (!ok || f.match > p.peers[best.ID].match) {
 			best, ok = s, true
 		}
@@ -159,8 +159,8 @@ func (p *progress) furthest(servers []raft.Server, term uint64) (best raft.Serve
 	return best, ok
 }
 
-// keep forgets the servers that are not in the configuration any more.
-func (p *progress) keep(ids map[string]bool) {
+// retainOnly forgets all followers whose id is not in ids.
+func (p *followerTracker) retainOnly(ids map[string]bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id := range p.peers {

@@ -12,13 +12,13 @@ func TestFurthestFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const term = 2
 		servers := []raft.Server{{ID: "self"}, {ID: "a"}, {ID: "b"}, {ID: "new", Suffrage: raft.Nonvoter}}
-		p := newProgress()
+		p := newFollowerTracker()
 		answer := func(id raft.ServerID, match, itsTerm uint64) {
-			p.heard(id, &raft.AppendEntriesRequest{Term: term, PrevLogEntry: match}, &raft.AppendEntriesResponse{Term: itsTerm, Success: itsTerm == term})
+			p.recordAnswer(id, &raft.AppendEntriesRequest{Term: term, PrevLogEntry: match}, &raft.AppendEntriesResponse{Term: itsTerm, Success: itsTerm == term})
 		}
 		expect := func(when string, term uint64, want raft.ServerID) {
 			t.Helper()
-			if got, ok := p.furthest(servers, term); got.ID != want || ok != (want != "") {
+			if got, ok := p.mostUpToDateVoter(servers, term); got.ID != want || ok != (want != "") {
 				t.Errorf("%s: %q, %v; want %q", when, got.ID, ok, want)
 			}
 		}

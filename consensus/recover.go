@@ -32,11 +32,12 @@ func (n *Node) LogEnd() (term, index uint64, err error) {
 // Logged returns the state after all entries of the log. It includes entries that this server does
 // not know to be committed, because the lost voters may have acknowledged them.
 func (n *Node) Logged() (*topology.State, error) {
-	machine := &fsm{published: newPublished(), release: n.machine.release, halt: func(error) {}}
+	machine := &fsm{published: newPublishedState(), release: n.machine.release, halt: func(error) {}}
 	snaps, err := n.snaps.List()
 	if err != nil {
 		return nil, fmt.Errorf("list snapshots: %w", err)
 	}
+
 	var from uint64
 	for _, meta := range snaps {
 		if _, content, err := n.snaps.Open(meta.ID); err == nil { // like raft, skip a damaged one
@@ -47,11 +48,12 @@ func (n *Node) Logged() (*topology.State, error) {
 			break
 		}
 	}
+
 	last, err := n.store.LastIndex()
 	for i := from + 1; err == nil && i <= last; i++ {
 		var l raft.Log
 		if err = n.store.Store.GetLog(i, &l); err == nil {
-			err = unseal(&l)
+			err = verifyAndStripChecksum(&l)
 		}
 		if err == nil && l.Type == raft.LogCommand {
 			machine.Apply(&l)
@@ -64,11 +66,11 @@ func (n *Node) Logged() (*topology.State, error) {
 	return machine.state.Load(), nil
 }
 
-// Recover replaces the log of a server that does not run by state, which comes from
-// topology.State.Recovered. The server is the only voter afterwards, and its term is above term.
-// One snapshot makes the change, so a crash leaves the old log or the new one.
+// Recover replaces the log of a stopped server with state, which comes from topology.State.Recovered. Afterwards the
+// server is the only voter, and its term is above term. The change is a single snapshot, so a crash leaves either the
+// old log or the new one.
 func (n *Node) Recover(state *topology.State, term uint64) error {
-	err := n.attempt(func() error {
+	err := n.runGuarded(func() error {
 		own, err := n.store.GetUint64(keyTerm)
 		if err != nil && err.Error() != errNotFound {
 			return err
@@ -77,6 +79,7 @@ func (n *Node) Recover(state *topology.State, term uint64) error {
 		if err := n.store.SetUint64(keyTerm, term); err != nil {
 			return err
 		}
+
 		alone := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(n.id), Address: raft.ServerAddress(n.addr())}}}
 		_, encoder := raft.NewInmemTransport("") // a snapshot needs a transport to encode its peers
 		sink, err := n.snaps.Create(raft.SnapshotVersionMax, state.Revision(), term, alone, state.Revision(), encoder)
@@ -91,9 +94,10 @@ func (n *Node) Recover(state *topology.State, term uint64) error {
 	return nil
 }
 
-// dropSuperseded deletes the entries from before a recovery, which raft would send to new servers.
-func dropSuperseded(store Store, snaps *snapshotStore) error {
-	snapshot, _, err := snaps.newest()
+// dropEntriesBeforeRecovery deletes the log entries from before a quorum recovery, which Raft would otherwise send to
+// new servers.
+func dropEntriesBeforeRecovery(store Store, snaps *snapshotStore) error {
+	snapshot, _, err := snaps.newestIndexes()
 	if err != nil || topology.Recoveries(snapshot) == 0 {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/consensustest"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 func TestMain(m *testing.M) {

@@ -8,27 +8,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// sealMark begins the checksum of an entry in its field Extensions. The checksum is on
-// this server's disk alone: entries that a release without it has written have none, and
-// no other server ever gets one.
-const sealMark = 'c'
+// checksumMark is the first byte of the checksum that is stored in a log entry's Extensions field. The checksum exists
+// only on this server's disk, and is never sent to other servers. Entries written by earlier releases have none.
+const checksumMark = 'c'
 
-const sealSize = 5
+const checksumSize = 5
 
 var (
-	sealTable = crc32.MakeTable(crc32.Castagnoli)
-	errSeal   = errors.New("its checksum is wrong")
+	checksumTable = crc32.MakeTable(crc32.Castagnoli)
+	errChecksum   = errors.New("its checksum is wrong")
 )
 
 func checksum(l *raft.Log) []byte {
 	head := binary.BigEndian.AppendUint64(nil, l.Index)
 	head = append(binary.BigEndian.AppendUint64(head, l.Term), byte(l.Type))
-	sum := crc32.Update(crc32.Checksum(head, sealTable), sealTable, l.Data)
-	return binary.BigEndian.AppendUint32([]byte{sealMark}, sum)
+	sum := crc32.Update(crc32.Checksum(head, checksumTable), checksumTable, l.Data)
+	return binary.BigEndian.AppendUint32([]byte{checksumMark}, sum)
 }
 
-// sealed returns copies of entries with their checksums.
-func sealed(ls []*raft.Log) []*raft.Log {
+// withChecksums returns copies of entries with their checksums.
+func withChecksums(ls []*raft.Log) []*raft.Log {
 	out := make([]*raft.Log, len(ls))
 	for i, l := range ls {
 		entry := *l
@@ -38,13 +37,14 @@ func sealed(ls []*raft.Log) []*raft.Log {
 	return out
 }
 
-// unseal checks an entry from the disk, and takes its checksum off.
-func unseal(l *raft.Log) error {
-	if len(l.Extensions) != sealSize || l.Extensions[0] != sealMark {
+// verifyAndStripChecksum verifies the checksum of an entry that was read from disk, if it has one, and removes the
+// checksum.
+func verifyAndStripChecksum(l *raft.Log) error {
+	if len(l.Extensions) != checksumSize || l.Extensions[0] != checksumMark {
 		return nil
 	}
 	if string(checksum(l)) != string(l.Extensions) {
-		return errSeal
+		return errChecksum
 	}
 	l.Extensions = nil
 	return nil

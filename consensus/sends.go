@@ -5,25 +5,25 @@ import (
 	"time"
 )
 
-// slowestLink is the rate, in bytes a second, of the slowest link between voters that is
-// not taken for a broken one.
+// slowestLink is the lowest transfer rate between voters, in bytes per second, that does not count as a broken
+// connection.
 const slowestLink = 64 << 10
 
-// transmission is how long the slowest link takes to carry size bytes.
-func transmission(size int64) time.Duration {
+// transmissionTime returns how long it takes to send size bytes at the rate slowestLink.
+func transmissionTime(size int64) time.Duration {
 	return time.Duration(size) * time.Second / slowestLink
 }
 
-// sends tracks the data in flight to followers. The zero value is ready.
-type sends struct {
+// inFlightSends tracks the data in flight to followers. The zero value is ready.
+type inFlightSends struct {
 	mu  sync.Mutex
 	due map[*time.Time]bool // when each should have arrived at the latest
 }
 
 // begin records that size bytes are being sent, until the function that it returns is
 // called.
-func (s *sends) begin(size int64) (end func()) {
-	due := new(time.Now().Add(transmission(size)))
+func (s *inFlightSends) begin(size int64) (end func()) {
+	due := new(time.Now().Add(transmissionTime(size)))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.due == nil {
@@ -37,8 +37,8 @@ func (s *sends) begin(size int64) (end func()) {
 	}
 }
 
-// slow reports whether data is in flight whose size explains that it has not arrived yet.
-func (s *sends) slow() bool {
+// explainsDelay reports whether some data in flight is so large that it need not have arrived yet.
+func (s *inFlightSends) explainsDelay() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()

@@ -10,10 +10,10 @@ import (
 // hostIDBytes is the size of the host id that a server id can hold.
 const hostIDBytes = 10
 
-// serverIDOn makes the id of a new server on a host: a UUID of version 8 that holds the host's id,
-// and 42 random bits. Peers compare that part with the host's certificate, so no other host can
-// pass for the server. Without a host id of that size, the server id is random.
-func serverIDOn(hostID string) string {
+// newServerIDForHost returns the id for a new server on a host: a version 8 UUID that holds the host's id and 42 random
+// bits. Other servers compare the host part with the host's certificate, so no other host can impersonate the server.
+// If hostID does not have the expected size, the whole id is random.
+func newServerIDForHost(hostID string) string {
 	host, err := hex.DecodeString(hostID)
 	if err != nil || len(host) != hostIDBytes {
 		return newServerID()

@@ -12,8 +12,8 @@ func FuzzServerIDNamesItsHost(f *testing.F) {
 	f.Add("1-2-8-4-5")
 	f.Fuzz(func(t *testing.T, host string) {
 		HostOf(host) // gossip may carry any text
-		id := serverIDOn(host)
-		if !idText.MatchString(id) || id == serverIDOn(host) {
+		id := newServerIDForHost(host)
+		if !idText().MatchString(id) || id == newServerIDForHost(host) {
 			t.Errorf("%q is no new id that an earlier release reads", id)
 		}
 		want := ""

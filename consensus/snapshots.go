@@ -31,11 +31,12 @@ type snapshotStore struct {
 // the server did not finish.
 func openSnapshots(raftDir string, files raft.SnapshotStore) (*snapshotStore, error) {
 	s := &snapshotStore{SnapshotStore: files, dir: filepath.Join(raftDir, snapshotsDirName), writing: map[string]bool{}}
-	return s, s.sweep()
+	return s, s.removeUnfinished()
 }
 
-// sweep removes unfinished snapshots that nobody writes. The caller holds mu, or is alone.
-func (s *snapshotStore) sweep() error {
+// removeUnfinished removes the unfinished snapshots that are no longer being written. The caller holds mu, or has sole
+// access.
+func (s *snapshotStore) removeUnfinished() error {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
 		return fmt.Errorf("look for unfinished snapshots: %w", err)
@@ -48,22 +49,23 @@ func (s *snapshotStore) sweep() error {
 	return err
 }
 
-// newest returns the last entry of the newest snapshot that is whole, and of the newest one
-// by its name, whatever its state; 0: there is none.
-func (s *snapshotStore) newest() (whole, named uint64, err error) {
+// newestIndexes returns the last log index of the newest intact snapshot, and the highest index in the name of any
+// snapshot directory, intact or not. Each is 0 if there is none.
+func (s *snapshotStore) newestIndexes() (intact, named uint64, err error) {
 	list, err := s.List()
 	if err != nil {
 		return 0, 0, fmt.Errorf("list snapshots: %w", err)
 	}
 	for _, meta := range list {
 		if _, content, err := s.Open(meta.ID); err == nil {
-			whole = meta.Index
+			intact = meta.Index
 			if err := content.Close(); err != nil {
 				return 0, 0, fmt.Errorf("read snapshot: %w", err)
 			}
 			break
 		}
 	}
+
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
 		return 0, 0, fmt.Errorf("list snapshots: %w", err)
@@ -74,7 +76,7 @@ func (s *snapshotStore) newest() (whole, named uint64, err error) {
 			named = max(named, index)
 		}
 	}
-	return whole, named, nil
+	return intact, named, nil
 }
 
 // Create begins a snapshot.
@@ -83,16 +85,16 @@ func (s *snapshotStore) Create(v raft.SnapshotVersion, index, term uint64, conf 
 	defer s.mu.Unlock()
 	sink, err := s.SnapshotStore.Create(v, index, term, conf, confIndex, t)
 	if err != nil {
-		return nil, errors.Join(err, s.sweep())
+		return nil, errors.Join(err, s.removeUnfinished())
 	}
 	s.writing[sink.ID()] = true
-	return &snapshotSink{SnapshotSink: sink, of: s}, nil
+	return &snapshotSink{SnapshotSink: sink, store: s}, nil
 }
 
-// snapshotSink leaves nothing unfinished behind, however it ends.
+// snapshotSink wraps a snapshot that is being written, and removes its files if closing or cancelling it fails.
 type snapshotSink struct {
 	raft.SnapshotSink
-	of *snapshotStore
+	store *snapshotStore
 }
 
 // Close finishes the snapshot.
@@ -102,11 +104,11 @@ func (s *snapshotSink) Close() error { return s.end(s.SnapshotSink.Close()) }
 func (s *snapshotSink) Cancel() error { return s.end(s.SnapshotSink.Cancel()) }
 
 func (s *snapshotSink) end(err error) error {
-	s.of.mu.Lock()
-	defer s.of.mu.Unlock()
-	delete(s.of.writing, s.ID())
+	s.store.mu.Lock()
+	defer s.store.mu.Unlock()
+	delete(s.store.writing, s.ID())
 	if err == nil {
 		return nil
 	}
-	return errors.Join(err, s.of.sweep())
+	return errors.Join(err, s.store.removeUnfinished())
 }

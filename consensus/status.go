@@ -20,31 +20,32 @@ type Status struct {
 	LogEnd      uint64        // index of the last entry, committed or not
 	LastContact time.Duration // since the leader was heard; 0 on the leader, the longest duration if never
 	Peers       []Peer
-	Removed     bool          // this server was in the configuration and is not any more: stop and Wipe
+	Removed     bool          // this server was removed from the configuration; stop it and call Wipe
 	LowSpace    bool          // the disk is nearly full
 	Writing     time.Duration // for how long the disk has not finished a write
 }
 
-// Peer is a server of the configuration.
+// Peer is a Raft server in the current configuration.
 type Peer struct {
 	ID      string
 	Addr    string
 	Voter   bool
 	Leader  bool
-	Healthy bool // answers; known of all on the leader, elsewhere of the leader and this server only
+	Healthy bool // it answers; a follower knows this only of itself and of the leader
 }
 
-// removedSilence is how long a server must hear no leader before it trusts a configuration
-// that lacks it. While it catches up, it reads configurations from before it was added.
+// removedSilence is how long a server must hear from no leader before it believes a configuration that lacks it. A
+// server that is catching up reads old configurations from before it was added.
 const removedSilence = 3 * time.Second
 
 // Status returns this server's local view of the quorum.
 func (n *Node) Status() Status {
-	st := Status{ID: n.id, Index: n.machine.index.Load(), LowSpace: n.disk.low.Load(), Writing: n.store.writing(), LastContact: math.MaxInt64}
+	st := Status{ID: n.id, Index: n.machine.index.Load(), LowSpace: n.disk.low.Load(), Writing: n.store.writeDuration(), LastContact: math.MaxInt64}
 	r := n.raft.Load()
 	if r == nil {
 		return st
 	}
+
 	addr, id := r.LeaderWithID()
 	st.Leader, st.LeaderID, st.LeaderAddr = r.State() == raft.Leader, string(id), string(addr)
 	st.Term, st.LogEnd = r.CurrentTerm(), r.LastIndex()
@@ -53,24 +54,26 @@ func (n *Node) Status() Status {
 	} else if last := r.LastContact(); !last.IsZero() {
 		st.LastContact = time.Since(last)
 	}
+
 	member := false
 	for _, s := range r.GetConfiguration().Configuration().Servers {
 		p := Peer{ID: string(s.ID), Addr: string(s.Address), Voter: s.Suffrage == raft.Voter, Leader: s.ID == id}
 		member = member || p.ID == n.id
-		p.Healthy = n.heard(st, p)
+		p.Healthy = n.isResponsive(st, p)
 		st.Peers = append(st.Peers, p)
 	}
+
 	quiet := st.LastContact > removedSilence*time.Duration(n.cfg.Timing)
 	st.Removed = len(st.Peers) > 0 && !member && quiet
 	return st
 }
 
-func (n *Node) heard(st Status, p Peer) bool {
+func (n *Node) isResponsive(st Status, p Peer) bool {
 	switch {
 	case p.ID == n.id:
 		return true
 	case st.Leader:
-		return n.progress.contact(p.ID, 0, 0).silence <= freshContact
+		return n.progress.statusOf(p.ID, 0, 0).silence <= freshContact
 	default:
 		return p.Leader && st.LastContact <= freshContact
 	}
@@ -96,9 +99,9 @@ func (n *Node) Term() uint64 {
 
 // Leadership returns a channel that is closed at the next change of role,
 // leader or term. Take it before looking at Status, so that none is missed.
-func (n *Node) Leadership() <-chan struct{} { return n.changes.wait() }
+func (n *Node) Leadership() <-chan struct{} { return n.changes.nextChange() }
 
-// watchLeadership turns raft's observations into the level-triggered signal.
+// watchLeadership closes the channel of Leadership whenever Raft reports a change of role or leader.
 func (n *Node) watchLeadership(ctx context.Context, r *raft.Raft) {
 	seen := make(chan raft.Observation, 1) // raft drops observations that do not fit; one is enough as a wake-up
 	o := raft.NewObserver(seen, false, func(o *raft.Observation) bool {
@@ -110,27 +113,27 @@ func (n *Node) watchLeadership(ctx context.Context, r *raft.Raft) {
 	})
 	r.RegisterObserver(o)
 	defer r.DeregisterObserver(o)
-	n.noteRole(r)
+	n.handleRoleChange(r)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-seen:
-			n.noteRole(r)
+			n.handleRoleChange(r)
 		}
 	}
 }
 
-func (n *Node) noteRole(r *raft.Raft) {
+func (n *Node) handleRoleChange(r *raft.Raft) {
 	if r.State() == raft.Leader {
-		n.progress.lead(r.CurrentTerm())
+		n.progress.beginTerm(r.CurrentTerm())
 	}
-	n.patience.apply(r, &n.cfg)
-	n.changes.raise()
+	n.timeoutScaler.apply(r, &n.cfg)
+	n.changes.notifyAll()
 }
 
-// Vacant returns since when no server but this one has led, as far as it knows; zero
-// if it has never heard of another leader.
+// Vacant returns when this server last heard from another leader, or zero if it never has. As far as it knows, no other
+// server has led since then.
 func (n *Node) Vacant() time.Time {
 	if r := n.raft.Load(); r != nil {
 		return r.LastContact()

@@ -41,7 +41,8 @@ func openStore(raftDir string) (Store, error) {
 	return s, nil
 }
 
-// openError distinguishes a damaged log from a failing disk and from a lock.
+// openError wraps an error from opening the log, and distinguishes a damaged log from a disk error and from a locked
+// file.
 func openError(path string, err error) error {
 	switch {
 	case errors.Is(err, bolterrors.ErrTimeout):
@@ -52,18 +53,16 @@ func openError(path string, err error) error {
 	return fmt.Errorf("log %s %w: %w", path, errDamaged, err)
 }
 
-// guardedStore makes a failed write final. After a failed flush the kernel may
-// have thrown the dirty pages away, so that a second flush that succeeds
-// proves nothing: the store is not used again in this process.
+// guardedStore wraps the log store, and fails all writes after the first failed one. After a failed flush the kernel
+// may have dropped the dirty pages, so a later flush that succeeds proves nothing.
 //
-// Raft panics when one of its durable values cannot be saved. A library must
-// not take the process down, so the goroutine that asked is parked instead
-// until the node is torn down, and then ended.
+// Raft panics when it cannot save one of its durable values. A library must not crash the process, so the calling
+// goroutine is blocked until the node is torn down, and then exits.
 type guardedStore struct {
 	Store
 	failed  func(error)     // notifies the node; must not block
 	closed  <-chan struct{} // closed by release, when the node is torn down
-	release func()          // ends the goroutines that are parked
+	release func()          // ends the blocked goroutines
 
 	mu    sync.Mutex
 	err   error     // the first failure
@@ -100,8 +99,8 @@ func (g *guardedStore) write(do func() error) error {
 	return err
 }
 
-// writing returns for how long writes have been in progress without a pause.
-func (g *guardedStore) writing() time.Duration {
+// writeDuration returns for how long writes have been in progress without a pause.
+func (g *guardedStore) writeDuration() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.busy == 0 {
@@ -110,8 +109,9 @@ func (g *guardedStore) writing() time.Duration {
 	return time.Since(g.since)
 }
 
-// value writes one of raft's durable values, and does not return on failure.
-func (g *guardedStore) value(do func() error) error {
+// writeValueOrExit writes one of Raft's durable values. On failure it never returns: it blocks until teardown, and then
+// exits the goroutine.
+func (g *guardedStore) writeValueOrExit(do func() error) error {
 	if g.write(do) == nil {
 		return nil
 	}
@@ -125,14 +125,14 @@ func (g *guardedStore) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.
 
 // StoreLogs appends entries.
 func (g *guardedStore) StoreLogs(ls []*raft.Log) error {
-	return g.write(func() error { return g.Store.StoreLogs(sealed(ls)) })
+	return g.write(func() error { return g.Store.StoreLogs(withChecksums(ls)) })
 }
 
-// GetLog reads an entry. It does not return with one that is damaged: raft would panic.
+// GetLog reads an entry. For a damaged entry it reports a fatal error and never returns, because Raft would panic.
 func (g *guardedStore) GetLog(index uint64, l *raft.Log) error {
 	err := g.Store.GetLog(index, l)
 	if err == nil {
-		err = unseal(l)
+		err = verifyAndStripChecksum(l)
 	}
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) {
 		return err
@@ -150,10 +150,10 @@ func (g *guardedStore) DeleteRange(min, max uint64) error {
 
 // Set stores a value.
 func (g *guardedStore) Set(key, val []byte) error {
-	return g.value(func() error { return g.Store.Set(key, val) })
+	return g.writeValueOrExit(func() error { return g.Store.Set(key, val) })
 }
 
 // SetUint64 stores a number.
 func (g *guardedStore) SetUint64(key []byte, val uint64) error {
-	return g.value(func() error { return g.Store.SetUint64(key, val) })
+	return g.writeValueOrExit(func() error { return g.Store.SetUint64(key, val) })
 }

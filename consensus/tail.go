@@ -15,7 +15,8 @@ type Tail struct {
 	Sum   []byte `json:"sum"`
 }
 
-// Tail returns the last command of this server's log, or the end of its snapshot.
+// Tail identifies the last command in this server's log. If the log holds no command, it has only the index at which
+// the snapshot ends.
 func (n *Node) Tail() Tail {
 	_, end, _ := n.LogEnd()
 	for i := end; i > 0; i-- {
@@ -23,15 +24,15 @@ func (n *Node) Tail() Tail {
 		if n.store.Store.GetLog(i, &l) != nil {
 			return Tail{Index: i}
 		}
-		if l.Type == raft.LogCommand { // it holds the time of its proposal
+		if l.Type == raft.LogCommand { // a command includes its proposal time, so its checksum is distinctive
 			return Tail{i, checksum(&l)}
 		}
 	}
 	return Tail{}
 }
 
-// Lacks reports whether another log has an entry that this one never had. A compacted entry does not
-// count: a snapshot then replaces the other log.
+// Lacks reports whether t, the tail of another server's log, is an entry that this log never had. An entry that this
+// log has compacted does not count, because a snapshot then replaces the other log.
 func (n *Node) Lacks(t Tail) bool {
 	var l raft.Log
 	if _, end, err := n.LogEnd(); err == nil && t.Index > end {

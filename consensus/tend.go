@@ -16,25 +16,23 @@ const (
 	catchUpTick    = 5 * time.Millisecond
 )
 
-// tending is the state that Tend keeps between its calls, within one term.
-type tending struct {
+// tendState is the state that Tend keeps between its calls, within one term.
+type tendState struct {
 	mu       sync.Mutex // held for a whole Tend: one at a time
 	term     uint64
-	conf     uint64               // entry of the configuration as of the last snapshot
+	conf     uint64               // index of the configuration in the latest snapshot
 	unlisted map[string]time.Time // since when a server has had no candidate
-	step     Step                 // the step that is being held
-	since    time.Time            // since when
+	step     Step                 // the step that is waiting for its Hold
+	since    time.Time            // when that step was first planned
 }
 
-func newTending() *tending { return &tending{unlisted: map[string]time.Time{}} }
+func newTendState() *tendState { return &tendState{unlisted: map[string]time.Time{}} }
 
-// Tend looks at the voters and takes at most one step towards the right
-// number of healthy ones. The leader's caller calls it every second or so, and
-// again at once after a plan that was Done; elsewhere it returns
-// *NotLeaderError. The plan also names hosts that should start a server: they
-// turn up among the candidates, with their id, when they have.
+// Tend takes at most one step towards the right number of healthy voters. Call it on the leader about once a second,
+// and again at once after a plan that is Done. On other servers it returns *NotLeaderError. The plan also names hosts
+// that should start a server; once they have, the caller lists them with their server ids.
 //
-// candidates must name every host of the committed roster (see Candidate).
+// candidates must name every host that is enrolled in the committed state; see Candidate.
 func (n *Node) Tend(ctx context.Context, candidates []Candidate) (VoterPlan, error) {
 	n.tending.mu.Lock()
 	defer n.tending.mu.Unlock()
@@ -43,31 +41,33 @@ func (n *Node) Tend(ctx context.Context, candidates []Candidate) (VoterPlan, err
 		return VoterPlan{}, fmt.Errorf("tend voters: %w", ErrStopped)
 	}
 	if r.State() != raft.Leader {
-		return VoterPlan{}, &NotLeaderError{Leader: n.otherLeader()}
+		return VoterPlan{}, &NotLeaderError{Leader: n.otherLeaderAddr()}
 	}
-	e, err := n.policyInput(r, candidates)
+
+	input, err := n.policyInput(r, candidates)
 	if err != nil {
 		return VoterPlan{}, fmt.Errorf("tend voters: %w", err)
 	}
-	plan := planVoters(e)
+	plan := planVoters(input)
 	if len(candidates) == 0 {
-		return plan, nil // no roster yet, so the levels are unknown
+		return plan, nil // no hosts are enrolled yet, so the levels are unknown
 	}
-	if rested := n.levels.note(r.CurrentTerm(), plan.Level, e.now); rested && plan.Level > e.level {
+	if stable := n.levels.record(r.CurrentTerm(), plan.Level, input.now); stable && plan.Level > input.level {
 		return plan, n.raiseLevel(ctx, plan.Level)
 	}
-	if plan.Step.Kind == StepNone || !n.tending.held(plan.Step, e.now) {
+	if plan.Step.Kind == StepNone || !n.tending.hasWaitedOutHold(plan.Step, input.now) {
 		return plan, nil
 	}
-	// The configuration that was looked at must be the committed one, and this
-	// server the leader: both are proved by the log.
+
+	// The barrier proves that this server still leads, and that the configuration behind the plan is committed.
 	if err := n.Barrier(ctx); err != nil {
 		return plan, fmt.Errorf("tend voters: %w", err)
 	}
-	if !slices.Equal(configured(r), e.servers) {
+	if !slices.Equal(configuredServers(r), input.servers) {
 		return plan, nil
 	}
-	if err := n.execute(ctx, plan.Step); err != nil {
+
+	if err := n.executeStep(ctx, plan.Step); err != nil {
 		return plan, fmt.Errorf("tend voters: %s %v: %w", plan.Step.Kind, plan.Step.Servers, err)
 	}
 	n.tending.step = Step{}
@@ -76,19 +76,19 @@ func (n *Node) Tend(ctx context.Context, candidates []Candidate) (VoterPlan, err
 	return plan, nil
 }
 
-// held reports whether s has been the next step for s.Hold.
-func (t *tending) held(s Step, now time.Time) bool {
+// hasWaitedOutHold reports whether s has been the planned next step for at least s.Hold.
+func (t *tendState) hasWaitedOutHold(s Step, now time.Time) bool {
 	if s.Kind != t.step.Kind || !slices.Equal(s.Servers, t.step.Servers) {
 		t.step, t.since = s, now
 	}
 	return now.Sub(t.since) >= s.Hold
 }
 
-// latest returns the index of the present configuration. Raft reports it for entries of
-// the log only, so that after a snapshot was installed the snapshot has the latest one.
-func (t *tending) latest(m *fsm) uint64 { return max(t.conf, m.conf.Load()) }
+// latestConfIndex returns the log index of the current configuration. Raft reports only configurations that it applies
+// from the log, so after a snapshot was installed the index comes from the snapshot.
+func (t *tendState) latestConfIndex(m *fsm) uint64 { return max(t.conf, m.confIndex.Load()) }
 
-func configured(r *raft.Raft) []server {
+func configuredServers(r *raft.Raft) []server {
 	var out []server
 	for _, s := range r.GetConfiguration().Configuration().Servers {
 		out = append(out, server{id: string(s.ID), addr: string(s.Address), voter: s.Suffrage == raft.Voter})
@@ -100,7 +100,7 @@ func configured(r *raft.Raft) []server {
 func (n *Node) policyInput(r *raft.Raft, candidates []Candidate) (policyInput, error) {
 	t, term, now := n.tending, r.CurrentTerm(), time.Now()
 	if t.term != term {
-		n.progress.lead(term)
+		n.progress.beginTerm(term)
 		snaps, err := n.snaps.List()
 		if err != nil {
 			return policyInput{}, err
@@ -111,18 +111,20 @@ func (n *Node) policyInput(r *raft.Raft, candidates []Candidate) (policyInput, e
 			t.conf = max(t.conf, s.ConfigurationIndex)
 		}
 	}
+
 	listed := map[string]bool{}
 	for _, c := range candidates {
 		listed[c.ID] = true
 	}
-	e := policyInput{self: n.id, now: now, level: n.State().Level(), stability: n.cfg.Stability, servers: configured(r), candidates: candidates, contacts: map[string]contact{}}
+
+	input := policyInput{self: n.id, now: now, level: n.State().Level(), stability: n.cfg.Stability, servers: configuredServers(r), candidates: candidates, contacts: map[string]contact{}}
 	members := map[string]bool{}
-	last, conf := r.LastIndex(), t.latest(n.machine)
-	for _, s := range e.servers {
+	last, conf := r.LastIndex(), t.latestConfIndex(n.machine)
+	for _, s := range input.servers {
 		members[s.id] = true
 		c := contact{}
 		if s.id != n.id {
-			c = n.progress.contact(s.id, last, conf)
+			c = n.progress.statusOf(s.id, last, conf)
 		}
 		if listed[s.id] {
 			delete(t.unlisted, s.id)
@@ -131,28 +133,30 @@ func (n *Node) policyInput(r *raft.Raft, candidates []Candidate) (policyInput, e
 		} else {
 			t.unlisted[s.id] = now
 		}
-		e.contacts[s.id] = c
+		input.contacts[s.id] = c
 	}
-	n.progress.keep(members)
-	return e, nil
+
+	n.progress.retainOnly(members)
+	return input, nil
 }
 
-// execute carries a step out. Each change names the configuration it builds
-// on, so that one that another change overtook is refused.
-func (n *Node) execute(ctx context.Context, s Step) error {
+// executeStep carries out a step. Each change names the configuration that it is based on, so Raft refuses the change if
+// another one came first.
+func (n *Node) executeStep(ctx context.Context, s Step) error {
 	if s.Kind == StepTransfer {
 		return n.transferTo(ctx, s.Servers[0])
 	}
 	if s.Kind == StepRemove {
-		n.letCatchUp(ctx, s.Servers[0])
+		n.awaitCatchUp(ctx, s.Servers[0])
 	}
-	prev := n.tending.latest(n.machine)
+
+	prev := n.tending.latestConfIndex(n.machine)
 	for i, id := range s.Servers {
 		var addr string
 		if i < len(s.Addrs) {
 			addr = s.Addrs[i]
 		}
-		next, err := n.change(ctx, s.Kind, raft.ServerID(id), raft.ServerAddress(addr), prev)
+		next, err := n.changeConfiguration(ctx, s.Kind, raft.ServerID(id), raft.ServerAddress(addr), prev)
 		if err != nil {
 			return err
 		}
@@ -161,19 +165,20 @@ func (n *Node) execute(ctx context.Context, s Step) error {
 	return nil
 }
 
-// letCatchUp waits a moment until a server that answers has the whole log. Raft notifies a
-// server of its removal only if nothing else is in flight to it.
-func (n *Node) letCatchUp(ctx context.Context, id string) {
+// awaitCatchUp waits briefly until a responsive server has the whole log. Raft notifies a server of its removal only if
+// nothing else is in flight to it.
+func (n *Node) awaitCatchUp(ctx context.Context, id string) {
 	r := n.raft.Load()
 	if r == nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	tick := time.NewTicker(catchUpTick)
 	defer tick.Stop()
 	for {
-		if c := n.progress.contact(id, r.LastIndex(), 0); c.lag == 0 || c.silence > freshContact {
+		if c := n.progress.statusOf(id, r.LastIndex(), 0); c.lag == 0 || c.silence > freshContact {
 			return
 		}
 		select {
@@ -184,9 +189,9 @@ func (n *Node) letCatchUp(ctx context.Context, id string) {
 	}
 }
 
-func (n *Node) change(ctx context.Context, kind StepKind, id raft.ServerID, addr raft.ServerAddress, prev uint64) (uint64, error) {
+func (n *Node) changeConfiguration(ctx context.Context, kind StepKind, id raft.ServerID, addr raft.ServerAddress, prev uint64) (uint64, error) {
 	var index uint64
-	err := n.call(ctx, func(r *raft.Raft) error {
+	err := n.callRaft(ctx, func(r *raft.Raft) error {
 		var f raft.IndexFuture
 		switch kind {
 		case StepAdd:
@@ -213,7 +218,7 @@ func (n *Node) change(ctx context.Context, kind StepKind, id raft.ServerID, addr
 		return nil
 	})
 	if err != nil {
-		if refused, ok := n.refused(err); ok {
+		if refused, ok := n.asRefusal(err); ok {
 			return 0, refused
 		}
 		return 0, err
@@ -222,5 +227,5 @@ func (n *Node) change(ctx context.Context, kind StepKind, id raft.ServerID, addr
 }
 
 func (n *Node) isVoter(r *raft.Raft, id raft.ServerID) bool {
-	return slices.ContainsFunc(configured(r), func(s server) bool { return s.id == string(id) && s.voter })
+	return slices.ContainsFunc(configuredServers(r), func(s server) bool { return s.id == string(id) && s.voter })
 }

@@ -8,21 +8,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Transfer hands leadership to another voter, and returns when this server has let go.
+// Transfer hands leadership to another voter, and returns when this server is no longer the leader.
 func (n *Node) Transfer(ctx context.Context) error {
 	return n.transferTo(ctx, "")
 }
 
-// transferTo hands leadership to the server id, or to any voter if id is empty. While raft
-// transfers, it refuses writes, and it cannot call off a transfer to a server that hangs.
-// So the transfer begins only once the successor has acknowledged an entry that is newer
-// than the call.
+// transferTo hands leadership to the server id, or to any voter if id is empty. Raft refuses writes during a transfer,
+// and cannot cancel a transfer to a server that hangs. So the transfer begins only after the successor has acknowledged
+// a new entry.
 func (n *Node) transferTo(ctx context.Context, id string) error {
-	successor, err := n.successor(ctx, raft.ServerID(id))
+	successor, err := n.awaitSuccessor(ctx, raft.ServerID(id))
 	if err != nil {
 		return fmt.Errorf("transfer leadership: %w", err)
 	}
-	err = n.call(ctx, func(r *raft.Raft) error {
+	err = n.callRaft(ctx, func(r *raft.Raft) error {
 		if r.State() != raft.Leader {
 			return raft.ErrNotLeader
 		}
@@ -31,15 +30,15 @@ func (n *Node) transferTo(ctx context.Context, id string) error {
 	if err == nil {
 		return nil
 	}
-	if refused, ok := n.refused(err); ok {
+	if refused, ok := n.asRefusal(err); ok {
 		return refused
 	}
 	return fmt.Errorf("transfer leadership: %w", err)
 }
 
-// successor returns the voter id, or any other voter if id is empty, once it has acknowledged
-// a new barrier.
-func (n *Node) successor(ctx context.Context, id raft.ServerID) (raft.Server, error) {
+// awaitSuccessor commits a barrier and waits until the voter id has acknowledged it, or any other voter if id is empty.
+// It returns that voter.
+func (n *Node) awaitSuccessor(ctx context.Context, id raft.ServerID) (raft.Server, error) {
 	if err := n.Barrier(ctx); err != nil {
 		return raft.Server{}, err
 	}
@@ -47,6 +46,7 @@ func (n *Node) successor(ctx context.Context, id raft.ServerID) (raft.Server, er
 	if r == nil {
 		return raft.Server{}, ErrStopped
 	}
+
 	barrier := r.CommitIndex()
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
@@ -55,7 +55,7 @@ func (n *Node) successor(ctx context.Context, id raft.ServerID) (raft.Server, er
 	for {
 		for _, s := range r.GetConfiguration().Configuration().Servers {
 			wanted := s.Suffrage == raft.Voter && s.ID != raft.ServerID(n.id) && (id == "" || s.ID == id)
-			if wanted && n.progress.contact(string(s.ID), barrier, 0).lag == 0 {
+			if wanted && n.progress.statusOf(string(s.ID), barrier, 0).lag == 0 {
 				return s, nil
 			}
 		}
@@ -70,8 +70,8 @@ func (n *Node) successor(ctx context.Context, id raft.ServerID) (raft.Server, er
 	}
 }
 
-// handOver gives leadership away before the end, if there is anyone to take
-// it. Without it the others would wait for an election timeout.
+// handOver transfers leadership before a shutdown, if another voter exists. Otherwise the other servers would wait for
+// an election timeout.
 func (n *Node) handOver() {
 	st := n.Status()
 	if !st.Leader || !st.OtherVoters() {
@@ -84,11 +84,12 @@ func (n *Node) handOver() {
 	}
 }
 
-// resign makes a follower campaign at once when this server leads and cannot go on. It bypasses
-// raft, whose loop may hang in a write. An election is always safe: votes go only to a complete log.
-func (n *Node) resign(r *raft.Raft, l *link) {
+// triggerElection tells the most up-to-date follower to start an election at once, after this leader has hit a fatal
+// error. It bypasses Raft, whose loop may hang in a write. An election is always safe, because only a server with a
+// complete log can win.
+func (n *Node) triggerElection(r *raft.Raft, l *trackingTransport) {
 	l.closed.Store(true) // without heartbeats, the others elect even if the call fails
-	successor, ok := n.progress.furthest(r.GetConfiguration().Configuration().Servers, r.CurrentTerm())
+	successor, ok := n.progress.mostUpToDateVoter(r.GetConfiguration().Configuration().Servers, r.CurrentTerm())
 	if !ok {
 		return
 	}

@@ -64,7 +64,7 @@ func TestHandOverIsBounded(t *testing.T) {
 			if h == leader {
 				continue
 			}
-			heir, err := leader.node.successor(t.Context(), raft.ServerID(h.node.id))
+			heir, err := leader.node.awaitSuccessor(t.Context(), raft.ServerID(h.node.id))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -87,7 +87,7 @@ func TestHandOverIsBounded(t *testing.T) {
 	})
 }
 
-func TestVigil(t *testing.T) {
+func TestCommitWatchdogTimesOutOnlyStuckLeader(t *testing.T) {
 	refusal := &NotLeaderError{}
 	for name, c := range map[string]struct {
 		answer func(tick int) (error, bool) // whether the proof in progress ends at this tick, and how
@@ -100,14 +100,14 @@ func TestVigil(t *testing.T) {
 		"refused during a transfer":  {answer: func(tick int) (error, bool) { return map[bool]error{true: refusal}[tick%10 < 4], true }},
 		"a large entry is under way": {slow: func(tick int) bool { return tick < 60 }, over: 69},
 	} {
-		v, over := commitWatchdog{every: 300, limit: 10}, 0
+		v, over := commitWatchdog{interval: 300, limit: 10}, 0
 		for tick := 1; tick <= 100 && over == 0; tick++ {
 			if _, gone := v.tick(7, tick%2 == 0, c.slow != nil && c.slow(tick)); gone {
 				over = tick
 			}
 			if v.proving && c.answer != nil {
 				if err, ended := c.answer(tick); ended {
-					v.answered(err)
+					v.recordOutcome(err)
 				}
 			}
 		}

@@ -14,55 +14,55 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// link is the transport that raft uses. It wraps the real one, supplies the server's own
+// trackingTransport is the transport that Raft uses. It wraps the network transport, supplies the server's current
 // address, and records every answer of a follower.
 //
-// It never pipelines: a pipeline can wedge after a follower's disk stalls, and
-// buys nothing on a LAN.
-type link struct {
+// It never pipelines appends: a pipeline can get stuck after a follower's disk stalls, and gains nothing on a LAN.
+type trackingTransport struct {
 	raft.Transport
-	preVote  raft.WithPreVote
-	id       raft.ServerID
-	addr     func() string // by which others reach this server, at the moment
-	streams  *streams      // nil in tests without a network
-	route    func(raft.ServerID, raft.ServerAddress) raft.ServerAddress
-	progress *progress
-	beat     time.Duration // a follower hears from its leader at least so often
-	applied  *published
-	lagging  chan struct{} // cap 1: a follower needs an append: it has been behind for a beat, or knows a later term
-	sends    sends
-	polls    *polls
-	closed   atomic.Bool
+	preVote           raft.WithPreVote
+	id                raft.ServerID
+	addr              func() string      // returns the current address of this server
+	streams           *idCheckingStreams // nil in tests without a network
+	route             func(raft.ServerID, raft.ServerAddress) raft.ServerAddress
+	progress          *followerTracker
+	heartbeatInterval time.Duration // the maximum interval between two messages to a follower
+	applied           *published
+	followerLags      chan struct{} // cap 1; signals that a follower needs an append: it is behind, or knows a later term
+	sends             inFlightSends
+	polls             *leadershipPolls
+	closed            atomic.Bool
 }
 
 var (
-	_ raft.WithPreVote = (*link)(nil)
-	_ raft.WithClose   = (*link)(nil)
+	_ raft.WithPreVote = (*trackingTransport)(nil)
+	_ raft.WithClose   = (*trackingTransport)(nil)
 )
 
-// identified is implemented by in-memory transports that check, like the
-// streams do, that a call reaches the server it is meant for.
-type identified interface{ Identify(raft.ServerID) }
+// idCheckingTransport is implemented by in-memory test transports. Like real connections, they check that a call
+// reaches the server that it is meant for.
+type idCheckingTransport interface{ Identify(raft.ServerID) }
 
-// newLink builds the transport. A network transport starts to accept at once.
-func (n *Node) newLink() (*link, error) {
-	l := &link{
-		id: raft.ServerID(n.id), addr: n.addr, progress: n.progress, route: n.resolve, beat: n.cfg.beat(),
-		applied: n.machine.published, lagging: make(chan struct{}, 1), polls: newPolls(),
+// newTransport builds the transport. A network transport starts to accept at once.
+func (n *Node) newTransport() (*trackingTransport, error) {
+	l := &trackingTransport{
+		id: raft.ServerID(n.id), addr: n.addr, progress: n.progress, route: n.resolve, heartbeatInterval: n.cfg.heartbeatInterval(),
+		applied: n.machine.published, followerLags: make(chan struct{}, 1), polls: newLeadershipPolls(),
 	}
+
 	if n.cfg.Transport != nil {
 		l.Transport = n.cfg.Transport
-		if t, ok := n.cfg.Transport.(identified); ok {
+		if t, ok := n.cfg.Transport.(idCheckingTransport); ok {
 			t.Identify(raft.ServerID(n.id))
 		}
 	} else {
 		l.route = func(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
-			return raft.ServerAddress(string(id) + targetMark + string(n.resolve(id, addr)))
+			return raft.ServerAddress(string(id) + serverIDSeparator + string(n.resolve(id, addr)))
 		}
-		l.streams = &streams{StreamLayer: n.cfg.Streams, self: n.id}
+		l.streams = &idCheckingStreams{StreamLayer: n.cfg.Streams, self: n.id}
 		l.Transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream:          l.streams,
 			MaxPool:         connectionsPooled,
@@ -71,6 +71,7 @@ func (n *Node) newLink() (*link, error) {
 			Logger:          newRaftLogger(n.log),
 		})
 	}
+
 	var ok bool
 	if l.preVote, ok = l.Transport.(raft.WithPreVote); !ok {
 		return nil, errors.New("run consensus: the transport has no pre-vote, and a returning server would depose leaders")
@@ -89,13 +90,12 @@ func (n *Node) resolve(id raft.ServerID, addr raft.ServerAddress) raft.ServerAdd
 	return addr
 }
 
-// LocalAddr is the address by which others reach this server, not the one it
-// listens on.
-func (l *link) LocalAddr() raft.ServerAddress { return raft.ServerAddress(l.addr()) }
+// LocalAddr returns the address by which other servers reach this one, which may differ from the address it listens on.
+func (l *trackingTransport) LocalAddr() raft.ServerAddress { return raft.ServerAddress(l.addr()) }
 
 // EncodePeer encodes this server's current address: raft itself asks for LocalAddr only
 // once.
-func (l *link) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
+func (l *trackingTransport) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
 	if id == l.id {
 		addr = l.LocalAddr()
 	}
@@ -103,14 +103,14 @@ func (l *link) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
 }
 
 // header returns the header of a call that bypasses raft.
-func (l *link) header() raft.RPCHeader {
+func (l *trackingTransport) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(l.id), Addr: l.EncodePeer(l.id, l.LocalAddr())}
 }
 
-// hangUp closes all connections. The next calls make new ones.
-func (l *link) hangUp() {
+// closeConnections closes all connections. The next calls make new ones.
+func (l *trackingTransport) closeConnections() {
 	if l.streams != nil {
-		l.streams.hangUp() //nolint:errcheck // they are of no use any more
+		l.streams.closeConnections() //nolint:errcheck // they are of no use any more
 	}
 	if s, ok := l.Transport.(interface{ CloseStreams() }); ok {
 		s.CloseStreams()
@@ -118,46 +118,47 @@ func (l *link) hangUp() {
 }
 
 // AppendEntriesPipeline is not supported.
-func (l *link) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+func (l *trackingTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
 // AppendEntries replicates or heartbeats, and notes the answer.
-func (l *link) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (l *trackingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if l.closed.Load() {
 		return raft.ErrTransportShutdown
 	}
-	if heartbeat(req) {
-		l.pace(id)
+	if isHeartbeat(req) {
+		l.delayHeartbeat(id)
 	}
+
 	size := 0
 	for _, e := range req.Entries {
 		size += len(e.Data)
 	}
 	defer l.sends.begin(int64(size))()
-	err := l.send(id, to, req, resp)
+	err := l.sendAppend(id, to, req, resp)
 	if err != nil {
-		l.progress.unanswered(id)
+		l.progress.recordFailure(id)
 		return err
 	}
-	l.progress.heard(id, req, resp)
-	if heartbeat(req) && resp.Success && l.progress.behind(id, l.applied.lastChange()) {
-		notify.Send(l.lagging)
+
+	l.progress.recordAnswer(id, req, resp)
+	if isHeartbeat(req) && resp.Success && l.progress.isBehind(id, l.applied.lastChange()) {
+		wakeup.Send(l.followerLags)
 	}
 	return nil
 }
 
-// heartbeat reports whether req is a heartbeat rather than replication.
-func heartbeat(req *raft.AppendEntriesRequest) bool {
+// isHeartbeat reports whether req is a heartbeat rather than replication.
+func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 	return len(req.Entries) == 0 && req.PrevLogEntry == 0 && req.PrevLogTerm == 0 && req.LeaderCommitIndex == 0
 }
 
-// pace delays a heartbeat to a follower that has recently answered any call. Raft sends up
-// to ten heartbeats in a follower's timeout, whatever else it sends, and they are most of
-// an idle leader's work.
-func (l *link) pace(id raft.ServerID) {
+// delayHeartbeat delays a heartbeat to a follower that has recently answered any call. Raft sends up to ten heartbeats
+// per follower timeout, regardless of other traffic, and they are most of an idle leader's work.
+func (l *trackingTransport) delayHeartbeat(id raft.ServerID) {
 	for !l.closed.Load() {
-		wait := l.beat - l.progress.silence(id)
+		wait := l.heartbeatInterval - l.progress.sinceLastAnswer(id)
 		if wait <= 0 {
 			return
 		}
@@ -166,46 +167,46 @@ func (l *link) pace(id raft.ServerID) {
 }
 
 // InstallSnapshot sends a snapshot, and notes the answer.
-func (l *link) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (l *trackingTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	defer l.sends.begin(req.Size)()
 	err := l.Transport.InstallSnapshot(id, l.route(id, to), req, resp, data)
 	if err == nil && resp.Success {
-		l.progress.matched(id, req.Term, req.LastLogIndex)
+		l.progress.recordSnapshot(id, req.Term, req.LastLogIndex)
 	}
 	return err
 }
 
 // RequestVote asks for a vote.
-func (l *link) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (l *trackingTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	return l.Transport.RequestVote(id, l.route(id, to), req, resp)
 }
 
 // RequestPreVote asks whether a vote would be given.
-func (l *link) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (l *trackingTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	return l.preVote.RequestPreVote(id, l.route(id, to), req, resp)
 }
 
-// TimeoutNow hands leadership over. Raft refuses writes until it returns, so it waits no
-// longer than an election takes; the call itself ends with its connection.
-func (l *link) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+// TimeoutNow tells a follower to start an election, to hand leadership over. Raft refuses writes until it returns, so
+// it waits only about as long as an election takes. The underlying call ends with its connection.
+func (l *trackingTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	done := make(chan error, 1)
 	var answer raft.TimeoutNowResponse
 	go func() { done <- l.Transport.TimeoutNow(id, l.route(id, to), req, &answer) }()
-	timer := time.NewTimer(2 * l.beat)
+	timer := time.NewTimer(2 * l.heartbeatInterval)
 	defer timer.Stop()
 	select {
 	case err := <-done:
 		*resp = answer
 		return err
 	case <-timer.C:
-		return fmt.Errorf("hand leadership to %s: no answer within %v", to, 2*l.beat)
+		return fmt.Errorf("hand leadership to %s: no answer within %v", to, 2*l.heartbeatInterval)
 	}
 }
 
 // Close closes the underlying transport, and stops all appends and heartbeats. Raft's own
 // transport would keep dialling, and a leader with a hung loop would keep sending
 // heartbeats.
-func (l *link) Close() error {
+func (l *trackingTransport) Close() error {
 	l.closed.Store(true)
 	if s, ok := l.Transport.(interface{ CloseStreams() }); ok {
 		s.CloseStreams()
@@ -216,41 +217,40 @@ func (l *link) Close() error {
 	return nil
 }
 
-// targetMark separates, in the addresses that raft's network transport sees,
-// the id of the server that is meant from where it is reached.
-const targetMark = "@"
+// serverIDSeparator separates the server id from the network address in the "id@host:port" addresses that Raft's network
+// transport dials.
+const serverIDSeparator = "@"
 
-// streams opens every connection with the id of the server that is meant, and
-// refuses those meant for another. Raft itself sends by address alone: a host
-// that came back empty at its old address would be taken for the server it
-// was, and could vote away entries that this one had acknowledged.
-type streams struct {
+// idCheckingStreams sends the id of the intended server at the start of every connection, and refuses connections meant
+// for another server. Raft itself routes only by address. A host that returned with an empty log at its old address
+// would be mistaken for its former server, and its vote could discard entries that the former server had acknowledged.
+type idCheckingStreams struct {
 	StreamLayer
 	self string
 
 	mu     sync.Mutex
-	open   map[*stream]bool
+	open   map[*trackedConn]bool
 	closed bool
 }
 
-// stream is an open connection. Raft gives each call one deadline, whatever its size; the
-// stream extends it by the time that a slow link takes for the bytes sent.
-type stream struct {
+// trackedConn is an open connection between servers. Raft gives each call a fixed deadline, whatever its size. The stream
+// extends that deadline by the time that a slow link needs for the bytes written.
+type trackedConn struct {
 	net.Conn
-	of       *streams
+	owner    *idCheckingStreams
 	deadline time.Time // of the present call; zero: none
 }
 
-// SetDeadline begins a call.
-func (c *stream) SetDeadline(t time.Time) error {
+// SetDeadline sets the deadline of a new call, which Write then extends.
+func (c *trackedConn) SetDeadline(t time.Time) error {
 	c.deadline = t
 	return c.Conn.SetDeadline(t)
 }
 
-// Write sends a part of a call.
-func (c *stream) Write(p []byte) (int, error) {
+// Write extends the deadline by the time that p takes on a slow link, and writes p.
+func (c *trackedConn) Write(p []byte) (int, error) {
 	if !c.deadline.IsZero() {
-		c.deadline = c.deadline.Add(transmission(int64(len(p))))
+		c.deadline = c.deadline.Add(transmissionTime(int64(len(p))))
 		if err := c.Conn.SetDeadline(c.deadline); err != nil {
 			return 0, err
 		}
@@ -259,39 +259,39 @@ func (c *stream) Write(p []byte) (int, error) {
 }
 
 // Close closes the connection and forgets it.
-func (c *stream) Close() error {
-	c.of.mu.Lock()
-	delete(c.of.open, c)
-	c.of.mu.Unlock()
+func (c *trackedConn) Close() error {
+	c.owner.mu.Lock()
+	delete(c.owner.open, c)
+	c.owner.mu.Unlock()
 	return c.Conn.Close()
 }
 
-// keep registers conn, so that Close closes it.
-func (s *streams) keep(conn net.Conn) (net.Conn, error) {
+// trackConn registers conn, so that Close closes it.
+func (s *idCheckingStreams) trackConn(conn net.Conn) (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return nil, errors.Join(net.ErrClosed, conn.Close())
 	}
-	c := &stream{Conn: conn, of: s}
+	c := &trackedConn{Conn: conn, owner: s}
 	if s.open == nil {
-		s.open = map[*stream]bool{}
+		s.open = map[*trackedConn]bool{}
 	}
 	s.open[c] = true
 	return c, nil
 }
 
-// Close ends everything that is under way. Raft waits for its calls before it
-// closes anything, and a call to a server that is silent takes ten seconds.
-func (s *streams) Close() error {
+// Close closes the listener and all open connections. Raft itself would first wait for its calls, and a call to a
+// silent server takes ten seconds to fail.
+func (s *idCheckingStreams) Close() error {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
-	return errors.Join(s.StreamLayer.Close(), s.hangUp())
+	return errors.Join(s.StreamLayer.Close(), s.closeConnections())
 }
 
-// hangUp closes the connections that are open.
-func (s *streams) hangUp() (err error) {
+// closeConnections closes the connections that are open.
+func (s *idCheckingStreams) closeConnections() (err error) {
 	s.mu.Lock()
 	open := slices.Collect(maps.Keys(s.open))
 	s.mu.Unlock()
@@ -301,32 +301,33 @@ func (s *streams) hangUp() (err error) {
 	return err
 }
 
-// Accept returns the next connection; it is checked by its first read, in the
-// goroutine that serves it.
-func (s *streams) Accept() (net.Conn, error) {
+// Accept returns the next connection. The intended server id is checked on the first read, in the goroutine that serves
+// the connection.
+func (s *idCheckingStreams) Accept() (net.Conn, error) {
 	conn, err := s.StreamLayer.Accept()
 	if err != nil {
 		return nil, err
 	}
-	if conn, err = s.keep(conn); err != nil {
+	if conn, err = s.trackConn(conn); err != nil {
 		return nil, err
 	}
-	return &addressed{Conn: conn, self: s.self}, nil
+	return &idCheckingConn{Conn: conn, self: s.self}, nil
 }
 
 // Dial connects to "id@host:port".
-func (s *streams) Dial(target raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	id, addr, ok := strings.Cut(string(target), targetMark)
+func (s *idCheckingStreams) Dial(target raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	id, addr, ok := strings.Cut(string(target), serverIDSeparator)
 	if !ok {
 		return nil, fmt.Errorf("dial server: %q names no server", target)
 	}
 	conn, err := s.StreamLayer.Dial(id, addr, timeout)
 	if err == nil {
-		conn, err = s.keep(conn)
+		conn, err = s.trackConn(conn)
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	err = conn.SetWriteDeadline(time.Now().Add(timeout))
 	if err == nil {
 		_, err = io.WriteString(conn, id)
@@ -337,25 +338,24 @@ func (s *streams) Dial(target raft.ServerAddress, timeout time.Duration) (net.Co
 	return conn, nil
 }
 
-// addressed is an accepted connection whose first bytes are the id of the
-// server that is meant.
-type addressed struct {
+// idCheckingConn is an accepted connection that begins with the id of the server that the caller intends to reach.
+type idCheckingConn struct {
 	net.Conn
 	self string
 	once sync.Once
 	err  error
 }
 
-// Read checks the address before it returns anything.
-func (a *addressed) Read(p []byte) (int, error) {
-	a.once.Do(func() { a.err = a.check() })
+// Read verifies the intended server id before it returns any data.
+func (a *idCheckingConn) Read(p []byte) (int, error) {
+	a.once.Do(func() { a.err = a.checkIntendedServer() })
 	if a.err != nil {
 		return 0, a.err
 	}
 	return a.Conn.Read(p)
 }
 
-func (a *addressed) check() error {
+func (a *idCheckingConn) checkIntendedServer() error {
 	meant := make([]byte, len(a.self))
 	err := a.SetReadDeadline(time.Now().Add(ioTimeout))
 	if err == nil {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // overTCP starts a server on a loopback port.
@@ -99,8 +99,8 @@ func pair(t *testing.T, target, self string) (dialled, accepted net.Conn) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	server := &streams{StreamLayer: l, self: self}
-	dialled, err = server.Dial(raft.ServerAddress(target+targetMark+l.Addr().String()), time.Second)
+	server := &idCheckingStreams{StreamLayer: l, self: self}
+	dialled, err = server.Dial(raft.ServerAddress(target+serverIDSeparator+l.Addr().String()), time.Second)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,7 +139,7 @@ func TestCallForAnotherServerIsRefused(t *testing.T) {
 }
 
 func TestDialNeedsATarget(t *testing.T) {
-	if _, err := (&streams{self: "x"}).Dial("127.0.0.1:1", time.Second); err == nil {
+	if _, err := (&idCheckingStreams{self: "x"}).Dial("127.0.0.1:1", time.Second); err == nil {
 		t.Error("dialled nobody in particular")
 	}
 }

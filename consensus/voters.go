@@ -16,9 +16,9 @@ const (
 	caughtUpLag  = 250             // entries a server may trail and still be promoted
 )
 
-// Candidate is a host that may carry a voter. The caller lists every enrolled host of the
-// mesh exactly once, alive or not: the number of hosts decides the number of voters, so
-// the list must come from the committed roster and not from the current view of gossip.
+// Candidate is a host that may run a voter. The caller lists every enrolled host of the mesh exactly once, alive or
+// not. The number of hosts decides the number of voters, so the list must come from the committed state and not from
+// gossip.
 type Candidate struct {
 	ID    string    // of the host's server; empty while it runs none
 	Addr  string    // mesh address of the server
@@ -29,11 +29,11 @@ type Candidate struct {
 	// host. Its server is replaced or removed at once, without the delay that a silent host
 	// gets.
 	Leaving bool
-	// Drained means that the host is to be empty, or is cordoned. Its server keeps its vote, but does
-	// not lead if another can.
+	// Drained means that the host is drained or cordoned. Its server keeps its vote, but does not lead if another
+	// server can.
 	Drained bool
-	// Unreachable is since when other hosts cannot reach its mesh port, or it theirs;
-	// zero: they can. It gets no server, and another host gets its vote if one can.
+	// Unreachable is the time since which this host and the others cannot reach each other's mesh ports, or zero. Such
+	// a host gets no server, and its vote moves to another host if possible.
 	Unreachable time.Time
 	// Level is the level that the host's agent understands, see topology.Level. A host that
 	// could not read the log gets no server.
@@ -63,7 +63,7 @@ type Step struct {
 	Servers []string      // ids
 	Addrs   []string      // of Servers, for those kinds that set one
 	Why     string        // for the log and for users
-	Hold    time.Duration // do it only if it stays the next step for so long
+	Hold    time.Duration // execute the step only after it has been planned for this long
 }
 
 // VoterPlan is the result of the voter policy: at most one step of the configuration, and
@@ -84,7 +84,7 @@ type server struct {
 	voter    bool
 }
 
-// contact is the leader's view of another server, from replication.
+// contact is the leader's view of another server, based on replication traffic.
 type contact struct {
 	silence  time.Duration // since its last answer, or since the term began
 	steady   time.Duration // for how long it has answered without a gap
@@ -104,83 +104,84 @@ type policyInput struct {
 	contacts   map[string]contact // by server id; self is not in it
 }
 
-// member is a server with all that is known of it.
+// member is a server in the Raft configuration, with its replication status and its host.
 type member struct {
 	server
 	contact
-	cand *Candidate // nil if no candidate has this id
-	self bool
+	candidate *Candidate // nil if no candidate has this id
+	self      bool
 }
 
-// heard reports whether the server answers.
-func (m member) heard() bool { return m.self || m.silence <= freshContact }
+// isResponsive reports whether the server answers.
+func (m member) isResponsive() bool { return m.self || m.silence <= freshContact }
 
 // aliveFor reports whether gossip has seen the host alive for at least d.
 func (m member) aliveFor(now time.Time, d time.Duration) bool {
-	return m.cand != nil && m.cand.Alive && now.Sub(m.cand.Since) >= d
+	return m.candidate != nil && m.candidate.Alive && now.Sub(m.candidate.Since) >= d
 }
 
-// ready reports whether the server may be promoted now.
-func (m member) ready(now time.Time) bool {
-	return !m.voter && !m.leaving() && !m.unreachable() && m.heard() && m.synced && m.lag <= caughtUpLag && m.aliveFor(now, 0) && !m.cand.LacksKeys
+// isPromotable reports whether the server may be promoted now.
+func (m member) isPromotable(now time.Time) bool {
+	return !m.voter && !m.isLeaving() && !m.isUnreachable() && m.isResponsive() && m.synced && m.lag <= caughtUpLag && m.aliveFor(now, 0) && !m.candidate.LacksKeys
 }
 
-// leaving reports whether the host has asked to leave.
-func (m member) leaving() bool { return m.cand != nil && m.cand.Leaving }
+// isLeaving reports whether the host has asked to leave.
+func (m member) isLeaving() bool { return m.candidate != nil && m.candidate.Leaving }
 
-func (m member) drained() bool { return m.cand != nil && m.cand.Drained }
+func (m member) isDrained() bool { return m.candidate != nil && m.candidate.Drained }
 
-// unreachable reports whether the host and the others cannot reach each other.
-func (m member) unreachable() bool { return m.cand != nil && !m.cand.Unreachable.IsZero() }
+// isUnreachable reports whether the host and the others cannot reach each other.
+func (m member) isUnreachable() bool { return m.candidate != nil && !m.candidate.Unreachable.IsZero() }
 
 // unreachableFor reports whether the host has been unreachable for at least d.
 func (m member) unreachableFor(now time.Time, d time.Duration) bool {
-	return m.unreachable() && now.Sub(m.cand.Unreachable) >= d
+	return m.isUnreachable() && now.Sub(m.candidate.Unreachable) >= d
 }
 
-// lost reports whether the server needs a replacement: its host leaves, gossip and the
-// leader's own contact agree that it is gone, other hosts have not reached it for a while,
-// or the roster has not named it for a while. The leader itself is not lost to gossip:
-// with the only vote it can hand over to nobody until another has one.
-func (m member) lost(now time.Time, stability time.Duration) bool {
-	if m.cand == nil {
+// isLost reports whether the server needs a replacement. That is so if its host is leaving, or if for the stability
+// period the host has been unenrolled, unreachable, or both dead in gossip and silent to the leader. Gossip never makes
+// the leader itself lost, because a sole voter cannot hand over until another server has a vote.
+func (m member) isLost(now time.Time, stability time.Duration) bool {
+	if m.candidate == nil {
 		return m.unlisted >= stability
 	}
-	if m.cand.Leaving {
+	if m.candidate.Leaving {
 		return true
 	}
 	if m.unreachableFor(now, stability) {
 		return true
 	}
-	return !m.self && !m.cand.Alive && now.Sub(m.cand.Since) >= stability && m.silence >= stability
+	return !m.self && !m.candidate.Alive && now.Sub(m.candidate.Since) >= stability && m.silence >= stability
 }
 
 // quorum is the majority of n voters.
 func quorum(n int) int { return n/2 + 1 }
 
-// voterPolicy is a policyInput with its servers sorted and counted.
+// voterPolicy holds a policyInput with its servers sorted and counted. Its methods are the rules that choose the next
+// step.
 type voterPolicy struct {
 	policyInput
-	target  int
-	spare   int      // non-voters beyond the target
-	members []member // by host and id
-	voters  int
-	healthy int // voters that answer
-	living  int // voters not lost
-	waiting int // non-voters not lost
-	leaving int // voters whose hosts leave
+	target           int
+	spare            int      // non-voters wanted in addition to the target
+	members          []member // by host and id
+	voters           int
+	healthy          int // voters that answer
+	votersNotLost    int // voters not lost
+	nonVotersNotLost int // non-voters not lost
+	leaving          int // voters whose hosts leave
 }
 
-func newVoterPolicy(e policyInput) voterPolicy {
-	b := voterPolicy{policyInput: e}
+func newVoterPolicy(input policyInput) voterPolicy {
+	policy := voterPolicy{policyInput: input}
+
 	byID := map[string]*Candidate{}
 	hosts := map[string]bool{}
-	b.candidates = slices.Clone(e.candidates)
-	slices.SortFunc(b.candidates, func(x, y Candidate) int {
+	policy.candidates = slices.Clone(input.candidates)
+	slices.SortFunc(policy.candidates, func(x, y Candidate) int {
 		return cmp.Or(cmp.Compare(x.Host, y.Host), cmp.Compare(x.ID, y.ID))
 	})
-	for i := range b.candidates {
-		c := &b.candidates[i]
+	for i := range policy.candidates {
+		c := &policy.candidates[i]
 		if !c.Leaving {
 			hosts[c.Host] = true
 		}
@@ -188,51 +189,53 @@ func newVoterPolicy(e policyInput) voterPolicy {
 			byID[c.ID] = c
 		}
 	}
-	b.target = topology.TargetVoters(len(hosts))
-	if len(hosts) == 2 && e.level >= topology.RetentionLevel {
-		b.spare = 1 // the second host follows the log, so that it can recover the mesh
+
+	policy.target = topology.TargetVoters(len(hosts))
+	if len(hosts) == 2 && input.level >= topology.RetentionLevel {
+		policy.spare = 1 // the second host follows the log, so that it can recover the mesh
 	}
-	for _, s := range e.servers {
-		m := member{server: s, contact: e.contacts[s.id], cand: byID[s.id], self: s.id == e.self}
-		b.members = append(b.members, m)
-		b.count(m)
+
+	for _, s := range input.servers {
+		m := member{server: s, contact: input.contacts[s.id], candidate: byID[s.id], self: s.id == input.self}
+		policy.members = append(policy.members, m)
+		policy.countMember(m)
 	}
-	slices.SortFunc(b.members, func(x, y member) int {
+	slices.SortFunc(policy.members, func(x, y member) int {
 		return cmp.Or(cmp.Compare(x.host(), y.host()), cmp.Compare(x.id, y.id))
 	})
-	return b
+	return policy
 }
 
 func (m member) host() string {
-	if m.cand == nil {
+	if m.candidate == nil {
 		return ""
 	}
-	return m.cand.Host
+	return m.candidate.Host
 }
 
-func (b *voterPolicy) count(m member) {
-	lost := m.lost(b.now, b.stability)
+func (policy *voterPolicy) countMember(m member) {
+	lost := m.isLost(policy.now, policy.stability)
 	switch {
 	case m.voter:
-		b.voters++
-		if m.heard() {
-			b.healthy++
+		policy.voters++
+		if m.isResponsive() {
+			policy.healthy++
 		}
-		if m.leaving() {
-			b.leaving++
+		if m.isLeaving() {
+			policy.leaving++
 		}
 		if !lost {
-			b.living++
+			policy.votersNotLost++
 		}
 	case !lost:
-		b.waiting++
+		policy.nonVotersNotLost++
 	}
 }
 
 // planVoters is the voter policy. It is pure: the same input, in any
 // order, gives the same plan. Its rules, in order of precedence:
 //
-//   - a leader that leaves, is drained, cannot be reached, or is off the roster, hands
+//   - a leader that leaves, is drained, cannot be reached, or is no longer enrolled, hands
 //     over;
 //   - an id whose address now belongs to another server is removed: its disk is
 //     gone, and the address is needed;
@@ -245,75 +248,76 @@ func (b *voterPolicy) count(m member) {
 //     promoted; one that leaves by its own will is replaced by a caught-up one;
 //   - no demotion leaves fewer answering voters than the quorum that was, unless
 //     the mesh has shrunk so far that the target itself is smaller.
-func planVoters(e policyInput) VoterPlan {
-	b := newVoterPolicy(e)
-	plan := VoterPlan{Target: b.target, Voters: b.voters}
-	if len(b.candidates) == 0 || !b.hasSelf() {
-		return plan // an empty list means that the caller has no roster yet
+func planVoters(input policyInput) VoterPlan {
+	policy := newVoterPolicy(input)
+	plan := VoterPlan{Target: policy.target, Voters: policy.voters}
+	if len(policy.candidates) == 0 || !policy.hasSelf() {
+		return plan // an empty list means that no host is enrolled yet
 	}
-	plan.Level = b.commonLevel()
-	for _, rule := range []func() Step{b.handOver, b.supersede, b.readdress, b.release, b.demote, b.promote, b.replace, b.remove, b.add} {
+
+	plan.Level = policy.commonLevel()
+	for _, rule := range []func() Step{policy.planHandOver, policy.planRemoveSuperseded, policy.planAddressChange, policy.planRemoveLeaving, policy.planDemotion, policy.planPromotion, policy.planReplacement, policy.planRemoveNonVoter, policy.planAddition} {
 		if plan.Step = rule(); plan.Step.Kind != StepNone {
 			break
 		}
 	}
-	plan.Start, plan.Stop = b.startStop()
+	plan.Start, plan.Stop = policy.hostsToStartAndStop()
 	return plan
 }
 
-// commonLevel is the level that every server understands, dead ones included: they
-// may come back as they were.
-func (b *voterPolicy) commonLevel() uint {
+// commonLevel returns the highest level that every server supports. Dead servers count, because they may return with
+// the same release.
+func (policy *voterPolicy) commonLevel() uint {
 	least := uint(math.MaxUint)
-	for _, m := range b.members {
-		if m.cand == nil {
+	for _, m := range policy.members {
+		if m.candidate == nil {
 			return 0
 		}
-		least = min(least, m.cand.Level)
+		least = min(least, m.candidate.Level)
 	}
 	return least
 }
 
-func (b *voterPolicy) hasSelf() bool {
-	return slices.ContainsFunc(b.members, func(m member) bool { return m.self })
+func (policy *voterPolicy) hasSelf() bool {
+	return slices.ContainsFunc(policy.members, func(m member) bool { return m.self })
 }
 
-func (b *voterPolicy) handOver() Step {
-	i := slices.IndexFunc(b.members, func(m member) bool { return m.self })
+func (policy *voterPolicy) planHandOver() Step {
+	i := slices.IndexFunc(policy.members, func(m member) bool { return m.self })
 	why := ""
-	switch self := b.members[i]; {
-	case self.leaving():
+	switch self := policy.members[i]; {
+	case self.isLeaving():
 		why = "the leader's host leaves"
-	case self.drained():
+	case self.isDrained():
 		why = "the leader's host is drained or cordoned"
-	case self.unreachable():
+	case self.isUnreachable():
 		why = "the leader's host and other hosts cannot reach each other"
-	case self.cand == nil && self.unlisted >= b.stability:
+	case self.candidate == nil && self.unlisted >= policy.stability:
 		why = "the leader's host is no longer on the roster"
 	default:
 		return Step{}
 	}
-	for _, m := range b.members {
-		if m.voter && !m.self && !m.leaving() && !m.drained() && !m.unreachable() && m.heard() && m.aliveFor(b.now, 0) {
+
+	for _, m := range policy.members {
+		if m.voter && !m.self && !m.isLeaving() && !m.isDrained() && !m.isUnreachable() && m.isResponsive() && m.aliveFor(policy.now, 0) {
 			return Step{Kind: StepTransfer, Servers: []string{m.id}, Addrs: []string{m.addr}, Why: why}
 		}
 	}
 	return Step{}
 }
 
-// supersede removes a server whose address now belongs to another. That is how a wiped
-// host comes back, with a new id at the old address, and how a dead one is replaced by a
-// new machine.
-func (b *voterPolicy) supersede() Step {
-	for _, c := range b.candidates {
-		if c.ID == "" || !c.Alive || b.isMember(c.ID) {
+// planRemoveSuperseded plans the removal of a server whose address now belongs to another server. That happens when a
+// wiped host returns with a new id at its old address, or when a new machine replaces a dead one.
+func (policy *voterPolicy) planRemoveSuperseded() Step {
+	for _, c := range policy.candidates {
+		if c.ID == "" || !c.Alive || policy.isMember(c.ID) {
 			continue
 		}
-		for _, m := range b.members {
-			if m.addr != c.Addr || m.self || m.silence < b.stability || m.cand != nil && !m.lost(b.now, b.stability) {
+		for _, m := range policy.members {
+			if m.addr != c.Addr || m.self || m.silence < policy.stability || m.candidate != nil && !m.isLost(policy.now, policy.stability) {
 				continue
 			}
-			if !m.voter || b.healthy >= quorum(b.voters) {
+			if !m.voter || policy.healthy >= quorum(policy.voters) {
 				return Step{Kind: StepRemove, Servers: []string{m.id}, Why: "its address belongs to server " + c.ID + " now"}
 			}
 		}
@@ -321,102 +325,104 @@ func (b *voterPolicy) supersede() Step {
 	return Step{}
 }
 
-func (b *voterPolicy) isMember(id string) bool {
-	return slices.ContainsFunc(b.members, func(m member) bool { return m.id == id })
+func (policy *voterPolicy) isMember(id string) bool {
+	return slices.ContainsFunc(policy.members, func(m member) bool { return m.id == id })
 }
 
-func (b *voterPolicy) addrTaken(addr string) bool {
-	return slices.ContainsFunc(b.members, func(m member) bool { return m.addr == addr })
+func (policy *voterPolicy) addrTaken(addr string) bool {
+	return slices.ContainsFunc(policy.members, func(m member) bool { return m.addr == addr })
 }
 
-func (b *voterPolicy) readdress() Step {
-	for _, m := range b.members {
-		if m.cand == nil || !m.cand.Alive || m.cand.Addr == "" || m.cand.Addr == m.addr || b.addrTaken(m.cand.Addr) {
+func (policy *voterPolicy) planAddressChange() Step {
+	for _, m := range policy.members {
+		if m.candidate == nil || !m.candidate.Alive || m.candidate.Addr == "" || m.candidate.Addr == m.addr || policy.addrTaken(m.candidate.Addr) {
 			continue
 		}
-		return Step{Kind: StepReaddress, Servers: []string{m.id}, Addrs: []string{m.cand.Addr}, Why: "its address was " + m.addr}
+		return Step{Kind: StepReaddress, Servers: []string{m.id}, Addrs: []string{m.candidate.Addr}, Why: "its address was " + m.addr}
 	}
 	return Step{}
 }
 
-// release removes a non-voter whose host leaves. It comes before the steps that are held
-// for a while.
-func (b *voterPolicy) release() Step {
-	if m, ok := b.find(func(m member) bool { return !m.voter && !m.self && m.leaving() }); ok {
+// planRemoveLeaving plans the removal of a non-voter whose host is leaving. This rule comes before those whose steps
+// are delayed.
+func (policy *voterPolicy) planRemoveLeaving() Step {
+	if m, ok := policy.find(func(m member) bool { return !m.voter && !m.self && m.isLeaving() }); ok {
 		return Step{Kind: StepRemove, Servers: []string{m.id}, Why: "it leaves, and has no vote"}
 	}
 	return Step{}
 }
 
-// demote takes the vote from a surplus voter. An even number of voters tolerates only as
-// many failures as the odd number below it, so a lost voter is then always demoted.
-func (b *voterPolicy) demote() Step {
-	if b.voters <= b.target && b.voters%2 == 1 {
+// planDemotion plans the demotion of a surplus voter. An even number of voters tolerates no more failures than the odd
+// number below it, so a lost voter is then always demoted.
+func (policy *voterPolicy) planDemotion() Step {
+	if policy.voters <= policy.target && policy.voters%2 == 1 {
 		return Step{}
 	}
-	lost := func(m member) bool { return m.lost(b.now, b.stability) }
+
+	lost := func(m member) bool { return m.isLost(policy.now, policy.stability) }
 	for _, pass := range []func(member) bool{
-		func(m member) bool { return lost(m) && !m.heard() },
+		func(m member) bool { return lost(m) && !m.isResponsive() },
 		lost,
-		func(m member) bool { return !m.heard() }, // costs no answering voter
-		func(m member) bool { return m.cand == nil },
+		func(m member) bool { return !m.isResponsive() }, // costs no answering voter
+		func(m member) bool { return m.candidate == nil },
 		func(member) bool { return true },
 	} {
-		for _, m := range slices.Backward(b.members) {
-			if m.self || !m.voter || !pass(m) || !b.canDemote(m) {
+		for _, m := range slices.Backward(policy.members) {
+			if m.self || !m.voter || !pass(m) || !policy.canDemote(m) {
 				continue
 			}
 			if lost(m) {
-				return Step{Kind: StepDemote, Servers: []string{m.id}, Hold: b.demoteDelay(m), Why: "it is lost, unreachable or leaves, and the others are enough"}
+				return Step{Kind: StepDemote, Servers: []string{m.id}, Hold: policy.demoteDelay(m), Why: "it is lost, unreachable or leaves, and the others are enough"}
 			}
-			if b.voters > b.target {
-				return Step{Kind: StepDemote, Servers: []string{m.id}, Hold: b.stability,
-					Why: fmt.Sprintf("%d voters are enough for this number of hosts", b.target)}
+			if policy.voters > policy.target {
+				return Step{Kind: StepDemote, Servers: []string{m.id}, Hold: policy.stability,
+					Why: fmt.Sprintf("%d voters are enough for this number of hosts", policy.target)}
 			}
 		}
 	}
 	return Step{}
 }
 
-// demoteDelay returns how long a lost voter keeps its vote. A voter that answers the leader
-// but not the others may be needed for the quorum if another has just died.
-func (b *voterPolicy) demoteDelay(m member) time.Duration {
-	if m.unreachable() && m.heard() && !m.leaving() {
-		return b.stability
+// demoteDelay returns how long a lost voter keeps its vote. A voter that answers the leader but is unreachable for
+// other hosts keeps it for a while, because the quorum may need it if another voter has just died.
+func (policy *voterPolicy) demoteDelay(m member) time.Duration {
+	if m.isUnreachable() && m.isResponsive() && !m.isLeaving() {
+		return policy.stability
 	}
 	return 0
 }
 
 // canDemote reports whether m may lose its vote. The voters that still answer must reach the
 // old quorum, or the target if that is smaller. They must always reach the new quorum.
-func (b *voterPolicy) canDemote(m member) bool {
-	left := b.healthy - answers(m)
-	return left >= min(quorum(b.voters), b.target) && left >= quorum(b.voters-1)
+func (policy *voterPolicy) canDemote(m member) bool {
+	left := policy.healthy - oneIfResponsive(m)
+	return left >= min(quorum(policy.voters), policy.target) && left >= quorum(policy.voters-1)
 }
 
-func answers(m member) int {
-	if m.heard() {
+func oneIfResponsive(m member) int {
+	if m.isResponsive() {
 		return 1
 	}
 	return 0
 }
 
-func (b *voterPolicy) find(ok func(member) bool) (member, bool) {
-	if i := slices.IndexFunc(b.members, ok); i >= 0 {
-		return b.members[i], true
+func (policy *voterPolicy) find(ok func(member) bool) (member, bool) {
+	if i := slices.IndexFunc(policy.members, ok); i >= 0 {
+		return policy.members[i], true
 	}
 	return member{}, false
 }
 
-// promote fills up to the target.
-func (b *voterPolicy) promote() Step {
-	if b.voters >= b.target {
+// planPromotion plans the promotion of ready non-voters while there are fewer voters than the target. It promotes two
+// together if needed to keep the number odd.
+func (policy *voterPolicy) planPromotion() Step {
+	if policy.voters >= policy.target {
 		return Step{}
 	}
-	need := 1 + b.voters%2
-	step := Step{Kind: StepPromote, Why: fmt.Sprintf("caught up; %d of %d voters", b.voters, b.target)}
-	for _, m := range b.members {
-		if m.ready(b.now) && len(step.Servers) < need {
+	need := 1 + policy.voters%2
+	step := Step{Kind: StepPromote, Why: fmt.Sprintf("caught up; %d of %d voters", policy.voters, policy.target)}
+	for _, m := range policy.members {
+		if m.isPromotable(policy.now) && len(step.Servers) < need {
 			step.Servers = append(step.Servers, m.id)
 			step.Addrs = append(step.Addrs, m.addr)
 		}
@@ -427,73 +433,75 @@ func (b *voterPolicy) promote() Step {
 	return step
 }
 
-// replace promotes one server for a lost voter, which is demoted next.
-func (b *voterPolicy) replace() Step {
-	if b.living == b.voters || b.voters%2 == 0 {
+// planReplacement plans the promotion of one server to replace a lost voter. A later step demotes the lost voter.
+func (policy *voterPolicy) planReplacement() Step {
+	if policy.votersNotLost == policy.voters || policy.voters%2 == 0 {
 		return Step{}
 	}
-	for _, m := range b.members {
-		if m.ready(b.now) && m.steady >= b.minAlive() && m.aliveFor(b.now, b.minAlive()) {
+	for _, m := range policy.members {
+		if m.isPromotable(policy.now) && m.steady >= policy.minAlive() && m.aliveFor(policy.now, policy.minAlive()) {
 			return Step{Kind: StepPromote, Servers: []string{m.id}, Addrs: []string{m.addr}, Why: "replaces a voter that is lost, unreachable or leaves"}
 		}
 	}
 	return Step{}
 }
 
-// remove removes non-voters that are lost or not needed.
-func (b *voterPolicy) remove() Step {
-	if m, ok := b.find(func(m member) bool { return !m.voter && !m.self && m.lost(b.now, b.stability) }); ok {
+// planRemoveNonVoter plans the removal of a non-voter that is lost or not needed.
+func (policy *voterPolicy) planRemoveNonVoter() Step {
+	if m, ok := policy.find(func(m member) bool { return !m.voter && !m.self && m.isLost(policy.now, policy.stability) }); ok {
 		return Step{Kind: StepRemove, Servers: []string{m.id}, Why: "it is lost and has no vote"}
 	}
-	if b.waiting <= max(0, b.target+b.spare-b.living) {
+
+	if policy.nonVotersNotLost <= max(0, policy.target+policy.spare-policy.votersNotLost) {
 		return Step{}
 	}
-	for _, m := range slices.Backward(b.members) {
+	for _, m := range slices.Backward(policy.members) {
 		if !m.voter && !m.self {
-			return Step{Kind: StepRemove, Servers: []string{m.id}, Hold: b.stability, Why: "there are enough voters"}
+			return Step{Kind: StepRemove, Servers: []string{m.id}, Hold: policy.stability, Why: "there are enough voters"}
 		}
 	}
 	return Step{}
 }
 
-// minAlive returns how long a host must have been alive to become a server. It is zero
-// while the voters that stay are fewer than the servers that are wanted. Otherwise the server would replace
-// a voter that may still come back.
-func (b *voterPolicy) minAlive() time.Duration {
-	if b.voters-b.leaving < b.target+b.spare {
+// minAlive returns how long a host must have been alive before it gets a server. It is zero while the mesh has too few
+// voters. Otherwise it is the stability period, because the new server would replace a voter that may still return.
+func (policy *voterPolicy) minAlive() time.Duration {
+	if policy.voters-policy.leaving < policy.target+policy.spare {
 		return 0
 	}
-	return b.stability
+	return policy.stability
 }
 
-// missing is how many more servers are wanted.
-func (b *voterPolicy) missing() int { return b.target + b.spare - b.living - b.waiting }
-
-// eligible reports whether a host may run a server.
-func (b *voterPolicy) eligible(c Candidate) bool {
-	return c.Alive && !c.Leaving && c.Unreachable.IsZero() && c.Level >= b.level
+// missingServers returns how many more servers the mesh needs.
+func (policy *voterPolicy) missingServers() int {
+	return policy.target + policy.spare - policy.votersNotLost - policy.nonVotersNotLost
 }
 
-func (b *voterPolicy) addable(c Candidate) bool {
-	return c.ID != "" && b.eligible(c) && c.Addr != "" && !b.addrTaken(c.Addr) && !b.isMember(c.ID) && b.now.Sub(c.Since) >= b.minAlive()
+// isEligible reports whether a host may run a server.
+func (policy *voterPolicy) isEligible(c Candidate) bool {
+	return c.Alive && !c.Leaving && c.Unreachable.IsZero() && c.Level >= policy.level
 }
 
-func (b *voterPolicy) add() Step {
-	if b.missing() <= 0 {
+func (policy *voterPolicy) canAdd(c Candidate) bool {
+	return c.ID != "" && policy.isEligible(c) && c.Addr != "" && !policy.addrTaken(c.Addr) && !policy.isMember(c.ID) && policy.now.Sub(c.Since) >= policy.minAlive()
+}
+
+func (policy *voterPolicy) planAddition() Step {
+	if policy.missingServers() <= 0 {
 		return Step{}
 	}
-	for _, c := range b.candidates {
-		if b.addable(c) {
+	for _, c := range policy.candidates {
+		if policy.canAdd(c) {
 			return Step{Kind: StepAdd, Servers: []string{c.ID}, Addrs: []string{c.Addr}, Why: "to be caught up"}
 		}
 	}
 	return Step{}
 }
 
-// rank ranks idle servers: first those that add takes next.
-func (b *voterPolicy) rank(c Candidate) int {
+// rankIdleServer scores a server that is not in the configuration. Servers that can be added next get the highest score.
+func (policy *voterPolicy) rankIdleServer(c Candidate) int {
 	switch {
-	case b.addable(c):
+	case policy.canAdd(c):
 		return 2
 	case c.Alive:
 		return 1
@@ -501,26 +509,28 @@ func (b *voterPolicy) rank(c Candidate) int {
 	return 0
 }
 
-// startStop returns the hosts that should start a server, and those whose server is not
+// hostsToStartAndStop returns the hosts that should start a server, and those whose server is not
 // needed.
-func (b *voterPolicy) startStop() (start, stop []string) {
-	want := b.missing()
+func (policy *voterPolicy) hostsToStartAndStop() (start, stop []string) {
+	want := policy.missingServers()
 	var idle []Candidate // run a server that is in no configuration
-	for _, c := range b.candidates {
-		if c.ID != "" && !b.isMember(c.ID) {
+	for _, c := range policy.candidates {
+		if c.ID != "" && !policy.isMember(c.ID) {
 			idle = append(idle, c)
 		}
 	}
-	slices.SortStableFunc(idle, func(x, y Candidate) int { return b.rank(y) - b.rank(x) })
+	slices.SortStableFunc(idle, func(x, y Candidate) int { return policy.rankIdleServer(y) - policy.rankIdleServer(x) })
+
 	for _, c := range idle {
-		if want > 0 && b.eligible(c) {
+		if want > 0 && policy.isEligible(c) {
 			want--
 		} else {
 			stop = append(stop, c.Host)
 		}
 	}
-	for _, c := range b.candidates {
-		if want > 0 && c.ID == "" && b.eligible(c) && b.now.Sub(c.Since) >= b.minAlive() {
+
+	for _, c := range policy.candidates {
+		if want > 0 && c.ID == "" && policy.isEligible(c) && policy.now.Sub(c.Since) >= policy.minAlive() {
 			start = append(start, c.Host)
 			want--
 		}

@@ -8,106 +8,107 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// watchdogTick is the watchdog's own clock. It counts ticks instead of
-// reading a clock: a process that was paused finds one tick due, not all those
-// it slept through, and does not take its own pause for a hung disk.
+// watchdogTick is the interval of the commit watchdog. The watchdog counts ticks instead of reading a clock. A process
+// that was paused then sees only one tick, and does not mistake its own pause for a hung disk.
 const watchdogTick = time.Second
 
-// slowWrite is the duration from which a write is the fault of the disk, whatever else is slow.
+// slowWrite is the duration from which a log write counts as a disk problem, even if the network or the CPU is slow
+// too.
 const slowWrite = 2 * time.Second
 
-// Working announces work that may wait for this host's disk; the caller calls ended after it. If the
-// work lasts for more than a second, a leader proves its disk, and gives up if the disk hangs.
+// Working tells the node about work that may block on this host's disk; call ended when the work is over. If the work
+// lasts more than a second, a leader commits a test entry, and stops with a fatal error if the disk hangs.
 func (n *Node) Working() (ended func()) {
-	n.work.add(1)
-	return func() { n.work.add(-1) }
+	n.diskWork.add(1)
+	return func() { n.diskWork.add(-1) }
 }
 
-// work tracks whether anything waits for the disk. The zero value is ready.
-type work struct {
-	mu     sync.Mutex
-	open   int
-	steady bool // open has not been zero since the last tick
-	failed bool // a write has failed since the last tick
+// diskWorkTracker tracks the operations that may be blocked on the disk. The zero value is ready.
+type diskWorkTracker struct {
+	mu            sync.Mutex
+	open          int
+	busySinceTick bool // open has not been zero since the last tick
+	failed        bool // a write has failed since the last tick
 }
 
-func (w *work) add(n int) {
+func (w *diskWorkTracker) add(n int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.open += n
-	w.steady = w.steady && w.open > 0
+	w.busySinceTick = w.busySinceTick && w.open > 0
 }
 
-func (w *work) fail() {
+func (w *diskWorkTracker) recordFailure() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.failed = true
 }
 
-// tick reports whether work has failed since the last tick, or has lasted all that time.
-func (w *work) tick() (waits bool) {
+// tick reports whether an operation has failed since the last tick, or whether operations were in progress for that
+// whole time.
+func (w *diskWorkTracker) tick() (waits bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	waits = w.steady || w.failed
-	w.steady, w.failed = w.open > 0, false
+	waits = w.busySinceTick || w.failed
+	w.busySinceTick, w.failed = w.open > 0, false
 	return waits
 }
 
-// commitWatchdog decides when a leader must prove that its log commits, and when it has failed to
-// for too long. It is pure: its clock is the calls of tick.
+// commitWatchdog decides when a leader must commit a test entry (a "proof"), and when that has failed for too long. It
+// reads no clock; it counts the calls of tick.
 type commitWatchdog struct {
-	every   int    // ticks between a proof and the next, while nothing waits
-	limit   int    // ticks that a proof may take
-	term    uint64 // in which this server leads
-	silent  int    // ticks since the last proof; a proof is due from every on
-	proving bool
-	refused error // of the last attempt, if it was not even proposed
+	interval        int    // ticks between two proofs on an idle leader
+	limit           int    // ticks that a proof may take
+	term            uint64 // in which this server leads
+	ticksSinceProof int    // ticks since the last successful proof; the next is due when this reaches interval
+	proving         bool
+	refused         error // of the last attempt, if it was not even proposed
 }
 
-// tick counts one tick of a leader of term. With waits, a proof is due now. With slow, the size of the
-// data in flight to followers or a lack of CPU time explains why nothing commits, and the tick does not count.
-func (v *commitWatchdog) tick(term uint64, waits, slow bool) (prove, over bool) {
-	if term != v.term {
-		*v = commitWatchdog{every: v.every, limit: v.limit, term: term}
+// tick advances the watchdog of the leader of term by one tick. If workPending is true, a proof is due at once. If slow
+// is true, large data in flight or a lack of CPU time explains why nothing commits, so the tick does not count against
+// the limit. prove asks for a new proof, and timedOut reports that the limit has passed.
+func (w *commitWatchdog) tick(term uint64, workPending, slow bool) (prove, timedOut bool) {
+	if term != w.term {
+		*w = commitWatchdog{interval: w.interval, limit: w.limit, term: term}
 	}
-	if !slow || v.silent < v.every {
-		v.silent++
+	if !slow || w.ticksSinceProof < w.interval {
+		w.ticksSinceProof++
 	}
-	if waits {
-		v.silent = max(v.silent, v.every)
+	if workPending {
+		w.ticksSinceProof = max(w.ticksSinceProof, w.interval)
 	}
-	prove = !v.proving && v.silent >= v.every
-	v.proving = v.proving || prove
-	return prove, v.silent >= v.every+v.limit
+	prove = !w.proving && w.ticksSinceProof >= w.interval
+	w.proving = w.proving || prove
+	return prove, w.ticksSinceProof >= w.interval+w.limit
 }
 
-// answered records the outcome of a test write. A refusal proves nothing: raft refuses all
-// writes during a transfer of leadership, and one that never ends leaves a leader that
-// nobody replaces.
-func (v *commitWatchdog) answered(err error) {
-	v.proving, v.refused = false, nil
+// recordOutcome records the outcome of a test entry. A refusal does not count as success: Raft refuses all writes
+// during a leadership transfer, and a transfer that never ends would leave a useless leader in place.
+func (w *commitWatchdog) recordOutcome(err error) {
+	w.proving, w.refused = false, nil
 	switch {
 	case err == nil:
-		v.silent = 0
+		w.ticksSinceProof = 0
 	case errors.As(err, new(*NotLeaderError)):
-		v.refused = err
+		w.refused = err
 	}
 }
 
-// watchLog proves, while this server leads, that its log commits. A leader
-// whose disk hangs still heartbeats, and nobody would ever replace it. It also proves
-// when a follower lags, because only a new entry makes raft send the missing ones and the commit index at once.
-func (n *Node) watchLog(ctx context.Context, l *link) {
-	v := commitWatchdog{every: ticks(n.cfg.HeartbeatEvery), limit: ticks(n.cfg.StuckAfter)}
+// watchLog commits test entries while this server leads, and stops the node if they do not commit. A leader whose disk
+// hangs still sends heartbeats, so it would never be replaced. watchLog also commits an entry when a follower lags,
+// because only a new entry makes Raft send the missing entries and the commit index at once.
+func (n *Node) watchLog(ctx context.Context, l *trackingTransport) {
+	watchdog := commitWatchdog{interval: watchdogTicks(n.cfg.HeartbeatEvery), limit: watchdogTicks(n.cfg.StuckAfter)}
 	var proof chan error // of the attempt in progress; nil if none
 	for {
 		role := n.Leadership()
-		var tick <-chan time.Time // others have nothing to prove, and need not wake up
+		var tick <-chan time.Time // nil on a follower, which need not wake up
 		if n.Status().Leader {
-			tick = time.After(pause.Tick(watchdogTick))
+			tick = time.After(sleep.Tick(watchdogTick))
 		}
 		select {
 		case <-ctx.Done():
@@ -115,33 +116,33 @@ func (n *Node) watchLog(ctx context.Context, l *link) {
 		case <-role:
 		case err := <-proof:
 			proof = nil
-			v.answered(err)
-		case <-l.lagging:
-			if !v.proving {
-				v.proving, proof = true, n.prove(ctx)
+			watchdog.recordOutcome(err)
+		case <-l.followerLags:
+			if !watchdog.proving {
+				watchdog.proving, proof = true, n.commitTestEntry(ctx)
 			}
 		case <-tick:
 			st := n.Status()
 			if !st.Leader {
 				continue
 			}
-			slow := (l.sends.slow() || n.cfg.Slowdown() > 1) && st.Writing < slowWrite // and not the disk
-			prove, over := v.tick(st.Term, n.work.tick(), slow)
-			if over {
-				n.fatal.set(n.stuck(v.refused, st.Writing))
+			slow := (l.sends.explainsDelay() || n.cfg.Slowdown() > 1) && st.Writing < slowWrite // slow for a reason other than the disk
+			prove, timedOut := watchdog.tick(st.Term, n.diskWork.tick(), slow)
+			if timedOut {
+				n.fatal.set(n.stuckError(watchdog.refused, st.Writing))
 				return
 			}
 			if prove {
-				proof = n.prove(ctx)
+				proof = n.commitTestEntry(ctx)
 			}
 		}
 	}
 }
 
-func ticks(d time.Duration) int { return max(1, int(d/watchdogTick)) }
+func watchdogTicks(d time.Duration) int { return max(1, int(d/watchdogTick)) }
 
-// stuck returns the error with which a stuck leader ends.
-func (n *Node) stuck(refused error, writing time.Duration) error {
+// stuckError returns the fatal error of a leader whose test entries do not commit.
+func (n *Node) stuckError(refused error, writing time.Duration) error {
 	if refused != nil {
 		return fmt.Errorf("lead: this server has refused its own writes for %v: %w", n.cfg.StuckAfter, refused)
 	}
@@ -149,8 +150,8 @@ func (n *Node) stuck(refused error, writing time.Duration) error {
 		ErrStuckDisk, n.cfg.StuckAfter, writing.Round(time.Millisecond))
 }
 
-// prove commits an entry that changes nothing. The channel gets the outcome.
-func (n *Node) prove(ctx context.Context) chan error {
+// commitTestEntry commits a no-op entry in the background. The returned channel receives the outcome.
+func (n *Node) commitTestEntry(ctx context.Context) chan error {
 	done := make(chan error, 1)
 	if !n.calls.enter() {
 		return done

@@ -6,25 +6,24 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
 	watermarkFormat = 1
 	watermarkEvery  = 2 * time.Second // least time between two writes
-	// readmitVoters is the least number of voters that keep a quorum without one of them,
-	// and so can admit it anew.
+	// readmitVoters is the smallest number of voters that keep a quorum without one of them, and so can readmit that
+	// server.
 	readmitVoters = 3
 )
 
 // watermark records how far a server's log has reached. It is stored apart from the log,
 // to detect a log that was replaced by an older copy.
 //
-// Index is an entry that this server has applied. Such an entry was flushed before, and is
-// committed, so raft never truncates it: neither lag nor a power cut leaves a log that ends
-// below it. The host's assignments prove nothing of the kind, because the leader sends
-// them to a lagging voter too.
+// Index is an entry that this server has applied. Such an entry is flushed and committed, so Raft never truncates it,
+// and neither lag nor a power cut can leave a log that ends below it. The index of the host's assignments would not do,
+// because the leader also sends assignments to a lagging voter.
 type watermark struct {
 	Server string `json:"server"`
 	Index  uint64 `json:"index"`
@@ -43,8 +42,8 @@ func loadWatermark(path, server string, log *slog.Logger) (w watermark, err erro
 	return w, err
 }
 
-// check returns errDamaged for a log that ends below the watermark. It accepts any log
-// where no quorum could replace it: a backup is the last resort of an only voter.
+// check returns errDamaged if the log ends below the watermark. With too few voters to replace the log, it accepts any
+// log, because restoring a backup is then the last resort.
 func (w watermark) check(store Store, snaps *snapshotStore) error {
 	if w.Voters < readmitVoters {
 		return nil
@@ -56,7 +55,7 @@ func (w watermark) check(store Store, snaps *snapshotStore) error {
 	if last >= w.Index {
 		return nil
 	}
-	snapshot, _, err := snaps.newest()
+	snapshot, _, err := snaps.newestIndexes()
 	if err != nil || snapshot >= w.Index {
 		return err
 	}
@@ -83,14 +82,16 @@ func (n *Node) keepWatermark(ctx context.Context) {
 		next.Voters, _ = n.Status().Voters()
 		var changed <-chan struct{} // nil after a write, to bound their rate
 		wait := watermarkEvery
-		// A server that has applied nothing leaves the watermark of its predecessor.
+
+		// A new server that has applied nothing yet does not overwrite the previous server's watermark.
 		if next == n.watermark || next.Index == 0 || next.Voters == 0 {
-			changed, wait = n.Changed(next.Index), pause.Tick(watermarkEvery)
+			changed, wait = n.Changed(next.Index), sleep.Tick(watermarkEvery)
 		} else if err := next.save(n.cfg.Watermark); err != nil {
 			n.log.Debug("consensus: save watermark", "error", err) // the older one is still true
 		} else {
 			n.watermark = next
 		}
+
 		select {
 		case <-ctx.Done():
 			return

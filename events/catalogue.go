@@ -15,12 +15,12 @@ func (k Kind) Area() string { area, _, _ := strings.Cut(k.Type, "."); return are
 // What is the last part of the type: started, exited, ….
 func (k Kind) What() string { _, what, _ := strings.Cut(k.Type, "."); return what }
 
-// takes reports whether a CloudEvents subject has the kind's form.
-func (k Kind) takes(subject string) bool {
+// matchesSubject reports whether a CloudEvents subject has the form of k.Subject, in which "*" stands for one name.
+func (k Kind) matchesSubject(subject string) bool {
 	for {
 		want, wantRest, wantMore := strings.Cut(k.Subject, "/")
 		got, gotRest, gotMore := strings.Cut(subject, "/")
-		if wantMore != gotMore || (want == "*" && !isName(got)) || (want != "*" && want != got) {
+		if wantMore != gotMore || (want == "*" && !isValidSubjectName(got)) || (want != "*" && want != got) {
 			return false
 		}
 		if !wantMore {
@@ -30,9 +30,9 @@ func (k Kind) takes(subject string) bool {
 	}
 }
 
-// isName reports whether s is a valid name in a mesh. It keeps subjects from gaining
-// tokens, wildcards or escapes.
-func isName(s string) bool {
+// isValidSubjectName reports whether s is a valid name in a mesh. Such a name cannot add tokens, wildcards or escapes to a
+// NATS subject.
+func isValidSubjectName(s string) bool {
 	if s == "" || len(s) > 63 || s[0] == '-' {
 		return false
 	}
@@ -45,7 +45,7 @@ func isName(s string) bool {
 	return true
 }
 
-// kindOf builds the catalogue entry of one data struct.
+// kindOf builds the catalogue entry for the payload struct T.
 func kindOf[T any, P interface {
 	*T
 	Payload

@@ -8,63 +8,64 @@ import (
 )
 
 const (
-	cursorName = "published"
-	cursorSlot = 16 // seq, checksum of seq, format
-	// cursorFormat is in bytes that the first release leaves 0 and does not read.
+	cursorFileName = "published"
+	cursorSlotSize = 16 // bytes of one slot: seq, checksum of seq, format
+	// cursorFormat is the format version of a slot. It is stored in bytes that the first release leaves 0 and does not read.
 	cursorFormat = 1
-	// idleLag is how many vitals the file may lack. A write for each would nearly double an idle host's writes.
-	idleLag = 60
+	// maxUnsavedVitals is how many published host.vitals events the cursor file may lag behind. Saving the cursor after each
+	// would nearly double an idle host's writes.
+	maxUnsavedVitals = 60
 )
 
-// cursor is the seq up to which events have been published, on disk. Two slots
-// are written in turn, so that a torn write costs one step back, which only
-// means duplicates. It is not fsynced, for the same reason.
-type cursor struct {
-	path  string
-	seq   uint64
-	saved uint64 // the seq of the last write
-	turn  int64
+// publishCursor stores on disk the seq up to which events have been published. The file has two slots that are written in
+// turn, so a torn write only sets the cursor back by one write, and some events are published twice. Duplicates are
+// harmless, so the file is not fsynced either.
+type publishCursor struct {
+	path     string
+	seq      uint64
+	savedSeq uint64 // the seq of the last write
+	lastSlot int64
 
-	failing bool // the last write failed, and the publisher has logged it
+	writeFailing bool // the last write failed, and the publisher has logged it
 }
 
-// openCursor reads the cursor of a ring's directory; 0 if there is none.
-func openCursor(dir string) *cursor {
-	seq := readCursor(dir)
-	return &cursor{path: filepath.Join(dir, cursorName), seq: seq, saved: seq}
+// openPublishCursor reads the cursor from the ring's directory. A missing file gives seq 0.
+func openPublishCursor(dir string) *publishCursor {
+	seq := readPublishCursor(dir)
+	return &publishCursor{path: filepath.Join(dir, cursorFileName), seq: seq, savedSeq: seq}
 }
 
-// readCursor is the largest seq in the good slots of the cursor's file. A slot of a later
-// format is skipped, which only means duplicates.
-func readCursor(dir string) (seq uint64) {
-	b, err := os.ReadFile(filepath.Join(dir, cursorName))
+// readPublishCursor returns the largest seq in the valid slots of the cursor file. It skips a slot of a later format, which at
+// worst causes events to be published twice.
+func readPublishCursor(dir string) (seq uint64) {
+	b, err := os.ReadFile(filepath.Join(dir, cursorFileName))
 	if err != nil {
 		return 0
 	}
-	for len(b) >= cursorSlot {
+	for len(b) >= cursorSlotSize {
 		n := binary.LittleEndian.Uint64(b)
 		known := binary.LittleEndian.Uint32(b[12:]) <= cursorFormat
-		if known && crc32.Checksum(b[:8], castagnoli()) == binary.LittleEndian.Uint32(b[8:]) && n < maxSeq {
+		if known && crc32.Checksum(b[:8], crcTable()) == binary.LittleEndian.Uint32(b[8:]) && n < maxSeq {
 			seq = max(seq, n)
 		}
-		b = b[cursorSlot:]
+		b = b[cursorSlotSize:]
 	}
 	return seq
 }
 
-// set moves the cursor, on disk too.
-func (c *cursor) set(seq uint64) error {
-	c.seq, c.saved = seq, seq
+// set moves the cursor to seq and writes it to disk.
+func (c *publishCursor) set(seq uint64) error {
+	c.seq, c.savedSeq = seq, seq
 	f, err := os.OpenFile(c.path, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	b := make([]byte, cursorSlot)
+	b := make([]byte, cursorSlotSize)
 	binary.LittleEndian.PutUint64(b, seq)
-	binary.LittleEndian.PutUint32(b[8:], crc32.Checksum(b[:8], castagnoli()))
+	binary.LittleEndian.PutUint32(b[8:], crc32.Checksum(b[:8], crcTable()))
 	binary.LittleEndian.PutUint32(b[12:], cursorFormat)
-	c.turn = 1 - c.turn
-	_, err = f.WriteAt(b, c.turn*cursorSlot)
+	c.lastSlot = 1 - c.lastSlot
+	_, err = f.WriteAt(b, c.lastSlot*cursorSlotSize)
 	if cerr := f.Close(); err == nil {
 		err = cerr
 	}

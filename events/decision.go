@@ -16,12 +16,12 @@ func DecisionID(atMS int64, mesh string, era, index uint64, nth int) string {
 	sum := fnv.New32a()
 	sum.Write([]byte(mesh)) // never fails
 	sum.Write(binary.BigEndian.AppendUint64(nil, era))
-	entropy := binary.BigEndian.AppendUint64(nil, index)[2:] // 48 bits of it
+	entropy := binary.BigEndian.AppendUint64(nil, index)[2:] // the low 48 bits of the index
 	entropy = binary.BigEndian.AppendUint16(entropy, uint16(nth))
 	entropy = append(entropy, sum.Sum(nil)[:2]...)
 	var id ulid.ULID
-	_ = id.SetTime(min(uint64(max(0, atMS)), ulid.MaxTime())) // within bounds
-	_ = id.SetEntropy(entropy)                                // ten bytes
+	_ = id.SetTime(min(uint64(max(0, atMS)), ulid.MaxTime())) // cannot fail: the time is clamped
+	_ = id.SetEntropy(entropy)                                // cannot fail: entropy has ten bytes
 	return id.String()
 }
 

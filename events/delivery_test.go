@@ -18,8 +18,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"pgregory.net/rapid"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 func giveReceipts(t testing.TB, s *Server, servers int) (stop func()) {
@@ -87,7 +87,7 @@ func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 // A route loses its bytes before either server notices. The subscriber at its other end gets the
 // events of the cut all the same, and none from before it twice.
-func TestEventsOfACutAreSentAgain(t *testing.T) {
+func TestEventsAreResentAfterAPartition(t *testing.T) {
 	tiertest.Slow(t, "waits for routes")
 	for _, how := range []string{"voter", "other host", "voter that restarts"} {
 		t.Run(how, func(t *testing.T) {
@@ -142,7 +142,7 @@ func TestEventsOfACutAreSentAgain(t *testing.T) {
 			if heard.count() != 10 {
 				t.Fatal("the cut lets events pass")
 			}
-			flush(t.Context(), nc)
+			flushAndWait(t.Context(), nc)
 			for len(messages) > 0 {
 				<-messages
 			}
@@ -163,26 +163,26 @@ func TestEventsOfACutAreSentAgain(t *testing.T) {
 // an event that it lacks.
 func TestLedgerCreditsOnlyWhatHasArrived(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := &spread{ledger: &ledger{Taken: map[string]uint64{}}, own: "own"}
+		s := &deliveryTracker{ledger: &deliveryLedger{Taken: map[string]uint64{}}, connectedServer: "own"}
 		var (
 			sent     uint64
-			route    uint64    = 1
-			up, seen           = true, true // the route; whether the own server lists it
-			has                = map[uint64]bool{}
-			own, far []receipt // under way
-			filling  map[string]*path
+			route    uint64            = 1
+			up, seen                   = true, true // the route; whether the own server lists it
+			has                        = map[uint64]bool{}
+			own, far []deliveryReceipt // under way
+			filling  map[string]*serverDeliveryState
 		)
-		state := func(a receiptAsk) receipt {
-			r := receipt{Ask: a, Server: "own", Servers: 2, Routes: map[string]uint64{}}
+		state := func(a receiptRequest) deliveryReceipt {
+			r := deliveryReceipt{Ask: a, Server: "own", Servers: 2, Routes: map[string]uint64{}}
 			if seen {
 				r.Routes["far"] = route
 			}
 			return r
 		}
-		deliver := func(queue *[]receipt) func(*rapid.T) {
+		deliver := func(queue *[]deliveryReceipt) func(*rapid.T) {
 			return func(*rapid.T) {
 				if len(*queue) > 0 {
-					s.hear((*queue)[0], sent, time.Time{})
+					s.applyReceipt((*queue)[0], sent, time.Time{})
 					*queue = (*queue)[1:]
 				}
 			}
@@ -191,30 +191,30 @@ func TestLedgerCreditsOnlyWhatHasArrived(t *testing.T) {
 			"send":      func(*rapid.T) { sent++; has[sent] = up },
 			"break":     func(*rapid.T) { up = false },
 			"reconnect": func(*rapid.T) { route++; up, seen = true, false },
-			"mature":    func(*rapid.T) { seen = true; own = append(own, state(receiptAsk{})) },
+			"mature":    func(*rapid.T) { seen = true; own = append(own, state(receiptRequest{})) },
 			"ask": func(*rapid.T) {
-				a := s.ask(sent)
+				a := s.nextReceiptRequest(sent)
 				if own = append(own, state(a)); up {
-					far = append(far, receipt{Ask: a, Server: "far"})
+					far = append(far, deliveryReceipt{Ask: a, Server: "far"})
 				}
 			},
 			"own receipt": deliver(&own),
 			"far receipt": deliver(&far),
 			"repeat": func(*rapid.T) {
 				if filling != nil {
-					s.filled(filling)
+					s.markGapsFilled(filling)
 					filling = nil
 					return
 				}
-				filling = s.gaps()
+				filling = s.serversWithGaps()
 				for name, p := range filling {
-					for seq := s.ledger.taken(name) + 1; seq <= p.gapEnd; seq++ {
+					for seq := s.ledger.receivedUpTo(name) + 1; seq <= p.gapEnd; seq++ {
 						has[seq] = has[seq] || up
 					}
 				}
 			},
 			"": func(t *rapid.T) {
-				for seq := uint64(1); seq <= max(s.ledger.taken("far"), s.ledger.Floor); seq++ {
+				for seq := uint64(1); seq <= max(s.ledger.receivedUpTo("far"), s.ledger.Floor); seq++ {
 					if !has[seq] {
 						t.Fatalf("event %d has not arrived: %+v", seq, s.ledger)
 					}
@@ -240,9 +240,9 @@ func TestRepeatIsBounded(t *testing.T) {
 			{time.Now(), 60, 51},
 			{time.Time{}, 3 * repeatMax, 2*repeatMax + 1},
 		} {
-			s := &sender{Publisher: publisherFor(t, r, to("x")), next: tc.end + 1}
-			s.repeater.spread = &spread{paths: map[string]*path{"h2": {gapEnd: tc.end, started: tc.started}}}
-			if s.beginRepeat(); s.repeater.next != tc.want || s.repeater.last != tc.end {
+			s := &eventSender{Publisher: publisherFor(t, r, to("x")), next: tc.end + 1}
+			s.repeater.tracker = &deliveryTracker{paths: map[string]*serverDeliveryState{"h2": {gapEnd: tc.end, started: tc.started}}}
+			if s.beginResend(); s.repeater.next != tc.want || s.repeater.last != tc.end {
 				t.Errorf("%+v: repeats %d to %d", tc, s.repeater.next, s.repeater.last)
 			}
 		}
@@ -303,7 +303,7 @@ func TestRefusedEventsStayUnsent(t *testing.T) {
 	allowed = append(allowed, mustAppend(t, r, started(0)).Seq)
 	expect(allowed)
 	waittest.Until(t, "the refusal is a trouble", noted("rollout.done, which stay unsent: allow the agent's NATS user to publish on ganglion.main.>"))
-	waittest.Until(t, "the cursor is saved", func() bool { return readCursor(r.dir) == r.Last() })
+	waittest.Until(t, "the cursor is saved", func() bool { return readPublishCursor(r.dir) == r.Last() })
 	if p.Confirmed() != 1 || noted("web")() {
 		t.Errorf("confirmed %d, with the note %q", p.Confirmed(), note.Load())
 	}
@@ -328,7 +328,7 @@ func TestRefusedEventsStayUnsent(t *testing.T) {
 // A server of an earlier release allows no subject of receipts. It gets the events all the same.
 func TestServerWithoutReceipts(t *testing.T) {
 	earlier, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true, NoLog: true, NoAuthUser: "host",
-		Users: []*server.User{{Username: "host", Permissions: rights(publishRights("main", "h1", false))}}})
+		Users: []*server.User{{Username: "host", Permissions: eventPermissions(publishRights("main", "h1", false))}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -368,7 +368,7 @@ func TestListenerSkipsRepeatsOfItsPredecessor(t *testing.T) {
 		{headerAge: {"0"}, headerRepeat: {"true"}},
 	} {
 		e := mustAppend(t, r, started(1))
-		r.ring.read(e.Seq, func(rec record) bool {
+		r.ring.read(e.Seq, func(rec ringRecord) bool {
 			return nc.PublishMsg(&nats.Msg{Subject: NATSSubject("main", e), Header: header, Data: rec.payload}) == nil
 		})
 	}
@@ -399,7 +399,7 @@ func TestOperatorsKeepToTheirScope(t *testing.T) {
 		nc, _ := client(t, s.ClientURL(), secure(t, ca, name))
 		try := func(do func() error) (refused bool) {
 			before := nc.LastError()
-			if err := do(); err != nil || flush(t.Context(), nc) != nil {
+			if err := do(); err != nil || flushAndWait(t.Context(), nc) != nil {
 				t.Fatal(name, err)
 			}
 			return nc.LastError() != before
@@ -413,7 +413,7 @@ func TestOperatorsKeepToTheirScope(t *testing.T) {
 				t.Errorf("%s subscribes to %s: refused is %v", name, subject, refused)
 			}
 		}
-		for _, subject := range []string{"ganglion.main.app.web.0.exited", subjectAsk + name, subjectReceipt + "h1"} {
+		for _, subject := range []string{"ganglion.main.app.web.0.exited", subjectReceiptRequest + name, subjectReceipt + "h1"} {
 			if !try(func() error { return nc.Publish(subject, nil) }) {
 				t.Errorf("%s publishes on %s", name, subject)
 			}

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // faultyFile is a segment with injected disk faults.

@@ -16,16 +16,16 @@ type Payload interface {
 
 // Draft is an event before the recorder has given it an id, a time and a seq.
 type Draft struct {
-	Type     string // e.g. "app.started"; may be left empty, Data knows it
+	Type     string // e.g. "app.started"; if empty, the type is taken from Data
 	Subject  string // e.g. "app/web/2"; see HostSubject and its siblings
 	CauseID  string // ID of the event that led to this one; empty for a root
 	Revision uint64 // revision of the topology the caller acted on
-	Chain    string // see Event
+	Chain    string // see Event.Chain
 	Data     any    // the Payload of Type, by value or pointer
-	ID       string // empty: the recorder makes one; else one of DecisionID or ActID
+	ID       string // an ID from DecisionID or ActID; if empty, the recorder generates one
 }
 
-// New is the draft of a root event. Use With to add its cause and revision.
+// New returns the draft of an event without a cause. Use With to add a cause and a revision.
 func New(subject string, data Payload) Draft {
 	return Draft{Type: data.EventType(), Subject: subject, Data: data}
 }
@@ -58,7 +58,7 @@ func CheckChain(chain string) error {
 	}
 	for _, rule := range rules {
 		app, name, inApp := strings.Cut(rule, "/")
-		if !isName(app) || inApp && !isName(name) {
+		if !isValidSubjectName(app) || inApp && !isValidSubjectName(name) {
 			return fmt.Errorf("chain %.80q: %.80q is not the name of a rule", chain, rule)
 		}
 	}
@@ -97,15 +97,14 @@ func IntentSubject(name string) string {
 	return "intent/" + name
 }
 
-// MeshSubject is the subject of mesh.* events: one setting.
+// MeshSubject returns the subject of the mesh.* events about one mesh-wide setting.
 func MeshSubject(setting string) string { return "mesh/" + setting }
 
 // FreezeSubject is the subject of freeze.* events.
 func FreezeSubject(host string) string { return "freeze/" + host }
 
-// checked validates a draft against the catalogue and encodes its data. kinds
-// maps a type to its kind.
-func (d Draft) checked(kinds map[string]Kind) (Draft, json.RawMessage, error) {
+// validateAndEncode validates a draft against the catalogue and encodes its data. kinds maps a type to its kind.
+func (d Draft) validateAndEncode(kinds map[string]Kind) (Draft, json.RawMessage, error) {
 	p, ok := d.Data.(Payload)
 	if !ok {
 		return d, nil, fmt.Errorf("data is %T, not an event struct of this package", d.Data)
@@ -119,9 +118,10 @@ func (d Draft) checked(kinds map[string]Kind) (Draft, json.RawMessage, error) {
 		return d, nil, fmt.Errorf("type %q is not in the catalogue", d.Type)
 	case p.EventType() != d.Type:
 		return d, nil, fmt.Errorf("data %T belongs to type %q", d.Data, p.EventType())
-	case !k.takes(d.Subject):
+	case !k.matchesSubject(d.Subject):
 		return d, nil, fmt.Errorf("subject %q is not of the form %q", d.Subject, k.Subject)
 	}
+
 	if err := CheckID(d.CauseID); err != nil {
 		return d, nil, fmt.Errorf("cause %w", err)
 	}
@@ -131,6 +131,7 @@ func (d Draft) checked(kinds map[string]Kind) (Draft, json.RawMessage, error) {
 	if err := CheckID(d.ID); err != nil {
 		return d, nil, err
 	}
+
 	data, err := json.Marshal(d.Data)
 	if err != nil {
 		return d, nil, fmt.Errorf("encode data: %w", err)

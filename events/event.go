@@ -12,7 +12,7 @@ import (
 const (
 	// SpecVersion is the version of CloudEvents that events follow.
 	SpecVersion = "1.0"
-	// TypePrefix stands before the area in an event's type attribute.
+	// TypePrefix is the prefix of every event's type attribute, as in dev.ganglion.app.started.
 	TypePrefix = "dev.ganglion."
 	// ContentType is the media type of a structured-mode message on NATS.
 	ContentType = "application/cloudevents+json"
@@ -29,7 +29,7 @@ const (
 // are unique and show gaps.
 type Event struct {
 	SpecVersion     string    `json:"specversion"`
-	ID              string    `json:"id"`      // ULID; those of one host sort as their Seq, those of DecisionID as the decisions
+	ID              string    `json:"id"`      // ULID; a host's IDs sort like their Seq, and IDs from DecisionID sort in the order of the decisions
 	Source          string    `json:"source"`  // /hosts/<host>: the host that recorded it
 	Type            string    `json:"type"`    // dev.ganglion.<area>.<what>
 	Subject         string    `json:"subject"` // <area>/<name>…, e.g. app/web/2
@@ -45,7 +45,7 @@ type Event struct {
 	Data json.RawMessage `json:"data"`
 }
 
-// Omitted stands in for data above MaxData.
+// Omitted replaces the data of an event when that data is larger than MaxData.
 type Omitted struct {
 	OmittedBytes int `json:"omitted_bytes"` // size of the data that was left out
 }
@@ -83,9 +83,8 @@ func (e Event) Payload() (Payload, error) {
 	return nil, fmt.Errorf("decode data of event %s: type %q is not known to this version", e.ID, e.Type)
 }
 
-// appendJSON encodes the event. It is written out by hand because it stands
-// between an exit and its restart; every string in it has been checked to need
-// no escaping, and Data is already JSON.
+// appendJSON appends the event's JSON to b. It avoids encoding/json because it runs between a copy's exit and its restart,
+// where latency matters. Every string has been validated to need no escaping, and Data is already JSON.
 func (e *Event) appendJSON(b []byte) []byte {
 	b = append(b, `{"specversion":"`+SpecVersion+`","id":"`...)
 	b = append(b, e.ID...)
@@ -100,6 +99,7 @@ func (e *Event) appendJSON(b []byte) []byte {
 	b = append(b, `","datacontenttype":"application/json","causeid":"`...)
 	b = append(b, e.CauseID...)
 	b = append(b, '"')
+
 	b = appendInteger(b, "revision", e.Revision)
 	b = appendInteger(b, "seq", e.Seq)
 	if e.Dropped > 0 {
@@ -111,6 +111,7 @@ func (e *Event) appendJSON(b []byte) []byte {
 		b = append(b, e.Chain...)
 		b = append(b, '"')
 	}
+
 	b = append(b, `,"data":`...)
 	b = append(b, e.Data...)
 	return append(b, '}')

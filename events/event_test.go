@@ -25,7 +25,7 @@ ganglion.<mesh>.freeze.<host>.{frozen,thawed}
 ganglion.<mesh>.mesh.<setting>.{changed,missed,certificate_issued,certificate_failed}
 `
 
-func TestCatalogueIsWhatWasPromised(t *testing.T) {
+func TestCatalogueHasThePromisedEvents(t *testing.T) {
 	var want, got []string
 	for line := range strings.Lines(strings.TrimSpace(published)) {
 		head, whats, _ := strings.Cut(strings.TrimSpace(line), ".{")
@@ -73,7 +73,7 @@ func TestWireForm(t *testing.T) {
 	root := mustAppend(t, r, New(AppSubject("web", "2"), AppExited{Pid: 7, Signal: "SIGKILL", RanMS: 12}))
 	mustAppend(t, r, New(AppSubject("web", "2"), AppRestarted{Pid: 8, AfterUS: 900, By: "agent", Start: 2}).With(root.ID, 41))
 	var lines []map[string]any
-	if err := r.ring.read(1, func(rec record) bool {
+	if err := r.ring.read(1, func(rec ringRecord) bool {
 		var m map[string]any
 		if err := json.Unmarshal(rec.payload, &m); err != nil {
 			t.Fatal(err)

@@ -1,17 +1,17 @@
 package events
 
-// AppPlaced: the leader gave the copy a host.
+// AppPlaced: the leader has assigned the copy to a host.
 type AppPlaced struct {
 	Host    string         `json:"host"`            // where it will run
 	Version string         `json:"version"`         // version to run
 	Ports   map[string]int `json:"ports,omitempty"` // ports assigned by name
-	Reason  string         `json:"reason"`          // why there
+	Reason  string         `json:"reason"`          // why that host was chosen
 }
 
 // AppUnplaced: the copy has no host, because none fits or it is not wanted.
 type AppUnplaced struct {
-	Host   string `json:"host,omitempty"` // where it was, if anywhere
-	Reason string `json:"reason"`         // why
+	Host   string `json:"host,omitempty"` // the host that it was on, if any
+	Reason string `json:"reason"`         // why the copy has no host
 }
 
 // AppStarted: the copy's process runs, for the first time in this placement.
@@ -44,29 +44,29 @@ type AppExited struct {
 
 	OutOfMemory bool   `json:"out_of_memory,omitempty"` // true if the kernel killed it for lack of memory
 	MemoryLimit int64  `json:"memory_limit,omitempty"`  // the limit that it reached, in bytes; absent if the host had no memory left
-	Reason      string `json:"reason,omitempty"`        // the same in words
+	Reason      string `json:"reason,omitempty"`        // the cause of the exit, in words
 }
 
 // AppRestarted: the copy runs again after an exit.
 type AppRestarted struct {
 	Pid     int    `json:"pid"`      // new process id
 	AfterUS int64  `json:"after_us"` // from the exit being sensed to the new process executing
-	By      string `json:"by"`       // agent, pid1 or keeper
+	By      string `json:"by"`       // what restarted it: agent, pid1 or keeper
 	Start   int    `json:"start"`    // 1, 2, … within a placement
 }
 
 // AppStopped: the copy was stopped on purpose.
 type AppStopped struct {
-	Reason string `json:"reason"`            // why
-	Killed bool   `json:"killed"`            // true if the grace ran out and the group was killed
+	Reason string `json:"reason"`            // why it was stopped
+	Killed bool   `json:"killed"`            // true if the grace period ran out and the process group was killed
 	TookMS int64  `json:"took_ms,omitempty"` // from the signal to the end
 }
 
-// AppMoved: the copy's place changed from one host to another.
+// AppMoved: the copy was moved from one host to another.
 type AppMoved struct {
 	From   string `json:"from"`         // host it was on
 	To     string `json:"to"`           // host it is on now
-	Reason string `json:"reason"`       // why
+	Reason string `json:"reason"`       // why it was moved
 	As     string `json:"as,omitempty"` // the copy's new name, if it has one
 }
 
@@ -76,7 +76,7 @@ type AppFenced struct {
 	Reason string `json:"reason"` // why the lease ended
 }
 
-// AppNeedsHuman: automatic action on the copy has given up for now.
+// AppNeedsHuman: automatic recovery of the copy has given up for now.
 type AppNeedsHuman struct {
 	Reason   string `json:"reason"`             // what failed and what was tried
 	Restarts int    `json:"restarts,omitempty"` // restarts within the window
@@ -88,32 +88,33 @@ type AppAfterTimeout struct {
 	WaitedMS int64    `json:"waited_ms"` // how long the copy has waited
 }
 
-// AppSelected: the copy has passed the check that selects the copies behind a port.
+// AppSelected: the copy has passed a port's select check, and now gets that port's traffic.
 type AppSelected struct {
 	Port string `json:"port"` // the name of the port
 }
 
-// AppDeselected: the copy runs on, and has failed the check that selected it.
+// AppDeselected: the copy has failed a port's select check; it keeps running, but no longer gets that port's traffic.
 type AppDeselected struct {
 	Port  string `json:"port"`  // the name of the port
 	Error string `json:"error"` // the result of the check
 }
 
-// AppFilesKept: the source of a volume has changed in files that the app had changed too, or no longer has files that may be data. These files stay.
+// AppFilesKept: an update of a volume's source left some files as they are: the app had changed them too, or the source
+// dropped them and they may be data.
 type AppFilesKept struct {
-	Volume string   `json:"volume"`         // its name
-	Files  []string `json:"files"`          // the first of them, as paths in the volume
+	Volume string   `json:"volume"`         // name of the volume
+	Files  []string `json:"files"`          // the first of the kept files, as paths in the volume
 	More   int      `json:"more,omitempty"` // how many others there are
 }
 
 // AppReloaded: the running copy has got new values of its secrets, or new files, without a restart.
 type AppReloaded struct {
-	Pid     int    `json:"pid"`              // of the copy's first process
-	Version string `json:"version"`          // that the copy has now
+	Pid     int    `json:"pid"`              // id of the copy's first process
+	Version string `json:"version"`          // version that the copy has now
 	Signal  string `json:"signal,omitempty"` // SIGHUP, if a changed secret or file has on_change = "signal"
 }
 
-// AppDataRemoved: the copy is gone for good, and its host has set its data aside.
+// AppDataRemoved: the copy was removed permanently, and its host has set its data aside.
 type AppDataRemoved struct {
 	Path  string `json:"path"`  // where the data is now on the host
 	Until string `json:"until"` // when it is deleted, or earlier if the disk is full
@@ -126,10 +127,10 @@ type AppFilesCopied struct {
 	By        string `json:"by"`        // who copies them
 }
 
-// AppExec: a user runs a command beside the copy.
+// AppExec: a user runs a command in the copy's environment.
 type AppExec struct {
 	Command  string `json:"command"`            // the command line, at most 1 KiB
-	Terminal bool   `json:"terminal,omitempty"` // it has a terminal
-	OneOff   bool   `json:"one_off,omitempty"`  // it is a command of ganglion run
+	Terminal bool   `json:"terminal,omitempty"` // the command has a terminal
+	OneOff   bool   `json:"one_off,omitempty"`  // the command was started by ganglion run
 	By       string `json:"by"`                 // who runs it
 }

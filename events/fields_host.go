@@ -6,7 +6,7 @@ type HostJoined struct {
 	By string `json:"by,omitempty"` // the token that admitted it, as token/ID
 }
 
-// HostSuspect: the host's health is in doubt; nothing has been moved yet.
+// HostSuspect: the host may have failed; nothing has been moved yet.
 type HostSuspect struct {
 	Reason string `json:"reason"` // the evidence
 }
@@ -27,7 +27,7 @@ type HostLeft struct {
 	Reason string `json:"reason,omitempty"` // why, if it said so
 }
 
-// HostDraining: the host is being emptied.
+// HostDraining: the host's copies are being moved to other hosts.
 type HostDraining struct {
 	By     string `json:"by,omitempty"` // who asked for it
 	Copies int    `json:"copies"`       // how many copies have to move
@@ -38,7 +38,7 @@ type HostDrained struct {
 	TookMS int64 `json:"took_ms"` // time from draining to drained
 }
 
-// HostUndrained: the host takes copies again.
+// HostUndrained: the host's drain has ended, and it takes copies again.
 type HostUndrained struct {
 	By string `json:"by,omitempty"` // who asked for it
 }
@@ -47,11 +47,11 @@ type HostUndrained struct {
 type HostRemoved struct {
 	By       string   `json:"by,omitempty"` // who removed it
 	ID       string   `json:"id"`           // the host's identity, which is refused from now on
-	Proved   []string `json:"proved"`       // parts verified to be gone: copies, files, peer (of the quorum), identity
+	Proved   []string `json:"proved"`       // parts verified to be gone: copies, files, peer (its Raft server), identity
 	Unproved []string `json:"unproved"`     // parts not verified, because the host did not answer or could not do it
 }
 
-// HostVitals: the host's health digest; ratios are 0–1.
+// HostVitals: a periodic summary of the host's resource usage; ratios are 0–1.
 type HostVitals struct {
 	CPU      float64 `json:"cpu"`      // share of all cores in use
 	Memory   float64 `json:"memory"`   // share of memory in use
@@ -62,12 +62,12 @@ type HostVitals struct {
 
 // HostBooted: the agent runs for the first time since the host booted.
 type HostBooted struct {
-	Clean    bool   `json:"clean"`            // whether the agent was stopped in order before
-	Reason   string `json:"reason,omitempty"` // the likely cause, if it was not
+	Clean    bool   `json:"clean"`            // whether the agent was shut down cleanly before the boot
+	Reason   string `json:"reason,omitempty"` // the likely cause of an unclean shutdown
 	SilentMS int64  `json:"silent_ms"`        // time since the last event that the host has on disk
 }
 
-// HostConfigured: the host has taken its changed host blocks.
+// HostConfigured: the host has applied its changed host blocks.
 type HostConfigured struct{}
 
 // HostMaintenance: the reboot or upgrade of the host has entered a phase.
@@ -111,6 +111,6 @@ type HostDiskRecovered struct {
 
 // HostCertificateRenewed: the host has a new certificate.
 type HostCertificateRenewed struct {
-	Ends    string `json:"ends"`              // when the new certificate ends, in RFC 3339
-	Expired bool   `json:"expired,omitempty"` // the old certificate had ended
+	Ends    string `json:"ends"`              // when the new certificate expires, in RFC 3339
+	Expired bool   `json:"expired,omitempty"` // the old certificate had expired
 }

@@ -27,19 +27,19 @@ type RolloutDone struct {
 // RolloutFailed: the new version failed; the rollout goes no further with it.
 type RolloutFailed struct {
 	Version string `json:"version"` // version that failed
-	Reason  string `json:"reason"`  // which copy failed first, where and why, the cause first
+	Reason  string `json:"reason"`  // the cause, then which copy failed first and where
 }
 
 // RolloutRolledback: the app is back on its earlier version.
 type RolloutRolledback struct {
 	Version string `json:"version"` // version that was given up
 	To      string `json:"to"`      // version that runs again
-	Reason  string `json:"reason"`  // why
+	Reason  string `json:"reason"`  // why the version was rolled back
 }
 
-// RolloutHeld: the rollout waits for a person.
+// RolloutHeld: the rollout is paused until a person acts.
 type RolloutHeld struct {
-	Version string `json:"version"` // version in question
+	Version string `json:"version"` // version that is being rolled out
 	Reason  string `json:"reason"`  // why, and what would release it
 }
 
@@ -83,7 +83,7 @@ type ReflexSuppressed struct {
 	Facts      map[string]json.RawMessage `json:"facts"`                 // values the rule saw
 	Action     string                     `json:"action"`                // the action that was not taken
 	Reason     string                     `json:"reason"`                // the safeguard and its numbers, or another obstacle
-	NeedsHuman bool                       `json:"needs_human,omitempty"` // a person has to look
+	NeedsHuman bool                       `json:"needs_human,omitempty"` // a person has to intervene
 }
 
 // ReflexCleared: the condition of a rule that had fired no longer holds.
@@ -91,10 +91,10 @@ type ReflexCleared struct {
 	Rule   string `json:"rule"`             // name of the rule
 	App    string `json:"app,omitempty"`    // app that the rule is in
 	Target string `json:"target,omitempty"` // target of the rule
-	HeldMS int64  `json:"held_ms"`          // how long it had held
+	HeldMS int64  `json:"held_ms"`          // how long the condition had been true
 }
 
-// ReflexStaged: a new or changed reflex with mesh-wide actions has entered another stage.
+// ReflexStaged: a new or changed reflex with mesh-wide actions has entered the next stage of its gradual rollout.
 type ReflexStaged struct {
 	Rule  string   `json:"rule"`            // name of the rule
 	App   string   `json:"app,omitempty"`   // app that the rule is in
@@ -103,13 +103,13 @@ type ReflexStaged struct {
 	Zone  string   `json:"zone,omitempty"`  // zone of these hosts
 }
 
-// ReflexReverted: a staged reflex was taken back: it is in force nowhere, until it is
-// declared again.
+// ReflexReverted: the gradual rollout of a reflex was reverted; the new version is in force nowhere until it is declared
+// again.
 type ReflexReverted struct {
 	Rule   string `json:"rule"`             // name of the rule
 	App    string `json:"app,omitempty"`    // app that the rule is in
 	Reason string `json:"reason"`           // what went wrong, and on which host
-	Former bool   `json:"former,omitempty"` // the version before is in force everywhere
+	Former bool   `json:"former,omitempty"` // the previous version is in force everywhere
 }
 
 // LeaderElected: the host became the leader.
@@ -124,8 +124,7 @@ type LeaderLost struct {
 	Reason string `json:"reason,omitempty"` // why, if known
 }
 
-// IntentApplied: an intent was declared or changed, or something else was asked of an
-// app.
+// IntentApplied: a declaration was added or changed, or an operation such as a restart was requested for an app.
 type IntentApplied struct {
 	Kind   string   `json:"kind"`             // app, reflex, sense or backup_target
 	Op     string   `json:"op"`               // add or change; for an app also stop, start, restart, rollback or move
@@ -135,7 +134,7 @@ type IntentApplied struct {
 	Reason string   `json:"reason,omitempty"` // what a live program did, and why
 }
 
-// IntentRemoved: an intent was taken back.
+// IntentRemoved: a declaration was removed.
 type IntentRemoved struct {
 	Kind   string `json:"kind"`             // app or reflex
 	By     string `json:"by,omitempty"`     // who removed it
@@ -150,7 +149,7 @@ type MeshChanged struct {
 	By      string `json:"by,omitempty"`   // who changed it
 }
 
-// MeshMissed: the events of some decisions are lost.
+// MeshMissed: the events of some of the leader's decisions were lost.
 type MeshMissed struct {
 	Decisions uint64 `json:"decisions"` // number of lost events
 }
@@ -158,8 +157,8 @@ type MeshMissed struct {
 // MeshCertificateIssued: a name of a route has a new certificate.
 type MeshCertificateIssued struct {
 	Name   string `json:"name"`   // DNS name
-	Issuer string `json:"issuer"` // URL of the ACME authority, mesh and a digest, or secret with its name and version
-	Until  string `json:"until"`  // its end, in RFC 3339
+	Issuer string `json:"issuer"` // URL of the ACME CA, "mesh" and a digest, or "secret" with its name and version
+	Until  string `json:"until"`  // when the certificate expires, in RFC 3339
 }
 
 // MeshCertificateFailed: a name of a route got no certificate, or no new one. Further attempts
@@ -172,13 +171,13 @@ type MeshCertificateFailed struct {
 // FreezeFrozen: the host has stopped all automatic action.
 type FreezeFrozen struct {
 	Epoch uint64   `json:"epoch"`          // freeze epoch
-	Hard  bool     `json:"hard"`           // restarts in place stopped too
-	Apps  []string `json:"apps,omitempty"` // only these; empty means all
+	Hard  bool     `json:"hard"`           // restarts in place are stopped too
+	Apps  []string `json:"apps,omitempty"` // the frozen apps; empty means all
 	By    string   `json:"by,omitempty"`   // the host that took the request
 	User  string   `json:"user,omitempty"` // who froze it
 }
 
-// FreezeThawed: the host acts again.
+// FreezeThawed: the host has resumed automatic action after a freeze.
 type FreezeThawed struct {
 	Epoch uint64 `json:"epoch"`          // epoch of the thaw
 	By    string `json:"by,omitempty"`   // the host that took the request

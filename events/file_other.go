@@ -4,7 +4,7 @@ package events
 
 import "os"
 
-// reserve does nothing: only Linux hosts run agents.
-func reserve(*os.File, int64) error { return nil }
+// preallocate does nothing: only Linux hosts run agents.
+func preallocate(*os.File, int64) error { return nil }
 
-func openUnseen(path string) (*os.File, error) { return os.Open(path) }
+func openNoAtime(path string) (*os.File, error) { return os.Open(path) }

@@ -16,7 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/oklog/ulid/v2"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // The scanner finds whole records amid anything, in order, and ends.
@@ -27,7 +27,7 @@ func FuzzScan(f *testing.F) {
 		b := appendRecord(bytes.Clone(before), 5, 50, []byte("five"))
 		b = appendRecord(append(b, between...), 9, 90, []byte("nine"))
 		b = append(b, after...)
-		s := newScanner(bufio.NewReaderSize(bytes.NewReader(b), maxRecord), 0, 10)
+		s := newRecordScanner(bufio.NewReaderSize(bytes.NewReader(b), maxRecord), 0, 10)
 		var seen []uint64
 		for {
 			rec, err := s.next()
@@ -56,7 +56,7 @@ func FuzzOpen(f *testing.F) {
 	f.Fuzz(func(t *testing.T, segment, cursor []byte, first uint64) {
 		dir := t.TempDir()
 		for path, b := range map[string][]byte{
-			segmentPath(dir, 1): segment, segmentPath(dir, first): segment, filepath.Join(dir, cursorName): cursor,
+			segmentPath(dir, 1): segment, segmentPath(dir, first): segment, filepath.Join(dir, cursorFileName): cursor,
 			filepath.Join(dir, "99999999999999999999.events"): segment, filepath.Join(dir, "x.events"): cursor,
 		} {
 			if err := os.WriteFile(path, b, 0o600); err != nil {
@@ -86,7 +86,7 @@ func FuzzHear(f *testing.F) {
 	f.Add("", "", "")
 	l := &Listener{cfg: ListenerConfig{Mesh: "main", Logger: slog.New(slog.DiscardHandler)}, kinds: kindsByType()}
 	f.Fuzz(func(t *testing.T, subject, data, age string) {
-		h, ok := l.read(&nats.Msg{Subject: subject, Data: []byte(data), Header: nats.Header{headerAge: {age}}})
+		h, ok := l.parseMessage(&nats.Msg{Subject: subject, Data: []byte(data), Header: nats.Header{headerAge: {age}}})
 		if !ok {
 			return
 		}

@@ -10,72 +10,70 @@ import (
 // follows their causes. It accepts events in any order, from several hosts, and lists the
 // causes that are still missing. It is not safe for concurrent use.
 type Inquiry struct {
-	about []string            // subjects; one that ends in "/" is a prefix
-	last  map[[2]string]Event // by subject and aspect
-	known map[string]Event    // by id
-	asked map[string]bool     // ids that Lacks has named
-	hosts map[string]bool     // subjects of the copies' hosts; only their loss is shown
+	subjects     []string            // the subjects to explain; one that ends in "/" is a prefix
+	latest       map[[2]string]Event // the latest event by subject and aspect (see eventAspect)
+	foundByID    map[string]Event    // events that were requested by id and have been found
+	requestedIDs map[string]bool     // ids of requested events, from Ask or Lacks
+	hostSubjects map[string]bool     // subjects of the hosts that the copies run on; Why shows only the loss of such a host
 }
 
-// NewInquiry asks about subjects such as app/web/2. One that ends in a slash stands for
-// all that begin with it.
+// NewInquiry returns an inquiry about subjects such as app/web/2. A subject that ends in a slash matches as a prefix.
 func NewInquiry(about ...string) *Inquiry {
-	return &Inquiry{about: about, last: map[[2]string]Event{}, known: map[string]Event{}, asked: map[string]bool{}, hosts: map[string]bool{}}
+	return &Inquiry{subjects: about, latest: map[[2]string]Event{}, foundByID: map[string]Event{}, requestedIDs: map[string]bool{}, hostSubjects: map[string]bool{}}
 }
 
 // Ask adds the ids of events to look for, as Lacks returns them.
 func (q *Inquiry) Ask(ids ...string) {
 	for _, id := range ids {
-		q.asked[id] = true
+		q.requestedIDs[id] = true
 	}
 }
 
-// Of reads the relevant events from a recorder.
+// Of searches a recorder and adds the relevant events to the inquiry.
 func (q *Inquiry) Of(r *Recorder) error {
 	var texts []string
-	for _, subject := range q.about {
+	for _, subject := range q.subjects {
 		text := `"subject":"` + subject
 		if !strings.HasSuffix(subject, "/") {
 			text += `"`
 		}
 		texts = append(texts, text)
 	}
-	for id := range q.asked {
+	for id := range q.requestedIDs {
 		texts = append(texts, `"id":"`+id+`"`)
 	}
 	return r.Find(texts, q.Hear)
 }
 
-// Hear keeps an event if it is relevant.
+// Hear adds an event to the inquiry if it was requested by id, or is the latest of its aspect for an inquired subject.
 func (q *Inquiry) Hear(e Event) {
-	if q.asked[e.ID] {
-		q.known[e.ID] = e
+	if q.requestedIDs[e.ID] {
+		q.foundByID[e.ID] = e
 	}
-	aspect := aspectOf(e)
-	if aspect == "" || !slices.ContainsFunc(q.about, func(s string) bool {
+	aspect := eventAspect(e)
+	if aspect == "" || !slices.ContainsFunc(q.subjects, func(s string) bool {
 		return e.Subject == s || strings.HasSuffix(s, "/") && strings.HasPrefix(e.Subject, s)
 	}) {
 		return
 	}
 	key := [2]string{e.Subject, aspect}
-	if before, ok := q.last[key]; !ok || before.before(e) {
-		q.last[key] = e
+	if before, ok := q.latest[key]; !ok || before.happenedBefore(e) {
+		q.latest[key] = e
 	}
 }
 
-// before reports whether e happened before o. Events of different hosts are ordered by
+// happenedBefore reports whether e happened before o. Events of different hosts are ordered by
 // revision first, because clocks differ.
-func (e Event) before(o Event) bool {
+func (e Event) happenedBefore(o Event) bool {
 	if e.Source == o.Source {
 		return e.Seq < o.Seq
 	}
 	return cmp.Or(cmp.Compare(e.Revision, o.Revision), e.Time.Compare(o.Time)) < 0
 }
 
-// aspectOf returns whether an event is about its subject's "place" or "state", or is an
-// "operation" on an app, a "boot" or a "maintenance". The latest event of each aspect counts. It
-// returns "" for events that explain nothing.
-func aspectOf(e Event) string {
+// eventAspect classifies an event as "place", "state", "operation" (on an app), "boot" or "maintenance". An inquiry keeps only
+// the latest event of each aspect per subject. eventAspect returns "" for events that explain nothing.
+func eventAspect(e Event) string {
 	switch e.Kind() {
 	case "host.vitals", "freeze.thawed", "rollout.progressed", "app.exec", "app.files_copied":
 		return ""
@@ -84,7 +82,7 @@ func aspectOf(e Event) string {
 	case "host.maintenance", "host.maintenance_failed", "host.configured":
 		return "maintenance"
 	case "intent.applied":
-		if isOperation(e) {
+		if isAppOperationEvent(e) {
 			return "operation"
 		}
 	case "app.placed", "app.unplaced", "app.moved", "host.joined", "host.left", "host.draining", "host.drained", "host.removed":
@@ -93,55 +91,56 @@ func aspectOf(e Event) string {
 	return "state"
 }
 
-// isOperation reports whether an event stops, starts, restarts, moves or scales an app.
-func isOperation(e Event) bool {
+// isAppOperationEvent reports whether an event stops, starts, restarts, moves or scales an app.
+func isAppOperationEvent(e Event) bool {
 	data, _ := e.Payload() // nil if invalid
 	d, ok := data.(*IntentApplied)
 	return ok && (slices.Contains([]string{"stop", "start", "restart", "move"}, d.Op) || d.Op == "change" && slices.Equal(d.Fields, []string{"count"}))
 }
 
-// Heard returns the kept events, to pass to another inquiry.
+// Heard returns all events that the inquiry has kept, so that they can be passed to another inquiry's Hear.
 func (q *Inquiry) Heard() []Event {
 	all := map[string]Event{}
-	for _, e := range q.known {
+	for _, e := range q.foundByID {
 		all[e.ID] = e
 	}
-	for _, e := range q.last {
+	for _, e := range q.latest {
 		all[e.ID] = e
 	}
-	return sorted(all)
+	return sortedByTime(all)
 }
 
-// Lacks returns the ids of missing causes. It returns each id only once.
+// Lacks returns the ids of events that the kept events name as their cause and that have not been requested yet. It returns
+// each id only once.
 func (q *Inquiry) Lacks() (ids []string) {
 	for _, e := range q.Heard() {
-		if e.CauseID != "" && !q.asked[e.CauseID] {
-			q.asked[e.CauseID] = true
+		if e.CauseID != "" && !q.requestedIDs[e.CauseID] {
+			q.requestedIDs[e.CauseID] = true
 			ids = append(ids, e.CauseID)
 		}
 	}
 	return ids
 }
 
-// Hosts returns the subjects of the copies' hosts, each only once. The loss of a host may
-// explain a copy's state. Causes that are heard later may add hosts.
+// Hosts adds the hosts of the inquired copies to the inquiry, because the loss of a host may explain a copy's state. It
+// returns the subjects of the newly added hosts. A later call may add more, once further causes have arrived.
 func (q *Inquiry) Hosts() (subjects []string) {
-	for key, e := range q.last {
-		subject := q.hostOf(e)
-		if key[1] != "place" || subject == "" || slices.Contains(q.about, subject) {
+	for key, e := range q.latest {
+		subject := q.hostOfPlacement(e)
+		if key[1] != "place" || subject == "" || slices.Contains(q.subjects, subject) {
 			continue
 		}
-		q.hosts[subject] = true
-		q.about = append(q.about, subject)
+		q.hostSubjects[subject] = true
+		q.subjects = append(q.subjects, subject)
 		subjects = append(subjects, subject)
 	}
 	slices.Sort(subjects)
 	return subjects
 }
 
-// hostOf returns the subject of the host that an event placed a copy on, or of the lost host
+// hostOfPlacement returns the subject of the host that an event placed a copy on, or of the lost host
 // for which the copy waits, or "".
-func (q *Inquiry) hostOf(place Event) string {
+func (q *Inquiry) hostOfPlacement(place Event) string {
 	data, err := place.Payload()
 	if err != nil {
 		return ""
@@ -150,7 +149,7 @@ func (q *Inquiry) hostOf(place Event) string {
 	case *AppPlaced:
 		return HostSubject(d.Host)
 	case *AppUnplaced:
-		if cause, ok := q.find(place.CauseID); ok && d.Host == "" && cause.hostLoss() {
+		if cause, ok := q.findByID(place.CauseID); ok && d.Host == "" && cause.isHostLoss() {
 			return cause.Subject
 		}
 	case *AppMoved:
@@ -166,18 +165,20 @@ func (q *Inquiry) hostOf(place Event) string {
 // first.
 func (q *Inquiry) Why() []Event {
 	present := map[string]Event{}
-	for key, e := range q.last {
-		if q.matters(key, e) {
+	for key, e := range q.latest {
+		if q.explainsCurrentState(key, e) {
 			present[e.ID] = e
 		}
 	}
 	if len(present) == 0 { // nothing is wrong, and the causes are no longer recorded
-		for key, e := range q.last {
-			if !q.hosts[key[0]] && !gone(e) && !q.waitEnded(e) {
+		for key, e := range q.latest {
+			if !q.hostSubjects[key[0]] && !isCopyGone(e) && !q.isWaitForReturnedHost(e) {
 				present[e.ID] = e
 			}
 		}
 	}
+
+	// Emit each event once, after its chain of causes.
 	var out []Event
 	added := map[string]bool{"": true}
 	var add func(e Event)
@@ -186,41 +187,45 @@ func (q *Inquiry) Why() []Event {
 			return
 		}
 		added[e.ID] = true
-		if cause, ok := q.find(e.CauseID); ok {
+		if cause, ok := q.findByID(e.CauseID); ok {
 			add(cause)
 		}
 		out = append(out, e)
 	}
-	for _, e := range q.inOrder(sorted(present)) {
+
+	for _, e := range q.groupByCopy(sortedByTime(present)) {
 		add(e)
 	}
 	return out
 }
 
-// inOrder reorders chronological events as Why presents them.
-func (q *Inquiry) inOrder(list []Event) []Event {
-	if !slices.ContainsFunc(q.about, func(s string) bool { return strings.HasSuffix(s, "/") }) {
+// groupByCopy reorders chronological events for an inquiry about a whole app: by subject, unhealthy subjects first, and
+// among those the most recent first. For other inquiries it returns the list unchanged.
+func (q *Inquiry) groupByCopy(list []Event) []Event {
+	if !slices.ContainsFunc(q.subjects, func(s string) bool { return strings.HasSuffix(s, "/") }) {
 		return list
 	}
+
 	last := map[string]Event{} // by subject
 	for _, e := range list {
 		last[e.Subject] = e
 	}
+
 	slices.SortStableFunc(list, func(a, b Event) int {
 		x, y := last[a.Subject], last[b.Subject]
 		if x.ID == y.ID {
 			return 0
 		}
-		if x.calm() != y.calm() {
-			return map[bool]int{true: 1, false: -1}[x.calm()]
+		if x.indicatesHealthy() != y.indicatesHealthy() {
+			return map[bool]int{true: 1, false: -1}[x.indicatesHealthy()]
 		}
 		return cmp.Or(y.Time.Compare(x.Time), cmp.Compare(x.ID, y.ID))
 	})
 	return list
 }
 
-// calm reports whether a subject is healthy when e is its latest event.
-func (e Event) calm() bool {
+// indicatesHealthy reports whether a subject is healthy when e is its latest event.
+func (e Event) indicatesHealthy() bool {
 	switch e.Kind() {
 	case "app.ready", "intent.applied", "intent.removed", "rollout.started", "rollout.done", "host.joined", "host.recovered", "host.disk_recovered", "host.uncordoned":
 		return true
@@ -228,11 +233,11 @@ func (e Event) calm() bool {
 	return false
 }
 
-func (q *Inquiry) find(id string) (Event, bool) {
-	if e, ok := q.known[id]; ok {
+func (q *Inquiry) findByID(id string) (Event, bool) {
+	if e, ok := q.foundByID[id]; ok {
 		return e, true
 	}
-	for _, e := range q.last {
+	for _, e := range q.latest {
 		if e.ID == id {
 			return e, true
 		}
@@ -240,86 +245,87 @@ func (q *Inquiry) find(id string) (Event, bool) {
 	return Event{}, false
 }
 
-// matters reports whether the latest event of an aspect explains the current state. A
-// copy's state from before its last placement does not. For a whole app, neither do
-// healthy copies that never moved, removed copies, or rollouts and moves from before the
-// app's last change.
-func (q *Inquiry) matters(key [2]string, e Event) bool {
+// explainsCurrentState reports whether e, the latest event for key (subject and aspect), should be shown. It leaves out a
+// copy's state from before its last placement. For a whole app it also leaves out healthy copies that never moved, removed
+// copies, and rollouts and moves from before the app's last change.
+func (q *Inquiry) explainsCurrentState(key [2]string, e Event) bool {
 	subject, aspect := key[0], key[1]
-	if q.hosts[subject] {
-		return q.strands(e)
+	if q.hostSubjects[subject] {
+		return q.isFailureOfCopyHost(e)
 	}
-	place, placed := q.last[[2]string{subject, "place"}]
-	if aspect == "state" && placed && q.outdated(e, place) || q.waitEnded(e) {
+
+	place, placed := q.latest[[2]string{subject, "place"}]
+	if aspect == "state" && placed && q.isStateOutdated(e, place) || q.isWaitForReturnedHost(e) {
 		return false
 	}
 	if aspect == "operation" {
-		return !q.followedBy(e, "state")
+		return !q.hasLaterIntentEvent(e, "state")
 	}
 	if strings.HasPrefix(subject, "rollout/") {
-		return !q.answered(e)
+		return !q.isSuperseded(e)
 	}
-	if !strings.HasPrefix(subject, "app/") || slices.Contains(q.about, subject) {
+	if !strings.HasPrefix(subject, "app/") || slices.Contains(q.subjects, subject) {
 		return true
 	}
-	state, any := q.last[[2]string{subject, "state"}]
-	well := any && state.Kind() == "app.ready" && !q.outdated(state, place)
-	return !gone(place) && (!well || place.Kind() == "app.moved" && !q.answered(place))
+
+	// What remains is one copy in an inquiry about its whole app.
+	state, hasState := q.latest[[2]string{subject, "state"}]
+	healthy := hasState && state.Kind() == "app.ready" && !q.isStateOutdated(state, place)
+	return !isCopyGone(place) && (!healthy || place.Kind() == "app.moved" && !q.isSuperseded(place))
 }
 
-// outdated reports whether a copy's state is from before the last event about its place. A
-// wait changes no assignment, so the revision of the copy's host may stay behind it for
-// good: only the clocks order the two.
-func (q *Inquiry) outdated(state, place Event) bool {
-	if waits(place) && (q.waitEnded(place) || state.Time.After(place.Time)) {
+// isStateOutdated reports whether a copy's state event predates its latest placement event. When a copy starts to wait for a
+// host, no assignment changes, so its host may never reach the revision of that event. In that case the wall clocks decide.
+func (q *Inquiry) isStateOutdated(state, place Event) bool {
+	if isWaitForHost(place) && (q.isWaitForReturnedHost(place) || state.Time.After(place.Time)) {
 		return false
 	}
-	return state.before(place)
+	return state.happenedBefore(place)
 }
 
-// waits reports whether an event says that a copy waits for a host.
-func waits(e Event) bool { return e.Kind() == "app.unplaced" && !gone(e) }
+// isWaitForHost reports whether an event says that a copy waits for a host.
+func isWaitForHost(e Event) bool { return e.Kind() == "app.unplaced" && !isCopyGone(e) }
 
-// waitEnded reports whether an event is a copy's wait for a lost host that has returned.
-func (q *Inquiry) waitEnded(e Event) bool {
-	if !waits(e) {
+// isWaitForReturnedHost reports whether an event is a copy's wait for a lost host that has returned.
+func (q *Inquiry) isWaitForReturnedHost(e Event) bool {
+	if !isWaitForHost(e) {
 		return false
 	}
-	host, ok := q.last[[2]string{q.hostOf(e), "state"}]
-	return ok && !host.hostLoss() && e.before(host)
+	host, ok := q.latest[[2]string{q.hostOfPlacement(e), "state"}]
+	return ok && !host.isHostLoss() && e.happenedBefore(host)
 }
 
-func (e Event) hostLoss() bool { return e.Kind() == "host.failed" || e.Kind() == "host.suspect" }
+func (e Event) isHostLoss() bool { return e.Kind() == "host.failed" || e.Kind() == "host.suspect" }
 
-// strands reports whether an event is the loss of a host that a copy is still on.
-func (q *Inquiry) strands(e Event) bool {
+// isFailureOfCopyHost reports whether e is the failure of a host on which a copy is still placed.
+func (q *Inquiry) isFailureOfCopyHost(e Event) bool {
 	if e.Kind() != "host.failed" {
 		return false
 	}
-	for key, place := range q.last {
-		if key[1] == "place" && q.hostOf(place) == e.Subject && place.before(e) {
+	for key, place := range q.latest {
+		if key[1] == "place" && q.hostOfPlacement(place) == e.Subject && place.happenedBefore(e) {
 			return true
 		}
 	}
 	return false
 }
 
-// answered reports whether the app of an event has been changed since. A rollback explains
-// the running version until the next declaration, so no operation answers it.
-func (q *Inquiry) answered(e Event) bool {
-	return q.followedBy(e, "state") || e.Kind() != "rollout.rolledback" && q.followedBy(e, "operation")
+// isSuperseded reports whether the app of event e has been changed since e. A rollback explains the running version until
+// the app is declared again, so a mere operation (stop, restart, …) does not supersede it.
+func (q *Inquiry) isSuperseded(e Event) bool {
+	return q.hasLaterIntentEvent(e, "state") || e.Kind() != "rollout.rolledback" && q.hasLaterIntentEvent(e, "operation")
 }
 
-// followedBy reports whether the intent of an event's app has a later event of an aspect.
-func (q *Inquiry) followedBy(e Event, aspect string) bool {
+// hasLaterIntentEvent reports whether e's app has an intent.* event of the given aspect that is later than e.
+func (q *Inquiry) hasLaterIntentEvent(e Event, aspect string) bool {
 	_, name, _ := strings.Cut(e.Subject, "/")
 	app, _, _ := strings.Cut(name, "/")
-	change, ok := q.last[[2]string{IntentSubject(app), aspect}]
-	return ok && e.before(change)
+	change, ok := q.latest[[2]string{IntentSubject(app), aspect}]
+	return ok && e.happenedBefore(change)
 }
 
-// gone reports whether an event removed a copy or renamed it.
-func gone(place Event) bool {
+// isCopyGone reports whether an event removed a copy or renamed it.
+func isCopyGone(place Event) bool {
 	data, err := place.Payload()
 	if err != nil {
 		return false
@@ -333,7 +339,7 @@ func gone(place Event) bool {
 	return false
 }
 
-func sorted(set map[string]Event) []Event {
+func sortedByTime(set map[string]Event) []Event {
 	list := make([]Event, 0, len(set))
 	for _, e := range set {
 		list = append(list, e)

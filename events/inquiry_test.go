@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // tale parses one event per line: id, cause, host, revision, subject, type and optional data.
@@ -55,7 +55,7 @@ func ask(told []Event, about ...string) string {
 	return strings.Join(out, " ")
 }
 
-func TestInquiry(t *testing.T) {
+func TestInquiryExplainsTheStateOfASubject(t *testing.T) {
 	told := tale(t, `
 		applied  -        h1 10 intent/web  applied
 		placed   applied  h1 12 app/web/0   placed
@@ -114,7 +114,7 @@ func TestInquiryOfAWholeApp(t *testing.T) {
 			placed  -      h1 12 app/front/2   placed  "host":"h3"
 			failed  -      h1 13 host/h3       failed
 			back    -      h1 14 host/h3       recovered`, "app/front/2", "placed"},
-		"a failure that was mended": {`
+		"a failure that was fixed": {`
 			applied -      h1 10 intent/web    applied
 			held    applied h1 12 rollout/web  held
 			again   -      h1 14 intent/web    applied`, "app/web/ intent/web rollout/web", "again"},

@@ -7,10 +7,9 @@ import (
 	"strconv"
 )
 
-// CloudEvents' integers have 32 bits, and its Go SDK refuses an event with a larger
-// one. So the attributes revision and seq are left out above that, and fullrevision
-// and fullseq, strings, always hold the values. Releases before these two read the
-// numbers alone.
+// CloudEvents integers have 32 bits, and the CloudEvents Go SDK refuses an event with a larger one. So the attributes
+// revision and seq are left out when they exceed that range, and the string attributes fullrevision and fullseq always hold
+// the values. Releases that predate the string attributes read only the numbers.
 
 // plainEvent is an Event without its methods.
 type plainEvent Event
@@ -43,6 +42,7 @@ func (e *Event) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, &in); err != nil {
 		return err
 	}
+
 	out := Event(in.plainEvent)
 	for _, n := range []struct {
 		to     *uint64
@@ -60,6 +60,7 @@ func (e *Event) UnmarshalJSON(b []byte) error {
 			*n.to = v
 		}
 	}
+
 	*e = out
 	return nil
 }

@@ -5,32 +5,32 @@ import (
 	"log/slog"
 	"path/filepath"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
 const (
-	ledgerName   = "delivery.json"
-	ledgerFormat = 1
+	ledgerFileName = "delivery.json"
+	ledgerFormat   = 1
 )
 
-// ledger lists the events behind the publisher's cursor that are still owed to a server.
-type ledger struct {
-	// Taken is the seq up to which each of the mesh's own servers has got all events.
+// deliveryLedger records which events before the publisher's cursor a NATS server has not received yet.
+type deliveryLedger struct {
+	// Taken is the seq up to which each embedded NATS server has received all events, by server name.
 	Taken map[string]uint64 `json:"taken"`
-	// Floor stands in for the servers that Taken lacks.
+	// Floor is the seq that is assumed for servers without an entry in Taken.
 	Floor uint64 `json:"floor"`
-	// Held has the first unsent event of each subject that a server of the user has refused.
+	// Held is the seq of the first unsent event for each subject that an external NATS server has refused.
 	Held map[string]uint64 `json:"held"`
 
-	path    string
-	saved   []byte // the content of the file
-	failing bool   // the last write failed, and the publisher has logged it
+	path         string
+	saved        []byte // the content of the file
+	writeFailing bool   // the last write failed, and the publisher has logged it
 }
 
-// openLedger reads the ledger of a ring's directory. Without one, nothing up to cursor is owed.
-func openLedger(dir string, cursor uint64, log *slog.Logger) *ledger {
-	path := filepath.Join(dir, ledgerName)
-	l := ledger{Floor: cursor}
+// openLedger reads the ledger from the ring's directory. Without a file, all events up to cursor count as delivered.
+func openLedger(dir string, cursor uint64, log *slog.Logger) *deliveryLedger {
+	path := filepath.Join(dir, ledgerFileName)
+	l := deliveryLedger{Floor: cursor}
 	const then = "events that a cut or a refusal has kept from NATS are not sent again"
 	if err := durable.ReadOrSetAside(path, ledgerFormat, &l, log, then); err != nil {
 		log.Warn("events: "+then, "err", err)
@@ -45,16 +45,16 @@ func openLedger(dir string, cursor uint64, log *slog.Logger) *ledger {
 	return &l
 }
 
-func (l *ledger) taken(server string) uint64 {
+func (l *deliveryLedger) receivedUpTo(server string) uint64 {
 	if seq, ok := l.Taken[server]; ok {
 		return seq
 	}
 	return l.Floor
 }
 
-// save writes the ledger if it has changed. Only held events are worth an fsync, because
-// receipts come with every burst of events.
-func (l *ledger) save() error {
+// save writes the ledger if it has changed. It fsyncs only while refused events are held back, because receipts change the
+// ledger after every burst of events.
+func (l *deliveryLedger) save() error {
 	b, err := durable.Marshal(ledgerFormat, l)
 	if err != nil || bytes.Equal(b, l.saved) {
 		return err

@@ -13,9 +13,9 @@ import (
 	"github.com/oklog/ulid/v2"
 )
 
-// heardAhead is how many messages are buffered for a listener. Further messages are
-// dropped, as for any slow NATS consumer.
-const heardAhead = 4096
+// subscriptionBuffer is how many messages are buffered for a subscription. Further messages are dropped, as for any slow
+// NATS consumer.
+const subscriptionBuffer = 4096
 
 // ListenerConfig says where a Listener listens.
 type ListenerConfig struct {
@@ -25,8 +25,8 @@ type ListenerConfig struct {
 	Logger *slog.Logger // nil discards
 }
 
-// Heard is an event received over NATS. Only the publish rights of hosts vouch for its
-// source and content.
+// Heard is an event received over NATS. It is not signed: its source and content are only as trustworthy as the NATS publish
+// permissions of the hosts.
 type Heard struct {
 	Event   Event
 	Subject string        // the NATS subject, without ganglion.<mesh>.
@@ -39,22 +39,22 @@ type Listener struct {
 	cfg   ListenerConfig
 	kinds map[string]Kind
 
-	turn  chan struct{} // held while connecting, and over link
-	link  *link         // nil: there is none
-	users int           // of link
+	connLock chan struct{} // a lock that guards conn and users; also held while connecting
+	conn     *sharedConn   // nil while there is no connection
+	users    int           // number of Listen calls that use conn
 }
 
-// link is a connection, until it breaks.
-type link struct {
+// sharedConn is the NATS connection that all Listen calls share. Its context broken is cancelled when it fails.
+type sharedConn struct {
 	*nats.Conn
 	broken context.Context
 	cancel context.CancelCauseFunc
 }
 
-// NewListener prepares a listener and connects to nothing.
+// NewListener validates cfg and returns a listener. It does not connect yet.
 func NewListener(cfg ListenerConfig) (*Listener, error) {
 	switch {
-	case !isName(cfg.Mesh):
+	case !isValidSubjectName(cfg.Mesh):
 		return nil, fmt.Errorf("make listener: mesh name %q is not valid", cfg.Mesh)
 	case cfg.Local == nil && cfg.Servers == nil:
 		return nil, errors.New("make listener: neither Local nor Servers is set; there is nowhere to listen")
@@ -62,72 +62,74 @@ func NewListener(cfg ListenerConfig) (*Listener, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Listener{cfg: cfg, kinds: kindsByType(), turn: make(chan struct{}, 1)}, nil
+	return &Listener{cfg: cfg, kinds: kindsByType(), connLock: make(chan struct{}, 1)}, nil
 }
 
-// Listen subscribes, calls ready, and then calls heard for each event that a filter
-// selects, one at a time. It returns nil when ctx ends. Events may repeat, with the same
-// id, for example if two filters select them. If the connection fails, Listen returns the
-// error, and events are missed until the next call. Listen skips the repeats of events from
-// before the call, because an earlier process may have acted on them.
+// Listen subscribes, calls ready, and then calls heard for each event that a filter selects, one at a time. It returns nil
+// when ctx ends. Events may repeat, with the same id, for example if two filters select them. If the connection fails,
+// Listen returns the error, and events are missed until the next call. Listen skips re-sent events that were recorded before
+// the call, because an earlier process may have acted on them.
 func (l *Listener) Listen(ctx context.Context, filters []Filter, ready func(), heard func(Heard)) error {
-	lk, err := l.join(ctx)
+	conn, err := l.acquireConn(ctx)
 	if err != nil {
-		return ended(ctx, err)
+		return listenError(ctx, err)
 	}
-	defer l.part(lk)
-	messages := make(chan *nats.Msg, heardAhead)
+	defer l.releaseConn(conn)
+
+	messages := make(chan *nats.Msg, subscriptionBuffer)
 	var subs []*nats.Subscription
 	defer func() {
 		for _, s := range subs {
 			_ = s.Unsubscribe() // fails only if the connection, and so the subscription, is gone
 		}
 	}()
-	before := lk.LastError()
+
+	earlierErr := conn.LastError()
 	for _, f := range filters {
-		s, err := lk.ChanSubscribe(subjectRoot+"."+l.cfg.Mesh+"."+f.pattern(), messages)
+		s, err := conn.ChanSubscribe(subjectRoot+"."+l.cfg.Mesh+"."+f.pattern(), messages)
 		if err != nil {
-			return ended(ctx, fmt.Errorf("subscribe to %s: %w", f.pattern(), err))
+			return listenError(ctx, fmt.Errorf("subscribe to %s: %w", f.pattern(), err))
 		}
 		subs = append(subs, s)
 	}
-	if err := flush(ctx, lk.Conn); err != nil {
-		return ended(ctx, fmt.Errorf("subscribe: %w", err))
+	if err := flushAndWait(ctx, conn.Conn); err != nil {
+		return listenError(ctx, fmt.Errorf("subscribe: %w", err))
 	}
-	// A worker may learn of a sense before its server does.
-	if err := lk.LastError(); errors.Is(err, nats.ErrPermissionViolation) && !errors.Is(err, before) {
-		return ended(ctx, fmt.Errorf("subscribe: %w", err))
+	// A worker may learn of a sense before its NATS server does. The server then refuses the subscription.
+	if err := conn.LastError(); errors.Is(err, nats.ErrPermissionViolation) && !errors.Is(err, earlierErr) {
+		return listenError(ctx, fmt.Errorf("subscribe: %w", err))
 	}
+
 	began := time.Now()
 	ready()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-lk.broken.Done():
-			return ended(ctx, context.Cause(lk.broken))
+		case <-conn.broken.Done():
+			return listenError(ctx, context.Cause(conn.broken))
 		case m := <-messages:
-			if h, ok := l.read(m); ok && (m.Header.Get(headerRepeat) == "" || h.Age < time.Since(began)) {
+			if h, ok := l.parseMessage(m); ok && (m.Header.Get(headerRepeat) == "" || h.Age < time.Since(began)) {
 				heard(h)
 			}
 		}
 	}
 }
 
-// ended returns Listen's error: nil if ctx has ended.
-func ended(ctx context.Context, err error) error {
+// listenError wraps err for Listen to return. It returns nil if ctx has ended.
+func listenError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
 	}
 	return fmt.Errorf("listen on NATS: %w", err)
 }
 
-// read parses a message. It skips invalid ones, because anyone may publish on an external
+// parseMessage parses a NATS message as an event. It skips invalid messages, because anyone may publish on an external
 // server.
-func (l *Listener) read(m *nats.Msg) (Heard, bool) {
+func (l *Listener) parseMessage(m *nats.Msg) (Heard, bool) {
 	e, err := Parse(m.Data)
 	if err == nil {
-		err = l.check(e, m.Subject)
+		err = l.validateEvent(e, m.Subject)
 	}
 	if err != nil {
 		l.cfg.Logger.Debug("events: skipped an invalid message", "subject", m.Subject, "err", err)
@@ -137,13 +139,13 @@ func (l *Listener) read(m *nats.Msg) (Heard, bool) {
 	return Heard{Event: e, Subject: strings.TrimPrefix(m.Subject, subjectRoot+"."+l.cfg.Mesh+"."), Age: time.Duration(ms) * time.Millisecond}, true
 }
 
-// check validates an event against the subject that it came on. It rejects kinds that this
+// validateEvent validates an event against the subject that it came on. It rejects kinds that this
 // version does not know.
-func (l *Listener) check(e Event, subject string) error {
+func (l *Listener) validateEvent(e Event, subject string) error {
 	if _, err := ulid.ParseStrict(e.ID); err != nil {
 		return fmt.Errorf("id %.40q: %w", e.ID, err)
 	}
-	if k, known := l.kinds[e.Kind()]; !known || !k.takes(e.Subject) {
+	if k, known := l.kinds[e.Kind()]; !known || !k.matchesSubject(e.Subject) {
 		return fmt.Errorf("there is no event %.80q of %.80q", e.Kind(), e.Subject)
 	}
 	if own := NATSSubject(l.cfg.Mesh, e); own != subject {
@@ -152,24 +154,26 @@ func (l *Listener) check(e Event, subject string) error {
 	return CheckChain(e.Chain)
 }
 
-// join returns the connection, after making it if there is none that works.
-func (l *Listener) join(ctx context.Context) (*link, error) {
+// acquireConn returns the shared connection, and connects first if there is no working one.
+func (l *Listener) acquireConn(ctx context.Context) (*sharedConn, error) {
 	select {
-	case l.turn <- struct{}{}:
+	case l.connLock <- struct{}{}:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	defer func() { <-l.turn }()
-	if l.link != nil && l.link.broken.Err() == nil {
+	defer func() { <-l.connLock }()
+
+	if l.conn != nil && l.conn.broken.Err() == nil {
 		l.users++
-		return l.link, nil
+		return l.conn, nil
 	}
+
 	broken, cancel := context.WithCancelCause(context.Background())
-	giveUp := context.AfterFunc(ctx, func() { cancel(ctx.Err()) }) // only while connecting
+	stopCancelling := context.AfterFunc(ctx, func() { cancel(ctx.Err()) }) // ctx may cancel the connection only while it is being made
 	nc, err := l.cfg.connect(broken, cancel, l.cfg.Host, func(err error) {
 		l.cfg.Logger.Warn("events: NATS does not deliver all events", "err", err)
 	})
-	if err == nil && !giveUp() {
+	if err == nil && !stopCancelling() {
 		nc.Close()
 		err = ctx.Err()
 	}
@@ -177,20 +181,21 @@ func (l *Listener) join(ctx context.Context) (*link, error) {
 		cancel(err)
 		return nil, err
 	}
-	l.link, l.users = &link{nc, broken, cancel}, 1
-	return l.link, nil
+
+	l.conn, l.users = &sharedConn{nc, broken, cancel}, 1
+	return l.conn, nil
 }
 
-// part releases the connection. The last user closes it.
-func (l *Listener) part(lk *link) {
-	l.turn <- struct{}{}
-	defer func() { <-l.turn }()
-	if l.link != lk {
-		return // it broke, and there is another
+// releaseConn releases the connection. The last user closes it.
+func (l *Listener) releaseConn(conn *sharedConn) {
+	l.connLock <- struct{}{}
+	defer func() { <-l.connLock }()
+	if l.conn != conn {
+		return // the connection broke and has been replaced
 	}
 	if l.users--; l.users == 0 {
-		l.link = nil
-		lk.Close()
-		lk.cancel(nil)
+		l.conn = nil
+		conn.Close()
+		conn.cancel(nil)
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // listening runs l.Listen until stop is called or it fails; err receives the result.
@@ -57,7 +57,7 @@ func listenerTo(t testing.TB, u Upstream) *Listener {
 
 // Subscribers receive the matching events, with chain and age. They share one connection,
 // which closes with the last subscriber.
-func TestListenerHearsTheStory(t *testing.T) {
+func TestListenerReceivesPublishedEvents(t *testing.T) {
 	s, _ := startServer(t, serverConfig(t, newTestCA(t), "h1"))
 	l := listenerTo(t, Upstream{Servers: func() []string { return []string{s.ClientURL()} }})
 	web, webErr, stopWeb := listening(t, l, "app.web.*.started", "app.other.>")
@@ -100,7 +100,7 @@ func TestListenerHearsTheStory(t *testing.T) {
 }
 
 // The listener drops invalid events, and events that do not match their subject.
-func TestListenerBelievesNoForgery(t *testing.T) {
+func TestListenerSkipsForgedEvents(t *testing.T) {
 	s, _ := startServer(t, serverConfig(t, newTestCA(t), "h1"))
 	l := listenerTo(t, Upstream{Local: func() InProcess { return s }})
 	heard, _, _ := listening(t, l, "app.>")

@@ -126,7 +126,7 @@ func subscribe(t testing.TB, nc *nats.Conn, subject string) chan *nats.Msg {
 	}
 	// Flush takes its timer from a pool, and a timer from a virtual-time bubble is fatal outside
 	// that bubble.
-	if err := flush(t.Context(), nc); err != nil {
+	if err := flushAndWait(t.Context(), nc); err != nil {
 		t.Fatal(err)
 	}
 	return c

@@ -21,15 +21,15 @@ func (s Scope) Patterns(mesh string) []string {
 	}
 	var patterns []string
 	for _, app := range s.Apps {
-		if isName(app) {
+		if isValidSubjectName(app) {
 			patterns = append(patterns, root+"app."+app+".>", root+"rollout."+app+".>", root+"intent."+app+".>")
 		}
 	}
 	return patterns
 }
 
-// checkOperator admits the holder of a certificate that names no host, if it is an operator.
-func (a *clientAuth) checkOperator(c server.ClientAuthentication, state *tls.ConnectionState) bool {
+// admitOperator admits a client whose certificate belongs to an operator, and gives it the rights of its scope.
+func (a *clientAuth) admitOperator(c server.ClientAuthentication, state *tls.ConnectionState) bool {
 	if a.cfg.Operator == nil || len(state.PeerCertificates) == 0 {
 		return false
 	}
@@ -46,7 +46,7 @@ func (a *clientAuth) operatorRights(s Scope) *server.Permissions {
 		return a.readerRights()
 	}
 	subscribe := &server.SubjectPermission{Allow: s.Patterns(a.cfg.Mesh)}
-	if len(subscribe.Allow) == 0 { // to nats-server, an empty list allows all, so it gets a subject without events
+	if len(subscribe.Allow) == 0 { // nats-server treats an empty list as "allow all", so allow one subject that has no events
 		subscribe.Allow = []string{subjectRoot + "." + a.cfg.Mesh}
 	}
 	return &server.Permissions{Publish: &server.SubjectPermission{Allow: []string{}}, Subscribe: subscribe}

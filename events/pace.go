@@ -12,20 +12,20 @@ const (
 // wait behind it.
 const batchTime = 100 * time.Millisecond
 
-// pace sizes the batches of one connection by how long the server took to confirm
-// earlier ones. The publisher sends one batch at a time and then rests for as long
-// as the batch occupied the link, so that a backlog takes half of a slow uplink.
-type pace struct {
+// batchPacer sizes the batches of one connection by how long the server took to confirm earlier ones. The publisher sends
+// one batch at a time and then pauses for as long as the batch occupied the link, so that a backlog uses at most half of a
+// slow uplink.
+type batchPacer struct {
 	size int           // bytes of the next batch
-	rtt  time.Duration // shortest confirmation so far: the part that no batch size changes
+	rtt  time.Duration // shortest confirmation time so far, taken as the round trip without any data
 }
 
-// newPace begins with small batches. rtt is how long an empty one took.
-func newPace(rtt time.Duration) pace { return pace{size: minBatch, rtt: rtt} }
+// newBatchPacer returns a pacer that starts with the smallest batch size. rtt is the round-trip time without data.
+func newBatchPacer(rtt time.Duration) batchPacer { return batchPacer{size: minBatch, rtt: rtt} }
 
-// confirmed takes the size of a batch and how long its confirmation took, and
-// returns how long to rest before the next one.
-func (p *pace) confirmed(bytes int, took time.Duration) (rest time.Duration) {
+// recordBatch adapts the batch size to a batch of the given bytes whose confirmation took the given time. It returns how
+// long to pause before the next batch.
+func (p *batchPacer) recordBatch(bytes int, took time.Duration) (rest time.Duration) {
 	p.rtt = min(p.rtt, took)
 	busy := took - p.rtt
 	fits := maxBatch

@@ -11,14 +11,14 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // headerAge carries the milliseconds from recording an event to publishing it, by the
 // clock of its host. Listeners use it to recognize late events.
 const headerAge = "Ganglion-Age-Ms"
 
-// headerRepeat marks an event that subscribers may have got before.
+// headerRepeat marks an event that is sent again, so subscribers may already have received it.
 const headerRepeat = "Ganglion-Repeat"
 
 // confirmTimeout is how long a server may take to confirm one batch. The batches of
@@ -31,11 +31,11 @@ type PublisherConfig struct {
 	Mesh     string // name of the mesh, the second token of every subject
 
 	Upstream
-	// Embedded is set if the servers are the mesh's own. The publisher then asks them for
-	// receipts, and sends events again that a broken route has kept from one of them.
+	// Embedded is set if the NATS servers are those embedded in the mesh's agents. The publisher then asks each server for
+	// receipts, and resends the events that a server missed because a route between servers was broken.
 	Embedded bool
-	// Trouble is called with the cause and the remedy when a server of the user takes no events
-	// or refuses some, and with "" when that is over. It must not block; nil means none.
+	// Trouble is called with the cause and the remedy when an external NATS server is unreachable or refuses events, and
+	// with "" when the problem is over. It must not block, and may be nil.
 	Trouble func(note string)
 
 	// Settle is how long a new connection waits before it publishes, so that routes and
@@ -56,7 +56,7 @@ func (c *PublisherConfig) validate() error {
 	switch {
 	case c.Recorder == nil:
 		return errors.New("make publisher: Recorder is nil")
-	case !isName(c.Mesh):
+	case !isValidSubjectName(c.Mesh):
 		return fmt.Errorf("make publisher: mesh name %q is not valid", c.Mesh)
 	case c.Local == nil && c.Servers == nil:
 		return errors.New("make publisher: neither Local nor Servers is set; there is nowhere to publish")
@@ -82,42 +82,42 @@ func orDefault(d *time.Duration, def time.Duration) {
 // Unconfirmed events are sent again, also after a restart. It sends only fsynced events,
 // so that a published seq is never reused.
 type Publisher struct {
-	cfg        PublisherConfig
-	cursor     *cursor // owned by Run, as the next five are
-	trail      trail
-	ledger     *ledger
-	unsaved    bool   // the cursor on disk must not move before the ledger is saved
-	cutOff     bool   // the server of the connection reaches no majority of the mesh's servers
-	savedFloor uint64 // that of the ledger on disk
-	confirmed  atomic.Uint64
-	delivered  atomic.Uint64
-	connected  atomic.Bool
-	retarget   atomic.Pointer[context.CancelCauseFunc] // ends the present round of Run
+	cfg           PublisherConfig
+	cursor        *publishCursor // owned by Run, like the next five fields
+	overlap       resendWindow
+	ledger        *deliveryLedger
+	ledgerUnsaved bool   // the ledger has unsaved changes; the cursor file must not advance until they are saved
+	inMinority    bool   // the connected server cannot reach a majority of the embedded servers
+	savedFloor    uint64 // ledger.Floor as last written to disk
+	confirmed     atomic.Uint64
+	delivered     atomic.Uint64
+	connected     atomic.Bool
+	cancelSession atomic.Pointer[context.CancelCauseFunc] // cancels Run's current connection attempt or session
 }
 
-// quietAttempts is how often a publisher finds no server before it warns: for 4 to 15 s by
-// default. An agent that has just started knows none yet.
+// quietAttempts is how many attempts may find no server before the publisher warns: 4 to 15 s by default. An agent that has
+// just started knows no server yet.
 const quietAttempts = 5
 
-// errRetarget ends a round early because Reconnect was called.
-var errRetarget = errors.New("reconnecting")
+// errReconnect ends the current session because Reconnect was called.
+var errReconnect = errors.New("reconnecting")
 
-// NewPublisher prepares a publisher; Run starts it. A recorder has one at most.
+// NewPublisher prepares a publisher; Run starts it. A recorder must have at most one publisher.
 func NewPublisher(cfg PublisherConfig) (*Publisher, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	p := &Publisher{cfg: cfg, cursor: openCursor(cfg.Recorder.dir), trail: trail{span: cfg.Overlap}}
-	p.ledger, p.unsaved = openLedger(cfg.Recorder.dir, p.cursor.seq, cfg.Logger), true
-	p.showConfirmed()
+	p := &Publisher{cfg: cfg, cursor: openPublishCursor(cfg.Recorder.dir), overlap: resendWindow{span: cfg.Overlap}}
+	p.ledger, p.ledgerUnsaved = openLedger(cfg.Recorder.dir, p.cursor.seq, cfg.Logger), true
+	p.updateProgress()
 	return p, nil
 }
 
 // Confirmed is the seq up to which a server has confirmed every event.
 func (p *Publisher) Confirmed() uint64 { return p.confirmed.Load() }
 
-// Delivered is Confirmed, except while the server is cut off from most servers of the mesh. It is
-// then the seq up to which all of them have got every event.
+// Delivered normally equals Confirmed. While the connected server cannot reach a majority of the embedded servers, it is the
+// seq up to which all servers have received every event.
 func (p *Publisher) Delivered() uint64 { return p.delivered.Load() }
 
 // Connected reports whether there is a connection to a server.
@@ -128,34 +128,38 @@ func (p *Publisher) Connected() bool { return p.connected.Load() }
 func (p *Publisher) Run(ctx context.Context) error {
 	attempt, lastErr, quiet := 0, "", quietAttempts
 	for ctx.Err() == nil {
-		round, cancel := context.WithCancelCause(ctx)
-		p.retarget.Store(&cancel)
+		sessionCtx, cancel := context.WithCancelCause(ctx)
+		p.cancelSession.Store(&cancel)
 		began := time.Now()
-		err := p.session(round)
-		if time.Since(began) > p.cfg.RetryMax || errors.Is(err, errRetarget) {
-			attempt, lastErr = 0, "" // it had worked: any trouble now is a new one
+		err := p.runSession(sessionCtx)
+
+		if time.Since(began) > p.cfg.RetryMax || errors.Is(err, errReconnect) {
+			attempt, lastErr = 0, "" // the session had worked, so treat any further error as new
 		}
-		if attempt >= quietAttempts && round.Err() == nil {
-			p.trouble(connectNote(err))
+
+		// Stay quiet at first, and log each distinct error only once.
+		if attempt >= quietAttempts && sessionCtx.Err() == nil {
+			p.reportTrouble(connectFailureText(err))
 		}
 		if errors.Is(err, errNoServer) && quiet > 0 {
 			quiet--
-		} else if err.Error() != lastErr && round.Err() == nil {
+		} else if err.Error() != lastErr && sessionCtx.Err() == nil {
 			lastErr = err.Error()
 			p.cfg.Logger.Warn("events: not publishing to NATS; events are kept and sent later", "err", err)
 		}
-		pause.For(round, p.backoff(attempt))
+
+		sleep.For(sessionCtx, p.backoff(attempt))
 		cancel(nil)
 		attempt++
 	}
 	return nil
 }
 
-// Reconnect makes Run ask Local and Servers again and connect at once, even if
-// the present connection works. Call it when this host's server has started.
+// Reconnect makes Run look up its servers again (Upstream.Local and Upstream.Servers) and connect at once, even if the
+// current connection works. Call it when this host's server has started.
 func (p *Publisher) Reconnect() {
-	if cancel := p.retarget.Load(); cancel != nil {
-		(*cancel)(errRetarget)
+	if cancel := p.cancelSession.Load(); cancel != nil {
+		(*cancel)(errReconnect)
 	}
 }
 
@@ -166,11 +170,11 @@ func (p *Publisher) backoff(attempt int) time.Duration {
 	return most/4 + rand.N(most*3/4+1)
 }
 
-// session connects once and publishes until the connection breaks.
-func (p *Publisher) session(ctx context.Context) error {
+// runSession connects once and publishes until the connection breaks.
+func (p *Publisher) runSession(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	refused := &refusals{}
+	refused := &refusalCollector{}
 	nc, err := p.cfg.connect(ctx, cancel, p.cfg.Recorder.host, refused.add)
 	if err != nil {
 		return err
@@ -178,25 +182,30 @@ func (p *Publisher) session(ctx context.Context) error {
 	defer nc.Close()
 	p.connected.Store(true)
 	defer p.connected.Store(false)
+
 	server := nc.ConnectedUrlRedacted()
 	if nc.Opts.InProcessServer != nil { // the URL is the client's default, and is not used
 		server = "this agent"
 	}
 	p.cfg.Logger.Info("events: publishing to NATS", "server", server, "from", p.cursor.seq+1)
-	pause.For(ctx, p.cfg.Settle)
+
+	// Let routes and subscribers recover from the same outage first, then measure the round trip with an empty flush.
+	sleep.For(ctx, p.cfg.Settle)
 	began := time.Now()
-	if err := flush(ctx, nc); err != nil {
+	if err := flushAndWait(ctx, nc); err != nil {
 		return errors.Join(err, context.Cause(ctx))
 	}
-	s := &sender{Publisher: p, nc: nc, refused: refused, speed: newPace(time.Since(began)), next: p.resume()}
+
+	s := &eventSender{Publisher: p, nc: nc, refused: refused, pacer: newBatchPacer(time.Since(began)), next: p.resumeSeq()}
 	defer p.saveCursor()
 	defer p.saveLedger()
-	p.cutOff = false
+	p.inMinority = false
 	if len(p.ledger.Held) > 0 {
-		s.retrier.due.within(0)
+		s.retrier.due.fireWithin(0)
 	} else {
-		p.trouble("")
+		p.reportTrouble("")
 	}
+
 	if p.cfg.Embedded {
 		err = s.followReceipts(ctx)
 	}
@@ -206,38 +215,40 @@ func (p *Publisher) session(ctx context.Context) error {
 	return errors.Join(err, context.Cause(ctx))
 }
 
-// confirm notes that the events from first to seq were taken by a server, or are held. With idle, they are all vitals.
-func (p *Publisher) confirm(first, seq uint64, idle bool) {
-	p.trail.confirmed(first, time.Now())
-	defer p.showConfirmed()
-	if p.unsaved {
+// advanceCursor advances the cursor past the events from first to seq, which a server has accepted or which are held for a retry.
+// idle says that they are all host.vitals events, for which the cursor is saved less often.
+func (p *Publisher) advanceCursor(first, seq uint64, idle bool) {
+	p.overlap.addBatch(first, time.Now())
+	defer p.updateProgress()
+	if p.ledgerUnsaved {
 		p.saveLedger()
 	}
 	p.cursor.seq = max(p.cursor.seq, seq) // events are sent again after a reconnection
-	if !idle || p.cursor.seq >= p.cursor.saved+idleLag {
+	if !idle || p.cursor.seq >= p.cursor.savedSeq+maxUnsavedVitals {
 		p.saveCursor()
 	}
 }
 
-// idle reports whether the saved ledger lacks only vitals that the saved cursor lacks too.
-func (p *Publisher) idle() bool {
-	return p.cursor.saved < p.cursor.seq && p.cursor.saved <= p.savedFloor
+// canDeferLedgerSave reports whether saving the ledger can wait: the saved ledger is behind only by host.vitals events that
+// the saved cursor does not cover either.
+func (p *Publisher) canDeferLedgerSave() bool {
+	return p.cursor.savedSeq < p.cursor.seq && p.cursor.savedSeq <= p.savedFloor
 }
 
 func (p *Publisher) saveCursor() {
-	if !p.unsaved && p.cursor.seq > p.cursor.saved {
-		p.logWrite(&p.cursor.failing, p.cursor.set(p.cursor.seq))
+	if !p.ledgerUnsaved && p.cursor.seq > p.cursor.savedSeq {
+		p.logFirstWriteError(&p.cursor.writeFailing, p.cursor.set(p.cursor.seq))
 	}
 }
 
-// showConfirmed sets the values of Confirmed and Delivered.
-func (p *Publisher) showConfirmed() {
+// updateProgress recomputes the values that Confirmed and Delivered return.
+func (p *Publisher) updateProgress() {
 	seq := p.cursor.seq
 	for _, held := range p.ledger.Held {
 		seq = min(seq, held-1)
 	}
 	delivered := seq
-	if p.cutOff {
+	if p.inMinority {
 		delivered = min(seq, p.ledger.Floor)
 	}
 	p.delivered.Store(delivered)
@@ -245,43 +256,43 @@ func (p *Publisher) showConfirmed() {
 }
 
 func (p *Publisher) saveLedger() {
-	if !p.cfg.Embedded { // nothing is owed to servers of the mesh that may come later
+	if !p.cfg.Embedded { // embedded servers that start later need not get these events
 		p.ledger.Floor = p.cursor.seq
 	}
 	err := p.ledger.save()
 	if err == nil {
 		p.savedFloor = p.ledger.Floor
 	}
-	p.unsaved = p.unsaved && err != nil
-	p.logWrite(&p.ledger.failing, err)
+	p.ledgerUnsaved = p.ledgerUnsaved && err != nil
+	p.logFirstWriteError(&p.ledger.writeFailing, err)
 }
 
-// logWrite logs the first of a series of failed writes to one file.
-func (p *Publisher) logWrite(failing *bool, err error) {
+// logFirstWriteError logs the first of a series of failed writes to one file.
+func (p *Publisher) logFirstWriteError(failing *bool, err error) {
 	if err != nil && !*failing {
 		p.cfg.Logger.Warn("events: cannot save the publish cursor; a restart will publish some events again", "err", err)
 	}
 	*failing = err != nil
 }
 
-// trouble reports on the servers of the user. Those of the mesh fail with their hosts or ports,
-// which have troubles of their own.
-func (p *Publisher) trouble(note string) {
+// reportTrouble calls cfg.Trouble, but only for external NATS servers. Failures of embedded servers are already reported as
+// troubles of their hosts or ports.
+func (p *Publisher) reportTrouble(note string) {
 	if p.cfg.Trouble != nil && !p.cfg.Embedded {
 		p.cfg.Trouble(note)
 	}
 }
 
-// connectNote words a failed connection for Trouble. The error itself differs at each attempt.
-func connectNote(err error) string {
+// connectFailureText returns a stable Trouble text for a failed connection. The error's own text differs at each attempt.
+func connectFailureText(err error) string {
 	if errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) || errors.Is(err, nats.ErrAuthRevoked) {
 		return "NATS refuses the agent's credentials, so events stay unsent: correct nats or nats_creds in the agent's configuration"
 	}
 	return "no NATS server takes a connection, so events stay unsent: check the servers that nats names in the agent's configuration; the agent's log has the cause"
 }
 
-// flush returns nil once the server has taken all that was sent to it.
-func flush(ctx context.Context, nc *nats.Conn) error {
+// flushAndWait waits until the server has processed everything sent on nc, for at most confirmTimeout.
+func flushAndWait(ctx context.Context, nc *nats.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	if err := nc.FlushWithContext(ctx); err != nil {

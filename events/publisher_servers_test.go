@@ -14,8 +14,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // A voter's agent restarts, its server with it: subscribers on other hosts,
@@ -113,12 +113,12 @@ func TestErrorsNameTheCause(t *testing.T) {
 		"no such file":            func(c *PublisherConfig) { to(s.ClientURL())(c); c.Creds = "/nonexistent.creds" },
 	} {
 		p := publisherFor(t, r, change)
-		if err := p.session(t.Context()); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3") {
+		if err := p.runSession(t.Context()); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3") {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
 	p := publisherFor(t, r, func(c *PublisherConfig) { to(s.ClientURL())(c); c.TLS = &tls.Config{} })
-	if err := p.session(t.Context()); err == nil || errors.Is(err, errNoServer) {
+	if err := p.runSession(t.Context()); err == nil || errors.Is(err, errNoServer) {
 		t.Errorf("a server of an unknown authority: %v", err)
 	}
 }
@@ -211,7 +211,7 @@ func TestRefusedEventsDoNotBlock(t *testing.T) {
 
 // If events were evicted while NATS was down, publishing resumes at the ring's first event.
 // Damaged records are skipped.
-func TestPublisherPassesOverWhatIsGone(t *testing.T) {
+func TestPublisherSkipsEvictedEvents(t *testing.T) {
 	dir := t.TempDir()
 	r := open(t, dir)
 	draft := New(AppSubject("web", "2"), AppNeedsHuman{Reason: strings.Repeat("x", 8000)})

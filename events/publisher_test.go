@@ -14,7 +14,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // collector is a subscriber that records the seqs received from a host.
@@ -81,7 +81,7 @@ func collect(t testing.TB, url string, opts ...nats.Option) *collector {
 	if _, err := nc.Subscribe("ganglion.>", func(m *nats.Msg) { c.add(t, m) }); err != nil {
 		t.Fatal(err)
 	}
-	if err := flush(t.Context(), nc); err != nil {
+	if err := flushAndWait(t.Context(), nc); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -118,7 +118,7 @@ func TestPublisherConfigIsChecked(t *testing.T) {
 
 // NATS stops several times while events are recorded. A subscriber that reconnects eventually
 // receives every event.
-func TestNATSStoppedWhileThingsHappen(t *testing.T) {
+func TestEventsRecordedWhileNATSIsStopped(t *testing.T) {
 	ca := newTestCA(t)
 	cfg := serverConfig(t, ca, "h1")
 	cfg.Port = freePorts(t, 1)[0]
@@ -305,7 +305,7 @@ func TestPublisherInVirtualTime(t *testing.T) {
 }
 
 // The overlap after a reconnection goes by the time of events, and is bounded.
-func TestRewind(t *testing.T) {
+func TestOverlapAfterARestartIsBoundedByTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := open(t, t.TempDir())
 		var at []uint64
@@ -316,7 +316,7 @@ func TestRewind(t *testing.T) {
 		p := publisherFor(t, r, to("x"))
 		for confirmed, want := range map[uint64]uint64{0: 1, 1: 1, 2: 1, 3: 1, 4: 2, 10: 8} {
 			p.cursor.seq = confirmed
-			if got := p.rewound(); got != want {
+			if got := p.initialResumeSeq(); got != want {
 				t.Errorf("confirmed %d of %v: goes on from %d, want %d", confirmed, at, got, want)
 			}
 		}

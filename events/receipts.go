@@ -10,93 +10,97 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // The subjects of receipts. They are outside of subjectRoot, so no subscriber of events sees them.
 const (
-	receiptRoot    = "_RECEIPTS."
-	subjectAsk     = receiptRoot + "ask."    // and the host that asks
-	subjectReceipt = receiptRoot + "for."    // and the host that has asked
-	subjectRoutes  = receiptRoot + "routes." // and the id of a server that has a new route
+	receiptRoot           = "_RECEIPTS."
+	subjectReceiptRequest = receiptRoot + "ask."    // followed by the name of the requesting host
+	subjectReceipt        = receiptRoot + "for."    // followed by the name of the requesting host
+	subjectRoutes         = receiptRoot + "routes." // followed by the id of a server that has a new route
 )
 
 const (
-	// routeMature is the age from which a route counts. A younger one may lack the subscriptions
-	// of its other end, or be closed as a duplicate.
-	routeMature = 2 * time.Second
-	// routeLooks is how often a server looks for a new route after a handshake, once a second.
-	routeLooks = 15
+	// minRouteAge is how old a route between servers must be before receipts list it. A younger route may still lack the
+	// subscriptions of its other end, or be closed as a duplicate.
+	minRouteAge = 2 * time.Second
+	// routeCheckCount is how many times a server checks for a new route after a TLS handshake, once a second.
+	routeCheckCount = 15
 )
 
-// receiptAsk is a publisher's request for a receipt from every server. It travels behind the events.
-type receiptAsk struct {
-	Number uint64 `json:"number"` // rises on one connection; 0 in a receipt that nobody has asked for
+// receiptRequest is a publisher's request for a receipt from every server. It is sent after the events that it covers.
+type receiptRequest struct {
+	Number uint64 `json:"number"` // increases within one connection; 0 in an unsolicited receipt
 	Seq    uint64 `json:"seq"`    // the last event before the request
 }
 
-// receipt is the answer of one server to an ask.
-type receipt struct {
-	Ask      receiptAsk        `json:"ask"`
+// deliveryReceipt is one NATS server's answer to a receiptRequest.
+type deliveryReceipt struct {
+	Ask      receiptRequest    `json:"ask"`
 	Server   string            `json:"server"`
 	UptimeMS int64             `json:"uptime_ms"`
 	Servers  int               `json:"servers"` // how many the cluster should have
 	Routes   map[string]uint64 `json:"routes"`  // the id of the connection to each other server
 }
 
-// GiveReceipts answers the publishers that ask which servers have got their events, and notifies
-// those of this server of each new route. servers returns how many servers the cluster should
-// have. Call it once the server is ready; it returns when ctx ends.
+// GiveReceipts answers publishers that ask which servers have received their events. It also notifies the publishers
+// connected to this server of each new route. servers returns how many servers the cluster should have. Call GiveReceipts
+// once the server is ready; it returns when ctx ends.
 func (s *Server) GiveReceipts(ctx context.Context, servers func() int) {
 	started := time.Now()
-	state := func() receipt {
-		return receipt{UptimeMS: time.Since(started).Milliseconds(), Servers: servers(), Routes: s.matureRoutes()}
+	state := func() deliveryReceipt {
+		return deliveryReceipt{UptimeMS: time.Since(started).Milliseconds(), Servers: servers(), Routes: s.establishedRoutes()}
 	}
-	for retry := new(pause.Backoff); ctx.Err() == nil; retry.Wait(ctx) {
-		s.cfg.Logger.Debug("events: the server gives no receipts", "err", s.giveReceipts(ctx, state))
+	for retry := new(sleep.Backoff); ctx.Err() == nil; retry.Wait(ctx) {
+		s.cfg.Logger.Debug("events: the server gives no receipts", "err", s.answerReceiptRequests(ctx, state))
 	}
 }
 
-// giveReceipts serves one connection, until it breaks.
-func (s *Server) giveReceipts(ctx context.Context, state func() receipt) error {
+// answerReceiptRequests answers receipt requests on one in-process connection, until that connection breaks.
+func (s *Server) answerReceiptRequests(ctx context.Context, state func() deliveryReceipt) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	own := Upstream{Local: func() InProcess { return s }}
-	nc, err := own.connect(ctx, cancel, s.cfg.Name+" receipts", func(error) {}) // a dropped ask is made again
+	nc, err := own.connect(ctx, cancel, s.cfg.Name+" receipts", func(error) {}) // a dropped request is sent again
 	if err != nil {
 		return err
 	}
 	defer nc.Close()
-	asks := make(chan *nats.Msg, heardAhead)
-	if _, err := nc.ChanSubscribe(subjectAsk+"*", asks); err != nil {
+
+	requests := make(chan *nats.Msg, subscriptionBuffer)
+	if _, err := nc.ChanSubscribe(subjectReceiptRequest+"*", requests); err != nil {
 		return err
 	}
-	send := func(subject string, r receipt) {
+
+	send := func(subject string, r deliveryReceipt) {
 		r.Server = nc.ConnectedServerName()
 		b, _ := json.Marshal(r)    // numbers and names always encode
 		_ = nc.Publish(subject, b) // fails only with the connection, which ends ctx
 	}
+
+	// After a handshake with another server, poll for a while and announce each change of the routes.
 	var (
 		announced  map[string]uint64
 		handshakes uint64
-		looks      int
-		look       <-chan time.Time
+		checksLeft int
+		nextCheck  <-chan time.Time
 	)
 	for {
-		if look == nil && looks > 0 {
-			look = time.After(time.Second)
+		if nextCheck == nil && checksLeft > 0 {
+			nextCheck = time.After(time.Second)
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case m := <-asks:
+		case m := <-requests:
 			if r := state(); json.Unmarshal(m.Data, &r.Ask) == nil {
-				send(subjectReceipt+strings.TrimPrefix(m.Subject, subjectAsk), r)
+				send(subjectReceipt+strings.TrimPrefix(m.Subject, subjectReceiptRequest), r)
 			}
 		case <-s.peers.handshakes.above(handshakes):
-			handshakes, looks = s.peers.handshakes.level(), routeLooks
-		case <-look:
-			look, looks = nil, looks-1
+			handshakes, checksLeft = s.peers.handshakes.level(), routeCheckCount
+		case <-nextCheck:
+			nextCheck, checksLeft = nil, checksLeft-1
 			if r := state(); !maps.Equal(r.Routes, announced) {
 				announced = r.Routes
 				send(subjectRoutes+nc.ConnectedServerId(), r)
@@ -105,8 +109,8 @@ func (s *Server) giveReceipts(ctx context.Context, state func() receipt) error {
 	}
 }
 
-// matureRoutes returns the id of the connection to each other server. No id is used twice.
-func (s *Server) matureRoutes() map[string]uint64 {
+// establishedRoutes returns the ids of the routes that are at least minRouteAge old, by server name. Ids are never reused.
+func (s *Server) establishedRoutes() map[string]uint64 {
 	s.mu.Lock()
 	ns := s.nats
 	s.mu.Unlock()
@@ -119,7 +123,7 @@ func (s *Server) matureRoutes() map[string]uint64 {
 		return ids
 	}
 	for _, r := range list.Routes {
-		if time.Since(r.Start) >= routeMature {
+		if time.Since(r.Start) >= minRouteAge {
 			ids[r.RemoteName] = r.Rid
 		}
 	}

@@ -11,18 +11,17 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// Recheck asks Authorize again about every connection, and closes those of hosts that
-// it no longer names: clients, and routes whichever side opened them. Call it when a
-// host has been removed from the mesh, or the rights of an operator have changed.
+// Recheck authorizes every connection again, and closes those of hosts that Authorize now refuses: clients, and routes in
+// both directions. Call it when a host has been removed from the mesh, or the rights of an operator have changed.
 func (s *Server) Recheck() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.nats == nil {
 		return nil
 	}
-	// nats-server checks clients and the routes that others opened at each reload.
-	// Routes that it opened itself it closes only if their certificates are not pinned.
-	if pinned, gone := s.peers.authorized(&s.cfg); gone {
+	// At each reload, nats-server checks its clients and incoming routes again. It closes an outgoing route only if the
+	// route's certificate is missing from the pinned set, so pin the authorized ones for one reload.
+	if pinned, gone := s.peers.authorizedKeys(&s.cfg); gone {
 		if err := s.reload(func(o *server.Options) { o.Cluster.TLSPinnedCerts = pinned }); err != nil {
 			return fmt.Errorf("close NATS routes of removed hosts: %w", err)
 		}
@@ -33,7 +32,7 @@ func (s *Server) Recheck() error {
 	return nil
 }
 
-// reload changes the options of the running server. The lock is held.
+// reload changes the options of the running server. The caller holds s.mu.
 func (s *Server) reload(change func(*server.Options)) error {
 	// Clone the options as the server completed them. It treats every difference as a
 	// change, and refuses some.
@@ -55,7 +54,7 @@ type routePeers struct {
 	mu   sync.Mutex
 	seen map[string]tls.ConnectionState // by the hash of the certificate's public key, as nats-server pins it
 
-	handshakes signal // counts the calls of add
+	handshakes watermark // counts the calls of add
 }
 
 // add notes a verified connection with another server.
@@ -70,9 +69,9 @@ func (p *routePeers) add(cs tls.ConnectionState) {
 	p.handshakes.raise(p.handshakes.level() + 1)
 }
 
-// authorized returns the keys of the servers that are still hosts of the mesh, and
-// whether any is not.
-func (p *routePeers) authorized(c *ServerConfig) (keys server.PinnedCertSet, gone bool) {
+// authorizedKeys returns the public key hashes of the known servers whose hosts are still in the mesh. gone reports whether any
+// known server's host is no longer in the mesh.
+func (p *routePeers) authorizedKeys(c *ServerConfig) (keys server.PinnedCertSet, gone bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	keys = server.PinnedCertSet{}
@@ -86,8 +85,7 @@ func (p *routePeers) authorized(c *ServerConfig) (keys server.PinnedCertSet, gon
 	return keys, gone
 }
 
-// dialTLS is the client side of routes: as configured, and it refuses servers of
-// hosts that were removed.
+// dialTLS returns the TLS configuration for outgoing routes: cfg.RouteTLS, extended to refuse servers of removed hosts.
 func (s *Server) dialTLS() *tls.Config {
 	return alsoVerify(s.cfg.RouteTLS, func(cs tls.ConnectionState) error {
 		if _, ok := s.cfg.hostOf(&cs); !ok {

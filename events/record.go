@@ -19,13 +19,13 @@ const (
 	recordHeader = 4 + 4 + 4 + 8 + 8
 	// maxRecord bounds one record; MaxData and the envelope fit well within.
 	maxRecord = 32 << 10
-	// maxSeq keeps seq exact in JSON readers that use doubles, and damage or
-	// foreign files from making the counter overflow.
+	// maxSeq bounds seq, so that it stays exact in JSON readers that use doubles, and so that a damaged or foreign file
+	// cannot make the counter overflow.
 	maxSeq = 1 << 53
 )
 
-// record is one decoded record. payload is only valid until the next one.
-type record struct {
+// ringRecord is one decoded record. payload is only valid until the next one.
+type ringRecord struct {
 	seq     uint64
 	unixNS  int64
 	payload []byte
@@ -33,7 +33,7 @@ type record struct {
 	size    int   // header and payload
 }
 
-func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) } // built once by the library
+func crcTable() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) } // built once by the library
 
 // appendRecord encodes one record.
 func appendRecord(b []byte, seq uint64, unixNS int64, payload []byte) []byte {
@@ -44,33 +44,33 @@ func appendRecord(b []byte, seq uint64, unixNS int64, payload []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, seq)
 	b = binary.LittleEndian.AppendUint64(b, uint64(unixNS))
 	b = append(b, payload...)
-	sum := crc32.Checksum(b[start+8:], castagnoli())
+	sum := crc32.Checksum(b[start+8:], crcTable())
 	binary.LittleEndian.PutUint32(b[start+4:], sum)
 	return b
 }
 
-// scanner yields the valid records of a segment in order and skips all other bytes. It
+// recordScanner yields the valid records of a segment in order and skips all other bytes. It
 // accepts only rising seqs within (after, before), which excludes leftovers and foreign
 // records.
-type scanner struct {
+type recordScanner struct {
 	in            *bufio.Reader
 	after, before uint64
-	pos           int64 // of in, from the start
+	pos           int64 // read position in the input, from where the scanner started
 	damaged       int64 // bytes stepped over before the last good record
-	skipped       int64 // bytes stepped over since
+	skipped       int64 // bytes stepped over since the last good record
 }
 
-// newScanner reads through in, whose buffer must hold a whole record.
-func newScanner(in *bufio.Reader, after, before uint64) *scanner {
-	return &scanner{in: in, after: after, before: before}
+// newRecordScanner returns a scanner that reads from in, whose buffer must be large enough for a whole record.
+func newRecordScanner(in *bufio.Reader, after, before uint64) *recordScanner {
+	return &recordScanner{in: in, after: after, before: before}
 }
 
 // next is the next good record, or io.EOF, or a read error.
-func (s *scanner) next() (record, error) {
+func (s *recordScanner) next() (ringRecord, error) {
 	for {
-		rec, ok, err := s.here()
+		rec, ok, err := s.decodeAtPosition()
 		if err != nil {
-			return record{}, err
+			return ringRecord{}, err
 		}
 		if ok {
 			s.after = rec.seq
@@ -79,34 +79,37 @@ func (s *scanner) next() (record, error) {
 			return rec, nil
 		}
 		if err := s.resync(); err != nil {
-			return record{}, err
+			return ringRecord{}, err
 		}
 	}
 }
 
-// here tries to decode the record that starts at the current position.
-func (s *scanner) here() (record, bool, error) {
+// decodeAtPosition tries to decode the record that starts at the current position.
+func (s *recordScanner) decodeAtPosition() (ringRecord, bool, error) {
 	head, err := s.in.Peek(recordHeader)
 	if len(head) < recordHeader {
 		s.skipped += int64(len(head))
-		return record{}, false, eofOr(err)
+		return ringRecord{}, false, eofOr(err)
 	}
+
 	size := recordHeader + int64(binary.LittleEndian.Uint32(head[8:]))
 	seq := binary.LittleEndian.Uint64(head[12:])
 	if string(head[:4]) != recordMagic || size > maxRecord || seq <= s.after || seq >= s.before {
-		return record{}, false, nil
+		return ringRecord{}, false, nil
 	}
+
 	b, err := s.in.Peek(int(size))
 	if len(b) < int(size) {
 		if err != nil && err != io.EOF {
-			return record{}, false, err
+			return ringRecord{}, false, err
 		}
-		return record{}, false, nil
+		return ringRecord{}, false, nil
 	}
-	if crc32.Checksum(b[8:], castagnoli()) != binary.LittleEndian.Uint32(b[4:]) {
-		return record{}, false, nil
+	if crc32.Checksum(b[8:], crcTable()) != binary.LittleEndian.Uint32(b[4:]) {
+		return ringRecord{}, false, nil
 	}
-	rec := record{
+
+	rec := ringRecord{
 		seq: seq, unixNS: int64(binary.LittleEndian.Uint64(b[20:])),
 		payload: b[recordHeader:], offset: s.pos, size: int(size),
 	}
@@ -117,7 +120,7 @@ func (s *scanner) here() (record, bool, error) {
 }
 
 // resync moves to the next place that could be a record.
-func (s *scanner) resync() error {
+func (s *recordScanner) resync() error {
 	if _, err := s.in.Discard(1); err != nil {
 		return eofOr(err)
 	}
@@ -134,7 +137,7 @@ func (s *scanner) resync() error {
 	return err
 }
 
-// eofOr makes io.EOF of a short read without a reason.
+// eofOr returns err, or io.EOF if err is nil.
 func eofOr(err error) error {
 	if err == nil {
 		return io.EOF

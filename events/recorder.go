@@ -23,8 +23,8 @@ const (
 	// of any size.
 	MinMaxBytes = segmentCount * 2 * maxRecord
 
-	// syncDelay is the time from the first unsynced event to its fsync, which
-	// leaves the disk 60 ms of the promised 100.
+	// syncDelay is the time from the first unsynced event to its fsync. Events are promised to be durable within 100 ms, so
+	// the disk has 60 ms left.
 	syncDelay = 40 * time.Millisecond
 )
 
@@ -52,7 +52,7 @@ func (c *RecorderConfig) validate() error {
 	switch {
 	case c.Dir == "":
 		return errors.New("open recorder: Dir is empty; name a directory")
-	case !isName(c.Host):
+	case !isValidSubjectName(c.Host):
 		return fmt.Errorf("open recorder: host name %q is not valid", c.Host)
 	case c.MaxBytes < MinMaxBytes:
 		return fmt.Errorf("open recorder: MaxBytes %d is below %d", c.MaxBytes, MinMaxBytes)
@@ -67,20 +67,20 @@ type Recorder struct {
 	log   *slog.Logger
 	dir   string
 	kinds map[string]Kind
-	ring  *ring
+	ring  *segmentRing
 	lock  *os.File
 
-	mu      sync.Mutex // orders Append; held over one write
+	mu      sync.Mutex // serializes Append; held during one write
 	last    uint64     // seq of the last event
-	dropped uint64     // events that failed to be recorded since
-	ids     idSource
+	dropped uint64     // events that could not be recorded since the last recorded one
+	ids     eventIDSource
 	buf     []byte // one event's JSON, reused
 	closed  bool
 
-	syncMu sync.Mutex // one fsync at a time
-	dirty  chan struct{}
-	grown  signal // an event was appended
-	synced signal // its level is the seq up to which all is on disk
+	syncMu   sync.Mutex // one fsync at a time
+	dirty    chan struct{}
+	appended watermark // an event was appended
+	synced   watermark // its level is the seq up to which all events are fsynced
 }
 
 // OpenRecorder opens or creates the ring in cfg.Dir and continues its seq. It skips
@@ -92,6 +92,7 @@ func OpenRecorder(cfg RecorderConfig) (*Recorder, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open recorder: %w", err)
 	}
+
 	lock, err := lockDir(cfg.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("open recorder in %s: %w", cfg.Dir, err)
@@ -100,23 +101,25 @@ func OpenRecorder(cfg RecorderConfig) (*Recorder, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open recorder in %s: %w", cfg.Dir, err), lock.Close())
 	}
+
 	r := &Recorder{
 		host: cfg.Host, log: cfg.Logger, dir: cfg.Dir, kinds: kindsByType(), ring: ring, lock: lock,
 		last: t.seq, dirty: make(chan struct{}, 1),
 	}
-	if published := readCursor(cfg.Dir); published > r.last {
-		// Others have seen seqs that the ring has lost: never use them again.
+	if published := readPublishCursor(cfg.Dir); published > r.last {
+		// Subscribers have seen seqs that the ring has lost, so these must never be reused.
 		r.log.Error("events: the end of the ring is lost", "recorded", r.last, "published", published)
 		r.dropped = published - r.last
 		r.last = published
 	}
+
 	r.ids.resume(t)
-	r.grown.raise(r.last)
+	r.appended.raise(r.last)
 	r.markDirty() // the writes of a killed process may not be fsynced yet
 	return r, nil
 }
 
-// lockDir keeps a second process out; the lock ends with the process.
+// lockDir takes an exclusive lock on the ring's directory. The kernel releases the lock when the process exits.
 func lockDir(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -128,11 +131,9 @@ func lockDir(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// Append records an event with one write, makes it known, and returns it complete.
-// When it returns nil the event survives a kill -9 of this process; Run makes it
-// survive a power loss within 100 ms. On an error nothing was recorded and no
-// seq used up; the next event that is recorded says in Dropped how many were
-// lost before it. It blocks for nothing but that write.
+// Append records an event with one write, wakes the readers, and returns the completed event. After a nil error the event
+// survives a kill -9 of this process; Run makes it survive a power loss within 100 ms. On an error nothing was recorded and
+// no seq was used up; the next recorded event counts the loss in Dropped. Append blocks only for that one write.
 func (r *Recorder) Append(d Draft) (Event, error) {
 	e, err := r.AppendQuietly(d)
 	r.Announce()
@@ -142,15 +143,17 @@ func (r *Recorder) Append(d Draft) (Event, error) {
 // AppendQuietly is Append, but it wakes neither readers nor the fsync until Announce is
 // called. It is for callers that must act on the event first.
 func (r *Recorder) AppendQuietly(d Draft) (Event, error) {
-	d, data, err := d.checked(r.kinds)
+	d, data, err := d.validateAndEncode(r.kinds)
 	if err != nil {
 		return Event{}, fmt.Errorf("record event %s: %w: %w", d.Type, ErrInvalid, err)
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed {
 		return Event{}, fmt.Errorf("record event %s: %w", d.Type, ErrClosed)
 	}
+
 	now := time.Now()
 	id := d.ID
 	if id == "" {
@@ -162,6 +165,7 @@ func (r *Recorder) AppendQuietly(d Draft) (Event, error) {
 		DataContentType: "application/json", CauseID: d.CauseID, Revision: d.Revision,
 		Seq: r.last + 1, Dropped: r.dropped, Chain: d.Chain, Data: data,
 	}
+
 	r.buf = e.appendJSON(r.buf[:0])
 	if err := r.ring.append(e.Seq, now.UnixNano(), r.buf); err != nil {
 		r.dropped++
@@ -175,22 +179,22 @@ func (r *Recorder) AppendQuietly(d Draft) (Event, error) {
 func (r *Recorder) Announce() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.closed || r.last == r.grown.level() {
+	if r.closed || r.last == r.appended.level() {
 		return
 	}
-	r.grown.raise(r.last) // before dirty: a sync must not see the mark without the event
+	r.appended.raise(r.last) // before markDirty, so that the fsync that it triggers covers the event
 	r.markDirty()
 }
 
 // First is the smallest seq that may still be in the ring; 0 if it is empty.
-func (r *Recorder) First() uint64 { return r.ring.first() }
+func (r *Recorder) First() uint64 { return r.ring.firstSeq() }
 
 // Last is the seq of the newest event; 0 before the first.
-func (r *Recorder) Last() uint64 { return r.grown.level() }
+func (r *Recorder) Last() uint64 { return r.appended.level() }
 
-// Changed returns a channel that is closed once an event newer than the call
-// has been appended. Take it before reading, and nothing is missed.
-func (r *Recorder) Changed() <-chan struct{} { return r.grown.above(r.Last()) }
+// Changed returns a channel that is closed once another event has been appended. Call it before reading, so that no event is
+// missed.
+func (r *Recorder) Changed() <-chan struct{} { return r.appended.above(r.Last()) }
 
 // Read calls fn for each event with a seq of from or more, in order, until fn
 // returns false or the newest event as of the call was given. Events that were
@@ -200,8 +204,8 @@ func (r *Recorder) Read(from uint64, fn func(Event) bool) error {
 	return r.read(from, func([]byte) bool { return true }, fn)
 }
 
-// Find calls fn for each event whose JSON has one of the texts in it, in order. It
-// goes through all that is kept, some hundred megabytes a second.
+// Find calls fn for each event whose JSON contains one of the texts, in order. It scans the whole ring, at a few hundred
+// megabytes a second.
 func (r *Recorder) Find(texts []string, fn func(Event)) error {
 	has := func(json []byte) bool {
 		return slices.ContainsFunc(texts, func(text string) bool { return bytes.Contains(json, []byte(text)) })
@@ -210,7 +214,7 @@ func (r *Recorder) Find(texts []string, fn func(Event)) error {
 }
 
 func (r *Recorder) read(from uint64, wanted func(json []byte) bool, fn func(Event) bool) error {
-	err := r.ring.read(from, func(rec record) bool {
+	err := r.ring.read(from, func(rec ringRecord) bool {
 		if !wanted(rec.payload) {
 			return true
 		}
@@ -227,12 +231,11 @@ func (r *Recorder) read(from uint64, wanted func(json []byte) bool, fn func(Even
 	return nil
 }
 
-// Follow is Read that waits for further events, until fn returns false (nil)
-// or ctx ends (its error).
+// Follow is like Read, but waits for further events. It returns nil when fn returns false, and ctx's error when ctx ends.
 func (r *Recorder) Follow(ctx context.Context, from uint64, fn func(Event) bool) error {
 	more := true
 	for more {
-		seen := r.Last() // an event up to here that is unreadable now stays so
+		seen := r.Last() // events up to this seq that Read skips will never become readable
 		err := r.Read(from, func(e Event) bool {
 			from, more = e.Seq+1, fn(e)
 			return more && ctx.Err() == nil
@@ -243,17 +246,16 @@ func (r *Recorder) Follow(ctx context.Context, from uint64, fn func(Event) bool)
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-r.grown.above(max(seen, from-1)):
+		case <-r.appended.above(max(seen, from-1)):
 		}
 	}
 	return nil
 }
 
-// Since is the seq of the first event recorded at or after t by the host's
-// wall clock, or the next seq to come if there is none. Where the clock was
-// set back in between it may be off; filter by Time where that matters.
+// Since returns the seq of the first event recorded at or after t by the host's wall clock, or the next unused seq if there
+// is none. The result may be wrong if the clock was set back; filter by Event.Time where that matters.
 func (r *Recorder) Since(t time.Time) (uint64, error) {
-	seq, err := r.ring.since(t.UnixNano(), r.Last()+1)
+	seq, err := r.ring.firstSeqSince(t.UnixNano(), r.Last()+1)
 	if err != nil {
 		return 0, fmt.Errorf("find events since %s: %w", t.Format(time.RFC3339), err)
 	}

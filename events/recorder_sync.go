@@ -10,7 +10,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // Run fsyncs each appended event within 100 ms, and once more when ctx ends. It sleeps
@@ -19,18 +19,18 @@ func (r *Recorder) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
-			r.logSync()
+			r.syncAndLogError()
 			return nil
 		case <-r.dirty:
 		}
 		// Events come in bursts (exited, fired, restarted). Wait, so that the fsync does not
 		// delay the burst's later writes.
-		pause.For(ctx, syncDelay)
-		r.logSync()
+		sleep.For(ctx, syncDelay)
+		r.syncAndLogError()
 	}
 }
 
-func (r *Recorder) logSync() {
+func (r *Recorder) syncAndLogError() {
 	if err := r.Sync(); err != nil {
 		r.log.Error("events: fsync failed; recent events may not survive a power loss", "dir", r.dir, "err", err)
 	}
@@ -45,8 +45,7 @@ func (r *Recorder) Sync() error {
 	defer r.syncMu.Unlock()
 	upTo := r.Last()
 	err := r.ring.sync()
-	// Raise the level even after a failure, or these events would block publishing for
-	// ever.
+	// Count the events as synced even after a failure. Otherwise the publisher would wait for them for ever.
 	r.synced.raise(upTo)
 	if err != nil {
 		return fmt.Errorf("fsync events: %w", err)
@@ -61,57 +60,55 @@ func (r *Recorder) markDirty() {
 	}
 }
 
-// signal is a level that only rises, and a way to wait for it. The zero value
-// is at level 0.
-type signal struct {
-	mu  sync.Mutex
-	at  uint64
-	all chan struct{} // closed at the next rise; nil while nobody waits
+// watermark is a counter that only rises, and that goroutines can wait on. The zero value is at level 0.
+type watermark struct {
+	mu      sync.Mutex
+	current uint64
+	raised  chan struct{} // closed at the next rise; nil while nobody waits
 }
 
-func (s *signal) raise(to uint64) {
+func (s *watermark) raise(to uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if to <= s.at {
+	if to <= s.current {
 		return
 	}
-	s.at = to
-	if s.all != nil {
-		close(s.all)
-		s.all = nil
+	s.current = to
+	if s.raised != nil {
+		close(s.raised)
+		s.raised = nil
 	}
 }
 
-func (s *signal) level() uint64 {
+func (s *watermark) level() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.at
+	return s.current
 }
 
-// above returns a channel that is closed once the level is, or already was,
-// above n; it may also be closed by a rise that stays below.
-func (s *signal) above(n uint64) <-chan struct{} {
+// above returns a channel that is closed once the level exceeds n. The channel may also be closed by a smaller rise.
+func (s *watermark) above(n uint64) <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.at > n {
+	if s.current > n {
 		c := make(chan struct{})
 		close(c)
 		return c
 	}
-	if s.all == nil {
-		s.all = make(chan struct{})
+	if s.raised == nil {
+		s.raised = make(chan struct{})
 	}
-	return s.all
+	return s.raised
 }
 
-// idSource makes ULIDs that rise with each call, whatever the wall clock does.
-type idSource struct {
+// eventIDSource generates ULIDs that increase with each call, even if the wall clock goes back.
+type eventIDSource struct {
 	ms      uint64
 	entropy *ulid.MonotonicEntropy
 }
 
 // resume continues after the last record, so that ids rise across restarts.
-func (s *idSource) resume(t tail) {
+func (s *eventIDSource) resume(t lastRecord) {
 	s.entropy = ulid.Monotonic(bufio.NewReaderSize(rand.Reader, 256), 0)
 	if t.payload == nil {
 		return
@@ -123,8 +120,8 @@ func (s *idSource) resume(t tail) {
 	}
 }
 
-// next is a fresh id for an event of now.
-func (s *idSource) next(now time.Time) string {
+// next returns a new id for an event that is recorded at now.
+func (s *eventIDSource) next(now time.Time) string {
 	s.ms = max(s.ms, uint64(max(0, now.UnixMilli())))
 	id, err := ulid.New(s.ms, s.entropy)
 	if err != nil { // the random part of this millisecond is used up

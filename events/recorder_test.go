@@ -15,7 +15,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func TestConfigIsChecked(t *testing.T) {
@@ -32,7 +32,7 @@ func TestConfigIsChecked(t *testing.T) {
 }
 
 // Seqs count on and ids rise over restarts, with and without Run.
-func TestReopen(t *testing.T) {
+func TestRecorderContinuesAfterReopening(t *testing.T) {
 	dir := t.TempDir()
 	var want []Event
 	for round := range 5 {
@@ -73,8 +73,8 @@ func TestOneProcessAtATime(t *testing.T) {
 
 // Ids rise even if the wall clock jumps back, stops, or once showed the maximum time.
 func TestIDsRiseWhateverTheClockDoes(t *testing.T) {
-	var s idSource
-	s.resume(tail{})
+	var s eventIDSource
+	s.resume(lastRecord{})
 	base, last := time.Now(), ""
 	for i, at := range []time.Duration{0, 0, 0, -time.Hour, time.Hour, 0, -1 << 62, 1 << 60} {
 		for range 1000 {
@@ -86,7 +86,7 @@ func TestIDsRiseWhateverTheClockDoes(t *testing.T) {
 		}
 	}
 	e := Event{SpecVersion: "1.0", ID: ulid.MustNew(ulid.MaxTime(), nil).String()}
-	s.resume(tail{payload: e.appendJSON(nil)}) // would distort every later id
+	s.resume(lastRecord{payload: e.appendJSON(nil)}) // would distort every later id
 	if id := ulid.MustParse(s.next(base)); id.Timestamp().After(base.Add(24 * time.Hour * 365 * 60)) {
 		t.Errorf("id of %s after a record from the end of time", id.Timestamp())
 	}
@@ -133,7 +133,7 @@ func TestTornTail(t *testing.T) {
 }
 
 // A byte flipped anywhere costs at most the one record it is in.
-func TestBitRot(t *testing.T) {
+func TestDamagedRecordsAreSkipped(t *testing.T) {
 	tiertest.Slow(t, "damages a file in many places")
 	src := t.TempDir()
 	r := open(t, src)
@@ -165,7 +165,7 @@ func TestBitRot(t *testing.T) {
 // A published seq is never reused, even if the ring has lost its event.
 func TestSeqsThatWerePublishedAreNotReused(t *testing.T) {
 	dir := t.TempDir()
-	if err := openCursor(dir).set(99); err != nil {
+	if err := openPublishCursor(dir).set(99); err != nil {
 		t.Fatal(err)
 	}
 	r := open(t, dir)
@@ -190,10 +190,10 @@ func (c *impatient) Done() <-chan struct{} {
 }
 
 // A follower that starts within the lost tail of the ring waits for the next event.
-func TestFollowBehindALostEnd(t *testing.T) {
+func TestFollowAfterTheRingHasLostItsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		if err := openCursor(dir).set(99); err != nil {
+		if err := openPublishCursor(dir).set(99); err != nil {
 			t.Fatal(err)
 		}
 		r := open(t, dir)
@@ -214,13 +214,13 @@ func TestFollowBehindALostEnd(t *testing.T) {
 
 func TestCursorSurvivesATornWrite(t *testing.T) {
 	dir := t.TempDir()
-	c := openCursor(dir)
+	c := openPublishCursor(dir)
 	for _, seq := range []uint64{3, 8, 12} {
 		if err := c.set(seq); err != nil {
 			t.Fatal(err)
 		}
 	}
-	path := filepath.Join(dir, cursorName)
+	path := filepath.Join(dir, cursorFileName)
 	whole, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -231,7 +231,7 @@ func TestCursorSurvivesATornWrite(t *testing.T) {
 		if err := os.WriteFile(path, b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if seq := readCursor(dir); seq != 8 && seq != 12 {
+		if seq := readPublishCursor(dir); seq != 8 && seq != 12 {
 			t.Errorf("flip at %d: cursor %d", at, seq)
 		}
 	}
@@ -253,7 +253,7 @@ func dirBytes(t testing.TB, dir string) (n int64) {
 
 // The ring stays within its budget and uses most of it. It keeps the newest events without a
 // gap, also across restarts.
-func TestEviction(t *testing.T) {
+func TestRingEvictsOldestSegments(t *testing.T) {
 	dir := t.TempDir()
 	draft := New(AppSubject("web", "2"), AppNeedsHuman{Reason: strings.Repeat("x", 3000)})
 	var last uint64
@@ -305,7 +305,7 @@ func TestReadFromAnywhere(t *testing.T) {
 	check(open(t, dir)) // with the marks gone
 }
 
-func TestSince(t *testing.T) {
+func TestSinceFindsTheFirstEventAfterATime(t *testing.T) {
 	r := open(t, t.TempDir())
 	if seq, err := r.Since(time.Time{}); seq != 1 || err != nil {
 		t.Errorf("empty ring: %d, %v", seq, err)
@@ -419,7 +419,7 @@ func TestChangedIsLevelTriggered(t *testing.T) {
 
 // AppendQuietly records an event as usual, but readers wake only at Announce or at the next
 // event.
-func TestQuietlyAppended(t *testing.T) {
+func TestAppendQuietlyWakesNoReader(t *testing.T) {
 	for name, announce := range map[string]func(*Recorder){
 		"announced": (*Recorder).Announce,
 		"followed":  func(r *Recorder) { mustAppend(t, r, New("app/web/2", AppReady{})) },

@@ -12,17 +12,17 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// refusals collects the permission violations of a connection. A server reports one before it
-// answers the next flush, but nats.go hands it over later, on a goroutine of its own.
-type refusals struct {
+// refusalCollector collects the permission violations of a connection. A server reports a violation before it answers the
+// next flush, but nats.go delivers it later, on another goroutine.
+type refusalCollector struct {
 	mu    sync.Mutex
 	list  []error
-	added signal
-	last  error // the last one that take has returned
+	added watermark
+	last  error // the last violation that take has returned
 }
 
-// add takes an error of the connection.
-func (r *refusals) add(err error) {
+// add is the connection's error handler. It keeps permission violations and ignores other errors.
+func (r *refusalCollector) add(err error) {
 	if !errors.Is(err, nats.ErrPermissionViolation) {
 		return
 	}
@@ -33,11 +33,13 @@ func (r *refusals) add(err error) {
 }
 
 // take returns the violations since its last call. Call it after a flush.
-func (r *refusals) take(ctx context.Context, nc *nats.Conn) ([]error, error) {
+func (r *refusalCollector) take(ctx context.Context, nc *nats.Conn) ([]error, error) {
 	last := nc.LastError()
 	if !errors.Is(last, nats.ErrPermissionViolation) || errors.Is(last, r.last) {
 		return nil, nil
 	}
+
+	// Wait until the error handler has caught up with the connection's last error.
 	for {
 		r.mu.Lock()
 		list, more := r.list, r.added.above(r.added.level())
@@ -57,12 +59,12 @@ func (r *refusals) take(ctx context.Context, nc *nats.Conn) ([]error, error) {
 	}
 }
 
-// mark sets the refusal of each event of a flushed batch whose subject the server has refused. A
-// violation that names none of them counts for all.
-func (r *refusals) mark(ctx context.Context, nc *nats.Conn, batch []outgoing) error {
+// markRefused sets the refusal of each event in a flushed batch whose subject the server has refused. A violation that names
+// no subject of the batch applies to all its events.
+func (r *refusalCollector) markRefused(ctx context.Context, nc *nats.Conn, batch []outgoingEvent) error {
 	list, err := r.take(ctx, nc)
 	for _, refusal := range list {
-		named := func(o outgoing) bool { return strings.Contains(refusal.Error(), strconv.Quote(o.subject)) }
+		named := func(o outgoingEvent) bool { return strings.Contains(refusal.Error(), strconv.Quote(o.subject)) }
 		some := slices.ContainsFunc(batch, named)
 		for i, o := range batch {
 			if !some || named(o) {
@@ -73,18 +75,18 @@ func (r *refusals) mark(ctx context.Context, nc *nats.Conn, batch []outgoing) er
 	return err
 }
 
-// retrier is the state with which a sender tries the held events again. A pass goes through the
-// ring once, and gives up on each subject at its first refusal.
-type retrier struct {
+// refusedEventRetrier is a sender's state for resending the events that an external server has refused. One pass reads
+// through the ring once, and gives up on a subject at its first refusal.
+type refusedEventRetrier struct {
 	due     alarm
-	next    uint64              // 0: there is no pass
-	refused map[string]struct{} // subjects, in this pass
+	next    uint64              // next seq of the current pass; 0 between passes
+	refused map[string]struct{} // subjects that were refused again in this pass
 }
 
-// hold keeps back the subjects that a server of the user has refused, so that their events stay
-// in order and others go on. The mesh's own servers refuse only events that this host has no right
-// to publish, such as those of a former leader.
-func (s *sender) hold(batch []outgoing) {
+// holdRefusedSubjects holds back the subjects that an external server has refused in this batch, so that their events stay
+// in order while other subjects continue. Events that an embedded server refuses are dropped: it refuses only events that
+// this host has no right to publish, such as those of a former leader.
+func (s *eventSender) holdRefusedSubjects(batch []outgoingEvent) {
 	for _, o := range batch {
 		switch {
 		case o.refusal == nil || s.ledger.Held[o.subject] != 0:
@@ -92,87 +94,93 @@ func (s *sender) hold(batch []outgoing) {
 			s.cfg.Logger.Warn("events: NATS refuses an event; it is not published", "seq", o.seq, "subject", o.subject, "err", o.refusal)
 		default:
 			s.cfg.Logger.Warn("events: NATS refuses an event; those of its subject are kept and sent later", "seq", o.seq, "subject", o.subject, "err", o.refusal)
-			s.ledger.Held[o.subject], s.unsaved = o.seq, true
-			s.retrier.due.within(s.cfg.RetryMax)
+			s.ledger.Held[o.subject], s.ledgerUnsaved = o.seq, true
+			s.retrier.due.fireWithin(s.cfg.RetryMax)
 			if len(s.ledger.Held) == 1 {
-				s.trouble(s.refusalNote(o))
+				s.reportTrouble(s.refusedEventText(o))
 			}
 		}
 	}
 }
 
-// retry sends one batch of the held events.
-func (s *sender) retry(ctx context.Context) error {
+// retryHeldEvents resends one batch of the events that were held back after a refusal.
+func (s *eventSender) retryHeldEvents(ctx context.Context) error {
 	r, held := &s.retrier, s.ledger.Held
 	r.due = alarm{}
 	if r.next == 0 {
 		r.next, r.refused = 1, map[string]struct{}{}
 	}
-	open := func(subject string) bool {
+
+	isPending := func(subject string) bool {
 		_, refused := r.refused[subject]
 		return held[subject] != 0 && !refused
 	}
+
+	// Find the oldest held event that this pass still has to try.
 	first := s.cursor.seq + 1
 	for subject, seq := range held {
-		if open(subject) && seq < r.next { // held during this pass
+		if isPending(subject) && seq < r.next { // first held during this pass, so it waits for the next one
 			r.refused[subject] = struct{}{}
-		} else if open(subject) {
+		} else if isPending(subject) {
 			first = min(first, seq)
 		}
 	}
 	if first > s.cursor.seq {
-		s.endRetry()
+		s.endRetryPass()
 		return nil
 	}
-	done, batch, err := s.send(ctx, first, s.cursor.seq, min(s.speed.size, oldBatch), func(o outgoing) bool { return open(o.subject) && o.seq >= held[o.subject] })
+
+	done, batch, err := s.send(ctx, first, s.cursor.seq, min(s.pacer.size, resendBatchBytes), func(o outgoingEvent) bool { return isPending(o.subject) && o.seq >= held[o.subject] })
 	if err != nil {
 		return err
 	}
 	for _, o := range batch {
-		if o.refusal != nil && open(o.subject) && !s.cfg.Embedded {
+		if o.refusal != nil && isPending(o.subject) && !s.cfg.Embedded {
 			if len(r.refused) == 0 {
-				s.trouble(s.refusalNote(o))
+				s.reportTrouble(s.refusedEventText(o))
 			}
 			held[o.subject], r.refused[o.subject] = o.seq, struct{}{}
 		}
 	}
+
 	r.next = done + 1
 	for subject, seq := range held {
-		if open(subject) {
+		if isPending(subject) {
 			held[subject] = max(seq, r.next)
 		}
 	}
+
 	switch {
 	case done >= s.cursor.seq:
-		s.endRetry()
+		s.endRetryPass()
 	case len(batch) > 0:
-		r.due.within(oldRest)
+		r.due.fireWithin(resendPause)
 	default:
-		r.due.within(0)
+		r.due.fireWithin(0)
 	}
 	return nil
 }
 
-// endRetry releases the subjects whose events have all been taken, or have left the ring.
-func (s *sender) endRetry() {
+// endRetryPass ends a retry pass. It releases each held subject whose events have all been accepted or have left the ring.
+func (s *eventSender) endRetryPass() {
 	r, held := &s.retrier, s.ledger.Held
 	for subject := range held {
 		if _, refused := r.refused[subject]; !refused {
 			delete(held, subject)
 		}
 	}
-	*r = retrier{}
+	*r = refusedEventRetrier{}
 	s.saveLedger()
-	s.showConfirmed()
+	s.updateProgress()
 	if len(held) == 0 {
-		s.trouble("")
+		s.reportTrouble("")
 		return
 	}
-	r.due.within(s.cfg.RetryMax)
+	r.due.fireWithin(s.cfg.RetryMax)
 }
 
-// refusalNote words a refusal for Trouble. It names no app, because every operator sees it.
-func (p *Publisher) refusalNote(o outgoing) string {
+// refusedEventText returns the Trouble text for a refused event. The text names no app, because every operator sees it.
+func (p *Publisher) refusedEventText(o outgoingEvent) string {
 	remedy := "allow the agent's NATS user to publish on " + subjectRoot + "." + p.cfg.Mesh + ".>"
 	if errors.Is(o.refusal, nats.ErrMaxPayload) {
 		remedy = "raise max_payload of the NATS server to 64 KB or more"

@@ -13,53 +13,57 @@ import (
 )
 
 const (
-	// askDelay gathers a burst of events under one ask. The vitals of an idle host wait longer.
-	askDelay, askDelayIdle = time.Second, 10 * time.Minute
-	// repeatMax is how many events are sent again after a cut, at most.
+	// The delays before a publisher requests receipts, so that one request covers a burst of events. The longer delay
+	// applies when an idle host has sent only host.vitals events.
+	receiptDelay, receiptDelayIdle = time.Second, 10 * time.Minute
+	// repeatMax is the largest number of events that are sent again after a network partition.
 	repeatMax = 10_000
-	// repeatBeforeStart bounds what a server is owed from before its start. It covers a reboot
-	// of a voter; the subscribers of a server that was off for longer were away themselves.
+	// repeatBeforeStart limits how far before a server's start events are resent to it. It covers the reboot of a voter; if
+	// a server was down for longer, its subscribers were away as well.
 	repeatBeforeStart = 10 * time.Minute
 )
 
-// repeater is the state with which a sender repeats the events that a server of the mesh has
-// missed. The zero value does nothing.
-type repeater struct {
-	spread   *spread
-	receipts chan *nats.Msg
-	askDue   alarm
-	due      alarm // of the next batch
+// missedEventResender is a sender's state for resending the events that an embedded server has missed. The zero value does
+// nothing.
+type missedEventResender struct {
+	tracker    *deliveryTracker
+	receipts   chan *nats.Msg
+	requestDue alarm
+	due        alarm // when to resend the next batch
 
-	gaps       map[string]*path // that the present run fills; nil: there is no run
-	next, last uint64           // of that run
+	gaps       map[string]*serverDeliveryState // the paths whose gaps the current resend run fills; nil between runs
+	next, last uint64                          // seq range that the current run still has to send
 }
 
-// followReceipts subscribes to the receipts, and learns the paths of the connection. A server of
-// an earlier release gives none: the ledger then stays as it is, for the next connection.
-func (s *sender) followReceipts(ctx context.Context) error {
+// followReceipts subscribes to receipts, and learns which servers this connection reaches. A server of an earlier release
+// sends no receipts: the ledger then stays unchanged for the next connection.
+func (s *eventSender) followReceipts(ctx context.Context) error {
 	receipts := make(chan *nats.Msg, 64)
 	for _, subject := range []string{subjectReceipt + s.cfg.Recorder.host, subjectRoutes + s.nc.ConnectedServerId()} {
 		if _, err := s.nc.ChanSubscribe(subject, receipts); err != nil {
 			return fmt.Errorf("subscribe to receipts: %w", err)
 		}
-		if err := flush(ctx, s.nc); err != nil {
+		if err := flushAndWait(ctx, s.nc); err != nil {
 			return err
 		}
 		if refused, err := s.refused.take(ctx, s.nc); err != nil || len(refused) > 0 {
 			return err
 		}
 	}
+
 	s.repeater.receipts = receipts
 	first := rand.Uint64N(1 << 52)
-	s.repeater.spread = &spread{ledger: s.ledger, own: s.nc.ConnectedServerName(), asked: first, stale: first}
-	if err := s.ask(); err != nil {
+	s.repeater.tracker = &deliveryTracker{ledger: s.ledger, connectedServer: s.nc.ConnectedServerName(), lastRequest: first, staleUpTo: first}
+	if err := s.requestReceipts(); err != nil {
 		return err
 	}
-	for silent := time.After(connectTimeout); s.repeater.spread.paths == nil; {
+
+	// Wait for the connected server's first receipt, which lists its routes.
+	for silent := time.After(connectTimeout); s.repeater.tracker.paths == nil; {
 		select {
 		case m := <-receipts:
-			s.hear(m)
-		case <-silent: // the next receipt finds a gap, which only means duplicates
+			s.handleReceipt(m)
+		case <-silent: // a later receipt will show a gap, which only causes duplicates
 			return nil
 		case <-ctx.Done():
 			return nil
@@ -68,88 +72,92 @@ func (s *sender) followReceipts(ctx context.Context) error {
 	return nil
 }
 
-// askAfter plans the ask that follows a batch of new events.
-func (s *sender) askAfter(batch []outgoing) {
-	if s.repeater.spread == nil {
+// scheduleReceiptRequest schedules the receipt request that follows a batch of new events.
+func (s *eventSender) scheduleReceiptRequest(batch []outgoingEvent) {
+	if s.repeater.tracker == nil {
 		return
 	}
-	delay := askDelayIdle
-	if !onlyVitals(batch) {
-		delay = askDelay
+	delay := receiptDelayIdle
+	if !hasOnlyVitalsEvents(batch) {
+		delay = receiptDelay
 	}
-	s.repeater.askDue.within(delay)
+	s.repeater.requestDue.fireWithin(delay)
 }
 
-func onlyVitals(batch []outgoing) bool {
-	return !slices.ContainsFunc(batch, func(o outgoing) bool { return o.kind != HostVitals{}.EventType() })
+func hasOnlyVitalsEvents(batch []outgoingEvent) bool {
+	return !slices.ContainsFunc(batch, func(o outgoingEvent) bool { return o.kind != HostVitals{}.EventType() })
 }
 
-// ask requests a receipt from every server.
-func (s *sender) ask() error {
-	s.repeater.askDue = alarm{}
-	b, _ := json.Marshal(s.repeater.spread.ask(s.next - 1)) // numbers always encode
-	if err := s.nc.Publish(subjectAsk+s.cfg.Recorder.host, b); err != nil {
+// requestReceipts requests a receipt from every server.
+func (s *eventSender) requestReceipts() error {
+	s.repeater.requestDue = alarm{}
+	b, _ := json.Marshal(s.repeater.tracker.nextReceiptRequest(s.next - 1)) // numbers always encode
+	if err := s.nc.Publish(subjectReceiptRequest+s.cfg.Recorder.host, b); err != nil {
 		return fmt.Errorf("ask for receipts: %w", err)
 	}
 	return nil
 }
 
-// hear takes a receipt.
-func (s *sender) hear(m *nats.Msg) {
+// handleReceipt processes a server's receipt. It schedules a resend if the paths have changed, and otherwise saves the
+// ledger once all servers have answered.
+func (s *eventSender) handleReceipt(m *nats.Msg) {
 	r := &s.repeater
-	var got receipt
+	var got deliveryReceipt
 	if json.Unmarshal(m.Data, &got) != nil {
 		return
 	}
-	if got.Server == r.spread.own {
-		s.cutOff = 1+len(got.Routes) <= got.Servers/2
-		s.showConfirmed()
+	if got.Server == r.tracker.connectedServer {
+		s.inMinority = 1+len(got.Routes) <= got.Servers/2
+		s.updateProgress()
 	}
-	if r.spread.hear(got, s.next-1, time.Now()) {
-		r.askDue.within(askDelay)
-		s.planRepeat()
-	} else if r.spread.answered(got.Ask.Seq) && !s.idle() {
+	if r.tracker.applyReceipt(got, s.next-1, time.Now()) {
+		r.requestDue.fireWithin(receiptDelay)
+		s.scheduleResend()
+	} else if r.tracker.allAnswered(got.Ask.Seq) && !s.canDeferLedgerSave() {
 		s.saveLedger()
 	}
 }
 
-// planRepeat begins a run soon, if a server lacks events. The wait lets the subscribers of that
-// server reconnect, and its jitter spreads the hosts.
-func (s *sender) planRepeat() {
-	if r := &s.repeater; r.gaps == nil && len(r.spread.gaps()) > 0 {
-		r.due.within(s.cfg.Settle + rand.N(s.cfg.Settle/2+1))
+// scheduleResend schedules a resend run if a server lacks events. The delay lets that server's subscribers reconnect, and
+// its jitter keeps the hosts from resending all at once.
+func (s *eventSender) scheduleResend() {
+	if r := &s.repeater; r.gaps == nil && len(r.tracker.serversWithGaps()) > 0 {
+		r.due.fireWithin(s.cfg.Settle + rand.N(s.cfg.Settle/2+1))
 	}
 }
 
-// repeat sends one batch of the events that a server lacks.
-func (s *sender) repeat(ctx context.Context) error {
+// resendMissedBatch sends one batch of the events that a server lacks.
+func (s *eventSender) resendMissedBatch(ctx context.Context) error {
 	r := &s.repeater
 	r.due = alarm{}
 	if r.gaps == nil {
-		s.beginRepeat()
+		s.beginResend()
 	}
+
 	if r.next <= r.last {
-		done, batch, err := s.send(ctx, r.next, r.last, min(s.speed.size, oldBatch), func(outgoing) bool { return true })
+		done, batch, err := s.send(ctx, r.next, r.last, min(s.pacer.size, resendBatchBytes), func(outgoingEvent) bool { return true })
 		if err != nil {
 			return err
 		}
-		s.hold(batch)
+		s.holdRefusedSubjects(batch)
 		r.next = done + 1
-		r.due.within(oldRest)
+		r.due.fireWithin(resendPause)
 		return nil
 	}
-	r.spread.filled(r.gaps)
+
+	// The run is complete. New receipts confirm that the gaps are filled.
+	r.tracker.markGapsFilled(r.gaps)
 	r.gaps = nil
-	s.planRepeat()
-	return s.ask()
+	s.scheduleResend()
+	return s.requestReceipts()
 }
 
-// beginRepeat makes one run of all gaps.
-func (s *sender) beginRepeat() {
+// beginResend starts a resend run over one seq range that covers the gaps of all servers.
+func (s *eventSender) beginResend() {
 	r := &s.repeater
-	r.gaps, r.next, r.last = r.spread.gaps(), s.next, 0
+	r.gaps, r.next, r.last = r.tracker.serversWithGaps(), s.next, 0
 	for name, p := range r.gaps {
-		first := s.ledger.taken(name) + 1
+		first := s.ledger.receivedUpTo(name) + 1
 		if !p.started.IsZero() {
 			since, _ := s.cfg.Recorder.Since(p.started.Add(-repeatBeforeStart)) // 0 on an error, which send then reports
 			first = max(first, since)
@@ -159,6 +167,7 @@ func (s *sender) beginRepeat() {
 	if r.next > r.last {
 		return
 	}
+
 	if r.last-r.next >= repeatMax {
 		s.cfg.Logger.Warn("events: too many to send again after a cut; ganglion events has the older ones", "from", r.next, "to", r.last-repeatMax)
 		r.next = r.last - repeatMax + 1

@@ -11,14 +11,14 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
 const (
-	segmentSuffix = ".events"
-	segmentCount  = 8        // segments that share the ring's budget
-	markEvery     = 16 << 10 // bytes between two marks of the sparse index
-	leastReserve  = 64 << 10 // reserved for a segment on a nearly full disk
+	segmentSuffix   = ".events"
+	segmentCount    = 8        // segments that share the ring's budget
+	indexInterval   = 16 << 10 // bytes between two marks of the sparse index
+	minReserveBytes = 64 << 10 // bytes to reserve for a segment when the disk is nearly full
 )
 
 // ringFile is the open segment: an *os.File, or a failing file in tests.
@@ -29,37 +29,36 @@ type ringFile interface {
 	Close() error
 }
 
-// ring keeps records in segment files of one directory, oldest evicted first.
-// It knows nothing of events. One writer and any number of readers: readers
-// hold the lock only to copy the list of segments.
-type ring struct {
+// segmentRing stores opaque records in the segment files of one directory, and evicts the oldest segment first. It supports one
+// writer and any number of readers. Readers hold the lock only to copy the list of segments.
+type segmentRing struct {
 	dir      string
 	maxBytes int64
 	segBytes int64
 	log      *slog.Logger
 	create   func(path string) (ringFile, error)
 
-	mu     sync.RWMutex
-	segs   []*segment // oldest first
-	last   uint64     // seq of the newest record; higher seqs are ignored
-	active ringFile   // writes the last of segs; nil until the next append opens one
-	sealed []ringFile // written and full, still to be fsynced and closed
-	newDir bool       // the directory has entries that are not fsynced
-	buf    []byte     // one record, reused
-	bufs   sync.Pool  // *bufio.Reader for scanners
+	mu          sync.RWMutex
+	segs        []*segment // oldest first
+	last        uint64     // seq of the newest record; higher seqs are ignored
+	active      ringFile   // open file of the last segment; nil until the next append opens one
+	sealed      []ringFile // written and full, still to be fsynced and closed
+	dirUnsynced bool       // the directory has entries that are not fsynced
+	buf         []byte     // one record, reused
+	bufs        sync.Pool  // *bufio.Reader for scanners
 }
 
 // segment is one file: the records from seq first on.
 type segment struct {
 	path  string
-	first uint64 // smallest seq it may hold; its name
-	size  int64  // bytes that readers may read; the next record starts here
-	full  bool   // never to be appended to again
-	marks []mark // sparse, rising; empty for segments of an earlier run
+	first uint64       // smallest seq that the segment may hold; also the file's name
+	size  int64        // bytes that readers may read; the next record starts here
+	full  bool         // never to be appended to again
+	index []indexEntry // sparse, rising; empty for segments of an earlier run
 }
 
-// mark says where the record of a seq starts.
-type mark struct {
+// indexEntry is an entry of a segment's sparse index: the offset at which the record with a seq starts.
+type indexEntry struct {
 	seq    uint64
 	offset int64
 }
@@ -70,7 +69,7 @@ func segmentPath(dir string, first uint64) string {
 
 // append writes one record with one write call. Seq must rise from call to
 // call. After an error the record is not in the ring.
-func (r *ring) append(seq uint64, unixNS int64, payload []byte) error {
+func (r *segmentRing) append(seq uint64, unixNS int64, payload []byte) error {
 	if len(payload) > maxRecord-recordHeader {
 		return fmt.Errorf("record of %d bytes is above %d", len(payload), maxRecord-recordHeader)
 	}
@@ -90,8 +89,8 @@ func (r *ring) append(seq uint64, unixNS int64, payload []byte) error {
 }
 
 // write puts r.buf at the end of the active segment.
-func (r *ring) write(seq uint64) error {
-	if r.active == nil || !r.fits() {
+func (r *segmentRing) write(seq uint64) error {
+	if r.active == nil || !r.fitsInLastSegment() {
 		if err := r.rotate(seq); err != nil {
 			return err
 		}
@@ -100,7 +99,7 @@ func (r *ring) write(seq uint64) error {
 	n, err := r.active.Write(r.buf)
 	if err != nil {
 		if n > 0 && r.active.Truncate(seg.size) != nil {
-			r.seal() // a torn record stays behind; readers step over it
+			r.sealActiveSegment() // a torn record stays behind; readers step over it
 		}
 		return err
 	}
@@ -108,8 +107,8 @@ func (r *ring) write(seq uint64) error {
 	return nil
 }
 
-// fits reports whether the last segment has room for r.buf.
-func (r *ring) fits() bool {
+// fitsInLastSegment reports whether the last segment has enough space for r.buf.
+func (r *segmentRing) fitsInLastSegment() bool {
 	if len(r.segs) == 0 {
 		return false
 	}
@@ -119,57 +118,59 @@ func (r *ring) fits() bool {
 
 // add notes a record at the end of the segment.
 func (s *segment) add(seq uint64, size int) {
-	if n := len(s.marks); n == 0 || s.size-s.marks[n-1].offset >= markEvery {
-		s.marks = append(s.marks, mark{seq: seq, offset: s.size})
+	if n := len(s.index); n == 0 || s.size-s.index[n-1].offset >= indexInterval {
+		s.index = append(s.index, indexEntry{seq: seq, offset: s.size})
 	}
 	s.size += int64(size)
 }
 
-// rotate makes room and opens the segment whose first record is seq, or goes
-// on with the last one if that has room and merely is not open.
-func (r *ring) rotate(seq uint64) error {
-	if r.active == nil && r.fits() {
+// rotate opens a segment for appending. It reopens the last segment if that is closed and has space. Otherwise it evicts old
+// segments as needed and creates a new one whose first record is seq.
+func (r *segmentRing) rotate(seq uint64) error {
+	if r.active == nil && r.fitsInLastSegment() {
 		f, err := r.create(r.segs[len(r.segs)-1].path)
 		if err == nil {
 			r.active = f
 		}
 		return err
 	}
-	r.seal()
+
+	r.sealActiveSegment()
 	if n := len(r.segs); n > 0 && r.segs[n-1].first == seq {
-		// It was to start with this very seq, so no good record is in it.
+		// The last segment was created for this same seq, so it holds no valid record.
 		if err := os.Remove(r.segs[n-1].path); err != nil {
 			return err
 		}
 		r.segs = r.segs[:n-1]
 	}
-	for r.bytes()+r.segBytes > r.maxBytes && r.evictOldest() {
+
+	for r.totalBytes()+r.segBytes > r.maxBytes && r.evictOldest() {
 	}
 	path := segmentPath(r.dir, seq)
 	f, err := r.create(path)
 	if err != nil {
 		return err
 	}
-	r.active, r.newDir = f, true
+	r.active, r.dirUnsynced = f, true
 	r.segs = append(r.segs, &segment{path: path, first: seq})
 	return nil
 }
 
-// seal ends the active segment; it is fsynced and closed by the next sync. If
-// nobody syncs, the oldest is closed unsynced rather than kept open for ever.
-func (r *ring) seal() {
+// sealActiveSegment ends writing to the active segment; the next sync fsyncs and closes it. If too many sealed segments
+// pile up, the oldest is closed without an fsync.
+func (r *segmentRing) sealActiveSegment() {
 	if r.active == nil {
 		return
 	}
 	if len(r.sealed) >= segmentCount {
-		r.warn("close segment", r.sealed[0].Close())
+		r.warnOnError("close segment", r.sealed[0].Close())
 		r.sealed = r.sealed[1:]
 	}
 	r.sealed, r.active = append(r.sealed, r.active), nil
 	r.segs[len(r.segs)-1].full = true
 }
 
-func (r *ring) bytes() (n int64) {
+func (r *segmentRing) totalBytes() (n int64) {
 	for _, s := range r.segs {
 		n += s.size
 	}
@@ -177,20 +178,20 @@ func (r *ring) bytes() (n int64) {
 }
 
 // evictOldest removes the oldest segment, never the one being written.
-func (r *ring) evictOldest() bool {
+func (r *segmentRing) evictOldest() bool {
 	if len(r.segs) == 0 || (len(r.segs) == 1 && r.active != nil) {
 		return false
 	}
 	if err := os.Remove(r.segs[0].path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		r.warn("evict segment", err)
+		r.warnOnError("evict segment", err)
 		return false
 	}
 	r.segs = slices.Delete(r.segs, 0, 1)
 	return true
 }
 
-// first is the smallest seq the ring may still hold; 0 if it is empty.
-func (r *ring) first() uint64 {
+// firstSeq is the smallest seq the ring may still hold; 0 if it is empty.
+func (r *segmentRing) firstSeq() uint64 {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	if len(r.segs) == 0 {
@@ -199,19 +200,19 @@ func (r *ring) first() uint64 {
 	return r.segs[0].first
 }
 
-// toSync hands out the files that may hold unsynced records: the sealed ones,
-// which the caller must close, and the active one, which it must not.
-func (r *ring) toSync() (sealed []ringFile, active ringFile, dir bool) {
+// takeFilesToSync returns the files that may hold unsynced records. The caller must close the sealed files, but not the
+// active one. dir reports whether the directory needs an fsync too.
+func (r *segmentRing) takeFilesToSync() (sealed []ringFile, active ringFile, dir bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	sealed, r.sealed = r.sealed, nil
-	dir, r.newDir = r.newDir, false
+	dir, r.dirUnsynced = r.dirUnsynced, false
 	return sealed, r.active, dir
 }
 
-// abandon closes f after a failed fsync, if it is still the active segment. The kernel's
+// closeAfterSyncError closes f after a failed fsync, if it is still the active segment. The kernel's
 // state of the file is undefined then.
-func (r *ring) abandon(f ringFile) {
+func (r *segmentRing) closeAfterSyncError(f ringFile) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.active != f {
@@ -219,19 +220,19 @@ func (r *ring) abandon(f ringFile) {
 	}
 	r.active = nil
 	r.segs[len(r.segs)-1].full = true
-	r.warn("close segment", f.Close())
+	r.warnOnError("close segment", f.Close())
 }
 
 // sync makes everything appended before the call durable.
-func (r *ring) sync() error {
-	sealed, active, dir := r.toSync()
+func (r *segmentRing) sync() error {
+	sealed, active, dir := r.takeFilesToSync()
 	var errs []error
 	for _, f := range sealed {
 		errs = append(errs, f.Sync(), f.Close())
 	}
 	if active != nil {
 		if err := active.Sync(); err != nil {
-			r.abandon(active)
+			r.closeAfterSyncError(active)
 			errs = append(errs, err)
 		}
 	}
@@ -241,22 +242,22 @@ func (r *ring) sync() error {
 	return errors.Join(errs...)
 }
 
-func (r *ring) warn(what string, err error) {
+func (r *segmentRing) warnOnError(what string, err error) {
 	if err != nil {
 		r.log.Warn("events: "+what, "dir", r.dir, "err", err)
 	}
 }
 
-// createSegment opens a segment for appending and reserves its blocks, so that the segment
+// segmentFileCreator opens a segment for appending and reserves its blocks, so that the segment
 // can be completed even if the disk fills up.
-func createSegment(segBytes int64) func(path string) (ringFile, error) {
+func segmentFileCreator(segBytes int64) func(path string) (ringFile, error) {
 	return func(path string) (ringFile, error) {
 		f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 		if err != nil {
 			return nil, err
 		}
-		if err = reserve(f, segBytes); errors.Is(err, syscall.ENOSPC) {
-			err = reserve(f, leastReserve)
+		if err = preallocate(f, segBytes); errors.Is(err, syscall.ENOSPC) {
+			err = preallocate(f, minReserveBytes)
 		}
 		if errors.Is(err, syscall.ENOSPC) {
 			return nil, errors.Join(err, f.Close()) // the caller evicts and tries again

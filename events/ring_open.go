@@ -14,8 +14,8 @@ import (
 	"strings"
 )
 
-// tail is a ring's last record.
-type tail struct {
+// lastRecord is a ring's last record.
+type lastRecord struct {
 	seq     uint64 // largest seq known to have been used; 0 for a new ring
 	unixNS  int64
 	payload []byte // nil if no record is left
@@ -23,12 +23,12 @@ type tail struct {
 
 // openRing opens the segments of a directory and removes the torn end that a
 // crash may have left. It writes nothing else, so that it works on a full disk.
-func openRing(dir string, maxBytes int64, log *slog.Logger) (*ring, tail, error) {
-	r := &ring{dir: dir, maxBytes: maxBytes, segBytes: maxBytes / segmentCount, log: log, last: maxSeq - 1}
-	r.create = createSegment(r.segBytes)
+func openRing(dir string, maxBytes int64, log *slog.Logger) (*segmentRing, lastRecord, error) {
+	r := &segmentRing{dir: dir, maxBytes: maxBytes, segBytes: maxBytes / segmentCount, log: log, last: maxSeq - 1}
+	r.create = segmentFileCreator(r.segBytes)
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return nil, tail{}, err
+		return nil, lastRecord{}, err
 	}
 	for _, e := range entries {
 		if s := segmentOf(dir, e); s != nil {
@@ -36,13 +36,12 @@ func openRing(dir string, maxBytes int64, log *slog.Logger) (*ring, tail, error)
 		}
 	}
 	slices.SortFunc(r.segs, func(a, b *segment) int { return cmp.Compare(a.first, b.first) })
-	t, err := r.recover()
+	t, err := r.recoverLastRecord()
 	r.last = t.seq
 	return r, t, err
 }
 
-// segmentOf is the segment a directory entry holds; nil if it is none. Files
-// with other names are not ours and are left alone.
+// segmentOf returns the segment for a directory entry, or nil if the entry is not a segment file.
 func segmentOf(dir string, e fs.DirEntry) *segment {
 	digits, ok := strings.CutSuffix(e.Name(), segmentSuffix)
 	if !ok || len(digits) != 20 || !e.Type().IsRegular() {
@@ -59,17 +58,17 @@ func segmentOf(dir string, e fs.DirEntry) *segment {
 	return &segment{path: filepath.Join(dir, e.Name()), first: first, size: info.Size(), full: true}
 }
 
-// recover finds the last record and makes the last segment ready to append to.
-func (r *ring) recover() (tail, error) {
-	var t tail
+// recoverLastRecord finds the last record and makes the last segment ready to append to.
+func (r *segmentRing) recoverLastRecord() (lastRecord, error) {
+	var t lastRecord
 	for i := len(r.segs) - 1; i >= 0; i-- {
 		found, end, err := r.scanTail(i)
 		if err != nil {
-			return tail{}, fmt.Errorf("read %s: %w", r.segs[i].path, err)
+			return lastRecord{}, fmt.Errorf("read %s: %w", r.segs[i].path, err)
 		}
 		if i == len(r.segs)-1 {
-			t.seq = r.segs[i].first - 1 // its name says that all before were used
-			r.reopen(r.segs[i], end)
+			t.seq = r.segs[i].first - 1 // the segment's name proves that all earlier seqs were used
+			r.truncateTornTail(r.segs[i], end)
 		}
 		if found.payload != nil {
 			found.seq = max(found.seq, t.seq)
@@ -79,14 +78,14 @@ func (r *ring) recover() (tail, error) {
 	return t, nil
 }
 
-// scanTail reads a whole segment, builds its marks, and returns its last good
-// record and where that ends.
-func (r *ring) scanTail(i int) (t tail, end int64, err error) {
+// scanTail reads a whole segment and builds its sparse index. It returns the segment's last valid record, and the offset
+// at which that record ends.
+func (r *segmentRing) scanTail(i int) (t lastRecord, end int64, err error) {
 	seg := r.segs[i]
-	seg.marks = nil
-	err = r.scan(r.viewOf(i, 0), func(rec record) bool {
-		if n := len(seg.marks); n == 0 || rec.offset-seg.marks[n-1].offset >= markEvery {
-			seg.marks = append(seg.marks, mark{seq: rec.seq, offset: rec.offset})
+	seg.index = nil
+	err = r.scan(r.viewOf(i, 0), func(rec ringRecord) bool {
+		if n := len(seg.index); n == 0 || rec.offset-seg.index[n-1].offset >= indexInterval {
+			seg.index = append(seg.index, indexEntry{seq: rec.seq, offset: rec.offset})
 		}
 		t.seq, t.unixNS, t.payload = rec.seq, rec.unixNS, append(t.payload[:0], rec.payload...)
 		end = rec.offset + int64(rec.size)
@@ -95,10 +94,10 @@ func (r *ring) scanTail(i int) (t tail, end int64, err error) {
 	return t, end, err
 }
 
-// reopen lets the last segment continue after its last valid record. It cuts off a tail
+// truncateTornTail lets the last segment continue after its last valid record. It cuts off a tail
 // that is short enough to be one torn write. A longer tail is damage or a newer format: it
 // stays, and new records follow it.
-func (r *ring) reopen(seg *segment, end int64) {
+func (r *segmentRing) truncateTornTail(seg *segment, end int64) {
 	seg.full = false
 	torn := seg.size - end
 	if torn == 0 {
@@ -109,22 +108,22 @@ func (r *ring) reopen(seg *segment, end int64) {
 		return
 	}
 	if err := os.Truncate(seg.path, end); err != nil {
-		r.warn("cut torn record", err)
+		r.warnOnError("cut torn record", err)
 		return
 	}
 	seg.size = end
 }
 
 // close fsyncs and closes all open segments.
-func (r *ring) close() error {
+func (r *segmentRing) close() error {
 	r.mu.Lock()
-	r.seal()
+	r.sealActiveSegment()
 	r.mu.Unlock()
 	return r.sync()
 }
 
-// isGone reports whether a segment was evicted under a reader.
-func isGone(err error) bool { return errors.Is(err, fs.ErrNotExist) }
+// isEvictedSegmentError reports whether err means that a segment was evicted while a reader was about to read it.
+func isEvictedSegmentError(err error) bool { return errors.Is(err, fs.ErrNotExist) }
 
 // ignoreEOF turns the end of a scan into success.
 func ignoreEOF(err error) error {

@@ -6,36 +6,35 @@ import (
 	"sort"
 )
 
-// view is a frozen piece of a segment that a reader works through without the
-// ring's lock: the file only ever grows behind size.
-type view struct {
+// segmentView is a fixed byte range of a segment. A reader can scan it without the ring's lock, because the file is only
+// appended to.
+type segmentView struct {
 	path          string
 	offset, size  int64
 	after, before uint64 // seqs that may be in it, both exclusive
 }
 
-// viewOf is the part of segment i that holds seqs >= from. The lock is held,
-// or nobody else has the ring yet.
-func (r *ring) viewOf(i int, from uint64) view {
+// viewOf returns the part of segment i that holds seqs >= from. The caller holds the lock, or is still opening the ring.
+func (r *segmentRing) viewOf(i int, from uint64) segmentView {
 	seg := r.segs[i]
-	v := view{path: seg.path, size: seg.size, after: seg.first - 1, before: r.last + 1}
+	v := segmentView{path: seg.path, size: seg.size, after: seg.first - 1, before: r.last + 1}
 	if i+1 < len(r.segs) {
 		v.before = r.segs[i+1].first
 	}
-	n := sort.Search(len(seg.marks), func(j int) bool { return seg.marks[j].seq > from })
+	n := sort.Search(len(seg.index), func(j int) bool { return seg.index[j].seq > from })
 	if n > 0 {
-		v.offset = seg.marks[n-1].offset
+		v.offset = seg.index[n-1].offset
 	}
 	return v
 }
 
-// views lists the parts of segments that hold seqs >= from, oldest first.
-func (r *ring) views(from uint64) []view {
+// viewsFrom lists the parts of segments that hold seqs >= from, oldest first.
+func (r *segmentRing) viewsFrom(from uint64) []segmentView {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	// The last segment that starts at or before from, or the very first.
 	i := max(0, sort.Search(len(r.segs), func(j int) bool { return r.segs[j].first > from })-1)
-	var vs []view
+	var vs []segmentView
 	for ; i < len(r.segs); i++ {
 		vs = append(vs, r.viewOf(i, from))
 	}
@@ -45,16 +44,16 @@ func (r *ring) views(from uint64) []view {
 // read calls fn for each record with seq >= from, in order, until fn returns
 // false or the end as of the call is reached. Damage and eviction show as
 // gaps. No lock is held while fn runs; the record is valid during the call.
-func (r *ring) read(from uint64, fn func(record) bool) error {
+func (r *segmentRing) read(from uint64, fn func(ringRecord) bool) error {
 	more := true
-	for _, v := range r.views(from) {
-		err := r.scan(v, func(rec record) bool {
+	for _, v := range r.viewsFrom(from) {
+		err := r.scan(v, func(rec ringRecord) bool {
 			if rec.seq >= from {
 				more = fn(rec)
 			}
 			return more
 		})
-		if err != nil && !isGone(err) {
+		if err != nil && !isEvictedSegmentError(err) {
 			return err
 		}
 		if !more {
@@ -65,19 +64,21 @@ func (r *ring) read(from uint64, fn func(record) bool) error {
 }
 
 // scan calls fn for each good record of a view until fn returns false.
-func (r *ring) scan(v view, fn func(record) bool) error {
-	f, err := openUnseen(v.path)
+func (r *segmentRing) scan(v segmentView, fn func(ringRecord) bool) error {
+	f, err := openNoAtime(v.path)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+
 	in, _ := r.bufs.Get().(*bufio.Reader)
 	if in == nil {
 		in = bufio.NewReaderSize(nil, maxRecord)
 	}
 	defer func() { in.Reset(nil); r.bufs.Put(in) }()
 	in.Reset(io.NewSectionReader(f, v.offset, v.size-v.offset))
-	s := newScanner(in, v.after, v.before)
+
+	s := newRecordScanner(in, v.after, v.before)
 	for {
 		rec, err := s.next()
 		if err != nil {
@@ -93,17 +94,16 @@ func (r *ring) scan(v view, fn func(record) bool) error {
 	}
 }
 
-// since is the seq of the first record at or after a wall clock time; the seq
-// after the last one if there is none. It assumes that the clock mostly ran
-// forward: it goes back from the newest segment to the first that starts
-// earlier, and looks on from there.
-func (r *ring) since(unixNS int64, next uint64) (uint64, error) {
-	vs := r.views(0)
+// firstSeqSince returns the seq of the first record at or after a wall clock time, or next if there is none. It assumes that
+// the clock mostly ran forward: it searches backwards for the newest segment that starts earlier, and scans forward from
+// there.
+func (r *segmentRing) firstSeqSince(unixNS int64, next uint64) (uint64, error) {
+	vs := r.viewsFrom(0)
 	start := 0
 	for i := len(vs) - 1; i >= 0; i-- {
 		earlier := false
-		err := r.scan(vs[i], func(rec record) bool { earlier = rec.unixNS < unixNS; return false })
-		if err != nil && !isGone(err) {
+		err := r.scan(vs[i], func(rec ringRecord) bool { earlier = rec.unixNS < unixNS; return false })
+		if err != nil && !isEvictedSegmentError(err) {
 			return 0, err
 		}
 		if earlier {
@@ -111,15 +111,16 @@ func (r *ring) since(unixNS int64, next uint64) (uint64, error) {
 			break
 		}
 	}
+
 	found := next
 	for _, v := range vs[start:] {
-		err := r.scan(v, func(rec record) bool {
+		err := r.scan(v, func(rec ringRecord) bool {
 			if rec.unixNS >= unixNS {
 				found = rec.seq
 			}
 			return found == next
 		})
-		if err != nil && !isGone(err) {
+		if err != nil && !isEvictedSegmentError(err) {
 			return 0, err
 		}
 		if found != next {

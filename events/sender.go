@@ -9,52 +9,52 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// Old events are sent in small batches with a rest after each, about 80 KiB/s. A host's own server
-// confirms at once, so pace alone would let all hosts flood a route that has just come back.
+// Events are resent in small batches with a pause after each, about 80 KiB/s. A host's own server confirms at once, so
+// batchPacer alone would let all hosts flood a route that has just come back.
 const (
-	oldBatch = 8 << 10
-	oldRest  = 100 * time.Millisecond
+	resendBatchBytes = 8 << 10
+	resendPause      = 100 * time.Millisecond
 )
 
-// sender is a publisher on one connection. New events go before old ones.
-type sender struct {
+// eventSender is the state of a Publisher for one connection. It sends new events before it resends old ones.
+type eventSender struct {
 	*Publisher
 	nc      *nats.Conn
-	refused *refusals
-	speed   pace
+	refused *refusalCollector
+	pacer   batchPacer
 	next    uint64 // the first event that is new to this connection
 
-	repeater repeater // with the mesh's own servers
-	retrier  retrier  // with the user's servers
+	repeater missedEventResender // used with embedded servers
+	retrier  refusedEventRetrier // used with external servers
 }
 
-// outgoing is an event of a batch.
-type outgoing struct {
+// outgoingEvent describes one event of a batch, and whether the server refused it.
+type outgoingEvent struct {
 	seq     uint64
 	subject string
 	kind    string
-	refusal error // nil: the server has taken it
+	refusal error // nil if the server has accepted the event
 }
 
 // run publishes until the connection breaks or ctx ends.
-func (s *sender) run(ctx context.Context) error {
+func (s *eventSender) run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		var err error
 		select {
 		case <-ctx.Done():
 		case <-s.cfg.Recorder.synced.above(s.next - 1):
-			err = s.sendNew(ctx)
+			err = s.sendNewEvents(ctx)
 		case m := <-s.repeater.receipts:
-			s.hear(m)
-		case <-s.repeater.askDue.c:
-			err = s.ask()
+			s.handleReceipt(m)
+		case <-s.repeater.requestDue.c:
+			err = s.requestReceipts()
 		case <-s.repeater.due.c:
-			err = s.repeat(ctx)
+			err = s.resendMissedBatch(ctx)
 		case <-s.retrier.due.c:
-			err = s.retry(ctx)
+			err = s.retryHeldEvents(ctx)
 		}
 		if err != nil {
 			return err
@@ -63,30 +63,30 @@ func (s *sender) run(ctx context.Context) error {
 	return nil
 }
 
-// sendNew sends one batch of the events that are new to this connection.
-func (s *sender) sendNew(ctx context.Context) error {
+// sendNewEvents sends one batch of the events that are new to this connection.
+func (s *eventSender) sendNewEvents(ctx context.Context) error {
 	last := s.cfg.Recorder.synced.level()
 	if last < s.next {
 		return nil
 	}
-	last, batch, err := s.send(ctx, s.next, last, s.speed.size, func(o outgoing) bool { return s.ledger.Held[o.subject] == 0 })
+	last, batch, err := s.send(ctx, s.next, last, s.pacer.size, func(o outgoingEvent) bool { return s.ledger.Held[o.subject] == 0 })
 	if err != nil {
 		return err
 	}
-	s.hold(batch)
-	s.askAfter(batch)
-	s.confirm(s.next, last, onlyVitals(batch))
+	s.holdRefusedSubjects(batch)
+	s.scheduleReceiptRequest(batch)
+	s.advanceCursor(s.next, last, hasOnlyVitalsEvents(batch))
 	s.next = last + 1
 	return nil
 }
 
-// send reads up to size bytes of the events from first to last, and publishes those that wanted
-// selects. It waits for the server's answer, and rests. done is the last seq that it dealt with.
-func (s *sender) send(ctx context.Context, first, last uint64, size int, wanted func(outgoing) bool) (done uint64, batch []outgoing, err error) {
+// send reads up to size bytes of the events from first to last, and publishes those that wanted selects. It waits for the
+// server's confirmation, and then pauses to pace the link. done is the last seq that send has processed.
+func (s *eventSender) send(ctx context.Context, first, last uint64, size int, wanted func(outgoingEvent) bool) (done uint64, batch []outgoingEvent, err error) {
 	began, bytes := time.Now(), 0
 	var failed error
-	done = last // if all of it is damaged or gone
-	err = s.cfg.Recorder.ring.read(first, func(r record) bool {
+	done = last // stays so if the whole range is damaged or evicted
+	err = s.cfg.Recorder.ring.read(first, func(r ringRecord) bool {
 		if r.seq > last {
 			return false
 		}
@@ -94,10 +94,11 @@ func (s *sender) send(ctx context.Context, first, last uint64, size int, wanted 
 			s.cfg.Logger.Warn("events: some were evicted or damaged before they could be published", "from", first, "to", r.seq-1)
 		}
 		done, bytes = r.seq, bytes+r.size
+
 		e, err := Parse(r.payload)
 		if err != nil {
 			s.cfg.Logger.Warn("events: a record is not a valid event; it is not published", "seq", r.seq, "err", err)
-		} else if o := (outgoing{seq: r.seq, subject: NATSSubject(s.cfg.Mesh, e), kind: e.Kind()}); wanted(o) {
+		} else if o := (outgoingEvent{seq: r.seq, subject: NATSSubject(s.cfg.Mesh, e), kind: e.Kind()}); wanted(o) {
 			if failed = s.publish(o, e, r.payload); errors.Is(failed, nats.ErrMaxPayload) || errors.Is(failed, nats.ErrBadSubject) {
 				o.refusal, failed = failed, nil
 			}
@@ -111,18 +112,20 @@ func (s *sender) send(ctx context.Context, first, last uint64, size int, wanted 
 	if len(batch) == 0 {
 		return done, nil, nil
 	}
-	if err = flush(ctx, s.nc); err == nil {
-		err = s.refused.mark(ctx, s.nc, batch)
+
+	if err = flushAndWait(ctx, s.nc); err == nil {
+		err = s.refused.markRefused(ctx, s.nc, batch)
 	}
 	if err != nil {
 		return 0, nil, fmt.Errorf("confirm published events: %w", err)
 	}
-	pause.For(ctx, s.speed.confirmed(bytes, time.Since(began)))
+
+	sleep.For(ctx, s.pacer.recordBatch(bytes, time.Since(began)))
 	return done, batch, nil
 }
 
 // publish hands one event to the connection.
-func (s *sender) publish(o outgoing, e Event, payload []byte) error {
+func (s *eventSender) publish(o outgoingEvent, e Event, payload []byte) error {
 	msg := &nats.Msg{Subject: o.subject, Data: payload}
 	if s.nc.HeadersSupported() {
 		age := max(time.Since(e.Time), 0) // by the clock that stamped the event
@@ -134,14 +137,14 @@ func (s *sender) publish(o outgoing, e Event, payload []byte) error {
 	return s.nc.PublishMsg(msg)
 }
 
-// alarm is a time at which a sender has work. The zero value never rings.
+// alarm is a timer for a sender's pending work. The zero value never fires.
 type alarm struct {
 	c  <-chan time.Time
 	at time.Time
 }
 
-// within makes the alarm ring after d at the latest.
-func (a *alarm) within(d time.Duration) {
+// fireWithin makes the alarm fire after d at the latest.
+func (a *alarm) fireWithin(d time.Duration) {
 	if at := time.Now().Add(d); a.c == nil || at.Before(a.at) {
 		*a = alarm{time.After(d), at}
 	}

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	serverStart   = 10 * time.Second
-	maxConns      = 16 << 10
-	maxPending    = 8 << 20 // bytes a slow client may keep waiting before it is cut off
-	serverPing    = 30 * time.Second
-	writeDeadline = 5 * time.Second
+	serverStartTimeout = 10 * time.Second
+	maxConns           = 16 << 10
+	maxPending         = 8 << 20 // bytes a slow client may keep waiting before it is cut off
+	serverPingInterval = 30 * time.Second
+	writeDeadline      = 5 * time.Second
 )
 
 // ServerConfig describes the embedded NATS server of one host.
@@ -53,8 +53,8 @@ type ServerConfig struct {
 	// Only such a host may open routes and publish a leader's events (rollouts, intents,
 	// other hosts). Nil allows every authorized host.
 	Voter func(host string, from net.Addr) bool
-	// Worker returns the name of the worker of a verified connection that Authorize has refused, and
-	// the patterns of the events that it may hear. Nil admits no workers.
+	// Worker returns the name of the worker behind a verified connection that Authorize has refused, and the patterns of the
+	// events that it may subscribe to. Nil admits no workers.
 	Worker func(tls.ConnectionState) (host string, hears []string, ok bool)
 	// Operator returns the scope of a verified connection that Authorize has refused, if it is
 	// an operator's. Nil admits no operators.
@@ -78,11 +78,12 @@ func (c *ServerConfig) validate() error {
 	if c.Voter == nil {
 		c.Voter = func(string, net.Addr) bool { return true }
 	}
+
 	clustered := c.ClusterPort != 0
 	switch {
-	case !isName(c.Name):
+	case !isValidSubjectName(c.Name):
 		return fmt.Errorf("make NATS server: name %q is not valid", c.Name)
-	case !isName(c.Mesh):
+	case !isValidSubjectName(c.Mesh):
 		return fmt.Errorf("make NATS server: mesh name %q is not valid", c.Mesh)
 	case c.InProcessOnly && (clustered || c.Port != 0 || c.Host != "" || c.TLS != nil):
 		return errors.New("make NATS server: InProcessOnly excludes addresses, routes and TLS")
@@ -112,7 +113,7 @@ type Server struct {
 	ready chan struct{}
 	peers routePeers
 
-	keeper *keeper // nil without a replica
+	replica *replicaManager // nil unless cfg.Replica is set
 
 	mu     sync.Mutex
 	routes []string
@@ -133,7 +134,7 @@ func NewServer(cfg ServerConfig) (*Server, error) {
 		routes: slices.Clone(cfg.Routes),
 	}
 	if cfg.Replica != nil {
-		s.keeper = newKeeper(&s.cfg)
+		s.replica = newReplicaManager(&s.cfg)
 	}
 	return s, nil
 }
@@ -152,13 +153,15 @@ func (s *Server) Run(ctx context.Context) error {
 		ns.Shutdown()
 		ns.WaitForShutdown()
 	}()
+
 	if err := s.waitReady(ctx, ns); err != nil {
 		return err
 	}
-	if s.keeper != nil {
-		defer s.keeper.start(ctx, ns)()
+	if s.replica != nil {
+		defer s.replica.start(ctx, ns)()
 	}
 	close(s.ready)
+
 	select {
 	case <-ctx.Done():
 		return nil
@@ -174,11 +177,13 @@ func (s *Server) start() (*server.Server, error) {
 	if s.opts != nil {
 		return nil, errors.New("the server was started before; make a new one")
 	}
-	if s.keeper != nil {
-		if err := s.keeper.dir.prepare(s.cfg.Replica, s.cfg.Mesh); err != nil {
+
+	if s.replica != nil {
+		if err := s.replica.dir.prepare(s.cfg.Replica, s.cfg.Mesh); err != nil {
 			return nil, fmt.Errorf("prepare the replica of the stream: %w", err)
 		}
 	}
+
 	opts, err := s.options()
 	if err != nil {
 		return nil, err
@@ -188,6 +193,7 @@ func (s *Server) start() (*server.Server, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ns.SetLoggerV2(s.log, s.cfg.Logger.Enabled(context.Background(), slog.LevelDebug-4), false, false)
 	ns.Start() // returns once its own goroutines run; failures go to the log
 	s.nats = ns
@@ -195,7 +201,7 @@ func (s *Server) start() (*server.Server, error) {
 }
 
 func (s *Server) waitReady(ctx context.Context, ns *server.Server) error {
-	deadline := time.Now().Add(serverStart)
+	deadline := time.Now().Add(serverStartTimeout)
 	for !ns.ReadyForConnections(50 * time.Millisecond) {
 		select {
 		case <-s.log.fatal:
@@ -205,9 +211,10 @@ func (s *Server) waitReady(ctx context.Context, ns *server.Server) error {
 		default:
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("start NATS server: it was not ready within %s", serverStart)
+			return fmt.Errorf("start NATS server: it was not ready within %s", serverStartTimeout)
 		}
 	}
+
 	select {
 	case <-s.log.fatal: // a listener may fail after others are ready
 		return fmt.Errorf("start NATS server: %w", s.log.fatalErr())
@@ -271,7 +278,7 @@ func (s *Server) Peers() int {
 	if s.nats == nil {
 		return 0
 	}
-	return s.nats.NumRoutes() // one connection a route: PoolSize is off
+	return s.nats.NumRoutes() // one connection per server, because route pooling is off
 }
 
 // SetRoutes replaces the configured routes (host:port of cluster ports), before or while
@@ -281,6 +288,7 @@ func (s *Server) SetRoutes(routes []string) error {
 	if err != nil {
 		return fmt.Errorf("set NATS routes: %w", err)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -289,6 +297,7 @@ func (s *Server) SetRoutes(routes []string) error {
 	case slices.Equal(routes, s.routes):
 		return nil
 	}
+
 	if s.nats == nil {
 		s.routes = slices.Clone(routes)
 		return nil

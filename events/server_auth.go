@@ -19,23 +19,24 @@ import (
 // All rights are allow-lists. User names and passwords are ignored. Every change of routes
 // checks all clients and routes again, so rights follow Voter without a reconnection.
 type clientAuth struct {
-	cfg    *ServerConfig
-	keeper *keeper
+	cfg     *ServerConfig
+	replica *replicaManager
 }
 
 // Check implements server.Authentication.
 func (a *clientAuth) Check(c server.ClientAuthentication) bool {
-	if a.keeper.register(c) {
+	if a.replica.registerOwnConn(c) {
 		return true
 	}
 	if state := c.GetTLSConnectionState(); state != nil {
 		host, ok := a.cfg.hostOf(state)
 		if !ok {
-			return a.checkWorker(c, state) || a.checkOperator(c, state)
+			return a.admitWorker(c, state) || a.admitOperator(c, state)
 		}
 		c.RegisterUser(a.hostUser(host, a.cfg.Voter(host, c.RemoteAddress())))
 		return true
 	}
+
 	switch addr := c.RemoteAddress(); {
 	case addr == nil:
 		return false
@@ -55,26 +56,32 @@ func (a *clientAuth) Check(c server.ClientAuthentication) bool {
 	}
 }
 
-// readerRights are those of a program on a host, and of an operator of the whole mesh.
+// readerRights returns the read-only permissions of a local program, or of an operator whose scope is the whole mesh.
 func (a *clientAuth) readerRights() *server.Permissions {
-	return a.cfg.allowConsumers(rights([]string{}))
+	return a.cfg.allowConsumers(eventPermissions([]string{}))
 }
 
 func (a *clientAuth) hostUser(host string, voter bool) *server.User {
 	// No Username: at a reload of routes nats-server would look for it among
 	// the configured users, of which there are none, and drop the client.
-	p := rights(append(publishRights(a.cfg.Mesh, host, voter), subjectAsk+host))
+	p := eventPermissions(append(publishRights(a.cfg.Mesh, host, voter), subjectReceiptRequest+host))
 	p.Subscribe.Allow = append(p.Subscribe.Allow, subjectReceipt+host, subjectRoutes+"*")
 	return &server.User{Permissions: a.cfg.allowConsumers(a.cfg.allowFeeding(p, host))}
 }
 
-// rights allows subscribing to all events, and publishing only on the given subjects. An
+// eventPermissions allows subscribing to all events, and publishing only on the given subjects. An
 // empty list allows no publishing.
-func rights(publish []string) *server.Permissions {
+func eventPermissions(publish []string) *server.Permissions {
 	return &server.Permissions{
 		Publish:   &server.SubjectPermission{Allow: publish},
 		Subscribe: &server.SubjectPermission{Allow: []string{subjectRoot + ".>"}},
 	}
+}
+
+// leaderHostEvents are the events that a leader publishes about other hosts.
+var leaderHostEvents = []string{
+	"joined", "suspect", "failed", "recovered", "left", "draining", "drained", "undrained", "removed",
+	"maintenance", "maintenance_failed", "configured", "cordoned", "uncordoned",
 }
 
 // publishRights lists the subjects a host may publish on. A subject that names a host is
@@ -90,7 +97,7 @@ func publishRights(mesh, host string, voter bool) []string {
 	}
 	if voter {
 		allow = append(allow, p+"leader."+host+".*", p+"rollout.*.*", p+"intent.*.*", p+"mesh.*.*")
-		for _, what := range []string{"joined", "suspect", "failed", "recovered", "left", "draining", "drained", "undrained", "removed", "maintenance", "maintenance_failed", "configured"} {
+		for _, what := range leaderHostEvents {
 			allow = append(allow, p+"host.*."+what)
 		}
 	}
@@ -114,11 +121,11 @@ func (a *routeAuth) Check(c server.ClientAuthentication) bool {
 	return true
 }
 
-// hostOf is the host that a connection has proved to be, if any.
+// hostOf returns the host that a connection's verified client certificate belongs to, if any.
 func (c *ServerConfig) hostOf(state *tls.ConnectionState) (string, bool) {
 	if state == nil || len(state.PeerCertificates) == 0 {
 		return "", false
 	}
 	host, ok := c.Authorize(*state)
-	return host, ok && isName(host)
+	return host, ok && isValidSubjectName(host)
 }

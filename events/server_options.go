@@ -12,12 +12,13 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// options translates the configuration for nats-server. The lock is held.
+// options translates the configuration for nats-server. The caller holds s.mu.
 func (s *Server) options() (*server.Options, error) {
 	urls, err := routeURLs(s.routes)
 	if err != nil {
 		return nil, err
 	}
+
 	c := &s.cfg
 	o := &server.Options{
 		ServerName: c.Name,
@@ -30,13 +31,14 @@ func (s *Server) options() (*server.Options, error) {
 		NoSystemAccount: true,
 		MaxConn:         maxConns,
 		MaxPending:      maxPending,
-		PingInterval:    serverPing,
+		PingInterval:    serverPingInterval,
 		WriteDeadline:   writeDeadline,
-		// By default it keeps the last 10,000, for a monitoring page that is off.
+		// By default nats-server remembers the last 10,000 closed clients, for a monitoring page that is off here.
 		MaxClosedClients: 1,
 
-		CustomClientAuthentication: &clientAuth{cfg: c, keeper: s.keeper},
+		CustomClientAuthentication: &clientAuth{cfg: c, replica: s.replica},
 	}
+
 	if c.TLS != nil {
 		o.TLSConfig = cmp.Or(c.ClientPortTLS, c.TLS).Clone()
 		o.AllowNonTLS = true // for loopback; clientAuth refuses everyone else
@@ -44,7 +46,7 @@ func (s *Server) options() (*server.Options, error) {
 	if c.ClusterPort != 0 {
 		o.Cluster = server.ClusterOpts{
 			Name: c.ClusterName, Host: c.Host, Port: c.ClusterPort, Advertise: c.Advertise,
-			TLSConfig: bothSides(c.TLS, s.dialTLS()),
+			TLSConfig: combineTLSConfigs(c.TLS, s.dialTLS()),
 			PoolSize:  -1, // one connection between two servers is enough for events
 			// Clients would fail over to advertised servers, but most clients are accepted
 			// only on their own host.
@@ -53,13 +55,14 @@ func (s *Server) options() (*server.Options, error) {
 		o.CustomRouterAuthentication = &routeAuth{cfg: c, peers: &s.peers}
 		o.Routes = urls
 	}
+
 	if c.Replica != nil {
 		return o, c.addJetStream(o)
 	}
 	return o, nil
 }
 
-// anyPort is NATS's word for "any free port".
+// anyPort maps port 0 to nats-server's value for "any free port".
 func anyPort(port int) int {
 	if port == 0 {
 		return server.RANDOM_PORT
@@ -67,9 +70,9 @@ func anyPort(port int) int {
 	return port
 }
 
-// bothSides makes one TLS config that dials as client and accepts as srv, for
-// nats-server takes a single one for routes.
-func bothSides(srv, client *tls.Config) *tls.Config {
+// combineTLSConfigs returns one TLS config that dials like client and accepts like srv, because nats-server takes a single
+// config for both directions of routes.
+func combineTLSConfigs(srv, client *tls.Config) *tls.Config {
 	c := client.Clone()
 	c.ClientAuth = srv.ClientAuth
 	accept := srv.Clone()
@@ -86,8 +89,7 @@ func bothSides(srv, client *tls.Config) *tls.Config {
 	return c
 }
 
-// natsLog turns nats-server's log into ours. Its Fatalf, by which nats-server
-// would end the process, is kept for Run to return.
+// natsLog forwards nats-server's log to slog. Its Fatalf does not end the process, but stores the error for Run to return.
 type natsLog struct {
 	log   *slog.Logger
 	once  sync.Once
@@ -112,25 +114,24 @@ func (l *natsLog) Warnf(format string, v ...any) {
 	if strings.Contains(msg, "DO NOT USE IN PRODUCTION") {
 		return
 	}
-	if routineOfJetStream(msg) {
+	if isRoutineJetStreamWarning(msg) {
 		l.log.Debug(msg)
 		return
 	}
 	l.log.Warn(msg)
 }
 
-// Errorf implements server.Logger. To nats-server a refused client is an
-// error; to the agent it is worth a warning. A connection that is closed at once is
-// another host that tries whether the port is open.
+// Errorf implements server.Logger. It logs nats-server's errors, such as a refused client, as warnings. A connection that
+// closes during the handshake is another host's port probe, and is logged only at debug level.
 func (l *natsLog) Errorf(format string, v ...any) {
 	level, msg := slog.LevelWarn, fmt.Sprintf(format, v...)
-	if routineOfJetStream(msg) || strings.Contains(msg, "handshake error: EOF") || strings.Contains(msg, "handshake error") && strings.Contains(msg, "connection reset by peer") {
+	if isRoutineJetStreamWarning(msg) || strings.Contains(msg, "handshake error: EOF") || strings.Contains(msg, "handshake error") && strings.Contains(msg, "connection reset by peer") {
 		level = slog.LevelDebug
 	}
 	l.log.Log(context.Background(), level, fmt.Sprintf("%.300s", msg)) // it may quote the bytes of a stray client
 }
 
-// Fatalf implements server.Logger and, unlike most, returns.
+// Fatalf implements server.Logger. It records the error and returns, instead of ending the process.
 func (l *natsLog) Fatalf(format string, v ...any) {
 	msg := fmt.Sprintf(format, v...)
 	l.log.Error(msg)

@@ -16,7 +16,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 func TestServerConfigIsChecked(t *testing.T) {
@@ -229,7 +229,7 @@ func TestStrangersAreRefused(t *testing.T) {
 
 // Three servers form a cluster by routes that are set at run time. A message published on one
 // reaches the others, also after a restart.
-func TestCluster(t *testing.T) {
+func TestServersFormAClusterByRoutes(t *testing.T) {
 	ca := newTestCA(t)
 	ports := freePorts(t, 6)
 	var servers []*Server
@@ -367,7 +367,7 @@ func TestRoutesAreForVoters(t *testing.T) {
 }
 
 // A fatal error of nats-server does not end the process, and its messages reach our log.
-func TestFatalIsAnError(t *testing.T) {
+func TestFatalLogOfNATSBecomesAnError(t *testing.T) {
 	var out logs
 	s, err := NewServer(ServerConfig{Name: "h1", Mesh: "main", InProcessOnly: true, Logger: out.logger()})
 	if err != nil {
@@ -407,4 +407,15 @@ func TestClosedConnectionsAreForgotten(t *testing.T) {
 		}
 		return err
 	})
+}
+
+// A leader publishes events about other hosts, so each event of a host is either one of those or the host's own.
+func TestVotersMayPublishTheLeadersEventsOfHosts(t *testing.T) {
+	own := []string{"vitals", "booted", "paused", "disk_blocked", "disk_recovered", "certificate_renewed"}
+	for _, kind := range Catalogue() {
+		allowed := slices.Contains(publishRights("main", "h1", true), "ganglion.main.host.*."+kind.What())
+		if kind.Area() == "host" && allowed == slices.Contains(own, kind.What()) {
+			t.Errorf("%s: a voter may publish it for other hosts: %t", kind.Type, allowed)
+		}
+	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 )
 
 const (
@@ -25,7 +25,7 @@ const (
 	apiTimeout = 5 * time.Second
 )
 
-// Error codes of JetStream's API, and of the gate.
+// Error codes of JetStream's API, and of the gate that filters clients' requests to it.
 const (
 	codeUnavailable = uint16(server.JSClusterNotAvailErr)
 	codeNotFound    = uint16(server.JSStreamNotFoundErr)
@@ -37,7 +37,7 @@ const (
 // StreamName returns the name of a mesh's JetStream stream.
 func StreamName(mesh string) string { return subjectRoot + "-" + mesh }
 
-// StreamBounds limit the stream. Beyond either, it drops its oldest events.
+// StreamBounds limit the age and the size of the stream. When either is exceeded, the stream drops its oldest events.
 type StreamBounds struct {
 	Age   time.Duration // 0 means 7 days
 	Bytes int64         // 0 means 256 MiB
@@ -84,8 +84,8 @@ func newStreamSpec(mesh string, b StreamBounds, replicas int) streamSpec {
 	}
 }
 
-// place is a position in one stream. Each new stream has another id.
-type place struct {
+// streamPosition is a sequence number in one particular stream. Each rebuilt stream has a new id.
+type streamPosition struct {
 	Stream uint64 `json:"stream"`
 	Seq    uint64 `json:"seq"`
 }
@@ -93,20 +93,20 @@ type place struct {
 // metaKey is the key of streamMeta in the metadata of a stream on the voters.
 const metaKey = "ganglion"
 
-// streamMeta identifies a stream on the voters.
+// streamMeta is the identity and ancestry of the JetStream stream on the voters. It is stored in the stream's metadata.
 type streamMeta struct {
-	Epoch  string   `json:"epoch"` // of the voters that finished it
-	ID     uint64   `json:"id"`
-	From   []place  `json:"from,omitempty"` // earlier streams, the latest first, and up to where it has their messages
-	Voters []string `json:"voters"`         // hosts that have voted while it or an earlier stream existed
+	Epoch  string           `json:"epoch"` // the ReplicaConfig.Epoch of the voters that finished building the stream
+	ID     uint64           `json:"id"`
+	From   []streamPosition `json:"from,omitempty"` // predecessor streams, latest first, each with the last seq that was copied from it
+	Voters []string         `json:"voters"`         // hosts that have been voters while this stream or a predecessor existed
 }
 
-// maxLineage bounds streamMeta.From. A host that was away for more changes sends all its events again.
+// maxLineage bounds the predecessors in streamMeta.From. A host that has missed more rebuilds sends all its events again.
 const maxLineage = 16
 
-// metaOf returns the identity of a stream. One on the user's servers is known by the time of its
-// creation.
-func metaOf(info *server.StreamInfo) streamMeta {
+// streamMetaOf returns the identity of a stream. A stream on external servers has no such metadata, and is identified by its
+// creation time.
+func streamMetaOf(info *server.StreamInfo) streamMeta {
 	var m streamMeta
 	if json.Unmarshal([]byte(info.Config.Metadata[metaKey]), &m) != nil {
 		return streamMeta{ID: uint64(info.Created.UnixNano())}
@@ -121,24 +121,25 @@ func (m streamMeta) successor(epoch string, id, last uint64) streamMeta {
 	if m.ID == 0 {
 		return next
 	}
-	next.From = []place{{m.ID, last}}
+	next.From = []streamPosition{{m.ID, last}}
 	for _, p := range m.From[:min(len(m.From), maxLineage-1)] {
-		next.From = append(next.From, place{p.Stream, min(p.Seq, last)})
+		next.From = append(next.From, streamPosition{p.Stream, min(p.Seq, last)})
 	}
 	return next
 }
 
-// holds reports whether a stream that ends at last has been given all messages up to p.
-func (m streamMeta) holds(p place, last uint64) bool {
-	return p.Seq <= last && (p.Stream == m.ID || slices.ContainsFunc(m.From, func(from place) bool { return from.Stream == p.Stream && p.Seq <= from.Seq }))
+// contains reports whether the stream m, whose last sequence number is last, has received all messages up to p, directly or
+// from a predecessor.
+func (m streamMeta) contains(p streamPosition, last uint64) bool {
+	return p.Seq <= last && (p.Stream == m.ID || slices.ContainsFunc(m.From, func(from streamPosition) bool { return from.Stream == p.Stream && p.Seq <= from.Seq }))
 }
 
-// errSilent is the error of a request to JetStream that got no answer.
-var errSilent = errors.New("JetStream does not answer")
+// errNoAnswer is the error of a request to JetStream that got no answer.
+var errNoAnswer = errors.New("JetStream does not answer")
 
-// callAPI sends a request to JetStream, and decodes the answer into out unless that is nil. A
+// callJetStreamAPI sends a request to JetStream, and decodes the answer into out unless that is nil. A
 // refusal is a *server.ApiError.
-func callAPI(ctx context.Context, nc *nats.Conn, subject string, request, out any) error {
+func callJetStreamAPI(ctx context.Context, nc *nats.Conn, subject string, request, out any) error {
 	var body []byte
 	if request != nil {
 		var err error
@@ -150,24 +151,25 @@ func callAPI(ctx context.Context, nc *nats.Conn, subject string, request, out an
 	defer cancel()
 	answer, err := nc.RequestWithContext(limited, subject, body)
 	if err != nil {
-		return unanswered(ctx, err)
+		return requestError(ctx, err)
 	}
-	return decodeAnswer(answer.Data, out)
+	return decodeJetStreamAnswer(answer.Data, out)
 }
 
-// unanswered returns why a request under ctx got no answer.
-func unanswered(ctx context.Context, err error) error {
+// requestError translates the error of an unanswered request: ctx's cause if ctx has ended, and errNoAnswer for a timeout or
+// a missing responder.
+func requestError(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, nats.ErrNoResponders):
-		return errSilent
+		return errNoAnswer
 	}
 	return err
 }
 
-// decodeAnswer decodes an answer of JetStream into out unless that is nil, or returns its refusal.
-func decodeAnswer(data []byte, out any) error {
+// decodeJetStreamAnswer decodes an answer of JetStream into out unless that is nil, or returns its refusal.
+func decodeJetStreamAnswer(data []byte, out any) error {
 	if len(data) == 0 && out == nil {
 		return nil
 	}
@@ -184,11 +186,13 @@ func decodeAnswer(data []byte, out any) error {
 	return json.Unmarshal(data, out)
 }
 
-// hasCode reports whether err is a refusal of JetStream with one of the codes.
-func hasCode(err error, codes ...uint16) bool {
+// hasJetStreamErrorCode reports whether err is a refusal of JetStream with one of the codes.
+func hasJetStreamErrorCode(err error, codes ...uint16) bool {
 	var refusal *server.ApiError
 	return errors.As(err, &refusal) && slices.Contains(codes, refusal.ErrCode)
 }
 
-// streamAPI returns the subject of an operation on a mesh's stream, such as STREAM.INFO.
-func streamAPI(operation, mesh string) string { return "$JS.API." + operation + "." + StreamName(mesh) }
+// streamAPISubject returns the subject of an operation on a mesh's stream, such as STREAM.INFO.
+func streamAPISubject(operation, mesh string) string {
+	return "$JS.API." + operation + "." + StreamName(mesh)
+}

@@ -16,8 +16,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // replicaDir is the directory of a voter's replicas:
@@ -28,62 +28,65 @@ import (
 //	old/        the stream of an earlier epoch, laid out as the store of a lone server
 type replicaDir string
 
-func (d replicaDir) now() string { return filepath.Join(string(d), "now") }
-func (d replicaDir) old() string { return filepath.Join(string(d), "old") }
+func (d replicaDir) currentStore() string { return filepath.Join(string(d), "now") }
+func (d replicaDir) oldStore() string     { return filepath.Join(string(d), "old") }
 
-// streamIn returns the directory of a mesh's stream in a store.
-func streamIn(store, account, mesh string) string {
+// streamDirIn returns the directory of a mesh's stream in a store.
+func streamDirIn(store, account, mesh string) string {
 	return filepath.Join(store, server.JetStreamStoreDir, account, "streams", StreamName(mesh))
 }
 
 func (d replicaDir) oldStream(mesh string) string {
-	return streamIn(d.old(), server.DEFAULT_GLOBAL_ACCOUNT, mesh)
+	return streamDirIn(d.oldStore(), server.DEFAULT_GLOBAL_ACCOUNT, mesh)
 }
 
-func exists(path string) bool {
+func pathExists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
 }
 
-func (d replicaDir) whole() bool { return exists(filepath.Join(d.now(), "whole")) }
+func (d replicaDir) isComplete() bool { return pathExists(filepath.Join(d.currentStore(), "whole")) }
 
-func (d replicaDir) markWhole() error {
-	if err := durable.Replace(filepath.Join(d.now(), "whole"), nil, 0o600); err != nil {
+func (d replicaDir) markComplete() error {
+	if err := durable.Replace(filepath.Join(d.currentStore(), "whole"), nil, 0o600); err != nil {
 		return err
 	}
-	return os.RemoveAll(d.old())
+	return os.RemoveAll(d.oldStore())
 }
 
-// prepare makes now/ the store of an epoch, before its server starts. It keeps the stream of another
-// epoch in old/, unless that has a better one. A lone voter takes the old stream as it is. Each step
+// prepare makes now/ the store of the configured epoch, before the server starts. It moves the stream of another epoch to
+// old/, unless that stream is incomplete and old/ already has one. A lone voter adopts the old stream as it is. Each step
 // can be repeated after a crash.
 func (d replicaDir) prepare(r *ReplicaConfig, mesh string) error {
-	marker, old := filepath.Join(d.now(), "epoch"), d.oldStream(mesh)
-	before, err := os.ReadFile(marker)
+	marker, old := filepath.Join(d.currentStore(), "epoch"), d.oldStream(mesh)
+	storedEpoch, err := os.ReadFile(marker)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if string(before) != r.Epoch {
-		left := streamIn(d.now(), (&ReplicaConfig{Epoch: string(before)}).account(), mesh)
-		if exists(left) && (d.whole() || !exists(old)) {
-			if err := moveDir(left, old); err != nil {
+
+	if string(storedEpoch) != r.Epoch {
+		previousStream := streamDirIn(d.currentStore(), (&ReplicaConfig{Epoch: string(storedEpoch)}).account(), mesh)
+		if pathExists(previousStream) && (d.isComplete() || !pathExists(old)) {
+			if err := moveDir(previousStream, old); err != nil {
 				return err
 			}
 		}
-		if err := errors.Join(os.RemoveAll(d.now()), os.MkdirAll(d.now(), 0o700)); err != nil {
+		if err := errors.Join(os.RemoveAll(d.currentStore()), os.MkdirAll(d.currentStore(), 0o700)); err != nil {
 			return err
 		}
 		if err := durable.Replace(marker, []byte(r.Epoch), 0o600); err != nil {
 			return err
 		}
 	}
-	if r.Voters > 1 || !exists(old) || d.whole() {
+
+	// A lone voter needs no restore from a snapshot: it moves the old stream into its store.
+	if r.Voters > 1 || !pathExists(old) || d.isComplete() {
 		return nil
 	}
-	if err := makeSingle(old); err != nil {
-		return os.RemoveAll(d.old()) // it is damaged; the recorders fill a new stream
+	if err := convertToSingleReplica(old); err != nil {
+		return os.RemoveAll(d.oldStore()) // the old stream is damaged; the hosts' recorders will fill a new one
 	}
-	return moveDir(old, streamIn(d.now(), r.account(), mesh))
+	return moveDir(old, streamDirIn(d.currentStore(), r.account(), mesh))
 }
 
 // moveDir replaces the directory to by from.
@@ -97,9 +100,9 @@ func moveDir(from, to string) error {
 	return durable.SyncDir(filepath.Dir(to))
 }
 
-// makeSingle rewrites the stored configuration of a replica to that of a stream with one replica. A
-// lone server opens no other, and JetStream has no way to read a replica without its cluster.
-func makeSingle(dir string) error {
+// convertToSingleReplica rewrites a replica's stored configuration to that of a stream with one replica. A lone server opens
+// only such streams, and JetStream cannot read a replica without its cluster.
+func convertToSingleReplica(dir string) error {
 	text, err := os.ReadFile(filepath.Join(dir, server.JetStreamMetaFile))
 	if err != nil {
 		return err
@@ -112,6 +115,8 @@ func makeSingle(dir string) error {
 	if text, err = json.Marshal(stored); err != nil {
 		return err
 	}
+
+	// JetStream verifies the metadata by a checksum that is keyed with the directory's name.
 	key := sha256.Sum256([]byte(filepath.Base(dir)))
 	sum, err := highwayhash.New64(key[:])
 	if err != nil {
@@ -124,17 +129,18 @@ func makeSingle(dir string) error {
 	)
 }
 
-// openOld serves the old stream by a server of its own, without a port, while use runs. It does
+// withOldStream starts a temporary in-process server on the stream in old/, and calls use with a connection to it. It does
 // nothing if there is no old stream.
-func (d replicaDir) openOld(ctx context.Context, cfg *ServerConfig, use func(*nats.Conn, *server.StreamInfo) error) error {
-	if !exists(d.oldStream(cfg.Mesh)) {
+func (d replicaDir) withOldStream(ctx context.Context, cfg *ServerConfig, use func(*nats.Conn, *server.StreamInfo) error) error {
+	if !pathExists(d.oldStream(cfg.Mesh)) {
 		return nil
 	}
-	if err := makeSingle(d.oldStream(cfg.Mesh)); err != nil {
+	if err := convertToSingleReplica(d.oldStream(cfg.Mesh)); err != nil {
 		return err
 	}
+
 	ns, err := server.NewServer(&server.Options{
-		DontListen: true, NoSigs: true, JetStream: true, StoreDir: d.old(), JetStreamMaxStore: 1 << 50, JetStreamMaxMemory: 1 << 20, DisableJetStreamBanner: true,
+		DontListen: true, NoSigs: true, JetStream: true, StoreDir: d.oldStore(), JetStreamMaxStore: 1 << 50, JetStreamMaxMemory: 1 << 20, DisableJetStreamBanner: true,
 	})
 	if err != nil {
 		return err
@@ -149,27 +155,28 @@ func (d replicaDir) openOld(ctx context.Context, cfg *ServerConfig, use func(*na
 		return log.fatalErr()
 	default:
 	}
-	nc, err := connectInProcess(ns, keeperInner, func(error) {})
+
+	nc, err := connectInProcess(ns, streamConnName, func(error) {})
 	if err != nil {
 		return err
 	}
 	defer nc.Close()
 	var info server.StreamInfo
-	if err := callAPI(ctx, nc, streamAPI("STREAM.INFO", cfg.Mesh), nil, &info); err != nil {
+	if err := callJetStreamAPI(ctx, nc, streamAPISubject("STREAM.INFO", cfg.Mesh), nil, &info); err != nil {
 		return err
 	}
 	return use(nc, &info)
 }
 
-// consumersOf lists the consumers of a stream. One page holds maxConsumers.
+// consumersOf lists the consumers of a stream. The API's first page is enough, because it holds maxConsumers entries.
 func consumersOf(ctx context.Context, nc *nats.Conn, stream string) ([]*server.ConsumerInfo, error) {
 	var list server.JSApiConsumerListResponse
-	err := callAPI(ctx, nc, "$JS.API.CONSUMER.LIST."+stream, nil, &list)
+	err := callJetStreamAPI(ctx, nc, "$JS.API.CONSUMER.LIST."+stream, nil, &list)
 	return list.Consumers, err
 }
 
-// rewindConsumers makes anew the consumers that are ahead of a replica which lagged. They would skip
-// the messages that take the missing sequence numbers.
+// rewindConsumers recreates the durable consumers whose position is beyond the end of a lagging replica. Otherwise they
+// would skip the new messages that reuse the missing sequence numbers.
 func rewindConsumers(ctx context.Context, nc *nats.Conn, info *server.StreamInfo) error {
 	consumers, err := consumersOf(ctx, nc, info.Config.Name)
 	if err != nil {
@@ -179,34 +186,36 @@ func rewindConsumers(ctx context.Context, nc *nats.Conn, info *server.StreamInfo
 		if c.Delivered.Stream <= info.State.LastSeq || c.Config.Durable == "" {
 			continue
 		}
-		if err := callAPI(ctx, nc, "$JS.API.CONSUMER.DELETE."+c.Stream+"."+c.Name, nil, nil); err != nil {
+		if err := callJetStreamAPI(ctx, nc, "$JS.API.CONSUMER.DELETE."+c.Stream+"."+c.Name, nil, nil); err != nil {
 			return err
 		}
-		if err := callAPI(ctx, nc, "$JS.API.CONSUMER.CREATE."+c.Stream+"."+c.Name, server.CreateConsumerRequest{Stream: c.Stream, Config: *c.Config}, nil); err != nil {
+		if err := callJetStreamAPI(ctx, nc, "$JS.API.CONSUMER.CREATE."+c.Stream+"."+c.Name, server.CreateConsumerRequest{Stream: c.Stream, Config: *c.Config}, nil); err != nil {
 			return fmt.Errorf("rewind consumer %s: %w", c.Name, err)
 		}
 	}
 	return nil
 }
 
-// restore copies the stream at old to nc by a snapshot, which keeps sequence numbers, times and the
-// positions of consumers.
-func (k *keeper) restore(ctx context.Context, old, nc *nats.Conn, spec streamSpec) error {
+// restoreFromSnapshot copies the stream from the server at old to the server at nc by a snapshot, which keeps sequence numbers, times
+// and the positions of consumers.
+func (k *replicaManager) restoreFromSnapshot(ctx context.Context, old, nc *nats.Conn, spec streamSpec) error {
 	chunks, err := old.SubscribeSync(old.NewInbox())
 	if err != nil {
 		return err
 	}
 	var snapshot server.JSApiStreamSnapshotResponse
 	ask := server.JSApiStreamSnapshotRequest{DeliverSubject: chunks.Subject, WindowSize: 1 << 20}
-	if err := callAPI(ctx, old, streamAPI("STREAM.SNAPSHOT", k.cfg.Mesh), ask, &snapshot); err != nil {
+	if err := callJetStreamAPI(ctx, old, streamAPISubject("STREAM.SNAPSHOT", k.cfg.Mesh), ask, &snapshot); err != nil {
 		return fmt.Errorf("take a snapshot: %w", err)
 	}
+
 	var target server.JSApiStreamRestoreResponse
-	if err := callAPI(ctx, nc, streamAPI("STREAM.RESTORE", k.cfg.Mesh), map[string]any{"config": spec, "state": snapshot.State}, &target); err != nil {
+	if err := callJetStreamAPI(ctx, nc, streamAPISubject("STREAM.RESTORE", k.cfg.Mesh), map[string]any{"config": spec, "state": snapshot.State}, &target); err != nil {
 		return fmt.Errorf("begin to restore: %w", err)
 	}
+
 	for {
-		last, err := copyChunk(ctx, chunks, nc, target.DeliverSubject)
+		last, err := copySnapshotChunk(ctx, chunks, nc, target.DeliverSubject)
 		if err != nil {
 			return fmt.Errorf("restore: %w", err)
 		}
@@ -216,8 +225,8 @@ func (k *keeper) restore(ctx context.Context, old, nc *nats.Conn, spec streamSpe
 	}
 }
 
-// copyChunk passes one chunk of a snapshot on, and reports whether it was the empty one at the end.
-func copyChunk(ctx context.Context, chunks *nats.Subscription, nc *nats.Conn, subject string) (last bool, err error) {
+// copySnapshotChunk forwards one chunk of a snapshot to subject, and reports whether it was the final, empty chunk.
+func copySnapshotChunk(ctx context.Context, chunks *nats.Subscription, nc *nats.Conn, subject string) (last bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	chunk, err := chunks.NextMsgWithContext(ctx)
@@ -232,23 +241,25 @@ func copyChunk(ctx context.Context, chunks *nats.Subscription, nc *nats.Conn, su
 			return false, err
 		}
 	}
+
 	answer, err := nc.RequestWithContext(ctx, subject, chunk.Data)
 	if err != nil {
 		return false, err
 	}
-	return len(chunk.Data) == 0, decodeAnswer(answer.Data, nil)
+	return len(chunk.Data) == 0, decodeJetStreamAnswer(answer.Data, nil)
 }
 
 // awaitRestored waits until the stream at nc has the messages and the durable consumers of that at
 // old. JetStream assigns the consumers after it has confirmed the restore.
-func (k *keeper) awaitRestored(ctx context.Context, old, nc *nats.Conn, was *server.StreamInfo) error {
+func (k *replicaManager) awaitRestored(ctx context.Context, old, nc *nats.Conn, was *server.StreamInfo) error {
 	consumers, err := consumersOf(ctx, old, was.Config.Name)
 	if err != nil {
 		return err
 	}
+
 	check := func() error {
 		var info server.StreamInfo
-		if err := callAPI(ctx, nc, streamAPI("STREAM.INFO", k.cfg.Mesh), nil, &info); err != nil {
+		if err := callJetStreamAPI(ctx, nc, streamAPISubject("STREAM.INFO", k.cfg.Mesh), nil, &info); err != nil {
 			return err
 		}
 		if info.State.LastSeq != was.State.LastSeq {
@@ -256,15 +267,16 @@ func (k *keeper) awaitRestored(ctx context.Context, old, nc *nats.Conn, was *ser
 		}
 		for ; len(consumers) > 0; consumers = consumers[1:] {
 			if c := consumers[0]; c.Config.Durable != "" && c.Config.InactiveThreshold == 0 {
-				if err := callAPI(ctx, nc, "$JS.API.CONSUMER.INFO."+c.Stream+"."+c.Name, nil, nil); err != nil {
+				if err := callJetStreamAPI(ctx, nc, "$JS.API.CONSUMER.INFO."+c.Stream+"."+c.Name, nil, nil); err != nil {
 					return fmt.Errorf("consumer %s: %w", c.Name, err)
 				}
 			}
 		}
 		return nil
 	}
+
 	for began := time.Now(); ; {
-		if err := check(); err == nil || time.Since(began) > confirmTimeout || !pause.For(ctx, 200*time.Millisecond) {
+		if err := check(); err == nil || time.Since(began) > confirmTimeout || !sleep.For(ctx, 200*time.Millisecond) {
 			return err
 		}
 	}

@@ -17,23 +17,23 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// buildTries is how often a host asks a voter that is building the stream, before it connects anew.
-const buildTries = 15
+// maxBuildPolls is how many times a host polls a voter that is still building the stream, before the host reconnects.
+const maxBuildPolls = 15
 
 // StreamConfig configures a Stream.
 type StreamConfig struct {
 	Recorder *Recorder
 	Mesh     string
 	Upstream
-	// External says that Upstream names the user's own servers. A host then creates the stream
-	// there, with Bounds, if it is missing.
+	// External says that Upstream names the user's own NATS servers. A host then creates the stream there, with Bounds, if
+	// it is missing.
 	External bool
 	Bounds   StreamBounds
-	// Look is how often an idle host checks that the stream is still the one that it has fed.
-	// 0 means a minute.
+	// Look is how often an idle host checks that the stream has not been replaced since the host wrote to it. 0 means a
+	// minute.
 	Look   time.Duration
 	Logger *slog.Logger // nil discards
 }
@@ -42,16 +42,16 @@ type StreamConfig struct {
 // Read returns the events of other hosts.
 type Stream struct {
 	cfg     StreamConfig
-	fed     feedCursor // owned by Run
+	cursor  feedCursor // owned by Run
 	failure atomic.Pointer[error]
 }
 
-// NewStream prepares a client and connects to nothing. A recorder has one at most.
+// NewStream prepares a client, and does not connect yet. A recorder must have at most one Stream.
 func NewStream(cfg StreamConfig) (*Stream, error) {
 	switch {
 	case cfg.Recorder == nil:
 		return nil, errors.New("make client of the stream: Recorder is nil")
-	case !isName(cfg.Mesh):
+	case !isValidSubjectName(cfg.Mesh):
 		return nil, fmt.Errorf("make client of the stream: mesh name %q is not valid", cfg.Mesh)
 	}
 	if err := cfg.Bounds.Check(); err != nil {
@@ -61,9 +61,9 @@ func NewStream(cfg StreamConfig) (*Stream, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Stream{cfg: cfg, fed: readFeedCursor(cfg.Recorder.dir)}
-	if s.fed.seq > cfg.Recorder.Last() { // the recorder has lost its end, and gives these seqs again
-		s.fed = feedCursor{}
+	s := &Stream{cfg: cfg, cursor: readFeedCursor(cfg.Recorder.dir)}
+	if s.cursor.seq > cfg.Recorder.Last() { // the recorder has lost its newest events, and will reuse their seqs
+		s.cursor = feedCursor{}
 	}
 	s.failure.Store(&errNoServer)
 	return s, nil
@@ -76,24 +76,25 @@ func (s *Stream) Err() error { return *s.failure.Load() }
 // moves its cursor only when the stream has acknowledged them.
 func (s *Stream) Run(ctx context.Context) error {
 	for attempt := 0; ctx.Err() == nil; attempt++ {
-		err := s.session(ctx)
+		err := s.runSession(ctx)
 		if *s.failure.Swap(&err) == nil {
 			attempt = 0
 		}
 		s.cfg.Logger.Debug("events: not feeding the stream", "err", err)
 		most := min(30*time.Second, 500*time.Millisecond<<min(attempt, 10))
-		pause.For(ctx, most/4+rand.N(most*3/4))
+		sleep.For(ctx, most/4+rand.N(most*3/4))
 	}
 	return nil
 }
 
-// dial connects until ctx ends. A refusal by the server ends ctx through cancel.
+// dial opens a connection that lasts until ctx ends. It calls cancel if the connection breaks or the server reports an
+// error.
 func (s *Stream) dial(ctx context.Context, cancel context.CancelCauseFunc) (*nats.Conn, error) {
 	return s.cfg.connect(ctx, cancel, s.cfg.Recorder.host, cancel)
 }
 
-// session connects once and feeds the stream until something fails.
-func (s *Stream) session(ctx context.Context) error {
+// runSession connects once and feeds the stream until something fails.
+func (s *Stream) runSession(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	nc, err := s.dial(ctx, cancel)
@@ -101,6 +102,7 @@ func (s *Stream) session(ctx context.Context) error {
 		return err
 	}
 	defer nc.Close()
+
 	if !s.cfg.External {
 		nc.Opts.InboxPrefix = ackRoot + "." + s.cfg.Recorder.host
 	}
@@ -108,55 +110,60 @@ func (s *Stream) session(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// The voters may still be building the stream.
 	began := time.Now()
-	err = s.locate(ctx, nc, s.fed)
-	for try := 0; try < buildTries && hasCode(err, codeUnavailable) && pause.For(ctx, time.Second); try++ {
+	err = s.verifyOrRewindFeedCursor(ctx, nc, s.cursor)
+	for try := 0; try < maxBuildPolls && hasJetStreamErrorCode(err, codeUnavailable) && sleep.For(ctx, time.Second); try++ {
 		s.failure.Store(new(err))
-		began, err = time.Now(), s.locate(ctx, nc, s.fed)
+		began, err = time.Now(), s.verifyOrRewindFeedCursor(ctx, nc, s.cursor)
 	}
 	if err != nil {
 		return err
 	}
-	speed := newPace(time.Since(began))
+
+	pacer := newBatchPacer(time.Since(began))
 	for ctx.Err() == nil {
 		began := time.Now()
-		fed, bytes, err := s.batch(ctx, nc, acks, speed.size)
+		fed, bytes, err := s.sendBatch(ctx, nc, acks, pacer.size)
 		if err != nil {
 			return err
 		}
 		took := time.Since(began)
-		if fed == s.fed {
+		if fed == s.cursor {
 			s.failure.Store(new(error))
 			select {
 			case <-ctx.Done():
 				return context.Cause(ctx)
 			case <-s.cfg.Recorder.synced.above(fed.seq):
 				continue
-			case <-time.After(pause.Tick(s.cfg.Look)):
+			case <-time.After(sleep.Tick(s.cfg.Look)):
 			}
 		}
+
 		// An acknowledgement does not say which stream gave it, so the check follows each batch.
-		if err := s.locate(ctx, nc, fed); err != nil {
+		if err := s.verifyOrRewindFeedCursor(ctx, nc, fed); err != nil {
 			return err
 		}
 		if bytes > 0 {
 			s.failure.Store(new(error))
-			pause.For(ctx, speed.confirmed(bytes, took))
+			sleep.For(ctx, pacer.recordBatch(bytes, took))
 		}
 	}
 	return context.Cause(ctx)
 }
 
-// locate sets the cursor to fed if the stream holds all events up to that position. Otherwise it
-// sets the cursor back to the oldest event within the stream's age.
-func (s *Stream) locate(ctx context.Context, nc *nats.Conn, fed feedCursor) error {
-	info, err := s.info(ctx, nc)
+// verifyOrRewindFeedCursor sets the cursor to fed if the stream holds all events up to that position. Otherwise it rewinds
+// the cursor to the oldest recorded event that is within the stream's maximum age.
+func (s *Stream) verifyOrRewindFeedCursor(ctx context.Context, nc *nats.Conn, fed feedCursor) error {
+	info, err := s.fetchInfo(ctx, nc)
 	if err != nil {
 		return err
 	}
-	meta := metaOf(info)
-	if !meta.holds(fed.at, info.State.LastSeq) {
-		if !fromLeader(info.Cluster) {
+
+	meta := streamMetaOf(info)
+	if !meta.contains(fed.at, info.State.LastSeq) {
+		if !isFromStreamLeader(info.Cluster) {
 			return server.NewJSClusterNotAvailError()
 		}
 		fed = feedCursor{}
@@ -169,9 +176,10 @@ func (s *Stream) locate(ctx context.Context, nc *nats.Conn, fed feedCursor) erro
 		}
 		s.cfg.Logger.Info("events: filling the stream from this host's recorder", "from", fed.seq+1)
 	}
+
 	fed.at.Stream = meta.ID
-	if fed != s.fed {
-		s.fed = fed
+	if fed != s.cursor {
+		s.cursor = fed
 		if err := fed.write(s.cfg.Recorder.dir); err != nil {
 			s.cfg.Logger.Debug("events: cannot save the stream's cursor; a restart will send some events again", "err", err)
 		}
@@ -179,25 +187,26 @@ func (s *Stream) locate(ctx context.Context, nc *nats.Conn, fed feedCursor) erro
 	return nil
 }
 
-// fromLeader reports whether the leader of a stream has described it. A replica that knows no leader,
-// or has just started, answers too, and may lag. A follower lists the leader among the replicas.
-func fromLeader(c *server.ClusterInfo) bool {
+// isFromStreamLeader reports whether the stream's JetStream leader sent this cluster info. A replica that knows no leader, or has
+// just started, answers too, and may lag. A follower's answer lists the leader among the replicas.
+func isFromStreamLeader(c *server.ClusterInfo) bool {
 	return c == nil || c.Leader != "" && !slices.ContainsFunc(c.Replicas, func(p *server.PeerInfo) bool { return p.Name == c.Leader })
 }
 
-// info describes the stream. On the user's servers it creates a missing stream, and never changes
-// one that exists.
-func (s *Stream) info(ctx context.Context, nc *nats.Conn) (*server.StreamInfo, error) {
+// fetchInfo returns the stream's description. On external servers it creates a missing stream, and never changes an existing
+// one.
+func (s *Stream) fetchInfo(ctx context.Context, nc *nats.Conn) (*server.StreamInfo, error) {
 	var info server.StreamInfo
 	if !s.cfg.External {
-		return &info, callAPI(ctx, nc, s.feedSubject(feedInfo), nil, &info)
+		return &info, callJetStreamAPI(ctx, nc, s.feedSubject(feedInfo), nil, &info)
 	}
+
 	name := StreamName(s.cfg.Mesh)
-	err := callAPI(ctx, nc, streamAPI("STREAM.INFO", s.cfg.Mesh), nil, &info)
-	if hasCode(err, codeNotFound) {
-		create := streamAPI("STREAM.CREATE", s.cfg.Mesh)
-		if err = callAPI(ctx, nc, create, newStreamSpec(s.cfg.Mesh, s.cfg.Bounds, 3), &info); hasCode(err, codeNoReplicas) {
-			err = callAPI(ctx, nc, create, newStreamSpec(s.cfg.Mesh, s.cfg.Bounds, 1), &info)
+	err := callJetStreamAPI(ctx, nc, streamAPISubject("STREAM.INFO", s.cfg.Mesh), nil, &info)
+	if hasJetStreamErrorCode(err, codeNotFound) {
+		create := streamAPISubject("STREAM.CREATE", s.cfg.Mesh)
+		if err = callJetStreamAPI(ctx, nc, create, newStreamSpec(s.cfg.Mesh, s.cfg.Bounds, 3), &info); hasJetStreamErrorCode(err, codeNoReplicas) {
+			err = callJetStreamAPI(ctx, nc, create, newStreamSpec(s.cfg.Mesh, s.cfg.Bounds, 1), &info)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("create stream %s: %w", name, err)
@@ -206,6 +215,7 @@ func (s *Stream) info(ctx context.Context, nc *nats.Conn) (*server.StreamInfo, e
 	if err != nil {
 		return nil, fmt.Errorf("look up stream %s: %w", name, err)
 	}
+
 	if !slices.ContainsFunc(info.Config.Subjects, func(taken string) bool { return server.SubjectMatchesFilter(s.feedSubject("app.web.0.started"), taken) }) {
 		return nil, fmt.Errorf("stream %s does not take the subjects %s.%s.*.>", name, feedRoot, s.cfg.Mesh)
 	}
@@ -216,22 +226,23 @@ func (s *Stream) feedSubject(rest string) string {
 	return feedRoot + "." + s.cfg.Mesh + "." + s.cfg.Recorder.host + "." + rest
 }
 
-// batch sends the fsynced events behind the cursor, up to size bytes, and waits for their
-// acknowledgements. It returns the cursor behind them, and their size.
-func (s *Stream) batch(ctx context.Context, nc *nats.Conn, acks *nats.Subscription, size int) (fed feedCursor, bytes int, err error) {
-	fed = s.fed
+// sendBatch sends up to size bytes of the fsynced events after the cursor, and waits for their acknowledgements. It returns
+// the advanced cursor and the number of bytes.
+func (s *Stream) sendBatch(ctx context.Context, nc *nats.Conn, acks *nats.Subscription, size int) (fed feedCursor, bytes int, err error) {
+	fed = s.cursor
 	onDisk := s.cfg.Recorder.synced.level()
 	if onDisk <= fed.seq {
 		return fed, 0, nil
 	}
+
 	sent := 0
 	var failed error
-	err = s.cfg.Recorder.ring.read(fed.seq+1, func(r record) bool {
+	err = s.cfg.Recorder.ring.read(fed.seq+1, func(r ringRecord) bool {
 		if r.seq > onDisk {
 			return false
 		}
 		if e, err := Parse(r.payload); err == nil { // the publisher logs invalid records
-			failed = nc.PublishMsg(&nats.Msg{Subject: s.feedSubject(relativeSubject(e)), Reply: acks.Subject, Header: storedHeader(e.ID), Data: r.payload})
+			failed = nc.PublishMsg(&nats.Msg{Subject: s.feedSubject(relativeSubject(e)), Reply: acks.Subject, Header: deduplicationHeader(e.ID), Data: r.payload})
 			if failed == nil {
 				sent++
 			} else if errors.Is(failed, nats.ErrMaxPayload) {
@@ -245,11 +256,12 @@ func (s *Stream) batch(ctx context.Context, nc *nats.Conn, acks *nats.Subscripti
 		return fed, bytes, err
 	}
 	if bytes == 0 {
-		fed.seq = onDisk // all of it is damaged or gone
+		fed.seq = onDisk // the whole range is damaged or evicted
 	}
+
 	for range sent {
 		seq, err := nextAck(ctx, acks)
-		if hasCode(err, codeForbidden, codeTooLarge) {
+		if hasJetStreamErrorCode(err, codeForbidden, codeTooLarge) {
 			s.cfg.Logger.Warn("events: the stream can never take an event; it is left out", "err", err)
 		} else if err != nil {
 			return fed, bytes, err
@@ -259,8 +271,8 @@ func (s *Stream) batch(ctx context.Context, nc *nats.Conn, acks *nats.Subscripti
 	return fed, bytes, nil
 }
 
-// storedHeader returns the header of a message in the stream, which drops duplicates of an id.
-func storedHeader(id string) nats.Header {
+// deduplicationHeader returns the header of a message in the stream, which drops duplicates of an id.
+func deduplicationHeader(id string) nats.Header {
 	return nats.Header{"Content-Type": {ContentType}, nats.MsgIdHdr: {id}}
 }
 
@@ -270,10 +282,10 @@ func nextAck(ctx context.Context, acks *nats.Subscription) (uint64, error) {
 	defer cancel()
 	m, err := acks.NextMsgWithContext(limited)
 	if err != nil {
-		return 0, unanswered(ctx, err)
+		return 0, requestError(ctx, err)
 	}
 	var ack server.PubAck
-	if err = decodeAnswer(m.Data, &ack); err == nil && ack.Sequence == 0 {
+	if err = decodeJetStreamAnswer(m.Data, &ack); err == nil && ack.Sequence == 0 {
 		err = errors.New("JetStream acknowledged an event without storing it")
 	}
 	return ack.Sequence, err
@@ -282,10 +294,11 @@ func nextAck(ctx context.Context, acks *nats.Subscription) (uint64, error) {
 // feedCursorName is the file of the feedCursor, beside the recorder's segments.
 const feedCursorName = "streamed"
 
-// feedCursor says that a stream had all events of this host up to seq when it ended at at.
+// feedCursor records how far this host has fed the stream: the stream had all the host's events up to seq when it had
+// reached position at.
 type feedCursor struct {
 	seq uint64
-	at  place
+	at  streamPosition
 }
 
 func (c feedCursor) bytes() []byte {
@@ -293,17 +306,17 @@ func (c feedCursor) bytes() []byte {
 	for _, n := range []uint64{c.seq, c.at.Stream, c.at.Seq} {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}
-	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli()))
+	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crcTable()))
 }
 
-// readFeedCursor returns the zero cursor for a missing or damaged file, which only means duplicates.
+// readFeedCursor reads the feedCursor from dir. A missing or damaged file gives the zero cursor, so events are sent again.
 func readFeedCursor(dir string) feedCursor {
 	b, err := os.ReadFile(filepath.Join(dir, feedCursorName))
 	if err != nil || len(b) < 24 {
 		return feedCursor{}
 	}
 	n := binary.LittleEndian.Uint64
-	if c := (feedCursor{n(b), place{n(b[8:]), n(b[16:])}}); slices.Equal(c.bytes(), b) {
+	if c := (feedCursor{n(b), streamPosition{n(b[8:]), n(b[16:])}}); slices.Equal(c.bytes(), b) {
 		return c
 	}
 	return feedCursor{}

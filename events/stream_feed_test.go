@@ -6,8 +6,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // A replica that was cut off describes the stream as it last saw it. A host that believed it would
@@ -20,7 +20,7 @@ func TestLaggingReplicaDoesNotRewindAHost(t *testing.T) {
 	h.emit(t, 10)
 	h.awaitFed(t)
 	h.stop()
-	h.fed.at.Seq++ // the other replicas have acknowledged one more event
+	h.cursor.at.Seq++ // the other replicas have acknowledged one more event
 	m.stop("h1")
 	m.stop("h2")
 
@@ -31,15 +31,15 @@ func TestLaggingReplicaDoesNotRewindAHost(t *testing.T) {
 	defer nc.Close()
 	nc.Opts.InboxPrefix = ackRoot + ".n1"
 	waittest.For(t, "an answer without a leader", func() error {
-		info, err := h.info(t.Context(), nc)
+		info, err := h.fetchInfo(t.Context(), nc)
 		if err == nil && info.Cluster.Leader != "" {
 			return fmt.Errorf("%s leads", info.Cluster.Leader)
 		}
 		return err
 	})
-	before := h.fed
-	if err := h.locate(t.Context(), nc, before); err == nil || h.fed != before {
-		t.Errorf("the cursor went from %+v to %+v: %v", before, h.fed, err)
+	before := h.cursor
+	if err := h.verifyOrRewindFeedCursor(t.Context(), nc, before); err == nil || h.cursor != before {
+		t.Errorf("the cursor went from %+v to %+v: %v", before, h.cursor, err)
 	}
 }
 
@@ -55,7 +55,7 @@ func TestOnlyTheLeaderKnowsTheEndOfTheStream(t *testing.T) {
 		"follower":    {&server.ClusterInfo{Leader: "h2", Replicas: others}, false},
 		"no leader":   {&server.ClusterInfo{Replicas: others}, false},
 	} {
-		if got := fromLeader(c.answer); got != c.want {
+		if got := isFromStreamLeader(c.answer); got != c.want {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}

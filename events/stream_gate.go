@@ -17,27 +17,28 @@ const (
 	gateRoot = "_GANGLION"
 	gateAPI  = "JS"   // stands for $JS
 	gateFeed = "FEED" // stands for ganglion-stream.<mesh>
-	gateBack = "BACK" // in the stream's account, before the reply subject of a request
+	gateBack = "BACK" // prefixed to a request's reply subject inside the stream's account
 
-	inboxRoot = "_INBOX" // of consumers
-	ackRoot   = "_FED"   // of the answers to a host that feeds: _FED.<host>.…
+	inboxRoot = "_INBOX" // prefix of consumers' inboxes
+	ackRoot   = "_FED"   // prefix of the answers to a host that feeds the stream: _FED.<host>.…
 
 	pullSubject = "$JS.API.CONSUMER.MSG.NEXT"
 
-	// feedInfo, in place of an event's subject, asks for the stream's description.
+	// feedInfo is the subject suffix with which a feeding host asks for the stream's description instead of storing an
+	// event.
 	feedInfo = "info"
 )
 
-// gateSubject returns the prefix at which this server's gate gets one kind of request.
+// gateSubject returns the subject prefix on which this server's gate receives requests of one kind, such as gateAPI.
 func (c *ServerConfig) gateSubject(kind string) string {
 	return gateRoot + "." + c.Name + "." + kind + "."
 }
 
-// gate decides which messages of clients reach the stream's account. It passes on no header of a
-// client. NATS permissions cannot do this: they look at neither reply subjects nor payloads.
-type gate struct {
-	mesh  string
-	voted func(host string) bool
+// streamGate filters the messages that clients send to the JetStream stream's account, and strips their headers. NATS permissions
+// cannot do this, because they look at neither reply subjects nor payloads.
+type streamGate struct {
+	mesh         string
+	isOrWasVoter func(host string) bool
 }
 
 // consumerOperations are the operations of JetStream's API that only read the stream, or concern
@@ -49,27 +50,28 @@ func consumerOperations() []string {
 	}
 }
 
-// below reports whether a subject is root or begins with its tokens.
-func below(subject, root string) bool { return subject == root || strings.HasPrefix(subject, root+".") }
+// hasSubjectPrefix reports whether a NATS subject equals root or begins with root and a dot.
+func hasSubjectPrefix(subject, root string) bool {
+	return subject == root || strings.HasPrefix(subject, root+".")
+}
 
-// request returns the message to pass on for a reader's message to $JS.<subject>, or the reason to
-// refuse it.
-func (gate) request(subject string, data []byte) (*nats.Msg, error) {
+// filterReaderRequest checks a reader's message to $JS.<subject>. It returns the message to forward, or the reason to refuse it.
+func (streamGate) filterReaderRequest(subject string, data []byte) (*nats.Msg, error) {
 	passed := &nats.Msg{Subject: "$JS." + subject, Data: data}
 	switch {
-	case below(subject, "ACK"), below(subject, "FC"):
+	case hasSubjectPrefix(subject, "ACK"), hasSubjectPrefix(subject, "FC"):
 		return passed, nil
-	case below(subject, "API.CONSUMER.CREATE"), below(subject, "API.CONSUMER.DURABLE.CREATE"):
-		return passed, checkConsumer(data)
-	case slices.ContainsFunc(consumerOperations(), func(op string) bool { return below(subject, "API."+op) }):
+	case hasSubjectPrefix(subject, "API.CONSUMER.CREATE"), hasSubjectPrefix(subject, "API.CONSUMER.DURABLE.CREATE"):
+		return passed, checkConsumerRequest(data)
+	case slices.ContainsFunc(consumerOperations(), func(op string) bool { return hasSubjectPrefix(subject, "API."+op) }):
 		return passed, nil
 	}
 	return nil, errors.New("ganglion manages this stream: clients may read it and use consumers")
 }
 
-// checkConsumer refuses a consumer that delivers elsewhere than to an inbox, or that a change of
-// the voters would lose.
-func checkConsumer(request []byte) error {
+// checkConsumerRequest validates a request to create a consumer. It refuses a consumer that delivers to anything but an inbox, or
+// that would be lost when the set of voters changes.
+func checkConsumerRequest(request []byte) error {
 	var r server.CreateConsumerRequest
 	if err := json.Unmarshal(request, &r); err != nil {
 		return fmt.Errorf("read the consumer's configuration: %w", err)
@@ -85,12 +87,13 @@ func checkConsumer(request []byte) error {
 	return nil
 }
 
-// feed returns the message to pass on for a host's message to ganglion-stream.<mesh>.<host>.<subject>,
-// or the reason to refuse it.
-func (g gate) feed(host, subject string, data []byte) (*nats.Msg, error) {
+// filterFeed checks a host's message to ganglion-stream.<mesh>.<host>.<subject>. It returns the message to forward, or the
+// reason to refuse it.
+func (g streamGate) filterFeed(host, subject string, data []byte) (*nats.Msg, error) {
 	if subject == feedInfo {
-		return &nats.Msg{Subject: streamAPI("STREAM.INFO", g.mesh)}, nil
+		return &nats.Msg{Subject: streamAPISubject("STREAM.INFO", g.mesh)}, nil
 	}
+
 	e, err := Parse(data)
 	if err == nil {
 		_, err = ulid.ParseStrict(e.ID)
@@ -98,34 +101,37 @@ func (g gate) feed(host, subject string, data []byte) (*nats.Msg, error) {
 	if err != nil || len(data) > maxRecord || relativeSubject(e) != subject {
 		return nil, fmt.Errorf("the message on %.200s is not a valid event", subject)
 	}
-	voter := g.voted(host)
+
+	voter := g.isOrWasVoter(host)
 	allows := func(pattern string) bool { return server.SubjectMatchesFilter(NATSSubject(g.mesh, e), pattern) }
 	if e.Source != sourcePrefix+host || !server.IsValidPublishSubject(subject) || !slices.ContainsFunc(publishRights(g.mesh, host, voter), allows) {
 		return nil, fmt.Errorf("host %s may not publish event %s on %.200s", host, e.ID, subject)
 	}
+
 	id := e.ID // two leaders may record one decision
 	if !voter {
-		id = host + "/" + id // or a host could have another's event dropped as a duplicate
+		id = host + "/" + id // otherwise a host could get another host's event dropped as a duplicate
 	}
-	return &nats.Msg{Subject: feedRoot + "." + g.mesh + "." + host + "." + subject, Header: storedHeader(id), Data: data}, nil
+	return &nats.Msg{Subject: feedRoot + "." + g.mesh + "." + host + "." + subject, Header: deduplicationHeader(id), Data: data}, nil
 }
 
-// serveGate passes clients' messages from outer, in their account, to inner, in the stream's.
-func (k *keeper) serveGate(outer, inner *nats.Conn) error {
-	g := gate{mesh: k.cfg.Mesh, voted: k.voted}
+// serveGate subscribes to clients' messages on outer, a connection in the clients' account, and forwards the permitted ones
+// on inner, a connection in the stream's account.
+func (k *replicaManager) serveGate(outer, inner *nats.Conn) error {
+	g := streamGate{mesh: k.cfg.Mesh, isOrWasVoter: k.isOrWasVoter}
 	api, feed := k.cfg.gateSubject(gateAPI), k.cfg.gateSubject(gateFeed)
 	for prefix, handle := range map[string]nats.MsgHandler{
 		api: func(m *nats.Msg) {
 			if m.Reply == "" || strings.HasPrefix(m.Reply, inboxRoot+".") {
-				passed, err := g.request(strings.TrimPrefix(m.Subject, api), m.Data)
-				k.pass(inner, passed, err, m.Reply)
+				passed, err := g.filterReaderRequest(strings.TrimPrefix(m.Subject, api), m.Data)
+				k.forwardOrRefuse(inner, passed, err, m.Reply)
 			}
 		},
 		feed: func(m *nats.Msg) {
 			host, subject, _ := strings.Cut(strings.TrimPrefix(m.Subject, feed), ".")
 			if strings.HasPrefix(m.Reply, ackRoot+"."+host+".") {
-				passed, err := g.feed(host, subject, m.Data)
-				k.pass(inner, passed, err, m.Reply)
+				passed, err := g.filterFeed(host, subject, m.Data)
+				k.forwardOrRefuse(inner, passed, err, m.Reply)
 			}
 		},
 	} {
@@ -137,24 +143,26 @@ func (k *keeper) serveGate(outer, inner *nats.Conn) error {
 			return err
 		}
 	}
-	// An answer of the API has crossed accounts already, and nats-server does not export it again.
+
+	// Relay the JetStream API's answers: they have already crossed accounts once, and nats-server does not export them
+	// again.
 	back := k.cfg.gateSubject(gateBack)
 	_, err := inner.Subscribe(back+">", func(m *nats.Msg) {
-		if len(m.Data) > 0 { // else it says that nobody listens
+		if len(m.Data) > 0 { // an empty message only says that there are no responders
 			_ = inner.Publish(strings.TrimPrefix(m.Subject, back), m.Data)
 		}
 	})
 	return err
 }
 
-// pass sends a message on, or answers why it does not. Errors of the connection end the keeper's
-// session.
-func (k *keeper) pass(inner *nats.Conn, m *nats.Msg, refused error, reply string) {
+// forwardOrRefuse publishes m in the stream's account, or replies with an error if m was refused or the stream is not ready.
+// It ignores publish errors, because a broken connection ends the session anyway.
+func (k *replicaManager) forwardOrRefuse(inner *nats.Conn, m *nats.Msg, refused error, reply string) {
 	var answer server.ApiResponse
 	switch trouble := *k.trouble.Load(); {
 	case k.meta.Load() == nil:
-		if m != nil && (below(m.Subject, pullSubject) || below(m.Subject, "$JS.ACK")) {
-			return // a client would take any answer for an event, or for a confirmation
+		if m != nil && (hasSubjectPrefix(m.Subject, pullSubject) || hasSubjectPrefix(m.Subject, "$JS.ACK")) {
+			return // send no error: the client would mistake any answer for an event or a confirmation
 		}
 		if trouble == nil {
 			trouble = errNotBuilt
@@ -163,7 +171,7 @@ func (k *keeper) pass(inner *nats.Conn, m *nats.Msg, refused error, reply string
 	case refused != nil:
 		answer.Error = &server.ApiError{Code: http.StatusForbidden, ErrCode: codeForbidden, Description: refused.Error()}
 	default:
-		if m.Reply = reply; reply != "" && below(m.Subject, "$JS.API") && !below(m.Subject, pullSubject) && !below(m.Subject, "$JS.API.DIRECT") {
+		if m.Reply = reply; reply != "" && hasSubjectPrefix(m.Subject, "$JS.API") && !hasSubjectPrefix(m.Subject, pullSubject) && !hasSubjectPrefix(m.Subject, "$JS.API.DIRECT") {
 			m.Reply = k.cfg.gateSubject(gateBack) + reply
 		}
 		_ = inner.PublishMsg(m)

@@ -22,43 +22,43 @@ const (
 	readTries = 5
 )
 
-// Read calls fn for the events in the stream that a filter selects, from since on, until fn returns
-// false. It leaves out the events of the hosts that skip names. They come in the order of storage,
-// and may repeat.
+// Read calls fn for each event in the stream that filter selects, from since on, until fn returns false. It leaves out the
+// events of hosts for which skip returns true. Events come in the order of storage, and may repeat.
 func (s *Stream) Read(ctx context.Context, filter Filter, since time.Time, skip func(host string) bool, fn func(Event) bool) error {
-	return s.reading(ctx, func(r *streamReader) error { return r.scan(filter.pattern(), since, skip, fn) })
+	return s.withReader(ctx, func(r *streamReader) error { return r.scan(filter.pattern(), since, skip, fn) })
 }
 
-// Inquire passes the stream's events about some subjects, and those with some ids, to an inquiry.
-// It leaves out the events of the hosts that skip names.
+// Inquire passes to q the stream's events that are about one of the subjects or have one of the ids. It leaves out the
+// events of hosts for which skip returns true.
 func (s *Stream) Inquire(ctx context.Context, q *Inquiry, about, ids []string, skip func(host string) bool) error {
-	lacks, since := map[string]bool{}, time.Now()
+	missing, since := map[string]bool{}, time.Now()
 	for _, id := range ids {
-		if parsed, err := ulid.ParseStrict(id); err == nil && q.known[id].ID == "" {
-			lacks[id] = true
+		if parsed, err := ulid.ParseStrict(id); err == nil && q.foundByID[id].ID == "" {
+			missing[id] = true
 			if made := ulid.Time(parsed.Time()); made.Before(since) {
 				since = made
 			}
 		}
 	}
-	if len(about)+len(lacks) == 0 {
+	if len(about)+len(missing) == 0 {
 		return nil
 	}
+
 	hear := func(e Event) bool {
 		q.Hear(e)
-		delete(lacks, e.ID)
-		return len(about)+len(lacks) > 0
+		delete(missing, e.ID)
+		return len(about)+len(missing) > 0
 	}
-	return s.reading(ctx, func(r *streamReader) error {
+	return s.withReader(ctx, func(r *streamReader) error {
 		for _, subject := range about {
 			if err := r.scan(strings.ReplaceAll(strings.TrimSuffix(subject, "/"), "/", ".")+".>", time.Time{}, skip, hear); err != nil {
 				return err
 			}
 		}
-		if len(lacks) == 0 {
+		if len(missing) == 0 {
 			return nil
 		}
-		return r.scan(">", since.Add(-clockSlack), skip, hear) // another host may have stamped the id
+		return r.scan(">", since.Add(-clockSlack), skip, hear) // allow for the clock of the host that made the id
 	})
 }
 
@@ -69,7 +69,7 @@ type streamReader struct {
 	mesh string
 }
 
-func (s *Stream) reading(ctx context.Context, read func(*streamReader) error) error {
+func (s *Stream) withReader(ctx context.Context, read func(*streamReader) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	nc, err := s.dial(ctx, cancel)
@@ -90,21 +90,23 @@ func (r *streamReader) scan(pattern string, since time.Time, skip func(string) b
 		ask.Seq, ask.StartTime = 0, new(since.Add(-clockSlack))
 	}
 	for {
-		page, more, err := r.page(ask, 400*time.Millisecond)
-		for try := 2; errors.Is(err, errSilent) && try <= readTries; try++ {
-			page, more, err = r.page(ask, time.Duration(try)*400*time.Millisecond)
+		page, more, err := r.fetchPage(ask, 400*time.Millisecond)
+		for try := 2; errors.Is(err, errNoAnswer) && try <= readTries; try++ {
+			page, more, err = r.fetchPage(ask, time.Duration(try)*400*time.Millisecond)
 		}
 		if err != nil {
 			return err
 		}
+
 		for _, m := range page {
-			if skip(hostIn(m.Data)) {
-				continue // parsing costs more than all else
+			if skip(sourceHostOf(m.Data)) {
+				continue // skip before parsing, which is the most expensive step
 			}
 			if e, err := Parse(m.Data); err == nil && !skip(e.Host()) && !e.Time.Before(since) && !fn(e) {
 				return nil
 			}
 		}
+
 		if !more || len(page) == 0 {
 			return nil
 		}
@@ -116,9 +118,9 @@ func (r *streamReader) scan(pattern string, since time.Time, skip func(string) b
 	}
 }
 
-// page returns the answer to one direct get, and whether the stream has more. The answer must begin
-// within patience.
-func (r *streamReader) page(ask server.JSApiMsgGetRequest, patience time.Duration) (page []*nats.Msg, more bool, err error) {
+// fetchPage returns the messages of one direct get, and whether the stream has more. The first message must arrive within
+// timeout.
+func (r *streamReader) fetchPage(ask server.JSApiMsgGetRequest, timeout time.Duration) (page []*nats.Msg, more bool, err error) {
 	sub, err := r.nc.SubscribeSync(r.nc.NewInbox())
 	if err != nil {
 		return nil, false, err
@@ -126,17 +128,18 @@ func (r *streamReader) page(ask server.JSApiMsgGetRequest, patience time.Duratio
 	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is gone
 	body, err := json.Marshal(ask)
 	if err == nil {
-		err = r.nc.PublishRequest(streamAPI("DIRECT.GET", r.mesh), sub.Subject, body)
+		err = r.nc.PublishRequest(streamAPISubject("DIRECT.GET", r.mesh), sub.Subject, body)
 	}
 	if err != nil {
 		return nil, false, err
 	}
-	for ; len(page) <= ask.Batch; patience = apiTimeout {
-		limited, cancel := context.WithTimeout(r.ctx, patience)
+
+	for ; len(page) <= ask.Batch; timeout = apiTimeout {
+		limited, cancel := context.WithTimeout(r.ctx, timeout)
 		m, err := sub.NextMsgWithContext(limited)
 		cancel()
 		if err != nil {
-			return nil, false, unanswered(r.ctx, err)
+			return nil, false, requestError(r.ctx, err)
 		}
 		switch status := m.Header.Get("Status"); {
 		case status == "204", status == "404": // the end of the page, or of the stream
@@ -149,8 +152,8 @@ func (r *streamReader) page(ask server.JSApiMsgGetRequest, patience time.Duratio
 	return page, true, nil
 }
 
-// hostIn returns the host of an event as a recorder has written it, without parsing it.
-func hostIn(json []byte) string {
+// sourceHostOf returns the host of an event as a recorder has written it, without parsing it.
+func sourceHostOf(json []byte) string {
 	_, rest, _ := bytes.Cut(json, []byte(`"source":"`+sourcePrefix))
 	host, _, _ := bytes.Cut(rest, []byte(`"`))
 	return string(host)

@@ -15,16 +15,16 @@ import (
 // ReplicaConfig makes a Server keep a replica of the stream.
 type ReplicaConfig struct {
 	Dir string // made if missing
-	// Epoch names the set of voters, in letters and digits. Servers of one epoch form a JetStream
-	// cluster of their own, and build their stream from the best replica of an earlier epoch.
+	// Epoch identifies the set of voters, in letters and digits. The servers of one epoch form a JetStream cluster of their
+	// own, and build their stream from the best replica of an earlier epoch.
 	Epoch  string
-	Voters int // how many they are; a lone voter has no ClusterPort
+	Voters int // number of voters; a lone voter has no ClusterPort
 	Bounds StreamBounds
 }
 
 func (r *ReplicaConfig) validate(clusterPort int) error {
 	switch {
-	case r.Dir == "" || !isName(r.Epoch) || r.Voters < 1:
+	case r.Dir == "" || !isValidSubjectName(r.Epoch) || r.Voters < 1:
 		return errors.New("make NATS server: a replica needs Dir, Epoch and Voters")
 	case clusterPort < 0 || (r.Voters == 1) != (clusterPort == 0):
 		return errors.New("make NATS server: a replica needs a fixed ClusterPort, or none if it is the only one")
@@ -35,18 +35,20 @@ func (r *ReplicaConfig) validate(clusterPort int) error {
 // account is the NATS account of the stream. No client from outside of the process is in it.
 func (r *ReplicaConfig) account() string { return "STREAM-" + r.Epoch }
 
-// systemAccount carries JetStream's Raft, so servers of different epochs do not hear each other.
+// systemAccount returns the NATS account that carries JetStream's Raft traffic. Each epoch has its own, so that servers of
+// different epochs do not hear each other.
 func (r *ReplicaConfig) systemAccount() string { return "SYSTEM-" + r.Epoch }
 
 // addJetStream completes the options of a server that keeps a replica.
 func (c *ServerConfig) addJetStream(o *server.Options) (err error) {
 	r := c.Replica
-	o.JetStream, o.StoreDir, o.SyncAlways, o.DisableJetStreamBanner = true, replicaDir(r.Dir).now(), true, true
+	o.JetStream, o.StoreDir, o.SyncAlways, o.DisableJetStreamBanner = true, replicaDir(r.Dir).currentStore(), true, true
 	// The stream has its own bound. A limit by the free space would refuse the stored stream later.
 	o.JetStreamMaxStore, o.JetStreamMaxMemory = 1<<50, 64<<20
 	o.NoSystemAccount, o.SystemAccount = false, r.systemAccount()
 	if r.Voters > 1 {
-		// JetStream takes the number of routes at its first start for the size of the cluster.
+		// At its first start, JetStream takes the number of routes as the size of the cluster. So pad the routes with this
+		// server's own address.
 		o.Routes = o.Routes[:min(len(o.Routes), r.Voters-1)]
 		self := c.Advertise
 		if self == "" {
@@ -103,27 +105,27 @@ func (c *ServerConfig) allowFeeding(p *server.Permissions, host string) *server.
 	return p
 }
 
-// StreamErr returns why the stream does not work on this server; nil if it does, or if the server
-// keeps no replica. It is ErrReplicaStopped if only a new server can go on.
+// StreamErr returns why the stream does not work on this server. It returns nil if the stream works or the server keeps no
+// replica, and ErrReplicaStopped if only a new Server can resume the replica.
 func (s *Server) StreamErr() error {
-	if s.keeper == nil {
+	if s.replica == nil {
 		return nil
 	}
-	return *s.keeper.trouble.Load()
+	return *s.replica.trouble.Load()
 }
 
 // StopReplica ends JetStream on this server. Core NATS goes on.
 func (s *Server) StopReplica() {
-	if s.keeper != nil {
-		s.keeper.stopOnce.Do(func() { close(s.keeper.stop) })
+	if s.replica != nil {
+		s.replica.stopOnce.Do(func() { close(s.replica.stop) })
 	}
 }
 
-// routineOfJetStream reports whether a warning of nats-server is normal while voters start and stop.
-// The keeper reports a stream that stays unwell.
-func routineOfJetStream(warning string) bool {
+// isRoutineJetStreamWarning reports whether a warning of nats-server is normal while voters start and stop. Lasting problems
+// of the stream are reported by StreamErr instead.
+func isRoutineJetStreamWarning(warning string) bool {
 	return slices.ContainsFunc([]string{
 		"Waiting for routing", "contact with a meta leader", "Metalayer blocking snapshot", "ealth check", "on catchup request", "store is closed", "system account not setup",
-		"Unknown account", // of a server with another epoch, or with the stream on
+		"Unknown account", // from a server that has another epoch, or that has the stream enabled
 	}, func(text string) bool { return strings.Contains(warning, text) })
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // streamMesh is a set of voters with replicas, each with a directory and ports of its own.
@@ -98,7 +98,7 @@ func (m *streamMesh) await() {
 	m.t.Helper()
 	took := waittest.For(m.t, "the stream", func() error {
 		for host, s := range m.servers {
-			if err := s.StreamErr(); err != nil || !s.keeper.ballot.Load().Whole {
+			if err := s.StreamErr(); err != nil || !s.replica.report.Load().Whole {
 				return fmt.Errorf("%s: %v", host, err)
 			}
 		}
@@ -237,7 +237,7 @@ func TestStreamFollowsTheVoters(t *testing.T) {
 		dies.stop()
 		waittest.For(t, "the replicas", func() error {
 			for host, s := range m.servers {
-				if local := s.keeper.local(); local == nil || local.State.LastSeq < readFeedCursor(dies.rec.dir).at.Seq {
+				if local := s.replica.localReplicaInfo(); local == nil || local.State.LastSeq < readFeedCursor(dies.rec.dir).at.Seq {
 					return errors.New(host + " lags")
 				}
 			}
@@ -251,7 +251,7 @@ func TestStreamFollowsTheVoters(t *testing.T) {
 			t.Errorf("voters %v: the consumer got %d events again", voters, again)
 		}
 		for host := range m.servers {
-			if exists(replicaDir(filepath.Join(m.dir, host)).oldStream("main")) {
+			if pathExists(replicaDir(filepath.Join(m.dir, host)).oldStream("main")) {
 				t.Errorf("%s keeps its old replica", host)
 			}
 		}
@@ -292,7 +292,7 @@ func TestStreamOutlivesItsVoters(t *testing.T) {
 	m.start("h3")
 	m.await()
 	waittest.Until(t, "h3 has caught up", func() bool {
-		k := m.servers["h3"].keeper
+		k := m.servers["h3"].replica
 		account, err := k.nats.JszAccount(&server.JSzOptions{Account: k.cfg.Replica.account(), Streams: true, Consumer: true})
 		if err != nil || len(account.Streams) == 0 {
 			return false
@@ -410,7 +410,7 @@ func TestStreamOnALoneVoter(t *testing.T) {
 }
 
 func TestGateTakesOnlyAHostsOwnEvents(t *testing.T) {
-	g := gate{mesh: "main", voted: func(host string) bool { return host == "h1" }}
+	g := streamGate{mesh: "main", isOrWasVoter: func(host string) bool { return host == "h1" }}
 	const id = "01M8396XKBRW36AF8DDA3MS09Q"
 	for _, c := range []struct{ host, source, subject, kind, on, id string }{
 		{"h1", "h1", "intent/web", "intent.applied", "intent.web.applied", id},
@@ -423,7 +423,7 @@ func TestGateTakesOnlyAHostsOwnEvents(t *testing.T) {
 		{"n1", "n1", "host/n2", "host.booted", "host.n2.booted", ""},
 	} {
 		e := Event{ID: id, Source: sourcePrefix + c.source, Subject: c.subject, Type: TypePrefix + c.kind, Data: json.RawMessage("{}")}
-		m, err := g.feed(c.host, c.on, e.appendJSON(nil))
+		m, err := g.filterFeed(c.host, c.on, e.appendJSON(nil))
 		if (err == nil) != (c.id != "") || err == nil && m.Header.Get(nats.MsgIdHdr) != c.id {
 			t.Errorf("%+v: %v, %v", c, m, err)
 		}
@@ -434,34 +434,34 @@ func FuzzGate(f *testing.F) {
 	e := Event{ID: "01M8396XKBRW36AF8DDA3MS09Q", Source: "/hosts/n1", Subject: "app/web/0", Type: TypePrefix + "app.started", Data: json.RawMessage("{}")}
 	f.Add("app.web.0.started", e.appendJSON(nil))
 	f.Add("API.CONSUMER.CREATE.ganglion-main", []byte(`{"config":{"deliver_subject":"_INBOX.a"}}`))
-	g := gate{mesh: "main", voted: func(string) bool { return false }}
+	g := streamGate{mesh: "main", isOrWasVoter: func(string) bool { return false }}
 	f.Fuzz(func(t *testing.T, subject string, data []byte) {
-		if m, err := g.feed("n1", subject, data); err == nil && subject != feedInfo {
+		if m, err := g.filterFeed("n1", subject, data); err == nil && subject != feedInfo {
 			if e, _ := Parse(m.Data); e.Host() != "n1" || !strings.HasPrefix(m.Subject, "ganglion-stream.main.n1.") {
 				t.Errorf("passed %s on %s", m.Data, m.Subject)
 			}
 		}
-		if m, err := g.request(subject, data); err == nil && slices.ContainsFunc([]string{"CREATE", "UPDATE", "DELETE", "PURGE", "MSG.DELETE", "SNAPSHOT", "RESTORE"}, func(op string) bool { return below(m.Subject, "$JS.API.STREAM."+op) }) {
+		if m, err := g.filterReaderRequest(subject, data); err == nil && slices.ContainsFunc([]string{"CREATE", "UPDATE", "DELETE", "PURGE", "MSG.DELETE", "SNAPSHOT", "RESTORE"}, func(op string) bool { return hasSubjectPrefix(m.Subject, "$JS.API.STREAM."+op) }) {
 			t.Errorf("passed %s", m.Subject)
 		}
 	})
 }
 
 func TestChooseBuilder(t *testing.T) {
-	empty, short, long := ballot{Host: "a"}, ballot{Host: "b", Old: true, Last: 5}, ballot{Host: "c", Old: true, Last: 9}
+	empty, short, long := replicaReport{Host: "a"}, replicaReport{Host: "b", Old: true, Last: 5}, replicaReport{Host: "c", Old: true, Last: 9}
 	for _, c := range []struct {
-		ballots []ballot
+		ballots []replicaReport
 		waited  time.Duration
 		want    string
 	}{
-		{[]ballot{empty, long, short}, 0, "c"},
-		{[]ballot{{Host: "c"}, empty, {Host: "b"}}, 0, "a"},
-		{[]ballot{empty, short}, 0, ""},
-		{[]ballot{empty, short}, awaitAll, "b"},
-		{[]ballot{empty, {Host: "b"}}, time.Hour, ""},
-		{[]ballot{long}, time.Hour, ""},
+		{[]replicaReport{empty, long, short}, 0, "c"},
+		{[]replicaReport{{Host: "c"}, empty, {Host: "b"}}, 0, "a"},
+		{[]replicaReport{empty, short}, 0, ""},
+		{[]replicaReport{empty, short}, allVotersTimeout, "b"},
+		{[]replicaReport{empty, {Host: "b"}}, time.Hour, ""},
+		{[]replicaReport{long}, time.Hour, ""},
 	} {
-		if got, err := chooseBuilder(c.ballots, 3, c.waited); got != c.want || (err == nil) != (got != "") {
+		if got, err := chooseStreamBuilder(c.ballots, 3, c.waited); got != c.want || (err == nil) != (got != "") {
 			t.Errorf("%+v: %q, %v", c, got, err)
 		}
 	}
@@ -469,8 +469,8 @@ func TestChooseBuilder(t *testing.T) {
 
 func TestCursorHoldsOnlyInAStreamThatHasItsEvents(t *testing.T) {
 	m := streamMeta{ID: 1}.successor("b", 2, 100).successor("c", 3, 80)
-	for p, want := range map[place]bool{{1, 80}: true, {1, 81}: false, {2, 80}: true, {2, 90}: false, {3, 200}: true, {3, 201}: false, {4, 1}: false, {}: false} {
-		if got := m.holds(p, 200); got != want {
+	for p, want := range map[streamPosition]bool{{1, 80}: true, {1, 81}: false, {2, 80}: true, {2, 90}: false, {3, 200}: true, {3, 201}: false, {4, 1}: false, {}: false} {
+		if got := m.contains(p, 200); got != want {
 			t.Errorf("%v: %v", p, got)
 		}
 	}

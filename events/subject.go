@@ -26,8 +26,8 @@ func relativeSubject(e Event) string {
 // the end. The zero Filter selects everything. It is safe for concurrent use.
 type Filter struct{ tokens []string }
 
-// CompileFilter reads a pattern. Empty means everything. A pattern that no
-// event can ever match is an error, because it would only ever be silent.
+// CompileFilter parses a pattern. The empty pattern selects everything. A pattern that no event can match is an error,
+// because it would silently select nothing.
 func CompileFilter(pattern string) (Filter, error) {
 	if pattern == "" {
 		return Filter{}, nil
@@ -41,7 +41,7 @@ func CompileFilter(pattern string) (Filter, error) {
 	}
 	for _, k := range Catalogue() {
 		form := append(strings.Split(k.Subject, "/"), k.What())
-		if overlap(tokens, form) {
+		if canMatchSubjectForm(tokens, form) {
 			return Filter{tokens: tokens}, nil
 		}
 	}
@@ -50,7 +50,7 @@ func CompileFilter(pattern string) (Filter, error) {
 
 // Match reports whether the filter selects the event.
 func (f Filter) Match(e Event) bool {
-	return len(f.tokens) == 0 || matchTokens(f.tokens, strings.Split(relativeSubject(e), "."))
+	return len(f.tokens) == 0 || matchSubjectTokens(f.tokens, strings.Split(relativeSubject(e), "."))
 }
 
 // String is the pattern; empty selects everything.
@@ -64,7 +64,7 @@ func (f Filter) pattern() string {
 	return f.String()
 }
 
-func matchTokens(pattern, tokens []string) bool {
+func matchSubjectTokens(pattern, tokens []string) bool {
 	for i, p := range pattern {
 		if p == ">" {
 			return len(tokens) > i
@@ -76,14 +76,14 @@ func matchTokens(pattern, tokens []string) bool {
 	return len(pattern) == len(tokens)
 }
 
-// overlap reports whether some subject of a form, whose "*" stand for names,
-// matches the pattern.
-func overlap(pattern, form []string) bool {
+// canMatchSubjectForm reports whether the pattern matches at least one subject of the given form, in which "*" stands for
+// any name.
+func canMatchSubjectForm(pattern, form []string) bool {
 	filled := slices.Clone(form)
 	for i, t := range filled {
-		if t == "*" && i < len(pattern) && isName(pattern[i]) {
+		if t == "*" && i < len(pattern) && isValidSubjectName(pattern[i]) {
 			filled[i] = pattern[i]
 		}
 	}
-	return matchTokens(pattern, filled)
+	return matchSubjectTokens(pattern, filled)
 }

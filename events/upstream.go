@@ -23,8 +23,8 @@ type InProcess interface {
 
 // Upstream describes how to reach NATS.
 type Upstream struct {
-	// Local is asked before each connection for the server of this process,
-	// which is preferred; nil, or returning nil, means there is none now.
+	// Local is called before each connection, and returns the NATS server in this process, which is preferred to Servers.
+	// Local may be nil, or return nil while there is no such server.
 	Local func() InProcess
 	// Servers is asked before each connection for URLs, nats://host:port. It
 	// may return none; then a connection is tried again later.
@@ -38,7 +38,7 @@ type Upstream struct {
 	Creds string
 }
 
-// errNoServer is a session's end when there is nowhere to connect to.
+// errNoServer is returned when no NATS server is known to connect to.
 var errNoServer = errors.New("no NATS server is known yet")
 
 // connect makes one connection, to this process's server if there is one. The connection
@@ -60,13 +60,14 @@ func (u *Upstream) connect(ctx context.Context, cancel context.CancelCauseFunc, 
 		nats.ClosedHandler(func(nc *nats.Conn) { cancel(closedErr(nc)) }),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { refused(err) }),
 	}
-	urls, more := u.target(dialer)
+
+	urls, more := u.connectTarget(dialer)
 	if more == nil {
 		return nil, errNoServer
 	}
 	nc, err := nats.Connect(urls, append(opts, more...)...)
-	if errors.Is(err, nats.ErrNoServers) && dialer.last != nil {
-		err = dialer.last // names the server and the cause
+	if errors.Is(err, nats.ErrNoServers) && dialer.lastErr != nil {
+		err = dialer.lastErr // names the server and the cause
 	}
 	if notURL := (*url.Error)(nil); errors.As(err, &notURL) {
 		return nil, errors.New("connect to NATS: one of the servers is not given as a URL; a password needs its special characters escaped, such as %40 for @") // the parser's error would show the password
@@ -77,13 +78,14 @@ func (u *Upstream) connect(ctx context.Context, cancel context.CancelCauseFunc, 
 	return nc, nil
 }
 
-// target is where to connect now; nil options if there is nowhere.
-func (u *Upstream) target(dialer *ctxDialer) (urls string, opts []nats.Option) {
+// connectTarget returns the URLs and options for the next connection. opts is nil if no server is known.
+func (u *Upstream) connectTarget(dialer *ctxDialer) (urls string, opts []nats.Option) {
 	if u.Local != nil {
 		if local := u.Local(); local != nil {
 			return "", []nats.Option{nats.InProcessServer(local)}
 		}
 	}
+
 	if u.Servers == nil {
 		return "", nil
 	}
@@ -91,9 +93,10 @@ func (u *Upstream) target(dialer *ctxDialer) (urls string, opts []nats.Option) {
 	if len(list) == 0 {
 		return "", nil
 	}
+
 	opts = []nats.Option{nats.IgnoreDiscoveredServers()}
 	if u.TLS != nil {
-		opts = append(opts, nats.Secure(dialer.guarded(u.TLS)))
+		opts = append(opts, nats.Secure(dialer.withRefusalCheck(u.TLS)))
 	}
 	if u.Creds != "" {
 		opts = append(opts, nats.UserCredentials(u.Creds))
@@ -111,10 +114,10 @@ func closedErr(nc *nats.Conn) error {
 // ctxDialer closes its connections when ctx ends, so that a handshake with a silent server
 // cannot delay a shutdown.
 type ctxDialer struct {
-	ctx    context.Context
-	last   error // of the last dial; nats.Connect dials one after the other
-	refuse func(tls.ConnectionState) error
-	server atomic.Pointer[tls.ConnectionState] // at the other end of the last TLS connection
+	ctx     context.Context
+	lastErr error // of the last dial; nats.Connect dials one after the other
+	refuse  func(tls.ConnectionState) error
+	server  atomic.Pointer[tls.ConnectionState] // at the other end of the last TLS connection
 }
 
 // Dial implements nats.CustomDialer.
@@ -122,7 +125,7 @@ func (d *ctxDialer) Dial(network, address string) (net.Conn, error) {
 	d.server.Store(nil)
 	dialer := net.Dialer{Timeout: connectTimeout}
 	c, err := dialer.DialContext(d.ctx, network, address)
-	d.last = err
+	d.lastErr = err
 	if err != nil {
 		return nil, err
 	}
@@ -130,8 +133,8 @@ func (d *ctxDialer) Dial(network, address string) (net.Conn, error) {
 	return &guardedConn{c, d}, nil
 }
 
-// guarded returns c for connections of this dialer: it refuses servers as refuse says.
-func (d *ctxDialer) guarded(c *tls.Config) *tls.Config {
+// withRefusalCheck returns a copy of c that also rejects the servers that d.refuse rejects.
+func (d *ctxDialer) withRefusalCheck(c *tls.Config) *tls.Config {
 	if d.refuse == nil {
 		return c.Clone()
 	}
@@ -141,7 +144,7 @@ func (d *ctxDialer) guarded(c *tls.Config) *tls.Config {
 	})
 }
 
-// alsoVerify returns a copy of c that verifies connections by more, too.
+// alsoVerify returns a copy of c that calls more after c's own VerifyConnection.
 func alsoVerify(c *tls.Config, more func(tls.ConnectionState) error) *tls.Config {
 	c = c.Clone()
 	verify := c.VerifyConnection
@@ -156,7 +159,7 @@ func alsoVerify(c *tls.Config, more func(tls.ConnectionState) error) *tls.Config
 	return c
 }
 
-// guardedConn reads from a server only as long as its dialer does not refuse it.
+// guardedConn fails its reads as soon as the dialer's refuse function rejects the server's certificate.
 type guardedConn struct {
 	net.Conn
 	dialer *ctxDialer

@@ -13,12 +13,12 @@ import (
 	"github.com/hashicorp/serf/serf"
 )
 
-// ConflictError means that another address of the mesh goes by this host's name.
+// ConflictError means that a host at another address uses this host's name.
 type ConflictError struct {
 	Name string
 	Addr string // where the other host is
-	// Refused means that this host is the newcomer: it is not in the mesh and
-	// keeps asking. Otherwise it is the running one, and nothing happens to it.
+	// Refused is true if this host is the newcomer: it is kept out of the mesh and keeps retrying. Otherwise this host
+	// already has the name, and is not affected.
 	Refused bool
 }
 
@@ -30,32 +30,31 @@ func (e *ConflictError) Error() string {
 	return fmt.Sprintf("keep name %q: the host at %s claims it too and is refused; give that host another name", e.Name, e.Addr)
 }
 
-// admission decides which hosts this host takes into its view. Serf asks it about every
-// host before an exchange on joining is merged, where one refusal refuses all, and about
-// every single host heard of by gossip.
+// admission decides which hosts this host accepts as members. Serf calls it for each host that it hears of by gossip.
+// Before a state exchange on joining is merged, serf calls it for all hosts in the exchange, and one refusal rejects
+// the whole exchange.
 //
-// A name belongs to one address. If two other hosts claim a name, memberlist keeps the
-// first. A conflict over this host's own name is decided here. A newcomer finds the holder
-// in the state of the first host that it asks, merges nothing, and so never enters. The
-// holder refuses the newcomer and keeps running.
+// A name belongs to one address. If two other hosts claim a name, memberlist keeps the first. admission decides
+// conflicts over this host's own name. A newcomer finds the name's holder in the state of the first host that it asks,
+// merges nothing, and so never enters the mesh. The holder refuses the newcomer and keeps running.
 //
 // It is called under memberlist's node lock: it takes no lock of memberlist or
 // serf and does not block.
 type admission struct {
-	name, mesh string
-	self       netip.AddrPort
-	former     []netip.AddrPort // this host's earlier addresses; not a conflict before until
-	until      time.Time
-	conflict   func(addr string)
-	listed     func([]*serf.Member) // receives the hosts in an exchange that is refused; may be nil
+	name, mesh        string
+	self              netip.AddrPort
+	former            []netip.AddrPort // this host's earlier addresses, which are no conflict until formerUntil
+	formerUntil       time.Time
+	onConflict        func(addr string)
+	onRefusedExchange func([]*serf.Member) // receives the hosts in an exchange that is refused; may be nil
 }
 
 // NotifyMerge implements serf.MergeDelegate.
 func (a *admission) NotifyMerge(hosts []*serf.Member) error {
 	for _, h := range hosts {
 		if err := a.check(h); err != nil {
-			if a.listed != nil {
-				a.listed(hosts)
+			if a.onRefusedExchange != nil {
+				a.onRefusedExchange(hosts)
 			}
 			return err
 		}
@@ -64,7 +63,7 @@ func (a *admission) NotifyMerge(hosts []*serf.Member) error {
 }
 
 func (a *admission) check(h *serf.Member) error {
-	if !nameRule.MatchString(h.Name) {
+	if !nameRule().MatchString(h.Name) {
 		return fmt.Errorf("refuse host: its name %.80q breaks the rules", h.Name)
 	}
 	if mesh := h.Tags[meshTag]; mesh != a.mesh {
@@ -73,31 +72,31 @@ func (a *admission) check(h *serf.Member) error {
 	if h.Name != a.name || h.Status == serf.StatusLeft {
 		return nil
 	}
-	if addr := addrPort(h.Addr, h.Port); slices.Contains(a.former, addr) && time.Now().Before(a.until) {
+	if addr := addrPort(h.Addr, h.Port); slices.Contains(a.former, addr) && time.Now().Before(a.formerUntil) {
 		return fmt.Errorf("join mesh: the others still know this host at %s, where it was", addr)
 	} else if addr != a.self {
-		a.conflict(addr.String())
+		a.onConflict(addr.String())
 		return fmt.Errorf("refuse host %s at %s: the name is this host's", h.Name, addr)
 	}
 	return nil
 }
 
-// admitted remembers the hosts that serf and admission have accepted. memberlist asks about
-// each repetition of a message and about each host of an exchange, and serf would decode the
-// tags every time. It is called under memberlist's node lock.
-type admitted struct {
-	self  string // always checked: it may be a conflict
+// admissionCache caches which hosts serf and admission have accepted with which tags. memberlist asks again for each
+// repeated message and for each host in a state exchange, and serf would decode the tags every time. It is called under
+// memberlist's node lock.
+type admissionCache struct {
+	self  string // this host's name; never cached, because it may be in conflict
 	check memberlist.AliveDelegate
 	seed  maphash.Seed
 	tags  map[string]uint64 // by host: the hash of its accepted tags
 }
 
-func newAdmitted(self string, check memberlist.AliveDelegate) *admitted {
-	return &admitted{self: self, check: check, seed: maphash.MakeSeed(), tags: map[string]uint64{}}
+func newAdmissionCache(self string, check memberlist.AliveDelegate) *admissionCache {
+	return &admissionCache{self: self, check: check, seed: maphash.MakeSeed(), tags: map[string]uint64{}}
 }
 
 // NotifyAlive implements memberlist.AliveDelegate.
-func (a *admitted) NotifyAlive(n *memberlist.Node) error {
+func (a *admissionCache) NotifyAlive(n *memberlist.Node) error {
 	sum := maphash.Bytes(a.seed, n.Meta)
 	if known, ok := a.tags[n.Name]; ok && known == sum && n.Name != a.self && n.Addr.To16() != nil {
 		return nil
@@ -117,21 +116,21 @@ func addrPort(ip net.IP, port uint16) netip.AddrPort {
 	return netip.AddrPortFrom(addr.Unmap(), port)
 }
 
-// conflictMemory is how long a conflict is remembered after it was last seen. A
+// conflictRetention is how long a conflict is remembered after it was last seen. A
 // refused host asks again every few seconds.
-const conflictMemory = 2 * time.Minute
+const conflictRetention = 2 * time.Minute
 
-// conflicts remembers the last conflict and sends each new one on ch. Its owner locks it.
-type conflicts struct {
+// conflictTracker remembers the last name conflict, and sends each new one on ch. Pool.mu guards it.
+type conflictTracker struct {
 	last *ConflictError
 	seen time.Time
 	ch   chan error // capacity 1: the newest unread conflict
 }
 
-func (c *conflicts) note(e *ConflictError, now time.Time) (news bool) {
-	news = c.current(now) == nil || *c.last != *e
+func (c *conflictTracker) record(e *ConflictError, now time.Time) (isNew bool) {
+	isNew = c.current(now) == nil || *c.last != *e
 	c.last, c.seen = e, now
-	if !news {
+	if !isNew {
 		return false
 	}
 	select {
@@ -142,22 +141,22 @@ func (c *conflicts) note(e *ConflictError, now time.Time) (news bool) {
 	return true
 }
 
-func (c *conflicts) current(now time.Time) *ConflictError {
-	if c.last == nil || now.Sub(c.seen) > conflictMemory {
+func (c *conflictTracker) current(now time.Time) *ConflictError {
+	if c.last == nil || now.Sub(c.seen) > conflictRetention {
 		return nil
 	}
 	return c.last
 }
 
-// clearRefusal forgets that this host was refused, once it is in.
-func (c *conflicts) clearRefusal() {
+// clearRefusal forgets that this host was refused as a newcomer. It is called once the host has joined.
+func (c *conflictTracker) clearRefusal() {
 	if c.last != nil && c.last.Refused {
 		c.last = nil
 	}
 }
 
-// joinProblem condenses memberlist's multi-line join error to one line.
-func joinProblem(err error) error {
+// condenseJoinError condenses memberlist's multi-line join error to one line.
+func condenseJoinError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -168,6 +167,7 @@ func joinProblem(err error) error {
 			texts = append(texts, strings.TrimPrefix(line, "failed to join "))
 		}
 	}
+
 	text, hint := strings.Join(texts, "; "), ""
 	for _, hangup := range []string{"EOF", "reset by peer", "broken pipe", "closed pipe"} {
 		if strings.Contains(text, hangup) {

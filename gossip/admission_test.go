@@ -122,7 +122,7 @@ func TestNameIsTakenOverFromTheDead(t *testing.T) {
 // The label rejects foreign packets; the delegates keep foreign hosts out of the member list.
 func TestAdmission(t *testing.T) {
 	var conflict string
-	a := &admission{name: "h1", mesh: "mesh-a", self: addrPort(net.IPv4(10, 0, 0, 1), 7946), conflict: func(s string) { conflict = s }}
+	a := &admission{name: "h1", mesh: "mesh-a", self: addrPort(net.IPv4(10, 0, 0, 1), 7946), onConflict: func(s string) { conflict = s }}
 	member := func(name, mesh, ip string, status serf.MemberStatus) *serf.Member {
 		return &serf.Member{Name: name, Addr: net.ParseIP(ip), Port: 7946, Tags: map[string]string{"mesh": mesh}, Status: status}
 	}
@@ -152,19 +152,19 @@ func TestAdmission(t *testing.T) {
 }
 
 func TestConflictsKeepTheNewestAndForget(t *testing.T) {
-	c := conflicts{ch: make(chan error, 1)}
+	c := conflictTracker{ch: make(chan error, 1)}
 	now := time.Now()
 	first, second := &ConflictError{Addr: "a", Refused: true}, &ConflictError{Addr: "b", Refused: true}
-	if !c.note(first, now) || c.note(first, now) || !c.note(second, now) {
+	if !c.record(first, now) || c.record(first, now) || !c.record(second, now) {
 		t.Error("what is new is told wrongly")
 	}
 	if got := <-c.ch; !errors.Is(got, second) {
 		t.Errorf("waiting is %v", got)
 	}
-	if c.current(now.Add(conflictMemory+1)) != nil {
+	if c.current(now.Add(conflictRetention+1)) != nil {
 		t.Error("an old conflict is not forgotten")
 	}
-	if !c.note(second, now.Add(conflictMemory+1)) {
+	if !c.record(second, now.Add(conflictRetention+1)) {
 		t.Error("a conflict that came back is no news")
 	}
 	c.clearRefusal()

@@ -11,17 +11,15 @@ import (
 	"github.com/hashicorp/serf/serf"
 )
 
-// Members returns all hosts this one knows of, sorted by name: itself, the
-// living, and those that failed or left within a day. It is empty before Run.
-// Callers share the list, and must not change it.
+// Members returns all known hosts, sorted by name: this host, the live hosts, and those that failed or left within the
+// last day. It is empty before Run. Callers share the list, and must not change it.
 func (p *Pool) Members() []Member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.members
 }
 
-// Tagged returns those of Members that are alive and have a tag. Callers share the list, and
-// must not change it.
+// Tagged returns the live members that have a non-empty value for tag. Callers share the list, and must not change it.
 func (p *Pool) Tagged(tag string) []Member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -49,27 +47,26 @@ func (p *Pool) Changed() <-chan struct{} {
 	return p.changed
 }
 
-// LocalAddr is where the others reach this host.
+// LocalAddr returns the address at which other hosts reach this one.
 func (p *Pool) LocalAddr() (ip string, port int) {
-	self := p.at()
+	self := p.advertisedAddr()
 	return self.Addr().String(), int(self.Port())
 }
 
-// PublishVitals publishes this host's vitals. Call it every SampleInterval, and at once
-// when a bit changes. Others get new gauges once in every RefreshInterval.
+// PublishVitals publishes this host's vitals. Call it every SampleInterval, and at once when one of Vitals.Bits
+// changes. Other hosts get new gauges once per RefreshInterval.
 func (p *Pool) PublishVitals(v Vitals) { p.table.publish(v, time.Now()) }
 
-// Vitals returns the newest vitals heard of a host and how old they are. The age
-// is at least the time since they arrived, and a little less than the true age.
+// Vitals returns the newest known vitals of a host, and their age. The age omits the time in transit, so it is slightly
+// too low.
 func (p *Pool) Vitals(host string) (v Vitals, age time.Duration, ok bool) {
 	return p.table.get(hostHash(host), time.Now())
 }
 
-// RTT returns how long the last probe of a host by this one took, there and back,
-// and how long ago that was. Each host is probed in turn, one in each
-// ProbeInterval.
+// RTT returns the round-trip time of this host's last probe of a host, and how long ago that probe was. Hosts are
+// probed in turn, one per ProbeInterval.
 func (p *Pool) RTT(host string) (rtt, age time.Duration, ok bool) {
-	return p.trips.get(host, time.Now())
+	return p.roundTrips.get(host, time.Now())
 }
 
 // Freshness returns how current the vitals of a host are.
@@ -84,17 +81,17 @@ func (p *Pool) Freshness(host string) Freshness {
 // HealthScore returns SWIM's local health score; 0 is healthy. Above 0, this host's view
 // of others is less reliable.
 func (p *Pool) HealthScore() int {
-	if s := p.running(); s != nil {
+	if s := p.runningSerf(); s != nil {
 		return s.Memberlist().GetHealthScore()
 	}
 	return 0
 }
 
-// JoinState reports whether this host has joined other hosts and has all members and their
-// vitals. If not, err is the error of the last attempt, a *ConflictError while the name is
-// refused. Changed signals when to call it again.
+// JoinState reports whether this host has joined other hosts and has received all members and their vitals. If not, err
+// is the error of the last attempt; it is a *ConflictError while the host's name is refused. Changed signals when to
+// call JoinState again.
 func (p *Pool) JoinState() (joined bool, err error) {
-	alone := p.alone()
+	alone := p.isAlone()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !alone {
@@ -106,20 +103,19 @@ func (p *Pool) JoinState() (joined bool, err error) {
 	return false, p.joinErr
 }
 
-// Unmet returns the addresses of the seeds or saved peers while this host has joined
-// nobody since its start. Until then Members is incomplete, and before Run it is empty.
-// Changed signals when to call it again.
+// Unmet returns the addresses of the seeds or saved hosts, as long as this host has joined no other host since it
+// started. During that time Members is incomplete, and before Run it is empty. Changed signals when to call Unmet
+// again.
 func (p *Pool) Unmet() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.joining && slices.ContainsFunc(p.members, func(m Member) bool { return m.Name != p.cfg.Name }) {
-		return nil // they have joined this one
+		return nil // other hosts have joined this one
 	}
 	return slices.Clone(p.unmet)
 }
 
-// Conflict is the *ConflictError over this host's name seen in the last two
-// minutes, or nil.
+// Conflict returns the *ConflictError about this host's name, if one was seen in the last two minutes, or nil.
 func (p *Pool) Conflict() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -129,9 +125,8 @@ func (p *Pool) Conflict() error {
 	return nil
 }
 
-// Listed returns the hosts that another one listed when this host last refused to join it,
-// the holder of this host's name among them. The caller can ask them about the conflict.
-// None of them is in Members.
+// Listed returns the member list from the last state exchange that this host refused. After a name conflict it includes
+// the other holder of the name, and the caller can ask these hosts about the conflict. None of them is in Members.
 func (p *Pool) Listed() []Member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -148,13 +143,15 @@ func (p *Pool) SetTags(tags map[string]string) error {
 	if err := checkTags(tags, p.cfg.MeshID); err != nil {
 		return err
 	}
+
 	p.tagsTurn <- struct{}{}
 	defer func() { <-p.tagsTurn }()
 	p.mu.Lock()
 	same := maps.Equal(p.tags, tags)
 	p.tags = maps.Clone(tags)
 	p.mu.Unlock()
-	s := p.running()
+
+	s := p.runningSerf()
 	if same || s == nil {
 		return nil // Run starts with them
 	}
@@ -162,27 +159,29 @@ func (p *Pool) SetTags(tags map[string]string) error {
 	return nil
 }
 
-// Leave announces that this host leaves for good, as opposed to failing, and forgets the
-// peers. The pool does not join again; end Run after it. It takes about a second; if ctx
-// ends first it goes on, and the end of Run waits for it, 5 s at most.
+// Leave announces that this host leaves the mesh permanently, as opposed to failing, and deletes the saved addresses of
+// other hosts. The pool does not join again, so end Run afterwards. Leave takes about a second. If ctx ends first, the
+// announcement continues, and Run waits up to 5 s for it before it returns.
 func (p *Pool) Leave(ctx context.Context) error {
 	p.mu.Lock()
-	s, again := p.serf, p.left
+	s, alreadyLeft := p.serf, p.left
 	conflict := p.conflicts.current(time.Now())
-	speak := s != nil && !again && conflict == nil
+	announce := s != nil && !alreadyLeft && conflict == nil
 	p.left = true
-	if speak {
+	if announce {
 		p.leaving.Add(1)
 	}
 	p.mu.Unlock()
+
 	err := p.peers.remove()
 	if conflict != nil {
 		// The others would apply the leave to the other host of this name.
 		p.cfg.Logger.Warn("leaving without notifying the mesh: another host uses this name", "err", conflict)
 	}
-	if !speak {
+	if !announce {
 		return err
 	}
+
 	result := make(chan error, 1)
 	go func() {
 		defer p.leaving.Done()
@@ -191,7 +190,7 @@ func (p *Pool) Leave(ctx context.Context) error {
 	select {
 	case e := <-result:
 		err = errors.Join(err, e)
-		p.refresh()
+		p.refreshMembers()
 	case <-ctx.Done():
 		err = errors.Join(err, context.Cause(ctx))
 	}
@@ -201,21 +200,21 @@ func (p *Pool) Leave(ctx context.Context) error {
 	return nil
 }
 
-// Remove turns a failed host into one that left, everywhere, so that nobody tries
-// to reach it again. A living host refutes it.
+// Remove marks a failed host as left on all hosts, so that none tries to reach it again. A host that is alive refutes
+// this.
 func (p *Pool) Remove(name string) error {
-	s := p.running()
+	s := p.runningSerf()
 	if s == nil {
 		return errors.New("remove host from gossip: this host is not in the mesh")
 	}
 	if err := s.RemoveFailedNode(name); err != nil {
 		return fmt.Errorf("remove host %s from gossip: %w", name, err)
 	}
-	p.refresh()
+	p.refreshMembers()
 	return nil
 }
 
-func (p *Pool) alone() bool {
+func (p *Pool) isAlone() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, m := range p.members {
@@ -236,18 +235,19 @@ func (p *Pool) setJoined(err error) {
 	}
 }
 
-// setJoining marks the time in which a newcomer's view is incomplete.
+// setJoining records whether a first join is in progress, during which the member list is incomplete.
 func (p *Pool) setJoining(on bool) {
 	p.mu.Lock()
 	p.joining = on
 	p.mu.Unlock()
 	if !on {
-		p.wake()
+		p.notifyChanged()
 	}
 }
 
-// noteListed is called under memberlist's lock.
-func (p *Pool) noteListed(hosts []*serf.Member) {
+// recordRefusedMembers stores the member list of a refused state exchange for Listed. It is called under memberlist's
+// lock.
+func (p *Pool) recordRefusedMembers(hosts []*serf.Member) {
 	all := make([]serf.Member, 0, len(hosts))
 	for _, h := range hosts {
 		all = append(all, *h)
@@ -258,14 +258,14 @@ func (p *Pool) noteListed(hosts []*serf.Member) {
 	p.listed = listed
 }
 
-// noteConflict is called under memberlist's lock.
-func (p *Pool) noteConflict(addr string) {
-	alone := p.alone()
+// recordNameConflict records that the host at addr uses this host's name. It is called under memberlist's lock.
+func (p *Pool) recordNameConflict(addr string) {
+	alone := p.isAlone()
 	p.mu.Lock()
-	news := p.conflicts.note(&ConflictError{Name: p.cfg.Name, Addr: addr, Refused: alone}, time.Now())
+	isNew := p.conflicts.record(&ConflictError{Name: p.cfg.Name, Addr: addr, Refused: alone}, time.Now())
 	p.mu.Unlock()
-	if news {
+	if isNew {
 		p.cfg.Logger.Warn("another host uses this host's name", "addr", addr, "refused", alone)
-		p.wake()
+		p.notifyChanged()
 	}
 }

@@ -7,11 +7,12 @@ import (
 	"maps"
 	"net"
 	"net/netip"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // DefaultPort is where hosts gossip, and the port of a seed that names none.
@@ -24,33 +25,33 @@ const meshTag = "mesh"
 // Config configures a Pool. Name, MeshID and one of Key and Keyring have no default.
 type Config struct {
 	Name   string // of this host, unique in the mesh
-	MeshID string // hosts of another mesh are not heard, even with the same key
+	MeshID string // hosts of another mesh are ignored, even with the same key
 
 	Bind      string // address to listen on, TCP and UDP; empty: 0.0.0.0
 	Port      int    // 0: any free port
-	Advertise string // IP or IP:PORT at which others reach this host; empty: found out
+	Advertise string // IP or IP:PORT at which others reach this host; empty: detected
 
 	Key     []byte            // 16, 24 or 32 bytes; a mesh never gossips in clear text
 	Keyring *Keyring          // in place of Key, for keys that change
-	Tags    map[string]string // at most 512 bytes together; "mesh" is taken
+	Tags    map[string]string // at most 512 bytes together; "mesh" is reserved
 
-	Dir   string   // where the known peers are kept; empty: nowhere
+	Dir   string   // directory for the addresses of known hosts; empty: they are not saved
 	Seeds []string // HOST or HOST:PORT of hosts to join by
-	// Invitations delivers members that the caller has learned of in another way. The pool joins each
-	// that it does not see alive. May be nil.
+	// Invitations delivers the addresses of members that the caller has learned of outside of gossip. The pool joins
+	// each one that it does not see alive. It may be nil.
 	Invitations <-chan netip.AddrPort
 
 	// Transport replaces the network; nil means UDP and TCP. It is a test seam.
 	Transport memberlist.NodeAwareTransport
 	Timing    Timing
-	// Slowdown returns the factor by which this host stretches its work for lack of CPU
-	// time; nil: always 1. It must not block.
+	// Slowdown returns the factor by which this host extends its intervals and timeouts because it lacks CPU time. If
+	// it is nil, the factor is 1. It must not block.
 	Slowdown func() int
 	Logger   *slog.Logger
 }
 
-// Timing holds the intervals of the pool. A zero field takes its default, which makes a
-// death known to all of five hosts in 4.5 s, and in 7 s at the 99th percentile.
+// Timing holds the intervals of the pool. A zero field takes its default. With the defaults, all hosts in a mesh of
+// five learn of a failure in 4.5 s, or 7 s at the 99th percentile.
 type Timing struct {
 	ProbeInterval     time.Duration // one other host is probed this often; default 750 ms
 	ProbeTimeout      time.Duration // for a direct answer; default 500 ms
@@ -61,18 +62,18 @@ type Timing struct {
 }
 
 var (
-	nameRule = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`)
-	meshRule = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,63}$`)
+	nameRule = lazyregexp.New(`^[a-z0-9][a-z0-9-]{0,62}$`)
+	meshRule = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9_-]{0,63}$`)
 )
 
 // validate rejects invalid values and returns the config with its defaults.
 func (c Config) validate() (Config, error) {
 	var errs []error
-	if !nameRule.MatchString(c.Name) {
-		errs = append(errs, fmt.Errorf("host name %q: must match %s", c.Name, nameRule))
+	if !nameRule().MatchString(c.Name) {
+		errs = append(errs, fmt.Errorf("host name %q: must match %s", c.Name, nameRule()))
 	}
-	if !meshRule.MatchString(c.MeshID) {
-		errs = append(errs, fmt.Errorf("mesh id %q: must match %s", c.MeshID, meshRule))
+	if !meshRule().MatchString(c.MeshID) {
+		errs = append(errs, fmt.Errorf("mesh id %q: must match %s", c.MeshID, meshRule()))
 	}
 	if err := memberlist.ValidateKey(c.Key); err != nil && c.Keyring == nil {
 		errs = append(errs, fmt.Errorf("gossip key of %d bytes: must be 16, 24 or 32 bytes", len(c.Key)))
@@ -83,6 +84,7 @@ func (c Config) validate() (Config, error) {
 	if err := checkTags(c.Tags, c.MeshID); err != nil {
 		errs = append(errs, err)
 	}
+
 	if c.Bind == "" {
 		c.Bind = "0.0.0.0"
 	}
@@ -94,6 +96,7 @@ func (c Config) validate() (Config, error) {
 			errs = append(errs, err)
 		}
 	}
+
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -120,8 +123,8 @@ func (t Timing) withDefaults() Timing {
 	return t
 }
 
-// checkTags bounds the encoded size from above, because the libraries panic on
-// tags that do not fit.
+// checkTags rejects the reserved tag, and tags whose encoding may exceed memberlist's limit. serf and memberlist panic
+// on tags that do not fit.
 func checkTags(tags map[string]string, meshID string) error {
 	const header, perString = 4, 3
 	size := header + 2*perString + len(meshTag) + len(meshID)

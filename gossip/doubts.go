@@ -6,18 +6,19 @@ import (
 	"github.com/hashicorp/serf/serf"
 )
 
-// doubtFor is how much longer a failure must last for each step of this host's slowdown.
-const doubtFor = 5 * time.Second
+// failureGraceStep is how much longer a member's failure must last to be believed, for each step by which Config.Slowdown
+// exceeds 1.
+const failureGraceStep = 5 * time.Second
 
-// doubts holds since when serf has called each doubted host failed. A host that lacks CPU time
-// misses answers and refutations, so it believes a new failure only if the failure lasts.
-type doubts map[string]time.Time
+// unconfirmedFailures maps each host whose failure is not yet believed to the time when serf declared it failed. A host
+// that lacks CPU time misses answers and refutations, so it believes a new failure only if the failure lasts.
+type unconfirmedFailures map[string]time.Time
 
-// apply turns the members in now that have failed less than patience ago back into living ones.
-// It returns the doubts that remain.
-func (d doubts) apply(before []Member, now []serf.Member, patience time.Duration, at time.Time) doubts {
-	var left doubts
-	for i, m := range now {
+// maskRecentFailures marks as alive again those of members that have been failed for less than grace. It returns the
+// failures that are still unconfirmed.
+func (d unconfirmedFailures) maskRecentFailures(before []Member, members []serf.Member, grace time.Duration, at time.Time) unconfirmedFailures {
+	var remaining unconfirmedFailures
+	for i, m := range members {
 		if m.Status != serf.StatusFailed {
 			continue
 		}
@@ -25,12 +26,12 @@ func (d doubts) apply(before []Member, now []serf.Member, patience time.Duration
 		if !doubted {
 			since = at
 		}
-		if old, _ := Find(before, m.Name); old.Status == StatusAlive && at.Sub(since) < patience {
-			if left == nil {
-				left = doubts{}
+		if old, _ := Find(before, m.Name); old.Status == StatusAlive && at.Sub(since) < grace {
+			if remaining == nil {
+				remaining = unconfirmedFailures{}
 			}
-			left[m.Name], now[i].Status = since, serf.StatusAlive
+			remaining[m.Name], members[i].Status = since, serf.StatusAlive
 		}
 	}
-	return left
+	return remaining
 }

@@ -8,48 +8,52 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
-	retryFirst  = 500 * time.Millisecond
-	resolveMax  = 5 * time.Second
-	maxAsked    = 8 // hosts asked in one attempt, until one answers
-	resyncAfter = time.Second
-	seedRetry   = 30 * time.Second // a seed that is not a member is asked after one to two times this
-	// After a move, seeds are asked at this shorter interval, soonTimes times. If all hosts
-	// change their addresses at once, some find each other and miss the rest.
-	seedRetrySoon = 3 * time.Second
-	soonTimes     = 10
+	firstRetryDelay    = 500 * time.Millisecond
+	resolveTimeout     = 5 * time.Second
+	maxHostsPerAttempt = 8 // hosts asked in one attempt, until one answers
+	resyncAfter        = time.Second
+	seedRetry          = 30 * time.Second // a seed that is not a member is retried after one to two times this
+	// After a change of address, seeds are retried at this shorter interval, fastSeedRetries times. If all hosts change
+	// their addresses at once, some find each other and miss the rest.
+	fastSeedRetry   = 3 * time.Second
+	fastSeedRetries = 10
 )
 
-// joinLoop joins the mesh and keeps this host in it. While alone, it asks seeds and known
-// peers for ever. Once joined, it periodically asks a seed that is not a member, so that
-// two parts of a mesh that never met merge. Serf itself retries failed hosts. Whenever a
-// host of a small mesh fails, it exchanges state with other members: this host may have missed
-// a leave, or serf may have dropped the leave as old because an exchange overtook it
-// (hashicorp/serf#663). A large or starved mesh waits for the regular exchange.
+// joinLoop joins the mesh and keeps this host in it. While the host is alone, the loop retries the seeds and the known
+// hosts for ever. Once joined, it periodically contacts a seed that is not a member, so that two separate parts of a
+// mesh merge. Serf itself retries failed hosts.
+//
+// When a host of a small mesh fails, the loop exchanges state with other members. This host may have missed a leave
+// message, or serf may have dropped it as outdated because an exchange overtook it (hashicorp/serf#663). In a large
+// mesh, or when short of CPU time, the host waits for the regular exchange instead.
 func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
-	soon := 0 // how often a seed is asked early
+	fastRetries := 0 // remaining retries at the short interval
 	if len(p.formerAddrs()) > 0 && len(known) > 0 {
 		p.rejoin(ctx, known)
-		soon = soonTimes
+		fastRetries = fastSeedRetries
 	}
+
 	attempt := 0
 	for ctx.Err() == nil {
-		if p.alone() {
-			if !p.join(ctx, p.candidates(ctx, known)) {
+		if p.isAlone() {
+			if !p.join(ctx, p.joinCandidates(ctx, known)) {
 				attempt++
 				awaitInvitation(ctx, p, fullJitter(attempt, p.cfg.Timing.JoinRetryMax)*time.Duration(p.cfg.Slowdown()))
 				continue
 			}
 			p.resync(ctx)
 		}
+
+		// This host is in the mesh. Wait until the next seed is due, and resync after each failure of a member.
 		attempt = 0
 		after := seedRetry * time.Duration(p.cfg.Slowdown())
-		moved := soon > 0
+		moved := fastRetries > 0
 		if moved {
-			after, soon = seedRetrySoon, soon-1
+			after, fastRetries = fastSeedRetry, fastRetries-1
 		}
 		timer := time.NewTimer(after + rand.N(after))
 		why := p.waitJoined(ctx, timer.C)
@@ -61,18 +65,19 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 		if why != timeIsUp {
 			continue
 		}
-		if strangers := p.candidates(ctx, nil); len(strangers) > 0 {
+
+		if strangers := p.joinCandidates(ctx, nil); len(strangers) > 0 {
 			p.join(ctx, strangers[:1])
 		}
 		if moved && p.Size() <= SmallMesh && p.cfg.Slowdown() == 1 {
-			// A host that has learnt another's old address refuses the new one until the old one has
-			// been dead for some time. Gossip has stopped repeating the new one by then.
-			p.exchange(ctx, maxAsked)
+			// A host that knows another host's old address refuses the new address until the old one has been dead for
+			// some time. By then gossip has stopped repeating the new address, so exchange state.
+			p.exchangeState(ctx, maxHostsPerAttempt)
 		}
 	}
 }
 
-// awaitInvitation waits for d, or until an invitation comes, which it follows.
+// awaitInvitation waits for d. If an address arrives on Config.Invitations first, it joins that member.
 func awaitInvitation(ctx context.Context, p *Pool, d time.Duration) {
 	select {
 	case <-ctx.Done():
@@ -82,8 +87,8 @@ func awaitInvitation(ctx context.Context, p *Pool, d time.Duration) {
 	}
 }
 
-// followInvitation joins a member of Config.Invitations. Hosts that return together with a retired
-// key find only each other, and no longer count as alone.
+// followInvitation joins a member from Config.Invitations, unless that member is already alive. Invitations also matter
+// to a host that is not alone: hosts that return together with a retired key find only each other.
 func followInvitation(ctx context.Context, p *Pool, at netip.AddrPort) {
 	if !slices.ContainsFunc(p.Members(), func(m Member) bool {
 		return m.Status == StatusAlive && m.Addr == at.Addr().String() && m.Port == int(at.Port())
@@ -99,13 +104,13 @@ func followInvitation(ctx context.Context, p *Pool, at netip.AddrPort) {
 func (p *Pool) resync(ctx context.Context) {
 	for range 2 {
 		after := resyncAfter * time.Duration((1+p.Size()/(3*SmallMesh))*p.cfg.Slowdown())
-		pause.For(ctx, after+rand.N(after))
-		p.exchange(ctx, 1)
+		sleep.For(ctx, after+rand.N(after))
+		p.exchangeState(ctx, 1)
 	}
 }
 
-// exchange exchanges state with up to n random members.
-func (p *Pool) exchange(ctx context.Context, n int) {
+// exchangeState exchanges state with up to n random members.
+func (p *Pool) exchangeState(ctx context.Context, n int) {
 	var others []netip.AddrPort
 	for _, m := range p.Members() {
 		if ip, err := netip.ParseAddr(m.Addr); err == nil && m.Status == StatusAlive && m.Name != p.cfg.Name {
@@ -122,15 +127,15 @@ type wakeReason int
 
 const (
 	timeIsUp   wakeReason = iota
-	leftAlone             // or the end of ctx
-	hostFailed            // a member was failed since the last wait began
+	leftAlone             // this host is alone, or ctx has ended
+	hostFailed            // a member has failed since the last wait began
 )
 
 // waitJoined waits until this host is alone, until a member fails, or for timer.
 func (p *Pool) waitJoined(ctx context.Context, timer <-chan time.Time) wakeReason {
 	for {
 		changed := p.Changed()
-		if p.alone() {
+		if p.isAlone() {
 			return leftAlone
 		}
 		if p.failures.newlyFailed(p.Members()) && p.Size() <= SmallMesh && p.cfg.Slowdown() == 1 {
@@ -167,24 +172,25 @@ func (t *failureTracker) newlyFailed(members []Member) bool {
 // fullJitter returns a random delay whose upper bound doubles with each attempt, so that
 // many hosts do not all retry at once when their seed returns.
 func fullJitter(attempt int, most time.Duration) time.Duration {
-	upper := retryFirst << min(attempt, 16)
+	upper := firstRetryDelay << min(attempt, 16)
 	return rand.N(min(upper, most)) + 1
 }
 
-// join asks hosts one after the other until one answers. When it succeeds, this
-// host has every member and everyone's vitals.
+// join tries the addresses in turn until one answers, and reports whether one did. After a success, this host knows
+// every member and its vitals.
 func (p *Pool) join(ctx context.Context, hosts []netip.AddrPort) bool {
-	s := p.running()
+	s := p.runningSerf()
 	if s == nil || len(hosts) == 0 {
 		return false
 	}
-	first := p.alone() || p.holding()
-	if p.alone() {
+	first := p.isAlone() || p.membersAreFrozen()
+	if p.isAlone() {
 		p.setJoining(true)
 		defer p.setJoining(false)
 	}
+
 	var problems []error
-	for _, h := range hosts[:min(len(hosts), maxAsked)] {
+	for _, h := range hosts[:min(len(hosts), maxHostsPerAttempt)] {
 		if ctx.Err() != nil {
 			return false
 		}
@@ -194,39 +200,43 @@ func (p *Pool) join(ctx context.Context, hosts []netip.AddrPort) bool {
 		} else {
 			_, err = s.Join([]string{h.String()}, true)
 		}
-		p.refresh()
-		if err == nil && !p.alone() {
-			p.table.announce()
+
+		p.refreshMembers()
+		if err == nil && !p.isAlone() {
+			p.table.rebroadcastOwn()
 			p.setJoined(nil)
 			return true
 		}
 		problems = append(problems, err)
 	}
-	if err := joinProblem(errors.Join(problems...)); err != nil && ctx.Err() == nil {
+
+	if err := condenseJoinError(errors.Join(problems...)); err != nil && ctx.Err() == nil {
 		p.setJoined(err)
 		p.cfg.Logger.Info("not joined yet", "err", err)
 	}
 	return false
 }
 
-// candidates are the addresses worth asking, in random order: seeds and known peers,
-// without this host and the members that are alive.
-func (p *Pool) candidates(ctx context.Context, known []netip.AddrPort) []netip.AddrPort {
+// joinCandidates returns the addresses to try for a join, in random order: the seeds and the known hosts, without this
+// host and the live members.
+func (p *Pool) joinCandidates(ctx context.Context, known []netip.AddrPort) []netip.AddrPort {
 	all := slices.Clone(known)
 	for _, s := range p.cfg.Seeds {
 		addrs, err := p.lookup.resolve(ctx, s)
 		if err != nil {
-			p.setJoined(joinProblem(err))
+			p.setJoined(condenseJoinError(err))
 			p.cfg.Logger.Info("seed not found", "seed", s, "err", err)
 		}
 		all = append(all, addrs...)
 	}
-	skip, held := map[netip.AddrPort]bool{p.at(): true}, p.holding()
+
+	skip, held := map[netip.AddrPort]bool{p.advertisedAddr(): true}, p.membersAreFrozen()
 	for _, m := range p.Members() {
 		if ip, err := netip.ParseAddr(m.Addr); err == nil && m.Status == StatusAlive && !held {
 			skip[netip.AddrPortFrom(ip, uint16(m.Port))] = true
 		}
 	}
+
 	var out []netip.AddrPort
 	for _, a := range all {
 		if !skip[a] {
@@ -241,7 +251,7 @@ func (p *Pool) candidates(ctx context.Context, known []netip.AddrPort) []netip.A
 // resolver looks up host names, like net.Resolver.LookupNetIP.
 type resolver func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
-// resolve looks a seed up anew each time: its address may change.
+// resolve returns the addresses of a seed. It looks the name up each time, because the address may change.
 func (lookup resolver) resolve(ctx context.Context, seed string) ([]netip.AddrPort, error) {
 	host, port, err := splitSeed(seed, DefaultPort)
 	if err != nil {
@@ -250,7 +260,8 @@ func (lookup resolver) resolve(ctx context.Context, seed string) ([]netip.AddrPo
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return []netip.AddrPort{netip.AddrPortFrom(ip.Unmap(), port)}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, resolveMax)
+
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	ips, err := lookup(ctx, "ip", host)
 	var out []netip.AddrPort

@@ -10,14 +10,14 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Keyring holds the keys of a Pool, which may change while it runs. It stores nothing, and serf
-// never sends its keys. It is safe for concurrent use.
+// Keyring holds the encryption keys of a Pool, which may change while the pool runs. The keys are neither written to
+// disk nor sent by serf. A Keyring is safe for concurrent use.
 type Keyring struct {
 	mu   sync.Mutex // orders Set
 	ring *memberlist.Keyring
 }
 
-// NewKeyring returns a Keyring with the keys that Set describes.
+// NewKeyring returns a Keyring that encrypts with primary, and also accepts other. other may be empty.
 func NewKeyring(primary, other []byte) (*Keyring, error) {
 	k := &Keyring{ring: &memberlist.Keyring{}}
 	return k, k.Set(primary, other)

@@ -11,23 +11,24 @@ import (
 	"time"
 )
 
-// repeatAfter is how long a repeated line is suppressed: memberlist repeats the same for each
-// probe, for as long as a port is closed.
+// repeatAfter is how long a repeated log line is suppressed. memberlist logs the same line for each probe, for as long
+// as a port is closed.
 const (
 	repeatAfter = 10 * time.Minute
 	maxLogged   = 256
 )
 
-// udpFailed is memberlist's message at each probe of a host that answers only by TCP. A
-// caller of Answers learns the same once.
+// udpFailed is part of the message that memberlist logs at each probe of a host that answers only by TCP. It is logged
+// at debug level, because Pool.Answers detects the same problem.
 const udpFailed = "UDP probes failed"
 
-// noLeave is serf's warning at each stop of an agent, whose host stays a member on purpose.
+// noLeave is part of serf's warning at each stop of an agent. It is logged at debug level, because the host stays a
+// member on purpose.
 const noLeave = "Shutdown without a Leave"
 
-// logBridge turns the "[LEVEL] component: text" lines of serf and memberlist into
-// slog records, a level lower than they rate themselves: each lost packet is an error to
-// them. It drops lines that repeat themselves, and cuts those that quote a stray packet.
+// logBridge converts the "[LEVEL] component: text" lines of serf and memberlist into slog records. It lowers each level
+// by one, because these libraries treat every lost packet as an error. It drops repeated lines, and truncates long ones
+// that quote a stray packet.
 type logBridge struct {
 	log *slog.Logger
 
@@ -52,16 +53,16 @@ func (b *logBridge) Write(line []byte) (int, error) {
 	if !b.log.Enabled(context.Background(), level) {
 		return len(line), nil
 	}
-	if text := fmt.Sprintf("%.300s", bytes.TrimSpace(rest)); level == slog.LevelDebug || b.news(text, time.Now()) {
+	if text := fmt.Sprintf("%.300s", bytes.TrimSpace(rest)); level == slog.LevelDebug || b.shouldLog(text, time.Now()) {
 		b.log.Log(context.Background(), level, text)
 	}
 	return len(line), nil
 }
 
-// news reports whether a line was not logged lately, and takes note of it.
-func (b *logBridge) news(text string, now time.Time) bool {
+// shouldLog reports whether a line has not been logged within repeatAfter, and records it as logged.
+func (b *logBridge) shouldLog(text string, now time.Time) bool {
 	if i := strings.LastIndexByte(text, ':'); i >= 0 && strings.Contains(text[:i], " from=") {
-		text = text[:i] // a host with a retired key calls from another port each time
+		text = text[:i] // ignore the port: a host with a retired key uses a new one each time
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()

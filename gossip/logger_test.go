@@ -21,7 +21,7 @@ func TestRepeatedLineIsLoggedOnce(t *testing.T) {
 		t.Errorf("%d lines, want one about the exchange:\n%.500s", n, out.String())
 	}
 	b, now := l.Writer().(*logBridge), time.Now()
-	if !b.news("x", now) || b.news("x", now.Add(repeatAfter-1)) || !b.news("x", now.Add(repeatAfter)) {
+	if !b.shouldLog("x", now) || b.shouldLog("x", now.Add(repeatAfter-1)) || !b.shouldLog("x", now.Add(repeatAfter)) {
 		t.Error("a line is not logged again after a while")
 	}
 }

@@ -14,8 +14,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // Everything in this file uses real sockets and real time.
@@ -44,7 +44,7 @@ func TestMain(m *testing.M) {
 func loopback(name string, seeds ...*host) Config {
 	cfg := Config{Name: name, MeshID: "mesh-a", Key: testKey, Bind: "127.0.0.1"}
 	for _, s := range seeds {
-		cfg.Seeds = append(cfg.Seeds, s.at().String())
+		cfg.Seeds = append(cfg.Seeds, s.advertisedAddr().String())
 	}
 	return cfg
 }
@@ -167,7 +167,7 @@ func TestSilentStreamsAreBounded(t *testing.T) {
 	hosts := realMesh(t, 1)
 	var conns []net.Conn
 	for range maxStreams + 50 {
-		c, err := net.DialTimeout("tcp", hosts[0].at().String(), time.Second)
+		c, err := net.DialTimeout("tcp", hosts[0].advertisedAddr().String(), time.Second)
 		if err != nil {
 			break
 		}
@@ -190,7 +190,7 @@ func TestSilentStreamsAreBounded(t *testing.T) {
 func TestNoiseOnThePorts(t *testing.T) {
 	t.Parallel()
 	hosts := realMesh(t, 2)
-	target := hosts[0].at().String()
+	target := hosts[0].advertisedAddr().String()
 	udp, err := net.Dial("udp", target)
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 // memberlist exposes suspicion, only its outcome.
 type Status string
 
-// The states of a member. A failed one is kept, and tried again, for a day.
+// The states of a member. A failed member is kept and retried for a day.
 const (
 	StatusAlive  Status = "alive"
 	StatusFailed Status = "failed"
@@ -49,14 +49,15 @@ func Find(members []Member, name string) (Member, bool) {
 	return members[i], true
 }
 
-// reconcile turns serf's view into ours, sorted by name. It keeps since when each
-// host has had its status, and reports whether anything differs from before. It is
-// pure, and gives the right answer however many events were missed.
+// reconcile converts serf's member list into the pool's, sorted by name. It keeps Since from before for each host whose
+// status is unchanged, and reports whether anything differs from before. It is pure, and its result is right however
+// many events were missed.
 func reconcile(before []Member, now []serf.Member, at time.Time) (after []Member, changed bool) {
 	places := make(map[string]int, len(before))
 	for i, m := range before {
 		places[m.Name] = i
 	}
+
 	after, changed = make([]Member, len(before), max(len(before), len(now))), len(before) != len(now)
 	for _, m := range now {
 		next := Member{
@@ -73,6 +74,7 @@ func reconcile(before []Member, now []serf.Member, at time.Time) (after []Member
 		}
 		after[i], changed = next, changed || !sameMember(before[i], next)
 	}
+
 	after = slices.DeleteFunc(after, func(m Member) bool { return m.Name == "" })
 	slices.SortFunc(after, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) }) // fast: most are in place
 	return slices.Clip(after), changed

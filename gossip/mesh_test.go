@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/gossip/gossiptest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 var testKey = bytes.Repeat([]byte{7}, 32)

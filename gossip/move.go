@@ -9,22 +9,22 @@ import (
 
 	"github.com/hashicorp/serf/serf"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
-	// giveUpNameMax bounds how long a host announces that its name is free for another address.
-	giveUpNameMax = 2 * time.Second
-	// returnMax bounds how long a host that has moved keeps its old view. The others refuse it
-	// for 10 s if they took it for dead.
-	returnMax = 15 * time.Second
-	// returnEvery is how often such a host tries to join.
-	returnEvery = 500 * time.Millisecond
-	// formerFor is how long after a move the others may still know this host at an old
-	// address. A host with its name there later is another machine.
-	formerFor = time.Minute
-	// maxFormer bounds the old addresses that a host remembers as its own.
-	maxFormer = 16
+	// giveUpNameTimeout limits how long a moving host waits for the announcement that frees its name for a new address.
+	giveUpNameTimeout = 2 * time.Second
+	// rejoinTimeout limits how long a host that has changed its address keeps its old member list while it rejoins. Other
+	// hosts refuse it for 10 s if they have declared it dead.
+	rejoinTimeout = 15 * time.Second
+	// rejoinInterval is how often a host that has changed its address tries to rejoin.
+	rejoinInterval = 500 * time.Millisecond
+	// formerAddrGrace is how long after a change of address other hosts may still list this host at an old address. After
+	// that, a host with this name at the old address is a different machine.
+	formerAddrGrace = time.Minute
+	// maxFormerAddrs bounds the old addresses that a host remembers as its own.
+	maxFormerAddrs = 16
 )
 
 // Move changes the IP address at which others reach this host; the port stays. Neither
@@ -33,14 +33,14 @@ const (
 // The others see this host as failed for about a second.
 func (p *Pool) Move(ip string) {
 	select {
-	case <-p.move:
+	case <-p.moveTo:
 	default:
 	}
-	p.move <- ip
+	p.moveTo <- ip
 }
 
-// at is where others reach this host.
-func (p *Pool) at() netip.AddrPort {
+// advertisedAddr returns the address at which other hosts reach this one.
+func (p *Pool) advertisedAddr() netip.AddrPort {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.self
@@ -52,8 +52,8 @@ func (p *Pool) formerAddrs() []netip.AddrPort {
 	return slices.Clone(p.former)
 }
 
-// locate takes over the address of the transport.
-func (p *Pool) locate() error {
+// updateOwnAddr sets the pool's own address to the one that the transport advertises, and remembers the previous one.
+func (p *Pool) updateOwnAddr() error {
 	ip, port, err := p.transport.FinalAdvertiseAddr("", 0)
 	if err != nil {
 		return fmt.Errorf("find gossip address: %w", err)
@@ -62,21 +62,22 @@ func (p *Pool) locate() error {
 	defer p.mu.Unlock()
 	if p.self.IsValid() {
 		p.former = append(p.former, p.self)
-		p.former = p.former[max(len(p.former)-maxFormer, 0):]
+		p.former = p.former[max(len(p.former)-maxFormerAddrs, 0):]
 	}
 	p.self = addrPort(ip, uint16(port))
 	p.former = slices.DeleteFunc(p.former, func(a netip.AddrPort) bool { return a == p.self })
 	return nil
 }
 
-// relocate takes the port again, with another address to advertise.
-func (p *Pool) relocate(ip string) (err error) {
-	if p.transport, err = p.open(ip); err != nil {
+// reopenTransport opens a new transport on the same port, which advertises ip.
+func (p *Pool) reopenTransport(ip string) (err error) {
+	if p.transport, err = p.openTransport(ip); err != nil {
 		return err
 	}
-	if err := p.locate(); err != nil {
+	if err := p.updateOwnAddr(); err != nil {
 		return err
 	}
+
 	p.mu.Lock()
 	p.members = slices.Clone(p.members) // shared with callers
 	clear(p.tagged)
@@ -86,33 +87,33 @@ func (p *Pool) relocate(ip string) (err error) {
 		}
 	}
 	p.mu.Unlock()
-	p.wake()
+	p.notifyChanged()
 	return nil
 }
 
-// giveUpName announces that this host has left its address on purpose. The others then
-// accept its name from a new address at once, instead of after it has been dead for a
-// while. This is not a serf leave, which would take the host out of the mesh. It returns
-// false, and does nothing, if the host has left.
+// giveUpName announces that this host has left its address on purpose. Other hosts then accept its name from a new
+// address at once, instead of after it has been dead for a while. This is not a serf leave, which would take the host
+// out of the mesh. If the host has left the mesh, giveUpName does nothing and returns false.
 func (p *Pool) giveUpName(s *serf.Serf) bool {
-	alone := p.alone()
+	alone := p.isAlone()
 	p.refreshMu.Lock() // a refresh that is under way ends first
 	p.mu.Lock()
 	left := p.left
-	p.held = !left && !alone
+	p.membersFrozen = !left && !alone
 	p.mu.Unlock()
 	p.refreshMu.Unlock()
+
 	if left {
 		return false
 	}
-	if err := s.Memberlist().Leave(giveUpNameMax); err != nil {
+	if err := s.Memberlist().Leave(giveUpNameTimeout); err != nil {
 		p.cfg.Logger.Debug("the others may refuse this host at its new address for some seconds", "err", err)
 	}
 	return true
 }
 
-// others returns the addresses of the other hosts that have not left.
-func (p *Pool) others() []netip.AddrPort {
+// otherHostAddrs returns the addresses of the other hosts that have not left.
+func (p *Pool) otherHostAddrs() []netip.AddrPort {
 	out := []netip.AddrPort{}
 	for _, m := range p.Members() {
 		if ip, err := netip.ParseAddr(m.Addr); err == nil && m.Status != StatusLeft && m.Name != p.cfg.Name {
@@ -122,12 +123,12 @@ func (p *Pool) others() []netip.AddrPort {
 	return out
 }
 
-// release makes Members follow serf again.
-func (p *Pool) release() {
+// unfreezeMembers ends the freeze of the member list after a change of address, so that Members follows serf again.
+func (p *Pool) unfreezeMembers() {
 	p.mu.Lock()
-	p.held = false
+	p.membersFrozen = false
 	p.mu.Unlock()
-	p.refresh()
+	p.refreshMembers()
 }
 
 func (p *Pool) hasLeft() bool {
@@ -136,20 +137,20 @@ func (p *Pool) hasLeft() bool {
 	return p.left
 }
 
-func (p *Pool) holding() bool {
+func (p *Pool) membersAreFrozen() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.held
+	return p.membersFrozen
 }
 
-// rejoin joins after a move, and then makes Members follow serf again.
+// rejoin joins the mesh again after a change of address, and then unfreezes the member list.
 func (p *Pool) rejoin(ctx context.Context, known []netip.AddrPort) {
-	ctx, cancel := context.WithTimeout(ctx, returnMax)
+	ctx, cancel := context.WithTimeout(ctx, rejoinTimeout)
 	defer cancel()
-	stop := context.AfterFunc(ctx, p.release) // a join may take longer
-	for !p.join(ctx, p.candidates(ctx, known)) && pause.For(ctx, returnEvery) {
+	stop := context.AfterFunc(ctx, p.unfreezeMembers) // a join may take longer
+	for !p.join(ctx, p.joinCandidates(ctx, known)) && sleep.For(ctx, rejoinInterval) {
 	}
 	if stop() {
-		p.release()
+		p.unfreezeMembers()
 	}
 }

@@ -16,7 +16,7 @@ import (
 
 // movable lets a host of the test mesh have other addresses of its network.
 func (m *mesh) movable(h *host) {
-	h.open = func(ip string) (memberlist.NodeAwareTransport, error) {
+	h.openTransport = func(ip string) (memberlist.NodeAwareTransport, error) {
 		return m.net.Transport(h.cfg.Name, net.JoinHostPort(ip, "7946")), nil
 	}
 }

@@ -8,42 +8,43 @@ import (
 )
 
 const (
-	// dialMax bounds how long a join or a probe waits for a host that never answers.
-	dialMax = 3 * time.Second
-	// patienceStep is how much longer a stream may take for each step of this host's slowdown.
-	patienceStep = 2 * time.Second
-	// In a large mesh, a stream may take largeDial to connect, and largePatience longer to be answered.
-	largeDial     = time.Second
-	largePatience = 10 * time.Second
+	// maxDialTimeout bounds how long a join or a probe waits for a host that never answers.
+	maxDialTimeout = 3 * time.Second
+	// extraTimeoutPerSlowdown is the extra time that a stream gets for each step by which Config.Slowdown exceeds 1.
+	extraTimeoutPerSlowdown = 2 * time.Second
+	// In a large mesh, a stream gets at least largeMeshDialTimeout to connect, and largeMeshExtraTimeout more for its
+	// answer.
+	largeMeshDialTimeout  = time.Second
+	largeMeshExtraTimeout = 10 * time.Second
 )
 
 // DialAddressTimeout opens a stream, with later deadlines if this host lacks CPU time or the mesh is large.
 //
-// memberlist's timeouts are fixed, but it suspects a host only after a last probe over TCP has
-// failed. So this keeps a starved host from raising false suspicions, whose gossip and refutations
-// would starve the mesh further. In a large mesh each suspicion costs thousands of packets, so every
-// host waits for a peer whose kernel has accepted the connection: that peer is late, and not lost.
-func (s *seam) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	extra := time.Duration(s.slowdown()-1) * patienceStep
-	if timeout = min(timeout, dialMax); extra > 0 {
-		timeout = dialMax + extra
+// memberlist's timeouts are fixed, but it suspects a host only after a last probe over TCP has failed. Longer deadlines
+// therefore keep a host that lacks CPU time from raising false suspicions, whose gossip and refutations would load the
+// mesh further. In a large mesh each suspicion costs thousands of packets. So there every host waits longer for a host
+// whose kernel has accepted the connection, which is late but not lost.
+func (s *hookedTransport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	extra := time.Duration(s.slowdown()-1) * extraTimeoutPerSlowdown
+	if timeout = min(timeout, maxDialTimeout); extra > 0 {
+		timeout = maxDialTimeout + extra
 	}
 	if s.hosts() > SmallMesh {
-		timeout, extra = max(timeout, largeDial), max(extra, largePatience)
+		timeout, extra = max(timeout, largeMeshDialTimeout), max(extra, largeMeshExtraTimeout)
 	}
 	conn, err := s.NodeAwareTransport.DialAddressTimeout(a, timeout)
 	if err != nil || extra == 0 {
 		return conn, err
 	}
-	return patientConn{conn, extra}, nil
+	return extendedDeadlineConn{conn, extra}, nil
 }
 
-type patientConn struct {
+type extendedDeadlineConn struct {
 	net.Conn
 	extra time.Duration
 }
 
-// SetDeadline sets a deadline extra after t, or after now if t has passed.
-func (c patientConn) SetDeadline(t time.Time) error {
+// SetDeadline sets the deadline to t plus the extra time, or to now plus the extra time if t has passed.
+func (c extendedDeadlineConn) SetDeadline(t time.Time) error {
 	return c.Conn.SetDeadline(time.Now().Add(max(time.Until(t), 0) + c.extra))
 }

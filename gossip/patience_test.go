@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/hashicorp/serf/serf"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // lateTransport counts packets. While late is set, its packets and streams take that long.
@@ -79,7 +79,7 @@ func TestStarvedMeshGetsCheaper(t *testing.T) {
 			for range 60 {
 				pass(time.Second)
 				for _, h := range p.hosts {
-					accused = accused || slices.ContainsFunc(h.running().Members(), func(m serf.Member) bool { return m.Status == serf.StatusFailed })
+					accused = accused || slices.ContainsFunc(h.runningSerf().Members(), func(m serf.Member) bool { return m.Status == serf.StatusFailed })
 				}
 			}
 			starved := p.packets.Load()
@@ -139,13 +139,13 @@ func TestLargeMeshWaitsForALateHost(t *testing.T) {
 			return !slices.ContainsFunc(hosts, func(h *host) bool { return len(h.names(StatusAlive)) != n })
 		})
 		accused := func() bool { return len(hosts[0].names(StatusFailed)) > 0 }
-		late.Store(int64(largePatience / 2))
+		late.Store(int64(largeMeshExtraTimeout / 2))
 		for i := range 60 {
 			if pass(time.Second); accused() {
 				t.Fatalf("a late host failed after %d s", i)
 			}
 		}
-		late.Store(int64(3 * largePatience))
+		late.Store(int64(3 * largeMeshExtraTimeout))
 		m.within(time.Minute, "a hung host fails", accused)
 	})
 }
@@ -157,9 +157,9 @@ func TestStarvedHostBelievesAFailureThatLasts(t *testing.T) {
 		p.hosts[4].stop()
 		h := p.hosts[0]
 		m.within(time.Minute, "serf calls it failed", func() bool {
-			return slices.ContainsFunc(h.running().Members(), func(m serf.Member) bool { return m.Status == serf.StatusFailed })
+			return slices.ContainsFunc(h.runningSerf().Members(), func(m serf.Member) bool { return m.Status == serf.StatusFailed })
 		})
-		if took := m.within(5*doubtFor, "it is failed", func() bool { return len(h.names(StatusFailed)) == 1 }); took < 3*doubtFor-time.Second {
+		if took := m.within(5*failureGraceStep, "it is failed", func() bool { return len(h.names(StatusFailed)) == 1 }); took < 3*failureGraceStep-time.Second {
 			t.Errorf("believed after %s", took)
 		}
 	})

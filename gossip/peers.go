@@ -10,20 +10,20 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// maxPeers is how many addresses are kept: one that answers is enough.
+// maxPeers is how many addresses of other hosts are saved. One that answers is enough to rejoin.
 const maxPeers = 64
 
-// peerFile remembers where other hosts are, so that a host which restarts finds
-// its mesh again with every seed gone. They are tried for ever.
+// peerFile saves the addresses of other hosts, so that a restarted host finds its mesh again even if all seeds are
+// gone. The saved addresses never expire.
 type peerFile struct {
 	path string // empty: nothing is kept
 
-	mu   sync.Mutex // held during file I/O
-	gone bool       // removed: nothing is kept from then on
-	last []netip.AddrPort
+	mu      sync.Mutex // held during file I/O
+	removed bool       // the file was removed, and is not written again
+	last    []netip.AddrPort
 }
 
 // load reads the file; nil means that there is none. Invalid addresses are skipped: a
@@ -34,6 +34,7 @@ func (f *peerFile) load() ([]netip.AddrPort, error) {
 	if f.path == "" {
 		return nil, nil
 	}
+
 	b, err := os.ReadFile(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -45,6 +46,7 @@ func (f *peerFile) load() ([]netip.AddrPort, error) {
 	if err := json.Unmarshal(b, &texts); err != nil {
 		return nil, fmt.Errorf("read known peers in %s: %w; it is written anew once others are met", f.path, err)
 	}
+
 	f.last = []netip.AddrPort{}
 	for _, t := range texts {
 		if a, err := netip.ParseAddrPort(t); err == nil && len(f.last) < maxPeers {
@@ -54,14 +56,15 @@ func (f *peerFile) load() ([]netip.AddrPort, error) {
 	return f.last, nil
 }
 
-// save writes the addresses of all other hosts that have not left. If there are none, it
-// drops only the hosts that left: a host that is cut off must keep its peers.
+// save writes the addresses of the other hosts that have not left. If there are none, it keeps the saved addresses
+// except those of hosts that left, because a host that is cut off needs them to rejoin.
 func (f *peerFile) save(members []Member, self string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.path == "" || f.gone {
+	if f.path == "" || f.removed {
 		return nil
 	}
+
 	peers, left := []netip.AddrPort{}, map[netip.AddrPort]bool{}
 	for _, m := range members {
 		ip, err := netip.ParseAddr(m.Addr)
@@ -74,12 +77,14 @@ func (f *peerFile) save(members []Member, self string) error {
 			peers = append(peers, at)
 		}
 	}
+
 	if len(peers) == 0 {
 		peers = slices.DeleteFunc(slices.Clone(f.last), func(a netip.AddrPort) bool { return left[a] })
 	}
 	if slices.Equal(peers, f.last) {
 		return nil
 	}
+
 	b, err := json.Marshal(peers)
 	if err == nil {
 		err = durable.Replace(f.path, b, 0o600)
@@ -91,11 +96,11 @@ func (f *peerFile) save(members []Member, self string) error {
 	return nil
 }
 
-// remove forgets the peers: a host that has left must not find its way back.
+// remove deletes the file and disables later saves, because a host that has left must not rejoin.
 func (f *peerFile) remove() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.gone = true
+	f.removed = true
 	if f.path == "" {
 		return nil
 	}
@@ -105,7 +110,7 @@ func (f *peerFile) remove() error {
 	return nil
 }
 
-func texts(addrs []netip.AddrPort) []string {
+func addrStrings(addrs []netip.AddrPort) []string {
 	out := make([]string, len(addrs))
 	for i, a := range addrs {
 		out[i] = a.String()

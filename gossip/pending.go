@@ -12,14 +12,13 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Pending actions are the names of the actions that hosts want to take now. A host that
-// sees the same action pending on others can take turns with
-// them. They are small, expire after a minute, and are sent only while there are any.
-// Like all gossip they are only evidence: a forged one can hold a host back or give it
-// an early turn, but cannot make its rule fire.
+// Pending actions are the names of the actions that hosts want to take now. A host that sees the same action pending on
+// other hosts can take turns with them. Announcements are small, expire after a minute, and are sent only while an
+// action is pending. Like all gossip they can be forged: a forged one can delay a host or give it an early turn, but
+// cannot make its rule fire.
 
-// The wire form of one host's pending actions: kind 1, version 1, host 8, then for each
-// action the hash of its name 8 and its age 2, in units of 100 ms, rounded down.
+// The wire format of one host's pending actions, with sizes in bytes: type (1), version (1), host hash (8), and then
+// for each action the hash of its name (8) and its age (2), in units of 100 ms, rounded down.
 const (
 	pendingMsg     = 0xF4
 	pendingVersion = 1
@@ -37,16 +36,16 @@ const (
 	// Callers only need to know whether there are few or many.
 	maxPendingNames = 1024
 	MaxPendingHosts = 16
-	// relayAfter is how much newer than the known one an announcement must be to be relayed. A
-	// smaller difference comes from rounding, when the same announcement returns.
+	// relayAfter is how much newer an announcement must be than the known one to be relayed. A smaller difference
+	// results from rounding when the same announcement comes back.
 	relayAfter = 2 * time.Second
 )
 
-// pendingActions holds the actions that other hosts have announced. Its lock is a leaf.
+// pendingActions holds the actions that other hosts have announced. No other lock is taken while its lock is held.
 type pendingActions struct {
-	mu    sync.Mutex
-	heard map[uint64]map[uint64]time.Time // by name and host: time of the last announcement
-	queue *castQueue
+	mu        sync.Mutex
+	announced map[uint64]map[uint64]time.Time // by name and host: time of the last announcement
+	queue     *broadcastQueue
 }
 
 // pendingAction is one name and when it was announced, on this host's clock.
@@ -64,7 +63,7 @@ func (p *Pool) AnnouncePending(names []string) {
 		for _, n := range some {
 			list = append(list, pendingAction{hostHash(n), now})
 		}
-		p.table.pending.queue.QueueBroadcast(&pendingCast{p.table.self, list})
+		p.table.pending.queue.QueueBroadcast(&pendingBroadcast{p.table.self, list})
 	}
 }
 
@@ -79,7 +78,7 @@ func (p *Pool) PendingHosts(name string) int {
 // time, and how many of them come before this host. The order is the same on all hosts, so
 // they can act one after another. PendingFor bounds the time and MaxPendingHosts the count.
 func (p *Pool) Queue(name string, within time.Duration) (all, before int) {
-	hosts := p.table.pending.of(hostHash(name), time.Now().Add(-within))
+	hosts := p.table.pending.hostsAnnouncing(hostHash(name), time.Now().Add(-within))
 	if len(hosts) == 0 {
 		return 0, 0
 	}
@@ -94,11 +93,11 @@ func (p *Pool) Queue(name string, within time.Duration) (all, before int) {
 	return all, before
 }
 
-// of lists the hosts that have announced a name since then.
-func (w *pendingActions) of(name uint64, since time.Time) (hosts []uint64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for host, at := range w.heard[name] {
+// hostsAnnouncing returns the hashes of the hosts that have announced an action after since.
+func (pending *pendingActions) hostsAnnouncing(name uint64, since time.Time) (hosts []uint64) {
+	pending.mu.Lock()
+	defer pending.mu.Unlock()
+	for host, at := range pending.announced[name] {
 		if at.After(since) {
 			hosts = append(hosts, host)
 		}
@@ -106,49 +105,51 @@ func (w *pendingActions) of(name uint64, since time.Time) (hosts []uint64) {
 	return hosts
 }
 
-// hear records an announcement, direct or relayed, and passes it on if it is new.
-func (w *pendingActions) hear(b []byte, self uint64, now time.Time) error {
+// handleMessage decodes and records an announcement of pending actions, and relays it if it is new.
+func (pending *pendingActions) handleMessage(b []byte, self uint64, now time.Time) error {
 	host, list, err := decodePending(b, now)
 	if err != nil || host == self {
 		return err
 	}
-	if w.note(host, list, now) {
-		w.queue.QueueBroadcast(&pendingCast{host, list})
+	if pending.record(host, list, now) {
+		pending.queue.QueueBroadcast(&pendingBroadcast{host, list})
 	}
 	return nil
 }
 
-// note records pending actions and reports whether one of them is new.
-func (w *pendingActions) note(host uint64, list []pendingAction, now time.Time) (news bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+// record records pending actions and reports whether one of them is new.
+func (pending *pendingActions) record(host uint64, list []pendingAction, now time.Time) (anyNew bool) {
+	pending.mu.Lock()
+	defer pending.mu.Unlock()
 	for _, x := range list {
-		if now.Sub(x.at) >= PendingFor || !w.supersede(host, x) {
+		if now.Sub(x.at) >= PendingFor || !pending.dropEarlierPhases(host, x) {
 			continue
 		}
-		hosts := w.heard[x.name]
+
+		hosts := pending.announced[x.name]
 		at, known := hosts[host]
 		if known && x.at.Sub(at) < relayAfter {
 			continue
 		}
 		if hosts == nil {
-			if w.forget(now); len(w.heard) >= maxPendingNames {
+			if pending.dropExpired(now); len(pending.announced) >= maxPendingNames {
 				continue
 			}
 			hosts = map[uint64]time.Time{}
-			w.heard[x.name] = hosts
+			pending.announced[x.name] = hosts
 		}
-		if !known && len(hosts) >= MaxPendingHosts && !makeRoom(hosts, host, now) {
+
+		if !known && len(hosts) >= MaxPendingHosts && !evictForHost(hosts, host, now) {
 			continue
 		}
-		hosts[host], news = x.at, true
+		hosts[host], anyNew = x.at, true
 	}
-	return news
+	return anyNew
 }
 
-// makeRoom drops an expired host, or else the last in the common order, so that all hosts
-// remember the same first ones. It reports whether there is room for host.
-func makeRoom(hosts map[uint64]time.Time, host uint64, now time.Time) bool {
+// evictForHost frees an entry in hosts for host, and reports whether it did. It drops an expired entry, or else the host
+// with the highest hash, so that all hosts remember the same subset.
+func evictForHost(hosts map[uint64]time.Time, host uint64, now time.Time) bool {
 	last := host
 	for h, at := range hosts {
 		if now.Sub(at) >= PendingFor {
@@ -161,21 +162,21 @@ func makeRoom(hosts map[uint64]time.Time, host uint64, now time.Time) bool {
 	return last != host
 }
 
-// forget drops expired announcements. It is called with mu held.
-func (w *pendingActions) forget(now time.Time) {
-	for name, hosts := range w.heard {
+// dropExpired drops expired announcements. It is called with mu held.
+func (pending *pendingActions) dropExpired(now time.Time) {
+	for name, hosts := range pending.announced {
 		for host, at := range hosts {
 			if now.Sub(at) >= PendingFor {
 				delete(hosts, host)
 			}
 		}
 		if len(hosts) == 0 {
-			delete(w.heard, name)
+			delete(pending.announced, name)
 		}
 	}
 }
 
-// decodePending decodes untrusted input. It trusts no length.
+// decodePending decodes an announcement of pending actions. The input is untrusted, so every length is checked.
 func decodePending(b []byte, now time.Time) (host uint64, list []pendingAction, err error) {
 	if len(b) < pendingHeader-1 || b[0] != pendingVersion {
 		return 0, nil, fmt.Errorf("decode pending actions: %d bytes of another version", len(b))
@@ -191,14 +192,14 @@ func decodePending(b []byte, now time.Time) (host uint64, list []pendingAction, 
 	return host, list, nil
 }
 
-// pendingCast is a broadcast of one host's pending actions. Their ages are written anew each
-// time they are sent; the length never changes, which the queue relies on.
-type pendingCast struct {
+// pendingBroadcast is a broadcast of one host's pending actions. Their ages are encoded again for each send. The length
+// of the message never changes, which the queue relies on.
+type pendingBroadcast struct {
 	host uint64
 	list []pendingAction
 }
 
-func (c *pendingCast) Message() []byte {
+func (c *pendingBroadcast) Message() []byte {
 	now := time.Now()
 	b := binary.BigEndian.AppendUint64([]byte{pendingMsg, pendingVersion}, c.host)
 	for _, x := range c.list {
@@ -209,24 +210,24 @@ func (c *pendingCast) Message() []byte {
 	return b
 }
 
-func (c *pendingCast) Finished() {}
+func (c *pendingBroadcast) Finished() {}
 
-// Name lets a newer announcement replace the same older one in the queue, or that of an earlier
-// phase, but not the host's other messages.
-func (c *pendingCast) Name() string {
-	return strconv.FormatUint(c.host, 36) + "/" + strconv.FormatUint(c.first(), 36)
+// Name identifies the broadcast in the queue. A newer announcement replaces an older one of the same action, in any
+// phase, but not the host's other announcements.
+func (c *pendingBroadcast) Name() string {
+	return strconv.FormatUint(c.host, 36) + "/" + strconv.FormatUint(c.firstActionHash(), 36)
 }
 
-func (c *pendingCast) first() uint64 {
+func (c *pendingBroadcast) firstActionHash() uint64 {
 	if len(c.list) == 0 {
 		return 0
 	}
 	return c.list[0].name &^ (phaseCount - 1)
 }
 
-func (c *pendingCast) Invalidates(other memberlist.Broadcast) bool {
-	o, ok := other.(*pendingCast)
-	return ok && o.host == c.host && o.first() == c.first()
+func (c *pendingBroadcast) Invalidates(other memberlist.Broadcast) bool {
+	o, ok := other.(*pendingBroadcast)
+	return ok && o.host == c.host && o.firstActionHash() == c.firstActionHash()
 }
 
-var _ memberlist.NamedBroadcast = (*pendingCast)(nil)
+var _ memberlist.NamedBroadcast = (*pendingBroadcast)(nil)

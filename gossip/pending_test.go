@@ -9,18 +9,18 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-func newWishTable(hosts int) *table {
-	t := newTable("me", func() {})
+func newWishTable(hosts int) *vitalsTable {
+	t := newVitalsTable("me", func() {})
 	t.hosts.Store(int64(hosts))
 	return t
 }
 
 // said returns the message in which a host announces pending actions.
 func said(host string, at time.Time, names ...string) []byte {
-	c := &pendingCast{host: hostHash(host)}
+	c := &pendingBroadcast{host: hostHash(host)}
 	for _, n := range names {
 		c.list = append(c.list, pendingAction{hostHash(n), at})
 	}
@@ -34,11 +34,13 @@ func TestWishesCount(t *testing.T) {
 	w, now := &tab.pending, time.Now()
 	hear := func(host string, age time.Duration, names ...string) {
 		t.Helper()
-		if err := w.hear(said(host, now.Add(-age), names...), tab.self, now); err != nil {
+		if err := w.handleMessage(said(host, now.Add(-age), names...), tab.self, now); err != nil {
 			t.Fatal(err)
 		}
 	}
-	count := func(name string, at time.Time) int { return len(w.of(hostHash(name), at.Add(-PendingFor))) }
+	count := func(name string, at time.Time) int {
+		return len(w.hostsAnnouncing(hostHash(name), at.Add(-PendingFor)))
+	}
 	hear("a", 0, "flee", "heal")
 	hear("a", 0, "flee")
 	hear("b", 30*time.Second, "flee")
@@ -59,9 +61,9 @@ func TestWishesCount(t *testing.T) {
 	}
 }
 
-// TestWishesDoNotGoRound: a known announcement is not relayed again, although rounding makes
+// TestPendingActionsAreNotRelayedForEver: a known announcement is not relayed again, although rounding makes
 // it slightly younger at each hop.
-func TestWishesDoNotGoRound(t *testing.T) {
+func TestPendingActionsAreNotRelayedForEver(t *testing.T) {
 	tab := newWishTable(5)
 	now := time.Now()
 	queued := func() int { return tab.pending.queue.NumQueued() }
@@ -70,36 +72,36 @@ func TestWishesDoNotGoRound(t *testing.T) {
 		if i == 3 {
 			at = now.Add(10 * time.Second)
 		}
-		tab.pending.queue = newCastQueue(func() int { return 5 })
-		if err := tab.pending.hear(said("a", at, "flee"), tab.self, at); err != nil || queued() != want {
+		tab.pending.queue = newBroadcastQueue(func() int { return 5 })
+		if err := tab.pending.handleMessage(said("a", at, "flee"), tab.self, at); err != nil || queued() != want {
 			t.Errorf("message %d: %d passed on, want %d; %v", i, queued(), want, err)
 		}
 	}
 }
 
-// TestWishesAreBounded: a holder of the key can make a host store only a bounded number of
+// TestPendingActionsAreBounded: a holder of the key can make a host store only a bounded number of
 // pending actions, each for at most a minute.
-func TestWishesAreBounded(t *testing.T) {
+func TestPendingActionsAreBounded(t *testing.T) {
 	tab := newWishTable(5)
 	w, now := &tab.pending, time.Now()
 	for i := range 3 * maxPendingNames {
 		for h := range 2 {
-			if err := w.hear(said(fmt.Sprintf("h%d", h), now, fmt.Sprintf("rule-%d", i)), tab.self, now); err != nil {
+			if err := w.handleMessage(said(fmt.Sprintf("h%d", h), now, fmt.Sprintf("rule-%d", i)), tab.self, now); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	for h := range 3 * MaxPendingHosts {
-		if err := w.hear(said(fmt.Sprintf("h%d", h), now, "rule-0"), tab.self, now); err != nil {
+		if err := w.handleMessage(said(fmt.Sprintf("h%d", h), now, "rule-0"), tab.self, now); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if len(w.heard) > maxPendingNames || len(w.heard[hostHash("rule-0")]) > MaxPendingHosts {
-		t.Errorf("%d names, %d hosts of one", len(w.heard), len(w.heard[hostHash("rule-0")]))
+	if len(w.announced) > maxPendingNames || len(w.announced[hostHash("rule-0")]) > MaxPendingHosts {
+		t.Errorf("%d names, %d hosts of one", len(w.announced), len(w.announced[hostHash("rule-0")]))
 	}
 	later := now.Add(PendingFor)
-	if err := w.hear(said("a", later, "new"), tab.self, later); err != nil || len(w.heard) != 1 {
-		t.Errorf("%d names a minute later, %v", len(w.heard), err)
+	if err := w.handleMessage(said("a", later, "new"), tab.self, later); err != nil || len(w.announced) != 1 {
+		t.Errorf("%d names a minute later, %v", len(w.announced), err)
 	}
 	var many []string
 	for i := range maxPerMessage {
@@ -110,10 +112,10 @@ func TestWishesAreBounded(t *testing.T) {
 	}
 }
 
-// TestManyWishersAreTheSameEverywhere: with too many announcing hosts, every host keeps those
+// TestAllHostsRememberTheSamePendingHosts: with too many announcing hosts, every host keeps those
 // with the lowest hashes, whatever the order of arrival. All hosts thus agree which one acts
 // next. Expired announcements displace no host.
-func TestManyWishersAreTheSameEverywhere(t *testing.T) {
+func TestAllHostsRememberTheSamePendingHosts(t *testing.T) {
 	now := time.Now()
 	var want []uint64
 	for i := range 3 * MaxPendingHosts {
@@ -124,17 +126,17 @@ func TestManyWishersAreTheSameEverywhere(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 20) {
 		tab := newWishTable(100)
 		for i := range MaxPendingHosts {
-			if err := tab.pending.hear(said(fmt.Sprintf("old%d", i), now.Add(-PendingFor+time.Second), "web"), tab.self, now); err != nil {
+			if err := tab.pending.handleMessage(said(fmt.Sprintf("old%d", i), now.Add(-PendingFor+time.Second), "web"), tab.self, now); err != nil {
 				t.Fatal(err)
 			}
 		}
 		at := now.Add(2 * time.Second)
 		for _, i := range rand.New(rand.NewPCG(seed, 1)).Perm(3 * MaxPendingHosts) {
-			if err := tab.pending.hear(said(fmt.Sprintf("h%d", i), at, "web"), tab.self, at); err != nil {
+			if err := tab.pending.handleMessage(said(fmt.Sprintf("h%d", i), at, "web"), tab.self, at); err != nil {
 				t.Fatal(err)
 			}
 		}
-		got := tab.pending.of(hostHash("web"), at.Add(-PendingFor))
+		got := tab.pending.hostsAnnouncing(hostHash("web"), at.Add(-PendingFor))
 		slices.Sort(got)
 		if !slices.Equal(got, want) {
 			t.Errorf("seed %d: remembers %d, want %d", seed, got, want)
@@ -142,7 +144,7 @@ func TestManyWishersAreTheSameEverywhere(t *testing.T) {
 	}
 }
 
-func TestDecodeWishesTrustsNothing(t *testing.T) {
+func TestDecodePendingRejectsBadInput(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := rapid.SliceOfN(rapid.Byte(), 0, 600).Draw(t, "bytes")
 		if len(b) > 0 && rapid.Bool().Draw(t, "version") {
@@ -153,7 +155,7 @@ func TestDecodeWishesTrustsNothing(t *testing.T) {
 		if err != nil {
 			return
 		}
-		if again := (&pendingCast{host, list}).Message(); len(again) != len(b)+1 || len(list) > maxPerMessage {
+		if again := (&pendingBroadcast{host, list}).Message(); len(again) != len(b)+1 || len(list) > maxPerMessage {
 			t.Fatalf("%d bytes are %d wishes, and %d bytes again", len(b), len(list), len(again))
 		}
 	})

@@ -2,9 +2,8 @@ package gossip
 
 import "time"
 
-// A phase is a small number that a host announces for a name, and that replaces its earlier one. It
-// travels as a pending action whose hash has the phase in its lowest bits, so that hosts of all
-// releases pass it on.
+// A phase is a small number that a host announces for a name, and that replaces the host's earlier phase for that name.
+// It travels as a pending action with the phase in the lowest bits of the hash, so that hosts of all releases relay it.
 
 // phaseCount is the number of phases that a name can have.
 const phaseCount = 8
@@ -21,15 +20,15 @@ func phaseHash(name string, phase uint8) uint64 {
 	return hostHash("#"+name)&^(phaseCount-1) | uint64(phase%phaseCount)
 }
 
-// AnnouncePhase announces the phase of this host for a name. Repeat it while it holds.
+// AnnouncePhase announces this host's phase for a name. Repeat the call for as long as the phase lasts.
 func (p *Pool) AnnouncePhase(name string, phase uint8) {
-	p.table.pending.queue.QueueBroadcast(&pendingCast{p.table.self, []pendingAction{{phaseHash(name, phase), time.Now()}}})
+	p.table.pending.queue.QueueBroadcast(&pendingBroadcast{p.table.self, []pendingAction{{phaseHash(name, phase), time.Now()}}})
 }
 
 // Phases returns the phases that other hosts have announced for a name within the given time. For
 // each phase it knows the first MaxPendingHosts hosts.
 func (p *Pool) Phases(name string, within time.Duration) (list []HostPhase) {
-	byHost := p.table.pending.phases(phaseHash(name, 0), time.Now().Add(-within))
+	byHost := p.table.pending.phasesByHost(phaseHash(name, 0), time.Now().Add(-within))
 	if len(byHost) == 0 {
 		return nil
 	}
@@ -42,12 +41,12 @@ func (p *Pool) Phases(name string, within time.Duration) (list []HostPhase) {
 	return list
 }
 
-// phases returns the phase of each host that has announced one since then. first is the hash of phase 0.
-func (w *pendingActions) phases(first uint64, since time.Time) (byHost map[uint64]uint8) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+// phasesByHost returns the phase of each host that has announced one after since. first is the name's hash in phase 0.
+func (pending *pendingActions) phasesByHost(first uint64, since time.Time) (byHost map[uint64]uint8) {
+	pending.mu.Lock()
+	defer pending.mu.Unlock()
 	for phase := range uint8(phaseCount) {
-		for host, at := range w.heard[first|uint64(phase)] {
+		for host, at := range pending.announced[first|uint64(phase)] {
 			if !at.After(since) {
 				continue
 			}
@@ -60,11 +59,11 @@ func (w *pendingActions) phases(first uint64, since time.Time) (byHost map[uint6
 	return byHost
 }
 
-// supersede drops the earlier phase of a host, and reports whether x is its latest. A plain name has
-// no other phases. The caller holds mu.
-func (w *pendingActions) supersede(host uint64, x pendingAction) (latest bool) {
+// dropEarlierPhases drops the host's earlier phases for the same name, and reports whether x is its latest phase. An
+// action without phases is always the latest. The caller holds mu.
+func (pending *pendingActions) dropEarlierPhases(host uint64, x pendingAction) (latest bool) {
 	for difference := uint64(1); difference < phaseCount; difference++ {
-		other := w.heard[x.name^difference]
+		other := pending.announced[x.name^difference]
 		if at, known := other[host]; known && at.After(x.at) {
 			return false
 		}

@@ -15,20 +15,20 @@ func TestLatestPhaseOfAHostCounts(t *testing.T) {
 		phase uint8
 	}{{1, 1}, {2, 1}, {1, 3}, {2, 0}, {1, 1}, {1, 4}}
 	for seed := range uint64(50) {
-		w := pendingActions{heard: map[uint64]map[uint64]time.Time{}}
-		w.note(1, []pendingAction{{hostHash("rule"), now}, {phaseHash("other", 2), now}}, now)
+		w := pendingActions{announced: map[uint64]map[uint64]time.Time{}}
+		w.record(1, []pendingAction{{hostHash("rule"), now}, {phaseHash("other", 2), now}}, now)
 		for _, i := range rand.New(rand.NewPCG(seed, 1)).Perm(len(said)) {
 			at := now.Add(time.Duration(i-len(said)) * 3 * time.Second)
-			w.note(said[i].host, []pendingAction{{phaseHash("rule", said[i].phase), at}}, now)
+			w.record(said[i].host, []pendingAction{{phaseHash("rule", said[i].phase), at}}, now)
 		}
 
-		if got := w.phases(phaseHash("rule", 0), now.Add(-PendingFor)); !maps.Equal(got, map[uint64]uint8{1: 4, 2: 0}) {
+		if got := w.phasesByHost(phaseHash("rule", 0), now.Add(-PendingFor)); !maps.Equal(got, map[uint64]uint8{1: 4, 2: 0}) {
 			t.Errorf("seed %d: %v", seed, got)
 		}
-		if got := w.phases(phaseHash("rule", 0), now.Add(-5*time.Second)); !maps.Equal(got, map[uint64]uint8{1: 4}) {
+		if got := w.phasesByHost(phaseHash("rule", 0), now.Add(-5*time.Second)); !maps.Equal(got, map[uint64]uint8{1: 4}) {
 			t.Errorf("seed %d, without the expired: %v", seed, got)
 		}
-		if len(w.of(hostHash("rule"), now.Add(-PendingFor))) != 1 {
+		if len(w.hostsAnnouncing(hostHash("rule"), now.Add(-PendingFor))) != 1 {
 			t.Errorf("seed %d: a phase has replaced the plain name", seed)
 		}
 	}

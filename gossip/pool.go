@@ -1,6 +1,6 @@
-// Package gossip tracks the members of a mesh, their liveness and their vitals. It wraps
-// serf, which alone decides membership, and carries vitals in the same pool. Gossip is
-// evidence, never authority: any holder of the key can forge it.
+// Package gossip tracks the members of a mesh, their liveness and their vitals. It wraps serf, which alone decides
+// membership, and carries vitals in the same pool. Gossip is only a hint and never authoritative, because any holder of
+// the key can forge it.
 package gossip
 
 import (
@@ -17,18 +17,18 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/hashicorp/serf/serf"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// eventBuffer only absorbs bursts: the channel is drained by a goroutine that takes no
-// lock, so nothing can stall behind it.
+// eventBuffer is the capacity of serf's event channel. It only has to absorb bursts, because the goroutine that drains
+// the channel takes no lock and never stalls.
 const eventBuffer = 1024
 
-// saveEvery is how often the peers are written at most, while many hosts come or go.
+// saveEvery is the minimum interval between two writes of the file with other hosts' addresses.
 const saveEvery = time.Second
 
-// Each refresh of the members costs this host work for every member. So after a refresh it waits
-// refreshGap for each member, and maxRefreshGap at most.
+// The cost of refreshing the member list grows with the number of members. So the next refresh waits refreshGap per
+// member, up to maxRefreshGap.
 const (
 	refreshGap    = time.Millisecond
 	maxRefreshGap = 2 * time.Second
@@ -38,76 +38,77 @@ const (
 // goroutine, before, during and after Run, and none of them waits on the network except
 // Leave, Remove and SetTags.
 type Pool struct {
-	cfg       Config
-	transport memberlist.NodeAwareTransport // of Run, once it runs
-	lookup    resolver
-	open      func(ip string) (memberlist.NodeAwareTransport, error)
-	move      chan string // capacity 1: the address to advertise from now on
-	table     *table
-	trips     trips
-	peers     peerFile
-	dirty     chan struct{}  // capacity 1: serf's view may differ from ours
-	moved     chan struct{}  // capacity 1: the saved peers may be out of date
-	failures  failureTracker // used only by joinLoop
+	cfg           Config
+	transport     memberlist.NodeAwareTransport // replaced only by Run, when the address changes
+	lookup        resolver
+	openTransport func(ip string) (memberlist.NodeAwareTransport, error)
+	moveTo        chan string // capacity 1: the address to advertise from now on
+	table         *vitalsTable
+	roundTrips    roundTripTable
+	peers         peerFile
+	refreshNeeded chan struct{}  // capacity 1: serf's view may differ from ours
+	saveNeeded    chan struct{}  // capacity 1: the saved peers may be out of date
+	failures      failureTracker // used only by joinLoop
 
-	leaving   sync.WaitGroup
-	tries     sync.WaitGroup // port checks in progress
-	tagsTurn  chan struct{}  // capacity 1: orders SetTags; held over the network, where a mutex would stop virtual time
-	refreshMu sync.Mutex     // orders refresh; held while serf is read
-	doubts    doubts         // guarded by refreshMu
+	leaving         sync.WaitGroup
+	backgroundCalls sync.WaitGroup      // port checks in progress
+	tagsTurn        chan struct{}       // capacity 1: serializes SetTags; a mutex held over the network would stop virtual time
+	refreshMu       sync.Mutex          // orders refresh; held while serf is read
+	unconfirmed     unconfirmedFailures // guarded by refreshMu
 
-	mu        sync.Mutex // guards the fields below; a leaf, never held over a call
-	self      netip.AddrPort
-	former    []netip.AddrPort // where others reached this host before
-	earlier   []netip.AddrPort // the peers before the last start or move
-	held      bool             // members stay as they are, see Move
-	serf      *serf.Serf       // nil unless Run is running
-	tags      map[string]string
-	members   []Member            // replaced, never changed
-	tagged    map[string][]Member // caches Tagged
-	changed   chan struct{}
-	left      bool
-	joining   bool     // an attempt to join is under way
-	unmet     []string // where others should be; nil once this host has joined them
-	joinErr   error
-	conflicts conflicts
-	listed    []Member // by the host with which an exchange was refused last
+	mu            sync.Mutex // guards the fields below; never held during a call
+	self          netip.AddrPort
+	former        []netip.AddrPort // where others reached this host before
+	previousPeers []netip.AddrPort // the other hosts' addresses before the last start or move
+	membersFrozen bool             // the member list is frozen during a change of address; see Move
+	serf          *serf.Serf       // nil unless Run is running
+	tags          map[string]string
+	members       []Member            // replaced, never changed
+	tagged        map[string][]Member // caches Tagged
+	changed       chan struct{}
+	left          bool
+	joining       bool     // an attempt to join is under way
+	unmet         []string // where others should be; nil once this host has joined them
+	joinErr       error
+	conflicts     conflictTracker
+	listed        []Member // the member list of the last refused exchange
 }
 
-// New checks the config and takes the port; it starts nothing. A Pool that is
-// never run must be closed.
+// New validates the config and binds the port. It starts no goroutine. A Pool that is never run must be closed.
 func New(cfg Config) (*Pool, error) {
 	cfg, err := cfg.validate()
 	if err != nil {
 		return nil, fmt.Errorf("configure gossip: %w", err)
 	}
 	p := &Pool{
-		cfg: cfg, transport: cfg.Transport, tags: cfg.Tags, move: make(chan string, 1),
+		cfg: cfg, transport: cfg.Transport, tags: cfg.Tags, moveTo: make(chan string, 1),
 		lookup: net.DefaultResolver.LookupNetIP, tagged: map[string][]Member{},
-		dirty: make(chan struct{}, 1), moved: make(chan struct{}, 1), changed: make(chan struct{}),
-		conflicts: conflicts{ch: make(chan error, 1)}, tagsTurn: make(chan struct{}, 1),
+		refreshNeeded: make(chan struct{}, 1), saveNeeded: make(chan struct{}, 1), changed: make(chan struct{}),
+		conflicts: conflictTracker{ch: make(chan error, 1)}, tagsTurn: make(chan struct{}, 1),
 	}
-	p.table = newTable(cfg.Name, p.wake)
+
+	p.table = newVitalsTable(cfg.Name, p.notifyChanged)
 	if cfg.Dir != "" {
 		p.peers.path = filepath.Join(cfg.Dir, "gossip-peers.json")
 	}
-	p.open = func(ip string) (memberlist.NodeAwareTransport, error) {
-		return listen(cfg.Bind, int(p.at().Port()), ip)
+	p.openTransport = func(ip string) (memberlist.NodeAwareTransport, error) {
+		return listen(cfg.Bind, int(p.advertisedAddr().Port()), ip)
 	}
+
 	if p.transport == nil {
 		if p.transport, err = listen(cfg.Bind, cfg.Port, cfg.Advertise); err != nil {
 			return nil, err
 		}
 	}
-	return p, p.locate()
+	return p, p.updateOwnAddr()
 }
 
 // Close releases the port of a Pool that is not run.
 func (p *Pool) Close() error { return p.transport.Shutdown() }
 
-// Run takes part in the mesh until ctx ends, and returns nil then. It joins by the seeds,
-// and by the hosts it knew before a restart, and never gives up. Returning is not a leave:
-// to the others this host fails, and it may come back.
+// Run takes part in the mesh until ctx ends, and then returns nil. It joins through the seeds and through the hosts
+// known before a restart, and never gives up. Returning is not a leave: other hosts see this one as failed, and it may
+// come back.
 func (p *Pool) Run(ctx context.Context) error {
 	known, err := p.peers.load()
 	if err != nil {
@@ -115,21 +116,20 @@ func (p *Pool) Run(ctx context.Context) error {
 	}
 	for {
 		to, err := p.runSerf(ctx, known)
-		if p.hasLeft() { // meanwhile: it would join again
+		if p.hasLeft() { // a host that left during the move must not join again
 			<-ctx.Done()
 		}
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
-		if err := p.relocate(to); err != nil {
+		if err := p.reopenTransport(to); err != nil {
 			return fmt.Errorf("move gossip to %s: %w", to, err)
 		}
-		known = p.others()
+		known = p.otherHostAddrs()
 	}
 }
 
-// runSerf takes part in the mesh at one address until ctx ends, or until this host is to
-// be reached at another, which it returns.
+// runSerf runs serf at one address until ctx ends, or until Move supplies a new address, which it returns.
 func (p *Pool) runSerf(ctx context.Context, known []netip.AddrPort) (to string, err error) {
 	if t, ok := p.transport.(*netTransport); ok {
 		t.start()
@@ -137,36 +137,37 @@ func (p *Pool) runSerf(ctx context.Context, known []netip.AddrPort) (to string, 
 	events := make(chan serf.Event, eventBuffer)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s, err := p.create(ctx, events)
+	s, err := p.createSerf(ctx, events)
 	if err != nil {
 		return "", errors.Join(fmt.Errorf("start gossip: %w", err), p.transport.Shutdown())
 	}
+
 	p.mu.Lock()
-	p.serf, p.earlier = s, known
+	p.serf, p.previousPeers = s, known
 	if p.unmet = p.cfg.Seeds; known != nil { // they were joined before
-		p.unmet = texts(known)
+		p.unmet = addrStrings(known)
 	}
 	p.mu.Unlock()
-	p.refresh()
+	p.refreshMembers()
 	p.catchUpTags(s)
 
 	drainCtx, stopDrain := context.WithCancel(context.Background())
 	var work, drain sync.WaitGroup
-	drain.Go(func() { drainEvents(drainCtx, events, p.dirty) })
-	work.Go(func() { p.watch(ctx) })
+	drain.Go(func() { drainEvents(drainCtx, events, p.refreshNeeded) })
+	work.Go(func() { p.refreshLoop(ctx) })
 	work.Go(func() { p.saveLoop(ctx) })
 	work.Go(func() { p.joinLoop(ctx, known) })
-	to, ended := p.await(ctx, s)
+	to, ended := p.awaitStopOrMove(ctx, s)
 	cancel()
 
 	p.mu.Lock()
 	p.serf = nil
 	p.mu.Unlock()
-	p.leaving.Wait()   // serf panics if it is shut down in the middle of it
+	p.leaving.Wait()   // serf panics if it is shut down during a leave
 	err = s.Shutdown() // ends a join under way, so it comes before the wait
 	work.Wait()
-	p.tries.Wait()
-	stopDrain() // last: until here serf may send
+	p.backgroundCalls.Wait()
+	stopDrain() // last, because serf may send events until here
 	drain.Wait()
 	if err = errors.Join(ended, err); err != nil {
 		return "", fmt.Errorf("run gossip: %w", err)
@@ -174,16 +175,16 @@ func (p *Pool) runSerf(ctx context.Context, known []netip.AddrPort) (to string, 
 	return to, nil
 }
 
-// await waits for the end of ctx or of serf, or for an address to move to. A host that
-// has left does not move: it would join again.
-func (p *Pool) await(ctx context.Context, s *serf.Serf) (to string, err error) {
+// awaitStopOrMove waits until ctx ends, serf shuts down, or Move supplies a new address, which it returns. It ignores a
+// move after the host has left, because the host would then join again.
+func (p *Pool) awaitStopOrMove(ctx context.Context, s *serf.Serf) (to string, err error) {
 	for {
 		select {
 		case <-ctx.Done():
 			return "", nil
 		case <-s.ShutdownCh():
 			return "", errors.New("serf ended by itself")
-		case to := <-p.move:
+		case to := <-p.moveTo:
 			if p.giveUpName(s) {
 				return to, nil
 			}
@@ -199,8 +200,8 @@ func (p *Pool) catchUpTags(s *serf.Serf) {
 	p.publishTags(s)
 }
 
-// publishTags gives serf the current tags. The caller holds tagsTurn. memberlist drops the update
-// without an error if a refutation overtakes it, as after a restart, so the result is checked.
+// publishTags gives serf the current tags. The caller holds tagsTurn. memberlist silently drops the update if a
+// refutation overtakes it, as after a restart, so publishTags checks the result and retries.
 func (p *Pool) publishTags(s *serf.Serf) {
 	const tries = 5
 	tags := p.fullTags()
@@ -208,26 +209,28 @@ func (p *Pool) publishTags(s *serf.Serf) {
 		if err := s.SetTags(tags); err != nil {
 			p.cfg.Logger.Debug("tags are slow to spread", "err", err)
 		}
-		p.refresh()
+		p.refreshMembers()
 	}
 }
 
-// create starts serf. It runs in Run because serf starts goroutines at once.
-func (p *Pool) create(ctx context.Context, events chan<- serf.Event) (*serf.Serf, error) {
+// createSerf starts serf. It is called from Run and not from New, because serf starts goroutines at once.
+func (p *Pool) createSerf(ctx context.Context, events chan<- serf.Event) (*serf.Serf, error) {
 	mc := p.cfg.memberlistConfig()
-	seam := &seam{NodeAwareTransport: p.transport, slowdown: p.cfg.Slowdown, hosts: p.Size}
-	// memberlist calls one of two hooks on the goroutine of each probe: a starved host rests there.
-	rest := func() {
+	transport := &hookedTransport{NodeAwareTransport: p.transport, slowdown: p.cfg.Slowdown, hosts: p.Size}
+
+	// memberlist calls one of two hooks on the goroutine of each probe. A host that lacks CPU time pauses there.
+	delayProbe := func() {
 		if slowdown := p.cfg.Slowdown(); slowdown > 1 {
-			pause.For(ctx, time.Duration(slowdown)*mc.ProbeInterval)
+			sleep.For(ctx, time.Duration(slowdown)*mc.ProbeInterval)
 		}
 	}
-	mc.DisableTcpPingsForNode = func(string) bool { rest(); return false }
-	seam.install = func() {
+	mc.DisableTcpPingsForNode = func(string) bool { delayProbe(); return false }
+	transport.install = func() {
 		d := &delegate{serf: mc.Delegate, table: p.table, log: p.cfg.Logger}
-		mc.Delegate, mc.Ping, mc.Alive = d, pinger{d, &p.trips, rest}, newAdmitted(p.cfg.Name, mc.Alive)
+		mc.Delegate, mc.Ping, mc.Alive = d, pingDelegate{d, &p.roundTrips, delayProbe}, newAdmissionCache(p.cfg.Name, mc.Alive)
 	}
-	mc.Transport = seam
+	mc.Transport = transport
+
 	sc := serf.DefaultConfig()
 	sc.NodeName = p.cfg.Name
 	sc.Tags = p.fullTags()
@@ -241,14 +244,15 @@ func (p *Pool) create(ctx context.Context, events chan<- serf.Event) (*serf.Serf
 	sc.BroadcastTimeout = 2 * time.Second
 	sc.MinQueueDepth = 4096
 	sc.EventBuffer, sc.QueryBuffer = 16, 16 // unused, yet shipped in every exchange
-	sc.Merge = &admission{name: p.cfg.Name, mesh: p.cfg.MeshID, self: p.at(), former: p.formerAddrs(), until: time.Now().Add(formerFor), conflict: p.noteConflict, listed: p.noteListed}
-	// No snapshot: peerFile finds the mesh again, the first exchange brings serf's
-	// clock up to date, and its ticker of 500 ms would wake an idle host for nothing.
+	sc.Merge = &admission{name: p.cfg.Name, mesh: p.cfg.MeshID, self: p.advertisedAddr(), former: p.formerAddrs(), formerUntil: time.Now().Add(formerAddrGrace), onConflict: p.recordNameConflict, onRefusedExchange: p.recordRefusedMembers}
+
+	// Serf's snapshot file is not used. peerFile finds the mesh again, the first exchange updates serf's clock, and the
+	// snapshot's 500 ms ticker would wake an idle host needlessly.
 	s, err := serf.Create(sc)
 	if err != nil {
 		return nil, err
 	}
-	if !seam.installed {
+	if !transport.installed {
 		return nil, errors.Join(errors.New("install the vitals delegate: unknown version of memberlist"), s.Shutdown())
 	}
 	return s, nil
@@ -266,21 +270,21 @@ func (c Config) memberlistConfig() *memberlist.Config {
 	}
 	mc.ProbeInterval, mc.ProbeTimeout = t.ProbeInterval, t.ProbeTimeout
 	mc.GossipInterval, mc.PushPullInterval = t.GossipInterval, t.PushPullInterval
-	// Unconfirmed suspicion ends after 3, not 6, times the least: with few hosts
-	// left to confirm, a death is still known in time.
+	// An unconfirmed suspicion ends after 3 times the minimum timeout, not 6 times. A failure is then detected in time
+	// even if few hosts are left to confirm it.
 	mc.RetransmitMult = urgentMult
 	mc.SuspicionMaxTimeoutMult = 3
 	mc.DeadNodeReclaimTime = 10 * time.Second // then a dead host may return elsewhere
 	mc.HandoffQueueDepth = 4096
-	mc.UDPBufferSize = packetRoom
+	mc.UDPBufferSize = maxPacketPayload
 	mc.EnableCompression = false // costs 80 kB of garbage a packet and adds no capacity
 	mc.Logger = newLogBridge(c.Logger)
 	mc.LogOutput = nil
 	return mc
 }
 
-// drainEvents empties serf's event channel. Serf fills it under its locks, so this takes none:
-// it only signals that something happened.
+// drainEvents empties serf's event channel, and signals dirty for each event. It takes no lock, because serf sends to
+// the channel while it holds its own locks.
 func drainEvents(ctx context.Context, events <-chan serf.Event, dirty chan<- struct{}) {
 	for {
 		select {
@@ -300,36 +304,36 @@ func notify(c chan<- struct{}) {
 	}
 }
 
-// watch refreshes the members after events. It also does so periodically, however many
+// refreshLoop refreshes the members after events. It also does so periodically, however many
 // events arrive, because an event may have been dropped.
-func (p *Pool) watch(ctx context.Context) {
+func (p *Pool) refreshLoop(ctx context.Context) {
 	timer := time.NewTimer(SampleInterval)
 	defer timer.Stop()
-	for doubting := false; ; {
-		var again <-chan time.Time
-		if doubting {
-			again = time.After(doubtFor)
+	for unconfirmed := false; ; {
+		var recheck <-chan time.Time
+		if unconfirmed {
+			recheck = time.After(failureGraceStep)
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-p.dirty:
-			doubting = p.refresh()
-			pause.For(ctx, min(time.Duration(p.Size())*refreshGap, maxRefreshGap)*time.Duration(p.cfg.Slowdown()))
-		case <-again:
-			doubting = p.refresh()
+		case <-p.refreshNeeded:
+			unconfirmed = p.refreshMembers()
+			sleep.For(ctx, min(time.Duration(p.Size())*refreshGap, maxRefreshGap)*time.Duration(p.cfg.Slowdown()))
+		case <-recheck:
+			unconfirmed = p.refreshMembers()
 		case <-timer.C:
-			doubting = p.refresh()
-			p.table.forget(time.Now())
-			p.trips.forget(time.Now())
-			notify(p.moved) // retry a failed save
-			timer.Reset(pause.Tick(RefreshInterval(p.Size())))
+			unconfirmed = p.refreshMembers()
+			p.table.dropExpired(time.Now())
+			p.roundTrips.dropStale(time.Now())
+			notify(p.saveNeeded) // retry a failed save
+			timer.Reset(sleep.Tick(RefreshInterval(p.Size())))
 		}
 	}
 }
 
-// saveLoop saves the peers as soon as they are known. A host without seeds that is killed
-// before the save stays alone until others find it.
+// saveLoop saves the addresses of other hosts as soon as they change. A host without seeds that is killed before the
+// save stays alone until other hosts find it.
 func (p *Pool) saveLoop(ctx context.Context) {
 	save := func() {
 		if err := p.peers.save(p.Members(), p.cfg.Name); err != nil {
@@ -341,29 +345,31 @@ func (p *Pool) saveLoop(ctx context.Context) {
 		case <-ctx.Done():
 			save()
 			return
-		case <-p.moved:
+		case <-p.saveNeeded:
 			save()
-			pause.For(ctx, saveEvery)
+			sleep.For(ctx, saveEvery)
 		}
 	}
 }
 
-// refresh reads serf's view into ours. It reports whether a failure is still doubted.
-func (p *Pool) refresh() (doubting bool) {
+// refreshMembers updates the member list from serf. It reports whether some member's failure is still unconfirmed.
+func (p *Pool) refreshMembers() (unconfirmed bool) {
 	p.refreshMu.Lock()
 	defer p.refreshMu.Unlock()
 	p.mu.Lock()
-	s, before, held := p.serf, p.members, p.held
+	s, before, held := p.serf, p.members, p.membersFrozen
 	p.mu.Unlock()
 	if s == nil || held {
 		return false
 	}
+
 	seen, now := s.Members(), time.Now()
-	p.doubts = p.doubts.apply(before, seen, time.Duration(p.cfg.Slowdown()-1)*doubtFor, now)
+	p.unconfirmed = p.unconfirmed.maskRecentFailures(before, seen, time.Duration(p.cfg.Slowdown()-1)*failureGraceStep, now)
 	after, changed := reconcile(before, seen, now)
 	if !changed {
-		return len(p.doubts) > 0
+		return len(p.unconfirmed) > 0
 	}
+
 	present := 0
 	for _, m := range after {
 		if m.Status != StatusLeft {
@@ -371,24 +377,25 @@ func (p *Pool) refresh() (doubting bool) {
 		}
 	}
 	p.table.hosts.Store(int64(present))
+
 	p.mu.Lock()
 	p.members = after
 	clear(p.tagged)
 	p.mu.Unlock()
-	p.wake()
-	notify(p.moved)
-	return len(p.doubts) > 0
+	p.notifyChanged()
+	notify(p.saveNeeded)
+	return len(p.unconfirmed) > 0
 }
 
-// wake wakes all callers that wait on Changed.
-func (p *Pool) wake() {
+// notifyChanged wakes all callers that wait on Changed.
+func (p *Pool) notifyChanged() {
 	p.mu.Lock()
 	close(p.changed)
 	p.changed = make(chan struct{})
 	p.mu.Unlock()
 }
 
-func (p *Pool) running() *serf.Serf {
+func (p *Pool) runningSerf() *serf.Serf {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.left {

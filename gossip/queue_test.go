@@ -8,9 +8,9 @@ import (
 // TestQueueLosesNothing: broadcasts of one length are all sent, though the first has
 // replaced the only one in the queue.
 func TestQueueLosesNothing(t *testing.T) {
-	q := newCastQueue(func() int { return 2 })
+	q := newBroadcastQueue(func() int { return 2 })
 	for _, name := range []string{"a", "a", "b", "c"} {
-		q.QueueBroadcast(&pendingCast{7, []pendingAction{{hostHash(name), time.Now()}}})
+		q.QueueBroadcast(&pendingBroadcast{7, []pendingAction{{hostHash(name), time.Now()}}})
 	}
 	if n, sent := q.NumQueued(), len(q.GetBroadcasts(0, 1400)); n != 3 || sent != 3 {
 		t.Errorf("%d of 3 broadcasts are queued, %d were sent", n, sent)

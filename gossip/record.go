@@ -10,9 +10,8 @@ import (
 	"time"
 )
 
-// The wire form of a record: host 8, epoch 4, seq 4, bits 4, gauges 4, detail 8,
-// age 2. A batch says how long its records are, so that a later version can add
-// fields at the end that this one steps over.
+// The wire format of a vitals record, with sizes in bytes: host (8), epoch (4), seq (4), bits (4), gauges (4), detail
+// (8), age (2). A batch states the size of its records, so that a later version can append fields that this one skips.
 const (
 	recordSize   = 34
 	batchVersion = 1
@@ -20,7 +19,7 @@ const (
 	ageUnit      = 100 * time.Millisecond
 )
 
-// record is one host's vitals as all hosts agree on them: no clock is in it.
+// record is one host's vitals in the form that is identical on all hosts. It contains no timestamp.
 type record struct {
 	host   uint64
 	epoch  uint32
@@ -30,17 +29,17 @@ type record struct {
 	detail uint64
 }
 
-// entry is a record and when, on this host's clock, it was made. The wire
-// carries the age alone, so clocks are never compared between hosts.
+// entry is a vitals record with its creation time by this host's clock. Only the age is sent, so clocks are never
+// compared between hosts.
 type entry struct {
 	record
-	born time.Time
+	created time.Time
 }
 
-// order is total: the newer record is greater, and of the same record the copy
-// known to be older. Different content under one (epoch, seq), which only a
-// forgery or two hosts of one name can produce, still has one winner everywhere.
-func order(a, b entry) int {
+// compareEntries is a total order of the entries for one host. The newer record is greater. Of two copies of one
+// record, the one with the higher age is greater. Different content under one (epoch, seq), which only a forgery or two
+// hosts of one name can produce, still has the same winner everywhere.
+func compareEntries(a, b entry) int {
 	if c := cmp.Compare(a.epoch, b.epoch); c != 0 {
 		return c
 	}
@@ -56,15 +55,14 @@ func order(a, b entry) int {
 	if c := cmp.Compare(a.detail, b.detail); c != 0 {
 		return c
 	}
-	return b.born.Compare(a.born)
+	return b.created.Compare(a.created)
 }
 
-// merge is the join of two views of one host: commutative, associative and
-// idempotent, so neither order nor repetition of messages matters. Of two ages
-// it keeps the greater: time in transit is not counted, so ages only ever err
-// towards fresh.
-func merge(a, b entry) entry {
-	if order(a, b) >= 0 {
+// mergeEntries returns the winner of two entries for one host. It is commutative, associative and idempotent, so
+// neither the order nor the repetition of messages matters. For the same record it keeps the higher age, because ages
+// omit the time in transit and so can only be too low.
+func mergeEntries(a, b entry) entry {
+	if compareEntries(a, b) >= 0 {
 		return a
 	}
 	return b
@@ -79,7 +77,7 @@ func appendRecord(b []byte, e entry, now time.Time) []byte {
 	b = binary.BigEndian.AppendUint32(b, e.bits)
 	b = append(b, e.gauges[:]...)
 	b = binary.BigEndian.AppendUint64(b, e.detail)
-	age := min(max(now.Sub(e.born)/ageUnit, 0), math.MaxUint16)
+	age := min(max(now.Sub(e.created)/ageUnit, 0), math.MaxUint16)
 	return binary.BigEndian.AppendUint16(b, uint16(age))
 }
 
@@ -92,13 +90,13 @@ func decodeRecord(b []byte, now time.Time) entry {
 		gauges: [4]uint8(b[20:24]),
 		detail: binary.BigEndian.Uint64(b[24:]),
 	}}
-	e.born = now.Add(-time.Duration(binary.BigEndian.Uint16(b[32:])) * ageUnit)
+	e.created = now.Add(-time.Duration(binary.BigEndian.Uint16(b[32:])) * ageUnit)
 	return e
 }
 
 func appendBatchHeader(b []byte) []byte { return append(b, batchVersion, recordSize) }
 
-// decodeBatch decodes untrusted input. It never trusts a length.
+// decodeBatch decodes a batch of vitals records. The input is untrusted, so every length is checked.
 func decodeBatch(b []byte, now time.Time) ([]entry, error) {
 	if len(b) < batchHeader {
 		return nil, fmt.Errorf("decode vitals: %d bytes hold no header", len(b))
@@ -118,8 +116,8 @@ func decodeBatch(b []byte, now time.Time) ([]entry, error) {
 	return out, nil
 }
 
-// hostHash names a host in a record. Eight bytes of SHA-256: by accident, two of 5,000
-// names collide once in 10^12 meshes.
+// hostHash returns the id of a host in a record: the first eight bytes of the SHA-256 of its name. With 5,000 names, an
+// accidental collision occurs in one of 10^12 meshes.
 func hostHash(name string) uint64 {
 	sum := sha256.Sum256([]byte(name))
 	return binary.BigEndian.Uint64(sum[:])

@@ -19,30 +19,30 @@ func genEntry(t *rapid.T, host uint64) entry {
 			bits: uint32(small.Draw(t, "bits")), gauges: [4]uint8{uint8(small.Draw(t, "gauge"))},
 			detail: uint64(small.Draw(t, "detail")),
 		},
-		born: epoch0.Add(time.Duration(small.Draw(t, "age")) * time.Second),
+		created: epoch0.Add(time.Duration(small.Draw(t, "age")) * time.Second),
 	}
 }
 
 func TestMergeIsASemilattice(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b, c := genEntry(t, 1), genEntry(t, 1), genEntry(t, 1)
-		if merge(a, b) != merge(b, a) {
+		if mergeEntries(a, b) != mergeEntries(b, a) {
 			t.Fatal("not commutative")
 		}
-		if merge(merge(a, b), c) != merge(a, merge(b, c)) {
+		if mergeEntries(mergeEntries(a, b), c) != mergeEntries(a, mergeEntries(b, c)) {
 			t.Fatal("not associative")
 		}
-		if merge(a, a) != a {
+		if mergeEntries(a, a) != a {
 			t.Fatal("not idempotent")
 		}
-		m := merge(a, b)
+		m := mergeEntries(a, b)
 		if m != a && m != b {
 			t.Fatal("made up")
 		}
 		if m.epoch < max(a.epoch, b.epoch) || a.epoch == b.epoch && m.seq < max(a.seq, b.seq) {
 			t.Fatal("older replaced newer")
 		}
-		if a.record == b.record && m.born.After(a.born) {
+		if a.record == b.record && m.created.After(a.created) {
 			t.Fatal("a copy made a record younger")
 		}
 	})
@@ -56,7 +56,7 @@ func TestTablesConverge(t *testing.T) {
 			msgs = append(msgs, genEntry(t, uint64(rapid.IntRange(1, 3).Draw(t, "host"))))
 		}
 		now := epoch0.Add(10 * time.Second)
-		ta, tb := newTable("a", func() {}), newTable("b", func() {})
+		ta, tb := newVitalsTable("a", func() {}), newVitalsTable("b", func() {})
 		ta.receive(msgs, now, true)
 		for _, i := range rapid.SliceOfN(rapid.IntRange(0, len(msgs)-1), 0, 20).Draw(t, "repeats") {
 			tb.receive(msgs[i:i+1], now, false)
@@ -77,7 +77,7 @@ func TestRecordSurvivesTheWire(t *testing.T) {
 		e := genEntry(t, rapid.Uint64().Draw(t, "host"))
 		e.epoch, e.bits, e.detail = rapid.Uint32().Draw(t, "e"), rapid.Uint32().Draw(t, "b"), rapid.Uint64().Draw(t, "d")
 		age := time.Duration(rapid.Int64Range(0, int64(2*time.Hour)).Draw(t, "age"))
-		now := e.born.Add(age)
+		now := e.created.Add(age)
 		b := appendRecord(appendBatchHeader(nil), e, now)
 		if len(b)-batchHeader != recordSize || recordSize > 60 {
 			t.Fatalf("a record takes %d bytes", len(b)-batchHeader)
@@ -88,8 +88,8 @@ func TestRecordSurvivesTheWire(t *testing.T) {
 			t.Fatalf("%+v became %+v, %v", e, got, err)
 		}
 		want := min(age.Truncate(ageUnit), 65535*ageUnit)
-		if there.Sub(got[0].born) != want {
-			t.Fatalf("age %v became %v", age, there.Sub(got[0].born))
+		if there.Sub(got[0].created) != want {
+			t.Fatalf("age %v became %v", age, there.Sub(got[0].created))
 		}
 	})
 }
@@ -97,22 +97,22 @@ func TestRecordSurvivesTheWire(t *testing.T) {
 // Passing a record back and forth must not age it.
 func TestRelaysDoNotAge(t *testing.T) {
 	now := epoch0.Add(12345 * time.Millisecond)
-	e := entry{record: record{host: 1}, born: epoch0}
+	e := entry{record: record{host: 1}, created: epoch0}
 	for range 100 {
 		got, err := decodeBatch(appendRecord(appendBatchHeader(nil), e, now), now)
 		if err != nil {
 			t.Fatal(err)
 		}
-		e = merge(e, got[0])
+		e = mergeEntries(e, got[0])
 	}
-	if !e.born.Equal(epoch0) {
-		t.Errorf("aged by %v", epoch0.Sub(e.born))
+	if !e.created.Equal(epoch0) {
+		t.Errorf("aged by %v", epoch0.Sub(e.created))
 	}
 }
 
 // A later version may send longer records; their known fields are read.
 func TestLongerRecordsAreRead(t *testing.T) {
-	e := entry{record: record{host: 7, seq: 3}, born: epoch0}
+	e := entry{record: record{host: 7, seq: 3}, created: epoch0}
 	one := append(appendRecord(nil, e, epoch0), "more"...)
 	b := append([]byte{batchVersion + 1, recordSize + 4}, one...)
 	got, err := decodeBatch(append(b, one...), epoch0)
@@ -122,7 +122,7 @@ func TestLongerRecordsAreRead(t *testing.T) {
 }
 
 func FuzzDecodeBatch(f *testing.F) {
-	f.Add(appendRecord(appendBatchHeader(nil), entry{record: record{host: 1}, born: epoch0}, epoch0))
+	f.Add(appendRecord(appendBatchHeader(nil), entry{record: record{host: 1}, created: epoch0}, epoch0))
 	f.Add([]byte{1, 0})
 	f.Add([]byte{1, 34, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {

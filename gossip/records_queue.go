@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// recordQueue holds the vitals that this host passes on: the least sent first, and of those the
-// newest. A host's newer record replaces its older one. memberlist's queue does the same for
-// messages of any size with a tree, which made it the largest cost of an idle agent in a large
-// mesh. It is safe for concurrent use; its lock is a leaf.
+// recordQueue holds the vitals records that this host relays. It yields the least-sent records first, and among those
+// the newest. A host's newer record replaces its older one. memberlist's queue does the same with a tree, which was the
+// largest cost of an idle agent in a large mesh. recordQueue is safe for concurrent use, and takes no other lock while
+// it holds its own.
 type recordQueue struct {
-	hosts  func() int
-	repeat int // times the number of digits of hosts is how often a record is sent
+	hosts          func() int
+	retransmitMult int // a record is sent this many times per decimal digit of the host count
 
 	mu     sync.Mutex
 	byHost map[uint64]*queuedRecord
@@ -21,11 +21,11 @@ type recordQueue struct {
 
 type queuedRecord struct {
 	entry
-	sent, at int // its place in bySent
+	sent, at int // its position: bySent[sent][at]
 }
 
 func newRecordQueue(hosts func() int, repeat int) *recordQueue {
-	return &recordQueue{hosts: hosts, repeat: repeat, byHost: map[uint64]*queuedRecord{}}
+	return &recordQueue{hosts: hosts, retransmitMult: repeat, byHost: map[uint64]*queuedRecord{}}
 }
 
 func (q *recordQueue) len() int {
@@ -42,10 +42,10 @@ func (q *recordQueue) add(e entry) {
 		r = &queuedRecord{}
 		q.byHost[e.host] = r
 	} else {
-		q.unlist(r)
+		q.removeFromBucket(r)
 	}
 	r.entry = e
-	q.list(r, 0)
+	q.addToBucket(r, 0)
 }
 
 // appendTo appends up to n records to b, with their ages at now, and counts them as sent.
@@ -58,11 +58,12 @@ func (q *recordQueue) appendTo(b []byte, n int, now time.Time) []byte {
 			taken = append(taken, list[i])
 		}
 	}
-	limit := q.repeat * int(math.Ceil(math.Log10(float64(q.hosts()+1))))
+
+	limit := q.retransmitMult * int(math.Ceil(math.Log10(float64(q.hosts()+1))))
 	for _, r := range taken {
 		b = appendRecord(b, r.entry, now)
-		if q.unlist(r); r.sent+1 < limit {
-			q.list(r, r.sent+1)
+		if q.removeFromBucket(r); r.sent+1 < limit {
+			q.addToBucket(r, r.sent+1)
 		} else {
 			delete(q.byHost, r.host)
 		}
@@ -70,7 +71,7 @@ func (q *recordQueue) appendTo(b []byte, n int, now time.Time) []byte {
 	return b
 }
 
-func (q *recordQueue) list(r *queuedRecord, sent int) {
+func (q *recordQueue) addToBucket(r *queuedRecord, sent int) {
 	for len(q.bySent) <= sent {
 		q.bySent = append(q.bySent, nil)
 	}
@@ -78,7 +79,7 @@ func (q *recordQueue) list(r *queuedRecord, sent int) {
 	q.bySent[sent] = append(q.bySent[sent], r)
 }
 
-func (q *recordQueue) unlist(r *queuedRecord) {
+func (q *recordQueue) removeFromBucket(r *queuedRecord) {
 	list := q.bySent[r.sent]
 	last := list[len(list)-1]
 	list[r.at], last.at = last, r.at

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // fiveOnDisk is like five, but the hosts that join save their peers for a restart.
@@ -287,7 +287,7 @@ func (h *hooked) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
 	return h.Transport.FinalAdvertiseAddr(ip, port)
 }
 
-func TestTagsSetWhileStartingAreTold(t *testing.T) {
+func TestTagsSetWhileStartingArePublished(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		cfg := m.config(1)
 		h := &hooked{Transport: cfg.Transport}
@@ -322,8 +322,8 @@ func TestTagsSetDuringARefutationAreKept(t *testing.T) {
 		m.start(m.config(1))
 		for round := range 200 {
 			two := m.start(m.config(2))
-			m.within(time.Second, "h2 runs", func() bool { return two.running() != nil })
-			s := two.running()
+			m.within(time.Second, "h2 runs", func() bool { return two.runningSerf() != nil })
+			s := two.runningSerf()
 			for i := 0; round == 0 && i < 20000; i++ { // an incarnation that later runs do not reach by themselves
 				_ = s.Memberlist().UpdateNode(0)
 			}

@@ -5,37 +5,36 @@ import (
 	"time"
 )
 
-// trips are the round trips of this host's probes, the last of each other host.
-// memberlist chooses whom to probe: each in turn, one in each ProbeInterval. It
-// is safe for concurrent use; its lock is a leaf.
-type trips struct {
+// roundTripTable holds the round-trip time of this host's last probe of each other host. memberlist probes the hosts in
+// turn, one per ProbeInterval. The type is safe for concurrent use, and takes no other lock while it holds its own.
+type roundTripTable struct {
 	mu   sync.Mutex
-	last map[string]trip // by host
+	last map[string]roundTrip // by host
 }
 
-type trip struct {
+type roundTrip struct {
 	took time.Duration
 	at   time.Time
 }
 
-func (t *trips) note(host string, took time.Duration, now time.Time) {
+func (t *roundTripTable) record(host string, took time.Duration, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.last == nil {
-		t.last = map[string]trip{}
+		t.last = map[string]roundTrip{}
 	}
-	t.last[host] = trip{took, now}
+	t.last[host] = roundTrip{took, now}
 }
 
-func (t *trips) get(host string, now time.Time) (took, age time.Duration, ok bool) {
+func (t *roundTripTable) get(host string, now time.Time) (took, age time.Duration, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	one, ok := t.last[host]
 	return one.took, max(now.Sub(one.at), 0), ok
 }
 
-// forget drops the round trips of hosts that have not answered for long.
-func (t *trips) forget(now time.Time) {
+// dropStale drops the round trips of hosts that have not answered for long.
+func (t *roundTripTable) dropStale(now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for host, one := range t.last {

@@ -13,22 +13,22 @@ import (
 	"github.com/shirou/gopsutil/v3/mem"
 )
 
-// Sampler reads this host's gauges: a few small files of /proc and one statfs a
-// sample. It belongs to one goroutine.
+// Sampler measures this host's CPU, memory, disk and pressure gauges. Each sample reads a few small files in /proc and
+// makes one statfs call. It is not safe for concurrent use.
 type Sampler struct {
 	dataDir     string
 	pressureDir string
 	busy, total float64 // CPU seconds at the last sample, since boot
 }
 
-// NewSampler reads the disk that holds dataDir.
+// NewSampler returns a Sampler whose disk gauge measures the file system of dataDir.
 func NewSampler(dataDir string) *Sampler {
 	return &Sampler{dataDir: dataDir, pressureDir: "/proc/pressure"}
 }
 
-// Sample fills the gauges. CPU is the share used since the last sample, the first time
-// since boot. A gauge that cannot be read is Unmeasured: an old kernel, or one started
-// without psi=1, has no pressure.
+// Sample returns vitals with the gauges filled in. CPU is the share used since the last sample or, for the first
+// sample, since boot. A gauge that cannot be read is Unmeasured; for example, an old kernel, or one started without
+// psi=1, reports no pressure.
 func (s *Sampler) Sample(ctx context.Context) Vitals {
 	v := Vitals{CPU: s.cpu(ctx), Memory: Unmeasured, Disk: Unmeasured, Pressure: s.pressure()}
 	if m, err := mem.VirtualMemoryWithContext(ctx); err == nil && m.Total > 0 {
@@ -48,11 +48,11 @@ func (s *Sampler) cpu(ctx context.Context) float64 {
 	t := times[0]
 	idle := t.Idle + t.Iowait
 	busy := t.User + t.System + t.Nice + t.Irq + t.Softirq + t.Steal
-	return s.share(busy, busy+idle)
+	return s.busyShareSinceLast(busy, busy+idle)
 }
 
-// share is the part that was busy since the last call.
-func (s *Sampler) share(busy, total float64) float64 {
+// busyShareSinceLast returns the fraction of CPU time that was busy since the last call, given the cumulative counters.
+func (s *Sampler) busyShareSinceLast(busy, total float64) float64 {
 	dBusy, dTotal := busy-s.busy, total-s.total
 	s.busy, s.total = busy, total
 	if dTotal <= 0 {
@@ -61,8 +61,8 @@ func (s *Sampler) share(busy, total float64) float64 {
 	return min(max(dBusy/dTotal, 0), 1) // the kernel's counters may step back a little
 }
 
-// pressure is the worst of the shares of the last ten seconds in which some task
-// waited for CPU, memory or I/O.
+// pressure returns the highest of the kernel's CPU, memory and I/O pressure values. Each is the share of the last ten
+// seconds in which some task waited for that resource.
 func (s *Sampler) pressure() float64 {
 	worst := float64(Unmeasured)
 	for _, name := range []string{"cpu", "memory", "io"} {
@@ -70,15 +70,15 @@ func (s *Sampler) pressure() float64 {
 		if err != nil {
 			continue
 		}
-		if v, ok := someAvg10(b); ok {
+		if v, ok := parseSomeAvg10(b); ok {
 			worst = max(worst, v)
 		}
 	}
 	return worst
 }
 
-// someAvg10 finds "some avg10=1.23" and returns it as a share.
-func someAvg10(b []byte) (float64, bool) {
+// parseSomeAvg10 parses "some avg10=1.23" in a pressure file, and returns the percentage as a fraction.
+func parseSomeAvg10(b []byte) (float64, bool) {
 	for sc := bufio.NewScanner(bytes.NewReader(b)); sc.Scan(); {
 		fields := bytes.Fields(sc.Bytes())
 		if len(fields) < 2 || string(fields[0]) != "some" {

@@ -31,7 +31,7 @@ func TestSamplerCPUIsTheShareSinceTheLastSample(t *testing.T) {
 		{500, 1000, Unmeasured}, // time went back
 		{600, 1200, 0.5},        // and it recovers
 	} {
-		if got := s.share(c.busy, c.total); got != c.want {
+		if got := s.busyShareSinceLast(c.busy, c.total); got != c.want {
 			t.Errorf("step %d: %v", i, got)
 		}
 	}
@@ -59,7 +59,7 @@ func TestSamplerPressure(t *testing.T) {
 		t.Errorf("the worst: %v", got)
 	}
 	for _, text := range []string{"", "some", "some avg10=", "some avg10=x", "some avg10=-1", "some avg10=101", "some avg10=NaN", "full avg10=1", "some avg60=1"} {
-		if v, ok := someAvg10([]byte(text)); ok {
+		if v, ok := parseSomeAvg10([]byte(text)); ok {
 			t.Errorf("%q gives %v", text, v)
 		}
 	}

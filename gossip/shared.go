@@ -9,11 +9,11 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Notes are a few small messages that every host must have, such as a freeze. The caller
-// interprets and verifies them. A host passes a note on only after adopting it by Share.
+// Notes are a few small messages that every host must receive, such as a freeze. The caller interprets and verifies
+// them. A host relays a note only after its caller has adopted the note with Share.
 
 const (
-	// MaxNote bounds one note, so that it fits into a packet with room to spare.
+	// MaxNote is the maximum size of one note in bytes, so that a note fits into a packet together with other messages.
 	MaxNote = 1100
 	// maxNotes bounds the total size of another host's notes, in bytes.
 	maxNotes = 256 << 10
@@ -21,17 +21,16 @@ const (
 	noteMsg = 0xF3
 )
 
-// notes holds this host's notes and their broadcast queue. Its lock is a leaf.
-type notes struct {
-	mu    sync.Mutex
-	own   [][]byte
-	heard func([]byte)
-	queue *castQueue
+// noteStore holds this host's notes and their broadcast queue. No other lock is taken while its lock is held.
+type noteStore struct {
+	mu     sync.Mutex
+	own    [][]byte
+	onNote func([]byte)
+	queue  *broadcastQueue
 }
 
-// Share makes list the notes of this host: they are in every exchange of state
-// from now on, and those that are new go out at once. Notes longer than MaxNote
-// are left out.
+// Share replaces this host's notes with list. They are included in every state exchange from now on, and new ones are
+// broadcast at once. Notes longer than MaxNote are dropped.
 func (p *Pool) Share(list [][]byte) {
 	n := &p.table.notes
 	list = slices.DeleteFunc(slices.Clone(list), func(b []byte) bool { return len(b) > MaxNote })
@@ -41,7 +40,7 @@ func (p *Pool) Share(list [][]byte) {
 	n.mu.Unlock()
 	for _, b := range list {
 		if !slices.ContainsFunc(before, func(o []byte) bool { return string(o) == string(b) }) {
-			n.queue.QueueBroadcast(&noteCast{append([]byte{noteMsg}, b...)})
+			n.queue.QueueBroadcast(&noteBroadcast{append([]byte{noteMsg}, b...)})
 		}
 	}
 }
@@ -53,21 +52,21 @@ func (p *Pool) OnNote(heard func([]byte)) {
 	n := &p.table.notes
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.heard = heard
+	n.onNote = heard
 }
 
-func (n *notes) hear(b []byte) {
+func (n *noteStore) deliver(b []byte) {
 	n.mu.Lock()
-	heard := n.heard
+	heard := n.onNote
 	n.mu.Unlock()
 	if heard != nil && len(b) <= MaxNote {
 		heard(b)
 	}
 }
 
-// appendAll appends the notes to b as they stand in an exchange of state: the
-// length of all, then each with its own.
-func (n *notes) appendAll(b []byte) []byte {
+// appendAll appends this host's notes to b for a state exchange: the total length, and then each note with its own
+// length.
+func (n *noteStore) appendAll(b []byte) []byte {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var all []byte
@@ -78,9 +77,9 @@ func (n *notes) appendAll(b []byte) []byte {
 	return append(b, all...)
 }
 
-// readAll delivers the notes at the beginning of b and returns the rest; ok is false if b
-// is cut short. It trusts no length.
-func (n *notes) readAll(b []byte) (rest []byte, ok bool) {
+// readAll delivers the notes at the beginning of b to the callback, and returns the remaining bytes. ok is false if b
+// is truncated. The input is untrusted, so every length is checked.
+func (n *noteStore) readAll(b []byte) (rest []byte, ok bool) {
 	if len(b) < 4 {
 		return nil, false
 	}
@@ -94,22 +93,22 @@ func (n *notes) readAll(b []byte) (rest []byte, ok bool) {
 		if list = list[2:]; one > len(list) {
 			return nil, false
 		}
-		n.hear(list[:one])
+		n.deliver(list[:one])
 		list = list[one:]
 	}
 	return rest, len(list) == 0
 }
 
-// noteCast is a note on its way out.
-type noteCast struct{ message []byte }
+// noteBroadcast is a queued broadcast of one note.
+type noteBroadcast struct{ message []byte }
 
-func (c *noteCast) Message() []byte { return c.message }
-func (c *noteCast) Finished()       {}
+func (c *noteBroadcast) Message() []byte { return c.message }
+func (c *noteBroadcast) Finished()       {}
 
-// Name keeps the same note from waiting twice.
-func (c *noteCast) Name() string { return strconv.Quote(string(c.message)) }
+// Name identifies the note in the queue, so that the same note is not queued twice.
+func (c *noteBroadcast) Name() string { return strconv.Quote(string(c.message)) }
 
-func (c *noteCast) Invalidates(other memberlist.Broadcast) bool {
-	o, ok := other.(*noteCast)
+func (c *noteBroadcast) Invalidates(other memberlist.Broadcast) bool {
+	o, ok := other.(*noteBroadcast)
 	return ok && string(o.message) == string(c.message)
 }

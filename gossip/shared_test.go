@@ -71,10 +71,10 @@ func TestNotesReachAll(t *testing.T) {
 }
 
 func TestNotesAreBounded(t *testing.T) {
-	tb := newTable("h1", func() {})
+	tb := newVitalsTable("h1", func() {})
 	heard := 0
-	tb.notes.heard = func([]byte) { heard++ }
-	tb.notes.hear(make([]byte, MaxNote+1))
+	tb.notes.onNote = func([]byte) { heard++ }
+	tb.notes.deliver(make([]byte, MaxNote+1))
 	for _, b := range [][]byte{nil, {0, 0}, {0, 0, 0, 9, 1}, {0xff, 0xff, 0xff, 0xff, 1}, {0, 0, 0, 3, 0, 9, 1}, {0, 0, 0, 1, 7}} {
 		if _, ok := tb.notes.readAll(b); ok {
 			t.Errorf("%v was understood", b)

@@ -10,19 +10,19 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-func newTestTable() (*table, *int) {
+func newTestTable() (*vitalsTable, *int) {
 	n := new(int)
-	t := newTable("me", func() { *n++ })
+	t := newVitalsTable("me", func() { *n++ })
 	t.hosts.Store(50)
 	return t, n
 }
 
 func heard(host uint64, seq, bits uint32, at time.Time) entry {
-	return entry{record: record{host: host, epoch: 1, seq: seq, bits: bits}, born: at}
+	return entry{record: record{host: host, epoch: 1, seq: seq, bits: bits}, created: at}
 }
 
 // queued returns the entries of one packet with room for that many records.
-func queued(t *testing.T, tab *table, records int) []entry {
+func queued(t *testing.T, tab *vitalsTable, records int) []entry {
 	t.Helper()
 	got, err := decodeBatch(tab.appendQueued(appendBatchHeader(nil), records*recordSize, true), time.Now())
 	if err != nil {
@@ -66,7 +66,7 @@ func TestNewerReplacesOlderInTheQueue(t *testing.T) {
 	}
 }
 
-func TestOldNewsIsNotPassedOn(t *testing.T) {
+func TestOutdatedVitalsAreNotRelayed(t *testing.T) {
 	tab, woken := newTestTable()
 	now := time.Now()
 	tab.receive([]entry{heard(1, 5, 1, now)}, now, true)
@@ -88,11 +88,11 @@ func TestOldNewsIsNotPassedOn(t *testing.T) {
 	}
 }
 
-func TestForgedNewsOfOneself(t *testing.T) {
+func TestForgedOwnVitalsAreRefuted(t *testing.T) {
 	tab, _ := newTestTable()
 	now := time.Now()
 	tab.publish(Vitals{Bits: 1}, now)
-	forged := entry{record: record{host: tab.self, epoch: 41, seq: 7, bits: 99}, born: now}
+	forged := entry{record: record{host: tab.self, epoch: 41, seq: 7, bits: 99}, created: now}
 	tab.receive([]entry{forged}, now, true)
 	v, _, _ := tab.get(tab.self, now)
 	if v.Bits != 1 || v.Epoch != 42 {
@@ -121,7 +121,7 @@ func TestTableForgetsAndIsBounded(t *testing.T) {
 	if b := tab.appendAll(nil, later); len(b) != 0 {
 		t.Error("what is long gone is still sent")
 	}
-	tab.forget(later)
+	tab.dropExpired(later)
 	if _, _, ok := tab.get(1, later); ok {
 		t.Error("what is long gone is kept")
 	}
@@ -177,7 +177,7 @@ func TestDelegateExchangesBothStates(t *testing.T) {
 }
 
 // Whatever a holder of the key sends, nothing breaks and serf sees none of it.
-func TestDelegateTakesAnything(t *testing.T) {
+func TestDelegateSurvivesArbitraryInput(t *testing.T) {
 	d, f := newTestDelegate()
 	long := binary.BigEndian.AppendUint32([]byte{stateMarker}, math.MaxUint32)
 	for _, b := range [][]byte{nil, {}, {stateMarker}, {stateMarker, 0, 0, 0, 9, 1}, long, {2, 1, 2, 3, 4, 5}, {stateMarker, 0, 0, 0, 0, 9}} {
@@ -204,12 +204,12 @@ func TestDelegateTakesAnything(t *testing.T) {
 	if len(d.table.entries) != 0 {
 		t.Error("a record came from nowhere")
 	}
-	pinger{d, &trips{}, func() {}}.NotifyPingComplete(&memberlist.Node{Name: "h9"}, 0, []byte{1, 2, 3})
-	pinger{d, &trips{}, func() {}}.NotifyPingComplete(&memberlist.Node{Name: "h9"}, 0, nil)
+	pingDelegate{d, &roundTripTable{}, func() {}}.NotifyPingComplete(&memberlist.Node{Name: "h9"}, 0, []byte{1, 2, 3})
+	pingDelegate{d, &roundTripTable{}, func() {}}.NotifyPingComplete(&memberlist.Node{Name: "h9"}, 0, nil)
 }
 
 // Serf's messages go first and vitals never overflow a packet.
-func TestVitalsTakeTheRoomLeftOver(t *testing.T) {
+func TestVitalsUseLeftoverPacketSpace(t *testing.T) {
 	const overhead = 3
 	now := time.Now()
 	for limit := range 1400 {
@@ -237,9 +237,9 @@ func TestAckCarriesOwnVitals(t *testing.T) {
 	b, _ := newTestDelegate()
 	b.table.self = 99
 	b.NotifyMsg(nil)
-	pinger{b, &trips{}, func() {}}.NotifyPingComplete(&memberlist.Node{Name: "h9"}, 0, pinger{a, &trips{}, func() {}}.AckPayload()) // nothing published yet
+	pingDelegate{b, &roundTripTable{}, func() {}}.NotifyPingComplete(&memberlist.Node{Name: "h9"}, 0, pingDelegate{a, &roundTripTable{}, func() {}}.AckPayload()) // nothing published yet
 	a.table.publish(Vitals{Bits: 5}, time.Now())
-	pinger{b, &trips{}, func() {}}.NotifyPingComplete(&memberlist.Node{Name: "h9"}, 0, pinger{a, &trips{}, func() {}}.AckPayload())
+	pingDelegate{b, &roundTripTable{}, func() {}}.NotifyPingComplete(&memberlist.Node{Name: "h9"}, 0, pingDelegate{a, &roundTripTable{}, func() {}}.AckPayload())
 	if v, _, ok := b.table.get(a.table.self, time.Now()); !ok || v.Bits != 5 {
 		t.Errorf("vitals by probe: %+v, %v", v, ok)
 	}

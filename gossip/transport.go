@@ -19,21 +19,21 @@ const (
 	maxStreams = 256 // from others at once; memberlist bounds exchanges at 128
 	recvBuffer = 2 << 20
 
-	// packetRoom keeps packets whole in a VPN with an MTU of 1280, because firewalls drop fragments.
-	// IPv6 and UDP take 48 bytes, and memberlist exceeds its limit by up to 7.
-	packetRoom = 1280 - 48 - 7
+	// maxPacketPayload is the maximum packet payload. It avoids fragmentation in a VPN with an MTU of 1280, because
+	// firewalls drop fragments. IPv6 and UDP take 48 bytes, and memberlist exceeds its limit by up to 7.
+	maxPacketPayload = 1280 - 48 - 7
 )
 
-// netTransport carries gossip over UDP and TCP on one port. Unlike memberlist's own, it
-// does not allocate 64 KiB for each packet, it bounds streams, creating it starts nothing,
-// and Shutdown ends dials and open streams.
+// netTransport carries gossip over UDP and TCP on one port. Unlike memberlist's own transport, it does not allocate 64
+// KiB for each packet, it limits concurrent streams, and it starts no goroutine when it is created. Its Shutdown also
+// ends dials and open streams.
 type netTransport struct {
 	tcp  *net.TCPListener
 	udp  *net.UDPConn
 	addr netip.AddrPort // as others reach it
 
-	made  time.Time
-	heard atomic.Int64 // when the last packet arrived, in nanoseconds since made
+	created    time.Time
+	lastPacket atomic.Int64 // when the last packet arrived, in nanoseconds since made
 
 	packets chan *memberlist.Packet
 	streams chan net.Conn
@@ -44,10 +44,10 @@ type netTransport struct {
 	wg   sync.WaitGroup
 }
 
-// listen takes the port and finds the address to advertise.
+// listen binds the gossip port and determines the address to advertise.
 func listen(bind string, port int, advertise string) (*netTransport, error) {
 	t := &netTransport{
-		made:    time.Now(),
+		created: time.Now(),
 		packets: make(chan *memberlist.Packet, 256),
 		streams: make(chan net.Conn),
 		slots:   make(chan struct{}, maxStreams),
@@ -56,15 +56,15 @@ func listen(bind string, port int, advertise string) (*netTransport, error) {
 		return nil, err
 	}
 	var err error
-	if t.addr, err = t.advertised(advertise); err != nil {
+	if t.addr, err = t.addrToAdvertise(advertise); err != nil {
 		return nil, errors.Join(err, t.close())
 	}
 	t.ctx, t.stop = context.WithCancel(context.Background())
 	return t, nil
 }
 
-// bind takes the same port for TCP and UDP. Any free TCP port may be taken for
-// UDP, so port 0 is tried a few times.
+// bind listens on the same port for TCP and UDP. With port 0 it tries several times, because the free TCP port that it
+// gets may be in use for UDP.
 func (t *netTransport) bind(ip net.IP, port int) (err error) {
 	for range 16 {
 		if t.tcp, err = net.ListenTCP("tcp", &net.TCPAddr{IP: ip, Port: port}); err != nil {
@@ -84,7 +84,7 @@ func (t *netTransport) bind(ip net.IP, port int) (err error) {
 		net.JoinHostPort(ip.String(), strconv.Itoa(port)), err)
 }
 
-func (t *netTransport) advertised(want string) (netip.AddrPort, error) {
+func (t *netTransport) addrToAdvertise(want string) (netip.AddrPort, error) {
 	bound := t.tcp.Addr().(*net.TCPAddr).AddrPort()
 	bound = netip.AddrPortFrom(bound.Addr().Unmap(), bound.Port())
 	if want != "" {
@@ -104,9 +104,8 @@ func (t *netTransport) advertised(want string) (netip.AddrPort, error) {
 	return netip.AddrPortFrom(ip, bound.Port()), err
 }
 
-// outboundIP is the address this host uses towards others: the source address of
-// its default route (choosing a route sends nothing), else the first of an
-// interface that is up.
+// outboundIP returns the address that this host uses to reach others: the source address of its default route, or else
+// the first global address of an interface. Looking up the route sends no packet.
 func outboundIP() (netip.Addr, error) {
 	for _, far := range []string{"192.0.2.1:9", "[2001:db8::1]:9"} {
 		if c, err := net.Dial("udp", far); err == nil {
@@ -117,6 +116,7 @@ func outboundIP() (netip.Addr, error) {
 			}
 		}
 	}
+
 	addrs, err := net.InterfaceAddrs()
 	for _, a := range addrs {
 		if n, ok := a.(*net.IPNet); ok {
@@ -147,11 +147,12 @@ func (t *netTransport) acceptLoop() {
 		c, err := t.tcp.Accept()
 		if err != nil {
 			<-t.slots
-			if !t.pause() {
+			if !t.backOff() {
 				return
 			}
 			continue
 		}
+
 		s := &stream{Conn: c, slots: t.slots}
 		s.stop = context.AfterFunc(t.ctx, func() { _ = c.Close() })
 		select {
@@ -169,7 +170,7 @@ func (t *netTransport) readLoop() {
 	for {
 		n, from, err := t.udp.ReadFromUDPAddrPort(buf)
 		if err != nil {
-			if !t.pause() {
+			if !t.backOff() {
 				return
 			}
 			continue
@@ -177,7 +178,8 @@ func (t *netTransport) readLoop() {
 		if n == 0 {
 			continue
 		}
-		t.heard.Store(int64(time.Since(t.made)))
+
+		t.lastPacket.Store(int64(time.Since(t.created)))
 		p := &memberlist.Packet{Buf: append([]byte(nil), buf[:n]...), From: net.UDPAddrFromAddrPort(from), Timestamp: time.Now()}
 		select {
 		case t.packets <- p:
@@ -187,8 +189,8 @@ func (t *netTransport) readLoop() {
 	}
 }
 
-// pause keeps a failing socket from spinning. It returns false after Shutdown.
-func (t *netTransport) pause() bool {
+// backOff waits briefly after a socket error, so that the caller does not spin. It returns false after Shutdown.
+func (t *netTransport) backOff() bool {
 	select {
 	case <-t.ctx.Done():
 		return false
@@ -197,7 +199,7 @@ func (t *netTransport) pause() bool {
 	}
 }
 
-// FinalAdvertiseAddr, and the rest, implement memberlist.NodeAwareTransport.
+// FinalAdvertiseAddr and the following methods implement memberlist.NodeAwareTransport.
 func (t *netTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return net.IP(t.addr.Addr().AsSlice()), int(t.addr.Port()), nil
 }
@@ -235,7 +237,7 @@ func (t *netTransport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
 func (t *netTransport) StreamCh() <-chan net.Conn { return t.streams }
 
-// Shutdown closes everything, dials and open streams too, and waits.
+// Shutdown closes the sockets, ends all dials and open streams, and waits for the receive loops.
 func (t *netTransport) Shutdown() error {
 	t.stop()
 	err := t.close()
@@ -251,10 +253,10 @@ func (t *netTransport) close() error {
 	return err
 }
 
-// stream is a connection that ends with the transport and gives its slot back.
+// stream is a TCP connection that is closed when the transport shuts down. Closing an accepted stream frees its slot.
 type stream struct {
 	net.Conn
-	slots chan struct{} // nil for streams of our own
+	slots chan struct{} // nil for a dialled stream
 	stop  func() bool
 	once  sync.Once
 }

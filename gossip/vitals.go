@@ -13,13 +13,13 @@ type Vitals struct {
 	// vitals of it.
 	Epoch, Seq uint32
 
-	// Bits are states. A change of them travels before refreshes of gauges and
-	// wakes callers that wait on Changed. The pool gives them no meaning.
+	// Bits holds state flags, whose meaning the caller defines. A change of Bits is broadcast before refreshes of
+	// gauges, and wakes the callers that wait on Pool.Changed.
 	Bits uint32
 
 	CPU, Memory, Disk, Pressure float64
 
-	// Detail is a hash of the full figures, which are fetched from the host.
+	// Detail is a hash of the host's detailed measurements, which callers fetch from the host itself.
 	Detail uint64
 }
 
@@ -46,9 +46,8 @@ func freshness(age, interval time.Duration) Freshness {
 // SampleInterval is how often a host measures its own vitals.
 const SampleInterval = 5 * time.Second
 
-// RefreshInterval is how often the gauges of each of n hosts are gossiped: every 5 s up to 100
-// hosts. A larger mesh keeps to the same 20 records a second, which probes can carry, until the
-// interval is 5 minutes.
+// RefreshInterval returns how often each host gossips its gauges in a mesh of n hosts. Up to 100 hosts it is 5 s. Above
+// that it grows, up to 5 minutes, so that the mesh stays at 20 records a second, which probes can carry.
 func RefreshInterval(n int) time.Duration {
 	return min(max(SampleInterval, time.Duration(n)*time.Second/20), 5*time.Minute)
 }

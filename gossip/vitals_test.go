@@ -224,15 +224,15 @@ func TestRoundTrips(t *testing.T) {
 			t.Error("a host knows the way to itself")
 		}
 	})
-	var known trips
+	var known roundTripTable
 	at := time.Now()
-	known.note("a", 5*time.Millisecond, at)
-	known.note("b", 6*time.Millisecond, at)
-	known.note("a", 7*time.Millisecond, at.Add(time.Minute))
+	known.record("a", 5*time.Millisecond, at)
+	known.record("b", 6*time.Millisecond, at)
+	known.record("a", 7*time.Millisecond, at.Add(time.Minute))
 	if took, age, ok := known.get("a", at.Add(2*time.Minute)); took != 7*time.Millisecond || age != time.Minute || !ok {
 		t.Errorf("%s, %s ago, %t", took, age, ok)
 	}
-	known.forget(at.Add(forgetAfter))
+	known.dropStale(at.Add(forgetAfter))
 	if _, _, ok := known.get("b", at); ok || len(known.last) != 1 {
 		t.Errorf("kept %v", known.last)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // where maps each copy to its host.
@@ -215,7 +215,7 @@ func TestRemoveHost(t *testing.T) {
 	first.Must("apply", first.File("web.hcl", sleepers("web", 8)))
 	awaitReady(t, first, "web", 8)
 	clearly := func(out string) {
-		if !strings.Contains(out, "gone for certain: its copies, their directories, its part in the quorum, its identity") {
+		if !strings.Contains(out, "Confirmed as gone: its copies, their directories, its Raft membership, its identity") {
 			t.Errorf("remove said: %s", out)
 		}
 	}

@@ -4,12 +4,13 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
@@ -87,22 +88,24 @@ func TestDumpsThatFail(t *testing.T) {
 
 	m.inState(h, "notes", "echo later >rows", "")
 	h.File("restore", "echo 'error: no such role' >&2; exit 3")
-	m.says(h, 1, "no such role (exit 3)", "backup", "restore", "notes", "--yes")
-	var kept []topology.KeptData
-	rig.Await(t, func() error {
-		if err := h.Get("/v1/kept", &kept); err != nil || len(kept) == 0 || kept[0].Copy.App != "notes" {
-			return fmt.Errorf("kept data: %+v, %v", kept, err)
-		}
-		return nil
-	})
-	m.says(h, 1, "has yet to load the dump", "volume", "clear", "notes", kept[0].ID, "--yes")
-	h.Must("volume", "restore", "notes", kept[0].ID, "--yes")
+	if out := m.says(h, 1, "no such role (exit 3)", "backup", "restore", "notes", "--yes"); !strings.Contains(out, "runs on its former data") {
+		t.Errorf("after a failed load: %s", out)
+	}
 	m.inState(h, "notes", "echo [$(cat rows)]", "[later]")
 
 	h.File("restore", hang)
 	h.Must("backup", "restore", "notes", "--id", id, "--yes", "--detach")
 	m.awaitHang(h)
 	awaitOutput(t, h, "it loads its dump", "status", "notes")
+	var kept []topology.KeptData
+	rig.Await(t, func() error {
+		err := h.Get("/v1/kept", &kept)
+		if kept = slices.DeleteFunc(kept, func(k topology.KeptData) bool { return k.Copy.App != "notes" }); err != nil || len(kept) == 0 {
+			return fmt.Errorf("kept data: %+v, %v", kept, err)
+		}
+		return nil
+	})
+	m.says(h, 1, "has yet to load the dump", "volume", "clear", "notes", kept[0].ID, "--yes")
 	if st, err := status(h, "notes"); err != nil || st.Ready != 0 {
 		t.Errorf("during the load: %+v, %v", st, err)
 	}
@@ -113,6 +116,55 @@ func TestDumpsThatFail(t *testing.T) {
 	m.inState(h, "notes", "echo [$(cat rows)]; echo new >>rows", "[saved]")
 	h.Must("restart", "notes")
 	m.inState(h, "notes", "echo [$(cat rows)]", "[saved new]")
+}
+
+// A dump that hangs holds up no other one, and a command that reads a part of a dump has not loaded it.
+func TestHungDumpAndPartialLoad(t *testing.T) {
+	t.Parallel()
+	m := newSavingMesh(t, 1)
+	const fields = `run { command = ["sh", "-c", "seq 200000 >$STATE_DIR/rows; exec sleep 100000"] }`
+	h := m.start(
+		fmt.Sprintf(dumpedApp, "notes", fields, fmt.Sprintf("dump {\ncommand = [\"sh\", \"-c\", %q]\nrestore = [\"cat\"]\n}", hang)),
+		fmt.Sprintf(dumpedApp, "db", fields, "dump {\ncommand = [\"seq\", \"200000\"]\nrestore = [\"head\"]\n}"),
+	)
+	m.awaitHang(h)
+	m.says(h, 0, "db/0: backed up", "backup", "now", "db", "--timeout", "3m")
+	m.says(h, 1, "has exited with 0 after", "backup", "restore", "db", "--yes")
+}
+
+// The load ends the copy each time, as it does if the copy runs out of memory.
+func TestLoadThatEndsItsCopyIsUndone(t *testing.T) {
+	t.Parallel()
+	m := newSavingMesh(t, 1)
+	const fields = `run { command = ["sh", "-c", "until test -e $STATE_DIR/crash; do sleep 0.2; done; exit 1"] }`
+	const dump = `dump {
+  command = ["echo", "saved"]
+  restore = ["sh", "-c", "touch $STATE_DIR/crash; exec sleep 100000"]
+}`
+	h := m.start(fmt.Sprintf(dumpedApp, "db", fields, dump))
+	m.inState(h, "db", "echo present >rows", "")
+	h.Must("backup", "now", "db")
+	m.says(h, 1, "runs on its former data", "backup", "restore", "db", "--yes")
+	m.inState(h, "db", "cat rows", "present")
+}
+
+// The backups of an app fail, and then the repository loses the earlier ones.
+func TestCheckMissesTheLastBackupOfAFailingCopy(t *testing.T) {
+	t.Parallel()
+	m := newSavingMesh(t, 1)
+	h := m.start(photosApps)
+	m.inState(h, "photos", "echo cat >photo", "")
+	h.Must("backup", "now", "photos")
+	m.inState(h, "photos", "rm photo", "")
+	m.says(h, 1, "its volumes are empty", "backup", "now", "photos")
+
+	for _, b := range m.backups(h, "photos") {
+		files, _ := filepath.Glob(filepath.Join(m.repository, "snapshots", b.ID+"*"))
+		if err := os.Remove(files[0]); err != nil {
+			t.Fatal(err)
+		}
+	}
+	m.says(h, 1, "lacks the last backup of photos/0", "backup", "check")
 }
 
 // dumpedApp takes the name, more fields and a dump block.
@@ -128,6 +180,11 @@ const dumpedApp = `app %q {
   }
 }
 `
+
+// withLongPause gives the volume of a dumpedApp a mirror that may pause for as long as a busy machine needs.
+func withLongPause(app string) string {
+	return strings.Replace(app, "backup {", "mirror { max_pause = \"30s\" }\nbackup {", 1)
+}
 
 // postgresFields takes the directory of the programs. The server has only a socket in STATE_DIR.
 const postgresFields = `run {
@@ -146,6 +203,7 @@ const postgresFields = `run {
 const (
 	postgresTables = `psql -v ON_ERROR_STOP=1 -c "CREATE TABLE a AS SELECT 0 n" -c "CREATE TABLE z AS SELECT 0 n" \
 		-c "CREATE TABLE m AS SELECT i, repeat(md5(i::text), 30) filler FROM generate_series(1, %d) i"`
+	postgresRoles   = `psql -v ON_ERROR_STOP=1 -c "CREATE ROLE reports; CREATE ROLE anna LOGIN IN ROLE reports; GRANT SELECT ON m TO reports; CREATE EXTENSION pg_trgm"`
 	postgresWriter  = `echo 'BEGIN; UPDATE a SET n = n + 1; UPDATE z SET n = n - 1; END;' | pgbench --no-vacuum --file - --rate 100 --time 100000`
 	postgresFigures = `psql -Atc "SELECT (SELECT n > 0 FROM a), (TABLE a) + (TABLE z), count(*), sum(i) FROM m WHERE filler = repeat(md5(i::text), 30)"`
 )
@@ -163,6 +221,7 @@ func TestDumpOfPostgreSQL(t *testing.T) {
 	h := m.start()
 	h.Must("apply", h.File("db.hcl", fmt.Sprintf(dumpedApp, "db", fmt.Sprintf(postgresFields, filepath.Dir(found[0]), freeMB/4), restictest.CookbookDump(t, "pg_dump"))))
 	m.inState(h, "db", fmt.Sprintf(postgresTables, rows), "")
+	m.inState(h, "db", postgresRoles, "")
 	disk.LeaveRoom(freeMB << 20)
 	writer := h.Start([]string{"GANGLION_ADDR=unix:" + h.Socket()}, "writer.log", h.Binary, "exec", "db", "--", "sh", "-c", postgresWriter)
 	bookings := func() string { return m.inState(h, "db", `psql -Atc "TABLE a"`, "") }
@@ -181,6 +240,7 @@ func TestDumpOfPostgreSQL(t *testing.T) {
 	second := m.join()
 	m.says(h, 0, "has its data on "+second.Name, "backup", "restore", "db", "--host", second.Name, "--yes", "--timeout", "1h")
 	m.inState(h, "db", postgresFigures, fmt.Sprintf("t|0|%d|%d\n", rows, rows*(rows+1)/2))
+	m.inState(h, "db", `psql -Atc "SELECT has_table_privilege('anna', 'm', 'SELECT'), similarity('a', 'a')"`, "t|1\n")
 }
 
 // sqliteFields is an app that makes its table if that is missing, and keeps the database open.
@@ -205,13 +265,7 @@ func TestRecoverFromDumpAndFiles(t *testing.T) {
 	m.inState(h, "photos", "echo cat >photo", "")
 	h.Must("backup", "now", "db")
 	h.Must("backup", "now", "photos")
-	rig.Await(t, func() error {
-		var mesh api.Mesh
-		if err := h.Get("/v1/mesh", &mesh); err != nil || len(mesh.BackupChores) != 2 || mesh.BackupChores[1].Successes == 0 {
-			return fmt.Errorf("no backup of the mesh: %+v, %v", mesh.BackupChores, err)
-		}
-		return nil
-	})
+	m.awaitBackupOfMesh(h)
 	m.inState(h, "db", "mv app.db gone.db", "")
 	m.says(h, 1, "unable to open", "backup", "now", "db")
 	h.Crash()
@@ -219,7 +273,7 @@ func TestRecoverFromDumpAndFiles(t *testing.T) {
 	h = m.Hosts[1]
 	h.StartAgent()
 	m.says(h, 0, "db/0: has its data", "recover", "--from", m.repository, "--password-file", h.File("password", restictest.Password), "--yes")
-	m.inState(h, "db", "sqlite3 app.db 'SELECT * FROM t, pragma_user_version'", "42|7")
+	m.inState(h, "db", "sqlite3 -cmd '.timeout 60000' app.db 'SELECT * FROM t, pragma_user_version'", "42|7")
 	awaitReady(t, h, "photos", 1)
 	m.inState(h, "photos", "cat photo", "cat")
 }
@@ -243,6 +297,6 @@ func TestProjectOfDumpAndFiles(t *testing.T) {
 	m.inState(h, "tags", "sqlite3 app.db 'UPDATE t SET n = 2'", "")
 
 	m.says(h, 0, "tags/0: has its data", "backup", "restore", "album", "--yes")
-	m.inState(h, "tags", `sqlite3 app.db "SELECT 'rows: ' || group_concat(n) || '.' FROM t"`, "rows: 1.")
+	m.inState(h, "tags", `sqlite3 -cmd '.timeout 60000' app.db "SELECT 'rows: ' || group_concat(n) || '.' FROM t"`, "rows: 1.")
 	m.inState(h, "photos", "test ! -e 2; cat 1", "cat")
 }

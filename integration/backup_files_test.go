@@ -7,10 +7,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
@@ -62,6 +64,29 @@ func (m savingMesh) says(h *rig.Host, code int, text string, args ...string) str
 func (m savingMesh) inState(h *rig.Host, app, script, want string) string {
 	m.t.Helper()
 	return m.says(h, 0, want, "exec", app, "--", "sh", "-ec", "cd $STATE_DIR; "+script)
+}
+
+// backups returns the backups of an app, oldest first.
+func (m savingMesh) backups(h *rig.Host, app string) []api.Backup {
+	m.t.Helper()
+	agent := h.Client() // restic can take longer than Host.Get waits
+	defer agent.CloseIdle()
+	var list api.Backups
+	if err := agent.Get(m.t.Context(), "/v1/backups", nil, &list); err != nil || list.Targets[0].Error != "" {
+		m.t.Fatalf("list backups: %+v, %v", list.Targets, err)
+	}
+	return slices.DeleteFunc(list.Backups, func(b api.Backup) bool { return !strings.HasPrefix(b.Copy, app+"/") })
+}
+
+func (m savingMesh) awaitBackupOfMesh(h *rig.Host) {
+	m.t.Helper()
+	rig.Await(m.t, func() error {
+		var mesh api.Mesh
+		if err := h.Get("/v1/mesh", &mesh); err != nil || len(mesh.BackupChores) != 2 || mesh.BackupChores[1].Successes == 0 {
+			return fmt.Errorf("no backup of the mesh: %+v, %v", mesh.BackupChores, err)
+		}
+		return nil
+	})
 }
 
 // restic runs plain restic in a directory.

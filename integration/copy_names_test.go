@@ -18,7 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
 	"github.com/ganglion-mesh/ganglion/integration/images"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 const lookupInGo = "integration/testdata/lookup"

@@ -19,7 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	pacing "github.com/ganglion-mesh/ganglion/internal/pause"
+	pacing "github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 

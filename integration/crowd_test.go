@@ -21,7 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -176,7 +176,7 @@ func (h *lightHost) run(ctx context.Context) {
 			reads.Wait()
 			conn.Close()
 		}
-		notify.Send(h.crowd.lost)
+		wakeup.Send(h.crowd.lost)
 		<-time.After(h.crowd.pace.Retry(0) + rand.N(h.crowd.pace.PerHost(2*time.Millisecond)))
 	}
 }
@@ -218,7 +218,7 @@ func (h *lightHost) assign(next topology.HostAssignments) {
 		}
 	}
 	h.mark, h.copies = next, copies
-	notify.Send(h.changed)
+	wakeup.Send(h.changed)
 }
 
 func (h *lightHost) survey(seq uint64) api.Report {

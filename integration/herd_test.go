@@ -19,7 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // herd is a mesh of five hosts that share one metric, with rules that fire when it goes bad:
@@ -122,7 +122,7 @@ func (h *herd) leader() (lead *rig.Host) {
 // round partitions the mesh, injects a fault and makes the metric bad. It ends the partition
 // and the fault before any host is seen as failed, because a closed failure gate would leave
 // the other safeguards untested.
-func (h *herd) round(islands int, harm func(lead *rig.Host) (mend func())) {
+func (h *herd) round(islands int, harm func(lead *rig.Host) (fix func())) {
 	h.t.Helper()
 	h.rounds++
 	lead := h.leader()
@@ -133,15 +133,15 @@ func (h *herd) round(islands int, harm func(lead *rig.Host) (mend func())) {
 	h.turn("2")
 	h.Partition(groups...)
 	begun := time.Now()
-	mend := harm(lead)
+	fix := harm(lead)
 	pause(unseen - time.Since(begun))
 	h.Heal()
-	mend()
+	fix()
 	pause(time.Second) // requests made during the partition are answered
 }
 
 // stopped pauses an agent with SIGSTOP. The returned function resumes it.
-func stopped(h *rig.Host) (mend func()) {
+func stopped(h *rig.Host) (fix func()) {
 	h.Signal(syscall.SIGSTOP)
 	return func() { h.Signal(syscall.SIGCONT) }
 }

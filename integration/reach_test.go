@@ -122,8 +122,18 @@ func closeThree(t *testing.T, r *rig.Rig, i int) *shut {
 	hosts := byRole(t, r)
 	s := &shut{rig: r, from: hosts["other"], missing: map[string]closing{}}
 	s.web, _ = awaitReady(t, s.from, "web", 4)
-	for n, role := range []string{"leader", "voter", "agent"} {
-		if c := closings[(i+3*n)%len(closings)]; c.matters(role) {
+
+	roles := []string{"leader", "voter", "agent"}
+	closingOf := func(n int) closing { return closings[(i+3*n)%len(closings)] }
+	// A host whose mesh port takes no connections is cordoned, and then its copies do move.
+	for n := range roles {
+		if c := closingOf(n); c.port == 7947 && c.chain == "input" {
+			s.from.Must("mesh", "set", "self_cordon=off")
+		}
+	}
+
+	for n, role := range roles {
+		if c := closingOf(n); c.matters(role) {
 			firewall(t, hosts[role], c)
 			s.missing[hosts[role].Name] = c
 			t.Logf("round %d, %s %s: %s closed", i, role, hosts[role].Name, c)

@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 var crowdSizes = flag.String("crowds", "500,1000,5000", "the sizes of the meshes of BenchmarkCrowd")
@@ -51,8 +51,12 @@ type crowdRun struct {
 	table *tabwriter.Writer
 }
 
-func measureCrowd(b *testing.B, size int) {
+// startCrowdRun starts the real agents of a mesh that is to have size hosts.
+func startCrowdRun(b *testing.B, size int, binary string) *crowdRun {
 	r := rig.New(b, realAgents+1)
+	for _, h := range r.Hosts {
+		h.Binary = binary
+	}
 	other := r.Hosts[realAgents]
 	r.Hosts = r.Hosts[:realAgents]
 	for _, h := range r.Hosts[mayVote:] {
@@ -60,27 +64,38 @@ func measureCrowd(b *testing.B, size int) {
 	}
 	r.Start()
 	r.Hosts = append(r.Hosts, other)
-	s := &crowdRun{b: b, rig: r, light: size - realAgents, plain: r.Hosts[mayVote], table: tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)}
-	defer s.table.Flush()
 	rig.Await(b, func() error { return hasVoters(r.Hosts[0], 5) })
+	return &crowdRun{b: b, rig: r, light: size - realAgents, plain: r.Hosts[mayVote], table: tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)}
+}
+
+// joinLightHosts starts the light hosts, and waits for their reports.
+func (s *crowdRun) joinLightHosts() {
+	other := s.rig.Hosts[realAgents]
+	args := []string{"-n", "-20", must(os.Executable()), other.Addr, strconv.Itoa(s.light), s.rig.Token()}
+	for _, h := range s.rig.Hosts[:realAgents] {
+		args = append(args, h.Addr)
+	}
+	other.Start([]string{"GANGLION_TEST_HELPER=crowd"}, "agent.log", "nice", args...) // the priority that agents have
+	s.await(func() error { return s.allReport(s.light + realAgents) })
+}
+
+// joinGossip is how long memberlist gossips the joins, for each host.
+const joinGossip = 400 * time.Millisecond
+
+func measureCrowd(b *testing.B, size int) {
+	s := startCrowdRun(b, size, rig.Binary(b))
+	defer s.table.Flush()
 	fmt.Fprintf(s.table, "%d hosts\ttook\tleader\t\tvoter\t\tagent\t\n", size)
 
-	s.phase("join storm", 0, func() {
-		args := []string{"-n", "-20", must(os.Executable()), other.Addr, strconv.Itoa(s.light), r.Token()}
-		for _, h := range r.Hosts[:realAgents] {
-			args = append(args, h.Addr)
-		}
-		other.Start([]string{"GANGLION_TEST_HELPER=crowd"}, "agent.log", "nice", args...) // the priority that agents have
-		s.await(func() error { return s.allReport(size) })
-	})
+	s.phase("join storm", 0, s.joinLightHosts)
 	joined := time.Now()
 	s.phase("two copies a host start", 0, func() { s.deploy("1") })
 	s.phase("rolling update, a tenth at a time", 0, func() { s.deploy("2") })
-	if size <= 1000 { // memberlist gossips the joins for 0.4 s a host: too long to wait for in a larger mesh
-		pause(time.Until(joined.Add(time.Duration(size) * 400 * time.Millisecond)))
+	if size <= 1000 { // the wait is too long in a larger mesh
+		pause(time.Until(joined.Add(time.Duration(size) * joinGossip)))
 	}
 	s.phase("a minute without a change", 0, func() { pause(time.Minute) })
-	r.Leader().Kill()
+	s.rig.Leader().Kill()
 	s.phase("loss of the leader", 1, func() { s.await(func() error { return s.allReport(size - 1) }) })
 }
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // neighbours is a mesh of three hosts. The app db runs on b, and shop on a and c. The agent of

@@ -5,8 +5,8 @@ import (
 	"net/netip"
 )
 
-// Address reads the target of a claim action: an address that a host may have
-// beside its own, with the length of its network's prefix, as in 10.0.0.10/24.
+// Address parses the target of a claim action: an additional IP address for a host, with its prefix length, as in
+// 10.0.0.10/24.
 func (a Action) Address() (netip.Prefix, error) { return ParseAddress(a.Target) }
 
 // ParseAddress parses an address that hosts may claim, with its prefix length. It
@@ -14,37 +14,39 @@ func (a Action) Address() (netip.Prefix, error) { return ParseAddress(a.Target) 
 func ParseAddress(s string) (netip.Prefix, error) {
 	p, err := netip.ParsePrefix(s)
 	if err != nil {
-		if addr, bare := netip.ParseAddr(s); bare == nil && addr.Zone() == "" {
+		if addr, addrErr := netip.ParseAddr(s); addrErr == nil && addr.Zone() == "" {
 			return p, fmt.Errorf("%s has no prefix length; want %s/%d, or that of its network", quote(s), s, addr.BitLen())
 		}
 		return p, fmt.Errorf("%s is not an address with its prefix length, such as 10.0.0.10/24 or 2001:db8::10/64", quote(s))
 	}
-	addr, last := p.Addr(), addrOfAllOnes(p)
-	what := ""
+
+	addr, last := p.Addr(), lastAddrOfPrefix(p)
+	problem := ""
 	switch {
 	case addr.Is4In6():
-		what = "an IPv4 address in IPv6 form; write the IPv4 address"
+		problem = "an IPv4 address in IPv6 form; write the IPv4 address"
 	case addr.IsUnspecified(), p.Bits() == 0:
-		what = "no address of a host"
+		problem = "no address of a host"
 	case addr.IsLoopback():
-		what = "a loopback address, which every host has"
+		problem = "a loopback address, which every host has"
 	case addr.IsMulticast():
-		what = "a multicast address, which many hosts may have"
+		problem = "a multicast address, which many hosts may have"
 	case addr.IsLinkLocalUnicast():
-		what = "a link-local address, which means another host on every link"
+		problem = "a link-local address, which means another host on every link"
 	case addr.Is4() && p.Bits() < 31 && addr == p.Masked().Addr():
-		what = "a network, not an address in it"
+		problem = "a network, not an address in it"
 	case addr.Is4() && (p.Bits() < 31 && addr == last || addr == netip.AddrFrom4([4]byte{255, 255, 255, 255})):
-		what = "the broadcast address of its network"
+		problem = "the broadcast address of its network"
 	}
-	if what != "" {
-		return p, fmt.Errorf("%s is %s", quote(s), what)
+
+	if problem != "" {
+		return p, fmt.Errorf("%s is %s", quote(s), problem)
 	}
 	return p, nil
 }
 
-// addrOfAllOnes is the last address of an IPv4 prefix.
-func addrOfAllOnes(p netip.Prefix) netip.Addr {
+// lastAddrOfPrefix is the last address of an IPv4 prefix.
+func lastAddrOfPrefix(p netip.Prefix) netip.Addr {
 	if !p.Addr().Is4() {
 		return p.Addr()
 	}

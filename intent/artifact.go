@@ -34,8 +34,8 @@ func (in Intents) LocalArtifacts() []Problem {
 	return out
 }
 
-// checkAddress validates an https artifact.
-func checkAddress(f field, raw string) {
+// checkArtifactURL validates the URL of an https artifact.
+func checkArtifactURL(f field, raw string) {
 	u, err := url.Parse(raw)
 	switch {
 	case err != nil || u.Host == "":

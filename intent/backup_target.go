@@ -27,14 +27,14 @@ type BackupTarget struct {
 	AppendOnly bool `json:"append_only,omitempty"`
 }
 
-// MeshBackup has a target take the mesh's own snapshot, with its keys and the packages in use.
+// MeshBackup makes a backup target receive the snapshot of the mesh itself, with its keys and the packages in use.
 type MeshBackup struct {
 	Schedule string `json:"schedule,omitempty"` // as that of a job; default "@daily"
 	Keep     Keep   `json:"keep,omitzero"`      // as that of a volume
 }
 
 const (
-	defaultTargetCheck  = "37 3 * * *" // a check locks the repository, and backups begin at full hours
+	defaultTargetCheck  = "37 3 * * *" // a check locks the repository, so it avoids the full hours, at which backups begin
 	defaultMeshSchedule = "@daily"
 	maxTargetVariables  = 32
 	maxKnownHosts       = 16 << 10
@@ -52,20 +52,20 @@ func (t BackupTarget) SecretNames() []string {
 func (t BackupTarget) Local() bool { return strings.HasPrefix(t.Repository, "/") }
 
 func (t BackupTarget) withDefaults() BackupTarget {
-	orElse(&t.Check, defaultTargetCheck)
-	t.Mesh = mapped(t.Mesh, func(m MeshBackup) MeshBackup {
-		orElse(&m.Schedule, defaultMeshSchedule)
-		orElse(&m.Keep, DefaultKeep())
+	setDefault(&t.Check, defaultTargetCheck)
+	t.Mesh = mapPointer(t.Mesh, func(m MeshBackup) MeshBackup {
+		setDefault(&m.Schedule, defaultMeshSchedule)
+		setDefault(&m.Keep, DefaultKeep())
 		return m
 	})
 	return t
 }
 
 func (t BackupTarget) withoutDefaults() BackupTarget {
-	unless(&t.Check, defaultTargetCheck)
-	t.Mesh = mapped(t.Mesh, func(m MeshBackup) MeshBackup {
-		unless(&m.Schedule, defaultMeshSchedule)
-		unless(&m.Keep, DefaultKeep())
+	clearDefault(&t.Check, defaultTargetCheck)
+	t.Mesh = mapPointer(t.Mesh, func(m MeshBackup) MeshBackup {
+		clearDefault(&m.Schedule, defaultMeshSchedule)
+		clearDefault(&m.Keep, DefaultKeep())
 		return m
 	})
 	return t
@@ -75,17 +75,19 @@ func (t BackupTarget) withoutDefaults() BackupTarget {
 func (t BackupTarget) Validate() error { return asError(t.problems()) }
 
 func (t BackupTarget) problems() []Problem {
-	var sc scope
+	var sc problemCollector
 	f := sc.root()
 	f.at("name").failIf(CheckName(t.Name))
+
 	checkRepository(f.at("repository"), t.Repository)
 	if t.Password == "" {
 		f.at("password").fail("the name of a secret is required, as in password = \"restic-password\"")
 	} else {
-		f.at("password").secretName(t.Password)
+		f.at("password").checkSecretName(t.Password)
 	}
 	t.checkVariables(f)
 	t.checkSSH(f)
+
 	if t.Check != "" {
 		f.at("check").failIf(checkSchedule(t.Check))
 	}
@@ -95,17 +97,19 @@ func (t BackupTarget) problems() []Problem {
 		}
 		t.Mesh.Keep.check(f.at("mesh.keep"))
 	}
+
 	return sc.problems
 }
 
-// secretName does not quote name, which may be a value that was written there by mistake.
-func (f field) secretName(name string) {
+// checkSecretName validates the name of a secret. The message does not quote name, which may be the secret's value,
+// written there by mistake.
+func (f field) checkSecretName(name string) {
 	if CheckName(name) != nil {
 		f.fail("want the name of a secret, not its value; store the value with ganglion secret set NAME")
 	}
 }
 
-// checkRepository quotes no part of a repository, which may hold a credential.
+// checkRepository validates a restic repository. Its messages quote no part of the repository, which may hold a credential.
 func checkRepository(f field, repository string) {
 	kind, location, _ := strings.Cut(repository, ":")
 	switch {
@@ -151,12 +155,12 @@ func (t BackupTarget) checkSSH(f field) {
 	if t.SSHKey == "" {
 		f.at("ssh_key").fail("an sftp: repository needs the name of a secret with a private key")
 	} else {
-		f.at("ssh_key").secretName(t.SSHKey)
+		f.at("ssh_key").checkSecretName(t.SSHKey)
 	}
 	if strings.TrimSpace(t.KnownHosts) == "" {
 		f.at("known_hosts").fail("an sftp: repository needs the server's keys, as ssh-keyscan prints them")
 	}
-	f.at("known_hosts").text(strings.ReplaceAll(t.KnownHosts, "\n", " "), maxKnownHosts)
+	f.at("known_hosts").checkText(strings.ReplaceAll(t.KnownHosts, "\n", " "), maxKnownHosts)
 }
 
 func (t BackupTarget) checkVariables(f field) {
@@ -164,29 +168,32 @@ func (t BackupTarget) checkVariables(f field) {
 		f.fail("%d variables; at most %d are allowed", n, maxTargetVariables)
 		return
 	}
+
 	for _, name := range sortedKeys(t.Secrets) {
-		if at := f.at("secrets").key(name); at.resticVariable(name) {
-			at.secretName(t.Secrets[name])
+		if at := f.at("secrets").key(name); at.checkResticVariable(name) {
+			at.checkSecretName(t.Secrets[name])
 		}
 	}
+
 	for _, name := range sortedKeys(t.Env) {
 		at := f.at("env").key(name)
 		_, twice := t.Secrets[name]
 		switch {
-		case !at.resticVariable(name):
+		case !at.checkResticVariable(name):
 		case twice:
 			at.fail("%s is set by secrets too; keep one", quote(name))
 		case slices.Contains([]string{"KEY", "PASSWORD", "SECRET", "TOKEN", "SAS"}, name[strings.LastIndex(name, "_")+1:]):
 			at.fail("every operator could read this credential; store it with ganglion secret set NAME, and write secrets = { %s = \"NAME\" }", name)
 		default:
-			at.text(t.Env[name], MaxText)
+			at.checkText(t.Env[name], MaxText)
 		}
 	}
 }
 
-// resticVariable reports whether a target may set a variable. The list is closed, because many
-// others make restic run or load further code, or replace what the agent sets.
-func (f field) resticVariable(name string) bool {
+// checkResticVariable reports whether a backup target may set the environment variable name, and records a problem if
+// not. Only listed variables are allowed, because many others make restic run or load further code, or replace the
+// agent's settings.
+func (f field) checkResticVariable(name string) bool {
 	begins := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
 	known := slices.ContainsFunc([]string{"AWS_", "MINIO_", "B2_", "AZURE_", "GOOGLE_", "OS_", "ST_", "RESTIC_AWS_"}, begins) ||
 		slices.Contains([]string{
@@ -196,7 +203,8 @@ func (f field) resticVariable(name string) bool {
 	runsCode := slices.Contains([]string{
 		"AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AZURE_FORCE_CLI_CREDENTIAL", "GOOGLE_EXTERNAL_ACCOUNT_ALLOW_EXECUTABLES",
 	}, name)
-	if len(name) > MaxEnvName || !envForm.MatchString(name) || !known || runsCode {
+
+	if len(name) > MaxEnvName || !envForm().MatchString(name) || !known || runsCode {
 		f.fail("a target cannot set %s; it takes the variables of restic's storage services, such as AWS_ACCESS_KEY_ID, and those for proxies and certificates", quote(name))
 		return false
 	}

@@ -10,7 +10,7 @@ import (
 // name of the result; its default is the name of the app. apply removes Build, so the mesh never
 // stores it.
 //
-// Its texts hold no placeholders. Both "${" and LiteralOpen reach the builder as "${".
+// The strings of a Build hold no placeholders. Both "${" and LiteralOpen reach the builder as "${".
 type Build struct {
 	Context    string            `json:"context"`              // a local directory, or the URL of a repository or a tar; default "."
 	Dockerfile string            `json:"dockerfile,omitempty"` // relative to Context; default: the builder's
@@ -38,10 +38,12 @@ func (r Run) checkBuild(run field) {
 	case b.Inline != "" && b.Dockerfile != "":
 		f.at("inline").fail("inline and dockerfile exclude each other; keep one of them")
 	}
-	f.at("context").text(b.Context, MaxText)
-	f.at("dockerfile").text(b.Dockerfile, MaxText)
-	f.at("target").text(b.Target, MaxText)
-	f.at("inline").buildText(b.Inline, maxInline)
+
+	f.at("context").checkText(b.Context, MaxText)
+	f.at("dockerfile").checkText(b.Dockerfile, MaxText)
+	f.at("target").checkText(b.Target, MaxText)
+	f.at("inline").checkBuildText(b.Inline, maxInline)
+
 	if len(b.Args) > MaxEnv || len(b.Options) > MaxArgv {
 		f.fail("at most %d args and %d options are allowed", MaxEnv, MaxArgv)
 		return
@@ -51,21 +53,21 @@ func (r Run) checkBuild(run field) {
 		if name == "" || len(name) > MaxText || strings.ContainsFunc(name, func(c rune) bool { return c == '=' || c == ' ' || !unicode.IsPrint(c) }) {
 			at.fail("%s is not the name of an ARG", quote(name))
 		}
-		at.buildText(b.Args[name], MaxWord)
+		at.checkBuildText(b.Args[name], MaxWord)
 	}
 	for i, word := range b.Options {
 		at := f.at("options").item(i)
-		if at.buildText(word, MaxWord); word == "--" || i == 0 && !strings.HasPrefix(word, "-") {
+		if at.checkBuildText(word, MaxWord); word == "--" || i == 0 && !strings.HasPrefix(word, "-") {
 			at.fail("%s is not an option; write one such as --no-cache", quote(word))
 		}
 	}
 }
 
-// buildText validates a text for the builder. It may hold the variables of a Dockerfile, but no
-// placeholder: the client cannot fill one in.
-func (f field) buildText(s string, most int) {
-	if len(s) > most {
-		f.fail("%d bytes; at most %d are allowed", len(s), most)
+// checkBuildText validates a string for the image builder. The string may hold the variables of a Dockerfile, but no
+// placeholder, because the client cannot fill one in.
+func (f field) checkBuildText(s string, maxBytes int) {
+	if len(s) > maxBytes {
+		f.fail("%d bytes; at most %d are allowed", len(s), maxBytes)
 		return
 	}
 	if !utf8.ValidString(s) || strings.ContainsRune(s, 0) {

@@ -1,9 +1,10 @@
 package intent
 
 import (
-	"regexp"
 	"strings"
 	"unicode"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // The schemes of an http check. With SchemeHTTPS the certificate is not verified.
@@ -19,12 +20,12 @@ const (
 )
 
 // headerForm matches the name of a header: a token of RFC 9110.
-var headerForm = regexp.MustCompile("^[A-Za-z0-9!#$%&'*+.^_`|~-]{1,128}$")
+var headerForm = lazyregexp.New("^[A-Za-z0-9!#$%&'*+.^_`|~-]{1,128}$")
 
-// normalRequest clears the fields of the request that are at their defaults. Set fields change
-// the version, and need a level of the mesh.
-func (c Check) normalRequest() Check {
-	unless(&c.Scheme, SchemeHTTP)
+// normalizeRequest clears those HTTP request fields of the check that are at their defaults. A field that is set
+// changes the app's version, and requires a minimum feature level of the mesh.
+func (c Check) normalizeRequest() Check {
+	clearDefault(&c.Scheme, SchemeHTTP)
 	if len(c.Headers) == 0 {
 		c.Headers = nil
 	}
@@ -37,26 +38,28 @@ func (c Check) normalRequest() Check {
 // checkRequest validates the scheme, the headers and the status codes.
 func (c Check) checkRequest(f field, ports map[string]Port) {
 	if c.Type != CheckHTTP {
-		unused := func(is bool, name string) {
+		refuseIfSet := func(is bool, name string) {
 			if is {
 				f.at(name).fail("only http checks have %s, not %s", name, c.Type)
 			}
 		}
-		unused(c.Scheme != "", "scheme")
-		unused(len(c.Headers) > 0, "headers")
-		unused(len(c.Status) > 0, "status")
+		refuseIfSet(c.Scheme != "", "scheme")
+		refuseIfSet(len(c.Headers) > 0, "headers")
+		refuseIfSet(len(c.Status) > 0, "status")
 		return
 	}
+
 	if c.Scheme != "" {
-		f.at("scheme").word(c.Scheme, SchemeHTTP, SchemeHTTPS)
+		f.at("scheme").checkOneOf(c.Scheme, SchemeHTTP, SchemeHTTPS)
 	}
 	checkHeaders(f.at("headers"), c.Headers, ports)
+
 	if len(c.Status) > maxStatuses {
 		f.at("status").fail("%d status codes; at most %d are allowed", len(c.Status), maxStatuses)
 		return
 	}
 	for i, code := range c.Status {
-		f.at("status").item(i).count(code, 200, 599)
+		f.at("status").item(i).checkRange(code, 200, 599)
 	}
 }
 
@@ -65,11 +68,12 @@ func checkHeaders(f field, headers map[string]string, ports map[string]Port) {
 		f.fail("%d headers; at most %d are allowed", len(headers), maxHeaders)
 		return
 	}
+
 	seen := map[string]bool{}
 	for _, name := range sortedKeys(headers) {
 		at, value, lower := f.key(name), headers[name], strings.ToLower(name)
 		switch {
-		case !headerForm.MatchString(name):
+		case !headerForm().MatchString(name):
 			at.fail("%s is not the name of a header; write headers = { Host = \"example.org\" }", quote(name))
 		case seen[lower]:
 			at.fail("%s is set twice; names of headers ignore case", quote(name))
@@ -78,7 +82,7 @@ func checkHeaders(f field, headers map[string]string, ports map[string]Port) {
 		case lower == "host" && (value == "" || strings.ContainsAny(value, " /")):
 			at.fail("%s is not a host; write NAME or NAME:PORT", quote(value))
 		default:
-			at.filled(value, ports)
+			at.checkTemplate(value, ports)
 		}
 		seen[lower] = true
 	}

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
 )
 
 // The values of Run.Seccomp.
@@ -36,9 +36,9 @@ type Tmpfs struct {
 }
 
 var (
-	hostnameForm = regexp.MustCompile(`^[A-Za-z0-9]([\w-]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([\w-]{0,61}[A-Za-z0-9])?)*$`)
-	modeForm     = regexp.MustCompile(`^0?[0-7]{3,4}$`)
-	sysctlForm   = regexp.MustCompile(`^[a-z]+(\.[\w-]+)+$`)
+	hostnameForm = lazyregexp.New(`^[A-Za-z0-9]([\w-]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([\w-]{0,61}[A-Za-z0-9])?)*$`)
+	modeForm     = lazyregexp.New(`^0?[0-7]{3,4}$`)
+	sysctlForm   = lazyregexp.New(`^[a-z]+(\.[\w-]+)+$`)
 )
 
 // ipcSysctls are the sysctls of an IPC namespace, besides fs.mqueue.*.
@@ -46,23 +46,24 @@ var ipcSysctls = []string{
 	"kernel.msgmax", "kernel.msgmnb", "kernel.msgmni", "kernel.sem", "kernel.shm_rmid_forced", "kernel.shmall", "kernel.shmmax", "kernel.shmmni",
 }
 
-// normal returns r with one form for each setting of a container. A default is left out, so that
-// writing it changes no version.
-func (r Run) normal() Run {
-	unless(&r.Network, NetworkHost)
+// normalized returns r with each container setting in its canonical form. Defaults are left out, so that writing one
+// out does not change the app's version.
+func (r Run) normalized() Run {
+	clearDefault(&r.Network, NetworkHost)
 	switch {
 	case r.Image == "" || r.Privileged:
 	case r.HostNetwork():
-		unless(&r.Seccomp, SeccompUnconfined)
+		clearDefault(&r.Seccomp, SeccompUnconfined)
 	default:
-		unless(&r.Seccomp, SeccompDefault)
+		clearDefault(&r.Seccomp, SeccompDefault)
 	}
+
 	r.Tmpfs = slices.Clone(r.Tmpfs)
 	for i, t := range r.Tmpfs {
-		if mode, err := strconv.ParseUint(t.Mode, 8, 12); err == nil && modeForm.MatchString(t.Mode) {
+		if mode, err := strconv.ParseUint(t.Mode, 8, 12); err == nil && modeForm().MatchString(t.Mode) {
 			r.Tmpfs[i].Mode = fmt.Sprintf("%04o", mode)
 		}
-		unless(&r.Tmpfs[i].Mode, "1777")
+		clearDefault(&r.Tmpfs[i].Mode, "1777")
 	}
 	slices.SortStableFunc(r.Tmpfs, func(a, b Tmpfs) int { return cmp.Compare(a.Path, b.Path) })
 	return r
@@ -74,28 +75,31 @@ func (a App) checkContainer(f field) {
 	if r.Image == "" {
 		return // checkImage refuses the fields
 	}
+
 	if r.Network == "bridge" {
 		f.at("network").fail("Docker's bridge is network = %q here", NetworkOwn)
 	} else if r.Network != "" && r.NetworkApp() == "" {
-		f.at("network").word(r.Network, NetworkHost, NetworkOwn, NetworkNone)
+		f.at("network").checkOneOf(r.Network, NetworkHost, NetworkOwn, NetworkNone)
 	}
 	if r.Seccomp != "" {
-		f.at("seccomp").word(r.Seccomp, SeccompDefault, SeccompUnconfined)
+		f.at("seccomp").checkOneOf(r.Seccomp, SeccompDefault, SeccompUnconfined)
 	}
+
 	switch longest := strings.ReplaceAll(r.Hostname, copyPlaceholder, strconv.Itoa(MaxCopies-1)); {
 	case longest == "":
 	case len(longest) > maxHostname:
 		f.at("hostname").fail("%d characters, with four digits for ${copy.n}; at most %d are allowed", len(longest), maxHostname)
-	case !hostnameForm.MatchString(longest):
+	case !hostnameForm().MatchString(longest):
 		f.at("hostname").fail("%s is not a hostname; use letters, digits, '-', '.' and ${copy.n}, as in \"db-${copy.n}\"", quote(r.Hostname))
 	}
-	f.at("shm_size").memorySize(r.ShmSize)
+
+	f.at("shm_size").checkMemoryFSSize(r.ShmSize)
 	a.checkTmpfs(f.at("tmpfs"))
 	r.checkSysctls(f.at("sysctls"))
 }
 
-// memorySize validates the optional size of a file system in memory.
-func (f field) memorySize(size Bytes) {
+// checkMemoryFSSize validates the optional size of an in-memory file system.
+func (f field) checkMemoryFSSize(size Bytes) {
 	if size != 0 && size < minTmpfs {
 		f.fail("%v is less than %v; write a unit, as in 64MiB", size, minTmpfs)
 	}
@@ -106,9 +110,10 @@ func (a App) checkTmpfs(f field) {
 		f.fail("%d directories; at most %d are allowed", len(a.Run.Tmpfs), MaxTmpfs)
 		return
 	}
+
 	for i, t := range a.Run.Tmpfs {
 		at := f.key(t.Path)
-		at.text(t.Path, MaxText)
+		at.checkText(t.Path, MaxText)
 		switch {
 		case !path.IsAbs(t.Path) || path.Clean(t.Path) != t.Path || t.Path == "/":
 			at.fail("%s is not a directory in the image; write an absolute path without a final slash, as in /run", quote(t.Path))
@@ -119,29 +124,32 @@ func (a App) checkTmpfs(f field) {
 		case i > 0 && t.Path == a.Run.Tmpfs[i-1].Path:
 			at.fail("%s is declared twice", quote(t.Path))
 		}
+
 		for _, name := range sortedKeys(a.Volumes) {
 			if v := a.Volumes[name].Path; v != "" && path.Clean(v) == t.Path {
 				at.fail("%s is the path of volume %s too; keep one", quote(t.Path), quote(name))
 			}
 		}
-		at.at("size").memorySize(t.Size)
-		if t.Mode != "" && !modeForm.MatchString(t.Mode) {
+
+		at.at("size").checkMemoryFSSize(t.Size)
+		if t.Mode != "" && !modeForm().MatchString(t.Mode) {
 			at.at("mode").fail("%s is not a mode; write three or four octal digits, as in \"0755\"", quote(t.Mode))
 		}
 	}
 }
 
-// checkSysctls admits only sysctls that a namespace of the copy confines, as Docker does.
+// checkSysctls allows only sysctls whose effect stays within the copy's namespaces, as Docker does.
 func (r Run) checkSysctls(f field) {
 	if len(r.Sysctls) > MaxSysctls {
 		f.fail("%d sysctls; at most %d are allowed", len(r.Sysctls), MaxSysctls)
 		return
 	}
+
 	for _, name := range sortedKeys(r.Sysctls) {
 		at, network := f.key(name), strings.HasPrefix(name, "net.")
-		at.text(r.Sysctls[name], MaxText)
+		at.checkText(r.Sysctls[name], MaxText)
 		switch {
-		case len(name) > MaxEnvName || !sysctlForm.MatchString(name):
+		case len(name) > MaxEnvName || !sysctlForm().MatchString(name):
 			at.fail("%s is not the name of a sysctl, such as net.core.somaxconn", quote(name))
 		case network && r.HostNetwork():
 			at.fail("%s would change the host's network; add network = %q, or set it on the hosts", name, NetworkOwn)

@@ -52,71 +52,78 @@ func (in Intents) Normalize() Intents {
 }
 
 func (r Reflex) withDefaults() Reflex {
-	orElse(&r.Mode, ModeEnforce)
+	setDefault(&r.Mode, ModeEnforce)
 	return r
 }
 
-// WithDefaults returns a with every default of docs/fields.md filled. It is
-// idempotent, and shares no memory that it changes with a.
+// WithDefaults returns a with every default of docs/fields.md filled in. It is idempotent, and does not modify the
+// caller's maps and slices.
 func (a App) WithDefaults() App {
 	if a.Kind() == KindReplicated && a.Count == nil {
 		one := 1
 		a.Count = &one
 	}
 	if a.Run.Build != nil {
-		orElse(&a.Run.Image, a.Name)
+		setDefault(&a.Run.Image, a.Name)
 	}
+
 	a.Checks = slices.Clone(a.Checks)
 	for i := range a.Checks {
 		a.Checks[i] = a.Checks[i].withDefaults(onlyPort(a.ListenPorts()))
 	}
-	a.Run, a.Ports, a.Volumes = a.Run.normal(), normalPorts(a.Ports), normalVolumes(a.Volumes)
+	a.Run, a.Ports, a.Volumes = a.Run.normalized(), normalizePorts(a.Ports), normalizeVolumes(a.Volumes)
 	a.Secrets = mapSecrets(a.Secrets, func(s *Secret) {
-		orElse(&s.OnChange, OnChangeRestart)
-		s.Certificate = normalDNSName(s.Certificate)
+		setDefault(&s.OnChange, OnChangeRestart)
+		s.Certificate = normalizeDNSName(s.Certificate)
 	})
+
 	if a.Restart.On == RestartOnExit || a.Restart.On == RestartOnFailure && (a.Once || a.Schedule != "") {
-		a.Restart.On = "" // the default of its kind, which must not change the version
+		a.Restart.On = "" // the default for this kind of app; writing it out must not change the version
 	}
-	a.Files = normalFiles(a.Files)
-	orElse(&a.Restart.Limit, 5)
-	orElse(&a.Restart.Window, 10*Minute)
-	orElse(&a.Restart.BackoffMax, 60*Second)
-	orElse(&a.Update.Strategy, StrategyRolling)
-	orElse(&a.Update.Parallel, 1)
-	orElse(&a.Update.HealthyFor, 5*Second)
-	orElse(&a.Update.Deadline, 2*Minute)
-	orElse(&a.Update.OnFailure, OnFailureRollback)
-	orElse(&a.Disconnect.Policy, DisconnectReplace)
-	orElse(&a.Disconnect.Grace, 5*Second)
-	if !a.Run.UnresolvedImage() { // else the default is the image's
-		orElse(&a.Stop.Signal, "SIGTERM")
+	a.Files = normalizeFiles(a.Files)
+
+	setDefault(&a.Restart.Limit, 5)
+	setDefault(&a.Restart.Window, 10*Minute)
+	setDefault(&a.Restart.BackoffMax, 60*Second)
+	setDefault(&a.Update.Strategy, StrategyRolling)
+	setDefault(&a.Update.Parallel, 1)
+	setDefault(&a.Update.HealthyFor, 5*Second)
+	setDefault(&a.Update.Deadline, 2*Minute)
+	setDefault(&a.Update.OnFailure, OnFailureRollback)
+	setDefault(&a.Disconnect.Policy, DisconnectReplace)
+	setDefault(&a.Disconnect.Grace, 5*Second)
+
+	if !a.Run.UnresolvedImage() { // an unresolved image may still bring its own stop signal
+		setDefault(&a.Stop.Signal, "SIGTERM")
 	}
-	orElse(&a.Stop.Grace, 10*Second)
-	a.Reflexes = each(a.Reflexes, Reflex.withDefaults)
-	a.Mounts, a.Routes = normalMounts(a.Mounts), a.mapRoutes(Route.withDefaults)
+	setDefault(&a.Stop.Grace, 10*Second)
+
+	a.Reflexes = mapSlice(a.Reflexes, Reflex.withDefaults)
+	a.Mounts, a.Routes = normalizeMounts(a.Mounts), a.mapRoutes(Route.withDefaults)
 	return a
 }
 
 // withDefaults fills in the defaults of a check. A smoke check runs once after a
 // rollout, so it gets only a timeout.
 func (c Check) withDefaults(onlyPort string) Check {
-	orElse(&c.Timeout, Second)
+	setDefault(&c.Timeout, Second)
 	if c.Type == CheckSmoke {
 		return c
 	}
-	orElse(&c.Every, 5*Second)
-	orElse(&c.Failures, 3)
+
+	setDefault(&c.Every, 5*Second)
+	setDefault(&c.Failures, 3)
 	if c.Selects == "" {
-		orElse(&c.Grace, 10*Second)
-		orElse(&c.Live, new(true))
+		setDefault(&c.Grace, 10*Second)
+		setDefault(&c.Live, new(true))
 	}
+
 	if c.Type == CheckHTTP {
-		orElse(&c.Path, "/")
-		c = c.normalRequest()
+		setDefault(&c.Path, "/")
+		c = c.normalizeRequest()
 	}
 	if c.Type == CheckHTTP || c.Type == CheckTCP {
-		orElse(&c.Port, onlyPort)
+		setDefault(&c.Port, onlyPort)
 	}
 	return c
 }
@@ -131,7 +138,7 @@ func onlyPort(ports map[string]Port) string {
 	return ""
 }
 
-func orElse[T comparable](v *T, otherwise T) {
+func setDefault[T comparable](v *T, otherwise T) {
 	var zero T
 	if *v == zero {
 		*v = otherwise

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// The operations of a Change, and the kinds of what changes.
+// The values of Change.Op and Change.Kind.
 const (
 	OpAdd    = "add"
 	OpChange = "change"
@@ -24,13 +24,13 @@ const (
 	ChangeNotify       = "notify"
 	ChangeHost         = "host"
 	ChangeIngress      = "ingress" // its name is IngressName
-	ChangeSecret       = "secret"  // a secret that travels with an apply; it has no fields
+	ChangeSecret       = "secret"  // a secret that is sent with an apply; its Change has no fields
 )
 
-// Change is the difference in one intent.
+// Change describes how one declaration differs between two sets of intents.
 type Change struct {
 	Op     string        `json:"op"`   // add, change or remove
-	Kind   string        `json:"kind"` // app or reflex
+	Kind   string        `json:"kind"` // ChangeApp, ChangeReflex, …
 	Name   string        `json:"name"`
 	Fields []FieldChange `json:"fields"` // for add: the fields that differ from the defaults; for remove: none
 }
@@ -53,8 +53,8 @@ func Diff(old, new Intents) []Change {
 	return changes
 }
 
-// diffNamed compares two lists by name. An added item is compared with the result of
-// blank, so that only its own settings are shown.
+// diffNamed compares two lists of declarations by name. An added item is compared with the result of blank, so that
+// only the settings that differ from the defaults are shown.
 func diffNamed[T any](kind string, old, new []T, name func(T) string, blank func(T) T) []Change {
 	was, is := make(map[string]T), make(map[string]T)
 	for _, v := range old {
@@ -63,6 +63,7 @@ func diffNamed[T any](kind string, old, new []T, name func(T) string, blank func
 	for _, v := range new {
 		is[name(v)] = v
 	}
+
 	both := make(map[string]bool, len(was)+len(is))
 	for n := range was {
 		both[n] = true
@@ -70,6 +71,7 @@ func diffNamed[T any](kind string, old, new []T, name func(T) string, blank func
 	for n := range is {
 		both[n] = true
 	}
+
 	changes := []Change{}
 	for _, n := range sortedKeys(both) {
 		from, before := was[n]
@@ -96,6 +98,7 @@ func diffFields(old, new any) []FieldChange {
 	was, is := make(map[string]any), make(map[string]any)
 	flatten(was, "", asJSON(old))
 	flatten(is, "", asJSON(new))
+
 	both := make(map[string]bool, len(was)+len(is))
 	for p := range was {
 		both[p] = true
@@ -103,9 +106,10 @@ func diffFields(old, new any) []FieldChange {
 	for p := range is {
 		both[p] = true
 	}
+
 	fields := []FieldChange{}
 	for _, p := range sortedKeys(both) {
-		if !reflect.DeepEqual(was[p], is[p]) && !strings.HasPrefix(p, "run.layers.") { // they follow from run.digest
+		if !reflect.DeepEqual(was[p], is[p]) && !strings.HasPrefix(p, "run.layers.") { // the layers follow from run.digest
 			fields = append(fields, FieldChange{Path: p, From: was[p], To: is[p]})
 		}
 	}
@@ -124,8 +128,8 @@ func asJSON(v any) any {
 	return out
 }
 
-// flatten puts the leaves of v into out by path. A list of plain values is one leaf, so
-// that a command line is shown whole.
+// flatten stores each leaf of the JSON value v in out, keyed by its path. A list of plain values is one leaf, so that a
+// command line is shown whole.
 func flatten(out map[string]any, path string, v any) {
 	switch v := v.(type) {
 	case map[string]any:

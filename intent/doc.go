@@ -5,11 +5,10 @@
 // (package intent/hcl), the JSON that `apply` sends, and the specification that
 // the replicated topology stores. There is no second set of types.
 //
-// A declaration lives through three steps. Written: fields left out are zero.
-// Normalized: App.WithDefaults fills every default of docs/fields.md. Validated:
-// Intents.Validate reports everything that is wrong, each error with the path of
-// its field. Only normalized, validated intents are stored.
+// A declaration passes through three stages. As written, its omitted fields are zero. App.WithDefaults normalizes it by
+// filling in every default of docs/fields.md. Intents.Validate then reports all problems, each with the path of its
+// field. Only normalized, validated intents are stored.
 //
-// The package depends on the standard library alone and holds no clock, no
+// The package imports only the standard library and small internal helpers. It holds no clock, no
 // randomness and no input or output besides Main and Live.
 package intent

@@ -13,16 +13,16 @@ func (r Run) checkEnv(f field, ports map[string]Port) {
 		return
 	}
 	for _, name := range sortedKeys(r.Env) {
-		if f.key(name).envName(name, r) {
-			f.key(name).filled(r.Env[name], ports)
+		if f.key(name).checkEnvName(name, r) {
+			f.key(name).checkTemplate(r.Env[name], ports)
 		}
 	}
 }
 
-// envName validates the name of a variable that an app sets, and reports whether it is well formed.
-// An image may have the names that Docker takes, and its values replace those of the agent.
-func (f field) envName(name string, r Run) bool {
-	formed := envForm.MatchString(name)
+// checkEnvName validates the name of an environment variable that an app sets, and reports whether the name is well
+// formed. An app with an image may use any name that Docker accepts, and its values replace those of the agent.
+func (f field) checkEnvName(name string, r Run) bool {
+	formed := envForm().MatchString(name)
 	if r.Image != "" {
 		formed = name != "" && utf8.ValidString(name) && !strings.ContainsFunc(name, func(c rune) bool { return c == '=' || !unicode.IsPrint(c) })
 	}
@@ -30,26 +30,27 @@ func (f field) envName(name string, r Run) bool {
 	case len(name) > MaxEnvName || !formed:
 		f.fail("%s is not the name of an environment variable", quote(name))
 		return false
-	case strings.HasPrefix(name, "GANGLION_") || r.Image == "" && setByAgent(name):
+	case strings.HasPrefix(name, "GANGLION_") || r.Image == "" && isSetByAgent(name):
 		f.fail("%s is set by the agent; choose another name", quote(name))
 	}
 	return true
 }
 
-func setByAgent(name string) bool { return strings.HasPrefix(name, "PORT_") || name == "STATE_DIR" }
+func isSetByAgent(name string) bool { return strings.HasPrefix(name, "PORT_") || name == "STATE_DIR" }
 
-// The limits before WideForms.
+// The numbers of environment variables and secrets that older releases allow; see App.WideForms.
 const (
-	narrowEnv     = 256
-	narrowSecrets = 64
+	legacyMaxEnv     = 256
+	legacyMaxSecrets = 64
 )
 
-// WideForms reports whether a has a variable, a stop signal, a number of secrets or a
-// ${secret.NAME.value} that releases before them refuse.
+// WideForms reports whether a uses a setting that older releases refuse: an unusual variable name or stop signal, a
+// large number of variables or secrets, or ${secret.NAME.value}.
 func (a App) WideForms() bool {
 	wide := func(name string) bool {
-		return !envForm.MatchString(name) || setByAgent(name) || name == SecretsDirEnv && len(a.Secrets) > 0
+		return !envForm().MatchString(name) || isSetByAgent(name) || name == SecretsDirEnv && len(a.Secrets) > 0
 	}
+
 	for name := range a.Run.Env { // order does not matter
 		if wide(name) {
 			return true
@@ -60,7 +61,8 @@ func (a App) WideForms() bool {
 			return true
 		}
 	}
-	found := len(a.Run.Env) > narrowEnv || len(a.Secrets) > narrowSecrets || a.Stop.Signal != "" && !slices.Contains(signals, a.Stop.Signal)
+
+	found := len(a.Run.Env) > legacyMaxEnv || len(a.Secrets) > legacyMaxSecrets || a.Stop.Signal != "" && !slices.Contains(signals, a.Stop.Signal)
 	if len(a.Secrets) > 0 {
 		a.eachPlaceholder(SecretPlaceholder, field{}, func(_ field, name string) {
 			_, value := ParseSecretValue(name)

@@ -9,12 +9,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
 )
 
-// File is a file or a directory that travels with an app. Its key in App.Files is the path at which
-// the copy sees it: absolute, or relative to ${files.dir}. It has a Source or a Content; with
-// neither it is an empty file.
+// File is a file or a directory that is deployed with an app. Its key in App.Files is the path at which the copy sees
+// it: absolute, or relative to ${files.dir}. It has a Source or a Content; with neither it is an empty file.
 type File struct {
 	// Source is a local file or directory. apply packs it, and replaces it by sha256:….
 	Source string `json:"source,omitempty"`
@@ -57,7 +56,7 @@ func (f File) IDs() (uid, gid int, ok bool) {
 	return uid, gid, ok
 }
 
-// Secrets returns the secrets whose values stand in Content.
+// Secrets returns the names of the secrets whose values are inserted into Content.
 func (f File) Secrets() (names []string) {
 	all, _ := Placeholders(f.Content) // Validate reports the error
 	for _, placeholder := range all {
@@ -71,7 +70,7 @@ func (f File) Secrets() (names []string) {
 // LocalSource reports whether the Source of a File or a Volume is a path that apply has yet to pack.
 func LocalSource(source string) bool { return source != "" && !strings.HasPrefix(source, "sha256:") }
 
-// SourcePin returns the name of a live program's pin for the Source of a File or a Volume.
+// SourcePin returns the name under which a live program pins the Source of a File or a Volume; see Mesh.PinSource.
 func SourcePin(source string) string { return "source " + source }
 
 // Sources returns the sources of the files and volumes of a, sorted and without duplicates.
@@ -117,18 +116,18 @@ func (a App) WithSources(pack func(source string, directory bool) (string, error
 	return a, nil
 }
 
-// normalFiles gives equal declarations one spelling.
-func normalFiles(files map[string]File) map[string]File {
+// normalizeFiles returns files in canonical form, so that equivalent declarations are equal.
+func normalizeFiles(files map[string]File) map[string]File {
 	files = maps.Clone(files)
 	for key, f := range files {
-		f.Mode = normalMode(f.Mode)
-		unless(&f.OnChange, OnChangeRestart)
+		f.Mode = normalizeMode(f.Mode)
+		clearDefault(&f.OnChange, OnChangeRestart)
 		files[key] = f
 	}
 	return files
 }
 
-func normalMode(mode string) string {
+func normalizeMode(mode string) string {
 	if n, ok := (File{Mode: mode}).Permissions(); ok {
 		return fmt.Sprintf("%04o", n)
 	}
@@ -138,10 +137,11 @@ func normalMode(mode string) string {
 func (a App) checkFiles(f field) {
 	for _, name := range sortedKeys(a.Volumes) {
 		v, at := a.Volumes[name], f.at("volumes").key(name).at("source")
-		if at.source(v.Source); v.Source != "" && v.From != "" {
+		if at.checkSource(v.Source); v.Source != "" && v.From != "" {
 			at.fail("the files of this volume belong to %s; give the source to that volume", quote(v.From))
 		}
 	}
+
 	if len(a.Files) > MaxFiles {
 		f.at("files").fail("%d files; at most %d are allowed, and one source may be a whole directory", len(a.Files), MaxFiles)
 		return
@@ -153,6 +153,7 @@ func (a App) checkFiles(f field) {
 		a.Files[key].check(at, a)
 		relative = relative || !path.IsAbs(key)
 	}
+
 	a.eachPlaceholder(PlaceholderFilesDir, f, func(at field, _ string) {
 		if !relative {
 			at.fail(`${%s}: the app has no file with a relative path; add one, as in file "app.conf" { … }`, PlaceholderFilesDir)
@@ -161,13 +162,13 @@ func (a App) checkFiles(f field) {
 }
 
 func (a App) checkFilePath(f field, key string) {
-	before := len(f.scope.problems)
-	f.text(key, MaxText)
+	before := len(f.collector.problems)
+	f.checkText(key, MaxText)
 	_, mounted := a.Mounts[key]
 	switch {
-	case len(f.scope.problems) > before:
+	case len(f.collector.problems) > before:
 		return
-	case key == "/" || path.Clean(key) == "." || !local(key):
+	case key == "/" || path.Clean(key) == "." || !staysInside(key):
 		f.fail("%s cannot be the path of a file; write one like /etc/app.conf, or app.conf for a file in ${%s}", quote(key), PlaceholderFilesDir)
 	case path.Clean(key) != key:
 		f.fail("%s is not a plain path; write %s", quote(key), quote(path.Clean(key)))
@@ -178,6 +179,7 @@ func (a App) checkFilePath(f field, key string) {
 	case mounted:
 		f.fail("a mount has the path %s too; keep one", quote(key))
 	}
+
 	for _, name := range sortedKeys(a.Volumes) {
 		if key != "" && a.Volumes[name].Path == key {
 			f.fail("volume %s has the path %s too; keep one, or give the volume a source", quote(name), quote(key))
@@ -191,25 +193,26 @@ func (a App) checkFilePath(f field, key string) {
 }
 
 func (file File) check(f field, a App) {
-	f.at("source").source(file.Source)
+	f.at("source").checkSource(file.Source)
 	switch content := f.at("content"); {
 	case file.Source != "" && file.Content != "":
 		content.fail("source and content exclude each other; keep one")
 	case len(file.Content) > MaxContent:
 		content.fail("%d bytes; at most %d are allowed; put the text into a file, and name that as source", len(file.Content), MaxContent)
 	default:
-		content.filledUpTo(file.Content, MaxContent, a.Ports)
+		content.checkTemplateUpTo(file.Content, MaxContent, a.Ports)
 	}
-	file.checkRights(f)
+
+	file.checkModeAndOwner(f)
 	if onChange := f.at("on_change"); file.OnChange != "" {
-		onChange.word(file.OnChange, OnChangeRestart, OnChangeSignal, OnChangeNone)
+		onChange.checkOneOf(file.OnChange, OnChangeRestart, OnChangeSignal, OnChangeNone)
 		if a.Once || a.Schedule != "" {
 			onChange.fail("a job reads its files when a run starts; leave on_change out")
 		}
 	}
 }
 
-func (file File) checkRights(f field) {
+func (file File) checkModeAndOwner(f field) {
 	if _, ok := file.Permissions(); !ok && file.Mode != "" {
 		f.at("mode").fail(`%s is not an octal mode up to 0777, as in "0640"`, quote(file.Mode))
 	}
@@ -218,11 +221,11 @@ func (file File) checkRights(f field) {
 	}
 }
 
-// source validates the Source of a File or a Volume.
-func (f field) source(s string) {
-	f.text(s, MaxText)
+// checkSource validates the Source of a File or a Volume.
+func (f field) checkSource(s string) {
+	f.checkText(s, MaxText)
 	switch {
-	case strings.HasPrefix(s, "sha256:") && !digestForm.MatchString(s):
+	case strings.HasPrefix(s, "sha256:") && !digestForm().MatchString(s):
 		f.fail("%s is not sha256: and 64 hex digits", quote(s))
 	case strings.Contains(s, "://"):
 		f.fail("%s is not fetched; download it, and name the local file", quote(s))

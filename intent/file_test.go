@@ -47,7 +47,7 @@ func TestFilesAreValidated(t *testing.T) {
 	}
 }
 
-func TestTheSpellingOfAFileIsNoVersion(t *testing.T) {
+func TestEquivalentFileSettingsKeepTheVersion(t *testing.T) {
 	version := func(f File) string { return withFiles(map[string]File{"/a": f}).Version() }
 	if version(File{Mode: "644", OnChange: OnChangeRestart}) != version(File{Mode: "0644"}) {
 		t.Error("two spellings of one file are two versions")

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// NetworkOfApp begins a Run.Network that is the network namespace of another app: "app:vpn".
+// NetworkOfApp is the prefix of a Run.Network that joins the network namespace of another app: "app:vpn".
 const NetworkOfApp = "app:"
 
 // NetworkApp returns the app whose network namespace the copies share, or "".
@@ -16,8 +16,8 @@ func (r Run) NetworkApp() string {
 	return ""
 }
 
-// Lender returns the app and the volume that a volume with this name takes its files from. ok is
-// false for a volume with files of its own.
+// Lender returns the app and the volume from which v mounts its files, as given in From. name is the name of v itself.
+// ok is false for a volume with files of its own.
 func (v Volume) Lender(name string) (app, volume string, ok bool) {
 	app, volume, named := strings.Cut(v.From, ":")
 	if !named {
@@ -39,8 +39,8 @@ func (a App) Partners() []string {
 	return slices.Compact(apps)
 }
 
-// Grouped reports whether the declaration of a ties all its copies to one host. An app is also in a
-// group if another app names it.
+// Grouped reports whether the app's own declaration ties all its copies to one host. An app for which it is false is
+// still in a group if another app names it.
 func (a App) Grouped() bool {
 	for _, v := range a.Volumes {
 		if v.Shared || v.From != "" {
@@ -65,8 +65,9 @@ func (a App) KeepsData() bool {
 	return false
 }
 
-// Groups returns the groups that apps form, each sorted, by their first members. partners has an
-// entry for each member, with the apps that it names. A name without an entry is ignored.
+// Groups returns the sets of apps that are connected as partners. Each group is sorted, and the groups are ordered by
+// their first members. partners has an entry for each app, listing the apps that it names. A name without an entry is
+// ignored.
 func Groups(partners map[string][]string) (groups [][]string) {
 	names, linked := sortedKeys(partners), make(map[string][]string, len(partners))
 	for _, name := range names {
@@ -76,6 +77,8 @@ func Groups(partners map[string][]string) (groups [][]string) {
 			}
 		}
 	}
+
+	// A breadth-first search from each unvisited app collects its group.
 	seen := make(map[string]bool, len(names))
 	for _, name := range names {
 		if seen[name] {

@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// Hook is the command of a run action.
+// Hook is the command that the run action of a reflex executes.
 type Hook struct {
 	Argv    []string // the program, by its absolute path, and its arguments; no shell sees them
 	User    string   // empty: an unprivileged user
-	Timeout Duration // after which it is killed, with all that it started
+	Timeout Duration // after this time the program is killed, with all its child processes
 }
 
-// The time that a hook may take.
+// The default and the longest timeout of a Hook.
 const (
 	defaultHookTimeout = 30 * Second
 	maxHookTimeout     = 4 * Minute
@@ -26,6 +26,7 @@ func (a Action) Hook() (Hook, error) {
 	if !strings.HasPrefix(a.Target, "/") {
 		return h, fmt.Errorf("%s is not the absolute path of a program on the hosts", quote(a.Target))
 	}
+
 	named := []string{"user", "timeout"}
 	for n := 1; ; n++ {
 		word, ok := a.Args[strconv.Itoa(n)]
@@ -34,10 +35,11 @@ func (a Action) Hook() (Hook, error) {
 		}
 		h.Argv, named = append(h.Argv, word), append(named, strconv.Itoa(n))
 	}
-	if err := a.known(named...); err != nil {
+	if err := a.checkArgNames(named...); err != nil {
 		return h, err
 	}
-	if h.User != "" && !userForm.MatchString(h.User) {
+
+	if h.User != "" && !userForm().MatchString(h.User) {
 		return h, fmt.Errorf("user %s is not the name or number of a user", quote(h.User))
 	}
 	if s := a.Args["timeout"]; s != "" {

@@ -4,13 +4,13 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 )
 
-// AllHosts is the name of the Host that holds for every host.
+// AllHosts is the name of the Host declaration that applies to every host.
 const AllHosts = "*"
 
-// Host declares keys of agent.hcl for the hosts that have allow_host_blocks. A key in agent.hcl wins.
+// Host declares agent.hcl settings for the hosts that have allow_host_blocks. A setting in a host's own agent.hcl wins.
 // The lists and maps of a named host add to those of AllHosts, and its other fields replace them.
 type Host struct {
 	Name   string            `json:"name" hcl:",label"` // of a host, or * for all
@@ -36,7 +36,7 @@ const (
 	maxHostEntries = 64
 	maxLabelText   = 256
 
-	// A declared http port takes none from sshd or the ingress, nor one that the kernel hands out.
+	// The range of a declared http port. It excludes the ports of sshd and the ingress, and the kernel's ephemeral ports.
 	firstHTTPPort = 1024
 	lastHTTPPort  = 32767
 )
@@ -53,29 +53,33 @@ func CheckHostBlock(name string) error {
 func (h Host) Validate() error { return asError(h.problems()) }
 
 func (h Host) problems() []Problem {
-	var sc scope
+	var sc problemCollector
 	f := sc.root()
 	f.at("name").failIf(CheckHostBlock(h.Name))
 	if n := max(len(h.Labels), len(h.ReflexAddresses), len(h.ReflexUnits)); n > maxHostEntries {
 		f.at("name").fail("labels, reflex_addresses and reflex_units may have %d entries each, and one has %d", maxHostEntries, n)
 		return sc.problems
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(h.Labels)) {
 		if name == "" {
 			f.at("labels").fail("a label has no name")
 		}
-		f.at("labels").key(name).text(name+h.Labels[name], maxLabelText)
+		f.at("labels").key(name).checkText(name+h.Labels[name], maxLabelText)
 	}
+
 	f.at("reflex_addresses").failIf(hostconfig.CheckAddresses(h.ReflexAddresses))
 	f.at("reflex_units").failIf(hostconfig.CheckUnits(h.ReflexUnits))
 	f.at("local_repairs").failIf(hostconfig.CheckRepairs(h.LocalRepairs))
 	f.at("host_paths").failIf(hostconfig.CheckPaths(h.HostPaths))
+
 	if h.HTTP != "" && h.HTTP != "off" {
 		port, err := hostconfig.HTTPPort(h.HTTP)
 		if f.at("http").failIf(err); err == nil && (port < firstHTTPPort || port > lastHTTPPort) {
 			f.at("http").fail("port %d: want %d to %d, such as 7980; only agent.hcl can set another", port, firstHTTPPort, lastHTTPPort)
 		}
 	}
+
 	switch {
 	case h.Name != AllHosts && (h.NATSStream || h.NATSStreamAge != 0 || h.NATSStreamSize != 0):
 		f.at("nats_stream").fail(`the keys of the stream must be equal on all hosts; move them to host "*"`)

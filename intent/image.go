@@ -4,11 +4,11 @@ import (
 	"maps"
 	"path"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/fields"
+	"github.com/ganglion-mesh/ganglion/internal/lib/fields"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // The values of Run.PID.
@@ -19,12 +19,12 @@ const (
 
 // Limits of an app that runs an image.
 const (
-	MaxLayers    = 256 // of one platform
+	MaxLayers    = 256 // layers of an image for one platform
 	MaxPlatforms = 8
 	MaxDevices   = 32
 )
 
-// capabilities are those of Linux, in the order of their numbers.
+// capabilities lists the Linux capabilities in the order of their numbers.
 var capabilities = strings.Fields(`CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID KILL SETGID SETUID SETPCAP LINUX_IMMUTABLE
 	NET_BIND_SERVICE NET_BROADCAST NET_ADMIN NET_RAW IPC_LOCK IPC_OWNER SYS_MODULE SYS_RAWIO SYS_CHROOT SYS_PTRACE SYS_PACCT
 	SYS_ADMIN SYS_BOOT SYS_NICE SYS_RESOURCE SYS_TIME SYS_TTY_CONFIG MKNOD LEASE AUDIT_WRITE AUDIT_CONTROL SETFCAP MAC_OVERRIDE
@@ -46,11 +46,11 @@ func CapabilityName(n int) string {
 }
 
 // imageNameForm is [HOST[:PORT]/]REPOSITORY[:TAG][@DIGEST].
-var imageNameForm = regexp.MustCompile(`^([A-Za-z0-9.\[\]:-]+/)?[a-z0-9]+([._/-]+[a-z0-9]+)*(:\w[\w.-]{0,127})?(@sha256:[0-9a-f]{64})?$`)
+var imageNameForm = lazyregexp.New(`^([A-Za-z0-9.\[\]:-]+/)?[a-z0-9]+([._/-]+[a-z0-9]+)*(:\w[\w.-]{0,127})?(@sha256:[0-9a-f]{64})?$`)
 
 // IsImageName reports whether s has the form of an image's name, such as postgres:17.
 func IsImageName(s string) bool {
-	return len(s) <= MaxText && imageNameForm.MatchString(s) && !strings.HasPrefix(s, "sha256:") && !IsImagePath(s)
+	return len(s) <= MaxText && imageNameForm().MatchString(s) && !strings.HasPrefix(s, "sha256:") && !IsImagePath(s)
 }
 
 // IsImagePath reports whether Run.Image names a local file or directory.
@@ -71,8 +71,8 @@ func IsRootUser(user string) bool {
 	return name == "root" || strings.Trim(name, "0") == ""
 }
 
-// RootField returns the field that gives a copy of an image the rights of root or some of them,
-// or "". The user of an image is known once the image is resolved.
+// RootField returns the name of the field that gives a container some or all privileges of root, or "". The user of an
+// image is known only after the image is resolved.
 func (r Run) RootField() string {
 	switch {
 	case r.Image == "":
@@ -104,46 +104,51 @@ func (r Run) checkImage(f field, ports map[string]Port) {
 		}
 		return
 	}
+
 	r.checkImageSource(f)
 	if r.Pull != "" {
-		f.at("pull").word(r.Pull, PullAlways, PullMissing, PullNever)
+		f.at("pull").checkOneOf(r.Pull, PullAlways, PullMissing, PullNever)
 	}
+
 	if len(r.Args) > MaxArgv {
 		f.at("args").fail("%d words; at most %d are allowed", len(r.Args), MaxArgv)
 		return
 	}
 	for i, word := range r.Args {
-		f.at("args").item(i).filled(word, ports)
+		f.at("args").item(i).checkTemplate(word, ports)
 	}
-	if name, group, both := strings.Cut(r.User, ":"); r.User != "" && (!userForm.MatchString(name) || both && !userForm.MatchString(group)) {
+
+	if name, group, both := strings.Cut(r.User, ":"); r.User != "" && (!userForm().MatchString(name) || both && !userForm().MatchString(group)) {
 		f.at("user").fail("%s is not USER or USER:GROUP, by name or number", quote(r.User))
 	}
-	if f.at("dir").text(r.Dir, MaxText); r.Dir != "" && !path.IsAbs(r.Dir) {
+	if f.at("dir").checkText(r.Dir, MaxText); r.Dir != "" && !path.IsAbs(r.Dir) {
 		f.at("dir").fail("%s is not an absolute path in the image", quote(r.Dir))
 	}
+
 	if r.RuntimeDir != "" {
 		f.at("runtime_dir").fail("a copy of an image has a /run of its own; remove runtime_dir, and let other apps use a port")
 	}
 	if r.PID != "" {
-		f.at("pid").word(r.PID, PIDOwn, PIDHost)
+		f.at("pid").checkOneOf(r.PID, PIDOwn, PIDHost)
 	}
-	r.checkRights(f)
+	r.checkPrivileges(f)
 }
 
 func (r Run) checkImageSource(f field) {
 	image := f.at("image")
-	image.text(r.Image, MaxText)
+	image.checkText(r.Image, MaxText)
 	switch {
 	case r.Artifact != "":
 		image.fail("an app runs an image or a package; keep one of image and artifact")
 	case strings.HasPrefix(r.Image, "sha256:"):
-		if !digestForm.MatchString(r.Image) {
+		if !digestForm().MatchString(r.Image) {
 			image.fail("%s is not sha256: and 64 hex digits", quote(r.Image))
 		}
 	case !IsImagePath(r.Image) && !IsImageName(r.Image):
 		image.fail("%s is not an image; write a name in lower case such as postgres:17, a path such as ./app.tar, or sha256:…", quote(r.Image))
 	}
-	if r.Digest != "" && !digestForm.MatchString(r.Digest) {
+
+	if r.Digest != "" && !digestForm().MatchString(r.Digest) {
 		f.at("digest").fail("%s is not sha256: and 64 hex digits", quote(r.Digest))
 	}
 	if !ValidLayers(r.Layers) {
@@ -154,15 +159,15 @@ func (r Run) checkImageSource(f field) {
 // ValidLayers reports whether layers has the form of Run.Layers, within its limits.
 func ValidLayers(layers map[string][]string) bool {
 	for arch, list := range layers {
-		if !nameForm.MatchString(arch) || len(list) > MaxLayers || slices.ContainsFunc(list, func(d string) bool { return !digestForm.MatchString(d) }) {
+		if !nameForm().MatchString(arch) || len(list) > MaxLayers || slices.ContainsFunc(list, func(d string) bool { return !digestForm().MatchString(d) }) {
 			return false
 		}
 	}
 	return len(layers) <= MaxPlatforms
 }
 
-func (r Run) checkRights(f field) {
-	f.at("capabilities").capabilities(r.Capabilities)
+func (r Run) checkPrivileges(f field) {
+	f.at("capabilities").checkCapabilities(r.Capabilities)
 	r.checkRestrictions(f)
 	if len(r.Devices) > MaxDevices {
 		f.at("devices").fail("%d devices; at most %d are allowed", len(r.Devices), MaxDevices)
@@ -170,7 +175,7 @@ func (r Run) checkRights(f field) {
 	}
 	for i, device := range r.Devices {
 		at := f.at("devices").item(i)
-		at.text(device, MaxText)
+		at.checkText(device, MaxText)
 		if from, to := SplitDevice(device); !isDevicePath(from) || !isDevicePath(to) {
 			at.fail("%s is not a device; write /dev/net/tun, or HOST:COPY as in /dev/ttyUSB1:/dev/ttyUSB0", quote(device))
 		}

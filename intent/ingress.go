@@ -12,10 +12,10 @@ import (
 // IngressName names the ingress of a mesh in changes, events and commands. A mesh has only one.
 const IngressName = "default"
 
-// DefaultAuthority is the ACME directory of Let's Encrypt.
+// DefaultAuthority is the URL of the default ACME CA, Let's Encrypt.
 const DefaultAuthority = "https://acme-v02.api.letsencrypt.org/directory"
 
-// maxIngressList limits the trusted proxies and the zones.
+// maxIngressList limits the length of the lists of trusted proxies, zones and allowed clients.
 const maxIngressList = 128
 
 // Ingress holds the settings of the proxy that serves all routes. Routes work without it.
@@ -41,7 +41,7 @@ type Ingress struct {
 	AccessLog          bool   `json:"access_log,omitempty"`                 // the log of the ingress has a line for each request
 }
 
-// DNSHook is a program on the voters that sets the DNS records with which the mesh proves a name.
+// DNSHook is a program on the voters that sets the DNS records for ACME DNS challenges.
 type DNSHook struct {
 	Command []string          `json:"command"`                       // sets and removes the record of a DNS challenge
 	Secrets map[string]string `json:"secrets,omitempty"`             // names of secrets, by environment variable
@@ -50,22 +50,22 @@ type DNSHook struct {
 
 // WithDefaults returns in with all defaults but that of Zones, which depends on the mesh.
 func (in Ingress) WithDefaults() Ingress {
-	orElse(&in.HTTPPort, 80)
-	orElse(&in.HTTPSPort, 443)
-	orElse(&in.Authority, DefaultAuthority)
-	in.DefaultCertificate = normalDNSName(in.DefaultCertificate)
+	setDefault(&in.HTTPPort, 80)
+	setDefault(&in.HTTPSPort, 443)
+	setDefault(&in.Authority, DefaultAuthority)
+	in.DefaultCertificate = normalizeDNSName(in.DefaultCertificate)
 	in.Zones = slices.Clone(in.Zones)
 	for i, zone := range in.Zones {
-		in.Zones[i] = normalDNSName(zone)
+		in.Zones[i] = normalizeDNSName(zone)
 	}
 	return in
 }
 
 func (in Ingress) withoutDefaults() Ingress {
-	plain := Ingress{}.WithDefaults()
-	unless(&in.HTTPPort, plain.HTTPPort)
-	unless(&in.HTTPSPort, plain.HTTPSPort)
-	unless(&in.Authority, plain.Authority)
+	defaults := Ingress{}.WithDefaults()
+	clearDefault(&in.HTTPPort, defaults.HTTPPort)
+	clearDefault(&in.HTTPSPort, defaults.HTTPSPort)
+	clearDefault(&in.Authority, defaults.Authority)
 	return in
 }
 
@@ -110,18 +110,20 @@ func (in Ingress) SecretNames() (names []string) {
 func (in Ingress) Validate() error { return asError(in.problems()) }
 
 func (in Ingress) problems() []Problem {
-	var s scope
+	var s problemCollector
 	f := s.root()
 	if in = in.WithDefaults(); in.Address != "" {
 		_, err := ParseAddress(in.Address)
 		f.at("address").failIf(err)
 	}
+
 	Place{Hosts: in.Hosts}.checkNames(f, "")
-	f.at("http_port").port(in.HTTPPort)
-	f.at("https_port").port(in.HTTPSPort)
+	f.at("http_port").checkPort(in.HTTPPort)
+	f.at("https_port").checkPort(in.HTTPSPort)
 	if in.HTTPPort == in.HTTPSPort {
 		f.at("https_port").fail("%d is the http_port too; choose another", in.HTTPPort)
 	}
+
 	if n := max(len(in.TrustedProxies), len(in.Zones)); n > maxIngressList {
 		f.fail("%d trusted proxies or zones; at most %d are allowed", n, maxIngressList)
 		return s.problems
@@ -130,17 +132,18 @@ func (in Ingress) problems() []Problem {
 	for i, zone := range in.Zones {
 		f.at("zones").item(i).failIf(checkDNSName(zone))
 	}
-	in.checkAuthority(f)
+
+	in.checkACME(f)
 	if in.DNSHook != nil {
 		in.DNSHook.check(f.at("dns_hook"))
 	}
 	return s.problems
 }
 
-// checkBalancer validates the settings for a balancer or a router in front.
+// checkBalancer validates the settings for a load balancer or a router in front of the ingress.
 func (in Ingress) checkBalancer(f field) {
-	f.at("trusted_proxies").networks(in.TrustedProxies)
-	f.at("public_port").port(in.PublicPort)
+	f.at("trusted_proxies").checkNetworks(in.TrustedProxies)
+	f.at("public_port").checkPort(in.PublicPort)
 	if in.HealthPath != "" && (in.HealthPath == "/" || !isPlainPath(in.HealthPath)) {
 		f.at("health_path").fail("%s is not a plain path below /, such as /ingress-health; it hides that path of every route", quote(in.HealthPath))
 	}
@@ -152,7 +155,7 @@ func (in Ingress) checkBalancer(f field) {
 	}
 }
 
-func (in Ingress) checkAuthority(f field) {
+func (in Ingress) checkACME(f field) {
 	if addr, err := mail.ParseAddress(in.Email); in.Email != "" && (err != nil || addr.Address != in.Email || len(in.Email) > MaxText) {
 		f.at("email").fail("%s is not a mail address such as ops@example.com", quote(in.Email))
 	}
@@ -183,14 +186,14 @@ func (h DNSHook) check(f field) {
 		return
 	}
 	for _, name := range sortedKeys(h.Secrets) {
-		if at := f.at("secrets").key(name); at.envName(name, Run{}) {
-			at.secretName(h.Secrets[name])
+		if at := f.at("secrets").key(name); at.checkEnvName(name, Run{}) {
+			at.checkSecretName(h.Secrets[name])
 		}
 	}
 }
 
-// listed returns the value of p as a list of at most one.
-func listed[T any](p *T) []T {
+// asList returns a list with the value that p points to, or nil if p is nil.
+func asList[T any](p *T) []T {
 	if p == nil {
 		return nil
 	}

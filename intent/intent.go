@@ -13,11 +13,10 @@ type Intents struct {
 }
 
 // Empty reports whether in declares nothing.
-func (in Intents) Empty() bool { return in.most() == 0 }
+func (in Intents) Empty() bool { return in.largestKindCount() == 0 }
 
-// App declares one application: what to run, how many copies, where, and how to
-// keep it well. At most one of Count, PerHost, Singleton and Schedule may be
-// set; with none of them, and without Once, one copy runs.
+// App declares one application: what to run, how many copies, where, and how to keep them healthy. At most one of
+// Count, PerHost, Singleton and Schedule may be set; with none of them, and without Once, one copy runs.
 type App struct {
 	Name string `json:"name" hcl:",label"`
 	// Service is the name of the app within its set: "db" for the app shop-db. Default: the app's name.
@@ -114,7 +113,7 @@ const (
 	PullNever   = "never"   // the mesh must have an image of that name
 )
 
-// Resources are the needs of a copy. Zero means unstated.
+// Resources are the CPU and memory reservations and limits of a copy. Zero means not set.
 type Resources struct {
 	CPU    float64 `json:"cpu,omitempty"`    // cores that are reserved, and the limit; at most 4096
 	Memory Bytes   `json:"memory,omitempty"` // reserved, and the limit; at least 1MiB
@@ -191,7 +190,7 @@ const (
 	RestartOnFailure = "failure" // a copy that exits with 0 is done
 )
 
-// The update strategies and the reactions to a failed one.
+// The values of Update.Strategy and Update.OnFailure.
 const (
 	StrategyRolling   = "rolling"
 	StrategyBlueGreen = "blue-green"
@@ -201,10 +200,11 @@ const (
 	OnFailureForward  = "forward"
 )
 
-// The values of Update.Order. By default only an app without volumes of its own starts first.
+// The values of Update.Order. By default, the new copy starts before the old one stops only if the app has no volumes
+// of its own.
 const (
-	OrderStartFirst = "start-first" // also an app whose volumes are all shared gets surge copies
-	OrderStopFirst  = "stop-first"  // no copy starts beside the one that it replaces
+	OrderStartFirst = "start-first" // new copies start beside the old ones, even with volumes, if all of those are shared
+	OrderStopFirst  = "stop-first"  // the old copy stops before its replacement starts
 )
 
 // Update says how a new version replaces an old one.
@@ -236,8 +236,8 @@ type Disconnect struct {
 	Grace  Duration `json:"grace,omitempty" hcl:",nonzero"` // silence before a host counts as lost; default 5s
 }
 
-// Stop says how a copy is stopped: it leaves the service address, then follow Delay,
-// Signal and Grace, and then the whole group is killed.
+// Stop says how a copy is stopped: it is removed from the service address, gets Signal after Delay, and after Grace all
+// its processes are killed.
 type Stop struct {
 	Signal string   `json:"signal,omitempty"`               // default SIGTERM, or that of the image
 	Grace  Duration `json:"grace,omitempty" hcl:",nonzero"` // time from the signal to the kill; default 10s
@@ -250,7 +250,7 @@ const (
 	ModeObserve = "observe"
 )
 
-// Reflex is a rule that a host runs by itself.
+// Reflex is an automation rule that each host evaluates locally: when a condition holds, the host runs actions.
 type Reflex struct {
 	Name     string   `json:"name" hcl:",label"`
 	When     string   `json:"when" hcl:",expr"`            // the condition; required

@@ -54,7 +54,7 @@ func TestKindsAndCopies(t *testing.T) {
 	}
 }
 
-func TestVersionFollowsWhatACopyEmbodies(t *testing.T) {
+func TestVersionChangesOnlyWithSettingsOfARunningCopy(t *testing.T) {
 	base := web().Version()
 	if len(base) != 12 || strings.Trim(base, "0123456789abcdef") != "" {
 		t.Fatalf("%q is not 12 hex digits", base)
@@ -153,7 +153,7 @@ func TestMainPrintsWhatParseJSONReads(t *testing.T) {
 		m.App(web())
 		m.Reflex(Reflex{Name: "r", When: "a < b && c > d", Act: []Action{{Op: "drain_self"}}})
 	}
-	if code := run(declare, &out, &errs); code != 0 {
+	if code := runMain(declare, &out, &errs); code != 0 {
 		t.Fatalf("exit %d: %s", code, &errs)
 	}
 	got, err := ParseJSON(out.Bytes())
@@ -167,9 +167,9 @@ func TestMainPrintsWhatParseJSONReads(t *testing.T) {
 	}
 }
 
-func TestMainTellsWhereItIsWrong(t *testing.T) {
+func TestMainReportsTheSourceLineOfAProblem(t *testing.T) {
 	var out, errs bytes.Buffer
-	code := run(func(m *Mesh) {
+	code := runMain(func(m *Mesh) {
 		m.App(web())
 		m.App(App{Name: "bad"})
 	}, &out, &errs)
@@ -209,7 +209,7 @@ func TestParseJSONRefuses(t *testing.T) {
 	}
 }
 
-func TestUnitsReadWhatTheyPrint(t *testing.T) {
+func TestDurationsAndSizesRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := Bytes(rapid.Int64Range(0, 1<<61).Draw(t, "bytes"))
 		var back Bytes

@@ -9,36 +9,38 @@ import (
 	"strings"
 )
 
-// wantsText reports whether err is about a value in a place that takes a string.
-func wantsText(err error) bool {
+// isStringExpected reports whether err is a JSON type error at a place that takes a string.
+func isStringExpected(err error) bool {
 	wrong, ok := errors.AsType[*json.UnmarshalTypeError](err)
 	return ok && wrong.Type == reflect.TypeFor[string]()
 }
 
-// withQuotedTexts puts quotes around the numbers and booleans in the lists and maps of strings, so
+// withQuotedScalars puts quotes around the numbers and booleans in the lists and maps of strings, so
 // that "env": {"PORT": 8080} reads as it does in HCL. t is the type of the value in data.
-func withQuotedTexts(data []byte, t reflect.Type) []byte {
+func withQuotedScalars(data []byte, t reflect.Type) []byte {
 	if !json.Valid(data) {
 		return data
 	}
-	q := quoter{data: data, dec: json.NewDecoder(bytes.NewReader(data))}
+	q := scalarQuoter{data: data, dec: json.NewDecoder(bytes.NewReader(data))}
 	q.dec.UseNumber()
-	q.value(t, false)
-	return append(q.out, data[q.done:]...)
+	q.copyValue(t, false)
+	return append(q.out, data[q.copied:]...)
 }
 
-// quoter copies valid JSON.
-type quoter struct {
+// scalarQuoter copies valid JSON, and puts quotes around numbers and booleans where the Go type expects a string.
+type scalarQuoter struct {
 	data, out []byte
-	done      int // the bytes of data that out has
+	copied    int // how many bytes of data have been copied to out
 	dec       *json.Decoder
 }
 
-// value reads the next value. t is nil if its type is not known.
-func (q *quoter) value(t reflect.Type, element bool) {
+// copyValue processes the next JSON value. t is its Go type, or nil if that is unknown. isElement is true inside a list
+// or a map.
+func (q *scalarQuoter) copyValue(t reflect.Type, isElement bool) {
 	for t != nil && t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
+
 	token, _ := q.dec.Token() // the JSON is valid
 	switch token.(type) {
 	case json.Delim:
@@ -47,18 +49,18 @@ func (q *quoter) value(t reflect.Type, element bool) {
 			if token == json.Delim('{') {
 				key, _ = q.dec.Token()
 			}
-			q.value(typeIn(t, fmt.Sprint(key)), t != nil && t.Kind() != reflect.Struct)
+			q.copyValue(memberType(t, fmt.Sprint(key)), t != nil && t.Kind() != reflect.Struct)
 		}
 		_, _ = q.dec.Token()
 	case json.Number, bool:
-		if text, end := fmt.Sprint(token), int(q.dec.InputOffset()); element && t == reflect.TypeFor[string]() {
-			q.out, q.done = append(append(q.out, q.data[q.done:end-len(text)]...), `"`+text+`"`...), end
+		if text, end := fmt.Sprint(token), int(q.dec.InputOffset()); isElement && t == reflect.TypeFor[string]() {
+			q.out, q.copied = append(append(q.out, q.data[q.copied:end-len(text)]...), `"`+text+`"`...), end
 		}
 	}
 }
 
-// typeIn returns the type of an element or of the field with a JSON name, or nil.
-func typeIn(t reflect.Type, name string) reflect.Type {
+// memberType returns the element type of a map or slice t, or the type of the struct field with this JSON name, or nil.
+func memberType(t reflect.Type, name string) reflect.Type {
 	switch {
 	case t == nil:
 	case t.Kind() == reflect.Map, t.Kind() == reflect.Slice:

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestValidateLifeOfImage(t *testing.T) {
+func TestValidateLifecycleOfAnImageApp(t *testing.T) {
 	secret := func(a *App, onChange string) { a.Secrets = map[string]Secret{"pw": {OnChange: onChange}} }
 	for name, c := range map[string]struct {
 		change  func(*App)

@@ -2,19 +2,19 @@ package intent
 
 import (
 	"fmt"
-	"regexp"
 	"sort"
 	"strconv"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// The limits of what can be declared. They keep one intent small enough for a
-// log entry, a directive and a directory of placeholders, and make hostile
-// input cheap to refuse.
+// The size limits of declarations. They keep one intent small enough for a Raft log entry, a directive to a host and a
+// directory of placeholders, and make hostile input cheap to refuse.
 const (
 	MaxSpec       = 256 << 10 // JSON bytes of one app or reflex
-	MaxIntents    = 1 << 20   // JSON bytes of everything one apply names
-	MaxApps       = 1000      // apps one apply names, and as many reflexes
+	MaxIntents    = 1 << 20   // JSON bytes of all declarations in one apply
+	MaxApps       = 1000      // apps in one apply; the same limit applies to each other kind
 	MaxCopies     = 10000     // of one app
 	MaxName       = 63        // bytes of any name
 	MaxArgv       = 256       // words of a command
@@ -33,24 +33,23 @@ const (
 )
 
 var (
-	nameForm   = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`)
-	labelForm  = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$`)
-	envForm    = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.]*$`)
-	userForm   = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,31}$`)
-	digestForm = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
-	metricForm = regexp.MustCompile(`^[a-zA-Z_:][a-zA-Z0-9_:]*$`)
-	limitForm  = regexp.MustCompile(`^[1-9][0-9]{0,4}/([0-9].*)$`)
+	nameForm   = lazyregexp.New(`^[a-z0-9][a-z0-9-]{0,62}$`)
+	labelForm  = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$`)
+	envForm    = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_.]*$`)
+	userForm   = lazyregexp.New(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,31}$`)
+	digestForm = lazyregexp.New(`^sha256:[0-9a-f]{64}$`)
+	metricForm = lazyregexp.New(`^[a-zA-Z_:][a-zA-Z0-9_:]*$`)
+	limitForm  = lazyregexp.New(`^[1-9][0-9]{0,4}/([0-9].*)$`)
 )
 
-// CheckName reports why s cannot name an app, a port, a reflex, a host or a
-// mesh. It returns nil if it can.
+// CheckName returns an error if s is not a valid name for an app, a port, a reflex, a host or a mesh.
 func CheckName(s string) error {
 	switch {
 	case s == "":
 		return fmt.Errorf("a name is required")
 	case len(s) > MaxName:
 		return fmt.Errorf("the name %s has %d characters; at most %d are allowed", quote(s), len(s), MaxName)
-	case !nameForm.MatchString(s):
+	case !nameForm().MatchString(s):
 		return fmt.Errorf("%s is not a name: use a-z, 0-9 and '-', and begin with a letter or digit", quote(s))
 	}
 	return nil
@@ -66,8 +65,8 @@ func quote(s string) string {
 	return strconv.Quote(s)
 }
 
-// oneOf names the allowed words, and the one that was probably meant.
-func oneOf(word string, allowed []string) string {
+// wantOneOf returns the hint "want a, b or c" for an error message, and suggests the allowed word that was probably meant.
+func wantOneOf(word string, allowed []string) string {
 	list := strings.Join(allowed, ", ")
 	if i := strings.LastIndex(list, ", "); i >= 0 {
 		list = list[:i] + " or " + list[i+2:]

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// Live is the whole of a main function in a live program: a declaration that follows the mesh.
+// Live implements the main function of a live program: a program whose declarations depend on the current state of the mesh.
 //
 //	func main() {
 //		intent.Live(func(m *intent.Mesh, now intent.View) {
@@ -40,10 +40,12 @@ func runLive(declare func(m *Mesh, now View), stdin io.Reader, stdout io.Writer)
 	if len(data) == 0 {
 		return errors.New("this program calls intent.Live, and needs a view on its standard input; use ganglion apply --live or plan --live")
 	}
+
 	view, err := ParseView(data)
 	if err != nil {
 		return err
 	}
+
 	out, err := Eval(declare, view)
 	if err != nil && !errors.Is(err, ErrMissing) {
 		return err
@@ -51,31 +53,34 @@ func runLive(declare func(m *Mesh, now View), stdin io.Reader, stdout io.Writer)
 	return json.NewEncoder(stdout).Encode(out)
 }
 
-// ErrMissing is the error of Eval for a function that has read a missing value.
+// ErrMissing is returned by Eval if the function has read a value that the view lacks.
 var ErrMissing = errors.New("the view lacks a value")
 
-// Eval runs the function of Live once, for a test. It returns an error if the declarations are
+// Eval runs the function of a live program once against view, for a test. It returns an error if the declarations are
 // invalid, or ErrMissing together with the output that the leader would get.
 func Eval(declare func(m *Mesh, now View), view ViewData) (Output, error) {
-	e := &evaluation{view: view, seen: map[Read]bool{}, out: Output{Reads: []Read{}}}
+	e := &evaluation{view: view, seenReads: map[Read]bool{}, out: Output{Reads: []Read{}}}
 	e.mesh.live = e
 	e.run(declare)
+
+	// After a missing value, only the declarations made before it count.
 	out := e.out
 	if len(out.Missing) == 0 {
-		out.Intents = e.mesh.in
+		out.Intents = e.mesh.intents
 	}
-	sure := Mesh{in: out.Intents, apps: e.mesh.apps, reflexes: e.mesh.reflexes}
-	if problems := sure.problems(); len(problems) > 0 {
+	declared := Mesh{intents: out.Intents, appPositions: e.mesh.appPositions, reflexPositions: e.mesh.reflexPositions}
+	if problems := declared.problems(); len(problems) > 0 {
 		return out, errors.New(strings.Join(problems, "\n"))
 	}
+
 	if err := out.validate(); err != nil || len(out.Missing) == 0 {
 		return out, err
 	}
 	return out, fmt.Errorf("%w: %s", ErrMissing, out.Missing[0])
 }
 
-// Pin names the image or package of an app that a live program declares only later. `apply --live`
-// pushes it together with those of the apps that the program declares at once.
+// Pin names an image or package that a live program will use only in a later run. `apply --live` pushes it together
+// with those of the apps that the program declares in its first run.
 func (m *Mesh) Pin(run Run) {
 	if m.live != nil {
 		m.live.pin(run)
@@ -97,19 +102,20 @@ func (m *Mesh) Limits(limits LiveLimits) {
 	}
 }
 
-// evaluation is one run of a live function.
+// evaluation holds the state of one run of a live program's function.
 type evaluation struct {
-	view ViewData
-	mesh Mesh
-	out  Output // its Intents are set at the first missing value
-	seen map[Read]bool
+	view      ViewData
+	mesh      Mesh
+	out       Output // out.Intents is fixed when the first missing value is read
+	seenReads map[Read]bool
 
-	reasons  []string                       // of the values computed for the next app
-	declared bool                           // an app was declared since the last of them
-	senses   map[string]map[string][]Sample // by name and host; built at the first need
+	reasons             []string                       // the computed values that explain the next declared app
+	declaredSinceReason bool                           // whether an app was declared since the last reason was recorded
+	senses              map[string]map[string][]Sample // samples by sense and host; built on first use
 }
 
-// run calls the function. A panic after a missing value is that value's fault, as in a division by it.
+// run calls the program's function. It ignores a panic that follows a missing value, because the zero
+// that replaced the value is the likely cause, as in a division by zero.
 func (e *evaluation) run(declare func(m *Mesh, now View)) {
 	defer func() {
 		if len(e.out.Missing) > 0 {
@@ -119,29 +125,31 @@ func (e *evaluation) run(declare func(m *Mesh, now View)) {
 	declare(&e.mesh, View{e})
 }
 
-func (e *evaluation) read(r Read, known bool) {
-	if !e.seen[r] {
-		e.seen[r], e.out.Reads = true, append(e.out.Reads, r)
+func (e *evaluation) recordRead(r Read, known bool) {
+	if !e.seenReads[r] {
+		e.seenReads[r], e.out.Reads = true, append(e.out.Reads, r)
 	}
 	if !known {
-		e.miss(r)
+		e.recordMissing(r)
 	}
 }
 
-func (e *evaluation) miss(r Read) {
+func (e *evaluation) recordMissing(r Read) {
 	if len(e.out.Missing) == 0 {
-		e.out.Intents = e.mesh.in
+		e.out.Intents = e.mesh.intents
 	}
 	if len(e.out.Missing) < MaxReasons && !slices.Contains(e.out.Missing, r) {
 		e.out.Missing = append(e.out.Missing, r)
 	}
 }
 
-// computed notes a value as a reason for the apps that follow, up to the next such value.
-func (e *evaluation) computed(name string, value float64) {
-	if e.declared {
-		e.reasons, e.declared = nil, false
+// recordReason records a computed value as the explanation for the apps that are declared next. The first value that is
+// computed after a declaration starts a new list of reasons.
+func (e *evaluation) recordReason(name string, value float64) {
+	if e.declaredSinceReason {
+		e.reasons, e.declaredSinceReason = nil, false
 	}
+
 	reason := fmt.Sprintf("%s was %.4g", name, value)
 	if math.Abs(value) >= 1000 {
 		reason = fmt.Sprintf("%s was %.0f", name, value)
@@ -151,10 +159,10 @@ func (e *evaluation) computed(name string, value float64) {
 	}
 }
 
-func (e *evaluation) declare(a App) {
-	e.declared = true
+func (e *evaluation) recordApp(a App) {
+	e.declaredSinceReason = true
 	switch {
-	case len(e.out.Missing) > 0: // it is left out, and apply must still push what it runs
+	case len(e.out.Missing) > 0: // the app is left out of the output, but apply must still push its image, package and files
 		e.pin(a.Run)
 		for _, source := range a.Sources() {
 			e.pinSource(source)
@@ -179,7 +187,7 @@ func (e *evaluation) pinSource(source string) {
 	}
 }
 
-func (e *evaluation) senseOn(name, host string) []Sample {
+func (e *evaluation) senseSamplesOn(name, host string) []Sample {
 	if e.senses == nil {
 		e.senses = map[string]map[string][]Sample{}
 		for sense, samples := range e.view.Senses { // order does not matter

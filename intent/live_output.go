@@ -12,8 +12,8 @@ const (
 	MaxReasons = 3    // values in one entry of Because, and entries of Missing that Live prints
 )
 
-// Output is the JSON that a live program prints: the intents of its whole set, and how it came
-// to them. The output of Main is an Output too.
+// Output is the JSON that a live program prints: all intents of its set, and the values that they depend on. The output
+// of Main is an Output too.
 type Output struct {
 	Intents
 	// Reads lists the values that the program has used or looked for. If it is left out, they are
@@ -24,16 +24,16 @@ type Output struct {
 	Missing []Read `json:"missing,omitempty"`
 	// Because gives the reason for each app, as in "jobs_waiting was 912".
 	Because map[string]string `json:"because,omitempty"`
-	// Pins, Sources and Limits count only in the run of `apply --live`.
+	// Pins, Sources and Limits take effect only in the first run, by `apply --live`.
 	Pins    []Run      `json:"pins,omitempty"`
 	Sources []string   `json:"sources,omitempty"` // of files and volumes, to be pinned
 	Limits  LiveLimits `json:"limits,omitzero"`
 }
 
-// LiveLimits bound what a live program does by itself. Zero means the default.
+// LiveLimits restrict the changes that a live program makes without an approval. Zero means the default.
 type LiveLimits struct {
-	Changes    int      `json:"changes,omitempty"`     // in ten minutes; default 10
-	LowerAfter Duration `json:"lower_after,omitempty"` // a count goes down, or an app away, after its reason has held so long; default 5m
+	Changes    int      `json:"changes,omitempty"`     // the most changes in ten minutes; default 10
+	LowerAfter Duration `json:"lower_after,omitempty"` // how long the program must ask for it before a count is lowered or an app removed; default 5m
 	MaxRemoved int      `json:"max_removed,omitempty"` // percent of the copies that one change may remove; default 50
 	// LowerWithVolumes lets the count of an app with volumes go down without an approval. The data stays.
 	LowerWithVolumes bool `json:"lower_with_volumes,omitempty"`
@@ -48,7 +48,7 @@ func (l LiveLimits) WithDefaults() LiveLimits {
 // Validate reports the limits that are out of bounds.
 func (l LiveLimits) Validate() error { return Output{Limits: l}.validate() }
 
-// Source returns the image or package of r as it is written, or "". It is the name of a pin.
+// Source returns the image or package of r as it is written, or "". A live program pins it under this name; see Mesh.Pin.
 func (r Run) Source() string {
 	switch {
 	case r.Image != "":
@@ -71,37 +71,41 @@ func ParseOutput(data []byte) (Output, error) {
 	return out, cmp.Or(out.Validate(), out.validate())
 }
 
-func (o Output) validate() error { return asError(o.ownProblems()) }
+func (o Output) validate() error { return asError(o.problemsOutsideIntents()) }
 
-// ownProblems returns those beside the problems of the intents.
-func (o Output) ownProblems() []Problem {
-	var sc scope
+// problemsOutsideIntents validates all fields of the output except the intents.
+func (o Output) problemsOutsideIntents() []Problem {
+	var sc problemCollector
 	f := sc.root()
 	if len(o.Reads)+len(o.Missing) > MaxReads || len(o.Pins)+len(o.Sources) > MaxPins {
 		f.fail("%d reads and %d pins; at most %d and %d are allowed", len(o.Reads)+len(o.Missing), len(o.Pins)+len(o.Sources), MaxReads, MaxPins)
 		return sc.problems
 	}
+
 	for i, r := range o.Reads {
 		r.check(f.at("reads").item(i))
 	}
 	for i, r := range o.Missing {
 		r.check(f.at("missing").item(i))
 	}
+
 	for i, source := range o.Sources {
-		f.at("sources").item(i).source(source)
+		f.at("sources").item(i).checkSource(source)
 	}
 	for i, run := range o.Pins {
 		if run.Image != "" {
 			run.checkImageSource(f.at("pins").item(i))
-		} else if f.at("pins").item(i).text(run.Artifact, MaxText); run.Artifact == "" {
+		} else if f.at("pins").item(i).checkText(run.Artifact, MaxText); run.Artifact == "" {
 			f.at("pins").item(i).fail("an image or an artifact is required")
 		}
 	}
+
 	for _, a := range o.Apps {
 		if a.TTLAfterFinished != 0 {
 			f.at("app").key(a.Name).at("ttl_after_finished").fail("a live program would declare the deleted job again and again; leave the job out of the output instead")
 		}
 	}
+
 	limits := f.at("limits")
 	if l := o.Limits; l.Changes < 0 || l.Changes > maxLiveChanges {
 		limits.at("changes").fail("%d is out of bounds; want 1 to %d", l.Changes, maxLiveChanges)

@@ -18,50 +18,52 @@ import (
 
 // Mesh collects declarations; see Main.
 type Mesh struct {
-	in       Intents
-	apps     []string // where in the user's source each was declared
-	reflexes []string
-	live     *evaluation // nil outside of Live
+	intents         Intents
+	appPositions    []string // the source position of each app's declaration, as "file:line: "
+	reflexPositions []string
+	live            *evaluation // nil outside of Live
 
-	vars  map[string]string // of --var
-	asked []string          // the names that Var was called with
+	vars          map[string]string // the values of --var, by name
+	requestedVars []string          // the names that Var was called with
 }
 
 // App declares an app. Other apps refer to it through the result.
 func (m *Mesh) App(a App) AppRef {
-	m.in.Apps = append(m.in.Apps, a)
-	m.apps = append(m.apps, caller())
+	m.intents.Apps = append(m.intents.Apps, a)
+	m.appPositions = append(m.appPositions, callerPosition())
 	if m.live != nil {
-		m.live.declare(a)
+		m.live.recordApp(a)
 	}
 	return AppRef(a.Name)
 }
 
 // Reflex declares a reflex that is bound to no app.
 func (m *Mesh) Reflex(r Reflex) {
-	m.in.Reflexes = append(m.in.Reflexes, r)
-	m.reflexes = append(m.reflexes, caller())
+	m.intents.Reflexes = append(m.intents.Reflexes, r)
+	m.reflexPositions = append(m.reflexPositions, callerPosition())
 }
 
 // Sense declares a sense that reflexes can be about.
-func (m *Mesh) Sense(s Sense) { m.in.Senses = append(m.in.Senses, s) }
+func (m *Mesh) Sense(s Sense) { m.intents.Senses = append(m.intents.Senses, s) }
 
-// BackupTarget declares a repository for backups. A live program cannot.
-func (m *Mesh) BackupTarget(t BackupTarget) { m.in.BackupTargets = append(m.in.BackupTargets, t) }
+// BackupTarget declares a repository for backups. Live programs may not declare one.
+func (m *Mesh) BackupTarget(t BackupTarget) {
+	m.intents.BackupTargets = append(m.intents.BackupTargets, t)
+}
 
-// Notify declares a webhook for critical troubles. A live program cannot.
-func (m *Mesh) Notify(n Notify) { m.in.Notifies = append(m.in.Notifies, n) }
+// Notify declares a webhook for critical troubles. Live programs may not declare one.
+func (m *Mesh) Notify(n Notify) { m.intents.Notifies = append(m.intents.Notifies, n) }
 
-// Host declares keys of one host's agent, or with the name AllHosts of all. A live program cannot.
-func (m *Mesh) Host(h Host) { m.in.Hosts = append(m.in.Hosts, h) }
+// Host declares agent settings for one host, or for all hosts if the name is AllHosts. Live programs may not declare them.
+func (m *Mesh) Host(h Host) { m.intents.Hosts = append(m.intents.Hosts, h) }
 
-// Ingress declares the settings of the ingress. A live program cannot.
-func (m *Mesh) Ingress(in Ingress) { m.in.Ingress = &in }
+// Ingress declares the settings of the ingress. Live programs may not declare them.
+func (m *Mesh) Ingress(in Ingress) { m.intents.Ingress = &in }
 
 // Intents returns the declarations so far, as written.
-func (m *Mesh) Intents() Intents { return m.in }
+func (m *Mesh) Intents() Intents { return m.intents }
 
-func caller() string {
+func callerPosition() string {
 	_, file, line, ok := runtime.Caller(2)
 	if !ok {
 		return ""
@@ -69,7 +71,7 @@ func caller() string {
 	return filepath.Base(file) + ":" + strconv.Itoa(line) + ": "
 }
 
-// Main is the whole of a main function in the Go form:
+// Main implements the main function of a program that declares apps in Go:
 //
 //	func main() {
 //		intent.Main(func(m *intent.Mesh) {
@@ -81,45 +83,46 @@ func caller() string {
 // reads them. If something is wrong with them it prints one line for each
 // problem on the standard error instead and exits with status 2.
 func Main(declare func(m *Mesh)) {
-	if code := run(declare, os.Stdout, os.Stderr); code != 0 {
+	if code := runMain(declare, os.Stdout, os.Stderr); code != 0 {
 		os.Exit(code)
 	}
 }
 
-func run(declare func(m *Mesh), stdout, stderr io.Writer) int {
+func runMain(declare func(m *Mesh), stdout, stderr io.Writer) int {
 	m := new(Mesh)
 	if err := m.setVars(os.Getenv(VarsEnv)); err != nil {
 		fmt.Fprintln(stderr, err)
 		return 2
 	}
+
 	declare(m)
-	if problems := append(m.unknownVars(), m.problems()...); len(problems) > 0 {
+	if problems := append(m.unusedVarProblems(), m.problems()...); len(problems) > 0 {
 		for _, line := range problems {
 			fmt.Fprintln(stderr, line)
 		}
 		return 2
 	}
+
 	enc := json.NewEncoder(stdout)
 	enc.SetEscapeHTML(false)
 	enc.SetIndent("", "  ")
-	if err := enc.Encode(m.in); err != nil {
+	if err := enc.Encode(m.intents); err != nil {
 		fmt.Fprintln(stderr, "print intents:", err)
 		return 1
 	}
 	return 0
 }
 
-// problems returns a line for each problem, with the source line of the
-// declaration it is in.
+// problems returns one line of text for each problem, prefixed with the source position of its declaration.
 func (m *Mesh) problems() []string {
 	var lines []string
-	for _, p := range m.in.problems() {
+	for _, p := range m.intents.problems() {
 		where := ""
 		switch {
 		case p.app >= 0:
-			where = m.apps[p.app]
+			where = m.appPositions[p.app]
 		case p.reflex >= 0:
-			where = m.reflexes[p.reflex]
+			where = m.reflexPositions[p.reflex]
 		}
 		lines = append(lines, where+p.String())
 	}
@@ -138,8 +141,8 @@ func ParseJSON(data []byte) (Intents, error) {
 	return in, nil
 }
 
-// decodeStrictly reads data into whole, which holds in.
-func decodeStrictly[T Intents | Output](data []byte, whole *T, in *Intents) error {
+// decodeStrictly decodes JSON into target, by the rules of ParseJSON. in points to the Intents within target.
+func decodeStrictly[T Intents | Output](data []byte, target *T, in *Intents) error {
 	if len(data) > MaxIntents {
 		return fmt.Errorf("read intents: %d bytes; at most %d are allowed", len(data), MaxIntents)
 	}
@@ -150,23 +153,25 @@ func decodeStrictly[T Intents | Output](data []byte, whole *T, in *Intents) erro
 		}
 		i += size
 	}
-	err := decodeJSON(data, whole, in)
-	if wantsText(err) {
-		*whole = *new(T)
-		err = decodeJSON(withQuotedTexts(data, reflect.TypeFor[T]()), whole, in)
+
+	// Numbers and booleans are accepted in lists and maps of strings: quote them, and decode again.
+	err := decodeJSON(data, target, in)
+	if isStringExpected(err) {
+		*target = *new(T)
+		err = decodeJSON(withQuotedScalars(data, reflect.TypeFor[T]()), target, in)
 	}
 	return err
 }
 
-func decodeJSON[T Intents | Output](data []byte, whole *T, in *Intents) error {
+func decodeJSON[T Intents | Output](data []byte, target *T, in *Intents) error {
 	data = withoutZeroFractions(data)
 	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.DisallowUnknownFields()
-	if err := dec.Decode(whole); err != nil {
+	if err := dec.Decode(target); err != nil {
 		if errors.Is(err, io.EOF) {
 			err = errors.New("nothing was written")
 		}
-		return fmt.Errorf("read intents: %w%s", withoutGoTypes(err), position(data, err))
+		return fmt.Errorf("read intents: %w%s", withoutGoTypes(err), jsonErrorPosition(data, err))
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return errors.New("read intents: there is more after the JSON value")
@@ -174,8 +179,8 @@ func decodeJSON[T Intents | Output](data []byte, whole *T, in *Intents) error {
 	return checkZeros(data, *in)
 }
 
-// withoutZeroFractions turns each number such as 2.0, as Python writes a computed one, into 2.
-// Spaces take the place of the fraction, so positions stay.
+// withoutZeroFractions rewrites JSON numbers such as 2.0, which Python prints for computed values, as 2. Spaces replace
+// the fraction, so that the positions in error messages stay correct.
 func withoutZeroFractions(data []byte) []byte {
 	if !bytes.Contains(data, []byte(".0")) || !json.Valid(data) {
 		return data
@@ -212,8 +217,8 @@ type rewordedError struct {
 func (e rewordedError) Error() string { return e.text }
 func (e rewordedError) Unwrap() error { return e.cause }
 
-// position returns the line and column of a JSON error in data.
-func position(data []byte, err error) string {
+// jsonErrorPosition returns the line and column of a JSON error in data, as a suffix for the message.
+func jsonErrorPosition(data []byte, err error) string {
 	var offset int64
 	var syntax *json.SyntaxError
 	var kind *json.UnmarshalTypeError
@@ -228,7 +233,7 @@ func position(data []byte, err error) string {
 	return lineAndColumn(data[:min(max(offset-1, 0), int64(len(data)))])
 }
 
-// lineAndColumn returns the position that follows before.
+// lineAndColumn formats the position of the byte that follows the text before.
 func lineAndColumn(before []byte) string {
 	line := bytes.Count(before, []byte("\n")) + 1
 	column := len(before) - bytes.LastIndexByte(before, '\n')

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Mirror keeps a crash-consistent copy of an app's volumes on other hosts, its holders. One mirror
+// Mirror keeps a crash-consistent replica of an app's volumes on other hosts, which are called holders. One mirror
 // covers all volumes of a copy.
 type Mirror struct {
 	Every Duration `json:"every,omitempty"`                // time between two rounds, 1s to 24h; default 1m
@@ -29,6 +29,18 @@ type Backup struct {
 	Files bool `json:"files,omitempty"`
 	// Dump has the home save the output of a command in place of the files.
 	Dump *Dump `json:"dump,omitempty"`
+	// Verify has the mesh prove the last backup on a schedule.
+	Verify *Verify `json:"verify,omitempty"`
+}
+
+// Verify restores the last backup into a scratch copy without a network, starts that copy, and runs the
+// app's checks.
+type Verify struct {
+	Schedule string `json:"schedule,omitempty"` // as that of a job; default "@weekly"
+	// Command runs beside the scratch copy after the checks, as those of Dump do, and must exit with 0.
+	Command []string `json:"command,omitempty"`
+	// FilesOnly only restores and compares the files. It suits an app that cannot start without a network.
+	FilesOnly bool `json:"files_only,omitempty"`
 }
 
 // Dump holds two commands, which run beside a copy as those of ganglion exec do. Each is an argv
@@ -39,11 +51,11 @@ type Dump struct {
 	Restore []string `json:"restore"`
 }
 
-// AtHome reports whether the copy's home makes the backup, without a mirror.
+// AtHome reports whether the backup is made on the copy's own host (its home), and not from a mirror.
 func (b Backup) AtHome() bool { return b.Files || b.Dump != nil }
 
-// Keep says which backups stay: the last ones, and the newest of so many hours, days, weeks, months
-// and years that have one.
+// Keep is the retention policy for backups. It keeps the newest ones, and one for each of so many hours, days, weeks,
+// months and years that have a backup.
 type Keep struct {
 	Last    int `json:"last,omitempty" hcl:",nonzero"`    // so many of the newest; default 10
 	Hourly  int `json:"hourly,omitempty" hcl:",nonzero"`  // one each for so many hours; default 24
@@ -53,7 +65,7 @@ type Keep struct {
 	Yearly  int `json:"yearly,omitempty" hcl:",nonzero"`  // default: none
 }
 
-// DefaultKeep returns the Keep of a backup that states none.
+// DefaultKeep returns the retention policy of a backup that declares none.
 func DefaultKeep() Keep { return Keep{Last: 10, Hourly: 24, Daily: 14, Weekly: 8, Monthly: 12} }
 
 // Covers reports whether k keeps all backups that other keeps: none of its numbers is lower.
@@ -67,13 +79,14 @@ const (
 	MaxMirrors = 3 // holders of one copy
 
 	defaultBackupSchedule = "@hourly"
+	defaultVerifySchedule = "@weekly"
 	maxKeep               = 10_000
 )
 
-// Mirror returns the mirror of the app's volumes, with its defaults. A backup of the mirror
-// has an hourly one if none is declared.
+// Mirror returns the mirror of the app's volumes, with its defaults. If the app declares no mirror, but a backup that
+// reads from one, the result is an hourly mirror.
 func (a App) Mirror() (m Mirror, ok bool) {
-	for _, v := range a.Volumes { // all that have one agree
+	for _, v := range a.Volumes { // all volumes that declare a mirror declare the same one
 		if v.Mirror != nil {
 			return v.Mirror.withDefaults(), true
 		}
@@ -87,7 +100,7 @@ func (a App) Mirror() (m Mirror, ok bool) {
 
 // Backup returns the backup of the app's volumes, with its defaults.
 func (a App) Backup() (Backup, bool) {
-	for _, v := range a.Volumes { // all that have one agree
+	for _, v := range a.Volumes { // all volumes that declare a backup declare the same one
 		if v.Backup != nil {
 			return v.Backup.withDefaults(), true
 		}
@@ -95,7 +108,7 @@ func (a App) Backup() (Backup, bool) {
 	return Backup{}, false
 }
 
-// BeginsFromMirror reports whether a copy whose home is lost starts from its mirror by itself.
+// BeginsFromMirror reports whether a copy automatically restarts from its mirror when the host with its data is lost.
 func (a App) BeginsFromMirror() bool {
 	for _, v := range a.Volumes {
 		if v.OnLoss == OnLossMirror {
@@ -106,36 +119,38 @@ func (a App) BeginsFromMirror() bool {
 }
 
 func (m Mirror) withDefaults() Mirror {
-	orElse(&m.Every, Minute)
-	orElse(&m.Hosts, 1)
-	orElse(&m.MaxPause, 2*Second)
-	orElse(&m.LostAfter, 10*Minute)
+	setDefault(&m.Every, Minute)
+	setDefault(&m.Hosts, 1)
+	setDefault(&m.MaxPause, 2*Second)
+	setDefault(&m.LostAfter, 10*Minute)
 	return m
 }
 
 func (m Mirror) withoutDefaults() Mirror {
-	plain := Mirror{}.withDefaults()
-	unless(&m.Every, plain.Every)
-	unless(&m.Hosts, plain.Hosts)
-	unless(&m.MaxPause, plain.MaxPause)
-	unless(&m.LostAfter, plain.LostAfter)
+	defaults := Mirror{}.withDefaults()
+	clearDefault(&m.Every, defaults.Every)
+	clearDefault(&m.Hosts, defaults.Hosts)
+	clearDefault(&m.MaxPause, defaults.MaxPause)
+	clearDefault(&m.LostAfter, defaults.LostAfter)
 	return m
 }
 
 func (b Backup) withDefaults() Backup {
-	orElse(&b.Schedule, defaultBackupSchedule)
-	orElse(&b.Keep, DefaultKeep())
+	setDefault(&b.Schedule, defaultBackupSchedule)
+	setDefault(&b.Keep, DefaultKeep())
+	b.Verify = mapPointer(b.Verify, func(v Verify) Verify { setDefault(&v.Schedule, defaultVerifySchedule); return v })
 	return b
 }
 
 func (b Backup) withoutDefaults() Backup {
-	unless(&b.Schedule, defaultBackupSchedule)
-	unless(&b.Keep, DefaultKeep())
+	clearDefault(&b.Schedule, defaultBackupSchedule)
+	clearDefault(&b.Keep, DefaultKeep())
+	b.Verify = mapPointer(b.Verify, func(v Verify) Verify { clearDefault(&v.Schedule, defaultVerifySchedule); return v })
 	return b
 }
 
-// mapped returns a pointer to the result of f, or nil if p is nil.
-func mapped[T any](p *T, f func(T) T) *T {
+// mapPointer returns a pointer to f(*p), or nil if p is nil.
+func mapPointer[T any](p *T, f func(T) T) *T {
 	if p == nil {
 		return nil
 	}
@@ -144,7 +159,7 @@ func mapped[T any](p *T, f func(T) T) *T {
 
 // checkMirrors validates the mirror and the backup of an app that has its defaults.
 func (a App) checkMirrors(f field) {
-	var mirrored, saved string // the first volumes that have each
+	var mirrored, backedUp string // the names of the first volume with a mirror, and of the first with a backup
 	_, hasMirror := a.Mirror()
 	for _, name := range sortedKeys(a.Volumes) {
 		v, at := a.Volumes[name], f.key(name)
@@ -156,15 +171,18 @@ func (a App) checkMirrors(f field) {
 		case *v.Mirror != *a.Volumes[mirrored].Mirror:
 			at.at("mirror").fail("it differs from the mirror of volume %s; one mirror covers all volumes of the app, so declare it once", quote(mirrored))
 		}
+
 		switch {
 		case v.Backup == nil:
-		case saved == "":
-			saved = name
+		case backedUp == "":
+			backedUp = name
 			v.Backup.check(at.at("backup"))
 			a.checkDump(at.at("backup.dump"), *v.Backup)
-		case !reflect.DeepEqual(v.Backup, a.Volumes[saved].Backup):
-			at.at("backup").fail("it differs from the backup of volume %s; one backup covers all volumes of the app, so declare it once", quote(saved))
+			a.checkVerify(at.at("backup.verify"), v.Backup.Verify)
+		case !reflect.DeepEqual(v.Backup, a.Volumes[backedUp].Backup):
+			at.at("backup").fail("it differs from the backup of volume %s; one backup covers all volumes of the app, so declare it once", quote(backedUp))
 		}
+
 		switch {
 		case v.OnLoss != OnLossMirror:
 		case !hasMirror:
@@ -188,10 +206,11 @@ func (m Mirror) check(f field) {
 			f.at(d.name).fail("%s is out of bounds; want %s to %s", d.is, d.least, d.most)
 		}
 	}
+
 	if m.MaxAge != 0 && m.MaxAge <= m.Every {
 		f.at("max_age").fail("%s is not longer than a round; want more than every = %s", m.MaxAge, m.Every)
 	}
-	f.at("hosts").count(m.Hosts, 1, MaxMirrors)
+	f.at("hosts").checkRange(m.Hosts, 1, MaxMirrors)
 }
 
 func (b Backup) check(f field) {
@@ -204,7 +223,7 @@ func (b Backup) check(f field) {
 	b.Keep.check(f.at("keep"))
 }
 
-// WhyNoDump returns why the app's data cannot come from a dump, or "".
+// WhyNoDump returns the reason why the app cannot be backed up with a dump command, or "".
 func (a App) WhyNoDump() string {
 	if a.Once || a.Schedule != "" {
 		return "a job has no copy that keeps running"
@@ -226,17 +245,33 @@ func (a App) checkDump(f field, b Backup) {
 	} else if why := a.WhyNoDump(); why != "" {
 		f.fail("%s; remove dump to back up the mirror", why)
 	}
-	check := func(f field, argv []string) {
-		for i, word := range argv {
-			if names, _ := Placeholders(word); len(names) > 0 {
-				f.item(i).fail("${%s}: a dump has no placeholders; use the copy's environment, as in [\"sh\", \"-c\", \"cat $STATE_DIR/db\"]", names[0])
-				return
-			}
-		}
-		checkCommand(f, argv, a.Run.packaged(), nil)
+	a.checkCommandBeside(f.at("command"), "a dump", b.Dump.Command)
+	a.checkCommandBeside(f.at("restore"), "a dump", b.Dump.Restore)
+}
+
+func (a App) checkVerify(f field, v *Verify) {
+	if v == nil {
+		return
 	}
-	check(f.at("command"), b.Dump.Command)
-	check(f.at("restore"), b.Dump.Restore)
+	f.at("schedule").failIf(checkSchedule(v.Schedule))
+	switch {
+	case len(v.Command) == 0:
+	case v.FilesOnly:
+		f.at("command").fail("with files_only no copy starts that could run it; remove one")
+	default:
+		a.checkCommandBeside(f.at("command"), "a proof", v.Command)
+	}
+}
+
+// checkCommandBeside validates a dump, restore or verify command, which runs beside a copy. purpose names it in messages.
+func (a App) checkCommandBeside(f field, purpose string, argv []string) {
+	for i, word := range argv {
+		if names, _ := Placeholders(word); len(names) > 0 {
+			f.item(i).fail("${%s}: %s has no placeholders; use the copy's environment, as in [\"sh\", \"-c\", \"cat $STATE_DIR/db\"]", names[0], purpose)
+			return
+		}
+	}
+	checkCommand(f, argv, a.Run.hasPackageOrImage(), nil)
 }
 
 func (k Keep) check(f field) {

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/ganglion-mesh/ganglion/internal/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
 )
 
-// Mount is a directory or a file of the host. Its key in App.Mounts is the path at which the copy
-// sees it. A copy runs only on a host that has it, and whose agent.hcl allows it.
+// Mount is a bind mount of a directory or a file of the host. Its key in App.Mounts is the path at which the copy sees
+// it. A copy runs only on a host that has the path, and whose agent.hcl allows the mount.
 type Mount struct {
 	Host     string `json:"host"`                // an absolute path on the host
 	ReadOnly bool   `json:"read_only,omitempty"` // the copy cannot write there
@@ -21,17 +21,18 @@ type Mount struct {
 // MaxMounts is how many paths of the host an app may mount.
 const MaxMounts = 32
 
-func normalMounts(mounts map[string]Mount) map[string]Mount {
+func normalizeMounts(mounts map[string]Mount) map[string]Mount {
 	if len(mounts) == 0 {
 		return mounts
 	}
+
 	out := make(map[string]Mount, len(mounts))
 	for _, at := range sortedKeys(mounts) {
 		m := mounts[at]
 		if path.IsAbs(m.Host) {
 			m.Host = path.Clean(m.Host)
 		}
-		_, twice := mounts[path.Clean(at)] // checkMounts refuses a second spelling
+		_, twice := mounts[path.Clean(at)] // two spellings of one path stay apart, so that checkMounts refuses them
 		if _, taken := out[path.Clean(at)]; path.IsAbs(at) && !twice && !taken {
 			at = path.Clean(at)
 		}
@@ -46,6 +47,7 @@ func (a App) checkMounts(f field) {
 		f.fail("%d mounts; at most %d are allowed; mount a directory above several of them", len(a.Mounts), MaxMounts)
 		return
 	}
+
 	for _, at := range sortedKeys(a.Mounts) {
 		m, f := a.Mounts[at], f.key(at)
 		if m.Host == "" {
@@ -56,6 +58,7 @@ func (a App) checkMounts(f field) {
 		if !checkMountPath(f, at) {
 			continue
 		}
+
 		_, isFile := a.Files[at]
 		switch {
 		case at != path.Clean(at):
@@ -75,9 +78,9 @@ func (a App) checkMounts(f field) {
 
 // checkMountPath reports whether a path of a mount is well-formed.
 func checkMountPath(f field, p string) bool {
-	before := len(f.scope.problems)
-	switch f.text(p, MaxText); {
-	case len(f.scope.problems) > before:
+	before := len(f.collector.problems)
+	switch f.checkText(p, MaxText); {
+	case len(f.collector.problems) > before:
 	case strings.ContainsFunc(p, unicode.IsControl):
 		f.fail("%s has a control character; remove it", quote(p))
 	case strings.Contains(p, "${"):
@@ -85,5 +88,5 @@ func checkMountPath(f field, p string) bool {
 	case !path.IsAbs(p):
 		f.fail("%s is not an absolute path, as in /srv/music; a file beside the declaration needs a file block", quote(p))
 	}
-	return len(f.scope.problems) == before
+	return len(f.collector.problems) == before
 }

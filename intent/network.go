@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"math"
 	"net/netip"
-	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // The values of Run.Network.
@@ -30,13 +31,13 @@ type Network struct {
 // DefaultNetwork is the network of an app that names none.
 const DefaultNetwork = "default"
 
-// HostGateway stands in Run.ExtraHosts for the address at which a copy reaches its host.
+// HostGateway is a value in Run.ExtraHosts that resolves to the address at which a copy reaches its host.
 const HostGateway = "host-gateway"
 
 // Limits of the ports of an app with NetworkOwn.
 const (
-	MaxOwnPorts  = 128     // in place of MaxPorts, which voters of earlier releases enforce
-	MaxPortCount = 1 << 15 // numbers in all its ranges
+	MaxOwnPorts  = 128     // replaces MaxPorts, which voters of earlier releases still enforce
+	MaxPortCount = 1 << 15 // port numbers in all ranges of one app
 )
 
 // OwnNetwork reports whether each copy has an address of its own.
@@ -45,8 +46,8 @@ func (r Run) OwnNetwork() bool { return r.Network == NetworkOwn }
 // HostNetwork reports whether the copies use the network of their hosts.
 func (r Run) HostNetwork() bool { return r.Network == "" || r.Network == NetworkHost }
 
-// Published returns the address of the hosts at which the port is published. Its IP address is
-// 0.0.0.0 for all addresses of a host. It is not valid if the port is not published.
+// Published returns the host address and port at which p is published. The IP address 0.0.0.0 means all addresses of a
+// host. The result is not valid if the port is not published.
 func (p Port) Published() netip.AddrPort {
 	text := string(p.Publish)
 	if text == "" {
@@ -70,7 +71,7 @@ func (p Port) PublishedText() string {
 	return string(p.Publish)
 }
 
-// EffectivePorts returns the ports as the hosts provide them: an Internal app has no published one.
+// EffectivePorts returns the app's ports as the hosts set them up: if all its networks are internal, no port is published.
 func (a App) EffectivePorts() map[string]Port {
 	if !Internal(a.Networks) {
 		return a.Ports
@@ -78,7 +79,7 @@ func (a App) EffectivePorts() map[string]Port {
 	return mapPorts(a.Ports, func(_ string, p *Port) { p.unpublish() })
 }
 
-// HostPort is a port of the hosts: "8080" on all their IPv4 addresses, or "127.0.0.1:8080" on one.
+// HostPort is the host side of a published port: "8080" on all IPv4 addresses of a host, or "127.0.0.1:8080" on one.
 type HostPort string
 
 // UnmarshalJSON implements json.Unmarshaler. It reads a string or a number.
@@ -101,7 +102,7 @@ func HostPortOf(at netip.AddrPort) HostPort {
 	return HostPort(at.String())
 }
 
-// PublishedWith reports whether both ports are published, and a packet could be meant for either.
+// PublishedWith reports whether p and o are published at overlapping addresses, numbers and protocols, and so conflict.
 func (p Port) PublishedWith(o Port) bool {
 	a, b := p.Published(), o.Published()
 	overlap := int(a.Port()) < int(b.Port())+o.Numbers() && int(b.Port()) < int(a.Port())+p.Numbers()
@@ -111,8 +112,8 @@ func (p Port) PublishedWith(o Port) bool {
 
 // The forms of Docker's --publish that Port.Publish does not take.
 var (
-	dockerPair  = regexp.MustCompile(`^((?:[0-9.]{7,15}:)?[0-9]{1,5}):([0-9]{1,5})(/\w+)?$`)
-	dockerRange = regexp.MustCompile(`(^|:)[0-9]+-[0-9]+`)
+	dockerPair  = lazyregexp.New(`^((?:[0-9.]{7,15}:)?[0-9]{1,5}):([0-9]{1,5})(/\w+)?$`)
+	dockerRange = lazyregexp.New(`(^|:)[0-9]+-[0-9]+`)
 )
 
 // checkNetwork validates the ports of an app against its network.
@@ -120,6 +121,7 @@ func (a App) checkNetwork(f field) {
 	if len(a.Ports) > a.Run.maxPorts() {
 		return // checkPorts refuses them
 	}
+
 	names, inRanges := sortedKeys(a.Ports), 0
 	for i, name := range names {
 		p, at := a.Ports[name], f.key(name).at("publish")
@@ -127,7 +129,7 @@ func (a App) checkNetwork(f field) {
 		case a.Run.Network == NetworkNone:
 			f.key(name).fail("nothing reaches a copy with network = %q; remove the port, or write network = %q", NetworkNone, NetworkOwn)
 		case a.Run.NetworkApp() != "":
-			f.key(name).needsOwnNetwork(a.Run, "the port")
+			f.key(name).requireOwnNetwork(a.Run, "the port")
 		case p.Publish == "" && p.Count != 0:
 			f.key(name).at("count").fail("count is for a published range; add publish, or remove count")
 		case p.Publish == "" && p.Local:
@@ -139,7 +141,7 @@ func (a App) checkNetwork(f field) {
 			at.fail("a copy on the host's network listens on the host's ports itself; add network = %q to run, or remove publish", NetworkOwn)
 		default:
 			checkPublish(at, p)
-			checkCount(f.key(name).at("count"), p, MaxPortCount-inRanges)
+			checkPortRange(f.key(name).at("count"), p, MaxPortCount-inRanges)
 			inRanges += min(max(p.Count, 0), MaxPortCount)
 			for _, other := range names[:i] {
 				if p.PublishedWith(a.Ports[other]) {
@@ -150,13 +152,13 @@ func (a App) checkNetwork(f field) {
 	}
 }
 
-// checkCount validates a range, of which the app may have room more numbers.
-func checkCount(f field, p Port, room int) {
+// checkPortRange validates the count of a published range. remaining is how many more port numbers the app may use in ranges.
+func checkPortRange(f field, p Port, remaining int) {
 	switch first := max(p.Static, int(p.Published().Port())); {
 	case p.Count == 0:
 	case p.Count < 0:
 		f.fail("%d is not a number of ports", p.Count)
-	case p.Count > room:
+	case p.Count > remaining:
 		f.fail("the ranges of an app may have %d ports in all; publish fewer, or use network = %q", MaxPortCount, NetworkHost)
 	case p.Static == 0:
 		f.fail("a range needs static, the first number that the copy listens on")
@@ -167,12 +169,12 @@ func checkCount(f field, p Port, room int) {
 
 func checkPublish(f field, p Port) {
 	text, at := string(p.Publish), p.Published()
-	switch pair := dockerPair.FindStringSubmatch(text); {
+	switch pair := dockerPair().FindStringSubmatch(text); {
 	case pair != nil:
 		f.fail("%s names two ports; write publish = %q for the hosts, and static = %s for the copy", quote(text), pair[1], pair[2])
 	case strings.ContainsAny(text, "[]") || strings.Contains(text, "::"):
 		f.fail("%s has an IPv6 address, and ports are published over IPv4 only; write \"8080\" or \"127.0.0.1:8080\", or use network = %q", quote(text), NetworkHost)
-	case dockerRange.MatchString(text):
+	case dockerRange().MatchString(text):
 		f.fail("%s is a range; write its first number, and the number of ports beside it, as in count = 100", quote(text))
 	case strings.Contains(text, "/"):
 		f.fail("%s names a protocol; write the number alone, and protocol = %q beside it", quote(text), ProtocolUDP)

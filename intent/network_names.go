@@ -3,8 +3,9 @@ package intent
 import (
 	"maps"
 	"net/netip"
-	"regexp"
 	"slices"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // Limits of the networks and names of an app.
@@ -14,42 +15,42 @@ const (
 	MaxExtraHosts = 256
 	MaxDNS        = 8
 
-	maxNetworkName = 253 // as of a name in DNS
+	maxNetworkName = 253 // the length limit of a DNS name
 )
 
 // networkNameForm is the form of Compose's names of services and networks.
-var networkNameForm = regexp.MustCompile(`^[A-Za-z0-9_.-]+$`)
+var networkNameForm = lazyregexp.New(`^[A-Za-z0-9_.-]+$`)
 
 // Internal reports whether an app with these networks cannot connect outside of them.
 func Internal(networks map[string]Network) bool {
 	return len(networks) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(networks)), func(n Network) bool { return !n.Internal })
 }
 
-// networkName validates the name of a service, a network or a host.
-func (f field) networkName(name string) {
+// checkNetworkName validates the name of a service, a network or a host.
+func (f field) checkNetworkName(name string) {
 	switch {
 	case len(name) > maxNetworkName:
 		f.fail("the name %s has %d characters; at most %d are allowed", quote(name), len(name), maxNetworkName)
-	case !networkNameForm.MatchString(name):
+	case !networkNameForm().MatchString(name):
 		f.fail("%s is not a name; use letters, digits, '-', '_' and '.'", quote(name))
 	}
 }
 
-// needsOwnNetwork refuses a setting of an app without a network of its own.
-func (f field) needsOwnNetwork(r Run, what string) {
+// requireOwnNetwork records a problem with the named setting unless the app has a network namespace of its own.
+func (f field) requireOwnNetwork(r Run, setting string) {
 	switch other := r.NetworkApp(); {
 	case r.OwnNetwork():
 	case other != "":
-		f.fail("the copies use the network of app %s; declare %s there", quote(other), what)
+		f.fail("the copies use the network of app %s; declare %s there", quote(other), setting)
 	default:
-		f.fail("%s is for an image with network = %q; add that to run, or remove this", what, NetworkOwn)
+		f.fail("%s is for an image with network = %q; add that to run, or remove this", setting, NetworkOwn)
 	}
 }
 
-// checkNames validates the names by which an app finds others, and is found.
+// checkNames validates the app's DNS settings: its service name, networks, aliases, extra hosts and DNS servers.
 func (a App) checkNames(f field) {
 	if a.Service != "" {
-		f.at("service").networkName(a.Service)
+		f.at("service").checkNetworkName(a.Service)
 	}
 	a.checkNetworks(f.at("networks"))
 	a.Run.checkExtraHosts(f.at("run.extra_hosts"))
@@ -63,14 +64,14 @@ func (a App) checkNetworks(f field) {
 	}
 	for _, name := range sortedKeys(a.Networks) {
 		at, aliases := f.key(name), a.Networks[name].Aliases
-		at.networkName(name)
-		at.needsOwnNetwork(a.Run, "a network block")
+		at.checkNetworkName(name)
+		at.requireOwnNetwork(a.Run, "a network block")
 		if len(aliases) > MaxAliases {
 			at.at("aliases").fail("%d aliases; at most %d are allowed", len(aliases), MaxAliases)
 			continue
 		}
 		for i, alias := range aliases {
-			at.at("aliases").item(i).networkName(alias)
+			at.at("aliases").item(i).checkNetworkName(alias)
 		}
 	}
 }
@@ -84,8 +85,8 @@ func (r Run) checkExtraHosts(f field) {
 		f.fail("run.extra_hosts is for an app with run.image; this program reads the host's /etc/hosts")
 	}
 	for _, name := range sortedKeys(r.ExtraHosts) {
-		f.key(name).networkName(name)
-		if to := r.ExtraHosts[name]; to != HostGateway && !plainAddr(to).IsValid() {
+		f.key(name).checkNetworkName(name)
+		if to := r.ExtraHosts[name]; to != HostGateway && !parseAddrWithoutZone(to).IsValid() {
 			f.key(name).fail("%s is not an IP address; write one as in \"10.0.0.5\", or %q for the copy's host", quote(to), HostGateway)
 		}
 	}
@@ -97,10 +98,10 @@ func (r Run) checkDNS(f field) {
 		return
 	}
 	if len(r.DNS) > 0 {
-		f.needsOwnNetwork(r, "run.dns")
+		f.requireOwnNetwork(r, "run.dns")
 	}
 	for i, server := range r.DNS {
-		switch addr := plainAddr(server).Unmap(); {
+		switch addr := parseAddrWithoutZone(server).Unmap(); {
 		case !addr.IsValid() || addr.IsMulticast():
 			f.item(i).fail("%s is not the IP address of a server; write one without a port, as in \"10.0.0.53\"", quote(server))
 		case addr == netip.AddrFrom4([4]byte{127, 0, 0, 11}):
@@ -109,8 +110,8 @@ func (r Run) checkDNS(f field) {
 	}
 }
 
-// plainAddr parses an IP address without a zone. The result is not valid for any other text.
-func plainAddr(text string) netip.Addr {
+// parseAddrWithoutZone parses an IP address without a zone. The result is not valid for any other text.
+func parseAddrWithoutZone(text string) netip.Addr {
 	if addr, _ := netip.ParseAddr(text); addr.Zone() == "" {
 		return addr
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Notify has the mesh send each critical trouble, and its end, to a webhook.
+// Notify makes the mesh call a webhook when a critical trouble begins or ends.
 type Notify struct {
 	Name string `json:"name" hcl:",label"`
 	// URL is the address of the webhook.
@@ -26,6 +26,11 @@ type Notify struct {
 	// Body replaces Format. It is JSON or plain text with placeholders.
 	Body      string `json:"body,omitempty"`
 	AllowHTTP bool   `json:"allow_http,omitempty"` // the address may be plain HTTP to another host
+
+	// HeadersSecret is the name of a secret with headers to send, one "Name: value" in each line.
+	HeadersSecret string `json:"headers_secret,omitempty"`
+	// OnlySet limits it to the troubles of the apps in its set, and their causes.
+	OnlySet bool `json:"only_set,omitempty"`
 }
 
 // The values of Notify.Level.
@@ -57,16 +62,18 @@ const (
 // address may have a user and a password, and an error quotes no part of it.
 func (n Notify) Webhook(secret string) (*url.URL, error) {
 	if n.URLSecret == "" {
-		return n.address(n.URL)
+		return n.parseURL(n.URL)
 	}
+
 	u, err := url.Parse(strings.TrimSpace(secret))
 	if err == nil {
 		bare := *u
 		bare.User = nil
-		_, err = n.address(bare.String())
+		_, err = n.parseURL(bare.String())
 	}
+
 	if errors.Is(err, errPlainHTTP) {
-		return nil, fmt.Errorf("the address in secret %s %w; %s", n.URLSecret, errPlainHTTP, allowHTTP)
+		return nil, fmt.Errorf("the address in secret %s %w; %s", n.URLSecret, errPlainHTTP, allowHTTPHint)
 	}
 	if err != nil {
 		return nil, errors.New("secret " + n.URLSecret + " holds no address such as https://example.org/hook")
@@ -74,12 +81,12 @@ func (n Notify) Webhook(secret string) (*url.URL, error) {
 	return u, nil
 }
 
-const allowHTTP = "on a network that you trust, set allow_http = true"
+const allowHTTPHint = "on a network that you trust, set allow_http = true"
 
-func (n Notify) address(text string) (*url.URL, error) {
-	u, err := webhookAddress(text, n.AllowHTTP)
+func (n Notify) parseURL(text string) (*url.URL, error) {
+	u, err := parseWebhookURL(text, n.AllowHTTP)
 	if errors.Is(err, errPlainHTTP) && strings.HasPrefix(strings.ToLower(text), "http:") {
-		err = fmt.Errorf("%w; %s", err, allowHTTP)
+		err = fmt.Errorf("%w; %s", err, allowHTTPHint)
 	}
 	return u, err
 }
@@ -99,14 +106,14 @@ func (n Notify) FormatFor(u *url.URL) NotifyFormat {
 }
 
 func (n Notify) withDefaults() Notify {
-	orElse(&n.After, defaultNotifyAfter)
-	unless(&n.Level, NotifyCritical) // a mesh of an earlier level stores none
+	setDefault(&n.After, defaultNotifyAfter)
+	clearDefault(&n.Level, NotifyCritical) // the default stays empty, because a mesh at an earlier feature level stores no Level
 	return n
 }
 
 func (n Notify) withoutDefaults() Notify {
 	n = n.withDefaults()
-	unless(&n.After, defaultNotifyAfter)
+	clearDefault(&n.After, defaultNotifyAfter)
 	return n
 }
 
@@ -114,16 +121,17 @@ func (n Notify) withoutDefaults() Notify {
 func (n Notify) Validate() error { return asError(n.problems()) }
 
 func (n Notify) problems() []Problem {
-	var sc scope
+	var sc problemCollector
 	f := sc.root()
 	f.at("name").failIf(CheckName(n.Name))
+
 	switch u, _ := url.Parse(n.URL); {
 	case n.URL == "" && n.URLSecret == "":
 		f.at("url").fail("an address is required, as in url = \"https://ntfy.sh/TOPIC\", or the name of a secret in url_secret")
 	case n.URL != "" && n.URLSecret != "":
 		f.at("url_secret").fail("url is set too; keep one")
 	case n.URLSecret != "":
-		f.at("url_secret").secretName(n.URLSecret)
+		f.at("url_secret").checkSecretName(n.URLSecret)
 	case len(n.URL) > MaxText:
 		f.at("url").fail("want at most %d bytes", MaxText)
 	case u != nil && u.User != nil:
@@ -132,6 +140,7 @@ func (n Notify) problems() []Problem {
 		_, err := n.Webhook("")
 		f.at("url").failIf(err)
 	}
+
 	if !slices.Contains([]NotifyFormat{"", NotifyText, NotifySlack, NotifyDiscord, NotifyJSON}, n.Format) {
 		f.at("format").fail("%s is not a format; want text, slack, discord or json", quote(string(n.Format)))
 	}
@@ -139,13 +148,17 @@ func (n Notify) problems() []Problem {
 		f.at("after").fail("want %v to %v", minNotifyAfter, maxNotifyAfter)
 	}
 	if n.Level != "" {
-		f.at("level").word(n.Level, NotifyCritical, NotifyWarning)
+		f.at("level").checkOneOf(n.Level, NotifyCritical, NotifyWarning)
 	}
 	if n.Heartbeat != 0 && (n.Heartbeat < minHeartbeat || n.Heartbeat > maxHeartbeat) {
 		f.at("heartbeat").fail("want %v to %v", minHeartbeat, maxHeartbeat)
 	}
 	if n.Format != "" && (n.Body != "" || n.Heartbeat != 0) {
 		f.at("format").fail("it has no effect with body or heartbeat; leave it out")
+	}
+
+	if n.HeadersSecret != "" {
+		f.at("headers_secret").checkSecretName(n.HeadersSecret)
 	}
 	n.checkBody(f.at("body"))
 	return sc.problems

@@ -30,8 +30,8 @@ func (n Notify) JSONBody() bool {
 	return strings.HasPrefix(body, "{") || strings.HasPrefix(body, "[") && !strings.HasPrefix(body, "[$") && strings.HasSuffix(body, "]")
 }
 
-// FilledBody returns Body with each placeholder replaced by its entry in values. In JSON, no value can
-// leave its string.
+// FilledBody returns Body with each placeholder replaced by its entry in values. In a JSON body, the values are escaped
+// for use inside a string.
 func (n Notify) FilledBody(values map[string]string) (string, error) {
 	return expand(n.Body, CheckNotifyPlaceholder, func(name string) (string, error) {
 		if !n.JSONBody() {
@@ -47,7 +47,7 @@ func (n Notify) checkBody(f field) {
 		f.fail("want at most %d bytes", MaxText)
 		return
 	}
-	sample, err := expand(n.Body, CheckNotifyPlaceholder, func(string) (string, error) { return "x", nil }) // valid only within a string
+	sample, err := expand(n.Body, CheckNotifyPlaceholder, func(string) (string, error) { return "x", nil }) // a bare x is valid JSON only inside a string
 	if f.failIf(err); err == nil && n.JSONBody() {
 		if err := json.Unmarshal([]byte(sample), new(json.RawMessage)); err != nil {
 			f.fail("it begins like JSON, and is none: %v; a placeholder stands within a string", err)

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// MaxPeers bounds the copies of an app with Port.Peers, each of which takes a service address.
+// MaxPeers limits the copies of an app with Port.Peers, because each such copy uses up a service address.
 const MaxPeers = 100
 
-// CopySelf stands for the number of the copy that gets a reference: ${app.db.self.pg}.
+// CopySelf replaces the copy number in a reference to mean the copy that resolves it: ${app.db.self.pg}.
 const CopySelf = "self"
 
-// CopyRef names one copy of an app that has a port with Peers.
+// CopyRef refers to one copy of an app. A copy has an address of its own only for ports that set Port.Peers.
 type CopyRef struct{ app, copy string }
 
 // Copy returns the reference to the copy with the number n.
@@ -31,7 +31,8 @@ func (r CopyRef) Host(port string) string { return r.Addr(port + "." + PartHost)
 // Port returns the placeholder for the port number in Addr.
 func (r CopyRef) Port(port string) string { return r.Addr(port + "." + PartPort) }
 
-// Split returns the parts of r.Port. number is that of a copy, CopySelf, or empty for the service address.
+// Split splits r.Port into a copy number and a port name. number is CopySelf, decimal, or empty for the app's service
+// address.
 func (r Reference) Split() (number, port string) {
 	if number, port, ok := strings.Cut(r.Port, "."); ok {
 		return number, port
@@ -47,8 +48,8 @@ func (r Reference) For(n int) Reference {
 	return r
 }
 
-// isCopy reports whether s can name a copy in a reference.
-func isCopy(s string) bool {
+// isCopyNumber reports whether s can name a copy in a reference: a decimal number or CopySelf.
+func isCopyNumber(s string) bool {
 	n, err := strconv.Atoi(s)
 	return s == CopySelf || err == nil && n >= 0 && strconv.Itoa(n) == s
 }
@@ -63,7 +64,30 @@ func (a App) HasPeers() bool {
 	return false
 }
 
-// Provides reports whether a has the port and the copy that a reference to it names.
+// DumpPort returns the port that selects which copy of an app with peers makes and loads the app's single dump. That is
+// the port of the first check with Selects. It returns "" if the app has no dump, or one dump for each copy.
+func (a App) DumpPort() string {
+	if b, _ := a.Backup(); b.Dump == nil || !a.HasPeers() {
+		return ""
+	}
+	for _, c := range a.Checks {
+		if c.Selects != "" {
+			return c.Selects
+		}
+	}
+	return ""
+}
+
+// Quorum returns how many copies an app with peers needs to work, which is update.min_ready. It
+// returns 0 for any other app.
+func (a App) Quorum() int {
+	if !a.HasPeers() || a.Copies() == 0 {
+		return 0
+	}
+	return a.Update.MinReady
+}
+
+// Provides reports whether the app has the port, and the copy if any, that ref names.
 func (a App) Provides(ref Reference) bool {
 	number, port := ref.Split()
 	p, ok := a.Ports[port]
@@ -83,7 +107,7 @@ func (a App) ListenPorts() map[string]Port {
 	return a.Ports
 }
 
-// SelectedPorts returns the names of the ports whose copies a check selects, sorted.
+// SelectedPorts returns the sorted names of the ports that lead only to the copies which pass a check; see Check.Selects.
 func (a App) SelectedPorts() (names []string) {
 	for _, c := range a.Checks {
 		if c.Selects != "" {
@@ -99,11 +123,12 @@ func (a App) checkPeers(f field) {
 	if len(a.Ports) > a.Run.maxPorts() {
 		return // checkPorts refuses them
 	}
+
 	for _, name := range sortedKeys(a.Ports) {
 		p, at := a.Ports[name], f.key(name)
 		switch peers := at.at("peers"); {
 		case p.Of != "":
-			a.checkOf(at, name)
+			a.checkPortOf(at, name)
 		case !p.Peers:
 		case a.Kind() != KindReplicated:
 			peers.fail("the copies of an app with %s have no fixed numbers; use count", a.Kind())
@@ -117,13 +142,13 @@ func (a App) checkPeers(f field) {
 	}
 }
 
-func (a App) checkOf(f field, name string) {
+func (a App) checkPortOf(f field, name string) {
 	p, listens := a.Ports[name], a.ListenPorts()
 	switch base, known := listens[p.Of]; {
 	case len(listens) == 0:
 		f.at("of").fail("the app declares no port to listen on; add one, and name it here")
 	case !known:
-		f.at("of").fail("%s is not a port that the app listens on: %s", quote(p.Of), oneOf(p.Of, sortedKeys(listens)))
+		f.at("of").fail("%s is not a port that the app listens on: %s", quote(p.Of), wantOneOf(p.Of, sortedKeys(listens)))
 	case p.Static != 0:
 		f.at("static").fail("the copies listen on port %s; for the number at the service address, write service = %d", quote(p.Of), p.Static)
 	case p.Peers || p.Scrape != "":
@@ -154,8 +179,8 @@ func (c Check) checkSelects(f field, a App) {
 	}
 }
 
-// checkCopy validates a reference of the app user to a copy of a.
-func (a App) checkCopy(f field, ref Reference, user string) {
+// checkCopyReference validates a reference to one of a's ports or copies. user is the name of the app that has the reference.
+func (a App) checkCopyReference(f field, ref Reference, user string) {
 	switch number, port := ref.Split(); {
 	case number == CopySelf && user != a.Name:
 		f.fail("%v: only %s itself can use self; write the number of a copy", ref, a.Name)

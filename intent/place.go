@@ -31,7 +31,7 @@ func (p Place) HostRule() string {
 	return ""
 }
 
-// checkNames validates the hosts and apps that the place of an app names.
+// checkNames validates the names of hosts and apps in p. app is the name of the app that p belongs to.
 func (p Place) checkNames(f field, app string) {
 	names := func(f field, list []string, most int) {
 		if len(list) > most {
@@ -46,6 +46,7 @@ func (p Place) checkNames(f field, app string) {
 			}
 		}
 	}
+
 	if p.Host != "" {
 		f.at("host").failIf(CheckName(p.Host))
 		if len(p.Hosts) > 0 {
@@ -56,6 +57,7 @@ func (p Place) checkNames(f field, app string) {
 	names(f.at("holders"), p.Holders, MaxPlaceHosts)
 	names(f.at("avoid"), p.Avoid, MaxRules)
 	names(f.at("with"), p.With, MaxRules)
+
 	if i := slices.Index(p.With, app); i >= 0 {
 		f.at("with").item(i).fail("an app cannot name itself; name the other apps of its group")
 	}

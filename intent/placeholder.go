@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// The placeholders without a parameter; besides them there is PortPlaceholder
-// followed by the name of a port, SecretPlaceholder and AppPlaceholder.
+// The placeholders without a parameter, and PortPlaceholder, which is followed by the name of a port. SecretPlaceholder
+// and AppPlaceholder are further prefixes.
 const (
 	PlaceholderCopy     = "copy.n"
 	PlaceholderHostName = "host.name"
@@ -17,14 +17,14 @@ const (
 	PortPlaceholder     = "port."
 )
 
-// LiteralOpen stands for a "${" that the program receives as it is. HCL writes it $${. Here
-// that spelling is taken: it means a dollar sign before a placeholder.
+// LiteralOpen is the escape for a literal "${" in a string with placeholders. HCL writes that as $${, but in Go and
+// JSON $${ means a dollar sign before a placeholder.
 const LiteralOpen = "${$}{"
 
-// Literal returns the text that Expand turns into s: Literal("echo ${HOME:-/tmp}").
+// Literal escapes each "${" in s, so that Expand returns s unchanged: Literal("echo ${HOME:-/tmp}").
 func Literal(s string) string { return strings.ReplaceAll(s, "${", LiteralOpen) }
 
-// HasLiteral reports whether a LiteralOpen stands anywhere in a.
+// HasLiteral reports whether any field of the app contains LiteralOpen.
 func (a App) HasLiteral() bool {
 	data, _ := json.Marshal(a) // a valid app always marshals
 	return bytes.Contains(data, []byte(LiteralOpen))
@@ -56,11 +56,13 @@ func expand(s string, check func(name string) error, value func(name string) (st
 		if !found {
 			return out.String(), nil
 		}
+
 		if strings.HasPrefix(s[len(head):], LiteralOpen) {
 			out.WriteString("${")
 			s = s[len(head)+len(LiteralOpen):]
 			continue
 		}
+
 		name, tail, closed := strings.Cut(rest, "}")
 		if !closed {
 			return "", fmt.Errorf("the placeholder %s has no closing }", quote("${"+rest))
@@ -68,6 +70,7 @@ func expand(s string, check func(name string) error, value func(name string) (st
 		if err := check(name); err != nil {
 			return "", err
 		}
+
 		v, err := value(name)
 		if err != nil {
 			return "", fmt.Errorf("fill ${%s}: %w", name, err)
@@ -77,7 +80,7 @@ func expand(s string, check func(name string) error, value func(name string) (st
 	}
 }
 
-// CheckPlaceholder reports why name cannot stand between ${ and }.
+// CheckPlaceholder returns an error unless ${name} is a valid placeholder.
 func CheckPlaceholder(name string) error {
 	switch name {
 	case PlaceholderCopy, PlaceholderHostName, PlaceholderHostAddr, PlaceholderStateDir, PlaceholderFilesDir:
@@ -94,6 +97,7 @@ func CheckPlaceholder(name string) error {
 	if _, _, ok := ParseReference(name); ok {
 		return nil
 	}
+
 	if strings.HasPrefix(name, AppPlaceholder) {
 		return fmt.Errorf("unknown placeholder %s: write ${app.NAME.PORT} with the names of an app and of its port, or ${app.NAME.PORT.host} or ${app.NAME.PORT.port}", quote("${"+name+"}"))
 	}
@@ -103,8 +107,8 @@ func CheckPlaceholder(name string) error {
 	return fmt.Errorf("unknown placeholder %s: %s", quote("${"+name+"}"), placeholderHelp)
 }
 
-// placeholderHelp lists the placeholders. It also shows how to expand other variables,
-// because a command has no shell.
+// placeholderHelp is the hint for an unknown placeholder. It lists the valid ones, and shows how to expand environment
+// variables, since a command runs without a shell.
 const placeholderHelp = `there are ${port.NAME}, ${app.NAME.PORT}, ${secret.NAME}, ${copy.n}, ${host.name}, ${host.addr}, ${files.dir} and ${state.dir}; ` +
 	`other variables are for a shell to fill in: ["sh", "-c", "exec PROGRAM $NAME"]; a literal ${ is $${ in HCL, ${$}{ in JSON`
 

@@ -50,19 +50,19 @@ func mapPorts(ports map[string]Port, change func(name string, p *Port)) map[stri
 	return ports
 }
 
-// normalPorts clears the protocol tcp, so that releases that know no protocols can read the ports.
+// normalizePorts clears the default protocol tcp, so that older releases without the protocol field can read the ports.
 // It gives Publish its shortest form.
-func normalPorts(ports map[string]Port) map[string]Port {
+func normalizePorts(ports map[string]Port) map[string]Port {
 	return mapPorts(ports, func(_ string, p *Port) {
-		unless(&p.Protocol, ProtocolTCP)
-		unless(&p.Count, 1)
+		clearDefault(&p.Protocol, ProtocolTCP)
+		clearDefault(&p.Count, 1)
 		p.Publish = cmp.Or(HostPortOf(p.Published()), p.Publish)
 	})
 }
 
-// WithPortsOf returns a with the ports of the version made. Service numbers, scrape paths and
-// published ports belong to no version, so they stay as a has them. If either has no network of
-// its own, the published ports and the networks are those of made. Each route keeps a port of made.
+// WithPortsOf returns a with the ports of made, another version of the app. Service numbers, scrape paths and
+// published ports are not versioned, so they stay as in a. If a or made has no network of its own, the published
+// ports and the networks come from made. Routes are adjusted to the ports of made.
 func (a App) WithPortsOf(made App) App {
 	a.Ports = mapPorts(made.Ports, func(name string, p *Port) {
 		if now, ok := a.Ports[name]; ok {
@@ -73,25 +73,27 @@ func (a App) WithPortsOf(made App) App {
 				}
 			}
 		}
-		if !p.TCP() || slices.Contains(made.SelectedPorts(), name) { // a may declare it otherwise
+		if !p.TCP() || slices.Contains(made.SelectedPorts(), name) { // the scrape path from a may not suit this version's port
 			p.Scrape = ""
 		}
 	})
+
 	if made.Run.OwnNetwork() {
-		publishOnce(a.Ports)
+		unpublishConflicts(a.Ports)
 	}
 	if !a.Run.OwnNetwork() || !made.Run.OwnNetwork() {
 		a.Networks = made.Networks
 	}
+
 	if a.HasPeers() && (a.Update.Strategy == StrategyBlueGreen || a.Update.Order == OrderStartFirst) {
 		a.Update.Strategy, a.Update.Order = StrategyRolling, ""
 	}
-	a.Routes = a.routesAt(made)
+	a.Routes = a.routesForPortsOf(made)
 	return a
 }
 
-// publishOnce leaves each port of the hosts to the first of the ports that are published there.
-func publishOnce(ports map[string]Port) {
+// unpublishConflicts unpublishes each port that conflicts on the host with a port whose name sorts earlier.
+func unpublishConflicts(ports map[string]Port) {
 	names := sortedKeys(ports)
 	for i, name := range names {
 		if p := ports[name]; slices.ContainsFunc(names[:i], func(other string) bool { return p.PublishedWith(ports[other]) }) {
@@ -123,6 +125,7 @@ func checkPorts(f field, ports map[string]Port, r Run) {
 		f.fail("%d ports; at most %d are allowed", len(ports), r.maxPorts())
 		return
 	}
+
 	names := sortedKeys(ports)
 	for i, name := range names {
 		if err := CheckName(name); err != nil {
@@ -130,17 +133,18 @@ func checkPorts(f field, ports map[string]Port, r Run) {
 			continue
 		}
 		p, at := ports[name], f.key(name)
-		at.at("static").port(p.Static)
-		at.at("service").port(p.Service)
+		at.at("static").checkPort(p.Static)
+		at.at("service").checkPort(p.Service)
 		if p.Protocol != "" {
-			at.at("protocol").word(p.Protocol, ProtocolTCP, ProtocolUDP, ProtocolBoth)
+			at.at("protocol").checkOneOf(p.Protocol, ProtocolTCP, ProtocolUDP, ProtocolBoth)
 		}
 		checkScrape(at.at("scrape"), p)
+
 		for _, other := range names[:i] {
 			switch o := ports[other]; {
 			case p.Static > 0 && p.Static == o.Static && !r.OwnNetwork() && !p.SharesProtocol(o):
 				at.at("static").fail("%d is the port %s already; declare one port with protocol = %q", p.Static, quote(other), ProtocolBoth)
-			case p.Static > 0 && p.Static == o.Static && !r.OwnNetwork(): // else it may be published twice
+			case p.Static > 0 && p.Static == o.Static && !r.OwnNetwork(): // with its own network, an app may publish one number twice
 				at.at("static").fail("%d is the port %s already", p.Static, quote(other))
 			case p.Service > 0 && p.Service == o.Service && p.SharesProtocol(o):
 				at.at("service").fail("%d is the service number of port %s already", p.Service, quote(other))
@@ -157,15 +161,15 @@ func checkScrape(f field, p Port) {
 	case p.Scrape == "":
 	case !p.TCP():
 		f.fail("the port is UDP, and Prometheus needs TCP")
-	case !strings.HasPrefix(p.Scrape, "/") || strings.ContainsAny(p.Scrape, "?#%") || strings.ContainsFunc(p.Scrape, notInPath):
+	case !strings.HasPrefix(p.Scrape, "/") || strings.ContainsAny(p.Scrape, "?#%") || strings.ContainsFunc(p.Scrape, isInvalidPathRune):
 		f.fail("%s is not a path such as \"/metrics\"; it begins with / and has no space, ?, # or %%", quote(p.Scrape))
 	default:
-		f.text(p.Scrape, MaxText)
+		f.checkText(p.Scrape, MaxText)
 	}
 }
 
-// port validates an optional port number.
-func (f field) port(n int) {
+// checkPort validates an optional port number.
+func (f field) checkPort(n int) {
 	if n < 0 || n > math.MaxUint16 {
 		f.fail("%d is not a port from 1 to 65535", n)
 	}

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// AppPlaceholder begins a reference: ${app.NAME.PORT} is the service address of another app's
-// port as HOST:PORT. ${app.NAME.PORT.host} and ${app.NAME.PORT.port} are its two parts.
-// ${app.NAME.0.PORT} is the address of copy 0; see Port.Peers.
+// AppPlaceholder is the prefix of a reference to an app: ${app.NAME.PORT} is the service address of that app's port as
+// HOST:PORT. ${app.NAME.PORT.host} and ${app.NAME.PORT.port} are its two parts. ${app.NAME.0.PORT} is the address of
+// copy 0; see Port.Peers.
 const AppPlaceholder = "app."
 
 // The parts of a service address that a reference can select.
@@ -55,13 +55,15 @@ func ParseReference(name string) (ref Reference, part string, ok bool) {
 	if !ok {
 		return Reference{}, "", false
 	}
+
 	app, rest, _ := strings.Cut(rest, ".")
 	port, part, parted := strings.Cut(rest, ".")
 	ofCopy := ""
-	if parted && isCopy(port) && part != PartHost && part != PartPort { // a port may have the name 0 or self
+	if parted && isCopyNumber(port) && part != PartHost && part != PartPort { // a port may have the name 0 or self
 		ofCopy = port + "."
 		port, part, parted = strings.Cut(part, ".")
 	}
+
 	if CheckName(app) != nil || CheckName(port) != nil || parted && part != PartHost && part != PartPort {
 		return Reference{}, "", false
 	}
@@ -77,7 +79,7 @@ func (a App) References() []Reference {
 	return slices.Compact(refs)
 }
 
-// eachReference calls found for each reference in a, with its place below f.
+// eachReference calls found for each reference in the app, with the field below f that contains it.
 func (a App) eachReference(found func(field, Reference), f field) {
 	a.eachPlaceholder(AppPlaceholder, f, func(at field, name string) {
 		if ref, _, ok := ParseReference(name); ok {
@@ -86,8 +88,8 @@ func (a App) eachReference(found func(field, Reference), f field) {
 	})
 }
 
-// eachPlaceholder calls found for each placeholder in a that begins with prefix, with its
-// place below f.
+// eachPlaceholder calls found for each of the app's placeholders that begins with prefix, with the field below f that
+// contains it.
 func (a App) eachPlaceholder(prefix string, f field, found func(at field, name string)) {
 	opening := "${" + prefix
 	scan := func(s string, at func() field) {
@@ -101,6 +103,7 @@ func (a App) eachPlaceholder(prefix string, f field, found func(at field, name s
 			}
 		}
 	}
+
 	for i, word := range a.Run.Command {
 		scan(word, func() field { return f.at("run.command").item(i) })
 	}
@@ -110,6 +113,7 @@ func (a App) eachPlaceholder(prefix string, f field, found func(at field, name s
 	for _, name := range sortedKeys(a.Run.Env) {
 		scan(a.Run.Env[name], func() field { return f.at("run.env").key(name) })
 	}
+
 	for _, path := range sortedKeys(a.Files) {
 		scan(a.Files[path].Content, func() field { return f.at("files").key(path).at("content") })
 	}
@@ -124,68 +128,70 @@ func (a App) eachPlaceholder(prefix string, f field, found func(at field, name s
 	}
 }
 
-// CheckDependencies returns the problems of the references, After lists and groups of apps as a
-// *ValidationError, or nil. declared holds every app of the mesh by name, apps included.
+// CheckDependencies returns the problems of the references, After lists and groups of apps as a *ValidationError, or
+// nil. declared holds every app of the mesh by name, including those in apps.
 func CheckDependencies(apps []App, declared map[string]App) error {
 	var out []Problem
-	deps := dependencies{declared: declared, whole: true}
+	deps := dependencyChecker{declared: declared, hasAllApps: true}
 	for i, a := range apps {
-		out = append(out, prefixed(appPath(i, a), deps.problems(a))...)
+		out = append(out, withPathPrefix(appPath(i, a), deps.problems(a))...)
 	}
-	return asError(append(out, deps.otherMembers(apps)...))
+	return asError(append(out, deps.problemsOfOtherMembers(apps)...))
 }
 
-// dependencies checks apps against the apps that they name.
-type dependencies struct {
-	declared map[string]App
-	whole    bool            // an app that is missing from declared does not exist
-	acyclic  map[string]bool // apps from which no chain of After leads into a cycle
-	hints    int             // searches for a similar name so far
+// dependencyChecker validates apps against the other apps that they name.
+type dependencyChecker struct {
+	declared     map[string]App
+	hasAllApps   bool            // declared holds all apps of the mesh, so an app that is missing from it does not exist
+	acyclic      map[string]bool // apps from which no chain of After leads into a cycle
+	hintSearches int             // how many searches for a similar name were made
 
-	members map[string]*groupRules // see groups
+	groupOfApp map[string]*groupRules // the group of each app, by name; built by groupsByApp
 }
 
-// maxHints bounds the searches for a similar name, each of which reads all names.
+// maxHints limits the searches for a "did you mean" hint, because each search reads the names of all apps.
 const maxHints = 10
 
-func (d *dependencies) problems(a App) []Problem {
-	var s scope
+func (d *dependencyChecker) problems(a App) []Problem {
+	var s problemCollector
 	a.eachReference(func(f field, ref Reference) {
 		other, known := d.declared[ref.App]
 		_, port := ref.Split()
 		_, has := other.Ports[port]
 		switch {
 		case has:
-			other.checkCopy(f, ref, a.Name)
-		case len(other.Ports) == 0 && other.Run.UnresolvedImage(): // the image may expose it
-		case !known && d.whole:
-			f.fail("%v: %s", ref, d.undeclared(ref.App))
+			other.checkCopyReference(f, ref, a.Name)
+		case len(other.Ports) == 0 && other.Run.UnresolvedImage(): // the image may expose the port
+		case !known && d.hasAllApps:
+			f.fail("%v: %s", ref, d.undeclaredMessage(ref.App))
 		case !known:
 		case len(other.Ports) == 0:
 			f.fail("%v: app %s declares no port; add port %q {} to it", ref, ref.App, port)
 		default:
-			f.fail("%v: app %s has no port %s: %s", ref, ref.App, quote(port), oneOf(port, sortedKeys(other.Ports)))
+			f.fail("%v: app %s has no port %s: %s", ref, ref.App, quote(port), wantOneOf(port, sortedKeys(other.Ports)))
 		}
 	}, s.root())
+
 	for i, name := range a.After {
 		f := s.root().at("after").item(i)
 		switch other, known := d.declared[name]; {
-		case !known && d.whole:
-			f.fail("%s", d.undeclared(name))
+		case !known && d.hasAllApps:
+			f.fail("%s", d.undeclaredMessage(name))
 		case other.Schedule != "":
 			f.fail("app %s runs on a schedule and is never ready; remove it from after", name)
 		}
 	}
+
 	d.checkPartners(s.root(), a)
-	d.checkMember(s.root(), a)
-	if cycle := d.cycle([]string{a.Name}); cycle != nil {
+	d.checkGroupMember(s.root(), a)
+	if cycle := d.findCycle([]string{a.Name}); cycle != nil {
 		s.root().at("after").fail("the apps wait for each other (%s); remove one of them from after", strings.Join(cycle, " after "))
 	}
 	return s.problems
 }
 
-func (d *dependencies) undeclared(name string) string {
-	if d.hints++; d.hints <= maxHints {
+func (d *dependencyChecker) undeclaredMessage(name string) string {
+	if d.hintSearches++; d.hintSearches <= maxHints {
 		if near := Nearest(name, sortedKeys(d.declared)); near != "" {
 			return fmt.Sprintf("app %s is not declared; did you mean %q?", quote(name), near)
 		}
@@ -193,9 +199,9 @@ func (d *dependencies) undeclared(name string) string {
 	return fmt.Sprintf("app %s is not declared; apply it first, or in the same apply", quote(name))
 }
 
-// cycle extends a chain of After by depth-first search, and returns the first cycle that it
-// meets, or nil. It visits each app once, so each cycle is reported once.
-func (d *dependencies) cycle(chain []string) []string {
+// findCycle extends a chain of After dependencies by depth-first search, and returns the first cycle that it meets, or
+// nil. It visits each app once, so each cycle is reported once.
+func (d *dependencyChecker) findCycle(chain []string) []string {
 	last := chain[len(chain)-1]
 	if d.acyclic[last] {
 		return nil
@@ -203,12 +209,13 @@ func (d *dependencies) cycle(chain []string) []string {
 	if i := slices.Index(chain, last); i < len(chain)-1 {
 		return chain[i:]
 	}
+
 	if d.acyclic == nil {
 		d.acyclic = map[string]bool{}
 	}
 	defer func() { d.acyclic[last] = true }()
 	for _, next := range d.declared[last].After {
-		if cycle := d.cycle(append(chain, next)); cycle != nil {
+		if cycle := d.findCycle(append(chain, next)); cycle != nil {
 			return cycle
 		}
 	}
@@ -233,7 +240,8 @@ func (a App) checkAfter(f field) {
 	for i, name := range a.After {
 		after.item(i).failIf(CheckName(name))
 	}
-	timeout.span(a.AfterTimeout)
+
+	timeout.checkDuration(a.AfterTimeout)
 	switch {
 	case a.AfterTimeout == 0:
 	case len(a.After) == 0:

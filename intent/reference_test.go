@@ -76,7 +76,7 @@ func TestDependencyProblems(t *testing.T) {
 }
 
 // Releases that know no service addresses must compute the same version, and read the same JSON.
-func TestServiceSettingsMakeNoVersion(t *testing.T) {
+func TestServiceSettingsDoNotChangeTheVersion(t *testing.T) {
 	plain := plainApp("db", func(a *App) { a.Ports = map[string]Port{"pg": {}} })
 	served := plainApp("db", func(a *App) {
 		a.Ports, a.After, a.Stop.Delay = map[string]Port{"pg": {Service: 5432, Protocol: ProtocolTCP}}, []string{"disk"}, Minute
@@ -89,7 +89,7 @@ func TestServiceSettingsMakeNoVersion(t *testing.T) {
 	}
 }
 
-func TestScrapeMakesNoVersion(t *testing.T) {
+func TestScrapeDoesNotChangeTheVersion(t *testing.T) {
 	with := func(p Port) App { return plainApp("db", func(a *App) { a.Ports = map[string]Port{"m": p} }) }
 	plain, scraped := with(Port{}), with(Port{Scrape: "/metrics"})
 	if plain.Version() != scraped.Version() {

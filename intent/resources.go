@@ -7,10 +7,10 @@ func (r Resources) MaxCPU() float64 { return max(r.CPU, r.CPULimit) }
 func (r Resources) MaxMemory() Bytes { return max(r.Memory, r.MemoryLimit) }
 
 func (r Resources) check(f field) {
-	f.at("cpu").cores(r.CPU)
-	f.at("cpu_limit").cores(r.CPULimit)
-	f.at("memory").memory(r.Memory)
-	f.at("memory_limit").memory(r.MemoryLimit)
+	f.at("cpu").checkCores(r.CPU)
+	f.at("cpu_limit").checkCores(r.CPULimit)
+	f.at("memory").checkMemory(r.Memory)
+	f.at("memory_limit").checkMemory(r.MemoryLimit)
 	if r.CPULimit > 0 && r.CPULimit < r.CPU {
 		f.at("cpu_limit").fail("%v is less than the %v that resources.cpu reserves; raise it, or leave it out", r.CPULimit, r.CPU)
 	}
@@ -19,13 +19,13 @@ func (r Resources) check(f field) {
 	}
 }
 
-func (f field) cores(n float64) {
+func (f field) checkCores(n float64) {
 	if !(n >= 0 && n <= 4096) { // also refuses NaN
 		f.fail("%v is not a number of cores from 0 to 4096", n)
 	}
 }
 
-func (f field) memory(size Bytes) {
+func (f field) checkMemory(size Bytes) {
 	if size != 0 && size < MiB {
 		f.fail("%v is less than 1MiB; write a unit, as in 256MiB", size)
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// AllCapabilities stands in Run.DropCapabilities for each capability.
+// AllCapabilities is the entry of Run.DropCapabilities that drops every capability.
 const AllCapabilities = "ALL"
 
 // MaxGroups is how many entries Run.Groups may have.
@@ -31,15 +31,16 @@ type Ulimit struct {
 func ParseUlimit(name, value string) (Ulimit, error) {
 	u := Ulimit{Resource: slices.Index(ulimits, name)}
 	if u.Resource < 0 {
-		return u, fmt.Errorf("%s is not a resource: %s", quote(name), oneOf(name, ulimits))
+		return u, fmt.Errorf("%s is not a resource: %s", quote(name), wantOneOf(name, ulimits))
 	}
+
 	soft, hard, both := strings.Cut(value, ":")
 	if !both {
 		hard = soft
 	}
 	var softOK, hardOK bool
-	u.Soft, softOK = ulimitValue(soft)
-	u.Hard, hardOK = ulimitValue(hard)
+	u.Soft, softOK = parseUlimitValue(soft)
+	u.Hard, hardOK = parseUlimitValue(hard)
 	switch {
 	case !softOK || !hardOK:
 		return u, fmt.Errorf(`%s is not a limit; write a number, SOFT:HARD or "unlimited"`, quote(value))
@@ -49,7 +50,7 @@ func ParseUlimit(name, value string) (Ulimit, error) {
 	return u, nil
 }
 
-func ulimitValue(s string) (n uint64, ok bool) {
+func parseUlimitValue(s string) (n uint64, ok bool) {
 	if s == "unlimited" || s == "-1" {
 		return Unlimited, true
 	}
@@ -69,16 +70,18 @@ func RaisesPriority(ulimits map[string]string) bool {
 
 // checkRestrictions validates the dropped capabilities, the groups and the ulimits of an image.
 func (r Run) checkRestrictions(f field) {
-	f.at("drop_capabilities").capabilities(r.DropCapabilities, AllCapabilities)
+	f.at("drop_capabilities").checkCapabilities(r.DropCapabilities, AllCapabilities)
+
 	if len(r.Groups) > MaxGroups {
 		f.at("groups").fail("%d groups; at most %d are allowed", len(r.Groups), MaxGroups)
 		return
 	}
 	for i, group := range r.Groups {
-		if !userForm.MatchString(group) {
+		if !userForm().MatchString(group) {
 			f.at("groups").item(i).fail("%s is not the name or number of a group", quote(group))
 		}
 	}
+
 	if len(r.Ulimits) > len(ulimits) {
 		f.at("ulimits").fail("%d resources; Linux has %d", len(r.Ulimits), len(ulimits))
 		return
@@ -92,10 +95,10 @@ func (r Run) checkRestrictions(f field) {
 	}
 }
 
-// capabilities validates a list of capabilities, in which the words of also may stand too.
-func (f field) capabilities(names []string, also ...string) {
+// checkCapabilities validates a list of Linux capabilities. The words in extra are accepted too.
+func (f field) checkCapabilities(names []string, extra ...string) {
 	for i, name := range names[:min(len(names), len(capabilities))] {
-		if _, ok := CapabilityNumber(name); ok || slices.Contains(also, strings.ToUpper(name)) {
+		if _, ok := CapabilityNumber(name); ok || slices.Contains(extra, strings.ToUpper(name)) {
 			continue
 		}
 		hint := "capabilities(7) lists them"

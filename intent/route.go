@@ -5,10 +5,11 @@ import (
 	"fmt"
 	"net/netip"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // MaxRoutes limits the routes of an app.
@@ -16,13 +17,12 @@ const MaxRoutes = 256
 
 // The values of Route.TLS, besides the name of a secret.
 const (
-	TLSAuto = "auto" // a certificate from an ACME authority
-	TLSMesh = "mesh" // a certificate from the mesh's own authority
+	TLSAuto = "auto" // a certificate from an ACME CA
+	TLSMesh = "mesh" // a certificate from the mesh's own CA
 	TLSOff  = "off"  // plain HTTP
 )
 
-// Route leads the HTTP requests for a DNS name and a path to the ready copies of an app. It is
-// not part of the app's version.
+// Route sends the HTTP requests for a DNS name and a path to the ready copies of an app. It is not part of the app's version.
 type Route struct {
 	Name string `json:"name" hcl:",label"` // app.example.com, or *.example.com for one more label
 	Path string `json:"path,omitempty"`    // a prefix of whole segments; default /
@@ -50,10 +50,10 @@ func (r Route) Secret() string {
 // Wildcard reports whether the route's name begins with *.
 func (r Route) Wildcard() bool { return strings.HasPrefix(r.Name, "*.") }
 
-// privateZones are reserved for local use, or are used so and are not delegated.
+// privateZones are DNS zones that are reserved or commonly used for local names, and do not exist in the public DNS.
 var privateZones = []string{"internal", "local", "localhost", "home.arpa", "test", "invalid", "lan", "home", "corp"}
 
-// Private reports whether no public authority certifies the route's name.
+// Private reports whether the route's name is local, so that no public CA issues a certificate for it.
 func (r Route) Private() bool { return !strings.Contains(r.Name, ".") || r.Within(privateZones) }
 
 // Within reports whether the route's name is one of the zones, or lies below one.
@@ -66,28 +66,28 @@ func (r Route) Compare(o Route) int {
 	return cmp.Or(cmp.Compare(r.Name, o.Name), cmp.Compare(r.Path, o.Path))
 }
 
-func normalDNSName(name string) string { return strings.TrimRight(strings.ToLower(name), ".") }
+func normalizeDNSName(name string) string { return strings.TrimRight(strings.ToLower(name), ".") }
 
 func (r Route) withDefaults(onlyPort string) Route {
-	r.Name, r.Path = normalDNSName(r.Name), cmp.Or(strings.TrimRight(r.Path, "/"), "/")
-	r.Redirect, r.Clients = normalDNSName(r.Redirect), r.Clients.normal()
-	orElse(&r.Port, onlyPort)
+	r.Name, r.Path = normalizeDNSName(r.Name), cmp.Or(strings.TrimRight(r.Path, "/"), "/")
+	r.Redirect, r.Clients = normalizeDNSName(r.Redirect), r.Clients.normalized()
+	setDefault(&r.Port, onlyPort)
 	if r.Private() {
-		orElse(&r.TLS, TLSMesh)
+		setDefault(&r.TLS, TLSMesh)
 	}
-	orElse(&r.TLS, TLSAuto)
+	setDefault(&r.TLS, TLSAuto)
 	return r
 }
 
 func (r Route) withoutDefaults(onlyPort string) Route {
-	plain := Route{Name: r.Name}.withDefaults(onlyPort)
-	unless(&r.Path, plain.Path)
-	unless(&r.Port, plain.Port)
-	unless(&r.TLS, plain.TLS)
+	defaults := Route{Name: r.Name}.withDefaults(onlyPort)
+	clearDefault(&r.Path, defaults.Path)
+	clearDefault(&r.Port, defaults.Port)
+	clearDefault(&r.TLS, defaults.TLS)
 	return r
 }
 
-// mapRoutes returns the routes of a, each changed by a function of itself and the app's only port.
+// mapRoutes returns the app's routes with change applied to each. change also gets the name of the app's only port, or "".
 func (a App) mapRoutes(change func(Route, string) Route) (routes []Route) {
 	for _, r := range a.Routes {
 		routes = append(routes, change(r, onlyPort(a.Ports)))
@@ -95,17 +95,17 @@ func (a App) mapRoutes(change func(Route, string) Route) (routes []Route) {
 	return routes
 }
 
-// routesAt returns the routes of a for the ports of the version made. A route whose port that
-// version lacks gets the port that it had then, or else the only one, or is left out.
-func (a App) routesAt(made App) (routes []Route) {
+// routesForPortsOf returns a's routes, adjusted to the ports of source, another version of the app. If source lacks a
+// route's port, the route gets the port that it had in source, or else the only port, or is left out.
+func (a App) routesForPortsOf(source App) (routes []Route) {
 	for _, r := range a.Routes {
-		if p, ok := made.Ports[r.Port]; !ok || !p.TCP() {
-			r.Port = onlyPort(made.Ports)
-			if i := slices.IndexFunc(made.Routes, func(o Route) bool { return o.Compare(r) == 0 }); i >= 0 {
-				r.Port = made.Routes[i].Port
+		if p, ok := source.Ports[r.Port]; !ok || !p.TCP() {
+			r.Port = onlyPort(source.Ports)
+			if i := slices.IndexFunc(source.Routes, func(o Route) bool { return o.Compare(r) == 0 }); i >= 0 {
+				r.Port = source.Routes[i].Port
 			}
 		}
-		if p, ok := made.Ports[r.Port]; ok && p.TCP() || r.Redirect != "" {
+		if p, ok := source.Ports[r.Port]; ok && p.TCP() || r.Redirect != "" {
 			routes = append(routes, r)
 		}
 	}
@@ -113,15 +113,15 @@ func (a App) routesAt(made App) (routes []Route) {
 }
 
 var (
-	dnsLabelForm  = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
-	routePathForm = regexp.MustCompile(`^/[A-Za-z0-9._~!&'()+,=:@/-]*$`)
+	dnsLabelForm  = lazyregexp.New(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
+	routePathForm = lazyregexp.New(`^/[A-Za-z0-9._~!&'()+,=:@/-]*$`)
 )
 
 func isPlainPath(p string) bool {
-	return len(p) <= MaxText && routePathForm.MatchString(p) && path.Clean(p) == p
+	return len(p) <= MaxText && routePathForm().MatchString(p) && path.Clean(p) == p
 }
 
-// checkDNSName reports why a name in lower case is not a DNS name.
+// checkDNSName returns an error unless name, which is in lower case, is a valid DNS name.
 func checkDNSName(name string) error {
 	const maxDNSName = 253
 	_, notAddr := netip.ParseAddr(strings.Trim(name, "[]"))
@@ -134,7 +134,7 @@ func checkDNSName(name string) error {
 		return fmt.Errorf("%s is more than a DNS name; leave out the scheme, the port and the path", quote(name))
 	case strings.ContainsFunc(name, func(r rune) bool { return r > unicode.MaxASCII }):
 		return fmt.Errorf("%s is not ASCII; write the name in the form that begins with xn--", quote(name))
-	case slices.ContainsFunc(strings.Split(name, "."), func(label string) bool { return !dnsLabelForm.MatchString(label) }):
+	case slices.ContainsFunc(strings.Split(name, "."), func(label string) bool { return !dnsLabelForm().MatchString(label) }):
 		return fmt.Errorf("%s is not a DNS name such as app.example.com: use a-z, 0-9 and '-' between the dots", quote(name))
 	}
 	return nil
@@ -145,6 +145,7 @@ func (a App) checkRoutes(f field) {
 	if rate := a.Update.MaxErrorRate; !(rate >= 0 && rate < 1) {
 		f.at("update.max_error_rate").fail("%v is not a share below 1; for five requests in a hundred, write 0.05 or \"5%%\"", rate)
 	}
+
 	routes := f.at("routes")
 	switch {
 	case len(a.Routes) == 0:
@@ -159,6 +160,7 @@ func (a App) checkRoutes(f field) {
 	case Internal(a.Networks):
 		routes.item(0).fail("all networks of the app are internal; add network %q {}", DefaultNetwork)
 	}
+
 	for i, r := range a.Routes {
 		r.check(routes.item(i), a)
 		for _, o := range a.Routes[:i] {
@@ -184,6 +186,7 @@ func (r Route) check(f field, a App) {
 	if slices.Contains([]string{"true", "false", "on", "yes", "no", "none"}, r.TLS) || CheckName(r.TLS) != nil {
 		f.at("tls").fail("want %q, %q, %q or the name of a secret", TLSAuto, TLSMesh, TLSOff)
 	}
+
 	r.Clients.check(f.at("clients"))
 	if r.Redirect != "" {
 		f.at("redirect").failIf(checkDNSName(r.Redirect))
@@ -191,6 +194,7 @@ func (r Route) check(f field, a App) {
 			f.at("redirect").fail("the route would redirect to itself; write another name")
 		}
 	}
+
 	port := f.at("port")
 	p, known := a.Ports[r.Port]
 	switch {
@@ -201,13 +205,13 @@ func (r Route) check(f field, a App) {
 	case r.Port == "":
 		port.fail("the app has %d ports; name the one that gets the requests: %s", len(a.Ports), strings.Join(sortedKeys(a.Ports), ", "))
 	case !known:
-		port.fail("%s is not a port of the app: %s", quote(r.Port), oneOf(r.Port, sortedKeys(a.Ports)))
+		port.fail("%s is not a port of the app: %s", quote(r.Port), wantOneOf(r.Port, sortedKeys(a.Ports)))
 	case !p.TCP():
 		port.fail("port %s is UDP, and a route needs TCP", quote(r.Port))
 	}
 }
 
-// warnOfErrorRate reports a limit on errors that no request can reach.
+// warnOfErrorRate warns if an app without routes sets update.max_error_rate, which counts only requests through the ingress.
 func warnOfErrorRate(f field, a App) {
 	if a.Update.MaxErrorRate > 0 && len(a.Routes) == 0 {
 		f.at("update.max_error_rate").fail("only requests through the ingress count, and the app has no route")

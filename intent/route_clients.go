@@ -13,8 +13,9 @@ type Clients string
 // Networks returns the valid entries.
 func (c Clients) Networks() []netip.Prefix { return parseNetworks(strings.Fields(string(c))) }
 
-// normal leaves a blank list as it is, because an empty one would allow all clients.
-func (c Clients) normal() Clients {
+// normalized separates the entries by single spaces. It leaves a list of only spaces unchanged, because an empty list
+// would allow all clients.
+func (c Clients) normalized() Clients {
 	return cmp.Or(Clients(strings.Join(strings.Fields(string(c)), " ")), c)
 }
 
@@ -25,12 +26,12 @@ func (c Clients) check(f field) {
 	case len(list) > maxIngressList || len(c) > MaxWord:
 		f.fail("the list is too long; at most %d networks are allowed", maxIngressList)
 	default:
-		f.networks(list)
+		f.checkNetworks(list)
 	}
 }
 
-// networks validates a list of IP addresses and networks.
-func (f field) networks(list []string) {
+// checkNetworks validates a list of IP addresses and networks.
+func (f field) checkNetworks(list []string) {
 	for i, s := range list {
 		if _, ok := parseNetwork(s); !ok {
 			f.item(i).fail("%s is not an IP address or a network, such as 10.0.0.0/24", quote(s))

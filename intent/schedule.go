@@ -9,12 +9,11 @@ import (
 	"time"
 )
 
-// cronField is the range of one field of a cron expression, and the names that
-// stand for its first values.
+// cronField describes one field of a cron expression: its range, and the names (jan, sun) of its values from the lowest on.
 type cronField struct {
-	what        string
-	least, most int
-	names       []string
+	title           string
+	lowest, highest int
+	names           []string
 }
 
 var cronFields = []cronField{
@@ -27,23 +26,25 @@ var cronFields = []cronField{
 
 var cronNames = []string{"@hourly", "@daily", "@midnight", "@weekly", "@monthly", "@yearly", "@annually"}
 
-// checkSchedule validates a cron expression of five fields, a name for one, or
-// "@every 90s"; before it may stand the zone that it is meant in.
+// checkSchedule validates a schedule: a cron expression of five fields, a name such as "@daily", or "@every 90s". A
+// time zone (CRON_TZ= or TZ=) may precede it.
 func checkSchedule(s string) error {
 	if len(s) > MaxText {
 		return fmt.Errorf("%d bytes; at most %d are allowed", len(s), MaxText)
 	}
+
 	s = strings.Join(strings.Fields(s), " ")
 	for _, prefix := range []string{"CRON_TZ=", "TZ="} {
 		if tail, ok := strings.CutPrefix(s, prefix); ok {
 			zone, rest, _ := strings.Cut(tail, " ")
-			if err := checkZone(zone); err != nil {
+			if err := checkTimeZone(zone); err != nil {
 				return err
 			}
 			s = rest
 			break
 		}
 	}
+
 	if every, ok := strings.CutPrefix(s, "@every "); ok {
 		d, err := time.ParseDuration(every)
 		if err != nil || d < time.Second || d%time.Second != 0 || d > MaxSpan.Std() {
@@ -55,25 +56,26 @@ func checkSchedule(s string) error {
 		if slices.Contains(cronNames, s) {
 			return nil
 		}
-		return fmt.Errorf("%s is not a schedule: %s, or @every 90s", quote(s), oneOf(s, cronNames))
+		return fmt.Errorf("%s is not a schedule: %s, or @every 90s", quote(s), wantOneOf(s, cronNames))
 	}
+
 	fields := strings.Fields(s)
 	if len(fields) != len(cronFields) {
 		return fmt.Errorf("%s has %d fields; a cron expression has 5: minute, hour, day of the month, month, day of the week, as in \"30 3 * * *\"; there are also @daily and @every 90s", quote(s), len(fields))
 	}
-	fields[4] = strings.TrimPrefix(fields[4], "&") // both day fields must match
+	fields[4] = strings.TrimPrefix(fields[4], "&") // a leading & means that both day fields must match
 	for i, f := range fields {
 		for part := range strings.SplitSeq(f, ",") {
 			if err := cronFields[i].check(part); err != nil {
-				return fmt.Errorf("%s of %s: %w", cronFields[i].what, quote(s), err)
+				return fmt.Errorf("%s of %s: %w", cronFields[i].title, quote(s), err)
 			}
 		}
 	}
 	return nil
 }
 
-// checkZone validates the name of a zone. It refuses Local, which differs between hosts.
-func checkZone(name string) error {
+// checkTimeZone validates the name of a time zone. It refuses Local, which differs between hosts.
+func checkTimeZone(name string) error {
 	if name == "" || name == "Local" {
 		return fmt.Errorf("%s is not the name of a time zone, as in Europe/Berlin", quote(name))
 	}
@@ -83,23 +85,25 @@ func checkZone(name string) error {
 	return nil
 }
 
-// check validates one part: *, ?, 5, 1-5, */15, 0-30/10 or MON-FRI.
+// check validates one comma-separated part of a cron field: *, ?, 5, 1-5, */15, 0-30/10 or MON-FRI.
 func (c cronField) check(part string) error {
 	span, step, stepped := strings.Cut(part, "/")
-	steps := c.most - c.least + 1 // */24 is once a day
+	steps := c.highest - c.lowest + 1 // */24 is once a day
 	if n, err := strconv.Atoi(step); stepped && (err != nil || n < 1 || n > steps) {
 		return fmt.Errorf("%s is not a step from 1 to %d; for longer intervals there is @every", quote(step), steps)
 	}
+
 	if span == "*" || part == "?" {
 		return nil
 	}
 	low, high, ranged := strings.Cut(span, "-")
-	from, err := c.value(low)
+	from, err := c.parseValue(low)
 	if err != nil || !ranged {
 		return err
 	}
-	to, err := c.value(high)
-	if to == 0 && c.most == 7 {
+
+	to, err := c.parseValue(high)
+	if to == 0 && c.highest == 7 {
 		to = 7 // SAT-SUN: Sunday also ends the week
 	}
 	if err == nil && to < from {
@@ -108,13 +112,13 @@ func (c cronField) check(part string) error {
 	return err
 }
 
-func (c cronField) value(s string) (int, error) {
+func (c cronField) parseValue(s string) (int, error) {
 	if i := slices.Index(c.names, strings.ToLower(s)); i >= 0 {
-		return i + c.least, nil
+		return i + c.lowest, nil
 	}
 	n, err := strconv.Atoi(s)
-	if err != nil || n < c.least || n > c.most {
-		return 0, fmt.Errorf("%s is not between %d and %d", quote(s), c.least, c.most)
+	if err != nil || n < c.lowest || n > c.highest {
+		return 0, fmt.Errorf("%s is not between %d and %d", quote(s), c.lowest, c.highest)
 	}
 	return n, nil
 }

@@ -17,8 +17,8 @@ type Secret struct {
 	Certificate string `json:"certificate,omitempty"`
 }
 
-// How a running copy gets a new value: it restarts, or its file is replaced with or without a
-// SIGHUP.
+// The values of OnChange. For a new value of a secret, a running copy is restarted, or its file is replaced with or
+// without a SIGHUP.
 const (
 	OnChangeRestart = "restart"
 	OnChangeSignal  = "signal"
@@ -28,7 +28,7 @@ const (
 // MaxSecrets is how many secrets an app may use.
 const MaxSecrets = 128
 
-// SecretPlaceholder begins ${secret.NAME}, the path of a secret's file.
+// SecretPlaceholder is the prefix of ${secret.NAME}, the placeholder for the path of a secret's file.
 const SecretPlaceholder = "secret."
 
 // SecretsDirEnv is the variable that holds the directory of a copy's secrets.
@@ -40,7 +40,7 @@ func SecretPath(name string) string { return "${" + SecretPlaceholder + name + "
 // SecretValue returns the placeholder for the value of a secret.
 func SecretValue(name string) string { return SecretPath(name + "." + PartValue) }
 
-// PartValue ends ${secret.NAME.value}.
+// PartValue is the last part of the placeholder ${secret.NAME.value}.
 const PartValue = "value"
 
 // ParseSecretValue returns the secret of a placeholder such as "secret.db-password.value". ok is
@@ -61,8 +61,8 @@ func mapSecrets(secrets map[string]Secret, change func(*Secret)) map[string]Secr
 	return out
 }
 
-// versionedSecrets returns the secrets as they count for the app's version. A job does not
-// run again for a new value of a secret with OnChangeNone.
+// versionedSecrets returns the secrets in the form that is hashed into the app's version. For a job, it leaves out the
+// version of a secret with OnChangeNone, so that a new value does not run the job again.
 func versionedSecrets(secrets map[string]Secret, job bool) map[string]Secret {
 	return mapSecrets(secrets, func(s *Secret) {
 		if s.OnChange == OnChangeNone && job {
@@ -80,22 +80,24 @@ func (a App) checkSecrets(f field) {
 	if _, set := a.Run.Env[SecretsDirEnv]; set && len(a.Secrets) > 0 && a.Run.Image == "" {
 		f.at("run.env").key(SecretsDirEnv).fail("%s is set by the agent for an app with secrets; choose another name", SecretsDirEnv)
 	}
-	taken := map[string]string{SecretsDirEnv: "the agent"} // sources, by variable
+
+	setBy := map[string]string{SecretsDirEnv: "the agent"} // who sets each environment variable, by its name
 	for name := range a.Run.Env {
-		taken[name] = "run.env"
+		setBy[name] = "run.env"
 	}
 	for _, name := range sortedKeys(a.Secrets) {
 		s, at := a.Secrets[name], secrets.key(name)
 		at.failIf(CheckName(name))
 		s.checkOnChange(at.at("on_change"), a)
-		if s.Certificate != "" { // the mesh checks the route, which a rollback may leave out
+		if s.Certificate != "" { // only the name is checked here; the mesh checks the route, which a rollback may remove
 			at.at("certificate").failIf(checkDNSName(strings.TrimPrefix(s.Certificate, "*.")))
 		}
-		if env := at.at("env"); s.Env != "" && env.envName(s.Env, a.Run) && taken[s.Env] != "" {
-			env.fail("%s is set by %s too; keep one", quote(s.Env), taken[s.Env])
+		if env := at.at("env"); s.Env != "" && env.checkEnvName(s.Env, a.Run) && setBy[s.Env] != "" {
+			env.fail("%s is set by %s too; keep one", quote(s.Env), setBy[s.Env])
 		}
-		taken[s.Env] = "secret " + FieldKey(name)
+		setBy[s.Env] = "secret " + FieldKey(name)
 	}
+
 	a.eachPlaceholder(SecretPlaceholder, f, func(at field, placeholder string) {
 		name := strings.TrimSuffix(strings.TrimPrefix(placeholder, SecretPlaceholder), "."+PartValue)
 		s, declared := a.Secrets[name]
@@ -113,7 +115,7 @@ func (a App) checkSecrets(f field) {
 }
 
 func (s Secret) checkOnChange(f field, a App) {
-	f.word(s.OnChange, OnChangeRestart, OnChangeSignal, OnChangeNone)
+	f.checkOneOf(s.OnChange, OnChangeRestart, OnChangeSignal, OnChangeNone)
 	switch {
 	case s.OnChange != OnChangeSignal:
 	case s.Env != "":

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestSecretsRefuse(t *testing.T) {
+func TestInvalidSecretsAreRefused(t *testing.T) {
 	for _, c := range []struct {
 		change    func(*App)
 		path, why string
@@ -34,7 +34,7 @@ func TestSecretsRefuse(t *testing.T) {
 	}
 }
 
-func TestANewValueIsANewVersion(t *testing.T) {
+func TestNewSecretValueChangesTheVersion(t *testing.T) {
 	for _, c := range []struct {
 		onChange string
 		job, new bool

@@ -38,19 +38,21 @@ const (
 func (s Sense) Validate() error { return asError(s.problems()) }
 
 func (s Sense) problems() []Problem {
-	var sc scope
+	var sc problemCollector
 	s.check(sc.root())
 	return sc.problems
 }
 
 func (s Sense) check(f field) {
 	f.at("name").failIf(CheckName(s.Name))
+
 	kinds := 0
 	for _, list := range [][]string{s.Command, s.Files, s.Events} {
 		if len(list) > 0 {
 			kinds++
 		}
 	}
+
 	switch {
 	case kinds == 0:
 		f.fail("a command, files or events are required, as in command = [\"/usr/local/bin/temperature\"]")
@@ -74,7 +76,7 @@ func (s Sense) checkEvents(f field) {
 		return
 	}
 	for i, p := range s.Events {
-		f.item(i).text(p, MaxText)
+		f.item(i).checkText(p, MaxText)
 		if p == "" {
 			f.item(i).fail("a pattern is required, as in app.web.*.unhealthy")
 		}
@@ -87,7 +89,7 @@ func (s Sense) checkFiles(files field) {
 		return
 	}
 	for i, p := range s.Files {
-		files.item(i).text(p, MaxText)
+		files.item(i).checkText(p, MaxText)
 		if !strings.HasPrefix(p, "/") || path.Clean(p) != p {
 			files.item(i).fail("%s is not the plain absolute path of a file on the hosts", quote(p))
 		}
@@ -101,32 +103,33 @@ func (s Sense) checkCommand(f field) {
 		return
 	}
 	for i, w := range s.Command {
-		command.item(i).text(w, MaxText)
+		command.item(i).checkText(w, MaxText)
 	}
 	if !strings.HasPrefix(s.Command[0], "/") {
 		command.fail("%s is not the absolute path of a program on the hosts", quote(s.Command[0]))
 	}
+
 	if s.Every != 0 && (s.Every < minSenseEvery || s.Every > maxSenseEvery) {
 		f.at("every").fail("%s is out of bounds; want %s to %s", s.Every, minSenseEvery, maxSenseEvery)
 	}
 	if s.Timeout != 0 && (s.Timeout < minSenseTimeout || s.Timeout > maxSenseEvery) {
 		f.at("timeout").fail("%s is out of bounds; want %s to %s", s.Timeout, minSenseTimeout, maxSenseEvery)
 	}
-	if s.User != "" && !userForm.MatchString(s.User) {
+	if s.User != "" && !userForm().MatchString(s.User) {
 		f.at("user").fail("%s is not the name or number of a user", quote(s.User))
 	}
 }
 
 func (s Sense) withDefaults() Sense {
 	if len(s.Command) > 0 {
-		orElse(&s.Every, defaultSenseEvery)
-		orElse(&s.Timeout, min(s.Every, 10*Second))
+		setDefault(&s.Every, defaultSenseEvery)
+		setDefault(&s.Timeout, min(s.Every, 10*Second))
 	}
 	return s
 }
 
 func (s Sense) withoutDefaults() Sense {
-	unless(&s.Timeout, Sense{Command: s.Command, Every: s.Every}.withDefaults().Timeout)
-	unless(&s.Every, Sense{Command: s.Command}.withDefaults().Every)
+	clearDefault(&s.Timeout, Sense{Command: s.Command, Every: s.Every}.withDefaults().Timeout)
+	clearDefault(&s.Every, Sense{Command: s.Command}.withDefaults().Every)
 	return s
 }

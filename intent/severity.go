@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// Severity is the level of the trouble that an emit raises.
+// Severity is the level of the trouble that a reflex raises with its emit action.
 type Severity string
 
-// The severities, from the most urgent. An emit without one raises no trouble.
+// The severities, from the most urgent. An emit action without a severity raises no trouble.
 const (
 	SeverityCritical Severity = "critical"
 	SeverityWarning  Severity = "warning"
@@ -21,8 +21,8 @@ func (s Severity) Compare(other Severity) int {
 	return slices.Index(rising, other) - slices.Index(rising, s)
 }
 
-// Severity returns the severity of an emit, or "". Any word is valid there: the usual words of
-// syslog and Alertmanager count as their level, and all others as a notice.
+// Severity returns the severity of an emit action, or "". Any word is accepted: the usual words of syslog and
+// Alertmanager map to their levels, and all others to SeverityNotice.
 func (a Action) Severity() Severity {
 	if a.Op != "emit" {
 		return ""

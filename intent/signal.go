@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// The real-time signals that programs can use, as the C library counts them.
+// The range of real-time signals that programs can use, as the C library numbers them.
 const (
 	sigRTMin = 34
 	sigRTMax = 64
 )
 
-// signalNumbers are those of Linux on amd64 and arm64.
+// signalNumbers maps signal names to their numbers in Linux on amd64 and arm64.
 var signalNumbers = map[string]int{
 	"SIGHUP": 1, "SIGINT": 2, "SIGQUIT": 3, "SIGABRT": 6, "SIGKILL": 9, "SIGUSR1": 10, "SIGUSR2": 12, "SIGPIPE": 13, "SIGALRM": 14,
 	"SIGTERM": 15, "SIGCONT": 18, "SIGWINCH": 28, "SIGPWR": 30, "SIGRTMIN": sigRTMin, "SIGRTMAX": sigRTMax,
@@ -30,6 +30,7 @@ func StopSignal(s string) (name string, number int) {
 	} else if n, err := strconv.ParseUint(strings.TrimPrefix(name, "SIGRTMAX-"), 10, 8); err == nil && n <= sigRTMax-sigRTMin {
 		number = sigRTMax - int(n)
 	}
+
 	for name, n := range signalNumbers { // order does not matter
 		if n == number {
 			return name, n
@@ -41,8 +42,8 @@ func StopSignal(s string) (name string, number int) {
 	return "", 0
 }
 
-func (f field) stopSignal(s string) {
+func (f field) checkStopSignal(s string) {
 	if name, _ := StopSignal(s); name == "" || s != name && !strings.HasPrefix(s, "SIGRTM") {
-		f.word(s, append(slices.Clone(signals), "SIGPWR", "SIGRTMIN+3")...)
+		f.checkOneOf(s, append(slices.Clone(signals), "SIGPWR", "SIGRTMIN+3")...)
 	}
 }

@@ -11,8 +11,8 @@ import (
 // Throttle holds the limits that a throttle action puts on a copy. At least one of CPU
 // and Memory is set.
 type Throttle struct {
-	CPU    float64  // cores; 0: as much as before
-	Memory Bytes    // beyond it the copy is slowed down, not killed; 0: as before
+	CPU    float64  // cores; 0 leaves the CPU limit unchanged
+	Memory Bytes    // above this size the copy is slowed down, not killed; 0 leaves the limit unchanged
 	For    Duration // how long; 0: until the incident ends
 }
 
@@ -22,17 +22,19 @@ const (
 	minThrottleMemory = MiB
 )
 
-// Throttle reads the arguments of a throttle action: cpu as in "50%", of one
-// core, or "0.5", cores; memory as in "256MiB"; for as in "5m".
+// Throttle parses the arguments of a throttle action. cpu is a share of one core ("50%") or a number of cores ("0.5"),
+// memory is a size ("256MiB"), and for is a duration ("5m").
 func (a Action) Throttle() (t Throttle, err error) {
-	if err := a.known("cpu", "memory", "for"); err != nil {
+	if err := a.checkArgNames("cpu", "memory", "for"); err != nil {
 		return t, err
 	}
+
 	if s := a.Args["cpu"]; s != "" {
-		if t.CPU, err = cores(s); err != nil {
+		if t.CPU, err = parseCores(s); err != nil {
 			return t, err
 		}
 	}
+
 	if s := a.Args["memory"]; s != "" {
 		if err := t.Memory.UnmarshalText([]byte(s)); err != nil {
 			return t, err
@@ -41,6 +43,7 @@ func (a Action) Throttle() (t Throttle, err error) {
 			return t, fmt.Errorf("memory = %s is too little; want at least %s", quote(s), minThrottleMemory)
 		}
 	}
+
 	if s := a.Args["for"]; s != "" {
 		if err := t.For.UnmarshalText([]byte(s)); err != nil {
 			return t, err
@@ -49,14 +52,15 @@ func (a Action) Throttle() (t Throttle, err error) {
 			return t, fmt.Errorf("for = %s is out of bounds; want 1s to %s", quote(s), MaxSpan)
 		}
 	}
+
 	if t.CPU == 0 && t.Memory == 0 {
 		return t, errors.New("throttle needs cpu or memory, as in throttle(\"web\", { cpu = \"50%\" })")
 	}
 	return t, nil
 }
 
-// cores reads a share of one core, "50%", or a number of cores.
-func cores(s string) (float64, error) {
+// parseCores parses a share of one core, "50%", or a number of cores.
+func parseCores(s string) (float64, error) {
 	number, percent := strings.CutSuffix(s, "%")
 	v, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
 	if percent {
@@ -68,11 +72,11 @@ func cores(s string) (float64, error) {
 	return v, nil
 }
 
-// known refuses arguments by other names than these.
-func (a Action) known(names ...string) error {
+// checkArgNames returns an error if the action has an argument that is not in names.
+func (a Action) checkArgNames(names ...string) error {
 	for _, k := range sortedKeys(a.Args) {
 		if !slices.Contains(names, k) {
-			return fmt.Errorf("%s takes no %s: %s", a.Op, quote(k), oneOf(k, names))
+			return fmt.Errorf("%s takes no %s: %s", a.Op, quote(k), wantOneOf(k, names))
 		}
 	}
 	return nil

@@ -2,10 +2,11 @@ package intent
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // Duration is a span of time that reads and prints as "1m30s".
@@ -41,7 +42,7 @@ func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil
 func (d *Duration) UnmarshalText(text []byte) error {
 	v, err := time.ParseDuration(string(text))
 	if err != nil && len(text) <= MaxName {
-		v, err = time.ParseDuration(durationPart.ReplaceAllStringFunc(strings.TrimSpace(string(text)), inGoUnits))
+		v, err = time.ParseDuration(durationPart().ReplaceAllStringFunc(strings.TrimSpace(string(text)), inGoUnits))
 	}
 	if err != nil {
 		return fmt.Errorf("%s is not a duration such as 500ms, 5s, 2m or 1d", quote(string(text)))
@@ -57,12 +58,12 @@ func ParseDuration(s string) (time.Duration, error) {
 	return d.Std(), err
 }
 
-var durationPart = regexp.MustCompile(`([0-9.]+)\s*([a-z]+)\s*`)
+var durationPart = lazyregexp.New(`([0-9.]+)\s*([a-z]+)\s*`)
 
-// inGoUnits rewrites one number and its unit. Days are repeated hours, so that
+// inGoUnits rewrites one number and its unit for time.ParseDuration. "2d" becomes "2h" repeated 24 times, so that
 // time.ParseDuration does the arithmetic and detects overflow.
 func inGoUnits(part string) string {
-	m := durationPart.FindStringSubmatch(part)
+	m := durationPart().FindStringSubmatch(part)
 	number, unit := m[1], m[2]
 	switch unit {
 	case "sec", "second", "seconds":
@@ -95,7 +96,7 @@ var byteUnits = []struct {
 }{
 	{"TiB", 1 << 40}, {"GiB", GiB}, {"MiB", MiB}, {"KiB", KiB},
 	{"TB", 1e12}, {"GB", 1e9}, {"MB", 1e6}, {"kB", 1e3}, {"B", 1},
-	// These are only read. A single letter is binary, as in systemd and Docker.
+	// The following units are parsed but never printed. A single letter is a binary unit, as in systemd and Docker.
 	{"Ti", 1 << 40}, {"Gi", GiB}, {"Mi", MiB}, {"Ki", KiB},
 	{"T", 1 << 40}, {"G", GiB}, {"M", MiB}, {"K", KiB},
 }
@@ -123,11 +124,13 @@ func (b *Bytes) UnmarshalText(text []byte) error {
 		}
 	}
 	s = strings.TrimSpace(s)
+
 	// Whole numbers stay exact, so that the output of String parses to the same value.
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil && n >= 0 && n < (1<<62)/int64(unit) {
 		*b = Bytes(n) * unit
 		return nil
 	}
+
 	v, err := strconv.ParseFloat(s, 64)
 	if err != nil || !(v >= 0 && v*float64(unit) < 1<<62) { // also refuses NaN
 		return fmt.Errorf("%s is not a size such as 512KiB, 256MiB or 2GB", quote(string(text)))

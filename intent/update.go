@@ -1,6 +1,6 @@
 package intent
 
-// WritesData reports whether a copy can write to a volume, also a borrowed one, or to a path of its host.
+// WritesData reports whether a copy can write to a volume (its own or another app's) or to a mounted path of its host.
 func (a App) WritesData() bool {
 	for _, v := range a.Volumes {
 		if !v.ReadOnly {
@@ -25,8 +25,8 @@ func (a App) PrivateVolume() string {
 	return ""
 }
 
-// HasHealthcheck reports whether a is a service with the check that a Compose file declares.
-// Advice then names the keys of Compose.
+// HasHealthcheck reports whether the app looks like a Compose service with a healthcheck. Advice about such an app uses
+// the names of Compose keys.
 func (a App) HasHealthcheck() bool {
 	return a.Service != "" && len(a.Checks) == 1+len(a.SelectedPorts()) && a.Checks[0].Type == CheckExec && a.Checks[0].Live != nil && !*a.Checks[0].Live
 }
@@ -34,18 +34,19 @@ func (a App) HasHealthcheck() bool {
 // StartPeriodKey is the key of Compose that raises both Check.Grace and Update.Deadline.
 const StartPeriodKey = "healthcheck.start_period"
 
-// warnOfOrder reports an app that cannot start first. It is no error, because an image may add a volume.
+// warnOfOrder warns if update.order is start-first, but a private volume forces the old copy to stop first. This is
+// only a warning, because an image may add the volume.
 func warnOfOrder(f field, a App) {
 	if name := a.PrivateVolume(); name != "" && a.Update.Order == OrderStartFirst {
 		f.at("update.order").fail("an update still stops the old copy first, because volume %s is not shared at a path", quote(name))
 	}
 }
 
-// checkMinReady validates Update.MinReady. It reads no field of a version, so a rollback stays valid.
+// checkMinReady validates Update.MinReady. It reads no versioned field, so that a rollback cannot make the app invalid.
 func (a App) checkMinReady(f field) {
 	switch least := a.Update.MinReady; {
 	case least <= 0 || a.PerHost:
-		f.count(least, 0, MaxCopies)
+		f.checkRange(least, 0, MaxCopies)
 	case a.Kind() != KindReplicated:
 		f.fail("an app with %s has no other copy to keep ready; remove min_ready", a.Kind())
 	case a.Copies() > 0 && least >= a.Copies():

@@ -7,9 +7,8 @@ import (
 	"strings"
 )
 
-// Problem is one thing that is wrong with, or not yet possible for, a
-// declaration. Path names the field: "app.web.run.command[1]", or
-// "apps[0].name" where the name itself cannot be used.
+// Problem is one error or warning about a declaration. Path names the field: "app.web.run.command[1]", or
+// "apps[0].name" if the app's name is itself invalid.
 type Problem struct {
 	Path string `json:"path"`
 	Why  string `json:"why"`
@@ -61,18 +60,19 @@ func asError(problems []Problem) error {
 	return &ValidationError{Problems: problems}
 }
 
-// located is a problem with the index of the app or reflex it is in, or -1.
-type located struct {
+// locatedProblem is a Problem with the indexes of the app and the reflex that it belongs to. An index is -1 if there is none.
+type locatedProblem struct {
 	Problem
 	app, reflex int
 }
 
-func (in Intents) problems() []located {
-	var out []located
-	if n := in.most(); n > MaxApps {
-		return []located{{Problem{"", fmt.Sprintf("%d apps, reflexes or senses at once; at most %d are allowed", n, MaxApps)}, -1, -1}}
+func (in Intents) problems() []locatedProblem {
+	var out []locatedProblem
+	if n := in.largestKindCount(); n > MaxApps {
+		return []locatedProblem{{Problem{"", fmt.Sprintf("%d apps, reflexes or senses at once; at most %d are allowed", n, MaxApps)}, -1, -1}}
 	}
-	seen, deps := make(map[string]bool), dependencies{declared: make(map[string]App, len(in.Apps))}
+
+	seen, deps := make(map[string]bool), dependencyChecker{declared: make(map[string]App, len(in.Apps))}
 	for _, a := range in.Apps {
 		deps.declared[a.Name] = a
 	}
@@ -81,39 +81,42 @@ func (in Intents) problems() []located {
 		if len(problems) == 0 {
 			problems = deps.problems(a)
 		}
-		for _, p := range prefixed(appPath(i, a), problems) {
-			out = append(out, located{p, i, -1})
+		for _, p := range withPathPrefix(appPath(i, a), problems) {
+			out = append(out, locatedProblem{p, i, -1})
 		}
 		if a.Name != "" && seen[a.Name] {
-			out = append(out, located{Problem{index("apps", i) + ".name", quote(a.Name) + " is declared twice"}, i, -1})
+			out = append(out, locatedProblem{Problem{indexPath("apps", i) + ".name", quote(a.Name) + " is declared twice"}, i, -1})
 		}
 		seen[a.Name] = true
 	}
+
 	clear(seen)
 	for i, r := range in.Reflexes {
-		for _, p := range prefixed(reflexPath(i, r), r.problems()) {
-			out = append(out, located{p, -1, i})
+		for _, p := range withPathPrefix(reflexPath(i, r), r.problems()) {
+			out = append(out, locatedProblem{p, -1, i})
 		}
 		if r.Name != "" && seen[r.Name] {
-			out = append(out, located{Problem{index("reflexes", i) + ".name", quote(r.Name) + " is declared twice"}, -1, i})
+			out = append(out, locatedProblem{Problem{indexPath("reflexes", i) + ".name", quote(r.Name) + " is declared twice"}, -1, i})
 		}
 		seen[r.Name] = true
 	}
+
 	for _, k := range kinds {
 		for _, p := range k.problems(&in) {
-			out = append(out, located{p, -1, -1})
+			out = append(out, locatedProblem{p, -1, -1})
 		}
 	}
+
 	if len(out) == 0 {
 		if n := jsonSize(in); n > MaxIntents {
-			out = append(out, located{Problem{"", fmt.Sprintf("%d bytes in all; at most %d are allowed at once", n, MaxIntents)}, -1, -1})
+			out = append(out, locatedProblem{Problem{"", fmt.Sprintf("%d bytes in all; at most %d are allowed at once", n, MaxIntents)}, -1, -1})
 		}
 	}
 	return out
 }
 
 func (a App) problems() []Problem {
-	var s scope
+	var s problemCollector
 	a.check(s.root())
 	if len(s.problems) == 0 {
 		if n := jsonSize(a); n > MaxSpec {
@@ -124,7 +127,7 @@ func (a App) problems() []Problem {
 }
 
 func (r Reflex) problems() []Problem {
-	var s scope
+	var s problemCollector
 	r.check(s.root())
 	return s.problems
 }
@@ -140,64 +143,64 @@ func jsonSize(v any) int {
 // appPath returns the path of an app: by its name if that is valid, else by index.
 func appPath(i int, a App) string {
 	if CheckName(a.Name) != nil {
-		return index("apps", i)
+		return indexPath("apps", i)
 	}
 	return "app." + a.Name
 }
 
 func reflexPath(i int, r Reflex) string {
 	if CheckName(r.Name) != nil {
-		return index("reflexes", i)
+		return indexPath("reflexes", i)
 	}
 	return "reflex." + r.Name
 }
 
-func index(list string, i int) string { return list + "[" + strconv.Itoa(i) + "]" }
+func indexPath(list string, i int) string { return list + "[" + strconv.Itoa(i) + "]" }
 
-// prefixed puts the path of a parent before relative ones.
-func prefixed(parent string, problems []Problem) []Problem {
+// withPathPrefix prepends parent to the path of each problem, in place, and returns problems.
+func withPathPrefix(parent string, problems []Problem) []Problem {
 	for i, p := range problems {
 		problems[i].Path = strings.TrimSuffix(parent+"."+p.Path, ".")
 	}
 	return problems
 }
 
-// scope collects problems.
-type scope struct {
+// problemCollector collects the problems that validation finds in one declaration.
+type problemCollector struct {
 	problems []Problem
 }
 
-// field is a place in a declaration that problems are reported at.
+// field is the path of a field in a declaration, together with the collector that receives its problems.
 type field struct {
-	scope *scope
-	path  string
+	collector *problemCollector
+	path      string
 }
 
-func (s *scope) root() field { return field{scope: s} }
+func (s *problemCollector) root() field { return field{collector: s} }
 
-// at is the field name within f.
+// at returns the child field of f with this name.
 func (f field) at(name string) field {
 	if f.path != "" {
 		name = f.path + "." + name
 	}
-	return field{f.scope, name}
+	return field{f.collector, name}
 }
 
-// key is the entry name of the map f; name may be anything a user wrote.
+// key returns the field for the entry name of the map f. name may be any user input.
 func (f field) key(name string) field { return f.at(FieldKey(name)) }
 
-// FieldKey is how a key of a map, of env or ports, stands in the path of a
-// Problem: as it is, or escaped and cut where it would not fit on a line.
+// FieldKey formats a map key, such as the name of a variable or a port, for the path of a Problem. It escapes special
+// characters and shortens long keys, so that the path fits on one line.
 func FieldKey(name string) string { return strings.Trim(quote(name), `"`) }
 
-// item is element i of the list f.
-func (f field) item(i int) field { return field{f.scope, index(f.path, i)} }
+// item returns the field for element i of the list f.
+func (f field) item(i int) field { return field{f.collector, indexPath(f.path, i)} }
 
 func (f field) fail(format string, args ...any) {
-	f.scope.problems = append(f.scope.problems, Problem{f.path, fmt.Sprintf(format, args...)})
+	f.collector.problems = append(f.collector.problems, Problem{f.path, fmt.Sprintf(format, args...)})
 }
 
-// failIf reports err, if it is one.
+// failIf records err as a problem of the field, unless err is nil.
 func (f field) failIf(err error) {
 	if err != nil {
 		f.fail("%v", err)
@@ -209,7 +212,7 @@ func (f field) failIf(err error) {
 type Expression struct {
 	Path      string // as in Problem
 	Source    string
-	Placement bool // over labels, from place; otherwise over the variables of reflexes
+	Placement bool // true for a placement rule over host labels; false for the condition of a reflex
 }
 
 // Expressions returns every expression in in, so that the caller can compile them.
@@ -231,13 +234,13 @@ func (in Intents) Expressions() []Expression {
 func (a App) Expressions() []Expression {
 	var out []Expression
 	for i, s := range a.Place.Require {
-		out = append(out, Expression{index("place.require", i), s, true})
+		out = append(out, Expression{indexPath("place.require", i), s, true})
 	}
 	for i, s := range a.Place.Prefer {
-		out = append(out, Expression{index("place.prefer", i), s, true})
+		out = append(out, Expression{indexPath("place.prefer", i), s, true})
 	}
 	for i, r := range a.Reflexes {
-		out = append(out, r.expressions(index("reflexes", i)+".")...)
+		out = append(out, r.expressions(indexPath("reflexes", i)+".")...)
 	}
 	return out
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// signals are the ones that a reflex can send. A copy can be stopped with more: see StopSignal.
+// signals lists the signals that a reflex can send. StopSignal accepts more for stopping a copy.
 var signals = []string{
 	"SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGABRT", "SIGWINCH", "SIGCONT", "SIGKILL",
 }
@@ -14,26 +14,30 @@ var signals = []string{
 // Signals returns the names of the signals that a declaration may ask for.
 func Signals() []string { return slices.Clone(signals) }
 
-// check validates a with its defaults, as it will be stored. It checks for conflicting
-// kinds before it fills the defaults.
+// check validates the app with its defaults filled in, as it will be stored. It first checks that count, per_host,
+// singleton, schedule and once do not conflict, because the defaults add a count.
 func (a App) check(f field) {
 	f.at("name").failIf(CheckName(a.Name))
 	a.checkKind(f)
 	a = a.WithDefaults()
+
 	a.Run.check(f.at("run"), a.Ports)
 	a.Run.checkBuild(f.at("run"))
-	checkSettings(f.at("run"), a)
+	checkProcessSettings(f.at("run"), a)
 	a.checkContainer(f.at("run"))
 	a.checkNames(f)
+
 	checkPorts(f.at("ports"), a.Ports, a.Run)
 	a.checkNetwork(f.at("ports"))
 	a.checkPeers(f.at("ports"))
+
 	a.checkVolumes(f.at("volumes"))
 	a.checkSharing(f)
 	a.checkMounts(f.at("mounts"))
 	a.Resources.check(f.at("resources"))
 	a.Place.check(f.at("place"))
 	a.Place.checkNames(f.at("place"), a.Name)
+
 	checks := f.at("checks")
 	if len(a.Checks) > MaxChecks {
 		checks.fail("%d checks; at most %d are allowed", len(a.Checks), MaxChecks)
@@ -42,9 +46,10 @@ func (a App) check(f field) {
 	for i, c := range a.Checks {
 		c.check(checks.item(i), a)
 	}
+
 	a.checkSecrets(f)
 	a.checkFiles(f)
-	a.checkLife(f)
+	a.checkLifecycle(f)
 	a.checkRoutes(f)
 	a.checkAfter(f)
 	checkJob(f, a)
@@ -62,11 +67,13 @@ func (a App) checkKind(f field) {
 			f.at(name).fail("%s and %s exclude each other; keep one of count, per_host, singleton, schedule and once", set, name)
 		}
 	}
+
 	kind(a.Count != nil, "count")
 	kind(a.PerHost, "per_host")
 	kind(a.Singleton, "singleton")
 	kind(a.Schedule != "", "schedule")
 	kind(a.Once, "once")
+
 	if a.Count != nil && (*a.Count < 0 || *a.Count > MaxCopies) {
 		f.at("count").fail("%d is not a number of copies from 0 to %d", *a.Count, MaxCopies)
 	}
@@ -77,7 +84,7 @@ func (a App) checkKind(f field) {
 
 func (r Run) check(f field, ports map[string]Port) {
 	if r.Image == "" || len(r.Command) > 0 {
-		checkCommand(f.at("command"), r.Command, r.packaged(), ports)
+		checkCommand(f.at("command"), r.Command, r.hasPackageOrImage(), ports)
 	}
 	if r.Image == "" {
 		r.checkArtifact(f)
@@ -86,49 +93,53 @@ func (r Run) check(f field, ports map[string]Port) {
 	if r.checkImage(f, ports); r.Image != "" {
 		return
 	}
-	if r.User != "" && !userForm.MatchString(r.User) {
+
+	// Without an image, the user is one of the host, and a relative directory lies in the package.
+	if r.User != "" && !userForm().MatchString(r.User) {
 		f.at("user").fail("%s is not the name or number of a user", quote(r.User))
 	}
+
 	dir := f.at("dir")
-	dir.text(r.Dir, MaxText)
+	dir.checkText(r.Dir, MaxText)
 	switch {
 	case r.Dir == "" || path.IsAbs(r.Dir):
 	case r.Artifact == "":
 		dir.fail("%s is inside the package, but there is no run.artifact; use an absolute path", quote(r.Dir))
-	case !local(r.Dir):
+	case !staysInside(r.Dir):
 		dir.fail("%s leaves the package", quote(r.Dir))
 	}
 }
 
-// packaged reports whether a relative program has files to refer to.
-func (r Run) packaged() bool { return r.Artifact != "" || r.Image != "" }
+// hasPackageOrImage reports whether the app brings files that a relative program path can refer to.
+func (r Run) hasPackageOrImage() bool { return r.Artifact != "" || r.Image != "" }
 
 func (r Run) checkArtifact(f field) {
 	artifact, digest := f.at("artifact"), f.at("digest")
-	artifact.text(r.Artifact, MaxText)
+	artifact.checkText(r.Artifact, MaxText)
+
 	remote := strings.HasPrefix(r.Artifact, "https://")
 	switch {
-	case strings.HasPrefix(r.Artifact, "sha256:") && !digestForm.MatchString(r.Artifact):
+	case strings.HasPrefix(r.Artifact, "sha256:") && !digestForm().MatchString(r.Artifact):
 		artifact.fail("%s is not sha256: and 64 hex digits", quote(r.Artifact))
 	case strings.Contains(r.Artifact, "://") && !remote:
 		artifact.fail("%s: only https:// is fetched; besides it there are a local path and sha256:…", quote(r.Artifact))
 	case remote && r.Digest == "":
 		artifact.fail("%s needs run.digest, the sha256:… of what it serves", quote(r.Artifact))
 	case remote:
-		checkAddress(artifact, r.Artifact)
+		checkArtifactURL(artifact, r.Artifact)
 	}
+
 	switch {
 	case r.Digest == "":
 	case !remote:
 		digest.fail("run.digest is for an https:// artifact or an image")
-	case !digestForm.MatchString(r.Digest):
+	case !digestForm().MatchString(r.Digest):
 		digest.fail("%s is not sha256: and 64 hex digits", quote(r.Digest))
 	}
 }
 
-// checkCommand validates an argv. Its first word is an absolute path, a path
-// inside the package, or a bare name that is looked up in the plain PATH that
-// copies get.
+// checkCommand validates an argv. Its first word is an absolute path, a path inside the package, or a bare name that is
+// looked up in the default PATH of copies.
 func checkCommand(f field, argv []string, packaged bool, ports map[string]Port) {
 	switch {
 	case len(argv) == 0 || argv[0] == "":
@@ -138,21 +149,23 @@ func checkCommand(f field, argv []string, packaged bool, ports map[string]Port) 
 		f.fail("%d words; at most %d are allowed", len(argv), MaxArgv)
 		return
 	}
+
 	program := argv[0]
 	switch {
 	case path.IsAbs(program) || !strings.Contains(program, "/"):
 	case !packaged:
 		f.item(0).fail("%s is inside the package, but there is no run.artifact; use an absolute path, or a bare name to look up in PATH", quote(program))
-	case !local(program):
+	case !staysInside(program):
 		f.item(0).fail("%s leaves the package", quote(program))
 	}
+
 	for i, word := range argv {
-		f.item(i).filled(word, ports)
+		f.item(i).checkTemplate(word, ports)
 	}
 }
 
-// local reports whether a relative path stays inside the directory it starts in.
-func local(p string) bool {
+// staysInside reports whether a relative path stays inside the directory it starts in.
+func staysInside(p string) bool {
 	clean := path.Clean(p)
 	return clean != ".." && !strings.HasPrefix(clean, "../")
 }
@@ -164,31 +177,32 @@ func (p Place) check(f field) {
 			return
 		}
 		for i, e := range list {
-			f.item(i).expression(e)
+			f.item(i).checkExpression(e)
 		}
 	}
 	rules(f.at("require"), p.Require)
 	rules(f.at("prefer"), p.Prefer)
-	if p.Spread != "" && !labelForm.MatchString(p.Spread) {
+	if p.Spread != "" && !labelForm().MatchString(p.Spread) {
 		f.at("spread").fail("%s is not the name of a label", quote(p.Spread))
 	}
 }
 
-// checkLife validates how an app is kept, changed and stopped.
-func (a App) checkLife(f field) {
-	f.at("restart.limit").count(a.Restart.Limit, 1, 10000)
+// checkLifecycle validates the restart, update, disconnect and stop settings.
+func (a App) checkLifecycle(f field) {
+	f.at("restart.limit").checkRange(a.Restart.Limit, 1, 10000)
 	if a.Restart.Never && !a.Once && a.Schedule == "" {
 		f.at("restart.limit").fail("0 is for jobs, and a service is always restarted; add once = true, or write at least 1")
 	}
 	if a.Restart.On != "" {
-		f.at("restart.on").word(a.Restart.On, RestartOnExit, RestartOnFailure)
+		f.at("restart.on").checkOneOf(a.Restart.On, RestartOnExit, RestartOnFailure)
 	}
 	if a.Restart.On == RestartOnFailure && a.Singleton {
 		f.at("restart.on").fail("a singleton is always restarted; for a program that ends, use once = true")
 	}
-	f.at("restart.window").span(a.Restart.Window)
-	f.at("restart.backoff_max").span(a.Restart.BackoffMax)
-	f.at("update.strategy").word(a.Update.Strategy, StrategyRolling, StrategyBlueGreen)
+	f.at("restart.window").checkDuration(a.Restart.Window)
+	f.at("restart.backoff_max").checkDuration(a.Restart.BackoffMax)
+
+	f.at("update.strategy").checkOneOf(a.Update.Strategy, StrategyRolling, StrategyBlueGreen)
 	if a.Update.Strategy == StrategyBlueGreen && a.PerHost && a.Run.HostNetwork() {
 		for _, name := range sortedKeys(a.Ports) {
 			if p := a.Ports[name].Static; p != 0 {
@@ -201,27 +215,29 @@ func (a App) checkLife(f field) {
 		f.at("update.strategy").fail("blue-green begins a second set of copies, which would not have the data of the volumes; use rolling")
 	}
 	if a.Update.Order != "" {
-		f.at("update.order").word(a.Update.Order, OrderStartFirst, OrderStopFirst)
+		f.at("update.order").checkOneOf(a.Update.Order, OrderStartFirst, OrderStopFirst)
 	}
 	if a.Update.Strategy == StrategyBlueGreen && a.Update.Order == OrderStopFirst {
 		f.at("update.order").fail("blue-green starts a second set before it stops the first; remove order, or use rolling")
 	}
-	f.at("update.parallel").count(a.Update.Parallel, 1, MaxCopies)
-	f.at("update.canary").count(a.Update.Canary, 0, MaxCopies)
+
+	f.at("update.parallel").checkRange(a.Update.Parallel, 1, MaxCopies)
+	f.at("update.canary").checkRange(a.Update.Canary, 0, MaxCopies)
 	a.checkMinReady(f.at("update.min_ready"))
-	f.at("update.healthy_for").span(a.Update.HealthyFor)
-	f.at("update.deadline").span(a.Update.Deadline)
+	f.at("update.healthy_for").checkDuration(a.Update.HealthyFor)
+	f.at("update.deadline").checkDuration(a.Update.Deadline)
 	if a.Update.Deadline <= a.Update.HealthyFor && a.Update.Deadline > 0 {
 		f.at("update.deadline").fail("%v leaves no time to be healthy for %v; make it longer than update.healthy_for", a.Update.Deadline, a.Update.HealthyFor)
 	}
 	if a.Update.OnFailure != "" {
-		f.at("update.on_failure").word(a.Update.OnFailure, OnFailureRollback, OnFailureHold, OnFailureForward)
+		f.at("update.on_failure").checkOneOf(a.Update.OnFailure, OnFailureRollback, OnFailureHold, OnFailureForward)
 	}
-	f.at("disconnect.policy").word(a.Disconnect.Policy, DisconnectReplace, DisconnectKeep)
-	f.at("disconnect.grace").span(a.Disconnect.Grace)
+
+	f.at("disconnect.policy").checkOneOf(a.Disconnect.Policy, DisconnectReplace, DisconnectKeep)
+	f.at("disconnect.grace").checkDuration(a.Disconnect.Grace)
 	if a.Stop.Signal != "" {
-		f.at("stop.signal").stopSignal(a.Stop.Signal)
+		f.at("stop.signal").checkStopSignal(a.Stop.Signal)
 	}
-	f.at("stop.grace").span(a.Stop.Grace)
-	f.at("stop.delay").span(a.Stop.Delay)
+	f.at("stop.grace").checkDuration(a.Stop.Grace)
+	f.at("stop.delay").checkDuration(a.Stop.Delay)
 }

@@ -13,38 +13,41 @@ var checkTypes = []string{
 
 func (c Check) check(f field, a App) {
 	if !slices.Contains(checkTypes, string(c.Type)) {
-		f.at("type").fail("%s is not a check: %s", quote(string(c.Type)), oneOf(string(c.Type), checkTypes))
+		f.at("type").fail("%s is not a check: %s", quote(string(c.Type)), wantOneOf(string(c.Type), checkTypes))
 		return
 	}
-	c.checkSubject(f, a)
+
+	c.checkProbeTarget(f, a)
 	c.checkRequest(f, a.Ports)
 	if c.Selects != "" {
 		c.checkSelects(f, a)
 	}
-	f.at("timeout").span(c.Timeout)
+
+	f.at("timeout").checkDuration(c.Timeout)
 	if c.Type == CheckSmoke {
 		c.checkSmoke(f)
 		return
 	}
-	f.at("every").span(c.Every)
-	f.at("grace").span(c.Grace)
-	f.at("failures").count(c.Failures, 1, 1000)
+	f.at("every").checkDuration(c.Every)
+	f.at("grace").checkDuration(c.Grace)
+	f.at("failures").checkRange(c.Failures, 1, 1000)
 }
 
-// checkSubject validates the path, port and command. Each type of check accepts only its
-// own fields.
-func (c Check) checkSubject(f field, a App) {
+// checkProbeTarget validates the path, port and command of a check. Each type of check accepts only its own fields.
+func (c Check) checkProbeTarget(f field, a App) {
 	onPort := c.Type == CheckHTTP || c.Type == CheckTCP
 	runs := c.Type == CheckExec || c.Type == CheckSmoke
+
 	if c.Type == CheckHTTP {
 		p := f.at("path")
-		p.filled(c.Path, a.Ports)
-		if !strings.HasPrefix(c.Path, "/") || strings.ContainsFunc(c.Path, notInPath) || len(c.Path) > MaxText {
+		p.checkTemplate(c.Path, a.Ports)
+		if !strings.HasPrefix(c.Path, "/") || strings.ContainsFunc(c.Path, isInvalidPathRune) || len(c.Path) > MaxText {
 			p.fail("%s is not the path of a request; it begins with / and has no space", quote(c.Path))
 		}
 	} else if c.Path != "" {
 		f.at("path").fail("a path is for http checks, not %s", c.Type)
 	}
+
 	port := f.at("port")
 	_, known := a.Ports[c.Port]
 	switch {
@@ -56,39 +59,40 @@ func (c Check) checkSubject(f field, a App) {
 	case c.Port == "":
 		port.fail("the app has %d ports; name the one to check", len(a.Ports))
 	case !known:
-		port.fail("%s is not a port of the app: %s", quote(c.Port), oneOf(c.Port, sortedKeys(a.Ports)))
+		port.fail("%s is not a port of the app: %s", quote(c.Port), wantOneOf(c.Port, sortedKeys(a.Ports)))
 	case a.Ports[c.Port].Of != "":
 		port.fail("no copy listens on port %s; check %s", quote(c.Port), quote(a.Ports[c.Port].Of))
 	case !a.Ports[c.Port].TCP():
 		port.fail("port %s is UDP, and a %s check needs TCP; use an exec check", quote(c.Port), c.Type)
 	}
+
 	if runs {
-		checkCommand(f.at("command"), c.Command, a.Run.packaged(), a.Ports)
+		checkCommand(f.at("command"), c.Command, a.Run.hasPackageOrImage(), a.Ports)
 	} else if len(c.Command) > 0 {
 		f.at("command").fail("a command is for exec and smoke checks, not %s", c.Type)
 	}
 }
 
-func notInPath(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
+func isInvalidPathRune(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
 
 // checkSmoke refuses the fields that apply only to repeated checks.
 func (c Check) checkSmoke(f field) {
-	unused := func(is bool, name string) {
+	refuseIfSet := func(is bool, name string) {
 		if is {
 			f.at(name).fail("a smoke check runs once after a rollout and has no %s", name)
 		}
 	}
-	unused(c.Every != 0, "every")
-	unused(c.Grace != 0, "grace")
-	unused(c.Failures != 0, "failures")
-	unused(c.Live != nil, "live")
+	refuseIfSet(c.Every != 0, "every")
+	refuseIfSet(c.Grace != 0, "grace")
+	refuseIfSet(c.Failures != 0, "failures")
+	refuseIfSet(c.Live != nil, "live")
 }
 
-// text validates a string of one line.
-func (f field) text(s string, most int) {
+// checkText validates a string of one line, without placeholders and of at most maxBytes.
+func (f field) checkText(s string, maxBytes int) {
 	switch {
-	case len(s) > most:
-		f.fail("%d bytes; at most %d are allowed", len(s), most)
+	case len(s) > maxBytes:
+		f.fail("%d bytes; at most %d are allowed", len(s), maxBytes)
 	case !utf8.ValidString(s):
 		f.fail("%s is not UTF-8", quote(s))
 	case strings.ContainsFunc(s, unicode.IsControl):
@@ -100,19 +104,20 @@ func (f field) text(s string, most int) {
 	}
 }
 
-// filled validates a string that may hold placeholders. Only a NUL, which no
-// program could receive, is refused in it.
-func (f field) filled(s string, ports map[string]Port) { f.filledUpTo(s, MaxWord, ports) }
+// checkTemplate validates a string that may hold placeholders. Control characters are allowed, except NUL, which no
+// program could receive.
+func (f field) checkTemplate(s string, ports map[string]Port) { f.checkTemplateUpTo(s, MaxWord, ports) }
 
-func (f field) filledUpTo(s string, most int, ports map[string]Port) {
+func (f field) checkTemplateUpTo(s string, maxBytes int, ports map[string]Port) {
 	switch {
-	case len(s) > most:
-		f.fail("%d bytes; at most %d are allowed", len(s), most)
+	case len(s) > maxBytes:
+		f.fail("%d bytes; at most %d are allowed", len(s), maxBytes)
 		return
 	case !utf8.ValidString(s) || strings.ContainsRune(s, 0):
 		f.fail("%s is not UTF-8 without NUL", quote(s))
 		return
 	}
+
 	names, err := Placeholders(s)
 	f.failIf(err)
 	for _, name := range names {
@@ -125,7 +130,7 @@ func (f field) filledUpTo(s string, most int, ports map[string]Port) {
 	}
 }
 
-func (f field) expression(s string) {
+func (f field) checkExpression(s string) {
 	switch {
 	case strings.TrimSpace(s) == "":
 		f.fail("an expression is required")
@@ -136,19 +141,19 @@ func (f field) expression(s string) {
 	}
 }
 
-func (f field) word(s string, allowed ...string) {
+func (f field) checkOneOf(s string, allowed ...string) {
 	if !slices.Contains(allowed, s) {
-		f.fail("%s is not known: %s", quote(s), oneOf(s, allowed))
+		f.fail("%s is not known: %s", quote(s), wantOneOf(s, allowed))
 	}
 }
 
-func (f field) span(d Duration) {
+func (f field) checkDuration(d Duration) {
 	if d < 0 || d > MaxSpan {
 		f.fail("%v is not between 0 and %v", d, MaxSpan)
 	}
 }
 
-func (f field) count(n, least, most int) {
+func (f field) checkRange(n, least, most int) {
 	if n < least || n > most {
 		f.fail("%d is not between %d and %d", n, least, most)
 	}

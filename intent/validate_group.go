@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// checkSharing validates the fields that tie an app with its defaults to a group.
+// checkSharing validates the fields that tie an app to a group on one host: shared volumes and a shared network
+// namespace. The app must have its defaults filled in.
 func (a App) checkSharing(f field) {
 	if owner, ok := strings.CutPrefix(a.Run.Network, NetworkOfApp); ok && a.Run.Image != "" {
 		at := f.at("run.network")
@@ -14,6 +15,7 @@ func (a App) checkSharing(f field) {
 			at.fail("an app cannot join its own network namespace; write network = %q", NetworkOwn)
 		}
 	}
+
 	if len(a.Volumes) > MaxVolumes {
 		return // checkVolumes refuses them
 	}
@@ -21,7 +23,7 @@ func (a App) checkSharing(f field) {
 		v, at := a.Volumes[name], f.at("volumes").key(name)
 		switch {
 		case v.From != "":
-			a.checkBorrowed(at, name)
+			a.checkBorrowedVolume(at, name)
 		case v.Subdir != "":
 			at.at("subdir").fail("subdir names a directory in a shared volume; add from = \"APP:VOLUME\", or remove subdir")
 		case v.ReadOnly && v.Path == "":
@@ -33,6 +35,7 @@ func (a App) checkSharing(f field) {
 			at.at("shared").fail("copies that share files need a common user; add run.user")
 		}
 	}
+
 	if a.PerHost && a.Grouped() {
 		f.at("per_host").fail("an app that shares a volume or a network namespace, or has place.with, runs on one host; write count in place of per_host")
 	}
@@ -43,8 +46,8 @@ func (a App) checkSharing(f field) {
 	}
 }
 
-// checkBorrowed validates a volume with From.
-func (a App) checkBorrowed(f field, name string) {
+// checkBorrowedVolume validates a volume that mounts the files of another volume, which From names.
+func (a App) checkBorrowedVolume(f field, name string) {
 	v := a.Volumes[name]
 	app, volume, _ := v.Lender(name)
 	switch {
@@ -53,16 +56,18 @@ func (a App) checkBorrowed(f field, name string) {
 	case app == a.Name && volume == name:
 		f.at("from").fail("a volume cannot take its files from itself; write shared = true in place of from")
 	case app == a.Name:
-		checkLender(f.at("from"), a, volume)
+		checkVolumeShared(f.at("from"), a, volume)
 	case a.Run.Image == "" && a.Run.User == "":
 		f.at("from").fail("apps that share files need a common user; add run.user")
 	}
+
 	if v.Path == "" {
 		f.at("path").fail("a volume with from needs a path, as in /srv/uploads")
 	}
 	if v.Shared {
 		f.at("shared").fail("only a volume with files of its own can be shared; remove shared, and let other apps name the same volume in from")
 	}
+
 	for _, own := range []struct {
 		key string
 		set bool
@@ -71,37 +76,39 @@ func (a App) checkBorrowed(f field, name string) {
 			f.at(own.key).fail("a volume with from has no files of its own; move %s to volume %s of app %s", own.key, quote(volume), quote(app))
 		}
 	}
+
 	subdir := f.at("subdir")
-	if subdir.text(v.Subdir, MaxText); path.IsAbs(v.Subdir) || !local(v.Subdir) {
+	if subdir.checkText(v.Subdir, MaxText); path.IsAbs(v.Subdir) || !staysInside(v.Subdir) {
 		subdir.fail("%s is not a directory within the volume; write a relative path, as in \"media/thumbs\"", quote(v.Subdir))
 	}
 }
 
-// checkLender validates that an app shares a volume.
-func checkLender(f field, lender App, volume string) {
-	switch v, ok := lender.Volumes[volume]; {
-	case !ok && len(lender.Volumes) == 0:
-		f.fail("app %s has no volume; add volume %q { shared = true } to it", lender.Name, volume)
+// checkVolumeShared validates that the app owner has the named volume, and shares it.
+func checkVolumeShared(f field, owner App, volume string) {
+	switch v, ok := owner.Volumes[volume]; {
+	case !ok && len(owner.Volumes) == 0:
+		f.fail("app %s has no volume; add volume %q { shared = true } to it", owner.Name, volume)
 	case !ok:
-		f.fail("app %s has no volume %s: %s", lender.Name, quote(volume), oneOf(volume, sortedKeys(lender.Volumes)))
+		f.fail("app %s has no volume %s: %s", owner.Name, quote(volume), wantOneOf(volume, sortedKeys(owner.Volumes)))
 	case v.From != "":
 		app, name, _ := v.Lender(volume)
-		f.fail("volume %s of app %s has no files of its own; write from = %s", quote(volume), lender.Name, quote(app+":"+name))
+		f.fail("volume %s of app %s has no files of its own; write from = %s", quote(volume), owner.Name, quote(app+":"+name))
 	case !v.Shared:
-		f.fail("app %s does not share its volume %s; add shared = true to that volume", lender.Name, quote(volume))
+		f.fail("app %s does not share its volume %s; add shared = true to that volume", owner.Name, quote(volume))
 	}
 }
 
-// checkPartners validates an app against the apps that it names as partners.
-func (d *dependencies) checkPartners(f field, a App) {
+// checkPartners validates an app against the apps that it names in place.with, run.network and the from of its volumes.
+func (d *dependencyChecker) checkPartners(f field, a App) {
 	if !a.Grouped() {
 		return
 	}
+
 	partner := func(f field, name string) (App, bool) {
 		other, known := d.declared[name]
 		switch {
-		case !known && d.whole:
-			f.fail("%s", d.undeclared(name))
+		case !known && d.hasAllApps:
+			f.fail("%s", d.undeclaredMessage(name))
 		case other.PerHost:
 			f.fail("app %s runs on every host, and a group runs on one; give it a count in place of per_host", name)
 		case other.TTLAfterFinished > 0:
@@ -111,6 +118,7 @@ func (d *dependencies) checkPartners(f field, a App) {
 		}
 		return other, false
 	}
+
 	for i, name := range a.Place.With {
 		partner(f.at("place.with").item(i), name)
 	}
@@ -119,6 +127,7 @@ func (d *dependencies) checkPartners(f field, a App) {
 			checkNamespaceOwner(f.at("run.network"), owner)
 		}
 	}
+
 	for _, name := range sortedKeys(a.Volumes) {
 		app, volume, borrowed := a.Volumes[name].Lender(name)
 		if !borrowed || app == a.Name {
@@ -129,7 +138,7 @@ func (d *dependencies) checkPartners(f field, a App) {
 		if !ok {
 			continue
 		}
-		switch checkLender(at, lender, volume); {
+		switch checkVolumeShared(at, lender, volume); {
 		case lender.Run.Image != "":
 		case lender.Run.User == "":
 			at.fail("apps that share files need a common user; add run.user to app %s", app)
@@ -153,37 +162,39 @@ func checkNamespaceOwner(f field, owner App) {
 	}
 }
 
-// checkMember validates an app against the other members of its group.
-func (d *dependencies) checkMember(f field, a App) {
-	g := d.groups()[a.Name]
+// checkGroupMember validates an app against the other members of its group.
+func (d *dependencyChecker) checkGroupMember(f field, a App) {
+	g := d.groupsByApp()[a.Name]
 	if g == nil {
 		return
 	}
 	for i, name := range a.Place.Avoid {
-		if d.members[name] == g {
+		if d.groupOfApp[name] == g {
 			f.at("place.avoid").item(i).fail("app %s is in the group of this app, and runs on its host; remove it from avoid", name)
 		}
 	}
+
 	own := a.OwnVolumes()
-	if g.recovers != "" && !a.Singleton && !a.Once && a.Schedule == "" && a.writesBorrowed() {
-		f.at("singleton").fail("app %s of its group has on_loss = %q, and a host that is only cut off would still let this app write; add singleton = true", g.recovers, OnLossMirror)
+	if g.firstWithOnLossMirror != "" && !a.Singleton && !a.Once && a.Schedule == "" && a.writesBorrowedVolume() {
+		f.at("singleton").fail("app %s of its group has on_loss = %q, and a host that is only cut off would still let this app write; add singleton = true", g.firstWithOnLossMirror, OnLossMirror)
 	}
-	if len(own) == 0 || g.mirrored == "" {
+
+	if len(own) == 0 || g.firstMirrored == "" {
 		return
 	}
 	at := f.at("volumes").key(own[0])
-	first, _ := d.declared[g.mirrored].Mirror()
+	first, _ := d.declared[g.firstMirrored].Mirror()
 	switch m, mirrored := a.Mirror(); {
 	case !mirrored && !a.BeginsEmpty():
-		at.fail("app %s of its group has a mirror, and the group recovers as a whole; add mirror {} to this volume, or on_loss = %q to all volumes of the app", g.mirrored, OnLossEmpty)
+		at.fail("app %s of its group has a mirror, and the group recovers as a whole; add mirror {} to this volume, or on_loss = %q to all volumes of the app", g.firstMirrored, OnLossEmpty)
 	case mirrored && m.Hosts != first.Hosts:
-		at.fail("the mirrors of a group are on the same hosts; write mirror { hosts = %d }, as app %s has", first.Hosts, g.mirrored)
-	case g.recovers != "" && !a.BeginsFromMirror() && !a.BeginsEmpty():
-		at.at("on_loss").fail("app %s of its group has on_loss = %q, and the group recovers as a whole; write the same here, or %q", g.recovers, OnLossMirror, OnLossEmpty)
+		at.fail("the mirrors of a group are on the same hosts; write mirror { hosts = %d }, as app %s has", first.Hosts, g.firstMirrored)
+	case g.firstWithOnLossMirror != "" && !a.BeginsFromMirror() && !a.BeginsEmpty():
+		at.at("on_loss").fail("app %s of its group has on_loss = %q, and the group recovers as a whole; write the same here, or %q", g.firstWithOnLossMirror, OnLossMirror, OnLossEmpty)
 	}
 }
 
-func (a App) writesBorrowed() bool {
+func (a App) writesBorrowedVolume() bool {
 	for _, v := range a.Volumes {
 		if v.From != "" && !v.ReadOnly {
 			return true
@@ -192,18 +203,19 @@ func (a App) writesBorrowed() bool {
 	return false
 }
 
-// groupRules holds what the members of a group must agree with.
+// groupRules describes a group of apps on one host, and the mirror settings that all its members must match.
 type groupRules struct {
-	apps     []string
-	mirrored string // the first member that has a mirror
-	recovers string // the first member with OnLossMirror
+	apps                  []string
+	firstMirrored         string // the first member that has a mirror
+	firstWithOnLossMirror string // the first member with OnLossMirror
 }
 
-// groups returns the group of each declared app that has one.
-func (d *dependencies) groups() map[string]*groupRules {
-	if d.members != nil {
-		return d.members
+// groupsByApp returns the group of each declared app that is in one, by the app's name. The result is cached.
+func (d *dependencyChecker) groupsByApp() map[string]*groupRules {
+	if d.groupOfApp != nil {
+		return d.groupOfApp
 	}
+
 	partners := map[string][]string{}
 	for name, a := range d.declared { // order does not matter
 		if !a.Grouped() {
@@ -216,41 +228,44 @@ func (d *dependencies) groups() map[string]*groupRules {
 			}
 		}
 	}
-	d.members = make(map[string]*groupRules, len(partners))
+
+	// The members are visited backwards, so that the first one with a mirror or OnLossMirror is the one that stays recorded.
+	d.groupOfApp = make(map[string]*groupRules, len(partners))
 	for _, apps := range Groups(partners) {
 		g := &groupRules{apps: apps}
 		for _, name := range slices.Backward(apps) {
-			d.members[name] = g
+			d.groupOfApp[name] = g
 			if _, ok := d.declared[name].Mirror(); ok {
-				g.mirrored = name
+				g.firstMirrored = name
 			}
 			if d.declared[name].BeginsFromMirror() {
-				g.recovers = name
+				g.firstWithOnLossMirror = name
 			}
 		}
 	}
-	return d.members
+	return d.groupOfApp
 }
 
-// otherMembers returns the problems that apps cause for members of their groups that are not among them.
-func (d *dependencies) otherMembers(apps []App) (out []Problem) {
+// problemsOfOtherMembers returns the problems that the given apps cause for the remaining members of their groups.
+func (d *dependencyChecker) problemsOfOtherMembers(apps []App) (out []Problem) {
 	done := map[*groupRules]bool{nil: true}
 	named := make(map[string]bool, len(apps))
 	for _, a := range apps {
 		named[a.Name] = true
 	}
+
 	for _, a := range apps {
-		g := d.groups()[a.Name]
+		g := d.groupsByApp()[a.Name]
 		if done[g] {
 			continue
 		}
 		done[g] = true
 		for _, name := range g.apps {
 			if !named[name] {
-				var s scope
+				var s problemCollector
 				d.checkPartners(s.root(), d.declared[name])
-				d.checkMember(s.root(), d.declared[name])
-				out = append(out, prefixed("app."+name, s.problems)...)
+				d.checkGroupMember(s.root(), d.declared[name])
+				out = append(out, withPathPrefix("app."+name, s.problems)...)
 			}
 		}
 	}

@@ -8,21 +8,21 @@ import (
 	"time"
 )
 
-// maxOutputPattern bounds Reflex.Output, which a host matches against each line of a copy.
+// maxOutputPattern limits the length of Reflex.Output, because hosts match it against each line that a copy prints.
 const maxOutputPattern = 256
 
 // actionTargets says for each action whether it takes a target: an app, an event, a URL,
 // a program or an address.
-var actionTargets = map[string]targeting{
+var actionTargets = map[string]targetRule{
 	"restart": targetOptional, "stop": targetOptional, "signal": targetOptional, "throttle": targetOptional,
 	"evict": targetOptional, "drain_self": targetNone, "cordon": targetNone,
 	"run": targetRequired, "emit": targetRequired, "webhook": targetRequired, "claim": targetRequired,
 }
 
-type targeting int
+type targetRule int
 
 const (
-	targetOptional targeting = iota // empty: the app that the reflex is bound to
+	targetOptional targetRule = iota // empty: the app that the reflex is bound to
 	targetRequired
 	targetNone
 )
@@ -47,26 +47,29 @@ func checkReflexes(f field, list []Reflex) {
 
 func (r Reflex) check(f field) {
 	f.at("name").failIf(CheckName(r.Name))
-	f.at("when").expression(r.When)
+	f.at("when").checkExpression(r.When)
 	if r.Clear != "" {
-		f.at("clear").expression(r.Clear)
+		f.at("clear").checkExpression(r.Clear)
 	}
-	f.at("for").span(r.For)
-	f.at("clear_for").span(r.ClearFor)
-	f.at("max_age").span(r.MaxAge)
-	f.at("cooldown").span(r.Cooldown)
-	f.at("scope").text(r.Scope, MaxText)
-	f.at("output").text(r.Output, maxOutputPattern)
+
+	f.at("for").checkDuration(r.For)
+	f.at("clear_for").checkDuration(r.ClearFor)
+	f.at("max_age").checkDuration(r.MaxAge)
+	f.at("cooldown").checkDuration(r.Cooldown)
+	f.at("scope").checkText(r.Scope, MaxText)
+	f.at("output").checkText(r.Output, maxOutputPattern)
 	if len(r.Output) <= maxOutputPattern {
 		_, err := regexp.Compile(r.Output)
 		f.at("output").failIf(err)
 	}
+
 	if r.Mode != "" {
-		f.at("mode").word(r.Mode, ModeEnforce, ModeObserve)
+		f.at("mode").checkOneOf(r.Mode, ModeEnforce, ModeObserve)
 	}
 	if r.Limit != "" {
 		f.at("limit").failIf(checkRate(r.Limit))
 	}
+
 	act := f.at("act")
 	switch n := len(r.Act); {
 	case n == 0:
@@ -83,32 +86,35 @@ func (r Reflex) check(f field) {
 func (a Action) check(f field) {
 	targets, known := actionTargets[a.Op]
 	if !known {
-		f.at("op").fail("%s is not an action: %s", quote(a.Op), oneOf(a.Op, ActionOps()))
+		f.at("op").fail("%s is not an action: %s", quote(a.Op), wantOneOf(a.Op, ActionOps()))
 		return
 	}
+
 	switch {
 	case targets == targetRequired && a.Target == "":
 		f.at("target").fail("%s needs something to act on", a.Op)
 	case targets == targetNone && a.Target != "":
 		f.at("target").fail("%s acts on this host and takes no target", a.Op)
 	}
-	f.at("target").text(a.Target, MaxText)
+	f.at("target").checkText(a.Target, MaxText)
+
 	args := f.at("args")
 	if len(a.Args) > MaxActions {
 		args.fail("%d arguments; at most %d are allowed", len(a.Args), MaxActions)
 		return
 	}
 	for _, k := range sortedKeys(a.Args) {
-		args.text(k, MaxName)
+		args.checkText(k, MaxName)
 		if a.Op == "webhook" {
-			args.text(strings.NewReplacer("${", "  ", "\n", " ").Replace(a.Args[k]), MaxText) // a message has lines and placeholders
+			args.checkText(strings.NewReplacer("${", "  ", "\n", " ").Replace(a.Args[k]), MaxText) // a message has lines and placeholders
 		} else {
-			args.text(a.Args[k], MaxText)
+			args.checkText(a.Args[k], MaxText)
 		}
 	}
+
 	switch a.Op {
 	case "signal":
-		args.word(a.Args["signal"], signals...)
+		args.checkOneOf(a.Args["signal"], signals...)
 	case "webhook":
 		_, err := a.Webhook()
 		f.at("target").failIf(err)
@@ -121,9 +127,9 @@ func (a Action) check(f field) {
 		_, err := a.Throttle()
 		args.failIf(err)
 	case "cordon":
-		args.failIf(a.known())
+		args.failIf(a.checkArgNames())
 	case "claim":
-		args.failIf(a.known())
+		args.failIf(a.checkArgNames())
 		if a.Target != "" {
 			_, err := a.Address()
 			f.at("target").failIf(err)
@@ -151,7 +157,7 @@ func (r Reflex) Cordons() bool {
 
 // checkRate validates a limit such as "3/10m".
 func checkRate(s string) error {
-	m := limitForm.FindStringSubmatch(s)
+	m := limitForm().FindStringSubmatch(s)
 	if m != nil {
 		if d, err := time.ParseDuration(m[1]); err == nil && d > 0 && Duration(d) <= MaxSpan {
 			return nil

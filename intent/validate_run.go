@@ -1,12 +1,13 @@
 package intent
 
 import (
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// The range of run.open_files. The most is Linux's default of fs.nr_open.
+// The range of run.open_files. The maximum is Linux's default of fs.nr_open.
 const (
 	minOpenFiles = 128
 	maxOpenFiles = 1 << 20
@@ -14,26 +15,27 @@ const (
 
 const copyPlaceholder = "${" + PlaceholderCopy + "}"
 
-var umaskForm = regexp.MustCompile(`^0?[0-7]{3}$`)
+var umaskForm = lazyregexp.New(`^0?[0-7]{3}$`)
 
-// hostsRuntimeDirs are directories in /run that the host needs even while they are empty.
-var hostsRuntimeDirs = []string{"credentials", "dbus", "ganglion", "lock", "log", "mount", "netns", "private", "shm", "sshd", "systemd", "udev", "user"}
+// reservedRuntimeDirs are directories in /run that the host needs even while they are empty.
+var reservedRuntimeDirs = []string{"credentials", "dbus", "ganglion", "lock", "log", "mount", "netns", "private", "shm", "sshd", "systemd", "udev", "user"}
 
-// checkSettings validates the umask, the open files and the runtime directory of a.Run.
-func checkSettings(f field, a App) {
+// checkProcessSettings validates the umask, the open files and the runtime directory of a.Run.
+func checkProcessSettings(f field, a App) {
 	r := a.Run
-	if r.Umask != "" && !umaskForm.MatchString(r.Umask) {
+	if r.Umask != "" && !umaskForm().MatchString(r.Umask) {
 		f.at("umask").fail("%s is not a umask; write three or four octal digits, as in \"0027\"", quote(r.Umask))
 	}
 	if r.OpenFiles != 0 {
-		f.at("open_files").count(r.OpenFiles, minOpenFiles, maxOpenFiles)
+		f.at("open_files").checkRange(r.OpenFiles, minOpenFiles, maxOpenFiles)
 	}
+
 	name := strings.ReplaceAll(r.RuntimeDir, copyPlaceholder, "0")
 	switch dir := f.at("runtime_dir"); {
 	case name == "":
-	case !labelForm.MatchString(name):
+	case !labelForm().MatchString(name):
 		dir.fail("%s is not a name in /run; write \"web\" for /run/web, with letters, digits, '-', '_', '.' and ${copy.n}", quote(r.RuntimeDir))
-	case slices.Contains(hostsRuntimeDirs, name):
+	case slices.Contains(reservedRuntimeDirs, name):
 		dir.fail("/run/%s belongs to the host; choose another name", name)
 	case r.SharesRuntimeDir(a.Ports) && (a.Copies() > 1 || a.Update.Strategy == StrategyBlueGreen):
 		dir.fail("two copies on one host would share /run/%s; write \"%s-${copy.n}\"", name, name)

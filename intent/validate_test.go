@@ -285,10 +285,10 @@ func TestExpressionsListsAll(t *testing.T) {
 	}
 }
 
-// TestValidateIsTotal feeds arbitrary structs, as an API may receive them, to
+// TestValidateNeverPanics feeds arbitrary structs, as an API may receive them, to
 // everything that looks at an intent: nothing panics, results are
 // deterministic, and defaults settle after one step.
-func TestValidateIsTotal(t *testing.T) {
+func TestValidateNeverPanics(t *testing.T) {
 	gen := rapid.Make[App]()
 	rapid.Check(t, func(t *rapid.T) {
 		a := gen.Draw(t, "app")

@@ -12,14 +12,14 @@ const VarsEnv = "GANGLION_VARS"
 // Var returns the value of --var NAME=VALUE, or else fallback. Main refuses a --var that the program
 // has not asked for. A live program always gets fallback.
 func (m *Mesh) Var(name, fallback string) string {
-	m.asked = append(m.asked, name)
+	m.requestedVars = append(m.requestedVars, name)
 	if value, ok := m.vars[name]; ok {
 		return value
 	}
 	return fallback
 }
 
-// setVars takes the content of VarsEnv.
+// setVars parses the value of the environment variable VarsEnv into m.vars.
 func (m *Mesh) setVars(text string) error {
 	if text == "" {
 		return nil
@@ -30,10 +30,10 @@ func (m *Mesh) setVars(text string) error {
 	return nil
 }
 
-// unknownVars returns a line for each value that the program has not asked for.
-func (m *Mesh) unknownVars() (lines []string) {
+// unusedVarProblems returns an error message for each --var that the program has not read with Var.
+func (m *Mesh) unusedVarProblems() (lines []string) {
 	for _, name := range sortedKeys(m.vars) {
-		if !slices.Contains(m.asked, name) {
+		if !slices.Contains(m.requestedVars, name) {
 			lines = append(lines, fmt.Sprintf("--var %s: the program does not ask for it with m.Var", quote(name)))
 		}
 	}

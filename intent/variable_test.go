@@ -9,7 +9,7 @@ func TestVar(t *testing.T) {
 	for vars, want := range map[string]string{"": `"web-test"`, `{"env":"prod"}`: `"web-prod"`, `{"evn":""}`: `--var "evn": the program does not ask`} {
 		t.Setenv(VarsEnv, vars)
 		var out strings.Builder
-		code := run(func(m *Mesh) { m.App(App{Name: "web-" + m.Var("env", "test"), Run: Run{Command: []string{"web"}}}) }, &out, &out)
+		code := runMain(func(m *Mesh) { m.App(App{Name: "web-" + m.Var("env", "test"), Run: Run{Command: []string{"web"}}}) }, &out, &out)
 		if !strings.Contains(out.String(), want) || (code != 0) != strings.HasPrefix(want, "--") {
 			t.Errorf("%s: exit %d: %s", vars, code, &out)
 		}

@@ -6,18 +6,19 @@ import (
 	"encoding/json"
 )
 
-// Version is the first 12 hex digits of a hash over what a running copy
-// embodies: its process, ports, resources, checks, restart.on, the paths of its volumes and the
-// versions of its secrets, with defaults filled. Two
-// apps with equal versions can take over each other's copies as they are.
-// Count, place, update, the limits of restart, stop, disconnect, after, reflexes, routes, the timeout of a job and
-// the service numbers, scrape paths and published ports are left out: to change them restarts nothing.
+// Version returns the first 12 hex digits of a hash over the settings that a running copy depends on: its process,
+// ports, resources, checks, restart.on, the paths of its volumes and the versions of its secrets, with defaults filled
+// in. Two apps with equal versions can take over each other's copies without a restart.
+//
+// The hash leaves out count, place, update, the limits of restart, stop, disconnect, after, reflexes, routes, the
+// timeout of a job, service numbers, scrape paths and published ports, so changing them restarts nothing.
 //
 // The app must be valid.
 func (a App) Version() string {
 	a = a.WithDefaults()
 	a.Run.Timeout, a.Run.Pull = 0, ""
 	a.Ports = mapPorts(a.Ports, func(_ string, p *Port) { p.Service, p.Scrape = 0, ""; p.unpublish() })
+
 	// JSON orders the keys of maps and the fields of structs, so that equal apps
 	// have equal bytes. A valid app always marshals.
 	data, _ := json.Marshal(struct {
@@ -31,7 +32,7 @@ func (a App) Version() string {
 		Mounts    map[string]Mount  `json:"mounts,omitempty"`
 		Views     map[string]Volume `json:"views,omitempty"`
 		RestartOn string            `json:"restart_on,omitempty"`
-	}{a.Run, a.Ports, a.Resources, a.Checks, mounts(a.Volumes), versionedSecrets(a.Secrets, a.Once || a.Schedule != ""), a.Files, a.Mounts, views(a.Volumes), a.Restart.On})
+	}{a.Run, a.Ports, a.Resources, a.Checks, volumePaths(a.Volumes), versionedSecrets(a.Secrets, a.Once || a.Schedule != ""), a.Files, a.Mounts, volumeViews(a.Volumes), a.Restart.On})
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:6])
 }

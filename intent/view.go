@@ -8,77 +8,77 @@ import (
 	"time"
 )
 
-// View is the mesh as the function of Live sees it. Its methods note each value that they return,
-// and the function runs again when one of those changes.
+// View is the state of the mesh as a live program sees it. Its methods record each value that they return, and the
+// program runs again when one of those values changes.
 //
 // A value that is missing or stale is returned as zero, so that the function can go on. Nothing
 // that the function declares after that is applied: the mesh keeps its last good declarations.
 //
 // A View is not safe for concurrent use.
-type View struct{ e *evaluation }
+type View struct{ eval *evaluation }
 
-// Time returns the time in UTC, rounded down to a multiple of every. That is a whole number of
-// seconds, and the function runs that often. A call of time.Now does not make it run again.
+// Time returns the time in UTC, rounded down to a multiple of every, which must be a whole number of seconds. The
+// program then runs at that interval. Calling time.Now instead does not make the program run again.
 func (v View) Time(every time.Duration) time.Time {
-	v.e.read(Read{Topic: TopicTime, Every: Duration(every)}, !v.e.view.Time.IsZero())
-	return v.e.view.Time.UTC().Truncate(every)
+	v.eval.recordRead(Read{Topic: TopicTime, Every: Duration(every)}, !v.eval.view.Time.IsZero())
+	return v.eval.view.Time.UTC().Truncate(every)
 }
 
-// Hosts returns the hosts that are not lost, by name.
+// Hosts returns the hosts that are not lost, sorted by name.
 func (v View) Hosts() []HostView { return v.hosts(false) }
 
-// LostHosts returns the other hosts, by name. They keep their last labels.
+// LostHosts returns the lost hosts, sorted by name. They keep their last labels.
 func (v View) LostHosts() []HostView { return v.hosts(true) }
 
 func (v View) hosts(lost bool) (list []HostView) {
-	v.e.read(Read{Topic: TopicHosts}, true)
-	for _, name := range sortedKeys(v.e.view.Hosts) {
-		if (v.e.view.Hosts[name].State == HostLost) == lost {
-			list = append(list, HostView{Name: name, e: v.e})
+	v.eval.recordRead(Read{Topic: TopicHosts}, true)
+	for _, name := range sortedKeys(v.eval.view.Hosts) {
+		if (v.eval.view.Hosts[name].State == HostLost) == lost {
+			list = append(list, HostView{Name: name, eval: v.eval})
 		}
 	}
 	return list
 }
 
 // Host returns one host. All its values are missing if the mesh has no such host.
-func (v View) Host(name string) HostView { return HostView{Name: name, e: v.e, only: name} }
+func (v View) Host(name string) HostView { return HostView{Name: name, eval: v.eval, readScope: name} }
 
 // Apps returns all apps of the mesh, by name.
 func (v View) Apps() (list []AppView) {
-	v.e.read(Read{Topic: TopicApps}, true)
-	for _, name := range sortedKeys(v.e.view.Apps) {
-		list = append(list, AppView{Name: name, e: v.e})
+	v.eval.recordRead(Read{Topic: TopicApps}, true)
+	for _, name := range sortedKeys(v.eval.view.Apps) {
+		list = append(list, AppView{Name: name, eval: v.eval})
 	}
 	return list
 }
 
 // App returns one app. All its values are missing if the mesh has no such app.
-func (v View) App(name string) AppView { return AppView{Name: name, e: v.e, only: name} }
+func (v View) App(name string) AppView { return AppView{Name: name, eval: v.eval, readScope: name} }
 
 // Sense returns the readings of a declared sense on all hosts that have one.
 func (v View) Sense(name string) Metric {
-	return Metric{e: v.e, read: Read{Topic: TopicSense, Name: name}, samples: v.e.view.Senses[name]}
+	return Metric{eval: v.eval, read: Read{Topic: TopicSense, Name: name}, samples: v.eval.view.Senses[name]}
 }
 
 // HostView is one host of a View.
 type HostView struct {
 	Name string
 
-	e    *evaluation
-	only string // Read.Host: empty for a host of a list
+	eval      *evaluation
+	readScope string // the value for Read.Host; empty if the host came from a list, so that the read covers all hosts
 }
 
 // Exists reports whether the mesh has the host.
 func (h HostView) Exists() bool {
-	h.e.read(Read{Topic: TopicHosts, Host: h.only}, true)
-	_, ok := h.e.view.Hosts[h.Name]
+	h.eval.recordRead(Read{Topic: TopicHosts, Host: h.readScope}, true)
+	_, ok := h.eval.view.Hosts[h.Name]
 	return ok
 }
 
 // State returns the state of the host.
 func (h HostView) State() HostState {
-	data, ok := h.e.view.Hosts[h.Name]
-	h.read(TopicState, "", ok)
+	data, ok := h.eval.view.Hosts[h.Name]
+	h.recordRead(TopicState, "", ok)
 	return cmp.Or(data.State, HostUp)
 }
 
@@ -89,29 +89,29 @@ func (h HostView) Label(name string) string { return h.labels(name)[name] }
 func (h HostView) Labels() map[string]string { return maps.Clone(h.labels("")) }
 
 func (h HostView) labels(name string) map[string]string {
-	data, ok := h.e.view.Hosts[h.Name]
-	h.read(TopicLabel, name, ok && (data.State != HostLost || data.Labels != nil))
+	data, ok := h.eval.view.Hosts[h.Name]
+	h.recordRead(TopicLabel, name, ok && (data.State != HostLost || data.Labels != nil))
 	return data.Labels
 }
 
 // Vitals returns the load of the host.
 func (h HostView) Vitals() Vitals {
-	vitals := h.e.view.Hosts[h.Name].Vitals
-	h.read(TopicVitals, "", vitals != nil)
+	vitals := h.eval.view.Hosts[h.Name].Vitals
+	h.recordRead(TopicVitals, "", vitals != nil)
 	return *cmp.Or(vitals, &Vitals{})
 }
 
 // Sense returns the reading of a declared sense on the host.
 func (h HostView) Sense(name string) Metric {
-	m := View{h.e}.Sense(name)
-	m.read.Host, m.samples, m.where = h.only, h.e.senseOn(name, h.Name), " on "+h.Name
+	m := View{h.eval}.Sense(name)
+	m.read.Host, m.samples, m.selection = h.readScope, h.eval.senseSamplesOn(name, h.Name), " on "+h.Name
 	return m
 }
 
-func (h HostView) read(topic Topic, name string, known bool) {
-	h.e.read(Read{Topic: topic, Host: h.only, Name: name}, true)
+func (h HostView) recordRead(topic Topic, name string, known bool) {
+	h.eval.recordRead(Read{Topic: topic, Host: h.readScope, Name: name}, true)
 	if !known {
-		h.e.miss(Read{Topic: topic, Host: h.Name, Name: name})
+		h.eval.recordMissing(Read{Topic: topic, Host: h.Name, Name: name})
 	}
 }
 
@@ -119,54 +119,54 @@ func (h HostView) read(topic Topic, name string, known bool) {
 type AppView struct {
 	Name string
 
-	e    *evaluation
-	only string // Read.App: empty for an app of a list
+	eval      *evaluation
+	readScope string // the value for Read.App; empty if the app came from a list, so that the read covers all apps
 }
 
 // Exists reports whether the mesh has the app.
 func (a AppView) Exists() bool {
-	a.e.read(Read{Topic: TopicApps, App: a.only}, true)
-	_, ok := a.e.view.Apps[a.Name]
+	a.eval.recordRead(Read{Topic: TopicApps, App: a.readScope}, true)
+	_, ok := a.eval.view.Apps[a.Name]
 	return ok
 }
 
 // Wanted returns the number of copies that the app should have.
 func (a AppView) Wanted() int { return a.data(TopicWanted).Wanted }
 
-// Ready returns the number of its ready copies.
+// Ready returns the number of the app's ready copies.
 func (a AppView) Ready() int { return a.data(TopicReady).Ready }
 
-// Rollout returns its state: pending, rolling, steady, degraded, held or stopped.
+// Rollout returns the app's rollout state: pending, rolling, steady, degraded, held or stopped.
 func (a AppView) Rollout() string { return a.data(TopicRollout).Rollout }
 
 func (a AppView) data(topic Topic) AppData {
-	data, ok := a.e.view.Apps[a.Name]
-	a.e.read(Read{Topic: topic, App: a.only}, true)
+	data, ok := a.eval.view.Apps[a.Name]
+	a.eval.recordRead(Read{Topic: topic, App: a.readScope}, true)
 	if !ok {
-		a.e.miss(Read{Topic: topic, App: a.Name})
+		a.eval.recordMissing(Read{Topic: topic, App: a.Name})
 	}
 	return data
 }
 
 // CPU returns the cores that each ready copy uses.
 func (a AppView) CPU() Metric {
-	return Metric{e: a.e, read: Read{Topic: TopicCPU, App: a.Name}, samples: a.e.view.Apps[a.Name].CPU}
+	return Metric{eval: a.eval, read: Read{Topic: TopicCPU, App: a.Name}, samples: a.eval.view.Apps[a.Name].CPU}
 }
 
 // Memory returns the bytes that each ready copy uses.
 func (a AppView) Memory() Metric {
-	return Metric{e: a.e, read: Read{Topic: TopicMemory, App: a.Name}, samples: a.e.view.Apps[a.Name].Memory}
+	return Metric{eval: a.eval, read: Read{Topic: TopicMemory, App: a.Name}, samples: a.eval.view.Apps[a.Name].Memory}
 }
 
 // Metric returns the series of one name from all ready copies. The app must have a port with Scrape.
 func (a AppView) Metric(name string) Metric {
-	return Metric{e: a.e, read: Read{Topic: TopicMetric, App: a.Name, Name: name}, samples: a.e.view.Apps[a.Name].Metrics[name]}
+	return Metric{eval: a.eval, read: Read{Topic: TopicMetric, App: a.Name, Name: name}, samples: a.eval.view.Apps[a.Name].Metrics[name]}
 }
 
-// Rate returns how fast each series of a counter grows in a second.
+// Rate returns the increase per second of each series of a counter.
 func (a AppView) Rate(name string) Metric {
-	m := Metric{e: a.e, read: Read{Topic: TopicRate, App: a.Name, Name: name}}
-	for _, s := range a.e.view.Apps[a.Name].Metrics[name] {
+	m := Metric{eval: a.eval, read: Read{Topic: TopicRate, App: a.Name, Name: name}}
+	for _, s := range a.eval.view.Apps[a.Name].Metrics[name] {
 		if s.Rate != nil {
 			m.samples = append(m.samples, Sample{Labels: s.Labels, Value: *s.Rate})
 		}
@@ -174,11 +174,11 @@ func (a AppView) Rate(name string) Metric {
 	return m
 }
 
-// Requests returns the requests a second that reach the app through its routes. There is one value
-// for each label code from "1xx" to "5xx", also if it is zero. Requests whose answer has not
-// ended have the code "open", which is there only while there are any.
+// Requests returns the requests per second that reach the app through its routes. There is one value for each label
+// code from "1xx" to "5xx", even if it is zero. Requests whose response is unfinished have the code "open", which is
+// present only while there are any.
 func (a AppView) Requests() Metric {
-	return Metric{e: a.e, read: Read{Topic: TopicRequests, App: a.Name}, samples: a.e.view.Apps[a.Name].Requests}
+	return Metric{eval: a.eval, read: Read{Topic: TopicRequests, App: a.Name}, samples: a.eval.view.Apps[a.Name].Requests}
 }
 
 // Percentile is a share of the requests, in percent.
@@ -195,29 +195,29 @@ const (
 // Latency returns one value: the seconds within which that share of the requests was answered. It is
 // missing while the app gets no requests.
 func (a AppView) Latency(p Percentile) Metric {
-	all := Metric{e: a.e, read: Read{Topic: TopicLatency, App: a.Name}, samples: a.e.view.Apps[a.Name].Latency}
+	all := Metric{eval: a.eval, read: Read{Topic: TopicLatency, App: a.Name}, samples: a.eval.view.Apps[a.Name].Latency}
 	return all.Where("percentile", strconv.Itoa(int(p)))
 }
 
-// Metric is a list of measured values. A Metric without any is missing.
+// Metric is a list of measured values. An empty Metric counts as a missing value; see View.
 type Metric struct {
-	e       *evaluation
-	read    Read
-	samples []Sample
-	where   string // the selection, for reasons
+	eval      *evaluation
+	read      Read
+	samples   []Sample
+	selection string // describes the selected host and labels, for Output.Because
 }
 
-// Known reports whether the metric has a value. A function that asks can choose what a missing
-// value means.
+// Known reports whether the metric has a value. It does not count as reading a missing value, so a program can check
+// first and use a fallback.
 func (m Metric) Known() bool {
-	m.e.read(m.read, true)
+	m.eval.recordRead(m.read, true)
 	return len(m.samples) > 0
 }
 
 // Where returns the values that have a label with this value.
 func (m Metric) Where(label, value string) Metric {
 	all := m.samples
-	m.samples, m.where = nil, m.where+" with "+label+"="+value
+	m.samples, m.selection = nil, m.selection+" with "+label+"="+value
 	for _, s := range all {
 		if s.Labels[label] == value {
 			m.samples = append(m.samples, s)
@@ -237,9 +237,9 @@ func (m Metric) Labels(label string) (list []string) {
 	return slices.Compact(list)
 }
 
-// Samples returns all values with their labels. None has a Rate: AppView.Rate has rates as its values.
+// Samples returns all values with their labels. Sample.Rate is always nil; use AppView.Rate to get rates.
 func (m Metric) Samples() []Sample {
-	m.e.read(m.read, len(m.samples) > 0)
+	m.eval.recordRead(m.read, len(m.samples) > 0)
 	list := slices.Clone(m.samples)
 	for i := range list {
 		list[i].Rate = nil
@@ -261,16 +261,18 @@ func (m Metric) Min() float64 { return m.reduce("the lowest ", slices.Min) }
 // Max returns the highest value.
 func (m Metric) Max() float64 { return m.reduce("the highest ", slices.Max) }
 
-func (m Metric) reduce(how string, reduce func([]float64) float64) float64 {
+func (m Metric) reduce(reasonPrefix string, reduce func([]float64) float64) float64 {
 	var list []float64
 	for _, s := range m.samples {
 		if s.Text == "" {
 			list = append(list, s.Value)
 		}
 	}
-	if m.e.read(m.read, len(list) > 0); len(list) == 0 {
+	if m.eval.recordRead(m.read, len(list) > 0); len(list) == 0 {
 		return 0
 	}
+
+	// Record the result in words, to explain the apps that the program declares next.
 	name := m.read.Name
 	switch m.read.Topic {
 	case TopicRate:
@@ -282,7 +284,7 @@ func (m Metric) reduce(how string, reduce func([]float64) float64) float64 {
 	default:
 	}
 	result := reduce(list)
-	m.e.computed(how+name+m.where, result)
+	m.eval.recordReason(reasonPrefix+name+m.selection, result)
 	return result
 }
 

@@ -25,13 +25,13 @@ const (
 	HostUp       HostState = "up"
 	HostDraining HostState = "draining"
 	HostDrained  HostState = "drained"
-	HostLost     HostState = "lost" // it has its last labels, and no vitals
+	HostLost     HostState = "lost" // a lost host keeps its last labels, and has no vitals
 )
 
 // HostData is one host of a view.
 type HostData struct {
 	State  HostState         `json:"state,omitempty"` // empty: up
-	Labels map[string]string `json:"labels,omitzero"` // nil for a lost host: missing
+	Labels map[string]string `json:"labels,omitzero"` // nil on a lost host means that the labels are missing
 	Vitals *Vitals           `json:"vitals,omitempty"`
 }
 
@@ -39,7 +39,7 @@ type HostData struct {
 type Vitals struct {
 	CPU      float64 `json:"cpu"`
 	Memory   float64 `json:"memory"`
-	Disk     float64 `json:"disk"`     // below data_dir
+	Disk     float64 `json:"disk"`     // of the file system that holds data_dir
 	Pressure float64 `json:"pressure"` // time in which tasks wait for CPU, memory or I/O
 }
 
@@ -53,7 +53,7 @@ type AppData struct {
 	Memory  []Sample            `json:"memory,omitempty"` // bytes, for each ready copy
 	Metrics map[string][]Sample `json:"metrics,omitempty"`
 
-	Requests []Sample `json:"requests,omitempty"` // in a second, by the label code
+	Requests []Sample `json:"requests,omitempty"` // requests per second, by the label code
 	Latency  []Sample `json:"latency,omitempty"`  // seconds, by the label percentile
 }
 
@@ -62,15 +62,15 @@ type AppData struct {
 type Sample struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	Value  float64           `json:"value"`
-	Rate   *float64          `json:"rate,omitempty"` // of a metric: its growth in a second; nil until it was read twice
-	Text   string            `json:"text,omitempty"` // of a sense whose output is not a number; it then has no Value
+	Rate   *float64          `json:"rate,omitempty"` // for a metric: the increase per second; nil until the metric was read twice
+	Text   string            `json:"text,omitempty"` // for a sense: its output if that is not a number; Value is then unset
 }
 
 // ParseView reads a view, such as a fixture that ganglion live view has written.
 func ParseView(data []byte) (view ViewData, err error) {
 	data = bytes.TrimPrefix(data, []byte("\uFEFF"))
 	if err := json.Unmarshal(data, &view); err != nil {
-		return ViewData{}, fmt.Errorf("read view: %w%s", withoutGoTypes(err), position(data, err))
+		return ViewData{}, fmt.Errorf("read view: %w%s", withoutGoTypes(err), jsonErrorPosition(data, err))
 	}
 	return view, nil
 }
@@ -99,15 +99,15 @@ const (
 	TopicLatency  Topic = "latency"  // App
 )
 
-// Read names a part of a view that a live program has used. The program runs again when that part
-// changes. An empty Host stands for all hosts, and an empty Name of a label for all labels. An empty
-// App stands for all apps, except in the topics that hosts measure.
+// Read names a part of a view that a live program has used. The program runs again when that part changes. An empty
+// Host means all hosts, and an empty Name of a label means all labels. An empty App means all apps, but is not allowed
+// where Measured is true.
 type Read struct {
 	Topic Topic    `json:"topic"`
 	Host  string   `json:"host,omitempty"`
 	App   string   `json:"app,omitempty"`
 	Name  string   `json:"name,omitempty"`
-	Every Duration `json:"every,omitempty"` // the time is rounded down to a multiple of it
+	Every Duration `json:"every,omitempty"` // for TopicTime: the time is rounded down to a multiple of this interval
 }
 
 // Measured reports whether hosts collect the value only while some program reads it.
@@ -115,7 +115,7 @@ func (r Read) Measured() bool {
 	return r.Topic == TopicSense || r.Topic == TopicCPU || r.Topic == TopicMemory || r.Topic == TopicMetric || r.Topic == TopicRate || r.OfIngress()
 }
 
-// OfIngress reports whether the ingress hosts measure the value. It needs no ready copy.
+// OfIngress reports whether the ingress hosts measure the value. Such a value exists even if the app has no ready copy.
 func (r Read) OfIngress() bool { return r.Topic == TopicRequests || r.Topic == TopicLatency }
 
 // String names the value, as in "metric jobs_waiting of app queue".
@@ -135,26 +135,27 @@ func (r Read) String() string {
 	return text
 }
 
-// Validate reports what is wrong with r.
+// Validate returns the problems of r, or nil.
 func (r Read) Validate() error { return CheckReads([]Read{r}) }
 
-// CheckReads reports what is wrong with the reads of a program.
+// CheckReads validates the reads of a live program.
 func CheckReads(reads []Read) error { return Output{Reads: reads}.validate() }
 
 func (r Read) check(f field) {
-	f.at("topic").word(string(r.Topic), "time", "hosts", "state", "label", "vitals", "sense", "apps", "wanted", "ready", "rollout", "cpu", "memory", "metric", "rate", "requests", "latency")
+	f.at("topic").checkOneOf(string(r.Topic), "time", "hosts", "state", "label", "vitals", "sense", "apps", "wanted", "ready", "rollout", "cpu", "memory", "metric", "rate", "requests", "latency")
 	if r.Host != "" {
 		f.at("host").failIf(CheckName(r.Host))
 	}
 	if r.App != "" || r.Measured() && r.Topic != TopicSense {
 		f.at("app").failIf(CheckName(r.App))
 	}
+
 	switch name := f.at("name"); {
 	case r.Topic == TopicSense:
 		name.failIf(CheckName(r.Name))
-	case (r.Topic == TopicMetric || r.Topic == TopicRate) && (len(r.Name) > MaxText || !metricForm.MatchString(r.Name)):
+	case (r.Topic == TopicMetric || r.Topic == TopicRate) && (len(r.Name) > MaxText || !metricForm().MatchString(r.Name)):
 		name.fail("%s is not the name of a metric; select labels with Where", quote(r.Name))
-	case r.Topic != TopicMetric && r.Topic != TopicRate && r.Name != "" && !labelForm.MatchString(r.Name):
+	case r.Topic != TopicMetric && r.Topic != TopicRate && r.Name != "" && !labelForm().MatchString(r.Name):
 		name.fail("%s is not the name of a label", quote(r.Name))
 	}
 	if r.Topic == TopicTime && (r.Every < Second || r.Every%Second != 0) {

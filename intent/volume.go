@@ -3,10 +3,10 @@ package intent
 import (
 	"cmp"
 	"path"
-	"regexp"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
 )
 
 // Volume is data that a copy of an app writes and needs again. The data stays on the host
@@ -40,8 +40,8 @@ type Volume struct {
 	Mode  string `json:"mode,omitempty"` // octal
 }
 
-// What a copy does when the host that has its data is lost: it waits for the host, or it
-// begins on another one, without the data or from its mirror.
+// The values of Volume.OnLoss. When the host with a copy's data is lost, the copy waits for that host, or starts on
+// another one, either without data or from its mirror.
 const (
 	OnLossWait   = "wait"
 	OnLossEmpty  = "empty"
@@ -51,8 +51,8 @@ const (
 // MaxVolumes is how many volumes an app may have.
 const MaxVolumes = 16
 
-// BeginsEmpty reports whether a copy may begin without its data on another host when the
-// host that has the data is lost. One volume that waits is enough for the copy to wait.
+// BeginsEmpty reports whether a copy may start without its data on another host when the host that has the data is
+// lost. All of the app's own volumes must have OnLossEmpty.
 func (a App) BeginsEmpty() bool {
 	for _, v := range a.Volumes {
 		if v.From == "" && v.OnLoss != OnLossEmpty {
@@ -78,9 +78,9 @@ func (a App) VolumeDirs() (dirs []string) {
 	return dirs
 }
 
-// mounts returns the volumes that a copy sees under a path of their own. A volume without
-// one changes nothing about a process.
-func mounts(volumes map[string]Volume) map[string]string {
+// volumePaths returns the path of each volume that has one, by name. A volume without a path is left out, because it
+// does not affect the copy's process.
+func volumePaths(volumes map[string]Volume) map[string]string {
 	var out map[string]string
 	for name, v := range volumes {
 		if v.Path != "" {
@@ -93,8 +93,9 @@ func mounts(volumes map[string]Volume) map[string]string {
 	return out
 }
 
-// views returns the fields that decide which files a copy sees in its volumes, for those that set any.
-func views(volumes map[string]Volume) map[string]Volume {
+// volumeViews returns each volume reduced to the fields that decide which files a copy sees. Volumes that set none of
+// these fields are left out.
+func volumeViews(volumes map[string]Volume) map[string]Volume {
 	out := map[string]Volume{}
 	for name, v := range volumes {
 		if view := (Volume{Shared: v.Shared, From: v.From, Subdir: v.Subdir, ReadOnly: v.ReadOnly, Source: v.Source, File: v.File}); view != (Volume{}) {
@@ -104,8 +105,8 @@ func views(volumes map[string]Volume) map[string]Volume {
 	return out
 }
 
-// WithVolumesOf returns a with the volumes that a version embodies, those with a path, as
-// made has them. The others stay as a has them, and so do mirrors, backups, KeepFirst, Owner and Mode.
+// WithVolumesOf returns a with the versioned volumes of made, another version of the app. A volume is
+// versioned if it has a path. The other volumes stay as in a, and so do mirrors, backups, KeepFirst, Owner and Mode.
 func (a App) WithVolumesOf(made App) App {
 	volumes := make(map[string]Volume)
 	for name, v := range a.Volumes {
@@ -116,13 +117,14 @@ func (a App) WithVolumesOf(made App) App {
 			volumes[name] = v
 		}
 	}
+
 	_, mirrored := a.Mirror()
-	_, saved := a.Backup()
+	_, backedUp := a.Backup()
 	for name, v := range made.Volumes {
 		if v.Path == "" {
 			continue
 		}
-		if now, kept := a.Volumes[name]; (kept || mirrored || saved) && v.From == "" {
+		if now, kept := a.Volumes[name]; (kept || mirrored || backedUp) && v.From == "" {
 			if v.Mirror, v.Backup = now.Mirror, now.Backup; v.OnLoss == OnLossMirror || now.OnLoss == OnLossMirror {
 				v.OnLoss = cmp.Or(now.OnLoss, OnLossWait)
 			}
@@ -135,6 +137,7 @@ func (a App) WithVolumesOf(made App) App {
 		}
 		volumes[name] = v
 	}
+
 	a.Volumes = nil
 	if len(volumes) > 0 {
 		a.Volumes = volumes
@@ -142,21 +145,21 @@ func (a App) WithVolumesOf(made App) App {
 	return a
 }
 
-func normalVolumes(volumes map[string]Volume) map[string]Volume {
+func normalizeVolumes(volumes map[string]Volume) map[string]Volume {
 	if len(volumes) == 0 {
 		return volumes
 	}
 	out := make(map[string]Volume, len(volumes))
 	for name, v := range volumes {
-		orElse(&v.OnLoss, OnLossWait)
-		v.Mirror, v.Backup = mapped(v.Mirror, Mirror.withDefaults), mapped(v.Backup, Backup.withDefaults)
+		setDefault(&v.OnLoss, OnLossWait)
+		v.Mirror, v.Backup = mapPointer(v.Mirror, Mirror.withDefaults), mapPointer(v.Backup, Backup.withDefaults)
 		if path.IsAbs(v.Path) {
 			v.Path = path.Clean(v.Path)
 		}
 		if v.Subdir = path.Clean(v.Subdir); v.Subdir == "." {
 			v.Subdir = ""
 		}
-		v.Mode = normalMode(v.Mode)
+		v.Mode = normalizeMode(v.Mode)
 		out[name] = v
 	}
 	return out
@@ -170,6 +173,7 @@ func (a App) checkVolumes(f field) {
 		f.fail("%d volumes; at most %d are allowed", len(a.Volumes), MaxVolumes)
 		return
 	}
+
 	seen := make(map[string]string) // names by path
 	for _, name := range sortedKeys(a.Volumes) {
 		v, at := a.Volumes[name], f.key(name)
@@ -177,11 +181,12 @@ func (a App) checkVolumes(f field) {
 			at.fail("%v", err)
 			continue
 		}
-		at.at("on_loss").word(v.OnLoss, OnLossWait, OnLossEmpty, OnLossMirror)
+		at.at("on_loss").checkOneOf(v.OnLoss, OnLossWait, OnLossEmpty, OnLossMirror)
 		v.checkContent(at, a)
 		if !v.checkPath(at.at("path")) {
 			continue
 		}
+
 		for _, other := range sortedKeys(seen) {
 			switch {
 			case v.Path == "" && other == "":
@@ -196,9 +201,9 @@ func (a App) checkVolumes(f field) {
 	a.checkMirrors(f)
 }
 
-// checkContent validates the fields that describe the first files of a volume.
+// checkContent validates the fields that describe the initial content of a volume.
 func (v Volume) checkContent(f field, a App) {
-	File{Owner: v.Owner, Mode: v.Mode}.checkRights(f)
+	File{Owner: v.Owner, Mode: v.Mode}.checkModeAndOwner(f)
 	for _, own := range [][2]string{{"file", v.File}, {"owner", v.Owner}, {"mode", v.Mode}} {
 		if own[1] != "" && (a.Run.Image == "" || v.Path == "" || v.From != "") {
 			f.at(own[0]).fail("%s is for a volume of an image, with a path and without from; remove it", own[0])
@@ -206,7 +211,7 @@ func (v Volume) checkContent(f field, a App) {
 	}
 	switch file := f.at("file"); {
 	case v.File == "":
-	case !plainFileName.MatchString(v.File):
+	case !plainFileName().MatchString(v.File):
 		file.fail("%s is not the name of a file; write one like settings.json", quote(v.File))
 	case v.Source == "":
 		file.fail("the file needs its first content; name a local file as source")
@@ -215,14 +220,14 @@ func (v Volume) checkContent(f field, a App) {
 	}
 }
 
-var plainFileName = regexp.MustCompile(`^\w[\w.-]{0,99}$`)
+var plainFileName = lazyregexp.New(`^\w[\w.-]{0,99}$`)
 
-// checkPath reports whether the path of a volume can be used.
+// checkPath validates the path of a volume, and reports whether it is valid.
 func (v Volume) checkPath(f field) bool {
-	before := len(f.scope.problems)
-	f.text(v.Path, MaxText)
+	before := len(f.collector.problems)
+	f.checkText(v.Path, MaxText)
 	switch {
-	case v.Path == "" || len(f.scope.problems) > before:
+	case v.Path == "" || len(f.collector.problems) > before:
 	case strings.Contains(v.Path, "$"):
 		f.fail("%s: a path has no variables; leave path out to use STATE_DIR", quote(v.Path))
 	case !path.IsAbs(v.Path):
@@ -236,5 +241,5 @@ func (v Volume) checkPath(f field) bool {
 			}
 		}
 	}
-	return len(f.scope.problems) == before
+	return len(f.collector.problems) == before
 }

@@ -12,7 +12,7 @@ func withVolumes(volumes map[string]Volume) App {
 	return a
 }
 
-func TestVolumesRefuse(t *testing.T) {
+func TestInvalidVolumesAreRefused(t *testing.T) {
 	many := map[string]Volume{}
 	for i := range MaxVolumes + 1 {
 		many["v"+strings.Repeat("x", i)] = Volume{Path: "/" + strings.Repeat("x", i+1)}
@@ -57,7 +57,7 @@ func TestVolumesRefuse(t *testing.T) {
 }
 
 // Neither a volume without a path nor the policy for its data affects the process.
-func TestVersionKnowsPathsOfVolumes(t *testing.T) {
+func TestVersionDependsOnVolumePaths(t *testing.T) {
 	base := web().Version()
 	mounted := withVolumes(map[string]Volume{"data": {Path: "/srv"}}).Version()
 	for _, c := range []struct {

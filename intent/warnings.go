@@ -4,20 +4,20 @@ package intent
 func (in Intents) Warnings() []Problem {
 	var out []Problem
 	for i, a := range in.Apps {
-		var s scope
+		var s problemCollector
 		warnOfGrace(s.root(), a.WithDefaults())
 		warnOfNetwork(s.root(), a)
 		warnOfErrorRate(s.root(), a)
 		warnOfOrder(s.root(), a)
-		out = append(out, prefixed(appPath(i, a), s.problems)...)
+		out = append(out, withPathPrefix(appPath(i, a), s.problems)...)
 	}
 	return out
 }
 
-// warnOfGrace reports a check whose grace outlasts the deadline. The default grace is no mistake.
+// warnOfGrace warns of a check whose grace period is longer than both update.deadline and the default grace.
 func warnOfGrace(f field, a App) {
 	if a.Once || a.Schedule != "" {
-		return // no deadline fails a job
+		return // update.deadline does not apply to jobs
 	}
 	usual := Check{}.withDefaults("").Grace
 	for i, c := range a.Checks {
@@ -27,7 +27,8 @@ func warnOfGrace(f field, a App) {
 	}
 }
 
-// warnOfNetwork reports placeholders whose addresses a copy off the host's network cannot use.
+// warnOfNetwork warns of published ports and address placeholders that cannot work for a copy
+// that is not on the host's network.
 func warnOfNetwork(f field, a App) {
 	if a.Run.HostNetwork() {
 		return
@@ -37,11 +38,13 @@ func warnOfNetwork(f field, a App) {
 			f.at("ports").key(name).at("publish").fail("the port is not published, because all networks of the app are internal; add network %q {}", DefaultNetwork)
 		}
 	}
+
 	if a.Run.Network == NetworkNone {
 		a.eachReference(func(at field, ref Reference) {
 			at.fail("%v cannot be reached with network = %q; write network = %q", ref, NetworkNone, NetworkOwn)
 		}, f)
 	}
+
 	for _, p := range a.Ports {
 		if p.Publish != "" {
 			return // the program may announce its published port

@@ -9,13 +9,12 @@ import (
 	"strings"
 )
 
-// Webhook reads a webhook action: where an event is sent to. That is over https,
-// or over http to the host itself.
-func (a Action) Webhook() (*url.URL, error) { return webhookAddress(a.Target, false) }
+// Webhook parses the URL of a webhook action. It must be https, or http to the host itself.
+func (a Action) Webhook() (*url.URL, error) { return parseWebhookURL(a.Target, false) }
 
 var errPlainHTTP = errors.New("is not over https")
 
-func webhookAddress(text string, anyHTTP bool) (*url.URL, error) {
+func parseWebhookURL(text string, anyHTTP bool) (*url.URL, error) {
 	u, err := url.Parse(text)
 	switch {
 	case err != nil || u.Host == "" || u.Opaque != "":

@@ -13,15 +13,16 @@ func checkZeros(data []byte, in Intents) error {
 		return err
 	}
 	if text, err := json.Marshal(in.Normalize()); err == nil {
-		_ = json.Unmarshal(text, &filled) // the output of Marshal
+		_ = json.Unmarshal(text, &filled) // the output of Marshal is valid JSON
 	}
-	var s scope
-	s.root().zeros("", written, filled)
+	var s problemCollector
+	s.root().checkWrittenZeros("", written, filled)
 	return asError(s.problems)
 }
 
-// zeros compares the value written under key with the same value after Normalize.
-func (f field) zeros(key string, written, filled any) {
+// checkWrittenZeros walks a JSON value as written, and the same value with its defaults filled in. It records a
+// problem for each written zero that a default would replace. key is the JSON name of the value.
+func (f field) checkWrittenZeros(key string, written, filled any) {
 	switch written := written.(type) {
 	case map[string]any:
 		if key == "env" || key == "args" || key == "sysctls" {
@@ -30,12 +31,12 @@ func (f field) zeros(key string, written, filled any) {
 		fields, _ := filled.(map[string]any)
 		for _, name := range sortedKeys(written) {
 			lower := strings.ToLower(name) // as encoding/json matches names
-			f.key(name).zeros(lower, written[name], fields[lower])
+			f.key(name).checkWrittenZeros(lower, written[name], fields[lower])
 		}
 	case []any:
 		items, _ := filled.([]any)
 		for i := range min(len(written), len(items)) {
-			f.item(i).zeros("", written[i], items[i])
+			f.item(i).checkWrittenZeros("", written[i], items[i])
 		}
 	default:
 		_, isNumber := written.(float64)
@@ -47,7 +48,7 @@ func (f field) zeros(key string, written, filled any) {
 			f.fail("zero means the default, %v; for a job that is never tried again write \"never\": true", filled)
 		case isNumber && filled != nil && !isZero(filled):
 			f.fail("zero means the default, %v; write at least 1, or leave it out", filled)
-		case filled != nil && !isZero(filled), key == "delay", key == "after_timeout": // these two are filled on use
+		case filled != nil && !isZero(filled), key == "delay", key == "after_timeout": // these two get their defaults only when they are used
 			f.fail("zero means the default; write 1ms for the shortest, or leave it out")
 		}
 	}

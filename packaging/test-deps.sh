@@ -18,6 +18,9 @@ if [ "${1-}" = bench ]; then
 	want="$want runsv:runit s6-supervise:s6 supervisord:supervisor monit:monit crun:crun rsync:rsync nginx:nginx-light caddy:caddy"
 elif [ "${1-}" = docker ] || [ "${1-}" = compose ]; then
 	want="$want dockerd:docker.io"
+	[ "$1" = docker ] || dpkg -s busybox-static >/dev/null 2>&1 || want="$want busybox-static:busybox-static"
+elif [ "${1-}" = dumps ]; then
+	want="$want mariadb-install-db:mariadb-server"
 elif [ "${1-}" = sites ]; then
 	want="$want wireguard-go:wireguard-go wg:wireguard-tools"
 elif [ "${1-}" = servers ]; then # nginx, and the application servers behind it

@@ -41,44 +41,43 @@ func (c *Class) UnmarshalText(b []byte) error {
 // operation holds the properties of one kind of action.
 type operation struct {
 	class Class
-	rank  uint8 // how disruptive it is; on one target the lower rank goes first
-	// against are operations that undo this one, or that it undoes.
-	against []string
-	onApp   bool // its target is an app, a copy or a unit
-	onHost  bool // it acts on the whole host
-	durable bool // its record has to be on disk before it starts
-	// leased marks an action that needs a lease and lasts until the incident ends. Only a
-	// free resource can be leased, so the action disrupts nothing and costs no token. If
-	// several hosts want the lease, one gets it.
+	rank  uint8 // how disruptive the action is; on one target the lower rank goes first
+	// conflictsWith lists the operations that undo this one, or that this one undoes.
+	conflictsWith []string
+	onApp         bool // the action's target is an app, a copy or a systemd unit
+	onHost        bool // the action affects the whole host
+	durable       bool // the action's record must be on disk before the action starts
+	// leased marks an action that needs a lease and lasts until the incident ends. Only a free resource can be leased,
+	// so the action disrupts nothing and costs no budget token. If several hosts want the lease, one gets it.
 	leased bool
 }
 
 var operations = map[string]operation{
 	"emit":       {class: ClassTell},
 	"webhook":    {class: ClassTell, rank: 1},
-	"cordon":     {class: ClassTell, rank: 1}, // it only states that the host is unfit; see Engine.Cordons
+	"cordon":     {class: ClassTell, rank: 1}, // cordon only declares the host unfit; see Engine.Cordons
 	"signal":     {class: ClassA, rank: 2, onApp: true},
 	"throttle":   {class: ClassA, rank: 3, onApp: true},
 	"run":        {class: ClassA, rank: 4, durable: true},
-	"restart":    {class: ClassA, rank: 5, onApp: true, against: []string{"stop", "evict"}},
-	"stop":       {class: ClassA, rank: 6, onApp: true, against: []string{"restart"}},
-	"evict":      {class: ClassB, rank: 7, onApp: true, durable: true, against: []string{"restart"}},
-	"claim":      {class: ClassB, rank: 8, onHost: true, durable: true, leased: true, against: []string{"drain_self"}},
-	"drain_self": {class: ClassB, rank: 9, onHost: true, durable: true, against: []string{"claim"}},
+	"restart":    {class: ClassA, rank: 5, onApp: true, conflictsWith: []string{"stop", "evict"}},
+	"stop":       {class: ClassA, rank: 6, onApp: true, conflictsWith: []string{"restart"}},
+	"evict":      {class: ClassB, rank: 7, onApp: true, durable: true, conflictsWith: []string{"restart"}},
+	"claim":      {class: ClassB, rank: 8, onHost: true, durable: true, leased: true, conflictsWith: []string{"drain_self"}},
+	"drain_self": {class: ClassB, rank: 9, onHost: true, durable: true, conflictsWith: []string{"claim"}},
 }
 
-// Rung is one step of a rule: at most one action that changes something, and the
-// notifications that go with it.
+// Rung is one step in a rule's escalation: at most one action that changes something, and the notifications that go
+// with it.
 type Rung struct {
 	Tell []intent.Action
 	Do   intent.Action // Op is "" if the step only notifies
 	op   operation
 	text string
-	// revives is the result of Revives.
-	revives bool
+	// restartsExitedCopy is set if the step restarts a copy that has exited; see Revives.
+	restartsExitedCopy bool
 	// app is the app or copy to act on, if that is not the rule's own target.
 	app string
-	// unit is the unit that the action names itself, as in restart("unit:nginx.service").
+	// unit is the systemd unit that the action names, as in restart("unit:nginx.service").
 	unit string
 }
 
@@ -89,16 +88,16 @@ func (r *Rung) Class() Class { return r.op.class }
 // incident ends or Engine.Lapsed is called.
 func (r *Rung) Leased() bool { return r.op.leased }
 
-// occupies reports whether the step needs its target exclusively. Notifications and
+// needsExclusiveTarget reports whether the step needs its target exclusively. Notifications and
 // leased actions do not.
-func (r *Rung) occupies() bool { return r.op.class != ClassTell && !r.op.leased }
+func (r *Rung) needsExclusiveTarget() bool { return r.op.class != ClassTell && !r.op.leased }
 
 // String prints the step as users write it: restart("web").
 func (r *Rung) String() string { return r.text }
 
-// rungsOf groups the actions of a rule into steps. A notification joins the next action
+// groupIntoSteps groups the actions of a rule into steps. A notification joins the next action
 // that changes something, or forms a last step of its own.
-func rungsOf(list []intent.Action) []Rung {
+func groupIntoSteps(list []intent.Action) []Rung {
 	var out []Rung
 	var tell []intent.Action
 	for _, a := range list {
@@ -113,6 +112,7 @@ func rungsOf(list []intent.Action) []Rung {
 	if tell != nil {
 		out = append(out, Rung{Tell: tell, op: operations["emit"]})
 	}
+
 	for i := range out {
 		out[i].text = out[i].describe()
 	}
@@ -157,26 +157,26 @@ func (r *Rung) targetFor(t Target) Target {
 
 // Times and counts that rules cannot configure.
 const (
-	settle         = 5 * time.Second  // how long after an action its side effects are ignored
-	resetAfter     = time.Minute      // the stable period: this much observed health resets a back-off
-	lookEvery      = time.Second      // how often a condition is evaluated during for and clear_for
-	firstBackoff   = time.Second      // wait before the second action on a target, doubling …
-	maxBackoff     = time.Minute      // … up to this
-	unanswered     = 10 * time.Second // a firing that is not passed to Permit in this time fires again
-	exhaustedEvery = time.Minute      // how often Exhausted is repeated
-	offEvery       = 10 * time.Minute // how often Off is repeated
-	refusalEvery   = time.Minute      // how often the same refusal is repeated
-	noEffect       = 2                // actions of one step without improvement, before the next step or off
-	manyTries      = 5                // exits of a copy in a row after which a person is called
-	doubtFor       = time.Minute      // how long self-doubt lasts
-	gapDoubt       = 2 * time.Second  // a longer pause of the host causes self-doubt
-	listen         = 2 * time.Second  // how long a mesh-wide action waits to hear whether other hosts want the same
-	announceEvery  = 10 * time.Second // how often pending actions are announced to other hosts
-	maxDepth       = 2                // actions in a chain of causes
-	maxLimit       = 1000             // actions that a limit may allow
+	settleTime              = 5 * time.Second  // how long after an action its side effects are ignored
+	stablePeriod            = time.Minute      // the stable period: this much observed health resets a back-off
+	evaluateInterval        = time.Second      // how often a condition is evaluated during for and clear_for
+	firstBackoff            = time.Second      // the wait before the second action on a target; it doubles with each action
+	maxBackoff              = time.Minute      // the longest wait between two actions on a target
+	proposalTimeout         = 10 * time.Second // a firing that is not passed to Permit within this time fires again
+	exhaustedRepeatInterval = time.Minute      // how often the outcome Exhausted is repeated
+	offRepeatInterval       = 10 * time.Minute // how often the outcome Off is repeated
+	refusalRepeatInterval   = time.Minute      // how often the same refusal is repeated
+	maxIneffectiveActions   = 2                // actions of one step without improvement before the rule escalates or turns off
+	crashLoopThreshold      = 5                // exits of a copy in a row after which an operator is alerted
+	selfDoubtDuration       = time.Minute      // how long a host distrusts its view of others after a pause
+	pauseThreshold          = 2 * time.Second  // a longer pause of the host makes it distrust its view of others
+	announcementWait        = 2 * time.Second  // how long a mesh-wide action waits to hear whether other hosts want the same
+	announceInterval        = 10 * time.Second // how often pending actions are announced to other hosts
+	maxChainDepth           = 2                // the most actions in a chain of causes
+	maxLimit                = 1000             // the most actions that a rule's limit may allow
 )
 
-// The limit of a host for the disruptive actions of all rules, and the default limits of a rule.
+// Rate limits: one per host for the disruptive actions of all rules together, and the defaults for a single rule.
 var (
 	hostLimit    = Limit{N: 20, Per: 10 * time.Minute}
 	defaultLimit = Limit{N: 5, Per: 10 * time.Minute}

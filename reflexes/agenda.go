@@ -1,57 +1,60 @@
 package reflexes
 
-// agenda keeps the instances that need work: an evaluation now, an evaluation later,
-// or a proposal.
-type agenda struct {
-	marked   []*instance // to evaluate in this call
-	heap     wakes       // to evaluate at their deadlines
-	wanting  []*instance // to propose in the next Step
-	promised Boot        // see Engine.Wake
+// evaluationAgenda queues the rule instances that need work: an evaluation now, an evaluation at a deadline, or the
+// proposal of an action.
+type evaluationAgenda struct {
+	toEvaluate []*ruleInstance // to evaluate in this call
+	heap       deadlineHeap    // to evaluate at their deadlines
+	toPropose  []*ruleInstance // to propose in the next Step
+	nextStep   Boot            // when the next Step is due; see Engine.Wake
 }
 
 // schedule sets the instance's next evaluation to its deadline.
-func (a *agenda) schedule(now Boot, in *instance) { a.heap.set(in, in.deadline(now)) }
+func (a *evaluationAgenda) schedule(now Boot, inst *ruleInstance) {
+	a.heap.set(inst, inst.deadline(now))
+}
 
-func (a *agenda) mark(in *instance) {
-	if !in.dirty {
-		in.dirty = true
-		a.marked = append(a.marked, in)
+// queueEvaluation queues an instance for evaluation in the current call.
+func (a *evaluationAgenda) queueEvaluation(inst *ruleInstance) {
+	if !inst.dirty {
+		inst.dirty = true
+		a.toEvaluate = append(a.toEvaluate, inst)
 	}
 }
 
-func (a *agenda) markReaders(c *cell) {
-	for _, in := range c.readers {
-		a.mark(in)
+func (a *evaluationAgenda) queueReadersOf(c *varCell) {
+	for _, inst := range c.readers {
+		a.queueEvaluation(inst)
 	}
 }
 
-// want queues an instance that wants to act.
-func (a *agenda) want(in *instance) {
-	if !in.wants {
-		in.wants = true
-		a.wanting = append(a.wanting, in)
+// queueProposal queues an instance whose action is to be proposed in the next Step.
+func (a *evaluationAgenda) queueProposal(inst *ruleInstance) {
+	if !inst.proposalQueued {
+		inst.proposalQueued = true
+		a.toPropose = append(a.toPropose, inst)
 	}
 }
 
-// promise computes the time of the next Step.
-func (a *agenda) promise(now Boot) {
+// updateNextStep computes when the next Step is due.
+func (a *evaluationAgenda) updateNextStep(now Boot) {
 	switch {
-	case len(a.wanting) > 0:
-		a.promised = now // only Step lets anything fire
+	case len(a.toPropose) > 0:
+		a.nextStep = now // only Step lets a rule fire
 	case len(a.heap) > 0:
-		a.promised = a.heap[0].wake
+		a.nextStep = a.heap[0].wakeAt
 	default:
-		a.promised = never
+		a.nextStep = never
 	}
 }
 
-// wakes is a heap of instances by the time at which each has to be judged.
-type wakes []*instance
+// deadlineHeap is a min-heap of rule instances, ordered by the time of their next evaluation.
+type deadlineHeap []*ruleInstance
 
 // set inserts or moves an instance. If at is never, it removes the instance.
-func (h *wakes) set(in *instance, at Boot) {
-	in.wake = at
-	i := in.slot
+func (h *deadlineHeap) set(inst *ruleInstance, at Boot) {
+	inst.wakeAt = at
+	i := inst.heapIndex
 	switch {
 	case at == never && i < 0:
 		return
@@ -59,33 +62,33 @@ func (h *wakes) set(in *instance, at Boot) {
 		last := len(*h) - 1
 		h.swap(i, last)
 		*h = (*h)[:last]
-		in.slot = -1
+		inst.heapIndex = -1
 		if i < last {
 			h.fix(i)
 		}
 		return
 	case i < 0:
-		in.slot = len(*h)
-		*h = append(*h, in)
-		i = in.slot
+		inst.heapIndex = len(*h)
+		*h = append(*h, inst)
+		i = inst.heapIndex
 	}
 	h.fix(i)
 }
 
-func (h wakes) swap(i, j int) {
+func (h deadlineHeap) swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].slot, h[j].slot = i, j
+	h[i].heapIndex, h[j].heapIndex = i, j
 }
 
-func (h wakes) fix(i int) {
-	for i > 0 && h[i].wake < h[(i-1)/2].wake {
+func (h deadlineHeap) fix(i int) {
+	for i > 0 && h[i].wakeAt < h[(i-1)/2].wakeAt {
 		h.swap(i, (i-1)/2)
 		i = (i - 1) / 2
 	}
 	for {
 		least := i
 		for _, c := range [2]int{2*i + 1, 2*i + 2} {
-			if c < len(h) && h[c].wake < h[least].wake {
+			if c < len(h) && h[c].wakeAt < h[least].wakeAt {
 				least = c
 			}
 		}

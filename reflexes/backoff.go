@@ -4,18 +4,18 @@ import (
 	"time"
 )
 
-// targetState is the back-off and health of a target of actions. All rules share it.
+// targetState holds the back-off and the health of one target of actions. All rules that act on the target share it.
 type targetState struct {
-	target    Target
-	cells     cellTable // to look up its health
-	streak    int       // actions since the last stable period
-	acting    ActID     // the action that is under way or proposed, 0 if none
-	by        *instance
-	acted     Boot // when the last action ended, or began
-	ready     Boot // no action before
-	healthy   Boot // since when it has been seen healthy without a break; unset if it is not
-	restarted Boot // when something other than a rule last restarted it; unset if never
-	rested    Boot // when it had last been healthy for a stable period; unset if never
+	target       Target
+	cells        cellTable // used to look up the target's health
+	streak       int       // actions since the target was last healthy for a stable period
+	activeAction ActID     // the action that is under way or proposed; 0 if there is none
+	actor        *ruleInstance
+	lastAction   Boot // when the last action ended, or began if it is still under way
+	nextAllowed  Boot // the earliest time for the next action
+	healthySince Boot // since when the target has been healthy without a break; unset if it is not
+	restartedAt  Boot // when something other than a rule last restarted the target; unset if never
+	stableAt     Boot // when the target last completed a stable period of health; unset if never
 }
 
 // hasHealth reports whether a known variable shows the target's health.
@@ -23,50 +23,49 @@ func (t *targetState) hasHealth() bool { return t.cells.healthOf(t.target) != ni
 
 // healthyFor reports whether the target has been healthy for d, or has no variable that shows its health.
 func (t *targetState) healthyFor(now Boot, d time.Duration) bool {
-	return !t.hasHealth() || t.healthy != unset && now-t.healthy >= d
+	return !t.hasHealth() || t.healthySince != unset && now-t.healthySince >= d
 }
 
-// seen records whether the target is healthy. Only a whole stable period resets the streak.
-func (t *targetState) seen(now Boot, healthy bool) {
+// recordHealth records whether the target is healthy. Only a whole stable period of health resets the back-off.
+func (t *targetState) recordHealth(now Boot, healthy bool) {
 	switch {
-	case healthy && t.healthy == unset:
-		t.healthy = now
+	case healthy && t.healthySince == unset:
+		t.healthySince = now
 	case !healthy:
-		t.rest(now)
-		t.healthy = unset
+		t.resetIfStable(now)
+		t.healthySince = unset
 	}
 }
 
-// rest resets the back-off if the target has been healthy for a stable period.
-func (t *targetState) rest(now Boot) {
-	if t.healthy != unset && now-t.healthy >= resetAfter {
-		t.streak, t.ready, t.rested = 0, 0, now
+// resetIfStable resets the back-off if the target has been healthy for a stable period.
+func (t *targetState) resetIfStable(now Boot) {
+	if t.healthySince != unset && now-t.healthySince >= stablePeriod {
+		t.streak, t.nextAllowed, t.stableAt = 0, 0, now
 	}
 }
 
-// count counts an action at now and sets when the next may follow.
-func (t *targetState) count(now Boot, seed uint64) {
-	t.rest(now)
+// countAction counts an action at now, and sets the back-off before the next one.
+func (t *targetState) countAction(now Boot, seed uint64) {
+	t.resetIfStable(now)
 	t.streak++
-	t.acted = now
-	t.ready = now + backoff(t.streak, jitter(seed, t.target, t.streak))
-	if t.healthy != unset {
-		t.healthy = now // a stable period is counted from the last action
+	t.lastAction = now
+	t.nextAllowed = now + backoff(t.streak, jitter(seed, t.target, t.streak))
+	if t.healthySince != unset {
+		t.healthySince = now // a stable period is counted from the last action
 	}
 }
 
-// revivable returns when the target may be restarted after an exit. Its supervisor
-// restarts it too, with a similar back-off, and each waits for the other.
-func (t *targetState) revivable(seed uint64) Boot {
-	if t.streak == 0 || t.restarted == unset {
-		return t.ready
+// nextRestartAllowed returns when a rule may restart the target after an exit. The copy's supervisor restarts it too, with a
+// similar back-off, and each waits for the other.
+func (t *targetState) nextRestartAllowed(seed uint64) Boot {
+	if t.streak == 0 || t.restartedAt == unset {
+		return t.nextAllowed
 	}
-	return max(t.ready, t.restarted+backoff(t.streak, jitter(seed, t.target, t.streak)))
+	return max(t.nextAllowed, t.restartedAt+backoff(t.streak, jitter(seed, t.target, t.streak)))
 }
 
-// backoff returns the wait after streak actions in a row. Jitter, from 0 to 1, shortens
-// a growing wait by up to a half and the longest by up to a fortieth. More would only
-// add restarts to a crash loop.
+// backoff returns the wait after streak actions in a row. jitter, from 0 to 1, shortens a wait that is still growing
+// by up to a half, and the longest wait by up to a fortieth. More jitter would only add restarts to a crash loop.
 func backoff(streak int, jitter float64) time.Duration {
 	if streak > 16 || firstBackoff<<(streak-1) >= maxBackoff {
 		return maxBackoff - time.Duration(jitter*float64(maxBackoff)/40)
@@ -90,7 +89,7 @@ func jitter(seed uint64, t Target, n int) float64 {
 // targetTable keeps the targets and their back-offs.
 type targetTable struct {
 	cells  cellTable
-	seed   uint64                  // of the jitter
+	seed   uint64                  // the seed of the back-off jitter
 	known  map[Target]bool         // targets that rules run for
 	states map[Target]*targetState // targets of actions
 }
@@ -99,10 +98,10 @@ type targetTable struct {
 func (tt *targetTable) state(t Target) *targetState {
 	ts := tt.states[t]
 	if ts == nil {
-		ts = &targetState{target: t, cells: tt.cells, acted: unset, healthy: unset, rested: unset, restarted: unset}
+		ts = &targetState{target: t, cells: tt.cells, lastAction: unset, healthySince: unset, stableAt: unset, restartedAt: unset}
 		if c := tt.cells.healthOf(t); c != nil {
-			if well, _ := c.health(); well {
-				ts.healthy = max(c.at, 0) // it was healthy before its state was created
+			if healthy, _ := c.health(); healthy {
+				ts.healthySince = max(c.at, 0) // the target was healthy before its state was created
 			}
 		}
 		tt.states[t] = ts
@@ -110,47 +109,47 @@ func (tt *targetTable) state(t Target) *targetState {
 	return ts
 }
 
-// watchRestarts records a restart of c's copy that no action caused. It is called before
-// c takes the value of f.
-func (tt *targetTable) watchRestarts(now Boot, c *cell, f *Fact, value Value) {
+// watchRestarts records a restart of c's copy that no reflex caused. It must be called before c takes the value of f.
+func (tt *targetTable) watchRestarts(now Boot, c *varCell, f *Fact, value Value) {
 	if c.id != AppRestarts || f.Cause.Kind == CauseAct || !c.value.Known() || value.AsInt() <= c.value.AsInt() {
 		return
 	}
 	if t := tt.states[c.target]; t != nil {
-		t.restarted = now
+		t.restartedAt = now
 	}
 }
 
 // watchHealth passes a change of health on to the target's back-off.
-func (tt *targetTable) watchHealth(now Boot, c *cell) {
-	well, ok := c.health()
+func (tt *targetTable) watchHealth(now Boot, c *varCell) {
+	healthy, ok := c.health()
 	if t := tt.states[c.target]; t != nil && ok {
-		t.seen(now, well)
+		t.recordHealth(now, healthy)
 	}
 }
 
-// blocked returns why and until when a target must be left alone. It also checks the app
-// of a copy and the copies of an app, unless the action restarts a copy that has exited.
-func (tt *targetTable) blocked(now Boot, in *instance, ts *targetState) (Reason, Boot) {
-	r, until := tt.blockedAlone(now, in, ts)
-	if r != ReasonNone || in.rung().revives {
+// checkBlocked returns why and until when no action may be taken on a target. For a copy it also checks the app, and for an
+// app its copies, unless the action restarts a copy that has exited.
+func (tt *targetTable) checkBlocked(now Boot, inst *ruleInstance, ts *targetState) (Reason, Boot) {
+	r, until := tt.checkSingleTarget(now, inst, ts)
+	if r != ReasonNone || inst.currentStep().restartsExitedCopy {
 		return r, until
 	}
+
 	switch ts.target.Scope {
 	case ScopeCopy:
-		if whole := tt.states[Target{ScopeApp, ts.target.app()}]; whole != nil {
-			return tt.blockedAlone(now, in, whole)
+		if appState := tt.states[Target{ScopeApp, ts.target.app()}]; appState != nil {
+			return tt.checkSingleTarget(now, inst, appState)
 		}
 	case ScopeApp:
-		return tt.copiesBlock(now, in, ts.target.Name)
+		return tt.checkBlockedByCopies(now, inst, ts.target.Name)
 	}
 	return ReasonNone, 0
 }
 
-// copiesBlock returns why and until when the copies of an app block an action on the app.
+// checkBlockedByCopies returns why and until when the copies of an app block an action on the app.
 // One busy or settling copy blocks it. Back-offs block it only if every copy has one, so
 // that one crash loop does not delay help for the other copies.
-func (tt *targetTable) copiesBlock(now Boot, in *instance, app string) (why Reason, until Boot) {
+func (tt *targetTable) checkBlockedByCopies(now Boot, inst *ruleInstance, app string) (why Reason, until Boot) {
 	free, soonest := false, never
 	for t := range tt.known {
 		if t.Scope != ScopeCopy || t.app() != app {
@@ -158,7 +157,7 @@ func (tt *targetTable) copiesBlock(now Boot, in *instance, app string) (why Reas
 		}
 		r, at := ReasonNone, Boot(0)
 		if ts := tt.states[t]; ts != nil {
-			r, at = tt.blockedAlone(now, in, ts)
+			r, at = tt.checkSingleTarget(now, inst, ts)
 		}
 		switch r {
 		case ReasonNone:
@@ -171,28 +170,31 @@ func (tt *targetTable) copiesBlock(now Boot, in *instance, app string) (why Reas
 			}
 		}
 	}
+
 	if why == ReasonNone && !free && soonest != never {
 		return ReasonBackoff, soonest
 	}
 	return why, until
 }
 
-// blockedAlone returns why and until when a single target must be left alone: it is busy,
-// settling or backing off.
-func (tt *targetTable) blockedAlone(now Boot, in *instance, ts *targetState) (Reason, Boot) {
-	if ts.acting != 0 && ts.by != in {
+// checkSingleTarget returns why and until when no action may be taken on a single target: another action is under way, the
+// last one has just ended, or the back-off has not passed.
+func (tt *targetTable) checkSingleTarget(now Boot, inst *ruleInstance, ts *targetState) (Reason, Boot) {
+	if ts.activeAction != 0 && ts.actor != inst {
 		return ReasonBusy, now + time.Second
 	}
-	if len(in.rule.edges) == 0 && ts.acted != unset && now < ts.acted+settle {
-		return ReasonSettling, ts.acted + settle
+	if len(inst.rule.edgeCounters) == 0 && ts.lastAction != unset && now < ts.lastAction+settleTime {
+		return ReasonSettling, ts.lastAction + settleTime
 	}
-	ts.rest(now)
-	if len(in.rule.edges) > 0 && !ts.hasHealth() && sinceOf(now, ts.acted) >= offEvery {
-		ts.streak, ts.ready = 0, 0 // the absence of edges is its only sign of health
+
+	ts.resetIfStable(now)
+	if len(inst.rule.edgeCounters) > 0 && !ts.hasHealth() && timeSince(now, ts.lastAction) >= offRepeatInterval {
+		ts.streak, ts.nextAllowed = 0, 0 // without a health variable, a long time without actions counts as recovery
 	}
-	ready := ts.ready
-	if in.rung().revives {
-		ready = ts.revivable(tt.seed)
+
+	ready := ts.nextAllowed
+	if inst.currentStep().restartsExitedCopy {
+		ready = ts.nextRestartAllowed(tt.seed)
 	}
 	if now < ready {
 		return ReasonBackoff, ready

@@ -14,7 +14,7 @@ type Limit struct {
 	Per time.Duration
 }
 
-// ParseLimit reads "3/10m".
+// ParseLimit parses a limit such as "3/10m".
 func ParseLimit(s string) (Limit, error) {
 	n, per, ok := strings.Cut(s, "/")
 	l := Limit{}
@@ -43,14 +43,14 @@ func (l Limit) String() string {
 	return fmt.Sprintf("%d/%s", l.N, per)
 }
 
-// spends is a sliding window: the times of the last N actions under a limit, oldest
-// first. A token bucket would allow twice N in a window.
-type spends struct {
+// rateWindow is a sliding window for a Limit: the times of the last N actions, oldest first. A token bucket would allow
+// twice N in a window.
+type rateWindow struct {
 	at []Boot
 }
 
-// next returns the earliest time at which an action is within the limit.
-func (s *spends) next(l Limit) Boot {
+// nextAllowed returns the earliest time at which an action is within the limit.
+func (s *rateWindow) nextAllowed(l Limit) Boot {
 	if len(s.at) < l.N {
 		return 0
 	}
@@ -58,7 +58,7 @@ func (s *spends) next(l Limit) Boot {
 }
 
 // spend counts an action, even one beyond the limit.
-func (s *spends) spend(l Limit, now Boot) {
+func (s *rateWindow) spend(l Limit, now Boot) {
 	if cap(s.at) == 0 {
 		s.at = make([]Boot, 0, l.N)
 	}
@@ -68,15 +68,15 @@ func (s *spends) spend(l Limit, now Boot) {
 	s.at = append(s.at, now)
 }
 
-// giveBack refunds the action that was counted at the given time.
-func (s *spends) giveBack(at Boot) {
+// refund refunds the action that was counted at the given time.
+func (s *rateWindow) refund(at Boot) {
 	if i := slices.Index(s.at, at); i >= 0 {
 		s.at = slices.Delete(s.at, i, i+1)
 	}
 }
 
-// left returns how many more actions the limit allows at now.
-func (s *spends) left(l Limit, now Boot) int {
+// remaining returns how many more actions the limit allows at now.
+func (s *rateWindow) remaining(l Limit, now Boot) int {
 	n := l.N
 	for _, at := range s.at {
 		if now-at < l.Per {
@@ -86,9 +86,9 @@ func (s *spends) left(l Limit, now Boot) int {
 	return max(n, 0)
 }
 
-// restored loads the actions of an earlier run of the agent. After a reboot their age is
-// unknown, so they count as taken now.
-func (s *spends) restored(at []Boot, sameBoot bool, l Limit, now Boot) {
+// restore loads the action times of an earlier run of the agent. After a reboot their age is unknown, so the actions
+// count as taken now.
+func (s *rateWindow) restore(at []Boot, sameBoot bool, l Limit, now Boot) {
 	s.at = s.at[:0]
 	for _, t := range at {
 		if !sameBoot || t > now {
@@ -100,7 +100,7 @@ func (s *spends) restored(at []Boot, sameBoot bool, l Limit, now Boot) {
 }
 
 // exhaust uses up the limit.
-func (s *spends) exhaust(l Limit, now Boot) {
+func (s *rateWindow) exhaust(l Limit, now Boot) {
 	for range l.N {
 		s.spend(l, now)
 	}

@@ -4,36 +4,36 @@ import (
 	"time"
 )
 
-// cell holds the latest value of one variable of one target.
-type cell struct {
-	id     VarID
-	target Target
-	value  Value
-	at     Boot          // when it was seen
-	cause  Cause         // cause of the value
-	change uint64        // sequence number of the last change, across all cells
-	least  time.Duration // the shortest age at which it is too old for a reader; 0: never
-	// readers are the instances whose conditions read the cell; edgeReaders are those that are
-	// evaluated for each edge of a counter.
-	readers     []*instance
-	edgeReaders []*instance
-	window      *window // of a variable that counts edges within a time
+// varCell holds the latest value of one variable of one target.
+type varCell struct {
+	id        VarID
+	target    Target
+	value     Value
+	at        Boot          // when the value was observed
+	cause     Cause         // cause of the value
+	change    uint64        // sequence number of the last change, across all cells
+	minMaxAge time.Duration // the shortest age at which the value expires for some reader; 0 if never
+	// readers are the instances whose conditions read the cell. edgeReaders are evaluated at each increment (edge) of
+	// a counter.
+	readers     []*ruleInstance
+	edgeReaders []*ruleInstance
+	window      *incrementWindow // set for a variable that counts events within a time window
 }
 
-// expired reports whether a sampled value is older than its variable's MaxAge.
-func (c *cell) expired(now Boot) bool {
+// isExpired reports whether a sampled value is older than its variable's MaxAge.
+func (c *varCell) isExpired(now Boot) bool {
 	age := c.id.Info().MaxAge
 	return age > 0 && now-c.at > age
 }
 
-// health reports whether the cell's target is healthy. ok is false if the cell does not
-// show that.
-func (c *cell) health() (well, ok bool) {
+// health reports whether the cell's target is healthy. ok is false if the cell's variable or value does not show
+// health.
+func (c *varCell) health() (healthy, ok bool) {
 	switch c.id {
 	case AppReady:
 		return c.value.AsBool(), true
 	case AppRunning:
-		return false, !c.value.AsBool() // running alone is not health
+		return false, !c.value.AsBool() // a running copy is not necessarily healthy
 	case UnitState:
 		return c.value.AsString() == "active", true
 	case AppReadyRatio:
@@ -42,42 +42,42 @@ func (c *cell) health() (well, ok bool) {
 	return false, false
 }
 
-// window counts edges within a time. Edges closer together than a 32nd of it
-// are kept as one.
-type window struct {
-	per   time.Duration
-	marks [40]mark // oldest first
-	n     int
+// incrementWindow counts the increments (edges) of a counter within a sliding time window. Edges that are closer
+// together than a 32nd of the window share one entry.
+type incrementWindow struct {
+	per     time.Duration
+	buckets [40]incrementBucket // oldest first
+	n       int
 }
 
-type mark struct {
+type incrementBucket struct {
 	at Boot
 	n  int64
 }
 
-func (w *window) add(at Boot, n int64) {
-	w.drop(at)
-	if w.n > 0 && (at-w.marks[w.n-1].at < w.per/32 || w.n == len(w.marks)) {
-		w.marks[w.n-1].n += n
+func (w *incrementWindow) add(at Boot, n int64) {
+	w.dropExpired(at)
+	if w.n > 0 && (at-w.buckets[w.n-1].at < w.per/32 || w.n == len(w.buckets)) {
+		w.buckets[w.n-1].n += n
 		return
 	}
-	w.marks[w.n] = mark{at, n}
+	w.buckets[w.n] = incrementBucket{at, n}
 	w.n++
 }
 
-// drop removes the marks that are older than the window.
-func (w *window) drop(now Boot) {
+// dropExpired removes the buckets that are older than the window.
+func (w *incrementWindow) dropExpired(now Boot) {
 	old := 0
-	for old < w.n && now-w.marks[old].at >= w.per {
+	for old < w.n && now-w.buckets[old].at >= w.per {
 		old++
 	}
-	copy(w.marks[:], w.marks[old:w.n])
+	copy(w.buckets[:], w.buckets[old:w.n])
 	w.n -= old
 }
 
-func (w *window) count(now Boot) int64 {
+func (w *incrementWindow) count(now Boot) int64 {
 	var n int64
-	for _, m := range w.marks[:w.n] {
+	for _, m := range w.buckets[:w.n] {
 		if now-m.at < w.per {
 			n += m.n
 		}
@@ -85,9 +85,9 @@ func (w *window) count(now Boot) int64 {
 	return n
 }
 
-// next returns when the count next falls, or 0 if it is zero.
-func (w *window) next(now Boot) Boot {
-	for _, m := range w.marks[:w.n] {
+// nextExpiry returns when the oldest edges leave the window, or 0 if the count is zero.
+func (w *incrementWindow) nextExpiry(now Boot) Boot {
+	for _, m := range w.buckets[:w.n] {
 		if now-m.at < w.per {
 			return m.at + w.per
 		}
@@ -101,24 +101,25 @@ type cellKey struct {
 }
 
 // cellTable holds the latest values of all variables.
-type cellTable map[cellKey]*cell
+type cellTable map[cellKey]*varCell
 
 // get returns the cell of a variable, and creates it if needed.
-func (cs cellTable) get(id VarID, t Target) *cell {
+func (cs cellTable) get(id VarID, t Target) *varCell {
 	k := cellKey{id, t}
 	c := cs[k]
 	if c == nil {
-		c = &cell{id: id, target: t}
+		c = &varCell{id: id, target: t}
 		if v := id.Info(); v.Window > 0 {
-			c.window = &window{per: v.Window}
+			c.window = &incrementWindow{per: v.Window}
 		}
 		cs[k] = c
 	}
 	return c
 }
 
-// readBy returns the cell that a rule about t reads a variable from.
-func (cs cellTable) readBy(id VarID, t Target) *cell {
+// cellForRule returns the cell from which a rule for target t reads a variable. That may be a cell of the host, or of the
+// copy's app.
+func (cs cellTable) cellForRule(id VarID, t Target) *varCell {
 	switch s := id.Info().Scope; {
 	case s == ScopeHost:
 		return cs.get(id, Host())
@@ -129,7 +130,7 @@ func (cs cellTable) readBy(id VarID, t Target) *cell {
 }
 
 // healthOf returns the cell that shows a target's health, or nil.
-func (cs cellTable) healthOf(t Target) *cell {
+func (cs cellTable) healthOf(t Target) *varCell {
 	var id VarID
 	switch t.Scope {
 	case ScopeCopy:
@@ -147,10 +148,10 @@ func (cs cellTable) healthOf(t Target) *cell {
 	return nil
 }
 
-// knows reports whether anything is known of a target.
-func (cs cellTable) knows(t Target) bool {
-	for id := range table {
-		if table[id].Scope != t.Scope {
+// hasKnownValue reports whether any variable of a target has a known value.
+func (cs cellTable) hasKnownValue(t Target) bool {
+	for id := range varTable {
+		if varTable[id].Scope != t.Scope {
 			continue
 		}
 		if c := cs[cellKey{VarID(id), t}]; c != nil && c.value.Known() {
@@ -160,7 +161,7 @@ func (cs cellTable) knows(t Target) bool {
 	return false
 }
 
-func (cs cellTable) running(copy Target) bool {
+func (cs cellTable) isRunning(copy Target) bool {
 	c := cs[cellKey{AppRunning, copy}]
 	return c != nil && c.value.AsBool()
 }

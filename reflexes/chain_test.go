@@ -91,7 +91,7 @@ func TestChainIsPassedOverQuietly(t *testing.T) {
 }
 
 // ParseStory reads chains in the form in which facts print them.
-func TestChainInAStory(t *testing.T) {
+func TestParseStoryReadsChains(t *testing.T) {
 	const line = "sense:story sense.count = 3 by chain a,web/b"
 	story, err := ParseStory("1s  " + line)
 	if err != nil || len(story) != 1 || story[0].Facts[0].String() != line || story[0].Facts[0].Cause != (Cause{Kind: CauseChain, Chain: "a,web/b"}) {

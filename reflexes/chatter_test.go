@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // chatter is a mesh of engines whose rules react to the events of rules on any host.
@@ -145,7 +145,7 @@ func (c *chatter) act(host *chatterer, facts []Fact) {
 		}
 		c.acts++
 		chain := strings.Split(act.Chain, ",")
-		if c.deep += btoi(len(chain) == maxDepth); len(chain) > maxDepth {
+		if c.deep += btoi(len(chain) == maxChainDepth); len(chain) > maxChainDepth {
 			c.t.Errorf("%s acted after %q", act.Rule, act.Chain)
 		}
 		for i, rule := range chain {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // hostUnderTest is an engine under test with its facts.
@@ -70,7 +70,7 @@ func (h *hostUnderTest) swing(n int) {
 
 // After a reboot, earlier actions count as taken just now: the limit is neither forgotten
 // nor measured by the reset clock. Nothing is pending.
-func TestAnotherBoot(t *testing.T) {
+func TestLimitsSurviveAReboot(t *testing.T) {
 	rules := compile(t, shedRule)
 	old := newHost(t, "1", rules)
 	old.swing(2)

@@ -23,17 +23,16 @@ const (
 // State is the state of a rule for one target.
 type State uint8
 
-// The states, in the order in which a rule goes through them. Exhausted is like Firing,
-// but acts slowly and calls for a person. Off lasts until the condition is over or a
-// person resets the rule.
+// The states, in the order in which a rule goes through them. Exhausted is like Firing, but the rule acts slowly and
+// alerts an operator. Off lasts until the condition is over or an operator resets the rule.
 const (
 	StateInactive  State = iota
 	StatePending         // the condition holds, not yet for long enough
-	StateFiring          // it wants to act
+	StateFiring          // the rule wants to act
 	StateActing          // an action is under way
 	StateCooling         // an action has ended, and its effect is not known yet
-	StateExhausted       // it wants to act, and has done so too often
-	StateOff             // it has stopped acting
+	StateExhausted       // the rule wants to act, but has acted too often
+	StateOff             // the rule has stopped acting
 )
 
 var stateNames = [...]string{"inactive", "pending", "firing", "acting", "cooling", "exhausted", "off"}
@@ -43,7 +42,8 @@ func (s State) String() string { return stateNames[min(int(s), len(stateNames)-1
 
 // Config configures an Engine.
 type Config struct {
-	// Boot names this boot of the host. Without it nothing can be restored.
+	// Boot is the ID of the host's current boot. Without it, state that is valid only within one boot cannot be
+	// restored.
 	Boot string
 	// Seed seeds the jitter of back-offs. It should differ between hosts.
 	Seed uint64
@@ -66,25 +66,25 @@ type Engine struct {
 	cells      cellTable
 	rules      *ruleSet
 	targets    *targetTable
-	agenda     *agenda
-	guard      *guard
-	machine    *machine
+	agenda     *evaluationAgenda
+	guard      *selfDoubtGuard
+	machine    *stateMachine
 	safeguards *safeguards
-	flights    flights
+	running    runningActions
 	journal    *journal
 	outbox     *outbox
-	carried    *carried // nil without Restore
+	restored   *restoredState // the state of the agent's previous run; nil without Restore
 
-	now        Boot
-	started    bool // Step was called
-	distrust   bool // the snapshot was unreadable, so limits start used up
-	faded      bool // a target is kept although all its variables are unknown
-	fullAt     Boot // when the lack of room for a target was last reported
-	firings    []Firing
-	changes    uint64 // last sequence number of a cell
-	proposals  uint64 // last ID of a proposal
-	lastAction ActID  // last ID of an action
-	stats      Stats
+	now               Boot
+	started           bool // Step was called
+	snapshotLost      bool // the snapshot was unreadable, so limits start used up
+	hasUnknownTargets bool // some target is kept although all its variables are unknown
+	fullReportedAt    Boot // when it was last reported that there are too many targets
+	firings           []Firing
+	changes           uint64 // the last sequence number given to a change of a cell
+	proposals         uint64 // last ID of a proposal
+	lastAction        ActID  // last ID of an action
+	stats             Stats
 }
 
 // Stats holds the counters of an engine.
@@ -96,17 +96,19 @@ type Stats struct {
 // NewEngine returns an engine without rules.
 func NewEngine(c Config) *Engine {
 	e := &Engine{
-		config: c, fullAt: unset, cells: cellTable{}, journal: &journal{},
-		rules:  &ruleSet{instances: map[instanceKey]*instance{}},
-		agenda: &agenda{promised: never},
+		config: c, fullReportedAt: unset, cells: cellTable{}, journal: &journal{},
+		rules:  &ruleSet{instances: map[instanceKey]*ruleInstance{}},
+		agenda: &evaluationAgenda{nextStep: never},
 	}
+
 	e.targets = &targetTable{cells: e.cells, seed: c.Seed, known: map[Target]bool{Host(): true}, states: map[Target]*targetState{}}
-	e.guard = &guard{cells: e.cells, agenda: e.agenda, doubtUntil: unset}
+	e.guard = &selfDoubtGuard{cells: e.cells, agenda: e.agenda, doubtUntil: unset}
 	for i, id := range pressureVars {
 		e.guard.pressure[i] = e.cells.get(id, Host())
 	}
+
 	e.outbox = &outbox{rules: e.rules, journal: e.journal}
-	e.machine = &machine{cells: e.cells, targets: e.targets, journal: e.journal, agenda: e.agenda, outbox: e.outbox}
+	e.machine = &stateMachine{cells: e.cells, targets: e.targets, journal: e.journal, agenda: e.agenda, outbox: e.outbox}
 	e.safeguards = &safeguards{journal: e.journal, targets: e.targets, guard: e.guard, mutes: muteTable{}}
 	return e
 }
@@ -114,8 +116,7 @@ func NewEngine(c Config) *Engine {
 // Stats returns the engine's counters.
 func (e *Engine) Stats() Stats { return e.stats }
 
-// Firing is a rule that wants to act now. It has to be taken to Permit before
-// anything is done.
+// Firing is a rule's proposal to act now. The caller must pass it to Permit before it performs the action.
 type Firing struct {
 	Rule   string
 	Target Target // the rule's target
@@ -123,105 +124,109 @@ type Firing struct {
 	Rung   *Rung
 	Class  Class
 	Facts  []Fact // the facts that the rule read
-	Sensed Boot   // when the last of these was seen
+	Sensed Boot   // when the newest of Facts was observed
 	Stage  uint64 // Staging.ID of the rule
 	Dry    bool   // the action is only reported, not performed
-	// Held is set while the host waits for its turn. It then should not ask for a copy of the
-	// disruption budget, which the host with the turn may need.
+	// Held is set while the host waits for its turn. The caller should then not reserve a copy in the disruption
+	// budget, because the host that has the turn may need it.
 	Held bool
-	// Awaited are the hosts that belong into Authority.Others as PhaseLost if they are unreachable.
+	// Awaited lists the hosts whose result this host waits for. The caller adds any that is unreachable to
+	// Authority.Others as PhaseLost.
 	Awaited []string
 
-	id uint64
-	in *instance
+	id   uint64
+	inst *ruleInstance
 }
 
 // Step applies facts. It returns the rules that fire, and the time of the next Step if
 // no facts arrive earlier.
 func (e *Engine) Step(now Boot, facts []Fact) ([]Firing, Boot) {
-	now = e.advance(now)
+	now = e.advanceClock(now)
 	e.firings = e.firings[:0]
 	e.detectPause(now)
-	for len(e.agenda.heap) > 0 && e.agenda.heap[0].wake <= now {
-		e.agenda.mark(e.agenda.heap[0])
+
+	for len(e.agenda.heap) > 0 && e.agenda.heap[0].wakeAt <= now {
+		e.agenda.queueEvaluation(e.agenda.heap[0])
 		e.agenda.heap.set(e.agenda.heap[0], never)
 	}
+
 	for i := range facts {
 		e.applyFact(now, &facts[i])
 		if !facts[i].Value.Known() {
 			e.forgetIfUnknown(facts[i].Target)
 		}
 	}
+
 	e.evaluate(now)
-	e.proposeAll(now)
+	e.proposeQueuedActions(now)
 	return e.firings, e.Wake()
 }
 
 // Wake returns the time of the next Step if no facts arrive earlier. A time that is not
 // after now means at once. Any other method may bring it forward.
-func (e *Engine) Wake() Boot { return e.agenda.promised }
+func (e *Engine) Wake() Boot { return e.agenda.nextStep }
 
-// advance moves the engine's time to now, but never backwards, and returns it.
-func (e *Engine) advance(now Boot) Boot {
+// advanceClock moves the engine's time to now, but never backwards, and returns it.
+func (e *Engine) advanceClock(now Boot) Boot {
 	e.now = max(e.now, now)
 	return e.now
 }
 
-// detectPause begins self-doubt if Step is called much later than requested, which means that
-// the host or the agent was paused.
+// detectPause makes the host distrust its own view (see selfDoubtGuard) if Step is called much later than requested, which
+// means that the host or the agent was paused.
 func (e *Engine) detectPause(now Boot) {
-	if e.started && e.agenda.promised != never && now-e.agenda.promised > gapDoubt {
-		e.guard.doubt(now)
+	if e.started && e.agenda.nextStep != never && now-e.agenda.nextStep > pauseThreshold {
+		e.guard.beginDistrustOfPeerFacts(now)
 	}
 	e.started = true
 }
 
-// Doubts returns when the host's self-doubt ends. A time that is not after now means
-// that there is none.
+// Doubts returns until when the host distrusts its view of other hosts after a pause. A time that is not after now
+// means that it trusts that view.
 func (e *Engine) Doubts() Boot { return e.guard.doubtUntil }
 
 // evaluate evaluates the marked instances and updates the wake time.
 func (e *Engine) evaluate(now Boot) {
-	for len(e.agenda.marked) > 0 {
-		in := e.agenda.marked[len(e.agenda.marked)-1]
-		e.agenda.marked = e.agenda.marked[:len(e.agenda.marked)-1]
-		in.dirty = false
-		if in.dead {
+	for len(e.agenda.toEvaluate) > 0 {
+		inst := e.agenda.toEvaluate[len(e.agenda.toEvaluate)-1]
+		e.agenda.toEvaluate = e.agenda.toEvaluate[:len(e.agenda.toEvaluate)-1]
+		inst.dirty = false
+		if inst.dropped {
 			continue
 		}
 		e.stats.Judged++
-		e.machine.judge(now, in)
-		e.agenda.schedule(now, in)
+		e.machine.evaluate(now, inst)
+		e.agenda.schedule(now, inst)
 	}
-	e.agenda.promise(now)
+	e.agenda.updateNextStep(now)
 }
 
-// proposeAll proposes the instances that want to act: rules of an app before rules of the
+// proposeQueuedActions proposes the instances that want to act: rules of an app before rules of the
 // mesh, then the least disruptive action first.
-func (e *Engine) proposeAll(now Boot) {
-	if len(e.agenda.wanting) > 1 {
-		slices.SortFunc(e.agenda.wanting, before)
+func (e *Engine) proposeQueuedActions(now Boot) {
+	if len(e.agenda.toPropose) > 1 {
+		slices.SortFunc(e.agenda.toPropose, compareProposals)
 	}
-	for _, in := range e.agenda.wanting {
-		in.wants = false
-		e.propose(now, in)
-		e.agenda.schedule(now, in)
+	for _, inst := range e.agenda.toPropose {
+		inst.proposalQueued = false
+		e.proposeAction(now, inst)
+		e.agenda.schedule(now, inst)
 	}
-	e.agenda.wanting = e.agenda.wanting[:0]
-	e.agenda.promise(now)
+	e.agenda.toPropose = e.agenda.toPropose[:0]
+	e.agenda.updateNextStep(now)
 }
 
-func before(a, b *instance) int {
+func compareProposals(a, b *ruleInstance) int {
 	return cmp.Or(
-		cmp.Compare(b2i(a.rule.App == ""), b2i(b.rule.App == "")),
-		cmp.Compare(a.rung().op.rank, b.rung().op.rank),
+		cmp.Compare(boolToInt(a.rule.App == ""), boolToInt(b.rule.App == "")),
+		cmp.Compare(a.currentStep().op.rank, b.currentStep().op.rank),
 		cmp.Compare(a.rule.Name, b.rule.Name),
 		cmp.Compare(a.target.Scope, b.target.Scope),
 		cmp.Compare(a.target.Name, b.target.Name),
 	)
 }
 
-func b2i(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}
@@ -238,41 +243,44 @@ func (e *Engine) TakeRecords() []Record { return e.journal.take() }
 // SetRules replaces the rules. A rule with the same name and hash keeps its state.
 // Actions that are under way still have to be ended by Done.
 func (e *Engine) SetRules(now Boot, rules []*Rule) {
-	now = e.advance(now)
+	now = e.advanceClock(now)
 	old := e.rules.list
 	e.rules.list = make([]*ruleState, 0, len(rules))
 	for _, r := range rules {
 		i := slices.IndexFunc(old, func(s *ruleState) bool { return s.rule.Name == r.Name && s.rule.Hash == r.Hash })
 		if i >= 0 {
-			e.restage(now, old[i], r.stage)
+			e.updateRuleStaging(now, old[i], r.stage)
 			e.rules.list = append(e.rules.list, old[i])
 			old = slices.Delete(slices.Clone(old), i, i+1)
 			continue
 		}
-		s := &ruleState{rule: r, wanted: unset, shown: unset, loaded: now, why: e.config.unable(r), stage: r.stage, turn: turn{queuedAt: unset}}
-		e.carryRule(s, now)
+		s := &ruleState{rule: r, wantedAt: unset, announcedAt: unset, loadedAt: now, disabledReason: e.config.disabledReason(r), stage: r.stage, turn: turnState{queuedAt: unset}}
+		e.restoreRule(s, now)
 		e.rules.list = append(e.rules.list, s)
 	}
-	e.distrust = false // a rule that comes later has spent nothing
+
+	e.snapshotLost = false // a rule that is added later starts with its full limit
 	for _, s := range old {
 		s.gone = true
-		for k, in := range e.rules.instances {
-			if in.shared == s {
-				e.dropInstance(k, in)
+		for k, inst := range e.rules.instances {
+			if inst.shared == s {
+				e.dropInstance(k, inst)
 			}
 		}
 	}
+
 	for _, s := range e.rules.list {
 		for t := range e.targets.known {
 			e.addInstance(now, s, t)
 		}
 	}
-	e.endLost(now)
+
+	e.endLostActions(now)
 	e.evaluate(now)
 }
 
-// unable returns why this host cannot run a rule, or "" if it can.
-func (c *Config) unable(r *Rule) string {
+// disabledReason returns why this host cannot run a rule, or "" if it can.
+func (c *Config) disabledReason(r *Rule) string {
 	for i := range r.Rungs {
 		if why := c.Disabled[r.Rungs[i].Do.Op]; why != "" {
 			return r.Rungs[i].Do.Op + ": " + why
@@ -289,74 +297,79 @@ func (c *Config) unable(r *Rule) string {
 // addInstance creates the instance of a rule for t, if the rule selects t.
 func (e *Engine) addInstance(now Boot, s *ruleState, t Target) {
 	k := instanceKey{s.rule.Name, t}
-	if s.why != "" || !s.rule.selects(t) || e.rules.instances[k] != nil {
+	if s.disabledReason != "" || !s.rule.selects(t) || e.rules.instances[k] != nil {
 		return
 	}
-	in := &instance{
-		shared: s, rule: s.rule, target: t, view: view{rule: s.rule, guard: e.guard}, slot: -1, wake: never, last: now, since: now,
-		falseSince: unset, rested: unset, edged: unset, checked: true, unknown: unset, acted: unset, reportedAt: unset, calledAt: unset, passed: unset,
+	inst := &ruleInstance{
+		shared: s, rule: s.rule, target: t, view: conditionInput{rule: s.rule, guard: e.guard}, heapIndex: -1, wakeAt: never, evaluatedAt: now, stateSince: now,
+		falseSince: unset, stableAt: unset, lastEdgeAt: unset, effectChecked: true, unknownSince: unset, lastAction: unset, reportedAt: unset, alertedAt: unset, skipReportedAt: unset,
 		blockedSince: unset,
 	}
-	e.rules.instances[k] = in
-	for _, id := range in.rule.reads {
+	e.rules.instances[k] = inst
+
+	for _, id := range inst.rule.reads {
 		if id == OutputMatches {
-			in.read(e.cells.get(id, in.rule.OutputTarget(t)))
+			inst.addInput(e.cells.get(id, inst.rule.OutputTarget(t)))
 			continue
 		}
-		in.read(e.cells.readBy(id, t))
-		if guarded(id) {
-			in.read(e.cells.get(CheckTimeouts, t))
-			in.read(e.cells.get(AppRunning, t))
+		inst.addInput(e.cells.cellForRule(id, t))
+		if isHiddenUnderPressure(id) {
+			inst.addInput(e.cells.get(CheckTimeouts, t))
+			inst.addInput(e.cells.get(AppRunning, t))
 			for _, c := range e.guard.pressure {
-				in.read(c)
+				inst.addInput(c)
 			}
 		}
-		if aboutPeers(id) && !slices.Contains(e.guard.peerReaders, in) {
-			e.guard.peerReaders = append(e.guard.peerReaders, in)
+		if isAboutOtherHosts(id) && !slices.Contains(e.guard.peerReaders, inst) {
+			e.guard.peerReaders = append(e.guard.peerReaders, inst)
 		}
 	}
-	for _, id := range in.rule.edges {
-		c := e.cells.readBy(id, t)
-		in.read(c)
-		c.edgeReaders = append(c.edgeReaders, in)
+
+	for _, id := range inst.rule.edgeCounters {
+		c := e.cells.cellForRule(id, t)
+		inst.addInput(c)
+		c.edgeReaders = append(c.edgeReaders, inst)
 	}
-	in.view.seen = make([]Fact, 0, len(in.view.cells))
-	e.carryInstance(in, now)
-	e.agenda.mark(in)
+
+	inst.view.facts = make([]Fact, 0, len(inst.view.cells))
+	e.restoreInstance(inst, now)
+	e.agenda.queueEvaluation(inst)
 }
 
 // dropInstance removes an instance.
-func (e *Engine) dropInstance(k instanceKey, in *instance) {
-	in.dead = true
-	if in.onTrial && in.rung().Do.Op == "evict" {
-		in.shared.turn.provenUntil = e.now + provenFor // the copy has left, as it should
+func (e *Engine) dropInstance(k instanceKey, inst *ruleInstance) {
+	inst.dropped = true
+	if inst.onTrial && inst.currentStep().Do.Op == "evict" {
+		inst.shared.turn.provenUntil = e.now + turnExemption // the evicted copy has left this host, so the action has helped
 	}
-	e.agenda.heap.set(in, never)
+
+	e.agenda.heap.set(inst, never)
 	delete(e.rules.instances, k)
-	for _, c := range in.view.cells {
-		c.readers = slices.DeleteFunc(c.readers, func(o *instance) bool { return o == in })
-		c.edgeReaders = slices.DeleteFunc(c.edgeReaders, func(o *instance) bool { return o == in })
+	for _, c := range inst.view.cells {
+		c.readers = slices.DeleteFunc(c.readers, func(o *ruleInstance) bool { return o == inst })
+		c.edgeReaders = slices.DeleteFunc(c.edgeReaders, func(o *ruleInstance) bool { return o == inst })
 		if c.id == OutputMatches && len(c.readers) == 0 {
 			delete(e.cells, cellKey{c.id, c.target})
 		}
 	}
-	e.guard.peerReaders = slices.DeleteFunc(e.guard.peerReaders, func(o *instance) bool { return o == in })
-	e.agenda.wanting = slices.DeleteFunc(e.agenda.wanting, func(o *instance) bool { return o == in })
-	for i := range e.flights {
-		if e.flights[i].in == in {
-			e.flights[i].in = nil
+	e.guard.peerReaders = slices.DeleteFunc(e.guard.peerReaders, func(o *ruleInstance) bool { return o == inst })
+	e.agenda.toPropose = slices.DeleteFunc(e.agenda.toPropose, func(o *ruleInstance) bool { return o == inst })
+
+	for i := range e.running {
+		if e.running[i].inst == inst {
+			e.running[i].inst = nil
 		}
 	}
-	if ts := in.on; ts != nil && ts.by == in {
-		ts.by = nil
-		if in.state != StateActing {
-			ts.acting = 0 // only proposed
+	if ts := inst.actionTarget; ts != nil && ts.actor == inst {
+		ts.actor = nil
+		if inst.state != StateActing {
+			ts.activeAction = 0 // the action was only proposed
 		}
 	}
 }
 
-// sinceOf returns the time since at, or never if at is unset.
-func sinceOf(now, at Boot) time.Duration {
+// timeSince returns the time since at, or never if at is unset.
+func timeSince(now, at Boot) time.Duration {
 	if at == unset {
 		return never
 	}

@@ -23,8 +23,8 @@ func Float(f float64) Value { return expr.Float(f) }
 // Text returns the value of s. Senses should reuse a few existing strings, to avoid allocations.
 func Text(s string) Value { return expr.String(s) }
 
-// Boot is an instant on the boot clock: the time since this host booted, which
-// goes on while it is suspended. The wall clock takes no part in reflexes.
+// Boot is an instant on the boot clock: the time since this host booted, including time spent in suspend. Reflexes
+// never use the wall clock.
 type Boot = time.Duration
 
 // Scope is a kind of target. A variable belongs to one scope, and a rule has one state
@@ -46,7 +46,7 @@ const (
 
 var scopeNames = [...]string{"", "host", "app", "copy", "link", "disk", "unit", "peer", "sense"}
 
-// String returns the scope as it stands in a rule: "host", "link", ….
+// String returns the scope as it is written in a rule, such as "host" or "link".
 func (s Scope) String() string {
 	if int(s) < len(scopeNames) && s != 0 {
 		return scopeNames[s]
@@ -54,8 +54,7 @@ func (s Scope) String() string {
 	return fmt.Sprintf("scope %d", uint8(s))
 }
 
-// Target is one thing that facts are about and that rules act on: the host, a
-// copy, a link. It is comparable.
+// Target is the subject of facts and of actions, such as the host, a copy or a network link. It is comparable.
 type Target struct {
 	Scope Scope
 	// Name is "" for the host, "web" for an app, "web/2" for a copy, "eth0" for a link, the
@@ -64,10 +63,10 @@ type Target struct {
 	Name string
 }
 
-// Host is the host itself.
+// Host returns the target that stands for this host.
 func Host() Target { return Target{Scope: ScopeHost} }
 
-// CopyTarget is the copy named id, as in "web/2".
+// CopyTarget returns the target for the copy with an id such as "web/2".
 func CopyTarget(id string) Target { return Target{ScopeCopy, id} }
 
 // String prints the target as "copy:web/2", or "host".
@@ -113,19 +112,19 @@ func (t Target) app() string {
 // CauseKind classifies the cause of a fact.
 type CauseKind uint8
 
-// The kinds of cause. CauseNone triggers any rule. CauseAct and CauseChain trigger only
-// rules outside the chain, and only if the chain is short. The others trigger no rule.
+// The kinds of cause. A fact with CauseNone can trigger any rule. A fact with CauseAct or CauseChain triggers only
+// rules that are not in its chain of causes, and only if that chain is short. The other kinds trigger no rule.
 const (
 	CauseNone      CauseKind = iota // no known cause
-	CauseRequested                  // a user asked for it: stop, restart, drain
-	CauseDeploy                     // a rollout, a move or an update of ours did it
-	CauseAct                        // an action of a reflex did it; see Cause.Act
-	CauseChain                      // actions of reflexes on any host led to it; see Cause.Chain
+	CauseRequested                  // a user's stop, restart or drain
+	CauseDeploy                     // a rollout, move or update by the mesh
+	CauseAct                        // an action of a reflex on this host; see Cause.Act
+	CauseChain                      // actions of reflexes on any host; see Cause.Chain
 )
 
 var causeNames = [...]string{"", "requested", "deploy", "act", "chain"}
 
-// String returns the kind as it stands in a story; "" for CauseNone.
+// String returns the kind as it is written in a replay script (a story), and "" for CauseNone.
 func (k CauseKind) String() string {
 	if int(k) < len(causeNames) {
 		return causeNames[k]
@@ -136,14 +135,14 @@ func (k CauseKind) String() string {
 // Cause is the origin of a fact.
 type Cause struct {
 	Kind CauseKind
-	Act  ActID `json:",omitempty"` // of CauseAct
+	Act  ActID `json:",omitempty"` // set for CauseAct
 	// Chain lists, for CauseChain, the rules whose actions led to the fact, in order and
 	// separated by commas.
 	Chain string `json:",omitempty"`
 }
 
-// ActID names an action of this host's engine. It rises over restarts of the agent
-// and boots, as long as the engine's state is kept.
+// ActID identifies an action of this host's engine. IDs keep rising across restarts of the agent and reboots, as long
+// as the engine's state is kept.
 type ActID uint64
 
 // Fact is one observation of one variable of one target. Facts are idempotent: a sense
@@ -158,11 +157,11 @@ type Fact struct {
 	Var    VarID
 	Target Target
 	Value  Value // the zero Value makes the variable Unknown at once
-	At     Boot  // when it was seen, not when it was delivered
+	At     Boot  // when the value was observed, not when it was delivered
 	Cause  Cause
 }
 
-// String prints the fact as it stands in a story: "copy:web/2 exit.count = 3".
+// String formats the fact as it is written in a replay script (a story): "copy:web/2 exit.count = 3".
 func (f Fact) String() string {
 	s := fmt.Sprintf("%s %s = %s", f.Target, f.Var, f.Value)
 	switch f.Cause.Kind {
@@ -176,15 +175,15 @@ func (f Fact) String() string {
 	return s + " by " + f.Cause.Kind.String()
 }
 
-// Exit is how a copy's process ended.
+// Exit describes how a copy's process ended.
 type Exit struct {
 	Copy   string // "web/2"
-	Count  int64  // exits of this copy so far, this one among them
-	Code   int64  // -1 where a signal ended it
+	Count  int64  // exits of this copy so far, including this one
+	Code   int64  // -1 if a signal ended the process
 	Signal string // "SIGKILL"; "" if none did
-	Unseen bool   // the kernel cannot say how it ended: Code and Signal mean nothing
+	Unseen bool   // the exit status is unknown, so Code and Signal are meaningless
 	Ran    time.Duration
-	OOM    bool // the OOM killer ended it
+	OOM    bool // the OOM killer ended the process
 	At     Boot
 	Cause  Cause
 }

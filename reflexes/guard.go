@@ -1,43 +1,43 @@
 package reflexes
 
-// guard implements self-doubt. A starved or paused host sees timeouts and silence that
-// are its own fault, so the guard makes such facts Unknown. After a pause the host also
-// takes no mesh-wide action.
-type guard struct {
+// selfDoubtGuard makes a host distrust observations that may be its own fault ("self-doubt"). A starved or paused host sees
+// timeouts and silence that it has caused itself, so the guard turns such facts into Unknown. After a pause the host
+// also takes no mesh-wide action.
+type selfDoubtGuard struct {
 	cells  cellTable
-	agenda *agenda
+	agenda *evaluationAgenda
 
-	pressure    [len(pressureVars)]*cell
-	peerReaders []*instance // instances that read variables about peers
+	pressure    [len(pressureVars)]*varCell
+	peerReaders []*ruleInstance // instances that read variables about other hosts
 	doubtUntil  Boot
 }
 
 // Pressure thresholds above which the timeout of a check is ignored.
 const (
-	cpuMark    = 0.5
-	memoryMark = 0.1
-	ioMark     = 0.3
+	cpuPressureLimit    = 0.5
+	memoryPressureLimit = 0.1
+	ioPressureLimit     = 0.3
 )
 
-// doubt begins or extends the host's self-doubt.
-func (g *guard) doubt(now Boot) {
+// beginDistrustOfPeerFacts begins or extends the period in which the host distrusts its view of other hosts.
+func (g *selfDoubtGuard) beginDistrustOfPeerFacts(now Boot) {
 	if g.doubtUntil <= now {
-		for _, in := range g.peerReaders {
-			g.agenda.mark(in)
+		for _, inst := range g.peerReaders {
+			g.agenda.queueEvaluation(inst)
 		}
 	}
-	g.doubtUntil = now + doubtFor
+	g.doubtUntil = now + selfDoubtDuration
 }
 
-// mistrusts reports whether the value of c may be the host's own fault.
-func (g *guard) mistrusts(now Boot, c *cell) bool {
+// mistrusts reports whether the value of c may result from this host's own overload or pause.
+func (g *selfDoubtGuard) mistrusts(now Boot, c *varCell) bool {
 	switch c.id {
 	case CheckFailures, CheckTimeouts:
 		t := g.cells[cellKey{CheckTimeouts, c.target}]
 		return t != nil && t.value.AsInt() > 0 && g.underPressure(now)
 	case AppReady:
 		t := g.cells[cellKey{CheckTimeouts, c.target}]
-		return !c.value.AsBool() && t != nil && t.value.AsInt() > 0 && g.cells.running(c.target) && g.underPressure(now)
+		return !c.value.AsBool() && t != nil && t.value.AsInt() > 0 && g.cells.isRunning(c.target) && g.underPressure(now)
 	case PeerState, PeerRTT, PeersFailed, PeersSick, PeersAlive, LeaderSilent, LeaderKnown:
 		return now < g.doubtUntil
 	}
@@ -46,9 +46,9 @@ func (g *guard) mistrusts(now Boot, c *cell) bool {
 
 // underPressure reports whether the host is starved of CPU, memory or I/O. Unknown pressure
 // counts as none.
-func (g *guard) underPressure(now Boot) bool {
+func (g *selfDoubtGuard) underPressure(now Boot) bool {
 	for i, c := range g.pressure {
-		if !c.expired(now) && c.value.AsFloat() > pressureMarks[i] {
+		if !c.isExpired(now) && c.value.AsFloat() > pressureLimits[i] {
 			return true
 		}
 	}
@@ -56,17 +56,18 @@ func (g *guard) underPressure(now Boot) bool {
 }
 
 var (
-	pressureVars  = [...]VarID{HostPSICPUSome10s, HostPSIMemoryFull10s, HostPSIIOFull10s}
-	pressureMarks = [...]float64{cpuMark, memoryMark, ioMark}
+	pressureVars   = [...]VarID{HostPSICPUSome10s, HostPSIMemoryFull10s, HostPSIIOFull10s}
+	pressureLimits = [...]float64{cpuPressureLimit, memoryPressureLimit, ioPressureLimit}
 )
 
-// guarded reports whether pressure can make a variable Unknown.
-func guarded(id VarID) bool {
+// isHiddenUnderPressure reports whether the guard turns a variable into Unknown while the host is under resource pressure.
+func isHiddenUnderPressure(id VarID) bool {
 	return id == CheckFailures || id == CheckTimeouts || id == AppReady
 }
 
-// aboutPeers reports whether a variable describes other hosts, so that self-doubt makes it Unknown.
-func aboutPeers(id VarID) bool {
+// isAboutOtherHosts reports whether a variable describes other hosts, so that the guard turns it into Unknown after a pause
+// of this host.
+func isAboutOtherHosts(id VarID) bool {
 	switch id {
 	case PeerState, PeerRTT, PeersFailed, PeersSick, PeersAlive, LeaderSilent, LeaderKnown:
 		return true

@@ -1,18 +1,18 @@
 package reflexes
 
-// Inbox buffers facts between two steps of the engine, in bounded memory and without
-// losing edges. It keeps only the newest value of a level. Excess edges of a target are
-// folded into the last one, whose counter includes them.
+// Inbox buffers facts between two steps of the engine, in bounded memory and without losing counted events (edges). Of
+// any other variable it keeps only the newest value. Excess edges of a target are folded into the last one, whose
+// counter includes them.
 //
 // It is not safe for concurrent use.
 type Inbox struct {
-	facts  []Fact
-	spare  []Fact
-	latest map[inboxKey]int // where in facts the only fact of a variable stands
-	edges  map[inboxKey]int // edges that wait, by counter
-	last   int              // how long facts was when the last edge came
-	// Folded is how many edges were folded into others so far. They are counted,
-	// but conditions do not see each by itself.
+	facts       []Fact
+	spare       []Fact
+	latest      map[inboxKey]int // the index in facts of each variable's newest fact
+	edges       map[inboxKey]int // the number of buffered edges, by counter
+	lastEdgeEnd int              // the length of facts when the last edge was added
+	// Folded is how many edges were merged into others so far. Such edges are still counted, but conditions are not
+	// evaluated for each of them.
 	Folded uint64
 }
 
@@ -21,7 +21,7 @@ type inboxKey struct {
 	t  Target
 }
 
-// maxEdges is how many edges of one counter wait one by one.
+// maxEdges is how many edges of one counter are buffered individually.
 const maxEdges = 64
 
 // NewInbox returns an empty inbox.
@@ -35,12 +35,12 @@ func (b *Inbox) Put(facts ...Fact) {
 		v := f.Var.Info()
 		k := inboxKey{f.Var, f.Target}
 		if v.Edge || v.With != 0 {
-			b.putEdge(k, f, v)
+			b.putCounterFact(k, f, v)
 			continue
 		}
 		// A value from before an edge is kept, because the edge is evaluated with it. An older
 		// value never replaces a newer one.
-		if i, waits := b.latest[k]; waits && i >= b.last {
+		if i, waits := b.latest[k]; waits && i >= b.lastEdgeEnd {
 			if b.facts[i].At <= f.At {
 				b.facts[i] = f
 			}
@@ -51,21 +51,22 @@ func (b *Inbox) Put(facts ...Fact) {
 	}
 }
 
-// putEdge appends f, or, when enough edges wait, puts it in the place of the
-// last fact of its variable.
-func (b *Inbox) putEdge(k inboxKey, f Fact, v *Var) {
+// putCounterFact appends f. If maxEdges edges are already buffered, f replaces the last fact of its variable instead.
+func (b *Inbox) putCounterFact(k inboxKey, f Fact, v *Var) {
 	counter := k
 	if v.With != 0 {
 		counter.id = v.With
 	}
+
 	if b.edges[counter] < maxEdges {
 		b.facts = append(b.facts, f)
-		b.last = len(b.facts)
+		b.lastEdgeEnd = len(b.facts)
 		if v.Edge {
 			b.edges[counter]++
 		}
 		return
 	}
+
 	if v.Edge {
 		b.Folded++
 	}
@@ -78,7 +79,7 @@ func (b *Inbox) putEdge(k inboxKey, f Fact, v *Var) {
 	b.facts = append(b.facts, f)
 }
 
-// Len returns how many facts wait.
+// Len returns the number of buffered facts.
 func (b *Inbox) Len() int { return len(b.facts) }
 
 // Take returns the buffered facts in order of arrival, and empties the inbox. The slice
@@ -86,7 +87,7 @@ func (b *Inbox) Len() int { return len(b.facts) }
 func (b *Inbox) Take() []Fact {
 	out := b.facts
 	b.facts, b.spare = b.spare[:0], out
-	b.last = 0
+	b.lastEdgeEnd = 0
 	clear(b.latest)
 	clear(b.edges)
 	return out

@@ -7,63 +7,63 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// instance is the state of one rule for one target.
-type instance struct {
-	shared *ruleState
-	rule   *Rule
-	target Target
-	view   view
-	dirty  bool
-	wants  bool
-	dead   bool
-	wake   Boot
-	slot   int // in the heap, -1 outside
+// ruleInstance is the state of one rule for one target.
+type ruleInstance struct {
+	shared         *ruleState
+	rule           *Rule
+	target         Target
+	view           conditionInput
+	dirty          bool
+	proposalQueued bool
+	dropped        bool
+	wakeAt         Boot
+	heapIndex      int // the index in agenda.heap; -1 if the instance is not in it
 
-	state      State
-	truth      expr.Truth // last result of when
-	over       expr.Truth // last result of clear
-	last       Boot       // time of the last evaluation
-	held       time.Duration
-	calm       time.Duration
-	since      Boot // when the state was entered
-	begun      Boot // when the incident began
-	falseSince Boot // since when the condition has been seen false without a break, else unset
-	everFalse  bool // when has been false in the life of this engine
-	rested     Boot // when it had last been false for a stable period; unset if never
-	unknown    Boot // since when it is Unknown, else unset
-	missing    VarID
-	undecided  bool  // Undecided was emitted
-	because    *cell // the cell that changed last when the condition began to hold
+	state         State
+	truth         expr.Truth // the last result of the when condition
+	clearTruth    expr.Truth // the last result of the clear condition
+	evaluatedAt   Boot       // time of the last evaluation
+	heldFor       time.Duration
+	clearHeldFor  time.Duration
+	stateSince    Boot // when the state was entered
+	incidentStart Boot // when the incident began
+	falseSince    Boot // since when the condition has been seen false without a break, else unset
+	everFalse     bool // the when condition has been false since this engine started
+	stableAt      Boot // when the condition last completed a stable period of being false; unset if never
+	unknownSince  Boot // since when the condition is Unknown; unset if it is known
+	missingVar    VarID
+	undecided     bool     // the outcome Undecided was emitted
+	triggerCell   *varCell // the cell that changed last when the condition began to hold
 
-	edges   int64 // edges that wait for an action
-	unsure  int64 // edges that wait for an unknown variable
-	edge    Cause // of the last edge
-	edged   Boot  // when that came; unset if none did
-	step    int   // index of the current step
-	tries   int   // actions of that step without improvement
-	checked bool  // the last action's effect was judged
-	lasts   bool  // the last action lasts until the incident ends; see lasting
-	acted   Boot  // when its last action ended, or was refused for good; unset if never
-	on      *targetState
-	id      uint64 // of the open proposal; 0 if there is none
-	asked   Boot   // when that was made
+	pendingEdges   int64 // counted events that wait for an action
+	undecidedEdges int64 // counted events that cannot be judged until an unknown variable is known
+	edgeCause      Cause // the cause of the last edge
+	lastEdgeAt     Boot  // when the last edge arrived; unset if none did
+	step           int   // index of the current step
+	tries          int   // actions of the current step without improvement
+	effectChecked  bool  // the effect of the last action has been judged
+	actionLasts    bool  // the last action lasts until the incident ends; see actionIsLasting
+	lastAction     Boot  // when the last action ended, or was refused for good; unset if never
+	actionTarget   *targetState
+	proposalID     uint64 // the ID of the open proposal; 0 if there is none
+	proposedAt     Boot   // when the open proposal was made
 
-	refused    Reason
-	retry      Boot   // when a refused action is tried again
-	lacks      string // the detail of the refusal
-	times      int    // refusals for that reason since the last was emitted
-	reportedAt Boot
-	calledAt   Boot
-	observed   dryRun // the last dry run emitted in this incident
-	passed     Boot   // when an edge skipped for its chain was last reported
+	refusal        Reason
+	retryAt        Boot   // when a refused action is tried again
+	refusalDetail  string // the detail of the refusal
+	refusalCount   int    // refusals for the same reason since one was last emitted
+	reportedAt     Boot
+	alertedAt      Boot
+	lastDryRun     dryRun // the last dry run emitted in this incident
+	skipReportedAt Boot   // when it was last reported that an edge was skipped because of its chain of causes
 
-	blockedSince Boot   // since when it wants to act and may not; unset if it is not blocked
-	blockedBy    Reason // the last reason for that
+	blockedSince Boot   // since when the instance has wanted to act but was refused; unset if it is not blocked
+	blockedBy    Reason // the last reason for which the instance was blocked
 
-	onTrial    bool // it has taken an action that takes turns, and that has not helped yet
-	lastFailed bool // its last action ended with an error
-	absent     bool // its last action had nothing to act on
-	resumed    bool // it wanted to act when the last agent ended, and has not acted since
+	onTrial      bool // the instance took an action that hosts take in turns, and that action has not helped yet
+	lastFailed   bool // the last action ended with an error
+	targetAbsent bool // the last action had nothing to act on
+	resumed      bool // the instance wanted to act when the previous agent ended, and has not acted since
 }
 
 // dryRun is the action that a rule would have taken if it were not observing or staged.
@@ -72,127 +72,133 @@ type dryRun struct {
 	reason         Reason
 }
 
-// read registers the instance as a reader of c. The condition of an edge rule is not
-// evaluated again just because a level changes.
-func (in *instance) read(c *cell) {
-	if slices.Contains(in.view.cells, c) {
+// addInput registers the instance as a reader of c. The condition of an edge-triggered rule is not evaluated again just
+// because another variable changes.
+func (inst *ruleInstance) addInput(c *varCell) {
+	if slices.Contains(inst.view.cells, c) {
 		return
 	}
-	in.view.cells = append(in.view.cells, c)
-	c.readers = append(c.readers, in)
-	if age := in.view.maxAge(c); age > 0 && (c.least == 0 || age < c.least) {
-		c.least = age
+	inst.view.cells = append(inst.view.cells, c)
+	c.readers = append(c.readers, inst)
+	if age := inst.view.maxAge(c); age > 0 && (c.minMaxAge == 0 || age < c.minMaxAge) {
+		c.minMaxAge = age
 	}
 }
 
-func (in *instance) rung() *Rung { return &in.rule.Rungs[in.step] }
+func (inst *ruleInstance) currentStep() *Rung { return &inst.rule.Rungs[inst.step] }
 
-// enter changes the state.
-func (in *instance) enter(now Boot, s State) {
-	if in.state != s {
-		in.state, in.since = s, now
+// enterState changes the instance's state, and notes the time of the change.
+func (inst *ruleInstance) enterState(now Boot, s State) {
+	if inst.state != s {
+		inst.state, inst.stateSince = s, now
 	}
 	if s == StateInactive || s == StateCooling {
-		in.blockedSince, in.resumed = unset, false
+		inst.blockedSince, inst.resumed = unset, false
 	}
 }
 
-// active reports whether the rule has fired and has not cleared.
-func (in *instance) active() bool { return in.state >= StateFiring }
+// isActive reports whether the rule has fired and has not cleared.
+func (inst *ruleInstance) isActive() bool { return inst.state >= StateFiring }
 
 // wantsToAct reports whether the rule would act now if permitted.
-func (in *instance) wantsToAct() bool { return in.state == StateFiring || in.state == StateExhausted }
+func (inst *ruleInstance) wantsToAct() bool {
+	return inst.state == StateFiring || inst.state == StateExhausted
+}
 
-func (in *instance) conditionHolds() bool { return in.truth == expr.True }
+func (inst *ruleInstance) conditionHolds() bool { return inst.truth == expr.True }
 
 // deadline returns when the instance needs evaluation even without new facts.
-func (in *instance) deadline(now Boot) Boot {
+func (inst *ruleInstance) deadline(now Boot) Boot {
 	at := never
 	sooner := func(t Boot) {
 		if t > now && t < at {
 			at = t
 		}
 	}
-	if len(in.rule.edges) == 0 {
-		in.levelDeadlines(now, sooner)
+
+	if len(inst.rule.edgeCounters) == 0 {
+		inst.visitLevelRuleDeadlines(now, sooner)
 	}
-	switch in.state {
+	switch inst.state {
 	case StateFiring, StateExhausted:
-		if in.id != 0 {
-			sooner(in.asked + unanswered)
+		if inst.proposalID != 0 {
+			sooner(inst.proposedAt + proposalTimeout)
 		} else {
-			sooner(in.retry)
+			sooner(inst.retryAt)
 		}
-		if in.state == StateExhausted {
-			sooner(in.calledAt + exhaustedEvery)
+		if inst.state == StateExhausted {
+			sooner(inst.alertedAt + exhaustedRepeatInterval)
 		}
 	case StateCooling:
-		sooner(in.acted + in.pause())
-		if len(in.rule.edges) > 0 {
-			in.stableDeadlines(now, sooner)
+		sooner(inst.lastAction + inst.effectDelay())
+		if len(inst.rule.edgeCounters) > 0 {
+			inst.visitStablePeriodDeadlines(now, sooner)
 		}
 	case StateOff:
-		sooner(in.calledAt + offEvery)
-		sooner(max(in.acted, in.edged) + offEvery)
-		in.stableDeadlines(now, sooner)
+		sooner(inst.alertedAt + offRepeatInterval)
+		sooner(max(inst.lastAction, inst.lastEdgeAt) + offRepeatInterval)
+		inst.visitStablePeriodDeadlines(now, sooner)
 	}
-	if in.unknown != unset && !in.undecided {
-		sooner(in.unknown + 3*in.patience())
+
+	if inst.unknownSince != unset && !inst.undecided {
+		sooner(inst.unknownSince + 3*inst.unknownTimeout())
 	}
 	return at
 }
 
-// stableDeadlines passes to sooner the times at which a stable period may be complete.
-func (in *instance) stableDeadlines(now Boot, sooner func(Boot)) {
-	sooner(in.acted + resetAfter)
-	if in.falseSince != unset {
-		sooner(in.falseSince + resetAfter)
+// visitStablePeriodDeadlines calls visit with each time at which a stable period (a minute without the fault) may be
+// complete.
+func (inst *ruleInstance) visitStablePeriodDeadlines(now Boot, visit func(Boot)) {
+	visit(inst.lastAction + stablePeriod)
+	if inst.falseSince != unset {
+		visit(inst.falseSince + stablePeriod)
 	}
 	switch {
-	case in.on == nil || !in.on.hasHealth():
-	case in.on.healthy == unset:
-		sooner(now + resetAfter) // poll: recovery does not wake the instance
+	case inst.actionTarget == nil || !inst.actionTarget.hasHealth():
+	case inst.actionTarget.healthySince == unset:
+		visit(now + stablePeriod) // poll: recovery does not wake the instance
 	default:
-		sooner(in.on.healthy + resetAfter)
+		visit(inst.actionTarget.healthySince + stablePeriod)
 	}
 }
 
-func (in *instance) levelDeadlines(now Boot, sooner func(Boot)) {
-	if in.state == StatePending && in.truth == expr.True {
-		sooner(in.last + min(in.rule.for_-in.held, lookEvery))
+// visitLevelRuleDeadlines calls visit with each time at which a level-triggered rule may change without new facts.
+func (inst *ruleInstance) visitLevelRuleDeadlines(now Boot, visit func(Boot)) {
+	if inst.state == StatePending && inst.truth == expr.True {
+		visit(inst.evaluatedAt + min(inst.rule.holdFor-inst.heldFor, evaluateInterval))
 	}
-	if in.active() && in.over == expr.True {
-		sooner(in.last + min(in.rule.clearFor-in.calm, lookEvery))
+	if inst.isActive() && inst.clearTruth == expr.True {
+		visit(inst.evaluatedAt + min(inst.rule.clearFor-inst.clearHeldFor, evaluateInterval))
 	}
-	for _, c := range in.view.cells {
-		if age := in.view.maxAge(c); age > 0 && c.value.Known() {
-			sooner(c.at + age + 1)
+	for _, c := range inst.view.cells {
+		if age := inst.view.maxAge(c); age > 0 && c.value.Known() {
+			visit(c.at + age + 1)
 		}
 		if c.window != nil {
-			sooner(c.window.next(now))
+			visit(c.window.nextExpiry(now))
 		}
-		if aboutPeers(c.id) {
-			sooner(in.view.guard.doubtUntil)
+		if isAboutOtherHosts(c.id) {
+			visit(inst.view.guard.doubtUntil)
 		}
 	}
 }
 
-// pause returns how long after an action its effect is judged.
-func (in *instance) pause() time.Duration {
-	if len(in.rule.edges) > 0 {
-		return in.rule.cooldown
+// effectDelay returns how long the engine waits after an action before it judges the effect.
+func (inst *ruleInstance) effectDelay() time.Duration {
+	if len(inst.rule.edgeCounters) > 0 {
+		return inst.rule.cooldown
 	}
-	return max(settle, in.rule.cooldown)
+	return max(settleTime, inst.rule.cooldown)
 }
 
-// patience returns how long the missing variable may be unknown. Undecided is emitted
-// after three times as long.
-func (in *instance) patience() time.Duration {
-	if in.missing != 0 {
-		if in.rule.maxAge > 0 {
-			return in.rule.maxAge
+// unknownTimeout returns how long a variable of the condition may normally be unknown. Undecided is emitted after three
+// times as long.
+func (inst *ruleInstance) unknownTimeout() time.Duration {
+	if inst.missingVar != 0 {
+		if inst.rule.maxAge > 0 {
+			return inst.rule.maxAge
 		}
-		if age := in.missing.Info().MaxAge; age > 0 {
+		if age := inst.missingVar.Info().MaxAge; age > 0 {
 			return age
 		}
 	}
@@ -200,36 +206,36 @@ func (in *instance) patience() time.Duration {
 }
 
 // cause returns the cause of the instance's next action.
-func (in *instance) cause(now Boot) Cause {
-	if len(in.rule.edges) > 0 {
-		return in.edge
+func (inst *ruleInstance) cause(now Boot) Cause {
+	if len(inst.rule.edgeCounters) > 0 {
+		return inst.edgeCause
 	}
-	// A level that an action changed loses that cause after a stable period.
-	if c := in.because; c != nil && (c.cause.Kind != CauseAct || now-c.at < resetAfter && now-in.begun < resetAfter) {
+	// A value that an action changed is attributed to that action only for one stable period.
+	if c := inst.triggerCell; c != nil && (c.cause.Kind != CauseAct || now-c.at < stablePeriod && now-inst.incidentStart < stablePeriod) {
 		return c.cause
 	}
 	return Cause{}
 }
 
-// release withdraws the instance's proposal.
-func (in *instance) release() {
-	in.id = 0
-	if ts := in.on; ts != nil && ts.by == in && ts.acting == proposed {
-		ts.acting, ts.by = 0, nil
+// withdrawProposal withdraws the instance's proposal.
+func (inst *ruleInstance) withdrawProposal() {
+	inst.proposalID = 0
+	if ts := inst.actionTarget; ts != nil && ts.actor == inst && ts.activeAction == proposedActID {
+		ts.activeAction, ts.actor = 0, nil
 	}
 }
 
-// awaitsLeader reports whether the instance waits for a token or a permit.
-func (in *instance) awaitsLeader() bool {
-	return in.refused == ReasonTokens || in.refused == ReasonDeadMan || in.refused == ReasonAsking
+// awaitsLeader reports whether the instance waits for a budget token or a permit from the leader.
+func (inst *ruleInstance) awaitsLeader() bool {
+	return inst.refusal == ReasonTokens || inst.refusal == ReasonDeadMan || inst.refusal == ReasonAsking
 }
 
-// recheck returns a reason and a retry time if the condition has stopped holding since it fired.
-func (in *instance) recheck(now Boot) (Reason, Boot) {
-	if len(in.rule.edges) > 0 {
+// recheckCondition returns a reason and a retry time if the condition has stopped holding since it fired.
+func (inst *ruleInstance) recheckCondition(now Boot) (Reason, Boot) {
+	if len(inst.rule.edgeCounters) > 0 {
 		return ReasonNone, 0
 	}
-	switch in.view.eval(in.rule.when, now).Truth {
+	switch inst.view.eval(inst.rule.when, now).Truth {
 	case expr.False:
 		return ReasonOver, now
 	case expr.Unknown:

@@ -1,9 +1,9 @@
 package reflexes
 
-// windows are the variables that count the edges of a counter.
-var windows = func() (out [len(table)][]VarID) {
-	for i := range table {
-		if of := table[i].Of; of != 0 {
+// windowVarsByCounter lists, for each counter, the variables that count its increments within a time window.
+var windowVarsByCounter = func() (out [len(varTable)][]VarID) {
+	for i := range varTable {
+		if of := varTable[i].Of; of != 0 {
 			out[of] = append(out[of], VarID(i))
 		}
 	}
@@ -14,16 +14,18 @@ var windows = func() (out [len(table)][]VarID) {
 func (e *Engine) applyFact(now Boot, f *Fact) {
 	v := f.Var.Info()
 	value, fits := f.Value.Convert(v.Type)
-	if f.Var == 0 || int(f.Var) >= len(table) || v.Window > 0 || !fits || f.Target.Name == "" && v.Scope != ScopeHost || f.Target.Scope != v.Scope {
+	if f.Var == 0 || int(f.Var) >= len(varTable) || v.Window > 0 || !fits || f.Target.Name == "" && v.Scope != ScopeHost || f.Target.Scope != v.Scope {
 		e.stats.Refused++
 		return
 	}
+
 	subject := subjectOf(f.Var, f.Target)
 	if !value.Known() && !e.targets.known[subject] {
 		return // the target is already forgotten
 	}
 	at := min(f.At, now)
 	e.addTarget(now, subject)
+
 	c := e.cells[cellKey{f.Var, f.Target}]
 	if c == nil {
 		if f.Var == OutputMatches {
@@ -38,11 +40,13 @@ func (e *Engine) applyFact(now Boot, f *Fact) {
 	if at < c.at {
 		return // a newer value is already known
 	}
+
 	if v.Edge {
-		e.applyEdge(now, c, at, value, f.Cause)
+		e.applyCounterTotal(now, c, at, value, f.Cause)
 		return
 	}
-	old := c.least > 0 && now-c.at > c.least
+
+	wasExpired := c.minMaxAge > 0 && now-c.at > c.minMaxAge
 	changed := value != c.value || f.Cause != c.cause
 	c.at = at
 	if changed {
@@ -50,46 +54,48 @@ func (e *Engine) applyFact(now Boot, f *Fact) {
 		e.changes++
 		c.value, c.cause, c.change = value, f.Cause, e.changes
 	}
-	if !changed && !old {
+	if !changed && !wasExpired {
 		return
 	}
 	if v.With == 0 {
-		e.agenda.markReaders(c)
+		e.agenda.queueReadersOf(c)
 	}
 	e.targets.watchHealth(now, c)
 }
 
-// applyEdge applies a new total of a counter.
-func (e *Engine) applyEdge(now Boot, c *cell, at Boot, total Value, cause Cause) {
-	was := c.value.AsInt()
-	if total.AsInt() < was {
-		was = 0 // the counter was reset
+// applyCounterTotal applies a new total of a counter.
+func (e *Engine) applyCounterTotal(now Boot, c *varCell, at Boot, total Value, cause Cause) {
+	previous := c.value.AsInt()
+	if total.AsInt() < previous {
+		previous = 0 // the counter was reset
 	}
-	n := total.AsInt() - was
+	n := total.AsInt() - previous
 	e.changes++
 	c.value, c.at, c.cause, c.change = total, at, cause, e.changes
-	for _, id := range windows[c.id] {
+
+	for _, id := range windowVarsByCounter[c.id] {
 		w := e.cells.get(id, c.target)
 		w.at, w.value, w.change = at, Value{}, e.changes
 		if total.Known() {
 			w.value = Int(0) // the count is known from now on
 		}
-		// No rule may react to an edge with two actions in its chain. Counting it would emit
-		// events that are counted in turn, without end.
-		if n > 0 && (cause.Kind == CauseNone || cause.Kind == CauseChain && depth(cause.Chain) < maxDepth) {
+		// No rule may react to an edge that already has two actions in its chain of causes. Counting that edge would
+		// emit events that are counted in turn, without end.
+		if n > 0 && (cause.Kind == CauseNone || cause.Kind == CauseChain && causeChainDepth(cause.Chain) < maxChainDepth) {
 			w.window.add(at, n)
 			w.cause = cause // a rule that reacts to the count continues this chain
 		}
-		e.agenda.markReaders(w)
+		e.agenda.queueReadersOf(w)
 	}
+
 	if n <= 0 {
 		return
 	}
 	if c.id == ClockGaps {
-		e.guard.doubt(now)
+		e.guard.beginDistrustOfPeerFacts(now)
 	}
-	for _, in := range c.edgeReaders {
-		e.machine.onEdges(now, in, n)
-		e.agenda.mark(in)
+	for _, inst := range c.edgeReaders {
+		e.machine.onCounterIncrements(now, inst, n)
+		e.agenda.queueEvaluation(inst)
 	}
 }

@@ -14,22 +14,22 @@ type LintKind string
 
 // The kinds of finding.
 const (
-	LintMatchAll    LintKind = "match-all"    // it holds always, or is about everything
-	LintNever       LintKind = "never"        // its condition cannot hold
-	LintFight       LintKind = "fight"        // it undoes another rule's action, or its own
-	LintSelfTrigger LintKind = "self-trigger" // its action makes its condition true
-	LintUnreachable LintKind = "unreachable"  // it never clears, or never reaches a step
-	LintCaps        LintKind = "caps"         // its limit has no effect
-	LintUnknown     LintKind = "unknown"      // it names an undeclared app or sense; see Unknown
+	LintMatchAll    LintKind = "match-all"    // the condition always holds, or the action affects every target
+	LintNever       LintKind = "never"        // the condition can never hold
+	LintFight       LintKind = "fight"        // the rule undoes another rule's action, or its own
+	LintSelfTrigger LintKind = "self-trigger" // the rule's action makes its own condition true
+	LintUnreachable LintKind = "unreachable"  // the rule never clears, or never reaches a step
+	LintCaps        LintKind = "caps"         // the rule's limit has no effect
+	LintUnknown     LintKind = "unknown"      // the rule names an undeclared app or sense; see Unknown
 )
 
 // Finding is a mistake in a rule, with a remedy.
 type Finding struct {
 	Rule   string   `json:"rule"`
 	App    string   `json:"app,omitempty"`
-	Other  string   `json:"other,omitempty"` // the rule that it fights
+	Other  string   `json:"other,omitempty"` // the other rule of a LintFight
 	Kind   LintKind `json:"kind"`
-	Refuse bool     `json:"refuse,omitempty"` // the rule must not be declared; else a warning
+	Refuse bool     `json:"refuse,omitempty"` // the rule must be rejected; if false, the finding is a warning
 	Path   string   `json:"path"`             // within the reflex: "when", "act[1]"
 	Why    string   `json:"why"`
 	Fix    string   `json:"fix"`
@@ -44,93 +44,93 @@ func (f Finding) Problem() intent.Problem {
 // all rules of the mesh, so that a new rule is compared with the existing ones. The
 // result is deterministic. A condition with too many cases is skipped.
 func Lint(rules []*Rule) []Finding {
-	l := linter{tries: allTries}
+	l := linter{triesLeft: maxTotalCombinations}
 	for _, r := range rules {
 		l.rule = r
-		l.matchAll()
-		l.words()
-		l.unreachable()
-		l.selfTrigger()
-		l.caps()
-		l.fightItself()
+		l.checkMatchAll()
+		l.checkSpelling()
+		l.checkUnreachable()
+		l.checkSelfTrigger()
+		l.checkLimit()
+		l.checkConflictingSteps()
 	}
 	for i, a := range rules {
 		for _, b := range rules[i+1:] {
-			l.fight(a, b)
+			l.checkConflictingRules(a, b)
 		}
 	}
 	return l.found
 }
 
 type linter struct {
-	rule  *Rule
-	found []Finding
-	tries int // remaining assignments
+	rule      *Rule
+	found     []Finding
+	triesLeft int // how many more combinations of values may be tried
 }
 
 func (l *linter) add(kind LintKind, refuse bool, path, why, fix string) {
 	l.found = append(l.found, Finding{Rule: l.rule.Name, App: l.rule.App, Kind: kind, Refuse: refuse, Path: path, Why: why, Fix: fix})
 }
 
-// matchAll finds rules that always or never hold, or that could stop everything. A rule
+// checkMatchAll finds rules that always or never hold, or that could stop everything. A rule
 // in observe mode gets only a warning, because that mode exists to reveal such mistakes.
-func (l *linter) matchAll() {
+func (l *linter) checkMatchAll() {
 	r := l.rule
-	if len(r.edges) == 0 && l.is(expr.True, r.when) {
+	if len(r.edgeCounters) == 0 && l.isAlways(expr.True, r.when) {
 		l.add(LintMatchAll, !r.Observe, "when", "it holds whatever happens", "compare with a value that is not always on one side; ratios are from 0 to 1")
 	}
-	if l.is(expr.False, r.when) {
+	if l.isAlways(expr.False, r.when) {
 		l.add(LintNever, !r.Observe, "when", "it can never hold", "compare with a value that can occur; ratios are from 0 to 1")
 	}
 	for i := range r.Rungs {
-		rung := &r.Rungs[i]
+		step := &r.Rungs[i]
 		switch {
-		case !rung.op.onApp, rung.unit != "":
-		case strings.Contains(rung.Do.Target, "*"):
-			l.add(LintMatchAll, true, r.actPath(rung), fmt.Sprintf("%s names no single target", rung), "name the app or the copy; a pattern belongs into scope")
-		case rung.app == "" && !rung.revives && strings.Trim(r.pattern, "*") == "":
-			l.add(LintMatchAll, !r.Observe, "scope", fmt.Sprintf("%s would act on every %s there is", rung, r.Scope),
+		case !step.op.onApp, step.unit != "":
+		case strings.Contains(step.Do.Target, "*"):
+			l.add(LintMatchAll, true, r.actPath(step), fmt.Sprintf("%s names no single target", step), "name the app or the copy; a pattern belongs into scope")
+		case step.app == "" && !step.restartsExitedCopy && strings.Trim(r.pattern, "*") == "":
+			l.add(LintMatchAll, !r.Observe, "scope", fmt.Sprintf("%s would act on every %s there is", step, r.Scope),
 				fmt.Sprintf("name what it is for, as in scope = %q", r.Scope.String()+":"+scopeExamples[r.Scope]))
 		}
 	}
 }
 
 // actPath returns the path of a step within the reflex.
-func (r *Rule) actPath(g *Rung) string {
-	return fmt.Sprintf("act[%d]", slices.IndexFunc(r.source.Act, func(a intent.Action) bool { return a.Op == g.Do.Op && a.Target == g.Do.Target }))
+func (r *Rule) actPath(step *Rung) string {
+	return fmt.Sprintf("act[%d]", slices.IndexFunc(r.source.Act, func(a intent.Action) bool { return a.Op == step.Do.Op && a.Target == step.Do.Target }))
 }
 
-// unreachable finds rules that never clear or never reach a step.
-func (l *linter) unreachable() {
+// checkUnreachable finds rules that never clear or never reach a step.
+func (l *linter) checkUnreachable() {
 	r := l.rule
 	if r.clear != nil {
-		l.badClear()
+		l.checkClearCondition()
 	}
 	for i := range r.Rungs[:max(len(r.Rungs)-1, 0)] {
-		rung := &r.Rungs[i]
+		step := &r.Rungs[i]
 		switch {
-		case rung.Do.Op == "drain_self", rung.Do.Op == "evict" && rung.app == "", rung.Do.Op == "stop" && rung.app == "":
+		case step.Do.Op == "drain_self", step.Do.Op == "evict" && step.app == "", step.Do.Op == "stop" && step.app == "":
 			next := &r.Rungs[i+1]
 			if next.op.class != ClassTell {
-				l.add(LintUnreachable, false, r.actPath(next), fmt.Sprintf("after %s there is nothing left for %s to act on", rung, next), "make the last resort the last step")
+				l.add(LintUnreachable, false, r.actPath(next), fmt.Sprintf("after %s there is nothing left for %s to act on", step, next), "make the last resort the last step")
 			}
 		}
 	}
-	if n := noEffect * (len(r.Rungs) - 1); r.limit.N > 0 && n >= r.limit.N && len(r.Rungs) > 1 {
+	if n := maxIneffectiveActions * (len(r.Rungs) - 1); r.limit.N > 0 && n >= r.limit.N && len(r.Rungs) > 1 {
 		l.add(LintUnreachable, false, "limit", fmt.Sprintf("%s comes after %d actions without effect, and %s allows %d", &r.Rungs[len(r.Rungs)-1], n, r.limit, r.limit.N),
 			fmt.Sprintf("allow at least %d, or remove a step", n+1))
 	}
 }
 
-// badClear finds a clear that never holds or that overlaps when.
-func (l *linter) badClear() {
+// checkClearCondition finds a clear condition that can never hold, or that can hold together with the when condition.
+func (l *linter) checkClearCondition() {
 	r := l.rule
-	if l.is(expr.False, r.clear) {
+	if l.isAlways(expr.False, r.clear) {
 		l.add(LintUnreachable, false, "clear", "it can never hold: the incident is never over", "compare with a value that can occur, or leave clear out")
 		return
 	}
 	both := false
-	decided := l.explore([]*expr.Condition{r.when, r.clear}, nil, func(t []expr.Truth, _ *values) bool {
+	decided := l.tryCombinations([]*expr.Condition{r.when, r.clear}, nil, func(t []expr.Truth, _ *varAssignment) bool {
 		both = t[0] == expr.True && t[1] == expr.True
 		return !both
 	})
@@ -139,24 +139,24 @@ func (l *linter) badClear() {
 	}
 }
 
-// caps finds limits that have no effect.
-func (l *linter) caps() {
+// checkLimit finds limits that have no effect.
+func (l *linter) checkLimit() {
 	r := l.rule
-	disturbs := slices.ContainsFunc(r.Rungs, func(g Rung) bool { return g.op.class != ClassTell && !g.revives })
+	disturbs := slices.ContainsFunc(r.Rungs, func(step Rung) bool { return step.op.class != ClassTell && !step.restartsExitedCopy })
 	if disturbs && r.limit.N > hostLimit.N && r.limit.Per <= hostLimit.Per {
 		l.add(LintCaps, false, "limit", fmt.Sprintf("%s is more than the %s that a host allows all rules together", r.limit, hostLimit), "say how often it may act before a person has to look")
 	}
 }
 
-// effect is the change that an operation makes to a variable of its target.
-type effect struct {
+// varChange is the change that an operation makes to a variable of its target.
+type varChange struct {
 	op    string
 	id    VarID
-	value Value // unknown means any higher value
-	brief bool  // only until the copy is well again
+	value Value // the new value; unknown stands for any higher value
+	brief bool  // the change lasts only until the copy is healthy again
 }
 
-var effects = []effect{
+var varChangesByAction = []varChange{
 	{"restart", AppUptime, Float(0), false},
 	{"restart", AppRestarts, Value{}, false},
 	{"restart", AppRunning, Bool(false), true},
@@ -170,39 +170,39 @@ var effects = []effect{
 	{"stop", UnitState, Text("inactive"), false},
 }
 
-// selfTrigger finds rules whose own action can make them hold.
-func (l *linter) selfTrigger() {
+// checkSelfTrigger finds rules whose own action can make their condition true.
+func (l *linter) checkSelfTrigger() {
 	r := l.rule
-	if len(r.edges) > 0 {
+	if len(r.edgeCounters) > 0 {
 		return
 	}
 	for i := range r.Rungs {
-		rung := &r.Rungs[i]
-		for _, e := range effects {
-			if e.op != rung.Do.Op || e.brief && r.for_ > 0 || !slices.Contains(r.reads, e.id) || !r.actsOnOwn(rung) || !l.brings(r.when, e) {
+		step := &r.Rungs[i]
+		for _, e := range varChangesByAction {
+			if e.op != step.Do.Op || e.brief && r.holdFor > 0 || !slices.Contains(r.reads, e.id) || !r.actsOnOwnTarget(step) || !l.canMakeTrue(r.when, e) {
 				continue
 			}
 			fix := "read a variable that the action improves"
 			if e.brief {
 				fix = "give it for, longer than a start takes, as in for = \"30s\""
 			}
-			l.add(LintSelfTrigger, false, "when", fmt.Sprintf("%s itself changes %s so that it holds", rung, e.id), fix)
+			l.add(LintSelfTrigger, false, "when", fmt.Sprintf("%s itself changes %s so that it holds", step, e.id), fix)
 		}
 	}
 }
 
-// actsOnOwn reports whether a step acts on the rule's own target.
-func (r *Rule) actsOnOwn(g *Rung) bool {
-	if g.unit != "" {
-		return r.Scope == ScopeUnit && matches(r.pattern, g.unit)
+// actsOnOwnTarget reports whether a step acts on the rule's own target.
+func (r *Rule) actsOnOwnTarget(step *Rung) bool {
+	if step.unit != "" {
+		return r.Scope == ScopeUnit && matchesPattern(r.pattern, step.unit)
 	}
-	return g.app == "" || r.Scope != ScopeHost && matches(r.pattern, g.app) || r.Scope == ScopeCopy && strings.HasPrefix(g.app+"/", r.pattern+"/")
+	return step.app == "" || r.Scope != ScopeHost && matchesPattern(r.pattern, step.app) || r.Scope == ScopeCopy && strings.HasPrefix(step.app+"/", r.pattern+"/")
 }
 
-// brings reports whether e alone can make a false condition true.
-func (l *linter) brings(c *expr.Condition, e effect) bool {
+// canMakeTrue reports whether e alone can make a false condition true.
+func (l *linter) canMakeTrue(c *expr.Condition, e varChange) bool {
 	found := false
-	l.explore([]*expr.Condition{c}, nil, func(t []expr.Truth, v *values) bool {
+	l.tryCombinations([]*expr.Condition{c}, nil, func(t []expr.Truth, v *varAssignment) bool {
 		if t[0] != expr.False {
 			return true
 		}
@@ -210,9 +210,10 @@ func (l *linter) brings(c *expr.Condition, e effect) bool {
 		if !was.Known() {
 			return true
 		}
+
 		after := []Value{e.value}
 		if !e.value.Known() {
-			after = slices.DeleteFunc(points(e.id, c), func(p Value) bool { return p.AsFloat() <= was.AsFloat() })
+			after = slices.DeleteFunc(sampleValues(e.id, c), func(p Value) bool { return p.AsFloat() <= was.AsFloat() })
 		}
 		for _, p := range after {
 			v[e.id], _ = p.Convert(e.id.Info().Type)
@@ -224,31 +225,31 @@ func (l *linter) brings(c *expr.Condition, e effect) bool {
 	return found
 }
 
-// fightItself finds a step that undoes an earlier step of the same rule.
-func (l *linter) fightItself() {
+// checkConflictingSteps finds a step that undoes an earlier step of the same rule.
+func (l *linter) checkConflictingSteps() {
 	r := l.rule
 	for i := range r.Rungs {
 		for j := range r.Rungs[:i] {
 			a, b := &r.Rungs[j], &r.Rungs[i]
-			if slices.Contains(a.op.against, b.Do.Op) && meets(r, a, r, b) && b.Do.Op != "evict" && b.Do.Op != "stop" {
+			if slices.Contains(a.op.conflictsWith, b.Do.Op) && mayShareTarget(r, a, r, b) && b.Do.Op != "evict" && b.Do.Op != "stop" {
 				l.add(LintFight, false, r.actPath(b), fmt.Sprintf("%s undoes %s before it", b, a), "choose one of the two")
 			}
 		}
 	}
 }
 
-// fight finds two rules whose actions undo each other.
-func (l *linter) fight(a, b *Rule) {
+// checkConflictingRules finds two rules whose actions undo each other.
+func (l *linter) checkConflictingRules(a, b *Rule) {
 	for i := range a.Rungs {
 		for j := range b.Rungs {
 			x, y := &a.Rungs[i], &b.Rungs[j]
 			if x.op.leased || y.op.leased {
 				continue // a draining host releases its leases and requests no new ones
 			}
-			if !slices.Contains(x.op.against, y.Do.Op) && !slices.Contains(y.op.against, x.Do.Op) || !meets(a, x, b, y) {
+			if !slices.Contains(x.op.conflictsWith, y.Do.Op) && !slices.Contains(y.op.conflictsWith, x.Do.Op) || !mayShareTarget(a, x, b, y) {
 				continue
 			}
-			how, may := l.together(a, b)
+			how, may := l.canHoldTogether(a, b)
 			if !may {
 				continue
 			}
@@ -262,8 +263,8 @@ func (l *linter) fight(a, b *Rule) {
 	}
 }
 
-// together reports whether two rules can hold at once, and by which values.
-func (l *linter) together(a, b *Rule) (how string, may bool) {
+// canHoldTogether reports whether the conditions of two rules can hold at once, and describes example values.
+func (l *linter) canHoldTogether(a, b *Rule) (how string, may bool) {
 	apart := map[VarID]bool{} // variables of different targets, whose values may differ
 	if a.Scope != b.Scope || a.pattern != b.pattern {
 		for _, id := range a.reads {
@@ -272,23 +273,24 @@ func (l *linter) together(a, b *Rule) (how string, may bool) {
 			}
 		}
 	}
-	decided := l.explore([]*expr.Condition{a.when, b.when}, apart, func(t []expr.Truth, v *values) bool {
+
+	decided := l.tryCombinations([]*expr.Condition{a.when, b.when}, apart, func(t []expr.Truth, v *varAssignment) bool {
 		may = t[0] != expr.False && t[1] != expr.False
 		if may && t[0] == expr.True && t[1] == expr.True {
-			how = v.witness(apart, slices.Concat(a.reads, b.reads))
+			how = v.exampleText(apart, slices.Concat(a.reads, b.reads))
 		}
 		return !may
 	})
 	return how, may || !decided
 }
 
-// meets reports whether two steps can act on the same target.
-func meets(a *Rule, x *Rung, b *Rule, y *Rung) bool {
+// mayShareTarget reports whether two steps can act on the same target.
+func mayShareTarget(a *Rule, x *Rung, b *Rule, y *Rung) bool {
 	if !x.op.onApp || !y.op.onApp {
 		return !x.op.onApp && !y.op.onApp
 	}
-	p, unitX := a.object(x)
-	q, unitY := b.object(y)
+	p, unitX := a.targetPattern(x)
+	q, unitY := b.targetPattern(y)
 	if unitX != unitY {
 		return false
 	}
@@ -296,16 +298,16 @@ func meets(a *Rule, x *Rung, b *Rule, y *Rung) bool {
 		p, _, _ = strings.Cut(p, "/")
 		q, _, _ = strings.Cut(q, "/")
 	}
-	return matches(p, q) || matches(q, p) || strings.Contains(p, "*") && strings.Contains(q, "*")
+	return matchesPattern(p, q) || matchesPattern(q, p) || strings.Contains(p, "*") && strings.Contains(q, "*")
 }
 
-// object returns the pattern of a step's targets, and whether they are units.
-func (r *Rule) object(g *Rung) (pattern string, unit bool) {
-	if g.unit != "" {
-		return g.unit, true
+// targetPattern returns the name pattern of the targets that a step acts on, and whether they are systemd units.
+func (r *Rule) targetPattern(step *Rung) (pattern string, unit bool) {
+	if step.unit != "" {
+		return step.unit, true
 	}
-	if g.app != "" {
-		return g.app, false
+	if step.app != "" {
+		return step.app, false
 	}
 	return r.pattern, r.Scope == ScopeUnit
 }

@@ -84,7 +84,7 @@ func rule(when, act, more string) string {
 }
 
 // A conflict of two rules is reported with values at which both conditions hold.
-func TestLintTellsWhen(t *testing.T) {
+func TestLintGivesExampleValuesForAConflict(t *testing.T) {
 	found := Lint(compile(t, rule("host.load.per_core > 4", `stop("web")`, "")+"\n"+strings.Replace(rule("host.load.per_core < 6", `restart("web")`, ""), `"r"`, `"s"`, 1)))
 	want := `stop("web") fights reflex s: stop("web") and restart("web") act on the same, and both can hold, as with host.load.per_core = 5`
 	if len(found) != 1 || found[0].Why != want || found[0].Other != "s" {
@@ -107,14 +107,14 @@ func TestLintIsBounded(t *testing.T) {
 		}
 		rules[i] = &r
 	}
-	l := linter{tries: allTries}
+	l := linter{triesLeft: maxTotalCombinations}
 	for _, a := range rules {
 		for _, b := range rules {
-			l.together(a, b)
+			l.canHoldTogether(a, b)
 		}
 	}
-	if l.tries < 0 {
-		t.Errorf("%d tries more than allowed", -l.tries)
+	if l.triesLeft < 0 {
+		t.Errorf("%d tries more than allowed", -l.triesLeft)
 	}
 	Lint(rules)
 }

@@ -12,20 +12,20 @@ import (
 // Conditions compare variables with constants. The result cannot change between two
 // neighbouring constants, so the linter only has to try a few values of each variable.
 
-// maxTries bounds the assignments for one check. A check that needs more is skipped.
-const maxTries = 4096
+// maxCombinations limits the combinations of values that one check tries. A check that needs more is skipped.
+const maxCombinations = 4096
 
-// allTries bounds them for all rules together: some tenths of a second.
-const allTries = 1 << 19
+// maxTotalCombinations limits the combinations of values tried for all rules together, to some tenths of a second of work.
+const maxTotalCombinations = 1 << 19
 
-// values are an assignment of the variables.
-type values [len(table)]Value
+// varAssignment assigns a value to each variable.
+type varAssignment [len(varTable)]Value
 
 // Value implements expr.Source.
-func (v *values) Value(i int) Value { return v[varOf(i)] }
+func (v *varAssignment) Value(i int) Value { return v[varOf(i)] }
 
-// witness prints the values of the variables that two rules share.
-func (v *values) witness(apart map[VarID]bool, ids []VarID) string {
+// exampleText formats the values of the variables that two rules share, as an example for a finding.
+func (v *varAssignment) exampleText(apart map[VarID]bool, ids []VarID) string {
 	var words []string
 	for _, id := range ids {
 		if w := id.String() + " = " + v[id].String(); !apart[id] && v[id].Known() && !slices.Contains(words, w) {
@@ -38,49 +38,52 @@ func (v *values) witness(apart map[VarID]bool, ids []VarID) string {
 	return ", as with " + strings.Join(words, ", ")
 }
 
-// is reports whether a condition is want for all values that its variables can
-// have.
-func (l *linter) is(want expr.Truth, c *expr.Condition) bool {
+// isAlways reports whether a condition evaluates to want for all possible values of its variables.
+func (l *linter) isAlways(want expr.Truth, c *expr.Condition) bool {
 	same := true
-	decided := l.explore([]*expr.Condition{c}, nil, func(t []expr.Truth, _ *values) bool {
+	decided := l.tryCombinations([]*expr.Condition{c}, nil, func(t []expr.Truth, _ *varAssignment) bool {
 		same = t[0] == want
 		return same
 	})
 	return decided && same
 }
 
-// explore calls visit with the results of the conditions for each distinct assignment,
-// until visit returns false. Each condition gets its own value of a variable in apart.
-// explore returns false if there are too many assignments.
-func (l *linter) explore(list []*expr.Condition, apart map[VarID]bool, visit func([]expr.Truth, *values) bool) bool {
+// tryCombinations calls visit with the results of the conditions for each distinct assignment of values, until visit
+// returns false. Each condition gets its own value for a variable in independent. The result is false if there are too many
+// assignments.
+func (l *linter) tryCombinations(list []*expr.Condition, independent map[VarID]bool, visit func([]expr.Truth, *varAssignment) bool) bool {
 	type slot struct {
 		id     VarID
-		of     int // which condition reads it; -1: all
+		of     int // the index of the condition that reads the variable; -1 for all
 		points []Value
 	}
+
 	var slots []slot
 	total := 1
 	add := func(id VarID, of int, from ...*expr.Condition) {
-		p := points(id, from...)
+		p := sampleValues(id, from...)
 		slots = append(slots, slot{id, of, p})
-		total = min(total*len(p), maxTries+1)
+		total = min(total*len(p), maxCombinations+1)
 	}
 	for i, c := range list {
 		for _, n := range c.Reads() {
 			id := varOf(n)
 			switch {
-			case apart[id]:
+			case independent[id]:
 				add(id, i, c)
 			case !slices.ContainsFunc(slots, func(s slot) bool { return s.id == id }):
 				add(id, -1, list...)
 			}
 		}
 	}
-	if total > min(maxTries, l.tries) {
+
+	if total > min(maxCombinations, l.triesLeft) {
 		return false
 	}
-	l.tries -= total
-	vals := make([]values, len(list))
+	l.triesLeft -= total
+
+	// Each n encodes one combination, with a digit for each slot.
+	vals := make([]varAssignment, len(list))
 	truths := make([]expr.Truth, len(list))
 	for n := range total {
 		for _, s := range slots {
@@ -102,9 +105,9 @@ func (l *linter) explore(list []*expr.Condition, apart map[VarID]bool, visit fun
 	return true
 }
 
-// points returns one value of a variable for each case that the conditions distinguish.
-// It returns the unknown value if they do more than compare the variable with constants.
-func points(id VarID, list ...*expr.Condition) []Value {
+// sampleValues returns one value of a variable for each case that the conditions distinguish. It returns only the unknown
+// value if the conditions do more than compare the variable with constants.
+func sampleValues(id VarID, list ...*expr.Condition) []Value {
 	var consts []Value
 	for _, c := range list {
 		some, only := c.Compared(int(id) - 1)
@@ -113,6 +116,7 @@ func points(id VarID, list ...*expr.Condition) []Value {
 		}
 		consts = append(consts, some...)
 	}
+
 	switch id.Info().Type {
 	case expr.BoolType:
 		return []Value{Bool(false), Bool(true)}
@@ -125,11 +129,12 @@ func points(id VarID, list ...*expr.Condition) []Value {
 		}
 		return out
 	}
-	return numbers(id, consts)
+	return sampleNumbers(id, consts)
 }
 
-// numbers are the constants, one number between each two of them, and the ends.
-func numbers(id VarID, consts []Value) []Value {
+// sampleNumbers returns sample values for a numeric variable: the constants, a number between each two of them, and the
+// variable's bounds.
+func sampleNumbers(id VarID, consts []Value) []Value {
 	lo, hi := id.Info().bounds()
 	marks := []float64{lo, hi}
 	for _, c := range consts {
@@ -137,6 +142,7 @@ func numbers(id VarID, consts []Value) []Value {
 	}
 	slices.Sort(marks)
 	marks = slices.Compact(marks)
+
 	var out []float64
 	for i, m := range marks {
 		out = append(out, m)
@@ -144,12 +150,14 @@ func numbers(id VarID, consts []Value) []Value {
 			out = append(out, m/2+marks[i+1]/2)
 		}
 	}
+
 	whole := id.Info().Type == expr.IntType
 	if whole {
 		for _, m := range slices.Clone(out) {
 			out = append(out, math.Floor(m)-1, math.Floor(m), math.Floor(m)+1)
 		}
 	}
+
 	out = slices.DeleteFunc(out, func(f float64) bool { return f < lo || f > hi || whole && f != math.Trunc(f) })
 	slices.SortFunc(out, cmp.Compare)
 	list := make([]Value, 0, len(out))
@@ -163,7 +171,7 @@ func numbers(id VarID, consts []Value) []Value {
 	return list
 }
 
-// bounds are the least and the greatest number that a variable can be.
+// bounds returns the least and the greatest value that a numeric variable can have.
 func (v *Var) bounds() (lo, hi float64) {
 	const far = 1 << 52
 	switch v.Name {

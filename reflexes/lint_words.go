@@ -11,8 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// wordsOf lists the values of the variables that have only a few.
-var wordsOf = map[VarID][]string{
+// knownStringValues lists the possible values of the string variables that have only a few.
+var knownStringValues = map[VarID][]string{
 	PeerState: {"alive", "failed", "left"},
 	UnitState: {"active", "activating", "deactivating", "failed", "inactive", "maintenance", "refreshing", "reloading"},
 	ExitSignal: {
@@ -23,33 +23,33 @@ var wordsOf = map[VarID][]string{
 
 var unitSuffixes = []string{".service", ".socket", ".timer", ".mount", ".automount", ".swap", ".target", ".path", ".slice", ".scope", ".device"}
 
-// words finds a unit without its suffix, and comparisons with words that a variable never has.
-// Both are warnings, because earlier releases accepted such rules.
-func (l *linter) words() {
+// checkSpelling finds a systemd unit name without its suffix, and comparisons with strings that a variable never has. Both are
+// only warnings, because earlier releases accepted such rules.
+func (l *linter) checkSpelling() {
 	r := l.rule
 	if r.Scope == ScopeUnit && !strings.Contains(r.pattern, "*") && !slices.Contains(unitSuffixes, path.Ext(r.pattern)) {
 		l.add(LintNever, false, "scope", fmt.Sprintf("no unit is called %q", r.pattern), fmt.Sprintf("write its whole name, as in %q", "unit:"+r.pattern+".service"))
 	}
-	l.wordsIn("when", r.when)
+	l.checkStringValues("when", r.when)
 	if r.clear != nil {
-		l.wordsIn("clear", r.clear)
+		l.checkStringValues("clear", r.clear)
 	}
 }
 
-func (l *linter) wordsIn(field string, c *expr.Condition) {
+func (l *linter) checkStringValues(field string, c *expr.Condition) {
 	for _, n := range c.Reads() {
 		id := varOf(n)
 		consts, only := c.Compared(n)
-		if wordsOf[id] == nil || !only {
+		if knownStringValues[id] == nil || !only {
 			continue
 		}
 		for _, v := range consts {
 			word := v.AsString()
-			if slices.Contains(wordsOf[id], word) || id == ExitSignal && (word == "" || strings.HasPrefix(word, "signal ")) {
+			if slices.Contains(knownStringValues[id], word) || id == ExitSignal && (word == "" || strings.HasPrefix(word, "signal ")) {
 				continue
 			}
-			fix := "it is one of " + strings.Join(wordsOf[id], ", ")
-			if near := cmp.Or(intent.Nearest(word, wordsOf[id]), intent.Nearest("SIG"+word, wordsOf[id])); near != "" {
+			fix := "it is one of " + strings.Join(knownStringValues[id], ", ")
+			if near := cmp.Or(intent.Nearest(word, knownStringValues[id]), intent.Nearest("SIG"+word, knownStringValues[id])); near != "" {
 				fix = fmt.Sprintf("did you mean '%s'?", near)
 			}
 			l.add(LintNever, false, field, fmt.Sprintf("%s is never %q", id, word), fix)

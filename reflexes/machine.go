@@ -7,86 +7,88 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// machine moves instances through their states. It queues those that want to act on
-// the agenda, and emits the outcomes of their transitions.
-type machine struct {
+// stateMachine moves rule instances through their states. It queues the instances that want to act on the agenda, and emits
+// an outcome for each transition.
+type stateMachine struct {
 	cells   cellTable
 	targets *targetTable
 	journal *journal
-	agenda  *agenda
+	agenda  *evaluationAgenda
 	outbox  *outbox
 }
 
-// judge advances an instance, given the facts known at now.
-func (m *machine) judge(now Boot, in *instance) {
-	if len(in.rule.edges) > 0 {
-		m.judgeEdge(now, in)
+// evaluate advances an instance, given the facts known at now.
+func (m *stateMachine) evaluate(now Boot, inst *ruleInstance) {
+	if len(inst.rule.edgeCounters) > 0 {
+		m.evaluateEdgeRule(now, inst)
 	} else {
-		m.judgeLevel(now, in)
+		m.evaluateLevelRule(now, inst)
 	}
-	m.judgeAction(now, in)
-	in.last = now
+	m.advanceAction(now, inst)
+	inst.evaluatedAt = now
 }
 
-// judgeLevel evaluates the conditions of a level rule. Only time in which a condition is
-// known to hold counts towards its duration.
-func (m *machine) judgeLevel(now Boot, in *instance) {
-	res := in.view.eval(in.rule.when, now)
-	m.noteUnknown(now, in, res)
-	if in.state == StatePending && in.truth == expr.True && res.Truth != expr.False {
-		in.held += in.elapsed(now)
+// evaluateLevelRule evaluates the conditions of a level-triggered rule. Only time in which a condition is known to hold
+// counts toward its required duration.
+func (m *stateMachine) evaluateLevelRule(now Boot, inst *ruleInstance) {
+	res := inst.view.eval(inst.rule.when, now)
+	m.noteUnknownCondition(now, inst, res)
+	if inst.state == StatePending && inst.truth == expr.True && res.Truth != expr.False {
+		inst.heldFor += inst.timeSinceEvaluation(now)
 	}
-	if res.Truth == expr.True && in.truth != expr.True {
-		in.because = in.view.changed()
+	if res.Truth == expr.True && inst.truth != expr.True {
+		inst.triggerCell = inst.view.lastChangedCell()
 	}
-	in.truth = res.Truth
+
+	inst.truth = res.Truth
 	switch {
-	case in.truth != expr.False:
-		in.rest(now)
-		in.falseSince = unset
-	case in.falseSince == unset:
-		in.falseSince, in.everFalse = now, true
+	case inst.truth != expr.False:
+		inst.noteStablePeriod(now)
+		inst.falseSince = unset
+	case inst.falseSince == unset:
+		inst.falseSince, inst.everFalse = now, true
 	}
-	if !in.active() {
-		m.judgeInactive(now, in)
+
+	if !inst.isActive() {
+		m.advanceInactive(now, inst)
 		return
 	}
-	m.judgeOver(now, in)
+	m.endIncidentIfCleared(now, inst)
 }
 
-// rest records a stable period in which the condition was false, if there was one. It
-// also resets the back-off of a target that has no health variable.
-func (in *instance) rest(now Boot) {
-	if in.falseSince == unset || now-in.falseSince < resetAfter {
+// noteStablePeriod records that the condition has been false for a stable period, if it has. It then also resets the back-off of a
+// target that has no health variable.
+func (inst *ruleInstance) noteStablePeriod(now Boot) {
+	if inst.falseSince == unset || now-inst.falseSince < stablePeriod {
 		return
 	}
-	in.rested = now
-	if in.on != nil && in.on.healthy == unset && in.on.acting == 0 && !in.on.hasHealth() {
-		in.on.streak, in.on.ready = 0, 0
+	inst.stableAt = now
+	if inst.actionTarget != nil && inst.actionTarget.healthySince == unset && inst.actionTarget.activeAction == 0 && !inst.actionTarget.hasHealth() {
+		inst.actionTarget.streak, inst.actionTarget.nextAllowed = 0, 0
 	}
 }
 
-// elapsed returns the time since the last evaluation, or 0 if the host was paused
+// timeSinceEvaluation returns the time since the last evaluation, or 0 if the host was paused
 // meanwhile: a condition is not known to hold during a pause.
-func (in *instance) elapsed(now Boot) time.Duration {
-	if now-in.last > lookEvery+gapDoubt {
+func (inst *ruleInstance) timeSinceEvaluation(now Boot) time.Duration {
+	if now-inst.evaluatedAt > evaluateInterval+pauseThreshold {
 		return 0
 	}
-	return now - in.last
+	return now - inst.evaluatedAt
 }
 
-func (m *machine) judgeInactive(now Boot, in *instance) {
-	switch in.truth {
+func (m *stateMachine) advanceInactive(now Boot, inst *ruleInstance) {
+	switch inst.truth {
 	case expr.False:
-		in.enter(now, StateInactive)
-		in.held = 0
+		inst.enterState(now, StateInactive)
+		inst.heldFor = 0
 	case expr.True:
-		if in.state == StateInactive {
-			in.enter(now, StatePending)
-			in.held = 0
+		if inst.state == StateInactive {
+			inst.enterState(now, StatePending)
+			inst.heldFor = 0
 		}
-		if in.held >= in.rule.for_ {
-			m.activate(now, in)
+		if inst.heldFor >= inst.rule.holdFor {
+			m.activate(now, inst)
 		}
 	}
 }
@@ -94,36 +96,38 @@ func (m *machine) judgeInactive(now Boot, in *instance) {
 // activate begins an incident. If the condition returns before a stable period has
 // passed, the last action counts as ineffective. A condition that was briefly false
 // proves nothing, because a restart resets many variables.
-func (m *machine) activate(now Boot, in *instance) {
-	in.enter(now, StateFiring)
-	in.begun, in.calm = now, 0
-	in.refused, in.times, in.reportedAt, in.retry = ReasonNone, 0, unset, 0
-	in.observed = dryRun{}
-	m.countNoEffect(now, in)
-	if in.state == StateFiring {
-		m.agenda.want(in)
+func (m *stateMachine) activate(now Boot, inst *ruleInstance) {
+	inst.enterState(now, StateFiring)
+	inst.incidentStart, inst.clearHeldFor = now, 0
+	inst.refusal, inst.refusalCount, inst.reportedAt, inst.retryAt = ReasonNone, 0, unset, 0
+	inst.lastDryRun = dryRun{}
+	m.countNoEffect(now, inst)
+	if inst.state == StateFiring {
+		m.agenda.queueProposal(inst)
 	}
 }
 
-// judgeOver ends the incident once clear (by default, not when) has held for clear_for.
-func (m *machine) judgeOver(now Boot, in *instance) {
-	over := not(in.truth)
-	if in.rule.clear != nil {
-		over = in.view.eval(in.rule.clear, now).Truth
+// endIncidentIfCleared ends the incident once the clear condition has held for clear_for. The default for clear is the
+// negation of when.
+func (m *stateMachine) endIncidentIfCleared(now Boot, inst *ruleInstance) {
+	over := negate(inst.truth)
+	if inst.rule.clear != nil {
+		over = inst.view.eval(inst.rule.clear, now).Truth
 	}
+
 	switch {
-	case over == expr.True && in.over == expr.True:
-		in.calm += in.elapsed(now)
+	case over == expr.True && inst.clearTruth == expr.True:
+		inst.clearHeldFor += inst.timeSinceEvaluation(now)
 	case over == expr.False:
-		in.calm = 0
+		inst.clearHeldFor = 0
 	}
-	in.over = over
-	if over == expr.True && in.calm >= in.rule.clearFor && in.state != StateActing && (in.state != StateOff || m.stable(now, in)) {
-		m.clear(now, in)
+	inst.clearTruth = over
+	if over == expr.True && inst.clearHeldFor >= inst.rule.clearFor && inst.state != StateActing && (inst.state != StateOff || m.isStable(now, inst)) {
+		m.endIncident(now, inst)
 	}
 }
 
-func not(t expr.Truth) expr.Truth {
+func negate(t expr.Truth) expr.Truth {
 	switch t {
 	case expr.True:
 		return expr.False
@@ -133,33 +137,33 @@ func not(t expr.Truth) expr.Truth {
 	return expr.Unknown
 }
 
-// clear ends the incident.
-func (m *machine) clear(now Boot, in *instance) {
-	in.release()
-	m.outbox.emit(Outcome{Kind: Cleared, Rule: in.rule.Name, Target: in.target, At: now, Held: now - in.begun})
-	in.enter(now, StateInactive)
-	in.held, in.calm, in.edges = 0, 0, 0
-	in.over = expr.Unknown
-	if m.stable(now, in) {
-		in.resetSteps()
+// endIncident ends the incident.
+func (m *stateMachine) endIncident(now Boot, inst *ruleInstance) {
+	inst.withdrawProposal()
+	m.outbox.emit(Outcome{Kind: Cleared, Rule: inst.rule.Name, Target: inst.target, At: now, Held: now - inst.incidentStart})
+	inst.enterState(now, StateInactive)
+	inst.heldFor, inst.clearHeldFor, inst.pendingEdges = 0, 0, 0
+	inst.clearTruth = expr.Unknown
+	if m.isStable(now, inst) {
+		inst.resetSteps()
 	}
 }
 
-// noteUnknown emits Undecided once when a condition has been Unknown for long.
-func (m *machine) noteUnknown(now Boot, in *instance, res expr.Result) {
+// noteUnknownCondition emits Undecided once when a condition has been Unknown for long.
+func (m *stateMachine) noteUnknownCondition(now Boot, inst *ruleInstance, res expr.Result) {
 	if res.Truth != expr.Unknown {
-		in.unknown, in.undecided, in.missing = unset, false, 0
+		inst.unknownSince, inst.undecided, inst.missingVar = unset, false, 0
 		return
 	}
-	if in.unknown == unset {
-		in.unknown = now
+	if inst.unknownSince == unset {
+		inst.unknownSince = now
 	}
 	if res.Missing >= 0 {
-		in.missing = varOf(res.Missing)
+		inst.missingVar = varOf(res.Missing)
 	}
-	if !in.undecided && now-in.unknown >= 3*in.patience() {
-		in.undecided = true
-		o := Outcome{Kind: Undecided, Reason: ReasonUnknown, Rule: in.rule.Name, Target: in.target, At: now, Var: in.missing}
+	if !inst.undecided && now-inst.unknownSince >= 3*inst.unknownTimeout() {
+		inst.undecided = true
+		o := Outcome{Kind: Undecided, Reason: ReasonUnknown, Rule: inst.rule.Name, Target: inst.target, At: now, Var: inst.missingVar}
 		if res.Err != nil {
 			o.Reason, o.Detail = ReasonMeaningless, res.Err.Error()
 		}
@@ -167,205 +171,213 @@ func (m *machine) noteUnknown(now Boot, in *instance, res expr.Result) {
 	}
 }
 
-// onEdges evaluates a rule for n new edges of its counter.
-func (m *machine) onEdges(now Boot, in *instance, n int64) {
-	res := in.view.eval(in.rule.when, now)
-	m.noteUnknown(now, in, res)
-	in.truth = res.Truth
+// onCounterIncrements evaluates a rule for n new increments (edges) of its counter.
+func (m *stateMachine) onCounterIncrements(now Boot, inst *ruleInstance, n int64) {
+	res := inst.view.eval(inst.rule.when, now)
+	m.noteUnknownCondition(now, inst, res)
+	inst.truth = res.Truth
 	switch res.Truth {
 	case expr.False:
-		in.unsure = 0
+		inst.undecidedEdges = 0
 		return
 	case expr.Unknown:
-		in.unsure += n // evaluated again when more is known
+		inst.undecidedEdges += n // evaluated again when more is known
 		return
 	}
-	n += in.unsure
-	in.unsure = 0
-	c := m.cells.readBy(in.rule.edges[0], in.target)
-	in.view.remember(now)
-	if r := m.journal.checkCause(in, c.cause); r != ReasonNone {
-		m.skipEdge(now, in, r, c.cause)
+
+	n += inst.undecidedEdges
+	inst.undecidedEdges = 0
+	c := m.cells.cellForRule(inst.rule.edgeCounters[0], inst.target)
+	inst.view.captureFacts(now)
+	if r := m.journal.checkCause(inst, c.cause); r != ReasonNone {
+		m.skipCounterIncrement(now, inst, r, c.cause)
 		return
 	}
-	in.edged = now
-	if in.state == StateOff {
+
+	inst.lastEdgeAt = now
+	if inst.state == StateOff {
 		return // until no edge has come for long enough
 	}
-	in.edges += n
-	in.edge = c.cause
-	if !in.active() {
-		m.activate(now, in)
-	} else if in.state == StateCooling {
-		m.countNoEffect(now, in)
+	inst.pendingEdges += n
+	inst.edgeCause = c.cause
+	if !inst.isActive() {
+		m.activate(now, inst)
+	} else if inst.state == StateCooling {
+		m.countNoEffect(now, inst)
 	}
 }
 
-// skipEdge ignores an edge because of its cause, and emits Suppressed. For an edge from an
-// event it emits at most once a minute, because other rules may react to that outcome
-// too. It emits nothing for the rule's own events.
-func (m *machine) skipEdge(now Boot, in *instance, r Reason, c Cause) {
-	chain := m.journal.chain(c)
+// skipCounterIncrement ignores an edge whose cause must not trigger the rule, and emits Suppressed. If the edge comes
+// from an event, it emits at most once a minute, because other rules may react to that outcome too. It emits nothing
+// for the rule's own events.
+func (m *stateMachine) skipCounterIncrement(now Boot, inst *ruleInstance, r Reason, c Cause) {
+	chain := m.journal.causeChain(c)
 	if c.Kind == CauseChain {
 		last := chain[strings.LastIndex(chain, chainSep)+1:]
-		if last == in.rule.Name || sinceOf(now, in.passed) < refusalEvery {
+		if last == inst.rule.Name || timeSince(now, inst.skipReportedAt) < refusalRepeatInterval {
 			return
 		}
-		in.passed = now
+		inst.skipReportedAt = now
 	}
-	m.outbox.emit(Outcome{Kind: Suppressed, Reason: r, Rule: in.rule.Name, Target: in.target, At: now, Facts: in.view.seen, Chain: through(chain, in.rule.Name)})
+	m.outbox.emit(Outcome{Kind: Suppressed, Reason: r, Rule: inst.rule.Name, Target: inst.target, At: now, Facts: inst.view.facts, Chain: appendToCauseChain(chain, inst.rule.Name)})
 }
 
-// judgeEdge advances an edge rule: it retries undecided edges, and ends the incident
-// after a quiet period.
-func (m *machine) judgeEdge(now Boot, in *instance) {
-	if in.unsure > 0 {
-		n := in.unsure
-		in.unsure = 0
-		was := in.undecided
-		m.onEdges(now, in, n)
-		if in.undecided && !was {
-			in.unsure = 0 // too late to act; Undecided was emitted
+// evaluateEdgeRule advances an edge-triggered rule: it evaluates undecided edges again, and ends the incident after a quiet
+// period.
+func (m *stateMachine) evaluateEdgeRule(now Boot, inst *ruleInstance) {
+	if inst.undecidedEdges > 0 {
+		n := inst.undecidedEdges
+		inst.undecidedEdges = 0
+		wasUndecided := inst.undecided
+		m.onCounterIncrements(now, inst, n)
+		if inst.undecided && !wasUndecided {
+			inst.undecidedEdges = 0 // too late to act; Undecided was emitted
 		}
 	}
-	quiet := resetAfter
-	if in.state == StateOff {
-		quiet = offEvery
+
+	quiet := stablePeriod
+	if inst.state == StateOff {
+		quiet = offRepeatInterval
 	}
-	if in.edges == 0 && (in.state == StateCooling || in.state == StateOff) && now-max(in.acted, in.edged) >= quiet && m.stable(now, in) {
-		m.clear(now, in)
+	if inst.pendingEdges == 0 && (inst.state == StateCooling || inst.state == StateOff) && now-max(inst.lastAction, inst.lastEdgeAt) >= quiet && m.isStable(now, inst) {
+		m.endIncident(now, inst)
 	}
 }
 
-// stable reports whether a stable period has passed since the last action, so that the
+// isStable reports whether a stable period has passed since the last action, so that the
 // next fault counts as a new one. The condition of a level rule must have been false for
 // that period. If the rule acted on its own target, the target must also have been
 // healthy.
-func (m *machine) stable(now Boot, in *instance) bool {
-	if in.acted == unset {
+func (m *stateMachine) isStable(now Boot, inst *ruleInstance) bool {
+	if inst.lastAction == unset {
 		return true
 	}
-	after := in.acted + resetAfter
-	if len(in.rule.edges) == 0 {
-		if in.rest(now); in.rested < after || in.on == nil || in.on.target != in.target {
-			return in.rested >= after
+
+	after := inst.lastAction + stablePeriod
+	if len(inst.rule.edgeCounters) == 0 {
+		if inst.noteStablePeriod(now); inst.stableAt < after || inst.actionTarget == nil || inst.actionTarget.target != inst.target {
+			return inst.stableAt >= after
 		}
 	}
-	if in.on == nil || !in.on.hasHealth() {
+
+	if inst.actionTarget == nil || !inst.actionTarget.hasHealth() {
 		return now >= after
 	}
-	in.on = m.targets.state(in.on.target) // the target may have been forgotten and added again
-	in.on.rest(now)
-	return in.on.rested >= after
+	inst.actionTarget = m.targets.state(inst.actionTarget.target) // the target may have been forgotten and added again
+	inst.actionTarget.resetIfStable(now)
+	return inst.actionTarget.stableAt >= after
 }
 
 // resetSteps returns the instance to its first step.
-func (in *instance) resetSteps() { in.step, in.tries, in.checked = 0, 0, true }
+func (inst *ruleInstance) resetSteps() { inst.step, inst.tries, inst.effectChecked = 0, 0, true }
 
-// judgeAction advances an instance that wants to act or has acted.
-func (m *machine) judgeAction(now Boot, in *instance) {
-	switch in.state {
+// advanceAction advances an instance that wants to act or has acted.
+func (m *stateMachine) advanceAction(now Boot, inst *ruleInstance) {
+	switch inst.state {
 	case StateFiring, StateExhausted:
-		m.judgeFiring(now, in)
+		m.advanceFiring(now, inst)
 	case StateCooling:
-		m.judgeEffect(now, in)
+		m.checkEffect(now, inst)
 	case StateOff:
-		if now-in.calledAt >= offEvery {
-			m.callPerson(now, in, Off, ReasonNoEffect)
+		if now-inst.alertedAt >= offRepeatInterval {
+			m.alertOperator(now, inst, Off, ReasonNoEffect)
 		}
 	}
 }
 
-func (m *machine) judgeFiring(now Boot, in *instance) {
-	if in.id != 0 && now-in.asked >= unanswered {
-		in.release() // Permit was never called
+func (m *stateMachine) advanceFiring(now Boot, inst *ruleInstance) {
+	if inst.proposalID != 0 && now-inst.proposedAt >= proposalTimeout {
+		inst.withdrawProposal() // Permit was never called
 	}
-	if in.state == StateExhausted && sinceOf(now, in.calledAt) >= exhaustedEvery {
-		m.callPerson(now, in, Exhausted, in.refused)
+	if inst.state == StateExhausted && timeSince(now, inst.alertedAt) >= exhaustedRepeatInterval {
+		m.alertOperator(now, inst, Exhausted, inst.refusal)
 	}
-	if in.id == 0 && now >= in.retry && (len(in.rule.edges) > 0 || in.truth == expr.True) {
-		m.agenda.want(in)
+	if inst.proposalID == 0 && now >= inst.retryAt && (len(inst.rule.edgeCounters) > 0 || inst.truth == expr.True) {
+		m.agenda.queueProposal(inst)
 	}
 }
 
-// judgeEffect checks whether an action helped, once the target has settled.
-func (m *machine) judgeEffect(now Boot, in *instance) {
-	if in.lasting() || now-in.acted < in.pause() {
+// checkEffect checks whether an action has helped, once the target has had time to settle.
+func (m *stateMachine) checkEffect(now Boot, inst *ruleInstance) {
+	if inst.actionIsLasting() || now-inst.lastAction < inst.effectDelay() {
 		return
 	}
-	if len(in.rule.edges) > 0 {
-		if in.edges > 0 {
-			m.fireAgain(now, in)
+	if len(inst.rule.edgeCounters) > 0 {
+		if inst.pendingEdges > 0 {
+			m.fireAgain(now, inst)
 		}
 		return
 	}
-	if in.truth == expr.True && (in.checked || in.view.fresh(in.acted)) {
-		m.countNoEffect(now, in)
-		if in.state == StateCooling {
-			m.fireAgain(now, in)
+	if inst.truth == expr.True && (inst.effectChecked || inst.view.isSampledSince(inst.lastAction)) {
+		m.countNoEffect(now, inst)
+		if inst.state == StateCooling {
+			m.fireAgain(now, inst)
 		}
 	}
 }
 
-// lasting reports whether the last action lasts until the incident ends. Leased actions
+// actionIsLasting reports whether the last action lasts until the incident ends. Leased actions
 // and notifications do, so an incident is notified only once.
-func (in *instance) lasting() bool { return in.state == StateCooling && in.lasts }
-
-// alerts reports whether the current step only notifies about a level. So does a last step whose
-// action has nothing to act on.
-func (in *instance) alerts() bool {
-	return len(in.rule.edges) == 0 && (in.rung().op.class == ClassTell || in.absent && in.step == len(in.rule.Rungs)-1)
+func (inst *ruleInstance) actionIsLasting() bool {
+	return inst.state == StateCooling && inst.actionLasts
 }
 
-func (m *machine) fireAgain(now Boot, in *instance) {
-	in.enter(now, StateFiring)
-	in.retry = 0
-	m.agenda.want(in)
+// onlyNotifies reports whether the current step of a level-triggered rule only notifies. A last step whose action has
+// nothing to act on counts too.
+func (inst *ruleInstance) onlyNotifies() bool {
+	return len(inst.rule.edgeCounters) == 0 && (inst.currentStep().op.class == ClassTell || inst.targetAbsent && inst.step == len(inst.rule.Rungs)-1)
 }
 
-// countNoEffect counts an action without effect. After noEffect of them the instance takes
-// the next step or turns off.
-func (m *machine) countNoEffect(now Boot, in *instance) {
-	if m.stable(now, in) {
-		in.resetSteps()
+func (m *stateMachine) fireAgain(now Boot, inst *ruleInstance) {
+	inst.enterState(now, StateFiring)
+	inst.retryAt = 0
+	m.agenda.queueProposal(inst)
+}
+
+// countNoEffect counts an action that brought no improvement. After maxIneffectiveActions of them, the instance
+// escalates to the next step or turns off.
+func (m *stateMachine) countNoEffect(now Boot, inst *ruleInstance) {
+	if m.isStable(now, inst) {
+		inst.resetSteps()
 		return
 	}
-	if in.checked || in.lasts {
+	if inst.effectChecked || inst.actionLasts {
 		return
 	}
-	in.checked = true
-	in.tries++
-	rung := in.rung()
+
+	inst.effectChecked = true
+	inst.tries++
+	step := inst.currentStep()
 	switch {
-	case in.tries < noEffect:
-	case in.step+1 < len(in.rule.Rungs):
-		in.step++
-		in.tries = 0
-	case rung.revives, rung.op.leased, rung.op.class == ClassTell: // they disturb nothing
-	case in.absent: // nothing was tried
-	case in.rule.firesOnEachEvent(): // the next change of a file, or event, is no sign that the action failed
+	case inst.tries < maxIneffectiveActions:
+	case inst.step+1 < len(inst.rule.Rungs):
+		inst.step++
+		inst.tries = 0
+	case step.restartsExitedCopy, step.op.leased, step.op.class == ClassTell: // these actions disrupt nothing, so the rule stays on
+	case inst.targetAbsent: // nothing was tried
+	case inst.rule.firesOnEachEvent(): // another file change or event does not show that the action failed
 	default:
-		in.edges = 0
-		in.enter(now, StateOff)
-		in.calledAt = unset
-		m.callPerson(now, in, Off, ReasonNoEffect)
+		inst.pendingEdges = 0
+		inst.enterState(now, StateOff)
+		inst.alertedAt = unset
+		m.alertOperator(now, inst, Off, ReasonNoEffect)
 	}
 }
 
-// callPerson emits an outcome that calls for a person.
-func (m *machine) callPerson(now Boot, in *instance, k OutcomeKind, r Reason) {
-	in.calledAt = now
-	in.view.remember(now)
-	m.outbox.emit(Outcome{Kind: k, Reason: r, Rule: in.rule.Name, Target: in.target, Action: in.rung().text, At: now, Retry: in.retry, Facts: in.view.seen, Since: in.times})
-	in.times = 0
+// alertOperator emits an outcome that needs an operator's attention.
+func (m *stateMachine) alertOperator(now Boot, inst *ruleInstance, k OutcomeKind, r Reason) {
+	inst.alertedAt = now
+	inst.view.captureFacts(now)
+	m.outbox.emit(Outcome{Kind: k, Reason: r, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Retry: inst.retryAt, Facts: inst.view.facts, Since: inst.refusalCount})
+	inst.refusalCount = 0
 }
 
 // reset returns an instance to its initial state.
-func (m *machine) reset(now Boot, in *instance) {
-	in.release()
-	in.enter(now, StateInactive)
-	in.resetSteps()
-	in.held, in.edges, in.refused, in.acted = 0, 0, ReasonNone, unset
-	in.onTrial, in.shared.turn.awaited = false, nil
-	m.agenda.mark(in)
+func (m *stateMachine) reset(now Boot, inst *ruleInstance) {
+	inst.withdrawProposal()
+	inst.enterState(now, StateInactive)
+	inst.resetSteps()
+	inst.heldFor, inst.pendingEdges, inst.refusal, inst.lastAction = 0, 0, ReasonNone, unset
+	inst.onTrial, inst.shared.turn.awaited = false, nil
+	m.agenda.queueEvaluation(inst)
 }

@@ -73,7 +73,7 @@ func TestSuspendedTimeDoesNotCount(t *testing.T) {
 
 // The current step of a rule survives an agent restart, even while the condition is clear.
 // An incident that was over for a stable period is not restored.
-func TestLadderSurvivesTheAgent(t *testing.T) {
+func TestCurrentStepSurvivesAgentRestart(t *testing.T) {
 	rules := compile(t, `reflex "shed" {
   when     = "host.memory.available_ratio < 0.05"
   act      = [signal("cache", "SIGHUP"), restart("cache")]

@@ -1,7 +1,7 @@
 package reflexes
 
-// muteKey names the subject of a mute: a rule, a target, or everything if neither is
-// set. A deploy has its own key, so that an operator's mute outlasts it.
+// muteKey identifies the subject of a mute: a rule, a target, or everything if neither is set. A deploy has its own
+// key, so that an operator's mute outlasts the deploy's.
 type muteKey struct {
 	rule      string
 	target    Target
@@ -16,11 +16,10 @@ type mute struct {
 // muteTable holds the mutes, including some that have expired.
 type muteTable map[muteKey]mute
 
-// Mute blocks actions until a time: those on t, those of rule if t is zero, or all if
-// both are zero. Muting an app mutes its copies, and muting the host mutes everything. A
-// time in the past ends the mute.
+// Mute blocks actions until a time: the actions on t, those of rule if t is zero, or all actions if both are zero.
+// Muting an app mutes its copies, and muting the host mutes everything. A time in the past ends the mute.
 func (e *Engine) Mute(now Boot, rule string, t Target, until Boot, deploying bool) {
-	now = e.advance(now)
+	now = e.advanceClock(now)
 	if t == Host() {
 		t = Target{}
 	}
@@ -28,45 +27,48 @@ func (e *Engine) Mute(now Boot, rule string, t Target, until Boot, deploying boo
 	if deploying {
 		m.why = ReasonDeploying
 	}
+
 	e.safeguards.mutes[muteKey{rule, t, deploying}] = m
 	for k, m := range e.safeguards.mutes {
 		if m.until <= now {
 			delete(e.safeguards.mutes, k)
 		}
 	}
-	for _, in := range e.rules.instances {
-		if in.wantsToAct() && in.id == 0 {
-			in.retry = min(in.retry, now)
-			e.agenda.mark(in)
+
+	for _, inst := range e.rules.instances {
+		if inst.wantsToAct() && inst.proposalID == 0 {
+			inst.retryAt = min(inst.retryAt, now)
+			e.agenda.queueEvaluation(inst)
 		}
 	}
 	e.evaluate(now)
 }
 
-// find returns why and until when in may not act on t.
-func (ms muteTable) find(now Boot, in *instance, t Target) (Reason, Boot) {
+// find returns why and until when a mute forbids the instance to act on t, or ReasonNone.
+func (ms muteTable) find(now Boot, inst *ruleInstance, t Target) (Reason, Boot) {
 	if len(ms) == 0 {
 		return ReasonNone, 0
 	}
 	var found mute
-	look := func(rule string, t Target) {
+	consider := func(rule string, t Target) {
 		for _, deploying := range [2]bool{false, true} {
 			if m, ok := ms[muteKey{rule, t, deploying}]; ok && m.until > now && m.until > found.until {
 				found = m
 			}
 		}
 	}
-	look("", Target{})
-	look(in.rule.Name, Target{})
-	for _, x := range [2]Target{t, in.target} {
-		look("", x)
+
+	consider("", Target{})
+	consider(inst.rule.Name, Target{})
+	for _, x := range [2]Target{t, inst.target} {
+		consider("", x)
 		switch x.Scope {
 		case ScopeCopy:
-			look("", Target{ScopeApp, x.app()})
+			consider("", Target{ScopeApp, x.app()})
 		case ScopeApp: // an action on an app affects each of its copies
 			for k := range ms {
 				if k.target.Scope == ScopeCopy && k.target.app() == x.Name {
-					look("", k.target)
+					consider("", k.target)
 				}
 			}
 		}
@@ -74,10 +76,10 @@ func (ms muteTable) find(now Boot, in *instance, t Target) (Reason, Boot) {
 	return found.why, found.until
 }
 
-func (ms muteTable) restore(now Boot, s snapshot, same bool) {
+func (ms muteTable) restore(now Boot, s snapshot, sameBoot bool) {
 	for _, m := range s.Mutes {
 		until := m.Until
-		if !same {
+		if !sameBoot {
 			until = now + max(m.Until-s.At, 0)
 		}
 		if m.Why != ReasonDeploying {

@@ -15,13 +15,13 @@ type Declared struct{ Apps, Senses []string }
 // but may be declared later.
 func Unknown(rules []*Rule, mesh Declared) (found []Finding) {
 	for _, r := range rules {
-		look := func(path, what, name string, there []string) {
+		checkName := func(path, what, name string, declared []string) {
 			name, _, _ = strings.Cut(name, "/")
-			if name == "" || strings.Contains(name, "*") || slices.Contains(there, name) {
+			if name == "" || strings.Contains(name, "*") || slices.Contains(declared, name) {
 				return
 			}
 			fix := "declare it, or correct the name"
-			if near := intent.Nearest(name, there); near != "" {
+			if near := intent.Nearest(name, declared); near != "" {
 				fix = fmt.Sprintf("did you mean %s?", near)
 			}
 			found = append(found, Finding{
@@ -30,13 +30,13 @@ func Unknown(rules []*Rule, mesh Declared) (found []Finding) {
 		}
 		switch r.Scope {
 		case ScopeCopy, ScopeApp:
-			look("scope", "app", r.pattern, mesh.Apps)
+			checkName("scope", "app", r.pattern, mesh.Apps)
 		case ScopeSense:
-			look("scope", "sense", r.pattern, mesh.Senses)
+			checkName("scope", "sense", r.pattern, mesh.Senses)
 		}
 		for i := range r.Rungs {
-			if rung := &r.Rungs[i]; rung.op.onApp && r.UnitOf(rung) == "" {
-				look(r.actPath(rung), "app", rung.app, mesh.Apps)
+			if step := &r.Rungs[i]; step.op.onApp && r.UnitOf(step) == "" {
+				checkName(r.actPath(step), "app", step.app, mesh.Apps)
 			}
 		}
 	}

@@ -1,7 +1,7 @@
 package reflexes
 
-// outbox collects outcomes until the owner takes them. It alternates between two
-// sets of buffers, to avoid allocations.
+// outbox collects outcomes until the engine's caller takes them. It alternates between two sets of buffers, to avoid
+// allocations.
 type outbox struct {
 	rules   *ruleSet
 	journal *journal
@@ -23,7 +23,7 @@ func (b *outbox) emit(o Outcome) {
 		o.Stage = b.rules.stageOf(o.Rule)
 	}
 	if o.Chain == "" {
-		o.Chain = b.chainOf(o)
+		o.Chain = b.causeChainOf(o)
 	}
 	from := len(b.facts)
 	b.facts = append(b.facts, o.Facts...)
@@ -33,20 +33,20 @@ func (b *outbox) emit(o Outcome) {
 
 // emitResult emits the result of an action from its record, because the rule may be gone or
 // its facts may have changed.
-func (b *outbox) emitResult(f *flight, o Outcome) {
+func (b *outbox) emitResult(f *runningAction, o Outcome) {
 	rec := &f.intent
 	o.Rule, o.Target, o.Action, o.Act, o.Chain = rec.Rule, rec.Target, rec.Action, rec.Act, rec.Through()
-	o.Facts, o.Sensed, o.Stage = rec.Facts, f.sensed, b.rules.stageBy(rec)
+	o.Facts, o.Sensed, o.Stage = rec.Facts, f.sensed, b.rules.stageOfRecord(rec)
 	b.emit(o)
 }
 
-// chainOf returns the chain that an outcome passes on.
-func (b *outbox) chainOf(o Outcome) string {
-	if r := b.journal.intent(o.Act); o.Act != 0 && r != nil {
+// causeChainOf returns the chain of causing rules that an outcome passes on to its event.
+func (b *outbox) causeChainOf(o Outcome) string {
+	if r := b.journal.findIntentRecord(o.Act); o.Act != 0 && r != nil {
 		return r.Through()
 	}
 	if in := b.rules.instances[instanceKey{o.Rule, o.Target}]; in != nil {
-		return through(b.journal.chain(in.cause(o.At)), o.Rule)
+		return appendToCauseChain(b.journal.causeChain(in.cause(o.At)), o.Rule)
 	}
 	return o.Rule
 }

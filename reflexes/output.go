@@ -5,16 +5,17 @@ import (
 	"strings"
 )
 
-// Rules with different patterns count different lines of one copy. So the facts of OutputMatches have
-// the pattern in the name of their target, behind this separator. No name of a copy contains it.
+// patternSeparator separates a copy's name from the output pattern in the target of an OutputMatches fact. The pattern is part of
+// the target because rules with different patterns count different lines of one copy. No copy name contains the
+// separator.
 const patternSeparator = "#"
 
-// OutputTarget returns the target of the facts that count the rule's lines in the output of a copy.
+// OutputTarget returns the target under which the lines that match the rule's output pattern are counted for a copy.
 func (r *Rule) OutputTarget(copy Target) Target {
 	return Target{ScopeCopy, copy.Name + patternSeparator + r.source.Output}
 }
 
-// subjectOf returns the target that a fact of a variable is about.
+// subjectOf returns the target that a fact is about. For OutputMatches, that is t without its output pattern.
 func subjectOf(id VarID, t Target) Target {
 	if id == OutputMatches {
 		t.Name, _, _ = strings.Cut(t.Name, patternSeparator)
@@ -22,8 +23,8 @@ func subjectOf(id VarID, t Target) Target {
 	return t
 }
 
-// output checks that a rule has both a pattern and a condition on its matches, or neither.
-func (b *builder) output() {
+// checkOutputPattern checks that a rule has both an output pattern and a condition on its matches, or neither.
+func (b *ruleBuilder) checkOutputPattern() {
 	r := b.rule
 	switch counts := slices.Contains(r.reads, OutputMatches); {
 	case r.when == nil:

@@ -6,29 +6,29 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Authority is the owner's view of the mesh's safeguards, taken just before an action.
-// The zero value allows local actions (class A).
+// Authority is the state of the mesh's safeguards as the engine's caller sees it just before an action. The zero value
+// allows local actions (class A).
 type Authority struct {
 	Frozen     bool     // the whole mesh is frozen
 	FrozenApps []string // apps that are frozen
 	Hard       bool     // the freeze also blocks restarts in place
-	SameRule   int      // hosts, this one among them, on which the rule fired or wanted to in the last minute; see Engine.Wants
+	SameRule   int      // hosts, including this one, on which the rule fired or wanted to in the last minute; see Engine.Wants
 	GateShut   bool     // the failure gate is closed on this host
 	Needless   bool     // the action's goal is already met, or under way
 	Permitted  bool     // for class B: the action may start, and then asks the leader for its permit
-	NoToken    bool     // if not Permitted: a leader has denied the last permit; false: none can be asked
+	NoToken    bool     // if not Permitted: true if the leader denied the last permit, false if no leader can be asked
 	AskAt      Boot     // if not Permitted: when a leader is asked again
 	Lacks      string   // why there is no permit, or no lease
-	Asking     bool     // of claim: the lease is being requested; no refusal is emitted yet
-	Leased     bool     // of claim: this host holds the lease
+	Asking     bool     // for claim: the lease is being requested, so no refusal is emitted yet
+	Leased     bool     // for claim: this host holds the lease
 	Staged     string   // for class B: why the rule is not in force on this host now; empty if it is
 	Scarce     bool     // acting would leave too few ready copies
-	Listening  bool     // for an action that takes a ready copy: other hosts may be about to announce that they take one too
+	Listening  bool     // the action stops a ready copy, and other hosts may be about to announce that they do too
 	Absent     bool     // the action is on an app or a copy that this host does not have
-	Repair     bool     // for class B: the host has consented to the action as a local repair, which needs no leader
+	Repair     bool     // for class B: the host allows the action as a local repair, which needs no leader
 
-	Others      []HostPhase // of the rule, on the other hosts that have announced one
-	JustStarted bool        // this agent may not have heard all phases yet
+	Others      []HostPhase // the rule's phase on the other hosts that have announced one
+	JustStarted bool        // this agent has just started, and may not have heard all phases yet
 	CutOff      bool        // this host reaches no other, so their silence says nothing about them
 }
 
@@ -42,45 +42,48 @@ type Act struct {
 	Tell    []intent.Action
 	Do      intent.Action // Op is "" if the step only notifies
 	Class   Class
-	Durable bool   // its record has to be on disk before it begins
+	Durable bool   // the action's record must be on disk before the action begins
 	Stage   uint64 // Staging.ID of the rule
-	Chain   string // chain for the action's effects: the rules that led to it, then its own
+	Chain   string // the chain of causes for the action's effects: the rules that led to it, then its own rule
 	Sensed  Boot   // when the triggering fact was seen
 	Facts   []Fact
 	Absent  bool // see Authority.Absent; only Tell is to be done
 }
 
-// proposed is a placeholder for the ID of an action that is not permitted yet.
-const proposed ActID = 1<<64 - 1
+// proposedActID is a placeholder for the ID of an action that is not permitted yet.
+const proposedActID ActID = 1<<64 - 1
 
-// propose lets an instance fire, if the limits of this host allow.
-func (e *Engine) propose(now Boot, in *instance) {
-	if !in.wantsToAct() || in.id != 0 || in.dead {
+// proposeAction adds a Firing for an instance that wants to act, if the limits of this host allow the action.
+func (e *Engine) proposeAction(now Boot, inst *ruleInstance) {
+	if !inst.wantsToAct() || inst.proposalID != 0 || inst.dropped {
 		return
 	}
-	rung := in.rung()
-	ts := e.targets.state(rung.targetFor(in.target))
-	in.on = ts
-	if len(in.rule.edges) == 0 || in.refused == ReasonNone {
-		in.view.remember(now)
+
+	step := inst.currentStep()
+	ts := e.targets.state(step.targetFor(inst.target))
+	inst.actionTarget = ts
+	if len(inst.rule.edgeCounters) == 0 || inst.refusal == ReasonNone {
+		inst.view.captureFacts(now)
 	}
-	r, retry := e.safeguards.checkLocal(now, in, ts)
-	if r == ReasonBusy && ts.by != nil && ts.by.state != StateActing {
+
+	r, retry := e.safeguards.checkLocalLimits(now, inst, ts)
+	if r == ReasonBusy && ts.actor != nil && ts.actor.state != StateActing {
 		r = ReasonPriority
 	}
 	if r != ReasonNone {
-		e.machine.refuse(now, in, r, retry)
+		e.machine.refuse(now, inst, r, retry)
 		return
 	}
+
 	e.proposals++
-	in.id, in.asked = e.proposals, now
-	if rung.occupies() {
-		ts.acting, ts.by = proposed, in
+	inst.proposalID, inst.proposedAt = e.proposals, now
+	if step.needsExclusiveTarget() {
+		ts.activeAction, ts.actor = proposedActID, inst
 	}
 	e.firings = append(e.firings, Firing{
-		Rule: in.rule.Name, Target: in.target, On: ts.target, Rung: rung, Class: rung.op.class,
-		Facts: in.view.seen, Sensed: in.view.sensed, Stage: in.shared.stage.ID, Dry: in.dry(), id: in.id, in: in,
-		Held: in.shared.turn.held && !in.shared.turn.granted, Awaited: in.shared.turn.awaited,
+		Rule: inst.rule.Name, Target: inst.target, On: ts.target, Rung: step, Class: step.op.class,
+		Facts: inst.view.facts, Sensed: inst.view.sensed, Stage: inst.shared.stage.ID, Dry: inst.isDryRun(), id: inst.proposalID, inst: inst,
+		Held: inst.shared.turn.held && !inst.shared.turn.granted, Awaited: inst.shared.turn.awaited,
 	})
 }
 
@@ -89,76 +92,78 @@ func (e *Engine) propose(now Boot, in *instance) {
 // record and charges the limits; the caller writes the record, acts, and calls Done.
 // Otherwise the rule retries by itself.
 func (e *Engine) Permit(now Boot, f Firing, a Authority) (Act, bool) {
-	now = e.advance(now)
-	in := f.in
-	if in == nil || in.dead || in.id != f.id || !in.wantsToAct() {
+	now = e.advanceClock(now)
+	inst := f.inst
+	if inst == nil || inst.dropped || inst.proposalID != f.id || !inst.wantsToAct() {
 		e.outbox.emit(Outcome{Kind: Suppressed, Reason: ReasonGone, Rule: f.Rule, Target: f.Target, At: now, Action: f.Rung.String()})
 		return Act{}, false
 	}
-	rung, ts := in.rung(), in.on
-	r, retry := in.recheck(now)
+
+	step, ts := inst.currentStep(), inst.actionTarget
+	r, retry := inst.recheckCondition(now)
 	if r == ReasonNone {
-		r, retry = e.safeguards.checkLocal(now, in, ts)
+		r, retry = e.safeguards.checkLocalLimits(now, inst, ts)
 	}
 
-	staged := in.staged()
-	if staged == "" && rung.op.class == ClassB {
+	staged := inst.stagedReason()
+	if staged == "" && step.op.class == ClassB {
 		staged = a.Staged
 	}
-	in.absent = a.Absent
+	inst.targetAbsent = a.Absent
 	switch {
 	case r == ReasonNone && staged != "":
-		r, in.lacks = ReasonStaged, staged
-		if rung.takesTurns() && !a.Absent {
-			e.safeguards.notePending(now, in.shared) // so that the hosts of the first stages take turns
+		r, inst.refusalDetail = ReasonStaged, staged
+		if step.needsTurnAmongHosts() && !a.Absent {
+			e.safeguards.noteDisruptiveActionWanted(now, inst.shared) // this makes the hosts of the first stages take turns
 		}
-	case r == ReasonNone && a.Absent && len(rung.Tell) == 0 && !in.rule.Observe:
-		e.machine.skip(now, in)
+	case r == ReasonNone && a.Absent && len(step.Tell) == 0 && !inst.rule.Observe:
+		e.machine.skipAbsentTarget(now, inst)
 		e.evaluate(now)
 		return Act{}, false
 	case r == ReasonNone && !a.Absent:
-		e.machine.endTrialIfHelped(now, in)
-		r = e.safeguards.checkMesh(now, in, a)
+		e.machine.endActionTrialIfHelped(now, inst)
+		r = e.safeguards.checkMesh(now, inst, a)
 		retry = now + time.Second
 		switch r {
 		case ReasonTokens, ReasonDeadMan:
-			in.lacks, retry = a.Lacks, max(retry, a.AskAt)
+			inst.refusalDetail, retry = a.Lacks, max(retry, a.AskAt)
 		case ReasonLease:
-			in.lacks = a.Lacks
+			inst.refusalDetail = a.Lacks
 		}
 	}
 
 	switch {
-	case in.rule.Observe, staged != "":
-		e.machine.observe(now, in, r)
+	case inst.rule.Observe, staged != "":
+		e.machine.recordDryRun(now, inst, r)
 		e.evaluate(now)
 		return Act{}, false
 	case r != ReasonNone:
-		e.machine.refuse(now, in, r, retry)
-		e.agenda.mark(in)
+		e.machine.refuse(now, inst, r, retry)
+		e.agenda.queueEvaluation(inst)
 		e.evaluate(now)
 		return Act{}, false
 	}
-	act := e.start(now, in, ts, rung)
-	e.agenda.schedule(now, in)
-	e.agenda.promise(now)
+
+	act := e.startAction(now, inst, ts, step)
+	e.agenda.schedule(now, inst)
+	e.agenda.updateNextStep(now)
 	return act, true
 }
 
-// Unleased reports whether, since its last call, an action lacked only its lease. The
-// owner should then request the lease.
+// Unleased reports whether, since the last call, an action was blocked only for lack of its lease. The caller should
+// then request the lease.
 func (e *Engine) Unleased() bool {
-	unleased := e.safeguards.needs.lease
-	e.safeguards.needs.lease = false
+	unleased := e.safeguards.requests.lease
+	e.safeguards.requests.lease = false
 	return unleased
 }
 
 // Leased notifies the engine that the lease for a rule's action has arrived.
 func (e *Engine) Leased(now Boot, rule string, t Target) {
-	now = e.advance(now)
-	if in := e.rules.instances[instanceKey{rule, t}]; in != nil && in.wantsToAct() && in.id == 0 && in.rung().op.leased {
-		in.retry = min(in.retry, now)
-		e.agenda.mark(in)
+	now = e.advanceClock(now)
+	if inst := e.rules.instances[instanceKey{rule, t}]; inst != nil && inst.wantsToAct() && inst.proposalID == 0 && inst.currentStep().op.leased {
+		inst.retryAt = min(inst.retryAt, now)
+		e.agenda.queueEvaluation(inst)
 	}
 	e.evaluate(now)
 }
@@ -166,40 +171,43 @@ func (e *Engine) Leased(now Boot, rule string, t Target) {
 // Lapsed notifies the engine that a leased action ended before its incident did. The
 // rule then fires again.
 func (e *Engine) Lapsed(now Boot, rule string, t Target) {
-	now = e.advance(now)
-	if in := e.rules.instances[instanceKey{rule, t}]; in != nil && in.lasting() && in.rung().op.leased {
-		in.lasts, in.checked = false, true // it had helped
-		e.machine.fireAgain(now, in)
+	now = e.advanceClock(now)
+	if inst := e.rules.instances[instanceKey{rule, t}]; inst != nil && inst.actionIsLasting() && inst.currentStep().op.leased {
+		inst.actionLasts, inst.effectChecked = false, true // the action had helped until its lease ended
+		e.machine.fireAgain(now, inst)
 	}
 	e.evaluate(now)
 }
 
-// start charges and records an action.
-func (e *Engine) start(now Boot, in *instance, ts *targetState, rung *Rung) Act {
+// startAction charges and records an action.
+func (e *Engine) startAction(now Boot, inst *ruleInstance, ts *targetState, step *Rung) Act {
 	e.lastAction++
 	rec := Record{
-		Kind: RecordIntent, Act: e.lastAction, At: now, Boot: e.config.Boot, Class: rung.op.class, Rule: in.rule.Name, Hash: in.rule.Hash, Target: in.target, On: ts.target,
-		Action: rung.text, Rung: in.step, Durable: rung.op.durable, Revives: rung.revives, Leased: rung.op.leased, Facts: in.view.seen,
+		Kind: RecordIntent, Act: e.lastAction, At: now, Boot: e.config.Boot, Class: step.op.class, Rule: inst.rule.Name, Hash: inst.rule.Hash, Target: inst.target, On: ts.target,
+		Action: step.text, Rung: inst.step, Durable: step.op.durable, Revives: step.restartsExitedCopy, Leased: step.op.leased, Facts: inst.view.facts,
 	}
-	rec.Chain = e.journal.chain(in.cause(now))
-	before := undo{onTrial: in.onTrial, edges: in.edges, refused: in.refused, times: in.times, streak: ts.streak, ready: ts.ready, acted: ts.acted, healthy: ts.healthy}
-	e.safeguards.charge(now, in.shared, ts, rung)
-	if rung.occupies() {
-		ts.acting, ts.by = e.lastAction, in
+	rec.Chain = e.journal.causeChain(inst.cause(now))
+
+	before := stateBeforeAction{onTrial: inst.onTrial, edges: inst.pendingEdges, refused: inst.refusal, times: inst.refusalCount, streak: ts.streak, ready: ts.nextAllowed, acted: ts.lastAction, healthy: ts.healthySince}
+	e.safeguards.charge(now, inst.shared, ts, step)
+	if step.needsExclusiveTarget() {
+		ts.activeAction, ts.actor = e.lastAction, inst
 	}
-	e.journal.add(e.flights.add(flight{intent: rec, sensed: in.view.sensed, in: in, ts: ts, before: before}))
-	in.id, in.edges, in.checked = 0, 0, false
-	in.lasts = false
-	if rung.takesTurns() && !in.absent {
-		in.onTrial, in.shared.turn.granted = true, in.shared.turn.joined && now >= in.shared.turn.provenUntil
+	e.journal.add(e.running.add(runningAction{intent: rec, sensed: inst.view.sensed, inst: inst, target: ts, before: before}))
+
+	inst.proposalID, inst.pendingEdges, inst.effectChecked = 0, 0, false
+	inst.actionLasts = false
+	if step.needsTurnAmongHosts() && !inst.targetAbsent {
+		inst.onTrial, inst.shared.turn.granted = true, inst.shared.turn.joined && now >= inst.shared.turn.provenUntil
 	}
-	in.refused, in.times, in.retry = ReasonNone, 0, 0
-	in.enter(now, StateActing)
-	e.outbox.emit(Outcome{Kind: Fired, Rule: in.rule.Name, Target: in.target, Action: rung.text, Act: e.lastAction, At: now, Sensed: in.view.sensed, Facts: in.view.seen})
+	inst.refusal, inst.refusalCount, inst.retryAt = ReasonNone, 0, 0
+	inst.enterState(now, StateActing)
+
+	e.outbox.emit(Outcome{Kind: Fired, Rule: inst.rule.Name, Target: inst.target, Action: step.text, Act: e.lastAction, At: now, Sensed: inst.view.sensed, Facts: inst.view.facts})
 	return Act{
-		ID: e.lastAction, Rule: in.rule.Name, Target: in.target, On: ts.target, Tell: rung.Tell, Do: rung.Do,
-		Class: rung.op.class, Durable: rung.op.durable, Stage: in.shared.stage.ID, Sensed: in.view.sensed, Facts: in.view.seen,
-		Chain: rec.Through(), Absent: in.absent,
+		ID: e.lastAction, Rule: inst.rule.Name, Target: inst.target, On: ts.target, Tell: step.Tell, Do: step.Do,
+		Class: step.op.class, Durable: step.op.durable, Stage: inst.shared.stage.ID, Sensed: inst.view.sensed, Facts: inst.view.facts,
+		Chain: rec.Through(), Absent: inst.targetAbsent,
 	}
 }
 
@@ -208,31 +216,31 @@ func (e *Engine) start(now Boot, in *instance, ts *targetState, rung *Rung) Act 
 func (e *Engine) Wants(now Boot) []string {
 	var out []string
 	for _, s := range e.rules.list {
-		if s.wanted != unset && now-s.wanted < time.Minute {
+		if s.wantedAt != unset && now-s.wantedAt < time.Minute {
 			out = append(out, s.rule.Name)
 		}
 	}
 	return out
 }
 
-// AnnounceDue reports whether, since its last call, Wants has become due to be sent to other hosts.
+// AnnounceDue reports whether, since the last call, it has become time to send the result of Wants to the other hosts.
 func (e *Engine) AnnounceDue() bool {
-	wished := e.safeguards.needs.announce
-	e.safeguards.needs.announce = false
-	return wished
+	due := e.safeguards.requests.announce
+	e.safeguards.requests.announce = false
+	return due
 }
 
 // Reset resets a rule's state for a target, and the back-off, at an operator's request.
 func (e *Engine) Reset(now Boot, rule string, t Target) bool {
-	now = e.advance(now)
-	in := e.rules.instances[instanceKey{rule, t}]
-	if in == nil || in.state == StateActing {
+	now = e.advanceClock(now)
+	inst := e.rules.instances[instanceKey{rule, t}]
+	if inst == nil || inst.state == StateActing {
 		return false
 	}
-	if in.on != nil {
-		in.on.streak, in.on.ready = 0, 0
+	if inst.actionTarget != nil {
+		inst.actionTarget.streak, inst.actionTarget.nextAllowed = 0, 0
 	}
-	e.machine.reset(now, in)
+	e.machine.reset(now, inst)
 	e.evaluate(now)
 	return true
 }

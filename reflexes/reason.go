@@ -2,44 +2,44 @@ package reflexes
 
 import "fmt"
 
-// Reason is why something was not done, or is not decided.
+// Reason says why an action was not taken, or why a condition cannot be decided.
 type Reason uint8
 
-// The reasons. Each has a text for people.
+// The reasons. reasonTexts has the text that users see for each.
 const (
 	ReasonNone        Reason = iota
 	ReasonRequested          // a user requested the change
-	ReasonDeploying          // a deploy did it, or is going on
-	ReasonOwnAct             // this rule itself did it, perhaps by way of others
+	ReasonDeploying          // a deploy caused the change, or is under way
+	ReasonOwnAct             // this rule's own action caused the change, perhaps through other rules
 	ReasonDepth              // the chain of causes already has two actions
-	ReasonMuted              // maintenance
+	ReasonMuted              // an operator has muted the rule or its target for maintenance
 	ReasonSettling           // an action has just been taken on the target
-	ReasonCooldown           // the rule's cooldown
-	ReasonBackoff            // the target's back-off
-	ReasonLimit              // the rule's limit
-	ReasonHostLimit          // the host's limit
+	ReasonCooldown           // the rule's cooldown has not passed
+	ReasonBackoff            // the target's back-off has not passed
+	ReasonLimit              // the rule's rate limit is used up
+	ReasonHostLimit          // the host's rate limit is used up
 	ReasonBusy               // another action on the target is under way
 	ReasonPriority           // another rule acts on the target
 	ReasonNoEffect           // actions brought no improvement
 	ReasonFrozen             // the mesh, or the app, is frozen
-	ReasonDoubt              // self-doubt after a pause of this host
+	ReasonDoubt              // this host was paused, and distrusts its view of the mesh
 	ReasonCorrelated         // the same rule fires on many hosts, and its action has not helped
 	ReasonGate               // too many hosts look unhealthy
 	ReasonDeadMan            // no leader can be asked for a permit
 	ReasonTokens             // the leader has denied the permit
 	ReasonDisruption         // too few copies would be left
-	ReasonLease              // the lease for it is not held
+	ReasonLease              // this host does not hold the lease that the action needs
 	ReasonUnknown            // a variable of the condition is not known
 	ReasonOver               // the condition no longer holds
 	ReasonGone               // the rule or its target is gone or has changed
-	ReasonIncapable          // this host cannot do it
+	ReasonIncapable          // this host cannot run the rule
 	ReasonMeaningless        // the condition cannot be evaluated for the current values
 	ReasonObserve            // the rule only observes
 	ReasonAsking             // a leader is being asked
 	ReasonNeedless           // there is nothing to do
-	ReasonListening          // other hosts may be about to say that they want the same
+	ReasonListening          // other hosts may be about to announce the same action
 	ReasonStaged             // the rule is new, or was changed, and not in force on this host
-	ReasonNotDone            // it was permitted, but blocked afterwards
+	ReasonNotDone            // the action was permitted, but blocked afterwards
 	ReasonTurn               // the same rule fires on many hosts, and others act first
 	ReasonAbsent             // the app of the action has no copy on this host
 )
@@ -82,7 +82,7 @@ var reasonTexts = [...]string{
 	ReasonAbsent:      "this host has nothing to act on",
 }
 
-// String returns the reason for people.
+// String returns the text that users see for the reason.
 func (r Reason) String() string {
 	if int(r) < len(reasonTexts) {
 		return reasonTexts[r]
@@ -98,43 +98,44 @@ type OutcomeKind uint8
 const (
 	Fired      OutcomeKind = iota + 1 // an action has begun
 	Observed                          // a rule that only observes would have acted
-	Suppressed                        // it wants to act and may not, for Reason
+	Suppressed                        // the rule wants to act, but may not; see Outcome.Reason
 	Cleared                           // the incident has ended
 	Undecided                         // the condition has been Unknown for long
-	Exhausted                         // it goes on, slowly; a person has to look
-	Off                               // it has stopped acting on the target; a person has to look
+	Exhausted                         // the rule keeps acting, slowly, and needs an operator's attention
+	Off                               // the rule has stopped acting on the target, and needs an operator's attention
 	Finished                          // an action has ended
 )
 
 var outcomeNames = [...]string{"", "fired", "observed", "suppressed", "cleared", "undecided", "exhausted", "off", "finished"}
 
-// String returns the kind as it stands in a story.
+// String returns the kind as Replay prints it.
 func (k OutcomeKind) String() string { return outcomeNames[min(int(k), len(outcomeNames)-1)] }
 
-// Outcome is an event of a rule and a target. Its slices are valid until the next call
-// of the engine.
+// Outcome is an event in the life of a rule for one target. Its slices are valid until the next call of the engine.
 type Outcome struct {
 	Kind   OutcomeKind
 	Reason Reason // why the action was blocked, or for Observed would have been
 	Rule   string
 	Target Target // the rule's target
-	Action string // "restart(\"web\")"; "" if none is meant
-	Act    ActID  // of Fired and Finished, and of Suppressed with ReasonNotDone
+	Action string // as in restart("web"); empty if the outcome concerns no action
+	Act    ActID  // set for Fired and Finished, and for Suppressed with ReasonNotDone
 	At     Boot
-	Sensed Boot   // of Fired: when the last fact that led to it was seen
-	Held   Boot   // of Cleared: for how long it had held
-	Retry  Boot   // of Suppressed: when it is tried again; 0 if that depends on others
-	Since  int    // of Suppressed: refusals for Reason since the last was emitted
+	Sensed Boot   // for Fired: when the last fact that led to the action was observed
+	Held   Boot   // for Cleared: how long the incident lasted
+	Retry  Boot   // for Suppressed: when the action is tried again; 0 if that depends on others
+	Since  int    // for Suppressed: refusals for Reason since one was last emitted
 	Facts  []Fact // the facts that the rule read
-	Var    VarID  // of Undecided: the unknown variable
-	OK     bool   // of Finished
-	Lost   bool   // of Finished: the result is unknown
-	Detail string // of Finished: the error; of ReasonNotDone: the obstacle; of ReasonPriority: the other rule; of ReasonTokens: the leader's answer; of ReasonStaged: the stage
+	Var    VarID  // for Undecided: the unknown variable
+	OK     bool   // for Finished: the action succeeded
+	Lost   bool   // for Finished: the result is unknown
+	// Detail is the error for Finished, the obstacle for ReasonNotDone, the other rule for ReasonPriority, the
+	// leader's answer for ReasonTokens, and the stage for ReasonStaged.
+	Detail string
 	Stage  uint64 // Staging.ID of the rule
-	Chain  string // rules whose actions led to it and, last, Rule, with commas between
+	Chain  string // the rules whose actions led to the outcome, and then Rule, separated by commas
 }
 
-// NeedsHuman reports whether the outcome calls for a person.
+// NeedsHuman reports whether the outcome needs an operator's attention.
 func (o *Outcome) NeedsHuman() bool {
 	return o.Kind == Exhausted || o.Kind == Off
 }

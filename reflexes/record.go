@@ -11,16 +11,16 @@ type RecordKind string
 // The kinds of record.
 const (
 	RecordIntent RecordKind = "intent" // an action is charged and about to begin
-	RecordResult RecordKind = "result" // it has ended
+	RecordResult RecordKind = "result" // an action has ended
 )
 
-// Record is one line of the journal. Every automatic action has exactly one intent, and
-// one result unless the agent died during it. The owner writes the intent before the
-// action, and flushes it first if Durable is set. A journalled action is never repeated.
+// Record is one line of the action journal. Every automatic action has exactly one intent record, and one result
+// record unless the agent died during the action. The engine's caller writes the intent before the action, and flushes
+// it first if Durable is set. A journalled action is never repeated.
 type Record struct {
 	Kind    RecordKind `json:"kind"`
 	Act     ActID      `json:"act"`
-	At      Boot       `json:"at"` // on the boot clock of Boot
+	At      Boot       `json:"at"` // the time since the boot that the field Boot names
 	Boot    string     `json:"boot,omitempty"`
 	Rule    string     `json:"rule,omitempty"`
 	Hash    string     `json:"hash,omitempty"`
@@ -29,40 +29,41 @@ type Record struct {
 	Class   Class      `json:"class,omitempty"`
 	Action  string     `json:"action,omitempty"`
 	Rung    int        `json:"rung,omitempty"`
-	Chain   string     `json:"chain,omitempty"` // rules whose actions led to it, see Cause
+	Chain   string     `json:"chain,omitempty"` // the rules whose actions led to this one; see Cause
 	Loan    uint64     `json:"loan,omitempty"`  // written by the first release; not used
 	Durable bool       `json:"durable,omitempty"`
-	Revives bool       `json:"revives,omitempty"`  // it does not count against the host's limit
-	Leased  bool       `json:"leased,omitempty"`   // nor against the target's back-off
-	OK      bool       `json:"ok,omitempty"`       // of a result
-	NotDone bool       `json:"not_done,omitempty"` // of a result: the action was held back before it changed anything
-	Detail  string     `json:"detail,omitempty"`
-	Facts   []Fact     `json:"facts,omitempty"` // the facts that the rule read
+	Revives bool       `json:"revives,omitempty"` // the action restarts an exited copy, and does not count against the host's limit
+	// The action holds a lease, and counts against neither the host's limit nor the back-off.
+	Leased  bool   `json:"leased,omitempty"`
+	OK      bool   `json:"ok,omitempty"`       // in a result: the action succeeded
+	NotDone bool   `json:"not_done,omitempty"` // in a result: the action was blocked before it changed anything
+	Detail  string `json:"detail,omitempty"`
+	Facts   []Fact `json:"facts,omitempty"` // the facts that the rule read
 }
 
-// chainSep stands between the rules of a chain.
+// chainSep separates the rule names in a chain of causes.
 const chainSep = ","
 
-// depth is how many rules a chain has.
-func depth(chain string) int {
+// causeChainDepth returns the number of rules in a chain of causes.
+func causeChainDepth(chain string) int {
 	if chain == "" {
 		return 0
 	}
 	return 1 + strings.Count(chain, chainSep)
 }
 
-// Through returns the chain that the action passes on; see Cause.
-func (r *Record) Through() string { return through(r.Chain, r.Rule) }
+// Through returns the chain of causes that the action passes on: its own chain, followed by its rule.
+func (r *Record) Through() string { return appendToCauseChain(r.Chain, r.Rule) }
 
-// through appends a rule to a chain.
-func through(chain, rule string) string {
+// appendToCauseChain appends a rule to a chain of causes.
+func appendToCauseChain(chain, rule string) string {
 	if chain == "" {
 		return rule
 	}
 	return chain + chainSep + rule
 }
 
-// journal keeps the recent records, and queues new ones for the owner to write.
+// journal keeps the recent action records, and queues new ones for the engine's caller to write.
 type journal struct {
 	history []Record // a ring of at most maxHistory
 	newest  int      // index in history
@@ -76,15 +77,14 @@ func (j *journal) take() []Record {
 	return j.taken
 }
 
-// add queues a record for the owner and adds it to the history.
+// add queues a record for the engine's caller to write, and adds it to the history.
 func (j *journal) add(r Record) {
 	j.records = append(j.records, r)
-	j.keep(r)
+	j.addToHistory(r)
 }
 
-// keep adds a record to the history, without its facts. Events and the owner's journal
-// have those.
-func (j *journal) keep(r Record) {
+// addToHistory adds a record to the history. It drops the record's facts, which events and the journal on disk still have.
+func (j *journal) addToHistory(r Record) {
 	r.Facts = nil
 	if len(j.history) < maxHistory {
 		j.history = append(j.history, r)
@@ -97,12 +97,12 @@ func (j *journal) keep(r Record) {
 
 // drop removes an action from the history.
 func (j *journal) drop(act ActID) {
-	j.history = slices.DeleteFunc(j.ordered(), func(r Record) bool { return r.Act == act })
+	j.history = slices.DeleteFunc(j.historyOldestFirst(), func(r Record) bool { return r.Act == act })
 	j.newest = len(j.history) - 1
 }
 
-// intent returns the intent of an action from the history, or nil.
-func (j *journal) intent(act ActID) *Record {
+// findIntentRecord returns the intent of an action from the history, or nil.
+func (j *journal) findIntentRecord(act ActID) *Record {
 	for i := range j.history {
 		r := &j.history[(j.newest-i+2*len(j.history))%len(j.history)]
 		if r.Act == act && r.Kind == RecordIntent {
@@ -112,22 +112,22 @@ func (j *journal) intent(act ActID) *Record {
 	return nil
 }
 
-// ordered returns the history, oldest first.
-func (j *journal) ordered() []Record {
+// historyOldestFirst returns the history, oldest first.
+func (j *journal) historyOldestFirst() []Record {
 	if len(j.history) < maxHistory {
 		return j.history
 	}
 	return append(slices.Clone(j.history[j.newest+1:]), j.history[:j.newest+1]...)
 }
 
-// chain returns the rules whose actions led to cause c, in order, as far as the history
-// has them.
-func (j *journal) chain(c Cause) string {
+// causeChain returns the rules whose actions led to cause c, in order. It returns "" if the history no longer has the
+// action.
+func (j *journal) causeChain(c Cause) string {
 	switch c.Kind {
 	case CauseChain:
 		return c.Chain
 	case CauseAct:
-		if r := j.intent(c.Act); r != nil {
+		if r := j.findIntentRecord(c.Act); r != nil {
 			return r.Through()
 		}
 	}
@@ -135,20 +135,20 @@ func (j *journal) chain(c Cause) string {
 }
 
 // checkCause returns why a fact with cause c must not trigger the rule, or ReasonNone.
-func (j *journal) checkCause(in *instance, c Cause) Reason {
+func (j *journal) checkCause(inst *ruleInstance, c Cause) Reason {
 	switch c.Kind {
 	case CauseRequested:
 		return ReasonRequested
 	case CauseDeploy:
 		return ReasonDeploying
 	case CauseAct, CauseChain:
-		chain := j.chain(c)
+		chain := j.causeChain(c)
 		for rule := range strings.SplitSeq(chain, chainSep) {
-			if rule == in.rule.Name {
+			if rule == inst.rule.Name {
 				return ReasonOwnAct
 			}
 		}
-		if depth(chain) >= maxDepth {
+		if causeChainDepth(chain) >= maxChainDepth {
 			return ReasonDepth
 		}
 	}

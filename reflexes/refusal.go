@@ -4,92 +4,96 @@ import "time"
 
 // refuse postpones an action until retry and emits the reason. The same reason is
 // emitted at most once a minute.
-func (m *machine) refuse(now Boot, in *instance, r Reason, retry Boot) {
-	in.release()
-	in.retry = max(retry, now+time.Millisecond)
-	in.times++
-	if in.dry() {
-		m.wouldRefuse(now, in, r)
+func (m *stateMachine) refuse(now Boot, inst *ruleInstance, r Reason, retry Boot) {
+	inst.withdrawProposal()
+	inst.retryAt = max(retry, now+time.Millisecond)
+	inst.refusalCount++
+	if inst.isDryRun() {
+		m.emitDryRunRefusal(now, inst, r)
 		return
 	}
-	in.noteBlocked(now, r)
+
+	inst.noteBlocked(now, r)
 	if r == ReasonAsking || r == ReasonListening {
-		if !in.awaitsLeader() {
-			in.refused, in.reportedAt = r, unset
+		if !inst.awaitsLeader() {
+			inst.refusal, inst.reportedAt = r, unset
 		}
 		return // only the result of the wait is emitted
 	}
-	loud := r == ReasonLimit || in.tries >= manyTries && in.rung().revives
+
+	// A rule that has reached its limit, or whose copy keeps exiting, needs an operator's attention.
+	needsOperator := r == ReasonLimit || inst.tries >= crashLoopThreshold && inst.currentStep().restartsExitedCopy
 	switch {
-	case loud && in.state == StateFiring:
-		in.enter(now, StateExhausted)
-		in.refused = r
-		if sinceOf(now, in.calledAt) >= exhaustedEvery {
-			m.callPerson(now, in, Exhausted, r)
+	case needsOperator && inst.state == StateFiring:
+		inst.enterState(now, StateExhausted)
+		inst.refusal = r
+		if timeSince(now, inst.alertedAt) >= exhaustedRepeatInterval {
+			m.alertOperator(now, inst, Exhausted, r)
 		}
 		return
-	case !loud && in.state == StateExhausted && r != in.refused:
-		in.enter(now, StateFiring)
-	case in.state == StateExhausted:
-		in.refused = r
+	case !needsOperator && inst.state == StateExhausted && r != inst.refusal:
+		inst.enterState(now, StateFiring)
+	case inst.state == StateExhausted:
+		inst.refusal = r
 		return // Exhausted is emitted periodically instead
 	}
-	lasting := r == ReasonRequested || r == ReasonDeploying || r == ReasonOwnAct || r == ReasonDepth || r == ReasonLease
-	if r == in.refused && (lasting || sinceOf(now, in.reportedAt) < refusalEvery) {
+
+	reportOnce := r == ReasonRequested || r == ReasonDeploying || r == ReasonOwnAct || r == ReasonDepth || r == ReasonLease
+	if r == inst.refusal && (reportOnce || timeSince(now, inst.reportedAt) < refusalRepeatInterval) {
 		return
 	}
-	in.refused, in.reportedAt = r, now
-	o := Outcome{Kind: Suppressed, Reason: r, Rule: in.rule.Name, Target: in.target, Action: in.rung().text, At: now, Retry: retry, Facts: in.view.seen, Since: in.times}
+
+	inst.refusal, inst.reportedAt = r, now
+	o := Outcome{Kind: Suppressed, Reason: r, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Retry: retry, Facts: inst.view.facts, Since: inst.refusalCount}
 	if r == ReasonBusy || r == ReasonPriority {
-		if ts := in.on; ts != nil && ts.by != nil {
-			o.Detail = ts.by.rule.Name
+		if ts := inst.actionTarget; ts != nil && ts.actor != nil {
+			o.Detail = ts.actor.rule.Name
 		}
 	}
 	if r == ReasonTokens || r == ReasonDeadMan || r == ReasonLease || r == ReasonCorrelated {
-		o.Detail = in.lacks
+		o.Detail = inst.refusalDetail
 	}
 	m.outbox.emit(o)
-	in.times = 0
+	inst.refusalCount = 0
 }
 
-// wouldRefuse emits the reason that would have blocked a dry run.
-func (m *machine) wouldRefuse(now Boot, in *instance, r Reason) {
-	if r == in.refused && (len(in.rule.edges) == 0 || sinceOf(now, in.reportedAt) < refusalEvery) {
+// emitDryRunRefusal emits the reason that would have blocked a dry run.
+func (m *stateMachine) emitDryRunRefusal(now Boot, inst *ruleInstance, r Reason) {
+	if r == inst.refusal && (len(inst.rule.edgeCounters) == 0 || timeSince(now, inst.reportedAt) < refusalRepeatInterval) {
 		return
 	}
-	in.refused, in.reportedAt, in.times = r, now, 0
-	m.outbox.emit(Outcome{Kind: Observed, Reason: r, Rule: in.rule.Name, Target: in.target, Action: in.rung().text, At: now, Facts: in.view.seen})
+	inst.refusal, inst.reportedAt, inst.refusalCount = r, now, 0
+	m.outbox.emit(Outcome{Kind: Observed, Reason: r, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Facts: inst.view.facts})
 }
 
-// observe emits a dry run and advances the instance as if it had acted. Only the rule's
-// own limit is charged.
-func (m *machine) observe(now Boot, in *instance, r Reason) {
-	in.release()
-	o := Outcome{Kind: Observed, Reason: r, Rule: in.rule.Name, Target: in.target, Action: in.rung().text, At: now, Sensed: in.view.sensed, Facts: in.view.seen}
+// recordDryRun emits a dry run, and advances the instance as if it had acted. Only the rule's own limit is charged.
+func (m *stateMachine) recordDryRun(now Boot, inst *ruleInstance, r Reason) {
+	inst.withdrawProposal()
+	o := Outcome{Kind: Observed, Reason: r, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Sensed: inst.view.sensed, Facts: inst.view.facts}
 	if r == ReasonStaged {
-		o.Detail = in.lacks
+		o.Detail = inst.refusalDetail
 	}
-	if run := (dryRun{o.Action, o.Detail, r}); run != in.observed || len(in.rule.edges) > 0 {
-		in.observed = run // a level rule emits once per incident
+	if run := (dryRun{o.Action, o.Detail, r}); run != inst.lastDryRun || len(inst.rule.edgeCounters) > 0 {
+		inst.lastDryRun = run // a level-triggered rule emits once per incident
 		m.outbox.emit(o)
 	}
-	if l := in.rule.limit; l.N > 0 {
-		in.shared.spent.spend(l, now)
+	if l := inst.rule.limit; l.N > 0 {
+		inst.shared.spent.spend(l, now)
 	}
-	in.edges, in.checked, in.lasts, in.acted = 0, true, false, now
-	in.enter(now, StateCooling)
-	m.agenda.mark(in)
+	inst.pendingEdges, inst.effectChecked, inst.actionLasts, inst.lastAction = 0, true, false, now
+	inst.enterState(now, StateCooling)
+	m.agenda.queueEvaluation(inst)
 }
 
-// skip passes over an action that has nothing to act on. The rule goes through its steps at the usual
-// pace, so that a later step still comes. Nothing is charged, and the outcome is emitted once.
-func (m *machine) skip(now Boot, in *instance) {
-	in.release()
-	if in.refused != ReasonAbsent {
-		m.outbox.emit(Outcome{Kind: Suppressed, Reason: ReasonAbsent, Rule: in.rule.Name, Target: in.target, Action: in.rung().text, At: now, Facts: in.view.seen})
+// skipAbsentTarget passes over an action that has nothing to act on. The rule goes through its steps at the usual pace, so that it
+// still reaches a later step. Nothing is charged, and the outcome is emitted once.
+func (m *stateMachine) skipAbsentTarget(now Boot, inst *ruleInstance) {
+	inst.withdrawProposal()
+	if inst.refusal != ReasonAbsent {
+		m.outbox.emit(Outcome{Kind: Suppressed, Reason: ReasonAbsent, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Facts: inst.view.facts})
 	}
-	in.refused, in.acted, in.edges = ReasonAbsent, now, 0
-	in.checked, in.lasts, in.onTrial = len(in.rule.edges) > 0, false, false
-	in.enter(now, StateCooling)
-	m.agenda.mark(in)
+	inst.refusal, inst.lastAction, inst.pendingEdges = ReasonAbsent, now, 0
+	inst.effectChecked, inst.actionLasts, inst.onTrial = len(inst.rule.edgeCounters) > 0, false, false
+	inst.enterState(now, StateCooling)
+	m.agenda.queueEvaluation(inst)
 }

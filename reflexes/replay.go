@@ -11,26 +11,27 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// ReplayOptions say how a story is played.
+// ReplayOptions configure how Replay simulates a story, a script of timed facts.
 type ReplayOptions struct {
 	Config
 	// Takes is how long an action takes; 10 ms if zero.
 	Takes time.Duration
-	// Tail is how long the replay continues after the last moment, unless the story has an
-	// end; a minute if zero.
+	// Tail is how long the replay continues after the story's last line, unless the story has an "end" line. The
+	// default is a minute.
 	Tail time.Duration
 }
 
-// Replay runs rules over a story with the same engine that hosts run, and returns one
-// line for each outcome. It is deterministic.
+// Replay runs rules over a story, a script of timed facts, with the same engine that hosts run. It returns one line
+// for each outcome, and is deterministic.
 func Replay(rules []*Rule, story []Moment, o ReplayOptions) (string, error) {
-	p := &player{rules: rules, options: o, failing: map[string]bool{}, others: map[string]int{}}
+	p := &storyPlayer{rules: rules, options: o, failing: map[string]bool{}, others: map[string]int{}}
 	if p.options.Takes == 0 {
 		p.options.Takes = 10 * time.Millisecond
 	}
 	if p.options.Boot == "" {
 		p.options.Boot = "1"
 	}
+
 	end := time.Minute
 	if o.Tail > 0 {
 		end = o.Tail
@@ -41,38 +42,40 @@ func Replay(rules []*Rule, story []Moment, o ReplayOptions) (string, error) {
 			end, story = story[i].At, story[:i]
 		}
 	}
+
 	p.start()
 	for i := 0; i < len(story); {
-		p.until(story[i].At)
+		p.runUntil(story[i].At)
 		var facts []Fact
 		at := story[i].At
 		for ; i < len(story) && story[i].At == at && story[i].Do == ""; i++ {
 			facts = append(facts, story[i].Facts...)
 		}
 		if facts == nil {
-			if err := p.do(story[i]); err != nil {
+			if err := p.applyStoryLine(story[i]); err != nil {
 				return p.out.String(), err
 			}
 			i++
 		}
 		p.step(facts)
 	}
-	p.until(end)
-	p.line("end", p.engine.summary())
-	p.pending()
+
+	p.runUntil(end)
+	p.printLine("end", p.engine.summary())
+	p.printPending()
 	return p.out.String(), nil
 }
 
-// pending prints why each waiting rule has not fired yet.
-func (p *player) pending() {
+// printPending prints why each waiting rule has not fired yet.
+func (p *storyPlayer) printPending() {
 	for _, x := range p.engine.Explain(p.now-p.offset, "") {
-		in := p.engine.rules.instances[instanceKey{x.Rule, x.Target}]
-		if in == nil || in.state != StatePending && (in.state != StateInactive || in.unknown == unset || in.undecided || in.begun > 0) {
+		inst := p.engine.rules.instances[instanceKey{x.Rule, x.Target}]
+		if inst == nil || inst.state != StatePending && (inst.state != StateInactive || inst.unknownSince == unset || inst.undecided || inst.incidentStart > 0) {
 			continue
 		}
 		var why []string
-		if in.state == StatePending {
-			why = append(why, fmt.Sprintf("its condition has held for %s of %s", in.held.Round(time.Millisecond), in.rule.for_))
+		if inst.state == StatePending {
+			why = append(why, fmt.Sprintf("its condition has held for %s of %s", inst.heldFor.Round(time.Millisecond), inst.rule.holdFor))
 		}
 		for _, f := range x.Facts {
 			if age := f.Var.Info().MaxAge; !f.Value.Known() && age > 0 && f.Age > age && f.Age < p.now {
@@ -81,88 +84,89 @@ func (p *player) pending() {
 				why = append(why, fmt.Sprintf("%s is not known", f.Var))
 			}
 		}
-		p.line(x.Rule+" "+x.Target.String(), "waits: "+strings.Join(why, "; "))
+		p.printLine(x.Rule+" "+x.Target.String(), "waits: "+strings.Join(why, "; "))
 	}
 }
 
-// player simulates the host of a story.
-type player struct {
+// storyPlayer simulates the host on which Replay runs a story.
+type storyPlayer struct {
 	rules    []*Rule
 	options  ReplayOptions
 	engine   *Engine
 	now      Boot
-	offset   Boot // of the boot clock, which restarts at each boot
+	offset   Boot // the story time of the last boot; the boot clock restarts there
 	out      strings.Builder
 	auth     Authority
 	leader   storyLeader
 	failing  map[string]bool
 	others   map[string]int
-	ends     []ending
+	results  []scheduledResult
 	snapshot []byte
 	journal  []Record
 }
 
-// storyPermit is how long the leader of a story answers after a line "permit".
-const storyPermit = 10 * time.Minute
+// storyPermitDuration is how long the simulated leader answers after a "permit" line in a story.
+const storyPermitDuration = 10 * time.Minute
 
-// storyLeader simulates the leader of a story.
+// storyLeader simulates the leader, with its action budget, during a replay.
 type storyLeader struct {
 	answersUntil Boot
-	grants       []grant // the first to expire first
+	grants       []tokenGrant // sorted by expiry, the earliest first
 }
 
-// grant is the tokens of one line "lend".
-type grant struct {
+// tokenGrant holds the budget tokens that one "lend" line of a story provides.
+type tokenGrant struct {
 	tokens int
 	until  Boot
 }
 
-func (l *storyLeader) lend(tokens int, until Boot) {
-	l.grants = append(l.grants, grant{tokens, until})
-	slices.SortStableFunc(l.grants, func(a, b grant) int { return cmp.Compare(a.until, b.until) })
+func (l *storyLeader) addTokens(tokens int, until Boot) {
+	l.grants = append(l.grants, tokenGrant{tokens, until})
+	slices.SortStableFunc(l.grants, func(a, b tokenGrant) int { return cmp.Compare(a.until, b.until) })
 }
 
 // permits reports whether an action would get a permit, and whether the leader answers at all.
 func (l *storyLeader) permits(now Boot) (permitted, answers bool) {
-	l.grants = slices.DeleteFunc(l.grants, func(g grant) bool { return g.tokens <= 0 || now >= g.until })
+	l.grants = slices.DeleteFunc(l.grants, func(g tokenGrant) bool { return g.tokens <= 0 || now >= g.until })
 	answers = now < l.answersUntil
 	return answers && len(l.grants) > 0, answers
 }
 
-type ending struct {
+type scheduledResult struct {
 	at  Boot
 	act Act
 }
 
-func (p *player) start() {
+func (p *storyPlayer) start() {
 	p.engine = NewEngine(p.options.Config)
 	if p.snapshot != nil || p.journal != nil {
 		if err := p.engine.Restore(p.now-p.offset, p.snapshot, p.journal); err != nil {
-			p.line("agent", err.Error())
+			p.printLine("agent", err.Error())
 		}
 	}
 	p.engine.SetRules(p.now-p.offset, p.rules)
 	p.flush()
 }
 
-// until runs everything that is due before at.
-func (p *player) until(at Boot) {
+// runUntil runs all engine steps and action results that are due before at.
+func (p *storyPlayer) runUntil(at Boot) {
 	for range 1 << 22 {
 		next := at
 		wake := p.engine.Wake()
 		if wake != never {
 			next = min(next, max(wake+p.offset, p.now))
 		}
-		if len(p.ends) > 0 {
-			next = min(next, p.ends[0].at)
+		if len(p.results) > 0 {
+			next = min(next, p.results[0].at)
 		}
-		if next >= at && (wake == never || wake+p.offset >= at) && (len(p.ends) == 0 || p.ends[0].at >= at) {
+		if next >= at && (wake == never || wake+p.offset >= at) && (len(p.results) == 0 || p.results[0].at >= at) {
 			break
 		}
+
 		p.now = next
-		if len(p.ends) > 0 && p.ends[0].at <= next {
-			e := p.ends[0]
-			p.ends = p.ends[1:]
+		if len(p.results) > 0 && p.results[0].at <= next {
+			e := p.results[0]
+			p.results = p.results[1:]
 			ok, why := !p.failing[e.act.Rule], ""
 			if !ok {
 				why = "it failed, as the story says"
@@ -177,7 +181,7 @@ func (p *player) until(at Boot) {
 }
 
 // step steps the engine and starts the permitted actions.
-func (p *player) step(facts []Fact) {
+func (p *storyPlayer) step(facts []Fact) {
 	now := p.now - p.offset
 	shifted := slices.Clone(facts)
 	for _, f := range facts { // a story counts the lines of a copy for all patterns at once
@@ -190,16 +194,17 @@ func (p *player) step(facts []Fact) {
 	for i := range shifted {
 		shifted[i].At -= p.offset
 	}
+
 	firings, _ := p.engine.Step(now, shifted)
 	for _, f := range firings {
 		a := p.auth
-		if a.SameRule = p.others[f.Rule]; a.SameRule >= manyHosts {
+		if a.SameRule = p.others[f.Rule]; a.SameRule >= minHostsForTurns {
 			a.Others = []HostPhase{{Host: "h2", Phase: PhaseFailed}}
 		}
 		a.Permitted, a.NoToken = p.leader.permits(p.now)
 		a.Leased = true
 		if act, ok := p.engine.Permit(now, f, a); ok {
-			p.ends = append(p.ends, ending{p.now + p.options.Takes, act})
+			p.results = append(p.results, scheduledResult{p.now + p.options.Takes, act})
 			if f.Class == ClassB && !f.Rung.Leased() {
 				p.leader.grants[0].tokens--
 			}
@@ -208,14 +213,14 @@ func (p *player) step(facts []Fact) {
 	p.flush()
 }
 
-func (p *player) flush() {
+func (p *storyPlayer) flush() {
 	p.journal = append(p.journal, p.engine.TakeRecords()...)
 	for _, o := range p.engine.TakeOutcomes() {
-		p.line(o.Rule+" "+o.Target.String(), o.text())
+		p.printLine(o.Rule+" "+o.Target.String(), o.text())
 	}
 }
 
-func (p *player) line(who, what string) {
+func (p *storyPlayer) printLine(who, what string) {
 	fmt.Fprintf(&p.out, "%10s  %s: %s\n", clockText(p.now), who, what)
 }
 
@@ -224,8 +229,8 @@ func clockText(at Boot) string {
 	return strconv.FormatFloat(at.Seconds(), 'f', 3, 64) + "s"
 }
 
-// do applies a moment that affects the mesh or the agent.
-func (p *player) do(m Moment) error {
+// applyStoryLine applies a story line that affects the mesh or the agent, such as "freeze" or "reboot".
+func (p *storyPlayer) applyStoryLine(m Moment) error {
 	now := p.now - p.offset
 	switch m.Do {
 	case "freeze":
@@ -237,20 +242,20 @@ func (p *player) do(m Moment) error {
 	case "gate":
 		p.auth.GateShut = m.Args[0] == "shut"
 	case "permit":
-		p.leader.answersUntil = p.now + storyPermit
+		p.leader.answersUntil = p.now + storyPermitDuration
 	case "failing", "working":
 		p.failing[m.Args[0]] = m.Do == "failing"
 	case "restart-agent", "crash-agent", "reboot":
 		return p.restart(m.Do)
 	default:
-		return p.count(now, m)
+		return p.applyNumericStoryLine(now, m)
 	}
-	p.line("story", strings.Join(append([]string{m.Do}, m.Args...), " "))
+	p.printLine("story", strings.Join(append([]string{m.Do}, m.Args...), " "))
 	return nil
 }
 
-// count applies a moment that has a number or a duration as argument.
-func (p *player) count(now Boot, m Moment) error {
+// applyNumericStoryLine applies a story line that has a number or a duration as its argument.
+func (p *storyPlayer) applyNumericStoryLine(now Boot, m Moment) error {
 	n := len(m.Args)
 	d, err := intent.ParseDuration(m.Args[n-1])
 	switch m.Do {
@@ -261,7 +266,7 @@ func (p *player) count(now Boot, m Moment) error {
 		if tokens, err = strconv.Atoi(m.Args[0]); err == nil && d == 0 {
 			d, err = intent.ParseDuration(m.Args[2])
 		}
-		p.leader.lend(tokens, p.now+d)
+		p.leader.addTokens(tokens, p.now+d)
 	default:
 		var t Target
 		if n == 3 {
@@ -274,14 +279,14 @@ func (p *player) count(now Boot, m Moment) error {
 	if err != nil {
 		return fmt.Errorf("%s %s: %w", m.Do, strings.Join(m.Args, " "), err)
 	}
-	p.line("story", strings.Join(append([]string{m.Do}, m.Args...), " "))
+	p.printLine("story", strings.Join(append([]string{m.Do}, m.Args...), " "))
 	p.flush()
 	return nil
 }
 
 // restart simulates a restart of the agent, a crash without a final snapshot, or a reboot.
-func (p *player) restart(how string) error {
-	p.line("story", how)
+func (p *storyPlayer) restart(how string) error {
+	p.printLine("story", how)
 	if how == "restart-agent" {
 		s, err := p.engine.Snapshot()
 		if err != nil {
@@ -289,7 +294,7 @@ func (p *player) restart(how string) error {
 		}
 		p.snapshot = s
 	}
-	p.ends = nil
+	p.results = nil
 	if how == "reboot" {
 		p.offset = p.now
 		p.options.Boot += "+"
@@ -308,6 +313,7 @@ func (o *Outcome) text() string {
 	if o.Act != 0 {
 		fmt.Fprintf(&b, " (act %d)", o.Act)
 	}
+
 	switch {
 	case o.Kind == Finished && o.OK:
 		b.WriteString(", ok")
@@ -317,6 +323,7 @@ func (o *Outcome) text() string {
 		fmt.Fprintf(&b, ": %s is not known", o.Var)
 		return b.String()
 	}
+
 	if o.Reason != ReasonNone {
 		b.WriteString(": " + o.Reason.String())
 	}
@@ -328,17 +335,17 @@ func (o *Outcome) text() string {
 	}
 	if o.Kind == Fired || o.Kind == Observed {
 		for i, f := range o.Facts {
-			b.WriteString([]string{", ", "; "}[b2i(i == 0)] + f.Var.String() + " = " + f.Value.String())
+			b.WriteString([]string{", ", "; "}[boolToInt(i == 0)] + f.Var.String() + " = " + f.Value.String())
 		}
 	}
 	return b.String()
 }
 
-// summary counts the actions, and the instances by state.
+// summary returns the number of actions and the number of instances in each state, for the last line of a replay.
 func (e *Engine) summary() string {
 	counts := map[string]int{}
-	for _, in := range e.rules.instances {
-		counts[in.state.String()]++
+	for _, inst := range e.rules.instances {
+		counts[inst.state.String()]++
 	}
 	var words []string
 	for _, n := range stateNames {

@@ -11,27 +11,27 @@ type Result uint8
 
 // The results.
 const (
-	Failed    Result = iota // it was tried, and went wrong
-	Succeeded               // it was done
+	Failed    Result = iota // the action was tried and failed
+	Succeeded               // the action was performed
 	Lost                    // the result is unknown; the action is not repeated for the same trigger
-	NotDone                 // it was blocked before it changed anything; it is refunded and its effect is not judged
+	NotDone                 // the action was blocked before it changed anything; it is refunded, and its effect is not judged
 	Denied                  // the leader gave no permit; the engine forgets that the action started
 )
 
-// agentEnded is the detail of a lost action.
-const agentEnded = "the agent ended before it was known"
+// agentEndedDetail is the detail of an action whose result is unknown because the agent ended.
+const agentEndedDetail = "the agent ended before it was known"
 
-// flight is an action whose result is awaited.
-type flight struct {
+// runningAction is an action that has started and whose result is awaited.
+type runningAction struct {
 	intent Record
-	sensed Boot         // when the triggering fact was seen
-	in     *instance    // nil if its rule is gone, or an earlier run of the agent began it
-	ts     *targetState // nil if an earlier run began it
-	before undo
+	sensed Boot          // when the triggering fact was seen
+	inst   *ruleInstance // nil if the rule is gone, or an earlier run of the agent began the action
+	target *targetState  // nil if an earlier run of the agent began the action
+	before stateBeforeAction
 }
 
-// undo is the state of an instance and its target before an action started.
-type undo struct {
+// stateBeforeAction saves the state of an instance and its target before an action, to restore it if the permit is denied.
+type stateBeforeAction struct {
 	edges                 int64
 	times                 int
 	refused               Reason
@@ -40,12 +40,12 @@ type undo struct {
 	ready, acted, healthy Boot
 }
 
-// flights are the actions that are under way.
-type flights []flight
+// runningActions are the actions that are under way.
+type runningActions []runningAction
 
-// add registers an action and returns its record. It copies the facts, which may
-// change meanwhile, into the buffer of an earlier action.
-func (fs *flights) add(f flight) Record {
+// add registers an action and returns its record. It copies the facts, which may change meanwhile, and reuses the
+// buffer of an earlier action for them.
+func (fs *runningActions) add(f runningAction) Record {
 	n := len(*fs)
 	*fs = slices.Grow(*fs, 1)[:n+1]
 	f.intent.Facts = append((*fs)[n].intent.Facts[:0], f.intent.Facts...)
@@ -55,8 +55,8 @@ func (fs *flights) add(f flight) Record {
 
 // remove removes and returns an action, or nil if it is not under way. The result is
 // valid until the next add.
-func (fs *flights) remove(act ActID) *flight {
-	i := slices.IndexFunc(*fs, func(f flight) bool { return f.intent.Act == act })
+func (fs *runningActions) remove(act ActID) *runningAction {
+	i := slices.IndexFunc(*fs, func(f runningAction) bool { return f.intent.Act == act })
 	if i < 0 {
 		return nil
 	}
@@ -79,89 +79,94 @@ func (e *Engine) Done(now Boot, act ActID, ok bool, detail string) {
 // End ends an action with a result. Facts that the action caused carry its ID, both
 // before and after End.
 func (e *Engine) End(now Boot, act ActID, r Result, detail string) {
-	now = e.advance(now)
-	e.end(now, act, r, detail)
+	now = e.advanceClock(now)
+	e.endAction(now, act, r, detail)
 	e.evaluate(now)
 }
 
-func (e *Engine) end(now Boot, act ActID, r Result, detail string) {
-	f := e.flights.remove(act)
+func (e *Engine) endAction(now Boot, act ActID, r Result, detail string) {
+	f := e.running.remove(act)
 	if f == nil {
 		return // already ended, or from another run
 	}
+
 	if r == Lost {
-		detail = agentEnded
+		detail = agentEndedDetail
 	}
 	ok := r == Succeeded
 	e.journal.add(Record{Kind: RecordResult, Act: act, At: now, Boot: e.config.Boot, OK: ok, NotDone: r >= NotDone, Detail: truncate(detail)})
-	if f.ts != nil && f.ts.acting == act {
-		f.ts.acting, f.ts.by, f.ts.acted = 0, nil, now
+	if f.target != nil && f.target.activeAction == act {
+		f.target.activeAction, f.target.actor, f.target.lastAction = 0, nil, now
 	}
+
 	if r >= NotDone {
-		e.heldBack(now, f, r, detail)
+		e.refundAction(now, f, r, detail)
 		return
 	}
+
 	e.outbox.emitResult(f, Outcome{Kind: Finished, At: now, OK: ok, Lost: r == Lost, Detail: detail})
-	in := f.in
-	if in == nil {
+	inst := f.inst
+	if inst == nil {
 		return
 	}
-	in.acted, in.lastFailed = now, r == Failed
-	in.enter(now, StateCooling)
-	if in.lasts = ok && (in.rung().op.leased || in.alerts()); in.lasts { // no improvement is expected of it
-		in.tries = 0
+
+	inst.lastAction, inst.lastFailed = now, r == Failed
+	inst.enterState(now, StateCooling)
+	if inst.actionLasts = ok && (inst.currentStep().op.leased || inst.onlyNotifies()); inst.actionLasts { // no improvement is expected from such an action
+		inst.tries = 0
 	}
-	if r == Failed && len(in.rule.edges) > 0 && in.edges == 0 {
-		in.edges = 1 // the edge still needs its action
+	if r == Failed && len(inst.rule.edgeCounters) > 0 && inst.pendingEdges == 0 {
+		inst.pendingEdges = 1 // the edge still needs its action
 	}
-	if in.edges > 0 {
-		e.machine.countNoEffect(now, in)
+	if inst.pendingEdges > 0 {
+		e.machine.countNoEffect(now, inst)
 	}
-	e.agenda.mark(in)
+	e.agenda.queueEvaluation(inst)
 }
 
-// heldBack refunds an action that was not performed. Its rule retries at the pace of the
+// refundAction refunds an action that was not performed. Its rule retries at the pace of the
 // target's back-off.
-func (e *Engine) heldBack(now Boot, f *flight, r Result, detail string) {
+func (e *Engine) refundAction(now Boot, f *runningAction, r Result, detail string) {
 	rec := &f.intent
 	if rec.Class != ClassTell && !rec.Leased && !rec.Revives {
-		e.safeguards.host.giveBack(rec.At)
+		e.safeguards.hostActions.refund(rec.At)
 	}
+
 	o := Outcome{Kind: Suppressed, Reason: ReasonNotDone, At: now, Detail: detail}
-	if in := f.in; in != nil {
-		in.shared.spent.giveBack(rec.At)
-		in.enter(now, StateFiring)
-		in.checked, in.onTrial = true, f.before.onTrial
+	if inst := f.inst; inst != nil {
+		inst.shared.spent.refund(rec.At)
+		inst.enterState(now, StateFiring)
+		inst.effectChecked, inst.onTrial = true, f.before.onTrial
 		if r == Denied { // the rule fires again at once, and Permit emits the reason
 			b := f.before
-			in.edges, in.times, in.refused = max(in.edges, b.edges), b.times, cmp.Or(b.refused, ReasonAsking)
-			f.ts.streak, f.ts.ready, f.ts.acted = b.streak, b.ready, b.acted
-			if f.ts.healthy == rec.At {
-				f.ts.healthy = b.healthy
+			inst.pendingEdges, inst.refusalCount, inst.refusal = max(inst.pendingEdges, b.edges), b.times, cmp.Or(b.refused, ReasonAsking)
+			f.target.streak, f.target.nextAllowed, f.target.lastAction = b.streak, b.ready, b.acted
+			if f.target.healthySince == rec.At {
+				f.target.healthySince = b.healthy
 			}
 			e.journal.drop(rec.Act)
-			e.agenda.mark(in)
+			e.agenda.queueEvaluation(inst)
 			return
 		}
-		in.refused, in.reportedAt = ReasonNotDone, now
-		in.noteBlocked(now, ReasonNotDone)
-		in.retry = max(now+settle, now+min(in.rule.cooldown, maxBackoff), f.ts.ready)
-		o.Retry = in.retry
-		e.agenda.mark(in)
+		inst.refusal, inst.reportedAt = ReasonNotDone, now
+		inst.noteBlocked(now, ReasonNotDone)
+		inst.retryAt = max(now+settleTime, now+min(inst.rule.cooldown, maxBackoff), f.target.nextAllowed)
+		o.Retry = inst.retryAt
+		e.agenda.queueEvaluation(inst)
 	}
 	e.outbox.emitResult(f, o)
 }
 
-// endLost ends the actions that an earlier run of the agent left open. It runs after the
+// endLostActions ends the actions that an earlier run of the agent left open. It runs after the
 // rules are set, because the outcomes need their stages.
-func (e *Engine) endLost(now Boot) {
-	if e.carried == nil {
+func (e *Engine) endLostActions(now Boot) {
+	if e.restored == nil {
 		return
 	}
-	for _, act := range e.carried.lost {
-		e.end(now, act, Lost, "")
+	for _, act := range e.restored.lost {
+		e.endAction(now, act, Lost, "")
 	}
-	e.carried.lost = nil
+	e.restored.lost = nil
 }
 
 // truncate shortens a detail for a record. The event carries the full text.

@@ -24,7 +24,7 @@ func (h *hostUnderTest) answered(d time.Duration, r Result) (acts int, told []Ou
 
 // An action that ends as NotDone is no failure of its rule and does not count toward the
 // limit. The rule retries it, paced, for as long as needed.
-func TestWhatIsNotDoneProvesNothing(t *testing.T) {
+func TestNotDoneActionIsNoFailure(t *testing.T) {
 	h := newHost(t, "1", compile(t, shedRule))
 	h.facts = memory(0.01)
 	acts, told := h.answered(20*time.Minute, NotDone)
@@ -50,7 +50,7 @@ func TestWhatIsNotDoneProvesNothing(t *testing.T) {
 
 // An edge stays pending if its action ends as NotDone. If the rule was changed meanwhile,
 // the edge is dropped, but the outcome is still emitted.
-func TestEdgeWaitsForWhatIsNotDone(t *testing.T) {
+func TestEdgeStaysPendingAfterNotDoneAction(t *testing.T) {
 	h := newHost(t, "1", compile(t, reviveRule))
 	exit := func(n int64) []Firing {
 		h.now += time.Hour

@@ -11,36 +11,36 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/expr"
-	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 )
 
 // Rule is a compiled reflex. It is immutable.
 type Rule struct {
 	Name string
-	App  string // the app that it is bound to; "" for a rule of the mesh
+	App  string // the app that the rule belongs to; "" for a rule of the whole mesh
 	// Hash identifies the rule's declaration. A rule keeps its state while its hash is the same.
 	Hash    string
 	Rungs   []Rung
 	Scope   Scope
 	Observe bool
 
-	when, clear *expr.Condition
-	pattern     string  // matches target names; a copy matches by its own name or its app's
-	reads       []VarID // variables of both conditions, sorted
-	edges       []VarID // counters whose edges trigger the rule; empty for a level rule
-	for_        time.Duration
-	clearFor    time.Duration
-	maxAge      time.Duration
-	cooldown    time.Duration
-	limit       Limit // N 0: none
-	class       Class // the highest of its steps
-	source      intent.Reflex
-	stage       Staging // no part of Hash
+	when, clear  *expr.Condition
+	pattern      string  // matches target names; a copy matches by its own name or its app's
+	reads        []VarID // variables of both conditions, sorted
+	edgeCounters []VarID // counters whose increments trigger the rule; empty for a level-triggered rule
+	holdFor      time.Duration
+	clearFor     time.Duration
+	maxAge       time.Duration
+	cooldown     time.Duration
+	limit        Limit // no limit if N is 0
+	class        Class // the highest class of the rule's steps
+	source       intent.Reflex
+	stage        Staging // not part of Hash
 }
 
 // Revives reports whether the step restarts a copy that has exited. Such a restart
 // disrupts nothing, and does nothing if the copy already runs again.
-func (r *Rung) Revives() bool { return r.revives }
+func (r *Rung) Revives() bool { return r.restartsExitedCopy }
 
 // Class returns the highest class of the rule's steps.
 func (r *Rule) Class() Class { return r.class }
@@ -60,9 +60,9 @@ type Compiler struct {
 	vars *expr.Vars
 }
 
-// NewCompiler declares the variables of the table.
+// NewCompiler returns a compiler that knows all variables that conditions can read.
 func NewCompiler() (*Compiler, error) {
-	list := make([]expr.Var, len(table)-1)
+	list := make([]expr.Var, len(varTable)-1)
 	for i, id := range Vars() {
 		list[i] = expr.Var{Name: id.Info().Name, Type: id.Info().Type}
 	}
@@ -73,28 +73,29 @@ func NewCompiler() (*Compiler, error) {
 	return &Compiler{vars: vars}, nil
 }
 
-// varOf is the variable with an index in the compiler's list.
+// varOf returns the variable with the given index in the compiler's list.
 func varOf(index int) VarID { return VarID(index + 1) }
 
-// Compile makes a rule of a valid reflex, bound to app unless that is empty. It
-// returns everything that is wrong with it as an *intent.ValidationError with
-// paths relative to the reflex.
+// Compile compiles a valid reflex to a rule, which is bound to app unless that is empty. It returns all problems of
+// the reflex as an *intent.ValidationError, with paths relative to the reflex.
 func (c *Compiler) Compile(r intent.Reflex, app string) (*Rule, error) {
-	b := builder{rule: &Rule{
-		Name: r.Name, App: app, Observe: r.Mode == intent.ModeObserve, Rungs: rungsOf(r.Act), source: r,
-		for_: r.For.Std(), clearFor: r.ClearFor.Std(), maxAge: r.MaxAge.Std(), cooldown: r.Cooldown.Std(),
+	b := ruleBuilder{rule: &Rule{
+		Name: r.Name, App: app, Observe: r.Mode == intent.ModeObserve, Rungs: groupIntoSteps(r.Act), source: r,
+		holdFor: r.For.Std(), clearFor: r.ClearFor.Std(), maxAge: r.MaxAge.Std(), cooldown: r.Cooldown.Std(),
 	}}
-	b.rule.when = b.condition(c.vars, "when", r.When)
+	b.rule.when = b.compileCondition(c.vars, "when", r.When)
 	if r.Clear != "" {
-		b.rule.clear = b.condition(c.vars, "clear", r.Clear)
+		b.rule.clear = b.compileCondition(c.vars, "clear", r.Clear)
 	}
 	slices.Sort(b.rule.reads)
-	b.scope(r.Scope)
-	b.edges()
-	b.output()
-	b.actions()
+
+	b.setScope(r.Scope)
+	b.findTriggerCounters()
+	b.checkOutputPattern()
+	b.resolveSteps()
 	b.checkCordon(r)
-	b.caps(r)
+	b.setLimits(r)
+
 	if b.problems != nil {
 		return nil, &intent.ValidationError{Problems: b.problems}
 	}
@@ -115,17 +116,17 @@ func hashOf(r intent.Reflex, app string) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// builder compiles one reflex and collects its problems.
-type builder struct {
+// ruleBuilder compiles one reflex and collects its problems.
+type ruleBuilder struct {
 	rule     *Rule
 	problems []intent.Problem
 }
 
-func (b *builder) fail(path, format string, args ...any) {
+func (b *ruleBuilder) fail(path, format string, args ...any) {
 	b.problems = append(b.problems, intent.Problem{Path: path, Why: fmt.Sprintf(format, args...)})
 }
 
-func (b *builder) condition(vars *expr.Vars, path, src string) *expr.Condition {
+func (b *ruleBuilder) compileCondition(vars *expr.Vars, path, src string) *expr.Condition {
 	c, err := vars.Compile(src)
 	if err != nil {
 		b.fail(path, "%v", err)
@@ -139,8 +140,8 @@ func (b *builder) condition(vars *expr.Vars, path, src string) *expr.Condition {
 	return c
 }
 
-// scope sets the rule's scope and checks the variables against it.
-func (b *builder) scope(s string) {
+// setScope sets the rule's scope and checks the variables against it.
+func (b *ruleBuilder) setScope(s string) {
 	r := b.rule
 	switch {
 	case s != "":
@@ -153,9 +154,11 @@ func (b *builder) scope(s string) {
 	default:
 		r.Scope = ScopeHost
 	}
+
 	if r.App != "" && r.Scope == ScopeCopy && r.pattern != r.App && !strings.HasPrefix(r.pattern, r.App+"/") {
 		b.fail("scope", "the reflex is in app %s and cannot be about %s", r.App, s)
 	}
+
 	for _, id := range r.reads {
 		v := id.Info()
 		if v.Scope == ScopeHost || v.Scope == r.Scope || v.Scope == ScopeApp && r.Scope == ScopeCopy {
@@ -178,6 +181,7 @@ func (r *Rule) parseScope(s string) error {
 			return nil
 		}
 	}
+
 	var known []string
 	for i := ScopeHost; i <= ScopeSense; i++ {
 		if i == ScopeHost {
@@ -189,7 +193,7 @@ func (r *Rule) parseScope(s string) error {
 	return fmt.Errorf("%.60q is not a scope; want one such as %s", s, strings.Join(known, ", "))
 }
 
-// About reports whether the rule is about t.
+// About reports whether the rule's scope selects target t.
 func (r *Rule) About(t Target) bool { return r.selects(t) }
 
 // Only returns the single target that the rule names, or false if the rule has a pattern.
@@ -198,19 +202,19 @@ func (r *Rule) Only() (Target, bool) {
 	return Target{r.Scope, r.pattern}, !whole && !strings.Contains(r.pattern, "*")
 }
 
-// selects reports whether the rule is about t.
+// selects reports whether the rule's scope selects target t.
 func (r *Rule) selects(t Target) bool {
 	if t.Scope != r.Scope {
 		return false
 	}
 	if r.Scope == ScopeCopy && !strings.Contains(r.pattern, "/") {
-		return matches(r.pattern, t.app())
+		return matchesPattern(r.pattern, t.app())
 	}
-	return matches(r.pattern, t.Name)
+	return matchesPattern(r.pattern, t.Name)
 }
 
-// matches reports whether name matches pattern, in which * matches any text.
-func matches(pattern, name string) bool {
+// matchesPattern reports whether name matches pattern, in which * matches any text.
+func matchesPattern(pattern, name string) bool {
 	head, rest, star := strings.Cut(pattern, "*")
 	if !star {
 		return pattern == name
@@ -220,15 +224,15 @@ func matches(pattern, name string) bool {
 	}
 	name = name[len(head):]
 	for i := 0; i <= len(name); i++ {
-		if matches(rest, name[i:]) {
+		if matchesPattern(rest, name[i:]) {
 			return true
 		}
 	}
 	return false
 }
 
-// edges finds the counters whose edges trigger the rule.
-func (b *builder) edges() {
+// findTriggerCounters finds the counters whose increments (edges) trigger the rule, and rejects conditions that misuse them.
+func (b *ruleBuilder) findTriggerCounters() {
 	r := b.rule
 	if r.when == nil {
 		return
@@ -238,18 +242,20 @@ func (b *builder) edges() {
 		if v.With != 0 {
 			id = v.With
 		}
-		if id.Info().Edge && !slices.Contains(r.edges, id) {
-			r.edges = append(r.edges, id)
+		if id.Info().Edge && !slices.Contains(r.edgeCounters, id) {
+			r.edgeCounters = append(r.edgeCounters, id)
 		}
 	}
+
 	switch {
-	case len(r.edges) > 1:
-		b.fail("when", "%s and %s never happen at one instant; write two reflexes, or count one of them", r.edges[0], r.edges[1])
-	case len(r.edges) == 1 && r.for_ > 0:
-		b.fail("for", "%s is an instant and cannot last; count it over a time, or leave for out", r.edges[0])
-	case len(r.edges) == 1 && (r.clear != nil || r.clearFor > 0):
-		b.fail("clear", "%s is an instant, which is over by itself", r.edges[0])
+	case len(r.edgeCounters) > 1:
+		b.fail("when", "%s and %s never happen at one instant; write two reflexes, or count one of them", r.edgeCounters[0], r.edgeCounters[1])
+	case len(r.edgeCounters) == 1 && r.holdFor > 0:
+		b.fail("for", "%s is an instant and cannot last; count it over a time, or leave for out", r.edgeCounters[0])
+	case len(r.edgeCounters) == 1 && (r.clear != nil || r.clearFor > 0):
+		b.fail("clear", "%s is an instant, which is over by itself", r.edgeCounters[0])
 	}
+
 	if r.clear != nil {
 		for _, i := range r.clear.Reads() {
 			if v := varOf(i).Info(); v.Edge || v.With != 0 {
@@ -261,86 +267,90 @@ func (b *builder) edges() {
 
 // UnitOf returns the systemd unit that a step acts on, or "": the one that the action names, or else
 // the one that the rule is about.
-func (r *Rule) UnitOf(rung *Rung) string {
-	if rung.unit == "" && r.Scope == ScopeUnit && rung.op.onApp && rung.Do.Op != "evict" && rung.Do.Target == "" {
+func (r *Rule) UnitOf(step *Rung) string {
+	if step.unit == "" && r.Scope == ScopeUnit && step.op.onApp && step.Do.Op != "evict" && step.Do.Target == "" {
 		return r.pattern
 	}
-	return rung.unit
+	return step.unit
 }
 
-// firesOnEachEvent reports whether the rule answers each change of a file or event of a sense.
-func (r *Rule) firesOnEachEvent() bool { return len(r.edges) == 1 && r.edges[0] == SenseCount }
+// firesOnEachEvent reports whether the rule reacts to each file change or event that a user-defined sense counts.
+func (r *Rule) firesOnEachEvent() bool {
+	return len(r.edgeCounters) == 1 && r.edgeCounters[0] == SenseCount
+}
 
-// actions sets the target and the class of each step.
-func (b *builder) actions() {
+// resolveSteps sets the target and the class of each step.
+func (b *ruleBuilder) resolveSteps() {
 	r := b.rule
 	for i := range r.Rungs {
-		rung := &r.Rungs[i]
-		rung.unit, _ = rung.Do.Unit()
-		if unit := r.UnitOf(rung); unit != "" {
-			// A unit is not a copy, and its dependents are unknown.
-			rung.op.class, rung.op.durable = ClassB, true
-			if rung.unit != "" {
+		step := &r.Rungs[i]
+		step.unit, _ = step.Do.Unit()
+		if unit := r.UnitOf(step); unit != "" {
+			// An action on a systemd unit is mesh-wide, because the mesh does not know what depends on the unit.
+			step.op.class, step.op.durable = ClassB, true
+			if step.unit != "" {
 				if err := hostconfig.CheckUnits([]string{unit}); err != nil {
-					b.fail(r.actPath(rung)+".target", "%v", err)
+					b.fail(r.actPath(step)+".target", "%v", err)
 				}
 			} else if strings.Contains(unit, "*") {
-				b.fail(r.actPath(rung), "%s() of a unit needs its name, as in scope = \"unit:nginx.service\"", rung.Do.Op)
+				b.fail(r.actPath(step), "%s() of a unit needs its name, as in scope = \"unit:nginx.service\"", step.Do.Op)
 			}
 		}
-		if rung.Do.Op == "run" && rung.Do.Args["user"] != "" {
-			rung.op.class = ClassB // a privileged user may reboot the host
+		if step.Do.Op == "run" && step.Do.Args["user"] != "" {
+			step.op.class = ClassB // a privileged user may reboot the host
 		}
-		r.class = max(r.class, rung.op.class)
-		b.meshWide(rung)
-		if !rung.op.onApp || rung.unit != "" {
+		r.class = max(r.class, step.op.class)
+		b.checkMeshWideAction(step)
+
+		if !step.op.onApp || step.unit != "" {
 			continue
 		}
-		path := r.actPath(rung) + ".target"
-		rung.app = rung.Do.Target
+		path := r.actPath(step) + ".target"
+		step.app = step.Do.Target
 		own := r.Scope == ScopeCopy || r.Scope == ScopeApp || r.Scope == ScopeUnit
 		switch {
-		case rung.app == "" && !own:
-			if rung.app = r.App; rung.app == "" {
-				b.fail(path, "%s needs an app here, as in %s(\"web\")", rung.Do.Op, rung.Do.Op)
+		case step.app == "" && !own:
+			if step.app = r.App; step.app == "" {
+				b.fail(path, "%s needs an app here, as in %s(\"web\")", step.Do.Op, step.Do.Op)
 			}
-		case rung.Do.Op == "evict" && rung.app == "" && r.Scope == ScopeUnit:
+		case step.Do.Op == "evict" && step.app == "" && r.Scope == ScopeUnit:
 			b.fail(path, "a unit is on its host alone; evict needs an app, as in evict(\"web\")")
-		case rung.app != "" && r.App != "" && rung.app != r.App && !strings.HasPrefix(rung.app, r.App+"/"):
-			b.fail(path, "a reflex of app %s cannot act on %.60s; declare it outside of the app", r.App, rung.app)
+		case step.app != "" && r.App != "" && step.app != r.App && !strings.HasPrefix(step.app, r.App+"/"):
+			b.fail(path, "a reflex of app %s cannot act on %.60s; declare it outside of the app", r.App, step.app)
 		}
-		rung.revives = rung.Do.Op == "restart" && slices.Equal(r.edges, []VarID{ExitCount}) &&
-			(rung.app == "" || r.Scope == ScopeCopy && rung.app == r.pattern)
+		step.restartsExitedCopy = step.Do.Op == "restart" && slices.Equal(r.edgeCounters, []VarID{ExitCount}) &&
+			(step.app == "" || r.Scope == ScopeCopy && step.app == r.pattern)
 	}
 }
 
-// meshWide checks that a mesh-wide action fits the rule's scope and condition.
-func (b *builder) meshWide(rung *Rung) {
-	r, path := b.rule, b.rule.actPath(rung)+".op"
-	if rung.op.leased && len(r.edges) > 0 {
-		b.fail(path, "%s lasts until the incident ends, and %s is an instant; write a condition that holds for as long", rung.Do.Op, r.edges[0])
+// checkMeshWideAction checks that a mesh-wide action fits the rule's scope and condition.
+func (b *ruleBuilder) checkMeshWideAction(step *Rung) {
+	r, path := b.rule, b.rule.actPath(step)+".op"
+	if step.op.leased && len(r.edgeCounters) > 0 {
+		b.fail(path, "%s lasts until the incident ends, and %s is an instant; write a condition that holds for as long", step.Do.Op, r.edgeCounters[0])
 	}
-	if r.Scope == ScopePeer && rung.op.class == ClassB && !rung.op.leased {
-		what := rung.Do.Op
+	if r.Scope == ScopePeer && step.op.class == ClassB && !step.op.leased {
+		what := step.Do.Op
 		if what == "run" {
-			what = "run as user " + rung.Do.Args["user"]
+			what = "run as user " + step.Do.Args["user"]
 		}
 		b.fail(path, "%s is not done for what one host sees of another, because there is no second witness; only claim() is allowed, because the mesh must grant its lease", what)
 	}
-	if rung.Do.Op == "drain_self" && r.App != "" {
+	if step.Do.Op == "drain_self" && r.App != "" {
 		b.fail(path, "drain_self empties the whole host, not only of app %s; declare the reflex outside of the app, or evict()", r.App)
 	}
 }
 
-// caps checks the limit and cooldown of a rule, and fills in their defaults.
-func (b *builder) caps(source intent.Reflex) {
+// setLimits checks the limit and cooldown of a rule, and fills in their defaults.
+func (b *ruleBuilder) setLimits(source intent.Reflex) {
 	r := b.rule
 	if r.class == ClassB && (source.Limit == "" || source.Cooldown == 0) {
 		b.fail("limit", "a reflex that reaches beyond its own copies needs a limit and a cooldown, as in limit = \"1/30m\" and cooldown = \"10m\"")
 	}
-	if source.Cooldown == 0 && r.edges == nil {
+	if source.Cooldown == 0 && r.edgeCounters == nil {
 		r.cooldown = time.Minute
 	}
+
 	if source.Limit != "" {
 		l, err := ParseLimit(source.Limit)
 		if err != nil {
@@ -349,10 +359,11 @@ func (b *builder) caps(source intent.Reflex) {
 		r.limit = l
 		return
 	}
+
 	switch {
 	case r.class == ClassTell || r.Observe:
 		r.limit = notifyLimit
-	case !slices.ContainsFunc(r.Rungs, func(g Rung) bool { return g.revives }):
+	case !slices.ContainsFunc(r.Rungs, func(g Rung) bool { return g.restartsExitedCopy }):
 		r.limit = defaultLimit
 	}
 }

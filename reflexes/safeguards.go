@@ -10,45 +10,48 @@ import (
 type safeguards struct {
 	journal *journal
 	targets *targetTable
-	guard   *guard
+	guard   *selfDoubtGuard
 
-	mutes muteTable
-	host  spends // under hostLimit
-	needs needs
+	mutes       muteTable
+	hostActions rateWindow // the recent actions that count against hostLimit
+	requests    pendingRequests
 }
 
-// needs are the requests that the owner has yet to send for pending actions.
-type needs struct {
+// pendingRequests flags the requests that the engine's caller has yet to send for pending actions.
+type pendingRequests struct {
 	announce bool // see Engine.AnnounceDue
 	lease    bool // see Engine.Unleased
 }
 
-// checkLocal checks an action against this host's own limits. It returns the reason of a
+// checkLocalLimits checks an action against this host's own limits. It returns the reason of a
 // refusal and the time to retry.
-func (sg *safeguards) checkLocal(now Boot, in *instance, ts *targetState) (Reason, Boot) {
-	rung := in.rung()
-	if r := sg.journal.checkCause(in, in.cause(now)); r != ReasonNone {
-		return r, now + settle
+func (sg *safeguards) checkLocalLimits(now Boot, inst *ruleInstance, ts *targetState) (Reason, Boot) {
+	step := inst.currentStep()
+	if r := sg.journal.checkCause(inst, inst.cause(now)); r != ReasonNone {
+		return r, now + settleTime
 	}
-	if r, until := sg.mutes.find(now, in, ts.target); r != ReasonNone {
+	if r, until := sg.mutes.find(now, inst, ts.target); r != ReasonNone {
 		return r, until
 	}
-	if in.acted != unset && now < in.acted+in.rule.cooldown {
-		return ReasonCooldown, in.acted + in.rule.cooldown
+
+	if inst.lastAction != unset && now < inst.lastAction+inst.rule.cooldown {
+		return ReasonCooldown, inst.lastAction + inst.rule.cooldown
 	}
-	if l := in.rule.limit; l.N > 0 {
-		if at := in.shared.spent.next(l); at > now {
+	if l := inst.rule.limit; l.N > 0 {
+		if at := inst.shared.spent.nextAllowed(l); at > now {
 			return ReasonLimit, at
 		}
 	}
-	if !rung.occupies() {
+
+	// The back-off and the host's limit apply only to actions that disturb their target.
+	if !step.needsExclusiveTarget() {
 		return ReasonNone, 0
 	}
-	if r, until := sg.targets.blocked(now, in, ts); r != ReasonNone {
+	if r, until := sg.targets.checkBlocked(now, inst, ts); r != ReasonNone {
 		return r, until
 	}
-	if !rung.revives {
-		if at := sg.host.next(hostLimit); at > now {
+	if !step.restartsExitedCopy {
+		if at := sg.hostActions.nextAllowed(hostLimit); at > now {
 			return ReasonHostLimit, at
 		}
 	}
@@ -56,91 +59,92 @@ func (sg *safeguards) checkLocal(now Boot, in *instance, ts *targetState) (Reaso
 }
 
 // checkMesh checks an action against the safeguards of the mesh.
-func (sg *safeguards) checkMesh(now Boot, in *instance, a Authority) Reason {
-	rung := in.rung()
-	if rung.op.class == ClassTell {
+func (sg *safeguards) checkMesh(now Boot, inst *ruleInstance, a Authority) Reason {
+	step := inst.currentStep()
+	if step.op.class == ClassTell {
 		return ReasonNone
 	}
-	frozen := a.Frozen || slices.Contains(a.FrozenApps, in.on.target.app()) && in.on.target.app() != ""
+	frozen := a.Frozen || slices.Contains(a.FrozenApps, inst.actionTarget.target.app()) && inst.actionTarget.target.app() != ""
 	switch {
-	case frozen && (a.Hard || !rung.revives):
+	case frozen && (a.Hard || !step.restartsExitedCopy):
 		return ReasonFrozen
-	case rung.revives:
-		return ReasonNone // nothing that runs is disturbed
-	case rung.op.leased:
-		return sg.checkMeshWide(now, in, a)
+	case step.restartsExitedCopy:
+		return ReasonNone // restarting an exited copy disturbs nothing
+	case step.op.leased:
+		return sg.checkMeshWide(now, inst, a)
 	}
 
-	// A dry run reports what would block it, and keeps no other host waiting.
-	turn := &in.shared.turn
-	if !in.rule.Observe && !a.Needless {
-		sg.notePending(now, in.shared)
+	// A dry run reports what would block it, but keeps no other host waiting.
+	turn := &inst.shared.turn
+	if !inst.rule.Observe && !a.Needless {
+		sg.noteDisruptiveActionWanted(now, inst.shared)
 	}
-	turn.hear(in, a)
-	if why := turn.checkCommonCause(in, a.Others); why != ReasonNone && !a.Needless {
+	turn.applyOtherHostsPhases(inst, a)
+	if why := turn.checkCommonCause(inst, a.Others); why != ReasonNone && !a.Needless {
 		return why
 	}
+
 	if a.Scarce {
 		return ReasonDisruption
 	}
-	if rung.op.class == ClassB {
-		if why := sg.checkMeshWide(now, in, a); why != ReasonNone {
+	if step.op.class == ClassB {
+		if why := sg.checkMeshWide(now, inst, a); why != ReasonNone {
 			return why
 		}
 	}
-	if in.rule.Observe {
+	if inst.rule.Observe {
 		return ReasonNone
 	}
 
-	if why := turn.checkQueue(now, in, a); why != ReasonNone {
+	if why := turn.joinQueueAndCheckTurn(now, inst, a); why != ReasonNone {
 		return why
 	}
-	if a.Listening || rung.op.class == ClassB && now < in.shared.since+listen {
+	if a.Listening || step.op.class == ClassB && now < inst.shared.wantedSince+announcementWait {
 		return ReasonListening
 	}
 	return ReasonNone
 }
 
-// checkMeshWide checks self-doubt, the failure gate, and the permit or the lease. A local repair needs
-// none of them: it must work on a host that is cut off.
-func (sg *safeguards) checkMeshWide(now Boot, in *instance, a Authority) Reason {
+// checkMeshWide checks that the host trusts its own view, that the failure gate is open, and that the action has its
+// permit or lease. A local repair needs none of these: it must work on a host that is cut off.
+func (sg *safeguards) checkMeshWide(now Boot, inst *ruleInstance, a Authority) Reason {
 	switch {
 	case a.Repair:
 		return ReasonNone
-	case now < sg.guard.doubtUntil && !in.needsOnlyLease():
+	case now < sg.guard.doubtUntil && !inst.needsOnlyLease():
 		return ReasonDoubt
-	case a.GateShut && !in.needsOnlyLease():
+	case a.GateShut && !inst.needsOnlyLease():
 		return ReasonGate
 	case a.Needless:
 		return ReasonNeedless
-	case in.rule.Observe:
+	case inst.rule.Observe:
 		return ReasonNone // a dry run needs no permit
-	case in.rung().op.leased:
+	case inst.currentStep().op.leased:
 		return sg.checkLease(a)
-	case now < in.shared.since+listen:
-		return ReasonNone // checkMesh listens first; a leader may answer by then
+	case now < inst.shared.wantedSince+announcementWait:
+		return ReasonNone // checkMesh first waits for other hosts; a leader may answer by then
 	}
 	return checkPermit(a)
 }
 
-// needsOnlyLease reports whether the action is leased, by a rule that reads nothing about other
-// hosts. Self-doubt and the failure gate guard against a wrong view of those, and the lease proves
-// that the address is free.
-func (in *instance) needsOnlyLease() bool {
-	return in.rung().op.leased && !slices.ContainsFunc(in.rule.reads, aboutPeers)
+// needsOnlyLease reports whether the action needs a lease and its rule reads nothing about other hosts. Such an action
+// skips self-doubt and the failure gate: they guard against a wrong view of other hosts, and the lease proves that the
+// address is free.
+func (inst *ruleInstance) needsOnlyLease() bool {
+	return inst.currentStep().op.leased && !slices.ContainsFunc(inst.rule.reads, isAboutOtherHosts)
 }
 
-// checkLease checks the lease that an action needs, which also counts as a fresh permit. It
-// comes last, so that no lease is requested in vain.
+// checkLease checks that this host holds the lease that an action needs. The lease also counts as a fresh permit. This
+// check comes last, so that no lease is requested in vain.
 func (sg *safeguards) checkLease(a Authority) Reason {
 	switch {
 	case a.Leased:
 		return ReasonNone
 	case a.Asking:
-		sg.needs.lease = true
+		sg.requests.lease = true
 		return ReasonAsking
 	}
-	sg.needs.lease = true
+	sg.requests.lease = true
 	return ReasonLease
 }
 
@@ -155,27 +159,27 @@ func checkPermit(a Authority) Reason {
 	return ReasonDeadMan
 }
 
-// notePending records that a rule wants a disruptive action.
-func (sg *safeguards) notePending(now Boot, s *ruleState) {
-	if s.wanted == unset || now-s.wanted >= time.Minute {
-		s.since = now
+// noteDisruptiveActionWanted records that a rule wants a disruptive action.
+func (sg *safeguards) noteDisruptiveActionWanted(now Boot, s *ruleState) {
+	if s.wantedAt == unset || now-s.wantedAt >= time.Minute {
+		s.wantedSince = now
 	}
-	s.wanted = now
-	if s.shown == unset || now-s.shown >= announceEvery {
-		s.shown, sg.needs.announce = now, true
+	s.wantedAt = now
+	if s.announcedAt == unset || now-s.announcedAt >= announceInterval {
+		s.announcedAt, sg.requests.announce = now, true
 	}
 }
 
 // charge counts an action against the rule's limit, the host's limit and the target's back-off.
-func (sg *safeguards) charge(now Boot, s *ruleState, ts *targetState, rung *Rung) {
+func (sg *safeguards) charge(now Boot, s *ruleState, ts *targetState, step *Rung) {
 	if s != nil && s.rule.limit.N > 0 {
 		s.spent.spend(s.rule.limit, now)
 	}
-	if !rung.occupies() {
+	if !step.needsExclusiveTarget() {
 		return
 	}
-	if !rung.revives {
-		sg.host.spend(hostLimit, now)
+	if !step.restartsExitedCopy {
+		sg.hostActions.spend(hostLimit, now)
 	}
-	ts.count(now, sg.targets.seed)
+	ts.countAction(now, sg.targets.seed)
 }

@@ -181,13 +181,13 @@ func TestAppsAndCopiesRestTogether(t *testing.T) {
 func TestBackoffOfCopiesHoldsTheirApp(t *testing.T) {
 	h := newHost(t, "1", compile(t, railRules))
 	h.e.Step(0, []Fact{{Var: AppRunning, Target: web0, Value: Bool(true)}})
-	h.e.targets.state(web0).ready = time.Hour
+	h.e.targets.state(web0).nextAllowed = time.Hour
 	if got := h.holds("shed", Authority{}); got != ReasonBackoff {
 		t.Errorf("%q", got)
 	}
 	h.e.Step(h.now, []Fact{{Var: AppRunning, Target: CopyTarget("web/1"), Value: Bool(true), At: h.now}})
 	h.now = 2 * time.Hour
-	h.e.targets.state(web0).ready = 3 * time.Hour
+	h.e.targets.state(web0).nextAllowed = 3 * time.Hour
 	if got := h.holds("shed", Authority{}); got != ReasonNone {
 		t.Errorf("beside another copy: %q", got)
 	}

@@ -24,7 +24,7 @@ type snapshot struct {
 	Loans     json.RawMessage    `json:"loans,omitempty"` // written by the first release; not used
 	Mutes     []muteSnapshot     `json:"mutes,omitempty"`
 	History   []Record           `json:"history,omitempty"`
-	Flights   []Record           `json:"flights,omitempty"` // intents of the actions that are under way, with their evidence
+	Flights   []Record           `json:"flights,omitempty"` // intent records of the actions that are under way, with their facts
 }
 
 type ruleSnapshot struct {
@@ -69,27 +69,29 @@ const snapshotFormat = 1
 func (e *Engine) Snapshot() ([]byte, error) {
 	s := snapshot{
 		Format: snapshotFormat, Boot: e.config.Boot, At: e.now, Acts: e.lastAction, Doubt: e.guard.doubtUntil,
-		Host: e.safeguards.host.at, History: e.journal.ordered(),
+		Host: e.safeguards.hostActions.at, History: e.journal.historyOldestFirst(),
 	}
+
 	for _, r := range e.rules.list {
 		if len(r.spent.at) > 0 {
 			s.Rules = append(s.Rules, ruleSnapshot{r.rule.Name, r.rule.Hash, r.spent.at})
 		}
 	}
 	for t, ts := range e.targets.states {
-		if ts.streak > 0 || ts.acted != unset {
-			s.Targets = append(s.Targets, targetSnapshot{t, ts.streak, ts.acted, ts.ready})
+		if ts.streak > 0 || ts.lastAction != unset {
+			s.Targets = append(s.Targets, targetSnapshot{t, ts.streak, ts.lastAction, ts.nextAllowed})
 		}
 	}
-	for i := range e.flights {
-		s.Flights = append(s.Flights, e.flights[i].intent)
+	for i := range e.running {
+		s.Flights = append(s.Flights, e.running[i].intent)
 	}
-	for k, in := range e.rules.instances {
-		climbs := in.tries > 0 || in.step > 0 || !in.checked // and goes on if it is back soon
-		if in.state != StateInactive || climbs && !e.machine.stable(e.now, in) {
+
+	for k, inst := range e.rules.instances {
+		escalating := inst.tries > 0 || inst.step > 0 || !inst.effectChecked // such progress through the steps continues if the fault returns soon
+		if inst.state != StateInactive || escalating && !e.machine.isStable(e.now, inst) {
 			s.Instances = append(s.Instances, instanceSnapshot{
-				Rule: k.rule, Hash: in.rule.Hash, Target: k.target, State: in.state, Held: in.held, Begun: in.begun, Level: in.step,
-				Tries: in.tries, Checked: in.checked, Lasts: in.lasts, Acted: in.acted, Edges: in.edges, Edge: in.edge,
+				Rule: k.rule, Hash: inst.rule.Hash, Target: k.target, State: inst.state, Held: inst.heldFor, Begun: inst.incidentStart, Level: inst.step,
+				Tries: inst.tries, Checked: inst.effectChecked, Lasts: inst.actionLasts, Acted: inst.lastAction, Edges: inst.pendingEdges, Edge: inst.edgeCause,
 			})
 		}
 	}
@@ -98,12 +100,13 @@ func (e *Engine) Snapshot() ([]byte, error) {
 			s.Mutes = append(s.Mutes, muteSnapshot{k.rule, k.target, m.until, m.why})
 		}
 	}
-	s.order()
+
+	s.sortLists()
 	return json.Marshal(s)
 }
 
-// order makes equal states encode equally.
-func (s *snapshot) order() {
+// sortLists sorts the snapshot's lists, so that equal states encode equally.
+func (s *snapshot) sortLists() {
 	target := func(a, b Target) int { return cmp.Or(cmp.Compare(a.Scope, b.Scope), cmp.Compare(a.Name, b.Name)) }
 	slices.SortFunc(s.Targets, func(a, b targetSnapshot) int { return target(a.Target, b.Target) })
 	slices.SortFunc(s.Instances, func(a, b instanceSnapshot) int {
@@ -114,9 +117,8 @@ func (s *snapshot) order() {
 	})
 }
 
-// carried holds the state of an earlier run of the agent until its rules are set and its
-// targets appear.
-type carried struct {
+// restoredState holds the state of an earlier run of the agent, until the rules are set and their targets appear again.
+type restoredState struct {
 	sameBoot  bool
 	at        Boot
 	rules     map[string]*ruleSnapshot // by name and hash
@@ -142,28 +144,30 @@ func (e *Engine) Restore(now Boot, data []byte, journal []Record) error {
 	if data != nil {
 		if failed = decodeSnapshot(data, &s); failed != nil {
 			s = snapshot{}
-			e.distrust = true
-			e.safeguards.host.exhaust(hostLimit, now)
-			e.guard.doubt(now)
+			e.snapshotLost = true
+			e.safeguards.hostActions.exhaust(hostLimit, now)
+			e.guard.beginDistrustOfPeerFacts(now)
 		}
 	}
-	same := boot != "" && s.Boot == boot
-	e.carried = &carried{sameBoot: same, at: s.At, rules: map[string]*ruleSnapshot{}, instances: map[instanceKey]instanceSnapshot{}}
+
+	sameBoot := boot != "" && s.Boot == boot
+	e.restored = &restoredState{sameBoot: sameBoot, at: s.At, rules: map[string]*ruleSnapshot{}, instances: map[instanceKey]instanceSnapshot{}}
 	e.lastAction = s.Acts
 	if len(s.Host) > 0 {
-		e.safeguards.host.restored(s.Host, same, hostLimit, now)
+		e.safeguards.hostActions.restore(s.Host, sameBoot, hostLimit, now)
 	}
 	for i := range s.Rules {
-		e.carried.rules[s.Rules[i].Name+" "+s.Rules[i].Hash] = &s.Rules[i]
+		e.restored.rules[s.Rules[i].Name+" "+s.Rules[i].Hash] = &s.Rules[i]
 	}
-	e.safeguards.mutes.restore(now, s, same)
+	e.safeguards.mutes.restore(now, s, sameBoot)
 	for _, r := range s.History {
-		e.journal.keep(r)
+		e.journal.addToHistory(r)
 	}
-	if same {
-		e.restoreBoot(now, s)
+
+	if sameBoot {
+		e.restoreSameBootState(now, s)
 	} else if data != nil {
-		e.guard.doubt(now)
+		e.guard.beginDistrustOfPeerFacts(now)
 	}
 	e.replayJournal(now, s.Acts, journal, s.Flights)
 	return failed
@@ -181,21 +185,21 @@ func decodeSnapshot(data []byte, s *snapshot) error {
 	return nil
 }
 
-// restoreBoot restores the state that is valid only within one boot.
-func (e *Engine) restoreBoot(now Boot, s snapshot) {
-	e.guard.doubtUntil = min(s.Doubt, now+doubtFor)
+// restoreSameBootState restores the state that is valid only within one boot.
+func (e *Engine) restoreSameBootState(now Boot, s snapshot) {
+	e.guard.doubtUntil = min(s.Doubt, now+selfDoubtDuration)
 	for _, t := range s.Targets {
 		if t.Streak < 0 || t.Streak > 1<<20 {
 			continue
 		}
 		ts := e.targets.state(t.Target)
-		ts.streak, ts.acted, ts.ready = t.Streak, min(t.Acted, now), min(t.Ready, now+maxBackoff)
-		if ts.acted < 0 {
-			ts.acted = unset
+		ts.streak, ts.lastAction, ts.nextAllowed = t.Streak, min(t.Acted, now), min(t.Ready, now+maxBackoff)
+		if ts.lastAction < 0 {
+			ts.lastAction = unset
 		}
 	}
-	for _, in := range s.Instances {
-		e.carried.instances[instanceKey{in.Rule, in.Target}] = in
+	for _, inst := range s.Instances {
+		e.restored.instances[instanceKey{inst.Rule, inst.Target}] = inst
 	}
 }
 
@@ -206,133 +210,139 @@ func (e *Engine) replayJournal(now Boot, known ActID, journal, begun []Record) {
 	for _, r := range journal {
 		notDone[r.Act] = notDone[r.Act] || r.NotDone
 	}
+
 	for _, r := range journal {
 		open := slices.ContainsFunc(begun, func(b Record) bool { return b.Act == r.Act })
 		switch {
 		case r.Kind == RecordIntent && r.Act > known && r.Class == ClassB && notDone[r.Act]:
 			e.lastAction = max(e.lastAction, r.Act)
-			continue // it got no permit, and counts against no limit
+			continue // the action got no permit, and counts against no limit
 		case r.Kind == RecordIntent && r.Act > known && !open:
-			e.repay(now, e.config.Boot, r)
+			e.chargeJournalledAction(now, e.config.Boot, r)
 			begun = append(begun, r)
 		case r.Kind == RecordResult && open:
 			results[r.Act] = r
 		default:
-			continue // the snapshot has it
+			continue // the snapshot already includes this record
 		}
 		e.lastAction = max(e.lastAction, r.Act)
-		e.journal.keep(r)
+		e.journal.addToHistory(r)
 	}
+
 	for _, r := range begun {
 		result, ended := results[r.Act]
 		if !ended {
-			e.flights.add(flight{intent: r})
-			e.carried.lost = append(e.carried.lost, r.Act)
+			e.running.add(runningAction{intent: r})
+			e.restored.lost = append(e.restored.lost, r.Act)
 			result = Record{At: now}
 		}
 		if r.Boot == e.config.Boot && r.Boot != "" {
-			e.carryAction(r, result)
+			e.restoreAction(r, result)
 		}
 	}
 }
 
-// repay charges an action from the journal.
-func (e *Engine) repay(now Boot, boot string, r Record) {
+// chargeJournalledAction counts an action from the journal against the limits and the target's back-off.
+func (e *Engine) chargeJournalledAction(now Boot, boot string, r Record) {
 	at := min(r.At, now)
-	same := r.Boot == boot && boot != ""
-	if !same {
+	sameBoot := r.Boot == boot && boot != ""
+	if !sameBoot {
 		at = now
 	}
+
 	k := r.Rule + " " + r.Hash
-	if e.carried.rules[k] == nil {
-		e.carried.rules[k] = &ruleSnapshot{Name: r.Rule, Hash: r.Hash}
+	if e.restored.rules[k] == nil {
+		e.restored.rules[k] = &ruleSnapshot{Name: r.Rule, Hash: r.Hash}
 	}
-	s := e.carried.rules[k]
-	if !e.carried.sameBoot {
+	s := e.restored.rules[k]
+	if !e.restored.sameBoot {
 		at = now
 	}
 	s.Spent = append(s.Spent, at)
+
 	if r.Class == ClassTell || r.Leased {
 		return
 	}
 	if !r.Revives {
-		e.safeguards.host.spend(hostLimit, at)
+		e.safeguards.hostActions.spend(hostLimit, at)
 	}
-	if same {
-		e.targets.state(r.On).count(at, e.config.Seed)
+	if sameBoot {
+		e.targets.state(r.On).countAction(at, e.config.Seed)
 	}
 }
 
-// carryAction stores an action and its result for the instance. An action with an unknown
-// result is not repeated for the same trigger.
-func (e *Engine) carryAction(r, result Record) {
+// restoreAction saves an action and its result for the instance that will be restored. An action with an unknown result
+// is not repeated for the same trigger.
+func (e *Engine) restoreAction(r, result Record) {
 	k := instanceKey{r.Rule, r.Target}
-	in, known := e.carried.instances[k]
-	if !known || in.Hash != r.Hash {
-		in = instanceSnapshot{Rule: r.Rule, Hash: r.Hash, Target: r.Target, Begun: r.At}
+	inst, known := e.restored.instances[k]
+	if !known || inst.Hash != r.Hash {
+		inst = instanceSnapshot{Rule: r.Rule, Hash: r.Hash, Target: r.Target, Begun: r.At}
 	}
-	in.State, in.Edges, in.Level, in.Acted = StateCooling, 0, r.Rung, result.At
-	in.Checked, in.Lasts = result.NotDone, result.OK && r.Leased
-	e.carried.instances[k] = in
+	inst.State, inst.Edges, inst.Level, inst.Acted = StateCooling, 0, r.Rung, result.At
+	inst.Checked, inst.Lasts = result.NotDone, result.OK && r.Leased
+	e.restored.instances[k] = inst
 }
 
-// carryRule restores how much of its limit a rule has used.
-func (e *Engine) carryRule(s *ruleState, now Boot) {
+// restoreRule restores how much of its limit a rule has used.
+func (e *Engine) restoreRule(s *ruleState, now Boot) {
 	l := s.rule.limit
 	if l.N == 0 {
 		return
 	}
-	if e.distrust {
+	if e.snapshotLost {
 		s.spent.exhaust(l, now)
 		return
 	}
-	if e.carried == nil {
+	if e.restored == nil {
 		return
 	}
 	k := s.rule.Name + " " + s.rule.Hash
-	if old := e.carried.rules[k]; old != nil {
-		s.spent.restored(old.Spent, e.carried.sameBoot, l, now)
-		delete(e.carried.rules, k)
+	if old := e.restored.rules[k]; old != nil {
+		s.spent.restore(old.Spent, e.restored.sameBoot, l, now)
+		delete(e.restored.rules, k)
 	}
 }
 
-// carryInstance restores the state of an instance from the earlier run.
-func (e *Engine) carryInstance(in *instance, now Boot) {
-	if e.carried == nil {
+// restoreInstance restores the state of an instance from the earlier run.
+func (e *Engine) restoreInstance(inst *ruleInstance, now Boot) {
+	if e.restored == nil {
 		return
 	}
-	k := instanceKey{in.rule.Name, in.target}
-	old, ok := e.carried.instances[k]
-	delete(e.carried.instances, k)
-	if !ok || old.Hash != in.rule.Hash || old.State > StateOff || old.Level < 0 || old.Level >= len(in.rule.Rungs) {
+	k := instanceKey{inst.rule.Name, inst.target}
+	old, ok := e.restored.instances[k]
+	delete(e.restored.instances, k)
+	if !ok || old.Hash != inst.rule.Hash || old.State > StateOff || old.Level < 0 || old.Level >= len(inst.rule.Rungs) {
 		return
 	}
+
 	past := func(b Boot) Boot { return max(min(b, now), unset) }
-	in.state, in.step, in.tries, in.checked = old.State, old.Level, min(max(old.Tries, 0), 1<<20), old.Checked
-	in.lasts = old.Lasts
-	in.held, in.begun, in.acted = max(old.Held, 0), max(past(old.Begun), 0), past(old.Acted)
-	in.edges, in.edge = min(max(old.Edges, 0), 1<<40), old.Edge
-	if in.active() || in.acted != unset {
-		in.on = e.targets.state(in.rung().targetFor(in.target))
+	inst.state, inst.step, inst.tries, inst.effectChecked = old.State, old.Level, min(max(old.Tries, 0), 1<<20), old.Checked
+	inst.actionLasts = old.Lasts
+	inst.heldFor, inst.incidentStart, inst.lastAction = max(old.Held, 0), max(past(old.Begun), 0), past(old.Acted)
+	inst.pendingEdges, inst.edgeCause = min(max(old.Edges, 0), 1<<40), old.Edge
+	if inst.isActive() || inst.lastAction != unset {
+		inst.actionTarget = e.targets.state(inst.currentStep().targetFor(inst.target))
 	}
-	in.resumed = in.wantsToAct() && in.rung().takesTurns()
-	in.onTrial = in.rule.Rungs[0].takesTurns() && !in.dry() && (!in.checked || in.tries > 0 || in.step > 0) && e.hasActed(in)
-	switch in.state {
+
+	inst.resumed = inst.wantsToAct() && inst.currentStep().needsTurnAmongHosts()
+	inst.onTrial = inst.rule.Rungs[0].needsTurnAmongHosts() && !inst.isDryRun() && (!inst.effectChecked || inst.tries > 0 || inst.step > 0) && e.hasActed(inst)
+	switch inst.state {
 	case StatePending:
-		in.held = min(in.held, in.rule.for_)
+		inst.heldFor = min(inst.heldFor, inst.rule.holdFor)
 	case StateActing:
-		in.state = StateCooling // the snapshot lacks the action, so it is damaged
+		inst.state = StateCooling // the snapshot lacks the action, so it is damaged
 	}
-	if in.state == StateCooling && in.rung().occupies() {
-		in.on.acted = max(in.on.acted, in.acted)
+	if inst.state == StateCooling && inst.currentStep().needsExclusiveTarget() {
+		inst.actionTarget.lastAction = max(inst.actionTarget.lastAction, inst.lastAction)
 	}
 }
 
-// hasActed reports whether a restored instance has disturbed a target. It may have skipped its steps
-// instead, for lack of one.
-func (e *Engine) hasActed(in *instance) bool {
-	return in.acted != unset && slices.ContainsFunc(in.rule.Rungs[:in.step+1], func(r Rung) bool {
-		target, known := e.targets.states[r.targetFor(in.target)]
-		return r.takesTurns() && known && target.acted != unset
+// hasActed reports whether a restored instance has really acted on a target. It may instead have skipped its steps
+// because the target was absent.
+func (e *Engine) hasActed(inst *ruleInstance) bool {
+	return inst.lastAction != unset && slices.ContainsFunc(inst.rule.Rungs[:inst.step+1], func(r Rung) bool {
+		target, known := e.targets.states[r.targetFor(inst.target)]
+		return r.needsTurnAmongHosts() && known && target.lastAction != unset
 	})
 }

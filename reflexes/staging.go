@@ -1,7 +1,7 @@
 package reflexes
 
-// Staging says how far a new or changed rule is in force on this host. The zero value
-// means that the rule is not staged.
+// Staging describes the gradual rollout of a new or changed rule, as it affects this host. The zero value means that
+// the rule is not being rolled out in stages.
 type Staging struct {
 	// ID identifies the staged version; 0 if there is none.
 	ID uint64
@@ -18,14 +18,14 @@ type Version struct {
 	Stage uint64 // Staging.ID
 }
 
-// Staged returns the rule as it is in a stage.
+// Staged returns a copy of the rule with the given staging.
 func (r *Rule) Staged(s Staging) *Rule {
 	next := *r
 	next.stage = s
 	return &next
 }
 
-// Named returns the rule under another name.
+// Named returns a copy of the rule with another name.
 func (r *Rule) Named(name string) *Rule {
 	next := *r
 	next.Name = name
@@ -35,37 +35,37 @@ func (r *Rule) Named(name string) *Rule {
 // Staging returns the stage that the rule is in.
 func (r *Rule) Staging() Staging { return r.stage }
 
-// restage updates the stage of an unchanged rule. Dry runs do not count, so a rule that
-// comes into force starts with its full limit.
-func (e *Engine) restage(now Boot, s *ruleState, next Staging) {
-	began := s.stage.Why != "" && next.Why == ""
+// updateRuleStaging updates the staging of an otherwise unchanged rule. Dry runs do not count, so a rule that comes
+// into force starts with its full limit.
+func (e *Engine) updateRuleStaging(now Boot, s *ruleState, next Staging) {
+	cameIntoForce := s.stage.Why != "" && next.Why == ""
 	if s.stage != next {
-		for _, in := range e.rules.instances {
-			if in.shared == s {
-				in.observed = dryRun{}
+		for _, inst := range e.rules.instances {
+			if inst.shared == s {
+				inst.lastDryRun = dryRun{}
 			}
 		}
 	}
 	s.stage = next
-	if !began {
+	if !cameIntoForce {
 		return
 	}
-	s.spent = spends{}
-	for _, in := range e.rules.instances {
-		if in.shared == s && in.state != StateActing {
-			e.machine.reset(now, in)
+	s.spent = rateWindow{}
+	for _, inst := range e.rules.instances {
+		if inst.shared == s && inst.state != StateActing {
+			e.machine.reset(now, inst)
 		}
 	}
 }
 
-// staged returns why the stage makes the current step a dry run, or "" if it does not.
-func (in *instance) staged() string {
-	s := in.shared.stage
-	if s.Why != "" && (s.Whole || in.rung().op.class == ClassB) {
+// stagedReason returns why the rule's staged rollout makes the current step a dry run, or "" if it does not.
+func (inst *ruleInstance) stagedReason() string {
+	s := inst.shared.stage
+	if s.Why != "" && (s.Whole || inst.currentStep().op.class == ClassB) {
 		return s.Why
 	}
 	return ""
 }
 
-// dry reports whether the current step is only reported, not performed.
-func (in *instance) dry() bool { return in.rule.Observe || in.staged() != "" }
+// isDryRun reports whether the current step is only reported, not performed.
+func (inst *ruleInstance) isDryRun() bool { return inst.rule.Observe || inst.stagedReason() != "" }

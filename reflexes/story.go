@@ -20,10 +20,10 @@ type Moment struct {
 	Do    string   // "" for facts; else a word such as freeze
 	Args  []string // the words after Do
 
-	series bool // one of several that one line stands for
+	series bool // the moment is one of several that a repeating line stands for
 }
 
-// ParseStory reads a story, a line a moment:
+// ParseStory parses a story, the script for Replay. Each line describes one moment:
 //
 //	1.5s  host host.memory.available_ratio = 0.04
 //	2s    copy:web/1 app.ready = false by deploy
@@ -42,7 +42,7 @@ func ParseStory(text string) ([]Moment, error) {
 	exits := map[string]int64{}
 	for n, line := range strings.Split(text, "\n") {
 		line, _, _ = strings.Cut(line, "#")
-		words := fields(line)
+		words := splitWords(line)
 		if len(words) == 0 {
 			continue
 		}
@@ -56,19 +56,21 @@ func ParseStory(text string) ([]Moment, error) {
 	return out, nil
 }
 
-// Hold repeats each sampled value, as a sense would, until the story sets another or
-// ends. A story without an end stops tail after its last moment. Series are left as
+// Hold extends a story so that each sampled value is repeated, as a sense would repeat it, until the story sets
+// another value or ends. A story without an "end" line stops tail after its last moment. Repeating lines are left as
 // written.
 func Hold(story []Moment, tail time.Duration) []Moment {
 	if len(story) == 0 {
 		return story
 	}
+
 	out, end := slices.Clone(story), story[len(story)-1].At+tail
 	if i := slices.IndexFunc(story, func(m Moment) bool { return m.Do == "end" }); i >= 0 {
 		end = story[i].At
 	} else {
 		out = append(out, Moment{At: end, Do: "end"})
 	}
+
 	for i, m := range story {
 		if m.series || len(m.Facts) != 1 || !m.Facts[0].Var.Info().Sampled() {
 			continue
@@ -91,8 +93,8 @@ func Hold(story []Moment, tail time.Duration) []Moment {
 	return out
 }
 
-// fields splits a line into words; a string in quotes is one.
-func fields(line string) []string {
+// splitWords splits a line into words. A quoted string counts as one word.
+func splitWords(line string) []string {
 	var out []string
 	for line = strings.TrimSpace(line); line != ""; line = strings.TrimSpace(line) {
 		if line[0] == '"' {
@@ -118,6 +120,7 @@ func parseLine(words []string, exits map[string]int64) ([]Moment, error) {
 	if err != nil || at < 0 {
 		return nil, fmt.Errorf("%q is not a time such as 1.5s", words[0])
 	}
+
 	times := []Boot{at}
 	rest := words[1:]
 	if repeated {
@@ -134,12 +137,13 @@ func parseLine(words []string, exits map[string]int64) ([]Moment, error) {
 		}
 		rest = rest[2:]
 	}
+
 	if len(rest) == 0 {
 		return nil, fmt.Errorf("nothing happens")
 	}
 	var out []Moment
 	for _, t := range times {
-		m, err := parseWhat(t, rest, exits)
+		m, err := parseMoment(t, rest, exits)
 		if err != nil {
 			return nil, err
 		}
@@ -149,17 +153,17 @@ func parseLine(words []string, exits map[string]int64) ([]Moment, error) {
 	return out, nil
 }
 
-// verbs are the keywords of a story, each with its least and greatest number of arguments.
-var verbs = map[string][2]int{
+// keywordArgCounts maps each keyword of a story to its least and greatest number of arguments.
+var keywordArgCounts = map[string][2]int{
 	"freeze": {0, 2}, "thaw": {0, 0}, "gate": {1, 1}, "permit": {0, 0}, "lend": {3, 3}, "mute": {2, 3}, "deploying": {3, 3},
 	"others": {2, 2}, "failing": {1, 1}, "working": {1, 1}, "restart-agent": {0, 0}, "crash-agent": {0, 0}, "reboot": {0, 0}, "end": {0, 0},
 }
 
-func parseWhat(at Boot, words []string, exits map[string]int64) (Moment, error) {
+func parseMoment(at Boot, words []string, exits map[string]int64) (Moment, error) {
 	if words[0] == "exit" {
 		return parseExit(at, words[1:], exits)
 	}
-	if n, ok := verbs[words[0]]; ok {
+	if n, ok := keywordArgCounts[words[0]]; ok {
 		if len(words)-1 < n[0] || len(words)-1 > n[1] {
 			return Moment{}, fmt.Errorf("%s: too few or too many words", words[0])
 		}
@@ -175,6 +179,7 @@ func parseExit(at Boot, words []string, exits map[string]int64) (Moment, error) 
 	if len(words) == 0 || !strings.Contains(words[0], "/") {
 		return Moment{}, fmt.Errorf("exit: want the copy, as in exit web/1")
 	}
+
 	exits[words[0]]++
 	e := Exit{Copy: words[0], Count: exits[words[0]], At: at}
 	for i := 1; i < len(words); i++ {
@@ -213,6 +218,7 @@ func parseFact(words []string) (Fact, error) {
 	if len(words) < 4 || words[2] != "=" {
 		return Fact{}, fmt.Errorf("want TARGET VARIABLE = VALUE, as in host host.memory.available_ratio = 0.04")
 	}
+
 	var f Fact
 	if err := f.Target.UnmarshalText([]byte(words[0])); err != nil {
 		return f, err
@@ -225,12 +231,14 @@ func parseFact(words []string) (Fact, error) {
 			return f, err
 		}
 	}
+
 	v := f.Var.Info()
 	value, ok := f.Value.Convert(v.Type)
 	if !ok || v.Window > 0 || v.Scope != f.Target.Scope {
 		return f, fmt.Errorf("%s is a %s of a %s that senses report", v.Name, v.Type, v.Scope)
 	}
 	f.Value = value
+
 	if len(words) == 4 {
 		return f, nil
 	}

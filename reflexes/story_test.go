@@ -43,7 +43,7 @@ func compile(t testing.TB, text string) []*Rule {
 
 // One value is enough to replay a rule that waits for a minute. If the value is not held,
 // the output says what the rule waits for.
-func TestAValueHoldsInARehearsal(t *testing.T) {
+func TestHoldRepeatsSampledValues(t *testing.T) {
 	rules := compile(t, `reflex "full" {
   scope = "disk:/"
   when  = "disk.free_ratio < 0.1"

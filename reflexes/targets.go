@@ -10,8 +10,8 @@ func (e *Engine) addTarget(now Boot, t Target) {
 	if e.targets.known[t] {
 		return
 	}
-	if (len(e.targets.known) >= maxTargets || len(e.cells) >= maxCells) && !e.makeRoom() {
-		e.reportFull(now, t)
+	if (len(e.targets.known) >= maxTargets || len(e.cells) >= maxCells) && !e.forgetUnknownTargets() {
+		e.reportTooManyTargets(now, t)
 		return
 	}
 	e.targets.known[t] = true
@@ -20,15 +20,14 @@ func (e *Engine) addTarget(now Boot, t Target) {
 	}
 }
 
-// reportFull emits, at most once in offEvery, that a rule skips a target because there are
-// too many targets.
-func (e *Engine) reportFull(now Boot, t Target) {
-	if sinceOf(now, e.fullAt) < offEvery {
+// reportTooManyTargets emits that a rule skips a target because there are too many targets, at most once per offRepeatInterval.
+func (e *Engine) reportTooManyTargets(now Boot, t Target) {
+	if timeSince(now, e.fullReportedAt) < offRepeatInterval {
 		return
 	}
 	for _, s := range e.rules.list {
 		if s.rule.selects(t) {
-			e.fullAt = now
+			e.fullReportedAt = now
 			e.outbox.emit(Outcome{Kind: Suppressed, Reason: ReasonIncapable, Rule: s.rule.Name, Target: t, At: now, Detail: fmt.Sprintf("this host tracks %d targets and has no room for more", len(e.targets.known))})
 			return
 		}
@@ -37,7 +36,7 @@ func (e *Engine) reportFull(now Boot, t Target) {
 
 // Forget drops all state of a target that is gone, such as a copy that was moved away.
 func (e *Engine) Forget(now Boot, t Target) {
-	now = e.advance(now)
+	now = e.advanceClock(now)
 	if t == Host() {
 		return
 	}
@@ -49,11 +48,11 @@ func (e *Engine) forget(t Target) {
 	delete(e.targets.known, t)
 	for _, s := range e.rules.list {
 		k := instanceKey{s.rule.Name, t}
-		if in := e.rules.instances[k]; in != nil {
-			e.dropInstance(k, in)
+		if inst := e.rules.instances[k]; inst != nil {
+			e.dropInstance(k, inst)
 		}
 	}
-	for id := range table {
+	for id := range varTable {
 		k := cellKey{VarID(id), t}
 		if c := e.cells[k]; c != nil && len(c.readers) == 0 { // copies read the cells of their app
 			delete(e.cells, k)
@@ -61,41 +60,41 @@ func (e *Engine) forget(t Target) {
 			c.value = Value{}
 		}
 	}
-	if ts := e.targets.states[t]; ts != nil && ts.acting == 0 {
+	if ts := e.targets.states[t]; ts != nil && ts.activeAction == 0 {
 		delete(e.targets.states, t)
 	}
 }
 
-// forgetIfUnknown forgets a target whose variables are all unknown, such as a removed link. It
-// keeps a target that a rule names, so that the rule can report the missing variable. It
-// also keeps one with an incident or a back-off, because only its sense may have failed.
+// forgetIfUnknown forgets a target whose variables are all unknown, such as a removed link. It keeps a target that a
+// rule names, so that the rule can report the missing variable. It also keeps a target with an incident or a back-off,
+// because the target may still exist while its sense has failed.
 func (e *Engine) forgetIfUnknown(t Target) {
-	if t == Host() || !e.targets.known[t] || e.cells.knows(t) {
+	if t == Host() || !e.targets.known[t] || e.cells.hasKnownValue(t) {
 		return
 	}
 	ts := e.targets.states[t]
 	keep := ts != nil && ts.streak > 0
 	for _, s := range e.rules.list {
-		in := e.rules.instances[instanceKey{s.rule.Name, t}]
-		keep = keep || in != nil && (in.active() || s.rule.pattern == t.Name)
+		inst := e.rules.instances[instanceKey{s.rule.Name, t}]
+		keep = keep || inst != nil && (inst.isActive() || s.rule.pattern == t.Name)
 	}
 	if keep {
-		e.faded = true
+		e.hasUnknownTargets = true
 		return
 	}
 	e.forget(t)
 }
 
-// makeRoom forgets the targets that forgetIfUnknown kept, except those with an action
-// under way. It reports whether it forgot any.
-func (e *Engine) makeRoom() bool {
-	if !e.faded {
+// forgetUnknownTargets forgets the targets without known values that forgetIfUnknown kept, except those with an action under way.
+// It reports whether it forgot any.
+func (e *Engine) forgetUnknownTargets() bool {
+	if !e.hasUnknownTargets {
 		return false
 	}
-	e.faded = false
+	e.hasUnknownTargets = false
 	before := len(e.targets.known)
 	for t := range e.targets.known {
-		if t != Host() && !e.cells.knows(t) && !slices.ContainsFunc(e.flights, func(f flight) bool { return f.in != nil && f.in.target == t }) {
+		if t != Host() && !e.cells.hasKnownValue(t) && !slices.ContainsFunc(e.running, func(f runningAction) bool { return f.inst != nil && f.inst.target == t }) {
 			e.forget(t)
 		}
 	}

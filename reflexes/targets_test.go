@@ -46,7 +46,7 @@ func TestWhatIsGoneIsForgotten(t *testing.T) {
 }
 
 // A removed target that a rule names or still handles is kept only while there is room.
-func TestRoomIsMade(t *testing.T) {
+func TestFullTargetTableDropsUnknownTargets(t *testing.T) {
 	h := newHost(t, "1", compile(t, unitRules+reviveRule))
 	h.e.Step(h.now, unitFacts("nginx.service", "active", h.now))
 	h.e.Step(h.now, unitFacts("nginx.service", "", h.now))
@@ -66,7 +66,7 @@ func TestRoomIsMade(t *testing.T) {
 }
 
 // When the target table is full, a rule that cannot run emits an outcome.
-func TestNoRoomIsTold(t *testing.T) {
+func TestFullTargetTableIsReported(t *testing.T) {
 	h := newHost(t, "1", compile(t, reviveRule))
 	for i := range maxTargets + 9 {
 		h.e.Step(h.now, unitFacts(fmt.Sprintf("session-%d.scope", i), "active", h.now))

@@ -8,61 +8,62 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// How long a state must last to be a trouble.
+// How long a rule must be blocked, or lack a variable, before that is reported as a trouble.
 const (
-	blockedAfter = 5 * time.Minute
-	blindAfter   = 2 * time.Minute // twice the longest interval of a sense
+	blockedTroubleAfter    = 5 * time.Minute
+	unknownVarTroubleAfter = 2 * time.Minute // twice the longest interval of a sense
 )
 
-// TroubleState says why a rule needs a person. The values are part of the API.
+// TroubleState says why a rule needs an operator's attention. The values are part of the API.
 type TroubleState string
 
 // The states, from the most urgent.
 const (
-	TroubleGaveUp      TroubleState = "gave-up"      // its actions brought no improvement
-	TroubleCommonCause TroubleState = "common-cause" // it has stopped, because its action has not helped elsewhere
-	TroubleBlocked     TroubleState = "blocked"      // it has wanted to act for long
-	TroubleEmitted     TroubleState = "emitted"      // it has reached an emit with a severity, and has not cleared
-	TroubleBlind       TroubleState = "blind"        // a variable of its condition is unknown
-	TroubleUnable      TroubleState = "unable"       // this host lacks its target, or may not take its action
+	TroubleGaveUp      TroubleState = "gave-up"      // the rule's actions brought no improvement
+	TroubleCommonCause TroubleState = "common-cause" // the rule has stopped, because its action has not helped on another host
+	TroubleBlocked     TroubleState = "blocked"      // the rule has long been prevented from acting
+	TroubleEmitted     TroubleState = "emitted"      // the rule has reached an emit with a severity, and has not cleared
+	TroubleBlind       TroubleState = "blind"        // a variable of the rule's condition is unknown
+	TroubleUnable      TroubleState = "unable"       // this host lacks the rule's target, or may not take its action
 )
 
-// Compare sorts the most urgent state first, and one of a later release last.
+// Compare orders states with the most urgent first. A state that only a later release knows comes last.
 func (s TroubleState) Compare(other TroubleState) int {
 	rising := []TroubleState{TroubleUnable, TroubleBlind, TroubleEmitted, TroubleBlocked, TroubleCommonCause, TroubleGaveUp}
 	return slices.Index(rising, other) - slices.Index(rising, s)
 }
 
-// Trouble is a rule that needs a person, for one target. Its texts hold no changing number.
+// Trouble is a rule that needs an operator's attention, for one target. Its texts contain no changing numbers.
 type Trouble struct {
 	Rule   string
 	Target Target
 	State  TroubleState
 	Why    string
-	// Emit is the most urgent emit that the incident has reached. A rule that is stuck has reached all.
+	// Emit names the most urgent emit action that the incident has reached. For a rule that is blocked or has given
+	// up, all its emit actions count.
 	Emit     string
 	Severity intent.Severity
 }
 
-// Troubles returns the rules that need a person, by name and with the most urgent target first.
-// again reports whether time alone can change the result.
+// Troubles returns the rules that need an operator's attention, sorted by name and then with the most urgent target
+// first. again reports whether the result can change through time alone.
 func (e *Engine) Troubles(now Boot) (list []Trouble, again bool) {
 	now = max(now, e.now)
-	for _, in := range e.rules.instances {
-		again = again || in.wantsToAct() || in.unknown != unset && now-in.unknown < blindAfter
-		if muted, _ := e.safeguards.mutes.find(now, in, in.target); muted == ReasonMuted {
+	for _, inst := range e.rules.instances {
+		again = again || inst.wantsToAct() || inst.unknownSince != unset && now-inst.unknownSince < unknownVarTroubleAfter
+		if muted, _ := e.safeguards.mutes.find(now, inst, inst.target); muted == ReasonMuted {
 			again = true
-		} else if t, found := e.troubleOf(now, in); found {
+		} else if t, found := e.troubleOf(now, inst); found {
 			list = append(list, t)
 		}
 	}
 
 	for _, s := range e.rules.list {
 		target, named := s.rule.Only()
-		if !named || !isSensed(target.Scope) || s.rule.Observe || e.rules.instances[instanceKey{s.rule.Name, target}] != nil {
+		if !named || !targetsComeFromSenses(target.Scope) || s.rule.Observe || e.rules.instances[instanceKey{s.rule.Name, target}] != nil {
 			continue
 		}
-		if now-s.loaded < blindAfter {
+		if now-s.loadedAt < unknownVarTroubleAfter {
 			again = true
 			continue
 		}
@@ -75,51 +76,52 @@ func (e *Engine) Troubles(now Boot) (list []Trouble, again bool) {
 	return list, again
 }
 
-// isSensed reports whether a sense has to find the targets of a scope. The mesh places the others.
-func isSensed(s Scope) bool {
+// targetsComeFromSenses reports whether a sense has to find the targets of a scope. The mesh places the others.
+func targetsComeFromSenses(s Scope) bool {
 	return s == ScopeLink || s == ScopeDisk || s == ScopeUnit || s == ScopeSense
 }
 
-func (e *Engine) troubleOf(now Boot, in *instance) (t Trouble, found bool) {
-	if in.dry() {
+func (e *Engine) troubleOf(now Boot, inst *ruleInstance) (t Trouble, found bool) {
+	if inst.isDryRun() {
 		return t, false
 	}
-	t = Trouble{Rule: in.rule.Name, Target: in.target}
-	reached := in.rule.Rungs
+	t = Trouble{Rule: inst.rule.Name, Target: inst.target}
+	reached := inst.rule.Rungs
 
-	stuck := in.blockedSince != unset && (len(in.rule.edges) > 0 || in.conditionHolds()) && in.rung().op.class != ClassTell
+	stuck := inst.blockedSince != unset && (len(inst.rule.edgeCounters) > 0 || inst.conditionHolds()) && inst.currentStep().op.class != ClassTell
 	switch {
-	case in.state == StateOff:
-		t.State, t.Why = TroubleGaveUp, in.rung().text+" brought no improvement"
-	case stuck && in.blockedBy == ReasonCorrelated:
-		t.State, t.Why = TroubleCommonCause, in.lacks
-	case stuck && (in.state == StateExhausted || now-in.blockedSince >= blockedAfter):
-		t.State, t.Why = TroubleBlocked, in.rung().text+" is blocked: "+in.blockedBy.String()
-	case in.active():
-		t.State, t.Why, reached = TroubleEmitted, in.rule.source.When, in.stepsReached()
+	case inst.state == StateOff:
+		t.State, t.Why = TroubleGaveUp, inst.currentStep().text+" brought no improvement"
+	case stuck && inst.blockedBy == ReasonCorrelated:
+		t.State, t.Why = TroubleCommonCause, inst.refusalDetail
+	case stuck && (inst.state == StateExhausted || now-inst.blockedSince >= blockedTroubleAfter):
+		t.State, t.Why = TroubleBlocked, inst.currentStep().text+" is blocked: "+inst.blockedBy.String()
+	case inst.isActive():
+		t.State, t.Why, reached = TroubleEmitted, inst.rule.source.When, inst.stepsReached()
 	default:
 		reached = nil
 	}
+
 	t.Emit, t.Severity = mostUrgentEmit(reached)
 	if t.State != "" && (t.State != TroubleEmitted || t.Severity != "") {
 		return t, true
 	}
 
 	t.State, t.Why = TroubleBlind, "the condition has no meaning for the present values"
-	if in.missing != 0 {
-		t.Why = in.missing.String() + " is not known"
+	if inst.missingVar != 0 {
+		t.Why = inst.missingVar.String() + " is not known"
 	}
-	return t, e.isBlind(now, in)
+	return t, e.hasLongMissingVariable(now, inst)
 }
 
-// stepsReached returns the steps whose notifications count for the present incident. A step that
-// only the rule's own pace holds back counts too: that pace bounds events, and the incident is real.
-func (in *instance) stepsReached() []Rung {
-	paced := in.refused == ReasonCooldown || in.refused == ReasonLimit
-	if in.wantsToAct() && in.tries == 0 && !paced && (len(in.rule.edges) == 0 || in.acted < in.begun) {
-		return in.rule.Rungs[:in.step]
+// stepsReached returns the steps whose notifications count for the current incident. A step that waits only for the
+// rule's own cooldown or limit counts too: those only limit the rate of events, and the incident is real.
+func (inst *ruleInstance) stepsReached() []Rung {
+	paced := inst.refusal == ReasonCooldown || inst.refusal == ReasonLimit
+	if inst.wantsToAct() && inst.tries == 0 && !paced && (len(inst.rule.edgeCounters) == 0 || inst.lastAction < inst.incidentStart) {
+		return inst.rule.Rungs[:inst.step]
 	}
-	return in.rule.Rungs[:in.step+1]
+	return inst.rule.Rungs[:inst.step+1]
 }
 
 func mostUrgentEmit(steps []Rung) (name string, severity intent.Severity) {
@@ -133,19 +135,19 @@ func mostUrgentEmit(steps []Rung) (name string, severity intent.Severity) {
 	return name, severity
 }
 
-// isBlind reports whether a condition has long lacked a variable that the rule's author expects.
-func (e *Engine) isBlind(now Boot, in *instance) bool {
-	if len(in.rule.edges) > 0 || in.unknown == unset || now-in.unknown < blindAfter {
+// hasLongMissingVariable reports whether a condition has long lacked a variable that the rule's author expects.
+func (e *Engine) hasLongMissingVariable(now Boot, inst *ruleInstance) bool {
+	if len(inst.rule.edgeCounters) > 0 || inst.unknownSince == unset || now-inst.unknownSince < unknownVarTroubleAfter {
 		return false
 	}
-	if in.missing != 0 && (guarded(in.missing) || aboutPeers(in.missing)) {
-		return false // self-doubt hides the value on purpose
+	if inst.missingVar != 0 && (isHiddenUnderPressure(inst.missingVar) || isAboutOtherHosts(inst.missingVar)) {
+		return false // the guard hides the value on purpose
 	}
-	switch _, named := in.rule.Only(); in.target.Scope {
+	switch _, named := inst.rule.Only(); inst.target.Scope {
 	case ScopeHost, ScopeApp:
 		return true
 	case ScopeCopy:
-		return e.cells.running(in.target)
+		return e.cells.isRunning(inst.target)
 	case ScopePeer:
 		return false // a failed host has no vitals
 	default:
@@ -153,24 +155,25 @@ func (e *Engine) isBlind(now Boot, in *instance) bool {
 	}
 }
 
-// noteBlocked records why an instance may not act. Waits that are part of its normal work end the block.
-func (in *instance) noteBlocked(now Boot, why Reason) {
+// noteBlocked records why an instance may not act. A reason that is part of normal operation ends the blocked period
+// instead.
+func (inst *ruleInstance) noteBlocked(now Boot, why Reason) {
 	switch why {
 	case ReasonAsking, ReasonListening:
 	case ReasonRequested, ReasonDeploying, ReasonOwnAct, ReasonDepth, ReasonMuted, ReasonCooldown, ReasonNeedless, ReasonLease, ReasonOver:
-		in.blockedSince = unset
+		inst.blockedSince = unset
 	default:
-		if in.blockedBy = why; in.blockedSince == unset {
-			in.blockedSince = now
+		if inst.blockedBy = why; inst.blockedSince == unset {
+			inst.blockedSince = now
 		}
 	}
 }
 
-// Undecided reports whether a rule's condition has held ever since this engine began, but not yet for as
-// long as the rule asks. An earlier engine may have found it a trouble.
+// Undecided reports whether some rule's condition has held ever since this engine started, but not yet for the
+// required duration. The previous run of the agent may have reported that rule as a trouble.
 func (e *Engine) Undecided() bool {
-	for _, in := range e.rules.instances {
-		if in.state == StatePending && in.conditionHolds() && !in.everFalse {
+	for _, inst := range e.rules.instances {
+		if inst.state == StatePending && inst.conditionHolds() && !inst.everFalse {
 			return true
 		}
 	}

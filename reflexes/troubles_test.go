@@ -101,14 +101,14 @@ func TestLocalRepairNeedsNoLeaderButKeepsToAFreeze(t *testing.T) {
 		{Authority{Repair: true, SameRule: 3, Others: []HostPhase{{Host: "h2", Phase: PhaseTrying}}}, ReasonTurn},
 		{Authority{Permitted: true}, ReasonDoubt},
 	} {
-		h := newHost(t, "1", compile(t, `reflex "mend" {
+		h := newHost(t, "1", compile(t, `reflex "fix" {
   when     = "host.memory.available_ratio < 0.05"
   act      = [restart("unit:nginx.service")]
   cooldown = "1m"
   limit    = "3/1h"
 }`))
 		h.e.Step(0, gap)
-		if got := h.holds("mend", c.a); got != c.want {
+		if got := h.holds("fix", c.a); got != c.want {
 			t.Errorf("%+v: %q, want %q", c.a, got, c.want)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 const repairRule = `reflex "repair" {
@@ -111,7 +111,7 @@ func (m *simMesh) pass(d time.Duration) {
 }
 
 func (m *simMesh) step(i int, h *simHost) {
-	swap := Fact{Var: HostSwapUsed, Target: Host(), Value: Float(float64(b2i(m.now >= h.sickFrom))), At: m.now}
+	swap := Fact{Var: HostSwapUsed, Target: Host(), Value: Float(float64(boolToInt(m.now >= h.sickFrom))), At: m.now}
 	firings, _ := h.engine.Step(m.now, []Fact{swap})
 	for _, f := range firings {
 		if act, ok := h.engine.Permit(m.now, f, m.authority(i, h, f)); ok {
@@ -147,7 +147,7 @@ func (m *simMesh) gossip(from int, hear func(to *simHost)) {
 }
 
 func (m *simMesh) authority(self int, h *simHost, f Firing) Authority {
-	a := Authority{Repair: true, GateShut: true, SameRule: 1, JustStarted: m.now-h.started < PhaseRepeat+listen}
+	a := Authority{Repair: true, GateShut: true, SameRule: 1, JustStarted: m.now-h.started < PhaseRepeat+announcementWait}
 	a.CutOff = h.cutOff
 	a.Absent = h.absent && f.Class != ClassTell
 	for i, other := range m.hosts {
@@ -230,7 +230,7 @@ func TestHelpfulRuleActsEverywhere(t *testing.T) {
 			}
 		}
 
-		m.pass(provenFor + time.Minute)
+		m.pass(turnExemption + time.Minute)
 		for _, h := range m.hosts {
 			if _, again := h.engine.Announcements(m.now); again {
 				t.Errorf("%s is not at rest: %+v", h.name, h.engine.rules.list[0].turn)
@@ -249,7 +249,7 @@ func TestBatchesGrow(t *testing.T) {
 
 	// An action has helped after a minute at the earliest.
 	for i, at := range times {
-		helped, _ := slices.BinarySearch(times, at-resetAfter+1)
+		helped, _ := slices.BinarySearch(times, at-stablePeriod+1)
 		if trying := i + 1 - helped; trying > min(1+helped, MaxBatch) {
 			t.Errorf("at %v, %d hosts try and at most %d have helped", at, trying, helped)
 		}
@@ -267,7 +267,7 @@ func TestHarmfulRuleStopsAfterTheFirstHost(t *testing.T) {
 		for i, h := range m.hosts {
 			switch {
 			case effect >= killsTheHost: // a new agent does not know of a host that has gone silent before
-			case i >= manyHosts && m.rnd.IntN(3) == 0:
+			case i >= minHostsForTurns && m.rnd.IntN(3) == 0:
 				h.sickFrom += m.within(5 * time.Minute)
 			case m.rnd.IntN(3) == 0:
 				m.after(20*time.Second+m.within(5*time.Minute), func() { m.restartAgent(h) })

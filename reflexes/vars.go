@@ -16,14 +16,14 @@ type VarID uint16
 type Var struct {
 	Name   string
 	Type   expr.Type
-	Unit   string // "ratio", "bytes", "seconds", …; "" for plain numbers, words and yes or no
-	Scope  Scope  // the kind of target that has it
-	Source string // where its values come from, for people
-	Doc    string // one line
+	Unit   string // such as "ratio", "bytes" or "seconds"; "" for plain numbers, strings and booleans
+	Scope  Scope  // the kind of target that has the variable
+	Source string // where the values come from, for the documentation
+	Doc    string // a one-line description
 	// MaxAge is the age after which a value is Unknown, unless the rule overrides it. Zero
 	// means that values do not expire, because the sense reports each change.
 	MaxAge time.Duration
-	// Edge: a counter of edges, which only rises. See Fact.
+	// Edge marks a counter of events (edges), which only rises. See Fact.
 	Edge bool
 	// With is the counter whose last edge this variable describes. Like the counter, the
 	// variable is available only while a new edge is evaluated.
@@ -37,7 +37,7 @@ type Var struct {
 // Sampled reports whether the variable is polled, so that its value can expire.
 func (v *Var) Sampled() bool { return v.MaxAge > 0 }
 
-// Kind is how the variable behaves, in one word: sampled, state, edge or count.
+// Kind returns how the variable behaves: "sampled", "state", "edge" or "count".
 func (v *Var) Kind() string {
 	switch {
 	case v.Edge, v.With != 0:
@@ -52,18 +52,18 @@ func (v *Var) Kind() string {
 
 // Info returns the variable's row of the table. The caller must not modify it.
 func (id VarID) Info() *Var {
-	if int(id) >= len(table) {
-		return &table[0]
+	if int(id) >= len(varTable) {
+		return &varTable[0]
 	}
-	return &table[id]
+	return &varTable[id]
 }
 
 // String returns the name as users write it.
 func (id VarID) String() string {
-	if id == 0 || int(id) >= len(table) {
+	if id == 0 || int(id) >= len(varTable) {
 		return fmt.Sprintf("variable %d", uint16(id))
 	}
-	return table[id].Name
+	return varTable[id].Name
 }
 
 // MarshalText implements encoding.TextMarshaler: the name.
@@ -81,8 +81,8 @@ func (id *VarID) UnmarshalText(b []byte) error {
 
 // Lookup finds a variable by its name.
 func Lookup(name string) (VarID, bool) {
-	for i := range table {
-		if table[i].Name == name && i != 0 {
+	for i := range varTable {
+		if varTable[i].Name == name && i != 0 {
 			return VarID(i), true
 		}
 	}
@@ -91,14 +91,14 @@ func Lookup(name string) (VarID, bool) {
 
 // Vars returns all variables, in the order of the documentation.
 func Vars() []VarID {
-	out := make([]VarID, 0, len(table)-1)
-	for i := 1; i < len(table); i++ {
+	out := make([]VarID, 0, len(varTable)-1)
+	for i := 1; i < len(varTable); i++ {
 		out = append(out, VarID(i))
 	}
 	return out
 }
 
-// VarsMarkdown returns the tables of docs/reflexes/variables.md, one a scope.
+// VarsMarkdown returns the tables of docs/reflexes/variables.md, one for each scope.
 func VarsMarkdown() string {
 	var b strings.Builder
 	for s := ScopeHost; s <= ScopeSense; s++ {
@@ -106,14 +106,14 @@ func VarsMarkdown() string {
 		b.WriteString("| variable | type | unit | kind | known for | from | |\n|---|---|---|---|---|---|---|\n")
 		for _, id := range Vars() {
 			if v := id.Info(); v.Scope == s {
-				fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s | %s | %s |\n", v.Name, v.Type, v.Unit, v.Kind(), knownFor(v), v.Source, v.Doc)
+				fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s | %s | %s |\n", v.Name, v.Type, v.Unit, v.Kind(), maxAgeText(v), v.Source, v.Doc)
 			}
 		}
 	}
 	return b.String()
 }
 
-func knownFor(v *Var) string {
+func maxAgeText(v *Var) string {
 	if v.MaxAge == 0 {
 		return "–"
 	}

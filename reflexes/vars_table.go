@@ -104,8 +104,8 @@ const (
 	SenseCount1m
 )
 
-// table is shared by the condition compiler, the documentation and the senses. It is read-only.
-var table = [...]Var{
+// varTable describes every variable. The condition compiler, the documentation and the senses share it. It is read-only.
+var varTable = [...]Var{
 	HostName: {Name: "host.name", Type: expr.StringType, Scope: ScopeHost, Source: "agent",
 		Doc: "the name of this host"},
 	HostLabels: {Name: expr.HostLabels, Type: expr.StringType, Scope: ScopeHost, Source: "agent",

@@ -7,19 +7,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// view is the input of one instance's conditions: the cells that they read, with
+// conditionInput is the input of one instance's conditions: the cells that they read, with
 // expired and mistrusted values as Unknown.
-type view struct {
+type conditionInput struct {
 	rule   *Rule
-	guard  *guard
-	cells  []*cell // the conditions' variables, and those that the guard needs for them
-	now    Boot    // of the current evaluation
-	seen   []Fact  // see remember
-	sensed Boot    // time of the newest fact in seen
+	guard  *selfDoubtGuard
+	cells  []*varCell // the conditions' variables, and those that the guard needs for them
+	now    Boot       // the time of the current evaluation
+	facts  []Fact     // the values that captureFacts last copied
+	sensed Boot       // the time of the newest captured fact
 }
 
 // Value implements expr.Source.
-func (w *view) Value(index int) Value {
+func (w *conditionInput) Value(index int) Value {
 	id := varOf(index)
 	for _, c := range w.cells {
 		if c.id == id {
@@ -29,7 +29,7 @@ func (w *view) Value(index int) Value {
 	return Value{}
 }
 
-func (w *view) valueOf(c *cell) Value {
+func (w *conditionInput) valueOf(c *varCell) Value {
 	if c.window != nil {
 		if !c.value.Known() {
 			return Value{}
@@ -46,7 +46,7 @@ func (w *view) valueOf(c *cell) Value {
 }
 
 // maxAge returns how old a value of c may be for the rule.
-func (w *view) maxAge(c *cell) time.Duration {
+func (w *conditionInput) maxAge(c *varCell) time.Duration {
 	age := c.id.Info().MaxAge
 	if age > 0 && w.rule.maxAge > 0 {
 		return w.rule.maxAge
@@ -55,15 +55,15 @@ func (w *view) maxAge(c *cell) time.Duration {
 }
 
 // eval evaluates one of the rule's conditions at now.
-func (w *view) eval(c *expr.Condition, now Boot) expr.Result {
+func (w *conditionInput) eval(c *expr.Condition, now Boot) expr.Result {
 	w.now = now
 	return c.Eval(w)
 }
 
-// remember copies the current values to seen, as evidence for outcomes and records.
-func (w *view) remember(now Boot) {
+// captureFacts copies the current values of the rule's variables, as evidence for outcomes and records.
+func (w *conditionInput) captureFacts(now Boot) {
 	w.now = now
-	w.seen, w.sensed = w.seen[:0], 0
+	w.facts, w.sensed = w.facts[:0], 0
 	for _, c := range w.cells {
 		if !slices.Contains(w.rule.reads, c.id) {
 			continue
@@ -72,14 +72,14 @@ func (w *view) remember(now Boot) {
 		if !v.Known() && c.id.Info().With != 0 {
 			continue
 		}
-		w.seen = append(w.seen, Fact{Var: c.id, Target: subjectOf(c.id, c.target), Value: v, At: c.at, Cause: c.cause})
+		w.facts = append(w.facts, Fact{Var: c.id, Target: subjectOf(c.id, c.target), Value: v, At: c.at, Cause: c.cause})
 		w.sensed = max(w.sensed, c.at)
 	}
 }
 
-// changed returns the most recently changed cell that the conditions read.
-func (w *view) changed() *cell {
-	var last *cell
+// lastChangedCell returns the most recently changed cell that the conditions read.
+func (w *conditionInput) lastChangedCell() *varCell {
+	var last *varCell
 	for _, c := range w.cells {
 		if slices.Contains(w.rule.reads, c.id) && (last == nil || c.change > last.change) {
 			last = c
@@ -88,8 +88,8 @@ func (w *view) changed() *cell {
 	return last
 }
 
-// fresh reports whether no sampled value is older than at.
-func (w *view) fresh(at Boot) bool {
+// isSampledSince reports whether all sampled values that the conditions read were observed at or after at.
+func (w *conditionInput) isSampledSince(at Boot) bool {
 	for _, c := range w.cells {
 		if c.id.Info().Sampled() && c.at < at && slices.Contains(w.rule.reads, c.id) {
 			return false

@@ -21,42 +21,45 @@ import (
 )
 
 const (
-	// validity is long because nothing renews these certificates: one that ended
-	// would cut a working host off.
-	validity = 10 * 365 * 24 * time.Hour
-	// backdate lets verifiers with slightly late clocks accept a fresh
-	// certificate.
+	// longValidity is the lifetime of certificates that are never renewed. It is long, because an expired certificate would
+	// cut a working host off.
+	longValidity = 10 * 365 * 24 * time.Hour
+	// backdate is how far before its signing a certificate becomes valid, so that verifiers with slightly late clocks
+	// accept it.
 	backdate = time.Hour
 )
 
-// Authority signs the certificates of one mesh. Its key lives in the replicated
-// state, so that any leader can enrol; nothing else holds it.
+// Authority is the certificate authority (CA) of one mesh. Its key is stored only in the replicated state, so that any
+// leader can enrol hosts.
 type Authority struct {
 	CertPEM []byte
 	KeyPEM  []byte
 }
 
-// NewAuthority makes the authority of a new mesh. The mesh's id is bound into
-// its certificate; the name is there for people who look at it.
+// NewAuthority creates the CA of a new mesh. The CA's certificate is bound to the mesh id; the mesh name in it is only
+// for display.
 func NewAuthority(meshID, meshName string) (Authority, error) {
 	return newAuthorityAt(meshID, meshName, time.Now())
 }
 
 func newAuthorityAt(meshID, meshName string, now time.Time) (Authority, error) {
-	if !nameForm.MatchString(meshID) || !nameForm.MatchString(meshName) {
+	if !namePattern().MatchString(meshID) || !namePattern().MatchString(meshName) {
 		return Authority{}, fmt.Errorf("make authority of mesh %q with id %q: want lower-case letters, digits and dashes, at most 63", meshName, meshID)
 	}
+
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return Authority{}, fmt.Errorf("make authority: %w", err)
 	}
-	tmpl, err := template(now, "ganglion mesh "+meshName)
+
+	tmpl, err := certTemplate(now, "ganglion mesh "+meshName)
 	if err != nil {
 		return Authority{}, fmt.Errorf("make authority: %w", err)
 	}
 	tmpl.URIs = []*url.URL{{Scheme: "spiffe", Host: meshID}}
 	tmpl.IsCA, tmpl.MaxPathLenZero = true, true
 	tmpl.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
+
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, key.Public(), key)
 	if err != nil {
 		return Authority{}, fmt.Errorf("make authority: %w", err)
@@ -85,9 +88,8 @@ func (a Authority) describe() string {
 	return hash
 }
 
-// Sign makes a certificate for host in role from a signing request (PEM or DER). Of the
-// request only the public key is used. The caller, which has checked the token, decides
-// the names.
+// Sign issues a certificate for host in role from a signing request (PEM or DER). It uses only the request's public
+// key. The caller has checked the token, and decides the host and the role.
 func (a Authority) Sign(csr []byte, host, role string) (certPEM []byte, err error) {
 	ca, _, err := a.parse()
 	if err != nil {
@@ -105,28 +107,31 @@ func (a Authority) sign(csr []byte, host, role string, now time.Time) ([]byte, e
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
-	meshID, err := meshOfCA(ca)
+	meshID, err := meshIDOfCA(ca)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate: authority: %w", err)
 	}
+
 	peer := Peer{MeshID: meshID, Role: role, Host: host}
 	if err := peer.validate(); err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
+
 	public, err := parseCSR(csr)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate for %s: %w", host, err)
 	}
-	tmpl, err := template(now, host)
+	tmpl, err := certTemplate(now, host)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
-	return certify(tmpl, peer, public, ca, key)
+	return signLeaf(tmpl, peer, public, ca, key)
 }
 
-// certify completes tmpl for a peer and its key, and signs it.
-func certify(tmpl *x509.Certificate, peer Peer, public crypto.PublicKey, ca *x509.Certificate, key crypto.Signer) ([]byte, error) {
-	usage, err := usageOf(peer.Role)
+// signLeaf fills in the holder's identity and key usages in tmpl, and signs the certificate for the key public with the
+// CA.
+func signLeaf(tmpl *x509.Certificate, peer Peer, public crypto.PublicKey, ca *x509.Certificate, key crypto.Signer) ([]byte, error) {
+	usage, err := keyUsagesOf(peer.Role)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
@@ -141,8 +146,8 @@ func certify(tmpl *x509.Certificate, peer Peer, public crypto.PublicKey, ca *x50
 	return encodeCert(der), nil
 }
 
-// usageOf returns the allowed uses of a role's certificate.
-func usageOf(role string) ([]x509.ExtKeyUsage, error) {
+// keyUsagesOf returns the allowed uses of a role's certificate.
+func keyUsagesOf(role string) ([]x509.ExtKeyUsage, error) {
 	switch role {
 	case RoleAgent, RoleWorker:
 		return []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth}, nil
@@ -164,8 +169,7 @@ func (a Authority) parse() (*x509.Certificate, crypto.Signer, error) {
 	return ca, key, nil
 }
 
-// CAHash returns the hash by which tokens pin an authority: lower-case hex of
-// the SHA-256 of its certificate.
+// CAHash returns the hash by which tokens pin a CA: the SHA-256 of its certificate, in lower-case hex.
 func CAHash(caPEM []byte) (string, error) {
 	ca, err := parseCert(caPEM)
 	if err != nil {
@@ -179,8 +183,8 @@ func hashCert(c *x509.Certificate) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// NewCSR makes a new key and the signing request for it. The name in the request is for
-// people; authorities ignore it.
+// NewCSR creates a new key and a signing request for it. The name in the request is only for display; the CA ignores
+// it.
 func NewCSR(host string) (csrPEM, keyPEM []byte, err error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -198,9 +202,8 @@ func NewCSR(host string) (csrPEM, keyPEM []byte, err error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}), keyPEM, nil
 }
 
-// parseCSR returns the public key of a request whose sender has proved to hold
-// the private one. Only two kinds of key are taken: a stranger's RSA key of
-// absurd size would cost the signer its CPU.
+// parseCSR verifies the signature of a signing request, and returns its public key. It accepts only P-256 and Ed25519
+// keys, because an attacker's huge RSA key would exhaust the signer's CPU.
 func parseCSR(b []byte) (crypto.PublicKey, error) {
 	if block, _ := pem.Decode(b); block != nil {
 		b = block.Bytes
@@ -209,6 +212,7 @@ func parseCSR(b []byte) (crypto.PublicKey, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read signing request: %w", err)
 	}
+
 	switch key := csr.PublicKey.(type) {
 	case ed25519.PublicKey:
 	case *ecdsa.PublicKey:
@@ -218,14 +222,15 @@ func parseCSR(b []byte) (crypto.PublicKey, error) {
 	default:
 		return nil, errors.New("read signing request: unsupported kind of key; use P-256 or Ed25519")
 	}
+
 	if err := csr.CheckSignature(); err != nil {
 		return nil, fmt.Errorf("read signing request: %w", err)
 	}
 	return csr.PublicKey, nil
 }
 
-// template returns the fields that all certificates share.
-func template(now time.Time, name string) (*x509.Certificate, error) {
+// certTemplate returns the fields that all certificates share.
+func certTemplate(now time.Time, name string) (*x509.Certificate, error) {
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
 		return nil, err
@@ -234,7 +239,7 @@ func template(now time.Time, name string) (*x509.Certificate, error) {
 		SerialNumber:          serial,
 		Subject:               pkix.Name{CommonName: name},
 		NotBefore:             now.Add(-backdate),
-		NotAfter:              now.Add(validity),
+		NotAfter:              now.Add(longValidity),
 		BasicConstraintsValid: true,
 	}, nil
 }
@@ -271,7 +276,7 @@ func parseKey(b []byte) (crypto.Signer, error) {
 	}
 	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
-		// The cause could quote the key; the parser's words are not shown.
+		// The parser's error is omitted, because it could quote the key.
 		return nil, errors.New("read key: not in PKCS #8 form")
 	}
 	signer, ok := key.(crypto.Signer)

@@ -1,10 +1,9 @@
-// Package trust makes one mesh's hosts recognise each other and nobody else.
+// Package trust lets the hosts of one mesh authenticate each other, and rejects everyone else.
 //
-// A mesh has one certificate authority ([Authority]), made by its first host. Each host
-// and operator holds a key of its own and a certificate that the authority signed
-// ([Identity]); the holder is named by a URI of the form spiffe://<mesh id>/<role>/<host>,
-// read by [PeerOf]. A new host gets its certificate by a token ([Token]) that pins the
-// authority and carries a secret ([Join], [ServeJoin]).
+// A mesh has one CA ([Authority]), created by its first host. Each host and operator holds its own key and a
+// certificate that the CA signed ([Identity]). A URI of the form spiffe://<mesh id>/<role>/<host> names the holder;
+// [PeerOf] reads it. A new host gets its certificate with a token ([Token]) that pins the CA and carries a secret
+// ([Join], [ServeJoin]).
 //
 // All of a mesh's TCP traffic but that of NATS servers and gossip arrives on one port,
 // where [Mux] splits TLS 1.3 connections by ALPN: [ALPNRaftProved], [ALPNRaft], [ALPNH2],
@@ -34,10 +33,10 @@
 //
 // # Validity and clocks
 //
-// The certificate of a host lasts [HostLife], or [LongLife] if the host cannot renew it. From
-// [Due] on, a holder of the authority's key renews it for the same key ([Authority.Renew]), and
-// [Identity.SetCertificate] puts it into every TLS configuration of the identity.
+// The certificate of a host lasts [HostLife], or [LongLife] if the host cannot renew it. From [Due] on, a holder of the
+// CA's key renews it for the same key ([Authority.Renew]), and [Identity.SetCertificate] puts it into every TLS
+// configuration of the identity.
 //
-// The start of validity is not enforced between hosts, because hosts without a battery-backed
-// clock boot in the past. The end is, by [Identity.Now], on every protocol but [ALPNKeys].
+// The start of validity is not enforced between hosts, because hosts without a battery-backed clock boot in the past.
+// Expiry is enforced, by [Identity.Now], on every protocol except [ALPNKeys].
 package trust

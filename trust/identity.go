@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// Credentials make a host a member. They are kept on its disk and never printed.
+// Credentials hold the certificate and the keys that make a host a member of a mesh. They are stored on its disk and
+// never printed.
 type Credentials struct {
 	MeshID    string `json:"mesh_id"`
 	MeshName  string `json:"mesh_name"`
@@ -23,7 +24,7 @@ type Credentials struct {
 	CAPEM     []byte `json:"ca"`
 	GossipKey []byte `json:"gossip_key,omitempty"`
 
-	// GossipStep and GossipOther complete GossipKey, see GossipKeys.
+	// GossipStep and GossipOther hold the state of a gossip key rotation; see GossipKeys.
 	GossipStep  uint64 `json:"gossip_step,omitempty"`
 	GossipOther []byte `json:"gossip_other,omitempty"`
 }
@@ -42,24 +43,25 @@ func (c Credentials) peer() Peer { return Peer{MeshID: c.MeshID, Role: c.Role, H
 // Identity holds a host's or operator's credentials, checked and ready for TLS. Its
 // certificate and gossip keys can be replaced; its key and name cannot. It is safe for concurrent use.
 type Identity struct {
-	cred  Credentials
-	peer  Peer
-	chain tls.Certificate
-	trust anchor
-	live  *live // supersedes cred and chain, see current
+	cred    Credentials
+	peer    Peer
+	chain   tls.Certificate
+	anchor  trustAnchor
+	mutable *mutableIdentity // holds the latest version of cred and chain; see current
 }
 
-// NewIdentity checks that the parts belong together: the key is the
-// certificate's, the authority signed it, and it names this mesh, role and host.
+// NewIdentity validates credentials and returns their Identity. The key must match the certificate, and the certificate
+// must be signed by the CA and name this mesh, role and host.
 func NewIdentity(c Credentials) (*Identity, error) {
 	ca, err := parseCert(c.CAPEM)
 	if err != nil {
 		return nil, fmt.Errorf("check identity: authority: %w", err)
 	}
-	trust, err := newAnchor(ca)
+	trust, err := newTrustAnchor(ca)
 	if err != nil {
 		return nil, fmt.Errorf("check identity: authority: %w", err)
 	}
+
 	leaf, err := parseCert(c.CertPEM)
 	if err != nil {
 		return nil, fmt.Errorf("check identity: %w", err)
@@ -67,6 +69,7 @@ func NewIdentity(c Credentials) (*Identity, error) {
 	if err := checkLeaf(trust, leaf, c.peer()); err != nil {
 		return nil, fmt.Errorf("check identity: %w", err)
 	}
+
 	key, err := parseKey(c.KeyPEM)
 	if err != nil {
 		return nil, fmt.Errorf("check identity: %w", err)
@@ -74,20 +77,20 @@ func NewIdentity(c Credentials) (*Identity, error) {
 	if !sameKey(leaf.PublicKey, key.Public()) {
 		return nil, errors.New("check identity: the key is not the certificate's")
 	}
+
 	return &Identity{
 		cred: c,
 		peer: c.peer(),
-		// The authority is part of the chain, so that a joiner can pin it.
-		chain: tls.Certificate{Certificate: [][]byte{leaf.Raw, ca.Raw}, PrivateKey: key, Leaf: leaf},
-		trust: trust,
-		live:  &live{},
+		// The chain includes the CA, so that a joining host can compare it with the hash in its token.
+		chain:   tls.Certificate{Certificate: [][]byte{leaf.Raw, ca.Raw}, PrivateKey: key, Leaf: leaf},
+		anchor:  trust,
+		mutable: &mutableIdentity{},
 	}, nil
 }
 
-// checkLeaf verifies a certificate of our own: signed by the authority, and for exactly
-// want. Its expiry is not checked: an expired host must still start, and its peers are the
-// ones to refuse it.
-func checkLeaf(trust anchor, leaf *x509.Certificate, want Peer) error {
+// checkLeaf verifies that this side's own certificate is signed by the CA and names exactly want. It ignores expiry: a
+// host with an expired certificate must still start, and it is up to the other hosts to refuse it.
+func checkLeaf(trust trustAnchor, leaf *x509.Certificate, want Peer) error {
 	usage := x509.ExtKeyUsageClientAuth // agents have both, operators this one
 	if err := trust.verifyAt(leaf, usage, leaf.NotBefore); err != nil {
 		return err
@@ -102,7 +105,7 @@ func checkLeaf(trust anchor, leaf *x509.Certificate, want Peer) error {
 	return nil
 }
 
-// sameKey compares public keys of the two kinds that authorities sign.
+// sameKey reports whether two public keys are equal. It supports ECDSA and Ed25519, the two kinds that the CA signs.
 func sameKey(a, b any) bool {
 	switch a := a.(type) {
 	case *ecdsa.PublicKey:
@@ -119,5 +122,5 @@ func (i *Identity) Peer() Peer { return i.peer }
 // Credentials returns the identity's credentials. The caller must not change the slices.
 func (i *Identity) Credentials() Credentials { return i.current().cred }
 
-// Expires returns when peers will refuse this identity.
+// Expires returns when the current certificate expires. Other hosts refuse the identity after that.
 func (i *Identity) Expires() time.Time { return i.Certificate().NotAfter }

@@ -5,15 +5,15 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
 const (
 	// identityFile holds all of a host's credentials: one file, so that no crash
 	// can leave a key beside another key's certificate.
 	identityFile = "identity.json"
-	// identityCopy has the same content. Only the host has its key, so one damaged disk block
-	// must not destroy it.
+	// identityCopy is a second file with the same content as identityFile. Only the host has its key, so one damaged
+	// disk block must not destroy the key.
 	identityCopy = "identity.copy.json"
 
 	identityFormat = 1
@@ -22,9 +22,8 @@ const (
 	maxIdentity = 256 << 10
 )
 
-// SaveIdentity writes the identity into dir (made with mode 0700) as one file of
-// mode 0600, atomically and durably: after a crash it is there whole or not. Then it
-// writes the copy.
+// SaveIdentity writes the identity to a file of mode 0600 in dir, and then to a backup copy of that file. It creates
+// dir with mode 0700. Each write is atomic and durable.
 func SaveIdentity(dir string, i *Identity) error {
 	b, err := durable.Marshal(identityFormat, i.Credentials())
 	if err == nil {
@@ -41,14 +40,13 @@ func SaveIdentity(dir string, i *Identity) error {
 	return nil
 }
 
-// LoadIdentity reads and checks the file that SaveIdentity wrote. Where there is none, the
-// error is an fs.ErrNotExist, and where it is damaged a durable.ErrDamaged. A file that
-// others can read is refused.
+// LoadIdentity reads and validates the file that SaveIdentity wrote. The error wraps fs.ErrNotExist if there is no
+// file, and durable.ErrDamaged if it is damaged. A file that other users can read is refused.
 func LoadIdentity(dir string) (*Identity, error) {
 	return loadIdentity(filepath.Join(dir, identityFile))
 }
 
-// RestoreIdentity writes the identity in dir anew from its copy, and returns it.
+// RestoreIdentity rewrites the identity file in dir from its backup copy, and returns the identity.
 func RestoreIdentity(dir string) (*Identity, error) {
 	i, err := loadIdentity(filepath.Join(dir, identityCopy))
 	if err != nil {
@@ -57,7 +55,7 @@ func RestoreIdentity(dir string) (*Identity, error) {
 	return i, SaveIdentity(dir, i)
 }
 
-// CopyIdentity ensures that the identity in dir has its copy.
+// CopyIdentity saves the identity again if its backup copy in dir is missing, damaged or outdated.
 func CopyIdentity(dir string, i *Identity) error {
 	c, err := loadIdentity(filepath.Join(dir, identityCopy))
 	if err == nil && sameVersion(c.cred, i.Credentials()) {
@@ -79,6 +77,7 @@ func loadIdentity(path string) (*Identity, error) {
 	case info.Size() > maxIdentity:
 		return nil, fmt.Errorf("load identity: %s: %w: %d bytes is too large", path, durable.ErrDamaged, info.Size())
 	}
+
 	var c Credentials
 	if err := durable.Read(path, identityFormat, &c); err != nil {
 		return nil, fmt.Errorf("load identity: %w", err)

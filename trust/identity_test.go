@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
 func pemBlock(t *testing.T, b []byte) []byte {
@@ -137,7 +137,7 @@ func TestNewIdentityRefusesWhatDoesNotBelongTogether(t *testing.T) {
 		"another host's name":        func(c *Credentials) { c.Host = "h2" },
 		"another role":               func(c *Credentials) { c.Role = RoleOperator },
 		"another mesh's id":          func(c *Credentials) { c.MeshID = "mesh-b" },
-		"another mesh's authority":   func(c *Credentials) { c.CAPEM = foreign.CAPEM },
+		"another mesh's CA":          func(c *Credentials) { c.CAPEM = foreign.CAPEM },
 		"another mesh's certificate": func(c *Credentials) { c.CertPEM, c.KeyPEM = foreign.CertPEM, foreign.KeyPEM },
 		"host as authority":          func(c *Credentials) { c.CAPEM = c.CertPEM },
 		"authority as host":          func(c *Credentials) { c.CertPEM, c.KeyPEM = a.auth.CertPEM, a.auth.KeyPEM },
@@ -154,7 +154,7 @@ func TestNewIdentityRefusesWhatDoesNotBelongTogether(t *testing.T) {
 		}
 	}
 	// Expired credentials still load: the host must start and report the expiry.
-	old := a.identityAt(t, "h1", RoleAgent, time.Now().Add(-validity-time.Hour))
+	old := a.identityAt(t, "h1", RoleAgent, time.Now().Add(-longValidity-time.Hour))
 	if !old.Expires().Before(time.Now()) {
 		t.Error("not expired")
 	}

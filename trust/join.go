@@ -18,11 +18,11 @@ const (
 	// maxJoinRequest bounds the request of an unauthenticated client.
 	maxJoinRequest  = 16 << 10
 	maxJoinResponse = 256 << 10
-	// joinRequestTime is how long an unauthenticated client has to send its request.
-	joinRequestTime = 5 * time.Second
-	// joinTime bounds a whole join: the leader may have to be found, and the
+	// joinRequestTimeout is how long an unauthenticated client has to send its request.
+	joinRequestTimeout = 5 * time.Second
+	// joinTimeout bounds a whole join: the leader may have to be found, and the
 	// enrolment committed.
-	joinTime = 30 * time.Second
+	joinTimeout = 30 * time.Second
 )
 
 // ErrOtherMesh is returned by Join when the seed does not belong to the mesh
@@ -36,10 +36,10 @@ type JoinRequest struct {
 	Host    string `json:"host"`
 	HostID  string `json:"host_id"`
 	CSR     []byte `json:"csr"` // PEM or DER
-	// Renews says that the host renews its certificate, which may therefore be short-lived.
+	// Renews is set if the host can renew its certificate, so that the certificate may be short-lived.
 	Renews bool `json:"renews,omitempty"`
-	// Addrs are addresses of the host's interfaces, and Advertise is the one that it is configured
-	// to advertise. The seed looks for addresses that both have.
+	// Addrs lists the addresses of the host's interfaces, and Advertise is the address that it is configured to
+	// advertise. The seed checks whether it has any of these addresses itself.
 	Addrs     []netip.Addr `json:"addrs,omitempty"`
 	Advertise netip.Addr   `json:"advertise,omitzero"`
 }
@@ -55,10 +55,10 @@ func (r JoinRequest) String() string {
 	return fmt.Sprintf("join of host %q with token %q", r.Host, r.TokenID)
 }
 
-// validate checks the form of everything before anyone acts on it.
+// validate checks the format of the request's fields. It does not verify the token.
 func (r JoinRequest) validate() error {
 	for _, part := range []struct{ what, value string }{{"token id", r.TokenID}, {"host name", r.Host}, {"host id", r.HostID}} {
-		if !nameForm.MatchString(part.value) {
+		if !namePattern().MatchString(part.value) {
 			return fmt.Errorf("%s %.80q: want lower-case letters, digits and dashes, at most 63", part.what, part.value)
 		}
 	}
@@ -84,8 +84,8 @@ type JoinResponse struct {
 	Retry     bool     `json:"retry,omitempty"` // with Error: the same join may succeed later
 }
 
-// JoinRefused is the mesh's refusal of a join. Join returns it. A handler of ServeJoin
-// returns it with a reason that the joiner may see.
+// JoinRefused is the error with which a mesh refuses a join. Join returns it. A handler of ServeJoin returns it to send
+// the reason to the joining host.
 type JoinRefused struct {
 	Why   string
 	Retry bool // whether the same join may succeed later
@@ -93,11 +93,12 @@ type JoinRefused struct {
 
 func (e *JoinRefused) Error() string { return "join refused: " + e.Why }
 
-// Join asks the agent at addr (host:port) to enrol this host. It speaks only to a member
-// of the mesh that the token pins, and accepts only a certificate of that mesh for the key
-// and name it asked for. TokenID and Secret of req are filled from t. Errors: *JoinRefused
-// is the mesh's answer; ErrOtherMesh a seed of another mesh; anything else may be
-// transient (no answer, no leader).
+// Join asks the agent at addr (host:port) to enrol this host. It talks only to a member of the mesh that the token
+// pins, and accepts only a certificate of that mesh for the requested key and name. It fills TokenID and Secret of req
+// from t.
+//
+// A *JoinRefused error is the mesh's answer, and ErrOtherMesh means that the seed belongs to another mesh. Any other
+// error may be transient, as when the seed does not answer or has no leader.
 func Join(ctx context.Context, addr string, t Token, req JoinRequest) (JoinResponse, error) {
 	dial := func(ctx context.Context, addr string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
@@ -105,14 +106,15 @@ func Join(ctx context.Context, addr string, t Token, req JoinRequest) (JoinRespo
 	return JoinVia(ctx, dial, addr, t, req)
 }
 
-// JoinVia is Join over another way to reach addr than the host's own TCP.
+// JoinVia is like Join, but connects to addr with dial.
 func JoinVia(ctx context.Context, dial func(context.Context, string) (net.Conn, error), addr string, t Token, req JoinRequest) (JoinResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, joinTime)
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	req.TokenID, req.Secret = t.ID, t.Secret
 	if err := errors.Join(t.validate(), req.validate()); err != nil {
 		return JoinResponse{}, &JoinRefused{Why: err.Error()}
 	}
+
 	raw, err := dial(ctx, addr)
 	if err != nil {
 		return JoinResponse{}, fmt.Errorf("join through %s: %w", addr, err)
@@ -120,35 +122,36 @@ func JoinVia(ctx context.Context, dial func(context.Context, string) (net.Conn, 
 	conn := tls.Client(raw, joinTLS(t))
 	defer conn.Close()
 	if err := conn.HandshakeContext(ctx); err != nil {
-		if errors.Is(err, io.EOF) || errors.Is(err, context.DeadlineExceeded) { // the handshake has the first full packets
+		if errors.Is(err, io.EOF) || errors.Is(err, context.DeadlineExceeded) { // the handshake is the first to send full-size packets
 			err = fmt.Errorf("connected, but the TLS handshake got no answer (%w); check that the seed's agent is not overloaded, "+
 				"and that no VPN on the way silently drops packets above its MTU", err)
 		}
 		return JoinResponse{}, fmt.Errorf("join through %s: %w", addr, err)
 	}
+
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	resp, err := exchange(conn, req)
+	resp, err := sendJoinRequest(conn, req)
 	if err != nil {
 		return JoinResponse{}, fmt.Errorf("join through %s: %w", addr, errors.Join(err, ctx.Err()))
 	}
+
 	if resp.Error != "" {
 		return JoinResponse{}, &JoinRefused{Why: resp.Error, Retry: resp.Retry}
 	}
-	if err := checkJoined(t, req, resp); err != nil {
+	if err := checkJoinResponse(t, req, resp); err != nil {
 		return JoinResponse{}, fmt.Errorf("join through %s: the answer is not usable: %w", addr, err)
 	}
 	return resp, nil
 }
 
-// joinTLS pins the server to the token: its chain holds the
-// authority with the token's hash, and that authority signed its certificate, as
-// an agent of its mesh.
+// joinTLS returns the client configuration for a join. The server's chain must contain the CA whose hash is in the
+// token, and that CA must have signed the server's certificate as an agent of its mesh.
 func joinTLS(t Token) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
 		NextProtos:         []string{ALPNJoin},
-		InsecureSkipVerify: true, // no authority is known but the pinned one
+		InsecureSkipVerify: true, // VerifyConnection checks the chain against the pinned CA
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			if cs.NegotiatedProtocol != ALPNJoin {
 				return errors.New("verify seed: the seed does not accept joins")
@@ -157,7 +160,7 @@ func joinTLS(t Token) *tls.Config {
 				if hashCert(cert) != t.CAHash {
 					continue
 				}
-				pinned, err := newAnchor(cert)
+				pinned, err := newTrustAnchor(cert)
 				if err != nil {
 					return fmt.Errorf("verify seed: %w", err)
 				}
@@ -168,7 +171,7 @@ func joinTLS(t Token) *tls.Config {
 	}
 }
 
-func exchange(conn *tls.Conn, req JoinRequest) (JoinResponse, error) {
+func sendJoinRequest(conn *tls.Conn, req JoinRequest) (JoinResponse, error) {
 	b, err := json.Marshal(req)
 	if err != nil {
 		return JoinResponse{}, err
@@ -190,9 +193,9 @@ func exchange(conn *tls.Conn, req JoinRequest) (JoinResponse, error) {
 	return resp, nil
 }
 
-// checkJoined verifies that the answer matches the request and comes from the mesh that
+// checkJoinResponse verifies that the answer matches the request and comes from the mesh that
 // the token pins.
-func checkJoined(t Token, req JoinRequest, resp JoinResponse) error {
+func checkJoinResponse(t Token, req JoinRequest, resp JoinResponse) error {
 	ca, err := parseCert(resp.CA)
 	if err != nil {
 		return err
@@ -200,10 +203,11 @@ func checkJoined(t Token, req JoinRequest, resp JoinResponse) error {
 	if hashCert(ca) != t.CAHash {
 		return ErrOtherMesh
 	}
-	trust, err := newAnchor(ca)
+	trust, err := newTrustAnchor(ca)
 	if err != nil {
 		return err
 	}
+
 	leaf, err := parseCert(resp.Cert)
 	if err != nil {
 		return err
@@ -215,6 +219,7 @@ func checkJoined(t Token, req JoinRequest, resp JoinResponse) error {
 	if err := checkLeaf(trust, leaf, want); err != nil {
 		return err
 	}
+
 	key, err := parseCSR(req.CSR)
 	if err != nil {
 		return err
@@ -225,30 +230,31 @@ func checkJoined(t Token, req JoinRequest, resp JoinResponse) error {
 	return nil
 }
 
-// ServeJoin answers the one request of a connection of ALPNJoin and closes it. handle is
-// called at most once, with a request whose form is checked and whose token is not. A
-// *JoinRefused from handle is sent to the joiner; any other error is sent as a generic
-// failure. The error returned is for the log.
+// ServeJoin answers the single request on an ALPNJoin connection, and closes the connection. It calls handle at most
+// once, with a request whose format is valid but whose token is not yet verified. A *JoinRefused from handle is sent to
+// the joining host; any other error is sent as a generic failure. The returned error is for logging.
 func ServeJoin(conn *tls.Conn, handle func(JoinRequest) (JoinResponse, error)) error {
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(joinRequestTime)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(joinRequestTimeout)); err != nil {
 		return fmt.Errorf("serve join: %w", err)
 	}
 	b, err := readFrame(conn, maxJoinRequest)
 	if err != nil {
 		return fmt.Errorf("serve join: read request: %w", err)
 	}
-	if err := conn.SetDeadline(time.Now().Add(joinTime)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(joinTimeout)); err != nil {
 		return fmt.Errorf("serve join: %w", err)
 	}
+
 	req, err := decodeJoinRequest(b)
 	var resp JoinResponse
 	if err == nil {
 		resp, err = handle(req)
 	}
 	if err != nil {
-		resp = refusal(err)
+		resp = refusalResponse(err)
 	}
+
 	b, encodeErr := json.Marshal(resp)
 	if encodeErr == nil {
 		encodeErr = writeFrame(conn, b)
@@ -272,15 +278,15 @@ func decodeJoinRequest(b []byte) (JoinRequest, error) {
 	return req, nil
 }
 
-// refusal builds the answer for err. It reveals only the text of a *JoinRefused.
-func refusal(err error) JoinResponse {
+// refusalResponse builds the answer for err. It reveals only the text of a *JoinRefused.
+func refusalResponse(err error) JoinResponse {
 	if refused, ok := errors.AsType[*JoinRefused](err); ok {
 		return JoinResponse{Error: refused.Why, Retry: refused.Retry}
 	}
 	return JoinResponse{Error: "the mesh could not take the host in now; see the log of the seed", Retry: true}
 }
 
-// A frame is its length, four bytes big-endian, and as many bytes.
+// writeFrame writes b, preceded by its length as four big-endian bytes.
 func writeFrame(w io.Writer, b []byte) error {
 	_, err := w.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...))
 	return err
@@ -295,7 +301,7 @@ func readFrame(r io.Reader, limit uint32) ([]byte, error) {
 	if n > limit {
 		return nil, fmt.Errorf("%d bytes announced, at most %d are taken", n, limit)
 	}
-	// The buffer grows with the data, so that an announcement alone costs nothing.
+	// The buffer grows with the data, so that a large announced length alone allocates nothing.
 	b, err := io.ReadAll(io.LimitReader(r, int64(n)))
 	if err != nil {
 		return nil, err

@@ -248,8 +248,8 @@ func TestServeJoinCutsOffTheSilent(t *testing.T) {
 		must(t, conn.Handshake())
 		begin := time.Now()
 		_, err := conn.Read(make([]byte, 1))
-		if err == nil || time.Since(begin) > 2*joinRequestTime {
-			t.Errorf("read %v after %v, want the end within %v", err, time.Since(begin), 2*joinRequestTime)
+		if err == nil || time.Since(begin) > 2*joinRequestTimeout {
+			t.Errorf("read %v after %v, want the end within %v", err, time.Since(begin), 2*joinRequestTimeout)
 		}
 		if err := <-served; err == nil {
 			t.Error("ServeJoin: no error")
@@ -321,7 +321,7 @@ func FuzzJoinRequest(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if !nameForm.MatchString(req.Host) || !nameForm.MatchString(req.TokenID) || !nameForm.MatchString(req.HostID) {
+		if !namePattern().MatchString(req.Host) || !namePattern().MatchString(req.TokenID) || !namePattern().MatchString(req.HostID) {
 			t.Fatalf("accepted %v", req)
 		}
 		_, _ = a.auth.Sign(req.CSR, req.Host, RoleAgent) // any CSR: an error or a certificate, no panic

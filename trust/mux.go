@@ -15,11 +15,11 @@ import (
 type MuxConfig struct {
 	// Listener yields raw TCP connections; the Mux closes it.
 	Listener net.Listener
-	// TLS is Identity.ServerTLS of the protocols to split.
+	// TLS is the result of Identity.ServerTLS for the protocols that the Mux serves.
 	TLS *tls.Config
-	// Admit, if set, is asked for each verified connection before it is handed on, in the
-	// connection's own goroutine. It checks facts that are not in a certificate, such as
-	// whether the host was removed. It is not called for joins.
+	// Admit, if set, may refuse a verified connection before a listener gets it. It checks facts that are not in a
+	// certificate, such as whether the host was removed. It runs in the connection's own goroutine, and is not called
+	// for joins.
 	Admit func(proto string, p Peer) error
 	// HandshakeTimeout bounds a handshake (default 5 s).
 	HandshakeTimeout time.Duration
@@ -29,7 +29,7 @@ type MuxConfig struct {
 	// MaxPending caps unauthenticated connections: handshakes and joins
 	// (default 256). Beyond it new connections are closed at once.
 	MaxPending int
-	// MaxPendingPerIP caps them for one address (default 32).
+	// MaxPendingPerIP caps the unauthenticated connections from one address (default 32).
 	MaxPendingPerIP int
 	// MaxConns caps all open connections (default 32768: a leader has one for each host).
 	MaxConns int
@@ -46,6 +46,7 @@ func (c MuxConfig) validate() (MuxConfig, error) {
 	if c.HandshakeTimeout < 0 || c.MaxPending < 0 || c.MaxPendingPerIP < 0 || c.MaxConns < 0 {
 		return c, errors.New("mux: a limit is negative")
 	}
+
 	if c.HandshakeTimeout == 0 {
 		c.HandshakeTimeout = 5 * time.Second
 	}
@@ -76,7 +77,7 @@ const backlog = 64
 type Mux struct {
 	cfg       MuxConfig
 	listeners map[string]*protoListener
-	slots     *slots
+	limiter   *connLimiter
 	handshake sync.WaitGroup
 }
 
@@ -86,7 +87,7 @@ func NewMux(cfg MuxConfig) (*Mux, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Mux{cfg: cfg, listeners: map[string]*protoListener{}, slots: newSlots(cfg)}
+	m := &Mux{cfg: cfg, listeners: map[string]*protoListener{}, limiter: newConnLimiter(cfg)}
 	for _, proto := range cfg.TLS.NextProtos {
 		m.listeners[proto] = &protoListener{
 			addr:   cfg.Listener.Addr(),
@@ -97,10 +98,9 @@ func NewMux(cfg MuxConfig) (*Mux, error) {
 	return m, nil
 }
 
-// Listener returns the listener of one protocol: Accept yields verified
-// connections, each a *tls.Conn whose handshake is done. It is there from NewMux
-// on, works while Run does, and can be closed by itself; connections of a closed
-// one are refused. For a protocol that the Mux does not split it returns nil.
+// Listener returns the listener for one protocol, or nil if the Mux does not serve that protocol. Its Accept yields
+// verified *tls.Conn values whose handshake is done. The listener exists from NewMux on, and gets connections while Run
+// is running. It can be closed on its own; connections for its protocol are then refused.
 func (m *Mux) Listener(proto string) net.Listener {
 	if l := m.listeners[proto]; l != nil {
 		return l
@@ -119,16 +119,19 @@ func (m *Mux) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _ = m.cfg.Listener.Close() })
-	err := m.accept(ctx)
+
+	err := m.acceptLoop(ctx)
 	stopped := ctx.Err() != nil
 	cancel()
 	stop()
 	closeErr := m.cfg.Listener.Close()
 	m.handshake.Wait()
+
 	for _, l := range m.listeners {
 		_ = l.Close()
-		l.drain()
+		l.closeUnaccepted()
 	}
+
 	if stopped {
 		return nil
 	}
@@ -138,9 +141,9 @@ func (m *Mux) Run(ctx context.Context) error {
 	return errors.Join(err, closeErr)
 }
 
-// accept takes connections off the port. A transient failure (no file
-// descriptors left) is waited out: the port outlives it.
-func (m *Mux) accept(ctx context.Context) error {
+// acceptLoop accepts connections until ctx ends or the listener is closed. After a transient error, such as a lack of
+// file descriptors, it backs off and retries.
+func (m *Mux) acceptLoop(ctx context.Context) error {
 	const maxPause = time.Second
 	pause := 5 * time.Millisecond
 	for {
@@ -158,13 +161,13 @@ func (m *Mux) accept(ctx context.Context) error {
 			continue
 		}
 		pause = 5 * time.Millisecond
-		m.admitRaw(ctx, raw)
+		m.startHandshake(ctx, raw)
 	}
 }
 
-// admitRaw starts the handshake of raw, if its address may have one more.
-func (m *Mux) admitRaw(ctx context.Context, raw net.Conn) {
-	slot, why := m.slots.take(ipOf(raw.RemoteAddr()))
+// startHandshake starts the TLS handshake of a new connection, or closes the connection if a limit is reached.
+func (m *Mux) startHandshake(ctx context.Context, raw net.Conn) {
+	slot, why := m.limiter.take(limitKeyOf(raw.RemoteAddr()))
 	if slot == nil {
 		_ = raw.Close()
 		m.cfg.Logger.Debug("connection refused", "remote", raw.RemoteAddr().String(), "why", why)
@@ -172,27 +175,29 @@ func (m *Mux) admitRaw(ctx context.Context, raw net.Conn) {
 	}
 	tracked := &slotConn{Conn: raw, slot: slot}
 	m.handshake.Go(func() {
-		if err := m.serve(ctx, tracked); err != nil {
+		if err := m.handshakeAndDeliver(ctx, tracked); err != nil {
 			_ = tracked.Close()
 			m.cfg.Logger.Debug("connection refused", "remote", raw.RemoteAddr().String(), "why", err)
 		}
 	})
 }
 
-// serve does one handshake and hands the connection on. On an error the caller
-// closes it.
-func (m *Mux) serve(ctx context.Context, raw *slotConn) error {
+// handshakeAndDeliver performs the TLS handshake, and passes the connection to the listener of its protocol. On an
+// error the caller closes the connection.
+func (m *Mux) handshakeAndDeliver(ctx context.Context, raw *slotConn) error {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.HandshakeTimeout*time.Duration(m.cfg.Slowdown()))
 	defer cancel()
 	conn := tls.Server(raw, m.cfg.TLS)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return err
 	}
+
 	cs := conn.ConnectionState()
 	l := m.listeners[cs.NegotiatedProtocol]
 	if l == nil {
 		return fmt.Errorf("no listener for protocol %q", cs.NegotiatedProtocol)
 	}
+
 	if cs.NegotiatedProtocol != ALPNJoin {
 		peer, err := PeerOf(cs)
 		if err != nil {
@@ -203,7 +208,7 @@ func (m *Mux) serve(ctx context.Context, raw *slotConn) error {
 				return fmt.Errorf("refused %s: %w", peer, err)
 			}
 		}
-		raw.slot.authenticated()
+		raw.slot.markAuthenticated()
 	}
 	return l.deliver(ctx, conn)
 }
@@ -240,7 +245,7 @@ func (l *protoListener) Close() error {
 // Addr implements net.Listener.
 func (l *protoListener) Addr() net.Addr { return l.addr }
 
-// deliver waits for room in the backlog until ctx ends.
+// deliver queues a connection for Accept. If the backlog is full, it waits until ctx ends.
 func (l *protoListener) deliver(ctx context.Context, c *tls.Conn) error {
 	select {
 	case <-l.closed:
@@ -257,9 +262,9 @@ func (l *protoListener) deliver(ctx context.Context, c *tls.Conn) error {
 	}
 }
 
-// drain closes the connections that were never accepted. It is called after the last
+// closeUnaccepted closes the connections that were never accepted. It is called after the last
 // deliver.
-func (l *protoListener) drain() {
+func (l *protoListener) closeUnaccepted() {
 	for {
 		select {
 		case c := <-l.conns:

@@ -10,14 +10,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // counts reads the mux's bookkeeping.
 func (m *Mux) counts() (conns, pending, addrs int) {
-	m.slots.mu.Lock()
-	defer m.slots.mu.Unlock()
-	return m.slots.conns, m.slots.pending, len(m.slots.perIP)
+	m.limiter.mu.Lock()
+	defer m.limiter.mu.Unlock()
+	return m.limiter.conns, m.limiter.pending, len(m.limiter.perIP)
 }
 
 // closedByPeer waits until the other side has closed c.
@@ -108,20 +108,20 @@ func TestJoinsStayPending(t *testing.T) {
 	waittest.Until(t, "all slots free", func() bool { n, p, _ := m.counts(); return n+p == 0 })
 }
 
-func TestCapsInAll(t *testing.T) {
+func TestConnLimiterEnforcesTotalLimits(t *testing.T) {
 	ip := func(n byte) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, n}) }
-	s := newSlots(MuxConfig{MaxPending: 2, MaxPendingPerIP: 2, MaxConns: 3})
+	s := newConnLimiter(MuxConfig{MaxPending: 2, MaxPendingPerIP: 2, MaxConns: 3})
 	one, _ := s.take(ip(1))
 	two, _ := s.take(ip(2))
 	if got, why := s.take(ip(3)); got != nil || why == "" {
 		t.Error("a third unauthenticated connection was taken")
 	}
-	one.authenticated()
+	one.markAuthenticated()
 	three, _ := s.take(ip(3))
 	if three == nil {
 		t.Fatal("no place after one authenticated")
 	}
-	two.authenticated()
+	two.markAuthenticated()
 	if got, _ := s.take(ip(4)); got != nil {
 		t.Error("a fourth connection was taken")
 	}
@@ -137,13 +137,13 @@ func TestCapsInAll(t *testing.T) {
 
 func TestIPOfCountsIPv6BySubnet(t *testing.T) {
 	addr := func(s string) net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(s)) }
-	if ipOf(addr("[2001:db8::1]:1")) != ipOf(addr("[2001:db8::ffff:2]:2")) {
+	if limitKeyOf(addr("[2001:db8::1]:1")) != limitKeyOf(addr("[2001:db8::ffff:2]:2")) {
 		t.Error("two addresses of one /64 are counted apart")
 	}
-	if ipOf(addr("[2001:db8::1]:1")) == ipOf(addr("[2001:db8:0:1::1]:1")) {
+	if limitKeyOf(addr("[2001:db8::1]:1")) == limitKeyOf(addr("[2001:db8:0:1::1]:1")) {
 		t.Error("two /64 are counted together")
 	}
-	if ipOf(addr("[::ffff:10.0.0.1]:1")) != ipOf(addr("10.0.0.1:2")) {
+	if limitKeyOf(addr("[::ffff:10.0.0.1]:1")) != limitKeyOf(addr("10.0.0.1:2")) {
 		t.Error("a mapped IPv4 address is counted apart")
 	}
 }
@@ -170,9 +170,9 @@ func TestAdmitRefuses(t *testing.T) {
 	}
 }
 
-// TestRunEndsWhole: shutdown closes the port, pending handshakes and unaccepted connections.
+// TestMuxShutdownClosesEverything: shutdown closes the port, pending handshakes and unaccepted connections.
 // goleak checks the goroutines.
-func TestRunEndsWhole(t *testing.T) {
+func TestMuxShutdownClosesEverything(t *testing.T) {
 	a := newMesh(t, "mesh-a")
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)

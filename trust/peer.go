@@ -6,8 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"regexp"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // The roles that a certificate can carry.
@@ -16,11 +17,11 @@ const (
 	RoleAgent = "agent"
 	// RoleOperator is a person or a script: it calls the API and serves nothing.
 	RoleOperator = "operator"
-	// RoleToken is an operator with the rights of a token, whose id stands in place of the host.
-	// Earlier releases, which give RoleOperator all rights, refuse this role in the handshake.
+	// RoleToken is an operator who has the rights of a token. The token's id takes the place of the host name. Earlier
+	// releases, which give RoleOperator all rights, refuse this role in the handshake.
 	RoleToken = "token"
-	// RoleWorker is a host that only runs its copies. It is refused wherever it is not named, and
-	// by earlier releases in every handshake.
+	// RoleWorker is a host with limited trust, which only runs its own copies. Every protocol refuses it unless it is
+	// explicitly allowed, and earlier releases always refuse it.
 	RoleWorker = "worker"
 )
 
@@ -28,9 +29,8 @@ const (
 // certificate: a join, or no TLS at all.
 var ErrNoPeer = errors.New("identify peer: it showed no certificate")
 
-// nameForm is the form of every name in the mesh (hosts, roles, token ids); a
-// mesh id has it too.
-var nameForm = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`)
+// namePattern matches valid host names, roles, token ids and mesh ids.
+var namePattern = lazyregexp.New(`^[a-z0-9][a-z0-9-]{0,62}$`)
 
 // Peer identifies the holder of a certificate.
 type Peer struct {
@@ -52,15 +52,15 @@ func (p Peer) String() string { return p.URI().String() }
 // validate reports the first part of p that is not a valid name.
 func (p Peer) validate() error {
 	for _, part := range []struct{ what, value string }{{"mesh id", p.MeshID}, {"role", p.Role}, {"host", p.Host}} {
-		if !nameForm.MatchString(part.value) {
+		if !namePattern().MatchString(part.value) {
 			return fmt.Errorf("%s %q: want lower-case letters, digits and dashes, at most 63", part.what, part.value)
 		}
 	}
 	return nil
 }
 
-// PeerOf returns the peer at the other side of a connection that was made with the
-// configurations of an Identity. Only such a connection has been verified.
+// PeerOf returns the identity of the other end of a connection. The result is verified only if the connection uses a
+// TLS configuration of an Identity.
 func PeerOf(cs tls.ConnectionState) (Peer, error) {
 	if len(cs.PeerCertificates) == 0 {
 		return Peer{}, ErrNoPeer
@@ -68,8 +68,8 @@ func PeerOf(cs tls.ConnectionState) (Peer, error) {
 	return peerOfCert(cs.PeerCertificates[0])
 }
 
-// peerOfCert reads the one URI of a host's or operator's certificate. Anything
-// but the exact form is refused, so that no two spellings name one peer.
+// peerOfCert returns the identity in the single URI of a host's or operator's certificate. It accepts only the
+// canonical form, so that one identity never has two spellings.
 func peerOfCert(cert *x509.Certificate) (Peer, error) {
 	if len(cert.URIs) != 1 {
 		return Peer{}, fmt.Errorf("identify peer: its certificate has %d URIs, want one spiffe URI", len(cert.URIs))
@@ -86,12 +86,12 @@ func peerOfCert(cert *x509.Certificate) (Peer, error) {
 	return p, nil
 }
 
-// meshOfCA reads the mesh id from the authority's own URI, spiffe://<mesh id>.
-func meshOfCA(ca *x509.Certificate) (string, error) {
+// meshIDOfCA returns the mesh id from the URI in a CA certificate, spiffe://<mesh id>.
+func meshIDOfCA(ca *x509.Certificate) (string, error) {
 	if !ca.IsCA || !ca.BasicConstraintsValid {
 		return "", errors.New("not a certificate authority")
 	}
-	if len(ca.URIs) != 1 || !nameForm.MatchString(ca.URIs[0].Host) || ca.URIs[0].String() != "spiffe://"+ca.URIs[0].Host {
+	if len(ca.URIs) != 1 || !namePattern().MatchString(ca.URIs[0].Host) || ca.URIs[0].String() != "spiffe://"+ca.URIs[0].Host {
 		return "", errors.New("the certificate has no mesh id: want one URI of the form spiffe://MESH")
 	}
 	return ca.URIs[0].Host, nil

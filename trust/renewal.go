@@ -12,29 +12,29 @@ import (
 )
 
 const (
-	// HostLife is the life of the certificate of a host that renews it.
+	// HostLife is the lifetime of the certificate of a host that can renew it.
 	HostLife = 90 * 24 * time.Hour
-	// LongLife is the life of an authority, and of the certificate of a host that cannot renew it.
-	LongLife = validity
+	// LongLife is the lifetime of a CA, and of the certificate of a host that cannot renew it.
+	LongLife = longValidity
 
-	// A certificate is due between renewFrom and renewFrom+renewSpread thousandths of its life.
-	// Of HostLife, more than 30 days are then left, so that monitoring does not alert.
+	// A certificate is due for renewal between renewFrom and renewFrom+renewSpread thousandths of its lifetime. With
+	// HostLife, more than 30 days are then left, so monitoring raises no alert.
 	renewFrom, renewSpread = 500, 150
 )
 
-// live holds the parts of an Identity that change while its holder runs.
-type live struct {
+// mutableIdentity holds the parts of an Identity that change while its holder runs.
+type mutableIdentity struct {
 	mu      sync.Mutex // orders the writers of updated
 	updated atomic.Pointer[Identity]
 	clock   atomic.Pointer[clockReading]
 }
 
-// clockReading is the time that SetTime was given, and the monotonic time of that call.
+// clockReading holds the time that was passed to SetTime, and the monotonic time of that call.
 type clockReading struct{ shown, at time.Time }
 
 // current returns the identity with the latest certificate and gossip keys.
 func (i *Identity) current() *Identity {
-	if u := i.live.updated.Load(); u != nil {
+	if u := i.mutable.updated.Load(); u != nil {
 		return u
 	}
 	return i
@@ -48,24 +48,24 @@ func (i *Identity) clientCertificate(*tls.CertificateRequestInfo) (*tls.Certific
 	return &i.current().chain, nil
 }
 
-// update replaces the credentials, if they are valid after edit.
-func (i *Identity) update(edit func(*Credentials)) error {
-	i.live.mu.Lock()
-	defer i.live.mu.Unlock()
+// updateCredentials applies edit to a copy of the credentials, and makes the copy current if it is valid.
+func (i *Identity) updateCredentials(edit func(*Credentials)) error {
+	i.mutable.mu.Lock()
+	defer i.mutable.mu.Unlock()
 	c := i.current().cred
 	edit(&c)
 	next, err := NewIdentity(c)
 	if err != nil {
 		return err
 	}
-	i.live.updated.Store(next)
+	i.mutable.updated.Store(next)
 	return nil
 }
 
 // SetCertificate replaces the certificate by another for the same key and name. Each TLS
 // configuration of this identity presents it from the next handshake on. SaveIdentity stores it.
 func (i *Identity) SetCertificate(certPEM []byte) error {
-	return i.update(func(c *Credentials) { c.CertPEM = certPEM })
+	return i.updateCredentials(func(c *Credentials) { c.CertPEM = certPEM })
 }
 
 // GossipKeys are the gossip keys at one step of their rotation.
@@ -89,7 +89,7 @@ func (i *Identity) GossipKeys() GossipKeys {
 
 // SetGossipKeys replaces the gossip keys in the credentials. SaveIdentity stores them.
 func (i *Identity) SetGossipKeys(k GossipKeys) error {
-	return i.update(func(c *Credentials) { c.GossipStep, c.GossipKey, c.GossipOther = k.Step, k.Primary, k.Other })
+	return i.updateCredentials(func(c *Credentials) { c.GossipStep, c.GossipKey, c.GossipOther = k.Step, k.Primary, k.Other })
 }
 
 // sameVersion reports whether two credentials of one host have the same certificate and gossip keys.
@@ -97,34 +97,34 @@ func sameVersion(a, b Credentials) bool {
 	return bytes.Equal(a.CertPEM, b.CertPEM) && bytes.Equal(a.GossipKey, b.GossipKey) && a.GossipStep == b.GossipStep
 }
 
-// Now returns the time by which this identity checks the end of certificates. It is the wall
-// clock until SetTime is called.
+// Now returns the time against which this identity checks the expiry of certificates. It is the wall clock until
+// SetTime is called.
 func (i *Identity) Now() time.Time {
-	if r := i.live.clock.Load(); r != nil {
+	if r := i.mutable.clock.Load(); r != nil {
 		return r.shown.Add(time.Since(r.at))
 	}
 	return time.Now()
 }
 
-// SetTime makes Now run on from t, by the monotonic clock.
+// SetTime sets the time that Now returns to t. From there, Now advances with the monotonic clock.
 func (i *Identity) SetTime(t time.Time) {
-	i.live.clock.Store(&clockReading{shown: t.Round(0), at: time.Now()})
+	i.mutable.clock.Store(&clockReading{shown: t.Round(0), at: time.Now()})
 }
 
 // Certificate returns the present certificate. The caller must not change it.
 func (i *Identity) Certificate() *x509.Certificate { return i.current().chain.Leaf }
 
-// Life returns the time from the signing of a certificate to its end.
+// Life returns the time from the signing of a certificate to its expiry.
 func Life(cert *x509.Certificate) time.Duration { return cert.NotAfter.Sub(cert.NotBefore) - backdate }
 
-// Due returns when a certificate is to be renewed. The point follows from the random serial
-// number, so hosts that joined together renew apart, and a restart does not move it.
+// Due returns when a certificate should be renewed. The time is derived from the random serial number, so hosts that
+// joined together renew at different times, and a restart does not change it.
 func Due(cert *x509.Certificate) time.Time {
 	share := renewFrom + new(big.Int).Mod(cert.SerialNumber, big.NewInt(renewSpread)).Int64()
 	return cert.NotBefore.Add(backdate + Life(cert)/1000*time.Duration(share))
 }
 
-// SignHost is like Sign, for a host's certificate that lasts for life from now.
+// SignHost is like Sign, but issues a certificate with RoleAgent that expires at now plus life.
 func (a Authority) SignHost(csr []byte, host string, now time.Time, life time.Duration) (certPEM []byte, err error) {
 	return a.signHost(csr, RoleAgent, host, now, life)
 }
@@ -142,8 +142,8 @@ func (a Authority) signHost(csr []byte, role, host string, now time.Time, life t
 	return a.issueHost(public, role, host, now, life)
 }
 
-// Renew makes a certificate with the key, role and name of a host's certificate, which lasts for
-// life from now. The caller has verified old, and that the requester holds its key.
+// Renew issues a certificate with the same key, role and name as a host's old certificate, which expires at now plus
+// life. The caller has verified old, and that the requester holds its key.
 func (a Authority) Renew(old *x509.Certificate, now time.Time, life time.Duration) (certPEM []byte, err error) {
 	peer, err := peerOfCert(old)
 	if err != nil {
@@ -160,7 +160,7 @@ func (a Authority) issueHost(public any, role, host string, now time.Time, life 
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate for %s: %w", host, err)
 	}
-	meshID, err := meshOfCA(ca)
+	meshID, err := meshIDOfCA(ca)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate for %s: authority: %w", host, err)
 	}
@@ -168,13 +168,14 @@ func (a Authority) issueHost(public any, role, host string, now time.Time, life 
 	if err := peer.validate(); err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
+
 	if made := ca.NotBefore.Add(backdate); now.Before(made) {
-		now = made // the clock is behind: the certificate would end before the authority begins
+		now = made // the clock is behind: the certificate could expire before the CA becomes valid
 	}
-	tmpl, err := template(now, host)
+	tmpl, err := certTemplate(now, host)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate for %s: %w", host, err)
 	}
 	tmpl.NotAfter = now.Add(life)
-	return certify(tmpl, peer, public, ca, key)
+	return signLeaf(tmpl, peer, public, ca, key)
 }

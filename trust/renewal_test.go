@@ -26,7 +26,7 @@ func connect(t *testing.T, client, server *Identity, proto string) (c, s *tls.Co
 	return c, s, errors.Join(err, <-served)
 }
 
-func TestEndedCertificateOpensOnlyTheKeysProtocol(t *testing.T) {
+func TestExpiredCertificateOpensOnlyTheKeysProtocol(t *testing.T) {
 	a := newMesh(t, "mesh-a")
 	server, ended := a.identity(t, "h1", RoleAgent), a.identity(t, "h2", RoleAgent)
 	server.SetTime(time.Now().Add(2 * HostLife))
@@ -125,7 +125,7 @@ func TestSealHoldsForOneConnectionAndPurpose(t *testing.T) {
 	}
 	var seal []byte
 	if sealed, err := receive(func(c *tls.Conn) error {
-		bound, _ := bind(c, []byte("1"))
+		bound, _ := bindToConnection(c, []byte("1"))
 		seal, _ = a.auth.Seal("test", bound)
 		return Send(c, a.auth, "test", 1)
 	}); !sealed || err != nil {

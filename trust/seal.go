@@ -12,17 +12,17 @@ import (
 	"fmt"
 )
 
-// Messages that any holder of the gossip key could forge are signed. A host signs with the
-// key of its certificate. The mesh signs with the key of its authority, which only voters
-// hold. A signature is valid for one purpose and one mesh.
+// This file signs messages that any holder of the gossip key could otherwise forge. A host signs with the key of its
+// certificate. The mesh signs ("seals") with the key of its CA, which only voters hold. A signature is valid for one
+// purpose and one mesh.
 
-// sealMark begins all that is signed here, so that it can never be taken for a
-// certificate or a handshake, which the same keys sign.
-const sealMark = "ganglion signed note\x00"
+// signedPrefix is the prefix of all signed messages. The same keys sign certificates and handshakes, and the prefix
+// keeps a signature from being mistaken for one of those.
+const signedPrefix = "ganglion signed note\x00"
 
 func sealDigest(meshID, purpose string, payload []byte) []byte {
 	h := sha256.New()
-	h.Write([]byte(sealMark + meshID + "\x00" + purpose + "\x00"))
+	h.Write([]byte(signedPrefix + meshID + "\x00" + purpose + "\x00"))
 	h.Write(payload)
 	return h.Sum(nil)
 }
@@ -48,8 +48,8 @@ func verifyWith(public any, digest, sig []byte) error {
 	return nil
 }
 
-// Sign signs payload with this identity's key, for a purpose. The second result
-// is its certificate, which goes with the signature.
+// Sign signs payload for a purpose with this identity's key. It also returns the identity's certificate, which the
+// verifier needs together with the signature.
 func (i *Identity) Sign(purpose string, payload []byte) (sig, cert []byte, err error) {
 	key, ok := i.chain.PrivateKey.(crypto.Signer)
 	if !ok {
@@ -62,9 +62,8 @@ func (i *Identity) Sign(purpose string, payload []byte) (sig, cert []byte, err e
 	return sig, i.Certificate().Raw, nil
 }
 
-// CheckSigned returns the host of this mesh that signed payload for the purpose, and its
-// public key as the certificate has it. The end of the certificate's validity is not
-// checked: this needs no clock.
+// CheckSigned verifies that a host of this mesh signed payload for the purpose. It returns that host, and the public
+// key from its certificate. It ignores the certificate's expiry, so it needs no clock.
 func (i *Identity) CheckSigned(purpose string, payload, sig, cert []byte) (Peer, []byte, error) {
 	leaf, err := x509.ParseCertificate(cert)
 	if err != nil {
@@ -73,29 +72,31 @@ func (i *Identity) CheckSigned(purpose string, payload, sig, cert []byte) (Peer,
 	if leaf.IsCA || !bytes.Equal(leaf.Raw, cert) {
 		return Peer{}, nil, errors.New("check signature: not a host's certificate")
 	}
-	if err := i.trust.verifyAt(leaf, x509.ExtKeyUsageServerAuth, leaf.NotBefore); err != nil {
+	if err := i.anchor.verifyAt(leaf, x509.ExtKeyUsageServerAuth, leaf.NotBefore); err != nil {
 		return Peer{}, nil, fmt.Errorf("check signature: not by a host of this mesh: %w", err)
 	}
+
 	peer, err := peerOfCert(leaf)
 	if err != nil {
 		return Peer{}, nil, err
 	}
-	if peer.MeshID != i.trust.meshID || peer.Role != RoleAgent {
+	if peer.MeshID != i.anchor.meshID || peer.Role != RoleAgent {
 		return Peer{}, nil, fmt.Errorf("check signature: %s is not a host of this mesh", peer)
 	}
+
 	if err := verifyWith(leaf.PublicKey, sealDigest(peer.MeshID, purpose, payload), sig); err != nil {
 		return Peer{}, nil, fmt.Errorf("check signature of %s: %w", peer, err)
 	}
 	return peer, leaf.RawSubjectPublicKeyInfo, nil
 }
 
-// Seal signs payload in the name of the mesh, for a purpose. Only voters can.
+// Seal signs payload for a purpose with the CA's key, on behalf of the whole mesh. Only voters have that key.
 func (a Authority) Seal(purpose string, payload []byte) ([]byte, error) {
 	ca, key, err := a.parse()
 	if err != nil {
 		return nil, fmt.Errorf("seal: %w", err)
 	}
-	meshID, err := meshOfCA(ca)
+	meshID, err := meshIDOfCA(ca)
 	if err != nil {
 		return nil, fmt.Errorf("seal: authority: %w", err)
 	}
@@ -106,10 +107,9 @@ func (a Authority) Seal(purpose string, payload []byte) ([]byte, error) {
 	return sig, nil
 }
 
-// CheckSealed checks that payload was sealed for the purpose by the authority of this
-// mesh.
+// CheckSealed verifies that the CA of this mesh signed payload for the purpose.
 func (i *Identity) CheckSealed(purpose string, payload, sig []byte) error {
-	if err := verifyWith(i.trust.ca.PublicKey, sealDigest(i.trust.meshID, purpose, payload), sig); err != nil {
+	if err := verifyWith(i.anchor.ca.PublicKey, sealDigest(i.anchor.meshID, purpose, payload), sig); err != nil {
 		return fmt.Errorf("check seal: %w", err)
 	}
 	return nil

@@ -34,7 +34,7 @@ func TestSignedNotes(t *testing.T) {
 		"more after it":       {"freeze", text, sig, append(bytes.Clone(cert), 0)},
 		"an operator":         {"freeze", text, opSig, opCert},
 		"another mesh":        {"freeze", text, foreignSig, foreignCert},
-		"the authority":       {"freeze", text, sig, pemBlock(t, m.auth.CertPEM)},
+		"the CA":              {"freeze", text, sig, pemBlock(t, m.auth.CertPEM)},
 	} {
 		if peer, _, err := h2.CheckSigned(c.purpose, c.text, c.sig, c.cert); err == nil {
 			t.Errorf("%s: believed to be by %v", name, peer)

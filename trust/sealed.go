@@ -10,15 +10,14 @@ import (
 // maxMessage bounds a message of Send.
 const maxMessage = 64 << 10
 
-// message is a JSON value on a connection between hosts, with the authority's seal if its sender
-// has the key.
+// message is a JSON value sent between hosts. Seal is the CA's signature, and is set if the sender has the CA's key.
 type message struct {
 	Body json.RawMessage `json:"body"`
 	Seal []byte          `json:"seal,omitempty"`
 }
 
-// Send writes v as one message. If a has its key, the message is sealed for the purpose and for
-// this connection, so that the seal is of no use on another.
+// Send writes v as one JSON message. If a includes the CA's key, Send signs the message for the purpose and for this
+// connection, so that the signature cannot be replayed on another.
 func Send(conn *tls.Conn, a Authority, purpose string, v any) error {
 	body, err := json.Marshal(v)
 	if err != nil {
@@ -26,10 +25,11 @@ func Send(conn *tls.Conn, a Authority, purpose string, v any) error {
 	}
 	m := message{Body: body}
 	if len(a.KeyPEM) > 0 {
-		if body, err = bind(conn, body); err == nil {
+		if body, err = bindToConnection(conn, body); err == nil {
 			m.Seal, err = a.Seal(purpose, body)
 		}
 	}
+
 	if err == nil {
 		body, err = json.Marshal(m)
 	}
@@ -42,8 +42,8 @@ func Send(conn *tls.Conn, a Authority, purpose string, v any) error {
 	return nil
 }
 
-// Receive reads one message of Send into v. It reports whether the message is sealed, which
-// proves that the peer holds the key of the mesh's authority. A wrong seal is an error.
+// Receive reads one message from Send into v. It reports whether the message is signed by the mesh's CA, which proves
+// that the sender holds the CA's key. An invalid signature is an error.
 func (i *Identity) Receive(conn *tls.Conn, purpose string, v any) (sealed bool, err error) {
 	b, err := readFrame(conn, maxMessage)
 	if err != nil {
@@ -51,7 +51,7 @@ func (i *Identity) Receive(conn *tls.Conn, purpose string, v any) (sealed bool, 
 	}
 	m, err := decodeMessage(b, v)
 	if err == nil && len(m.Seal) > 0 {
-		if b, err = bind(conn, m.Body); err == nil {
+		if b, err = bindToConnection(conn, m.Body); err == nil {
 			err = i.CheckSealed(purpose, b, m.Seal)
 		}
 	}
@@ -61,7 +61,8 @@ func (i *Identity) Receive(conn *tls.Conn, purpose string, v any) (sealed bool, 
 	return len(m.Seal) > 0, nil
 }
 
-// decodeMessage ignores unknown fields, so that releases mix.
+// decodeMessage decodes a message, and its body into v. It ignores unknown fields, so that different releases can talk
+// to each other.
 func decodeMessage(b []byte, v any) (m message, err error) {
 	if json.Unmarshal(b, &m) != nil || json.Unmarshal(m.Body, v) != nil {
 		return m, errors.New("the message is not readable") // the cause could quote a key
@@ -69,8 +70,8 @@ func decodeMessage(b []byte, v any) (m message, err error) {
 	return m, nil
 }
 
-// bind prefixes body with a secret that only the two ends of conn know.
-func bind(conn *tls.Conn, body []byte) ([]byte, error) {
+// bindToConnection prefixes body with a secret that only the two ends of conn know.
+func bindToConnection(conn *tls.Conn, body []byte) ([]byte, error) {
 	cs := conn.ConnectionState()
 	secret, err := cs.ExportKeyingMaterial("EXPORTER-ganglion-seal", nil, 32)
 	return append(secret, body...), err

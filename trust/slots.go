@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// slots counts connections: all, unauthenticated ones, and those by address.
-type slots struct {
+// connLimiter enforces the Mux's limits on connections: in total, unauthenticated, and unauthenticated per address.
+type connLimiter struct {
 	maxPending, maxPerIP, maxConns int
 
 	mu      sync.Mutex // guards the fields below, and the state of every slot
@@ -17,20 +17,20 @@ type slots struct {
 	perIP   map[netip.Addr]int
 }
 
-func newSlots(cfg MuxConfig) *slots {
-	return &slots{maxPending: cfg.MaxPending, maxPerIP: cfg.MaxPendingPerIP, maxConns: cfg.MaxConns, perIP: map[netip.Addr]int{}}
+func newConnLimiter(cfg MuxConfig) *connLimiter {
+	return &connLimiter{maxPending: cfg.MaxPending, maxPerIP: cfg.MaxPendingPerIP, maxConns: cfg.MaxConns, perIP: map[netip.Addr]int{}}
 }
 
-// slot is the place of one open connection.
-type slot struct {
-	all     *slots
+// connSlot represents one open connection in the Mux's counts.
+type connSlot struct {
+	limiter *connLimiter
 	ip      netip.Addr
 	pending bool
 	open    bool
 }
 
-// take returns a slot, or nil and why there is none.
-func (s *slots) take(ip netip.Addr) (*slot, string) {
+// take counts a new connection from ip and returns its slot. If a limit is reached, it returns nil and the reason.
+func (s *connLimiter) take(ip netip.Addr) (*connSlot, string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -44,44 +44,44 @@ func (s *slots) take(ip netip.Addr) (*slot, string) {
 	s.conns++
 	s.pending++
 	s.perIP[ip]++
-	return &slot{all: s, ip: ip, pending: true, open: true}, ""
+	return &connSlot{limiter: s, ip: ip, pending: true, open: true}, ""
 }
 
-// authenticated stops counting the connection as unauthenticated.
-func (s *slot) authenticated() {
-	s.all.mu.Lock()
-	defer s.all.mu.Unlock()
-	s.settle()
+// markAuthenticated stops counting the connection as unauthenticated.
+func (s *connSlot) markAuthenticated() {
+	s.limiter.mu.Lock()
+	defer s.limiter.mu.Unlock()
+	s.clearPendingLocked()
 }
 
 // release gives the slot back. It may be called more than once.
-func (s *slot) release() {
-	s.all.mu.Lock()
-	defer s.all.mu.Unlock()
-	s.settle()
+func (s *connSlot) release() {
+	s.limiter.mu.Lock()
+	defer s.limiter.mu.Unlock()
+	s.clearPendingLocked()
 	if s.open {
 		s.open = false
-		s.all.conns--
+		s.limiter.conns--
 	}
 }
 
-// settle ends the pending state. The caller holds the lock.
-func (s *slot) settle() {
+// clearPendingLocked stops counting the connection as unauthenticated. The caller holds the lock.
+func (s *connSlot) clearPendingLocked() {
 	if !s.pending {
 		return
 	}
 	s.pending = false
-	s.all.pending--
-	if s.all.perIP[s.ip]--; s.all.perIP[s.ip] == 0 {
-		delete(s.all.perIP, s.ip)
+	s.limiter.pending--
+	if s.limiter.perIP[s.ip]--; s.limiter.perIP[s.ip] == 0 {
+		delete(s.limiter.perIP, s.ip)
 	}
 }
 
-// slotConn gives its slot back when it is closed. It sits below TLS, so that the
-// connections handed on are plain *tls.Conn, which net/http insists on for h2.
+// slotConn releases its slot when it is closed. It sits below TLS, so that listeners yield a plain *tls.Conn, which
+// net/http requires for HTTP/2.
 type slotConn struct {
 	net.Conn
-	slot *slot
+	slot *connSlot
 }
 
 // Close implements net.Conn.
@@ -90,7 +90,7 @@ func (c *slotConn) Close() error {
 	return c.Conn.Close()
 }
 
-// CloseWrite passes a half close on, where the connection has one.
+// CloseWrite half-closes the connection, if the underlying connection supports that.
 func (c *slotConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
@@ -98,9 +98,9 @@ func (c *slotConn) CloseWrite() error {
 	return errors.ErrUnsupported
 }
 
-// ipOf returns the address to count by; IPv6 by its /64, which one stranger
-// commonly holds whole.
-func ipOf(a net.Addr) netip.Addr {
+// limitKeyOf returns the address under which a client's connections are counted. For IPv6 that is the /64 prefix,
+// because one client commonly controls a whole /64.
+func limitKeyOf(a net.Addr) netip.Addr {
 	tcp, ok := a.(*net.TCPAddr)
 	if !ok {
 		return netip.Addr{}

@@ -10,24 +10,24 @@ import (
 	"strings"
 )
 
-// StockTLS returns the configuration of a listener for hosts and operators, whose stock clients
-// compare the server's certificate with the address that they have dialled. Each handshake gets
-// this host's certificate anew, valid for the name that the client asks for, the address of the
-// connection, and more. Its key and identity are the same, so hosts verify it as any other.
+// StockTLS returns a server configuration for hosts and operators that use standard clients, which compare the server's
+// certificate with the address that they dialled. For each handshake it issues this host's certificate again, valid
+// also for the name that the client requests, the connection's local address, and the addresses from more. The key and
+// the identity stay the same, so hosts verify it like any other certificate.
 //
-// Where authority returns none, the host's own certificate is used.
+// If authority returns no usable CA, the host's own certificate is used.
 func (i *Identity) StockTLS(authority func() Authority, more func() []net.IP) *tls.Config {
 	c := i.ServerTLS()
 	c.ClientAuth = tls.RequireAnyClientCert
 	c.VerifyConnection = func(cs tls.ConnectionState) error {
-		return i.trust.verifyPeer(cs, x509.ExtKeyUsageClientAuth, i.callers(ALPNH2), i.Now())
+		return i.anchor.verifyPeer(cs, x509.ExtKeyUsageClientAuth, i.allowedCallerRoles(ALPNH2), i.Now())
 	}
 	c.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 		own, ips := &i.current().chain, more()
 		if at, ok := hello.Conn.LocalAddr().(*net.TCPAddr); ok {
 			ips = append(slices.Clone(ips), at.IP)
 		}
-		if named, err := authority().alsoFor(own, hello.ServerName, ips); err == nil {
+		if named, err := authority().reissueWithNames(own, hello.ServerName, ips); err == nil {
 			return named, nil
 		}
 		return own, nil
@@ -35,14 +35,15 @@ func (i *Identity) StockTLS(authority func() Authority, more func() []net.IP) *t
 	return c
 }
 
-// alsoFor returns a server certificate like own that is also valid for a name, if any, and for ips.
-func (a Authority) alsoFor(own *tls.Certificate, name string, ips []net.IP) (*tls.Certificate, error) {
+// reissueWithNames returns a server certificate like own that is also valid for a name, if any, and for ips.
+func (a Authority) reissueWithNames(own *tls.Certificate, name string, ips []net.IP) (*tls.Certificate, error) {
 	ca, key, err := a.parse()
 	if err != nil {
 		return nil, err
 	}
+
 	leaf := own.Leaf
-	tmpl, err := template(leaf.NotBefore, leaf.Subject.CommonName)
+	tmpl, err := certTemplate(leaf.NotBefore, leaf.Subject.CommonName)
 	if err != nil {
 		return nil, err
 	}
@@ -52,6 +53,7 @@ func (a Authority) alsoFor(own *tls.Certificate, name string, ips []net.IP) (*tl
 	if name != "" && len(name) <= 253 && !strings.Contains(name, "*") {
 		tmpl.DNSNames = append(slices.Clone(leaf.DNSNames), name)
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, ca, leaf.PublicKey, key)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate for %.80q: %w", name, err)

@@ -36,7 +36,7 @@ func TestStockClientsAndHostsVerifyOneListener(t *testing.T) {
 		return conn.ConnectionState(), refused
 	}
 	stock := func(i *Identity, name string) *tls.Config {
-		return &tls.Config{RootCAs: h1.trust.pool, ServerName: name, GetClientCertificate: i.clientCertificate}
+		return &tls.Config{RootCAs: h1.anchor.pool, ServerName: name, GetClientCertificate: i.clientCertificate}
 	}
 	ann := m.identity(t, "abcdefgh", RoleToken)
 	for name, valid := range map[string]bool{"127.0.0.1": true, "192.0.2.7": true, "mesh.example.test": true, "192.0.2.8": false} {

@@ -19,38 +19,37 @@ const (
 	ALPNNATS = "ganglion-nats/1" // a NATS client of the calling host, which may subscribe
 	ALPNJoin = "ganglion-join/1"
 
-	// ALPNRaftProved is ALPNRaft after both ends have proved that they are Raft servers.
+	// ALPNRaftProved is like ALPNRaft, but both ends first prove that they are Raft servers.
 	ALPNRaftProved = "ganglion-raft/2"
-	// ALPNKeys renews certificates and hands out gossip keys. Both ends prove the key of a host's
-	// certificate, which may have ended.
+	// ALPNKeys renews certificates and distributes gossip keys. Both ends prove that they hold the key of a host's
+	// certificate, which may have expired.
 	ALPNKeys = "ganglion-keys/1"
 )
 
-// dialTimeout bounds a connect and its handshake where the caller's context
-// does not.
+// dialTimeout limits a connect together with its handshake, unless the caller's context ends sooner.
 const dialTimeout = 5 * time.Second
 
-// anchor is the one authority that an identity trusts.
-type anchor struct {
+// trustAnchor is the single CA that an identity trusts.
+type trustAnchor struct {
 	ca     *x509.Certificate
 	pool   *x509.CertPool
 	meshID string
 }
 
-func newAnchor(ca *x509.Certificate) (anchor, error) {
-	meshID, err := meshOfCA(ca)
+func newTrustAnchor(ca *x509.Certificate) (trustAnchor, error) {
+	meshID, err := meshIDOfCA(ca)
 	if err != nil {
-		return anchor{}, err
+		return trustAnchor{}, err
 	}
 	pool := x509.NewCertPool()
 	pool.AddCert(ca)
-	return anchor{ca: ca, pool: pool, meshID: meshID}, nil
+	return trustAnchor{ca: ca, pool: pool, meshID: meshID}, nil
 }
 
-// verifyAt checks the chain from leaf to the authority, with no intermediates.
-func (a anchor) verifyAt(leaf *x509.Certificate, usage x509.ExtKeyUsage, now time.Time) error {
-	// Only the end of validity is enforced: a certificate "not yet valid" means
-	// that our clock is behind, never that the authority was wrong to sign.
+// verifyAt verifies that the CA directly signed leaf for the usage, and that neither has expired at now.
+func (a trustAnchor) verifyAt(leaf *x509.Certificate, usage x509.ExtKeyUsage, now time.Time) error {
+	// Only expiry is enforced. A certificate that is "not yet valid" means that this host's clock is behind, never that
+	// the CA was wrong to sign it.
 	for _, c := range []*x509.Certificate{leaf, a.ca} {
 		if now.Before(c.NotBefore) {
 			now = c.NotBefore
@@ -60,10 +59,9 @@ func (a anchor) verifyAt(leaf *x509.Certificate, usage x509.ExtKeyUsage, now tim
 	return err
 }
 
-// verifyPeer checks every connection except a join: the other side holds a certificate
-// that the mesh's authority signed for this use, of this mesh, and in a role that may do
-// this. The certificate must not have ended by now, except on ALPNKeys.
-func (a anchor) verifyPeer(cs tls.ConnectionState, usage x509.ExtKeyUsage, roles []string, now time.Time) error {
+// verifyPeer verifies the other end of any connection except a join. Its certificate must be signed by the mesh's CA
+// for this usage, belong to this mesh, and have one of the roles. It must not have expired at now, except on ALPNKeys.
+func (a trustAnchor) verifyPeer(cs tls.ConnectionState, usage x509.ExtKeyUsage, roles []string, now time.Time) error {
 	if cs.Version != tls.VersionTLS13 {
 		return errors.New("verify peer: not TLS 1.3")
 	}
@@ -77,6 +75,7 @@ func (a anchor) verifyPeer(cs tls.ConnectionState, usage x509.ExtKeyUsage, roles
 	if err := a.verifyAt(leaf, usage, leaf.NotBefore); err != nil {
 		return fmt.Errorf("verify peer: not of this mesh: %w", err)
 	}
+
 	peer, err := peerOfCert(leaf)
 	if err != nil {
 		return err
@@ -84,12 +83,13 @@ func (a anchor) verifyPeer(cs tls.ConnectionState, usage x509.ExtKeyUsage, roles
 	if cs.NegotiatedProtocol == ALPNKeys {
 		now = leaf.NotBefore
 	}
-	if err := checkEnd(leaf, peer, now); err != nil {
+	if err := checkNotExpired(leaf, peer, now); err != nil {
 		return fmt.Errorf("verify peer: %w", err)
 	}
 	if err := a.verifyAt(leaf, usage, now); err != nil {
 		return fmt.Errorf("verify peer: %w", err)
 	}
+
 	if peer.MeshID != a.meshID {
 		return fmt.Errorf("verify peer: %s is of another mesh than %s", peer, a.meshID)
 	}
@@ -105,8 +105,8 @@ func (a anchor) verifyPeer(cs tls.ConnectionState, usage x509.ExtKeyUsage, roles
 // ErrWorker means that a connection was refused because its server is a worker.
 var ErrWorker = errors.New("is a worker, which serves no operators and admits no hosts; use a host that is no worker")
 
-// callers returns the roles that may call a protocol at this host. The default is agents only.
-func (i *Identity) callers(proto string) []string {
+// allowedCallerRoles returns the roles that may call a protocol at this host. The default is agents only.
+func (i *Identity) allowedCallerRoles(proto string) []string {
 	switch worker := i.peer.Role == RoleWorker; {
 	case worker && proto == ALPNH2, !worker && proto == ALPNKeys:
 		return []string{RoleAgent, RoleWorker}
@@ -118,10 +118,9 @@ func (i *Identity) callers(proto string) []string {
 	return []string{RoleAgent}
 }
 
-// ServerTLS returns the configuration of a listener that speaks protos: TLS 1.3
-// only, and inside the handshake the caller's mesh and role are checked for the
-// protocol that it picked. ALPNJoin alone takes callers with no certificate.
-// With no protos ALPN is not used and callers must be agents.
+// ServerTLS returns the TLS 1.3 configuration of a listener for the ALPN protocols protos. The handshake checks the
+// client's mesh, and its role for the protocol that it chose. Only ALPNJoin accepts clients without a certificate. If
+// protos is empty, ALPN is not used and clients must be agents.
 func (i *Identity) ServerTLS(protos ...string) *tls.Config {
 	protos = slices.Clone(protos)
 	return &tls.Config{
@@ -131,7 +130,7 @@ func (i *Identity) ServerTLS(protos ...string) *tls.Config {
 		// The chain is verified in VerifyConnection, which runs always and knows
 		// the protocol; ClientCAs is a hint to the client.
 		ClientAuth:             tls.RequestClientCert,
-		ClientCAs:              i.trust.pool,
+		ClientCAs:              i.anchor.pool,
 		SessionTicketsDisabled: true, // a resumed session would be one more way in
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			proto := cs.NegotiatedProtocol
@@ -141,13 +140,13 @@ func (i *Identity) ServerTLS(protos ...string) *tls.Config {
 			if proto == ALPNJoin && len(protos) > 0 {
 				return verifyJoiner(cs)
 			}
-			return i.trust.verifyPeer(cs, x509.ExtKeyUsageClientAuth, i.callers(proto), i.Now())
+			return i.anchor.verifyPeer(cs, x509.ExtKeyUsageClientAuth, i.allowedCallerRoles(proto), i.Now())
 		},
 	}
 }
 
-// verifyJoiner refuses a certificate on the one protocol that verifies none, so that
-// PeerOf can never read an unverified one.
+// verifyJoiner refuses a client certificate on ALPNJoin. That protocol verifies no certificates, and PeerOf must never
+// read an unverified one.
 func verifyJoiner(cs tls.ConnectionState) error {
 	if len(cs.PeerCertificates) > 0 {
 		return errors.New("verify peer: a join must not present a certificate")
@@ -155,11 +154,10 @@ func verifyJoiner(cs tls.ConnectionState) error {
 	return nil
 }
 
-// ClientTLS returns the configuration for calling an agent of the mesh by one of
-// protos: TLS 1.3 only, and inside the handshake the server must prove to be an
-// agent of the mesh. The address dialled is not compared with anything, since
-// hosts move; a caller that means one host compares PeerOf. With no protos ALPN
-// is not used. A worker is refused, except by itself: any host can gossip that it leads.
+// ClientTLS returns the TLS 1.3 configuration for calling an agent of the mesh with one of the ALPN protocols protos.
+// If protos is empty, ALPN is not used. The handshake checks that the server is an agent of the mesh. It ignores the
+// dialled address, because hosts move; a caller that wants one particular host checks PeerOf. A worker is refused as a
+// server, except by itself, because any host can claim in gossip to be the leader.
 func (i *Identity) ClientTLS(protos ...string) *tls.Config {
 	return i.clientTLS(protos, func(leaf *x509.Certificate) string {
 		if i.peer.Role == RoleWorker && sameKey(leaf.PublicKey, i.Certificate().PublicKey) {
@@ -175,14 +173,15 @@ func (i *Identity) WorkerTLS() *tls.Config {
 	return i.clientTLS([]string{ALPNH2}, func(*x509.Certificate) string { return RoleWorker })
 }
 
-// clientTLS verifies that the server has the role that role returns for its certificate.
+// clientTLS returns a client configuration that requires the server to have the role that role returns for its
+// certificate.
 func (i *Identity) clientTLS(protos []string, role func(*x509.Certificate) string) *tls.Config {
 	protos = slices.Clone(protos)
 	return &tls.Config{
 		MinVersion:           tls.VersionTLS13,
 		GetClientCertificate: i.clientCertificate,
 		NextProtos:           protos,
-		RootCAs:              i.trust.pool,
+		RootCAs:              i.anchor.pool,
 		// Host names do not identify a peer: VerifyConnection verifies the chain itself, and the
 		// mesh and role.
 		InsecureSkipVerify: true,
@@ -193,7 +192,7 @@ func (i *Identity) clientTLS(protos []string, role func(*x509.Certificate) strin
 			if len(cs.PeerCertificates) == 0 {
 				return ErrNoPeer
 			}
-			return i.trust.verifyPeer(cs, x509.ExtKeyUsageServerAuth, []string{role(cs.PeerCertificates[0])}, i.Now())
+			return i.anchor.verifyPeer(cs, x509.ExtKeyUsageServerAuth, []string{role(cs.PeerCertificates[0])}, i.Now())
 		},
 	}
 }
@@ -206,18 +205,18 @@ func (i *Identity) PeerTLS() *tls.Config {
 		MinVersion:             tls.VersionTLS13,
 		GetCertificate:         i.serverCertificate,
 		GetClientCertificate:   i.clientCertificate,
-		RootCAs:                i.trust.pool,
-		ClientCAs:              i.trust.pool,
+		RootCAs:                i.anchor.pool,
+		ClientCAs:              i.anchor.pool,
 		ClientAuth:             tls.RequireAnyClientCert,
 		SessionTicketsDisabled: true,
 		InsecureSkipVerify:     true, // as in ClientTLS
 		VerifyConnection: func(cs tls.ConnectionState) error {
-			// The callback does not know which end it is on; agents' certificates are good for both,
-			// so demanding both uses loses nothing.
+			// The callback does not know whether it runs on the client or on the server. Agents' certificates are valid
+			// for both usages, so it can require both.
 			roles := []string{RoleAgent}
 			return errors.Join(
-				i.trust.verifyPeer(cs, x509.ExtKeyUsageServerAuth, roles, i.Now()),
-				i.trust.verifyPeer(cs, x509.ExtKeyUsageClientAuth, roles, i.Now()))
+				i.anchor.verifyPeer(cs, x509.ExtKeyUsageServerAuth, roles, i.Now()),
+				i.anchor.verifyPeer(cs, x509.ExtKeyUsageClientAuth, roles, i.Now()))
 		},
 	}
 }
@@ -239,15 +238,14 @@ func dialTLS(ctx context.Context, addr string, cfg *tls.Config) (*tls.Conn, erro
 	return conn.(*tls.Conn), nil
 }
 
-// HTTPTransport returns a transport that calls agents by HTTP/2 over mutual TLS,
-// with https URLs whose host is the address of the mesh port. A peer that falls
-// silent is found within 10 s by pings, also in the middle of a stream.
+// HTTPTransport returns a transport that calls agents by HTTP/2 over mutual TLS. URLs use https, with the address of
+// the mesh port as their host. Pings detect a silent server within 10 s, also in the middle of a stream.
 func (i *Identity) HTTPTransport() *http.Transport {
 	return &http.Transport{
 		DialTLSContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			return i.Dial(ctx, addr, ALPNH2)
 		},
-		// Plain http URLs would reach nobody; they must not leave the host.
+		// Refuse plain http URLs, so that no unencrypted request leaves the host.
 		DialContext: func(_ context.Context, _, addr string) (net.Conn, error) {
 			return nil, fmt.Errorf("dial %s: the mesh port speaks https only", addr)
 		},

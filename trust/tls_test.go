@@ -67,7 +67,7 @@ func TestCredentialMatrix(t *testing.T) {
 		cfg.MaxVersion = tls.VersionTLS12
 		return cfg
 	}
-	// A certificate of ours under the authority's key, yet of another mesh's id:
+	// A certificate of ours under the CA's key, yet of another mesh's id:
 	// the URI alone must stop it.
 	crossed := crossMesh(t, a, "mesh-b")
 	all := map[string]bool{ALPNRaft: true, ALPNH2: true, ALPNNATS: true}
@@ -81,10 +81,10 @@ func TestCredentialMatrix(t *testing.T) {
 		{credential{"agent of another mesh", as(b.identity(t, "h2", RoleAgent))}, nil},
 		{credential{"agent of a twin mesh", as(twin.identity(t, "h1", RoleAgent))}, nil},
 		{credential{"agent, other mesh's id, our authority", as(crossed)}, nil},
-		{credential{"expired agent", as(a.identityAt(t, "h2", RoleAgent, time.Now().Add(-validity-time.Minute)))}, nil},
+		{credential{"expired agent", as(a.identityAt(t, "h2", RoleAgent, time.Now().Add(-longValidity-time.Minute)))}, nil},
 		{credential{"agent of the future", as(a.identityAt(t, "h2", RoleAgent, time.Now().Add(48*time.Hour)))}, all},
 		{credential{"stolen certificate", as(&stolen)}, nil},
-		{credential{"the authority itself", as(authorityAsHost(t, a))}, nil},
+		{credential{"the CA itself", as(authorityAsHost(t, a))}, nil},
 		{credential{"agent with TLS 1.2", old}, nil},
 	} {
 		for _, proto := range append(protos, "http/1.1", "") {
@@ -110,7 +110,7 @@ func crossMesh(t *testing.T, m mesh, otherID string) *Identity {
 	return resigned(t, &leaf, i, ca, key)
 }
 
-// authorityAsHost presents the authority's own certificate and key.
+// authorityAsHost presents the CA's own certificate and key.
 func authorityAsHost(t *testing.T, m mesh) *Identity {
 	t.Helper()
 	ca, key, err := m.auth.parse()
@@ -132,7 +132,7 @@ func TestClientChecksServer(t *testing.T) {
 		{"other mesh", b.identity(t, "h1", RoleAgent), false},
 		{"twin mesh", twin.identity(t, "h1", RoleAgent), false},
 		{"crossed mesh", crossMesh(t, a, "mesh-b"), false},
-		{"expired", a.identityAt(t, "h1", RoleAgent, time.Now().Add(-validity-time.Minute)), false},
+		{"expired", a.identityAt(t, "h1", RoleAgent, time.Now().Add(-longValidity-time.Minute)), false},
 	} {
 		m := startMux(t, c.server, MuxConfig{})
 		conn, err := caller.Dial(context.Background(), m.Addr().String(), ALPNRaft)

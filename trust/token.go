@@ -23,8 +23,8 @@ const (
 // tokenAlphabet has no upper case, so that a token survives being read aloud.
 var tokenAlphabet = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
-// Token lets its holder join one mesh in one role. The holder need not trust the network:
-// CAHash pins the mesh's authority. The mesh stores only ID, Role and Hash.
+// Token lets its holder join one mesh in one role. The holder need not trust the network, because CAHash pins the
+// mesh's CA. The mesh stores only ID, Role and Hash.
 type Token struct {
 	CAHash string // as CAHash returns it
 	Role   string
@@ -32,9 +32,9 @@ type Token struct {
 	Secret string
 }
 
-// NewToken makes a token for the mesh with the given authority.
+// NewToken creates a random token for a role in the mesh with the given CA.
 func NewToken(caPEM []byte, role string) (Token, error) {
-	if _, err := usageOf(role); err != nil {
+	if _, err := keyUsagesOf(role); err != nil {
 		return Token{}, fmt.Errorf("make token: %w", err)
 	}
 	hash, err := CAHash(caPEM)
@@ -86,10 +86,10 @@ func (t Token) validate() error {
 	if raw, err := hex.DecodeString(t.CAHash); err != nil || len(raw) != sha256.Size || strings.ToLower(t.CAHash) != t.CAHash {
 		return errors.New("its CA hash is not 64 lower-case hex digits")
 	}
-	if _, err := usageOf(t.Role); err != nil {
+	if _, err := keyUsagesOf(t.Role); err != nil {
 		return errors.New("its role is unknown to this version")
 	}
-	if !nameForm.MatchString(t.ID) {
+	if !namePattern().MatchString(t.ID) {
 		return errors.New("its id is not a name")
 	}
 	if raw, err := tokenAlphabet.DecodeString(t.Secret); err != nil || len(raw) != secretBytes || len(t.Secret) != secretChars {
@@ -106,8 +106,8 @@ func (t Token) Hash() []byte {
 	return sum[:]
 }
 
-// Verify reports whether hash is t's, in a time that does not depend on where
-// they differ. It needs ID and Secret alone. An empty hash matches nothing.
+// Verify reports whether hash is the Hash of t, by a constant-time comparison. It uses only ID and Secret. An empty
+// hash matches nothing.
 func (t Token) Verify(hash []byte) bool {
 	return len(hash) == sha256.Size && t.Secret != "" && subtle.ConstantTimeCompare(t.Hash(), hash) == 1
 }

@@ -8,7 +8,7 @@ import (
 
 // ExpiredError means that a certificate has expired by this host's clock.
 type ExpiredError struct {
-	Whose         string // "host h1", or "mesh main" of its authority
+	Whose         string // "host h1", or "mesh main" for its CA
 	Remedy        string // if the clock is right
 	Issued, Ended time.Time
 	Clock         time.Time // of this host
@@ -20,19 +20,18 @@ func (e *ExpiredError) Error() string {
 		e.Whose, day(e.Issued), day(e.Ended), day(e.Clock), e.Remedy)
 }
 
-// CheckValidity returns an *ExpiredError if this identity or its mesh's authority has
-// expired at now: then no host of the mesh can be reached. The start of validity is
-// not enforced, so it is not checked.
+// CheckValidity returns an *ExpiredError if this identity's certificate or its mesh's CA has expired at now. No host of
+// the mesh can then be reached. The start of validity is never enforced, so it is not checked.
 func (i *Identity) CheckValidity(now time.Time) error {
 	if err := i.CheckAuthority(now); err != nil {
 		return err
 	}
-	return checkEnd(i.Certificate(), i.peer, now)
+	return checkNotExpired(i.Certificate(), i.peer, now)
 }
 
-// CheckAuthority is like CheckValidity, for the mesh's authority alone.
+// CheckAuthority returns an *ExpiredError if the mesh's CA has expired at now.
 func (i *Identity) CheckAuthority(now time.Time) error {
-	if ca := i.trust.ca; now.After(ca.NotAfter) {
+	if ca := i.anchor.ca; now.After(ca.NotAfter) {
 		return &ExpiredError{
 			Whose: "mesh " + i.cred.MeshName, Issued: ca.NotBefore, Ended: ca.NotAfter, Clock: now,
 			Remedy: "create a new mesh (ganglion leave and ganglion init on one host, then join the others) and apply your apps again",
@@ -41,7 +40,7 @@ func (i *Identity) CheckAuthority(now time.Time) error {
 	return nil
 }
 
-func checkEnd(leaf *x509.Certificate, of Peer, now time.Time) error {
+func checkNotExpired(leaf *x509.Certificate, of Peer, now time.Time) error {
 	if !now.After(leaf.NotAfter) {
 		return nil
 	}

@@ -18,8 +18,8 @@ func TestExpiredCertificateIsNamed(t *testing.T) {
 	if err := id.CheckValidity(time.Date(1971, 1, 1, 0, 0, 0, 0, time.UTC)); err != nil {
 		t.Errorf("a clock that is behind shuts nobody out: %v", err)
 	}
-	late := time.Now().Add(validity + 48*time.Hour)
-	short := a.identityAt(t, "h2", RoleAgent, time.Now().Add(-validity))
+	late := time.Now().Add(longValidity + 48*time.Hour)
+	short := a.identityAt(t, "h2", RoleAgent, time.Now().Add(-longValidity))
 	for whose, err := range map[string]error{"mesh ": id.CheckValidity(late), "host h2": short.CheckValidity(time.Now().Add(time.Minute))} {
 		var expired *ExpiredError
 		if !errors.As(err, &expired) {
@@ -35,7 +35,7 @@ func TestExpiredCertificateIsNamed(t *testing.T) {
 
 // TestSignWithAClockThatIsBehind: the certificate stays valid after the clock is corrected.
 func TestSignWithAClockThatIsBehind(t *testing.T) {
-	a, err := newAuthorityAt("mesh-a", "main", time.Now().Add(20*validity))
+	a, err := newAuthorityAt("mesh-a", "main", time.Now().Add(20*longValidity))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func TestSignWithAClockThatIsBehind(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if leaf.NotAfter.Before(time.Now().Add(21*validity - time.Hour)) {
+	if leaf.NotAfter.Before(time.Now().Add(21*longValidity - time.Hour)) {
 		t.Errorf("it ends on %s", leaf.NotAfter)
 	}
 }

@@ -2,10 +2,10 @@ package workload
 
 import "context"
 
-// Command is a user's command that runs beside a copy.
+// Command is a user's command that runs in the environment of a copy, as with ganglion exec.
 type Command struct {
 	Argv []string
-	Term string // TERM in its environment; empty: the copy's
+	Term string // the value of TERM for the command; empty means the copy's
 	// Stdin, Stdout and Stderr are the command's streams. The caller closes them.
 	Stdin, Stdout, Stderr Descriptor
 	// Terminal is the path of the terminal behind the three streams, or empty. It becomes
@@ -16,7 +16,7 @@ type Command struct {
 // Descriptor is an open file, such as an *os.File.
 type Descriptor interface{ Fd() uintptr }
 
-// Attacher is a Driver that runs commands of users beside its copies.
+// Attacher is an optional interface of a Driver that runs users' commands in the environment of its copies.
 type Attacher interface {
 	// Attach runs a command as Exec does, under separate limits equal to the copy's. When
 	// ctx ends, it kills the command and its descendants.

@@ -13,20 +13,20 @@ const firstBackoff = time.Second
 // would spread better, but at the maximum it would double the restarts that a
 // crash loop costs.
 type backoff struct {
-	streak  int         // restarts since the last stable period
-	history []time.Time // of the last restarts, as many as Limit and Crashes need
-	clean   bool        // the last exit was a success, as of a worker that ends after each batch
+	streak        int         // restarts since the last stable period
+	history       []time.Time // the times of the last restarts, as many as Policy.Limit and Crashes need
+	lastExitClean bool        // the last exit had code 0, like that of a worker that ends after each batch
 }
 
-// next counts a restart at now and returns how long it waits, and whether the
-// limit was reached before it.
-func (b *backoff) next(now time.Time, p Policy, jitter float64) (wait time.Duration, over bool) {
-	over = b.over(now, p)
+// recordRestart counts a restart at now, and returns how long that restart must wait. over reports whether the restart limit
+// was already reached.
+func (b *backoff) recordRestart(now time.Time, p Policy, jitter float64) (wait time.Duration, over bool) {
+	over = b.isOverLimit(now, p)
 	switch {
 	case over:
-		wait = slow(p, jitter)
+		wait = maxBackoff(p, jitter)
 	case b.streak > 0:
-		wait = grown(b.streak, p, jitter)
+		wait = exponentialBackoff(b.streak, p, jitter)
 	}
 	b.streak++
 	b.history = append(b.history, now)
@@ -36,17 +36,18 @@ func (b *backoff) next(now time.Time, p Policy, jitter float64) (wait time.Durat
 	return wait, over
 }
 
-// over reports whether Limit restarts lie within the window that ends now.
-func (b *backoff) over(now time.Time, p Policy) bool {
+// isOverLimit reports whether p.Limit restarts lie within the window that ends now.
+func (b *backoff) isOverLimit(now time.Time, p Policy) bool {
 	n := len(b.history)
 	return n >= p.Limit && n > 0 && now.Sub(b.history[n-p.Limit]) < p.Window
 }
 
-// A copy crashes repeatedly if it has had manyCrashes within crashWindow, until crashesEnd has passed without one.
+// A copy counts as crash-looping once it has crashed manyCrashes times within crashWindow. That ends when crashesExpire
+// has passed without a crash.
 const (
-	manyCrashes = 3
-	crashWindow = 20 * time.Minute
-	crashesEnd  = 10 * time.Minute
+	manyCrashes   = 3
+	crashWindow   = 20 * time.Minute
+	crashesExpire = 10 * time.Minute
 )
 
 // Crashes counts the failures of a copy that led to a restart, within crashWindow of the last one.
@@ -55,16 +56,16 @@ type Crashes struct {
 	Last  time.Time
 }
 
-// Repeated returns Count while the copy crashes repeatedly, and else 0.
+// Repeated returns Count if the copy is crash-looping at now, and otherwise 0.
 func (c Crashes) Repeated(now time.Time) int {
-	if c.Count < manyCrashes || now.Sub(c.Last) >= crashesEnd {
+	if c.Count < manyCrashes || now.Sub(c.Last) >= crashesExpire {
 		return 0
 	}
 	return c.Count
 }
 
 func (b *backoff) crashes() (c Crashes) {
-	if b.clean {
+	if b.lastExitClean {
 		return c
 	}
 	for _, at := range b.history {
@@ -75,18 +76,18 @@ func (b *backoff) crashes() (c Crashes) {
 	return c
 }
 
-// stable forgets the streak; the history ages by itself.
-func (b *backoff) stable() { b.streak = 0 }
+// resetStreak is called after a stable period. The history stays, since its entries expire with the window.
+func (b *backoff) resetStreak() { b.streak = 0 }
 
-// slow returns the maximum wait, with a little jitter.
-func slow(p Policy, jitter float64) time.Duration {
+// maxBackoff returns the maximum back-off, reduced by a little jitter.
+func maxBackoff(p Policy, jitter float64) time.Duration {
 	return p.BackoffMax - time.Duration(jitter*float64(p.BackoffMax)/20)
 }
 
-// grown is the wait before restart number streak+1 of a streak.
-func grown(streak int, p Policy, jitter float64) time.Duration {
+// exponentialBackoff returns the back-off before the next restart, after streak restarts in a row.
+func exponentialBackoff(streak int, p Policy, jitter float64) time.Duration {
 	if streak > 30 || firstBackoff<<(streak-1) >= p.BackoffMax {
-		return slow(p, jitter)
+		return maxBackoff(p, jitter)
 	}
 	wait := firstBackoff << (streak - 1)
 	return wait - time.Duration(jitter*float64(wait)/2)

@@ -6,48 +6,50 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// Bounds of the search for a cause: how many lines of other output may follow a stack
-// trace, how far back a plain message may lie, and how long a cause may be.
+// The limits of Cause: how many lines of other output may follow a stack trace, how many lines back it looks for a
+// plain error message, and how many characters it returns.
 const (
-	afterTrace = 12
-	plainLines = 12
-	causeRunes = 200
+	maxLinesAfterTrace = 12
+	maxErrorLookback   = 12
+	maxCauseRunes      = 200
 )
 
-// wrote stands before a line that may have nothing to do with the end.
-const wrote = "it wrote: "
+// wrotePrefix marks a line of output that may have nothing to do with the program's exit.
+const wrotePrefix = "it wrote: "
 
 // Cause picks the line of a program's last output that explains its exit: the error of a
 // stack trace, or else the first line of the last block of errors. It strips dates,
 // colours and an interpreter's name. Without any error it returns the last line, prefixed
 // with "it wrote: ".
 func Cause(output string) string {
-	lines := linesOf(output)
-	for _, find := range []func([]string) string{causeOfPanic, causeOfTraceback, causeOfFrames, causeOfUsage, causeOfComplaint} {
-		if cause := tidy(find(lines)); cause != "" {
+	lines := cleanLines(output)
+	for _, find := range []func([]string) string{causeOfPanic, causeOfTraceback, causeOfStackFrames, causeOfUsageMessage, causeOfErrorLines} {
+		if cause := tidyLine(find(lines)); cause != "" {
 			return cause
 		}
 	}
 	for i := len(lines) - 1; i >= 0; i-- {
-		if last := tidy(lines[i]); last != "" {
-			return wrote + last
+		if last := tidyLine(lines[i]); last != "" {
+			return wrotePrefix + last
 		}
 	}
 	return ""
 }
 
-var escapes = regexp.MustCompile(`\x1b\[[0-9;?]*[ -/]*[@-~]`)
+var ansiEscapes = lazyregexp.New(`\x1b\[[0-9;?]*[ -/]*[@-~]`)
 
-// linesOf splits output into lines that are not empty, with their indentation.
-func linesOf(output string) (lines []string) {
-	output = escapes.ReplaceAllString(strings.ToValidUTF8(output, "?"), "")
+// cleanLines splits output into non-empty lines, without control characters but with their indentation.
+func cleanLines(output string) (lines []string) {
+	output = ansiEscapes().ReplaceAllString(strings.ToValidUTF8(output, "?"), "")
 	for line := range strings.SplitSeq(output, "\n") {
 		if i := strings.LastIndexByte(strings.TrimRight(line, "\r"), '\r'); i >= 0 {
 			line = line[i+1:] // drop text that a progress bar overwrote
 		}
-		line = strings.TrimRightFunc(strings.Map(printable, line), unicode.IsSpace)
+		line = strings.TrimRightFunc(strings.Map(dropControlRune, line), unicode.IsSpace)
 		if line != "" {
 			lines = append(lines, line)
 		}
@@ -55,7 +57,7 @@ func linesOf(output string) (lines []string) {
 	return lines
 }
 
-func printable(r rune) rune {
+func dropControlRune(r rune) rune {
 	switch {
 	case r == '\t':
 		return r
@@ -65,33 +67,33 @@ func printable(r rune) rune {
 	return r
 }
 
-func indented(line string) bool { return line[0] == ' ' || line[0] == '\t' }
+func isIndented(line string) bool { return line[0] == ' ' || line[0] == '\t' }
 
 var (
-	goPanic    = regexp.MustCompile(`^(panic|fatal error): `)
-	goTrace    = regexp.MustCompile(`^goroutine \d+ .*\[`)
-	rustPanic  = regexp.MustCompile(`^thread '.*' (?:\(\d+\) )?panicked at (?:'(.*)', \S+$)?`)
-	frame      = regexp.MustCompile(`^\s+(at|from) \S`)
-	anError    = regexp.MustCompile(`^(Uncaught |Caused by: |Exception in thread "[^"]*" )?[\w.$]*(Error|Exception|Throwable)\b`)
-	rejected   = regexp.MustCompile(`The promise rejected with the reason "(.*)"\.$`)
-	traceIntro = regexp.MustCompile(`^(Caused by: |Exception in thread "[^"]*" |Uncaught )`)
-	rubyPlace  = regexp.MustCompile("^\\S+:\\d+:in [`'][^']*': ")
+	goPanic          = lazyregexp.New(`^(panic|fatal error): `)
+	goTrace          = lazyregexp.New(`^goroutine \d+ .*\[`)
+	rustPanic        = lazyregexp.New(`^thread '.*' (?:\(\d+\) )?panicked at (?:'(.*)', \S+$)?`)
+	stackFrame       = lazyregexp.New(`^\s+(at|from) \S`)
+	errorHeader      = lazyregexp.New(`^(Uncaught |Caused by: |Exception in thread "[^"]*" )?[\w.$]*(Error|Exception|Throwable)\b`)
+	promiseRejection = lazyregexp.New(`The promise rejected with the reason "(.*)"\.$`)
+	traceIntro       = lazyregexp.New(`^(Caused by: |Exception in thread "[^"]*" |Uncaught )`)
+	rubyPlace        = lazyregexp.New("^\\S+:\\d+:in [`'][^']*': ")
 )
 
-// causeOfPanic finds why a program in Go or Rust panicked. The traces of a Go
-// program's goroutines may be longer than all that it wrote before.
+// causeOfPanic finds the message of a Go or Rust panic. It searches all lines for Go, because goroutine traces can be
+// very long.
 func causeOfPanic(lines []string) string {
 	traced := false
 	for i := len(lines) - 1; i >= 0; i-- {
 		line := strings.TrimSpace(lines[i])
-		if m := rustPanic.FindStringSubmatch(line); m != nil && len(lines)-i < 100 { // with a trace
+		if m := rustPanic().FindStringSubmatch(line); m != nil && len(lines)-i < 100 { // a backtrace may follow
 			if m[1] == "" && i+1 < len(lines) {
 				return lines[i+1]
 			}
 			return m[1]
 		}
-		traced = traced || goTrace.MatchString(line)
-		if traced && goPanic.MatchString(line) {
+		traced = traced || goTrace().MatchString(line)
+		if traced && goPanic().MatchString(line) {
 			return line
 		}
 	}
@@ -105,11 +107,12 @@ func causeOfTraceback(lines []string) (cause string) {
 		if !strings.Contains(lines[i], "Traceback (most recent call last):") {
 			continue
 		}
+
 		j := i + 1
-		for j < len(lines) && indented(lines[j]) {
+		for j < len(lines) && isIndented(lines[j]) {
 			j++
 		}
-		if j == len(lines) || cause == "" && len(lines)-j > afterTrace {
+		if j == len(lines) || cause == "" && len(lines)-j > maxLinesAfterTrace {
 			return "" // the traceback is incomplete or too old
 		}
 		cause = lines[j]
@@ -120,48 +123,50 @@ func causeOfTraceback(lines []string) (cause string) {
 	return cause
 }
 
-// causeOfFrames finds the error above the last stack frames of Node, Java or Ruby.
-func causeOfFrames(lines []string) string {
+// causeOfStackFrames finds the error above the last stack frames of Node, Java or Ruby.
+func causeOfStackFrames(lines []string) string {
 	end := len(lines) - 1
-	for ; end > 0 && !frame.MatchString(lines[end]); end-- {
-		if len(lines)-end > afterTrace {
+	for ; end > 0 && !stackFrame().MatchString(lines[end]); end-- {
+		if len(lines)-end > maxLinesAfterTrace {
 			return ""
 		}
 	}
+
 	first := end
-	for first > 0 && (frame.MatchString(lines[first]) || strings.HasPrefix(strings.TrimSpace(lines[first]), "... ")) {
+	for first > 0 && (stackFrame().MatchString(lines[first]) || strings.HasPrefix(strings.TrimSpace(lines[first]), "... ")) {
 		first--
 	}
 	if first == end {
 		return ""
 	}
+
 	for i := first; i >= 0 && i > first-10; i-- { // a message may have several lines
-		if m := rejected.FindStringSubmatch(lines[i]); m != nil {
+		if m := promiseRejection().FindStringSubmatch(lines[i]); m != nil {
 			return m[1]
 		}
-		if anError.MatchString(lines[i]) {
-			return traceIntro.ReplaceAllString(lines[i], "")
+		if errorHeader().MatchString(lines[i]) {
+			return traceIntro().ReplaceAllString(lines[i], "")
 		}
 	}
-	return rubyPlace.ReplaceAllString(lines[first], "")
+	return rubyPlace().ReplaceAllString(lines[first], "")
 }
 
 var (
-	usageLine = regexp.MustCompile(`(?i)^usage\b`)
-	complaint = regexp.MustCompile(`(?i)\b(\w*error|\w*exception|errno|fatal|failed|failure|cannot|can't|could not|couldn't|unable|denied|refused|not found|no such|no module|not permitted|not allowed|` +
+	usageLine  = lazyregexp.New(`(?i)^usage\b`)
+	errorWords = lazyregexp.New(`(?i)\b(\w*error|\w*exception|errno|fatal|failed|failure|cannot|can't|could not|couldn't|unable|denied|refused|not found|no such|no module|not permitted|not allowed|` +
 		`invalid|unknown|unrecogni[sz]ed|missing|in use|emerg|critical|killed|abort(ed|ing)?|unexpected|undefined|not defined|out of memory|segmentation fault|` +
 		`required|no space|timed out|unbound|not set|does not exist|doesn't exist)\b`)
-	remark = regexp.MustCompile(`^(npm (ERR!|error)|exit status \d+$|Node\.js v\d|HINT:|DETAIL:|make(\[\d+\])?: \*\*\*|error Command failed)`)
+	toolNoise = lazyregexp.New(`^(npm (ERR!|error)|exit status \d+$|Node\.js v\d|HINT:|DETAIL:|make(\[\d+\])?: \*\*\*|error Command failed)`)
 )
 
-// causeOfUsage finds the command-line error beside a usage message.
-func causeOfUsage(lines []string) string {
+// causeOfUsageMessage finds the command-line error beside a usage message.
+func causeOfUsageMessage(lines []string) string {
 	for i := len(lines) - 1; i > 0; i-- {
-		if !usageLine.MatchString(lines[i]) {
+		if !usageLine().MatchString(lines[i]) {
 			continue
 		}
 		for _, line := range lines[i+1:] {
-			if !indented(line) && complaint.MatchString(line) {
+			if !isIndented(line) && errorWords().MatchString(line) {
 				return line
 			}
 		}
@@ -170,15 +175,14 @@ func causeOfUsage(lines []string) string {
 	return ""
 }
 
-// causeOfComplaint finds the first line of the last block of error lines. The later lines
-// are usually consequences.
-func causeOfComplaint(lines []string) (cause string) {
-	for i := len(lines) - 1; i >= 0 && len(lines)-i <= plainLines; i-- {
-		switch complains := !indented(lines[i]) && complaint.MatchString(lines[i]); {
-		case remark.MatchString(lines[i]):
+// causeOfErrorLines finds the first line of the last block of error lines. The later lines are usually consequences.
+func causeOfErrorLines(lines []string) (cause string) {
+	for i := len(lines) - 1; i >= 0 && len(lines)-i <= maxErrorLookback; i-- {
+		switch complains := !isIndented(lines[i]) && errorWords().MatchString(lines[i]); {
+		case toolNoise().MatchString(lines[i]):
 		case complains:
 			cause = lines[i]
-		case cause != "" && !indented(lines[i]):
+		case cause != "" && !isIndented(lines[i]):
 			return cause
 		}
 	}
@@ -186,37 +190,38 @@ func causeOfComplaint(lines []string) (cause string) {
 }
 
 var (
-	stamp = regexp.MustCompile(`^(time=)?["\[(]?\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d([.,]\d+)?( ?(Z|UTC|GMT|[+-]\d\d:?\d\d))?["\])]?[\s:|-]*(\[\d+\]:?\s*)?`)
-	redis = regexp.MustCompile(`^\d+:[A-Z] \d+ \w+ \d{4} [\d:.]+ [#*.-] `)
-	shell = regexp.MustCompile(`^(/\S*/)?(ba|da|z|k|a)?sh: (line )?\d+: `)
-	// interpreter is a program that is named with its whole path before a message; a
-	// script that names one of its lines keeps its name.
-	interpreter = regexp.MustCompile(`^/\S*/[^/\s:]+: `)
+	timestampPrefix = lazyregexp.New(`^(time=)?["\[(]?\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d([.,]\d+)?( ?(Z|UTC|GMT|[+-]\d\d:?\d\d))?["\])]?[\s:|-]*(\[\d+\]:?\s*)?`)
+	redisPrefix     = lazyregexp.New(`^\d+:[A-Z] \d+ \w+ \d{4} [\d:.]+ [#*.-] `)
+	shellPrefix     = lazyregexp.New(`^(/\S*/)?(ba|da|z|k|a)?sh: (line )?\d+: `)
+	// interpreterPrefix matches the absolute path of a program before a message. tidyLine keeps it for a script that
+	// names one of its lines.
+	interpreterPrefix = lazyregexp.New(`^/\S*/[^/\s:]+: `)
 )
 
-// tidy strips timestamps and other prefixes from a line, and shortens it.
-func tidy(line string) string {
+// tidyLine strips timestamps and other prefixes from a line, and shortens it.
+func tidyLine(line string) string {
 	line = strings.TrimSpace(strings.ReplaceAll(line, "\t", " "))
-	line = ofJSON(line)
-	for _, prefix := range []*regexp.Regexp{stamp, redis, shell} {
+	line = messageOfJSONLine(line)
+	for _, prefix := range []*regexp.Regexp{timestampPrefix(), redisPrefix(), shellPrefix()} {
 		line = line[len(prefix.FindString(line)):]
 	}
-	if rest := line[len(interpreter.FindString(line)):]; !strings.HasPrefix(rest, "line ") {
+	if rest := line[len(interpreterPrefix().FindString(line)):]; !strings.HasPrefix(rest, "line ") {
 		line = rest
 	}
 	line = strings.TrimSpace(strings.TrimPrefix(line, "Error: "))
-	if utf8.RuneCountInString(line) > causeRunes {
-		line = string([]rune(line)[:causeRunes-1]) + "…"
+	if utf8.RuneCountInString(line) > maxCauseRunes {
+		line = string([]rune(line)[:maxCauseRunes-1]) + "…"
 	}
 	return line
 }
 
-// ofJSON is the message, and the error beside it, of a line in JSON.
-func ofJSON(line string) string {
+// messageOfJSONLine returns "MESSAGE: ERROR" for a JSON log line. It returns any other line unchanged.
+func messageOfJSONLine(line string) string {
 	var fields map[string]any
 	if !strings.HasPrefix(line, "{") || json.Unmarshal([]byte(line), &fields) != nil {
 		return line
 	}
+
 	var parts []string
 	for _, names := range [][]string{{"msg", "message"}, {"err", "error"}} {
 		for _, name := range names {

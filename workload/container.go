@@ -18,7 +18,8 @@ type Container struct {
 	PID          string   `json:"pid,omitempty"`     // as intent.Run
 	NoRoot       bool     `json:"no_root,omitempty"` // the mesh has image_root=off
 
-	// These are as in intent.Run. Hostname is filled, and empty only for the host's.
+	// The following fields are as in intent.Run. Hostname has its placeholders filled, and is empty only if the copy
+	// uses the host's.
 	Network  string            `json:"network,omitempty"`
 	Hostname string            `json:"hostname,omitempty"`
 	Init     bool              `json:"init,omitempty"`
@@ -40,10 +41,10 @@ type Container struct {
 	// ExtraHosts is as in intent.Run.
 	ExtraHosts map[string]string `json:"extra_hosts,omitempty"`
 
-	// Since is the generation whose scratch files the copy keeps, because only reloads have
-	// followed it. 0: the copy's own generation.
+	// Since is the generation whose scratch files (its writes outside of volumes) the copy keeps, because only reloads
+	// have happened since. 0 means the copy's own generation.
 	Since uint64 `json:"since,omitempty"`
-	// Clean makes this start delete the scratch files first. It is no part of the spec's identity.
+	// Clean makes this start delete the copy's scratch files first. Spec.Equal ignores it.
 	Clean bool `json:"-"`
 }
 
@@ -52,7 +53,7 @@ func (c *Container) OwnNetwork() bool {
 	return c != nil && !(intent.Run{Network: c.Network}).HostNetwork()
 }
 
-// Cleans reports whether the start deletes the scratch files. c may be nil.
+// Cleans reports whether the start deletes the copy's scratch files. c may be nil.
 func (c *Container) Cleans() bool { return c != nil && c.Clean }
 
 // Net is the network namespace that the agent has made for a copy.
@@ -61,7 +62,7 @@ type Net struct {
 	Addr      netip.Addr `json:"addr,omitzero"` // not valid with intent.NetworkNone
 }
 
-// NetOwner is the version of a copy for which a Net was made.
+// NetOwner identifies the copy, and its version, for which a shared network namespace was made.
 type NetOwner struct {
 	ID      CopyID `json:"id"`
 	Version string `json:"version"`
@@ -81,7 +82,7 @@ func (c *Container) equal(o *Container) bool {
 		c.ShmSize == o.ShmSize && maps.Equal(c.Sysctls, o.Sysctls) && c.ReadOnly == o.ReadOnly && c.Net == o.Net
 }
 
-// Equal reports whether two specs prepare the same start. The terms of a lease do not count.
+// Equal reports whether two specs describe the same start. Of the leases, it compares only whether both specs have one.
 func (s *Spec) Equal(o *Spec) bool {
 	return s.ID == o.ID && s.Version == o.Version && s.Generation == o.Generation &&
 		slices.Equal(s.Command, o.Command) && maps.Equal(s.Env, o.Env) && EqualSecrets(s.Secrets, o.Secrets) &&

@@ -24,8 +24,8 @@ type CopyID struct {
 
 func (id CopyID) String() string { return id.App + "/" + strconv.Itoa(id.N) }
 
-// IngressApp stands for a host's ingress in a CopyID. Drivers run the ingress as they run a copy.
-// No app can have this name.
+// IngressApp is the app name in the CopyID of a host's ingress. Drivers run the ingress as they run a copy. No app can
+// have this name.
 const IngressApp = "_ingress"
 
 // Valid reports whether id can be part of the name of a file or a unit.
@@ -39,7 +39,7 @@ func (id CopyID) Compare(other CopyID) int {
 	return cmp.Or(cmp.Compare(id.App, other.App), cmp.Compare(id.N, other.N))
 }
 
-// ParseCopyID reads what String prints.
+// ParseCopyID parses the form APP/NUMBER, which CopyID.String returns.
 func ParseCopyID(s string) (CopyID, error) {
 	app, n, ok := strings.Cut(s, "/")
 	num, err := strconv.Atoi(n)
@@ -58,8 +58,7 @@ func (id *CopyID) UnmarshalText(b []byte) (err error) {
 	return err
 }
 
-// Spec is one copy as a driver runs it: nothing is left to choose, all
-// placeholders are filled.
+// Spec describes one copy completely, as a driver runs it: all defaults and placeholders are filled in.
 type Spec struct {
 	ID         CopyID            `json:"id"`
 	Version    string            `json:"version"`
@@ -81,39 +80,40 @@ type Spec struct {
 	// Secrets are sorted by name. SecretFiles provides their files; Start sets their variables.
 	// The Spec of an adopted copy has none.
 	Secrets []Secret `json:"-"`
-	// Streams is set for a one-off, which uses them in place of the log. Its Argv and Term do not count.
+	// Streams is set for a one-off command, which uses these streams in place of the log. Its Argv and Term are ignored.
 	Streams *Command `json:"-"`
+	// Empty is the reason why the volumes of a copy with peers started empty; see topology.EmptyCause.
+	Empty string `json:"empty,omitempty"`
 	// Once marks a job. The driver should keep its exit status for an agent that was not
 	// running at the time (see Ends).
 	Once bool `json:"once,omitzero"`
-	// MayEnd marks a service that is done when it exits with 0. Nobody may restart it then, and the
-	// driver should keep that exit as for Once.
+	// MayEnd marks a service that is done when it exits with 0. Neither the agent nor PID 1 may restart it then, and
+	// the driver should keep that exit status as for Once.
 	MayEnd bool `json:"may_end,omitzero"`
-	// Lease is set for a singleton, which runs below a keeper that ends it with the lease.
-	// Only a start reads it: comparisons of Specs ignore it, and later deadlines go through
-	// Leased.
+	// Lease is set for a singleton. The copy then runs below a keeper process, which stops it when the lease expires.
+	// Only a start reads Lease: comparisons of Specs ignore its terms, and later deadlines go through Leased.
 	Lease *Lease `json:"lease,omitempty"`
 	// Renewed, if set, returns the latest deadline of Lease. It may be called from any
 	// goroutine during the start.
 	Renewed func() time.Duration `json:"-"`
 }
 
-// VolumesDir is the directory of volumes in a copy's own directory.
+// VolumesDir is the subdirectory of a copy's own directory that holds its volumes.
 const VolumesDir = "volumes"
 
-// SourceRecord follows the name of a volume's directory in the name of the record of its source. The
-// record lies beside the volume, so it moves with the copy's directory, and no server of files shows
-// it. A volume with a record gets no files from an image.
+// SourceRecord is the suffix of the file that records a volume's source: NAME.source. That file lies beside the
+// volume's directory, so it moves with the copy's directory, and a program that serves the volume cannot expose it. A
+// volume with such a record gets no files from an image.
 const SourceRecord = ".source"
 
-// Volume is a directory VolumesDir/Name of a copy, which it sees at Path too.
+// Volume is the directory VolumesDir/Name of a copy, which the copy also sees mounted at Path.
 type Volume struct {
 	Name string `json:"name"`
 	Path string `json:"path"`
 }
 
-// LeaseNow returns Lease, which must not be nil, with the latest deadline. A driver calls
-// it once the keeper runs, because on a busy host the lease may have been renewed by then.
+// LeaseNow returns s.Lease, which must not be nil, with the latest deadline. A driver calls it once the copy's keeper
+// process runs, because on a busy host the lease may have been renewed by then.
 func (s Spec) LeaseNow() Lease {
 	lease := *s.Lease
 	if s.Renewed != nil {
@@ -139,8 +139,8 @@ type Exit struct {
 	Code   int            // exit status; meaningless if Signal is set or Known is false
 	Signal syscall.Signal // 0 if it exited by itself
 	Ran    time.Duration
-	At     time.Time // carries the monotonic clock: when the driver saw it
-	Fenced bool      // its keeper ended it, because its lease was over
+	At     time.Time // when the driver saw the exit; it has a monotonic clock reading
+	Fenced bool      // the keeper process stopped the copy because its lease expired
 	OOM    OOM
 	// Successor is set when PID 1, or the copy's keeper, has already restarted
 	// the copy.
@@ -153,7 +153,7 @@ type OOM struct {
 	Limit  int64 // the copy's limit in bytes, if the copy reached it; 0: the host had no memory left
 }
 
-// String returns the reason for people, or nothing if there was no kill.
+// String describes the kill for users, or returns "" if there was none.
 func (o OOM) String() string {
 	switch {
 	case !o.Killed:
@@ -188,14 +188,13 @@ func DeliverExit(exits chan Exit, e Exit) {
 type Handle interface {
 	// Instance returns the copy as it runs now.
 	Instance() Instance
-	// Exited yields each exit of the copy, in order. For a driver that does not
-	// heal by itself there is exactly one, after which it is closed; where PID 1
-	// restarts the copy there may be several, the last without Successor. It is
-	// buffered: a slow reader delays nobody.
+	// Exited yields each exit of the copy, in order. If the driver does not restart copies itself, there is exactly
+	// one, and then the channel is closed. If PID 1 restarts the copy there may be several, the last without Successor.
+	// The channel is buffered, so a slow reader blocks nothing.
 	Exited() <-chan Exit
-	// Stop ends the copy and all its descendants: sig, up to grace, then kill of
-	// the whole group. It returns when none of them runs. With grace zero it
-	// kills at once. Before it returns nil, Exited has received the exit.
+	// Stop ends the copy and all its descendants: it sends sig, waits up to grace, and then kills the whole group. It
+	// returns when none of them runs. With a grace of zero it kills at once. Before it returns nil, Exited has received
+	// the exit.
 	Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error
 	// Signal sends sig to the copy's first process.
 	Signal(sig syscall.Signal) error
@@ -243,13 +242,12 @@ type StateDirs interface {
 	StateDir(id CopyID) string
 }
 
-// ErrNoHelpers is the cause of a start that needs a helper process, such as a keeper, for which
-// no command line is configured.
+// ErrNoHelpers is returned by a start that needs a helper process, such as a keeper, if no command line for helpers is
+// configured.
 var ErrNoHelpers = errors.New("the program that embeds the agent must call agent.RunHelper first in main")
 
-// StartError is a start that will fail again unless something is changed: the
-// binary is missing or cannot be executed, the user does not exist. Supervision
-// reports it at once and does not spend restarts on it.
+// StartError is a start failure that will repeat until its cause is fixed, such as a missing or non-executable binary,
+// or an unknown user. The supervisor reports it at once, and does not count it against the restart limit.
 type StartError struct {
 	ID  CopyID
 	Err error

@@ -20,7 +20,7 @@ type Ends interface {
 	Forget(id CopyID)
 }
 
-// Knows reports whether m was saved after the exit of i was emitted and counted.
+// Knows reports whether m already accounts for the exit of instance i: it was saved after that exit was emitted and counted.
 func (m Memory) Knows(i Instance) bool {
 	g := i.Spec.Generation
 	switch {

@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// PlainPath is the PATH of every copy, and where a bare command is looked for.
+// PlainPath is the default PATH of every copy, in which a command without a slash is looked up.
 const PlainPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-// StateDirVar holds the copy's directory if its app gives STATE_DIR another value.
+// StateDirVar is the variable that holds the copy's state directory if its app gives STATE_DIR another value.
 const StateDirVar = "GANGLION_STATE_DIR"
 
 // Environ returns the sorted environment of start number n of a copy: Env (with PORT_*),
@@ -28,6 +28,7 @@ func (s Spec) Environ(host string, n int, stateDir string) []string {
 	if _, ok := s.Env["RUNTIME_DIRECTORY"]; !ok && s.Settings.RuntimeDir != "" {
 		env = append(env, "RUNTIME_DIRECTORY="+s.Settings.RuntimePath())
 	}
+
 	env = append(env,
 		"GANGLION_APP="+s.ID.App,
 		"GANGLION_COPY="+strconv.Itoa(s.ID.N),
@@ -35,11 +36,16 @@ func (s Spec) Environ(host string, n int, stateDir string) []string {
 		"GANGLION_VERSION="+s.Version,
 		"GANGLION_START="+strconv.Itoa(n),
 	)
+
 	own, declared := s.Env["STATE_DIR"]
 	if s.Container != nil && (declared || slices.ContainsFunc(s.Secrets, func(x Secret) bool { return x.Env == "STATE_DIR" })) {
 		env = append(env, "STATE_DIR="+own, StateDirVar+"="+stateDir)
 	} else {
 		env = append(env, "STATE_DIR="+stateDir)
+	}
+
+	if s.Empty != "" {
+		env = append(env, "GANGLION_EMPTY="+s.Empty)
 	}
 	if s.Lease != nil {
 		env = append(env, "GANGLION_TOKEN="+strconv.FormatUint(s.Lease.Token, 10))

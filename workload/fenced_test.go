@@ -8,7 +8,7 @@ import (
 
 // The end of a lease is not a failure of the copy. It causes no back-off, however often it
 // happens and whichever process restarts the copy.
-func TestFencedEndsAreNoFailures(t *testing.T) {
+func TestFencedExitsAreNotFailures(t *testing.T) {
 	w := newWorld(t, half)
 	w.want("v1", 7)
 	for i := range 20 {
@@ -29,7 +29,7 @@ func TestFencedEndsAreNoFailures(t *testing.T) {
 
 // A singleton that exited while its agent was down counts as fenced. Each time, the next
 // agent process starts it as soon as it has a lease.
-func TestFencedWhileNobodyWatched(t *testing.T) {
+func TestFencedWhileNoAgentRan(t *testing.T) {
 	w := newWorld(t, half)
 	w.want("v1", 7)
 	for i := range 20 {

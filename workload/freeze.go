@@ -2,9 +2,8 @@ package workload
 
 import "context"
 
-// Freezer is an optional interface of a Driver whose own manager restarts copies
-// (Spec.SelfHeal). It applies a hard freeze to that manager. Freeze may be called from any
-// goroutine.
+// Freezer is an optional interface of a Driver whose service manager restarts copies (Spec.SelfHeal). It lets a hard
+// freeze (ganglion freeze) turn those restarts off. Freeze may be called from any goroutine.
 type Freezer interface {
 	// Freeze disables the manager's restarts for the apps that held selects, and enables them
 	// for all others. This applies to running copies when Freeze returns, and to later copies
@@ -13,8 +12,8 @@ type Freezer interface {
 	Freeze(ctx context.Context, held func(app string) bool) error
 }
 
-// Freezable is an optional interface of a Handle whose keeper restarts the copy. It applies
-// a hard freeze to that keeper.
+// Freezable is an optional interface of a Handle whose keeper process restarts the copy. It lets a hard freeze turn
+// those restarts off.
 type Freezable interface {
 	// Freeze sets whether the keeper leaves restarts to the agent. It returns once the keeper
 	// has accepted that, or ctx ends.

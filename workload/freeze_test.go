@@ -47,7 +47,7 @@ func TestHardFreezeHoldsRestarts(t *testing.T) {
 }
 
 // During a freeze, a copy whose live check fails is not restarted, but is still probed.
-func TestFreezeHoldsUnhealthy(t *testing.T) {
+func TestFreezeBlocksRestartOfAnUnhealthyCopy(t *testing.T) {
 	w := newWorld(t, half)
 	sick := true
 	w.probe = func(int, time.Duration) Outcome {

@@ -12,43 +12,43 @@ func oneCheck(failures int, grace time.Duration) Policy {
 }
 
 func TestFailuresCountOnlyPastTheGraceAndInARow(t *testing.T) {
-	h := newHealth(epoch, oneCheck(2, 10*time.Second), false)
+	h := newHealthTracker(epoch, oneCheck(2, 10*time.Second), false)
 	at := func(d time.Duration) time.Time { return epoch.Add(d) }
 	for i := range 9 {
-		h.result(at(time.Duration(i)*time.Second), Probed{Check: 0, Outcome: Failed, Why: "refused"})
+		h.recordProbeResult(at(time.Duration(i)*time.Second), Probed{Check: 0, Outcome: Failed, Why: "refused"})
 	}
-	if _, bad := h.unhealthy(); bad {
+	if _, bad := h.failingCheck(); bad {
 		t.Fatal("failures within the grace counted")
 	}
-	h.result(at(10*time.Second), Probed{Check: 0, Outcome: Failed, Why: "refused"})
-	h.result(at(11*time.Second), Probed{Check: 0, Outcome: Unknown, Why: "no answer from a starved host"})
-	h.result(at(12*time.Second), Probed{Check: 0, Outcome: Passed, Why: ""})
-	h.result(at(13*time.Second), Probed{Check: 0, Outcome: Failed, Why: "refused"})
-	if _, bad := h.unhealthy(); bad || !h.ready(at(13*time.Second)) {
+	h.recordProbeResult(at(10*time.Second), Probed{Check: 0, Outcome: Failed, Why: "refused"})
+	h.recordProbeResult(at(11*time.Second), Probed{Check: 0, Outcome: Unknown, Why: "no answer from a starved host"})
+	h.recordProbeResult(at(12*time.Second), Probed{Check: 0, Outcome: Passed, Why: ""})
+	h.recordProbeResult(at(13*time.Second), Probed{Check: 0, Outcome: Failed, Why: "refused"})
+	if _, bad := h.failingCheck(); bad || !h.isReady(at(13*time.Second)) {
 		t.Fatal("two failures that were not in a row made it unhealthy")
 	}
-	h.result(at(14*time.Second), Probed{Check: 0, Outcome: Unknown, Why: ""})
-	h.result(at(15*time.Second), Probed{Check: 0, Outcome: Failed, Why: "refused"})
-	if a, bad := h.unhealthy(); !bad || a != (checkFailure{"c", 2, "c: refused", true}) || h.ready(at(15*time.Second)) {
+	h.recordProbeResult(at(14*time.Second), Probed{Check: 0, Outcome: Unknown, Why: ""})
+	h.recordProbeResult(at(15*time.Second), Probed{Check: 0, Outcome: Failed, Why: "refused"})
+	if a, bad := h.failingCheck(); !bad || a != (checkFailure{"c", 2, "c: refused", true}) || h.isReady(at(15*time.Second)) {
 		t.Fatalf("two in a row with an unknown between: %+v %v", a, bad)
 	}
-	h.result(at(16*time.Second), Probed{Check: 0, Outcome: Passed, Why: ""})
-	if _, bad := h.unhealthy(); bad || !h.ready(at(16*time.Second)) {
+	h.recordProbeResult(at(16*time.Second), Probed{Check: 0, Outcome: Passed, Why: ""})
+	if _, bad := h.failingCheck(); bad || !h.isReady(at(16*time.Second)) {
 		t.Fatal("did not recover")
 	}
-	h.result(at(16*time.Second), Probed{Check: 7, Outcome: Failed, Why: "no such check"}) // must not panic
+	h.recordProbeResult(at(16*time.Second), Probed{Check: 7, Outcome: Failed, Why: "no such check"}) // must not panic
 }
 
 func TestACheckIsProbedOneAtATime(t *testing.T) {
-	h := newHealth(epoch, oneCheck(1, 0), false)
-	if got := h.due(epoch); len(got) != 1 {
+	h := newHealthTracker(epoch, oneCheck(1, 0), false)
+	if got := h.takeDueChecks(epoch); len(got) != 1 {
 		t.Fatalf("due at once: %v", got)
 	}
-	if got := h.due(epoch.Add(time.Hour)); len(got) != 0 || !h.wake(epoch.Add(time.Hour)).IsZero() {
+	if got := h.takeDueChecks(epoch.Add(time.Hour)); len(got) != 0 || !h.nextWake(epoch.Add(time.Hour)).IsZero() {
 		t.Fatal("due again while a probe is in flight")
 	}
-	h.result(epoch.Add(time.Minute), Probed{Check: 0, Outcome: Passed, Why: ""})
-	if at := h.wake(epoch.Add(time.Minute)); !at.Equal(epoch.Add(time.Minute + time.Second)) {
+	h.recordProbeResult(epoch.Add(time.Minute), Probed{Check: 0, Outcome: Passed, Why: ""})
+	if at := h.nextWake(epoch.Add(time.Minute)); !at.Equal(epoch.Add(time.Minute + time.Second)) {
 		t.Fatalf("next at %s", at)
 	}
 }
@@ -58,16 +58,16 @@ func TestUnknownNeitherCountsNorClears(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		results := rapid.SliceOf(rapid.SampledFrom([]Outcome{Passed, Failed, Unknown})).Draw(t, "results")
 		p := oneCheck(rapid.IntRange(1, 4).Draw(t, "failures"), 0)
-		with, without := newHealth(epoch, p, false), newHealth(epoch, p, false)
+		with, without := newHealthTracker(epoch, p, false), newHealthTracker(epoch, p, false)
 		for _, o := range results {
-			with.result(epoch, Probed{Outcome: o, Why: "x"})
+			with.recordProbeResult(epoch, Probed{Outcome: o, Why: "x"})
 			if o != Unknown {
-				without.result(epoch, Probed{Outcome: o, Why: "x"})
+				without.recordProbeResult(epoch, Probed{Outcome: o, Why: "x"})
 			}
 		}
-		_, a := with.unhealthy()
-		_, b := without.unhealthy()
-		if a != b || with.ready(epoch) != without.ready(epoch) {
+		_, a := with.failingCheck()
+		_, b := without.failingCheck()
+		if a != b || with.isReady(epoch) != without.isReady(epoch) {
 			t.Fatalf("unhealthy %v and %v", a, b)
 		}
 	})
@@ -75,18 +75,18 @@ func TestUnknownNeitherCountsNorClears(t *testing.T) {
 
 // Unknown results are ignored for only a minute, because the copy itself may be
 // overloading its host.
-func TestUnknownCountsInTheEnd(t *testing.T) {
+func TestLongInconclusiveProbesCountAsFailures(t *testing.T) {
 	p := oneCheck(3, 0)
-	h := newHealth(epoch, p, false)
-	h.result(epoch, Probed{Outcome: Passed})
+	h := newHealthTracker(epoch, p, false)
+	h.recordProbeResult(epoch, Probed{Outcome: Passed})
 	for s := 1; ; s++ {
 		now := epoch.Add(time.Duration(s) * time.Second)
 		o := Unknown
 		if s == 50 {
 			o = Passed // restarts the minute
 		}
-		h.result(now, Probed{Outcome: o, Why: "no answer", Timeout: true})
-		if a, bad := h.unhealthy(); bad {
+		h.recordProbeResult(now, Probed{Outcome: o, Why: "no answer", Timeout: true})
+		if a, bad := h.failingCheck(); bad {
 			if want := 50 + 1 + 60 + 2; s != want || a.why != "c: no answer" {
 				t.Errorf("unhealthy after %d s, want %d: %+v", s, want, a)
 			}
@@ -100,16 +100,16 @@ func TestUnknownCountsInTheEnd(t *testing.T) {
 
 // On a busy host a timeout is Unknown, and restarts nothing. It still steers the traffic away.
 func TestCopyIsDoubtedWhileItsCheckDoesNotPass(t *testing.T) {
-	h := newHealth(epoch, oneCheck(3, 0), false)
+	h := newHealthTracker(epoch, oneCheck(3, 0), false)
 	for _, probe := range []struct {
 		at      time.Duration
 		outcome Outcome
 		doubted bool
 	}{{0, Passed, false}, {5, Unknown, false}, {10, Unknown, true}, {15, Passed, false}, {20, Failed, false}, {25, Failed, true}} {
 		now := epoch.Add(probe.at * time.Second)
-		h.result(now, Probed{Outcome: probe.outcome})
-		if (h.doubt() != "") != probe.doubted || !h.ready(now) {
-			t.Errorf("%+v: the doubt is %q; ready: %v", probe, h.doubt(), h.ready(now))
+		h.recordProbeResult(now, Probed{Outcome: probe.outcome})
+		if (h.trafficDivertReason() != "") != probe.doubted || !h.isReady(now) {
+			t.Errorf("%+v: the doubt is %q; ready: %v", probe, h.trafficDivertReason(), h.isReady(now))
 		}
 	}
 }
@@ -121,7 +121,7 @@ func TestCrashesThatRepeat(t *testing.T) {
 		w.want("v1", 1)
 		w.run(time.Hour + time.Minute)
 		crashes := w.s.Status().Crashes
-		if (crashes.Repeated(w.now) > 0) != repeated || crashes.Repeated(w.now.Add(crashesEnd)) > 0 {
+		if (crashes.Repeated(w.now) > 0) != repeated || crashes.Repeated(w.now.Add(crashesExpire)) > 0 {
 			t.Errorf("a crash every %v: %+v at %v", runs, crashes, w.now)
 		}
 	}

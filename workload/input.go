@@ -25,35 +25,34 @@ type Target struct {
 	Continues  Continues
 }
 
-// Input is something that happened to a copy. It is one of Want, Adopted,
-// Recalled, Started, StartFailed, Exited, StopEnded, Reloaded, Probed, RestartAsked and
-// Tick.
+// Input is an event that Supervisor.Step handles. It is one of Want, Adopted, Recalled, Started, StartFailed, Exited,
+// StopEnded, Reloaded, Probed, RestartAsked and Tick.
 type Input interface{ input() }
 
 type (
-	// Want is a new target. Nil means that this host should not have the copy.
+	// Want sets the desired state of the copy. A nil Target means that this host should not have the copy.
 	Want struct{ Target *Target }
 	// Adopted is a copy that an earlier agent left running. Only Recalled may come before
 	// it.
 	Adopted struct{ Instance Instance }
 	// Recalled is the state that an earlier agent saved. No other input may come before it.
 	Recalled struct{ Memory Memory }
-	// Started answers a Start.
+	// Started reports that a Start action has succeeded.
 	Started struct{ Instance Instance }
-	// StartFailed answers a Start that did not succeed.
+	// StartFailed reports that a Start action has failed.
 	StartFailed struct {
 		Kind     Failure
 		Why      string
-		Patience time.Duration // of FailedTaken
+		Patience time.Duration // for FailedTaken: how long the port may stay in use before the copy has failed
 	}
-	// Exited is an end of the copy that no Stop asked for.
+	// Exited reports an exit of the copy that no Stop action asked for.
 	Exited struct{ Exit Exit }
-	// StopEnded answers a Stop. Err is why it did not succeed.
+	// StopEnded reports the result of a Stop action. Err is set if it failed.
 	StopEnded struct {
 		Exit Exit
 		Err  error
 	}
-	// Reloaded answers a Reload. Err is why it did not succeed.
+	// Reloaded reports the result of a Reload action. Err is set if it failed.
 	Reloaded struct {
 		Signalled bool
 		Err       error
@@ -89,19 +88,17 @@ type Failure int
 
 // The kinds of failure.
 const (
-	// FailedNow may succeed next time: it counts like an exit.
+	// FailedNow is a transient failure: the next start may succeed. It counts like an exit.
 	FailedNow Failure = iota
-	// FailedForGood will fail again until a person fixes the cause. It is reported at once
-	// and retried slowly.
+	// FailedForGood is a failure that repeats until a person fixes the cause. It is reported at once and retried slowly.
 	FailedForGood
-	// FailedPort is a dynamic port that something else holds. The leader picks
-	// another; nothing is wrong with this version.
+	// FailedPort means that another process holds the copy's dynamic port. The leader picks another; nothing is wrong
+	// with this version.
 	FailedPort
-	// FailedWaiting waits for something that ganglion is about to provide, such as a port
-	// or a lease.
+	// FailedWaiting means that the start needs something that ganglion is about to provide, such as a port or a lease.
 	FailedWaiting
-	// FailedTaken is a static port that is in use. It is retried often, and the copy has
-	// failed only if the port stays in use for Patience.
+	// FailedTaken means that a static port is in use. The start is retried often, and the copy has failed only if the
+	// port stays in use for StartFailed.Patience.
 	FailedTaken
 )
 
@@ -119,21 +116,20 @@ type (
 	// Emit asks to record an event. It comes before the Start that it leads to, and must
 	// not delay it.
 	Emit struct{ Note Note }
-	// Start asks for start number N; answer with Started or StartFailed. Fast marks an
-	// immediate restart: no check may delay the exec. Clean marks a copy that keeps failing,
-	// which is tried without its scratch files.
+	// Start asks the caller to perform start number N, and to answer with Started or StartFailed. Fast marks an
+	// immediate restart, whose exec no check may delay. Clean asks to delete the scratch files of a copy that keeps
+	// failing.
 	Start struct {
 		N     int
 		Fast  bool
 		Clean bool
 	}
-	// Stop asks for the end of the running copy by its stop rule; answer with
-	// StopEnded.
+	// Stop asks the caller to stop the running copy by Rule, and to answer with StopEnded.
 	Stop struct{ Rule StopRule }
-	// Reload asks to replace the secrets of the running copy, and with Signal to send it SIGHUP;
+	// Reload asks the caller to replace the secrets of the running copy, to send it SIGHUP if Signal is set, and to
 	// answer with Reloaded.
 	Reload struct{ Signal bool }
-	// Probe asks to probe a check; answer with Probed.
+	// Probe asks the caller to run check number Check once, and to answer with Probed.
 	Probe struct{ Check int }
 )
 
@@ -161,10 +157,10 @@ const (
 	NoteDeselected NoteKind = "deselected"
 
 	NoteAfterTimeout NoteKind = "after_timeout" // recorded by the caller, which does the waiting
-	NoteFilesKept    NoteKind = "files_kept"    // likewise
+	NoteFilesKept    NoteKind = "files_kept"    // also recorded by the caller
 )
 
-// Note is an event. Its kind decides which fields are set.
+// Note is an event in the life of a copy. Its Kind decides which fields are set.
 type Note struct {
 	Kind     NoteKind
 	Cause    NoteKind      // the last event of that kind led to this one; empty: none did

@@ -6,26 +6,25 @@ import (
 	"time"
 )
 
-// Lease is the right of the one copy of a singleton to run, until a moment on
-// this host's CLOCK_BOOTTIME. A driver that starts a copy under a lease runs it
-// below a keeper: a process apart from the agent that ends the copy when the
-// lease does, whatever has become of the agent.
+// Lease allows the one copy of a singleton to run until a deadline on this host's CLOCK_BOOTTIME. A driver runs such a
+// copy below a keeper: a process separate from the agent that stops the copy when the lease expires, even if the agent
+// has died.
 type Lease struct {
 	// Token is the fencing token: the log index of the grant, GANGLION_TOKEN in
 	// the copy's environment. Later grants have higher ones.
 	Token uint64 `json:"token"`
-	// Deadline is the time since boot at which the copy is killed. All its processes are
-	// gone within the kill allowance (K).
+	// Deadline is the time since boot at which the copy is killed. All its processes are gone within the kill allowance
+	// (K) after that.
 	Deadline time.Duration `json:"deadline"`
 	// Fence is how long before Deadline the stop signal is sent: the stop rule's
 	// grace, at most MaxFence.
 	Fence time.Duration `json:"fence"`
-	// Signal is that of the stop rule.
+	// Signal is the stop signal of the copy's StopRule.
 	Signal syscall.Signal `json:"signal"`
 }
 
-// MaxFence is the longest grace that a copy gets when its lease ends. The full grace of
-// its stop rule applies only to requested stops.
+// MaxFence is the longest grace period that a copy gets when its lease expires. The full grace of its stop rule applies
+// only to requested stops.
 const MaxFence = 3 * time.Second
 
 // Live reports whether more than Fence of the lease is left at now, on CLOCK_BOOTTIME.
@@ -42,5 +41,5 @@ type Leased interface {
 	Lease() Lease
 }
 
-// fencedWhy is the reason shown for a copy whose lease has ended.
-const fencedWhy = "its lease ended; waiting for it to be renewed"
+// fencedReason is the status text of a copy whose lease has expired.
+const fencedReason = "its lease ended; waiting for it to be renewed"

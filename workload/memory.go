@@ -9,26 +9,26 @@ import (
 // back-off and the success of a job survive a restart of the agent.
 type Memory struct {
 	Generation uint64
-	Up         bool        // an instance of it runs
-	Token      uint64      // of the lease that it runs under; 0: none
-	Starts     int         // of the generation
-	Began      time.Time   // of the running instance of a job; zero: none
+	Up         bool        // an instance of the generation is running
+	Token      uint64      // the fencing token of the instance's lease; 0: none
+	Starts     int         // how often the generation was started
+	Began      time.Time   // when the running instance of a job began; zero: none
 	Tries      int         // failed runs of a job
 	GaveUp     bool        // the job is not tried again
 	Failed     bool        // the generation cannot work as it is
 	Streak     int         // restarts since the last stable period
-	Restarts   []time.Time // the last ones, for the window; not to be changed
-	RetryAt    time.Time   // zero: nothing is waited for
+	Restarts   []time.Time // the times of the last restarts, for the restart window; read-only
+	RetryAt    time.Time   // when the back-off ends; zero: none
 	Why        string      // why the copy does not run
-	OOM        OOM         // of the exit that Why describes
+	OOM        OOM         // the OOM kill, if any, of the exit that Why describes
 	Held       bool        // it has ended, and a hard freeze keeps it from being restarted
 	Completed  uint64      // the last generation that ran to completion; 0: none
-	// ReloadedFrom is the generation that the driver knows the running instance by, if a reload
-	// has changed it. Version is then the instance's version.
+	// ReloadedFrom is the generation under which the driver started the running instance, if a reload has since given
+	// it another. Version is then the instance's current version.
 	ReloadedFrom uint64
 	Version      string
-	// Begun is the last generation of a job without retries that may have started. The caller saves it
-	// before the start, and it outlives a reboot. Supervisor.Memory leaves it 0.
+	// Begun is the last generation that may have started, for a job that must never be retried. The caller saves it
+	// before the start, and it survives a reboot. Supervisor.Memory leaves it 0.
 	Begun uint64
 }
 
@@ -36,11 +36,11 @@ type Memory struct {
 func (s *Supervisor) Memory() Memory {
 	m := Memory{
 		Generation: s.generation, Up: s.inst != nil && s.inst.Spec.Generation == s.generation,
-		Starts: s.starts, Tries: s.tries, GaveUp: s.gaveUp, Failed: s.failure.bad,
+		Starts: s.starts, Tries: s.tries, GaveUp: s.gaveUp, Failed: s.failure.generationFailed,
 		Streak: s.backoff.streak, Restarts: s.backoff.history, Completed: s.completed,
 	}
 	if s.inst == nil {
-		m.RetryAt, m.Why, m.OOM, m.Held = s.retryAt, s.why, s.oom, s.held
+		m.RetryAt, m.Why, m.OOM, m.Held = s.retryAt, s.why, s.oom, s.heldByFreeze
 	} else if l := s.inst.Spec.Lease; l != nil {
 		m.Token = l.Token
 	}
@@ -57,57 +57,63 @@ func (s *Supervisor) Memory() Memory {
 func (m Memory) Equal(o Memory) bool {
 	same := slices.EqualFunc(m.Restarts, o.Restarts, time.Time.Equal) && m.RetryAt.Equal(o.RetryAt) && m.Began.Equal(o.Began)
 	m.Restarts, o.Restarts, m.RetryAt, o.RetryAt = nil, nil, time.Time{}, time.Time{}
-	return same && m.same(o)
+	return same && m.equalScalars(o)
 }
 
-func (m Memory) same(o Memory) bool {
+func (m Memory) equalScalars(o Memory) bool {
 	return m.Generation == o.Generation && m.Up == o.Up && m.Token == o.Token && m.Starts == o.Starts && m.Tries == o.Tries && m.GaveUp == o.GaveUp &&
 		m.Failed == o.Failed && m.Streak == o.Streak && m.Why == o.Why && m.OOM == o.OOM && m.Held == o.Held && m.Completed == o.Completed &&
 		m.ReloadedFrom == o.ReloadedFrom && m.Version == o.Version
 }
 
-// recall restores the state that an earlier agent saved. An instance that ran then and was
-// not adopted has exited with unknown status. If it had a keeper it counts as fenced,
-// because a keeper restarts its copy until the lease ends.
-func (s *Supervisor) recall(now time.Time, out *Output) {
+// restoreSavedState restores the state that an earlier agent saved. An instance that ran then and was not adopted has
+// exited with unknown status. If it had a lease it counts as fenced, because its keeper process would have restarted it
+// until the lease expired.
+func (s *Supervisor) restoreSavedState(now time.Time, out *Output) {
 	m := s.recalled
 	s.recalled = Memory{}
+
+	// A job that may start only once, and whose run was interrupted, has failed for good.
 	if m.Begun == s.generation && m.Begun != 0 && s.inst == nil && !s.hasCompleted() && (m.Generation != s.generation || !m.GaveUp && !m.Up) {
-		s.gaveUp, s.failure = true, failure{state: StateFailed, bad: true}
+		s.gaveUp, s.failure = true, failureState{state: StateFailed, generationFailed: true}
 		s.why = "its host or agent went down during the run, and restart.limit = 0 allows no other try"
-		s.needsHuman(now, out)
+		s.emitNeedsHuman(now, out)
 		return
 	}
+
 	if m.Generation != s.generation {
 		if s.want.Policy.MayEnd { // a service runs again after a boot
 			s.completed = 0
 		}
 		return
 	}
+
 	s.backoff = backoff{streak: m.Streak, history: slices.Clone(m.Restarts)}
-	s.tries, s.gaveUp, s.failure.bad = m.Tries, m.GaveUp, m.Failed
+	s.tries, s.gaveUp, s.failure.generationFailed = m.Tries, m.GaveUp, m.Failed
 	if s.inst != nil {
 		if s.inst.Start == m.Starts {
 			s.run.began = m.Began
 		}
 		return
 	}
+
+	// No instance was adopted: continue from the saved state.
 	s.starts, s.why, s.oom = m.Starts, m.Why, m.OOM
 	switch {
 	case s.hasCompleted():
 	case s.gaveUp:
-		s.failure = failure{state: StateFailed, bad: true}
+		s.failure = failureState{state: StateFailed, generationFailed: true}
 	case m.Up && m.Token != 0 && s.want.Stopped == "":
 		out.emit(Note{Kind: NoteFenced, Instance: m.instance(s.want.Version), Exit: Exit{At: now}})
-		s.restart, s.exitAt, s.why, s.failure.state = NoteFenced, now, fencedWhy, StatePending
+		s.restartCause, s.exitAt, s.why, s.failure.state = NoteFenced, now, fencedReason, StatePending
 	case m.Up && s.want.Stopped == "":
 		out.emit(Note{Kind: NoteExited, Instance: m.instance(s.want.Version), Exit: Exit{At: now}})
-		s.restart, s.exitAt, s.why = NoteExited, now, "ended while no agent watched, how is not known"
+		s.restartCause, s.exitAt, s.why = NoteExited, now, "ended while no agent watched, how is not known"
 		s.countFailure(now, out)
 	case m.Held:
-		s.failure.state, s.restart = StateBackoff, NoteExited
+		s.failure.state, s.restartCause = StateBackoff, NoteExited
 	case m.RetryAt.After(now):
-		s.retryAt, s.failure.state, s.restart = m.RetryAt, StateBackoff, NoteExited
+		s.retryAt, s.failure.state, s.restartCause = m.RetryAt, StateBackoff, NoteExited
 	}
 }
 

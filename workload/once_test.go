@@ -110,7 +110,7 @@ func (w *world) reborn(found bool) {
 
 // An agent that restarts at any moment, as often as it likes, changes neither
 // how often a one-shot is tried nor how a crash loop is paced.
-func TestMemoryKeepsThePace(t *testing.T) {
+func TestMemoryKeepsTheBackoff(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		once := rapid.Bool().Draw(t, "once")
 		lives := rapid.SliceOfN(rapid.Int64Range(0, int64(9*time.Second)), 1, 5).Draw(t, "lives")
@@ -152,7 +152,7 @@ func TestMemoryKeepsThePace(t *testing.T) {
 	})
 }
 
-func TestMemoryOfWhatEndedUnwatched(t *testing.T) {
+func TestMemoryOfACopyThatExitedWithoutAnAgent(t *testing.T) {
 	w := newWorld(t, half)
 	w.wantOnce(7)
 	w.run(time.Minute)

@@ -14,8 +14,7 @@ type Desired struct {
 	Continues  Continues
 }
 
-// Observed is a running copy, as a driver reports it. There may be several of
-// one ID, where an agent died between two steps.
+// Observed is a running copy, as a driver reports it. Several may have the same ID if an agent died between two steps.
 type Observed struct {
 	ID         CopyID
 	Version    string
@@ -35,7 +34,7 @@ const (
 	OpStop    OpKind = "stop"
 )
 
-// Op is one operation, on the running copy Pid where there is one.
+// Op is one operation on a copy. Pid identifies the running instance, if there is one.
 type Op struct {
 	Kind OpKind
 	ID   CopyID
@@ -51,23 +50,26 @@ func Plan(desired []Desired, observed []Observed) []Op {
 	for _, o := range observed {
 		running[o.ID] = append(running[o.ID], o)
 	}
+
 	var ops []Op
 	for _, d := range desired {
 		ops = append(ops, planCopy(d, running[d.ID])...)
 		delete(running, d.ID)
 	}
+
 	for id, rest := range running {
 		for _, o := range rest {
 			ops = append(ops, Op{Kind: OpStop, ID: id, Pid: o.Pid, Why: "the leader has moved or removed it"})
 		}
 	}
+
 	slices.SortStableFunc(ops, func(a, b Op) int {
-		return cmp.Or(a.ID.Compare(b.ID), rank(a)-rank(b), a.Pid-b.Pid)
+		return cmp.Or(a.ID.Compare(b.ID), stopsFirstRank(a)-stopsFirstRank(b), a.Pid-b.Pid)
 	})
 	return ops
 }
 
-func rank(op Op) int {
+func stopsFirstRank(op Op) int {
 	if op.Kind == OpStop {
 		return 0
 	}
@@ -87,6 +89,7 @@ func planCopy(d Desired, running []Observed) []Op {
 	if len(running) == 0 {
 		return []Op{{Kind: OpStart, ID: d.ID, Why: "not running"}}
 	}
+
 	main := slices.MinFunc(running, func(a, b Observed) int {
 		return cmp.Or(boolRank(d.matches(b))-boolRank(d.matches(a)), a.Pid-b.Pid)
 	})
@@ -98,6 +101,7 @@ func planCopy(d Desired, running []Observed) []Op {
 	default:
 		op.Kind, op.Why = OpReplace, "placed or asked to restart since"
 	}
+
 	ops := []Op{op}
 	for _, o := range running {
 		if o.Pid != main.Pid {

@@ -12,9 +12,8 @@ import (
 )
 
 const (
-	// DefaultStable is how long a copy must be ready before its back-off is reset. It can
-	// be short because the limit of restarts in a window bounds a crash loop, and a stable
-	// period does not clear the window.
+	// DefaultStable is how long a copy must be ready before its back-off is reset. It can be short, because the restart
+	// limit still slows a crash loop: a stable period does not clear the restart window.
 	DefaultStable = 10 * time.Second
 	// DefaultSettle is how long a copy without checks must run to count as
 	// ready: long enough to tell a program that refuses its arguments from one
@@ -24,9 +23,9 @@ const (
 
 // Policy holds the settings of an app that Supervisor needs.
 type Policy struct {
-	Once       bool          // it runs to completion: an end with code 0 is final, and so is being over the limit
-	MayEnd     bool          // of a service: an end with code 0 is final until the next boot
-	Timeout    time.Duration // of a job: the longest time of one instance; 0: no limit
+	Once       bool          // the app is a job: an exit with code 0 is final, and so is exceeding Limit
+	MayEnd     bool          // for a service: an exit with code 0 is final until the next boot
+	Timeout    time.Duration // for a job: the longest run time of one instance; 0: no limit
 	Limit      int           // restarts within Window before needs_human; for a job, in total, and may be 0
 	Window     time.Duration //
 	BackoffMax time.Duration // longest wait between restarts, and the wait of a copy over its limit
@@ -34,25 +33,24 @@ type Policy struct {
 	Settle     time.Duration // a copy without checks is ready after so long
 	Stop       StopRule
 	Checks     []CheckPolicy
-	// Patient lets failing checks neither stop nor fail a generation that has never been ready.
+	// Patient means that failing checks neither stop nor fail a generation that has never been ready.
 	Patient bool
 }
 
-// StopRule is how a copy is stopped: Signal, Grace, then the kill of the whole
-// group.
+// StopRule says how a copy is stopped: it gets Signal, and after Grace all its processes are killed.
 type StopRule struct {
 	Signal syscall.Signal
 	Grace  time.Duration
 }
 
-// CheckPolicy is when a check probes and what its results mean.
+// CheckPolicy holds the timing of one health check, and the effect of its failures.
 type CheckPolicy struct {
 	Name     string // for people: "http /healthz"
 	Every    time.Duration
 	Timeout  time.Duration
-	Grace    time.Duration // after a start, failures count only when it has passed
+	Grace    time.Duration // failures count only after this time since the start
 	Failures int           // consecutive failures that make it unhealthy
-	Live     bool          // whether unhealthy also restarts
+	Live     bool          // whether an unhealthy copy is also restarted
 	GraceKey string        // the key by which users set Grace; empty: check.grace
 	Selects  string        // see intent.Check
 }
@@ -64,6 +62,7 @@ func PolicyOf(app intent.App) (Policy, error) {
 	if err != nil {
 		return Policy{}, fmt.Errorf("read stop rule of app %q: %w", app.Name, err)
 	}
+
 	p := Policy{
 		Once:       app.Once || app.Schedule != "",
 		MayEnd:     app.Restart.On == intent.RestartOnFailure,
@@ -78,6 +77,7 @@ func PolicyOf(app intent.App) (Policy, error) {
 	if app.Restart.Never {
 		p.Limit = 0
 	}
+
 	for _, c := range Probes(app) {
 		p.Checks = append(p.Checks, CheckPolicy{
 			Name:     checkName(c),
@@ -95,9 +95,8 @@ func PolicyOf(app intent.App) (Policy, error) {
 	return p, nil
 }
 
-// Probes returns the checks of an app that something has to carry out while a
-// copy runs: all but process, which is supervision itself, and smoke, which
-// belongs to a rollout.
+// Probes returns the checks of an app that must be probed while a copy runs. It leaves out process checks, which
+// supervision itself covers, and smoke checks, which belong to a rollout.
 func Probes(app intent.App) []intent.Check {
 	var out []intent.Check
 	for _, c := range app.Checks {
@@ -118,9 +117,8 @@ func checkName(c intent.Check) string {
 	return strings.TrimSpace(string(c.Type) + " " + c.Port)
 }
 
-// signals are those that a stop rule may name. SIGSTOP is not among them: it
-// would not end anything.
-var signals = map[string]syscall.Signal{
+// stopSignals lists the signals that a stop rule may name. SIGSTOP is not among them, because it would not end the copy.
+var stopSignals = map[string]syscall.Signal{
 	"HUP": syscall.SIGHUP, "INT": syscall.SIGINT, "QUIT": syscall.SIGQUIT, "ABRT": syscall.SIGABRT,
 	"KILL": syscall.SIGKILL, "USR1": syscall.SIGUSR1, "USR2": syscall.SIGUSR2, "PIPE": syscall.SIGPIPE,
 	"ALRM": syscall.SIGALRM, "TERM": syscall.SIGTERM, "CONT": syscall.SIGCONT, "WINCH": syscall.SIGWINCH,
@@ -128,7 +126,7 @@ var signals = map[string]syscall.Signal{
 
 // ParseSignal reads a signal's name, with or without SIG.
 func ParseSignal(name string) (syscall.Signal, error) {
-	if sig, ok := signals[strings.TrimPrefix(strings.ToUpper(name), "SIG")]; ok {
+	if sig, ok := stopSignals[strings.TrimPrefix(strings.ToUpper(name), "SIG")]; ok {
 		return sig, nil
 	}
 	if _, n := intent.StopSignal(name); n != 0 && strings.ContainsFunc(name, unicode.IsLetter) {
@@ -139,7 +137,7 @@ func ParseSignal(name string) (syscall.Signal, error) {
 
 // SignalName returns the name of sig: "SIGTERM", or "signal 34".
 func SignalName(sig syscall.Signal) string {
-	for name, s := range signals {
+	for name, s := range stopSignals {
 		if s == sig {
 			return "SIG" + name
 		}

@@ -53,7 +53,7 @@ func TestPolicyOfRefusesUnknownSignals(t *testing.T) {
 	}
 }
 
-func TestDescribe(t *testing.T) {
+func TestDescribeExit(t *testing.T) {
 	for _, c := range []struct {
 		exit Exit
 		want string
@@ -63,7 +63,7 @@ func TestDescribe(t *testing.T) {
 		{Exit{Known: true, Signal: 40, Ran: time.Second}, "ended by signal 40 after 1s"},
 		{Exit{Ran: time.Second}, "ended in an unknown way after 1s"},
 	} {
-		if got := describe(c.exit); got != c.want {
+		if got := describeExit(c.exit); got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}

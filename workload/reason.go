@@ -6,22 +6,22 @@ import (
 	"time"
 )
 
-// Reason combines said, the result of Cause, with why, from a Status. Either may be empty.
-// The program's cause comes first, then how it ended. Output that names no cause follows
-// in brackets instead.
+// Reason joins two explanations of a failure: said, which Cause took from the program's output, and why, from a Status.
+// Either may be empty. A real cause comes first, followed by how the program exited. Output that names no cause follows
+// why in parentheses instead.
 func Reason(said, why string) string {
 	switch {
 	case said == "" || strings.Contains(why, said):
 		return why
 	case why == "":
 		return said
-	case Ended(why) && !strings.HasPrefix(said, wrote):
+	case Ended(why) && !strings.HasPrefix(said, wrotePrefix):
 		return said + " (" + why + ")"
 	}
-	return why + " (" + wrote + strings.TrimPrefix(said, wrote) + ")"
+	return why + " (" + wrotePrefix + strings.TrimPrefix(said, wrotePrefix) + ")"
 }
 
-// Ended reports whether a Status.Why describes an exit and has no cause added yet.
+// Ended reports whether why, a Status.Why, describes an exit and has no cause from the program's output yet.
 func Ended(why string) bool {
 	for _, begin := range []string{"exit ", "ended ", "exited "} { // an earlier release saved "exited "
 		if strings.HasPrefix(why, begin) {
@@ -31,8 +31,8 @@ func Ended(why string) bool {
 	return false
 }
 
-// describe says how a copy ended, for people.
-func describe(e Exit) string {
+// describeExit describes for users how and after what time a copy exited.
+func describeExit(e Exit) string {
 	ran := e.Ran.Round(time.Millisecond)
 	if e.Ran > 10*time.Second {
 		ran = e.Ran.Round(time.Second)
@@ -54,8 +54,8 @@ func Brief(e Exit) string {
 	return fmt.Sprintf("exit %d", e.Code)
 }
 
-// counted adds the number of tries to a reason.
-func counted(why, tries string) string {
+// withTryCount adds the number of tries, such as "3 restarts", to a reason.
+func withTryCount(why, tries string) string {
 	if !Ended(why) {
 		return why + " (" + tries + ")"
 	}
@@ -63,9 +63,9 @@ func counted(why, tries string) string {
 	return how + ", " + tries
 }
 
-func times(n int, what string) string {
+func countWithNoun(n int, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, what)
+	return fmt.Sprintf("%d %ss", n, noun)
 }

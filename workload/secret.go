@@ -11,7 +11,7 @@ import (
 // Secret is the value of a secret for one copy. It exists only in memory: no record of a Spec
 // holds it, and fmt prints only its name.
 type Secret struct {
-	Name  string // of its file; empty: it is only a variable, whose text holds the values of secrets
+	Name  string // the name of its file; empty for a variable without a file, whose text contains the values of secrets
 	Env   string // a variable that holds the value too; empty: none
 	Value []byte
 }
@@ -75,16 +75,16 @@ type SecretsDriver interface {
 	SecretFiles() SecretFiles
 }
 
-// FilesKeeper is an optional interface of SecretFiles, for the files of an app.
+// FilesKeeper is an optional interface of SecretFiles that also stores those files of an app that contain secrets.
 type FilesKeeper interface {
-	// ReserveFiles returns the user of a copy, and a directory in memory for its files that hold
-	// secrets. The caller makes that directory. dir is empty if the host has no such place. Both
-	// last until Remove.
+	// ReserveFiles returns the user of a copy, and the path of an in-memory directory for its files that contain
+	// secrets. The caller creates that directory. dir is empty if the host has no such place. The user and the path
+	// stay reserved until Remove.
 	ReserveFiles(ctx context.Context, spec Spec) (dir string, uid, gid int, err error)
 }
 
-// SecretFiles keeps the secrets of copies as files in memory. The files outlive the agent, but
-// not the boot. Calls for one copy must not overlap.
+// SecretFiles keeps the secrets of copies as files in memory. The files survive a restart of the agent, but not a
+// reboot. Calls for one copy must not overlap.
 type SecretFiles interface {
 	// Dir returns the directory of a copy's secrets. It fails if the host has no place for it.
 	Dir(id CopyID) (string, error)

@@ -5,26 +5,26 @@ import (
 	"strings"
 )
 
-// markEdge stands before and after the name in a SecretMark. No argument of a program can hold it.
-const markEdge = "\x00"
+// markDelimiter encloses the name in a SecretMark. It is NUL, which no argument of a program can contain.
+const markDelimiter = "\x00"
 
-// SecretMark stands for the value of a secret in the words of a command. Records of a Spec hold
-// only the mark, and a driver calls Reveal just before the exec.
-func SecretMark(name string) string { return markEdge + name + markEdge }
+// SecretMark returns the marker that replaces the value of a secret in the words of a command. Records of a Spec hold
+// only the marker, and a driver calls Reveal just before the exec.
+func SecretMark(name string) string { return markDelimiter + name + markDelimiter }
 
 // HasSecretMark reports whether text holds a SecretMark.
-func HasSecretMark(text string) bool { return strings.Contains(text, markEdge) }
+func HasSecretMark(text string) bool { return strings.Contains(text, markDelimiter) }
 
 // ReplaceMarks returns text with each SecretMark replaced by the result of with for its name.
 func ReplaceMarks(text string, with func(name string) string) string {
-	parts := strings.Split(text, markEdge)
+	parts := strings.Split(text, markDelimiter)
 	for i := 1; i < len(parts); i += 2 {
 		parts[i] = with(parts[i])
 	}
 	return strings.Join(parts, "")
 }
 
-// Reveal returns text with the values of its marks. The mark of a secret that s lacks stays, so
+// Reveal returns text with each SecretMark replaced by the secret's value. The mark of a secret that s lacks stays, so
 // that the exec fails.
 func (s Spec) Reveal(text string) string {
 	return ReplaceMarks(text, func(name string) string {

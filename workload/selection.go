@@ -2,9 +2,10 @@ package workload
 
 import "time"
 
-// selectionResult records the result of a check that selects. An answer ends the selection at once,
-// because another copy may have the role by now. A timeout may only mean that the copy is busy.
-func (c *checkState) selectionResult(in Probed, p CheckPolicy) {
+// recordPortSelectorResult records the result of a check that selects the copy for a port. A negative answer ends the
+// selection at once, because another copy may have the role by now. Timeouts end it only after p.Failures in a row,
+// because the copy may just be busy.
+func (c *checkState) recordPortSelectorResult(in Probed, p CheckPolicy) {
 	switch in.Outcome {
 	case Passed:
 		c.selected, c.passed, c.timeouts = true, true, 0
@@ -16,8 +17,8 @@ func (c *checkState) selectionResult(in Probed, p CheckPolicy) {
 	}
 }
 
-// selected returns the ports whose checks select the copy.
-func (h *health) selected() (ports []string) {
+// selectedPorts returns the ports whose checks select the copy.
+func (h *healthTracker) selectedPorts() (ports []string) {
 	for i := range h.checks {
 		if h.checks[i].selected {
 			ports = append(ports, h.policy.Checks[i].Selects)
@@ -33,10 +34,10 @@ func (s *Supervisor) onProbed(now time.Time, in Probed, out *Output) {
 	}
 	c, p := &s.health.checks[in.Check], s.health.policy.Checks[in.Check]
 	before := *c
-	switch s.health.result(now, in); {
-	case c.selected == before.selected, s.health.adopted && !before.passed: // an earlier agent has emitted it
+	switch s.health.recordProbeResult(now, in); {
+	case c.selected == before.selected, s.health.adopted && !before.passed: // an earlier agent has already emitted an adopted copy's selection
 	case c.selected:
-		out.emit(Note{Kind: NoteSelected, Cause: s.restart, Instance: *s.inst, Port: p.Selects})
+		out.emit(Note{Kind: NoteSelected, Cause: s.restartCause, Instance: *s.inst, Port: p.Selects})
 	default:
 		out.emit(Note{Kind: NoteDeselected, Instance: *s.inst, Port: p.Selects, Why: in.Why})
 	}

@@ -30,17 +30,17 @@ func TestCheckThatSelectsDoesNotJudgeHealth(t *testing.T) {
 }
 
 func TestBusyCopyKeepsItsRole(t *testing.T) {
-	h := newHealth(epoch, Policy{Checks: []CheckPolicy{selecting}}, true)
+	h := newHealthTracker(epoch, Policy{Checks: []CheckPolicy{selecting}}, true)
 	timeout := Probed{Outcome: Failed, Timeout: true}
-	if h.result(epoch, timeout); h.ready(epoch) {
+	if h.recordProbeResult(epoch, timeout); h.isReady(epoch) {
 		t.Error("an adopted copy is ready before its role is known, so its host would report that it has none")
 	}
 	for i, in := range []Probed{{Outcome: Passed}, timeout, {Outcome: Unknown}, timeout} {
-		if h.result(epoch, in); len(h.selected()) != 1 {
+		if h.recordProbeResult(epoch, in); len(h.selectedPorts()) != 1 {
 			t.Fatalf("result %d ended the selection", i)
 		}
 	}
-	if h.result(epoch, timeout); len(h.selected()) != 0 || !h.ready(epoch) {
+	if h.recordProbeResult(epoch, timeout); len(h.selectedPorts()) != 0 || !h.isReady(epoch) {
 		t.Error("want a ready copy without the role after three timeouts")
 	}
 }

@@ -10,14 +10,14 @@ type Settings struct {
 	RuntimeDir    string `json:"runtime_dir,omitempty"`    // name of the copy's directory in /run; empty: none
 	LowPorts      bool   `json:"low_ports,omitempty"`      // the copy may bind ports below 1024
 	NoCore        bool   `json:"no_core,omitempty"`        // the copy has secrets, and leaves no core dump
-	WritableFiles string `json:"writable_files,omitempty"` // a directory outside of its own that a plain program writes to
+	WritableFiles string `json:"writable_files,omitempty"` // a directory outside the copy's own that a copy without an image may write to
 }
 
-// NoCoreLimit is the RLIMIT_CORE for NoCore. It is too small for a file. Unlike 0, it also stops a
+// NoCoreLimit is the RLIMIT_CORE for Settings.NoCore. It is too small for a core file. Unlike 0, it also prevents a
 // dump to a program that core_pattern names.
 const NoCoreLimit = 1
 
-// DefaultUmask keeps a copy's files from all other users.
+// DefaultUmask hides a copy's files from all other users.
 const DefaultUmask = 0o077
 
 // Mask returns the umask as a number.

@@ -25,12 +25,12 @@ func TestReasonOfASlowStartNamesTheGrace(t *testing.T) {
 		"passed once":  {passed: true},
 		"adopted":      {adopted: true},
 	} {
-		h := newHealth(epoch, oneCheck(1, 10*time.Second), c.adopted)
+		h := newHealthTracker(epoch, oneCheck(1, 10*time.Second), c.adopted)
 		if c.passed {
-			h.result(epoch, Probed{Outcome: Passed})
+			h.recordProbeResult(epoch, Probed{Outcome: Passed})
 		}
-		h.result(epoch.Add(time.Minute), Probed{Outcome: Failed, Why: "refused"})
-		if a, bad := h.unhealthy(); !bad || strings.Contains(a.why, "raise check.grace (10s)") != c.hint {
+		h.recordProbeResult(epoch.Add(time.Minute), Probed{Outcome: Failed, Why: "refused"})
+		if a, bad := h.failingCheck(); !bad || strings.Contains(a.why, "raise check.grace (10s)") != c.hint {
 			t.Errorf("%s: %+v", name, a)
 		}
 	}
@@ -38,14 +38,14 @@ func TestReasonOfASlowStartNamesTheGrace(t *testing.T) {
 
 func TestTimeoutOnABusyHostIsAReasonToWait(t *testing.T) {
 	for adopted, want := range map[bool]string{false: "c: no answer; the host is busy", true: ""} {
-		h := newHealth(epoch, oneCheck(1, 0), adopted)
-		if h.result(epoch, Probed{Outcome: Unknown, Why: "no answer"}); h.waiting() != want {
-			t.Errorf("adopted %v: %q, want %q", adopted, h.waiting(), want)
+		h := newHealthTracker(epoch, oneCheck(1, 0), adopted)
+		if h.recordProbeResult(epoch, Probed{Outcome: Unknown, Why: "no answer"}); h.notReadyReason() != want {
+			t.Errorf("adopted %v: %q, want %q", adopted, h.notReadyReason(), want)
 		}
 	}
 }
 
-func TestPatientStart(t *testing.T) {
+func TestSlowFirstStartIsToleratedIfPatient(t *testing.T) {
 	start := func(probe func(age time.Duration) bool) *world {
 		w := newWorld(t, half)
 		w.probe = func(_ int, age time.Duration) Outcome {

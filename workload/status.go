@@ -6,23 +6,23 @@ import "time"
 type Status struct {
 	State      State
 	Instance   *Instance // nil: the copy does not run. Read-only
-	Generation uint64    // being worked on
-	Born       time.Time // when the work on it began
-	Starts     int       // of that generation
+	Generation uint64    // the generation that the supervisor is working on
+	Born       time.Time // when the work on that generation began
+	Starts     int       // how often that generation was started
 	Ready      bool
 	ReadySince time.Time // zero if not ready
 	Selected   []string  // the ports whose checks select it, if it is ready
 	Failed     bool      // this generation cannot work as it is
-	SlowStart  bool      // it would have failed its checks, but for Policy.Patient
+	SlowStart  bool      // the checks fail, and only Policy.Patient keeps the copy from having failed
 	Completed  uint64    // the last generation that ran to completion; 0: none
 	PortTaken  bool      // a dynamic port is held by something else
 	Failures   int       // consecutive failures of the check that has failed longest
 	Timeouts   int       // how many of the latest failures were timeouts
-	Doubt      string    // why a copy that is ready, or was when it was adopted, may not serve
+	Doubt      string    // why traffic should avoid a copy that is ready, or was ready when it was adopted
 	Crashes    Crashes
-	Lapse      Lapse  // the generation's longest since the agent started; zero: none
+	Lapse      Lapse  // the lapse after the generation's longest ready period since the agent started; zero: none
 	Why        string // why it does not run, or is not ready; empty if it is
-	OOM        OOM    // of the generation's last run that ended, also while the next one runs
+	OOM        OOM    // the OOM kill, if any, of the generation's last finished run; it stays set during the next run
 }
 
 // Lapse records that a ready copy exited by itself or failed its checks.
@@ -31,9 +31,9 @@ type Lapse struct {
 	Why   string
 }
 
-// record notes that a ready copy stopped being ready at now. It keeps the lapse that
+// recordLossOfReadiness notes that a ready copy stopped being ready at now. It keeps the lapse that
 // ended the longest time of being ready.
-func (l *Lapse) record(now, readySince time.Time, why string) {
+func (l *Lapse) recordLossOfReadiness(now, readySince time.Time, why string) {
 	if after := now.Sub(readySince); !readySince.IsZero() && after >= l.After {
 		*l = Lapse{after, why}
 	}
@@ -45,26 +45,28 @@ func (s *Supervisor) Status() Status {
 		State:      s.state(),
 		Instance:   s.inst,
 		Generation: s.generation,
-		Born:       s.born,
+		Born:       s.generationBegan,
 		Starts:     s.starts,
 		Ready:      !s.readySince.IsZero() && s.inFlight != StateStopping,
 		ReadySince: s.readySince,
-		Failed:     s.failure.bad,
+		Failed:     s.failure.generationFailed,
 		SlowStart:  s.startsSlowly(),
 		Completed:  s.completed,
-		PortTaken:  s.failure.port,
+		PortTaken:  s.failure.portTaken,
 		Lapse:      s.lapse,
 		Why:        s.why,
 		OOM:        s.oom,
 		Crashes:    s.backoff.crashes(),
 	}
+
 	if s.inst != nil {
-		st.Failures, st.Timeouts = s.health.failures()
-		st.Doubt = s.health.doubt()
+		st.Failures, st.Timeouts = s.health.longestFailureStreak()
+		st.Doubt = s.health.trafficDivertReason()
 	}
 	if st.Ready {
-		st.Selected = s.health.selected()
+		st.Selected = s.health.selectedPorts()
 	}
+
 	switch {
 	case s.inFlight == StateStopping:
 		st.Why = s.stopWhy
@@ -73,7 +75,7 @@ func (s *Supervisor) Status() Status {
 	case s.hasCompleted() && s.want.Policy.MayEnd:
 		st.Why = "done: " + st.Why
 	case s.inst != nil && !st.Ready && st.Why == "":
-		st.Why = s.health.waiting()
+		st.Why = s.health.notReadyReason()
 	}
 	return st
 }
@@ -81,7 +83,7 @@ func (s *Supervisor) Status() Status {
 // Done reports whether the copy is neither wanted nor running, so that supervision can
 // end.
 func (s *Supervisor) Done() bool {
-	return s.decided && s.want == nil && s.inst == nil && s.inFlight == ""
+	return s.hasTarget && s.want == nil && s.inst == nil && s.inFlight == ""
 }
 
 func (s *Supervisor) state() State {
@@ -98,21 +100,23 @@ func (s *Supervisor) state() State {
 	return StatePending
 }
 
-// wake returns when the next Step is due if no input arrives.
-func (s *Supervisor) wake(now time.Time) (at time.Time) {
+// nextWake returns when the next Step is due if no input arrives.
+func (s *Supervisor) nextWake(now time.Time) (at time.Time) {
 	switch {
-	case s.inFlight != "" || !s.decided:
+	case s.inFlight != "" || !s.hasTarget:
 		return at
 	case s.inst == nil:
-		if s.want != nil && s.want.Stopped == "" && !s.final() && !s.held {
+		if s.want != nil && s.want.Stopped == "" && !s.isFinished() && !s.heldByFreeze {
 			at = s.retryAt
 		}
 		return at
 	}
+
 	if s.retryAt.After(now) { // a stop has just failed: nothing else matters
 		return s.retryAt
 	}
-	at = s.health.wake(now)
+
+	at = s.health.nextWake(now)
 	if s.want != nil {
 		at = earlier(at, s.run.deadline(s.want.Policy, s.freeze))
 	}

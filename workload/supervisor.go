@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// retryStop is the wait after a failed stop, and retryWaiting the wait after FailedWaiting
-// or a lost lease. The wait after FailedTaken grows from retryWaiting to retryTaken. A restart
-// that is requested within fastWindow of an exit takes the fast path.
+// retryStop is the wait after a failed stop, and retryWaiting the wait after FailedWaiting or an expired lease. The
+// wait after FailedTaken grows from retryWaiting to retryTaken. A restart that is requested within fastWindow of an
+// exit is marked Start.Fast.
 const (
 	retryStop    = time.Second
 	retryWaiting = 250 * time.Millisecond
@@ -26,42 +26,42 @@ const (
 type Supervisor struct {
 	jitter func() float64
 
-	want    *Target
-	decided bool     // a Want has come: until then a running copy is left alone
-	rule    StopRule // of the last target
+	want      *Target
+	hasTarget bool     // a Want has arrived; until then a running copy is left alone
+	stopRule  StopRule // the stop rule of the last target
 
 	inst     *Instance
 	inFlight State // StateStarting or StateStopping during that action, StateRunning during a Reload; else empty
-	health   health
-	reload   reload
+	health   healthTracker
+	reload   reloadState
 
 	// These fields belong to the current generation.
-	generation uint64
-	born       time.Time // when work on it began, after the previous generation had stopped
-	starts     int       // start number of the last instance
-	run        runTimer
-	backoff    backoff
-	retryAt    time.Time // no start, or second try of a stop, before it
-	fast       bool      // the next start follows an end at once
-	proved     bool      // it has been stable once
-	wasReady   bool      // it has been ready once
-	exitAt     time.Time // of the last exit, to measure the restart
-	restart    NoteKind  // the event that causes the next start; empty: it is a first start
-	failure    failure
-	tries      int  // failed runs of a job
-	gaveUp     bool // the job is not tried again
-	lapse      Lapse
-	why        string
-	oom        OOM // of the last run that ended
+	generation      uint64
+	generationBegan time.Time // when work on it began, after the previous generation had stopped
+	starts          int       // start number of the last instance
+	run             jobTimeoutTimer
+	backoff         backoff
+	retryAt         time.Time // neither a start nor another try of a stop happens before this time
+	fastRestart     bool      // the next start follows an exit immediately
+	wasStable       bool      // the generation has been stable at least once
+	wasReady        bool      // the generation has been ready at least once
+	exitAt          time.Time // the time of the last exit, to measure how long the restart takes
+	restartCause    NoteKind  // the event that causes the next start; empty: it is a first start
+	failure         failureState
+	tries           int  // failed runs of a job
+	gaveUp          bool // the job is not tried again
+	lapse           Lapse
+	why             string
+	oom             OOM // the OOM kill, if any, of the last run that ended
 
-	completed uint64 // the last generation that ran to completion
-	recalled  Memory // saved by an earlier agent, for the generation it names
-	early     []early
+	completed  uint64 // the last generation that ran to completion
+	recalled   Memory // saved by an earlier agent, for the generation it names
+	earlyExits []exitBeforeTarget
 
 	freeze            Freeze
-	held              bool // a hard freeze blocks the restart
-	asked             bool // a restart, not yet begun
-	askedWhy          string
+	heldByFreeze      bool // a hard freeze blocks the restart
+	restartAsked      bool // a restart was requested, and has not begun yet
+	restartAskedWhy   string
 	stopWhy           string
 	stopCause         NoteKind
 	readySince        time.Time // zero: not ready
@@ -69,28 +69,27 @@ type Supervisor struct {
 	emittedNeedsHuman time.Time
 }
 
-// early is an exit that came before the first Want. It can be judged only once the target
-// is known.
-type early struct {
+// exitBeforeTarget is an exit that happened before the first Want. It is handled only once the target is known.
+type exitBeforeTarget struct {
 	gone *Instance
 	exit Exit
 }
 
-type failure struct {
-	state State // shown while the copy does not run: backoff, failed or pending
-	bad   bool  // the generation cannot work as it is
-	port  bool
-	clean bool      // it is over its restart limit, without a stable period in between
-	taken time.Time // since when every start has ended in FailedTaken; zero: the last did not
+type failureState struct {
+	state                State // shown while the copy does not run: backoff, failed or pending
+	generationFailed     bool  // the generation cannot work as it is
+	portTaken            bool
+	needsCleanStart      bool      // the copy is over its restart limit without a stable period, so the next start is Clean
+	staticPortTakenSince time.Time // since when every start has ended in FailedTaken; zero: the last did not
 }
 
-// NewSupervisor returns a supervisor of a copy that does not run. Jitter returns
-// a number in [0,1) for each wait that is spread.
+// NewSupervisor returns a supervisor for a copy that has no process yet. jitter returns a random number in [0,1), by
+// which each back-off is spread.
 func NewSupervisor(jitter func() float64) *Supervisor {
 	return &Supervisor{jitter: jitter}
 }
 
-// Step takes in one input at the time now, which never goes back.
+// Step handles one input at the time now, which must never go backwards, and returns the resulting actions.
 func (s *Supervisor) Step(now time.Time, in Input) Output {
 	var out Output
 	switch in := in.(type) {
@@ -103,12 +102,12 @@ func (s *Supervisor) Step(now time.Time, in Input) Output {
 	case StartFailed:
 		s.onStartFailed(now, in, &out)
 	case Exited:
-		if s.decided || s.inst == nil {
+		if s.hasTarget || s.inst == nil {
 			s.onExited(now, in.Exit, &out)
 			break
 		}
-		s.early = append(s.early, early{s.inst, in.Exit})
-		s.inst = successor(s.inst, in.Exit)
+		s.earlyExits = append(s.earlyExits, exitBeforeTarget{s.inst, in.Exit})
+		s.inst = replacementInstance(s.inst, in.Exit)
 	case StopEnded:
 		s.onStopEnded(now, in, &out)
 	case Reloaded:
@@ -116,25 +115,28 @@ func (s *Supervisor) Step(now time.Time, in Input) Output {
 	case Probed:
 		s.onProbed(now, in, &out)
 	case RestartAsked:
-		s.asked = s.want != nil && s.want.Stopped == "" && !s.hasCompleted()
-		s.askedWhy = in.Why
-		s.fast = s.fast || s.asked && s.inst == nil && s.failure.state == StateBackoff && now.Sub(s.exitAt) < fastWindow
+		s.restartAsked = s.want != nil && s.want.Stopped == "" && !s.hasCompleted()
+		s.restartAskedWhy = in.Why
+		s.fastRestart = s.fastRestart || s.restartAsked && s.inst == nil && s.failure.state == StateBackoff && now.Sub(s.exitAt) < fastWindow
 	case Recalled:
 		s.recalled, s.completed = in.Memory, in.Memory.Completed
 	}
-	s.advance(now, &out)
-	out.Wake = s.wake(now)
+
+	s.stepTowardsTarget(now, &out)
+	out.Wake = s.nextWake(now)
 	return out
 }
 
 func (s *Supervisor) onWant(now time.Time, t *Target, out *Output) {
-	s.decided, s.want = true, t
-	missed := s.early
-	if s.early = nil; len(missed) > 0 {
+	s.hasTarget, s.want = true, t
+
+	// Exits that came before the first target are replayed, from the first instance on.
+	missed := s.earlyExits
+	if s.earlyExits = nil; len(missed) > 0 {
 		s.inst = missed[0].gone
 	}
 	if t != nil {
-		s.rule = t.Policy.Stop
+		s.stopRule = t.Policy.Stop
 		s.switchGeneration(now, t, out)
 	}
 	for _, e := range missed {
@@ -144,21 +146,21 @@ func (s *Supervisor) onWant(now time.Time, t *Target, out *Output) {
 
 // switchGeneration begins t's generation, unless it is the current one.
 func (s *Supervisor) switchGeneration(now time.Time, t *Target, out *Output) {
-	if s.generation == t.Generation && !s.born.IsZero() {
+	if s.generation == t.Generation && !s.generationBegan.IsZero() {
 		return
 	}
-	s.begin(now, t.Generation)
-	s.recall(now, out)
+	s.resetForGeneration(now, t.Generation)
+	s.restoreSavedState(now, out)
 	if s.inst != nil && s.inst.Spec.Generation == t.Generation {
 		s.starts = s.inst.Start
-		s.health = newHealth(now, t.Policy, true)
+		s.health = newHealthTracker(now, t.Policy, true)
 	}
 }
 
-// frozenWhy is why a copy that has ended is not restarted.
-const frozenWhy = "it has ended, and restarts are frozen too: ganglion thaw"
+// frozenReason is the status text of a copy that has exited and is not restarted because of a hard freeze.
+const frozenReason = "it has ended, and restarts are frozen too: ganglion thaw"
 
-// Freeze is the freeze that applies to a copy. It blocks only automatic restarts.
+// Freeze says how far ganglion freeze applies to a copy. It blocks only automatic restarts.
 type Freeze struct {
 	Frozen bool // an unhealthy copy is not restarted
 	Hard   bool // an exited copy is not restarted either
@@ -167,77 +169,81 @@ type Freeze struct {
 // SetFreeze sets the freeze for all following Steps.
 func (s *Supervisor) SetFreeze(b Freeze) { s.freeze = b }
 
-// begin resets the state of the previous generation.
-func (s *Supervisor) begin(now time.Time, generation uint64) {
-	s.generation, s.born = generation, now
+// resetForGeneration clears the state of the previous generation, and begins the given one.
+func (s *Supervisor) resetForGeneration(now time.Time, generation uint64) {
+	s.generation, s.generationBegan = generation, now
 	s.starts, s.backoff, s.retryAt = 0, backoff{}, time.Time{}
-	s.restart, s.failure, s.why, s.oom = "", failure{}, "", OOM{}
-	s.held, s.asked, s.fast, s.proved, s.emittedNeedsHuman = false, false, false, false, time.Time{}
-	s.tries, s.gaveUp, s.lapse, s.run, s.reload.failed = 0, false, Lapse{}, runTimer{}, ""
+	s.restartCause, s.failure, s.why, s.oom = "", failureState{}, "", OOM{}
+	s.heldByFreeze, s.restartAsked, s.fastRestart, s.wasStable, s.emittedNeedsHuman = false, false, false, false, time.Time{}
+	s.tries, s.gaveUp, s.lapse, s.run, s.reload.failed = 0, false, Lapse{}, jobTimeoutTimer{}, ""
 	s.wasReady = false
 }
 
-// onAdopted keeps the instance; its health is judged once its policy is known.
+// onAdopted records an adopted instance. Its health checks start once its policy is known.
 func (s *Supervisor) onAdopted(now time.Time, inst Instance) {
 	s.inst = &inst
 	if m := s.recalled; m.ReloadedFrom != 0 && m.ReloadedFrom == inst.Spec.Generation {
-		s.inst, s.reload.from = relabelled(inst, m.Version, m.Generation), m.ReloadedFrom
+		s.inst, s.reload.from = withVersion(inst, m.Version, m.Generation), m.ReloadedFrom
 	}
 	if s.want != nil && s.want.Generation == s.inst.Spec.Generation {
 		s.starts = inst.Start
-		s.health = newHealth(now, s.want.Policy, true)
+		s.health = newHealthTracker(now, s.want.Policy, true)
 	}
 }
 
 func (s *Supervisor) onStarted(now time.Time, inst Instance, out *Output) {
-	s.inFlight, s.inst, s.run, s.reload = "", &inst, runTimer{}, reload{}
+	s.inFlight, s.inst, s.run, s.reload = "", &inst, jobTimeoutTimer{}, reloadState{}
 	if inst.Spec.Generation == s.generation {
 		s.starts = inst.Start
 	}
-	if s.asked {
+	if s.restartAsked {
 		s.tries, s.gaveUp = 0, false
 	}
-	s.retryAt, s.asked, s.fast = time.Time{}, false, false
+	s.retryAt, s.restartAsked, s.fastRestart = time.Time{}, false, false
+
 	if s.failure.state != StateBackoff {
 		s.why = "" // clear a start error; the reason of an exit stays until the copy is ready
 	}
 	if s.failure.state == StateFailed {
-		s.failure.bad = false // it could not start, and now it did
+		s.failure.generationFailed = false // it could not start, and now it did
 	}
-	s.failure = failure{bad: s.failure.bad}
+	s.failure = failureState{generationFailed: s.failure.generationFailed}
+
 	if s.want != nil {
-		s.health = newHealth(now, s.want.Policy, false)
+		s.health = newHealthTracker(now, s.want.Policy, false)
 	}
 	s.emittedUnhealthy, s.readySince = false, time.Time{}
+
 	note := Note{Kind: NoteStarted, Instance: inst}
-	if s.restart != "" {
-		note = Note{Kind: NoteRestarted, Cause: s.restart, Instance: inst, After: now.Sub(s.exitAt), By: "agent"}
+	if s.restartCause != "" {
+		note = Note{Kind: NoteRestarted, Cause: s.restartCause, Instance: inst, After: now.Sub(s.exitAt), By: "agent"}
 		if ran := inst.Since.Sub(s.exitAt); ran > 0 { // a driver returns some time after the exec
 			note.After = min(note.After, ran)
 		}
 	}
-	s.restart = note.Kind
+	s.restartCause = note.Kind
 	out.emit(note)
 }
 
 func (s *Supervisor) onStartFailed(now time.Time, in StartFailed, out *Output) {
-	s.inFlight, s.asked, s.fast = "", false, false
+	s.inFlight, s.restartAsked, s.fastRestart = "", false, false
 	s.why, s.oom = in.Why, OOM{}
-	s.failure.port = in.Kind == FailedPort
+	s.failure.portTaken = in.Kind == FailedPort
 	if in.Kind != FailedTaken {
-		s.failure.taken = time.Time{}
-	} else if s.failure.taken.IsZero() {
-		s.failure.taken = now
+		s.failure.staticPortTakenSince = time.Time{}
+	} else if s.failure.staticPortTakenSince.IsZero() {
+		s.failure.staticPortTakenSince = now
 	}
+
 	if s.want == nil {
 		return
 	}
 	p := s.want.Policy
 	switch in.Kind {
 	case FailedForGood, FailedTaken:
-		s.retryAt = now.Add(slow(p, s.jitter()))
+		s.retryAt = now.Add(maxBackoff(p, s.jitter()))
 		if in.Kind == FailedTaken {
-			waited := now.Sub(s.failure.taken)
+			waited := now.Sub(s.failure.staticPortTakenSince)
 			s.retryAt = now.Add(min(max(waited/20, retryWaiting), retryTaken))
 			if waited < in.Patience && s.failure.state != StateFailed {
 				s.failure.state = StatePending
@@ -245,11 +251,11 @@ func (s *Supervisor) onStartFailed(now time.Time, in StartFailed, out *Output) {
 			}
 		}
 		s.gaveUp = p.Once
-		s.failure.state, s.failure.bad = StateFailed, true
-		s.needsHuman(now, out)
+		s.failure.state, s.failure.generationFailed = StateFailed, true
+		s.emitNeedsHuman(now, out)
 	case FailedPort:
 		s.failure.state = StatePending
-		s.retryAt = now.Add(grown(3, p, s.jitter()))
+		s.retryAt = now.Add(exponentialBackoff(3, p, s.jitter()))
 	case FailedWaiting:
 		s.failure.state = StatePending
 		s.retryAt = now.Add(retryWaiting)
@@ -264,45 +270,54 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 	if s.inst == nil {
 		return
 	}
+
 	gone := *s.inst
-	s.exitAt, exit.Successor = now, successor(&gone, exit)
+	s.exitAt, exit.Successor = now, replacementInstance(&gone, exit)
 	if !exit.At.IsZero() && exit.At.Before(now) {
 		s.exitAt = exit.At // when the driver saw it
 	}
+
 	kind := NoteExited
 	if exit.Fenced {
 		kind = NoteFenced
 	}
-	out.emit(Note{Kind: kind, Cause: s.restart, Instance: gone, Exit: exit})
+	out.emit(Note{Kind: kind, Cause: s.restartCause, Instance: gone, Exit: exit})
+
 	wasReady, slow := s.readySince, s.startsSlowly()
-	s.inst, s.readySince, s.restart = nil, time.Time{}, kind
+	s.inst, s.readySince, s.restartCause = nil, time.Time{}, kind
+
+	// The exit of an instance that is no longer wanted is no failure.
 	if s.want == nil || gone.Spec.Generation != s.want.Generation {
-		s.restart = ""
+		s.restartCause = ""
 		s.inst = exit.Successor
 		return
 	}
-	s.why, s.oom, s.backoff.clean = describe(exit), exit.OOM, exit.Succeeded()
+
+	s.why, s.oom, s.backoff.lastExitClean = describeExit(exit), exit.OOM, exit.Succeeded()
 	if s.want.Policy.Once && exit.Succeeded() || s.want.Policy.MayEnd && exit.Succeeded() && exit.Successor == nil {
-		s.completed, s.failure, s.restart = s.generation, failure{}, ""
+		s.completed, s.failure, s.restartCause = s.generation, failureState{}, ""
 		return
 	}
-	if exit.Fenced && exit.Successor == nil { // the end of a lease is not the copy's failure
-		s.why, s.failure.state, s.fast = fencedWhy, StatePending, false
+
+	if exit.Fenced && exit.Successor == nil { // an expired lease is not the copy's failure
+		s.why, s.failure.state, s.fastRestart = fencedReason, StatePending, false
 		s.retryAt = now.Add(retryWaiting)
 		return
 	}
+
 	if !exit.Fenced {
-		s.lapse.record(s.exitAt, wasReady, s.why)
-		s.failure.bad = s.failure.bad || slow // the failure of its checks counts now
+		s.lapse.recordLossOfReadiness(s.exitAt, wasReady, s.why)
+		s.failure.generationFailed = s.failure.generationFailed || slow // the failed checks of a slow start count now
 		s.countFailure(now, out)
 	}
+
 	if exit.Successor == nil {
 		return
 	}
 	s.inst, s.starts = exit.Successor, exit.Successor.Start
-	s.health, s.emittedUnhealthy = newHealth(now, s.want.Policy, false), false
+	s.health, s.emittedUnhealthy = newHealthTracker(now, s.want.Policy, false), false
 	s.retryAt, s.failure.state = time.Time{}, ""
-	s.restart = NoteRestarted
+	s.restartCause = NoteRestarted
 	by := "pid1"
 	if s.inst.Spec.Lease != nil {
 		by = "keeper"
@@ -310,25 +325,26 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 	out.emit(Note{Kind: NoteRestarted, Cause: kind, Instance: *s.inst, After: now.Sub(exit.At), By: by})
 }
 
-// countFailure counts a restart and schedules it.
+// countFailure counts a failure, and schedules the restart after its back-off, or gives up a job that is over its limit.
 func (s *Supervisor) countFailure(now time.Time, out *Output) {
 	p := s.want.Policy
-	wait, over := s.backoff.next(now, p, s.jitter())
+	wait, over := s.backoff.recordRestart(now, p, s.jitter())
 	s.retryAt = now.Add(wait)
 	s.failure.state = StateBackoff
 	s.tries++
+
 	switch {
 	case p.Once && s.tries > p.Limit:
-		s.gaveUp, s.failure = true, failure{state: StateFailed, bad: true}
-		s.why = counted(s.why, times(s.tries, "start"))
-		s.needsHuman(now, out)
+		s.gaveUp, s.failure = true, failureState{state: StateFailed, generationFailed: true}
+		s.why = withTryCount(s.why, countWithNoun(s.tries, "start"))
+		s.emitNeedsHuman(now, out)
 	case p.Once:
 	case over:
-		s.failure.bad, s.failure.clean = true, s.backoff.streak > p.Limit
-		s.why = counted(s.why, times(max(s.starts-1, p.Limit), "restart"))
-		s.needsHuman(now, out)
+		s.failure.generationFailed, s.failure.needsCleanStart = true, s.backoff.streak > p.Limit
+		s.why = withTryCount(s.why, countWithNoun(max(s.starts-1, p.Limit), "restart"))
+		s.emitNeedsHuman(now, out)
 	}
-	s.fast = wait == 0
+	s.fastRestart = wait == 0
 }
 
 func (s *Supervisor) onStopEnded(now time.Time, in StopEnded, out *Output) {
@@ -336,124 +352,133 @@ func (s *Supervisor) onStopEnded(now time.Time, in StopEnded, out *Output) {
 	if s.inst == nil {
 		return
 	}
+
 	if in.Err != nil {
 		s.why = "stop: " + in.Err.Error()
 		s.retryAt = now.Add(retryStop)
 		return
 	}
+
 	out.emit(Note{Kind: NoteStopped, Cause: s.stopCause, Instance: *s.inst, Exit: in.Exit, Why: s.stopWhy})
 	current := s.want != nil && s.inst.Spec.Generation == s.want.Generation
 	if !current {
-		s.born = now // a slow stop of the previous generation must not use up update.deadline
+		s.generationBegan = now // a slow stop of the previous generation must not use up update.deadline
 	}
-	sick, overdue := current && s.stopCause == NoteUnhealthy, current && s.stopCause == NoteNeedsHuman
+
+	unhealthy, overdue := current && s.stopCause == NoteUnhealthy, current && s.stopCause == NoteNeedsHuman
 	s.inst, s.readySince, s.retryAt, s.exitAt = nil, time.Time{}, time.Time{}, now
 	s.stopCause, s.oom = "", OOM{}
 	switch {
 	case overdue:
-		s.restart, s.why = "", s.stopWhy
-		s.gaveUp, s.failure = true, failure{state: StateFailed, bad: true}
-	case sick:
-		s.restart, s.backoff.clean = NoteStopped, false
+		s.restartCause, s.why = "", s.stopWhy
+		s.gaveUp, s.failure = true, failureState{state: StateFailed, generationFailed: true}
+	case unhealthy:
+		s.restartCause, s.backoff.lastExitClean = NoteStopped, false
 		s.countFailure(now, out)
-	case s.asked:
-		s.restart = NoteStopped
+	case s.restartAsked:
+		s.restartCause = NoteStopped
 	default:
-		s.restart = ""
+		s.restartCause = ""
 	}
 }
 
-// hasCompleted reports whether the current generation has ended with success, and for good.
+// hasCompleted reports whether the current generation has exited with success and must not be restarted.
 func (s *Supervisor) hasCompleted() bool {
 	return s.want != nil && (s.want.Policy.Once || s.want.Policy.MayEnd) && s.completed == s.generation && s.generation != 0
 }
 
-// final reports whether automatic starts are over.
-func (s *Supervisor) final() bool { return s.hasCompleted() || s.gaveUp }
+// isFinished reports whether the copy gets no more automatic starts: it has completed, or the job has given up.
+func (s *Supervisor) isFinished() bool { return s.hasCompleted() || s.gaveUp }
 
-// advance takes one step towards the target.
-func (s *Supervisor) advance(now time.Time, out *Output) {
+// stepTowardsTarget takes one step towards the target.
+func (s *Supervisor) stepTowardsTarget(now time.Time, out *Output) {
 	switch {
-	case s.inFlight != "" || !s.decided:
+	case s.inFlight != "" || !s.hasTarget:
 	case s.inst != nil:
 		s.superviseRunning(now, out)
-	case s.want != nil && s.want.Stopped == "" && (s.asked || !s.final() && !now.Before(s.retryAt)):
-		if s.held = s.freeze.Hard && s.restart != "" && !s.asked; s.held {
-			s.why = frozenWhy
+	case s.want != nil && s.want.Stopped == "" && (s.restartAsked || !s.isFinished() && !now.Before(s.retryAt)):
+		if s.heldByFreeze = s.freeze.Hard && s.restartCause != "" && !s.restartAsked; s.heldByFreeze {
+			s.why = frozenReason
 			return
 		}
 		s.inFlight = StateStarting
-		out.Actions = append(out.Actions, Start{N: s.starts + 1, Fast: s.fast && s.starts > 0, Clean: s.failure.clean})
+		out.Actions = append(out.Actions, Start{N: s.starts + 1, Fast: s.fastRestart && s.starts > 0, Clean: s.failure.needsCleanStart})
 	}
 }
 
 // superviseRunning stops the running copy if it is not wanted, and otherwise watches its
 // health.
 func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
-	if s.reload.mayReload(s.inst, s.want) && !s.asked {
+	if s.reload.mayReload(s.inst, s.want) && !s.restartAsked {
 		s.inFlight = StateRunning
 		out.Actions = append(out.Actions, Reload{Signal: s.inst.Spec.Generation < s.want.Continues.Signal})
 		return
 	}
+
 	if why := s.stopReason(); why != "" {
 		s.stop(now, why, "", out)
 		return
 	}
-	if why := s.run.overdue(now, s.want.Policy, s.freeze); why != "" {
+	if why := s.run.overdueReason(now, s.want.Policy, s.freeze); why != "" {
 		s.why = why
-		s.needsHuman(now, out)
+		s.emitNeedsHuman(now, out)
 		s.stop(now, why, NoteNeedsHuman, out)
 		return
 	}
-	if s.readySince.IsZero() && s.health.ready(now) {
+
+	if s.readySince.IsZero() && s.health.isReady(now) {
 		s.readySince, s.emittedUnhealthy, s.wasReady = now, false, true
 		s.why = ""
-		out.emit(Note{Kind: NoteReady, Cause: s.restart, Instance: *s.inst, After: now.Sub(s.health.began)})
+		out.emit(Note{Kind: NoteReady, Cause: s.restartCause, Instance: *s.inst, After: now.Sub(s.health.began)})
 	}
-	if failing, bad := s.health.unhealthy(); bad {
+
+	if failing, bad := s.health.failingCheck(); bad {
 		s.onUnhealthy(now, failing, out)
-		if failing.live && !s.freeze.Frozen && !s.patient() {
+		if failing.live && !s.freeze.Frozen && !s.mayStartSlowly() {
 			s.stop(now, "unhealthy: "+failing.why, NoteUnhealthy, out)
 			return
 		}
 	}
+
 	if !s.readySince.IsZero() && now.Sub(s.readySince) >= s.want.Policy.Stable {
-		s.backoff.stable()
-		s.failure.bad, s.failure.clean, s.proved = false, false, true
+		s.backoff.resetStreak()
+		s.failure.generationFailed, s.failure.needsCleanStart, s.wasStable = false, false, true
 	}
-	for _, i := range s.health.due(now) {
+
+	for _, i := range s.health.takeDueChecks(now) {
 		out.Actions = append(out.Actions, Probe{Check: i})
 	}
 }
 
-// patient reports whether the generation may take any time to pass its checks.
-func (s *Supervisor) patient() bool { return s.want != nil && s.want.Policy.Patient && !s.wasReady }
+// mayStartSlowly reports whether the generation may take any time to pass its checks; see Policy.Patient.
+func (s *Supervisor) mayStartSlowly() bool {
+	return s.want != nil && s.want.Policy.Patient && !s.wasReady
+}
 
-// startsSlowly reports whether only patience keeps the running instance from having failed.
+// startsSlowly reports whether the running instance fails its checks, and only Policy.Patient keeps it from having failed.
 func (s *Supervisor) startsSlowly() bool {
-	if s.inst == nil || s.inst.Spec.Generation != s.generation || !s.patient() {
+	if s.inst == nil || s.inst.Spec.Generation != s.generation || !s.mayStartSlowly() {
 		return false
 	}
-	_, bad := s.health.unhealthy()
+	_, bad := s.health.failingCheck()
 	return bad
 }
 
-// onUnhealthy handles a failing check. A generation that was never stable counts as
-// failed, unless it is patient.
-func (s *Supervisor) onUnhealthy(now time.Time, a checkFailure, out *Output) {
-	s.lapse.record(now, s.readySince, a.why)
-	s.readySince, s.why = time.Time{}, a.why
+// onUnhealthy handles a failing check. A generation that was never stable counts as failed, unless it may start slowly.
+func (s *Supervisor) onUnhealthy(now time.Time, failing checkFailure, out *Output) {
+	s.lapse.recordLossOfReadiness(now, s.readySince, failing.why)
+	s.readySince, s.why = time.Time{}, failing.why
 	if s.emittedUnhealthy {
 		return
 	}
 	s.emittedUnhealthy = true
-	s.failure.bad = s.failure.bad || !s.proved && !s.patient()
+	s.failure.generationFailed = s.failure.generationFailed || !s.wasStable && !s.mayStartSlowly()
 	out.emit(Note{
-		Kind: NoteUnhealthy, Cause: s.restart, Instance: *s.inst, Why: a.why, Check: a.check, Count: a.failures,
+		Kind: NoteUnhealthy, Cause: s.restartCause, Instance: *s.inst, Why: failing.why, Check: failing.check, Count: failing.failures,
 	})
 }
 
-// stopReason says why the running copy should end; empty if it should not.
+// stopReason returns why the running copy should be stopped, or "" if it should keep running.
 func (s *Supervisor) stopReason() string {
 	switch spec := s.inst.Spec; {
 	case s.want == nil:
@@ -464,9 +489,9 @@ func (s *Supervisor) stopReason() string {
 		return "replaced by version " + s.want.Version + ", because its reload failed: " + s.reload.failed
 	case spec.Version != s.want.Version:
 		return "replaced by version " + s.want.Version
-	case s.asked && s.askedWhy != "":
-		return s.askedWhy
-	case spec.Generation != s.want.Generation, s.asked:
+	case s.restartAsked && s.restartAskedWhy != "":
+		return s.restartAskedWhy
+	case spec.Generation != s.want.Generation, s.restartAsked:
 		return "asked to restart"
 	}
 	return ""
@@ -476,19 +501,19 @@ func (s *Supervisor) stop(now time.Time, why string, cause NoteKind, out *Output
 	if now.Before(s.retryAt) {
 		return // a stop has just failed
 	}
-	rule := s.rule
-	if rule == (StopRule{}) { // adopted, and never placed here since
+	rule := s.stopRule
+	if rule == (StopRule{}) { // the copy was adopted, and has had no target since
 		rule = StopRule{Signal: syscall.SIGTERM, Grace: 10 * time.Second}
 	}
 	s.inFlight, s.stopWhy, s.stopCause = StateStopping, why, cause
 	out.Actions = append(out.Actions, Stop{Rule: rule})
 }
 
-// needsHuman emits needs_human, at most once a window.
-func (s *Supervisor) needsHuman(now time.Time, out *Output) {
+// emitNeedsHuman emits the event needs_human, at most once in each restart window.
+func (s *Supervisor) emitNeedsHuman(now time.Time, out *Output) {
 	if !s.emittedNeedsHuman.IsZero() && now.Sub(s.emittedNeedsHuman) < s.want.Policy.Window {
 		return
 	}
 	s.emittedNeedsHuman = now
-	out.emit(Note{Kind: NoteNeedsHuman, Cause: s.restart, Why: s.why, Count: min(len(s.backoff.history), s.want.Policy.Limit)})
+	out.emit(Note{Kind: NoteNeedsHuman, Cause: s.restartCause, Why: s.why, Count: min(len(s.backoff.history), s.want.Policy.Limit)})
 }

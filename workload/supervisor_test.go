@@ -157,7 +157,7 @@ func TestBadBinaryFailsAtOnceAndIsRetriedSlowly(t *testing.T) {
 	}
 }
 
-func TestPortTakenDoesNotBlameTheVersion(t *testing.T) {
+func TestPortTakenDoesNotFailTheVersion(t *testing.T) {
 	w := newWorld(t, half)
 	w.refuse = func(int) *StartFailed { return &StartFailed{Kind: FailedPort, Why: "port 20001 is taken"} }
 	w.want("v1", 1)
@@ -448,7 +448,7 @@ func TestLapsesOfChecksAndLeases(t *testing.T) {
 
 // A restart requested just after an exit is as fast as an automatic one. A later restart
 // checks for changes first.
-func TestRestartAskedAMomentAfterAnEndIsFast(t *testing.T) {
+func TestRestartAskedJustAfterAnExitIsFast(t *testing.T) {
 	for waited, fast := range map[time.Duration]int{10 * time.Millisecond: 1, 2 * time.Second: 0} {
 		w := newWorld(t, half)
 		w.program = func(n int) (time.Duration, Exit) {

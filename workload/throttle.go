@@ -6,7 +6,7 @@ import "context"
 // Spec does.
 type Throttle struct {
 	CPU    float64 // cores; 0: the Spec's limit
-	Memory int64   // bytes, beyond which the copy is slowed down and not killed; 0: no such mark
+	Memory int64   // bytes above which the copy is slowed down, not killed; 0: no such threshold
 }
 
 // Throttler is a Driver that can throttle running copies.

@@ -7,15 +7,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// runTimer times one instance of a job. An adopted instance counts from the start that Memory
+// jobTimeoutTimer enforces run.timeout for one instance of a job. An adopted instance counts from the start time that Memory
 // holds, or else from its adoption.
-type runTimer struct {
+type jobTimeoutTimer struct {
 	began time.Time // zero: not started, or not a job
 }
 
-// overdue returns why the running instance must be stopped, or "". The first call starts the
-// timer, also without a timeout, because a user may add one later.
-func (t *runTimer) overdue(now time.Time, p Policy, f Freeze) string {
+// overdueReason returns why the running instance must be stopped, or "". The first call starts the timer, even without
+// a timeout, because a user may add one later.
+func (t *jobTimeoutTimer) overdueReason(now time.Time, p Policy, f Freeze) string {
 	if p.Once && t.began.IsZero() {
 		t.began = now
 	}
@@ -27,7 +27,7 @@ func (t *runTimer) overdue(now time.Time, p Policy, f Freeze) string {
 
 // deadline returns when the instance reaches its timeout. It is zero without a timeout, and
 // during a freeze.
-func (t *runTimer) deadline(p Policy, f Freeze) time.Time {
+func (t *jobTimeoutTimer) deadline(p Policy, f Freeze) time.Time {
 	if p.Timeout == 0 || t.began.IsZero() || f.Frozen {
 		return time.Time{}
 	}

@@ -6,15 +6,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func TestTrialsResume(t *testing.T) {
 	tiertest.Slow(t, "runs make and git")
 	const makefile = `
 good:   ; @echo good >>bin/ran
-bad:    ; @echo bad >>bin/ran; test -e bin/mended
-skips:  ; @echo skips >>bin/ran; test -e bin/mended || echo '--- SKIP: TestRoot (0.00s)'
+bad:    ; @echo bad >>bin/ran; test -e bin/fixed
+skips:  ; @echo skips >>bin/ran; test -e bin/fixed || echo '--- SKIP: TestRoot (0.00s)'
 `
 	const commit = "git add . && git -c user.name=t -c user.email=t@example.com -c commit.gpgsign=false commit -qm t"
 	dir := t.TempDir()
@@ -27,7 +27,7 @@ skips:  ; @echo skips >>bin/ran; test -e bin/mended || echo '--- SKIP: TestRoot 
 	}{
 		{"git init -q; mkdir bin; echo bin >.gitignore; " + commit, "bad good skips", false},
 		{"true", "bad skips", false},
-		{"touch bin/mended", "bad skips", true},
+		{"touch bin/fixed", "bad skips", true},
 		{"true", "", true},
 		{"echo 1 >new", "bad good skips", true},
 		{commit, "bad good skips", true},

@@ -22,7 +22,7 @@ func newIngressHost(t *testing.T, address string) *host {
 	h.slice.Ingress = &topology.IngressOrder{Spec: intent.Ingress{Address: address}}
 	h.Set(h.slice)
 	h.IngressReady(true)
-	h.pass(objectFor)
+	h.pass(firstClaimDelay)
 	return h
 }
 
@@ -77,7 +77,7 @@ func TestIngressKeepsItsAddressOverShortRestarts(t *testing.T) {
 	h.Retain(func(Owner) bool { return false }) // concerns only rules
 	for _, restart := range []func(){h.begin, func() { h.IngressReady(false) }} {
 		restart()
-		if h.pass(unreadyFor - s); !h.on() || len(h.Ended()) > 0 {
+		if h.pass(unreadyGrace - s); !h.on() || len(h.Ended()) > 0 {
 			t.Fatal("a short restart has cost the address")
 		}
 		h.IngressReady(true)

@@ -1,8 +1,7 @@
-// Package addresses keeps the addresses that this host's reflexes and its ingress have claimed, each
-// only while the host holds its lease. The kernel expires an address before the lease
-// ends, so an agent that hangs or dies cannot keep one too long. A claim is saved before
-// it is made, so that a restarted agent continues or ends it. The caller requests the
-// leases.
+// Package addresses manages the floating IP addresses that this host's reflexes and its ingress claim. The host has each
+// address only while it holds the address's lease. The kernel expires an address before the lease ends, so an agent that
+// hangs or dies cannot keep one too long. A claim is saved before it is made, so that a restarted agent continues or ends
+// it. The caller requests the leases.
 package addresses
 
 import (
@@ -21,8 +20,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/vip"
 )
 
-// pendingFor is how long a pending claim counts. Rules repeat it every second.
-const pendingFor = 5 * time.Second
+// pendingTTL is how long a pending claim stays valid. Rules repeat their claims every second.
+const pendingTTL = 5 * time.Second
 
 // Kernel manages the addresses of interfaces. vip.Kernel implements it.
 type Kernel interface {
@@ -30,11 +29,11 @@ type Kernel interface {
 	Put(device string, a netip.Prefix, life time.Duration) error
 	Remove(device string, a netip.Prefix) error
 	Announce(device string, addr netip.Addr) error
-	// Busy reports whether a request to addr waits for its answer.
+	// Busy reports whether a client's request to addr is waiting for its response.
 	Busy(addr netip.Addr) bool
 }
 
-// Config of a Keeper. All but Damaged, Frozen and Logger is required.
+// Config configures a Keeper. All fields except Damaged, Frozen and Logger are required.
 type Config struct {
 	// Load returns the record that Save stored last, or nothing. The record must survive a
 	// restart of the agent, but need not survive a reboot.
@@ -49,8 +48,8 @@ type Config struct {
 	Device func(netip.Addr) (string, error)
 	// Frozen reports whether the whole mesh is frozen. It concerns only the ingress.
 	Frozen func() bool
-	// Leased notifies a waiting owner that the lease is valid, and Lost notifies an owner
-	// that its address is gone. They must not block or call the Keeper.
+	// Leased notifies a waiting owner that the lease is valid, and Lost notifies an owner that its address is gone. They
+	// must not block or call the Keeper.
 	Leased, Lost func(Owner)
 	Logger       *slog.Logger
 }
@@ -61,13 +60,13 @@ type Owner struct {
 	Target reflexes.Target `json:"target"`
 }
 
-// Keeper keeps the addresses of a host. It is safe for concurrent use. Methods that do
-// not block touch neither the kernel nor the disk.
+// Keeper manages the claimed addresses of a host. It is safe for concurrent use. Its methods that are documented not to
+// block touch neither the kernel nor the disk.
 type Keeper struct {
-	cfg  Config
-	log  *slog.Logger
-	bell chan struct{} // cap 1: Step has something to do
-	news chan struct{} // cap 1: the host's report may have changed
+	cfg     Config
+	log     *slog.Logger
+	stepDue chan struct{} // cap 1: Step has something to do
+	changed chan struct{} // cap 1: the host's report may have changed
 
 	recheck atomic.Bool // the addresses of the host have changed since the last Step
 
@@ -86,25 +85,25 @@ func New(cfg Config) (*Keeper, error) {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	k := &Keeper{
-		cfg: cfg, log: cfg.Logger, bell: make(chan struct{}, 1), news: make(chan struct{}, 1),
+		cfg: cfg, log: cfg.Logger, stepDue: make(chan struct{}, 1), changed: make(chan struct{}, 1),
 		network: network{kernel: cfg.Kernel, clock: cfg.Clock, log: cfg.Logger},
 		state: &state{
 			clock: cfg.Clock, write: cfg.Save,
-			leases: map[netip.Addr]topology.HeldLease{}, until: map[netip.Addr]time.Duration{}, ended: map[netip.Addr]uint64{},
-			pending: map[netip.Addr]map[Owner]*pendingClaim{}, held: map[netip.Addr]*holding{},
+			leases: map[netip.Addr]topology.HeldLease{}, expiry: map[netip.Addr]time.Duration{}, returnedTokens: map[netip.Addr]uint64{},
+			pending: map[netip.Addr]map[Owner]*pendingClaim{}, held: map[netip.Addr]*heldAddress{},
 		},
 	}
 	_, k.state.ingress.since = cfg.Clock()
 	return k, k.state.load(cfg.Load, cfg.Damaged)
 }
 
-// Bell signals that Step should be called.
-func (k *Keeper) Bell() <-chan struct{} { return k.bell }
+// Bell returns a channel that signals when Step should be called.
+func (k *Keeper) Bell() <-chan struct{} { return k.stepDue }
 
 // Changed signals that the results of Wants or Ended may have changed.
-func (k *Keeper) Changed() <-chan struct{} { return k.news }
+func (k *Keeper) Changed() <-chan struct{} { return k.changed }
 
-func ring(c chan struct{}) {
+func trySignal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
@@ -112,25 +111,27 @@ func ring(c chan struct{}) {
 }
 
 // Set takes the leases and the address of the ingress from the host's assignments. It does not block.
-func (k *Keeper) Set(sl topology.HostAssignments) {
+func (k *Keeper) Set(assignments topology.HostAssignments) {
 	_, now := k.cfg.Clock()
 	k.state.mu.Lock()
 	defer k.state.mu.Unlock()
-	k.state.ingress.follow(sl.Ingress, now)
+	k.state.ingress.setAddress(assignments.Ingress, now)
 	next := map[netip.Addr]topology.HeldLease{}
-	for _, l := range sl.Leases {
+	for _, l := range assignments.Leases {
 		if a, err := netip.ParseAddr(l.App); err == nil && topology.IsAddress(l.App) {
 			next[a] = l
 		}
 	}
+
 	for a, l := range k.state.leases {
 		if next[a].Token != l.Token {
-			delete(k.state.until, a)
+			delete(k.state.expiry, a)
 		}
 	}
-	k.state.leases, k.state.away = next, k.state.halted || sl.Drain == topology.DrainDraining || sl.Drain == topology.DrainDrained || sl.Gone != nil
-	ring(k.bell)
-	ring(k.news)
+
+	k.state.leases, k.state.away = next, k.state.halted || assignments.Drain == topology.DrainDraining || assignments.Drain == topology.DrainDrained || assignments.Gone != nil
+	trySignal(k.stepDue)
+	trySignal(k.changed)
 }
 
 // Halt gives up every address for the rest of this agent's life, because the host shuts down or the
@@ -139,8 +140,8 @@ func (k *Keeper) Halt() {
 	k.state.mu.Lock()
 	defer k.state.mu.Unlock()
 	k.state.halted, k.state.away = true, true
-	ring(k.bell)
-	ring(k.news)
+	trySignal(k.stepDue)
+	trySignal(k.changed)
 }
 
 // Recheck makes the next Step put back the addresses that another program has removed, as network
@@ -148,7 +149,7 @@ func (k *Keeper) Halt() {
 func (k *Keeper) Recheck() {
 	if k.Any() {
 		k.recheck.Store(true)
-		ring(k.bell)
+		trySignal(k.stepDue)
 	}
 }
 
@@ -166,30 +167,29 @@ func (k *Keeper) Want(o Owner, a netip.Prefix) {
 	if w == nil || w.address != a {
 		w = &pendingClaim{address: a, since: now}
 		of[o] = w
-		ring(k.bell)
+		trySignal(k.stepDue)
 	}
 	w.at = now
 }
 
-// askFor is how long a requested lease may take before it is reported as missing.
-const askFor = 3 * time.Second
+// leaseRequestTimeout is how long a requested lease may take before it is reported as missing.
+const leaseRequestTimeout = 3 * time.Second
 
-// May reports whether this host holds the lease of an address for long enough to use it.
-// If not, asking reports whether the request is still new, and why gives the likely
-// reason. It does not block.
+// May reports whether this host holds the lease of an address for long enough to use it. If not, asking reports whether the
+// lease was requested only recently, and why gives the likely reason. It does not block.
 func (k *Keeper) May(o Owner, addr netip.Addr) (leased, asking bool, why string) {
 	_, now := k.cfg.Clock()
 	k.state.mu.Lock()
 	defer k.state.mu.Unlock()
 	w := k.state.pending[addr][o]
-	asking = w == nil || now-w.since < askFor
-	_, good := k.state.good(addr)
+	asking = w == nil || now-w.since < leaseRequestTimeout
+	_, good := k.state.usableLease(addr)
 	switch {
 	case k.state.away:
 		return false, false, "this host is being emptied"
 	case w != nil && w.blocked != "":
 		return false, false, w.blocked
-	case good && vip.Lifetime(k.state.until[addr]-now) > 0:
+	case good && vip.Lifetime(k.state.expiry[addr]-now) > 0:
 		return true, false, ""
 	case good:
 		return false, asking, "it has not been renewed"
@@ -206,7 +206,7 @@ func (k *Keeper) Wants() (list []string) {
 		return nil
 	}
 	for a := range k.state.pending {
-		if k.state.held[a] == nil && k.state.wanted(a, now) {
+		if k.state.held[a] == nil && k.state.isWanted(a, now) {
 			list = append(list, a.String())
 		}
 	}
@@ -223,51 +223,54 @@ func (k *Keeper) Leases() (list []topology.HeldLease) {
 	k.state.mu.Lock()
 	defer k.state.mu.Unlock()
 	for _, a := range slices.SortedFunc(maps.Keys(k.state.leases), netip.Addr.Compare) {
-		l, ok := k.state.good(a)
+		l, ok := k.state.usableLease(a)
 		h := k.state.held[a]
-		if ok && (h != nil && h.Token == l.Token && !h.ending || h == nil && k.state.wanted(a, now)) {
+		if ok && (h != nil && h.Token == l.Token && !h.ending || h == nil && k.state.isWanted(a, now)) {
 			list = append(list, l)
 		}
 	}
 	return list
 }
 
-// Ended lists the leases that this host does not use and never will, which the leader
-// may grant to other hosts at once. It saves that promise before it returns.
+// Ended lists the leases that this host does not use and never will, so that the leader may grant them to other hosts at
+// once. It saves that promise to disk before it returns.
 func (k *Keeper) Ended() (list []topology.LeaseRef) {
 	boot, now := k.cfg.Clock()
 	if boot == "" {
 		return nil
 	}
+
 	k.work.Lock()
 	defer k.work.Unlock()
 	k.state.mu.Lock()
-	var back []netip.Addr
+	var returned []netip.Addr
 	for a, l := range k.state.leases {
-		_, good := k.state.good(a)
-		if k.state.held[a] != nil || good && k.state.wanted(a, now) {
+		_, good := k.state.usableLease(a)
+		if k.state.held[a] != nil || good && k.state.isWanted(a, now) {
 			continue
 		}
 		if good {
-			k.state.ended[a] = l.Token
-			back = append(back, a)
+			k.state.returnedTokens[a] = l.Token
+			returned = append(returned, a)
 		}
 		list = append(list, topology.LeaseRef{App: a.String(), Token: l.Token})
 	}
 	k.state.mu.Unlock()
-	if len(back) > 0 {
+
+	if len(returned) > 0 {
 		if err := k.state.save(); err != nil {
-			k.log.Warn("cannot save returned address leases; keeping them", "addresses", back, "error", err)
+			k.log.Warn("cannot save returned address leases; keeping them", "addresses", returned, "error", err)
 			k.state.mu.Lock()
-			for _, a := range back {
-				delete(k.state.ended, a) // and it may be used again
+			for _, a := range returned {
+				delete(k.state.returnedTokens, a) // the promise was not saved, so the lease may be used again
 			}
 			k.state.mu.Unlock()
 			list = slices.DeleteFunc(list, func(r topology.LeaseRef) bool {
-				return slices.ContainsFunc(back, func(a netip.Addr) bool { return a.String() == r.App })
+				return slices.ContainsFunc(returned, func(a netip.Addr) bool { return a.String() == r.App })
 			})
 		}
 	}
+
 	slices.SortFunc(list, func(a, b topology.LeaseRef) int { return int(a.Token) - int(b.Token) })
 	return list
 }
@@ -277,10 +280,10 @@ type Held struct {
 	Address netip.Prefix
 	Device  string
 	Token   uint64
-	On      bool // false: it was taken off, and comes back if its lease is renewed
+	On      bool // false while the address is off the interface; it returns if its lease is renewed
 }
 
-// String says where an address is.
+// String describes the address, its interface and its lease token.
 func (h Held) String() string {
 	s := fmt.Sprintf("%s on %s, token %d", h.Address, h.Device, h.Token)
 	if !h.On {
@@ -302,8 +305,7 @@ func (k *Keeper) Of(o Owner) (list []Held) {
 	return list
 }
 
-// Has reports whether this host has claimed an address, even if it is taken off for
-// now. It does not block.
+// Has reports whether this host has claimed an address, even if it is temporarily off the interface. It does not block.
 func (k *Keeper) Has(a netip.Addr) bool { return k.state.has(a) }
 
 // Any reports whether any address is held or wanted. It does not block.

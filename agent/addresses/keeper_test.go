@@ -306,7 +306,7 @@ func TestLeaseThatIsGoneTakesTheAddressWithIt(t *testing.T) {
 
 // A restarted agent keeps the addresses of its previous run, and removes those whose lease is
 // gone.
-func TestAnotherLifeGoesOn(t *testing.T) {
+func TestRestartedAgentKeepsItsClaims(t *testing.T) {
 	h := newHost(t)
 	h.claim(7)
 	told := h.kernel.announced

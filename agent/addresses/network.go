@@ -22,8 +22,8 @@ const putMargin = 250 * time.Millisecond
 // errList means that listing the host's addresses failed. It implies nothing about any address.
 var errList = errors.New("the addresses of this host are not known")
 
-// errOwn means that an address was put on this host outside ganglion.
-var errOwn = errors.New("this host has it already by itself")
+// errAlreadyAssigned means that the host already has the address, and ganglion did not add it.
+var errAlreadyAssigned = errors.New("this host has it already by itself")
 
 // network checks, adds and announces addresses on the host's interfaces. It knows no
 // leases and takes no lock.
@@ -33,9 +33,9 @@ type network struct {
 	log    *slog.Logger
 }
 
-// list returns the addresses of this host. It asks twice, because a claim that fails
-// is a failed action of its rule.
-func (n *network) list() (all []vip.Present, err error) {
+// listAddrs returns the addresses of this host. It retries once, because a failed claim counts as a failed action of its
+// rule.
+func (n *network) listAddrs() (all []vip.Present, err error) {
 	for range 2 {
 		if all, err = n.kernel.List(); err == nil {
 			return all, nil
@@ -44,19 +44,18 @@ func (n *network) list() (all []vip.Present, err error) {
 	return nil, fmt.Errorf("%w: %w", errList, err)
 }
 
-// free refuses an address that the host already has. It also refuses one that would
-// become the primary address of its network on an interface, because the kernel would
-// remove later addresses together with it. claimed reports whether reflexes hold an
-// address.
-func (n *network) free(device string, a netip.Prefix, claimed func(netip.Addr) bool) error {
-	all, err := n.list()
+// checkFree refuses an address that the host already has. It also refuses one that would become the primary address of its
+// network on an interface, because the kernel would remove later addresses together with it. claimed reports whether an
+// address is one of ganglion's claims.
+func (n *network) checkFree(device string, a netip.Prefix, claimed func(netip.Addr) bool) error {
+	all, err := n.listAddrs()
 	if err != nil {
 		return fmt.Errorf("claim %s: %w", a, err)
 	}
 	second := !a.Addr().Is4() || a.Bits() == a.Addr().BitLen()
 	for _, p := range all {
 		if p.Address.Addr() == a.Addr() {
-			return fmt.Errorf("claim %s: %w, on %s, and it is left alone", a, errOwn, p.Device)
+			return fmt.Errorf("claim %s: %w, on %s, and it is left alone", a, errAlreadyAssigned, p.Device)
 		}
 		second = second || p.Device == device && p.Address.Masked() == a.Masked() && !claimed(p.Address.Addr())
 	}
@@ -66,10 +65,10 @@ func (n *network) free(device string, a netip.Prefix, claimed func(netip.Addr) b
 	return nil
 }
 
-// nearest returns the interface that has an address of its own in the network of a. Among several,
-// one with the same network comes first.
-func (n *network) nearest(a netip.Prefix, claimed func(netip.Addr) bool) (device string, err error) {
-	all, err := n.list()
+// findDevice returns an interface that has an unclaimed address whose network overlaps a. It prefers one with exactly the
+// same network.
+func (n *network) findDevice(a netip.Prefix, claimed func(netip.Addr) bool) (device string, err error) {
+	all, err := n.listAddrs()
 	if err != nil {
 		return "", fmt.Errorf("claim %s: %w", a, err)
 	}
@@ -88,16 +87,15 @@ func (n *network) nearest(a netip.Prefix, claimed func(netip.Addr) bool) (device
 	return device, nil
 }
 
-// absent reports whether the kernel says that an address is not on this host.
-func (n *network) absent(h *holding) bool {
-	all, err := n.list()
+// isAbsent reports whether the kernel says that an address is not on this host.
+func (n *network) isAbsent(h *heldAddress) bool {
+	all, err := n.listAddrs()
 	return err == nil && !slices.ContainsFunc(all, func(p vip.Present) bool { return p.Address.Addr() == h.Address.Addr() })
 }
 
-// put adds an address with a lifetime that ends before until, and reports whether the
-// lease was long enough. If the agent pauses between reading the clock and the system
-// call, the lifetime is too long, so put sets it again.
-func (n *network) put(h *holding, until time.Duration) (bool, error) {
+// putWithLifetime adds an address with a lifetime that ends before until, and reports whether the lease was long enough. If
+// the agent pauses between reading the clock and the system call, the lifetime is too long, so it sets the lifetime again.
+func (n *network) putWithLifetime(h *heldAddress, until time.Duration) (bool, error) {
 	for range 3 {
 		_, now := n.clock()
 		life := vip.Lifetime(until - now - putMargin)
@@ -114,9 +112,9 @@ func (n *network) put(h *holding, until time.Duration) (bool, error) {
 	return false, nil
 }
 
-// announce sends the announcements that are due. It returns the time until the next one,
+// announce sends the announcements of a new address to the neighbours that are due. It returns the time until the next one,
 // or 0 after the last.
-func (n *network) announce(h *holding, now time.Duration) time.Duration {
+func (n *network) announce(h *heldAddress, now time.Duration) time.Duration {
 	for ; h.announced < len(announceAfter); h.announced++ {
 		if at := h.since + announceAfter[h.announced]; at > now {
 			return at - now

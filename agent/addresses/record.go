@@ -7,19 +7,20 @@ import (
 	"slices"
 )
 
-// record is the saved part of the state.
-type record struct {
-	Held  []*holding            `json:"held,omitempty"`
+// savedState is the part of the state that is saved, to survive a restart of the agent.
+type savedState struct {
+	Held  []*heldAddress        `json:"held,omitempty"`
 	Ended map[netip.Addr]uint64 `json:"ended,omitempty"`
 }
 
-// load reads the record of an earlier run. After a reboot only the returned tokens count.
+// load restores the saved state of an earlier run. After a reboot it restores only the tokens of the leases that were given
+// back.
 func (s *state) load(read func() ([]byte, error), damaged func(error) error) error {
-	var r record
+	var r savedState
 	data, err := read()
 	if err == nil && len(data) > 0 {
 		if bad := json.Unmarshal(data, &r); bad != nil {
-			r = record{}
+			r = savedState{}
 			if damaged != nil {
 				err = damaged(bad)
 			}
@@ -28,6 +29,7 @@ func (s *state) load(read func() ([]byte, error), damaged func(error) error) err
 	if err != nil {
 		return fmt.Errorf("load claimed addresses: %w", err)
 	}
+
 	boot, now := s.clock()
 	for _, h := range r.Held {
 		if h.Boot == boot && h.Address.IsValid() {
@@ -36,7 +38,7 @@ func (s *state) load(read func() ([]byte, error), damaged func(error) error) err
 		}
 	}
 	if r.Ended != nil {
-		s.ended = r.Ended
+		s.returnedTokens = r.Ended
 	}
 	return nil
 }
@@ -44,18 +46,19 @@ func (s *state) load(read func() ([]byte, error), damaged func(error) error) err
 // save stores the record. It is called with Keeper.work held.
 func (s *state) save() error {
 	s.mu.Lock()
-	r := record{Ended: map[netip.Addr]uint64{}}
+	r := savedState{Ended: map[netip.Addr]uint64{}}
 	for _, h := range s.held {
 		r.Held = append(r.Held, h)
 	}
-	for a, token := range s.ended {
-		if l, ok := s.leases[a]; ok && l.Token <= token { // the other tokens are never granted again
+	for a, token := range s.returnedTokens {
+		if l, ok := s.leases[a]; ok && l.Token <= token { // other tokens are never granted again, so they need no record
 			r.Ended[a] = token
 		}
 	}
-	slices.SortFunc(r.Held, func(a, b *holding) int { return a.Address.Addr().Compare(b.Address.Addr()) })
+	slices.SortFunc(r.Held, func(a, b *heldAddress) int { return a.Address.Addr().Compare(b.Address.Addr()) })
 	data, err := json.Marshal(r)
 	s.mu.Unlock()
+
 	if err == nil {
 		err = s.write(data)
 	}

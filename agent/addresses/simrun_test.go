@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // brief are the timers of tests, with lifetimes that the kernel's whole seconds leave
@@ -241,7 +241,7 @@ func (s *sim) aftermath() {
 	}
 	how, cleared := "", promptly
 	if s.ingress {
-		cleared += unreadyFor
+		cleared += unreadyGrace
 	}
 	within := cleared
 	switch s.rnd.IntN(4) {

@@ -15,16 +15,16 @@ type state struct {
 	clock func() (boot string, up time.Duration)
 	write func([]byte) error // stores the record
 
-	mu      sync.Mutex
-	away    bool  // the host is draining, has left or shuts down
-	halted  bool  // the host shuts down
-	denied  error // why the kernel forbids this agent to add addresses; nil until it does
-	leases  map[netip.Addr]topology.HeldLease
-	until   map[netip.Addr]time.Duration // expiry of the current leases, on the boot clock
-	ended   map[netip.Addr]uint64        // the highest token of each address that was given back
-	pending map[netip.Addr]map[Owner]*pendingClaim
-	held    map[netip.Addr]*holding
-	ingress ingressClaim
+	mu             sync.Mutex
+	away           bool  // the host is draining, has left or shuts down
+	halted         bool  // the host shuts down
+	denied         error // why the kernel forbids this agent to add addresses; nil until it does
+	leases         map[netip.Addr]topology.HeldLease
+	expiry         map[netip.Addr]time.Duration // expiry of the current leases, on the boot clock
+	returnedTokens map[netip.Addr]uint64        // for each address, the highest lease token that was given back
+	pending        map[netip.Addr]map[Owner]*pendingClaim
+	held           map[netip.Addr]*heldAddress
+	ingress        ingressClaim
 }
 
 // pendingClaim is a rule's request for an address whose lease is missing.
@@ -32,12 +32,13 @@ type pendingClaim struct {
 	address netip.Prefix
 	since   time.Duration // first request
 	at      time.Duration // latest request
-	checked bool          // check has tested whether this host can have the address
+	checked bool          // checkPending has tested whether this host can have the address
 	blocked string        // why it cannot
 }
 
-// holding is an address that this host has, or has just lost. Its exported fields are saved.
-type holding struct {
+// heldAddress is an address that this host has claimed, even if it is temporarily off the interface. Its exported fields are
+// saved.
+type heldAddress struct {
 	Address netip.Prefix `json:"address"`
 	Device  string       `json:"device"`
 	Token   uint64       `json:"token"`
@@ -46,26 +47,24 @@ type holding struct {
 
 	on        bool          // on the interface, as far as is known
 	off       time.Duration // since when it is off or in an unknown state; 0 while it is on
-	since     time.Duration // when it was put there
+	since     time.Duration // when it was put on the interface
 	announced int           // announcements since then
 	ending    bool          // removal failed: it is retried, and the lease is left to expire
 	missing   error         // why it is gone from the interface and could not be put back
-	leaving   time.Duration // since when it stays only for open requests; 0: it does not
+	leaving   time.Duration // since when it has stayed only for open requests; 0 if it is not leaving
 }
 
-// good returns the lease of an address if this host may use it. It is called with mu
-// held.
-func (s *state) good(addr netip.Addr) (topology.HeldLease, bool) {
+// usableLease returns the lease of an address, and whether this host may use it. The caller holds s.mu.
+func (s *state) usableLease(addr netip.Addr) (topology.HeldLease, bool) {
 	boot, _ := s.clock()
 	l, ok := s.leases[addr]
-	return l, ok && boot != "" && l.Boot == boot && l.Token > s.ended[addr]
+	return l, ok && boot != "" && l.Boot == boot && l.Token > s.returnedTokens[addr]
 }
 
-// wanted reports whether a rule wants an address that this host can have. It is called
-// with mu held.
-func (s *state) wanted(addr netip.Addr, now time.Duration) bool {
+// isWanted reports whether an owner wants the address and this host can have it. The caller holds s.mu.
+func (s *state) isWanted(addr netip.Addr, now time.Duration) bool {
 	for _, w := range s.pending[addr] {
-		if w.checked && w.blocked == "" && now-w.at < pendingFor && !s.away {
+		if w.checked && w.blocked == "" && now-w.at < pendingTTL && !s.away {
 			return true
 		}
 	}
@@ -78,13 +77,13 @@ func (s *state) has(a netip.Addr) bool {
 	return s.held[a] != nil
 }
 
-// all returns the holdings, sorted by address.
-func (s *state) all() (list []*holding) {
+// allHeld returns the held addresses, sorted.
+func (s *state) allHeld() (list []*heldAddress) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, h := range s.held {
 		list = append(list, h)
 	}
-	slices.SortFunc(list, func(a, b *holding) int { return a.Address.Addr().Compare(b.Address.Addr()) })
+	slices.SortFunc(list, func(a, b *heldAddress) int { return a.Address.Addr().Compare(b.Address.Addr()) })
 	return list
 }

@@ -10,21 +10,21 @@ import (
 // LongestStep is the longest time between two calls of Step.
 const LongestStep = 5 * time.Second
 
-// The longest times for which an address that leaves this host stays for open requests.
+// How long an address that is leaving this host may stay for open requests, and how often that is checked.
 const (
 	lingerAtDrain    = 3 * time.Second
 	lingerAtShutdown = 500 * time.Millisecond
 	lingerPoll       = 20 * time.Millisecond
 )
 
-// Step does the work that is due. It returns the time until the next call, unless Bell
-// signals earlier.
+// Step releases, restores and announces addresses as needed. It returns the time until it must be called again; Bell may
+// signal earlier.
 func (k *Keeper) Step() time.Duration {
 	k.work.Lock()
 	defer k.work.Unlock()
-	wake, recheck := min(k.tendIngress(), k.check()), k.recheck.Swap(false)
-	for _, h := range k.state.all() {
-		if !k.tend(h) || recheck && !k.restore(h) {
+	wake, recheck := min(k.reconcileIngress(), k.checkPending()), k.recheck.Swap(false)
+	for _, h := range k.state.allHeld() {
+		if !k.reconcileAddress(h) || recheck && !k.restore(h) {
 			continue
 		}
 		_, now := k.cfg.Clock()
@@ -35,7 +35,7 @@ func (k *Keeper) Step() time.Duration {
 			wake = min(wake, lingerPoll)
 		}
 		k.state.mu.Lock()
-		if until := k.state.until[h.Address.Addr()]; h.on && until > now {
+		if until := k.state.expiry[h.Address.Addr()]; h.on && until > now {
 			wake = min(wake, until-now)
 		}
 		k.state.mu.Unlock()
@@ -43,9 +43,9 @@ func (k *Keeper) Step() time.Duration {
 	return max(wake, time.Millisecond)
 }
 
-// tend ends a holding whose lease has ended, and takes off one whose lease may have. It
-// reports whether the address is on the interface.
-func (k *Keeper) tend(h *holding) bool {
+// reconcileAddress releases an address whose lease has ended or that must leave this host, and suspends one whose lease may
+// have ended. It reports whether the address is still on the interface.
+func (k *Keeper) reconcileAddress(h *heldAddress) bool {
 	_, now := k.cfg.Clock()
 	addr := h.Address.Addr()
 	device, err := k.cfg.Device(addr)
@@ -53,10 +53,11 @@ func (k *Keeper) tend(h *holding) bool {
 		device, err = h.Device, nil
 	}
 	k.state.mu.Lock()
-	l, good := k.state.good(addr)
-	until, away, halted := k.state.until[addr], k.state.away, k.state.halted
+	l, good := k.state.usableLease(addr)
+	until, away, halted := k.state.expiry[addr], k.state.away, k.state.halted
 	k.state.mu.Unlock()
-	lingers, why := k.lingers(h, away, halted, now), ""
+
+	lingers, why := k.shouldLinger(h, away, halted, now), ""
 	switch {
 	case h.ending:
 		why = "it could not be removed before"
@@ -76,13 +77,14 @@ func (k *Keeper) tend(h *holding) bool {
 		why = "its lease was not renewed in time"
 	case h.on && h.off == 0 && now >= until:
 		k.log.Warn("an address is taken off: its lease was not renewed in time", "address", h.Address, "device", h.Device)
-		k.takeOff(h)
+		k.suspend(h)
 		return false
 	default:
 		return h.on
 	}
+
 	k.log.Warn("an address is given up", "address", h.Address, "device", h.Device, "why", why)
-	k.drop(h)
+	k.releaseAndLogError(h)
 	for _, o := range h.Owners {
 		if !h.ending && !away && err == nil {
 			k.wantChecked(o, h.Address) // a new lease may already have arrived
@@ -94,10 +96,10 @@ func (k *Keeper) tend(h *holding) bool {
 	return false
 }
 
-// restore puts a removed address back for the rest of its lease, and returns false if that fails.
-// It waits for the interface's own address, which has to stay the primary one.
-func (k *Keeper) restore(h *holding) bool {
-	if h.off != 0 || k.network.free(h.Device, h.Address, k.state.has) != nil {
+// restore puts an address that another program has removed back for the rest of its lease, and returns false if that fails.
+// It does nothing until the interface has its own address again, which must stay the primary one.
+func (k *Keeper) restore(h *heldAddress) bool {
+	if h.off != 0 || k.network.checkFree(h.Device, h.Address, k.state.has) != nil {
 		return true
 	}
 	err := k.refresh(h)
@@ -107,9 +109,9 @@ func (k *Keeper) restore(h *holding) bool {
 	return err == nil
 }
 
-// lingers reports whether an address stays a moment longer on a host that is away. Its removal
-// breaks all connections, so it waits for an instant at which no request is open.
-func (k *Keeper) lingers(h *holding, away, halted bool, now time.Duration) bool {
+// shouldLinger reports whether an address should stay a moment longer on a host that is draining or shutting down. Removing
+// it breaks all connections, so it waits for an instant at which no request is open.
+func (k *Keeper) shouldLinger(h *heldAddress, away, halted bool, now time.Duration) bool {
 	if !away {
 		h.leaving = 0
 		return false
@@ -124,20 +126,20 @@ func (k *Keeper) lingers(h *holding, away, halted bool, now time.Duration) bool 
 	return h.on && now-h.leaving < longest && k.cfg.Kernel.Busy(h.Address.Addr())
 }
 
-// wantChecked is Want for an address that this host is known to be able to have.
+// wantChecked is like Want, for an address that has already been checked to be claimable on this host.
 func (k *Keeper) wantChecked(o Owner, a netip.Prefix) {
 	k.Want(o, a)
 	k.state.mu.Lock()
 	defer k.state.mu.Unlock()
 	if w := k.state.pending[a.Addr()][o]; !w.checked {
 		w.checked = true
-		ring(k.news)
+		trySignal(k.changed)
 	}
 }
 
-// check tests whether this host can have the pending addresses, and drops expired
-// requests. It returns the time until the next check.
-func (k *Keeper) check() time.Duration {
+// checkPending tests whether this host can have the pending addresses, and drops expired requests. It returns the time until
+// the next check.
+func (k *Keeper) checkPending() time.Duration {
 	_, now := k.cfg.Clock()
 	wake := LongestStep
 	type asked struct {
@@ -148,13 +150,13 @@ func (k *Keeper) check() time.Duration {
 	k.state.mu.Lock()
 	for addr, of := range k.state.pending {
 		for o, w := range of {
-			if now-w.at >= pendingFor {
+			if now-w.at >= pendingTTL {
 				delete(of, o)
-				ring(k.news)
+				trySignal(k.changed)
 				continue
 			}
 			wake = min(wake, time.Second)
-			if k.state.held[addr] == nil && o != ingressOwner { // which tendIngress has tested
+			if k.state.held[addr] == nil && o != ingressOwner { // reconcileIngress tests the ingress address
 				open = append(open, asked{o, *w})
 			}
 		}
@@ -163,9 +165,11 @@ func (k *Keeper) check() time.Duration {
 		}
 	}
 	k.state.mu.Unlock()
+
+	// Test without the lock, because the test asks the kernel.
 	for _, x := range open {
 		blocked := ""
-		err := k.obstacle(x.o, x.w.address)
+		err := k.checkClaimable(x.o, x.w.address)
 		if errors.Is(err, errList) {
 			k.log.Warn("cannot check whether an address is free; retrying in a second", "address", x.w.address, "error", err)
 			continue
@@ -176,7 +180,7 @@ func (k *Keeper) check() time.Duration {
 		k.state.mu.Lock()
 		if w := k.state.pending[x.w.address.Addr()][x.o]; w != nil && (!w.checked || w.blocked != blocked) {
 			w.checked, w.blocked = true, blocked
-			ring(k.news)
+			trySignal(k.changed)
 		}
 		k.state.mu.Unlock()
 	}

@@ -10,28 +10,29 @@ import (
 )
 
 const (
-	// electionHold is the least hold of a missing leader. An election takes less.
+	// electionHold is the minimum time that a leader must be missing before an alert is sent. An election takes less.
 	electionHold = 15 * time.Second
-	// turn is how long each Raft server leaves to the one before it: for a look, a post and gossip.
-	turn = 30 * time.Second
+	// senderTurn is how long each Raft server waits for the one ranked before it to notice the missing leader, post the
+	// alert and gossip that it has.
+	senderTurn = 30 * time.Second
 )
 
-// Sighting is what a host with a Raft server knows of the leader.
+// Sighting is what a host with a Raft server currently knows about the leader.
 type Sighting struct {
 	Leaderless *api.Leaderless // nil: the host knows of a leader
 	Planned    bool            // a reboot or an upgrade is under way
-	Rank       int             // the number of live Raft servers whose turn comes first
-	Covered    bool            // another live host has sent the trouble
+	Rank       int             // number of live Raft servers that should send the alert before this one
+	Covered    bool            // another live host has already sent the alert
 }
 
-// Watch is a Tracker for the one trouble that no leader can send. The surviving servers take turns,
-// and the first whose message is delivered also sends the end.
+// Watch is a Tracker for the alert that the mesh has no leader, which no leader can send. The surviving Raft servers take
+// turns, and the first whose message is delivered also sends the resolution.
 type Watch struct {
 	Tracker
-	rank int // at the last look without a leader
+	rank int // Sighting.Rank when the leader was last seen missing
 }
 
-// Step is Tracker.Step for the alerts that this host keeps.
+// Step is like Tracker.Step, for the no-leader alert that this host keeps in list.
 func (w *Watch) Step(now time.Time, after time.Duration, s Sighting, list []topology.Alert) []topology.Alert {
 	var seen health.Alarms
 	if s.Leaderless != nil && !s.Covered {
@@ -41,10 +42,10 @@ func (w *Watch) Step(now time.Time, after time.Duration, s Sighting, list []topo
 		if after = max(after, electionHold); s.Planned {
 			after = max(after, plannedHold)
 		}
-		after += time.Duration(s.Rank) * turn
+		after += time.Duration(s.Rank) * senderTurn
 	}
 	list = w.Tracker.Step(now, after, seen, list)
-	if s.Covered || s.Leaderless == nil && w.rank > 0 { // the message is another host's to send
+	if s.Covered || s.Leaderless == nil && w.rank > 0 { // another host is responsible for the message
 		list = slices.DeleteFunc(list, func(a topology.Alert) bool { return !a.Sent })
 	}
 	return list

@@ -11,12 +11,12 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
-	"github.com/ganglion-mesh/ganglion/internal/webhook"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/webhook"
 )
 
-// A text has causes and remedies up to detailBytes, and first lines up to textBytes. Discord takes
-// 2,000 characters, and ntfy turns more than 4,096 bytes into an attachment.
+// Size limits of a message's text: causes and remedies are included up to detailBytes, and headlines up to textBytes.
+// Discord accepts 2,000 characters, and ntfy turns more than 4,096 bytes into an attachment.
 const (
 	detailBytes = 1400
 	textBytes   = 1850
@@ -41,8 +41,7 @@ func stateOf(a topology.Alert) string {
 	return stateCritical
 }
 
-// Message returns the message of a mesh for some alerts that are due. spec has the format that its
-// address takes.
+// Message returns the webhook message for a mesh's due alerts, in the format that spec names.
 func Message(mesh string, spec intent.Notify, due []topology.Alert) webhook.Message {
 	order := []string{stateCritical, stateWarning, stateResolved}
 	due = slices.Clone(due)
@@ -65,7 +64,7 @@ func Test(mesh string, spec intent.Notify, now time.Time) webhook.Message {
 	return m
 }
 
-// Heartbeat returns the call of a heartbeat: a GET, unless spec has a body.
+// Heartbeat returns the request for a heartbeat URL: a GET, unless spec has a body.
 func Heartbeat(mesh string, spec intent.Notify, now time.Time) (m webhook.Message) {
 	if m.Get = spec.Body == ""; !m.Get {
 		m = encode(mesh, spec, stateAlive, "Mesh "+mesh+" is alive.", nil)
@@ -74,14 +73,15 @@ func Heartbeat(mesh string, spec intent.Notify, now time.Time) (m webhook.Messag
 	return m
 }
 
-// entry is the part of a text for one alert.
-type entry struct {
+// alertText is one alert's part of a message: a headline and its details.
+type alertText struct {
 	alert        topology.Alert
 	head, detail string
 }
 
-// entries names each cause once, above the open alerts that it explains.
-func entries(mesh string, due []topology.Alert) (list []entry) {
+// alertTexts returns the texts of the due alerts, grouped so that each cause is named once, above the open alerts that it
+// explains.
+func alertTexts(mesh string, due []topology.Alert) (list []alertText) {
 	causes := map[string]bool{}
 	for _, a := range due {
 		causes[a.Cause] = a.Cause != ""
@@ -92,12 +92,14 @@ func entries(mesh string, due []topology.Alert) (list []entry) {
 		}
 		return cmp.Or(a.Cause, a.Text)
 	}
+
 	for len(due) > 0 {
 		first := due[0]
 		other := func(a topology.Alert) bool { return cause(a) != cause(first) }
 		group := slices.DeleteFunc(slices.Clone(due), other)
 		due = slices.DeleteFunc(slices.Clone(due), func(a topology.Alert) bool { return !other(a) })
 		slices.SortStableFunc(group, func(a, b topology.Alert) int { return cmp.Compare(a.Cause, b.Cause) }) // the cause itself first
+
 		head := strings.ToUpper(stateOf(first)) + " in " + mesh + ": "
 		if first.Until != 0 {
 			head = fmt.Sprintf("RESOLVED in %s after %v: ", mesh, intent.Duration(time.Duration(first.Until-first.Since)*time.Second))
@@ -105,7 +107,7 @@ func entries(mesh string, due []topology.Alert) (list []entry) {
 			head += first.Cause + "\n- "
 		}
 		for _, a := range group {
-			list, head = append(list, entry{a, head + a.Text + "\n", detailOf(a)}), "- "
+			list, head = append(list, alertText{a, head + a.Text + "\n", detailOf(a)}), "- "
 		}
 	}
 	return list
@@ -122,20 +124,20 @@ func detailOf(a topology.Alert) (detail string) {
 }
 
 func textOf(mesh string, due []topology.Alert) string {
-	text, detailed, list := "", true, entries(mesh, due)
+	text, detailed, list := "", true, alertTexts(mesh, due)
 	for i, e := range list {
 		if detailed = detailed && len(text)+len(e.head)+len(e.detail) <= detailBytes; detailed && e.detail != "" {
 			e.head += e.detail + "\n"
 		}
 		if len(text)+len(e.head) > textBytes {
-			return text + omitted(list[i:])
+			return text + omittedSummary(list[i:])
 		}
 		text += e.head
 	}
 	return strings.TrimSpace(text)
 }
 
-func omitted(rest []entry) string {
+func omittedSummary(rest []alertText) string {
 	n := map[string]int{}
 	for _, e := range rest {
 		n[stateOf(e.alert)]++
@@ -147,8 +149,8 @@ func omitted(rest []entry) string {
 	return fmt.Sprintf("%s%d resolved. See all apps: ganglion status", text, n[stateResolved])
 }
 
-// trouble is an alert in the format json.
-type trouble struct {
+// jsonTrouble is an alert as it appears in a message of the format "json".
+type jsonTrouble struct {
 	Key     string    `json:"key"`
 	State   string    `json:"state"` // critical, warning or resolved
 	Text    string    `json:"text"`
@@ -160,22 +162,22 @@ type trouble struct {
 	Until   time.Time `json:"until,omitzero"`
 }
 
-// encode puts text into a format, so that no part of it becomes a link, a mention or other markup.
+// encode wraps text in the webhook format of spec, so that no part of it becomes a link, a mention or other markup.
 func encode(mesh string, spec intent.Notify, state, text string, due []topology.Alert) webhook.Message {
 	if spec.Body != "" {
-		return fill(mesh, spec, state, text)
+		return fillBodyTemplate(mesh, spec, state, text)
 	}
 	var body map[string]any
 	switch spec.Format {
 	case intent.NotifySlack:
-		// Mattermost and Rocket.Chat take a bare @name for a mention, unless a word joiner follows the @.
+		// Mattermost and Rocket.Chat treat a bare @name as a mention, unless a word joiner follows the @.
 		body = map[string]any{"text": strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "@", "@\u2060").Replace(text)}
 	case intent.NotifyDiscord:
 		body = map[string]any{"content": "```\n" + strings.ReplaceAll(text, "`", "'") + "\n```", "allowed_mentions": map[string]any{"parse": []string{}}}
 	case intent.NotifyJSON:
-		list := []trouble{}
+		list := []jsonTrouble{}
 		for _, a := range due {
-			t := trouble{Key: a.Key, State: stateOf(a), Text: a.Text, Why: a.Why, Cause: a.Cause, Advice: a.Advice, Command: a.Command, Since: time.Unix(a.Since, 0).UTC()}
+			t := jsonTrouble{Key: a.Key, State: stateOf(a), Text: a.Text, Why: a.Why, Cause: a.Cause, Advice: a.Advice, Command: a.Command, Since: time.Unix(a.Since, 0).UTC()}
 			if a.Until != 0 {
 				t.Until = time.Unix(a.Until, 0).UTC()
 			}
@@ -200,9 +202,9 @@ func encode(mesh string, spec intent.Notify, state, text string, due []topology.
 
 const plainText = "text/plain; charset=utf-8"
 
-// fill puts text into the body of a declaration. The receiver is not known, so a word joiner breaks
-// the usual forms of mentions, tags and links.
-func fill(mesh string, spec intent.Notify, state, text string) webhook.Message {
+// fillBodyTemplate fills the custom body template of a notify declaration. The receiver is unknown, so invisible word
+// joiners are inserted to break the usual forms of mentions, tags and links.
+func fillBodyTemplate(mesh string, spec intent.Notify, state, text string) webhook.Message {
 	text = strings.NewReplacer("@", "@\u2060", "<", "<\u2060", "](", "]\u2060(").Replace(text)
 	title, _, _ := strings.Cut(text, "\n")
 	body, _ := spec.FilledBody(map[string]string{ // apply has checked the placeholders

@@ -29,7 +29,7 @@ func TestMessageInEachFormat(t *testing.T) {
 	}
 	var body struct {
 		Text, Content string
-		Troubles      []trouble
+		Troubles      []jsonTrouble
 	}
 	for _, format := range []intent.NotifyFormat{intent.NotifyJSON, intent.NotifyDiscord, intent.NotifySlack} {
 		if m := Message("shop", intent.Notify{Format: format}, due); json.Unmarshal(m.Body, &body) != nil || m.Type != "application/json" {

@@ -1,9 +1,8 @@
-// Package alerts decides which troubles a webhook gets, and when, and words the messages.
+// Package alerts decides which troubles a webhook gets and when, and writes the messages.
 //
-// A sender looks at the mesh again and again. It stores the alerts that Tracker.Step returns, then
-// posts those that are due, then stores the result of Delivered. Only the holds are in memory, so
-// a new sender loses no message. It repeats one only if the old sender ended between its post and
-// the second store.
+// A sender checks the mesh periodically. It stores the alerts that Tracker.Step returns, then posts those that are due, then
+// stores the result of Delivered. Only the time for which a trouble has lasted is kept in memory, so a new sender loses no
+// message. It repeats one only if the old sender stopped between its post and the second store.
 package alerts
 
 import (
@@ -14,40 +13,41 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
-	// plannedHold is the least hold of a trouble that a reboot or an upgrade may cause.
+	// plannedHold is the minimum time that a trouble must last before it is sent, if a reboot or an upgrade may have caused
+	// it.
 	plannedHold = 10 * time.Minute
-	// maxGap bounds the pause after a message, in which further troubles gather for the next.
+	// maxGap bounds the pause after a message, during which further troubles are collected for the next one.
 	maxGap = 30 * time.Second
-	// The pause after a failed post doubles from firstRetry to lastRetry.
+	// Bounds of the doubling delay after a failed post.
 	firstRetry = 2 * time.Second
-	lastRetry  = time.Minute
+	maxRetry   = time.Minute
 
 	// moreKey names the one alert that stands for all troubles beyond topology.MaxAlerts.
 	moreKey = "more"
 )
 
-// Every returns how often to look at the mesh for a hold of after.
+// Every returns how often to check the mesh, if troubles are sent once they have lasted for after.
 func Every(after time.Duration) time.Duration {
 	return min(max(after/6, time.Second), 10*time.Second).Truncate(time.Second)
 }
 
-// Tracker holds back the troubles for one webhook, and paces its messages. The zero value is ready.
+// Tracker debounces the troubles for one webhook, and paces its messages. The zero value is ready.
 type Tracker struct {
-	looked  time.Time
-	tracks  map[string]*track    // by key
-	pending map[string]time.Time // since when each key of Alarms.Pending has been there
+	lastCheck time.Time
+	histories map[string]*troubleHistory // by key
+	pending   map[string]time.Time       // since when each key of Alarms.Pending has been there
 
-	next  time.Time     // before which nothing is posted
-	retry time.Duration // the last pause after a failure; 0 after a success
-	beat  time.Time     // the last call of a heartbeat
+	nextPost      time.Time     // nothing is posted before this time
+	retry         time.Duration // the last pause after a failure; 0 after a success
+	lastHeartbeat time.Time     // the last call of a heartbeat
 }
 
-// condition is the state of a subject at one look.
+// condition is the state of a trouble's subject at one check.
 type condition int
 
 const (
@@ -56,51 +56,60 @@ const (
 	well
 )
 
-// track is the recent past of one trouble.
-type track struct {
+// troubleHistory is the recent history of one trouble.
+type troubleHistory struct {
 	last  condition
 	since time.Time
-	// held is the time in which it was critical, less the time in which it was well. So a crash
-	// loop with moments of readiness adds up, and short faults do not.
+	// held is the time for which the trouble was present, minus the time for which it was absent. So a crash loop with
+	// moments of readiness adds up, and short faults do not.
 	held  time.Duration
-	quiet time.Duration // for how long it has been well without a break
+	quiet time.Duration // for how long the trouble has been absent without a break
+	// notBefore is the earliest time for an alert, if the trouble has outlasted its cause.
+	notBefore time.Time
 
-	proved    bool     // it has been seen well since it was last not
-	witnesses []string // of the last alarm
-	passing   bool     // see health.Alarm.EndsWithWitnesses
-	inherited bool     // only an earlier sender has seen the alarm, so any host may be a witness
+	proved            bool     // the subject has been seen well since the trouble was last present or pending
+	witnesses         []string // hosts whose reports showed the last alarm
+	endsWithWitnesses bool     // see health.Alarm.EndsWithWitnesses
+	inherited         bool     // only an earlier sender has seen the alarm, so any host may be a witness
 }
 
-// Step returns the alerts after a look at the mesh. A trouble becomes an alert when it has lasted
-// for after, and ends when it has been gone for half of that. Step does not change list.
+// Step returns the alerts after one check of the mesh. A trouble becomes an alert when it has lasted for after, and is
+// resolved when it has been gone for half of that. Step does not change list.
 func (t *Tracker) Step(now time.Time, after time.Duration, seen health.Alarms, list []topology.Alert) []topology.Alert {
 	list = slices.Clone(list)
 	alarms := withOverflow(seen.List, list)
 	t.advance(now, alarms, seen, list)
+
+	// Resolve the alerts whose troubles have been gone for long enough.
 	for i, a := range list {
-		if tr := t.tracks[a.Key]; a.Until == 0 && tr.last == well && tr.quiet >= after/2 {
+		if tr := t.histories[a.Key]; a.Until == 0 && tr.last == well && tr.quiet >= after/2 {
 			list[i].Until = max(now.Add(-tr.quiet).Unix(), a.Since, 1)
-			delete(t.tracks, a.Key)
+			delete(t.histories, a.Key)
 		}
 	}
-	ripe := map[string]bool{} // by key: it has lasted for its hold
+
+	ripe := map[string]bool{} // by key: the trouble has lasted long enough to be sent
 	for _, alarm := range alarms {
-		tr, hold := t.tracks[alarm.Key], after
+		tr, hold := t.histories[alarm.Key], after
 		if alarm.Planned {
 			hold = max(after, plannedHold)
 		}
-		if first, ok := t.pending[alarm.Key]; ok && !alarm.Since.IsZero() { // this sender has watched its delay pass
+		if first, ok := t.pending[alarm.Key]; ok && !alarm.Since.IsZero() { // count the delay that this sender has already watched pass
 			tr.held += min(now.Sub(first), now.Sub(alarm.Since))
+		}
+		if _, wasEffect := t.pending[alarm.Key]; wasEffect {
+			tr.notBefore = now.Add(alarm.Lingers())
 		}
 		if !alarm.Since.IsZero() && alarm.Since.Before(tr.since) {
 			tr.since = alarm.Since
 		}
 		tr.held = min(tr.held, hold)
-		ripe[alarm.Key] = tr.held == hold
+		ripe[alarm.Key] = tr.held == hold && !now.Before(tr.notBefore)
 	}
-	for _, alarm := range toRaise(alarms, ripe) {
-		list = raise(list, alarm, t.tracks[alarm.Key].since)
+	for _, alarm := range alarmsToRaise(alarms, ripe) {
+		list = raiseAlert(list, alarm, t.histories[alarm.Key].since)
 	}
+
 	before, listed := t.pending, map[string]bool{}
 	for _, alarm := range alarms {
 		listed[alarm.Key] = true
@@ -114,9 +123,10 @@ func (t *Tracker) Step(now time.Time, after time.Duration, seen health.Alarms, l
 	return list
 }
 
-// toRaise returns the alarms that are to have an alert. A cause and its effects begin some seconds apart,
-// and belong in one message. So a cause goes with its first effect, and a warning waits for that.
-func toRaise(alarms []health.Alarm, ripe map[string]bool) []health.Alarm {
+// alarmsToRaise returns the alarms that should have an alert now. A cause and its effects begin some seconds apart, but
+// belong in one message. So a cause is raised together with its first effect, and a cause that is only a warning waits for
+// that.
+func alarmsToRaise(alarms []health.Alarm, ripe map[string]bool) []health.Alarm {
 	ripeEffect := map[string]bool{} // has the key of each alarm with effects
 	for _, a := range alarms {
 		ripeEffect[a.Under] = ripeEffect[a.Under] || ripe[a.Key]
@@ -127,10 +137,11 @@ func toRaise(alarms []health.Alarm, ripe map[string]bool) []health.Alarm {
 	})
 }
 
-// advance credits the time since the last look to the conditions of that look, and notes the new ones.
+// advance adds the time since the last check to each trouble according to its condition then, and records the new
+// conditions.
 func (t *Tracker) advance(now time.Time, alarms []health.Alarm, seen health.Alarms, list []topology.Alert) {
-	tracks, passed := map[string]*track{}, now.Sub(t.looked)
-	for key, tr := range t.tracks {
+	tracks, passed := map[string]*troubleHistory{}, now.Sub(t.lastCheck)
+	for key, tr := range t.histories {
 		switch tr.last {
 		case critical:
 			tr.held += passed
@@ -141,36 +152,40 @@ func (t *Tracker) advance(now time.Time, alarms []health.Alarm, seen health.Alar
 			tracks[key] = tr
 		}
 	}
+
 	for _, a := range list {
-		if a.Until == 0 && tracks[a.Key] == nil { // of an earlier sender
-			tracks[a.Key] = &track{since: now, inherited: true}
+		if a.Until == 0 && tracks[a.Key] == nil { // raised by an earlier sender
+			tracks[a.Key] = &troubleHistory{since: now, inherited: true}
 		}
 	}
+
 	for key, tr := range tracks {
-		// Without evidence an alert stays open. A trouble that has not been sent fades as usual.
-		unknown := isOpen(list, key) && !tr.proved && (seen.Unproved[key] || tr.unobserved(key, seen))
+		// An open alert stays open until there is evidence that the trouble is gone. An unsent trouble fades without
+		// evidence.
+		unknown := isOpen(list, key) && !tr.proved && (seen.Unproved[key] || tr.isUnobserved(key, seen))
 		if tr.last, tr.proved = well, true; seen.Pending[key] || unknown {
 			tr.last, tr.quiet, tr.proved = pending, 0, false
 		}
 	}
+
 	for _, alarm := range alarms {
 		if tracks[alarm.Key] == nil {
-			tracks[alarm.Key] = &track{since: now}
+			tracks[alarm.Key] = &troubleHistory{since: now}
 		}
 		tr := tracks[alarm.Key]
 		tr.last, tr.quiet, tr.proved = critical, 0, false
-		tr.witnesses, tr.passing, tr.inherited = alarm.Witnesses, alarm.EndsWithWitnesses(), false
+		tr.witnesses, tr.endsWithWitnesses, tr.inherited = alarm.Witnesses, alarm.EndsWithWitnesses(), false
 	}
-	t.tracks, t.looked = tracks, now
+	t.histories, t.lastCheck = tracks, now
 }
 
-// unobserved reports whether a host that would show the trouble cannot do so now.
-func (tr *track) unobserved(key string, seen health.Alarms) bool {
+// isUnobserved reports whether a host whose reports would show the trouble is currently silent or starting.
+func (tr *troubleHistory) isUnobserved(key string, seen health.Alarms) bool {
 	if tr.inherited {
 		return len(seen.Starting) > 0 && health.HasWitnesses(key)
 	}
 	return slices.ContainsFunc(tr.witnesses, func(host string) bool {
-		return seen.Starting[host] || seen.Silent[host] && (!tr.passing || !seen.Lost[host])
+		return seen.Starting[host] || seen.Silent[host] && (!tr.endsWithWitnesses || !seen.Lost[host])
 	})
 }
 
@@ -183,17 +198,17 @@ func isOpen(list []topology.Alert, key string) bool {
 	return i >= 0 && list[i].Until == 0
 }
 
-// room returns for how many more troubles list has room. One place is kept for moreKey.
-func room(list []topology.Alert) int {
+// freeSlots returns how many more alerts fit into list. One slot is reserved for moreKey.
+func freeSlots(list []topology.Alert) int {
 	if indexOf(list, moreKey) >= 0 {
 		return topology.MaxAlerts - len(list)
 	}
 	return topology.MaxAlerts - len(list) - 1
 }
 
-// withOverflow adds an alarm for the troubles for which list has no room.
+// withOverflow adds one summary alarm if some troubles do not fit into list.
 func withOverflow(alarms []health.Alarm, list []topology.Alert) []health.Alarm {
-	over := -room(list)
+	over := -freeSlots(list)
 	for _, alarm := range alarms {
 		if indexOf(list, alarm.Key) < 0 {
 			over++
@@ -208,11 +223,11 @@ func withOverflow(alarms []health.Alarm, list []topology.Alert) []health.Alarm {
 	}}})
 }
 
-// raise gives a trouble an open alert, if it has none. An alert whose end still waits is replaced,
-// because the webhook may have got that end.
-func raise(list []topology.Alert, alarm health.Alarm, since time.Time) []topology.Alert {
+// raiseAlert adds an open alert for an alarm to list, unless it has one. A resolved alert that is still waiting to be
+// delivered is replaced, because the webhook may already have received its resolution.
+func raiseAlert(list []topology.Alert, alarm health.Alarm, since time.Time) []topology.Alert {
 	i := indexOf(list, alarm.Key)
-	if i >= 0 && list[i].Until == 0 || i < 0 && room(list) <= 0 && alarm.Key != moreKey {
+	if i >= 0 && list[i].Until == 0 || i < 0 && freeSlots(list) <= 0 && alarm.Key != moreKey {
 		return list
 	}
 	text := func(s string) string { return topology.Clip(phrase.Printable(s)) }
@@ -227,36 +242,37 @@ func raise(list []topology.Alert, alarm health.Alarm, since time.Time) []topolog
 
 // Due returns the alerts to post now, as one message.
 func (t *Tracker) Due(now time.Time, list []topology.Alert) []topology.Alert {
-	if now.Before(t.next) {
+	if now.Before(t.nextPost) {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(list), func(a topology.Alert) bool { return !a.Due() })
 }
 
-// Posted sets the time of the next post by the outcome of this one.
+// Posted schedules the next post: after a short gap if this one was delivered, and otherwise with a backoff.
 func (t *Tracker) Posted(now time.Time, after time.Duration, delivered bool) {
 	if delivered {
-		t.retry, t.next = 0, now.Add(min(after/2, maxGap))
+		t.retry, t.nextPost = 0, now.Add(min(after/2, maxGap))
 		return
 	}
-	t.retry = pause.Doubled(t.retry, firstRetry, lastRetry)
-	t.next = now.Add(t.retry)
+	t.retry = sleep.Doubled(t.retry, firstRetry, maxRetry)
+	t.nextPost = now.Add(t.retry)
 }
 
-// Beats reports whether to call the address of a heartbeat now: its interval has passed, and list
-// has no open alert. It then records the call.
+// Beats reports whether a heartbeat is due now: its interval has passed, and list has no open alert. If so, it records the
+// heartbeat as sent.
 func (t *Tracker) Beats(now time.Time, every time.Duration, list []topology.Alert) bool {
 	if t.retry > 0 { // the last call has failed
 		every = min(every, t.retry)
 	}
-	if now.Sub(t.beat) < every-every/10 || slices.ContainsFunc(list, func(a topology.Alert) bool { return a.Until == 0 }) {
+	if now.Sub(t.lastHeartbeat) < every-every/10 || slices.ContainsFunc(list, func(a topology.Alert) bool { return a.Until == 0 }) {
 		return false
 	}
-	t.beat = now
+	t.lastHeartbeat = now
 	return true
 }
 
-// Delivered returns list after the webhook has taken a message with the alerts in sent.
+// Delivered returns list after the webhook has accepted a message with the alerts in sent. These are marked as sent, and the
+// resolved ones among them are dropped.
 func Delivered(list, sent []topology.Alert) (rest []topology.Alert) {
 	for _, a := range list {
 		taken := slices.Contains(sent, a)

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 const after = 2 * time.Minute
@@ -125,13 +125,13 @@ func TestRandomHistories(t *testing.T) {
 				t.Fatalf("seed %d: subject %d had %d outages, and the webhook got %s", seed, n, x.outages, got)
 			}
 		}
-		if len(s.stored)+len(s.tracks) > 0 {
-			t.Fatalf("seed %d: left over: %v, %v", seed, s.stored, s.tracks)
+		if len(s.stored)+len(s.histories) > 0 {
+			t.Fatalf("seed %d: left over: %v, %v", seed, s.stored, s.histories)
 		}
 	}
 }
 
-func TestHolds(t *testing.T) {
+func TestTroublesAreHeldBeforeSending(t *testing.T) {
 	planned, starting := down("a"), health.Alarms{Pending: map[string]bool{"a": true}}
 	planned.List[0].Planned = true
 	type stretch struct {
@@ -165,7 +165,7 @@ func TestTroubleOutlastsADeadWebhook(t *testing.T) {
 	s.run(5*time.Minute, down("a"))
 	s.run(time.Hour, down())
 	s.down = false
-	s.run(lastRetry, down())
+	s.run(maxRetry, down())
 	if len(s.got) != 1 || s.heard("a") != "be" || s.got[0].due[0].Until-s.got[0].due[0].Since != 300 {
 		t.Errorf("got %+v", s.got)
 	}
@@ -302,5 +302,19 @@ func TestCrashesEndWithTheirHostAndABrokenDiskDoesNot(t *testing.T) {
 		if s.run(time.Hour, health.Alarms{Silent: h2, Lost: h2}); s.heard("key") != want {
 			t.Errorf("%s: the webhook has got %q, want %q", kind, s.heard("key"), want)
 		}
+	}
+}
+
+func TestAnEjectionThatOutlastsItsCauseIsNoNewAlarm(t *testing.T) {
+	effect, alone := health.Alarms{Pending: map[string]bool{"key": true}}, down("key")
+	alone.List[0].Kind = health.CopyFails
+
+	s := newSender()
+	s.run(time.Hour, effect)
+	if s.run(5*time.Minute, alone); s.heard("key") != "" {
+		t.Errorf("before the next trial the webhook has got %q", s.heard("key"))
+	}
+	if s.run(2*time.Minute, alone); s.heard("key") != "b" {
+		t.Errorf("after a failed trial the webhook has got %q", s.heard("key"))
 	}
 }

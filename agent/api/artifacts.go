@@ -11,7 +11,7 @@ import (
 // Artifact is one line of GET /v1/artifacts: a package somewhere in the mesh.
 type Artifact struct {
 	Digest string   `json:"digest"`
-	Name   string   `json:"name"`  // name at the time of the push; empty if not known
+	Name   string   `json:"name"`  // the package's name when it was pushed; empty if not known
 	Size   int64    `json:"size"`  // bytes
 	Hosts  []string `json:"hosts"` // hosts that have the whole package
 	Apps   []string `json:"apps"`  // apps with a kept version that uses it
@@ -25,7 +25,7 @@ type LocalArtifact struct {
 	Name     string `json:"name"`
 	Size     int64  `json:"size"`     // bytes of the package; 0 if only the unpacked files are left
 	Unpacked int64  `json:"unpacked"` // bytes of the unpacked files
-	Pinned   bool   `json:"pinned"`   // a copy, or a version that is kept, needs it
+	Pinned   bool   `json:"pinned"`   // a copy, or an app version in the history, needs the package
 }
 
 // ArtifactFetch answers POST /v1/local/artifacts/{digest}/fetch with the state of the
@@ -46,10 +46,10 @@ type ArtifactSpread struct {
 
 // ArtifactPrune is the body of POST /v1/artifacts/prune.
 type ArtifactPrune struct {
-	All bool `json:"all,omitempty"` // also the version that a rollback without a target goes to
+	All bool `json:"all,omitempty"` // also remove the packages of the previous version, the default target of a rollback
 }
 
-// ArtifactPruned is what one host answers to an ArtifactPrune.
+// ArtifactPruned is one host's answer to an ArtifactPrune.
 type ArtifactPruned struct {
 	Host  string `json:"host"`
 	Freed int64  `json:"freed"`           // bytes
@@ -58,7 +58,7 @@ type ArtifactPruned struct {
 
 // HasArtifact asks whether the agent has a package.
 func (c *Client) HasArtifact(ctx context.Context, digest string) (bool, error) {
-	resp, err := c.stream(ctx, http.MethodHead, "/v1/artifacts/"+digest, nil, nil, 0, "")
+	resp, err := c.sendRaw(ctx, http.MethodHead, "/v1/artifacts/"+digest, nil, nil, 0, "")
 	if err != nil {
 		return false, err
 	}
@@ -77,7 +77,7 @@ func (c *Client) HasArtifact(ctx context.Context, digest string) (bool, error) {
 // PutArtifact sends a package of size bytes to the agent. A push that was cut off
 // has changed nothing.
 func (c *Client) PutArtifact(ctx context.Context, digest, name string, body io.Reader, size int64) error {
-	resp, err := c.stream(ctx, http.MethodPut, "/v1/artifacts/"+digest, url.Values{"name": {name}}, io.NopCloser(body), size, "")
+	resp, err := c.sendRaw(ctx, http.MethodPut, "/v1/artifacts/"+digest, url.Values{"name": {name}}, io.NopCloser(body), size, "")
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (c *Client) PutArtifact(ctx context.Context, digest, name string, body io.R
 // ReadArtifact reads a package, or the part that the HTTP range byteRange selects. The
 // caller closes the reader. A missing package is an Error with CodeNotFound.
 func (c *Client) ReadArtifact(ctx context.Context, digest, byteRange string) (io.ReadCloser, error) {
-	resp, err := c.stream(ctx, http.MethodGet, "/v1/artifacts/"+digest, nil, nil, 0, byteRange)
+	resp, err := c.sendRaw(ctx, http.MethodGet, "/v1/artifacts/"+digest, nil, nil, 0, byteRange)
 	if err != nil {
 		return nil, err
 	}
@@ -107,8 +107,8 @@ func (c *Client) ReadArtifact(ctx context.Context, digest, byteRange string) (io
 	return resp.Body, nil
 }
 
-// stream sends a request whose body or answer is not JSON.
-func (c *Client) stream(ctx context.Context, method, path string, query url.Values, body io.ReadCloser, size int64, byteRange string) (*http.Response, error) {
+// sendRaw sends a request whose body or answer is not JSON.
+func (c *Client) sendRaw(ctx context.Context, method, path string, query url.Values, body io.ReadCloser, size int64, byteRange string) (*http.Response, error) {
 	target := c.base + path
 	if len(query) > 0 {
 		target += "?" + query.Encode()
@@ -117,6 +117,7 @@ func (c *Client) stream(ctx context.Context, method, path string, query url.Valu
 	if body != nil {
 		r = body
 	}
+
 	req, err := http.NewRequestWithContext(ctx, method, target, r)
 	if err != nil {
 		return nil, err
@@ -127,9 +128,10 @@ func (c *Client) stream(ctx context.Context, method, path string, query url.Valu
 	if byteRange != "" {
 		req.Header.Set("Range", byteRange)
 	}
+
 	resp, err := c.http.Do(req)
 	if err != nil {
-		err = c.lost(http.MethodGet, path, err) // an interrupted transfer changes nothing
+		err = c.transportError(http.MethodGet, path, err) // an interrupted transfer changes nothing
 		var known *Error
 		if !errors.As(err, &known) && ctx.Err() != nil {
 			err = ctx.Err()

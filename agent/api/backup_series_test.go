@@ -47,3 +47,42 @@ func TestChooseSeries(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreGoesByLineageAndNamesForks(t *testing.T) {
+	base := topology.Lineage("").Anew(1).Fork(2)
+	putBack, now := base.Fork(3), time.Now()
+	backups := map[rune]Backup{
+		'a': {Lineage: base, Taken: now.Add(-3 * time.Hour)},
+		'b': {Lineage: base.Next(), Taken: now.Add(-2 * time.Hour)},
+		'd': {Lineage: base.Next().Fork(7), Taken: now, Foreign: true},
+		'f': {Lineage: putBack, Taken: now.Add(-time.Hour)},
+		'p': {Lineage: base.Next().Next(), Taken: now.AddDate(-20, 0, 0)},
+		'u': {Lineage: base, Taken: now.AddDate(1, 0, 0)},
+		'v': {Lineage: base.Next(), Taken: now.AddDate(1, 0, 0)},
+		'x': {Lineage: topology.Lineage("").Anew(9), Taken: now, Foreign: true},
+	}
+	for _, c := range []struct {
+		what, backups string
+		present       topology.Lineage
+		want          string // the chosen backup, and the forks
+	}{
+		{"a disk was put back", "ab", putBack, "b []"},
+		{"and was backed up", "abf", putBack, "f [b]"},
+		{"the right data is back", "abf", base.Next().Fork(4), "b [f]"},
+		{"an old backup is dated in the future", "abu", base, "b []"},
+		{"so is one of the same data", "abv", base, "b []"},
+		{"the clock was set back", "pab", base, "p []"},
+		{"a drill has gone on from the last backup", "abd", base, "b [d]"},
+		{"another mesh, and new data", "abx", topology.Lineage("").Anew(5), "b []"},
+	} {
+		var list []Backup
+		for _, r := range c.backups {
+			list = append(list, backups[r])
+			list[len(list)-1].ID = string(r)
+		}
+		chosen, doubt := ChooseSeries(list, c.present, time.Time{})
+		if got := fmt.Sprint(chosen[len(chosen)-1].ID, " ", doubt.Forks); got != c.want {
+			t.Errorf("%s: %s, want %s", c.what, got, c.want)
+		}
+	}
+}

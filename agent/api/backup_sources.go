@@ -3,20 +3,20 @@ package api
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// databaseWord matches the names of databases in those of images, programs and directories.
-var databaseWord = regexp.MustCompile(`(?i)(?:^|[^a-z])(postgres(?:ql)?|postgis|pgvector|timescaledb|mysqld?|mariadbd?|mongo(?:d|db)?|redis|valkey|sqlite|etcd|` +
+// databaseWord matches the name of a database product in the name of an image, a program or a directory.
+var databaseWord = lazyregexp.New(`(?i)(?:^|[^a-z])(postgres(?:ql)?|postgis|pgvector|timescaledb|mysqld?|mariadbd?|mongo(?:d|db)?|redis|valkey|sqlite|etcd|` +
 	`influx(?:d|db)|clickhouse|elasticsearch|opensearch|couchdb|cassandra|cockroach(?:db)?|neo4j|prometheus|rabbitmq)(?:$|[^a-z])`)
 
-// sourceWarnings returns a line for each app whose backup may not bring its data back.
+// sourceWarnings returns a warning for each app whose backup may be unable to restore its data.
 func sourceWarnings(in intent.Intents, state *topology.State, obs topology.Observations) (out []string) {
 	for _, a := range in.Apps {
 		b, _ := a.Backup()
@@ -34,7 +34,8 @@ func sourceWarnings(in intent.Intents, state *topology.State, obs topology.Obser
 	return out
 }
 
-// databaseSign returns a file that a home has seen, or a word of the declaration, that points to a database.
+// databaseSign returns evidence that an app is a database, or "": a file that the host of its data has seen, or a word
+// in its declaration.
 func databaseSign(a intent.App, state *topology.State, obs topology.Observations) string {
 	stored, _ := state.App(a.Name)
 	for _, h := range stored.Homes {
@@ -42,13 +43,14 @@ func databaseSign(a intent.App, state *topology.State, obs topology.Observations
 			return "it has the file " + textfile.OneLine(file)
 		}
 	}
+
 	words := slices.Concat([]string{a.Run.Image, a.Run.User}, a.Run.Command, a.Run.Args)
 	for _, name := range slices.Sorted(maps.Keys(a.Volumes)) {
 		words = append(words, a.Volumes[name].Path)
 	}
 	for _, word := range strings.Fields(strings.Join(words, " ")) {
-		// A URL or a flag names the database of a client.
-		if found := databaseWord.FindStringSubmatch(word); found != nil && !strings.Contains(word, "://") && word[0] != '-' && !strings.Contains(word, "${app.") {
+		// A database in a URL, a flag or a reference is only one that the app connects to.
+		if found := databaseWord().FindStringSubmatch(word); found != nil && !strings.Contains(word, "://") && word[0] != '-' && !strings.Contains(word, "${app.") {
 			return "it names " + found[1]
 		}
 	}

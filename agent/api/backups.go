@@ -29,23 +29,32 @@ type Backup struct {
 	UID    int       `json:"uid"`             // owner of the copy's directory
 	GID    int       `json:"gid"`
 
-	// Backups of earlier releases lack these two.
+	// Backups made by earlier releases lack Lineage and OnDisk.
 	Lineage topology.Lineage `json:"lineage,omitempty"`
 	OnDisk  int64            `json:"on_disk,omitempty"` // bytes without holes
 
-	Dump bool `json:"dump,omitempty"` // it has the output of a command, and no files
+	Dump bool `json:"dump,omitempty"` // the backup holds the output of a dump command instead of files
+
+	// Backups made by releases before 0.5 lack MeshID and Volumes.
+	MeshID  string          `json:"mesh_id,omitempty"`
+	Volumes topology.DirSet `json:"volumes,omitempty"`
+
+	// Foreign is set if another mesh made the backup, and this mesh was not recovered from that one.
+	Foreign bool `json:"foreign,omitempty"`
+	// Expired is set if the next check of the target will remove the backup.
+	Expired bool `json:"expired,omitempty"`
 }
 
 // BackupTarget is the state of a backup target.
 type BackupTarget struct {
 	Name        string   `json:"name"`
 	Error       string   `json:"error,omitempty"`        // why its backups could not be listed
-	OtherMeshes []string `json:"other_meshes,omitempty"` // that have backups in it
+	OtherMeshes []string `json:"other_meshes,omitempty"` // the other meshes that have backups in the target
 
 	Chores []BackupChore `json:"chores,omitempty"`
 }
 
-// BackupChore is the state of one kind of work that the leader does on a target.
+// BackupChore is the state of one kind of periodic work that the leader does on a backup target.
 type BackupChore struct {
 	Target    string             `json:"target"`
 	Kind      topology.ChoreKind `json:"kind"`
@@ -56,9 +65,22 @@ type BackupChore struct {
 	Successes int                `json:"successes"`
 	Failures  int                `json:"failures"`            // since the last success, or the last change of the target
 	Why       string             `json:"why,omitempty"`       // why the last attempt failed
-	Late      bool               `json:"late,omitempty"`      // its time on the schedule passed hours ago without a success
+	Late      bool               `json:"late,omitempty"`      // its scheduled time passed hours ago without a success
 	LateSince time.Time          `json:"late_since,omitzero"` // about when it began to fail, or became late
 }
 
 // Trouble reports whether the chore has failed or is late.
 func (c BackupChore) Trouble() bool { return c.Why != "" || c.Late }
+
+// CheckRequest is the body of POST /v1/backup-targets/{name}/check.
+type CheckRequest struct {
+	ReadAll bool `json:"read_all,omitempty"` // read all data, and not one part
+}
+
+// CheckReport is the answer of GET /v1/backup-targets/{name}/check: the result of the current leader's last check of the
+// target. It is zero if that leader has run no check.
+type CheckReport struct {
+	Parts   int      `json:"parts,omitempty"`   // the check read one of this many parts of the data
+	Copies  int      `json:"copies,omitempty"`  // the number of copies whose last backup the check found
+	Removed []Backup `json:"removed,omitempty"` // oldest first
+}

@@ -1,14 +1,14 @@
 package api
 
-// CA is the answer of GET /v1/ca: the root of the mesh's authority.
+// CA is the answer of GET /v1/ca: the root certificate of the mesh's CA for routes.
 type CA struct {
 	Root  string   `json:"root"`  // PEM
-	Zones []string `json:"zones"` // the root vouches only for names in these
+	Zones []string `json:"zones"` // the DNS zones for which the root is valid
 }
 
 // RenewRequest is the body of POST /v1/certificates/renew.
 type RenewRequest struct {
-	Names []string `json:"names,omitempty"` // of routes; empty: all
-	// Keys also replaces the key of the ACME account, and the mesh's authority.
+	Names []string `json:"names,omitempty"` // the names of routes; empty means all
+	// Keys also replaces the key of the ACME account, and the mesh's CA for routes.
 	Keys bool `json:"keys,omitempty"`
 }

@@ -19,7 +19,7 @@ func CheckIntents(in intent.Intents) (intent.Intents, error) {
 	return in.Normalize(), nil
 }
 
-// CheckDeclared is CheckIntents for intents whose packages and images need not be pushed yet.
+// CheckDeclared validates intents like CheckIntents, but accepts packages and images that are not pushed yet.
 func CheckDeclared(in intent.Intents) error {
 	if err := in.Validate(); err != nil {
 		return Errorf(CodeInvalid, "%v", err)
@@ -29,6 +29,7 @@ func CheckDeclared(in intent.Intents) error {
 			return Errorf(CodeInvalid, "%s: %v", e.Path, err)
 		}
 	}
+
 	for _, a := range in.Apps {
 		if a.Schedule == "" {
 			continue
@@ -37,12 +38,14 @@ func CheckDeclared(in intent.Intents) error {
 			return Errorf(CodeInvalid, "app.%s.schedule: %v", a.Name, err)
 		}
 	}
+
 	if err := checkTargetSchedules(in); err != nil {
 		return err
 	}
 	if err := checkReflexes(in); err != nil {
 		return err
 	}
+
 	for _, s := range in.Senses {
 		for i, p := range s.Events {
 			if _, err := events.CompileFilter(p); err != nil {

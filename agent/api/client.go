@@ -16,7 +16,7 @@ import (
 	"strings"
 )
 
-// Client speaks to one agent. It may be used from many goroutines.
+// Client calls the API of one agent. It is safe for concurrent use.
 type Client struct {
 	base string
 	http *http.Client
@@ -32,8 +32,9 @@ func Dial(addr string, tlsConfig *tls.Config) (*Client, error) {
 		dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "unix", path)
 		}
-		return forUser("http://agent", &http.Transport{DialContext: dial, MaxIdleConnsPerHost: 8}, addr), nil
+		return newUserClient("http://agent", &http.Transport{DialContext: dial, MaxIdleConnsPerHost: 8}, addr), nil
 	}
+
 	u, err := url.Parse(addr)
 	if err != nil || u.Scheme != "https" || u.Host == "" {
 		return nil, fmt.Errorf("agent address %q: want unix:/path/of/socket or https://host:port", addr)
@@ -42,7 +43,7 @@ func Dial(addr string, tlsConfig *tls.Config) (*Client, error) {
 		return nil, fmt.Errorf("agent address %s: it needs GANGLION_CERT, GANGLION_KEY and GANGLION_CA", addr)
 	}
 	t := &http.Transport{TLSClientConfig: tlsConfig, ForceAttemptHTTP2: true}
-	return forUser(strings.TrimSuffix(addr, "/"), t, addr), nil
+	return newUserClient(strings.TrimSuffix(addr, "/"), t, addr), nil
 }
 
 // New returns a client over an existing transport. addr names the agent in errors.
@@ -50,8 +51,8 @@ func New(base string, rt http.RoundTripper, addr string) *Client {
 	return &Client{base: base, http: &http.Client{Transport: rt}, addr: addr, hint: "that host is off or cannot be reached (ganglion hosts)"}
 }
 
-// forUser is New for an agent that the user has chosen, as opposed to a peer of an agent.
-func forUser(base string, rt http.RoundTripper, addr string) *Client {
+// newUserClient is like New, for an agent that a user has chosen rather than another agent. Its errors give the user's remedy.
+func newUserClient(base string, rt http.RoundTripper, addr string) *Client {
 	c := New(base, rt, addr)
 	c.hint = "is the agent running? (systemctl status ganglion, or set GANGLION_ADDR)"
 	return c
@@ -99,7 +100,7 @@ func (c *Client) do(ctx context.Context, method, path string, query url.Values, 
 		err = json.NewDecoder(resp.Body).Decode(out)
 	}
 	if err != nil {
-		return nil, c.lost(method, path, err)
+		return nil, c.transportError(method, path, err)
 	}
 	return resp.Header, nil
 }
@@ -119,6 +120,7 @@ func (c *Client) StreamWithHeader(ctx context.Context, path string, query url.Va
 	}
 	defer resp.Body.Close()
 	head(resp.Header)
+
 	sc := bufio.NewScanner(resp.Body)
 	sc.Buffer(make([]byte, 64<<10), MaxReport)
 	for sc.Scan() {
@@ -126,10 +128,11 @@ func (c *Client) StreamWithHeader(ctx context.Context, path string, query url.Va
 			return nil
 		}
 	}
+
 	if err := sc.Err(); err != nil && ctx.Err() == nil {
-		return c.lost(http.MethodGet, path, err)
+		return c.transportError(http.MethodGet, path, err)
 	}
-	if err := deniedSince(resp); err != nil {
+	if err := deniedInTrailer(resp); err != nil {
 		return err
 	}
 	if len(resp.Trailer) > 0 {
@@ -138,9 +141,9 @@ func (c *Client) StreamWithHeader(ctx context.Context, path string, query url.Va
 	return ctx.Err()
 }
 
-// deniedSince returns the reason if the agent has ended an answer with the caller's rights. The
-// body must have been read to its end.
-func deniedSince(resp *http.Response) error {
+// deniedInTrailer returns an error if the agent cut an answer short because the caller lost its rights. The body must
+// have been read to its end.
+func deniedInTrailer(resp *http.Response) error {
 	if why := resp.Trailer.Get(HeaderDenied); why != "" {
 		return Errorf(CodeDenied, "%s", why)
 	}
@@ -156,6 +159,7 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 		}
 		body = bytes.NewReader(b)
 	}
+
 	target := c.base + path
 	if len(query) > 0 {
 		target += "?" + query.Encode()
@@ -170,9 +174,10 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 	if key != "" {
 		req.Header.Set(HeaderRequest, key)
 	}
+
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return nil, c.lost(method, path, err)
+		return nil, c.transportError(method, path, err)
 	}
 	if resp.StatusCode >= 300 {
 		defer resp.Body.Close()
@@ -181,9 +186,9 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 	return resp, nil
 }
 
-// lost explains a request that got no whole answer. A write that never reached
-// the agent changed nothing; one that was cut off may have.
-func (c *Client) lost(method, path string, err error) error {
+// transportError explains a request that got no complete answer. A write that never reached the agent changed nothing; a
+// write that was cut off may have taken effect.
+func (c *Client) transportError(method, path string, err error) error {
 	if known, ok := errors.AsType[*Error](err); ok { // the transport knows the outcome
 		return known
 	}
@@ -193,11 +198,14 @@ func (c *Client) lost(method, path string, err error) error {
 		}
 		return Errorf(CodeUnknown, "%s %s: no answer in time: it may or may not have happened; look before you try again", method, path)
 	}
+
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "dial" {
 		hint := c.hint
 		if op.Net == "unix" && errors.Is(err, fs.ErrPermission) {
 			hint = "use sudo, or join the group ganglion (usermod -aG ganglion USER) and log in again"
+		} else if op.Net == "unix" && errors.Is(err, fs.ErrNotExist) {
+			hint += " If this machine is no host, it needs a login: run ganglion add USER@HOST with a host of the mesh"
 		}
 		return &Error{Code: CodeInternal, Message: fmt.Sprintf("connect agent %s: %v; %s", c.addr, op.Err, hint)}
 	}

@@ -23,7 +23,7 @@ func TestDeniedSocketNamesTheGroup(t *testing.T) {
 	deny := func(context.Context, string, string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: "unix", Err: syscall.EACCES}
 	}
-	err := forUser("http://agent", &http.Transport{DialContext: deny}, "unix:/s").Get(t.Context(), "/v1/version", nil, nil)
+	err := newUserClient("http://agent", &http.Transport{DialContext: deny}, "unix:/s").Get(t.Context(), "/v1/version", nil, nil)
 	if err == nil || strings.Contains(err.Error(), "running") || !strings.Contains(err.Error(), "group ganglion") {
 		t.Errorf("got %v", err)
 	}

@@ -24,14 +24,17 @@ type CopyReport struct {
 	Pid        int                `json:"pid,omitempty"`
 	Restarts   int                `json:"restarts,omitempty"`
 	Since      *time.Time         `json:"since,omitempty"`
-	Addr       netip.Addr         `json:"addr,omitzero"` // of a copy with a network of its own
+	Addr       netip.Addr         `json:"addr,omitzero"` // set for a copy with a network of its own
 
 	LapsedMS  int64  `json:"lapsed_ms,omitempty"` // the longest time of being ready that ended in an exit or a failed check
 	LapsedWhy string `json:"lapsed_why,omitempty"`
 
-	SlowStart bool `json:"slow_start,omitempty"` // it runs on although its first checks fail
+	SlowStart bool `json:"slow_start,omitempty"` // the copy keeps running although its first checks fail
 
 	Crashes int `json:"crashes,omitempty"` // see topology.CopyStatus
+
+	Loading    bool `json:"loading,omitempty"` // its dump has not been loaded yet
+	LoadFailed bool `json:"load_failed,omitempty"`
 
 	Selected topology.Selection `json:"selected,omitempty"`
 
@@ -54,7 +57,7 @@ func NewCopyReport(id string, o topology.CopyObs) CopyReport {
 		AgeMS: o.Age.Milliseconds(), Failed: o.Failed, Why: o.Why, SlowStart: o.SlowStart, Selected: o.Selected,
 		Done: o.Done, Pid: o.Pid, Restarts: o.Restarts, Addr: o.Addr,
 		LapsedMS: o.LapsedAfter.Milliseconds(), LapsedWhy: o.LapsedWhy, OutOfMemory: o.OutOfMemory, MemoryLimit: o.MemoryLimit,
-		Smoke: o.Smoke, SmokeEnd: o.SmokeEnd, SmokeWhy: o.SmokeWhy, DataBytes: o.DataBytes, Crashes: o.Crashes,
+		Smoke: o.Smoke, SmokeEnd: o.SmokeEnd, SmokeWhy: o.SmokeWhy, DataBytes: o.DataBytes, Crashes: o.Crashes, Loading: o.Loading, LoadFailed: o.LoadFailed,
 	}
 	if !o.DataWritten.IsZero() {
 		c.DataWritten = new(o.DataWritten)
@@ -74,7 +77,7 @@ func (c CopyReport) Obs(age time.Duration) topology.CopyObs {
 		Age: time.Duration(c.AgeMS)*time.Millisecond + age, Failed: c.Failed, Why: c.Why, SlowStart: c.SlowStart, Selected: c.Selected,
 		Done: c.Done, Pid: c.Pid, Restarts: c.Restarts, Addr: c.Addr, OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit,
 		LapsedAfter: time.Duration(c.LapsedMS) * time.Millisecond, LapsedWhy: c.LapsedWhy,
-		Smoke: c.Smoke, SmokeEnd: c.SmokeEnd, SmokeWhy: c.SmokeWhy, DataBytes: c.DataBytes, Crashes: c.Crashes,
+		Smoke: c.Smoke, SmokeEnd: c.SmokeEnd, SmokeWhy: c.SmokeWhy, DataBytes: c.DataBytes, Crashes: c.Crashes, Loading: c.Loading, LoadFailed: c.LoadFailed,
 	}
 	if c.DataWritten != nil {
 		o.DataWritten = *c.DataWritten

@@ -7,31 +7,31 @@ import (
 	"io"
 )
 
-// CpStart is the first frame that a client sends to POST /v1/cp/{app}. A tar stream follows in
-// frames of the kind FrameStdin, or is answered in those of the kind FrameStdout.
+// CpStart is the first frame that a client sends to POST /v1/cp/{app}. With Into, the client then sends a tar stream in
+// FrameStdin frames. Otherwise the answer has one in FrameStdout frames.
 type CpStart struct {
 	// Path is VOLUME or VOLUME/PATH, or the absolute path at which the copy sees a file of a volume.
 	Path string `json:"path"`
 	Into bool   `json:"into,omitempty"` // the client sends the files
-	// Fill, with Into and in place of Path, names a volume that gets the files as its first content,
-	// with their owners. The volume appears in one step, and only if it does not exist yet.
+	// Fill names a volume to create from the files, which keep their owners. The volume is created atomically, and only if
+	// it does not exist yet. Fill needs Into, and replaces Path.
 	Fill string `json:"fill,omitempty"`
 	// Owners, with Into and Path, keeps the numeric owners of the files. The copy must have an image.
 	Owners bool `json:"owners,omitempty"`
 }
 
-// CpEnd is the last frame of the answer. Without Error, all files were sent, or are on disk.
+// CpEnd is the last frame of the answer to POST /v1/cp/{app}. If Error is empty, all files were sent or written to disk.
 type CpEnd struct {
 	Error   string `json:"error,omitempty"`
 	Skipped int    `json:"skipped,omitempty"` // sockets, pipes and devices that were not sent
-	Exists  bool   `json:"exists,omitempty"`  // Error says that the volume of Fill exists
+	Exists  bool   `json:"exists,omitempty"`  // the error is that the volume in CpStart.Fill already exists
 	Owners  bool   `json:"owners,omitempty"`  // repeats CpStart.Owners, which earlier releases ignore
 }
 
-// Cp is like Exec for files of copy n, or of the only copy if n is "". The first frame of in is a
+// Cp is like Exec, but copies files into or out of copy n, or the app's only copy if n is "". The first frame of in is a
 // CpStart.
 func (c *Client) Cp(ctx context.Context, app, n string, in io.ReadCloser) (io.ReadCloser, error) {
-	return c.exchange(ctx, "/v1/cp/", app, n, in)
+	return c.exchangeFrames(ctx, "/v1/cp/", app, n, in)
 }
 
 // FrameWriter writes a stream of bytes to W as frames of one kind.
@@ -51,11 +51,11 @@ func (f FrameWriter) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// CpReader reads the tar stream in the frames of R. It returns io.EOF only at an empty frame or a
-// CpEnd without an error, so that a broken connection never looks like the end of the files.
+// CpReader reads frames from R, and returns the tar stream that they carry. It returns io.EOF only after an empty frame,
+// or after a CpEnd that reports success. So a broken connection never looks like the end of the files.
 type CpReader struct {
 	R   io.Reader
-	End CpEnd // set by the frame that holds it
+	End CpEnd // set once the last frame has been read
 
 	rest []byte
 	err  error

@@ -8,8 +8,8 @@ const (
 	MaxDebugEvents = 1000             // of ?events=
 )
 
-// DebugHost is an element of GET /v1/debug, which lists the hosts in the order of their use for a
-// bug report: the host that answers, those with a Raft server, the other living ones, the rest.
+// DebugHost is an element of GET /v1/debug. That route lists the hosts most useful for a bug report first: the answering
+// host, those with a Raft server, the other live hosts, and the rest.
 type DebugHost struct {
 	Name    string `json:"name"`
 	Status  string `json:"status"` // by gossip
@@ -20,5 +20,5 @@ type DebugHost struct {
 // the contents of the files may change with any release.
 type DebugFiles struct {
 	Files   map[string][]byte `json:"files"`
-	Missing map[string]string `json:"missing,omitempty"` // why, by file
+	Missing map[string]string `json:"missing,omitempty"` // by file name, why the file is missing
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Code sorts errors by what the caller can do about them.
+// Code classifies an error by what the caller can do about it.
 type Code string
 
 // The codes of errors.
@@ -27,7 +27,7 @@ const (
 	CodeInternal Code = "internal"
 )
 
-var statusOf = map[Code]int{
+var httpStatusOf = map[Code]int{
 	CodeInvalid: http.StatusBadRequest, CodeNotYet: http.StatusNotImplemented,
 	CodeRejected: http.StatusConflict, CodeNotFound: http.StatusNotFound,
 	CodeNoLeader: http.StatusServiceUnavailable, CodeUnknown: http.StatusGatewayTimeout,
@@ -40,10 +40,11 @@ var statusOf = map[Code]int{
 type Error struct {
 	Code    Code   `json:"code"`
 	Message string `json:"message"`
-	// Missing is "app" or "host" if a change names one that does not exist, and Message does not
-	// say how to list them.
+	// Missing is "app" or "host" if a change names one that does not exist, and Message does not say how to list the
+	// existing ones.
 	Missing string `json:"missing,omitempty"`
-	// Parted is set if a change is rejected only because it lacks the consent part_volumes.
+	// Parted lists the volumes whose files a change would hide from their app. It is set if the change is rejected only
+	// because the request does not set part_volumes.
 	Parted []topology.PartedVolume `json:"parted,omitempty"`
 	// Quorum is set with CodeNoLeader if too many voters are lost for an election.
 	Quorum *Quorum `json:"quorum,omitempty"`
@@ -51,7 +52,7 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Message }
 
-// NoTokenAllows is in the message of each denial that root of a host would not get. Clients rely on it.
+// NoTokenAllows is part of the message of each denial that local root would not get. Clients search for it.
 const NoTokenAllows = "no token allows this request"
 
 // Errorf makes an Error.
@@ -74,7 +75,7 @@ func WriteError(w http.ResponseWriter, err error) {
 	if e, ok := errors.AsType[*Error](err); ok {
 		answer.Code, answer.Missing, answer.Parted, answer.Quorum = e.Code, e.Missing, e.Parted, e.Quorum
 	}
-	WriteJSON(w, statusOf[answer.Code], answer)
+	WriteJSON(w, httpStatusOf[answer.Code], answer)
 }
 
 // WriteJSON answers a request with v.
@@ -84,7 +85,7 @@ func WriteJSON(w http.ResponseWriter, status int, v any) {
 	json.NewEncoder(w).Encode(v) //nolint:errcheck // the client has gone
 }
 
-// readError makes the error that an answer carries.
+// readError decodes the error in a response.
 func readError(resp *http.Response) error {
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
 	e := &Error{}

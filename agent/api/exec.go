@@ -16,7 +16,7 @@ import (
 // run beside a copy.
 type ExecStart struct {
 	Command []string `json:"command"`
-	// Terminal gives the command a terminal of that size, of the kind that Term names.
+	// Terminal gives the command a terminal of the size in ExecSize. Term names the terminal's type.
 	Terminal bool   `json:"terminal,omitempty"`
 	Term     string `json:"term,omitempty"`
 	ExecSize
@@ -46,8 +46,8 @@ const (
 	FrameStderr byte = 'e'
 	FrameEnd    byte = 'x' // ExecEnd as JSON; last of all, once
 
-	// FrameStartAs replaces FrameStart for an exec with Env or User. It is a RunStart as JSON. A host
-	// of an earlier release refuses it, and would ignore those fields in FrameStart.
+	// FrameStartAs replaces FrameStart for an exec with Env or User, and holds a RunStart as JSON. A host of an earlier
+	// release refuses it, whereas it would silently ignore those fields in FrameStart.
 	FrameStartAs byte = 'a'
 )
 
@@ -72,7 +72,7 @@ func WriteJSONFrame(w io.Writer, kind byte, v any) error {
 	return WriteFrame(w, kind, b)
 }
 
-// ReadFrame reads one frame. The error is io.EOF where the stream ends between two.
+// ReadFrame reads one frame. It returns io.EOF if the stream ends between two frames.
 func ReadFrame(r io.Reader) (kind byte, data []byte, err error) {
 	var head [5]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -92,11 +92,11 @@ func ReadFrame(r io.Reader) (kind byte, data []byte, err error) {
 // Exec runs a command beside copy n, or beside the first running copy if n is "". It sends
 // the frames from in, and closes in when ctx ends. The caller closes the returned stream.
 func (c *Client) Exec(ctx context.Context, app, n string, in io.ReadCloser) (io.ReadCloser, error) {
-	return c.exchange(ctx, "/v1/exec/", app, n, in)
+	return c.exchangeFrames(ctx, "/v1/exec/", app, n, in)
 }
 
-// exchange sends frames to a route of an app, and returns those of the answer.
-func (c *Client) exchange(ctx context.Context, route, app, n string, in io.ReadCloser) (io.ReadCloser, error) {
+// exchangeFrames sends the frames of in to a route of an app, and returns the stream of the answer's frames.
+func (c *Client) exchangeFrames(ctx context.Context, route, app, n string, in io.ReadCloser) (io.ReadCloser, error) {
 	// The transport waits for a read of the body even when the request is cancelled.
 	context.AfterFunc(ctx, func() { in.Close() })
 	target := c.base + route + url.PathEscape(app)
@@ -110,7 +110,7 @@ func (c *Client) exchange(ctx context.Context, route, app, n string, in io.ReadC
 	req.Header.Set("Expect", "100-continue") // an agent that refuses it does not wait for the end of in
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return nil, c.lost(http.MethodGet, route+app, err)
+		return nil, c.transportError(http.MethodGet, route+app, err)
 	}
 	if resp.StatusCode >= 300 {
 		defer resp.Body.Close()
@@ -119,13 +119,14 @@ func (c *Client) exchange(ctx context.Context, route, app, n string, in io.ReadC
 	return execOutput{resp}, nil
 }
 
-// execOutput is the body of an answer. It ends with the error of deniedSince, if there is one.
+// execOutput is the body of a streaming answer. If the caller loses its rights meanwhile, Read returns that error
+// instead of io.EOF.
 type execOutput struct{ resp *http.Response }
 
 func (o execOutput) Read(p []byte) (int, error) {
 	n, err := o.resp.Body.Read(p)
 	if errors.Is(err, io.EOF) {
-		err = cmp.Or(deniedSince(o.resp), err)
+		err = cmp.Or(deniedInTrailer(o.resp), err)
 	}
 	return n, err
 }

@@ -9,13 +9,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Images is the answer of GET /v1/images: what a client needs to resolve an image.
+// Images is the answer of GET /v1/images: the data that a client needs to resolve the name of an image.
 type Images struct {
 	Architectures []string `json:"architectures"` // of the hosts that can run images
-	Hosts         int      `json:"hosts"`         // all of the mesh
+	Hosts         int      `json:"hosts"`         // the number of hosts in the mesh
 	Images        []Image  `json:"images"`        // the pushed ones by name, then those of apps by app
-	// For holds the names that operators of some apps have pushed, each with those apps. Such a
-	// name stands for its image in no other app.
+	// For maps each image name that was pushed by an operator of only some apps to those apps. The name resolves to that
+	// image in no other app.
 	For map[string][]string `json:"for,omitempty"`
 }
 
@@ -24,7 +24,7 @@ type Image struct {
 	Name          string   `json:"name"`
 	Digest        string   `json:"digest"`
 	Architectures []string `json:"architectures"`
-	App           string   `json:"app,omitempty"` // empty: it was pushed
+	App           string   `json:"app,omitempty"` // empty for an image that was pushed under Name
 }
 
 // ImagesOf lists the images of a mesh.
@@ -36,6 +36,7 @@ func ImagesOf(state *topology.State, obs topology.Observations) Images {
 		}
 	}
 	slices.Sort(out.Architectures)
+
 	for _, n := range topology.ImagesOf(state).Named {
 		out.Images = append(out.Images, Image{Name: n.Name, Digest: n.Digest, Architectures: slices.Sorted(maps.Keys(n.Layers))})
 		if owner := n.Owner.In(state); owner.Scoped() {
@@ -63,10 +64,10 @@ type ImageContent struct {
 
 // ImageCheck is the body of POST /v1/images/{digest}/check.
 type ImageCheck struct {
-	Apps []intent.App `json:"apps,omitempty"` // that are to run the image; without any, only its layers are checked
+	Apps []intent.App `json:"apps,omitempty"` // the apps that will run the image; without any, only its layers are checked
 }
 
-// ImageChecked is its answer, unless the check has failed.
+// ImageChecked is the answer of POST /v1/images/{digest}/check, unless the check has failed.
 type ImageChecked struct {
 	Waiting string `json:"waiting,omitempty"` // the host is still fetching layers; ask again
 	Stuck   bool   `json:"stuck,omitempty"`   // the last try to fetch one has failed

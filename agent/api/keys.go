@@ -17,8 +17,8 @@ type KeyStatus struct {
 // HostKeys describes the gossip keys and the certificate of one host.
 type HostKeys struct {
 	Host            string    `json:"host"`
-	Current         bool      `json:"current"`                   // it has confirmed the present phase
-	Away            bool      `json:"away,omitempty"`            // a rotation does not wait for it
+	Current         bool      `json:"current"`                   // the host has confirmed the current phase of the rotation
+	Away            bool      `json:"away,omitempty"`            // a rotation does not wait for this host
 	EarlierRelease  bool      `json:"earlier_release,omitempty"` // it neither changes its gossip key nor renews its certificate
 	CertificateEnds time.Time `json:"certificate_ends,omitzero"` // unknown until the host reports it to the present leader
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// UnknownLabels returns a warning for each label that an app of in names and no host has. Such
-// a label counts as empty, so a typo in zone != 'c' allows every host.
+// UnknownLabels returns a warning for each label that an app of in refers to, and that no host has. Such a label counts
+// as empty, so a misspelt label in zone != 'c' allows every host.
 func UnknownLabels(in intent.Intents, obs topology.Observations) (out []string) {
 	has := map[string]bool{}
 	for _, h := range obs.Hosts {
@@ -20,6 +20,7 @@ func UnknownLabels(in intent.Intents, obs topology.Observations) (out []string) 
 		}
 	}
 	known := slices.Sorted(maps.Keys(has))
+
 	warned := map[string]bool{}
 	warn := func(path, label, otherwise string) {
 		if has[label] || warned[label] {
@@ -31,6 +32,7 @@ func UnknownLabels(in intent.Intents, obs topology.Observations) (out []string) 
 		}
 		out = append(out, fmt.Sprintf("%s: no host has the label %q, so it counts as empty; %s", path, label, otherwise))
 	}
+
 	const set = "set it in labels of a host block or of agent.hcl"
 	seen := map[string]bool{}
 	for _, e := range in.Expressions() {
@@ -44,6 +46,7 @@ func UnknownLabels(in intent.Intents, obs topology.Observations) (out []string) 
 			}
 		}
 	}
+
 	for _, a := range in.Apps {
 		if a.Place.Spread != "" {
 			warn("app."+a.Name+".place.spread", a.Place.Spread, set)

@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// HeaderLeaderless marks an answer that no leader gave. Its value is a Leaderless, as JSON.
+// HeaderLeaderless marks an answer that was given without a leader. Its value is a Leaderless, as JSON.
 const HeaderLeaderless = "Ganglion-Leaderless"
 
-// The values of ?stale=, by which a read accepts an answer that no leader gave.
+// The values of ?stale=, with which a read accepts an answer that was given without a leader.
 const (
 	StaleAllowed = "true" // if no quorum can form, or no leader is elected in time
 	StaleNow     = "now"  // without looking for a leader
@@ -19,7 +19,7 @@ const (
 // Quorum is one host's view of the voters.
 type Quorum struct {
 	Voters int      `json:"voters"` // 0: the host knows none
-	Lost   []string `json:"lost"`   // the hosts of voters that gossip does not call alive
+	Lost   []string `json:"lost"`   // the hosts of the voters that gossip does not see alive
 }
 
 // Gone reports whether too few voters are left to elect a leader.
@@ -39,7 +39,7 @@ func (q Quorum) Cause() string {
 	return fmt.Sprintf("%d of %d voters are lost (%s)", len(q.Lost), q.Voters, names)
 }
 
-// Advice returns the remedy, as a sentence that the command completes.
+// Advice returns the remedy for a lost quorum: the beginning of a sentence, and the command that completes it.
 func (q Quorum) Advice() (text, command string) {
 	const recoverLost, where = "ganglion recover --lost ", " gone for good, run on a surviving host:"
 	switch len(q.Lost) {
@@ -57,12 +57,12 @@ func (q Quorum) Refusal() *Error {
 	return &Error{Code: CodeNoLeader, Quorum: &q, Message: "no leader: " + q.Cause() + "; nothing was changed. " + advice + " " + command}
 }
 
-// Leaderless describes an answer that no leader gave. Such an answer is for people: it may lack
-// changes, so no decision may rest on it.
+// Leaderless describes an answer that was given without a leader. Such an answer may lack recent changes, so it is meant
+// for people, and no automatic decision may rely on it.
 type Leaderless struct {
 	Quorum
 	Why      string `json:"why,omitempty"`    // why no leader answers, if the quorum is not Gone
-	Host     string `json:"host"`             // that made the answer
+	Host     string `json:"host"`             // the host that gave the answer
 	Revision uint64 `json:"revision"`         // of that host's state of the mesh; 0: it has none
 	Behind   bool   `json:"behind,omitempty"` // the host knows that its state lacks later changes
 }
@@ -87,19 +87,19 @@ func (l Leaderless) Source() string {
 	return fmt.Sprintf("This is what %s and the hosts that it reaches know, at revision %d. It may lack later changes.", l.Host, l.Revision)
 }
 
-// Mark sets HeaderLeaderless.
+// Mark sets HeaderLeaderless in h to l.
 func (l Leaderless) Mark(h http.Header) {
 	text, _ := json.Marshal(l) // it has only strings and numbers
 	h.Set(HeaderLeaderless, string(text))
 }
 
-// LeaderlessIn returns the mark of an answer, or nil if the leader gave the answer.
+// LeaderlessIn decodes HeaderLeaderless. It returns nil if the header is absent, because the leader gave the answer.
 func LeaderlessIn(h http.Header) *Leaderless {
 	text := h.Get(HeaderLeaderless)
 	if text == "" {
 		return nil
 	}
 	l := &Leaderless{}
-	_ = json.Unmarshal([]byte(text), l) // a mark that cannot be read is still a mark
+	_ = json.Unmarshal([]byte(text), l) // even an unreadable header means that no leader answered
 	return l
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// refusals rejects a rule that compiles but holds always or never, or would act on
+// checkLintErrors rejects a rule that compiles, but whose condition is always or never true, or that would act on
 // everything. Hosts skip this check, so rules that an older release accepted keep running.
-func refusals(rule *reflexes.Rule) error {
+func checkLintErrors(rule *reflexes.Rule) error {
 	bad := &intent.ValidationError{}
 	for _, f := range reflexes.Lint([]*reflexes.Rule{rule}) {
 		if f.Refuse {
@@ -33,11 +33,13 @@ func Warnings(in, mesh intent.Intents) ([]reflexes.Finding, error) {
 	if err != nil {
 		return nil, err
 	}
-	rules := j.rules(in)
+
+	rules := j.compileAll(in)
 	mine := map[string]bool{}
 	for _, r := range rules {
 		mine[r.Name] = true
 	}
+
 	var rest intent.Intents
 	for _, a := range mesh.Apps {
 		if !slices.ContainsFunc(in.Apps, func(b intent.App) bool { return a.Name == b.Name }) {
@@ -49,7 +51,8 @@ func Warnings(in, mesh intent.Intents) ([]reflexes.Finding, error) {
 			rest.Reflexes = append(rest.Reflexes, r)
 		}
 	}
-	found := append(reflexes.Unknown(rules, declared(in, mesh)), reflexes.Lint(append(rules, j.rules(rest)...))...)
+
+	found := append(reflexes.Unknown(rules, declaredNames(in, mesh)), reflexes.Lint(append(rules, j.compileAll(rest)...))...)
 	return slices.DeleteFunc(found, func(f reflexes.Finding) bool { return f.Refuse || !mine[f.Rule] && !mine[f.Other] }), nil
 }
 
@@ -58,8 +61,8 @@ func WarningText(f reflexes.Finding) string {
 	return fmt.Sprintf("reflex %s: %s: %s; %s", f.Rule, f.Path, f.Why, f.Fix)
 }
 
-// declared lists the apps and senses that rules can name.
-func declared(all ...intent.Intents) (d reflexes.Declared) {
+// declaredNames lists the apps and senses that rules can refer to.
+func declaredNames(all ...intent.Intents) (d reflexes.Declared) {
 	for _, in := range all {
 		for _, a := range in.Apps {
 			d.Apps = append(d.Apps, a.Name)
@@ -71,9 +74,8 @@ func declared(all ...intent.Intents) (d reflexes.Declared) {
 	return d
 }
 
-// rules compiles the reflexes of in, less those that this release does not
-// understand.
-func (j *Judge) rules(in intent.Intents) (out []*reflexes.Rule) {
+// compileAll compiles the reflexes of in. It skips those that this release does not understand.
+func (j *Judge) compileAll(in intent.Intents) (out []*reflexes.Rule) {
 	add := func(list []intent.Reflex, app string) {
 		for _, r := range list {
 			if rule, err := j.Rule(r, app); err == nil {

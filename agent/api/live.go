@@ -22,18 +22,18 @@ type LiveStatus struct {
 	Set           string            `json:"set"`
 	Paused        bool              `json:"paused,omitempty"`
 	By            string            `json:"by,omitempty"`      // who applied it
-	Expires       *time.Time        `json:"expires,omitempty"` // the token with whose rights it acts
+	Expires       *time.Time        `json:"expires,omitempty"` // when the token expires whose rights the program uses
 	Applied       uint64            `json:"applied"`           // the index at which it was applied
 	Architectures []string          `json:"architectures"`
 	Limits        intent.LiveLimits `json:"limits"`
 	Versions      map[string]string `json:"versions"` // of the apps of its set
 
-	Holds []topology.Hold `json:"holds"` // none: the mesh has its output
-	// Pending identifies the holds that an approval lifts; empty if there are none.
+	Holds []topology.Hold `json:"holds"` // the safeguards that hold its output back; empty if all is applied
+	// Pending identifies the held changes, for a LiveApproval. It is empty if there are none.
 	Pending    string         `json:"pending,omitempty"`
 	Reads      []intent.Read  `json:"reads,omitempty"`
-	Runs       int            `json:"runs"`                 // at this leader
-	Unenforced []string       `json:"unenforced,omitempty"` // the parts of the isolation that the leader's host lacks
+	Runs       int            `json:"runs"`                 // how often the program has run on the current leader
+	Unenforced []string       `json:"unenforced,omitempty"` // the parts of the sandbox that the leader's host cannot enforce
 	Decisions  []LiveDecision `json:"decisions,omitempty"`  // the oldest first
 }
 
@@ -46,7 +46,7 @@ type LiveDecision struct {
 	ApprovedBy string                `json:"approved_by,omitempty"`
 }
 
-// LiveRun is one run of a live program. The view has only the values that the program has read.
+// LiveRun is the input and output of one run of a live program. View has only the values that the program read.
 type LiveRun struct {
 	View   intent.ViewData `json:"view"`
 	Output intent.Output   `json:"output"`
@@ -54,14 +54,13 @@ type LiveRun struct {
 
 // LiveApproval is the body of POST /v1/live/{set}/approve.
 type LiveApproval struct {
-	Pending string `json:"pending"` // of the LiveStatus that the user has seen
+	Pending string `json:"pending"` // LiveStatus.Pending, as the user has seen it
 }
 
-// LivePlanRequest is the body of POST /v1/live-plan: one step of a rehearsal.
+// LivePlanRequest is the body of POST /v1/live-plan, which previews the effect of one output of a live program.
 type LivePlanRequest struct {
 	Set string `json:"set,omitempty"`
-	// Intents are those of an output, with digests. Nil: the set stays as it is. Partial is set if
-	// the output lacks values.
+	// Intents are the program's output, with digests; nil leaves the set as it is. Partial is set if the output lacks values.
 	Intents *intent.Intents   `json:"intents,omitempty"`
 	Partial bool              `json:"partial,omitempty"`
 	Limits  intent.LiveLimits `json:"limits,omitzero"`
@@ -69,7 +68,7 @@ type LivePlanRequest struct {
 	Drain   []string          `json:"drain,omitempty"`
 }
 
-// LivePlan is the mesh after a LivePlanRequest.
+// LivePlan is the answer to a LivePlanRequest: the mesh as it would be afterwards.
 type LivePlan struct {
 	Preview       topology.Preview `json:"preview"`
 	Holds         []topology.Hold  `json:"holds,omitempty"`
@@ -81,5 +80,5 @@ type LivePlan struct {
 type Measure struct {
 	Read    intent.Read     `json:"read"`
 	Samples []intent.Sample `json:"samples,omitempty"`
-	Why     string          `json:"why,omitempty"` // there are none
+	Why     string          `json:"why,omitempty"` // why there are no samples
 }

@@ -2,13 +2,13 @@ package api
 
 import "github.com/ganglion-mesh/ganglion/intent"
 
-// NotifyStatus is the state of a notify declaration. It holds no part of the address.
+// NotifyStatus is the state of a notify declaration. It contains no part of the webhook's URL.
 type NotifyStatus struct {
 	Name    string `json:"name"`
-	Open    int    `json:"open"`              // critical troubles that were sent, and last
+	Open    int    `json:"open"`              // critical troubles that were sent, and are not resolved yet
 	Unsent  int    `json:"unsent"`            // troubles whose beginning or end waits to be sent
 	Failure string `json:"failure,omitempty"` // why the last message was not delivered
 
-	Level     string          `json:"level,omitempty"` // these two are as declared
+	Level     string          `json:"level,omitempty"` // Level and Heartbeat are as declared
 	Heartbeat intent.Duration `json:"heartbeat,omitempty"`
 }

@@ -1,14 +1,14 @@
 package api
 
-// PermitRequest is the body of POST /v1/permit: a host asks for one mesh-wide action. The
-// leader checks the safeguards, charges the action budget, and commits the action if it is
-// the leader's to perform. Action.Loan is not used.
+// PermitRequest is the body of POST /v1/permit, by which a host asks for one mesh-wide reflex action. The leader
+// checks the safeguards and charges the action budget. It also commits the action, unless the host performs it itself.
+// Action.Loan is not used.
 type PermitRequest struct {
 	Action ActRequest `json:"action"`
 	Boot   string     `json:"boot"` // of the host's kernel
 	Key    string     `json:"key"`  // a repeated request with the same key is charged once; at most MaxLoanKey bytes
-	// Alive is how many hosts the host sees alive; 0: not said. The leader, which knows the
-	// roster, applies the failure gate to it.
+	// Alive is how many hosts the asking host sees alive, or 0 if it does not say. The leader compares it with the
+	// roster, to apply the failure gate.
 	Alive int `json:"alive,omitempty"`
 }
 

@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// UnknownPlaces returns a warning for each host and app that a place block of in names, and that
-// neither the mesh nor in has.
+// UnknownPlaces returns a warning for each host or app that a place block of in names, and that exists neither in the
+// mesh nor in in.
 func UnknownPlaces(in intent.Intents, s *topology.State) (out []string) {
 	const most = 20 // warnings; the search for a similar name reads all hosts
 	hosts := func(path string, names []string) {
@@ -28,6 +28,7 @@ func UnknownPlaces(in intent.Intents, s *topology.State) (out []string) {
 			out = append(out, fmt.Sprintf("%s: the mesh has no host %q; %s", path, name, hint))
 		}
 	}
+
 	if in.Ingress != nil {
 		hosts("ingress.hosts", in.Ingress.Hosts)
 	}

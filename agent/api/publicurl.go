@@ -2,8 +2,8 @@ package api
 
 import "net/url"
 
-// PublicURL returns a URL of a NATS server without its secret: the password, or the
-// token that stands alone before the @.
+// PublicURL returns the URL of a NATS server without its secret: the password, or a token in the place of the user
+// name.
 func PublicURL(s string) string {
 	u, err := url.Parse(s)
 	if err != nil {

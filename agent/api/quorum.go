@@ -11,7 +11,7 @@ type QuorumRequest struct {
 // QuorumPlan describes a recovery of the quorum.
 type QuorumPlan struct {
 	Mesh string `json:"mesh"`
-	Host string `json:"host"` // has the best log, and leads afterwards
+	Host string `json:"host"` // the host with the most complete Raft log, which leads afterwards
 	// Earlier is set if an earlier request has recovered the mesh. The other fields are then empty.
 	Earlier bool `json:"earlier,omitempty"`
 
@@ -22,7 +22,7 @@ type QuorumPlan struct {
 	Replaced []topology.CopyKey `json:"replaced"`
 	// Stranded lists the copies whose data is on a lost host.
 	Stranded []StrandedCopy `json:"stranded"`
-	// Leases names the singletons and addresses that wait for LeaseWaitMS.
+	// Leases names the singletons and addresses that must wait LeaseWaitMS, until their old leases have expired.
 	Leases      []string `json:"leases"`
 	LeaseWaitMS int64    `json:"lease_wait_ms,omitempty"`
 	// LostSecrets names the secrets whose value no voter can read afterwards.
@@ -33,16 +33,18 @@ type QuorumPlan struct {
 type StrandedCopy struct {
 	Copy   topology.CopyKey `json:"copy"`
 	Host   string           `json:"host"`
-	Mirror string           `json:"mirror,omitempty"` // a survivor that holds one
+	Mirror string           `json:"mirror,omitempty"` // a surviving host that holds a mirror of the data
 	Backup bool             `json:"backup,omitempty"` // the app declares backups
+	// Elsewhere is set if peers or another app may have the current data, which a restore could overwrite.
+	Elsewhere bool `json:"elsewhere,omitempty"`
 }
 
-// Survey is the answer of a host to the one that plans a recovery.
+// Survey is a host's answer to the host that plans the recovery of a lost quorum.
 type Survey struct {
 	topology.Survivor
 	Leads bool `json:"leads,omitempty"`
-	// Server is the id of its Raft server, if it has one. Term is the server's term; LogTerm and
-	// LogEnd are those of the last entry.
+	// Server is the id of the host's Raft server, if it has one. Term is that server's term. LogTerm and LogEnd are the
+	// term and the index of its last log entry.
 	Server  string `json:"server,omitempty"`
 	Term    uint64 `json:"term,omitempty"`
 	LogTerm uint64 `json:"log_term,omitempty"`

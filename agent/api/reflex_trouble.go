@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -15,14 +15,14 @@ const (
 	maxReflexWhy      = 300
 )
 
-// ReflexTrouble is a reflex that needs a person on one host.
+// ReflexTrouble describes a reflex on one host that needs an operator's attention.
 type ReflexTrouble struct {
 	Reflex string                `json:"reflex"`
 	App    string                `json:"app,omitempty"`    // the app that contains it
 	Target string                `json:"target,omitempty"` // the most urgent one, such as copy:web/2
 	State  reflexes.TroubleState `json:"state"`            // gave-up, common-cause, blocked, emitted, blind or unable
 	Why    string                `json:"why"`              // for emitted: the condition
-	// Emit and Severity are those of the most urgent emit that the incident has reached.
+	// Emit and Severity come from the most urgent emit action that the reflex has reached in this incident.
 	Emit     string          `json:"emit,omitempty"`
 	Severity intent.Severity `json:"severity,omitempty"`
 }

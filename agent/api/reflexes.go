@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// Judge compiles valid reflexes as hosts do. It is expensive to create, and immutable.
+// Judge validates and compiles reflexes in the same way as hosts do. It is expensive to create, and immutable.
 type Judge struct {
 	compiler *reflexes.Compiler
 }
@@ -36,7 +36,7 @@ func (j *Judge) Reflex(r intent.Reflex, app string) error {
 	if err != nil {
 		return err
 	}
-	return refusals(rule)
+	return checkLintErrors(rule)
 }
 
 // Rule compiles a reflex to a rule named by RuleName.
@@ -54,7 +54,7 @@ func RuleName(reflex, app string) string {
 	return topology.RuleKey(app, reflex)
 }
 
-// SplitRule takes RuleName apart.
+// SplitRule splits a result of RuleName into the reflex and its app.
 func SplitRule(rule string) (reflex, app string) {
 	if app, reflex, ok := strings.Cut(rule, "/"); ok {
 		return reflex, app
@@ -73,25 +73,25 @@ func checkReflexes(in intent.Intents) error {
 	}
 	for _, r := range in.Reflexes {
 		if err := j.Reflex(r, ""); err != nil {
-			return misdeclared("reflex."+r.Name, err)
+			return invalidDeclarationError("reflex."+r.Name, err)
 		}
 	}
 	for _, a := range in.Apps {
 		for _, r := range a.Reflexes {
 			err := j.Reflex(r, a.Name)
 			if err == nil {
-				err = immovable(r, a)
+				err = checkEvictable(r, a)
 			}
 			if err != nil {
-				return misdeclared("app."+a.Name+".reflex."+r.Name, err)
+				return invalidDeclarationError("app."+a.Name+".reflex."+r.Name, err)
 			}
 		}
 	}
 	return nil
 }
 
-// immovable rejects evict for an app whose copies cannot move to another host.
-func immovable(r intent.Reflex, a intent.App) error {
+// checkEvictable rejects the action evict for an app whose copies cannot move to another host.
+func checkEvictable(r intent.Reflex, a intent.App) error {
 	bad := &intent.ValidationError{}
 	for i, act := range r.Act {
 		if kind := a.Kind(); act.Op == "evict" && kind != intent.KindReplicated && kind != intent.KindSingleton {
@@ -123,7 +123,7 @@ func Far(in intent.Intents) (out []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, r := range j.rules(in) {
+	for _, r := range j.compileAll(in) {
 		if r.Class() == reflexes.ClassB && !r.Observe {
 			out = append(out, r.Name)
 		}
@@ -131,8 +131,8 @@ func Far(in intent.Intents) (out []string, err error) {
 	return out, nil
 }
 
-// misdeclared turns the problems of the declaration at path into an API error.
-func misdeclared(path string, err error) error {
+// invalidDeclarationError turns the problems of the declaration at path into an API error.
+func invalidDeclarationError(path string, err error) error {
 	var bad *intent.ValidationError
 	if !errors.As(err, &bad) {
 		return Errorf(CodeInvalid, "%s: %v", path, err)
@@ -154,7 +154,7 @@ type Reflex struct {
 	Act   []string `json:"act"`
 	Class string   `json:"class,omitempty"` // "tell" (only emits), "A" (local actions) or "B" (mesh-wide actions)
 	Limit string   `json:"limit,omitempty"` // on one host
-	Stage string   `json:"stage,omitempty"` // where it is in force, if not everywhere
+	Stage string   `json:"stage,omitempty"` // where the reflex is in force during a staged rollout
 	// Declared is the full declaration, with defaults.
 	Declared intent.Reflex `json:"declared"`
 }
@@ -173,7 +173,7 @@ type ReflexAbout struct {
 	On   string `json:"on,omitempty"`
 }
 
-// ReflexMute asks a host to keep reflexes from acting for a while; 0 ends that.
+// ReflexMute asks a host to keep reflexes from acting for ForMS milliseconds. A ForMS of 0 unmutes them.
 type ReflexMute struct {
 	ReflexAbout
 	ForMS int64 `json:"for_ms"`
@@ -197,8 +197,7 @@ type ReflexTarget struct {
 	Holds []string `json:"holds,omitempty"`
 }
 
-// ReflexFact is a variable as a host sees it now. Value is null if it is not
-// known.
+// ReflexFact is the current value of a variable on a host. Value is null if it is not known.
 type ReflexFact struct {
 	Var    string         `json:"var"`
 	Target string         `json:"target"`

@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// ageToleranceMS is how far an age of a copy may differ from the leader's estimate before the
-// copy is reported again.
+// ageToleranceMS is how far a duration in a copy's report, such as its age, may differ from the leader's estimate before
+// the host reports the copy again.
 const ageToleranceMS = 100
 
 // ReportChanges is the body of POST /v1/report/changes: the difference between a host's Report
@@ -22,13 +22,13 @@ type ReportChanges struct {
 	Base      uint64 `json:"base"`       // Seq of the accepted report
 	ElapsedMS int64  `json:"elapsed_ms"` // since that report was made
 
-	// These replace the fields of the same names.
+	// The following four fields replace those of the same names in the Report.
 	Seq     uint64 `json:"seq"`
 	Clock   int64  `json:"clock,omitempty"`
 	EveryMS int64  `json:"every_ms,omitempty"`
 	Vitals  Vitals `json:"vitals,omitzero"`
 
-	// Rest holds all other fields but Copies and Services.Ready, if one of them has changed.
+	// Rest holds all other fields of the Report except Copies and Services.Ready. It is nil if none of them has changed.
 	Rest    *Report            `json:"rest,omitempty"`
 	Copies  []CopyReport       `json:"copies,omitempty"` // new or changed
 	Gone    []string           `json:"gone,omitempty"`   // ids of copies
@@ -36,43 +36,43 @@ type ReportChanges struct {
 	Unready []topology.CopyKey `json:"unready,omitempty"`
 }
 
-// ChangesSince returns what turns base, which was made elapsed ago, into r.
+// ChangesSince returns the changes that turn base into r. elapsed is the time since base was made.
 func (r Report) ChangesSince(base Report, elapsed time.Duration) ReportChanges {
 	c := ReportChanges{
 		Host: r.Host, Boot: r.Boot, Base: base.Seq, ElapsedMS: elapsed.Milliseconds(),
 		Seq: r.Seq, Clock: r.Clock, EveryMS: r.EveryMS, Vitals: r.Vitals,
 	}
-	if rest := r.rest(); !reflect.DeepEqual(rest, base.rest()) {
+	if rest := r.withoutDiffedFields(); !reflect.DeepEqual(rest, base.withoutDiffedFields()) {
 		c.Rest = &rest
 	}
-	c.Copies, c.Gone = difference(base.Copies, r.Copies, copyID, func(old, now CopyReport) bool { return old.aged(c.ElapsedMS).close(now) })
-	c.Ready, c.Unready = difference(base.ready(), r.ready(), readyKey, names.Ready.Equal)
+	c.Copies, c.Gone = difference(base.Copies, r.Copies, copyID, func(old, now CopyReport) bool { return old.agedBy(c.ElapsedMS).nearlyEqual(now) })
+	c.Ready, c.Unready = difference(base.readyCopies(), r.readyCopies(), readyKey, names.Ready.Equal)
 	return c
 }
 
-// With returns r with the changes, whose base it must be. The copies are then ordered by id.
+// With returns r with the changes c applied. r must be the base of c. The copies in the result are ordered by id.
 func (r Report) With(c ReportChanges) Report {
-	next := r.rest()
+	next := r.withoutDiffedFields()
 	if c.Rest != nil {
-		next = c.Rest.rest()
+		next = c.Rest.withoutDiffedFields()
 	}
 	next.Host, next.HostID, next.Boot = r.Host, r.HostID, r.Boot
 	next.Seq, next.Clock, next.EveryMS, next.Vitals = c.Seq, c.Clock, c.EveryMS, c.Vitals
 	aged := make([]CopyReport, len(r.Copies))
 	for i, one := range r.Copies {
-		aged[i] = one.aged(c.ElapsedMS)
+		aged[i] = one.agedBy(c.ElapsedMS)
 	}
-	next.Copies = patched(aged, c.Copies, c.Gone, copyID, cmp.Compare[string])
+	next.Copies = applyDifference(aged, c.Copies, c.Gone, copyID, cmp.Compare[string])
 	if next.Services != nil {
-		next.Services.Ready = patched(r.ready(), c.Ready, c.Unready, readyKey, func(a, b topology.CopyKey) int {
+		next.Services.Ready = applyDifference(r.readyCopies(), c.Ready, c.Unready, readyKey, func(a, b topology.CopyKey) int {
 			return cmp.Or(cmp.Compare(a.App, b.App), cmp.Compare(a.N, b.N))
 		})
 	}
 	return next
 }
 
-// rest returns r without the fields that ReportChanges carries by themselves.
-func (r Report) rest() Report {
+// withoutDiffedFields returns r without the fields that ReportChanges carries separately.
+func (r Report) withoutDiffedFields() Report {
 	r.Seq, r.Clock, r.EveryMS, r.Vitals, r.Copies = 0, 0, 0, Vitals{}, nil
 	if r.Services != nil {
 		r.Services = new(*r.Services)
@@ -81,7 +81,7 @@ func (r Report) rest() Report {
 	return r
 }
 
-func (r Report) ready() []names.Ready {
+func (r Report) readyCopies() []names.Ready {
 	if r.Services == nil {
 		return nil
 	}
@@ -91,8 +91,8 @@ func (r Report) ready() []names.Ready {
 func copyID(c CopyReport) string              { return c.ID }
 func readyKey(r names.Ready) topology.CopyKey { return r.Copy }
 
-// aged returns the report that a copy without a change gives ms later.
-func (c CopyReport) aged(ms int64) CopyReport {
+// agedBy returns the report that an unchanged copy would give ms milliseconds later.
+func (c CopyReport) agedBy(ms int64) CopyReport {
 	if c.AgeMS > 0 {
 		c.AgeMS += ms
 	}
@@ -105,8 +105,8 @@ func (c CopyReport) aged(ms int64) CopyReport {
 	return c
 }
 
-// close reports whether two reports of a copy are the same, with ages within the tolerance.
-func (c CopyReport) close(o CopyReport) bool {
+// nearlyEqual reports whether two reports of a copy are the same, with durations within ageToleranceMS.
+func (c CopyReport) nearlyEqual(o CopyReport) bool {
 	for _, d := range []int64{c.AgeMS - o.AgeMS, c.ReadyMS - o.ReadyMS, c.BestMS - o.BestMS, c.UnreadyMS - o.UnreadyMS} {
 		if max(d, -d) > ageToleranceMS {
 			return false
@@ -141,8 +141,8 @@ func difference[T any, K comparable](before, now []T, key func(T) K, same func(o
 	return changed, gone
 }
 
-// patched is the inverse of difference. It leaves before as it is.
-func patched[T any, K comparable](before, changed []T, gone []K, key func(T) K, compare func(a, b K) int) []T {
+// applyDifference returns before with the result of difference applied, sorted by key. It does not modify before.
+func applyDifference[T any, K comparable](before, changed []T, gone []K, key func(T) K, compare func(a, b K) int) []T {
 	replaced := make(map[K]bool, len(changed)+len(gone))
 	for _, one := range changed {
 		replaced[key(one)] = true

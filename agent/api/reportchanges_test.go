@@ -74,8 +74,8 @@ func TestChangesKeepTheLeaderCurrent(t *testing.T) {
 				want := h.report()
 				changes := want.ChangesSince(sent, h.now.Sub(made))
 				sent, made, held = sent.With(changes), h.now, held.With(overTheWire(t, changes))
-				if !reflect.DeepEqual(held.rest(), want.rest()) || held.Seq != want.Seq || held.Clock != want.Clock ||
-					!slices.EqualFunc(held.Copies, want.Copies, CopyReport.close) || !slices.EqualFunc(held.ready(), want.ready(), names.Ready.Equal) {
+				if !reflect.DeepEqual(held.withoutDiffedFields(), want.withoutDiffedFields()) || held.Seq != want.Seq || held.Clock != want.Clock ||
+					!slices.EqualFunc(held.Copies, want.Copies, CopyReport.nearlyEqual) || !slices.EqualFunc(held.readyCopies(), want.readyCopies(), names.Ready.Equal) {
 					t.Fatalf("the leader holds\n%+v\nwant\n%+v", held, want)
 				}
 			},

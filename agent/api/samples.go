@@ -14,7 +14,7 @@ type SampleRequest struct {
 	KeepMS int64 `json:"keep_ms,omitempty"`
 }
 
-// Samples is what a host has measured for a SampleRequest.
+// Samples holds the values that a host has measured for a SampleRequest.
 type Samples struct {
 	Host   string                 `json:"host,omitempty"`
 	Copies map[string]CopySamples `json:"copies,omitempty"` // the ready copies of the named apps, by id, as in "queue/0"
@@ -24,7 +24,7 @@ type Samples struct {
 	TrafficFailed string    `json:"traffic_failed,omitempty"` // why the ingress could not be read
 }
 
-// CopySamples is what a host has measured of one copy.
+// CopySamples holds the values that a host has measured for one copy.
 type CopySamples struct {
 	Since   time.Time                  `json:"since,omitzero"`    // when its process started
 	Usage   *CopyUsage                 `json:"usage,omitempty"`   // nil: not asked for, or not measurable

@@ -9,7 +9,7 @@ import (
 // Secret is one element of GET /v1/secrets. No route returns a value to a user.
 type Secret struct {
 	Name      string         `json:"name"`
-	Version   int            `json:"version"`   // the one that an apply binds
+	Version   int            `json:"version"`   // the current version, which an apply gives to apps
 	Set       time.Time      `json:"set"`       // when that version was set, by the leader's clock
 	Generated bool           `json:"generated"` // by the mesh
 	Lost      bool           `json:"lost"`      // the leader has no key for it
@@ -21,10 +21,10 @@ type Secret struct {
 	DNSHook       bool     `json:"dns_hook,omitempty"`       // the DNS hook of the ingress uses it
 
 	OfSet string    `json:"of_set,omitempty"` // the set whose apply has brought its current value
-	Until time.Time `json:"until,omitzero"`   // when it goes, if it is of a set and nothing uses it
+	Until time.Time `json:"until,omitzero"`   // when a secret of a set is deleted, if nothing uses it
 }
 
-// EarlierValue is a value that no app uses. A rollback of the secret can bring it back.
+// EarlierValue is a previous value of a secret that no app uses. A rollback of the secret can bring it back.
 type EarlierValue struct {
 	Version int       `json:"version"`
 	Until   time.Time `json:"until"`
@@ -54,15 +54,15 @@ type SetSecretRequest struct {
 	NoRollout bool `json:"no_rollout,omitempty"` // each app gets the value with its next apply
 }
 
-// SetSecretResponse is the answer to a SetSecretRequest. Versions has the apps that roll it out.
+// SetSecretResponse is the answer to a SetSecretRequest. Its Versions field has the apps that roll out the new value.
 type SetSecretResponse struct {
 	ApplyResponse
 	Version int  `json:"version"`        // the current one
 	Kept    bool `json:"kept,omitempty"` // the secret had this value, or it existed and IfMissing was set
 }
 
-// SecretRolloutRequest is the body of POST /v1/secret-rollout. Each app that declares any of the
-// secrets gets their current values in one version.
+// SecretRolloutRequest is the body of POST /v1/secret-rollout. Each app that declares any of the secrets gets one new
+// version with their current values.
 type SecretRolloutRequest struct {
 	Names []string `json:"names"`
 }
@@ -81,12 +81,11 @@ type SecretValue struct {
 	Lost               bool   `json:"lost,omitempty"` // no voter has its key
 }
 
-// SecretKeysRequest is the body of POST /v1/secret-keys, by which a Raft server asks another for
-// wrapping keys.
+// SecretKeysRequest is the body of POST /v1/secret-keys, by which a Raft server asks another for the keys that encrypt secrets.
 type SecretKeysRequest struct {
 	IDs    []string `json:"ids"`
 	Server string   `json:"server"` // the id of the caller's Raft server
-	Proof  []byte   `json:"proof"`  // the caller's host id, signed with the authority's key
+	Proof  []byte   `json:"proof"`  // the caller's host id, signed with the key of the mesh's CA
 }
 
 // SecretKeys is the answer to a SecretKeysRequest.

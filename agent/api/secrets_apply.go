@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// UsedSecrets returns those of values that an app of in declares, or nil. It refuses a value that
-// the mesh does not store.
+// UsedSecrets returns the entries of values that an app of in declares as secrets, or nil. It refuses a value that is
+// empty or too large.
 func UsedSecrets(in intent.Intents, values map[string][]byte) (used map[string][]byte, _ error) {
 	for _, app := range in.Apps {
 		for _, name := range slices.Sorted(maps.Keys(app.Secrets)) {
@@ -30,16 +30,17 @@ func UsedSecrets(in intent.Intents, values map[string][]byte) (used map[string][
 	return used, nil
 }
 
-// EqualSecret reports whether a stored value of a secret is value.
+// EqualSecret reports whether the stored, encrypted value of the named secret equals value.
 type EqualSecret func(name string, stored topology.SecretValue, value []byte) bool
 
-// PlannedSecrets returns PutIntents.Secrets for the request, whose checked intents are in. A new
-// value is not sealed yet. Without equal, each secret that exists counts as unchanged, and gets a warning.
+// PlannedSecrets returns PutIntents.Secrets for the request, with new values not encrypted yet. in holds the request's
+// checked intents. If equal is nil, each existing secret counts as unchanged, and gets a warning.
 func (r ApplyRequest) PlannedSecrets(state *topology.State, in intent.Intents, equal EqualSecret) (planned map[string]topology.SecretValue, warnings []string, _ error) {
 	used, err := UsedSecrets(in, r.Secrets)
 	if len(used) == 0 {
 		return nil, nil, err
 	}
+
 	planned = map[string]topology.SecretValue{}
 	for _, name := range slices.Sorted(maps.Keys(used)) {
 		x, exists := topology.SecretsOf(state).Get(name)
@@ -48,7 +49,7 @@ func (r ApplyRequest) PlannedSecrets(state *topology.State, in intent.Intents, e
 			continue
 		}
 		planned[name] = topology.SecretValue{Version: x.Last + 1, ID: "planned"}
-		for _, v := range x.Values { // an earlier value keeps its version, so that copies which have it run on
+		for _, v := range x.Values { // an earlier value keeps its version, so that the copies which have it keep running
 			if planned[name].Version != x.Current && equal(name, v, used[name]) {
 				planned[name] = topology.SecretValue{Version: v.Version}
 			}

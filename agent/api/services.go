@@ -24,14 +24,14 @@ type ServicesReport struct {
 	Ready []names.Ready `json:"ready,omitempty"`
 	Link  LinkReport    `json:"link,omitzero"`
 
-	Paths     []reach.PathReport `json:"paths,omitempty"`     // to other hosts, unless all is well
+	Paths     []reach.PathReport `json:"paths,omitempty"`     // the network paths to other hosts; empty if all work
 	Unreached []string           `json:"unreached,omitempty"` // apps of which the host can connect to no ready copy
 }
 
-// LinkReport describes a host's part of the network of copies. It is zero for a host that does not
-// use the kernel.
+// LinkReport describes a host's part of the overlay network between copies. It is zero for a host whose service
+// addresses do not use the kernel.
 type LinkReport struct {
-	// Idle is set until the names table has a network. So long, only some causes in Why are known.
+	// Idle is set until the names table has a network. Until then, Why covers only some of the possible causes.
 	Idle      bool   `json:"idle,omitempty"`
 	Kernel    bool   `json:"kernel,omitempty"`    // the host has set up its part, or has tried to
 	WireGuard bool   `json:"wireguard,omitempty"` // its kernel has WireGuard
@@ -47,12 +47,12 @@ type Services struct {
 	Zone string `json:"zone"`          // main.internal
 	// Names lists the places that hold the names of the zone: hosts, dns and resolved.
 	Names []string `json:"names"`
-	// Current is false until a leader has sent the table since the agent started.
+	// Current is false until this run of the agent has received the names table from a leader.
 	Current bool `json:"current"`
 	names.View
 }
 
-// The places that hold names.
+// The values of Services.Names: the places where a host publishes the names of services.
 const (
 	NamesHosts    = "hosts"    // a block in /etc/hosts
 	NamesDNS      = "dns"      // the agent's DNS server
@@ -62,17 +62,17 @@ const (
 // MaxTried bounds the ports of one TryRequest.
 const MaxTried = 256
 
-// TryRequest is the body of POST /v1/try. A host asks another to connect to its own TCP ports.
-// The answer is a list with one outcome for each port.
+// TryRequest is the body of POST /v1/try. A host asks another to test connections to the asking host's TCP ports. The
+// answer is a list with one outcome for each port.
 type TryRequest struct {
 	Ports []int `json:"ports"`
 }
 
-// TryLinkRequest is the body of POST /v1/try/link. A host asks another for datagrams to the port of
-// the link and through the link.
+// TryLinkRequest is the body of POST /v1/try/link. A host asks another to send it test datagrams, both to the UDP port
+// of the overlay link and through the link.
 type TryLinkRequest struct {
 	Nonce  uint32 `json:"nonce"`            // begins each datagram
-	Ladder bool   `json:"ladder,omitempty"` // send many sizes, not only a small and a full one
+	Ladder bool   `json:"ladder,omitempty"` // send datagrams of many sizes, not only a small and a full one
 }
 
 // TryLinkResponse is the answer to a TryLinkRequest.
@@ -81,7 +81,7 @@ type TryLinkResponse struct {
 	Caller netip.Addr `json:"caller"` // the source of the request, as the answering host sees it
 }
 
-// LinkNote says whether a link encrypts. It takes "" for a link that the mesh has yet to choose.
+// LinkNote returns a sentence on whether the overlay link encrypts traffic. link is "" if the mesh has not chosen one yet.
 func LinkNote(link string) string {
 	const traffic = `traffic of copies with network = "own" between hosts `
 	switch link {
@@ -93,7 +93,7 @@ func LinkNote(link string) string {
 	return traffic + "is encrypted only if the kernels of all hosts have WireGuard; to require that, run: ganglion mesh set link=wireguard"
 }
 
-// LinkWarnings returns the LinkNote if apps of in may send unencrypted between hosts.
+// LinkWarnings returns the LinkNote if apps of in may send unencrypted traffic between hosts.
 func LinkWarnings(in intent.Intents, state *topology.State) []string {
 	own := slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Run.OwnNetwork() })
 	if link := state.Network().Link; own && link != topology.LinkWireGuard && len(state.Hosts()) > 1 {
@@ -123,8 +123,8 @@ func LoopbackRemedy(addr netip.Addr) string {
 	return "it listens on " + addr.String() + " alone, so other hosts cannot reach it; make it listen on 0.0.0.0 or ${host.addr}"
 }
 
-// LoopbackRemedyOf explains a port in l.Loopback. A copy with a network of its own cannot listen on
-// its host's address.
+// LoopbackRemedyOf returns the remedy for a port that listens only on loopback. It differs for a copy with a network
+// of its own, which cannot listen on its host's address.
 func LoopbackRemedyOf(l names.Listening, port string) string {
 	if l.Own.IsValid() {
 		return "it listens on " + l.Loopback[port].String() + " alone, in its own network, so nothing else can reach it; make it listen on 0.0.0.0"

@@ -9,13 +9,13 @@ const DevMesh = "dev"
 type Sets struct {
 	Apps []SetApp `json:"apps"` // by name
 
-	// These say how a Compose project can run. Only a leader sets them, and only for ?able=true.
-	Level       uint `json:"level,omitempty"`        // the highest level that all voters understand
+	// The following fields decide how a Compose project can run. Only a leader sets them, and only for ?able=true.
+	Level       uint `json:"level,omitempty"`        // the highest feature level that all voters support
 	OwnNetworks bool `json:"own_networks,omitempty"` // false: no host can give a copy its own network
 	Dev         bool `json:"dev,omitempty"`          // the mesh is that of ganglion dev
 }
 
-// SetApp is an app with its names within its set.
+// SetApp is an app with the name of its set, and its service name within that set.
 type SetApp struct {
 	App     string `json:"app"`
 	Set     string `json:"set,omitempty"`

@@ -1,7 +1,7 @@
 package api
 
-// Signing answers GET /v1/signing: whose signatures of packages count, and
-// whether a package must have one.
+// Signing is the answer of GET /v1/signing: the keys whose package signatures the mesh trusts, and whether a package
+// must be signed.
 type Signing struct {
 	Required bool         `json:"required"`
 	Keys     []SigningKey `json:"keys"` // by name
@@ -26,13 +26,13 @@ type TrustRequest struct {
 	Key  string `json:"key"`
 }
 
-// DistrustResponse answers DELETE /v1/signing/keys/{name} with the apps that have a kept
-// version accepted by that key. They keep running.
+// DistrustResponse is the answer of DELETE /v1/signing/keys/{name}. It lists the apps that have a version, current or in
+// their history, which the key had signed. They keep running.
 type DistrustResponse struct {
 	Apps []string `json:"apps"`
 }
 
-// SignatureRequest brings a signature of a package.
+// SignatureRequest submits a signature of a package.
 type SignatureRequest struct {
 	Signature string `json:"signature"`     // the file that minisign -S or ssh-keygen -Y sign wrote
 	URL       string `json:"url,omitempty"` // where to fetch the package if no host has it

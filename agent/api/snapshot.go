@@ -23,6 +23,6 @@ type RestoreRequest struct {
 	Check   bool             `json:"check,omitempty"`
 	// NewMesh allows a snapshot of another mesh.
 	NewMesh bool `json:"new_mesh,omitempty"`
-	// SecretKeys are the wrapping keys of the snapshot. The leader uses them, and stores none.
+	// SecretKeys are the keys that encrypt the snapshot's secrets. The leader uses them for the restore, and stores none.
 	SecretKeys [][]byte `json:"secret_keys,omitempty"`
 }

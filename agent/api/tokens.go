@@ -17,7 +17,7 @@ const (
 
 // TokenRequest is the body of POST /v1/tokens.
 type TokenRequest struct {
-	Role string `json:"role"`           // agent (the default) or operator
+	Role string `json:"role"`           // agent (the default), worker or operator
 	TTL  string `json:"ttl,omitempty"`  // a duration, or TTLNever
 	Uses int    `json:"uses,omitempty"` // 0: any number of hosts, or one login
 	Host string `json:"host,omitempty"` // the only name under which a host may join
@@ -28,7 +28,7 @@ type TokenRequest struct {
 	Can  topology.Can `json:"can,omitempty"`
 	Apps []string     `json:"apps,omitempty"` // with neither these nor Set: the whole mesh
 	Set  string       `json:"set,omitempty"`
-	// Confined allows only declarations that give no rights on a host.
+	// Confined allows only declarations that give an app no privileges on a host.
 	Confined bool `json:"confined,omitempty"`
 }
 
@@ -73,11 +73,11 @@ type Operator struct {
 	Name    string     `json:"name"`
 	Expires *time.Time `json:"expires"` // null: never
 	topology.Rights
-	// Withheld holds the apps that a confined token names and does not cover, each with the cause.
+	// Withheld maps each app that a confined token names, but does not cover, to the reason.
 	Withheld map[string]string `json:"withheld,omitempty"`
 }
 
-// OperatorOf returns the holder of an operator's token, with the apps that it covers in a state.
+// OperatorOf returns the operator of a token, with the apps that the token covers in state.
 func OperatorOf(state *topology.State, t topology.PutToken) Operator {
 	return Operator{ID: t.ID, Name: t.Terms.Operator, Rights: topology.RightsOf(state, t), Withheld: t.Terms.Rights.Withheld(state)}
 }

@@ -23,7 +23,7 @@ type Traffic struct {
 	Hanging   uint64 `json:"hanging,omitempty"`   // requests that wait now, and have done so for a minute
 	Open      uint64 `json:"open,omitempty"`      // requests to the app that have begun and are not in Codes yet; only without Version
 
-	// Stray counts the answers with status 5xx for one URL that has never worked, as a crawler finds them.
+	// Stray counts the 5xx answers for a single URL that has never worked, such as one that a crawler found.
 	Stray uint64 `json:"stray,omitempty"`
 
 	// Copies has the requests to each copy, by its number. Plus and TrafficSince do not compute it.
@@ -34,10 +34,10 @@ type Traffic struct {
 type CopyTraffic struct {
 	Requests uint64 `json:"requests"`
 	Failed   uint64 `json:"failed"`            // with status 5xx, abandoned, or kept from the copy because it is an outlier
-	Outlier  bool   `json:"outlier,omitempty"` // the ingress leaves the copy out
+	Outlier  bool   `json:"outlier,omitempty"` // the ingress sends the copy no requests
 }
 
-// TrafficOfCopy returns the requests to a copy in one reading of an ingress, over all versions. It
+// TrafficOfCopy returns the requests to copy n of an app, summed over all versions in one reading of an ingress. routed
 // reports whether that ingress has a route to the app.
 func TrafficOfCopy(reading []Traffic, app string, n int) (sum CopyTraffic, routed bool) {
 	for _, t := range reading {
@@ -62,7 +62,7 @@ func (t Traffic) Requests() (n uint64) {
 	return n
 }
 
-// Class returns the number of requests whose status begins with a digit.
+// Class returns the number of requests whose status code begins with digit, such as 5 for 5xx.
 func (t Traffic) Class(digit int) (n uint64) {
 	for code, count := range t.Codes {
 		if code/100 == digit {
@@ -91,7 +91,7 @@ func (t Traffic) Quantile(q float64) (seconds float64, ok bool) {
 	return below.LE, true
 }
 
-// Plus returns t with the counts of o added. Of two histograms with different bounds it keeps that of t.
+// Plus returns t with the counts of o added. If the two histograms have different buckets, it keeps that of t.
 func (t Traffic) Plus(o Traffic) Traffic {
 	codes := make(map[int]uint64, len(t.Codes))
 	maps.Copy(codes, t.Codes)
@@ -100,6 +100,7 @@ func (t Traffic) Plus(o Traffic) Traffic {
 	}
 	t.Abandoned, t.Hanging, t.Open = t.Abandoned+o.Abandoned, t.Hanging+o.Hanging, t.Open+o.Open
 	t.Stray += o.Stray
+
 	switch t.Codes = codes; {
 	case t.Durations == nil:
 		t.Durations, t.Timed, t.Seconds = o.Durations, o.Timed, o.Seconds
@@ -112,7 +113,8 @@ func (t Traffic) Plus(o Traffic) Traffic {
 	return t
 }
 
-// since returns the requests after an earlier reading. If a count has fallen, all of t is new.
+// since returns the requests counted after the earlier reading before. If any count has fallen, the ingress has
+// restarted, and since returns all of t.
 func (t Traffic) since(before Traffic) Traffic {
 	d := t
 	d.Codes, d.Durations, d.Timed, d.Seconds = maps.Clone(t.Codes), slices.Clone(t.Durations), t.Timed-before.Timed, t.Seconds-before.Seconds
@@ -120,6 +122,7 @@ func (t Traffic) since(before Traffic) Traffic {
 	if t.Timed < before.Timed || t.Abandoned < before.Abandoned || t.Stray < before.Stray {
 		return t
 	}
+
 	for code, n := range before.Codes {
 		if d.Codes[code] < n {
 			return t

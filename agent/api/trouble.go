@@ -3,28 +3,33 @@ package api
 import (
 	"slices"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Trouble is one thing that is wrong. docs/troubles.md lists the kinds.
+// Trouble is one problem of the mesh, a host or an app. docs/troubles.md lists the kinds.
 type Trouble struct {
 	Kind TroubleKind `json:"kind,omitempty"`
-	// Level is that of the worst among the trouble and its Effects.
+	// Level is the most urgent level among the trouble and its Effects.
 	Level TroubleLevel `json:"level"`
-	Key   string       `json:"key,omitempty"` // stays the same while the words change
+	Key   string       `json:"key,omitempty"` // identifies the trouble, even if its text changes
 	Text  string       `json:"text"`          // one sentence
 	Why   string       `json:"why,omitempty"`
-	Since time.Time    `json:"since,omitzero"` // only of a kind with a delay
+	Since time.Time    `json:"since,omitzero"` // set only for a kind that is reported after a delay
 
 	Output  []string       `json:"output,omitempty"` // the last lines of the copy that failed
 	Advice  string         `json:"advice,omitempty"`
 	Command string         `json:"command,omitempty"` // follows Advice
 	Action  *TroubleAction `json:"action,omitempty"`  // does what Command does
+	// Harm is the worst damage that Command can do. LosesSince, if known, is the time of the last write that Command keeps.
+	Harm       topology.Harm `json:"harm,omitempty"`
+	LosesSince time.Time     `json:"loses_since,omitzero"`
 
 	App   string   `json:"app,omitempty"`
 	Copy  string   `json:"copy,omitempty"`
 	Hosts []string `json:"hosts,omitempty"`
 
-	// Cause is the Text of the trouble that explains this one. Effects are those that this one explains.
+	// Cause is the Text of the trouble that causes this one. Effects are the troubles that this one causes.
 	Cause   string    `json:"cause,omitempty"`
 	Effects []Trouble `json:"effects,omitempty"`
 }
@@ -52,7 +57,7 @@ func (l TroubleLevel) Compare(other TroubleLevel) int {
 // AtLeast reports whether l is as urgent as other, or more.
 func (l TroubleLevel) AtLeast(other TroubleLevel) bool { return l.Compare(other) <= 0 }
 
-// TroubleAction is a change that one POST to the API makes.
+// TroubleAction is a remedy for a trouble that takes a single POST to the API.
 type TroubleAction struct {
 	Label    string `json:"label"`
 	Question string `json:"question"`
@@ -64,5 +69,5 @@ type TroubleAction struct {
 type Note struct {
 	Kind TroubleKind `json:"kind"`
 	Text string      `json:"text"`          // the cause and the remedy, without a full stop
-	App  string      `json:"app,omitempty"` // that suffers from it
+	App  string      `json:"app,omitempty"` // the app that is affected
 }

@@ -27,12 +27,12 @@ const (
 	HeaderHops    = "Ganglion-Hops"    // how often a request was forwarded
 	HeaderCaller  = "Ganglion-Caller"  // the original caller of a forwarded request
 	HeaderUser    = "Ganglion-User"    // the user of the local socket who sent a forwarded request
-	HeaderDenied  = "Ganglion-Denied"  // trailer: why the rights of the caller have ended during the answer
+	HeaderDenied  = "Ganglion-Denied"  // trailer: why the caller lost its rights during the answer
 	HeaderHost    = "Ganglion-Host"    // the host that answered
 	HeaderRequest = "Ganglion-Request" // idempotency key of a write
 	HeaderMissing = "Ganglion-Missing" // a host whose part of the answer is missing; may repeat
 	HeaderSeq     = "Ganglion-Seq"     // the seq after which a stream of one host's events begins
-	HeaderCursor  = "Ganglion-Cursor"  // moment of a status answer, for ?after= of the next
+	HeaderCursor  = "Ganglion-Cursor"  // the cursor of a status answer, for ?after= of the next request
 )
 
 // Mesh is the answer of GET /v1/mesh.
@@ -64,14 +64,16 @@ type Mesh struct {
 
 	Live []LiveStatus `json:"live,omitempty"` // the live programs, without their reads and decisions
 
-	BackupChores []BackupChore `json:"backup_chores,omitempty"` // not for an operator of named apps
+	BackupChores []BackupChore `json:"backup_chores,omitempty"` // omitted for an operator who is limited to some apps
 
-	Notifies []NotifyStatus `json:"notifies,omitempty"` // not for an operator of named apps
+	Notifies []NotifyStatus `json:"notifies,omitempty"` // omitted for an operator who is limited to some apps
 
-	// ExpiringTokens are the tokens of operators that need a successor; not for an operator of named apps.
+	// ExpiringTokens are the operators' tokens that expire soon and need a replacement. They are omitted for an operator
+	// who is limited to some apps.
 	ExpiringTokens []ExpiringToken `json:"expiring_tokens,omitempty"`
 
-	Addresses []MeshAddress `json:"addresses,omitempty"` // an operator of named apps gets only that of the ingress
+	// an operator who is limited to some apps gets only the address of the ingress
+	Addresses []MeshAddress `json:"addresses,omitempty"`
 
 	Stale bool `json:"stale,omitempty"` // no leader gave this answer; see Leaderless
 }
@@ -152,8 +154,7 @@ type Host struct {
 	Labels map[string]string `json:"labels"`
 	Vitals Vitals            `json:"vitals"`
 	Copies int               `json:"copies"`
-	// Version is that of the host's agent. It is empty if that agent, or the one that answers, is of an
-	// earlier release.
+	// Version is the release of the host's agent. It is empty if that agent, or the answering one, is too old to report it.
 	Version string `json:"version,omitempty"`
 	// Worker says that the host only runs its copies. It serves no operators.
 	Worker bool `json:"worker,omitempty"`
@@ -161,14 +162,14 @@ type Host struct {
 	MeshAddr string `json:"mesh_addr,omitempty"`
 	// NeverVoter says that the host has voter = "never", or is a worker.
 	NeverVoter bool `json:"never_voter,omitempty"`
-	// Addresses are those that the host has taken over, by address.
+	// Addresses are the floating addresses that the host holds, sorted by address.
 	Addresses []HostAddress `json:"addresses,omitempty"`
 	Note      string        `json:"note,omitempty"` // why the host cannot work as it should; several reasons are separated by "; "
-	// Notes has those reasons one by one. An agent of an earlier release leaves it out.
+	// Notes has the reasons in Note one by one. An agent of an earlier release omits it.
 	Notes []Note `json:"notes,omitempty"`
-	// Maintenance is set while a reboot or an upgrade is at this host, or has failed there.
+	// Maintenance is set while this host is being rebooted or upgraded, or after that has failed.
 	Maintenance *topology.MaintenanceStatus `json:"maintenance,omitempty"`
-	// Settings is set for a host that takes host blocks.
+	// Settings is set for a host that accepts host blocks.
 	Settings *HostSettings `json:"settings,omitempty"`
 	// Ingress is set for the hosts that are to run the ingress.
 	Ingress *IngressReport `json:"ingress,omitempty"`
@@ -177,17 +178,17 @@ type Host struct {
 
 	Stale bool `json:"stale,omitempty"` // no leader gave this answer; see Leaderless
 
-	// Reflexes lists the reflexes that need a person on this host.
+	// Reflexes lists the reflexes on this host that need an operator's attention.
 	Reflexes []ReflexTrouble `json:"reflexes,omitempty"`
 
 	// Cordon is set while the host has taken itself out of service.
 	Cordon *Cordon `json:"cordon,omitempty"`
-	// Disk is why the host's disk takes no writes. DiskFull is set if free space would end that.
+	// Disk is why the host's disk refuses writes. DiskFull is set if freeing space would fix that.
 	Disk     string `json:"disk,omitempty"`
 	DiskFull bool   `json:"disk_full,omitempty"`
 	// Reporting is set while the host reports to the leader. Otherwise its notes and reflexes are old.
 	Reporting bool `json:"reporting,omitempty"`
-	// Starting is set while its agent is too young to have found all that is wrong.
+	// Starting is set while the host's agent has not run long enough to detect all troubles.
 	Starting bool `json:"starting,omitempty"`
 }
 
@@ -199,11 +200,11 @@ type Cordon struct {
 	Ignored string `json:"ignored,omitempty"`
 }
 
-// HostSettings says where a host has the keys from that a host block can set.
+// HostSettings says where a host's settings come from. It covers the keys that a host block can set.
 type HostSettings struct {
 	Declared []string `json:"declared,omitempty"` // from host blocks
 	Own      []string `json:"own,omitempty"`      // from agent.hcl, a flag or a variable
-	// Waits says why the host has yet to take a change of its blocks. Turn is set while it does.
+	// Waits says why the host has not applied a change of its host blocks yet. Turn is set while it is applying one.
 	Waits string `json:"waits,omitempty"`
 	Turn  bool   `json:"turn,omitempty"`
 }
@@ -218,15 +219,13 @@ func Alive(hosts []Host) (n int) {
 	return n
 }
 
-// HostAddress is an address that reflexes of a host have taken over, and the token of
-// the lease under which it has it.
+// HostAddress is a floating address that a host holds, with the fencing token of its lease.
 type HostAddress struct {
 	Address string `json:"address"`
 	Token   uint64 `json:"token"`
 }
 
-// Vitals are a host's gauges as ratios, and their age. AgeMS is -1 where
-// nothing is known.
+// Vitals are a host's resource gauges as ratios, and the age of that reading. AgeMS is -1 if nothing is known.
 type Vitals struct {
 	CPU      float64 `json:"cpu"`
 	Memory   float64 `json:"memory"`
@@ -235,7 +234,7 @@ type Vitals struct {
 	AgeMS    int64   `json:"age_ms"`
 }
 
-// Peer is one line of GET /v1/peers: the Raft side of a host.
+// Peer is one line of GET /v1/peers: the Raft server of a host.
 type Peer struct {
 	Name    string `json:"name"`
 	Addr    string `json:"addr"`
@@ -250,9 +249,9 @@ type ApplyRequest struct {
 	Intents     intent.Intents `json:"intents"`
 	Set         string         `json:"set,omitempty"`
 	Prune       bool           `json:"prune,omitempty"`
-	PartVolumes bool           `json:"part_volumes,omitempty"` // consent to Preview.Parted
-	Take        bool           `json:"take,omitempty"`         // consent to take intents from other sets
-	Keep        []string       `json:"keep,omitempty"`         // apps that Prune leaves
+	PartVolumes bool           `json:"part_volumes,omitempty"` // accept the volumes in Preview.Parted
+	Take        bool           `json:"take,omitempty"`         // allow moving intents out of other sets
+	Keep        []string       `json:"keep,omitempty"`         // apps that Prune does not remove
 	AwaitData   []string       `json:"await_data,omitempty"`   // apps that are placed, and stay stopped until they are started
 	Lose        []string       `json:"lose,omitempty"`         // plan only
 	Drain       []string       `json:"drain,omitempty"`        // plan only
@@ -268,38 +267,42 @@ type ApplyResponse struct {
 	Versions map[string]string `json:"versions"` // version each named app now rolls to
 	// Warnings are lint findings about the declared reflexes.
 	Warnings []reflexes.Finding `json:"warnings,omitempty"`
-	// Staged lists, by RuleName, the reflexes that start on one host. Stage is how long
-	// each stage must pass without trouble.
+	// Staged lists, by RuleName, the reflexes whose rollout starts on a single host. Stage is how long each stage of
+	// that rollout must pass without trouble.
 	Staged []string `json:"staged,omitempty"`
 	Stage  string   `json:"stage,omitempty"`
 	// Data lists the data of the removed apps, as far as hosts reported it.
 	Data []topology.AppData `json:"data,omitempty"`
 	// Dangling describes the dependencies of other apps on apps and ports that were removed.
 	Dangling []string `json:"dangling,omitempty"`
-	// UnknownLabels describes the labels that the apps name and no host has, and likewise the hosts
-	// and apps of their place blocks.
+	// UnknownLabels describes the labels that the apps refer to and no host has, and the unknown hosts and apps in their
+	// place blocks.
 	UnknownLabels []string `json:"unknown_labels,omitempty"`
-	// HostWarnings are about host blocks that have no effect, or that take a path from a copy.
+	// HostWarnings are about host blocks that have no effect, or that forbid a path which a copy mounts.
 	HostWarnings []string `json:"host_warnings,omitempty"`
 	// BackupWarnings are about the passwords of backup targets, hosts without restic, and data that loses a mirror or backups.
 	BackupWarnings []string `json:"backup_warnings,omitempty"`
-	// EarlierData names the copies that begin empty while a host keeps data of their name.
+	// EarlierData names the copies that will start empty, although a host keeps earlier data under their name.
 	EarlierData []string `json:"earlier_data,omitempty"`
 	// LinkWarnings say that traffic of the apps between hosts is not encrypted, or may not be.
 	LinkWarnings []string `json:"link_warnings,omitempty"`
-	// WorkerWarnings name the changed apps whose secrets may go to a worker unasked.
+	// WorkerWarnings name the changed apps whose secrets may reach a worker host without the app having asked for workers.
 	WorkerWarnings []string `json:"worker_warnings,omitempty"`
+	// UpdateWarnings name the apps with peers whose count changes, and the updates that interrupt an app's service.
+	UpdateWarnings []string `json:"update_warnings,omitempty"`
+	// Unguarded has a warning if the mesh loses its last notify declaration, or its last backup.
+	Unguarded []string `json:"unguarded,omitempty"`
 	// Ready is as in topology.Preview.
 	Ready []topology.ReadyLeft `json:"ready,omitempty"`
-	// LostSecrets names the secrets of a restored snapshot that no known key opens.
+	// LostSecrets names the secrets of a restored snapshot that no known key can decrypt.
 	LostSecrets []string `json:"lost_secrets,omitempty"`
 	// Parted lists the volumes whose files the apps of a restored snapshot no longer see.
 	Parted []topology.PartedVolume `json:"parted,omitempty"`
-	// KeptImages is set by the client, which alone asks registries.
+	// KeptImages is set by the client, because only the client contacts registries.
 	KeptImages []KeptImage `json:"kept_images,omitempty"`
 }
 
-// KeptImage is an image that stays as the mesh has it, because its registry cannot be reached.
+// KeptImage is an image that the mesh keeps at its current digest, because the registry cannot be reached.
 type KeptImage struct {
 	Name   string `json:"name"`
 	Digest string `json:"digest"`
@@ -309,19 +312,23 @@ type KeptImage struct {
 // AppVersion is one line of GET /v1/apps/{app}/history.
 type AppVersion struct {
 	Version string     `json:"version"`
-	Applied *time.Time `json:"applied"`      // by the clock of the host that took it; null: not known
+	Applied *time.Time `json:"applied"`      // by the clock of the host that accepted the change; null if not known
 	By      string     `json:"by,omitempty"` // who asked for it, if known
 	Outcome string     `json:"outcome"`      // under way, done, held, rolledback or superseded
 	Why     string     `json:"why,omitempty"`
-	Current bool       `json:"current,omitempty"` // the version that the app is to have
-	Back    bool       `json:"back,omitempty"`    // asked for by a rollback
+	Current bool       `json:"current,omitempty"` // this is the app's desired version
+	Back    bool       `json:"back,omitempty"`    // a rollback created this entry
 	Index   uint64     `json:"index"`             // of the change
+
+	Digest  string         `json:"digest,omitempty"`  // of its image
+	Secrets map[string]int `json:"secrets,omitempty"` // the version of each value that it uses
+	Pruned  []string       `json:"pruned,omitempty"`  // the apps of its Compose project that were pruned before the next entry
 }
 
 // RollbackRequest is the body of POST /v1/apps/{app}/rollback.
 type RollbackRequest struct {
-	To string `json:"to,omitempty"` // a version of the history; empty: the last one that was proved
-	// PartVolumes is the consent to a version that no longer shows the files of a volume at its path.
+	To string `json:"to,omitempty"` // a version in the history; empty means the last one that proved good
+	// PartVolumes accepts a version that no longer shows the files of a volume at the volume's path.
 	PartVolumes bool `json:"part_volumes,omitempty"`
 }
 
@@ -371,8 +378,8 @@ type InitResponse struct {
 	OtherSeeds []string `json:"other_seeds,omitempty"`
 }
 
-// JoinRequest is the body of POST /v1/join. Name alone gives a machine that is a copy
-// of another host an identity of its own.
+// JoinRequest is the body of POST /v1/join. With only Name set, it gives a machine that was cloned from another host an
+// identity of its own.
 type JoinRequest struct {
 	Seeds []string `json:"seeds,omitempty"`
 	Token string   `json:"token,omitempty"`
@@ -406,12 +413,16 @@ type Removal struct {
 	Data []topology.AppData `json:"data,omitempty"`
 	// Secrets lists the secrets that the host could read.
 	Secrets []SeenSecret `json:"secrets,omitempty"`
-	// WithData names, by secret of Secrets, its apps that have volumes. Their data may depend on the value.
+	// WithData maps a secret in Secrets to the apps with volumes that use it. Their data may depend on its value.
 	WithData map[string][]string `json:"with_data,omitempty"`
-	// Passwords names, by secret of Secrets, the backup targets whose repository it opens.
+	// OwnToken is the id of the token with which the caller is logged in, if any.
+	OwnToken string `json:"own_token,omitempty"`
+	// Credentials maps a secret in Secrets to the backup targets whose storage it gives access to.
+	Credentials map[string][]string `json:"credentials,omitempty"`
+	// Passwords maps a secret in Secrets to the backup targets whose repository it decrypts.
 	Passwords map[string][]string `json:"passwords,omitempty"`
-	// Certificates is set if the host could read the keys of certificates that the mesh got.
-	// CertificateKeys is set if it could read the key of the ACME account or of the mesh's authority.
+	// Certificates is set if the host could read the private keys of certificates that the mesh obtained.
+	// CertificateKeys is set if it could read the key of the ACME account, or of the mesh's CA for routes.
 	Certificates    bool `json:"certificates,omitempty"`
 	CertificateKeys bool `json:"certificate_keys,omitempty"`
 	// Tokens lists the tokens that were made on the host and are still valid.
@@ -431,20 +442,20 @@ type NATS struct {
 	Embedded bool     `json:"embedded"`
 	Note     string   `json:"note,omitempty"`
 
-	Patterns []string   `json:"patterns,omitempty"` // all that the caller's rights cover
+	Patterns []string   `json:"patterns,omitempty"` // all subject patterns that the caller's rights cover
 	Access   NATSAccess `json:"access,omitempty"`   // to the mesh's own servers
-	// The agent's files for the user's own servers; only for a caller on its host.
+	// The agent's CA and credentials files for external NATS servers. They are set only for a caller on the agent's host.
 	CAFile    string `json:"ca_file,omitempty"`
 	CredsFile string `json:"creds_file,omitempty"`
 }
 
-// NATSAccess says how the caller gets into the mesh's own NATS servers.
+// NATSAccess says how the caller authenticates to the mesh's embedded NATS servers.
 type NATSAccess string
 
 // The kinds of access.
 const (
 	NATSOpen          NATSAccess = "open"        // at the first URL, without credentials
-	NATSByCertificate NATSAccess = "certificate" // at each URL, with the certificate of the call
+	NATSByCertificate NATSAccess = "certificate" // at each URL, with the client certificate of this request
 )
 
 // Version is the answer of GET /v1/version.
@@ -454,7 +465,7 @@ type Version struct {
 	Mesh    string `json:"mesh,omitempty"` // empty: the agent has no mesh yet
 	Driver  string `json:"driver"`
 	Pid     int    `json:"pid"`
-	// MeshID is empty without a mesh, on a copy of another host, and from an earlier release.
+	// MeshID is empty if the host has no mesh, is a clone of another host, or runs an earlier release.
 	MeshID string `json:"mesh_id,omitempty"`
 }
 
@@ -464,7 +475,7 @@ type Report struct {
 	Host       string              `json:"host"`
 	HostID     string              `json:"host_id"`
 	Seq        uint64              `json:"seq"`         // rises with each report since the agent started
-	Boot       string              `json:"boot"`        // made at each agent start
+	Boot       string              `json:"boot"`        // a random id of this run of the agent
 	SliceIndex uint64              `json:"slice_index"` // of the assignments that Copies refers to; 0: running copies are not adopted yet
 	Addr       string              `json:"addr"`        // where others reach the copies
 	Labels     map[string]string   `json:"labels,omitempty"`
@@ -478,16 +489,16 @@ type Report struct {
 	Left       string              `json:"left,omitempty"`    // why decommission is not done
 	Voter      string              `json:"voter"`             // auto or never
 	Kernel     string              `json:"kernel,omitempty"`  // boot id of the host's kernel; leases belong to it
-	Ended      []topology.LeaseRef `json:"ended,omitempty"`   // leases of the host under which nothing runs nor ever will
-	Wants      []string            `json:"wants,omitempty"`   // addresses that the host would take over, or has
+	Ended      []topology.LeaseRef `json:"ended,omitempty"`   // the host's leases under which nothing runs, or ever will
+	Wants      []string            `json:"wants,omitempty"`   // the floating addresses that the host holds, or would take over
 	Copies     []CopyReport        `json:"copies,omitempty"`
 	Freeze     string              `json:"freeze,omitempty"`     // digest of the host's freeze records
 	Freezes    [][]byte            `json:"freezes,omitempty"`    // the records, if the leader's digest differs
 	Stages     []topology.StageObs `json:"stages,omitempty"`     // of staged reflexes that the host has
 	Disk       string              `json:"disk,omitempty"`       // why the disk of the host takes no writes
 	Notes      []string            `json:"notes,omitempty"`      // why the host cannot work as it should
-	Stored     []Stored            `json:"stored,omitempty"`     // by apps that have files here
-	Volumes    bool                `json:"volumes,omitempty"`    // the agent knows volumes: those of the first release do not
+	Stored     []Stored            `json:"stored,omitempty"`     // the size of each app's files on this host
+	Volumes    bool                `json:"volumes,omitempty"`    // the agent supports volumes, unlike those of the first release
 	ImageArch  string              `json:"image_arch,omitempty"` // of the images that the host can run; empty: none
 	Restic     bool                `json:"restic,omitempty"`     // restic is installed
 	Transfers  []TransferReport    `json:"transfers,omitempty"`  // of data that is on its way to this host
@@ -497,7 +508,7 @@ type Report struct {
 	Mirrors []topology.MirrorObs  `json:"mirrors,omitempty"` // that the host holds
 	Backups []topology.HomeBackup `json:"backups,omitempty"`
 
-	// These are as in topology.HostObs.
+	// The following four fields are described at topology.HostObs.
 	Lineages []topology.CopyLineage `json:"lineages,omitempty"`
 	Rests    []topology.CopyRest    `json:"rests,omitempty"`
 	Kept     []topology.KeptData    `json:"kept,omitempty"`
@@ -509,7 +520,8 @@ type Report struct {
 	// Failing lists the versions whose requests mostly fail at the ingress of the host.
 	Failing []FailingReport `json:"failing,omitempty"`
 
-	// Served lists the apps whose requests have just succeeded there, and Outliers the copies that the ingress leaves out.
+	// Served lists the apps whose requests have recently succeeded at the host's ingress. Outliers lists the copies to
+	// which that ingress sends no requests.
 	Served   []string `json:"served,omitempty"`
 	Outliers []string `json:"outliers,omitempty"`
 
@@ -518,7 +530,7 @@ type Report struct {
 
 	KindedNotes []Note `json:"kinded_notes,omitempty"` // Notes with their kinds
 
-	Reflexes []ReflexTrouble `json:"reflexes,omitempty"` // that need a person
+	Reflexes []ReflexTrouble `json:"reflexes,omitempty"` // the reflexes that need an operator's attention
 
 	HostPaths topology.HostPaths  `json:"host_paths,omitempty"` // of its configuration
 	Paths     []topology.HostPath `json:"paths,omitempty"`      // those of the last ReportAck.Paths
@@ -531,8 +543,9 @@ type Report struct {
 	Reach   *reach.Result `json:"reach,omitempty"`   // ports of other hosts that it cannot reach; null: the agent does not test them
 	Clock   int64         `json:"clock,omitempty"`   // the host's wall clock, in Unix milliseconds
 
-	EveryMS int64  `json:"every_ms,omitempty"` // the host needs this long between reports; 0: two seconds, whatever the leader asks
-	Vitals  Vitals `json:"vitals,omitzero"`    // in a large mesh, where gossip carries them seldom
+	// the interval that the host needs between reports; 0 means two seconds, whatever the leader asks
+	EveryMS int64  `json:"every_ms,omitempty"`
+	Vitals  Vitals `json:"vitals,omitzero"` // set only in a large mesh, where gossip rarely carries them
 
 	Maintenance *topology.MaintenanceReport `json:"maintenance,omitempty"` // null: the agent can neither reboot nor upgrade its host
 
@@ -546,7 +559,8 @@ type Stored struct {
 	App   string `json:"app"`
 	Bytes int64  `json:"bytes"`
 	More  bool   `json:"more,omitempty"` // not all was measured
-	// Scratch is the size of an image's scratch files, if that is large. ScratchDir has most of them.
+	// Scratch is the size of the files that an image's copies wrote outside volumes, if that is large. ScratchDir is the
+	// directory with most of them.
 	Scratch    int64  `json:"scratch,omitempty"`
 	ScratchDir string `json:"scratch_dir,omitempty"`
 	File       string `json:"file,omitempty"` // a writable file of the app that a copy has changed
@@ -566,7 +580,7 @@ type TransferReport struct {
 type MoveRequest struct {
 	Host  string `json:"host"`
 	Empty bool   `json:"empty,omitempty"` // begin without the data, which stays where it is
-	// Restore is for a copy whose host was removed. It waits on Host until its files are put there.
+	// Restore is for a copy whose host was removed. The copy waits on Host until its files have been put there.
 	Restore bool `json:"restore,omitempty"`
 }
 
@@ -580,12 +594,14 @@ type MoveResponse struct {
 	Left []topology.AppData `json:"left,omitempty"`
 	// Group lists the apps that move together, if the app is in a group.
 	Group []string `json:"group,omitempty"`
+	// Warning is set if the host gets more copies of an app with peers than that app can afford to lose at once.
+	Warning string `json:"warning,omitempty"`
 }
 
 // DrainRequest is the body of POST /v1/hosts/{host}/drain; it may be absent.
 type DrainRequest struct {
 	MoveData bool `json:"move_data,omitempty"` // move copies with volumes, and their data, to other hosts
-	Stop     bool `json:"stop,omitempty"`      // stop copies that no other host takes, until the host is taken back
+	Stop     bool `json:"stop,omitempty"`      // stop the copies that no other host can take, until the drain is ended
 }
 
 // LeaseRequest is the body of POST /v1/lease: a host renews leases of singletons.
@@ -595,41 +611,38 @@ type LeaseRequest struct {
 	Leases []topology.LeaseRef `json:"leases"`
 }
 
-// LeaseResponse lists the renewed leases. Their time counts from when the host sent the
-// request.
+// LeaseResponse lists the renewed leases. Their duration counts from when the host sent the request.
 type LeaseResponse struct {
 	Leases []topology.LeaseRef `json:"leases"`
 }
 
-// MaxSettled bounds the loans that one LoanRequest settles, MaxLoanKey its key, and
-// MaxLoanRules the reflexes that it is for.
+// Limits of a LoanRequest: MaxSettled for the entries in Settled, MaxLoanRules for those in For, and MaxLoanKey for the
+// bytes of Key.
 const (
 	MaxSettled   = 64
 	MaxLoanRules = 64
 	MaxLoanKey   = 48
 )
 
-// LoanRequest is the body of POST /v1/loan. A host asks for tokens of the action budget,
-// and settles earlier loans. With Tokens 0 it asks only for the leader's permit.
+// LoanRequest is the body of POST /v1/loan. A host borrows tokens from the mesh's budget of reflex actions, and reports
+// how many of its earlier tokens it has spent. With Tokens 0 it asks only for the leader's permit.
 type LoanRequest struct {
 	Host   string `json:"host"`
 	Boot   string `json:"boot"` // of its kernel
 	Tokens int    `json:"tokens"`
-	Key    string `json:"key,omitempty"` // under one key at most one loan is made
-	// For are the reflexes that want to act: nothing is lent if none is in force on
-	// the host.
+	Key    string `json:"key,omitempty"` // idempotency key: at most one loan is made for it
+	// For lists the reflexes that want to act. The leader lends no tokens unless one of them is in force on the host.
 	For     []topology.RuleRef `json:"for,omitempty"`
 	Settled []SettledLoan      `json:"settled,omitempty"`
 }
 
-// SettledLoan is a loan that is over, and how much of it was spent.
+// SettledLoan identifies a finished loan of budget tokens, and says how many of them were spent.
 type SettledLoan struct {
 	ID    uint64 `json:"id"`
 	Spent int    `json:"spent"`
 }
 
-// LoanResponse lends tokens for TimeMS, counted from when the request was sent. If it
-// lends none, Why is the reason.
+// LoanResponse lends budget tokens for TimeMS, counted from when the request was sent. If it lends none, Why is the reason.
 type LoanResponse struct {
 	ID     uint64 `json:"id,omitempty"`
 	Tokens int    `json:"tokens,omitempty"`
@@ -638,16 +651,15 @@ type LoanResponse struct {
 	Hosts  int    `json:"hosts"` // of the roster
 }
 
-// ActNote is the Op of an action that the host takes itself, after the log has recorded
-// it.
+// ActNote is the Op of an action that the host performs itself, after the Raft log has recorded it.
 const ActNote = "note"
 
-// ActTake is the Op by which a host asks to stop or restart its ready copy App/N of an app with
-// update.min_ready.
+// ActTake is the Op by which a host asks for permission to stop or restart its ready copy App/N. It is needed for an app
+// with update.min_ready.
 const ActTake = "take"
 
-// ActRequest is the body of POST /v1/act. A reflex asks the leader for a mesh-wide action,
-// and pays with a token of a loan.
+// ActRequest is the body of POST /v1/act. A reflex asks the leader for a mesh-wide action, and spends a budget token of
+// the loan with the id Loan.
 type ActRequest struct {
 	Host string `json:"host"`
 	Loan uint64 `json:"loan"`
@@ -671,8 +683,7 @@ type ReportAck struct {
 	Relayed    bool   `json:"relayed,omitempty"`   // the answering host forwarded the report to the leader
 	Clock      int64  `json:"clock,omitempty"`     // the time on most hosts, or else on the leader, in Unix milliseconds
 	TryAgain   bool   `json:"try_again,omitempty"` // other hosts cannot reach a port that this host has reached
-	// EveryMS is when the leader expects the next report at the latest. If it is set, the leader
-	// takes ReportChanges.
+	// EveryMS is the time within which the leader expects the next report. If it is set, the leader also accepts ReportChanges.
 	EveryMS int64 `json:"every_ms,omitempty"`
 	// Holder is the IP address of another machine that reports with the same identity, and did so
 	// first. The leader has dropped this report.
@@ -681,21 +692,21 @@ type ReportAck struct {
 	Freeze  string   `json:"freeze,omitempty"`  // digest of the leader's freeze records
 	Freezes [][]byte `json:"freezes,omitempty"` // the records, if the host's digest differs
 
-	// Rounds asks for the last round of mirrors that the host holds.
+	// Rounds asks the host to fetch a final sync round for some of the mirrors that it holds.
 	Rounds []topology.CopyRest `json:"rounds,omitempty"`
 
-	// Paths replaces the paths of the host on which it is to report; null: they stay.
+	// Paths replaces the list of file system paths on which the host must report. Null leaves the list unchanged.
 	Paths *[]string `json:"paths,omitempty"`
 
-	// Probe lists the paths that the host is to try, because another host doubts them.
+	// Probe lists the network paths that the host must test, because another host suspects that they are broken.
 	Probe []reach.Path `json:"probe,omitempty"`
-	// Reached is the verdict of other hosts on the paths to this one.
+	// Reached says whether other hosts can reach this one.
 	Reached reach.Verdict `json:"reached,omitempty"`
-	// YieldAddress is set while the host is cordoned, and another host would take the address of the ingress.
+	// YieldAddress is set while the host is cordoned, and another host could take over the address of the ingress.
 	YieldAddress bool `json:"yield_address,omitempty"`
 
 	GossipStep uint64 `json:"gossip_step,omitempty"` // see topology.GossipRotation
-	MeshTime   int64  `json:"mesh_time,omitempty"`   // by which the leader checks certificates, in Unix milliseconds
+	MeshTime   int64  `json:"mesh_time,omitempty"`   // the time by which the leader checks certificates, in Unix milliseconds
 }
 
 // Duplicate is the body and the answer of POST /v1/duplicate, by which a host looks for
@@ -703,19 +714,18 @@ type ReportAck struct {
 type Duplicate struct {
 	Host string `json:"host"`
 	ID   string `json:"id"`             // of its identity
-	Life string `json:"life"`           // made at each start of an agent
+	Life string `json:"life"`           // a random id of this run of the agent
 	Addr string `json:"addr"`           // of its mesh port
-	Over bool   `json:"over,omitempty"` // the host that asks has an identity of its own now
+	Over bool   `json:"over,omitempty"` // the asking host now has an identity of its own
 }
 
-// VoterRequest is the body of POST /v1/voter: the leader asks a host to start
-// its Raft server, so that it can be added to the quorum, or to end one that is
-// in no quorum.
+// VoterRequest is the body of POST /v1/voter. The leader asks a host to start its Raft server, so that it can be added
+// to the quorum, or to stop a server that is no longer in the quorum.
 type VoterRequest struct {
 	Run    bool   `json:"run"`
 	Term   uint64 `json:"term"`             // in which the leader leads
 	Server string `json:"server,omitempty"` // id of the Raft server to end
-	Seal   []byte `json:"seal"`             // the mesh's seal over these fields and the host's name
+	Seal   []byte `json:"seal"`             // the mesh's signature over these fields and the host's name
 }
 
 // LogChunk is one line of GET /v1/logs: a piece of a copy's output, or an error.
@@ -728,15 +738,15 @@ type LogChunk struct {
 	Error  string `json:"error,omitempty"`
 
 	Time    time.Time `json:"time,omitzero"`     // when it was written, to a tenth of a second
-	Start   int       `json:"start,omitempty"`   // of the copy: 1, 2, … within a placement
+	Start   int       `json:"start,omitempty"`   // which start of the copy wrote it: 1, 2, … within a placement
 	Version string    `json:"version,omitempty"` // of the copy at that start
 	Began   time.Time `json:"began,omitzero"`    // of that start
 	Ended   time.Time `json:"ended,omitzero"`    // of that start, if it had ended when the line was read
 	Exit    string    `json:"exit,omitempty"`    // of that start, as in Run
 }
 
-// Run is an element of GET /v1/runs: one placement of a copy whose output a host has. For a job
-// that is one run with its tries.
+// Run is an element of GET /v1/runs: one placement of a copy, whose output a host has. For a job, it is one run
+// including its retries.
 type Run struct {
 	Copy    string    `json:"copy"`
 	Host    string    `json:"host"`
@@ -747,7 +757,7 @@ type Run struct {
 	// Exit is how the last start ended: the exit code, the name of a signal, or stopped, fenced or
 	// unknown. It is empty while the copy runs, and if no agent saw the end.
 	Exit  string `json:"exit,omitempty"`
-	Bytes int64  `json:"bytes"` // that it wrote
+	Bytes int64  `json:"bytes"` // the size of its output
 	From  string `json:"from"`  // ?from= and ?until= of GET /v1/logs, for its output
 	Until string `json:"until"`
 }

@@ -12,18 +12,18 @@ import (
 
 func TestWhenAChangeIsSaved(t *testing.T) {
 	w, done := targetWorld(t), time.Unix(1e9, 0)
-	w.Must(topology.Command{RecordChore: &topology.RecordChore{Target: "a", Repository: "/a", Kind: topology.ChoreMesh, At: done.Unix(), Saved: digest(w.State)}})
+	w.Must(topology.Command{RecordChore: &topology.RecordChore{Target: "a", Repository: "/a", Kind: topology.ChoreMesh, At: done.Unix(), Saved: stateDigest(w.State)}})
 	var c meshChanges
 	due := func(what string, now, want time.Duration) { // after the last backup; 0: never
 		t.Helper()
 		target, _ := w.State.BackupTarget("a")
-		if got := c.due(w.State, target, done.Add(now)); got.IsZero() != (want == 0) || want != 0 && !got.Equal(done.Add(want)) {
+		if got := c.dueAt(w.State, target, done.Add(now)); got.IsZero() != (want == 0) || want != 0 && !got.Equal(done.Add(want)) {
 			t.Errorf("%s: due after %v, want %v", what, got.Sub(done), want)
 		}
 	}
 	const h = time.Hour
-	due("it rests", 0, leastRest)
-	due("nothing has changed", leastRest, 0)
+	due("it rests", 0, minBackupGap)
+	due("nothing has changed", minBackupGap, 0)
 	w.Enrol("h1")
 	due("a new host", h, h+settleTime)
 	due("a new host needs no backup", h+settleTime, 0)
@@ -32,15 +32,15 @@ func TestWhenAChangeIsSaved(t *testing.T) {
 	w.Put(topologytest.NewApp("web", 2))
 	due("a further change delays nothing", 2*h+settleTime, 2*h+settleTime)
 	c = meshChanges{took: h}
-	due("after a slow backup", 3*h, restFactor*h)
+	due("after a slow backup", 3*h, backupGapFactor*h)
 }
 
 func TestDigestLeavesOutTheOutputOfALiveProgram(t *testing.T) {
 	w := targetWorld(t)
 	changes := func(what string, want bool, c topology.Command) {
 		t.Helper()
-		before := digest(w.State)
-		if w.Must(c); (digest(w.State) != before) != want {
+		before := stateDigest(w.State)
+		if w.Must(c); (stateDigest(w.State) != before) != want {
 			t.Errorf("%s: want a change of the digest: %v", what, want)
 		}
 	}

@@ -10,43 +10,42 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
 const (
-	// checkParts is the number of checks that together read all data of a repository.
-	checkParts = 30
-	// A scheduled chore tries a locked repository again every lockRetry, and fails after lockPatience.
-	// A backup holds a lock, and that of a dead host expires after 30 minutes.
-	lockRetry    = time.Minute
-	lockPatience = time.Hour
-	// clockCheck bounds a wait for a time of day, because the clock may be set.
+	// A scheduled chore tries a locked repository again every lockRetry, and fails after lockTimeout. A running backup holds
+	// a lock, and the lock of a dead host expires after 30 minutes.
+	lockRetry   = time.Minute
+	lockTimeout = time.Hour
+	// clockCheck bounds a wait for a scheduled time, because the wall clock may be changed meanwhile.
 	clockCheck = 10 * time.Minute
 )
 
-// Lead does the chores for one term of office, which ends with ctx.
+// Lead runs the chores of all backup targets for one term as leader, which ends with ctx.
 func (k *Keeper) Lead(ctx context.Context, node *consensus.Node) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	for ctx.Err() == nil {
 		state := node.State()
-		k.follow(ctx, node, state, &running)
+		k.syncWorkers(ctx, node, state, &running)
 		select {
 		case <-ctx.Done():
 		case <-node.Changed(state.Revision()):
 		}
 	}
-	k.follow(ctx, node, topology.New(), &running)
+
+	k.syncWorkers(ctx, node, topology.New(), &running)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	clear(k.requests)
-	clear(k.saves)
+	clear(k.meshRequests)
 }
 
-// follow gives each target a worker, and ends those of repositories that are no longer declared.
-func (k *Keeper) follow(ctx context.Context, node *consensus.Node, state *topology.State, running *sync.WaitGroup) {
+// syncWorkers starts a worker for each target, and stops the workers of repositories that are no longer declared.
+func (k *Keeper) syncWorkers(ctx context.Context, node *consensus.Node, state *topology.State, running *sync.WaitGroup) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for name, w := range k.workers {
@@ -58,7 +57,7 @@ func (k *Keeper) follow(ctx context.Context, node *consensus.Node, state *topolo
 	for _, t := range state.BackupTargets() {
 		if k.workers[t.Spec.Name] == nil {
 			ctx, cancel := context.WithCancel(ctx)
-			w := &worker{k: k, node: node, target: t.Spec.Name, repository: t.Spec.Repository, cancel: cancel, wake: make(chan struct{}, 1), locked: lockWaits{}}
+			w := &targetWorker{k: k, node: node, target: t.Spec.Name, repository: t.Spec.Repository, cancel: cancel, wake: make(chan struct{}, 1), locked: lockWaits{}}
 			k.workers[w.target] = w
 			running.Go(func() { w.run(ctx) })
 		}
@@ -67,7 +66,7 @@ func (k *Keeper) follow(ctx context.Context, node *consensus.Node, state *topolo
 
 // Chores returns the state of the chores of all targets.
 func (k *Keeper) Chores() (list []api.BackupChore) {
-	k.mu.Lock() // before the state is read: a chore that no longer runs has its record there
+	k.mu.Lock() // before the state is read, so that a chore that has just ended has its record in that state
 	defer k.mu.Unlock()
 	node := k.cfg.Raft.Node()
 	if node == nil {
@@ -78,32 +77,39 @@ func (k *Keeper) Chores() (list []api.BackupChore) {
 	}
 	for i, c := range list {
 		w := k.workers[c.Target]
-		list[i].Running = w != nil && w.running == c.Kind || c.Kind == topology.ChoreCheck && k.requests[c.Target] != unrequested || c.Kind == topology.ChoreMesh && k.saves[c.Target]
+		list[i].Running = w != nil && w.running == c.Kind || c.Kind == topology.ChoreCheck && k.requests[c.Target] != unrequested || c.Kind == topology.ChoreMesh && k.meshRequests[c.Target]
 	}
 	return list
 }
 
-// request is a user's reason for a chore. A later constant includes the earlier ones.
-type request int
+// choreRequest is the kind of chore that a user has requested. A later constant includes the earlier ones.
+type choreRequest int
 
 const (
-	unrequested request = iota
+	unrequested choreRequest = iota
 	runNow
+	readAll
 	renew // accept the repository that is there, or initialise one
 )
 
-// Check requests a check of a target, and returns the state of that chore before it. The chore is
-// Running until the outcome is recorded, or until this host no longer leads.
+// Check requests a check of a target, and returns the state of that chore from before the request. The chore is Running
+// until its outcome is recorded, or until this host is no longer the leader.
 func (k *Keeper) Check(state *topology.State, target string) (api.BackupChore, error) {
-	return k.request(state, "check", target, runNow)
+	return k.requestCheck(state, "check", target, runNow)
 }
 
-// Init is Check for a target whose repository may be missing, or another one.
+// CheckAll is like Check, but the check reads all data of the repository instead of one part.
+func (k *Keeper) CheckAll(state *topology.State, target string) (api.BackupChore, error) {
+	return k.requestCheck(state, "check", target, readAll)
+}
+
+// Init is like Check, but first initialises the target's repository if it is missing, or accepts a different repository in
+// its place.
 func (k *Keeper) Init(state *topology.State, target string) (api.BackupChore, error) {
-	return k.request(state, "initialise", target, renew)
+	return k.requestCheck(state, "initialise", target, renew)
 }
 
-func (k *Keeper) request(state *topology.State, verb, target string, r request) (api.BackupChore, error) {
+func (k *Keeper) requestCheck(state *topology.State, verb, target string, r choreRequest) (api.BackupChore, error) {
 	t, ok := state.BackupTarget(target)
 	if !ok {
 		return api.BackupChore{}, mesh.Rejection(topology.UnknownBackupTarget(verb, target))
@@ -112,15 +118,15 @@ func (k *Keeper) request(state *topology.State, verb, target string, r request) 
 	defer k.mu.Unlock()
 	k.requests[target] = max(k.requests[target], r)
 	if w := k.workers[target]; w != nil {
-		notify.Send(w.wake)
+		wakeup.Send(w.wake)
 	}
 	before := choresOf(t, time.Now())[0]
 	before.Running = true
 	return before, nil
 }
 
-// worker does the chores of one repository, one at a time.
-type worker struct {
+// targetWorker does the chores of one repository, one at a time.
+type targetWorker struct {
 	k                  *Keeper
 	node               *consensus.Node
 	target, repository string
@@ -129,23 +135,26 @@ type worker struct {
 	changes            meshChanges
 	locked             lockWaits
 
-	running topology.ChoreKind // guarded by k.mu
+	// Guarded by k.mu:
+	running    topology.ChoreKind
+	lastReport api.CheckReport
 }
 
-func (w *worker) run(ctx context.Context) {
+func (w *targetWorker) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		state := w.node.State()
 		t, _ := state.BackupTarget(w.target)
-		if t.Spec.Repository != w.repository { // follow ends this worker, unless the target is back by then
+		if t.Spec.Repository != w.repository { // syncWorkers stops this worker, unless the target is back by then
 			w.wait(ctx, w.node.Changed(state.Revision()), clockCheck)
 			continue
 		}
+
 		now := time.Now()
-		next := w.next(state, t, now)
-		kind, requested := w.begin(next, now)
+		next := w.nextDue(state, t, now)
+		kind, requested := w.beginChore(next, now)
 		if kind == "" && lacksID(state, t) {
-			if err := w.do(ctx, t, kind, requested); err != nil {
-				w.record(ctx, topology.ChoreCheck, err)
+			if err := w.runChore(ctx, t, kind, requested); err != nil {
+				w.recordOutcome(ctx, topology.ChoreCheck, err)
 			}
 			continue
 		}
@@ -153,17 +162,18 @@ func (w *worker) run(ctx context.Context) {
 			w.wait(ctx, w.node.Changed(state.Revision()), min(next.Next.Sub(now), clockCheck))
 			continue
 		}
-		err := restic.AwaitLock(ctx, requested != unrequested, func() error { return w.do(ctx, t, kind, requested) })
+
+		err := restic.AwaitLock(ctx, requested != unrequested, func() error { return w.runChore(ctx, t, kind, requested) })
 		if requested == unrequested && restic.Locked(err) && w.locked.postpone(kind, time.Now()) {
 			continue
 		}
 		delete(w.locked, kind)
-		w.record(ctx, kind, err)
+		w.recordOutcome(ctx, kind, err)
 	}
 }
 
-// begin marks the chore that is to run now, and returns its kind; empty if there is none.
-func (w *worker) begin(next api.BackupChore, now time.Time) (_ topology.ChoreKind, requested request) {
+// beginChore marks the chore that should run now as running, and returns its kind, or "" if none is due.
+func (w *targetWorker) beginChore(next api.BackupChore, now time.Time) (_ topology.ChoreKind, requested choreRequest) {
 	w.k.mu.Lock()
 	defer w.k.mu.Unlock()
 	requested = w.k.requests[w.target]
@@ -176,15 +186,15 @@ func (w *worker) begin(next api.BackupChore, now time.Time) (_ topology.ChoreKin
 	default:
 		w.running = next.Kind
 	}
-	if w.running == topology.ChoreMesh && w.k.saves[w.target] {
+	if w.running == topology.ChoreMesh && w.k.meshRequests[w.target] {
 		requested = runNow
-		delete(w.k.saves, w.target)
+		delete(w.k.meshRequests, w.target)
 	}
 	return w.running, requested
 }
 
-func (w *worker) wait(ctx context.Context, changed <-chan struct{}, most time.Duration) {
-	timer := time.NewTimer(most)
+func (w *targetWorker) wait(ctx context.Context, changed <-chan struct{}, limit time.Duration) {
+	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
@@ -194,9 +204,9 @@ func (w *worker) wait(ctx context.Context, changed <-chan struct{}, most time.Du
 	}
 }
 
-// do runs a chore. Without a kind, it only records the id of the repository.
-func (w *worker) do(ctx context.Context, t topology.BackupTarget, kind topology.ChoreKind, requested request) error {
-	repo, err := w.k.open(ctx, w.node.State(), t)
+// runChore runs one chore. With an empty kind, it only records the id of the repository.
+func (w *targetWorker) runChore(ctx context.Context, t topology.BackupTarget, kind topology.ChoreKind, requested choreRequest) error {
+	repo, err := w.k.openRepository(ctx, w.node.State(), t)
 	if err == nil {
 		repo, err = w.identify(ctx, t, repo, requested == renew)
 	}
@@ -206,40 +216,17 @@ func (w *worker) do(ctx context.Context, t topology.BackupTarget, kind topology.
 	case kind == topology.ChoreMesh:
 		return w.saveMesh(ctx, t, repo)
 	case requested == unrequested && t.Check.Done == 0, requested == renew && repo.Known.ID != t.RepositoryID:
-		_, err := repo.Snapshots(ctx) // it takes no lock, because the first backups or restores begin now
+		_, err := repo.Snapshots(ctx) // only a list, which takes no lock, because the first backups or restores begin now
 		return err
 	}
-	return w.check(ctx, repo, t.Check.Count%checkParts+1)
+	if requested == readAll {
+		return w.check(ctx, repo, 1, 1)
+	}
+	return w.check(ctx, repo, t.Check.Count%checkParts+1, checkParts)
 }
 
-// check checks the repository, and then removes old backups. In a damaged repository the old ones may
-// be the only good ones.
-func (w *worker) check(ctx context.Context, repo restic.Repository, part int) error {
-	select {
-	case w.k.checks <- struct{}{}:
-		defer func() { <-w.k.checks }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	if err := repo.Check(ctx, part, checkParts); err != nil || repo.AppendOnly {
-		return err
-	}
-	list, err := repo.Snapshots(ctx)
-	if err != nil {
-		return err
-	}
-	state, err := w.k.cfg.Raft.Settled(ctx) // a deposed leader must not follow an old keep
-	if err != nil {
-		return err
-	}
-	if err := repo.Forget(ctx, expired(state, w.target, list)); err != nil {
-		return err
-	}
-	return repo.Prune(ctx)
-}
-
-// record commits the outcome of a chore, unless the worker has ended meanwhile.
-func (w *worker) record(ctx context.Context, kind topology.ChoreKind, failure error) {
+// recordOutcome commits the outcome of a chore to the mesh's state, unless the worker has been stopped meanwhile.
+func (w *targetWorker) recordOutcome(ctx context.Context, kind topology.ChoreKind, failure error) {
 	if ctx.Err() != nil {
 		return
 	}
@@ -248,7 +235,7 @@ func (w *worker) record(ctx context.Context, kind topology.ChoreKind, failure er
 		outcome.Why = failure.Error()
 		w.k.cfg.Logger.Warn("a chore of a backup target has failed", "target", w.target, "chore", kind, "error", failure)
 	} else if kind == topology.ChoreMesh {
-		outcome.Saved = w.changes.saved
+		outcome.Saved = w.changes.savedDigest
 	}
 	res, err := w.node.Apply(ctx, topology.Command{RecordChore: &outcome})
 	if err == nil && res.Err != nil {
@@ -256,11 +243,11 @@ func (w *worker) record(ctx context.Context, kind topology.ChoreKind, failure er
 	}
 	if err != nil && ctx.Err() == nil { // the chore is still due
 		w.k.cfg.Logger.Warn("record a chore of a backup target", "target", w.target, "chore", kind, "error", err)
-		pause.For(ctx, firstRetry)
+		sleep.For(ctx, firstRetry)
 	}
 }
 
-// choresIn returns those of the chores that belong to a target.
+// choresIn returns the chores in all that belong to a target.
 func choresIn(all []api.BackupChore, target string) []api.BackupChore {
 	return slices.DeleteFunc(slices.Clone(all), func(c api.BackupChore) bool { return c.Target != target })
 }

@@ -8,20 +8,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// known returns what restic has to find at the location of a target.
-func known(target, id string) *restic.Known {
+// knownRepository describes the repository that restic must find at a target's location.
+func knownRepository(target, id string) *restic.Known {
 	return &restic.Known{ID: id, Renew: "ganglion backup init " + target}
 }
 
-// lacksID reports whether the id of a sound repository can be recorded now, and is not. An earlier
-// release has opened such a repository.
+// lacksID reports whether a target has a healthy repository whose id is not recorded, and could be recorded now. That
+// happens if an earlier release has opened the repository.
 func lacksID(state *topology.State, t topology.BackupTarget) bool {
 	return t.RepositoryID == "" && t.Check.Done != 0 && t.Check.Why == "" && state.Level() >= topology.LineageLevel
 }
 
-// identify ties a target to the repository at its location, unless it has one. With renew, or for a
-// new target, a missing repository is initialised: at any other time it is a loss.
-func (w *worker) identify(ctx context.Context, t topology.BackupTarget, repo restic.Repository, renew bool) (restic.Repository, error) {
+// identify records the id of the repository at a target's location, unless the target has one already. A missing repository
+// is initialised only for a new target, or if renew is set; at any other time it counts as lost.
+func (w *targetWorker) identify(ctx context.Context, t topology.BackupTarget, repo restic.Repository, renew bool) (restic.Repository, error) {
 	if t.RepositoryID != "" && !renew {
 		return repo, nil
 	}
@@ -31,11 +31,13 @@ func (w *worker) identify(ctx context.Context, t topology.BackupTarget, repo res
 			return repo, err
 		}
 	}
+
 	id, err := repo.Identify(ctx)
-	repo.Known = known(w.target, id)
+	repo.Known = knownRepository(w.target, id)
 	if err != nil || id == t.RepositoryID || w.node.State().Level() < topology.LineageLevel {
 		return repo, err
 	}
+
 	res, err := w.node.Apply(ctx, topology.Command{RecordRepository: &topology.RecordRepository{Target: w.target, Repository: w.repository, ID: id}})
 	if err == nil && res.Err != nil {
 		err = res.Err

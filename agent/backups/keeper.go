@@ -14,15 +14,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// These bound the memory that restic takes on the leader.
+// The numbers of concurrent restic runs of each kind. They bound the memory that restic takes on the leader.
 const (
-	listsAtOnce  = 3
-	checksAtOnce = 2
+	maxConcurrentLists  = 3
+	maxConcurrentChecks = 2
+	maxConcurrentReads  = 2
 )
 
 // Config configures a Keeper. Every field is required.
 type Config struct {
 	Raft *mesh.RaftSlot
+	// Observe returns the reports of the hosts.
+	Observe func(*topology.State) topology.Observations
 	// Secret decrypts a value of a secret.
 	Secret func(ctx context.Context, state *topology.State, name string, version int) ([]byte, error)
 	// Snapshot returns the mesh's snapshot with its keys.
@@ -31,36 +34,39 @@ type Config struct {
 	Packages  *packages.Keeper
 
 	CacheDir string
-	// StagingDir holds a backup of the mesh while restic reads it. It is outside of CacheDir, which restic skips.
+	// StagingDir holds a backup of the mesh while restic reads it. It must be outside of CacheDir, because restic skips its
+	// cache.
 	StagingDir string
 	Logger     *slog.Logger
 }
 
-// Keeper uses the backup targets at the leader. Its methods are safe for concurrent use.
+// Keeper does the leader's work on backup targets: it runs their chores, and lists and reads their backups. Its methods are
+// safe for concurrent use.
 type Keeper struct {
 	cfg    Config
 	lists  chan struct{} // one for each list that is being read
+	reads  chan struct{} // one for each backup whose files are being read
 	checks chan struct{} // one for each check that runs; no backup waits for it
 
-	mu       sync.Mutex
-	workers  map[string]*worker // by target; only while this host leads
-	requests map[string]request // by target, until the check begins
-	saves    map[string]bool    // likewise for a backup of the mesh
+	mu           sync.Mutex
+	workers      map[string]*targetWorker // by target; only while this host leads
+	requests     map[string]choreRequest  // by target, until the check begins
+	meshRequests map[string]bool          // by target: a backup of the mesh is requested, until it begins
 }
 
-// New returns a Keeper that does no chore before Lead. It removes the keys that a crash has left in StagingDir.
+// New returns a Keeper, which runs no chore before Lead. It empties StagingDir, where a crash may have left the mesh's keys.
 func New(cfg Config) *Keeper {
 	if err := os.RemoveAll(cfg.StagingDir); err != nil {
 		cfg.Logger.Warn("remove an unfinished backup of the mesh", "error", err)
 	}
 	return &Keeper{
-		cfg: cfg, lists: make(chan struct{}, listsAtOnce), checks: make(chan struct{}, checksAtOnce),
-		workers: map[string]*worker{}, requests: map[string]request{}, saves: map[string]bool{},
+		cfg: cfg, lists: make(chan struct{}, maxConcurrentLists), checks: make(chan struct{}, maxConcurrentChecks), reads: make(chan struct{}, maxConcurrentReads),
+		workers: map[string]*targetWorker{}, requests: map[string]choreRequest{}, meshRequests: map[string]bool{},
 	}
 }
 
-// open returns the repository of t, with the credentials that it has in state.
-func (k *Keeper) open(ctx context.Context, state *topology.State, t topology.BackupTarget) (restic.Repository, error) {
+// openRepository returns the repository of t, with the credentials that it has in state.
+func (k *Keeper) openRepository(ctx context.Context, state *topology.State, t topology.BackupTarget) (restic.Repository, error) {
 	o, _ := topology.TargetOrderOf(state, t.Spec.Name)
 	if o.Spec.Repository != t.Spec.Repository {
 		return restic.Repository{}, fmt.Errorf("open backup target %s: it has changed meanwhile; try again", t.Spec.Name)

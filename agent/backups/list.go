@@ -14,11 +14,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// listLimit is below the time for which an agent waits for the leader's answer.
-const listLimit = 35 * time.Second
+// listTimeout bounds the listing of one repository. It is shorter than the time for which an agent waits for the leader's
+// answer.
+const listTimeout = 35 * time.Second
 
-// List reads the backups from the repositories. A target that cannot be read has an Error in the
-// result. Only an unknown target fails the call, with an error of the API.
+// List reads the backups from the repositories. A target that cannot be read has an Error in the result. Only an unknown
+// target fails the call, with an API error.
 func (k *Keeper) List(ctx context.Context, state *topology.State, q api.BackupQuery) (api.Backups, error) {
 	if _, ok := state.BackupTarget(q.Target); q.Target != "" && !ok {
 		return api.Backups{}, mesh.Rejection(topology.UnknownBackupTarget("read", q.Target))
@@ -26,6 +27,7 @@ func (k *Keeper) List(ctx context.Context, state *topology.State, q api.BackupQu
 	if q.Mesh == "" {
 		q.Mesh = state.MeshName()
 	}
+
 	out := api.Backups{Targets: []api.BackupTarget{}, Backups: []api.Backup{}}
 	chores := k.Chores()
 	for _, t := range state.BackupTargets() {
@@ -33,26 +35,28 @@ func (k *Keeper) List(ctx context.Context, state *topology.State, q api.BackupQu
 			out.Targets = append(out.Targets, api.BackupTarget{Name: t.Spec.Name, Chores: choresIn(chores, t.Spec.Name)})
 		}
 	}
+
 	found := make([][]api.Backup, len(out.Targets))
 	var reading sync.WaitGroup
 	for i := range out.Targets {
 		reading.Go(func() {
 			t := &out.Targets[i]
-			list, err := k.snapshots(ctx, state, t.Name)
+			list, err := k.listSnapshots(ctx, state, t.Name)
 			if err != nil {
 				t.Error = err.Error()
 			}
-			found[i], t.OtherMeshes = selected(t.Name, list, q)
+			found[i], t.OtherMeshes = selectBackups(state, t.Name, list, q)
 		})
 	}
 	reading.Wait()
+
 	out.Backups = append(out.Backups, slices.Concat(found...)...)
 	slices.SortStableFunc(out.Backups, func(a, b api.Backup) int { return a.Taken.Compare(b.Taken) })
 	return out, nil
 }
 
-func (k *Keeper) snapshots(ctx context.Context, state *topology.State, target string) ([]restic.Snapshot, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, listLimit, fmt.Errorf("no answer within %v; check the address, the network and the leader's load", listLimit))
+func (k *Keeper) listSnapshots(ctx context.Context, state *topology.State, target string) ([]restic.Snapshot, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, listTimeout, fmt.Errorf("no answer within %v; check the address, the network and the leader's load", listTimeout))
 	defer cancel()
 	select {
 	case k.lists <- struct{}{}:
@@ -61,28 +65,67 @@ func (k *Keeper) snapshots(ctx context.Context, state *topology.State, target st
 		return nil, fmt.Errorf("list snapshots in %s: the leader is busy with other lists; try again", target)
 	}
 	t, _ := state.BackupTarget(target)
-	repo, err := k.open(ctx, state, t)
+	repo, err := k.openRepository(ctx, state, t)
 	if err != nil {
 		return nil, err
 	}
 	return repo.Snapshots(ctx)
 }
 
-// selected returns the snapshots that a query selects, and the other meshes that have such snapshots.
-func selected(target string, list []restic.Snapshot, q api.BackupQuery) (backups []api.Backup, others []string) {
-	for _, s := range list {
-		b := api.Backup{Target: target, ID: s.ID, Copy: s.Name, Taken: s.Taken, Bytes: s.Bytes, UID: s.UID, GID: s.GID, Lineage: topology.ParseLineage(s.Lineage), OnDisk: s.OnDisk, Dump: s.Dump}
-		if s.Name == restic.MeshSubject {
-			b.Copy = ""
+// selectBackups returns the backups that a query selects, and the names of the other meshes that have matching backups.
+func selectBackups(state *topology.State, target string, list []restic.Snapshot, q api.BackupQuery) (backups []api.Backup, others []string) {
+	removes := map[string]bool{}
+	if t, _ := state.BackupTarget(target); !t.Spec.AppendOnly {
+		for _, s := range expiredSnapshots(state, target, list, time.Now()) {
+			removes[s.ID] = true
 		}
+	}
+
+	for i, b := range backupsOf(state, target, list) {
 		switch {
 		case q.Of != "" && b.Copy != q.Of && !strings.HasPrefix(b.Copy, q.Of+"/"):
-		case s.Mesh == q.Mesh:
+		case list[i].Mesh == q.Mesh:
+			b.Expired, b.Foreign = removes[b.ID], b.Foreign && q.Mesh == state.MeshName() // another mesh's name already shows that
 			backups = append(backups, b)
 		default:
-			others = append(others, s.Mesh)
+			others = append(others, list[i].Mesh)
 		}
 	}
 	slices.Sort(others)
 	return backups, slices.Compact(others)
+}
+
+func backupsOf(state *topology.State, target string, list []restic.Snapshot) (backups []api.Backup) {
+	for _, s := range list {
+		b := api.Backup{
+			Target: target, ID: s.ID, Copy: s.Name, Taken: s.Taken, Bytes: s.Bytes, UID: s.UID, GID: s.GID, OnDisk: s.OnDisk, Dump: s.Dump,
+			Lineage: topology.ParseLineage(s.Lineage), MeshID: s.MeshID, Volumes: topology.DirSet(s.Volumes), Foreign: isForeign(state, s),
+		}
+		if s.Name == restic.MeshSubject {
+			b.Copy = ""
+		}
+		backups = append(backups, b)
+	}
+	return backups
+}
+
+// Last returns the snapshot that a restore of a copy would use. It considers only snapshots whose lineage has the same
+// origin as the copy's present data, or is unknown. A snapshot of a mesh other than meshID counts only if the present data
+// has come from it.
+func Last(list []restic.Snapshot, of restic.Subject, meshID string, present topology.Lineage) (restic.Snapshot, bool) {
+	own := slices.DeleteFunc(slices.Clone(list), func(s restic.Snapshot) bool {
+		saved := topology.Lineage(s.Lineage)
+		otherData := saved != "" && present != "" && saved.Origin() != present.Origin()
+		otherMesh := s.MeshID != "" && s.MeshID != meshID && !present.Includes(saved)
+		return s.Subject != of || otherData || otherMesh
+	})
+	candidates := make([]api.Backup, len(own))
+	for i, s := range own {
+		candidates[i] = api.Backup{ID: s.ID, Taken: s.Taken, Lineage: topology.ParseLineage(s.Lineage)}
+	}
+	chosen, _ := api.ChooseSeries(candidates, present, time.Time{})
+	if len(chosen) == 0 {
+		return restic.Snapshot{}, false
+	}
+	return own[slices.IndexFunc(own, func(s restic.Snapshot) bool { return s.ID == chosen[len(chosen)-1].ID })], true
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
@@ -21,7 +22,7 @@ func TestQuerySelectsByMeshAppAndCopy(t *testing.T) {
 		{Mesh: "ours", Of: "mesh"}: "4[]",
 		{Mesh: "old"}:              "5[ours]",
 	} {
-		backups, others := selected("t", list, q)
+		backups, others := selectBackups(topology.New(), "t", list, q)
 		got := ""
 		for _, b := range backups {
 			got += b.ID
@@ -29,5 +30,21 @@ func TestQuerySelectsByMeshAppAndCopy(t *testing.T) {
 		if got += fmt.Sprint(others); got != want {
 			t.Errorf("%+v selects %s, want %s", q, got, want)
 		}
+	}
+}
+
+func TestProofTakesNoBackupOfAnotherMesh(t *testing.T) {
+	db, saved := restic.Subject{Mesh: "main", Name: "db/0"}, topology.Lineage("").Anew(1).Next()
+	list := []restic.Snapshot{
+		{ID: "original", Subject: db, Lineage: string(saved), Labels: restic.Labels{MeshID: "first"}},
+		{ID: "drill", Subject: db, Lineage: string(saved.Fork(2)), Labels: restic.Labels{MeshID: "second"}},
+	}
+	for mesh, present := range map[string]topology.Lineage{"first": saved.Begun(), "just recovered": saved.Fork(3)} {
+		if got, _ := Last(list, db, mesh, present); got.ID != "original" {
+			t.Errorf("mesh %s proves the backup %q", mesh, got.ID)
+		}
+	}
+	if got, found := Last(list[1:], db, "first", saved.Begun()); found {
+		t.Errorf("a mesh without a backup proves %q", got.ID)
 	}
 }

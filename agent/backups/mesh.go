@@ -17,30 +17,37 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// fetchLimit is how long a backup waits for all the packages that the leader lacks.
-const fetchLimit = 30 * time.Minute
+// fetchTimeout is how long a backup of the mesh waits, in total, for the packages that the leader lacks.
+const fetchTimeout = 30 * time.Minute
 
-// backUpMesh backs up the mesh's snapshot and the packages in use. A missing package fails the chore,
-// but only after all else is in the repository.
+// backUpMesh backs up the mesh's snapshot and the packages in use. A missing package fails the chore, but only after
+// everything else is in the repository.
 func (k *Keeper) backUpMesh(ctx context.Context, repo restic.Repository, extra bool) error {
 	b, err := k.cfg.Snapshot(ctx)
 	if err != nil {
 		return fmt.Errorf("take the mesh's snapshot: %w", err)
 	}
-	dir, err := k.stage(b)
+	dir, err := k.stageSnapshot(b)
 	defer os.RemoveAll(dir) //nolint:errcheck // the next agent removes the rest
 	if err != nil {
 		return fmt.Errorf("write the mesh's snapshot: %w; check the leader's data_dir", err)
 	}
+
 	var missing error
-	fetching, cancel := context.WithTimeout(ctx, fetchLimit)
+	fetching, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	for d, p := range packagesInUse(b.State) {
 		if err := k.stagePackage(fetching, p, d, filepath.Join(dir, restic.MeshPackages, strings.TrimPrefix(string(d), "sha256:"))); err != nil {
 			missing = fmt.Errorf("the backup of the mesh lacks package %s: %w; push it again (ganglion artifact list)", d.Short(), err)
 		}
 	}
+
+	var former []string
+	for _, m := range b.State.FormerMeshes() {
+		former = append(former, m.ID)
+	}
 	_, err = repo.Backup(ctx, restic.Backup{
+		Labels:  restic.Labels{MeshID: b.State.MeshID(), FormerMeshes: strings.Join(former, " ")},
 		Subject: restic.Subject{Mesh: b.State.MeshName(), Name: restic.MeshSubject},
 		Dir:     dir, Paths: []string{restic.MeshSnapshot, restic.MeshPackages}, Taken: b.Saved, UID: os.Getuid(), GID: os.Getgid(), Extra: extra,
 	})
@@ -50,8 +57,8 @@ func (k *Keeper) backUpMesh(ctx context.Context, repo restic.Repository, extra b
 	return missing
 }
 
-// stage writes the snapshot into a new private directory.
-func (k *Keeper) stage(b topology.Backup) (dir string, err error) {
+// stageSnapshot writes the mesh's snapshot into a new private directory, for restic to read.
+func (k *Keeper) stageSnapshot(b topology.Backup) (dir string, err error) {
 	if err := os.MkdirAll(k.cfg.StagingDir, 0o700); err != nil {
 		return "", err
 	}
@@ -104,6 +111,7 @@ func (k *Keeper) stagePackage(ctx context.Context, p topology.Package, d artifac
 		case <-time.After(time.Second): // a request for a package expires unless it is repeated
 		}
 	}
+
 	from, err := k.cfg.Artifacts.Open(d)
 	if err != nil {
 		return err
@@ -112,7 +120,7 @@ func (k *Keeper) stagePackage(ctx context.Context, p topology.Package, d artifac
 	if os.Link(from.Name(), path) == nil {
 		return nil
 	}
-	to, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600) // the packages have a file system of their own
+	to, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600) // the link fails if the packages are on another file system
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// Repository returns the repository of a target. secret returns a value that the order names.
+// Repository returns the restic repository of a backup target. The callback secret returns the value of each secret that the
+// target names.
 func Repository(o topology.TargetOrder, secret func(name string, version int) ([]byte, error), cacheDir string) (restic.Repository, error) {
 	values := map[string]string{}
 	for _, ref := range o.Secrets {
@@ -20,12 +21,13 @@ func Repository(o topology.TargetOrder, secret func(name string, version int) ([
 		}
 		values[ref.Name] = string(value)
 	}
+
 	r := restic.Repository{
 		Location: o.Spec.Repository, Password: values[o.Spec.Password], Env: map[string]string{},
 		SSHKey: values[o.Spec.SSHKey], KnownHosts: o.Spec.KnownHosts, CacheDir: cacheDir, AppendOnly: o.Spec.AppendOnly,
 	}
 	if o.Opened {
-		r.Known = known(o.Spec.Name, o.RepositoryID)
+		r.Known = knownRepository(o.Spec.Name, o.RepositoryID)
 	}
 	maps.Copy(r.Env, o.Spec.Env)
 	for variable, name := range o.Spec.Secrets {

@@ -2,38 +2,53 @@ package backups
 
 import (
 	"slices"
+	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// series identifies the snapshots for which keep counts together.
-type series struct {
+// seriesKey identifies a group of snapshots to which one retention policy applies.
+type seriesKey struct {
 	restic.Subject
 	origin uint64 // of the lineage
 	extra  bool
 }
 
-// expired returns the snapshots of a target that keep does not cover. Without a declaration that
-// backs a subject up to the target, all its snapshots stay. So does the newest one of each series.
-func expired(state *topology.State, target string, list []restic.Snapshot) (out []restic.Snapshot) {
-	all := map[series][]restic.Snapshot{}
+// expiredSnapshots returns the snapshots of a target that this mesh removes, oldest first. All snapshots of a subject stay
+// if no declaration backs that subject up to the target.
+func expiredSnapshots(state *topology.State, target string, list []restic.Snapshot, now time.Time) (out []restic.Snapshot) {
+	all := map[seriesKey][]restic.Snapshot{}
 	for _, s := range list {
-		key := series{s.Subject, topology.Lineage(s.Lineage).Origin(), s.Extra}
+		key := seriesKey{s.Subject, topology.Lineage(s.Lineage).Origin(), s.Extra}
 		all[key] = append(all[key], s)
 	}
+
+	own := ownMeshes(state, list)
 	for key, snapshots := range all {
 		keep := keepOf(state, target, key.Subject)
 		if key.extra && keep != (restic.Keep{}) {
 			keep = restic.Keep{Last: 10, Hourly: 24}
 		}
-		out = append(out, keep.Expired(snapshots)...)
+		out = append(out, expiredInSeries(state, keep, ownSnapshots(state, own, snapshots), now)...)
 	}
 	slices.SortFunc(out, func(a, b restic.Snapshot) int { return a.Taken.Compare(b.Taken) })
 	return out
 }
 
-// keepOf returns the declared keep of a subject in a target, or the zero Keep.
+// expiredInSeries returns the snapshots of a series that the retention policy does not keep. The last snapshot of each fork
+// of the lineage stays, whatever its time. A snapshot that is dated in the future stays too, and displaces no other.
+func expiredInSeries(state *topology.State, keep restic.Keep, series []restic.Snapshot, now time.Time) []restic.Snapshot {
+	horizon, stays := now.Add(api.BackupSkew), map[string]bool{}
+	for _, b := range api.LastOfEachFork(backupsOf(state, "", series), horizon) {
+		stays[b.ID] = true
+	}
+	dated := slices.DeleteFunc(slices.Clone(series), func(s restic.Snapshot) bool { return s.Taken.After(horizon) })
+	return slices.DeleteFunc(keep.Expired(dated), func(s restic.Snapshot) bool { return stays[s.ID] })
+}
+
+// keepOf returns the retention policy that is declared for a subject in a target, or the zero Keep, which keeps all.
 func keepOf(state *topology.State, target string, s restic.Subject) restic.Keep {
 	t, _ := state.BackupTarget(target)
 	var key topology.CopyKey

@@ -13,9 +13,9 @@ const (
 	// The wait after a failed chore doubles from firstRetry to longestRetry.
 	firstRetry   = time.Minute
 	longestRetry = 4 * time.Hour
-	// lateAfter is how long after its time on the schedule a chore may end.
+	// lateAfter is how long after its scheduled time an unfinished chore counts as late.
 	lateAfter = 6 * time.Hour
-	// never stands for the next time of a schedule that has none.
+	// never is the wait that is used if a schedule has no next time.
 	never = 5 * 365 * 24 * time.Hour
 )
 
@@ -26,52 +26,53 @@ func choresOf(t topology.BackupTarget, now time.Time) (list []api.BackupChore) {
 		if !ok {
 			continue
 		}
-		planned := timeOf(c.Since)
+		planned := fromUnix(c.Since)
 		if c.Done != 0 {
-			planned = nextOn(schedule, timeOf(c.Done))
+			planned = nextScheduled(schedule, fromUnix(c.Done))
 		}
 		list = append(list, api.BackupChore{
-			Target: t.Spec.Name, Kind: kind, Done: timeOf(c.Done), Tried: timeOf(c.Tried), Next: due(c, schedule, now),
+			Target: t.Spec.Name, Kind: kind, Done: fromUnix(c.Done), Tried: fromUnix(c.Tried), Next: nextRunTime(c, schedule, now),
 			Successes: c.Count, Failures: c.Failures, Why: c.Why, Late: now.Sub(planned) > lateAfter,
 		})
 		switch last := &list[len(list)-1]; {
 		case last.Late:
 			last.LateSince = planned.Add(lateAfter)
-		case last.Why != "": // the pauses between the attempts have doubled
+		case last.Why != "": // estimate the first failure: the waits between the attempts have doubled
 			last.LateSince = last.Tried.Add(firstRetry - firstRetry<<min(max(c.Failures-1, 0), 10))
 		}
 	}
 	return list
 }
 
-// due returns the time at which a chore runs next. It is in the past if the chore is overdue.
-func due(c topology.Chore, schedule string, now time.Time) time.Time {
-	tried := timeOf(c.Tried)
+// nextRunTime returns the time at which a chore runs next. It is in the past if the chore is overdue.
+func nextRunTime(c topology.Chore, schedule string, now time.Time) time.Time {
+	tried := fromUnix(c.Tried)
 	switch {
 	case c.Tried == 0, tried.After(now): // the clock was set back
 		return now
 	case c.Why == "":
-		return nextOn(schedule, tried)
+		return nextScheduled(schedule, tried)
 	case c.Failures == 0: // the target or a secret has changed since the failure
 		return tried
 	}
 	retry := tried.Add(min(firstRetry<<min(c.Failures-1, 10), longestRetry))
-	return slices.MinFunc([]time.Time{retry, nextOn(schedule, tried)}, time.Time.Compare)
+	return slices.MinFunc([]time.Time{retry, nextScheduled(schedule, tried)}, time.Time.Compare)
 }
 
-// lockWaits has the chores that have met a lock. Each waits by itself: the lock of a backup stops a
-// check, but no backup of the mesh.
+// lockWaits records the chores that have found the repository locked. Each kind waits separately: a running backup's lock
+// blocks a check, but not a backup of the mesh.
 type lockWaits map[topology.ChoreKind]struct{ since, retry time.Time }
 
-// postpone plans another try of a chore, and reports whether it may still wait.
+// postpone schedules another try of a chore that found the repository locked. It reports false once the chore has waited for
+// lockTimeout.
 func (l lockWaits) postpone(kind topology.ChoreKind, now time.Time) bool {
 	wait := l[kind]
-	if now.Sub(wait.retry) > lockPatience { // not the same lock
+	if now.Sub(wait.retry) > lockTimeout { // not the same lock
 		wait.since = now
 	}
 	wait.retry = now.Add(lockRetry)
 	l[kind] = wait
-	return now.Sub(wait.since) < lockPatience
+	return now.Sub(wait.since) < lockTimeout
 }
 
 // delay returns at, or the chore's next try if that is later. Zero stays zero.
@@ -91,7 +92,7 @@ func nextChore(t topology.BackupTarget, locked lockWaits, now time.Time) api.Bac
 	return slices.MinFunc(list, func(a, b api.BackupChore) int { return a.Next.Compare(b.Next) })
 }
 
-func nextOn(schedule string, after time.Time) time.Time {
+func nextScheduled(schedule string, after time.Time) time.Time {
 	if s, err := cron.Parse(schedule); err == nil {
 		if next := s.Next(after); !next.IsZero() {
 			return next
@@ -100,7 +101,7 @@ func nextOn(schedule string, after time.Time) time.Time {
 	return after.Add(never)
 }
 
-func timeOf(unix int64) time.Time {
+func fromUnix(unix int64) time.Time {
 	if unix == 0 {
 		return time.Time{}
 	}

@@ -20,42 +20,42 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
-	requestTime = 15 * time.Second // of one request to the authority
-	orderTime   = 5 * time.Minute  // of one order, apart from the wait of the DNS hook
-	maxAnswer   = 1 << 20          // bytes of an answer of the authority
+	requestTimeout   = 15 * time.Second // of one request to the CA
+	orderTimeout     = 5 * time.Minute  // of one order, apart from the wait of the DNS hook
+	maxResponseBytes = 1 << 20          // bytes of one response of the CA
 )
 
-// authority is the ACME authority as one set of settings describes it. It is safe for concurrent use.
-type authority struct {
+// acmeCA is a client of an ACME certificate authority (CA), for one set of ingress settings. It is safe for concurrent use.
+type acmeCA struct {
 	cfg      Config
 	settings string
 	spec     intent.Ingress
 	key      topology.CertificateKey
 	client   *acme.Client
-	// doubted makes the next order look the account up again. The authority may be down, or have lost it.
-	doubted atomic.Bool
+	// recheckAccount makes the next order look up the account again, because the CA may be down or may have lost it.
+	recheckAccount atomic.Bool
 
-	turn    chan struct{} // cap 1: held while the fields below are used
-	account acme.Account  // zero: it is to be looked up
-	refusal failure       // of the last attempt to look it up
-	refused time.Time
+	accountLock chan struct{} // cap 1: a lock that guards the fields below
+	account     acme.Account  // zero if the account must be looked up
+	refusal     failure       // failure of the last account lookup
+	refusedAt   time.Time
 }
 
-func newAuthority(cfg Config, state *topology.State, settings string) *authority {
-	a := &authority{cfg: cfg, settings: settings, spec: topology.IngressOf(state), turn: make(chan struct{}, 1)}
+func newACMECA(cfg Config, state *topology.State, settings string) *acmeCA {
+	a := &acmeCA{cfg: cfg, settings: settings, spec: topology.IngressOf(state), accountLock: make(chan struct{}, 1)}
 	a.key, _ = topology.CertificateKeys(state)
 	transport := &http.Transport{
-		Proxy: http.ProxyFromEnvironment, DialContext: cfg.dial, TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12}, MaxIdleConnsPerHost: ordersAtOnce,
+		Proxy: http.ProxyFromEnvironment, DialContext: cfg.dial, TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12}, MaxIdleConnsPerHost: maxConcurrentJobs,
 	}
 	if a.spec.AuthorityRoot != "" {
 		transport.TLSClientConfig.RootCAs = x509.NewCertPool()
 		transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(a.spec.AuthorityRoot))
 	}
-	a.client = &acme.Client{Directory: a.spec.Authority, UserAgent: "ganglion", HTTPClient: &http.Client{Transport: bounded{transport}, Timeout: requestTime}}
+	a.client = &acme.Client{Directory: a.spec.Authority, UserAgent: "ganglion", HTTPClient: &http.Client{Transport: limitedTransport{transport}, Timeout: requestTimeout}}
 	return a
 }
 
@@ -63,19 +63,19 @@ func (cfg Config) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	return cfg.Dialer.Dial(ctx, addr)
 }
 
-// bounded limits the size of answers. It also notes the Retry-After of a refusal, which acmez drops,
-// in the *time.Time that the request's context has under retryAfter{}.
-type bounded struct{ *http.Transport }
+// limitedTransport limits the size of the CA's responses. It also stores the Retry-After of a refusal, which acmez drops, in
+// the *time.Time that the request's context has under retryAfterKey{}.
+type limitedTransport struct{ *http.Transport }
 
-type retryAfter struct{}
+type retryAfterKey struct{}
 
-func (b bounded) RoundTrip(r *http.Request) (*http.Response, error) {
+func (b limitedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := b.Transport.RoundTrip(r)
 	if err != nil {
 		return nil, err
 	}
-	resp.Body = http.MaxBytesReader(nil, resp.Body, maxAnswer)
-	if note, ok := r.Context().Value(retryAfter{}).(*time.Time); ok && (resp.StatusCode == http.StatusTooManyRequests || resp.StatusCode == http.StatusServiceUnavailable) {
+	resp.Body = http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
+	if note, ok := r.Context().Value(retryAfterKey{}).(*time.Time); ok && (resp.StatusCode == http.StatusTooManyRequests || resp.StatusCode == http.StatusServiceUnavailable) {
 		text := resp.Header.Get("Retry-After")
 		if seconds, err := strconv.ParseUint(text, 10, 32); err == nil {
 			*note = time.Now().Add(time.Duration(seconds) * time.Second)
@@ -86,31 +86,33 @@ func (b bounded) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// login returns the mesh's account, which it creates if the authority lacks it. Orders that wait
-// meanwhile share a failure.
-func (a *authority) login(ctx context.Context, state *topology.State) (acme.Account, failure) {
+// login returns the mesh's ACME account, and creates it if the CA lacks it. Orders that were waiting for a failed login get
+// the same failure, without another request.
+func (a *acmeCA) login(ctx context.Context, state *topology.State) (acme.Account, failure) {
 	asked := time.Now()
 	select {
-	case a.turn <- struct{}{}:
-		defer func() { <-a.turn }()
+	case a.accountLock <- struct{}{}:
+		defer func() { <-a.accountLock }()
 	case <-ctx.Done():
 		return acme.Account{}, failure{why: ctx.Err().Error()}
 	}
-	if a.doubted.Swap(false) {
+
+	if a.recheckAccount.Swap(false) {
 		a.account = acme.Account{}
 	}
 	if a.account.Location != "" {
 		return a.account, failure{}
 	}
-	if asked.Before(a.refused.Add(time.Second)) || asked.Before(a.refusal.notBefore) {
+	if asked.Before(a.refusedAt.Add(time.Second)) || asked.Before(a.refusal.notBefore) {
 		return acme.Account{}, a.refusal
 	}
+
 	key, err := a.cfg.openKey(ctx, state, a.key)
 	if err != nil {
 		return acme.Account{}, failure{why: err.Error()}
 	}
 	var limit time.Time
-	ctx = context.WithValue(ctx, retryAfter{}, &limit)
+	ctx = context.WithValue(ctx, retryAfterKey{}, &limit)
 	var contact []string
 	if a.spec.Email != "" {
 		contact = []string{"mailto:" + a.spec.Email}
@@ -119,11 +121,12 @@ func (a *authority) login(ctx context.Context, state *topology.State) (acme.Acco
 	if err == nil && len(contact) > 0 && !slices.Equal(account.Contact, contact) {
 		_, err = a.client.UpdateAccount(ctx, acme.Account{PrivateKey: key, Location: account.Location, Contact: contact})
 	}
+
 	switch {
 	case err == nil:
 		a.account = account
 	case ctx.Err() == nil:
-		a.refusal, a.refused = explain(err, "", a.spec, limit), time.Now()
+		a.refusal, a.refusedAt = explainOrderError(err, "", a.spec, limit), time.Now()
 		return acme.Account{}, a.refusal
 	default:
 		return acme.Account{}, failure{why: err.Error()}
@@ -131,15 +134,15 @@ func (a *authority) login(ctx context.Context, state *topology.State) (acme.Acco
 	return account, failure{}
 }
 
-// order gets a certificate for a name that has been due since a time. With a DNS hook, a wildcard
-// uses the hook, and any other name uses it after a validation over HTTP has failed.
-func (a *authority) order(ctx context.Context, state *topology.State, n need, c topology.Certificate, since time.Time) outcome {
+// order gets a certificate for a name; since is when the name became due. A wildcard is validated by the DNS hook. Any other
+// name is validated over HTTP, and by the DNS hook, if there is one, after that has failed.
+func (a *acmeCA) order(ctx context.Context, state *topology.State, n need, c topology.Certificate, since time.Time) outcome {
 	o := outcome{need: n}
-	if !n.wildcard() {
+	if !n.isWildcard() {
 		if o.failure.why = a.awaitIngresses(ctx, state, n.name, since); o.failure.why != "" {
 			return o
 		}
-		if o = a.obtain(ctx, state, n, c, acme.ChallengeTypeHTTP01, answeredByIngress{}); o.failure.validations == 0 || a.spec.DNSHook == nil {
+		if o = a.obtain(ctx, state, n, c, acme.ChallengeTypeHTTP01, ingressSolver{}); o.failure.validations == 0 || a.spec.DNSHook == nil {
 			return o
 		}
 	}
@@ -153,29 +156,31 @@ func (a *authority) order(ctx context.Context, state *topology.State, n need, c 
 	return o
 }
 
-// obtain places one order, and solves its challenge in one way.
-func (a *authority) obtain(ctx context.Context, state *topology.State, n need, c topology.Certificate, challenge string, solver acmez.Solver) outcome {
+// obtain places one ACME order, and solves its challenge of the given type with solver.
+func (a *acmeCA) obtain(ctx context.Context, state *topology.State, n need, c topology.Certificate, challenge string, solver acmez.Solver) outcome {
 	account, refusal := a.login(ctx, state)
 	if refusal.why != "" {
 		return outcome{need: n, failure: refusal}
 	}
-	patience := orderTime
+
+	timeout := orderTimeout
 	if hook := a.spec.DNSHook; hook != nil {
-		patience += hook.Wait.Std()
+		timeout += hook.Wait.Std()
 	}
 	var limit time.Time
-	ctx, cancel := context.WithTimeout(context.WithValue(ctx, retryAfter{}, &limit), patience)
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, retryAfterKey{}, &limit), timeout)
 	defer cancel()
 	fail := func(err error) outcome {
-		f := explain(err, n.name, a.spec, limit)
+		f := explainOrderError(err, n.name, a.spec, limit)
 		if f.link != "" {
-			a.cfg.Logger.Warn("the authority has paused the orders; open the link to unpause them", "name", n.name, "link", f.link)
+			a.cfg.Logger.Warn("the CA has paused the orders; open the link to unpause them", "name", n.name, "link", f.link)
 		}
 		if f.validations == 0 && f.notBefore.IsZero() {
-			a.doubted.Store(true)
+			a.recheckAccount.Store(true)
 		}
 		return outcome{need: n, failure: f}
 	}
+
 	key, keyPEM, err := newKey()
 	if err != nil {
 		return fail(err)
@@ -185,10 +190,12 @@ func (a *authority) obtain(ctx context.Context, state *topology.State, n need, c
 		return fail(err)
 	}
 	params := acmez.OrderParameters{Account: account, Identifiers: []acme.Identifier{{Type: "dns", Value: n.name}}, CSR: acmez.StaticCSR(csr)}
-	// An order that names its predecessor is exempt from rate limits, but fails if another account has it.
-	if dir, _ := a.client.GetDirectory(ctx); dir.RenewalInfo != "" && n.fits(c) && c.Renew != 0 && c.Failure.Count%2 == 0 {
-		params.Replaces, _ = a.leaf(ctx, state, c)
+	// An order that names the certificate that it replaces is exempt from rate limits, but fails if another account has that
+	// certificate. So only every second attempt names it.
+	if dir, _ := a.client.GetDirectory(ctx); dir.RenewalInfo != "" && n.isMetBy(c) && c.Renew != 0 && c.Failure.Count%2 == 0 {
+		params.Replaces, _ = a.loadLeaf(ctx, state, c)
 	}
+
 	client := acmez.Client{Client: a.client, ChallengeSolvers: map[string]acmez.Solver{challenge: solver}}
 	chains, err := client.ObtainCertificate(ctx, params)
 	if err == nil && len(chains) == 0 {
@@ -197,14 +204,15 @@ func (a *authority) obtain(ctx context.Context, state *topology.State, n need, c
 	if err != nil {
 		return fail(err)
 	}
-	o := issued(n, slices.Concat(chains[0].ChainPEM, []byte("\n"), keyPEM), time.Now())
+
+	o := issuedOutcome(n, slices.Concat(chains[0].ChainPEM, []byte("\n"), keyPEM), time.Now())
 	if info := chains[0].RenewalInfo; o.pair != nil && info != nil && info.HasWindow() {
-		o.renew = advised(info.SuggestedWindow.Start, info.SuggestedWindow.End, o.from, o.until)
+		o.renew = advisedRenewalTime(info.SuggestedWindow.Start, info.SuggestedWindow.End, o.from, o.until)
 	}
 	return o
 }
 
-func (a *authority) leaf(ctx context.Context, state *topology.State, c topology.Certificate) (*x509.Certificate, error) {
+func (a *acmeCA) loadLeaf(ctx context.Context, state *topology.State, c topology.Certificate) (*x509.Certificate, error) {
 	pair, err := a.cfg.Vault.Open(ctx, state, c.Pair.Name, c.Pair.Version)
 	if err != nil {
 		return nil, err
@@ -212,66 +220,68 @@ func (a *authority) leaf(ctx context.Context, state *topology.State, c topology.
 	return leafOf(pair, c.Name)
 }
 
-// advice asks when to renew a pair. Without an answer, the time in the record stays.
-func (a *authority) advice(ctx context.Context, state *topology.State, n need, c topology.Certificate) outcome {
+// fetchRenewalInfo asks the CA when to renew a certificate (ARI). Without an answer, the recorded renewal time stays.
+func (a *acmeCA) fetchRenewalInfo(ctx context.Context, state *topology.State, n need, c topology.Certificate) outcome {
 	o := outcome{need: n, advice: c.Pair}
-	leaf, err := a.leaf(ctx, state, c)
+	leaf, err := a.loadLeaf(ctx, state, c)
 	if _, refusal := a.login(ctx, state); err != nil || refusal.why != "" {
 		return o
 	}
 	info, err := a.client.GetRenewalInfo(ctx, leaf)
 	switch {
 	case err == nil:
-		o.renew = advised(info.SuggestedWindow.Start, info.SuggestedWindow.End, leaf.NotBefore, leaf.NotAfter)
+		o.renew = advisedRenewalTime(info.SuggestedWindow.Start, info.SuggestedWindow.End, leaf.NotBefore, leaf.NotAfter)
 	case !errors.Is(err, acme.ErrUnsupported):
-		a.doubted.Store(true)
+		a.recheckAccount.Store(true)
 	}
 	return o
 }
 
-// answeredByIngress solves HTTP-01. Each ingress answers any token with the account's thumbprint.
-type answeredByIngress struct{}
+// ingressSolver is the solver for HTTP-01 challenges. It has nothing to do, because each ingress answers any token with the
+// account's thumbprint.
+type ingressSolver struct{}
 
-func (answeredByIngress) Present(context.Context, acme.Challenge) error { return nil }
-func (answeredByIngress) CleanUp(context.Context, acme.Challenge) error { return nil }
+func (ingressSolver) Present(context.Context, acme.Challenge) error { return nil }
+func (ingressSolver) CleanUp(context.Context, acme.Challenge) error { return nil }
 
 const (
-	// ingressPatience is how long an order waits for all ingress hosts to answer for its name.
-	ingressPatience = 15 * time.Second
-	probeEvery      = 200 * time.Millisecond
-	probeTime       = time.Second
-	maxProbed       = 16 // hosts
-	probeToken      = "ganglion-probe"
+	// ingressWaitTimeout is how long an order waits for all ingress hosts to answer a test challenge for its name.
+	ingressWaitTimeout = 15 * time.Second
+	probeEvery         = 200 * time.Millisecond
+	probeTimeout       = time.Second
+	maxProbedHosts     = 16 // hosts
+	probeToken         = "ganglion-probe"
 )
 
-// awaitIngresses waits until the ingress hosts answer a challenge for a name, so that no validation is
-// wasted. A firewall may keep the leader out, so in the end one working ingress is enough. It returns
-// the cause if there is none.
-func (a *authority) awaitIngresses(ctx context.Context, state *topology.State, name string, since time.Time) (why string) {
+// awaitIngresses waits until the ingress hosts answer a test challenge for a name, so that no validation is wasted. A
+// firewall may block the leader's probes, so after ingressWaitTimeout one working ingress is enough. If none works, it
+// returns the cause.
+func (a *acmeCA) awaitIngresses(ctx context.Context, state *topology.State, name string, since time.Time) (why string) {
 	for {
 		hosts := a.cfg.Ingresses(state)
-		answers := make([]bool, min(len(hosts), maxProbed))
+		answers := make([]bool, min(len(hosts), maxProbedHosts))
 		var probes sync.WaitGroup
 		for i := range answers {
 			probes.Go(func() { answers[i] = a.probe(ctx, hosts[i].IP, name) })
 		}
 		probes.Wait()
-		late := time.Since(since) >= ingressPatience
+
+		late := time.Since(since) >= ingressWaitTimeout
 		switch {
 		case len(answers) > 0 && !slices.Contains(answers, false):
 			return ""
 		case late && (slices.Contains(answers, true) || slices.ContainsFunc(hosts, func(h Ingress) bool { return h.Ready })):
 			return ""
-		case late || !pause.For(ctx, probeEvery):
+		case late || !sleep.For(ctx, probeEvery):
 			return "no ingress host answers on port " + strconv.Itoa(a.spec.HTTPPort) + ", so nothing was ordered; ganglion hosts shows the cause"
 		}
 	}
 }
 
 // probe reports whether the ingress at an address answers a challenge for a name.
-func (a *authority) probe(ctx context.Context, ip, name string) bool {
+func (a *acmeCA) probe(ctx context.Context, ip, name string) bool {
 	url := "http://" + net.JoinHostPort(ip, strconv.Itoa(a.spec.HTTPPort)) + acme.Challenge{Token: probeToken}.HTTP01ResourcePath()
-	ctx, cancel := context.WithTimeout(ctx, probeTime)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -16,24 +15,26 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// maxQuote bounds the words of an authority or of a hook in a cause.
+// maxQuote bounds how many bytes of a CA's or hook's own message are quoted in a failure's cause.
 const maxQuote = 200
 
-// challengePath matches the part of a cause that differs in each attempt.
-var challengePath = regexp.MustCompile(`/\.well-known/acme-challenge/[\w-]+`)
+// challengePath matches the URL path of an HTTP-01 challenge. It is removed from causes, because it differs in each attempt.
+var challengePath = lazyregexp.New(`/\.well-known/acme-challenge/[\w-]+`)
 
-// unpauseLink matches the page at which a person lets Let's Encrypt take orders again.
-var unpauseLink = regexp.MustCompile(`https://[\w./-]+/unpause\?[\w.=&%-]+`)
+// unpauseLink matches the URL at which a person can make Let's Encrypt accept paused orders again.
+var unpauseLink = lazyregexp.New(`https://[\w./-]+/unpause\?[\w.=&%-]+`)
 
-// explain turns the error of an order for a name into a cause with a remedy. limit is the time that
-// the authority has asked to wait for, if any.
-func explain(err error, name string, spec intent.Ingress, limit time.Time) failure {
+// explainOrderError turns the error of an order for a name into a cause with a remedy. limit is the CA's Retry-After time,
+// or zero.
+func explainOrderError(err error, name string, spec intent.Ingress, limit time.Time) failure {
 	f, authority := failure{notBefore: limit}, spec.Authority
 	if u, err := url.Parse(authority); err == nil {
 		authority = u.Host
 	}
+
 	problem, refused := errors.AsType[acme.Problem](err)
 	if p, ok := errors.AsType[*acme.Problem](err); ok { // of an order that became invalid; it may be nil
 		problem, refused = *cmp.Or(p, &acme.Problem{Detail: "it gave no reason"}), true
@@ -46,8 +47,9 @@ func explain(err error, name string, spec intent.Ingress, limit time.Time) failu
 		f.validations = 1
 	}
 	byDNS := slices.ContainsFunc(authz.Challenges, func(c acme.Challenge) bool { return c.Error != nil && c.Type == acme.ChallengeTypeDNS01 })
+
 	say := func(quote, format string, args ...any) failure {
-		f.why = fmt.Sprintf(format, args...) + " (" + plain(challengePath.ReplaceAllString(quote, "/…")) + ")"
+		f.why = fmt.Sprintf(format, args...) + " (" + sanitizeLine(challengePath().ReplaceAllString(quote, "/…")) + ")"
 		return f
 	}
 	if h, ok := errors.AsType[hookError](err); ok {
@@ -55,44 +57,44 @@ func explain(err error, name string, spec intent.Ingress, limit time.Time) failu
 	}
 	switch _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); {
 	case untrusted:
-		return say(innermost(err), "the leader does not trust the TLS certificate of the authority %s; install the package ca-certificates, or set ingress.authority_root", authority)
-	case problem.Type == acme.ProblemTypeRateLimited && unpauseLink.MatchString(problem.Detail):
-		f.notBefore, f.link = time.Now().Add(time.Hour), unpauseLink.FindString(problem.Detail)
-		f.why = "the authority " + authority + " has paused the orders for " + name + " after many failures; mend their cause, and open the link in the leader's log: journalctl -u ganglion --grep unpause"
+		return say(innermostMessage(err), "the leader does not trust the TLS certificate of the CA %s; install the package ca-certificates, or set ingress.authority_root", authority)
+	case problem.Type == acme.ProblemTypeRateLimited && unpauseLink().MatchString(problem.Detail):
+		f.notBefore, f.link = time.Now().Add(time.Hour), unpauseLink().FindString(problem.Detail)
+		f.why = "the CA " + authority + " has paused the orders for " + name + " after many failures; fix their cause, and open the link in the leader's log: journalctl -u ganglion --grep unpause"
 		return f
 	case problem.Type == acme.ProblemTypeRateLimited && limit.IsZero():
 		f.notBefore = time.Now().Add(time.Hour)
 		fallthrough
 	case problem.Type == acme.ProblemTypeRateLimited:
-		return say(problem.Detail, "the authority %s limits orders until %s; the mesh tries again then", authority, timeText(f.notBefore))
+		return say(problem.Detail, "the CA %s limits orders until %s; the mesh tries again then", authority, timeText(f.notBefore))
 	case !refused:
-		return say(innermost(err), "the authority %s does not answer as it should; check ingress.authority, and that the leader can reach it", authority)
+		return say(innermostMessage(err), "the CA %s does not answer as it should; check ingress.authority, and that the leader can reach it", authority)
 	case problem.Type == acme.ProblemTypeCAA:
-		return say(problem.Detail, "a CAA record forbids the authority %s to issue for %s; add the authority to that record", authority, name)
+		return say(problem.Detail, "a CAA record forbids the CA %s to issue for %s; add the CA to that record", authority, name)
 	case validated && strings.Contains(problem.Detail, "SERVFAIL"):
 		return say(problem.Detail, "the DNS servers of %s fail; check them and the DNSSEC of the zone, also for CAA queries", name)
 	case validated && strings.Contains(strings.ToLower(problem.Detail), "secondary validation"):
-		return say(problem.Detail, "only some locations of the authority reach %s; let all countries reach its port 80 and its DNS servers", name)
+		return say(problem.Detail, "only some locations of the CA reach %s; let all countries reach its port 80 and its DNS servers", name)
 	case byDNS:
-		return say(problem.Detail, "the authority does not see the TXT record of %s that the DNS hook has made; check the hook, or raise its wait", name)
+		return say(problem.Detail, "the CA does not see the TXT record of %s that the DNS hook has made; check the hook, or raise its wait", name)
 	case validated && (problem.Type == acme.ProblemTypeDNS || strings.Contains(problem.Detail, "resolv")):
 		return say(problem.Detail, "%s has no address in public DNS; add an A or AAAA record that leads to this mesh", name)
 	case validated && problem.Type != acme.ProblemTypeServerInternal:
 		return say(problem.Detail, "port 80 of %s does not reach this mesh; check its DNS records, and the firewall or router in front", name)
 	case problem.Type == acme.ProblemTypeRejectedIdentifier:
 		f.notBefore = time.Now().Add(time.Hour)
-		return say(problem.Detail, `the authority %s does not issue for %s; use a public name, or tls = "mesh"`, authority, name)
+		return say(problem.Detail, `the CA %s does not issue for %s; use a public name, or tls = "mesh"`, authority, name)
 	case problem.Type == acme.ProblemTypeInvalidContact || problem.Type == acme.ProblemTypeUnsupportedContact:
-		return say(problem.Detail, "the authority %s refuses the email address; change ingress.email", authority)
+		return say(problem.Detail, "the CA %s refuses the email address; change ingress.email", authority)
 	case problem.Type == acme.ProblemTypeExternalAccountRequired:
-		return say(problem.Detail, "the authority %s needs an external account, which ganglion does not support; change ingress.authority", authority)
+		return say(problem.Detail, "the CA %s needs an external account, which ganglion does not support; change ingress.authority", authority)
 	}
-	return say(problem.Detail, "the authority %s has refused the order; the mesh tries again", authority)
+	return say(problem.Detail, "the CA %s has refused the order; the mesh tries again", authority)
 }
 
-// innermost returns the text of the last error in a chain. That has no URL and no local port, so it
-// is the same for each attempt.
-func innermost(err error) string {
+// innermostMessage returns the text of the innermost error in a chain. That text has no URL and no local port, so it is the
+// same for each attempt.
+func innermostMessage(err error) string {
 	for {
 		if dns, ok := err.(*net.DNSError); ok { //nolint:errorlint // this loop unwraps
 			return dns.Err
@@ -105,8 +107,8 @@ func innermost(err error) string {
 	}
 }
 
-// plain returns foreign text as one short line without control characters.
-func plain(text string) string {
+// sanitizeLine turns text from a CA or a hook into one short line without control characters.
+func sanitizeLine(text string) string {
 	text = strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }), " ")
 	if len(text) > maxQuote { // the end of an error has its cause
 		text = text[:maxQuote/2] + "…" + text[len(text)-maxQuote/2:]

@@ -14,15 +14,16 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload/hook"
 )
 
 const (
-	hookTime = time.Minute // of one run
-	// lastCleanup bounds the cleanup of a cancelled order, which delays the end of a term of office.
-	lastCleanup = 2 * time.Second
-	hookOutput  = 64 << 10
+	hookTimeout = time.Minute // of one run
+	// cancelledCleanupTimeout bounds the DNS hook's cleanup after a cancelled order, because that delays the end of a
+	// leader's term.
+	cancelledCleanupTimeout = 2 * time.Second
+	maxHookOutput           = 64 << 10
 )
 
 // dnsHook solves DNS-01 with a user's command.
@@ -30,10 +31,10 @@ type dnsHook struct {
 	cfg    Config
 	spec   intent.DNSHook
 	env    []string
-	values map[string]string // by secret
+	values map[string]string // the secrets' values by name, to mask them in the hook's output
 }
 
-// hookError is a failure of the DNS hook, in words for status.
+// hookError is a failure of the DNS hook, worded for ganglion status.
 type hookError string
 
 func (e hookError) Error() string { return string(e) }
@@ -47,7 +48,7 @@ func (cfg Config) newHook(ctx context.Context, state *topology.State, spec *inte
 	}
 	h := &dnsHook{cfg: cfg, spec: *spec, values: map[string]string{}}
 	for _, variable := range slices.Sorted(maps.Keys(spec.Secrets)) {
-		ref := currentOf(state, spec.Secrets[variable])
+		ref := currentSecretRef(state, spec.Secrets[variable])
 		value, err := cfg.Vault.Open(ctx, state, ref.Name, ref.Version)
 		if err != nil {
 			return nil, fmt.Errorf("run the DNS hook: %w", err)
@@ -62,7 +63,7 @@ func (h *dnsHook) Present(ctx context.Context, c acme.Challenge) error {
 	if err := h.run(ctx, "present", c); err != nil {
 		return err
 	}
-	pause.For(ctx, h.spec.Wait.Std())
+	sleep.For(ctx, h.spec.Wait.Std())
 	return ctx.Err()
 }
 
@@ -70,7 +71,7 @@ func (h *dnsHook) Present(ctx context.Context, c acme.Challenge) error {
 func (h *dnsHook) CleanUp(ctx context.Context, c acme.Challenge) error {
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), lastCleanup)
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), cancelledCleanupTimeout)
 		defer cancel()
 	}
 	err := h.run(ctx, "cleanup", c)
@@ -83,20 +84,20 @@ func (h *dnsHook) CleanUp(ctx context.Context, c acme.Challenge) error {
 func (h *dnsHook) run(ctx context.Context, verb string, c acme.Challenge) error {
 	out, err := hook.Run(ctx, hook.Command{
 		Name: h.cfg.HookTag, Argv: slices.Concat(h.spec.Command, []string{verb, c.DNS01TXTRecordName() + ".", c.DNS01KeyAuthorization()}),
-		Env: h.env, Timeout: hookTime, Output: hookOutput, Errors: true, Strict: true,
+		Env: h.env, Timeout: hookTimeout, Output: maxHookOutput, Errors: true, Strict: true,
 	})
 	if err == nil {
 		return nil
 	}
-	why := fmt.Sprintf("the DNS hook has failed at %s on %s: %s; it must work on all voters", verb, h.cfg.Host, plain(err.Error()))
-	if said := plain(masked(string(out), h.values)); said != "" && !errors.Is(err, hook.ErrTooMuch) { // a cut value would escape the mask
+	why := fmt.Sprintf("the DNS hook has failed at %s on %s: %s; it must work on all voters", verb, h.cfg.Host, sanitizeLine(err.Error()))
+	if said := sanitizeLine(maskSecrets(string(out), h.values)); said != "" && !errors.Is(err, hook.ErrTooMuch) { // in truncated output, a partial secret would not be masked
 		why += " (" + said + ")"
 	}
 	return hookError(why)
 }
 
-// masked replaces each line of each value with the name of its secret, the longest first.
-func masked(text string, values map[string]string) string {
+// maskSecrets replaces each line of each secret value in text with the secret's name, the longest lines first.
+func maskSecrets(text string, values map[string]string) string {
 	var pairs [][]string
 	for name, value := range values {
 		for line := range strings.Lines(value) {

@@ -131,7 +131,7 @@ func TestAThousandNames(t *testing.T) {
 	})
 }
 
-func TestWaitsSurviveElections(t *testing.T) {
+func TestRetryDelaysSurviveElections(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, w *world) {
 		w.declare("web", intent.TLSAuto, "app.example.com")
 		for range 60 {
@@ -139,7 +139,7 @@ func TestWaitsSurviveElections(t *testing.T) {
 			w.elect()
 		}
 		f := w.record("app.example.com").Failure
-		if !strings.Contains(f.Why, "the authority authority.invalid does not answer") || f.Count < 5 || f.Count > 11 || w.dials.Load() > 3*11 {
+		if !strings.Contains(f.Why, "the CA authority.invalid does not answer") || f.Count < 5 || f.Count > 11 || w.dials.Load() > 3*11 {
 			t.Errorf("after an hour and 60 elections: %+v, %d dials", f, w.dials.Load())
 		}
 	})
@@ -149,7 +149,7 @@ func TestWaitsSurviveElections(t *testing.T) {
 func userPair(t testing.TB, name string) (pair []byte, root string) {
 	key, _, _ := newKey()
 	text, _ := makeRoot(key, []string{"example.com"}, time.Now())
-	pair, err := issue(name, string(text), key, time.Now())
+	pair, err := issueFromMeshCA(name, string(text), key, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -215,8 +215,8 @@ func TestFailedValidationsKeepWithinTheLimits(t *testing.T) {
 	n, start := need{name: "app.example.com", issuer: "x", settings: "s"}, time.Unix(1e9, 0)
 	var c topology.Certificate
 	var tried []time.Time
-	for now := start; now.Sub(start) < 365*day; now = due(n, c, true, now) {
-		c = after(c, outcome{need: n, at: now, failure: failure{why: "closed", validations: 1}})
+	for now := start; now.Sub(start) < 365*day; now = nextAttempt(n, c, true, now) {
+		c = applyOutcome(c, outcome{need: n, at: now, failure: failure{why: "closed", validations: 1}})
 		if tried = append(tried, now); len(tried) > 5 && now.Sub(tried[len(tried)-6]) < time.Hour {
 			t.Fatalf("six failures within an hour, up to %v", now.Sub(start))
 		}
@@ -224,22 +224,22 @@ func TestFailedValidationsKeepWithinTheLimits(t *testing.T) {
 	if len(tried) > 1152+365 || c.Failure.Since != start.Unix() {
 		t.Errorf("%d failures in a year: %+v", len(tried), c.Failure)
 	}
-	if at := due(n, c, true, start); at.After(start) {
+	if at := nextAttempt(n, c, true, start); at.After(start) {
 		t.Errorf("with the clock set back by a year, the next attempt is at %v", at)
 	}
-	if n.settings = "other"; !due(n, c, true, tried[len(tried)-1]).IsZero() {
+	if n.settings = "other"; !nextAttempt(n, c, true, tried[len(tried)-1]).IsZero() {
 		t.Error("other settings do not end the wait")
 	}
 }
 
 // pebble checks no CAA record, and words its problems otherwise than Let's Encrypt.
-func TestCausesOfLetsEncrypt(t *testing.T) {
+func TestErrorsOfLetsEncryptAreExplained(t *testing.T) {
 	failed := func(kind, detail string) error {
 		return fmt.Errorf("solving: %w", acme.Problem{Type: kind, Detail: detail, Resource: acme.Authorization{}})
 	}
 	for want, err := range map[string]error{
 		"a CAA record forbids":         failed(acme.ProblemTypeCAA, "CAA record for example.com prevents issuance"),
-		"add the authority":            fmt.Errorf("final order is invalid: %w", &acme.Problem{Type: acme.ProblemTypeCAA}),
+		"add the CA":                   fmt.Errorf("final order is invalid: %w", &acme.Problem{Type: acme.ProblemTypeCAA}),
 		"has no address in public DNS": failed(acme.ProblemTypeDNS, "DNS problem: NXDOMAIN looking up A for app.example.com"),
 		"does not reach this mesh":     failed(acme.ProblemTypeConnection, "192.0.2.1: Timeout during connect (likely firewall problem)"),
 		"app.example.com/…: 404":       failed(acme.ProblemTypeUnauthorized, "Invalid response from http://app.example.com/.well-known/acme-challenge/a-B_3: 404"),
@@ -250,7 +250,7 @@ func TestCausesOfLetsEncrypt(t *testing.T) {
 		"let all countries":            failed(acme.ProblemTypeConnection, "During secondary validation: 192.0.2.1: Timeout during connect"),
 		"limits orders until":          acme.Problem{Type: acme.ProblemTypeRateLimited},
 	} {
-		if why := explain(err, "app.example.com", intent.Ingress{}.WithDefaults(), time.Time{}).why; !strings.Contains(why, want) {
+		if why := explainOrderError(err, "app.example.com", intent.Ingress{}.WithDefaults(), time.Time{}).why; !strings.Contains(why, want) {
 			t.Errorf("%q lacks %q", why, want)
 		}
 	}
@@ -262,9 +262,9 @@ func FuzzCauses(f *testing.F) {
 	f.Add(acme.ProblemTypeRateLimited, "a\x1b[2J\nb\u202e"+strings.Repeat("é", 300))
 	f.Fuzz(func(t *testing.T, kind, text string) {
 		for _, why := range []string{
-			explain(acme.Problem{Type: kind, Detail: text, Resource: acme.Authorization{}}, "app.example.com", intent.Ingress{}, time.Time{}).why,
-			explain(errors.New(text), "app.example.com", intent.Ingress{}, time.Time{}).why,
-			checked(need{name: "other.example.com"}, []byte(text), time.Now()).failure.why,
+			explainOrderError(acme.Problem{Type: kind, Detail: text, Resource: acme.Authorization{}}, "app.example.com", intent.Ingress{}, time.Time{}).why,
+			explainOrderError(errors.New(text), "app.example.com", intent.Ingress{}, time.Time{}).why,
+			userSecretOutcome(need{name: "other.example.com"}, []byte(text), time.Now()).failure.why,
 		} {
 			if why == "" || len(why) > 500 || !utf8.ValidString(why) || strings.ContainsFunc(why, func(r rune) bool { return !unicode.IsPrint(r) }) {
 				t.Errorf("cause %q", why)

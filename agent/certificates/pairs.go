@@ -22,7 +22,8 @@ import (
 const (
 	rootLife = 20 * 365 * 24 * time.Hour
 	leafLife = 90 * 24 * time.Hour
-	// backdate lets a client whose clock is behind accept a new certificate.
+	// backdate is how far before its creation a certificate becomes valid, so that a client whose clock is behind accepts
+	// it.
 	backdate = time.Hour
 )
 
@@ -52,12 +53,12 @@ func sign(template, parent *x509.Certificate, key *ecdsa.PublicKey, signer *ecds
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), nil
 }
 
-// makeRoot returns a root certificate that can vouch only for servers in zones. Its name depends only
-// on the key, so each root of one key verifies the certificates that were issued under another.
+// makeRoot returns a root certificate that can sign only for server names in zones. Its subject depends only on the key, so
+// all roots of one key verify each other's certificates.
 func makeRoot(key *ecdsa.PrivateKey, zones []string, now time.Time) ([]byte, error) {
 	public, err := key.PublicKey.Bytes()
 	if err != nil || len(zones) == 0 { // without zones the root would vouch for all names
-		return nil, errors.New("make the root of the mesh's authority: it has no valid key, or no zones")
+		return nil, errors.New("make the root of the mesh's CA: it has no valid key, or no zones")
 	}
 	root := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: fmt.Sprintf("ganglion mesh authority %.4x", sha256.Sum256(public))},
@@ -65,27 +66,27 @@ func makeRoot(key *ecdsa.PrivateKey, zones []string, now time.Time) ([]byte, err
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		PermittedDNSDomainsCritical: true, PermittedDNSDomains: zones,
-		// A constraint on names does not cover addresses.
+		// Name constraints do not cover IP addresses, so exclude all of them.
 		ExcludedIPRanges: []*net.IPNet{{IP: make(net.IP, 4), Mask: net.CIDRMask(0, 32)}, {IP: net.IPv6zero, Mask: net.CIDRMask(0, 128)}},
 	}
 	return sign(root, root, &key.PublicKey, key)
 }
 
-// rootServes reports whether a root has exactly these zones, and is not due for renewal.
-func rootServes(text string, zones []string, now time.Time) bool {
+// isRootCurrent reports whether a PEM root certificate permits exactly these zones, and is not due for renewal.
+func isRootCurrent(text string, zones []string, now time.Time) bool {
 	root, err := x509.ParseCertificate(firstBlock([]byte(text)))
-	return err == nil && now.Before(renewal(root.NotBefore, root.NotAfter)) &&
+	return err == nil && now.Before(defaultRenewalTime(root.NotBefore, root.NotAfter)) &&
 		slices.Equal(slices.Sorted(slices.Values(root.PermittedDNSDomains)), slices.Sorted(slices.Values(zones)))
 }
 
-// issue returns a pair for a name from the mesh's authority.
-func issue(name, rootPEM string, signer *ecdsa.PrivateKey, now time.Time) ([]byte, error) {
+// issueFromMeshCA returns a certificate for name and its private key as PEM, signed by the mesh's own CA.
+func issueFromMeshCA(name, rootPEM string, signer *ecdsa.PrivateKey, now time.Time) ([]byte, error) {
 	root, err := x509.ParseCertificate(firstBlock([]byte(rootPEM)))
 	if err != nil {
-		return nil, fmt.Errorf("read the root of the mesh's authority: %w", err)
+		return nil, fmt.Errorf("read the root of the mesh's CA: %w", err)
 	}
 	if !(intent.Route{Name: name}).Within(root.PermittedDNSDomains) {
-		return nil, fmt.Errorf("%s is outside of the zones of the mesh's authority; add its zone to ingress.zones", name)
+		return nil, fmt.Errorf("%s is outside of the zones of the mesh's CA; add its zone to ingress.zones", name)
 	}
 	key, keyPEM, err := newKey()
 	if err != nil {
@@ -98,8 +99,8 @@ func issue(name, rootPEM string, signer *ecdsa.PrivateKey, now time.Time) ([]byt
 	return append(leaf, keyPEM...), err
 }
 
-// leafOf returns the certificate of a pair, if the pair can serve a name. No error quotes the pair,
-// which may be any secret.
+// leafOf returns the leaf certificate of a PEM chain with its key, if it is valid for name. No error quotes the PEM, which
+// may be any secret.
 func leafOf(pair []byte, name string) (*x509.Certificate, error) {
 	parsed, err := tls.X509KeyPair(pair, pair)
 	if err != nil {
@@ -112,35 +113,38 @@ func leafOf(pair []byte, name string) (*x509.Certificate, error) {
 	return leaf, nil
 }
 
-// issued returns the outcome for a pair that an authority has issued.
-func issued(n need, pair []byte, now time.Time) outcome {
+// issuedOutcome returns the outcome for a certificate and key that a CA has issued, or a failure if they are unusable.
+func issuedOutcome(n need, pair []byte, now time.Time) outcome {
 	leaf, err := leafOf(pair, n.name)
 	if len(pair) > topology.MaxPairBytes {
 		err = fmt.Errorf("it has %d bytes, the limit is %d", len(pair), topology.MaxPairBytes)
 	}
 	if err != nil {
-		return outcome{need: n, failure: failure{why: "the authority's answer is unusable: " + err.Error() + "; check ingress.authority", notBefore: now.Add(time.Hour)}}
+		return outcome{need: n, failure: failure{why: "the CA's answer is unusable: " + err.Error() + "; check ingress.authority", notBefore: now.Add(time.Hour)}}
 	}
-	return outcome{need: n, pair: pair, from: leaf.NotBefore, until: leaf.NotAfter, renew: renewal(leaf.NotBefore, leaf.NotAfter)}
+	return outcome{need: n, pair: pair, from: leaf.NotBefore, until: leaf.NotAfter, renew: defaultRenewalTime(leaf.NotBefore, leaf.NotAfter)}
 }
 
-// checked returns the outcome for the value of a user's secret.
-func checked(n need, pair []byte, now time.Time) outcome {
+// userSecretOutcome checks the certificate and key in a user's secret, and returns the outcome. A certificate that expires
+// soon is used, but also gives a failure as a warning.
+func userSecretOutcome(n need, pair []byte, now time.Time) outcome {
 	o := outcome{need: n}
 	fail := func(until time.Time, format string, args ...any) outcome {
 		o.failure = failure{why: fmt.Sprintf(format, args...) + "; run ganglion secret set " + n.secret.Name, notBefore: until}
 		return o
 	}
+
 	leaf, err := leafOf(pair, n.name)
 	switch {
 	case err != nil:
-		return fail(now.Add(longestLimit), "secret %v cannot serve: %v", n.secret, err)
+		return fail(now.Add(maxRetryAfter), "secret %v cannot serve: %v", n.secret, err)
 	case now.After(leaf.NotAfter):
-		return fail(now.Add(longestLimit), "the certificate in secret %v has ended at %s", n.secret, timeText(leaf.NotAfter))
+		return fail(now.Add(maxRetryAfter), "the certificate in secret %v has ended at %s", n.secret, timeText(leaf.NotAfter))
 	case now.Before(leaf.NotBefore):
 		o.failure = failure{why: fmt.Sprintf("the certificate in secret %v begins only at %s", n.secret, timeText(leaf.NotBefore)), notBefore: leaf.NotBefore}
 		return o
 	}
+
 	o.from, o.until = leaf.NotBefore, leaf.NotAfter
 	if o.renew = o.until.Add(-min(warnBefore, o.until.Sub(o.from)/4)); !now.Before(o.renew) {
 		return fail(o.until, "the certificate in secret %v ends at %s", n.secret, timeText(o.until))

@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/certificates/pebbletest"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 const app = "app.example.com"
@@ -24,7 +24,7 @@ const app = "app.example.com"
 func wantOrders(t *testing.T, a *pebbletest.Authority, n int) {
 	t.Helper()
 	if a.Orders() != n {
-		t.Errorf("the authority got %d orders, want %d", a.Orders(), n)
+		t.Errorf("the CA got %d orders, want %d", a.Orders(), n)
 	}
 }
 
@@ -65,7 +65,7 @@ func TestNoOrderBeforeTheIngressAnswers(t *testing.T) {
 	w.awaitPair(app, a.IssuingRoot(), nil)
 }
 
-func TestCausesOfPebble(t *testing.T) {
+func TestErrorsOfPebbleAreExplained(t *testing.T) {
 	t.Parallel()
 	w, a := withPebble(t, 0)
 	a.Record("closed.example.com. A 127.0.0.2")
@@ -125,14 +125,14 @@ func TestMeshNamesPassAHangingAuthority(t *testing.T) {
 	held := a.Hold("/")
 	w.elect()
 	var names []string
-	for i := range 2 * ordersAtOnce {
+	for i := range 2 * maxConcurrentJobs {
 		names = append(names, fmt.Sprintf("n%d.example.com", i))
 	}
 	w.declare("first", intent.TLSAuto, app)
 	w.declare("many", intent.TLSAuto, names...)
 	<-held
 	w.declare("first", intent.TLSMesh, app, "new.example.com")
-	waittest.Until(t, "the mesh's authority", func() bool { return w.meshRoot() != "" })
+	waittest.Until(t, "the mesh's CA", func() bool { return w.meshRoot() != "" })
 	w.awaitPair(app, w.meshRoot(), nil)
 	w.awaitPair("new.example.com", w.meshRoot(), nil)
 	if c := w.record(names[0]); c.Failure.Why != "" {
@@ -180,7 +180,7 @@ func TestManyNamesAreOrderedAFewAtATime(t *testing.T) {
 	t.Parallel()
 	w, a := withPebble(t, 0)
 	var names []string
-	for i := range 5 * ordersAtOnce {
+	for i := range 5 * maxConcurrentJobs {
 		names = append(names, fmt.Sprintf("n%d.example.com", i))
 		a.Record(names[i] + ". A 127.0.0.1")
 	}
@@ -196,7 +196,7 @@ func TestManyNamesAreOrderedAFewAtATime(t *testing.T) {
 	for _, name := range names {
 		w.awaitPair(name, a.IssuingRoot(), nil)
 	}
-	if wantOrders(t, a, len(names)); most.Load() > ordersAtOnce {
+	if wantOrders(t, a, len(names)); most.Load() > maxConcurrentJobs {
 		t.Errorf("%d orders were open at once", most.Load())
 	}
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // world is the log, the vault and the network of a leader. Its vault does not encrypt.
@@ -49,7 +49,7 @@ func newWorld(t *testing.T) *world {
 	return &world{t: t, state: base.State, index: 1000, changed: make(chan struct{}), key: "first", depose: func() {}, offline: true}
 }
 
-// withPebble returns a world with an ingress on loopback, and its authority.
+// withPebble returns a world with an ingress on loopback, and its CA.
 func withPebble(t *testing.T, life time.Duration) (*world, *pebbletest.Authority) {
 	w := newWorld(t)
 	ingress := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {

@@ -12,32 +12,32 @@ import (
 
 // pendingAction is a restart or a signal that waits for a copy's runner.
 type pendingAction struct {
-	why     string
-	signal  syscall.Signal // the signal to send; 0: restart
-	revives bool           // restart only if the copy does not run
-	may     func() error   // checked just before the action
-	done    chan error     // cap 1
+	why      string
+	signal   syscall.Signal // the signal to send; 0: restart
+	revives  bool           // restart only if the copy does not run
+	precheck func() error   // checked just before the action
+	done     chan error     // cap 1
 }
 
-var errGone = errors.New("the copy is no longer kept on this host")
+var errCopyGone = errors.New("the copy is no longer kept on this host")
 
-// Restart restarts a copy for the reason why, regardless of back-off. It returns nil once
-// the copy runs again. With revives, a running copy is left alone. A copy that should not
-// run is not started. The action may wait for the runner, so may is checked just before
-// it.
-func (m *Manager) Restart(ctx context.Context, id workload.CopyID, why string, revives bool, may func() error) error {
-	return m.submit(ctx, id, pendingAction{why: why, revives: revives, may: may})
+// Restart restarts a copy for the reason why, regardless of back-off. It returns nil once the copy runs again. If revives is
+// set, only an exited copy is restarted. A copy that should not run is not started. The restart may have to wait for the
+// copy's runner, so precheck is called just before it, and can veto it.
+func (m *Manager) Restart(ctx context.Context, id workload.CopyID, why string, revives bool, precheck func() error) error {
+	return m.submitAction(ctx, id, pendingAction{why: why, revives: revives, precheck: precheck})
 }
 
-// Signal sends a signal to a copy's first process. It checks may just before.
-func (m *Manager) Signal(ctx context.Context, id workload.CopyID, sig syscall.Signal, may func() error) error {
-	return m.submit(ctx, id, pendingAction{signal: sig, may: may})
+// Signal sends a signal to a copy's main process. precheck is called just before, and can veto the signal.
+func (m *Manager) Signal(ctx context.Context, id workload.CopyID, sig syscall.Signal, precheck func() error) error {
+	return m.submitAction(ctx, id, pendingAction{signal: sig, precheck: precheck})
 }
 
-// submit hands an action to the copy's runner and waits for the result. The action may
+// submitAction hands an action to the copy's runner and waits for the result. The action may
 // still run after ctx ends.
-func (m *Manager) submit(ctx context.Context, id workload.CopyID, a pendingAction) error {
+func (m *Manager) submitAction(ctx context.Context, id workload.CopyID, a pendingAction) error {
 	a.done = make(chan error, 1)
+
 	m.mu.Lock()
 	r := m.runners[id]
 	if r == nil {
@@ -47,6 +47,7 @@ func (m *Manager) submit(ctx context.Context, id workload.CopyID, a pendingActio
 	r.inbox.actions = append(r.inbox.actions, a)
 	r.inbox.wake()
 	m.mu.Unlock()
+
 	select {
 	case err := <-a.done:
 		return err
@@ -55,11 +56,10 @@ func (m *Manager) submit(ctx context.Context, id workload.CopyID, a pendingActio
 	}
 }
 
-// runActions runs the pending actions. If it stepped the supervisor, it returns the time
-// of the next step.
+// runActions runs the pending restarts and signals. If it stepped the supervisor, it returns the time of the next step.
 func (r *runner) runActions(ctx context.Context) (wake time.Time, stepped bool) {
 	for _, a := range r.inbox.takeActions() {
-		err := a.may()
+		err := a.precheck()
 		switch {
 		case err != nil:
 		case a.signal != 0:

@@ -13,7 +13,7 @@ import (
 
 // No write delays a restart that a reflex requests. The supervisor's state is saved after the
 // start, as with automatic restarts.
-func TestNoWriteStandsBeforeAWish(t *testing.T) {
+func TestNoDiskWriteDelaysARequestedAction(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		memory := func() string {

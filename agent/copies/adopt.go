@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// passIngress hands the processes of the ingress on, and returns the copies.
-func (m *Manager) passIngress(adopted []workload.Handle) (rest []workload.Handle) {
+// handOverIngress passes the adopted processes of the ingress to Config.Ingress, and returns the others, which are copies.
+func (m *Manager) handOverIngress(adopted []workload.Handle) (rest []workload.Handle) {
 	var ingress []workload.Handle
 	for _, h := range adopted {
 		if h.Instance().Spec.ID.App == workload.IngressApp {
@@ -23,9 +23,9 @@ func (m *Manager) passIngress(adopted []workload.Handle) (rest []workload.Handle
 	return rest
 }
 
-// newest returns the highest generation of the adopted copies. A copy whose record is lost
-// has no known generation and counts as newer than any assignments.
-func newest(adopted []workload.Handle) (generation uint64) {
+// newestGeneration returns the highest generation of the adopted copies. A copy whose record is lost has no known generation
+// and counts as newer than any assignments.
+func newestGeneration(adopted []workload.Handle) (generation uint64) {
 	for _, h := range adopted {
 		if g := h.Instance().Spec.Generation; g == 0 {
 			return math.MaxUint64
@@ -36,29 +36,29 @@ func newest(adopted []workload.Handle) (generation uint64) {
 	return generation
 }
 
-// outdated reports whether the assignments are older than an adopted copy, as happens when
-// an old file is restored. (A generation is the index of the decision that made it.)
-// Following them would stop copies that were placed since, so nothing changes until the
-// mesh sends or confirms assignments. Those count even if they are older, because the mesh
-// itself may have been restored. It is called with mu held.
-func (m *Manager) outdated() bool {
-	if m.confirmed || m.held.adopted || m.index >= m.newest {
+// assignmentsOutdated reports whether the assignments are older than an adopted copy, as happens when an old file is
+// restored. (A generation is the Raft index of the decision that made it.) Following such assignments would stop copies that
+// were placed since, so nothing changes until the mesh sends or confirms assignments. Those count even if they are older,
+// because the mesh itself may have been restored. It is called with mu held.
+func (m *Manager) assignmentsOutdated() bool {
+	if m.confirmed || m.leases.adopted || m.index >= m.newestAdopted {
 		return false
 	}
-	m.older.Do(func() {
+	m.logOutdatedOnce.Do(func() {
 		m.log.Error("the saved assignments are older than the running copies: no copy starts or stops until a leader sends assignments",
-			"assignments", m.index, "newest_copy", m.newest)
+			"assignments", m.index, "newest_copy", m.newestAdopted)
 	})
 	return true
 }
 
-// takeOver gives each adopted copy to a runner, following workload.Plan. The runner stops
-// duplicates before it supervises the copy.
-func (m *Manager) takeOver(ctx context.Context, adopted []workload.Handle) {
+// superviseAdoptedCopies gives each adopted copy to a runner, following workload.Plan. The runner stops duplicate instances
+// before it supervises the copy.
+func (m *Manager) superviseAdoptedCopies(ctx context.Context, adopted []workload.Handle) {
 	if len(adopted) == 0 {
 		return
 	}
-	type instance struct { // a pid alone is not unique: a keeper between two starts reports none
+
+	type instance struct { // a pid alone is not unique: a keeper process reports none between two starts
 		id  workload.CopyID
 		pid int
 	}
@@ -69,8 +69,9 @@ func (m *Manager) takeOver(ctx context.Context, adopted []workload.Handle) {
 		found[instance{inst.Spec.ID, inst.Pid}] = h
 		observed = append(observed, workload.Observed{ID: inst.Spec.ID, Version: inst.Spec.Version, Generation: inst.Spec.Generation, Pid: inst.Pid})
 	}
+
 	main, duplicates := map[workload.CopyID]workload.Handle{}, map[workload.CopyID][]workload.Handle{}
-	for _, op := range workload.Plan(m.desired(), observed) {
+	for _, op := range workload.Plan(m.desiredCopies(), observed) {
 		if h := found[instance{op.ID, op.Pid}]; h != nil {
 			m.log.Info("adopt", "copy", op.ID.String(), "pid", op.Pid, "then", string(op.Kind), "why", op.Why)
 			if op.Kind == workload.OpStop {
@@ -85,19 +86,20 @@ func (m *Manager) takeOver(ctx context.Context, adopted []workload.Handle) {
 			main[id], duplicates[id] = duplicates[id][0], duplicates[id][1:]
 		}
 	}
+
 	for id, h := range main {
 		r := m.newRunner(id, h, duplicates[id])
 		if r.net.Namespace != "" {
 			m.claims[id] = r.net.netClaim
 		}
-		m.launch(ctx, r)
+		m.launchRunner(ctx, r)
 	}
 }
 
-// desired lists the copies that should be on this host. It is called with mu held.
-func (m *Manager) desired() (list []workload.Desired) {
+// desiredCopies lists the copies that should be on this host. It is called with mu held.
+func (m *Manager) desiredCopies() (list []workload.Desired) {
 	for _, o := range m.orders {
-		o = m.effective(o)
+		o = m.effectiveOrder(o)
 		list = append(list, workload.Desired{
 			ID: o.id, Version: o.target.Version, Generation: o.target.Generation, Stopped: o.target.Stopped != "", Continues: o.target.Continues,
 		})

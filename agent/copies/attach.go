@@ -17,23 +17,25 @@ import (
 // errCopyEnded ends a command whose copy has exited or restarted.
 var errCopyEnded = errors.New("the copy has ended, and the command with it")
 
-// Override says how a command differs from the copy beside which it runs.
+// Override holds the settings in which an attached command differs from the copy next to which it runs.
 type Override struct {
-	Env  map[string]string // adds to that of the copy
-	User string            // of an image
+	Env  map[string]string // added to the copy's environment
+	User string            // only for an app with an image
 }
 
-// Attach runs a user's command beside a running copy, until the command, ctx or the copy
-// ends.
+// Attach runs a user's command in the environment of a running copy, like docker exec. It returns when the command, ctx or
+// the copy ends.
 func (m *Manager) Attach(ctx context.Context, id workload.CopyID, c workload.Command, o Override) (workload.Exit, error) {
 	driver, ok := m.cfg.Driver.(workload.Attacher)
 	if !ok {
 		return workload.Exit{}, errors.New("the driver of this host runs no commands beside copies")
 	}
-	inst, why, changed := m.instance(id)
+	inst, why, changed := m.runningInstance(id)
 	if inst == nil {
 		return workload.Exit{}, fmt.Errorf("%s does not run on this host%s", id, why)
 	}
+
+	// The command is cancelled when this instance of the copy ends.
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup
 	defer watch.Wait()
@@ -46,41 +48,43 @@ func (m *Manager) Attach(ctx context.Context, id workload.CopyID, c workload.Com
 				return
 			}
 			var now *workload.Instance
-			if now, _, changed = m.instance(id); now == nil || now.Pid != inst.Pid || now.StartTime != inst.StartTime {
+			if now, _, changed = m.runningInstance(id); now == nil || now.Pid != inst.Pid || now.StartTime != inst.StartTime {
 				cancel(errCopyEnded)
 				return
 			}
 		}
 	})
+
 	spec := inst.Spec
 	spec.Secrets = m.secretsOf(spec)
-	spec, err := o.change(spec, m.rootOff(id))
+	spec, err := o.applyTo(spec, m.isRootForbidden(id))
 	if err != nil {
 		return workload.Exit{}, err
 	}
-	openPipes(c)
+	makePipesOpenable(c)
 	return driver.Attach(ctx, spec, c)
 }
 
-// rootOff reports whether the mesh forbids root now; the copy may have started before that. It is
-// true for a copy without an order.
-func (m *Manager) rootOff(id workload.CopyID) bool {
+// isRootForbidden reports whether the mesh now forbids a container to run as root; the copy may have started before that was
+// set. It is true for a copy that is not assigned.
+func (m *Manager) isRootForbidden(id workload.CopyID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := m.orders[id].spec.Container
 	return c == nil || c.NoRoot
 }
 
-// change returns the spec of the command. The driver refuses root if rootOff is set.
-func (o Override) change(spec workload.Spec, rootOff bool) (workload.Spec, error) {
+// applyTo returns the copy's spec with the override's user and environment. The driver refuses root if rootOff is set.
+func (o Override) applyTo(spec workload.Spec, rootForbidden bool) (workload.Spec, error) {
 	if o.User != "" {
 		if spec.Container == nil {
 			return spec, errors.New("--user is for an app with an image")
 		}
 		c := *spec.Container
-		c.NoRoot = rootOff
+		c.NoRoot = rootForbidden
 		spec.User, spec.Container = o.User, &c
 	}
+
 	if len(o.Env) == 0 {
 		return spec, nil
 	}
@@ -88,7 +92,7 @@ func (o Override) change(spec workload.Spec, rootOff bool) (workload.Spec, error
 	maps.Copy(env, spec.Env)
 	spec.Env, spec.Secrets = env, slices.Clone(spec.Secrets)
 	for name, value := range o.Env {
-		if err := checkVariable(name, value); err != nil {
+		if err := checkEnvVariable(name, value); err != nil {
 			return spec, err
 		}
 		env[name] = value
@@ -101,17 +105,17 @@ func (o Override) change(spec workload.Spec, rootOff bool) (workload.Spec, error
 	return spec, nil
 }
 
-// checkVariable refuses a variable that a user's command cannot get.
-func checkVariable(name, value string) error {
+// checkEnvVariable refuses an environment variable that is malformed or uses the reserved prefix GANGLION_.
+func checkEnvVariable(name, value string) error {
 	if name == "" || strings.ContainsAny(name, "=\x00") || strings.HasPrefix(name, "GANGLION_") || strings.Contains(value, "\x00") {
 		return fmt.Errorf("%.80q cannot be set in the environment", name)
 	}
 	return nil
 }
 
-// openPipes lets a command open its pipes by name, such as /dev/stdin, whichever user it is or
-// becomes. Their only names are in /proc, where other users cannot follow them.
-func openPipes(c workload.Command) {
+// makePipesOpenable lets a command reopen its standard streams by name, such as /dev/stdin, whichever user it is or becomes.
+// That is safe because the pipes' only names are in /proc, where other users cannot follow them.
+func makePipesOpenable(c workload.Command) {
 	for _, stream := range []workload.Descriptor{c.Stdin, c.Stdout, c.Stderr} {
 		if fd, st := int(stream.Fd()), new(unix.Stat_t); unix.Fstat(fd, st) == nil && st.Mode&unix.S_IFMT == unix.S_IFIFO {
 			_ = unix.Fchmod(fd, 0o666) // the descriptor works without it
@@ -119,9 +123,9 @@ func openPipes(c workload.Command) {
 	}
 }
 
-// instance returns the running instance of a copy, or the reason why there is none. The
+// runningInstance returns the running instance of a copy, or the reason why there is none. The
 // channel is closed when the answer may have changed.
-func (m *Manager) instance(id workload.CopyID) (inst *workload.Instance, why string, changed <-chan struct{}) {
+func (m *Manager) runningInstance(id workload.CopyID) (inst *workload.Instance, why string, changed <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := m.runners[id]

@@ -38,9 +38,9 @@ func TestACopyWaitsForItsPackage(t *testing.T) {
 	})
 }
 
-// TestNothingOldStopsForWhatIsNotHere: the old version runs on, is restarted when
+// TestOldVersionRunsUntilTheNewPackageArrives: the old version runs on, is restarted when
 // it dies, and ends only when the new package is here.
-func TestNothingOldStopsForWhatIsNotHere(t *testing.T) {
+func TestOldVersionRunsUntilTheNewPackageArrives(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.set(assign("web", 0, 1))

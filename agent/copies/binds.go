@@ -8,12 +8,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// collectBinds returns the binds of the order, whose sources then exist. It runs before each start.
-// Checks and commands beside the copy get the binds of its running instance.
-func (r *runner) collectBinds(ctx context.Context, fast bool) ([]workload.Bind, error) {
+// collectBindMounts returns all bind mounts of the order, and makes sure that their sources exist. It runs before each start.
+// Checks and attached commands get the mounts of the running instance instead.
+func (r *runner) collectBindMounts(ctx context.Context, fastRestart bool) ([]workload.Bind, error) {
 	var all []workload.Bind
-	for _, collect := range []func(ctx context.Context, fast bool) ([]workload.Bind, error){r.volumeBinds, r.mountBinds, r.fileBinds} {
-		binds, err := collect(ctx, fast)
+	for _, collect := range []func(ctx context.Context, fastRestart bool) ([]workload.Bind, error){r.volumeBinds, r.hostPathBinds, r.fileBinds, r.hostImageBinds} {
+		binds, err := collect(ctx, fastRestart)
 		if err != nil {
 			return nil, err
 		}

@@ -11,60 +11,60 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// pauseGap is how much later than its timeout a probe may return before the
-// agent itself is taken to have been stopped or starved.
+// pauseGap is how much later than its timeout a probe may return. Beyond that, the agent itself is assumed to have been
+// stopped or starved.
 const pauseGap = 2 * time.Second
 
-// probe is one check of the copy that runs.
+// probe is one health check of a copy, ready to run.
 type probe struct {
 	app     string
 	run     senses.Probe
 	timeout time.Duration
 }
 
-// probed is the result of a probe, with the context of the probed instance.
-type probed struct {
-	life   context.Context
-	result workload.Probed
+// probeResult is the result of a probe, with the context of the instance that was probed.
+type probeResult struct {
+	instanceCtx context.Context
+	result      workload.Probed
 }
 
-// checker runs the health checks and smoke checks of one copy, each on a goroutine of
+// healthChecker runs the health checks and smoke checks of one copy, each on a goroutine of
 // its own. Its fields belong to the runner's goroutine.
-type checker struct {
+type healthChecker struct {
 	cfg    *Config
 	id     workload.CopyID
-	pauses *pauseTurns
+	pauses *pauseLocks
 	net    *copyNet
 	binds  []workload.Bind // of the running instance
 	wg     sync.WaitGroup
 
-	life     context.Context // ends with the running instance
-	endLife  context.CancelFunc
-	probes   []probe
-	probedAt string // the host address that the probes were made for
-	results  chan probed
-	held     []int // checks of an adopted copy that wait for the address of a reference, or for a secret
+	instanceCtx context.Context // ends with the running instance
+	endInstance context.CancelFunc
+	probes      []probe
+	probedAddr  string // the host address that the probes were made for
+	results     chan probeResult
+	deferred    []int // checks of an adopted copy that wait for the address of a reference, or for a secret
 
-	smoke  smoke
-	smoked chan smoke
+	smoke        smokeRun
+	smokeResults chan smokeRun
 }
 
-// beginLife switches to a new instance. Results for the previous one are discarded.
-func (c *checker) beginLife(ctx context.Context) {
-	c.endLife()
-	c.held = nil
-	c.life, c.endLife = context.WithCancel(ctx)
+// beginInstance switches the checker to a new instance of the copy. Results for the previous instance are discarded.
+func (c *healthChecker) beginInstance(ctx context.Context) {
+	c.endInstance()
+	c.deferred = nil
+	c.instanceCtx, c.endInstance = context.WithCancel(ctx)
 }
 
 // makeProbes makes the probes of the order's checks.
-func (c *checker) makeProbes(o order) {
-	c.probedAt = c.cfg.HostAddr()
+func (c *healthChecker) makeProbes(o copyOrder) {
+	c.probedAddr = c.cfg.HostAddr()
 	c.probes = make([]probe, 0, len(o.checks))
 	for i, check := range o.checks {
 		c.probes = append(c.probes, probe{app: o.id.App, run: c.probeOf(o, check), timeout: o.target.Policy.Checks[i].Timeout})
@@ -73,21 +73,23 @@ func (c *checker) makeProbes(o order) {
 
 // probeOf makes the probe of one check. The probe of an invalid check always fails with
 // the reason.
-func (c *checker) probeOf(o order, check intent.Check) senses.Probe {
-	spec, own := c.net.into(o.spec), c.net.Net
+func (c *healthChecker) probeOf(o copyOrder, check intent.Check) senses.Probe {
+	spec, own := c.net.applyTo(o.spec), c.net.Net
 	spec.Binds = c.binds
 	target := senses.Target{
-		Addrs: slices.Compact([]string{c.probedAt, "127.0.0.1", "::1"}),
+		Addrs: slices.Compact([]string{c.probedAddr, "127.0.0.1", "::1"}),
 		Ports: o.ports,
 		Exec: func(ctx context.Context, argv []string) ([]byte, error) {
 			out, err := c.cfg.Driver.Exec(ctx, spec, argv)
 			return []byte(c.cfg.Secrets.Redact(o.id.App, string(out))), err
 		},
 	}
+
 	if own.Namespace != "" {
 		target.Addrs = []string{cmp.Or(own.Addr, netip.AddrFrom4([4]byte{127, 0, 0, 1})).String()}
 		target.Dial = func(ctx context.Context, port string) (net.Conn, error) { return netns.Dial(ctx, own, port) }
 	}
+
 	run, err := newProbe(o.spec, check, target)
 	if err != nil {
 		return func(context.Context) error { return err }
@@ -96,43 +98,43 @@ func (c *checker) probeOf(o order, check intent.Check) senses.Probe {
 }
 
 // beginProbe runs one check in the background and sends the result to results.
-func (c *checker) beginProbe(o order, check int) {
+func (c *healthChecker) beginProbe(o copyOrder, check int) {
 	if c.probes == nil && o.unfilled != "" {
-		c.held = append(c.held, check)
+		c.deferred = append(c.deferred, check)
 	}
 	if check >= len(c.probes) {
 		return
 	}
-	if c.cfg.HostAddr() != c.probedAt && o.unfilled == "" {
+	if c.cfg.HostAddr() != c.probedAddr && o.unfilled == "" {
 		c.makeProbes(o)
 	}
-	life, p := c.life, c.probes[check]
+
+	life, p := c.instanceCtx, c.probes[check]
 	c.wg.Go(func() {
 		result := c.runProbe(life, p)
 		result.Check = check
 		select {
-		case c.results <- probed{life: life, result: result}:
+		case c.results <- probeResult{instanceCtx: life, result: result}:
 		case <-life.Done():
 		}
 	})
 }
 
-// beginHeld runs the checks that were held.
-func (c *checker) beginHeld(o order) {
-	for _, check := range c.held {
+// beginDeferredProbes starts the checks that had to wait for a reference or a secret.
+func (c *healthChecker) beginDeferredProbes(o copyOrder) {
+	for _, check := range c.deferred {
 		c.beginProbe(o, check)
 	}
-	c.held = nil
+	c.deferred = nil
 }
 
 // runProbe returns the result of a probe. A failure during a pause of the copy does not count.
-func (c *checker) runProbe(life context.Context, p probe) workload.Probed {
-	return c.pauses.unpaused(life, c.id, func() workload.Probed { return c.probeOnce(life, p) })
+func (c *healthChecker) runProbe(life context.Context, p probe) workload.Probed {
+	return c.pauses.probeUnpaused(life, c.id, func() workload.Probed { return c.probeOnce(life, p) })
 }
 
-// probeOnce probes once. A timeout caused by a starved host or a paused agent has the
-// outcome Unknown.
-func (c *checker) probeOnce(life context.Context, p probe) workload.Probed {
+// probeOnce runs a probe once. A timeout caused by a starved host or a paused agent has the outcome Unknown.
+func (c *healthChecker) probeOnce(life context.Context, p probe) workload.Probed {
 	ctx, cancel := context.WithTimeout(life, p.timeout)
 	defer cancel()
 	begun := time.Now()
@@ -143,6 +145,7 @@ func (c *checker) probeOnce(life context.Context, p probe) workload.Probed {
 	if err == nil {
 		return workload.Probed{Outcome: workload.Passed}
 	}
+
 	late := errors.Is(ctx.Err(), context.DeadlineExceeded)
 	out := workload.Probed{Outcome: workload.Failed, Why: c.cfg.Secrets.Redact(p.app, err.Error()), Timeout: late}
 	if late {

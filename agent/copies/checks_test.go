@@ -18,8 +18,8 @@ func TestChecksReachIPv6Loopback(t *testing.T) {
 		return
 	}
 	defer l.Close()
-	c := checker{net: &copyNet{}, probedAt: "127.0.0.1"}
-	o := order{ports: map[string]int{"http": l.Addr().(*net.TCPAddr).Port}}
+	c := healthChecker{net: &copyNet{}, probedAddr: "127.0.0.1"}
+	o := copyOrder{ports: map[string]int{"http": l.Addr().(*net.TCPAddr).Port}}
 	if err := c.probeOf(o, intent.Check{Type: intent.CheckTCP})(t.Context()); err != nil {
 		t.Error(err)
 	}
@@ -27,7 +27,7 @@ func TestChecksReachIPv6Loopback(t *testing.T) {
 
 func TestTimeoutOfAProbeNamesItsField(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := checker{cfg: &Config{Starved: func() bool { return false }, Secrets: noSecrets{}}}
+		c := healthChecker{cfg: &Config{Starved: func() bool { return false }, Secrets: noSecrets{}}}
 		hangs := func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
 		if got := c.probeOnce(t.Context(), probe{run: hangs, timeout: time.Second}); got.Why != "no answer within 1s (check.timeout)" {
 			t.Errorf("%+v", got)

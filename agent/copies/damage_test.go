@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/durable/durabletest"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable/durabletest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // TestDamagedFilesOfRealCopies damages each of the agent's files about real processes, in each

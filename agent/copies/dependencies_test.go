@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/packages"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -17,14 +18,16 @@ import (
 
 // otherApps knows the apps that a test says it knows.
 type otherApps struct {
-	noServices
-
 	mu      sync.Mutex
 	addr    netip.AddrPort // of every reference; invalid: none is known
 	up      string
 	block   netip.Prefix // of the host; invalid: it has none
 	changed chan struct{}
+
+	withdrawn time.Duration // of every copy, before its order
 }
+
+func (o *otherApps) Withdrawn(workload.CopyID, uint64) time.Duration { return o.withdrawn }
 
 func (o *otherApps) Addr(intent.Reference) (netip.AddrPort, bool) {
 	o.mu.Lock()
@@ -184,8 +187,37 @@ func TestAPortIsProbedByItsProtocol(t *testing.T) {
 	}
 	defer udp.Close()
 	for _, protocol := range []string{intent.ProtocolUDP, intent.ProtocolBoth} {
-		if portFree(udp.LocalAddr().(*net.UDPAddr).Port, intent.Port{Protocol: protocol}) {
+		if isPortFree(udp.LocalAddr().(*net.UDPAddr).Port, intent.Port{Protocol: protocol}) {
 			t.Errorf("%s: a taken port is free", protocol)
 		}
+	}
+}
+
+func TestStopDelayPassesWhileTheNextPackageIsFetched(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct{ withdrawn, fetch, delayLeft time.Duration }{
+		"a copy that serves": {0, 600 * ms, 1000 * ms},
+		"a withdrawn copy":   {100 * ms, 600 * ms, 300 * ms},
+		"it may serve again": {100 * ms, 2500 * ms, 1000 * ms},
+	} {
+		withOtherApps(t, func(r *rig, others *otherApps) {
+			web := copyOf("web", 0)
+			others.withdrawn = c.withdrawn
+			delay := func(a *topology.Assignment) { a.Spec.Stop.Delay = intent.Second }
+			r.set(assign("web", 0, 5, delay))
+			pass(time.Minute)
+			old := r.pids()[web]
+
+			r.stock("sha256:next", packages.State{Why: "fetching"})
+			r.set(assign("web", 0, 6, delay, version("v2"), artifact("sha256:next")))
+			pass(c.fetch)
+			r.stock("sha256:next", packages.State{Ready: true, Dir: "/next"})
+			if pass(c.delayLeft - ms); r.pids()[web] != old {
+				t.Errorf("%s: it was stopped before its delay had passed", name)
+			}
+			if pass(2 * ms); r.pids()[web] == old {
+				t.Errorf("%s: it runs after its delay", name)
+			}
+		})
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // While a file of the Manager takes for ever to be written, copies that end are
@@ -47,9 +47,9 @@ func TestNothingWaitsForTheDisk(t *testing.T) {
 				<-written
 			}()
 			waittest.Until(t, "it writes", func() bool {
-				free := r.m.disk.TryLock()
+				free := r.m.diskMu.TryLock()
 				if free {
-					r.m.disk.Unlock()
+					r.m.diskMu.Unlock()
 				}
 				return !free
 			})

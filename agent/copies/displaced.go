@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// displacedCopy is an adopted copy that still writes to a data_dir that was moved or
+// copyOnOldDataDir is an adopted copy that still writes to a data_dir that was moved or
 // replaced.
-type displacedCopy struct {
+type copyOnOldDataDir struct {
 	pid int
 	why string
 }
@@ -24,8 +24,8 @@ const (
 	displacedRetry = 10 * time.Second
 )
 
-// findDisplaced asks the driver which of the adopted copies are displaced.
-func (m *Manager) findDisplaced(adopted []workload.Handle) {
+// findCopiesOnOldDataDir asks the driver which of the adopted copies are displaced.
+func (m *Manager) findCopiesOnOldDataDir(adopted []workload.Handle) {
 	f, ok := m.cfg.Driver.(workload.Finder)
 	if !ok {
 		return
@@ -33,25 +33,27 @@ func (m *Manager) findDisplaced(adopted []workload.Handle) {
 	displaced := f.Displaced()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.displaced = map[workload.CopyID]displacedCopy{}
+	m.displaced = map[workload.CopyID]copyOnOldDataDir{}
 	for _, h := range adopted {
 		inst := h.Instance()
 		if why := displaced[inst.Spec.ID]; why != "" {
-			m.displaced[inst.Spec.ID] = displacedCopy{inst.Pid, displacedWhy + why}
+			m.displaced[inst.Spec.ID] = copyOnOldDataDir{inst.Pid, displacedWhy + why}
 		}
 	}
 }
 
-// tidy ends the orphans of copies that this host no longer has, and restarts displaced
-// copies. It runs once, after the mesh has confirmed the assignments.
-func (m *Manager) tidy(ctx context.Context) {
+// cleanUpAfterAdoption ends the leftover processes of copies that this host no longer has, and restarts displaced copies. It
+// runs once, after the mesh has confirmed the assignments.
+func (m *Manager) cleanUpAfterAdoption(ctx context.Context) {
 	f, ok := m.cfg.Driver.(workload.Finder)
 	if !ok {
 		return
 	}
-	if err := f.EndLeftovers(ctx, m.has); err != nil && ctx.Err() == nil {
+	if err := f.EndLeftovers(ctx, m.hasCopy); err != nil && ctx.Err() == nil {
 		m.log.Warn("end orphans of copies that this host no longer has", "error", err)
 	}
+
+	// Apps are restarted in parallel, and the copies of each app one after the other.
 	m.mu.Lock()
 	ids := slices.SortedFunc(maps.Keys(m.displaced), workload.CopyID.Compare)
 	m.mu.Unlock()
@@ -62,28 +64,28 @@ func (m *Manager) tidy(ctx context.Context) {
 			n++
 		}
 		same := ids[:n]
-		apps.Go(func() { m.restartDisplaced(ctx, same) })
+		apps.Go(func() { m.restartCopiesOnOldDataDir(ctx, same) })
 		ids = ids[n:]
 	}
 	apps.Wait()
 }
 
-// has reports whether a copy is assigned to this host or has a runner.
-func (m *Manager) has(id workload.CopyID) bool {
+// hasCopy reports whether a copy is assigned to this host or has a runner.
+func (m *Manager) hasCopy(id workload.CopyID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	_, wanted := m.orders[id]
 	return wanted || m.runners[id] != nil || m.oneOffIDs[id]
 }
 
-// restartDisplaced restarts the displaced copies of one app, each when the previous one is
+// restartCopiesOnOldDataDir restarts the displaced copies of one app, each when the previous one is
 // ready. If one fails, the rest keep running, and their reports show that they need a
 // restart. A job is not restarted.
-func (m *Manager) restartDisplaced(ctx context.Context, ids []workload.CopyID) {
+func (m *Manager) restartCopiesOnOldDataDir(ctx context.Context, ids []workload.CopyID) {
 	for _, id := range ids {
 		restarted := false
 		for {
-			why, is := m.isDisplaced(id)
+			why, is := m.usesOldDataDir(id)
 			if !is {
 				break
 			}
@@ -93,7 +95,7 @@ func (m *Manager) restartDisplaced(ctx context.Context, ids []workload.CopyID) {
 			} else if ctx.Err() == nil {
 				m.log.Warn("restart a copy that writes to a former data_dir; trying again", "copy", id.String(), "error", err)
 			}
-			if !pause.For(ctx, displacedRetry) {
+			if !sleep.For(ctx, displacedRetry) {
 				return
 			}
 		}
@@ -103,9 +105,8 @@ func (m *Manager) restartDisplaced(ctx context.Context, ids []workload.CopyID) {
 	}
 }
 
-// isDisplaced reports whether the displaced process of a copy still runs and should be
-// restarted.
-func (m *Manager) isDisplaced(id workload.CopyID) (why string, is bool) {
+// usesOldDataDir reports whether a copy still runs the process that writes to a former data_dir, and should be restarted.
+func (m *Manager) usesOldDataDir(id workload.CopyID) (why string, is bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r, s := m.runners[id], m.displaced[id]

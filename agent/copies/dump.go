@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 
@@ -20,19 +21,53 @@ func (m *Manager) Ready(id workload.CopyID) bool {
 	return m.runners[id] != nil && m.runners[id].view.st.Ready
 }
 
-// Dump runs the command of an intent.Dump beside a copy. It returns nil only if the command has
-// exited with 0, and w has all its output.
+// Selected reports whether a copy is ready and passes the check that selects it to receive a port's traffic.
+func (m *Manager) Selected(id workload.CopyID, port string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r := m.runners[id]
+	return r != nil && r.view.st.Ready && slices.Contains(r.view.st.Selected, port)
+}
+
+// Load feeds the dump in dir into a running copy, with the restore command that is stored with the dump. The copy keeps
+// running. See dump.Stage.
+func (m *Manager) Load(ctx context.Context, id workload.CopyID, dir string) error {
+	return loadDump(ctx, dir, nil, m.commandRunnerFor(id), func(string) {})
+}
+
+// Dump runs the command of an intent.Dump in the environment of a copy. It returns nil only if the command has exited with 0
+// and all its output is written to w.
 func (m *Manager) Dump(ctx context.Context, id workload.CopyID, argv []string, w io.Writer) error {
+	return m.commandRunnerFor(id).runWithoutInput(ctx, argv, w)
+}
+
+// commandRunner runs commands in the environment of one copy.
+type commandRunner struct {
+	attach func(context.Context, workload.Command) (workload.Exit, error)
+	redact func(output string) string
+}
+
+func (m *Manager) commandRunnerFor(id workload.CopyID) commandRunner {
+	return commandRunner{
+		attach: func(ctx context.Context, c workload.Command) (workload.Exit, error) {
+			return m.Attach(ctx, id, c, Override{})
+		},
+		redact: func(output string) string { return m.cfg.Secrets.Redact(id.App, output) },
+	}
+}
+
+// runWithoutInput runs a command from the app's declaration with /dev/null as its input, and writes its output to w.
+func (run commandRunner) runWithoutInput(ctx context.Context, argv []string, w io.Writer) error {
 	null, err := os.Open(os.DevNull)
 	if err != nil {
 		return err
 	}
 	defer null.Close()
-	return m.runDeclared(ctx, id, argv, null, w)
+	return run.runBackupCommand(ctx, argv, null, w)
 }
 
-// runDeclared runs a command of an intent.Dump. The error of one that fails has the cause from its output.
-func (m *Manager) runDeclared(ctx context.Context, id workload.CopyID, argv []string, stdin *os.File, stdout io.Writer) error {
+// runBackupCommand runs a command of an intent.Backup. If the command fails, the error includes the cause from its stderr.
+func (run commandRunner) runBackupCommand(ctx context.Context, argv []string, stdin *os.File, stdout io.Writer) error {
 	c := workload.Command{Stdin: stdin}
 	for _, word := range argv {
 		word, err := intent.Expand(word, func(name string) (string, error) { return "", errors.New("a dump has no placeholder " + name) })
@@ -41,39 +76,43 @@ func (m *Manager) runDeclared(ctx context.Context, id workload.CopyID, argv []st
 		}
 		c.Argv = append(c.Argv, word)
 	}
-	var said tail
+
+	var stderr outputTail
 	var exit workload.Exit
-	err := collect(stdout, func(out *os.File) error {
-		return collect(&said, func(errs *os.File) (err error) {
+	err := captureOutput(stdout, func(out *os.File) error {
+		return captureOutput(&stderr, func(errs *os.File) (err error) {
 			c.Stdout, c.Stderr = out, errs
-			exit, err = m.Attach(ctx, id, c, Override{})
+			exit, err = run.attach(ctx, c)
 			return err
 		})
 	})
+
 	if err != nil || exit.Succeeded() {
 		return err
 	}
-	return errors.New(workload.Reason(workload.Cause(m.cfg.Secrets.Redact(id.App, string(said))), workload.Brief(exit)))
+	return errors.New(workload.Reason(workload.Cause(run.redact(string(stderr))), workload.Brief(exit)))
 }
 
-// collect calls run with a pipe, and copies all that is written to it until run returns. It does
-// not wait for EOF, because a leftover process may hold the pipe open.
-func collect(to io.Writer, run func(*os.File) error) error {
+// captureOutput calls run with the write end of a pipe, and copies everything written to it until run returns. It does not
+// wait for EOF, because a leftover process may hold the pipe open.
+func captureOutput(to io.Writer, run func(*os.File) error) error {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return err
 	}
 	defer r.Close()
 	defer w.Close()
+
 	copied := make(chan error)
 	go func() {
 		_, err := io.Copy(to, r)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			err = drain(to, r)
+			err = drainPipe(to, r)
 		}
-		r.Close() // or the command would wait for a reader that has failed
+		r.Close() // otherwise the command would block on a reader that has failed
 		copied <- err
 	}()
+
 	err = run(w)
 	_ = r.SetReadDeadline(time.Now()) // r may be closed already
 	return cmp.Or(err, <-copied)
@@ -82,11 +121,11 @@ func collect(to io.Writer, run func(*os.File) error) error {
 // maxPipe is the largest buffer that a process without privileges can give a pipe, by default.
 const maxPipe = 1 << 20
 
-// drain copies what a pipe holds now.
-func drain(to io.Writer, pipe *os.File) error {
+// drainPipe copies the bytes that a pipe holds now, without waiting for more.
+func drainPipe(to io.Writer, pipe *os.File) error {
 	raw, err := pipe.SyscallConn()
 	for buf, n := make([]byte, maxPipe), maxPipe; err == nil && n == maxPipe; {
-		_ = raw.Control(func(fd uintptr) { n, err = syscall.Read(int(fd), buf) }) // it is open, and does not block
+		_ = raw.Control(func(fd uintptr) { n, err = syscall.Read(int(fd), buf) }) // the pipe is open and non-blocking
 		if err == nil {
 			_, err = to.Write(buf[:n])
 		}
@@ -97,10 +136,10 @@ func drain(to io.Writer, pipe *os.File) error {
 	return err
 }
 
-// tail keeps the end of some output.
-type tail []byte
+// outputTail is a writer that keeps only the last 16 KiB.
+type outputTail []byte
 
-func (t *tail) Write(p []byte) (int, error) {
+func (t *outputTail) Write(p []byte) (int, error) {
 	const most = 16 << 10
 	*t = append(*t, p...)
 	*t = (*t)[max(len(*t)-most, 0):]

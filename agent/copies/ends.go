@@ -6,8 +6,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// takeEnds asks the driver for the exits of jobs that ended while no agent ran.
-func (m *Manager) takeEnds() {
+// loadMissedExits asks the driver for the exits of jobs that ended while no agent ran.
+func (m *Manager) loadMissedExits() {
 	keeps, ok := m.cfg.Driver.(workload.Ends)
 	if !ok {
 		return
@@ -15,78 +15,77 @@ func (m *Manager) takeEnds() {
 	ends := keeps.Ended()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.ends = make(map[workload.CopyID]workload.End, len(ends))
+	m.missedExits = make(map[workload.CopyID]workload.End, len(ends))
 	for _, e := range ends {
-		m.ends[e.Instance.Spec.ID] = e
+		m.missedExits[e.Instance.Spec.ID] = e
 	}
 }
 
-// takeEnd removes and returns the exit that takeEnds found for a copy, or nil. It is
-// called with mu held.
-func (m *Manager) takeEnd(id workload.CopyID) *workload.End {
-	e, ok := m.ends[id]
+// takeMissedExit removes and returns the exit that loadMissedExits found for a copy, or nil. It is called with mu held.
+func (m *Manager) takeMissedExit(id workload.CopyID) *workload.End {
+	e, ok := m.missedExits[id]
 	if !ok {
 		return nil
 	}
-	delete(m.ends, id)
+	delete(m.missedExits, id)
 	return &e
 }
 
-// dropEnds discards the exits of copies that this host no longer has. It is called with mu
+// dropMissedExits discards the exits of copies that this host no longer has. It is called with mu
 // held.
-func (m *Manager) dropEnds() {
-	if m.waiting {
+func (m *Manager) dropMissedExits() {
+	if m.awaitingConfirmation {
 		return
 	}
-	for id := range m.ends {
+	for id := range m.missedExits {
 		if _, wanted := m.orders[id]; !wanted {
-			delete(m.ends, id)
-			m.forgetEnd(id)
+			delete(m.missedExits, id)
+			m.forgetExit(id)
 		}
 	}
 }
 
-func (m *Manager) forgetEnd(id workload.CopyID) {
+func (m *Manager) forgetExit(id workload.CopyID) {
 	if keeps, ok := m.cfg.Driver.(workload.Ends); ok {
 		keeps.Forget(id)
 	}
 }
 
-// replayEnd feeds the supervisor an exit that happened while no agent ran, unless the
+// replayMissedExit feeds the supervisor an exit that happened while no agent ran, unless the
 // previous agent already counted it.
-func (r *runner) replayEnd(ctx context.Context) {
-	if r.end == nil {
+func (r *runner) replayMissedExit(ctx context.Context) {
+	if r.missedExit == nil {
 		return
 	}
-	r.endKept = true
-	if r.memory.last.Knows(r.end.Instance) {
-		r.releaseEnd()
+	r.exitRecordKept = true
+	if r.store.last.Knows(r.missedExit.Instance) {
+		r.releaseExitRecord()
 		return
 	}
-	r.step(ctx, workload.Adopted{Instance: r.end.Instance}, workload.Exited{Exit: r.end.Exit})
+	r.step(ctx, workload.Adopted{Instance: r.missedExit.Instance}, workload.Exited{Exit: r.missedExit.Exit})
 }
 
-// releaseEnd lets the driver forget the copy's last exit. It is called once the exit is
+// releaseExitRecord lets the driver forget the copy's last exit. It is called once the exit is
 // saved here or no longer needed.
-func (r *runner) releaseEnd() {
-	if r.endKept {
-		r.endKept = false
-		r.m.forgetEnd(r.id)
+func (r *runner) releaseExitRecord() {
+	if r.exitRecordKept {
+		r.exitRecordKept = false
+		r.m.forgetExit(r.id)
 	}
 }
 
-// releaser lets the driver free the resources of a job that is done, has failed or is stopped,
-// and of a copy of an image that leaves the host. It belongs to the runner's goroutine.
-type releaser struct {
+// resourceReleaser lets the driver free the resources of a job that is done, has failed or is stopped, and of a container
+// that leaves the host. It belongs to the runner's goroutine.
+type resourceReleaser struct {
 	cfg      *Config
 	released bool // since the last run
-	image    bool // the copy has run an image
+	ranImage bool // the copy has run an image
 }
 
-// update releases a job once each time that it comes to rest.
-func (r *releaser) update(ctx context.Context, spec *workload.Spec, st workload.Status) {
+// releaseIfFinished lets the driver free a job's resources, once each time that the job finishes, fails or is stopped.
+func (r *resourceReleaser) releaseIfFinished(ctx context.Context, spec *workload.Spec, st workload.Status) {
 	was := r.released
-	r.image = r.image || spec.Container != nil
+	r.ranImage = r.ranImage || spec.Container != nil
 	r.released = spec.Once && (st.State == workload.StateStopped || st.State == workload.StateFailed) ||
 		spec.MayEnd && st.State == workload.StateStopped && st.Completed == st.Generation
 	if d, ok := r.cfg.Driver.(workload.Releaser); ok && r.released && !was {
@@ -96,10 +95,10 @@ func (r *releaser) update(ctx context.Context, spec *workload.Spec, st workload.
 	}
 }
 
-// leave releases the mounts and the scratch files of an image, whose copy is no longer wanted
-// here. It must precede the runner's retirement, after which another runner may start the copy.
-func (r *releaser) leave(ctx context.Context, id workload.CopyID) {
-	if d, ok := r.cfg.Driver.(workload.Releaser); ok && r.image {
+// releaseImage frees the mounts and scratch files of a container whose copy is no longer wanted here. It must run before the
+// runner retires, because another runner may then start the copy.
+func (r *resourceReleaser) releaseImage(ctx context.Context, id workload.CopyID) {
+	if d, ok := r.cfg.Driver.(workload.Releaser); ok && r.ranImage {
 		if err := d.Release(ctx, id); err != nil {
 			r.cfg.Logger.Warn("release the image of a copy", "copy", id.String(), "error", err)
 		}

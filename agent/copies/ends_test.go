@@ -11,13 +11,13 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/packages"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
 
 // The exit of a one-shot while no agent ran is recorded once. A successful one-shot is not run
 // again.
-func TestEndsWithoutAnAgentAreLearnt(t *testing.T) {
+func TestJobExitsWithoutAnAgentAreRecovered(t *testing.T) {
 	job := copyOf("job", 0)
 	for name, c := range map[string]struct {
 		end    func(h *workloadtest.Host)
@@ -103,7 +103,7 @@ func TestEndsOfWhatIsNotWantedAreForgotten(t *testing.T) {
 
 // However often the agent dies, and whenever the job ends, every try is counted
 // once and a success is the last.
-func TestEndsAreCountedOnce(t *testing.T) {
+func TestJobExitsAreCountedOnce(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 60) {
 		bubble(t, func(t *testing.T, r *rig) {
 			rnd := rand.New(rand.NewPCG(seed, 7))

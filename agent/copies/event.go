@@ -17,12 +17,11 @@ type Event struct {
 	Data  events.Payload
 
 	Generation uint64 // of the instance
-	Version    string // likewise
+	Version    string // of the instance
 }
 
-// eventFields fills in the fields of a note's event. took is the duration of the last
-// stop.
-func eventFields(n workload.Note, ports map[string]int, took time.Duration) events.Payload {
+// eventPayload builds the event payload for a supervisor's note. took is the duration of the last stop.
+func eventPayload(n workload.Note, ports map[string]int, took time.Duration) events.Payload {
 	inst := n.Instance
 	switch n.Kind {
 	case workload.NoteStarted:
@@ -36,9 +35,9 @@ func eventFields(n workload.Note, ports map[string]int, took time.Duration) even
 	case workload.NoteDeselected:
 		return events.AppDeselected{Port: n.Port, Error: n.Why}
 	case workload.NoteFenced:
-		return fenced(inst, n.Exit)
+		return fencedEvent(inst, n.Exit)
 	case workload.NoteExited:
-		return exited(inst.Pid, n.Exit)
+		return exitedEvent(inst.Pid, n.Exit)
 	case workload.NoteRestarted:
 		return events.AppRestarted{Pid: inst.Pid, AfterUS: n.After.Microseconds(), By: n.By, Start: inst.Start}
 	case workload.NoteReloaded:
@@ -53,7 +52,7 @@ func eventFields(n workload.Note, ports map[string]int, took time.Duration) even
 	return events.AppNeedsHuman{Reason: n.Why, Restarts: n.Count}
 }
 
-func fenced(inst workload.Instance, e workload.Exit) events.AppFenced {
+func fencedEvent(inst workload.Instance, e workload.Exit) events.AppFenced {
 	how := "while no agent watched"
 	if e.Known {
 		how = fmt.Sprintf("ended by %s after %s", workload.SignalName(e.Signal), e.Ran.Round(time.Millisecond))
@@ -65,7 +64,7 @@ func fenced(inst workload.Instance, e workload.Exit) events.AppFenced {
 	return d
 }
 
-func exited(pid int, e workload.Exit) events.AppExited {
+func exitedEvent(pid int, e workload.Exit) events.AppExited {
 	d := events.AppExited{Pid: pid, RanMS: e.Ran.Milliseconds(), Reason: e.OOM.String(), OutOfMemory: e.OOM.Killed, MemoryLimit: e.OOM.Limit}
 	switch {
 	case !e.Known:
@@ -77,23 +76,23 @@ func exited(pid int, e workload.Exit) events.AppExited {
 	return d
 }
 
-// emit records the event of a supervisor's note.
-func (r *runner) emit(n workload.Note) {
+// emitSupervisorEvent records the event for a note, which is the supervisor's report of something that happened to the copy.
+func (r *runner) emitSupervisorEvent(n workload.Note) {
 	if n.Kind == workload.NoteNeedsHuman { // no start follows at once, so there is time to read output
 		n.Why = workload.Reason(r.history.lastOutput(r.sup.Status()), n.Why)
 	}
-	r.outbox.record(n, eventFields(n, r.held, r.took))
+	r.outbox.record(n, eventPayload(n, r.heldPorts, r.stopDuration))
 }
 
-// outbox records the events of one copy at once, and announces them later.
-type outbox struct {
+// eventOutbox records the events of one copy at once, but delays waking their subscribers until flush.
+type eventOutbox struct {
 	id      workload.CopyID
 	emit    func(Event) (id string, announce func())
 	last    map[workload.NoteKind]string // id of the last event of each kind
 	pending []func()                     // announcements since the last flush
 }
 
-func (o *outbox) record(n workload.Note, payload events.Payload) {
+func (o *eventOutbox) record(n workload.Note, payload events.Payload) {
 	id, announce := o.emit(Event{
 		Type: string(n.Kind), Copy: o.id, Cause: o.last[n.Cause], Data: payload,
 		Generation: n.Instance.Spec.Generation, Version: n.Instance.Spec.Version,
@@ -102,9 +101,9 @@ func (o *outbox) record(n workload.Note, payload events.Payload) {
 	o.pending = append(o.pending, announce)
 }
 
-// flush wakes the followers of the recorded events. It comes after a fast restart,
-// because they would compete with the starting copy for the processor.
-func (o *outbox) flush() {
+// flush wakes the subscribers of the recorded events. The runner puts it off until a restart is done, because
+// the subscribers would compete with the starting copy for the processor.
+func (o *eventOutbox) flush() {
 	for _, announce := range o.pending {
 		announce()
 	}

@@ -25,21 +25,21 @@ import (
 // filesDir is the directory in Config.Dir with the files of apps, as <app>.<n>.
 const filesDir = "files"
 
-// maxFilled is the size limit of a file's content with its placeholders filled.
-const maxFilled = 4 << 20
+// maxFilledSize bounds the content of an app's file after its placeholders are filled.
+const maxFilledSize = 4 << 20
 
-func (c *Config) filesPlace(id workload.CopyID) appfiles.Place {
+func (c *Config) appFilesDir(id workload.CopyID) appfiles.Place {
 	return appfiles.Place(filepath.Join(c.Dir, filesDir, id.App+"."+strconv.Itoa(id.N)))
 }
 
-// source returns the state of the package of a source.
-func (c *Config) source(digest string) packages.State {
+// sourceDownloadState returns the download state of the artifact that a file or volume has as its source.
+func (c *Config) sourceDownloadState(digest string) packages.State {
 	return c.Packages.Get(topology.Package{Artifact: digest}.Run())
 }
 
-// packagesOf returns the state of the package that an order runs from. That is ready only
-// together with the order's sources.
-func (c *Config) packagesOf(o *order) packages.State {
+// packageDownloadState returns the state of the package (artifact or image) that an order runs from. It counts as ready
+// only when the sources of the order's files and volumes are ready too.
+func (c *Config) packageDownloadState(o *copyOrder) packages.State {
 	st, sources := c.Packages.Get(o.app.Run), o.app.Sources()
 	for _, s := range o.seeds {
 		if s.digest != "" {
@@ -47,15 +47,15 @@ func (c *Config) packagesOf(o *order) packages.State {
 		}
 	}
 	for _, digest := range sources {
-		if source := c.source(digest); !source.Ready && (st.Ready || source.Failed && !st.Failed) {
+		if source := c.sourceDownloadState(digest); !source.Ready && (st.Ready || source.Failed && !st.Failed) {
 			st.Ready, st.Failed, st.Why = false, source.Failed, source.Why
 		}
 	}
 	return st
 }
 
-// files fills the placeholders in the app's files. It follows secrets.
-func (f *filler) files() {
+// fillFiles fills the placeholders in the app's files. It must run after fillSecrets.
+func (f *placeholderFiller) fillFiles() {
 	o := f.o
 	o.contents = map[string]workload.Secret{}
 	for _, key := range slices.Sorted(maps.Keys(o.app.Files)) {
@@ -63,11 +63,11 @@ func (f *filler) files() {
 		text, err := intent.Expand(file.Content, func(name string) (string, error) {
 			secret, ok := intent.ParseSecretValue(name)
 			if !ok {
-				return f.value(name)
+				return f.lookup(name)
 			}
-			value, _ := f.secretValue(secret) // secrets has noted a missing one
-			if size += len(value); size > maxFilled {
-				return "", fmt.Errorf("the values of secrets exceed %v", intent.Bytes(maxFilled))
+			value, _ := f.secretValue(secret) // fillSecrets has already recorded a missing secret
+			if size += len(value); size > maxFilledSize {
+				return "", fmt.Errorf("the values of secrets exceed %v", intent.Bytes(maxFilledSize))
 			}
 			return string(value), nil
 		})
@@ -76,7 +76,7 @@ func (f *filler) files() {
 		}
 		o.contents[key] = workload.Secret{Name: key, Value: []byte(text)}
 		if file.Writable && !path.IsAbs(key) && o.spec.Container == nil {
-			o.spec.Settings.WritableFiles = f.cfg.filesPlace(o.id).OpenDir()
+			o.spec.Settings.WritableFiles = f.cfg.appFilesDir(o.id).OpenDir()
 		}
 	}
 }
@@ -87,10 +87,10 @@ type writtenFiles struct {
 	binds      []workload.Bind
 }
 
-// fileBinds writes the files of a copy that does not run, and returns their binds. A fast restart
-// skips files that are known to be right.
-func (r *runner) fileBinds(ctx context.Context, fast bool) ([]workload.Bind, error) {
-	if fast && r.files.generation == r.order.spec.Generation && (r.secrets.exist || !r.secrets.reserved) {
+// fileBinds writes the files of a copy that is not running, and returns their bind mounts. A fast restart skips files that
+// are known to be up to date.
+func (r *runner) fileBinds(ctx context.Context, fastRestart bool) ([]workload.Bind, error) {
+	if fastRestart && r.files.generation == r.order.spec.Generation && (r.secrets.exist || !r.secrets.reserved) {
 		return r.files.binds, nil
 	}
 	err := r.writeFiles(ctx, false)
@@ -100,16 +100,19 @@ func (r *runner) fileBinds(ctx context.Context, fast bool) ([]workload.Bind, err
 // writeFiles brings the copy's files in line with its order. It fails if the copy is running and
 // would need other mounts.
 func (r *runner) writeFiles(ctx context.Context, running bool) error {
-	o, disk := &r.order, r.m.cfg.filesPlace(r.id)
+	o, disk := &r.order, r.m.cfg.appFilesDir(r.id)
 	if r.files, r.secrets.reserved = (writtenFiles{}), false; len(o.app.Files) == 0 {
 		r.removeFiles()
 		r.files.generation = o.spec.Generation
 		return nil
 	}
-	memory, user, err := r.reserveFiles(ctx)
+
+	memory, user, err := r.reserveSecretFilesDir(ctx)
 	if err != nil {
 		return err
 	}
+
+	// Files that hold a secret go to memory, and all others to the disk.
 	items, binds := map[appfiles.Place][]appfiles.Item{}, []workload.Bind{}
 	for _, key := range slices.Sorted(maps.Keys(o.app.Files)) {
 		it, err := r.fileItem(key, user)
@@ -129,9 +132,11 @@ func (r *runner) writeFiles(ctx context.Context, running bool) error {
 			items[disk] = append(items[disk], appfiles.Item{Key: key, Open: true, Link: memory.Path(it), Owner: user})
 		}
 	}
+
 	if running && slices.ContainsFunc(binds, func(b workload.Bind) bool { return !slices.ContainsFunc(r.checks.binds, b.Equal) }) {
 		return errors.New("its files need other mounts")
 	}
+
 	top := filepath.Dir(string(disk))
 	err = errors.Join(os.MkdirAll(top, 0o711), os.Chmod(top, 0o711)) //nolint:gosec // copies pass through
 	if err == nil && memory != "" {
@@ -143,19 +148,20 @@ func (r *runner) writeFiles(ctx context.Context, running bool) error {
 	if err == nil {
 		r.files = writtenFiles{o.spec.Generation, binds}
 	}
-	return r.sourceError(err)
+	return r.wrapMissingSourceError(err)
 }
 
-// sourceError marks an error that another start would meet too.
-func (r *runner) sourceError(err error) error {
+// wrapMissingSourceError turns a missing source into a workload.StartError, because retrying the start would not help.
+func (r *runner) wrapMissingSourceError(err error) error {
 	if errors.Is(err, appfiles.ErrNoSource) {
 		return &workload.StartError{ID: r.id, Err: err}
 	}
 	return err
 }
 
-// reserveFiles returns the place for files with secrets, and the copy's user.
-func (r *runner) reserveFiles(ctx context.Context) (appfiles.Place, appfiles.Owner, error) {
+// reserveSecretFilesDir returns the in-memory directory for files that hold secrets, and the copy's user. The directory is
+// "" if the driver has none.
+func (r *runner) reserveSecretFilesDir(ctx context.Context) (appfiles.Place, appfiles.Owner, error) {
 	if d, ok := r.m.cfg.Driver.(workload.SecretsDriver); ok {
 		if keeper, ok := d.SecretFiles().(workload.FilesKeeper); ok {
 			r.secrets.exist = true
@@ -172,29 +178,32 @@ func (r *runner) pathOfFile(key string) string {
 	if path.IsAbs(key) {
 		return key
 	}
-	return path.Join(r.m.cfg.filesPlace(r.id).OpenDir(), key)
+	return path.Join(r.m.cfg.appFilesDir(r.id).OpenDir(), key)
 }
 
 func (r *runner) fileItem(key string, user appfiles.Owner) (appfiles.Item, error) {
 	o := &r.order
 	file := o.app.Files[key]
 	it := appfiles.Item{
-		Key: key, Open: o.isOpen(key), Content: o.contents[key].Value,
+		Key: key, Open: o.isInFilesDir(key), Content: o.contents[key].Value,
 		Owner: user, Writable: file.Writable, Epoch: strconv.FormatUint(o.created, 10),
 	}
 	if file.Source != "" {
-		st := r.m.cfg.source(file.Source)
+		st := r.m.cfg.sourceDownloadState(file.Source)
 		if it.Source = st.Dir; !st.Ready {
 			return it, errors.New(st.Why)
 		}
 	}
+
 	if file.Writable {
-		it.Owner = r.writerOf(r.pathOfFile(key), user)
-	} else { // such a file is not flushed, so each boot checks it
+		it.Owner = r.expectedWriterOfPath(r.pathOfFile(key), user)
+	} else { // a read-only file is not flushed, so each boot checks it
 		boot, _ := r.m.cfg.BootClock()
 		it.Epoch, it.ForAll = boot, user.UID == 0 && file.Owner == "" // root may become any user
 	}
-	it.Owner, it.Mode = rightsOf(file, it.Owner)
+	it.Owner, it.Mode = ownerAndMode(file, it.Owner)
+
+	// Record which other mounts of the copy lie below this path.
 	inside := append(slices.Collect(maps.Keys(o.app.Files)), o.app.Run.Dir)
 	for _, v := range o.app.Volumes {
 		inside = append(inside, v.Path)
@@ -210,11 +219,11 @@ func (r *runner) fileItem(key string, user appfiles.Owner) (appfiles.Item, error
 	return it, nil
 }
 
-// isOpen returns appfiles.Item.Open for a file of the order.
-func (o order) isOpen(key string) bool { return !path.IsAbs(key) && o.spec.Container == nil }
+// isInFilesDir reports whether a file is placed in the copy's files directory instead of being mounted; see appfiles.Item.Open.
+func (o copyOrder) isInFilesDir(key string) bool { return !path.IsAbs(key) && o.spec.Container == nil }
 
-// rightsOf returns owner as far as the file declares no other, and the declared mode or nil.
-func rightsOf(file intent.File, owner appfiles.Owner) (_ appfiles.Owner, mode *fs.FileMode) {
+// ownerAndMode returns the owner and mode that a file declares. The owner defaults to the given one, and the mode to nil.
+func ownerAndMode(file intent.File, owner appfiles.Owner) (_ appfiles.Owner, mode *fs.FileMode) {
 	if n, ok := file.Permissions(); ok {
 		mode = new(fs.FileMode(n))
 	}
@@ -233,7 +242,7 @@ func (m *Manager) ChangedFiles() map[string]string {
 	for id, o := range m.orders {
 		for key, file := range o.app.Files {
 			if file.Writable {
-				writable[id] = append(writable[id], appfiles.Item{Key: key, Open: o.isOpen(key)})
+				writable[id] = append(writable[id], appfiles.Item{Key: key, Open: o.isInFilesDir(key)})
 			}
 		}
 	}
@@ -241,7 +250,7 @@ func (m *Manager) ChangedFiles() map[string]string {
 	changed := map[string]string{}
 	for id, items := range writable {
 		for _, it := range items {
-			if first := changed[id.App]; (first == "" || it.Key < first) && m.cfg.filesPlace(id).Changed(it) {
+			if first := changed[id.App]; (first == "" || it.Key < first) && m.cfg.appFilesDir(id).Changed(it) {
 				changed[id.App] = it.Key
 			}
 		}
@@ -249,11 +258,11 @@ func (m *Manager) ChangedFiles() map[string]string {
 	return changed
 }
 
-// writerOf returns the user who is to write at a path of the copy. An image that starts as root
-// often continues as the user who owns that path in the image.
-func (r *runner) writerOf(at string, user appfiles.Owner) appfiles.Owner {
+// expectedWriterOfPath returns the user who will write to a path of the copy. An image that starts as root often continues
+// as the user who owns that path in the image.
+func (r *runner) expectedWriterOfPath(copyPath string, user appfiles.Owner) appfiles.Owner {
 	if spec := r.order.spec; spec.Container != nil && user.UID == 0 {
-		if owner, err := appfiles.OwnerIn(filepath.Join(spec.Package, image.RootDir), at); err == nil {
+		if owner, err := appfiles.OwnerIn(filepath.Join(spec.Package, image.RootDir), copyPath); err == nil {
 			return owner
 		}
 	}
@@ -267,7 +276,7 @@ func (r *runner) removeFiles() {
 }
 
 func (m *Manager) removeFiles(id workload.CopyID) {
-	if err := os.RemoveAll(string(m.cfg.filesPlace(id))); err != nil {
+	if err := os.RemoveAll(string(m.cfg.appFilesDir(id))); err != nil {
 		m.log.Warn("remove the files of a copy", "copy", id.String(), "error", err)
 	}
 }
@@ -277,14 +286,14 @@ func (m *Manager) removeFiles(id workload.CopyID) {
 func (m *Manager) removeStrayFiles() {
 	entries, _ := os.ReadDir(filepath.Join(m.cfg.Dir, filesDir)) // there may be none
 	for _, e := range entries {
-		if id, err := workload.ParseCopyID(strings.Replace(e.Name(), ".", "/", 1)); err == nil && !m.has(id) {
+		if id, err := workload.ParseCopyID(strings.Replace(e.Name(), ".", "/", 1)); err == nil && !m.hasCopy(id) {
 			m.removeFiles(id)
 		}
 	}
 	entries, _ = os.ReadDir(filepath.Join(m.cfg.Dir, memoryDir))
 	for _, e := range entries {
 		name, _, _ := strings.Cut(strings.Replace(e.Name(), ".", "/", 1), ".")
-		if id, err := workload.ParseCopyID(name); err == nil && !m.has(id) {
+		if id, err := workload.ParseCopyID(name); err == nil && !m.hasCopy(id) {
 			_ = os.Remove(filepath.Join(m.cfg.Dir, memoryDir, e.Name())) // the next agent tries again
 		}
 	}

@@ -10,14 +10,14 @@ import (
 // freezeRetry is the wait after the driver failed to apply a freeze.
 const freezeRetry = time.Second
 
-// frozenHard reports whether a freeze forbids all restarts of an app's copies.
-func (m *Manager) frozenHard(app string) bool {
+// isFrozenHard reports whether a freeze forbids all restarts of an app's copies.
+func (m *Manager) isFrozenHard(app string) bool {
 	return app != workload.IngressApp && m.cfg.Frozen(app).Hard
 }
 
-// freezeDriver passes each change of the hard freeze to the driver, until ctx ends. PID 1
-// restarts copies without asking the agent.
-func (m *Manager) freezeDriver(ctx context.Context, d workload.Freezer) {
+// syncFreezeToDriver passes each change of the hard freeze to the driver, until ctx ends. The driver must know it, because
+// systemd restarts copies without asking the agent.
+func (m *Manager) syncFreezeToDriver(ctx context.Context, d workload.Freezer) {
 	retry := time.NewTimer(0)
 	defer retry.Stop()
 	for {
@@ -27,21 +27,22 @@ func (m *Manager) freezeDriver(ctx context.Context, d workload.Freezer) {
 		case <-m.freezeChanged:
 		case <-retry.C:
 		}
-		if err := d.Freeze(ctx, m.frozenHard); err != nil && ctx.Err() == nil {
+		if err := d.Freeze(ctx, m.isFrozenHard); err != nil && ctx.Err() == nil {
 			m.log.Warn("pass the freeze to the driver; trying again", "error", err)
 			retry.Reset(freezeRetry)
 		}
 	}
 }
 
-// keeperFreeze is the state of the hard freeze that a copy's keeper last received.
+// keeperFreeze is the state of the hard freeze that was last sent to a copy's keeper, the process that restarts or fences
+// the copy without the agent.
 type keeperFreeze struct {
 	known bool // false: the keeper was adopted and may be in either state
 	hard  bool
 }
 
-// freezeKeeper passes the hard freeze to the copy's keeper, if it has one.
-func (r *runner) freezeKeeper(ctx context.Context, hard bool) {
+// syncFreezeToKeeper passes the hard freeze to the copy's keeper process, if it has one.
+func (r *runner) syncFreezeToKeeper(ctx context.Context, hard bool) {
 	kept, ok := r.handle.(workload.Freezable)
 	if !ok || r.keeper.known && r.keeper.hard == hard {
 		return

@@ -12,34 +12,33 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 const leaseFile = "leases-ended.json"
 
-// killTime bounds how long Fence waits for copies to die. Their keepers finish the job
-// without the agent.
-const killTime = 5 * time.Second
+// fenceTimeout bounds how long Fence waits for copies to die. After that, their keeper processes finish killing them without
+// the agent.
+const fenceTimeout = 5 * time.Second
 
 // heldLeases are the leases of this host's singletons. Manager.mu guards every field
 // except saved.
 type heldLeases struct {
-	leases map[string]topology.HeldLease // of the current assignments, by app
-	until  map[string]time.Duration      // deadlines on the boot clock, of the present leases
-	// ended is the highest token of each app that this host gave back. No copy starts under
-	// it again. It is saved before it is reported, because the leader may then give the app
-	// to another host.
+	leases    map[string]topology.HeldLease // of the current assignments, by app
+	deadlines map[string]time.Duration      // deadlines on the boot clock, of the present leases
+	// ended is, for each app, the highest lease token that this host has given back. No copy starts under that token again.
+	// It is saved before it is reported, because the leader may then give the app to another host.
 	ended   map[string]uint64
-	saved   map[string]uint64 // guarded by Manager.disk
+	saved   map[string]uint64 // guarded by Manager.diskMu
 	halted  bool              // the host shuts down
 	adopted bool              // the copies that earlier agents left running are known
 }
 
 func loadHeldLeases(dir string, log *slog.Logger) (heldLeases, error) {
 	t := heldLeases{
-		leases: map[string]topology.HeldLease{},
-		until:  map[string]time.Duration{}, ended: map[string]uint64{},
+		leases:    map[string]topology.HeldLease{},
+		deadlines: map[string]time.Duration{}, ended: map[string]uint64{},
 	}
 	// Losing the file is safe: a leader does not renew a lease that it has given to another
 	// host, so no copy starts under it.
@@ -51,31 +50,30 @@ func loadHeldLeases(dir string, log *slog.Logger) (heldLeases, error) {
 	return t, nil
 }
 
-// take replaces the current leases. It skips leases of addresses, which package addresses
-// handles.
-func (t *heldLeases) take(held []topology.HeldLease) {
+// replace sets the leases of new assignments. It skips the leases of IP addresses, which package addresses handles.
+func (h *heldLeases) replace(held []topology.HeldLease) {
 	next := make(map[string]topology.HeldLease, len(held))
 	for _, l := range held {
 		if topology.IsAddress(l.App) {
 			continue
 		}
 		next[l.App] = l
-		if t.leases[l.App].Token != l.Token {
-			delete(t.until, l.App)
+		if h.leases[l.App].Token != l.Token {
+			delete(h.deadlines, l.App)
 		}
 	}
-	for app := range t.leases {
+	for app := range h.leases {
 		if _, ok := next[app]; !ok {
-			delete(t.until, app)
+			delete(h.deadlines, app)
 		}
 	}
-	t.leases = next
+	h.leases = next
 }
 
-// good returns the lease of an app if this host may still run under it.
-func (t *heldLeases) good(app, boot string) (topology.HeldLease, bool) {
-	l, ok := t.leases[app]
-	return l, ok && boot != "" && l.Boot == boot && l.Token > t.ended[app]
+// validLease returns the lease of an app, and reports whether this host may still run the app under it in this boot.
+func (h *heldLeases) validLease(app, boot string) (topology.HeldLease, bool) {
+	l, ok := h.leases[app]
+	return l, ok && boot != "" && l.Boot == boot && l.Token > h.ended[app]
 }
 
 // Leases returns the leases that this host must renew: those of copies that should run or
@@ -85,8 +83,8 @@ func (m *Manager) Leases() []topology.HeldLease {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var list []topology.HeldLease
-	for _, app := range slices.Sorted(maps.Keys(m.held.leases)) {
-		if l, ok := m.held.good(app, boot); ok && (m.wants(app) || m.runsUnder(l)) {
+	for _, app := range slices.Sorted(maps.Keys(m.leases.leases)) {
+		if l, ok := m.leases.validLease(app, boot); ok && (m.wantsSingleton(app) || m.hasCopyUnderLease(l)) {
 			list = append(list, l)
 		}
 	}
@@ -101,61 +99,62 @@ func (m *Manager) LeasesLeft() map[string]time.Duration {
 	defer m.mu.Unlock()
 	left := map[string]time.Duration{}
 	for _, l := range leases {
-		if until, ok := m.held.until[l.App]; ok {
+		if until, ok := m.leases.deadlines[l.App]; ok {
 			left[l.App] = max(until-now, 0)
 		}
 	}
 	return left
 }
 
-// Ended returns the leases of this host under which nothing runs and nothing
-// will: the leader may give them to others at once.
+// Ended returns the leases of this host under which no copy runs or will run, so that the leader may give them to other
+// hosts at once.
 func (m *Manager) Ended() []topology.LeaseRef {
-	m.disk.Lock()
-	defer m.disk.Unlock()
-	list, ended := m.giveBack()
-	unsaved := func(l topology.LeaseRef) bool { return ended[l.App] >= l.Token && m.held.saved[l.App] < l.Token }
+	m.diskMu.Lock()
+	defer m.diskMu.Unlock()
+	list, ended := m.giveBackLeases()
+	unsaved := func(l topology.LeaseRef) bool { return ended[l.App] >= l.Token && m.leases.saved[l.App] < l.Token }
 	if slices.ContainsFunc(list, unsaved) {
 		if err := writeFile(filepath.Join(m.cfg.Dir, leaseFile), ended); err != nil {
 			m.log.Warn("save ended leases: the leader must wait until they expire", "error", err)
 		} else {
-			m.held.saved = ended
+			m.leases.saved = ended
 		}
 	}
 	return slices.DeleteFunc(list, unsaved)
 }
 
-// giveBack marks the leases that this host does not need as ended. It returns these leases
-// and all ended tokens. It drops the tokens of leases that are gone, because a token is
-// never reused.
-func (m *Manager) giveBack() (list []topology.LeaseRef, ended map[string]uint64) {
+// giveBackLeases marks the leases that this host does not need as ended. It returns these leases and all ended tokens. It
+// drops the tokens of leases that are gone, because a token is never reused.
+func (m *Manager) giveBackLeases() (list []topology.LeaseRef, ended map[string]uint64) {
 	boot, _ := m.cfg.BootClock()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if boot == "" || !m.held.adopted || m.waiting {
+	if boot == "" || !m.leases.adopted || m.awaitingConfirmation {
 		return nil, nil
 	}
-	for _, app := range slices.Sorted(maps.Keys(m.held.leases)) {
-		l, good := m.held.good(app, boot)
-		if m.runsUnder(l) || good && m.wants(app) {
+
+	for _, app := range slices.Sorted(maps.Keys(m.leases.leases)) {
+		l, good := m.leases.validLease(app, boot)
+		if m.hasCopyUnderLease(l) || good && m.wantsSingleton(app) {
 			continue
 		}
 		if good {
-			m.held.ended[app] = l.Token
+			m.leases.ended[app] = l.Token
 		}
 		list = append(list, topology.LeaseRef{App: app, Token: l.Token})
 	}
-	maps.DeleteFunc(m.held.ended, func(app string, token uint64) bool {
-		l, ok := m.held.leases[app]
+
+	maps.DeleteFunc(m.leases.ended, func(app string, token uint64) bool {
+		l, ok := m.leases.leases[app]
 		return !ok || l.Token > token
 	})
-	return list, maps.Clone(m.held.ended)
+	return list, maps.Clone(m.leases.ended)
 }
 
-// wants reports whether the mesh wants this host to run a singleton, regardless of local
+// wantsSingleton reports whether the mesh wants this host to run a singleton, regardless of local
 // stops. It is called with mu held.
-func (m *Manager) wants(app string) bool {
-	if m.halts(app) {
+func (m *Manager) wantsSingleton(app string) bool {
+	if m.isSingletonHalted(app) {
 		return false
 	}
 	for id, o := range m.orders {
@@ -166,9 +165,9 @@ func (m *Manager) wants(app string) bool {
 	return false
 }
 
-// runsUnder reports whether a copy runs or is starting under a lease. It is called with mu
+// hasCopyUnderLease reports whether a copy runs or is starting under a lease. It is called with mu
 // held.
-func (m *Manager) runsUnder(l topology.HeldLease) bool {
+func (m *Manager) hasCopyUnderLease(l topology.HeldLease) bool {
 	for id, r := range m.runners {
 		if id.App == l.App && r.lease.token == l.Token && r.lease.token != 0 {
 			return true
@@ -177,17 +176,18 @@ func (m *Manager) runsUnder(l topology.HeldLease) bool {
 	return false
 }
 
-// Extend sets a lease's deadline, on the boot clock. If a copy runs under the lease,
-// Extend returns once its keeper has the deadline.
+// Extend sets a lease's deadline, on the boot clock. If a copy runs under the lease, Extend returns once the copy's keeper
+// process has the deadline.
 func (m *Manager) Extend(ctx context.Context, app string, token uint64, until time.Duration) error {
 	boot, _ := m.cfg.BootClock()
 	m.mu.Lock()
-	l, ok := m.held.good(app, boot)
-	if !ok || l.Token != token || until <= m.held.until[app] {
+	l, ok := m.leases.validLease(app, boot)
+	if !ok || l.Token != token || until <= m.leases.deadlines[app] {
 		m.mu.Unlock()
 		return nil // the renewal is late, or for another lease
 	}
-	m.held.until[app] = until
+
+	m.leases.deadlines[app] = until
 	var leased []workload.Leased
 	for id, r := range m.runners {
 		if id.App != app {
@@ -199,6 +199,7 @@ func (m *Manager) Extend(ctx context.Context, app string, token uint64, until ti
 		r.inbox.wake()
 	}
 	m.mu.Unlock()
+
 	var errs []error
 	for _, h := range leased {
 		if err := h.Extend(ctx, token, until); err != nil {
@@ -208,12 +209,12 @@ func (m *Manager) Extend(ctx context.Context, app string, token uint64, until ti
 	return errors.Join(errs...)
 }
 
-// Fence kills every copy under a lease and forgets all deadlines. It is called after this
-// host was paused, when other hosts may hold the leases. It returns when the copies are
-// dead, or after killTime; the keepers then finish the job.
+// Fence kills every copy that runs under a lease, and forgets all deadlines. It is called after this host was suspended,
+// when other hosts may hold the leases. It returns when the copies are dead, or after fenceTimeout; their keeper processes
+// then finish killing them.
 func (m *Manager) Fence(ctx context.Context) {
 	m.mu.Lock()
-	clear(m.held.until)
+	clear(m.leases.deadlines)
 	var running []workload.Handle
 	for _, r := range m.runners {
 		if h, ok := r.lease.leased.(workload.Handle); ok {
@@ -222,7 +223,8 @@ func (m *Manager) Fence(ctx context.Context) {
 		}
 	}
 	m.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, killTime)
+
+	ctx, cancel := context.WithTimeout(ctx, fenceTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, h := range running {
@@ -241,31 +243,33 @@ func (m *Manager) Fence(ctx context.Context) {
 func (m *Manager) HaltSingletons() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.held.halted = true
-	m.signal()
+	m.leases.halted = true
+	m.triggerReconcile()
 }
 
-// halts reports whether HaltSingletons applies to an app. It is called with mu held.
-func (m *Manager) halts(app string) bool { return m.held.halted && !m.cfg.Frozen(app).Frozen }
+// isSingletonHalted reports whether HaltSingletons applies to an app. It is called with mu held.
+func (m *Manager) isSingletonHalted(app string) bool {
+	return m.leases.halted && !m.cfg.Frozen(app).Frozen
+}
 
 const (
-	hostStops    = "its host shuts down"
-	noLease      = "waiting for its lease"
-	leaseNotGood = "waiting for its lease to be renewed"
+	reasonShutdown        = "its host shuts down"
+	reasonNoLease         = "waiting for its lease"
+	reasonLeaseNotRenewed = "waiting for its lease to be renewed"
 )
 
-// underLease marks the order of a singleton without a lease as stopped. This includes a
-// copy that started before its app became a singleton. It is called with mu held.
-func (m *Manager) underLease(o order) order {
+// applyLease returns the order marked as stopped if it is a singleton without a valid lease. This includes a copy that
+// started before its app became a singleton. It is called with mu held.
+func (m *Manager) applyLease(o copyOrder) copyOrder {
 	if !o.singleton || o.target.Stopped != "" {
 		return o
 	}
 	boot, _ := m.cfg.BootClock()
-	if _, ok := m.held.good(o.id.App, boot); !ok {
-		o.target.Stopped = noLease
+	if _, ok := m.leases.validLease(o.id.App, boot); !ok {
+		o.target.Stopped = reasonNoLease
 	}
-	if m.halts(o.id.App) {
-		o.target.Stopped = hostStops
+	if m.isSingletonHalted(o.id.App) {
+		o.target.Stopped = reasonShutdown
 	}
 	return o
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// copyLease ties one copy of a singleton to the lease of its app. The runner records here
-// which token the copy runs under, so that the Manager renews that lease and keeps it.
+// copyLease ties one copy of a singleton to the lease of its app. The runner records here which lease token the copy runs
+// under, so that the Manager renews that lease and does not give it back.
 type copyLease struct {
 	id    workload.CopyID
 	clock func() (boot string, up time.Duration)
@@ -18,7 +18,7 @@ type copyLease struct {
 
 	mu      *sync.Mutex // the Manager's; guards the rest
 	held    *heldLeases
-	token   uint64          // that the copy runs or is starting under; 0: none
+	token   uint64          // of the lease that the copy runs or is starting under; 0: none
 	leased  workload.Leased // nil: the copy does not run
 	fencing bool            // the copy is being killed because this host was paused
 }
@@ -29,11 +29,11 @@ func (c *copyLease) acquire(rule workload.StopRule) *workload.Lease {
 	boot, now := c.clock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l, ok := c.held.good(c.id.App, boot)
-	until, known := c.held.until[c.id.App]
+	l, ok := c.held.validLease(c.id.App, boot)
+	until, known := c.held.deadlines[c.id.App]
 	lease := workload.Lease{Token: l.Token, Deadline: until, Fence: min(rule.Grace, l.Fence), Signal: rule.Signal}
-	// A keeper starts slowly on a busy host. With less than half of the lease left, wait
-	// for the next renewal.
+
+	// The keeper process starts slowly on a busy host. With less than half of the lease left, wait for the next renewal.
 	if !ok || !known || !lease.Live(now) || until-now < l.Hold/2 {
 		return nil
 	}
@@ -41,37 +41,37 @@ func (c *copyLease) acquire(rule workload.StopRule) *workload.Lease {
 	return &lease
 }
 
-// renewed returns the latest deadline of the lease with this token, or 0 if the app no
+// latestDeadline returns the latest deadline of the lease with this token, or 0 if the app no
 // longer has that lease.
-func (c *copyLease) renewed(token uint64) time.Duration {
+func (c *copyLease) latestDeadline(token uint64) time.Duration {
 	boot, _ := c.clock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if l, ok := c.held.good(c.id.App, boot); !ok || l.Token != token {
+	if l, ok := c.held.validLease(c.id.App, boot); !ok || l.Token != token {
 		return 0
 	}
-	return c.held.until[c.id.App]
+	return c.held.deadlines[c.id.App]
 }
 
-// catchUp passes a renewal that arrived during the start to the new keeper. The next
-// renewal may come too late.
-func (c *copyLease) catchUp(ctx context.Context, h workload.Leased) {
+// passMissedRenewal passes a renewal that arrived during the start to the copy's new keeper process. The next renewal may
+// come too late.
+func (c *copyLease) passMissedRenewal(ctx context.Context, h workload.Leased) {
 	lease := h.Lease()
-	if until := c.renewed(lease.Token); until > lease.Deadline {
+	if until := c.latestDeadline(lease.Token); until > lease.Deadline {
 		if err := h.Extend(ctx, lease.Token, until); err != nil {
 			c.log.Debug("extend the lease of a copy that was just started", "copy", c.id.String(), "error", err)
 		}
 	}
 }
 
-// live reports whether a lease is valid now.
-func (c *copyLease) live(l *workload.Lease) bool {
+// isLive reports whether a lease is valid now.
+func (c *copyLease) isLive(l *workload.Lease) bool {
 	_, now := c.clock()
 	return l.Live(now)
 }
 
-// track records the instance that runs under the lease; nil means none.
-func (c *copyLease) track(h workload.Handle) {
+// trackInstance records the instance that runs under the lease; nil means none.
+func (c *copyLease) trackInstance(h workload.Handle) {
 	leased, _ := h.(workload.Leased)
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -63,7 +63,7 @@ func TestSingletonRunsUnderItsLeaseAlone(t *testing.T) {
 		r.give(0, 5)
 		pass(time.Minute)
 		r.runs(false)
-		if rep := r.m.Reports(); len(rep) != 1 || rep[0].State != topology.CopyStopped || rep[0].Why != noLease {
+		if rep := r.m.Reports(); len(rep) != 1 || rep[0].State != topology.CopyStopped || rep[0].Why != reasonNoLease {
 			t.Errorf("without a lease: %+v", rep)
 		}
 		r.give(7, 7)
@@ -179,7 +179,7 @@ func TestLeaseIsRenewedDuringTheStart(t *testing.T) {
 
 // A returned lease is never used again, across restarts of the agent and whatever the
 // assignments say.
-func TestGivenBackIsForGood(t *testing.T) {
+func TestReturnedLeaseIsNeverUsedAgain(t *testing.T) {
 	leased(t, func(t *testing.T, r *rig) {
 		r.give(7, 7)
 		r.renew(7)

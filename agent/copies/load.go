@@ -5,119 +5,184 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/internal/dump"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// loadNote is how often a load reports its progress.
-const loadNote = 5 * time.Second
+// loadProgressEvery is how often the load of a dump reports its progress.
+const loadProgressEvery = 5 * time.Second
 
-// loader has a copy load the dump in its directory. The copy starts on empty volumes, and the command runs
-// when the checks pass. The copy then stops, loses the dump, and starts again: only that instance becomes ready.
-type loader struct {
-	pending bool // the directory has a dump
-	clean   bool // the volumes were emptied for this instance, and no command has run since
-	loaded  bool // the command has succeeded
-	why     string
+// maxLoadAttempts is how often a copy may end during the load of a dump before the load counts as failed. A load that
+// exhausts the copy's memory or disk would otherwise repeat forever.
+const maxLoadAttempts = 2
 
-	news chan loadNews // nil: no command runs
-	end  func()        // kills the command, and waits for it
+// dumpLoader tracks how a copy restores itself from the dump in its directory. The copy starts on empty volumes, and the
+// restore command runs when the checks pass. The copy is then stopped, the dump is removed, and the copy starts again: only
+// that instance becomes ready.
+type dumpLoader struct {
+	pending        bool // the directory has a dump
+	volumesEmptied bool // the volumes were emptied for this instance, and no command has run since
+	loaded         bool // the command has succeeded
+	why            string
+
+	updates chan dumpLoadUpdate // nil: no command runs
+	kill    func()              // kills the command, and waits for it
 
 	// A failed load is repeated only for another generation or command.
 	failure    error
 	generation uint64
 	command    []string
+	attempts   int // loads begun with that generation and command
 }
 
-// loadNews is the progress of a command, or else its end.
-type loadNews struct {
+// dumpLoadUpdate is a message from the restore command: its progress, or its result if progress is empty.
+type dumpLoadUpdate struct {
 	progress string
 	err      error
 }
 
-func (l *loader) stop() {
-	if l.news != nil {
-		l.end()
-		l.news = nil
+func (l *dumpLoader) stop() {
+	if l.updates != nil {
+		l.kill()
+		l.updates = nil
 	}
 }
 
-func (r *runner) dir() string { return r.m.cfg.Volumes.CopyDir(r.id) }
+func (r *runner) copyDir() string { return r.m.cfg.Volumes.CopyDir(r.id) }
 
-func (r *runner) findDump() { r.load.pending = !r.id.IsOneOff() && dump.Pending(r.dir()) }
+func (r *runner) checkForPendingDump() {
+	r.load.pending = !r.id.IsOneOff() && dump.Pending(r.copyDir())
+}
 
-// loadCommand returns the declared command that reads a dump, or nil.
-func (o order) loadCommand() []string {
+// dumpLoadCommand returns the declared command that reads a dump, or nil.
+func (o copyOrder) dumpLoadCommand() []string {
 	if b, _ := o.app.Backup(); b.Dump != nil {
 		return b.Dump.Restore
 	}
 	return nil
 }
 
-// prepareLoad precedes each start on a dump.
-func (r *runner) prepareLoad() error {
+// prepareDumpLoad empties the volumes before each start of a copy that has a dump to load. It fails if the same load has already
+// failed.
+func (r *runner) prepareDumpLoad() error {
 	l := &r.load
 	l.stop()
-	if l.failure != nil && l.generation == r.order.spec.Generation && slices.Equal(l.command, r.order.loadCommand()) {
+	if l.generation != r.order.spec.Generation || !slices.Equal(l.command, r.order.dumpLoadCommand()) {
+		l.failure, l.attempts = nil, 0
+	}
+	if l.failure == nil && l.attempts >= maxLoadAttempts {
+		l.failure = fmt.Errorf("load its dump: the copy has ended during each of %d attempts (ganglion logs %s)", l.attempts, r.id)
+	}
+	if l.failure != nil {
 		return &workload.StartError{ID: r.id, Err: l.failure}
 	}
-	*l = loader{pending: true, clean: true}
-	if err := dump.EmptyVolumes(r.dir(), r.order.app.VolumeDirs()); err != nil {
+
+	*l = dumpLoader{pending: true, volumesEmptied: true, generation: l.generation, command: l.command, attempts: l.attempts}
+	if err := dump.EmptyVolumes(r.copyDir(), r.order.app.VolumeDirs()); err != nil {
 		return fmt.Errorf("empty the volumes for a dump: %w", err)
 	}
 	return nil
 }
 
-// beginLoad takes the place of the readiness of a copy with a dump.
-func (r *runner) beginLoad(ctx context.Context) workload.Input {
+// beginDumpLoad starts the restore command when a copy with a pending dump passes its checks, instead of reporting the copy as
+// ready.
+func (r *runner) beginDumpLoad(ctx context.Context) workload.Input {
 	l := &r.load
 	switch {
-	case l.news != nil:
+	case l.updates != nil:
 		return nil
-	case !l.clean: // an earlier agent has started the copy
+	case !l.volumesEmptied: // an earlier agent has started the copy
 		return workload.RestartAsked{Why: "it begins the load of its dump again"}
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	news, command := make(chan loadNews), r.order.loadCommand()
-	l.clean, l.why, l.generation, l.command = false, "it loads its dump", r.order.spec.Generation, command
-	l.news, l.end = news, func() { cancel(); running.Wait() }
-	send := func(n loadNews) {
+	updates, command := make(chan dumpLoadUpdate), r.order.dumpLoadCommand()
+	l.volumesEmptied, l.why, l.generation, l.command = false, "it loads its dump", r.order.spec.Generation, command
+	l.attempts++
+	l.updates, l.kill = updates, func() { cancel(); running.Wait() }
+	send := func(n dumpLoadUpdate) {
 		select {
-		case news <- n:
+		case updates <- n:
 		case <-ctx.Done():
 		}
 	}
-	r.publish() // for Attach
+
+	r.publish() // Attach looks for the instance in the published view
 	running.Go(func() {
-		data, stored, err := dump.Open(r.dir())
-		if err != nil {
-			send(loadNews{err: err})
-			return
-		}
-		defer data.Close()
-		if command == nil {
-			command = stored
-		}
-		running.Go(func() {
-			for info, err := data.Stat(); err == nil && pause.For(ctx, loadNote); {
-				read, _ := data.Seek(0, io.SeekCurrent) // the command shares the offset
-				send(loadNews{progress: "it loads its dump: " + topology.DataSize(read) + " of " + topology.DataSize(info.Size())})
-			}
-		})
-		send(loadNews{err: r.m.runDeclared(ctx, r.id, command, data, io.Discard)})
+		send(dumpLoadUpdate{err: loadDump(ctx, r.copyDir(), command, r.m.commandRunnerFor(r.id), func(progress string) { send(dumpLoadUpdate{progress: progress}) })})
 	})
 	return nil
 }
 
-// followLoad handles the news of the command. Any end of it stops the copy.
-func (r *runner) followLoad(ctx context.Context, n loadNews) time.Time {
+// unreadSlack is how many bytes of a dump the restore command may leave unread. For example, tar does not read its padding.
+const unreadSlack = 16 << 10
+
+// loadDump feeds the dump in dir to a restore command. A nil command means the one that is stored with the dump. It also
+// fails if the command exits with 0 but has left part of the dump unread.
+func loadDump(ctx context.Context, dir string, command []string, run commandRunner, progress func(string)) error {
+	data, stored, err := dump.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer data.Close()
+	if command == nil {
+		command = stored
+	}
+	info, err := data.Stat()
+	if err != nil {
+		return err
+	}
+
+	// The command reads a pipe, because the offset of a file shows nothing if it opens /dev/stdin.
+	stdin, feed, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer stdin.Close()
+	var running sync.WaitGroup
+	var fed int64
+	var feedErr error
+	running.Go(func() {
+		defer feed.Close()
+		fed, feedErr = io.Copy(feed, data)
+	})
+	noting, stopNoting := context.WithCancel(ctx)
+	running.Go(func() {
+		for sleep.For(noting, loadProgressEvery) {
+			read, _ := data.Seek(0, io.SeekCurrent) // it is a regular file
+			progress("it loads its dump: " + topology.DataSize(read) + " of " + topology.DataSize(info.Size()))
+		}
+	})
+
+	err = run.runBackupCommand(ctx, command, stdin, io.Discard)
+	stopNoting()
+	_ = feed.SetWriteDeadline(time.Now()) // it may be closed already
+	running.Wait()
+	if err != nil {
+		return err
+	}
+	if feedErr != nil && !errors.Is(feedErr, os.ErrDeadlineExceeded) {
+		return feedErr
+	}
+
+	inPipe, _ := io.Copy(io.Discard, stdin) // the writer is closed, so this does not wait
+	if read := fed - inPipe; info.Size()-read > unreadSlack || read == 0 {
+		return fmt.Errorf("the command has exited with 0 after %s of %s", topology.DataSize(read), topology.DataSize(info.Size()))
+	}
+	return nil
+}
+
+// handleDumpLoadUpdate shows the progress of the restore command. When the command ends, with or without success, it restarts
+// the copy.
+func (r *runner) handleDumpLoadUpdate(ctx context.Context, n dumpLoadUpdate) time.Time {
 	l := &r.load
 	if n.progress != "" {
 		l.why = n.progress
@@ -125,19 +190,20 @@ func (r *runner) followLoad(ctx context.Context, n loadNews) time.Time {
 	}
 	l.stop()
 	switch {
-	case r.handle == nil: // its restart begins anew
+	case r.handle == nil: // the copy's restart begins the load again
 		return r.step(ctx, workload.Tick{})
 	case n.err == nil:
 		l.loaded = true
 		return r.step(ctx, workload.RestartAsked{Why: "it has loaded its dump"})
 	case !errors.Is(n.err, errCopyEnded):
-		l.failure = fmt.Errorf("load its dump: %w; to try again: ganglion restart %s; to find its former data: ganglion volume list %s", n.err, r.id, r.id.App)
+		l.failure = fmt.Errorf("load its dump: %w", n.err)
 	}
 	return r.step(ctx, workload.RestartAsked{Why: "the load of its dump has failed"})
 }
 
-// finishLoad removes a loaded dump, once the copy has stopped. After an error the next start loads it again.
-func (r *runner) finishLoad() {
+// finishDumpLoad removes a dump that was loaded successfully, once the copy has stopped. If the removal fails, the next start
+// loads the dump again.
+func (r *runner) finishDumpLoad() {
 	if !r.load.loaded {
 		return
 	}
@@ -146,17 +212,17 @@ func (r *runner) finishLoad() {
 		err = flush(r.id)
 	}
 	if err == nil {
-		err = dump.Finish(r.dir())
+		err = dump.Finish(r.copyDir())
 	}
 	if err != nil {
 		r.m.log.Error("remove a loaded dump", "copy", r.id.String(), "error", err)
 	}
-	r.load = loader{}
-	r.findDump()
+	r.load = dumpLoader{}
+	r.checkForPendingDump()
 }
 
-// hide returns the status of a copy that is not ready before it has loaded its dump.
-func (l *loader) hide(st workload.Status) workload.Status {
+// maskReadiness returns st as not ready while the copy still has a dump to load.
+func (l *dumpLoader) maskReadiness(st workload.Status) workload.Status {
 	if l.pending && st.Ready {
 		st.Ready, st.ReadySince, st.Selected, st.Why = false, time.Time{}, nil, l.why
 	}

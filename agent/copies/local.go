@@ -7,7 +7,7 @@ import (
 	"maps"
 	"path/filepath"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -32,7 +32,7 @@ func loadLocalStops(dir string, log *slog.Logger) (localStops, error) {
 // fileFormat is the latest format of this package's files.
 const fileFormat = 1
 
-// writeFile replaces path by v as JSON, on disk when it returns.
+// writeFile replaces the file at path by v as JSON, and flushes it to disk.
 func writeFile(path string, v any) error {
 	b, err := durable.Marshal(fileFormat, v)
 	if err != nil {
@@ -41,31 +41,30 @@ func writeFile(path string, v any) error {
 	return durable.Replace(path, b, 0o600)
 }
 
-// StopLocal stops a copy without a leader. The stop survives restarts of the agent and
-// lasts until StartLocal, RestartLocal or a later decision of the mesh about the copy.
-// StopLocal does not wait for the copy to exit.
+// StopLocal stops a copy without asking the leader. The stop survives restarts of the agent and lasts until StartLocal,
+// RestartLocal or a later decision of the mesh about the copy. StopLocal does not wait for the copy to exit.
 func (m *Manager) StopLocal(id workload.CopyID) error {
-	return m.setLocal("stop", id, func(stops localStops, o order) { stops[id] = o.target.Generation })
+	return m.updateLocalStops("stop", id, func(stops localStops, o copyOrder) { stops[id] = o.target.Generation })
 }
 
 // StartLocal ends a StopLocal. It does not start a copy that the mesh has stopped.
 func (m *Manager) StartLocal(id workload.CopyID) error {
-	return m.setLocal("start", id, func(stops localStops, _ order) { delete(stops, id) })
+	return m.updateLocalStops("start", id, func(stops localStops, _ copyOrder) { delete(stops, id) })
 }
 
 // RestartLocal restarts a copy now, back-off or not, and ends a StopLocal.
 func (m *Manager) RestartLocal(id workload.CopyID) error {
-	return m.setLocal("restart", id, func(stops localStops, _ order) { delete(stops, id) })
+	return m.updateLocalStops("restart", id, func(stops localStops, _ copyOrder) { delete(stops, id) })
 }
 
-// setLocal makes fn's change of the local stops durable before it takes effect. On a
-// disk that takes no writes it takes effect at once, and SaveLocal makes it durable.
-func (m *Manager) setLocal(verb string, id workload.CopyID, fn func(localStops, order)) error {
-	m.disk.Lock() // serializes changes of the local stops
-	defer m.disk.Unlock()
+// updateLocalStops applies fn to the local stops, and saves the change before it takes effect. If the disk refuses writes,
+// the change takes effect at once, and SaveLocal saves it later.
+func (m *Manager) updateLocalStops(verb string, id workload.CopyID, fn func(localStops, copyOrder)) error {
+	m.diskMu.Lock() // serializes changes of the local stops
+	defer m.diskMu.Unlock()
 	m.mu.Lock()
 	o, ok := m.orders[id]
-	was, next := m.local, m.currentStops()
+	was, next := m.localStops, m.currentLocalStops()
 	m.mu.Unlock()
 	if !ok {
 		return fmt.Errorf("%s %s: %w", verb, id, ErrUnknownCopy)
@@ -73,51 +72,53 @@ func (m *Manager) setLocal(verb string, id workload.CopyID, fn func(localStops, 
 	if o.target.Stopped != "" && verb != "stop" {
 		return fmt.Errorf("%s %s: the mesh has stopped it; use ganglion start without --local", verb, id)
 	}
-	if fn(next, o); m.unsaved || !maps.Equal(next, was) {
+
+	if fn(next, o); m.stopsUnsaved || !maps.Equal(next, was) {
 		err := writeFile(filepath.Join(m.cfg.Dir, localFile), next)
 		refusal := durable.Refusal(err)
 		if err != nil && refusal == "" {
 			return fmt.Errorf("%s %s: save local stops: %w", verb, id, err)
 		}
-		if m.unsaved = err != nil; m.unsaved {
+		if m.stopsUnsaved = err != nil; m.stopsUnsaved {
 			m.log.Warn("the "+verb+" on this host is not saved yet: a restart of the agent undoes it", "copy", id.String(), "why", refusal)
 		}
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.local = next
-	if verb == "restart" { // with the end of the stop, or the copy would start twice
+	m.localStops = next
+	if verb == "restart" { // in the same step as the end of the stop, or the copy would start twice
 		m.restarts[id] = true
 	}
-	m.signal()
+	m.triggerReconcile()
 	return nil
 }
 
 // SaveLocal saves the local stops that the disk refused when they were made. It is
 // called when the disk takes writes again.
 func (m *Manager) SaveLocal() error {
-	m.disk.Lock()
-	defer m.disk.Unlock()
-	if !m.unsaved {
+	m.diskMu.Lock()
+	defer m.diskMu.Unlock()
+	if !m.stopsUnsaved {
 		return nil
 	}
 	m.mu.Lock()
-	stops := m.currentStops()
+	stops := m.currentLocalStops()
 	m.mu.Unlock()
 	if err := writeFile(filepath.Join(m.cfg.Dir, localFile), stops); err != nil {
 		return fmt.Errorf("save local stops: %w", err)
 	}
-	m.unsaved = false
+	m.stopsUnsaved = false
 	return nil
 }
 
 const locallyStopped = "stopped on this host; start it with: ganglion start --local "
 
-// currentStops returns the local stops of currently assigned generations. The others are
+// currentLocalStops returns the local stops of currently assigned generations. The others are
 // harmless, because a generation is never reused. It is called with mu held.
-func (m *Manager) currentStops() localStops {
+func (m *Manager) currentLocalStops() localStops {
 	stops := localStops{}
-	for id, gen := range m.local {
+	for id, gen := range m.localStops {
 		if o, ok := m.orders[id]; ok && o.target.Generation == gen {
 			stops[id] = gen
 		}
@@ -125,10 +126,10 @@ func (m *Manager) currentStops() localStops {
 	return stops
 }
 
-// effective applies local stops and leases to an order. It is called with mu held.
-func (m *Manager) effective(o order) order {
-	if gen, ok := m.local[o.id]; ok && gen == o.target.Generation && o.target.Stopped == "" {
+// effectiveOrder applies local stops and leases to an order. It is called with mu held.
+func (m *Manager) effectiveOrder(o copyOrder) copyOrder {
+	if gen, ok := m.localStops[o.id]; ok && gen == o.target.Generation && o.target.Stopped == "" {
 		o.target.Stopped = locallyStopped + o.id.String()
 	}
-	return m.underLease(o)
+	return m.applyLease(o)
 }

@@ -9,26 +9,24 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// mail is the Manager's latest order for a runner. A nil order means that the copy should
-// not be on this host.
-type mail struct {
-	order   *order
+// orderMessage is the Manager's latest order for a runner. A nil order means that the copy should not be on this host.
+type orderMessage struct {
+	order   *copyOrder
 	restart bool
 }
 
 // mailbox carries orders and actions from the Manager to one runner.
 type mailbox struct {
-	bell chan struct{} // cap 1: wakes the runner
+	wakeup chan struct{} // cap 1: wakes the runner
 
-	mu      *sync.Mutex // the Manager's; guards the rest
-	unread  *mail       // nil: none
-	taken   *mail       // the last that take returned; nil: none
+	mu      *sync.Mutex   // the Manager's; guards the rest
+	unread  *orderMessage // nil: none
+	taken   *orderMessage // the last that take returned; nil: none
 	actions []pendingAction
 }
 
-// post replaces any unread mail, but keeps a requested restart. It is called with mu
-// held and never blocks.
-func (b *mailbox) post(in mail) {
+// post replaces any unread message, but keeps a requested restart. It is called with mu held and never blocks.
+func (b *mailbox) post(in orderMessage) {
 	if b.unread != nil {
 		in.restart = in.restart || b.unread.restart
 	}
@@ -39,13 +37,13 @@ func (b *mailbox) post(in mail) {
 // wake makes the runner take a step. It never blocks.
 func (b *mailbox) wake() {
 	select {
-	case b.bell <- struct{}{}:
+	case b.wakeup <- struct{}{}:
 	default:
 	}
 }
 
-// take removes and returns the unread mail, or nil.
-func (b *mailbox) take() *mail {
+// take removes and returns the unread message, or nil.
+func (b *mailbox) take() *orderMessage {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	in := b.unread
@@ -64,16 +62,16 @@ func (b *mailbox) takeActions() []pendingAction {
 // refuseActions fails the actions that are still pending when the runner ends.
 func (b *mailbox) refuseActions() {
 	for _, a := range b.takeActions() {
-		a.done <- errGone
+		a.done <- errCopyGone
 	}
 }
 
-// handleInbox reads the mail and then runs the pending actions. Without mail the actions
-// come first, so that no disk write delays them.
+// handleInbox handles the Manager's latest order and then runs the pending actions. Without a new order the actions come
+// first, so that no disk write delays them.
 func (r *runner) handleInbox(ctx context.Context) (wake time.Time) {
 	in := r.inbox.take()
 	if in != nil {
-		wake = r.readMail(ctx, in)
+		wake = r.handleOrderMessage(ctx, in)
 	}
 	if at, stepped := r.runActions(ctx); stepped {
 		return at
@@ -84,21 +82,22 @@ func (r *runner) handleInbox(ctx context.Context) (wake time.Time) {
 	return wake
 }
 
-func (r *runner) readMail(ctx context.Context, in *mail) time.Time {
+func (r *runner) handleOrderMessage(ctx context.Context, in *orderMessage) time.Time {
 	if in.order == nil {
-		r.awaited, r.named, r.fetched, r.after = nil, nil, nil, startOrder{}
+		r.pending, r.servicesChanged, r.secretsChanged, r.dependencies = nil, nil, nil, dependencyWait{}
 		return r.step(ctx, workload.Want{})
 	}
-	// Before the order, so that a copy which the order starts is not started
-	// twice; another generation is a restart by itself.
+
+	// The restart comes before the order, so that a copy which the order starts is not started twice. A new generation
+	// restarts the copy anyway.
 	restart := in.restart && in.order.target.Generation == r.order.target.Generation
 	wasStopped := r.order.target.Stopped != ""
 	if restart {
 		r.step(ctx, workload.RestartAsked{})
 	}
-	wake := r.consider(ctx, *in.order)
+	wake := r.acceptOrDeferOrder(ctx, *in.order)
 
-	// A stopped copy has ignored that request, and is now back in its back-off.
+	// A copy that was stopped has ignored the restart request, and is now back in its back-off.
 	if restart && wasStopped && r.sup.Status().Instance == nil {
 		return r.step(ctx, workload.RestartAsked{})
 	}

@@ -18,23 +18,24 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/packages"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// Config of a Manager.
+// Config configures a Manager.
 type Config struct {
 	Driver   workload.Driver
 	Host     string        // this host's name
-	HostAddr func() string // where others reach this host, at the moment
+	HostAddr func() string // the current address at which other hosts reach this host
 	Dir      string        // existing directory for state that must survive a restart
 	// Packages provides the directories that copies run from. Nil: there are none.
 	Packages Packages
 	// Services provides the addresses and the readiness of other apps. Nil: none is known.
 	Services Services
-	// Networks makes the networks of copies that do not use the host's. Run runs it. Nil: simulated.
+	// Networks creates the network namespaces of copies that do not use the host's network. Manager.Run runs it. Nil: they
+	// are simulated.
 	Networks *netns.Host
 	// Secrets provides the values of secrets. Nil: there are none.
 	Secrets Secrets
@@ -42,22 +43,21 @@ type Config struct {
 	// created is the index at which the current app was declared. It is called before every
 	// start except an immediate restart. Optional.
 	Clear func(ctx context.Context, id workload.CopyID, created uint64) error
-	// Data makes the copy's directory hold the wanted data. It is called when Clear is, and
+	// Data makes the copy's directory hold the data that the mesh has assigned to it. It is called whenever Clear is, and
 	// before the first start on different data. Optional.
 	Data func(ctx context.Context, id workload.CopyID, want topology.Data) error
-	// EndOneOff has the leader end a one-off of this host. It is needed only if there are any.
+	// EndOneOff asks the leader to end a one-off command of this host. It is needed only if there are one-offs.
 	EndOneOff func(ctx context.Context, id uint64) error
 	// Flush makes the files of a copy with volumes durable. Optional.
 	Flush func(id workload.CopyID) error
 	// Volumes provides the directories of shared volumes. Nil: there are none.
 	Volumes Volumes
-	// HostPath returns the bind of a mount without its Path, if the host allows and has it. ok is false
-	// for an optional mount that it lacks. Nil: the host allows none.
+	// HostPath returns the bind mount, without its Path, for a path of the host, if the host allows that path and has it. ok
+	// is false for an optional path that the host lacks. Nil: the host allows none.
 	HostPath func(intent.Mount) (b workload.Bind, ok bool, err error)
-	// Emit records an event and returns its id, or "" on failure. It is called from many
-	// goroutines, also between an exit and the restart. So it may do one plain write, and
-	// must not wait or wake other goroutines. announce wakes them; it is called after the
-	// restart.
+	// Emit records an event and returns its id, or "" on failure. It is called from many goroutines, also between an exit
+	// and the restart. So it may do one write without a flush, and must not wait or wake other goroutines. The returned
+	// announce wakes the event's subscribers; it is called after the restart.
 	Emit func(Event) (id string, announce func())
 	// Starved reports whether this host is so short of CPU, memory or I/O that a check's
 	// timeout should not count against the copy. Nil: never.
@@ -69,7 +69,7 @@ type Config struct {
 	// BootClock returns the id of this boot, empty if unknown, and the uptime. The default
 	// is the host's clock.
 	BootClock func() (boot string, up time.Duration)
-	HostBoot  string        // the boot that orders of a reboot name
+	HostBoot  string        // id of this boot, by which a reboot order names it
 	Stable    time.Duration // being ready for this long resets the back-off; default workload.DefaultStable
 	// LastOutput returns the line of a copy's output that explains its exit (see
 	// workload.Cause). It becomes part of a failed copy's reason. Optional.
@@ -94,6 +94,7 @@ func (c *Config) validate() error {
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("configure copies: %w", err)
 	}
+
 	if c.Starved == nil {
 		c.Starved = func() bool { return false }
 	}
@@ -110,7 +111,7 @@ func (c *Config) validate() error {
 		c.Volumes = noVolumes{}
 	}
 	if c.HostPath == nil {
-		c.HostPath = noHostPaths
+		c.HostPath = refuseHostPath
 	}
 	if c.Packages == nil {
 		c.Packages = noPackages{}
@@ -148,7 +149,7 @@ type Packages interface {
 	Changed() <-chan struct{}
 }
 
-// noPackages is a host without packages.
+// noPackages is the Packages of a host that has no artifacts or images.
 type noPackages struct{}
 
 func (noPackages) Get(run intent.Run) packages.State {
@@ -170,36 +171,36 @@ type Manager struct {
 	freezeChanged chan struct{} // cap 1: Frozen may answer differently
 	adopted       chan struct{} // closed when the driver has adopted the running copies
 	wg            sync.WaitGroup
-	pauses        pauseTurns
-	seeding       sync.Mutex // held while a shared volume gets its source
+	pauses        pauseLocks
+	seedMu        sync.Mutex // held while a shared volume is filled from its source
 
-	making sync.Mutex // held while a network is found or made; before mu
+	networkMu sync.Mutex // held while a network is found or made; before mu
 
-	oneOffsChanged chan struct{} // cap 1: one has begun or ended
+	oneOffsChanged chan struct{} // cap 1: a one-off has begun or ended
 
-	disk    sync.Mutex // held while a file is written; before mu, which never waits for a disk
-	unsaved bool       // guarded by disk: the saved local stops are out of date
+	diskMu       sync.Mutex // held while a file is written; locked before mu, which is never held during disk I/O
+	stopsUnsaved bool       // guarded by diskMu: the saved local stops are out of date
 
-	mu        sync.Mutex
-	decided   bool                              // assignments have been set
-	index     uint64                            // of the assignments
-	newest    uint64                            // highest generation of the copies that Run adopted
-	older     sync.Once                         // logs that the assignments are older than those copies
-	waiting   bool                              // the assignments are resumed and unconfirmed: no new copy starts
-	confirmed bool                              // the mesh has sent or confirmed assignments
-	displaced map[workload.CopyID]displacedCopy // found at adoption
-	secrets   map[workload.CopyID]bool          // adopted copies that have files of secrets
-	nets      map[workload.Handle]workload.Net  // of the adopted copies; read-only
-	claims    map[workload.CopyID]netClaim      // the networks that copies hold
-	orders    map[workload.CopyID]order         // of the current assignments
-	restarts  map[workload.CopyID]bool          // asked for, not yet handed on
-	local     localStops
-	held      heldLeases
-	ends      map[workload.CopyID]workload.End // exits of jobs, not yet handed to a runner
-	runners   map[workload.CopyID]*runner
-	oneOffs   map[uint64]*oneOff
-	oneOffIDs map[workload.CopyID]bool // in use
-	changed   chan struct{}
+	mu                   sync.Mutex
+	hasAssignments       bool                                 // assignments have been set
+	index                uint64                               // of the assignments
+	newestAdopted        uint64                               // highest generation of the copies that Run adopted
+	logOutdatedOnce      sync.Once                            // logs that the assignments are older than those copies
+	awaitingConfirmation bool                                 // the assignments are resumed and unconfirmed: no new copy starts
+	confirmed            bool                                 // the mesh has sent or confirmed assignments
+	displaced            map[workload.CopyID]copyOnOldDataDir // found at adoption
+	secrets              map[workload.CopyID]bool             // adopted copies that have files of secrets
+	nets                 map[workload.Handle]workload.Net     // of the adopted copies; read-only
+	claims               map[workload.CopyID]netClaim         // the networks that copies hold
+	orders               map[workload.CopyID]copyOrder        // of the current assignments
+	restarts             map[workload.CopyID]bool             // requested restarts that are not yet passed to the runners
+	localStops           localStops
+	leases               heldLeases
+	missedExits          map[workload.CopyID]workload.End // exits of jobs, not yet handed to a runner
+	runners              map[workload.CopyID]*runner
+	oneOffs              map[uint64]*assignedOneOff
+	oneOffIDs            map[workload.CopyID]bool // in use
+	changed              chan struct{}
 }
 
 // New returns a Manager. It does nothing before Run.
@@ -219,22 +220,22 @@ func New(cfg Config) (*Manager, error) {
 		return nil, err
 	}
 	return &Manager{
-		cfg: cfg, log: cfg.Logger, local: local, held: held,
+		cfg: cfg, log: cfg.Logger, localStops: local, leases: held,
 		wake:          make(chan struct{}, 1),
 		freezeChanged: make(chan struct{}, 1),
 		adopted:       make(chan struct{}),
-		orders:        map[workload.CopyID]order{},
+		orders:        map[workload.CopyID]copyOrder{},
 		claims:        map[workload.CopyID]netClaim{},
 		restarts:      map[workload.CopyID]bool{},
 		runners:       map[workload.CopyID]*runner{},
 		changed:       make(chan struct{}),
 
-		oneOffs: map[uint64]*oneOff{}, oneOffIDs: map[workload.CopyID]bool{}, oneOffsChanged: make(chan struct{}, 1),
+		oneOffs: map[uint64]*assignedOneOff{}, oneOffIDs: map[workload.CopyID]bool{}, oneOffsChanged: make(chan struct{}, 1),
 	}, nil
 }
 
-// Forget removes the state in dir that refers to tokens and generations. Another mesh
-// counts these from the start.
+// Forget removes the state in dir that refers to lease tokens and generations. It is needed before joining another mesh,
+// which counts these from the start.
 func Forget(dir string) error {
 	var errs []error
 	for _, name := range []string{localFile, leaseFile, memoryDir, filesDir} {
@@ -243,8 +244,8 @@ func Forget(dir string) error {
 	return errors.Join(errs...)
 }
 
-// Look makes every runner and the driver read Config.Frozen again. Call it when a freeze
-// changes.
+// Look makes the driver, and the runner (supervising goroutine) of every copy, read Config.Frozen again. Call it when a
+// freeze changes.
 func (m *Manager) Look() {
 	select {
 	case m.freezeChanged <- struct{}{}:
@@ -257,8 +258,8 @@ func (m *Manager) Look() {
 	}
 }
 
-// signal makes Run reconcile. It never blocks.
-func (m *Manager) signal() {
+// triggerReconcile makes Run reconcile. It never blocks.
+func (m *Manager) triggerReconcile() {
 	select {
 	case m.wake <- struct{}{}:
 	default:
@@ -273,26 +274,29 @@ func (m *Manager) Run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("adopt running copies: %w", err)
 	}
+
 	close(m.adopted)
-	m.takeEnds()
+	m.loadMissedExits()
 	m.secrets = adoptSecrets(ctx, &m.cfg, adopted)
-	adopted = m.passIngress(adopted)
-	m.newest = newest(adopted)
-	m.findDisplaced(adopted)
+	adopted = m.handOverIngress(adopted)
+	m.newestAdopted = newestGeneration(adopted)
+	m.findCopiesOnOldDataDir(adopted)
 	m.nets = adoptNetworks(m.cfg.Networks, adopted)
+
 	defer m.wg.Wait()
 	m.wg.Go(func() { m.cfg.Networks.Run(ctx) })
 	m.wg.Go(func() { m.endOneOffs(ctx) })
 	if d, ok := m.cfg.Driver.(workload.Freezer); ok {
-		m.wg.Go(func() { m.freezeDriver(ctx, d) })
+		m.wg.Go(func() { m.syncFreezeToDriver(ctx, d) })
 	}
+
 	for tidied := false; ; {
 		if m.reconcile(ctx, adopted) {
 			adopted = nil
 			if !tidied && m.isConfirmed() {
 				tidied = true
 				m.removeStrayFiles()
-				m.wg.Go(func() { m.tidy(ctx) })
+				m.wg.Go(func() { m.cleanUpAfterAdoption(ctx) })
 			}
 		}
 		select {
@@ -308,49 +312,49 @@ func (m *Manager) Run(ctx context.Context) error {
 func (m *Manager) reconcile(ctx context.Context, adopted []workload.Handle) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.decided || m.outdated() {
+	if !m.hasAssignments || m.assignmentsOutdated() {
 		return false
 	}
-	m.takeOver(ctx, adopted)
-	m.held.adopted = true
+
+	m.superviseAdoptedCopies(ctx, adopted)
+	m.leases.adopted = true
 	for id, o := range m.orders {
 		r := m.runners[id]
-		if r == nil && m.waiting {
+		if r == nil && m.awaitingConfirmation {
 			continue
 		}
 		if r == nil {
 			r = m.newRunner(id, nil, nil)
-			r.end = m.takeEnd(id)
-			r.view = view{version: o.target.Version, st: workload.Status{Generation: o.target.Generation, State: workload.StatePending}}
-			m.launch(ctx, r)
+			r.missedExit = m.takeMissedExit(id)
+			r.view = runnerView{version: o.target.Version, st: workload.Status{Generation: o.target.Generation, State: workload.StatePending}}
+			m.launchRunner(ctx, r)
 		}
-		o := m.effective(o)
-		r.inbox.post(mail{order: &o, restart: m.restarts[id]})
+		o := m.effectiveOrder(o)
+		r.inbox.post(orderMessage{order: &o, restart: m.restarts[id]})
 	}
+
 	for id, r := range m.runners {
 		if _, wanted := m.orders[id]; !wanted {
-			r.inbox.post(mail{})
+			r.inbox.post(orderMessage{})
 		}
 	}
-	m.dropEnds()
+	m.dropMissedExits()
 	clear(m.restarts)
 	return true
 }
 
-// launch starts a runner. It is called with mu held. From now on its copy is
+// launchRunner starts a runner. It is called with mu held. From now on its copy is
 // reported.
-func (m *Manager) launch(ctx context.Context, r *runner) {
+func (m *Manager) launchRunner(ctx context.Context, r *runner) {
 	m.runners[r.id] = r
-	m.announce()
+	m.notifyChanged()
 	m.wg.Go(func() { m.supervise(ctx, r) })
 }
 
-// retire forgets a runner that has nothing left to do, unless new work has
-// come.
-func (m *Manager) retire(r *runner) bool {
-	// Forget first, while no other runner can own the copy. New work saves the memory
-	// again.
-	if err := r.memory.forget(); err != nil {
+// retireRunner removes a runner that has nothing left to do, and reports whether it did. A runner that has a new order stays.
+func (m *Manager) retireRunner(r *runner) bool {
+	// Remove the saved state first, while no other runner can own the copy. A new order saves the state again.
+	if err := r.store.remove(); err != nil {
 		m.log.Warn("remove supervision state", "copy", r.id.String(), "error", err)
 	}
 	m.mu.Lock()
@@ -359,7 +363,7 @@ func (m *Manager) retire(r *runner) bool {
 		return false
 	}
 	delete(m.runners, r.id)
-	m.announce()
+	m.notifyChanged()
 	return true
 }
 
@@ -368,9 +372,9 @@ func (m *Manager) Purge(ctx context.Context, id workload.CopyID) error {
 	m.mu.Lock()
 	_, wanted := m.orders[id]
 	_, runs := m.runners[id]
-	known := m.held.adopted
+	known := m.leases.adopted
 	m.mu.Unlock()
-	if wanted || runs || !known || len(m.writersOf(id)) > 1 {
+	if wanted || runs || !known || len(m.copiesWritingToDirOf(id)) > 1 {
 		return fmt.Errorf("purge %s: the copy may still be placed on this host", id)
 	}
 	return m.cfg.Driver.Purge(ctx, id)

@@ -200,7 +200,7 @@ func (d twin) Adopt(ctx context.Context) ([]workload.Handle, error) {
 	return append(b, a...), errors.Join(err1, err2)
 }
 
-func TestSecondInstancesEndFirst(t *testing.T) {
+func TestDuplicateInstancesAreStoppedFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		ctx := context.Background()

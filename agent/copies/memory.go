@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -17,9 +17,9 @@ const (
 	doneSuffix = ".done.json"
 )
 
-// memory saves the part of a supervisor's state that the driver does not know: restarts,
-// back-off and the last completed generation of a job. It belongs to the copy's runner.
-type memory struct {
+// supervisionStore saves the part of a supervisor's state that the driver does not know: restarts, back-off and the last
+// completed generation of a job. It belongs to the copy's runner.
+type supervisionStore struct {
 	path  string
 	clock func() (boot string, up time.Duration)
 	last  workload.Memory // on disk
@@ -27,18 +27,18 @@ type memory struct {
 	// A job's completed generation has a second file, so that the loss of either file does
 	// not run the job again.
 	donePath string
-	done     doneFile // in that file
+	done     jobCompletionFile // in that file
 }
 
-// doneFile is the second record of a job's completed generation.
-type doneFile struct {
+// jobCompletionFile is the content of the second file that records a job's completed generation.
+type jobCompletionFile struct {
 	Completed uint64 `json:"completed"`
 	Begun     uint64 `json:"begun,omitempty"` // see workload.Memory
 }
 
-// memoryFile is a workload.Memory on disk. Its times are milliseconds on the boot clock,
+// supervisorStateFile is a workload.Memory on disk. Its times are milliseconds on the boot clock,
 // valid only in that boot.
-type memoryFile struct {
+type supervisorStateFile struct {
 	Boot       string  `json:"boot"`
 	Generation uint64  `json:"generation"`
 	Up         bool    `json:"up,omitempty"`
@@ -61,9 +61,9 @@ type memoryFile struct {
 	Version      string `json:"version,omitempty"`
 }
 
-func newMemory(cfg *Config, id workload.CopyID) memory {
+func newSupervisionStore(cfg *Config, id workload.CopyID) supervisionStore {
 	base := filepath.Join(cfg.Dir, memoryDir, id.App+"."+id.String()[len(id.App)+1:])
-	return memory{path: base + ".json", donePath: base + doneSuffix, clock: cfg.BootClock}
+	return supervisionStore{path: base + ".json", donePath: base + doneSuffix, clock: cfg.BootClock}
 }
 
 // Unflushed lists the files below dir that matter for one boot only, and are not flushed.
@@ -77,18 +77,19 @@ func Unflushed(dir string) (paths []string) {
 	return paths
 }
 
-// load reads the state that the previous agent saved. After a reboot it returns only the
-// completed generation: a copy that ended with its host did not fail. With an error it
-// returns the content of the file that could be read.
-func (m *memory) load(now time.Time) (workload.Memory, error) {
-	var f memoryFile
-	var done doneFile
+// load reads the state that the previous agent saved. After a reboot it returns only a job's begun and completed
+// generations: a copy that ended with its host did not fail. If one of the two files is unreadable, it returns the error and
+// the other file's content.
+func (m *supervisionStore) load(now time.Time) (workload.Memory, error) {
+	var f supervisorStateFile
+	var done jobCompletionFile
 	err := errors.Join(durable.Read(m.path, fileFormat, &f), durable.Read(m.donePath, fileFormat, &done))
 	m.done, f.Completed = done, max(f.Completed, done.Completed)
 	boot, up := m.clock()
 	if boot == "" || boot != f.Boot {
 		return workload.Memory{Completed: f.Completed, Begun: done.Begun}, err
 	}
+
 	at := func(ms int64) time.Time { return now.Add(time.Duration(ms)*time.Millisecond - up) }
 	out := workload.Memory{
 		Generation: f.Generation, Up: f.Up, Token: f.Token, Starts: f.Starts, Tries: f.Tries, GaveUp: f.GaveUp, Failed: f.Failed,
@@ -109,19 +110,19 @@ func (m *memory) load(now time.Time) (workload.Memory, error) {
 
 // save writes mem if it has changed. A new completed generation is flushed, so that a job
 // does not run again after a power loss. The back-off is not flushed.
-func (m *memory) save(now time.Time, mem workload.Memory) error {
+func (m *supervisionStore) save(now time.Time, mem workload.Memory) error {
 	if err := m.saveState(now, mem); err != nil || mem.Completed == m.done.Completed {
 		return err
 	}
-	return m.saveDone(doneFile{Completed: mem.Completed, Begun: m.done.Begun})
+	return m.saveJobCompletion(jobCompletionFile{Completed: mem.Completed, Begun: m.done.Begun})
 }
 
-// begin records durably that a generation is about to start.
-func (m *memory) begin(generation uint64) error {
-	return m.saveDone(doneFile{Completed: m.done.Completed, Begun: generation})
+// recordGenerationStart records durably that a generation is about to start.
+func (m *supervisionStore) recordGenerationStart(generation uint64) error {
+	return m.saveJobCompletion(jobCompletionFile{Completed: m.done.Completed, Begun: generation})
 }
 
-func (m *memory) saveDone(done doneFile) error {
+func (m *supervisionStore) saveJobCompletion(done jobCompletionFile) error {
 	if err := writeFile(m.donePath, done); err != nil {
 		return err
 	}
@@ -129,13 +130,14 @@ func (m *memory) saveDone(done doneFile) error {
 	return nil
 }
 
-func (m *memory) saveState(now time.Time, mem workload.Memory) error {
+func (m *supervisionStore) saveState(now time.Time, mem workload.Memory) error {
 	if mem.Equal(m.last) {
 		return nil
 	}
+
 	boot, up := m.clock()
 	ms := func(t time.Time) int64 { return (up + t.Sub(now)).Milliseconds() }
-	f := memoryFile{
+	f := supervisorStateFile{
 		Boot: boot, Generation: mem.Generation, Up: mem.Up, Token: mem.Token, Starts: mem.Starts, Tries: mem.Tries, GaveUp: mem.GaveUp, Failed: mem.Failed,
 		OOM: mem.OOM.Killed, OOMLimit: mem.OOM.Limit,
 		Streak: mem.Streak, Why: mem.Why, Held: mem.Held, Completed: mem.Completed, ReloadedFrom: mem.ReloadedFrom, Version: mem.Version,
@@ -149,6 +151,7 @@ func (m *memory) saveState(now time.Time, mem workload.Memory) error {
 	if !mem.RetryAt.IsZero() {
 		f.RetryAtMS = ms(mem.RetryAt)
 	}
+
 	write := replaceFile
 	if mem.Completed != m.last.Completed {
 		write = writeFile
@@ -161,9 +164,9 @@ func (m *memory) saveState(now time.Time, mem workload.Memory) error {
 	return nil
 }
 
-// forget removes the saved state.
-func (m *memory) forget() error {
-	m.last, m.done = workload.Memory{}, doneFile{}
+// remove removes the saved state.
+func (m *supervisionStore) remove() error {
+	m.last, m.done = workload.Memory{}, jobCompletionFile{}
 	return errors.Join(os.RemoveAll(m.donePath), os.RemoveAll(m.path))
 }
 

@@ -111,7 +111,7 @@ func TestBackoffSurvivesTheAgent(t *testing.T) {
 }
 
 // A copy that ended while no agent was there counts as a failure of it.
-func TestWhatEndedUnwatchedCounts(t *testing.T) {
+func TestExitWithoutAnAgentCounts(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.set(assign("web", 0, 1))
@@ -128,7 +128,7 @@ func TestWhatEndedUnwatchedCounts(t *testing.T) {
 	})
 }
 
-func TestADamagedMemoryIsForgotten(t *testing.T) {
+func TestDamagedSupervisionStateIsDiscarded(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		path := filepath.Join(r.cfg.Dir, memoryDir, "web.0.json")
 		if err := os.WriteFile(path, []byte(`{"boot": 3`), 0o600); err != nil {

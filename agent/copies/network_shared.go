@@ -8,37 +8,37 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// A guest is a copy with network = "app:X". It runs in the network of a copy of X, the owner. Whoever
-// starts first makes that network, and the last one to leave it has it deleted.
+// A guest is a copy with network = "app:X". It runs in the network of a copy of X, the owner. The first of them to start
+// creates that network, and the last to leave has it deleted.
 
-// netClaim is the use of a network by one copy.
+// netClaim records that one copy uses a network, and which copy owns that network.
 type netClaim struct {
 	workload.Net
 	owner workload.NetOwner
 }
 
-// claimOf returns the claim of an adopted copy.
-func claimOf(spec workload.Spec, n workload.Net) netClaim {
+// netClaimOf returns the claim of an adopted copy.
+func netClaimOf(spec workload.Spec, n workload.Net) netClaim {
 	if c := spec.Container; c != nil && c.NetOf.ID.App != "" {
 		return netClaim{n, c.NetOf}
 	}
 	return netClaim{n, workload.NetOwner{ID: spec.ID, Version: spec.Version}}
 }
 
-// netWish describes the network that a copy should have.
-type netWish struct {
-	owner workload.NetOwner
-	addr  bool         // it has an address
-	held  workload.Net // for a guest: the network that the owner has now, if any
-	waits string       // why there is none to wish for
+// netRequest describes the network that a copy should have.
+type netRequest struct {
+	owner     workload.NetOwner
+	needsAddr bool         // the network needs an IP address
+	held      workload.Net // for a guest: the network that the owner has now, if any
+	waits     string       // why the network is not available yet
 }
 
-// wishOfGuest returns the network that a guest should share with an app. Among several copies of that
-// app, one that is not stopped wins, then the one with the guest's number, and then the first.
-func (m *Manager) wishOfGuest(guest workload.CopyID, app string) netWish {
+// networkToShareWith returns the network that a guest copy should share with an app. Among several copies of that app it
+// prefers one that is not stopped, then the one with the guest's number, and then the lowest number.
+func (m *Manager) networkToShareWith(guest workload.CopyID, app string) netRequest {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	rank := func(o order) []int {
+	rank := func(o copyOrder) []int {
 		r := []int{0, 1, o.id.N}
 		if o.target.Stopped != "" {
 			r[0] = 1
@@ -48,31 +48,33 @@ func (m *Manager) wishOfGuest(guest workload.CopyID, app string) netWish {
 		}
 		return r
 	}
-	var best *order
+
+	var best *copyOrder
 	for id := range m.orders {
 		if id.App == app && (best == nil || slices.Compare(rank(m.orders[id]), rank(*best)) < 0) {
 			best = new(m.orders[id])
 		}
 	}
+
 	if best == nil {
-		return netWish{waits: "waits for a copy of app " + app + " on this host, whose network it shares"}
+		return netRequest{waits: "waits for a copy of app " + app + " on this host, whose network it shares"}
 	}
 	if c, ok := m.claims[best.id]; ok {
-		return netWish{owner: c.owner, addr: c.Addr.IsValid(), held: c.Net}
+		return netRequest{owner: c.owner, needsAddr: c.Addr.IsValid(), held: c.Net}
 	}
 	if run := best.app.Run; run.HostNetwork() || run.NetworkApp() != "" {
-		return netWish{waits: "waits for app " + app + ` to have network = "own", which it shares`}
+		return netRequest{waits: "waits for app " + app + ` to have network = "own", which it shares`}
 	}
-	return netWish{owner: workload.NetOwner{ID: best.id, Version: best.target.Version}, addr: best.app.Run.OwnNetwork()}
+	return netRequest{owner: workload.NetOwner{ID: best.id, Version: best.target.Version}, needsAddr: best.app.Run.OwnNetwork()}
 }
 
-// claimNet gives a copy without a claim the network that it wishes for. It makes one unless another
-// copy has a sound one.
-func (m *Manager) claimNet(id workload.CopyID, wish netWish, at netns.Place) (workload.Net, error) {
-	m.making.Lock()
-	defer m.making.Unlock()
+// claimNet gives the requested network to a copy that has none. It joins a usable network of another copy, and otherwise
+// creates one.
+func (m *Manager) claimNet(id workload.CopyID, req netRequest, at netns.Place) (workload.Net, error) {
+	m.networkMu.Lock()
+	defer m.networkMu.Unlock()
 	for tried := []workload.Net{}; ; {
-		n, ok := m.joinNet(id, wish, tried)
+		n, ok := m.joinNet(id, req, tried)
 		if !ok {
 			break
 		}
@@ -82,26 +84,28 @@ func (m *Manager) claimNet(id workload.CopyID, wish netWish, at netns.Place) (wo
 		m.releaseNet(id, n)
 		tried = append(tried, n)
 	}
-	n, err := m.cfg.Networks.Make(wish.owner.ID, wish.owner.Version, at)
+
+	n, err := m.cfg.Networks.Make(req.owner.ID, req.owner.Version, at)
 	if err == nil {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.claims[id] = netClaim{n, wish.owner}
+		m.claims[id] = netClaim{n, req.owner}
 	}
 	return n, err
 }
 
-// joinNet claims a network of the wished owner that another copy has. The owner's own comes first.
-func (m *Manager) joinNet(id workload.CopyID, wish netWish, except []workload.Net) (n workload.Net, ok bool) {
+// joinNet claims a network of the requested owner that another copy already uses. It prefers the one that the owner itself
+// uses.
+func (m *Manager) joinNet(id workload.CopyID, req netRequest, except []workload.Net) (n workload.Net, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for other, c := range m.claims {
-		if c.owner == wish.owner && !slices.Contains(except, c.Net) && (!ok || other == wish.owner.ID) {
+		if c.owner == req.owner && !slices.Contains(except, c.Net) && (!ok || other == req.owner.ID) {
 			n, ok = c.Net, true
 		}
 	}
 	if ok {
-		m.claims[id] = netClaim{n, wish.owner}
+		m.claims[id] = netClaim{n, req.owner}
 	}
 	return n, ok
 }

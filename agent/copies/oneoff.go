@@ -11,12 +11,12 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// OneOff is a user's request for the command of a topology.OneOff.
+// OneOff is a user's request to run a one-off command that the leader has assigned to this host; see topology.OneOff.
 type OneOff struct {
 	ID         uint64
 	App        string
@@ -24,25 +24,25 @@ type OneOff struct {
 	User       string
 	Entrypoint *string
 	Begins     func(owner workload.CopyID) // called once, before the start
-	Waits      func(why string)            // called now and then while the start has to wait
+	Waits      func(why string)            // called at intervals while the start has to wait
 }
 
-// Times of a one-off.
+// Timeouts and intervals of one-off commands.
 const (
-	oneOffClaim = 30 * time.Second // for its assignment to meet its command
-	oneOffPoll  = 100 * time.Millisecond
-	oneOffNote  = 3 * time.Second // between two calls of Waits
-	oneOffEnd   = 30 * time.Second
+	oneOffClaimTimeout   = 30 * time.Second // how long the assignment and the user's request wait for each other
+	oneOffPoll           = 100 * time.Millisecond
+	oneOffNoticeEvery    = 3 * time.Second // between two calls of Waits
+	oneOffCleanupTimeout = 30 * time.Second
 )
 
 var errOneOffEnded = errors.New("the mesh has ended the command, because its app was deleted, its data is being moved, or its host is being drained")
 
-// oneOff is a one-off that the assignments allow. Manager.mu guards it.
-type oneOff struct {
+// assignedOneOff is a one-off command that the assignments allow on this host. Manager.mu guards it.
+type assignedOneOff struct {
 	assignment topology.Assignment
 	noRoot     bool
-	due        time.Time               // when to end it at the leader, unless it runs
-	claimed    bool                    // it allows one command
+	due        time.Time               // when to ask the leader to end it, unless it runs
+	claimed    bool                    // a request has used it; it allows only one command
 	cancel     context.CancelCauseFunc // set while the command runs
 }
 
@@ -58,19 +58,19 @@ func (m *Manager) setOneOffs(s topology.HostAssignments) {
 	}
 	for _, now := range s.OneOffs {
 		if m.oneOffs[now.ID] == nil {
-			m.oneOffs[now.ID] = &oneOff{assignment: now.Assignment, noRoot: s.ImageRootOff, due: time.Now().Add(oneOffClaim)}
-			notify.Send(m.oneOffsChanged)
+			m.oneOffs[now.ID] = &assignedOneOff{assignment: now.Assignment, noRoot: s.ImageRootOff, due: time.Now().Add(oneOffClaimTimeout)}
+			wakeup.Send(m.oneOffsChanged)
 		}
 	}
 }
 
-// endOneOffs has the leader end each one-off that is over or was never used, until ctx ends. It then
-// ends the commands that run.
+// endOneOffs asks the leader to end each one-off that has finished or was never used, until ctx ends. It then cancels the
+// commands that are running.
 func (m *Manager) endOneOffs(ctx context.Context) {
-	for again := (<-chan time.Time)(nil); ; {
+	for retry := (<-chan time.Time)(nil); ; {
 		select {
 		case <-m.oneOffsChanged:
-		case <-again:
+		case <-retry:
 		case <-ctx.Done():
 			m.mu.Lock()
 			defer m.mu.Unlock()
@@ -81,18 +81,20 @@ func (m *Manager) endOneOffs(ctx context.Context) {
 			}
 			return
 		}
+
 		var due []uint64
-		again = nil
+		retry = nil
 		m.mu.Lock()
 		for id, o := range m.oneOffs {
 			if o.cancel != nil {
 				continue
 			}
-			if again = time.After(oneOffNote); !time.Now().Before(o.due) {
+			if retry = time.After(oneOffNoticeEvery); !time.Now().Before(o.due) {
 				o.claimed, due = true, append(due, id)
 			}
 		}
 		m.mu.Unlock()
+
 		for _, id := range due {
 			if err := m.cfg.EndOneOff(ctx, id); err != nil {
 				m.log.Debug("end a one-off at the leader", "error", err)
@@ -113,8 +115,9 @@ func (m *Manager) RunOneOff(ctx context.Context, req OneOff, c workload.Command)
 	}
 	defer m.wg.Done()
 	defer m.releaseOneOff(o, r.id)
+
 	a := o.assignment
-	if a.Spec, err = req.change(a.Spec, c); err != nil {
+	if a.Spec, err = req.asJob(a.Spec, c); err != nil {
 		return workload.Exit{}, err
 	}
 	a.Placement.N = r.id.N
@@ -122,16 +125,18 @@ func (m *Manager) RunOneOff(ctx context.Context, req OneOff, c workload.Command)
 	if r.order.spec.Streams = &c; r.order.spec.Container != nil {
 		r.order.spec.Container.NoRoot = o.noRoot
 	}
-	openPipes(c)
+	makePipesOpenable(c)
+
 	req.Begins(r.id.Owner())
-	r.checks.life, r.checks.endLife = context.WithCancel(ctx)
+	r.checks.instanceCtx, r.checks.endInstance = context.WithCancel(ctx)
 	defer r.clearOneOff(ctx)
 	if err := r.startOneOff(ctx, req.Waits); err != nil {
 		return workload.Exit{}, err
 	}
 	m.mu.Lock()
-	m.announce() // for OneOffNetworks
+	m.notifyChanged() // for OneOffNetworks
 	m.mu.Unlock()
+
 	select {
 	case exit := <-r.exits:
 		return exit, nil
@@ -140,42 +145,44 @@ func (m *Manager) RunOneOff(ctx context.Context, req OneOff, c workload.Command)
 	}
 }
 
-// claimOneOff waits for the assignment of a one-off, and returns a runner with a free number.
-func (m *Manager) claimOneOff(ctx context.Context, req OneOff, cancel context.CancelCauseFunc) (*oneOff, *runner, error) {
+// claimOneOff waits for the assignment of a one-off, marks it as used, and returns a runner with an unused copy number.
+func (m *Manager) claimOneOff(ctx context.Context, req OneOff, cancel context.CancelCauseFunc) (*assignedOneOff, *runner, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for begun := time.Now(); m.oneOffs[req.ID] == nil && m.index < req.ID || !m.held.adopted; {
+	for begun := time.Now(); m.oneOffs[req.ID] == nil && m.index < req.ID || !m.leases.adopted; {
 		m.mu.Unlock()
-		waited := pause.For(ctx, oneOffPoll/10)
-		if m.mu.Lock(); !waited || time.Since(begun) > oneOffClaim {
+		waited := sleep.For(ctx, oneOffPoll/10)
+		if m.mu.Lock(); !waited || time.Since(begun) > oneOffClaimTimeout {
 			return nil, nil, fmt.Errorf("host %s has not heard of the command from the leader; try again", m.cfg.Host)
 		}
 	}
+
 	o := m.oneOffs[req.ID]
 	if o == nil || o.claimed || o.assignment.Placement.App != req.App {
 		return nil, nil, errors.New("the mesh has ended the command before its start; try again")
 	}
+
 	for nth := 1; nth <= workload.MaxOneOffs; nth++ {
 		if id := workload.CopyID(o.assignment.Placement.Key()).OneOff(nth); m.runners[id] == nil && !m.oneOffIDs[id] {
 			o.claimed, o.cancel, m.oneOffIDs[id] = true, cancel, true
-			m.wg.Add(1) // endOneOffs, which is in the group, has not ended: it would have claimed o
+			m.wg.Add(1) // safe: endOneOffs is in the group and still runs, or it would have marked o as claimed
 			return o, m.newRunner(id, nil, nil), nil
 		}
 	}
 	return nil, nil, fmt.Errorf("the copy has %d one-off commands; wait until one has ended", workload.MaxOneOffs)
 }
 
-func (m *Manager) releaseOneOff(o *oneOff, id workload.CopyID) {
+func (m *Manager) releaseOneOff(o *assignedOneOff, id workload.CopyID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	o.cancel, o.due = nil, time.Time{}
 	delete(m.oneOffIDs, id)
-	m.announce()
-	notify.Send(m.oneOffsChanged)
+	m.notifyChanged()
+	wakeup.Send(m.oneOffsChanged)
 }
 
-// OneOffNetworks returns the networks of the one-offs, each with the app that owns it. Changed
-// covers them.
+// OneOffNetworks returns the networks of the running one-off commands, each with the app that owns it. The channel of
+// Changed is also closed when they change.
 func (m *Manager) OneOffNetworks() map[workload.Net]string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -188,14 +195,15 @@ func (m *Manager) OneOffNetworks() map[workload.Net]string {
 	return apps
 }
 
-// change returns the app as a job that runs the command.
-func (req OneOff) change(app intent.App, c workload.Command) (intent.App, error) {
+// asJob returns the app's declaration, changed into a job that runs the one-off command.
+func (req OneOff) asJob(app intent.App, c workload.Command) (intent.App, error) {
 	app.Once, app.Singleton, app.Schedule, app.Checks = true, false, "", nil
 	app.Restart.Never, app.Restart.On = false, ""
 	run, words := &app.Run, make([]string, len(c.Argv))
 	for i, word := range c.Argv {
 		words[i] = intent.Literal(word)
 	}
+
 	switch {
 	case run.Image == "" && (req.User != "" || req.Entrypoint != nil):
 		return app, errors.New("--user and --entrypoint are for an app with an image")
@@ -211,19 +219,22 @@ func (req OneOff) change(app intent.App, c workload.Command) (intent.App, error)
 	default:
 		run.Command, run.Args = nil, words
 	}
+
 	if req.User != "" {
 		run.User = req.User
 	}
+
 	env := map[string]string{}
-	if run.RuntimeDir != "" { // it belongs to the copy, and a driver would remove it
+	if run.RuntimeDir != "" { // the directory belongs to the real copy, and a driver would remove it
 		env["RUNTIME_DIRECTORY"], run.RuntimeDir = "/run/"+run.RuntimeDir, ""
 	}
 	if maps.Copy(env, run.Env); c.Term != "" {
 		env["TERM"] = intent.Literal(c.Term)
 	}
+
 	app.Secrets = maps.Clone(app.Secrets)
 	for name, value := range req.Env {
-		if err := checkVariable(name, value); err != nil {
+		if err := checkEnvVariable(name, value); err != nil {
 			return app, err
 		}
 		env[name] = intent.Literal(value)
@@ -240,18 +251,18 @@ func (req OneOff) change(app intent.App, c workload.Command) (intent.App, error)
 
 // startOneOff starts the order once the host has its package, its secrets and its network.
 func (r *runner) startOneOff(ctx context.Context, waits func(why string)) error {
-	for noted, last := time.Now(), ""; ; r.order = r.order.filled(&r.m.cfg) {
+	for noted, last := time.Now(), ""; ; r.order = r.order.withPlaceholdersFilled(&r.m.cfg) {
 		failed, ok := r.start(ctx, workload.Start{N: 1}).(workload.StartFailed)
 		switch {
 		case !ok:
 			return nil
-		case failed.Kind != workload.FailedWaiting || r.order.lost:
+		case failed.Kind != workload.FailedWaiting || r.order.secretLost:
 			return errors.New(r.m.cfg.Secrets.Redact(r.id.App, failed.Why))
-		case time.Since(noted) > oneOffNote && failed.Why != last:
+		case time.Since(noted) > oneOffNoticeEvery && failed.Why != last:
 			noted, last = time.Now(), failed.Why
 			waits(failed.Why)
 		}
-		if !pause.For(ctx, oneOffPoll) {
+		if !sleep.For(ctx, oneOffPoll) {
 			return context.Cause(ctx)
 		}
 	}
@@ -259,9 +270,9 @@ func (r *runner) startOneOff(ctx context.Context, waits func(why string)) error 
 
 // clearOneOff kills the remaining processes of a one-off, and removes its resources from the host.
 func (r *runner) clearOneOff(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), oneOffEnd)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), oneOffCleanupTimeout)
 	defer cancel()
-	r.checks.endLife()
+	r.checks.endInstance()
 	var err error
 	if r.handle != nil {
 		err = r.handle.Stop(ctx, syscall.SIGKILL, 0)

@@ -14,43 +14,44 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// order is one assignment made ready to be carried out: every placeholder is
-// filled, every rule read. It is not changed once made.
-type order struct {
-	id       workload.CopyID
-	target   workload.Target
-	spec     workload.Spec // without Package
-	app      intent.App    // as assigned, with its placeholders
-	ports    map[string]int
-	checks   []intent.Check
-	smokes   []intent.Check
-	smoke    uint64 // each new value requests one run of smokes; 0: no request
-	fault    error  // why it cannot be carried out as it is
-	unfilled string // why a reference or a secret is not filled yet; empty: all are
-	lost     bool   // the mesh cannot provide a secret
+// copyOrder is the assignment of one copy, prepared for its runner: placeholders are filled and the policy is parsed. It is
+// immutable.
+type copyOrder struct {
+	id          workload.CopyID
+	target      workload.Target
+	spec        workload.Spec // without Package
+	app         intent.App    // as assigned, with its placeholders
+	ports       map[string]int
+	checks      []intent.Check
+	smokeChecks []intent.Check
+	smokeID     uint64 // each new value requests one run of smokes; 0: no request
+	fault       error  // why the assignment is invalid; nil: it is valid
+	unfilled    string // why a reference or a secret is not filled yet; empty: all are
+	secretLost  bool   // the mesh cannot provide a secret
 
 	contents map[string]workload.Secret // of its files, by their keys; they may hold secrets
-	seeds    []seed
+	seeds    []volumeSeed
 
 	data      topology.Data
 	borrowed  []topology.Borrowed
 	created   uint64 // index at which its app was declared
-	singleton bool   // it runs under a lease or not at all
+	singleton bool   // the copy runs only under a lease
 }
 
-// newOrder never fails. An invalid assignment gives an order with a fault, which is
+// newOrder prepares an assignment for a runner. It never fails: an invalid assignment gives an order with a fault, which is
 // reported as the copy's state.
-func newOrder(cfg *Config, a topology.Assignment) order {
+func newOrder(cfg *Config, a topology.Assignment) copyOrder {
 	p, app := a.Placement, a.Spec
-	o := order{
-		id:    workload.CopyID{App: p.App, N: p.N},
-		app:   app,
-		ports: p.Ports,
-		smoke: a.Smoke,
-		seeds: seedsOf(a),
+	o := copyOrder{
+		id:      workload.CopyID{App: p.App, N: p.N},
+		app:     app,
+		ports:   p.Ports,
+		smokeID: a.Smoke,
+		seeds:   volumeSeedsOf(a),
 
 		data: a.Data, borrowed: a.Borrowed, created: a.Created, singleton: app.Singleton,
 	}
+
 	policy, err := workload.PolicyOf(app)
 	if err != nil {
 		o.fault = err
@@ -62,65 +63,73 @@ func newOrder(cfg *Config, a topology.Assignment) order {
 	if p.Stopped {
 		o.target.Stopped = "stopped; start it with: ganglion start " + o.id.String()
 	}
+
 	o.spec = workload.Spec{
 		ID: o.id, Version: p.Version, Generation: p.Generation,
-		User: app.Run.User, Dir: app.Run.Dir, Volumes: volumes(app),
+		User: app.Run.User, Dir: app.Run.Dir, Volumes: driverVolumes(app),
 		CPU: app.Resources.MaxCPU(), Memory: int64(app.Resources.MaxMemory()),
 		Settings: workload.Settings{Umask: app.Run.Umask, OpenFiles: app.Run.OpenFiles, LowPorts: hasLowPort(app)},
 		SelfHeal: !app.Singleton && !app.Once && app.Schedule == "",
 		MayEnd:   policy.MayEnd,
 		Once:     app.Once || app.Schedule != "",
 	}
-	if run := app.Run; run.Image != "" {
+	if app.HasPeers() && app.KeepsData() {
+		o.spec.Empty = string(a.EmptyCause())
+	}
+	if run := app.Run; run.Image != "" || o.id.IsScratch() {
 		o.spec.Container = &workload.Container{
 			Capabilities: run.Capabilities, Devices: run.Devices, Privileged: run.Privileged, PID: run.PID, Since: p.Reload.Since,
 			Network: run.Network, ExtraHosts: run.ExtraHosts, Init: run.Init, Seccomp: run.Seccomp, Tmpfs: run.Tmpfs, ShmSize: int64(run.ShmSize), Sysctls: run.Sysctls, ReadOnly: run.ReadOnly,
 			DropCapabilities: run.DropCapabilities, NoNewPrivileges: run.NoNewPrivileges, Groups: run.Groups, Ulimits: run.Ulimits,
 		}
 	}
-	return o.filled(cfg)
+	return o.withPlaceholdersFilled(cfg)
 }
 
-// filled returns o with the placeholders of its app filled. It sets unfilled if this host does
-// not provide the address of a reference or the value of a secret yet; the caller then tries again later.
-func (o order) filled(cfg *Config) order {
-	o.unfilled, o.checks, o.smokes = "", nil, nil
-	f := filler{cfg: cfg, o: &o}
-	o.spec.Command, o.spec.Env = f.all(o.app.Run.Command), f.env(o.app.Run.Env)
-	o.spec.Settings.RuntimeDir = f.one(o.app.Run.RuntimeDir)
+// withPlaceholdersFilled returns o with the placeholders of its app filled. It sets unfilled if this host does not provide
+// the address of a reference or the value of a secret yet; the caller then tries again later.
+func (o copyOrder) withPlaceholdersFilled(cfg *Config) copyOrder {
+	o.unfilled, o.checks, o.smokeChecks = "", nil, nil
+	f := placeholderFiller{cfg: cfg, o: &o}
+	o.spec.Command, o.spec.Env = f.fillAll(o.app.Run.Command), f.fillEnv(o.app.Run.Env)
+	o.spec.Settings.RuntimeDir = f.fill(o.app.Run.RuntimeDir)
 	if o.spec.Container != nil {
 		o.spec.Container = new(*o.spec.Container) // the earlier order shares it
-		o.spec.Container.Args = f.all(o.app.Run.Args)
-		o.spec.Container.Hostname = f.one(o.app.Run.Hostname)
+		o.spec.Container.Args = f.fillAll(o.app.Run.Args)
+		o.spec.Container.Hostname = f.fill(o.app.Run.Hostname)
 		if o.app.Run.Hostname == "" && !o.app.Run.HostNetwork() {
 			o.spec.Container.Hostname = o.id.App + "-" + strconv.Itoa(o.id.N)
 		}
 	}
-	f.secrets()
-	f.files()
+
+	f.fillSecrets()
+	f.fillFiles()
+
 	for _, c := range workload.Probes(o.app) {
-		c.Path, c.Port, c.Command = f.one(c.Path), f.one(c.Port), f.all(c.Command)
+		c.Path, c.Port, c.Command = f.fill(c.Path), f.fill(c.Port), f.fillAll(c.Command)
 		if c.Headers != nil {
-			c.Headers = f.values(c.Headers)
+			c.Headers = f.fillValues(c.Headers)
 		}
 		o.checks = append(o.checks, c)
 	}
 	for _, c := range o.app.Checks {
 		if c.Type == intent.CheckSmoke {
-			c.Command = f.all(c.Command)
-			o.smokes = append(o.smokes, c)
+			c.Command = f.fillAll(c.Command)
+			o.smokeChecks = append(o.smokeChecks, c)
 		}
 	}
 	o.fault = cmp.Or(o.fault, f.err)
 	return o
 }
 
-// selects reports whether a check of the order selects.
-func (o order) selects(check int) bool { return check < len(o.checks) && o.checks[check].Selects != "" }
+// isSelectingCheck reports whether the check with this index selects the copies that receive a port's traffic.
+func (o copyOrder) isSelectingCheck(check int) bool {
+	return check < len(o.checks) && o.checks[check].Selects != ""
+}
 
-// volumes returns the volumes that have their own path. A volume without a path is
-// STATE_DIR, which every copy has. See also volumeBinds.
-func volumes(app intent.App) (out []workload.Volume) {
+// driverVolumes returns the volumes that the driver mounts at a path of their own. A volume without a path is STATE_DIR,
+// which every copy has. See also volumeBinds.
+func driverVolumes(app intent.App) (out []workload.Volume) {
 	for _, name := range slices.Sorted(maps.Keys(app.Volumes)) {
 		if path := app.Volumes[name].Path; path != "" && !isBind(app.Volumes[name]) {
 			out = append(out, workload.Volume{Name: name, Path: path})
@@ -139,36 +148,36 @@ func hasLowPort(app intent.App) bool {
 	return false
 }
 
-// filler fills placeholders and keeps the first error.
-type filler struct {
+// placeholderFiller fills the placeholders of an order, and keeps the first error.
+type placeholderFiller struct {
 	cfg *Config
-	o   *order
+	o   *copyOrder
 	err error
 }
 
-func (f *filler) one(s string) string {
-	out, err := intent.Expand(s, f.value)
+func (f *placeholderFiller) fill(s string) string {
+	out, err := intent.Expand(s, f.lookup)
 	if err != nil && f.err == nil {
 		f.err = err
 	}
 	return out
 }
 
-func (f *filler) all(in []string) []string {
+func (f *placeholderFiller) fillAll(in []string) []string {
 	out := make([]string, len(in))
 	for i, s := range in {
-		out[i] = f.one(s)
+		out[i] = f.fill(s)
 	}
 	return out
 }
 
-// replacedPort precedes a PORT_<NAME> in a spec whose app sets that variable itself. Drivers record
-// such a name, and do not pass it on.
+// replacedPort is the prefix of a PORT_<NAME> variable in a spec whose app sets that variable itself. Drivers record a
+// variable with this prefix, but do not pass it to the copy.
 const replacedPort = "GANGLION_"
 
-// env adds PORT_<NAME> to the declared environment.
-func (f *filler) env(in map[string]string) map[string]string {
-	out := f.values(in)
+// fillEnv fills the declared environment, and adds a PORT_<NAME> variable for each port.
+func (f *placeholderFiller) fillEnv(in map[string]string) map[string]string {
+	out := f.fillValues(in)
 	for name, port := range f.o.ports {
 		variable := intent.PortEnv(name)
 		if _, declared := in[variable]; declared && f.o.app.Run.Image != "" {
@@ -179,40 +188,44 @@ func (f *filler) env(in map[string]string) map[string]string {
 	return out
 }
 
-// values fills the values of a map, in the order of their keys, so that the first error is
+// fillValues fills the values of a map, in the order of their keys, so that the first error is
 // always the same.
-func (f *filler) values(in map[string]string) map[string]string {
+func (f *placeholderFiller) fillValues(in map[string]string) map[string]string {
 	out := make(map[string]string, len(in))
 	for _, name := range slices.Sorted(maps.Keys(in)) {
-		out[name] = f.one(in[name])
+		out[name] = f.fill(in[name])
 	}
 	return out
 }
 
-func (f *filler) value(name string) (string, error) {
+func (f *placeholderFiller) lookup(name string) (string, error) {
 	switch name {
 	case intent.PlaceholderCopy:
-		return strconv.Itoa(f.o.id.Owner().N), nil
+		return strconv.Itoa(f.o.id.Number()), nil
 	case intent.PlaceholderHostName:
 		return f.cfg.Host, nil
 	case intent.PlaceholderHostAddr:
+		if f.o.id.IsScratch() {
+			return "127.0.0.1", nil
+		}
 		return f.cfg.HostAddr(), nil
 	case intent.PlaceholderFilesDir:
-		return f.cfg.filesPlace(f.o.id).OpenDir(), nil
+		return f.cfg.appFilesDir(f.o.id).OpenDir(), nil
 	case intent.PlaceholderStateDir:
 		if d, ok := f.cfg.Driver.(workload.StateDirs); ok {
 			return d.StateDir(f.o.id), nil
 		}
 	}
+
 	if secret, ok := intent.ParseSecretValue(name); ok {
-		return f.secretMark(secret)
+		return f.secretValueMarker(secret)
 	}
 	if secret, ok := strings.CutPrefix(name, intent.SecretPlaceholder); ok {
 		dir, err := f.secretsDir()
 		return dir + "/" + secret, err
 	}
 	if ref, part, ok := intent.ParseReference(name); ok {
-		return f.reference(ref.For(f.o.id.Owner().N), part), nil
+		return f.lookupReference(ref.For(f.o.id.Owner().N), part), nil
 	}
 	if port, ok := f.o.ports[strings.TrimPrefix(name, intent.PortPlaceholder)]; ok && strings.HasPrefix(name, intent.PortPlaceholder) {
 		return strconv.Itoa(port), nil
@@ -220,7 +233,7 @@ func (f *filler) value(name string) (string, error) {
 	return "", fmt.Errorf("this copy has no %s", name)
 }
 
-func (f *filler) reference(ref intent.Reference, part string) string {
+func (f *placeholderFiller) lookupReference(ref intent.Reference, part string) string {
 	addr, ok := f.cfg.Services.Addr(ref)
 	switch {
 	case !ok:

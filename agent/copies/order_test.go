@@ -64,7 +64,7 @@ func TestSettingsReachTheDriver(t *testing.T) {
 
 // A copy that cannot start reports why at once, is retried slowly, and does not affect other
 // copies.
-func TestFaultsAreToldAtOnce(t *testing.T) {
+func TestFaultsAreReportedAtOnce(t *testing.T) {
 	for name, c := range map[string]struct {
 		edit func(*topology.Assignment)
 		why  string
@@ -104,7 +104,7 @@ func TestPortsThatAreTaken(t *testing.T) {
 		if rep.State != topology.CopyPending || rep.Failed || !slices.Equal(rep.PortTaken, []int{number}) || rep.Pid != 0 {
 			t.Errorf("dynamic: %+v", rep)
 		}
-		pass(listenerPatience + time.Second)
+		pass(listenerTimeout + time.Second)
 		rep = r.report(static)
 		if rep.State != topology.CopyFailed || !rep.Failed || len(rep.PortTaken) > 0 || !strings.Contains(rep.Why, strconv.Itoa(number)) {
 			t.Errorf("static: %+v", rep)
@@ -120,7 +120,7 @@ func TestPortsThatAreTaken(t *testing.T) {
 		if rep = r.report(static); rep.State != topology.CopyRunning || rep.Failed || rep.Why != "" {
 			t.Errorf("static, once free: %+v", rep)
 		}
-		pass(portMemory)
+		pass(takenPortTTL)
 		r.host.Kill(dyn, 9)
 		pass(time.Second)
 		if rep = r.report(dyn); len(rep.PortTaken) > 0 {

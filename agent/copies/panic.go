@@ -5,12 +5,12 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/packages"
-	"github.com/ganglion-mesh/ganglion/internal/panics"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// supervise runs r. If r panics, its copy is left as it is and reported as failed, so that a rollout
-// goes back (S14). A new runner takes over after a pause, or when the order changes.
+// supervise runs r. If r panics, its copy is left as it is and reported as failed, so that a rollout is rolled back (S14). A
+// new runner takes over after a back-off, or when the order changes.
 func (m *Manager) supervise(ctx context.Context, r *runner) {
 	for wait := panics.FirstRetry; ; wait = panics.NextRetry(wait) {
 		err := panics.Catch(func() { r.run(ctx) })
@@ -18,39 +18,40 @@ func (m *Manager) supervise(ctx context.Context, r *runner) {
 			return
 		}
 		m.log.Error("the supervisor of a copy has panicked; the others go on", "copy", r.id.String(), "error", err, "stack", panics.Stack(err))
-		tried, starting := r.showPanic(err)
+		tried, starting := r.reportPanic(err)
 		if starting { // a process may run under the lease, which a new runner could give back
-			pause.For(ctx, panics.LastRetry)
+			sleep.For(ctx, panics.LastRetry)
 		}
-		if !r.awaitOtherOrder(ctx, tried, wait) {
+		if !r.awaitNewOrderOrRestart(ctx, tried, wait) {
 			return
 		}
-		r = m.replace(r)
+		r = m.replaceRunner(r)
 	}
 }
 
-// showPanic reports the order that r was working on as failed, and returns it; nil is a withdrawal.
-// It also reports whether r was starting a singleton.
-func (r *runner) showPanic(err error) (tried *order, starting bool) {
+// reportPanic reports the order that r was working on as failed, and returns that order, or nil if the copy was being
+// removed. It also reports whether r was starting a singleton.
+func (r *runner) reportPanic(err error) (tried *copyOrder, starting bool) {
 	r.m.mu.Lock()
 	defer r.m.mu.Unlock()
 	if r.inbox.taken != nil {
 		tried = r.inbox.taken.order
 	} else if o, wanted := r.m.orders[r.id]; wanted {
-		tried = new(r.m.effective(o))
+		tried = new(r.m.effectiveOrder(o))
 	}
 	if r.handle == nil {
 		r.view.st.Instance, r.view.st.Ready = nil, false
 	}
 	if r.view.st.Why = err.Error(); tried != nil {
-		r.view.awaited, r.view.older = &awaited{order: *tried, since: time.Now(), state: packages.State{Failed: true, Why: err.Error()}}, r.handle != nil
+		r.view.pending, r.view.olderInForce = &waitingCopyOrder{order: *tried, since: time.Now(), state: packages.State{Failed: true, Why: err.Error()}}, r.handle != nil
 	}
-	r.m.announce()
+	r.m.notifyChanged()
 	return tried, r.lease.token != 0 && r.handle == nil
 }
 
-// awaitOtherOrder waits for at most limit, and reports whether ctx has not ended.
-func (r *runner) awaitOtherOrder(ctx context.Context, tried *order, limit time.Duration) bool {
+// awaitNewOrderOrRestart waits up to limit for a restart request or an order other than tried. It returns false if ctx ends
+// first.
+func (r *runner) awaitNewOrderOrRestart(ctx context.Context, tried *copyOrder, limit time.Duration) bool {
 	over := time.After(limit)
 	for {
 		select {
@@ -58,32 +59,32 @@ func (r *runner) awaitOtherOrder(ctx context.Context, tried *order, limit time.D
 			return false
 		case <-over:
 			return true
-		case <-r.inbox.bell:
+		case <-r.inbox.wakeup:
 			r.inbox.refuseActions()
-			if in := r.inbox.take(); in != nil && (in.restart || !sameWork(in.order, tried)) {
+			if in := r.inbox.take(); in != nil && (in.restart || !isSameOrder(in.order, tried)) {
 				return true
 			}
 		}
 	}
 }
 
-// sameWork reports whether two orders, or withdrawals, ask for the same.
-func sameWork(a, b *order) bool {
+// isSameOrder reports whether two orders ask for the same generation and the same stop. Two nil orders are the same.
+func isSameOrder(a, b *copyOrder) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
 	return a.target.Generation == b.target.Generation && a.target.Stopped == b.target.Stopped
 }
 
-// replace puts a new runner in the place of old. It adopts the copy, as after a restart of the agent.
-func (m *Manager) replace(old *runner) *runner {
+// replaceRunner puts a new runner in the place of old. It adopts the copy, as after a restart of the agent.
+func (m *Manager) replaceRunner(old *runner) *runner {
 	defer old.inbox.refuseActions()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := m.newRunner(old.id, old.handle, old.duplicates)
-	r.view, r.end, r.secrets, r.release = old.view, old.end, old.secrets, old.release
+	r.view, r.missedExit, r.secrets, r.releaser = old.view, old.missedExit, old.secrets, old.releaser
 	r.net = old.net
 	m.runners[r.id] = r
-	m.signal() // for its order
+	m.triggerReconcile() // the new runner needs its order
 	return r
 }

@@ -14,7 +14,7 @@ import (
 
 func (r *rig) pause(id workload.CopyID, limit time.Duration) (resume func() error) {
 	r.t.Helper()
-	p, err := r.m.Pause(r.t.Context(), id, limit)
+	p, err := r.m.Pause(r.t.Context(), []workload.CopyID{id}, limit)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func TestPauseWaitsForAdoption(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if _, err := m.Pause(ctx, copyOf("db", 0), time.Second); err == nil {
+		if _, err := m.Pause(ctx, []workload.CopyID{copyOf("db", 0)}, time.Second); err == nil {
 			t.Error("a copy that may run unadopted was paused")
 		}
 	})

@@ -18,44 +18,45 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// portMemory is how long a taken port is reported, so that the leader does not assign it
-// again at once.
-const portMemory = 10 * time.Minute
+// takenPortTTL is how long a port that another program uses is reported, so that the leader does not assign it again at
+// once.
+const takenPortTTL = 10 * time.Minute
 
-// How long a copy waits for a static port before it has failed. A closed connection may spend
-// a minute in FIN_WAIT2 and another in TIME_WAIT.
+// How long a copy waits for a static port before it counts as failed, if a listener or only connections use the port. A
+// closed connection may spend a minute in FIN_WAIT2 and another in TIME_WAIT.
 const (
-	listenerPatience   = 5 * time.Second
-	connectionPatience = 130 * time.Second
+	listenerTimeout   = 5 * time.Second
+	connectionTimeout = 130 * time.Second
 )
 
 // takenPorts records when another program was last seen to hold each port. It belongs to
 // one runner.
 type takenPorts map[int]time.Time
 
-// current returns the ports that were taken within portMemory.
+// current returns the ports that were taken within takenPortTTL.
 func (b takenPorts) current(now time.Time) []int {
-	maps.DeleteFunc(b, func(_ int, at time.Time) bool { return now.Sub(at) >= portMemory })
+	maps.DeleteFunc(b, func(_ int, at time.Time) bool { return now.Sub(at) >= takenPortTTL })
 	return slices.Sorted(maps.Keys(b))
 }
 
 // probePorts tries to bind each port of an order. It returns nil if all are
 // free.
-func (r *runner) probePorts(o *order) *workload.StartFailed {
+func (r *runner) probePorts(o *copyOrder) *workload.StartFailed {
 	now := time.Now()
 	for _, name := range slices.Sorted(maps.Keys(o.ports)) {
 		port := o.ports[name]
-		if portFree(port, o.app.Ports[name]) {
-			delete(r.taken, port)
+		if isPortFree(port, o.app.Ports[name]) {
+			delete(r.takenPorts, port)
 			continue
 		}
+
 		if other, ok := r.m.portHolder(port, o.id); ok {
 			return &workload.StartFailed{Kind: workload.FailedWaiting, Why: fmt.Sprintf("waits for port %d (%s), which %s is about to leave", port, name, other)}
 		}
 		if o.app.Ports[name].Static != 0 {
 			return staticPortTaken(name, port, o.app.Ports[name])
 		}
-		r.taken[port] = now
+		r.takenPorts[port] = now
 		return &workload.StartFailed{Kind: workload.FailedPort, Why: fmt.Sprintf("port %d (%s) is taken on this host by something else; waits for another", port, name)}
 	}
 	return nil
@@ -63,21 +64,21 @@ func (r *runner) probePorts(o *order) *workload.StartFailed {
 
 // staticPortTaken returns the failed start for a static port that cannot be bound.
 func staticPortTaken(name string, port int, declared intent.Port) *workload.StartFailed {
-	if !listening(port) && (!declared.UDP() || portFree(port, intent.Port{Protocol: intent.ProtocolUDP})) {
+	if !hasListener(port) && (!declared.UDP() || isPortFree(port, intent.Port{Protocol: intent.ProtocolUDP})) {
 		return &workload.StartFailed{
-			Kind: workload.FailedTaken, Patience: connectionPatience,
+			Kind: workload.FailedTaken, Patience: connectionTimeout,
 			Why: fmt.Sprintf("waits for port %d (%s), which has no listener but connections, as in TIME_WAIT for up to a minute; a program that sets SO_REUSEADDR need not wait", port, name),
 		}
 	}
 	return &workload.StartFailed{
-		Kind: workload.FailedTaken, Patience: listenerPatience,
+		Kind: workload.FailedTaken, Patience: listenerTimeout,
 		Why: fmt.Sprintf("port %d (%s) is taken on this host by something else; stop that, or choose another static port", port, name),
 	}
 }
 
-// listening reports whether a TCP socket of this host listens on port. The kernel lists
+// hasListener reports whether a TCP socket of this host listens on port. The kernel lists
 // listeners first, so the connections of a busy host are not read.
-func listening(port int) bool {
+func hasListener(port int) bool {
 	const stateListen = "0A"
 	suffix := fmt.Sprintf(":%04X", port)
 	listed := func(path string) bool {
@@ -102,9 +103,9 @@ func listening(port int) bool {
 	return listed("/proc/self/net/tcp") || listed("/proc/self/net/tcp6")
 }
 
-// portFree reports whether port is unused on all addresses. It ignores errors other than
-// "in use", such as a port that only root may bind: the copy meets those itself.
-func portFree(port int, declared intent.Port) bool {
+// isPortFree reports whether port is unused on all addresses. It ignores errors other than "in use", such as a port that
+// only root may bind: the copy gets those errors itself.
+func isPortFree(port int, declared intent.Port) bool {
 	free := func(socket io.Closer, err error) bool {
 		if err == nil {
 			socket.Close()
@@ -120,17 +121,17 @@ func (m *Manager) portHolder(port int, id workload.CopyID) (workload.CopyID, boo
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for other, r := range m.runners {
-		if other == id || r.view.net.Namespace != "" || !contains(r.view.held, port) {
+		if other == id || r.view.net.Namespace != "" || !containsPort(r.view.heldPorts, port) {
 			continue
 		}
-		if o, wanted := m.orders[other]; !wanted || !o.app.Run.HostNetwork() || !contains(o.ports, port) {
+		if o, wanted := m.orders[other]; !wanted || !o.app.Run.HostNetwork() || !containsPort(o.ports, port) {
 			return other, true
 		}
 	}
 	return workload.CopyID{}, false
 }
 
-func contains(ports map[string]int, port int) bool {
+func containsPort(ports map[string]int, port int) bool {
 	for _, p := range ports {
 		if p == port {
 			return true

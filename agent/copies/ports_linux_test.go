@@ -37,7 +37,7 @@ func TestCopyWaitsForAStaticPort(t *testing.T) {
 		held, late time.Duration
 	}{
 		"by something else": {occupy, 2 * time.Second, 300 * time.Millisecond},
-		"SO_REUSEADDR":      {linger, listenerPatience + time.Second, time.Second},
+		"SO_REUSEADDR":      {linger, listenerTimeout + time.Second, time.Second},
 	} {
 		number, free := c.hold(t)
 		bubble(t, func(t *testing.T, r *rig) {

@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/process"
 )
@@ -59,7 +59,7 @@ func realRig(t *testing.T) (r *rig, driver func() *process.Driver) {
 
 func ready(rep CopyReport) bool { return rep.Ready && rep.State == topology.CopyRunning }
 
-func TestRealProcesses(t *testing.T) {
+func TestManagerSupervisesRealProcesses(t *testing.T) {
 	r, open := realRig(t)
 	d := open()
 	r.boot()

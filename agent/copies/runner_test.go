@@ -21,7 +21,7 @@ func TestResultsOfAnEarlierLifeDoNotCount(t *testing.T) {
 		r.m.mu.Unlock()
 		earlier, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		run.checks.results <- probed{life: earlier, result: workload.Probed{Outcome: workload.Failed, Why: "refused"}}
+		run.checks.results <- probeResult{instanceCtx: earlier, result: workload.Probed{Outcome: workload.Failed, Why: "refused"}}
 		synctest.Wait()
 		if rep := r.report(web); !rep.Ready || rep.Restarts != 0 {
 			t.Errorf("%+v", rep)
@@ -39,12 +39,12 @@ func TestARunnerWithMailDoesNotRetire(t *testing.T) {
 	run := m.newRunner(web, nil, nil)
 	m.runners[web] = run
 	o := newOrder(&m.cfg, assign("web", 0, 1))
-	run.inbox.post(mail{order: &o})
-	if m.retire(run) || m.runners[web] == nil {
+	run.inbox.post(orderMessage{order: &o})
+	if m.retireRunner(run) || m.runners[web] == nil {
 		t.Fatal("retired with an order unread")
 	}
-	run.inbox.post(mail{})
-	if !m.retire(run) || m.runners[web] != nil {
+	run.inbox.post(orderMessage{})
+	if !m.retireRunner(run) || m.runners[web] != nil {
 		t.Fatal("did not retire although nothing is wanted")
 	}
 }
@@ -57,8 +57,8 @@ func TestNewMailKeepsTheRestartAskedFor(t *testing.T) {
 	}
 	run := m.newRunner(copyOf("web", 0), nil, nil)
 	a, b := newOrder(&m.cfg, assign("web", 0, 1)), newOrder(&m.cfg, assign("web", 0, 2))
-	run.inbox.post(mail{order: &a, restart: true})
-	run.inbox.post(mail{order: &b})
+	run.inbox.post(orderMessage{order: &a, restart: true})
+	run.inbox.post(orderMessage{order: &b})
 	if run.inbox.unread.order != &b || !run.inbox.unread.restart {
 		t.Fatalf("%+v", run.inbox.unread)
 	}

@@ -13,18 +13,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// secretMark fills ${secret.NAME.value}. The value itself stays out of the spec's command and
-// variables, which drivers record.
-func (f *filler) secretMark(name string) (string, error) {
+// secretValueMarker returns the marker that stands for ${secret.NAME.value} in a spec. The value itself stays out of the spec's
+// command and variables, because drivers record those.
+func (f *placeholderFiller) secretValueMarker(name string) (string, error) {
 	version := f.o.app.Secrets[name].Version
-	if value, _ := f.secretValue(name); !fitsEnv(value) { // secrets reports a missing one
+	if value, _ := f.secretValue(name); !fitsEnv(value) { // fillSecrets reports a missing secret
 		return "", fmt.Errorf("v%d is not plain text of at most %d bytes; use its file, %s", version, intent.MaxWord, intent.SecretPath(name))
 	}
 	return workload.SecretMark(name), nil
 }
 
-// hideVariables moves the variables with a mark from the spec's Env to its Secrets.
-func hideVariables(spec *workload.Spec) {
+// moveSecretVariables moves the environment variables that contain a secret's marker from the spec's Env to its Secrets.
+func moveSecretVariables(spec *workload.Spec) {
 	for _, name := range slices.Sorted(maps.Keys(spec.Env)) {
 		if text := spec.Env[name]; workload.HasSecretMark(text) {
 			spec.Secrets = append(spec.Secrets, workload.Secret{Env: name, Value: []byte(spec.Reveal(text))})
@@ -33,7 +33,8 @@ func hideVariables(spec *workload.Spec) {
 	}
 }
 
-// newProbe is senses.NewProbe for a check whose request may hold marks. Its errors show no value.
+// newProbe is senses.NewProbe for a check whose path or headers may contain markers of secrets. Its errors do not reveal the
+// secrets' values.
 func newProbe(spec workload.Spec, check intent.Check, target senses.Target) (senses.Probe, error) {
 	marked := check.Path
 	check.Path, check.Headers = spec.Reveal(marked), maps.Clone(check.Headers)
@@ -44,6 +45,7 @@ func newProbe(spec workload.Spec, check intent.Check, target senses.Target) (sen
 	if !workload.HasSecretMark(marked) {
 		return run, err
 	}
+
 	shown := workload.ReplaceMarks(marked, func(name string) string { return "[secret " + name + "]" })
 	if err != nil {
 		return nil, fmt.Errorf("probe path %q: with its secrets it is no path of a URL; send them in check.headers", shown)

@@ -24,11 +24,11 @@ type Secrets interface {
 	Get(name string, version int) ([]byte, error)
 	// Changed returns a channel that is closed when an answer may have changed.
 	Changed() <-chan struct{}
-	// Redact returns text with the values of an app masked.
+	// Redact returns text with the values of an app's secrets masked.
 	Redact(app, text string) string
 }
 
-// noSecrets is a host that gets no secrets.
+// noSecrets is the Secrets of a host that cannot give secrets to copies.
 type noSecrets struct{}
 
 func (noSecrets) Get(string, int) ([]byte, error) { return nil, errNoSecrets }
@@ -38,7 +38,7 @@ func (noSecrets) Redact(_, text string) string    { return text }
 var errNoSecrets = errors.New("this host cannot give secrets to copies")
 
 // secretsDir returns the directory of the copy's secrets.
-func (f *filler) secretsDir() (string, error) {
+func (f *placeholderFiller) secretsDir() (string, error) {
 	d, ok := f.cfg.Driver.(workload.SecretsDriver)
 	if !ok {
 		return "", errNoSecrets
@@ -47,29 +47,31 @@ func (f *filler) secretsDir() (string, error) {
 }
 
 // secretValue is Secrets.Get for a key of the app's secrets.
-func (f *filler) secretValue(name string) ([]byte, error) {
+func (f *placeholderFiller) secretValue(name string) ([]byte, error) {
 	use := f.o.app.Secrets[name]
 	return f.cfg.Secrets.Get(topology.StoredSecret(name, use), use.Version)
 }
 
-// secrets adds the app's secrets to the order's spec, as far as the host has them.
-func (f *filler) secrets() {
+// fillSecrets adds the app's secrets to the order's spec, as far as the host has them.
+func (f *placeholderFiller) fillSecrets() {
 	o := f.o
-	if o.spec.Secrets, o.lost = nil, false; len(o.app.Secrets) == 0 {
+	if o.spec.Secrets, o.secretLost = nil, false; len(o.app.Secrets) == 0 {
 		return
 	}
+
 	dir, err := f.secretsDir()
 	o.spec.Settings.NoCore, f.err = true, cmp.Or(f.err, err)
 	if _, declared := o.spec.Env[intent.SecretsDirEnv]; !declared {
 		o.spec.Env[intent.SecretsDirEnv] = dir
 	}
-	defer hideVariables(&o.spec)
+	defer moveSecretVariables(&o.spec)
+
 	for _, name := range slices.Sorted(maps.Keys(o.app.Secrets)) {
 		use := o.app.Secrets[name]
 		value, err := f.secretValue(name)
 		switch {
 		case err != nil:
-			o.unfilled, o.lost = err.Error(), true
+			o.unfilled, o.secretLost = err.Error(), true
 		case value == nil:
 			o.unfilled = cmp.Or(o.unfilled, fmt.Sprintf("waits for secret %s v%d from a voter", topology.StoredSecret(name, use), use.Version))
 		case use.Env != "" && !fitsEnv(value):
@@ -86,23 +88,23 @@ func fitsEnv(value []byte) bool {
 	return len(value) <= intent.MaxWord && utf8.Valid(value) && !strings.ContainsFunc(string(value), control)
 }
 
-// secretFiles keeps the files of one copy's secrets. It belongs to the runner's goroutine.
+// secretFiles manages the files that hold one copy's secrets. It belongs to the runner's goroutine.
 type secretFiles struct {
 	cfg      *Config
 	id       workload.CopyID
 	exist    bool              // the copy may have files
-	reserved bool              // the files of its app need the directory, and the user
+	reserved bool              // the app's files need the secrets directory and its user, even without secrets
 	written  []workload.Secret // by this agent process
 }
 
 // write brings the files in line with spec. A fast restart skips files that are known to be right.
-func (s *secretFiles) write(ctx context.Context, spec workload.Spec, fast bool) error {
+func (s *secretFiles) write(ctx context.Context, spec workload.Spec, fastRestart bool) error {
 	d, ok := s.cfg.Driver.(workload.SecretsDriver)
 	switch {
 	case !ok || len(spec.Secrets) == 0 && !s.reserved:
 		s.remove(ctx)
 		return nil
-	case fast && workload.EqualSecrets(s.written, spec.Secrets):
+	case fastRestart && workload.EqualSecrets(s.written, spec.Secrets):
 		return nil
 	}
 	s.exist, s.written = true, nil
@@ -113,8 +115,8 @@ func (s *secretFiles) write(ctx context.Context, spec workload.Spec, fast bool) 
 	return nil
 }
 
-// update removes the files once the copy is at rest.
-func (s *secretFiles) update(ctx context.Context, state workload.State) {
+// removeIfStopped removes the files once the copy has stopped or failed.
+func (s *secretFiles) removeIfStopped(ctx context.Context, state workload.State) {
 	if state == workload.StateStopped || state == workload.StateFailed {
 		s.remove(ctx)
 	}
@@ -150,8 +152,8 @@ func adoptSecrets(ctx context.Context, cfg *Config, running []workload.Handle) m
 	return kept
 }
 
-// reload gives the running copy the secrets and the files of its order.
-func reload(ctx context.Context, r *runner, a workload.Reload) workload.Input {
+// reloadCopy updates the secrets and the files of a running copy from its order, and sends SIGHUP if a asks for that.
+func reloadCopy(ctx context.Context, r *runner, a workload.Reload) workload.Input {
 	served := r.view.st.Ready || r.view.unchecked // no lock: only this goroutine writes it
 	err := r.order.fault
 	if err == nil {
@@ -163,11 +165,13 @@ func reload(ctx context.Context, r *runner, a workload.Reload) workload.Input {
 	if err == nil && a.Signal {
 		err = r.signal(syscall.SIGHUP)
 	}
+
 	if err != nil {
 		return workload.Reloaded{Err: err}
 	}
+
 	r.net.version = r.order.target.Version
-	r.checks.beginLife(ctx)
+	r.checks.beginInstance(ctx)
 	r.checks.makeProbes(r.order)
 	r.m.mu.Lock()
 	r.view.unchecked = served // the copy keeps its connections until a check fails
@@ -184,5 +188,5 @@ func (m *Manager) secretsOf(running workload.Spec) []workload.Secret {
 	if !ok || o.target.Generation != running.Generation {
 		return running.Secrets
 	}
-	return o.filled(&m.cfg).spec.Secrets
+	return o.withPlaceholdersFilled(&m.cfg).spec.Secrets
 }

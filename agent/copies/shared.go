@@ -21,7 +21,7 @@ type Volumes interface {
 	Share(ctx context.Context, id workload.CopyID, dir, subdir string, starts bool) error
 }
 
-// noVolumes is a host that keeps no data.
+// noVolumes is the Volumes of a host that keeps no data.
 type noVolumes struct{}
 
 func (noVolumes) CopyDir(id workload.CopyID) string { return id.String() }
@@ -30,13 +30,13 @@ func (noVolumes) Share(context.Context, workload.CopyID, string, string, bool) e
 	return errors.New("this host keeps no data")
 }
 
-// isBind reports whether a volume reaches the driver as a bind.
+// isBind reports whether a volume is passed to the driver as a bind mount.
 func isBind(v intent.Volume) bool {
 	return v.Path != "" && (v.Shared || v.From != "" || v.ReadOnly || v.File != "")
 }
 
-// awaitedData returns why the copy has to wait for the data of a borrowed volume, or "".
-func (o order) awaitedData() string {
+// dataWaitReason returns why the copy has to wait for the data of a borrowed volume, or "".
+func (o copyOrder) dataWaitReason() string {
 	for _, b := range o.borrowed {
 		if b.Data.ID == 0 {
 			return fmt.Sprintf("volume %s waits for the data of %s, which is not on this host, or is not shared", b.Volume, b.Lender)
@@ -46,9 +46,9 @@ func (o order) awaitedData() string {
 }
 
 // volumeBinds returns the binds of the volumes that are shared, borrowed, read-only or one file.
-func (r *runner) volumeBinds(ctx context.Context, fast bool) (binds []workload.Bind, err error) {
-	o, volumes := &r.order, r.m.cfg.Volumes
-	if why := o.awaitedData(); why != "" {
+func (r *runner) volumeBinds(ctx context.Context, fastRestart bool) (binds []workload.Bind, err error) {
+	o, volumes := &r.order, r.volumes()
+	if why := o.dataWaitReason(); why != "" {
 		return nil, errors.New(why)
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.app.Volumes)) {
@@ -62,10 +62,10 @@ func (r *runner) volumeBinds(ctx context.Context, fast bool) (binds []workload.B
 		} else if v.From != "" {
 			return nil, fmt.Errorf("mount volume %s: the leader has not named its data", name)
 		}
-		if err := volumes.Share(ctx, owner, dir, v.Subdir, !fast && owner != r.id); err != nil {
+		if err := volumes.Share(ctx, owner, dir, v.Subdir, !fastRestart && owner != r.id); err != nil {
 			failed := fmt.Errorf("volume %s has its files in the data of %s", name, owner)
-			if lasting, ok := errors.AsType[*workload.StartError](err); ok {
-				return nil, &workload.StartError{ID: r.id, Err: fmt.Errorf("%w: %w", failed, lasting.Err)}
+			if permanent, ok := errors.AsType[*workload.StartError](err); ok {
+				return nil, &workload.StartError{ID: r.id, Err: fmt.Errorf("%w: %w", failed, permanent.Err)}
 			}
 			return nil, fmt.Errorf("%w: %w", failed, err)
 		}
@@ -77,8 +77,8 @@ func (r *runner) volumeBinds(ctx context.Context, fast bool) (binds []workload.B
 	return binds, nil
 }
 
-// lenders returns the other copies to whose volumes the copy can write.
-func (o order) lenders() (ids []workload.CopyID) {
+// volumeLenders returns the other copies whose volumes this copy borrows for writing.
+func (o copyOrder) volumeLenders() (ids []workload.CopyID) {
 	for _, b := range o.borrowed {
 		if id := workload.CopyID(b.Lender); id != o.id && !o.app.Volumes[b.Volume].ReadOnly && !slices.Contains(ids, id) {
 			ids = append(ids, id)
@@ -87,14 +87,14 @@ func (o order) lenders() (ids []workload.CopyID) {
 	return ids
 }
 
-// writersOf returns the copies that can write to the directory of a copy, sorted: itself, and those
+// copiesWritingToDirOf returns the copies that can write to the directory of a copy, sorted: itself, and those
 // that borrow one of its volumes, or still run with one.
-func (m *Manager) writersOf(id workload.CopyID) []workload.CopyID {
+func (m *Manager) copiesWritingToDirOf(id workload.CopyID) []workload.CopyID {
 	ids, dir := []workload.CopyID{id}, m.cfg.Volumes.CopyDir(id)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for other, o := range m.orders {
-		if slices.Contains(o.lenders(), id) {
+		if slices.Contains(o.volumeLenders(), id) {
 			ids = append(ids, other)
 		}
 	}
@@ -107,10 +107,10 @@ func (m *Manager) writersOf(id workload.CopyID) []workload.CopyID {
 	return slices.Compact(ids)
 }
 
-// WritersStopped reports whether a survey shows no copy that writes to a copy's directory.
-// runs is the sum of their generations.
+// WritersStopped reports whether, according to the reports in survey, every copy that can write to a copy's directory has
+// stopped. runs is the sum of their generations.
 func (m *Manager) WritersStopped(survey []CopyReport, id workload.CopyID) (runs uint64, stopped bool) {
-	writers := m.writersOf(id)
+	writers := m.copiesWritingToDirOf(id)
 	for _, c := range survey {
 		if !slices.Contains(writers, c.ID) && c.ID.Owner() != id {
 			continue
@@ -122,8 +122,9 @@ func (m *Manager) WritersStopped(survey []CopyReport, id workload.CopyID) (runs 
 	return runs, true
 }
 
-// mountBinds returns the binds of the paths of the host. The host decides anew at each start.
-func (r *runner) mountBinds(context.Context, bool) (binds []workload.Bind, err error) {
+// hostPathBinds returns the bind mounts for the host paths that the app declares. The host's permission is checked again at
+// each start.
+func (r *runner) hostPathBinds(context.Context, bool) (binds []workload.Bind, err error) {
 	for _, at := range slices.Sorted(maps.Keys(r.order.app.Mounts)) {
 		b, ok, err := r.m.cfg.HostPath(r.order.app.Mounts[at])
 		if err != nil {
@@ -136,6 +137,6 @@ func (r *runner) mountBinds(context.Context, bool) (binds []workload.Bind, err e
 	return binds, nil
 }
 
-func noHostPaths(m intent.Mount) (workload.Bind, bool, error) {
+func refuseHostPath(m intent.Mount) (workload.Bind, bool, error) {
 	return workload.Bind{}, false, fmt.Errorf("mount %s: this host allows no paths", m.Host)
 }

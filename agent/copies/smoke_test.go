@@ -45,7 +45,7 @@ func TestSmokeChecksRunOnceForEachAsking(t *testing.T) {
 
 // The report of a failing copy includes its last output.
 func TestTheLastOutputOfACopyThatFails(t *testing.T) {
-	v := view{version: "v", last: "no such database"}
+	v := runnerView{version: "v", lastOutput: "no such database"}
 	if rep := v.report(copyOf("web", 0), time.Now()); rep.Why != "" {
 		t.Errorf("a copy that works: %+v", rep)
 	}
@@ -63,7 +63,7 @@ func TestTheLastOutputOfACopyThatFails(t *testing.T) {
 // is read once for each start.
 func TestTheLastOutputIsReadOnce(t *testing.T) {
 	reads, said := 0, ""
-	r := &history{id: copyOf("web", 0), read: func(workload.CopyID) string { reads++; return said }}
+	r := &instanceHistory{id: copyOf("web", 0), read: func(workload.CopyID) string { reads++; return said }}
 	look := func(st workload.Status, text string, n int) {
 		t.Helper()
 		for range 3 {

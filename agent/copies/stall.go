@@ -7,29 +7,29 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// A runner publishes after its actions, so that nothing delays a restart. These are the ages from
-// which its view no longer counts, if it has worked since.
+// A runner publishes its view only after its actions, so that nothing delays a restart. If it has worked for this long
+// without publishing, reports stop trusting the view: after an exit, and in any other case.
 const (
 	exitShownAfter = time.Second
 	stalledAfter   = 10 * time.Second
 )
 
-// The reasons of a copy whose runner does not publish.
+// The reasons that a copy's report gives while its runner is too busy to publish.
 const (
 	exitedWhy  = "it has exited, and its restart waits for the host's disk or driver"
 	stalledWhy = "its state is unknown, because its supervisor waits for the host's disk or driver"
 )
 
-// viewAge says for how long a runner has worked without publishing. A runner that waits for input has
-// a current view. It is safe for concurrent use.
-type viewAge struct {
+// reportStaleness tracks how long a runner has worked without publishing. A runner that waits for input has a current view. It is
+// safe for concurrent use.
+type reportStaleness struct {
 	mu     sync.Mutex
 	since  time.Time // zero: the view is current
 	exited bool      // the view has a process that has ended
 }
 
-// beginWork notes that the view may become old.
-func (a *viewAge) beginWork() {
+// beginWork records that the runner starts to work, so its published view may become stale.
+func (a *reportStaleness) beginWork() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.since.IsZero() {
@@ -37,21 +37,21 @@ func (a *viewAge) beginWork() {
 	}
 }
 
-func (a *viewAge) noteExit() {
+func (a *reportStaleness) noteExit() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.since, a.exited = time.Now(), true
 }
 
 // notePublished makes the view current. The runner may go on working.
-func (a *viewAge) notePublished() {
+func (a *reportStaleness) notePublished() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.since, a.exited = time.Now(), false
 }
 
 // endWork notes that the runner waits for input. An exit may be published a moment later; see saveDelay.
-func (a *viewAge) endWork() {
+func (a *reportStaleness) endWork() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.exited {
@@ -59,9 +59,9 @@ func (a *viewAge) endWork() {
 	}
 }
 
-// correct takes from a report what an old view cannot prove. A copy of unknown state is not ready, but
+// correctReport removes from a report the claims that a stale view cannot support. A copy of unknown state is not ready, but
 // keeps the traffic that no other copy can take.
-func (a *viewAge) correct(rep *CopyReport, now time.Time) {
+func (a *reportStaleness) correctReport(rep *CopyReport, now time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch age := now.Sub(a.since); {

@@ -8,46 +8,51 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// start starts the copy through the driver. The fast path skips all preparation.
+// start starts the copy through the driver. A fast restart (a.Fast) skips the preparation that is known to be done.
 func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 	if !a.Fast || !r.prepared {
 		r.outbox.flush()
 		r.publish()
-		if fail := r.prepare(); fail != nil {
+		if fail := r.checkPreconditions(); fail != nil {
 			return *fail
 		}
-		if err := r.m.cfg.Clear(ctx, r.id.Owner(), r.order.created); err != nil {
+		if r.scratch != nil {
+			r.confineScratchCopy()
+		} else if err := r.m.cfg.Clear(ctx, r.id.Owner(), r.order.created); err != nil {
 			return workload.StartFailed{Kind: workload.FailedNow, Why: err.Error()}
 		}
 	}
-	if !a.Fast || r.settled != r.order.data.ID {
+
+	if r.scratch == nil && (!a.Fast || r.dataInPlace != r.order.data.ID) {
 		if err := r.m.cfg.Data(ctx, r.id.Owner(), r.order.data); err != nil {
 			return startFailed(err)
 		}
-		r.settled = r.order.data.ID
-		r.findDump()
-		if r.flushed != r.order.spec.Generation && !a.Fast {
-			r.flushed = r.order.spec.Generation
+		r.dataInPlace = r.order.data.ID
+		r.checkForPendingDump()
+		if r.flushedGeneration != r.order.spec.Generation && !a.Fast {
+			r.flushedGeneration = r.order.spec.Generation
 			r.flushData()
 		}
 	}
 	if r.load.pending {
-		if err := r.prepareLoad(); err != nil {
+		if err := r.prepareDumpLoad(); err != nil {
 			return startFailed(err)
 		}
 	}
-	if fail := r.net.provide(&r.order, a.Fast); fail != nil {
+
+	if fail := r.net.ensureNetwork(&r.order, a.Fast); fail != nil {
 		return *fail
 	}
 	if err := r.seedVolumes(ctx, a.Fast); err != nil {
 		return startFailed(err)
 	}
-	binds, err := r.collectBinds(ctx, a.Fast)
+	binds, err := r.collectBindMounts(ctx, a.Fast)
 	if err != nil {
 		return startFailed(err)
 	}
-	spec := r.net.into(r.order.spec)
-	spec.Binds, r.checks.binds, r.lenders = binds, binds, r.order.lenders()
+
+	spec := r.net.applyTo(r.order.spec)
+	spec.Binds, r.checks.binds, r.lenders = binds, binds, r.order.volumeLenders()
 	if a.Clean && spec.Container != nil {
 		spec.Container = new(*spec.Container)
 		spec.Container.Clean = true
@@ -55,37 +60,40 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 	if err := r.secrets.write(ctx, spec, a.Fast); err != nil {
 		return startFailed(err)
 	}
+
 	if r.order.singleton {
 		if spec.Lease = r.lease.acquire(r.order.target.Policy.Stop); spec.Lease == nil {
-			return workload.StartFailed{Kind: workload.FailedWaiting, Why: leaseNotGood}
+			return workload.StartFailed{Kind: workload.FailedWaiting, Why: reasonLeaseNotRenewed}
 		}
 		token := spec.Lease.Token
-		spec.Renewed = func() time.Duration { return r.lease.renewed(token) }
+		spec.Renewed = func() time.Duration { return r.lease.latestDeadline(token) }
 	}
 	if r.order.app.Restart.Never {
-		if err := r.memory.begin(spec.Generation); err != nil {
+		if err := r.store.recordGenerationStart(spec.Generation); err != nil {
 			return workload.StartFailed{Kind: workload.FailedWaiting, Why: "record the start of a job that must not run twice: " + err.Error()}
 		}
 	}
+
 	h, err := r.m.cfg.Driver.Start(ctx, spec, a.N)
 	if err != nil {
-		r.lease.track(nil)
-		if spec.Lease != nil && !r.lease.live(spec.Lease) { // the lease ran out, which is not the copy's failure
+		r.lease.trackInstance(nil)
+		if spec.Lease != nil && !r.lease.isLive(spec.Lease) { // the lease ran out, which is not the copy's failure
 			r.m.log.Debug("start", "copy", r.id.String(), "error", err)
-			return workload.StartFailed{Kind: workload.FailedWaiting, Why: leaseNotGood}
+			return workload.StartFailed{Kind: workload.FailedWaiting, Why: reasonLeaseNotRenewed}
 		}
 		r.m.log.Warn("start", "copy", r.id.String(), "error", err)
 		return startFailed(err)
 	}
-	r.lease.track(h)
+
+	r.lease.trackInstance(h)
 	if leased, kept := h.(workload.Leased); kept {
-		r.lease.catchUp(ctx, leased)
+		r.lease.passMissedRenewal(ctx, leased)
 	} else if r.order.singleton {
-		return r.stopKeeperless(ctx, h)
+		return r.stopUnfencedSingleton(ctx, h)
 	}
-	r.handle, r.exits, r.held = h, h.Exited(), r.order.ports
+	r.handle, r.exits, r.heldPorts = h, h.Exited(), r.order.ports
 	r.keeper = keeperFreeze{known: true}
-	r.checks.beginLife(ctx)
+	r.checks.beginInstance(ctx)
 	r.checks.makeProbes(r.order)
 	return workload.Started{Instance: h.Instance()}
 }
@@ -98,9 +106,8 @@ func startFailed(err error) workload.StartFailed {
 	return workload.StartFailed{Kind: workload.FailedNow, Why: err.Error()}
 }
 
-// prepare checks the order, the package and the ports. This gives a clearer reason than a
-// failed start would.
-func (r *runner) prepare() *workload.StartFailed {
+// checkPreconditions checks the order, the package and the ports before a start. This gives a clearer reason than a failed start would.
+func (r *runner) checkPreconditions() *workload.StartFailed {
 	o := &r.order
 	if o.fault != nil {
 		return &workload.StartFailed{Kind: workload.FailedForGood, Why: o.fault.Error()}
@@ -108,10 +115,10 @@ func (r *runner) prepare() *workload.StartFailed {
 	if o.unfilled != "" {
 		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: o.unfilled}
 	}
-	if why := o.awaitedData(); why != "" {
+	if why := o.dataWaitReason(); why != "" {
 		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: why}
 	}
-	st := r.m.cfg.packagesOf(o)
+	st := r.m.cfg.packageDownloadState(o)
 	switch {
 	case st.Failed:
 		return &workload.StartFailed{Kind: workload.FailedForGood, Why: st.Why}

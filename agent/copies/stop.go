@@ -6,12 +6,17 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// exitGrace is how long a runner waits for the exit status of a stopped copy.
-const exitGrace = time.Second
+const (
+	// exitGrace is how long a runner waits for the exit status of a stopped copy.
+	exitGrace = time.Second
+	// maxWithdrawnWait is how long a new order may wait for its package with the old copy still sure to be out of load
+	// balancing. A second later the leader lets the old copy serve again.
+	maxWithdrawnWait = 2 * time.Second
+)
 
 // stop stops the copy through the driver and waits for it, when the supervisor asks for
 // that. It blocks only this copy's runner. Manager.Fence kills singletons directly.
@@ -19,37 +24,42 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 	served := r.view.st.Ready || r.view.unchecked // no lock: only this goroutine writes it
 	r.outbox.flush()
 	r.publish()
-	r.checks.endLife()
+	r.checks.endInstance()
 	r.load.stop()
 	if r.handle == nil {
 		return workload.StopEnded{}
 	}
+
 	// The copy is now reported as not ready. Other hosts need a moment to stop sending to it.
-	if served && !r.awaitDelay(ctx) {
+	if served && !r.awaitStopDelay(ctx) {
 		return workload.StopEnded{Err: ctx.Err()}
 	}
+
 	begun := time.Now()
 	if err := r.handle.Stop(ctx, a.Rule.Signal, a.Rule.Grace); err != nil {
 		r.m.log.Warn("stop", "copy", r.id.String(), "error", err)
 		return workload.StopEnded{Err: err}
 	}
-	r.took = time.Since(begun)
+
+	r.stopDuration = time.Since(begun)
 	exit := lastExit(r.exits)
-	r.handle, r.exits, r.held, r.endKept = nil, nil, nil, true
-	r.lease.track(nil)
+	r.handle, r.exits, r.heldPorts, r.exitRecordKept = nil, nil, nil, true
+	r.lease.trackInstance(nil)
 	r.flushData()
-	r.finishLoad()
+	r.finishDumpLoad()
 	return workload.StopEnded{Exit: exit}
 }
 
-// awaitDelay waits for stop.delay, less the time for which the leader had withdrawn the copy. That
-// news may arrive after the order. It returns false if ctx ends first.
-func (r *runner) awaitDelay(ctx context.Context) bool {
+// awaitStopDelay waits for stop.delay, less the time for which the leader had already taken the copy out of load balancing.
+// That information may arrive after the order. It returns false if ctx ends first.
+func (r *runner) awaitStopDelay(ctx context.Context) bool {
 	services, end := r.m.cfg.Services, time.Now().Add(r.order.app.StopDelay().Std())
 	var passed time.Duration
 	for {
 		changed := services.Changed()
-		passed = max(passed, services.Withdrawn(r.id, r.order.target.Generation))
+		if before := services.Withdrawn(r.id, r.order.target.Generation); before > 0 && r.waited <= maxWithdrawnWait {
+			passed = before + r.waited
+		}
 		left := time.Until(end) - passed
 		if left <= 0 {
 			return true
@@ -63,10 +73,11 @@ func (r *runner) awaitDelay(ctx context.Context) bool {
 	}
 }
 
-// flushData makes the volumes of the copy and its lenders durable before the mesh learns of a stop, of a job's end,
-// or of a first start on files that a user may have put there. A restart after a crash skips it.
+// flushData flushes the copy's volumes, and those that it borrows for writing, to disk. It runs before the mesh learns of a
+// stop or of a job's end, and before a first start on files that a user may have put there. A restart after a crash skips
+// it.
 func (r *runner) flushData() {
-	if r.m.cfg.Flush == nil {
+	if r.m.cfg.Flush == nil || r.scratch != nil {
 		return
 	}
 	ids := r.lenders
@@ -109,11 +120,12 @@ func (r *runner) stopDuplicates(ctx context.Context) bool {
 				break
 			}
 			r.m.log.Error("stop a duplicate instance", "copy", r.id.String(), "pid", h.Instance().Pid, "error", err)
-			if !pause.For(ctx, time.Second) {
+			if !sleep.For(ctx, time.Second) {
 				return false
 			}
 		}
 	}
+
 	released := []workload.Net{r.net.Net} // instances may share a network
 	for _, h := range r.duplicates {
 		if n := r.m.nets[h]; !slices.Contains(released, n) {
@@ -125,13 +137,13 @@ func (r *runner) stopDuplicates(ctx context.Context) bool {
 	return true
 }
 
-// stopKeeperless ends a singleton that a driver has started without a keeper: nothing
-// would end it with its lease.
-func (r *runner) stopKeeperless(ctx context.Context, h workload.Handle) workload.Input {
+// stopUnfencedSingleton stops a singleton that a driver has started without a keeper process, because nothing would stop it when
+// its lease expires.
+func (r *runner) stopUnfencedSingleton(ctx context.Context, h workload.Handle) workload.Input {
 	why := errors.New("this driver cannot run singletons")
 	if err := h.Stop(ctx, 0, 0); err != nil {
 		why = errors.Join(why, err)
 	}
-	r.lease.track(nil)
+	r.lease.trackInstance(nil)
 	return workload.StartFailed{Kind: workload.FailedForGood, Why: why.Error()}
 }

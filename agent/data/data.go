@@ -19,34 +19,33 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 )
 
-// DirName is the directory of a Keeper beside those of the apps.
+// DirName is the name of the Keeper's directory, which lies next to the directories of the apps.
 const DirName = ".data"
 
-// Config of a Keeper.
+// Config configures a Keeper.
 type Config struct {
 	Host string // this host
-	// Dir is a directory of the Keeper's own, on the file system of the copies' directories.
-	// It is made when it is needed.
+	// Dir is the Keeper's own directory, on the same file system as the copies' directories. It is created when it is
+	// needed.
 	Dir     string
 	Dirs    workload.Dirs
 	Removed *removed.Store
-	// Purge is that of the driver.
+	// Purge is the driver's Purge, which removes the files of a copy.
 	Purge func(context.Context, workload.CopyID) error
-	// Earlier calls clear if a copy's directory was made for an app of its name that was declared
-	// before the index created.
+	// Earlier calls clear if a copy's directory was made for an earlier app of the same name, which was declared before the
+	// Raft index created.
 	Earlier func(id workload.CopyID, created uint64, clear func() error) error
-	// Source returns the client and URL that fetch a transfer from another host.
+	// Source returns the HTTP client and URL with which a transfer's data is fetched from another host.
 	Source func(host string, id uint64) (client *http.Client, url string, err error)
-	// Where asks the leader which hosts have the data of an app's copies. Known is false if
-	// there is no such app.
+	// Where asks the leader which hosts have the data of an app's copies. known is false if there is no such app.
 	Where func(ctx context.Context, app string) (data []topology.CopyData, known bool, err error)
-	// Mirrors configures the keeper of mirrors, apart from its Host, Dir, Owner, Changed and Logger.
+	// Mirrors configures the mirrors.Keeper. New fills in its Host, Dir, Owner, Changed and Logger.
 	Mirrors mirrors.Config
 	// Usage returns the last measurement of a copy's files.
 	Usage func(workload.CopyID) Usage
@@ -58,27 +57,28 @@ type Config struct {
 	Logger  *slog.Logger
 }
 
-// Keeper manages the data of a host's copies. Its methods may be called from any goroutine.
+// Keeper manages the volumes of a host's copies: it moves them between hosts, and checks that each copy starts on the right
+// data. Its methods may be called from any goroutine.
 type Keeper struct {
-	// Mirrors has the mirrors that this host holds, and restores backups. It has its own Set and Run.
+	// Mirrors manages the mirrors that this host holds, and restores backups. The caller must call its Set and Run too.
 	Mirrors *mirrors.Keeper
 
 	cfg  Config
 	log  *slog.Logger
 	wake chan struct{} // cap 1: the assignments or a marker have changed
 
-	unsaved  map[string]note   // by path; see noteSent. It belongs to Run
-	measured map[keptDir]tally // likewise
+	unsavedNotes map[string]transferRecord // records still to be written, by path; see recordCopiesThatMayLeave. Only Run uses it
+	measured     map[keptDataDir]sizeTally // the sizes of kept data; only Run uses it
 
-	settling sync.Mutex // held while a copy's directory is looked at or changed; before mu
-	markers  markers
+	dirMu   sync.Mutex // held while a copy's directory is inspected or changed; locked before mu
+	markers markerStore
 
-	mu        sync.Mutex
-	assigned  topology.HostAssignments
-	heard     bool // Set was called
-	pulls     map[uint64]*pull
-	news      []topology.CopyCheckpoint
-	inventory Inventory
+	mu             sync.Mutex
+	assigned       topology.HostAssignments
+	hasAssignments bool // Set was called
+	inbound        map[uint64]*inboundTransfer
+	newCheckpoints []topology.CopyCheckpoint
+	inventory      Inventory
 }
 
 // New returns a Keeper. It does nothing before Run.
@@ -87,8 +87,8 @@ func New(cfg Config) (*Keeper, error) {
 		return nil, errors.New("configure data of copies: something is missing")
 	}
 	k := &Keeper{
-		cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), pulls: map[uint64]*pull{}, unsaved: map[string]note{},
-		markers: markers{cfg: &cfg, sized: map[workload.CopyID]time.Time{}, issued: map[workload.CopyID]topology.Lineage{}},
+		cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), inbound: map[uint64]*inboundTransfer{}, unsavedNotes: map[string]transferRecord{},
+		markers: markerStore{cfg: &cfg, sizedAt: map[workload.CopyID]time.Time{}, issued: map[workload.CopyID]topology.Lineage{}},
 	}
 	m := cfg.Mirrors
 	m.Host, m.Dir, m.Owner, m.Changed, m.Logger = cfg.Host, cfg.Dir, k, cfg.Changed, cfg.Logger
@@ -100,34 +100,35 @@ func New(cfg Config) (*Keeper, error) {
 func (k *Keeper) Set(s topology.HostAssignments) {
 	s.Assignments = WithLenders(s.Assignments)
 	k.mu.Lock()
-	k.assigned, k.heard = s, true
+	k.assigned, k.hasAssignments = s, true
 	k.mu.Unlock()
-	notify.Send(k.wake)
+	wakeup.Send(k.wake)
 }
 
-func (k *Keeper) current() (s topology.HostAssignments, heard bool) {
+func (k *Keeper) currentAssignments() (s topology.HostAssignments, heard bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.assigned, k.heard
+	return k.assigned, k.hasAssignments
 }
 
 // Run carries out the assigned transfers until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
 	var pulling sync.WaitGroup
 	defer pulling.Wait()
-	look := time.NewTicker(tidyEvery)
-	defer look.Stop()
+	tidyTicker := time.NewTicker(tidyEvery)
+	defer tidyTicker.Stop()
 	for changed := true; ; {
 		var inspect <-chan time.Time
-		if s, heard := k.current(); heard {
+		if s, heard := k.currentAssignments(); heard {
 			k.reconcile(ctx, s, &pulling)
-			if k.checkpoint() || changed {
-				k.takeInventory()
+			if k.updateCheckpoints() || changed {
+				k.updateDataInventory()
 			}
 			if slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return a.Data.ID != 0 }) {
 				inspect = time.After(inspectEvery)
 			}
 		}
+
 		changed = true
 		select {
 		case <-ctx.Done():
@@ -135,13 +136,13 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case <-k.wake:
 		case <-inspect:
 			changed = false
-		case <-look.C:
-			k.tidy(ctx)
+		case <-tidyTicker.C:
+			k.cleanUpTransfers(ctx)
 		}
 	}
 }
 
-// reconcile starts, updates and ends pulls, and puts completed data in place.
+// reconcile starts, updates and ends the transfers to this host, and puts completed data in place.
 func (k *Keeper) reconcile(ctx context.Context, s topology.HostAssignments, pulling *sync.WaitGroup) {
 	wanted := map[uint64]topology.TransferOrder{}
 	for _, o := range s.Transfers {
@@ -149,42 +150,45 @@ func (k *Keeper) reconcile(ctx context.Context, s topology.HostAssignments, pull
 			wanted[o.ID] = o
 		}
 	}
+
 	k.mu.Lock()
-	pulls := maps.Clone(k.pulls)
+	pulls := maps.Clone(k.inbound)
 	k.mu.Unlock()
 	for id, p := range pulls {
 		if _, ok := wanted[id]; !ok {
-			p.end()
+			p.stop()
 			k.mu.Lock()
-			delete(k.pulls, id)
+			delete(k.inbound, id)
 			k.mu.Unlock()
 			k.log.Info("a transfer of data is over", "copy", p.id.String(), "transfer", id)
 		}
 	}
+
 	for id, o := range wanted {
 		if p := pulls[id]; p != nil {
 			p.update(o)
 			continue
 		}
-		p := newPull(k, noteOf(s.Era, o), o)
+		p := newInboundTransfer(k, transferRecordOf(s.Era, o), o)
 		k.mu.Lock()
-		k.pulls[id] = p
+		k.inbound[id] = p
 		k.mu.Unlock()
 		pulling.Go(func() { p.run(ctx) })
 	}
-	k.settleAll(ctx, s)
-	k.noteSent(s)
+
+	k.installArrivedTransfers(ctx, s)
+	k.recordCopiesThatMayLeave(s)
 }
 
-// checkpoint updates the markers and the result of Checkpoints, and reports whether that has changed.
-func (k *Keeper) checkpoint() bool {
-	k.settling.Lock()
-	defer k.settling.Unlock()
-	s, _ := k.current()
-	news := k.markers.updateAll(s, k.has)
+// updateCheckpoints updates the markers and the result of Checkpoints, and reports whether that result has changed.
+func (k *Keeper) updateCheckpoints() bool {
+	k.dirMu.Lock()
+	defer k.dirMu.Unlock()
+	s, _ := k.currentAssignments()
+	checkpoints := k.markers.updateAll(s, k.hasDataArrived)
 	k.mu.Lock()
-	changed := len(news) > 0 && !slices.Equal(news, k.news)
-	k.news = news
+	changed := len(checkpoints) > 0 && !slices.Equal(checkpoints, k.newCheckpoints)
+	k.newCheckpoints = checkpoints
 	k.mu.Unlock()
 	if changed {
 		k.cfg.Changed()
@@ -192,11 +196,12 @@ func (k *Keeper) checkpoint() bool {
 	return changed
 }
 
-// Checkpoints returns the checkpoints that the mesh has yet to record.
+// Checkpoints returns the checkpoints that the mesh has not recorded yet. A checkpoint describes the state of one copy's
+// data on this host.
 func (k *Keeper) Checkpoints() []topology.CopyCheckpoint {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.news
+	return k.newCheckpoints
 }
 
 // Report is the progress of a transfer to this host.
@@ -205,12 +210,12 @@ type Report struct {
 	topology.TransferObs
 }
 
-// Reports returns how far the transfers to this host are, by number.
+// Reports returns the progress of the transfers to this host, ordered by ID.
 func (k *Keeper) Reports() (out []Report) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, id := range slices.Sorted(maps.Keys(k.pulls)) {
-		out = append(out, Report{id, k.pulls[id].report()})
+	for _, id := range slices.Sorted(maps.Keys(k.inbound)) {
+		out = append(out, Report{id, k.inbound[id].report()})
 	}
 	return out
 }
@@ -230,24 +235,26 @@ const (
 	fileFormat = 1
 )
 
-func (k *Keeper) incoming(id uint64) string {
+func (k *Keeper) incomingTransferDir(id uint64) string {
 	return filepath.Join(k.cfg.Dir, incomingDir, strconv.FormatUint(id, 10))
 }
 
-// done returns the path of the file that marks a transfer as complete.
-func (k *Keeper) done(id uint64) string { return filepath.Join(k.incoming(id), doneFile) }
+// transferDoneFilePath returns the path of the file that marks a transfer as complete.
+func (k *Keeper) transferDoneFilePath(id uint64) string {
+	return filepath.Join(k.incomingTransferDir(id), doneFile)
+}
 
-// brought returns the note of a transfer, and reports whether that transfer is complete here.
-func (k *Keeper) brought(id workload.CopyID, transfer uint64) (n note, ok bool) {
-	ok = transfer != 0 && durable.Read(k.done(transfer), fileFormat, &n) == nil && n.copy() == id
+// completedTransfer returns the note of a transfer, and reports whether all its data has arrived on this host.
+func (k *Keeper) completedTransfer(id workload.CopyID, transfer uint64) (n transferRecord, ok bool) {
+	ok = transfer != 0 && durable.Read(k.transferDoneFilePath(transfer), fileFormat, &n) == nil && n.copyID() == id
 	return n, ok
 }
 
-func (c *Config) file(id workload.CopyID, suffix string) string {
+func (c *Config) copyFilePath(id workload.CopyID, suffix string) string {
 	return filepath.Join(c.Dir, id.App+"."+strconv.Itoa(id.N)+suffix)
 }
 
-func (c *Config) save(path string, v any) error {
+func (c *Config) saveJSON(path string, v any) error {
 	b, err := durable.Marshal(fileFormat, v)
 	if err == nil {
 		err = durable.MkdirAll(c.Dir, 0o700)

@@ -20,7 +20,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
@@ -28,7 +29,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestNextStep(t *testing.T) {
+func TestNextSettleStepBeforeAStart(t *testing.T) {
 	data := func(id uint64, origin topology.DataOrigin) topology.Data {
 		return topology.Data{ID: id, Origin: origin}
 	}
@@ -37,7 +38,7 @@ func TestNextStep(t *testing.T) {
 		want    topology.Data
 		held    uint64
 		brought bool
-		step    step
+		step    dataPrepStep
 	}{
 		{"no volumes", topology.Data{}, 7, false, stepNone},
 		{"the same data", data(7, topology.DataMoved), 7, false, stepNone},
@@ -49,7 +50,7 @@ func TestNextStep(t *testing.T) {
 		{"it did not come", data(9, topology.DataMoved), 7, false, stepLose},
 		{"placed, and a crash before that was noted", data(9, topology.DataMoved), 9, true, stepPlace},
 	} {
-		if got := next(topology.Assignment{Data: c.want}, c.held, c.brought); got != c.step {
+		if got := nextDataPrepStep(topology.Assignment{Data: c.want}, c.held, c.brought); got != c.step {
 			t.Errorf("%s: step %d, want %d", c.name, got, c.step)
 		}
 	}
@@ -204,7 +205,7 @@ func (n *net) move(id uint64, has topology.Data, from, to *host, last string) to
 	to.Set(slice(topology.Data{}, o))
 	to.until(n.t, id, synced)
 	// Run writes the note that tidy needs, and the transfer does not wait for Run.
-	waittest.Until(n.t, "host "+from.name+" notes the transfer", func() bool { return exists(from.cfg.file(db, sentSuffix)) })
+	waittest.Until(n.t, "host "+from.name+" notes the transfer", func() bool { return exists(from.cfg.copyFilePath(db, sentSuffix)) })
 	from.put(n.t, last) // the copy's last write
 	o.Final = true
 	from.Set(slice(has, o))
@@ -239,14 +240,14 @@ func TestDataGoesThereAndBack(t *testing.T) {
 			t.Errorf("host %s keeps %v", h.name, list)
 		}
 	}
-	b.tidy(t.Context())
+	b.cleanUpTransfers(t.Context())
 	if _, err := os.Stat(b.file(t)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the directory that the copy had is still there: %v", err)
 	}
 	if kept := removed.Open(b.apps).List(); len(kept) != 1 {
 		t.Errorf("kept for some days: %+v", kept)
 	}
-	a.tidy(t.Context())
+	a.cleanUpTransfers(t.Context())
 	a.has(t, "four")
 }
 
@@ -316,7 +317,7 @@ func TestRestartsInTheMiddle(t *testing.T) {
 	// The data is put in place even if the copy leaves the assignments before it starts.
 	n.where["db"] = "b"
 	b.Set(slice(topology.Data{}))
-	b.tidy(t.Context())
+	b.cleanUpTransfers(t.Context())
 	b.has(t, "one")
 }
 
@@ -337,7 +338,7 @@ func TestEndedTransferIsRemoved(t *testing.T) {
 		b.stop() // either this Run or the next handles the assignments
 		n.start(b)
 		b.Set(slice(topology.Data{}))
-		b.tidy(t.Context())
+		b.cleanUpTransfers(t.Context())
 		if list, _ := os.ReadDir(filepath.Join(b.apps, DirName, incomingDir)); len(list) > 0 {
 			t.Errorf("final %t: %v is left", final, list)
 		}
@@ -345,7 +346,7 @@ func TestEndedTransferIsRemoved(t *testing.T) {
 	}
 }
 
-func TestEnough(t *testing.T) {
+func TestTransferIsReadyForItsLastPass(t *testing.T) {
 	for _, c := range []struct {
 		passes           int
 		took             time.Duration
@@ -358,7 +359,7 @@ func TestEnough(t *testing.T) {
 		{3, time.Minute, 1 << 30, 1 << 30, true},  // they do not shrink
 		{maxPasses, time.Minute, 1 << 30, 1 << 40, true},
 	} {
-		if got := enough(c.passes, c.took, c.received, c.before); got != c.want {
+		if got := isReadyForLastPass(c.passes, c.took, c.received, c.before); got != c.want {
 			t.Errorf("%+v: %t", c, got)
 		}
 	}
@@ -369,18 +370,18 @@ func TestTroubleIsReportedWhenItLasts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := &Keeper{cfg: Config{Host: "b", Changed: func() {}}, log: slog.New(slog.DiscardHandler)}
 		o := order(10, "a", "b", true)
-		p := newPull(k, note{}, o)
-		p.retry = retryAfter
-		for begun := time.Now(); time.Since(begun) < patience; time.Sleep(p.failed(o, errors.New("connection refused"))) {
+		p := newInboundTransfer(k, transferRecord{}, o)
+		p.retry = firstRetry
+		for begun := time.Now(); time.Since(begun) < failureGrace; time.Sleep(p.handleFailure(o, errors.New("connection refused"))) {
 			if why := p.report().Why; why != "" {
 				t.Fatalf("after %v: %s", time.Since(begun), why)
 			}
 		}
-		if p.failed(o, errors.New("connection refused")); !strings.Contains(p.report().Why, "from host a: connection refused") {
+		if p.handleFailure(o, errors.New("connection refused")); !strings.Contains(p.report().Why, "from host a: connection refused") {
 			t.Errorf("it reports %q", p.report().Why)
 		}
-		p = newPull(k, note{}, o)
-		if p.failed(o, &transfer.RoomError{Need: 5 << 30, Free: 1 << 20}); !strings.Contains(p.report().Why, "no room on the disk of host b") {
+		p = newInboundTransfer(k, transferRecord{}, o)
+		if p.handleFailure(o, &transfer.RoomError{Need: 5 << 30, Free: 1 << 20}); !strings.Contains(p.report().Why, "no room on the disk of host b") {
 			t.Errorf("it reports %q", p.report().Why)
 		}
 	})
@@ -391,7 +392,7 @@ func TestSourceThatCouldNotWriteItsNoteIsTidied(t *testing.T) {
 	n := newNet(t, "a", "b")
 	a, b, first := n.hosts["a"], n.hosts["b"], topology.Data{ID: 5}
 	a.put(t, "one")
-	note := a.cfg.file(db, sentSuffix)
+	note := a.cfg.copyFilePath(db, sentSuffix)
 	if err := errors.Join(a.Settle(t.Context(), db, first), os.MkdirAll(note+"/x", 0o700)); err != nil {
 		t.Fatal(err)
 	}
@@ -399,7 +400,17 @@ func TestSourceThatCouldNotWriteItsNoteIsTidied(t *testing.T) {
 	waittest.For(t, "make room", func() error { return os.Rename(note, note+".gone") })
 	waittest.Until(t, "the old directory is gone", func() bool {
 		a.Set(slice(topology.Data{}))
-		a.tidy(t.Context())
+		a.cleanUpTransfers(t.Context())
 		return !exists(a.file(t))
 	})
+}
+
+func TestHostAdvisesNoRestoreOfAMember(t *testing.T) {
+	for _, peers := range []bool{false, true} {
+		member := topology.Assignment{Placement: topology.Placement{App: "db"}, Spec: intent.App{Ports: map[string]intent.Port{"pg": {Peers: peers}}}}
+		k := Keeper{assigned: topology.HostAssignments{Assignments: []topology.Assignment{member}, Backups: []topology.BackupOrder{{Copy: member.Placement.Key()}}}}
+		if r := k.missingDataRemedies(workload.CopyID{App: "db"}); r.Backup == peers {
+			t.Errorf("peers = %t%s", peers, r)
+		}
+	}
 }

@@ -20,18 +20,18 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/filecopy"
 )
 
-// stateDir is STATE_DIR in a copy's directory. It is also its name in a user's path.
+// stateDir is the name of STATE_DIR in a copy's directory. A user's path names STATE_DIR by the same word.
 const stateDir = "state"
 
-// locate returns the directory of the volume that a user's path names, relative to that of the
-// copy, and the path inside it. The path keeps a slash at its end.
-func locate(app intent.App, p string) (dir, inside string, err error) {
+// resolveVolumePath splits a user's path into the directory of its volume, relative to the copy's directory, and the path
+// inside that volume. A trailing slash is kept.
+func resolveVolumePath(app intent.App, p string) (dir, inside string, err error) {
 	name, inside, _ := strings.Cut(p, "/")
 	if path.IsAbs(p) {
 		for n, v := range app.Volumes { // the volumes of an image may be nested
@@ -40,6 +40,7 @@ func locate(app intent.App, p string) (dir, inside string, err error) {
 			}
 		}
 	}
+
 	_, declared := app.Volumes[name]
 	if !declared && name != stateDir {
 		names := slices.Sorted(maps.Keys(app.Volumes))
@@ -48,6 +49,7 @@ func locate(app intent.App, p string) (dir, inside string, err error) {
 		}
 		return "", "", fmt.Errorf("the path is in no volume of app %s; begin it with %s", app.Name, strings.Join(names, " or "))
 	}
+
 	if inside = "./" + inside; !filepath.IsLocal(inside) {
 		return "", "", fmt.Errorf("the path leads out of volume %s", name)
 	}
@@ -57,56 +59,58 @@ func locate(app intent.App, p string) (dir, inside string, err error) {
 	return app.VolumeDir(name), inside, nil
 }
 
-// assignedHere returns the assignment of a copy, and whether its data is moving.
-func (k *Keeper) assignedHere(id workload.CopyID) (a topology.Assignment, moving bool, err error) {
-	s, _ := k.current()
+// localAssignment returns the assignment of a copy, and whether its data is moving.
+func (k *Keeper) localAssignment(id workload.CopyID) (a topology.Assignment, moving bool, err error) {
+	s, _ := k.currentAssignments()
 	i := slices.IndexFunc(s.Assignments, func(a topology.Assignment) bool { return copyOf(a) == id })
 	if i < 0 {
 		return a, false, fmt.Errorf("%s is not placed on host %s (ganglion status %s)", id, k.cfg.Host, id.App)
 	}
-	return s.Assignments[i], moves(s, id), nil
+	return s.Assignments[i], isCopyDataMoving(s, id), nil
 }
 
-// prepare does what the first start of a copy would do to its directory. Otherwise a user could
-// read other data than the copy's, or write files that the start removes.
-func (k *Keeper) prepare(ctx context.Context, a topology.Assignment) error {
+// prepareCopyDir does to a copy's directory what the copy's first start would do. Otherwise a user could read data that is
+// not the copy's, or write files that the start removes.
+func (k *Keeper) prepareCopyDir(ctx context.Context, a topology.Assignment) error {
 	id := copyOf(a)
 	if err := k.Claim(ctx, id, a.Created); err != nil {
 		return err
 	}
-	k.settling.Lock()
-	defer k.settling.Unlock()
+	k.dirMu.Lock()
+	defer k.dirMu.Unlock()
 	settled := func() bool {
 		held, err := k.markers.read(a)
-		return err == nil && next(a, held.ID, k.has(id, a.Data)) == stepNone
+		return err == nil && nextDataPrepStep(a, held.ID, k.hasDataArrived(id, a.Data)) == stepNone
 	}
 	if settled() {
 		return nil
 	}
-	if err := k.settle(ctx, id, a.Data); err != nil && !settled() { // a missing volume is no obstacle
+	if err := k.prepareCopyDataLocked(ctx, id, a.Data); err != nil && !settled() { // a missing volume must not block the user
 		return err
 	}
 	return nil
 }
 
-// ReadFiles writes the file or directory p of a copy to w, as filecopy.Pack does.
+// ReadFiles writes the file or directory at the path p in a copy's volumes to w, in the format of filecopy.Pack.
 func (k *Keeper) ReadFiles(ctx context.Context, id workload.CopyID, p string, w io.Writer) (skipped int, err error) {
-	a, _, err := k.assignedHere(id)
+	a, _, err := k.localAssignment(id)
 	if err != nil {
 		return 0, err
 	}
-	dir, inside, err := locate(a.Spec, p)
+	dir, inside, err := resolveVolumePath(a.Spec, p)
 	if err != nil {
 		return 0, err
 	}
-	if b, ok := borrowedAt(a, dir); ok {
-		err = k.withBorrowed(ctx, a, b, false, func(volume *os.Root) (err error) {
+
+	if b, ok := borrowedVolumeAt(a, dir); ok {
+		err = k.withBorrowedVolume(ctx, a, b, false, func(volume *os.Root) (err error) {
 			skipped, err = filecopy.Pack(w, volume, inside, filecopy.NameOf(p))
 			return err
 		})
 		return skipped, err
 	}
-	if err := k.prepare(ctx, a); err != nil {
+
+	if err := k.prepareCopyDir(ctx, a); err != nil {
 		return 0, err
 	}
 	volume, err := k.openVolume(id, dir)
@@ -120,46 +124,47 @@ func (k *Keeper) ReadFiles(ctx context.Context, id workload.CopyID, p string, w 
 	return filecopy.Pack(w, volume, inside, filecopy.NameOf(p))
 }
 
-// WriteFiles puts the stream r at the path p of a copy, as filecopy.Unpack does.
+// WriteFiles unpacks the stream r at the path p in a copy's volumes, as filecopy.Unpack does.
 func (k *Keeper) WriteFiles(ctx context.Context, id workload.CopyID, p string, r io.Reader) error {
-	return k.write(ctx, id, p, r, filecopy.Options{Inherit: true})
+	return k.writeFiles(ctx, id, p, r, filecopy.Options{Inherit: true})
 }
 
-// WriteOwnedFiles is WriteFiles with the owners of the stream. Only the copy of an image takes them.
+// WriteOwnedFiles is like WriteFiles, but keeps the owners that the stream records. It fails for an app without an image.
 func (k *Keeper) WriteOwnedFiles(ctx context.Context, id workload.CopyID, p string, r io.Reader) error {
-	return k.write(ctx, id, p, r, filecopy.Options{Owners: true})
+	return k.writeFiles(ctx, id, p, r, filecopy.Options{Owners: true})
 }
 
 // assignmentWait bounds how long FillVolume waits for the assignment of its copy.
 const assignmentWait = 30 * time.Second
 
-// ErrVolumeExists is the error of FillVolume for a volume that has a directory.
+// ErrVolumeExists is returned by FillVolume if the volume already has a directory.
 var ErrVolumeExists = errors.New("the volume exists already")
 
-// FillVolume makes a volume of a copy from the stream r of a directory. The files of an image's
-// copy keep their owners.
+// FillVolume creates a volume of a copy from the stream r, which holds a directory. For an app with an image the files keep
+// their owners.
 func (k *Keeper) FillVolume(ctx context.Context, id workload.CopyID, volume string, r io.Reader) error {
 	if err := intent.CheckName(volume); err != nil {
 		return err
 	}
 	arrival, cancel := context.WithTimeout(ctx, assignmentWait)
 	defer cancel()
-	for { // the leader has just placed the copy
-		if _, _, err := k.assignedHere(id); err == nil || !pause.For(arrival, 50*time.Millisecond) {
-			return k.write(ctx, id, volume, r, filecopy.Options{Whole: true})
+	for { // the leader has just placed the copy, so its assignment may be on its way
+		if _, _, err := k.localAssignment(id); err == nil || !sleep.For(arrival, 50*time.Millisecond) {
+			return k.writeFiles(ctx, id, volume, r, filecopy.Options{Whole: true})
 		}
 	}
 }
 
-func (k *Keeper) write(ctx context.Context, id workload.CopyID, p string, r io.Reader, opt filecopy.Options) error {
-	a, moving, err := k.assignedHere(id)
+func (k *Keeper) writeFiles(ctx context.Context, id workload.CopyID, p string, r io.Reader, opt filecopy.Options) error {
+	a, moving, err := k.localAssignment(id)
 	if err != nil {
 		return err
 	}
 	if moving {
 		return fmt.Errorf("the data of %s is moving to another host; copy the files after the move", id)
 	}
-	dir, inside, err := locate(a.Spec, p)
+
+	dir, inside, err := resolveVolumePath(a.Spec, p)
 	if err != nil {
 		return err
 	}
@@ -168,14 +173,16 @@ func (k *Keeper) write(ctx context.Context, id workload.CopyID, p string, r io.R
 			return fmt.Errorf("app %s has no image, so its files must belong to its user; leave out --archive", id.App)
 		}
 	}
+
 	unpack := func(volume *os.Root) error {
 		defer volume.Close()
 		return filecopy.Unpack(r, volume, inside, opt)
 	}
-	if b, ok := borrowedAt(a, dir); ok {
-		return k.withBorrowed(ctx, a, b, true, unpack)
+	if b, ok := borrowedVolumeAt(a, dir); ok {
+		return k.withBorrowedVolume(ctx, a, b, true, unpack)
 	}
-	if err := k.prepare(ctx, a); err != nil {
+
+	if err := k.prepareCopyDir(ctx, a); err != nil {
 		return err
 	}
 	volume, err := k.openVolume(id, dir)
@@ -190,20 +197,21 @@ func (k *Keeper) write(ctx context.Context, id workload.CopyID, p string, r io.R
 	if err != nil {
 		return err
 	}
-	return k.finishWrite(a, dir)
+	return k.flushUserWrite(a, dir)
 }
 
-// finishWrite makes the files that a user has written to a volume durable. a is the assignment of
+// flushUserWrite makes the files that a user has written to a volume durable. a is the assignment of
 // the volume's copy from before the write.
-func (k *Keeper) finishWrite(a topology.Assignment, dir string) error {
+func (k *Keeper) flushUserWrite(a topology.Assignment, dir string) error {
 	id := copyOf(a)
-	if now, moving, err := k.assignedHere(id); err != nil || moving || now.Data != a.Data || now.Created != a.Created {
+	if now, moving, err := k.localAssignment(id); err != nil || moving || now.Data != a.Data || now.Created != a.Created {
 		return fmt.Errorf("the data of %s was moved or replaced meanwhile, and may lack the files; copy them again", id)
 	}
 	return flushPath(filepath.Join(k.cfg.Dirs.CopyDir(id), dir))
 }
 
-// openVolume opens a directory below that of a copy. The copy may have put links anywhere there.
+// openVolume opens a directory below a copy's directory. It cannot be led outside by symbolic links, which the copy may have
+// put anywhere there.
 func (k *Keeper) openVolume(id workload.CopyID, dir string) (*os.Root, error) {
 	own, err := os.OpenRoot(k.cfg.Dirs.CopyDir(id))
 	if err != nil {
@@ -213,15 +221,16 @@ func (k *Keeper) openVolume(id workload.CopyID, dir string) (*os.Root, error) {
 	return own.OpenRoot(dir + "/.")
 }
 
-// makeVolume makes the directory of a volume with the content that fill gives it; fill closes its
-// argument. The directory appears in one step, so that missing data stays missing until all is back.
+// makeVolume creates the directory of a volume with the content that fill writes; fill closes its argument. The directory
+// appears in one rename, so that missing data counts as missing until all of it is back.
 func (k *Keeper) makeVolume(a topology.Assignment, dir string, fill func(*os.Root) error) error {
 	own, err := k.makeCopyDir(a)
 	if err != nil {
 		return fmt.Errorf("make the directory of %s: %w", copyOf(a), err)
 	}
 	defer own.Close()
-	info, err := own.Lstat(stateDir) // in the directory of an image's copy, only this has the copy's user
+
+	info, err := own.Lstat(stateDir) // for an app with an image, only this entry belongs to the copy's user
 	if err != nil {
 		if info, err = own.Stat("."); err != nil {
 			return err
@@ -237,6 +246,7 @@ func (k *Keeper) makeVolume(a topology.Assignment, dir string, fill func(*os.Roo
 	if err := mkdir(path.Dir(dir)); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
+
 	temp := filecopy.TempName()
 	defer own.RemoveAll(temp) //nolint:errcheck // it is only there after another error
 	if err := mkdir(temp); err != nil {
@@ -247,6 +257,7 @@ func (k *Keeper) makeVolume(a topology.Assignment, dir string, fill func(*os.Roo
 			return err
 		}
 	}
+
 	volume, err := own.OpenRoot(temp + "/.")
 	if err == nil {
 		err = fill(volume)
@@ -260,7 +271,7 @@ func (k *Keeper) makeVolume(a topology.Assignment, dir string, fill func(*os.Roo
 	return own.Rename(temp, dir)
 }
 
-// makeCopyDir opens the directory of a copy. If there is none, it makes one as a transfer would.
+// makeCopyDir opens the directory of a copy. If there is none, it creates one with the owner that a transfer would give it.
 func (k *Keeper) makeCopyDir(a topology.Assignment) (*os.Root, error) {
 	spec := workload.Spec{ID: copyOf(a), User: a.Spec.Run.User}
 	dir := k.cfg.Dirs.CopyDir(spec.ID)

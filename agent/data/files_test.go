@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-func TestLocate(t *testing.T) {
+func TestUserPathResolvesToItsVolume(t *testing.T) {
 	app := intent.App{Name: "db", Volumes: map[string]intent.Volume{"data": {}, "lib": {Path: "/srv/lib"}, "wal": {Path: "/srv/lib/wal"}}}
 	for p, want := range map[string]string{
 		"data": "state ./", "data/a/": "state ./a/", "state/a": "state ./a", "lib/.": "volumes/lib ./.",
@@ -24,7 +24,7 @@ func TestLocate(t *testing.T) {
 		"": "begin it with data or lib or wal", "/srv/library": "in no volume", "/": "in no volume",
 		"lib/../wal": "leads out of volume lib", "/srv/lib/..": "leads out of volume lib",
 	} {
-		dir, inside, err := locate(app, p)
+		dir, inside, err := resolveVolumePath(app, p)
 		if err == nil && dir+" "+inside != want || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %q, %q, %v; want %q", p, dir, inside, err, want)
 		}

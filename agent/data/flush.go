@@ -10,15 +10,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// fewFiles is the number of entries up to which each is flushed by itself. One syncfs is faster for
-// more, but it also waits for the writes of all other programs.
+// fewFiles is the number of entries below which a tree is flushed file by file. One syncfs is faster for more, but it also
+// waits for the writes of all other programs.
 const fewFiles = 64
 
-// Flush makes the files of a copy that does not run durable.
+// Flush writes the files of a stopped copy to disk.
 func (k *Keeper) Flush(id workload.CopyID) error {
 	root, err := os.OpenRoot(k.cfg.Dirs.CopyDir(id))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -28,7 +28,7 @@ func (k *Keeper) Flush(id workload.CopyID) error {
 		return err
 	}
 	defer root.Close()
-	if flushEach(root) == nil && flushPath(root.Name()) == nil {
+	if flushEachFile(root) == nil && flushPath(root.Name()) == nil {
 		return nil
 	}
 	return flushFileSystem(root.Name())
@@ -43,8 +43,8 @@ func flushFileSystem(path string) error {
 	return os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd())))
 }
 
-// flushEach flushes each file and directory of a small tree. It fails for a large one.
-func flushEach(root *os.Root) error {
+// flushEachFile flushes each file and directory of a small tree. It fails for a large one.
+func flushEachFile(root *os.Root) error {
 	seen := 0
 	for names := []string{"."}; len(names) > 0; names = names[1:] {
 		f, err := root.OpenFile(names[0], os.O_RDONLY|unix.O_NONBLOCK, 0)
@@ -67,7 +67,7 @@ func flushEach(root *os.Root) error {
 	return nil
 }
 
-// flushPath flushes a directory of a copy, and those above it that a driver may have made.
+// flushPath flushes a directory of a copy, and the parent directories that a driver may have created.
 func flushPath(dir string) error {
 	const levels = 6 // data_dir/apps/APP/N/volumes/NAME
 	dir, err := filepath.EvalSymlinks(dir)

@@ -17,30 +17,30 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 const (
-	// inspectEvery is how often a Keeper looks at the volumes of its copies.
+	// inspectEvery is how often a Keeper checks whether the volumes of its copies exist and hold files.
 	inspectEvery = 2 * time.Second
 	// checkpointEvery is how often writes alone cause a checkpoint. Each one is a Raft entry.
 	checkpointEvery = 30 * time.Second
 )
 
-// marker says which data the directory of a copy holds.
-type marker struct {
+// dataMarker is the content of the file that records which data a copy's directory holds.
+type dataMarker struct {
 	ID         uint64              `json:"id"` // topology.Data.ID; 0: not known
 	Checkpoint topology.Checkpoint `json:"checkpoint"`
 	Lineage    topology.Lineage    `json:"lineage,omitempty"` // unknown while a volume is missing
 }
 
-// markers keeps the markers of a host's copies, and compares them with the directories and with
-// the mesh's checkpoints. Keeper.settling guards it.
-type markers struct {
-	cfg    *Config
-	sized  map[workload.CopyID]time.Time        // when a checkpoint last took the copy's usage
-	issued map[workload.CopyID]topology.Lineage // the last result of advance in this process
+// markerStore reads and writes the markers of a host's copies, and compares them with the directories and with the mesh's
+// checkpoints. Keeper.dirMu guards it.
+type markerStore struct {
+	cfg     *Config
+	sizedAt map[workload.CopyID]time.Time        // when a checkpoint last took the copy's usage
+	issued  map[workload.CopyID]topology.Lineage // the last result of advance in this process
 }
 
 // assignmentOf returns the assignment of a copy with the wanted data. If s has none, the result
@@ -55,16 +55,16 @@ func assignmentOf(s topology.HostAssignments, id workload.CopyID, want topology.
 
 func copyOf(a topology.Assignment) workload.CopyID { return workload.CopyID(a.Placement.Key()) }
 
-// stored returns the marker of a copy as it is on disk, or the zero marker.
-func (ms *markers) stored(id workload.CopyID) (m marker) {
-	if durable.Read(ms.cfg.file(id, idSuffix), fileFormat, &m) != nil {
-		return marker{}
+// readFromDisk returns the marker of a copy as it is on disk, or the zero marker.
+func (ms *markerStore) readFromDisk(id workload.CopyID) (m dataMarker) {
+	if durable.Read(ms.cfg.copyFilePath(id, idSuffix), fileFormat, &m) != nil {
+		return dataMarker{}
 	}
 	return m
 }
 
-// all returns the copies that have a marker.
-func (ms *markers) all() (ids []workload.CopyID) {
+// copyIDs returns the copies that have a marker.
+func (ms *markerStore) copyIDs() (ids []workload.CopyID) {
 	list, _ := os.ReadDir(ms.cfg.Dir) // there may be none
 	for _, e := range list {
 		name, ok := strings.CutSuffix(e.Name(), idSuffix)
@@ -75,33 +75,33 @@ func (ms *markers) all() (ids []workload.CopyID) {
 	return ids
 }
 
-// newTimeline returns a random id that is above all indexes, which name the timelines of transfers.
-func newTimeline() uint64 { return rand.Uint64() | 1<<63 }
+// newTimelineID returns a random timeline ID. It is above all Raft indexes, which serve as the timeline IDs of transfers.
+func newTimelineID() uint64 { return rand.Uint64() | 1<<63 }
 
-// following returns a name for the present state of a copy's data. A marker that this process has not
-// written may come from an older disk, whose next positions were used already, so it gets a new timeline.
-func (ms *markers) following(id workload.CopyID, m marker) topology.Lineage {
+// nextLineage returns the lineage that names the present state of a copy's data. A marker that this process has not written
+// may come from a restored disk, whose next positions were already used, so it gets a new timeline.
+func (ms *markerStore) nextLineage(id workload.CopyID, m dataMarker) topology.Lineage {
 	if ms.issued[id] == m.Lineage {
 		return m.Lineage.Next()
 	}
-	return m.Lineage.Fork(newTimeline())
+	return m.Lineage.Fork(newTimelineID())
 }
 
-// advance saves the result of following. After an error it returns m.
-func (ms *markers) advance(id workload.CopyID, m marker) (marker, error) {
+// advanceLineage saves a copy's marker with the result of nextLineage, and returns it. After an error it returns m unchanged.
+func (ms *markerStore) advanceLineage(id workload.CopyID, m dataMarker) (dataMarker, error) {
 	next := m
-	next.Lineage = ms.following(id, m)
-	if err := ms.cfg.save(ms.cfg.file(id, idSuffix), next); err != nil {
+	next.Lineage = ms.nextLineage(id, m)
+	if err := ms.cfg.saveJSON(ms.cfg.copyFilePath(id, idSuffix), next); err != nil {
 		return m, err
 	}
 	ms.issued[id] = next.Lineage
 	return next, nil
 }
 
-// read returns the marker of a copy. The mesh's checkpoint replaces a lost one, because it proves
-// that this host has held the data.
-func (ms *markers) read(a topology.Assignment) (m marker, err error) {
-	path := ms.cfg.file(copyOf(a), idSuffix)
+// read returns the marker of a copy. If the marker is lost or damaged, the mesh's checkpoint replaces it, because that
+// proves that this host has held the data.
+func (ms *markerStore) read(a topology.Assignment) (m dataMarker, err error) {
+	path := ms.cfg.copyFilePath(copyOf(a), idSuffix)
 	err = durable.Read(path, fileFormat, &m)
 	damaged := errors.Is(err, durable.ErrDamaged)
 	switch {
@@ -110,66 +110,73 @@ func (ms *markers) read(a topology.Assignment) (m marker, err error) {
 	case m.ID != 0 || a.Checkpoint.Serial == 0:
 		return m, nil
 	case !damaged: // the host's files may be from before the marker was written
-		return marker{ID: a.Data.ID}, nil
+		return dataMarker{ID: a.Data.ID}, nil
 	}
-	m = marker{ID: a.Data.ID, Checkpoint: a.Checkpoint}
-	ms.cfg.Logger.Warn("replace a damaged file with the mesh's record", "error", errors.Join(err, ms.cfg.save(path, m)))
+	m = dataMarker{ID: a.Data.ID, Checkpoint: a.Checkpoint}
+	ms.cfg.Logger.Warn("replace a damaged file with the mesh's record", "error", errors.Join(err, ms.cfg.saveJSON(path, m)))
 	return m, nil
 }
 
-// update inspects the volumes of a copy, and saves its marker if that has changed. A start
-// counts as a change. The returned marker is valid even if it could not be saved.
-func (ms *markers) update(a topology.Assignment, held marker, starts bool) (marker, error) {
+// update inspects the volumes of a copy, and saves its marker if that has changed. If starts is set, the copy is about to
+// start, which counts as a change. The returned marker is valid even if it could not be saved.
+func (ms *markerStore) update(a topology.Assignment, held dataMarker, starts bool) (dataMarker, error) {
 	id, mesh, c, lineage := copyOf(a), a.Checkpoint, held.Checkpoint, held.Lineage
 	if held.ID != a.Data.ID {
 		c, lineage = topology.Checkpoint{}, ""
 	}
+
+	// A marker that is behind the mesh's checkpoint means that the files were replaced by older ones.
 	if c.Serial < mesh.Serial || c.Serial == mesh.Serial && c.Nonce != mesh.Nonce {
-		c, lineage = mesh, lineage.Fork(newTimeline())
-		c.Loss = newLoss("the files of " + ms.cfg.Host + " were older than the mesh's record, as after a restore from a backup")
+		c, lineage = mesh, lineage.Fork(newTimelineID())
+		c.Loss = newDataLoss("the files of " + ms.cfg.Host + " were older than the mesh's record, as after a restore from a backup")
 	} else if c.Serial == 0 {
 		c = mesh // a move carries the description along
 	}
+
 	loss := c.Loss
 	if len(a.Spec.Volumes) > 0 {
-		c = ms.inspect(id, a.Spec, c)
+		c = ms.inspectVolumes(id, a.Spec, c)
 	}
 	if c.Missing != "" {
 		lineage = ""
 	} else if lineage == "" || c.Loss != loss { // the files need not have come from any known state
-		lineage = a.Lineage.Anew(newTimeline())
+		lineage = a.Lineage.Anew(newTimelineID())
 	}
-	if u := ms.cfg.Usage(id); !u.Written.IsZero() && time.Since(ms.sized[id]) >= checkpointEvery && (u.Bytes != c.Bytes || u.Written.UnixMilli() != c.Written) {
-		c.Bytes, c.Written, ms.sized[id] = u.Bytes, u.Written.UnixMilli(), time.Now()
+
+	if u := ms.cfg.Usage(id); !u.Written.IsZero() && time.Since(ms.sizedAt[id]) >= checkpointEvery && (u.Bytes != c.Bytes || u.Written.UnixMilli() != c.Written) {
+		c.Bytes, c.Written, ms.sizedAt[id] = u.Bytes, u.Written.UnixMilli(), time.Now()
 	}
+
+	// The serial rises only after the mesh has recorded the previous one.
 	if c.Serial == mesh.Serial && (starts || c != mesh || c.Serial == 0) {
 		c.Serial, c.Nonce = c.Serial+1, rand.Uint32()
 	}
-	m := marker{a.Data.ID, c, lineage}
+
+	m := dataMarker{a.Data.ID, c, lineage}
 	if m == held {
 		return m, nil
 	}
-	err := ms.cfg.save(ms.cfg.file(id, idSuffix), m)
+	err := ms.cfg.saveJSON(ms.cfg.copyFilePath(id, idSuffix), m)
 	if err == nil && c.Loss != held.Checkpoint.Loss && c.Loss != mesh.Loss {
 		ms.cfg.Logger.Warn("a copy may have lost writes", "copy", id.String(), "why", c.Loss.Why)
 	}
 	return m, err
 }
 
-func newLoss(why string) topology.Loss { return topology.Loss{Nonce: rand.Uint32(), Why: why} }
+func newDataLoss(why string) topology.Loss { return topology.Loss{Nonce: rand.Uint32(), Why: why} }
 
-// inspect returns c with the present state of a copy's volumes. A missing volume stays missing
-// until it holds files again, because a driver may have recreated its directory.
-func (ms *markers) inspect(id workload.CopyID, app intent.App, c topology.Checkpoint) topology.Checkpoint {
+// inspectVolumes returns the checkpoint c, updated with which volumes of a copy hold files and which are missing. A missing volume
+// stays missing until it holds files again, because a driver may have recreated its directory.
+func (ms *markerStore) inspectVolumes(id workload.CopyID, app intent.App, c topology.Checkpoint) topology.Checkpoint {
 	before := c
 	c.Filled, c.Missing = "", ""
 	for _, dir := range app.VolumeDirs() {
-		err := readEntry(filepath.Join(ms.cfg.Dirs.CopyDir(id), dir))
+		err := readOneDirEntry(filepath.Join(ms.cfg.Dirs.CopyDir(id), dir))
 		gone := before.Filled.Has(dir) && errors.Is(err, fs.ErrNotExist)
 		if gone && !before.Missing.Has(dir) {
-			c.Loss = newLoss("its directory " + dir + " was missing on " + ms.cfg.Host)
+			c.Loss = newDataLoss("its directory " + dir + " was missing on " + ms.cfg.Host)
 		}
-		if err == nil && !before.Filled.Has(dir) { // or a power cut could leave a marker for a directory that never was on disk
+		if err == nil && !before.Filled.Has(dir) { // otherwise a power cut could leave a marker for a directory that never reached the disk
 			_ = flushPath(filepath.Join(ms.cfg.Dirs.CopyDir(id), dir))
 		}
 		switch {
@@ -184,8 +191,8 @@ func (ms *markers) inspect(id workload.CopyID, app intent.App, c topology.Checkp
 	return c
 }
 
-// readEntry reads one entry of a directory. It returns io.EOF for an empty one.
-func readEntry(dir string) error {
+// readOneDirEntry reads one entry of a directory. It returns io.EOF for an empty one.
+func readOneDirEntry(dir string) error {
 	f, err := os.OpenFile(dir, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if err != nil {
 		return err
@@ -195,20 +202,21 @@ func readEntry(dir string) error {
 	return err
 }
 
-// updateAll updates the markers of all assigned copies, and returns the checkpoints that the mesh
-// lacks. It returns only saved ones, or the host would seem restored after a restart.
-func (ms *markers) updateAll(s topology.HostAssignments, arrives func(workload.CopyID, topology.Data) bool) (news []topology.CopyCheckpoint) {
-	for id, at := range ms.sized {
+// updateAll updates the markers of all assigned copies, and returns the checkpoints that the mesh lacks. It returns only
+// checkpoints that are saved: otherwise a restart would make the host look as if it had been restored from a backup.
+func (ms *markerStore) updateAll(s topology.HostAssignments, hasArrived func(workload.CopyID, topology.Data) bool) (checkpoints []topology.CopyCheckpoint) {
+	for id, at := range ms.sizedAt {
 		if time.Since(at) >= checkpointEvery {
-			delete(ms.sized, id)
+			delete(ms.sizedAt, id)
 		}
 	}
+
 	for _, a := range s.Assignments {
-		if a.Data.ID == 0 || arrives(copyOf(a), a.Data) {
+		if a.Data.ID == 0 || hasArrived(copyOf(a), a.Data) {
 			continue
 		}
 		m, err := ms.read(a)
-		// A copy that gets its first volume while it runs has no start that would mark it.
+		// A copy that gets its first volume while it runs has no start that would write its marker.
 		adopt := m.ID < a.Data.ID && a.Data.Origin == topology.DataFound && ms.cfg.Runs(a.Placement)
 		if err != nil || m.ID != a.Data.ID && !adopt {
 			continue // left to the copy's start
@@ -216,8 +224,8 @@ func (ms *markers) updateAll(s topology.HostAssignments, arrives func(workload.C
 		if m, err = ms.update(a, m, false); err != nil {
 			ms.cfg.Logger.Debug("save a checkpoint", "error", err)
 		} else if m.Checkpoint.Serial > a.Checkpoint.Serial {
-			news = append(news, topology.CopyCheckpoint{Copy: a.Placement.Key(), Data: m.ID, Checkpoint: m.Checkpoint})
+			checkpoints = append(checkpoints, topology.CopyCheckpoint{Copy: a.Placement.Key(), Data: m.ID, Checkpoint: m.Checkpoint})
 		}
 	}
-	return news
+	return checkpoints
 }

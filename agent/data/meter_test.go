@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// TestStored: apps are measured by their files, a large one in part, and each more rarely
+// TestMeterMeasuresAppsAtGrowingIntervals: apps are measured by their files, a large one in part, and each more rarely
 // with time.
-func TestStored(t *testing.T) {
+func TestMeterMeasuresAppsAtGrowingIntervals(t *testing.T) {
 	apps := filepath.Join(t.TempDir(), "apps")
 	write(t, filepath.Join(apps, "db/0/state/a/b/file"))
 	write(t, filepath.Join(apps, "private/file"))
@@ -27,7 +27,7 @@ func TestStored(t *testing.T) {
 	if err := os.Symlink("/", filepath.Join(apps, "db/0/state/link")); err != nil {
 		t.Fatal(err)
 	}
-	m := &Meter{dirs: []string{apps}, apps: map[string]*storedApp{}}
+	m := &Meter{dirs: []string{apps}, apps: map[string]*measuredApp{}}
 	now := time.Unix(1e9, 0)
 	look := func() string { m.update(func() time.Time { return now }); return fmt.Sprint(m.List()) }
 	if got, want := look(), fmt.Sprint([]api.Stored{{App: "db", Bytes: 9}}); got != want {
@@ -37,11 +37,11 @@ func TestStored(t *testing.T) {
 	if got, want := look(), fmt.Sprint([]api.Stored{{App: "db", Bytes: 9}}); got != want {
 		t.Errorf("at once again: %s, want %s", got, want)
 	}
-	now = now.Add(storedEvery)
+	now = now.Add(measureEvery)
 	if got, want := look(), fmt.Sprint([]api.Stored{{App: "db", Bytes: 13}}); got != want {
 		t.Errorf("later: %s, want %s", got, want)
 	}
-	if got := measure([]string{filepath.Join(apps, "db")}, 3); got.files > 3 || got.left > 0 {
+	if got := measureCopies([]string{filepath.Join(apps, "db")}, 3); got.files > 3 || got.entriesLeft > 0 {
 		t.Errorf("at most 3: %+v", got)
 	}
 	written := time.Unix(1_234_567_890, 0)

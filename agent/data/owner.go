@@ -16,18 +16,19 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/room"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// This file alone replaces, sets aside and deletes the data of copies and mirrors.
+// Only this file replaces, sets aside and deletes the data of copies and mirrors.
 
-// Overwrites implements mirrors.Owner: only an ancestor of the arriving data is overwritten. If one
-// side is of an earlier release, a mirror counts as an ancestor unless the copy has lost writes since.
+// Overwrites implements mirrors.Owner. It reports whether arriving data may overwrite a mirror, which must be its ancestor
+// or the same state. If one side has no lineage, as in earlier releases, the mirror counts as an ancestor unless the copy
+// has lost writes since.
 func (k *Keeper) Overwrites(o topology.MirrorOrder, held transfer.MirrorState, arriving topology.Lineage) bool {
 	mirror := topology.ParseLineage(held.Label)
 	if mirror == "" || arriving == "" {
@@ -37,24 +38,26 @@ func (k *Keeper) Overwrites(o topology.MirrorOrder, held transfer.MirrorState, a
 	return r == topology.RelationOlder || r == topology.RelationSame
 }
 
-// mirrorPart ends the removed.Entry.Part of a mirror.
+// mirrorPart is the suffix of removed.Entry.Part for a mirror.
 const mirrorPart = "-mirror"
 
-// SetMirrorAside implements mirrors.Owner. It does not take settling, under which place waits for holders.
+// SetMirrorAside implements mirrors.Owner: it moves a mirror's tree to removed/. It must not lock dirMu, because
+// installTransferredData holds that lock while it waits for the mirror.
 func (k *Keeper) SetMirrorAside(id workload.CopyID, tree string, st transfer.MirrorState) error {
-	return k.setTreeAside(tree, id.App, strconv.Itoa(id.N)+mirrorPart, topology.ParseLineage(st.Label))
+	return k.moveTreeToRemoved(tree, id.App, strconv.Itoa(id.N)+mirrorPart, topology.ParseLineage(st.Label))
 }
 
-// setTransferAside ends a complete transfer that may have been the data of its copy, and was never placed.
-func (k *Keeper) setTransferAside(n note) error {
-	if err := k.setTreeAside(filepath.Join(k.incoming(n.ID), transfer.Data), n.App, strconv.Itoa(n.N), n.Lineage); err != nil {
+// moveTransferToRemoved moves the files of a complete transfer to removed/. The transfer was never put in place, but may have
+// been its copy's current data.
+func (k *Keeper) moveTransferToRemoved(n transferRecord) error {
+	if err := k.moveTreeToRemoved(filepath.Join(k.incomingTransferDir(n.ID), transfer.Data), n.App, strconv.Itoa(n.N), n.Lineage); err != nil {
 		return err
 	}
-	return removeIncoming(k.incoming(n.ID))
+	return removeIncomingTransfer(k.incomingTransferDir(n.ID))
 }
 
-func (k *Keeper) setTreeAside(tree, app, part string, l topology.Lineage) error {
-	defer notify.Send(k.wake)
+func (k *Keeper) moveTreeToRemoved(tree, app, part string, l topology.Lineage) error {
+	defer wakeup.Send(k.wake)
 	root, err := os.OpenRoot(filepath.Dir(tree))
 	if err != nil {
 		return err
@@ -63,89 +66,94 @@ func (k *Keeper) setTreeAside(tree, app, part string, l topology.Lineage) error 
 	return k.cfg.Removed.Labelling(app, part, removed.Label{Lineage: string(l)}, func() error { return k.cfg.Removed.Remove(root, filepath.Base(tree), app, part) })
 }
 
-// setAside moves the directory of a stopped copy to removed/. The caller holds settling.
-func (k *Keeper) setAside(ctx context.Context, id workload.CopyID) error {
-	return k.giveUp(id, func() error { return k.cfg.Dirs.ReplaceDir(ctx, id, "") })
+// moveCopyDirToRemoved moves the directory of a stopped copy to removed/. The caller holds dirMu.
+func (k *Keeper) moveCopyDirToRemoved(ctx context.Context, id workload.CopyID) error {
+	return k.removeCopyData(id, func() error { return k.cfg.Dirs.ReplaceDir(ctx, id, "") })
 }
 
-// giveUp labels what a driver moves to removed/, and removes the marker of the copy.
-func (k *Keeper) giveUp(id workload.CopyID, remove func() error) error {
-	defer notify.Send(k.wake)
+// removeCopyData calls remove, with which a driver moves a copy's directory to removed/. It labels that entry with the
+// data's ID and lineage, and deletes the copy's marker.
+func (k *Keeper) removeCopyData(id workload.CopyID, remove func() error) error {
+	defer wakeup.Send(k.wake)
 	var label removed.Label
-	if m := k.markers.stored(id); m.ID != 0 {
-		label = removed.Label{ID: k.leftID(id, m), Lineage: string(k.markers.following(id, m))}
+	if m := k.markers.readFromDisk(id); m.ID != 0 {
+		label = removed.Label{ID: k.keptDataIDOfCopy(id, m), Lineage: string(k.markers.nextLineage(id, m))}
 	}
 	if err := k.cfg.Removed.Labelling(id.App, strconv.Itoa(id.N), label, remove); err != nil {
 		return err
 	}
 	delete(k.markers.issued, id)
-	if err := os.Remove(k.cfg.file(id, idSuffix)); !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(k.cfg.copyFilePath(id, idSuffix)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-var errNotBrought = errors.New("the files of the transfer are gone")
+var errTransferFilesGone = errors.New("the files of the transfer are gone")
 
-// place makes the data of a complete transfer that of a stopped copy. The marker is saved before the
-// last rename, so after a crash it says whether a transfer without files has been placed.
-func (k *Keeper) place(ctx context.Context, id workload.CopyID, want topology.Data) (marker, error) {
-	n, _ := k.brought(id, want.ID)
-	tree := filepath.Join(k.incoming(want.ID), transfer.Data)
-	if err := k.collect(ctx, n, tree); err != nil {
-		return marker{}, err
+// installTransferredData replaces the directory of a stopped copy by the data of a complete transfer. The marker is saved
+// before the last rename, so after a crash it shows whether a transfer without files has been put in place.
+func (k *Keeper) installTransferredData(ctx context.Context, id workload.CopyID, want topology.Data) (dataMarker, error) {
+	n, _ := k.completedTransfer(id, want.ID)
+	tree := filepath.Join(k.incomingTransferDir(want.ID), transfer.Data)
+	if err := k.moveLocalSource(ctx, n, tree); err != nil {
+		return dataMarker{}, err
 	}
 	if !exists(tree) {
-		if m := k.markers.stored(id); m.ID == want.ID {
+		if m := k.markers.readFromDisk(id); m.ID == want.ID {
 			return m, nil
 		}
-		return marker{}, errNotBrought
+		return dataMarker{}, errTransferFilesGone
 	}
-	m := marker{ID: want.ID, Lineage: n.Lineage.Fork(want.ID)}
-	if err := k.setAside(ctx, id); err != nil {
+
+	m := dataMarker{ID: want.ID, Lineage: n.Lineage.Fork(want.ID)}
+	if err := k.moveCopyDirToRemoved(ctx, id); err != nil {
 		return m, err
 	}
-	if err := k.cfg.save(k.cfg.file(id, idSuffix), m); err != nil {
+	if err := k.cfg.saveJSON(k.cfg.copyFilePath(id, idSuffix), m); err != nil {
 		return m, err
 	}
 	k.log.Info("data of a copy takes its place", "copy", id.String(), "transfer", want.ID)
 	return m, k.cfg.Dirs.ReplaceDir(ctx, id, tree)
 }
 
-// collect renames the mirror or the kept data that a note names to tree, if it is still there.
-func (k *Keeper) collect(ctx context.Context, n note, tree string) error {
+// moveLocalSource renames the mirror or the kept data that a transfer's note names to tree, if it is still there.
+func (k *Keeper) moveLocalSource(ctx context.Context, n transferRecord, tree string) error {
 	if n.Mirror != 0 {
-		return k.Mirrors.Take(ctx, n.copy(), n.Mirror, tree)
+		return k.Mirrors.Take(ctx, n.copyID(), n.Mirror, tree)
 	}
 	if n.Kept == "" || exists(tree) {
 		return nil
 	}
-	e, ok := k.entry(n.Kept)
+	e, ok := k.removedEntry(n.Kept)
 	if !ok {
 		return nil
 	}
 	if err := program.MoveDir(e.Path, tree); err != nil {
 		return err
 	}
-	return k.cfg.Removed.Delete(e) // its label
+	return k.cfg.Removed.Delete(e) // only its label is left
 }
 
-// Claim sets aside what a deleted app has left to a copy of the app that was declared at the index created.
+// Claim prepares a copy's directory for the app that was declared at the Raft index created. It sets aside the files that a
+// deleted app of the same name has left there.
 func (k *Keeper) Claim(ctx context.Context, id workload.CopyID, created uint64) error {
-	k.settling.Lock()
-	defer k.settling.Unlock()
-	return k.claim(ctx, id, created)
+	k.dirMu.Lock()
+	defer k.dirMu.Unlock()
+	return k.claimCopyDirLocked(ctx, id, created)
 }
 
-func (k *Keeper) claim(ctx context.Context, id workload.CopyID, created uint64) error {
+func (k *Keeper) claimCopyDirLocked(ctx context.Context, id workload.CopyID, created uint64) error {
 	purge := func() error {
-		if err := k.purgeBefore(ctx, id, created, k.cfg.Purge); err != nil {
+		if err := k.purgeDataOlderThan(ctx, id, created, k.cfg.Purge); err != nil {
 			return fmt.Errorf("remove the files of a deleted app of this name: %w", err)
 		}
 		return nil
 	}
-	// A recovered log may lack an app, which then finds its data when it is declared again.
-	if m := k.markers.stored(id); m.ID != 0 && m.ID < created && topology.Recoveries(m.ID) == topology.Recoveries(created) {
+
+	// Data from before a recovery of the Raft log is kept: the log may lack an app, which then finds its data when it is
+	// declared again.
+	if m := k.markers.readFromDisk(id); m.ID != 0 && m.ID < created && topology.Recoveries(m.ID) == topology.Recoveries(created) {
 		if err := purge(); err != nil {
 			return err
 		}
@@ -153,32 +161,34 @@ func (k *Keeper) claim(ctx context.Context, id workload.CopyID, created uint64) 
 	return k.cfg.Earlier(id, created, purge)
 }
 
-// Purge has purge remove the files of a copy, unless its data has come at the index before or later.
+// Purge calls purge to remove the files of a copy, unless the copy got its data at or after the Raft index before.
 func (k *Keeper) Purge(ctx context.Context, id workload.CopyID, before uint64, purge func(context.Context, workload.CopyID) error) error {
-	k.settling.Lock()
-	defer k.settling.Unlock()
-	return k.purgeBefore(ctx, id, before, purge)
+	k.dirMu.Lock()
+	defer k.dirMu.Unlock()
+	return k.purgeDataOlderThan(ctx, id, before, purge)
 }
 
-func (k *Keeper) purgeBefore(ctx context.Context, id workload.CopyID, before uint64, purge func(context.Context, workload.CopyID) error) error {
-	if k.markers.stored(id).ID >= before {
+func (k *Keeper) purgeDataOlderThan(ctx context.Context, id workload.CopyID, before uint64, purge func(context.Context, workload.CopyID) error) error {
+	if k.markers.readFromDisk(id).ID >= before {
 		return nil
 	}
-	return k.giveUp(id, func() error { return purge(ctx, id) })
+	return k.removeCopyData(id, func() error { return purge(ctx, id) })
 }
 
-// Clear sets aside all that is left in the directories of copies, for a host that is being removed.
+// Clear moves all remaining data of copies, mirrors and complete transfers to removed/, for a host that is being removed
+// from the mesh.
 func (k *Keeper) Clear(dirs []string) error {
-	k.settling.Lock()
-	defer k.settling.Unlock()
-	for _, path := range k.notes() {
-		var n note
+	k.dirMu.Lock()
+	defer k.dirMu.Unlock()
+	for _, path := range k.transferRecordPaths() {
+		var n transferRecord
 		if filepath.Base(path) == doneFile && durable.Read(path, fileFormat, &n) == nil {
-			if err := k.setTransferAside(n); err != nil {
+			if err := k.moveTransferToRemoved(n); err != nil {
 				return err
 			}
 		}
 	}
+
 	if err := k.Mirrors.Clear(); err != nil {
 		return err
 	}
@@ -189,10 +199,10 @@ func (k *Keeper) Clear(dirs []string) error {
 	return errors.Join(errs...)
 }
 
-// Delete deletes kept data for good.
+// Delete permanently deletes the kept data with this ID, unless a copy still needs it.
 func (k *Keeper) Delete(ctx context.Context, id string) error {
-	defer notify.Send(k.wake)
-	e, err := k.findKept(ctx, id)
+	defer wakeup.Send(k.wake)
+	e, err := k.findKeptData(ctx, id)
 	switch {
 	case errors.Is(err, errNotKept):
 		return nil
@@ -204,28 +214,29 @@ func (k *Keeper) Delete(ctx context.Context, id string) error {
 	return k.cfg.Removed.Delete(e)
 }
 
-// Expire deletes the entries of removed/ that have been kept for long enough and are not needed. On a full
-// disk it deletes at least the oldest, and then reports that it has. A host without a mesh has no Keeper.
-func Expire(store *removed.Store, needed func(removed.Entry) bool, log *slog.Logger) (madeRoom bool) {
+// Expire deletes the entries of removed/ that have been kept for long enough and are not needed. On a full disk it deletes
+// at least the oldest, and reports whether it has freed space there. It is not a method, because a host without a mesh has
+// no Keeper.
+func Expire(store *removed.Store, needed func(removed.Entry) bool, log *slog.Logger) (freedSpace bool) {
 	list := store.List()
 	full := len(list) > 0 && room.Full(list[0].Path)
-	if len(expired(list, time.Now(), full)) == 0 {
+	if len(expiredEntries(list, time.Now(), full)) == 0 {
 		return false
 	}
-	for _, e := range expired(slices.DeleteFunc(list, needed), time.Now(), full) {
+	for _, e := range expiredEntries(slices.DeleteFunc(list, needed), time.Now(), full) {
 		log.Info("delete removed data", "path", e.Path, "kept_until", e.Until, "disk_full", full)
 		if err := store.Delete(e); err != nil {
 			log.Warn("delete removed data", "error", err)
 		} else {
-			madeRoom = full
+			freedSpace = full
 		}
 	}
-	return madeRoom
+	return freedSpace
 }
 
-// expired returns the entries to delete from a list that is sorted oldest first. On a full disk
+// expiredEntries returns the entries to delete from a list that is sorted oldest first. On a full disk
 // it returns at least the oldest.
-func expired(list []removed.Entry, now time.Time, full bool) []removed.Entry {
+func expiredEntries(list []removed.Entry, now time.Time, full bool) []removed.Entry {
 	n := 0
 	for n < len(list) && !list[n].Until.After(now) {
 		n++

@@ -11,7 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
@@ -56,7 +56,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func (h *host) lineage() topology.Lineage { return h.markers.stored(db).Lineage }
+func (h *host) lineage() topology.Lineage { return h.markers.readFromDisk(db).Lineage }
 
 // keeps returns the only entry of removed/, and checks its content.
 func (h *host) keeps(t *testing.T, want string) removed.Entry {
@@ -93,7 +93,7 @@ func TestMoveContinuesTheLineage(t *testing.T) {
 	n := newNet(t, "a", "b")
 	a, b := begun(t, n, "a"), n.hosts["b"]
 	n.move(10, topology.Data{ID: 5}, a, b, "second")
-	a.tidy(t.Context())
+	a.cleanUpTransfers(t.Context())
 	if r := a.lineageOf(a.keeps(t, "second")).Compare(b.lineage()); r != topology.RelationOlder {
 		t.Errorf("the data that stays behind is %s", r)
 	}
@@ -110,15 +110,15 @@ func TestDiskThatWasPutBackForks(t *testing.T) {
 		return l
 	}
 	round("")
-	saved, err := os.ReadFile(a.cfg.file(db, idSuffix))
+	saved, err := os.ReadFile(a.cfg.copyFilePath(db, idSuffix))
 	must(t, err)
 	mirror := round("")
 	for _, heard := range []topology.Lineage{"", mirror} { // the round is for another holder, or for this one
 		a.stop()
-		must(t, os.WriteFile(a.cfg.file(db, idSuffix), saved, 0o600))
+		must(t, os.WriteFile(a.cfg.copyFilePath(db, idSuffix), saved, 0o600))
 		n.start(a)
 		round(heard)
-		lost := a.markers.stored(db).Checkpoint.Loss.Why != ""
+		lost := a.markers.readFromDisk(db).Checkpoint.Loss.Why != ""
 		if r := mirror.Compare(round("")); r != topology.RelationForked || lost != (heard != "") {
 			t.Errorf("heard %q: the mirror is %s; a loss is recorded: %t", heard, r, lost)
 		}
@@ -134,8 +134,8 @@ func TestCompleteTransferIsKeptIfItMayHaveBeenTheData(t *testing.T) {
 		b.until(t, 10, done)
 		b.stop()
 		b.Set(slice(topology.Data{}))
-		must(t, b.tidyOne(t.Context(), b.done(10), noteOf(0, o), topology.CopyData{Host: "a", Number: number}))
-		if exists(b.incoming(10)) || (len(b.cfg.Removed.List()) == 1) != kept {
+		must(t, b.cleanUpEndedTransfer(t.Context(), b.transferDoneFilePath(10), transferRecordOf(0, o), topology.CopyData{Host: "a", Number: number}))
+		if exists(b.incomingTransferDir(10)) || (len(b.cfg.Removed.List()) == 1) != kept {
 			t.Errorf("the copy has data %d, and the host keeps %+v", number, b.cfg.Removed.List())
 		}
 	}
@@ -146,14 +146,14 @@ func TestKeptDataIsNotDeletedWhileACopyNeedsIt(t *testing.T) {
 	must(t, a.Settle(t.Context(), db, empty))
 	a.put(t, "second")
 	o := order(10, "a", "a", false)
-	o.Source = topology.Source{Holder: topology.Holder{Host: "a"}, Kept: a.idOf(a.keeps(t, "first"))}
+	o.Source = topology.Source{Holder: topology.Holder{Host: "a"}, Kept: a.keptDataIDOfEntry(a.keeps(t, "first"))}
 	o.Spec.Volumes = map[string]intent.Volume{"data": {}}
 	a.Set(slice(empty, o))
 	a.until(t, 10, done)
 	if err := a.Delete(t.Context(), o.Source.Kept); err == nil {
 		t.Error("the source of a recovery was deleted")
 	}
-	if err := a.Delete(t.Context(), a.leftID(db, a.markers.stored(db))); err != nil {
+	if err := a.Delete(t.Context(), a.keptDataIDOfCopy(db, a.markers.readFromDisk(db))); err != nil {
 		t.Error(err)
 	}
 	a.has(t, "second")
@@ -161,11 +161,11 @@ func TestKeptDataIsNotDeletedWhileACopyNeedsIt(t *testing.T) {
 	a.Set(slice(restored))
 	must(t, a.Settle(t.Context(), db, restored))
 	a.has(t, "first")
-	must(t, a.Delete(t.Context(), a.idOf(a.keeps(t, "second"))))
+	must(t, a.Delete(t.Context(), a.keptDataIDOfEntry(a.keeps(t, "second"))))
 	waittest.Until(t, "nothing is kept", func() bool { return len(a.Inventory().Kept) == 0 })
 }
 
-func TestRestoreChecksTheRoomFirst(t *testing.T) {
+func TestRestoreChecksFreeSpaceFirst(t *testing.T) {
 	a, o := begun(t, newNet(t, "a"), "a"), order(10, "a", "a", false)
 	o.Source = topology.Source{Target: "vault", Snapshot: "1234", Bytes: 1 << 60}
 	a.Set(slice(topology.Data{ID: 5}, o))
@@ -183,7 +183,7 @@ func TestExpired(t *testing.T) {
 		full bool
 		want int
 	}{{list, false, 2}, {list, true, 2}, {list[2:], false, 0}, {list[2:], true, 1}, {nil, true, 0}} {
-		if got := expired(c.list, now, c.full); len(got) != c.want {
+		if got := expiredEntries(c.list, now, c.full); len(got) != c.want {
 			t.Errorf("of %v, full %t: %v", c.list, c.full, got)
 		}
 	}

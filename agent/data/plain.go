@@ -13,8 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 )
 
-// Plain is the workload.Dirs of a driver that has none: each copy has Apps/<app>/<n>, which
-// belongs to this process.
+// Plain implements workload.Dirs for a driver that does not. Each copy has the directory Apps/<app>/<n>, which belongs to
+// the user of this process.
 type Plain struct {
 	Apps    string
 	Removed *removed.Store

@@ -13,32 +13,32 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// step is the work needed before a copy can start on its data.
-type step int
+// dataPrepStep is the work needed before a copy can start on its data.
+type dataPrepStep int
 
 const (
-	stepNone  step = iota // its directory holds that data
-	stepAdopt             // the content of its directory becomes that data
-	stepPlace             // the transferred data replaces its directory
-	stepClear             // it begins with an empty directory
-	stepLose              // its data is not here
+	stepNone  dataPrepStep = iota // its directory holds that data
+	stepAdopt                     // the content of its directory becomes that data
+	stepPlace                     // the transferred data replaces its directory
+	stepClear                     // it begins with an empty directory
+	stepLose                      // its data is not here
 )
 
-// next decides on the step. Held is the number of the data that the directory holds, 0 if
-// that is not known; brought says that the transfer of the wanted number is complete here.
-func next(a topology.Assignment, held uint64, brought bool) step {
+// nextDataPrepStep decides what must happen before a copy starts. held is the ID of the data that its directory holds, 0 if
+// unknown. arrived means that a transfer of the wanted data is complete on this host.
+func nextDataPrepStep(a topology.Assignment, heldDataID uint64, arrived bool) dataPrepStep {
 	switch want := a.Data; {
 	case want.ID == 0: // an app without volumes
 		return stepNone
-	case brought:
+	case arrived:
 		return stepPlace
-	case held == want.ID:
+	case heldDataID == want.ID:
 		return stepNone
 	case a.Checkpoint.Serial > 0: // this host has had the data
 	case want.Origin == topology.DataFound:
@@ -52,89 +52,99 @@ func next(a topology.Assignment, held uint64, brought bool) step {
 // Settle puts the wanted data into the directory of a stopped copy. If the data is not here, it
 // fails and the copy must not start.
 func (k *Keeper) Settle(ctx context.Context, id workload.CopyID, want topology.Data) error {
-	k.settling.Lock()
-	defer k.settling.Unlock()
-	return k.settle(ctx, id, want)
+	k.dirMu.Lock()
+	defer k.dirMu.Unlock()
+	return k.prepareCopyDataLocked(ctx, id, want)
 }
 
-func (k *Keeper) settle(ctx context.Context, id workload.CopyID, want topology.Data) error {
+func (k *Keeper) prepareCopyDataLocked(ctx context.Context, id workload.CopyID, want topology.Data) error {
 	if want.ID == 0 {
 		return nil
 	}
-	s, _ := k.current()
+	s, _ := k.currentAssignments()
 	a := assignmentOf(s, id, want)
-	if err := k.claim(ctx, id, a.Created); err != nil {
+	if err := k.claimCopyDirLocked(ctx, id, a.Created); err != nil {
 		return err
 	}
 	held, err := k.markers.read(a)
 	if err != nil {
 		return err
 	}
-	todo := next(a, held.ID, k.has(id, want))
+
+	todo := nextDataPrepStep(a, held.ID, k.hasDataArrived(id, want))
 	if todo != stepNone && slices.ContainsFunc(s.Assignments, func(b topology.Assignment) bool { return copyOf(b) == id && b.Data != want }) {
 		return errors.New("its data is being replaced")
 	}
 	if todo == stepPlace {
-		if held, err = k.place(ctx, id, want); errors.Is(err, errNotBrought) {
+		if held, err = k.installTransferredData(ctx, id, want); errors.Is(err, errTransferFilesGone) {
 			todo = stepLose
 		} else if err != nil {
 			return err
 		}
 	}
-	if todo == stepLose && len(a.Spec.Volumes) == 0 { // no marker could say what is missing
-		return &workload.StartError{ID: id, Err: fmt.Errorf("its data is not on this host%s", k.remedies(id))}
+
+	if todo == stepLose && len(a.Spec.Volumes) == 0 { // without volumes, no marker could record what is missing
+		return &workload.StartError{ID: id, Err: fmt.Errorf("its data is not on this host%s", k.missingDataRemedies(id))}
 	}
 	if todo == stepLose && a.Checkpoint.Serial == 0 {
 		a.Checkpoint.Filled = cmp.Or(a.Checkpoint.Filled, topology.DirSet(strings.Join(a.Spec.VolumeDirs(), " ")))
 	}
 	if todo == stepClear || todo == stepLose {
-		if err := k.setAside(ctx, id); err != nil {
+		if err := k.moveCopyDirToRemoved(ctx, id); err != nil {
 			return err
 		}
 	}
+
 	held, err = k.markers.update(a, held, true)
 	if todo != stepNone { // otherwise the old marker is enough: a full disk must not prevent a restart
 		if err != nil {
 			return err
 		}
-		if err := removeIncoming(k.incoming(want.ID)); err != nil {
+		if err := removeIncomingTransfer(k.incomingTransferDir(want.ID)); err != nil {
 			return err
 		}
 	}
-	notify.Send(k.wake)
-	if err := k.missing(id, held); err != nil {
+
+	wakeup.Send(k.wake)
+	if err := k.checkMissingVolume(id, held); err != nil {
 		return &workload.StartError{ID: id, Err: err}
 	}
 	return nil
 }
 
-// missing returns an error if a volume of the copy is gone.
-func (k *Keeper) missing(id workload.CopyID, m marker) error {
+// checkMissingVolume returns an error, with remedies, if the marker says that a volume of the copy is missing.
+func (k *Keeper) checkMissingVolume(id workload.CopyID, m dataMarker) error {
 	dir := m.Checkpoint.Missing.First()
 	if dir == "" {
 		return nil
 	}
-	r := k.remedies(id)
+	r := k.missingDataRemedies(id)
 	r.Volume = filepath.Base(dir)
 	return fmt.Errorf("its data is missing: %s is gone%s", filepath.Join(k.cfg.Dirs.CopyDir(id), dir), r)
 }
 
-// remedies returns those that this host knows of. The leader's status has all.
-func (k *Keeper) remedies(id workload.CopyID) topology.Remedies {
+// missingDataRemedies returns the ways to recover a copy's missing data that this host knows of. The leader's status lists
+// all of them.
+func (k *Keeper) missingDataRemedies(id workload.CopyID) topology.Remedies {
 	r := topology.Remedies{Copy: topology.CopyKey(id), Host: k.cfg.Host, Empty: true}
-	s, _ := k.current()
+	s, _ := k.currentAssignments()
 	for _, o := range s.Mirrors {
 		if o.Copy == r.Copy {
 			r.Mirror, r.Backup = true, r.Backup || o.Backup.To != ""
 		}
 	}
-	r.Backup = r.Backup || savedHere(s, id)
+	r.Backup = r.Backup || slices.ContainsFunc(s.Backups, func(o topology.BackupOrder) bool { return o.Copy == r.Copy })
+
+	// Only the leader knows whether peers are ready, and whether a restore would overwrite their data.
+	if slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return a.Placement.Key() == r.Copy && a.Spec.HasPeers() }) {
+		r.Backup = false
+	}
 	return r
 }
 
-// has reports whether a transfer has brought the data for a copy.
-func (k *Keeper) has(id workload.CopyID, want topology.Data) bool {
-	_, ok := k.brought(id, want.ID)
+// hasDataArrived reports whether a transfer of the wanted data of a copy is complete on this host.
+func (k *Keeper) hasDataArrived(id workload.CopyID, want topology.Data) bool {
+	_, ok := k.completedTransfer(id, want.ID)
 	return ok
 }
 
@@ -143,9 +153,9 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// removeIncoming removes the directory of a transfer. The done file goes first, or a crash
-// could leave partial data marked as complete.
-func removeIncoming(dir string) error {
+// removeIncomingTransfer removes the directory of a transfer. It removes the done file first, or a crash could leave partial data
+// marked as complete.
+func removeIncomingTransfer(dir string) error {
 	if err := os.Remove(filepath.Join(dir, doneFile)); err == nil {
 		if err := durable.SyncDir(dir); err != nil {
 			return err
@@ -154,12 +164,12 @@ func removeIncoming(dir string) error {
 	return transfer.Remove(dir)
 }
 
-// settleAll puts data in place as soon as it arrives, even for copies that are not to start:
-// later assignments may not name them.
-func (k *Keeper) settleAll(ctx context.Context, s topology.HostAssignments) {
+// installArrivedTransfers puts transferred data in place as soon as it arrives, even for copies that are stopped, because later
+// assignments may not name those copies.
+func (k *Keeper) installArrivedTransfers(ctx context.Context, s topology.HostAssignments) {
 	for _, a := range s.Assignments {
 		id := workload.CopyID{App: a.Placement.App, N: a.Placement.N}
-		if !k.has(id, a.Data) {
+		if !k.hasDataArrived(id, a.Data) {
 			continue
 		}
 		if err := k.Settle(ctx, id, a.Data); err != nil { // its start tries again, and says why it cannot

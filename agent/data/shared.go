@@ -16,13 +16,13 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// WithLenders returns the assignments, and one more for each lender that has its data on the host
-// and no copy, such as a job between its runs. Such an assignment describes only the data.
+// WithLenders returns the assignments, plus one for each lender (a copy whose volume another app borrows) that has data on
+// this host but is not placed, such as a job between its runs. Such an added assignment describes only the data.
 func WithLenders(placed []topology.Assignment) []topology.Assignment {
 	all := slices.Clip(placed)
 	for i := range placed {
@@ -46,19 +46,20 @@ func WithLenders(placed []topology.Assignment) []topology.Assignment {
 	return all
 }
 
-// Share makes a directory in a volume of the copy id ready to be mounted by other copies, or by that
-// copy itself. dir is the volume in the copy's directory, and subdir may be empty. It fails while the
-// data that the latest assignments name is not here. With starts, the use counts as a change of the data.
+// Share makes a directory in a volume of the copy id ready to be mounted by other copies, or by that copy itself. dir is the
+// volume's path in the copy's directory, and subdir may be empty. Share fails while the data that the latest assignments
+// name is not here. If starts is set, the use counts as a change of the data.
 func (k *Keeper) Share(ctx context.Context, id workload.CopyID, dir, subdir string, starts bool) error {
-	a, _, err := k.assignedHere(id)
+	a, _, err := k.localAssignment(id)
 	if err != nil || a.Data.ID == 0 {
 		return fmt.Errorf("host %s does not have it", k.cfg.Host)
 	}
-	if err := k.prepare(ctx, a); err != nil {
+	if err := k.prepareCopyDir(ctx, a); err != nil {
 		return err
 	}
-	k.settling.Lock()
-	defer k.settling.Unlock()
+
+	k.dirMu.Lock()
+	defer k.dirMu.Unlock()
 	held, err := k.markers.read(a)
 	if err != nil {
 		return err
@@ -67,35 +68,37 @@ func (k *Keeper) Share(ctx context.Context, id workload.CopyID, dir, subdir stri
 		return errors.New("it is being replaced")
 	}
 	held, _ = k.markers.update(a, held, false) // a full disk must not prevent a start
-	if err := k.missing(id, held); err != nil {
+	if err := k.checkMissingVolume(id, held); err != nil {
 		return &workload.StartError{ID: id, Err: err}
 	}
-	if err := makeShared(k.cfg.Dirs.CopyDir(id), path.Join(dir, subdir)); err != nil {
+
+	if err := makeSharedVolumeDirs(k.cfg.Dirs.CopyDir(id), path.Join(dir, subdir)); err != nil {
 		return &workload.StartError{ID: id, Err: err}
 	}
 	if starts {
-		_, _ = k.markers.update(a, held, true) // likewise
-		notify.Send(k.wake)
+		_, _ = k.markers.update(a, held, true) // a full disk must not prevent a start
+		wakeup.Send(k.wake)
 	}
 	return nil
 }
 
-// makeShared makes the directories of a path in a copy's directory. Each new one gets the owner of
+// makeSharedVolumeDirs makes the directories of a path in a copy's directory. Each new one gets the owner of
 // its parent. It refuses links, because they could lead out of the volume.
-func makeShared(own, below string) error {
-	if !exists(own) {
-		app := filepath.Dir(own)
-		if err := errors.Join(durable.MkdirAll(app, 0o711), os.Chmod(app, 0o711), os.Mkdir(own, 0o700)); err != nil && !exists(own) {
+func makeSharedVolumeDirs(copyDir, subpath string) error {
+	if !exists(copyDir) {
+		app := filepath.Dir(copyDir)
+		if err := errors.Join(durable.MkdirAll(app, 0o711), os.Chmod(app, 0o711), os.Mkdir(copyDir, 0o700)); err != nil && !exists(copyDir) {
 			return err
 		}
 	}
-	parent, err := os.OpenRoot(own)
-	for name := range strings.SplitSeq(below, "/") {
+
+	parent, err := os.OpenRoot(copyDir)
+	for name := range strings.SplitSeq(subpath, "/") {
 		if err != nil {
 			break
 		}
 		outer := parent
-		parent, err = enterShared(outer, name)
+		parent, err = openOrCreateSubdir(outer, name)
 		outer.Close()
 	}
 	if err != nil {
@@ -104,7 +107,7 @@ func makeShared(own, below string) error {
 	return parent.Close()
 }
 
-func enterShared(parent *os.Root, name string) (*os.Root, error) {
+func openOrCreateSubdir(parent *os.Root, name string) (*os.Root, error) {
 	info, err := parent.Lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		if info, err = parent.Stat("."); err == nil {
@@ -124,8 +127,8 @@ func enterShared(parent *os.Root, name string) (*os.Root, error) {
 	return parent.OpenRoot(name)
 }
 
-// borrowedAt returns the borrowed volume of a copy with the directory that locate has returned.
-func borrowedAt(a topology.Assignment, dir string) (topology.Borrowed, bool) {
+// borrowedVolumeAt returns the borrowed volume of a copy that has the directory dir, as resolveVolumePath returns it.
+func borrowedVolumeAt(a topology.Assignment, dir string) (topology.Borrowed, bool) {
 	i := slices.IndexFunc(a.Borrowed, func(b topology.Borrowed) bool { return a.Spec.VolumeDir(b.Volume) == dir })
 	if i < 0 {
 		return topology.Borrowed{}, false
@@ -133,22 +136,24 @@ func borrowedAt(a topology.Assignment, dir string) (topology.Borrowed, bool) {
 	return a.Borrowed[i], true
 }
 
-// withBorrowed calls use with the directory that a copy sees in a borrowed volume.
-func (k *Keeper) withBorrowed(ctx context.Context, a topology.Assignment, b topology.Borrowed, writes bool, use func(*os.Root) error) error {
+// withBorrowedVolume calls use with the directory that a copy sees in a volume that it borrows from another app.
+func (k *Keeper) withBorrowedVolume(ctx context.Context, a topology.Assignment, b topology.Borrowed, writes bool, use func(*os.Root) error) error {
 	id, v := workload.CopyID(b.Lender), a.Spec.Volumes[b.Volume]
-	before, moving, _ := k.assignedHere(id) // Share reports a lender that is not here
+	before, moving, _ := k.localAssignment(id) // Share reports a lender that is not here
 	switch {
 	case writes && v.ReadOnly:
 		return fmt.Errorf("volume %s is read-only for app %s; copy the files to %s:%s", b.Volume, a.Spec.Name, id, path.Join(path.Base(b.Dir), v.Subdir))
 	case writes && moving:
 		return fmt.Errorf("the data of %s is moving to another host; copy the files after the move", id)
 	}
+
 	if err := k.Share(ctx, id, b.Dir, v.Subdir, false); err != nil {
-		if lasting, ok := errors.AsType[*workload.StartError](err); ok {
-			err = lasting.Err
+		if permanent, ok := errors.AsType[*workload.StartError](err); ok {
+			err = permanent.Err
 		}
 		return fmt.Errorf("volume %s has its files in the data of %s: %w", b.Volume, id, err)
 	}
+
 	volume, err := k.openVolume(id, b.Dir)
 	if err != nil {
 		return err
@@ -159,8 +164,9 @@ func (k *Keeper) withBorrowed(ctx context.Context, a topology.Assignment, b topo
 		return err
 	}
 	defer dir.Close()
+
 	if err := use(dir); err != nil || !writes {
 		return err
 	}
-	return k.finishWrite(before, b.Dir)
+	return k.flushUserWrite(before, b.Dir)
 }

@@ -12,20 +12,20 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// tidyEvery is how often a Keeper looks for data that copies have left or are to have.
+// tidyEvery is how often a Keeper cleans up after copies that have moved and transfers that have ended.
 const tidyEvery = 20 * time.Second
 
-// noteSent records which copies may leave with their data, or start elsewhere from a mirror or backup.
-// This host may never see the assignments that stop them, if the next ones follow at once. A note that
-// a full disk refuses is tried again at each call.
-func (k *Keeper) noteSent(s topology.HostAssignments) {
+// recordCopiesThatMayLeave writes a note for each copy that may leave with its data, or start elsewhere from a mirror or
+// backup. The note is needed because this host may never see the assignments that stop such a copy, if the next ones follow
+// at once. A note that a full disk refuses is tried again at each call.
+func (k *Keeper) recordCopiesThatMayLeave(s topology.HostAssignments) {
 	mayLeave := func(key topology.CopyKey) {
-		if path := k.cfg.file(workload.CopyID(key), sentSuffix); !exists(path) {
-			k.unsaved[path] = note{App: key.App, N: key.N}
+		if path := k.cfg.copyFilePath(workload.CopyID(key), sentSuffix); !exists(path) {
+			k.unsavedNotes[path] = transferRecord{App: key.App, N: key.N}
 		}
 	}
 	for _, o := range s.Mirrors {
@@ -36,97 +36,102 @@ func (k *Keeper) noteSent(s topology.HostAssignments) {
 	for _, o := range s.Backups {
 		mayLeave(o.Copy)
 	}
+
 	for _, o := range s.Transfers {
-		n := noteOf(s.Era, o)
-		path := k.cfg.file(n.copy(), sentSuffix)
+		n := transferRecordOf(s.Era, o)
+		path := k.cfg.copyFilePath(n.copyID(), sentSuffix)
 		if o.From != k.cfg.Host {
 			continue
 		}
-		var old note
+		var old transferRecord
 		if err := durable.Read(path, fileFormat, &old); err == nil && old == n {
 			continue
 		}
-		k.unsaved[path] = n
+		k.unsavedNotes[path] = n
 	}
-	for path, n := range k.unsaved {
-		if err := k.cfg.save(path, n); err != nil {
-			k.log.Debug("note that a copy moves", "copy", n.copy().String(), "error", err)
+
+	for path, n := range k.unsavedNotes {
+		if err := k.cfg.saveJSON(path, n); err != nil {
+			k.log.Debug("note that a copy moves", "copy", n.copyID().String(), "error", err)
 			continue
 		}
-		delete(k.unsaved, path)
+		delete(k.unsavedNotes, path)
 	}
 }
 
-// tidy removes the directories of copies that have left with their data, and the remains of
+// cleanUpTransfers removes the directories of copies that have left with their data, and the remains of
 // ended transfers. It asks the leader, because assignments do not say why a copy is absent.
-func (k *Keeper) tidy(ctx context.Context) {
-	s, _ := k.current()
-	asked := map[string]*place{}
-	for _, path := range k.notes() {
-		var n note
+func (k *Keeper) cleanUpTransfers(ctx context.Context) {
+	s, _ := k.currentAssignments()
+	asked := map[string]*dataLocations{}
+	for _, path := range k.transferRecordPaths() {
+		var n transferRecord
 		if err := durable.Read(path, fileFormat, &n); err != nil {
 			k.log.Warn("read a note of data of a copy", "error", err)
 			continue
 		}
 		sent := strings.HasSuffix(path, sentSuffix)
-		if moves(s, n.copy()) || sent && (k.mirrored(s, n.copy()) || savedHere(s, n.copy())) {
+		if isCopyDataMoving(s, n.copyID()) || sent && (k.isMirroredFromHere(s, n.copyID()) || isBackedUpHere(s, n.copyID())) {
 			continue
 		}
-		if sent && placed(s, n.copy()) { // it has stayed, or come back
+		if sent && isAssignedHere(s, n.copyID()) { // the copy has stayed, or has come back
 			_ = os.Remove(path) // retried next time
 			continue
 		}
+
 		if asked[n.App] == nil {
-			asked[n.App] = k.ask(ctx, n.App)
+			asked[n.App] = k.fetchDataLocations(ctx, n.App)
 		}
 		if asked[n.App].err != nil {
 			continue // retried next time
 		}
-		if err := k.tidyOne(ctx, path, n, asked[n.App].of(n.copy())); err != nil {
-			k.log.Warn("tidy up data of a copy", "copy", n.copy().String(), "error", err)
+		if err := k.cleanUpEndedTransfer(ctx, path, n, asked[n.App].forCopy(n.copyID())); err != nil {
+			k.log.Warn("tidy up data of a copy", "copy", n.copyID().String(), "error", err)
 		}
 	}
-	if err := k.sweep(s); err != nil {
+
+	if err := k.removeAbortedTransfers(s); err != nil {
 		k.log.Warn("remove the files of an aborted transfer", "error", err)
 	}
 }
 
-// moves reports whether the data of a copy is on its way from or to this host.
-func moves(s topology.HostAssignments, id workload.CopyID) bool {
+// isCopyDataMoving reports whether the data of a copy is on its way from or to this host.
+func isCopyDataMoving(s topology.HostAssignments, id workload.CopyID) bool {
 	return slices.ContainsFunc(s.Transfers, func(o topology.TransferOrder) bool { return o.App == id.App && o.N == id.N })
 }
 
-// mirrored reports whether this host is the home of a copy with a mirror.
-func (k *Keeper) mirrored(s topology.HostAssignments, id workload.CopyID) bool {
+// isMirroredFromHere reports whether a copy has a mirror, and this host is the mirror's source because it has the copy's
+// data.
+func (k *Keeper) isMirroredFromHere(s topology.HostAssignments, id workload.CopyID) bool {
 	return slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return workload.CopyID(o.Copy) == id && o.Home == k.cfg.Host })
 }
 
-// savedHere reports whether this host makes the backups of a copy as its home.
-func savedHere(s topology.HostAssignments, id workload.CopyID) bool {
+// isBackedUpHere reports whether this host, which has the data of a copy, makes the backups of that copy itself.
+func isBackedUpHere(s topology.HostAssignments, id workload.CopyID) bool {
 	return slices.ContainsFunc(s.Backups, func(o topology.BackupOrder) bool { return workload.CopyID(o.Copy) == id })
 }
 
-// placed reports whether a copy is to run here, or would if it were not stopped.
-func placed(s topology.HostAssignments, id workload.CopyID) bool {
+// isAssignedHere reports whether a copy is assigned to this host, even if it is stopped.
+func isAssignedHere(s topology.HostAssignments, id workload.CopyID) bool {
 	return slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return workload.CopyID(a.Placement.Key()) == id })
 }
 
-// place is the leader's answer about the data of an app.
-type place struct {
+// dataLocations is the leader's answer to which hosts have the data of an app's copies.
+type dataLocations struct {
 	data []topology.CopyData
 	err  error
 }
 
-func (k *Keeper) ask(ctx context.Context, app string) *place {
+func (k *Keeper) fetchDataLocations(ctx context.Context, app string) *dataLocations {
 	data, known, err := k.cfg.Where(ctx, app)
 	if !known {
 		data = nil
 	}
-	return &place{data, err}
+	return &dataLocations{data, err}
 }
 
-// of returns where the data of a copy is, empty if it has none.
-func (p *place) of(id workload.CopyID) topology.CopyData {
+// forCopy returns where the data of a copy is, or the zero value if it has none.
+func (p *dataLocations) forCopy(id workload.CopyID) topology.CopyData {
 	for _, d := range p.data {
 		if d.Copy == id.String() {
 			return d
@@ -135,55 +140,57 @@ func (p *place) of(id workload.CopyID) topology.CopyData {
 	return topology.CopyData{}
 }
 
-// tidyOne resolves the note of a transfer that has ended. A leader of an earlier release may leave
-// at.Number out.
-func (k *Keeper) tidyOne(ctx context.Context, path string, n note, at topology.CopyData) error {
-	k.settling.Lock()
-	defer k.settling.Unlock()
-	id := n.copy()
-	s, _ := k.current() // the leader's answer took time
-	here, held := at.Host == k.cfg.Host, k.markers.stored(id)
+// cleanUpEndedTransfer cleans up after the ended transfer that a note records, according to where the leader says the data is. A
+// leader of an earlier release may leave at.Number out.
+func (k *Keeper) cleanUpEndedTransfer(ctx context.Context, path string, n transferRecord, at topology.CopyData) error {
+	k.dirMu.Lock()
+	defer k.dirMu.Unlock()
+	id := n.copyID()
+	s, _ := k.currentAssignments() // the leader's answer took time
+	here, held := at.Host == k.cfg.Host, k.markers.readFromDisk(id)
 	switch {
-	case moves(s, id) || !exists(path):
+	case isCopyDataMoving(s, id) || !exists(path):
 		return nil
 	case strings.HasSuffix(path, sentSuffix):
-		if at.Host != "" && !here && at.OlderHost != k.cfg.Host && !placed(s, id) && (at.Number == 0 || held.ID < at.Number) {
+		if at.Host != "" && !here && at.OlderHost != k.cfg.Host && !isAssignedHere(s, id) && (at.Number == 0 || held.ID < at.Number) {
 			k.log.Info("a copy has gone with its data: removing its old directory", "copy", id.String(), "to", at.Host)
-			if err := k.setAside(ctx, id); err != nil {
+			if err := k.moveCopyDirToRemoved(ctx, id); err != nil {
 				return err
 			}
 		}
 		return os.Remove(path)
-	case here && (at.Number == n.ID || at.Number == 0 && held.ID <= n.ID && !placed(s, id)): // the copy is not to run now
-		return k.settle(ctx, id, topology.Data{ID: n.ID, Origin: topology.DataMoved})
+	case here && (at.Number == n.ID || at.Number == 0 && held.ID <= n.ID && !isAssignedHere(s, id)): // the copy is not to run now
+		return k.prepareCopyDataLocked(ctx, id, topology.Data{ID: n.ID, Origin: topology.DataMoved})
 	case at.Number != 0 && at.Number < n.ID: // the copy has kept its data
-		return removeIncoming(filepath.Dir(path))
+		return removeIncomingTransfer(filepath.Dir(path))
 	case slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return copyOf(a) == id && a.Data.ID == n.ID }):
 		return nil
 	}
-	return k.setTransferAside(n)
+	return k.moveTransferToRemoved(n)
 }
 
-// notes lists the files of all notes.
-func (k *Keeper) notes() []string {
+// transferRecordPaths returns the paths of all notes: the .sent files and the done files.
+func (k *Keeper) transferRecordPaths() []string {
 	sent, _ := filepath.Glob(filepath.Join(k.cfg.Dir, "*"+sentSuffix))
 	done, _ := filepath.Glob(filepath.Join(k.cfg.Dir, incomingDir, "*", doneFile))
 	return append(sent, done...)
 }
 
-// sweep removes the remains of aborted transfers.
-func (k *Keeper) sweep(s topology.HostAssignments) error {
-	k.settling.Lock()
-	defer k.settling.Unlock()
+// removeAbortedTransfers removes the directories of transfers that were aborted before they were complete.
+func (k *Keeper) removeAbortedTransfers(s topology.HostAssignments) error {
+	k.dirMu.Lock()
+	defer k.dirMu.Unlock()
 	dir := filepath.Join(k.cfg.Dir, incomingDir)
 	list, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	for _, e := range list {
-		wanted := slices.ContainsFunc(s.Transfers, func(o topology.TransferOrder) bool { return k.incoming(o.ID) == filepath.Join(dir, e.Name()) })
+		wanted := slices.ContainsFunc(s.Transfers, func(o topology.TransferOrder) bool {
+			return k.incomingTransferDir(o.ID) == filepath.Join(dir, e.Name())
+		})
 		if !wanted && !exists(filepath.Join(dir, e.Name(), doneFile)) {
-			err = errors.Join(err, removeIncoming(filepath.Join(dir, e.Name())))
+			err = errors.Join(err, removeIncomingTransfer(filepath.Join(dir, e.Name())))
 		}
 	}
 	return err

@@ -1,9 +1,9 @@
 package debuginfo
 
-// admitted lists the fields whose text goes into a report, by type. Add only a field that holds a
-// name, an address of a host, a digest or a word of ganglion. Do not add a command, a URL, a path
-// that a user declares, an expression, or a reason that may quote one or a program's output.
-var admitted = map[string]string{
+// allowedFields lists, by type, the fields whose text may go into a bug report. Add only a field that holds a name, a host's
+// address, a digest or a fixed word of ganglion. Do not add a command, a URL, a path that a user declares, an expression, or
+// a reason that may quote one of these or a program's output.
+var allowedFields = map[string]string{
 	"api.Version":      "Version Host Mesh Driver",
 	"consensus.Peer":   "ID Addr",
 	"consensus.Status": "ID LeaderID LeaderAddr",
@@ -108,9 +108,9 @@ var admitted = map[string]string{
 	"events.RolloutStarted":    "Version Previous",
 }
 
-// admittedPackages are those whose log lines go into a report whole. They handle no declaration and
-// no output of a program.
-var admittedPackages = []string{"agent/mesh", "consensus", "events", "gossip", "internal/panics", "trust"}
+// allowedPackages are the packages whose log lines go into a bug report unredacted. They handle no declarations and no
+// output of programs.
+var allowedPackages = []string{"agent/mesh", "consensus", "events", "gossip", "internal/lib/panics", "trust"}
 
-// admittedKeys are the attributes whose text goes into a report from the log lines of other packages.
-var admittedKeys = []string{"address", "app", "chore", "copy", "drain", "host", "mesh", "method", "notify", "part", "phase", "reflex", "sense", "stack", "then", "unit"}
+// allowedLogKeys are the log attributes whose values go into a bug report even from packages outside of allowedPackages.
+var allowedLogKeys = []string{"address", "app", "chore", "copy", "drain", "host", "mesh", "method", "notify", "part", "phase", "reflex", "sense", "stack", "then", "unit"}

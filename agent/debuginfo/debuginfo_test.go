@@ -42,7 +42,7 @@ func TestAdmittedFieldsExist(t *testing.T) {
 	for _, k := range events.Catalogue() {
 		walk(reflect.TypeOf(k.New()))
 	}
-	for name, fields := range admitted {
+	for name, fields := range allowedFields {
 		if types[name] == nil {
 			t.Errorf("no report has a %s", name)
 			continue
@@ -69,7 +69,7 @@ func TestJSONOmitsWhatIsNotAdmitted(t *testing.T) {
 	}
 }
 
-func TestLogIsSiftedAndBounded(t *testing.T) {
+func TestLogIsRedactedAndBounded(t *testing.T) {
 	var kept Log
 	log := kept.Keep(slog.New(slog.DiscardHandler)).With("mesh", "main")
 	for i := range 10_000 {

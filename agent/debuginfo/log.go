@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 )
 
-// Bounds of a Log, in bytes: of all lines, and of one text.
+// Limits of a Log, in bytes: for all lines together, and for one message or value.
 const (
 	maxLog  = 64 << 10
 	maxText = 4 << 10
@@ -31,21 +31,21 @@ const (
 // and safe for concurrent use.
 type Log struct {
 	mu    sync.Mutex
-	lines []line
+	lines []logLine
 	size  int
 }
 
-// line has the attributes in two forms, because only a report looks up the package of pc. That
-// lookup would keep the tables of the executable in memory.
-type line struct {
-	at            time.Time
-	level         slog.Level
-	pc            uintptr
-	message       string
-	whole, sifted string
+// logLine is one log record, with its attributes both unredacted and redacted. The choice depends on the package of pc,
+// which is looked up only for a report, because the lookup would keep the executable's symbol tables in memory.
+type logLine struct {
+	at                   time.Time
+	level                slog.Level
+	pc                   uintptr
+	message              string
+	unredacted, redacted string
 }
 
-func (l line) size() int { return 96 + len(l.message) + len(l.whole) + len(l.sifted) }
+func (l logLine) size() int { return 96 + len(l.message) + len(l.unredacted) + len(l.redacted) }
 
 // Keep returns a logger that writes to next and to l.
 func (l *Log) Keep(next *slog.Logger) *slog.Logger {
@@ -54,10 +54,11 @@ func (l *Log) Keep(next *slog.Logger) *slog.Logger {
 
 type unkeptKey struct{}
 
-// Unkept returns a context whose log lines no Log keeps. Use it for a message that is not a constant.
+// Unkept returns a context whose log lines no Log keeps. Use it for a log message that is not a constant, and so may contain
+// secrets.
 func Unkept(ctx context.Context) context.Context { return context.WithValue(ctx, unkeptKey{}, true) }
 
-func (l *Log) add(one line) {
+func (l *Log) add(one logLine) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lines, l.size = append(l.lines, one), l.size+one.size()
@@ -68,7 +69,7 @@ func (l *Log) add(one line) {
 	l.lines = slices.Delete(l.lines, 0, old)
 }
 
-// Text returns the lines for a report, each with its place in the source.
+// Text returns the kept lines for a bug report, redacted, each with its source location.
 func (l *Log) Text() []byte {
 	l.mu.Lock()
 	lines := slices.Clone(l.lines)
@@ -79,9 +80,9 @@ func (l *Log) Text() []byte {
 	for _, one := range lines {
 		from, _ := runtime.CallersFrames([]uintptr{one.pc}).Next()
 		pkg, _, _ := strings.Cut(strings.TrimPrefix(from.Function, module), ".")
-		attrs := one.sifted
-		if slices.Contains(admittedPackages, pkg) {
-			attrs = one.whole
+		attrs := one.redacted
+		if slices.Contains(allowedPackages, pkg) {
+			attrs = one.unredacted
 		}
 		text := urls.ReplaceAllString(fmt.Sprintf("%q%s", one.message, attrs), "$1"+omitted)
 		fmt.Fprintf(&out, "%s %s %s/%s:%d %s\n", one.at.UTC().Format("2006-01-02T15:04:05.000Z"), one.level, pkg, path.Base(from.File), from.Line, text)
@@ -110,30 +111,30 @@ func (h handler) Handle(_ context.Context, r slog.Record) error {
 	add := func(a slog.Attr) bool {
 		v := a.Value.Resolve()
 		fmt.Fprintf(&whole, " %s=%.*q", a.Key, maxText, v)
-		fmt.Fprintf(&sifted, " %s=%.*q", a.Key, maxText, siftAttr(a.Key, v))
+		fmt.Fprintf(&sifted, " %s=%.*q", a.Key, maxText, redactAttr(a.Key, v))
 		return true
 	}
 	for _, a := range h.attrs {
 		add(a)
 	}
 	r.Attrs(add)
-	h.log.add(line{r.Time, r.Level, r.PC, fmt.Sprintf("%.*s", maxText, r.Message), whole.String(), sifted.String()})
+	h.log.add(logLine{r.Time, r.Level, r.PC, fmt.Sprintf("%.*s", maxText, r.Message), whole.String(), sifted.String()})
 	return nil
 }
 
-// siftAttr returns what a report may show of an attribute from any package.
-func siftAttr(key string, v slog.Value) string {
+// redactAttr returns the part of a log attribute's value that a bug report may show, whichever package has logged it.
+func redactAttr(key string, v slog.Value) string {
 	if err, ok := v.Any().(error); ok {
-		return cause(err)
+		return redactError(err)
 	}
-	if kind := v.Kind(); slices.Contains(admittedKeys, key) || kind != slog.KindString && kind != slog.KindAny && kind != slog.KindGroup {
+	if kind := v.Kind(); slices.Contains(allowedLogKeys, key) || kind != slog.KindString && kind != slog.KindAny && kind != slog.KindGroup {
 		return v.String()
 	}
 	return omitted
 }
 
-// cause returns the part of an error that has a fixed text.
-func cause(err error) string {
+// redactError returns only the part of an error that has a fixed text, and so cannot contain a secret.
+func redactError(err error) string {
 	if bug, ok := errors.AsType[*panics.Error](err); ok {
 		return bug.Error()
 	}

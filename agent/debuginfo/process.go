@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // Host describes an agent and its machine.
@@ -36,10 +36,10 @@ type Host struct {
 	Notes      []string  `json:"notes"`
 }
 
-// Describe adds the facts of this process to the version and the notes of its agent.
+// Describe returns a Host with the agent's version and notes, and the current facts about this process.
 func Describe(v api.Version, notes []string) Host {
 	var name unix.Utsname
-	_ = unix.Uname(&name) // the kernel stays empty on an error
+	_ = unix.Uname(&name) // on an error, Kernel stays empty
 	var memory runtime.MemStats
 	runtime.ReadMemStats(&memory)
 	return Host{
@@ -57,12 +57,12 @@ func liveHeap() uint64 {
 }
 
 // Goroutines returns the stacks of this process as text, without the arguments of calls.
-func Goroutines() ([]byte, error) { return profile("goroutine", 1) }
+func Goroutines() ([]byte, error) { return writeProfile("goroutine", 1) }
 
 // Heap returns the heap profile as of the last collection. It has stacks and sizes, and no contents.
-func Heap() ([]byte, error) { return profile("heap", 0) }
+func Heap() ([]byte, error) { return writeProfile("heap", 0) }
 
-func profile(name string, form int) ([]byte, error) {
+func writeProfile(name string, form int) ([]byte, error) {
 	var out bytes.Buffer
 	err := pprof.Lookup(name).WriteTo(&out, form)
 	return out.Bytes(), err
@@ -74,19 +74,19 @@ func CPU(ctx context.Context, d time.Duration) ([]byte, error) {
 	if err := pprof.StartCPUProfile(&out); err != nil {
 		return nil, err
 	}
-	pause.For(ctx, d)
+	sleep.For(ctx, d)
 	pprof.StopCPUProfile()
 	return out.Bytes(), nil
 }
 
-// The files in the data directory for a crash of this process, and of an earlier one.
+// The crash files in the data directory: the one to which this process would write, and that of the last crash.
 const (
 	nextCrashFile = "crash.next"
 	lastCrashFile = "crash.txt"
 )
 
-// maxCrash is how much of a crash a report reads, in bytes. The goroutine that failed comes first.
-const maxCrash = 1 << 20
+// maxCrashBytes is how much of a crash file goes into a report. The goroutine that failed comes first.
+const maxCrashBytes = 1 << 20
 
 // RecordCrashes makes the Go runtime write a crash of this process to a file in dir as well.
 func RecordCrashes(dir string) error {
@@ -117,13 +117,13 @@ func LastCrash(dir string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := io.ReadAll(io.LimitReader(f, maxCrash))
-	return fmt.Appendf(nil, "%s\n%s", info.ModTime().UTC().Format(time.RFC3339), siftCrash(string(text))), err
+	text, err := io.ReadAll(io.LimitReader(f, maxCrashBytes))
+	return fmt.Appendf(nil, "%s\n%s", info.ModTime().UTC().Format(time.RFC3339), redactCrash(string(text))), err
 }
 
-// siftCrash keeps the runtime's own messages and the calls. It omits the value of a panic, the
-// arguments of calls and the registers.
-func siftCrash(text string) string {
+// redactCrash returns a crash dump with only the runtime's own messages and the stack frames. It omits the value of a panic,
+// the arguments of calls and the registers.
+func redactCrash(text string) string {
 	header := regexp.MustCompile(`^(panic: runtime error: |fatal error: |SIG[A-Z]+: |goroutine \d+ .*\]:$)`)
 	place := regexp.MustCompile(`^\t\S+\.(go|s):\d+`)
 	arguments := regexp.MustCompile(`\([^()]*\)$`)

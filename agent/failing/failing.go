@@ -1,5 +1,5 @@
-// Package failing finds the versions of apps whose requests mostly fail at the ingress of this host.
-// A host reports the counts of only those. Of the other apps it names the ones that have just served.
+// Package failing finds the versions of apps whose requests mostly fail at this host's ingress. A host reports request
+// counts only for those versions. Of the other apps, it names the ones that have recently served a request.
 package failing
 
 import (
@@ -13,69 +13,71 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
-	// The ingress is read at this interval, and each second for a while after its copies have changed:
-	// apply ends soon after that.
-	every    = 10 * time.Second
-	eagerFor = 30 * time.Second
+	// The ingress's counts are read every readInterval. After its copies have changed they are read each second for
+	// eagerFor, because ganglion apply returns soon after such a change.
+	readInterval = 10 * time.Second
+	eagerFor     = 30 * time.Second
 
-	// halfLife is the age at which a request counts half.
+	// halfLife is the age at which a request has half its weight.
 	halfLife = 10 * time.Second
-	// fewest is the number of failures below which nothing is reported.
-	fewest = 5
-	// servedFor is how long a success is evidence that an app works. It outlasts two looks of the notifier.
+	// minFailures is the number of failures below which nothing is reported.
+	minFailures = 5
+	// servedFor is how long a successful request is evidence that an app works. It outlasts two checks of the notifier.
 	servedFor = 45 * time.Second
-	// forgetAfter ends a spell without requests. The app is then unknown, and not served.
+	// forgetAfter is how long without requests it takes to forget a failing period. The app's state is then unknown, and it
+	// does not count as served.
 	forgetAfter = 10 * time.Minute
-	// hangs is for how long the requests of api.Traffic.Hanging have waited.
-	hangs = time.Minute
+	// hangingAge is how long the requests in api.Traffic.Hanging have waited at least.
+	hangingAge = time.Minute
 )
 
-type version struct{ app, version string }
+type appVersion struct{ app, version string }
 
-// track is the recent past of one version.
-type track struct {
-	bad, all float64   // recent requests, weighted by their age
+// versionHistory is the recent request history of one version of an app.
+type versionHistory struct {
+	bad, all float64   // recent failed and total requests, weighted by their age
 	seen     time.Time // the last reading with requests
-	served   time.Time // the last one with a success outside of a spell
+	served   time.Time // the last reading with a success outside of a failing period
 
-	// The rest describes a spell in which most requests have failed.
-	first, last time.Time // zero: there is none
+	// The remaining fields describe the current period in which most requests have failed.
+	first, last time.Time // start of the period, and its last failure; first is zero if there is no such period
 	counts      topology.Failing
 	hanging     uint64
 }
 
-// Tracker judges a series of readings. The zero value is ready.
+// Tracker finds failing versions in a series of readings of the ingress's counts. The zero value is ready.
 type Tracker struct {
-	before []api.Traffic
-	begun  bool
-	tracks map[version]*track
+	lastReading []api.Traffic
+	hasBaseline bool
+	tracks      map[appVersion]*versionHistory
 }
 
-// Add takes a reading of the ingress. The first one only sets the base.
+// Add records a reading of the ingress's counts. The first reading only sets the baseline.
 func (t *Tracker) Add(reading []api.Traffic, now time.Time) {
-	tracks := map[version]*track{}
-	for _, more := range api.TrafficSince(t.before, reading) {
-		if key := (version{more.App, more.Version}); t.begun && more.Version != "" { // without a version, no copy was ready
-			tracks[key] = cmp.Or(t.tracks[key], &track{})
+	tracks := map[appVersion]*versionHistory{}
+	for _, more := range api.TrafficSince(t.lastReading, reading) {
+		if key := (appVersion{more.App, more.Version}); t.hasBaseline && more.Version != "" { // requests without a version reached no copy
+			tracks[key] = cmp.Or(t.tracks[key], &versionHistory{})
 			tracks[key].add(more, now)
 		}
 	}
-	t.before, t.begun, t.tracks = reading, true, tracks
+	t.lastReading, t.hasBaseline, t.tracks = reading, true, tracks
 }
 
-func (t *track) add(more api.Traffic, now time.Time) {
+func (t *versionHistory) add(more api.Traffic, now time.Time) {
 	stray := min(more.Stray, more.Errors())
 	bad, all := more.Errors()+more.Abandoned-stray, more.Requests()-stray
 	if t.hanging = more.Hanging; all+t.hanging == 0 {
 		if now.Sub(t.seen) > forgetAfter || t.counts.Failed == 0 {
-			*t = track{served: t.served}
+			*t = versionHistory{served: t.served}
 		}
 		return
 	}
+
 	weight := math.Exp2(-now.Sub(t.seen).Seconds() / halfLife.Seconds())
 	t.bad, t.all, t.seen = t.bad*weight+float64(bad), t.all*weight+float64(all), now
 	if 2*t.bad+float64(t.hanging) <= t.all {
@@ -85,11 +87,13 @@ func (t *track) add(more api.Traffic, now time.Time) {
 		}
 		return
 	}
+
+	// The majority of the recent requests have failed, so start or extend the failing period.
 	if t.served = (time.Time{}); t.first.IsZero() {
 		t.first = now
 	}
-	if t.hanging > 0 && now.Sub(t.first) < hangs {
-		t.first = now.Add(-hangs)
+	if t.hanging > 0 && now.Sub(t.first) < hangingAge {
+		t.first = now.Add(-hangingAge)
 	}
 	if bad+t.hanging > 0 {
 		t.last = now
@@ -99,21 +103,21 @@ func (t *track) add(more api.Traffic, now time.Time) {
 
 // Reports returns the versions whose requests mostly fail, by app.
 func (t *Tracker) Reports() (list []api.FailingReport) {
-	for _, key := range slices.SortedFunc(maps.Keys(t.tracks), func(a, b version) int {
+	for _, key := range slices.SortedFunc(maps.Keys(t.tracks), func(a, b appVersion) int {
 		return cmp.Or(cmp.Compare(a.app, b.app), cmp.Compare(a.version, b.version))
 	}) {
 		tr := t.tracks[key]
 		f := tr.counts
 		f.Version, f.Seconds = key.version, int(tr.last.Sub(tr.first).Seconds())
 		f.Requests, f.Failed, f.Hung = f.Requests+tr.hanging, f.Failed+tr.hanging, f.Hung+tr.hanging
-		if !tr.first.IsZero() && f.Failed >= fewest {
+		if !tr.first.IsZero() && f.Failed >= minFailures {
 			list = append(list, api.FailingReport{App: key.app, Failing: f})
 		}
 	}
 	return list
 }
 
-// Findings are what the ingress of a host has seen, as api.Report has it.
+// Findings are the failing versions, the served apps and the outlier copies that a host's ingress has seen, for api.Report.
 type Findings struct {
 	Failing          []api.FailingReport
 	Served, Outliers []string
@@ -127,7 +131,7 @@ func (t *Tracker) Findings(now time.Time) Findings {
 			f.Served = append(f.Served, key.app)
 		}
 	}
-	for _, traffic := range t.before {
+	for _, traffic := range t.lastReading {
 		for n, counts := range traffic.Copies {
 			if counts.Outlier {
 				f.Outliers = append(f.Outliers, topology.CopyKey{App: traffic.App, N: n}.String())
@@ -147,46 +151,48 @@ type Watch struct {
 	Routed  func() bool
 	Changed chan struct{} // cap 1: the routes or their copies have changed
 	Read    func(context.Context) ([]api.Traffic, error)
-	Found   func() // called when other versions or copies fail
+	Found   func() // called when the number of failing versions or the set of outliers has changed
 
 	mu       sync.Mutex
 	findings Findings
 }
 
-// Run reads until ctx ends.
+// Run reads the ingress's counts periodically until ctx ends.
 func (w *Watch) Run(ctx context.Context) error {
 	var t Tracker
 	var due <-chan time.Time
-	var eager time.Time
+	var eagerUntil time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-w.Changed:
-			was := time.Now().Before(eager)
-			if eager = time.Now().Add(eagerFor); was && due != nil {
+			wasEager := time.Now().Before(eagerUntil)
+			if eagerUntil = time.Now().Add(eagerFor); wasEager && due != nil {
 				continue
 			}
 		case <-due:
 		}
+
 		if !w.Routed() {
 			t, due = Tracker{}, nil
-			w.set(Findings{})
+			w.setFindings(Findings{})
 			continue
 		}
-		now, wait := time.Now(), every
+
+		now, wait := time.Now(), readInterval
 		if reading, err := w.Read(ctx); err == nil { // an ingress that does not answer is a trouble of its own
 			t.Add(reading, now)
-			w.set(t.Findings(now))
+			w.setFindings(t.Findings(now))
 		}
-		if now.Before(eager) {
+		if now.Before(eagerUntil) {
 			wait = time.Second
 		}
-		due = time.After(pause.Tick(wait))
+		due = time.After(sleep.Tick(wait))
 	}
 }
 
-func (w *Watch) set(next Findings) {
+func (w *Watch) setFindings(next Findings) {
 	w.mu.Lock()
 	changed := len(next.Failing) != len(w.findings.Failing) || !slices.Equal(next.Outliers, w.findings.Outliers)
 	w.findings = next

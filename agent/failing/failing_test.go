@@ -15,7 +15,7 @@ type step struct {
 	hanging, stray             uint64
 }
 
-func TestSpells(t *testing.T) {
+func TestFailingPeriods(t *testing.T) {
 	const none = -1
 	for name, c := range map[string]struct {
 		steps   []step
@@ -29,7 +29,7 @@ func TestSpells(t *testing.T) {
 		"all fail after good times":  {[]step{{readings: 99, good: 50}, {readings: 8, bad: 51}}, 70},
 		"one burst":                  {[]step{{readings: 1, bad: 50}, {readings: 30}}, 0},
 		"one burst long ago":         {[]step{{readings: 1, bad: 50}, {readings: 61}}, none},
-		"mended":                     {[]step{{readings: 20, bad: 50}, {readings: 2, good: 50}}, none},
+		"fixed":                      {[]step{{readings: 20, bad: 50}, {readings: 2, good: 50}}, none},
 		"a crawler at one URL":       {[]step{{readings: 20, bad: 2, stray: 2}}, none},
 		"a crawler in an outage":     {[]step{{readings: 7, bad: 9, stray: 2}}, 60},
 		"clients give up":            {[]step{{readings: 7, abandoned: 9}}, 60},
@@ -45,7 +45,7 @@ func TestSpells(t *testing.T) {
 		tracker.Add([]api.Traffic{sum}, now)
 		for _, s := range c.steps {
 			for range s.readings {
-				now, sum.Codes = now.Add(every), maps.Clone(sum.Codes)
+				now, sum.Codes = now.Add(readInterval), maps.Clone(sum.Codes)
 				sum.Codes[200], sum.Codes[500], sum.Codes[499] = sum.Codes[200]+s.good, sum.Codes[500]+s.bad, sum.Codes[499]+s.left+s.abandoned
 				sum.Abandoned, sum.Hanging, sum.Stray = sum.Abandoned+s.abandoned, s.hanging, sum.Stray+s.stray
 				tracker.Add([]api.Traffic{sum}, now)
@@ -73,13 +73,13 @@ func TestOnlyARecentSuccessShowsThatAnAppServes(t *testing.T) {
 	switch {
 	case serves(0, 0, 0):
 		t.Error("it serves before any request")
-	case !serves(every, 1, 0):
+	case !serves(readInterval, 1, 0):
 		t.Error("a success does not count")
-	case serves(every, 1, 50):
+	case serves(readInterval, 1, 50):
 		t.Error("it serves while it fails")
 	case serves(2*forgetAfter, 1, 50):
 		t.Error("it serves because its visitors have left")
-	case !serves(every, 9, 50):
+	case !serves(readInterval, 9, 50):
 		t.Error("it does not serve after the repair")
 	case serves(servedFor, 9, 50):
 		t.Error("an old success counts")

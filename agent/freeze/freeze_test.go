@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -195,7 +195,7 @@ func TestFullDiskFreezes(t *testing.T) {
 			t.Errorf("the file freezes again and again: epoch %d", got)
 		}
 		d.full.Store(false)
-		time.Sleep(2 * storeEvery)
+		time.Sleep(2 * saveRetryInterval)
 		synctest.Wait()
 		if _, err := os.Lstat(file); err == nil || len(d.records) == 0 {
 			t.Errorf("there is room: %d records are stored; the file is gone: %v", len(d.records), err)
@@ -213,7 +213,7 @@ func TestFullDiskFreezes(t *testing.T) {
 
 // A holder of the gossip key, a host, a removed host or another mesh can neither end a freeze
 // nor start one in another host's name.
-func TestForgeries(t *testing.T) {
+func TestForgedRecordsAreRefused(t *testing.T) {
 	m, other := newMesh(t, "mesh-a"), newMesh(t, "mesh-b")
 	var d disk
 	k := d.keeper(t, m.host("h1"), "")
@@ -222,7 +222,7 @@ func TestForgeries(t *testing.T) {
 	}
 	h2 := m.host("h2")
 	record := func(id *trust.Identity, r Record) []byte {
-		s, err := sign(id, r)
+		s, err := signFreeze(id, r)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -259,14 +259,14 @@ func TestForgeries(t *testing.T) {
 
 // Hosts that have received the same records agree, in any order of delivery. A host that has
 // shown a freeze does not act before a thaw of a higher epoch.
-func TestSetsAgree(t *testing.T) {
+func TestRecordSetsAgreeInAnyOrder(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	ids := []*trust.Identity{m.host("h1"), m.host("h2"), m.host("h3")}
 	apps := []string{"a", "b", "c"}
 	for _, seed := range tiertest.Seeds(t, 300) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		var all []*Signed
-		var sets [3]set
+		var sets [3]recordSet
 		shown := make([]map[string]uint64, 3) // by app, the highest epoch at which it was shown frozen
 		for i := range shown {
 			shown[i] = map[string]uint64{}
@@ -290,7 +290,7 @@ func TestSetsAgree(t *testing.T) {
 			i := rnd.IntN(3)
 			switch rnd.IntN(4) {
 			case 0: // a leader thaws the freezes that it knows
-				s, err := open(ids[i], m.thaw(t, sets[i].epoch()+1))
+				s, err := decodeRecord(ids[i], m.thaw(t, sets[i].epoch()+1))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -301,7 +301,7 @@ func TestSetsAgree(t *testing.T) {
 				if rnd.IntN(2) == 0 {
 					some = []string{apps[rnd.IntN(3)]}
 				}
-				s, err := sign(ids[i], sets[i].next(some, rnd.IntN(4) == 0, rnd.Int64N(3)))
+				s, err := signFreeze(ids[i], sets[i].nextFreeze(some, rnd.IntN(4) == 0, rnd.Int64N(3)))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -330,7 +330,7 @@ func TestSetsAgree(t *testing.T) {
 	}
 }
 
-func TestFileFreezes(t *testing.T) {
+func TestRequestFileFreezesTheMesh(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	file := filepath.Join(t.TempDir(), "freeze")
 	write := func(text string) {
@@ -459,7 +459,7 @@ func TestDamagedRecord(t *testing.T) {
 	if frozen, _ := k.View().Holds("db"); !frozen || k.View().Whole() {
 		t.Errorf("frozen: %v", k.View().Apps())
 	}
-	if !k.store() || len(d.records) != whole {
+	if !k.retrySave() || len(d.records) != whole {
 		t.Errorf("%d records are stored, want %d", len(d.records), whole)
 	}
 }

@@ -23,16 +23,16 @@ const (
 	pollEvery = 500 * time.Millisecond
 	// maxWaiting bounds the queue of unchecked records. Gossip repeats dropped ones.
 	maxWaiting = 64
-	// maxAsk bounds the file that asks for a freeze.
-	maxAsk = 64 << 10
-	// storeEvery is how often a failed save is retried.
-	storeEvery = 5 * time.Second
+	// maxRequestFile is the size limit of the file that requests a freeze.
+	maxRequestFile = 64 << 10
+	// saveRetryInterval is how often a failed save is retried.
+	saveRetryInterval = 5 * time.Second
 )
 
 // errNotStored means that a freeze is in force but not on disk.
 var errNotStored = errors.New("everything asked for is frozen, but it could not be stored: if this agent restarts before it is, it may have to hear of it from other hosts")
 
-// Config of a Keeper. Logger may be nil.
+// Config configures a Keeper. Logger may be nil.
 type Config struct {
 	Identity *trust.Identity
 	// Load returns the records last saved, none at first. Save returns once they would survive a
@@ -41,15 +41,15 @@ type Config struct {
 	Save func([][]byte) error
 	// Damaged sets the saved records aside after an error. If it is nil, they are overwritten.
 	Damaged func(error) error
-	// File requests a freeze by existing, as an operator's last resort. The Keeper reads and
-	// removes it. Empty: there is none.
+	// File is the path of a file whose existence requests a freeze, as an operator's last resort. The Keeper reads and
+	// removes it. If File is empty, there is no such file.
 	File string
-	// Watch calls there whenever File may have appeared, until ctx ends; there does not block. If
-	// Watch is nil or fails, File is polled twice a second.
+	// Watch calls there whenever File may have appeared, until ctx ends. That callback does not block. If Watch is nil
+	// or fails, File is polled twice a second.
 	Watch func(ctx context.Context, there func()) error
 	// Revoked reports whether the host with a public key was removed.
 	Revoked func(key []byte) bool
-	// Spread receives all records, at the start and after each change. It must not block.
+	// Spread sends all records to the other hosts. It is called at the start and after each change, and must not block.
 	Spread func(records [][]byte)
 	// OnChange is called for each change, in order, from one goroutine at a time.
 	OnChange func(before, after *View)
@@ -66,19 +66,18 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// Keeper keeps this host's view of the freeze. A change is on disk before it is shown, except a
-// freeze on a full disk. Its methods may be called from any goroutine, before, during and after
-// Run.
+// Keeper holds this host's view of the freeze. It saves each change before it takes effect, except that a freeze takes
+// effect even on a full disk. Its methods may be called from any goroutine, before, during and after Run.
 type Keeper struct {
 	cfg   Config
 	inbox chan []byte
 	view  atomic.Pointer[View]
 
-	mu      sync.Mutex // held while a change is saved and announced
-	set     set
-	lacking chan struct{} // cap 1: set could not be stored
-	stored  bool
-	changed chan struct{}
+	mu         sync.Mutex // held while a change is saved and announced
+	set        recordSet
+	saveFailed chan struct{} // cap 1: the records could not be saved
+	stored     bool
+	changed    chan struct{}
 }
 
 // New loads the saved records and reads Config.File, so that a frozen host takes no action at
@@ -87,7 +86,7 @@ func New(cfg Config) (*Keeper, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	k := &Keeper{cfg: cfg, inbox: make(chan []byte, maxWaiting), changed: make(chan struct{}), lacking: make(chan struct{}, 1), stored: true}
+	k := &Keeper{cfg: cfg, inbox: make(chan []byte, maxWaiting), changed: make(chan struct{}), saveFailed: make(chan struct{}, 1), stored: true}
 	records, err := cfg.Load()
 	if err != nil {
 		return nil, err
@@ -99,22 +98,23 @@ func New(cfg Config) (*Keeper, error) {
 	return k, k.checkFile()
 }
 
-// load merges the saved records. It drops invalid ones, and has the rest saved again.
+// load merges the saved records. It drops invalid ones, and then schedules a save of the rest.
 func (k *Keeper) load(records [][]byte) error {
 	var errs []error
 	for _, b := range records {
-		r, err := open(k.cfg.Identity, b)
+		r, err := decodeRecord(k.cfg.Identity, b)
 		if err == nil {
 			k.set, _ = k.set.with(r)
 		}
 		errs = append(errs, err)
 	}
+
 	err := errors.Join(errs...)
 	if err == nil {
 		return nil
 	}
 	k.stored = false
-	ring(k.lacking)
+	signal(k.saveFailed)
 	if k.cfg.Damaged == nil {
 		return nil
 	}
@@ -131,25 +131,25 @@ func (k *Keeper) Changed() <-chan struct{} {
 	return k.changed
 }
 
-// Freeze freezes apps, or everything if apps is empty, in addition to earlier freezes. On
-// return the freeze is on disk and shown; other hosts learn of it in about a second. If the
-// disk refuses the write, the freeze still holds and the error says so.
+// Freeze freezes apps, or everything if apps is empty, in addition to earlier freezes. On return the freeze is on disk
+// and in effect; other hosts learn of it in about a second. If the disk refuses the write, the freeze still applies and
+// the error says so.
 func (k *Keeper) Freeze(apps []string, hard bool) (*View, error) {
 	return k.FreezeUntil(apps, hard, 0, "")
 }
 
-// FreezeUntil is Freeze with a Unix time from which the leader may thaw; 0: never. It never
-// shortens an earlier freeze. user names the requester.
+// FreezeUntil is like Freeze, with a Unix time from which the leader may thaw, or 0 for never. It never shortens an
+// earlier freeze. user names the requester.
 func (k *Keeper) FreezeUntil(apps []string, hard bool, until int64, user string) (*View, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	next := k.set.next(apps, hard, until)
+	next := k.set.nextFreeze(apps, hard, until)
 	next.User = user
-	r, err := sign(k.cfg.Identity, next)
+	r, err := signFreeze(k.cfg.Identity, next)
 	if err != nil {
 		return nil, fmt.Errorf("freeze: %w", err)
 	}
-	if err := k.take(r); err != nil {
+	if err := k.applyRecord(r); err != nil {
 		return nil, fmt.Errorf("freeze: %w", err)
 	}
 	return k.view.Load(), nil
@@ -177,8 +177,8 @@ func (k *Keeper) Digest() string {
 	return k.set.digest()
 }
 
-// digest leaves signatures out: two leaders may have sealed one thaw.
-func (s set) digest() string {
+// digest returns a hash of the records. It omits their signatures, because two leaders may have signed the same thaw.
+func (s recordSet) digest() string {
 	sum := sha256.New()
 	for _, r := range s.all() {
 		sum.Write(r.body)
@@ -186,7 +186,7 @@ func (s set) digest() string {
 	return hex.EncodeToString(sum.Sum(nil)[:8])
 }
 
-func (s set) encode() [][]byte {
+func (s recordSet) encode() [][]byte {
 	var out [][]byte
 	for _, r := range s.all() {
 		out = append(out, r.encode())
@@ -209,23 +209,24 @@ func (k *Keeper) merge(b []byte) error {
 	if slices.ContainsFunc(k.set.all(), func(r *Signed) bool { return string(r.encode()) == string(b) }) {
 		return nil // most are known, and signatures are expensive to check
 	}
-	r, err := open(k.cfg.Identity, b)
+	r, err := decodeRecord(k.cfg.Identity, b)
 	if err != nil {
 		return err
 	}
 	if !r.Record.Thaw && k.cfg.Revoked(r.key) {
 		return fmt.Errorf("freeze by %s: that host was removed", r.Record.By)
 	}
-	return k.take(r)
+	return k.applyRecord(r)
 }
 
-// take saves, shows and announces r, in that order. A freeze that cannot be saved is shown
-// anyway, because stopping is safe. The caller holds mu.
-func (k *Keeper) take(r *Signed) error {
-	next, news := k.set.with(r)
-	if !news {
+// applyRecord saves r, puts it into effect and announces it, in that order. A freeze that cannot be saved takes effect
+// anyway, because stopping automatic actions is safe. The caller holds mu.
+func (k *Keeper) applyRecord(r *Signed) error {
+	next, changed := k.set.with(r)
+	if !changed {
 		return nil
 	}
+
 	err := k.cfg.Save(next.encode())
 	if err != nil && r.Record.Thaw {
 		return err
@@ -233,8 +234,9 @@ func (k *Keeper) take(r *Signed) error {
 	if k.stored = err == nil; err != nil {
 		k.cfg.Logger.Error("a freeze could not be stored; it holds until this agent restarts, and is tried again", "error", err)
 		err = fmt.Errorf("%w: %w", errNotStored, err)
-		ring(k.lacking)
+		signal(k.saveFailed)
 	}
+
 	before, after := k.view.Load(), next.view()
 	k.set = next
 	k.view.Store(after)
@@ -245,8 +247,8 @@ func (k *Keeper) take(r *Signed) error {
 	return err
 }
 
-// store retries a failed save, and reports whether all records are on disk.
-func (k *Keeper) store() bool {
+// retrySave retries a failed save, and reports whether all records are on disk.
+func (k *Keeper) retrySave() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !k.stored {
@@ -255,8 +257,8 @@ func (k *Keeper) store() bool {
 	return k.stored
 }
 
-// ring signals c without blocking.
-func ring(c chan<- struct{}) {
+// signal sends on c without blocking.
+func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
@@ -278,20 +280,21 @@ func (k *Keeper) Run(ctx context.Context) error {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	watching.Go(func() {
-		k.await(ctx, func() { ring(there) })
+		k.watchFile(ctx, func() { signal(there) })
 	})
-	var again <-chan time.Time
+
+	var retryTimer <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-k.lacking:
-			again = time.After(storeEvery)
-		case <-again:
-			if again = nil; !k.store() {
-				again = time.After(storeEvery)
+		case <-k.saveFailed:
+			retryTimer = time.After(saveRetryInterval)
+		case <-retryTimer:
+			if retryTimer = nil; !k.retrySave() {
+				retryTimer = time.After(saveRetryInterval)
 			} else if k.cfg.File != "" {
-				ring(there) // the file was left in place
+				signal(there) // the file was left in place
 			}
 		case b := <-k.inbox:
 			if err := k.Merge([][]byte{b}); err != nil {
@@ -305,9 +308,8 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 }
 
-// await calls there whenever the file that asks for a freeze may be there, until
-// ctx ends.
-func (k *Keeper) await(ctx context.Context, there func()) {
+// watchFile calls there whenever the file that requests a freeze may have appeared, until ctx ends.
+func (k *Keeper) watchFile(ctx context.Context, there func()) {
 	if k.cfg.File == "" {
 		return
 	}
@@ -333,20 +335,22 @@ func (k *Keeper) await(ctx context.Context, there func()) {
 // checkFile freezes if Config.File exists, and removes it once the freeze is saved. Each line
 // is "--hard" or the name of an app. An unreadable file freezes everything.
 func (k *Keeper) checkFile() error {
-	if k.cfg.File == "" || !k.store() {
+	if k.cfg.File == "" || !k.retrySave() {
 		return nil
 	}
 	info, err := os.Lstat(k.cfg.File)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+
 	var text []byte
-	if err == nil && info.Mode().IsRegular() && info.Size() <= maxAsk {
+	if err == nil && info.Mode().IsRegular() && info.Size() <= maxRequestFile {
 		text, _ = os.ReadFile(k.cfg.File)
 	}
 	apps := strings.Fields(string(text))
 	hard := slices.Contains(apps, "--hard")
 	apps = slices.DeleteFunc(apps, func(s string) bool { return s == "--hard" })
+
 	if _, err := k.Freeze(apps, hard); errors.Is(err, errNotStored) {
 		return nil // the file stays for the agent's next run
 	} else if err != nil {

@@ -16,10 +16,10 @@ import (
 const (
 	// MaxRecord bounds a record as it is stored and spread, in bytes.
 	MaxRecord = 1024
-	// maxEpoch leaves room above every accepted epoch.
+	// maxEpoch bounds the accepted epochs, so that a higher one always exists.
 	maxEpoch = 1 << 62
 
-	purpose = "freeze"
+	signingPurpose = "freeze"
 )
 
 // Record is one freeze, or one thaw.
@@ -35,8 +35,7 @@ type Record struct {
 	User string `cbor:"7,keyasint,omitempty"`
 }
 
-// Signed is a record with the signature of the host that froze, or for a thaw of
-// the mesh's authority. It is immutable.
+// Signed is a Record with its signature: that of the host for a freeze, or that of the mesh's CA for a thaw. It is immutable.
 type Signed struct {
 	Record Record
 	body   []byte
@@ -45,29 +44,29 @@ type Signed struct {
 	key    []byte // the public key in cert
 }
 
-// wire is how a Signed is stored and spread.
-type wire struct {
+// wireRecord is the form in which a Signed is stored and sent to other hosts.
+type wireRecord struct {
 	Body []byte `cbor:"1,keyasint"`
 	Cert []byte `cbor:"2,keyasint,omitempty"`
 	Sig  []byte `cbor:"3,keyasint"`
 }
 
 func (s *Signed) encode() []byte {
-	b, err := cbor.Marshal(wire{s.body, s.cert, s.sig})
+	b, err := cbor.Marshal(wireRecord{s.body, s.cert, s.sig})
 	if err != nil {
 		return nil // byte strings always encode
 	}
 	return b
 }
 
-// sign signs a freeze as this host.
-func sign(id *trust.Identity, r Record) (*Signed, error) {
+// signFreeze signs a freeze as this host.
+func signFreeze(id *trust.Identity, r Record) (*Signed, error) {
 	r.By = id.Peer().Host
 	body, err := cbor.Marshal(r)
 	if err != nil {
 		return nil, err
 	}
-	sig, cert, err := id.Sign(purpose, body)
+	sig, cert, err := id.Sign(signingPurpose, body)
 	if err != nil {
 		return nil, err
 	}
@@ -75,33 +74,33 @@ func sign(id *trust.Identity, r Record) (*Signed, error) {
 	if n := len(s.encode()); n > MaxRecord {
 		if r.User != "" { // the freeze matters more than the name
 			r.User = ""
-			return sign(id, r)
+			return signFreeze(id, r)
 		}
 		return nil, fmt.Errorf("it takes %d bytes to say which apps, the limit is %d: freeze everything", n, MaxRecord)
 	}
 	return s, nil
 }
 
-// SealThaw makes the thaw of an epoch that has been committed, in the name of the
-// mesh.
+// SealThaw returns the encoded thaw record for a committed epoch, signed by the mesh's CA.
 func SealThaw(a trust.Authority, epoch uint64, by, user string) ([]byte, error) {
 	body, err := cbor.Marshal(Record{Epoch: epoch, Thaw: true, By: by, User: user})
 	if err != nil {
 		return nil, fmt.Errorf("thaw: %w", err)
 	}
-	sig, err := a.Seal(purpose, body)
+	sig, err := a.Seal(signingPurpose, body)
 	if err != nil {
 		return nil, fmt.Errorf("thaw: %w", err)
 	}
 	return (&Signed{body: body, sig: sig}).encode(), nil
 }
 
-// open decodes an untrusted record and verifies its signature.
-func open(id *trust.Identity, b []byte) (*Signed, error) {
+// decodeRecord decodes an untrusted record and verifies its signature.
+func decodeRecord(id *trust.Identity, b []byte) (*Signed, error) {
 	if len(b) > MaxRecord {
 		return nil, fmt.Errorf("read freeze: %d bytes, the limit is %d", len(b), MaxRecord)
 	}
-	var w wire
+
+	var w wireRecord
 	if err := cbor.Unmarshal(b, &w); err != nil {
 		return nil, fmt.Errorf("read freeze: %w", err)
 	}
@@ -112,17 +111,20 @@ func open(id *trust.Identity, b []byte) (*Signed, error) {
 	if err := cbor.Unmarshal(w.Body, &s.Record); err != nil {
 		return nil, fmt.Errorf("read freeze: %w", err)
 	}
+
 	r := s.Record
 	if r.Epoch == 0 || r.Epoch >= maxEpoch || r.Until < 0 || !slices.IsSorted(r.Apps) || slices.Contains(r.Apps, "") {
 		return nil, errors.New("read freeze: invalid fields")
 	}
+
 	if r.Thaw {
 		if len(r.Apps) > 0 || r.Hard || len(w.Cert) > 0 {
 			return nil, errors.New("read thaw: invalid fields")
 		}
-		return s, id.CheckSealed(purpose, w.Body, w.Sig)
+		return s, id.CheckSealed(signingPurpose, w.Body, w.Sig)
 	}
-	peer, key, err := id.CheckSigned(purpose, w.Body, w.Sig, w.Cert)
+
+	peer, key, err := id.CheckSigned(signingPurpose, w.Body, w.Sig, w.Cert)
 	if err != nil {
 		return nil, err
 	}

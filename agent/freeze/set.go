@@ -9,21 +9,20 @@ import (
 	"time"
 )
 
-// maxOfHost is how many freezes of one host are kept that do not cover each
-// other. A host that keeps its state has one: its next covers its last.
-const maxOfHost = 4
+// maxFreezesPerHost is how many freezes of one host are kept if none of them covers another. A host that keeps its state
+// has only one, because each of its freezes covers the previous one.
+const maxFreezesPerHost = 4
 
-// set holds the last thaw, and the freezes that no thaw has ended. Merging is commutative,
-// associative and idempotent, so the order and repetition of records do not matter. It is
-// immutable.
-type set struct {
+// recordSet holds the last thaw, and the freezes that no thaw has ended. Merging is commutative, associative and
+// idempotent, so the order and repetition of records do not matter. It is immutable.
+type recordSet struct {
 	thaw    *Signed
-	freezes []*Signed // by order
+	freezes []*Signed // sorted by Signed.compare, the greatest first
 }
 
 // with returns s plus r, and reports whether that changed the set.
-func (s set) with(r *Signed) (set, bool) {
-	next := set{thaw: s.thaw, freezes: slices.Clone(s.freezes)}
+func (s recordSet) with(r *Signed) (recordSet, bool) {
+	next := recordSet{thaw: s.thaw, freezes: slices.Clone(s.freezes)}
 	if r.Record.Thaw {
 		if s.thaw != nil && s.thaw.Record.Epoch >= r.Record.Epoch {
 			return s, false
@@ -41,16 +40,16 @@ func (s set) with(r *Signed) (set, bool) {
 }
 
 // trim drops freezes that are thawed or covered by another.
-func (s *set) trim() {
-	slices.SortFunc(s.freezes, func(a, b *Signed) int { return b.order(a) })
-	s.freezes = slices.CompactFunc(s.freezes, func(a, b *Signed) bool { return a.order(b) == 0 })
+func (s *recordSet) trim() {
+	slices.SortFunc(s.freezes, func(a, b *Signed) int { return b.compare(a) })
+	s.freezes = slices.CompactFunc(s.freezes, func(a, b *Signed) bool { return a.compare(b) == 0 })
 	var kept []*Signed
 	of := map[string]int{}
 	for _, r := range s.freezes { // a covering freeze comes first
 		switch {
 		case s.thaw != nil && r.Record.Epoch < s.thaw.Record.Epoch:
 		case slices.ContainsFunc(kept, func(k *Signed) bool { return k.Record.covers(r.Record) }):
-		case of[r.Record.By] == maxOfHost:
+		case of[r.Record.By] == maxFreezesPerHost:
 		default:
 			of[r.Record.By]++
 			kept = append(kept, r)
@@ -59,8 +58,8 @@ func (s *set) trim() {
 	s.freezes = kept
 }
 
-// order is a total order of freezes, in which a freeze is greater than one that it covers.
-func (s *Signed) order(o *Signed) int {
+// compare defines a total order of freezes, in which a freeze is greater than any that it covers.
+func (s *Signed) compare(o *Signed) int {
 	a, b := s.Record, o.Record
 	wide := func(r Record) int {
 		if len(r.Apps) == 0 {
@@ -69,31 +68,31 @@ func (s *Signed) order(o *Signed) int {
 		return len(r.Apps)
 	}
 	return cmp.Or(
-		cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(b2i(a.Hard), b2i(b.Hard)), cmp.Compare(wide(a), wide(b)), cmp.Compare(a.end(), b.end()),
+		cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(boolToInt(a.Hard), boolToInt(b.Hard)), cmp.Compare(wide(a), wide(b)), cmp.Compare(a.endTime(), b.endTime()),
 		slices.Compare(a.Apps, b.Apps), cmp.Compare(a.By, b.By), bytes.Compare(s.body, o.body),
 	)
 }
 
-func b2i(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-// end is Until, with a freeze that has none as the latest.
-func (r Record) end() int64 { return cmp.Or(r.Until, math.MaxInt64) }
+// endTime returns Until, or the latest possible time for a freeze without an end.
+func (r Record) endTime() int64 { return cmp.Or(r.Until, math.MaxInt64) }
 
 // covers reports whether r makes o redundant.
 func (r Record) covers(o Record) bool {
-	if r.Epoch < o.Epoch || o.Hard && !r.Hard || r.end() < o.end() {
+	if r.Epoch < o.Epoch || o.Hard && !r.Hard || r.endTime() < o.endTime() {
 		return false
 	}
 	return len(r.Apps) == 0 || len(o.Apps) > 0 && !slices.ContainsFunc(o.Apps, func(a string) bool { return !slices.Contains(r.Apps, a) })
 }
 
 // epoch returns the highest known epoch.
-func (s set) epoch() uint64 {
+func (s recordSet) epoch() uint64 {
 	var top uint64
 	for _, r := range s.all() {
 		top = max(top, r.Record.Epoch)
@@ -101,21 +100,20 @@ func (s set) epoch() uint64 {
 	return top
 }
 
-func (s set) all() []*Signed {
+func (s recordSet) all() []*Signed {
 	if s.thaw == nil {
 		return s.freezes
 	}
 	return append([]*Signed{s.thaw}, s.freezes...)
 }
 
-// next returns a freeze of apps, or of everything if apps is empty, that also covers all
-// current freezes.
-func (s set) next(apps []string, hard bool, until int64) Record {
+// nextFreeze returns a freeze of apps, or of everything if apps is empty, that also covers all current freezes.
+func (s recordSet) nextFreeze(apps []string, hard bool, until int64) Record {
 	r := Record{Epoch: s.epoch() + 1, Hard: hard, Apps: slices.Clone(apps), Until: until}
 	all := len(apps) == 0
 	for _, f := range s.freezes {
 		r.Hard = r.Hard || f.Record.Hard
-		if f.Record.end() > r.end() {
+		if f.Record.endTime() > r.endTime() {
 			r.Until = f.Record.Until
 		}
 		all = all || len(f.Record.Apps) == 0
@@ -130,7 +128,7 @@ func (s set) next(apps []string, hard bool, until int64) Record {
 
 // View is the state of the freeze at one moment. It is immutable.
 type View struct {
-	Epoch  uint64          // the highest of the current freezes; 0: nothing is frozen
+	Epoch  uint64          // the highest epoch of the current freezes; 0 if nothing is frozen
 	Thawed uint64          // epoch of the last thaw
 	By     string          // the host of the last freeze or thaw
 	User   string          // who asked for it, if known
@@ -140,7 +138,7 @@ type View struct {
 	apps   map[string]bool // the frozen apps; true: restarts in place too
 }
 
-func (s set) view() *View {
+func (s recordSet) view() *View {
 	v := &View{apps: map[string]bool{}}
 	if s.thaw != nil {
 		v.Thawed, v.By, v.User = s.thaw.Record.Epoch, s.thaw.Record.By, s.thaw.Record.User
@@ -148,7 +146,7 @@ func (s set) view() *View {
 	var end int64
 	for i := len(s.freezes) - 1; i >= 0; i-- {
 		r := s.freezes[i].Record
-		end = max(end, r.end())
+		end = max(end, r.endTime())
 		v.Epoch, v.By, v.User = r.Epoch, r.By, r.User // rising
 		if len(r.Apps) == 0 {
 			v.whole, v.hard = true, v.hard || r.Hard
@@ -179,7 +177,7 @@ func (v *View) Hard() bool {
 	return v.hard
 }
 
-// Apps are the apps that are frozen, sorted; none if everything is.
+// Apps returns the frozen apps, sorted. It returns none if everything is frozen.
 func (v *View) Apps() []string {
 	if v.whole {
 		return nil

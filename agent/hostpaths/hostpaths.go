@@ -19,28 +19,28 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// lookEvery is how often the paths that the leader has asked about are checked again.
-const lookEvery = 5 * time.Second
+// recheckEvery is how often the paths that the leader has asked about are checked again.
+const recheckEvery = 5 * time.Second
 
-// Config of a Guard.
+// Config configures a Guard.
 type Config struct {
 	Host     string
 	Allowed  topology.HostPaths
 	Settings *topology.SettingsReport // for the advice in a refusal
-	// Closed has the directories of the agent, which no copy may see. A directory with a mode is made
-	// before it is hidden, because it could appear later.
+	// Closed lists the agent's directories, which no copy may see. A directory with a non-zero mode is created with that
+	// mode before it is hidden, because it could otherwise appear later.
 	Closed map[string]fs.FileMode
 	Socket string // of the agent; a mount of a directory above it hides the socket's directory
 	// Changed is called after a change of Report. It must not block.
 	Changed func()
 }
 
-// Guard checks paths. Its methods may be called from any goroutine.
+// Guard checks which paths of this host copies may mount. Its methods may be called from any goroutine.
 type Guard struct {
 	cfg  Config
 	wake chan struct{} // cap 1
@@ -53,13 +53,13 @@ type Guard struct {
 // New returns a Guard. It reports nothing before Run.
 func New(cfg Config) *Guard { return &Guard{cfg: cfg, wake: make(chan struct{}, 1)} }
 
-// Ask replaces the paths that Report describes.
+// Ask sets the paths that the leader has asked about. Run checks them, and Report returns the results.
 func (g *Guard) Ask(paths []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !slices.Equal(paths, g.asked) {
 		g.asked = paths
-		notify.Send(g.wake)
+		wakeup.Send(g.wake)
 	}
 }
 
@@ -70,27 +70,29 @@ func (g *Guard) Report() []topology.HostPath {
 	return g.found
 }
 
-// Run checks the paths until ctx ends. It has no timer while there are none.
+// Run checks the paths that Ask has set, at intervals, until ctx ends. It uses no timer while there are no paths.
 func (g *Guard) Run(ctx context.Context) error {
-	var again <-chan time.Time
+	var recheck <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-g.wake:
-		case <-again:
+		case <-recheck:
 		}
+
 		g.mu.Lock()
 		asked := g.asked
 		g.mu.Unlock()
 		var found []topology.HostPath
-		if again = nil; len(asked) > 0 {
+		if recheck = nil; len(asked) > 0 {
 			rules := g.resolveRules()
 			for _, path := range asked {
 				found = append(found, rules.describe(path))
 			}
-			again = time.After(lookEvery)
+			recheck = time.After(recheckEvery)
 		}
+
 		g.mu.Lock()
 		changed := !slices.Equal(found, g.found)
 		g.found = found
@@ -101,11 +103,12 @@ func (g *Guard) Run(ctx context.Context) error {
 	}
 }
 
-// Bind returns the bind of a mount, without its Path. ok is false for an optional mount of a path
-// that does not exist. The bind names the path without links, so a link that appears later leads nowhere.
+// Bind checks a mount of a host path and returns its bind mount, without the Path. ok is false for an optional mount of a
+// path that does not exist. The bind has the path with all symbolic links resolved, so a link that appears later cannot
+// redirect it.
 func (g *Guard) Bind(m intent.Mount) (b workload.Bind, ok bool, err error) {
 	rules := g.resolveRules()
-	p, real := rules.look(m.Host)
+	p, real := rules.inspect(m.Host)
 	paths := topology.HostPathsObs{Allowed: g.cfg.Allowed, Found: []topology.HostPath{p}, Settings: g.cfg.Settings}
 	if why := paths.Refuses(g.cfg.Host, map[string]intent.Mount{"": m}); why.Text != "" {
 		return b, false, errors.New(why.Sentence())
@@ -113,46 +116,59 @@ func (g *Guard) Bind(m intent.Mount) (b workload.Bind, ok bool, err error) {
 	if p.Missing {
 		return b, false, nil
 	}
+
 	b = workload.Bind{Source: "/", Below: real[1:], ReadOnly: m.ReadOnly, Host: true}
-	for _, dir := range rules.hiddenIn(real) {
-		if mode := rules.hidden[dir]; mode != 0 && os.Mkdir(dir, mode) == nil {
-			err = errors.Join(err, os.Chmod(dir, mode)) // the umask may have cut it
-		}
-		b.Hide = append(b.Hide, strings.TrimPrefix(dir[len(real):], "/"))
-	}
+	b.Hide, err = rules.dirsToHide(real)
 	return b, err == nil, err
 }
 
-// rules is the configuration with its links resolved.
-type rules struct {
+// Hidden returns the agent's directories below real that a mount of real must hide, as for workload.Bind.Hide. real must
+// contain no symbolic links.
+func (g *Guard) Hidden(real string) ([]string, error) { return g.resolveRules().dirsToHide(real) }
+
+// dirsToHide returns the agent's directories below real, relative to it, and creates those that must exist to be hidden.
+func (r resolvedRules) dirsToHide(real string) (below []string, err error) {
+	for _, dir := range r.hiddenIn(real) {
+		if mode := r.hidden[dir]; mode != 0 && os.Mkdir(dir, mode) == nil {
+			err = errors.Join(err, os.Chmod(dir, mode)) // the umask may have cut it
+		}
+		below = append(below, strings.TrimPrefix(dir[len(real):], "/"))
+	}
+	return below, err
+}
+
+// resolvedRules is the Guard's configuration with its symbolic links resolved.
+type resolvedRules struct {
 	declared, real topology.HostPaths
 	closed         []string               // no mount may be, or lie in, one of these
 	hidden         map[string]fs.FileMode // directories that a mount above them hides
 }
 
-// resolveRules resolves the links of the configuration. It drops an entry with a link that a copy
-// can change, because such a link could lead anywhere.
-func (g *Guard) resolveRules() rules {
-	r := rules{declared: g.cfg.Allowed.WithDefaults(), hidden: map[string]fs.FileMode{}}
+// resolveRules resolves the symbolic links in the configuration. It drops an allowed path that leads through a link which a
+// copy can change, because such a link could lead anywhere.
+func (g *Guard) resolveRules() resolvedRules {
+	r := resolvedRules{declared: g.cfg.Allowed.WithDefaults(), hidden: map[string]fs.FileMode{}}
 	var all topology.HostPaths
 	var links [][]string
 	for _, entry := range r.declared {
 		path, readOnly := topology.SplitHostPath(entry)
-		real, through, _ := resolve(path) // a path that is missing allows what appears there
+		real, through, _ := resolveLinks(path) // a missing path stays allowed for whatever appears there
 		all, links = append(all, topology.JoinHostPath(real, readOnly)), append(links, through)
 	}
+
 	for i, entry := range all {
 		if !slices.ContainsFunc(links[i], func(link string) bool { return all.Allows(filepath.Dir(link), false) }) {
 			r.real = append(r.real, entry)
 		}
 	}
+
 	for dir, mode := range g.cfg.Closed {
-		if real, _, err := resolve(dir); err == nil || mode != 0 {
+		if real, _, err := resolveLinks(dir); err == nil || mode != 0 {
 			r.closed, r.hidden[real] = append(r.closed, real), mode
 		}
 	}
 	if g.cfg.Socket != "" {
-		socket, _, _ := resolve(g.cfg.Socket)
+		socket, _, _ := resolveLinks(g.cfg.Socket)
 		r.closed = append(r.closed, socket)
 		if _, hidden := r.hidden[filepath.Dir(socket)]; !hidden {
 			r.hidden[filepath.Dir(socket)] = 0
@@ -161,21 +177,22 @@ func (g *Guard) resolveRules() rules {
 	return r
 }
 
-// describe is look with the facts that only placement needs.
-func (r rules) describe(path string) topology.HostPath {
-	p, real := r.look(path)
+// describe inspects a path, and adds the facts that only placement needs: whether a device is missing, and whether a
+// directory is empty.
+func (r resolvedRules) describe(path string) topology.HostPath {
+	p, real := r.inspect(path)
 	switch {
 	case real == "" && topology.IsDevice(path):
-		target, _, err := resolve(path)
+		target, _, err := resolveLinks(path)
 		p.Missing = errors.Is(err, fs.ErrNotExist) && topology.IsDevice(target) // a link must not reveal other paths
 	case p.Readable && !p.Missing && !p.Agents:
-		p.Empty = isEmpty(real)
+		p.Empty = isEmptyDir(real)
 	}
 	return p
 }
 
-// isEmpty reports whether a path is a directory that is empty or has only lost+found.
-func isEmpty(path string) bool {
+// isEmptyDir reports whether a path is a directory that is empty or has only lost+found.
+func isEmptyDir(path string) bool {
 	dir, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if err != nil {
 		return false
@@ -185,12 +202,13 @@ func isEmpty(path string) bool {
 	return errors.Is(err, io.EOF) || slices.Equal(names, []string{"lost+found"})
 }
 
-// look describes a path, and returns it without links.
-func (r rules) look(path string) (p topology.HostPath, real string) {
-	if p.Path = path; !r.declared.Allows(path, true) { // so that nobody learns about other paths
+// inspect describes a path for the leader, and returns it with its symbolic links resolved.
+func (r resolvedRules) inspect(path string) (p topology.HostPath, real string) {
+	if p.Path = path; !r.declared.Allows(path, true) { // so that nobody learns about paths that are not allowed
 		return p, ""
 	}
-	real, _, err := resolve(path)
+
+	real, _, err := resolveLinks(path)
 	p.Missing, p.Readable, p.Writable = err != nil, r.real.Allows(real, true), r.real.Allows(real, false)
 	if real != path {
 		p.Real = real
@@ -198,22 +216,23 @@ func (r rules) look(path string) (p topology.HostPath, real string) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
 		p.Fault = err.Error()
 	}
+
 	_, p.Agents = r.hidden[real]
 	p.Agents = p.Agents || slices.ContainsFunc(r.closed, func(dir string) bool { return pathtree.Within(real, dir) })
 	p.AboveAgents = len(r.hiddenIn(real)) > 0
 	return p, real
 }
 
-func (r rules) hiddenIn(dir string) []string {
+func (r resolvedRules) hiddenIn(dir string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.hidden)), func(hidden string) bool { return !pathtree.Within(hidden, dir) })
 }
 
-// maxLinks is the kernel's limit for one path.
+// maxLinks is the kernel's limit on the symbolic links in one path.
 const maxLinks = 40
 
-// resolve returns an absolute path without links, and the places of the links that it has followed.
+// resolveLinks returns an absolute path with its symbolic links resolved, and the paths of the links that it has followed.
 // After an error the rest of the path is taken as it is.
-func resolve(path string) (real string, links []string, err error) {
+func resolveLinks(path string) (real string, links []string, err error) {
 	real = "/"
 	for rest := strings.Split(path, "/"); len(rest) > 0; {
 		next := filepath.Join(real, rest[0])

@@ -28,7 +28,7 @@ func tree(t testing.TB, names ...string) string {
 	return top
 }
 
-func TestBind(t *testing.T) {
+func TestBindChecksAndResolvesMounts(t *testing.T) {
 	top := tree(t, "srv/music", "srv2", "media/films", "private", "disk/photos", "var/agent/keys", "var/run", "var/log",
 		"srv/inside>music", "srv/out>../private", "srv/films>@/media/films", "srv/keys>@/var/agent/keys", "srv/loop>loop",
 		"srv/swapped>@/private", "photos>disk/photos", "agent>var/agent")
@@ -73,7 +73,7 @@ func TestBind(t *testing.T) {
 	}
 }
 
-func TestDescribe(t *testing.T) {
+func TestDescribeReportsEmptyAndMissingPaths(t *testing.T) {
 	top := tree(t, "srv/empty", "srv/disk/lost+found", "srv/photos/2020", "private")
 	rules := New(Config{Allowed: topology.HostPaths{top + "/srv"}}).resolveRules()
 	for path, want := range map[string]topology.HostPath{
@@ -109,7 +109,7 @@ func FuzzResolve(f *testing.F) {
 			}
 		}
 		path = filepath.Join(top, path)
-		got, _, err := resolve(path)
+		got, _, err := resolveLinks(path)
 		if want, failed := filepath.EvalSymlinks(path); failed == nil && strings.HasPrefix(want, top) && (err != nil || got != want) {
 			t.Errorf("%s, %v; want %s", got, err, want)
 		}

@@ -15,29 +15,30 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
-	"github.com/ganglion-mesh/ganglion/internal/helperproc"
+	"github.com/ganglion-mesh/ganglion/internal/lib/helperproc"
 )
 
 const (
-	// answerTime bounds one exchange on a control socket.
-	answerTime = 5 * time.Second
-	// maxAnswer bounds an answer, which root reads from a process without privileges.
-	maxAnswer = 16 << 20
+	// controlTimeout bounds one request and its answer on the control socket of an ingress process.
+	controlTimeout = 5 * time.Second
+	// maxAnswerBytes bounds the size of an answer, because the agent runs as root and reads it from an unprivileged process.
+	maxAnswerBytes = 16 << 20
 )
 
-// request is the only message of a connection to a control socket. Agents and processes of
-// different releases exchange it, so its fields only grow.
-type request struct {
+// controlRequest is the one message that a client sends on a connection to an ingress process's control socket. Agents and
+// processes of different releases exchange it, so fields may only be added.
+type controlRequest struct {
 	Table        *proxy.Table `json:"table,omitempty"`       // nil: no change
 	Certificates certificates `json:"certificates,omitzero"` // nil: no change
 	Traffic      bool         `json:"traffic,omitempty"`
 	Sockets      bool         `json:"sockets,omitempty"` // asks for the listening sockets
 }
 
-// answer follows one byte, which carries the sockets.
-type answer struct {
+// controlAnswer is the ingress process's reply to a controlRequest. On the wire it follows one byte that carries the
+// sockets' file descriptors.
+type controlAnswer struct {
 	Ports   ports           `json:"ports,omitzero"` // at which the process accepts connections
-	Why     string          `json:"why,omitempty"`  // why it cannot open them
+	Why     string          `json:"why,omitempty"`  // why the process cannot open its ports
 	Traffic []proxy.Traffic `json:"traffic,omitempty"`
 
 	sockets []net.Listener
@@ -45,9 +46,10 @@ type answer struct {
 
 func socketPath(dir string, slot int) string { return filepath.Join(dir, strconv.Itoa(slot)+".sock") }
 
-// ask sends a request to the process of a slot. The caller closes the sockets of the answer.
-func ask(ctx context.Context, dir string, slot int, r request) (a answer, err error) {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+// callProcess sends a request to the ingress process of a slot, and returns its answer. The caller must close the answer's
+// sockets.
+func callProcess(ctx context.Context, dir string, slot int, r controlRequest) (a controlAnswer, err error) {
+	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
 	conn, err := helperproc.Dial(ctx, socketPath(dir, slot))
 	if err != nil {
@@ -55,9 +57,11 @@ func ask(ctx context.Context, dir string, slot int, r request) (a answer, err er
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Now()) })()
+
 	if err := json.NewEncoder(conn).Encode(r); err != nil {
 		return a, err
 	}
+
 	var rights []byte
 	if r.Sockets {
 		rights = make([]byte, len(ports{})*unix.CmsgSpace(4))
@@ -67,7 +71,7 @@ func ask(ctx context.Context, dir string, slot int, r request) (a answer, err er
 		return a, err
 	}
 	a.sockets = listenersIn(rights[:n])
-	err = json.NewDecoder(io.LimitReader(conn, maxAnswer)).Decode(&a)
+	err = json.NewDecoder(io.LimitReader(conn, maxAnswerBytes)).Decode(&a)
 	return a, err
 }
 
@@ -96,32 +100,34 @@ func listenControl(dir string, slot int) (l *net.UnixListener, err error) {
 	return l, nil
 }
 
-// reply answers the request on a connection.
-func reply(conn *net.UnixConn, handle func(request) answer) error {
+// answerRequest reads one request from a control connection, passes it to handle, and writes the answer.
+func answerRequest(conn *net.UnixConn, handle func(controlRequest) controlAnswer) error {
 	defer conn.Close()
-	var r request
-	if err := errors.Join(conn.SetDeadline(time.Now().Add(answerTime)), json.NewDecoder(conn).Decode(&r)); err != nil {
+	var r controlRequest
+	if err := errors.Join(conn.SetDeadline(time.Now().Add(controlTimeout)), json.NewDecoder(conn).Decode(&r)); err != nil {
 		return err
 	}
+
 	a := handle(r)
 	var rights []byte
 	for _, l := range a.sockets {
-		fd, err := duplicate(l)
+		fd, err := dupListenerFD(l)
 		if err != nil {
-			continue // the soft end has closed it
+			continue // the graceful shutdown has already closed this listener
 		}
 		defer unix.Close(fd)
 		rights = append(rights, unix.UnixRights(fd)...)
 	}
+
 	if _, _, err := conn.WriteMsgUnix([]byte{0}, rights, nil); err != nil {
 		return err
 	}
 	return json.NewEncoder(conn).Encode(a)
 }
 
-// duplicate returns another descriptor of a TCP listener. File.Fd would make the socket block, for
-// all processes that have it.
-func duplicate(l net.Listener) (fd int, err error) {
+// dupListenerFD returns a duplicate descriptor of a TCP listener. It avoids File.Fd, which would switch the socket to
+// blocking mode for all processes that share it.
+func dupListenerFD(l net.Listener) (fd int, err error) {
 	raw, err := l.(*net.TCPListener).SyscallConn()
 	if err != nil {
 		return 0, err

@@ -10,32 +10,34 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 const (
 	tableFile   = "table.json"
 	tableFormat = 1
-	// certificatesFile lies among the secrets of a slot, on a tmpfs.
+	// certificatesFile is the name of the file with a slot's certificates, among the slot's secrets on a tmpfs.
 	certificatesFile = "certificates.json"
 )
 
-// storeTimeout is how long the Keeper waits for the disk to take a table.
+// storeTimeout is how long the Keeper waits for the routing table to be written to disk.
 const storeTimeout = time.Second
 
-// tableStore writes the latest table. A disk that hangs must not keep later tables from the process.
+// tableStore writes the latest routing table to disk in the background, so that a hanging disk does not keep newer tables
+// from the ingress process.
 type tableStore struct {
 	dir    string
 	log    *slog.Logger
 	writer sync.WaitGroup
 
 	mu      sync.Mutex
-	next    *proxy.Table // nil: all were written
+	next    *proxy.Table // the table that waits to be written, or nil
 	writing bool
 }
 
-// store returns once the table is on disk, unless the disk is slow.
+// store queues t for writing. It waits for the write for at most storeTimeout, and not at all if an earlier write is still
+// running.
 func (s *tableStore) store(t *proxy.Table) {
 	s.mu.Lock()
 	busy := s.writing
@@ -48,7 +50,7 @@ func (s *tableStore) store(t *proxy.Table) {
 	done := make(chan struct{})
 	s.writer.Go(func() {
 		defer close(done)
-		for t := s.take(); t != nil; t = s.take() {
+		for t := s.takeNext(); t != nil; t = s.takeNext() {
 			if err := writeTable(s.dir, *t); err != nil {
 				s.log.Warn("store the table of the ingress: its next start will wait for the agent", "error", err)
 			}
@@ -60,15 +62,15 @@ func (s *tableStore) store(t *proxy.Table) {
 	}
 }
 
-func (s *tableStore) take() (t *proxy.Table) {
+func (s *tableStore) takeNext() (t *proxy.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t, s.next, s.writing = s.next, nil, s.next != nil
 	return t
 }
 
-// writeTable replaces the table in dir, or else removes it. It does not flush: after a boot the
-// agent builds the table anew.
+// writeTable replaces the table file in dir, and removes it if that fails. It does not fsync, because the agent rebuilds the
+// table after a boot.
 func writeTable(dir string, t proxy.Table) error {
 	path := filepath.Join(dir, tableFile)
 	b, err := durable.Marshal(tableFormat, t)
@@ -76,7 +78,7 @@ func writeTable(dir string, t proxy.Table) error {
 		err = durable.Swap(path, b, 0o600)
 	}
 	if err != nil {
-		_ = os.Remove(path) // its addresses may be those of other apps by now
+		_ = os.Remove(path) // the old table's addresses may belong to other apps by now
 	}
 	return err
 }

@@ -1,5 +1,5 @@
-// Package ingress runs the ingress of one host. Its Keeper turns the routes, the ready copies and
-// the certificates into a table, and keeps a process that serves it. DESIGN.md has the reasons.
+// Package ingress runs the ingress of one host. Its Keeper builds a routing table from the routes and the ready copies, and
+// supervises a proxy process that serves the table and the certificates. DESIGN.md has the reasons.
 package ingress
 
 import (
@@ -25,7 +25,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -45,12 +45,12 @@ type Secrets interface {
 
 // Config configures a Keeper.
 type Config struct {
-	Dir      string   // for the table and the control sockets; it exists only while the ingress does
+	Dir      string   // directory for the table and the control sockets; it exists only while the ingress does
 	Command  []string // command line of the process (Run), without Dir; empty: none can start
-	Bind     string   // a loopback address, whose ports the hosts of one machine share; empty: all addresses
+	Bind     string   // a loopback address, if several hosts on one machine share the ports; empty: all addresses
 	Services Services
 	Secrets  Secrets
-	// Reported is called after each change of Report or Runs. fault is for the notes of the host.
+	// Reported is called whenever the result of Report or Runs has changed. fault is the text for the host's notes, or "".
 	Reported func(fault string)
 	Rerouted func() // called after each change of the table. Optional.
 	Logger   *slog.Logger
@@ -63,105 +63,109 @@ type Config struct {
 	Traffic func(proxy.Table) []proxy.Traffic
 }
 
-// Keeper keeps the ingress of this host. Its methods are safe for concurrent use.
+// Keeper runs and updates the ingress process of this host. Its methods are safe for concurrent use.
 type Keeper struct {
-	cfg     Config
-	program string // identifies the file of this program
-	slots   [2]*slot
-	wake    chan struct{} // cap 1
-	adopted chan []workload.Handle
-	stored  tableStore
+	cfg        Config
+	program    string // identifies the agent's executable file, to detect an upgrade
+	slots      [2]*slot
+	wake       chan struct{} // cap 1
+	adopted    chan []workload.Handle
+	tableStore tableStore
 
 	mu       sync.Mutex
 	assigned topology.HostAssignments
-	ended    bool // the host leaves its mesh
-	shown    shown
+	ended    bool // End was called: the host is leaving its mesh
+	current  publicState
 	changed  chan struct{}
-	content  content // only Run changes it
+	content  servedContent // only Run changes it
 }
 
-// shown is the state of the ingress as others see it.
-type shown struct {
+// publicState is the state of the ingress that the Keeper's exported methods report.
+type publicState struct {
 	wanted, ready, runs bool
 	fault               string
 	public              netip.Addr
-	slot                int // of the process that serves
+	slot                int // the slot whose process serves
 }
 
-// New returns a Keeper. It asks the processes of an earlier agent, so that Ready stays true over a
-// restart of the agent.
+// New returns a Keeper. It queries the ingress processes that an earlier agent has left running, so that Ready stays true
+// across a restart of the agent.
 func New(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg, wake: make(chan struct{}, 1), adopted: make(chan []workload.Handle, 1), changed: make(chan struct{})}
-	k.stored.dir, k.stored.log = cfg.Dir, cfg.Logger
+	k.tableStore.dir, k.tableStore.log = cfg.Dir, cfg.Logger
 	_, err := os.Stat(cfg.Dir)
-	k.shown.runs = err == nil
+	k.current.runs = err == nil
 	for n := range k.slots {
 		k.slots[n] = newSlot(&k.cfg, n, k.wake)
 	}
 	if cfg.Driver == nil {
 		return k
 	}
+
 	var file unix.Stat_t
-	if unix.Stat("/proc/self/exe", &file) == nil { // two releases can have the same size and time
+	if unix.Stat("/proc/self/exe", &file) == nil { // include the inode: two releases can have the same size and time
 		k.program = fmt.Sprint(file.Ino, file.Size, file.Mtim)
 	}
-	if !k.shown.runs {
+	if !k.current.runs {
 		return k
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	for n, s := range k.slots {
-		a, _ := ask(ctx, cfg.Dir, n, request{}) // the slot asks again
-		s.used, s.shown = true, status{busy: true, ports: a.Ports}
-		if s.shown.serves() {
-			k.shown.ready, k.shown.slot = true, n
+		a, _ := callProcess(ctx, cfg.Dir, n, controlRequest{}) // after an error, the slot's goroutine asks again
+		s.used, s.published = true, slotStatus{busy: true, ports: a.Ports}
+		if s.published.serves() {
+			k.current.ready, k.current.slot = true, n
 		}
-		if c, err := readCertificates(certificatesPath(cfg.Files, s.id)); err == nil && (k.content.certificates == nil || s.shown.serves()) {
+		if c, err := readCertificates(certificatesPath(cfg.Files, s.id)); err == nil && (k.content.certificates == nil || s.published.serves()) {
 			k.content.certificates = &c
 		}
 	}
 	return k
 }
 
-// Set takes the assignments of this host. It never blocks.
+// Set passes the host's current assignments to the Keeper. It never blocks.
 func (k *Keeper) Set(a topology.HostAssignments) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.assigned = a
-	notify.Send(k.wake)
+	wakeup.Send(k.wake)
 }
 
-// Adopt takes the processes that the driver has found. None starts before it is called, once.
+// Adopt hands over the running ingress processes that the driver has found. It must be called once; no process starts before
+// that.
 func (k *Keeper) Adopt(found []workload.Handle) { k.adopted <- found }
 
-// Run keeps the ingress until ctx ends, and leaves its process running.
+// Run maintains the ingress until ctx ends, and leaves its process running.
 func (k *Keeper) Run(ctx context.Context) error {
 	var parts sync.WaitGroup
 	defer parts.Wait()
 	if k.cfg.Driver != nil {
 		select {
 		case found := <-k.adopted:
-			k.launch(ctx, &parts, found)
+			k.startSlots(ctx, &parts, found)
 		case <-ctx.Done():
 		}
 	}
+
 	for ctx.Err() == nil {
-		served, fetched := k.cfg.Services.Changed(), k.cfg.Secrets.Changed()
+		viewChanged, secretsChanged := k.cfg.Services.Changed(), k.cfg.Secrets.Changed()
 		if !k.step() {
-			served, fetched = nil, nil
+			viewChanged, secretsChanged = nil, nil
 		}
 		select {
 		case <-k.wake:
-		case <-served:
-		case <-fetched:
+		case <-viewChanged:
+		case <-secretsChanged:
 		case <-ctx.Done():
 		}
 	}
 	return nil
 }
 
-// launch starts the goroutines of the slots, and kills duplicates.
-func (k *Keeper) launch(ctx context.Context, parts *sync.WaitGroup, found []workload.Handle) {
+// startSlots starts the goroutines of the slots with the adopted processes, and kills surplus processes.
+func (k *Keeper) startSlots(ctx context.Context, parts *sync.WaitGroup, found []workload.Handle) {
 	var kept [len(k.slots)]workload.Handle
 	for _, h := range found {
 		if n := h.Instance().Spec.ID.N; n < len(kept) && kept[n] == nil {
@@ -172,9 +176,9 @@ func (k *Keeper) launch(ctx context.Context, parts *sync.WaitGroup, found []work
 	}
 	for n, s := range k.slots {
 		if kept[n] != nil {
-			s.shown.busy, s.shown.unasked, s.shown.version = true, true, kept[n].Instance().Spec.Version
+			s.published.busy, s.published.unasked, s.published.version = true, true, kept[n].Instance().Spec.Version
 		} else {
-			s.shown.ports = ports{}
+			s.published.ports = ports{}
 		}
 		parts.Go(func() { s.run(ctx, kept[n]) })
 	}
@@ -187,42 +191,47 @@ func (k *Keeper) step() bool {
 	k.mu.Unlock()
 	order := a.Ingress
 	switch {
-	case a.MeshID == "" && !ended: // the assignments are lost, and the process may be right
+	case a.MeshID == "" && !ended: // the agent has lost its assignments, so leave a running process alone
 		return false
 	case order == nil || ended || a.Removing || a.Gone != nil:
 		k.remove()
 		return false
 	}
+
 	view, known := k.cfg.Services.View()
-	if known { // else a running process knows more
-		k.provide(order, view)
+	if known { // without a view, the table of a running process is better
+		k.updateContent(order, view)
 	}
+
 	if k.cfg.Driver == nil {
-		k.show(shown{wanted: true, ready: true})
+		k.publishState(publicState{wanted: true, ready: true})
 		return true
 	}
-	now := shown{wanted: true, runs: true}
+
+	now := publicState{wanted: true, runs: true}
 	if k.cfg.Bind == "" {
 		now.public = k.state().nextPublic(order.Routes, publicAddr)
 	}
 	if known {
-		now.fault = k.keep(order, appOnPorts(portsOf(order), a.Assignments, view))
+		now.fault = k.reconcileSlots(order, portConflict(portsOf(order), a.Assignments, view))
 	}
 	for n, s := range k.slots {
 		if s.status().ports == portsOf(order) {
 			now.ready, now.slot = true, n
 		}
 	}
-	k.show(now)
+	k.publishState(now)
 	return true
 }
 
-// provide gives the table and the certificates to the processes, and then to the disk.
-func (k *Keeper) provide(order *topology.IngressOrder, view names.View) {
+// updateContent rebuilds the routing table and the certificates. It hands changes to the processes first, and then stores
+// the table on disk.
+func (k *Keeper) updateContent(order *topology.IngressOrder, view names.View) {
 	was, earlier := k.content, certificates(nil)
 	if was.certificates != nil {
 		earlier = *was.certificates
 	}
+
 	c := was
 	if t := buildTable(order, view); c.table == nil || !reflect.DeepEqual(t, *c.table) {
 		c.table = &t
@@ -233,16 +242,17 @@ func (k *Keeper) provide(order *topology.IngressOrder, view names.View) {
 	if c == was {
 		return
 	}
+
 	if k.setContent(c); c.table != was.table && k.cfg.Rerouted != nil {
 		k.cfg.Rerouted()
 	}
 	if k.cfg.Driver == nil || c.table == was.table {
 		return
 	}
-	k.stored.store(c.table)
+	k.tableStore.store(c.table)
 }
 
-func (k *Keeper) setContent(c content) {
+func (k *Keeper) setContent(c servedContent) {
 	k.mu.Lock()
 	k.content = c
 	k.mu.Unlock()
@@ -251,37 +261,40 @@ func (k *Keeper) setContent(c content) {
 	}
 }
 
-// keep starts the wanted process, and ends its predecessor once it serves. It returns the fault.
-func (k *Keeper) keep(order *topology.IngressOrder, conflict string) string {
+// reconcileSlots starts the wanted process, and stops its predecessor once the new one serves. conflict describes an app
+// that occupies an ingress port, or is "". The result is the current fault, or "".
+func (k *Keeper) reconcileSlots(order *topology.IngressOrder, conflict string) string {
 	if len(k.cfg.Command) == 0 {
 		return "the ingress does not start: " + workload.ErrNoHelpers.Error()
 	}
-	spec, slots := k.spec(portsOf(order)), [2]status{k.slots[0].status(), k.slots[1].status()}
+	spec, slots := k.processSpec(portsOf(order)), [2]slotStatus{k.slots[0].status(), k.slots[1].status()}
 	if slots[0].unasked || slots[1].unasked {
 		return ""
 	}
-	n := choose(spec.Version, slots)
+
+	n := chooseSlot(spec.Version, slots)
 	serves := slots[n].version == spec.Version && slots[n].serves()
 	if serves || !slots[1-n].serves() {
-		k.slots[1-n].want(nil)
+		k.slots[1-n].setWanted(nil)
 	}
+
 	if conflict != "" && !serves && slots[1-n].ports != portsOf(order) {
-		k.slots[n].want(nil)
+		k.slots[n].setWanted(nil)
 		return conflict
 	}
 	spec.Env[envCertificates] = certificatesPath(k.cfg.Files, k.slots[n].id)
-	k.slots[n].want(&spec)
+	k.slots[n].setWanted(&spec)
 	return k.slots[n].status().fault
 }
 
-// spec describes the process. Its version changes with the program and the ports.
-func (k *Keeper) spec(at ports) workload.Spec {
+// processSpec returns the workload spec of the ingress process. Its version changes with the executable and the ports.
+func (k *Keeper) processSpec(at ports) workload.Spec {
 	spec := workload.Spec{
 		Command: append(slices.Clone(k.cfg.Command), k.cfg.Dir), Generation: 1, SelfHeal: true,
 		Env: map[string]string{envHTTP: strconv.Itoa(at[0]), envHTTPS: strconv.Itoa(at[1]), envBind: k.cfg.Bind},
 	}
 	if os.Geteuid() == 0 {
-		spec.User = "root" // until it has its ports
+		spec.User = "root" // the process drops root once it has opened its ports
 	}
 	sum := sha256.Sum256(fmt.Append(nil, k.program, spec.Command, spec.Env))
 	spec.Version = fmt.Sprintf("%x", sum[:4])
@@ -292,25 +305,25 @@ func (k *Keeper) spec(at ports) workload.Spec {
 func (k *Keeper) remove() {
 	runs := false
 	for _, s := range k.slots {
-		s.want(nil)
+		s.setWanted(nil)
 		runs = runs || s.status().busy
 	}
-	if !runs && (k.Runs() || k.content != content{}) {
-		k.setContent(content{})
-		k.stored.writer.Wait()
+	if !runs && (k.Runs() || k.content != servedContent{}) {
+		k.setContent(servedContent{})
+		k.tableStore.writer.Wait()
 		if err := os.RemoveAll(k.cfg.Dir); err != nil {
 			k.cfg.Logger.Warn("remove the table of the ingress", "error", err)
 		}
 	}
-	k.show(shown{runs: runs})
+	k.publishState(publicState{runs: runs})
 }
 
-func (k *Keeper) show(now shown) {
+func (k *Keeper) publishState(now publicState) {
 	k.mu.Lock()
-	same := now == k.shown
+	same := now == k.current
 	if !same {
 		close(k.changed)
-		k.shown, k.changed = now, make(chan struct{})
+		k.current, k.changed = now, make(chan struct{})
 	}
 	k.mu.Unlock()
 	if !same {
@@ -318,10 +331,10 @@ func (k *Keeper) show(now shown) {
 	}
 }
 
-func (k *Keeper) state() shown {
+func (k *Keeper) state() publicState {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.shown
+	return k.current
 }
 
 // Ready reports whether the ingress of this host accepts connections at its ports.
@@ -337,7 +350,7 @@ func (k *Keeper) Changed() <-chan struct{} {
 	return k.changed
 }
 
-// Report returns this host's part of its report; nil if it is no ingress host.
+// Report returns the ingress section of this host's report to the leader; nil if the host runs no ingress.
 func (k *Keeper) Report() *api.IngressReport {
 	switch s := k.state(); {
 	case s.ready:
@@ -352,7 +365,7 @@ func (k *Keeper) Report() *api.IngressReport {
 // host without an ingress has none.
 func (k *Keeper) Traffic(ctx context.Context) ([]proxy.Traffic, error) {
 	k.mu.Lock()
-	s, table := k.shown, k.content.table
+	s, table := k.current, k.content.table
 	k.mu.Unlock()
 	switch {
 	case k.cfg.Driver == nil && k.cfg.Traffic != nil && table != nil:
@@ -362,21 +375,22 @@ func (k *Keeper) Traffic(ctx context.Context) ([]proxy.Traffic, error) {
 	case !s.ready:
 		return nil, errors.New("read the traffic of the ingress: it is not ready")
 	}
-	a, err := ask(ctx, k.cfg.Dir, s.slot, request{Traffic: true})
+	a, err := callProcess(ctx, k.cfg.Dir, s.slot, controlRequest{Traffic: true})
 	if err != nil {
 		return nil, fmt.Errorf("read the traffic of the ingress: %w", err)
 	}
 	return a.Traffic, nil
 }
 
-// End ends the ingress for good, and waits for that. An agent without a mesh would not supervise it.
+// End stops the ingress permanently, and waits until it has stopped. It is for a host that leaves its mesh, where nothing
+// would supervise the process.
 func (k *Keeper) End(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*stopGrace)
 	defer cancel()
 	k.mu.Lock()
 	k.ended = true
 	k.mu.Unlock()
-	notify.Send(k.wake)
+	wakeup.Send(k.wake)
 	for {
 		changed := k.Changed()
 		if !k.Runs() {

@@ -17,26 +17,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// opener gets the listening sockets of a process.
-type opener struct {
+// portOpener opens the listening sockets of an ingress process, or takes them over from its predecessor.
+type portOpener struct {
 	dir   string
 	other int // the slot of the predecessor
 	bind  string
 	ports ports
 
-	socket, holder string // the last socket that was in the way, and its process
+	socket, socketOwner string // cache: the socket that last blocked a port, and the process that has it
 }
 
-// open returns a listener for each port, or none. It shares the sockets of the predecessor, so
-// that no waiting connection is lost.
-func (o *opener) open(ctx context.Context) ([]net.Listener, error) {
-	earlier, _ := ask(ctx, o.dir, o.other, request{Sockets: true}) // usually there is no predecessor
+// open returns a listener for each port, or none on an error. It shares the predecessor's sockets if possible, so that no
+// pending connection is lost.
+func (o *portOpener) open(ctx context.Context) ([]net.Listener, error) {
+	earlier, _ := callProcess(ctx, o.dir, o.other, controlRequest{Sockets: true}) // usually there is no predecessor
 	unused, out := earlier.sockets, []net.Listener{}
 	defer func() {
 		for _, l := range unused {
 			l.Close()
 		}
 	}()
+
 	var plain net.ListenConfig
 	plain.SetMultipathTCP(false)
 	if o.bind != "" {
@@ -54,26 +55,26 @@ func (o *opener) open(ctx context.Context) ([]net.Listener, error) {
 		l, err := plain.Listen(ctx, "tcp", net.JoinHostPort(o.bind, strconv.Itoa(port)))
 		if err != nil {
 			unused = append(unused, out...)
-			return nil, o.explain(port, portKeys[i], err)
+			return nil, o.explainListenError(port, portKeys[i], err)
 		}
 		out = append(out, l)
 	}
 	return out, nil
 }
 
-// sharePort lets the other hosts of this machine, as in ganglion dev, listen at the same port.
+// sharePort sets SO_REUSEPORT, so that several hosts on one machine, as in ganglion dev, can listen on the same port.
 func sharePort(_, _ string, socket syscall.RawConn) (err error) {
 	closed := socket.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1) })
 	return errors.Join(closed, err)
 }
 
-func (o *opener) explain(port int, key string, err error) error {
+func (o *portOpener) explainListenError(port int, key string, err error) error {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		if socket := socketAt(port); socket != o.socket || o.holder == "" { // the search reads all of /proc
-			o.socket, o.holder = socket, holderOf(socket)
+		if socket := socketAt(port); socket != o.socket || o.socketOwner == "" { // the search reads all of /proc
+			o.socket, o.socketOwner = socket, processWithSocket(socket)
 		}
-		return fmt.Errorf("%s has port %d, which the ingress needs: stop that program, or set %s in the ingress block", o.holder, port, key)
+		return fmt.Errorf("%s has port %d, which the ingress needs: stop that program, or set %s in the ingress block", o.socketOwner, port, key)
 	case errors.Is(err, syscall.EACCES):
 		return fmt.Errorf("the ingress may not open port %d: run the agent as root, or set %s in the ingress block to 1024 or more", port, key)
 	}
@@ -87,7 +88,7 @@ func socketAt(port int) string {
 		if err != nil {
 			continue
 		}
-		inode := listenerIn(f, port)
+		inode := listenerInode(f, port)
 		if f.Close(); inode != "" {
 			return "socket:[" + inode + "]"
 		}
@@ -95,9 +96,9 @@ func socketAt(port int) string {
 	return ""
 }
 
-// listenerIn returns the inode of a port's listener in a table of sockets. The kernel lists
-// listeners first, so the connections of a busy host are not read.
-func listenerIn(table io.Reader, port int) string {
+// listenerInode returns the inode of a port's listener in a table such as /proc/net/tcp, or "". The kernel lists listeners
+// first, so the scan stops before the connections of a busy host.
+func listenerInode(table io.Reader, port int) string {
 	const local, state, inode, listens = 1, 3, 9, "0A"
 	lines := bufio.NewScanner(table)
 	for lines.Scan(); lines.Scan(); { // after the heading
@@ -112,8 +113,8 @@ func listenerIn(table io.Reader, port int) string {
 	return ""
 }
 
-// holderOf names a process that has a socket open.
-func holderOf(socket string) string {
+// processWithSocket describes a process that has the named socket open, for an error message.
+func processWithSocket(socket string) string {
 	descriptors, _ := filepath.Glob("/proc/[0-9]*/fd/*") // the pattern is valid
 	for _, path := range descriptors {
 		if target, err := os.Readlink(path); err == nil && target == socket {

@@ -16,14 +16,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // Command is the first argument of the ingress process. The second is Config.Dir.
 const Command = "ingress"
 
-// The variables of the process. Its driver sets the first.
+// The environment variables of the ingress process. The workload driver sets envSlot.
 const (
 	envSlot         = "GANGLION_COPY"
 	envHTTP         = "PORT_HTTP"
@@ -32,11 +32,11 @@ const (
 	envCertificates = "CERTIFICATES"
 )
 
-// The users of a process that root has started. The first lies just above the private users of
-// apps. The second is for a container that lacks such ids.
+// The user ids to which an ingress process started by root switches. ingressUID lies just above the private users of apps.
+// nobodyUID is the fallback in a container that lacks such ids.
 const (
-	ownUser = 2_100_065_536
-	nobody  = 65534
+	ingressUID = 2_100_065_536
+	nobodyUID  = 65534
 )
 
 // listenRetry is the pause after a port could not be opened.
@@ -51,10 +51,11 @@ type process struct {
 	setReady func()
 
 	mu    sync.Mutex
-	state answer
+	state controlAnswer
 }
 
-// Run is the ingress process of the directory dir. It serves until SIGTERM, and then ends softly.
+// Run is the main function of the ingress process for the directory dir. It serves until SIGTERM, and then shuts down
+// gracefully.
 func Run(dir string) error {
 	slot, err1 := strconv.Atoi(os.Getenv(envSlot))
 	plain, err2 := strconv.Atoi(os.Getenv(envHTTP))
@@ -62,56 +63,62 @@ func Run(dir string) error {
 	if errors.Join(err1, err2, err3) != nil {
 		return errors.New("run the ingress: only an agent starts it; give an app a route")
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
 	_ = unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{Cur: workload.NoCoreLimit, Max: workload.NoCoreLimit}) // fails if it is 0
+
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	p := &process{server: proxy.New(log), log: log, loaded: make(chan struct{})}
 	p.setReady = sync.OnceFunc(func() { close(p.loaded) })
-	p.load(dir)
+	p.loadFiles(dir)
+
 	control, err := listenControl(dir, slot)
 	if err != nil {
 		return err
 	}
-	var obeying sync.WaitGroup
-	defer obeying.Wait()
+	var controlLoop sync.WaitGroup
+	defer controlLoop.Wait()
 	defer control.Close()
-	obeying.Go(func() { p.obey(control) })
-	return p.serve(ctx, &opener{dir: dir, other: 1 - slot, bind: os.Getenv(envBind), ports: ports{plain, secure}})
+	controlLoop.Go(func() { p.serveControl(control) })
+	return p.serve(ctx, &portOpener{dir: dir, other: 1 - slot, bind: os.Getenv(envBind), ports: ports{plain, secure}})
 }
 
-// load reads the files, with which the process works while no agent runs.
-func (p *process) load(dir string) {
+// loadFiles loads the stored table and certificates, so that the process can serve while no agent runs.
+func (p *process) loadFiles(dir string) {
 	table, err1 := readTable(dir)
 	certs, err2 := readCertificates(os.Getenv(envCertificates))
 	if err := errors.Join(err1, err2); err != nil {
 		p.log.Warn("the ingress waits for its agent", "error", err)
 		return
 	}
-	p.handle(request{Table: &table, Certificates: certs})
+	p.handle(controlRequest{Table: &table, Certificates: certs})
 }
 
-func (p *process) serve(ctx context.Context, o *opener) error {
+func (p *process) serve(ctx context.Context, o *portOpener) error {
 	select {
-	case <-p.loaded: // earlier, it would take connections from its predecessor and refuse them
+	case <-p.loaded: // without a table, it would take connections from its predecessor only to refuse them
 	case <-ctx.Done():
 		return nil
 	}
+
 	sockets, err := o.open(ctx)
 	for ; err != nil; sockets, err = o.open(ctx) {
-		if p.set(answer{Why: err.Error()}).Why != err.Error() {
+		if p.swapState(controlAnswer{Why: err.Error()}).Why != err.Error() {
 			p.log.Error(err.Error())
 		}
-		if !pause.For(ctx, listenRetry) {
+		if !sleep.For(ctx, listenRetry) {
 			return nil
 		}
 	}
+
 	if err := dropPrivileges(); err != nil {
 		return fmt.Errorf("give up the privileges of root: %w", err)
 	}
-	p.set(answer{Ports: o.ports, sockets: sockets})
-	defer context.AfterFunc(ctx, func() { p.set(answer{}) })()
+	p.swapState(controlAnswer{Ports: o.ports, sockets: sockets})
+	defer context.AfterFunc(ctx, func() { p.swapState(controlAnswer{}) })()
 	p.log.Info("the ingress listens", "http", sockets[0].Addr(), "https", sockets[1].Addr())
+
 	ctx, stop := context.WithCancel(ctx)
 	var releasing sync.WaitGroup
 	defer releasing.Wait()
@@ -120,29 +127,29 @@ func (p *process) serve(ctx context.Context, o *opener) error {
 	return p.server.Serve(ctx, sockets[0], sockets[1])
 }
 
-func (p *process) set(state answer) (before answer) {
+func (p *process) swapState(state controlAnswer) (before controlAnswer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	before, p.state = p.state, state
 	return before
 }
 
-// obey answers requests, one at a time, until control is closed.
-func (p *process) obey(control *net.UnixListener) {
+// serveControl answers requests on the control socket, one at a time, until control is closed.
+func (p *process) serveControl(control *net.UnixListener) {
 	for {
 		conn, err := control.AcceptUnix()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
 		if err != nil { // for example, no descriptor is free
-			pause.For(context.Background(), firstRetry)
-		} else if err := reply(conn, p.handle); err != nil {
+			sleep.For(context.Background(), firstRetry)
+		} else if err := answerRequest(conn, p.handle); err != nil {
 			p.log.Warn("answer the agent", "error", err)
 		}
 	}
 }
 
-func (p *process) handle(r request) answer {
+func (p *process) handle(r controlRequest) controlAnswer {
 	if r.Certificates != nil {
 		if err := p.server.SetCertificates(r.Certificates); err != nil {
 			p.log.Error("load certificates", "error", err)
@@ -152,6 +159,7 @@ func (p *process) handle(r request) answer {
 		p.server.SetTable(*r.Table)
 		p.setReady()
 	}
+
 	p.mu.Lock()
 	a := p.state
 	p.mu.Unlock()
@@ -164,16 +172,16 @@ func (p *process) handle(r request) answer {
 	return a
 }
 
-// dropPrivileges changes the user of all threads, if it is root. Other processes of the new user
+// dropPrivileges switches all threads to an unprivileged user if the process runs as root. Other processes of that user
 // cannot trace this one.
 func dropPrivileges() error {
 	_, _, _ = syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1, 0) // fails in a program with cgo
 	if os.Geteuid() != 0 {
 		return nil
 	}
-	id := ownUser
+	id := ingressUID
 	if errors.Is(syscall.Setgid(id), syscall.EINVAL) {
-		id = nobody
+		id = nobodyUID
 	}
 	return errors.Join(syscall.Setgroups(nil), syscall.Setgid(id), syscall.Setuid(id))
 }

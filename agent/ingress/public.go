@@ -8,14 +8,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// unrouted are ranges that the internet does not route, besides those of netip.Addr.IsPrivate: the
-// shared one that VPNs use, and the one for benchmarks.
-var unrouted = [...]netip.Prefix{netip.MustParsePrefix("100.64.0.0/10"), netip.MustParsePrefix("198.18.0.0/15")}
+// unroutedRanges are the ranges that the internet does not route, besides those of netip.Addr.IsPrivate: the shared address
+// space that VPNs use, and the range for benchmarks.
+var unroutedRanges = [...]netip.Prefix{netip.MustParsePrefix("100.64.0.0/10"), netip.MustParsePrefix("198.18.0.0/15")}
 
-// nextPublic returns the public address to report. It calls find, which takes longer with each
-// copy's interface, only if apply would warn of a route. It also does so at the first step, because
-// the apply of the first such route may not wait for the next report.
-func (s shown) nextPublic(routes []topology.AppRoute, find func() netip.Addr) netip.Addr {
+// nextPublic returns the host's public address for its report. find gets slower with each copy's interface, so it is called
+// only if a route exists about which ganglion apply would warn on a public host. It is also called at the first step,
+// because the apply of the first such route may come before the next report.
+func (s publicState) nextPublic(routes []topology.AppRoute, find func() netip.Addr) netip.Addr {
 	if !s.wanted || slices.ContainsFunc(routes, func(r topology.AppRoute) bool { return r.Private() && r.Clients == "" && r.Redirect == "" }) {
 		return find()
 	}
@@ -24,10 +24,10 @@ func (s shown) nextPublic(routes []topology.AppRoute, find func() netip.Addr) ne
 
 // publicAddr returns an address of this host that the internet may reach, if it has one.
 func publicAddr() netip.Addr {
-	addrs, _ := net.InterfaceAddrs() // without them there is no warning
+	addrs, _ := net.InterfaceAddrs() // an error only means that apply gives no warning
 	for _, a := range addrs {
 		prefix, _ := netip.ParsePrefix(a.String())
-		if ip := prefix.Addr(); ip.IsGlobalUnicast() && !ip.IsPrivate() && !unrouted[0].Contains(ip) && !unrouted[1].Contains(ip) {
+		if ip := prefix.Addr(); ip.IsGlobalUnicast() && !ip.IsPrivate() && !unroutedRanges[0].Contains(ip) && !unroutedRanges[1].Contains(ip) {
 			return ip
 		}
 	}

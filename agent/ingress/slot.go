@@ -9,61 +9,64 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Bounds of the pause between requests to a process that does not serve. The pause doubles.
+// Bounds of the doubling delay between control requests to a process that does not serve yet.
 const (
 	firstRetry = 10 * time.Millisecond
-	lastRetry  = time.Second
+	maxRetry   = time.Second
 )
 
-// How long a process may take to end. One that does not answer serves no request either.
+// The grace periods for stopping an ingress process. One that does not answer its control socket serves no requests either,
+// so it gets the short one.
 const (
 	stopGrace = proxy.EndsWithin + 5*time.Second
 	hungGrace = time.Second
 )
 
-// policy restarts a process soon and without end, also if it does not answer.
-func policy() workload.Policy {
+// restartPolicy returns a policy that restarts the ingress process quickly and indefinitely, also when it stops answering.
+func restartPolicy() workload.Policy {
 	return workload.Policy{
 		Limit: 5, Window: time.Minute, BackoffMax: 5 * time.Second, Stable: workload.DefaultStable,
-		Checks: []workload.CheckPolicy{{Name: "control socket", Every: 5 * time.Second, Timeout: answerTime, Grace: 10 * time.Second, Failures: 3, Live: true}},
+		Checks: []workload.CheckPolicy{{Name: "control socket", Every: 5 * time.Second, Timeout: controlTimeout, Grace: 10 * time.Second, Failures: 3, Live: true}},
 	}
 }
 
-// content is what a process serves. A change gives its part a new pointer.
-type content struct {
+// servedContent is the routing table and the certificates that a process serves. A changed part gets a new pointer, so
+// values can be compared with ==.
+type servedContent struct {
 	table        *proxy.Table
 	certificates *certificates
 }
 
-// status describes the process of a slot.
-type status struct {
+// slotStatus describes the process of a slot.
+type slotStatus struct {
 	busy    bool   // a process runs, or is wanted
-	unasked bool   // it is adopted, and has not been asked yet
-	version string // empty while it ends
+	unasked bool   // the process was adopted and has not been queried yet
+	version string // version of the process's spec; empty while it stops
 	ports   ports  // at which it accepts connections
-	fault   string // why it does not; empty while it starts
+	fault   string // why it accepts none; empty while it starts
 }
 
-func (s status) serves() bool { return s.ports != ports{} }
+func (s slotStatus) serves() bool { return s.ports != ports{} }
 
-// slot runs one ingress process as a copy: it feeds a workload.Supervisor, and executes its actions.
+// slot supervises one ingress process like a copy: it feeds a workload.Supervisor, and executes its actions. A host has two
+// slots, so that a new process can start before the old one stops.
 type slot struct {
 	cfg     *Config
 	id      workload.CopyID
 	wake    chan struct{}   // cap 1: the content or the wanted spec has changed
 	changed chan<- struct{} // cap 1: the status has changed
 
-	mu      sync.Mutex
-	content content
-	wanted  *workload.Spec // nil: no process
-	unread  bool           // wanted has changed
-	decided bool           // until then an adopted process is left alone
-	shown   status
+	mu            sync.Mutex
+	content       servedContent
+	wanted        *workload.Spec // nil: no process
+	wantedChanged bool           // wanted has changed, and the slot's goroutine has not seen that yet
+	decided       bool           // setWanted has been called; until then an adopted process is left alone
+	published     slotStatus
 
 	// The rest belongs to the slot's goroutine.
 	sup     *workload.Supervisor
@@ -72,11 +75,11 @@ type slot struct {
 	exits   <-chan workload.Exit
 	stopped chan workload.StopEnded // not nil during a stop
 	used    bool                    // the driver may have files of this slot
-	now     status
-	sent    content       // that the process has
-	stored  *certificates // that the tmpfs has
-	hung    bool          // it has not answered the last request
-	retry   time.Duration // 0: the process has answered and serves
+	working slotStatus
+	sent    servedContent // the content that the process has received
+	stored  *certificates // the certificates that are stored on the tmpfs
+	hung    bool          // the process has not answered the last request
+	retry   time.Duration // delay before the next request; 0 once the process serves
 }
 
 func newSlot(cfg *Config, n int, changed chan<- struct{}) *slot {
@@ -86,25 +89,25 @@ func newSlot(cfg *Config, n int, changed chan<- struct{}) *slot {
 	}
 }
 
-func (s *slot) setContent(c content) {
+func (s *slot) setContent(c servedContent) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.content = c
-	notify.Send(s.wake)
+	wakeup.Send(s.wake)
 }
 
-// want sets the process that is to run. The status shows it at once.
-func (s *slot) want(spec *workload.Spec) {
+// setWanted sets the process that should run, or nil for none. The slot's status reflects the change at once.
+func (s *slot) setWanted(spec *workload.Spec) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.decided && versionOf(spec) == versionOf(s.wanted) {
 		return
 	}
-	s.wanted, s.decided, s.unread = spec, true, true
-	if s.shown.version != versionOf(spec) {
-		s.shown = status{busy: s.shown.busy || spec != nil, version: versionOf(spec)}
+	s.wanted, s.decided, s.wantedChanged = spec, true, true
+	if s.published.version != versionOf(spec) {
+		s.published = slotStatus{busy: s.published.busy || spec != nil, version: versionOf(spec)}
 	}
-	notify.Send(s.wake)
+	wakeup.Send(s.wake)
 }
 
 func versionOf(spec *workload.Spec) string {
@@ -114,10 +117,10 @@ func versionOf(spec *workload.Spec) string {
 	return spec.Version
 }
 
-func (s *slot) status() status {
+func (s *slot) status() slotStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.shown
+	return s.published
 }
 
 // run supervises the slot until ctx ends, and leaves its process running. adopted may be nil.
@@ -126,21 +129,23 @@ func (s *slot) run(ctx context.Context, adopted workload.Handle) {
 	defer stops.Wait()
 	var next []workload.Input
 	if adopted != nil {
-		s.follow(adopted)
+		s.attachProcess(adopted)
 		next = append(next, workload.Adopted{Instance: adopted.Instance()})
 	}
+
 	for ctx.Err() == nil {
 		wake := s.step(ctx, &stops, append(next, s.takeWanted()))
-		if s.handle != nil && (s.retry > 0 || s.sent != s.latest()) {
-			_ = s.sync(ctx) // the probe reports a process that does not answer
+		if s.handle != nil && (s.retry > 0 || s.sent != s.latestContent()) {
+			_ = s.syncProcess(ctx) // the probe reports a process that does not answer
 		}
-		s.publish(ctx)
-		var due, again <-chan time.Time
+		s.publishStatus(ctx)
+
+		var due, retryDue <-chan time.Time
 		if !wake.IsZero() {
 			due = time.After(time.Until(wake))
 		}
 		if s.handle != nil && s.retry > 0 {
-			again = time.After(s.retry)
+			retryDue = time.After(s.retry)
 		}
 		next = nil
 		select {
@@ -148,21 +153,21 @@ func (s *slot) run(ctx context.Context, adopted workload.Handle) {
 			if !ok { // the driver was closed
 				return
 			}
-			s.lost(exit.Successor != nil)
+			s.resetProcessState(exit.Successor != nil)
 			next = append(next, workload.Exited{Exit: exit})
 		case ended := <-s.stopped:
 			s.stopped = nil
-			s.lost(ended.Err != nil)
+			s.resetProcessState(ended.Err != nil)
 			next = append(next, ended)
 		case <-s.wake:
 		case <-due:
-		case <-again:
+		case <-retryDue:
 		case <-ctx.Done():
 		}
 	}
 }
 
-func (s *slot) latest() content {
+func (s *slot) latestContent() servedContent {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.content
@@ -172,25 +177,26 @@ func (s *slot) latest() content {
 func (s *slot) takeWanted() workload.Input {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.unread {
+	if !s.wantedChanged {
 		return workload.Tick{}
 	}
-	if s.unread, s.now.fault = false, ""; s.wanted == nil {
+	if s.wantedChanged, s.working.fault = false, ""; s.wanted == nil {
 		s.spec.Version = ""
 		return workload.Want{}
 	}
 	s.spec, s.spec.ID = *s.wanted, s.id
-	return workload.Want{Target: &workload.Target{Version: s.spec.Version, Generation: s.spec.Generation, Policy: policy()}}
+	return workload.Want{Target: &workload.Target{Version: s.spec.Version, Generation: s.spec.Generation, Policy: restartPolicy()}}
 }
 
-func (s *slot) follow(h workload.Handle) {
+func (s *slot) attachProcess(h workload.Handle) {
 	s.handle, s.exits, s.spec, s.used = h, h.Exited(), h.Instance().Spec, true
-	s.lost(true)
+	s.resetProcessState(true)
 }
 
-// lost forgets the state of a process. With runs, the handle has another one.
-func (s *slot) lost(runs bool) {
-	s.sent, s.now.ports, s.hung, s.retry = content{}, ports{}, false, firstRetry
+// resetProcessState forgets the state of the previous process. runs says that the handle still has a process, such as a
+// successor.
+func (s *slot) resetProcessState(runs bool) {
+	s.sent, s.working.ports, s.hung, s.retry = servedContent{}, ports{}, false, firstRetry
 	if !runs {
 		s.handle, s.exits = nil, nil
 	}
@@ -204,23 +210,23 @@ func (s *slot) step(ctx context.Context, stops *sync.WaitGroup, queue []workload
 		for _, a := range out.Actions {
 			switch a := a.(type) {
 			case workload.Start:
-				s.publish(ctx)
+				s.publishStatus(ctx)
 				queue = append(queue, s.start(ctx, a.N))
-			case workload.Stop: // the process gets tables during its soft end
+			case workload.Stop: // the process still gets new tables during its graceful shutdown
 				h, grace, stopped := s.handle, stopGrace, make(chan workload.StopEnded, 1)
 				if s.hung {
 					grace = hungGrace
 				}
-				s.exits, s.stopped, s.now.ports = nil, stopped, ports{}
+				s.exits, s.stopped, s.working.ports = nil, stopped, ports{}
 				stops.Go(func() { stopped <- workload.StopEnded{Err: h.Stop(ctx, syscall.SIGTERM, grace)} })
 			case workload.Probe:
 				probed := workload.Probed{Outcome: workload.Passed}
-				if err := s.sync(ctx); err != nil {
+				if err := s.syncProcess(ctx); err != nil {
 					probed = workload.Probed{Outcome: workload.Failed, Why: "no answer"}
 				}
 				queue = append(queue, probed)
 			case workload.Emit:
-				s.note(a.Note)
+				s.handleNote(a.Note)
 			}
 		}
 	}
@@ -229,71 +235,73 @@ func (s *slot) step(ctx context.Context, stops *sync.WaitGroup, queue []workload
 
 func (s *slot) start(ctx context.Context, n int) workload.Input {
 	s.used, s.stored = true, nil
-	s.store(ctx, s.latest().certificates)
+	s.storeCertificates(ctx, s.latestContent().certificates)
 	h, err := s.cfg.Driver.Start(ctx, s.spec, n)
 	if err != nil {
-		s.now.fault = "the ingress does not start: " + err.Error()
+		s.working.fault = "the ingress does not start: " + err.Error()
 		return workload.StartFailed{Why: err.Error()}
 	}
-	s.follow(h)
+	s.attachProcess(h)
 	return workload.Started{Instance: h.Instance()}
 }
 
-// note logs an event of the supervisor, and keeps a failure as the fault.
-func (s *slot) note(n workload.Note) {
+// handleNote logs an event of the supervisor, and records a failure as the slot's fault.
+func (s *slot) handleNote(n workload.Note) {
 	switch n.Kind {
 	case workload.NoteStarted, workload.NoteRestarted, workload.NoteStopped:
 		s.cfg.Logger.Info("ingress "+string(n.Kind), "pid", n.Instance.Pid, "log", s.cfg.LogFile(s.id))
 	case workload.NoteExited:
-		s.now.fault = "the ingress has exited: see " + s.cfg.LogFile(s.id)
+		s.working.fault = "the ingress has exited: see " + s.cfg.LogFile(s.id)
 	case workload.NoteUnhealthy:
-		s.now.fault = s.silence()
+		s.working.fault = s.noAnswerFault()
 	}
 }
 
-func (s *slot) silence() string {
+func (s *slot) noAnswerFault() string {
 	return "the ingress does not answer its agent, which restarts it if that lasts: see " + s.cfg.LogFile(s.id)
 }
 
-// sync sends the process the content that it lacks, and takes its state.
-func (s *slot) sync(ctx context.Context) error {
-	c, r := s.latest(), request{}
+// syncProcess sends the process the table and certificates that it lacks, and updates the slot's status from its answer.
+func (s *slot) syncProcess(ctx context.Context) error {
+	c, r := s.latestContent(), controlRequest{}
 	if c.table != s.sent.table {
 		r.Table = c.table
 	}
 	if c.certificates != s.sent.certificates && c.certificates != nil {
 		r.Certificates = *c.certificates
 	}
-	a, err := ask(ctx, s.cfg.Dir, s.id.N, r)
+
+	a, err := callProcess(ctx, s.cfg.Dir, s.id.N, r)
 	if ctx.Err() != nil {
 		return nil
 	}
-	s.store(ctx, c.certificates)
+	s.storeCertificates(ctx, c.certificates)
+
 	if s.hung = err != nil; !s.hung {
 		s.sent = c
 	}
-	if s.hung && s.now.serves() {
-		s.now.fault = s.silence()
+	if s.hung && s.working.serves() {
+		s.working.fault = s.noAnswerFault()
 	}
 	if s.stopped == nil {
-		s.now.ports = a.Ports
+		s.working.ports = a.Ports
 	}
-	if s.now.serves() || a.Why != "" {
-		s.now.fault = a.Why
+	if s.working.serves() || a.Why != "" {
+		s.working.fault = a.Why
 	}
-	if s.retry = pause.Doubled(s.retry, firstRetry, lastRetry); s.now.serves() {
+	if s.retry = sleep.Doubled(s.retry, firstRetry, maxRetry); s.working.serves() {
 		s.retry = 0
 	}
 	return err
 }
 
-// store writes the certificates for a start without an agent.
-func (s *slot) store(ctx context.Context, c *certificates) {
+// storeCertificates writes the certificates to the slot's tmpfs, so that the process can restart without an agent.
+func (s *slot) storeCertificates(ctx context.Context, c *certificates) {
 	if c == nil || c == s.stored {
 		return
 	}
 	s.stored = c
-	value, _ := json.Marshal(c) // bytes by strings
+	value, _ := json.Marshal(c) // a map of byte slices always encodes
 	spec := s.spec
 	spec.Secrets = []workload.Secret{{Name: certificatesFile, Value: value}}
 	if err := s.cfg.Files.Write(ctx, spec); err != nil {
@@ -301,8 +309,9 @@ func (s *slot) store(ctx context.Context, c *certificates) {
 	}
 }
 
-// publish shows the status. It first removes the files of a slot that is done.
-func (s *slot) publish(ctx context.Context) {
+// publishStatus makes the slot's status visible to the Keeper. If the slot's process is gone for good, it first removes the
+// slot's files.
+func (s *slot) publishStatus(ctx context.Context) {
 	done := s.sup.Done()
 	if done && s.used {
 		s.used = false
@@ -312,11 +321,11 @@ func (s *slot) publish(ctx context.Context) {
 			}
 		}
 	}
-	st := status{busy: !done && (s.handle != nil || s.spec.Version != ""), version: s.spec.Version, ports: s.now.ports, fault: s.now.fault}
+	st := slotStatus{busy: !done && (s.handle != nil || s.spec.Version != ""), version: s.spec.Version, ports: s.working.ports, fault: s.working.fault}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if st != s.shown && !s.unread { // else it is out of date
-		s.shown = st
-		notify.Send(s.changed)
+	if st != s.published && !s.wantedChanged { // with an unread change, st is already out of date
+		s.published = st
+		wakeup.Send(s.changed)
 	}
 }

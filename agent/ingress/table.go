@@ -12,21 +12,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// ports are those of HTTP and of HTTPS.
+// ports holds the ingress's HTTP port and HTTPS port, in that order.
 type ports [2]int
 
-// portKeys name the ports in the ingress block.
+// portKeys are the names of the two ports' settings in the ingress block.
 var portKeys = [...]string{"http_port", "https_port"}
 
 func portsOf(o *topology.IngressOrder) ports { return ports{o.Spec.HTTPPort, o.Spec.HTTPSPort} }
 
-// buildTable joins the routes with the ready copies that this host reaches.
+// buildTable builds the proxy's routing table from the routes and the ready copies that this host can reach.
 func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
 	t := proxy.Table{
 		HTTPPort: o.Spec.HTTPPort, HTTPSPort: cmp.Or(o.Spec.PublicPort, o.Spec.HTTPSPort), Trusted: o.Spec.Trusted(), Thumbprint: o.Thumbprint,
 		HealthPath: o.Spec.HealthPath, DefaultCertificate: o.Spec.DefaultCertificate, ProxyProtocol: o.Spec.ProxyProtocol, AccessLog: o.Spec.AccessLog,
 		Backends: map[string][]proxy.Backend{},
 	}
+
 	for _, r := range o.Routes {
 		route := proxy.Route{Name: r.Name, Path: r.Path, App: r.App, Port: r.Port, Plain: r.TLS == intent.TLSOff, ACME: r.TLS == intent.TLSAuto}
 		if route.Redirect, route.Sticky = r.Redirect, r.Sticky; r.Clients != "" {
@@ -46,15 +47,15 @@ func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
 	return t
 }
 
-// certificates has the chain and the key of each name, as PEM.
+// certificates maps each DNS name to its certificate chain and private key, as PEM.
 type certificates map[string][]byte
 
-// pickCertificates returns the certificates of an order. A name keeps its earlier certificate
-// while get lacks the later one.
+// pickCertificates returns the certificates that the leader's order names. A name keeps its earlier certificate while get
+// does not have the new one yet.
 func pickCertificates(o *topology.IngressOrder, earlier certificates, get func(name string, version int) ([]byte, error)) certificates {
 	out := certificates{}
 	for name, ref := range o.Certificates {
-		if value, _ := get(ref.Name, ref.Version); value != nil { // a lost value is a missing one
+		if value, _ := get(ref.Name, ref.Version); value != nil { // treat an error like a value that has not arrived
 			out[name] = value
 		} else if earlier[name] != nil {
 			out[name] = earlier[name]
@@ -63,10 +64,10 @@ func pickCertificates(o *topology.IngressOrder, earlier certificates, get func(n
 	return out
 }
 
-// appOnPorts describes a port that an app has on this host, if there is one. An ingress that waited
-// for such a port would take it during a restart of the app. Operators of other apps see the text,
-// so it does not name the app.
-func appOnPorts(want ports, assigned []topology.Assignment, view names.View) string {
+// portConflict returns a message if an app on this host uses one of the ingress's ports, or "". An ingress that kept waiting
+// for such a port would take it during a restart of the app. The message does not name the app, because operators of other
+// apps see it.
+func portConflict(want ports, assigned []topology.Assignment, view names.View) string {
 	for i, port := range want {
 		static := func(a topology.Assignment) bool {
 			return a.Spec.Run.HostNetwork() && !a.Placement.Stopped &&
@@ -82,10 +83,10 @@ func appOnPorts(want ports, assigned []topology.Assignment, view names.View) str
 	return ""
 }
 
-// choose returns the slot whose process is to have a version. The other slot's process is the
-// predecessor, so a process that serves is replaced in its own slot only if both do.
-func choose(version string, slots [2]status) int {
-	rank := func(s status) int {
+// chooseSlot returns the slot that should run the given version; the other slot holds the predecessor. A process that serves
+// is replaced in its own slot only if both slots serve.
+func chooseSlot(version string, slots [2]slotStatus) int {
+	rank := func(s slotStatus) int {
 		switch {
 		case s.version == version && s.serves():
 			return 0

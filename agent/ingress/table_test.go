@@ -49,7 +49,7 @@ func TestACertificateStaysUntilTheNextHasArrived(t *testing.T) {
 	}
 }
 
-func TestAppOnPorts(t *testing.T) {
+func TestPortConflictWithAnApp(t *testing.T) {
 	static := func(p intent.Port, stopped bool) []topology.Assignment {
 		return []topology.Assignment{{Placement: topology.Placement{App: "front", Stopped: stopped}, Spec: intent.App{Ports: map[string]intent.Port{"p": p}}}}
 	}
@@ -65,7 +65,7 @@ func TestAppOnPorts(t *testing.T) {
 		"UDP":        {assigned: static(intent.Port{Static: 443, Protocol: intent.ProtocolUDP}, false)},
 		"other port": {assigned: static(intent.Port{Static: 8080}, false)},
 	} {
-		if got, _, _ := strings.Cut(appOnPorts(ports{80, 443}, c.assigned, c.view), ","); got != c.want {
+		if got, _, _ := strings.Cut(portConflict(ports{80, 443}, c.assigned, c.view), ","); got != c.want {
 			t.Errorf("%s: got %q", name, got)
 		}
 	}
@@ -73,12 +73,12 @@ func TestAppOnPorts(t *testing.T) {
 
 func TestChooseSparesTheProcessThatServes(t *testing.T) {
 	at := ports{80, 443}
-	worst := []status{
+	worst := []slotStatus{
 		{busy: true, version: "new", ports: at}, {busy: true, version: "new"}, {}, {busy: true, version: "old"}, {busy: true, version: "old", ports: at},
 	}
 	for i, better := range worst {
 		for _, worse := range worst[i+1:] {
-			if choose("new", [2]status{better, worse}) != 0 || choose("new", [2]status{worse, better}) != 1 {
+			if chooseSlot("new", [2]slotStatus{better, worse}) != 0 || chooseSlot("new", [2]slotStatus{worse, better}) != 1 {
 				t.Errorf("%+v is chosen before %+v", worse, better)
 			}
 		}
@@ -92,13 +92,13 @@ func FuzzListenerIn(f *testing.F) {
    2: 0100007F:01BB 0100007F:9000 01 00000000:00000000 00:00000000 00000000     0        0 333 1
 `
 	for port, want := range map[int]string{22: "111", 80: "222", 443: "", 81: ""} {
-		if got := listenerIn(strings.NewReader(table), port); got != want {
+		if got := listenerInode(strings.NewReader(table), port); got != want {
 			f.Errorf("port %d has the inode %q", port, got)
 		}
 		f.Add(table, port)
 	}
 	f.Fuzz(func(t *testing.T, table string, port int) {
-		if got := listenerIn(strings.NewReader(table), port); !strings.Contains(table, got) {
+		if got := listenerInode(strings.NewReader(table), port); !strings.Contains(table, got) {
 			t.Errorf("got %q", got)
 		}
 	})

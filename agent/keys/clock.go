@@ -8,50 +8,50 @@ import (
 )
 
 const (
-	// clockTolerance is how far the time on most hosts may be from the mesh's to be taken at once.
+	// clockTolerance is how far the time on most hosts may differ from the mesh's time and still be adopted at once.
 	clockTolerance = time.Minute
-	// clockPatience is for how long most hosts must have another time before it is taken. A new
-	// leader knows only its own clock until hosts have reported theirs.
-	clockPatience = time.Minute
+	// clockChangeDelay is how long most hosts must show a different time before the mesh adopts it. A new leader knows
+	// only its own clock until hosts have reported theirs.
+	clockChangeDelay = time.Minute
 )
 
-// meshClock sets the time by which this host signs certificates and checks their ends. The leader
-// takes the time on most hosts, and all others take the leader's, so that one wrong clock cuts nobody off.
+// meshClock sets the time by which this host signs certificates and checks their expiry. The leader adopts the time on
+// most hosts, and all others adopt the leader's, so that one wrong clock locks no host out.
 type meshClock struct {
 	id *trust.Identity
 
-	mu      sync.Mutex
-	differs time.Time // since when most hosts have had another time; zero: they have not
+	mu           sync.Mutex
+	differsSince time.Time // since when most hosts have had another time; zero: they have not
 }
 
-// follow takes the time of the leader.
-func (c *meshClock) follow(t time.Time) {
+// followLeader adopts the leader's time.
+func (c *meshClock) followLeader(t time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.differs = time.Time{}
+	c.differsSince = time.Time{}
 	c.id.SetTime(t)
 }
 
-// hear takes the time on most hosts. The leader calls it, and so do the hosts of a leader of an
-// earlier release.
-func (c *meshClock) hear(t time.Time) {
+// observeMajority sets this clock to t, the time that the majority of hosts have. A difference above clockTolerance must
+// first last for clockChangeDelay. The leader calls it, and so do hosts whose leader runs an earlier release.
+func (c *meshClock) observeMajority(t time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if t.Sub(c.id.Now()).Abs() > clockTolerance {
-		if c.differs.IsZero() {
-			c.differs = time.Now()
+		if c.differsSince.IsZero() {
+			c.differsSince = time.Now()
 		}
-		if time.Since(c.differs) < clockPatience {
+		if time.Since(c.differsSince) < clockChangeDelay {
 			return
 		}
 	}
-	c.differs = time.Time{}
+	c.differsSince = time.Time{}
 	c.id.SetTime(t)
 }
 
-// believes reports whether a host with the time own takes the time of a voter, whose certificate
-// lasts until ends. A voter that is in contact with the leader has the time of the mesh. Without a
-// leader, the host takes a time that lets it accept that voter, so that the two can elect one.
-func believes(own, voters, ends time.Time, fresh bool) bool {
-	return fresh || own.After(ends) && !voters.After(ends)
+// shouldAdoptTime reports whether a host with the time own should adopt a voter's time. A voter that is in contact with
+// the leader (fresh) has the mesh's time. Otherwise the host adopts the time only if that makes the voter's certificate,
+// valid until expires, acceptable, so that the two can elect a leader.
+func shouldAdoptTime(own, voterTime, expires time.Time, fresh bool) bool {
+	return fresh || own.After(expires) && !voterTime.After(expires)
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
 const (
@@ -21,8 +21,8 @@ const (
 	maxAsked    = 12 // hosts that are asked in one round, divided by the slowdown
 )
 
-// contacts remembers mesh ports of other hosts, because a host that has missed a rotation learns
-// none from gossip.
+// contacts remembers the mesh addresses of other hosts, because a host that has missed a rotation of the gossip key
+// learns none from gossip.
 type contacts struct {
 	mesh  mesh.Membership
 	dir   string
@@ -48,6 +48,7 @@ func (c *contacts) save() {
 			addrs = append(addrs, addr)
 		}
 	}
+
 	if slices.Sort(addrs); len(addrs) == 0 || slices.Equal(addrs, c.stored) {
 		return
 	}
@@ -62,7 +63,7 @@ func (c *contacts) save() {
 	c.stored = addrs
 }
 
-// voterAddrs returns the mesh addresses of the other Raft servers that gossip calls alive.
+// voterAddrs returns the mesh addresses of the other Raft servers that gossip sees alive.
 func voterAddrs(m mesh.Membership) (addrs []string) {
 	for _, h := range m.Pool.Tagged(mesh.TagRaftID) {
 		if h.Name != m.Self.Name && len(addrs) < maxVoters {
@@ -72,37 +73,39 @@ func voterAddrs(m mesh.Membership) (addrs []string) {
 	return addrs
 }
 
-// queue returns the addresses for one round: living voters, then all others that this host has heard
-// of. Each group is in random order, so that the hosts of a mesh spread over the voters.
-func (c *contacts) queue() *queue {
+// askOrder returns the addresses to ask in one round: live voters, then all other hosts that this one knows of. Each
+// group is in random order, so that the hosts of a mesh spread over the voters.
+func (c *contacts) askOrder() *addrQueue {
 	others := slices.Concat(c.stored, c.seeds)
 	if node := c.mesh.Raft.Node(); node != nil {
 		for _, p := range node.Status().Peers {
 			others = append(others, p.Addr)
 		}
 	}
-	// An earlier release stored only gossip ports. Mostly, the two ports lie as far apart as here.
+
+	// An earlier release stored only gossip ports. Guess each mesh port from the distance between the two ports on this host.
 	_, gossipPort := c.mesh.Pool.LocalAddr()
 	for _, peer := range c.mesh.Pool.Unmet() {
 		if at, err := netip.ParseAddrPort(peer); err == nil && len(c.stored) == 0 {
 			others = append(others, netip.AddrPortFrom(at.Addr(), at.Port()+uint16(c.mesh.Self.Port-gossipPort)).String())
 		}
 	}
-	q := &queue{addrs: shuffled(others), seen: map[string]bool{"": true, c.mesh.Self.Addr(): true}, slowdown: c.mesh.Pace.Slowdown}
+
+	q := &addrQueue{addrs: shuffled(others), seen: map[string]bool{"": true, c.mesh.Self.Addr(): true}, slowdown: c.mesh.Pace.Slowdown}
 	q.prefer(voterAddrs(c.mesh))
 	return q
 }
 
-// queue yields at most maxAsked addresses, each once. It yields fewer to a slowed host, because
-// each costs a TLS handshake.
-type queue struct {
+// addrQueue yields at most maxAsked addresses, each once. It yields fewer on an overloaded host, because each costs a
+// TLS handshake.
+type addrQueue struct {
 	addrs    []string
 	seen     map[string]bool
 	asked    int
 	slowdown func() int
 }
 
-func (q *queue) next() (string, bool) {
+func (q *addrQueue) next() (string, bool) {
 	for len(q.addrs) > 0 && q.asked*q.slowdown() < maxAsked {
 		addr := q.addrs[0]
 		if q.addrs = q.addrs[1:]; !q.seen[addr] {
@@ -114,7 +117,7 @@ func (q *queue) next() (string, bool) {
 }
 
 // prefer puts the addresses of voters first.
-func (q *queue) prefer(voters []string) {
+func (q *addrQueue) prefer(voters []string) {
 	q.addrs = slices.Concat(shuffled(voters[:min(len(voters), maxVoters)]), q.addrs)
 }
 

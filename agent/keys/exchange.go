@@ -17,17 +17,17 @@ import (
 const (
 	purposeRequest = "keys request"
 	purposeAnswer  = "keys answer"
-	// exchangeTime bounds one request and its answer.
-	exchangeTime = 3 * time.Second
+	// exchangeTimeout bounds one request and its answer.
+	exchangeTimeout = 3 * time.Second
 )
 
-// request is the one message that a host sends on a connection of trust.ALPNKeys.
-type request struct {
+// keysRequest is the only message that a host sends on a trust.ALPNKeys connection.
+type keysRequest struct {
 	Renew bool `json:"renew,omitempty"`
 }
 
-// answer is the one message in return. Without the authority's seal only Voters counts.
-type answer struct {
+// keysAnswer is the only message in return for a keysRequest. Unless it is signed by the mesh's CA, only Voters may be used.
+type keysAnswer struct {
 	Voters []string `json:"voters,omitempty"` // mesh addresses to ask next
 
 	Now   int64 `json:"now,omitempty"`   // in Unix milliseconds, see meshClock
@@ -44,26 +44,28 @@ type answer struct {
 	Refused string                    `json:"refused,omitempty"`
 }
 
-// ask makes one exchange with the host at addr, and sets the clock by the answer.
-func (k *Keeper) ask(ctx context.Context, addr string) (answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, k.cfg.Mesh.Pace.Stretch(exchangeTime))
+// askHost requests keys from the host at addr, and may set this host's mesh time from the answer.
+func (k *Keeper) askHost(ctx context.Context, addr string) (keysAnswer, error) {
+	ctx, cancel := context.WithTimeout(ctx, k.cfg.Mesh.Pace.Stretch(exchangeTimeout))
 	defer cancel()
 	raw, err := k.cfg.Mesh.Links.Dial(ctx, addr, trust.ALPNKeys)
 	if err != nil {
-		return answer{}, err
+		return keysAnswer{}, err
 	}
 	conn := raw.(*tls.Conn)
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if err := trust.Send(conn, trust.Authority{}, purposeRequest, request{Renew: k.due()}); err != nil {
-		return answer{}, err
+
+	if err := trust.Send(conn, trust.Authority{}, purposeRequest, keysRequest{Renew: k.isRenewalDue()}); err != nil {
+		return keysAnswer{}, err
 	}
-	var a answer
+
+	var a keysAnswer
 	sealed, err := k.id.Receive(conn, purposeAnswer, &a)
 	if err != nil || !sealed {
-		return answer{Voters: a.Voters}, err
+		return keysAnswer{Voters: a.Voters}, err
 	}
-	if now := time.UnixMilli(a.Now); believes(k.id.Now(), now, conn.ConnectionState().PeerCertificates[0].NotAfter, a.Fresh) {
+	if now := time.UnixMilli(a.Now); shouldAdoptTime(k.id.Now(), now, conn.ConnectionState().PeerCertificates[0].NotAfter, a.Fresh) {
 		k.id.SetTime(now)
 	}
 	return a, nil
@@ -73,8 +75,8 @@ func (k *Keeper) ask(ctx context.Context, addr string) (answer, error) {
 func (k *Keeper) Serve(ctx context.Context, l net.Listener) error {
 	return mesh.Serve(ctx, l, func(conn *tls.Conn) {
 		defer conn.Close()
-		var req request
-		err := conn.SetDeadline(time.Now().Add(k.cfg.Mesh.Pace.Stretch(exchangeTime)))
+		var req keysRequest
+		err := conn.SetDeadline(time.Now().Add(k.cfg.Mesh.Pace.Stretch(exchangeTimeout)))
 		if err == nil {
 			_, err = k.id.Receive(conn, purposeRequest, &req)
 		}
@@ -88,7 +90,7 @@ func (k *Keeper) Serve(ctx context.Context, l net.Listener) error {
 	})
 }
 
-// issuer decides what a host gets from this one.
+// issuer answers the requests of hosts for certificates and gossip keys.
 type issuer struct {
 	mesh        mesh.Membership
 	assignments mesh.Assignments
@@ -97,24 +99,26 @@ type issuer struct {
 	log         *slog.Logger
 }
 
-// answer returns the answer for the holder of a verified certificate, which may have ended. Only a
-// voter that is in contact with the leader signs, because another may have missed a removal.
-func (s *issuer) answer(cert *x509.Certificate, renew bool) answer {
+// answer returns the answer for the holder of a verified certificate, which may have expired. Only a voter that is in
+// contact with the leader signs a new one, because another voter may have missed the host's removal.
+func (s *issuer) answer(cert *x509.Certificate, renew bool) keysAnswer {
 	id, node := s.mesh.Self.Identity, s.mesh.Raft.Node()
-	a := answer{Voters: voterAddrs(s.mesh)}
+	a := keysAnswer{Voters: voterAddrs(s.mesh)}
 	if node == nil || node.Founded().MeshID() == "" {
 		return a
 	}
-	leads := s.leading() // before the state is read: that of a leader is then current
+
+	leads := s.leading() // before the state is read, so that a leader's state is current
 	st, state, now, hostID := node.Status(), node.State(), id.Now(), mesh.CertID(cert)
 	a.Now, a.Recoveries = now.UnixMilli(), topology.Recoveries(st.LogEnd)
 	if gone, ok := state.Farewell(hostID); ok {
 		gone.Term = st.Term
-		return answer{Now: a.Now, Recoveries: a.Recoveries, Gone: &gone, Refused: refusedRemoved}
+		return keysAnswer{Now: a.Now, Recoveries: a.Recoveries, Gone: &gone, Refused: refusedRemoved}
 	}
 	if s.mesh.Roster.Revoked(hostID) {
-		return answer{Now: a.Now, Recoveries: a.Recoveries, Refused: refusedRemoved}
+		return keysAnswer{Now: a.Now, Recoveries: a.Recoveries, Refused: refusedRemoved}
 	}
+
 	h, named := state.Host(cert.Subject.CommonName)
 	enrolled := named && h.ID == hostID
 	a.Gossip = gossipKeysFor(enrolled, leads, state, id.GossipKeys(), s.assignments.Current())
@@ -122,8 +126,9 @@ func (s *issuer) answer(cert *x509.Certificate, renew bool) answer {
 	case !mesh.FreshVoter(st):
 		return a
 	case !enrolled:
-		return answer{Now: a.Now, Recoveries: a.Recoveries, Voters: a.Voters, Refused: "the mesh does not list this host: run ganglion leave here, then join again"}
+		return keysAnswer{Now: a.Now, Recoveries: a.Recoveries, Voters: a.Voters, Refused: "the mesh does not list this host: run ganglion leave here, then join again"}
 	}
+
 	ip, port := s.mesh.Pool.LocalAddr()
 	a.Fresh, a.Leads, a.GossipAddr = true, leads, net.JoinHostPort(ip, strconv.Itoa(port))
 	if renew || !now.Before(trust.Due(cert)) {
@@ -134,8 +139,8 @@ func (s *issuer) answer(cert *x509.Certificate, renew bool) answer {
 
 const refusedRemoved = "this host was removed from the mesh"
 
-// gossipKeysFor returns the keys that a server may give a host which it does not know as removed, or
-// nil. Its evidence must be as new as the keys: it then shows every removal from before their
+// gossipKeysFor returns the gossip keys that a Raft server may give to a host which it does not know as removed, or nil.
+// The server's list of removed hosts must be as new as the keys, so that it has every removal from before their
 // rotation. A server that has restarted without a leader has only its own keys and assignments.
 func gossipKeysFor(enrolled, leads bool, state *topology.State, own trust.GossipKeys, held topology.HostAssignments) *trust.GossipKeys {
 	t := state.Trust()
@@ -148,9 +153,9 @@ func gossipKeysFor(enrolled, leads bool, state *topology.State, own trust.Gossip
 	return nil
 }
 
-// signOwn renews the certificate of a Raft server that reaches no leader. After all voters were off
-// for long, none is elected until they have done so.
-func (s *issuer) signOwn() (a answer) {
+// signOwn renews this host's own certificate if it has a Raft server but reaches no leader. If all voters were off until
+// their certificates expired, they can elect a leader only after that.
+func (s *issuer) signOwn() (a keysAnswer) {
 	if node := s.mesh.Raft.Node(); node != nil && mesh.InQuorum(node.Status()) {
 		a.Cert, a.Refused = s.sign(s.mesh.Self.Identity.Certificate())
 	}
@@ -171,8 +176,8 @@ func (s *issuer) sign(old *x509.Certificate) (cert []byte, refused string) {
 	return cert, ""
 }
 
-// LifeIn returns the life of a certificate that its host renews. Below topology.AccessLevel the
-// voters may go back to a release that renews none, so the life is long.
+// LifeIn returns the validity period for a certificate that its host renews. Below the feature level
+// topology.AccessLevel, the voters may be downgraded to a release that renews none, so the period is long.
 func LifeIn(state *topology.State, life time.Duration) time.Duration {
 	if state.Level() < topology.AccessLevel {
 		return trust.LongLife

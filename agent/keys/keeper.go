@@ -21,26 +21,26 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 const (
-	// lookEvery is how often a host checks its certificate and its contact with the leader.
-	lookEvery = 5 * time.Second
-	// The pause between two rounds of requests doubles from retryFirst to retryLast. In a large mesh
-	// it ends at retryPerHost for each host, and at retryLimit at most.
+	// checkInterval is how often a host checks its certificate and its contact with the leader.
+	checkInterval = 5 * time.Second
+	// The pause between two rounds of requests doubles from retryFirst to retryLast. In a large mesh it grows to
+	// retryPerHost times the number of hosts, but not beyond retryLimit.
 	retryFirst   = time.Second
 	retryLast    = 10 * time.Second
 	retryPerHost = 100 * time.Millisecond
 	retryLimit   = 5 * time.Minute
-	// The first request of a host comes within this time for each host of the mesh, because all hosts
-	// may have the same cause. A host without a leader is in less of a hurry: mostly there is none.
+	// A host delays its first request by up to spreadPerHost times the number of hosts, because all hosts may need to
+	// ask at once. A host that reaches no leader uses the longer lostSpreadPerHost, since usually there is none.
 	spreadPerHost     = 2 * time.Millisecond
 	lostSpreadPerHost = 25 * time.Millisecond
-	// noteBelow is the percentage of a certificate's life below which a failed renewal sets a note.
-	noteBelow = 30
+	// noteBelowPercent is the remaining share of a certificate's validity below which a failed renewal sets a host note.
+	noteBelowPercent = 30
 )
 
 // Config configures a Keeper. Every field but Seeds is required.
@@ -56,7 +56,7 @@ type Config struct {
 	Life  time.Duration // of the certificates that this host signs
 	Now   time.Time     // by this host's wall clock
 
-	Leading  func() bool                          // whether this host leads and has passed its barrier
+	Leading  func() bool                          // whether this host leads and has applied all earlier entries
 	Farewell func(topology.HostAssignments) error // accepts the final assignments of this host
 	Changed  func()                               // called when Report would return something new
 	Emit     func(events.Draft)
@@ -66,12 +66,12 @@ type Config struct {
 // Keeper renews the certificate of this host and follows the gossip keys of the mesh. Exported
 // methods are safe for concurrent use.
 type Keeper struct {
-	cfg     Config
-	id      *trust.Identity
-	issuer  *issuer
-	clock   meshClock
-	wake    chan struct{}          // cap 1
-	leaders atomic.Pointer[uint64] // the step of the gossip keys in the leader's last answer
+	cfg        Config
+	id         *trust.Identity
+	issuer     *issuer
+	clock      meshClock
+	wake       chan struct{}          // cap 1
+	leaderStep atomic.Pointer[uint64] // the rotation step of the gossip keys in the leader's last answer
 
 	// The rest belongs to Run's goroutine.
 	contacts *contacts
@@ -79,7 +79,7 @@ type Keeper struct {
 	failure  error // why the last round has not renewed the certificate
 }
 
-// New returns a Keeper that does nothing before Run. From now on the identity checks certificates by
+// New returns a Keeper that does nothing until Run is called. From then on, the host's identity checks certificates by
 // the Keeper's clock.
 func New(cfg Config) *Keeper {
 	id := cfg.Mesh.Self.Identity
@@ -91,23 +91,23 @@ func New(cfg Config) *Keeper {
 	}
 }
 
-// Wake makes the Keeper look at the assignments. It never blocks.
-func (k *Keeper) Wake() { notify.Send(k.wake) }
+// Wake makes the Keeper check the assignments again. It never blocks.
+func (k *Keeper) Wake() { wakeup.Send(k.wake) }
 
 // Report returns this host's part of a report.
 func (k *Keeper) Report() *api.KeysReport {
 	return &api.KeysReport{GossipStep: k.id.GossipKeys().Step, CertificateEnds: k.id.Expires().Unix()}
 }
 
-// Acknowledged takes the leader's answer to a report. A relayed one counts too: a host with old
-// gossip keys may know a voter and not the leader.
+// Acknowledged processes the leader's answer to a report. It accepts a relayed answer too, because a host with old
+// gossip keys may know a voter but not the leader.
 func (k *Keeper) Acknowledged(ack api.ReportAck) {
 	if ack.MeshTime != 0 && !k.cfg.Leading() {
-		k.clock.follow(time.UnixMilli(ack.MeshTime))
+		k.clock.followLeader(time.UnixMilli(ack.MeshTime))
 	} else if ack.Clock != 0 {
-		k.clock.hear(time.UnixMilli(ack.Clock))
+		k.clock.observeMajority(time.UnixMilli(ack.Clock))
 	}
-	if last := k.leaders.Swap(&ack.GossipStep); last == nil || *last != ack.GossipStep {
+	if last := k.leaderStep.Swap(&ack.GossipStep); last == nil || *last != ack.GossipStep {
 		k.Wake()
 	}
 }
@@ -115,62 +115,63 @@ func (k *Keeper) Acknowledged(ack api.ReportAck) {
 // Run keeps the certificate and the gossip keys current until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
 	k.contacts.load()
-	last, rounds := k.need(), 0
+	last, rounds := k.reasonsToAsk(), 0
 	next := time.Now().Add(k.firstPause(last, true)) // of a round
 	for {
-		now := k.need()
+		now := k.reasonsToAsk()
 		switch {
 		case now != last:
 			last, next, rounds = now, time.Now().Add(k.firstPause(now, false)), 0
 			continue
-		case now == need{}:
-			next = time.Now().Add(min(trust.Due(k.id.Certificate()).Sub(k.id.Now()), lookEvery))
+		case now == askReasons{}:
+			next = time.Now().Add(min(trust.Due(k.id.Certificate()).Sub(k.id.Now()), checkInterval))
 			k.failure = nil
 			k.contacts.save()
 		case !time.Now().Before(next):
-			k.round(ctx)
+			k.askRound(ctx)
 			next, rounds = time.Now().Add(k.retryPause(rounds)), rounds+1
 			k.Wake()
 		}
-		k.save()
+
+		k.saveIdentity()
 		k.cfg.Notes.Set(health.HostCertificate, "renewal", renewalNote(k.id, k.failure))
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-k.wake:
-		case <-time.After(min(pause.Tick(lookEvery), time.Until(next))):
+		case <-time.After(min(sleep.Tick(checkInterval), time.Until(next))):
 		}
 	}
 }
 
-// need holds the causes for a round of requests. The zero value is none.
-type need struct {
-	lacks bool // the certificate is due, or the mesh has other gossip keys
-	lost  bool // no leader gets the reports of this host, perhaps for one of these causes
+// askReasons holds the reasons to ask other hosts for keys. The zero value means that there is none.
+type askReasons struct {
+	outdated bool // the certificate is due, or the mesh has other gossip keys
+	noLeader bool // no leader gets this host's reports, perhaps because its certificate or keys are outdated
 }
 
-func (k *Keeper) need() need {
-	return need{lacks: k.due() || k.behind(), lost: !k.cfg.Mesh.Router.Contact.Holds()}
+func (k *Keeper) reasonsToAsk() askReasons {
+	return askReasons{outdated: k.isRenewalDue() || k.hasStaleGossipKeys(), noLeader: !k.cfg.Mesh.Router.Contact.Holds()}
 }
 
-// due reports whether the certificate is to be renewed.
-func (k *Keeper) due() bool { return !k.id.Now().Before(trust.Due(k.id.Certificate())) }
+// isRenewalDue reports whether this host's certificate should be renewed now.
+func (k *Keeper) isRenewalDue() bool { return !k.id.Now().Before(trust.Due(k.id.Certificate())) }
 
-// behind reports whether the mesh has other gossip keys than this host. The leader's step is the
-// lower one after its log was put back from a backup.
-func (k *Keeper) behind() bool {
+// hasStaleGossipKeys reports whether the mesh uses other gossip keys than this host. The leader's rotation step can also
+// be lower, after its log was restored from a backup.
+func (k *Keeper) hasStaleGossipKeys() bool {
 	step := k.id.GossipKeys().Step
-	if leaders := k.leaders.Load(); leaders != nil {
+	if leaders := k.leaderStep.Load(); leaders != nil {
 		return *leaders != step && k.cfg.Mesh.Router.Contact.Holds() || k.cfg.Assignments.Current().GossipStep > max(step, *leaders)
 	}
 	return k.cfg.Assignments.Current().GossipStep > step
 }
 
-// firstPause returns the time until the first round. A host that only lacks a leader may have missed
-// a rotation. That is likely after its start, and unlikely while gossip names a leader.
-func (k *Keeper) firstPause(n need, started bool) time.Duration {
+// firstPause returns the delay before the first round of requests. A host that only lacks a leader may have missed a key
+// rotation. That is likely just after its start, and unlikely while gossip names a leader.
+func (k *Keeper) firstPause(n askReasons, started bool) time.Duration {
 	pace := k.cfg.Mesh.Pace
-	if n.lacks {
+	if n.outdated {
 		return rand.N(pace.PerHost(spreadPerHost) + 1)
 	}
 	wait := retryFirst
@@ -184,46 +185,50 @@ func (k *Keeper) retryPause(rounds int) time.Duration {
 	pace := k.cfg.Mesh.Pace
 	longest := min(max(pace.Stretch(retryLast), pace.PerHost(retryPerHost)), retryLimit)
 	first := max(pace.Stretch(retryFirst), pace.PerHost(spreadPerHost))
-	return pause.Jitter(min(first<<min(rounds, 10), longest))
+	return sleep.Jitter(min(first<<min(rounds, 10), longest))
 }
 
-// round asks this host's own Raft server, and then other hosts, until a voter that is in contact
-// with the leader has given this host all that it lacks.
-func (k *Keeper) round(ctx context.Context) {
+// askRound asks this host's own Raft server, and then other hosts, until a voter in contact with the leader has supplied
+// the certificate and keys that this host lacks.
+func (k *Keeper) askRound(ctx context.Context) {
 	if k.cfg.Assignments.Current().Gone != nil {
 		return
 	}
 	k.failure = errNoVoter
-	done := func(a answer) bool { return a.Gone != nil || a.Fresh && !k.due() && (a.Leads || !k.behind()) }
-	own := k.issuer.answer(k.id.Certificate(), k.due())
-	if k.take(ctx, own); done(own) {
+	done := func(a keysAnswer) bool {
+		return a.Gone != nil || a.Fresh && !k.isRenewalDue() && (a.Leads || !k.hasStaleGossipKeys())
+	}
+	own := k.issuer.answer(k.id.Certificate(), k.isRenewalDue())
+	if k.applyAnswer(ctx, own); done(own) {
 		return
 	}
-	queue := k.contacts.queue()
+
+	queue := k.contacts.askOrder()
 	for addr, ok := queue.next(); ok && ctx.Err() == nil; addr, ok = queue.next() {
-		a, err := k.ask(ctx, addr)
+		a, err := k.askHost(ctx, addr)
 		if err != nil {
 			k.cfg.Logger.Debug("ask for certificate and gossip keys", "addr", addr, "error", err)
 			continue
 		}
-		if k.take(ctx, a); done(a) {
+		if k.applyAnswer(ctx, a); done(a) {
 			return
 		}
 		queue.prefer(a.Voters)
 	}
-	if k.due() && ctx.Err() == nil {
-		k.take(ctx, k.issuer.signOwn())
+
+	if k.isRenewalDue() && ctx.Err() == nil {
+		k.applyAnswer(ctx, k.issuer.signOwn())
 	}
 }
 
 var errNoVoter = errors.New("no voter that is in contact with the leader answers")
 
-// take uses an answer of a holder of the authority's key.
-func (k *Keeper) take(ctx context.Context, a answer) {
+// applyAnswer applies an answer that was signed by the mesh's CA, or made by this host.
+func (k *Keeper) applyAnswer(ctx context.Context, a keysAnswer) {
 	if a.Refused != "" {
 		k.failure = errors.New(a.Refused)
 	}
-	k.giveWay(ctx, a)
+	k.applyRecoveryOrRemoval(ctx, a)
 	if len(a.Cert) > 0 {
 		k.takeCertificate(a.Cert)
 	}
@@ -243,21 +248,23 @@ func (k *Keeper) takeCertificate(cert []byte) {
 	if k.failure = k.id.SetCertificate(cert); k.failure != nil {
 		return
 	}
+
 	k.unsaved = true
-	k.save()
+	k.saveIdentity()
 	k.cfg.Emit(events.New(events.HostSubject(k.cfg.Mesh.Self.Name), events.HostCertificateRenewed{
 		Ends: k.id.Expires().UTC().Format(time.RFC3339), Expired: expired,
 	}))
 	k.cfg.Changed()
 }
 
-// takeGossipKeys uses the keys of a later step. Only the leader's keys replace any others.
-func (k *Keeper) takeGossipKeys(keys trust.GossipKeys, leaders bool) {
+// takeGossipKeys adopts gossip keys of a later rotation step. If they come from the leader, it adopts them whatever their step.
+func (k *Keeper) takeGossipKeys(keys trust.GossipKeys, fromLeader bool) {
 	held := k.id.GossipKeys()
 	same := keys.Step == held.Step && bytes.Equal(keys.Primary, held.Primary) && bytes.Equal(keys.Other, held.Other)
-	if same || !leaders && keys.Step <= held.Step {
+	if same || !fromLeader && keys.Step <= held.Step {
 		return
 	}
+
 	err := k.cfg.Ring.Set(keys.Primary, keys.Other)
 	if err == nil {
 		err = k.id.SetGossipKeys(keys)
@@ -266,19 +273,20 @@ func (k *Keeper) takeGossipKeys(keys trust.GossipKeys, leaders bool) {
 		k.cfg.Logger.Warn("use the gossip keys of the mesh", "error", err)
 		return
 	}
-	if last := k.leaders.Load(); last != nil && *last < keys.Step {
-		k.leaders.CompareAndSwap(last, &keys.Step) // the leader's last answer is older than these keys
+
+	if last := k.leaderStep.Load(); last != nil && *last < keys.Step {
+		k.leaderStep.CompareAndSwap(last, &keys.Step) // the leader's last answer is older than these keys
 	}
 	k.unsaved = true
-	k.save()
+	k.saveIdentity()
 	rotation := topology.GossipRotation{Step: keys.Step}
 	k.cfg.Logger.Info("gossip keys changed", "generation", rotation.Generation(), "phase", rotation.Phase())
 	k.cfg.Changed()
 }
 
-// save stores the identity if it has changed. On a full disk the new certificate and keys stay in
+// saveIdentity stores the identity if it has changed. On a full disk the new certificate and keys stay in
 // use; an agent that restarts meanwhile fetches them again.
-func (k *Keeper) save() {
+func (k *Keeper) saveIdentity() {
 	if !k.unsaved {
 		return
 	}
@@ -291,10 +299,10 @@ func (k *Keeper) save() {
 	k.cfg.Notes.Set(health.HostCertificate, "stored keys", note)
 }
 
-// renewalNote is empty unless a renewal fails and the end of the certificate comes near.
+// renewalNote returns a host note if the renewal of the certificate fails and its expiry is near, and "" otherwise.
 func renewalNote(id *trust.Identity, failure error) string {
 	cert := id.Certificate()
-	if failure == nil || cert.NotAfter.Sub(id.Now()) > trust.Life(cert)/100*noteBelow {
+	if failure == nil || cert.NotAfter.Sub(id.Now()) > trust.Life(cert)/100*noteBelowPercent {
 		return ""
 	}
 	return fmt.Sprintf("its certificate, valid until %s, is not renewed: %v; the agent keeps trying (ganglion peers, ganglion keys status)",

@@ -40,7 +40,7 @@ func installing(t *testing.T) *topology.State {
 	return state
 }
 
-func TestWhatAPhaseWaitsFor(t *testing.T) {
+func TestWhyARotationPhaseWaits(t *testing.T) {
 	has, lacks := &api.KeysReport{GossipStep: 1}, &api.KeysReport{}
 	c := func(status gossip.Status, level string) []gossip.Member {
 		return []gossip.Member{{Name: "c", Status: status, Tags: map[string]string{mesh.TagLevel: level}}}
@@ -93,7 +93,7 @@ func TestKeysAreNoNewerThanTheKnownRemovals(t *testing.T) {
 
 func TestSlowedHostAsksFewerHosts(t *testing.T) {
 	for slowdown, want := range map[int]int{1: 12, 4: 3, 16: 1} {
-		q := &queue{addrs: strings.Split("abcdefghijklmnop", ""), seen: map[string]bool{}, slowdown: func() int { return slowdown }}
+		q := &addrQueue{addrs: strings.Split("abcdefghijklmnop", ""), seen: map[string]bool{}, slowdown: func() int { return slowdown }}
 		asked := 0
 		for _, ok := q.next(); ok; _, ok = q.next() {
 			asked++

@@ -8,15 +8,15 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// askLostEvery is how often a leader asks one of its lost Raft servers whether it has recovered the mesh.
+// askLostEvery is how often a leader asks one of its lost Raft servers whether that server has recovered the mesh without it.
 const askLostEvery = 30 * time.Second
 
-// WatchRecoveries ends this host's Raft server once the mesh was recovered without it, until ctx
-// ends. Old voters may have a leader of their own, so nothing else makes them ask. Gossip only
-// names whom to ask; the sealed answer decides.
+// WatchRecoveries stops this host's Raft server if the quorum was recovered without it, and runs until ctx ends. The old
+// voters may have a leader of their own, so nothing else would make them notice. Gossip only suggests which host to ask;
+// its signed answer decides.
 func (k *Keeper) WatchRecoveries(ctx context.Context) error {
 	m := k.cfg.Mesh
 	for next := time.Now().Add(askLostEvery); ctx.Err() == nil; {
@@ -26,12 +26,12 @@ func (k *Keeper) WatchRecoveries(ctx context.Context) error {
 		if m.Raft.Node() != nil {
 			gossiped = m.Pool.Changed()
 			if k.askRecovered(ctx) {
-				pause.For(ctx, m.Pace.Stretch(retryFirst))
+				sleep.For(ctx, m.Pace.Stretch(retryFirst))
 				continue
 			}
 			if !time.Now().Before(next) {
 				k.askLost(ctx)
-				next = time.Now().Add(pause.Tick(askLostEvery))
+				next = time.Now().Add(sleep.Tick(askLostEvery))
 			}
 			again = time.After(time.Until(next))
 		}
@@ -45,7 +45,7 @@ func (k *Keeper) WatchRecoveries(ctx context.Context) error {
 	return nil
 }
 
-// askRecovered asks the leaders that gossip a later recovery, and reports whether there was one.
+// askRecovered asks the leaders that gossip a later recovery than this host's log has, and reports whether there was any.
 func (k *Keeper) askRecovered(ctx context.Context) (asked bool) {
 	for _, h := range k.cfg.Mesh.Pool.Tagged(mesh.TagRecoveries) {
 		if n, _ := strconv.ParseUint(h.Tags[mesh.TagRecoveries], 10, 64); k.cfg.Mesh.Raft.Superseded(n) {
@@ -56,7 +56,8 @@ func (k *Keeper) askRecovered(ctx context.Context) (asked bool) {
 	return asked
 }
 
-// askLost covers a recovered mesh that this host's gossip does not reach, as after a rotation of its key.
+// askLost asks a random lost Raft server whether it has recovered the mesh. That finds a recovered mesh which this
+// host's gossip does not reach, for example after a rotation of the gossip key.
 func (k *Keeper) askLost(ctx context.Context) {
 	node := k.cfg.Mesh.Raft.Node()
 	if node == nil || !k.cfg.Leading() {
@@ -79,16 +80,17 @@ func (k *Keeper) askLost(ctx context.Context) {
 }
 
 func (k *Keeper) askForRecovery(ctx context.Context, addr string) {
-	a, err := k.ask(ctx, addr)
+	a, err := k.askHost(ctx, addr)
 	if err != nil {
 		k.cfg.Logger.Debug("ask for a recovery of the mesh", "addr", addr, "error", err)
 	} else if k.cfg.Mesh.Raft.Superseded(a.Recoveries) {
-		k.giveWay(ctx, a)
+		k.applyRecoveryOrRemoval(ctx, a)
 	}
 }
 
-// giveWay uses the news of a recovery or of this host's removal in a sealed answer.
-func (k *Keeper) giveWay(ctx context.Context, a answer) {
+// applyRecoveryOrRemoval stops this host's Raft server if a signed answer shows a later recovery, and accepts this
+// host's removal if the answer has one.
+func (k *Keeper) applyRecoveryOrRemoval(ctx context.Context, a keysAnswer) {
 	if err := k.cfg.Mesh.Raft.GiveWay(ctx, a.Recoveries); err != nil {
 		k.cfg.Logger.Warn("end superseded raft server", "error", err)
 	}

@@ -19,7 +19,7 @@ type Reports interface {
 	Of(host string, now time.Time) mesh.Reported
 }
 
-// Status returns the keys of each host as the leader sees them, and what a rotation waits for.
+// Status returns the keys of each host as the leader sees them, and the reason why a rotation waits.
 func Status(state *topology.State, members []gossip.Member, reports Reports, now time.Time) api.KeyStatus {
 	rotation, gossiped := state.Trust().Rotation, mesh.ByName(members)
 	st := api.KeyStatus{Generation: rotation.Generation(), Phase: rotation.Phase(), Hosts: []api.HostKeys{}}
@@ -41,14 +41,14 @@ func Status(state *topology.State, members []gossip.Member, reports Reports, now
 		}
 		st.Hosts = append(st.Hosts, one)
 	}
-	st.Waiting = waitsFor(st)
+	st.Waiting = whyPhaseWaits(st)
 	return st
 }
 
-// waitsFor returns why the present phase is not complete, empty if it is. A phase waits for every host
-// that is not away. It also waits for half of all hosts, because a leader that has just started, or
-// is cut off with the voters, takes the others for away.
-func waitsFor(st api.KeyStatus) string {
+// whyPhaseWaits returns why the current phase of a rotation is not complete, or "" if it is. A phase waits for every
+// host that is not away. It also waits for half of all hosts, because a leader that has just started, or is cut off
+// together with the voters, sees the others as away.
+func whyPhaseWaits(st api.KeyStatus) string {
 	var lacking []string
 	current := 0
 	for _, h := range st.Hosts {
@@ -62,17 +62,18 @@ func waitsFor(st api.KeyStatus) string {
 			lacking = append(lacking, h.Host)
 		}
 	}
+
 	switch {
 	case len(lacking) > 0:
-		return "no confirmation from " + list(lacking)
+		return "no confirmation from " + listHosts(lacking)
 	case 2*current < len(st.Hosts) && st.Phase != topology.GossipSteady:
 		return fmt.Sprintf("only %d of %d hosts have confirmed, and half are needed: start or remove the hosts that are away", current, len(st.Hosts))
 	}
 	return ""
 }
 
-// list names some hosts, and counts the rest.
-func list(hosts []string) string {
+// listHosts joins the names of the first hosts, and counts the rest.
+func listHosts(hosts []string) string {
 	const most = 10
 	if len(hosts) <= most {
 		return strings.Join(hosts, ", ")
@@ -91,7 +92,7 @@ func CheckReleases(st api.KeyStatus) error {
 	if len(old) == 0 {
 		return nil
 	}
-	return api.Errorf(api.CodeRejected, "rotate gossip key: an earlier release, which cannot change its key, runs on %s; upgrade or remove these hosts first", list(old))
+	return api.Errorf(api.CodeRejected, "rotate gossip key: an earlier release, which cannot change its key, runs on %s; upgrade or remove these hosts first", listHosts(old))
 }
 
 // Advance ends the present phase of a rotation if it is complete. The leader calls it after each

@@ -13,34 +13,37 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// maxObstacles bounds the reasons in the cause of one address.
+// maxObstacles limits how many reasons are listed for an address that no ingress host can take.
 const maxObstacles = 3
 
-// Addresses returns the claimed addresses that have a holder or should have one, with the cause
-// where none has. It returns nil while a new leader waits for reports.
+// Addresses returns the claimed IP addresses that have a holder or should have one, with a reason for each that has
+// none. It returns nil while a new leader waits for reports.
 func (l *Leader) Addresses(state *topology.State) (list []api.MeshAddress) {
 	claims, ingress := topology.ClaimsOf(state), topology.IngressAddress(state)
 	if len(claims) == 0 && ingress == "" {
 		return nil
 	}
+
 	v := addressView{state: state, obs: l.Observations(state), reports: l.reports}
 	if !v.obs.Settled {
 		return nil
 	}
+
 	if hosts := topology.IngressHosts(state); ingress != "" && len(topology.RoutesOf(state)) > 0 {
 		a := v.describe(ingress)
 		if a.Host == "" {
-			a.Why = cmp.Or(v.ownerWhy(hosts), a.Why, v.ingressWhy(hosts))
+			a.Why = cmp.Or(v.ownedByHostReason(hosts), a.Why, v.noIngressHostReason(hosts))
 		}
 		list = append(list, a)
 	}
+
 	for _, c := range claims {
 		if slices.ContainsFunc(list, func(a api.MeshAddress) bool { return a.Address == c.Address }) {
 			continue
 		}
 		a := v.describe(c.Address)
 		if a.Rule = c.Rule.Name; a.Host == "" && a.Why == "" {
-			a.Why = v.ruleWhy(c)
+			a.Why = v.unclaimedReason(c)
 		}
 		if a.Host != "" || a.Why != "" {
 			list = append(list, a)
@@ -49,31 +52,31 @@ func (l *Leader) Addresses(state *topology.State) (list []api.MeshAddress) {
 	return list
 }
 
-// addressView finds out why no host holds an address.
+// addressView finds out which host holds a claimed IP address, or why none does.
 type addressView struct {
 	state   *topology.State
 	obs     topology.Observations
 	reports *HostReports
 }
 
-func (v addressView) answers(host string) bool {
+func (v addressView) isReporting(host string) bool {
 	o := v.obs.Hosts[host]
 	return o.Reported && mesh.Reports(o.ReportAge)
 }
 
-// describe returns the holder of an address, or else a cause that lies in its lease. It returns
+// describe returns the holder of an address, or else a reason that follows from the address's lease. It returns
 // neither if no host has the lease or wants it.
 func (v addressView) describe(addr string) api.MeshAddress {
 	a := api.MeshAddress{Address: addr}
 	l, leased := v.state.Lease(addr)
 	o := v.obs.Leases[addr]
 	wanted := slices.ContainsFunc(v.state.Hosts(), func(h topology.Host) bool {
-		return v.answers(h.Name) && slices.Contains(v.obs.Hosts[h.Name].Wants, addr)
+		return v.isReporting(h.Name) && slices.Contains(v.obs.Hosts[h.Name].Wants, addr)
 	})
 	switch live := leased && !l.Over && !o.Ended; {
-	case live && v.answers(l.Host) && o.Age < l.Timers.Hold && l.Renewed > l.Token:
+	case live && v.isReporting(l.Host) && o.Age < l.Timers.Hold && l.Renewed > l.Token:
 		a.Host = l.Host
-	case live && (!v.answers(l.Host) || o.Age >= l.Timers.Hold):
+	case live && (!v.isReporting(l.Host) || o.Age >= l.Timers.Hold):
 		a.Why = fmt.Sprintf("its last holder, %s, does not renew its lease; another host can take it when the lease has ended, within %s", l.Host, l.Timers.Grace)
 	case wanted && v.obs.Freeze.All:
 		a.Why = frozenWhy
@@ -85,34 +88,36 @@ func (v addressView) describe(addr string) api.MeshAddress {
 
 const frozenWhy = "the mesh is frozen, and no host takes an address before ganglion thaw"
 
-// ownerWhy names a host that has the address of the ingress as its own, or returns "".
-func (v addressView) ownerWhy(hosts []string) string {
+// ownedByHostReason returns a reason if a host has the ingress address as its own, without a lease; otherwise "".
+func (v addressView) ownedByHostReason(hosts []string) string {
 	for _, host := range hosts {
-		if v.answers(host) && v.obs.Hosts[host].OwnsAddress {
+		if v.isReporting(host) && v.obs.Hosts[host].OwnsAddress {
 			return "host " + host + " has it as its own; remove it there, or declare a spare address"
 		}
 	}
 	return ""
 }
 
-// ingressWhy returns why none of the ingress hosts wants the address.
-func (v addressView) ingressWhy(hosts []string) string {
+// noIngressHostReason returns why none of the ingress hosts wants the address.
+func (v addressView) noIngressHostReason(hosts []string) string {
 	if v.obs.Freeze.All {
 		return frozenWhy
 	}
 	if len(hosts) == 0 {
 		return "no host of the mesh is among the hosts of the ingress"
 	}
+
 	var reasons []string
 	first, others := map[string]string{}, map[string]int{}
 	for _, host := range hosts {
-		why := v.obstacle(host)
+		why := v.hostObstacle(host)
 		if first[why] != "" {
 			others[why]++
 			continue
 		}
 		first[why], reasons = host, append(reasons, why)
 	}
+
 	reasons = reasons[:min(len(reasons), maxObstacles)]
 	for i, why := range reasons {
 		if reasons[i] = first[why] + ": " + why; others[why] > 0 {
@@ -122,12 +127,12 @@ func (v addressView) ingressWhy(hosts []string) string {
 	return "no ingress host can take it; " + strings.Join(reasons, "; ")
 }
 
-// obstacle returns why an ingress host does not want the address.
-func (v addressView) obstacle(host string) string {
-	r, _ := v.reports.Of(host, time.Now()).LastKnown() // the first case covers an old one
+// hostObstacle returns why an ingress host does not want the address.
+func (v addressView) hostObstacle(host string) string {
+	r, _ := v.reports.Of(host, time.Now()).LastKnown() // the first case below handles an outdated report
 	h, _ := v.state.Host(host)
 	switch {
-	case !v.answers(host):
+	case !v.isReporting(host):
 		return "it does not report to the leader"
 	case h.Drain != topology.DrainNone:
 		return "it is drained"
@@ -143,25 +148,27 @@ func (v addressView) obstacle(host string) string {
 	return "it has yet to ask for it"
 }
 
-// ruleWhy returns why no host wants the address of a rule that should always have a holder. That
-// is a rule whose whole condition is that an app is ready. It returns "" for other rules, which
-// may stand by for a failure, and for an app that is stopped.
-func (v addressView) ruleWhy(c topology.Claim) string {
-	_, about, _ := strings.Cut(c.Rule.Scope, ":")
-	about, _, _ = strings.Cut(cmp.Or(about, c.App), "/")
-	app, ok := v.state.AppEntry(about)
+// unclaimedReason returns why no host wants the address that a rule claims, if that address should always have a holder. That
+// is so if the rule's whole condition is that an app is ready. It returns "" for other rules, which may be standing by
+// for a failure, and for a stopped app.
+func (v addressView) unclaimedReason(c topology.Claim) string {
+	_, appName, _ := strings.Cut(c.Rule.Scope, ":")
+	appName, _, _ = strings.Cut(cmp.Or(appName, c.App), "/")
+	app, ok := v.state.AppEntry(appName)
+
 	switch {
 	case strings.TrimSpace(c.Rule.When) != "app.ready", c.Rule.Mode == intent.ModeObserve:
 		return ""
 	case !ok || app.Stopped || app.IsJob() || app.Spec.Copies() == 0 && !app.Spec.PerHost:
 		return ""
-	case v.obs.Freeze.Covers(about):
-		return "app " + about + " is frozen, and no host takes its address before ganglion thaw"
+	case v.obs.Freeze.Covers(appName):
+		return "app " + appName + " is frozen, and no host takes its address before ganglion thaw"
 	}
-	for p := range v.state.EachPlacementOf(about) {
-		if v.answers(p.Host) && v.obs.Hosts[p.Host].Copies[p.Key()].Ready {
-			return "a copy of " + about + " is ready on " + p.Host + ", but the rule does not claim there; see ganglion reflex show " + c.Rule.Name + " on that host"
+
+	for p := range v.state.EachPlacementOf(appName) {
+		if v.isReporting(p.Host) && v.obs.Hosts[p.Host].Copies[p.Key()].Ready {
+			return "a copy of " + appName + " is ready on " + p.Host + ", but the rule does not claim there; see ganglion reflex show " + c.Rule.Name + " on that host"
 		}
 	}
-	return "no copy of " + about + " is ready"
+	return "no copy of " + appName + " is ready"
 }

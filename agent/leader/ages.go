@@ -8,44 +8,44 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// ageTracker measures, on this host's clock, the durations that decisions wait for: how long
-// each host has been healthy in this term, and the age of each rebalancing move, rollout wait,
-// stage of a reflex and change of a live program. Every voter tracks those while another leads. An age counts
-// from when this host first sees the entry, so a change of leader can lengthen a wait but never
-// shorten it. It is safe for concurrent use; the zero value is ready.
+// ageTracker measures, on this host's clock, the durations that decisions wait for: how long each host has been
+// healthy in this term, and the age of each rebalancing move, rollout wait, reflex stage and change by a live program.
+// Every voter tracks these ages, also while another leads. An age counts from when this host first sees the log entry,
+// so a change of leader can lengthen a wait but never shorten it. It is safe for concurrent use; the zero value is
+// ready.
 type ageTracker struct {
-	mu    sync.Mutex
-	well  map[string]time.Time
-	seen  map[uint64]time.Time // moves
-	waits map[uint64]time.Time
+	mu           sync.Mutex
+	healthySince map[string]time.Time
+	moves        map[uint64]time.Time // when each rebalancing move was first seen, by log index
+	waits        map[uint64]time.Time
 
-	stages map[uint64]time.Time // steps of staged reflexes, and acts in them
-	spent  map[uint64]time.Time // changes of live programs
+	stages      map[uint64]time.Time // steps of staged reflexes, and the actions taken in them
+	liveChanges map[uint64]time.Time // changes made by live programs
 
-	maintained map[uint64]time.Time // the last change of a maintenance that is under way
+	maintenance map[uint64]time.Time // the last change of a maintenance that is under way
 }
 
-// takeOffice forgets the health of hosts: a new leader observes it afresh.
-func (s *ageTracker) takeOffice() {
+// beginTerm forgets how long each host has been healthy, because a new leader has to observe that itself.
+func (s *ageTracker) beginTerm() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	clear(s.well)
+	clear(s.healthySince)
 }
 
-// watch notes which moves have been begun, and which rollouts wait.
-func (s *ageTracker) watch(state *topology.State, now time.Time) {
+// track records when each timed entry of the state was first seen. Followers call it.
+func (s *ageTracker) track(state *topology.State, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.note(state, now)
+	s.trackLocked(state, now)
 }
 
-func (s *ageTracker) note(state *topology.State, now time.Time) {
-	s.seen = firstSeen(s.seen, state.Rebalanced(), now)
+func (s *ageTracker) trackLocked(state *topology.State, now time.Time) {
+	s.moves = firstSeen(s.moves, state.Rebalanced(), now)
 	s.waits = firstSeen(s.waits, state.Waits(), now)
 	s.stages = firstSeen(s.stages, state.StageSteps(), now)
-	s.spent = firstSeen(s.spent, state.SpentChanges(), now)
+	s.liveChanges = firstSeen(s.liveChanges, state.SpentChanges(), now)
 	if m := state.Maintenance(); m.Active() {
-		s.maintained = firstSeen(s.maintained, []uint64{m.Since}, now)
+		s.maintenance = firstSeen(s.maintenance, []uint64{m.Since}, now)
 	}
 }
 
@@ -62,8 +62,8 @@ func firstSeen(before map[uint64]time.Time, list []uint64, now time.Time) map[ui
 	return after
 }
 
-// ages is how long ago each index was first seen.
-func ages(seen map[uint64]time.Time, now time.Time) map[uint64]time.Duration {
+// agesAt returns how long ago each log index was first seen.
+func agesAt(seen map[uint64]time.Time, now time.Time) map[uint64]time.Duration {
 	out := make(map[uint64]time.Duration, len(seen))
 	for index, at := range seen {
 		out[index] = now.Sub(at)
@@ -75,27 +75,29 @@ func ages(seen map[uint64]time.Time, now time.Time) map[uint64]time.Duration {
 func (s *ageTracker) observe(obs *topology.Observations, state *topology.State, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.note(state, now)
-	obs.Moved, obs.Waited, obs.Staged = ages(s.seen, now), ages(s.waits, now), ages(s.stages, now)
-	obs.Spent = ages(s.spent, now)
+	s.trackLocked(state, now)
+	obs.Moved, obs.Waited, obs.Staged = agesAt(s.moves, now), agesAt(s.waits, now), agesAt(s.stages, now)
+	obs.Spent = agesAt(s.liveChanges, now)
+
 	if m := state.Maintenance(); m.Active() {
-		if obs.Freeze.All && (m.Phase == "" || m.Phase == topology.HostMoving) { // the freeze holds these phases
-			s.maintained[m.Since] = now
+		if obs.Freeze.All && (m.Phase == "" || m.Phase == topology.HostMoving) { // a freeze holds these phases, so their timeout must not run
+			s.maintenance[m.Since] = now
 		}
-		obs.Maintained = now.Sub(s.maintained[m.Since])
+		obs.Maintained = now.Sub(s.maintenance[m.Since])
 	}
-	if s.well == nil {
-		s.well = map[string]time.Time{}
+
+	if s.healthySince == nil {
+		s.healthySince = map[string]time.Time{}
 	}
 	for host, o := range obs.Hosts {
 		if !o.Alive || o.Suspect || !o.Reported || !mesh.Reports(o.ReportAge) {
-			delete(s.well, host)
+			delete(s.healthySince, host)
 			continue
 		}
-		if _, ok := s.well[host]; !ok {
-			s.well[host] = now
+		if _, ok := s.healthySince[host]; !ok {
+			s.healthySince[host] = now
 		}
-		o.WellFor = now.Sub(s.well[host])
+		o.WellFor = now.Sub(s.healthySince[host])
 		obs.Hosts[host] = o
 	}
 }

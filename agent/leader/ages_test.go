@@ -44,9 +44,9 @@ func TestWaitsOutliveLeaders(t *testing.T) {
 	index := state.Waits()[0]
 	var s ageTracker
 	began := time.Now()
-	s.watch(state, began) // another leads
-	s.watch(state, began.Add(time.Minute))
-	s.takeOffice()
+	s.track(state, began) // another leads
+	s.track(state, began.Add(time.Minute))
+	s.beginTerm()
 	var obs topology.Observations
 	s.observe(&obs, state, began.Add(90*time.Second))
 	if got := obs.Waited[index]; got != 90*time.Second {

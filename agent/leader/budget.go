@@ -13,9 +13,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// lender charges the action budget (S7), and knows when each token is free again. It is safe
-// for concurrent use.
-type lender struct {
+// actionBudget charges the action budget (S7), and tracks when each budget token is free again. It is safe for concurrent
+// use.
+type actionBudget struct {
 	raft  *mesh.RaftSlot
 	clock func() (boot string, up time.Duration)
 
@@ -23,38 +23,41 @@ type lender struct {
 	book leases.LoanBook
 }
 
-// takeOffice makes every loan count as made now. A new leader calls it after its
-// barrier.
-func (l *lender) takeOffice() {
+// beginTerm makes every charge of the budget count as made now. A new leader calls it after its Raft barrier.
+func (l *actionBudget) beginTerm() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.book.TakeOffice()
 }
 
-// look returns the loans of a state whose tokens are free again.
-func (l *lender) look(state *topology.State) []uint64 {
+// freedCharges returns the IDs of the budget charges whose tokens are free again.
+func (l *actionBudget) freedCharges(state *topology.State) []uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_, now := l.clock() // after the state was read
+	_, now := l.clock() // read after the state, so that an age is never overestimated
 	return l.book.Look(state.Loans(), now)
 }
 
-// lend settles loans of a host, and lends it tokens if the budget has them.
-func (l *lender) lend(ctx context.Context, req api.LoanRequest) (resp api.LoanResponse, err error) {
+// charge settles a host's earlier charges of the action budget, and grants it the requested tokens if the budget has
+// them.
+func (l *actionBudget) charge(ctx context.Context, req api.LoanRequest) (resp api.LoanResponse, err error) {
 	node := l.raft.Node()
 	if node == nil {
 		return resp, &consensus.NotLeaderError{}
 	}
+
 	for _, s := range req.Settled {
 		if _, err := node.Apply(ctx, topology.Command{SettleLoan: &topology.SettleLoan{ID: s.ID, Host: req.Host, Spent: s.Spent}}); err != nil {
 			return resp, err
 		}
 	}
+
 	state := node.State()
 	if resp.Hosts = len(state.Hosts()); req.Tokens == 0 {
 		return resp, nil
 	}
-	cmd := topology.Command{Lend: &topology.Lend{Host: req.Host, Boot: req.Boot, Tokens: req.Tokens, Time: topology.LoanTime, Returned: l.look(state)}}
+
+	cmd := topology.Command{Lend: &topology.Lend{Host: req.Host, Boot: req.Boot, Tokens: req.Tokens, Time: topology.LoanTime, Returned: l.freedCharges(state)}}
 	if req.Key != "" {
 		cmd.RequestID = "loan/" + req.Host + "/" + req.Key
 	}
@@ -63,6 +66,7 @@ func (l *lender) lend(ctx context.Context, req api.LoanRequest) (resp api.LoanRe
 	if res.Err == nil {
 		res, err = node.Apply(ctx, cmd)
 	}
+
 	switch {
 	case err != nil:
 		return resp, err

@@ -7,13 +7,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 )
 
-// ClockTolerance is how far the clocks of hosts may differ without a warning. Reports take a
-// few seconds at most.
+// ClockTolerance is how far the clocks of hosts may differ without a warning. It is well above the few seconds that a
+// report takes to arrive.
 const ClockTolerance = time.Minute
 
-// agreed returns the time that a majority of clocks shows. It reports false if none
-// does, as where two clocks differ.
-func agreed(clocks []time.Time) (time.Time, bool) {
+// majorityTime returns the time that a majority of the clocks show, within ClockTolerance. It returns false if there is no
+// majority, as when there are two clocks and they differ.
+func majorityTime(clocks []time.Time) (time.Time, bool) {
 	if len(clocks) == 0 {
 		return time.Time{}, false
 	}
@@ -27,20 +27,20 @@ func agreed(clocks []time.Time) (time.Time, bool) {
 	return middle, 2*n > len(clocks)
 }
 
-// reading is the majority time at one moment. The zero value is no reading.
-type reading struct {
-	at     time.Time // by this host's clock
-	clock  time.Time
-	clocks int // how many were compared
+// clockReading is the time that most hosts' clocks showed at one moment. The zero value means that there is no reading.
+type clockReading struct {
+	at       time.Time // when the reading was taken, by this host's clock
+	majority time.Time
+	clocks   int // how many clocks were compared
 }
 
-// readingFor is how long a reading is reused in answers to reports. Comparing all clocks for
-// each report would cost more than a core in a mesh of thousands.
-const readingFor = time.Second
+// clockReadingTTL is how long a clockReading is reused in answers to reports. Comparing all clocks for each report would
+// cost more than a core in a mesh of thousands of hosts.
+const clockReadingTTL = time.Second
 
-// clock returns the majority time of the reporting hosts, so that schedules hold even if this
+// majorityClock returns the majority time of the reporting hosts, so that schedules hold even if this
 // host's clock is wrong. Without a majority it returns now. The caller holds mu.
-func (o *HostReports) clock(now time.Time) time.Time {
+func (o *HostReports) majorityClock(now time.Time) time.Time {
 	var clocks []time.Time
 	for _, r := range o.byHost {
 		// Ages are monotonic: a step of this host's clock does not change them.
@@ -48,22 +48,22 @@ func (o *HostReports) clock(now time.Time) time.Time {
 			clocks = append(clocks, time.UnixMilli(r.Clock).Add(age))
 		}
 	}
-	t, ok := agreed(clocks)
+	t, ok := majorityTime(clocks)
 	if !ok {
-		o.read = reading{}
+		o.lastReading = clockReading{}
 		return now
 	}
-	o.read = reading{now, t, len(clocks)}
+	o.lastReading = clockReading{now, t, len(clocks)}
 	return t
 }
 
-// time returns the same as clock, in milliseconds since 1970, from a reading that may be
-// a second old. It compares the clocks anew when twice as many hosts report as before.
-func (o *HostReports) time(now time.Time) int64 {
+// cachedClockMillis returns the same time as majorityClock, in Unix milliseconds, from a reading that may be a second old. It
+// compares the clocks again early if twice as many hosts report as before.
+func (o *HostReports) cachedClockMillis(now time.Time) int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if age := now.Sub(o.read.at); age >= 0 && age < readingFor && len(o.byHost) < 2*o.read.clocks {
-		return o.read.clock.Add(age).UnixMilli()
+	if age := now.Sub(o.lastReading.at); age >= 0 && age < clockReadingTTL && len(o.byHost) < 2*o.lastReading.clocks {
+		return o.lastReading.majority.Add(age).UnixMilli()
 	}
-	return o.clock(now).UnixMilli()
+	return o.majorityClock(now).UnixMilli()
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func TestClockOfMostHosts(t *testing.T) {
@@ -27,14 +27,14 @@ func TestClockOfMostHosts(t *testing.T) {
 		o := newHostReports(paceOf(5))
 		leader := now.Add(c.leader)
 		for i, off := range c.off {
-			o.report(api.Report{Host: string(rune('a' + i)), Boot: "b", Seq: 1, Clock: now.Add(off).UnixMilli()}, leader)
+			o.store(api.Report{Host: string(rune('a' + i)), Boot: "b", Seq: 1, Clock: now.Add(off).UnixMilli()}, leader)
 		}
-		o.report(api.Report{Host: "old", Boot: "b", Seq: 1}, leader) // from an agent that sends no time
+		o.store(api.Report{Host: "old", Boot: "b", Seq: 1}, leader) // from an agent that sends no time
 		want := now
 		if len(c.off) == 2 {
 			want = leader
 		}
-		if got := time.UnixMilli(o.time(leader.Add(time.Second))); got.Sub(want.Add(time.Second)).Abs() > 2*time.Second {
+		if got := time.UnixMilli(o.cachedClockMillis(leader.Add(time.Second))); got.Sub(want.Add(time.Second)).Abs() > 2*time.Second {
 			t.Errorf("%s: it is %s, want %s", c.what, got, want)
 		}
 	}
@@ -46,11 +46,11 @@ func TestClockIsNotReadForEachReport(t *testing.T) {
 	tiertest.Slow(t, "measures memory, which the race detector changes")
 	o, now := newHostReports(paceOf(5)), time.Now()
 	for i := range 1000 {
-		o.report(api.Report{Host: strconv.Itoa(i), Boot: "b", Seq: 1, Clock: now.UnixMilli()}, now)
+		o.store(api.Report{Host: strconv.Itoa(i), Boot: "b", Seq: 1, Clock: now.UnixMilli()}, now)
 	}
-	want := o.time(now) + 500
+	want := o.cachedClockMillis(now) + 500
 	if n := testing.AllocsPerRun(100, func() {
-		if got := o.time(now.Add(500 * time.Millisecond)); got != want {
+		if got := o.cachedClockMillis(now.Add(500 * time.Millisecond)); got != want {
 			t.Errorf("it is %d, want %d", got, want)
 		}
 	}); n > 0 {

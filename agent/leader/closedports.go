@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	inquiryEvery = 3 * time.Second // between two requests to one host
-	inquiries    = 4               // hosts asked in one round
-	inquiryFresh = 15 * time.Second
+	reachQueryInterval = 3 * time.Second // the least time between two requests to one host
+	maxReachQueries    = 4               // the most hosts that one poll asks
+	reachAnswerTTL     = 15 * time.Second
 )
 
-// closedPorts tracks closed ports. It reads the reports of hosts, and queries hosts that gossip
-// but do not report. It is safe for concurrent use.
+// closedPorts finds the ports of hosts that other hosts cannot reach. It reads the hosts' reports, and queries hosts
+// that are alive in gossip but do not report. It is safe for concurrent use.
 type closedPorts struct {
 	self    string
 	pool    *gossip.Pool
@@ -28,25 +28,25 @@ type closedPorts struct {
 	links   *mesh.Links
 	calls   sync.WaitGroup
 
-	mu      sync.Mutex
-	asked   map[string]time.Time
-	answers map[string]askedReach   // by hosts that were asked
-	some    map[reach.Try]time.Time // since when some hosts miss a port that others reach
-	again   map[string]bool         // hosts that are to try it again
+	mu                sync.Mutex
+	asked             map[string]time.Time
+	answers           map[string]reachAnswer  // the answers of the hosts that were asked
+	partlyClosedSince map[reach.Try]time.Time // since when some hosts fail to reach a port that others do reach
+	mustReprobe       map[string]bool         // hosts that are to probe such a port again
 }
 
-type askedReach struct {
+type reachAnswer struct {
 	reach.Result
 	at time.Time
 }
 
-// poll asks some silent hosts which ports they reach, in the background. After ending ctx, the
-// caller waits for c.calls.
+// poll asks some hosts that do not report which ports they can reach, in the background. After ending ctx, the caller
+// waits for c.calls.
 func (c *closedPorts) poll(ctx context.Context, obs topology.Observations, members []gossip.Member, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.asked, func(_ string, at time.Time) bool { return now.Sub(at) >= inquiryEvery })
-	left := inquiries
+	maps.DeleteFunc(c.asked, func(_ string, at time.Time) bool { return now.Sub(at) >= reachQueryInterval })
+	left := maxReachQueries
 	for _, voters := range []bool{true, false} { // voters first: each of them probes the leader's ports
 		for _, m := range members {
 			_, asked := c.asked[m.Name]
@@ -69,20 +69,21 @@ func (c *closedPorts) ask(ctx context.Context, m gossip.Member) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.answers[m.Name] = askedReach{res, time.Now()}
+	c.answers[m.Name] = reachAnswer{res, time.Now()}
 }
 
-// findings returns the closed ports of hosts that are alive in gossip or report.
+// findings returns the closed ports of the hosts that are alive in gossip or report to the leader.
 func (c *closedPorts) findings(members []gossip.Member, now time.Time) []reach.Finding {
 	c.mu.Lock()
-	maps.DeleteFunc(c.answers, func(_ string, t askedReach) bool { return now.Sub(t.at) > inquiryFresh })
-	results := c.reports.reaches(now, len(c.answers) > 0)
+	maps.DeleteFunc(c.answers, func(_ string, t reachAnswer) bool { return now.Sub(t.at) > reachAnswerTTL })
+	results := c.reports.reachResults(now, len(c.answers) > 0)
 	for host, t := range c.answers {
 		if _, reports := results[host]; !reports {
 			results[host] = t.Result
 		}
 	}
 	c.mu.Unlock()
+
 	if len(results) == 0 {
 		return nil
 	}
@@ -93,38 +94,38 @@ func (c *closedPorts) findings(members []gossip.Member, now time.Time) []reach.F
 	})
 }
 
-// recheck asks hosts to probe a port again when others begin to miss it, because regular probes
-// are rare.
-func (c *closedPorts) recheck(findings []reach.Finding, members []gossip.Member, now time.Time) {
+// scheduleReprobes has hosts probe a port again when some others begin to fail to reach it, because regular probes are rare.
+func (c *closedPorts) scheduleReprobes(findings []reach.Finding, members []gossip.Member, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	before := c.some
-	c.some, c.again = map[reach.Try]time.Time{}, map[string]bool{}
+	before := c.partlyClosedSince
+	c.partlyClosedSince, c.mustReprobe = map[reach.Try]time.Time{}, map[string]bool{}
 	if len(findings) == 0 {
 		return
 	}
+
 	ring := mesh.RingOf(members, now)
 	for _, f := range findings {
 		t := reach.Try{Host: f.Host, Port: f.Port}
 		if !f.Some {
 			continue
 		}
-		if c.some[t] = now; !before[t].IsZero() {
-			c.some[t] = before[t]
+		if c.partlyClosedSince[t] = now; !before[t].IsZero() {
+			c.partlyClosedSince[t] = before[t]
 		}
-		if now.Sub(c.some[t]) < mesh.RecheckGap {
+		if now.Sub(c.partlyClosedSince[t]) < mesh.RecheckGap {
 			for _, host := range ring.Triers(t) {
-				c.again[host] = true
+				c.mustReprobe[host] = true
 			}
 		}
 	}
 }
 
-// tryAgain reports whether a host is to try the ports of others again.
-func (c *closedPorts) tryAgain(host string) bool {
+// shouldReprobe reports whether a host is to probe the ports of other hosts again now.
+func (c *closedPorts) shouldReprobe(host string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.again[host]
+	return c.mustReprobe[host]
 }
 
 // notes describes the closed ports of each host.
@@ -136,18 +137,18 @@ func (c *closedPorts) notes(members []gossip.Member, now time.Time) map[string][
 	return reach.Notes(findings, func(host string, p reach.Port) int { return mesh.PortNumber(known[host], p) })
 }
 
-// unfit returns the hosts that cannot be voters because the mesh port is blocked to or from
-// them. A single witness counts only if it is this host.
-func (c *closedPorts) unfit(members []gossip.Member, now time.Time) map[string]bool {
+// unfitVoters returns the hosts that cannot be voters because the mesh port is blocked to or from them. A finding by a
+// single other host counts only if that host is the leader itself.
+func (c *closedPorts) unfitVoters(members []gossip.Member, now time.Time) map[string]bool {
 	out := map[string]bool{}
 	findings := c.findings(members, now)
-	c.recheck(findings, members, now)
+	c.scheduleReprobes(findings, members, now)
 	for _, f := range findings {
 		if f.Port != reach.Mesh || f.Some {
 			continue
 		}
 		confirmed := f.Out || len(f.From) > 1 || slices.Contains(f.From, c.self)
-		if f.Host == c.self && !f.Out { // their reports do not arrive either
+		if f.Host == c.self && !f.Out { // if the leader's port is really closed, the reports of those hosts do not arrive either
 			confirmed = !slices.ContainsFunc(f.From, func(host string) bool {
 				_, reports := c.reports.Of(host, now).Current()
 				return reports

@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// cordonedHosts returns the hosts on whose cordons the mesh acts.
+// cordonedHosts returns the cordoned hosts, or nil if the mesh is frozen or ignores cordons.
 func cordonedHosts(state *topology.State, obs topology.Observations) (hosts []string) {
 	for name, o := range obs.Hosts {
 		if o.Cordon != "" {
@@ -25,9 +25,9 @@ func cordonedHosts(state *topology.State, obs topology.Observations) (hosts []st
 	return hosts
 }
 
-// renewable returns the leases of a request without those of singletons that are to leave a host with
-// a broken disk. Such a host cannot store that order, so only the end of the lease stops the copy.
-func (l *Leader) renewable(state *topology.State, req api.LeaseRequest) []topology.LeaseRef {
+// renewableLeases returns the requested leases, except those of singletons that are to leave a host with a broken disk. Such
+// a host cannot store the order to stop, so only the expiry of the lease stops the copy.
+func (l *Leader) renewableLeases(state *topology.State, req api.LeaseRequest) []topology.LeaseRef {
 	member, _ := gossip.Find(l.cfg.Mesh.Pool.Members(), req.Host)
 	if cordonOf(l.reports.Of(req.Host, time.Now()), member) != topology.CordonDisk {
 		return req.Leases
@@ -37,9 +37,9 @@ func (l *Leader) renewable(state *topology.State, req api.LeaseRequest) []topolo
 	})
 }
 
-// cordons emits an event when a host takes itself out of service, and when it returns. The host itself
-// may be unable to record one.
-func (t *publisher) cordons(obs topology.Observations, revision uint64, now time.Time) {
+// emitCordons emits an event when a host cordons itself, and when it returns to service. The leader does this because the
+// host may be unable to record an event.
+func (t *publisher) emitCordons(obs topology.Observations, revision uint64, now time.Time) {
 	changed := map[string]bool{}
 	for host, o := range obs.Hosts {
 		_, known := t.cordoned[host]
@@ -51,11 +51,11 @@ func (t *publisher) cordons(obs topology.Observations, revision uint64, now time
 	for _, host := range slices.Sorted(maps.Keys(changed)) {
 		if since, known := t.cordoned[host]; known {
 			delete(t.cordoned, host)
-			t.health(host, events.HostUncordoned{AfterMS: now.Sub(since).Milliseconds()}, revision)
-			delete(t.sick, host)
+			t.emitHealth(host, events.HostUncordoned{AfterMS: now.Sub(since).Milliseconds()}, revision)
+			delete(t.healthEventID, host)
 			continue
 		}
 		t.cordoned[host] = now
-		t.health(host, events.HostCordoned{Cause: string(obs.Hosts[host].Cordon)}, revision)
+		t.emitHealth(host, events.HostCordoned{Cause: string(obs.Hosts[host].Cordon)}, revision)
 	}
 }

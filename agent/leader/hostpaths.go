@@ -11,22 +11,23 @@ import (
 )
 
 const (
-	// plannedFor is how long hosts report on a path that only a plan has named, and maxPlanned bounds
-	// the number of such paths.
-	plannedFor = time.Minute
-	maxPlanned = 1024
+	// plannedPathTTL is how long hosts report on a file path that only a plan (a preview) has named. maxPlanned limits the
+	// number of such paths.
+	plannedPathTTL = time.Minute
+	maxPlanned     = 1024
 )
 
-// wantedPaths holds the paths on which hosts are to report. It is safe for concurrent use.
+// wantedPaths holds the file paths, for mounts and devices, whose state the hosts are to report. It is safe for
+// concurrent use.
 type wantedPaths struct {
 	mu       sync.Mutex
 	revision uint64
-	declared []string             // at that revision
-	planned  map[string]time.Time // until when
+	declared []string             // the paths that apps mount at that revision
+	planned  map[string]time.Time // the paths that only a plan has named, with their expiry
 }
 
-// AskForPaths has the hosts report on paths that no declared app needs to mount yet. Each host gets
-// the question with the answer to its next report.
+// AskForPaths makes the hosts report on file paths that no declared app mounts yet. Each host gets the request in the
+// answer to its next report.
 func (l *Leader) AskForPaths(paths []string) {
 	w := &l.paths
 	w.mu.Lock()
@@ -35,13 +36,13 @@ func (l *Leader) AskForPaths(paths []string) {
 		w.planned = map[string]time.Time{}
 	}
 	for _, p := range paths[:min(len(paths), maxPlanned)] {
-		w.planned[p] = time.Now().Add(plannedFor)
+		w.planned[p] = time.Now().Add(plannedPathTTL)
 	}
 }
 
-// of returns the paths on which the host of a report is to report, sorted. It returns nil if the
-// report has exactly those.
-func (w *wantedPaths) of(state *topology.State, rep api.Report, now time.Time) *[]string {
+// pathsFor returns the sorted file paths that the sender of rep is to report on. It returns nil if rep already covers
+// exactly those paths.
+func (w *wantedPaths) pathsFor(state *topology.State, rep api.Report, now time.Time) *[]string {
 	w.mu.Lock()
 	if state.Revision() != w.revision {
 		w.revision, w.declared = state.Revision(), topology.MountedPaths(state)
@@ -49,6 +50,7 @@ func (w *wantedPaths) of(state *topology.State, rep api.Report, now time.Time) *
 	maps.DeleteFunc(w.planned, func(_ string, until time.Time) bool { return now.After(until) })
 	paths := slices.AppendSeq(append([]string{}, w.declared...), maps.Keys(w.planned))
 	w.mu.Unlock()
+
 	if len(paths)+len(rep.Paths) == 0 {
 		return nil
 	}

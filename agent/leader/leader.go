@@ -1,6 +1,6 @@
-// Package leader is the work of a host while it leads the mesh. It collects the reports of
-// the hosts, gives them to planner.Decide, commits the decisions and publishes them as
-// events. It also renews leases, permits mesh-wide actions and maintains the voters.
+// Package leader does the work of a host while it leads the mesh. It collects the reports of the hosts, passes them to
+// planner.Decide, commits the decisions and publishes them as events. It also renews leases, permits mesh-wide actions
+// and maintains the set of Raft voters.
 package leader
 
 import (
@@ -22,23 +22,23 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/panics"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// leaderTick is how often a leader looks again when nothing has changed: ages
-// and deadlines pass without an event.
+// leaderTick is how often a leader decides again when nothing has changed, because timeouts and deadlines pass without
+// an event.
 const leaderTick = time.Second
 
-// A decision costs time for each host and each copy. After one, the leader rests for restPerItem
-// times their number, so that the reports of a busy mesh share a decision. While nothing changes
-// it waits idlePerItem times their number, and leaderTick at least.
+// A decision costs time for each host and each copy (each item). After a decision, the leader pauses for restPerItem
+// per item, so that one decision handles many reports of a busy mesh. While nothing changes, it waits idlePerItem per
+// item, but at least leaderTick.
 const (
 	restPerItem = 20 * time.Microsecond
 	idlePerItem = 200 * time.Microsecond
 )
 
-// The parts that work on each state, by the names in the note about a panic (S14).
+// The names under which a panic in the planner or in the names table is reported (S14).
 const (
 	partPlanner = "planner"
 	partNames   = "names table"
@@ -53,8 +53,8 @@ type Config struct {
 	Events Events
 	Lease  topology.Timers
 	Names  func() (names.Table, names.Cursor) // returns this host's copy of the names table
-	OnLead func(leads bool)                   // called when a term of office begins and ends
-	// Beside runs beside each term of office, which ends with its context.
+	OnLead func(leads bool)                   // called when this host's term as leader begins and ends
+	// Beside runs in its own goroutine during each term as leader. Its context ends with the term.
 	Beside func(context.Context, *consensus.Node)
 	Guard  *panics.Guard
 	Logger *slog.Logger
@@ -67,33 +67,33 @@ type Events interface {
 	Sync() error
 }
 
-// Leader observes, decides and proposes whenever this host's Raft server leads. The
-// decisions themselves are planner.Decide's. Exported methods are safe for concurrent use.
+// Leader observes the mesh, decides and proposes commands whenever this host's Raft server is the leader. The
+// decisions themselves come from planner.Decide. Exported methods are safe for concurrent use.
 type Leader struct {
 	cfg Config
 	log *slog.Logger
 
-	reports *HostReports
-	paths   wantedPaths
-	ports   *closedPorts
-	names   *NamesTable
-	lessor  *lessor
-	lender  *lender
-	ages    ageTracker
-	taken   takenCopies
-	last    atomic.Pointer[planner.Decision] // of the present term
-	inquiry atomic.Pointer[pathInquiry]      // likewise; nil until the hosts have reported
-	current atomic.Uint64                    // term in which this host leads and has passed its barrier; 0: none
+	reports      *HostReports
+	paths        wantedPaths
+	ports        *closedPorts
+	names        *NamesTable
+	leases       *leaseRenewer
+	budget       *actionBudget
+	ages         ageTracker
+	stopPermits  stopPermits
+	lastDecision atomic.Pointer[planner.Decision] // the last decision of the current term
+	inquiry      atomic.Pointer[pathInquiry]      // the last check of network paths in this term; nil until the hosts have reported
+	leadingTerm  atomic.Uint64                    // the term in which this host leads and has passed its Raft barrier; 0 if there is none
 
 	gateMu sync.Mutex
 	gate   mesh.FailureGate
 
-	// The rest belongs to Run's goroutine.
-	voters    *voterKeeper
+	// The fields below belong to Run's goroutine.
+	voters    *voterManager
 	probes    *hostProber
 	publisher *publisher
 	proposer  proposer
-	links     linkKeeper
+	links     tunnelManager
 }
 
 // New returns a Leader that does nothing before Run.
@@ -105,29 +105,31 @@ func New(cfg Config) *Leader {
 	}
 	l.ports = &closedPorts{
 		self: m.Self.Name, pool: m.Pool, reports: l.reports, links: m.Links,
-		asked: map[string]time.Time{}, answers: map[string]askedReach{},
+		asked: map[string]time.Time{}, answers: map[string]reachAnswer{},
 	}
 	l.names = &NamesTable{reports: l.reports, pool: m.Pool, pace: m.Pace, stored: cfg.Names, guard: cfg.Guard, changed: make(chan struct{})}
-	l.taken.asks = make(chan takeRequest)
-	l.lessor = newLessor(m.Raft, m.Self.Clock, cfg.Lease)
-	l.lender = &lender{raft: m.Raft, clock: m.Self.Clock}
+	l.stopPermits.requests = make(chan stopRequest)
+	l.leases = newLeaseRenewer(m.Raft, m.Self.Clock, cfg.Lease)
+	l.budget = &actionBudget{raft: m.Raft, clock: m.Self.Clock}
 	l.probes = &hostProber{net: cfg.Dialer, pace: m.Pace, reports: l.reports, asked: map[string]time.Time{}}
-	l.voters = &voterKeeper{
+	l.voters = &voterManager{
 		ports: l.ports, pool: m.Pool, tags: cfg.Tags, pace: m.Pace, reports: l.reports, links: m.Links, log: log,
 		asks: voterAsks{hosts: map[string]voterAsk{}}, retiring: map[string]time.Time{},
 	}
 	return l
 }
 
-// Run works whenever this host leads, until ctx ends.
+// Run does the leader's work whenever this host leads, until ctx ends.
 func (l *Leader) Run(ctx context.Context) error {
 	var renewing sync.WaitGroup
 	defer renewing.Wait()
-	renewing.Go(func() { l.lessor.run(ctx) })
+	renewing.Go(func() { l.leases.run(ctx) })
+
 	for ctx.Err() == nil {
-		moved, gossiped := l.cfg.Mesh.Raft.Changed(), l.cfg.Mesh.Pool.Changed()
+		raftChanged, membersChanged := l.cfg.Mesh.Raft.Changed(), l.cfg.Mesh.Pool.Changed()
 		members := l.cfg.Mesh.Pool.Members()
-		l.reports.members(members, time.Now())
+		l.reports.trackDownHosts(members, time.Now())
+
 		var elected, decided <-chan struct{}
 		var arrived <-chan time.Time
 		if node := l.cfg.Mesh.Raft.Node(); node != nil {
@@ -138,24 +140,26 @@ func (l *Leader) Run(ctx context.Context) error {
 			}
 			state := node.State()
 			decided = node.Changed(state.Revision())
-			_ = l.cfg.Guard.Do(partPlanner, state, func() { // the guard reports it
-				if l.watch(state, members, time.Now()) {
+			_ = l.cfg.Guard.Do(partPlanner, state, func() { // the guard reports a panic
+				if l.trackAsFollower(state, members, time.Now()) {
 					arrived = time.After(arriveTime)
 				}
 			})
-			select { // watch costs time for each host
+			select { // pause, because trackAsFollower costs time for each host
 			case <-ctx.Done():
 			case <-elected:
 			case <-time.After(l.cfg.Mesh.Pace.PerHost(idlePerItem)):
 			}
 		} else {
 			l.cfg.Guard.Report(partPlanner, nil)
-			l.updateGate(false, false, nil, topology.Observations{}, time.Now()) // a host outside the quorum knows no roster
+			// A host without a Raft server does not know the roster.
+			l.updateGate(false, false, nil, topology.Observations{}, time.Now())
 		}
+
 		select {
 		case <-ctx.Done():
-		case <-moved:
-		case <-gossiped:
+		case <-raftChanged:
+		case <-membersChanged:
 		case <-elected:
 		case <-decided:
 		case <-arrived:
@@ -164,20 +168,20 @@ func (l *Leader) Run(ctx context.Context) error {
 	return nil
 }
 
-// watch tracks the state that a follower needs as soon as it leads: since when each host is
-// down, and the failure gate. It reports whether a timer is needed, for a host that gossip may
-// never learn of.
-func (l *Leader) watch(state *topology.State, members []gossip.Member, now time.Time) (again bool) {
-	l.ages.watch(state, now)
-	obs, again := l.reports.watch(state.Hosts(), members, now)
-	l.pardonRemoved(state)
+// trackAsFollower tracks the state that a follower needs as soon as it becomes leader: since when each host is down, and the
+// failure gate. It reports whether it must be called again after a delay, because a new host may never appear in
+// gossip.
+func (l *Leader) trackAsFollower(state *topology.State, members []gossip.Member, now time.Time) (again bool) {
+	l.ages.track(state, now)
+	obs, again := l.reports.observeAsFollower(state.Hosts(), members, now)
+	l.resetGateForRemovedHosts(state)
 	obs.GateShut, obs.CalmFor = l.readGate(now)
 	shut, calm := planner.Gate(state, obs)
 	l.updateGate(shut, calm, state, obs, now)
 	return again
 }
 
-// lead works for one term of office.
+// lead runs the leader's loop for one Raft term.
 func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	bctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	err := node.Barrier(bctx)
@@ -186,31 +190,35 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 		if !errors.As(err, new(*consensus.NotLeaderError)) {
 			l.log.Debug("take office", "term", term, "error", err)
 		}
-		pause.For(ctx, 50*time.Millisecond)
+		sleep.For(ctx, 50*time.Millisecond)
 		return
 	}
-	ctx, over := context.WithCancel(ctx)
+
+	ctx, endTerm := context.WithCancel(ctx)
 	var beside sync.WaitGroup
 	defer beside.Wait()
 	defer l.voters.calls.Wait()
 	defer l.probes.calls.Wait()
 	defer l.ports.calls.Wait()
-	defer over()
-	l.reports.takeOffice(time.Now())
+	defer endTerm()
+
+	// The observations of earlier terms are void, and every timeout starts again.
+	l.reports.beginTerm(time.Now())
 	l.reports.setWithdrawn(nil)
 	l.reports.inherited.Store(node.State().Revision())
-	l.lessor.takeOffice(term, node.Status().LogEnd)
-	l.lender.takeOffice()
-	l.ages.takeOffice()
-	l.taken.takeOffice(time.Now())
+	l.leases.beginTerm(term, node.Status().LogEnd)
+	l.budget.beginTerm()
+	l.ages.beginTerm()
+	l.stopPermits.beginTerm(time.Now())
 	beside.Go(func() { l.names.run(ctx, node) })
 	if l.cfg.Beside != nil {
 		beside.Go(func() { l.cfg.Beside(ctx, node) })
 	}
-	l.last.Store(nil)
+
+	l.lastDecision.Store(nil)
 	l.inquiry.Store(nil)
-	l.current.Store(term)
-	defer l.current.Store(0)
+	l.leadingTerm.Store(term)
+	defer l.leadingTerm.Store(0)
 	l.cfg.Tags.Set(mesh.TagLeader, strconv.FormatUint(term, 10))
 	defer l.cfg.Tags.Set(mesh.TagLeader, "")
 	if n := topology.Recoveries(node.State().Revision()); n > 0 {
@@ -221,111 +229,121 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 		l.cfg.OnLead(true)
 		defer l.cfg.OnLead(false)
 	}
-	ended := node.Working()
-	l.publisher.elected(term, node.State().Revision(), node.Vacant())
+
+	doneWorking := node.Working()
+	l.publisher.beginTerm(term, node.State().Revision(), node.Vacant())
 	l.log.Info("leading", "term", term)
-	ended()
+	doneWorking()
+
 	for ctx.Err() == nil {
-		moved := node.Leadership()
+		leadershipChanged := node.Leadership()
 		st := node.Status()
 		if !st.Leader || st.Term != term {
-			l.publisher.lost(term)
+			l.publisher.emitLeaderLost(term)
 			l.log.Info("no longer leading", "term", term)
 			return
 		}
-		ended = node.Working() // a hung disk can stop a step at an event, before it proposes anything
-		gossiped, reported, froze := l.cfg.Mesh.Pool.Changed(), l.reports.News(), l.cfg.Freeze.Changed()
+
+		doneWorking = node.Working() // a hung disk can block a step while it records an event, before it proposes anything
+		membersChanged, reported, freezeChanged := l.cfg.Mesh.Pool.Changed(), l.reports.News(), l.cfg.Freeze.Changed()
 		state := node.State()
 		index := state.Revision()
-		wake, rest := leaderTick, leaderTick // after a panic, which the guard reports
+		wake, rest := leaderTick, leaderTick // these apply after a panic, which the guard reports
 		_ = l.cfg.Guard.Do(partPlanner, state, func() { wake, rest = l.step(ctx, node, state) })
-		l.voters.tend(ctx, node, term)
+		l.voters.reconcile(ctx, node, term)
 		if err := keys.Advance(ctx, node, l.cfg.Mesh.Pool, l.reports); err != nil && ctx.Err() == nil {
 			l.log.Warn("advance the rotation of the gossip key", "error", err)
 		}
-		ended()
+		doneWorking()
+
 		due := time.After(wake)
-		pause.For(ctx, rest)
+		sleep.For(ctx, rest)
 		select {
 		case <-ctx.Done():
 		case <-node.Changed(index):
-		case <-moved:
+		case <-leadershipChanged:
 		case <-reported:
-		case <-froze:
-		case <-gossiped:
+		case <-freezeChanged:
+		case <-membersChanged:
 		case <-due:
-		case ask := <-l.taken.asks:
-			l.answerTake(node.State(), ask)
+		case ask := <-l.stopPermits.requests:
+			l.answerStopRequest(node.State(), ask)
 		}
 	}
 }
 
-// step makes one decision and proposes its commands. The next step is due after wake, or at a
-// change, but not before rest has passed.
+// step makes one decision and proposes its commands. The next step is due after wake, or at the next change, but not
+// before rest has passed.
 func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology.State) (wake, rest time.Duration) {
 	l.publishFacts(ctx, node, state)
 	if err := l.PublishThaw(state); err != nil {
 		l.log.Error("publish thaw", "error", err)
 	}
+
 	now := time.Now()
 	l.reports.noteRunning(now)
 	members := l.cfg.Mesh.Pool.Members()
-	l.publisher.members(members, state)
+	l.publisher.emitMemberChanges(members, state)
 	frozen := l.cfg.Freeze.View()
-	l.pardonRemoved(state)
+	l.resetGateForRemovedHosts(state)
 	obs := l.observe(state, members, frozen, now)
 	if obs.Settled {
-		l.inquiry.Store(l.reports.inquire(state, obs, now))
+		l.inquiry.Store(l.reports.judgePaths(state, obs, now))
 		l.inquiry.Load().markUnreachable(obs)
 	}
 	l.voters.cordoned = cordonedHosts(state, obs)
 	if !frozen.Until.IsZero() && !obs.Now.Before(frozen.Until) {
 		l.thawExpired(ctx, node, state, frozen)
 	}
+
 	l.probes.probe(ctx, obs, members, now)
 	l.ports.poll(ctx, obs, members, now)
 	l.publisher.obs = obs
-	l.publisher.suspects(obs, l.reports, state.Revision())
-	l.publisher.cordons(obs, state.Revision(), now)
+	l.publisher.emitSuspects(obs, l.reports, state.Revision())
+	l.publisher.emitCordons(obs, state.Revision(), now)
+
 	setNetwork := l.links.step(state, &obs, l.reports, now)
 	d := planner.Decide(state, obs)
 	l.reports.setWithdrawn(l.reports.Withdrawn().Next(d.Withdrawn, state, obs, now))
 	l.updateGate(d.GateShut, d.Calm, state, obs, now)
-	// Every new leader holds until the hosts have reported, which needs no warning.
-	if before := l.last.Swap(&d); d.Held != "" && obs.Settled && (before == nil || before.Held != d.Held) {
+	// Every new leader waits until the hosts have reported; that wait needs no warning.
+	if before := l.lastDecision.Swap(&d); d.Held != "" && obs.Settled && (before == nil || before.Held != d.Held) {
 		l.log.Warn("nothing is moved", "why", d.Held)
 	}
+
 	commands := d.Commands
-	if set := planner.Maintain(state, obs).Set; set != nil { // first, or a busy mesh would always overtake it
+	if set := planner.Maintain(state, obs).Set; set != nil { // goes first; otherwise a busy mesh would always change the revision that it expects
 		commands = append([]topology.Command{{SetMaintenance: set}}, commands...)
 	}
 	if give := planner.RollSettings(state, obs, l.Voters).Give; give != nil {
 		commands = append(commands, topology.Command{GiveSettings: give})
 	}
-	if setNetwork != nil { // last, or it would overtake the decision
+	if setNetwork != nil { // goes last; otherwise it would change the revision that the decision expects
 		commands = append(commands, topology.Command{SetNetwork: setNetwork})
 	}
-	again, through := l.proposer.propose(commands, state.Revision(), func(cmd topology.Command) (topology.Result, error) {
+
+	again, proposedAll := l.proposer.propose(commands, state.Revision(), func(cmd topology.Command) (topology.Result, error) {
 		if l.cfg.Freeze.View() != frozen {
 			return topology.Result{}, errFreezeChanged
 		}
-		l.publisher.blame(cmd)
+		l.publisher.setMoveCauses(cmd)
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		return node.Apply(ctx, cmd)
 	})
+
 	items := len(obs.Hosts)
 	for _, h := range obs.Hosts {
 		items += len(h.Copies)
 	}
 	rest = min(l.cfg.Mesh.Pace.Stretch(restPerItem*time.Duration(items)), l.cfg.Mesh.Pace.Heartbeat()/2)
-	if !through {
+	if !proposedAll {
 		return again, rest
 	}
-	l.publisher.decision(d, state)
+	l.publisher.emitUnplaced(d, state)
 	wake = min(max(l.cfg.Mesh.Pace.Stretch(again), idlePerItem*time.Duration(items)), l.cfg.Mesh.Pace.Heartbeat())
 	if wake == leaderTick {
-		wake = pause.Tick(leaderTick)
+		wake = sleep.Tick(leaderTick)
 	}
 	if d.Wake > 0 {
 		wake = min(wake, d.Wake)
@@ -333,7 +351,7 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	return wake, rest
 }
 
-// thawExpired commits the thaw of freezes whose time is over. The next step publishes it.
+// thawExpired commits the end of the freezes that have expired. The next step publishes that thaw.
 func (l *Leader) thawExpired(ctx context.Context, node *consensus.Node, state *topology.State, frozen *freeze.View) {
 	if state.Thawed().Epoch > frozen.Epoch {
 		return
@@ -348,26 +366,25 @@ func (l *Leader) thawExpired(ctx context.Context, node *consensus.Node, state *t
 // errFreezeChanged aborts a decision that was made before the freeze changed.
 var errFreezeChanged = errors.New("the freeze has changed")
 
-// Leading reports whether this host leads and has passed its barrier, so that its observations
-// are of use.
-func (l *Leader) Leading() bool { return l.current.Load() != 0 }
+// Leading reports whether this host leads and has passed its Raft barrier, so that its observations are valid.
+func (l *Leader) Leading() bool { return l.leadingTerm.Load() != 0 }
 
 // Decision returns the last decision of this term, nil before the first.
-func (l *Leader) Decision() *planner.Decision { return l.last.Load() }
+func (l *Leader) Decision() *planner.Decision { return l.lastDecision.Load() }
 
-// Retire takes a leaving host out of the quorum. Call it until the host is out.
+// Retire removes a leaving host from the Raft voters. Call it repeatedly until the host is removed.
 func (l *Leader) Retire(hostID string) { l.voters.retire(hostID, time.Now()) }
 
 // RenewLeases renews leases of a host and returns those that are valid now.
 func (l *Leader) RenewLeases(ctx context.Context, req api.LeaseRequest, hostID string) ([]topology.LeaseRef, error) {
 	if node := l.cfg.Mesh.Raft.Node(); node != nil {
-		req.Leases = l.renewable(node.State(), req)
+		req.Leases = l.renewableLeases(node.State(), req)
 	}
-	return l.lessor.renew(ctx, req, hostID)
+	return l.leases.renew(ctx, req, hostID)
 }
 
-// PublishThaw seals and spreads the last committed thaw, unless it is known already. Every
-// leader does so, so that a thaw survives the leader that committed it.
+// PublishThaw signs the last committed thaw (the end of a freeze) and spreads it to the hosts, unless this host knows
+// it already. Every leader does this, so that a thaw survives the leader that committed it.
 func (l *Leader) PublishThaw(state *topology.State) error {
 	t := state.Thawed()
 	if t.Epoch <= l.cfg.Freeze.View().Thawed {

@@ -10,9 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// TestGateIsKeptByThoseWhoDoNotLead: a new leader knows that too many hosts looked dead, and for
+// TestFollowersTrackTheFailureGate: a new leader knows that too many hosts looked dead, and for
 // how long the mesh has been calm.
-func TestGateIsKeptByThoseWhoDoNotLead(t *testing.T) {
+func TestFollowersTrackTheFailureGate(t *testing.T) {
 	state := topology.New()
 	var members []gossip.Member
 	for i := range 5 {
@@ -30,7 +30,7 @@ func TestGateIsKeptByThoseWhoDoNotLead(t *testing.T) {
 	pass := func(d time.Duration) {
 		for end := now.Add(d); now.Before(end); {
 			now = now.Add(leaderTick)
-			l.watch(state, members, now)
+			l.trackAsFollower(state, members, now)
 		}
 	}
 	pass(time.Minute)
@@ -48,7 +48,7 @@ func TestGateIsKeptByThoseWhoDoNotLead(t *testing.T) {
 		t.Errorf("a minute after one came back: %+v", l.gate)
 	}
 	// Taking office keeps the state of the failure gate, and the time since when a host is down.
-	l.reports.takeOffice(now)
+	l.reports.beginTerm(now)
 	obs := l.reports.observe(state.Hosts(), members, now)
 	obs.GateShut, obs.CalmFor = l.gate.Shut, l.gate.CalmFor(now)
 	if d := planner.Decide(state, obs); !d.GateShut || obs.Hosts["h4"].DownFor < time.Minute || obs.Hosts["h4"].ReportAge != 0 {

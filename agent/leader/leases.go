@@ -11,45 +11,44 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// renewEvery is the least time between two renewal entries in the log, with the default timers.
+// minRenewalEntryGap is the least time between two renewal entries in the log, with the default timers.
 // All leases of the mesh share one entry.
-const renewEvery = 500 * time.Millisecond
+const minRenewalEntryGap = 500 * time.Millisecond
 
-// lessor is a leader's side of singleton leases: it renews them, and knows since when each
-// has not been renewed. Most renewals stay in its memory; it commits the others in batches. On hosts that do
-// not lead it does nothing. It is safe for concurrent use.
-type lessor struct {
+// leaseRenewer is the leader's side of leases: it renews them, and tracks how long each has gone without renewal. Most
+// renewals stay in its memory; it commits the others to the log in batches. It does nothing on hosts that do not lead,
+// and is safe for concurrent use.
+type leaseRenewer struct {
 	raft   *mesh.RaftSlot
 	clock  func() (boot string, up time.Duration)
 	timers topology.Timers
 
 	mu        sync.Mutex
 	book      leases.Book
-	term      uint64    // of the book
-	inherited uint64    // the end of the log when the book began
-	next      *renewals // the open batch; nil: none
+	term      uint64        // the Raft term that book belongs to
+	inherited uint64        // the end of the log when that term began
+	openBatch *renewalBatch // the batch that has not been proposed yet; nil if there is none
 	kick      chan struct{}
 }
 
-// renewals is a batch that one log entry commits.
-type renewals struct {
+// renewalBatch is a batch of lease renewals that one log entry commits.
+type renewalBatch struct {
 	refs  map[topology.LeaseRef]bool
 	done  chan struct{}
-	state *topology.State // includes the entry, once done
+	state *topology.State // the state after the entry was applied; set when done is closed
 	err   error           // set if the commit failed
 }
 
-func newLessor(raft *mesh.RaftSlot, clock func() (string, time.Duration), timers topology.Timers) *lessor {
-	return &lessor{raft: raft, clock: clock, timers: timers, kick: make(chan struct{}, 1)}
+func newLeaseRenewer(raft *mesh.RaftSlot, clock func() (string, time.Duration), timers topology.Timers) *leaseRenewer {
+	return &leaseRenewer{raft: raft, clock: clock, timers: timers, kick: make(chan struct{}, 1)}
 }
 
-// takeOffice makes every lease count as renewed now. A new leader calls it after
-// its barrier.
-func (l *lessor) takeOffice(term, logEnd uint64) {
+// beginTerm makes every lease count as renewed now. A new leader calls it after its Raft barrier.
+func (l *leaseRenewer) beginTerm(term, logEnd uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.book.TakeOffice()
@@ -57,7 +56,7 @@ func (l *lessor) takeOffice(term, logEnd uint64) {
 }
 
 // ages returns the time since each lease was last renewed.
-func (l *lessor) ages(state *topology.State) map[string]topology.LeaseObs {
+func (l *leaseRenewer) ages(state *topology.State) map[string]topology.LeaseObs {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, now := l.clock() // read after the state, so that an age is never overestimated
@@ -65,7 +64,7 @@ func (l *lessor) ages(state *topology.State) map[string]topology.LeaseObs {
 }
 
 // observe adds the leases to obs.
-func (l *lessor) observe(obs *topology.Observations, state *topology.State, o *HostReports) {
+func (l *leaseRenewer) observe(obs *topology.Observations, state *topology.State, o *HostReports) {
 	obs.Timers = l.timers
 	obs.Leases = l.ages(state)
 	for app, lo := range obs.Leases {
@@ -77,45 +76,46 @@ func (l *lessor) observe(obs *topology.Observations, state *topology.State, o *H
 }
 
 // run commits batches of renewals until ctx ends.
-func (l *lessor) run(ctx context.Context) {
-	every := min(renewEvery, l.timers.Hold/20)
+func (l *leaseRenewer) run(ctx context.Context) {
+	every := min(minRenewalEntryGap, l.timers.Hold/20)
 	for {
 		select {
 		case <-ctx.Done():
-			l.refuse(&consensus.NotLeaderError{})
+			l.failBatch(&consensus.NotLeaderError{})
 			return
 		case <-l.kick:
 		}
 		l.commit(ctx)
-		if !pause.For(ctx, every) {
-			l.refuse(&consensus.NotLeaderError{})
+		if !sleep.For(ctx, every) {
+			l.failBatch(&consensus.NotLeaderError{})
 			return
 		}
 	}
 }
 
-func (l *lessor) take() *renewals {
+func (l *leaseRenewer) takeBatch() *renewalBatch {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := l.next
-	l.next = nil
+	r := l.openBatch
+	l.openBatch = nil
 	return r
 }
 
-func (l *lessor) refuse(err error) {
-	if r := l.take(); r != nil {
+func (l *leaseRenewer) failBatch(err error) {
+	if r := l.takeBatch(); r != nil {
 		r.err = err
 		close(r.done)
 	}
 }
 
 // commit proposes the open batch as one entry.
-func (l *lessor) commit(ctx context.Context) {
-	r := l.take()
+func (l *leaseRenewer) commit(ctx context.Context) {
+	r := l.takeBatch()
 	if r == nil {
 		return
 	}
 	defer close(r.done)
+
 	node := l.raft.Node()
 	if node == nil {
 		r.err = &consensus.NotLeaderError{}
@@ -125,6 +125,7 @@ func (l *lessor) commit(ctx context.Context) {
 	for ref := range r.refs {
 		cmd.Leases = append(cmd.Leases, ref)
 	}
+
 	// A renewal that takes longer than the hold time is useless.
 	ctx, cancel := context.WithTimeout(ctx, l.timers.Hold)
 	defer cancel()
@@ -134,13 +135,14 @@ func (l *lessor) commit(ctx context.Context) {
 	}
 }
 
-// renew renews leases of a host and returns those that are good now. A majority has
-// followed this leader after the request came, so the grace of any later leader begins later.
-func (l *lessor) renew(ctx context.Context, req api.LeaseRequest, id string) ([]topology.LeaseRef, error) {
+// renew renews a host's leases and returns those that are valid now. It returns only after a majority has confirmed
+// this leader since the request arrived, so the grace period of any later leader begins after the renewal.
+func (l *leaseRenewer) renew(ctx context.Context, req api.LeaseRequest, id string) ([]topology.LeaseRef, error) {
 	node := l.raft.Node()
 	if node == nil {
 		return nil, &consensus.NotLeaderError{}
 	}
+
 	before := node.State()
 	var asked []topology.LeaseRef
 	for _, ref := range req.Leases {
@@ -152,13 +154,16 @@ func (l *lessor) renew(ctx context.Context, req api.LeaseRequest, id string) ([]
 	if len(asked) == 0 {
 		return nil, nil
 	}
-	if term, ok := l.extend(before, asked); ok && term == node.Term() {
+
+	// A renewal in memory needs no log entry, only a confirmation of this leader's term.
+	if term, ok := l.renewInMemory(before, asked); ok && term == node.Term() {
 		if err := node.Confirm(ctx, term); err != nil {
 			return nil, err
 		}
-		return current(node.State(), asked), nil
+		return validLeases(node.State(), asked), nil
 	}
-	r := l.join(asked)
+
+	r := l.addToBatch(asked)
 	select {
 	case <-r.done:
 	case <-ctx.Done():
@@ -167,11 +172,11 @@ func (l *lessor) renew(ctx context.Context, req api.LeaseRequest, id string) ([]
 	if r.err != nil {
 		return nil, r.err
 	}
-	return current(r.state, asked), nil
+	return validLeases(r.state, asked), nil
 }
 
-// current returns the leases among refs that have neither ended nor been granted anew.
-func current(state *topology.State, refs []topology.LeaseRef) (good []topology.LeaseRef) {
+// validLeases returns the leases among refs that have neither ended nor been granted again.
+func validLeases(state *topology.State, refs []topology.LeaseRef) (good []topology.LeaseRef) {
 	for _, ref := range refs {
 		if lease, ok := state.Lease(ref.App); ok && lease.Token == ref.Token && !lease.Over {
 			good = append(good, ref)
@@ -180,8 +185,9 @@ func current(state *topology.State, refs []topology.LeaseRef) (good []topology.L
 	return good
 }
 
-// extend renews leases in the book of term. It reports false if one of them needs a log entry.
-func (l *lessor) extend(state *topology.State, refs []topology.LeaseRef) (term uint64, ok bool) {
+// renewInMemory renews leases in memory, and returns the Raft term for which that holds. It returns false if one of the
+// leases needs a log entry.
+func (l *leaseRenewer) renewInMemory(state *topology.State, refs []topology.LeaseRef) (term uint64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, now := l.clock()
@@ -194,17 +200,17 @@ func (l *lessor) extend(state *topology.State, refs []topology.LeaseRef) (term u
 	return l.term, true
 }
 
-// join adds to the batch that has not been proposed yet: an entry from before the request would
-// prove nothing to the holder.
-func (l *lessor) join(refs []topology.LeaseRef) *renewals {
+// addToBatch adds leases to the batch that has not been proposed yet, and returns that batch. An entry that was proposed
+// before the request arrived would prove nothing to the holder.
+func (l *leaseRenewer) addToBatch(refs []topology.LeaseRef) *renewalBatch {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.next == nil {
-		l.next = &renewals{refs: map[topology.LeaseRef]bool{}, done: make(chan struct{})}
-		notify.Send(l.kick)
+	if l.openBatch == nil {
+		l.openBatch = &renewalBatch{refs: map[topology.LeaseRef]bool{}, done: make(chan struct{})}
+		wakeup.Send(l.kick)
 	}
 	for _, ref := range refs {
-		l.next.refs[ref] = true
+		l.openBatch.refs[ref] = true
 	}
-	return l.next
+	return l.openBatch
 }

@@ -7,22 +7,23 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// linkWait bounds how long decisions wait for hosts to set up the network of copies.
-const linkWait = 5 * time.Second
+// tunnelSetupTimeout bounds how long decisions wait for hosts to set up the network of copies.
+const tunnelSetupTimeout = 5 * time.Second
 
-// linkKeeper chooses the link of the mesh at the first need, and stores the hosts' public keys. It
-// belongs to the leader's loop.
-type linkKeeper struct {
-	idle map[string]time.Time // since when each host has yet to set up its part
+// tunnelManager chooses the tunnel type between hosts (WireGuard or VXLAN) when it is first needed, and stores the hosts'
+// public keys. It belongs to the leader's loop.
+type tunnelManager struct {
+	idle map[string]time.Time // by host: since when it has had its end of the tunnel to set up
 }
 
-// step returns the change that the reports call for, or nil. It unsettles obs while a host sets up
-// its part, so that no copy is placed on a host that turns out to lack the link.
-func (k *linkKeeper) step(state *topology.State, obs *topology.Observations, reports *HostReports, now time.Time) *topology.SetNetwork {
+// step returns the change of the network settings that the reports call for, or nil. It clears obs.Settled while a
+// host sets up its end of the tunnel, so that no copy is placed on a host that turns out to lack it.
+func (k *tunnelManager) step(state *topology.State, obs *topology.Observations, reports *HostReports, now time.Time) *topology.SetNetwork {
 	before := k.idle
 	if k.idle = nil; !state.NetworkInUse() {
 		return nil
 	}
+
 	k.idle = map[string]time.Time{}
 	links := map[string]api.LinkReport{}
 	for h := range state.EachHost() {
@@ -34,19 +35,21 @@ func (k *linkKeeper) step(state *topology.State, obs *topology.Observations, rep
 			if k.idle[h.Name] = before[h.Name]; before[h.Name].IsZero() {
 				k.idle[h.Name] = now
 			}
-			obs.Settled = obs.Settled && now.Sub(k.idle[h.Name]) >= linkWait
+			obs.Settled = obs.Settled && now.Sub(k.idle[h.Name]) >= tunnelSetupTimeout
 		}
 	}
 	return networkChange(state, links, obs.Settled)
 }
 
-// networkChange returns the keys that the state lacks and, if complete is set, the first link.
+// networkChange returns a command with the hosts' public keys that the state lacks, or nil if nothing changes. If
+// complete is set and the mesh has no tunnel type yet, the command also chooses one.
 func networkChange(state *topology.State, links map[string]api.LinkReport, complete bool) *topology.SetNetwork {
 	var c topology.SetNetwork
 	taken, hosts, link := map[string]bool{}, 0, topology.LinkWireGuard
 	for h := range state.EachHost() {
 		taken[h.LinkKey] = true
 	}
+
 	for h := range state.EachHost() {
 		r := links[h.Name]
 		if r.Kernel {
@@ -54,10 +57,11 @@ func networkChange(state *topology.State, links map[string]api.LinkReport, compl
 				link = topology.LinkVXLAN
 			}
 		}
-		if !taken[r.Key] && topology.ValidLinkKey(r.Key) { // a host with another's key would get its packets
+		if !taken[r.Key] && topology.ValidLinkKey(r.Key) { // a host with another host's key would receive that host's packets
 			c.Keys, taken[r.Key] = append(c.Keys, topology.LinkKey{Host: h.Name, ID: h.ID, Key: r.Key}), true
 		}
 	}
+
 	if complete && hosts > 1 && state.Network().Link == "" {
 		c.First = link
 	}

@@ -20,7 +20,7 @@ func ownNetworkWorld(t *testing.T) *topologytest.World {
 	return w
 }
 
-func TestFirstLink(t *testing.T) {
+func TestFirstTunnelTypeIsChosen(t *testing.T) {
 	w := ownNetworkWorld(t)
 	with, without := api.LinkReport{Kernel: true, WireGuard: true}, api.LinkReport{Kernel: true}
 	for _, c := range []struct {
@@ -62,13 +62,13 @@ func TestDecisionsWaitBrieflyForTheLink(t *testing.T) {
 		if h.Name == "h3" {
 			link = api.LinkReport{Idle: true}
 		}
-		reports.report(api.Report{Host: h.Name, HostID: h.ID, Services: &api.ServicesReport{Link: link}}, begun)
+		reports.store(api.Report{Host: h.Name, HostID: h.ID, Services: &api.ServicesReport{Link: link}}, begun)
 	}
-	var k linkKeeper
-	for _, after := range []time.Duration{0, linkWait - 1, linkWait, time.Hour} {
+	var k tunnelManager
+	for _, after := range []time.Duration{0, tunnelSetupTimeout - 1, tunnelSetupTimeout, time.Hour} {
 		obs := topology.Observations{Settled: true, Hosts: map[string]topology.HostObs{"h3": {Alive: true}}}
 		c := k.step(w.State, &obs, reports, begun.Add(after))
-		if over := after >= linkWait; obs.Settled != over || (c != nil) != over {
+		if over := after >= tunnelSetupTimeout; obs.Settled != over || (c != nil) != over {
 			t.Errorf("after %v: settled %t, change %+v", after, obs.Settled, c)
 		}
 	}

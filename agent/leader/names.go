@@ -14,54 +14,57 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/panics"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// The pauses after a build of the table, for each host of the mesh. Every host gets each change,
-// so the leader sends at most 1,000 answers a second.
+// The pause after each build of the names table, per host of the mesh; changeGap applies if the table changed. Every
+// host receives each change, so this limits the leader to 1,000 answers a second.
 const (
 	buildGap  = 100 * time.Microsecond
 	changeGap = time.Millisecond
 )
 
-// NamesTable builds the names table while this host leads, and serves its changes. It has a
-// goroutine of its own, so that no commit of the leader's loop delays a change.
+// NamesTable builds the names table (the service addresses and ready copies of all apps) while this host leads, and
+// serves its changes. It has its own goroutine, so that no commit in the leader's loop delays a change.
 type NamesTable struct {
 	guard   *panics.Guard
 	reports *HostReports
 	pool    *gossip.Pool
 	pace    mesh.Pace
-	stored  func() (names.Table, names.Cursor) // this host's own copy of the table
+	stored  func() (names.Table, names.Cursor) // returns this host's own copy of the table
 
 	mu      sync.Mutex
 	leading bool
-	journal *names.Journal // nil: no table was built in this term yet
+	journal *names.Journal // nil until a table has been built in this term
 	changed chan struct{}  // closed at the next change of the fields above
 }
 
-// run keeps the table for one term of office, until ctx ends. The first table waits for the
-// reports of the live hosts, because this host's own copy may be old.
+// run maintains the names table for one Raft term, until ctx ends. The first build waits for the reports of the live
+// hosts, because this host's stored table may be outdated.
 func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 	n.update(func() bool { n.leading = true; return true })
 	defer n.update(func() bool { n.leading, n.journal = false, nil; return true })
 	defer n.guard.Report(partNames, nil)
+
 	stored, at := n.stored()
 	for !n.reports.observe(node.State().Hosts(), n.pool.Members(), time.Now()).Settled {
-		if !pause.For(ctx, max(50*time.Millisecond, n.pace.PerHost(buildGap))) {
+		if !sleep.For(ctx, max(50*time.Millisecond, n.pace.PerHost(buildGap))) {
 			return
 		}
 	}
+
 	for table := stored; ; {
 		reported, state, begun := n.reports.News(), node.State(), time.Now()
-		var again <-chan time.Time
+		var silenceCheck <-chan time.Time
 		_ = n.guard.Do(partNames, state, func() { // after a panic the last table stays
-			if table = names.Build(state, n.reports.ready(state), table); table.DropSilent(n.silent(state)) {
-				again = time.After(n.pace.Heartbeat()) // no report announces a silence
+			if table = names.Build(state, n.reports.readyCopies(state), table); table.DropSilent(n.silenceChecker(state)) {
+				silenceCheck = time.After(n.pace.Heartbeat()) // a host that falls silent sends no report, so a timer is needed
 			}
 			table.Withdraw(n.reports.Withdrawn())
 		})
+
 		changed := n.update(func() bool {
 			if n.journal != nil {
 				return n.journal.Set(table)
@@ -70,23 +73,24 @@ func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 			n.journal.Remember(stored, at)
 			return true
 		})
+
 		gap := buildGap
 		if changed {
 			gap = changeGap
 		}
-		pause.For(ctx, max(n.pace.PerHost(gap), 2*time.Since(begun))) // at most a third of a core is spent here
+		sleep.For(ctx, max(n.pace.PerHost(gap), 2*time.Since(begun))) // this loop uses at most a third of a core
 		select {
 		case <-ctx.Done():
 			return
 		case <-reported:
-		case <-again:
+		case <-silenceCheck:
 		case <-node.Changed(state.Revision()):
 		}
 	}
 }
 
-// silent returns a function that reports whether a host has missed its reports.
-func (n *NamesTable) silent(state *topology.State) func(host string) bool {
+// silenceChecker returns a function that reports whether a host has missed its reports.
+func (n *NamesTable) silenceChecker(state *topology.State) func(host string) bool {
 	observe := sync.OnceValue(func() topology.Observations { return n.reports.observe(state.Hosts(), n.pool.Members(), time.Now()) })
 	return func(host string) bool { return !mesh.Reports(observe().Hosts[host].ReportAge) }
 }
@@ -136,26 +140,28 @@ func (o *HostReports) Withdrawn() names.Withdrawals {
 	return o.withdrawn
 }
 
-// setWithdrawn announces a change like a report, so that the table and readers of endpoints follow.
+// setWithdrawn sets the copies that get no new connections. It signals a change as a new report would, so that the
+// names table and the readers of endpoints are updated.
 func (o *HostReports) setWithdrawn(w names.Withdrawals) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !maps.Equal(o.withdrawn, w) {
 		o.withdrawn = w
-		o.seen++
-		close(o.fresh)
-		o.fresh = make(chan struct{})
+		o.version++
+		close(o.changed)
+		o.changed = make(chan struct{})
 	}
 }
 
-// ready returns the ready copies of each host that has reported.
-func (o *HostReports) ready(state *topology.State) map[string]names.Reported {
+// readyCopies returns the ready copies of each host that has reported.
+func (o *HostReports) readyCopies(state *topology.State) map[string]names.Reported {
 	o.mu.Lock()
 	held := make([]api.Report, 0, len(o.byHost))
 	for _, r := range o.byHost {
 		held = append(held, r.Report)
 	}
 	o.mu.Unlock()
+
 	out := make(map[string]names.Reported, len(held))
 	for _, r := range held {
 		addr, err := netip.ParseAddr(r.Addr)
@@ -163,24 +169,24 @@ func (o *HostReports) ready(state *topology.State) map[string]names.Reported {
 		if err != nil || h.ID != r.HostID || r.SliceIndex == 0 {
 			continue // with index 0, a starting agent does not know its copies yet
 		}
-		var one names.Reported
+		var reportedCopies names.Reported
 		if r.Services == nil {
-			one = names.NewReported(addr.Unmap(), readyOfEarlierRelease(state, r))
+			reportedCopies = names.NewReported(addr.Unmap(), readyOfEarlierRelease(state, r))
 		} else {
-			one = names.NewReported(addr.Unmap(), r.Services.Ready)
+			reportedCopies = names.NewReported(addr.Unmap(), r.Services.Ready)
 		}
-		if h.Worker { // other hosts isolate copies by their addresses
-			maps.DeleteFunc(one.Ready, func(_ topology.CopyKey, l names.Listening) bool {
+		if h.Worker { // a worker may name only addresses of its own block, because other hosts isolate copies by address
+			maps.DeleteFunc(reportedCopies.Ready, func(_ topology.CopyKey, l names.Listening) bool {
 				return l.Own.IsValid() && (h.Block == 0 || !state.Network().Block(h.Block).Contains(l.Own))
 			})
 		}
-		one.Version = versionsOf(r.Copies)
-		out[r.Host] = withDone(one, state, r)
+		reportedCopies.Version = versionsOf(r.Copies)
+		out[r.Host] = withCompletedCopies(reportedCopies, state, r)
 	}
 	return out
 }
 
-// versionsOf returns names.Reported.Version for the copies of a report.
+// versionsOf returns a function that looks up the version of a copy in a report, for names.Reported.Version.
 func versionsOf(copies []api.CopyReport) func(topology.CopyKey) string {
 	return func(key topology.CopyKey) string {
 		id := key.String()
@@ -191,8 +197,8 @@ func versionsOf(copies []api.CopyReport) func(topology.CopyKey) string {
 	}
 }
 
-// withDone adds the copies of r that have ended with success.
-func withDone(to names.Reported, state *topology.State, r api.Report) names.Reported {
+// withCompletedCopies adds the copies of r that have ended with success.
+func withCompletedCopies(to names.Reported, state *topology.State, r api.Report) names.Reported {
 	for _, c := range r.Copies {
 		if c.Done == 0 {
 			continue
@@ -216,7 +222,7 @@ func readyOfEarlierRelease(state *topology.State, r api.Report) (ready []names.R
 	return ready
 }
 
-// sameServices reports whether two reports say the same about service addresses.
+// sameServices reports whether two reports on service addresses are equivalent.
 func sameServices(a, b *api.ServicesReport) bool {
 	if a == nil || b == nil {
 		return a == b

@@ -26,19 +26,19 @@ func (l *Leader) observe(state *topology.State, members []gossip.Member, frozen 
 	topology.DeclareLabels(state, obs)
 	topology.ConfineWorkers(state, obs)
 	obs.GateShut, obs.CalmFor = l.readGate(now)
-	l.lessor.observe(&obs, state, l.reports)
-	obs.Repaid = l.lender.look(state)
+	l.leases.observe(&obs, state, l.reports)
+	obs.Repaid = l.budget.freedCharges(state)
 	obs.Freeze, obs.Leader = topology.Freeze{All: frozen.Whole(), Apps: frozen.Apps()}, l.cfg.Mesh.Self.Name
 	l.ages.observe(&obs, state, now)
-	l.taken.observe(&obs, now)
+	l.stopPermits.observe(&obs, now)
 	if state.Maintenance().Active() {
 		obs.Voters = l.Voters()
 	}
 	return obs
 }
 
-// Voters returns, by host, whether each voter answers this leader. A voter whose host gossip has
-// forgotten appears under its id.
+// Voters returns, by host name, whether each Raft voter answers this leader. A voter whose host is no longer known to
+// gossip appears under its server ID.
 func (l *Leader) Voters() map[string]bool {
 	node := l.cfg.Mesh.Raft.Node()
 	if node == nil {
@@ -65,7 +65,8 @@ func (l *Leader) readGate(now time.Time) (shut bool, calmFor time.Duration) {
 	return l.gate.Shut, l.gate.CalmFor(now)
 }
 
-// updateGate records the verdict on the hosts of state that were observed as obs.
+// updateGate records the state of the failure gate. While the gate is shut, it also records the unhealthy hosts as the
+// cause.
 func (l *Leader) updateGate(shut, calm bool, state *topology.State, obs topology.Observations, now time.Time) {
 	l.gateMu.Lock()
 	defer l.gateMu.Unlock()
@@ -79,8 +80,8 @@ func (l *Leader) updateGate(shut, calm bool, state *topology.State, obs topology
 	}
 }
 
-// pardonRemoved opens the failure gate if it is shut because of hosts that were removed since.
-func (l *Leader) pardonRemoved(state *topology.State) {
+// resetGateForRemovedHosts opens the failure gate if it is shut because of hosts that have since been removed.
+func (l *Leader) resetGateForRemovedHosts(state *topology.State) {
 	l.gateMu.Lock()
 	defer l.gateMu.Unlock()
 	if l.gate.Shut {
@@ -97,30 +98,33 @@ func (l *Leader) Reports() *HostReports { return l.reports }
 // Names returns the names table, which is served while this host leads.
 func (l *Leader) Names() *NamesTable { return l.names }
 
-// Report stores the report of a host and returns the answer to it. The two exchange their
-// freeze records if those differ. Of two machines with one identity, only the first is heard.
+// Report stores the report of a host and returns the answer to it. The host and the leader exchange their freeze
+// records if those differ. If two machines report with one identity, only the first one's reports are stored.
 func (l *Leader) Report(rep api.Report) api.ReportAck {
 	if err := l.cfg.Freeze.Merge(rep.Freezes); err != nil {
 		l.log.Debug("merge freeze records", "host", rep.Host, "error", err)
 	}
 	rep.Freezes = nil
+
 	if node := l.cfg.Mesh.Raft.Node(); node != nil {
-		if h, _ := node.State().Host(rep.Host); h.Worker { // many workers could outvote the clocks that certificates end by
+		if h, _ := node.State().Host(rep.Host); h.Worker { // otherwise many workers could outvote the clocks by which certificates expire
 			rep.Clock = 0
 		}
 	}
+
 	now := time.Now()
 	if rep.Host == l.cfg.Mesh.Self.Name {
 		l.reports.noteRunning(now)
 	}
-	ack := api.ReportAck{Holder: l.reports.holder(rep, now)}
+	ack := api.ReportAck{Holder: l.reports.duplicateHostAddr(rep, now)}
 	if ack.Holder == "" {
-		ack.EveryMS = l.reports.report(rep, now).Milliseconds()
+		ack.EveryMS = l.reports.store(rep, now).Milliseconds()
 	}
-	ack.Clock, ack.Freeze, ack.TryAgain = l.reports.time(now), l.cfg.Freeze.Digest(), l.ports.tryAgain(rep.Host)
+
+	ack.Clock, ack.Freeze, ack.TryAgain = l.reports.cachedClockMillis(now), l.cfg.Freeze.Digest(), l.ports.shouldReprobe(rep.Host)
 	if node := l.cfg.Mesh.Raft.Node(); node != nil {
 		ack.GossipStep, ack.MeshTime = node.State().Trust().Rotation.Step, l.cfg.Mesh.Self.Identity.Now().UnixMilli()
-		ack.Paths = l.paths.of(node.State(), rep, now)
+		ack.Paths = l.paths.pathsFor(node.State(), rep, now)
 	}
 	if d := l.Decision(); d != nil {
 		ack.Rounds, ack.YieldAddress = d.Rounds[rep.Host], d.YieldsAddress == rep.Host
@@ -135,7 +139,8 @@ func (l *Leader) Report(rep api.Report) api.ReportAck {
 	return ack
 }
 
-// ClosedPorts returns, by host, a sentence for each of its ports that is closed and each path to it that is broken.
+// ClosedPorts returns, by host, a sentence for each of its ports that is closed and for each broken network path to
+// it.
 func (l *Leader) ClosedPorts(members []gossip.Member, now time.Time) map[string][]string {
 	notes := l.ports.notes(members, now)
 	if node := l.cfg.Mesh.Raft.Node(); node != nil {

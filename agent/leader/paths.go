@@ -10,28 +10,30 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 const (
-	// awaitedFor is how long witnesses are asked about a host that has stopped reporting. Its link may be flapping.
-	awaitedFor = time.Minute
-	// presentAfter is how long witnesses need to notice that a host has returned.
-	presentAfter = 6 * time.Second
+	// probeSilentHostFor is how long other hosts are asked to probe a host that has stopped reporting, because its link may be
+	// flapping.
+	probeSilentHostFor = time.Minute
+	// returnNoticeTime is how long the probing hosts (witnesses) need to notice that a host has returned.
+	returnNoticeTime = 6 * time.Second
 )
 
-// pathInquiry is the leader's judgement of the paths between hosts, with the reports that it rests on.
+// pathInquiry is the leader's verdict on the network paths between hosts, with the reports that it is based on.
 type pathInquiry struct {
 	reach.Inquiry
-	reports map[string][]reach.PathReport // of witnesses
+	reports map[string][]reach.PathReport // by the host that probed the paths
 }
 
-// inquire judges the paths that hosts doubt. A worker is no witness: several could take a host out of service.
-func (o *HostReports) inquire(state *topology.State, obs topology.Observations, now time.Time) *pathInquiry {
+// judgePaths judges the network paths that hosts have reported as doubtful. Reports of workers are ignored, because
+// several workers together could take a host out of service.
+func (o *HostReports) judgePaths(state *topology.State, obs topology.Observations, now time.Time) *pathInquiry {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	testifies := func(h *topology.Host) bool {
+	isWitness := func(h *topology.Host) bool {
 		return !h.Worker && obs.Hosts[h.Name].Reports() && obs.Hosts[h.Name].LevelsBehind == 0 && o.byHost[h.Name].Services != nil
 	}
 	q := &pathInquiry{reports: map[string][]reach.PathReport{}}
@@ -39,7 +41,7 @@ func (o *HostReports) inquire(state *topology.State, obs topology.Observations, 
 		if r.Services == nil || len(r.Services.Paths) == 0 {
 			continue
 		}
-		if h, ok := state.Host(name); ok && testifies(&h) {
+		if h, ok := state.Host(name); ok && isWitness(&h) {
 			q.reports[name] = r.Services.Paths[:min(len(r.Services.Paths), reach.MaxPaths)]
 		}
 	}
@@ -49,15 +51,15 @@ func (o *HostReports) inquire(state *topology.State, obs topology.Observations, 
 
 	var witnesses []reach.Witness
 	for h := range state.EachHost() {
-		if testifies(h) {
+		if isWitness(h) {
 			witnesses = append(witnesses, reach.Witness{Name: h.Name, Linked: o.byHost[h.Name].Services.Link.Kernel && obs.Hosts[h.Name].NoNetwork == ""})
 		}
 	}
 	q.Inquiry = reach.Inquire(witnesses, q.reports, func(host string) reach.Presence {
 		switch r, ok := o.byHost[host]; {
-		case !ok || now.Sub(r.at) >= awaitedFor:
+		case !ok || now.Sub(r.at) >= probeSilentHostFor:
 			return reach.Gone
-		case !obs.Hosts[host].Reports() || now.Sub(r.since) < presentAfter:
+		case !obs.Hosts[host].Reports() || now.Sub(r.since) < returnNoticeTime:
 			return reach.Unsteady
 		}
 		return reach.Present
@@ -65,7 +67,7 @@ func (o *HostReports) inquire(state *topology.State, obs topology.Observations, 
 	return q
 }
 
-// markUnreachable sets HostObs.Unreachable. q may be nil.
+// markUnreachable sets HostObs.Unreachable for the hosts that the others cannot reach. q may be nil.
 func (q *pathInquiry) markUnreachable(obs topology.Observations) {
 	if q == nil {
 		return
@@ -87,14 +89,14 @@ func (q *pathInquiry) addNotes(notes map[string][]string, linkPort int) {
 	}
 	closed, found := maps.Clone(notes), q.PathNotes(q.reports, linkPort)
 	for _, p := range slices.SortedFunc(maps.Keys(found), reach.Path.Compare) {
-		if p.Link || len(closed[p.Host]) == 0 { // a closed port says more than a silent address
+		if p.Link || len(closed[p.Host]) == 0 { // a note on a closed port is more specific than one on an unreachable address
 			notes[p.Host] = append(notes[p.Host], found[p])
 		}
 	}
 }
 
-// missesOf returns HostObs.Misses.
-func missesOf(r api.Report) (misses []topology.MissedHost) {
+// unreachedHosts returns the hosts that the sender of a report cannot connect to, for HostObs.Misses.
+func unreachedHosts(r api.Report) (misses []topology.MissedHost) {
 	if r.Services == nil {
 		return nil
 	}
@@ -106,8 +108,8 @@ func missesOf(r api.Report) (misses []topology.MissedHost) {
 	return misses
 }
 
-// cordonOf returns the cordon of a host by its current report. Gossip counts only while reports are
-// missing, as from a host whose disk hangs: alone, it moves nothing.
+// cordonOf returns the cordon of a host according to its current report. The gossip tag counts only while reports are
+// missing, as from a host whose disk hangs, so gossip alone moves no copy.
 func cordonOf(r mesh.Reported, m gossip.Member) topology.Cordon {
 	if report, ok := r.Current(); ok {
 		return topology.Cordon(clip.Text(string(report.Cordon.Cause)))

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // Permit answers a host's request for one mesh-wide action. It checks the safeguards, charges
@@ -24,8 +24,9 @@ func (l *Leader) Permit(ctx context.Context, req api.PermitRequest) (api.Permit,
 		return api.Permit{}, err
 	}
 	if req.Action.Op == api.ActTake {
-		return l.permitTake(ctx, state, req.Action)
+		return l.permitStop(ctx, state, req.Action)
 	}
+
 	hosts := len(state.Hosts())
 	if shut, _ := planner.HostGate(hosts, max(hosts-req.Alive, 0), false, 0); shut && req.Alive > 0 {
 		denied = "too many hosts look unhealthy to host " + clip.Text(req.Action.Host)
@@ -33,19 +34,20 @@ func (l *Leader) Permit(ctx context.Context, req api.PermitRequest) (api.Permit,
 	if denied != "" {
 		return api.Permit{Denied: denied, Hosts: hosts}, nil
 	}
+
 	if err := l.checkAction(state, req.Action); err != nil {
 		return api.Permit{}, err
 	}
 	permit, err := mesh.Charge(req,
-		func(r api.LoanRequest) (api.LoanResponse, error) { return l.lender.lend(ctx, r) },
+		func(r api.LoanRequest) (api.LoanResponse, error) { return l.budget.charge(ctx, r) },
 		func(a api.ActRequest, key string) error { return l.commitAction(ctx, a, key) })
-	if api.CodeOf(err) == api.CodeNotFound { // which hosts take for a leader without this route
+	if api.CodeOf(err) == api.CodeNotFound { // hosts would read "not found" as a leader that lacks this API route
 		err = api.Errorf(api.CodeRejected, "%v", err)
 	}
 	return permit, err
 }
 
-// Lend is the first half of Permit, for agents of the first release.
+// Lend charges the action budget. It is the first half of Permit, for agents of the first release.
 func (l *Leader) Lend(ctx context.Context, req api.LoanRequest) (api.LoanResponse, error) {
 	state, denied, err := l.checkMesh(ctx)
 	if err != nil {
@@ -56,23 +58,23 @@ func (l *Leader) Lend(ctx context.Context, req api.LoanRequest) (api.LoanRespons
 		denied = state.Refuses(req.For[0], req.Host)
 	}
 	if denied != "" {
-		req.Tokens = 0 // its loans are settled all the same
+		req.Tokens = 0 // grant nothing, but still settle the host's earlier charges
 	}
-	resp, err := l.lender.lend(ctx, req)
+	resp, err := l.budget.charge(ctx, req)
 	resp.Why = cmp.Or(denied, resp.Why)
 	return resp, err
 }
 
-// Act is the second half of Permit, for agents of the first release.
+// Act commits an action that Lend has paid for. It is the second half of Permit, for agents of the first release.
 func (l *Leader) Act(ctx context.Context, a api.ActRequest, key string) error {
 	state, denied, err := l.checkMesh(ctx)
 	switch {
 	case err != nil:
 		return err
 	case denied != "":
-		return refuse(api.CodeRejected, a, denied)
-	case a.Loan == 0: // the log would take the command for an operator's
-		return refuse(api.CodeInvalid, a, "no token of the budget pays for it")
+		return refusalError(api.CodeRejected, a, denied)
+	case a.Loan == 0: // without a token, the state machine would treat the command as an operator's
+		return refusalError(api.CodeInvalid, a, "no token of the budget pays for it")
 	}
 	if err := l.checkAction(state, a); err != nil {
 		return err
@@ -80,12 +82,12 @@ func (l *Leader) Act(ctx context.Context, a api.ActRequest, key string) error {
 	return l.commitAction(ctx, a, key)
 }
 
-// checkMesh returns the present state, and why no action is permitted now, or "".
+// checkMesh returns the current state, and why no mesh-wide action is permitted now, or "".
 func (l *Leader) checkMesh(ctx context.Context) (state *topology.State, denied string, err error) {
 	state, err = l.cfg.Mesh.Raft.Settled(ctx)
 	switch d := l.Decision(); {
 	case err != nil:
-	case d == nil: // it does not know the failure gate yet
+	case d == nil: // this leader does not know the state of the failure gate yet
 		err = &consensus.NotLeaderError{}
 	case l.cfg.Freeze.View().Whole():
 		denied = "the mesh is frozen"
@@ -98,19 +100,21 @@ func (l *Leader) checkMesh(ctx context.Context) (state *topology.State, denied s
 // checkAction returns why one action is refused, or nil.
 func (l *Leader) checkAction(state *topology.State, a api.ActRequest) error {
 	if frozen, _ := l.cfg.Freeze.View().Holds(a.App); frozen {
-		return refuse(api.CodeRejected, a, "app "+clip.Text(a.App)+" is frozen")
+		return refusalError(api.CodeRejected, a, "app "+clip.Text(a.App)+" is frozen")
 	}
 	if err := errors.Join(events.CheckChain(a.Chain), events.CheckID(a.Cause)); err != nil {
-		return refuse(api.CodeInvalid, a, err.Error())
+		return refusalError(api.CodeInvalid, a, err.Error())
 	}
 	if why := state.Refuses(topology.RuleRef{Rule: a.Rule, Stage: a.Stage}, a.Host); why != "" {
-		return refuse(api.CodeRejected, a, why)
+		return refusalError(api.CodeRejected, a, why)
 	}
+
 	cmd, err := actionCommand(a)
 	if cmd.Evict == nil {
 		return err
 	}
-	// A copy that no other host takes now would move much later, when the reason is gone.
+	// An eviction is refused if no other host takes the copy now, because the copy would move much later, when the
+	// reason is gone.
 	obs := l.Observations(state)
 	for _, key := range state.Evictable(a.App, a.N, a.Host) {
 		if why := planner.Elsewhere(state, obs, key); why != "" {
@@ -120,7 +124,8 @@ func (l *Leader) checkAction(state *topology.State, a api.ActRequest) error {
 	return nil
 }
 
-// commitAction commits an action, once for each key. The log spends each token once.
+// commitAction commits an action to the log, at most once for each key. The state machine lets each budget token be
+// spent only once.
 func (l *Leader) commitAction(ctx context.Context, a api.ActRequest, key string) error {
 	node := l.cfg.Mesh.Raft.Node()
 	if node == nil {
@@ -148,11 +153,11 @@ func actionCommand(a api.ActRequest) (cmd topology.Command, err error) {
 	case api.ActNote:
 		cmd.NoteAct = &topology.NoteAct{Host: a.Host, What: a.Why, Loan: a.Loan, For: ref}
 	default:
-		err = refuse(api.CodeInvalid, a, "the leader does not know this action")
+		err = refusalError(api.CodeInvalid, a, "the leader does not know this action")
 	}
 	return cmd, err
 }
 
-func refuse(code api.Code, a api.ActRequest, why string) error {
+func refusalError(code api.Code, a api.ActRequest, why string) error {
 	return api.Errorf(code, "%s for host %s: %s", clip.Text(a.Op), clip.Text(a.Host), why)
 }

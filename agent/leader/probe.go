@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// probeTimeout is how long the kernel of a host that looks dead has to answer. It is asked twice
-// in each heartbeat.
+// probeTimeout is how long the kernel of a host that looks dead has to accept a connection. Such a host is probed
+// twice in each heartbeat.
 const probeTimeout = time.Second
 
 // hostProber distinguishes a hung agent from a dead host. If the agent hangs, the kernel still
@@ -38,15 +38,15 @@ func (p *hostProber) probe(ctx context.Context, obs topology.Observations, membe
 		m, _ := gossip.Find(members, name)
 		addr := m.Tags[mesh.TagMesh]
 		p.calls.Go(func() {
-			takes := addr != "" && p.takes(ctx, addr)
+			accepts := addr != "" && p.acceptsConnection(ctx, addr)
 			if ctx.Err() == nil {
-				p.reports.probed(name, takes)
+				p.reports.recordProbe(name, accepts)
 			}
 		})
 	}
 }
 
-func (p *hostProber) takes(ctx context.Context, addr string) bool {
+func (p *hostProber) acceptsConnection(ctx context.Context, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, p.pace.Stretch(probeTimeout))
 	defer cancel()
 	conn, err := p.net.Dial(ctx, addr)

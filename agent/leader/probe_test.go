@@ -10,9 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// TestProbeTellsHungFromGone: the kernel takes connections for a process that
+// TestProbeDistinguishesHungFromDeadAgent: the kernel takes connections for a process that
 // hangs, and refuses them for one that has ended.
-func TestProbeTellsHungFromGone(t *testing.T) {
+func TestProbeDistinguishesHungFromDeadAgent(t *testing.T) {
 	hangs, err := net.Listen("tcp", "127.0.0.1:0") // and never accepts
 	if err != nil {
 		t.Fatal(err)

@@ -11,16 +11,16 @@ import (
 
 // proposer commits the leader's decisions. It belongs to the leader's loop.
 type proposer struct {
-	log       *slog.Logger
-	overtaken uint64 // revision of the last overtaken decision; zero: none
-	said      string // the last refusal that was logged
+	log           *slog.Logger
+	outdatedAt    uint64 // the revision at which a decision was last rejected as outdated; 0 if none was
+	lastRejection string // the last rejection that was logged
 }
 
 // propose commits the commands of a decision in order. It returns the longest time until the
 // next decision, and whether it reached the last command. A rejection normally means that the
 // state has changed, and causes a new decision. A command that can never be committed, or is
 // rejected twice at one revision, is skipped so that it blocks no other.
-func (p *proposer) propose(cmds []topology.Command, revision uint64, apply func(topology.Command) (topology.Result, error)) (again time.Duration, through bool) {
+func (p *proposer) propose(cmds []topology.Command, revision uint64, apply func(topology.Command) (topology.Result, error)) (again time.Duration, proposedAll bool) {
 	for _, cmd := range cmds {
 		res, err := apply(cmd)
 		if errors.Is(err, consensus.ErrNoEncoding) || errors.As(err, new(*topology.AboveLevelError)) {
@@ -31,19 +31,19 @@ func (p *proposer) propose(cmds []topology.Command, revision uint64, apply func(
 			p.log.Debug("propose", "error", err)
 			return leaderTick, false
 		case res.Err == nil:
-		case !hopeless(res.Err) && p.overtaken != revision:
-			p.overtaken = revision
+		case !isPermanentRejection(res.Err) && p.outdatedAt != revision:
+			p.outdatedAt = revision
 			p.log.Debug("decision overtaken", "why", res.Err)
 			return 0, false
-		case p.said != res.Err.Why:
-			p.said = res.Err.Why
+		case p.lastRejection != res.Err.Why:
+			p.lastRejection = res.Err.Why
 			p.log.Error("a decided command cannot be committed, and is left out", "why", res.Err)
 		}
 	}
 	return leaderTick, true
 }
 
-// hopeless reports whether a command would be refused in any state.
-func hopeless(r *topology.Rejected) bool {
+// isPermanentRejection reports whether a command would be refused in any state.
+func isPermanentRejection(r *topology.Rejected) bool {
 	return r.Kind == topology.RejectInvalid || r.Kind == topology.RejectLimit
 }

@@ -12,61 +12,64 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// publisher emits the leader's decisions and observations as events, so that one host emits
-// each and not all. It reads decisions from the facts in the state, whichever leader made them.
-// It belongs to the leader's loop.
+// publisher emits the leader's decisions and observations as events, so that each event comes from one host and not
+// from all. It reads the decisions from the outbox in the state, whichever leader made them. It belongs to the
+// leader's loop.
 type publisher struct {
-	emit     func(events.Draft) (events.Event, error)
-	host     string
-	seen     map[string]gossip.Member    // nil: this leader has not looked yet
-	listed   []gossip.Member             // the source of seen
-	vacant   time.Time                   // when the previous leader was last heard
-	begun    map[string]int64            // start of each rollout or drain, as Fact.At
-	why      map[topology.CopyKey]string // the reason last emitted for each unplaced copy
-	doubt    map[string]time.Time        // since when each host that gossip calls alive has not reported
-	sick     map[string]string           // id of the event that called each host suspect or failed
-	cordoned map[string]time.Time        // since when this leader has seen each cordon
+	emit            func(events.Draft) (events.Event, error)
+	host            string
+	lastMembers     map[string]gossip.Member    // the gossip members at the last check; nil before this leader's first
+	lastList        []gossip.Member             // the list from which lastMembers was built
+	lastLeaderHeard time.Time                   // when the previous leader was last heard from
+	begun           map[string]int64            // when each rollout or drain began, as Fact.At
+	unplacedReasons map[topology.CopyKey]string // the reason last emitted for each unplaced copy
+	suspectSince    map[string]time.Time        // since when each host that is alive in gossip has not reported
+	healthEventID   map[string]string           // by host: the ID of its last health event, until it recovers
+	cordoned        map[string]time.Time        // since when this leader has seen each cordon
 	// skipped holds, by app, the run for which an overlap was last emitted.
-	skipped     map[string]uint64
-	last        topology.Fact         // the last that this leader published
-	publishedTo uint64                // all facts up to this index are published
-	acked       uint64                // the log records publication up to this index
-	since       time.Time             // when the oldest unacknowledged fact was published
-	obs         topology.Observations // the input of the last decision
+	skipped      map[string]uint64
+	lastFact     topology.Fact         // the last fact that this leader published
+	publishedTo  uint64                // all facts up to this index are published
+	acked        uint64                // the log records publication up to this index
+	unackedSince time.Time             // when the oldest unacknowledged fact was published
+	obs          topology.Observations // the input of the last decision
 }
 
 func newPublisher(host string, emit func(events.Draft) (events.Event, error)) *publisher {
 	return &publisher{
 		emit: emit, host: host,
-		begun: map[string]int64{}, doubt: map[string]time.Time{}, sick: map[string]string{}, cordoned: map[string]time.Time{},
-		why: map[topology.CopyKey]string{}, skipped: map[string]uint64{},
+		begun: map[string]int64{}, suspectSince: map[string]time.Time{}, healthEventID: map[string]string{}, cordoned: map[string]time.Time{},
+		unplacedReasons: map[topology.CopyKey]string{}, skipped: map[string]uint64{},
 	}
 }
 
-// elected begins a term. The previous leader published the changes before vacant.
-func (t *publisher) elected(term, revision uint64, vacant time.Time) {
-	t.seen, t.vacant = nil, vacant
-	t.doubt, t.sick = map[string]time.Time{}, map[string]string{}
-	t.last, t.publishedTo, t.acked, t.since = topology.Fact{}, 0, 0, time.Time{}
+// beginTerm resets the publisher for a new term, and emits LeaderElected. Changes of hosts before the time vacant were
+// published by the previous leader.
+func (t *publisher) beginTerm(term, revision uint64, vacant time.Time) {
+	t.lastMembers, t.lastLeaderHeard = nil, vacant
+	t.suspectSince, t.healthEventID = map[string]time.Time{}, map[string]string{}
+	t.lastFact, t.publishedTo, t.acked, t.unackedSince = topology.Fact{}, 0, 0, time.Time{}
 	_, _ = t.emit(events.New(events.LeaderSubject(t.host), events.LeaderElected{Term: term}).With("", revision))
 }
 
-func (t *publisher) lost(term uint64) {
+func (t *publisher) emitLeaderLost(term uint64) {
 	_, _ = t.emit(events.New(events.LeaderSubject(t.host), events.LeaderLost{Term: term}))
 }
 
-// members emits the failures and recoveries of hosts since the last call.
-func (t *publisher) members(now []gossip.Member, state *topology.State) {
-	if t.seen != nil && len(now) > 0 && len(now) == len(t.listed) && &now[0] == &t.listed[0] {
-		return // gossip replaces its list when a member changes
+// emitMemberChanges emits the failures and recoveries of hosts since the last call.
+func (t *publisher) emitMemberChanges(now []gossip.Member, state *topology.State) {
+	if t.lastMembers != nil && len(now) > 0 && len(now) == len(t.lastList) && &now[0] == &t.lastList[0] {
+		return // unchanged, because gossip replaces its list when a member changes
 	}
+
 	next := mesh.ByName(now)
 	for _, m := range now {
-		before, known := t.seen[m.Name]
-		unpublished := t.seen != nil || m.Status == gossip.StatusFailed && m.Since.After(t.vacant)
+		before, known := t.lastMembers[m.Name]
+		unpublished := t.lastMembers != nil || m.Status == gossip.StatusFailed && m.Since.After(t.lastLeaderHeard)
 		if _, enrolled := state.Host(m.Name); !enrolled || !unpublished || known && before.Status == m.Status {
 			continue
 		}
+
 		var data events.Payload
 		switch {
 		case m.Status == gossip.StatusFailed:
@@ -74,79 +77,80 @@ func (t *publisher) members(now []gossip.Member, state *topology.State) {
 		case m.Status == gossip.StatusAlive && known:
 			data = events.HostRecovered{AfterMS: m.Since.Sub(before.Since).Milliseconds()}
 		default:
-			continue // joins and leaves are published from facts
+			continue // joins and leaves are published from the outbox
 		}
-		t.health(m.Name, data, state.Revision())
+		t.emitHealth(m.Name, data, state.Revision())
 	}
-	t.seen, t.listed = next, now
+	t.lastMembers, t.lastList = next, now
 }
 
-// health emits a health event of a host, and keeps its id as the cause of later events.
-func (t *publisher) health(host string, data events.Payload, revision uint64) {
-	e, _ := t.emit(events.New(events.HostSubject(host), data).With(t.sick[host], revision))
-	if t.sick[host] = e.ID; e.Kind() == (events.HostRecovered{}).EventType() {
-		delete(t.sick, host)
+// emitHealth emits a health event of a host, and keeps its id as the cause of later events.
+func (t *publisher) emitHealth(host string, data events.Payload, revision uint64) {
+	e, _ := t.emit(events.New(events.HostSubject(host), data).With(t.healthEventID[host], revision))
+	if t.healthEventID[host] = e.ID; e.Kind() == (events.HostRecovered{}).EventType() {
+		delete(t.healthEventID, host)
 	}
 }
 
-// blame sets the cause of each move off an unhealthy host to that host's health event.
-func (t *publisher) blame(c topology.Command) {
+// setMoveCauses sets the cause of each move off an unhealthy host to that host's health event.
+func (t *publisher) setMoveCauses(c topology.Command) {
 	if c.Place == nil {
 		return
 	}
 	for i := range c.Place.Moves {
-		c.Place.Moves[i].Cause = t.sick[c.Place.Moves[i].From]
+		c.Place.Moves[i].Cause = t.healthEventID[c.Place.Moves[i].From]
 	}
 }
 
-// suspects emits an event when a host that is alive in gossip stops or resumes reporting.
-// members covers hosts that gossip calls dead.
-func (t *publisher) suspects(obs topology.Observations, reports *HostReports, revision uint64) {
+// emitSuspects emits an event when a host that is alive in gossip stops or resumes reporting. emitMemberChanges covers the
+// hosts that gossip considers dead.
+func (t *publisher) emitSuspects(obs topology.Observations, reports *HostReports, revision uint64) {
 	var hosts []string
 	for host, o := range obs.Hosts {
-		if _, doubted := t.doubt[host]; doubted || mesh.Suspect(o) {
+		if _, wasSuspect := t.suspectSince[host]; wasSuspect || mesh.Suspect(o) {
 			hosts = append(hosts, host)
 		}
 	}
 	slices.Sort(hosts)
+
 	for _, host := range hosts {
 		o := obs.Hosts[host]
-		since, doubted := t.doubt[host]
+		since, wasSuspect := t.suspectSince[host]
 		switch {
 		case !o.Alive:
-			delete(t.doubt, host)
-		case mesh.Suspect(o) && !doubted:
+			delete(t.suspectSince, host)
+		case mesh.Suspect(o) && !wasSuspect:
 			age := max(reports.Of(host, time.Now()).Age, o.ReportAge)
-			t.doubt[host] = time.Now().Add(-age)
-			t.health(host, events.HostSuspect{
+			t.suspectSince[host] = time.Now().Add(-age)
+			t.emitHealth(host, events.HostSuspect{
 				Reason: "gossip reaches it, but it has not reported to the leader for " + age.Round(100*time.Millisecond).String(),
 			}, revision)
-		case !mesh.Suspect(o) && doubted:
-			delete(t.doubt, host)
-			t.health(host, events.HostRecovered{AfterMS: time.Since(since).Milliseconds()}, revision)
+		case !mesh.Suspect(o) && wasSuspect:
+			delete(t.suspectSince, host)
+			t.emitHealth(host, events.HostRecovered{AfterMS: time.Since(since).Milliseconds()}, revision)
 		}
 	}
 }
 
-// decision emits why copies are unplaced or stay on lost hosts, each reason once.
-func (t *publisher) decision(d planner.Decision, state *topology.State) {
-	said := map[topology.CopyKey]bool{}
+// emitUnplaced emits why copies are unplaced or stay on lost hosts, each reason once.
+func (t *publisher) emitUnplaced(d planner.Decision, state *topology.State) {
+	emitted := map[topology.CopyKey]bool{}
 	for _, u := range slices.Concat(d.Unplaced, d.Withheld) {
-		if said[u.Copy] {
-			continue // one reason will do
+		if emitted[u.Copy] {
+			continue // one reason for each copy is enough
 		}
-		if said[u.Copy] = true; t.why[u.Copy] != u.Reason {
-			t.why[u.Copy] = u.Reason
-			_, _ = t.emit(events.New(copySubject(u.Copy), events.AppUnplaced{Reason: u.Reason}).With(t.unplacedBy(u.Copy, state), state.Revision()))
+		if emitted[u.Copy] = true; t.unplacedReasons[u.Copy] != u.Reason {
+			t.unplacedReasons[u.Copy] = u.Reason
+			_, _ = t.emit(events.New(copySubject(u.Copy), events.AppUnplaced{Reason: u.Reason}).With(t.unplacedCause(u.Copy, state), state.Revision()))
 		}
 	}
 }
 
-// unplacedBy returns the cause of an unplaced copy: the health event of its host, or the
+// unplacedCause returns the ID of the event that caused a copy to be unplaced: the health event of its host, or else the
 // declaration of its app.
-func (t *publisher) unplacedBy(key topology.CopyKey, state *topology.State) string {
-	if p, ok := state.Placement(key); ok && t.sick[p.Host] != "" {
-		return t.sick[p.Host]
+func (t *publisher) unplacedCause(key topology.CopyKey, state *topology.State) string {
+	if p, ok := state.Placement(key); ok && t.healthEventID[p.Host] != "" {
+		return t.healthEventID[p.Host]
 	}
 	app, _ := state.App(key.App)
 	return factID(app.Told, state.MeshID())

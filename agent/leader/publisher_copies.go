@@ -8,13 +8,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 )
 
-// copyEvent is the event of a copy that got a host, lost it, or has another.
+// copyEvent returns the event for a copy that was placed on a host, removed from one, or moved.
 func copyEvent(c topology.CopyFact) events.Payload {
 	switch {
 	case c.From == "":
-		return events.AppPlaced{Host: c.To, Version: c.Version, Ports: c.Ports, Reason: placedFor(c)}
+		return events.AppPlaced{Host: c.To, Version: c.Version, Ports: c.Ports, Reason: placedReason(c)}
 	case c.To == "":
-		return events.AppUnplaced{Host: c.From, Reason: unplacedFor(c)}
+		return events.AppUnplaced{Host: c.From, Reason: unplacedReason(c)}
 	}
 	moved := events.AppMoved{From: c.From, To: c.To, Reason: c.Why}
 	if c.As != nil {
@@ -23,7 +23,7 @@ func copyEvent(c topology.CopyFact) events.Payload {
 	return moved
 }
 
-func placedFor(c topology.CopyFact) string {
+func placedReason(c topology.CopyFact) string {
 	switch {
 	case c.Why != "":
 		return c.Why
@@ -39,7 +39,7 @@ func placedFor(c topology.CopyFact) string {
 	return "a run is due since " + time.Unix(c.Due, 0).UTC().Format(time.RFC3339)
 }
 
-func unplacedFor(c topology.CopyFact) string {
+func unplacedReason(c topology.CopyFact) string {
 	switch {
 	case c.Gone == topology.GoneApp:
 		return "its app was removed"
@@ -55,13 +55,13 @@ func unplacedFor(c topology.CopyFact) string {
 	return "it is not wanted any more"
 }
 
-// runEvent returns the event for the end of a job's run, or for due times without a run.
-// Overlaps yield one event for each run that blocks others, and then nil.
+// runEvent returns the event for the end of a job's run, or for due times that passed without a run. A run that blocks
+// later runs yields one event; after that the result is nil.
 func (t *publisher) runEvent(r topology.RunFact) events.Payload {
 	switch {
 	case r.Outcome == topology.RunDone:
 		return events.AppStopped{Reason: "its run is done: " + r.Why}
-	case r.Outcome == topology.RunFailed && r.Again: // otherwise its host has emitted this
+	case r.Outcome == topology.RunFailed && r.Again: // in the other case the job's host has already emitted this event
 		return events.AppNeedsHuman{Reason: "its run has failed: " + r.Why}
 	case r.Outcome == topology.RunFailed:
 		return events.AppStopped{Reason: "its run has failed: " + r.Why}

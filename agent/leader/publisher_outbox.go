@@ -16,26 +16,26 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// ackAfter delays the log entry that acknowledges published facts, so that a burst of decisions
+// ackDelay delays the log entry that acknowledges published facts, so that a burst of decisions
 // needs only one. If the leader dies meanwhile, the next one publishes them again with the same
 // ids.
-const ackAfter = leaderTick
+const ackDelay = leaderTick
 
-// facts publishes each new fact once per leader, and returns the index up to which all are
-// published. It stops at a fact that cannot be recorded, and resumes there next time.
-func (t *publisher) facts(list []topology.Fact, state *topology.State) uint64 {
+// emitFacts publishes each new outbox entry (a fact) once per leader, and returns the log index up to which all are
+// published. It stops at a fact that cannot be recorded, and resumes there at the next call.
+func (t *publisher) emitFacts(list []topology.Fact, state *topology.State) uint64 {
 	for i, f := range list {
-		if f.Index < t.last.Index || f.Index == t.last.Index && f.Nth <= t.last.Nth && t.last.Index != 0 {
+		if f.Index < t.lastFact.Index || f.Index == t.lastFact.Index && f.Nth <= t.lastFact.Nth && t.lastFact.Index != 0 {
 			continue
 		}
-		if subject, data := t.event(f, state); data != nil {
+		if subject, data := t.eventFor(f, state); data != nil {
 			d := events.New(subject, data).With(CauseID(f.Cause, state.MeshID()), f.Index).Along(f.Chain)
 			d.ID = factID(f.Ref, state.MeshID())
 			if _, err := t.emit(d); err != nil && !errors.Is(err, events.ErrInvalid) {
 				break
 			}
 		}
-		if t.last = f; i+1 == len(list) || list[i+1].Index != f.Index {
+		if t.lastFact = f; i+1 == len(list) || list[i+1].Index != f.Index {
 			t.publishedTo = f.Index
 		}
 	}
@@ -53,9 +53,9 @@ func factID(f topology.Ref, mesh string) string {
 // CauseID returns the event id of a cause; empty if there is none.
 func CauseID(c topology.Cause, mesh string) string { return cmp.Or(c.Event, factID(c.Fact, mesh)) }
 
-// event returns the event for a fact; data is nil if it has none. The event of a reflex names
-// this host, which may not use the subjects of others.
-func (t *publisher) event(f topology.Fact, state *topology.State) (subject string, data events.Payload) {
+// eventFor returns the event for an outbox entry; data is nil if the entry has no event. The subject of a reflex's event
+// names this host, because a host may not publish under the subjects of other hosts.
+func (t *publisher) eventFor(f topology.Fact, state *topology.State) (subject string, data events.Payload) {
 	switch {
 	case f.Staged != nil:
 		return stageEvent(*f.Staged, t.host)
@@ -69,10 +69,10 @@ func (t *publisher) event(f topology.Fact, state *topology.State) (subject strin
 	case f.Intent != nil:
 		return events.IntentSubject(f.Intent.Name), events.IntentApplied{Kind: f.Intent.Kind, Op: f.Intent.Op, Fields: f.Intent.Fields, Copy: f.Intent.N, By: f.By, Reason: f.Intent.Reason}
 	case f.Copy != nil:
-		delete(t.why, f.Copy.Key())
+		delete(t.unplacedReasons, f.Copy.Key())
 		return copySubject(f.Copy.Key()), copyEvent(*f.Copy)
 	case f.Rollout != nil:
-		return events.RolloutSubject(f.Rollout.App), t.rollout(f, state)
+		return events.RolloutSubject(f.Rollout.App), t.rolloutEvent(f, state)
 	case f.Run != nil:
 		return copySubject(topology.CopyKey{App: f.Run.App}), t.runEvent(*f.Run)
 	case f.Host != nil:
@@ -124,7 +124,7 @@ func (t *publisher) hostEvent(f topology.Fact) events.Payload {
 		t.begun[drain] = f.At
 		return events.HostDraining{By: f.By, Copies: f.Host.Copies}
 	case topology.HostDrained:
-		return events.HostDrained{TookMS: t.took(drain, f.At)}
+		return events.HostDrained{TookMS: t.takeDurationMS(drain, f.At)}
 	case topology.HostConfigured:
 		return events.HostConfigured{}
 	case topology.HostUndrained:
@@ -132,7 +132,7 @@ func (t *publisher) hostEvent(f topology.Fact) events.Payload {
 		return events.HostUndrained{By: f.By}
 	}
 	joined := events.HostJoined{ID: f.Host.ID}
-	if strings.HasPrefix(f.By, trust.RoleToken+"/") { // below topology.AccessLevel it names the seed
+	if strings.HasPrefix(f.By, trust.RoleToken+"/") { // below topology.AccessLevel, By names the seed host instead of a token
 		joined.By = f.By
 	}
 	return joined
@@ -145,20 +145,23 @@ func (l *Leader) publishFacts(ctx context.Context, node *consensus.Node, state *
 	if state.OutboxEmpty() {
 		return
 	}
-	list := state.Outbox(t.last.Index)
-	if len(list) > 0 && list[0].Missed > 0 && list[0].Index > t.last.Index {
+
+	list := state.Outbox(t.lastFact.Index)
+	if len(list) > 0 && list[0].Missed > 0 && list[0].Index > t.lastFact.Index {
 		l.log.Error("facts dropped: decisions were made faster than they could be published, or this host could not record its events", "facts", list[0].Missed, "up_to_revision", list[0].Index)
 	}
-	published := t.facts(list, state)
+	published := t.emitFacts(list, state)
+
 	switch {
 	case published <= t.acked:
 		return
-	case t.since.IsZero():
-		t.since = time.Now()
+	case t.unackedSince.IsZero():
+		t.unackedSince = time.Now()
 	}
-	if time.Since(t.since) < ackAfter && !state.OutboxFilling() {
+	if time.Since(t.unackedSince) < ackDelay && !state.OutboxFilling() {
 		return
 	}
+
 	if err := l.cfg.Events.Sync(); err != nil {
 		l.log.Warn("acknowledge published facts", "error", err)
 		return
@@ -169,5 +172,5 @@ func (l *Leader) publishFacts(ctx context.Context, node *consensus.Node, state *
 		l.log.Debug("acknowledge published facts", "error", err)
 		return
 	}
-	t.acked, t.since = published, time.Time{}
+	t.acked, t.unackedSince = published, time.Time{}
 }

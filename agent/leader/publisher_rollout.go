@@ -5,8 +5,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 )
 
-// rollout is the event of one step of a rollout.
-func (t *publisher) rollout(f topology.Fact, state *topology.State) events.Payload {
+// rolloutEvent returns the event for one step of a rollout.
+func (t *publisher) rolloutEvent(f topology.Fact, state *topology.State) events.Payload {
 	r, begun := f.Rollout, "rollout/"+f.Rollout.App
 	switch r.What {
 	case topology.RolloutBegan:
@@ -24,13 +24,13 @@ func (t *publisher) rollout(f topology.Fact, state *topology.State) events.Paylo
 		delete(t.begun, begun)
 		return events.RolloutRolledback{Version: r.Version, To: r.Other, Reason: r.Why}
 	case topology.RolloutFinished:
-		return events.RolloutDone{Version: r.Version, TookMS: t.took(begun, f.At)}
+		return events.RolloutDone{Version: r.Version, TookMS: t.takeDurationMS(begun, f.At)}
 	}
-	return events.RolloutProgressed{Version: r.Version, Phase: string(r.Phase), Updated: r.Updated, Ready: t.ready(*r, state), Want: r.Want}
+	return events.RolloutProgressed{Version: r.Version, Phase: string(r.Phase), Updated: r.Updated, Ready: t.countReady(*r, state), Want: r.Want}
 }
 
-// ready counts the ready copies of the new version, by the latest observations.
-func (t *publisher) ready(r topology.RolloutFact, state *topology.State) (n int) {
+// countReady counts the ready copies of the new version, according to the latest observations.
+func (t *publisher) countReady(r topology.RolloutFact, state *topology.State) (n int) {
 	for _, p := range state.PlacementsOf(r.App) {
 		c := t.obs.Hosts[p.Host].Copies[p.Key()]
 		if p.Version == r.Version && c.Ready && c.Generation == p.Generation {
@@ -40,9 +40,9 @@ func (t *publisher) ready(r topology.RolloutFact, state *topology.State) (n int)
 	return min(n, r.Updated)
 }
 
-// took returns the milliseconds since a rollout or drain began, 0 if this leader did not
+// takeDurationMS returns the milliseconds since a rollout or drain began, 0 if this leader did not
 // publish its start.
-func (t *publisher) took(what string, at int64) int64 {
+func (t *publisher) takeDurationMS(what string, at int64) int64 {
 	began, ok := t.begun[what]
 	delete(t.begun, what)
 	if !ok {

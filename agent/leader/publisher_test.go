@@ -38,11 +38,11 @@ func (e *ear) take(t *testing.T, want ...string) {
 
 // A host that is alive in gossip but does not report causes one event, and so does its recovery.
 // A host that is dead in gossip is published as failed.
-func TestSuspectsAreTold(t *testing.T) {
+func TestSuspectHostsArePublished(t *testing.T) {
 	var e ear
 	tell := newPublisher("h1", e.emit)
 	see := func(alive bool, age time.Duration) {
-		tell.suspects(topology.Observations{Hosts: map[string]topology.HostObs{"h2": {Alive: alive, Reported: true, ReportAge: age}}}, newHostReports(paceOf(5)), 1)
+		tell.emitSuspects(topology.Observations{Hosts: map[string]topology.HostObs{"h2": {Alive: alive, Reported: true, ReportAge: age}}}, newHostReports(paceOf(5)), 1)
 	}
 	see(true, time.Second)
 	e.take(t)
@@ -59,7 +59,7 @@ func TestSuspectsAreTold(t *testing.T) {
 }
 
 // A new leader publishes the changes of hosts during the election, and no earlier ones.
-func TestHostsThatFailedInAnElectionAreTold(t *testing.T) {
+func TestHostsThatFailedInAnElectionArePublished(t *testing.T) {
 	state := topology.New()
 	for i, c := range []topology.Command{
 		{Found: &topology.Found{MeshID: "id", Name: "main"}},
@@ -69,17 +69,17 @@ func TestHostsThatFailedInAnElectionAreTold(t *testing.T) {
 	}
 	var e ear
 	tell, vacant := newPublisher("h1", e.emit), time.Now()
-	tell.elected(2, 9, vacant)
+	tell.beginTerm(2, 9, vacant)
 	members := []gossip.Member{
 		{Name: "h2", Status: gossip.StatusFailed, Since: vacant.Add(time.Second)},
 		{Name: "h3", Status: gossip.StatusFailed, Since: vacant.Add(-time.Second)},
 	}
-	tell.members(members, state)
-	tell.members(members, state)
+	tell.emitMemberChanges(members, state)
+	tell.emitMemberChanges(members, state)
 	e.take(t, "leader.elected", "host.failed")
 }
 
-func TestRunsAreTold(t *testing.T) {
+func TestJobRunsArePublished(t *testing.T) {
 	var e ear
 	tell := newPublisher("h1", e.emit)
 	index := uint64(8)
@@ -89,7 +89,7 @@ func TestRunsAreTold(t *testing.T) {
 		for i, r := range runs {
 			list = append(list, topology.Fact{Ref: topology.Ref{Index: index, Nth: i}, Run: &r})
 		}
-		tell.facts(list, topology.New())
+		tell.emitFacts(list, topology.New())
 	}
 	hear(topology.RunFact{App: "a", Of: 3, Outcome: topology.RunDone},
 		topology.RunFact{App: "b", Of: 3, Outcome: topology.RunFailed, Again: true},
@@ -105,7 +105,7 @@ func TestRunsAreTold(t *testing.T) {
 
 // Each leader publishes a decision in the outbox once, and all leaders use the same event id.
 // Decisions that could not be recorded are published later, in order.
-func TestFactsAreTold(t *testing.T) {
+func TestFactsArePublishedOncePerLeader(t *testing.T) {
 	var e ear
 	tell, state := newPublisher("h1", e.emit), topology.New()
 	facts := []topology.Fact{
@@ -116,7 +116,7 @@ func TestFactsAreTold(t *testing.T) {
 	}
 	hear := func(list []topology.Fact, upTo uint64, want ...string) {
 		t.Helper()
-		if got := tell.facts(list, state); got != upTo {
+		if got := tell.emitFacts(list, state); got != upTo {
 			t.Errorf("told up to %d, want %d", got, upTo)
 		}
 		e.take(t, want...)
@@ -129,22 +129,22 @@ func TestFactsAreTold(t *testing.T) {
 	hear(facts, 7) // the publication could not be committed
 	first := e.ids
 	e.ids = nil
-	tell.elected(2, 9, time.Time{})
+	tell.beginTerm(2, 9, time.Time{})
 	hear(facts[1:], 7, "leader.elected", "host.removed", "app.unplaced", "host.left")
 	if !slices.Equal(e.ids[1:], first[1:]) || e.ids[1] == e.ids[2] {
 		t.Errorf("told again by the ids %q, before %q", e.ids, first)
 	}
-	tell.elected(3, 9, time.Time{})
+	tell.beginTerm(3, 9, time.Time{})
 	e.take(t, "leader.elected")
 	missed := append([]topology.Fact{{Ref: topology.Ref{Index: 5}, Missed: 9}}, facts[1:]...)
 	hear(missed, 7, "mesh.missed", "host.removed", "app.unplaced", "host.left")
 }
 
 // The event of a decision that a reflex caused carries the chain of rules.
-func TestFactsOfReflexesAreTold(t *testing.T) {
+func TestFactsOfReflexesCarryTheirChain(t *testing.T) {
 	var told []events.Draft
 	tell := newPublisher("h1", func(d events.Draft) (events.Event, error) { told = append(told, d); return events.Event{}, nil })
-	tell.facts([]topology.Fact{
+	tell.emitFacts([]topology.Fact{
 		{Ref: topology.Ref{Index: 4}, Copy: &topology.CopyFact{App: "web", From: "h2", To: "h3", Why: "evicted by reflex flee"}, Chain: "hot,web/flee"},
 		{Ref: topology.Ref{Index: 5}, Host: &topology.HostFact{Name: "h2", What: topology.HostDraining}},
 	}, topology.New())
@@ -154,23 +154,23 @@ func TestFactsOfReflexesAreTold(t *testing.T) {
 }
 
 // An event that no recorder ever takes does not hold up those that follow.
-func TestAFactThatIsNoEventIsPassedOver(t *testing.T) {
+func TestFactWithoutAValidEventIsSkipped(t *testing.T) {
 	e := ear{deaf: fmt.Errorf("record: %w", events.ErrInvalid)}
 	tell := newPublisher("h1", e.emit)
-	if told := tell.facts([]topology.Fact{{Ref: topology.Ref{Index: 4}, Host: &topology.HostFact{Name: "NO NAME", What: topology.HostJoined}}}, topology.New()); told != 4 {
+	if told := tell.emitFacts([]topology.Fact{{Ref: topology.Ref{Index: 4}, Host: &topology.HostFact{Name: "NO NAME", What: topology.HostJoined}}}, topology.New()); told != 4 {
 		t.Errorf("told up to %d", told)
 	}
 }
 
 // A withheld copy is published like an unplaced one: once for each copy and reason.
-func TestWhatIsHeldBackIsTold(t *testing.T) {
+func TestWithheldCopiesArePublished(t *testing.T) {
 	var e ear
 	tell := newPublisher("h1", e.emit)
 	about := func(n int, why string) topology.Unplaced {
 		return topology.Unplaced{Copy: topology.CopyKey{App: "web", N: n}, Reason: why}
 	}
 	d := planner.Decision{Unplaced: []topology.Unplaced{about(0, "no room")}, Withheld: []topology.Unplaced{about(0, "frozen"), about(1, "frozen")}}
-	tell.decision(d, topology.New())
-	tell.decision(d, topology.New())
+	tell.emitUnplaced(d, topology.New())
+	tell.emitUnplaced(d, topology.New())
 	e.take(t, "app.unplaced", "app.unplaced")
 }

@@ -15,65 +15,64 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 const (
-	// settleTime bounds how long a new leader waits for every alive host's
-	// report before it decides. It is a mesh.Silence.
+	// settleTime limits how long a new leader waits for the reports of all live hosts before it decides. It is
+	// compared with mesh.Silence, so it grows with the heartbeat.
 	settleTime = 5 * time.Second
-	// arriveTime is how long a host that was enrolled may take until gossip
-	// knows it. It is a mesh.Silence.
+	// arriveTime is how long a newly enrolled host may take to appear in gossip. It is compared with mesh.Silence, so
+	// it grows with the heartbeat.
 	arriveTime = 10 * time.Second
 )
 
-// HostReports holds what a leader knows besides the log: the last report of
-// each host and since when gossip has called it down. It is kept on every
-// voter, so that a new leader knows since when a host is gone; reports reach
-// only the leader. It is safe for concurrent use.
+// HostReports holds the leader's knowledge beyond the log: the last report of each host, and since when gossip has
+// considered each host down. Every voter keeps one, so that a new leader knows since when a host is gone; the reports
+// themselves reach only the leader. It is safe for concurrent use.
 type HostReports struct {
 	pace mesh.Pace
-	// inherited is the revision at which this host took office. The hosts enrolled until then are
-	// not joining, even if this agent has just met them.
+	// inherited is the revision at which this host's term as leader began. Hosts that were enrolled before then do not
+	// count as joining, even if this agent has only just seen them.
 	inherited atomic.Uint64
 
-	mu     sync.Mutex
-	byHost map[string]received
-	bases  map[string]received // reports that begin has set aside; changes to one make it current
-	grown  map[string]int      // see Complete
-	down   map[string]time.Time
-	takes  map[string]bool      // whether each probed host that looks dead accepts connections
-	met    map[string]time.Time // when each host was first seen in the roster, by host id
-	since  time.Time            // when this host took office or last stalled
-	ran    time.Time            // when this agent was last seen to run, while it leads
-	paced  time.Duration        // the heartbeat then
-	read   reading              // of the clocks of all hosts
-	seen   uint64               // counts reports
-	fresh  chan struct{}        // closed at the next report
+	mu           sync.Mutex
+	byHost       map[string]receivedReport
+	previous     map[string]receivedReport // reports from before resetReports; a host's changes to one make it current again
+	changeBytes  map[string]int            // bytes of report changes received from each host; see Complete
+	downSince    map[string]time.Time
+	acceptsTCP   map[string]bool      // whether each probed host that looks dead accepts connections
+	firstSeenAt  map[string]time.Time // when each host was first seen in the roster, by host id
+	waitingSince time.Time            // when this host's term began, or it last resumed after a stall
+	lastRan      time.Time            // when this agent was last seen to run, while it leads
+	heartbeat    time.Duration        // the heartbeat interval at lastRan
+	lastReading  clockReading         // the last majority time of the hosts' clocks
+	version      uint64               // counts the reports that changed something
+	changed      chan struct{}        // closed at the next change
 
-	selected  selections
+	selected  selectionTimes
 	withdrawn names.Withdrawals
 }
 
-type received struct {
+type receivedReport struct {
 	api.Report
-	paths   *topology.HostPathsObs // of Report
+	paths   *topology.HostPathsObs // derived from Report
 	at      time.Time
-	since   time.Time          // from when the host has reported without a break
-	every   time.Duration      // the heartbeat that the host was given
+	since   time.Time          // since when the host has reported without a break
+	every   time.Duration      // the heartbeat interval that the host was given
 	unready map[string]Unready // copies that are not ready, by id
 }
 
-// Unready is since when a generation of a copy has not been ready. The time that a ready copy
-// takes to stop does not count, so that a slow restart is no failure.
+// Unready records since when one generation of a copy has not been ready. The time that a ready copy takes to stop
+// does not count, so that a slow restart is not taken for a failure.
 type Unready struct {
 	generation uint64
 	stopping   bool // the copy has been stopping since it was last ready
 	Since      time.Time
 }
 
-// UnreadySince returns the unready copies of r, and keeps the start times in last.
+// UnreadySince returns the unready copies of r, by ID. A copy that was already unready in last keeps its start time.
 func UnreadySince(last map[string]Unready, r api.Report, now time.Time) map[string]Unready {
 	out := map[string]Unready{}
 	for _, c := range r.Copies {
@@ -91,56 +90,55 @@ func UnreadySince(last map[string]Unready, r api.Report, now time.Time) map[stri
 
 func newHostReports(pace mesh.Pace) *HostReports {
 	return &HostReports{
-		pace:   pace,
-		bases:  map[string]received{},
-		byHost: map[string]received{},
-		grown:  map[string]int{},
-		down:   map[string]time.Time{},
-		takes:  map[string]bool{},
-		met:    map[string]time.Time{},
-		fresh:  make(chan struct{}),
+		pace:        pace,
+		previous:    map[string]receivedReport{},
+		byHost:      map[string]receivedReport{},
+		changeBytes: map[string]int{},
+		downSince:   map[string]time.Time{},
+		acceptsTCP:  map[string]bool{},
+		firstSeenAt: map[string]time.Time{},
+		changed:     make(chan struct{}),
 
-		selected: selections{},
+		selected: selectionTimes{},
 	}
 }
 
-// takeOffice forgets reports made to earlier leaders and starts the time that
-// hosts have to report.
-func (o *HostReports) takeOffice(now time.Time) {
+// beginTerm sets aside the reports of earlier terms, and starts the period in which hosts have to report.
+func (o *HostReports) beginTerm(now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.begin(now)
+	o.resetReports(now)
 }
 
-// begin sets the reports aside and starts the time that hosts have to make new ones. It is
-// called with mu held.
-func (o *HostReports) begin(now time.Time) {
-	maps.Copy(o.bases, o.byHost)
+// resetReports sets the current reports aside, and starts the period in which hosts have to send new ones. The caller holds
+// mu.
+func (o *HostReports) resetReports(now time.Time) {
+	maps.Copy(o.previous, o.byHost)
 	clear(o.byHost)
-	clear(o.takes)
+	clear(o.acceptsTCP)
 	clear(o.selected)
-	o.since, o.ran, o.paced = now, now, o.pace.Heartbeat()
+	o.waitingSince, o.lastRan, o.heartbeat = now, now, o.pace.Heartbeat()
 }
 
-// stallLimit is the pause of the leader after which a punctual host can look silent. It is a
-// mesh.Silence.
+// stallLimit is the length of a leader's pause after which a punctual host can look silent. It is compared with
+// mesh.Silence, so it grows with the heartbeat.
 const stallLimit = mesh.MissedReport - mesh.ReportEvery
 
-// noteRunning must be called at least once in each heartbeat while this host leads. After a stall
-// it sets the reports aside and gives all hosts time to report again. Otherwise they would look
-// silent, and the failure gate (S9) would stay shut for minutes, even in a later term.
+// noteRunning detects stalls of the leader, and must be called at least once in each heartbeat while this host leads.
+// After a stall it sets the reports aside and gives all hosts time to report again. Otherwise they would look silent,
+// and the failure gate (S9) would stay shut for minutes, even in a later term.
 func (o *HostReports) noteRunning(now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if mesh.Silence(now.Sub(o.ran), max(o.pace.Heartbeat(), o.paced)) >= stallLimit {
-		o.begin(now)
+	if mesh.Silence(now.Sub(o.lastRan), max(o.pace.Heartbeat(), o.heartbeat)) >= stallLimit {
+		o.resetReports(now)
 	}
-	o.ran, o.paced = now, o.pace.Heartbeat()
+	o.lastRan, o.heartbeat = now, o.pace.Heartbeat()
 }
 
-// report stores r, and returns when the next report of its host is due. A report older than the
-// one held, of the same agent run, is dropped.
-func (o *HostReports) report(r api.Report, now time.Time) (every time.Duration) {
+// store stores r, and returns the interval after which its host's next report is due. It drops a report that is older
+// than the stored one from the same run of the agent.
+func (o *HostReports) store(r api.Report, now time.Time) (every time.Duration) {
 	every = max(o.pace.Heartbeat(), time.Duration(min(r.EveryMS, mesh.MaxHeartbeat.Milliseconds()))*time.Millisecond)
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -148,7 +146,8 @@ func (o *HostReports) report(r api.Report, now time.Time) (every time.Duration) 
 	if ok && last.Boot == r.Boot && last.Seq >= r.Seq {
 		return last.every
 	}
-	delete(o.bases, r.Host)
+
+	delete(o.previous, r.Host)
 	since := now
 	if mesh.Reports(o.silence(last, now)) {
 		o.selected.note(last.Copies, now) // the last report was true until now
@@ -157,18 +156,19 @@ func (o *HostReports) report(r api.Report, now time.Time) (every time.Duration) 
 		}
 	}
 	o.selected.note(r.Copies, now)
-	o.byHost[r.Host] = received{Report: r, paths: &topology.HostPathsObs{Allowed: r.HostPaths, Found: r.Paths, Settings: r.Settings}, at: now, since: since, every: every, unready: UnreadySince(last.unready, r, now)}
+
+	o.byHost[r.Host] = receivedReport{Report: r, paths: &topology.HostPathsObs{Allowed: r.HostPaths, Found: r.Paths, Settings: r.Settings}, at: now, since: since, every: every, unready: UnreadySince(last.unready, r, now)}
 	if !ok || !sameReport(last.Report, r) {
-		o.seen++
-		close(o.fresh)
-		o.fresh = make(chan struct{})
+		o.version++
+		close(o.changed)
+		o.changed = make(chan struct{})
 	}
 	return every
 }
 
-// holder returns the address of another machine that currently reports with the identity of r,
+// duplicateHostAddr returns the address of another machine that currently reports with the identity of r,
 // empty if there is none.
-func (o *HostReports) holder(r api.Report, now time.Time) string {
+func (o *HostReports) duplicateHostAddr(r api.Report, now time.Time) string {
 	last, ok := o.Of(r.Host, now).Current()
 	if !ok || last.HostID != r.HostID || last.Boot == r.Boot || last.Addr == r.Addr || r.Addr == "" {
 		return ""
@@ -176,18 +176,18 @@ func (o *HostReports) holder(r api.Report, now time.Time) string {
 	return last.Addr
 }
 
-// Complete returns the report that the changes of a host make of its last one, current or not.
-// It reports false if the host has to send a complete report: its last one is another, or the sizes
-// of its changes add up to api.MaxReport, which bounds the report.
+// Complete applies a host's changes to its last report, current or not, and returns the full report. It returns false
+// if the host has to send a full report instead: the changes are based on another report, or their sizes add up to
+// more than api.MaxReport, which limits how far a report can grow.
 func (o *HostReports) Complete(c api.ReportChanges, hostID string, size int) (api.Report, bool) {
 	o.mu.Lock()
 	base, ok := o.byHost[c.Host]
 	if !ok {
-		base, ok = o.bases[c.Host]
+		base, ok = o.previous[c.Host]
 	}
-	if o.grown[c.Host] += size; o.grown[c.Host] > api.MaxReport {
+	if o.changeBytes[c.Host] += size; o.changeBytes[c.Host] > api.MaxReport {
 		ok = false
-		delete(o.grown, c.Host)
+		delete(o.changeBytes, c.Host)
 	}
 	o.mu.Unlock()
 	if !ok || base.HostID != hostID || base.Boot != c.Boot || base.Seq != c.Base {
@@ -196,13 +196,14 @@ func (o *HostReports) Complete(c api.ReportChanges, hostID string, size int) (ap
 	return base.With(c), true
 }
 
-// silence returns the mesh.Silence of a host. If the leader lacks CPU time it receives reports
-// late, so its own heartbeat counts where that is longer.
-func (o *HostReports) silence(r received, now time.Time) time.Duration {
-	return mesh.Silence(now.Sub(r.at), max(r.every, o.paced))
+// silence returns how long a host has not reported, scaled by mesh.Silence. A leader that lacks CPU time receives
+// reports late, so its own heartbeat is used if that is longer than the host's.
+func (o *HostReports) silence(r receivedReport, now time.Time) time.Duration {
+	return mesh.Silence(now.Sub(r.at), max(r.every, o.heartbeat))
 }
 
-// sameReport reports whether b adds nothing to a, apart from ages.
+// sameReport reports whether b is the same report as a. Ages and byte counts, which change constantly, are
+// ignored.
 func sameReport(a, b api.Report) bool {
 	return a.Boot == b.Boot && a.SliceIndex == b.SliceIndex && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.PortsTaken, b.PortsTaken) &&
 		a.Kernel == b.Kernel && a.Disk == b.Disk && slices.Equal(a.Ended, b.Ended) && slices.Equal(a.Stages, b.Stages) && slices.Equal(a.Wants, b.Wants) &&
@@ -231,13 +232,13 @@ func sameTransfer(a, b api.TransferReport) bool {
 	return a == b
 }
 
-// sameMirror reports whether a and b differ only in figures that each round changes.
+// sameMirror reports whether a and b differ only in figures that change with each update of the mirror.
 func sameMirror(a, b topology.MirrorObs) bool {
-	lasting := func(o topology.MirrorObs) topology.MirrorObs {
+	stableFields := func(o topology.MirrorObs) topology.MirrorObs {
 		o.Backup.Done, o.Backup.Total = 0, 0
 		return topology.MirrorObs{Copy: o.Copy, ID: o.ID, Taken: min(o.Taken, 1), Why: o.Why, Served: o.Served, Backup: o.Backup}
 	}
-	return lasting(a) == lasting(b)
+	return stableFields(a) == stableFields(b)
 }
 
 // sameBackup reports whether a and b differ only in their byte counts.
@@ -251,61 +252,60 @@ func (o *HostReports) Forget(host string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.byHost, host)
-	delete(o.bases, host)
-	delete(o.grown, host)
-	delete(o.down, host)
-	delete(o.takes, host)
+	delete(o.previous, host)
+	delete(o.changeBytes, host)
+	delete(o.downSince, host)
+	delete(o.acceptsTCP, host)
 }
 
-// probed notes whether the kernel of a host that looks dead takes connections.
-func (o *HostReports) probed(host string, takes bool) {
+// recordProbe records whether the kernel of a host that looks dead accepts connections.
+func (o *HostReports) recordProbe(host string, accepts bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if before, ok := o.takes[host]; !ok || before != takes {
-		o.takes[host] = takes
-		close(o.fresh)
-		o.fresh = make(chan struct{})
+	if before, ok := o.acceptsTCP[host]; !ok || before != accepts {
+		o.acceptsTCP[host] = accepts
+		close(o.changed)
+		o.changed = make(chan struct{})
 	}
 }
 
-// News returns a channel that is closed at the next report that says something
-// new.
+// News returns a channel that is closed when the next report with a change arrives.
 func (o *HostReports) News() <-chan struct{} {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.fresh
+	return o.changed
 }
 
-// Version counts the reports that said something new.
+// Version counts the reports that contained a change.
 func (o *HostReports) Version() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.seen
+	return o.version
 }
 
 // Of returns the last report of a host.
 func (o *HostReports) Of(host string, now time.Time) mesh.Reported {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.reported(host, now)
+	return o.ofLocked(host, now)
 }
 
-// reported is Of for a caller that holds mu.
-func (o *HostReports) reported(host string, now time.Time) mesh.Reported {
+// ofLocked is Of for a caller that holds mu.
+func (o *HostReports) ofLocked(host string, now time.Time) mesh.Reported {
 	r, ok := o.byHost[host]
 	if !ok {
-		return mesh.Reported{Age: now.Sub(o.since)}
+		return mesh.Reported{Age: now.Sub(o.waitingSince)}
 	}
 	return mesh.NewReported(r.Report, now.Sub(r.at), o.silence(r, now))
 }
 
-// reaches returns the probe results by host. Unless always is set, it returns none if no host
-// misses a port.
-func (o *HostReports) reaches(now time.Time, always bool) map[string]reach.Result {
+// reachResults returns, by reporting host, the results of its port probes. Unless always is set, it returns none if every
+// host reaches all ports.
+func (o *HostReports) reachResults(now time.Time, always bool) map[string]reach.Result {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	out, missed := map[string]reach.Result{}, always
-	current := func(r received) bool { return r.Reach != nil && mesh.Reports(o.silence(r, now)) }
+	current := func(r receivedReport) bool { return r.Reach != nil && mesh.Reports(o.silence(r, now)) }
 	for _, r := range o.byHost {
 		missed = missed || current(r) && len(r.Reach.Missed) > 0
 	}
@@ -317,71 +317,71 @@ func (o *HostReports) reaches(now time.Time, always bool) map[string]reach.Resul
 	return out
 }
 
-// members notes since when gossip has called each host down.
-func (o *HostReports) members(members []gossip.Member, now time.Time) {
+// trackDownHosts records since when gossip has considered each host down.
+func (o *HostReports) trackDownHosts(members []gossip.Member, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, m := range members {
 		if m.Status == gossip.StatusAlive {
-			delete(o.down, m.Name)
-			delete(o.takes, m.Name)
-		} else if _, ok := o.down[m.Name]; !ok {
-			o.down[m.Name] = now
+			delete(o.downSince, m.Name)
+			delete(o.acceptsTCP, m.Name)
+		} else if _, ok := o.downSince[m.Name]; !ok {
+			o.downSince[m.Name] = now
 		}
 	}
 }
 
-// watch records and returns which hosts gossip calls alive, while another host leads. early
-// reports whether a host counts as alive only because it is new.
-func (o *HostReports) watch(hosts []topology.Host, members []gossip.Member, now time.Time) (obs topology.Observations, early bool) {
-	o.members(members, now)
+// observeAsFollower records and returns which hosts are alive in gossip, while another host leads. early reports whether some host
+// counts as alive only because it is new.
+func (o *HostReports) observeAsFollower(hosts []topology.Host, members []gossip.Member, now time.Time) (obs topology.Observations, early bool) {
+	o.trackDownHosts(members, now)
 	all := mesh.ByName(members)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	obs.Hosts = make(map[string]topology.HostObs, len(hosts))
 	for _, h := range hosts {
-		o.meet(h, now)
+		o.noteFirstSeen(h, now)
 		m := mesh.MemberOf(all, h)
-		alive := o.alive(h, m, now)
+		alive := o.isAlive(h, m, now)
 		early = early || alive && m.Name == ""
 		obs.Hosts[h.Name] = topology.HostObs{Alive: alive}
 	}
 	return obs, early
 }
 
-// meet notes when a host was first seen in the roster.
-func (o *HostReports) meet(h topology.Host, now time.Time) {
-	if _, ok := o.met[h.ID]; !ok {
-		o.met[h.ID] = now
+// noteFirstSeen notes when a host was first seen in the roster.
+func (o *HostReports) noteFirstSeen(h topology.Host, now time.Time) {
+	if _, ok := o.firstSeenAt[h.ID]; !ok {
+		o.firstSeenAt[h.ID] = now
 	}
 }
 
-// alive reports whether gossip calls a host alive. An unknown host counts as alive for
-// arriveTime: several new hosts at once must not close the failure gate (S9).
-func (o *HostReports) alive(h topology.Host, m gossip.Member, now time.Time) bool {
+// isAlive reports whether a host is alive in gossip. A host that gossip does not know yet counts as alive for
+// arriveTime, because several new hosts at once must not shut the failure gate (S9).
+func (o *HostReports) isAlive(h topology.Host, m gossip.Member, now time.Time) bool {
 	if m.Name == "" {
-		return o.arriving(h, now)
+		return o.isArriving(h, now)
 	}
 	return m.Status == gossip.StatusAlive
 }
 
-func (o *HostReports) arriving(h topology.Host, now time.Time) bool {
-	return mesh.Silence(now.Sub(o.met[h.ID]), o.pace.Heartbeat()) < arriveTime
+func (o *HostReports) isArriving(h topology.Host, now time.Time) bool {
+	return mesh.Silence(now.Sub(o.firstSeenAt[h.ID]), o.pace.Heartbeat()) < arriveTime
 }
 
-// observe puts reports and gossip together for planner.Decide.
+// observe combines the reports and the gossip state into observations for planner.Decide.
 func (o *HostReports) observe(hosts []topology.Host, members []gossip.Member, now time.Time) topology.Observations {
-	o.members(members, now)
+	o.trackDownHosts(members, now)
 	all := mesh.ByName(members)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	obs := topology.Observations{Hosts: make(map[string]topology.HostObs, len(hosts)), Settled: true, Now: o.clock(now)}
+	obs := topology.Observations{Hosts: make(map[string]topology.HostObs, len(hosts)), Settled: true, Now: o.majorityClock(now)}
 	for _, h := range hosts {
-		o.meet(h, now)
+		o.noteFirstSeen(h, now)
 		m := mesh.MemberOf(all, h)
 		ho := o.hostObs(h, m, now)
-		ho.Joining = h.Enrolled > o.inherited.Load() && ho.Alive && o.arriving(h, now) && (m.Name == "" || !ho.Reported)
-		if m.Status == gossip.StatusAlive && !ho.Reported && mesh.Silence(now.Sub(o.since), o.paced) < settleTime {
+		ho.Joining = h.Enrolled > o.inherited.Load() && ho.Alive && o.isArriving(h, now) && (m.Name == "" || !ho.Reported)
+		if m.Status == gossip.StatusAlive && !ho.Reported && mesh.Silence(now.Sub(o.waitingSince), o.heartbeat) < settleTime {
 			obs.Settled = false
 		}
 		obs.Hosts[h.Name] = ho
@@ -389,40 +389,45 @@ func (o *HostReports) observe(hosts []topology.Host, members []gossip.Member, no
 	return obs
 }
 
+// hostObs builds the observation of one host from its gossip member and its last report. The caller holds mu.
 func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) topology.HostObs {
 	ho := topology.HostObs{
-		Alive:     o.alive(h, m, now),
+		Alive:     o.isAlive(h, m, now),
 		Left:      m.Status == gossip.StatusLeft,
-		ReportAge: mesh.Silence(min(now.Sub(o.since), now.Sub(o.met[h.ID])), o.paced),
+		ReportAge: mesh.Silence(min(now.Sub(o.waitingSince), now.Sub(o.firstSeenAt[h.ID])), o.heartbeat),
 	}
-	if takes, asked := o.takes[h.Name]; !ho.Alive {
-		ho.Hung, ho.Asking = takes, !asked
+	if accepts, asked := o.acceptsTCP[h.Name]; !ho.Alive {
+		ho.Hung, ho.Asking = accepts, !asked
 	}
-	if at, ok := o.down[h.Name]; ok {
+	if at, ok := o.downSince[h.Name]; ok {
 		ho.DownFor = now.Sub(at)
 	}
-	if m.Name == "" { // gossip does not know it
+	if m.Name == "" { // gossip does not know the host
 		ho.DownFor = ho.ReportAge
 	} else {
-		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // no tag: the first level
+		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // a host without the tag is at the first level
 		ho.LevelsBehind = uint(topology.Level - min(max(level, 0), topology.Level))
 	}
+
+	// Everything below needs a report, except that a cordon may also come from gossip.
 	r, ok := o.byHost[h.Name]
 	if ok && r.HostID == h.ID || !ok && !mesh.Reports(ho.ReportAge) { // a new leader first waits for the report
-		ho.Cordon = cordonOf(o.reported(h.Name, now), m)
+		ho.Cordon = cordonOf(o.ofLocked(h.Name, now), m)
 	}
 	if !ok || r.HostID != h.ID {
 		return ho
 	}
+
 	age := now.Sub(r.at)
-	ho.Reported, ho.ReportAge = true, reportAge(age, max(r.every, o.paced), ho.DownFor)
+	ho.Reported, ho.ReportAge = true, reportAge(age, max(r.every, o.heartbeat), ho.DownFor)
 	ho.Labels, ho.CPU, ho.Memory = r.Labels, r.CPU, r.Memory
-	ho.OwnLabels, ho.Settings, ho.Misses = r.Labels, r.Settings, missesOf(r.Report)
+	ho.OwnLabels, ho.Settings, ho.Misses = r.Labels, r.Settings, unreachedHosts(r.Report)
 	for i := 0; ho.Cordon != "" && i < len(r.Stored); i++ {
 		if st := r.Stored[i]; st.Bytes >= topology.MuchData || st.Scratch > 0 || st.File != "" {
 			ho.Undeclared = append(ho.Undeclared, st.App)
 		}
 	}
+
 	ho.PortMin, ho.PortMax, ho.Ports, ho.CanUser = r.PortMin, r.PortMax, r.PortsTaken, r.CanUser
 	ho.Boot, ho.Slice, ho.Stages, ho.Disk = r.Kernel, r.SliceIndex, r.Stages, clip.Text(r.Disk)
 	ho.NoImages, ho.ImageArch = r.ImageArch == "", clip.Text(r.ImageArch)
@@ -432,6 +437,7 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	if m.Name == "" && !r.Volumes { // gossip has not given its level yet, and only level 0 lacks volumes
 		ho.LevelsBehind = topology.Level
 	}
+
 	ho.NoServices = r.Services == nil || r.Services.Mode == api.ServicesOff
 	if r.Services == nil || r.Services.Mode != api.ServicesKernel {
 		ho.NoNetwork = topology.NoNetworkServices
@@ -442,6 +448,7 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	}
 	ho.Wants = r.Wants[:min(len(r.Wants), topology.MaxAddresses)]
 	ho.OwnsAddress = r.Address != nil && r.Address.Own
+
 	for _, t := range r.Transfers {
 		if ho.Transfers == nil {
 			ho.Transfers = make(map[uint64]topology.TransferObs)
@@ -470,13 +477,14 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 		}
 		ho.Trials[t.App] = t.Obs(age)
 	}
+
 	ho.Copies = make(map[topology.CopyKey]topology.CopyObs, len(r.Copies))
 	for _, c := range r.Copies {
 		if id, err := workload.ParseCopyID(c.ID); err == nil {
 			co := c.Obs(age)
 			if u, ok := r.unready[c.ID]; ok {
-				// The host's own count is the longer one after a change of leader, ours
-				// after a restart of its agent.
+				// The host's own count is the longer one after a change of leader. The leader's count is longer after
+				// a restart of the host's agent.
 				co.UnreadyFor = max(now.Sub(u.Since), time.Duration(c.UnreadyMS)*time.Millisecond+age, 1)
 			}
 			ho.Copies[topology.CopyKey{App: id.App, N: id.N}] = co
@@ -485,10 +493,10 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	return ho
 }
 
-// reportAge returns HostObs.ReportAge of a host with the heartbeat every, which gossip has called
-// dead for downFor. An overdue host is late as soon as in a small mesh. It is silent after two and
-// a half heartbeats, or after one if gossip backs that up. Gossip must have done so for a
-// heartbeat: all hosts that failed with it are then late, as the failure gate (S9) requires.
+// reportAge returns HostObs.ReportAge for a host whose heartbeat interval is every, and which gossip has considered
+// dead for downFor. An overdue host counts as late as soon as it would in a small mesh. It counts as silent after two
+// and a half heartbeats, or after one if gossip has also considered it dead for a heartbeat. By then all hosts that
+// failed together with it are late, as the failure gate (S9) requires.
 func reportAge(age, every, downFor time.Duration) time.Duration {
 	extra := every - mesh.ReportEvery
 	overdue := age - extra

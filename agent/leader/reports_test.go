@@ -15,13 +15,13 @@ import (
 // unhealthy reports whether the failure gate counts a host as unhealthy.
 func unhealthy(o topology.HostObs) bool { return !o.Alive || o.ReportAge >= mesh.MissedReport }
 
-func TestHostsThatJoinAreNotIll(t *testing.T) {
+func TestJoiningHostsAreNotUnhealthy(t *testing.T) {
 	o := newHostReports(paceOf(5))
 	begun := time.Now()
-	o.takeOffice(begun)
+	o.beginTerm(begun)
 	one := topology.Host{Name: "h1", ID: "1"}
 	alive := func(name string) gossip.Member { return gossip.Member{Name: name, Status: gossip.StatusAlive} }
-	o.report(api.Report{Host: "h1", HostID: "1", Boot: "a", Seq: 1}, begun)
+	o.store(api.Report{Host: "h1", HostID: "1", Boot: "a", Seq: 1}, begun)
 	o.observe([]topology.Host{one}, []gossip.Member{alive("h1")}, begun)
 
 	// Long after the election two hosts are enrolled at once.
@@ -53,10 +53,10 @@ func TestHostsThatJoinAreNotIll(t *testing.T) {
 }
 
 // A stalled leader receives no reports. That must not make the hosts look silent.
-func TestLeaderThatStoodStillAccusesNobody(t *testing.T) {
+func TestStalledLeaderMarksNoHostSilent(t *testing.T) {
 	o := newHostReports(paceOf(5))
 	now := time.Now()
-	o.takeOffice(now)
+	o.beginTerm(now)
 	roster := []topology.Host{{Name: "h1", ID: "1"}, {Name: "h2", ID: "2"}, {Name: "h3", ID: "3"}}
 	var members []gossip.Member
 	for _, h := range roster {
@@ -66,7 +66,7 @@ func TestLeaderThatStoodStillAccusesNobody(t *testing.T) {
 	hear := func(hosts ...topology.Host) {
 		for _, h := range hosts {
 			seq++
-			o.report(api.Report{Host: h.Name, HostID: h.ID, Boot: "a", Seq: seq}, now)
+			o.store(api.Report{Host: h.Name, HostID: h.ID, Boot: "a", Seq: seq}, now)
 		}
 	}
 	look := func(after time.Duration) (ill int, settled bool) {
@@ -137,7 +137,7 @@ func TestSlowStopOfAReadyCopyIsNotUnreadyTime(t *testing.T) {
 func TestFirstReleaseIsKnownByItsReport(t *testing.T) {
 	for volumes, want := range map[bool]uint{false: topology.Level, true: 0} {
 		o := newHostReports(paceOf(5))
-		o.byHost["h1"] = received{Report: api.Report{HostID: "1", Volumes: volumes}}
+		o.byHost["h1"] = receivedReport{Report: api.Report{HostID: "1", Volumes: volumes}}
 		obs := o.observe([]topology.Host{{Name: "h1", ID: "1"}}, nil, time.Now())
 		if got := obs.Hosts["h1"].LevelsBehind; got != want {
 			t.Errorf("volumes %v: LevelsBehind is %d", volumes, got)
@@ -179,7 +179,7 @@ func TestReportAgeWithASlowHeartbeat(t *testing.T) {
 func TestStarvedHostGetsTheHeartbeatThatItAsksFor(t *testing.T) {
 	o := newHostReports(paceOf(5))
 	for asked, want := range map[int64]time.Duration{0: mesh.ReportEvery, -5: mesh.ReportEvery, 8000: 8 * time.Second, 1 << 62: mesh.MaxHeartbeat} {
-		if got := o.report(api.Report{Host: strconv.FormatInt(asked, 10), EveryMS: asked}, time.Now()); got != want {
+		if got := o.store(api.Report{Host: strconv.FormatInt(asked, 10), EveryMS: asked}, time.Now()); got != want {
 			t.Errorf("asked for %d ms, got %s", asked, got)
 		}
 	}
@@ -187,8 +187,8 @@ func TestStarvedHostGetsTheHeartbeatThatItAsksFor(t *testing.T) {
 
 func TestChangesNeedTheirBase(t *testing.T) {
 	o, now := newHostReports(paceOf(5)), time.Now()
-	o.report(api.Report{Host: "h1", HostID: "1", Boot: "b", Seq: 7, Disk: "full"}, now)
-	o.takeOffice(now) // a report from before stays a base
+	o.store(api.Report{Host: "h1", HostID: "1", Boot: "b", Seq: 7, Disk: "full"}, now)
+	o.beginTerm(now) // a report from before stays a base
 	good := api.ReportChanges{Host: "h1", Boot: "b", Base: 7, Seq: 8}
 	if r, ok := o.Complete(good, "1", 100); !ok || r.Seq != 8 || r.Disk != "full" {
 		t.Errorf("completed to %+v, %t", r, ok)

@@ -5,18 +5,19 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// selections records when each port last had a selected copy.
-type selections map[appPort]time.Time
+// selectionTimes records when each port of an app last had a copy that a check selects to serve it.
+type selectionTimes map[appPort]time.Time
 
 type appPort struct{ app, port string }
 
-// maxSelections bounds the records, which outlive their apps. The next heartbeats restore the current ones.
+// maxSelections limits the entries of a selectionTimes map, which outlive their apps. A full map is cleared; the next
+// reports restore the current entries.
 const maxSelections = 1 << 14
 
-func (s selections) note(copies []api.CopyReport, now time.Time) {
+func (s selectionTimes) note(copies []api.CopyReport, now time.Time) {
 	for i := range copies {
 		for _, port := range copies[i].Selected.Ports() {
 			if len(s) >= maxSelections {
@@ -35,5 +36,5 @@ func (o *HostReports) LastSelected(app, port string) time.Time {
 	if at, ok := o.selected[appPort{app, port}]; ok {
 		return at
 	}
-	return o.since
+	return o.waitingSince
 }

@@ -12,75 +12,79 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// takeValid is how long after its request a host may begin to stop a copy.
-const takeValid = 3 * time.Second
+// stopPermitValidity is how long after its request a host may begin to stop a copy under the leader's permit.
+const stopPermitValidity = 3 * time.Second
 
-// takenCopies remembers the copies that reflexes may stop under update.min_ready, until the reports
-// of their hosts must show it. The log does not have them, so a new leader waits out the permits of
-// the previous one. It is safe for concurrent use.
-type takenCopies struct {
-	asks chan takeRequest // the leader's loop answers between two decisions
+// stopPermits remembers the copies that reflexes have a permit to stop under update.min_ready, until the reports of
+// their hosts must show the stop. These permits are not in the log, so a new leader waits until those of the previous
+// one have expired. It is safe for concurrent use.
+type stopPermits struct {
+	requests chan stopRequest // the leader's loop answers these between two decisions
 
-	mu     sync.Mutex
-	office time.Time
-	until  map[topology.CopyKey]time.Time
+	mu        sync.Mutex
+	termStart time.Time
+	until     map[topology.CopyKey]time.Time
 }
 
-type takeRequest struct {
+type stopRequest struct {
 	key     topology.CopyKey
 	refusal chan string // buffered
 }
 
-func (t *takenCopies) takeOffice(now time.Time) {
+func (t *stopPermits) beginTerm(now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.office, t.until = now, map[topology.CopyKey]time.Time{}
+	t.termStart, t.until = now, map[topology.CopyKey]time.Time{}
 }
 
-func (t *takenCopies) add(key topology.CopyKey, until time.Time) {
+func (t *stopPermits) add(key topology.CopyKey, until time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.until[key] = until
 }
 
-func (t *takenCopies) observe(obs *topology.Observations, now time.Time) {
+func (t *stopPermits) observe(obs *topology.Observations, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	maps.DeleteFunc(t.until, func(_ topology.CopyKey, until time.Time) bool { return now.After(until) })
-	obs.Taken, obs.TakenUnknown = map[topology.CopyKey]bool{}, now.Sub(t.office) < takeValid+time.Second
+	obs.Taken, obs.TakenUnknown = map[topology.CopyKey]bool{}, now.Sub(t.termStart) < stopPermitValidity+time.Second
 	for key := range t.until {
 		obs.Taken[key] = true
 	}
 }
 
-// permitTake answers api.ActTake. The action stays on its host, so it costs no token.
-func (l *Leader) permitTake(ctx context.Context, state *topology.State, a api.ActRequest) (api.Permit, error) {
+// permitStop answers a host's request to stop a ready copy (api.ActTake). The action affects only that host, so it
+// costs no budget token.
+func (l *Leader) permitStop(ctx context.Context, state *topology.State, a api.ActRequest) (api.Permit, error) {
 	if a.N == nil {
-		return api.Permit{}, refuse(api.CodeInvalid, a, "it names no copy")
+		return api.Permit{}, refusalError(api.CodeInvalid, a, "it names no copy")
 	}
-	ask := takeRequest{topology.CopyKey{App: a.App, N: *a.N}, make(chan string, 1)}
+	ask := stopRequest{topology.CopyKey{App: a.App, N: *a.N}, make(chan string, 1)}
 	if p, ok := state.Placement(ask.key); !ok || p.Host != a.Host {
-		return api.Permit{}, refuse(api.CodeRejected, a, "the copy is not placed there")
+		return api.Permit{}, refusalError(api.CodeRejected, a, "the copy is not placed there")
 	}
-	ctx, cancel := context.WithTimeout(ctx, takeValid)
+
+	ctx, cancel := context.WithTimeout(ctx, stopPermitValidity)
 	defer cancel()
 	select {
-	case l.taken.asks <- ask:
+	case l.stopPermits.requests <- ask:
 	case <-ctx.Done():
 		return api.Permit{}, &consensus.NotLeaderError{}
 	}
 	if why := <-ask.refusal; why != "" {
 		return api.Permit{}, api.Errorf(api.CodeRejected, "%s", why)
 	}
-	return api.Permit{ValidMS: takeValid.Milliseconds(), Hosts: state.NumHosts()}, nil
+	return api.Permit{ValidMS: stopPermitValidity.Milliseconds(), Hosts: state.NumHosts()}, nil
 }
 
-// answerTake runs in the leader's loop, so that no decision and no other host counts on the copy meanwhile.
-func (l *Leader) answerTake(state *topology.State, ask takeRequest) {
+// answerStopRequest decides whether update.min_ready allows a host to stop a copy. It runs in the leader's loop, so that no
+// decision and no other host's request counts on that copy meanwhile.
+func (l *Leader) answerStopRequest(state *topology.State, ask stopRequest) {
 	why := "the planner of the leader has failed"
-	_ = l.cfg.Guard.Do(partPlanner, state, func() { why = planner.Needed(state, l.Observations(state), ask.key) }) // the guard reports it
-	if why == "" {                                                                                                 // the copies of a host that misses two reports count as down anyway
-		l.taken.add(ask.key, time.Now().Add(takeValid+3*l.cfg.Mesh.Pace.Heartbeat()))
+	// The guard reports a panic.
+	_ = l.cfg.Guard.Do(partPlanner, state, func() { why = planner.Needed(state, l.Observations(state), ask.key) })
+	if why == "" { // the permit may expire then: the copies of a host that misses two reports count as down anyway
+		l.stopPermits.add(ask.key, time.Now().Add(stopPermitValidity+3*l.cfg.Mesh.Pace.Heartbeat()))
 	}
 	ask.refusal <- why
 }

@@ -6,13 +6,13 @@ import (
 )
 
 const (
-	askPause    = 3 * time.Second // until a host is asked the same again
-	askPauseMax = 5 * time.Minute
+	firstAskDelay = 3 * time.Second // the first delay before a host gets the same request again
+	maxAskDelay   = 5 * time.Minute
 )
 
-// voterAsks remembers which hosts the leader has asked to start or end their Raft
-// server. A host that does not do it is asked again after pauses that double, and is
-// passed over meanwhile. It is safe for concurrent use.
+// voterAsks remembers which hosts the leader has asked to start or stop their Raft server. A host that does not comply
+// is asked again with exponential back-off, and is passed over as a candidate meanwhile. It is safe for concurrent
+// use.
 type voterAsks struct {
 	mu    sync.Mutex
 	hosts map[string]voterAsk
@@ -22,22 +22,22 @@ type voterAsk struct {
 	run    bool
 	times  int
 	last   time.Time
-	failed time.Time // since when requests have failed; zero: the last one succeeded
+	failed time.Time // since when requests have failed; zero if the last one succeeded
 }
 
-func (a voterAsk) again() time.Time {
-	return a.last.Add(min(askPause<<min(a.times-1, 10), askPauseMax))
+func (a voterAsk) nextAskAt() time.Time {
+	return a.last.Add(min(firstAskDelay<<min(a.times-1, 10), maxAskDelay))
 }
 
-// due reports whether to ask a host now, and records the request. The back-off resets when a
+// shouldAsk reports whether to ask a host now, and records the request. The back-off resets when a
 // host returns to gossip.
-func (v *voterAsks) due(host string, run bool, alive, now time.Time) bool {
+func (v *voterAsks) shouldAsk(host string, run bool, alive, now time.Time) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	a, asked := v.hosts[host]
 	if !asked || a.run != run || alive.After(a.last) {
 		a = voterAsk{run: run}
-	} else if now.Before(a.again()) {
+	} else if now.Before(a.nextAskAt()) {
 		return false
 	}
 	a.times, a.last = a.times+1, now
@@ -45,8 +45,8 @@ func (v *voterAsks) due(host string, run bool, alive, now time.Time) bool {
 	return true
 }
 
-// answered records whether the host has answered.
-func (v *voterAsks) answered(host string, ok bool, now time.Time) {
+// recordAnswer records whether the host has answered.
+func (v *voterAsks) recordAnswer(host string, ok bool, now time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	a, asked := v.hosts[host]
@@ -61,19 +61,19 @@ func (v *voterAsks) answered(host string, ok bool, now time.Time) {
 	v.hosts[host] = a
 }
 
-// silent returns since when a host has not answered. It returns zero if the next request is
+// failingSince returns since when a host has failed to answer the leader's requests. It returns zero if the next request is
 // due, or the host has complied.
-func (v *voterAsks) silent(host string, runs bool, alive, now time.Time) time.Time {
+func (v *voterAsks) failingSince(host string, runs bool, alive, now time.Time) time.Time {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	a := v.hosts[host]
-	if a.failed.IsZero() || a.run == runs || alive.After(a.last) || !now.Before(a.again()) {
+	if a.failed.IsZero() || a.run == runs || alive.After(a.last) || !now.Before(a.nextAskAt()) {
 		return time.Time{}
 	}
 	return a.failed
 }
 
-// forget drops the hosts that keep does not name.
+// forget drops the hosts for which keep returns false.
 func (v *voterAsks) forget(keep func(host string) bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

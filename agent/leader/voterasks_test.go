@@ -19,11 +19,11 @@ func TestSilentHostIsAskedLessAndLess(t *testing.T) {
 			if rapid.IntRange(0, 500).Draw(t, "comes back") == 0 {
 				alive, last, pause = now, time.Time{}, 0
 			}
-			asked := v.due("h2", true, alive, now)
-			if asked && !last.IsZero() && now.Sub(last) < min(2*pause, askPauseMax) {
+			asked := v.shouldAsk("h2", true, alive, now)
+			if asked && !last.IsZero() && now.Sub(last) < min(2*pause, maxAskDelay) {
 				t.Fatalf("asked again after %s, before after %s", now.Sub(last), pause)
 			}
-			if !asked && now.Sub(last) > askPauseMax {
+			if !asked && now.Sub(last) > maxAskDelay {
 				t.Fatalf("not asked for %s", now.Sub(last))
 			}
 			if asked {
@@ -31,17 +31,17 @@ func TestSilentHostIsAskedLessAndLess(t *testing.T) {
 					pause = now.Sub(last)
 				}
 				last = now
-				v.answered("h2", false, now)
+				v.recordAnswer("h2", false, now)
 			}
-			if v.silent("h2", false, alive, now).IsZero() {
+			if v.failingSince("h2", false, alive, now).IsZero() {
 				t.Fatal("not passed over right after a failure, or before the next ask")
 			}
 		}
-		if !v.silent("h2", true, alive, now).IsZero() {
+		if !v.failingSince("h2", true, alive, now).IsZero() {
 			t.Fatal("passed over although its server runs by now")
 		}
-		v.answered("h2", true, now)
-		if !v.silent("h2", false, alive, now).IsZero() {
+		v.recordAnswer("h2", true, now)
+		if !v.failingSince("h2", false, alive, now).IsZero() {
 			t.Fatal("passed over although it has answered")
 		}
 	})

@@ -16,82 +16,85 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// tendEvery is how often the leader looks at its quorum. In a large mesh it waits tendPerHost for
-// each host.
+// voterCheckInterval is how often the leader checks its set of voters. In a large mesh the interval grows to
+// voterCheckPerHost for each host.
 const (
-	tendEvery   = time.Second
-	tendPerHost = time.Millisecond
+	voterCheckInterval = time.Second
+	voterCheckPerHost  = time.Millisecond
 )
 
-// retireFor is how long a host counts as leaving after it last said so.
-const retireFor = 30 * time.Second
+// retireRequestTTL is how long a host counts as leaving after its last request to leave.
+const retireRequestTTL = 30 * time.Second
 
-// voterKeeper applies the voter policy of package consensus: it supplies the candidates, and
-// sends the resulting orders to them. Only the leader's loop uses it.
-type voterKeeper struct {
-	pool     *gossip.Pool
-	tags     *mesh.Tags
-	pace     mesh.Pace
-	reports  *HostReports
-	links    *mesh.Links
-	log      *slog.Logger
-	next     time.Time
-	calls    sync.WaitGroup // requests in flight
-	asks     voterAsks
-	ports    *closedPorts
-	cordoned []string             // hosts that do not lead if another can
-	unfit    map[string]time.Time // since when the mesh port is blocked to or from a host
+// voterManager applies the voter policy of package consensus: it supplies the candidate hosts, and sends them the
+// resulting orders to start or stop a Raft server. Only the leader's loop uses it.
+type voterManager struct {
+	pool      *gossip.Pool
+	tags      *mesh.Tags
+	pace      mesh.Pace
+	reports   *HostReports
+	links     *mesh.Links
+	log       *slog.Logger
+	nextCheck time.Time
+	calls     sync.WaitGroup // requests in flight
+	asks      voterAsks
+	ports     *closedPorts
+	cordoned  []string             // cordoned hosts, which do not lead if another host can
+	unfit     map[string]time.Time // since when the mesh port is blocked to or from a host
 
 	mu       sync.Mutex
-	retiring map[string]time.Time // when a host last said that it is leaving; by id, because a new host may take the name
+	retiring map[string]time.Time // when each host last asked to leave; by ID, because a new host may take the name
 }
 
-// retire marks a host as leaving, which takes it out of the quorum at once. The host repeats
-// its request until it is out, so a new leader learns of it and an abandoned leave expires.
-func (k *voterKeeper) retire(hostID string, now time.Time) {
+// retire marks a host as leaving, so that it is removed from the voters at once. The host repeats its request until it
+// is removed, so a new leader learns of the request, and an abandoned request expires.
+func (k *voterManager) retire(hostID string, now time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.retiring[hostID] = now
 }
 
-func (k *voterKeeper) isRetiring(hostID string, now time.Time) bool {
+func (k *voterManager) isRetiring(hostID string, now time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	at, ok := k.retiring[hostID]
-	return ok && now.Sub(at) < retireFor
+	return ok && now.Sub(at) < retireRequestTTL
 }
 
-// tend does one step, at most every tendEvery, as the leader of term.
-func (k *voterKeeper) tend(ctx context.Context, node *consensus.Node, term uint64) {
+// reconcile makes at most one change to the set of voters, as the leader of term. It does nothing until voterCheckInterval
+// has passed since the last check.
+func (k *voterManager) reconcile(ctx context.Context, node *consensus.Node, term uint64) {
 	now := time.Now()
-	if now.Before(k.next) {
+	if now.Before(k.nextCheck) {
 		return
 	}
-	k.next = now.Add(max(k.pace.Stretch(tendEvery), k.pace.PerHost(tendPerHost)))
+	k.nextCheck = now.Add(max(k.pace.Stretch(voterCheckInterval), k.pace.PerHost(voterCheckPerHost)))
+
 	state := node.State()
 	tctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	candidates := k.candidates(state, node.Status().Peers, now)
-	k.shareSecrets(tctx, node, state)
+	k.recordSecretReaders(tctx, node, state)
 	plan, err := node.Tend(tctx, candidates)
 	if err != nil {
 		k.log.Warn("tend voters", "error", err)
 		return
 	}
+
 	if plan.Done {
 		k.log.Info("voters changed", "step", plan.Step.Kind, "hosts", hostsOf(plan.Step.Servers, candidates), "why", plan.Step.Why, "target", plan.Target)
-		k.next = now
+		k.nextCheck = now
 	}
 	for _, host := range plan.Start {
-		k.ask(ctx, state, host, api.VoterRequest{Run: true, Term: term}, now)
+		k.sendOrder(ctx, state, host, api.VoterRequest{Run: true, Term: term}, now)
 	}
 	for _, host := range plan.Stop {
-		k.ask(ctx, state, host, api.VoterRequest{Run: false, Term: term}, now)
+		k.sendOrder(ctx, state, host, api.VoterRequest{Run: false, Term: term}, now)
 	}
 }
 
-// shareSecrets records the hosts that can read all secrets, so that their removal lists them.
-func (k *voterKeeper) shareSecrets(ctx context.Context, node *consensus.Node, state *topology.State) {
+// recordSecretReaders records in the log which hosts can read all secrets, so that the removal of such a host can list them.
+func (k *voterManager) recordSecretReaders(ctx context.Context, node *consensus.Node, state *topology.State) {
 	if topology.SecretsOf(state).Len() == 0 {
 		return
 	}
@@ -115,13 +118,14 @@ func hostsOf(servers []string, candidates []consensus.Candidate) string {
 	return strings.Join(names, ",")
 }
 
-// candidates lists every host of the roster that may carry a voter.
-func (k *voterKeeper) candidates(state *topology.State, servers []consensus.Peer, now time.Time) []consensus.Candidate {
+// candidates lists every host of the mesh that may run a Raft voter.
+func (k *voterManager) candidates(state *topology.State, servers []consensus.Peer, now time.Time) []consensus.Candidate {
 	all := k.pool.Members()
 	members := mesh.ByName(all)
-	k.unfit = lasting(k.unfit, k.ports.unfit(all, now), now)
+	k.unfit = memberSince(k.unfit, k.ports.unfitVoters(all, now), now)
 	keys := k.tags.Snapshot()[mesh.TagSecretKeys]
 	maintenance := state.Maintenance()
+
 	var out []consensus.Candidate
 	for _, h := range state.Hosts() {
 		m, known := members[h.Name]
@@ -129,10 +133,10 @@ func (k *voterKeeper) candidates(state *topology.State, servers []consensus.Peer
 		if h.Worker || reported && r.Voter == "never" {
 			continue
 		}
-		level, _ := strconv.ParseUint(m.Tags[mesh.TagLevel], 10, 32) // no tag: the first level
+		level, _ := strconv.ParseUint(m.Tags[mesh.TagLevel], 10, 32) // a host without the tag is at the first level
 		id := mesh.ServerOf(m, h.ID)
-		if state.Level() >= topology.AccessLevel && unprovable(id, servers) {
-			level = 0 // the host is asked to end that server, and may start another
+		if state.Level() >= topology.AccessLevel && hasUnprovableID(id, servers) {
+			level = 0 // the host is then asked to stop that server, and may start another
 		}
 		out = append(out, consensus.Candidate{
 			ID:    id,
@@ -141,21 +145,21 @@ func (k *voterKeeper) candidates(state *topology.State, servers []consensus.Peer
 			Alive: known && m.Status == gossip.StatusAlive && m.Tags[mesh.TagHostID] == h.ID && h.Drain == topology.DrainNone,
 			Since: m.Since, Leaving: k.isRetiring(h.ID, now), Level: uint(level), LacksKeys: m.Tags[mesh.TagSecretKeys] != keys,
 			Drained:     h.Drain != topology.DrainNone || maintenance.Vacates(h.Name) || slices.Contains(k.cordoned, h.Name),
-			Unreachable: earlier(k.asks.silent(h.Name, m.Tags[mesh.TagRaftID] != "", m.Since, now), k.unfit[h.Name]),
+			Unreachable: earlier(k.asks.failingSince(h.Name, m.Tags[mesh.TagRaftID] != "", m.Since, now), k.unfit[h.Name]),
 		})
 	}
 	k.asks.forget(func(host string) bool { return members[host].Name != "" })
 	return out
 }
 
-// unprovable reports whether a server is outside the configuration and has an id that names no
-// host. Its log is empty or old, so it might not be able to prove that it is the server.
-func unprovable(id string, servers []consensus.Peer) bool {
+// hasUnprovableID reports whether a Raft server is outside the configuration and has an ID that names no host. Such a
+// server's log is empty or old, so it might be unable to prove its identity.
+func hasUnprovableID(id string, servers []consensus.Peer) bool {
 	return id != "" && consensus.HostOf(id) == "" && !slices.ContainsFunc(servers, func(p consensus.Peer) bool { return p.ID == id })
 }
 
-// lasting notes since when each host has been in a set.
-func lasting(since map[string]time.Time, set map[string]bool, now time.Time) map[string]time.Time {
+// memberSince returns since when each host of set has been in it, given the previous result.
+func memberSince(since map[string]time.Time, set map[string]bool, now time.Time) map[string]time.Time {
 	out := make(map[string]time.Time, len(set))
 	for host := range set {
 		if out[host] = now; !since[host].IsZero() {
@@ -173,14 +177,14 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-// ask orders a host to start or end its Raft server; the next tend sees the result. It runs in
-// the background, so that a hung host does not delay decisions. After ending ctx, the caller
-// waits for k.calls.
-func (k *voterKeeper) ask(ctx context.Context, state *topology.State, host string, req api.VoterRequest, now time.Time) {
+// sendOrder orders a host to start or stop its Raft server; the next reconcile sees the result. It runs in the background,
+// so that a hung host does not delay decisions. After ending ctx, the caller waits for k.calls.
+func (k *voterManager) sendOrder(ctx context.Context, state *topology.State, host string, req api.VoterRequest, now time.Time) {
 	m, ok := gossip.Find(k.pool.Members(), host)
-	if !ok || m.Status != gossip.StatusAlive || !k.asks.due(host, req.Run, m.Since, now) {
+	if !ok || m.Status != gossip.StatusAlive || !k.asks.shouldAsk(host, req.Run, m.Since, now) {
 		return
 	}
+
 	if !req.Run {
 		req.Server = m.Tags[mesh.TagRaftID]
 	}
@@ -189,11 +193,12 @@ func (k *voterKeeper) ask(ctx context.Context, state *topology.State, host strin
 		k.log.Error("ask host about its raft server", "host", host, "run", req.Run, "error", err)
 		return
 	}
+
 	k.calls.Go(func() {
 		actx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
 		err := k.links.Client(m.Tags[mesh.TagMesh]).Post(actx, "/v1/voter", nil, req, nil)
-		k.asks.answered(host, err == nil || ctx.Err() != nil, time.Now())
+		k.asks.recordAnswer(host, err == nil || ctx.Err() != nil, time.Now())
 		if err != nil && ctx.Err() == nil {
 			k.log.Warn("ask host about its raft server", "host", host, "run", req.Run, "error", err)
 		}

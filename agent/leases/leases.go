@@ -1,6 +1,6 @@
-// Package leases keeps the times behind one copy of a singleton (S4): since when a leader has
-// known of each renewal, when a holder renews, and until when it may run. It is pure. Callers
-// pass the time of CLOCK_BOOTTIME, which includes suspension and cannot be set.
+// Package leases keeps the times that guarantee at most one running copy of a singleton (S4): when a leader learned of
+// each renewal, when a holder renews, and until when the holder may run its copy. It does no I/O and reads no clock.
+// Callers pass the time of CLOCK_BOOTTIME, which includes time in suspend and cannot be set.
 package leases
 
 import (
@@ -12,7 +12,7 @@ import (
 
 // Book records when a leader learned of each lease's last renewal. It is not safe for concurrent use.
 //
-// It is level-triggered. It records the first Look at a state with the renewal, which is never
+// Book is level-triggered: a renewal gets the time of the first Look at a state that includes it, which is never
 // before the renewal was applied. A late Look only lengthens the wait.
 type Book struct {
 	seen map[string]renewal
@@ -20,15 +20,15 @@ type Book struct {
 
 type renewal struct {
 	token, index uint64
-	logged       time.Duration // when the leader learned of the entry at index
-	at           time.Duration // likewise, or of a later Extend
+	loggedAt     time.Duration // when the leader learned of the entry at index
+	at           time.Duration // when the leader learned of the last renewal, in the log or by Extend
 }
 
-// TakeOffice makes every lease count as renewed now. A leader calls it after its first barrier
-// and before any Look: the state then has all renewals by earlier leaders, but not their times.
+// TakeOffice makes every lease count as renewed now. A new leader calls it after its first Raft barrier and before any
+// Look: the state then has all renewals by earlier leaders, but not their times.
 func (b *Book) TakeOffice() { b.seen = nil }
 
-// Look records new renewals and returns, by app, the time since the last one.
+// Look records the renewals that are new in leases, and returns, by app, the time since the last renewal.
 func (b *Book) Look(leases []topology.Lease, now time.Duration) map[string]topology.LeaseObs {
 	seen := make(map[string]renewal, len(leases))
 	obs := make(map[string]topology.LeaseObs, len(leases))
@@ -44,15 +44,15 @@ func (b *Book) Look(leases []topology.Lease, now time.Duration) map[string]topol
 	return obs
 }
 
-// Extend renews a lease without a log entry. The leader then confirms its term, and answers.
-// Inherited is the end of the log when it took office.
+// Extend renews a lease in the leader's memory, without a log entry. The leader must then confirm its term before it
+// answers the holder. inherited is the end of the log when the leader's term began.
 //
-// Extend reports false where a grant to another host may be on its way, which only an entry
-// defeats: after the grace, and before the first renewal of this term. It also does so if the
-// last entry is older than logEvery, unless that is 0.
+// Extend returns false if the renewal needs a log entry. That is so if a grant to another host may be under way, which
+// only an entry can prevent: after the grace period, and before the first logged renewal of this term. It is also so
+// if the last entry is older than logEvery, unless logEvery is 0.
 func (b *Book) Extend(l topology.Lease, inherited uint64, logEvery, now time.Duration) bool {
 	r := b.seen[l.App]
-	if r.token != l.Token || r.index <= max(inherited, l.Token) || now-r.at >= l.Timers.Grace || logEvery > 0 && now-r.logged >= logEvery {
+	if r.token != l.Token || r.index <= max(inherited, l.Token) || now-r.at >= l.Timers.Grace || logEvery > 0 && now-r.loggedAt >= logEvery {
 		return false
 	}
 	r.at = now
@@ -60,89 +60,92 @@ func (b *Book) Extend(l topology.Lease, inherited uint64, logEvery, now time.Dur
 	return true
 }
 
-// MaxGap is the longest time between two ticks of a holder. A longer gap means a pause, which
-// invalidates all its deadlines.
+// MaxGap is the longest allowed time between two calls of Holder.Tick. A longer gap means that the host or agent was
+// paused, which invalidates all lease deadlines of the holder.
 const MaxGap = 2 * time.Second
 
-// tick is the longest interval at which a holder reads its clock.
-const tick = 500 * time.Millisecond
+// maxTickInterval is the longest interval at which a holder reads its clock.
+const maxTickInterval = 500 * time.Millisecond
 
-// Holder decides when a host renews its leases: all in one request, as soon as one is due. It is not safe for concurrent use.
+// Holder decides when a host renews its leases. It renews all of them in one request, as soon as one is due. It is not
+// safe for concurrent use.
 type Holder struct {
-	began bool
-	last  time.Duration // of the last tick
-	life  int           // counts the pauses
-	asked map[string]asked
+	started  bool
+	lastTick time.Duration // the time of the last Tick
+	pauses   int           // counts the pauses of the host or agent
+	requests map[string]renewalRequest
 }
 
-type asked struct {
+type renewalRequest struct {
 	token uint64
 	at    time.Duration
 }
 
-// Sent is when a renewal was sent. The clock was read before.
+// Sent identifies a renewal request by the time that was read just before it was sent.
 type Sent struct {
-	at   time.Duration
-	life int
+	at     time.Duration
+	pauses int
 }
 
-// Tick holds the next steps of a holder.
+// Tick is the result of Holder.Tick: the things that the lease holder has to do next.
 type Tick struct {
-	// Paused says that the host, or its agent, stood still: every copy under a
-	// lease is to be killed, and its deadline forgotten, before Tick is called
-	// again. Nothing else is to be done.
+	// Paused is set if the host or its agent was paused. The caller must then kill every copy that runs under a lease,
+	// and forget its deadline, before it calls Tick again. The other fields are unset.
 	Paused bool
-	Ask    []topology.LeaseRef // to be renewed now
-	Sent   Sent                // of that request
-	Next   time.Duration       // tick again after so long at the latest; 0: when the leases have changed
+	Ask    []topology.LeaseRef // the leases to renew now
+	Sent   Sent                // identifies the request that renews Ask
+	Next   time.Duration       // the longest delay until the next Tick; 0 means only when the leases change
 }
 
-// Tick is called when Next has passed, or the leases have changed. Now must be
-// read just before, and the request be sent after.
+// Tick decides which of the held leases to renew. Call it when Tick.Next has passed or the leases have changed. Read
+// now just before the call, and send the request after it.
 func (h *Holder) Tick(now time.Duration, held []topology.HeldLease) Tick {
 	if len(held) == 0 { // without leases a pause is harmless
-		h.began, h.asked = false, nil
+		h.started, h.requests = false, nil
 		return Tick{}
 	}
-	gap := now - h.last
-	paused := h.began && (gap > MaxGap || gap < 0)
-	h.began, h.last = true, now
+
+	gap := now - h.lastTick
+	paused := h.started && (gap > MaxGap || gap < 0)
+	h.started, h.lastTick = true, now
 	if paused {
-		h.life++
-		h.asked = nil
+		h.pauses++
+		h.requests = nil
 		return Tick{Paused: true}
 	}
-	out := Tick{Sent: Sent{now, h.life}, Next: tick}
-	next := make(map[string]asked, len(held))
+
+	// All leases are renewed together once any of them is new or has used a third of its hold time.
+	out := Tick{Sent: Sent{now, h.pauses}, Next: maxTickInterval}
+	next := make(map[string]renewalRequest, len(held))
 	due := slices.ContainsFunc(held, func(l topology.HeldLease) bool {
-		a, ok := h.asked[l.App]
+		a, ok := h.requests[l.App]
 		return !ok || a.token != l.Token || now-a.at >= l.Hold/3
 	})
 	for _, l := range held {
-		a := h.asked[l.App]
+		a := h.requests[l.App]
 		if due {
-			a = asked{l.Token, now}
+			a = renewalRequest{l.Token, now}
 			out.Ask = append(out.Ask, topology.LeaseRef{App: l.App, Token: l.Token})
 		}
 		next[l.App] = a
 		out.Next = min(out.Next, a.at+l.Hold/3-now)
 	}
-	h.asked = next
+	h.requests = next
 	return out
 }
 
-// Missed repeats an unanswered request at the next tick. An agent that has just started knows
-// no other host yet, and its leases may end before their next regular renewal.
+// Missed records that a renewal request got no answer, so that the next Tick repeats it. An agent that has just
+// started knows no other host yet, and its leases could expire before their next regular renewal.
 func (h *Holder) Missed(s Sent, refs []topology.LeaseRef) {
 	for _, ref := range refs {
-		if h.asked[ref.App] == (asked{ref.Token, s.at}) && s.life == h.life {
-			delete(h.asked, ref.App)
+		if h.requests[ref.App] == (renewalRequest{ref.Token, s.at}) && s.pauses == h.pauses {
+			delete(h.requests, ref.App)
 		}
 	}
 }
 
-// Deadline returns the end of a lease that was renewed by the request s. It reports false if
-// the holder has paused since.
+// Deadline returns when a lease that was renewed by request s expires. It returns false if the holder has been paused
+// since.
 func (h *Holder) Deadline(s Sent, hold time.Duration) (time.Duration, bool) {
-	return s.at + hold, s.life == h.life
+	return s.at + hold, s.pauses == h.pauses
 }

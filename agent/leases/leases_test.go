@@ -92,7 +92,7 @@ func TestHolderRenewsThreeTimesAHold(t *testing.T) {
 	}
 }
 
-func TestPausedHolderForgetsWhatItWasPromised(t *testing.T) {
+func TestPauseInvalidatesLeaseDeadlines(t *testing.T) {
 	var h Holder
 	held := []topology.HeldLease{{App: "db", Token: 7, Hold: 10 * s}}
 	before := h.Tick(500*s, held)
@@ -123,7 +123,7 @@ func TestPausedHolderForgetsWhatItWasPromised(t *testing.T) {
 	}
 }
 
-func TestHolderAsksAgainWhereNobodyAnswered(t *testing.T) {
+func TestHolderRepeatsUnansweredRenewal(t *testing.T) {
 	var h Holder
 	held := []topology.HeldLease{{App: "db", Token: 7, Hold: 10 * s}}
 	first := h.Tick(100*s, held)

@@ -4,7 +4,7 @@ import (
 	"flag"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/mutanttest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/mutanttest"
 )
 
 var mutants = flag.Bool("mutants", false, "build each seeded bug of the action budget, and see it caught")
@@ -12,8 +12,8 @@ var mutants = flag.Bool("mutants", false, "build each seeded bug of the action b
 // seededBugs are defects of the action budget (S7), between the log and the host that spends it.
 // Each replaces Old, which occurs once in the file.
 var seededBugs = []mutanttest.Bug{
-	{Name: "budget not escrowed", File: "consensus/topology/action_budget.go", Old: "left.lent()+c.Tokens > total", New: "c.Tokens > total"},
-	{Name: "a permit counts from when it is given", File: "agent/leases/loans.go", Old: "fast(topology.BudgetWindow + l.Time*10/9)", New: "topology.BudgetWindow"},
+	{Name: "budget not escrowed", File: "consensus/topology/action_budget.go", Old: "left.tokensInUse()+c.Tokens > total", New: "c.Tokens > total"},
+	{Name: "a permit counts from when it is given", File: "agent/leases/loans.go", Old: "onFastClock(topology.BudgetWindow + l.Time*10/9)", New: "topology.BudgetWindow"},
 	{Name: "no token is needed", File: "agent/mesh/permit.go", Old: "if loan.Tokens == 0 {", New: "if loan.Tokens < 0 {"},
 }
 

@@ -5,19 +5,19 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// Contact records whether this host's reports reach a leader. Blocking reads follow it, so that
-// one loop of a host searches for the leader and not three. It is safe for concurrent use.
+// Contact records whether this host's reports reach a leader. Blocking reads wait on it after a failure, so that only
+// the report loop searches for the leader. It is safe for concurrent use.
 type Contact struct {
 	pace    Pace
 	doubted chan struct{} // cap 1
 
 	mu       sync.Mutex
 	reported time.Time     // when a leader last received a report
-	every    time.Duration // the heartbeat that was agreed then
+	every    time.Duration // the report interval that was agreed then
 	restored chan struct{} // closed at the next report that a leader receives
 }
 
@@ -35,16 +35,16 @@ func (c *Contact) Reported(every time.Duration) {
 	c.restored = make(chan struct{})
 }
 
-// Holds reports whether the leader's last answer is recent enough for this host not to count as
-// silent.
+// Holds reports whether this host is in contact with a leader: the last answer is recent enough for the host not to
+// count as silent.
 func (c *Contact) Holds() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !c.reported.IsZero() && Reports(Silence(time.Since(c.reported), c.every))
 }
 
-// Overdue returns a time without an answer of the leader, less the part by which this host's
-// heartbeat is longer than ReportEvery.
+// Overdue scales the time silent, for which the leader has not answered, to a small mesh. It subtracts the amount by
+// which this host's report interval exceeds ReportEvery.
 func (c *Contact) Overdue(silent time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -58,18 +58,18 @@ func (c *Contact) ReadWait() time.Duration {
 	return AssignmentsWait / ReportEvery * c.every
 }
 
-// Doubted delivers a signal when a blocking read has failed, so that a report checks the leader
+// Doubted returns a channel that is signalled when a blocking read has failed, so that a report can check the leader
 // before the next heartbeat.
 func (c *Contact) Doubted() <-chan struct{} { return c.doubted }
 
-// AwaitRetry waits after a failed blocking read: for least, and in a larger mesh also until a
-// report gets through or the longest pause between retries is over.
+// AwaitRetry waits before a failed blocking read is retried. It waits for least. In a larger mesh it also waits until a
+// report reaches the leader, or the longest retry pause has passed.
 func (c *Contact) AwaitRetry(ctx context.Context, least time.Duration) {
 	c.mu.Lock()
 	restored := c.restored
 	c.mu.Unlock()
-	notify.Send(c.doubted)
-	longest := time.After(pause.Jitter(min(c.pace.PerHost(retryLastPerHost), 2*maxRetry)))
+	wakeup.Send(c.doubted)
+	longest := time.After(sleep.Jitter(min(c.pace.PerHost(retryLastPerHost), 2*maxRetry)))
 	select {
 	case <-ctx.Done():
 	case <-time.After(least):

@@ -5,8 +5,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// Cordons returns the cordoned hosts among members. It returns none if the mesh has too many hosts
-// out of service to do without them; see topology.CordonsApply.
+// Cordons returns the cordoned hosts among members. It returns none if so many hosts are out of service that the mesh
+// must ignore cordons; see topology.CordonsApply.
 func Cordons(members []gossip.Member) (cordons map[string]topology.Cordon) {
 	hosts, impaired := 0, 0
 	for _, m := range members {

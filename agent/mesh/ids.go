@@ -9,7 +9,7 @@ import (
 	"fmt"
 )
 
-// NewID makes an id that no two meshes or hosts share.
+// NewID returns a random id that is unique across meshes and hosts.
 func NewID() string {
 	b := make([]byte, 10)
 	rand.Read(b) //nolint:errcheck // never fails

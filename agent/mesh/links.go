@@ -17,17 +17,17 @@ type Dialer interface {
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// Links reaches the mesh ports of other hosts with this host's identity. It is
-// safe for concurrent use; connections are kept and shared.
+// Links connects to the mesh ports of other hosts with this host's identity. It keeps and shares its connections, and is
+// safe for concurrent use.
 type Links struct {
 	id     *trust.Identity
 	net    Dialer
 	HTTP   *http.Transport
-	Bulk   *http.Transport // for packages: on connections of their own, so that nothing urgent queues behind them
-	silent silentAddrs     // for hosts that cannot be reached
+	Bulk   *http.Transport   // for packages, on separate connections so that no urgent request queues behind them
+	silent unresponsiveAddrs // for hosts that cannot be reached
 
-	workers, workersBulk *http.Transport // as HTTP and Bulk, for toWorker
-	// Refuse returns an error for a peer that must not be used; nil accepts any member.
+	workers, workersBulk *http.Transport // like HTTP and Bulk, for requests to workers
+	// Refuse returns an error for a remote host that must not be used. If it is nil, any member is accepted.
 	Refuse func(tls.ConnectionState) error
 	// Slowdown returns the factor by which a handshake may take longer; see overload.Meter.
 	Slowdown func() int
@@ -35,28 +35,28 @@ type Links struct {
 	Handshake func(took time.Duration)
 }
 
-// BulkFrame is the size of a frame on the bulk connections. With its header it fills four records of
-// TLS. A frame of the default size overflows one record, and so takes two packets. Larger frames
-// would make a slow link look stalled.
+// BulkFrame is the HTTP/2 frame size on the bulk connections. With its header, a frame fills exactly four TLS records. A
+// frame of the default size overflows one record, and so takes two packets. Larger frames would make a slow link look
+// stalled.
 const BulkFrame = 64<<10 - 9
 
 // NewLinks returns Links that have no connection yet.
 func NewLinks(id *trust.Identity, network Dialer) *Links {
 	l := &Links{id: id, net: network, Slowdown: func() int { return 1 }, Handshake: func(time.Duration) {}}
-	l.HTTP, l.Bulk = l.transport(), l.bulkTransport()
-	l.workers, l.workersBulk = l.forWorkers(l.transport()), l.forWorkers(l.bulkTransport())
+	l.HTTP, l.Bulk = l.newTransport(), l.newBulkTransport()
+	l.workers, l.workersBulk = l.transportForWorkers(l.newTransport()), l.transportForWorkers(l.newBulkTransport())
 	return l
 }
 
-func (l *Links) bulkTransport() *http.Transport {
-	t := l.transport()
+func (l *Links) newBulkTransport() *http.Transport {
+	t := l.newTransport()
 	t.IdleConnTimeout = 10 * time.Second
 	// On a slow network, a read of a megabyte takes longer than the usual ping timeout.
 	t.HTTP2 = &http.HTTP2Config{SendPingTimeout: 15 * time.Second, PingTimeout: 15 * time.Second, MaxReadFrameSize: BulkFrame}
 	return t
 }
 
-func (l *Links) transport() *http.Transport {
+func (l *Links) newTransport() *http.Transport {
 	t := l.id.HTTPTransport()
 	t.DialTLSContext = func(ctx context.Context, _, addr string) (net.Conn, error) {
 		return l.Dial(ctx, addr, trust.ALPNH2)
@@ -70,8 +70,8 @@ func (l *Links) transport() *http.Transport {
 	return t
 }
 
-// Dial opens a connection to the mesh port at addr that speaks one of protos, checked
-// to be a member of this mesh and no worker.
+// Dial opens a connection to the mesh port at addr, with one of the ALPN protocols protos. It verifies that the other
+// end is a member of this mesh, and not a worker.
 func (l *Links) Dial(ctx context.Context, addr string, protos ...string) (net.Conn, error) {
 	return l.dial(ctx, addr, l.id.ClientTLS(protos...))
 }
@@ -81,6 +81,7 @@ func (l *Links) dial(ctx context.Context, addr string, cfg *tls.Config) (net.Con
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second*time.Duration(l.Slowdown()))
 	defer cancel()
 	tc, begun := tls.Client(conn, cfg), time.Now()
@@ -88,6 +89,7 @@ func (l *Links) dial(ctx context.Context, addr string, cfg *tls.Config) (net.Con
 	if l.Handshake(time.Since(begun)); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
+
 	if l.Refuse != nil {
 		if err := l.Refuse(tc.ConnectionState()); err != nil {
 			return nil, errors.Join(err, tc.Close())

@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// Membership holds the connections that every role of the agent is given. Each is safe
-// for concurrent use.
+// Membership bundles this host's connections to its mesh, which every role of the agent needs. Each field is safe for
+// concurrent use.
 type Membership struct {
 	Self   *Self
 	Pool   *gossip.Pool

@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
 // Bounds on the notes of one host, since reports are untrusted.
@@ -18,12 +18,12 @@ const (
 	maxNoteSize = 300
 )
 
-// Notes holds why this host cannot work as it should. Each part of the agent
-// sets and clears its own note. The host reports them to the leader, which shows
-// them joined as api.Host.Note. It is safe for concurrent use and never blocks.
+// Notes holds the reasons why this host cannot work as it should. Each part of the agent sets and clears its own note.
+// The host reports the notes to the leader, which shows them joined as api.Host.Note. Notes is safe for concurrent use
+// and never blocks.
 type Notes struct {
 	log     *slog.Logger
-	changed chan<- struct{} // cap 1: a report would carry other notes
+	changed chan<- struct{} // cap 1: signalled when the notes change
 
 	mu    sync.Mutex
 	notes map[string][]api.Note // by the part that set them
@@ -62,7 +62,7 @@ func (n *Notes) Replace(part string, notes ...api.Note) {
 		delete(n.notes, part)
 		n.log.Info("host note cleared", "part", part)
 	}
-	notify.Send(n.changed)
+	wakeup.Send(n.changed)
 }
 
 // All returns the notes, ordered by part.
@@ -86,7 +86,7 @@ func NoteTexts(notes []api.Note) (texts []string) {
 	return texts
 }
 
-// NotesOf gives texts a kind.
+// NotesOf returns a note of the given kind for each text.
 func NotesOf(kind api.TroubleKind, texts ...string) (notes []api.Note) {
 	for _, text := range texts {
 		notes = append(notes, api.Note{Kind: kind, Text: text})
@@ -94,7 +94,8 @@ func NotesOf(kind api.TroubleKind, texts ...string) (notes []api.Note) {
 	return notes
 }
 
-// ShowNotes returns the fields Notes and Note of an api.Host: each note once, and within bounds.
+// ShowNotes returns the fields Notes and Note of an api.Host. It drops duplicates, and limits the number and length of
+// the notes.
 func ShowNotes(notes []api.Note) (shown []api.Note, line string) {
 	for _, n := range notes {
 		if r := []rune(n.Text); len(r) > maxNoteSize {

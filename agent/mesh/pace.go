@@ -3,49 +3,49 @@ package mesh
 import "time"
 
 const (
-	// heartbeatPerHost limits the heartbeats of a whole mesh to 100 a second, until a heartbeat is
-	// slowHeartbeat. A longer one would delay the recovery from a lost host too much.
+	// heartbeatPerHost, times the number of hosts, is the report interval. That limits a whole mesh to 100 reports a
+	// second, up to the interval slowHeartbeat. A longer one would delay the recovery from a lost host too much.
 	heartbeatPerHost = 10 * time.Millisecond
 	slowHeartbeat    = 30 * time.Second
 	// MaxHeartbeat bounds the time between two reports, whatever a host or a leader asks for.
 	MaxHeartbeat = time.Minute
 
-	// A failed request for the leader is repeated after retryFirst. In a larger mesh the pause
-	// starts at retryFirstPerHost for each host, and doubles up to retryLastPerHost.
+	// A failed request to the leader is retried after retryFirst. In a larger mesh the pause starts at retryFirstPerHost
+	// times the number of hosts, and doubles up to retryLastPerHost times that number.
 	retryFirst        = 300 * time.Millisecond
 	retryFirstPerHost = time.Millisecond
 	retryLastPerHost  = 25 * time.Millisecond
 	maxRetry          = 20 * time.Second
 )
 
-// Pace sets how often this host does periodic work and how long it waits for answers. Both grow
-// with the mesh, so that the leader's load stays bounded, and with this host's slowdown.
+// Pace sets how often this host does periodic work, and how long it waits for answers. Both times grow with the mesh, so
+// that the leader's load stays bounded. They also grow with this host's slowdown, the factor by which it is overloaded.
 type Pace struct {
 	Hosts    func() int
 	Slowdown func() int // see overload.Meter
 }
 
-// Stretch returns d times the slowdown.
+// Stretch returns d times this host's current slowdown factor.
 func (p Pace) Stretch(d time.Duration) time.Duration { return d * time.Duration(p.Slowdown()) }
 
-// PerHost returns d for each host of the mesh, stretched. It is the pause after work whose cost
-// grows with the mesh.
+// PerHost returns d times the number of hosts and the slowdown factor. Use it for the pause after work whose cost grows
+// with the mesh.
 func (p Pace) PerHost(d time.Duration) time.Duration { return p.Stretch(d * time.Duration(p.Hosts())) }
 
-// Heartbeat returns the time between two reports of a host that has no change to report:
-// ReportEvery up to 200 hosts.
+// Heartbeat returns the time between two reports of a host that has no change to report. It is ReportEvery in a mesh of
+// up to 200 hosts.
 func (p Pace) Heartbeat() time.Duration {
 	return min(p.Stretch(min(max(ReportEvery, time.Duration(p.Hosts())*heartbeatPerHost), slowHeartbeat)), MaxHeartbeat)
 }
 
-// Retry returns the mean pause after so many failed requests in a row.
+// Retry returns the mean pause before a retry, after the given number of consecutive failures.
 func (p Pace) Retry(failures int) time.Duration {
 	first := max(p.Stretch(retryFirst), p.PerHost(retryFirstPerHost))
 	return min(first<<min(max(failures-1, 0), 8), max(first, p.PerHost(retryLastPerHost)), maxRetry)
 }
 
-// Patience returns how much longer than a heartbeat a report may take. The leader of a large mesh
-// has bursts of work, and a host that gives up adds a TLS handshake to them.
+// Patience returns the extra time, beyond a heartbeat interval, that a report may take before it times out. The leader
+// of a large mesh has bursts of work, and a host that gives up adds a TLS handshake to them.
 func (p Pace) Patience() time.Duration {
 	return min(time.Duration(p.Hosts())*retryLastPerHost, maxRetry)
 }

@@ -7,12 +7,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Charge turns a permit into the entries that the Raft log has for it: lend takes a token from
-// the action budget, and act commits the action that spends it. A refused action returns its
-// token.
+// Charge grants a permit for a reflex action through two Raft entries: lend takes a token from the action budget, and
+// act commits the action that spends it. If the action is refused, Charge returns the token to the budget.
 //
-// The leader calls Charge for POST /v1/permit. A host calls it itself, over POST /v1/loan and
-// POST /v1/act, if the leader is of the first release.
+// The leader calls Charge for POST /v1/permit. If the leader runs the first release, the asking host calls Charge
+// itself, over POST /v1/loan and POST /v1/act.
 func Charge(req api.PermitRequest, lend func(api.LoanRequest) (api.LoanResponse, error), act func(a api.ActRequest, key string) error) (api.Permit, error) {
 	a := req.Action
 	loan, err := lend(api.LoanRequest{Host: a.Host, Boot: req.Boot, Tokens: 1, Key: req.Key, For: []topology.RuleRef{{Rule: a.Rule, Stage: a.Stage}}})
@@ -22,12 +21,14 @@ func Charge(req api.PermitRequest, lend func(api.LoanRequest) (api.LoanResponse,
 	if loan.Tokens == 0 {
 		return api.Permit{Denied: cmp.Or(loan.Why, "the leader has no token"), Hosts: loan.Hosts}, nil
 	}
+
 	permit := api.Permit{ValidMS: loan.TimeMS, Hosts: loan.Hosts}
-	// An action that the host performs needs an entry only while its rule is on trial, to
-	// order it against the end of the trial.
+	// An action that the host performs needs a Raft entry only during its rule's staged rollout, to order the action
+	// against the end of that rollout.
 	if a.Op == api.ActNote && a.Stage == 0 {
 		return permit, nil
 	}
+
 	a.Loan = loan.ID
 	if err = act(a, "act/"+a.Host+"/"+req.Key); err == nil {
 		return permit, nil

@@ -10,36 +10,36 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// The pace of port probes.
+// The timing of port probes.
 const (
 	TryTimeout = 2 * time.Second // for one port to answer
 	roundGap   = time.Second     // minimum between two rounds of probes
 	RecheckGap = 10 * time.Second
 
-	roundGapPerHost = 20 * time.Millisecond // each round orders all hosts anew
+	roundGapPerHost = 20 * time.Millisecond // minimum pause for each host of the mesh, since each round sorts all hosts again
 )
 
 // PortProber probes the ports of other hosts, as package reach plans it. The leader compares
 // the results of all hosts.
 type PortProber struct {
-	name    string
-	pool    *gossip.Pool
-	net     Dialer
-	links   *Links
-	pace    Pace
-	log     *slog.Logger
-	changed chan<- struct{}   // cap 1: a report would carry another result
-	wake    chan struct{}     // cap 1
-	missed  func(host string) // see NewPortProber
-	calls   sync.WaitGroup
+	name              string
+	pool              *gossip.Pool
+	net               Dialer
+	links             *Links
+	pace              Pace
+	log               *slog.Logger
+	changed           chan<- struct{}   // cap 1: signalled when the result changes
+	wake              chan struct{}     // cap 1
+	onMeshPortFailure func(host string) // see NewPortProber
+	calls             sync.WaitGroup
 
-	mu      sync.Mutex
-	book    reach.Book
-	doubted time.Time
+	mu          sync.Mutex
+	book        reach.Book
+	lastRecheck time.Time
 }
 
 // NewPortProber returns a PortProber that signals each new result on changed. It calls missed after
@@ -47,7 +47,7 @@ type PortProber struct {
 func NewPortProber(m Membership, changed chan<- struct{}, missed func(host string), log *slog.Logger) *PortProber {
 	return &PortProber{
 		name: m.Self.Name, pool: m.Pool, net: m.Links.net, links: m.Links, pace: m.Pace, log: log,
-		changed: changed, missed: missed, wake: make(chan struct{}, 1),
+		changed: changed, onMeshPortFailure: missed, wake: make(chan struct{}, 1),
 	}
 }
 
@@ -57,18 +57,20 @@ func (r *PortProber) Run(ctx context.Context) error {
 	for {
 		gossiped, now := r.pool.Changed(), time.Now()
 		var tries []reach.Try
-		if r.pace.Slowdown() == 1 { // else the timeouts of probes would blame the ports
+		if r.pace.Slowdown() == 1 { // an overloaded host's probes would time out on healthy ports
 			tries = RingOf(r.pool.Members(), now).Tries(r.name)
 		}
+
 		r.mu.Lock()
 		due := r.book.Due(tries, now)
 		next := r.book.Next(now)
 		r.mu.Unlock()
 		for _, t := range due {
 			to, _ := gossip.Find(r.pool.Members(), t.Host)
-			r.calls.Go(func() { r.try(ctx, t, to) })
+			r.calls.Go(func() { r.probe(ctx, t, to) })
 		}
-		if !pause.For(ctx, max(roundGap, r.pace.PerHost(roundGapPerHost))) {
+
+		if !sleep.For(ctx, max(roundGap, r.pace.PerHost(roundGapPerHost))) {
 			return nil
 		}
 		select {
@@ -81,22 +83,23 @@ func (r *PortProber) Run(ctx context.Context) error {
 	}
 }
 
-// tryFailed is how long a failed host is still probed: a host with a closed gossip port keeps
-// failing and returning.
-const tryFailed = time.Minute
+// probeFailedFor is how long a failed host is still probed, because a host with a closed gossip port keeps failing and
+// returning.
+const probeFailedFor = time.Minute
 
-// RingOf orders the hosts that gossip calls alive, or did a moment ago.
+// RingOf returns the ring that decides which hosts probe each other. It has the hosts that gossip sees alive, and those
+// that failed a moment ago.
 func RingOf(members []gossip.Member, now time.Time) reach.Ring {
 	var hosts []reach.Host
 	for _, m := range members {
-		if m.Status == gossip.StatusAlive || m.Status == gossip.StatusFailed && now.Sub(m.Since) < tryFailed {
+		if m.Status == gossip.StatusAlive || m.Status == gossip.StatusFailed && now.Sub(m.Since) < probeFailedFor {
 			hosts = append(hosts, reach.Host{Name: m.Name, Server: m.Tags[TagNATS] != "" && m.Tags[TagTried] != ""})
 		}
 	}
 	return reach.NewRing(hosts)
 }
 
-func (r *PortProber) try(ctx context.Context, t reach.Try, to gossip.Member) {
+func (r *PortProber) probe(ctx context.Context, t reach.Try, to gossip.Member) {
 	var err error
 	switch t.Port {
 	case reach.Gossip, reach.GossipUDP:
@@ -104,28 +107,30 @@ func (r *PortProber) try(ctx context.Context, t reach.Try, to gossip.Member) {
 	default:
 		err = r.connect(ctx, portAddr(to, t.Port))
 		if t.Port == reach.Mesh && ctx.Err() == nil {
-			r.links.silent.note(portAddr(to, t.Port), err == nil, time.Now())
+			r.links.silent.record(portAddr(to, t.Port), err == nil, time.Now())
 		}
 	}
 	if ctx.Err() != nil {
 		return
 	}
+
 	r.mu.Lock()
-	news, missed := r.book.Note(t, err == nil, time.Now())
+	changed, missed := r.book.Note(t, err == nil, time.Now())
 	r.mu.Unlock()
 	if err != nil {
-		notify.Send(r.wake) // it is due again soon
+		wakeup.Send(r.wake) // it is due again soon
 	}
 	if err != nil && t.Port == reach.Mesh {
-		r.missed(t.Host)
+		r.onMeshPortFailure(t.Host)
 	}
-	if !news {
+
+	if !changed {
 		return
 	}
 	if missed {
 		r.log.Warn("another host cannot be reached", "host", t.Host, "port", PortNumber(to, t.Port), "kind", t.Port, "error", err)
 	}
-	notify.Send(r.changed)
+	wakeup.Send(r.changed)
 }
 
 // connect opens a connection and closes it.
@@ -143,10 +148,10 @@ func (r *PortProber) connect(ctx context.Context, addr string) error {
 func (r *PortProber) Recheck() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if now := time.Now(); now.Sub(r.doubted) >= RecheckGap {
-		r.doubted = now
+	if now := time.Now(); now.Sub(r.lastRecheck) >= RecheckGap {
+		r.lastRecheck = now
 		r.book.Doubt(now)
-		notify.Send(r.wake)
+		wakeup.Send(r.wake)
 	}
 }
 

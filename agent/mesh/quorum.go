@@ -9,24 +9,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// Servers lists the Raft servers as this host knows them without a leader. A server is healthy if
-// gossip calls its host alive. A host outside the Raft configuration takes each server that gossip
-// knows for a voter.
+// Servers lists the Raft servers as this host knows them, without asking a leader. A server is healthy if gossip sees
+// its host alive. A host outside the Raft configuration counts each server that gossip knows as a voter.
 func (r *Router) Servers() []api.Peer {
-	list, _ := r.servers(r.KnownState)
+	list, _ := r.listServers(r.KnownState)
 	return list
 }
 
-// loggedState is the state after the log of a server, up to an index.
-type loggedState struct {
+// raftLogStateCache caches the state that results from a Raft server's log up to the index end.
+type raftLogStateCache struct {
 	node  *consensus.Node
 	end   uint64
 	state *topology.State
 }
 
-// KnownState returns the state of the mesh as this host's Raft server has it; an empty one if
-// there is no server. A restarted server applies no entry before it hears a leader, so until then
-// this is the state after its whole log.
+// KnownState returns the state of the mesh as this host's Raft server has it, or an empty state if there is no server. A
+// restarted server applies no entry until it hears from a leader, so until then KnownState replays the whole log.
 func (r *Router) KnownState() *topology.State {
 	node := r.raft.Node()
 	if node == nil {
@@ -36,10 +34,12 @@ func (r *Router) KnownState() *topology.State {
 	if !InQuorum(st) {
 		return topology.New()
 	}
+
 	if st.Leader || !node.Vacant().IsZero() && node.State().MeshID() != "" {
 		r.logged.Store(nil)
 		return node.State()
 	}
+
 	if last := r.logged.Load(); last != nil && last.node == node && last.end == st.LogEnd {
 		return last.state
 	}
@@ -47,12 +47,13 @@ func (r *Router) KnownState() *topology.State {
 	if err != nil {
 		return node.State()
 	}
-	r.logged.Store(&loggedState{node, st.LogEnd, state})
+	r.logged.Store(&raftLogStateCache{node, st.LogEnd, state})
 	return state
 }
 
-// servers also reports whether gossip knows the hosts of all of them. roster names the others.
-func (r *Router) servers(roster func() *topology.State) (list []api.Peer, known bool) {
+// listServers is like Servers, and also reports whether gossip knows the hosts of all servers. It calls roster to name the
+// hosts that gossip does not know.
+func (r *Router) listServers(roster func() *topology.State) (list []api.Peer, known bool) {
 	if node := r.raft.Node(); node != nil {
 		if st := node.Status(); InQuorum(st) {
 			return configuredServers(st, roster, r.pool.Members(), r.self.Name)
@@ -67,9 +68,9 @@ func (r *Router) servers(roster func() *topology.State) (list []api.Peer, known 
 	return list, false
 }
 
-// configuredServers finds the host of each server of a configuration: in gossip, or else in the
-// roster, because a restarted agent has forgotten the failed hosts. An address stands for a host
-// that neither names.
+// configuredServers finds the host of each server in a Raft configuration. It looks in gossip and then in the roster,
+// because a restarted agent's gossip has forgotten the failed hosts. If neither has the host, the server's address
+// serves as its name.
 func configuredServers(st consensus.Status, roster func() *topology.State, members []gossip.Member, self string) (list []api.Peer, known bool) {
 	known = true
 	for _, p := range st.Peers {
@@ -111,9 +112,9 @@ func quorumOf(servers []api.Peer) api.Quorum {
 	return q
 }
 
-// QuorumGone reports whether waiting for an election is useless. It is false while a leader is
-// heard, and while gossip may still be finding the voters after the start of this agent. A host
-// outside the Raft configuration leaves the verdict to any server that is alive.
+// QuorumGone reports whether so many voters are lost that waiting for an election is useless. It is false while a leader
+// answers, and while the gossip of a newly started agent may still find the voters. On a host outside the Raft
+// configuration, it is false while any Raft server is alive.
 func (r *Router) QuorumGone() bool {
 	if node := r.raft.Node(); node != nil && InQuorum(node.Status()) {
 		if node.Status().LeaderAddr != "" {
@@ -122,7 +123,8 @@ func (r *Router) QuorumGone() bool {
 	} else if r.Contact.Holds() || slices.ContainsFunc(r.pool.Tagged(TagRaftID), func(m gossip.Member) bool { return m.Name != r.self.Name }) {
 		return false
 	}
-	servers, known := r.servers(topology.New) // the count needs no names
+
+	servers, known := r.listServers(topology.New) // the count needs no names
 	_, silent := r.Hint.Heard()
 	return quorumOf(servers).Gone() && (known || silent >= LeaderTimeout)
 }

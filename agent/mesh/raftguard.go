@@ -13,74 +13,73 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// The purposes of the messages that open a connection of trust.ALPNRaftProved.
+// The signing purposes of the handshake messages on a trust.ALPNRaftProved connection.
 const (
 	raftCall    = "raft call"
 	raftAnswer  = "raft answer"
 	raftVerdict = "raft verdict" // follows an answer with a Tail
 )
 
-// raftHello names the Raft server of its sender.
+// raftHello is the handshake message in which each end of a Raft connection names its server.
 type raftHello struct {
 	Server     string `json:"server"`
 	Recoveries uint64 `json:"recoveries,omitempty"` // of its log, see topology.Recoveries
 
-	// A caller that is the only voter sets Alone. A non-voter then answers with its Tail, and gets the
-	// verdict whether its log has diverged.
+	// A caller that is the only voter sets Alone. A non-voter then answers with the Tail of its log, and the caller
+	// tells it whether that log has diverged.
 	Alone bool            `json:"alone,omitempty"`
 	Tail  *consensus.Tail `json:"tail,omitempty"`
 }
 
 // raftPeer is the other end of a Raft connection.
 type raftPeer struct {
-	hostID string // from its certificate
-	server string // the id that it claims, or that was dialled; empty for a caller of an earlier release
-	sealed bool   // it has proved that it holds the authority's key
-	calls  bool   // it has opened the connection
+	hostID    string // from its certificate
+	server    string // the id that it claims, or that was dialled; empty for a caller of an earlier release
+	provedKey bool   // the peer has proved that it holds the key of the mesh's CA
+	isCaller  bool   // the peer opened the connection
 
 	recoveries uint64
 }
 
-// raftView is this host's knowledge of the Raft servers.
-type raftView struct {
-	strict bool             // every server of the mesh proves itself
-	blind  bool             // this host has neither a log nor assignments, so strict is unknown
-	status consensus.Status // of its server
+// raftAdmissionView holds what this host needs to know to admit or refuse a Raft connection.
+type raftAdmissionView struct {
+	requiresProof bool             // every Raft server of the mesh must prove that it holds the CA's key
+	levelUnknown  bool             // this host has neither a log nor assignments, so requiresProof is unknown
+	status        consensus.Status // of its server
 
 	recoveries uint64 // of its log, or of its assignments while the log is empty
 }
 
-// check returns why a peer may not speak Raft with this host.
+// checkPeer returns an error if a peer may not exchange Raft traffic with this host.
 //
-// A caller leads or campaigns, so it has the log and the authority's key in it. That proof needs no
-// configuration: it works for a server whose log is empty or old. A server that is called may have
-// no log yet. Its id names its host; an id of an earlier release does not, but that server has the key.
-func (v raftView) check(p raftPeer) error {
+// A peer that opens a connection leads or campaigns, so it has the log, which contains the CA's key. Proving that key
+// needs no Raft configuration, so it works even if this server's log is empty or old. A peer that is dialled may have no
+// log yet, but its server id names its host. An id from an earlier release does not, but such a server has the key.
+func (v raftAdmissionView) checkPeer(p raftPeer) error {
 	host := consensus.HostOf(p.server)
 	switch {
 	case host != "" && host != p.hostID:
 		return fmt.Errorf("raft server %s belongs to another host", p.server)
 	case p.recoveries != v.recoveries:
 		return fmt.Errorf("the mesh was recovered %d times by the log of raft server %s, and %d times by this host's", p.recoveries, p.server, v.recoveries)
-	case p.server == "" && !v.strict && !v.blind:
+	case p.server == "" && !v.requiresProof && !v.levelUnknown:
 		return nil
-	case p.calls && !p.sealed, !p.calls && !p.sealed && host == "" && v.strict:
+	case p.isCaller && !p.provedKey, !p.isCaller && !p.provedKey && host == "" && v.requiresProof:
 		return errors.New("the host has not proved that it is a raft server")
-	case v.excludes(p.server):
+	case v.excludesServer(p.server):
 		return fmt.Errorf("raft server %s is not in the configuration", p.server)
 	}
 	return nil
 }
 
-// excludes reports whether this host knows the present configuration, and that it lacks a server.
-// A follower that catches up may not have the entry that added its leader yet.
-func (v raftView) excludes(server string) bool {
+// excludesServer reports whether this host has the current Raft configuration, and server is not in it. It never excludes the
+// leader, because a follower that catches up may lack the entry that added that server.
+func (v raftAdmissionView) excludesServer(server string) bool {
 	return FreshVoter(v.status) && server != v.status.LeaderID &&
 		!slices.ContainsFunc(v.status.Peers, func(p consensus.Peer) bool { return p.ID == server })
 }
 
-// AuthorityOf returns the mesh's authority from the log of a Raft server. It is the zero value if
-// node is nil or has no log yet.
+// AuthorityOf returns the mesh's CA from the log of a Raft server. It is the zero value if node is nil or has no log yet.
 func AuthorityOf(node *consensus.Node) trust.Authority {
 	if node == nil {
 		return trust.Authority{}
@@ -88,20 +87,20 @@ func AuthorityOf(node *consensus.Node) trust.Authority {
 	return AuthorityIn(node.Founded())
 }
 
-// AuthorityIn returns the mesh's authority from a state.
+// AuthorityIn returns the mesh's CA from a state.
 func AuthorityIn(state *topology.State) trust.Authority {
 	t := state.Trust()
 	return trust.Authority{CertPEM: t.CACert, KeyPEM: t.CAKey}
 }
 
-// raftView returns this host's present knowledge of the Raft servers.
-func (r *Roster) raftView() raftView {
+// raftAdmissionView returns the facts by which this host currently admits Raft connections.
+func (r *Roster) raftAdmissionView() raftAdmissionView {
 	held := r.assignments.Current()
-	v := raftView{strict: held.Level >= topology.AccessLevel, blind: held.MeshID == ""}
+	v := raftAdmissionView{requiresProof: held.Level >= topology.AccessLevel, levelUnknown: held.MeshID == ""}
 	if node := r.raft.Node(); node != nil {
 		founded := node.Founded()
-		v.strict = v.strict || founded.Level() >= topology.AccessLevel
-		v.blind = v.blind && founded.MeshID() == ""
+		v.requiresProof = v.requiresProof || founded.Level() >= topology.AccessLevel
+		v.levelUnknown = v.levelUnknown && founded.MeshID() == ""
 		v.status = node.Status()
 	}
 	v.recoveries = topology.Recoveries(cmp.Or(v.status.LogEnd, held.Index))
@@ -109,29 +108,33 @@ func (r *Roster) raftView() raftView {
 }
 
 func (r *Roster) raftHello() raftHello {
-	v := r.raftView()
+	v := r.raftAdmissionView()
 	voters, votes := v.status.Voters()
 	return raftHello{Server: r.raft.ServerID(), Recoveries: v.recoveries, Alone: votes && voters == 1}
 }
 
-// admitRaft identifies the caller of an accepted connection, and answers it if it is admitted.
-func (r *Roster) admitRaft(ctx context.Context, conn *tls.Conn) (p raftPeer, err error) {
+// handshakeInboundRaft runs the handshake of an accepted Raft connection. It identifies the caller, and answers it if it is
+// admitted.
+func (r *Roster) handshakeInboundRaft(ctx context.Context, conn *tls.Conn) (p raftPeer, err error) {
 	cs := conn.ConnectionState()
 	if why := r.Stranger(cs); why != "" {
 		return p, errors.New(why)
 	}
-	p = raftPeer{hostID: CertID(cs.PeerCertificates[0]), calls: true}
+
+	p = raftPeer{hostID: CertID(cs.PeerCertificates[0]), isCaller: true}
 	if cs.NegotiatedProtocol != trust.ALPNRaftProved {
-		return p, r.raftView().check(p)
+		return p, r.raftAdmissionView().checkPeer(p)
 	}
+
 	var hello raftHello
-	if p.sealed, err = r.self.Identity.Receive(conn, raftCall, &hello); err != nil {
+	if p.provedKey, err = r.self.Identity.Receive(conn, raftCall, &hello); err != nil {
 		return p, err
 	}
 	p.server, p.recoveries = hello.Server, hello.Recoveries
-	if err := r.raftView().check(p); err != nil {
+	if err := r.raftAdmissionView().checkPeer(p); err != nil {
 		return p, err
 	}
+
 	node, answer := r.raft.Node(), r.raftHello()
 	if node != nil && hello.Alone {
 		if _, votes := node.Status().Voters(); !votes {
@@ -141,18 +144,19 @@ func (r *Roster) admitRaft(ctx context.Context, conn *tls.Conn) (p raftPeer, err
 	if err := trust.Send(conn, AuthorityOf(node), raftAnswer, answer); err != nil || answer.Tail == nil {
 		return p, err
 	}
+
 	var diverged bool
 	if _, err := r.self.Identity.Receive(conn, raftVerdict, &diverged); err != nil || !diverged {
 		return p, err
 	}
-	return p, errors.Join(errDiverged, r.raft.drop(ctx, node, errDiverged.Error()))
+	return p, errors.Join(errDiverged, r.raft.discardServer(ctx, node, errDiverged.Error()))
 }
 
 var errDiverged = errors.New("the log of the only voter was put back from a backup, and the non-voter has other entries")
 
-// greetRaft proves this host's server on a connection that it has opened, and checks that the peer
-// is the server that is meant.
-func (r *Roster) greetRaft(conn *tls.Conn, server string) (p raftPeer, err error) {
+// handshakeOutboundRaft runs the handshake of a Raft connection that this host has opened. It proves this host's server,
+// and checks that the peer is the intended server.
+func (r *Roster) handshakeOutboundRaft(conn *tls.Conn, server string) (p raftPeer, err error) {
 	cs := conn.ConnectionState()
 	p = raftPeer{hostID: CertID(cs.PeerCertificates[0]), server: server}
 	if cs.NegotiatedProtocol == trust.ALPNRaftProved {
@@ -160,24 +164,26 @@ func (r *Roster) greetRaft(conn *tls.Conn, server string) (p raftPeer, err error
 			return p, err
 		}
 		var hello raftHello
-		if p.sealed, err = r.self.Identity.Receive(conn, raftAnswer, &hello); err != nil {
+		if p.provedKey, err = r.self.Identity.Receive(conn, raftAnswer, &hello); err != nil {
 			return p, err
 		}
 		if hello.Server != server {
 			return p, errors.New("another raft server has that address")
 		}
 		p.recoveries = hello.Recoveries
-		if err := r.judgeTail(conn, hello.Tail); err != nil {
+		if err := r.sendLogDivergenceVerdict(conn, hello.Tail); err != nil {
 			return p, err
 		}
 	}
-	v := r.raftView()
+
+	v := r.raftAdmissionView()
 	v.status = consensus.Status{} // raft chose the server, and may have to notify it of its removal
-	return p, v.check(p)
+	return p, v.checkPeer(p)
 }
 
-// judgeTail sends the verdict on the log of a non-voter, if that has asked for it.
-func (r *Roster) judgeTail(conn *tls.Conn, tail *consensus.Tail) error {
+// sendLogDivergenceVerdict tells a non-voter whether its log has diverged, if the non-voter has sent its tail. It returns
+// errDiverged if so.
+func (r *Roster) sendLogDivergenceVerdict(conn *tls.Conn, tail *consensus.Tail) error {
 	node := r.raft.Node()
 	if tail == nil || node == nil {
 		return nil

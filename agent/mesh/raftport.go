@@ -13,14 +13,14 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 const (
-	// helloTime bounds the messages that open a Raft connection.
-	helloTime = 5 * time.Second
+	// helloTimeout bounds the handshake of a Raft connection.
+	helloTimeout = 5 * time.Second
 	// recheckEvery is how often the peers of open Raft connections are checked again.
 	recheckEvery = 2 * time.Second
 )
@@ -35,7 +35,7 @@ type RaftPort struct {
 	mux    *trust.Mux
 	links  *Links
 	cur    atomic.Pointer[streamLayer]
-	opened chan struct{} // cap 1: open has a connection
+	opened chan struct{} // cap 1: a connection was added to open
 
 	mu   sync.Mutex
 	open map[*raftConn]bool
@@ -46,15 +46,15 @@ func NewRaftPort(mux *trust.Mux, links *Links) *RaftPort {
 	return &RaftPort{mux: mux, links: links, opened: make(chan struct{}, 1), open: map[*raftConn]bool{}}
 }
 
-// Next returns the stream layer of a new Raft server.
+// Next returns a stream layer for a new Raft server, which gets all Raft connections from now on.
 func (d *RaftPort) Next() consensus.StreamLayer {
 	l := &streamLayer{owner: d, conns: make(chan net.Conn), closed: make(chan struct{})}
 	d.cur.Store(l)
 	return l
 }
 
-// Run hands connections to the present Raft server until ctx ends. With none,
-// they are closed: the caller tries again.
+// Run passes incoming connections to the current Raft server until ctx ends. Without a server it closes them, and the
+// remote host tries again.
 func (d *RaftPort) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var work sync.WaitGroup
@@ -65,14 +65,14 @@ func (d *RaftPort) Run(ctx context.Context) error {
 			errs[i] = Serve(ctx, d.mux.Listener(proto), func(conn *tls.Conn) { d.admit(ctx, conn) })
 		})
 	}
-	d.recheck(ctx)
+	d.recheckPeers(ctx)
 	cancel()
 	work.Wait()
 	return errors.Join(errs[:]...)
 }
 
-// Serve calls handle for each connection of a listener of trust.Mux, in a goroutine of its own,
-// until ctx ends. It closes the connections that are still being handled then, and waits for handle.
+// Serve calls handle in a new goroutine for each connection from a listener of trust.Mux. When ctx ends, it closes the
+// connections that are still being handled, and waits for all calls of handle.
 func Serve(ctx context.Context, l net.Listener, handle func(*tls.Conn)) error {
 	var handlers sync.WaitGroup
 	defer handlers.Wait()
@@ -99,7 +99,7 @@ func (d *RaftPort) admit(ctx context.Context, conn *tls.Conn) {
 		conn.Close()
 		return
 	}
-	kept, err := d.identify(conn, func(c *tls.Conn) (raftPeer, error) { return d.Roster.admitRaft(ctx, c) })
+	kept, err := d.handshake(conn, func(c *tls.Conn) (raftPeer, error) { return d.Roster.handshakeInboundRaft(ctx, c) })
 	if err != nil {
 		d.Roster.log.Debug("raft connection refused", "from", conn.RemoteAddr(), "why", err)
 	} else if !l.offer(ctx, kept) {
@@ -107,10 +107,10 @@ func (d *RaftPort) admit(ctx context.Context, conn *tls.Conn) {
 	}
 }
 
-// identify runs the opening of a connection, and registers the connection or closes it.
-func (d *RaftPort) identify(conn *tls.Conn, opening func(*tls.Conn) (raftPeer, error)) (net.Conn, error) {
+// handshake runs the handshake opening with a deadline. It registers the connection on success, and closes it otherwise.
+func (d *RaftPort) handshake(conn *tls.Conn, opening func(*tls.Conn) (raftPeer, error)) (net.Conn, error) {
 	c := &raftConn{Conn: conn, port: d}
-	err := conn.SetDeadline(time.Now().Add(helloTime * time.Duration(d.links.Slowdown())))
+	err := conn.SetDeadline(time.Now().Add(helloTimeout * time.Duration(d.links.Slowdown())))
 	if err == nil {
 		c.peer, err = opening(conn)
 	}
@@ -121,17 +121,18 @@ func (d *RaftPort) identify(conn *tls.Conn, opening func(*tls.Conn) (raftPeer, e
 		conn.Close()
 		return nil, err
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.open[c] = true
-	notify.Send(d.opened)
+	wakeup.Send(d.opened)
 	return c, nil
 }
 
-// recheck closes the connections of peers that are no Raft servers any more, until ctx ends. A peer
-// must fail twice in a row, so that the leader can still send a server the entry that removes it.
-func (d *RaftPort) recheck(ctx context.Context) {
-	for pause.For(ctx, pause.Tick(recheckEvery)) {
+// recheckPeers periodically closes the connections of peers that are no longer Raft servers, until ctx ends. A peer must fail
+// two checks in a row, so that the leader can still send a server the entry that removes it.
+func (d *RaftPort) recheckPeers(ctx context.Context) {
+	for sleep.For(ctx, sleep.Tick(recheckEvery)) {
 		d.mu.Lock()
 		open := slices.Collect(maps.Keys(d.open))
 		d.mu.Unlock()
@@ -142,9 +143,10 @@ func (d *RaftPort) recheck(ctx context.Context) {
 			}
 			continue
 		}
-		view := d.Roster.raftView()
+
+		view := d.Roster.raftAdmissionView()
 		for _, c := range open {
-			refused := view.check(c.peer) != nil || d.Roster.Revoked(c.peer.hostID)
+			refused := view.checkPeer(c.peer) != nil || d.Roster.Revoked(c.peer.hostID)
 			if refused && c.refused {
 				c.Close()
 			}
@@ -158,7 +160,7 @@ type raftConn struct {
 	net.Conn
 	port    *RaftPort
 	peer    raftPeer
-	refused bool // at the last check; belongs to recheck
+	refused bool // the peer failed the last check; only recheckPeers uses it
 }
 
 // Close implements net.Conn.
@@ -211,17 +213,18 @@ func (l *streamLayer) Addr() net.Addr { return l.owner.mux.Addr() }
 func (l *streamLayer) Dial(server, addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	go func() { // its server ends without waiting for an answer
+	go func() { // a server that stops must not wait for the dial
 		select {
 		case <-l.closed:
 			cancel()
 		case <-ctx.Done():
 		}
 	}()
+
 	conn, err := l.owner.links.Dial(ctx, addr, trust.ALPNRaftProved, trust.ALPNRaft)
 	if err != nil {
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	return l.owner.identify(conn.(*tls.Conn), func(c *tls.Conn) (raftPeer, error) { return l.owner.Roster.greetRaft(c, server) })
+	return l.owner.handshake(conn.(*tls.Conn), func(c *tls.Conn) (raftPeer, error) { return l.owner.Roster.handshakeOutboundRaft(c, server) })
 }

@@ -16,9 +16,8 @@ const (
 	// AssignmentsWait is how long a voter holds a blocking read before it answers that
 	// nothing changed. It grows with the heartbeat; see Contact.ReadWait.
 	AssignmentsWait = 30 * time.Second
-	// staleVoter is how long a voter may be out of contact with the leader and still
-	// serve assignments.
-	staleVoter = 2 * time.Second
+	// maxVoterStaleness is how long a voter may be out of contact with the leader and still serve assignments.
+	maxVoterStaleness = 2 * time.Second
 )
 
 // ServerID is the id of this host's Raft server, empty if it has none.
@@ -29,8 +28,7 @@ func (s *RaftSlot) ServerID() string {
 	return ""
 }
 
-// Settled returns the leader's state at a linearizable point. It fails anywhere
-// but at the leader.
+// Settled returns the state from a linearizable read. It fails unless this host leads.
 func (s *RaftSlot) Settled(ctx context.Context) (*topology.State, error) {
 	node := s.Node()
 	if node == nil {
@@ -44,7 +42,7 @@ func (s *RaftSlot) Settled(ctx context.Context) (*topology.State, error) {
 	return node.State(), nil
 }
 
-// SettledAssignments returns host's assignments at a linearizable point.
+// SettledAssignments returns the assignments of host from a linearizable read. It fails unless this host leads.
 func (s *RaftSlot) SettledAssignments(ctx context.Context, host string) (topology.HostAssignments, error) {
 	state, err := s.Settled(ctx)
 	node := s.Node()
@@ -54,18 +52,17 @@ func (s *RaftSlot) SettledAssignments(ctx context.Context, host string) (topolog
 	if err != nil {
 		return topology.HostAssignments{}, err
 	}
-	sl := state.AssignmentsOf(host)
-	sl.Term = node.Term()
-	return sl, nil
+	assigned := state.AssignmentsOf(host)
+	assigned.Term = node.Term()
+	return assigned, nil
 }
 
 // FreshVoter reports whether a Raft server is current enough to serve assignments.
 func FreshVoter(st consensus.Status) bool {
-	return InQuorum(st) && (st.Leader || st.LeaderAddr != "" && st.LastContact < staleVoter)
+	return InQuorum(st) && (st.Leader || st.LeaderAddr != "" && st.LastContact < maxVoterStaleness)
 }
 
-// Mark is the position of a host's assignments. Indexes rise within an era; a later era may
-// begin at any index.
+// Mark identifies a version of a host's assignments. Indexes rise within an era; a later era may begin at any index.
 type Mark struct{ Era, Index uint64 }
 
 // ParseMark reads a Mark from the query of a request.
@@ -85,8 +82,8 @@ func (m Mark) before(n Mark) bool {
 	return m.Era < n.Era || m.Era == n.Era && m.Index < n.Index
 }
 
-// ParseWait reads from the query of a blocking read how long it is held. That is AssignmentsWait,
-// unless the host asks for longer.
+// ParseWait returns how long to hold a blocking read, given its query. That is AssignmentsWait, unless the host asks for
+// longer.
 func ParseWait(q url.Values) time.Duration {
 	seconds, _ := strconv.ParseUint(q.Get("wait"), 10, 16) // hosts of earlier releases send none
 	return min(max(time.Duration(seconds)*time.Second, AssignmentsWait), AssignmentsWait/ReportEvery*MaxHeartbeat)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestMark(t *testing.T) {
+func TestMarkOrdersByEraThenIndex(t *testing.T) {
 	for _, c := range []struct {
 		a, b   Mark
 		before bool

@@ -17,44 +17,43 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
-// RaftSlot holds this host's Raft server, if it has one: most hosts of a large mesh do not. A
-// server appears when the host founds a mesh or the leader asks for one, and goes when it has
-// been removed from the quorum.
+// RaftSlot holds this host's Raft server, if it has one: most hosts of a large mesh do not. A server starts when the
+// host founds a mesh or the leader asks for one, and stops once it has been removed from the quorum.
 type RaftSlot struct {
-	dir        string
-	mark       string // see consensus.Config.Watermark
-	superseded string // see RaftConfig
-	host       string
-	hostID     string
-	addr       func() string                // the current advertised address
-	streams    func() consensus.StreamLayer // a fresh one for each server
-	resolve    func(serverID string) (addr string, ok bool)
-	lowOn      func(serverID string) bool
-	note       func(text string) // shows why the server is closed; empty clears the note
-	committed  func(time.Duration)
-	slowdown   func() int
-	log        *slog.Logger
+	dir             string
+	watermarkFile   string // see consensus.Config.Watermark
+	supersededFile  string // see RaftConfig
+	host            string
+	hostID          string
+	addr            func() string                // the current advertised address
+	streams         func() consensus.StreamLayer // a fresh one for each server
+	resolve         func(serverID string) (addr string, ok bool)
+	hasLowDiskSpace func(serverID string) bool
+	note            func(text string) // shows why the server is closed; empty clears the note
+	committed       func(time.Duration)
+	slowdown        func() int
+	log             *slog.Logger
 
-	mu     sync.Mutex // serialises starting and ending
-	over   bool       // Run has ended
-	down   error      // why the server is closed; nil unless it has failed
-	cur    atomic.Pointer[consensus.Node]
-	begin  chan *consensus.Node
-	finish chan ending
-	onMove func()                        // called when a server appears or goes
-	moved  atomic.Pointer[chan struct{}] // closed when a server appears or goes
+	mu           sync.Mutex // serialises starting and ending
+	runEnded     bool       // Run has ended
+	closeErr     error      // why the server is closed; nil unless it has failed
+	cur          atomic.Pointer[consensus.Node]
+	toRun        chan *consensus.Node
+	stopRequests chan raftStopRequest
+	onChange     func()                        // called when a server starts or stops
+	changed      atomic.Pointer[chan struct{}] // closed when a server starts or stops
 }
 
-// ending asks Run to end a server, and then to change its files.
-type ending struct {
+// raftStopRequest asks Run to stop a server, and then to change its files.
+type raftStopRequest struct {
 	node   *consensus.Node
 	then   func() error
 	reopen bool       // open the server again afterwards
 	reply  chan error // cap 1
 }
 
-// The pause before a failed server is opened again doubles from reopenMin to
-// reopenMax. It begins anew after a server that ran for steadyRun.
+// The pause before a failed server is reopened doubles from reopenMin to reopenMax. It is reset once a server has run
+// for steadyRun.
 const (
 	reopenMin = time.Second
 	reopenMax = 16 * time.Second
@@ -70,7 +69,7 @@ type RaftConfig struct {
 	Pool       *gossip.Pool
 	Port       *RaftPort
 	Notes      *Notes
-	Moved      func()              // called when a server appears or goes
+	Moved      func()              // called when a server starts or stops
 	Committed  func(time.Duration) // see consensus.Config
 	Slowdown   func() int          // see consensus.Config
 	Logger     *slog.Logger
@@ -79,69 +78,69 @@ type RaftConfig struct {
 // NewRaftSlot returns an empty RaftSlot.
 func NewRaftSlot(cfg RaftConfig) *RaftSlot {
 	s := &RaftSlot{
-		dir: cfg.Dir, mark: cfg.Watermark, superseded: cfg.Superseded, host: cfg.Self.Name, hostID: cfg.Self.ID(), addr: cfg.Self.Addr, streams: cfg.Port.Next, log: cfg.Logger, onMove: cfg.Moved,
+		dir: cfg.Dir, watermarkFile: cfg.Watermark, supersededFile: cfg.Superseded, host: cfg.Self.Name, hostID: cfg.Self.ID(), addr: cfg.Self.Addr, streams: cfg.Port.Next, log: cfg.Logger, onChange: cfg.Moved,
 		committed: cfg.Committed, slowdown: cfg.Slowdown,
-		resolve: func(id string) (string, bool) { return serverAddr(cfg.Pool, id) },
-		lowOn:   func(id string) bool { return lowOn(cfg.Pool, id) },
-		note:    func(text string) { cfg.Notes.Set(health.HostFault, "raft", text) },
-		begin:   make(chan *consensus.Node, 1), finish: make(chan ending),
+		resolve:         func(id string) (string, bool) { return raftServerAddr(cfg.Pool, id) },
+		hasLowDiskSpace: func(id string) bool { return hasLowDiskSpace(cfg.Pool, id) },
+		note:            func(text string) { cfg.Notes.Set(health.HostFault, "raft", text) },
+		toRun:           make(chan *consensus.Node, 1), stopRequests: make(chan raftStopRequest),
 	}
-	s.moved.Store(new(make(chan struct{})))
+	s.changed.Store(new(make(chan struct{})))
 	return s
 }
 
-// Changed returns a channel that is closed when a server next appears or goes. Call it before Node.
-func (s *RaftSlot) Changed() <-chan struct{} { return *s.moved.Load() }
+// Changed returns a channel that is closed when a server next starts or stops. Call it before Node.
+func (s *RaftSlot) Changed() <-chan struct{} { return *s.changed.Load() }
 
-// announce signals that a server has appeared or gone.
-func (s *RaftSlot) announce() {
-	close(*s.moved.Swap(new(make(chan struct{}))))
-	s.onMove()
+// signalChange signals that a server has started or stopped.
+func (s *RaftSlot) signalChange() {
+	close(*s.changed.Swap(new(make(chan struct{}))))
+	s.onChange()
 }
 
 // Node returns the Raft server of this host, nil if it has none.
 func (s *RaftSlot) Node() *consensus.Node { return s.cur.Load() }
 
-// Found opens this host's Raft server as the first of a new quorum. A server that is already
-// bootstrapped is only opened.
+// Found founds a new quorum: it opens this host's Raft server as the first voter. A server that is already bootstrapped is
+// only opened.
 func (s *RaftSlot) Found() (*consensus.Node, error) {
-	return s.prepare((*consensus.Node).Bootstrap)
+	return s.openServer((*consensus.Node).Bootstrap)
 }
 
-// Open creates this host's Raft server if it has none; Run runs it. For a failed server, which
-// Run reopens, Open returns an error so that the leader asks another host.
+// Open creates this host's Raft server if it has none, for Run to run. If the server has failed and waits for Run to
+// reopen it, Open returns an error, so that the leader asks another host.
 func (s *RaftSlot) Open() error {
-	if err := s.failed(); err != nil {
+	if err := s.failure(); err != nil {
 		return fmt.Errorf("open raft: the server is closed and opens again by itself: %w", err)
 	}
-	_, err := s.prepare(func(*consensus.Node) error { return nil })
+	_, err := s.openServer(func(*consensus.Node) error { return nil })
 	return err
 }
 
-func (s *RaftSlot) prepare(first func(*consensus.Node) error) (*consensus.Node, error) {
+func (s *RaftSlot) openServer(initialize func(*consensus.Node) error) (*consensus.Node, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n := s.cur.Load(); n != nil {
 		return n, nil
 	}
-	if s.over {
+	if s.runEnded {
 		return nil, fmt.Errorf("open raft: %w", consensus.ErrStopped)
 	}
 	n, err := consensus.New(s.config())
 	if err != nil {
 		return nil, fmt.Errorf("open raft: %w", err)
 	}
-	if err := first(n); err != nil && !errors.Is(err, consensus.ErrBootstrapped) {
+	if err := initialize(n); err != nil && !errors.Is(err, consensus.ErrBootstrapped) {
 		return nil, errors.Join(fmt.Errorf("open raft: %w", err), n.Close())
 	}
 	s.cur.Store(n)
-	s.begin <- n
+	s.toRun <- n
 	return n, nil
 }
 
 func (s *RaftSlot) config() consensus.Config {
 	return consensus.Config{
-		Dir: s.dir, Watermark: s.mark, HostID: s.hostID, Addr: s.addr(), Streams: s.streams(), Resolve: s.resolve, LowOn: s.lowOn,
+		Dir: s.dir, Watermark: s.watermarkFile, HostID: s.hostID, Addr: s.addr(), Streams: s.streams(), Resolve: s.resolve, LowOn: s.hasLowDiskSpace,
 		Committed: s.committed, Slowdown: s.slowdown, Logger: s.log,
 	}
 }
@@ -160,23 +159,23 @@ func (s *RaftSlot) Readdress() {
 func (s *RaftSlot) Reopen() {
 	exists, err := consensus.Exists(s.dir)
 	if exists {
-		_, err = s.prepare(func(*consensus.Node) error { return nil })
+		_, err = s.openServer(func(*consensus.Node) error { return nil })
 	}
-	s.fail(err)
+	s.setFailure(err)
 }
 
-// failed returns the error that closed the server, until Run reopens it.
-func (s *RaftSlot) failed() error {
+// failure returns the error that closed the server, or nil once Run has reopened it.
+func (s *RaftSlot) failure() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.down
+	return s.closeErr
 }
 
-// fail records the error that closed the server; nil clears it.
-func (s *RaftSlot) fail(err error) {
+// setFailure records the error that closed the server, and shows it as a host note. nil clears both.
+func (s *RaftSlot) setFailure(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.down = err
+	s.closeErr = err
 	if err == nil {
 		s.note("")
 		return
@@ -185,39 +184,40 @@ func (s *RaftSlot) fail(err error) {
 	s.note("its Raft server is closed, takes no part in decisions, and opens again by itself once this is over: " + err.Error())
 }
 
-// Run runs each server that is opened, until ctx ends. A failure, as on a full disk, ends only
-// the server. Run reopens it after a growing pause and, if the disk was full, once there is
-// room.
+// Run runs each server that is opened, until ctx ends. A failure, such as a full disk, stops only the server. Run
+// reopens it after a growing pause and, if the disk was full, once there is free space.
 func (s *RaftSlot) Run(ctx context.Context) error {
 	wait := reopenMin
 	for {
-		var again <-chan time.Time
-		if s.failed() != nil {
-			again = time.After(wait)
+		var reopenTimer <-chan time.Time
+		if s.failure() != nil {
+			reopenTimer = time.After(wait)
 		}
-		finish := s.finish
-		if len(s.begin) > 0 { // the request may be for that server
+		finish := s.stopRequests
+		if len(s.toRun) > 0 { // a stop request may be for the server that is about to run
 			finish = nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return s.close()
 		case e := <-finish:
-			e.reply <- cmp.Or(s.failed(), consensus.ErrStopped) // the server ended before the request arrived
-		case <-again:
+			e.reply <- cmp.Or(s.failure(), consensus.ErrStopped) // the server ended before the request arrived
+		case <-reopenTimer:
 			wait = min(2*wait, reopenMax)
-			if !errors.Is(s.failed(), syscall.ENOSPC) || consensus.HasRoom(s.dir) {
+			if !errors.Is(s.failure(), syscall.ENOSPC) || consensus.HasRoom(s.dir) {
 				s.Reopen()
 			}
-		case n := <-s.begin:
+		case n := <-s.toRun:
 			began := time.Now()
-			s.announce()
-			reopen, err := s.runOne(ctx, n)
+			s.signalChange()
+			reopen, err := s.runServer(ctx, n)
 			if ctx.Err() != nil {
 				return errors.Join(err, s.close())
 			}
-			s.fail(err)
-			s.announce()
+
+			s.setFailure(err)
+			s.signalChange()
 			if reopen {
 				s.Reopen()
 			}
@@ -228,21 +228,21 @@ func (s *RaftSlot) Run(ctx context.Context) error {
 	}
 }
 
-// close closes a server that was opened and never run, and lets no other open.
+// close closes a server that was opened but never run, and prevents further servers from opening.
 func (s *RaftSlot) close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.over = true
+	s.runEnded = true
 	select {
-	case n := <-s.begin:
+	case n := <-s.toRun:
 		return n.Close()
 	default:
 		return nil
 	}
 }
 
-// runOne runs n until ctx ends, n fails, or it is asked to end.
-func (s *RaftSlot) runOne(ctx context.Context, n *consensus.Node) (reopen bool, err error) {
+// runServer runs n until ctx ends, n fails, or it is asked to end.
+func (s *RaftSlot) runServer(ctx context.Context, n *consensus.Node) (reopen bool, err error) {
 	nctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan error, 1)
@@ -251,7 +251,7 @@ func (s *RaftSlot) runOne(ctx context.Context, n *consensus.Node) (reopen bool, 
 		select {
 		case err := <-done:
 			return false, err
-		case e := <-s.finish:
+		case e := <-s.stopRequests:
 			if e.node != n {
 				e.reply <- consensus.ErrStopped
 				continue
@@ -269,20 +269,20 @@ func (s *RaftSlot) runOne(ctx context.Context, n *consensus.Node) (reopen bool, 
 	}
 }
 
-// end ends e.node, and calls e.then before another server can be opened.
-func (s *RaftSlot) end(ctx context.Context, e ending) error {
+// stopServer stops e.node, and calls e.then before another server can be opened.
+func (s *RaftSlot) stopServer(ctx context.Context, e raftStopRequest) error {
 	e.reply = make(chan error, 1)
 	select {
-	case s.finish <- e:
+	case s.stopRequests <- e:
 		return <-e.reply
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// End ends this host's Raft server, if it has one, and wipes its log, on the order of the
-// leader of term. It refuses while the server counts in a quorum. It also refuses a leader of
-// an older term, which knows no more than the server.
+// End stops this host's Raft server, if it has one, and wipes its log, on the order of the leader of term. It refuses
+// while the server is in a quorum. It also refuses a term older than the server's, because that leader's knowledge may
+// be out of date.
 func (s *RaftSlot) End(ctx context.Context, term uint64) error {
 	n := s.Node()
 	if n == nil {
@@ -295,13 +295,13 @@ func (s *RaftSlot) End(ctx context.Context, term uint64) error {
 	if term < st.Term {
 		return fmt.Errorf("end raft server: asked by a leader of term %d, but term %d has begun", term, st.Term)
 	}
-	return s.end(ctx, ending{node: n, then: func() error {
+	return s.stopServer(ctx, raftStopRequest{node: n, then: func() error {
 		s.log.Info("raft server ended: it is in no quorum; its log is wiped")
 		return consensus.Wipe(s.dir)
 	}})
 }
 
-// InQuorum reports whether a server counts in the quorum it knows of.
+// InQuorum reports whether a Raft server is a member of the Raft configuration that it knows, as a voter or not.
 func InQuorum(st consensus.Status) bool {
 	for _, p := range st.Peers {
 		if p.ID == st.ID {
@@ -311,8 +311,8 @@ func InQuorum(st consensus.Status) bool {
 	return false
 }
 
-// ServerOf returns the id of the Raft server that a member gossips. It is empty if the id belongs
-// to another host than that with hostID.
+// ServerOf returns the id of the Raft server that a member gossips. It returns "" if that id belongs to a host other
+// than hostID.
 func ServerOf(m gossip.Member, hostID string) string {
 	id := m.Tags[TagRaftID]
 	if host := consensus.HostOf(id); host != "" && host != hostID {
@@ -321,10 +321,9 @@ func ServerOf(m gossip.Member, hostID string) string {
 	return id
 }
 
-// serverAddr returns the gossiped address of a Raft server. Voters that all return at new
-// addresses need it: the Raft configuration names the old ones, and only a leader can change
-// that. An id that two hosts claim has no address.
-func serverAddr(pool *gossip.Pool, id string) (addr string, ok bool) {
+// raftServerAddr returns the gossiped address of a Raft server. Voters need it if they all return at new addresses: the Raft
+// configuration has the old ones, and only a leader can change that. It finds no address for an id that two hosts claim.
+func raftServerAddr(pool *gossip.Pool, id string) (addr string, ok bool) {
 	for _, h := range pool.Tagged(TagRaftID) {
 		if ServerOf(h, h.Tags[TagHostID]) != id {
 			continue
@@ -337,8 +336,8 @@ func serverAddr(pool *gossip.Pool, id string) (addr string, ok bool) {
 	return addr, ok
 }
 
-// lowOn reports whether the host of a Raft server gossips that its disk is nearly full.
-func lowOn(pool *gossip.Pool, id string) bool {
+// hasLowDiskSpace reports whether the host of a Raft server gossips that its disk is nearly full.
+func hasLowDiskSpace(pool *gossip.Pool, id string) bool {
 	return slices.ContainsFunc(pool.Tagged(TagRaftID), func(h gossip.Member) bool {
 		v, _, ok := pool.Vitals(h.Name)
 		return ok && h.Tags[TagRaftID] == id && v.Bits&BitLowSpace != 0

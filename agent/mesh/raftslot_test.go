@@ -17,8 +17,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/durable/durabletest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable/durabletest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // deafStreams is a stream layer of a host without peers.
@@ -37,12 +37,12 @@ func (s deafStreams) Dial(string, string, time.Duration) (net.Conn, error) {
 // newSlot opens the server state in dir, for a host without peers.
 func newSlot(t *testing.T, dir string) *RaftSlot {
 	s := &RaftSlot{
-		dir: dir, superseded: dir + ".snap", addr: func() string { return "h1:1" }, streams: func() consensus.StreamLayer { return deafStreams{make(chan struct{})} },
+		dir: dir, supersededFile: dir + ".snap", addr: func() string { return "h1:1" }, streams: func() consensus.StreamLayer { return deafStreams{make(chan struct{})} },
 		log:   slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
 		note:  func(string) {},
-		begin: make(chan *consensus.Node, 1), finish: make(chan ending), onMove: func() {},
+		toRun: make(chan *consensus.Node, 1), stopRequests: make(chan raftStopRequest), onChange: func() {},
 	}
-	s.moved.Store(new(make(chan struct{})))
+	s.changed.Store(new(make(chan struct{})))
 	s.Reopen()
 	return s
 }
@@ -100,7 +100,7 @@ func TestRaftSlotSurvivesAFullDisk(t *testing.T) {
 		durabletest.Fill(t, ballast)
 		waittest.Within(t, time.Minute, "the end of the server", func() error {
 			_ = s.write(t.Context(), "big", 100<<10) // fails once the log finds no room
-			if s.failed() == nil {
+			if s.failure() == nil {
 				return os.ErrProcessDone
 			}
 			return nil
@@ -132,15 +132,15 @@ func TestRaftSlotOpensLater(t *testing.T) {
 		}
 		s := runSlot(t, dir)
 		time.Sleep(time.Minute)
-		if s.failed() == nil || s.Node() != nil {
+		if s.failure() == nil || s.Node() != nil {
 			t.Fatal("the server runs without a directory for snapshots")
 		}
 		if err := os.Remove(inTheWay); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(reopenMax)
-		if s.failed() != nil || s.Node() == nil {
-			t.Errorf("it is not open: %v", s.failed())
+		if s.failure() != nil || s.Node() == nil {
+			t.Errorf("it is not open: %v", s.failure())
 		}
 	})
 }
@@ -156,7 +156,7 @@ func TestRaftSlotStopsDuringARecovery(t *testing.T) {
 		s.recoverWith(t, stop)
 		running.Wait()
 		if next := runSlot(t, dir); next.Node() == nil {
-			t.Errorf("the log does not open: %v", next.failed())
+			t.Errorf("the log does not open: %v", next.failure())
 		}
 	})
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// The facts that the removal of a host proves.
+// The facts that the removal of a host can verify.
 const (
 	ProvedCopies   = "copies"   // none of its copies runs there any more
 	ProvedFiles    = "files"    // their files are removed
@@ -14,7 +14,8 @@ const (
 	ProvedIdentity = "identity" // its certificate is refused
 )
 
-// Proofs returns the facts that the removal of a host proved, and those that could not be checked.
+// Proofs returns the things that were confirmed as gone when a host was removed, such as its copies and its files, and
+// those that could not be checked.
 func Proofs(r topology.Revocation) (proved, unproved []string) {
 	proved, unproved = []string{}, []string{}
 	for _, p := range []string{ProvedCopies, ProvedFiles, ProvedPeer, ProvedIdentity} {

@@ -6,9 +6,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// Reported is the last report of a host with its age. The report is private, so that each reader has to
-// choose between the host's present state, which may be unknown, and the last known one. The zero
-// value is a host that has not reported.
+// Reported is the last report of a host, with its age. The report is unexported, so that each reader must choose between
+// Current, which may have no answer, and LastKnown. The zero value is a host that has not reported.
 type Reported struct {
 	report  api.Report
 	known   bool
@@ -23,7 +22,7 @@ func NewReported(r api.Report, age, silence time.Duration) Reported {
 	return Reported{report: r, known: true, silence: silence, Age: age}
 }
 
-// Current returns the report if it describes the host now, and else an empty one.
+// Current returns the report if it is recent enough to describe the host now. Otherwise it returns an empty one and false.
 func (r Reported) Current() (api.Report, bool) {
 	if !r.known || !Reports(r.silence) {
 		return api.Report{}, false
@@ -31,6 +30,6 @@ func (r Reported) Current() (api.Report, bool) {
 	return r.report, true
 }
 
-// LastKnown returns the report whatever its age. It is for facts that outlast a silence, such as the
-// host's address, its settings and the data on its disk. It proves nothing ready or resolved.
+// LastKnown returns the report whatever its age. Use it for facts that stay true while a host is silent, such as its
+// address, its settings and the data on its disk. It does not prove that a copy is ready or that a trouble is resolved.
 func (r Reported) LastKnown() (api.Report, bool) { return r.report, r.known }

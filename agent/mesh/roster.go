@@ -13,8 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// Roster reports whether a certificate belongs to a current host of the mesh. The
-// certificate of a removed host stays valid, so TLS alone cannot decide that.
+// Roster decides whether a certificate belongs to a current host of the mesh. The certificate of a removed host stays
+// valid, so TLS alone cannot decide that.
 type Roster struct {
 	self        *Self
 	pool        *gossip.Pool
@@ -28,8 +28,8 @@ func NewRoster(self *Self, pool *gossip.Pool, raft *RaftSlot, assignments Assign
 	return &Roster{self: self, pool: pool, raft: raft, assignments: assignments, log: log}
 }
 
-// Stranger returns why the holder of a certificate of this mesh is not one of its hosts. It is
-// empty for a member, or if this host cannot know.
+// Stranger returns why the peer of a connection, which has a certificate of this mesh, is not one of its hosts. It
+// returns "" for a member or an operator, and if this host cannot know.
 func (r *Roster) Stranger(cs tls.ConnectionState) string {
 	peer, err := trust.PeerOf(cs)
 	if err != nil {
@@ -50,8 +50,7 @@ func (r *Roster) Revoked(id string) bool {
 	return found
 }
 
-// RevokedPeer refuses to speak with a removed host, which could still pass for a
-// voter.
+// RevokedPeer returns an error if the peer of a connection is a removed host, which could otherwise still pose as a voter.
 func (r *Roster) RevokedPeer(cs tls.ConnectionState) error {
 	if r.Revoked(CertID(cs.PeerCertificates[0])) {
 		return errors.New("the host at that address was removed from the mesh")
@@ -59,9 +58,9 @@ func (r *Roster) RevokedPeer(cs tls.ConnectionState) error {
 	return nil
 }
 
-// NotEnrolled returns why a host, with that id if it is known, is not on the roster. Only a
-// Raft server in contact with the leader knows the roster well enough: one that catches up must
-// not refuse those it catches up from.
+// NotEnrolled returns why the named host is not on the roster, or "". It also compares id, unless that is empty. Only a
+// Raft server in contact with the leader decides: one that is catching up must not refuse the hosts that it catches up
+// from.
 func (r *Roster) NotEnrolled(name, id string) string {
 	node := r.raft.Node()
 	if node == nil || !FreshVoter(node.Status()) {
@@ -70,8 +69,8 @@ func (r *Roster) NotEnrolled(name, id string) string {
 	return notEnrolled(node.State(), r.self.Name, name, id)
 }
 
-// notEnrolled is NotEnrolled at the host self. The roster is empty only while that host founds the
-// mesh, which takes several commits.
+// notEnrolled implements NotEnrolled for a state on the host self. The roster is empty only while self founds the mesh,
+// which takes several commits.
 func notEnrolled(state *topology.State, self, name, id string) string {
 	h, ok := state.Host(name)
 	switch {
@@ -85,15 +84,15 @@ func notEnrolled(state *topology.State, self, name, id string) string {
 	return ""
 }
 
-// AuthorizeHost names the host of a verified connection.
+// AuthorizeHost returns the host at the other end of a verified connection, and reports whether it is a current member
+// and not a worker.
 func (r *Roster) AuthorizeHost(cs tls.ConnectionState) (string, bool) {
 	peer, err := trust.PeerOf(cs)
 	return peer.Host, err == nil && peer.Role == trust.RoleAgent && r.Stranger(cs) == ""
 }
 
-// PeerAt returns a host's server in the committed quorum. Both the gossiped id and the caller's
-// address must match: a host can gossip any id, but does not call from another server's
-// address.
+// PeerAt returns the Raft server of a host that calls from the address from. Both the gossiped server id and that
+// address must match the Raft configuration: a host can gossip any id, but cannot call from another server's address.
 func (r *Roster) PeerAt(host, from string) (consensus.Peer, bool) {
 	node := r.raft.Node()
 	ip, _, err := net.SplitHostPort(from)
@@ -110,8 +109,8 @@ func (r *Roster) PeerAt(host, from string) (consensus.Peer, bool) {
 	return consensus.Peer{}, false
 }
 
-// MemberOf returns what gossip knows of a host; the zero value if nothing. Gossip remembers a host
-// that is gone for a day, and a new host may have taken its name.
+// MemberOf returns the gossip member of a host, or the zero value if there is none. It ignores a departed member with
+// another id: gossip remembers those for a day, and a new host may have taken the name.
 func MemberOf(members map[string]gossip.Member, h topology.Host) gossip.Member {
 	m := members[h.Name]
 	if id := m.Tags[TagHostID]; m.Status != gossip.StatusAlive && id != "" && id != h.ID {

@@ -25,8 +25,8 @@ type Router struct {
 	raft   *RaftSlot
 	links  *Links
 	pace   Pace
-	uplink *uplink
-	logged atomic.Pointer[loggedState] // see KnownState
+	uplink *leaderUplink
+	logged atomic.Pointer[raftLogStateCache] // see KnownState
 
 	Hint    LeaderHint
 	Contact *Contact
@@ -35,7 +35,7 @@ type Router struct {
 // NewRouter returns a Router that has heard of no leader yet.
 func NewRouter(m Membership) *Router {
 	return &Router{
-		self: m.Self, pool: m.Pool, raft: m.Raft, links: m.Links, pace: m.Pace, uplink: newUplink(m.Links),
+		self: m.Self, pool: m.Pool, raft: m.Raft, links: m.Links, pace: m.Pace, uplink: newLeaderUplink(m.Links),
 		Hint: LeaderHint{at: time.Now()}, Contact: newContact(m.Pace),
 	}
 }
@@ -51,8 +51,8 @@ func (r *Router) Announced() (addr string, term uint64) {
 	return addr, term
 }
 
-// Client returns the client for reports and blocking reads at addr, and how long such a read
-// may wait. It uses the uplink if addr is the announced leader.
+// Client returns the client for reports and blocking reads at addr, and how long such a read may wait. If addr is the
+// announced leader, the client uses the dedicated connection to it.
 func (r *Router) Client(addr string) (c *api.Client, wait time.Duration) {
 	if leader, _ := r.Announced(); addr != leader {
 		return r.links.Client(addr), AssignmentsWait
@@ -60,7 +60,7 @@ func (r *Router) Client(addr string) (c *api.Client, wait time.Duration) {
 	return api.New("https://"+addr, r.uplink, addr), r.Contact.ReadWait()
 }
 
-// Read does a blocking read of path, at each of VoterAddrs until one answers.
+// Read does a blocking read of path. It tries each of VoterAddrs until one answers.
 func (r *Router) Read(ctx context.Context, path string, q url.Values, out any) error {
 	return r.InTurn(ctx, 2*r.Contact.ReadWait(), func(ctx context.Context, addr string) (bool, error) {
 		client, wait := r.Client(addr)
@@ -72,23 +72,24 @@ func (r *Router) Read(ctx context.Context, path string, q url.Values, out any) e
 	})
 }
 
-// Leads records that addr has answered a report as the leader. It closes the uplink to any other
-// host, which ends the blocking reads there.
+// Leads records that addr has answered a report as the leader. It closes the dedicated leader connection if that goes to
+// another host, which ends the blocking reads there.
 func (r *Router) Leads(addr string) {
 	r.Hint.Set(addr)
 	r.uplink.closeIf(func(c *uplinkConn) bool { return c.addr != addr })
 }
 
-// Missed records that addr has not answered a report as the leader. It closes the uplink to that
-// host, unless the connection was made after the report was sent, or this host is starved.
+// Missed records that addr has not answered a report as the leader, and closes the dedicated leader connection to it.
+// The connection stays if it was made after the report was sent, or if this host is overloaded and gossip still names
+// addr as the leader.
 func (r *Router) Missed(addr string, sent time.Time) {
 	r.Hint.Wrong(addr)
 	if leader, _ := r.Announced(); leader != addr || r.pace.Slowdown() == 1 {
-		r.uplink.closeIf(func(c *uplinkConn) bool { return c.addr == addr && c.done() && !c.at.After(sent) })
+		r.uplink.closeIf(func(c *uplinkConn) bool { return c.addr == addr && c.isDialed() && !c.at.After(sent) })
 	}
 }
 
-// Close closes the uplink and the idle connections. The Router stays usable.
+// Close closes the dedicated leader connection and the idle connections. The Router stays usable.
 func (r *Router) Close() {
 	r.uplink.closeIf(func(*uplinkConn) bool { return true })
 	r.links.Close()
@@ -106,7 +107,7 @@ func (r *Router) LeaderAddrs() []string {
 			return nil // an election is in progress
 		}
 	}
-	return r.Hint.guess(r.pool.Tagged(TagRaftID), r.self.Addr())
+	return r.Hint.guessLeaders(r.pool.Tagged(TagRaftID), r.self.Addr())
 }
 
 // VoterAddrs lists the hosts that can serve assignments or forward a request. Likely leaders
@@ -114,7 +115,7 @@ func (r *Router) LeaderAddrs() []string {
 // this host alone.
 func (r *Router) VoterAddrs() []string {
 	out := r.LeaderAddrs()
-	for _, addr := range r.Hint.guess(r.pool.Tagged(TagRaftID), r.self.Addr()) {
+	for _, addr := range r.Hint.guessLeaders(r.pool.Tagged(TagRaftID), r.self.Addr()) {
 		if !slices.Contains(out, addr) {
 			out = append(out, addr)
 		}
@@ -125,8 +126,8 @@ func (r *Router) VoterAddrs() []string {
 // InTurn calls ask for each of VoterAddrs until ask reports settled or ctx ends, and returns
 // the last error. Each call has its own timeout, so that a hung host leaves time for another.
 //
-// A starved host asks only the announced leader: its own lateness is the likelier cause of a
-// timeout, and each other voter would cost a TLS handshake.
+// An overloaded host asks only the announced leader: its own slowness is the likelier cause of a timeout, and each other
+// voter would cost a TLS handshake.
 func (r *Router) InTurn(ctx context.Context, each time.Duration, ask func(ctx context.Context, addr string) (settled bool, err error)) error {
 	err := errors.New("no voter is reachable")
 	addrs := r.VoterAddrs()
@@ -177,7 +178,7 @@ func (c *LeaderHint) Heard() (addr string, silent time.Duration) {
 	return c.last, time.Since(c.at)
 }
 
-// Wrong takes back a hint that proved false.
+// Wrong records that addr has turned out not to be the leader.
 func (c *LeaderHint) Wrong(addr string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -193,10 +194,10 @@ func (c *LeaderHint) Wrong(addr string) {
 // maxMisses bounds LeaderHint.misses.
 const maxMisses = 64
 
-// guess returns addresses of possible leaders: the one that last answered, then live hosts with
-// a Raft server, the most recent miss last. So a hung leader, which gossip is slow to notice,
-// is asked again only after all others.
-func (c *LeaderHint) guess(members []gossip.Member, self string) []string {
+// guessLeaders returns the addresses of possible leaders: the one that last answered, and then the live hosts with a Raft
+// server. The most recently failed comes last, so a hung leader, which gossip is slow to notice, is asked again only
+// after all others.
+func (c *LeaderHint) guessLeaders(members []gossip.Member, self string) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var out []string

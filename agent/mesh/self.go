@@ -14,7 +14,7 @@ import (
 type Self struct {
 	Name     string
 	Identity *trust.Identity
-	Life     string // new at each start of the agent
+	Life     string // a random id of this run of the agent
 	Port     int    // the mesh port
 	// Clock returns the id of this boot of the kernel and the time since that boot.
 	Clock func() (boot string, up time.Duration)

@@ -8,43 +8,43 @@ import (
 )
 
 const (
-	shortPatience = time.Second // for an address that has not answered lately
-	silentFor     = time.Minute // how long an address counts as silent
-	maxSilent     = 1024
+	silentDialTimeout = time.Second // the dial timeout for an address that has not answered lately
+	silentFor         = time.Minute // how long an address counts as silent
+	maxSilent         = 1024
 )
 
-// silentAddrs remembers which addresses do not answer, so that a host that cannot be
-// reached holds up one caller and not every one. It is safe for concurrent use.
-type silentAddrs struct {
+// unresponsiveAddrs remembers the addresses that do not answer, so that an unreachable host delays only the first caller for
+// long. It is safe for concurrent use.
+type unresponsiveAddrs struct {
 	mu     sync.Mutex
 	silent map[string]time.Time // since when
 }
 
-// dial connects to addr. It waits at most shortPatience for a silent address.
-func (p *silentAddrs) dial(ctx context.Context, network Dialer, addr string) (net.Conn, error) {
+// dial connects to addr. It waits at most silentDialTimeout if addr has not answered lately.
+func (p *unresponsiveAddrs) dial(ctx context.Context, network Dialer, addr string) (net.Conn, error) {
 	begun := time.Now()
-	if p.isSilent(addr, begun) {
+	if p.isUnresponsive(addr, begun) {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, shortPatience)
+		ctx, cancel = context.WithTimeout(ctx, silentDialTimeout)
 		defer cancel()
 	}
 	conn, err := network.Dial(ctx, addr)
-	if err == nil || time.Since(begun) >= shortPatience {
-		p.note(addr, err == nil, time.Now())
+	if err == nil || time.Since(begun) >= silentDialTimeout {
+		p.record(addr, err == nil, time.Now())
 	}
 	return conn, err
 }
 
-func (p *silentAddrs) isSilent(addr string, now time.Time) bool {
+func (p *unresponsiveAddrs) isUnresponsive(addr string, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	since, ok := p.silent[addr]
 	return ok && now.Sub(since) < silentFor
 }
 
-// note records whether an address has answered. Silence expires even after further failures,
-// because on a slow link every short attempt would fail.
-func (p *silentAddrs) note(addr string, answered bool, now time.Time) {
+// record notes whether an address has answered. Further failures do not extend its time as silent, because on a slow
+// link every attempt with the short timeout would fail.
+func (p *unresponsiveAddrs) record(addr string, answered bool, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	since, known := p.silent[addr]

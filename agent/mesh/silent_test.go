@@ -28,7 +28,7 @@ func (w *walled) Dial(ctx context.Context, _ string) (net.Conn, error) {
 // answers again.
 func TestOneCallerWaitsForAClosedPort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var p silentAddrs
+		var p unresponsiveAddrs
 		w := &walled{}
 		took := func(want time.Duration) {
 			t.Helper()

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
 // The gossip tags by which a host advertises how it is reached.
@@ -23,14 +23,14 @@ const (
 	TagHTTP       = "http"  // where metrics are served, host:port as it is bound
 	TagLevel      = "level" // see topology.Level
 	TagVersion    = "v"     // of the agent, for people; agents of earlier releases have none
-	TagSecretKeys = "sk"    // a digest of the wrapping keys that the log names and the host has
-	TagNotified   = "ntf"   // set: the host has sent the loss of the leader to a webhook, and not yet its end
+	TagSecretKeys = "sk"    // a digest of the keys of secrets that the log refers to and the host has
+	TagNotified   = "ntf"   // set while the host has notified a webhook of a lost leader, but not yet of its return
 	TagWorker     = "wk"    // set: the host is a worker, see IsWorker
 	TagCordon     = "cor"   // a topology.Cordon, while the host is out of service
-	TagTried      = "try"   // set: its NATS ports may be probed with an empty connection; older agents log that as a fault
+	TagTried      = "try"   // set if its NATS ports may be probed with an empty connection; older agents log that as an error
 )
 
-// BitLowSpace says in a host's vitals that the disk of its Raft server is nearly full.
+// BitLowSpace is the bit in a host's vitals which says that the disk of its Raft server is nearly full.
 const BitLowSpace = 1
 
 // ByName indexes members by name.
@@ -67,7 +67,7 @@ func (b *Tags) Set(key, value string) {
 	} else {
 		b.tags[key] = value
 	}
-	notify.Send(b.dirty)
+	wakeup.Send(b.dirty)
 }
 
 // Snapshot returns a copy of the tags.
@@ -77,7 +77,7 @@ func (b *Tags) Snapshot() map[string]string {
 	return maps.Clone(b.tags)
 }
 
-// Run passes changes on until ctx ends.
+// Run publishes changes of the tags to gossip until ctx ends.
 func (b *Tags) Run(ctx context.Context, pool *gossip.Pool, log *slog.Logger) error {
 	for {
 		select {

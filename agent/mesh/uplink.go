@@ -8,18 +8,18 @@ import (
 	"time"
 )
 
-// uplink is the one connection to the leader that carries this host's reports and blocking
-// reads. It sends no pings, which would cost a large mesh more than its reports, and which a
-// starved leader would answer too late. A report without an answer closes it instead.
-type uplink struct {
+// leaderUplink is the dedicated connection to the leader that carries this host's reports and blocking reads. It sends no
+// HTTP/2 pings: in a large mesh they would cost more than the reports, and an overloaded leader would answer them too
+// late. An unanswered report closes the connection instead.
+type leaderUplink struct {
 	transport *http.Transport
 
 	mu  sync.Mutex
 	cur *uplinkConn // nil: none
 }
 
-// uplinkConn is one attempt to connect. It outlasts the request that began it, so that a slow
-// handshake is not begun again and again.
+// uplinkConn is one attempt to connect to the leader. It outlives the request that started it, so that a slow handshake
+// is not restarted again and again.
 type uplinkConn struct {
 	addr   string
 	cancel context.CancelFunc
@@ -30,15 +30,15 @@ type uplinkConn struct {
 	at   time.Time
 }
 
-func newUplink(links *Links) *uplink {
-	t := links.transport()
+func newLeaderUplink(links *Links) *leaderUplink {
+	t := links.newTransport()
 	t.HTTP2, t.IdleConnTimeout, t.ResponseHeaderTimeout = nil, 0, 0
-	return &uplink{transport: t}
+	return &leaderUplink{transport: t}
 }
 
 // RoundTrip implements http.RoundTripper. A request to another address replaces the connection.
-func (u *uplink) RoundTrip(r *http.Request) (*http.Response, error) {
-	u.closeIf(func(c *uplinkConn) bool { return c.addr != r.URL.Host || c.broken() })
+func (u *leaderUplink) RoundTrip(r *http.Request) (*http.Response, error) {
+	u.closeIf(func(c *uplinkConn) bool { return c.addr != r.URL.Host || c.isBroken() })
 	c := u.connect(r.URL.Host)
 	select {
 	case <-r.Context().Done():
@@ -51,7 +51,7 @@ func (u *uplink) RoundTrip(r *http.Request) (*http.Response, error) {
 	return c.conn.RoundTrip(r)
 }
 
-func (u *uplink) connect(addr string) *uplinkConn {
+func (u *leaderUplink) connect(addr string) *uplinkConn {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	switch {
@@ -73,7 +73,7 @@ func (u *uplink) connect(addr string) *uplinkConn {
 }
 
 // closeIf closes the connection if it matches. The requests on it fail.
-func (u *uplink) closeIf(matches func(*uplinkConn) bool) {
+func (u *leaderUplink) closeIf(matches func(*uplinkConn) bool) {
 	u.mu.Lock()
 	c := u.cur
 	if c == nil || !matches(c) {
@@ -88,7 +88,7 @@ func (u *uplink) closeIf(matches func(*uplinkConn) bool) {
 	}
 }
 
-func (c *uplinkConn) done() bool {
+func (c *uplinkConn) isDialed() bool {
 	select {
 	case <-c.dialed:
 		return true
@@ -97,6 +97,6 @@ func (c *uplinkConn) done() bool {
 	}
 }
 
-func (c *uplinkConn) broken() bool {
-	return c.done() && (c.err != nil || c.conn.Err() != nil || c.conn.Available() == 0)
+func (c *uplinkConn) isBroken() bool {
+	return c.isDialed() && (c.err != nil || c.conn.Err() != nil || c.conn.Available() == 0)
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// VitalsOf returns the gauges that this host has of a host. AgeMS is -1 if it has none.
+// VitalsOf returns the resource gauges of a host, as this host knows them from gossip. AgeMS is -1 if it knows none.
 func VitalsOf(pool *gossip.Pool, host string) api.Vitals {
 	v, age, ok := pool.Vitals(host)
 	if !ok {
@@ -20,8 +20,8 @@ func VitalsOf(pool *gossip.Pool, host string) api.Vitals {
 	}
 }
 
-// FresherVitals returns the vitals of a host by gossip, or those of its report of an age if they are
-// newer. Only the hosts of a large mesh report them.
+// FresherVitals returns the newer of a host's gossiped and reported vitals. age is the age of the report. Only the hosts
+// of a large mesh report vitals.
 func FresherVitals(gossiped, reported api.Vitals, age time.Duration) api.Vitals {
 	if reported != (api.Vitals{}) && reported.AgeMS >= 0 {
 		if reported.AgeMS += age.Milliseconds(); reported.AgeMS < gossiped.AgeMS || gossiped.AgeMS < 0 {

@@ -16,14 +16,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// IsWorker reports whether a member gossips that it is a worker. An answer through Links.To proves
-// either result, because the certificate must agree.
+// IsWorker reports whether a member gossips that it is a worker. Once the member has answered through Links.To, the
+// result is verified, because its certificate must agree with the tag.
 func IsWorker(m gossip.Member) bool { return m.Tags[TagWorker] != "" }
 
 // Worker reports whether this host is a worker.
 func (s *Self) Worker() bool { return s.Identity.Peer().Role == trust.RoleWorker }
 
-// AuthorizeWorker names the worker of a verified connection, and returns the events that it may hear.
+// AuthorizeWorker returns the worker at the other end of a verified connection, and the patterns of the events that it
+// may subscribe to.
 func (r *Roster) AuthorizeWorker(cs tls.ConnectionState) (host string, hears []string, ok bool) {
 	peer, err := trust.PeerOf(cs)
 	if err != nil || peer.Role != trust.RoleWorker || r.Stranger(cs) != "" {
@@ -40,8 +41,7 @@ func SensedEvents(held topology.HostAssignments) (patterns []string) {
 	return patterns
 }
 
-// To returns a client of one host, which may be a worker. Use it only for requests about that host.
-// Client refuses workers.
+// To returns a client of one host, which may be a worker, unlike with Client. Use it only for requests about that host.
 func (l *Links) To(m gossip.Member) *api.Client {
 	return api.New("https://"+m.Tags[TagMesh], l.HTTPTo(m), m.Tags[TagMesh])
 }
@@ -49,7 +49,7 @@ func (l *Links) To(m gossip.Member) *api.Client {
 // HTTPTo returns the transport of To.
 func (l *Links) HTTPTo(m gossip.Member) http.RoundTripper {
 	if IsWorker(m) {
-		return toWorker{l.workers, m}
+		return workerRoundTripper{l.workers, m}
 	}
 	return l.HTTP
 }
@@ -57,30 +57,31 @@ func (l *Links) HTTPTo(m gossip.Member) http.RoundTripper {
 // BulkTo is like HTTPTo, for large transfers that are not urgent.
 func (l *Links) BulkTo(m gossip.Member) http.RoundTripper {
 	if IsWorker(m) {
-		return toWorker{l.workersBulk, m}
+		return workerRoundTripper{l.workersBulk, m}
 	}
 	return l.Bulk
 }
 
-// toWorker sends requests to one worker. It puts the worker's name, address and id into the host of
-// the URL, so that the transport shares no connection with another worker that claims the address.
-type toWorker struct {
+// workerRoundTripper sends requests to one worker. It encodes the worker's name, address and id as the host of the URL,
+// so that the transport shares no connection with another worker that claims the address.
+type workerRoundTripper struct {
 	transport *http.Transport
 	member    gossip.Member
 }
 
-func (t toWorker) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t workerRoundTripper) RoundTrip(r *http.Request) (*http.Response, error) {
 	out, u := *r, *r.URL
 	u.Host = hex.EncodeToString([]byte(t.member.Name + " " + t.member.Tags[TagMesh] + " " + t.member.Tags[TagHostID]))
 	out.URL, out.Host = &u, r.URL.Host
 	return t.transport.RoundTrip(&out)
 }
 
-// forWorkers returns a transport like t for toWorker.
-func (l *Links) forWorkers(t *http.Transport) *http.Transport {
+// transportForWorkers adapts t for workerRoundTripper: it dials the worker that the URL's host encodes, and verifies its
+// identity.
+func (l *Links) transportForWorkers(t *http.Transport) *http.Transport {
 	t.DialTLSContext = func(ctx context.Context, _, target string) (net.Conn, error) {
 		encoded, _, _ := strings.Cut(target, ":")
-		decoded, _ := hex.DecodeString(encoded) // toWorker has encoded it
+		decoded, _ := hex.DecodeString(encoded) // workerRoundTripper has encoded it
 		name, rest, _ := strings.Cut(string(decoded), " ")
 		addr, id, _ := strings.Cut(rest, " ")
 		conn, err := l.dial(ctx, addr, l.id.WorkerTLS())

@@ -40,7 +40,7 @@ const (
 	requests
 	requestDuration
 
-	routeCertEnds
+	routeCertExpiry
 	routeCertFails
 	mirrorLate
 	mirrorTaken
@@ -67,8 +67,8 @@ const (
 	counter = prometheus.CounterValue
 )
 
-// families describes the metrics of a Snapshot. None has the label host or mesh, which the
-// target list gives to every series.
+// families describes the metrics of a Snapshot. None has the label host or mesh, because the Prometheus target list adds
+// those to every series.
 var families = [...]struct {
 	name   string
 	kind   prometheus.ValueType
@@ -101,9 +101,9 @@ var families = [...]struct {
 	choreTrouble: {"ganglion_backup_chore_trouble", gauge, []string{"target", "chore"}, "1 if the chore of the backup target has failed or is late."},
 	choreDone:    {"ganglion_backup_chore_success_timestamp_seconds", gauge, []string{"target", "chore"}, "When the chore of the backup target last succeeded."},
 
-	addressHeld:    {"ganglion_address_held", gauge, []string{"address"}, "1 if a host holds the claimed address, 0 if one should and none does."},
-	routeCertEnds:  {"ganglion_route_certificate_expiry_timestamp_seconds", gauge, []string{"name"}, "Unix time at which the certificate of the name ends; 0 if it has none."},
-	routeCertFails: {"ganglion_route_certificate_failing", gauge, []string{"name"}, "1 if the last attempt to get or check a certificate for the name has failed."},
+	addressHeld:     {"ganglion_address_held", gauge, []string{"address"}, "1 if a host holds the claimed address, 0 if one should and none does."},
+	routeCertExpiry: {"ganglion_route_certificate_expiry_timestamp_seconds", gauge, []string{"name"}, "Unix time at which the certificate of the name ends; 0 if it has none."},
+	routeCertFails:  {"ganglion_route_certificate_failing", gauge, []string{"name"}, "1 if the last attempt to get or check a certificate for the name has failed."},
 
 	mirrorLate:  {"ganglion_mirror_late", gauge, []string{"app", "copy"}, "1 if a mirror of the copy is old or cannot be made."},
 	mirrorTaken: {"ganglion_mirror_timestamp_seconds", gauge, []string{"app", "copy"}, "Unix time up to which the newest mirror on another host has all writes of the copy."},
@@ -116,22 +116,22 @@ var families = [...]struct {
 	appWanted:  {"ganglion_app_copies_wanted", gauge, []string{"app"}, "Copies that the app should have."},
 	appReady:   {"ganglion_app_copies_ready", gauge, []string{"app"}, "Copies of the app that are ready."},
 	appState:   {"ganglion_app_state", gauge, []string{"app", "state"}, "1, with the present state of the app."},
-	appLevel:   {"ganglion_app_level", gauge, []string{"app", "level"}, "1, with the level that the page gives the app: well, warning or critical."},
+	appLevel:   {"ganglion_app_level", gauge, []string{"app", "level"}, "1, with the level that the dashboard gives the app: well, warning or critical."},
 	trouble:    {"ganglion_trouble", gauge, []string{"kind", "level", "app", "subject"}, "1 for each trouble of the mesh."},
 	liveHeld:   {"ganglion_live_held", gauge, []string{"set"}, "1 if the live program of the set has a trouble."},
 	appRollout: {"ganglion_app_rollout_state", gauge, []string{"app", "state"}, "1, with the state of the present or last rollout of the app."},
 }
 
-// collector turns a Snapshot into metrics at each scrape. It keeps no series, so those of a
-// deleted app end with it.
+// collector turns a Snapshot into metrics at each scrape. It keeps no series between scrapes, so those of a deleted app
+// disappear with it.
 type collector struct {
 	host    Host
 	version string
-	firings *firings
+	firings *firingCounts
 	descs   [len(families)]*prometheus.Desc
 }
 
-func newCollector(host Host, version string, f *firings) *collector {
+func newCollector(host Host, version string, f *firingCounts) *collector {
 	c := &collector{host: host, version: version, firings: f}
 	for i, family := range families {
 		c.descs[i] = prometheus.NewDesc(family.name, family.help, family.labels, nil)
@@ -146,78 +146,81 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// sink takes one sample, with the values of its family's labels.
-type sink func(f family, value float64, labels ...string)
+// emitFunc emits one sample of a metric, with the values of that metric's labels.
+type emitFunc func(f family, value float64, labels ...string)
 
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
-	put := func(f family, value float64, labels ...string) {
+	emit := func(f family, value float64, labels ...string) {
 		m, err := prometheus.NewConstMetric(c.descs[f], families[f].kind, value, labels...)
 		if err != nil {
 			m = prometheus.NewInvalidMetric(c.descs[f], err) // fails the scrape
 		}
 		ch <- m
 	}
+
 	s := c.host.Snapshot()
-	put(buildInfo, 1, c.version)
-	put(inMesh, oneIf(s != nil))
+	emit(buildInfo, 1, c.version)
+	emit(inMesh, oneIf(s != nil))
 	if s == nil {
 		return
 	}
-	for r, counts := range c.firings.keep(s.Reflexes) {
+	for r, counts := range c.firings.retainOnly(s.Reflexes) {
 		for outcome, n := range counts {
-			put(reflexFirings, float64(n), r.App, r.Name, outcomeNames[outcome])
+			emit(reflexFirings, float64(n), r.App, r.Name, outcomeNames[outcome])
 		}
 	}
-	collectHost(put, s)
+
+	collectHost(emit, s)
 	for _, one := range s.Copies {
-		collectCopy(put, one)
+		collectCopy(emit, one)
 	}
 	for _, t := range s.Traffic {
-		c.collectTraffic(ch, put, t)
+		c.collectTraffic(ch, emit, t)
 	}
 	if s.Mesh != nil {
-		collectMesh(put, s.Mesh)
+		collectMesh(emit, s.Mesh)
 	}
 }
 
-func collectHost(put sink, s *Snapshot) {
+func collectHost(emit emitFunc, s *Snapshot) {
 	byState := map[gossip.Status]int{gossip.StatusAlive: 0, gossip.StatusFailed: 0, gossip.StatusLeft: 0}
 	for _, m := range s.Members {
 		byState[m.Status]++
 	}
 	for state, n := range byState {
-		put(members, float64(n), string(state))
+		emit(members, float64(n), string(state))
 	}
-	put(hasLeader, oneIf(s.HasLeader))
-	put(isLeader, oneIf(s.Leader))
-	put(isVoter, oneIf(s.Voter))
-	put(frozen, oneIf(s.Frozen))
-	put(frozenApps, float64(s.FrozenApps))
-	put(certExpiry, float64(s.CertExpires.Unix()))
-	put(unsentEvents, float64(s.UnsentEvents))
-	put(slowdown, float64(s.Slowdown))
+
+	emit(hasLeader, oneIf(s.HasLeader))
+	emit(isLeader, oneIf(s.Leader))
+	emit(isVoter, oneIf(s.Voter))
+	emit(frozen, oneIf(s.Frozen))
+	emit(frozenApps, float64(s.FrozenApps))
+	emit(certExpiry, float64(s.CertExpires.Unix()))
+	emit(unsentEvents, float64(s.UnsentEvents))
+	emit(slowdown, float64(s.Slowdown))
 	for app, left := range s.Leases {
-		put(leaseLeft, left.Seconds(), app)
+		emit(leaseLeft, left.Seconds(), app)
 	}
 }
 
-func collectCopy(put sink, c Copy) {
+func collectCopy(emit emitFunc, c Copy) {
 	labels := []string{c.App, strconv.Itoa(c.N)}
-	put(copyReady, oneIf(c.Ready), labels...)
-	put(copyRestarts, float64(c.Restarts), labels...)
+	emit(copyReady, oneIf(c.Ready), labels...)
+	emit(copyRestarts, float64(c.Restarts), labels...)
 	if !c.Started.IsZero() {
-		put(copyStart, float64(c.Started.UnixMilli())/1e3, labels...)
+		emit(copyStart, float64(c.Started.UnixMilli())/1e3, labels...)
 	}
 	if c.Measured {
-		put(copyCPU, c.CPUSeconds, labels...)
-		put(copyMemory, float64(c.Memory), labels...)
+		emit(copyCPU, c.CPUSeconds, labels...)
+		emit(copyMemory, float64(c.Memory), labels...)
 	}
 }
 
-func (c *collector) collectTraffic(ch chan<- prometheus.Metric, put sink, t api.Traffic) {
+func (c *collector) collectTraffic(ch chan<- prometheus.Metric, emit emitFunc, t api.Traffic) {
 	for code, n := range t.Codes {
-		put(requests, float64(n), t.App, t.Version, strconv.Itoa(code))
+		emit(requests, float64(n), t.App, t.Version, strconv.Itoa(code))
 	}
 	if t.Timed == 0 {
 		return
@@ -233,81 +236,84 @@ func (c *collector) collectTraffic(ch chan<- prometheus.Metric, put sink, t api.
 	ch <- m
 }
 
-func collectMesh(put sink, m *Mesh) {
+func collectMesh(emit emitFunc, m *Mesh) {
 	for name, alive := range m.Hosts {
-		put(hostAlive, oneIf(alive), name)
+		emit(hostAlive, oneIf(alive), name)
 	}
-	put(voters, float64(m.HealthyVoters), "healthy")
-	put(voters, float64(m.UnhealthyVoters), "unhealthy")
-	put(gateClosed, oneIf(m.GateClosed))
+
+	emit(voters, float64(m.HealthyVoters), "healthy")
+	emit(voters, float64(m.UnhealthyVoters), "unhealthy")
+	emit(gateClosed, oneIf(m.GateClosed))
 	for _, a := range m.Addresses {
-		put(addressHeld, oneIf(a.Host != ""), a.Address)
+		emit(addressHeld, oneIf(a.Host != ""), a.Address)
 	}
 	for _, c := range m.BackupChores {
-		put(choreTrouble, oneIf(c.Trouble()), c.Target, string(c.Kind))
+		emit(choreTrouble, oneIf(c.Trouble()), c.Target, string(c.Kind))
 		if !c.Done.IsZero() {
-			put(choreDone, float64(c.Done.Unix()), c.Target, string(c.Kind))
+			emit(choreDone, float64(c.Done.Unix()), c.Target, string(c.Kind))
 		}
 	}
-	collectCertificates(put, m.Apps)
-	collectTroubles(put, m.Verdict.All)
+
+	collectCertificates(emit, m.Apps)
+	collectTroubles(emit, m.Verdict.All)
 	for set, held := range m.LiveHeld {
-		put(liveHeld, oneIf(held), set)
+		emit(liveHeld, oneIf(held), set)
 	}
+
 	for _, a := range m.Apps {
-		put(appWanted, float64(a.Want), a.App)
-		put(appReady, float64(a.Ready), a.App)
-		put(appState, 1, a.App, string(a.State))
-		put(appLevel, 1, a.App, string(m.Verdict.AppLevel(a)))
+		emit(appWanted, float64(a.Want), a.App)
+		emit(appReady, float64(a.Ready), a.App)
+		emit(appState, 1, a.App, string(a.State))
+		emit(appLevel, 1, a.App, string(m.Verdict.AppLevel(a)))
 		for _, d := range a.Data {
-			collectData(put, d)
+			collectData(emit, d)
 		}
 		switch {
 		case a.Rollout == topology.Rollout{}:
 		case a.Rollout.Outcome == "":
-			put(appRollout, 1, a.App, "running")
+			emit(appRollout, 1, a.App, "running")
 		default:
-			put(appRollout, 1, a.App, string(a.Rollout.Outcome))
+			emit(appRollout, 1, a.App, string(a.Rollout.Outcome))
 		}
 	}
 }
 
-func collectTroubles(put sink, all []health.Trouble) {
+func collectTroubles(emit emitFunc, all []health.Trouble) {
 	seen := map[[4]string]bool{}
 	for _, t := range all {
 		_, subject, _ := strings.Cut(t.Key, "/")
 		if labels := [4]string{string(t.Kind), string(t.Level), t.App, subject}; !seen[labels] {
 			seen[labels] = true
-			put(trouble, 1, labels[:]...)
+			emit(trouble, 1, labels[:]...)
 		}
 	}
 }
 
-func collectCertificates(put sink, apps []topology.AppStatus) {
+func collectCertificates(emit emitFunc, apps []topology.AppStatus) {
 	seen := map[string]bool{}
 	for _, a := range apps {
 		for _, r := range a.Routes {
 			if r.TLS != intent.TLSOff && !seen[r.Name] {
 				seen[r.Name] = true
-				put(routeCertEnds, float64(r.Until), r.Name)
-				put(routeCertFails, oneIf(r.Failing != 0), r.Name)
+				emit(routeCertExpiry, float64(r.Until), r.Name)
+				emit(routeCertFails, oneIf(r.Failing != 0), r.Name)
 			}
 		}
 	}
 }
 
-func collectData(put sink, d topology.CopyData) {
+func collectData(emit emitFunc, d topology.CopyData) {
 	app, n, _ := strings.Cut(d.Copy, "/")
 	if m := d.Mirror; m != nil {
-		put(mirrorLate, oneIf(m.Late), app, n)
+		emit(mirrorLate, oneIf(m.Late), app, n)
 		if !m.Taken.IsZero() {
-			put(mirrorTaken, float64(m.Taken.UnixMilli())/1e3, app, n)
+			emit(mirrorTaken, float64(m.Taken.UnixMilli())/1e3, app, n)
 		}
 	}
 	if b := d.Backup; b != nil {
-		put(backupLate, oneIf(b.Late), app, n)
+		emit(backupLate, oneIf(b.Late), app, n)
 		if !b.Taken.IsZero() {
-			put(backupTaken, float64(b.Taken.UnixMilli())/1e3, app, n)
+			emit(backupTaken, float64(b.Taken.UnixMilli())/1e3, app, n)
 		}
 	}
 }

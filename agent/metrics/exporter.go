@@ -1,8 +1,8 @@
-// Package metrics serves a host's metrics, its health and a target list to Prometheus, over
-// plain HTTP. It changes nothing. docs/metrics.md is its manual.
+// Package metrics serves a host's metrics, its health and a target list to Prometheus, over plain HTTP. It changes nothing.
+// docs/metrics.md is its manual.
 //
-// Most values are computed at the scrape, from a Snapshot. Only commits and the outcomes of
-// reflexes are counted when they happen.
+// Most values are computed at the scrape, from a Snapshot. Only Raft commits and the outcomes of reflexes are counted when
+// they happen.
 package metrics
 
 import (
@@ -19,7 +19,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 )
 
 const (
@@ -36,7 +36,7 @@ type Host interface {
 	InMesh() bool
 	// Snapshot returns the present state, or nil if the host is in no mesh.
 	Snapshot() *Snapshot
-	// Targets returns the target list, or nil if the host knows none yet.
+	// Targets returns the Prometheus target list, or nil if the host has none yet.
 	Targets() []api.TargetGroup
 }
 
@@ -47,15 +47,15 @@ type Exporter struct {
 	registry *prometheus.Registry
 	commits  prometheus.Histogram
 	reaction prometheus.Histogram
-	firings  *firings
+	firings  *firingCounts
 }
 
 // New returns the Exporter of an agent of the given release. It starts nothing.
 func New(host Host, version string, log *slog.Logger) *Exporter {
 	e := &Exporter{
-		host: host, log: log, registry: prometheus.NewRegistry(), firings: &firings{counts: map[Reflex]outcomeCounts{}},
-		commits:  histogram("ganglion_raft_commit_duration_seconds", "Time from the proposal of a Raft entry to its commit, while this host leads.", 250e-6),
-		reaction: histogram("ganglion_reflex_reaction_duration_seconds", "Time from sensing a fact to starting the action of a reflex.", 25e-6),
+		host: host, log: log, registry: prometheus.NewRegistry(), firings: &firingCounts{counts: map[Reflex]outcomeCounts{}},
+		commits:  newHistogram("ganglion_raft_commit_duration_seconds", "Time from the proposal of a Raft entry to its commit, while this host leads.", 250e-6),
+		reaction: newHistogram("ganglion_reflex_reaction_duration_seconds", "Time from sensing a fact to starting the action of a reflex.", 25e-6),
 	}
 	e.registry.MustRegister(
 		newCollector(host, version, e.firings), e.commits, e.reaction,
@@ -64,16 +64,16 @@ func New(host Host, version string, log *slog.Logger) *Exporter {
 	return e
 }
 
-// histogram returns a native histogram. It also has classic buckets, from lowest upwards, for
+// newHistogram returns a native histogram. It also has classic buckets, from lowest upwards, for
 // servers that scrape no native ones.
-func histogram(name, help string, lowest float64) prometheus.Histogram {
+func newHistogram(name, help string, lowest float64) prometheus.Histogram {
 	return prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name: name, Help: help, Buckets: prometheus.ExponentialBuckets(lowest, 2, 16),
 		NativeHistogramBucketFactor: 1.1, NativeHistogramMaxBucketNumber: 160,
 	})
 }
 
-// Committed records the duration of one commit.
+// Committed records the duration of one Raft commit.
 func (e *Exporter) Committed(took time.Duration) { e.commits.Observe(took.Seconds()) }
 
 // ReflexEvent counts an event of a reflex. It ignores other events.
@@ -95,7 +95,7 @@ func (e *Exporter) ReflexEvent(d events.Draft) {
 	}
 }
 
-// Server returns the server for a listener of Listen. It answers GET and HEAD alone.
+// Server returns the HTTP server to run on a listener from Listen. It answers only GET and HEAD.
 func (e *Exporter) Server() *http.Server {
 	errorLog := slog.NewLogLogger(e.log.Handler(), slog.LevelDebug)
 	mux := http.NewServeMux()
@@ -121,7 +121,7 @@ func (e *Exporter) getHealth(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprintln(w, "ok")
 }
 
-// getTargets fails while there is no list. Prometheus then keeps the last one.
+// getTargets serves the Prometheus target list. It answers 503 while there is none, so that Prometheus keeps its last list.
 func (e *Exporter) getTargets(w http.ResponseWriter, _ *http.Request) {
 	list := e.host.Targets()
 	if list == nil {

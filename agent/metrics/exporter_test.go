@@ -217,7 +217,7 @@ func TestDocsListEveryMetric(t *testing.T) {
 	}
 	slices.Sort(want)
 	if slices.Sort(got); !slices.Equal(got, want) {
-		t.Errorf("the page lists\n%s\nthe registry has\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		t.Errorf("the dashboard lists\n%s\nthe registry has\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 

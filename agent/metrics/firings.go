@@ -17,13 +17,13 @@ var outcomeNames = [...]string{"ok", "failed", "observed", "suppressed"}
 
 type outcomeCounts [len(outcomeNames)]uint64
 
-// firings counts the outcomes of reflexes.
-type firings struct {
+// firingCounts counts the outcomes of reflexes.
+type firingCounts struct {
 	mu     sync.Mutex
 	counts map[Reflex]outcomeCounts
 }
 
-func (f *firings) add(r Reflex, outcome int) {
+func (f *firingCounts) add(r Reflex, outcome int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	counts := f.counts[r]
@@ -31,9 +31,9 @@ func (f *firings) add(r Reflex, outcome int) {
 	f.counts[r] = counts
 }
 
-// keep forgets all reflexes but the given ones, and returns their counts. A reflex that never
-// fired has zeros, so that Prometheus sees its first firing as an increase.
-func (f *firings) keep(reflexes []Reflex) map[Reflex]outcomeCounts {
+// retainOnly forgets all reflexes but the given ones, and returns their counts. A reflex that never fired has zeros, so that
+// Prometheus sees its first firing as an increase.
+func (f *firingCounts) retainOnly(reflexes []Reflex) map[Reflex]outcomeCounts {
 	kept := make(map[Reflex]outcomeCounts, len(reflexes))
 	f.mu.Lock()
 	defer f.mu.Unlock()

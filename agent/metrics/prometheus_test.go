@@ -14,8 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/metrics"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // The app own is a second Prometheus, which has metrics of its own. The app frail fails from

@@ -21,7 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent"
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 const shipped = "../../packaging/monitoring/"

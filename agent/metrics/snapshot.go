@@ -22,8 +22,8 @@ type Snapshot struct {
 	Reflexes []Reflex
 	Traffic  []api.Traffic // of this host's ingress
 
-	Frozen       bool // the whole mesh
-	FrozenApps   int  // by name
+	Frozen       bool // the whole mesh is frozen
+	FrozenApps   int  // number of apps that are frozen by name
 	CertExpires  time.Time
 	UnsentEvents uint64
 	Slowdown     int

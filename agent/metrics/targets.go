@@ -11,21 +11,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 )
 
-// agentJob is the job of agents. The job of an app is agentJob/APP.
+// agentJob is the Prometheus job label of agents. The job label of an app is agentJob/APP.
 const agentJob = "ganglion"
 
 // Agent is a host that serves metrics.
 type Agent struct {
 	Name string
-	Addr netip.Addr     // advertised
-	HTTP netip.AddrPort // as it is bound
+	Addr netip.Addr     // the host's advertised address
+	HTTP netip.AddrPort // the address to which its HTTP port is bound
 }
 
-// Targets returns the target list of a mesh as the host self knows it: the agents, and the
-// ports with a scrape path of the ready copies in table. The result is never nil.
+// Targets returns the Prometheus target list of a mesh, as the host named self knows it: the agents, and each port with a
+// scrape path of the ready copies in table. The result is never nil.
 func Targets(mesh, self string, agents []Agent, table names.Table) []api.TargetGroup {
 	list := []api.TargetGroup{}
-	private := "" // self, if only its own machine can read the list
+	private := "" // set to self if its HTTP port is on loopback, so that only its own machine reads the list
 	for _, a := range agents {
 		at := a.HTTP
 		switch {
@@ -41,6 +41,7 @@ func Targets(mesh, self string, agents []Agent, table names.Table) []api.TargetG
 			Targets: []string{at.String()}, Labels: map[string]string{"job": agentJob, "mesh": mesh, "host": a.Name},
 		})
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(table.Apps)) {
 		app := table.Apps[name]
 		for _, port := range slices.Sorted(maps.Keys(app.Scrape)) {
@@ -57,9 +58,9 @@ func Targets(mesh, self string, agents []Agent, table names.Table) []api.TargetG
 	return list
 }
 
-// copyAddr returns the address of a ready copy's port. A port that listens on loopback keeps
-// that address only on the host private, and only on the host's network. Otherwise it gets the
-// address of the copy or its host, and shows as down.
+// copyAddr returns the address at which Prometheus scrapes a port of a ready copy. A port that listens only on loopback gets
+// its loopback address if the copy uses the host network of the host named private. Otherwise it gets the address of the
+// copy or its host, and shows as down.
 func copyAddr(c names.Copy, port, private string) (netip.AddrPort, bool) {
 	number, ok := c.Ports[port] // a copy of an earlier version may lack the port
 	addr := cmp.Or(c.Own, c.Addr)

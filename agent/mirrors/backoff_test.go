@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-func TestRestsAfterFailures(t *testing.T) {
+func TestBackoffAfterFailedRounds(t *testing.T) {
 	for _, c := range []struct {
 		err         error
 		took, every time.Duration
@@ -28,12 +28,12 @@ func TestRestsAfterFailures(t *testing.T) {
 		for range 2 {
 			var rests []time.Duration
 			for range 8 {
-				rests = append(rests, b.rest(c.err, false, c.took, c.every))
+				rests = append(rests, b.nextWait(c.err, false, c.took, c.every))
 			}
 			if got := fmt.Sprint(rests); got != c.want {
 				t.Errorf("%T, every %v: %s, want %s", c.err, c.every, got, c.want)
 			}
-			b.rest(nil, false, c.took, c.every)
+			b.nextWait(nil, false, c.took, c.every)
 		}
 	}
 }
@@ -41,11 +41,11 @@ func TestRestsAfterFailures(t *testing.T) {
 func TestLongFirstRoundDelaysNoOther(t *testing.T) {
 	const took, every = 100 * time.Second, 10 * time.Second
 	var b backoff
-	if rest := b.rest(nil, true, took, every); rest > every {
+	if rest := b.nextWait(nil, true, took, every); rest > every {
 		t.Errorf("the second round comes after %v", rest)
 	}
 	for _, want := range []time.Duration{time.Second, took} {
-		if rest := b.rest(&transfer.PauseError{}, true, took, every); rest != want {
+		if rest := b.nextWait(&transfer.PauseError{}, true, took, every); rest != want {
 			t.Errorf("without a mirror, a failure is followed by a rest of %v, want %v", rest, want)
 		}
 	}

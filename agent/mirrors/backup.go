@@ -5,19 +5,23 @@ package mirrors
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/backups"
 	"github.com/ganglion-mesh/ganglion/agent/internal/dump"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/cron"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
@@ -27,100 +31,125 @@ const (
 	backupFile   = "backup.json" // in the directory of a mirror
 	backupFormat = 1
 
-	// The wait after a failed backup grows from backupRetry to backupRetryMost.
-	backupRetry     = 15 * time.Second
-	backupRetryMost = 15 * time.Minute
-	// lockPatience is for how long a locked repository is not reported: the leader locks it to prune.
-	lockPatience = 30 * time.Minute
-	// clockCheck bounds a wait for a time of day, because the clock may be set.
+	// The wait after a failed backup grows from backupRetry to maxBackupRetry.
+	backupRetry    = 15 * time.Second
+	maxBackupRetry = 15 * time.Minute
+	// lockGrace is how long a locked repository is not reported as a failure, because the leader locks it to prune.
+	lockGrace = 30 * time.Minute
+	// A scheduled backup is delayed by rankDelay for each app that comes before it in its set, up to maxRankDelay.
+	rankDelay    = 5 * time.Second
+	maxRankDelay = 30 * time.Second
+	// clockCheck bounds a wait for a scheduled time, because the wall clock may be changed meanwhile.
 	clockCheck = 10 * time.Minute
 )
 
-// backupRecord is the last backup of a series.
+// backupRecord describes the last backup of a copy. It is saved on disk.
 type backupRecord struct {
 	Repository string    `json:"repository"`
 	Snapshot   string    `json:"snapshot"`
-	Taken      int64     `json:"taken"`  // of its content
+	Taken      int64     `json:"taken"`  // time of its content, in Unix milliseconds
 	Began      time.Time `json:"began"`  // by this host's clock
 	Served     uint64    `json:"served"` // topology.BackupOrder.Requested
 
 	RepositoryID string `json:"repository_id,omitempty"` // empty: it was not recorded yet
 
-	// Of a backup of files at the home:
+	// Only for a backup of files that the home makes:
 	Filled   uint64 `json:"filled,omitempty"` // topology.Data.ID, if its volumes had a file
 	Database string `json:"database,omitempty"`
+	Vanished string `json:"vanished,omitempty"`
+
+	Method string `json:"method,omitempty"` // see methodOf; empty: it was not recorded
+}
+
+// methodOf identifies how a backup is made: by a dump command, from files, or from a mirror. When that changes, a backup
+// runs at once, so that a failure shows early.
+func methodOf(b intent.Backup) string {
+	switch {
+	case b.Dump != nil:
+		return fmt.Sprintf("dump %.8x", sha256.Sum256(fmt.Appendf(nil, "%q", b.Dump.Command)))
+	case b.Files:
+		return "files"
+	}
+	return "mirror"
 }
 
 // dueIn returns the time until the next backup of an order into a repository.
 func (r backupRecord) dueIn(o topology.BackupOrder, repository string, now time.Time) time.Duration {
-	if r.Repository != repository || r.Served < o.Requested || r.Began.After(now) {
+	if r.Repository != repository || r.Served < o.Requested || r.Began.After(now) || r.Method != "" && r.Method != methodOf(o.Backup) {
 		return 0
 	}
 	schedule, err := cron.Parse(o.Backup.Schedule)
 	if next := schedule.Next(r.Began); err == nil && !next.IsZero() {
-		return min(next.Sub(now), clockCheck)
+		return min(next.Sub(now)+min(time.Duration(o.Rank)*rankDelay, maxRankDelay), clockCheck)
 	}
 	return clockCheck
 }
 
-func (r backupRecord) obs() topology.BackupObs {
-	return topology.BackupObs{Snapshot: r.Snapshot, Taken: r.Taken, Served: r.Served, Database: r.Database}
+func (r backupRecord) toReport() topology.BackupObs {
+	return topology.BackupObs{Snapshot: r.Snapshot, Taken: r.Taken, Served: r.Served, Database: r.Database, Vanished: r.Vanished}
 }
 
-// backupSource is the origin of the backups of a copy: a holder, or the home.
+// backupSource supplies the data for the backups of a copy: either the holder of its mirror, or the host that runs it.
 type backupSource interface {
-	// backupOrder returns the current order. It has no target while this host is to make no backups.
+	// backupOrder returns the current order. Its target is empty while this host should make no backups.
 	backupOrder() topology.BackupOrder
 	setBackup(change func(*topology.BackupObs))
-	// awaitData reports whether an attempt can begin. If not, it has first waited for a change.
+	// awaitData reports whether the data is ready for a backup. If not, it waits for a change before it returns.
 	awaitData(ctx context.Context, requested bool) bool
-	// save makes a backup, and returns its record without Repository, Began and Served. It may return
-	// both a record and an error.
-	save(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord) (backupRecord, error)
+	// save makes a backup, and returns its record without Repository, Began and Served. It may return both a record and an
+	// error. It may call yield to let the next backup to the same target begin early.
+	save(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, yield func()) (backupRecord, error)
 }
 
-// series makes the backups of one copy.
-type series struct {
+// backupSeries schedules and makes the backups of one copy.
+type backupSeries struct {
 	k      *Keeper
 	source backupSource
 	path   string          // of the record
 	wake   <-chan struct{} // the assignments have changed
 }
 
-// last reads and reports the record of the last backup. Without one, a backup is due.
-func (b series) last() (last backupRecord) {
+// loadLast reads the record of the last backup and adds it to the report. It returns the zero record if there is none, which
+// makes a backup due.
+func (b backupSeries) loadLast() (last backupRecord) {
 	if durable.Read(b.path, backupFormat, &last) != nil {
 		return backupRecord{}
 	}
-	b.source.setBackup(func(obs *topology.BackupObs) { *obs = last.obs() })
+	b.source.setBackup(func(obs *topology.BackupObs) { *obs = last.toReport() })
 	return last
 }
 
 // run makes backups until ctx ends, while the order asks for them.
-func (b series) run(ctx context.Context, last backupRecord) {
+func (b backupSeries) run(ctx context.Context, last backupRecord) {
 	var failed backupFailure
 	for served := last.Served; ctx.Err() == nil; {
 		o := b.source.backupOrder()
-		s, _ := b.k.current()
+		s, _ := b.k.currentAssignments()
 		target, _ := s.Target(o.Backup.To)
-		attempt, requested := fmt.Sprint(target, o.Requested), o.Requested > served
+		attempt, requested := fmt.Sprint(target, o.Requested, methodOf(o.Backup)), o.Requested > served
+
 		if last.RepositoryID != "" && target.Spec.Repository == last.Repository && target.RepositoryID != last.RepositoryID {
 			last = backupRecord{Served: last.Served} // that backup is in another repository
+			b.source.setBackup(clearLastSnapshot)
 		}
+		if last.Repository != "" && target.Spec.Repository != "" && target.Spec.Repository != last.Repository {
+			b.source.setBackup(clearLastSnapshot)
+		}
+
 		due := last.dueIn(o, target.Spec.Repository, time.Now())
 		switch {
 		case o.Backup.To == "", target.Opening:
-			wait(ctx, b.wake, clockCheck)
+			waitForSignal(ctx, b.wake, clockCheck)
 		case attempt == failed.attempt && time.Now().Before(failed.retryAt):
-			wait(ctx, b.wake, time.Until(failed.retryAt))
+			waitForSignal(ctx, b.wake, time.Until(failed.retryAt))
 		case due > 0 && failed.attempt == "":
-			wait(ctx, b.wake, due)
+			waitForSignal(ctx, b.wake, due)
 		case b.source.awaitData(ctx, requested):
-			err := restic.AwaitLock(ctx, requested, func() error { return b.attempt(ctx, o, target, &last) })
+			err := restic.AwaitLock(ctx, requested, func() error { return b.attemptBackup(ctx, o, target, &last) })
 			if ctx.Err() != nil {
 				return
 			}
-			now := last.obs()
+			now := last.toReport()
 			served, now.Served, now.Why = o.Requested, o.Requested, failed.record(attempt, err, requested)
 			b.source.setBackup(func(obs *topology.BackupObs) { *obs = now })
 			if now.Why != "" {
@@ -130,9 +159,12 @@ func (b series) run(ctx context.Context, last backupRecord) {
 	}
 }
 
-// backupFailure tracks failed backups in a row. The zero value is none.
+// clearLastSnapshot removes the last backup from a report, because the present repository does not have it.
+func clearLastSnapshot(obs *topology.BackupObs) { obs.Snapshot, obs.Taken = "", 0 }
+
+// backupFailure tracks consecutive failed backups. The zero value means that the last backup did not fail.
 type backupFailure struct {
-	attempt string // the target and the request; another one is tried at once
+	attempt string // identifies the target, request and method; a different attempt is tried at once
 	since   time.Time
 	retryAt time.Time
 }
@@ -147,26 +179,29 @@ func (f *backupFailure) record(attempt string, err error, requested bool) (why s
 	if f.attempt != attempt {
 		f.attempt, f.since = attempt, now
 	}
-	f.retryAt = now.Add(min(max(now.Sub(f.since), backupRetry), backupRetryMost))
-	if restic.Locked(err) && !requested && now.Sub(f.since) < lockPatience {
+	f.retryAt = now.Add(min(max(now.Sub(f.since), backupRetry), maxBackupRetry))
+	if restic.Locked(err) && !requested && now.Sub(f.since) < lockGrace {
 		return ""
 	}
 	return err.Error()
 }
 
-// attempt tries one backup, and updates the record if there is a new one.
-func (b series) attempt(ctx context.Context, o topology.BackupOrder, target topology.TargetOrder, last *backupRecord) error {
+// attemptBackup tries one backup, and updates the record if there is a new one.
+func (b backupSeries) attemptBackup(ctx context.Context, o topology.BackupOrder, target topology.TargetOrder, last *backupRecord) error {
 	if target.Spec.Name == "" {
 		return fmt.Errorf("there is no backup target %q; declare it", o.Backup.To)
 	}
 	b.source.setBackup(func(obs *topology.BackupObs) { obs.Running = true })
-	turn := b.k.turnAt(target.Spec.Name)
+
+	lock := b.k.targetLock(target.Spec.Name)
+	yield := sync.OnceFunc(func() { <-lock })
 	select {
-	case turn <- struct{}{}:
-		defer func() { <-turn }()
+	case lock <- struct{}{}:
+		defer yield()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	repo, err := b.k.cfg.Repository(ctx, target)
 	if err != nil {
 		return err
@@ -175,68 +210,71 @@ func (b series) attempt(ctx context.Context, o topology.BackupOrder, target topo
 	if before.Repository != target.Spec.Repository {
 		before = backupRecord{}
 	}
-	made, failure := b.source.save(ctx, o, repo, before)
+	made, failure := b.source.save(ctx, o, repo, before, yield)
 	if made.Snapshot == "" {
 		return failure
 	}
+
 	made.Repository, made.Began, made.Served = target.Spec.Repository, began, o.Requested
-	made.RepositoryID = target.RepositoryID
+	made.RepositoryID, made.Method = target.RepositoryID, methodOf(o.Backup)
 	*last = made
+
 	data, err := durable.Marshal(backupFormat, made)
 	if err == nil {
 		err = errors.Join(durable.MkdirAll(filepath.Dir(b.path), 0o700), durable.Replace(b.path, data, 0o600))
 	}
-	if err != nil { // the next agent only repeats the backup
+	if err != nil { // without the record, the next agent only repeats the backup
 		b.k.cfg.Logger.Warn("record a backup", "copy", o.Copy.String(), "error", err)
 	}
 	return failure
 }
 
 func recordOf(s restic.Snapshot) backupRecord {
-	return backupRecord{Snapshot: s.ID, Taken: s.Taken.UnixMilli()}
+	return backupRecord{Snapshot: s.ID, Taken: s.Taken.UnixMilli(), Vanished: topology.Clip(s.Vanished.String())}
 }
 
-func (h *holder) series() series {
-	return series{k: h.k, source: h, path: filepath.Join(h.k.dir(h.name), backupFile), wake: h.backups}
+func (h *holder) backupSeries() backupSeries {
+	return backupSeries{k: h.k, source: h, path: filepath.Join(h.k.mirrorDir(h.key), backupFile), wake: h.wakeBackups}
 }
 
-func (h *holder) backupOrder() topology.BackupOrder { return h.current().BackupOrder() }
+func (h *holder) backupOrder() topology.BackupOrder { return h.currentOrder().BackupOrder() }
 
 func (h *holder) setBackup(change func(*topology.BackupObs)) {
-	h.set(func(obs *topology.MirrorObs) { change(&obs.Backup) })
+	h.updateStatus(func(obs *topology.MirrorObs) { change(&obs.Backup) })
 }
 
-// awaitData waits for the first round, unless a user waits.
+// awaitData lets a backup begin once the mirror has had its first round, or at once if a user has requested the backup.
 func (h *holder) awaitData(ctx context.Context, requested bool) bool {
 	if requested || h.report().Taken != 0 {
 		return true
 	}
-	wait(ctx, h.backups, clockCheck)
+	waitForSignal(ctx, h.wakeBackups, clockCheck)
 	return false
 }
 
-// save brings the mirror up to date and backs it up. If the round fails, the mirror is still
-// backed up, unless the last backup has it already: its home may be lost.
-func (h *holder) save(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord) (backupRecord, error) {
+// save brings the mirror up to date and backs it up. If the round fails, the mirror's older state is still backed up,
+// because its home may be lost. That is skipped if the last backup already has that state.
+func (h *holder) save(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, _ func()) (backupRecord, error) {
 	var old error
-	if err := h.round(ctx); err != nil {
-		old = fmt.Errorf("its mirror is old: %s", h.k.whyNot(h.current(), err))
+	if err := h.runRound(ctx); err != nil {
+		old = fmt.Errorf("its mirror is old: %s", h.k.describeFailure(h.currentOrder(), err))
 		if taken := h.report().Taken; taken == 0 || taken == last.Taken {
 			return backupRecord{}, old
 		}
 	}
-	snapshot, err := h.snapshot(ctx, o, repo)
+	snapshot, err := h.backUpMirror(ctx, o, repo)
 	return recordOf(snapshot), cmp.Or(err, old)
 }
 
-// snapshot runs restic on the volumes of the resting mirror.
-func (h *holder) snapshot(ctx context.Context, o topology.BackupOrder, repo restic.Repository) (restic.Snapshot, error) {
+// backUpMirror runs restic on the volumes in the mirror, and keeps the mirror's tree unchanged meanwhile.
+func (h *holder) backUpMirror(ctx context.Context, o topology.BackupOrder, repo restic.Repository) (restic.Snapshot, error) {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	h.mu.Lock()
 	h.endBackup = end
 	h.mu.Unlock()
-	tree, st, release, err := h.rest(ctx)
+
+	tree, st, release, err := h.holdTree(ctx)
 	if err != nil {
 		return restic.Snapshot{}, err
 	}
@@ -245,9 +283,10 @@ func (h *holder) snapshot(ctx context.Context, o topology.BackupOrder, repo rest
 	if err != nil {
 		return restic.Snapshot{}, err
 	}
+
 	return repo.Backup(ctx, restic.Backup{
-		Subject: backups.Subject(h.k.cfg.Mesh, o.Copy),
-		Dir:     tree, Paths: paths, Taken: st.Taken, UID: os.Getuid(), GID: os.Getgid(), Lineage: st.Label, OnDisk: st.Bytes,
+		Subject: backups.Subject(h.k.cfg.Mesh, o.Copy), Labels: h.k.backupLabels(o),
+		Dir: tree, Paths: paths, Taken: st.Taken, UID: os.Getuid(), GID: os.Getgid(), Lineage: st.Label, OnDisk: st.Bytes,
 		Progress: func(done, total int64) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
@@ -256,16 +295,24 @@ func (h *holder) snapshot(ctx context.Context, o topology.BackupOrder, repo rest
 	})
 }
 
-// volumePaths returns the paths that a backup takes from a copy's directory, or from its mirror.
+func (k *Keeper) backupLabels(o topology.BackupOrder) restic.Labels {
+	l := restic.Labels{MeshID: k.cfg.MeshID}
+	if o.Backup.Dump == nil {
+		l.Volumes = strings.Join(o.Volumes, " ")
+	}
+	return l
+}
+
+// volumePaths returns the paths that a backup includes from a copy's directory, or from its mirror.
 func volumePaths(tree string, volumes []string) ([]string, error) {
 	if dump.Pending(tree) {
 		return nil, errors.New("the copy has yet to load its dump")
 	}
-	paths := slices.DeleteFunc(slices.Clone(volumes), func(dir string) bool { return !isOwnDir(tree, dir) })
+	paths := slices.DeleteFunc(slices.Clone(volumes), func(dir string) bool { return !isRealDir(tree, dir) })
 	if len(paths) == 0 {
 		return nil, errors.New("the copy has no volume yet")
 	}
-	for _, dir := range paths { // without its record, a restored volume would get removed files of its source again
+	for _, dir := range paths { // without its source record, a restored volume would get deleted files of its source back
 		if info, err := os.Lstat(filepath.Join(tree, dir+workload.SourceRecord)); err == nil && info.Mode().IsRegular() {
 			paths = append(paths, dir+workload.SourceRecord)
 		}
@@ -273,9 +320,9 @@ func volumePaths(tree string, volumes []string) ([]string, error) {
 	return paths, nil
 }
 
-// isOwnDir reports whether a path below tree is a directory, with no link on the way. The copy
-// controls the tree, and restic would follow such a link as root.
-func isOwnDir(tree, dir string) bool {
+// isRealDir reports whether a path below tree is a directory, with no symbolic link on the way. The copy controls the tree,
+// and restic would follow such a link as root.
+func isRealDir(tree, dir string) bool {
 	for ; dir != "."; dir = filepath.Dir(dir) {
 		if info, err := os.Lstat(filepath.Join(tree, dir)); err != nil || !info.IsDir() {
 			return false
@@ -284,10 +331,10 @@ func isOwnDir(tree, dir string) bool {
 	return true
 }
 
-// Restore writes the backup that a transfer names into the empty directory dir, for a copy with
-// the volumes of the order.
+// Restore restores the backup that a transfer names into the empty directory dir, and checks that it fits the volumes of the
+// transfer's app.
 func (k *Keeper) Restore(ctx context.Context, o topology.TransferOrder, dir string, progress func(done, total int64)) error {
-	s, _ := k.current()
+	s, _ := k.currentAssignments()
 	target, ok := s.Target(o.Source.Target)
 	if !ok {
 		return fmt.Errorf("there is no backup target %q; declare it", o.Source.Target)
@@ -296,22 +343,26 @@ func (k *Keeper) Restore(ctx context.Context, o topology.TransferOrder, dir stri
 	if err != nil {
 		return err
 	}
+
 	if err := repo.Restore(ctx, o.Source.Snapshot, dir, progress); err != nil {
 		return err
 	}
+
 	if o.Source.Dump != "" {
 		return stageDump(dir, o)
 	}
-	if err := MatchVolumes(dir, o.Spec.VolumeDirs()); err != nil {
+	if err := MatchBackupVolumes(dir, o.Spec.VolumeDirs()); err != nil {
 		return err
 	}
+
 	if os.Geteuid() != 0 {
 		return nil
 	}
-	return os.Chown(dir, o.Source.UID, o.Source.GID) // a driver hands this owner's files over
+	return os.Chown(dir, o.Source.UID, o.Source.GID) // the driver gives this owner's files to the copy's user
 }
 
-// stageDump leaves a restored dump for the copy's next start. Loaded data is seldom smaller than its dump.
+// stageDump prepares a restored dump for the copy's next start. It fails if less space is free than the dump takes, because
+// the loaded data is seldom smaller.
 func stageDump(dir string, o topology.TransferOrder) error {
 	if len(o.Load) == 0 {
 		return fmt.Errorf("app %s no longer declares backup.dump", o.Source.Dump)
@@ -323,33 +374,55 @@ func stageDump(dir string, o topology.TransferOrder) error {
 	return err
 }
 
-// MatchVolumes checks that a copy with the wanted directories would see restored data. If both the
-// backup and the copy have one volume, their names may differ.
-func MatchVolumes(tree string, wanted []string) error {
+// MatchVolumes checks that restored data in tree fits the volume directories that an app wants. If both the data and the app
+// have exactly one volume, it renames that directory to match.
+func MatchVolumes(tree string, wanted []string) error { return matchVolumes(tree, wanted, false) }
+
+// MatchBackupVolumes is MatchVolumes for a backup. Unlike a copy's directory, a backup has a state directory only if that
+// was a volume.
+func MatchBackupVolumes(tree string, wanted []string) error { return matchVolumes(tree, wanted, true) }
+
+func matchVolumes(tree string, wanted []string, stateIsVolume bool) error {
 	have := []string{"state"}
 	entries, _ := os.ReadDir(filepath.Join(tree, "volumes")) // there may be none
 	for _, e := range entries {
 		have = append(have, filepath.Join("volumes", e.Name()))
 	}
-	have = slices.DeleteFunc(have, func(dir string) bool { return !isOwnDir(tree, dir) })
-	if slices.ContainsFunc(have, func(dir string) bool { return dir != "state" && slices.Contains(wanted, dir) }) {
-		return nil
-	}
-	if len(have) > 1 && have[0] == "state" && syscall.Rmdir(filepath.Join(tree, "state")) == nil { // each copy has one, mostly empty
+	have = slices.DeleteFunc(have, func(dir string) bool { return !isRealDir(tree, dir) })
+	if len(have) > 1 && have[0] == "state" && isEmptyDir(filepath.Join(tree, "state")) { // every copy has a state directory, which is usually empty
 		have = have[1:]
 	}
+
+	// If one volume would begin empty while other restored files belong to no volume, a volume has probably been renamed.
+	unseen := slices.DeleteFunc(slices.Clone(have), func(dir string) bool { return slices.Contains(wanted, dir) })
+	lacking := slices.ContainsFunc(wanted, func(dir string) bool { return !isRealDir(tree, dir) })
+	renamed := lacking && slices.ContainsFunc(unseen, func(dir string) bool {
+		return (dir != "state" || stateIsVolume) && !isEmptyDir(filepath.Join(tree, dir))
+	})
 	switch {
-	case slices.ContainsFunc(have, func(dir string) bool { return slices.Contains(wanted, dir) }):
+	case len(unseen) < len(have) && !renamed:
 		return nil
 	case len(have) != 1 || len(wanted) != 1:
-		return fmt.Errorf("the data has the directories %q, and the app's volumes are %q; give the volumes the names that they had", have, wanted)
+		return fmt.Errorf("the data has the directories %q, and the app's volumes are %q; give the volumes the names and paths that they had", have, wanted)
 	}
+
 	root, err := os.OpenRoot(tree)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
+	_ = root.Remove(wanted[0]) // an empty state directory
 	err = errors.Join(root.MkdirAll(filepath.Dir(wanted[0]), 0o700), root.Rename(have[0], wanted[0]))
 	_ = root.Rename(have[0]+workload.SourceRecord, wanted[0]+workload.SourceRecord) // most volumes have none
 	return err
+}
+
+func isEmptyDir(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	_, err = f.Readdirnames(1)
+	return errors.Is(err, io.EOF)
 }

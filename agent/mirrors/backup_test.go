@@ -26,6 +26,7 @@ func TestBackupIsDue(t *testing.T) {
 		"the first":          {backupRecord{}, 0},
 		"another repository": {backupRecord{Repository: "old", Served: 3, Began: now}, 0},
 		"requested":          {backupRecord{Repository: "r", Served: 2, Began: now}, 0},
+		"another method":     {backupRecord{Repository: "r", Served: 3, Began: now, Method: "files"}, 0},
 		"clock set back":     {backupRecord{Repository: "r", Served: 3, Began: now.Add(time.Hour)}, 0},
 	} {
 		if got := c.last.dueIn(o, "r", now); got != c.want {
@@ -41,8 +42,8 @@ func TestLockIsReportedWhenItLastsOrAUserWaits(t *testing.T) {
 		if f.record("a", locked, false) != "" || f.record("a", locked, true) == "" || f.record("a", errors.New("no route"), false) == "" {
 			t.Errorf("at first: %+v", f)
 		}
-		time.Sleep(lockPatience)
-		if f.record("a", locked, false) == "" || time.Until(f.retryAt) != backupRetryMost {
+		time.Sleep(lockGrace)
+		if f.record("a", locked, false) == "" || time.Until(f.retryAt) != maxBackupRetry {
 			t.Errorf("later: %+v", f)
 		}
 	})
@@ -58,6 +59,8 @@ func TestMatchVolumes(t *testing.T) {
 		{[]string{"state"}, []string{"volumes/new"}, true},
 		{[]string{"volumes/old"}, []string{"state"}, true},
 		{[]string{"volumes/a", "volumes/b"}, []string{"volumes/c"}, false},
+		{[]string{"volumes/a", "volumes/b"}, []string{"volumes/a"}, true},
+		{[]string{"volumes/a", "volumes/old"}, []string{"volumes/new", "volumes/a"}, false},
 		{[]string{"volumes/a"}, []string{"volumes/b", "volumes/c"}, false},
 	} {
 		tree := t.TempDir()
@@ -68,8 +71,22 @@ func TestMatchVolumes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := MatchVolumes(tree, c.wanted); (err == nil) != c.fits || isOwnDir(tree, c.wanted[0]+"/rows") != c.fits {
+		if err := MatchVolumes(tree, c.wanted); (err == nil) != c.fits || isRealDir(tree, c.wanted[0]+"/rows") != c.fits {
 			t.Errorf("%q for %q: %v", c.have, c.wanted, err)
 		}
+	}
+}
+
+// A volume that gets a path moves from the state directory to one of its own.
+func TestBackupDoesNotFitAVolumeThatHasGotAPath(t *testing.T) {
+	tree, wanted := t.TempDir(), []string{"volumes/data", "volumes/uploads"}
+	if err := errors.Join(os.MkdirAll(tree+"/state/rows", 0o755), os.MkdirAll(tree+"/volumes/uploads/photos", 0o755)); err != nil {
+		t.Fatal(err)
+	}
+	if MatchBackupVolumes(tree, wanted) == nil {
+		t.Error("the app would start without its rows")
+	}
+	if err := MatchVolumes(tree, wanted); err != nil {
+		t.Errorf("kept data, whose state directory need not be a volume: %v", err)
 	}
 }

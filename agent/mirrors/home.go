@@ -11,7 +11,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"sync"
 	"syscall"
@@ -19,27 +18,32 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/backups"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
 const (
-	// dataPoll is how often a backup that is due looks whether its copy has started.
+	// dataPoll is how often a backup that is due checks whether its copy has started.
 	dataPoll = 2 * time.Second
-	// startPatience is for how long a user's request waits for that. It covers the restart of an agent.
-	startPatience = 10 * time.Second
+	// copyStartTimeout is how long a backup that a user has requested waits for its copy to start. It covers the restart of
+	// an agent.
+	copyStartTimeout = 10 * time.Second
+	// dumpIdleTimeout is how long a dump may write nothing before the next backup to the same target may begin.
+	dumpIdleTimeout = 5 * time.Second
 )
 
-// home makes the backups of a local copy without a mirror. Other data of the copy gets another home.
-type home struct {
+// homeBackups makes the backups of a copy that runs on this host, without using a mirror. When the copy's data is
+// replaced, as by a restore, the copy gets a new homeBackups.
+type homeBackups struct {
 	k    *Keeper
 	id   workload.CopyID
 	wake chan struct{} // cap 1
-	end  func()        // stops the series, and waits for it
+	stop func()        // stops the series, and waits for it
 
-	waited time.Duration // by a request; it belongs to the series
+	waited time.Duration // how long a user's request has waited for the copy; only the backupSeries uses it
 
 	mu    sync.Mutex
 	order topology.BackupOrder
@@ -48,33 +52,35 @@ type home struct {
 
 func recordName(key topology.CopyKey) string { return fmt.Sprintf("%s.%d.json", key.App, key.N) }
 
-func startHome(ctx context.Context, k *Keeper, o topology.BackupOrder) *home {
+func startHomeBackups(ctx context.Context, k *Keeper, o topology.BackupOrder) *homeBackups {
 	ctx, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	h := &home{k: k, id: workload.CopyID(o.Copy), order: o, wake: make(chan struct{}, 1), end: func() { stop(); running.Wait() }}
-	b := series{k: k, source: h, path: filepath.Join(k.cfg.Dir, homeDir, recordName(o.Copy)), wake: h.wake}
-	last := b.last()
+	h := &homeBackups{k: k, id: workload.CopyID(o.Copy), order: o, wake: make(chan struct{}, 1), stop: func() { stop(); running.Wait() }}
+	b := backupSeries{k: k, source: h, path: filepath.Join(k.cfg.Dir, homeDir, recordName(o.Copy)), wake: h.wake}
+	last := b.loadLast()
 	running.Go(func() { b.run(ctx, last) })
 	return h
 }
 
-// reconcileHomes starts, updates and ends homes. Only Run changes k.homes.
+// reconcileHomes starts, updates and stops a homeBackups for each backup order. Only Run changes k.homes.
 func (k *Keeper) reconcileHomes(ctx context.Context, orders []topology.BackupOrder) {
-	ended, now := maps.Clone(k.homes), map[topology.CopyKey]*home{}
+	ended, now := maps.Clone(k.homes), map[topology.CopyKey]*homeBackups{}
 	for _, o := range orders {
 		if h := ended[o.Copy]; h != nil && h.update(o) {
 			now[o.Copy] = h
 			delete(ended, o.Copy)
 		}
 	}
+
 	for _, h := range ended {
-		h.end()
+		h.stop()
 	}
 	for _, o := range orders {
 		if now[o.Copy] == nil {
-			now[o.Copy] = startHome(ctx, k, o)
+			now[o.Copy] = startHomeBackups(ctx, k, o)
 		}
 	}
+
 	k.mu.Lock()
 	k.homes = now
 	k.mu.Unlock()
@@ -93,25 +99,25 @@ func (k *Keeper) Backups() (list []topology.HomeBackup) {
 	return list
 }
 
-// update takes an order, and reports whether it is for the same data.
-func (h *home) update(o topology.BackupOrder) bool {
+// update adopts a new order if that is for the same data, and reports whether it is.
+func (h *homeBackups) update(o topology.BackupOrder) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if o.Data != h.order.Data {
 		return false
 	}
 	h.order = o
-	notify.Send(h.wake)
+	wakeup.Send(h.wake)
 	return true
 }
 
-func (h *home) backupOrder() topology.BackupOrder {
+func (h *homeBackups) backupOrder() topology.BackupOrder {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.order
 }
 
-func (h *home) setBackup(change func(*topology.BackupObs)) {
+func (h *homeBackups) setBackup(change func(*topology.BackupObs)) {
 	h.mu.Lock()
 	since := h.obs.Failing
 	change(&h.obs)
@@ -122,8 +128,8 @@ func (h *home) setBackup(change func(*topology.BackupObs)) {
 
 var errNotStarted = errors.New("the copy is not ready")
 
-// source returns the copy's data, or errNotStarted.
-func (h *home) source(o topology.BackupOrder) (Source, error) {
+// copyData returns the copy's data, or errNotStarted if the copy has none yet or must be ready for a dump.
+func (h *homeBackups) copyData(o topology.BackupOrder) (Source, error) {
 	if o.Backup.Dump != nil && !h.k.cfg.Ready(h.id) {
 		return Source{}, fmt.Errorf("a dump needs the copy to run: %w", errNotStarted)
 	}
@@ -131,51 +137,76 @@ func (h *home) source(o topology.BackupOrder) (Source, error) {
 	switch {
 	case errors.Is(err, transfer.ErrNoSource):
 		return from, errNotStarted
-	case from.Dir == "": // else only the marker was not saved, as on a full disk
+	case from.Dir == "": // with a Dir, the error only means that the marker was not saved, as on a full disk
 		return from, err
-	case !slices.ContainsFunc(o.Volumes, func(dir string) bool { return isOwnDir(from.Dir, dir) }):
+	case !slices.ContainsFunc(o.Volumes, func(dir string) bool { return isRealDir(from.Dir, dir) }):
 		return from, errNotStarted
 	}
 	return from, nil
 }
 
-func (h *home) awaitData(ctx context.Context, requested bool) bool {
-	if _, err := h.source(h.backupOrder()); !errors.Is(err, errNotStarted) || h.waited >= startPatience {
+func (h *homeBackups) awaitData(ctx context.Context, requested bool) bool {
+	if port := h.backupOrder().Port; port != "" && !h.k.cfg.Selected(h.id, port) { // another copy of the app is selected, and makes the dump
+		waitForSignal(ctx, h.wake, dataPoll)
+		return false
+	}
+	if _, err := h.copyData(h.backupOrder()); !errors.Is(err, errNotStarted) || h.waited >= copyStartTimeout {
 		h.waited = 0
 		return true
 	}
 	begun := time.Now()
-	if wait(ctx, h.wake, dataPoll); requested {
+	if waitForSignal(ctx, h.wake, dataPoll); requested {
 		h.waited += time.Since(begun)
 	}
 	return false
 }
 
-func (h *home) save(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord) (backupRecord, error) {
-	from, err := h.source(o)
+func (h *homeBackups) save(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, yield func()) (backupRecord, error) {
+	from, err := h.copyData(o)
 	if err != nil {
 		return backupRecord{}, err
 	}
 	if next, err := h.k.cfg.Owner.Advance(h.id, o.Data); err == nil { // no mirror or earlier backup has these writes
 		from.Lineage = next
 	}
+
 	b := restic.Backup{
-		Subject: backups.Subject(h.k.cfg.Mesh, o.Copy), Lineage: string(from.Lineage),
+		Subject: backups.Subject(h.k.cfg.Mesh, o.Copy), Labels: h.k.backupLabels(o), Lineage: string(from.Lineage),
 		Progress: func(done, total int64) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			h.obs.Done, h.obs.Total = done, total
 		},
 	}
+	if o.Series != "" {
+		b.Subject, b.Lineage = backups.Subject(h.k.cfg.Mesh, topology.CopyKey{App: o.Copy.App}), string(o.Series)
+	}
+
 	if o.Backup.Dump == nil {
 		return saveFiles(ctx, o, repo, b, from, last)
 	}
-	b.Dump = func(ctx context.Context, w io.Writer) error { return h.k.cfg.Dump(ctx, h.id, o.Backup.Dump.Command, w) }
+	b.Dump = func(ctx context.Context, w io.Writer) error {
+		idleTimer := time.AfterFunc(dumpIdleTimeout, yield)
+		defer idleTimer.Stop()
+		return h.k.cfg.Dump(ctx, h.id, o.Backup.Dump.Command, dumpOutput{w, idleTimer})
+	}
 	snapshot, err := repo.Backup(ctx, b)
 	return recordOf(snapshot), err
 }
 
-// saveFiles completes b, and backs up the volumes of a copy that may run.
+// dumpOutput passes the output of a dump on, and restarts the idle timer after each write.
+type dumpOutput struct {
+	w         io.Writer
+	idleTimer *time.Timer
+}
+
+func (d dumpOutput) Write(p []byte) (int, error) {
+	d.idleTimer.Stop()
+	defer d.idleTimer.Reset(dumpIdleTimeout)
+	return d.w.Write(p)
+}
+
+// saveFiles backs up the volumes of a copy that may be running. It fills in the remaining fields of b.
 func saveFiles(ctx context.Context, o topology.BackupOrder, repo restic.Repository, b restic.Backup, from Source, last backupRecord) (backupRecord, error) {
 	info, err := os.Stat(from.Dir)
 	if err != nil {
@@ -184,10 +215,11 @@ func saveFiles(ctx context.Context, o topology.BackupOrder, repo restic.Reposito
 	if b.Paths, err = volumePaths(from.Dir, o.Volumes); err != nil {
 		return backupRecord{}, err
 	}
-	filled, database := glance(from.Dir, o.Volumes)
-	if !filled && last.Filled == o.Data.ID { // it would push out the backups that have files
+	filled, database := sampleVolumes(from.Dir, o.Volumes)
+	if !filled && last.Filled == o.Data.ID { // an empty backup would displace the backups that have files
 		return backupRecord{}, errors.New("its volumes are empty, and the last backup has files; if that is intended, put a file there")
 	}
+
 	owner := info.Sys().(*syscall.Stat_t)
 	b.Dir, b.InUse, b.UID, b.GID, b.OnDisk = from.Dir, true, int(owner.Uid), int(owner.Gid), from.Bytes
 	snapshot, err := repo.Backup(ctx, b)
@@ -199,37 +231,56 @@ func saveFiles(ctx context.Context, o topology.BackupOrder, repo restic.Reposito
 }
 
 // databaseFile matches names that only the files of databases have.
-var databaseFile = regexp.MustCompile(`^(PG_VERSION|ibdata1|aria_log_control|WiredTiger|MANIFEST-\d+|appendonlydir|data\.mdb)$|\.(sqlite3?|db-wal|db-journal)$`)
+var databaseFile = lazyregexp.New(`^(PG_VERSION|ibdata1|aria_log_control|WiredTiger|MANIFEST-\d+|appendonlydir|data\.mdb)$|\.(sqlite3?|db-wal|db-journal)$`)
 
-// The bounds of a glance. Databases have their typical files near the top.
+// The limits of sampleVolumes. Databases have their typical files near the top of a volume.
 const (
-	glanceDirs    = 64
-	glanceEntries = 256 // of each directory
+	maxSampledDirs    = 64
+	maxSampledEntries = 256 // of each directory
+	maxSampledHeaders = 512 // files whose first bytes are read
 )
 
-// glance reads the top of some volumes. It reports whether they have an entry, and returns the path
-// of one that belongs to a database.
-func glance(tree string, volumes []string) (filled bool, database string) {
+// sampleVolumes reads the top directories of some volumes. It reports whether they have any entry, and returns the path of a
+// file that belongs to a database, if it finds one.
+func sampleVolumes(tree string, volumes []string) (filled bool, database string) {
 	root, err := os.OpenRoot(tree)
 	if err != nil {
 		return true, "" // restic reports it
 	}
 	defer root.Close()
-	dirs := slices.Clone(volumes)
-	for i := 0; i < min(len(dirs), glanceDirs); i++ {
+
+	dirs, opened := slices.Clone(volumes), 0
+	for i := 0; i < min(len(dirs), maxSampledDirs); i++ {
 		var entries []fs.DirEntry
 		if f, err := root.OpenFile(dirs[i], os.O_RDONLY|syscall.O_DIRECTORY, 0); err == nil {
-			entries, _ = f.ReadDir(glanceEntries) // an empty directory is an error
+			entries, _ = f.ReadDir(maxSampledEntries) // an empty directory is an error
 			f.Close()
 		}
 		for _, e := range entries {
 			path := filepath.Join(dirs[i], e.Name())
-			if filled = true; databaseFile.MatchString(e.Name()) {
+			switch filled = true; {
+			case databaseFile().MatchString(e.Name()):
 				return true, path
-			} else if e.IsDir() {
+			case e.IsDir():
 				dirs = append(dirs, path)
+			case e.Type().IsRegular() && opened < maxSampledHeaders:
+				if opened++; isSQLite(root, path) {
+					return true, path
+				}
 			}
 		}
 	}
 	return filled, ""
+}
+
+func isSQLite(root *os.Root, path string) bool {
+	const header = "SQLite format 3\x00"
+	f, err := root.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // the copy may have put a pipe there
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	first := make([]byte, len(header))
+	_, err = f.ReadAt(first, 0)
+	return err == nil && string(first) == header
 }

@@ -1,7 +1,7 @@
 //go:build linux
 
-// Package mirrors keeps the mirrors that a host holds, serves those of its own copies, and has
-// restic back up mirrors and copies, as the host's assignments order it. DESIGN.md has the states on disk.
+// Package mirrors maintains the mirrors that a host holds, serves the rounds of its own copies' mirrors, and backs up
+// mirrors and copies with restic, as the host's assignments order it. DESIGN.md describes the files on disk.
 package mirrors
 
 import (
@@ -20,30 +20,30 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// Owner decides what becomes of the data on this host. Package agent/data implements it.
+// Owner decides which data on this host is overwritten, kept or deleted. Package agent/data implements it.
 type Owner interface {
-	// Source returns the directory of a local copy, if that holds the wanted data. mirror is the
-	// state that the holder has.
+	// Source returns the directory of a local copy, if that holds the wanted data. mirror is the lineage of the mirror that
+	// asks for it.
 	Source(id workload.CopyID, want topology.Data, mirror topology.Lineage) (Source, error)
-	// Advance returns a new name for the present state of that data.
+	// Advance returns a new lineage that names the present state of a local copy's data.
 	Advance(id workload.CopyID, want topology.Data) (topology.Lineage, error)
 	// Overwrites reports whether the arriving data may replace a mirror.
 	Overwrites(o topology.MirrorOrder, held transfer.MirrorState, arriving topology.Lineage) bool
 	// SetMirrorAside moves the tree of a mirror to removed/.
 	SetMirrorAside(id workload.CopyID, tree string, st transfer.MirrorState) error
-	// Promised reports whether a copy is to start on the files of a mirror.
+	// Promised reports whether a copy is about to start on the files of a mirror, so that the mirror must be kept.
 	Promised(id workload.CopyID, mirror uint64) bool
-	// NoRoom explains a lack of room on this host.
+	// NoRoom describes a lack of disk space on this host to the user.
 	NoRoom(*transfer.RoomError) string
 }
 
-// Source is the data of a local copy.
+// Source describes the data of a local copy that a mirror round or a backup reads.
 type Source struct {
 	Dir     string
 	Lineage topology.Lineage
@@ -51,54 +51,59 @@ type Source struct {
 	Bytes   int64  // as last measured; 0: not known
 }
 
-// Config of a Keeper.
+// Config configures a Keeper.
 type Config struct {
-	Host, Mesh string
+	Host, Mesh, MeshID string
 	// Dir is a directory on the file system of the copies' directories. It is made when it is needed.
 	Dir   string
 	Owner Owner
-	// Home returns the client and URL that fetch a round from the home of a mirror.
+	// Home returns the HTTP client and URL with which a mirror's rounds are fetched from the host that runs its copy.
 	Home func(topology.MirrorOrder) (client *http.Client, url string, err error)
-	// Pause is transfer.Capture.Pause for a local copy.
-	Pause func(ctx context.Context, id workload.CopyID, limit time.Duration) (workload.Pause, error)
-	// Ready reports whether a local copy is ready, and Dump writes the output of a command beside it to w.
-	Ready func(workload.CopyID) bool
-	Dump  func(ctx context.Context, id workload.CopyID, argv []string, w io.Writer) error
-	// Repository returns the repository of a target, with its secrets.
+	// Pause freezes the writers of one or more local copies for a round; see transfer.Capture.Pause.
+	Pause pauseFunc
+	// Ready reports whether a local copy is ready. Dump runs a command in the copy's environment, and writes its output to
+	// w.
+	Ready    func(workload.CopyID) bool
+	Selected func(id workload.CopyID, port string) bool // as copies.Manager.Selected
+	Dump     func(ctx context.Context, id workload.CopyID, argv []string, w io.Writer) error
+	// Repository returns the restic repository of a backup target, with its secrets.
 	Repository func(context.Context, topology.TargetOrder) (restic.Repository, error)
 	// Changed is called after a significant change of Reports. It must not block.
 	Changed func()
 	Logger  *slog.Logger
 }
 
-// Keeper manages the mirrors of a host. Its methods may be called from any goroutine.
+type pauseFunc = func(ctx context.Context, ids []workload.CopyID, limit time.Duration) (workload.Pause, error)
+
+// Keeper manages the mirrors and backups that a host makes. Its methods may be called from any goroutine.
 type Keeper struct {
 	cfg  Config
 	wake chan struct{} // cap 1: the assignments have changed
 
-	moving sync.Mutex // held while the directory of a mirror is taken or set aside; before mu
+	dirMu sync.Mutex // held while a mirror's directory is taken or set aside; locked before mu
 
-	mu       sync.Mutex
-	assigned topology.HostAssignments
-	heard    bool // Set was called
-	holders  map[name]*holder
-	homes    map[topology.CopyKey]*home
-	senders  map[string]sender // by senderName
-	rests    map[topology.CopyKey]rest
-	turns    map[string]chan struct{} // by target
+	mu             sync.Mutex
+	assigned       topology.HostAssignments
+	hasAssignments bool // Set was called
+	holders        map[mirrorKey]*holder
+	homes          map[topology.CopyKey]*homeBackups
+	senders        map[string]dirSender // by senderName
+	captures       map[captureKey]*jointCapture
+	quietPeriods   map[topology.CopyKey]quietPeriod
+	targetLocks    map[string]chan struct{} // by target
 }
 
-// name identifies a mirror on its holder.
-type name struct {
+// mirrorKey identifies a mirror on the host that holds it.
+type mirrorKey struct {
 	copy workload.CopyID
 	id   uint64 // topology.Holder.ID
 }
 
-func nameOf(o topology.MirrorOrder) name { return name{workload.CopyID(o.Copy), o.Holder.ID} }
+func keyOf(o topology.MirrorOrder) mirrorKey { return mirrorKey{workload.CopyID(o.Copy), o.Holder.ID} }
 
-func (n name) String() string { return fmt.Sprintf("%s.%d.%d", n.copy.App, n.copy.N, n.id) }
+func (n mirrorKey) String() string { return fmt.Sprintf("%s.%d.%d", n.copy.App, n.copy.N, n.id) }
 
-func parseName(s string) (n name, ok bool) {
+func parseMirrorKey(s string) (n mirrorKey, ok bool) {
 	app, numbers, _ := strings.Cut(s, ".")
 	n.copy.App = app
 	_, err := fmt.Sscanf(numbers, "%d.%d", &n.copy.N, &n.id)
@@ -108,75 +113,81 @@ func parseName(s string) (n name, ok bool) {
 // Directories in Config.Dir.
 const (
 	heldDir = "mirrors" // APP.N.ID: a transfer.Mirror
-	sentDir = "senders" // APP.N.ID.HOLDER: the work of a transfer.Sender
+	sentDir = "senders" // APP.N.ID.HOLDER: the work directory of a transfer.Sender
 	homeDir = "backups" // APP.N.json: the backupRecord of a home
 )
 
-// sweepAgain is the wait after a directory could not be removed yet.
-const sweepAgain = 20 * time.Second
+// sweepRetry is the wait before another attempt to remove a directory that is no longer needed.
+const sweepRetry = 20 * time.Second
 
 // New returns a Keeper. It does nothing before Run.
 func New(cfg Config) *Keeper {
-	return &Keeper{cfg: cfg, wake: make(chan struct{}, 1), turns: map[string]chan struct{}{}, holders: map[name]*holder{}, homes: map[topology.CopyKey]*home{}, senders: map[string]sender{}}
+	return &Keeper{
+		cfg: cfg, wake: make(chan struct{}, 1), targetLocks: map[string]chan struct{}{},
+		holders: map[mirrorKey]*holder{}, homes: map[topology.CopyKey]*homeBackups{},
+		senders: map[string]dirSender{}, captures: map[captureKey]*jointCapture{},
+	}
 }
 
-func (k *Keeper) dir(n name) string { return filepath.Join(k.cfg.Dir, heldDir, n.String()) }
+func (k *Keeper) mirrorDir(n mirrorKey) string { return filepath.Join(k.cfg.Dir, heldDir, n.String()) }
 
-// Set replaces the current assignments. A host that is being removed gives its mirrors up.
+// Set replaces the current assignments. A host that is being removed from the mesh drops its mirrors and backups once it is
+// drained.
 func (k *Keeper) Set(s topology.HostAssignments) {
 	if s.Removing && s.Drain == topology.DrainDrained {
 		s.Mirrors, s.Backups = nil, nil
 	}
 	k.mu.Lock()
-	k.assigned, k.heard = s, true
+	k.assigned, k.hasAssignments = s, true
 	k.mu.Unlock()
-	notify.Send(k.wake)
+	wakeup.Send(k.wake)
 }
 
-func (k *Keeper) current() (s topology.HostAssignments, heard bool) {
+func (k *Keeper) currentAssignments() (s topology.HostAssignments, heard bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.assigned, k.heard
+	return k.assigned, k.hasAssignments
 }
 
-// turnAt returns the channel of cap 1 that is held while a backup to a target runs. Targets do not
-// share one, because a storage may stall.
-func (k *Keeper) turnAt(target string) chan struct{} {
+// targetLock returns the lock, a channel of cap 1, that is held while a backup to a target runs. Each target has its own,
+// because one target's storage may stall.
+func (k *Keeper) targetLock(target string) chan struct{} {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.turns[target] == nil {
-		k.turns[target] = make(chan struct{}, 1)
+	if k.targetLocks[target] == nil {
+		k.targetLocks[target] = make(chan struct{}, 1)
 	}
-	return k.turns[target]
+	return k.targetLocks[target]
 }
 
-// Run keeps the ordered mirrors until ctx ends.
+// Run maintains the mirrors and backups that the assignments order, until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
 	defer k.reconcile(ctx, topology.HostAssignments{})
 	for {
-		var again <-chan time.Time
-		if s, heard := k.current(); heard {
+		var retry <-chan time.Time
+		if s, heard := k.currentAssignments(); heard {
 			k.reconcile(ctx, s)
-			if err := k.sweep(s); err != nil {
+			if err := k.removeUnordered(s); err != nil {
 				k.cfg.Logger.Debug("remove a mirror that is no longer ordered", "error", err)
-				again = time.After(sweepAgain)
+				retry = time.After(sweepRetry)
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-k.wake:
-		case <-again:
+		case <-retry:
 		}
 	}
 }
 
-// reconcile starts, updates and ends holders and homes.
+// reconcile starts, updates and stops the holders of mirrors and the backups of local copies, to match the assignments.
 func (k *Keeper) reconcile(ctx context.Context, s topology.HostAssignments) {
 	k.reconcileHomes(ctx, s.Backups)
-	ended := k.all()
+
+	ended := k.allHolders()
 	for _, o := range s.Mirrors {
-		n := nameOf(o)
+		n := keyOf(o)
 		if o.Holder.Host != k.cfg.Host {
 			continue
 		}
@@ -190,15 +201,16 @@ func (k *Keeper) reconcile(ctx context.Context, s topology.HostAssignments) {
 		k.holders[n] = h
 		k.mu.Unlock()
 	}
+
 	for n, h := range ended {
-		h.end()
+		h.close()
 		k.mu.Lock()
 		delete(k.holders, n)
 		k.mu.Unlock()
 	}
 }
 
-func (k *Keeper) all() map[name]*holder {
+func (k *Keeper) allHolders() map[mirrorKey]*holder {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return maps.Clone(k.holders)
@@ -206,11 +218,12 @@ func (k *Keeper) all() map[name]*holder {
 
 var errPromised = errors.New("a copy is to start on it")
 
-// sweep removes the directories that s does not name. A mirror goes to removed/, because it may be
-// all that is left of a copy's data.
-func (k *Keeper) sweep(s topology.HostAssignments) (err error) {
-	k.moving.Lock()
-	defer k.moving.Unlock()
+// removeUnordered removes the senders, backup records and mirrors that the assignments no longer name. A mirror goes to removed/,
+// because it may be all that is left of a copy's data.
+func (k *Keeper) removeUnordered(s topology.HostAssignments) (err error) {
+	k.dirMu.Lock()
+	defer k.dirMu.Unlock()
+
 	sent, _ := os.ReadDir(filepath.Join(k.cfg.Dir, sentDir)) // there may be none
 	for _, e := range sent {
 		if !slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return o.Home == k.cfg.Host && senderName(o) == e.Name() }) {
@@ -218,17 +231,19 @@ func (k *Keeper) sweep(s topology.HostAssignments) (err error) {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(k.cfg.Dir, sentDir, e.Name())))
 		}
 	}
+
 	records, _ := os.ReadDir(filepath.Join(k.cfg.Dir, homeDir))
 	for _, e := range records {
 		if !slices.ContainsFunc(s.Backups, func(o topology.BackupOrder) bool { return strings.HasPrefix(e.Name(), recordName(o.Copy)) }) {
 			err = errors.Join(err, os.Remove(filepath.Join(k.cfg.Dir, homeDir, e.Name())))
 		}
 	}
+
 	held, _ := os.ReadDir(filepath.Join(k.cfg.Dir, heldDir))
 	for _, e := range held {
-		n, ok := parseName(e.Name())
+		n, ok := parseMirrorKey(e.Name())
 		switch {
-		case !ok, slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return o.Holder.Host == k.cfg.Host && nameOf(o) == n }):
+		case !ok, slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return o.Holder.Host == k.cfg.Host && keyOf(o) == n }):
 		case k.cfg.Owner.Promised(n.copy, n.id):
 			err = errors.Join(err, errPromised)
 		default:
@@ -238,29 +253,30 @@ func (k *Keeper) sweep(s topology.HostAssignments) (err error) {
 	return err
 }
 
-// setAside gives a whole mirror to the owner, and deletes the rest.
-func (k *Keeper) setAside(n name) error {
+// setAside lets the Owner move a mirror's tree to removed/ if it has a whole state, and deletes the mirror's directory.
+func (k *Keeper) setAside(n mirrorKey) error {
 	return k.surrender(context.Background(), n, func(tree string, st transfer.MirrorState) error { return k.cfg.Owner.SetMirrorAside(n.copy, tree, st) })
 }
 
-// surrender calls take if a mirror that no holder uses is whole, and then deletes its directory.
-func (k *Keeper) surrender(ctx context.Context, n name, take func(tree string, st transfer.MirrorState) error) error {
-	m, err := transfer.OpenMirror(transfer.MirrorConfig{Dir: k.dir(n)})
+// surrender calls take with the tree of a mirror that no holder uses, if it has a whole state. It then deletes the mirror's
+// directory.
+func (k *Keeper) surrender(ctx context.Context, n mirrorKey, take func(tree string, st transfer.MirrorState) error) error {
+	m, err := transfer.OpenMirror(transfer.MirrorConfig{Dir: k.mirrorDir(n)})
 	if err != nil {
 		return err
 	}
 	if err := errors.Join(m.Surrender(ctx, take), m.Close()); err != nil {
 		return err
 	}
-	return transfer.Remove(k.dir(n))
+	return transfer.Remove(k.mirrorDir(n))
 }
 
-// Clear gives up all mirrors, for a host that is being removed.
+// Clear stops all mirrors and moves them to removed/, for a host that is being removed from the mesh.
 func (k *Keeper) Clear() error {
-	for _, h := range k.all() {
-		h.end()
+	for _, h := range k.allHolders() {
+		h.close()
 	}
-	return k.sweep(topology.HostAssignments{})
+	return k.removeUnordered(topology.HostAssignments{})
 }
 
 // Reports returns the state of the mirrors that this host holds, in the order of its assignments.
@@ -268,7 +284,7 @@ func (k *Keeper) Reports() (list []topology.MirrorObs) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, o := range k.assigned.Mirrors {
-		if h := k.holders[nameOf(o)]; h != nil && o.Holder.Host == k.cfg.Host {
+		if h := k.holders[keyOf(o)]; h != nil && o.Holder.Host == k.cfg.Host {
 			list = append(list, h.report())
 		}
 	}

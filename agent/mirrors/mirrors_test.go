@@ -21,7 +21,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
@@ -62,7 +62,7 @@ func newPair(t *testing.T) *pair {
 		k := New(Config{
 			Host: host, Dir: t.TempDir(), Owner: p, Changed: func() {}, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 			Home: func(topology.MirrorOrder) (*http.Client, string, error) { return srv.Client(), srv.URL, nil },
-			Pause: func(context.Context, workload.CopyID, time.Duration) (pause workload.Pause, _ error) {
+			Pause: func(context.Context, []workload.CopyID, time.Duration) (pause workload.Pause, _ error) {
 				p.locked(func() { pause = workload.Pause{Began: time.Now().Add(-p.pause), Resume: func() error { return nil }} })
 				return pause, nil
 			},
@@ -130,9 +130,9 @@ func (p *pair) must(err error) {
 	}
 }
 
-func (p *pair) round() error { return p.holder.all()[nameOf(p.order)].round(p.t.Context()) }
+func (p *pair) round() error { return p.holder.allHolders()[keyOf(p.order)].runRound(p.t.Context()) }
 
-func (p *pair) tree() string { return filepath.Join(p.holder.dir(nameOf(p.order)), transfer.Data) }
+func (p *pair) tree() string { return filepath.Join(p.holder.mirrorDir(keyOf(p.order)), transfer.Data) }
 
 func (p *pair) has(tree, name, want string) {
 	p.t.Helper()
@@ -259,7 +259,7 @@ func FuzzName(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if n, ok := parseName(text); ok != (n.String() == text) {
+		if n, ok := parseMirrorKey(text); ok != (n.String() == text) {
 			t.Errorf("%q is read as %v, %t", text, n, ok)
 		}
 	})

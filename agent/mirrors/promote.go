@@ -16,9 +16,9 @@ import (
 // ErrUnfit means that rounds cannot bring a mirror up to date, though a transfer may work.
 var ErrUnfit = errors.New("the mirror cannot be brought up to date")
 
-// Whole returns the number of the whole mirror of a copy on this host, or 0.
+// Whole returns the ID of a mirror on this host that holds a complete state of the copy, or 0 if there is none.
 func (k *Keeper) Whole(id workload.CopyID) (mirror uint64) {
-	for n, h := range k.all() {
+	for n, h := range k.allHolders() {
 		if n.copy == id && h.report().Taken != 0 {
 			return n.id
 		}
@@ -26,18 +26,27 @@ func (k *Keeper) Whole(id workload.CopyID) (mirror uint64) {
 	return 0
 }
 
-// Refresh brings a mirror to a state of its copy that is later than the call.
+// Distrust makes the next round of a mirror compare all its files with those of the home.
+func (k *Keeper) Distrust(id workload.CopyID, mirror uint64) {
+	if h := k.allHolders()[mirrorKey{id, mirror}]; h != nil {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.compareAll = true
+	}
+}
+
+// Refresh runs a round, so that a mirror has a state that its copy had after this call. It returns that state.
 func (k *Keeper) Refresh(ctx context.Context, id workload.CopyID, mirror uint64) (transfer.MirrorState, error) {
-	h := k.all()[name{id, mirror}]
+	h := k.allHolders()[mirrorKey{id, mirror}]
 	if h == nil {
 		return transfer.MirrorState{}, ErrUnfit
 	}
-	if err := h.round(ctx); lasting(err) {
+	if err := h.runRound(ctx); isPersistent(err) {
 		return transfer.MirrorState{}, errors.Join(ErrUnfit, err)
 	} else if err != nil {
 		return transfer.MirrorState{}, err
 	}
-	_, st, release, err := h.rest(ctx)
+	_, st, release, err := h.holdTree(ctx)
 	if err != nil {
 		return st, err
 	}
@@ -48,52 +57,52 @@ func (k *Keeper) Refresh(ctx context.Context, id workload.CopyID, mirror uint64)
 	return st, nil
 }
 
-var errYielded = errors.New("it has given way to the start of the copy from its mirror")
+var errBackupCancelled = errors.New("it has given way to the start of the copy from its mirror")
 
-// Rest returns the tree of a mirror in its newest state, which stays unchanged until release is
-// called. A backup that holds the tree at an older state is ended, and the call has to be repeated.
+// Rest returns the tree of a mirror in its newest state, which stays unchanged until release is called. If a backup holds
+// the tree at an older state, Rest cancels that backup and fails; the caller must then try again.
 func (k *Keeper) Rest(ctx context.Context, id workload.CopyID, mirror uint64) (tree string, _ topology.Lineage, release func(), err error) {
-	h := k.all()[name{id, mirror}]
+	h := k.allHolders()[mirrorKey{id, mirror}]
 	if h == nil {
-		return "", "", nil, errEnded
+		return "", "", nil, errHolderStopped
 	}
-	tree, st, release, err := h.rest(ctx)
+	tree, st, release, err := h.holdTree(ctx)
 	if err != nil || st.Taken.UnixMilli() == h.report().Taken {
 		return tree, topology.ParseLineage(st.Label), release, err
 	}
 	release()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.endBackup(errYielded)
+	h.endBackup(errBackupCancelled)
 	return "", "", nil, errors.New("a backup still reads the mirror")
 }
 
-func (h *holder) rest(ctx context.Context) (tree string, st transfer.MirrorState, release func(), err error) {
-	m, done, err := h.use()
+func (h *holder) holdTree(ctx context.Context) (tree string, st transfer.MirrorState, release func(), err error) {
+	m, done, err := h.acquireMirror()
 	if err != nil {
 		return "", st, nil, err
 	}
-	ctx, cancel := h.bound(ctx)
+	ctx, cancel := h.untilStopped(ctx)
 	defer cancel()
-	tree, st, wake, err := m.Rest(ctx)
+	tree, st, releaseTree, err := m.Rest(ctx)
 	if err != nil {
 		done()
 		return "", st, nil, err
 	}
-	return tree, st, func() { wake(); done() }, nil
+	return tree, st, func() { releaseTree(); done() }, nil
 }
 
-// Take ends a mirror, and renames its tree to the unused path to. After a crash it can be called
-// again: it does nothing if the tree has gone, or is not whole.
+// Take stops a mirror and renames its tree to the unused path to, so that a copy can start on it. After a crash it can be
+// called again: it does nothing if the tree has gone, or has no whole state.
 func (k *Keeper) Take(ctx context.Context, id workload.CopyID, mirror uint64, to string) error {
-	n := name{id, mirror}
-	if h := k.all()[n]; h != nil {
-		h.end()
+	n := mirrorKey{id, mirror}
+	if h := k.allHolders()[n]; h != nil {
+		h.close()
 	}
-	k.moving.Lock()
-	defer k.moving.Unlock()
+	k.dirMu.Lock()
+	defer k.dirMu.Unlock()
 	if err := k.surrender(ctx, n, func(tree string, _ transfer.MirrorState) error { return program.MoveDir(tree, to) }); err != nil {
-		return fmt.Errorf("start %s from its mirror in %s: %w", id, k.dir(n), err)
+		return fmt.Errorf("start %s from its mirror in %s: %w", id, k.mirrorDir(n), err)
 	}
 	return nil
 }

@@ -8,46 +8,48 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// rest is a time in which nothing writes to the data of a local copy.
-type rest struct {
+// quietPeriod is a time in which nothing writes to the data of a local copy.
+type quietPeriod struct {
 	since time.Time
 	runs  uint64 // see Rests
 	sent  bool   // a holder has had a round since
 }
 
-// Rests returns the local copies that have a mirror and no writer. stopped reports whether all writers of a
-// copy have stopped; its number changes with each of their runs, because a short one may fit between two calls.
+// Rests returns the local copies that have a mirror and to whose data nothing writes, each with the time since when. The
+// callback stopped reports whether all writers of a copy have stopped. Its result runs changes with each run of a writer,
+// because a short run may fit between two calls.
 func (k *Keeper) Rests(stopped func(workload.CopyID) (runs uint64, ok bool)) (list []topology.CopyRest) {
-	s, _ := k.current()
-	now := map[topology.CopyKey]rest{}
+	s, _ := k.currentAssignments()
+	now := map[topology.CopyKey]quietPeriod{}
 	for _, o := range s.Mirrors {
 		if o.Home != k.cfg.Host {
 			continue
 		}
 		if runs, ok := stopped(workload.CopyID(o.Copy)); ok {
-			now[o.Copy] = rest{since: time.Now(), runs: runs}
+			now[o.Copy] = quietPeriod{since: time.Now(), runs: runs}
 		}
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, key := range slices.SortedFunc(maps.Keys(now), topology.CompareKeys) {
-		if old, ok := k.rests[key]; ok && old.runs == now[key].runs {
+		if old, ok := k.quietPeriods[key]; ok && old.runs == now[key].runs {
 			now[key] = old
 		}
 		list = append(list, topology.CopyRest{Copy: key, Since: now[key].since.UnixMilli()})
 	}
-	k.rests = now
+	k.quietPeriods = now
 	return list
 }
 
-func (k *Keeper) resting(key topology.CopyKey) bool {
+func (k *Keeper) isQuiet(key topology.CopyKey) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	_, ok := k.rests[key]
+	_, ok := k.quietPeriods[key]
 	return ok
 }
 
@@ -55,27 +57,27 @@ func (k *Keeper) resting(key topology.CopyKey) bool {
 func (k *Keeper) noteRound(key topology.CopyKey, begun time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if r, ok := k.rests[key]; ok && begun.After(r.since) {
+	if r, ok := k.quietPeriods[key]; ok && begun.After(r.since) {
 		r.sent = true
-		k.rests[key] = r
+		k.quietPeriods[key] = r
 	}
 }
 
-// Sent reports whether each of the last Rests has had a round.
+// Sent reports whether each copy in the last result of Rests has been sent to a mirror since its writers stopped.
 func (k *Keeper) Sent() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return !slices.ContainsFunc(slices.Collect(maps.Values(k.rests)), func(r rest) bool { return !r.sent })
+	return !slices.ContainsFunc(slices.Collect(maps.Values(k.quietPeriods)), func(r quietPeriod) bool { return !r.sent })
 }
 
-// Fetch begins the last rounds that the leader asks for. It does not block.
+// Fetch triggers the final rounds that the leader asks for, of mirrors whose copies have stopped writing. It does not block.
 func (k *Keeper) Fetch(rounds []topology.CopyRest) {
 	for _, r := range rounds {
-		for n, h := range k.all() {
+		for n, h := range k.allHolders() {
 			h.mu.Lock()
-			if n.copy == workload.CopyID(r.Copy) && h.asked != r.Since {
-				h.asked = r.Since
-				notify.Send(h.rounds)
+			if n.copy == workload.CopyID(r.Copy) && h.requestedSince != r.Since {
+				h.requestedSince = r.Since
+				wakeup.Send(h.wakeRounds)
 			}
 			h.mu.Unlock()
 		}

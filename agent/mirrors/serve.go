@@ -15,18 +15,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// ErrNotOrdered means that this host's assignments have no such mirror on the caller.
+// ErrNotOrdered means that this host's assignments do not name the calling host as the holder of that mirror.
 var ErrNotOrdered = errors.New("that host holds no such mirror of a copy here")
 
-// stoppedPause replaces max_pause for a copy that has stopped: nothing waits for it.
+// stoppedPause replaces max_pause for a copy that has stopped, because a long pause then delays nothing.
 const stoppedPause = 10 * time.Minute
 
-func senderName(o topology.MirrorOrder) string { return nameOf(o).String() + "." + o.Holder.Host }
+func senderName(o topology.MirrorOrder) string { return keyOf(o).String() + "." + o.Holder.Host }
 
-// Serve returns the handler of one round of a local copy's mirror. The current assignments must
-// name the holder.
+// Serve returns the HTTP handler from which a holder fetches one round of a local copy's mirror. The current assignments
+// must name that holder.
 func (k *Keeper) Serve(holder topology.Holder, id workload.CopyID) (http.Handler, error) {
-	s, _ := k.current()
+	s, _ := k.currentAssignments()
 	i := slices.IndexFunc(s.Mirrors, func(o topology.MirrorOrder) bool {
 		return o.Home == k.cfg.Host && o.Holder == holder && workload.CopyID(o.Copy) == id
 	})
@@ -34,17 +34,19 @@ func (k *Keeper) Serve(holder topology.Holder, id workload.CopyID) (http.Handler
 		return nil, ErrNotOrdered
 	}
 	o := s.Mirrors[i]
+
 	capture := transfer.Capture{
 		MaxPause: o.Mirror.MaxPause.Std(), MayBeEmpty: o.Borrows,
 		Pause: func(ctx context.Context, limit time.Duration) (workload.Pause, error) {
-			return k.cfg.Pause(ctx, id, limit)
+			return k.cfg.Pause(ctx, []workload.CopyID{id}, limit)
 		},
 	}
-	if k.resting(o.Copy) || slices.ContainsFunc(s.Transfers, func(x topology.TransferOrder) bool { return x.App == id.App && x.N == id.N && x.Final }) {
+	if k.isQuiet(o.Copy) || slices.ContainsFunc(s.Transfers, func(x topology.TransferOrder) bool { return x.App == id.App && x.N == id.N && x.Final }) {
 		capture.MaxPause = stoppedPause
 	}
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := k.send(w, r, o, capture); errors.Is(err, transfer.ErrNoSource) {
+		if err := k.serveRound(w, r, o, capture); errors.Is(err, transfer.ErrNoSource) {
 			http.Error(w, err.Error(), http.StatusGone)
 		} else if transfer.NoRoom(err) {
 			http.Error(w, err.Error(), http.StatusInsufficientStorage)
@@ -54,8 +56,8 @@ func (k *Keeper) Serve(holder topology.Holder, id workload.CopyID) (http.Handler
 	}), nil
 }
 
-// send answers with one round. It returns an error only if it has written nothing.
-func (k *Keeper) send(w http.ResponseWriter, r *http.Request, o topology.MirrorOrder, c transfer.Capture) error {
+// serveRound answers a holder's request with one round. It returns an error only if it has written no response.
+func (k *Keeper) serveRound(w http.ResponseWriter, r *http.Request, o topology.MirrorOrder, c transfer.Capture) error {
 	id, begun := workload.CopyID(o.Copy), time.Now()
 	from, err := k.cfg.Owner.Source(id, o.Data, topology.ParseLineage(r.Header.Get(transfer.HeaderLabel)))
 	if err != nil {
@@ -65,30 +67,44 @@ func (k *Keeper) send(w http.ResponseWriter, r *http.Request, o topology.MirrorO
 	if err != nil {
 		return err
 	}
+
 	c.Serial, c.Label = from.Serial, string(from.Lineage)
 	c.Relabel = func() (string, error) {
 		next, err := k.cfg.Owner.Advance(id, o.Data)
 		return string(next), err
 	}
+	if joint, ok := parseJointHeader(r.Header.Get(headerJoint)); ok {
+		part := k.joinCapture(captureKey{o.Holder.Host, joint}, id, c.MaxPause)
+		defer part.leave()
+		c.AwaitOthers, c.Pause = part.awaitOthers, part.pause
+		if sender.Serve(w, r, c) {
+			part.noteSent(begun)
+		}
+		return nil
+	}
+
 	sender.Serve(w, r, c)
-	k.noteRound(o.Copy, begun)
+	if r.Header.Get(transfer.HeaderAudit) == "" {
+		k.noteRound(o.Copy, begun)
+	}
 	return nil
 }
 
-// sender is a transfer.Sender of a directory.
-type sender struct {
+// dirSender is a transfer.Sender with the directory that it serves.
+type dirSender struct {
 	*transfer.Sender
 	dir string
 }
 
-// senderFor returns the one Sender of a holder, so that its new round ends the one before.
+// senderFor returns the Sender for a holder. Each holder has only one, so that its new round cancels its previous round.
 func (k *Keeper) senderFor(name, dir string) (*transfer.Sender, error) {
 	k.mu.Lock()
 	s, ok := k.senders[name]
 	k.mu.Unlock()
-	if ok && s.dir != dir { // the copy has another user
+	if ok && s.dir != dir { // the copy's directory has moved, because it has another user
 		k.closeSender(name)
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if s, ok := k.senders[name]; ok {
@@ -96,7 +112,7 @@ func (k *Keeper) senderFor(name, dir string) (*transfer.Sender, error) {
 	}
 	opened, err := transfer.OpenSender(transfer.SenderConfig{Dir: dir, Work: filepath.Join(k.cfg.Dir, sentDir, name)})
 	if err == nil {
-		k.senders[name] = sender{opened, dir}
+		k.senders[name] = dirSender{opened, dir}
 	}
 	return opened, err
 }

@@ -6,8 +6,7 @@ import (
 	"slices"
 )
 
-// maxRemoved bounds the removed apps that a Journal remembers. A host that is behind more than
-// these gets the whole table.
+// maxRemoved bounds how many removed apps a Journal remembers. A host that has missed more removals gets the whole table.
 const maxRemoved = 4096
 
 // Cursor is a position in one Journal.
@@ -19,24 +18,24 @@ type Cursor struct {
 // maxRecent bounds the earlier tables that a Journal keeps to make patches from.
 const maxRecent = 8
 
-// Read asks a Journal for the changes after a cursor.
+// Read is a host's request for the changes of the names table after the cursor At.
 type Read struct {
 	At    Cursor
 	Patch bool // the host understands Update.Gone
 }
 
-// Update takes a host's table to the position Cursor.
+// Update holds the changes that bring a host's names table to the position Cursor.
 type Update struct {
 	Cursor
 	Table            // Apps has the changed entries
 	Whole   bool     `json:"whole,omitempty"` // Apps has all entries
 	Removed []string `json:"removed,omitempty"`
-	// Gone names the entries of Apps that are patches, and lists the numbers of their removed
-	// copies. A patch holds only the new and changed copies.
+	// Gone has a key for each entry of Apps that is a patch, with the numbers of that app's removed copies. A patch holds
+	// only the new and changed copies.
 	Gone map[string][]int `json:"gone,omitempty"`
 }
 
-// Apply returns t with an update, which must answer t's cursor.
+// Apply returns t with an update applied. The update must be the answer to a Read at t's cursor.
 func (t Table) Apply(u Update) Table {
 	next := Table{Range: u.Range, Range6: u.Range6, Apps: map[string]App{}, Network: u.Network}
 	if !u.Whole {
@@ -55,47 +54,47 @@ func (t Table) Apply(u Update) Table {
 	return next
 }
 
-// Journal is a leader's table, with the version at which each entry last changed. It is not safe
-// for concurrent use.
+// Journal holds the leader's names table, and the version at which each entry last changed. It is not safe for concurrent
+// use.
 type Journal struct {
-	at      Cursor
-	oldest  uint64 // the lowest version whose changes are known
-	table   Table
-	changed map[string]uint64 // by app, removed apps included
-	network uint64            // the version at which Table.Network last changed
+	at               Cursor
+	oldest           uint64 // the lowest version whose changes are known
+	table            Table
+	changedAt        map[string]uint64 // by app, removed apps included
+	networkChangedAt uint64            // the version at which Table.Network last changed
 
-	recent  []earlier         // the oldest first
-	patches map[Cursor]Update // caches the answers to hosts that have one of recent
+	recent  []pastTable       // the oldest first
+	patches map[Cursor]Update // cached updates for hosts that have one of the recent tables
 }
 
-// earlier is a table that hosts may still have.
-type earlier struct {
+// pastTable is an earlier names table that hosts may still have.
+type pastTable struct {
 	at    Cursor
 	table Table
 }
 
 // NewJournal returns a journal of table. No other journal of the mesh may have the same id.
 func NewJournal(id string, table Table) *Journal {
-	return &Journal{at: Cursor{id, 1}, oldest: 1, table: table, changed: map[string]uint64{}, patches: map[Cursor]Update{}}
+	return &Journal{at: Cursor{id, 1}, oldest: 1, table: table, changedAt: map[string]uint64{}, patches: map[Cursor]Update{}}
 }
 
 // Remember notes a table that hosts may have, such as the last one of an earlier leader. They then
 // get a patch instead of the whole table.
 func (j *Journal) Remember(table Table, at Cursor) {
 	if at != (Cursor{}) {
-		j.recent = append(slices.Delete(j.recent, 0, max(len(j.recent)+1-maxRecent, 0)), earlier{at, table})
+		j.recent = append(slices.Delete(j.recent, 0, max(len(j.recent)+1-maxRecent, 0)), pastTable{at, table})
 	}
 }
 
 // Answer returns the changes that a host asks for.
 func (j *Journal) Answer(read Read) Update {
-	i := slices.IndexFunc(j.recent, func(e earlier) bool { return e.at == read.At })
+	i := slices.IndexFunc(j.recent, func(e pastTable) bool { return e.at == read.At })
 	if !read.Patch || i < 0 || j.table.Network == nil && j.recent[i].table.Network != nil {
 		return j.Since(read.At)
 	}
 	u, known := j.patches[read.At]
 	if !known {
-		u = patch(j.recent[i].table, j.table)
+		u = diffTables(j.recent[i].table, j.table)
 		u.Cursor = j.at
 		j.patches[read.At] = u
 	}
@@ -110,26 +109,27 @@ func (j *Journal) Set(next Table) bool {
 	version := j.at.Version + 1
 	changed := next.Range != j.table.Range
 	if !next.Network.Equal(j.table.Network) {
-		j.network, changed = version, true
+		j.networkChangedAt, changed = version, true
 	}
 	for name, a := range next.Apps {
 		if old, ok := j.table.Apps[name]; !ok || !old.equal(a) {
-			j.changed[name], changed = version, true
+			j.changedAt[name], changed = version, true
 		}
 	}
 	for name := range j.table.Apps {
 		if _, ok := next.Apps[name]; !ok {
-			j.changed[name], changed = version, true
+			j.changedAt[name], changed = version, true
 		}
 	}
+
 	if !changed {
 		return false
 	}
 	j.Remember(j.table, j.at)
 	clear(j.patches)
 	j.table, j.at.Version = next, version
-	if len(j.changed) > len(next.Apps)+maxRemoved {
-		j.changed, j.oldest = map[string]uint64{}, version
+	if len(j.changedAt) > len(next.Apps)+maxRemoved {
+		j.changedAt, j.oldest = map[string]uint64{}, version
 	}
 	return true
 }
@@ -138,15 +138,16 @@ func (j *Journal) Set(next Table) bool {
 // table.
 func (j *Journal) Since(c Cursor) Update {
 	u := Update{Cursor: j.at, Table: j.table}
-	gone := j.table.Network == nil && j.network > c.Version // only a whole table can say that
+	gone := j.table.Network == nil && j.networkChangedAt > c.Version // the network was removed, which only a whole table can express
 	if u.Whole = c.Journal != j.at.Journal || c.Version < j.oldest || c.Version > j.at.Version || gone; u.Whole {
 		return u
 	}
+
 	u.Apps = map[string]App{}
-	if j.network <= c.Version {
+	if j.networkChangedAt <= c.Version {
 		u.Network = nil
 	}
-	for name, version := range j.changed {
+	for name, version := range j.changedAt {
 		switch a, ok := j.table.Apps[name]; {
 		case version <= c.Version:
 		case ok:

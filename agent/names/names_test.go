@@ -239,8 +239,8 @@ func TestAJournalForgetsRemovedApps(t *testing.T) {
 	for i := range 2 * maxRemoved {
 		journal.Set(Table{Apps: map[string]App{fmt.Sprint(i): {}}})
 	}
-	if u := journal.Since(first); !u.Whole || len(u.Apps) != 1 || len(journal.changed) > maxRemoved+1 {
-		t.Errorf("whole %v, %d apps, %d remembered", u.Whole, len(u.Apps), len(journal.changed))
+	if u := journal.Since(first); !u.Whole || len(u.Apps) != 1 || len(journal.changedAt) > maxRemoved+1 {
+		t.Errorf("whole %v, %d apps, %d remembered", u.Whole, len(u.Apps), len(journal.changedAt))
 	}
 }
 

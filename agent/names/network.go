@@ -11,22 +11,22 @@ import (
 // carries their traffic between hosts.
 type Network struct {
 	Range netip.Prefix    `json:"range"`
-	Link  string          `json:"link,omitempty"` // a link of package topology; empty: the mesh has needed none yet
+	Link  string          `json:"link,omitempty"` // topology.LinkWireGuard or LinkVXLAN; empty while the mesh has not needed a link
 	Port  int             `json:"port,omitempty"` // UDP port of the link
-	MTU   int             `json:"mtu,omitempty"`  // no host's link has a higher one
+	MTU   int             `json:"mtu,omitempty"`  // upper bound for the MTU of each host's link
 	Hosts map[string]Peer `json:"hosts,omitempty"`
-	// Generation is that of the gossip key. Each host makes a new WireGuard key when it changes.
+	// Generation is the generation of the gossip key. Each host makes a new WireGuard key when it changes.
 	Generation uint64 `json:"generation,omitempty"`
 }
 
-// Peer is a host of the Network.
+// Peer is one host's part of the Network.
 type Peer struct {
 	Block netip.Prefix `json:"block"`         // holds the addresses of its copies
-	Addr  netip.Addr   `json:"addr,omitzero"` // its end of the link
+	Addr  netip.Addr   `json:"addr,omitzero"` // address of the host's end of the link
 	Key   string       `json:"key,omitempty"` // its public key for WireGuard, in base64
 }
 
-// Gateway returns the address of the host in its block.
+// Gateway returns the host's own address in its block, which is the gateway of its copies.
 func (p Peer) Gateway() netip.Addr { return p.Block.Addr().Next() }
 
 // Resolver returns the address to which the copies of the host send their DNS queries, at port 53.
@@ -50,12 +50,12 @@ func (n *Network) Peer(host string) (Peer, bool) {
 	return p, ok
 }
 
-// Linked reports whether the link can reach a host.
+// Linked reports whether the link can reach host p: p has an address, and also a key if the link is WireGuard.
 func (n *Network) Linked(p Peer) bool {
 	return p.Addr.IsValid() && (n.Link == topology.LinkVXLAN || n.Link == topology.LinkWireGuard && p.Key != "")
 }
 
-// Settings returns the settings that n follows from.
+// Settings returns the mesh settings from which n was built.
 func (n *Network) Settings() topology.NetworkSettings {
 	return topology.NetworkSettings{Range: n.Range.String(), Link: n.Link, Port: n.Port, MTU: n.MTU}
 }
@@ -69,6 +69,7 @@ func buildNetwork(state *topology.State, reports map[string]Reported, previous *
 	settings := state.Network()
 	n := &Network{Range: settings.Prefix(), Link: settings.Link, Port: settings.Port, MTU: settings.MTU, Hosts: map[string]Peer{}}
 	n.Generation = state.Trust().Rotation.Generation()
+
 	for h := range state.EachHost() {
 		if h.Block == 0 {
 			continue

@@ -2,13 +2,14 @@ package names
 
 import "slices"
 
-// patch returns the update that turns one table into another. Each host gets it, so its size must
-// follow the change and not the app: an app may have thousands of copies.
-func patch(from, to Table) Update {
+// diffTables returns the update that turns one table into another. It lists only the changed copies of an app, because every
+// host gets the update and an app may have thousands of copies.
+func diffTables(from, to Table) Update {
 	u := Update{Table: Table{Range: to.Range, Range6: to.Range6, Apps: map[string]App{}}, Gone: map[string][]int{}}
 	if !to.Network.Equal(from.Network) {
 		u.Network = to.Network
 	}
+
 	for name, a := range to.Apps {
 		old, known := from.Apps[name]
 		if known && old.equal(a) {
@@ -19,6 +20,7 @@ func patch(from, to Table) Update {
 		}
 		u.Apps[name] = a
 	}
+
 	for name := range from.Apps {
 		if _, kept := to.Apps[name]; !kept {
 			u.Removed = append(u.Removed, name)
@@ -28,13 +30,13 @@ func patch(from, to Table) Update {
 	return u
 }
 
-// diffCopies compares two lists that are ordered by number.
+// diffCopies returns the new or changed copies, and the numbers of the removed ones. Both lists must be ordered by number.
 func diffCopies(before, now []Copy) (changed []Copy, gone []int) {
 	for _, c := range now {
 		for len(before) > 0 && before[0].N < c.N {
 			gone, before = append(gone, before[0].N), before[1:]
 		}
-		if len(before) == 0 || !before[0].same(c) {
+		if len(before) == 0 || !before[0].sameAs(c) {
 			changed = append(changed, c)
 		}
 		if len(before) > 0 && before[0].N == c.N {
@@ -47,7 +49,7 @@ func diffCopies(before, now []Copy) (changed []Copy, gone []int) {
 	return changed, gone
 }
 
-// patchCopies is the inverse of diffCopies. It leaves before as it is.
+// patchCopies applies the result of diffCopies to before, and returns a new list.
 func patchCopies(before, changed []Copy, gone []int) []Copy {
 	out := make([]Copy, 0, len(before)+len(changed))
 	for _, c := range before {

@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// addPeers adds an entry for the address of each copy of an app with peers. The entry lists no
-// copy: the app's entry has it. The addresses last while a copy runs an earlier version with peers.
+// addPeers adds a table entry for the fixed address of each copy of an app with peers = true. Such an entry lists no copy,
+// because the app's own entry has it. An address stays while its copy still runs an earlier version with peers.
 func addPeers(t Table, state *topology.State, a topology.App) {
 	for n := 0; ; n++ {
 		key := topology.CopyKey{App: a.Spec.Name, N: n}
@@ -23,38 +23,39 @@ func addPeers(t Table, state *topology.State, a topology.App) {
 	}
 }
 
-// IsPeer reports whether a copy has an address of its own.
+// IsPeer reports whether a copy has a service address of its own, because its app has peers = true.
 func (t Table) IsPeer(key topology.CopyKey) bool { return t.Apps[topology.PeerService(key)].Slot != 0 }
 
-// peerService returns the service of one copy. It leads there while the copy runs, ready or not.
+// peerService returns the service for the fixed address of one copy. The address leads to the copy while it runs, ready or
+// not.
 func (t Table) peerService(v View, o Observer, name string, key topology.CopyKey) Service {
 	entry, app := t.Apps[name], t.Apps[key.App]
 	s := Service{App: name, Addr: topology.ServiceAddr(v.Range, entry.Slot)}
 	var running []Copy
 	if i := slices.IndexFunc(app.Copies, func(c Copy) bool { return c.N == key.N }); i >= 0 {
 		app.Copies = app.Copies[i : i+1]
-		running = v.reached(o.running(key.App, app))
+		running = v.dropUnroutable(o.runningCopies(key.App, app))
 	}
 	s.Unready = len(running) > 0 && !running[0].Ready
 	for _, p := range entry.Ports {
-		s.Ports = append(s.Ports, o.port(p, running))
+		s.Ports = append(s.Ports, o.portWithBackends(p, running))
 	}
 	if v.Network != nil {
-		s.Set, s.Networks, s.Others = app.Set, app.Joined(), o.others(running)
+		s.Set, s.Networks, s.Others = app.Set, app.Joined(), o.undeclaredPortBackends(running)
 	}
 	return s
 }
 
-// IsPeer reports whether s is the service of one copy.
+// IsPeer reports whether s is the fixed address of a single copy (peers = true), rather than that of a whole app.
 func (s Service) IsPeer() bool {
 	_, ok := topology.ParsePeerService(s.App)
 	return ok
 }
 
-// Peers returns the number and the address of each copy of an app that has one.
+// Peers yields the number and the fixed address of each copy of an app with peers = true.
 func (v View) Peers(app string) iter.Seq2[int, netip.Addr] {
 	return func(yield func(int, netip.Addr) bool) {
-		first, _ := v.search(topology.PeerService(topology.CopyKey{App: app}))
+		first, _ := v.searchService(topology.PeerService(topology.CopyKey{App: app}))
 		for _, s := range v.Services[first:] {
 			if key, ok := topology.ParsePeerService(s.App); !ok || key.App != app || !yield(key.N, s.Addr) {
 				return

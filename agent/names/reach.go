@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Reach determines whom the copies of an app reach and find by name, and who reaches them. It is
-// zero in a table without a Network.
+// Reach holds an app's network settings: which apps its copies can reach and resolve by name, and which can reach them. It
+// is zero in a table without a Network.
 type Reach struct {
 	Set     string `json:"set,omitempty"`
 	Service string `json:"service,omitempty"` // as in intent.App
@@ -91,6 +91,7 @@ func buildReach(state *topology.State, apps []topology.App) map[string]Reach {
 		}
 		all[a.Spec.Name] = r
 	}
+
 	for name, r := range all {
 		if !r.Own {
 			continue

@@ -6,9 +6,10 @@ import (
 	"slices"
 )
 
-// DropSilent takes each selected port from the copies on silent hosts, if a copy on another host has
-// it: a silent host cannot report that its copy has lost the role. DropSilent modifies t, which must
-// come straight from Build. It reports whether a later silence could change the result.
+// DropSilent removes each selected port (one whose copies are chosen by a check) from the copies on silent hosts, if a copy
+// on a reporting host has it too. A silent host cannot report that its copy has been deselected. DropSilent modifies t,
+// which must come straight from Build. It reports whether several copies claim one port, so that a later silence could
+// change the result.
 func (t Table) DropSilent(silent func(host string) bool) (contested bool) {
 	for _, a := range t.Apps {
 		for _, p := range a.Ports {
@@ -30,6 +31,7 @@ func dropSilent(copies []Copy, port string, silent func(host string) bool) (cont
 	if len(selected) < 2 {
 		return false
 	}
+
 	if slices.ContainsFunc(selected, func(c *Copy) bool { return !silent(c.Host) }) {
 		for _, c := range selected {
 			if silent(c.Host) {
@@ -41,7 +43,8 @@ func dropSilent(copies []Copy, port string, silent func(host string) bool) (cont
 	return true
 }
 
-// Keeps reports whether an open connection through p to a copy may go on.
+// Keeps reports whether an open connection through port p to the copy at address to may continue. It must end only if p has
+// a select check and that copy is no longer selected.
 func (p Port) Keeps(to netip.AddrPort) bool {
 	is := func(b Backend) bool { return b.Addr == to }
 	return !p.Selected || slices.ContainsFunc(p.Backends, is) || slices.ContainsFunc(p.Down, is)

@@ -8,22 +8,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// standing orders the ready copies of a port by how likely they are to serve one host. The lowest
-// one that a port has gets its new connections.
-type standing int
+// backendTier ranks the ready copies of a port by how likely they are to serve the observing host; lower is better. New
+// connections go only to the copies in the best tier that is not empty.
+type backendTier int
 
 const (
-	inService standing = iota
-	avoided            // its host is cordoned, or the path to it has only just returned
-	withdrawn          // an update is about to stop it
-	doubtful           // see Listening.Doubtful
+	inService backendTier = iota
+	avoided               // its host is cordoned, or the path to it has only just returned
+	withdrawn             // an update is about to stop it
+	doubtful              // see Listening.Doubtful
 	unreachable
 	hostDown
 )
 
-// standing returns the standing of a copy whose port is at addr. A selected copy that leaves the backends
-// loses its open connections, so only a silent path or its own check takes it out.
-func (o Observer) standing(c Copy, addr netip.AddrPort, selected bool) standing {
+// tierOf returns the tier of a copy whose port is at addr. A selected copy loses its open connections when it leaves the
+// backends, so it is not demoted for mere doubts, cordons or flapping paths.
+func (o Observer) tierOf(c Copy, addr netip.AddrPort, selected bool) backendTier {
 	own := c.Host == o.Name
 	whole := reach.Path{Host: c.Host, Link: c.Own.IsValid()}
 	path, port := o.Paths[whole], o.Paths[reach.Path{Host: c.Host, Link: whole.Link, Port: addr}]
@@ -43,13 +43,13 @@ func (o Observer) standing(c Copy, addr netip.AddrPort, selected bool) standing 
 		return withdrawn
 	case selected:
 		return inService
-	case cordoned, path == reach.PathReturning, path == reach.PathFlapping: // a port returns at once: its copy may only have been busy
+	case cordoned, path == reach.PathReturning, path == reach.PathFlapping: // only host paths count: a port that answers again may just have been busy
 		return avoided
 	}
 	return inService
 }
 
-// PathsTo returns the path to each port of a ready copy on another host, by its address.
+// PathsTo returns the network path to each port of a ready copy on another host, keyed by the port's address.
 func (t Table) PathsTo(o Observer) map[netip.AddrPort]reach.Path {
 	paths := map[netip.AddrPort]reach.Path{}
 	for _, a := range t.Apps {
@@ -77,7 +77,7 @@ func (n *Network) HostOf(addr netip.Addr) (host string, found bool) {
 	return "", false
 }
 
-// Unreached returns the apps with a port whose copies are all out of this host's reach.
+// Unreached returns the apps that have a port at which this host can reach none of the copies.
 func (v View) Unreached() (apps []string) {
 	for _, s := range v.Services {
 		if !s.IsPeer() && !s.Unready && slices.ContainsFunc(s.Ports, func(p Port) bool { return p.Unreachable }) {

@@ -67,10 +67,10 @@ func TestDoubtfulCopyServesOnlyAlone(t *testing.T) {
 func TestCordonedCopyServesBeforeOneThatIsAboutToStop(t *testing.T) {
 	o, addr := observer("h1", Reported{}), netip.MustParseAddrPort("10.0.0.2:80")
 	o.Cordons = map[string]topology.Cordon{"h2": topology.CordonReturning}
-	if o.standing(Copy{Host: "h2"}, addr, false) >= o.standing(Copy{Host: "h3", Withdrawn: true}, addr, false) {
+	if o.tierOf(Copy{Host: "h2"}, addr, false) >= o.tierOf(Copy{Host: "h3", Withdrawn: true}, addr, false) {
 		t.Error("the withdrawn copy gets the traffic")
 	}
-	if got := o.standing(Copy{Host: "h2"}, addr, true); got != inService {
+	if got := o.tierOf(Copy{Host: "h2"}, addr, true); got != inService {
 		t.Errorf("a selected copy has the standing %d, and would lose its connections", got)
 	}
 }

@@ -1,8 +1,8 @@
-// Package names holds the names table: for each app its service address, its ports and its
-// copies. The leader builds the table (Build) and serves its changes (Journal). Each host
-// corrects the table by its own observations (View), and balances over the result.
+// Package names holds the names table: for each app its service address, its ports and its copies. The leader builds the
+// table (Build) and serves its changes (Journal). Each host corrects the table by its own observations (View), and balances
+// over the result.
 //
-// The package is pure. Tables and their parts are never modified once they are made.
+// The package does no I/O. Tables and their parts are never modified once they are published.
 package names
 
 import (
@@ -22,12 +22,12 @@ type Table struct {
 	Network *Network `json:"network,omitempty"`
 }
 
-// App is the entry of one app.
+// App is one app's entry in the names table.
 type App struct {
 	Slot   int                    `json:"slot,omitempty"` // see topology.Service; 0: the app has no address
 	Ports  []topology.ServicePort `json:"ports,omitempty"`
-	Copies []Copy                 `json:"copies,omitempty"` // that may get requests once they are ready, by number
-	Done   bool                   `json:"done,omitempty"`   // a one-shot that no placed copy waits for, or an app with a copy that is done
+	Copies []Copy                 `json:"copies,omitempty"` // copies that may get requests once they are ready, ordered by number
+	Done   bool                   `json:"done,omitempty"`   // the app has completed: it is a one-shot, or one of its copies has ended with success
 	Scrape map[string]string      `json:"scrape,omitempty"` // the paths of metrics, by port
 	Routed bool                   `json:"routed,omitempty"` // the app has routes, so its copies have Version
 	Asleep bool                   `json:"asleep,omitempty"` // it has routes, and a count of 0
@@ -36,11 +36,11 @@ type App struct {
 	Reach
 }
 
-// Trial is an attempt with a version whose requests the ingress hosts count. It is zero unless
-// topology.App.CountsErrors holds.
+// Trial identifies a rollout whose requests the ingress hosts count, to detect a failing version. It is zero unless
+// topology.App.CountsErrors is true.
 type Trial struct {
 	Version string `json:"version"`
-	Started uint64 `json:"started"` // of the rollout
+	Started uint64 `json:"started"` // the rollout's Started value, which tells repeated attempts apart
 }
 
 // Copy is a placed copy. Only a ready, Withdrawn or Unready copy has Addr and Listening.
@@ -49,10 +49,11 @@ type Copy struct {
 	Host  string     `json:"host"`
 	Ready bool       `json:"ready,omitempty"`
 	Addr  netip.Addr `json:"addr,omitzero"`
-	// Version is that of the process, which lags behind the placement in an update. See App.Routed.
+	// Version is the version that the process runs, which lags behind the placement during an update. It is set only if
+	// App.Routed is.
 	Version string `json:"version,omitempty"`
-	// Withdrawn marks a ready copy that gets new connections only if no other is up. Ready is not set
-	// then, so that a host of an earlier release passes the copy over too.
+	// Withdrawn marks a ready copy that is about to be stopped, and gets new connections only if no other copy is up. Ready
+	// is then false, so that a host of an earlier release skips the copy too.
 	Withdrawn bool   `json:"withdrawn,omitempty"`
 	Credit    Credit `json:"credit,omitzero"`
 	Listening
@@ -60,10 +61,10 @@ type Copy struct {
 
 // Listening describes the ports of a ready copy.
 type Listening struct {
-	// Ports has a selected port only while the copy passes its check.
+	// Ports maps port names to numbers. A port with a select check is listed only while the copy passes that check.
 	Ports map[string]int `json:"ports,omitempty"`
-	// Own is the address of a copy with a network of its own. Copy.Addr is not set then, so that a
-	// host of an earlier release passes the copy over.
+	// Own is the address of a copy with a network of its own. Copy.Addr is then unset, so that a host of an earlier release
+	// skips the copy.
 	Own netip.Addr `json:"own,omitzero"`
 	// Loopback holds the address of each port that listens on loopback alone. Other hosts
 	// cannot reach such a port.
@@ -71,8 +72,8 @@ type Listening struct {
 	// Assumed is set if the copy was ready before its agent or the leader changed, and has not
 	// been checked since. It gets requests, but no app starts after it.
 	Assumed bool `json:"assumed,omitempty"`
-	// Unready marks a copy that runs and is not ready. Its address as a peer leads to it. With Own
-	// and a Service it gets requests while its app has no ready copy, as a container of Docker would.
+	// Unready marks a copy that runs but is not ready. Its fixed address (peers = true) still leads to it. A copy of a
+	// Compose service with its own network also gets requests while its app has no ready copy, as it would under Docker.
 	Unready bool `json:"unready,omitempty"`
 	// Doubtful marks a copy whose checks have not passed lately, or whose state is unknown. It gets new
 	// connections only if no other copy can take them.
@@ -94,10 +95,10 @@ func (l Listening) equal(o Listening) bool {
 
 func (a App) equal(o App) bool {
 	return a.Slot == o.Slot && a.Done == o.Done && a.Routed == o.Routed && a.Asleep == o.Asleep && a.Trial == o.Trial && slices.Equal(a.Ports, o.Ports) && maps.Equal(a.Scrape, o.Scrape) &&
-		a.Equal(o.Reach) && slices.EqualFunc(a.Copies, o.Copies, Copy.same)
+		a.Equal(o.Reach) && slices.EqualFunc(a.Copies, o.Copies, Copy.sameAs)
 }
 
-func (c Copy) same(o Copy) bool {
+func (c Copy) sameAs(o Copy) bool {
 	return c.N == o.N && c.Host == o.Host && c.Ready == o.Ready && c.Addr == o.Addr && c.Version == o.Version &&
 		c.Withdrawn == o.Withdrawn && c.Credit == o.Credit && c.equal(o.Listening)
 }
@@ -121,7 +122,7 @@ type Reported struct {
 	Version func(topology.CopyKey) string
 }
 
-func (r Reported) version(key topology.CopyKey) string {
+func (r Reported) versionOf(key topology.CopyKey) string {
 	if r.Version == nil {
 		return ""
 	}
@@ -147,19 +148,21 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 			awaited[name] = true
 		}
 	}
+
 	t := Table{Range: state.Services().Range(), Range6: state.Services().Range6(), Apps: map[string]App{}}
 	var reach map[string]Reach
 	if t.Network = buildNetwork(state, reports, previous.Network); t.Network != nil {
 		reach = buildReach(state, apps)
 	}
+
 	for _, a := range apps {
 		name := a.Spec.Name
 		service, served := state.Services().Of(name)
 		if !served && !awaited[name] {
 			continue
 		}
-		// The planner places no new version before its jobs have succeeded. So a placed copy, also
-		// of a rollback, has no job to wait for.
+		// Done starts as true for a one-shot: the planner places no new version before its jobs have succeeded, so a placed
+		// copy, even of a rollback, has no job to wait for.
 		entry := App{Slot: service.Slot, Ports: service.Ports, Done: a.Spec.Once, Reach: reach[name]}
 		entry.Scrape, entry.Routed = scrapePaths(a), len(a.Spec.Routes) > 0
 		entry.Asleep = entry.Routed && a.Spec.Count != nil && *a.Spec.Count == 0
@@ -168,7 +171,7 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 		}
 		for _, p := range state.PlacementsOf(name) {
 			if !p.Stopped && p.Leaving == "" && !a.Standby(p) {
-				entry.Copies = append(entry.Copies, placed(p, entry.Routed, reports, previous))
+				entry.Copies = append(entry.Copies, copyEntry(p, entry.Routed, reports, previous))
 				r, reported := reports[p.Host]
 				entry.Done = entry.Done || slices.Contains(r.Done, p.Key()) || !reported && a.Spec.Restart.On != "" && previous.Apps[name].Done
 			}
@@ -193,7 +196,7 @@ func scrapePaths(a topology.App) (paths map[string]string) {
 	return paths
 }
 
-func placed(p topology.Placement, routed bool, reports map[string]Reported, previous Table) Copy {
+func copyEntry(p topology.Placement, routed bool, reports map[string]Reported, previous Table) Copy {
 	r, reported := reports[p.Host]
 	if l, ok := r.Ready[p.Key()]; ok {
 		c := Copy{N: p.N, Host: p.Host, Ready: !l.Unready, Listening: l}
@@ -201,7 +204,7 @@ func placed(p topology.Placement, routed bool, reports map[string]Reported, prev
 			c.Addr = r.Addr
 		}
 		if routed {
-			c.Version = r.version(p.Key())
+			c.Version = r.versionOf(p.Key())
 		}
 		return c
 	}
@@ -213,8 +216,8 @@ func placed(p topology.Placement, routed bool, reports map[string]Reported, prev
 	return Copy{N: p.N, Host: p.Host}
 }
 
-// addReserved adds the addresses of deleted apps and copies to which some version still refers. Copies of
-// such a version can then start, and their connections are refused.
+// addReserved adds the addresses of deleted apps and copies to which some version still refers. Copies of such a version can
+// then still start; their connections to those addresses are refused.
 func addReserved(t Table, state *topology.State, apps []topology.App) {
 	if state.Services().Len() == countServed(t) {
 		return

@@ -13,17 +13,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// MaxBackends bounds the copies over which one host balances a port: they must fit into one
-// netlink attribute. Each host of a larger app uses another part of its copies.
+// MaxBackends bounds the number of copies over which one host balances a port, because they must fit into one netlink
+// attribute. For a larger app, each host uses a different subset of the copies.
 const MaxBackends = 1024
 
-// Observer is a host with its own observations, which override the table.
+// Observer is the host for which a View is computed, with its own observations, which override the table.
 type Observer struct {
 	Name string
 	Reported
-	// Down reports whether gossip holds another host for failed or gone.
+	// Down reports whether gossip considers another host failed or gone.
 	Down func(host string) bool
-	// Cordons holds the hosts that are out of service, the observer among them.
+	// Cordons holds the hosts that are out of service, which may include the observer.
 	Cordons map[string]topology.Cordon
 	// Paths holds the paths on which the observer has lately failed to connect.
 	Paths map[reach.Path]reach.PathState
@@ -33,9 +33,10 @@ type Observer struct {
 type View struct {
 	Range    netip.Prefix `json:"range,omitzero"`
 	Services []Service    `json:"services"` // by app
-	// Foreign is a host with ready copies whose address is of the other family, if any.
+	// Foreign names a host whose ready copies this host cannot use, because that host has the other IP family. It is empty
+	// if there is none.
 	Foreign string `json:"foreign,omitempty"`
-	// Network is nil unless this host has a block of it, which Self then describes.
+	// Network is nil unless this host has a block of copy addresses in it. Self then describes that block.
 	Network *Network `json:"network,omitempty"`
 	Self    Peer     `json:"self,omitzero"`
 }
@@ -45,20 +46,21 @@ type Service struct {
 	App    string     `json:"app"`
 	Addr   netip.Addr `json:"addr"`
 	Ports  []Port     `json:"ports"`
-	Asleep bool       `json:"-"` // see App
+	Asleep bool       `json:"-"` // see App.Asleep
 
 	// The fields below are set only in a View with a Network.
 	Set      string      `json:"set,omitempty"`
 	Networks []NetworkID `json:"networks,omitempty"`
 	Internal bool        `json:"internal,omitempty"` // its copies reach only these networks, and Refers
 	Unready  bool        `json:"unready,omitempty"`  // no copy is ready, and the backends are Listening.Unready
-	// Sender is the device group of the app's links, or 0 if no copy has a network of its own.
+	// Sender is the device group of the copies' interfaces, by which nftables recognizes the app's packets. It is 0 if no
+	// copy has a network of its own.
 	Sender int `json:"-"`
 	// Refers has the service addresses that the app may reach outside of its networks.
 	Refers []netip.Addr `json:"-"`
-	// Own has the addresses of all ready and Unready copies that have their own.
+	// Own has the addresses of all ready and Unready copies with a network of their own.
 	Own []netip.Addr `json:"-"`
-	// Others get the connections to ports that are not declared. Their port number is 0.
+	// Others are the backends for connections to undeclared ports. Their port number is 0.
 	Others []Backend `json:"others,omitempty"`
 }
 
@@ -66,12 +68,13 @@ type Service struct {
 type Port struct {
 	topology.ServicePort
 	Backends []Backend `json:"backends"`
-	// Down has the copies on hosts that are down, if no other copy is left. Selected ones are no Backends,
-	// because they may have lost the role. Their open connections stay: a copy may outlive its agent.
+	// Down has the copies on hosts that are down, if no other copy is left. For a selected port they are not in Backends,
+	// because they may have been deselected. Their open connections stay, because a copy may outlive its agent.
 	Down []Backend `json:"-"`
 	// Unreachable is set if the host can connect to none of Backends, although their hosts are up.
 	Unreachable bool `json:"unreachable,omitempty"`
-	// Busy lists the ports of a published range that programs of this host use. They are left to those.
+	// Busy lists the ports of a published range that programs of this host already use. These ports are not forwarded to the
+	// copy.
 	Busy []int `json:"busy,omitempty"`
 }
 
@@ -87,8 +90,8 @@ type Backend struct {
 	Version string `json:"version,omitempty"`
 }
 
-// View returns the services with their backends. The observer's own copies count as it sees
-// them. Each port gets the copies of the best standing that it has, so it loses its last copy to no doubt.
+// View returns the services with their backends, as observer o sees them. The observer's own copies count in the state that
+// it has observed. Each port gets its best available copies, so a mere doubt never takes away its last one.
 func (t Table) View(o Observer) View {
 	v := View{Range: t.Range, Services: []Service{}}
 	if o.Addr.Is6() {
@@ -97,6 +100,7 @@ func (t Table) View(o Observer) View {
 	if self, ok := t.Network.Peer(o.Name); ok && o.Addr.Is4() {
 		v.Network, v.Self = t.Network, self
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(t.Apps)) {
 		a := t.Apps[name]
 		if a.Slot == 0 || !v.Range.IsValid() {
@@ -106,15 +110,16 @@ func (t Table) View(o Observer) View {
 			v.Services = append(v.Services, t.peerService(v, o, name, key))
 			continue
 		}
+
 		s := Service{App: name, Addr: topology.ServiceAddr(v.Range, a.Slot), Asleep: a.Asleep}
-		running := v.reached(o.running(name, a))
-		ready := serving(a, running)
+		running := v.dropUnroutable(o.runningCopies(name, a))
+		ready := servingCopies(a, running)
 		s.Unready = len(ready) > 0 && !ready[0].Ready
 		for _, p := range a.Ports {
 			if v.Network == nil {
 				p.Publish = netip.AddrPort{}
 			}
-			s.Ports = append(s.Ports, o.port(p, ready))
+			s.Ports = append(s.Ports, o.portWithBackends(p, ready))
 		}
 		if v.Network != nil {
 			t.addNetwork(&s, o, running, ready)
@@ -124,6 +129,8 @@ func (t Table) View(o Observer) View {
 		}
 		v.Services = append(v.Services, s)
 	}
+
+	// References can be resolved only once all services have their addresses.
 	for i, s := range v.Services {
 		if s.Sender != 0 {
 			v.Services[i].Refers = v.addrsOf(t.Apps[s.App].Refers)
@@ -145,16 +152,17 @@ func (v View) addrsOf(apps []string) (addrs []netip.Addr) {
 	return addrs
 }
 
-// reached removes the copies to whose own addresses this host has no route.
-func (v View) reached(copies []Copy) []Copy {
+// dropUnroutable removes the copies with a network of their own to which this host has no route.
+func (v View) dropUnroutable(copies []Copy) []Copy {
 	return slices.DeleteFunc(copies, func(c Copy) bool {
 		peer, _ := v.Network.Peer(c.Host)
 		return c.Own.IsValid() && !peer.Block.Contains(c.Own)
 	})
 }
 
-// serving returns the running copies that get the connections to an app's address.
-func serving(a App, running []Copy) []Copy {
+// servingCopies returns the running copies that get the connections to an app's address: the ready ones, or all of them for
+// a Compose service with its own network and no ready copy.
+func servingCopies(a App, running []Copy) []Copy {
 	unready := func(c Copy) bool { return !c.Ready }
 	if !slices.ContainsFunc(running, unready) {
 		return running
@@ -178,18 +186,18 @@ func (t Table) addNetwork(s *Service, o Observer, running, ready []Copy) {
 			s.Own = append(s.Own, c.Own)
 		}
 	}
-	s.Others = o.others(ready)
+	s.Others = o.undeclaredPortBackends(ready)
 }
 
-// others returns Service.Others.
-func (o Observer) others(copies []Copy) []Backend {
-	best, _ := o.backends(copies, topology.ServicePort{}, func(c Copy) netip.AddrPort { return netip.AddrPortFrom(c.Own, 0) })
+// undeclaredPortBackends returns the backends for ports that the app has not declared; see Service.Others.
+func (o Observer) undeclaredPortBackends(copies []Copy) []Backend {
+	best, _ := o.bestBackends(copies, topology.ServicePort{}, func(c Copy) netip.AddrPort { return netip.AddrPortFrom(c.Own, 0) })
 	return best
 }
 
-// port returns a port with its backends.
-func (o Observer) port(p topology.ServicePort, copies []Copy) Port {
-	best, rank := o.backends(copies, p, func(c Copy) netip.AddrPort { return o.portOf(c, p.Name) })
+// portWithBackends returns a port with its backends.
+func (o Observer) portWithBackends(p topology.ServicePort, copies []Copy) Port {
+	best, rank := o.bestBackends(copies, p, func(c Copy) netip.AddrPort { return o.portOf(c, p.Name) })
 	port := Port{ServicePort: p, Backends: best, Unreachable: rank == unreachable}
 	switch {
 	case rank == hostDown && p.Selected:
@@ -200,9 +208,9 @@ func (o Observer) port(p topology.ServicePort, copies []Copy) Port {
 	return port
 }
 
-// running returns the ready and the Unready copies of an app. An own copy must be in the table too, because only
-// the leader knows whether it is a standby.
-func (o Observer) running(name string, a App) []Copy {
+// runningCopies returns the ready and the Unready copies of an app. A copy on the observer's host counts only if the table
+// lists it too, because only the leader knows whether it is a standby.
+func (o Observer) runningCopies(name string, a App) []Copy {
 	out := make([]Copy, 0, len(a.Copies))
 	for _, c := range a.Copies {
 		c.Ready = c.Ready || c.Withdrawn
@@ -212,7 +220,7 @@ func (o Observer) running(name string, a App) []Copy {
 			c.Listening, c.Ready = o.Ready[key]
 			c.Ready = c.Ready && !c.Unready
 			if a.Routed {
-				c.Version = cmp.Or(o.version(key), c.Version) // a starting agent does not know its copies yet
+				c.Version = cmp.Or(o.versionOf(key), c.Version) // a starting agent does not know its copies yet
 			}
 		}
 		if c.Ready || c.Unready {
@@ -222,7 +230,7 @@ func (o Observer) running(name string, a App) []Copy {
 	return out
 }
 
-// portOf returns the address at which the observer reaches a port of a copy, if it does.
+// portOf returns the address at which the observer reaches a port of a copy, or the zero value if it cannot.
 func (o Observer) portOf(c Copy, port string) netip.AddrPort {
 	addr, number := cmp.Or(c.Own, c.Addr), c.Ports[port]
 	loopback, confined := c.Loopback[port]
@@ -235,33 +243,34 @@ func (o Observer) portOf(c Copy, port string) netip.AddrPort {
 	return netip.AddrPortFrom(addr, uint16(number))
 }
 
-// backends returns the copies that get new connections and their standing, among those with a valid
-// address. The observer's own copies are the only ones for a local published port, so they stay.
-func (o Observer) backends(ready []Copy, p topology.ServicePort, address func(Copy) netip.AddrPort) (best []Backend, rank standing) {
-	var byStanding [hostDown + 1][]Backend
-	byStanding[inService] = make([]Backend, 0, len(ready))
+// bestBackends returns the copies in the best tier, which get new connections, and that tier. It skips copies without a
+// valid address. For a Local published port it always includes the observer's own copies, because no others may serve that
+// port.
+func (o Observer) bestBackends(ready []Copy, p topology.ServicePort, address func(Copy) netip.AddrPort) (best []Backend, rank backendTier) {
+	var byTier [hostDown + 1][]Backend
+	byTier[inService] = make([]Backend, 0, len(ready))
 	var kept []Backend
 	for _, c := range ready {
 		b := Backend{c.N, c.Host, address(c), c.Version}
 		if !b.Addr.IsValid() {
 			continue
 		}
-		s := o.standing(c, b.Addr, p.Selected)
-		if byStanding[s] = append(byStanding[s], b); p.Local && c.Host == o.Name && !c.Withdrawn {
+		s := o.tierOf(c, b.Addr, p.Selected)
+		if byTier[s] = append(byTier[s], b); p.Local && c.Host == o.Name && !c.Withdrawn {
 			kept = append(kept, b)
 		}
 	}
 
-	rank = standing(max(slices.IndexFunc(byStanding[:], func(list []Backend) bool { return len(list) > 0 }), 0))
-	best = byStanding[rank]
+	rank = backendTier(max(slices.IndexFunc(byTier[:], func(list []Backend) bool { return len(list) > 0 }), 0))
+	best = byTier[rank]
 	if !slices.ContainsFunc(best, func(b Backend) bool { return b.Host == o.Name }) {
 		best = append(best, kept...)
 	}
-	return o.share(best), rank
+	return o.subsetForHost(best), rank
 }
 
-// share returns the observer's part of more than MaxBackends copies.
-func (o Observer) share(all []Backend) []Backend {
+// subsetForHost returns all backends, or this host's subset of them if there are more than MaxBackends.
+func (o Observer) subsetForHost(all []Backend) []Backend {
 	if len(all) <= MaxBackends {
 		return all
 	}
@@ -276,25 +285,25 @@ func (o Observer) share(all []Backend) []Backend {
 // only the observer's own copies count then.
 func (t Table) Up(app string, o Observer, current bool) bool {
 	a := t.Apps[app]
-	return a.Done || slices.ContainsFunc(o.running(app, a), func(c Copy) bool {
+	return a.Done || slices.ContainsFunc(o.runningCopies(app, a), func(c Copy) bool {
 		return c.Ready && !c.Assumed && (c.Host == o.Name || current && !o.Down(c.Host))
 	})
 }
 
 // Service returns the service of an app.
 func (v View) Service(app string) (Service, bool) {
-	i, ok := v.search(app)
+	i, ok := v.searchService(app)
 	if !ok {
 		return Service{}, false
 	}
 	return v.Services[i], true
 }
 
-func (v View) search(app string) (int, bool) {
+func (v View) searchService(app string) (int, bool) {
 	return slices.BinarySearchFunc(v.Services, app, func(s Service, app string) int { return cmp.Compare(s.App, app) })
 }
 
-// Referred returns the address and the port that a reference names.
+// Referred returns the service address and the port that a reference such as app:port names.
 func (v View) Referred(ref intent.Reference) (netip.Addr, Port, bool) {
 	service, _ := v.Service(topology.ServiceOf(ref))
 	_, name := ref.Split()
@@ -302,8 +311,8 @@ func (v View) Referred(ref intent.Reference) (netip.Addr, Port, bool) {
 	return service.Addr, port, ok
 }
 
-// Published returns the copies that get new connections to a published port: those of this host,
-// if it has any or the port is Local. Only they see the client's address.
+// Published returns the copies that get new connections to a published port. These are this host's copies if it has any or
+// the port is Local, because only they see the client's address. Otherwise they are all copies with a network of their own.
 func (v View) Published(p Port) []Backend {
 	within := func(prefix netip.Prefix) []Backend {
 		return slices.DeleteFunc(slices.Clone(p.Backends), func(b Backend) bool { return !prefix.Contains(b.Addr.Addr()) })
@@ -314,7 +323,7 @@ func (v View) Published(p Port) []Backend {
 	return within(v.Network.Range)
 }
 
-// Port returns the port of a name, with its latest number.
+// Port returns the service's port with the given name. If the port has had several numbers, it returns the latest.
 func (s Service) Port(name string) (Port, bool) {
 	i := slices.IndexFunc(s.Ports, func(p Port) bool { return p.Name == name })
 	if i < 0 {

@@ -7,18 +7,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// stopPatience is how long a copy stays withdrawn after its placement has changed. If its host takes
-// longer to stop it, as during a fetch, it serves again and gets its whole stop.delay.
-const stopPatience = 2 * time.Second
+// withdrawalTimeout is how long a copy stays withdrawn after its placement has changed. If its host takes longer to stop it,
+// as during a download, the copy serves again, and later gets its whole stop.delay.
+const withdrawalTimeout = 3 * time.Second
 
-// Credit is the part of stop.delay that had passed when a copy got the order of Generation.
+// Credit is the part of a copy's stop.delay that had already passed, without new connections, when its placement changed to
+// Generation.
 type Credit struct {
 	Generation uint64        `json:"generation"`
 	Passed     time.Duration `json:"passed"`
 }
 
-// Withdrawals holds the ready copies that get no new connections, because an update is about to change
-// them. A new leader begins with none.
+// Withdrawals holds the ready copies that get no new connections, because an update is about to replace them. A new leader
+// begins with none.
 type Withdrawals map[topology.CopyKey]withdrawal
 
 type withdrawal struct {
@@ -27,8 +28,8 @@ type withdrawal struct {
 	credit     Credit // zero until the placement changes
 }
 
-// Next returns the withdrawals after a decision that wants some copies withdrawn. A copy whose
-// placement has changed stays withdrawn until its host has replaced it.
+// Next returns the withdrawals after a planner decision that wants the copies in wanted withdrawn. A copy whose placement
+// has changed stays withdrawn until its host has replaced it, or withdrawalTimeout has passed.
 func (w Withdrawals) Next(wanted []topology.CopyKey, state *topology.State, obs topology.Observations, now time.Time) Withdrawals {
 	next := Withdrawals{}
 	for _, key := range wanted {
@@ -37,6 +38,7 @@ func (w Withdrawals) Next(wanted []topology.CopyKey, state *topology.State, obs 
 			next[key] = withdrawal{since: now, generation: p.Generation}
 		}
 	}
+
 	for key, x := range w {
 		p, placed := state.Placement(key)
 		if !placed || p.Generation == x.generation || obs.Hosts[p.Host].Copies[key].Generation != x.generation {
@@ -45,15 +47,15 @@ func (w Withdrawals) Next(wanted []topology.CopyKey, state *topology.State, obs 
 		if x.credit.Generation == 0 {
 			x.credit = Credit{p.Generation, now.Sub(x.since)}
 		}
-		if now.Sub(x.since) < x.credit.Passed+stopPatience {
+		if now.Sub(x.since) < x.credit.Passed+withdrawalTimeout {
 			next[key] = x
 		}
 	}
 	return next
 }
 
-// Withdraw marks the copies of w. It modifies t, which must come straight from Build. It leaves out
-// an app that listens on loopback, because its copies cannot stand in for each other.
+// Withdraw marks the copies in w as Withdrawn. It modifies t, which must come straight from Build. It skips an app that
+// listens on loopback, because its copies cannot stand in for each other.
 func (t Table) Withdraw(w Withdrawals) {
 	for key, x := range w {
 		copies := t.Apps[key.App].Copies

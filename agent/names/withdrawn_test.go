@@ -42,7 +42,7 @@ func TestAWithdrawalEndsIfTheHostDoesNotStopTheCopy(t *testing.T) {
 			t.Errorf("after %v: %+v", after, w)
 		}
 	}
-	if w = w.Next(nil, m.state, obs, begun.Add(time.Second+stopPatience)); len(w) > 0 {
+	if w = w.Next(nil, m.state, obs, begun.Add(time.Second+withdrawalTimeout)); len(w) > 0 {
 		t.Errorf("still withdrawn: %+v", w)
 	}
 }

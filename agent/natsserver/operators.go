@@ -15,29 +15,29 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 const (
-	// maxAliases is how many addresses of a NAT before this host are remembered.
+	// maxAliases is how many external addresses of this host, as operators behind a NAT dial it, are remembered.
 	maxAliases = 16
-	// leaderLook is how often a voter that has just started looks for its first leader.
-	leaderLook = 250 * time.Millisecond
+	// leaderPollInterval is how often a voter that has just started checks whether it has a leader.
+	leaderPollInterval = 250 * time.Millisecond
 )
 
-// operators is what a Slot knows of the operators who subscribe at its server.
-type operators struct {
+// operatorState is a Slot's state about the operators who subscribe at its NATS server.
+type operatorState struct {
 	admitted chan struct{} // cap 1: scopes has a new entry
-	// informed is set once this agent has heard a leader. Until then, its state is that of its
-	// last snapshot, which lacks later tokens and revocations.
-	informed atomic.Bool
+	// hasHeardLeader is set once this agent has had contact with a leader. Until then, its state is that of its last
+	// snapshot, which lacks later tokens and revocations.
+	hasHeardLeader atomic.Bool
 
 	mu      sync.Mutex
-	scopes  map[string]events.Scope // that connections have got, by the id of their token
-	aliases []net.IP                // by which operators have reached this host, the latest last
+	scopes  map[string]events.Scope // the scopes that connections were given, by token id
+	aliases []net.IP                // addresses by which operators have reached this host, the latest last
 }
 
 // ScopeOf returns the events that an operator's rights cover.
@@ -48,8 +48,8 @@ func ScopeOf(r topology.Rights) events.Scope {
 	return events.Scope{Whole: !r.Scoped(), Apps: r.Apps}
 }
 
-// tokenScope returns the scope of an operator's token that is valid at now, by this voter's own
-// state. So subscribers stay while there is no leader.
+// tokenScope returns the scope of an operator's token, if the token is valid at now. It uses this voter's own state, so that
+// subscribers stay connected while there is no leader.
 func (n *Slot) tokenScope(id string, now time.Time) (scope events.Scope, ok bool) {
 	node := n.raft.Node()
 	if node == nil {
@@ -63,7 +63,8 @@ func (n *Slot) tokenScope(id string, now time.Time) (scope events.Scope, ok bool
 	return ScopeOf(topology.RightsOf(state, t)), true
 }
 
-// admitOperator implements events.ServerConfig.Operator.
+// admitOperator decides by its certificate whether a user may connect to NATS, and returns the events that the user may
+// read. It implements events.ServerConfig.Operator.
 func (n *Slot) admitOperator(cs tls.ConnectionState) (events.Scope, bool) {
 	peer, err := trust.PeerOf(cs)
 	if err != nil || peer.Role != trust.RoleToken {
@@ -75,50 +76,54 @@ func (n *Slot) admitOperator(cs tls.ConnectionState) (events.Scope, bool) {
 	defer o.mu.Unlock()
 	if _, known := o.scopes[peer.Host]; ok && !known {
 		o.scopes[peer.Host] = scope
-		notify.Send(o.admitted)
+		wakeup.Send(o.admitted)
 	}
 	return scope, ok
 }
 
-// watchTokens has the connections checked again when a token that was used here ends or covers
-// other apps. It sleeps while no operator has connected.
+// watchTokens triggers a recheck of the connections when a token that was used here expires, is revoked or covers other
+// apps. It sleeps while no operator has connected.
 func (n *Slot) watchTokens(ctx context.Context) {
 	o := &n.operators
-	for !o.informed.Load() && ctx.Err() == nil {
+	for !o.hasHeardLeader.Load() && ctx.Err() == nil {
 		node := n.raft.Node()
 		fresh := node != nil && mesh.FreshVoter(node.Status()) && node.State().MeshID() != ""
-		pause.For(ctx, leaderLook) // also lets the log be applied
-		o.informed.Store(fresh)
+		sleep.For(ctx, leaderPollInterval) // also lets the log be applied
+		o.hasHeardLeader.Store(fresh)
 	}
+
 	for ctx.Err() == nil {
 		var changed <-chan struct{}
-		var look <-chan time.Time
+		var poll <-chan time.Time
 		o.mu.Lock()
 		if node := n.raft.Node(); len(o.scopes) > 0 {
-			look = time.After(natsLook) // for an expiry, and for a replaced Raft server
+			poll = time.After(pollInterval) // poll for an expired token, and for a replaced Raft server
 			if node != nil {
 				changed = node.Changed(node.State().Revision())
 			}
 		}
+
 		before := len(o.scopes)
 		maps.DeleteFunc(o.scopes, func(id string, had events.Scope) bool {
 			has, ok := n.tokenScope(id, time.Now())
 			return !ok || has.Whole != had.Whole || !slices.Equal(has.Apps, had.Apps)
 		})
 		if len(o.scopes) < before {
-			notify.Send(n.removals)
+			wakeup.Send(n.recheckDue)
 		}
 		o.mu.Unlock()
+
 		select {
 		case <-ctx.Done():
 		case <-o.admitted:
 		case <-changed:
-		case <-look:
+		case <-poll:
 		}
 	}
 }
 
-// clientPortTLS shows stock clients a certificate for the address that they have dialled.
+// clientPortTLS returns the TLS configuration of the client port. Its certificate names the addresses that operators dial,
+// so that standard NATS clients accept it.
 func (n *Slot) clientPortTLS() *tls.Config {
 	o := &n.operators
 	o.mu.Lock()
@@ -126,6 +131,7 @@ func (n *Slot) clientPortTLS() *tls.Config {
 	if err := durable.ReadOrSetAside(n.cfg.AliasFile, 1, &o.aliases, n.log, "ganglion nats finds them again"); err != nil {
 		n.log.Warn("read the addresses at which operators reach NATS", "error", err)
 	}
+
 	authority := func() trust.Authority { return mesh.AuthorityOf(n.raft.Node()) }
 	c := n.self.Identity.StockTLS(authority, func() []net.IP {
 		o.mu.Lock()
@@ -136,10 +142,12 @@ func (n *Slot) clientPortTLS() *tls.Config {
 		}
 		return ips
 	})
+
 	verify := c.VerifyConnection
 	c.VerifyConnection = func(cs tls.ConnectionState) error {
-		// A client tries again after a failed handshake, but gives up after two refusals by NATS.
-		if peer, _ := trust.PeerOf(cs); peer.Role == trust.RoleToken && !o.informed.Load() {
+		// Fail the handshake instead of the login: a client retries a failed handshake, but gives up after two refusals by
+		// NATS.
+		if peer, _ := trust.PeerOf(cs); peer.Role == trust.RoleToken && !o.hasHeardLeader.Load() {
 			return errors.New("admit operator: this voter has heard no leader since its start, so it cannot check tokens")
 		}
 		return verify(cs)
@@ -147,11 +155,11 @@ func (n *Slot) clientPortTLS() *tls.Config {
 	return c
 }
 
-// OperatorURLs lists where an operator subscribes who has reached this host's mesh port by a name
-// or an address. That one comes first if this host has a server, because the others may be private.
+// OperatorURLs lists the NATS URLs for an operator who has reached this host's mesh port by the name or address dialled.
+// That one comes first if this host has a server, because the other addresses may be private.
 func (n *Slot) OperatorURLs(dialled string) []string {
 	var urls []string
-	if n.cur.Load() != nil {
+	if n.server.Load() != nil {
 		for _, host := range slices.Compact([]string{dialled, n.self.IP()}) {
 			urls = append(urls, "tls://"+net.JoinHostPort(host, strconv.Itoa(n.cfg.Port)))
 		}
@@ -159,11 +167,11 @@ func (n *Slot) OperatorURLs(dialled string) []string {
 			n.addAlias(ip)
 		}
 	}
-	return append(urls, n.served(mesh.TagNATS, "tls://%s")...)
+	return append(urls, n.otherServerAddrs(mesh.TagNATS, "tls://%s")...)
 }
 
-// addAlias puts an address into the server's certificate. A TLS client sends the name that it has
-// dialled, but not the address, and a NAT hides it.
+// addAlias adds an IP address to the server's certificate. The server cannot learn it otherwise: a TLS client sends the name
+// that it has dialled, but not the address, and a NAT hides it.
 func (n *Slot) addAlias(ip net.IP) {
 	o := &n.operators
 	o.mu.Lock()
@@ -181,7 +189,8 @@ func (n *Slot) addAlias(ip net.IP) {
 	}
 }
 
-// serveClients runs what a ready server needs for publishers and operators, until stop is called.
+// serveClients starts the background work of a ready server, receipts for publishers and token checks for operators, until
+// stop is called.
 func (n *Slot) serveClients(ctx context.Context, srv *events.Server) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup

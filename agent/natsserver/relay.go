@@ -14,51 +14,52 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 const (
-	maxLocalNATS = 64   // connections that a host passes on for its own programs
-	maxMeshNATS  = 1024 // connections that a server has from programs of other hosts
+	maxLocalNATS = 64   // connections that a host relays for its own programs
+	maxMeshNATS  = 1024 // relayed connections that a server accepts from programs of other hosts
 )
 
-// localPort is the loopback port at which programs of this host subscribe to events. If no
-// server listens there, it relays each connection to one; while idle it costs only the port. It
-// belongs to Slot.Run.
+// localPort is the loopback port at which this host's programs subscribe to events. If no NATS server listens there, it
+// relays each connection to one. Only Slot.Run may use it.
 type localPort struct {
 	slot   *Slot
 	close  func() // nil while the port is closed
 	warned bool
 }
 
-// set opens or closes the port. A closed port is free when set returns.
-func (d *localPort) set(ctx context.Context, open bool) {
-	if open == (d.close != nil) {
+// setOpen opens or closes the relay's port. After closing, the port is free when setOpen returns.
+func (p *localPort) setOpen(ctx context.Context, open bool) {
+	if open == (p.close != nil) {
 		return
 	}
 	if !open {
-		d.close()
-		d.close = nil
+		p.close()
+		p.close = nil
 		return
 	}
-	l, err := net.Listen("tcp", net.JoinHostPort(loopback, strconv.Itoa(d.slot.cfg.Port)))
+
+	l, err := net.Listen("tcp", net.JoinHostPort(loopback, strconv.Itoa(p.slot.cfg.Port)))
 	if err != nil {
-		if !d.warned {
-			d.slot.log.Warn("NATS clients of this host cannot connect: stop what uses the port, or set ports", "error", err)
+		if !p.warned {
+			p.slot.log.Warn("NATS clients of this host cannot connect: stop what uses the port, or set ports", "error", err)
 		}
-		d.warned = true
+		p.warned = true
 		return
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		relay(ctx, l, maxLocalNATS, func(ctx context.Context, _ net.Conn) (net.Conn, error) { return d.slot.dialServer(ctx) })
+		relay(ctx, l, maxLocalNATS, func(ctx context.Context, _ net.Conn) (net.Conn, error) { return p.slot.dialServer(ctx) })
 	}()
-	d.slot.relaying.Store(true)
-	d.close = func() {
-		d.slot.relaying.Store(false)
+	p.slot.relaying.Store(true)
+	p.close = func() {
+		p.slot.relaying.Store(false)
 		cancel()
 		<-done
 	}
@@ -73,12 +74,12 @@ func (n *Slot) servesLoopback() bool {
 	return ip.IsUnspecified() || ip.Equal(net.ParseIP(loopback))
 }
 
-// LocalURL is where any program of this host may subscribe, empty if it cannot.
+// LocalURL returns the NATS URL at which any program of this host may subscribe, or "" if there is none.
 func (n *Slot) LocalURL() string {
 	if n.relaying.Load() {
 		return "nats://" + net.JoinHostPort(loopback, strconv.Itoa(n.cfg.Port))
 	}
-	if srv := n.cur.Load(); srv != nil {
+	if srv := n.server.Load(); srv != nil {
 		return srv.ClientURL()
 	}
 	return ""
@@ -87,7 +88,7 @@ func (n *Slot) LocalURL() string {
 // dialServer connects to a NATS server as a client without credentials: to this
 // host's own, else through the mesh port of a host that has one.
 func (n *Slot) dialServer(ctx context.Context) (net.Conn, error) {
-	if n.cur.Load() != nil {
+	if n.server.Load() != nil {
 		return n.dialOwn(ctx)
 	}
 	members := slices.Clone(n.pool.Tagged(mesh.TagNATS))
@@ -107,7 +108,7 @@ func (n *Slot) dialServer(ctx context.Context) (net.Conn, error) {
 
 // dialOwn connects to this host's server, which lets local clients subscribe and nothing else.
 func (n *Slot) dialOwn(ctx context.Context) (net.Conn, error) {
-	srv := n.cur.Load()
+	srv := n.server.Load()
 	if srv == nil {
 		return nil, errors.New("this host has no NATS server")
 	}
@@ -126,13 +127,13 @@ func (n *Slot) ServeMesh(ctx context.Context, l net.Listener) error {
 		c := &memberConn{Conn: conn, slot: n, caller: from.(*tls.Conn).ConnectionState()}
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.passed[c] = struct{}{}
+		n.relayed[c] = struct{}{}
 		return c, nil
 	})
 	return nil
 }
 
-// memberConn fails its reads once the caller has left the mesh.
+// memberConn is a relayed connection from another host. Its reads fail once that host has left the mesh.
 type memberConn struct {
 	net.Conn
 	slot   *Slot
@@ -150,12 +151,12 @@ func (c *memberConn) Read(b []byte) (int, error) {
 func (c *memberConn) Close() error {
 	c.slot.mu.Lock()
 	defer c.slot.mu.Unlock()
-	delete(c.slot.passed, c)
+	delete(c.slot.relayed, c)
 	return c.Conn.Close()
 }
 
-// relay joins each connection of l to one that dial opens, up to most at a time. It closes them
-// all when ctx ends or l is closed.
+// relay pipes each connection of l to one that dial opens, for at most most connections at a time. It closes them all when
+// ctx ends or l is closed.
 func relay(ctx context.Context, l net.Listener, most int, dial func(ctx context.Context, from net.Conn) (net.Conn, error)) {
 	ctx, cancel := context.WithCancel(ctx)
 	var open sync.WaitGroup
@@ -163,6 +164,7 @@ func relay(ctx context.Context, l net.Listener, most int, dial func(ctx context.
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { l.Close() })
 	defer stop()
+
 	free := make(chan struct{}, most)
 	for ctx.Err() == nil {
 		from, err := l.Accept()
@@ -170,14 +172,14 @@ func relay(ctx context.Context, l net.Listener, most int, dial func(ctx context.
 			return
 		}
 		if err != nil { // such as a lack of file descriptors
-			pause.For(ctx, time.Second)
+			sleep.For(ctx, time.Second)
 			continue
 		}
 		select {
 		case free <- struct{}{}:
 			open.Go(func() {
 				defer func() { <-free }()
-				join(ctx, from, dial)
+				pipeConn(ctx, from, dial)
 			})
 		default:
 			from.Close()
@@ -185,9 +187,8 @@ func relay(ctx context.Context, l net.Listener, most int, dial func(ctx context.
 	}
 }
 
-// join carries bytes between a connection and the one that dial opens for it, until
-// either or ctx ends.
-func join(ctx context.Context, from net.Conn, dial func(ctx context.Context, from net.Conn) (net.Conn, error)) {
+// pipeConn copies bytes between a connection and the one that dial opens for it, until either of them or ctx ends.
+func pipeConn(ctx context.Context, from net.Conn, dial func(ctx context.Context, from net.Conn) (net.Conn, error)) {
 	defer from.Close()
 	to, err := dial(ctx, from)
 	if err != nil {

@@ -11,91 +11,93 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// The wait before a server is restarted because its JetStream has failed. It doubles, because each
-// restart disconnects the subscribers.
+// Bounds of the delay before a server is restarted because its JetStream has failed. The delay doubles, because each restart
+// disconnects the subscribers.
 const (
 	replicaRetry    = 10 * time.Second
 	replicaRetryMax = time.Hour
 )
 
-// ReplicaConfig makes a voter keep a replica of the stream.
+// ReplicaConfig makes a voter keep a replica of the JetStream event stream.
 type ReplicaConfig struct {
 	Dir      string
 	Bounds   events.StreamBounds
-	DiskFull func() bool // reports whether the disk of Dir has no room
+	DiskFull func() bool // reports whether the disk of Dir has no free space
 }
 
-// replica decides whether a voter's server runs JetStream, and for which voters. A nil replica
-// means that the stream is off. Only failure may be used outside of Slot.Run.
-type replica struct {
+// replicaControl decides whether a voter's NATS server runs JetStream, and with which voters. A nil replicaControl means
+// that the event stream is off. Only the field failure may be used outside of Slot.Run.
+type replicaControl struct {
 	cfg     ReplicaConfig
 	running *events.ReplicaConfig // of the present server; nil: it runs without JetStream
-	failure atomic.Pointer[error] // why JetStream does not run; nil: it does, or may
+	failure atomic.Pointer[error] // why JetStream does not run; nil if it runs or may be started
 	wait    time.Duration
 	retryAt time.Time
 }
 
-func newReplica(cfg *ReplicaConfig) *replica {
+func newReplicaControl(cfg *ReplicaConfig) *replicaControl {
 	if cfg == nil {
 		return nil
 	}
-	return &replica{cfg: *cfg}
+	return &replicaControl{cfg: *cfg}
 }
 
-// epochOf names a set of Raft servers. A voter that has lost its disk comes back with another id.
+// epochOf returns a short hash that identifies a set of Raft servers by their ids. A voter that has lost its disk comes back
+// with another id, and so changes the epoch.
 func epochOf(ids []string) string {
 	sum := sha256.Sum256([]byte(strings.Join(slices.Sorted(slices.Values(ids)), "\n")))
 	return hex.EncodeToString(sum[:8])
 }
 
-// configure adds the replica to the configuration of the next server, unless JetStream has to wait.
-func (r *replica) configure(c *events.ServerConfig, voters []string) {
+// configure adds the replica to the configuration of the next server, unless JetStream has failed and may not be retried
+// yet.
+func (r *replicaControl) configure(c *events.ServerConfig, voters []string) {
 	if r == nil {
 		return
 	}
 	if r.running = nil; r.cfg.DiskFull() {
-		r.fail(events.ErrReplicaStopped)
+		r.recordFailure(events.ErrReplicaStopped)
 	}
 	if len(voters) == 0 || r.failure.Load() != nil && !r.mayRetry() {
 		return
 	}
 	r.failure.Store(nil)
 	r.running = &events.ReplicaConfig{Dir: r.cfg.Dir, Epoch: epochOf(voters), Voters: len(voters), Bounds: r.cfg.Bounds}
-	if c.Replica = r.running; r.alone() {
+	if c.Replica = r.running; r.isAlone() {
 		c.ClusterPort, c.Routes = 0, nil // JetStream in a cluster needs two servers
 	}
 }
 
-// alone reports whether the present server cannot have routes.
-func (r *replica) alone() bool { return r != nil && r.running != nil && r.running.Voters == 1 }
+// isAlone reports whether the current server runs JetStream as the only voter, and so has no cluster port.
+func (r *replicaControl) isAlone() bool { return r != nil && r.running != nil && r.running.Voters == 1 }
 
-func (r *replica) mayRetry() bool { return !r.cfg.DiskFull() && !time.Now().Before(r.retryAt) }
+func (r *replicaControl) mayRetry() bool { return !r.cfg.DiskFull() && !time.Now().Before(r.retryAt) }
 
-// fail notes that JetStream does not run.
-func (r *replica) fail(err error) {
+// recordFailure records that JetStream does not run, and schedules the next attempt.
+func (r *replicaControl) recordFailure(err error) {
 	if r.failure.Swap(&err) != nil {
 		return
 	}
 	if time.Since(r.retryAt) > replicaRetryMax {
-		r.wait = 0 // it has worked for long
+		r.wait = 0 // JetStream has worked for a long time, so reset the backoff
 	}
-	r.wait = pause.Doubled(r.wait, replicaRetry, replicaRetryMax)
+	r.wait = sleep.Doubled(r.wait, replicaRetry, replicaRetryMax)
 	r.retryAt = time.Now().Add(r.wait)
 }
 
-// ended makes the next server run without JetStream if the last one has failed with it.
-func (r *replica) ended(err error) {
+// serverEnded records that the server has ended with err. After an error with JetStream on, the next server runs without it.
+func (r *replicaControl) serverEnded(err error) {
 	if r != nil && r.running != nil && err != nil {
-		r.fail(fmt.Errorf("JetStream does not start on this voter: %w", err))
+		r.recordFailure(fmt.Errorf("JetStream does not start on this voter: %w", err))
 	}
 }
 
-// outdated reports whether a server has to be replaced for the stream's sake. It stops the server's
-// JetStream on a full disk, whose last room Raft needs.
-func (r *replica) outdated(srv *events.Server, voters []string) bool {
+// needsRestart reports whether the server must be replaced because the voters have changed or JetStream may be retried. On a
+// full disk it stops the server's JetStream, because Raft needs the remaining space.
+func (r *replicaControl) needsRestart(srv *events.Server, voters []string) bool {
 	switch {
 	case r.running == nil:
 		return r.mayRetry()
@@ -103,7 +105,7 @@ func (r *replica) outdated(srv *events.Server, voters []string) bool {
 		return true
 	case r.cfg.DiskFull() || errors.Is(srv.StreamErr(), events.ErrReplicaStopped):
 		srv.StopReplica()
-		r.fail(events.ErrReplicaStopped)
+		r.recordFailure(events.ErrReplicaStopped)
 	}
 	return r.failure.Load() != nil && r.mayRetry()
 }
@@ -111,7 +113,7 @@ func (r *replica) outdated(srv *events.Server, voters []string) bool {
 // replicaErr returns why the stream does not work on this voter; nil if it does, or if this host
 // runs no server.
 func (n *Slot) replicaErr() error {
-	srv := n.cur.Load()
+	srv := n.server.Load()
 	if n.replica == nil || srv == nil {
 		return nil
 	}

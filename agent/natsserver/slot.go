@@ -15,14 +15,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// How often the slot checks whether this host votes: Raft does not signal a gained or lost vote.
+// How often the Slot checks whether this host is a voter, because Raft does not signal that. The short interval applies
+// while the host has a Raft server without a vote.
 const (
-	natsAwaits = time.Second
-	natsLook   = 5 * time.Second
+	nonVoterPollInterval = time.Second
+	pollInterval         = 5 * time.Second
 )
 
 // Config configures a Slot. Every field but Replica is required.
@@ -38,9 +39,8 @@ type Config struct {
 	Logger      *slog.Logger
 }
 
-// Slot holds this host's embedded NATS server. Each voter has one, and they form a cluster.
-// Only the publication of events depends on it: a server that cannot start is retried while the
-// agent runs on.
+// Slot runs this host's embedded NATS server while the host is a voter. The voters' servers form a cluster. Only the
+// publication of events depends on it: a server that cannot start is retried while the agent keeps running.
 type Slot struct {
 	self   *mesh.Self
 	pool   *gossip.Pool
@@ -50,19 +50,19 @@ type Slot struct {
 	log    *slog.Logger
 
 	cfg      Config
-	cur      atomic.Pointer[events.Server]
+	server   atomic.Pointer[events.Server]
 	relaying atomic.Bool // programs of this host reach a server through localPort
 
-	replica *replica   // nil: no JetStream
-	serving sync.Mutex // held while a server may use the replica's directory
+	replica *replicaControl // nil: no JetStream
+	serving sync.Mutex      // held while a server may use the replica's directory
 
-	removals chan struct{} // cap 1: hosts were removed from the mesh, or rights of operators have ended
+	recheckDue chan struct{} // cap 1: connections must be checked again, because hosts were removed or rights have changed
 
-	operators operators
+	operators operatorState
 
-	mu     sync.Mutex
-	voted  map[string]time.Time     // when a host was last seen in the quorum
-	passed map[*memberConn]struct{} // open connections of programs on other hosts
+	mu              sync.Mutex
+	lastSeenAsVoter map[string]time.Time     // when a host was last seen in the quorum
+	relayed         map[*memberConn]struct{} // open relayed connections of programs on other hosts
 
 }
 
@@ -70,14 +70,14 @@ type Slot struct {
 func New(cfg Config) *Slot {
 	return &Slot{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster,
-		log: cfg.Logger, cfg: cfg, replica: newReplica(cfg.Replica),
-		removals: make(chan struct{}, 1), voted: map[string]time.Time{}, passed: map[*memberConn]struct{}{},
-		operators: operators{admitted: make(chan struct{}, 1), scopes: map[string]events.Scope{}},
+		log: cfg.Logger, cfg: cfg, replica: newReplicaControl(cfg.Replica),
+		recheckDue: make(chan struct{}, 1), lastSeenAsVoter: map[string]time.Time{}, relayed: map[*memberConn]struct{}{},
+		operators: operatorState{admitted: make(chan struct{}, 1), scopes: map[string]events.Scope{}},
 	}
 }
 
-// votedFor is how long a former voter may still publish a leader's events.
-const votedFor = time.Hour
+// formerVoterGrace is how long a former voter may still publish a leader's events.
+const formerVoterGrace = time.Hour
 
 // MayLead reports whether a host that calls from an address is, or recently was, in the quorum.
 // Only such hosts may open routes and publish a leader's events.
@@ -89,40 +89,41 @@ func (n *Slot) MayLead(host string, from net.Addr) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if inside {
-		n.voted[host] = time.Now()
+		n.lastSeenAsVoter[host] = time.Now()
 	}
-	at, seen := n.voted[host]
-	return seen && time.Since(at) < votedFor
+	at, seen := n.lastSeenAsVoter[host]
+	return seen && time.Since(at) < formerVoterGrace
 }
 
 // Local returns the embedded server, if it is ready, for the publisher.
 func (n *Slot) Local() events.InProcess {
-	s := n.cur.Load()
+	s := n.server.Load()
 	if s == nil {
 		return nil
 	}
 	return s
 }
 
-// Run serves while this host is in the quorum, until ctx ends.
+// Run runs a NATS server while this host is a voter, and relays local clients otherwise, until ctx ends.
 func (n *Slot) Run(ctx context.Context) error {
-	var retry pause.Backoff
+	var retry sleep.Backoff
 	warned := ""
 	port := &localPort{slot: n}
-	defer port.set(ctx, false)
+	defer port.setOpen(ctx, false)
 	for ctx.Err() == nil {
 		moved := n.raft.Changed()
 		votes := n.isVoter()
-		port.set(ctx, !votes || !n.servesLoopback())
+		port.setOpen(ctx, !votes || !n.servesLoopback())
 		if !votes {
-			n.await(ctx, moved)
+			n.awaitChange(ctx, moved)
 			continue
 		}
+
 		err := n.serve(ctx)
 		if ctx.Err() != nil {
 			break
 		}
-		if n.replica.ended(err); err == nil {
+		if n.replica.serverEnded(err); err == nil {
 			retry.Reset()
 		} else if err.Error() != warned {
 			warned = err.Error()
@@ -133,19 +134,19 @@ func (n *Slot) Run(ctx context.Context) error {
 	return nil
 }
 
-// await waits until this host may have become a voter, or the loopback port may be free.
-func (n *Slot) await(ctx context.Context, moved <-chan struct{}) {
-	var look <-chan time.Time
+// awaitChange waits until this host may have become a voter, or the loopback port may be free.
+func (n *Slot) awaitChange(ctx context.Context, moved <-chan struct{}) {
+	var poll <-chan time.Time
 	switch {
 	case n.raft.Node() != nil:
-		look = time.After(natsAwaits)
+		poll = time.After(nonVoterPollInterval)
 	case !n.relaying.Load():
-		look = time.After(natsLook)
+		poll = time.After(pollInterval)
 	}
 	select {
 	case <-ctx.Done():
 	case <-moved:
-	case <-look:
+	case <-poll:
 	}
 }
 
@@ -161,6 +162,7 @@ func (n *Slot) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan error, 1)
@@ -170,44 +172,46 @@ func (n *Slot) serve(ctx context.Context) error {
 		return err
 	case <-srv.Ready():
 	}
+
 	defer n.serveClients(ctx, srv)()
-	n.cur.Store(srv)
+	n.server.Store(srv)
 	n.cfg.Started()
 	n.cfg.Tags.Set(mesh.TagNATS, strconv.Itoa(n.cfg.Port))
-	if !n.replica.alone() {
+	if !n.replica.isAlone() {
 		n.cfg.Tags.Set(mesh.TagCluster, strconv.Itoa(n.cfg.ClusterPort))
 	}
 	defer func() {
-		n.cur.Store(nil)
+		n.server.Store(nil)
 		n.cfg.Tags.Set(mesh.TagNATS, "")
 		n.cfg.Tags.Set(mesh.TagCluster, "")
 	}()
-	n.follow(srv, done, moved)
+
+	n.superviseServer(srv, done, moved)
 	cancel()
 	return <-done
 }
 
-// follow keeps the server's routes and connections to hosts of the mesh, until this
-// host leaves the quorum or has moved, the server has ended, or the stream needs another one.
-func (n *Slot) follow(srv *events.Server, done chan error, moved <-chan struct{}) {
-	var again <-chan time.Time
-	for n.isVoter() && (n.replica == nil || !n.replica.outdated(srv, n.voterIDs())) {
+// superviseServer updates the server's routes and closes the connections of removed hosts. It returns when this host stops
+// being a voter or changes its address, the server has ended, or the stream needs a new server.
+func (n *Slot) superviseServer(srv *events.Server, done chan error, moved <-chan struct{}) {
+	var secondRecheck <-chan time.Time
+	for n.isVoter() && (n.replica == nil || !n.replica.needsRestart(srv, n.voterIDs())) {
 		gossiped := n.pool.Changed()
 		select {
 		case err := <-done:
-			done <- err // for serve
+			done <- err // put it back for serve
 			return
 		case <-gossiped:
-		case <-time.After(pause.Tick(natsLook)):
-		case <-n.removals:
-			again = time.After(natsLook) // a handshake may have begun before the removal
+		case <-time.After(sleep.Tick(pollInterval)):
+		case <-n.recheckDue:
+			secondRecheck = time.After(pollInterval) // a handshake may have begun before the removal
 			n.recheck(srv)
-		case <-again:
+		case <-secondRecheck:
 			n.recheck(srv)
 		case <-moved:
 			return
 		}
-		if n.replica.alone() {
+		if n.replica.isAlone() {
 			continue
 		}
 		if err := srv.SetRoutes(n.routes()); err != nil {
@@ -220,19 +224,19 @@ func (n *Slot) follow(srv *events.Server, done chan error, moved <-chan struct{}
 func (n *Slot) recheck(srv *events.Server) {
 	if err := srv.Recheck(); err != nil {
 		n.log.Warn("close NATS connections of removed hosts", "error", err)
-		notify.Send(n.removals)
+		wakeup.Send(n.recheckDue)
 	}
 }
 
-// SensesChanged updates the events that workers may hear.
-func (n *Slot) SensesChanged() { notify.Send(n.removals) }
+// SensesChanged makes the server update which events workers may subscribe to, after a change of the declared senses.
+func (n *Slot) SensesChanged() { wakeup.Send(n.recheckDue) }
 
 // HostsRemoved closes the NATS connections of removed hosts.
 func (n *Slot) HostsRemoved() {
-	notify.Send(n.removals)
+	wakeup.Send(n.recheckDue)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for c := range n.passed {
+	for c := range n.relayed {
 		if n.roster.Stranger(c.caller) != "" {
 			c.Conn.Close()
 		}
@@ -278,18 +282,18 @@ func (n *Slot) voterIDs() (ids []string) {
 }
 
 // routes lists the cluster ports of the other servers that gossip knows.
-func (n *Slot) routes() []string { return n.served(mesh.TagCluster, "%s") }
+func (n *Slot) routes() []string { return n.otherServerAddrs(mesh.TagCluster, "%s") }
 
 // URLs lists where NATS is served in the mesh, this host first.
 func (n *Slot) URLs() []string {
 	var own []string
-	if n.cur.Load() != nil {
+	if n.server.Load() != nil {
 		own = []string{"nats://" + net.JoinHostPort(n.self.IP(), strconv.Itoa(n.cfg.Port))}
 	}
-	return append(own, n.served(mesh.TagNATS, "nats://%s")...)
+	return append(own, n.otherServerAddrs(mesh.TagNATS, "nats://%s")...)
 }
 
-func (n *Slot) served(tag, format string) []string {
+func (n *Slot) otherServerAddrs(tag, format string) []string {
 	var out []string
 	for _, m := range n.pool.Tagged(tag) {
 		if m.Name != n.self.Name && n.roster.NotEnrolled(m.Name, "") == "" {

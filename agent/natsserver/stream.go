@@ -13,14 +13,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// streamGrace is how long the stream must be unwell before the host says so. A change of the voters
-// takes less.
+// streamGrace is how long the event stream must be failing before the host reports it. A change of the voters takes less.
 const streamGrace = 20 * time.Second
 
-// StreamUpstream narrows the way to the embedded servers to those that have the stream.
+// StreamUpstream returns all, restricted to the embedded NATS servers that have the event stream.
 func (n *Slot) StreamUpstream(all events.Upstream) events.Upstream {
 	narrow := all
 	narrow.Local = func() events.InProcess {
@@ -44,20 +43,20 @@ func (n *Slot) StreamUpstream(all events.Upstream) events.Upstream {
 	return narrow
 }
 
-// WatchStream keeps this host's note about the stream, until ctx ends. It also deletes the replica
-// of a former voter once the stream works without it.
+// WatchStream updates this host's note about the event stream, until ctx ends. It also deletes the replica of a former voter
+// once the stream works without it.
 func (n *Slot) WatchStream(ctx context.Context, stream *events.Stream, notes *mesh.Notes) error {
-	well := time.Now()
-	for pause.For(ctx, pause.Tick(natsLook)) {
+	lastHealthy := time.Now()
+	for sleep.For(ctx, sleep.Tick(pollInterval)) {
 		votes := n.isVoter()
 		note := streamNote(n.pool.Members(), votes, n.replica != nil, n.replicaErr(), stream.Err())
 		if note == "" {
-			well = time.Now()
+			lastHealthy = time.Now()
 		}
-		if note == "" || time.Since(well) >= streamGrace {
+		if note == "" || time.Since(lastHealthy) >= streamGrace {
 			notes.Set(health.HostEvents, "stream", note)
 		}
-		if n.replica != nil && !votes && n.cur.Load() == nil && stream.Err() == nil && len(n.pool.Tagged(mesh.TagNATS)) > 0 {
+		if n.replica != nil && !votes && n.server.Load() == nil && stream.Err() == nil && len(n.pool.Tagged(mesh.TagNATS)) > 0 {
 			n.dropReplica()
 		}
 	}
@@ -75,8 +74,8 @@ func (n *Slot) dropReplica() {
 	}
 }
 
-// streamNote returns what is wrong with the stream, as one host sees it; empty if nothing. Voters
-// speak of the hosts that have it off, and other hosts do so only if no voter has it on.
+// streamNote returns what is wrong with the event stream as one host sees it, or "". A voter reports the hosts that have the
+// stream turned off. Other hosts report that only if no voter has it on.
 func streamNote(members []gossip.Member, votes, embedded bool, replica, feed error) string {
 	var off []string
 	served := false
@@ -89,12 +88,13 @@ func streamNote(members []gossip.Member, votes, embedded bool, replica, feed err
 			off = append(off, m.Name)
 		}
 	}
+
 	const kept = "; events are kept and sent later"
 	switch {
 	case errors.Is(replica, events.ErrReplicaStopped):
 		return "this voter has stopped its replica of the event stream: free space on the disk of data_dir" + kept
 	case len(off) > 0 && (votes || embedded && !served):
-		return "nats_stream is on here, but off on " + some(off) + ": give it the same value on every host, and restart the agents"
+		return "nats_stream is on here, but off on " + listFirstFew(off) + ": give it the same value on every host, and restart the agents"
 	case errors.Is(replica, events.ErrBoundsDiffer):
 		return "the voters differ in nats_stream_age or nats_stream_size: give each the same value on every voter, and restart the agents"
 	case replica != nil:
@@ -107,8 +107,8 @@ func streamNote(members []gossip.Member, votes, embedded bool, replica, feed err
 	return ""
 }
 
-// some lists the first few of many names.
-func some(names []string) string {
+// listFirstFew joins the first five names, and adds how many more there are.
+func listFirstFew(names []string) string {
 	const most = 5
 	if len(names) > most {
 		return strings.Join(names[:most], ", ") + " and " + strconv.Itoa(len(names)-most) + " more"

@@ -46,7 +46,7 @@ func TestStreamNote(t *testing.T) {
 // A server that fails with JetStream is followed by one without, and JetStream is tried ever more rarely.
 func TestFailedJetStreamLeavesCoreNATS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, voters := newReplica(&ReplicaConfig{DiskFull: func() bool { return false }}), []string{"a"}
+		r, voters := newReplicaControl(&ReplicaConfig{DiskFull: func() bool { return false }}), []string{"a"}
 		next := func() events.ServerConfig {
 			c := events.ServerConfig{ClusterPort: 6222}
 			r.configure(&c, voters)
@@ -56,14 +56,14 @@ func TestFailedJetStreamLeavesCoreNATS(t *testing.T) {
 			if c := next(); c.Replica == nil || c.ClusterPort != 0 {
 				t.Fatalf("a lone voter runs %+v", c)
 			}
-			r.ended(errors.New("damaged"))
+			r.serverEnded(errors.New("damaged"))
 			if c := next(); c.Replica != nil || c.ClusterPort == 0 {
 				t.Fatalf("after a failure it runs %+v", c)
 			}
 			time.Sleep(wait - 1)
-			early := r.outdated(nil, voters)
+			early := r.needsRestart(nil, voters)
 			time.Sleep(1)
-			if early || !r.outdated(nil, voters) {
+			if early || !r.needsRestart(nil, voters) {
 				t.Fatalf("JetStream is not tried again after %s", wait)
 			}
 		}

@@ -13,50 +13,51 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/webhook"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/webhook"
 )
 
-// The pause after a look is at least lookShare times as long as the look, up to longestPause. That
+// The pause after a check of the mesh is at least pauseFactor times as long as the check took, up to longestPause. That
 // bounds the CPU time in a large mesh.
 const (
-	lookShare    = 50
+	pauseFactor  = 50
 	longestPause = 30 * time.Second
 )
 
-// Lead sends the troubles of the mesh until ctx ends, which it does with the term of office.
+// Lead sends the mesh's troubles to the webhooks until ctx ends, which it does with the leader's term.
 func (n *Notifier) Lead(ctx context.Context, node *consensus.Node) {
 	var trackers map[string]*alerts.Tracker
 	for ctx.Err() == nil {
 		state, now := node.State(), time.Now()
 		list := topology.NotifiesOf(state)
-		if trackers = follow(trackers, list); len(list) == 0 {
+		if trackers = perDeclaration(trackers, list); len(list) == 0 {
 			select {
 			case <-ctx.Done():
 			case <-node.Changed(state.Revision()):
 			}
 			continue
 		}
-		seen, known := n.look(ctx, state, now)
-		wait := max(pause.Tick(every(list)), min(lookShare*time.Since(now), longestPause))
+
+		seen, known := n.findTroubles(ctx, state, now)
+		wait := max(sleep.Tick(checkInterval(list)), min(pauseFactor*time.Since(now), longestPause))
 		var all sync.WaitGroup
-		for _, x := range list {
-			if t := trackers[x.Spec.Name]; known {
-				next := t.Step(now, x.Spec.After.Std(), alarmsFor(x.Spec, seen, state), x.Alerts)
-				serve := n.serve
-				if x.Spec.Heartbeat != 0 {
-					serve = n.beat
+		for _, decl := range list {
+			if t := trackers[decl.Spec.Name]; known {
+				next := t.Step(now, decl.Spec.After.Std(), alarmsFor(decl, seen, state), decl.Alerts)
+				serve := n.sendAlerts
+				if decl.Spec.Heartbeat != 0 {
+					serve = n.sendHeartbeat
 				}
-				all.Go(func() { serve(ctx, node, x, t, next) })
+				all.Go(func() { serve(ctx, node, decl, t, next) })
 			}
 		}
 		all.Wait()
-		pause.For(ctx, wait)
+		sleep.For(ctx, wait)
 	}
 }
 
-func (n *Notifier) look(ctx context.Context, state *topology.State, now time.Time) (seen health.Verdict, known bool) {
-	_ = n.cfg.Guard.Do("notify", state.Revision(), func() { // the guard reports it
+func (n *Notifier) findTroubles(ctx context.Context, state *topology.State, now time.Time) (seen health.Verdict, known bool) {
+	_ = n.cfg.Guard.Do("notify", state.Revision(), func() { // the guard reports a panic itself
 		if in, ok := n.cfg.Read(ctx, state); ok {
 			seen, known = health.Find(in, now), true
 		}
@@ -64,65 +65,85 @@ func (n *Notifier) look(ctx context.Context, state *topology.State, now time.Tim
 	return seen, known
 }
 
-// alarmsFor selects the troubles of a declaration's level.
-func alarmsFor(spec intent.Notify, v health.Verdict, state *topology.State) health.Alarms {
+// alarmsFor selects the troubles that a notify declaration should get: those of its level, and only those of its set of apps
+// if it is limited to that.
+func alarmsFor(decl topology.Notify, v health.Verdict, state *topology.State) health.Alarms {
+	spec := decl.Spec
 	seen := v.Alarms(health.Level(cmp.Or(spec.Level, intent.NotifyCritical)))
-	seen.List = slices.DeleteFunc(seen.List, func(a health.Alarm) bool { // only the others can get its own failure
+	seen.List = slices.DeleteFunc(seen.List, func(a health.Alarm) bool { // a webhook's own failure goes only to the other webhooks
 		return a.Kind == health.NotifyFails && path.Base(a.Key) == spec.Name
 	})
+	if spec.OnlySet {
+		seen.List = alarmsOfSet(seen.List, decl.Set, state)
+	}
 	for i := 0; state.Level() < topology.LineageLevel && i < len(seen.List); i++ {
-		seen.List[i].Cause = "" // some voter cannot store it
+		seen.List[i].Cause = "" // a voter of an earlier release cannot store the cause
 	}
 	return seen
 }
 
-// beat is serve for a heartbeat. Its alerts are stored, so that a new leader does not call during a trouble.
-func (n *Notifier) beat(ctx context.Context, node *consensus.Node, x topology.Notify, t *alerts.Tracker, next []topology.Alert) {
-	failure, now := x.Failure, time.Now()
-	if t.Beats(now, x.Spec.Heartbeat.Std(), next) && node.Settle(ctx) == nil { // a leader without a majority is not alive
+// alarmsOfSet returns the alarms about the apps of a set, and their causes.
+func alarmsOfSet(alarms []health.Alarm, set string, state *topology.State) []health.Alarm {
+	wanted := map[string]bool{} // by key
+	for _, a := range alarms {
+		if app, _ := state.App(a.App); app.Set == set {
+			wanted[a.Key], wanted[a.Under] = true, true
+		}
+	}
+	return slices.DeleteFunc(alarms, func(a health.Alarm) bool { return !wanted[a.Key] })
+}
+
+// sendHeartbeat calls a heartbeat URL if that is due and there is no trouble. It commits the alerts too, so that a new
+// leader does not send heartbeats during a trouble.
+func (n *Notifier) sendHeartbeat(ctx context.Context, node *consensus.Node, decl topology.Notify, t *alerts.Tracker, next []topology.Alert) {
+	failure, now := decl.Failure, time.Now()
+	if t.Beats(now, decl.Spec.Heartbeat.Std(), next) && node.Settle(ctx) == nil { // a leader without a majority is not alive
 		state := node.State()
-		err := n.post(ctx, state, x.Spec, func(spec intent.Notify) webhook.Message { return alerts.Heartbeat(state.MeshName(), spec, now) })
+		err := n.post(ctx, state, decl.Spec, func(spec intent.Notify) webhook.Message { return alerts.Heartbeat(state.MeshName(), spec, now) })
 		if t.Posted(now, 0, err == nil); err == nil {
 			failure = ""
 		} else if ctx.Err() == nil {
 			failure = err.Error()
 		}
 	}
-	n.record(ctx, node, x, alerts.Delivered(next, next), failure)
+	n.commitAlerts(ctx, node, decl, alerts.Delivered(next, next), failure)
 }
 
-// serve commits the next alerts of a declaration, posts those that are due, and commits the outcome.
-func (n *Notifier) serve(ctx context.Context, node *consensus.Node, x topology.Notify, t *alerts.Tracker, next []topology.Alert) {
-	if !n.record(ctx, node, x, next, x.Failure) {
+// sendAlerts commits the new alerts of a notify declaration, posts those that are due, and commits the outcome.
+func (n *Notifier) sendAlerts(ctx context.Context, node *consensus.Node, decl topology.Notify, t *alerts.Tracker, next []topology.Alert) {
+	if !n.commitAlerts(ctx, node, decl, next, decl.Failure) {
 		return
 	}
+
 	due := t.Due(time.Now(), next)
 	if len(due) == 0 || node.Barrier(ctx) != nil { // a deposed leader must not post beside the new one
 		return
 	}
 	state := node.State()
-	if x, _ = topology.NotifyOf(state, x.Spec.Name); !slices.Equal(x.Alerts, next) {
+	if decl, _ = topology.NotifyOf(state, decl.Spec.Name); !slices.Equal(decl.Alerts, next) {
 		return
 	}
-	err := n.deliver(ctx, state, x.Spec, t, due)
-	now, ok := topology.NotifyOf(node.State(), x.Spec.Name)
+
+	err := n.deliver(ctx, state, decl.Spec, t, due)
+	now, ok := topology.NotifyOf(node.State(), decl.Spec.Name)
 	switch {
-	case !ok || now.Spec.URL != x.Spec.URL || now.Spec.URLSecret != x.Spec.URLSecret:
+	case !ok || now.Spec.URL != decl.Spec.URL || now.Spec.URLSecret != decl.Spec.URLSecret:
 	case err == nil:
-		n.record(ctx, node, now, alerts.Delivered(now.Alerts, due), "")
+		n.commitAlerts(ctx, node, now, alerts.Delivered(now.Alerts, due), "")
 	case ctx.Err() == nil:
-		n.record(ctx, node, now, now.Alerts, err.Error())
+		n.commitAlerts(ctx, node, now, now.Alerts, err.Error())
 	}
 }
 
-// record commits the alerts of a declaration if they have changed, and reports whether it has them now.
-func (n *Notifier) record(ctx context.Context, node *consensus.Node, x topology.Notify, list []topology.Alert, failure string) bool {
-	if slices.Equal(x.Alerts, list) && x.Failure == failure {
+// commitAlerts writes the alerts of a notify declaration to the Raft log if they have changed. It reports whether the state
+// now has them.
+func (n *Notifier) commitAlerts(ctx context.Context, node *consensus.Node, decl topology.Notify, list []topology.Alert, failure string) bool {
+	if slices.Equal(decl.Alerts, list) && decl.Failure == failure {
 		return true
 	}
-	res, err := node.Apply(ctx, topology.Command{RecordAlerts: &topology.RecordAlerts{Name: x.Spec.Name, Expect: x.Recorded, Alerts: list, Failure: failure}})
+	res, err := node.Apply(ctx, topology.Command{RecordAlerts: &topology.RecordAlerts{Name: decl.Spec.Name, Expect: decl.Recorded, Alerts: list, Failure: failure}})
 	if err != nil || res.Err != nil {
-		n.cfg.Logger.Debug("record alerts", "notify", x.Spec.Name, "error", err, "rejection", res.Err)
+		n.cfg.Logger.Debug("record alerts", "notify", decl.Spec.Name, "error", err, "rejection", res.Err)
 	}
 	return err == nil && res.Err == nil
 }

@@ -1,6 +1,5 @@
-// Package notifier sends the troubles of the mesh to the webhooks of its notify
-// declarations. The leader sends all but one: a surviving Raft server sends the loss of the leader.
-// Package alerts decides.
+// Package notifier sends the troubles of the mesh to the webhooks of its notify declarations. The leader sends all troubles
+// except the loss of the leader, which a surviving Raft server sends. Package alerts decides what to send and when.
 package notifier
 
 import (
@@ -21,8 +20,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/panics"
-	"github.com/ganglion-mesh/ganglion/internal/webhook"
+	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/webhook"
 )
 
 // Config configures a Notifier. Every field but Guard is required.
@@ -32,17 +31,17 @@ type Config struct {
 	Dialer mesh.Dialer
 	// Secret decrypts a value of a secret. It needs no leader.
 	Secret func(ctx context.Context, state *topology.State, name string, version int) ([]byte, error)
-	// Read returns what the page would read from this leader. It reports false while the leader
-	// waits for the reports of hosts.
+	// Read returns the state of the mesh as the dashboard would read it from this leader. It returns false while the leader
+	// still waits for the hosts' reports.
 	Read func(context.Context, *topology.State) (health.Input, bool)
-	// Load and Save keep this host's own alerts, by declaration.
+	// Load and Save persist the alerts that this host sends without a leader, by notify declaration.
 	Load   func() map[string][]topology.Alert
 	Save   func(map[string][]topology.Alert) error
 	Guard  *panics.Guard
 	Logger *slog.Logger
 }
 
-// Notifier is the sender of one host. Its methods are safe for concurrent use.
+// Notifier sends one host's webhook messages. Its methods are safe for concurrent use.
 type Notifier struct {
 	cfg  Config
 	send webhook.Sender
@@ -73,6 +72,10 @@ func (n *Notifier) Test(ctx context.Context, state *topology.State, name string)
 
 // deliver posts the alerts that are due, and paces the next post.
 func (n *Notifier) deliver(ctx context.Context, state *topology.State, spec intent.Notify, t *alerts.Tracker, due []topology.Alert) error {
+	if x, _ := topology.NotifyOf(state, spec.Name); x.Repeats(state) { // a duplicate declaration only keeps its alerts, to take over
+		t.Posted(time.Now(), time.Duration(spec.After), true)
+		return nil
+	}
 	err := n.post(ctx, state, spec, func(spec intent.Notify) webhook.Message { return alerts.Message(state.MeshName(), spec, due) })
 	t.Posted(time.Now(), time.Duration(spec.After), err == nil)
 	if err == nil {
@@ -83,29 +86,45 @@ func (n *Notifier) deliver(ctx context.Context, state *topology.State, spec inte
 	return err
 }
 
-// post sends one message. Its error holds no part of the address.
+// post sends one message to the webhook of spec. Its error contains no part of the URL, which may be secret.
 func (n *Notifier) post(ctx context.Context, state *topology.State, spec intent.Notify, message func(intent.Notify) webhook.Message) (err error) {
-	var value []byte
-	if spec.URLSecret != "" {
-		secret, _ := topology.SecretsOf(state).Get(spec.URLSecret)
-		if value, err = n.cfg.Secret(ctx, state, spec.URLSecret, secret.Current); err != nil {
-			return err
-		}
+	value, err := n.secretValue(ctx, state, spec.URLSecret)
+	if err != nil {
+		return err
 	}
 	u, err := spec.Webhook(string(value))
 	if err != nil {
 		return err
 	}
+
 	spec.Format = spec.FormatFor(u)
-	if err := n.send.Post(ctx, u.String(), message(spec)); err != nil {
-		return fmt.Errorf("host %s posts to the webhook: %s", n.cfg.Mesh.Self.Name, cause(err))
+	m := message(spec)
+	headers, err := n.secretValue(ctx, state, spec.HeadersSecret)
+	if err != nil {
+		return err
+	}
+	if err := m.AddHeaders(string(headers)); err != nil {
+		return fmt.Errorf("secret %s: %w", spec.HeadersSecret, err)
+	}
+
+	if err := n.send.Post(ctx, u.String(), m); err != nil {
+		return fmt.Errorf("host %s posts to the webhook: %s", n.cfg.Mesh.Self.Name, describePostError(err))
 	}
 	return nil
 }
 
-// cause describes a failed post in fixed words. The error itself may quote the address, and so may
-// the body of an answer.
-func cause(err error) string {
+// secretValue returns the current value of a secret, or nil for an empty name.
+func (n *Notifier) secretValue(ctx context.Context, state *topology.State, name string) ([]byte, error) {
+	if name == "" {
+		return nil, nil
+	}
+	secret, _ := topology.SecretsOf(state).Get(name)
+	return n.cfg.Secret(ctx, state, name, secret.Current)
+}
+
+// describePostError describes a failed post in fixed words, because the error itself or the response body may quote the
+// secret URL.
+func describePostError(err error) string {
 	if r, ok := errors.AsType[*webhook.Refusal](err); ok {
 		answer := fmt.Sprintf("it answers %d %s", r.Code, http.StatusText(r.Code))
 		switch {
@@ -118,6 +137,7 @@ func cause(err error) string {
 		}
 		return answer + "; check the address"
 	}
+
 	if _, ok := errors.AsType[*net.DNSError](err); ok {
 		return "its name cannot be resolved"
 	}
@@ -133,8 +153,8 @@ func cause(err error) string {
 	return "the connection has failed"
 }
 
-// every returns how often to look at the mesh for some declarations.
-func every(list []topology.Notify) time.Duration {
+// checkInterval returns how often to check the mesh for a list of notify declarations.
+func checkInterval(list []topology.Notify) time.Duration {
 	after := time.Hour
 	for _, x := range list {
 		after = min(after, x.Spec.After.Std(), cmp.Or(x.Spec.Heartbeat.Std(), after))
@@ -142,8 +162,8 @@ func every(list []topology.Notify) time.Duration {
 	return alerts.Every(after)
 }
 
-// follow returns the value in known of each declaration, or a new one.
-func follow[T any](known map[string]*T, list []topology.Notify) map[string]*T {
+// perDeclaration returns a map with one value for each declaration in list: the one from known, or else a new one.
+func perDeclaration[T any](known map[string]*T, list []topology.Notify) map[string]*T {
 	out := map[string]*T{}
 	for _, x := range list {
 		if out[x.Spec.Name] = known[x.Spec.Name]; out[x.Spec.Name] == nil {

@@ -11,37 +11,37 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// electionTime is how long a host without a leader waits before it reads the declarations, which
-// may replay its log.
+// electionTime is how long a host without a leader waits before it reads the notify declarations, which may require
+// replaying its Raft log.
 const electionTime = 5 * time.Second
 
-// watcher sends the loss of the leader, and its end. Its alerts are on this host's disk, because
-// nothing can be committed.
-type watcher struct {
+// leaderLossWatcher sends the alert that the mesh has no leader, and its resolution. It keeps its alerts on this host's
+// disk, because nothing can be committed without a leader.
+type leaderLossWatcher struct {
 	*Notifier
-	own     map[string][]topology.Alert // by declaration
-	watches map[string]*alerts.Watch    // likewise
-	state   *topology.State             // the last one that this host's Raft server had
+	ownAlerts map[string][]topology.Alert // by declaration
+	watches   map[string]*alerts.Watch    // by declaration
+	state     *topology.State             // the last state that this host's Raft server had
 }
 
-// Run watches for the loss of the leader until ctx ends. It sleeps while this host has no Raft server,
-// or that server hears a leader.
+// Run watches for the loss of the leader until ctx ends. It sleeps while this host has no Raft server, or that server has a
+// leader.
 func (n *Notifier) Run(ctx context.Context) error {
-	w := &watcher{Notifier: n, own: map[string][]topology.Alert{}}
-	maps.Copy(w.own, n.cfg.Load())
+	w := &leaderLossWatcher{Notifier: n, ownAlerts: map[string][]topology.Alert{}}
+	maps.Copy(w.ownAlerts, n.cfg.Load())
 	for ctx.Err() == nil {
 		moved, elected := n.cfg.Mesh.Raft.Changed(), (<-chan struct{})(nil)
 		if node := n.cfg.Mesh.Raft.Node(); node != nil {
 			elected = node.Leadership()
 		}
 		switch {
-		case len(w.own) > 0 || w.state != nil && w.vacant():
-			pause.For(ctx, w.step(ctx))
-		case w.vacant():
-			if pause.For(ctx, electionTime) && w.vacant() {
+		case len(w.ownAlerts) > 0 || w.state != nil && w.lacksLeader():
+			sleep.For(ctx, w.step(ctx))
+		case w.lacksLeader():
+			if sleep.For(ctx, electionTime) && w.lacksLeader() {
 				w.state = topology.New()
 			}
 		default:
@@ -56,8 +56,8 @@ func (n *Notifier) Run(ctx context.Context) error {
 	return nil
 }
 
-// vacant reports whether this host has a Raft server that hears no leader.
-func (w *watcher) vacant() bool {
+// lacksLeader reports whether this host has a Raft server that knows no leader.
+func (w *leaderLossWatcher) lacksLeader() bool {
 	node := w.cfg.Mesh.Raft.Node()
 	if node == nil {
 		return false
@@ -66,45 +66,47 @@ func (w *watcher) vacant() bool {
 	return st.LeaderAddr == "" && !st.Removed
 }
 
-// step looks once, posts what is due, and returns the time until the next look.
-func (w *watcher) step(ctx context.Context) time.Duration {
+// step checks for a leader once, posts the alerts that are due, and returns the time until the next check.
+func (w *leaderLossWatcher) step(ctx context.Context) time.Duration {
 	m := w.cfg.Mesh
 	known := m.Router.KnownState()
 	if known.MeshID() != "" {
 		w.state = known
 	} else if w.state == nil || w.state.MeshID() == "" {
-		if m.Raft.Node() == nil && m.Router.Contact.Holds() { // without its log, this host has no address for the end
-			for name := range w.own {
-				w.keep(name, nil)
+		if m.Raft.Node() == nil && m.Router.Contact.Holds() { // without its Raft log, this host has no URL to send the resolution to
+			for name := range w.ownAlerts {
+				w.saveAlerts(name, nil)
 			}
 		}
 		return electionTime
 	}
+
 	list := slices.DeleteFunc(slices.Clone(topology.NotifiesOf(w.state)), func(x topology.Notify) bool { return x.Spec.Heartbeat != 0 })
-	for name := range w.own {
+	for name := range w.ownAlerts {
 		if _, ok := topology.NotifyOf(w.state, name); !ok {
-			w.keep(name, nil)
+			w.saveAlerts(name, nil)
 		}
 	}
-	w.watches = follow(w.watches, list)
-	w.advertise()
+
+	w.watches = perDeclaration(w.watches, list)
+	w.advertiseSent()
 	for _, x := range list {
 		name, watch := x.Spec.Name, w.watches[x.Spec.Name]
-		w.keep(name, watch.Step(time.Now(), time.Duration(x.Spec.After), w.sighting(known), w.own[name]))
-		if due := watch.Due(time.Now(), w.own[name]); len(due) > 0 && w.deliver(ctx, w.state, x.Spec, &watch.Tracker, due) == nil {
-			w.keep(name, alerts.Delivered(w.own[name], due))
+		w.saveAlerts(name, watch.Step(time.Now(), time.Duration(x.Spec.After), w.sighting(known), w.ownAlerts[name]))
+		if due := watch.Due(time.Now(), w.ownAlerts[name]); len(due) > 0 && w.deliver(ctx, w.state, x.Spec, &watch.Tracker, due) == nil {
+			w.saveAlerts(name, alerts.Delivered(w.ownAlerts[name], due))
 		}
 	}
-	return every(list)
+	return checkInterval(list)
 }
 
-// sighting returns what this host knows of the leader. A leader that gossip calls alive counts, and so
-// does one that gets this host's reports: then only the way between two Raft servers is broken.
-func (w *watcher) sighting(known *topology.State) alerts.Sighting {
+// sighting returns what this host knows about the leader. A leader counts as present if gossip considers it alive or it
+// receives this host's reports, because then only the connection between two Raft servers is broken.
+func (w *leaderLossWatcher) sighting(known *topology.State) alerts.Sighting {
 	m := w.cfg.Mesh
 	other := func(h gossip.Member) bool { return h.Name != m.Self.Name }
-	s := alerts.Sighting{Planned: known.Maintenance().Active(), Covered: !w.sent() && slices.ContainsFunc(m.Pool.Tagged(mesh.TagNotified), other)}
-	if !w.vacant() || slices.ContainsFunc(m.Pool.Tagged(mesh.TagLeader), other) || m.Router.Contact.Holds() {
+	s := alerts.Sighting{Planned: known.Maintenance().Active(), Covered: !w.hasSentAlert() && slices.ContainsFunc(m.Pool.Tagged(mesh.TagNotified), other)}
+	if !w.lacksLeader() || slices.ContainsFunc(m.Pool.Tagged(mesh.TagLeader), other) || m.Router.Contact.Holds() {
 		return s
 	}
 	s.Leaderless = &api.Leaderless{Quorum: m.Router.Quorum(), Host: m.Self.Name}
@@ -116,9 +118,9 @@ func (w *watcher) sighting(known *topology.State) alerts.Sighting {
 	return s
 }
 
-// sent reports whether a webhook has got the trouble from this host, and not yet its end.
-func (w *watcher) sent() bool {
-	for _, list := range w.own {
+// hasSentAlert reports whether a webhook has received the no-leader alert from this host, and not yet its resolution.
+func (w *leaderLossWatcher) hasSentAlert() bool {
+	for _, list := range w.ownAlerts {
 		if slices.ContainsFunc(list, func(a topology.Alert) bool { return a.Sent }) {
 			return true
 		}
@@ -126,26 +128,26 @@ func (w *watcher) sent() bool {
 	return false
 }
 
-// advertise notifies the other survivors that they need not send the trouble.
-func (w *watcher) advertise() {
-	if w.sent() {
+// advertiseSent sets a gossip tag while this host has sent the alert, so that the other survivors do not send it too.
+func (w *leaderLossWatcher) advertiseSent() {
+	if w.hasSentAlert() {
 		w.cfg.Tags.Set(mesh.TagNotified, "1")
 	} else {
 		w.cfg.Tags.Set(mesh.TagNotified, "")
 	}
 }
 
-// keep stores the alerts of a declaration. A full disk, which may be the cause of the trouble, holds
-// no message back.
-func (w *watcher) keep(name string, list []topology.Alert) {
-	if slices.Equal(w.own[name], list) {
+// saveAlerts stores the alerts of a declaration. A failed write is only logged, because a full disk may be the cause of the
+// trouble and must not hold back the message.
+func (w *leaderLossWatcher) saveAlerts(name string, list []topology.Alert) {
+	if slices.Equal(w.ownAlerts[name], list) {
 		return
 	}
-	if w.own[name] = list; len(list) == 0 {
-		delete(w.own, name)
+	if w.ownAlerts[name] = list; len(list) == 0 {
+		delete(w.ownAlerts, name)
 	}
-	w.advertise()
-	if err := w.cfg.Save(w.own); err != nil {
+	w.advertiseSent()
+	if err := w.cfg.Save(w.ownAlerts); err != nil {
 		w.cfg.Logger.Warn("save alerts", "error", err)
 	}
 }

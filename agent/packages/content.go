@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-// Content is a package of this host as it is read for a check.
+// Content reads a package (an artifact or image) from this host's store, and hashes it to verify its digest.
 type Content struct {
 	store  *artifact.Store
 	digest artifact.Digest
@@ -18,7 +18,7 @@ type Content struct {
 	file   *os.File
 }
 
-// NewContent returns the package d of store, not yet opened.
+// NewContent returns a Content for the package with the digest d in store. The package is not opened yet.
 func NewContent(store *artifact.Store, d artifact.Digest) *Content {
 	return &Content{store: store, digest: d, sum: sha256.New()}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// unpackImage fetches the layers of an image whose own package is here and admitted, and unpacks
-// them. The image's package names them by digest, so its signature covers them.
-func (j *job) unpackImage(ctx context.Context) error {
+// unpackImage fetches and unpacks the layers of an image whose manifest package is already stored and admitted. That package
+// names the layers by digest, so its signature covers them.
+func (j *fetchJob) unpackImage(ctx context.Context) error {
 	s, d := j.k.cfg.Store.Images, j.ref.Digest
 	im, err := s.Read(d)
 	if err != nil {
@@ -23,22 +23,24 @@ func (j *job) unpackImage(ctx context.Context) error {
 	if !ok {
 		return fmt.Errorf("%w: image %s is not for %s; apply the app again", artifact.ErrRefused, d.Short(), runtime.GOARCH)
 	}
+
 	if err := j.unpackLayers(ctx, p.Layers); err != nil {
 		return err
 	}
-	j.say("unpacking image " + d.Short())
+	j.setPhase("unpacking image " + d.Short())
 	_, err = s.Unpack(ctx, d, p)
 	return err
 }
 
-// unpackLayers unpacks each layer once it is here and verified, and fetches the next ones meanwhile.
-// The state shows the fetch while there is one.
-func (j *job) unpackLayers(ctx context.Context, layers []image.Layer) error {
+// unpackLayers unpacks each layer as soon as it is fetched and verified, and fetches the next ones meanwhile. While a fetch
+// runs, the job's state shows the progress of that fetch.
+func (j *fetchJob) unpackLayers(ctx context.Context, layers []image.Layer) error {
 	s := j.k.cfg.Store.Images
 	var fetcher sync.WaitGroup
 	defer fetcher.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var fetching atomic.Bool
 	fetched := make(chan error, len(layers))
 	fetcher.Go(func() {
@@ -48,7 +50,7 @@ func (j *job) unpackLayers(ctx context.Context, layers []image.Layer) error {
 			if d := artifact.Digest(l.Digest); !s.UnpackedLayer(d) {
 				err = j.fetch(ctx, d, func(done, _ int64, from string) {
 					fetching.Store(true)
-					j.progress("fetching " + imageProgress(j.ref.Digest, layers, i, done) + fromText(from))
+					j.setProgress("fetching " + imageProgress(j.ref.Digest, layers, i, done) + fromText(from))
 				})
 			}
 			if fetched <- err; err != nil {
@@ -56,6 +58,7 @@ func (j *job) unpackLayers(ctx context.Context, layers []image.Layer) error {
 			}
 		}
 	})
+
 	for i, l := range layers {
 		if err := <-fetched; err != nil {
 			return err
@@ -63,7 +66,7 @@ func (j *job) unpackLayers(ctx context.Context, layers []image.Layer) error {
 		d := artifact.Digest(l.Digest)
 		_, err := s.UnpackLayer(ctx, d, func(done int64) {
 			if !fetching.Load() {
-				j.progress("unpacking " + imageProgress(j.ref.Digest, layers, i, done))
+				j.setProgress("unpacking " + imageProgress(j.ref.Digest, layers, i, done))
 			}
 		})
 		if err != nil {
@@ -73,7 +76,8 @@ func (j *job) unpackLayers(ctx context.Context, layers []image.Layer) error {
 	return nil
 }
 
-// imageProgress describes work that has reached done bytes of layer i. The bytes are of all layers.
+// imageProgress describes the progress of an image, given that done bytes of layer i are finished. The text counts the bytes
+// of all layers.
 func imageProgress(d artifact.Digest, layers []image.Layer, i int, done int64) string {
 	var size int64
 	for n, l := range layers {

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-// job fetches and unpacks one package. It ends on success, or when the package becomes unwanted.
-type job struct {
+// fetchJob fetches and unpacks one package, with retries. It ends on success, or when the package is no longer wanted.
+type fetchJob struct {
 	k      *Keeper
 	ref    Ref
 	from   string
@@ -22,7 +22,7 @@ type job struct {
 
 	noSpace bool // the last try failed for lack of space; guarded by Keeper.mu
 
-	failing time.Time // since when no source has an intact package; zero otherwise
+	failingSince time.Time // since when no source has an intact package; zero otherwise
 }
 
 const (
@@ -31,58 +31,60 @@ const (
 	progressEvery = time.Second // between two progress updates
 )
 
-func (j *job) run(ctx context.Context) {
-	defer j.end()
+func (j *fetchJob) run(ctx context.Context) {
+	defer j.finish()
 	ctx = context.WithValue(ctx, jobKey{}, j)
 	wait := retryMin
 	for ctx.Err() == nil {
-		err := j.try(ctx)
+		err := j.attempt(ctx)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		if j.failed(err) {
+		if j.recordFailure(err) {
 			j.k.log.Debug("get package of an earlier version", "package", j.ref.Digest.Short(), "error", err)
 		} else {
 			j.k.log.Warn("get package", "package", j.ref.Digest.Short(), "error", err)
 		}
-		pause.For(ctx, pause.Jitter(wait))
+		sleep.For(ctx, sleep.Jitter(wait))
 		wait = min(2*wait, retryMax)
 	}
 }
 
-// end takes the job off the list, whether it did its work or was cancelled. If it
-// is wanted again by now, another one begins.
-func (j *job) end() {
+// finish removes the job from the running jobs, whether it succeeded or was cancelled. If its package is wanted again by
+// now, Run starts a new job.
+func (j *fetchJob) finish() {
 	j.k.mu.Lock()
 	defer j.k.mu.Unlock()
 	delete(j.k.running, j.ref)
-	if j.k.have(j.ref) {
-		delete(j.k.asked, j.ref)
-		j.k.short.need = 0 // there was room for a package
+	if j.k.hasPackage(j.ref) {
+		delete(j.k.requests, j.ref)
+		j.k.shortage.need = 0 // a package has fitted
 	}
 	j.k.reviewShortage()
-	j.k.announce()
-	j.k.signal()
+	j.k.notifyChanged()
+	j.k.wakeRun()
 }
 
-// try fetches and unpacks once.
-func (j *job) try(ctx context.Context) error {
+// attempt tries once to fetch, admit and unpack the package.
+func (j *fetchJob) attempt(ctx context.Context) error {
 	select {
 	case j.k.slots <- struct{}{}:
 		defer func() { <-j.k.slots }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if j.k.have(j.ref) {
+
+	if j.k.hasPackage(j.ref) {
 		return nil
 	}
 	err := j.fetch(ctx, j.ref.Digest, func(done, size int64, from string) {
-		j.progress(fmt.Sprintf("fetching package %s: %s of %s%s", j.ref.Digest.Short(), artifact.Bytes(done), artifact.Bytes(size), fromText(from)))
+		j.setProgress(fmt.Sprintf("fetching package %s: %s of %s%s", j.ref.Digest.Short(), artifact.Bytes(done), artifact.Bytes(size), fromText(from)))
 	})
 	if err != nil || j.ref.Plain == onlyStored {
 		return err
 	}
-	j.say("unpacking package " + j.ref.Digest.Short())
+
+	j.setPhase("unpacking package " + j.ref.Digest.Short())
 	if err := j.k.cfg.Admit(ctx, j.ref.Digest); err != nil {
 		return err
 	}
@@ -93,8 +95,8 @@ func (j *job) try(ctx context.Context) error {
 	return err
 }
 
-// fetch gets the job's package, or a layer of it, unless it is here.
-func (j *job) fetch(ctx context.Context, d artifact.Digest, progress func(done, size int64, from string)) error {
+// fetch downloads the job's package, or one of its layers, unless the store already has it.
+func (j *fetchJob) fetch(ctx context.Context, d artifact.Digest, progress func(done, size int64, from string)) error {
 	if j.k.cfg.Store.Has(d) {
 		return nil
 	}
@@ -108,66 +110,66 @@ func fromText(source string) string {
 	return " from " + source
 }
 
-// progress updates the state, at most every progressEvery.
-func (j *job) progress(why string) {
+// setProgress shows a progress message in the job's state, at most once every progressEvery.
+func (j *fetchJob) setProgress(why string) {
 	j.k.mu.Lock()
 	defer j.k.mu.Unlock()
 	if time.Since(j.updated) < progressEvery {
 		return
 	}
 	j.updated = time.Now()
-	j.set(State{Failed: j.state.Failed, Why: why})
+	j.setState(State{Failed: j.state.Failed, Why: why})
 }
 
-func (j *job) say(why string) {
+func (j *fetchJob) setPhase(why string) {
 	j.k.mu.Lock()
 	defer j.k.mu.Unlock()
 	j.updated = time.Time{} // a new step shows its first progress at once
-	j.set(State{Failed: j.state.Failed, Why: why})
+	j.setState(State{Failed: j.state.Failed, Why: why})
 }
 
-// set is called with Keeper.mu held.
-func (j *job) set(st State) {
+// setState replaces the job's state, and notifies the callers of Changed if it differs. It is called with Keeper.mu held.
+func (j *fetchJob) setState(st State) {
 	if j.state != st {
 		j.state = st
-		j.k.announce()
+		j.k.notifyChanged()
 	}
 }
 
-// failed records a failure. An absent or corrupt package fails only after Config.Patience,
-// because it may still be on its way to the sources. Faults of this host or the network never
-// count against a package. It reports whether the package is only a spare one. Such a package is
-// given up for a while if it has failed or does not fit.
-func (j *job) failed(err error) (spare bool) {
+// recordFailure puts a failure into the job's state. An absent or corrupt package counts as failed only after
+// Config.Patience, because it may still be on its way to the sources. Faults of this host or the network never count against
+// a package. recordFailure reports whether the package is only a spare (Wanted.Spare); a spare that has failed or does not
+// fit is given up for a while.
+func (j *fetchJob) recordFailure(err error) (spare bool) {
 	now := time.Now()
 	bad := false
 	switch {
 	case errors.Is(err, artifact.ErrRefused):
 		bad = true
 	case errors.Is(err, artifact.ErrAbsent), errors.Is(err, artifact.ErrCorrupt):
-		if j.failing.IsZero() {
-			j.failing = now
+		if j.failingSince.IsZero() {
+			j.failingSince = now
 		}
-		bad = now.Sub(j.failing) >= j.k.cfg.Patience
+		bad = now.Sub(j.failingSince) >= j.k.cfg.Patience
 	default:
-		j.failing = time.Time{}
+		j.failingSince = time.Time{}
 	}
+
 	j.k.mu.Lock()
 	defer j.k.mu.Unlock()
-	j.set(State{Failed: bad, Stuck: true, Why: err.Error()})
+	j.setState(State{Failed: bad, Stuck: true, Why: err.Error()})
 	j.noSpace = errors.As(err, new(*artifact.SpaceError))
-	spare = j.k.spare[j.ref] && !j.required()
+	spare = j.k.spare[j.ref] && !j.isRequired()
 	if spare && (bad || j.noSpace) {
 		j.k.givenUp[j.ref.Digest] = now
-		j.k.signal()
+		j.k.wakeRun()
 	}
 	return spare
 }
 
-// required reports whether other packages may give way to this one: it is wanted, or a push waits
-// for it. The request of a copy is not enough, because it outlasts a rollback. It is called with
-// Keeper.mu held.
-func (j *job) required() bool {
-	_, asked := j.k.asked[j.ref]
+// isRequired reports whether other packages may be removed to make space for this one: it is wanted, or a push waits for it.
+// The request of a copy is not enough, because that request outlasts a rollback. It is called with Keeper.mu held.
+func (j *fetchJob) isRequired() bool {
+	_, asked := j.k.requests[j.ref]
 	return j.k.wanted[j.ref] || asked && j.ref.Plain == onlyStored
 }

@@ -1,5 +1,5 @@
-// Package packages provides the packages that a host's copies run from. It fetches, unpacks and
-// keeps them, retries failures for ever, and removes unused ones.
+// Package packages provides the packages (artifacts and images) that a host's copies run from. It fetches, unpacks and keeps
+// them, retries failures for ever, and removes unused ones.
 package packages
 
 import (
@@ -17,16 +17,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-// Ref names a package as a copy uses it.
+// Ref identifies a package (an artifact or image), and the form in which a copy needs it.
 type Ref struct {
 	Digest artifact.Digest
 	URL    string // the source if no host has the package; may be empty
 	Plain  string // the file name of a package that is not an archive
-	Image  bool   // it is the package of an image
+	Image  bool   // the package is a container image
 }
 
-// RefOf returns the package that run names; ok is false if it names none. A path is an error,
-// because a host cannot fetch it.
+// RefOf returns the package that an app's run block names; ok is false if it names none. A local path is an error, because a
+// host cannot fetch it.
 func RefOf(run intent.Run) (_ Ref, ok bool, err error) {
 	r := Ref{}
 	switch {
@@ -56,12 +56,11 @@ type State struct {
 	Why    string // the progress or the error; empty if Ready
 }
 
-// Config of a Keeper.
+// Config configures a Keeper.
 type Config struct {
 	Store   *artifact.Store
 	Fetcher *artifact.Fetcher
-	// Sources returns the hosts to ask for a package. From is a host that is known
-	// to have it, empty if none is.
+	// Sources returns the hosts to ask for a package. from is a host that is known to have it, or empty.
 	Sources func(from string) []artifact.Source
 	// Admit checks a fetched package before it is unpacked; nil admits all. artifact.ErrRefused
 	// marks the package itself as bad.
@@ -69,8 +68,8 @@ type Config struct {
 	// Earlier returns the packages that only earlier versions of apps use, the oldest first. It
 	// is called when space is short. Nil: there are none.
 	Earlier func(context.Context) ([]Earlier, error)
-	// Short is called with whether a package lacks space although nothing more can be removed.
-	// It must not block. May be nil.
+	// Short is called with true when a package does not fit although nothing more can be removed, and with false when that
+	// shortage is over. It must not block. It may be nil.
 	Short func(bool)
 	Bound int64         // size limit in bytes, apart from pinned packages; default 10 GiB
 	Grace time.Duration // minimum time that an unused package is kept; default 1 h
@@ -88,6 +87,7 @@ func (c *Config) validate() error {
 	if c.Bound < 0 || c.Grace < 0 || c.Patience < 0 || c.Tend < 0 {
 		return errors.New("configure packages: a bound or a time is negative")
 	}
+
 	if c.Admit == nil {
 		c.Admit = func(context.Context, artifact.Digest) error { return nil }
 	}
@@ -97,17 +97,18 @@ func (c *Config) validate() error {
 	if c.Short == nil {
 		c.Short = func(bool) {}
 	}
-	orElse(&c.Bound, 10<<30)
-	orElse(&c.Grace, time.Hour)
-	orElse(&c.Patience, time.Minute)
-	orElse(&c.Tend, time.Minute)
+
+	setDefault(&c.Bound, 10<<30)
+	setDefault(&c.Grace, time.Hour)
+	setDefault(&c.Patience, time.Minute)
+	setDefault(&c.Tend, time.Minute)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	return nil
 }
 
-func orElse[T comparable](v *T, otherwise T) {
+func setDefault[T comparable](v *T, otherwise T) {
 	var zero T
 	if *v == zero {
 		*v = otherwise
@@ -118,17 +119,17 @@ func orElse[T comparable](v *T, otherwise T) {
 type Wanted struct {
 	Unpacked []Ref // for copies, now or soon
 	Stored   []Ref // for other hosts
-	Spare    []Ref // of earlier versions: stored only where there is room
-	// Pinned packages stay if they are here, besides all of the above. Those of Config.Earlier
-	// give way when space is short.
+	Spare    []Ref // of earlier versions: stored only if space is free
+	// Pinned packages are not fetched, but are kept if this host has them, like those in the lists above. The packages of
+	// Config.Earlier are still removed when space is short.
 	Pinned map[artifact.Digest]bool
-	// Assigned are the pinned packages of the apps with copies on this host. The unpacked files
-	// of the others give way when space is short.
+	// Assigned are the pinned packages of the apps with copies on this host. The unpacked files of other pinned packages are
+	// removed when space is short.
 	Assigned map[artifact.Digest]bool
 }
 
-// Keeper provides packages. Its methods may be called from any goroutine; it
-// does nothing before Run.
+// Keeper fetches, unpacks and garbage-collects the packages of a host. Its methods may be called from any goroutine; it does
+// nothing before Run.
 type Keeper struct {
 	cfg   Config
 	log   *slog.Logger
@@ -136,37 +137,37 @@ type Keeper struct {
 	slots chan struct{} // a slot for each fetch that may run at once
 	jobs  sync.WaitGroup
 
-	freeing chan struct{} // cap 1: held while space is freed
-	low     chan int64    // cap 1: see FreeSpace
-	saving  sync.Mutex    // held while ages are saved; taken before mu
+	freeing  chan struct{} // cap 1: held while space is freed
+	lowSpace chan int64    // cap 1: see FreeSpace
+	saving   sync.Mutex    // held while ages are saved; locked before mu
 
-	mu       sync.Mutex
-	informed bool // Want has been called
-	wanted   map[Ref]bool
-	pinned   map[artifact.Digest]bool
-	asked    map[Ref]ask
-	running  map[Ref]*job
-	idle     map[artifact.Digest]time.Time // since when each package is unused
-	changed  chan struct{}
+	mu        sync.Mutex
+	hasWanted bool // Want has been called
+	wanted    map[Ref]bool
+	pinned    map[artifact.Digest]bool
+	requests  map[Ref]fetchRequest
+	running   map[Ref]*fetchJob
+	idle      map[artifact.Digest]time.Time // since when each package is unused
+	changed   chan struct{}
 
 	spare    map[Ref]bool
 	assigned map[artifact.Digest]bool
-	givenUp  map[artifact.Digest]time.Time // when a spare package was removed, or could not be had
+	givenUp  map[artifact.Digest]time.Time // when a spare package was removed, or could not be fetched
 	offered  map[artifact.Digest]time.Time // when a pinned package was pushed again
-	short    shortage
+	shortage spaceShortage
 
 	lowAt, relievedAt time.Time // see FreeSpace
 }
 
-// ask is a request for a package from Get, Store or Fetch.
-type ask struct {
+// fetchRequest is a request for a package from Get, Store or Fetch.
+type fetchRequest struct {
 	from  string
 	until time.Time
 }
 
 const (
-	atOnce  = 3                // packages fetched at the same time
-	askedIn = 10 * time.Minute // lifetime of a request that is not repeated
+	maxConcurrentFetches = 3                // packages fetched at the same time
+	requestTTL           = 10 * time.Minute // lifetime of a request that is not repeated
 )
 
 // New returns a Keeper.
@@ -175,9 +176,9 @@ func New(cfg Config) (*Keeper, error) {
 		return nil, err
 	}
 	return &Keeper{
-		cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), slots: make(chan struct{}, atOnce),
-		wanted: map[Ref]bool{}, pinned: map[artifact.Digest]bool{}, asked: map[Ref]ask{}, running: map[Ref]*job{},
-		idle: idleSince(cfg.Store.LoadAges()), changed: make(chan struct{}), freeing: make(chan struct{}, 1), low: make(chan int64, 1),
+		cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), slots: make(chan struct{}, maxConcurrentFetches),
+		wanted: map[Ref]bool{}, pinned: map[artifact.Digest]bool{}, requests: map[Ref]fetchRequest{}, running: map[Ref]*fetchJob{},
+		idle: idleSince(cfg.Store.LoadAges()), changed: make(chan struct{}), freeing: make(chan struct{}, 1), lowSpace: make(chan int64, 1),
 		spare: map[Ref]bool{}, givenUp: map[artifact.Digest]time.Time{}, offered: map[artifact.Digest]time.Time{},
 	}, nil
 }
@@ -186,36 +187,37 @@ func New(cfg Config) (*Keeper, error) {
 func (k *Keeper) Want(w Wanted) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.informed = true
+	k.hasWanted = true
 	clear(k.wanted)
 	k.pinned = maps.Clone(w.Pinned)
 	if k.pinned == nil {
 		k.pinned = map[artifact.Digest]bool{}
 	}
 	k.assigned = maps.Clone(w.Assigned)
+
 	clear(k.spare)
 	for _, r := range w.Spare {
-		k.spare[stored(r)] = true
+		k.spare[storedOnlyRef(r)] = true
 		k.pinned[r.Digest] = true
 	}
 	for _, r := range w.Stored {
-		k.wanted[stored(r)] = true
+		k.wanted[storedOnlyRef(r)] = true
 		k.pinned[r.Digest] = true
 	}
 	for _, r := range w.Unpacked {
 		k.wanted[r] = true
 		k.pinned[r.Digest] = true
 	}
-	k.signal()
+	k.wakeRun()
 }
 
-// onlyStored marks a Ref that is fetched but not unpacked. No file can have that name.
+// onlyStored is the value of Ref.Plain for a package that is fetched but not unpacked. No file can have that name.
 const onlyStored = "/"
 
-func stored(r Ref) Ref { return Ref{Digest: r.Digest, URL: r.URL, Plain: onlyStored} }
+func storedOnlyRef(r Ref) Ref { return Ref{Digest: r.Digest, URL: r.URL, Plain: onlyStored} }
 
-// Get returns the state of the package that run names, and starts fetching it if needed. It
-// never blocks. A run without a package is ready, with no directory.
+// Get returns the state of the package that an app's run block names, and starts fetching it if needed. It never blocks. A
+// run block without a package is ready, with no directory.
 func (k *Keeper) Get(run intent.Run) State {
 	ref, ok, err := RefOf(run)
 	switch {
@@ -224,10 +226,10 @@ func (k *Keeper) Get(run intent.Run) State {
 	case !ok:
 		return State{Ready: true}
 	}
-	if dir, ready := k.unpacked(ref); ready {
+	if dir, ready := k.unpackedDir(ref); ready {
 		return State{Dir: dir, Ready: true}
 	}
-	return k.ask(ref, "")
+	return k.request(ref, "")
 }
 
 // Store is like Get, but does not unpack the package. It fails for a run without a package.
@@ -239,45 +241,46 @@ func (k *Keeper) Store(run intent.Run) State {
 	case k.cfg.Store.Has(ref.Digest):
 		return State{Ready: true}
 	}
-	return k.ask(stored(ref), "")
+	return k.request(storedOnlyRef(ref), "")
 }
 
-// Fetch is like Store, for a digest. from is a host that has the package.
+// Fetch starts fetching the package with the digest d without unpacking it, and returns its state. from is a host that has
+// the package.
 func (k *Keeper) Fetch(d artifact.Digest, from string) State {
 	k.Offer(d)
 	if k.cfg.Store.Has(d) {
 		return State{Ready: true}
 	}
-	return k.ask(stored(Ref{Digest: d}), from)
+	return k.request(storedOnlyRef(Ref{Digest: d}), from)
 }
 
-func (k *Keeper) ask(ref Ref, from string) State {
+func (k *Keeper) request(ref Ref, from string) State {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.asked[ref] = ask{from, time.Now().Add(askedIn)}
+	k.requests[ref] = fetchRequest{from, time.Now().Add(requestTTL)}
 	j := k.running[ref]
 	if j == nil {
-		k.signal()
+		k.wakeRun()
 		return State{Why: "package " + ref.Digest.Short() + " is to be fetched"}
 	}
 	return j.state
 }
 
-// Changed returns a channel that is closed when a State may differ from what it
-// was. Get the channel first, then the State: then no change is missed.
+// Changed returns a channel that is closed when the State of a package may have changed. Get the channel before reading the
+// State, so that no change is missed.
 func (k *Keeper) Changed() <-chan struct{} {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.changed
 }
 
-// announce is called with mu held.
-func (k *Keeper) announce() {
+// notifyChanged closes and replaces the channel of Changed. It is called with mu held.
+func (k *Keeper) notifyChanged() {
 	close(k.changed)
 	k.changed = make(chan struct{})
 }
 
-func (k *Keeper) signal() {
+func (k *Keeper) wakeRun() {
 	select {
 	case k.wake <- struct{}{}:
 	default:
@@ -296,9 +299,9 @@ func (k *Keeper) Run(ctx context.Context) error {
 			return nil
 		case <-k.wake:
 		case <-tick.C:
-			k.tend(ctx)
-		case lacks := <-k.low:
-			k.jobs.Go(func() { k.relieve(ctx, lacks) }) // it may wait for a leader
+			k.maintain(ctx)
+		case lacks := <-k.lowSpace:
+			k.jobs.Go(func() { k.freeForApps(ctx, lacks) }) // it may have to wait for the leader
 		}
 	}
 }
@@ -311,27 +314,30 @@ func (k *Keeper) reconcile(ctx context.Context) {
 	need := maps.Clone(k.wanted)
 	maps.DeleteFunc(k.givenUp, func(_ artifact.Digest, at time.Time) bool { return now.Sub(at) >= k.cfg.Grace })
 	for ref := range k.spare {
-		if _, given := k.givenUp[ref.Digest]; !given && now.Sub(k.lowAt) >= lowLasts {
+		if _, given := k.givenUp[ref.Digest]; !given && now.Sub(k.lowAt) >= lowSpaceWindow {
 			need[ref] = true
 		}
 	}
-	for ref, a := range k.asked {
-		if now.After(a.until) || k.have(ref) {
-			delete(k.asked, ref)
+
+	for ref, a := range k.requests {
+		if now.After(a.until) || k.hasPackage(ref) {
+			delete(k.requests, ref)
 			continue
 		}
 		need[ref] = true
 	}
+
 	for ref, j := range k.running {
 		if !need[ref] {
 			j.cancel()
 		}
 	}
+
 	for ref := range need {
-		if k.running[ref] != nil || k.have(ref) {
+		if k.running[ref] != nil || k.hasPackage(ref) {
 			continue
 		}
-		j := &job{k: k, ref: ref, from: k.asked[ref].from, state: State{Why: "package " + ref.Digest.Short() + " is to be fetched"}}
+		j := &fetchJob{k: k, ref: ref, from: k.requests[ref].from, state: State{Why: "package " + ref.Digest.Short() + " is to be fetched"}}
 		jctx, cancel := context.WithCancel(ctx)
 		j.cancel = cancel
 		k.running[ref] = j
@@ -342,17 +348,17 @@ func (k *Keeper) reconcile(ctx context.Context) {
 	}
 }
 
-// have reports whether the package is here in the form that ref asks for.
-func (k *Keeper) have(ref Ref) bool {
+// hasPackage reports whether the package is here in the form that ref asks for.
+func (k *Keeper) hasPackage(ref Ref) bool {
 	if ref.Plain == onlyStored {
 		return k.cfg.Store.Has(ref.Digest)
 	}
-	_, ok := k.unpacked(ref)
+	_, ok := k.unpackedDir(ref)
 	return ok
 }
 
-// unpacked returns the directory that a package is unpacked to, and whether it is.
-func (k *Keeper) unpacked(ref Ref) (dir string, ok bool) {
+// unpackedDir returns the directory that a package is unpacked to, and whether it is.
+func (k *Keeper) unpackedDir(ref Ref) (dir string, ok bool) {
 	if ref.Image {
 		return k.cfg.Store.Images.Dir(ref.Digest)
 	}
@@ -366,7 +372,7 @@ func (k *Keeper) Pinned(d artifact.Digest) bool {
 	return k.pinned[d]
 }
 
-// Remove removes a package that nobody needs.
+// Remove deletes a package from the store. It fails if the package is pinned.
 func (k *Keeper) Remove(d artifact.Digest) error {
 	if k.Pinned(d) {
 		return fmt.Errorf("remove package %s: an app needs it", d.Short())

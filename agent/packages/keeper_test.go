@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
@@ -39,7 +39,7 @@ func TestRefOf(t *testing.T) {
 	}
 }
 
-func TestPackagesCome(t *testing.T) {
+func TestRequestedPackagesAreFetched(t *testing.T) {
 	r := newRig(t)
 	if st := r.k.Get(intent.Run{}); !st.Ready || st.Dir != "" {
 		t.Errorf("no package: %+v", st)
@@ -62,9 +62,9 @@ func TestPackagesCome(t *testing.T) {
 	r.await(named(d), "ready again", func(s State) bool { return s.Ready })
 }
 
-// TestAdmit: a package that is not admitted is fetched but not unpacked, and is reported as
+// TestOnlyAdmittedPackagesAreUnpacked: a package that is not admitted is fetched but not unpacked, and is reported as
 // failed. It becomes ready once it is admitted. An unpacked package is not checked again.
-func TestAdmit(t *testing.T) {
+func TestOnlyAdmittedPackagesAreUnpacked(t *testing.T) {
 	var let atomic.Bool
 	asked := make(chan artifact.Digest, 1000)
 	r := newRig(t, func(c *Config, _ *artifact.Config) {
@@ -95,9 +95,9 @@ func TestAdmit(t *testing.T) {
 	}
 }
 
-// TestWhatFails: a transient error does not fail a package. A lasting one does after a while,
+// TestOnlyPersistentErrorsFailAPackage: a transient error does not fail a package. A lasting one does after a while,
 // and retries continue.
-func TestWhatFails(t *testing.T) {
+func TestOnlyPersistentErrorsFailAPackage(t *testing.T) {
 	r := newRig(t)
 	d := artifact.Digest("sha256:" + strings.Repeat("0", 64))
 	st := r.await(named(d), "tried", func(s State) bool { return strings.Contains(s.Why, "at any of 1 hosts") })
@@ -138,7 +138,7 @@ func TestWantedAndCollected(t *testing.T) {
 	}
 	w := Wanted{Unpacked: []Ref{{Digest: run, Plain: "web"}}, Stored: []Ref{{Digest: share}}, Pinned: map[artifact.Digest]bool{pinned: true}}
 	r.k.Want(w)
-	// A Get that races with the end of the fetch would pin the package for askedIn.
+	// A Get that races with the end of the fetch would pin the package for requestTTL.
 	waittest.Until(t, "unpacked", func() bool { _, ok := r.store.Tree(run, "web"); return ok })
 	r.await(named(run), "ready", func(s State) bool { return s.Ready })
 	waittest.Until(t, "the share is here and the idle one gone", func() bool { return r.store.Has(share) && !r.store.Has(idle) })
@@ -203,7 +203,7 @@ func TestFetchForOthers(t *testing.T) {
 	waittest.Until(t, "fetched", func() bool { return r.k.Fetch(d, "h2").Ready })
 }
 
-func TestShare(t *testing.T) {
+func TestShareSpreadsPackagesOverHosts(t *testing.T) {
 	hosts := []string{"h1", "h2", "h3", "h4", "h5"}
 	first := map[string]int{}
 	for i := range 500 {
@@ -225,11 +225,11 @@ func TestShare(t *testing.T) {
 	}
 }
 
-func TestOldestFor(t *testing.T) {
+func TestCountOldestToRemove(t *testing.T) {
 	earlier := []Earlier{{Digest: "a", Applied: 1}, {Digest: "layer", Applied: 2}, {Digest: "image", Applied: 2}, {Digest: "elsewhere", Applied: 3}, {Digest: "b", Applied: 4}}
 	sizes := map[artifact.Digest]int64{"a": 10, "layer": 10, "image": 1, "b": 10}
 	for lacks, want := range map[int64]int{0: 0, 1: 1, 10: 1, 11: 3, 22: 5, 31: 5, 32: 0} {
-		if got := oldestFor(earlier, sizes, lacks); got != want {
+		if got := countOldestToRemove(earlier, sizes, lacks); got != want {
 			t.Errorf("to free %d bytes, %d packages go; want %d", lacks, got, want)
 		}
 	}

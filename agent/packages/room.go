@@ -10,24 +10,23 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-// Earlier is a package that only a user's rollback can need.
+// Earlier is a package that only earlier versions of an app use, so only a user's rollback can need it.
 type Earlier struct {
 	Digest   artifact.Digest
 	Applied  uint64 // orders versions; an image and its own layers have the same value
-	Previous bool   // a rollback without a target needs it
+	Previous bool   // a rollback to the previous version needs it
 }
 
-// shortage is the last write that found no room.
-type shortage struct {
+// spaceShortage records the last write that did not fit on the disk.
+type spaceShortage struct {
 	need  int64
 	until time.Time // zero: there is none
 }
 
-// jobKey is the key of the job in the context of its writes.
+// jobKey is the context key under which MakeRoom finds the fetchJob that is writing.
 type jobKey struct{}
 
-// Offer notes that a package is being pushed, so that it does not give way before the change that
-// names it is committed.
+// Offer records that a package is being pushed, so that it is not removed before the change that names it is committed.
 func (k *Keeper) Offer(d artifact.Digest) {
 	k.mu.Lock()
 	_, aged := k.idle[d]
@@ -41,96 +40,102 @@ func (k *Keeper) Offer(d artifact.Digest) {
 	}
 }
 
-// MakeRoom serves as artifact.Config.MakeRoom. Until need bytes fit, it removes unused packages,
-// then unpacked files that nothing runs from, then the packages of earlier versions.
+// MakeRoom frees disk space until need bytes fit; it serves as artifact.Config.MakeRoom. It removes unused packages, then
+// unpacked files that nothing runs from, then the packages of earlier versions.
 func (k *Keeper) MakeRoom(ctx context.Context, need int64) {
-	j, _ := ctx.Value(jobKey{}).(*job)
+	j, _ := ctx.Value(jobKey{}).(*fetchJob)
 	k.mu.Lock()
-	may := k.informed && (j == nil || j.required())
+	mayRemove := k.hasWanted && (j == nil || j.isRequired())
 	k.mu.Unlock()
-	if !may || k.lock(ctx) != nil {
+	if !mayRemove || k.lockRemoval(ctx) != nil {
 		return
 	}
-	defer k.unlock()
-	if k.free(ctx, need) {
+	defer k.unlockRemoval()
+	if k.freeUntilFits(ctx, need) {
 		return
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.short = shortage{need, time.Now().Add(askedIn)}
+	k.shortage = spaceShortage{need, time.Now().Add(requestTTL)}
 	k.cfg.Short(true)
 }
 
-// free reports whether need bytes fit in the end.
-func (k *Keeper) free(ctx context.Context, need int64) bool {
-	store, grace := k.cfg.Store, min(settling, k.cfg.Grace)
-	if store.Lacks(need, false) > 0 { // another caller may have made room
-		k.collect(0, grace)
+// freeUntilFits removes packages in the order that MakeRoom describes, and reports whether need bytes fit afterwards.
+func (k *Keeper) freeUntilFits(ctx context.Context, need int64) bool {
+	store, grace := k.cfg.Store, min(pushGrace, k.cfg.Grace)
+	if store.Lacks(need, false) > 0 { // another caller may have freed space meanwhile
+		k.removeUnused(0, grace)
 	}
 	if store.Lacks(need, false) == 0 {
 		return true
 	}
+
 	earlier, err := k.cfg.Earlier(ctx)
 	if err != nil {
 		k.log.Warn("find the packages of earlier versions; they stay", "error", err)
 	}
-	k.warn(k.removeTrees(earlier, grace))
-	earlier = slices.DeleteFunc(earlier, func(e Earlier) bool { return k.busy(e.Digest, grace, true) })
+	k.logRemoveError(k.removeTrees(earlier, grace))
+	earlier = slices.DeleteFunc(earlier, func(e Earlier) bool { return k.isNeededNow(e.Digest, grace, true) })
+
 	sizes := map[artifact.Digest]int64{}
 	for _, i := range store.List() {
 		sizes[i.Digest] = i.Size + i.Unpacked
 	}
 	for {
 		lacks := store.Lacks(need, true)
-		n := oldestFor(earlier, sizes, lacks)
+		n := countOldestToRemove(earlier, sizes, lacks)
 		if n == 0 {
 			return lacks == 0
 		}
-		k.warn(k.removeEarlier(earlier[:n], grace))
+		k.logRemoveError(k.removeEarlier(earlier[:n], grace))
 		earlier = earlier[n:]
 	}
 }
 
-// oldestFor returns how many of the oldest packages have to go to free lacks bytes. It does not
-// split a version. It returns 0 if all of them are not enough: no rollback is lost in vain.
-func oldestFor(earlier []Earlier, sizes map[artifact.Digest]int64, lacks int64) int {
-	if lacks <= 0 {
+// countOldestToRemove returns how many of the oldest packages in earlier must be removed to free the missing bytes. It
+// removes the packages of a version together. It returns 0 if even all of them are not enough, so that no rollback is lost
+// in vain.
+func countOldestToRemove(earlier []Earlier, sizes map[artifact.Digest]int64, missing int64) int {
+	if missing <= 0 {
 		return 0
 	}
 	for i, e := range earlier {
-		lacks -= sizes[e.Digest]
-		if lacks <= 0 && (i+1 == len(earlier) || earlier[i+1].Applied != e.Applied) {
+		missing -= sizes[e.Digest]
+		if missing <= 0 && (i+1 == len(earlier) || earlier[i+1].Applied != e.Applied) {
 			return i + 1
 		}
 	}
 	return 0
 }
 
-// Prune removes all that MakeRoom could remove, however recently it was pushed. Without all, the
-// packages for a rollback without a target stay. It returns the bytes that it has freed.
+// Prune removes everything that MakeRoom could remove, however recently it was pushed. Unless all is set, the packages for a
+// rollback to the previous version stay. It returns the bytes that it has freed.
 func (k *Keeper) Prune(ctx context.Context, all bool) (int64, error) {
-	if err := k.lock(ctx); err != nil {
+	if err := k.lockRemoval(ctx); err != nil {
 		return 0, err
 	}
-	defer k.unlock()
+	defer k.unlockRemoval()
 	earlier, err := k.cfg.Earlier(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("find the packages of earlier versions: %w", err)
 	}
-	if _, _, informed := k.needed(0); !informed {
+	if _, _, informed := k.packagesToKeep(0); !informed {
 		return 0, errors.New("prune packages: the agent is starting; try again")
 	}
+
 	before := k.cfg.Store.Size()
-	k.collect(0, 0)
+	k.removeUnused(0, 0)
 	err = k.removeTrees(earlier, 0)
 	err = errors.Join(err, k.removeEarlier(slices.DeleteFunc(earlier, func(e Earlier) bool { return e.Previous && !all }), 0))
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.reviewShortage()
 	return max(0, before-k.cfg.Store.Size()), err
 }
 
-func (k *Keeper) lock(ctx context.Context) error {
+func (k *Keeper) lockRemoval(ctx context.Context) error {
 	select {
 	case k.freeing <- struct{}{}:
 		return nil
@@ -139,10 +144,11 @@ func (k *Keeper) lock(ctx context.Context) error {
 	}
 }
 
-// unlock also wakes Run, because a package may have become wanted during its removal.
-func (k *Keeper) unlock() {
+// unlockRemoval releases the lock of lockRemoval. It also wakes Run, because a package may have become wanted during its
+// removal.
+func (k *Keeper) unlockRemoval() {
 	<-k.freeing
-	k.signal()
+	k.wakeRun()
 }
 
 // removeTrees removes the unpacked files of earlier versions, and of apps without a copy here.
@@ -153,7 +159,7 @@ func (k *Keeper) removeTrees(earlier []Earlier, grace time.Duration) error {
 		assigned := k.assigned[i.Digest]
 		k.mu.Unlock()
 		live := assigned && !slices.ContainsFunc(earlier, func(e Earlier) bool { return e.Digest == i.Digest })
-		if i.Unpacked == 0 || live || k.busy(i.Digest, grace, false) {
+		if i.Unpacked == 0 || live || k.isNeededNow(i.Digest, grace, false) {
 			continue
 		}
 		if err := k.cfg.Store.RemoveTrees(i.Digest); !errors.As(err, new(*artifact.InUseError)) {
@@ -167,7 +173,7 @@ func (k *Keeper) removeTrees(earlier []Earlier, grace time.Duration) error {
 func (k *Keeper) removeEarlier(list []Earlier, grace time.Duration) error {
 	var errs []error
 	for _, e := range list {
-		if k.busy(e.Digest, grace, true) {
+		if k.isNeededNow(e.Digest, grace, true) {
 			continue
 		}
 		k.mu.Lock()
@@ -183,9 +189,9 @@ func (k *Keeper) removeEarlier(list []Earlier, grace time.Duration) error {
 	return errors.Join(errs...)
 }
 
-// busy reports whether this host needs the unpacked files of a package now, whatever the leader
-// has said. With packed, a need for the package itself counts too.
-func (k *Keeper) busy(d artifact.Digest, grace time.Duration, packed bool) bool {
+// isNeededNow reports whether this host needs the unpacked files of a package now, whatever the leader has said. If packed
+// is set, a need for the stored package itself counts too.
+func (k *Keeper) isNeededNow(d artifact.Digest, grace time.Duration, packed bool) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for ref := range k.wanted {
@@ -197,56 +203,57 @@ func (k *Keeper) busy(d artifact.Digest, grace time.Duration, packed bool) bool 
 	return packed && offered && time.Since(at) < grace
 }
 
-func (k *Keeper) warn(err error) {
+func (k *Keeper) logRemoveError(err error) {
 	if err != nil {
 		k.log.Warn("remove packages", "error", err)
 	}
 }
 
-// reviewShortage ends the shortage once no job waits for space, and the refused write would fit
-// or was not repeated for a while. It is called with mu held.
+// reviewShortage ends the reported shortage of space once no job waits for space, and the refused write would now fit or was
+// not repeated for a while. It is called with mu held.
 func (k *Keeper) reviewShortage() {
-	if k.short.until.IsZero() {
+	if k.shortage.until.IsZero() {
 		return
 	}
 	for _, j := range k.running {
-		if j.noSpace && j.required() {
+		if j.noSpace && j.isRequired() {
 			return
 		}
 	}
-	if time.Now().After(k.short.until) || k.cfg.Store.Lacks(k.short.need, false) == 0 {
-		k.short = shortage{}
+	if time.Now().After(k.shortage.until) || k.cfg.Store.Lacks(k.shortage.need, false) == 0 {
+		k.shortage = spaceShortage{}
 		k.cfg.Short(false)
 	}
 }
 
-// lowLasts is how long a call of FreeSpace keeps spare packages from being fetched, and the least time
-// between two removals for it.
-const lowLasts = 15 * time.Second
+// lowSpaceWindow is how long a call of FreeSpace keeps spare packages from being fetched. It is also the shortest time
+// between two removals for FreeSpace.
+const lowSpaceWindow = 15 * time.Second
 
-// FreeSpace has Run remove unused packages, because the disk lacks so many bytes. It never blocks.
+// FreeSpace asks Run to remove unused packages, because the disk lacks this many bytes. It never blocks.
 func (k *Keeper) FreeSpace(lacks int64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.lowAt = time.Now(); k.informed && time.Since(k.relievedAt) >= lowLasts {
+	if k.lowAt = time.Now(); k.hasWanted && time.Since(k.relievedAt) >= lowSpaceWindow {
 		k.relievedAt = time.Now()
 		select {
-		case k.low <- lacks:
+		case k.lowSpace <- lacks:
 		default:
 		}
 	}
 }
 
-// relieve frees up to lacks bytes, in the order of MakeRoom. It takes what it can get, because the
-// space is for the data of apps. The packages for a rollback without a target stay.
-func (k *Keeper) relieve(ctx context.Context, lacks int64) {
-	if k.lock(ctx) != nil {
+// freeForApps frees up to the missing bytes for the data of apps: first unused packages, then those of earlier versions.
+// Unlike MakeRoom, it also removes packages if that frees only a part. The packages for a rollback to the previous version
+// stay.
+func (k *Keeper) freeForApps(ctx context.Context, missing int64) {
+	if k.lockRemoval(ctx) != nil {
 		return
 	}
-	defer k.unlock()
-	store, grace := k.cfg.Store, min(settling, k.cfg.Grace)
-	goal := store.Size() - lacks
-	if k.collect(max(goal, 0), grace); store.Size() <= max(goal, 0) {
+	defer k.unlockRemoval()
+	store, grace := k.cfg.Store, min(pushGrace, k.cfg.Grace)
+	goal := store.Size() - missing
+	if k.removeUnused(max(goal, 0), grace); store.Size() <= max(goal, 0) {
 		return
 	}
 
@@ -261,7 +268,7 @@ func (k *Keeper) relieve(ctx context.Context, lacks int64) {
 		for n < len(earlier) && earlier[n].Applied == earlier[0].Applied {
 			n++
 		}
-		k.warn(k.removeEarlier(earlier[:n], grace))
+		k.logRemoveError(k.removeEarlier(earlier[:n], grace))
 		earlier = earlier[n:]
 	}
 }

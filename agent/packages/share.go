@@ -8,8 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-// Holders is how many voters have each package that an app names, besides the
-// hosts that run it.
+// Holders is how many voters store each package that an app names, in addition to the hosts that run the app.
 const Holders = 2
 
 // Share orders hosts by their preference for holding a package, by rendezvous hashing. All
@@ -20,7 +19,7 @@ func Share(d artifact.Digest, hosts []string) []string {
 	for _, h := range hosts {
 		f := fnv.New64a()
 		f.Write([]byte(string(d) + "\x00" + h)) //nolint:errcheck // never fails
-		weight[h] = mix(f.Sum64())
+		weight[h] = mixBits(f.Sum64())
 	}
 	out := slices.Clone(hosts)
 	slices.SortFunc(out, func(a, b string) int {
@@ -29,8 +28,8 @@ func Share(d artifact.Digest, hosts []string) []string {
 	return out
 }
 
-// mix spreads the FNV hashes of names that differ only at the end.
-func mix(x uint64) uint64 {
+// mixBits scrambles an FNV hash, so that names that differ only at the end get unrelated weights.
+func mixBits(x uint64) uint64 {
 	x ^= x >> 33
 	x *= 0xff51afd7ed558ccd
 	x ^= x >> 33

@@ -8,31 +8,32 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-// settling is how long an unused package is kept even if space is short: it may have been
-// pushed for an intent that is about to be committed.
-const settling = 5 * time.Minute
+// pushGrace is how long an unused package is kept even if space is short: it may have been pushed for a declaration that is
+// about to be committed.
+const pushGrace = 5 * time.Minute
 
-// tend flushes unpacked packages, and removes unused ones beyond the bound.
-func (k *Keeper) tend(ctx context.Context) {
+// maintain flushes unpacked packages to disk, and removes unused packages while the store exceeds Config.Bound.
+func (k *Keeper) maintain(ctx context.Context) {
 	if err := k.cfg.Store.Settle(ctx); err != nil && ctx.Err() == nil {
 		k.log.Warn("flush unpacked packages", "error", err)
 	}
-	k.collect(k.cfg.Bound, k.cfg.Grace)
+	k.removeUnused(k.cfg.Bound, k.cfg.Grace)
 	k.saveAges()
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	maps.DeleteFunc(k.offered, func(_ artifact.Digest, at time.Time) bool { return time.Since(at) >= settling })
+	maps.DeleteFunc(k.offered, func(_ artifact.Digest, at time.Time) bool { return time.Since(at) >= pushGrace })
 	k.reviewShortage()
 }
 
-// saveAges lets the next agent continue the ages, so that restarts do not put removal off for ever.
+// saveAges saves how long each package has been unused, so that restarts of the agent do not postpone its removal for ever.
 func (k *Keeper) saveAges() {
 	k.saving.Lock()
 	defer k.saving.Unlock()
-	k.warn(k.cfg.Store.SaveAges(k.ages()))
+	k.logRemoveError(k.cfg.Store.SaveAges(k.ages()))
 }
 
-// ages returns the ages to save, or none for a store within its bound, which then writes nothing.
+// ages returns how long each package has been unused. It returns nil while the store is within its size limit, so that
+// nothing is written then.
 func (k *Keeper) ages() artifact.Ages {
 	if k.cfg.Store.Size() <= k.cfg.Bound {
 		return nil
@@ -46,7 +47,8 @@ func (k *Keeper) ages() artifact.Ages {
 	return ages
 }
 
-// idleSince continues saved ages. The time without an agent does not count.
+// idleSince converts saved ages to the times since which the packages are unused. The time in which no agent ran does not
+// count.
 func idleSince(ages artifact.Ages) map[artifact.Digest]time.Time {
 	idle := map[artifact.Digest]time.Time{}
 	for d, age := range ages {
@@ -55,8 +57,8 @@ func idleSince(ages artifact.Ages) map[artifact.Digest]time.Time {
 	return idle
 }
 
-func (k *Keeper) collect(bound int64, grace time.Duration) {
-	pinned, fresh, ok := k.needed(grace)
+func (k *Keeper) removeUnused(bound int64, grace time.Duration) {
+	pinned, fresh, ok := k.packagesToKeep(grace)
 	if !ok {
 		return // Want has not been called yet
 	}
@@ -64,24 +66,27 @@ func (k *Keeper) collect(bound int64, grace time.Duration) {
 	for _, g := range gone {
 		k.log.Info("removed a package that nobody needs", "package", g.Digest.Short(), "name", g.Name, "bytes", g.Size+g.Unpacked)
 	}
-	k.warn(err)
+	k.logRemoveError(err)
 }
 
-// needed returns the pinned packages, and the unused ones within their grace.
-func (k *Keeper) needed(grace time.Duration) (pinned, fresh map[artifact.Digest]bool, ok bool) {
+// packagesToKeep returns the packages that are pinned or being fetched, and the unused ones that are within the grace
+// period. ok is false before the first Want.
+func (k *Keeper) packagesToKeep(grace time.Duration) (pinned, fresh map[artifact.Digest]bool, ok bool) {
 	list := k.cfg.Store.List()
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if !k.informed {
+	if !k.hasWanted {
 		return nil, nil, false
 	}
+
 	pinned, fresh = maps.Clone(k.pinned), map[artifact.Digest]bool{}
-	for ref := range k.asked {
+	for ref := range k.requests {
 		pinned[ref.Digest] = true
 	}
 	for ref := range k.running {
 		pinned[ref.Digest] = true
 	}
+
 	now := time.Now()
 	idle := map[artifact.Digest]time.Time{}
 	for _, i := range list {

@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/sandbox"
 )
 

@@ -12,17 +12,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/sandbox"
 )
 
-// executable is a program that is ready to run on this host.
+// executable is the binary of a live program, loaded and ready to run on this host.
 type executable struct {
 	slots   chan struct{}
 	program *sandbox.Program
 
 	fake func(program, view []byte) ([]byte, error) // Config.Run
-	text []byte                                     // its program
+	text []byte                                     // the program's bytes, for fake
 }
 
-// read takes the program from a package as apply packs a single file: the first entry of a tar in gzip.
-func (e *executable) read(pkg io.Reader) error {
+// load reads the program from its package. ganglion apply packs a single file as the first entry of a gzipped tar.
+func (e *executable) load(pkg io.Reader) error {
 	plain, err := gzip.NewReader(pkg)
 	var archive *tar.Reader
 	if err == nil {
@@ -40,7 +40,7 @@ func (e *executable) read(pkg io.Reader) error {
 	return err
 }
 
-// run runs the program once. The error has the program as its subject.
+// run runs the program once on a view, and parses its output. The error is worded as a statement about the program.
 func (e *executable) run(ctx context.Context, view intent.ViewData) (intent.Output, error) {
 	select {
 	case e.slots <- struct{}{}:
@@ -48,6 +48,7 @@ func (e *executable) run(ctx context.Context, view intent.ViewData) (intent.Outp
 	case <-ctx.Done():
 		return intent.Output{}, ctx.Err()
 	}
+
 	text, err := json.Marshal(view)
 	if err != nil {
 		return intent.Output{}, fmt.Errorf("encode its view: %w", err)
@@ -60,6 +61,7 @@ func (e *executable) run(ctx context.Context, view intent.ViewData) (intent.Outp
 	if err != nil {
 		return intent.Output{}, err
 	}
+
 	out, err := intent.ParseOutput(text)
 	if err != nil {
 		return out, fmt.Errorf("its output is invalid: %w", err)

@@ -16,9 +16,9 @@ func TestProgramOfALimitedTokenCannotRemoveAnAppWithABackup(t *testing.T) {
 	db := topologytest.NewApp("db", 1, func(a *intent.App) { a.Volumes = map[string]intent.Volume{"data": {Backup: &intent.Backup{To: "nas"}}} })
 	in := intent.Intents{Apps: []intent.App{db}, BackupTargets: []intent.BackupTarget{{Name: "nas", Repository: "/nas", Password: "pw"}}}
 	w.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: in.Normalize()}})
-	program := &worker{runner: &Runner{cfg: Config{Permit: func(api.Operator, *topology.State, intent.Intents) error { return nil }}}}
+	program := &programWorker{runner: &Runner{cfg: Config{Permit: func(api.Operator, *topology.State, intent.Intents) error { return nil }}}}
 	op := api.Operator{Name: "ci", Rights: topology.Rights{Can: topology.CanWrite, Apps: []string{"db"}}}
-	err := program.apply(t.Context(), w.State, op, topology.PutIntents{Live: &topology.LiveStep{Remove: []string{"db"}}})
+	err := program.checkAndCommit(t.Context(), w.State, op, topology.PutIntents{Live: &topology.LiveStep{Remove: []string{"db"}}})
 	if err == nil || !strings.Contains(err.Error(), "would end its backup") {
 		t.Errorf("got %v", err)
 	}

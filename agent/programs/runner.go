@@ -1,5 +1,5 @@
-// Package programs runs the live programs of a mesh while this host leads. It collects the values
-// that each reads, runs it when they change, and commits what package live lets through.
+// Package programs runs the live programs of a mesh while this host is the leader. It collects the values that each program
+// reads, runs the program when they change, and commits the output that package live allows.
 package programs
 
 import (
@@ -22,7 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
@@ -34,7 +34,7 @@ type Config struct {
 	Reports   Reports
 	Artifacts *artifact.Store
 	Packages  *packages.Keeper
-	// Permit refuses intents that an operator may not declare.
+	// Permit returns an error for intents that an operator may not declare.
 	Permit func(api.Operator, *topology.State, intent.Intents) error
 	// Run replaces the sandbox, for tests in virtual time.
 	Run    func(program, view []byte) ([]byte, error)
@@ -46,42 +46,42 @@ type Reports interface {
 	Of(host string, now time.Time) mesh.Reported
 }
 
-// atOnce is how many programs run at the same time.
-const atOnce = 2
+// maxConcurrentRuns is how many programs run at the same time.
+const maxConcurrentRuns = 2
 
-// Runner runs live programs. Its methods are safe for concurrent use. Their errors are errors of the API.
+// Runner runs live programs. Its methods are safe for concurrent use, and return API errors.
 type Runner struct {
 	cfg   Config
 	slots chan struct{} // one for each program that runs
 
-	replaying sync.Mutex // a replay holds a copy of its program in memory
+	replaying sync.Mutex // one replay at a time, because each loads its program into memory
 
 	mu      sync.Mutex
-	workers map[string]*worker // by set; only while this host leads
+	workers map[string]*programWorker // by set; only while this host leads
 }
 
 // New returns a Runner that does nothing before Lead.
 func New(cfg Config) *Runner {
-	return &Runner{cfg: cfg, slots: make(chan struct{}, atOnce), workers: map[string]*worker{}}
+	return &Runner{cfg: cfg, slots: make(chan struct{}, maxConcurrentRuns), workers: map[string]*programWorker{}}
 }
 
-// Lead runs the programs for one term of office, which ends with ctx.
+// Lead runs the live programs for one term as leader, which ends with ctx.
 func (r *Runner) Lead(ctx context.Context, node *consensus.Node) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	for ctx.Err() == nil {
 		state := node.State()
-		r.follow(ctx, node, state, &running)
+		r.syncWorkers(ctx, node, state, &running)
 		select {
 		case <-ctx.Done():
 		case <-node.Changed(state.Revision()):
 		}
 	}
-	r.follow(ctx, node, topology.New(), &running)
+	r.syncWorkers(ctx, node, topology.New(), &running)
 }
 
-// follow gives each program that is not paused a worker, and ends the other workers.
-func (r *Runner) follow(ctx context.Context, node *consensus.Node, state *topology.State, running *sync.WaitGroup) {
+// syncWorkers starts a worker for each program that is not paused, and stops the other workers.
+func (r *Runner) syncWorkers(ctx context.Context, node *consensus.Node, state *topology.State, running *sync.WaitGroup) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for set, w := range r.workers {
@@ -100,7 +100,7 @@ func (r *Runner) follow(ctx context.Context, node *consensus.Node, state *topolo
 	}
 }
 
-func (r *Runner) worker(p topology.Program) *worker {
+func (r *Runner) activeWorker(p topology.Program) *programWorker {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if w := r.workers[p.Set]; w != nil && w.applied == p.Applied && !p.Paused {
@@ -109,7 +109,7 @@ func (r *Runner) worker(p topology.Program) *worker {
 	return nil
 }
 
-// Progress is what only the leader knows of a program.
+// Progress is the run state of a live program, which only the leader knows.
 type Progress struct {
 	Holds      []topology.Hold
 	Pending    string
@@ -120,16 +120,17 @@ type Progress struct {
 
 // Progress returns the progress of a program. A paused one has none.
 func (r *Runner) Progress(p topology.Program) Progress {
-	if w := r.worker(p); w != nil {
+	if w := r.activeWorker(p); w != nil {
 		return *w.progress.Load()
 	}
 	if p.Paused {
 		return Progress{}
 	}
-	return starting()
+	return startingProgress()
 }
 
-// Held reports for each program, by set, whether it has a trouble.
+// Held reports for each program, by the name of its set, whether its output is held back for a reason that counts as a
+// trouble.
 func (r *Runner) Held(state *topology.State) map[string]bool {
 	held := map[string]bool{}
 	for _, p := range state.Programs() {
@@ -138,17 +139,18 @@ func (r *Runner) Held(state *topology.State) map[string]bool {
 	return held
 }
 
-func starting() Progress {
+func startingProgress() Progress {
 	return Progress{Holds: []topology.Hold{{Kind: topology.HoldStarting, Why: "it has not run yet"}}}
 }
 
-// Approve applies the output of a program at once, if its holds are still those of pending.
+// Approve applies the held-back output of a program at once, on behalf of the user by. pending is the Progress.Pending that
+// the user has seen; the approval fails if that has changed since.
 func (r *Runner) Approve(ctx context.Context, p topology.Program, pending, by string) error {
-	w := r.worker(p)
+	w := r.activeWorker(p)
 	if w == nil {
 		return api.Errorf(api.CodeRejected, "approve live program %s: it is paused, or has not run yet (ganglion live show %[1]s)", p.Set)
 	}
-	request := approval{pending, by, make(chan error, 1)}
+	request := approvalRequest{pending, by, make(chan error, 1)}
 	select {
 	case w.approvals <- request:
 		return <-request.done
@@ -180,17 +182,19 @@ func (r *Runner) load(ctx context.Context, p topology.Program) (*executable, err
 	if !ok {
 		return nil, fmt.Errorf("it is not built for %s, the architecture of the leader %s; apply it again", runtime.GOARCH, r.cfg.Mesh.Self.Name)
 	}
-	if err := r.fetch(ctx, digest); err != nil {
+	if err := r.awaitPackage(ctx, digest); err != nil {
 		return nil, err
 	}
+
 	content := packages.NewContent(r.cfg.Artifacts, artifact.Digest(digest))
 	file, err := content.Open()
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
+
 	exe := &executable{slots: r.slots, fake: r.cfg.Run}
-	err = exe.read(file)
+	err = exe.load(file)
 	if _, rest := io.Copy(io.Discard, file); rest != nil || !content.Whole() {
 		err = fmt.Errorf("its package %s is damaged on host %s; apply it again", artifact.Digest(digest).Short(), r.cfg.Mesh.Self.Name)
 	}
@@ -201,12 +205,12 @@ func (r *Runner) load(ctx context.Context, p topology.Program) (*executable, err
 	return exe, nil
 }
 
-// fetchTime is how long a program waits for a package before that counts as its failure.
-const fetchTime = 10 * time.Second
+// fetchTimeout is how long a program waits for its package before that counts as a failure of the program.
+const fetchTimeout = 10 * time.Second
 
-// fetch waits until this host has a package.
-func (r *Runner) fetch(ctx context.Context, digest string) error {
-	ctx, cancel := context.WithTimeout(ctx, fetchTime)
+// awaitPackage waits until this host has a package.
+func (r *Runner) awaitPackage(ctx context.Context, digest string) error {
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	for {
 		changed := r.cfg.Packages.Changed()
@@ -222,8 +226,8 @@ func (r *Runner) fetch(ctx context.Context, digest string) error {
 	}
 }
 
-func (r *Runner) image(ctx context.Context, digest string) (image.Image, error) {
-	if err := r.fetch(ctx, digest); err != nil {
+func (r *Runner) readImage(ctx context.Context, digest string) (image.Image, error) {
+	if err := r.awaitPackage(ctx, digest); err != nil {
 		return image.Image{}, err
 	}
 	return r.cfg.Artifacts.Images.Read(artifact.Digest(digest))
@@ -232,7 +236,8 @@ func (r *Runner) image(ctx context.Context, digest string) (image.Image, error) 
 // staleVitals is the age from which the vitals of a host count as missing.
 const staleVitals = 2 * time.Minute
 
-// View returns the view for some rights, without the values that hosts measure.
+// View returns the view of the mesh that a program with these rights gets as input, without the values that hosts measure on
+// request.
 func (r *Runner) View(state *topology.State, obs topology.Observations, rights topology.Rights) intent.ViewData {
 	now, wall := time.Now(), obs.Now
 	if wall.IsZero() {
@@ -245,15 +250,15 @@ func (r *Runner) View(state *topology.State, obs topology.Observations, rights t
 		if v.AgeMS < 0 || v.AgeMS > staleVitals.Milliseconds() {
 			return nil
 		}
-		return &intent.Vitals{CPU: percent(v.CPU), Memory: percent(v.Memory), Disk: percent(v.Disk), Pressure: percent(v.Pressure)}
+		return &intent.Vitals{CPU: roundShare(v.CPU), Memory: roundShare(v.Memory), Disk: roundShare(v.Disk), Pressure: roundShare(v.Pressure)}
 	}})
 }
 
-// percent rounds a share, so that noise runs no program.
-func percent(share float64) float64 { return float64(int(share*100+0.5)) / 100 }
+// roundShare rounds a share to two decimals, so that noise in the vitals does not trigger a run of a program.
+func roundShare(share float64) float64 { return float64(int(share*100+0.5)) / 100 }
 
-// HasData returns a function that reports whether an app may have files on some host: one has
-// reported them, or has a copy and has not reported to this leader.
+// HasData returns a function that reports whether an app may have files on some host. That is so if a host has reported such
+// files, or has a copy of the app and has not reported to this leader yet.
 func (r *Runner) HasData(state *topology.State) func(app string) bool {
 	apps := sync.OnceValue(func() map[string]bool {
 		has, now := map[string]bool{}, time.Now()
@@ -271,7 +276,7 @@ func (r *Runner) HasData(state *topology.State) func(app string) bool {
 	return func(app string) bool { return apps()[app] }
 }
 
-func (r *Runner) collector() *samples.Collector {
+func (r *Runner) newCollector() *samples.Collector {
 	return samples.NewCollector(func(ctx context.Context, host string, req api.SampleRequest) (answer api.Samples, err error) {
 		members := r.cfg.Mesh.Pool.Members()
 		i, ok := slices.BinarySearchFunc(members, host, func(m gossip.Member, name string) int { return strings.Compare(m.Name, name) })
@@ -283,19 +288,19 @@ func (r *Runner) collector() *samples.Collector {
 	})
 }
 
-// permitted returns the measured reads that some rights cover.
-func permitted(reads []intent.Read, rights topology.Rights) []intent.Read {
+// permittedReads returns those of the reads that hosts measure and that the rights allow.
+func permittedReads(reads []intent.Read, rights topology.Rights) []intent.Read {
 	return slices.DeleteFunc(slices.Clone(reads), func(r intent.Read) bool {
 		return !r.Measured() || rights.Scoped() && (r.Topic == intent.TopicSense || !rights.Covers(r.App))
 	})
 }
 
-// measureTime is how long Measure waits for a value: a rate needs two readings, and a sense its first.
-const measureTime = 3 * time.Second
+// measureTimeout is how long Measure waits for values: a rate needs two readings, and a sense needs its first.
+const measureTimeout = 3 * time.Second
 
-// Measure collects values once, for a rehearsal.
+// Measure collects the values of some reads once, for a rehearsal (dry run) of a program.
 func (r *Runner) Measure(ctx context.Context, state *topology.State, reads []intent.Read, rights topology.Rights) []api.Measure {
-	collector, allowed := r.collector(), permitted(reads, rights)
+	collector, allowed := r.newCollector(), permittedReads(reads, rights)
 	for begun := time.Now(); ; {
 		values, why := collector.Collect(ctx, allowed, state, r.cfg.Observe(state))
 		list, whole := []api.Measure{}, true
@@ -305,7 +310,7 @@ func (r *Runner) Measure(ctx context.Context, state *topology.State, reads []int
 			rated := slices.ContainsFunc(values[read], func(s intent.Sample) bool { return s.Rate != nil || read.Topic != intent.TopicRate })
 			whole = whole && (rated || !exists && read.Topic != intent.TopicSense)
 		}
-		if whole || time.Since(begun) > measureTime || !pause.For(ctx, tick/2) {
+		if whole || time.Since(begun) > measureTimeout || !sleep.For(ctx, pollInterval/2) {
 			return list
 		}
 	}

@@ -17,43 +17,43 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/live"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/panics"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
 const (
-	// A worker compares the view with that of the last run every tick, or every tickPerHost for
-	// each host if that is longer.
-	tick        = time.Second
-	tickPerHost = 2 * time.Millisecond
-	// A program that fails runs again after firstRetry, and then after twice as long, up to lastRetry.
+	// A worker compares the current view with the view of the last run every pollInterval. In a large mesh it waits
+	// pollPerHost for each host instead, if that is longer.
+	pollInterval = time.Second
+	pollPerHost  = 2 * time.Millisecond
+	// A program that fails runs again after firstRetry, and then after twice as long each time, up to maxRetry.
 	firstRetry = 2 * time.Second
-	lastRetry  = 30 * time.Second
-	// missingFor is how long a value may be missing before that is a trouble.
-	missingFor = 15 * time.Second
-	commitTime = 5 * time.Second
+	maxRetry   = 30 * time.Second
+	// missingGrace is how long a value that a program reads may be missing before that counts as a trouble.
+	missingGrace  = 15 * time.Second
+	commitTimeout = 5 * time.Second
 )
 
-// errFlips is the failure of a program whose output does not follow from its view.
+// errFlips is the failure of a program that is not deterministic: two runs on the same view gave different output.
 var errFlips = errors.New("its output flips: two runs on the same view differ; take the time from now.Time, and use no random numbers")
 
-// approval is a request to a worker.
-type approval struct {
+// approvalRequest is a user's request to a worker to apply its held-back output. The zero pending approves nothing.
+type approvalRequest struct {
 	pending, by string
 	done        chan error // cap 1
 }
 
-// worker runs one application of one program, for one term of office at most.
-type worker struct {
+// programWorker runs one applied version of one live program, for at most one term as leader.
+type programWorker struct {
 	set       string
 	applied   uint64
 	cancel    context.CancelFunc
-	approvals chan approval
+	approvals chan approvalRequest
 	done      chan struct{}
 	progress  atomic.Pointer[Progress]
 
-	// The rest belongs to run.
+	// Only the goroutine of run uses the remaining fields.
 	runner    *Runner
 	node      *consensus.Node
 	log       *slog.Logger
@@ -62,43 +62,43 @@ type worker struct {
 	exe       *executable
 	images    map[string]image.Image
 
-	runs        int
-	last        *live.Record   // the last good run
-	seen        string         // the hash of its view
-	intents     intent.Intents // its intents, pinned and normalized
-	missing     time.Time      // since when it lacks values
-	scrapeFails time.Time      // since when a scrape has failed
-	// firstRead holds since when each measured read could have had a value; zero once it has had one.
-	firstRead map[intent.Read]time.Time
-	decided   uint64 // the revision at which the mesh had all of its output; 0: not known
+	runs               int
+	last               *live.Record   // the last good run
+	viewHash           string         // the hash of the last run's view
+	intents            intent.Intents // the last run's intents, pinned and normalized
+	missingSince       time.Time      // since when the program lacks values
+	scrapeFailingSince time.Time      // since when a scrape has failed
+	// firstRead holds, for each measured read, since when a value was possible. It is zero once the read has had a value.
+	firstRead       map[intent.Read]time.Time
+	decidedRevision uint64 // the revision at which the mesh matched all of the output; 0: not known
 
 	failure error // of the last run
-	retry   time.Time
+	retryAt time.Time
 	backoff time.Duration
 }
 
-func newWorker(r *Runner, node *consensus.Node, p topology.Program, cancel context.CancelFunc) *worker {
-	w := &worker{
-		set: p.Set, applied: p.Applied, cancel: cancel, approvals: make(chan approval), done: make(chan struct{}),
-		runner: r, node: node, log: r.cfg.Logger.With("program", p.Set), collector: r.collector(), images: map[string]image.Image{},
+func newWorker(r *Runner, node *consensus.Node, p topology.Program, cancel context.CancelFunc) *programWorker {
+	w := &programWorker{
+		set: p.Set, applied: p.Applied, cancel: cancel, approvals: make(chan approvalRequest), done: make(chan struct{}),
+		runner: r, node: node, log: r.cfg.Logger.With("program", p.Set), collector: r.newCollector(), images: map[string]image.Image{},
 		firstRead: map[intent.Read]time.Time{},
 	}
-	w.progress.Store(new(starting()))
+	w.progress.Store(new(startingProgress()))
 	return w
 }
 
-func (w *worker) run(ctx context.Context) {
+func (w *programWorker) run(ctx context.Context) {
 	defer close(w.done)
-	for request := (approval{done: make(chan error, 1)}); ctx.Err() == nil; {
-		request.done <- w.survive(ctx, request)
+	for request := (approvalRequest{done: make(chan error, 1)}); ctx.Err() == nil; {
+		request.done <- w.stepCatchingPanic(ctx, request)
 		select {
 		case <-ctx.Done():
 		case request = <-w.approvals:
 			if ctx.Err() != nil {
 				request.done <- &consensus.NotLeaderError{}
 			}
-		case <-time.After(max(tick, w.runner.cfg.Mesh.Pace.PerHost(tickPerHost))):
-			request = approval{done: make(chan error, 1)}
+		case <-time.After(max(pollInterval, w.runner.cfg.Mesh.Pace.PerHost(pollPerHost))):
+			request = approvalRequest{done: make(chan error, 1)}
 		}
 	}
 	if w.exe != nil {
@@ -106,33 +106,36 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// survive is step with a panic as a failure of the program (S14).
-func (w *worker) survive(ctx context.Context, request approval) (err error) {
+// stepCatchingPanic runs step, and treats a panic as a failure of the program (S14).
+func (w *programWorker) stepCatchingPanic(ctx context.Context, request approvalRequest) (err error) {
 	bug := panics.Catch(func() { err = w.step(ctx, request) })
 	if bug == nil {
 		return err
 	}
 	w.governor.Forget()
-	w.decided = 0
-	w.publish(ctx, live.Verdict{Holds: []topology.Hold{failed(bug)}})
+	w.decidedRevision = 0
+	w.publish(ctx, live.Verdict{Holds: []topology.Hold{failureHold(bug)}})
 	return bug
 }
 
-// step runs the program if its view has changed, and commits what may be applied of its output.
-// The error says why an approval was not carried out.
-func (w *worker) step(ctx context.Context, request approval) error {
+// step runs the program if its view has changed, and commits the part of its output that may be applied. The error is only
+// for a user's approval, and says why that was not carried out.
+func (w *programWorker) step(ctx context.Context, request approvalRequest) error {
 	state := w.node.State()
+
 	p, ok := state.Program(w.set)
 	if !ok || p.Applied != w.applied || p.Paused {
-		return changedMeanwhile(w.set)
+		return staleApprovalError(w.set)
 	}
+
 	obs := w.runner.cfg.Observe(state)
 	if !obs.Settled {
-		return changedMeanwhile(w.set)
+		return staleApprovalError(w.set)
 	}
 	if expire, ok := live.Expired(p, obs); ok {
 		_ = w.commit(ctx, topology.Command{SetProgram: &expire}) // the next step tries again
 	}
+
 	op, err := operatorOf(state, p)
 	var why map[intent.Read]string
 	if err == nil {
@@ -140,29 +143,31 @@ func (w *worker) step(ctx context.Context, request approval) error {
 	}
 	if err != nil {
 		w.governor.Forget()
-		w.decided = 0
-		w.publish(ctx, live.Verdict{Holds: []topology.Hold{failed(err)}})
-		return changedMeanwhile(w.set)
+		w.decidedRevision = 0
+		w.publish(ctx, live.Verdict{Holds: []topology.Hold{failureHold(err)}})
+		return staleApprovalError(w.set)
 	}
+
 	if labels, ok := live.ChangedLabels(state, obs, w.last.Output.Reads); ok {
 		_ = w.commit(ctx, topology.Command{RecordLabels: &labels}) // the next step tries again
 	}
-	if r, ok := w.awaited(obs, op.Rights); ok {
+	if r, ok := w.awaitedRead(obs, op.Rights); ok {
 		w.governor.Forget()
 		w.publish(ctx, live.Verdict{Holds: []topology.Hold{{Kind: topology.HoldStarting, Why: live.MissingText(r, why[r])}}})
-		return changedMeanwhile(w.set)
+		return staleApprovalError(w.set)
 	}
-	v, err := w.decide(ctx, op, request)
+
+	v, err := w.decideAndCommit(ctx, op, request)
 	v.Holds = w.withFailedScrape(append(v.Holds, w.missingHolds(why)...))
 	w.publish(ctx, v)
 	return err
 }
 
-func changedMeanwhile(set string) error {
+func staleApprovalError(set string) error {
 	return api.Errorf(api.CodeRejected, "approve live program %s: what waits has changed meanwhile; look at it again with ganglion live show %[1]s", set)
 }
 
-func failed(err error) topology.Hold {
+func failureHold(err error) topology.Hold {
 	if errors.Is(err, errFlips) {
 		return topology.Hold{Kind: topology.HoldFlips, Why: err.Error()}
 	}
@@ -180,12 +185,13 @@ func operatorOf(state *topology.State, p topology.Program) (api.Operator, error)
 	return api.Operator{}, fmt.Errorf("it acts with the rights of %s, whose token was revoked or has expired; apply the program again", p.By)
 }
 
-// maxRounds bounds the runs of one step. A run can find values to read that the next one gets.
+// maxRounds bounds how often one step runs the program. A run can ask for new values, which only the next run gets.
 const maxRounds = 2
 
-// evaluate brings w.last up to date. It returns why values are missing.
-func (w *worker) evaluate(ctx context.Context, state *topology.State, p topology.Program, rights topology.Rights) (why map[intent.Read]string, _ error) {
-	if w.failure != nil && time.Now().Before(w.retry) {
+// evaluate collects the program's values and runs it if its view has changed, which updates w.last. It returns the reason
+// for each missing value.
+func (w *programWorker) evaluate(ctx context.Context, state *topology.State, p topology.Program, rights topology.Rights) (why map[intent.Read]string, _ error) {
+	if w.failure != nil && time.Now().Before(w.retryAt) {
 		return nil, w.failure
 	}
 	for range maxRounds {
@@ -193,25 +199,28 @@ func (w *worker) evaluate(ctx context.Context, state *topology.State, p topology
 		if w.last != nil {
 			reads = w.last.Output.Reads
 		}
+
 		var values live.Measured
-		values, why = w.collector.Collect(ctx, permitted(reads, rights), state, w.runner.cfg.Observe(state))
+		values, why = w.collector.Collect(ctx, permittedReads(reads, rights), state, w.runner.cfg.Observe(state))
 		for r := range values {
 			if why[r] == "" {
 				w.firstRead[r] = time.Time{}
 			}
 		}
+
 		state = w.node.State() // the hosts may have taken a while
 		view := w.runner.View(state, w.runner.cfg.Observe(state), rights)
 		values.AddTo(&view)
-		if w.last != nil && w.failure == nil && live.Hash(live.Restrict(view, reads)) == w.seen {
+		if w.last != nil && w.failure == nil && live.Hash(live.Restrict(view, reads)) == w.viewHash {
 			break
 		}
+
 		if w.failure = w.runOnce(ctx, p, view); w.failure != nil {
-			w.backoff = pause.Doubled(w.backoff, firstRetry, lastRetry)
-			w.retry = time.Now().Add(w.backoff)
+			w.backoff = sleep.Doubled(w.backoff, firstRetry, maxRetry)
+			w.retryAt = time.Now().Add(w.backoff)
 			return nil, w.failure
 		}
-		if w.backoff = 0; slices.Equal(permitted(reads, rights), permitted(w.last.Output.Reads, rights)) {
+		if w.backoff = 0; slices.Equal(permittedReads(reads, rights), permittedReads(w.last.Output.Reads, rights)) {
 			break
 		}
 	}
@@ -219,26 +228,29 @@ func (w *worker) evaluate(ctx context.Context, state *topology.State, p topology
 }
 
 // runOnce runs the program, and keeps its output if that is good.
-func (w *worker) runOnce(ctx context.Context, p topology.Program, view intent.ViewData) (err error) {
+func (w *programWorker) runOnce(ctx context.Context, p topology.Program, view intent.ViewData) (err error) {
 	if w.exe == nil {
 		if w.exe, err = w.runner.load(ctx, p); err != nil {
 			return err
 		}
 	}
+
 	w.runs++
 	out, err := w.exe.run(ctx, view)
 	if err != nil {
 		return err
 	}
+
+	// New output is computed twice, to detect a program that is not deterministic.
 	if sum := live.Sum(out.Intents); w.last == nil || sum != live.Sum(w.last.Output.Intents) {
-		again, err := w.exe.run(ctx, view)
-		if err == nil && live.Sum(again.Intents) != sum {
+		second, err := w.exe.run(ctx, view)
+		if err == nil && live.Sum(second.Intents) != sum {
 			err = errFlips
 		}
 		if err != nil {
 			return err
 		}
-		in, err := live.Pinned(out.Intents, p.Pins, func(digest string) (image.Image, error) { return w.image(ctx, digest) })
+		in, err := live.Pinned(out.Intents, p.Pins, func(digest string) (image.Image, error) { return w.cachedImage(ctx, digest) })
 		if err == nil {
 			in, err = api.CheckIntents(in)
 		}
@@ -247,25 +259,26 @@ func (w *worker) runOnce(ctx context.Context, p topology.Program, view intent.Vi
 		}
 		w.intents = in
 	}
-	out.Pins, out.Sources, w.decided = nil, nil, 0
+
+	out.Pins, out.Sources, w.decidedRevision = nil, nil, 0
 	w.last = &live.Record{View: live.Restrict(view, out.Reads), Output: out}
-	w.seen = live.Hash(w.last.View)
+	w.viewHash = live.Hash(w.last.View)
 	return nil
 }
 
-func (w *worker) image(ctx context.Context, digest string) (im image.Image, err error) {
+func (w *programWorker) cachedImage(ctx context.Context, digest string) (im image.Image, err error) {
 	im, ok := w.images[digest]
 	if !ok {
-		if im, err = w.runner.image(ctx, digest); err == nil {
+		if im, err = w.runner.readImage(ctx, digest); err == nil {
 			w.images[digest] = im
 		}
 	}
 	return im, err
 }
 
-// awaited returns a value that the last run has done without, although it only awaits its first
-// readings. Otherwise each new leader would apply the program's fallback for a moment.
-func (w *worker) awaited(obs topology.Observations, rights topology.Rights) (read intent.Read, found bool) {
+// awaitedRead returns a read for which the last run used its fallback, although the value only awaits its first readings.
+// The output is then held back; otherwise each new leader would apply the program's fallback for a moment.
+func (w *programWorker) awaitedRead(obs topology.Observations, rights topology.Rights) (read intent.Read, found bool) {
 	state, before := w.node.State(), w.firstRead
 	ready := sync.OnceValue(func() map[string]bool {
 		apps := map[string]bool{}
@@ -276,8 +289,9 @@ func (w *worker) awaited(obs topology.Observations, rights topology.Rights) (rea
 		}
 		return apps
 	})
+
 	w.firstRead = map[intent.Read]time.Time{}
-	for _, r := range permitted(w.last.Output.Reads, rights) {
+	for _, r := range permittedReads(w.last.Output.Reads, rights) {
 		since, known := before[r]
 		if _, declared := state.Sense(r.Name); !known {
 			app, _ := state.App(r.App)
@@ -287,22 +301,22 @@ func (w *worker) awaited(obs topology.Observations, rights topology.Rights) (rea
 			}
 			since = time.Now()
 		}
-		if w.firstRead[r] = since; time.Since(since) < missingFor && !slices.Contains(w.last.Output.Missing, r) {
+		if w.firstRead[r] = since; time.Since(since) < missingGrace && !slices.Contains(w.last.Output.Missing, r) {
 			read, found = r, true
 		}
 	}
 	return read, found
 }
 
-// missingHolds returns a hold for each value that the last run lacked.
-func (w *worker) missingHolds(why map[intent.Read]string) (holds []topology.Hold) {
+// missingHolds returns a hold, which is a reason to hold the output back, for each value that the last run lacked.
+func (w *programWorker) missingHolds(why map[intent.Read]string) (holds []topology.Hold) {
 	missing := w.last.Output.Missing
 	if len(missing) == 0 {
-		w.missing = time.Time{}
+		w.missingSince = time.Time{}
 		return nil
 	}
 	kind := topology.HoldStarting
-	if w.missing = cmp.Or(w.missing, time.Now()); time.Since(w.missing) >= missingFor {
+	if w.missingSince = cmp.Or(w.missingSince, time.Now()); time.Since(w.missingSince) >= missingGrace {
 		kind = topology.HoldMissing
 	}
 	for _, r := range missing[:min(len(missing), intent.MaxReasons)] {
@@ -311,49 +325,52 @@ func (w *worker) missingHolds(why map[intent.Read]string) (holds []topology.Hold
 	return holds
 }
 
-// withFailedScrape adds a hold for a scrape that keeps failing, which a program hides if it asks Known.
-func (w *worker) withFailedScrape(holds []topology.Hold) []topology.Hold {
+// withFailedScrape adds a hold for a scrape of metrics that keeps failing. A program that checks its values with Known would
+// otherwise hide that failure.
+func (w *programWorker) withFailedScrape(holds []topology.Hold) []topology.Hold {
 	hold, fails := w.collector.FailedScrape()
 	if !fails {
-		w.scrapeFails = time.Time{}
+		w.scrapeFailingSince = time.Time{}
 		return holds
 	}
 
-	w.scrapeFails = cmp.Or(w.scrapeFails, time.Now())
-	if time.Since(w.scrapeFails) < missingFor || slices.ContainsFunc(holds, func(h topology.Hold) bool { return h.Kind == topology.HoldMissing }) {
+	w.scrapeFailingSince = cmp.Or(w.scrapeFailingSince, time.Now())
+	if time.Since(w.scrapeFailingSince) < missingGrace || slices.ContainsFunc(holds, func(h topology.Hold) bool { return h.Kind == topology.HoldMissing }) {
 		return holds
 	}
 	return append(holds, hold)
 }
 
-// decide commits what may be applied of the last output.
-func (w *worker) decide(ctx context.Context, op api.Operator, request approval) (live.Verdict, error) {
+// decideAndCommit lets the governor decide which part of the last output may be applied, and commits that part.
+func (w *programWorker) decideAndCommit(ctx context.Context, op api.Operator, request approvalRequest) (live.Verdict, error) {
 	state := w.node.State()
 	p, ok := state.Program(w.set)
-	if !ok || p.Applied != w.applied || state.Revision() == w.decided {
-		return live.Verdict{}, changedMeanwhile(w.set)
+	if !ok || p.Applied != w.applied || state.Revision() == w.decidedRevision {
+		return live.Verdict{}, staleApprovalError(w.set)
 	}
 	v := w.governor.Decide(live.Input{
 		State: state, Obs: w.runner.cfg.Observe(state), Program: p, Intents: w.intents, Partial: len(w.last.Output.Missing) > 0,
 		Run: *w.last, HasData: w.runner.HasData(state), Understated: w.collector.Understated,
 		Approved: request.pending, By: request.by,
 	}, time.Now())
+
 	if v.Put == nil {
 		if len(v.Holds) == 0 {
-			w.decided = state.Revision()
+			w.decidedRevision = state.Revision()
 		}
-		return v, changedMeanwhile(w.set)
+		return v, staleApprovalError(w.set)
 	}
-	err := w.apply(ctx, state, op, *v.Put)
+
+	err := w.checkAndCommit(ctx, state, op, *v.Put)
 	if err == nil || errors.Is(err, consensus.ErrUnknownOutcome) {
 		w.governor.Committed(v, time.Now())
 	}
 	switch {
 	case err == nil && v.Put.Live.Decision.ApprovedBy == "":
-		err = changedMeanwhile(w.set)
+		err = staleApprovalError(w.set)
 	case err == nil:
-	case errors.As(err, new(*refusal)):
-		v.Holds = append(v.Holds, failed(err))
+	case errors.As(err, new(*refusedError)):
+		v.Holds = append(v.Holds, failureHold(err))
 		err = api.Errorf(api.CodeRejected, "approve live program %s: %v", w.set, err)
 	default: // the state or the leader has changed
 		v.Holds = append(v.Holds, topology.Hold{Kind: topology.HoldPace, Why: "its change has yet to be committed"})
@@ -361,55 +378,57 @@ func (w *worker) decide(ctx context.Context, op api.Operator, request approval) 
 	return v, err
 }
 
-// refusal is the error of a change that the mesh refuses in its present state.
-type refusal struct{ error }
+// refusedError is the error for a change that the mesh refuses in its present state.
+type refusedError struct{ error }
 
-func (r *refusal) Error() string { return "its output is refused: " + r.error.Error() }
+func (r *refusedError) Error() string { return "its output is refused: " + r.error.Error() }
 
-// apply checks a change as that of a user, and commits it.
-func (w *worker) apply(ctx context.Context, state *topology.State, op api.Operator, put topology.PutIntents) (err error) {
+// checkAndCommit checks a program's change like a user's change, and commits it.
+func (w *programWorker) checkAndCommit(ctx context.Context, state *topology.State, op api.Operator, put topology.PutIntents) (err error) {
 	if err := w.runner.cfg.Permit(op, state, put.Intents); err != nil {
-		return &refusal{err}
+		return &refusedError{err}
 	}
 	if i := slices.IndexFunc(put.Live.Remove, func(key string) bool { return !op.Covers(key) }); i >= 0 {
-		return &refusal{fmt.Errorf("remove %s: operator %s may only %s", put.Live.Remove[i], op.Name, op.Rights)}
+		return &refusedError{fmt.Errorf("remove %s: operator %s may only %s", put.Live.Remove[i], op.Name, op.Rights)}
 	}
 	for _, key := range put.Live.Remove {
 		app, _ := state.App(key)
 		if _, saved := app.Spec.Backup(); saved && op.Scoped() {
-			return &refusal{fmt.Errorf("remove %s, which would end its backup: operator %s may only %s", key, op.Name, op.Rights)}
+			return &refusedError{fmt.Errorf("remove %s, which would end its backup: operator %s may only %s", key, op.Name, op.Rights)}
 		}
 	}
+
 	if put.Far, err = api.Far(put.Intents); err != nil {
-		return &refusal{err}
+		return &refusedError{err}
 	}
 	if why := topology.CheckDependencies(state, put); why != nil {
-		return &refusal{why}
+		return &refusedError{why}
 	}
+
 	put.At = time.Now().Unix()
 	cmd := topology.Command{PutIntents: &put, By: "live/" + w.set}
 	if _, res := state.Apply(state.Revision()+1, cmd); res.Err != nil { // a refusal would otherwise enter the log at each tick
-		return &refusal{res.Err}
+		return &refusedError{res.Err}
 	}
 	put.Live.Decision.Record = w.last.Encode()
 	return w.commit(ctx, cmd)
 }
 
-func (w *worker) commit(ctx context.Context, cmd topology.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, commitTime)
+func (w *programWorker) commit(ctx context.Context, cmd topology.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	res, err := w.node.Apply(ctx, cmd)
 	switch {
 	case errors.Is(err, consensus.ErrNoEncoding), errors.As(err, new(*topology.AboveLevelError)):
-		return &refusal{err}
+		return &refusedError{err}
 	case err == nil && res.Err != nil:
-		return changedMeanwhile(w.set)
+		return staleApprovalError(w.set)
 	}
 	return err
 }
 
-// publish makes a verdict the progress, and logs each kind of trouble when it begins.
-func (w *worker) publish(ctx context.Context, v live.Verdict) {
+// publish stores a verdict as the worker's Progress, and logs each kind of trouble when it begins.
+func (w *programWorker) publish(ctx context.Context, v live.Verdict) {
 	next := Progress{Holds: v.Holds, Pending: v.Pending, Runs: w.runs, Last: w.last}
 	if w.exe != nil {
 		next.Unenforced = w.exe.unenforced()

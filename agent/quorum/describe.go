@@ -7,12 +7,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// describe returns the consequences of a recovery from before to after.
-func (r *Recoverer) describe(before, after *topology.State, c topology.QuorumRecovery) api.QuorumPlan {
+// describePlan returns the consequences of a recovery from before to after.
+func (r *Recoverer) describePlan(before, after *topology.State, c topology.QuorumRecovery) api.QuorumPlan {
 	plan := api.QuorumPlan{
 		Mesh: after.MeshName(), Host: r.cfg.Mesh.Self.Name, Lost: []string{}, Adopted: []topology.Adoption{}, Replaced: []topology.CopyKey{},
 		Stranded: []api.StrandedCopy{}, Leases: []string{}, LostSecrets: []string{},
 	}
+
 	for _, h := range after.Hosts() {
 		plan.Survivors = append(plan.Survivors, h.Name)
 	}
@@ -25,6 +26,7 @@ func (r *Recoverer) describe(before, after *topology.State, c topology.QuorumRec
 			}
 		}
 	}
+
 	for _, app := range after.Apps() {
 		_, backup := app.Spec.Backup()
 		for _, h := range app.Homes {
@@ -32,17 +34,20 @@ func (r *Recoverer) describe(before, after *topology.State, c topology.QuorumRec
 				continue
 			}
 			x := api.StrandedCopy{Copy: topology.CopyKey{App: app.Spec.Name, N: h.N}, Host: h.Host, Backup: backup}
+			x.Elsewhere = app.Spec.HasPeers() || app.DumpsAnotherApp(h)
 			if len(h.Holders) > 0 {
 				x.Mirror = h.Holders[0].Host
 			}
 			plan.Stranded = append(plan.Stranded, x)
 		}
 	}
+
 	for _, l := range after.Leases() {
 		if _, held := after.Host(l.Host); !held && !l.Over {
 			plan.Leases, plan.LeaseWaitMS = append(plan.Leases, l.App), l.Timers.Grace.Milliseconds()
 		}
 	}
+
 	for _, x := range topology.SecretsOf(after).OfUsers() {
 		if v, _ := x.Value(x.Current); !r.cfg.Vault.Readable(v) {
 			plan.LostSecrets = append(plan.LostSecrets, x.Name)

@@ -11,13 +11,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// gossipTime is how long gossip may take to notice that a host has died.
-const gossipTime = 15 * time.Second
+// gossipFailureTime is how long gossip may take to notice that a host has died.
+const gossipFailureTime = 15 * time.Second
 
-// awaitFailure waits until gossip calls none of the named hosts alive. It refuses at once if one answers.
+// awaitFailure waits until gossip sees none of the named hosts alive. It refuses the recovery at once if one of them answers.
 func (r *Recoverer) awaitFailure(ctx context.Context, names []string) error {
 	m := r.cfg.Mesh
 	living := func() []gossip.Member {
@@ -25,16 +25,18 @@ func (r *Recoverer) awaitFailure(ctx context.Context, names []string) error {
 			return h.Status != gossip.StatusAlive || !slices.Contains(names, h.Name)
 		})
 	}
+
 	alive := living()
 	errs := make([]error, len(alive))
-	inTurns(len(alive), func(i int) {
+	forEachInParallel(len(alive), func(i int) {
 		h := alive[i]
 		errs[i] = r.checkSilent(ctx, topology.Host{Name: h.Name, ID: h.Tags[mesh.TagHostID]}, h.Tags[mesh.TagMesh])
 	})
 	if err := cmp.Or(errs...); err != nil {
 		return err
 	}
-	for late := time.After(m.Pace.Stretch(gossipTime)); ; {
+
+	for late := time.After(m.Pace.Stretch(gossipFailureTime)); ; {
 		changed := m.Pool.Changed()
 		var left []string
 		for _, h := range living() {
@@ -46,18 +48,18 @@ func (r *Recoverer) awaitFailure(ctx context.Context, names []string) error {
 		select {
 		case <-changed:
 		case <-late:
-			return refuse("%s still answer gossip; leave them out of --lost, or switch them off", strings.Join(left, ", "))
+			return refusalf("%s still answer gossip; leave them out of --lost, or switch them off", strings.Join(left, ", "))
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-// confirmLost returns the named hosts if the mesh knows them and they do not answer this host.
+// confirmLost returns the named hosts. It fails if the mesh does not know one of them, or if one answers this host.
 func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged *topology.State, names []string) ([]topology.Host, error) {
 	members := mesh.ByName(r.cfg.Mesh.Pool.Members())
 	lost, errs := make([]topology.Host, len(names)), make([]error, len(names))
-	inTurns(len(names), func(i int) {
+	forEachInParallel(len(names), func(i int) {
 		h, enrolled := logged.Host(names[i])
 		if gone, ok := logged.RevokedName(names[i]); !enrolled {
 			h = topology.Host{Name: names[i], ID: members[names[i]].Tags[mesh.TagHostID]}
@@ -66,9 +68,11 @@ func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged
 			}
 		}
 		if h.ID == "" {
-			errs[i] = incompleteError{refuse("there is no host %s in mesh %s (ganglion hosts)", clip.Text(h.Name), logged.MeshName())} // a better log may have it
+			// a more complete log may have the host
+			errs[i] = incompleteError{refusalf("there is no host %s in mesh %s (ganglion hosts)", clip.Text(h.Name), logged.MeshName())}
 			return
 		}
+
 		addr := mesh.MemberOf(members, h).Tags[mesh.TagMesh]
 		if j := slices.IndexFunc(st.Peers, func(p consensus.Peer) bool { return consensus.HostOf(p.ID) == h.ID }); addr == "" && j >= 0 {
 			addr = st.Peers[j].Addr
@@ -81,7 +85,7 @@ func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged
 // checkSilent refuses the recovery if h answers at addr.
 func (r *Recoverer) checkSilent(ctx context.Context, h topology.Host, addr string) error {
 	if h.ID != "" && addr != "" && r.cfg.Mesh.Links.IDAt(ctx, addr) == h.ID {
-		return refuse("host %s answers at %s; leave it out of --lost, or switch it off", h.Name, addr)
+		return refusalf("host %s answers at %s; leave it out of --lost, or switch it off", h.Name, addr)
 	}
 	return nil
 }

@@ -1,6 +1,6 @@
-// Package quorum recovers a mesh that has lost most of its voters for good. It surveys all
-// hosts, and the host with the best log continues as the only voter. The merge itself is
-// topology.State.Recovered. See docs/decisions/0011-recovery-of-a-quorum.md.
+// Package quorum recovers a mesh that has permanently lost most of its voters. It surveys all hosts, and the host with
+// the most complete Raft log continues as the only voter. topology.State.Recovered merges the survey into the state. See
+// docs/decisions/0011-recovery-of-a-quorum.md.
 package quorum
 
 import (
@@ -17,7 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/secrets"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // Config configures a Recoverer. Every field is required.
@@ -25,32 +25,32 @@ type Config struct {
 	Mesh   mesh.Membership
 	Vault  *secrets.Vault
 	Timers topology.Timers
-	Local  func() topology.Survivor // returns what this host runs and stores
+	Local  func() topology.Survivor // returns the copies and data of this host
 	Logger *slog.Logger
 }
 
-// Recoverer is this host's part in recoveries. It is safe for concurrent use.
+// Recoverer carries out quorum recoveries on this host, and answers the surveys of other hosts. It is safe for concurrent use.
 type Recoverer struct {
 	cfg  Config
 	turn chan struct{} // cap 1: a request is being served
 }
 
-// New returns a Recoverer. It has no work of its own.
+// New returns a Recoverer. It starts no goroutine.
 func New(cfg Config) *Recoverer { return &Recoverer{cfg: cfg, turn: make(chan struct{}, 1)} }
 
-// ElsewhereError says that another host has the best log, and has to serve the request.
+// ElsewhereError says that another host has the most complete Raft log, and must serve the request.
 type ElsewhereError struct{ Host, Addr string }
 
 func (e *ElsewhereError) Error() string {
 	return "recover: host " + e.Host + " has a better log; try again"
 }
 
-func refuse(format string, args ...any) error {
+func refusalf(format string, args ...any) error {
 	return api.Errorf(api.CodeRejected, "recover: %s; nothing was changed", fmt.Sprintf(format, args...))
 }
 
-// Recover plans a recovery and, unless the request asks only for the plan, carries it out and waits
-// for this host to lead. It changes nothing before one write, so it can be repeated after any failure.
+// Recover plans a recovery. Unless the request asks only for the plan, it then carries it out and waits until this host
+// leads. It changes nothing before a single write, so it can be repeated after any failure.
 func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by string) (api.QuorumPlan, error) {
 	select {
 	case r.turn <- struct{}{}:
@@ -58,13 +58,14 @@ func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by strin
 	case <-ctx.Done():
 		return api.QuorumPlan{}, ctx.Err()
 	}
+
 	m := r.cfg.Mesh
 	req.Lost = slices.Compact(slices.Sorted(slices.Values(req.Lost)))
 	if slices.Contains(req.Lost, m.Self.Name) {
-		return api.QuorumPlan{}, refuse("host %s answers: it is this host", m.Self.Name)
+		return api.QuorumPlan{}, refusalf("host %s answers: it is this host", m.Self.Name)
 	}
-	for late := time.Now().Add(m.Pace.Stretch(survivorTime)); ; {
-		// The survey comes after this wait, in which a leader without voters steps down and copies change.
+	for late := time.Now().Add(m.Pace.Stretch(findSurvivorsTimeout)); ; {
+		// Wait before the survey: meanwhile, a leader without voters steps down and copies change.
 		if err := r.awaitFailure(ctx, req.Lost); err != nil {
 			return api.QuorumPlan{}, err
 		}
@@ -72,6 +73,7 @@ func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by strin
 		if err != nil {
 			return api.QuorumPlan{}, err
 		}
+
 		plan, err := r.recoverWith(ctx, req, by, answers)
 		incomplete, ok := errors.AsType[incompleteError](err)
 		if !ok {
@@ -80,28 +82,29 @@ func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by strin
 		if time.Now().After(late) {
 			return plan, cmp.Or(r.checkUnheard(ctx, req.Lost, answers), incomplete.error)
 		}
-		if m.Pool.Seek(ctx); !pause.For(ctx, m.Pace.Stretch(surveyPause)) {
+		if m.Pool.Seek(ctx); !sleep.For(ctx, m.Pace.Stretch(surveyPause)) {
 			return plan, ctx.Err()
 		}
 	}
 }
 
-// incompleteError holds a refusal that a later survey could lift.
+// incompleteError is a refusal that may not hold after a later survey, once more hosts answer.
 type incompleteError struct{ error }
 
-// recoverWith is Recover with the answers of one survey.
-func (r *Recoverer) recoverWith(ctx context.Context, req api.QuorumRequest, by string, answers []answer) (api.QuorumPlan, error) {
+// recoverWith makes one attempt of Recover, with the answers of one survey.
+func (r *Recoverer) recoverWith(ctx context.Context, req api.QuorumRequest, by string, answers []surveyAnswer) (api.QuorumPlan, error) {
 	m := r.cfg.Mesh
 	best, node := bestLog(answers), m.Raft.Node()
 	switch {
 	case best.LogEnd == 0:
-		return api.QuorumPlan{}, incompleteError{refuse("no host that answers has the Raft log open (ganglion hosts says if one cannot open it); bring a voter back, or run this command on one; only if all voters are gone for good, return from a backup: ganglion leave --force, then ganglion recover --from REPOSITORY")}
+		return api.QuorumPlan{}, incompleteError{refusalf("no host that answers has the Raft log open (ganglion hosts says if one cannot open it); bring a voter back, or run this command on one; only if all voters are gone for good, return from a backup: ganglion leave --force, then ganglion recover --from REPOSITORY")}
 	case best.Name != m.Self.Name || node == nil:
 		return api.QuorumPlan{}, &ElsewhereError{best.Name, best.addr}
 	}
+
 	st := node.Status()
 	if best.Term == 0 || st.Term == 0 { // it lists no voters yet, which would look like a lost quorum
-		return api.QuorumPlan{}, incompleteError{refuse("the Raft server of host %s is still starting; try again", m.Self.Name)}
+		return api.QuorumPlan{}, incompleteError{refusalf("the Raft server of host %s is still starting; try again", m.Self.Name)}
 	}
 	logged, err := node.Logged()
 	if err != nil {
@@ -110,6 +113,7 @@ func (r *Recoverer) recoverWith(ctx context.Context, req api.QuorumRequest, by s
 	if recoveredWithout(logged, req.Lost) && hasQuorum(st, answers) {
 		return api.QuorumPlan{Mesh: logged.MeshName(), Host: m.Self.Name, Earlier: true}, nil
 	}
+
 	c := topology.QuorumRecovery{Term: best.LogTerm, Index: best.LogEnd, Timers: r.cfg.Timers, By: by, At: time.Now().UnixMilli()}
 	if c.Lost, err = r.confirmLost(ctx, st, logged, req.Lost); err != nil {
 		return api.QuorumPlan{}, err
@@ -120,16 +124,17 @@ func (r *Recoverer) recoverWith(ctx context.Context, req api.QuorumRequest, by s
 	return r.replaceLog(ctx, logged, c, answers, req.Plan)
 }
 
-// removeOnly serves the only voter of a mesh, as when the second host of two is lost. The log is whole,
-// so the hosts are removed by ordinary entries.
+// removeOnly recovers a mesh whose only voter has survived, as when the second of two hosts is lost. The log is
+// complete, so ordinary entries remove the lost hosts.
 func (r *Recoverer) removeOnly(ctx context.Context, node *consensus.Node, c topology.QuorumRecovery, planOnly bool) (api.QuorumPlan, error) {
 	if len(c.Lost) == 0 || node.Status().OtherVoters() {
-		return api.QuorumPlan{}, refuse("most voters of mesh %s answer, so they can elect a leader; to drop a lost host, run ganglion remove HOST --force", r.cfg.Mesh.Self.MeshName())
+		return api.QuorumPlan{}, refusalf("most voters of mesh %s answer, so they can elect a leader; to drop a lost host, run ganglion remove HOST --force", r.cfg.Mesh.Self.MeshName())
 	}
 	before, err := r.cfg.Mesh.Raft.Settled(ctx)
 	if err != nil {
-		return api.QuorumPlan{}, incompleteError{refuse("host %s is the only voter, but does not lead (%v); see its log, and try again", r.cfg.Mesh.Self.Name, err)}
+		return api.QuorumPlan{}, incompleteError{refusalf("host %s is the only voter, but does not lead (%v); see its log, and try again", r.cfg.Mesh.Self.Name, err)}
 	}
+
 	after := before
 	for _, h := range c.Lost {
 		remove := topology.Command{RemoveHost: new(topology.RemoveLost(h)), By: c.By}
@@ -140,34 +145,38 @@ func (r *Recoverer) removeOnly(ctx context.Context, node *consensus.Node, c topo
 			return api.QuorumPlan{}, fmt.Errorf("recover: remove host %s: %w", h.Name, err)
 		}
 	}
-	return r.describe(before, after, c), nil
+	return r.describePlan(before, after, c), nil
 }
 
-// replaceLog merges the answers into the state of this host's log, and continues with the result.
-func (r *Recoverer) replaceLog(ctx context.Context, logged *topology.State, c topology.QuorumRecovery, answers []answer, planOnly bool) (api.QuorumPlan, error) {
+// replaceLog merges the survey's answers into the state from this host's log, and restarts Raft with the result.
+func (r *Recoverer) replaceLog(ctx context.Context, logged *topology.State, c topology.QuorumRecovery, answers []surveyAnswer, planOnly bool) (api.QuorumPlan, error) {
 	m := r.cfg.Mesh
 	var term uint64
 	for _, a := range answers {
 		c.Survivors, term = append(c.Survivors, a.Survivor), max(term, a.Term, a.Assignments.Term)
 	}
+
 	next, adopted, err := logged.Recovered(c)
 	if why, ok := errors.AsType[*topology.Rejected](err); ok && why.Kind == topology.RejectConflict {
-		return api.QuorumPlan{}, incompleteError{refuse("%v", err)}
+		return api.QuorumPlan{}, incompleteError{refusalf("%v", err)}
 	} else if err != nil {
-		return api.QuorumPlan{}, refuse("%v", err)
+		return api.QuorumPlan{}, refusalf("%v", err)
 	}
-	// Only the servers of the old configuration share keys. Those of the lost hosts fail, as expected.
+
+	// Fetch the keys of secrets now, because only servers of the old configuration share them. The lost hosts fail, as
+	// expected.
 	_ = r.cfg.Vault.Fetch(ctx, topology.SecretsOf(next).Keys())
-	plan := r.describe(logged, next, c)
+	plan := r.describePlan(logged, next, c)
 	plan.Adopted = append(plan.Adopted, adopted...)
 	if planOnly {
 		return plan, nil
 	}
+
 	if err := m.Raft.Recover(ctx, next, term); err != nil {
 		return plan, fmt.Errorf("recover on host %s: %w; run the command again", m.Self.Name, err)
 	}
 	r.cfg.Logger.Warn("the mesh was recovered; this host is its only voter", "lost", plan.Lost, "era", next.Era(), "by", c.By)
-	return plan, r.awaitOffice(ctx)
+	return plan, r.awaitLeadership(ctx)
 }
 
 // recoveredWithout reports whether a recovery has removed all of the named hosts. It is false for no name.
@@ -180,23 +189,23 @@ func recoveredWithout(s *topology.State, names []string) bool {
 }
 
 // hasQuorum reports whether the hosts that answer have a leader, or enough voters to elect one.
-func hasQuorum(st consensus.Status, answers []answer) bool {
+func hasQuorum(st consensus.Status, answers []surveyAnswer) bool {
 	voters, present := 0, 0
 	for _, p := range st.Peers {
 		if p.Voter {
 			voters++
-			if slices.ContainsFunc(answers, func(a answer) bool { return a.Server == p.ID }) {
+			if slices.ContainsFunc(answers, func(a surveyAnswer) bool { return a.Server == p.ID }) {
 				present++
 			}
 		}
 	}
-	return 2*present > voters || slices.ContainsFunc(answers, func(a answer) bool {
+	return 2*present > voters || slices.ContainsFunc(answers, func(a surveyAnswer) bool {
 		return a.Leads && topology.Recoveries(a.LogEnd) == topology.Recoveries(st.LogEnd)
 	})
 }
 
-// awaitOffice waits until this host's server commits entries.
-func (r *Recoverer) awaitOffice(ctx context.Context) error {
+// awaitLeadership waits until this host's Raft server leads and commits entries.
+func (r *Recoverer) awaitLeadership(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Mesh.Pace.Stretch(mesh.LeaderTimeout))
 	defer cancel()
 	for {
@@ -204,7 +213,7 @@ func (r *Recoverer) awaitOffice(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		if !pause.For(ctx, 100*time.Millisecond) {
+		if !sleep.For(ctx, 100*time.Millisecond) {
 			return errors.Join(api.Errorf(api.CodeUnknown, "recover: the log of host %s is replaced, but the host does not lead yet; see its log, and run the command again", r.cfg.Mesh.Self.Name), err)
 		}
 	}

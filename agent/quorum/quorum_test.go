@@ -21,12 +21,12 @@ import (
 // recovered is the first index after a recovery.
 const recovered = 1 << 32
 
-func logOf(name string, term, end uint64, leads bool) answer {
-	return answer{Survey: api.Survey{Survivor: topology.Survivor{Name: name}, Server: name, LogTerm: term, LogEnd: end, Leads: leads}}
+func logOf(name string, term, end uint64, leads bool) surveyAnswer {
+	return surveyAnswer{Survey: api.Survey{Survivor: topology.Survivor{Name: name}, Server: name, LogTerm: term, LogEnd: end, Leads: leads}}
 }
 
 func TestBestLog(t *testing.T) {
-	for why, answers := range map[string][]answer{
+	for why, answers := range map[string][]surveyAnswer{
 		"it is longer":         {logOf("a", 2, 10, false), logOf("best", 2, 11, false)},
 		"its term is later":    {logOf("a", 2, 99, false), logOf("best", 3, 11, false)},
 		"it was recovered":     {logOf("a", 9, 99, true), logOf("best", 3, recovered, false)},
@@ -43,7 +43,7 @@ func TestBestLog(t *testing.T) {
 func TestHasQuorum(t *testing.T) {
 	st := consensus.Status{LogEnd: recovered, Peers: []consensus.Peer{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "c", Voter: true}, {ID: "d"}}}
 	for name, c := range map[string]struct {
-		other answer
+		other surveyAnswer
 		want  bool
 	}{
 		"two voters of three":        {logOf("b", 1, recovered, false), true},
@@ -51,7 +51,7 @@ func TestHasQuorum(t *testing.T) {
 		"a leader that is not known": {logOf("e", 1, recovered+5, true), true},
 		"a leader of the lost log":   {logOf("e", 1, 5, true), false},
 	} {
-		if got := hasQuorum(st, []answer{logOf("a", 1, recovered, false), c.other}); got != c.want {
+		if got := hasQuorum(st, []surveyAnswer{logOf("a", 1, recovered, false), c.other}); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}
@@ -69,6 +69,9 @@ func TestPlanOfARecovery(t *testing.T) {
 		return topologytest.NewApp(name, 1, func(a *intent.App) { a.Place.Host, a.Volumes = "lost", volumes })
 	}
 	w.Put(app("web", nil), app("db", map[string]intent.Volume{"data": {Mirror: &intent.Mirror{}}}), app("files", map[string]intent.Volume{"data": {}}))
+	cluster := app("kv", map[string]intent.Volume{"data": {}})
+	cluster.Ports = map[string]intent.Port{"peer": {Static: 2380, Peers: true}}
+	w.Put(cluster)
 	for range 2 { // placements, then holders
 		for _, c := range planner.Decide(w.State, obs).Commands {
 			w.Must(c)
@@ -80,8 +83,9 @@ func TestPlanOfARecovery(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	plan := New(Config{Mesh: mesh.Membership{Self: &mesh.Self{Name: "kept"}}}).describe(w.State, after, c)
+	plan := New(Config{Mesh: mesh.Membership{Self: &mesh.Self{Name: "kept"}}}).describePlan(w.State, after, c)
 	stranded := []api.StrandedCopy{{Copy: topology.CopyKey{App: "db"}, Host: "lost", Mirror: "kept"}, {Copy: topology.CopyKey{App: "files"}, Host: "lost"}}
+	stranded = append(stranded, api.StrandedCopy{Copy: topology.CopyKey{App: "kv"}, Host: "lost", Elsewhere: true})
 	if !reflect.DeepEqual(plan.Stranded, stranded) || !reflect.DeepEqual(plan.Replaced, []topology.CopyKey{{App: "web"}}) {
 		t.Errorf("%+v", plan)
 	}
@@ -103,10 +107,10 @@ func TestOwnHostCannotBeLost(t *testing.T) {
 func TestSurveyAsksABoundedNumberAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sum atomic.Int64
-		const n = 2*surveyAtOne + 1
+		const n = 2*maxParallelSurveys + 1
 		begun := time.Now()
-		inTurns(n, func(i int) { time.Sleep(surveyTime); sum.Add(int64(i) + 1) })
-		if took := time.Since(begun); took != 3*surveyTime || sum.Load() != n*(n+1)/2 {
+		forEachInParallel(n, func(i int) { time.Sleep(surveyTimeout); sum.Add(int64(i) + 1) })
+		if took := time.Since(begun); took != 3*surveyTimeout || sum.Load() != n*(n+1)/2 {
 			t.Errorf("took %v, with the sum %d", took, sum.Load())
 		}
 	})

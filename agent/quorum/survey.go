@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	surveyTime  = 5 * time.Second // for the answer of one host
-	surveyAtOne = 64              // hosts that are asked at once
+	surveyTimeout      = 5 * time.Second // for the answer of one host
+	maxParallelSurveys = 64              // hosts that are asked at once
 
-	survivorTime = 2 * gossipTime // for gossip to find the survivors, after a partition or a restart
-	surveyPause  = time.Second    // between two surveys in that time
+	findSurvivorsTimeout = 2 * gossipFailureTime // for gossip to find the survivors, after a partition or a restart
+	surveyPause          = time.Second           // between two surveys in that time
 )
 
-// Survey returns this host's answer.
+// Survey returns this host's answer to a recovery's survey: its copies, and the position of its Raft log.
 func (r *Recoverer) Survey() (api.Survey, error) {
 	self := r.cfg.Mesh.Self
 	s := api.Survey{Survivor: r.cfg.Local()}
@@ -38,28 +38,29 @@ func (r *Recoverer) Survey() (api.Survey, error) {
 	return s, err
 }
 
-// answer is the survey of a host with its mesh address.
-type answer struct {
+// surveyAnswer is a host's answer to the survey, with the host's mesh address.
+type surveyAnswer struct {
 	api.Survey
 	addr string
 }
 
-// surveyAll returns the answers of all hosts that gossip calls alive and that are not named lost, by
-// name. A silent host is left out.
-func (r *Recoverer) surveyAll(ctx context.Context, lost []string) ([]answer, error) {
+// surveyAll surveys all hosts that gossip sees alive, except those in lost, and returns the answers sorted by name. It
+// omits hosts that do not answer.
+func (r *Recoverer) surveyAll(ctx context.Context, lost []string) ([]surveyAnswer, error) {
 	m := r.cfg.Mesh
 	own, err := r.Survey()
 	if err != nil {
 		return nil, err
 	}
+
 	others := slices.DeleteFunc(slices.Clone(m.Pool.Members()), func(h gossip.Member) bool {
 		return h.Status != gossip.StatusAlive || h.Name == m.Self.Name || slices.Contains(lost, h.Name)
 	})
-	answers, errs := make([]answer, len(others)), make([]error, len(others))
-	inTurns(len(others), func(i int) {
-		ctx, cancel := context.WithTimeout(ctx, m.Pace.Stretch(surveyTime))
+	answers, errs := make([]surveyAnswer, len(others)), make([]error, len(others))
+	forEachInParallel(len(others), func(i int) {
+		ctx, cancel := context.WithTimeout(ctx, m.Pace.Stretch(surveyTimeout))
 		defer cancel()
-		a := answer{addr: others[i].Tags[mesh.TagMesh]}
+		a := surveyAnswer{addr: others[i].Tags[mesh.TagMesh]}
 		errs[i] = m.Links.To(others[i]).Get(ctx, "/v1/local/survey", nil, &a.Survey)
 		if mesh.IsWorker(others[i]) { // it has no log, and the connection has proved its id
 			a.Survey, errs[i] = api.Survey{Survivor: a.Survivor}, nil
@@ -69,37 +70,39 @@ func (r *Recoverer) surveyAll(ctx context.Context, lost []string) ([]answer, err
 			answers[i] = a
 		}
 	})
+
 	for i, err := range errs {
 		if api.CodeOf(err) == api.CodeNotFound {
-			return nil, refuse("host %s runs an earlier release; upgrade its package, and try again", others[i].Name)
+			return nil, refusalf("host %s runs an earlier release; upgrade its package, and try again", others[i].Name)
 		}
 	}
-	answers = append(slices.DeleteFunc(answers, func(a answer) bool { return a.Name == "" }), answer{own, m.Self.Addr()})
-	slices.SortFunc(answers, func(a, b answer) int { return cmp.Compare(a.Name, b.Name) })
+
+	answers = append(slices.DeleteFunc(answers, func(a surveyAnswer) bool { return a.Name == "" }), surveyAnswer{own, m.Self.Addr()})
+	slices.SortFunc(answers, func(a, b surveyAnswer) int { return cmp.Compare(a.Name, b.Name) })
 	return answers, ctx.Err()
 }
 
-// checkUnheard refuses the recovery if a host runs that is neither named lost nor among the answers.
-// Any other refusal would advise giving up that host or its log.
-func (r *Recoverer) checkUnheard(ctx context.Context, lost []string, answers []answer) error {
+// checkUnheard refuses the recovery if a host is running that is neither in lost nor among the answers. This error takes
+// precedence, because any other would advise giving up that host or its log.
+func (r *Recoverer) checkUnheard(ctx context.Context, lost []string, answers []surveyAnswer) error {
 	members := r.cfg.Mesh.Pool.Members()
 	errs := make([]error, len(members))
-	inTurns(len(members), func(i int) {
+	forEachInParallel(len(members), func(i int) {
 		h := members[i]
-		if h.Status == gossip.StatusLeft || slices.Contains(lost, h.Name) || slices.ContainsFunc(answers, func(a answer) bool { return a.Name == h.Name }) {
+		if h.Status == gossip.StatusLeft || slices.Contains(lost, h.Name) || slices.ContainsFunc(answers, func(a surveyAnswer) bool { return a.Name == h.Name }) {
 			return
 		}
 		if h.Status == gossip.StatusAlive || r.checkSilent(ctx, topology.Host{ID: h.Tags[mesh.TagHostID]}, h.Tags[mesh.TagMesh]) != nil {
-			errs[i] = refuse("host %s runs, but does not answer %s on both its gossip port and its mesh port; check the network and its log, and try again", h.Name, r.cfg.Mesh.Self.Name)
+			errs[i] = refusalf("host %s runs, but does not answer %s on both its gossip port and its mesh port; check the network and its log, and try again", h.Name, r.cfg.Mesh.Self.Name)
 		}
 	})
 	return cmp.Or(errs...)
 }
 
-// inTurns calls do with each number below n, for surveyAtOne of them at once.
-func inTurns(n int, do func(int)) {
+// forEachInParallel calls do with each number below n, with at most maxParallelSurveys calls at once.
+func forEachInParallel(n int, do func(int)) {
 	var calls sync.WaitGroup
-	slots := make(chan struct{}, surveyAtOne)
+	slots := make(chan struct{}, maxParallelSurveys)
 	for i := range n {
 		slots <- struct{}{}
 		calls.Go(func() {
@@ -112,14 +115,14 @@ func inTurns(n int, do func(int)) {
 
 // bestLog returns the host whose log is the most complete, by the rule of Raft's elections. Of
 // equal ones it returns the first.
-func bestLog(answers []answer) answer {
-	end := func(a answer) uint64 {
+func bestLog(answers []surveyAnswer) surveyAnswer {
+	end := func(a surveyAnswer) uint64 {
 		if a.Leads { // its log grows while the hosts answer
 			return math.MaxUint64
 		}
 		return a.LogEnd
 	}
-	return slices.MaxFunc(answers, func(a, b answer) int {
+	return slices.MaxFunc(answers, func(a, b surveyAnswer) int {
 		return cmp.Or(
 			cmp.Compare(topology.Recoveries(a.LogEnd), topology.Recoveries(b.LogEnd)),
 			cmp.Compare(a.LogTerm, b.LogTerm), cmp.Compare(end(a), end(b)))

@@ -5,14 +5,14 @@ import (
 	"slices"
 )
 
-// Finding says that a port is closed to a host.
+// Finding says that a port is blocked for one host, inbound or outbound.
 type Finding struct {
 	Host string
 	Port Port
-	Out  bool // the host cannot reach that port of others; else others cannot reach its own
-	// From are the hosts that do not reach it; of an Out finding, those it does not reach.
+	Out  bool // true: the host cannot reach that port on others; false: others cannot reach the host's port
+	// From lists the hosts that cannot reach Host. With Out, it lists the hosts that Host cannot reach.
 	From []string
-	// Some says that other hosts do reach it.
+	// Some says that some other hosts do reach Host's port.
 	Some bool
 }
 
@@ -23,95 +23,98 @@ func Diagnose(ring Ring, results map[string]Result) []Finding {
 		return nil
 	}
 	var out []Finding
-	all := attempts(ring, results)
-	for _, p := range ports {
-		out = append(out, closed(p, all[p], results)...)
+	all := attemptsByPort(ring, results)
+	for _, p := range allPorts {
+		out = append(out, diagnosePort(p, all[p], results)...)
 	}
 	return out
 }
 
-// attempt is one try of a port whose outcome is known.
-type attempt struct {
+// probeAttempt is one host's probe of another host's port, with a known outcome.
+type probeAttempt struct {
 	from, to string
 	missed   bool
 }
 
-func attempts(ring Ring, results map[string]Result) map[Port][]attempt {
-	out := map[Port][]attempt{}
+func attemptsByPort(ring Ring, results map[string]Result) map[Port][]probeAttempt {
+	out := map[Port][]probeAttempt{}
 	for _, from := range slices.Sorted(maps.Keys(results)) {
 		res := results[from]
 		for _, t := range ring.Tries(from) {
 			if !slices.Contains(res.Untried, t) {
-				out[t.Port] = append(out[t.Port], attempt{from, t.Host, slices.Contains(res.Missed, t)})
+				out[t.Port] = append(out[t.Port], probeAttempt{from, t.Host, slices.Contains(res.Missed, t)})
 			}
 		}
 	}
 	return out
 }
 
-// blame collects findings about one port.
-type blame struct {
+// portFindings collects the findings about one port, by host and direction.
+type portFindings struct {
 	port            Port
 	inward, outward map[string]*Finding
 }
 
-func (b *blame) add(out bool, host, other string) {
+func (b *portFindings) add(outbound bool, host, other string) {
 	m := b.inward
-	if out {
+	if outbound {
 		m = b.outward
 	}
 	if m[host] == nil {
-		m[host] = &Finding{Host: host, Port: b.port, Out: out}
+		m[host] = &Finding{Host: host, Port: b.port, Out: outbound}
 	}
 	if f := m[host]; !slices.Contains(f.From, other) {
 		f.From = append(f.From, other)
 	}
 }
 
-// closed explains the attempts at one port. A host is closed outwards if it reaches no target
-// although others reach one of them. Any other miss counts against the target.
-func closed(p Port, all []attempt, results map[string]Result) []Finding {
-	b := blame{port: p, inward: map[string]*Finding{}, outward: map[string]*Finding{}}
+// diagnosePort turns the attempts at one port into findings. A host's outbound traffic counts as blocked if it reaches no
+// target although other hosts reach one of them. Any other failed attempt counts against its target.
+func diagnosePort(p Port, all []probeAttempt, results map[string]Result) []Finding {
+	b := portFindings{port: p, inward: map[string]*Finding{}, outward: map[string]*Finding{}}
 	if p == GossipUDP {
-		all = b.deaf(all, results)
+		all = b.attributeToHostsWithoutUDP(all, results)
 	}
+
 	reached, reaches := map[string]bool{}, map[string]bool{}
 	for _, a := range all {
 		if !a.missed {
 			reached[a.to], reaches[a.from] = true, true
 		}
 	}
-	shut := map[string]bool{}
+	blockedOutbound := map[string]bool{}
 	for _, a := range all {
 		if !reaches[a.from] && reached[a.to] {
-			shut[a.from] = true
+			blockedOutbound[a.from] = true
 		}
 	}
+
 	for _, a := range all {
 		if a.missed {
-			b.add(shut[a.from], pick(shut[a.from], a.from, a.to), pick(shut[a.from], a.to, a.from))
+			b.add(blockedOutbound[a.from], firstIf(blockedOutbound[a.from], a.from, a.to), firstIf(blockedOutbound[a.from], a.to, a.from))
 		}
 	}
+
 	for host, f := range b.inward {
 		f.Some = reached[host]
-		// A UDP answer needs an open outward path.
+		// A UDP reply needs an open outbound path, so a blocked outbound path explains the inbound failure too.
 		if p == GossipUDP && b.outward[host] != nil {
 			delete(b.inward, host)
 		}
 	}
-	return append(sorted(b.inward), sorted(b.outward)...)
+	return append(sortedFindings(b.inward), sortedFindings(b.outward)...)
 }
 
-func pick(first bool, a, b string) string {
+func firstIf(first bool, a, b string) string {
 	if first {
 		return a
 	}
 	return b
 }
 
-// deaf explains the failed pings from and to hosts that report receiving no UDP. It returns the
-// other attempts.
-func (b *blame) deaf(all []attempt, results map[string]Result) (rest []attempt) {
+// attributeToHostsWithoutUDP attributes failed UDP pings from and to hosts that report receiving no UDP to those hosts. It
+// returns the remaining attempts.
+func (b *portFindings) attributeToHostsWithoutUDP(all []probeAttempt, results map[string]Result) (rest []probeAttempt) {
 	for _, a := range all {
 		from, to := results[a.from].Deaf, results[a.to].Deaf
 		if a.missed && to {
@@ -127,7 +130,7 @@ func (b *blame) deaf(all []attempt, results map[string]Result) (rest []attempt) 
 	return rest
 }
 
-func sorted(m map[string]*Finding) (out []Finding) {
+func sortedFindings(m map[string]*Finding) (out []Finding) {
 	for _, host := range slices.Sorted(maps.Keys(m)) {
 		slices.Sort(m[host].From)
 		out = append(out, *m[host])

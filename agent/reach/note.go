@@ -21,16 +21,16 @@ func Notes(findings []Finding, number func(host string, p Port) int) map[string]
 				rest = append(rest, f)
 			}
 		}
-		notes[first.Host] = append(notes[first.Host], sentence(same, number))
+		notes[first.Host] = append(notes[first.Host], describeFindings(same, number))
 		findings = rest
 	}
 	return notes
 }
 
-// sentence describes findings of one kind about one host.
-func sentence(list []Finding, number func(string, Port) int) string {
+// describeFindings returns one sentence with a remedy for findings of one kind about one host.
+func describeFindings(list []Finding, portNumber func(string, Port) int) string {
 	f := list[0]
-	ports, it := portText(list, number)
+	ports, it := portText(list, portNumber)
 	var others []string
 	for _, f := range list {
 		others = append(others, f.From...)
@@ -46,8 +46,8 @@ func sentence(list []Finding, number func(string, Port) int) string {
 	return fmt.Sprintf("%s cannot be reached at %s from %s: open %s in its firewall", f.Host, ports, names, it)
 }
 
-// portText names the ports of findings, and the pronoun for them.
-func portText(list []Finding, number func(string, Port) int) (text, it string) {
+// portText returns the ports of findings as text, and the matching pronoun ("it" or "them").
+func portText(list []Finding, portNumber func(string, Port) int) (text, it string) {
 	protocols := map[int][]string{}
 	var numbers []int
 	for _, f := range list {
@@ -58,12 +58,13 @@ func portText(list []Finding, number func(string, Port) int) (text, it string) {
 		if f.Port == GossipUDP {
 			protocol = "UDP"
 		}
-		n := number(host, f.Port)
+		n := portNumber(host, f.Port)
 		if protocols[n] == nil {
 			numbers = append(numbers, n)
 		}
 		protocols[n] = append(protocols[n], protocol)
 	}
+
 	slices.Sort(numbers)
 	var parts []string
 	for _, n := range numbers {
@@ -75,8 +76,8 @@ func portText(list []Finding, number func(string, Port) int) (text, it string) {
 	return "ports " + strings.Join(parts, ", "), "them"
 }
 
-// PathNotes describes the broken paths in the reports of hosts, by the host at their end. A host that
-// is unreachable itself gets the only note about its paths. linkPort is the UDP port of the link.
+// PathNotes describes the broken paths in the hosts' reports, keyed by path. If a reporting host is unreachable itself, the
+// failures that it sees are taken as its own fault and left out. linkPort is the UDP port of the overlay link.
 func (q Inquiry) PathNotes(reports map[string][]PathReport, linkPort int) map[Path]string {
 	from := map[Path][]string{}
 	for _, witness := range slices.Sorted(maps.Keys(reports)) {
@@ -84,7 +85,7 @@ func (q Inquiry) PathNotes(reports map[string][]PathReport, linkPort int) map[Pa
 			return slices.ContainsFunc(reports[witness], func(r PathReport) bool { return r.Path == p && r.Broken() })
 		}
 		for _, r := range reports[witness] {
-			// A wider fault explains a narrower one.
+			// A fault of a whole host or link explains the faults of the narrower paths within it.
 			explained := r.Port.IsValid() && broken(r.Whole()) || r.Link && broken(Path{Host: r.Host})
 			ownFault := q.OfPath(Path{Host: witness, Link: r.Link}) == Unreachable && q.OfPath(r.Whole()) != Unreachable
 			if r.Broken() && !explained && !ownFault {

@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// Path is a way from one host to the copies of another. A host probes a path only while it has a
-// reason to doubt it, so a healthy mesh sends nothing.
+// Path is a network route from one host to the copies of another. A host probes a path only after something has failed on
+// it, so a healthy mesh sends no such probes.
 type Path struct {
 	Host string `json:"host"`
-	Link bool   `json:"link,omitempty"` // through the link of own networks; else to the host's address
-	// Port narrows the path to one port of a copy, which a firewall may close alone.
+	Link bool   `json:"link,omitempty"` // through the overlay link for copies with their own network; else to the host's address
+	// Port narrows the path to one port of a copy, because a firewall may block a single port.
 	Port netip.AddrPort `json:"port,omitzero"`
 }
 
-// Whole returns the path to all copies of the same host and network.
+// Whole returns p without its port: the path to all copies of the same host and network.
 func (p Path) Whole() Path { return Path{Host: p.Host, Link: p.Link} }
 
 // Compare orders paths by host.
@@ -38,9 +38,9 @@ type PathState string
 const (
 	PathOpen      PathState = "open"
 	PathDoubted   PathState = "doubted"   // one probe has got no answer
-	PathSilent    PathState = "silent"    // two in a row have not
-	PathReturning PathState = "returning" // it answers again, but not for long enough
-	PathFlapping  PathState = "flapping"  // likewise, and it has fallen silent again and again
+	PathSilent    PathState = "silent"    // two consecutive probes have got no answer
+	PathReturning PathState = "returning" // the path answers again, but has not done so for long enough
+	PathFlapping  PathState = "flapping"  // like PathReturning, after repeated outages
 )
 
 // Fails reports whether the path has just failed a probe, or keeps failing.
@@ -50,33 +50,34 @@ func (s PathState) Fails() bool { return s == PathDoubted || s == PathSilent || 
 type PathReport struct {
 	Path
 	State   PathState `json:"state"`
-	Relapse bool      `json:"relapse,omitempty"` // it has fallen silent more than once
+	Relapse bool      `json:"relapse,omitempty"` // the path has had more than one outage
 }
 
-// Broken reports whether a person should hear of the path.
+// Broken reports whether the path's state should be shown to the operator as a fault.
 func (r PathReport) Broken() bool {
 	return r.State == PathSilent || r.Relapse && r.State != PathOpen
 }
 
 const (
-	// MaxPaths bounds the paths that a host follows. With more faults than that, the host itself is cut off.
+	// MaxPaths bounds the number of paths that a host monitors. With more faults than that, the host itself is cut off.
 	MaxPaths = 64
 
 	probeEvery   = 2 * time.Second // from the start of one probe of a path to the next
 	silentMisses = 2
 
-	// A path that answers again stays out of use for firstHold. The time doubles with each outage that
-	// begins within relapseWithin of the last one's end.
-	firstHold     = 10 * time.Second
-	longestHold   = 80 * time.Second
-	relapseWithin = time.Minute
-	flappingFrom  = 3 // outages
+	// A path that answers again stays out of use for firstHold. That time doubles with each outage that begins within
+	// relapseWithin of the end of the previous one.
+	firstHold       = 10 * time.Second
+	longestHold     = 80 * time.Second
+	relapseWithin   = time.Minute
+	flappingOutages = 3 // number of outages from which a path counts as flapping
 
-	// askLasts is how long a path that the leader has asked about is reported although it is open.
-	askLasts = 45 * time.Second
+	// leaderRequestTTL is how long after the leader has asked about a path the host reports it even if it is open.
+	leaderRequestTTL = 45 * time.Second
 )
 
-// Paths records the paths that one host doubts. It is pure. The zero value is ready.
+// Paths tracks the state of the paths that one host suspects, and decides when to probe them. It does no I/O. The zero value
+// is ready.
 type Paths struct {
 	records map[Path]*pathRecord
 }
@@ -87,18 +88,18 @@ type pathRecord struct {
 	begun    time.Time // of the last probe
 	asked    time.Time // when the leader last asked
 	answered time.Time // the last answer; zero: none yet
-	misses   int       // in a row
+	misses   int       // consecutive unanswered probes
 
-	outages int
-	returns time.Time // when a path that answers is used again; zero: it is silent, or has never been
+	outages  int
+	usableAt time.Time // when a path that answers again may be used; zero if it has never come back from an outage
 }
 
 func (r *pathRecord) state(now time.Time) PathState {
-	held := now.Before(r.returns)
+	held := now.Before(r.usableAt)
 	switch {
 	case r.misses >= silentMisses:
 		return PathSilent
-	case held && r.outages >= flappingFrom:
+	case held && r.outages >= flappingOutages:
 		return PathFlapping
 	case held:
 		return PathReturning
@@ -110,31 +111,36 @@ func (r *pathRecord) state(now time.Time) PathState {
 	return PathOpen
 }
 
-// watched reports whether the path needs further probes.
-func (r *pathRecord) watched(now time.Time) bool {
-	return r.wanted || r.misses > 0 || now.Before(r.returns)
+// needsProbes reports whether the path needs further probes.
+func (r *pathRecord) needsProbes(now time.Time) bool {
+	return r.wanted || r.misses > 0 || now.Before(r.usableAt)
 }
 
-// Doubt makes a probe of a path due, because something has failed on it.
+// Doubt schedules a probe of a path, because something has failed on it.
 func (b *Paths) Doubt(p Path) {
-	if r := b.record(p); r != nil {
+	if r := b.recordFor(p); r != nil {
 		r.wanted = true
+	}
+
+	// The link runs over the path to the host. Without this probe, a cut would pass for a closed port of the link.
+	if p.Link {
+		b.Doubt(Path{Host: p.Host})
 	}
 }
 
-// Ask is Doubt at the request of the leader, which also wants to hear that the path is open.
+// Ask schedules a probe of a path at the leader's request. Unlike after Doubt, the path is then reported even if it is open.
 func (b *Paths) Ask(p Path, now time.Time) {
-	r := b.record(p)
+	r := b.recordFor(p)
 	if r == nil {
 		return
 	}
-	if now.Sub(r.asked) >= askLasts && !r.watched(now) {
-		r.answered = time.Time{} // that answer is older than the doubt
+	if now.Sub(r.asked) >= leaderRequestTTL && !r.needsProbes(now) {
+		r.answered = time.Time{} // the old answer predates the leader's request
 	}
 	r.wanted, r.asked = true, now
 }
 
-func (b *Paths) record(p Path) *pathRecord {
+func (b *Paths) recordFor(p Path) *pathRecord {
 	if b.records == nil {
 		b.records = map[Path]*pathRecord{}
 	}
@@ -147,10 +153,10 @@ func (b *Paths) record(p Path) *pathRecord {
 // Due returns the paths to probe now. The caller must pass each outcome to Note.
 func (b *Paths) Due(now time.Time) (due []Path) {
 	for p, r := range b.records {
-		// While a whole path fails, its ports would only repeat that.
+		// While the path to a whole host fails, probes of its single ports would add nothing.
 		whole := b.records[p.Whole()]
 		waits := whole != nil && whole != r && whole.misses > 0
-		if r.watched(now) && !r.probing && !waits && now.Sub(r.begun) >= probeEvery-slack {
+		if r.needsProbes(now) && !r.probing && !waits && now.Sub(r.begun) >= probeEvery-batchWindow {
 			r.wanted, r.probing, r.begun = false, true, now
 			due = append(due, p)
 		}
@@ -169,25 +175,25 @@ func (b *Paths) Note(p Path, answered bool, now time.Time) {
 
 	if answered {
 		if r.misses >= silentMisses {
-			r.returns = now.Add(min(firstHold<<min(r.outages-1, 8), longestHold))
+			r.usableAt = now.Add(min(firstHold<<min(r.outages-1, 8), longestHold))
 		}
 		r.misses, r.answered = 0, now
 		return
 	}
 	if r.misses++; r.misses == silentMisses {
-		if now.Sub(r.returns) >= relapseWithin {
+		if now.Sub(r.usableAt) >= relapseWithin {
 			r.outages = 0
 		}
 		r.outages++
 	}
 }
 
-// Forget drops the paths that need no record any more, and those for which gone returns true. asked is
-// set for a path that the leader has asked about lately.
+// Forget drops the paths that no longer need a record, and those for which gone returns true. gone's argument asked says
+// whether the leader has recently asked about the path.
 func (b *Paths) Forget(now time.Time, gone func(p Path, asked bool) bool) {
 	maps.DeleteFunc(b.records, func(p Path, r *pathRecord) bool {
-		asked := now.Sub(r.asked) < askLasts
-		over := !r.probing && !r.watched(now) && !asked && now.Sub(r.returns) >= relapseWithin
+		asked := now.Sub(r.asked) < leaderRequestTTL
+		over := !r.probing && !r.needsProbes(now) && !asked && now.Sub(r.usableAt) >= relapseWithin
 		return over || gone(p, asked)
 	})
 }
@@ -199,7 +205,7 @@ func (b *Paths) Len() int { return len(b.records) }
 func (b *Paths) Reports(now time.Time) (list []PathReport) {
 	for p, r := range b.records {
 		state := r.state(now)
-		if state == PathOpen && now.Sub(r.asked) < askLasts || state != PathOpen && state != "" {
+		if state == PathOpen && now.Sub(r.asked) < leaderRequestTTL || state != PathOpen && state != "" {
 			list = append(list, PathReport{p, state, r.outages > 1 && state != PathOpen})
 		}
 	}

@@ -3,6 +3,7 @@ package reach
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 )
@@ -44,7 +45,7 @@ func TestPathThatAnswersIsProbedOnce(t *testing.T) {
 	}
 }
 
-func TestPathStaysOutLongerEachTime(t *testing.T) {
+func TestPathHoldGrowsWithEachOutage(t *testing.T) {
 	p := newProber()
 	for i, hold := range []time.Duration{10, 20, 40, 80, 80} {
 		p.Doubt(p.path)
@@ -56,7 +57,7 @@ func TestPathStaysOutLongerEachTime(t *testing.T) {
 		}
 
 		want := PathReturning
-		if i+1 >= flappingFrom {
+		if i+1 >= flappingOutages {
 			want = PathFlapping
 		}
 		if p.pass(hold*time.Second, true); p.state() != want {
@@ -162,5 +163,27 @@ func TestLargeMeshAsksThreeWitnesses(t *testing.T) {
 func TestMissesWhileAHostWasDownAreNoVerdict(t *testing.T) {
 	if got := inquire(3, Unsteady, PathSilent, PathSilent).OfHost("h0000"); got != Undecided {
 		t.Errorf("the verdict is %q", got)
+	}
+}
+
+// Only traffic through the link has met the fault.
+func TestCutIsNotTakenForAClosedPortOfTheLink(t *testing.T) {
+	host, link := Path{Host: "h2"}, Path{Host: "h2", Link: true}
+	for hostAnswers, want := range map[bool][]PathReport{
+		false: {{Path: host, State: PathSilent}, {Path: link, State: PathSilent}},
+		true:  {{Path: link, State: PathSilent}},
+	} {
+		var paths Paths
+		now := time.Now()
+		paths.Doubt(link)
+		for range silentMisses {
+			for _, p := range paths.Due(now) {
+				paths.Note(p, p == host && hostAnswers, now)
+			}
+			now = now.Add(probeEvery)
+		}
+		if got := paths.Reports(now); !slices.Equal(got, want) {
+			t.Errorf("the reports are %v, want %v", got, want)
+		}
 	}
 }

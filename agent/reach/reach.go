@@ -1,9 +1,9 @@
-// Package reach decides which host tries which port of which other host and when, and what
-// follows from the answers. A host that gossips may still be unreachable: a firewall may close
+// Package reach checks that the hosts of a mesh can connect to each other. It decides which host probes which port of which
+// other host and when, and what follows from the answers. A host that gossips may still be unreachable: a firewall may block
 // any port, in either direction.
 //
-// Each host tries a constant number of others, so the cost does not grow with the mesh. Besides, it
-// probes each Path on which its own traffic has failed, and the leader has witnesses try the same.
+// Each host probes a constant number of others, so the cost does not grow with the mesh. In addition it probes each Path on
+// which its own traffic has failed, and the leader asks other hosts (witnesses) to probe the same.
 package reach
 
 import (
@@ -16,54 +16,54 @@ import (
 // Port is one of the ports by which hosts reach each other.
 type Port string
 
-// The ports. Gossip has one for TCP and UDP, which firewalls treat apart.
+// The ports between hosts. Gossip uses one number for both TCP and UDP, which firewalls treat separately.
 const (
 	Mesh      Port = "mesh"
 	Gossip    Port = "gossip"
 	GossipUDP Port = "gossip-udp"
-	NATS      Port = "nats"         // of hosts that serve the events
-	Cluster   Port = "nats-cluster" // between those hosts
+	NATS      Port = "nats"         // client port of the hosts that run a NATS server
+	Cluster   Port = "nats-cluster" // port between those NATS servers
 )
 
-// ports lists all, in the order of their importance.
-var ports = []Port{Mesh, Gossip, GossipUDP, NATS, Cluster}
+// allPorts lists all ports, the most important first.
+var allPorts = []Port{Mesh, Gossip, GossipUDP, NATS, Cluster}
 
-// Host is a host that gossip calls alive.
+// Host is a host that gossip considers alive.
 type Host struct {
 	Name   string
-	Server bool // it serves NATS
+	Server bool // the host runs a NATS server
 }
 
-// Try is one port of another host that a host tries.
+// Try is the target of a probe: one port of another host.
 type Try struct {
 	Host string `json:"host"`
 	Port Port   `json:"port"`
 }
 
 const (
-	neighbours = 3 // hosts that each host tries
-	servers    = 4 // servers that each server tries: all others
+	probedNeighbours = 3 // number of hosts that each host probes
+	probedServers    = 4 // number of NATS servers that each server probes, which is all the others
 )
 
-// Ring assigns the probes. Each host tries its successors in an order that all hosts share, and
-// each server also tries the next servers.
-type Ring struct{ hosts, servers circle }
+// Ring decides which host probes which. Each host probes its successors in an order that all hosts share, and each NATS
+// server also probes the next servers.
+type Ring struct{ hosts, servers hostCircle }
 
-type circle struct {
+type hostCircle struct {
 	list []Host
-	at   map[string]int // places in it, by name
+	at   map[string]int // index in list, by name
 }
 
-func newCircle(list []Host) circle {
-	c := circle{list, make(map[string]int, len(list))}
+func newHostCircle(list []Host) hostCircle {
+	c := hostCircle{list, make(map[string]int, len(list))}
 	for i, h := range list {
 		c.at[h.Name] = i
 	}
 	return c
 }
 
-// beside returns the up to n hosts that follow name, or with step -1 those before it.
-func (c circle) beside(name string, n, step int) []Host {
+// neighboursOf returns up to n hosts that follow name in the circle, or with step -1 those before it.
+func (c hostCircle) neighboursOf(name string, n, step int) []Host {
 	at, ok := c.at[name]
 	if !ok {
 		return nil
@@ -76,13 +76,14 @@ func (c circle) beside(name string, n, step int) []Host {
 	return out
 }
 
-// NewRing puts the hosts in that order.
+// NewRing returns the Ring of hosts, ordered by a hash of their names.
 func NewRing(hosts []Host) Ring {
 	sum := func(name string) uint64 {
 		h := fnv.New64a()
 		h.Write([]byte(name))
 		return h.Sum64()
 	}
+
 	type placed struct {
 		Host
 		sum uint64
@@ -97,16 +98,17 @@ func NewRing(hosts []Host) Ring {
 		}
 		return cmp.Compare(a.Name, b.Name)
 	})
-	all, some := make([]Host, len(hosts)), []Host(nil)
+
+	all, natsServers := make([]Host, len(hosts)), []Host(nil)
 	for i, h := range order {
 		if all[i] = h.Host; h.Server {
-			some = append(some, h.Host)
+			natsServers = append(natsServers, h.Host)
 		}
 	}
-	return Ring{newCircle(all), newCircle(some)}
+	return Ring{newHostCircle(all), newHostCircle(natsServers)}
 }
 
-// Tries lists the ports that a host tries.
+// Tries lists the ports that the named host has to probe.
 func (r Ring) Tries(name string) []Try {
 	var out []Try
 	add := func(host string, ports ...Port) {
@@ -116,22 +118,23 @@ func (r Ring) Tries(name string) []Try {
 			}
 		}
 	}
-	for _, h := range r.hosts.beside(name, neighbours, 1) {
+
+	for _, h := range r.hosts.neighboursOf(name, probedNeighbours, 1) {
 		add(h.Name, Mesh, Gossip, GossipUDP)
 		if h.Server {
 			add(h.Name, NATS)
 		}
 	}
-	for _, h := range r.servers.beside(name, servers, 1) {
+	for _, h := range r.servers.neighboursOf(name, probedServers, 1) {
 		add(h.Name, Mesh, Cluster)
 	}
 	return out
 }
 
-// Triers lists the hosts that try a port.
+// Triers lists the hosts that probe the port t.
 func (r Ring) Triers(t Try) []string {
 	var out []string
-	for _, h := range append(r.hosts.beside(t.Host, neighbours, -1), r.servers.beside(t.Host, servers, -1)...) {
+	for _, h := range append(r.hosts.neighboursOf(t.Host, probedNeighbours, -1), r.servers.neighboursOf(t.Host, probedServers, -1)...) {
 		if !slices.Contains(out, h.Name) && slices.Contains(r.Tries(h.Name), t) {
 			out = append(out, h.Name)
 		}
@@ -140,53 +143,53 @@ func (r Ring) Triers(t Try) []string {
 }
 
 const (
-	every    = 20 * time.Second // between two tries that succeed
-	again    = 2 * time.Second  // after the first that fails; the pause then doubles
-	againMax = 10 * time.Second
-	slack    = 500 * time.Millisecond // tries that are due within this time are batched
+	probeInterval = 20 * time.Second // between two successful probes
+	firstRetry    = 2 * time.Second  // after the first failed probe; the delay then doubles
+	maxRetry      = 10 * time.Second
+	batchWindow   = 500 * time.Millisecond // probes that are due within this time are batched
 	// missLimit is how many consecutive tries must fail before a port counts as closed: a host may
 	// be restarting. UDP needs more, since packets get lost.
 	missLimit    = 2
 	missLimitUDP = 3
 )
 
-// Book records the tries of one host. The zero value is ready.
+// Book records the outcomes of one host's port probes, and schedules the next ones. The zero value is ready.
 type Book struct {
-	tries map[Try]record
-	round time.Time // see nextRound
+	tries map[Try]probeRecord
+	round time.Time // see nextProbeRoundTime
 }
 
-// nextRound returns when the ports that answer are tried again. All share one wake-up.
-func (b *Book) nextRound(now time.Time) time.Time {
-	if !now.Add(slack).Before(b.round) {
-		b.round = now.Add(every)
+// nextProbeRoundTime returns when the ports that answer are probed again. They all share one wake-up.
+func (b *Book) nextProbeRoundTime(now time.Time) time.Time {
+	if !now.Add(batchWindow).Before(b.round) {
+		b.round = now.Add(probeInterval)
 	}
 	return b.round
 }
 
-type record struct {
-	known  bool // it has answered, or failed often enough
+type probeRecord struct {
+	known  bool // the port has answered, or has failed often enough to count as closed
 	failed int  // tries that failed since the last success
 	next   time.Time
 }
 
-func (r record) missed(p Port) bool {
+func (r probeRecord) isClosed(p Port) bool {
 	if p == GossipUDP {
 		return r.failed >= missLimitUDP
 	}
 	return r.failed >= missLimit
 }
 
-// Due returns which of the tries are due, and forgets those that are not in the list.
-// Until its answer is noted a try is under way, and not due again.
+// Due returns the probes in list that are due, and forgets those that are not in list. A returned probe counts as under way,
+// and is not due again until Note records its answer.
 func (b *Book) Due(list []Try, now time.Time) []Try {
-	kept := make(map[Try]record, len(list))
+	kept := make(map[Try]probeRecord, len(list))
 	var due []Try
 	for _, t := range list {
 		r := b.tries[t]
-		if !now.Add(slack).Before(r.next) {
+		if !now.Add(batchWindow).Before(r.next) {
 			due = append(due, t)
-			r.next = now.Add(every)
+			r.next = now.Add(probeInterval)
 		}
 		kept[t] = r
 	}
@@ -194,9 +197,9 @@ func (b *Book) Due(list []Try, now time.Time) []Try {
 	return due
 }
 
-// Next returns when the next try is due.
+// Next returns when the next probe is due.
 func (b *Book) Next(now time.Time) time.Time {
-	at := now.Add(every)
+	at := now.Add(probeInterval)
 	for _, r := range b.tries {
 		if r.next.Before(at) {
 			at = r.next
@@ -205,24 +208,23 @@ func (b *Book) Next(now time.Time) time.Time {
 	return at
 }
 
-// Note records an answer. It reports whether that changes the result, and whether the port now
-// counts as one that does not answer.
-func (b *Book) Note(t Try, ok bool, now time.Time) (news, missed bool) {
+// Note records the outcome of a probe. It reports whether Result has changed, and whether the port now counts as closed.
+func (b *Book) Note(t Try, ok bool, now time.Time) (changed, missed bool) {
 	before, kept := b.tries[t]
 	if !kept {
 		return false, false
 	}
-	r := record{known: true, next: b.nextRound(now)}
+	r := probeRecord{known: true, next: b.nextProbeRoundTime(now)}
 	if !ok {
 		r.failed = before.failed + 1
-		r.known = before.known || r.missed(t.Port)
-		r.next = now.Add(min(again<<min(before.failed, 8), againMax))
+		r.known = before.known || r.isClosed(t.Port)
+		r.next = now.Add(min(firstRetry<<min(before.failed, 8), maxRetry))
 	}
 	b.tries[t] = r
-	return r.missed(t.Port) != before.missed(t.Port) || r.known != before.known, r.missed(t.Port)
+	return r.isClosed(t.Port) != before.isClosed(t.Port) || r.known != before.known, r.isClosed(t.Port)
 }
 
-// Doubt makes all successful tries due at once, after a failure elsewhere.
+// Doubt makes all ports that have answered due for a probe at once. It is called after a failure elsewhere.
 func (b *Book) Doubt(now time.Time) {
 	for t, r := range b.tries {
 		if r.failed == 0 && r.next.After(now) {
@@ -232,7 +234,7 @@ func (b *Book) Doubt(now time.Time) {
 	}
 }
 
-// Result holds the findings of one host. A port in neither list has answered.
+// Result holds the outcome of one host's port probes. A port in neither list has answered.
 type Result struct {
 	Missed  []Try `json:"missed,omitempty"`  // does not answer
 	Untried []Try `json:"untried,omitempty"` // not known yet
@@ -246,7 +248,7 @@ func (b *Book) Result() Result {
 		switch {
 		case !r.known:
 			res.Untried = append(res.Untried, t)
-		case r.missed(t.Port):
+		case r.isClosed(t.Port):
 			res.Missed = append(res.Missed, t)
 		}
 	}

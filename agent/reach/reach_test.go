@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // world is a model of hosts with firewalls, in a time of its own.
@@ -79,7 +79,7 @@ func TestOneClosedPort(t *testing.T) {
 		if f := w.diagnose(); f != nil {
 			t.Fatalf("nothing is closed: %+v", f)
 		}
-		shut := Try{rapid.SampledFrom(w.hosts).Draw(t, "host").Name, rapid.SampledFrom(ports).Draw(t, "port")}
+		shut := Try{rapid.SampledFrom(w.hosts).Draw(t, "host").Name, rapid.SampledFrom(allPorts).Draw(t, "port")}
 		out := rapid.Bool().Draw(t, "outwards")
 		m := w.in
 		if out {
@@ -112,7 +112,7 @@ func TestNobodyIsBlamedWithoutCause(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(rapid.IntRange(1, 12).Draw(t, "hosts"), 3)
 		for range rapid.IntRange(0, 8).Draw(t, "changes") {
-			shut := Try{rapid.SampledFrom(w.hosts).Draw(t, "host").Name, rapid.SampledFrom(ports).Draw(t, "port")}
+			shut := Try{rapid.SampledFrom(w.hosts).Draw(t, "host").Name, rapid.SampledFrom(allPorts).Draw(t, "port")}
 			m := rapid.SampledFrom([]map[Try]bool{w.in, w.out}).Draw(t, "direction")
 			m[shut] = !m[shut]
 			w.pass(time.Duration(rapid.IntRange(0, 40).Draw(t, "seconds")) * time.Second)
@@ -145,7 +145,7 @@ func TestTriers(t *testing.T) {
 		w := newWorld(n, 5)
 		ring := NewRing(w.hosts)
 		for _, to := range w.hosts {
-			for _, p := range ports {
+			for _, p := range allPorts {
 				triers := ring.Triers(Try{to.Name, p})
 				for _, from := range w.hosts {
 					if slices.Contains(triers, from.Name) != slices.Contains(ring.Tries(from.Name), Try{to.Name, p}) {
@@ -169,7 +169,7 @@ func TestCostDoesNotGrow(t *testing.T) {
 			t.Errorf("%d hosts, all well: %d tries a host and minute", n, each)
 		}
 		for _, h := range w.hosts {
-			for _, p := range ports {
+			for _, p := range allPorts {
 				w.in[Try{h.Name, p}] = true
 			}
 		}

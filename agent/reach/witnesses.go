@@ -16,36 +16,37 @@ const (
 	Unreachable Verdict = "unreachable"
 )
 
-// A host is unreachable if none of its witnesses reaches it. One witness would not do: the fault may be its own.
+// How many other hosts (witnesses) probe a suspect host. The host is unreachable if none of them reaches it. One witness is
+// not enough, because the fault may be its own.
 const (
 	mostWitnesses   = 3
 	fewestWitnesses = 2
 )
 
-// Witness is a host whose word on other hosts counts.
+// Witness is a host that the leader may ask to probe other hosts.
 type Witness struct {
 	Name   string
-	Linked bool // it has the link of own networks
+	Linked bool // the host is on the overlay link for copies with their own network
 }
 
-// Presence is what the reports of a host show of it.
+// Presence says whether a host has been reporting steadily to the leader.
 type Presence int
 
-// The presences.
+// The values of Presence.
 const (
-	Gone     Presence = iota // nobody is asked about it
-	Unsteady                 // it is silent, or has just returned: a probe may have failed because it was down
+	Gone     Presence = iota // no witness is asked to probe the host
+	Unsteady                 // the host is silent or has just returned, so a probe may have failed because it was down
 	Present
 )
 
-// Inquiry is the leader's view of the doubted paths of a mesh. It is not modified once it is made.
+// Inquiry is the leader's assessment of the suspect paths in a mesh. It is immutable.
 type Inquiry struct {
-	Probes   map[string][]Path // what each host is to try
+	Probes   map[string][]Path // the paths that each host should probe
 	verdicts map[Path]Verdict  // of the doubted paths
 }
 
-// Inquire judges each whole path that a witness doubts, and asks further witnesses about it.
-// witnesses is sorted by name, and reports holds their paths.
+// Inquire gives a verdict on each path to a whole host that some witness suspects, and chooses further witnesses to probe
+// it. witnesses is sorted by name, and reports holds the paths that each has reported.
 func Inquire(witnesses []Witness, reports map[string][]PathReport, presence func(host string) Presence) Inquiry {
 	states := map[Path]map[string]PathState{} // by witness
 	doubted := map[Path]bool{}
@@ -67,24 +68,25 @@ func Inquire(witnesses []Witness, reports map[string][]PathReport, presence func
 	q := Inquiry{Probes: map[string][]Path{}, verdicts: map[Path]Verdict{}}
 	for _, p := range slices.SortedFunc(maps.Keys(doubted), Path.Compare) {
 		asked := witnessesOf(p, witnesses)
-		q.verdicts[p] = judge(asked, states[p], presence(p.Host))
+		q.verdicts[p] = pathVerdict(asked, states[p], presence(p.Host))
 		for _, witness := range asked {
-			q.ask(witness, p)
+			q.addProbe(witness, p)
 			if states[p][witness].Fails() { // the planner must know whether the host still reaches the others
-				q.ask(p.Host, Path{Host: witness, Link: p.Link})
+				q.addProbe(p.Host, Path{Host: witness, Link: p.Link})
 			}
 		}
 	}
 	return q
 }
 
-func (q Inquiry) ask(host string, p Path) {
+func (q Inquiry) addProbe(host string, p Path) {
 	if list := q.Probes[host]; len(list) < MaxPaths && !slices.Contains(list, p) {
 		q.Probes[host] = append(list, p)
 	}
 }
 
-// witnessesOf returns the witnesses that follow the host of a path in the order of names.
+// witnessesOf returns the witnesses for a path, which are the hosts that are asked whether they can reach the path's host.
+// They are the ones that follow that host in all, which is sorted by name and wraps around.
 func witnessesOf(p Path, all []Witness) (names []string) {
 	first, _ := slices.BinarySearchFunc(all, p.Host, func(w Witness, name string) int { return strings.Compare(w.Name, name) })
 	for i := 0; i < len(all) && len(names) < mostWitnesses; i++ {
@@ -95,8 +97,9 @@ func witnessesOf(p Path, all []Witness) (names []string) {
 	return names
 }
 
-// judge returns the verdict on one path. states may also hold hosts that were not asked.
-func judge(asked []string, states map[string]PathState, presence Presence) Verdict {
+// pathVerdict returns the verdict on one path from the states that the witnesses report. states may also hold hosts that were
+// not asked.
+func pathVerdict(asked []string, states map[string]PathState, presence Presence) Verdict {
 	count := map[PathState]int{}
 	for _, state := range states {
 		count[state]++
@@ -116,7 +119,7 @@ func judge(asked []string, states map[string]PathState, presence Presence) Verdi
 	return Undecided
 }
 
-// OfPath returns the verdict on a whole path.
+// OfPath returns the verdict on a path to a whole host. A path that nobody suspects is Reachable.
 func (q Inquiry) OfPath(p Path) Verdict {
 	if verdict, doubted := q.verdicts[p]; doubted {
 		return verdict
@@ -124,7 +127,7 @@ func (q Inquiry) OfPath(p Path) Verdict {
 	return Reachable
 }
 
-// OfHost returns the worse verdict of the two paths to a host.
+// OfHost returns the worse of the verdicts on a host's direct path and its path through the overlay link.
 func (q Inquiry) OfHost(host string) Verdict {
 	direct, link := q.OfPath(Path{Host: host}), q.OfPath(Path{Host: host, Link: true})
 	if direct == Reachable || link == Unreachable {

@@ -11,18 +11,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/addresses"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/workload/vip"
 )
 
 const (
-	// AddressesFile lists the claimed addresses. It is in Dir.
+	// AddressesFile is the name of the file in Dir that lists the IP addresses that reflexes have claimed.
 	AddressesFile = "addresses.json"
-	// addressRecheck is how often claims are checked without a signal.
+	// addressRecheck is how often the claims are checked when nothing triggers a check.
 	addressRecheck = 5 * time.Second
 )
 
@@ -31,21 +31,21 @@ func CheckAddresses(list map[string]string) error {
 	return hostconfig.Named("reflex_addresses", hostconfig.CheckAddresses(list))
 }
 
-// addressClaims takes addresses over for claim actions, and gives them up when their incident ends.
+// addressClaims moves IP addresses to this host for claim actions, and releases them when the rule's incident ends.
 type addressClaims struct {
 	self        *mesh.Self
 	assignments mesh.Assignments
 	freeze      Freeze
 	loop        *loop
 	rules       *ruleSet
-	staging     *staging
+	staging     *ruleRolloutTracker
 	log         *slog.Logger
 
 	source    hostconfig.Source
 	networks  map[string]string // see Config.Networks
 	changed   func()            // see Config.AddressesChanged
-	since     reflexes.Boot     // when the agent started
-	bell      chan struct{}     // cap 1: a claim may be over
+	startedAt reflexes.Boot     // when the agent started
+	wake      chan struct{}     // cap 1: a claim may have ended
 	addresses *addresses.Keeper
 }
 
@@ -64,13 +64,13 @@ func (c *addressClaims) addressDevice(addr netip.Addr) (string, error) {
 	return device, nil
 }
 
-// check returns why reflexes may not claim the address on this host, or nil.
-func (c *addressClaims) check(_ *reflexes.Rule, step *reflexes.Rung) error {
-	return c.mayClaim(step.Do)
+// checkRuleStep returns why reflexes may not claim the address on this host, or nil.
+func (c *addressClaims) checkRuleStep(_ *reflexes.Rule, step *reflexes.Rung) error {
+	return c.checkClaim(step.Do)
 }
 
-// mayClaim returns why this host cannot take the address of an action over, or nil.
-func (c *addressClaims) mayClaim(do intent.Action) error {
+// checkClaim returns why this host cannot take over the IP address of a claim action, or nil.
+func (c *addressClaims) checkClaim(do intent.Action) error {
 	a, err := do.Address()
 	if err == nil {
 		_, err = c.addressDevice(a.Addr())
@@ -83,6 +83,7 @@ func (c *addressClaims) open(file string, kernel addresses.Kernel) (err error) {
 	if kernel == nil {
 		kernel = vip.Kernel{}
 	}
+
 	const then = "the kernel removes the addresses that reflexes took over when their leases end, unless they are claimed again"
 	c.addresses, err = addresses.New(addresses.Config{
 		Load: func() ([]byte, error) {
@@ -104,6 +105,7 @@ func (c *addressClaims) open(file string, kernel addresses.Kernel) (err error) {
 		Lost:   func(o addresses.Owner) { c.loop.Lapsed(o.Rule, o.Target) },
 		Logger: c.log,
 	})
+
 	if err != nil {
 		return err
 	}
@@ -111,13 +113,14 @@ func (c *addressClaims) open(file string, kernel addresses.Kernel) (err error) {
 	return nil
 }
 
-// look makes run check the claims soon. It never blocks.
-func (c *addressClaims) look() {
-	notify.Send(c.bell)
+// checkSoon makes run check the claims without waiting for its timer. It never blocks.
+func (c *addressClaims) checkSoon() {
+	wakeup.Send(c.wake)
 }
 
-// leased reports whether this host has the lease of the address that a firing would claim.
-func (c *addressClaims) leased(f reflexes.Firing) (leased, asking bool, why string) {
+// leaseState reports whether this host holds the lease of the IP address that a firing would claim, whether it is asking for
+// the lease, and otherwise why it has none.
+func (c *addressClaims) leaseState(f reflexes.Firing) (leased, asking bool, why string) {
 	a, err := f.Rung.Do.Address()
 	if err != nil {
 		return false, false, err.Error()
@@ -125,44 +128,46 @@ func (c *addressClaims) leased(f reflexes.Firing) (leased, asking bool, why stri
 	return c.addresses.May(addresses.Owner{Rule: f.Rule, Target: f.Target}, a.Addr())
 }
 
-// want records that an action needs only the lease of its address.
-func (c *addressClaims) want(f reflexes.Firing) {
+// requestLease asks for the lease of a firing's IP address. It is called when only that lease holds the action back.
+func (c *addressClaims) requestLease(f reflexes.Firing) {
 	if a, err := f.Rung.Do.Address(); err == nil {
 		c.addresses.Want(addresses.Owner{Rule: f.Rule, Target: f.Target}, a)
 	}
 }
 
-// claim takes an address over for the duration of the incident.
-func (c *addressClaims) claim(_ context.Context, o Order) (said string, err error) {
-	if err := c.mayClaim(o.Do); err != nil {
+// claim moves an IP address to this host for the duration of the rule's incident.
+func (c *addressClaims) claim(_ context.Context, o Order) (output string, err error) {
+	if err := c.checkClaim(o.Do); err != nil {
 		return "", err
 	}
-	if err := c.staging.still(o, appOf(o.Target)); err != nil {
+	if err := c.staging.recheckFreezeAndStage(o, appOf(o.Target)); err != nil {
 		return "", err
 	}
+
 	a, err := o.Do.Address()
 	if err != nil {
 		return "", err
 	}
-	defer c.look() // the incident may have ended meanwhile
+	defer c.checkSoon() // the incident may have ended meanwhile
 	return c.addresses.Claim(addresses.Owner{Rule: o.Rule, Target: o.Target}, a)
 }
 
-// run maintains and ends claims until ctx ends. Addresses stay when the agent stops: its next
-// run resumes them, or the kernel removes them.
+// run maintains and ends claims until ctx ends. The addresses stay configured when the agent stops: the next agent resumes
+// the claims, or the kernel removes the addresses.
 func (c *addressClaims) run(ctx context.Context) {
 	var looked time.Time
 	for {
-		if (c.addresses.Any() || c.rules.claims()) && time.Since(looked) >= addressRecheck {
-			c.retain(ctx)
+		if (c.addresses.Any() || c.rules.hasClaimRule()) && time.Since(looked) >= addressRecheck {
+			c.reconcile(ctx)
 			looked = time.Now()
 		}
-		timer := time.NewTimer(min(c.addresses.Step(), pause.Tick(addresses.LongestStep)))
+
+		timer := time.NewTimer(min(c.addresses.Step(), sleep.Tick(addresses.LongestStep)))
 		select {
 		case <-ctx.Done():
 		case <-timer.C:
 		case <-c.addresses.Bell():
-		case <-c.bell:
+		case <-c.wake:
 			looked = time.Time{}
 		case <-c.addresses.Changed():
 			c.changed()
@@ -174,9 +179,9 @@ func (c *addressClaims) run(ctx context.Context) {
 	}
 }
 
-// retain ends the claims that no rule wants, and notifies rules that have lost an address.
-func (c *addressClaims) retain(ctx context.Context) {
-	list, known := c.rules.standing(ctx)
+// reconcile ends the claims that no rule needs any longer, and notifies the rules that have lost their address.
+func (c *addressClaims) reconcile(ctx context.Context) {
+	list, known := c.rules.ruleStates(ctx)
 	if !known {
 		return
 	}
@@ -186,17 +191,18 @@ func (c *addressClaims) retain(ctx context.Context) {
 			c.loop.Lapsed(o.Rule, o.Target)
 		}
 	}
-	active, rules := c.rules.wanted(list)
-	young := c.self.Uptime()-c.since < unseenFor
+
+	active, rules := c.rules.openIncidents(list)
+	justStarted := c.self.Uptime()-c.startedAt < unseenTargetGrace
 	c.addresses.Retain(func(o addresses.Owner) bool {
 		wanted, there := active[ruleTarget{o.Rule, o.Target}]
 		// A rule's target may not have been seen yet. A freeze keeps an address in place.
-		return rules[o.Rule] && (wanted || !there && young || unfrozen(c.freeze, appOf(o.Target), false) != nil)
+		return rules[o.Rule] && (wanted || !there && justStarted || checkNotFrozen(c.freeze, appOf(o.Target), false) != nil)
 	})
 }
 
-// of describes the addresses that a rule holds for a target.
-func (c *addressClaims) of(rule string, target reflexes.Target) (out []string) {
+// describe describes the addresses that a rule holds for a target.
+func (c *addressClaims) describe(rule string, target reflexes.Target) (out []string) {
 	for _, h := range c.addresses.Of(addresses.Owner{Rule: rule, Target: target}) {
 		out = append(out, h.String())
 	}

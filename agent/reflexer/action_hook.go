@@ -15,28 +15,28 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/hook"
 )
 
 const (
-	// hooksAtOnce is how many hooks run on a host at a time. Others wait for hookPatience and are
-	// then held back, because their incident may be over.
-	hooksAtOnce  = 4
-	hookPatience = 30 * time.Second
-	// hookOutput is how much of the end of a hook's output is kept.
-	hookOutput = 2 << 10
+	// maxConcurrentHooks is how many hook commands run on a host at a time. A further hook waits up to hookQueueTimeout and
+	// is then held back, because its incident may be over.
+	maxConcurrentHooks = 4
+	hookQueueTimeout   = 30 * time.Second
+	// hookOutputLimit is how many bytes at the end of a hook's output are kept.
+	hookOutputLimit = 2 << 10
 )
 
-// noRun returns why a host runs no commands of reflexes.
-func noRun(source hostconfig.Source) error {
+// runDisabledError returns the error of a host on which allow_run is off, with advice on how to turn it on.
+func runDisabledError(source hostconfig.Source) error {
 	return errors.New("this host runs no commands of reflexes: allow_run is off; " + source.Advice("*", "allow_run", "true"))
 }
 
-// hooks runs the commands of run actions.
-type hooks struct {
+// hookRunner runs the commands of run actions.
+type hookRunner struct {
 	self     *mesh.Self
 	freeze   Freeze
 	allowRun bool
@@ -45,63 +45,70 @@ type hooks struct {
 	hookTag  string
 	requests *leaderRequests
 
-	slots chan struct{} // one for each hook that runs
+	slots chan struct{} // semaphore: one element for each running hook
 
 }
 
-func (x *hooks) check(_ *reflexes.Rule, step *reflexes.Rung) error { return x.mayRun(step.Do) }
+func (r *hookRunner) checkRuleStep(_ *reflexes.Rule, step *reflexes.Rung) error {
+	return r.checkCommand(step.Do)
+}
 
-// mayRun returns why this host does not run a command, or nil. A local repair needs no allow_run.
-func (x *hooks) mayRun(do intent.Action) error {
-	if !x.allowRun && !x.repairs.coverCommand(do) {
-		return noRun(x.source)
+// checkCommand returns why this host may not run a hook's command, or nil. A command in local_repairs needs no allow_run.
+func (r *hookRunner) checkCommand(do intent.Action) error {
+	if !r.allowRun && !r.repairs.includesCommand(do) {
+		return runDisabledError(r.source)
 	}
 	return nil
 }
 
 // run runs the command of a run action and returns its output. The action's record is already on disk.
-func (x *hooks) run(ctx context.Context, o Order) (said string, err error) {
-	if err := x.mayRun(o.Do); err != nil {
+func (r *hookRunner) run(ctx context.Context, o Order) (output string, err error) {
+	if err := r.checkCommand(o.Do); err != nil {
 		return "", err
 	}
 	h, err := o.Do.Hook()
 	if err != nil {
 		return "", err
 	}
+
 	select {
-	case x.slots <- struct{}{}:
-		defer func() { <-x.slots }()
-	case <-time.After(hookPatience):
-		return "", notDoneError{fmt.Errorf("%d other hooks are running", hooksAtOnce)}
+	case r.slots <- struct{}{}:
+		defer func() { <-r.slots }()
+	case <-time.After(hookQueueTimeout):
+		return "", notDoneError{fmt.Errorf("%d other hooks are running", maxConcurrentHooks)}
 	case <-ctx.Done():
 		return "", notDoneError{ctx.Err()}
 	}
-	if err = unfrozen(x.freeze, appOf(o.On), false); err == nil && o.Class == reflexes.ClassB {
-		err = x.requests.permitLocal(ctx, o)
+
+	// The wait for a slot may have been long, so the freeze is checked and the permit requested only now.
+	if err = checkNotFrozen(r.freeze, appOf(o.On), false); err == nil && o.Class == reflexes.ClassB {
+		err = r.requests.permitActionOnThisHost(ctx, o)
 	}
 	if err != nil {
 		return "", err
 	}
+
 	out, err := hook.Run(ctx, hook.Command{
-		Name: x.hookTag, Argv: h.Argv, Env: x.environment(o), User: h.User, Timeout: h.Timeout.Std(), Output: hookOutput, Errors: true,
+		Name: r.hookTag, Argv: h.Argv, Env: r.environment(o), User: h.User, Timeout: h.Timeout.Std(), Output: hookOutputLimit, Errors: true,
 	})
-	said = plainText(out)
+	output = stripControlChars(out)
 	switch {
 	case err == nil:
-		return said, nil
-	case said == "":
+		return output, nil
+	case output == "":
 		return "", fmt.Errorf("%s: %w", h.Argv[0], hookFailure(err))
 	}
-	return "", fmt.Errorf("%s: %w; its output: %s", h.Argv[0], hookFailure(err), said)
+	return "", fmt.Errorf("%s: %w; its output: %s", h.Argv[0], hookFailure(err), output)
 }
 
-// hookTag returns a name for this agent's hooks that no other agent uses.
-func hookTag(dataDir string) string {
+// hookProcessTag returns the name that marks this agent's hook processes. It is derived from the data directory, so no
+// other agent uses it.
+func hookProcessTag(dataDir string) string {
 	sum := sha256.Sum256([]byte(dataDir))
 	return hex.EncodeToString(sum[:6])
 }
 
-// hookFailure says how a command failed.
+// hookFailure rewords an exec.ExitError to name the command's exit status or signal. It returns other errors unchanged.
 func hookFailure(err error) error {
 	exit, ok := errors.AsType[*exec.ExitError](err)
 	switch {
@@ -114,11 +121,11 @@ func hookFailure(err error) error {
 }
 
 // environment returns the environment variables of a hook.
-func (x *hooks) environment(o Order) []string {
+func (r *hookRunner) environment(o Order) []string {
 	rule, app := api.SplitRule(o.Rule)
-	facts, _ := json.Marshal(factsOf(o.Facts)) // the values came from JSON
+	facts, _ := json.Marshal(factValuesByVariable(o.Facts)) // the values came from JSON
 	env := []string{
-		"GANGLION_HOST=" + x.self.Name, "GANGLION_REFLEX=" + rule, "GANGLION_TARGET=" + o.Target.String(),
+		"GANGLION_HOST=" + r.self.Name, "GANGLION_REFLEX=" + rule, "GANGLION_TARGET=" + o.Target.String(),
 		"GANGLION_ACT=" + strconv.FormatUint(uint64(o.ID), 10), "GANGLION_FACTS=" + string(facts),
 	}
 	if app != "" {
@@ -132,9 +139,9 @@ func (x *hooks) environment(o Order) []string {
 	return env
 }
 
-// plainText prepares output for an event: it removes control characters, except inner newlines
+// stripControlChars prepares output for an event: it removes control characters, except inner newlines
 // and tabs.
-func plainText(out []byte) string {
+func stripControlChars(out []byte) string {
 	return strings.TrimSpace(strings.Map(func(r rune) rune {
 		if r < ' ' && r != '\n' && r != '\t' || r == 0x7f {
 			return -1

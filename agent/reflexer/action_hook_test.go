@@ -14,11 +14,11 @@ import (
 // incident may be over by then.
 func TestHookWaitsForItsTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &hooks{allowRun: true, slots: make(chan struct{}, 1)}
+		n := &hookRunner{allowRun: true, slots: make(chan struct{}, 1)}
 		n.slots <- struct{}{}
 		begun := time.Now()
 		o := Order{Act: reflexes.Act{Do: intent.Action{Op: "run", Target: "/bin/true"}}}
-		if _, err := n.run(t.Context(), o); !errors.Is(err, ErrNotDone) || time.Since(begun) != hookPatience {
+		if _, err := n.run(t.Context(), o); !errors.Is(err, ErrNotDone) || time.Since(begun) != hookQueueTimeout {
 			t.Errorf("after %s: %v", time.Since(begun), err)
 		}
 	})

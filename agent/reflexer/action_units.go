@@ -8,23 +8,23 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/systemd"
 )
 
-// unitPatience bounds the wait for the restart or stop of a unit. After it, systemd continues
-// with the unit's own timeouts.
-const unitPatience = 2 * time.Minute
+// unitTimeout bounds the wait for the restart or stop of a systemd unit. When it expires, systemd continues with the unit's
+// own timeouts.
+const unitTimeout = 2 * time.Minute
 
-// CheckUnits validates the units on which reflexes may act.
+// CheckUnits validates reflex_units, the list of systemd units on which reflexes may act.
 func CheckUnits(units []string) error {
 	return hostconfig.Named("reflex_units", hostconfig.CheckUnits(units))
 }
 
-// unitActions acts on systemd units of this host that are not copies.
-type unitActions struct {
+// systemdUnitActions acts on systemd units of this host that are not copies.
+type systemdUnitActions struct {
 	requests  *leaderRequests
 	throttles *throttles
 
@@ -33,9 +33,9 @@ type unitActions struct {
 	source  hostconfig.Source
 }
 
-// mayOnUnit returns why a reflex may not do something to a unit of this host, or nil. An action that
-// names the unit itself must be a local repair.
-func (u *unitActions) mayOnUnit(do intent.Action, unit string) error {
+// checkUnitAction returns why a reflex may not apply an action to a systemd unit of this host, or nil. If the action names
+// the unit explicitly, the unit must be in local_repairs.
+func (u *systemdUnitActions) checkUnitAction(do intent.Action, unit string) error {
 	op, list := do.Op, fmt.Sprintf("[%q]", unit)
 	switch _, named := do.Unit(); {
 	case slices.Contains(u.repairs, unit):
@@ -44,6 +44,7 @@ func (u *unitActions) mayOnUnit(do intent.Action, unit string) error {
 	case !slices.Contains(u.allowed, unit):
 		return fmt.Errorf("this host does not let reflexes %s %s: it is not in reflex_units; %s", op, unit, u.source.Advice("*", "reflex_units", list))
 	}
+
 	if (op == "signal" || op == "throttle") && !strings.HasSuffix(unit, ".service") {
 		return fmt.Errorf("%s %s: only a service has processes of its own", op, unit)
 	}
@@ -53,28 +54,28 @@ func (u *unitActions) mayOnUnit(do intent.Action, unit string) error {
 	return nil
 }
 
-func (u *unitActions) check(r *reflexes.Rule, step *reflexes.Rung) error {
-	return u.mayOnUnit(step.Do, r.UnitOf(step))
+func (u *systemdUnitActions) checkRuleStep(r *reflexes.Rule, step *reflexes.Rung) error {
+	return u.checkUnitAction(step.Do, r.UnitOf(step))
 }
 
-func (u *unitActions) checkThrottle(r *reflexes.Rule, step *reflexes.Rung) error {
-	if err := u.check(r, step); err != nil {
+func (u *systemdUnitActions) checkThrottle(r *reflexes.Rule, step *reflexes.Rung) error {
+	if err := u.checkRuleStep(r, step); err != nil {
 		return err
 	}
-	return checkThrottle(step.Do, systemd.CanThrottle) // whichever driver the copies have
+	return checkThrottle(step.Do, systemd.CanThrottle) // units always use systemd, whichever driver runs the copies
 }
 
-// permitted runs do on the unit of an order if this host allows it, and the leader too unless it is a
-// local repair.
-func (u *unitActions) permitted(do func(context.Context, Order) error) func(context.Context, Order) (string, error) {
+// withPermit wraps an action on a systemd unit, so that it runs only if this host's configuration allows it. Unless it is a
+// local repair, it also needs the leader's permit.
+func (u *systemdUnitActions) withPermit(do func(context.Context, Order) error) func(context.Context, Order) (string, error) {
 	return func(ctx context.Context, o Order) (string, error) {
-		if err := u.mayOnUnit(o.Do, o.On.Name); err != nil {
+		if err := u.checkUnitAction(o.Do, o.On.Name); err != nil {
 			return "", err
 		}
-		if err := u.requests.permitLocal(ctx, o); err != nil {
+		if err := u.requests.permitActionOnThisHost(ctx, o); err != nil {
 			return "", err
 		}
-		ctx, cancel := context.WithTimeout(ctx, unitPatience)
+		ctx, cancel := context.WithTimeout(ctx, unitTimeout)
 		defer cancel()
 		return "", do(ctx, o)
 	}
@@ -92,6 +93,6 @@ func signalUnit(ctx context.Context, o Order) error {
 	return systemd.SignalUnit(ctx, o.On.Name, sig)
 }
 
-func (u *unitActions) throttle(ctx context.Context, o Order) error {
-	return u.throttles.beginUnit(ctx, o.On.Name, o)
+func (u *systemdUnitActions) throttle(ctx context.Context, o Order) error {
+	return u.throttles.addUnitThrottle(ctx, o.On.Name, o)
 }

@@ -11,33 +11,35 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// ruleBook caches the compiled rules of the assignments.
-type ruleBook struct {
-	judge *api.Judge
-	able  func(*reflexes.Rule) error // returns why this host cannot perform a rule's actions
-	rules map[string]compiled        // by name
-	set   bool
+// ruleCache caches the rules that were compiled from the reflexes in the host's assignments.
+type ruleCache struct {
+	judge         *api.Judge
+	checkRunnable func(*reflexes.Rule) error // returns why this host cannot perform a rule's actions
+	rules         map[string]compiledRule    // by name
+	loaded        bool
 }
 
-type compiled struct {
-	text string // of the reflex
+type compiledRule struct {
+	text string // the reflex and its stage as JSON, to detect changes
 	rule *reflexes.Rule
 	err  error
 }
 
-// of compiles the new reflexes of the assignments. It reports whether the rules have changed.
-func (b *ruleBook) of(sl topology.HostAssignments, failed func(name string, why error)) (rules []*reflexes.Rule, shown []api.LocalReflex, changed bool) {
-	next := map[string]compiled{}
-	for _, d := range declared(sl) {
-		for _, v := range variants(d, sl.Stages) {
+// update compiles the reflexes of the assignments that are new or changed, and calls failed for those that cannot run here.
+// It returns the runnable rules and a description of all rules, and reports whether they have changed.
+func (b *ruleCache) update(assignments topology.HostAssignments, failed func(name string, why error)) (rules []*reflexes.Rule, shown []api.LocalReflex, changed bool) {
+	next := map[string]compiledRule{}
+	for _, d := range declaredReflexes(assignments) {
+		for _, v := range ruleVariants(d, assignments.Stages) {
 			if _, twice := next[v.name]; twice {
-				continue // of another copy of the app
+				continue // another copy of the app has the same reflex
 			}
 			c, known := b.compile(v, d.app)
 			if changed = changed || !known; !known && c.err != nil {
 				failed(v.name, c.err)
 			}
 			next[v.name] = c
+
 			one := api.LocalReflex{Reflex: api.ShowReflex(v.reflex, d.app)}
 			one.Name += strings.TrimPrefix(v.name, api.RuleName(d.reflex.Name, d.app))
 			if v.stage.ID != 0 {
@@ -52,13 +54,14 @@ func (b *ruleBook) of(sl topology.HostAssignments, failed func(name string, why 
 			shown = append(shown, one)
 		}
 	}
-	changed = changed || len(next) != len(b.rules) || !b.set
-	b.rules, b.set = next, true
+
+	changed = changed || len(next) != len(b.rules) || !b.loaded
+	b.rules, b.loaded = next, true
 	return rules, shown, changed
 }
 
-// compile returns the rule of a variant, and reports whether it was cached.
-func (b *ruleBook) compile(v variant, app string) (c compiled, known bool) {
+// compile returns the compiled rule for one version of a reflex, and reports whether it came from the cache.
+func (b *ruleCache) compile(v ruleVariant, app string) (c compiledRule, known bool) {
 	text, _ := json.Marshal(struct {
 		Reflex intent.Reflex
 		Stage  reflexes.Staging
@@ -66,12 +69,13 @@ func (b *ruleBook) compile(v variant, app string) (c compiled, known bool) {
 	if c, known = b.rules[v.name]; known && c.text == string(text) {
 		return c, true
 	}
-	c = compiled{text: string(text)}
+
+	c = compiledRule{text: string(text)}
 	if c.rule, c.err = b.judge.Rule(v.reflex, app); c.err != nil {
 		return c, false
 	}
 	if c.rule = c.rule.Named(v.name).Staged(v.stage); !c.rule.Observe && !v.stage.Whole {
-		c.err = b.able(c.rule)
+		c.err = b.checkRunnable(c.rule)
 	}
 	return c, false
 }
@@ -81,12 +85,12 @@ type declaredReflex struct {
 	reflex intent.Reflex
 }
 
-// declared lists the reflexes of the assignments, those outside of apps first.
-func declared(sl topology.HostAssignments) (out []declaredReflex) {
-	for _, r := range sl.Reflexes {
+// declaredReflexes lists the reflexes of the assignments, those outside of apps first.
+func declaredReflexes(assignments topology.HostAssignments) (out []declaredReflex) {
+	for _, r := range assignments.Reflexes {
 		out = append(out, declaredReflex{"", r})
 	}
-	for _, a := range sl.Assignments {
+	for _, a := range assignments.Assignments {
 		for _, r := range a.Spec.Reflexes {
 			out = append(out, declaredReflex{a.Placement.App, r})
 		}

@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// TestEndsOfWhichNothingIsKnown: a condition about how a copy exited does not hold if the exit
+// TestExitsWithUnknownStatus: a condition about how a copy exited does not hold if the exit
 // status is unknown.
-func TestEndsOfWhichNothingIsKnown(t *testing.T) {
+func TestExitsWithUnknownStatus(t *testing.T) {
 	compiler, err := reflexes.NewCompiler()
 	if err != nil {
 		t.Fatal(err)
@@ -31,7 +31,7 @@ func TestEndsOfWhichNothingIsKnown(t *testing.T) {
 				t.Fatal(err)
 			}
 			p := copyHistory{copies: map[string]*copyRecord{}}
-			exit, ended := p.note(copies.Event{Copy: workload.CopyID{App: "web"}, Data: events.AppExited{Code: code, RanMS: 9000}}, "id", time.Hour)
+			exit, ended := p.recordEvent(copies.Event{Copy: workload.CopyID{App: "web"}, Data: events.AppExited{Code: code, RanMS: 9000}}, "id", time.Hour)
 			if !ended {
 				t.Fatal("it has ended")
 			}
@@ -49,7 +49,7 @@ func TestEndsOfWhichNothingIsKnown(t *testing.T) {
 // it. The deploy ends when the copy is first ready in this run.
 func TestWhatIsADeploy(t *testing.T) {
 	p := copyHistory{copies: map[string]*copyRecord{}}
-	p.found([]topology.Assignment{{Placement: topology.Placement{App: "web", N: 1, Generation: 5}}})
+	p.seedGenerations([]topology.Assignment{{Placement: topology.Placement{App: "web", N: 1, Generation: 5}}})
 	for i, step := range []struct {
 		copy       string
 		generation uint64
@@ -62,28 +62,28 @@ func TestWhatIsADeploy(t *testing.T) {
 		{"web/1", 5, false, false},
 		{"web/1", 6, true, true},
 	} {
-		if begins := p.deployed(step.copy, step.generation); begins != step.begins {
+		if begins := p.noteGeneration(step.copy, step.generation); begins != step.begins {
 			t.Errorf("step %d: a deploy begins: %t", i, begins)
 		}
-		if p.markReady(step.copy, step.generation-1) {
+		if p.markFirstReady(step.copy, step.generation-1) {
 			t.Errorf("step %d: an earlier generation ends the deploy", i)
 		}
-		if ends := p.markReady(step.copy, step.generation); ends != step.ends {
+		if ends := p.markFirstReady(step.copy, step.generation); ends != step.ends {
 			t.Errorf("step %d: a deploy may end: %t", i, ends)
 		}
 	}
 }
 
-// TestStarved: an out-of-memory kill explains a copy's exit if it came just before the exit, or
+// TestRecentOOMKillExplainsAnExit: an out-of-memory kill explains a copy's exit if it came just before the exit, or
 // was reported just after it.
-func TestStarved(t *testing.T) {
+func TestRecentOOMKillExplainsAnExit(t *testing.T) {
 	const ended = time.Hour
 	for killed, want := range map[reflexes.Boot]bool{
 		ended - 100*time.Millisecond: true,
 		ended + 30*time.Millisecond:  true,
 		ended - time.Minute:          false, // of a child that it has outlived
 	} {
-		if oomKilled(killed, ended) != want {
+		if isRecentOOMKill(killed, ended) != want {
 			t.Errorf("killed at %s, ended at %s: %t", killed, ended, !want)
 		}
 	}

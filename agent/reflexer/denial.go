@@ -6,51 +6,51 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// The pauses before a leader is asked again double from these: a budget stays spent for
-// minutes, a leader is missing for seconds.
+// The back-off before the leader is asked again after a denial starts at one of these values and doubles. A spent action
+// budget takes minutes to refill, whereas a missing leader is usually replaced within seconds.
 const (
-	noTokenPause  = 15 * time.Second
-	noLeaderPause = 2 * time.Second
-	longestPause  = time.Minute
+	noTokenBackoff   = 15 * time.Second
+	noLeaderBackoff  = 2 * time.Second
+	maxDenialBackoff = time.Minute
 )
 
-// deniedError ends an action that got no permit, for a reason that holds for every mesh-wide
-// action. The action has changed nothing.
-type deniedError struct {
+// permitDeniedError ends an action that got no permit, for a reason that applies to every mesh-wide action. The action has
+// changed nothing.
+type permitDeniedError struct {
 	why     string
-	noToken bool // a leader has answered; false: none could be asked
+	noToken bool // the leader refused a budget token; false: no leader could be asked
 }
 
-func (e *deniedError) Error() string { return e.why }
+func (e *permitDeniedError) Error() string { return e.why }
 
-// Is makes a denial an ErrNotDone.
-func (e *deniedError) Is(target error) bool { return target == ErrNotDone }
+// Is reports whether target is ErrNotDone.
+func (e *permitDeniedError) Is(target error) bool { return target == ErrNotDone }
 
-// denial is the last denied permit. It holds mesh-wide actions back until the next request is
-// due. The zero value holds nothing back.
-type denial struct {
-	last  deniedError
+// permitDenialBackoff remembers the last denied permit, and holds mesh-wide actions back until the next request is due. The zero
+// value holds nothing back.
+type permitDenialBackoff struct {
+	last  permitDeniedError
 	times int // in a row
 	until reflexes.Boot
 }
 
-func (d *denial) add(err *deniedError, now reflexes.Boot) {
+func (d *permitDenialBackoff) add(err *permitDeniedError, now reflexes.Boot) {
 	if now < d.until {
-		return // another action of the same round
+		return // another action was denied during the same back-off
 	}
-	if err.noToken != d.last.noToken || now-d.until > longestPause {
+	if err.noToken != d.last.noToken || now-d.until > maxDenialBackoff {
 		d.times = 0
 	}
-	first := noLeaderPause
+	first := noLeaderBackoff
 	if err.noToken {
-		first = noTokenPause
+		first = noTokenBackoff
 	}
-	d.last, d.until = *err, now+min(first<<min(d.times, 6), longestPause)
+	d.last, d.until = *err, now+min(first<<min(d.times, 6), maxDenialBackoff)
 	d.times++
 }
 
-// restrict withdraws the permission of a to ask a leader while the denial stands.
-func (d *denial) restrict(f reflexes.Firing, a reflexes.Authority, now reflexes.Boot) reflexes.Authority {
+// restrict returns the Authority a, marked as not permitted while the back-off lasts. Actions that need a lease are exempt.
+func (d *permitDenialBackoff) restrict(f reflexes.Firing, a reflexes.Authority, now reflexes.Boot) reflexes.Authority {
 	if now < d.until && !f.Rung.Leased() {
 		a.Permitted, a.NoToken, a.Lacks, a.AskAt = false, d.last.noToken, d.last.why, d.until
 	}

@@ -34,9 +34,9 @@ func TestNoToken(t *testing.T) {
 		l := beginWith(t, dir, time.Now(), func(context.Context) error {
 			switch n := asked.Add(1); {
 			case n <= 3:
-				return &deniedError{why: "no voter is reachable"}
+				return &permitDeniedError{why: "no voter is reachable"}
 			case n <= 10:
-				return &deniedError{why: "all is lent", noToken: true}
+				return &permitDeniedError{why: "all is lent", noToken: true}
 			}
 			return nil
 		}, flee(), intent.Reflex{
@@ -73,7 +73,7 @@ func TestNoToken(t *testing.T) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		for _, o := range l.told { // each outcome gives the time of the next request to the leader
-			if o.Reason == reflexes.ReasonTokens && (o.Retry-o.At < 2*time.Second || o.Retry-o.At > longestPause) {
+			if o.Reason == reflexes.ReasonTokens && (o.Retry-o.At < 2*time.Second || o.Retry-o.At > maxDenialBackoff) {
 				t.Errorf("tried again in %s: %+v", o.Retry-o.At, o)
 			}
 		}
@@ -94,15 +94,15 @@ func TestNobodyToAsk(t *testing.T) {
 	})
 }
 
-func TestDenialPauses(t *testing.T) {
-	var d denial
+func TestDenialBackoffDoubles(t *testing.T) {
+	var d permitDenialBackoff
 	for i, c := range []struct {
 		at, until time.Duration
 		noToken   bool
 	}{
 		{0, 2, false}, {1, 2, false}, {2, 6, false}, {6, 21, true}, {21, 51, true}, {51, 111, true}, {111, 171, true}, {1000, 1015, true},
 	} {
-		if d.add(&deniedError{noToken: c.noToken}, c.at*time.Second); d.until != c.until*time.Second {
+		if d.add(&permitDeniedError{noToken: c.noToken}, c.at*time.Second); d.until != c.until*time.Second {
 			t.Errorf("denial %d: until %s", i, d.until)
 		}
 	}

@@ -10,85 +10,85 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Hosts keep the disruption budget (S5) without a leader. They gossip which apps have copies
-// down, and of which apps they want to take one. They use the two names below, which no rule
-// can have.
-func downName(app string, nth int) string { return "~" + app + "/" + strconv.Itoa(nth) }
+// unreadyCopyGossipName returns the gossip name that announces the nth unready copy of an app on this host. Hosts keep the
+// disruption budget (S5) without a leader: they gossip which apps have copies down, and of which apps they want to stop a
+// copy (stopRequestGossipName). No rule can have either name.
+func unreadyCopyGossipName(app string, nth int) string { return "~" + app + "/" + strconv.Itoa(nth) }
 
-func wantName(app string) string { return "?" + app }
+func stopRequestGossipName(app string) string { return "?" + app }
 
 const (
-	// budgetListen is how long a host listens for others after it announces that it wants a copy:
-	// several times the gossip delay.
+	// budgetListen is how long a host listens for other hosts after it announces that it wants to stop a copy. It is several
+	// times the gossip delay.
 	budgetListen = 2 * time.Second
 	// budgetRepeat is how often an announcement is repeated, and budgetExpiry is how long it counts.
 	budgetRepeat = 5 * time.Second
 	budgetExpiry = 3 * budgetRepeat
 )
 
-// disruptionBudget tracks the copies that this host wants to take, and those that it is taking.
-// It is safe for concurrent use.
+// disruptionBudget limits how many ready copies of an app reflexes stop at a time. It tracks the copies that this host wants
+// to stop and those that it is stopping. It is safe for concurrent use.
 type disruptionBudget struct {
 	pool        *gossip.Pool
 	assignments mesh.Assignments
 	copies      Copies
 	rules       *ruleSet
 
-	deciding sync.Mutex // held from the count of ready copies until one more is taken
+	deciding sync.Mutex // held from counting the ready copies until one more is marked as taken
 	mu       sync.Mutex
 	wants    map[string]budgetRequest // by app
-	taken    map[workload.CopyID]bool // an action ends them, though they may still be ready
+	taken    map[workload.CopyID]bool // an action is stopping these copies, though they may still be ready
 
 }
 
-// take marks a copy as taken, until release, if may allows it. Calls are serialised, so that
-// two actions never count each other's copies as ready. The next copy of the app waits for a
-// new round of listening.
-func (t *disruptionBudget) take(id workload.CopyID, may func() (scarce, listening bool)) (scarce, listening bool) {
-	t.deciding.Lock()
-	defer t.deciding.Unlock()
-	if scarce, listening = may(); scarce || listening {
+// tryReserveCopy marks a copy as being stopped, until release, if check allows it. Calls are serialised, so that two
+// actions never count each other's copies as ready. The next copy of the app must listen for other hosts again.
+func (b *disruptionBudget) tryReserveCopy(id workload.CopyID, check func() (scarce, listening bool)) (scarce, listening bool) {
+	b.deciding.Lock()
+	defer b.deciding.Unlock()
+	if scarce, listening = check(); scarce || listening {
 		return scarce, listening
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.taken[id] = true
-	delete(t.wants, id.App)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.taken[id] = true
+	delete(b.wants, id.App)
 	return false, false
 }
 
-// release notes that the action on a copy is over: from then on its report says whether it is ready.
-func (t *disruptionBudget) release(id workload.CopyID) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	delete(t.taken, id)
+// release records that the action on a copy is over. From then on the copy's report decides whether it counts as ready.
+func (b *disruptionBudget) release(id workload.CopyID) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.taken, id)
 }
 
-// isTaken reports whether an action is ending a copy.
-func (t *disruptionBudget) isTaken(id workload.CopyID) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.taken[id]
+// isCopyReserved reports whether an action is stopping or restarting a copy.
+func (b *disruptionBudget) isCopyReserved(id workload.CopyID) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.taken[id]
 }
 
 type budgetRequest struct{ since, asked, announced time.Time }
 
-// want records that a copy of an app is wanted. It reports whether to announce that, and
-// whether this host must still listen for others.
-func (t *disruptionBudget) want(app string, now time.Time) (send, listening bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for a, w := range t.wants {
+// recordStopRequest records that this host wants to stop a copy of an app. It reports whether to announce that in gossip now, and
+// whether this host must still listen for other hosts.
+func (b *disruptionBudget) recordStopRequest(app string, now time.Time) (send, listening bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for a, w := range b.wants {
 		if now.Sub(w.asked) > budgetRepeat {
-			delete(t.wants, a)
+			delete(b.wants, a)
 		}
 	}
-	w, ok := t.wants[app]
+
+	w, ok := b.wants[app]
 	if !ok {
 		w.since = now
 	}
@@ -96,104 +96,109 @@ func (t *disruptionBudget) want(app string, now time.Time) (send, listening bool
 	if send = listening || now.Sub(w.announced) >= budgetRepeat; send {
 		w.announced = now
 	}
-	t.wants[app] = w
+	b.wants[app] = w
 	return send, listening
 }
 
-// short reports whether a firing would exceed the disruption budget, and whether this host must
-// still listen for others. An unready copy is acted on at once.
-func (t *disruptionBudget) short(f reflexes.Firing) (scarce, listening bool) {
-	if !takes(f.Rung.Do.Op, f.Rung.Revives()) || appOf(f.On) == "" {
-		return false, false // no lookup on the path from exit to restart
+// checkFiring reports whether a firing would exceed the disruption budget, and whether this host must still listen for other
+// hosts. An action on an unready copy needs neither.
+func (b *disruptionBudget) checkFiring(f reflexes.Firing) (scarce, listening bool) {
+	if !stopsProcesses(f.Rung.Do.Op, f.Rung.Revives()) || appOf(f.On) == "" {
+		return false, false // keeps the path from an exit to its restart free of lookups
 	}
-	ids := unreadyFirst(t.copies, onHere(t.copies, f.On))
+	ids := unreadyFirst(b.copies, localCopiesOf(b.copies, f.On))
 	if len(ids) == 0 {
 		return false, false
 	}
-	scarce, listening = t.taking(ids[0], !f.Dry && !f.Held)
-	// A host that gets its turn now has yet to announce that it wants the copy.
-	return scarce, listening || f.Held && readyHere(t.copies)[ids[0]] && t.shared(ids[0].App)
+	scarce, listening = b.checkCopy(ids[0], !f.Dry && !f.Held)
+	// A host whose turn begins now has not yet announced that it wants to stop the copy.
+	return scarce, listening || f.Held && localReadiness(b.copies)[ids[0]] && b.hasRemoteCopies(ids[0].App)
 }
 
-// takes reports whether an action ends running processes.
-func takes(op string, revives bool) bool {
+// stopsProcesses reports whether an action ends running processes. Restarting a copy that has exited (revives) does not.
+func stopsProcesses(op string, revives bool) bool {
 	return (op == "restart" || op == "stop") && !revives
 }
 
-// taking is like short, for one copy. It announces the request only if meant is set.
-func (t *disruptionBudget) taking(id workload.CopyID, meant bool) (scarce, listening bool) {
-	most := min(t.parallel(id.App), gossip.MaxPendingHosts)
+// checkCopy reports whether stopping one copy would exceed the disruption budget, and whether this host must still listen
+// for other hosts. It announces the request in gossip only if announce is set.
+func (b *disruptionBudget) checkCopy(id workload.CopyID, announce bool) (scarce, listening bool) {
+	limit := min(b.maxParallel(id.App), gossip.MaxPendingHosts)
 	down := 0
-	for _, r := range t.copies.Reports() {
+	for _, r := range b.copies.Reports() {
 		switch {
 		case r.ID.App != id.App:
-		case r.ID != id && (!r.Ready || t.isTaken(r.ID)):
+		case r.ID != id && (!r.Ready || b.isCopyReserved(r.ID)):
 			down++
 		case r.ID == id && !r.Ready:
 			return false, false
 		}
 	}
-	if down >= most || !t.shared(id.App) {
-		return down >= most, false
+
+	if down >= limit || !b.hasRemoteCopies(id.App) {
+		return down >= limit, false
 	}
-	if meant {
+	if announce {
 		var send bool
-		if send, listening = t.want(id.App, time.Now()); send {
-			t.pool.AnnouncePending([]string{wantName(id.App)})
+		if send, listening = b.recordStopRequest(id.App, time.Now()); send {
+			b.pool.AnnouncePending([]string{stopRequestGossipName(id.App)})
 		}
 	}
-	for i := range most {
-		there, _ := t.pool.Queue(downName(id.App, i+1), budgetExpiry)
+
+	// Add the copies that are down on other hosts, and the hosts that are ahead in the queue.
+	for i := range limit {
+		there, _ := b.pool.Queue(unreadyCopyGossipName(id.App, i+1), budgetExpiry)
 		down += there
 	}
-	_, before := t.pool.Queue(wantName(id.App), budgetExpiry)
-	return down+before >= most, listening
+	_, before := b.pool.Queue(stopRequestGossipName(id.App), budgetExpiry)
+	return down+before >= limit, listening
 }
 
-// shared reports whether other hosts may have copies of an app of this host.
-func (t *disruptionBudget) shared(app string) bool {
-	for _, a := range t.assignments.Current().Assignments {
+// hasRemoteCopies reports whether other hosts may run copies of an app that is assigned to this host.
+func (b *disruptionBudget) hasRemoteCopies(app string) bool {
+	for _, a := range b.assignments.Current().Assignments {
 		if a.Placement.App == app {
-			return spreads(a.Spec) && len(t.pool.Members()) > 1
+			return spansHosts(a.Spec) && len(b.pool.Members()) > 1
 		}
 	}
 	return false
 }
 
-// spreads reports whether an app may need ready copies on several hosts.
-func spreads(a intent.App) bool {
+// spansHosts reports whether an app may need ready copies on several hosts.
+func spansHosts(a intent.App) bool {
 	return a.PerHost || a.Kind() == intent.KindReplicated && (a.Count == nil || *a.Count != 1)
 }
 
-// acquire waits for the other hosts, and then takes a copy or refuses. The caller must release
-// a copy that it took.
-func (t *disruptionBudget) acquire(ctx context.Context, id workload.CopyID) error {
+// acquire listens for other hosts and then reserves a copy for a disruptive action, or fails if the budget is used up. After
+// a success the caller must call release.
+func (b *disruptionBudget) acquire(ctx context.Context, id workload.CopyID) error {
 	for {
-		scarce, listening := t.take(id, func() (bool, bool) { return t.taking(id, true) })
+		scarce, listening := b.tryReserveCopy(id, func() (bool, bool) { return b.checkCopy(id, true) })
 		switch {
 		case scarce:
 			return notDoneError{errors.New(reflexes.ReasonDisruption.String())}
 		case !listening:
 			return nil
-		case !pause.For(ctx, budgetListen/4):
+		case !sleep.For(ctx, budgetListen/4):
 			return ctx.Err()
 		}
 	}
 }
 
-// run gossips this host's unready copies while a reflex might take copies, until ctx ends.
-func (t *disruptionBudget) run(ctx context.Context) {
+// run gossips this host's unready copies, as long as a reflex might stop copies, until ctx ends.
+func (b *disruptionBudget) run(ctx context.Context) {
 	for {
-		changed := t.copies.Changed()
+		changed := b.copies.Changed()
 		wait := time.Hour
-		if names := t.down(); len(names) > 0 {
+		if names := b.unreadyCopyGossipNames(); len(names) > 0 {
 			wait = budgetRepeat
-			if t.rules.mayTake() {
-				t.pool.AnnouncePending(names)
+			if b.rules.mayStopCopies() {
+				b.pool.AnnouncePending(names)
 			} else {
 				changed = nil // nothing to announce, however many copies start meanwhile
 			}
 		}
+
 		timer := time.NewTimer(wait)
 		select {
 		case <-ctx.Done():
@@ -207,24 +212,24 @@ func (t *disruptionBudget) run(ctx context.Context) {
 	}
 }
 
-// down returns a downName for each local copy that should be ready and is not, if its app
+// unreadyCopyGossipNames returns an unreadyCopyGossipName for each local copy that should be ready and is not, if its app
 // spreads over hosts.
-func (t *disruptionBudget) down() (names []string) {
-	ready := readyHere(t.copies)
+func (b *disruptionBudget) unreadyCopyGossipNames() (names []string) {
+	ready := localReadiness(b.copies)
 	count := map[string]int{}
-	for _, a := range t.assignments.Current().Assignments {
+	for _, a := range b.assignments.Current().Assignments {
 		p := a.Placement
-		if count[p.App] < gossip.MaxPendingHosts && !p.Stopped && spreads(a.Spec) && !ready[workload.CopyID{App: p.App, N: p.N}] {
+		if count[p.App] < gossip.MaxPendingHosts && !p.Stopped && spansHosts(a.Spec) && !ready[workload.CopyID{App: p.App, N: p.N}] {
 			count[p.App]++
-			names = append(names, downName(p.App, count[p.App]))
+			names = append(names, unreadyCopyGossipName(p.App, count[p.App]))
 		}
 	}
 	return names
 }
 
-// parallel is how many copies of an app may be changed at a time.
-func (t *disruptionBudget) parallel(app string) int {
-	for _, a := range t.assignments.Current().Assignments {
+// maxParallel is how many copies of an app may be changed at a time.
+func (b *disruptionBudget) maxParallel(app string) int {
+	for _, a := range b.assignments.Current().Assignments {
 		if a.Placement.App == app {
 			return max(a.Spec.Update.Parallel, 1)
 		}

@@ -10,12 +10,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// rosterFor is how long the mesh size from a leader is trusted. After that, only the hosts in
-// gossip count.
-const rosterFor = 10 * time.Minute
+// rosterTTL is how long the mesh size that a leader reported is trusted. After that, only the hosts in gossip count.
+const rosterTTL = 10 * time.Minute
 
-// failureGate is this host's own failure gate (S9). If many hosts look unhealthy, the fault is
-// more likely here. It uses gossip and the last roster size from a leader, so that a host that
+// failureGate is this host's own failure gate (S9). It blocks mesh-wide actions when many hosts look unhealthy, because the
+// fault is then more likely on this host. It uses gossip and the last roster size from a leader, so that a host that
 // restarts alone does not take itself for the whole mesh. It is safe for concurrent use.
 type failureGate struct {
 	pool interface {
@@ -27,44 +26,44 @@ type failureGate struct {
 	mu       sync.Mutex
 	gate     mesh.FailureGate
 	roster   int
-	removed  int // hosts in gossip that were removed, at the last look
+	removed  int // hosts in gossip that were removed from the mesh, at the last count
 	rosterAt time.Time
 }
 
-// heard notes how many hosts the roster has.
-func (c *failureGate) heard(roster int, now time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.roster, c.rosterAt = roster, now
+// setRosterSize records the number of hosts in the mesh, as a leader has reported it.
+func (g *failureGate) setRosterSize(roster int, now time.Time) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.roster, g.rosterAt = roster, now
 }
 
-// shut reports whether mesh-wide actions are blocked.
-func (c *failureGate) shut(now time.Time) bool {
-	seen := c.count()
-	c.pardon(seen)
-	shut := c.judge(seen.alive, seen.alive+len(seen.failed), now)
-	c.mu.Lock()
-	defer c.mu.Unlock()
+// blocksMeshWideActions updates the gate from gossip, and reports whether mesh-wide actions are blocked.
+func (g *failureGate) blocksMeshWideActions(now time.Time) bool {
+	seen := g.countHosts()
+	g.forgetRemovedHosts(seen)
+	shut := g.update(seen.alive, seen.alive+len(seen.failed), now)
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	for _, id := range seen.failed {
-		c.gate.Blame(id)
+		g.gate.Blame(id)
 	}
 	return shut
 }
 
-// census counts the hosts in gossip.
-type census struct {
+// hostCounts counts the hosts in gossip by their state.
+type hostCounts struct {
 	alive   int
 	failed  []string // ids
 	removed int      // failed hosts that were removed from the mesh; gossip keeps them for a day
 }
 
-func (c *failureGate) count() (seen census) {
-	for _, m := range c.pool.Members() {
+func (g *failureGate) countHosts() (seen hostCounts) {
+	for _, m := range g.pool.Members() {
 		switch id := m.Tags[mesh.TagHostID]; {
 		case m.Status == gossip.StatusAlive:
 			seen.alive++
 		case m.Status == gossip.StatusLeft:
-		case c.revoked(id):
+		case g.revoked(id):
 			seen.removed++
 		default:
 			seen.failed = append(seen.failed, id)
@@ -73,32 +72,33 @@ func (c *failureGate) count() (seen census) {
 	return seen
 }
 
-// pardon takes the hosts that were removed since the last look off the roster and the gate.
-func (c *failureGate) pardon(seen census) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.roster -= max(seen.removed-c.removed, 0)
-	c.removed = seen.removed
-	c.gate.Pardon(seen.alive+len(seen.failed), c.revoked)
+// forgetRemovedHosts subtracts the hosts that were removed from the mesh since the last count, from the roster size and from
+// the gate.
+func (g *failureGate) forgetRemovedHosts(seen hostCounts) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.roster -= max(seen.removed-g.removed, 0)
+	g.removed = seen.removed
+	g.gate.Pardon(seen.alive+len(seen.failed), g.revoked)
 }
 
-// judge updates the gate from the counts of gossip, and reports whether it is shut.
-func (c *failureGate) judge(alive, hosts int, now time.Time) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if now.Sub(c.rosterAt) < rosterFor {
-		hosts = max(hosts, c.roster)
+// update updates the gate from the counts of gossip, and reports whether it is shut.
+func (g *failureGate) update(alive, hosts int, now time.Time) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if now.Sub(g.rosterAt) < rosterTTL {
+		hosts = max(hosts, g.roster)
 	}
-	shut, calm := planner.HostGate(hosts, hosts-alive, c.gate.Shut, c.gate.CalmFor(now))
-	c.gate.Update(shut, calm, now)
+	shut, calm := planner.HostGate(hosts, hosts-alive, g.gate.Shut, g.gate.CalmFor(now))
+	g.gate.Update(shut, calm, now)
 	return shut
 }
 
-// run updates the gate on each change in gossip, to track how long it has been calm.
-func (c *failureGate) run(ctx context.Context) {
+// run updates the gate on each change in gossip, so that the gate knows how long the mesh has been healthy.
+func (g *failureGate) run(ctx context.Context) {
 	for {
-		changed := c.pool.Changed()
-		c.shut(time.Now())
+		changed := g.pool.Changed()
+		g.blocksMeshWideActions(time.Now())
 		select {
 		case <-ctx.Done():
 			return

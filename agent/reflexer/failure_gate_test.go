@@ -8,16 +8,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// TestCrowd: a host judges by the share of hosts that look alive whether the fault may be its
+// TestFailureGateFollowsTheShareOfLiveHosts: a host judges by the share of hosts that look alive whether the fault may be its
 // own. Its failure gate reopens only after a calm period.
-func TestCrowd(t *testing.T) {
+func TestFailureGateFollowsTheShareOfLiveHosts(t *testing.T) {
 	var c failureGate
 	now := time.Now()
-	at := func(d time.Duration, alive, known int) bool { return c.judge(alive, known, now.Add(d)) }
+	at := func(d time.Duration, alive, known int) bool { return c.update(alive, known, now.Add(d)) }
 	if at(0, 1, 1) {
 		t.Error("a mesh of one is shut")
 	}
-	c.heard(5, now)
+	c.setRosterSize(5, now)
 	for _, step := range []struct {
 		at           time.Duration
 		alive, known int
@@ -33,8 +33,8 @@ func TestCrowd(t *testing.T) {
 		{239 * time.Second, 4, 5, true},
 		{241 * time.Second, 4, 5, false},
 		{250 * time.Second, 1, 1, true}, // restarted alone: the roster has five
-		{rosterFor + time.Second, 1, 1, true},
-		{rosterFor + 3*time.Minute, 1, 1, false}, // the roster is unknown; no permit is given either
+		{rosterTTL + time.Second, 1, 1, true},
+		{rosterTTL + 3*time.Minute, 1, 1, false}, // the roster is unknown; no permit is given either
 	} {
 		if got := at(step.at, step.alive, step.known); got != step.want {
 			t.Errorf("%s: %d of %d alive: shut %t", step.at, step.alive, step.known, got)
@@ -56,14 +56,14 @@ func TestRemovedHostsDoNotShutTheGate(t *testing.T) {
 	pool[0].Status, pool[1].Status = gossip.StatusAlive, gossip.StatusAlive
 	removed, now := map[string]bool{}, time.Now()
 	c := failureGate{pool: pool, revoked: func(id string) bool { return removed[id] }}
-	c.heard(5, now)
+	c.setRosterSize(5, now)
 	for _, id := range []string{"c", "d"} {
-		if !c.shut(now) {
+		if !c.blocksMeshWideActions(now) {
 			t.Errorf("open before %s is removed", id)
 		}
 		removed[id] = true
 	}
-	if c.shut(now) {
+	if c.blocksMeshWideActions(now) {
 		t.Error("shut with one failed host of three")
 	}
 }

@@ -21,11 +21,11 @@ func TestActIsRecordedOnAFullDisk(t *testing.T) {
 		t.Skipf("mount tmpfs: %v", err)
 	}
 	defer unix.Unmount(dir, unix.MNT_DETACH) //nolint:errcheck // the test is over
-	j, err := openJournal(filepath.Join(dir, "reflexes"), slog.New(slog.DiscardHandler))
+	j, err := openActionJournal(filepath.Join(dir, "reflexes"), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	j.ready()
+	j.precreate()
 	if err := os.WriteFile(filepath.Join(dir, "rubbish"), make([]byte, 2<<20), 0o600); err == nil {
 		t.Fatal("the disk is not full")
 	}

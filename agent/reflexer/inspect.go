@@ -5,33 +5,35 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// firstReading is how long senses that were off take for their first reading.
-const firstReading = 1200 * time.Millisecond
+// firstReadingDelay is how long a sense that was off takes to deliver its first reading.
+const firstReadingDelay = 1200 * time.Millisecond
 
-// maxMute bounds a mute, so that a forgotten one ends.
+// maxMute bounds the duration of a mute, so that a forgotten mute expires.
 const maxMute = 7 * 24 * time.Hour
 
-// Explain returns the state of the reflexes of a name, or of all with "".
+// Explain returns the state of this host's reflexes with the given name, or of all its reflexes if name is "".
 func (r *Runtime) Explain(ctx context.Context, name string) ([]api.LocalReflex, error) {
-	all, err := r.find(name)
+	all, err := r.findReflexes(name)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, enginePatience)
+
+	ctx, cancel := context.WithTimeout(ctx, engineTimeout)
 	defer cancel()
 	list, ok := r.loop.Explain(ctx, "")
 	if !ok {
-		return nil, r.noAnswer()
+		return nil, r.noAnswerError()
 	}
+
 	targets := map[string][]api.ReflexTarget{}
 	for _, x := range list {
 		one := api.ShowTarget(x)
-		one.Holds = append(r.throttles.of(x.Rule, x.Target), r.claims.of(x.Rule, x.Target)...)
+		one.Holds = append(r.throttles.describe(x.Rule, x.Target), r.claims.describe(x.Rule, x.Target)...)
 		targets[x.Rule] = append(targets[x.Rule], one)
 	}
 	for i, l := range all {
@@ -40,22 +42,25 @@ func (r *Runtime) Explain(ctx context.Context, name string) ([]api.LocalReflex, 
 	return all, nil
 }
 
-// Vars returns the current variables of this host. It turns unused senses on for a while.
+// Vars returns the current values of the variables that rules can read on this host. It turns unused senses on for a while.
 func (r *Runtime) Vars(ctx context.Context) ([]api.ReflexVar, error) {
-	if r.rules.watch() && !pause.For(ctx, firstReading) {
+	if r.rules.enableAllSensesBriefly() && !sleep.For(ctx, firstReadingDelay) {
 		return nil, ctx.Err()
 	}
-	ctx, cancel := context.WithTimeout(ctx, enginePatience)
+
+	ctx, cancel := context.WithTimeout(ctx, engineTimeout)
 	defer cancel()
 	ids := reflexes.Vars()
 	seen, ok := r.loop.Known(ctx, ids)
 	if !ok {
-		return nil, r.noAnswer()
+		return nil, r.noAnswerError()
 	}
+
 	values := map[reflexes.VarID][]api.ReflexFact{}
 	for _, v := range seen {
 		values[v.Var] = append(values[v.Var], api.ReflexFact{Var: v.Var.String(), Target: v.Target.String(), Value: v.Value, AgeMS: v.Age.Milliseconds()})
 	}
+
 	out := make([]api.ReflexVar, 0, len(ids))
 	for _, id := range ids {
 		v := id.Info()
@@ -70,7 +75,7 @@ func (r *Runtime) Vars(ctx context.Context) ([]api.ReflexVar, error) {
 
 // Mute keeps a reflex, the reflexes about a target, or all of them from acting for a while.
 func (r *Runtime) Mute(req api.ReflexMute) error {
-	rules, on, err := r.resolve(req.ReflexAbout)
+	rules, on, err := r.resolveRules(req.ReflexAbout)
 	if err != nil {
 		return err
 	}
@@ -81,6 +86,7 @@ func (r *Runtime) Mute(req api.ReflexMute) error {
 	if d < 0 || d > maxMute {
 		return api.Errorf(api.CodeInvalid, "mute reflexes for %s: want at most %s", d, maxMute)
 	}
+
 	if len(rules) == 0 {
 		rules = []string{""} // all
 	}
@@ -92,25 +98,27 @@ func (r *Runtime) Mute(req api.ReflexMute) error {
 	return nil
 }
 
-// Reset clears the state that has turned a reflex off or slowed it down.
+// Reset clears a reflex's back-off and any state that has turned it off, for one target or for all.
 func (r *Runtime) Reset(ctx context.Context, req api.ReflexAbout) error {
-	rules, on, err := r.resolve(req)
+	rules, on, err := r.resolveRules(req)
 	if err != nil {
 		return err
 	}
 	if len(rules) == 0 {
 		return api.Errorf(api.CodeInvalid, "reset a reflex: its name is missing")
 	}
-	ctx, cancel := context.WithTimeout(ctx, enginePatience)
+
+	ctx, cancel := context.WithTimeout(ctx, engineTimeout)
 	defer cancel()
 	targets := 0
 	for _, rule := range rules {
 		n, ok := r.loop.Reset(ctx, rule, on)
 		if !ok {
-			return r.noAnswer()
+			return r.noAnswerError()
 		}
 		targets += n
 	}
+
 	if targets == 0 {
 		return api.Errorf(api.CodeRejected, "reset reflex %s on host %s: the reflex has no target here, or an action is running (ganglion reflex show %s)", req.Name, r.cfg.Mesh.Self.Name, req.Name)
 	}
@@ -118,8 +126,8 @@ func (r *Runtime) Reset(ctx context.Context, req api.ReflexAbout) error {
 	return nil
 }
 
-// resolve returns the engine's names of the rules that a request names, and its target.
-func (r *Runtime) resolve(about api.ReflexAbout) (rules []string, on reflexes.Target, err error) {
+// resolveRules returns the engine's names of the rules that a request names, and its target.
+func (r *Runtime) resolveRules(about api.ReflexAbout) (rules []string, on reflexes.Target, err error) {
 	if about.On != "" {
 		if on, err = reflexes.ParseTarget(about.On); err != nil {
 			return nil, on, api.Errorf(api.CodeInvalid, "%v", err)
@@ -128,21 +136,21 @@ func (r *Runtime) resolve(about api.ReflexAbout) (rules []string, on reflexes.Ta
 	if about.Name == "" {
 		return nil, on, nil
 	}
-	found, err := r.find(about.Name)
+	found, err := r.findReflexes(about.Name)
 	for _, l := range found {
 		rules = append(rules, api.RuleName(l.Name, l.App))
 	}
 	return rules, on, err
 }
 
-func (r *Runtime) find(name string) ([]api.LocalReflex, error) {
-	found := r.rules.named(name)
+func (r *Runtime) findReflexes(name string) ([]api.LocalReflex, error) {
+	found := r.rules.findByName(name)
 	if name != "" && len(found) == 0 {
 		return nil, api.Errorf(api.CodeNotFound, "find reflex %q on host %s: it has none of that name (ganglion reflex list)", clip.Text(name), r.cfg.Mesh.Self.Name)
 	}
 	return found, nil
 }
 
-func (r *Runtime) noAnswer() error {
+func (r *Runtime) noAnswerError() error {
 	return api.Errorf(api.CodeInternal, "ask the reflexes of host %s: no answer in time; try again", r.cfg.Mesh.Self.Name)
 }

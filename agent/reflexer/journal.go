@@ -14,7 +14,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -25,69 +25,69 @@ const (
 	journalPrefix = "journal."
 )
 
-// journal records actions, one record a line. Each snapshot starts a new file. A record is in
-// the kernel when append returns, and on disk one flush later or when sync returns.
-type journal struct {
-	dir  string
-	log  *slog.Logger
-	bell chan struct{} // cap 1: there is something to flush
+// actionJournal is the write-ahead log of actions, with one JSON record per line. Each snapshot starts a new file. A record is in
+// the page cache when append returns, and on disk after the next flush or when sync returns.
+type actionJournal struct {
+	dir   string
+	log   *slog.Logger
+	dirty chan struct{} // cap 1: there is something to flush
 
-	mu    sync.Mutex
-	flush func(*os.File) error // (*os.File).Sync, except in tests
-	file  *page                // nil: it is not made yet
-	n     uint64               // number of the file
+	mu     sync.Mutex
+	flush  func(*os.File) error // (*os.File).Sync, except in tests
+	file   *journalFile         // nil: not created yet
+	number uint64               // number of the file
 }
 
-// page is one file of the journal. Its fields are guarded by the journal's mu.
-type page struct {
+// journalFile is one file of the journal. Its fields are guarded by the journal's mu.
+type journalFile struct {
 	*os.File
-	named bool  // the name of the file is on the disk too
-	err   error // a write or a flush failed: the file is not to be trusted
+	dirSynced bool  // the file's directory entry is on disk too
+	err       error // a write or a flush failed: the file is not to be trusted
 }
 
-// journalRoom is the space reserved in each file for records on a full disk.
-const journalRoom = 64 << 10
+// journalReserve is the disk space that each journal file reserves, so that records can be written on a full disk.
+const journalReserve = 64 << 10
 
-// openJournal readies dir for a new file, beside those of earlier runs.
-func openJournal(dir string, log *slog.Logger) (*journal, error) {
+// openActionJournal creates dir if necessary, and returns a journal whose next file follows those of earlier runs.
+func openActionJournal(dir string, log *slog.Logger) (*actionJournal, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	j := &journal{dir: dir, log: log, bell: make(chan struct{}, 1), flush: (*os.File).Sync}
-	numbers, err := j.numbers()
+	j := &actionJournal{dir: dir, log: log, dirty: make(chan struct{}, 1), flush: (*os.File).Sync}
+	numbers, err := j.fileNumbers()
 	if err != nil {
 		return nil, err
 	}
 	if len(numbers) > 0 {
-		j.n = numbers[len(numbers)-1]
+		j.number = numbers[len(numbers)-1]
 	}
-	j.n++
+	j.number++
 	return j, nil
 }
 
-// open makes the present file. It is called with mu held.
-func (j *journal) open() error {
+// open creates the current file unless it is open already. The caller holds mu.
+func (j *actionJournal) open() error {
 	if j.file != nil {
 		return nil
 	}
-	f, err := os.OpenFile(j.path(j.n), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	f, err := os.OpenFile(j.path(j.number), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
-	// A rule that frees a full disk must be able to record its act there.
-	if err := durable.Reserve(f.Name(), journalRoom); err != nil {
+	// A rule that frees a full disk must be able to record its action on that disk.
+	if err := durable.Reserve(f.Name(), journalReserve); err != nil {
 		j.log.Debug("make a journal of reflexes", "error", err)
 	}
-	j.file = &page{File: f}
+	j.file = &journalFile{File: f}
 	return nil
 }
 
-func (j *journal) path(n uint64) string {
+func (j *actionJournal) path(n uint64) string {
 	return filepath.Join(j.dir, journalPrefix+strconv.FormatUint(n, 10))
 }
 
-// numbers lists the files that there are, oldest first.
-func (j *journal) numbers() ([]uint64, error) {
+// fileNumbers returns the numbers of the existing journal files, oldest first.
+func (j *actionJournal) fileNumbers() ([]uint64, error) {
 	entries, err := os.ReadDir(j.dir)
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (j *journal) numbers() ([]uint64, error) {
 
 // append writes records and returns their file, nil if there were none. A crash can leave only
 // the last line incomplete.
-func (j *journal) append(records []reflexes.Record) (*page, error) {
+func (j *actionJournal) append(records []reflexes.Record) (*journalFile, error) {
 	if len(records) == 0 {
 		return nil, nil
 	}
@@ -117,6 +117,7 @@ func (j *journal) append(records []reflexes.Record) (*page, error) {
 			return nil, err
 		}
 	}
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err := j.open(); err != nil {
@@ -129,16 +130,17 @@ func (j *journal) append(records []reflexes.Record) (*page, error) {
 		j.file.err = err
 		return nil, err
 	}
+
 	select {
-	case j.bell <- struct{}{}:
+	case j.dirty <- struct{}{}:
 	default:
 	}
 	return j.file, nil
 }
 
-// ready creates the current file ahead of its first record: creation is slow, and an action
-// waits for its record. append reports any failure.
-func (j *journal) ready() {
+// precreate creates the current file ahead of its first record, because creation is slow and an action waits for its record.
+// A failure is only logged; append reports it later.
+func (j *actionJournal) precreate() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err := j.open(); err != nil {
@@ -146,20 +148,21 @@ func (j *journal) ready() {
 	}
 }
 
-// present is the file that is written to, nil if it is not made yet.
-func (j *journal) present() *page {
+// currentFile returns the file that is being written, or nil if it is not created yet.
+func (j *actionJournal) currentFile() *journalFile {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.file
 }
 
 // sync returns when all writes to a file are on disk, even if it was rotated meanwhile.
-func (j *journal) sync(p *page) error {
+func (j *actionJournal) sync(p *journalFile) error {
 	if p == nil {
 		return nil
 	}
+
 	j.mu.Lock()
-	flush, named, err := j.flush, p.named, p.err
+	flush, named, err := j.flush, p.dirSynced, p.err
 	j.mu.Unlock()
 	if err != nil {
 		return err
@@ -167,37 +170,39 @@ func (j *journal) sync(p *page) error {
 	if err = flush(p.File); err == nil && !named {
 		err = durable.SyncDir(j.dir)
 	}
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	switch {
 	case errors.Is(err, os.ErrClosed):
 		return p.err // nil: a snapshot on disk covers the file
 	case err != nil:
-		p.err = err // never tried again on the same file
+		p.err = err // a failed flush is never retried on the same file
 	default:
-		p.named = true
+		p.dirSynced = true
 	}
 	return err
 }
 
 // rotate starts a new file for the records after a snapshot. It returns the previous file, nil
 // if it was never created, and its number.
-func (j *journal) rotate() (old *page, last uint64) {
+func (j *actionJournal) rotate() (old *journalFile, last uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	old, last = j.file, j.n
-	j.file, j.n = nil, j.n+1
+	old, last = j.file, j.number
+	j.file, j.number = nil, j.number+1
 	return old, last
 }
 
-// read returns the last snapshot, nil if there is none, and all records of earlier runs. A line
-// that cannot be read was being written when the host died.
-func (j *journal) read() (state []byte, records []reflexes.Record, err error) {
+// read returns the last snapshot, nil if there is none, and all records of earlier runs. It skips a line that cannot be
+// parsed, which was being written when the host died.
+func (j *actionJournal) read() (state []byte, records []reflexes.Record, err error) {
 	state, err = os.ReadFile(filepath.Join(j.dir, stateFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, err
 	}
-	numbers, err := j.numbers()
+
+	numbers, err := j.fileNumbers()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -220,9 +225,9 @@ func (j *journal) read() (state []byte, records []reflexes.Record, err error) {
 	return state, records, nil
 }
 
-// cut removes the files up to number last, which a snapshot covers.
-func (j *journal) cut(last uint64) error {
-	numbers, err := j.numbers()
+// removeUpTo removes the journal files up to number last, which a snapshot has made obsolete.
+func (j *actionJournal) removeUpTo(last uint64) error {
+	numbers, err := j.fileNumbers()
 	for _, n := range numbers {
 		if n <= last {
 			err = errors.Join(err, os.Remove(j.path(n)))
@@ -231,7 +236,7 @@ func (j *journal) cut(last uint64) error {
 	return err
 }
 
-func (j *journal) close() error {
+func (j *actionJournal) close() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.file == nil {
@@ -240,28 +245,28 @@ func (j *journal) close() error {
 	return errors.Join(j.file.Sync(), j.file.Close())
 }
 
-// flusher writes snapshots and flushes the journal, off the engine's goroutine.
-type flusher struct {
-	j     *journal
-	jobs  chan func()
-	ended sync.WaitGroup
+// journalFlusher writes snapshots and flushes the journal, off the engine's goroutine.
+type journalFlusher struct {
+	journal *actionJournal
+	jobs    chan func()
+	ended   sync.WaitGroup
 }
 
-func newFlusher(j *journal) *flusher {
-	k := &flusher{j: j, jobs: make(chan func(), 1)}
+func newJournalFlusher(j *actionJournal) *journalFlusher {
+	k := &journalFlusher{journal: j, jobs: make(chan func(), 1)}
 	k.ended.Go(k.run)
 	return k
 }
 
-func (k *flusher) run() {
-	k.j.ready()
+func (f *journalFlusher) run() {
+	f.journal.precreate()
 	for {
 		select {
-		case <-k.j.bell:
-			if err := k.j.sync(k.j.present()); err != nil {
-				k.j.log.Error("flush journal of reflexes: no action runs until the journal can be written", "error", err)
+		case <-f.journal.dirty:
+			if err := f.journal.sync(f.journal.currentFile()); err != nil {
+				f.journal.log.Error("flush journal of reflexes: no action runs until the journal can be written", "error", err)
 			}
-		case job, ok := <-k.jobs:
+		case job, ok := <-f.jobs:
 			if !ok {
 				return
 			}
@@ -270,37 +275,37 @@ func (k *flusher) run() {
 	}
 }
 
-// store queues a snapshot unless one is still queued, and reports whether it did.
-func (k *flusher) store(data []byte) bool {
-	if len(k.jobs) == cap(k.jobs) {
-		return false // the disk is slow; the journal has it all
+// queueSnapshot queues a snapshot unless one is still queued, and reports whether it did.
+func (f *journalFlusher) queueSnapshot(data []byte) bool {
+	if len(f.jobs) == cap(f.jobs) {
+		return false // the disk is slow; the journal still has every record
 	}
-	k.jobs <- k.writing(data)
+	f.jobs <- f.snapshotJob(data)
 	return true
 }
 
-// writing rotates the journal. It returns a job that writes the snapshot and then removes the
+// snapshotJob rotates the journal. It returns a job that writes the snapshot and then removes the
 // old files.
-func (k *flusher) writing(data []byte) func() {
-	old, last := k.j.rotate()
+func (f *journalFlusher) snapshotJob(data []byte) func() {
+	old, last := f.journal.rotate()
 	return func() {
-		err := durable.Replace(filepath.Join(k.j.dir, stateFile), data, 0o600)
+		err := durable.Replace(filepath.Join(f.journal.dir, stateFile), data, 0o600)
 		if err == nil {
-			err = k.j.cut(last)
+			err = f.journal.removeUpTo(last)
 		} else if old != nil {
-			err = errors.Join(err, k.j.sync(old)) // the old file is still needed
+			err = errors.Join(err, f.journal.sync(old)) // the old file is still needed
 		}
 		if old != nil {
 			err = errors.Join(err, old.Close())
 		}
-		k.j.ready()
+		f.journal.precreate()
 		if err != nil {
-			k.j.log.Warn("store state of reflexes", "error", err)
+			f.journal.log.Warn("store state of reflexes", "error", err)
 		}
 	}
 }
 
-func (k *flusher) close() {
-	close(k.jobs)
-	k.ended.Wait()
+func (f *journalFlusher) close() {
+	close(f.jobs)
+	f.ended.Wait()
 }

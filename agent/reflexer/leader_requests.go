@@ -13,17 +13,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// requestTimeout bounds the request for one permit, with its retries.
+// requestTimeout bounds the request for one permit from the leader, including retries.
 const requestTimeout = 10 * time.Second
 
 var errPermitExpired = errors.New("the permit expired before the action began")
 
-// leaderRequests asks the leader for mesh-wide actions.
+// leaderRequests asks the leader to permit or perform the actions that affect the whole mesh.
 type leaderRequests struct {
 	self        *mesh.Self
 	links       *mesh.Links
@@ -32,103 +32,103 @@ type leaderRequests struct {
 	freeze      Freeze
 	leader      Leader
 	history     *copyHistory
-	staging     *staging
+	staging     *ruleRolloutTracker
 	gate        *failureGate
 
 	mu         sync.Mutex
-	unanswered map[actionOf]attempt
+	unanswered map[requestedAction]permitAttempt
 }
 
-// actionOf names an action apart from its attempts.
-type actionOf struct {
+// requestedAction identifies an action by its rule, operation and target, which all its attempts share.
+type requestedAction struct {
 	rule, op string
 	on       reflexes.Target
 }
 
-// attempt is the key of a request, and when it was first sent.
-type attempt struct {
+// permitAttempt is the idempotency key of a permit request, with the time at which it was first sent.
+type permitAttempt struct {
 	key   string
 	asked reflexes.Boot
 }
 
-// attemptFor returns the key for an order. It repeats a recent one that got no answer, because
-// the leader may have charged it.
-func (q *leaderRequests) attemptFor(o Order, now reflexes.Boot) attempt {
+// permitAttemptFor returns the idempotency key for an order's permit request. It reuses a recent key that got no answer, because
+// the leader may already have charged a budget token for it.
+func (q *leaderRequests) permitAttemptFor(o Order, now reflexes.Boot) permitAttempt {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	maps.DeleteFunc(q.unanswered, func(_ actionOf, a attempt) bool { return now-a.asked > topology.LoanTime/2 })
-	of := actionOf{o.Rule, o.Do.Op, o.On}
+	maps.DeleteFunc(q.unanswered, func(_ requestedAction, a permitAttempt) bool { return now-a.asked > topology.LoanTime/2 })
+	of := requestedAction{o.Rule, o.Do.Op, o.On}
 	if _, ok := q.unanswered[of]; !ok {
-		q.unanswered[of] = attempt{fmt.Sprintf("%s/%d", q.self.Life, o.ID), now}
+		q.unanswered[of] = permitAttempt{fmt.Sprintf("%s/%d", q.self.Life, o.ID), now}
 	}
 	return q.unanswered[of]
 }
 
-// answered makes the next request for an order's action a new one.
-func (q *leaderRequests) answered(o Order) {
+// forgetAttempt makes the next permit request for an order's action use a new idempotency key.
+func (q *leaderRequests) forgetAttempt(o Order) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	delete(q.unanswered, actionOf{o.Rule, o.Do.Op, o.On})
+	delete(q.unanswered, requestedAction{o.Rule, o.Do.Op, o.On})
 }
 
-// request describes an order for the leader.
-func (q *leaderRequests) request(o Order) api.ActRequest {
+// actRequest builds the request that describes an order to the leader.
+func (q *leaderRequests) actRequest(o Order) api.ActRequest {
 	return api.ActRequest{
 		Host: q.self.Name, Op: o.Do.Op, Rule: o.Rule, Stage: o.Stage,
-		Why: fmt.Sprintf("reflex %s (act %d)", o.Rule, o.ID), Chain: plainChain(o.Chain), Cause: q.history.eventID(o.ID),
+		Why: fmt.Sprintf("reflex %s (act %d)", o.Rule, o.ID), Chain: ruleChainWithoutMarks(o.Chain), Cause: q.history.eventID(o.ID),
 	}
 }
 
 // drain has the leader drain this host. The action is done once the drain is committed.
 func (q *leaderRequests) drain(ctx context.Context, o Order) (string, error) {
-	return "", q.permit(ctx, o, q.request(o))
+	return "", q.obtainPermit(ctx, o, q.actRequest(o))
 }
 
-// draining reports whether this host is drained or being drained.
-func (q *leaderRequests) draining(reflexes.Target) bool {
+// isDraining reports whether this host is drained or being drained.
+func (q *leaderRequests) isDraining(reflexes.Target) bool {
 	return q.assignments.Current().Drain != topology.DrainNone
 }
 
 // evict has the leader move copies off this host. The action is done once that is committed.
 func (q *leaderRequests) evict(ctx context.Context, o Order) (string, error) {
-	req := q.request(o)
+	req := q.actRequest(o)
 	if req.App = appOf(o.On); req.App == "" {
 		return "", fmt.Errorf("evict %s: it is no copy and no app", o.On)
 	}
 	if id, err := workload.ParseCopyID(o.On.Name); err == nil {
 		req.N = &id.N
 	}
-	return "", q.permit(ctx, o, req)
+	return "", q.obtainPermit(ctx, o, req)
 }
 
-// evicted reports whether every copy that a target means is stopped or leaving.
-func (q *leaderRequests) evicted(on reflexes.Target) bool {
+// isEvicted reports whether every local copy that a target selects is stopped or leaving this host.
+func (q *leaderRequests) isEvicted(on reflexes.Target) bool {
 	return !slices.ContainsFunc(q.assignments.Current().Assignments, func(a topology.Assignment) bool {
 		p := a.Placement
-		return !p.Stopped && p.Leaving == "" && means(on, workload.CopyID{App: p.App, N: p.N})
+		return !p.Stopped && p.Leaving == "" && targetIncludes(on, workload.CopyID{App: p.App, N: p.N})
 	})
 }
 
-// means reports whether t is the copy id, or its app.
-func means(t reflexes.Target, id workload.CopyID) bool {
+// targetIncludes reports whether the target t is the copy id or that copy's app.
+func targetIncludes(t reflexes.Target, id workload.CopyID) bool {
 	return t.Scope == reflexes.ScopeCopy && t.Name == id.String() || t.Scope == reflexes.ScopeApp && t.Name == id.App
 }
 
-// permitLocal gets the permit for a mesh-wide action that this host performs itself. It checks
+// permitActionOnThisHost gets the permit for a mesh-wide action that this host performs itself. It checks
 // freeze, stage and failure gate again after the answer. A local repair needs no permit.
-func (q *leaderRequests) permitLocal(ctx context.Context, o Order) error {
+func (q *leaderRequests) permitActionOnThisHost(ctx context.Context, o Order) error {
 	app := appOf(o.On)
-	if err := q.staging.still(o, app); err != nil || o.Repair {
+	if err := q.staging.recheckFreezeAndStage(o, app); err != nil || o.Repair {
 		return err
 	}
 	why := fmt.Sprintf("%s of %s by reflex %s", o.Do.Op, cmp.Or(o.Do.Target, o.On.Name), o.Rule)
-	if err := q.permit(ctx, o, api.ActRequest{Host: q.self.Name, Op: api.ActNote, Rule: o.Rule, Stage: o.Stage, Why: why}); err != nil {
+	if err := q.obtainPermit(ctx, o, api.ActRequest{Host: q.self.Name, Op: api.ActNote, Rule: o.Rule, Stage: o.Stage, Why: why}); err != nil {
 		return err
 	}
-	if q.gate.shut(time.Now()) {
+	if q.gate.blocksMeshWideActions(time.Now()) {
 		return notDoneError{errors.New(reflexes.ReasonGate.String())}
 	}
-	return q.staging.still(o, app)
+	return q.staging.recheckFreezeAndStage(o, app)
 }
 
 // hasMinReady reports whether an app of this host has update.min_ready.
@@ -138,34 +138,36 @@ func (q *leaderRequests) hasMinReady(app string) bool {
 	})
 }
 
-// permitTake gets the permit to end a ready copy of an app with update.min_ready. Only the leader
-// knows all copies of the app, and what else is about to stop one.
-func (q *leaderRequests) permitTake(ctx context.Context, o Order, id workload.CopyID) error {
-	req := q.request(o)
+// permitCopyStop gets the leader's permit to stop a ready copy of an app with update.min_ready. Only the leader knows all copies
+// of the app, and which of them are about to be stopped for other reasons.
+func (q *leaderRequests) permitCopyStop(ctx context.Context, o Order, id workload.CopyID) error {
+	req := q.actRequest(o)
 	req.Op, req.App, req.N = api.ActTake, id.App, &id.N
-	err := q.permit(ctx, o, req)
-	if denied, ok := errors.AsType[*deniedError](err); ok { // a denial would fire a local rule again at once
+	err := q.obtainPermit(ctx, o, req)
+	if denied, ok := errors.AsType[*permitDeniedError](err); ok { // a permitDeniedError would make a local rule fire again at once
 		return notDoneError{errors.New("update.min_ready needs the permit of a leader: " + denied.why)}
 	}
 	return err
 }
 
-// permit asks for the permit of an action until a leader answers, a freeze begins or
-// requestTimeout is over. Every error is an ErrNotDone.
-func (q *leaderRequests) permit(ctx context.Context, o Order, action api.ActRequest) error {
+// obtainPermit requests the permit for an action, and retries until a leader answers, a freeze begins or requestTimeout expires.
+// Every error is an ErrNotDone.
+func (q *leaderRequests) obtainPermit(ctx context.Context, o Order, action api.ActRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	boot, now := q.self.Clock()
-	try := q.attemptFor(o, now)
+	try := q.permitAttemptFor(o, now)
 	req := api.PermitRequest{Action: action, Boot: boot, Key: try.key}
-	req.Alive = q.gate.count().alive
+	req.Alive = q.gate.countHosts().alive
+
 	var permit api.Permit
 	unsure := false // a request may have arrived although its answer did not
 	settled := func(p api.Permit, err error) (bool, error) {
 		permit, unsure = p, unsure || api.CodeOf(mesh.APIError(err)) == api.CodeUnknown
 		return err == nil || mesh.Refused(err), err
 	}
-	err := persist(ctx, func() error { return unfrozen(q.freeze, action.App, false) }, func() (bool, error) {
+	err := retryUntilSettled(ctx, func() error { return checkNotFrozen(q.freeze, action.App, false) }, func() (bool, error) {
 		if q.leader.Leading() {
 			if ok, err := settled(q.leader.Permit(ctx, req)); ok {
 				return true, err
@@ -176,18 +178,19 @@ func (q *leaderRequests) permit(ctx context.Context, o Order, action api.ActRequ
 		})
 		return err == nil || mesh.Refused(err), err
 	})
-	// The token of a rule on trial counts from its entry in the log, so this host may not use it later.
+
+	// The budget token of a staged rule counts from its entry in the log, so this host may not reuse the key later.
 	if err == nil || mesh.Refused(err) || action.Op == api.ActNote && o.Stage != 0 || action.Op == api.ActTake {
-		q.answered(o)
+		q.forgetAttempt(o)
 	}
 	if err == nil {
-		q.gate.heard(permit.Hosts, time.Now())
+		q.gate.setRosterSize(permit.Hosts, time.Now())
 	}
-	return verdict(action, permit, err, unsure, q.self.Uptime()-try.asked)
+	return permitError(action, permit, err, unsure, q.self.Uptime()-try.asked)
 }
 
-// verdict returns why an action is not done after its request for a permit, or nil.
-func verdict(action api.ActRequest, permit api.Permit, err error, unsure bool, took time.Duration) error {
+// permitError turns the result of a permit request into the reason why the action is not done, or nil if it is permitted.
+func permitError(action api.ActRequest, permit api.Permit, err error, unsure bool, took time.Duration) error {
 	local := action.Op == api.ActNote || action.Op == api.ActTake // else the leader performs it
 	switch {
 	case unsure && !local && (err != nil || permit.Denied != ""):
@@ -195,17 +198,17 @@ func verdict(action api.ActRequest, permit api.Permit, err error, unsure bool, t
 	case mesh.Refused(err), errors.Is(err, ErrNotDone):
 		return notDoneError{err}
 	case err != nil:
-		return &deniedError{why: err.Error()}
+		return &permitDeniedError{why: err.Error()}
 	case permit.Denied != "":
-		return &deniedError{why: permit.Denied, noToken: true}
+		return &permitDeniedError{why: permit.Denied, noToken: true}
 	case local && took >= time.Duration(permit.ValidMS)*time.Millisecond:
 		return notDoneError{errPermitExpired}
 	}
 	return nil
 }
 
-// requestPermit asks one voter. A voter or leader of the first release does not know the
-// request, and gets the two that it knows.
+// requestPermit asks one Raft voter for a permit. A voter or leader of the first release lacks /v1/permit, and gets the
+// older /v1/loan and /v1/act instead.
 func requestPermit(ctx context.Context, voter *api.Client, req api.PermitRequest) (permit api.Permit, err error) {
 	if err = voter.PostOnce(ctx, "/v1/permit", req.Key, req, &permit); api.CodeOf(err) != api.CodeNotFound {
 		return permit, err
@@ -218,15 +221,15 @@ func requestPermit(ctx context.Context, voter *api.Client, req api.PermitRequest
 	})
 }
 
-// persist calls ask once a second until it is settled, may fails or ctx ends. It returns the
+// retryUntilSettled calls ask once a second until ask reports a final result, precheck fails or ctx ends. It returns the
 // last error.
-func persist(ctx context.Context, may func() error, ask func() (settled bool, err error)) error {
+func retryUntilSettled(ctx context.Context, precheck func() error, ask func() (settled bool, err error)) error {
 	err, settled := error(nil), false
 	for !settled {
-		if err := may(); err != nil {
+		if err := precheck(); err != nil {
 			return err
 		}
-		if settled, err = ask(); !settled && !pause.For(ctx, time.Second) {
+		if settled, err = ask(); !settled && !sleep.For(ctx, time.Second) {
 			return cmp.Or(err, ctx.Err())
 		}
 	}

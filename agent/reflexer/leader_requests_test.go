@@ -62,12 +62,12 @@ func TestAskingEndsWithAFreeze(t *testing.T) {
 			return nil
 		}
 		ask := func() (bool, error) { asked++; return false, unheard }
-		if err := persist(t.Context(), may, ask); err != frozen || asked != 3 {
+		if err := retryUntilSettled(t.Context(), may, ask); err != frozen || asked != 3 {
 			t.Errorf("asked %d times: %v", asked, err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 2500*time.Millisecond)
 		defer cancel()
-		if err := persist(ctx, func() error { return nil }, ask); err != unheard || asked != 6 {
+		if err := retryUntilSettled(ctx, func() error { return nil }, ask); err != unheard || asked != 6 {
 			t.Errorf("asked %d times: %v", asked, err)
 		}
 	})
@@ -87,7 +87,7 @@ func TestFreezeWhileALeaderIsAsked(t *testing.T) {
 	roster := 1
 	q := &leaderRequests{
 		self:   &mesh.Self{Name: "h1", Clock: func() (string, time.Duration) { return "boot", up }},
-		freeze: k, staging: &staging{assignments: &assigned{}, freeze: k}, gate: &failureGate{pool: alone{}}, unanswered: map[actionOf]attempt{},
+		freeze: k, staging: &ruleRolloutTracker{assignments: &assigned{}, freeze: k}, gate: &failureGate{pool: alone{}}, unanswered: map[requestedAction]permitAttempt{},
 		leader: leaderFunc(func() (api.Permit, error) {
 			asked++
 			meanwhile()
@@ -95,27 +95,27 @@ func TestFreezeWhileALeaderIsAsked(t *testing.T) {
 		}),
 	}
 	o := Order{Act: reflexes.Act{Rule: "heal", On: unitTarget("nginx.service")}}
-	if err := q.permitLocal(t.Context(), o); err != nil || asked != 1 {
+	if err := q.permitActionOnThisHost(t.Context(), o); err != nil || asked != 1 {
 		t.Errorf("permitted: %v, asked %d times", err, asked)
 	}
 	meanwhile = func() { up += time.Minute }
-	if err := q.permitLocal(t.Context(), o); !errors.Is(err, ErrNotDone) || !strings.Contains(err.Error(), "expired") {
+	if err := q.permitActionOnThisHost(t.Context(), o); !errors.Is(err, ErrNotDone) || !strings.Contains(err.Error(), "expired") {
 		t.Errorf("suspended: %v", err)
 	}
 	meanwhile = func() { roster = 5 }
-	if err := q.permitLocal(t.Context(), o); !errors.Is(err, ErrNotDone) || err.Error() != reflexes.ReasonGate.String() {
+	if err := q.permitActionOnThisHost(t.Context(), o); !errors.Is(err, ErrNotDone) || err.Error() != reflexes.ReasonGate.String() {
 		t.Errorf("it sees one host of five: %v", err)
 	}
 	roster, q.gate = 1, &failureGate{pool: alone{}}
 	meanwhile = func() { k.Freeze(nil, false) }
 	for i := range 2 {
-		if err := q.permitLocal(t.Context(), o); !errors.Is(err, ErrNotDone) || !strings.Contains(err.Error(), "frozen meanwhile") || asked != 4 {
+		if err := q.permitActionOnThisHost(t.Context(), o); !errors.Is(err, ErrNotDone) || !strings.Contains(err.Error(), "frozen meanwhile") || asked != 4 {
 			t.Errorf("try %d: %v, asked %d times", i, err, asked)
 		}
 	}
 }
 
-func TestVerdict(t *testing.T) {
+func TestPermitErrorForEachAnswer(t *testing.T) {
 	lost, refused := api.Errorf(api.CodeUnknown, "no answer"), api.Errorf(api.CodeRejected, "no other host")
 	for _, c := range []struct {
 		op, denied  string
@@ -131,9 +131,9 @@ func TestVerdict(t *testing.T) {
 		{"evict", "frozen", nil, true, reflexes.NotDone, reflexes.Lost},
 		{api.ActNote, "", lost, true, reflexes.Denied, reflexes.Denied},
 	} {
-		err := verdict(api.ActRequest{Op: c.op}, api.Permit{Denied: c.denied}, c.err, c.unsure, time.Second)
-		got, _ := resultOf("", err, false)
-		if atEnd, _ := resultOf("", err, true); got != c.want || atEnd != c.atEnd {
+		err := permitError(api.ActRequest{Op: c.op}, api.Permit{Denied: c.denied}, c.err, c.unsure, time.Second)
+		got, _ := classifyActionResult("", err, false)
+		if atEnd, _ := classifyActionResult("", err, true); got != c.want || atEnd != c.atEnd {
 			t.Errorf("%+v: %v and %v (%v)", c, got, atEnd, err)
 		}
 	}
@@ -148,14 +148,14 @@ func (alone) Changed() <-chan struct{} { return nil }
 
 // A lost answer does not cost a second token, and one permit never serves two actions.
 func TestUnansweredKeyIsRepeated(t *testing.T) {
-	q := &leaderRequests{self: &mesh.Self{}, unanswered: map[actionOf]attempt{}}
+	q := &leaderRequests{self: &mesh.Self{}, unanswered: map[requestedAction]permitAttempt{}}
 	order := func(id reflexes.ActID) Order { return Order{Act: reflexes.Act{ID: id, Rule: "flee"}} }
-	first := q.attemptFor(order(1), 0)
-	if again := q.attemptFor(order(2), 20*time.Second); again != first {
+	first := q.permitAttemptFor(order(1), 0)
+	if again := q.permitAttemptFor(order(2), 20*time.Second); again != first {
 		t.Errorf("%v after %v", again, first)
 	}
-	q.answered(order(2))
-	if next := q.attemptFor(order(3), 30*time.Second); next.key == first.key || next == q.attemptFor(order(4), 2*time.Minute) {
+	q.forgetAttempt(order(2))
+	if next := q.permitAttemptFor(order(3), 30*time.Second); next.key == first.key || next == q.permitAttemptFor(order(4), 2*time.Minute) {
 		t.Errorf("%v is repeated", next)
 	}
 }

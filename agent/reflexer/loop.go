@@ -11,28 +11,28 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
 // snapshotEvery is how often the engine's state goes to disk while it changes.
 const snapshotEvery = 5 * time.Second
 
-// The phases and troubles of the rules are reviewed soon after each firing or outcome, and then
-// regularly while time alone can change them. A review reads all instances, so one serves a burst.
+// The loop reviews the phases and troubles of the rules soon after each firing or outcome, and then regularly while time
+// alone can change them. A review reads all rule instances, so one review covers a burst of firings.
 const (
-	reviewSoon  = 50 * time.Millisecond
-	reviewTurns = time.Second
+	reviewDelay        = 50 * time.Millisecond
+	turnReviewInterval = time.Second
 )
 
-// factSource is where facts come from: a *senses.Set.
+// factSource supplies the engine with facts from the senses, as *senses.Set does.
 type factSource interface {
 	// Ready signals that there are facts to take.
 	Ready() <-chan struct{}
 	// Take appends the facts that came since the last Take.
 	Take(to []reflexes.Fact) []reflexes.Fact
-	// NeedFor sets the rules, and further variables that are read without urgency.
+	// NeedFor turns on the senses that the rules read. The further variables in vars are read without urgency.
 	NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID)
 }
 
@@ -51,21 +51,21 @@ type loopConfig struct {
 	// Announce gossips which rules have a disruptive action pending here. It is called every ten
 	// seconds while any has, and must not block.
 	Announce func(rules []string)
-	// Phase gossips the progress of a rule here. It must not block.
+	// Phase gossips the progress of a rule on this host. It must not block.
 	Phase func(reflexes.Announcement)
-	// Troubles receives the rules that need a person, changed or not. It must not block.
+	// Troubles receives the rules that need an operator's attention, whether or not they have changed. It must not block.
 	Troubles func([]reflexes.Trouble)
-	// Cordons likewise receives the rules that cordon the host.
+	// Cordons receives the names of the rules that cordon the host, whether or not they have changed. It must not block.
 	Cordons func(rules []string)
-	// Lease is called once a second while an action needs only its lease, and must not block. Call
-	// Leased when the lease arrives. If it is nil, none does.
+	// Lease is called once a second while an action waits only for its lease, and must not block. Call loop.Leased when the
+	// lease arrives. If Lease is nil, no lease is ever requested.
 	Lease func(f reflexes.Firing)
 	// Act performs an order and returns its output for the record; see ErrNotDone. It runs on its
 	// own goroutine, and gives up when ctx ends.
 	Act func(ctx context.Context, o Order) (said string, err error)
-	// Emit receives the outcomes in order, on the engine's goroutine. It may do one plain write,
-	// and must not retain its argument.
-	Emit   func(outcome)
+	// Emit receives the outcomes in order, on the engine's goroutine. It may do one write without a flush, and must not
+	// retain its argument.
+	Emit   func(ruleOutcome)
 	Guard  *panics.Guard
 	Logger *slog.Logger // default: none
 }
@@ -74,19 +74,19 @@ type loopConfig struct {
 // against the rule, and the action is retried.
 var (
 	ErrNotDone = errors.New("not done")
-	// ErrUnanswered adds that the leader may have received the request and spent its token.
+	// ErrUnanswered marks an ErrNotDone whose request the leader may have received and charged a budget token for.
 	ErrUnanswered = errors.New("not all have answered")
 )
 
-// Order is an action that was permitted and recorded.
+// Order is an action of a reflex that the engine has permitted and recorded, and that is now to be performed.
 type Order struct {
 	reflexes.Act
 	Revives bool // see reflexes.Rung
 	Repair  bool // see reflexes.Authority
 }
 
-// outcome is an outcome of the engine, with details of its action.
-type outcome struct {
+// ruleOutcome is a reflexes.Outcome together with the start time and the notifications of its action.
+type ruleOutcome struct {
 	reflexes.Outcome
 	Acted reflexes.Boot   // of Finished: when the action began; 0 if an earlier agent began it
 	Tells []intent.Action // of Finished: the emits and webhooks of the step
@@ -108,6 +108,7 @@ func (c *loopConfig) validate() error {
 	if err := errors.Join(missing...); err != nil {
 		return fmt.Errorf("configure reflexes: %w", err)
 	}
+
 	if c.Phase == nil {
 		c.Phase = func(reflexes.Announcement) {}
 	}
@@ -123,55 +124,55 @@ func (c *loopConfig) validate() error {
 	return nil
 }
 
-// loop runs the reflexes of a host. Its methods may be called from any
-// goroutine.
+// loop drives the reflex engine of a host on one goroutine: it feeds in facts, starts actions and stores the state.
+// Its methods may be called from any goroutine.
 type loop struct {
 	undecided atomic.Bool // see reflexes.Engine.Undecided
 
 	cfg loopConfig
 	log *slog.Logger
 
-	bell chan struct{} // cap 1: there are calls
-	done chan struct{} // closed when Run has ended
-	mu   sync.Mutex
-	wait []call // queued for the engine's goroutine, in order
+	wake        chan struct{} // cap 1: there are calls
+	done        chan struct{} // closed when Run has ended
+	mu          sync.Mutex
+	queuedCalls []engineCall // queued for the engine's goroutine, in order
 
-	// The rest belongs to Run's goroutine.
-	engine  *reflexes.Engine
-	journal *journal
-	ruled   bool // rules have been set once
-	facts   []reflexes.Fact
-	ended   chan ended
-	flights map[reflexes.ActID]flight // running actions
-	acts    sync.WaitGroup
-	denial  denial
-	stored  string // the last snapshot on disk, without its time
-	touched bool   // the state may have changed since the last snapshot
-	storing bool   // a snapshot is scheduled
+	// Only Run's goroutine uses the remaining fields.
+	engine            *reflexes.Engine
+	journal           *actionJournal
+	hasRules          bool // the engine has been given its rules
+	facts             []reflexes.Fact
+	results           chan actionResult
+	running           map[reflexes.ActID]runningAction // running actions
+	acts              sync.WaitGroup
+	denial            permitDenialBackoff
+	storedState       string // the last snapshot on disk, without its time
+	dirty             bool   // the state may have changed since the last snapshot
+	snapshotScheduled bool   // a snapshot is scheduled
 
-	eventful bool // a firing or an outcome has come since the last review
+	needsReview bool // a firing or an outcome has come since the last review
 
-	rules   []*reflexes.Rule // the last that were set; nil: none yet
-	rest    time.Duration    // the last pause after a panic with these rules; 0: none
-	resting bool             // the engine has panicked, and has no rules yet
+	rules        []*reflexes.Rule // the last that were set; nil: none yet
+	panicBackoff time.Duration    // the last back-off after a panic with these rules; 0: none
+	backingOff   bool             // the engine has panicked, and runs without rules until the back-off ends
 }
 
-// call is a function that runs on the engine's goroutine.
-type call func(e *reflexes.Engine, now reflexes.Boot)
+// engineCall is a function that runs on the engine's goroutine.
+type engineCall func(e *reflexes.Engine, now reflexes.Boot)
 
-// flight is a running action.
-type flight struct {
+// runningAction describes an action that has started and not ended yet.
+type runningAction struct {
 	acted reflexes.Boot   // when it began
 	tells []intent.Action // the emits and webhooks of its step
 }
 
-// ended is the result of an action.
-type ended struct {
+// actionResult is the result of an action.
+type actionResult struct {
 	act      reflexes.ActID
 	result   reflexes.Result
 	detail   string
-	denied   *deniedError // of Denied
-	meshWide bool         // it needed a permit
+	denied   *permitDeniedError // of Denied
+	meshWide bool               // the action needed a permit
 }
 
 // newLoop returns a loop that does nothing before Run.
@@ -180,12 +181,12 @@ func newLoop(cfg loopConfig) (*loop, error) {
 		return nil, err
 	}
 	r := &loop{
-		cfg: cfg, log: cfg.Logger, bell: make(chan struct{}, 1), done: make(chan struct{}),
-		ended: make(chan ended), flights: map[reflexes.ActID]flight{},
+		cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), done: make(chan struct{}),
+		results: make(chan actionResult), running: map[reflexes.ActID]runningAction{},
 		engine: newEngine(&cfg),
 	}
 	var err error
-	r.journal, err = openJournal(cfg.Dir, r.log)
+	r.journal, err = openActionJournal(cfg.Dir, r.log)
 	if err != nil {
 		return nil, fmt.Errorf("open journal of reflexes: %w", err)
 	}
@@ -199,27 +200,27 @@ func newEngine(cfg *loopConfig) *reflexes.Engine {
 	return reflexes.NewEngine(reflexes.Config{Boot: boot, Seed: seed.Sum64(), Disabled: cfg.Disabled})
 }
 
-// now is the time on the boot clock.
+// now returns the time since the host booted.
 func (r *loop) now() reflexes.Boot {
 	_, up := r.cfg.Clock()
 	return up
 }
 
 // post queues f for the engine's goroutine. It never blocks.
-func (r *loop) post(f call) {
+func (r *loop) post(f engineCall) {
 	r.mu.Lock()
-	r.wait = append(r.wait, f)
+	r.queuedCalls = append(r.queuedCalls, f)
 	r.mu.Unlock()
-	notify.Send(r.bell)
+	wakeup.Send(r.wake)
 }
 
-// ask runs f on the engine's goroutine and waits for it. It reports whether f was called.
-func (r *loop) ask(ctx context.Context, f call) bool {
+// callAndWait runs f on the engine's goroutine and waits for it. It reports whether f was called.
+func (r *loop) callAndWait(ctx context.Context, f engineCall) bool {
 	answered := make(chan bool, 1)
 	r.post(func(e *reflexes.Engine, now reflexes.Boot) {
 		called := false
 		defer func() { answered <- called }()
-		if !r.resting { // its empty answer would end throttles and claims
+		if !r.backingOff { // an engine without rules would give an empty answer, which would end throttles and claims
 			f(e, now)
 			called = true
 		}
@@ -236,21 +237,21 @@ func (r *loop) ask(ctx context.Context, f call) bool {
 // SetRules replaces the rules. An unchanged rule keeps its state.
 func (r *loop) SetRules(rules []*reflexes.Rule) {
 	r.post(func(*reflexes.Engine, reflexes.Boot) {
-		r.rules, r.rest = append([]*reflexes.Rule{}, rules...), 0
-		r.rule()
+		r.rules, r.panicBackoff = append([]*reflexes.Rule{}, rules...), 0
+		r.installRules()
 	})
 }
 
-// rule gives the engine its rules.
-func (r *loop) rule() {
+// installRules passes the last rules that were set to the engine, and turns on the senses that they read.
+func (r *loop) installRules() {
 	r.engine.SetRules(r.now(), r.rules)
-	r.cfg.Senses.NeedFor(r.rules, guards(r.rules))
-	r.ruled, r.resting, r.eventful = true, false, true
+	r.cfg.Senses.NeedFor(r.rules, safeguardVars(r.rules))
+	r.hasRules, r.backingOff, r.needsReview = true, false, true
 	r.cfg.Guard.Report(partEngine, nil)
 }
 
-// guards returns the variables that the engine's safeguards read for any rule.
-func guards(rules []*reflexes.Rule) []reflexes.VarID {
+// safeguardVars returns the variables that the engine's safeguards read, or nil if there are no rules.
+func safeguardVars(rules []*reflexes.Rule) []reflexes.VarID {
 	if len(rules) == 0 {
 		return nil
 	}
@@ -260,8 +261,8 @@ func guards(rules []*reflexes.Rule) []reflexes.VarID {
 	}
 }
 
-// Mute keeps a rule, or all with "", from acting on a target until a time, for a deploy or a
-// user. A time in the past ends the mute.
+// Mute keeps a rule (all rules if rule is "") from acting on a target until the given time. deploying distinguishes a deploy
+// from a user's request. A time in the past ends the mute.
 func (r *loop) Mute(rule string, t reflexes.Target, until reflexes.Boot, deploying bool) {
 	r.post(func(e *reflexes.Engine, now reflexes.Boot) { e.Mute(now, rule, t, until, deploying) })
 }
@@ -269,7 +270,7 @@ func (r *loop) Mute(rule string, t reflexes.Target, until reflexes.Boot, deployi
 // Reset clears a rule's state for a target, or for all with the zero target. It returns the
 // number of targets, and whether the engine answered.
 func (r *loop) Reset(ctx context.Context, rule string, t reflexes.Target) (begun int, ok bool) {
-	ok = r.ask(ctx, func(e *reflexes.Engine, now reflexes.Boot) {
+	ok = r.callAndWait(ctx, func(e *reflexes.Engine, now reflexes.Boot) {
 		for _, x := range e.Explain(now, rule) {
 			if (t == (reflexes.Target{}) || t == x.Target) && e.Reset(now, rule, x.Target) {
 				begun++
@@ -279,7 +280,7 @@ func (r *loop) Reset(ctx context.Context, rule string, t reflexes.Target) (begun
 	return begun, ok
 }
 
-// Leased retries at once an action that waits for its lease.
+// Leased makes the engine retry an action at once, because the lease that it waited for has arrived.
 func (r *loop) Leased(rule string, t reflexes.Target) {
 	r.post(func(e *reflexes.Engine, now reflexes.Boot) { e.Leased(now, rule, t) })
 }
@@ -290,7 +291,7 @@ func (r *loop) Lapsed(rule string, t reflexes.Target) {
 	r.post(func(e *reflexes.Engine, now reflexes.Boot) { e.Lapsed(now, rule, t) })
 }
 
-// Forget ends all rules about a target that is gone.
+// Forget drops the state of all rules about a target that no longer exists.
 func (r *loop) Forget(t reflexes.Target) {
 	r.post(func(e *reflexes.Engine, now reflexes.Boot) { e.Forget(now, t) })
 }
@@ -298,7 +299,7 @@ func (r *loop) Forget(t reflexes.Target) {
 // Explain returns the state of a rule, or of all with "", for each target. It reports whether
 // the engine answered.
 func (r *loop) Explain(ctx context.Context, rule string) (out []reflexes.Explanation, ok bool) {
-	ok = r.ask(ctx, func(e *reflexes.Engine, now reflexes.Boot) {
+	ok = r.callAndWait(ctx, func(e *reflexes.Engine, now reflexes.Boot) {
 		out = append(out, e.Explain(now, rule)...)
 	})
 	if !ok {
@@ -307,9 +308,9 @@ func (r *loop) Explain(ctx context.Context, rule string) (out []reflexes.Explana
 	return out, true
 }
 
-// Known returns the values of variables, by target. It reports whether the engine answered.
+// Known returns the current values of the variables for each target. It reports whether the engine answered.
 func (r *loop) Known(ctx context.Context, vars []reflexes.VarID) (out []reflexes.Seen, ok bool) {
-	ok = r.ask(ctx, func(e *reflexes.Engine, now reflexes.Boot) {
+	ok = r.callAndWait(ctx, func(e *reflexes.Engine, now reflexes.Boot) {
 		for _, id := range vars {
 			out = append(out, e.Known(now, id)...)
 		}

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/panics"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -18,36 +18,39 @@ import (
 func (r *loop) Run(ctx context.Context) error {
 	defer close(r.done)
 	for {
-		r.load()
-		disk := newFlusher(r.journal)
+		r.loadState()
+		disk := newJournalFlusher(r.journal)
 		err := panics.Catch(func() {
 			r.serve(ctx, disk)
-			r.drain(ctx)
+			r.waitForActions(ctx)
 		})
 		disk.close()
+
 		if err == nil {
 			if data, changed := r.snapshot(); changed {
-				disk.writing(data)()
+				disk.snapshotJob(data)()
 			}
 			return r.journal.close()
 		}
+
 		r.cfg.Guard.Report(partEngine, err)
-		if r.resting && r.rest > 0 { // it may panic without rules too
-			pause.For(ctx, panics.FirstRetry)
+		if r.backingOff && r.panicBackoff > 0 { // the engine may panic without rules too
+			sleep.For(ctx, panics.FirstRetry)
 		}
-		r.engine, r.ruled, r.resting, r.rest = newEngine(&r.cfg), false, r.rules != nil, panics.NextRetry(r.rest)
-		notify.Send(r.bell) // for the calls that are left
+		r.engine, r.hasRules, r.backingOff, r.panicBackoff = newEngine(&r.cfg), false, r.rules != nil, panics.NextRetry(r.panicBackoff)
+		wakeup.Send(r.wake) // run the calls that are still queued
 	}
 }
 
-// The parts of the reflexes, by the names in the note about a panic.
+// The names under which panics of the engine and of the rule compiler are reported.
 const (
 	partEngine = "reflexes"
 	partRules  = "rules of reflexes"
 )
 
-// load gives a new engine the state on disk.
-func (r *loop) load() {
+// loadState restores a new engine from the state on disk. If that state is damaged, the engine starts with its limits used
+// up.
+func (r *loop) loadState() {
 	var err error
 	if bug := panics.Catch(func() { err = r.restore() }); bug != nil {
 		r.engine = newEngine(&r.cfg)
@@ -59,10 +62,10 @@ func (r *loop) load() {
 }
 
 // serve drives the engine until ctx ends.
-func (r *loop) serve(ctx context.Context, disk *flusher) {
+func (r *loop) serve(ctx context.Context, disk *journalFlusher) {
 	var rested <-chan time.Time
-	if r.resting {
-		rested = time.After(r.rest)
+	if r.backingOff {
+		rested = time.After(r.panicBackoff)
 	}
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -73,51 +76,51 @@ func (r *loop) serve(ctx context.Context, disk *flusher) {
 
 	for ctx.Err() == nil {
 		r.setTimer(timer)
-		if r.touched && !r.storing {
-			r.storing = true
+		if r.dirty && !r.snapshotScheduled {
+			r.snapshotScheduled = true
 			store.Reset(snapshotEvery)
 		}
-		if r.eventful && !reviewIsSoon {
+		if r.needsReview && !reviewIsSoon {
 			reviewIsSoon = true
-			review.Reset(reviewSoon)
+			review.Reset(reviewDelay)
 		}
 
 		select {
 		case <-ctx.Done():
-		case <-r.bell:
-			r.answer()
+		case <-r.wake:
+			r.runQueuedCalls()
 			r.step(ctx)
 		case <-r.cfg.Senses.Ready():
 			r.step(ctx)
-		case e := <-r.ended:
-			r.finish(ctx, e)
-			if e.denied != nil { // a snapshot from during the request has the action charged
-				r.storing = true
+		case e := <-r.results:
+			r.finishAction(ctx, e)
+			if e.denied != nil { // a snapshot taken during the request counts the action as charged
+				r.snapshotScheduled = true
 				store.Reset(0)
 			}
 		case <-rested:
-			r.rule()
+			r.installRules()
 			r.step(ctx)
 		case <-timer.C:
 			r.step(ctx)
 		case <-review.C:
 			reviewIsSoon = false
-			r.review(review)
+			r.publishRuleStates(review)
 		case <-store.C:
-			r.touched, r.storing = false, false
-			r.review(review) // a variable that turns unknown has no outcome at once
+			r.dirty, r.snapshotScheduled = false, false
+			r.publishRuleStates(review) // a variable that becomes unknown has no immediate outcome
 			reviewIsSoon = false
-			if data, changed := r.snapshot(); changed && disk.store(data) {
-				r.stored = withoutTime(data)
+			if data, changed := r.snapshot(); changed && disk.queueSnapshot(data) {
+				r.storedState = snapshotWithoutTime(data)
 			}
 		}
 	}
 }
 
-// review passes the phases, troubles and cordons of the rules on, and sets the timer of the next review.
-func (r *loop) review(next *time.Timer) {
-	r.eventful = false
-	if !r.ruled {
+// publishRuleStates passes the phases, troubles and cordons of the rules on, and sets the timer of the next review.
+func (r *loop) publishRuleStates(next *time.Timer) {
+	r.needsReview = false
+	if !r.hasRules {
 		return
 	}
 
@@ -132,18 +135,18 @@ func (r *loop) review(next *time.Timer) {
 
 	switch {
 	case takingTurns:
-		next.Reset(reviewTurns)
+		next.Reset(turnReviewInterval)
 	case mayChange:
-		next.Reset(pause.Tick(snapshotEvery))
+		next.Reset(sleep.Tick(snapshotEvery))
 	default:
 		next.Stop()
 	}
 }
 
-// setTimer asks to be woken when the engine has something to do.
+// setTimer sets t to the engine's next deadline, or to one hour if that is sooner.
 func (r *loop) setTimer(t *time.Timer) {
 	wake := r.engine.Wake()
-	if !r.ruled || wake-r.now() > time.Hour {
+	if !r.hasRules || wake-r.now() > time.Hour {
 		t.Reset(time.Hour)
 		return
 	}
@@ -159,49 +162,49 @@ func (r *loop) restore() error {
 	if state == nil && records == nil {
 		return nil
 	}
-	r.stored = withoutTime(state)
+	r.storedState = snapshotWithoutTime(state)
 	return r.engine.Restore(r.now(), state, records)
 }
 
-// answer runs the queued calls.
-func (r *loop) answer() {
+// runQueuedCalls runs the queued calls.
+func (r *loop) runQueuedCalls() {
 	r.mu.Lock()
-	calls := len(r.wait)
+	calls := len(r.queuedCalls)
 	r.mu.Unlock()
-	r.touched, r.eventful = true, true
+	r.dirty, r.needsReview = true, true
 	for range calls {
 		r.mu.Lock() // one at a time, so that a panic loses no other
-		f := r.wait[0]
-		r.wait[0], r.wait = nil, r.wait[1:]
+		f := r.queuedCalls[0]
+		r.queuedCalls[0], r.queuedCalls = nil, r.queuedCalls[1:]
 		r.mu.Unlock()
 		f(r.engine, r.now())
-		r.note()
+		r.flushOutcomes()
 	}
 }
 
 // step passes new facts to the engine and performs its firings. Facts stay queued until the
 // rules are set.
 func (r *loop) step(ctx context.Context) {
-	if !r.ruled {
+	if !r.hasRules {
 		return
 	}
 	r.facts = r.cfg.Senses.Take(r.facts[:0])
-	r.touched = true
+	r.dirty = true
 	firings, _ := r.engine.Step(r.now(), r.facts)
 	for _, f := range firings {
-		r.fire(ctx, f)
+		r.startFiring(ctx, f)
 	}
 	if r.engine.AnnounceDue() && r.cfg.Announce != nil {
 		r.cfg.Announce(r.engine.Wants(r.now()))
 	}
-	r.note()
+	r.flushOutcomes()
 }
 
-// fire permits, records and starts one action. Only one plain write lies between permit and
-// start, plus a flush for a durable action.
-func (r *loop) fire(ctx context.Context, f reflexes.Firing) {
+// startFiring permits, records and starts one action. Only one write without a flush lies between the permit and the start. An
+// action that must be durable also waits for a flush.
+func (r *loop) startFiring(ctx context.Context, f reflexes.Firing) {
 	now := r.now()
-	r.eventful = true
+	r.needsReview = true
 	authority := r.denial.restrict(f, r.cfg.Authority(f), now)
 	act, ok := r.engine.Permit(now, f, authority)
 	if unleased := r.engine.Unleased(); !ok {
@@ -210,40 +213,42 @@ func (r *loop) fire(ctx context.Context, f reflexes.Firing) {
 		}
 		return
 	}
+
 	order := Order{Act: act, Revives: f.Rung.Revives(), Repair: authority.Repair}
 	order.Facts = slices.Clone(act.Facts) // the engine reuses its own
 	file, err := r.journal.append(r.engine.TakeRecords())
-	r.flights[act.ID] = flight{acted: r.now(), tells: act.Tell}
+	r.running[act.ID] = runningAction{acted: r.now(), tells: act.Tell}
+
 	r.acts.Go(func() {
 		if err == nil && act.Durable {
 			err = r.journal.sync(file)
 		}
-		e := ended{act: act.ID, result: reflexes.NotDone, meshWide: f.Class == reflexes.ClassB && !f.Rung.Leased() && !order.Repair}
+		e := actionResult{act: act.ID, result: reflexes.NotDone, meshWide: f.Class == reflexes.ClassB && !f.Rung.Leased() && !order.Repair}
 		if err != nil {
 			e.detail = "its record could not be written: " + err.Error()
 		} else {
-			var said string
-			if bug := panics.Catch(func() { said, err = r.cfg.Act(ctx, order) }); bug != nil {
+			var output string
+			if bug := panics.Catch(func() { output, err = r.cfg.Act(ctx, order) }); bug != nil {
 				err = bug
 			}
-			e.result, e.detail = resultOf(said, err, ctx.Err() != nil)
-			e.denied, _ = errors.AsType[*deniedError](err)
+			e.result, e.detail = classifyActionResult(output, err, ctx.Err() != nil)
+			e.denied, _ = errors.AsType[*permitDeniedError](err)
 		}
-		r.ended <- e
+		r.results <- e
 	})
 }
 
-// resultOf classifies the result of Act. An action that the agent's shutdown cancelled has an
-// unknown result, even if the part that performs it stopped first.
-func resultOf(said string, err error, ending bool) (reflexes.Result, string) {
+// classifyActionResult classifies the result of loopConfig.Act. An action that the agent's shutdown cancelled has an
+// unknown result, even if the component that performs it stopped first.
+func classifyActionResult(output string, err error, shuttingDown bool) (reflexes.Result, string) {
 	switch unanswered := errors.Is(err, ErrUnanswered); {
 	case err == nil:
-		return reflexes.Succeeded, said
-	case errors.As(err, new(*deniedError)):
+		return reflexes.Succeeded, output
+	case errors.As(err, new(*permitDeniedError)):
 		return reflexes.Denied, err.Error()
 	case errors.Is(err, ErrNotDone) && !unanswered:
 		return reflexes.NotDone, err.Error()
-	case ending, errors.Is(err, context.Canceled):
+	case shuttingDown, errors.Is(err, context.Canceled):
 		return reflexes.Lost, ""
 	case unanswered:
 		return reflexes.NotDone, err.Error()
@@ -251,23 +256,23 @@ func resultOf(said string, err error, ending bool) (reflexes.Result, string) {
 	return reflexes.Failed, err.Error()
 }
 
-// finish ends an action.
-func (r *loop) finish(ctx context.Context, e ended) {
+// finishAction passes the result of an action to the engine, and updates the back-off after denied permits.
+func (r *loop) finishAction(ctx context.Context, e actionResult) {
 	if e.denied != nil {
 		r.denial.add(e.denied, r.now())
 	} else if e.meshWide {
-		r.denial = denial{}
+		r.denial = permitDenialBackoff{}
 	}
 	r.engine.End(r.now(), e.act, e.result, e.detail)
-	r.note()
-	delete(r.flights, e.act)
+	r.flushOutcomes()
+	delete(r.running, e.act)
 	if ctx.Err() == nil {
 		r.step(ctx)
 	}
 }
 
-// drain waits for the actions that are under way.
-func (r *loop) drain(ctx context.Context) {
+// waitForActions waits for the actions that are under way.
+func (r *loop) waitForActions(ctx context.Context) {
 	all := make(chan struct{})
 	go func() {
 		r.acts.Wait()
@@ -275,29 +280,29 @@ func (r *loop) drain(ctx context.Context) {
 	}()
 	for {
 		select {
-		case e := <-r.ended:
-			r.finish(ctx, e)
+		case e := <-r.results:
+			r.finishAction(ctx, e)
 		case <-all:
 			return
 		}
 	}
 }
 
-// note journals the engine's records and emits its outcomes.
-func (r *loop) note() {
+// flushOutcomes writes the engine's new records to the journal and emits its new outcomes.
+func (r *loop) flushOutcomes() {
 	if _, err := r.journal.append(r.engine.TakeRecords()); err != nil {
 		r.log.Warn("write the journal of reflexes", "error", err)
 	}
 	for _, o := range r.engine.TakeOutcomes() {
-		r.eventful = true
-		f := r.flights[o.Act]
-		r.cfg.Emit(outcome{Outcome: o, Acted: f.acted, Tells: f.tells})
+		r.needsReview = true
+		f := r.running[o.Act]
+		r.cfg.Emit(ruleOutcome{Outcome: o, Acted: f.acted, Tells: f.tells})
 	}
 }
 
-// snapshot is the engine's state, and whether it differs from what is stored.
+// snapshot returns the engine's state, and reports whether it differs from the stored state.
 func (r *loop) snapshot() (data []byte, changed bool) {
-	if !r.ruled {
+	if !r.hasRules {
 		return nil, false // the restored state is incomplete until the rules are set
 	}
 	data, err := r.engine.Snapshot()
@@ -305,11 +310,11 @@ func (r *loop) snapshot() (data []byte, changed bool) {
 		r.log.Warn("store state of reflexes", "error", err)
 		return nil, false
 	}
-	return data, withoutTime(data) != r.stored
+	return data, snapshotWithoutTime(data) != r.storedState
 }
 
-// withoutTime returns a snapshot without its timestamp.
-func withoutTime(state []byte) string {
+// snapshotWithoutTime returns a snapshot without its timestamp.
+func snapshotWithoutTime(state []byte) string {
 	var fields map[string]json.RawMessage
 	if json.Unmarshal(state, &fields) != nil {
 		return ""

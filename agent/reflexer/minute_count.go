@@ -6,13 +6,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// minuteCount counts events in buckets of one second. The window is 59 s, so the events that made
+// lastMinuteCounter counts events in buckets of one second. The window is 59 s, so the events that made
 // a rule fire have expired when its default cooldown of one minute ends.
-type minuteCount struct {
+type lastMinuteCounter struct {
 	seconds [59]struct{ at, n int64 }
 }
 
-func (c *minuteCount) add(now reflexes.Boot, n int64) {
+func (c *lastMinuteCounter) add(now reflexes.Boot, n int64) {
 	at := int64(now / time.Second)
 	second := &c.seconds[at%int64(len(c.seconds))]
 	if second.at != at {
@@ -21,7 +21,7 @@ func (c *minuteCount) add(now reflexes.Boot, n int64) {
 	second.n += n
 }
 
-func (c *minuteCount) sum(now reflexes.Boot) (n int64) {
+func (c *lastMinuteCounter) sum(now reflexes.Boot) (n int64) {
 	for _, second := range c.seconds {
 		if int64(now/time.Second)-second.at < int64(len(c.seconds)) {
 			n += second.n

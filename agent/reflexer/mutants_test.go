@@ -4,7 +4,7 @@ import (
 	"flag"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/mutanttest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/mutanttest"
 )
 
 var mutants = flag.Bool("mutants", false, "build each seeded bug of the disruption budget, and see it caught")
@@ -12,7 +12,7 @@ var mutants = flag.Bool("mutants", false, "build each seeded bug of the disrupti
 // seededBugs show in whole agents only if goroutines run in a certain order. Package
 // integration/virtual has the others.
 var seededBugs = []mutanttest.Bug{
-	{Name: "copies that an act is ending count as ready", File: "agent/reflexer/disruption.go", Old: "(!r.Ready || t.isTaken(r.ID))", New: "!r.Ready"},
+	{Name: "copies that an act is ending count as ready", File: "agent/reflexer/disruption.go", Old: "(!r.Ready || b.isCopyReserved(r.ID))", New: "!r.Ready"},
 }
 
 func TestSeededBugsFit(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }

@@ -61,7 +61,7 @@ type life struct {
 
 	mu    sync.Mutex
 	acts  []Order
-	told  []outcome
+	told  []ruleOutcome
 	doing func(ctx context.Context, o Order) error
 }
 
@@ -96,7 +96,7 @@ func beginWith(t *testing.T, dir string, begun time.Time, leader func(context.Co
 			}
 			return "", doing(ctx, o)
 		},
-		Emit: func(o outcome) {
+		Emit: func(o ruleOutcome) {
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			l.told = append(l.told, o)
@@ -231,9 +231,9 @@ func TestActIsRecordedBeforeItIsDone(t *testing.T) {
 	})
 }
 
-// TestDeathInMidActDoublesNothing: the agent dies during an action. Its next run neither repeats
+// TestCrashDuringAnActionDoesNotRepeatIt: the agent dies during an action. Its next run neither repeats
 // the action nor regains the spent limit, and reports the result as unknown.
-func TestDeathInMidActDoublesNothing(t *testing.T) {
+func TestCrashDuringAnActionDoesNotRepeatIt(t *testing.T) {
 	for _, stored := range []bool{false, true} { // whether a snapshot came between
 		dir, copied := t.TempDir(), t.TempDir()
 		synctest.Test(t, func(t *testing.T) {
@@ -373,8 +373,8 @@ func TestOrderlyEndKeepsWhatWasSpent(t *testing.T) {
 	})
 }
 
-// TestDamagedStateSpendsAll: an agent that cannot read its state treats all limits as spent.
-func TestDamagedStateSpendsAll(t *testing.T) {
+// TestDamagedStateUsesUpAllLimits: an agent that cannot read its state treats all limits as spent.
+func TestDamagedStateUsesUpAllLimits(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, stateFile), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
@@ -467,14 +467,14 @@ func TestHookWaitsForTheDisk(t *testing.T) {
 // A restart does not wait for the flush of its record, which still begins at once.
 func TestRecordIsFlushedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j, err := openJournal(t.TempDir(), slog.New(slog.DiscardHandler))
+		j, err := openActionJournal(t.TempDir(), slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer j.close()
 		flushes := 0
 		j.flush = func(*os.File) error { flushes++; return nil }
-		defer close(newFlusher(j).jobs)
+		defer close(newJournalFlusher(j).jobs)
 		synctest.Wait()
 		before := flushes
 		_, err = j.append([]reflexes.Record{{}})
@@ -487,18 +487,18 @@ func TestRecordIsFlushedAtOnce(t *testing.T) {
 // TestRecordOfAFileThatWasEnded: a record in a rotated file is still flushed, until a snapshot
 // that includes it is on disk.
 func TestRecordOfAFileThatWasEnded(t *testing.T) {
-	j, err := openJournal(t.TempDir(), slog.New(slog.DiscardHandler))
+	j, err := openActionJournal(t.TempDir(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
 	flushed := 0
 	j.flush = func(f *os.File) error { flushed++; return f.Sync() }
-	k := &flusher{j: j}
+	k := &journalFlusher{journal: j}
 	file, err := j.append([]reflexes.Record{{Kind: reflexes.RecordIntent, Act: 1}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	store := k.writing([]byte("{}")) // the file is rotated, the snapshot not yet written
+	store := k.snapshotJob([]byte("{}")) // the file is rotated, the snapshot not yet written
 	if err := j.sync(file); err != nil || flushed != 1 {
 		t.Errorf("flushed %d times: %v", flushed, err)
 	}
@@ -509,7 +509,7 @@ func TestRecordOfAFileThatWasEnded(t *testing.T) {
 	if file, err = j.append([]reflexes.Record{{Kind: reflexes.RecordIntent, Act: 2}}); err != nil {
 		t.Fatal(err)
 	}
-	store = k.writing([]byte("{}"))
+	store = k.snapshotJob([]byte("{}"))
 	if err := os.RemoveAll(j.dir); err != nil {
 		t.Fatal(err)
 	}
@@ -531,8 +531,8 @@ func TestTheJournalIsMadeBeforehand(t *testing.T) {
 			t.Helper()
 			l.journal.mu.Lock()
 			defer l.journal.mu.Unlock()
-			if l.journal.file == nil || l.journal.n != n {
-				t.Errorf("file %d, made %t; want %d made", l.journal.n, l.journal.file != nil, n)
+			if l.journal.file == nil || l.journal.number != n {
+				t.Errorf("file %d, made %t; want %d made", l.journal.number, l.journal.file != nil, n)
 			}
 		}
 		made(1)

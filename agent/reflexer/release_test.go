@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/systemd"
 )
@@ -36,11 +36,11 @@ func TestReleaseUnits(t *testing.T) {
 		}
 		return nil, nil
 	}
-	if err := releaseUnits(t.Context(), path, "another boot", pid1); err != nil || len(ended) > 0 {
+	if err := unthrottleUnits(t.Context(), path, "another boot", pid1); err != nil || len(ended) > 0 {
 		t.Errorf("of an earlier boot: %v, %v", err, ended)
 	}
 	for range 2 {
-		if err := releaseUnits(t.Context(), path, "now", pid1); err == nil {
+		if err := unthrottleUnits(t.Context(), path, "now", pid1); err == nil {
 			t.Error("a throttle that did not end is no error")
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -17,15 +17,15 @@ func CheckRepairs(repairs []string) error {
 	return hostconfig.Named("local_repairs", hostconfig.CheckRepairs(repairs))
 }
 
-// cover reports whether an action on a target is a local repair.
-func (l localRepairs) cover(do intent.Action, on reflexes.Target) bool {
+// includesAction reports whether an action on a target is listed in local_repairs.
+func (l localRepairs) includesAction(do intent.Action, on reflexes.Target) bool {
 	if do.Op == "run" {
-		return l.coverCommand(do)
+		return l.includesCommand(do)
 	}
 	return on.Scope == reflexes.ScopeUnit && slices.Contains(l, on.Name)
 }
 
-func (l localRepairs) coverCommand(run intent.Action) bool {
+func (l localRepairs) includesCommand(run intent.Action) bool {
 	if len(l) == 0 {
 		return false
 	}

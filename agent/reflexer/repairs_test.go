@@ -32,7 +32,7 @@ func TestOnlyTheNamedCommandsAndUnitsAreRepairs(t *testing.T) {
 		{intent.Action{Op: "restart"}, reflexes.Target{Scope: reflexes.ScopeUnit, Name: "ssh.service"}, false},
 		{intent.Action{Op: "drain_self"}, reflexes.Host(), false},
 	} {
-		if got := repairs.cover(c.do, c.on); got != c.want {
+		if got := repairs.includesAction(c.do, c.on); got != c.want {
 			t.Errorf("%+v on %s: %v", c.do, c.on, got)
 		}
 	}

@@ -8,16 +8,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// requestTally turns the rising counts of ingresses into the requests of the last minute. The zero
-// value is ready.
+// requestTally turns the cumulative request counters of the ingresses into each copy's requests in the last minute. The zero
+// value is ready to use.
 type requestTally struct {
 	copies map[workload.CopyID]*copyRequests
 }
 
-// copyRequests are the requests to one process of a copy.
+// copyRequests counts the recent requests to one process of a copy.
 type copyRequests struct {
 	pid         int
-	all, failed minuteCount
+	all, failed lastMinuteCounter
 	byHost      map[string]ingressReading
 }
 
@@ -27,8 +27,8 @@ type ingressReading struct {
 	at reflexes.Boot
 }
 
-// senders returns the hosts whose ingress has sent requests to a copy.
-func (t *requestTally) senders() map[string]bool {
+// ingressHostsWithRequests returns the hosts whose ingress has sent requests to a copy.
+func (t *requestTally) ingressHostsWithRequests() map[string]bool {
 	hosts := map[string]bool{}
 	for _, c := range t.copies {
 		for host, reading := range c.byHost {
@@ -38,8 +38,8 @@ func (t *requestTally) senders() map[string]bool {
 	return hosts
 }
 
-// add takes the readings of some ingresses, by host, and returns the facts of the copies in pids. A
-// new process begins at 0, so that the counts show whether a restart has helped.
+// add takes the counters of some ingresses, by host, and returns the request facts of the copies in pids. A new process
+// begins at 0, so that the counts show whether a restart has helped.
 func (t *requestTally) add(pids map[workload.CopyID]int, readings map[string][]api.Traffic, now reflexes.Boot) (facts []reflexes.Fact) {
 	report := func(id workload.CopyID, failed, ratio reflexes.Value) {
 		target := reflexes.CopyTarget(id.String())
@@ -60,7 +60,7 @@ func (t *requestTally) add(pids map[workload.CopyID]int, readings map[string][]a
 			c = &copyRequests{pid: pid, byHost: map[string]ingressReading{}}
 		}
 		next[id] = c
-		if c.take(id, readings, now) {
+		if c.addReadings(id, readings, now) {
 			failed := c.failed.sum(now)
 			report(id, reflexes.Int(failed), reflexes.Float(float64(failed)/float64(max(c.all.sum(now), 1))))
 		}
@@ -69,8 +69,9 @@ func (t *requestTally) add(pids map[workload.CopyID]int, readings map[string][]a
 	return facts
 }
 
-// take counts the requests since the last reading of each ingress. It reports whether any has the app.
-func (c *copyRequests) take(id workload.CopyID, readings map[string][]api.Traffic, now reflexes.Boot) (known bool) {
+// addReadings counts the requests since the last reading of each ingress. It reports whether any ingress routes to the
+// copy's app.
+func (c *copyRequests) addReadings(id workload.CopyID, readings map[string][]api.Traffic, now reflexes.Boot) (known bool) {
 	for host, traffic := range readings {
 		counts, routed := api.TrafficOfCopy(traffic, id.App, id.N)
 		if !routed {
@@ -78,7 +79,7 @@ func (c *copyRequests) take(id workload.CopyID, readings map[string][]api.Traffi
 		}
 		known = true
 
-		// The first reading only sets the base. So does one after a long gap, or after the counts fell.
+		// The first reading only sets the baseline. So does a reading after a long gap, or after the counters were reset.
 		before, had := c.byHost[host]
 		c.byHost[host] = ingressReading{counts, now}
 		if had && now-before.at < time.Minute && counts.Requests >= before.Requests && counts.Failed >= before.Failed {

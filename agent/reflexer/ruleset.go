@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// watchFor is how long every variable is sensed after a user has asked to see them.
-	watchFor = 30 * time.Second
-	// enginePatience is how long the engine may take to answer.
-	enginePatience = 5 * time.Second
+	// watchDuration is how long every variable is sensed after a user has asked to see them.
+	watchDuration = 30 * time.Second
+	// engineTimeout is how long the engine may take to answer.
+	engineTimeout = 5 * time.Second
 )
 
 // ruleSet holds the rules that the engine runs, and turns on the senses that they read. It
@@ -24,13 +24,13 @@ type ruleSet struct {
 	loop *loop
 	set  *senses.Set
 
-	mu       sync.Mutex
-	ruled    bool              // the engine was given rules
-	ruling   []*reflexes.Rule  // in the engine
-	shown    []api.LocalReflex // all rules, also those that are off, without their targets
-	guards   []reflexes.VarID  // read by the engine itself
-	watching bool              // every variable is sensed, because a user looks
-	unwatch  *time.Timer
+	mu            sync.Mutex
+	hasRules      bool              // the engine was given rules
+	running       []*reflexes.Rule  // the rules that the engine runs
+	descriptions  []api.LocalReflex // all rules, also those that are off, without their targets
+	safeguardVars []reflexes.VarID  // read by the engine itself
+	watching      bool              // every variable is sensed, because a user is inspecting them
+	watchTimer    *time.Timer
 
 	requested map[string]senseRequest // the users' senses that live programs read, by name
 }
@@ -40,16 +40,16 @@ func (s *ruleSet) replace(rules []*reflexes.Rule, shown []api.LocalReflex) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.loop.SetRules(rules)
-	s.shown, s.ruled = shown, true
+	s.descriptions, s.hasRules = shown, true
 }
 
-// named lists the rules of a name, with or without the name of their app; all for "".
-func (s *ruleSet) named(name string) []api.LocalReflex {
+// findByName returns the rules with a name, which may be qualified by the name of their app. The name "" selects all rules.
+func (s *ruleSet) findByName(name string) []api.LocalReflex {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := []api.LocalReflex{}
-	for _, l := range s.shown {
-		if name == "" || plainRule(l.Name) == name || api.RuleName(plainRule(l.Name), l.App) == name {
+	for _, l := range s.descriptions {
+		if name == "" || ruleNameWithoutMark(l.Name) == name || api.RuleName(ruleNameWithoutMark(l.Name), l.App) == name {
 			out = append(out, l)
 		}
 	}
@@ -66,21 +66,21 @@ func (s *ruleSet) Take(to []reflexes.Fact) []reflexes.Fact { return s.set.Take(t
 func (s *ruleSet) NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ruling, s.guards = rules, vars
-	s.need()
+	s.running, s.safeguardVars = rules, vars
+	s.updateSenses()
 }
 
-// reads reports whether a rule reads a variable.
-func (s *ruleSet) reads(id reflexes.VarID) bool {
-	rules, _ := s.readers(id)
+// isVariableRead reports whether any rule reads the variable.
+func (s *ruleSet) isVariableRead(id reflexes.VarID) bool {
+	rules, _ := s.rulesReading(id)
 	return len(rules) > 0
 }
 
-// readers returns the rules that read one of the variables, and whether a user looks at all variables.
-func (s *ruleSet) readers(ids ...reflexes.VarID) (rules []*reflexes.Rule, watching bool) {
+// rulesReading returns the rules that read one of the variables, and reports whether a user is inspecting all variables.
+func (s *ruleSet) rulesReading(ids ...reflexes.VarID) (rules []*reflexes.Rule, watching bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, r := range s.ruling {
+	for _, r := range s.running {
 		if slices.ContainsFunc(r.Reads(), func(id reflexes.VarID) bool { return slices.Contains(ids, id) }) {
 			rules = append(rules, r)
 		}
@@ -88,31 +88,31 @@ func (s *ruleSet) readers(ids ...reflexes.VarID) (rules []*reflexes.Rule, watchi
 	return rules, s.watching
 }
 
-// need passes the required variables to the senses. The caller holds mu.
-func (s *ruleSet) need() {
-	leisure := s.guards
+// updateSenses passes the required variables to the senses. The caller holds mu.
+func (s *ruleSet) updateSenses() {
+	extraVars := s.safeguardVars
 	if s.watching {
-		leisure = reflexes.Vars()
+		extraVars = reflexes.Vars()
 	}
-	s.set.NeedFor(s.ruling, leisure)
+	s.set.NeedFor(s.running, extraVars)
 }
 
-// watch turns on all senses for watchFor, and reports whether they were off.
-func (s *ruleSet) watch() (began bool) {
+// enableAllSensesBriefly turns on all senses for watchDuration, and reports whether they were off.
+func (s *ruleSet) enableAllSensesBriefly() (began bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.watching {
-		s.unwatch.Reset(watchFor)
+		s.watchTimer.Reset(watchDuration)
 		return false
 	}
 	s.watching = true
-	s.unwatch = time.AfterFunc(watchFor, func() {
+	s.watchTimer = time.AfterFunc(watchDuration, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.watching = false
-		s.need()
+		s.updateSenses()
 	})
-	s.need()
+	s.updateSenses()
 	return true
 }
 
@@ -121,56 +121,57 @@ type ruleTarget struct {
 	target reflexes.Target
 }
 
-// wanted returns whether each rule and target in standing has an open incident, and which rules exist.
-func (s *ruleSet) wanted(standing []reflexes.Explanation) (active map[ruleTarget]bool, rules map[string]bool) {
+// openIncidents reports for each rule and target in states whether it has an open incident, and returns the names of the
+// rules that exist.
+func (s *ruleSet) openIncidents(states []reflexes.Explanation) (active map[ruleTarget]bool, rules map[string]bool) {
 	active, rules = map[ruleTarget]bool{}, map[string]bool{}
-	for _, x := range standing {
+	for _, x := range states {
 		active[ruleTarget{x.Rule, x.Target}] = x.State != "inactive" && x.State != "pending"
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, r := range s.ruling {
+	for _, r := range s.running {
 		rules[r.Name] = true
 	}
 	return active, rules
 }
 
-// standing returns the state of each rule and target. known is false until the rules are set,
-// or if the engine does not answer.
-func (s *ruleSet) standing(ctx context.Context) (list []reflexes.Explanation, known bool) {
+// ruleStates returns the state of each rule for each of its targets. known is false until the rules are set, or if the
+// engine does not answer.
+func (s *ruleSet) ruleStates(ctx context.Context) (list []reflexes.Explanation, known bool) {
 	s.mu.Lock()
-	ruled := s.ruled
+	ruled := s.hasRules
 	s.mu.Unlock()
 	if !ruled {
 		return nil, false
 	}
-	ctx, cancel := context.WithTimeout(ctx, enginePatience)
+	ctx, cancel := context.WithTimeout(ctx, engineTimeout)
 	defer cancel()
 	return s.loop.Explain(ctx, "")
 }
 
-// claims reports whether a rule of this host may claim an address.
-func (s *ruleSet) claims() bool {
+// hasClaimRule reports whether a rule of this host may claim an IP address.
+func (s *ruleSet) hasClaimRule() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.ruling, func(r *reflexes.Rule) bool {
+	return slices.ContainsFunc(s.running, func(r *reflexes.Rule) bool {
 		return slices.ContainsFunc(r.Rungs, func(step reflexes.Rung) bool { return step.Leased() })
 	})
 }
 
-// mayTake reports whether a reflex might take ready copies. It stands for the other hosts too,
-// which have about the same rules.
-func (s *ruleSet) mayTake() bool {
+// mayStopCopies reports whether a rule of this host might stop or restart ready copies. The answer also serves for the other
+// hosts, which have about the same rules.
+func (s *ruleSet) mayStopCopies() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.ruling, func(r *reflexes.Rule) bool {
-		return slices.ContainsFunc(r.Rungs, func(g reflexes.Rung) bool { return takes(g.Do.Op, g.Revives()) })
+	return slices.ContainsFunc(s.running, func(r *reflexes.Rule) bool {
+		return slices.ContainsFunc(r.Rungs, func(g reflexes.Rung) bool { return stopsProcesses(g.Do.Op, g.Revives()) })
 	})
 }
 
-// ruledBy reports whether the engine has a version of a rule, watched or in force.
-func (s *ruleSet) ruledBy(v reflexes.Version) bool {
+// hasVersion reports whether the engine has loaded this version of a rule, whether it is only observed or in force.
+func (s *ruleSet) hasVersion(v reflexes.Version) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.ruling, func(r *reflexes.Rule) bool { return plainRule(r.Name) == v.Rule && r.Staging().ID == v.Stage })
+	return slices.ContainsFunc(s.running, func(r *reflexes.Rule) bool { return ruleNameWithoutMark(r.Name) == v.Rule && r.Staging().ID == v.Stage })
 }

@@ -19,9 +19,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -30,15 +30,15 @@ import (
 )
 
 const (
-	// Dir is the directory of the runtime below data_dir.
+	// Dir is the directory below data_dir in which the Runtime keeps its state.
 	Dir = "reflexes"
 	// fileFormat is the latest format of ThrottlesFile and AddressesFile.
 	fileFormat = 1
-	// deployFor is how long a deploy mutes a copy's reflexes if the app sets no deadline.
-	deployFor = 2 * time.Minute
+	// defaultDeployMute is how long a deploy mutes a copy's reflexes if the app sets no deadline.
+	defaultDeployMute = 2 * time.Minute
 )
 
-// Config configures a Runtime. The last group is optional.
+// Config configures a Runtime. The fields from Labels on are optional.
 type Config struct {
 	DataDir     string
 	Mesh        mesh.Membership
@@ -47,11 +47,11 @@ type Config struct {
 	Freeze      Freeze
 	Leader      Leader
 	NATS        events.Upstream // for senses that listen to events
-	// Emit records an event with one plain write. It returns the zero Event on failure.
+	// Emit records an event with one write and no flush. It returns the zero Event on failure.
 	Emit func(events.Draft) events.Event
-	// AddressesChanged is called when this host wants or holds other addresses. It must not block.
+	// AddressesChanged is called when the set of IP addresses that this host wants or holds has changed. It must not block.
 	AddressesChanged func()
-	ReportNow        chan<- struct{} // cap 1: a report would say something new
+	ReportNow        chan<- struct{} // cap 1: asks for a report to the leader, because its content has changed
 	Logger           *slog.Logger
 	Guard            *panics.Guard // optional
 
@@ -60,19 +60,19 @@ type Config struct {
 	Units    []string          // systemd units on which reflexes may act
 	Networks map[string]string // networks of which reflexes may claim addresses, with the interface
 	Repairs  []string          // command lines and units that need no leader
-	Source   hostconfig.Source // of these five
+	Source   hostconfig.Source // where the five settings above come from
 
-	// Cordon gets the names of the rules that cordon this host, changed or not. It must not block.
+	// Cordon receives the names of the rules that cordon this host, whether or not they have changed. It must not block.
 	Cordon func(rules []string)
 
 	Output *output.Store // of the copies; nil if the driver keeps none
 	// Traffic reads the counts of this host's ingress.
 	Traffic func(context.Context) ([]api.Traffic, error)
 
-	Interfaces addresses.Kernel // in place of those of the kernel
+	Interfaces addresses.Kernel // replaces the kernel's network interfaces
 }
 
-// Copies runs the copies of this host.
+// Copies is the part of the host's copy manager that reflexes read and act on.
 type Copies interface {
 	Reports() []copies.CopyReport
 	// Changed returns a channel that is closed at the next change of Reports.
@@ -86,72 +86,75 @@ type Copies interface {
 	Throttle(context.Context, workload.CopyID, workload.Throttle) error
 }
 
-// Freeze is the source of the present freeze.
+// Freeze supplies the current freeze, which holds back automatic actions.
 type Freeze interface{ View() *freeze.View }
 
-// Leader is the leader role of this host. While it leads, requests go to it directly.
+// Leader is this host's leader role. While this host is the leader, permit requests go to it without the network.
 type Leader interface {
 	Leading() bool
 	Permit(context.Context, api.PermitRequest) (api.Permit, error)
 }
 
-// Runtime connects senses, engine and actions. Its methods are safe for concurrent use.
+// Runtime runs the reflexes of a host: it connects the senses, the engine and the actions. Its methods are safe for
+// concurrent use.
 type Runtime struct {
 	cfg      Config
-	assigned chan struct{} // cap 1: the assignments may have other reflexes
+	assigned chan struct{} // cap 1: the reflexes in the assignments may have changed
 
 	loop       *loop
 	rules      *ruleSet
 	history    *copyHistory
 	copySense  *copySense
 	userSenses *userSenses
-	staging    *staging
+	staging    *ruleRolloutTracker
 	throttles  *throttles
 	claims     *addressClaims
-	actions    *actions
-	outcomes   *outcomes
-	turns      *turns
+	actions    *actionRunner
+	outcomes   *outcomeRecorder
+	turns      *ruleTurnTaking
 	troubles   *troubleList
 }
 
-// New restores the state of an earlier run of the agent. It starts nothing.
+// New returns a Runtime with the state of the agent's previous run. It starts no goroutine.
 func New(cfg Config) (_ *Runtime, err error) {
 	r := &Runtime{cfg: cfg, assigned: make(chan struct{}, 1), rules: &ruleSet{requested: map[string]senseRequest{}}}
 	r.history = &copyHistory{copies: map[string]*copyRecord{}, eventIDs: map[reflexes.ActID]string{}}
-	r.history.found(cfg.Assignments.Current().Assignments)
-	r.turns = &turns{pool: cfg.Mesh.Pool, revoked: cfg.Mesh.Roster.Revoked, started: time.Now()}
+	r.history.seedGenerations(cfg.Assignments.Current().Assignments)
+	r.turns = &ruleTurnTaking{pool: cfg.Mesh.Pool, revoked: cfg.Mesh.Roster.Revoked, started: time.Now()}
 	r.troubles = &troubleList{reportNow: cfg.ReportNow}
 
 	// The loop calls back only once it runs, when the other parts exist.
 	r.loop, err = newLoop(loopConfig{
 		Dir: filepath.Join(cfg.DataDir, Dir), Host: cfg.Mesh.Self.Name, Senses: r.rules, Clock: cfg.Mesh.Self.Clock, Guard: cfg.Guard, Logger: cfg.Logger,
-		Announce: r.turns.announceWants, Troubles: r.troubles.replace, Cordons: r.cordon,
+		Announce: r.turns.announceRulesWantingToAct, Troubles: r.troubles.replace, Cordons: r.reportCordons,
 		Phase: func(a reflexes.Announcement) {
 			r.turns.announcePhase(a)
-			r.staging.judgePhase(a)
+			r.staging.recordIfActionDidNotHelp(a)
 		},
-		Authority: func(f reflexes.Firing) reflexes.Authority { return r.actions.authority(f) },
-		Lease:     func(f reflexes.Firing) { r.claims.want(f) },
-		Act:       func(ctx context.Context, o Order) (string, error) { return r.actions.act(ctx, o) },
-		Emit:      func(o outcome) { r.outcomes.record(o) },
+		Authority: func(f reflexes.Firing) reflexes.Authority { return r.actions.authorityFor(f) },
+		Lease:     func(f reflexes.Firing) { r.claims.requestLease(f) },
+		Act:       func(ctx context.Context, o Order) (string, error) { return r.actions.perform(ctx, o) },
+		Emit:      func(o ruleOutcome) { r.outcomes.record(o) },
 	})
 	if err != nil {
 		return nil, err
 	}
 	r.rules.loop = r.loop
+
 	if err := r.openSenses(&cfg); err != nil {
 		return nil, err
 	}
 	if err := r.openActions(&cfg); err != nil {
 		return nil, err
 	}
-	r.outcomes = &outcomes{
+
+	r.outcomes = &outcomeRecorder{
 		self: cfg.Mesh.Self, assignments: cfg.Assignments, emit: cfg.Emit, history: r.history, staging: r.staging,
 		throttles: r.throttles, claims: r.claims, userSenses: r.userSenses, log: cfg.Logger,
 	}
-	r.outcomes.webhooks = newWebhooks(r.outcomes.undelivered)
+	r.outcomes.webhooks = newWebhookSender(r.outcomes.recordUndeliveredWebhook)
 	if cfg.Assignments.Current().MeshID != "" {
-		notify.Send(r.assigned)
+		wakeup.Send(r.assigned)
 	}
 	return r, nil
 }
@@ -170,14 +173,16 @@ func (r *Runtime) openSenses(cfg *Config) error {
 	if err != nil {
 		return err
 	}
+
 	r.userSenses = &userSenses{
-		self: cfg.Mesh.Self, allowRun: cfg.AllowRun, source: cfg.Source, hookTag: hookTag(cfg.DataDir), log: cfg.Logger,
-		own: own, listener: listener, heard: map[string]*senses.Events{},
+		self: cfg.Mesh.Self, allowRun: cfg.AllowRun, source: cfg.Source, hookTag: hookProcessTag(cfg.DataDir), log: cfg.Logger,
+		own: own, listener: listener, eventSenses: map[string]*senses.Events{},
 	}
 	r.copySense = &copySense{
 		self: cfg.Mesh.Self, copies: cfg.Copies, rules: r.rules, history: r.history,
 		watched: watched, assignments: cfg.Assignments, loop: r.loop,
 	}
+
 	list = append(list, r.copySense,
 		&outputSense{self: self, store: cfg.Output, copies: cfg.Copies, rules: r.rules, history: r.history},
 		&requestSense{self: self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, local: cfg.Traffic, copies: cfg.Copies, assignments: cfg.Assignments, rules: r.rules},
@@ -188,23 +193,25 @@ func (r *Runtime) openSenses(cfg *Config) error {
 }
 
 func (r *Runtime) openActions(cfg *Config) (err error) {
-	r.staging = &staging{
+	r.staging = &ruleRolloutTracker{
 		reportNow:   cfg.ReportNow,
 		assignments: cfg.Assignments, freeze: cfg.Freeze, loop: r.loop, rules: r.rules,
-		wrong: map[reflexes.Version]string{}, has: map[reflexes.Version]bool{}, bell: make(chan struct{}, 1),
+		failures: map[reflexes.Version]string{}, hasTarget: map[reflexes.Version]bool{}, wake: make(chan struct{}, 1),
 		repaired: map[reflexes.Version]time.Time{},
 	}
 	if r.throttles, err = openThrottles(cfg, r.rules); err != nil {
 		return err
 	}
+
 	r.claims = &addressClaims{
 		self: cfg.Mesh.Self, assignments: cfg.Assignments, freeze: cfg.Freeze, loop: r.loop, rules: r.rules, staging: r.staging,
 		log:      cfg.Logger,
-		networks: cfg.Networks, source: cfg.Source, changed: cfg.AddressesChanged, since: r.throttles.since, bell: make(chan struct{}, 1),
+		networks: cfg.Networks, source: cfg.Source, changed: cfg.AddressesChanged, startedAt: r.throttles.startedAt, wake: make(chan struct{}, 1),
 	}
 	if err := r.claims.open(filepath.Join(cfg.DataDir, Dir, AddressesFile), cfg.Interfaces); err != nil {
 		return err
 	}
+
 	gate := &failureGate{pool: cfg.Mesh.Pool, revoked: cfg.Mesh.Roster.Revoked}
 	budget := &disruptionBudget{
 		pool: cfg.Mesh.Pool, assignments: cfg.Assignments, copies: cfg.Copies, rules: r.rules,
@@ -212,17 +219,19 @@ func (r *Runtime) openActions(cfg *Config) (err error) {
 	}
 	requests := &leaderRequests{
 		self: cfg.Mesh.Self, links: cfg.Mesh.Links, router: cfg.Mesh.Router, assignments: cfg.Assignments, freeze: cfg.Freeze,
-		leader: cfg.Leader, history: r.history, staging: r.staging, gate: gate, unanswered: map[actionOf]attempt{},
+		leader: cfg.Leader, history: r.history, staging: r.staging, gate: gate, unanswered: map[requestedAction]permitAttempt{},
 	}
+
 	onCopies := &copyActions{
 		self: cfg.Mesh.Self, copies: cfg.Copies, freeze: cfg.Freeze, history: r.history, budget: budget, throttles: r.throttles, requests: requests,
 	}
-	onUnits := &unitActions{requests: requests, throttles: r.throttles, allowed: cfg.Units, repairs: cfg.Repairs, source: cfg.Source}
-	hooks := &hooks{
-		self: cfg.Mesh.Self, freeze: cfg.Freeze, allowRun: cfg.AllowRun, source: cfg.Source, hookTag: hookTag(cfg.DataDir), requests: requests,
-		repairs: cfg.Repairs, slots: make(chan struct{}, hooksAtOnce),
+	onUnits := &systemdUnitActions{requests: requests, throttles: r.throttles, allowed: cfg.Units, repairs: cfg.Repairs, source: cfg.Source}
+	hooks := &hookRunner{
+		self: cfg.Mesh.Self, freeze: cfg.Freeze, allowRun: cfg.AllowRun, source: cfg.Source, hookTag: hookProcessTag(cfg.DataDir), requests: requests,
+		repairs: cfg.Repairs, slots: make(chan struct{}, maxConcurrentHooks),
 	}
-	r.actions = &actions{
+
+	r.actions = &actionRunner{
 		self: cfg.Mesh.Self, copies: cfg.Copies, turns: r.turns, repairs: cfg.Repairs, freeze: cfg.Freeze, history: r.history, staging: r.staging, gate: gate,
 		budget: budget, claims: r.claims, router: cfg.Mesh.Router, table: actionTable(onCopies, onUnits, hooks, r.claims, requests),
 	}
@@ -233,13 +242,14 @@ func (r *Runtime) openActions(cfg *Config) (err error) {
 // after Run, which queries the engine.
 func (r *Runtime) RunEngine(ctx context.Context) error { return r.loop.Run(ctx) }
 
-// Run runs the senses, and keeps the rules as the assignments say, until ctx ends.
+// Run runs the senses, and keeps the rules in line with the host's assignments, until ctx ends.
 func (r *Runtime) Run(ctx context.Context) error {
 	judge, err := api.NewJudge()
 	if err != nil {
 		return err
 	}
-	book := &ruleBook{judge: judge, able: r.actions.check}
+	book := &ruleCache{judge: judge, checkRunnable: r.actions.checkRule}
+
 	var all sync.WaitGroup
 	defer all.Wait()
 	all.Go(func() { r.rules.set.Run(ctx) })
@@ -249,68 +259,68 @@ func (r *Runtime) Run(ctx context.Context) error {
 	all.Go(func() { r.actions.gate.run(ctx) })
 	all.Go(func() { r.actions.budget.run(ctx) })
 	all.Go(func() { r.staging.run(ctx) })
-	hook.Sweep(hookTag(r.cfg.DataDir)) // the hooks of an agent that was killed
+	hook.Sweep(hookProcessTag(r.cfg.DataDir)) // end hooks left over from an agent that was killed
+
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-r.assigned:
-			sl := r.cfg.Assignments.Current()
-			_ = r.cfg.Guard.Do(partRules, sl, func() { r.load(book, sl) }) // or the last rules stay
+			assignments := r.cfg.Assignments.Current()
+			_ = r.cfg.Guard.Do(partRules, assignments, func() { r.loadRules(book, assignments) }) // after a panic the previous rules stay
 		}
 	}
 }
 
-// load makes the reflexes and senses in sl those of this host.
-func (r *Runtime) load(book *ruleBook, sl topology.HostAssignments) {
-	r.userSenses.load(sl)
-	rules, shown, changed := book.of(sl, r.outcomes.ruleOff)
+// loadRules replaces this host's reflexes and user senses by those in the assignments.
+func (r *Runtime) loadRules(cache *ruleCache, assignments topology.HostAssignments) {
+	r.userSenses.load(assignments)
+	rules, shown, changed := cache.update(assignments, r.outcomes.recordRuleOff)
 	if !changed {
 		return
 	}
 	r.rules.replace(rules, shown)
-	r.throttles.look() // a removed rule ends its throttles and claims
-	notify.Send(r.staging.bell)
-	r.claims.look()
+	r.throttles.checkSoon() // a removed rule ends its throttles and claims
+	wakeup.Send(r.staging.wake)
+	r.claims.checkSoon()
 }
 
-// Deploying mutes the reflexes of copies that sl deploys, until they are ready or
-// update.deadline is over. It is called before the copies hear of sl, so that no reflex
-// answers what a deploy does.
-func (r *Runtime) Deploying(sl topology.HostAssignments) {
-	for _, a := range sl.Assignments {
+// Deploying mutes the reflexes of the copies that have a new generation in the assignments, until they are ready or
+// update.deadline is over. It must be called before the copies get the assignments, so that no reflex reacts to the deploy.
+func (r *Runtime) Deploying(assignments topology.HostAssignments) {
+	for _, a := range assignments.Assignments {
 		id := workload.CopyID{App: a.Placement.App, N: a.Placement.N}.String()
-		if !r.history.deployed(id, a.Placement.Generation) {
+		if !r.history.noteGeneration(id, a.Placement.Generation) {
 			continue
 		}
 		d := a.Spec.Update.Deadline.Std()
 		if d <= 0 {
-			d = deployFor
+			d = defaultDeployMute
 		}
 		r.loop.Mute("", reflexes.CopyTarget(id), r.cfg.Mesh.Self.Uptime()+d, true)
 	}
 }
 
-// Assigned loads new assignments, after the copies have got them. It never blocks.
-func (r *Runtime) Assigned(sl topology.HostAssignments) {
-	r.claims.addresses.Set(sl)
-	notify.Send(r.assigned)
+// Assigned loads the reflexes of new assignments. It must be called after the copies have got them, and never blocks.
+func (r *Runtime) Assigned(assignments topology.HostAssignments) {
+	r.claims.addresses.Set(assignments)
+	wakeup.Send(r.assigned)
 }
 
-// FreezeChanged releases the addresses that only a freeze has kept. It never blocks.
-func (r *Runtime) FreezeChanged() { r.claims.look() }
+// FreezeChanged triggers the release of claimed IP addresses that only a freeze has kept on this host. It never blocks.
+func (r *Runtime) FreezeChanged() { r.claims.checkSoon() }
 
 // CopyEvent gives the engine an event of a copy that was recorded under id.
-func (r *Runtime) CopyEvent(e copies.Event, id string) { r.copySense.event(e, id) }
+func (r *Runtime) CopyEvent(e copies.Event, id string) { r.copySense.handleEvent(e, id) }
 
 // Cause returns the chain of rules that has just acted on a copy, and the id of the event
 // of that action. Both are empty if no rule has.
 func (r *Runtime) Cause(id workload.CopyID) (chain, event string) {
-	return r.history.behind(id.String(), r.cfg.Mesh.Self.Uptime())
+	return r.history.recentAction(id.String(), r.cfg.Mesh.Self.Uptime())
 }
 
-// Stages returns this host's report on staged rules.
+// Stages returns this host's report to the leader on the rules that are being rolled out in stages.
 func (r *Runtime) Stages() []topology.StageObs { return r.staging.report() }
 
-// Addresses returns the keeper of the addresses that reflexes and the ingress have claimed.
+// Addresses returns the manager of the IP addresses that reflexes and the ingress have claimed on this host.
 func (r *Runtime) Addresses() *addresses.Keeper { return r.claims.addresses }

@@ -42,12 +42,12 @@ func (s *copySense) Vars() []reflexes.VarID {
 
 // Run implements senses.Sense.
 func (s *copySense) Run(ctx context.Context, emit senses.Emit) error {
-	look := copyFacts{sense: s, known: map[string]copies.CopyReport{}, apps: map[string][2]int{}}
+	collector := copyFacts{sense: s, known: map[string]copies.CopyReport{}, apps: map[string][2]int{}}
 	tick := time.NewTicker(uptimeEvery)
 	defer tick.Stop()
 	for {
 		changed := s.copies.Changed()
-		if facts := look.at(s.copies.Reports(), s.self.Uptime()); len(facts) > 0 {
+		if facts := collector.collect(s.copies.Reports(), s.self.Uptime()); len(facts) > 0 {
 			emit(facts)
 		}
 		select {
@@ -64,25 +64,27 @@ func (s *copySense) Run(ctx context.Context, emit senses.Emit) error {
 type copyFacts struct {
 	sense *copySense
 	known map[string]copies.CopyReport // by copy
-	apps  map[string][2]int            // copies and ready ones, by app
+	apps  map[string][2]int            // by app: the number of copies, and of ready copies
 	facts []reflexes.Fact
 	now   reflexes.Boot
 }
 
-func (l *copyFacts) at(reports []copies.CopyReport, now reflexes.Boot) []reflexes.Fact {
-	l.facts, l.now = l.facts[:0], now
+func (f *copyFacts) collect(reports []copies.CopyReport, now reflexes.Boot) []reflexes.Fact {
+	f.facts, f.now = f.facts[:0], now
 	seen, apps := map[string]bool{}, map[string][2]int{}
 	list := make([]senses.Copy, 0, len(reports))
+
 	asked := map[string]intent.Resources{} // by app
-	for _, a := range l.sense.assignments.Current().Assignments {
+	for _, a := range f.sense.assignments.Current().Assignments {
 		asked[a.Placement.App] = a.Spec.Resources
 	}
+
 	for _, r := range reports {
 		id := r.ID.String()
 		seen[id] = true
 		of := asked[r.ID.App]
 		list = append(list, senses.Copy{ID: id, PID: r.Pid, Memory: int64(of.MaxMemory()), CPU: of.MaxCPU()})
-		l.copy(id, r)
+		f.addCopyFacts(id, r)
 		n := apps[r.ID.App]
 		n[0]++
 		if r.Ready {
@@ -90,39 +92,43 @@ func (l *copyFacts) at(reports []copies.CopyReport, now reflexes.Boot) []reflexe
 		}
 		apps[r.ID.App] = n
 	}
-	l.sense.watched.Set(list)
-	l.app(apps)
-	for id := range l.known {
+
+	f.sense.watched.Set(list)
+	f.addAppFacts(apps)
+	for id := range f.known {
 		if !seen[id] {
-			l.gone(id)
+			f.forgetCopy(id)
 		}
 	}
-	return l.facts
+	return f.facts
 }
 
-// copy adds the new facts of one copy.
-func (l *copyFacts) copy(id string, r copies.CopyReport) {
+// addCopyFacts adds the new facts of one copy.
+func (f *copyFacts) addCopyFacts(id string, r copies.CopyReport) {
 	t := reflexes.CopyTarget(id)
-	was, known := l.known[id]
-	l.known[id] = r
+	was, known := f.known[id]
+	f.known[id] = r
+
 	if !known {
-		l.sense.rules.set.Offer([]reflexes.Fact{{Var: reflexes.ExitCount, Target: t, Value: reflexes.Int(l.sense.history.exits(id)), At: l.now}})
+		f.sense.rules.set.Offer([]reflexes.Fact{{Var: reflexes.ExitCount, Target: t, Value: reflexes.Int(f.sense.history.exitCount(id)), At: f.now}})
 	}
 	if !known || was.Restarts != r.Restarts {
-		l.sense.restarted(id, r.Restarts)
+		f.sense.offerRestartCount(id, r.Restarts)
 	}
-	if (r.Ready || r.BestReady > 0) && l.sense.history.markReady(id, r.Generation) {
-		l.sense.loop.Mute("", t, l.now, true)
+	if (r.Ready || r.BestReady > 0) && f.sense.history.markFirstReady(id, r.Generation) {
+		f.sense.loop.Mute("", t, f.now, true)
 	}
-	cause := l.sense.history.attribute(id, l.now)
+
+	cause := f.sense.history.causeOfChange(id, f.now)
 	if r.State == topology.CopyStopped || r.State == topology.CopyStopping && cause.Kind == reflexes.CauseNone {
 		cause = reflexes.Cause{Kind: reflexes.CauseRequested}
 	}
 	add := func(changed bool, v reflexes.VarID, value reflexes.Value) {
 		if !known || changed {
-			l.facts = append(l.facts, reflexes.Fact{Var: v, Target: t, Value: value, At: l.now, Cause: cause})
+			f.facts = append(f.facts, reflexes.Fact{Var: v, Target: t, Value: value, At: f.now, Cause: cause})
 		}
 	}
+
 	another := was.Pid != r.Pid || was.State != r.State
 	add(another, reflexes.AppRunning, reflexes.Bool(r.Pid != 0))
 	add(another || was.Ready != r.Ready, reflexes.AppReady, reflexes.Bool(r.Ready))
@@ -136,81 +142,83 @@ func (l *copyFacts) copy(id string, r copies.CopyReport) {
 	add(true, reflexes.AppUptime, reflexes.Float(up))
 }
 
-// app adds the changed facts of the apps.
-func (l *copyFacts) app(now map[string][2]int) {
+// addAppFacts adds the changed facts of the apps.
+func (f *copyFacts) addAppFacts(now map[string][2]int) {
 	for app, n := range now {
-		if l.apps[app] == n {
+		if f.apps[app] == n {
 			continue
 		}
 		t := reflexes.Target{Scope: reflexes.ScopeApp, Name: app}
-		l.facts = append(l.facts,
-			reflexes.Fact{Var: reflexes.AppCopies, Target: t, Value: reflexes.Int(int64(n[0])), At: l.now},
-			reflexes.Fact{Var: reflexes.AppReadyRatio, Target: t, Value: reflexes.Float(float64(n[1]) / float64(n[0])), At: l.now})
+		f.facts = append(f.facts,
+			reflexes.Fact{Var: reflexes.AppCopies, Target: t, Value: reflexes.Int(int64(n[0])), At: f.now},
+			reflexes.Fact{Var: reflexes.AppReadyRatio, Target: t, Value: reflexes.Float(float64(n[1]) / float64(n[0])), At: f.now})
 	}
-	for app := range l.apps {
+	for app := range f.apps {
 		if _, there := now[app]; !there {
 			t := reflexes.Target{Scope: reflexes.ScopeApp, Name: app}
-			l.facts = append(l.facts, reflexes.Fact{Var: reflexes.AppCopies, Target: t, At: l.now}, reflexes.Fact{Var: reflexes.AppReadyRatio, Target: t, At: l.now})
-			l.sense.loop.Forget(t)
+			f.facts = append(f.facts, reflexes.Fact{Var: reflexes.AppCopies, Target: t, At: f.now}, reflexes.Fact{Var: reflexes.AppReadyRatio, Target: t, At: f.now})
+			f.sense.loop.Forget(t)
 		}
 	}
-	l.apps = now
+	f.apps = now
 }
 
-// gone marks the variables of a removed copy as unknown.
-func (l *copyFacts) gone(id string) {
+// forgetCopy marks the variables of a removed copy as unknown.
+func (f *copyFacts) forgetCopy(id string) {
 	t := reflexes.CopyTarget(id)
-	delete(l.known, id)
-	for _, v := range l.sense.Vars() {
+	delete(f.known, id)
+	for _, v := range f.sense.Vars() {
 		if v.Info().Scope == reflexes.ScopeCopy && v != reflexes.AppRestarts {
-			l.facts = append(l.facts, reflexes.Fact{Var: v, Target: t, At: l.now})
+			f.facts = append(f.facts, reflexes.Fact{Var: v, Target: t, At: f.now})
 		}
 	}
+
 	ends := []reflexes.VarID{reflexes.AppRestarts, reflexes.ExitCode, reflexes.ExitSignal, reflexes.ExitRan, reflexes.ExitOOM, reflexes.ExitCount}
 	over := make([]reflexes.Fact, len(ends))
 	for i, v := range ends {
-		over[i] = reflexes.Fact{Var: v, Target: t, At: l.now}
+		over[i] = reflexes.Fact{Var: v, Target: t, At: f.now}
 	}
-	l.sense.rules.set.Offer(over)
-	l.sense.history.forget(id)
-	l.sense.loop.Forget(t)
+	f.sense.rules.set.Offer(over)
+
+	f.sense.history.forget(id)
+	f.sense.loop.Forget(t)
 }
 
-// event passes an event of a copy to the engine. An exit goes at once, because a rule may
-// answer it. A restart goes before the next exit, so that it does not trigger the rule again.
-func (s *copySense) event(e copies.Event, id string) {
+// handleEvent passes an event of a copy to the engine. An exit is passed at once, because a rule may react to it. A restart
+// is passed before the next exit, so that it does not trigger the rule again.
+func (s *copySense) handleEvent(e copies.Event, id string) {
 	if d, again := e.Data.(events.AppRestarted); again {
-		s.restarted(e.Copy.String(), d.Start-1)
+		s.offerRestartCount(e.Copy.String(), d.Start-1)
 		return
 	}
-	exit, ended := s.history.note(e, id, s.self.Uptime())
+	exit, ended := s.history.recordEvent(e, id, s.self.Uptime())
 	if !ended {
 		return
 	}
-	if (exit.Signal == "SIGKILL" || exit.Unseen) && !exit.OOM && s.rules.reads(reflexes.ExitOOM) {
+	if (exit.Signal == "SIGKILL" || exit.Unseen) && !exit.OOM && s.rules.isVariableRead(reflexes.ExitOOM) {
 		time.AfterFunc(oomDelay, func() {
 			killed, ok := s.watched.Killed(exit.Copy)
-			exit.OOM = ok && oomKilled(killed, exit.At)
-			s.offer(exit)
+			exit.OOM = ok && isRecentOOMKill(killed, exit.At)
+			s.offerExit(exit)
 		})
 		return
 	}
-	s.offer(exit)
+	s.offerExit(exit)
 }
 
-// restarted passes a copy's restart count to the engine.
-func (s *copySense) restarted(copy string, restarts int) {
+// offerRestartCount passes a copy's restart count to the engine.
+func (s *copySense) offerRestartCount(copy string, restarts int) {
 	now := s.self.Uptime()
 	s.rules.set.Offer([]reflexes.Fact{{
-		Var: reflexes.AppRestarts, Target: reflexes.CopyTarget(copy), Value: reflexes.Int(int64(restarts)), At: now, Cause: s.history.attribute(copy, now),
+		Var: reflexes.AppRestarts, Target: reflexes.CopyTarget(copy), Value: reflexes.Int(int64(restarts)), At: now, Cause: s.history.causeOfChange(copy, now),
 	}})
 }
 
-// offer passes an exit to the engine, without the fact whether the copy runs. Run emits that
-// from the reports.
-func (s *copySense) offer(exit reflexes.Exit) {
+// offerExit passes the facts of an exit to the engine, except whether the copy is running. Run emits that fact from the
+// reports.
+func (s *copySense) offerExit(exit reflexes.Exit) {
 	s.rules.set.Offer(exit.Facts(nil)[1:])
 }
 
-// oomKilled reports whether the last OOM kill in a copy is recent enough to explain its exit.
-func oomKilled(killed, ended reflexes.Boot) bool { return killed > ended-oomEnds }
+// isRecentOOMKill reports whether the last OOM kill in a copy is recent enough to explain its exit.
+func isRecentOOMKill(killed, ended reflexes.Boot) bool { return killed > ended-oomExitWindow }

@@ -8,14 +8,14 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/output"
 )
 
-// scanEvery is how often new output is matched.
+// scanEvery is how often the new output of copies is matched against the rules' patterns.
 const scanEvery = 250 * time.Millisecond
 
 // outputSense counts the lines of copies that match the patterns of rules. It reads the output only of
@@ -28,7 +28,7 @@ type outputSense struct {
 	history *copyHistory
 }
 
-// scannedCopy is a copy whose output is matched.
+// scannedCopy is a copy whose output is matched against the patterns of rules.
 type scannedCopy struct {
 	scanner  *output.Scanner
 	pid      int
@@ -37,7 +37,7 @@ type scannedCopy struct {
 
 type linePattern struct {
 	expression *regexp.Regexp
-	matches    minuteCount
+	matches    lastMinuteCounter
 }
 
 // Name implements senses.Sense.
@@ -53,28 +53,28 @@ func (s *outputSense) Run(ctx context.Context, emit senses.Emit) error {
 	}
 	var scanned map[workload.CopyID]*scannedCopy
 	for {
-		rules, _ := s.rules.readers(reflexes.OutputMatches)
+		rules, _ := s.rules.rulesReading(reflexes.OutputMatches)
 		next := map[workload.CopyID]*scannedCopy{}
 		for _, report := range s.copies.Reports() {
-			if c := s.follow(scanned[report.ID], report, rules); c != nil {
+			if c := s.updatePatterns(scanned[report.ID], report, rules); c != nil {
 				next[report.ID] = c
 				s.scan(ctx, c, report)
 			}
 		}
-		if facts := matchFacts(scanned, next, s.self.Uptime()); len(facts) > 0 {
+		if facts := patternMatchFacts(scanned, next, s.self.Uptime()); len(facts) > 0 {
 			emit(facts)
 		}
 		scanned = next
 
-		if !pause.For(ctx, scanEvery) {
+		if !sleep.For(ctx, scanEvery) {
 			return nil
 		}
 	}
 }
 
-// follow returns a copy with the patterns that the rules have for it now, or nil if they have none.
-// before may be nil.
-func (s *outputSense) follow(before *scannedCopy, report copies.CopyReport, rules []*reflexes.Rule) *scannedCopy {
+// updatePatterns returns a copy's scan state with the patterns that the rules have for it now, or nil if they have none.
+// before is the previous scan state, and may be nil.
+func (s *outputSense) updatePatterns(before *scannedCopy, report copies.CopyReport, rules []*reflexes.Rule) *scannedCopy {
 	target := reflexes.CopyTarget(report.ID.String())
 	patterns := map[reflexes.Target]*linePattern{}
 	for _, rule := range rules {
@@ -84,7 +84,7 @@ func (s *outputSense) follow(before *scannedCopy, report copies.CopyReport, rule
 		key := rule.OutputTarget(target)
 		if before != nil && before.patterns[key] != nil {
 			patterns[key] = before.patterns[key]
-		} else if expression, err := regexp.Compile(rule.Source().Output); err == nil { // apply has checked it
+		} else if expression, err := regexp.Compile(rule.Source().Output); err == nil { // the pattern was validated when the rule was applied
 			patterns[key] = &linePattern{expression: expression}
 		}
 	}
@@ -102,10 +102,10 @@ func (s *outputSense) follow(before *scannedCopy, report copies.CopyReport, rule
 // shows whether the restart has helped. The last lines of a copy that has crashed still count.
 func (s *outputSense) scan(ctx context.Context, c *scannedCopy, report copies.CopyReport) {
 	now := s.self.Uptime()
-	restarted := c.pid != report.Pid && s.history.attribute(report.ID.String(), now).Kind == reflexes.CauseAct
+	restarted := c.pid != report.Pid && s.history.causeOfChange(report.ID.String(), now).Kind == reflexes.CauseAct
 	if c.pid = report.Pid; restarted {
 		for _, pattern := range c.patterns {
-			pattern.matches = minuteCount{}
+			pattern.matches = lastMinuteCounter{}
 		}
 	}
 
@@ -119,8 +119,8 @@ func (s *outputSense) scan(ctx context.Context, c *scannedCopy, report copies.Co
 	})
 }
 
-// matchFacts returns the counts of the present patterns, and makes those of the earlier ones unknown.
-func matchFacts(before, now map[workload.CopyID]*scannedCopy, at reflexes.Boot) (facts []reflexes.Fact) {
+// patternMatchFacts returns the match counts of the current patterns, and marks those of removed patterns as unknown.
+func patternMatchFacts(before, now map[workload.CopyID]*scannedCopy, at reflexes.Boot) (facts []reflexes.Fact) {
 	for _, c := range now {
 		for target, pattern := range c.patterns {
 			facts = append(facts, reflexes.Fact{Var: reflexes.OutputMatches, Target: target, Value: reflexes.Int(pattern.matches.sum(at)), At: at})

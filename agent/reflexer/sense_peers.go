@@ -42,7 +42,7 @@ func (s *peerSense) Run(ctx context.Context, emit senses.Emit) error {
 	}
 }
 
-// sample returns the new facts.
+// sample returns the facts about other hosts that are newer than the times in emitted, and updates emitted.
 func (s *peerSense) sample(emitted map[string][2]reflexes.Boot) (facts []reflexes.Fact) {
 	now := s.self.Uptime()
 	seen := map[string]bool{}
@@ -51,6 +51,7 @@ func (s *peerSense) sample(emitted map[string][2]reflexes.Boot) (facts []reflexe
 			continue
 		}
 		seen[m.Name] = true
+
 		t, last := reflexes.Target{Scope: reflexes.ScopePeer, Name: m.Name}, emitted[m.Name]
 		add := func(id reflexes.VarID, v float64, at reflexes.Boot) {
 			value := reflexes.Value{} // the peer could not measure it
@@ -74,17 +75,18 @@ func (s *peerSense) sample(emitted map[string][2]reflexes.Boot) (facts []reflexe
 		}
 		emitted[m.Name] = last
 	}
+
 	for host := range emitted {
 		if !seen[host] {
 			delete(emitted, host)
-			facts = append(facts, unknownPeer(host, now, s.Vars())...)
+			facts = append(facts, unknownPeerFacts(host, now, s.Vars())...)
 		}
 	}
 	return facts
 }
 
-// unknownPeer marks the variables of a host as unknown.
-func unknownPeer(host string, now reflexes.Boot, ids []reflexes.VarID) (facts []reflexes.Fact) {
+// unknownPeerFacts marks the variables of a host as unknown.
+func unknownPeerFacts(host string, now reflexes.Boot, ids []reflexes.VarID) (facts []reflexes.Fact) {
 	for _, id := range ids {
 		facts = append(facts, reflexes.Fact{Var: id, Target: reflexes.Target{Scope: reflexes.ScopePeer, Name: host}, At: now})
 	}

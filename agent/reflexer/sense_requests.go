@@ -9,17 +9,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 const (
-	// The ingress of other hosts is read at this interval, and has this long to answer.
+	// The ingress of another host is polled every requestsEvery, and has requestsTimeout to answer.
 	requestsEvery   = 5 * time.Second
 	requestsTimeout = 2 * time.Second
-	// A round asks so many of the hosts that have sent requests, and as many of the others in turn.
+	// hostsPerRound bounds one poll: it asks up to this many hosts that have sent requests, and as many other hosts in
+	// rotation.
 	hostsPerRound = 16
 )
 
@@ -50,25 +51,25 @@ func (s *requestSense) Run(ctx context.Context, emit senses.Emit) error {
 		pids := s.routedCopies()
 		var readings map[string][]api.Traffic
 		if len(pids) > 0 {
-			readings = s.read(ctx, s.hostsToAsk(tally.senders(), round))
+			readings = s.readTraffic(ctx, s.hostsToAsk(tally.ingressHostsWithRequests(), round))
 		}
 		if facts := tally.add(pids, readings, s.self.Uptime()); len(facts) > 0 {
 			emit(facts)
 		}
-		if !pause.For(ctx, requestsEvery) {
+		if !sleep.For(ctx, requestsEvery) {
 			return nil
 		}
 	}
 }
 
-// routedCopies returns the process id of each copy that has a route and a reader.
+// routedCopies returns the process id of each local copy that has a route, and whose request counts a rule or a user reads.
 func (s *requestSense) routedCopies() map[workload.CopyID]int {
 	routed := map[string]bool{}
 	for _, a := range s.assignments.Current().Assignments {
 		routed[a.Placement.App] = len(a.Spec.Routes) > 0
 	}
 
-	rules, watching := s.rules.readers(requestVars...)
+	rules, watching := s.rules.rulesReading(requestVars...)
 	pids := map[workload.CopyID]int{}
 	for _, report := range s.copies.Reports() {
 		target := reflexes.CopyTarget(report.ID.String())
@@ -79,7 +80,7 @@ func (s *requestSense) routedCopies() map[workload.CopyID]int {
 	return pids
 }
 
-// hostsToAsk returns the other hosts of one round. In a small mesh that is all of them.
+// hostsToAsk returns the other hosts whose ingress is polled in this round. In a small mesh that is all of them.
 func (s *requestSense) hostsToAsk(senders map[string]bool, round int) (hosts []gossip.Member) {
 	var others []gossip.Member
 	for _, m := range s.pool.Members() {
@@ -97,9 +98,9 @@ func (s *requestSense) hostsToAsk(senders map[string]bool, round int) (hosts []g
 	return hosts
 }
 
-// read returns the counts of this host's ingress and of the given hosts, by host. It leaves out those
+// readTraffic returns the counts of this host's ingress and of the given hosts, by host. It leaves out those
 // that do not answer.
-func (s *requestSense) read(ctx context.Context, hosts []gossip.Member) map[string][]api.Traffic {
+func (s *requestSense) readTraffic(ctx context.Context, hosts []gossip.Member) map[string][]api.Traffic {
 	ctx, cancel := context.WithTimeout(ctx, requestsTimeout)
 	defer cancel()
 	answers := make([]api.HostUsage, len(hosts))
@@ -111,7 +112,7 @@ func (s *requestSense) read(ctx context.Context, hosts []gossip.Member) map[stri
 			}
 		})
 	}
-	own, _ := s.local(ctx) // an ingress that does not answer is a trouble of its own
+	own, _ := s.local(ctx) // an ingress that does not answer is reported as a trouble elsewhere
 	asking.Wait()
 
 	readings := map[string][]api.Traffic{s.self.Name: own}

@@ -12,11 +12,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
 
-// maxKeep bounds how long one request keeps a sense running.
+// maxKeep bounds how long one call of Sample keeps a sense running.
 const maxKeep = 10 * time.Minute
 
-// Sample returns the readings of the named senses that have a command, and keeps them running for
-// keep, whether or not a rule reads them. It leaves out a sense that awaits its first reading.
+// Sample returns the readings of the named senses that have a command. It keeps those senses running for the duration keep,
+// whether or not a rule reads them. It leaves out a sense that awaits its first reading.
 func (r *Runtime) Sample(names []string, keep time.Duration) map[string]api.SenseSample {
 	facts := map[string]map[reflexes.VarID]reflexes.Fact{}
 	for _, name := range names {
@@ -27,16 +27,17 @@ func (r *Runtime) Sample(names []string, keep time.Duration) map[string]api.Sens
 			of[f.Var] = f
 		}
 	}
+
 	out := map[string]api.SenseSample{}
 	now := r.cfg.Mesh.Self.Uptime()
 	for _, spec := range r.cfg.Assignments.Current().Senses {
 		switch of := facts[spec.Name]; {
 		case of == nil || len(spec.Command) == 0:
 		case !r.cfg.AllowRun:
-			out[spec.Name] = api.SenseSample{Failed: noRun(r.cfg.Source).Error()}
+			out[spec.Name] = api.SenseSample{Failed: runDisabledError(r.cfg.Source).Error()}
 		default:
-			began := r.rules.request(r.userSenses.own, spec, now, min(keep, maxKeep))
-			if s, ok := sampleOf(spec, of, now, began); ok {
+			began := r.rules.keepSenseRunning(r.userSenses.own, spec, now, min(keep, maxKeep))
+			if s, ok := commandSenseSample(spec, of, now, began); ok {
 				out[spec.Name] = s
 			}
 		}
@@ -44,15 +45,15 @@ func (r *Runtime) Sample(names []string, keep time.Duration) map[string]api.Sens
 	return out
 }
 
-// sampleOf returns the reading in the facts of a sense that has run since began. It reports false
-// while the first reading may still come.
-func sampleOf(spec intent.Sense, facts map[reflexes.VarID]reflexes.Fact, now, began reflexes.Boot) (_ api.SenseSample, ok bool) {
+// commandSenseSample builds the sample of a command sense from its facts. began is when the sense was started. It reports
+// false while the first reading may still come.
+func commandSenseSample(spec intent.Sense, facts map[reflexes.VarID]reflexes.Fact, now, began reflexes.Boot) (_ api.SenseSample, ok bool) {
 	status, value, text := facts[reflexes.SenseOK], facts[reflexes.SenseValue].Value, facts[reflexes.SenseText].Value
-	patience := spec.Timeout.Std() + firstReading
+	timeout := spec.Timeout.Std() + firstReadingDelay
 	switch {
 	case !status.Value.Known():
-		return api.SenseSample{Failed: "its command cannot be started; see the agent's log"}, now-began > patience
-	case now-status.At > 2*spec.Every.Std()+patience:
+		return api.SenseSample{Failed: "its command cannot be started; see the agent's log"}, now-began > timeout
+	case now-status.At > 2*spec.Every.Std()+timeout:
 		return api.SenseSample{Failed: "its last reading is outdated"}, true
 	case status.Value != reflexes.Bool(true):
 		return api.SenseSample{Failed: "its command failed or timed out"}, true
@@ -64,27 +65,29 @@ func sampleOf(spec intent.Sense, facts map[reflexes.VarID]reflexes.Fact, now, be
 	return api.SenseSample{Failed: "its command printed nothing"}, true
 }
 
-// senseRequest keeps a sense running without a rule.
+// senseRequest keeps a user's sense running although no rule reads it.
 type senseRequest struct {
 	spec         intent.Sense
 	began, until reflexes.Boot
 	end          *time.Timer
 }
 
-// request runs a user's sense for at least keep from now. It returns the time of the first request
-// for this declaration.
-func (s *ruleSet) request(own *senses.Own, spec intent.Sense, now reflexes.Boot, keep time.Duration) (began reflexes.Boot) {
+// keepSenseRunning runs a user's sense for at least keep from now. It returns the time of the first request for this
+// declaration of the sense.
+func (s *ruleSet) keepSenseRunning(own *senses.Own, spec intent.Sense, now reflexes.Boot, keep time.Duration) (began reflexes.Boot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changed := func() {
 		own.Request(slices.Collect(maps.Keys(s.requested)))
-		s.need()
+		s.updateSenses()
 	}
+
 	last, running := s.requested[spec.Name]
 	next := senseRequest{spec: spec, began: now, until: max(last.until, now+keep)}
 	if reflect.DeepEqual(last.spec, spec) {
 		next.began = last.began
 	}
+
 	until := next.until
 	next.end = time.AfterFunc(until-now, func() {
 		s.mu.Lock()

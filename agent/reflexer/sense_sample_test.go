@@ -34,13 +34,13 @@ func TestSenseRunsOnlyWhileItIsRequested(t *testing.T) {
 		time.Sleep(time.Minute)
 		spec := intent.Sense{Name: "heat"}
 		for _, keep := range []time.Duration{3500 * time.Millisecond, 7500 * time.Millisecond, 0} {
-			if began := rules.request(own, spec, now(), keep); began != time.Minute {
+			if began := rules.keepSenseRunning(own, spec, now(), keep); began != time.Minute {
 				t.Errorf("the requests began at %s", began)
 			}
 			time.Sleep(2 * time.Second)
 		}
 		spec.Every = intent.Second
-		if began := rules.request(own, spec, now(), 0); began != now() {
+		if began := rules.keepSenseRunning(own, spec, now(), 0); began != now() {
 			t.Errorf("the requests for a new declaration began at %s", began)
 		}
 		time.Sleep(time.Minute)
@@ -54,7 +54,7 @@ func TestSampleOfASense(t *testing.T) {
 	spec := intent.Sense{Every: 10 * intent.Second, Timeout: 5 * intent.Second}
 	ran := map[reflexes.VarID]reflexes.Fact{reflexes.SenseOK: {Value: reflexes.Bool(true)}}
 	read := map[reflexes.VarID]reflexes.Fact{reflexes.SenseOK: {Value: reflexes.Bool(true)}, reflexes.SenseValue: {Value: reflexes.Float(3)}}
-	if s, ok := sampleOf(spec, nil, 5*time.Second, 0); ok {
+	if s, ok := commandSenseSample(spec, nil, 5*time.Second, 0); ok {
 		t.Errorf("while the first run may last: %+v", s)
 	}
 	for _, c := range []struct {
@@ -67,7 +67,7 @@ func TestSampleOfASense(t *testing.T) {
 		{read, 25 * time.Second, api.SenseSample{Value: 3}},
 		{read, 27 * time.Second, api.SenseSample{Failed: "its last reading is outdated"}},
 	} {
-		if got, ok := sampleOf(spec, c.facts, c.now, 0); !ok || got != c.want {
+		if got, ok := commandSenseSample(spec, c.facts, c.now, 0); !ok || got != c.want {
 			t.Errorf("at %s: got %+v, %t, want %+v", c.now, got, ok, c.want)
 		}
 	}

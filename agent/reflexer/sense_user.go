@@ -11,14 +11,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 	"github.com/ganglion-mesh/ganglion/workload/hook"
 )
 
-// senseOutput bounds the output of a sense's command.
-const senseOutput = 4 << 10
+// senseOutputLimit bounds the output of a sense's command.
+const senseOutputLimit = 4 << 10
 
 // userSenses runs the senses that users declare: commands, files and events.
 type userSenses struct {
@@ -30,30 +30,31 @@ type userSenses struct {
 
 	own            *senses.Own
 	listener       *events.Listener
-	declaredSenses map[string]ownSense // by name; belongs to the caller of load
+	declaredSenses map[string]loadedSense // by name; belongs to the caller of load
 
-	mu    sync.Mutex
-	heard map[string]*senses.Events // the senses of events, by name
+	mu          sync.Mutex
+	eventSenses map[string]*senses.Events // the senses of events, by name
 
 }
 
-// ownSense is a sense that a user declared, as this host has it.
-type ownSense struct {
+// loadedSense is a user's sense as it is loaded on this host, with its declaration.
+type loadedSense struct {
 	text  string          // the declaration, as JSON
 	sense senses.Targeted // nil: this host cannot run it
 }
 
 // load replaces the senses by those of the assignments. Only Runtime.Run calls it.
-func (u *userSenses) load(sl topology.HostAssignments) {
-	next := map[string]ownSense{}
+func (u *userSenses) load(assignments topology.HostAssignments) {
+	next := map[string]loadedSense{}
 	var list []senses.Targeted
-	same := len(u.declaredSenses) == len(sl.Senses)
-	for _, spec := range sl.Senses {
+	same := len(u.declaredSenses) == len(assignments.Senses)
+
+	for _, spec := range assignments.Senses {
 		text, _ := json.Marshal(spec) // the values came from JSON
 		one, known := u.declaredSenses[spec.Name]
 		if !known || one.text != string(text) {
 			same = false
-			one = ownSense{text: string(text)}
+			one = loadedSense{text: string(text)}
 			var err error
 			if one.sense, err = u.newSense(spec); err != nil {
 				u.log.Warn("a sense is off on this host: its variables are unknown", "sense", spec.Name, "error", err)
@@ -65,8 +66,9 @@ func (u *userSenses) load(sl topology.HostAssignments) {
 			list = append(list, one.sense)
 		}
 	}
+
 	u.declaredSenses = next
-	u.hearOnly(next)
+	u.pruneEventSenses(next)
 	if !same {
 		u.own.Set(list)
 	}
@@ -83,13 +85,14 @@ func (u *userSenses) newSense(s intent.Sense) (senses.Targeted, error) {
 		return f, nil
 	}
 	if len(s.Events) > 0 {
-		return u.newEvents(s)
+		return u.newEventSense(s)
 	}
+
 	if !u.allowRun {
-		return nil, noRun(u.source)
+		return nil, runDisabledError(u.source)
 	}
 	command := hook.Command{
-		Name: u.hookTag, Argv: s.Command, User: s.User, Timeout: s.Timeout.Std(), Output: senseOutput, Strict: true,
+		Name: u.hookTag, Argv: s.Command, User: s.User, Timeout: s.Timeout.Std(), Output: senseOutputLimit, Strict: true,
 		Env: []string{"GANGLION_HOST=" + u.self.Name, "GANGLION_SENSE=" + s.Name},
 	}
 	c, err := senses.NewCommand(senses.CommandConfig{
@@ -102,15 +105,16 @@ func (u *userSenses) newSense(s intent.Sense) (senses.Targeted, error) {
 	return c, nil
 }
 
-// newEvents builds a sense that listens to events on NATS.
-func (u *userSenses) newEvents(s intent.Sense) (*senses.Events, error) {
+// newEventSense builds a sense that listens to events on NATS.
+func (u *userSenses) newEventSense(s intent.Sense) (*senses.Events, error) {
 	filters := make([]events.Filter, len(s.Events))
 	for i, p := range s.Events {
 		var err error
 		if filters[i], err = events.CompileFilter(p); err != nil {
-			return nil, err // of a later version, which has other events
+			return nil, err // a pattern of a later release, which has other events
 		}
 	}
+
 	sense, err := senses.NewEvents(senses.EventsConfig{
 		Target: s.Name, Now: func() reflexes.Boot { return u.self.Uptime() },
 		Listen: func(ctx context.Context, ready func(), heard func(senses.Message)) error {
@@ -122,28 +126,29 @@ func (u *userSenses) newEvents(s intent.Sense) (*senses.Events, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.heard[s.Name] = sense
+	u.eventSenses[s.Name] = sense
 	return sense, nil
 }
 
-// hearOnly forgets the senses of events that are not in declared.
-func (u *userSenses) hearOnly(declared map[string]ownSense) {
+// pruneEventSenses forgets the event senses that are no longer in declared.
+func (u *userSenses) pruneEventSenses(declared map[string]loadedSense) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for name, s := range u.heard {
+	for name, s := range u.eventSenses {
 		if declared[name].sense != senses.Targeted(s) {
-			delete(u.heard, name)
+			delete(u.eventSenses, name)
 		}
 	}
 }
 
-// heardAt is the event that a sense heard last, at a time or before; 0 is now.
-func (u *userSenses) heardAt(name string, at reflexes.Boot) string {
+// lastEventID returns the id of the last event that a sense received at or before the given time. A time of 0 means now.
+func (u *userSenses) lastEventID(name string, at reflexes.Boot) string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if s := u.heard[name]; s != nil {
+	if s := u.eventSenses[name]; s != nil {
 		return s.HeardAt(at)
 	}
 	return ""

@@ -13,92 +13,93 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
 const (
-	// nextMark is the suffix of a rule's new version, which is only observed while the former one
-	// is in force. No declared name can have it.
+	// nextMark is the name suffix of a rule's new version, which is only observed while the former version is in force. No
+	// declared name can have this suffix.
 	nextMark = "+next"
-	// stageScan is how often the targets of staged rules are searched, and stageScans how many
-	// times after each change of stage, while the leader chooses a first host.
+	// stageScan is the interval at which this host searches for the targets of staged rules. It searches stageScans times
+	// after each change of stage, while the leader chooses a first host.
 	stageScan  = time.Second
 	stageScans = 10
-	// repairingFor is how long after a local repair the failure of its host counts against a staged rule.
-	repairingFor = time.Minute
+	// repairWindow is how long after a local repair a failure of this host counts against the staged rule.
+	repairWindow = time.Minute
 )
 
-// staging tracks the targets and failures of staged rules on this host. It is safe for concurrent use.
-type staging struct {
+// ruleRolloutTracker tracks, for the rules that are being rolled out in stages, whether they have a target on this host and
+// whether they have failed here. It is safe for concurrent use.
+type ruleRolloutTracker struct {
 	assignments mesh.Assignments
 	freeze      Freeze
 	loop        *loop
 	rules       *ruleSet
-	reportNow   chan<- struct{} // cap 1: a report would say something new
+	reportNow   chan<- struct{} // cap 1: asks for a report to the leader, because its content has changed
 
-	mu      sync.Mutex
-	wrong   map[reflexes.Version]string // the first failure of a version here
-	has     map[reflexes.Version]bool   // for each scanned version: whether it has a target here
-	scanned map[reflexes.Version]bool   // the result of the last scan, confirmed or not
-	bell    chan struct{}               // cap 1: the stages have changed
+	mu        sync.Mutex
+	failures  map[reflexes.Version]string // the first failure of a version here
+	hasTarget map[reflexes.Version]bool   // for each scanned version: whether it has a target here
+	scanned   map[reflexes.Version]bool   // the result of the last scan, confirmed or not
+	wake      chan struct{}               // cap 1: the stages have changed
 
-	repaired map[reflexes.Version]time.Time // when a version last was about to make a local repair
+	repaired map[reflexes.Version]time.Time // when each version was last about to make a local repair
 }
 
-// variant is one rule that this host makes of a declared reflex.
-type variant struct {
+// ruleVariant is one version of a declared reflex that this host compiles into a rule.
+type ruleVariant struct {
 	name   string
 	reflex intent.Reflex
 	stage  reflexes.Staging
 }
 
-// variants returns the rules for a declared reflex: the reflex itself and, where it is not yet
+// ruleVariants returns the rules for a declared reflex: the reflex itself and, where it is not yet
 // in force, its former version.
-func variants(d declaredReflex, stages []topology.RuleStage) []variant {
+func ruleVariants(d declaredReflex, stages []topology.RuleStage) []ruleVariant {
 	name := api.RuleName(d.reflex.Name, d.app)
 	i := slices.IndexFunc(stages, func(st topology.RuleStage) bool { return st.Rule == name })
 	if i < 0 {
-		return []variant{{name: name, reflex: d.reflex}}
+		return []ruleVariant{{name: name, reflex: d.reflex}}
 	}
 	st := stages[i]
 	mine := reflexes.Staging{ID: st.Begun}
 	if st.InForce {
-		return []variant{{name, d.reflex, mine}}
+		return []ruleVariant{{name, d.reflex, mine}}
 	}
 	if mine.Why = st.Why; st.Former == nil {
-		return []variant{{name, d.reflex, mine}}
+		return []ruleVariant{{name, d.reflex, mine}}
 	}
 	mine.Whole = true
-	return []variant{{name: name, reflex: *st.Former}, {name + nextMark, d.reflex, mine}}
+	return []ruleVariant{{name: name, reflex: *st.Former}, {name + nextMark, d.reflex, mine}}
 }
 
-// plainRule is the name of a rule without the mark of one that is only watched.
-func plainRule(name string) string { return strings.TrimSuffix(name, nextMark) }
+// ruleNameWithoutMark returns the name of a rule without nextMark, the suffix of a version that is only observed.
+func ruleNameWithoutMark(name string) string { return strings.TrimSuffix(name, nextMark) }
 
-// plainChain is a chain of rules by their plain names.
-func plainChain(chain string) string { return strings.ReplaceAll(chain, nextMark, "") }
+// ruleChainWithoutMarks removes nextMark from all rule names in a chain of rules.
+func ruleChainWithoutMarks(chain string) string { return strings.ReplaceAll(chain, nextMark, "") }
 
 // stageOf returns the stage of a rule in the current assignments.
-func (s *staging) stageOf(rule string) (topology.RuleStage, bool) {
+func (s *ruleRolloutTracker) stageOf(rule string) (topology.RuleStage, bool) {
 	for _, st := range s.assignments.Current().Stages {
-		if st.Rule == plainRule(rule) {
+		if st.Rule == ruleNameWithoutMark(rule) {
 			return st, true
 		}
 	}
 	return topology.RuleStage{}, false
 }
 
-// notInForce returns why a version of a rule may not take mesh-wide actions here, or "". It
-// uses the current state, not that of the firing.
-func (s *staging) notInForce(v reflexes.Version) string {
+// whyNotInForce returns why a version of a rule may not take mesh-wide actions on this host, or "". It uses the current
+// state, not the state at the time of the firing.
+func (s *ruleRolloutTracker) whyNotInForce(v reflexes.Version) string {
 	st, staged := s.stageOf(v.Rule)
 	switch {
 	case !staged:
 		return ""
 	case v.Stage == 0 && st.Former != nil && !st.InForce:
-		return "" // it is the version before
+		return "" // the former version is still in force
 	case v.Stage != st.Begun:
 		return "another version of it is in force here"
 	case !st.InForce:
@@ -106,70 +107,70 @@ func (s *staging) notInForce(v reflexes.Version) string {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if wrong := s.wrong[v]; wrong != "" {
+	if wrong := s.failures[v]; wrong != "" {
 		return "trouble here: " + wrong
 	}
 	return ""
 }
 
-// judgeAct records a failed action of a staged rule.
-func (s *staging) judgeAct(ctx context.Context, o Order, err error) {
+// noteActionResult records a failed action of a staged rule.
+func (s *ruleRolloutTracker) noteActionResult(ctx context.Context, o Order, err error) {
 	if err != nil && ctx.Err() == nil && !errors.Is(err, ErrNotDone) {
-		s.blame(reflexes.Version{Rule: o.Rule, Stage: o.Stage}, "its act failed: "+err.Error())
+		s.recordFailure(reflexes.Version{Rule: o.Rule, Stage: o.Stage}, "its act failed: "+err.Error())
 	}
 }
 
-// judgeOutcome records an outcome that counts against a staged rule.
-func (s *staging) judgeOutcome(t outcome) {
+// noteOutcome records an outcome that counts against a staged rule.
+func (s *ruleRolloutTracker) noteOutcome(t ruleOutcome) {
 	v := reflexes.Version{Rule: t.Rule, Stage: t.Stage}
 	switch {
 	case t.Kind == reflexes.Off:
-		s.blame(v, t.Reason.String())
+		s.recordFailure(v, t.Reason.String())
 	case t.Kind == reflexes.Finished && t.Lost && !t.OK:
-		s.blame(v, t.Action+": "+t.Detail)
+		s.recordFailure(v, t.Action+": "+t.Detail)
 	case (t.Kind == reflexes.Exhausted || t.Kind == reflexes.Suppressed) && (t.Reason == reflexes.ReasonLimit || t.Reason == reflexes.ReasonCorrelated):
-		s.blame(v, t.Reason.String())
+		s.recordFailure(v, t.Reason.String())
 	}
 }
 
-// judgePhase records that the action of a staged rule has not helped here, while other hosts wait for it.
-func (s *staging) judgePhase(a reflexes.Announcement) {
+// recordIfActionDidNotHelp records that the action of a staged rule has not helped here, while other hosts wait for it.
+func (s *ruleRolloutTracker) recordIfActionDidNotHelp(a reflexes.Announcement) {
 	if a.Many && a.Phase == reflexes.PhaseFailed {
-		s.blame(a.Version, reflexes.ReasonCorrelated.String())
+		s.recordFailure(a.Version, reflexes.ReasonCorrelated.String())
 	}
 }
 
-// blame notes trouble with a version of a rule that is on trial here: this host holds it back
-// at once, and a report notifies the leader.
-func (s *staging) blame(v reflexes.Version, why string) {
+// recordFailure records a failure of a rule version that is on trial on this host. This host holds the version back at once,
+// and a report notifies the leader.
+func (s *ruleRolloutTracker) recordFailure(v reflexes.Version, why string) {
 	if st, staged := s.stageOf(v.Rule); v.Stage == 0 || !staged || !st.InForce || st.Begun != v.Stage {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.wrong[v] == "" {
-		s.wrong[v] = clip.Text(why)
-		notify.Send(s.reportNow)
+	if s.failures[v] == "" {
+		s.failures[v] = clip.Text(why)
+		wakeup.Send(s.reportNow)
 	}
 }
 
-// noteRepair lets the leader know that a version on trial is about to make a local repair. The host
+// noteLocalRepair lets the leader know that a version on trial is about to make a local repair. The host
 // does not wait for that.
-func (s *staging) noteRepair(v reflexes.Version) {
+func (s *ruleRolloutTracker) noteLocalRepair(v reflexes.Version) {
 	if v.Stage == 0 {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.repaired, func(_ reflexes.Version, at time.Time) bool { return time.Since(at) >= repairingFor })
+	maps.DeleteFunc(s.repaired, func(_ reflexes.Version, at time.Time) bool { return time.Since(at) >= repairWindow })
 	if _, reported := s.repaired[v]; !reported {
-		notify.Send(s.reportNow)
+		wakeup.Send(s.reportNow)
 	}
 	s.repaired[v] = time.Now()
 }
 
 // run scans for the targets of staged rules until ctx ends.
-func (s *staging) run(ctx context.Context) {
+func (s *ruleRolloutTracker) run(ctx context.Context) {
 	for looks := stageScans; ; looks-- {
 		wake := time.Hour
 		if list := s.assignments.Current().Stages; len(list) > 0 || looks == stageScans {
@@ -179,10 +180,11 @@ func (s *staging) run(ctx context.Context) {
 		if looks <= 0 {
 			wake = time.Hour
 		}
+
 		timer := time.NewTimer(wake)
 		select {
 		case <-ctx.Done():
-		case <-s.bell:
+		case <-s.wake:
 			looks = stageScans + 1
 		case <-timer.C:
 		}
@@ -194,9 +196,10 @@ func (s *staging) run(ctx context.Context) {
 }
 
 // findTargets records which staged rules have a target here, and forgets finished stages.
-func (s *staging) findTargets(ctx context.Context, stages []topology.RuleStage) {
-	asked, cancel := context.WithTimeout(ctx, enginePatience)
+func (s *ruleRolloutTracker) findTargets(ctx context.Context, stages []topology.RuleStage) {
+	asked, cancel := context.WithTimeout(ctx, engineTimeout)
 	defer cancel()
+
 	has := map[reflexes.Version]bool{}
 	for _, st := range stages {
 		v := reflexes.Version{Rule: st.Rule, Stage: st.Begun}
@@ -205,12 +208,13 @@ func (s *staging) findTargets(ctx context.Context, stages []topology.RuleStage) 
 			if !known {
 				return
 			}
-			if !s.rules.ruledBy(v) {
+			if !s.rules.hasVersion(v) {
 				break // the engine has not loaded it yet
 			}
 			has[v] = has[v] || slices.ContainsFunc(list, func(x reflexes.Explanation) bool { return x.State != "disabled" })
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// The senses of a rule that was just loaded have delivered no target yet, so only a second
@@ -221,38 +225,39 @@ func (s *staging) findTargets(ctx context.Context, stages []topology.RuleStage) 
 		_, again := scanned[v]
 		return !found && !again
 	})
-	if !maps.Equal(s.has, has) {
-		notify.Send(s.reportNow)
+
+	if !maps.Equal(s.hasTarget, has) {
+		wakeup.Send(s.reportNow)
 	}
-	s.has = has
-	for v := range s.wrong {
+	s.hasTarget = has
+	for v := range s.failures {
 		if !slices.ContainsFunc(stages, func(st topology.RuleStage) bool { return st.Rule == v.Rule && st.Begun == v.Stage }) {
-			delete(s.wrong, v)
+			delete(s.failures, v)
 		}
 	}
 }
 
 // report returns the state of the staged rules for the leader.
-func (s *staging) report() (out []topology.StageObs) {
+func (s *ruleRolloutTracker) report() (out []topology.StageObs) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, st := range s.assignments.Current().Stages {
 		v := reflexes.Version{Rule: st.Rule, Stage: st.Begun}
-		has, looked := s.has[v]
-		repairing := time.Since(s.repaired[v]) < repairingFor
-		if wrong := s.wrong[v]; looked || wrong != "" || repairing {
+		has, looked := s.hasTarget[v]
+		repairing := time.Since(s.repaired[v]) < repairWindow
+		if wrong := s.failures[v]; looked || wrong != "" || repairing {
 			out = append(out, topology.StageObs{Rule: st.Rule, Begun: st.Begun, Has: has, Trouble: wrong, Repairing: repairing})
 		}
 	}
 	return out
 }
 
-// still checks the freeze and the stage again, just before a mesh-wide action.
-func (s *staging) still(o Order, app string) error {
-	if err := unfrozen(s.freeze, app, false); err != nil {
+// recheckFreezeAndStage checks the freeze and the rule's stage again, just before a mesh-wide action.
+func (s *ruleRolloutTracker) recheckFreezeAndStage(o Order, app string) error {
+	if err := checkNotFrozen(s.freeze, app, false); err != nil {
 		return err
 	}
-	if why := s.notInForce(reflexes.Version{Rule: o.Rule, Stage: o.Stage}); why != "" {
+	if why := s.whyNotInForce(reflexes.Version{Rule: o.Rule, Stage: o.Stage}); why != "" {
 		return notDoneError{errors.New("it is not in force on this host any more (" + why + ")")}
 	}
 	return nil

@@ -7,9 +7,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// TestVariants checks which versions of a staged reflex a host runs. The previous version keeps
+// TestVersionsOfAStagedRule checks which versions of a staged reflex a host runs. The previous version keeps
 // its name, and the new one takes no action beside it.
-func TestVariants(t *testing.T) {
+func TestVersionsOfAStagedRule(t *testing.T) {
 	before := intent.Reflex{Name: "flee", When: "before"}
 	d := declaredReflex{app: "web", reflex: intent.Reflex{Name: "flee", When: "now"}}
 	stage := func(change func(*topology.RuleStage)) []topology.RuleStage {
@@ -34,13 +34,13 @@ func TestVariants(t *testing.T) {
 			{"web/flee", "before", "", 0, false}, {"web/flee" + nextMark, "now", "stage 1 of 3", 7, true},
 		}},
 	} {
-		got := variants(d, c.stages)
+		got := ruleVariants(d, c.stages)
 		if len(got) != len(c.want) {
 			t.Errorf("%s: %+v", c.name, got)
 			continue
 		}
 		for i, v := range got {
-			if s := (shown{v.name, v.reflex.When, v.stage.Why, v.stage.ID, v.stage.Whole}); s != c.want[i] || plainRule(v.name) != "web/flee" {
+			if s := (shown{v.name, v.reflex.When, v.stage.Why, v.stage.ID, v.stage.Whole}); s != c.want[i] || ruleNameWithoutMark(v.name) != "web/flee" {
 				t.Errorf("%s: %+v, want %+v", c.name, s, c.want[i])
 			}
 		}

@@ -13,8 +13,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
@@ -22,15 +22,15 @@ import (
 )
 
 const (
-	// ThrottlesFile lists the throttles in force. It is in Dir.
+	// ThrottlesFile is the name of the file in Dir that lists the throttles in force.
 	ThrottlesFile = "throttles.json"
-	// throttleRecheck is how often throttles are checked without a signal.
+	// throttleRecheck is how often the throttles are checked when nothing triggers a check.
 	throttleRecheck = 5 * time.Second
-	// unseenFor is how long after the agent's start an unseen target does not count as gone.
-	unseenFor = time.Minute
+	// unseenTargetGrace is how long after the agent's start a target that the engine has not seen does not count as gone.
+	unseenTargetGrace = time.Minute
 )
 
-// throttle is the limit that one rule puts on one copy or systemd unit.
+// throttle is the CPU or memory limit that one rule puts on one copy or systemd unit.
 type throttle struct {
 	On     reflexes.Target `json:"on"`
 	Rule   string          `json:"rule"`
@@ -40,10 +40,10 @@ type throttle struct {
 	Memory int64           `json:"memory,omitempty"` // bytes
 	Boot   string          `json:"boot"`
 	Until  reflexes.Boot   `json:"until,omitempty"` // 0: until the incident ends
-	// The throttled process of a copy; a restart ends the throttle. The throttle of a unit
-	// outlives its processes.
+	// Pid is the throttled process of a copy, whose restart ends the throttle. The throttle of a unit outlives its
+	// processes.
 	Pid   int    `json:"pid,omitempty"`
-	Start uint64 `json:"start,omitempty"` // of the process, as the kernel counts
+	Start uint64 `json:"start,omitempty"` // start time of the process, as the kernel reports it
 }
 
 // String names the target and its limits.
@@ -58,9 +58,8 @@ func (t throttle) String() string {
 	return strings.Join(words, " ")
 }
 
-// throttles holds the limits that reflexes put on copies and units; of several on one target,
-// the tightest applies. Each is saved before it is applied, so that the agent can end it after
-// a crash. It is safe for concurrent use.
+// throttles holds the limits that reflexes put on copies and systemd units. If a target has several, the tightest applies.
+// Each throttle is saved before it is applied, so that the agent can end it after a crash. It is safe for concurrent use.
 type throttles struct {
 	self        *mesh.Self
 	assignments mesh.Assignments
@@ -69,17 +68,17 @@ type throttles struct {
 	rules       *ruleSet
 	log         *slog.Logger
 
-	path  string
-	since reflexes.Boot // when the agent began
-	bell  chan struct{} // cap 1: one may be over
-	pid1  unitThrottler
+	path      string
+	startedAt reflexes.Boot // when the agent began
+	wake      chan struct{} // cap 1: a throttle may have ended
+	pid1      unitThrottler
 
-	mu     sync.Mutex
-	list   []throttle
-	units  map[string]systemd.UnitHold // the settings given to systemd, by unit
-	due    map[reflexes.Target]string  // targets whose limits must be applied again, with the last error
-	old    bool                        // the file lists throttles that have ended
-	looked reflexes.Boot               // when the units were last checked
+	mu             sync.Mutex
+	list           []throttle
+	units          map[string]systemd.UnitHold // the settings given to systemd, by unit
+	needsApply     map[reflexes.Target]string  // targets whose limits must be applied again, with the last error
+	fileStale      bool                        // the file lists throttles that have ended
+	unitsCheckedAt reflexes.Boot               // when the units were last checked
 
 }
 
@@ -94,37 +93,39 @@ type throttleState struct {
 func openThrottles(cfg *Config, rules *ruleSet) (*throttles, error) {
 	t := &throttles{
 		self: cfg.Mesh.Self, assignments: cfg.Assignments, copies: cfg.Copies, freeze: cfg.Freeze, rules: rules, log: cfg.Logger,
-		path: filepath.Join(cfg.DataDir, Dir, ThrottlesFile), since: cfg.Mesh.Self.Uptime(), bell: make(chan struct{}, 1),
-		pid1: systemd.ThrottleUnit, units: map[string]systemd.UnitHold{}, due: map[reflexes.Target]string{},
+		path: filepath.Join(cfg.DataDir, Dir, ThrottlesFile), startedAt: cfg.Mesh.Self.Uptime(), wake: make(chan struct{}, 1),
+		pid1: systemd.ThrottleUnit, units: map[string]systemd.UnitHold{}, needsApply: map[reflexes.Target]string{},
 	}
 	var held throttleState
 	if err := durable.ReadOrSetAside(t.path, fileFormat, &held, t.log, "a copy that is still throttled is free after its next restart, a unit after systemctl revert or the next boot"); err != nil {
 		return nil, err
 	}
+
 	boot, _ := t.self.Clock()
 	t.list = slices.DeleteFunc(held.List, func(one throttle) bool { return one.Boot != boot })
 	if held.Boot == boot && held.Units != nil {
 		t.units = held.Units
 	}
+
 	for _, one := range t.list {
-		t.due[one.On] = "" // the driver may have forgotten
+		t.needsApply[one.On] = "" // the driver may have lost the limit
 	}
 	for unit := range t.units {
-		t.due[unitTarget(unit)] = ""
+		t.needsApply[unitTarget(unit)] = ""
 	}
-	t.look()
+	t.checkSoon()
 	return t, nil
 }
 
-// look makes run check the throttles soon. It never blocks.
-func (t *throttles) look() {
-	notify.Send(t.bell)
+// checkSoon makes run check the throttles without waiting for its timer. It never blocks.
+func (t *throttles) checkSoon() {
+	wakeup.Send(t.wake)
 }
 
-// begin throttles a copy.
-func (t *throttles) begin(ctx context.Context, id workload.CopyID, o Order) error {
+// throttleCopy throttles a copy.
+func (t *throttles) throttleCopy(ctx context.Context, id workload.CopyID, o Order) error {
 	one := throttle{On: reflexes.CopyTarget(id.String())}
-	if one.Pid, one.Start = t.process(id); one.Pid == 0 {
+	if one.Pid, one.Start = t.mainProcess(id); one.Pid == 0 {
 		return errors.New("it does not run")
 	}
 	return t.add(ctx, one, o)
@@ -141,6 +142,7 @@ func (t *throttles) add(ctx context.Context, one throttle, o Order) error {
 	if args.For > 0 {
 		one.Until = up + args.For.Std()
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	before := slices.Clone(t.list)
@@ -148,16 +150,18 @@ func (t *throttles) add(ctx context.Context, one throttle, o Order) error {
 	t.list = append(t.list, one)
 	if err = t.save(); err == nil {
 		if err = t.apply(ctx, one.On); err == nil {
-			t.look() // the incident may have ended meanwhile
+			t.checkSoon() // the incident may have ended meanwhile
 			return nil
 		}
 	}
+
+	// Saving or applying has failed: roll back.
 	t.list = before
 	return errors.Join(err, t.save(), t.apply(ctx, one.On))
 }
 
-// process is the first process of a copy that runs.
-func (t *throttles) process(id workload.CopyID) (pid int, start uint64) {
+// mainProcess returns the pid and start time of a copy's main process, or zeros if the copy is not running.
+func (t *throttles) mainProcess(id workload.CopyID) (pid int, start uint64) {
 	for _, r := range t.copies.Reports() {
 		if r.ID == id && r.Pid != 0 {
 			if st, err := program.ReadStat(r.Pid); err == nil && st.Running() {
@@ -186,9 +190,10 @@ func (t *throttles) apply(ctx context.Context, on reflexes.Target) error {
 	var all workload.Throttle
 	for _, x := range t.list {
 		if x.On == on {
-			all.CPU, all.Memory = tighter(all.CPU, x.CPU), tighter(all.Memory, x.Memory)
+			all.CPU, all.Memory = tighterLimit(all.CPU, x.CPU), tighterLimit(all.Memory, x.Memory)
 		}
 	}
+
 	var err error
 	if on.Scope == reflexes.ScopeUnit {
 		err = t.applyToUnit(ctx, on.Name, all)
@@ -197,19 +202,20 @@ func (t *throttles) apply(ctx context.Context, on reflexes.Target) error {
 	} else {
 		err = t.copies.Throttle(ctx, id, all)
 	}
+
 	if err == nil {
-		delete(t.due, on)
+		delete(t.needsApply, on)
 		return nil
 	}
-	if why := err.Error(); t.due[on] != why { // log it once
-		t.due[on] = why
+	if why := err.Error(); t.needsApply[on] != why { // log it once
+		t.needsApply[on] = why
 		t.log.Warn("apply throttle", "target", on.String(), "error", err)
 	}
 	return err
 }
 
-// tighter returns the lesser of two bounds, where 0 means unbounded.
-func tighter[T float64 | int64](a, b T) T {
+// tighterLimit returns the lesser of two bounds, where 0 means unbounded.
+func tighterLimit[T float64 | int64](a, b T) T {
 	if a == 0 || b == 0 {
 		return max(a, b)
 	}
@@ -222,13 +228,13 @@ func (t *throttles) run(ctx context.Context) {
 	for {
 		changed := t.copies.Changed()
 		wake := t.reconcile(ctx)
-		if !t.any() {
+		if !t.hasWork() {
 			changed = nil
 		}
 		timer := time.NewTimer(wake)
 		select {
 		case <-ctx.Done():
-		case <-t.bell:
+		case <-t.wake:
 		case <-changed:
 		case <-timer.C:
 		}
@@ -239,36 +245,37 @@ func (t *throttles) run(ctx context.Context) {
 	}
 }
 
-func (t *throttles) any() bool {
+func (t *throttles) hasWork() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.list)+len(t.due) > 0
+	return len(t.list)+len(t.needsApply) > 0
 }
 
 // reconcile ends expired throttles, and returns the time until the next check.
 func (t *throttles) reconcile(ctx context.Context) time.Duration {
-	if !t.any() {
+	if !t.hasWork() {
 		return time.Hour
 	}
 	t.mu.Lock()
 	seen := slices.Clone(t.list) // a newer throttle must not be judged by an older state of its rule
 	t.mu.Unlock()
-	list, known := t.rules.standing(ctx)
-	active, rules := t.rules.wanted(list)
-	return t.settle(ctx, seen, func(one throttle, now reflexes.Boot) bool { return t.over(one, now, active, rules, known) })
+	list, known := t.rules.ruleStates(ctx)
+	active, rules := t.rules.openIncidents(list)
+	return t.expireAndApply(ctx, seen, func(one throttle, now reflexes.Boot) bool { return t.hasEnded(one, now, active, rules, known) })
 }
 
-// settle ends the expired throttles among seen, applies all pending changes, and returns the
+// expireAndApply ends the expired throttles among seen, applies all pending changes, and returns the
 // time until the next check.
-func (t *throttles) settle(ctx context.Context, seen []throttle, over func(one throttle, now reflexes.Boot) bool) time.Duration {
+func (t *throttles) expireAndApply(ctx context.Context, seen []throttle, over func(one throttle, now reflexes.Boot) bool) time.Duration {
 	now := t.self.Uptime()
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	wake := throttleRecheck
 	var keep []throttle
 	for _, one := range t.list {
 		if slices.Contains(seen, one) && over(one, now) {
-			t.due[one.On], t.old = "", true
+			t.needsApply[one.On], t.fileStale = "", true
 			t.log.Info("throttle ended", "reflex", one.Rule, "target", one.On.String())
 			continue
 		}
@@ -278,46 +285,49 @@ func (t *throttles) settle(ctx context.Context, seen []throttle, over func(one t
 		keep = append(keep, one)
 	}
 	t.list = keep
+
 	t.recheckUnits(now)
-	for on := range t.due {
-		if err := t.apply(ctx, on); err != nil && !t.here(on) {
-			delete(t.due, on) // the copy has left this host
+	for on := range t.needsApply {
+		if err := t.apply(ctx, on); err != nil && !t.isAssignedHere(on) {
+			delete(t.needsApply, on) // the copy has left this host
 		}
 	}
 	// Save last: the record must survive a crash until the driver has lifted the limit.
-	if t.old && len(t.due) == 0 {
+	if t.fileStale && len(t.needsApply) == 0 {
 		if err := t.save(); err != nil {
 			t.log.Warn("save throttle state", "error", err)
 		}
-		t.old = false
+		t.fileStale = false
 	}
 	return wake
 }
 
-// over reports whether a throttle has ended. A freeze delays its expiry, but not its end by the
-// removal of its rule.
-func (t *throttles) over(one throttle, now reflexes.Boot, active map[ruleTarget]bool, rules map[string]bool, known bool) bool {
+// hasEnded reports whether a throttle should be lifted. A freeze delays a throttle's expiry, but not its end by the removal
+// of its rule.
+func (t *throttles) hasEnded(one throttle, now reflexes.Boot, active map[ruleTarget]bool, rules map[string]bool, known bool) bool {
 	if one.On.Scope != reflexes.ScopeUnit {
 		if st, err := program.ReadStat(one.Pid); err != nil || st.Start != one.Start || !st.Running() {
 			return true
 		}
 	}
+
 	if !known {
 		return false
 	}
 	if !rules[one.Rule] {
 		return true
 	}
+
 	wanted, there := active[ruleTarget{one.Rule, one.Target}]
-	ends := !wanted && (there || now-t.since > unseenFor)
+	ends := !wanted && (there || now-t.startedAt > unseenTargetGrace)
 	if one.Until > 0 {
 		ends = now >= one.Until
 	}
-	return ends && unfrozen(t.freeze, appOf(one.On), false) == nil
+	return ends && checkNotFrozen(t.freeze, appOf(one.On), false) == nil
 }
 
-// here reports whether the mesh wants a copy on this host. Units are always here.
-func (t *throttles) here(on reflexes.Target) bool {
+// isAssignedHere reports whether the target is a copy that is assigned to this host, or a systemd unit.
+func (t *throttles) isAssignedHere(on reflexes.Target) bool {
 	if on.Scope == reflexes.ScopeUnit {
 		return true
 	}
@@ -329,8 +339,8 @@ func (t *throttles) here(on reflexes.Target) bool {
 	return false
 }
 
-// of describes the throttles of a rule for a target.
-func (t *throttles) of(rule string, target reflexes.Target) (out []string) {
+// describe describes the throttles of a rule for a target.
+func (t *throttles) describe(rule string, target reflexes.Target) (out []string) {
 	now := t.self.Uptime()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -347,7 +357,8 @@ func (t *throttles) of(rule string, target reflexes.Target) (out []string) {
 	return out
 }
 
-// checkThrottle returns why can refuses the bounds of a throttle action, or nil.
+// checkThrottle validates the limits of a throttle action. can is the driver's or systemd's test of whether it supports
+// them.
 func checkThrottle(do intent.Action, can func(workload.Throttle) error) error {
 	t, err := do.Throttle()
 	if err == nil {

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"reflect"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/systemd"
@@ -19,32 +19,33 @@ func unitTarget(unit string) reflexes.Target {
 	return reflexes.Target{Scope: reflexes.ScopeUnit, Name: unit}
 }
 
-// beginUnit throttles a systemd unit.
-func (t *throttles) beginUnit(ctx context.Context, unit string, o Order) error {
+// addUnitThrottle throttles a systemd unit.
+func (t *throttles) addUnitThrottle(ctx context.Context, unit string, o Order) error {
 	return t.add(ctx, throttle{On: unitTarget(unit)}, o)
 }
 
-// applyToUnit gives systemd the effective limits of a unit, also after others have changed
-// them. It first saves the values to restore. The caller holds mu.
+// applyToUnit gives systemd the effective limits of a unit, even if someone else has changed them. It first saves the values
+// to restore later. The caller holds mu.
 func (t *throttles) applyToUnit(ctx context.Context, unit string, all workload.Throttle) error {
 	was := t.units[unit]
 	if len(was) == 0 && all == (workload.Throttle{}) {
 		return nil // the unit was never changed
 	}
 	note := func(h systemd.UnitHold) error {
-		t.keepUnit(unit, h)
+		t.recordUnitSettings(unit, h)
 		return t.save()
 	}
 	now, err := t.pid1(ctx, unit, all, was, note)
 	if old := t.units[unit]; len(old)+len(now) > 0 && !reflect.DeepEqual(old, now) {
-		t.keepUnit(unit, now)
+		t.recordUnitSettings(unit, now)
 		err = errors.Join(err, t.save())
 	}
 	return err
 }
 
-// keepUnit is called with mu held.
-func (t *throttles) keepUnit(unit string, h systemd.UnitHold) {
+// recordUnitSettings records the settings that systemd was given for a unit, or forgets the unit if there are none. The caller
+// holds mu.
+func (t *throttles) recordUnitSettings(unit string, h systemd.UnitHold) {
 	if len(h) == 0 {
 		delete(t.units, unit)
 		return
@@ -55,13 +56,13 @@ func (t *throttles) keepUnit(unit string, h systemd.UnitHold) {
 // recheckUnits periodically marks throttled units as due, because a reload or an operator may
 // undo their limits. The caller holds mu.
 func (t *throttles) recheckUnits(now reflexes.Boot) {
-	if now-t.looked < throttleRecheck {
+	if now-t.unitsCheckedAt < throttleRecheck {
 		return
 	}
-	t.looked = now
+	t.unitsCheckedAt = now
 	for _, one := range t.list {
-		if _, due := t.due[one.On]; one.On.Scope == reflexes.ScopeUnit && !due {
-			t.due[one.On] = ""
+		if _, due := t.needsApply[one.On]; one.On.Scope == reflexes.ScopeUnit && !due {
+			t.needsApply[one.On] = ""
 		}
 	}
 }
@@ -69,19 +70,19 @@ func (t *throttles) recheckUnits(now reflexes.Boot) {
 // ReleaseUnits ends the throttles that reflexes have put on systemd units in this boot. No
 // agent may be using dataDir.
 func ReleaseUnits(ctx context.Context, dataDir, boot string) error {
-	return releaseUnits(ctx, filepath.Join(dataDir, Dir, ThrottlesFile), boot, systemd.ThrottleUnit)
+	return unthrottleUnits(ctx, filepath.Join(dataDir, Dir, ThrottlesFile), boot, systemd.ThrottleUnit)
 }
 
-// releaseUnits ends the throttles of units that a file names, if they are of this boot, and
-// saves those that remain.
-func releaseUnits(ctx context.Context, path, boot string, pid1 unitThrottler) error {
+// unthrottleUnits ends the throttles of the systemd units that the state file at path lists for this boot. It saves those that
+// it could not end.
+func unthrottleUnits(ctx context.Context, path, boot string, throttleUnit unitThrottler) error {
 	var held throttleState
 	if err := durable.Read(path, fileFormat, &held); err != nil || held.Boot != boot || len(held.Units) == 0 {
 		return err
 	}
 	var errs []error
 	for unit, hold := range held.Units {
-		left, err := pid1(ctx, unit, workload.Throttle{}, hold, func(systemd.UnitHold) error { return nil })
+		left, err := throttleUnit(ctx, unit, workload.Throttle{}, hold, func(systemd.UnitHold) error { return nil })
 		if delete(held.Units, unit); len(left) > 0 {
 			held.Units[unit] = left
 		}

@@ -90,14 +90,14 @@ func (w *unitWorld) throttle(rule, unit string, args map[string]string) (err err
 	w.active[ruleTarget{rule, target}], w.rules[rule] = true, true
 	act := reflexes.Act{}
 	act.Rule, act.Target, act.On, act.Do = rule, target, target, intent.Action{Op: "throttle", Args: args}
-	return w.beginUnit(w.t.Context(), unit, Order{Act: act})
+	return w.addUnitThrottle(w.t.Context(), unit, Order{Act: act})
 }
 
 // look advances time and reconciles the throttles.
 func (w *unitWorld) look(d time.Duration) {
 	w.up += d
-	w.settle(w.t.Context(), slices.Clone(w.list), func(one throttle, now reflexes.Boot) bool {
-		return w.over(one, now, w.active, w.rules, true)
+	w.expireAndApply(w.t.Context(), slices.Clone(w.list), func(one throttle, now reflexes.Boot) bool {
+		return w.hasEnded(one, now, w.active, w.rules, true)
 	})
 }
 
@@ -108,9 +108,9 @@ func (w *unitWorld) want(when, unit string, most workload.Throttle) {
 	}
 }
 
-// TestUnitsAreHeldToTheTightest: a unit gets the tightest limits of all throttles that are in
+// TestTightestUnitThrottleApplies: a unit gets the tightest limits of all throttles that are in
 // force.
-func TestUnitsAreHeldToTheTightest(t *testing.T) {
+func TestTightestUnitThrottleApplies(t *testing.T) {
 	const u = "mine.service"
 	w := newUnitWorld(t)
 	for rule, args := range map[string]map[string]string{"a": {"cpu": "50%"}, "b": {"cpu": "20%", "memory": "64MiB", "for": "1m"}, "c": {"memory": "32MiB"}} {
@@ -128,7 +128,7 @@ func TestUnitsAreHeldToTheTightest(t *testing.T) {
 	w.want("one is over, and one has its time", u, workload.Throttle{CPU: 0.1, Memory: 64 << 20})
 	w.look(31 * time.Second)
 	w.want("time is up", u, workload.Throttle{CPU: 0.1})
-	if holds := w.of("a", unitTarget(u)); len(holds) != 1 || holds[0] != "mine.service held to 0.1 cores until it is over" {
+	if holds := w.describe("a", unitTarget(u)); len(holds) != 1 || holds[0] != "mine.service held to 0.1 cores until it is over" {
 		t.Errorf("holds %q", holds)
 	}
 	told := w.told
@@ -142,14 +142,14 @@ func TestUnitsAreHeldToTheTightest(t *testing.T) {
 	delete(w.rules, "a")
 	w.look(time.Second)
 	w.want("without rules", u, workload.Throttle{})
-	if w.any() || len(w.units) > 0 {
-		t.Errorf("left: %+v, %+v, %+v", w.list, w.due, w.units)
+	if w.hasWork() || len(w.units) > 0 {
+		t.Errorf("left: %+v, %+v, %+v", w.list, w.needsApply, w.units)
 	}
 }
 
-// TestUnitsAreHeldOverLives: throttles survive a restart of the agent, and a later run releases
+// TestUnitThrottlesSurviveAgentRestarts: throttles survive a restart of the agent, and a later run releases
 // them. After a reboot they count as released.
-func TestUnitsAreHeldOverLives(t *testing.T) {
+func TestUnitThrottlesSurviveAgentRestarts(t *testing.T) {
 	const u = "mine.service"
 	half := map[string]string{"cpu": "50%"}
 	w := newUnitWorld(t)
@@ -184,7 +184,7 @@ func TestUnitsAreHeldOverLives(t *testing.T) {
 	w.boot, w.up, w.is, w.told = "second", 0, map[string]workload.Throttle{}, 0
 	w.begin()
 	w.look(time.Minute)
-	if w.told > 0 || w.any() || len(w.of("a", unitTarget(u))) > 0 {
+	if w.told > 0 || w.hasWork() || len(w.describe("a", unitTarget(u))) > 0 {
 		t.Errorf("after a boot: told %d times, held %+v", w.told, w.list)
 	}
 }
@@ -194,11 +194,11 @@ func TestRefusedThrottleOfAUnit(t *testing.T) {
 	const u = "mine.service"
 	w := newUnitWorld(t)
 	w.fails = errors.New("it does not run")
-	if err := w.throttle("a", u, map[string]string{"cpu": "50%"}); err == nil || w.any() {
-		t.Errorf("%v, left %+v, %+v", err, w.list, w.due)
+	if err := w.throttle("a", u, map[string]string{"cpu": "50%"}); err == nil || w.hasWork() {
+		t.Errorf("%v, left %+v, %+v", err, w.list, w.needsApply)
 	}
 	w.begin()
-	if w.any() {
+	if w.hasWork() {
 		t.Errorf("kept on disk: %+v, %+v", w.list, w.units)
 	}
 }

@@ -5,23 +5,23 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// troubleList holds the rules of this host that need a person. It is safe for concurrent use.
+// troubleList holds the rules of this host that need an operator's attention. It is safe for concurrent use.
 type troubleList struct {
-	reportNow chan<- struct{} // cap 1: a report would say something new
+	reportNow chan<- struct{} // cap 1: asks for a report to the leader, because its content has changed
 
 	mu    sync.Mutex
 	found []api.ReflexTrouble
 }
 
-// replace takes the engine's troubles, and keeps the most urgent one of each rule.
+// replace replaces the list by the troubles that the engine reports now, and keeps only the most urgent one of each rule.
 func (l *troubleList) replace(troubles []reflexes.Trouble) {
 	var found []api.ReflexTrouble
 	for _, t := range troubles {
-		name, app := api.SplitRule(plainRule(t.Rule))
+		name, app := api.SplitRule(ruleNameWithoutMark(t.Rule))
 		if n := len(found); n > 0 && found[n-1].Reflex == name && found[n-1].App == app {
 			continue
 		}
@@ -34,34 +34,34 @@ func (l *troubleList) replace(troubles []reflexes.Trouble) {
 	defer l.mu.Unlock()
 	if !slices.Equal(l.found, found) {
 		l.found = found
-		notify.Send(l.reportNow)
+		wakeup.Send(l.reportNow)
 	}
 }
 
-// Troubles returns the rules of this host that need a person, and those that it cannot run.
+// Troubles returns the rules of this host that need an operator's attention, and the rules that this host cannot run.
 func (r *Runtime) Troubles() []api.ReflexTrouble {
 	r.troubles.mu.Lock()
 	list := slices.Clone(r.troubles.found)
 	r.troubles.mu.Unlock()
 
-	for _, rule := range r.rules.named("") {
+	for _, rule := range r.rules.findByName("") {
 		if rule.Error != "" {
-			list = append(list, api.ReflexTrouble{Reflex: plainRule(rule.Name), App: rule.App, State: reflexes.TroubleUnable, Why: rule.Error})
+			list = append(list, api.ReflexTrouble{Reflex: ruleNameWithoutMark(rule.Name), App: rule.App, State: reflexes.TroubleUnable, Why: rule.Error})
 		}
 	}
 	return api.BoundReflexTroubles(list)
 }
 
-// cordon passes on the rules that cordon this host, by the names that users know.
-func (r *Runtime) cordon(rules []string) {
+// reportCordons passes on the rules that cordon this host, by the names that users know.
+func (r *Runtime) reportCordons(rules []string) {
 	if r.cfg.Cordon == nil {
 		return
 	}
 	for i, rule := range rules {
-		rules[i] = plainRule(rule)
+		rules[i] = ruleNameWithoutMark(rule)
 	}
 	r.cfg.Cordon(slices.Compact(rules))
 }
 
-// Undecided reports whether a rule may still turn out to have a trouble from before the agent's start.
+// Undecided reports whether the engine cannot tell yet if a rule's trouble from before the agent's start still exists.
 func (r *Runtime) Undecided() bool { return r.loop.undecided.Load() }

@@ -13,63 +13,64 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	posting "github.com/ganglion-mesh/ganglion/internal/webhook"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	posting "github.com/ganglion-mesh/ganglion/internal/lib/webhook"
 )
 
 const (
-	webhookTries  = 3
-	webhookPause  = time.Second // before the second try; four times as long before the next
-	webhooksWait  = 64          // queue length; further webhooks are dropped
-	webhooksAtOne = 4           // concurrent deliveries
+	webhookTries     = 3
+	webhookPause     = time.Second // before the second try; four times as long before the next
+	webhookQueueSize = 64          // queue length; further webhooks are dropped
+	webhookWorkers   = 4           // concurrent deliveries
 )
 
-// webhooks posts the events of firings to the URLs in their rules. Queued deliveries are lost
+// webhookSender posts the events of firings to the URLs in their rules. Queued deliveries are lost
 // when the agent stops; the events stay recorded.
-type webhooks struct {
+type webhookSender struct {
 	send   posting.Sender
 	pause  time.Duration // before the second try
 	failed func(h webhook, err error)
 	queue  chan webhook
 }
 
-// webhook is one event on its way to one address.
+// webhook is one event that is queued for delivery to one URL.
 type webhook struct {
 	url          string
 	rule, target string // that the event is about
 	id, chain    string // of the event
 	body         []byte
-	own          bool // body is the rule's own JSON, not the event
+	customBody   bool // body is the rule's own JSON, not the event
 }
 
-// newWebhooks returns a sender that calls failed for each undelivered event.
-func newWebhooks(failed func(webhook, error)) *webhooks {
+// newWebhookSender returns a sender that calls failed for each undelivered event.
+func newWebhookSender(failed func(webhook, error)) *webhookSender {
 	send := posting.NewSender((&net.Dialer{Timeout: posting.Timeout}).DialContext)
-	return &webhooks{send: send, pause: webhookPause, failed: failed, queue: make(chan webhook, webhooksWait)}
+	return &webhookSender{send: send, pause: webhookPause, failed: failed, queue: make(chan webhook, webhookQueueSize)}
 }
 
-// post queues an event for each webhook of its step. It never blocks.
-func (w *webhooks) post(e events.Event, t outcome) {
+// enqueue queues an event for each webhook of its step. It never blocks.
+func (w *webhookSender) enqueue(e events.Event, t ruleOutcome) {
 	for _, a := range t.Tells {
 		if a.Op != "webhook" {
 			continue
 		}
-		h := webhook{url: a.Target, rule: t.Rule, target: t.Target.String(), id: e.ID, chain: e.Chain, own: len(a.Args) > 0}
+		h := webhook{url: a.Target, rule: t.Rule, target: t.Target.String(), id: e.ID, chain: e.Chain, customBody: len(a.Args) > 0}
 		var err error
-		if h.body, err = bodyOf(a, e); err == nil {
+		if h.body, err = webhookBody(a, e); err == nil {
 			select {
 			case w.queue <- h:
 				continue
 			default:
-				err = fmt.Errorf("%d others wait to be sent", webhooksWait)
+				err = fmt.Errorf("%d others wait to be sent", webhookQueueSize)
 			}
 		}
 		w.failed(h, err)
 	}
 }
 
-// bodyOf returns what a webhook posts for the event of a firing.
-func bodyOf(a intent.Action, e events.Event) ([]byte, error) {
+// webhookBody returns the request body of a webhook: the firing's event, or the rule's own JSON with its placeholders filled
+// in.
+func webhookBody(a intent.Action, e events.Event) ([]byte, error) {
 	if len(a.Args) == 0 {
 		return json.Marshal(e)
 	}
@@ -77,10 +78,12 @@ func bodyOf(a intent.Action, e events.Event) ([]byte, error) {
 	if err := json.Unmarshal(e.Data, &fired); err != nil {
 		return nil, err
 	}
+
 	var facts []string
 	for _, name := range slices.Sorted(maps.Keys(fired.Facts)) {
 		facts = append(facts, name+" = "+string(fired.Facts[name]))
 	}
+
 	body, err := a.Body(map[string]string{
 		intent.PlaceholderHostName: e.Host(), intent.PlaceholderReflexName: fired.Rule, intent.PlaceholderReflexTarget: fired.Target,
 		intent.PlaceholderReflexFacts: strings.Join(facts, ", "), intent.PlaceholderReflexResult: fired.Result,
@@ -92,9 +95,9 @@ func bodyOf(a intent.Action, e events.Event) ([]byte, error) {
 }
 
 // run delivers queued events until ctx ends.
-func (w *webhooks) run(ctx context.Context) {
+func (w *webhookSender) run(ctx context.Context) {
 	var all sync.WaitGroup
-	for range webhooksAtOne {
+	for range webhookWorkers {
 		all.Go(func() {
 			for {
 				select {
@@ -112,11 +115,12 @@ func (w *webhooks) run(ctx context.Context) {
 }
 
 // deliver tries to send an event a few times, under the same id each time.
-func (w *webhooks) deliver(ctx context.Context, h webhook) error {
+func (w *webhookSender) deliver(ctx context.Context, h webhook) error {
 	m := posting.Message{ID: h.id, Type: "application/cloudevents+json; charset=utf-8", Body: h.body}
-	if h.own {
+	if h.customBody {
 		m.Type = "application/json"
 	}
+
 	wait := w.pause
 	for try := 1; ; try++ {
 		err := w.send.Post(ctx, h.url, m)
@@ -126,7 +130,7 @@ func (w *webhooks) deliver(ctx context.Context, h webhook) error {
 		if try == webhookTries {
 			return fmt.Errorf("%w; tried %d times", err, try)
 		}
-		if !pause.For(ctx, wait) {
+		if !sleep.For(ctx, wait) {
 			return ctx.Err()
 		}
 		wait *= 4

@@ -24,16 +24,16 @@ type undelivered struct {
 	list map[string]string // reason by URL
 }
 
-// TestWebhookTries: a transient failure is retried with the same id, and a permanent one is not.
+// TestWebhookRetriesOnlyTransientFailures: a transient failure is retried with the same id, and a permanent one is not.
 // A server with an untrusted certificate receives nothing.
-func TestWebhookTries(t *testing.T) {
+func TestWebhookRetriesOnlyTransientFailures(t *testing.T) {
 	got := newReceiver()
 	server := httptest.NewUnstartedServer(got)
 	server.Config.ErrorLog = log.New(io.Discard, "", 0) // silences failed handshakes
 	server.StartTLS()
 	defer server.Close()
 	failed := undelivered{list: map[string]string{}}
-	w := newWebhooks(failed.add)
+	w := newWebhookSender(failed.add)
 	w.pause = time.Millisecond
 	trusted := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	roots := x509.NewCertPool()
@@ -71,19 +71,19 @@ func TestWebhookTries(t *testing.T) {
 // the queue is reported.
 func TestWebhooksNeverWait(t *testing.T) {
 	failed := undelivered{list: map[string]string{}}
-	w := newWebhooks(failed.add)
+	w := newWebhookSender(failed.add)
 	w.send = func(r *http.Request) (*http.Response, error) {
 		<-r.Context().Done()
 		return nil, r.Context().Err()
 	}
-	told := outcome{Outcome: reflexes.Outcome{Rule: "x"}, Tells: []intent.Action{{Op: "emit", Target: "e"}, {Op: "webhook", Target: "https://h"}}}
-	for range webhooksWait {
-		w.post(events.Event{ID: "1"}, told)
+	told := ruleOutcome{Outcome: reflexes.Outcome{Rule: "x"}, Tells: []intent.Action{{Op: "emit", Target: "e"}, {Op: "webhook", Target: "https://h"}}}
+	for range webhookQueueSize {
+		w.enqueue(events.Event{ID: "1"}, told)
 	}
-	if len(failed.list) > 0 || len(w.queue) != webhooksWait {
+	if len(failed.list) > 0 || len(w.queue) != webhookQueueSize {
 		t.Errorf("%d wait; %v", len(w.queue), failed.list)
 	}
-	w.post(events.Event{ID: "2"}, told)
+	w.enqueue(events.Event{ID: "2"}, told)
 	if len(failed.list) != 1 {
 		t.Error("one too many was not told of")
 	}

@@ -1,5 +1,5 @@
-// Package room watches whether the disk below data_dir takes writes, and keeps spare
-// files there for those that must succeed on a full disk.
+// Package room watches whether the disk below data_dir accepts writes. It keeps spare files there, whose space serves the
+// writes that must succeed on a full disk.
 package room
 
 import (
@@ -12,61 +12,61 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
-	lookEvery = 2 * time.Second
-	// Each touchLooks-th look touches the disk, and one that lasts for hangSteps of lookEvery finds it
+	checkEvery = 2 * time.Second
+	// Every probeEveryChecks-th check also probes the disk. A check that lasts for hangSteps times checkEvery finds the disk
 	// hung. A busy disk may need several seconds for a flush.
-	touchLooks = 2
-	hangSteps  = 9
-	// tryEvery is how often a write is tried on a disk that seems well: no figure of the
-	// file system shows a quota. A disk whose free space has changed by less than restBytes
-	// is idle, and is tried after restFor.
-	tryEvery  = time.Minute
-	restFor   = time.Hour
-	restBytes = 1 << 20
-	// sparesFrom is how much must be free for spare files to be made.
-	sparesFrom = 32 << 20
-	growth     = 4 << 20 // bytes by which each of Config.Grows can grow on a full disk
+	probeEveryChecks = 2
+	hangSteps        = 9
+	// testWriteEvery is how often a test write is made on a disk that seems healthy, because statfs does not show an
+	// exceeded quota. A disk whose free space has changed by less than idleBytes is idle, and is tested only after
+	// idleTestEvery.
+	testWriteEvery = time.Minute
+	idleTestEvery  = time.Hour
+	idleBytes      = 1 << 20
+	// minFreeForSpares is how many bytes must be free for spare files to be created.
+	minFreeForSpares = 32 << 20
+	growthReserve    = 4 << 20 // bytes by which each of Config.Grows can grow on a full disk
 )
 
-// Change is a change of whether the disk takes writes.
+// Change reports that the disk has begun to refuse writes, does so for another reason, or has recovered.
 type Change struct {
 	Why   string        // why the disk refuses writes; empty: it has recovered
 	Free  int64         // bytes that are free
 	After time.Duration // on recovery: how long it refused writes
 }
 
-// Config of a Watch. Dir and Changed are required.
+// Config configures a Watch. Dir and Changed are required.
 type Config struct {
 	Dir     string       // where the agent writes
 	Grows   []string     // files below Dir that must be able to grow on a full disk
 	Changed func(Change) // called from Run
 	Logger  *slog.Logger // default: none
-	// Low is called at each look while the disk has little free space, with the bytes that it lacks. It must not block.
+	// Low is called at each check while the disk is low on space, with the bytes that it lacks. It must not block.
 	Low func(lacks int64)
-	// Fault is for tests. It is called in each look, and its error counts as that of a write.
+	// Fault is for tests. It is called in each check, and its error counts as the error of a write.
 	Fault func() error
 
-	look  func(dir string) (figures, error) // statfs, except in tests
-	try   func(dir string) error            // a write, except in tests
-	touch func(dir string) error
+	stat      func(dir string) (diskStats, error) // statfs, except in tests
+	testWrite func(dir string) error              // a write, except in tests
+	probe     func(dir string) error
 }
 
-// Watch watches one file system.
+// Watch checks periodically whether one file system accepts writes.
 type Watch struct {
-	cfg   Config
-	doubt chan struct{} // cap 1: a write was refused
-	why   atomic.Pointer[string]
+	cfg     Config
+	refused chan struct{} // cap 1: a write was refused
+	why     atomic.Pointer[string]
 
-	// These belong to the one look that is under way.
-	looks int
-	tried time.Time
-	wrote time.Time // the last test write
-	free  int64     // at that write
+	// Only the one running check uses these fields.
+	checks  int
+	triedAt time.Time
+	wroteAt time.Time // the last test write
+	free    int64     // at that write
 }
 
 // New returns a Watch, which does nothing before Run.
@@ -74,21 +74,21 @@ func New(cfg Config) *Watch {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	if cfg.look == nil {
-		cfg.look = statfs
+	if cfg.stat == nil {
+		cfg.stat = statfs
 	}
-	if cfg.try == nil {
-		cfg.try = durable.Try
+	if cfg.testWrite == nil {
+		cfg.testWrite = durable.Try
 	}
-	if cfg.touch == nil {
-		cfg.touch = touch
+	if cfg.probe == nil {
+		cfg.probe = probeDisk
 	}
-	w := &Watch{cfg: cfg, doubt: make(chan struct{}, 1)}
+	w := &Watch{cfg: cfg, refused: make(chan struct{}, 1)}
 	w.why.Store(new(string))
 	return w
 }
 
-// Why returns why the disk takes no writes, empty if it does.
+// Why returns why the disk refuses writes, or "" if it accepts them.
 func (w *Watch) Why() string { return *w.why.Load() }
 
 // Refused schedules a test write if err is a refusal by the disk. It never blocks.
@@ -97,12 +97,12 @@ func (w *Watch) Refused(err error) {
 		return
 	}
 	select {
-	case w.doubt <- struct{}{}:
+	case w.refused <- struct{}{}:
 	default:
 	}
 }
 
-// Run watches until ctx ends. It does not wait for a disk that hangs then.
+// Run watches the disk until ctx ends. It returns then even if a check is stuck on a hung disk.
 func (w *Watch) Run(ctx context.Context) error {
 	var since time.Time
 	change := func(why string, free int64) {
@@ -120,18 +120,18 @@ func (w *Watch) Run(ctx context.Context) error {
 		w.cfg.Changed(c)
 	}
 
-	looked := make(chan finding, 1)
+	looked := make(chan checkResult, 1)
 	doubted := true // at the start nothing is known
 	for free := int64(0); ; {
-		go func() { looked <- w.look(doubted) }()
-		var found finding
+		go func() { looked <- w.check(doubted) }()
+		var found checkResult
 		for waits, steps := true, 0; waits; {
 			select {
 			case <-ctx.Done():
 				return nil
 			case found = <-looked:
 				waits = false
-			case <-time.After(lookEvery): // steps and not time, so that a pause of the agent is no hung disk
+			case <-time.After(checkEvery): // counts steps and not time, so that a pause of the agent does not look like a hung disk
 				if steps++; steps == hangSteps {
 					change(durable.Hangs, free)
 				}
@@ -139,15 +139,15 @@ func (w *Watch) Run(ctx context.Context) error {
 		}
 		free = found.free
 		change(found.why, free)
-		if lacks := found.lacks(); lacks > 0 && w.cfg.Low != nil {
+		if lacks := found.bytesToFree(); lacks > 0 && w.cfg.Low != nil {
 			w.cfg.Low(lacks)
 		}
 
-		if !pause.For(ctx, pause.Tick(lookEvery)) {
+		if !sleep.For(ctx, sleep.Tick(checkEvery)) {
 			return nil
 		}
 		select {
-		case <-w.doubt:
+		case <-w.refused:
 			doubted = true
 		default:
 			doubted = false
@@ -155,57 +155,57 @@ func (w *Watch) Run(ctx context.Context) error {
 	}
 }
 
-// finding is the result of one look.
-type finding struct {
-	figures
+// checkResult is the result of one check of the disk.
+type checkResult struct {
+	diskStats
 	why string // why the disk refuses writes
 }
 
-// look asks the file system, which may take for ever. With doubted it makes a test write.
-func (w *Watch) look(doubted bool) finding {
-	f, err := w.cfg.look(w.cfg.Dir)
+// check examines the file system, which may block for ever. If doubted is set, it makes a test write.
+func (w *Watch) check(doubted bool) checkResult {
+	f, err := w.cfg.stat(w.cfg.Dir)
 	if err != nil {
 		w.cfg.Logger.Warn("look at the disk of data_dir", "dir", w.cfg.Dir, "error", err)
 	}
 	refused := w.Why() != ""
-	why := f.short(refused)
+	why := f.whyUnwritable(refused)
 	if w.cfg.Fault != nil {
 		why = cmp.Or(durable.Refusal(w.cfg.Fault()), why)
 	}
 
-	if w.looks++; w.looks%touchLooks == 0 && durable.Refusal(w.cfg.touch(w.cfg.Dir)) != "" {
+	if w.checks++; w.checks%probeEveryChecks == 0 && durable.Refusal(w.cfg.probe(w.cfg.Dir)) != "" {
 		doubted = true
 	}
-	if why == "" && (doubted || refused || time.Since(w.tried) >= tryEvery) {
-		w.tried = time.Now()
-		why = w.try(f, doubted || refused)
+	if why == "" && (doubted || refused || time.Since(w.triedAt) >= testWriteEvery) {
+		w.triedAt = time.Now()
+		why = w.testWrite(f, doubted || refused)
 	}
-	return finding{f, why}
+	return checkResult{f, why}
 }
 
-// try makes a test write, unless the disk is idle and not doubted, and then provides the spare
-// files. It returns why the disk refused the write.
-func (w *Watch) try(f figures, doubted bool) string {
+// testWrite makes a test write, unless the disk is idle and not doubted, and then creates the spare files. It returns why
+// the disk refused the write, or "".
+func (w *Watch) testWrite(f diskStats, doubted bool) string {
 	var err error
-	if doubted || time.Since(w.wrote) >= restFor || max(f.free-w.free, w.free-f.free) >= restBytes {
-		w.wrote, w.free = time.Now(), f.free
-		err = w.cfg.try(w.cfg.Dir)
+	if doubted || time.Since(w.wroteAt) >= idleTestEvery || max(f.free-w.free, w.free-f.free) >= idleBytes {
+		w.wroteAt, w.free = time.Now(), f.free
+		err = w.cfg.testWrite(w.cfg.Dir)
 	}
 	if errors.Is(err, unix.ENOSPC) && f.files > 0 && f.filesFree == 0 {
 		return durable.NoInodes
 	}
-	if err == nil && f.free >= sparesFrom {
-		if err := w.provide(); err != nil {
+	if err == nil && f.free >= minFreeForSpares {
+		if err := w.createSpares(); err != nil {
 			w.cfg.Logger.Warn("keep room for a full disk", "dir", w.cfg.Dir, "error", err)
 		}
 	}
 	return durable.Refusal(err)
 }
 
-func (w *Watch) provide() error {
-	errs := []error{durable.Provide(w.cfg.Dir), provideTouched(w.cfg.Dir)}
+func (w *Watch) createSpares() error {
+	errs := []error{durable.Provide(w.cfg.Dir), createProbeFile(w.cfg.Dir)}
 	for _, path := range w.cfg.Grows {
-		errs = append(errs, durable.Reserve(path, growth))
+		errs = append(errs, durable.Reserve(path, growthReserve))
 	}
 	return errors.Join(errs...)
 }

@@ -14,23 +14,23 @@ import (
 	"time"
 )
 
-func TestShort(t *testing.T) {
+func TestWhyADiskIsUnwritable(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		f    figures
+		f    diskStats
 		was  bool
 		want string
 	}{
-		{"well", figures{free: 5 << 20, size: 1 << 40}, false, ""},
-		{"full", figures{free: 3 << 20, size: 1 << 40}, false, "disk full"},
-		{"not well again yet", figures{free: 5 << 20, size: 1 << 40}, true, "disk full"},
-		{"well again", figures{free: 9 << 20, size: 1 << 40}, true, ""},
-		{"a small disk is well with little", figures{free: 2 << 20, size: 64 << 20}, false, ""},
-		{"no inodes", figures{free: 1 << 30, size: 1 << 40, filesFree: 3, files: 1 << 20}, false, "disk out of inodes"},
-		{"no limit of inodes", figures{free: 1 << 30, size: 1 << 40}, false, ""},
-		{"read-only", figures{free: 1 << 30, size: 1 << 40, readOnly: true}, false, "file system read-only"},
+		{"well", diskStats{free: 5 << 20, size: 1 << 40}, false, ""},
+		{"full", diskStats{free: 3 << 20, size: 1 << 40}, false, "disk full"},
+		{"not well again yet", diskStats{free: 5 << 20, size: 1 << 40}, true, "disk full"},
+		{"well again", diskStats{free: 9 << 20, size: 1 << 40}, true, ""},
+		{"a small disk is well with little", diskStats{free: 2 << 20, size: 64 << 20}, false, ""},
+		{"no inodes", diskStats{free: 1 << 30, size: 1 << 40, filesFree: 3, files: 1 << 20}, false, "disk out of inodes"},
+		{"no limit of inodes", diskStats{free: 1 << 30, size: 1 << 40}, false, ""},
+		{"read-only", diskStats{free: 1 << 30, size: 1 << 40, readOnly: true}, false, "file system read-only"},
 	} {
-		if got := c.f.short(c.was); got != c.want {
+		if got := c.f.whyUnwritable(c.was); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
@@ -38,16 +38,16 @@ func TestShort(t *testing.T) {
 
 // Each kind of write failure is reported within seconds, once when it begins and once when it
 // ends, even if the disk's statistics do not show it.
-func TestWatch(t *testing.T) {
+func TestWatchReportsEachWriteFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var refusal error
 		var mu sync.Mutex // guards the variables that the watch's callbacks use
 		locked := func(do func()) { mu.Lock(); defer mu.Unlock(); do() }
-		f, tries, changes := figures{free: 1 << 30, size: 1 << 40}, 0, []string{}
+		f, tries, changes := diskStats{free: 1 << 30, size: 1 << 40}, 0, []string{}
 		w := New(Config{
 			Dir: t.TempDir(), Changed: func(c Change) { locked(func() { changes = append(changes, fmt.Sprint(c.Why, " ", c.After)) }) },
-			look: func(string) (figures, error) { mu.Lock(); defer mu.Unlock(); return f, nil },
-			try:  func(string) error { mu.Lock(); defer mu.Unlock(); tries++; return refusal },
+			stat:      func(string) (diskStats, error) { mu.Lock(); defer mu.Unlock(); return f, nil },
+			testWrite: func(string) error { mu.Lock(); defer mu.Unlock(); tries++; return refusal },
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
@@ -67,27 +67,27 @@ func TestWatch(t *testing.T) {
 		}
 		locked(func() { refusal = &os.PathError{Op: "write", Path: "x", Err: syscall.EDQUOT} })
 		w.Refused(refusal)
-		time.Sleep(lookEvery)
+		time.Sleep(checkEvery)
 		expect("a quota that somebody met", "disk quota exceeded", "disk quota exceeded 0s")
 		time.Sleep(time.Minute)
 		expect("the same a minute later", "disk quota exceeded")
 		locked(func() { refusal = nil })
-		time.Sleep(lookEvery)
+		time.Sleep(checkEvery)
 		expect("room again", "", " 1m2s")
 		locked(func() { f.free = 0 })
-		time.Sleep(lookEvery)
+		time.Sleep(checkEvery)
 		expect("a full disk", "disk full", "disk full 0s")
 		locked(func() { f.free, refusal = 1<<30, syscall.EIO })
-		time.Sleep(lookEvery)
+		time.Sleep(checkEvery)
 		expect("I/O errors instead", "I/O errors", "I/O errors 0s")
 		locked(func() { refusal = nil })
-		time.Sleep(lookEvery)
+		time.Sleep(checkEvery)
 		expect("well again", "", " 4s")
 		w.Refused(os.ErrNotExist)
-		time.Sleep(lookEvery)
+		time.Sleep(checkEvery)
 		expect("an error that says nothing of the disk", "")
-		locked(func() { f.free, refusal = f.free-restBytes, syscall.EDQUOT })
-		time.Sleep(tryEvery)
+		locked(func() { f.free, refusal = f.free-idleBytes, syscall.EDQUOT })
+		time.Sleep(testWriteEvery)
 		expect("a quota that a copy has filled", "disk quota exceeded", "disk quota exceeded 0s")
 		cancel()
 		if err := <-done; err != nil {
@@ -97,13 +97,13 @@ func TestWatch(t *testing.T) {
 }
 
 // On a disk with room there are spare files.
-func TestSpares(t *testing.T) {
+func TestSpareFilesAreCreatedWhenSpaceIsFree(t *testing.T) {
 	dir := t.TempDir()
 	w := New(Config{Dir: dir})
-	if found := w.look(true); found.why != "" {
+	if found := w.check(true); found.why != "" {
 		t.Fatal(found.why)
 	}
-	if err := touch(dir); err != nil {
+	if err := probeDisk(dir); err != nil {
 		t.Error(err)
 	}
 	if spare, err := os.ReadDir(filepath.Join(dir, "spare")); err != nil || len(spare) == 0 {
@@ -119,8 +119,8 @@ func TestIdleDiskThatHangsOrTurnsReadOnly(t *testing.T) {
 		access := func(string) error { return (*disk.Load())() }
 		set(func() error { return nil })
 		w := New(Config{
-			Dir: t.TempDir(), Changed: func(Change) {}, try: access, touch: access,
-			look: func(string) (figures, error) { return figures{free: 1 << 30, size: 1 << 40}, nil },
+			Dir: t.TempDir(), Changed: func(Change) {}, testWrite: access, probe: access,
+			stat: func(string) (diskStats, error) { return diskStats{free: 1 << 30, size: 1 << 40}, nil },
 		})
 		go w.Run(t.Context())
 		expect := func(after time.Duration, why string) {

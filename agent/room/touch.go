@@ -8,27 +8,27 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// touchedFile is one block that touch reads.
+// probeFile is the name of a file of one block, which probeDisk reads.
 const (
-	touchedFile = "touched"
-	blockSize   = 4 << 10
+	probeFile = "touched"
+	blockSize = 4 << 10
 )
 
-func provideTouched(dir string) error {
-	path := filepath.Join(dir, touchedFile)
+func createProbeFile(dir string) error {
+	path := filepath.Join(dir, probeFile)
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return durable.Replace(path, make([]byte, blockSize), 0o600)
 }
 
-// touch finds a broken disk without writing to it. A write of no bytes waits for a frozen file system,
-// and fails on one that the kernel has made read-only. A direct read waits for the device.
-func touch(dir string) error {
-	fd, err := unix.Open(filepath.Join(dir, touchedFile), unix.O_RDWR|unix.O_CLOEXEC|unix.O_NOATIME, 0)
+// probeDisk detects a broken disk without writing to it. A write of zero bytes blocks on a frozen file system, and fails on
+// one that the kernel has made read-only. A direct read waits for the device.
+func probeDisk(dir string) error {
+	fd, err := unix.Open(filepath.Join(dir, probeFile), unix.O_RDWR|unix.O_CLOEXEC|unix.O_NOATIME, 0)
 	if err != nil {
 		return err
 	}

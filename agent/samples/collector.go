@@ -14,55 +14,57 @@ import (
 )
 
 const (
-	minInterval     = 2 * time.Second
-	intervalPerHost = 10 * time.Millisecond
-	minValidity     = 15 * time.Second // of a reading; at least three intervals
-	askTimeout      = 1500 * time.Millisecond
-	asksAtOnce      = 64
-	// askWindow is how long one Collect begins requests. The next one asks the remaining hosts first.
+	minInterval       = 2 * time.Second
+	intervalPerHost   = 10 * time.Millisecond
+	minValidity       = 15 * time.Second // of a reading; at least three intervals
+	askTimeout        = 1500 * time.Millisecond
+	maxConcurrentAsks = 64
+	// askWindow is how long one Collect keeps starting requests. The next Collect asks the remaining hosts first.
 	askWindow = 500 * time.Millisecond
 )
 
-// Collector keeps the measured values of one program. It is not safe for concurrent use, and
-// starts no goroutine that outlives a call.
+// Collector gathers and caches, at the leader, the measured values that one live program reads. It is not safe for
+// concurrent use, and starts no goroutine that outlives a call.
 type Collector struct {
 	ask      func(ctx context.Context, host string, req api.SampleRequest) (api.Samples, error)
 	readings map[source]*reading // only those that the last Collect needed
 
-	// These belong to the last Collect. Readings before oldest were stale.
+	// These fields describe the last Collect. Readings before oldest were stale.
 	reads   []intent.Read
 	sources map[intent.Read][]source
 	oldest  time.Time
 }
 
-// NewCollector returns a Collector that reaches hosts through ask, which it calls concurrently.
-// An error with api.CodeNotFound means that the host lacks the route.
+// NewCollector returns a Collector that reaches hosts through ask, which it calls concurrently. An error with
+// api.CodeNotFound means that the host's release lacks the endpoint.
 func NewCollector(ask func(ctx context.Context, host string, req api.SampleRequest) (api.Samples, error)) *Collector {
 	return &Collector{ask: ask}
 }
 
-// Collect asks the hosts concerned, unless it has done so for these reads within the interval, and
-// returns the current values. It takes at most two seconds. The caller must not change the samples.
+// Collect asks the hosts that measure the reads, unless it has asked them within the polling interval, and returns the
+// current values. It takes at most two seconds. The caller must not change the samples.
 //
-// A measured read is in values or in why. A rate is in both while none of its samples has a Rate.
-// The samples of a metric have a Rate only if reads also has its rate.
+// Each measured read has an entry in values, or a reason in why. A rate has both while none of its samples has a Rate. The
+// samples of a metric have a Rate only if reads also contains that metric's rate.
 func (c *Collector) Collect(ctx context.Context, reads []intent.Read, state *topology.State, obs topology.Observations) (values map[intent.Read][]intent.Sample, why map[intent.Read]string) {
-	sources, why := locate(reads, state, obs)
+	sources, why := findSources(reads, state, obs)
 	needed := map[source]bool{} // true: with its rates
 	for read, list := range sources {
 		for _, s := range list {
 			needed[s] = needed[s] || read.Topic == intent.TopicRate || read.Topic == intent.TopicCPU
 		}
 	}
+
 	readings, hosts := map[source]*reading{}, map[string][]*reading{}
 	for s, rated := range needed {
 		r := cmp.Or(c.readings[s], &reading{source: s})
-		if rated && !r.rated {
-			r.asked = time.Time{}
+		if rated && !r.needsRates {
+			r.askedAt = time.Time{}
 		}
-		r.rated, readings[s], hosts[s.host] = rated, r, append(hosts[s.host], r)
+		r.needsRates, readings[s], hosts[s.host] = rated, r, append(hosts[s.host], r)
 	}
 	c.readings = readings
+
 	interval := max(minInterval, time.Duration(len(hosts))*intervalPerHost)
 	validity := max(minValidity, 3*interval)
 	c.askDue(ctx, hosts, interval, validity)
@@ -70,7 +72,7 @@ func (c *Collector) Collect(ctx context.Context, reads []intent.Read, state *top
 	values = map[intent.Read][]intent.Sample{}
 	c.reads, c.sources, c.oldest = reads, sources, time.Now().Add(-validity)
 	for read, list := range sources {
-		samples, reason := combine(read, list, readings, c.oldest)
+		samples, reason := combineReadings(read, list, readings, c.oldest)
 		if len(samples) > 0 {
 			values[read] = samples
 		}
@@ -81,17 +83,18 @@ func (c *Collector) Collect(ctx context.Context, reads []intent.Read, state *top
 	return values, why
 }
 
-// askDue asks each host with a reading that is due for all its readings, the longest waiting first.
+// askDue asks each host that has a reading due for all of its readings. It begins with the hosts that have waited longest.
 func (c *Collector) askDue(ctx context.Context, hosts map[string][]*reading, interval, validity time.Duration) {
 	begun := time.Now()
-	var due []*reading // the longest waiting of each host
+	var due []*reading // for each host, the reading that has waited longest
 	for _, list := range hosts {
-		if r := slices.MinFunc(list, byAsked); begun.Sub(r.asked) >= interval {
+		if r := slices.MinFunc(list, compareAskedAt); begun.Sub(r.askedAt) >= interval {
 			due = append(due, r)
 		}
 	}
-	slices.SortFunc(due, byAsked)
-	slots := make(chan struct{}, asksAtOnce)
+	slices.SortFunc(due, compareAskedAt)
+
+	slots := make(chan struct{}, maxConcurrentAsks)
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	for _, first := range due {
@@ -103,19 +106,21 @@ func (c *Collector) askDue(ctx context.Context, hosts map[string][]*reading, int
 			ctx, cancel := context.WithTimeout(ctx, askTimeout)
 			defer cancel()
 			list := hosts[first.host]
-			answer, err := c.ask(ctx, first.host, request(list, 2*validity))
+			answer, err := c.ask(ctx, first.host, sampleRequest(list, 2*validity))
 			now := time.Now()
 			for _, r := range list {
-				r.asked = begun
+				r.askedAt = begun
 				r.record(answer, err, now, max(rateSpan, validity))
 			}
 		})
 	}
 }
 
-func byAsked(a, b *reading) int { return cmp.Or(a.asked.Compare(b.asked), cmp.Compare(a.host, b.host)) }
+func compareAskedAt(a, b *reading) int {
+	return cmp.Or(a.askedAt.Compare(b.askedAt), cmp.Compare(a.host, b.host))
+}
 
-func request(list []*reading, keep time.Duration) api.SampleRequest {
+func sampleRequest(list []*reading, keep time.Duration) api.SampleRequest {
 	var reads []intent.Read
 	for _, r := range list {
 		reads = append(reads, r.read)
@@ -126,8 +131,8 @@ func request(list []*reading, keep time.Duration) api.SampleRequest {
 	return api.SampleRequest{Reads: slices.Compact(reads), KeepMS: keep.Milliseconds()}
 }
 
-// locate returns the sources of each measured read in a fixed order, or the reason why it has none.
-func locate(reads []intent.Read, state *topology.State, obs topology.Observations) (sources map[intent.Read][]source, why map[intent.Read]string) {
+// findSources returns the sources of each measured read in a fixed order, or the reason why it has none.
+func findSources(reads []intent.Read, state *topology.State, obs topology.Observations) (sources map[intent.Read][]source, why map[intent.Read]string) {
 	sources, why = map[intent.Read][]source{}, map[intent.Read]string{}
 	ready := sync.OnceValue(func() map[string][]source { return readyCopies(state, obs) })
 	for _, read := range reads {
@@ -152,8 +157,8 @@ func locate(reads []intent.Read, state *topology.State, obs topology.Observation
 	return sources, why
 }
 
-// readyCopies returns the ready copies on hosts that report, by app. It leaves out orphans: a host that
-// was cut off returns with copies that run elsewhere by now, and they would count twice.
+// readyCopies returns the ready copies on hosts that report, by app. It leaves out copies that are no longer placed on their
+// host: a host that was cut off returns with copies that run elsewhere by now, and they would count twice.
 func readyCopies(state *topology.State, obs topology.Observations) map[string][]source {
 	ready := map[string][]source{}
 	for name, host := range obs.Hosts {
@@ -177,6 +182,7 @@ func appSources(read intent.Read, state *topology.State, ready []source) (list [
 	for _, port := range app.Spec.Ports {
 		scraped = scraped || port.Scrape != ""
 	}
+
 	switch {
 	case !ok:
 		return nil, "there is no app " + read.App
@@ -185,6 +191,7 @@ func appSources(read intent.Read, state *topology.State, ready []source) (list [
 	case len(ready) == 0:
 		return nil, fmt.Sprintf("no copy of %s is ready", read.App)
 	}
+
 	for _, s := range ready {
 		s.read = asked
 		list = append(list, s)
@@ -209,6 +216,7 @@ func senseSources(read intent.Read, state *topology.State, obs topology.Observat
 	case read.Host != "":
 		return []source{{read: asked, host: read.Host}}, ""
 	}
+
 	for host := range state.EachHost() {
 		if obs.Hosts[host.Name].Alive {
 			list = append(list, source{read: asked, host: host.Name})

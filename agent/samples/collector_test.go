@@ -213,7 +213,7 @@ func TestSeriesAreSortedAndKeepTheirOwnRates(t *testing.T) {
 	})
 }
 
-func TestRates(t *testing.T) {
+func TestRatesOfCounters(t *testing.T) {
 	withRig(t, func(r *rig) {
 		clear(r.obs.Hosts["h2"].Copies)
 		const anew = " the rate jobs of app queue needs a second reading"
@@ -261,7 +261,7 @@ func TestCPUAndMemory(t *testing.T) {
 	})
 }
 
-func TestSenses(t *testing.T) {
+func TestCollectorReadsSenses(t *testing.T) {
 	withRig(t, func(r *rig) {
 		sense := func(host string, s api.SenseSample) {
 			r.answers[host] = api.Samples{Senses: map[string]api.SenseSample{"heat": s}}
@@ -283,7 +283,7 @@ func TestManyHostsAreAskedLessOftenAndSilentOnesHoldNobodyUp(t *testing.T) {
 	withRig(t, func(r *rig) {
 		for i := range 597 {
 			host := fmt.Sprintf("a%03d", i)
-			if r.enrol(host); i < 2*asksAtOnce {
+			if r.enrol(host); i < 2*maxConcurrentAsks {
 				r.errs[host] = errHang
 			}
 		}

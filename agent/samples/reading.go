@@ -19,7 +19,7 @@ const (
 	mebibyte  = 1 << 20
 )
 
-// source is one value at one place: a sense or an app's traffic on a host, or a metric, the CPU or the memory of a copy.
+// source is one value at one place: a sense or an app's traffic on a host, or a metric, the CPU or the memory of one copy.
 type source struct {
 	read   intent.Read // as the host is asked: without Host, and a metric in place of its rate
 	host   string
@@ -35,27 +35,27 @@ func (s source) String() string {
 	return s.copyID() + " on " + s.host
 }
 
-// reading is the state of a source. Its methods read no clock.
+// reading holds the last request to a source and its latest samples. Its methods read no clock.
 type reading struct {
 	source
-	rated   bool      // some read needs its rates
-	asked   time.Time // the last request
-	failure string    // why the last request gave no reading
+	needsRates bool      // some read needs its rates
+	askedAt    time.Time // the last request
+	failure    string    // why the last request gave no reading
 
-	at      time.Time // the last reading; the fields below belong to it
-	since   time.Time // the start of the copy's process
-	samples []intent.Sample
-	empty   string             // why there are no samples
-	points  map[string][]point // the recent values of each series, if rated
-	traffic trafficWindow
+	at       time.Time // the last reading; the fields below belong to it
+	since    time.Time // the start of the copy's process
+	samples  []intent.Sample
+	whyEmpty string                    // why there are no samples
+	points   map[string][]counterPoint // the recent values of each series, if rated
+	traffic  trafficWindow
 }
 
-type point struct {
+type counterPoint struct {
 	at    time.Time
 	value float64
 }
 
-// record takes a host's answer. A failure leaves the last reading in place.
+// record stores a host's answer in the reading. After a failure the previous samples stay in place.
 func (r *reading) record(answer api.Samples, err error, now time.Time, span time.Duration) {
 	c, ready := answer.Copies[r.copyID()]
 	sense, sensed := answer.Senses[r.read.Name]
@@ -74,7 +74,7 @@ func (r *reading) record(answer api.Samples, err error, now time.Time, span time
 	case topic == intent.TopicSense && !sensed:
 		r.failure = fmt.Sprintf("%s has no reading yet", r.source)
 	case topic == intent.TopicSense && sense.Failed != "":
-		r.empty = fmt.Sprintf("%s: %s", r.source, sense.Failed)
+		r.whyEmpty = fmt.Sprintf("%s: %s", r.source, sense.Failed)
 	case topic == intent.TopicSense:
 		list = []intent.Sample{{Value: sense.Value, Text: sense.Text}}
 	case !ready:
@@ -82,7 +82,7 @@ func (r *reading) record(answer api.Samples, err error, now time.Time, span time
 	case topic == intent.TopicMetric && c.Failed[r.read.Name] != "":
 		r.failure = fmt.Sprintf("%s: %s", r.source, c.Failed[r.read.Name])
 	case topic == intent.TopicMetric:
-		list, r.empty = c.Metrics[r.read.Name], fmt.Sprintf("%s has no series %s", r.source, r.read.Name)
+		list, r.whyEmpty = c.Metrics[r.read.Name], fmt.Sprintf("%s has no series %s", r.source, r.read.Name)
 	case c.Usage == nil:
 		r.failure = fmt.Sprintf("%s: its host cannot measure its processes", r.source)
 	case topic == intent.TopicCPU:
@@ -93,15 +93,16 @@ func (r *reading) record(answer api.Samples, err error, now time.Time, span time
 	if r.failure != "" {
 		return
 	}
+
 	if !c.Since.Equal(r.since) {
 		r.points = nil
 	}
 	r.at, r.since = now, c.Since
-	r.store(list, now.Add(-span))
+	r.storeSamples(list, now.Add(-span))
 }
 
-// store sorts and labels the samples of a reading, and gives them their rates since oldest.
-func (r *reading) store(list []intent.Sample, oldest time.Time) {
+// storeSamples sorts and labels the samples of a reading, and computes their rates since oldest.
+func (r *reading) storeSamples(list []intent.Sample, oldest time.Time) {
 	series := map[string]intent.Sample{}
 	for _, s := range list {
 		key := fmt.Sprintf("%q", s.Labels)
@@ -110,23 +111,25 @@ func (r *reading) store(list []intent.Sample, oldest time.Time) {
 		}
 		series[key] = s
 	}
+
 	earlier := r.points
-	r.samples, r.points = nil, map[string][]point{}
+	r.samples, r.points = nil, map[string][]counterPoint{}
 	for _, key := range slices.Sorted(maps.Keys(series)) {
 		s := intent.Sample{Labels: map[string]string{}, Value: series[key].Value, Text: series[key].Text}
 		maps.Copy(s.Labels, series[key].Labels)
 		if s.Labels["host"] = r.host; r.read.App != "" {
 			s.Labels["copy"] = strconv.Itoa(r.n)
 		}
-		if r.rated {
-			r.points[key], s.Rate = extend(earlier[key], point{r.at, s.Value}, oldest)
+		if r.needsRates {
+			r.points[key], s.Rate = addPoint(earlier[key], counterPoint{r.at, s.Value}, oldest)
 		}
 		r.samples = append(r.samples, s)
 	}
 }
 
-// extend adds p to the points of a counter, and returns their rate to four significant digits.
-func extend(points []point, p point, oldest time.Time) (_ []point, rate *float64) {
+// addPoint appends p to the recent points of a counter, and drops those before oldest. It returns the points, and their rate
+// per second to four significant digits.
+func addPoint(points []counterPoint, p counterPoint, oldest time.Time) (_ []counterPoint, rate *float64) {
 	if len(points) > 0 && p.value < points[len(points)-1].value {
 		points = nil
 	}
@@ -134,17 +137,19 @@ func extend(points []point, p point, oldest time.Time) (_ []point, rate *float64
 		points = points[1:]
 	}
 	points = append(points, p)
-	if growth := rounded((p.value - points[0].value) / p.at.Sub(points[0].at).Seconds()); finite(growth) { // NaN with one point
+	if growth := roundSignificant((p.value - points[0].value) / p.at.Sub(points[0].at).Seconds()); isFinite(growth) { // NaN with one point
 		rate = &growth
 	}
 	return points, rate
 }
 
-// combine returns the value of a read, or why it is missing. Readings before oldest are stale.
-func combine(read intent.Read, sources []source, readings map[source]*reading, oldest time.Time) (list []intent.Sample, why string) {
+// combineReadings returns the samples of a read from all its sources, or why the value is missing. Readings before oldest
+// are stale.
+func combineReadings(read intent.Read, sources []source, readings map[source]*reading, oldest time.Time) (list []intent.Sample, why string) {
 	if read.OfIngress() {
 		return combineTraffic(read, sources, readings, oldest)
 	}
+
 	found, rated := false, false
 	for _, from := range sources {
 		r := readings[from]
@@ -160,9 +165,10 @@ func combine(read intent.Read, sources []source, readings map[source]*reading, o
 			}
 		}
 	}
+
 	switch {
 	case !found:
-		return nil, readings[sources[0]].empty
+		return nil, readings[sources[0]].whyEmpty
 	case !rated && (read.Topic == intent.TopicCPU || read.Topic == intent.TopicRate):
 		return list, fmt.Sprintf("the %s needs a second reading", read)
 	}

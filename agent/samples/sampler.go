@@ -15,14 +15,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Sampler measures on one host. It is safe for concurrent use.
+// Sampler measures the values that live programs read on one host, when the leader asks. It is safe for concurrent use.
 type Sampler struct {
 	HostAddr    func() string
 	Assignments func() topology.HostAssignments
 	Reports     func() []copies.CopyReport
 	Measure     func([]copies.CopyReport) []api.CopyUsage
 	Traffic     func(context.Context) ([]api.Traffic, error) // of the ingress
-	// Senses returns the readings of senses, and keeps those senses running for a time.
+	// Senses returns the readings of the named senses, and keeps those senses running for the duration keep.
 	Senses  func(names []string, keep time.Duration) map[string]api.SenseSample
 	Scrapes *Scrapes
 }
@@ -44,24 +44,28 @@ func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples 
 		default:
 		}
 	}
+
 	out := api.Samples{Copies: map[string]api.CopySamples{}}
 	if len(senses) > 0 {
 		out.Senses = s.Senses(senses, time.Duration(req.KeepMS)*time.Millisecond)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	reports, usage := s.Reports(), map[string]*api.CopyUsage{}
 	if len(metered) > 0 {
-		for _, u := range s.Measure(reports) { // all of them: the meter forgets the others
+		for _, u := range s.Measure(reports) { // all copies, because the meter forgets those that it is not given
 			usage[u.ID] = &u
 		}
 	}
+
 	// A scrape path changes without a new version, and so without a new report.
 	declared := map[topology.CopyKey]map[string]intent.Port{}
 	for _, a := range s.Assignments().Assignments {
 		declared[a.Placement.Key()] = a.Spec.Ports
 	}
-	addrs := slices.Compact([]string{s.HostAddr(), "127.0.0.1", "::1"}) // as checks try them
+	addrs := slices.Compact([]string{s.HostAddr(), "127.0.0.1", "::1"}) // in the order in which checks try them
+
 	var mu sync.Mutex
 	var scraping sync.WaitGroup
 	if len(routed) > 0 {
@@ -100,7 +104,7 @@ func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples 
 
 // scrape returns the named metrics of a copy, and the reason for each one that it lacks.
 func (s Sampler) scrape(ctx context.Context, r copies.CopyReport, addrs []string, declared map[string]intent.Port, names []string) (map[string][]intent.Sample, map[string]string) {
-	result, ended := s.Scrapes.await(ctx, newScrapeKey(r.ID.String(), r.Pid, names), func(ctx context.Context) (result scraped) {
+	result, ended := s.Scrapes.await(ctx, newScrapeKey(r.ID.String(), r.Pid, names), func(ctx context.Context) (result scrapeResult) {
 		result.found, result.failed = scrapeCopy(ctx, addrs, r.Ports, declared, names)
 		return result
 	})

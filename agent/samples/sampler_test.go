@@ -148,13 +148,13 @@ func TestFailedScrapes(t *testing.T) {
 	}
 }
 
-func TestEndlessPage(t *testing.T) {
+func TestScrapeOfAnEndlessPageIsBounded(t *testing.T) {
 	port := serve(t, "127.0.0.1", func(w http.ResponseWriter, _ *http.Request) {
 		for chunk, err := bytes.Repeat([]byte("z"), 1<<16), error(nil); err == nil; {
 			_, err = w.Write(chunk)
 		}
 	})
-	if err := scrape(t.Context(), []string{"127.0.0.1"}, port, "/", selection{}); fmt.Sprint(err) != "the answer is larger than 16 MiB" {
+	if err := scrapePort(t.Context(), []string{"127.0.0.1"}, port, "/", wantedMetrics{}); fmt.Sprint(err) != "the answer is larger than 16 MiB" {
 		t.Error(err)
 	}
 }
@@ -165,8 +165,8 @@ func FuzzSelection(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		s := selection{"x": {}, "wanted": {}}
-		if err := s.read(iotest.HalfReader(strings.NewReader(text + "\nwanted 912"))); err != nil {
+		s := wantedMetrics{"x": {}, "wanted": {}}
+		if err := s.readPage(iotest.HalfReader(strings.NewReader(text + "\nwanted 912"))); err != nil {
 			t.Fatal(err)
 		}
 		list, _ := s["x"].parse("x")

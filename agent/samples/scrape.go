@@ -20,35 +20,37 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 const (
 	sampleTimeout = time.Second      // for all copies of a host together; below askTimeout
-	scrapeTimeout = 10 * time.Second // a scrape that outlasts its request serves a later one
+	scrapeTimeout = 10 * time.Second // a scrape that outlasts its request serves a later request
 	maxBody       = 16 << 20         // of one scrape
 	maxLine       = 4 << 10          // of a wanted series
 	maxSeries     = 500              // of one name in one copy
 )
 
-// scrapeCopy reads the named metrics from each port of a copy that has a scrape path. A name
-// is in failed, with the reason, unless all its series could be read.
+// scrapeCopy reads the named metrics from each port of a copy that has a scrape path. If not all series of a metric could be
+// read, failed has the reason under its name.
 func scrapeCopy(ctx context.Context, addrs []string, ports map[string]int, declared map[string]intent.Port, names []string) (found map[string][]intent.Sample, failed map[string]string) {
-	wanted := selection{}
+	wanted := wantedMetrics{}
 	for _, name := range names {
-		wanted[name] = &lines{}
+		wanted[name] = &metricLines{}
 	}
+
 	err := errors.New("its version has no port with scrape")
 	for _, port := range slices.Sorted(maps.Keys(ports)) {
 		path := declared[port].Scrape
 		if path == "" {
 			continue
 		}
-		if err = scrape(ctx, addrs, ports[port], path, wanted); err != nil {
+		if err = scrapePort(ctx, addrs, ports[port], path, wanted); err != nil {
 			err = fmt.Errorf("GET %s: %w", path, err)
 			break
 		}
 	}
+
 	found, failed = map[string][]intent.Sample{}, map[string]string{}
 	for name, l := range wanted {
 		if err != nil {
@@ -62,8 +64,8 @@ func scrapeCopy(ctx context.Context, addrs []string, ports map[string]int, decla
 	return found, failed
 }
 
-// scrape passes one page of metrics to wanted. It connects to the first of addrs that accepts.
-func scrape(ctx context.Context, addrs []string, port int, path string, wanted selection) (err error) {
+// scrapePort fetches one page of metrics and passes it to wanted. It connects to the first of addrs that accepts.
+func scrapePort(ctx context.Context, addrs []string, port int, path string, wanted wantedMetrics) (err error) {
 	defer func() {
 		if op, ok := errors.AsType[*net.OpError](err); ok {
 			err = fmt.Errorf("port %d: %w", port, op.Err)
@@ -72,6 +74,7 @@ func scrape(ctx context.Context, addrs []string, port int, path string, wanted s
 			err = fmt.Errorf("no complete answer within %s", scrapeTimeout)
 		}
 	}()
+
 	page := url.URL{Scheme: "http", Host: net.JoinHostPort(addrs[0], strconv.Itoa(port)), Path: path}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, page.String(), http.NoBody)
 	if err != nil {
@@ -92,6 +95,7 @@ func scrape(ctx context.Context, addrs []string, port int, path string, wanted s
 			return nil, err
 		},
 	}
+
 	resp, err := direct.RoundTrip(req)
 	if err != nil {
 		return err
@@ -100,25 +104,26 @@ func scrape(ctx context.Context, addrs []string, port int, path string, wanted s
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("status %d", resp.StatusCode)
 	}
+
 	body := &io.LimitedReader{R: resp.Body, N: maxBody + 1}
-	if err := wanted.read(body); body.N > 0 {
+	if err := wanted.readPage(body); body.N > 0 {
 		return err
 	}
 	return fmt.Errorf("the answer is larger than %d MiB", maxBody>>20)
 }
 
-// selection holds the lines of the wanted metrics, by name. The parser sees no other line, so
-// that a fault elsewhere does no harm. Without TYPE comments it takes x_sum or x_bucket as written.
-type selection map[string]*lines
+// wantedMetrics holds the text lines of the wanted metrics, by name. The parser sees no other line, so that a syntax error
+// elsewhere does no harm. Since it sees no TYPE comments, it treats x_sum or x_bucket as plain metrics.
+type wantedMetrics map[string]*metricLines
 
-type lines struct {
+type metricLines struct {
 	text  []byte
 	count int
 	err   error // a bound was exceeded
 }
 
-// read adds the wanted lines of a page.
-func (s selection) read(page io.Reader) error {
+// readPage keeps those lines of a page of metrics that belong to a wanted metric.
+func (s wantedMetrics) readPage(page io.Reader) error {
 	r := bufio.NewReaderSize(page, maxLine)
 	for {
 		line, err := r.ReadSlice('\n')
@@ -148,7 +153,7 @@ func (s selection) read(page io.Reader) error {
 }
 
 // parse returns the series that have a finite value.
-func (l *lines) parse(name string) (list []intent.Sample, err error) {
+func (l *metricLines) parse(name string) (list []intent.Sample, err error) {
 	if l.err != nil {
 		return nil, l.err
 	}
@@ -162,11 +167,11 @@ func (l *lines) parse(name string) (list []intent.Sample, err error) {
 		for _, label := range m.GetLabel() {
 			s.Labels[label.GetName()] = label.GetValue()
 		}
-		if finite(s.Value) {
+		if isFinite(s.Value) {
 			list = append(list, s)
 		}
 	}
 	return list, err
 }
 
-func finite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
+func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }

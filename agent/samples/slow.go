@@ -9,8 +9,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Scrapes holds the scrapes that have outlasted their request. An overloaded copy answers late, and that
-// is when its figures matter. It is safe for concurrent use, and the zero value is ready.
+// Scrapes holds the scrapes of metrics that have outlasted their request, so that a later request can use them. An
+// overloaded copy answers late, and that is when its metrics matter. Scrapes is safe for concurrent use, and the zero value
+// is ready to use.
 type Scrapes struct {
 	mu      sync.Mutex
 	pending map[scrapeKey]*pendingScrape
@@ -27,7 +28,7 @@ func newScrapeKey(id string, pid int, names []string) scrapeKey {
 	return scrapeKey{id, pid, strings.Join(names, " ")}
 }
 
-type scraped struct {
+type scrapeResult struct {
 	found  map[string][]intent.Sample
 	failed map[string]string
 }
@@ -35,12 +36,12 @@ type scraped struct {
 type pendingScrape struct {
 	begun  time.Time
 	done   chan struct{}
-	result scraped
+	result scrapeResult
 }
 
-// await returns the result of the scrape that is under way, or else of a new one. It reports false if
-// ctx ends first: the scrape then goes on, for at most scrapeTimeout.
-func (s *Scrapes) await(ctx context.Context, key scrapeKey, scrape func(context.Context) scraped) (scraped, bool) {
+// await returns the result of the running scrape for key, and starts one if there is none. It reports false if ctx ends
+// first: the scrape then continues, for at most scrapeTimeout.
+func (s *Scrapes) await(ctx context.Context, key scrapeKey, scrape func(context.Context) scrapeResult) (scrapeResult, bool) {
 	s.mu.Lock()
 	for key, p := range s.pending {
 		if time.Since(p.begun) > scrapeTimeout+2*minInterval { // nobody has asked for it
@@ -49,9 +50,10 @@ func (s *Scrapes) await(ctx context.Context, key scrapeKey, scrape func(context.
 	}
 	p := s.pending[key]
 	if p == nil {
-		if p = (&pendingScrape{begun: time.Now(), done: make(chan struct{})}); s.pending == nil {
+		if s.pending == nil {
 			s.pending = map[scrapeKey]*pendingScrape{}
 		}
+		p = &pendingScrape{begun: time.Now(), done: make(chan struct{})}
 		s.pending[key] = p
 		go func() {
 			defer close(p.done)
@@ -64,7 +66,7 @@ func (s *Scrapes) await(ctx context.Context, key scrapeKey, scrape func(context.
 
 	select {
 	case <-ctx.Done():
-		return scraped{}, false
+		return scrapeResult{}, false
 	case <-p.done:
 	}
 

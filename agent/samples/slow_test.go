@@ -13,13 +13,13 @@ func TestSlowScrapeServesALaterRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Scrapes
 		scrapes := 0
-		request := func() (scraped, bool) {
+		request := func() (scrapeResult, bool) {
 			ctx, cancel := context.WithTimeout(t.Context(), sampleTimeout)
 			defer cancel()
-			return s.await(ctx, newScrapeKey("web/0", 7, []string{"x"}), func(context.Context) scraped {
+			return s.await(ctx, newScrapeKey("web/0", 7, []string{"x"}), func(context.Context) scrapeResult {
 				scrapes++
 				time.Sleep(3 * time.Second)
-				return scraped{found: map[string][]intent.Sample{"x": {{Value: 1}}}}
+				return scrapeResult{found: map[string][]intent.Sample{"x": {{Value: 1}}}}
 			})
 		}
 

@@ -11,7 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// trafficSources returns the ingress hosts. One reading serves both the requests and the latency.
+// trafficSources returns a source for each host with a working ingress. One reading serves both the requests and the
+// latency.
 func trafficSources(read intent.Read, state *topology.State, obs topology.Observations) (list []source, why string) {
 	switch app, ok := state.App(read.App); {
 	case !ok:
@@ -51,7 +52,7 @@ type trafficStep struct {
 	api.Traffic
 }
 
-// recordTraffic takes the reading of an ingress, and keeps the steps since oldest.
+// recordTraffic stores the counters of an ingress as a new step, and drops the steps before oldest.
 func (r *reading) recordTraffic(all []api.Traffic, now, oldest time.Time) {
 	var own []api.Traffic
 	for _, t := range all {
@@ -59,6 +60,7 @@ func (r *reading) recordTraffic(all []api.Traffic, now, oldest time.Time) {
 			own = append(own, t)
 		}
 	}
+
 	w, step := &r.traffic, trafficStep{from: r.at}
 	for _, t := range api.TrafficSince(w.last, own) {
 		step.Traffic = step.Plus(t)
@@ -69,7 +71,8 @@ func (r *reading) recordTraffic(all []api.Traffic, now, oldest time.Time) {
 	}
 }
 
-// combineTraffic is combine for the requests or the latency of an app, over all ingress hosts.
+// combineTraffic returns the request rates or the latency percentiles of an app over all ingress hosts, or why they are
+// missing.
 func combineTraffic(read intent.Read, sources []source, readings map[source]*reading, oldest time.Time) (list []intent.Sample, why string) {
 	var all api.Traffic
 	var rates [6]float64 // by the first digit of the status
@@ -87,27 +90,29 @@ func combineTraffic(read intent.Read, sources []source, readings map[source]*rea
 		}
 		all = all.Plus(one)
 	}
+
 	if read.Topic == intent.TopicRequests {
 		for digit := 1; digit < len(rates); digit++ {
-			list = append(list, intent.Sample{Labels: map[string]string{"code": strconv.Itoa(digit) + "xx"}, Value: rounded(rates[digit])})
+			list = append(list, intent.Sample{Labels: map[string]string{"code": strconv.Itoa(digit) + "xx"}, Value: roundSignificant(rates[digit])})
 		}
-		if all.Open > 0 { // over the whole span, or the first readings would take long polls for a burst
-			list = append(list, intent.Sample{Labels: map[string]string{"code": "open"}, Value: rounded(float64(all.Open) / rateSpan.Seconds())})
+		if all.Open > 0 { // divided by the whole span, or the first readings would mistake long polls for a burst
+			list = append(list, intent.Sample{Labels: map[string]string{"code": "open"}, Value: roundSignificant(float64(all.Open) / rateSpan.Seconds())})
 		}
 		return list, ""
 	}
+
 	for _, p := range []intent.Percentile{intent.P50, intent.P90, intent.P95, intent.P99} {
 		seconds, ok := all.Quantile(float64(p) / 100)
 		if !ok {
 			return nil, fmt.Sprintf("app %s has had no request lately", read.App)
 		}
-		list = append(list, intent.Sample{Labels: map[string]string{"percentile": strconv.Itoa(int(p))}, Value: rounded(seconds)})
+		list = append(list, intent.Sample{Labels: map[string]string{"percentile": strconv.Itoa(int(p))}, Value: roundSignificant(seconds)})
 	}
 	return list, ""
 }
 
-// rounded returns x with four significant digits.
-func rounded(x float64) float64 {
+// roundSignificant returns x with four significant digits.
+func roundSignificant(x float64) float64 {
 	x, _ = strconv.ParseFloat(strconv.FormatFloat(x, 'g', 4, 64), 64) // parses NaN and infinities too
 	return x
 }

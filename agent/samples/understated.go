@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Understated reports whether the values of the last Collect may understate the load of an app, as
-// they do when the load overwhelms it. The hold has the reason.
+// Understated reports whether the values of the last Collect may understate the load of an app, as they do when the load
+// overwhelms the app. If so, the returned hold gives the reason not to scale the app down.
 func (c *Collector) Understated(app string, state *topology.State, obs topology.Observations) (topology.Hold, bool) {
 	hold := func(kind topology.HoldKind, format string, args ...any) (topology.Hold, bool) {
 		return topology.Hold{Kind: kind, App: app, Why: fmt.Sprintf(format, args...)}, true
@@ -18,13 +18,13 @@ func (c *Collector) Understated(app string, state *topology.State, obs topology.
 		if read.App != app || !read.Measured() || read.Topic == intent.TopicSense {
 			continue
 		}
+		if missing, fails := c.failedRead(read); fails {
+			return missing, true
+		}
+
 		var traffic api.Traffic
 		for _, from := range c.sources[read] {
-			r := c.readings[from]
-			if r.at.Before(c.oldest) && r.failure != "" {
-				return hold(topology.HoldMissing, "the %s is missing: %s", read, r.failure)
-			}
-			traffic = traffic.Plus(r.traffic.sum())
+			traffic = traffic.Plus(c.readings[from].traffic.sum())
 		}
 		if 2*(traffic.Errors()+traffic.Abandoned+traffic.Hanging) > traffic.Requests()+traffic.Hanging {
 			return hold(topology.HoldLowering, "most requests to %s fail or get no answer", app)
@@ -42,16 +42,24 @@ func (c *Collector) Understated(app string, state *topology.State, obs topology.
 	return topology.Hold{}, false
 }
 
-// FailedScrape returns a hold for a metric that the last Collect lacks because a scrape fails.
+// FailedScrape reports whether the last Collect lacks a metric because a scrape fails, and returns a hold with the reason.
 func (c *Collector) FailedScrape() (topology.Hold, bool) {
 	for _, read := range c.reads {
 		if read.Topic != intent.TopicMetric && read.Topic != intent.TopicRate {
 			continue
 		}
-		for _, from := range c.sources[read] {
-			if r := c.readings[from]; r.at.Before(c.oldest) && r.failure != "" {
-				return topology.Hold{Kind: topology.HoldMissing, App: read.App, Why: fmt.Sprintf("the %s is missing: %s", read, r.failure)}, true
-			}
+		if missing, fails := c.failedRead(read); fails {
+			return missing, true
+		}
+	}
+	return topology.Hold{}, false
+}
+
+// failedRead reports whether a source of the read has failed and has no recent value, and returns a hold with the reason.
+func (c *Collector) failedRead(read intent.Read) (topology.Hold, bool) {
+	for _, from := range c.sources[read] {
+		if r := c.readings[from]; r.at.Before(c.oldest) && r.failure != "" {
+			return topology.Hold{Kind: topology.HoldMissing, App: read.App, Why: fmt.Sprintf("the %s is missing: %s", read, r.failure)}, true
 		}
 	}
 	return topology.Hold{}, false

@@ -17,9 +17,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
 // CacheConfig configures a Cache.
@@ -34,8 +34,8 @@ type CacheConfig struct {
 	Logger *slog.Logger
 }
 
-// Cache holds the values that the copies of this host use, in memory and encrypted on disk. With
-// the file, a host that boots without a voter starts its copies. It is safe for concurrent use.
+// Cache holds the values of the secrets that this host's copies use, in memory and encrypted on disk. The file lets a
+// host start its copies after a boot without reaching a voter. Cache is safe for concurrent use.
 type Cache struct {
 	cfg  CacheConfig
 	key  key
@@ -53,10 +53,10 @@ type Cache struct {
 }
 
 type cacheFile struct {
-	Values []cached `json:"values"`
+	Values []cachedValue `json:"values"`
 }
 
-type cached struct {
+type cachedValue struct {
 	topology.SecretRef
 	Sealed []byte `json:"sealed"`
 }
@@ -67,10 +67,12 @@ func OpenCache(cfg CacheConfig) (*Cache, error) {
 	if err != nil {
 		return nil, fmt.Errorf("derive the key for secrets: %w", err)
 	}
+
 	c := &Cache{
 		cfg: cfg, key: k, wake: make(chan struct{}, 1), changed: make(chan struct{}),
 		values: map[topology.SecretRef][]byte{}, lost: map[topology.SecretRef]bool{}, masks: map[string]*mask{},
 	}
+
 	var file cacheFile
 	if err := durable.ReadOrSetAside(cfg.Path, fileFormat, &file, cfg.Logger, "copies with secrets start only after a voter has sent the values again"); err != nil {
 		return nil, err
@@ -84,7 +86,7 @@ func OpenCache(cfg CacheConfig) (*Cache, error) {
 	return c, c.loadMasks()
 }
 
-// keep is called with mu held.
+// keep stores a value in memory. The caller holds mu.
 func (c *Cache) keep(ref topology.SecretRef, value []byte) {
 	forbidCoreDumps()
 	c.values[ref] = value
@@ -95,13 +97,14 @@ func (c *Cache) keep(ref topology.SecretRef, value []byte) {
 func (c *Cache) Want(s topology.HostAssignments) {
 	refs, byApp, specs := s.Secrets, map[string][]topology.SecretRef{}, map[string]intent.App{}
 	for _, ref := range refs {
-		for _, a := range s.Assignments {
+		for _, a := range s.WithProofs() {
 			version, _ := topology.BoundSecret(a.Spec, ref.Name)
 			if app := a.Placement.App; version == ref.Version && !slices.Contains(byApp[app], ref) {
 				byApp[app], specs[app] = append(byApp[app], ref), a.Spec
 			}
 		}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	had := len(c.values)
@@ -111,10 +114,11 @@ func (c *Cache) Want(s topology.HostAssignments) {
 		c.byApp = byApp
 		c.updateMasks()
 	}
+
 	maps.DeleteFunc(c.values, func(ref topology.SecretRef, _ []byte) bool { return !slices.Contains(refs, ref) })
 	maps.DeleteFunc(c.lost, func(ref topology.SecretRef, _ bool) bool { return !slices.Contains(refs, ref) })
 	if c.unsaved = c.unsaved || len(c.values) < had; c.unsaved || len(c.values) < len(refs) {
-		notify.Send(c.wake)
+		wakeup.Send(c.wake)
 	}
 }
 
@@ -141,37 +145,37 @@ func (c *Cache) Changed() <-chan struct{} {
 	return c.changed
 }
 
-// errMissing makes Run try again.
+// errMissing makes Run retry when the voters have sent only some of the values.
 var errMissing = errors.New("the voters have not sent all values")
 
 // Run fetches and stores the wanted values until ctx ends.
 func (c *Cache) Run(ctx context.Context) error {
-	var retry pause.Backoff
-	var again <-chan time.Time
+	var retry sleep.Backoff
+	var retryTimer <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-c.wake:
 			retry.Reset()
-		case <-again:
+		case <-retryTimer:
 		}
-		again = nil
+		retryTimer = nil
 		if err := c.update(ctx); err != nil {
 			c.cfg.Logger.Debug("update secrets", "error", err)
-			again = time.After(retry.Next())
+			retryTimer = time.After(retry.Next())
 		}
 	}
 }
 
-// update fetches the missing values and saves the file. Waiting copies start after the write, so
-// a host that loses power can start them again. A disk that refuses the write does not hold them up.
+// update fetches the missing values and saves the file. It wakes waiting copies only after the write, so that a host
+// that loses power can start them again. If the write fails, it wakes them anyway.
 func (c *Cache) update(ctx context.Context) (err error) {
 	var got []api.SecretValue
-	if missing := c.missing(); len(missing) > 0 {
+	if missing := c.missingValues(); len(missing) > 0 {
 		got, err = c.cfg.Fetch(ctx, missing)
 	}
-	c.take(got)
+	c.storeFetched(got)
 	err = errors.Join(err, c.save())
 	if len(got) > 0 {
 		c.mu.Lock()
@@ -179,19 +183,19 @@ func (c *Cache) update(ctx context.Context) (err error) {
 		c.changed = make(chan struct{})
 		c.mu.Unlock()
 	}
-	if err == nil && len(c.missing()) > 0 {
+	if err == nil && len(c.missingValues()) > 0 {
 		return errMissing
 	}
 	return err
 }
 
-func (c *Cache) missing() []topology.SecretRef {
+func (c *Cache) missingValues() []topology.SecretRef {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(c.wanted), func(ref topology.SecretRef) bool { return c.values[ref] != nil })
 }
 
-func (c *Cache) take(got []api.SecretValue) {
+func (c *Cache) storeFetched(got []api.SecretValue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, v := range got {
@@ -215,7 +219,7 @@ func (c *Cache) save() error {
 	if !unsaved {
 		return nil
 	}
-	err := errors.Join(c.writeMasks(masks), c.write(values))
+	err := errors.Join(c.writeMasks(masks), c.writeValues(values))
 	if err != nil {
 		c.mu.Lock()
 		c.unsaved = true
@@ -224,9 +228,9 @@ func (c *Cache) save() error {
 	return err
 }
 
-func (c *Cache) write(values map[topology.SecretRef][]byte) error {
+func (c *Cache) writeValues(values map[topology.SecretRef][]byte) error {
 	if len(values) == 0 {
-		return erase(c.cfg.Path)
+		return removeDurably(c.cfg.Path)
 	}
 	var file cacheFile
 	for ref, value := range values {
@@ -234,7 +238,7 @@ func (c *Cache) write(values map[topology.SecretRef][]byte) error {
 		if err != nil {
 			return err
 		}
-		file.Values = append(file.Values, cached{ref, sealed})
+		file.Values = append(file.Values, cachedValue{ref, sealed})
 	}
 	return writeCacheFile(c.cfg.Path, file)
 }

@@ -20,7 +20,7 @@ func newKey() key {
 	return k
 }
 
-// id names a key in the log, and lets a receiver verify it.
+// id returns the key's hash, which names it in the Raft log and lets a receiver verify it.
 func (k key) id() string {
 	sum := sha256.Sum256(append([]byte("ganglion secret key\x00"), k...))
 	return hex.EncodeToString(sum[:16])
@@ -29,7 +29,7 @@ func (k key) id() string {
 func (k key) String() string   { return "key " + k.id() }
 func (k key) GoString() string { return k.String() }
 
-// errUnreadable has no detail, because any would describe the ciphertext.
+// errUnreadable is the error of any failed decryption. It has no detail, because that would describe the ciphertext.
 var errUnreadable = errors.New("the key does not open it, or it is damaged")
 
 // encrypt returns a random nonce followed by the ciphertext.
@@ -58,9 +58,9 @@ func (k key) decrypt(sealed, associated []byte) ([]byte, error) {
 // wrappedSize is the size of an encrypted data key.
 const wrappedSize = chacha20poly1305.NonceSizeX + chacha20poly1305.KeySize + chacha20poly1305.Overhead
 
-// label is the associated data of a value. It keeps a ciphertext from passing for another secret
+// associatedData returns the AEAD associated data of a value. It keeps a ciphertext from being used for another secret
 // or another version.
-func label(name string, version int) []byte {
+func associatedData(name string, version int) []byte {
 	return fmt.Appendf(nil, "ganglion secret\x00%s\x00%d", name, version)
 }
 
@@ -68,11 +68,11 @@ func label(name string, version int) []byte {
 // the encrypted value.
 func (k key) seal(name string, version int, value []byte) ([]byte, error) {
 	data := newKey()
-	wrapped, err := k.encrypt(data, label(name, version))
+	wrapped, err := k.encrypt(data, associatedData(name, version))
 	if err != nil {
 		return nil, err
 	}
-	sealed, err := data.encrypt(value, label(name, version))
+	sealed, err := data.encrypt(value, associatedData(name, version))
 	return append(wrapped, sealed...), err
 }
 
@@ -81,11 +81,11 @@ func (k key) open(name string, version int, sealed []byte) ([]byte, error) {
 	if len(sealed) < wrappedSize {
 		return nil, errUnreadable
 	}
-	data, err := k.decrypt(sealed[:wrappedSize], label(name, version))
+	data, err := k.decrypt(sealed[:wrappedSize], associatedData(name, version))
 	if err != nil {
 		return nil, err
 	}
-	return key(data).decrypt(sealed[wrappedSize:], label(name, version))
+	return key(data).decrypt(sealed[wrappedSize:], associatedData(name, version))
 }
 
 // forbidCoreDumps keeps the memory of this process out of core dumps. Programs that it executes

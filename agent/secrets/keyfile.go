@@ -10,7 +10,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
 // fileFormat is the format of the files of this package.
@@ -32,7 +32,7 @@ type storedKeys struct {
 	Keys [][]byte `json:"keys"`
 }
 
-// load reads both files, and mends one that is damaged or behind.
+// load reads both key files, and rewrites them if one is damaged or lacks keys.
 func (f *keyFile) load(log *slog.Logger) error {
 	var read [len(keyFileNames)]storedKeys
 	for i, name := range keyFileNames {
@@ -40,30 +40,30 @@ func (f *keyFile) load(log *slog.Logger) error {
 		if err != nil {
 			return err
 		}
-		f.keys = merged(f.keys, read[i].Keys)
+		f.keys = mergeKeys(f.keys, read[i].Keys)
 	}
 	if len(f.keys) > 0 {
 		forbidCoreDumps()
 	}
 	if len(read[0].Keys) != len(read[1].Keys) {
 		if err := f.save(f.keys); err != nil {
-			log.Warn("mend the copy of the keys of secrets", "error", err)
+			log.Warn("fix the copy of the keys of secrets", "error", err)
 		}
 	}
 	return nil
 }
 
-func merged(keys []key, more [][]byte) []key {
+func mergeKeys(keys []key, more [][]byte) []key {
 	keys = slices.Clone(keys)
 	for _, k := range more {
-		if find(keys, key(k).id()) == nil {
+		if findKey(keys, key(k).id()) == nil {
 			keys = append(keys, k)
 		}
 	}
 	return keys
 }
 
-func find(keys []key, id string) key {
+func findKey(keys []key, id string) key {
 	if i := slices.IndexFunc(keys, func(k key) bool { return k.id() == id }); i >= 0 {
 		return keys[i]
 	}
@@ -83,10 +83,10 @@ func (f *keyFile) all() []key {
 	return f.keys
 }
 
-// lacks returns those of ids whose keys are not in the file.
-func (f *keyFile) lacks(ids []string) []string {
+// missingIDs returns the ids whose keys are not in the file.
+func (f *keyFile) missingIDs(ids []string) []string {
 	keys := f.all()
-	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return find(keys, id) != nil })
+	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return findKey(keys, id) != nil })
 }
 
 // add stores a key durably, and only then makes it usable.
@@ -94,7 +94,7 @@ func (f *keyFile) add(k key) error {
 	forbidCoreDumps()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	next := merged(f.keys, [][]byte{k})
+	next := mergeKeys(f.keys, [][]byte{k})
 	if err := f.save(next); err != nil {
 		return err
 	}
@@ -115,12 +115,12 @@ func (f *keyFile) save(keys []key) error {
 	return nil
 }
 
-// forget deletes all keys.
-func (f *keyFile) forget() error {
+// deleteAll deletes all keys.
+func (f *keyFile) deleteAll() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, name := range keyFileNames {
-		if err := erase(filepath.Join(f.dir, name)); err != nil {
+		if err := removeDurably(filepath.Join(f.dir, name)); err != nil {
 			return fmt.Errorf("delete the keys of secrets: %w", err)
 		}
 	}
@@ -128,8 +128,8 @@ func (f *keyFile) forget() error {
 	return nil
 }
 
-// erase durably removes a file, and a damaged version that was set aside.
-func erase(path string) error {
+// removeDurably durably removes a file, and a damaged version that was set aside.
+func removeDurably(path string) error {
 	for _, p := range []string{path + durable.DamagedSuffix, path} {
 		if err := os.Remove(p); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

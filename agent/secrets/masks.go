@@ -8,10 +8,10 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// masksFile holds the masks of the apps that have copies or output on the host.
+// masksFile is the file with the masks, which hide secrets in output, of the apps that have copies or output on the host.
 type masksFile struct {
 	Apps map[string]storedMask `json:"apps"`
 }
@@ -21,8 +21,8 @@ type storedMask struct {
 	Lines []fingerprint `json:"lines"`
 }
 
-// Redact returns the text of an app with each value masked that the app has had on this host. The
-// values of other apps stay, because a mask would give them away.
+// Redact masks in text every secret value that the app has had on this host. It does not mask the values of other apps,
+// because a mask would reveal a correct guess.
 func (c *Cache) Redact(app, text string) string {
 	c.mu.Lock()
 	m := c.masks[app]
@@ -46,8 +46,7 @@ func (c *Cache) loadMasks() error {
 	return err
 }
 
-// dropMasks deletes the mask of each app that has no output and is absent from both byApp and next.
-// It is called with mu held.
+// dropMasks deletes the mask of each app that has no output, and is in neither c.byApp nor next. The caller holds mu.
 func (c *Cache) dropMasks(next map[string][]topology.SecretRef) {
 	for app := range c.masks {
 		if c.byApp[app] == nil && next[app] == nil && !c.cfg.HasOutput(app) {
@@ -71,14 +70,14 @@ func (c *Cache) updateMasks() {
 				current = append(current, fingerprints(m.salt, ref.Name, value)...)
 			}
 		}
-		if next := m.with(current); next != m {
+		if next := m.withCurrent(current); next != m {
 			c.masks[app], c.unsaved = next, true
 		}
 	}
 }
 
-// declaredText returns texts of an app that all its readers know. A value among them is not masked,
-// because the mask would garble the output and give the value away.
+// declaredText returns the parts of an app's declaration that everyone who may read the app can see. A secret value that
+// occurs in them is not masked, because the mask would garble the output and reveal the value.
 func declaredText(app intent.App) string {
 	texts := slices.Concat([]string{app.Name, app.Run.Image, app.Run.User, app.Run.Dir}, app.Run.Command, app.Run.Args, slices.Collect(maps.Values(app.Run.Env)))
 	for _, c := range app.Checks {
@@ -95,7 +94,7 @@ func declaredText(app intent.App) string {
 
 func (c *Cache) writeMasks(masks map[string]*mask) error {
 	if len(masks) == 0 {
-		return erase(c.cfg.MasksPath)
+		return removeDurably(c.cfg.MasksPath)
 	}
 	file := masksFile{Apps: map[string]storedMask{}}
 	for app, m := range masks {

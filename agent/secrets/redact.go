@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	// minMasked is the length of the shortest text that is masked. Shorter ones occur by chance,
-	// and the mask would give them away.
+	// minMasked is the length of the shortest text that is masked. Shorter ones occur by chance, and masking those would
+	// reveal the value.
 	minMasked = 6
 	// maxFormer is how many lines of an app's former values stay masked.
 	maxFormer = 1024
 )
 
-// fingerprint recognises one line of a value, and does not hold it. Output is handled by lines.
+// fingerprint recognises one line of a secret value without containing it. Output is masked line by line.
 type fingerprint struct {
 	Name   string `json:"name"` // of the secret
 	Length int    `json:"length"`
@@ -24,8 +24,7 @@ type fingerprint struct {
 	Sum    uint64 `json:"sum"`
 }
 
-// mask hides the values of one app in its output, also after the host has dropped them. It does
-// not change once it is made.
+// mask hides the secret values of one app in its output, even after the host has dropped the values. It is immutable.
 type mask struct {
 	salt    []byte
 	lines   []fingerprint      // the oldest first
@@ -42,7 +41,7 @@ func newMask(salt []byte, lines []fingerprint) *mask {
 	return m
 }
 
-// bucketOf returns 8 bits of the beginning of text. More would help to guess a value.
+// bucketOf returns an 8-bit hash of the beginning of text. More bits would help to guess a value.
 func bucketOf(text string) (b byte) {
 	for i := range minMasked {
 		b = 31*b + text[i]
@@ -50,7 +49,7 @@ func bucketOf(text string) (b byte) {
 	return b
 }
 
-func sumOf(salt []byte, line string) uint64 {
+func saltedHash(salt []byte, line string) uint64 {
 	sum := sha256.Sum256(append(append(make([]byte, 0, 128), salt...), line...))
 	return binary.BigEndian.Uint64(sum[:])
 }
@@ -58,14 +57,15 @@ func sumOf(salt []byte, line string) uint64 {
 func fingerprints(salt []byte, name string, value []byte) (list []fingerprint) {
 	for raw := range bytes.Lines(value) {
 		if line := string(bytes.TrimSpace(raw)); len(line) >= minMasked {
-			list = append(list, fingerprint{name, len(line), bucketOf(line), sumOf(salt, line)})
+			list = append(list, fingerprint{name, len(line), bucketOf(line), saltedHash(salt, line)})
 		}
 	}
 	return list
 }
 
-// with returns a mask for the current lines, and for the latest other ones of m.
-func (m *mask) with(current []fingerprint) *mask {
+// withCurrent returns a mask for the lines in current, and for the latest maxFormer other lines of m. It returns m
+// itself if nothing changes.
+func (m *mask) withCurrent(current []fingerprint) *mask {
 	isCurrent := make(map[fingerprint]bool, len(current))
 	for _, f := range current {
 		isCurrent[f] = true
@@ -92,7 +92,7 @@ func (m *mask) redact(text string) string {
 	return out.String()
 }
 
-// match returns the line of a value with which text begins.
+// match returns the fingerprint of the secret line with which text begins, if there is one.
 func (m *mask) match(text string) (fingerprint, bool) {
 	length, sum := 0, uint64(0)
 	for _, f := range m.buckets[bucketOf(text)] {
@@ -100,7 +100,7 @@ func (m *mask) match(text string) (fingerprint, bool) {
 			continue
 		}
 		if f.Length != length {
-			length, sum = f.Length, sumOf(m.salt, text[:f.Length])
+			length, sum = f.Length, saltedHash(m.salt, text[:f.Length])
 		}
 		if sum == f.Sum {
 			return f, true

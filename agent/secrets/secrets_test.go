@@ -50,16 +50,16 @@ func TestKeysSurviveOneDamagedFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	var f *keyFile
-	for _, name := range keyFileNames { // in turn, so the first must have been mended
+	for _, name := range keyFileNames { // in turn, so the first must have been fixed
 		f = &keyFile{dir: dir}
-		if err := errors.Join(os.WriteFile(filepath.Join(dir, name), []byte("{"), 0o600), f.load(quiet)); err != nil || find(f.all(), k.id()) == nil {
+		if err := errors.Join(os.WriteFile(filepath.Join(dir, name), []byte("{"), 0o600), f.load(quiet)); err != nil || findKey(f.all(), k.id()) == nil {
 			t.Fatalf("with a damaged %s: %v, %v", name, f.all(), err)
 		}
 	}
 	if dumpable, err := unix.PrctlRetInt(unix.PR_GET_DUMPABLE, 0, 0, 0, 0); err != nil || dumpable != 0 {
 		t.Errorf("a process with keys can dump core: %d, %v", dumpable, err)
 	}
-	err := f.forget()
+	err := f.deleteAll()
 	if left, _ := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("left %v: %v", left, err)
 	}
@@ -165,7 +165,7 @@ func webWith(id string) topology.HostAssignments {
 func TestRedact(t *testing.T) {
 	m := newMask([]byte("salt"), nil)
 	for name, value := range map[string]string{"short": "12345", "pw": "hunter2", "longer": "hunter2-and-more", "pem": "first line\r\nsecond line\n\n"} {
-		m = m.with(fingerprints(m.salt, name, []byte(value)))
+		m = m.withCurrent(fingerprints(m.salt, name, []byte(value)))
 	}
 	got := m.redact("pid 12345: hunter2, hunter2-and-more\nkey: second line\nhunter2hunter2")
 	if want := "pid 12345: [secret pw], [secret longer]\nkey: [secret pem]\n[secret pw][secret pw]"; got != want {

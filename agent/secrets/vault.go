@@ -36,18 +36,18 @@ func OpenVault(cfg VaultConfig) (*Vault, error) {
 	return v, v.keys.load(cfg.Logger)
 }
 
-// held returns the wrapping keys with the given ids, as far as this host has them.
-func (v *Vault) held(ids []string) []key {
+// keysWithIDs returns those wrapping keys with the given ids that this host has.
+func (v *Vault) keysWithIDs(ids []string) []key {
 	return slices.DeleteFunc(slices.Clone(v.keys.all()), func(k key) bool { return !slices.Contains(ids, k.id()) })
 }
 
-// AllKeys returns the wrapping keys for a snapshot. They include a key that only entries need which
-// this voter has not applied yet.
+// AllKeys returns all wrapping keys of this host, for a snapshot. That includes keys of log entries which this voter has
+// not applied yet.
 func (v *Vault) AllKeys() [][]byte { return keyBytes(v.keys.all()) }
 
 // Readable reports whether this host has the key of a value.
 func (v *Vault) Readable(value topology.SecretValue) bool {
-	return find(v.keys.all(), value.Key) != nil
+	return findKey(v.keys.all(), value.Key) != nil
 }
 
 // Lost reports whether no Raft server has the wrapping key with this id.
@@ -58,7 +58,8 @@ func (v *Vault) Lost(ctx context.Context, id string) bool {
 // Sealer encrypts values with a key that a majority of the voters has stored.
 type Sealer struct{ key key }
 
-// Sealer returns the sealer of the leader. It makes the mesh's first key.
+// Sealer returns the Sealer for new values, once a majority of the voters has its key. It creates the mesh's first key
+// if there is none. Only the leader calls it.
 func (v *Vault) Sealer(ctx context.Context, state *topology.State) (Sealer, error) {
 	v.sealing <- struct{}{}
 	defer func() { <-v.sealing }()
@@ -72,21 +73,21 @@ func (v *Vault) Sealer(ctx context.Context, state *topology.State) (Sealer, erro
 	}
 	keys := v.keys.all()
 	k := keys[len(keys)-1]
-	return Sealer{k}, v.replicate(ctx, k.id())
+	return Sealer{k}, v.replicateKey(ctx, k.id())
 }
 
-// Seal returns a new value of a secret.
+// Seal encrypts value as the given version of the named secret.
 func (s Sealer) Seal(name string, version int, value []byte) (topology.SecretValue, error) {
 	sealed, err := s.key.seal(name, version, value)
 	return topology.SecretValue{Version: version, ID: rand.Text(), Key: s.key.id(), Sealed: sealed}, err
 }
 
-// Reseal returns the function that brings the values of a snapshot under s. saved holds the keys
-// of that snapshot, if it has any.
+// Reseal returns a function that re-encrypts the values of a snapshot with s. saved holds the keys of that snapshot, if
+// it has any.
 func (v *Vault) Reseal(s Sealer, saved [][]byte) topology.Reseal {
-	keys := merged(v.keys.all(), saved)
+	keys := mergeKeys(v.keys.all(), saved)
 	return func(name string, value topology.SecretValue) topology.SecretValue {
-		opened, err := find(keys, value.Key).open(name, value.Version, value.Sealed)
+		opened, err := findKey(keys, value.Key).open(name, value.Version, value.Sealed)
 		if value.Key = s.key.id(); err == nil {
 			value.Sealed, err = s.key.seal(name, value.Version, opened)
 		}
@@ -97,23 +98,24 @@ func (v *Vault) Reseal(s Sealer, saved [][]byte) topology.Reseal {
 	}
 }
 
-// Values decrypts those of wanted that the copies on a host use. It leaves out a value that this
-// voter cannot provide yet.
+// Values decrypts the secrets in wanted that the copies on host use. It omits a value that this voter cannot provide yet.
 func (v *Vault) Values(ctx context.Context, host string, wanted []topology.SecretRef) ([]api.SecretValue, error) {
 	node := v.cfg.Mesh.Raft.Node()
 	if node == nil || !mesh.FreshVoter(node.Status()) {
 		return nil, api.Errorf(api.CodeNoLeader, "read secrets at %s: it is not a voter in contact with the leader", v.cfg.Mesh.Self.Name)
 	}
+
 	state := node.State()
 	all := topology.SecretsOf(state)
 	fetchErr := v.Fetch(ctx, all.Keys())
+
 	out := []api.SecretValue{}
 	for _, ref := range topology.AssignedSecrets(state, host) {
 		if !slices.Contains(wanted, ref) {
 			continue
 		}
 		stored, _ := all.Value(ref.Name, ref.Version)
-		k := find(v.keys.all(), stored.Key)
+		k := findKey(v.keys.all(), stored.Key)
 		if k == nil && stored.Key != "" && !IsLost(fetchErr) {
 			continue // a voter that did not answer may have the key
 		}
@@ -131,7 +133,7 @@ func (v *Vault) Open(ctx context.Context, state *topology.State, name string, ve
 			return nil, err
 		}
 	}
-	value, err := find(v.keys.all(), stored.Key).open(name, version, stored.Sealed)
+	value, err := findKey(v.keys.all(), stored.Key).open(name, version, stored.Sealed)
 	if err != nil {
 		return nil, lostError(topology.SecretRef{Name: name, Version: version})
 	}
@@ -140,7 +142,7 @@ func (v *Vault) Open(ctx context.Context, state *topology.State, name string, ve
 
 // Equal reports whether a stored value of a secret is value.
 func (v *Vault) Equal(name string, stored topology.SecretValue, value []byte) bool {
-	plain, err := find(v.keys.all(), stored.Key).open(name, stored.Version, stored.Sealed)
+	plain, err := findKey(v.keys.all(), stored.Key).open(name, stored.Version, stored.Sealed)
 	return err == nil && subtle.ConstantTimeCompare(plain, value) == 1
 }
 

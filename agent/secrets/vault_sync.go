@@ -15,23 +15,23 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
 // askTimeout bounds one request to another host.
 const askTimeout = 3 * time.Second
 
-// errNoKey means that every other Raft server has answered, and none has a key.
+// errNoKey means that every other Raft server has answered, and none has the requested key.
 var errNoKey = errors.New("no voter has the key")
 
-// IsLost reports whether an error of Fetch means that no Raft server has a key.
+// IsLost reports whether an error of Fetch means that no Raft server has one of the requested keys.
 func IsLost(err error) bool { return errors.Is(err, errNoKey) }
 
 // Run keeps the keys of this host in line with its role until ctx ends. A host with a Raft server
 // fetches the keys that the log names. A host without one deletes its keys.
 func (v *Vault) Run(ctx context.Context) error {
-	var retry pause.Backoff
+	var retry sleep.Backoff
 	for {
 		moved := v.cfg.Mesh.Raft.Changed()
 		var changed <-chan struct{}
@@ -42,29 +42,31 @@ func (v *Vault) Run(ctx context.Context) error {
 			changed, needed = node.Changed(state.Revision()), topology.SecretsOf(state).Keys()
 			err = v.Fetch(ctx, needed)
 		} else {
-			err = v.retire(ctx)
+			err = v.deleteKeysOnceReplicated(ctx)
 		}
-		v.cfg.Tags.Set(mesh.TagSecretKeys, digest(v.held(needed)))
-		var again <-chan time.Time
+
+		v.cfg.Tags.Set(mesh.TagSecretKeys, digestOfKeys(v.keysWithIDs(needed)))
+		var retryTimer <-chan time.Time
 		if err != nil {
 			v.cfg.Logger.Debug("update the keys of secrets", "error", err)
-			again = time.After(retry.Next())
+			retryTimer = time.After(retry.Next())
 		} else {
 			retry.Reset()
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-moved:
 		case <-changed:
 		case <-v.added:
-		case <-again:
+		case <-retryTimer:
 		}
 	}
 }
 
-// digest identifies a set of keys by their ids; empty for none.
-func digest(keys []key) string {
+// digestOfKeys identifies a set of keys by their ids; empty for none.
+func digestOfKeys(keys []key) string {
 	if len(keys) == 0 {
 		return ""
 	}
@@ -78,12 +80,12 @@ func digest(keys []key) string {
 }
 
 func (v *Vault) add(k key) error {
-	defer notify.Send(v.added)
+	defer wakeup.Send(v.added)
 	return v.keys.add(k)
 }
 
-// others returns the other servers in this host's Raft configuration.
-func (v *Vault) others() []consensus.Peer {
+// otherServers returns the other servers in this host's Raft configuration.
+func (v *Vault) otherServers() []consensus.Peer {
 	node := v.cfg.Mesh.Raft.Node()
 	if node == nil {
 		return nil
@@ -94,17 +96,18 @@ func (v *Vault) others() []consensus.Peer {
 
 // Fetch gets the keys that this host lacks from the other Raft servers.
 func (v *Vault) Fetch(ctx context.Context, ids []string) error {
-	missing := v.keys.lacks(ids)
+	missing := v.keys.missingIDs(ids)
 	if len(missing) == 0 {
 		return nil
 	}
+
 	m := v.cfg.Mesh
 	proof, err := mesh.AuthorityOf(m.Raft.Node()).Seal(keysPurpose, []byte(m.Self.ID()))
 	if err != nil {
 		return fmt.Errorf("fetch a key of secrets: %w", err)
 	}
 	req := api.SecretKeysRequest{IDs: missing, Server: m.Raft.ServerID(), Proof: proof}
-	err = errors.Join(askAll(ctx, v.others(), func() bool { return len(v.keys.lacks(ids)) == 0 }, func(ctx context.Context, p consensus.Peer) error {
+	err = errors.Join(askAll(ctx, v.otherServers(), func() bool { return len(v.keys.missingIDs(ids)) == 0 }, func(ctx context.Context, p consensus.Peer) error {
 		var got api.SecretKeys
 		err := v.cfg.Mesh.Links.Client(p.Addr).Post(ctx, "/v1/secret-keys", nil, req, &got)
 		for _, k := range got.Keys {
@@ -114,7 +117,8 @@ func (v *Vault) Fetch(ctx context.Context, ids []string) error {
 		}
 		return err
 	})...)
-	if len(v.keys.lacks(ids)) == 0 {
+
+	if len(v.keys.missingIDs(ids)) == 0 {
 		return nil
 	}
 	if err == nil {
@@ -123,19 +127,19 @@ func (v *Vault) Fetch(ctx context.Context, ids []string) error {
 	return fmt.Errorf("fetch a key of secrets: %w", err)
 }
 
-// keysPurpose is the purpose of the proof in a request for keys.
+// keysPurpose is the signing purpose of the proof in a request for wrapping keys.
 const keysPurpose = "secret keys"
 
-// Share answers the Fetch of the host with the given id, which its certificate has proved. That
-// host must have a server in this host's Raft configuration. A server id of an earlier release names
-// no host, so the caller also proves that it has the log, by the authority's key in it.
+// Share answers the Fetch of another host, whose certificate has proved hostID. That host must have a server in this
+// host's Raft configuration. A server id from an earlier release names no host, so the caller must also prove that it
+// has the log, by signing with the CA's key from it.
 func (v *Vault) Share(hostID string, req api.SecretKeysRequest) (api.SecretKeys, error) {
-	listed := slices.ContainsFunc(v.others(), func(p consensus.Peer) bool { return p.ID == req.Server })
+	listed := slices.ContainsFunc(v.otherServers(), func(p consensus.Peer) bool { return p.ID == req.Server })
 	if owner := consensus.HostOf(req.Server); !listed || owner != "" && owner != hostID ||
 		v.cfg.Mesh.Self.Identity.CheckSealed(keysPurpose, []byte(hostID), req.Proof) != nil {
 		return api.SecretKeys{}, api.Errorf(api.CodeDenied, "read the keys of secrets: only hosts with a Raft server may")
 	}
-	return api.SecretKeys{Keys: keyBytes(v.held(req.IDs))}, nil
+	return api.SecretKeys{Keys: keyBytes(v.keysWithIDs(req.IDs))}, nil
 }
 
 // askAll calls ask for all peers at once, and returns the errors. It cancels the remaining calls
@@ -156,10 +160,10 @@ func askAll(ctx context.Context, peers []consensus.Peer, enough func() bool, ask
 	return errs
 }
 
-// replicate returns once a majority of the voters has a key. A value that is committed under the
+// replicateKey returns once a majority of the voters has a key. A value that is committed under the
 // key is then as durable as the log.
-func (v *Vault) replicate(ctx context.Context, id string) error {
-	voters := slices.DeleteFunc(v.others(), func(p consensus.Peer) bool { return !p.Voter })
+func (v *Vault) replicateKey(ctx context.Context, id string) error {
+	voters := slices.DeleteFunc(v.otherServers(), func(p consensus.Peer) bool { return !p.Voter })
 	have := make(chan struct{}, len(voters))
 	enough := func() bool { return 2*(len(have)+1) > len(voters)+1 }
 	errs := askAll(ctx, voters, enough, func(ctx context.Context, p consensus.Peer) error {
@@ -176,10 +180,9 @@ func (v *Vault) replicate(ctx context.Context, id string) error {
 	return api.Errorf(api.CodeNoLeader, "store the key of secrets on a majority of the voters: %v; nothing was changed; check that all voters run this release (ganglion peers), and try again", cause)
 }
 
-// retire deletes the keys of a host that has no Raft server, once a voter confirms that it has all
-// keys that the log names. Without that, a voter that lost its log would lose the secrets in its
-// backup too.
-func (v *Vault) retire(ctx context.Context) error {
+// deleteKeysOnceReplicated deletes the keys of a host that has no Raft server, once a voter confirms that it has all keys that the log
+// refers to. Without that check, a voter that has lost its log would delete the keys that the log's backup needs.
+func (v *Vault) deleteKeysOnceReplicated(ctx context.Context) error {
 	if len(v.keys.all()) == 0 {
 		return nil
 	}
@@ -191,5 +194,5 @@ func (v *Vault) retire(ctx context.Context) error {
 	if err != nil || m.Raft.Node() != nil {
 		return err
 	}
-	return v.keys.forget()
+	return v.keys.deleteAll()
 }

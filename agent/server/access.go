@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -19,13 +19,13 @@ const callerLocal = "local"
 type caller struct {
 	local bool
 	peer  trust.Peer // the other end of the connection
-	via   string     // the original caller of a forwarded request; empty: not forwarded
+	via   string     // the original caller of a forwarded request; empty if it was not forwarded
 }
 
 // callerOf returns the sender of r. The mesh port has already verified that the certificate
 // belongs to this mesh.
 func callerOf(r *http.Request) (caller, error) {
-	if r.Context().Value(localKey{}) != nil {
+	if r.Context().Value(localSocketKey{}) != nil {
 		return caller{local: true}, nil
 	}
 	if r.TLS == nil {
@@ -35,19 +35,18 @@ func callerOf(r *http.Request) (caller, error) {
 	if err != nil {
 		return caller{}, api.Errorf(api.CodeDenied, "identify caller: %v", err)
 	}
-	if peer.Role == trust.RoleToken || peer.Role == trust.RoleWorker { // they speak for nobody else
+	if peer.Role == trust.RoleToken || peer.Role == trust.RoleWorker { // these may not forward requests for others
 		return caller{peer: peer}, nil
 	}
 	return caller{peer: peer, via: r.Header.Get(api.HeaderCaller)}, nil
 }
 
-// token returns the id of the token whose holder is the original caller, if there is one.
+// token returns the id of the operator's token, if the original caller logged in with one.
 func (c caller) token() (id string, ok bool) {
 	return strings.CutPrefix(c.origin(), trust.RoleToken+"/")
 }
 
-// isHost reports whether the caller is the agent of the named host, the only one that may speak
-// for it.
+// isHost reports whether the caller is the agent of the named host, and is not forwarding another caller's request.
 func (c caller) isHost(name string) bool {
 	return c.peer.IsHost() && c.peer.Host == name && (c.via == "" || c.via == roleAgent+"/"+name)
 }
@@ -57,8 +56,8 @@ func (c caller) forwardsFor(name string) bool {
 	return c.peer.Role == trust.RoleAgent && (c.via == trust.RoleAgent+"/"+name || c.via == trust.RoleWorker+"/"+name)
 }
 
-// isAgent reports whether both the peer and the original caller are agents. A forwarded request
-// does not gain the authority of the forwarder.
+// isAgent reports whether both the direct sender and the original caller are agents. A forwarded request does not gain
+// the rights of the forwarder.
 func (c caller) isAgent() bool {
 	return !c.local && c.peer.Role == trust.RoleAgent && (c.via == "" || strings.HasPrefix(c.via, trust.RoleAgent+"/"))
 }
@@ -74,9 +73,9 @@ func (c caller) origin() string {
 	return c.peer.Role + "/" + c.peer.Host
 }
 
-// governs reports whether the caller may change whom the mesh trusts. Operators without a token
-// and the local root of any host may; an agent by itself may not.
-func (c caller) governs() bool {
+// isAdmin reports whether the caller may change whom the mesh trusts. Operators without a token and the local root of
+// any host may; an agent by itself may not.
+func (c caller) isAdmin() bool {
 	switch {
 	case c.local:
 		return true
@@ -86,20 +85,20 @@ func (c caller) governs() bool {
 	return c.peer.Role == trust.RoleAgent && (c.via == callerLocal || strings.HasPrefix(c.via, trust.RoleOperator+"/"))
 }
 
-// access decides which hosts may call the API, and for whom.
-type access struct {
+// accessControl decides which hosts may call the API, and on whose behalf.
+type accessControl struct {
 	raft   *mesh.RaftSlot
 	roster *mesh.Roster
 }
 
-// authorize refuses removed hosts, whose certificates are still valid. It checks the peer and
-// the original caller.
-func (s *access) authorize(r *http.Request) error {
+// authorize refuses removed hosts, whose certificates are still valid. It checks both the direct sender and the original
+// caller.
+func (s *accessControl) authorize(r *http.Request) error {
 	c, err := callerOf(r)
 	if err != nil || c.local {
 		return err
 	}
-	if _, removed := s.farewell(r); removed {
+	if _, removed := s.removedHostAssignments(r); removed {
 		return nil
 	}
 	if why := s.roster.Stranger(*r.TLS); why != "" {
@@ -113,29 +112,30 @@ func (s *access) authorize(r *http.Request) error {
 	return nil
 }
 
-// farewell returns the final assignments of a removed host that asks for them. Removal is
+// removedHostAssignments returns the last assignments of a removed host, if r is that host's request for them. Removal is
 // permanent, so even a stale Raft server may answer.
-func (s *access) farewell(r *http.Request) (topology.HostAssignments, bool) {
+func (s *accessControl) removedHostAssignments(r *http.Request) (topology.HostAssignments, bool) {
 	node := s.raft.Node()
 	if node == nil || r.TLS == nil || r.Method != http.MethodGet || r.URL.Path != "/v1/slice" {
 		return topology.HostAssignments{}, false
 	}
-	sl, ok := node.State().Farewell(mesh.CertID(r.TLS.PeerCertificates[0]))
-	sl.Term = node.Status().Term
-	return sl, ok && sl.Host == r.URL.Query().Get("host") && r.Header.Get(api.HeaderCaller) == ""
+	assigned, ok := node.State().Farewell(mesh.CertID(r.TLS.PeerCertificates[0]))
+	assigned.Term = node.Status().Term
+	return assigned, ok && assigned.Host == r.URL.Query().Get("host") && r.Header.Get(api.HeaderCaller) == ""
 }
 
-// onlyFor admits only the named host's agent, directly or through a voter, and returns the caller.
-func (s *access) onlyFor(r *http.Request, host, what string) (caller, error) {
+// requireHost returns the caller of r, with an error unless the caller is the named host's agent. A voter may forward
+// the request. what names the operation in the error.
+func (s *accessControl) requireHost(r *http.Request, host, what string) (caller, error) {
 	c, err := callerOf(r)
-	if err == nil && !c.isHost(host) && !s.vouched(r, c, host) {
+	if err == nil && !c.isHost(host) && !s.isForwardedByVoter(r, c, host) {
 		err = api.Errorf(api.CodeDenied, "%s for host %s: only its own agent may", what, clip.Text(host))
 	}
 	return c, err
 }
 
-// vouched reports whether a voter forwarded r for the named host.
-func (s *access) vouched(r *http.Request, c caller, host string) bool {
+// isForwardedByVoter reports whether a voter forwarded r for the named host.
+func (s *accessControl) isForwardedByVoter(r *http.Request, c caller, host string) bool {
 	if !c.forwardsFor(host) || hopsOf(r) != 1 {
 		return false
 	}

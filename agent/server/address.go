@@ -10,8 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// checkIngressAddress refuses an address for the ingress that has another use, and a rule that
-// claims the address of the ingress.
+// checkIngressAddress refuses an ingress address that is already used otherwise, and a reflex that claims the ingress address.
 func checkIngressAddress(state *topology.State, members func() []gossip.Member, in intent.Intents) error {
 	declared := topology.IngressOf(state).Address
 	if in.Ingress != nil {
@@ -21,12 +20,14 @@ func checkIngressAddress(state *topology.State, members func() []gossip.Member, 
 	if err != nil {
 		return nil // there is none
 	}
+
 	addr := p.Addr()
-	for _, c := range claimsToCheck(state, in) {
+	for _, c := range addressClaimsToCheck(state, in) {
 		if c.Address == addr.String() {
 			return api.Invalidf("ingress.address: reflex %s claims %s too; delete that reflex first, or give one of the two another address", c.Rule.Name, addr)
 		}
 	}
+
 	if in.Ingress == nil {
 		return nil
 	}
@@ -36,6 +37,7 @@ func checkIngressAddress(state *topology.State, members func() []gossip.Member, 
 			return api.Invalidf("ingress.address: %s is the address of host %s; declare a spare address of its network", addr, m.Name)
 		}
 	}
+
 	copies, _ := netip.ParsePrefix(state.Network().Range)
 	if state.Services().Range().Contains(addr) || state.NetworkInUse() && copies.Contains(addr) {
 		return api.Invalidf("ingress.address: %s is in the service_range or copy_range of the mesh; declare a spare address of the network of the hosts", addr)
@@ -43,9 +45,9 @@ func checkIngressAddress(state *topology.State, members func() []gossip.Member, 
 	return nil
 }
 
-// claimsToCheck returns the claims in the intents. If they declare the ingress, it adds the stored
-// claims that they do not replace.
-func claimsToCheck(state *topology.State, in intent.Intents) []topology.Claim {
+// addressClaimsToCheck returns the address claims of the reflexes in the intents. If the intents declare the ingress, it adds
+// the stored claims that they do not replace.
+func addressClaimsToCheck(state *topology.State, in intent.Intents) []topology.Claim {
 	claims := topology.ClaimsIn("", in.Reflexes)
 	for _, app := range in.Apps {
 		claims = append(claims, topology.ClaimsIn(app.Name, app.Reflexes)...)

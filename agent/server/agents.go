@@ -17,7 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -34,7 +34,7 @@ type agentsAPI struct {
 	grants  Grants
 	data    *data.Keeper
 	mirrors *mirrors.Keeper
-	access  *access
+	access  *accessControl
 	log     *slog.Logger
 
 	neverVoter bool
@@ -46,27 +46,28 @@ type agentsAPI struct {
 // report for it.
 func (s *agentsAPI) postReport(r *http.Request, body []byte) (any, error) {
 	var rep api.Report
-	if err := decodeAgents(body, &rep); err != nil {
+	if err := decodeFromAgent(body, &rep); err != nil {
 		return nil, err
 	}
-	c, err := s.access.onlyFor(r, rep.Host, "report")
+	c, err := s.access.requireHost(r, rep.Host, "report")
 	if err != nil {
 		return nil, err
 	}
 	if c.isHost(rep.Host) {
 		rep.HostID = mesh.CertID(r.TLS.PeerCertificates[0])
 	}
+
 	if !s.leader.Leading() {
 		return s.relayReport(r, rep)
 	}
 	return s.grants.Report(rep), nil
 }
 
-// postReportChanges takes the changes of a host's report at the leader. They are not relayed: a
-// host that is refused sends a complete report.
+// postReportChanges takes an incremental report of a host at the leader. Other hosts refuse it instead of relaying it,
+// and the sender then sends a complete report.
 func (s *agentsAPI) postReportChanges(r *http.Request, body []byte) (any, error) {
 	var changes api.ReportChanges
-	if err := decodeAgents(body, &changes); err != nil {
+	if err := decodeFromAgent(body, &changes); err != nil {
 		return nil, err
 	}
 	c, err := callerOf(r)
@@ -87,31 +88,33 @@ func (s *agentsAPI) postReportChanges(r *http.Request, body []byte) (any, error)
 // relayReport forwards the report of a host that cannot reach the leader. This host vouches for
 // the sender's certificate, which the leader accepts only from a voter.
 func (s *agentsAPI) relayReport(r *http.Request, rep api.Report) (any, error) {
-	deaf := api.Errorf(api.CodeNoLeader, "report to %s: it does not lead", s.self.Name)
+	errNotLeader := api.Errorf(api.CodeNoLeader, "report to %s: it does not lead", s.self.Name)
 	node := s.raft.Node()
 	if node == nil || hopsOf(r) > 0 {
-		return nil, deaf
+		return nil, errNotLeader
 	}
 	st := node.Status()
 	if !mesh.FreshVoter(st) || st.LeaderAddr == "" || st.LeaderAddr == s.self.Addr() {
-		return nil, deaf
+		return nil, errNotLeader
 	}
+
 	body, err := json.Marshal(rep)
 	if err != nil {
 		return nil, err
 	}
-	req, err := outgoing(r, body, st.LeaderAddr, 1)
+	req, err := newForwardedRequest(r, body, st.LeaderAddr, 1)
 	if err != nil {
 		return nil, err
 	}
 	resp, err := s.links.HTTP.RoundTrip(req)
 	if err != nil {
-		return nil, deaf
+		return nil, errNotLeader
 	}
 	defer resp.Body.Close()
+
 	var ack api.ReportAck
 	if resp.StatusCode >= http.StatusMultipleChoices || json.NewDecoder(io.LimitReader(resp.Body, api.MaxBody)).Decode(&ack) != nil {
-		return nil, deaf
+		return nil, errNotLeader
 	}
 	return api.ReportAck{Relayed: true, EveryMS: ack.EveryMS, GossipStep: ack.GossipStep, MeshTime: ack.MeshTime}, nil
 }
@@ -127,14 +130,16 @@ func (s *agentsAPI) getAssignments(r *http.Request, _ []byte) (any, error) {
 	if !c.isHost(host) {
 		return nil, api.Errorf(api.CodeDenied, "read assignments of host %s: only its own agent may", host)
 	}
+
 	if s.serve != nil {
-		if sl, ok := s.serve(host); ok {
-			return sl, nil
+		if assigned, ok := s.serve(host); ok {
+			return assigned, nil
 		}
 	}
-	if gone, ok := s.access.farewell(r); ok {
+	if gone, ok := s.access.removedHostAssignments(r); ok {
 		return gone, nil
 	}
+
 	after, err := mesh.ParseMark(r.URL.Query())
 	if err != nil {
 		return nil, err
@@ -142,24 +147,26 @@ func (s *agentsAPI) getAssignments(r *http.Request, _ []byte) (any, error) {
 	if r.URL.Query().Get("confirm") == "true" {
 		return s.raft.SettledAssignments(r.Context(), host)
 	}
+
 	node := s.raft.Node()
 	if node == nil || !mesh.FreshVoter(node.Status()) {
 		return nil, api.Errorf(api.CodeNoLeader, "read assignments at %s: it is not in contact with the leader", s.self.Name)
 	}
-	sl, err := s.waits.Await(r.Context(), node, mesh.AssignmentsRead{
+	assigned, err := s.waits.Await(r.Context(), node, mesh.AssignmentsRead{
 		Host: host, HostID: mesh.CertID(r.TLS.PeerCertificates[0]), After: after, Wait: mesh.ParseWait(r.URL.Query()),
 	})
-	// A host that sends its term takes null for its own assignments.
-	if err == nil && sl.Index > 0 && after == (mesh.Mark{Era: sl.Era, Index: sl.Index}) && r.URL.Query().Get("term") == strconv.FormatUint(sl.Term, 10) {
+
+	// A host that sends its term reads null as "nothing has changed".
+	if err == nil && assigned.Index > 0 && after == (mesh.Mark{Era: assigned.Era, Index: assigned.Index}) && r.URL.Query().Get("term") == strconv.FormatUint(assigned.Term, 10) {
 		return (*topology.HostAssignments)(nil), nil
 	}
-	return sl, err
+	return assigned, err
 }
 
-// postVoter starts or ends this host's Raft server on the leader's order.
-func (s *agentsAPI) postVoter(r *http.Request, body []byte) (any, error) {
+// postVoterOrder starts or ends this host's Raft server on the leader's order.
+func (s *agentsAPI) postVoterOrder(r *http.Request, body []byte) (any, error) {
 	var req api.VoterRequest
-	if err := decodeAgents(body, &req); err != nil {
+	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
 	c, err := callerOf(r)
@@ -169,6 +176,7 @@ func (s *agentsAPI) postVoter(r *http.Request, body []byte) (any, error) {
 	if !c.isAgent() {
 		return nil, api.Errorf(api.CodeDenied, "start or end a raft server: only the leader may")
 	}
+
 	if err := mesh.CheckOrder(s.self.Identity, s.raft.ServerID(), req); err != nil {
 		return nil, err
 	}
@@ -184,11 +192,11 @@ func (s *agentsAPI) postVoter(r *http.Request, body []byte) (any, error) {
 	return nil, s.raft.Open()
 }
 
-// postDuplicate answers a host that cannot join because its name is taken. The host that has
-// the name answers for itself; any other forwards the request to it.
-func (s *agentsAPI) postDuplicate(r *http.Request, body []byte) (any, error) {
+// postDuplicateName answers a host that cannot join gossip because its name is taken. The host that has the name answers
+// with its identity; any other host forwards the request to that one.
+func (s *agentsAPI) postDuplicateName(r *http.Request, body []byte) (any, error) {
 	var req api.Duplicate
-	if err := decodeAgents(body, &req); err != nil {
+	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
 	c, err := callerOf(r)
@@ -198,8 +206,9 @@ func (s *agentsAPI) postDuplicate(r *http.Request, body []byte) (any, error) {
 	if !c.isAgent() && !c.isHost(req.Host) {
 		return nil, api.Errorf(api.CodeDenied, "look for a duplicate of host %s: only agents may", clip.Text(req.Host))
 	}
+
 	if req.Host != s.self.Name {
-		return s.relayDuplicate(r, c, req)
+		return s.relayDuplicateName(r, c, req)
 	}
 	if joined, err := s.pool.JoinState(); !joined && err != nil || s.host.GivesWay() {
 		return nil, api.Errorf(api.CodeRejected, "look for a duplicate of host %s: this one is not in the mesh either", s.self.Name)
@@ -210,7 +219,7 @@ func (s *agentsAPI) postDuplicate(r *http.Request, body []byte) (any, error) {
 	return api.Duplicate{Host: s.self.Name, ID: s.self.ID(), Life: s.self.Life, Addr: s.self.Addr()}, nil
 }
 
-func (s *agentsAPI) relayDuplicate(r *http.Request, c caller, req api.Duplicate) (any, error) {
+func (s *agentsAPI) relayDuplicateName(r *http.Request, c caller, req api.Duplicate) (any, error) {
 	h, known := gossip.Find(s.pool.Members(), req.Host)
 	if !c.isHost(req.Host) || !known || h.Status != gossip.StatusAlive || h.Tags[mesh.TagMesh] == "" {
 		return nil, api.Errorf(api.CodeNotFound, "look for a duplicate of host %s: it is not alive", clip.Text(req.Host))
@@ -222,10 +231,10 @@ func (s *agentsAPI) relayDuplicate(r *http.Request, c caller, req api.Duplicate)
 	return a, err
 }
 
-// serveData serves the data of a copy to the host that it moves to. Errors are plain text,
+// serveCopyData serves the data of a copy to the host that it moves to. Errors are plain text,
 // which the other host shows in its report.
-func (s *agentsAPI) serveData(w http.ResponseWriter, r *http.Request) {
-	h, err := s.dataFor(r)
+func (s *agentsAPI) serveCopyData(w http.ResponseWriter, r *http.Request) {
+	h, err := s.copyDataHandler(r)
 	if err != nil {
 		s.log.Debug("hand over data of a copy", "error", err)
 		http.Error(w, err.Error(), http.StatusForbidden)
@@ -234,7 +243,7 @@ func (s *agentsAPI) serveData(w http.ResponseWriter, r *http.Request) {
 	h.ServeHTTP(w, r)
 }
 
-func (s *agentsAPI) dataFor(r *http.Request) (http.Handler, error) {
+func (s *agentsAPI) copyDataHandler(r *http.Request) (http.Handler, error) {
 	c, err := callerOf(r)
 	if err != nil {
 		return nil, err
@@ -253,9 +262,10 @@ func (s *agentsAPI) dataFor(r *http.Request) (http.Handler, error) {
 	return h, err
 }
 
-// serveMirror serves one round of a copy's mirror to its holder. Errors are as in serveData.
+// serveMirror serves one sync round of a copy's data to the host that holds its mirror. Errors are plain text, as in
+// serveCopyData.
 func (s *agentsAPI) serveMirror(w http.ResponseWriter, r *http.Request) {
-	h, err := s.mirrorFor(r)
+	h, err := s.mirrorHandler(r)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
@@ -263,7 +273,7 @@ func (s *agentsAPI) serveMirror(w http.ResponseWriter, r *http.Request) {
 	h.ServeHTTP(w, r)
 }
 
-func (s *agentsAPI) mirrorFor(r *http.Request) (http.Handler, error) {
+func (s *agentsAPI) mirrorHandler(r *http.Request) (http.Handler, error) {
 	c, err := callerOf(r)
 	if err != nil {
 		return nil, err

@@ -6,14 +6,14 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// postLease renews leases for a host. Any agent may forward the request: a forged one can
+// postLeaseRenewal renews leases for a host. Any agent may forward the request: a forged one can
 // only keep a lease from expiring.
-func (s *agentsAPI) postLease(r *http.Request, body []byte) (any, error) {
+func (s *agentsAPI) postLeaseRenewal(r *http.Request, body []byte) (any, error) {
 	var req api.LeaseRequest
-	if err := decodeAgents(body, &req); err != nil {
+	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
 	c, err := callerOf(r)
@@ -35,13 +35,13 @@ func (s *agentsAPI) postLease(r *http.Request, body []byte) (any, error) {
 	return api.LeaseResponse{Leases: good}, nil
 }
 
-// postPermit answers a host's request for a mesh-wide action. Only a voter may forward it.
-func (s *agentsAPI) postPermit(r *http.Request, body []byte) (any, error) {
+// postReflexPermit answers a host's request for permission to take a mesh-wide reflex action. Only a voter may forward it.
+func (s *agentsAPI) postReflexPermit(r *http.Request, body []byte) (any, error) {
 	var req api.PermitRequest
-	if err := decodeAgents(body, &req); err != nil {
+	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
-	if _, err := s.access.onlyFor(r, req.Action.Host, "request a permit"); err != nil {
+	if _, err := s.access.requireHost(r, req.Action.Host, "request a permit"); err != nil {
 		return nil, err
 	}
 	if _, ok := workerOf(r); ok && req.Action.Op != api.ActNote && !strings.HasPrefix(req.Action.Why, "reflex ") { // events name it as the requester
@@ -53,14 +53,14 @@ func (s *agentsAPI) postPermit(r *http.Request, body []byte) (any, error) {
 	return s.grants.Permit(r.Context(), req)
 }
 
-// postLoan lends tokens to an agent of the first release, and settles its loans. Only a voter
-// may forward it: a forged request would free tokens that were spent.
-func (s *agentsAPI) postLoan(r *http.Request, body []byte) (any, error) {
+// postActionBudgetLoan lends budget tokens for reflex actions to an agent of the first release, and settles those it got earlier.
+// Only a voter may forward the request: a forged one would free tokens that were spent.
+func (s *agentsAPI) postActionBudgetLoan(r *http.Request, body []byte) (any, error) {
 	var req api.LoanRequest
-	if err := decodeAgents(body, &req); err != nil {
+	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
-	if _, err := s.access.onlyFor(r, req.Host, "borrow"); err != nil {
+	if _, err := s.access.requireHost(r, req.Host, "borrow"); err != nil {
 		return nil, err
 	}
 	if len(req.Key) > api.MaxLoanKey {
@@ -75,13 +75,14 @@ func (s *agentsAPI) postLoan(r *http.Request, body []byte) (any, error) {
 	return s.grants.Lend(r.Context(), req)
 }
 
-// postAct commits an action for an agent of the first release, which has borrowed its token.
-func (s *agentsAPI) postAct(r *http.Request, body []byte) (any, error) {
+// postReflexAction commits a reflex action for an agent of the first release, which got the budget token from
+// postActionBudgetLoan.
+func (s *agentsAPI) postReflexAction(r *http.Request, body []byte) (any, error) {
 	var req api.ActRequest
-	if err := decodeAgents(body, &req); err != nil {
+	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
-	if _, err := s.access.onlyFor(r, req.Host, "act"); err != nil {
+	if _, err := s.access.requireHost(r, req.Host, "act"); err != nil {
 		return nil, err
 	}
 	return api.ApplyResponse{}, s.grants.Act(r.Context(), req, r.Header.Get(api.HeaderRequest))

@@ -26,8 +26,8 @@ type appsAPI struct {
 	secrets  *secretsAPI
 }
 
-// postApply declares intents. The command carries the Modified index of each compared app and
-// reflex, so it fails if one changes before the commit.
+// postApply declares intents. The command carries the Modified index of each app and reflex that was compared, so it
+// fails if one of them changes before the commit.
 func (s *appsAPI) postApply(r *http.Request, body []byte) (any, error) {
 	var req api.ApplyRequest
 	if err := Decode(body, &req); err != nil {
@@ -37,16 +37,16 @@ func (s *appsAPI) postApply(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkOwner(r, state, "apply", req.Set, topology.KeysOf(req.Intents)...); err != nil {
+	if err := checkNotOwnedByLiveProgram(r, state, "apply", req.Set, topology.KeysOf(req.Intents)...); err != nil {
 		return nil, err
 	}
 	req.Intents = topology.SecretsOf(state).Bind(state.ExplicitDays(req.Intents))
 	return s.declare(r, state, req)
 }
 
-// checkOwner refuses a change of a set or of intents that a live program owns.
-func checkOwner(r *http.Request, state *topology.State, verb, set string, keys ...string) error {
-	if why := state.CheckOwner(verb, set, visible(r, keys, func(key string) string { return key })...); why != nil {
+// checkNotOwnedByLiveProgram refuses a change of a set or of intents that a live program owns.
+func checkNotOwnedByLiveProgram(r *http.Request, state *topology.State, verb, set string, keys ...string) error {
+	if why := state.CheckOwner(verb, set, filterVisible(r, keys, func(key string) string { return key })...); why != nil {
 		return mesh.Rejection(why)
 	}
 	return nil
@@ -56,7 +56,7 @@ func checkOwner(r *http.Request, state *topology.State, verb, set string, keys .
 func commitDelete(r *http.Request, raft *mesh.RaftSlot, key string, cmd topology.Command) (topology.Result, error) {
 	state, err := raft.Settled(r.Context())
 	if err == nil {
-		err = checkOwner(r, state, "delete", "", key)
+		err = checkNotOwnedByLiveProgram(r, state, "delete", "", key)
 	}
 	if err != nil {
 		return topology.Result{}, err
@@ -64,80 +64,72 @@ func commitDelete(r *http.Request, raft *mesh.RaftSlot, key string, cmd topology
 	return commit(r, raft, cmd)
 }
 
-// declare compares a request with a settled state and commits it.
+// declare checks an apply request, compares it with state and commits the changes. state must come from a linearizable read.
 func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyRequest) (any, error) {
-	in, err := api.CheckIntents(req.Intents)
+	admitted, err := s.admit(r, state, req)
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(checkDeclaration(r, state, req, in), checkTaking(state, req), checkMeshBackups(r, state, in.BackupTargets), CheckPublished(state, s.view.pool.Members, in)); err != nil {
-		return nil, err
-	}
-	next := withHostBlocks(state, req, in)
-	if _, err := s.view.checkMounts(r.Context(), state, next, in); err != nil {
-		return nil, err
-	}
-	warnings, err := api.Warnings(in, state.Declared(""))
-	if err != nil {
-		return nil, err
-	}
+
+	in := admitted.in
 	far, err := api.Far(in)
 	if err != nil {
 		return nil, err
 	}
 	put := topology.PutIntents{Intents: in, Set: req.Set, Prune: req.Prune, Expect: map[string]uint64{}, At: time.Now().Unix(), Far: far}
 	put.Keep, put.AwaitData = req.Keep, req.AwaitData
-	if put.Secrets, err = s.secrets.sealed(r, state, req, in); err != nil {
+	if put.Secrets, err = s.secrets.sealValues(r, state, req, in); err != nil {
 		return nil, err
 	} else if put.Secrets != nil {
 		in = put.Bound(state)
 		put.Intents = in
 	}
+
 	if why := topology.CheckDependencies(state, put); why != nil {
 		return nil, mesh.Rejection(why)
 	}
 	changes := append([]intent.Change{}, topology.Changes(state, put)...)
-	if err := checkHostBlocks(r, changes); err != nil {
+
+	obs := s.view.leader.Observations(state)
+	admitted.in = in
+	resp, err := admitted.warnings(r, state, obs)
+	if err != nil {
 		return nil, err
 	}
-	resp := api.ApplyResponse{Revision: state.Revision(), Changes: changes, Versions: map[string]string{}, Warnings: warnings}
-	obs := topology.SupposeSettings(next, s.view.leader.Observations(state))
-	resp.HostWarnings = hostWarnings(r, in, next, obs)
-	resp.BackupWarnings = api.BackupWarnings(in, state, obs)
-	resp.EarlierData = planner.EarlierData(state, obs, in)
+	obs = topology.SupposeSettings(admitted.withBlocks, obs)
+	resp.Revision, resp.Changes, resp.Versions = state.Revision(), changes, map[string]string{}
+	resp.Unguarded = topology.Unguarded(state, changes)
 	resp.Ready = planner.StayReady(state, obs, topology.WhatIf{Put: &put})
-	resp.LinkWarnings = api.LinkWarnings(in, state)
 	resp.WorkerWarnings = topology.WorkerWarnings(state, obs, in, changes)
-	if obs.Settled { // else some labels are not known yet
-		resp.UnknownLabels = api.UnknownLabels(in, obs)
-	}
-	resp.UnknownLabels = append(resp.UnknownLabels, api.UnknownPlaces(in, state)...)
 	for _, app := range in.Apps {
 		resp.Versions[app.Name] = state.VersionOf(app)
 	}
+
 	for _, key := range topology.KeysOf(in) {
 		put.Expect[key] = state.ModifiedOf(key)
 	}
 	put.Differs = topology.DiffersIn(changes)
 	cmd := topology.Command{PutIntents: &put}
+
 	// An unchanged declaration can still change its set, or retry a halted rollout.
 	if _, res := state.Apply(state.Revision()+1, cmd); res.Err == nil && !res.Changed {
 		return resp, nil
 	} else if parted := planner.PartedVolumes(state, in); res.Err == nil && len(parted) > 0 && !req.PartVolumes {
 		return nil, &api.Error{Code: api.CodeRejected, Parted: parted, Message: "apply: " + parted[0].String() + "; to go on anyway, see ganglion plan and say --yes"}
 	}
+
 	res, err := commit(r, s.raft, cmd)
 	if err != nil {
 		return nil, err
 	}
-	resp.Revision, resp.Data = res.Revision, s.view.removedData(state, changes)
-	s.stagedBy(res.Revision, &resp)
-	resp.Dangling = s.danglingSince(state)
+	resp.Revision, resp.Data = res.Revision, s.view.dataOfRemovedApps(state, changes)
+	s.addStagedReflexes(res.Revision, &resp)
+	resp.Dangling = s.newlyBrokenDependencies(state)
 	return resp, nil
 }
 
-// stagedBy adds the reflexes that an apply has staged to resp.
-func (s *appsAPI) stagedBy(index uint64, resp *api.ApplyResponse) {
+// addStagedReflexes adds to resp the reflexes whose staged rollout began with the apply at index.
+func (s *appsAPI) addStagedReflexes(index uint64, resp *api.ApplyResponse) {
 	node := s.raft.Node()
 	if node == nil {
 		return
@@ -150,8 +142,9 @@ func (s *appsAPI) stagedBy(index uint64, resp *api.ApplyResponse) {
 	}
 }
 
-// danglingSince describes the dependencies that have lost their app or port since a state.
-func (s *appsAPI) danglingSince(before *topology.State) (out []string) {
+// newlyBrokenDependencies describes the dependencies between apps that were intact in before, and have now lost their app
+// or port.
+func (s *appsAPI) newlyBrokenDependencies(before *topology.State) (out []string) {
 	node := s.raft.Node()
 	if node == nil {
 		return nil
@@ -175,21 +168,23 @@ func (s *appsAPI) deleteApp(r *http.Request, _ []byte) (any, error) {
 	if node := s.raft.Node(); node != nil {
 		before = node.State()
 	}
+
 	if rightsOf(r).Scoped() {
 		state, err := s.raft.Settled(r.Context())
 		if err == nil {
-			err = permitRemoval(operatorAt(r, state), state, name)
+			err = permitAppRemoval(operatorWithCurrentApps(r, state), state, name)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	data := s.view.removedData(before, gone)
+
+	data := s.view.dataOfRemovedApps(before, gone)
 	res, err := commitDelete(r, s.raft, name, topology.Command{DeleteApp: &topology.DeleteApp{Name: name}})
 	if err != nil {
 		return nil, err
 	}
-	return api.ApplyResponse{Revision: res.Revision, Changes: gone, Data: data, Dangling: s.danglingSince(before)}, nil
+	return api.ApplyResponse{Revision: res.Revision, Changes: gone, Data: data, Dangling: s.newlyBrokenDependencies(before)}, nil
 }
 
 // postAppVerb stops, starts or restarts an app or, with ?copy=N, one copy.
@@ -199,17 +194,20 @@ func (s *appsAPI) postAppVerb(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var cmd topology.Command
 	switch r.PathValue("verb") {
 	case "stop":
 		cmd.SetRunning = &topology.SetRunning{App: app, N: n, Stopped: true}
 	case "start":
 		cmd.SetRunning = &topology.SetRunning{App: app, N: n}
-		if node := s.raft.Node(); node != nil && s.allDone(node.State(), app, n) {
+		if node := s.raft.Node(); node != nil && s.allCopiesDone(node.State(), app, n) {
 			cmd = topology.Command{RestartApp: &topology.RestartApp{App: app, N: n}}
 		}
 	case "restart":
 		cmd.RestartApp = &topology.RestartApp{App: app, N: n}
+	case "dismiss":
+		cmd.Dismiss = &topology.Dismiss{App: app}
 	default:
 		return nil, api.Errorf(api.CodeNotFound, "act on app %s: no such action %q", app, r.PathValue("verb"))
 	}
@@ -217,73 +215,64 @@ func (s *appsAPI) postAppVerb(r *http.Request, _ []byte) (any, error) {
 	return api.ApplyResponse{Revision: res.Revision}, err
 }
 
-// postPlan previews an apply, or the loss or drain of hosts. It uses the state and observations
-// of one instant.
+// postPlan previews an apply, or the loss or drain of hosts. It uses one consistent view of the state and the observations.
 func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	var req api.ApplyRequest
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	in, err := api.CheckIntents(req.Intents)
+	state, obs, err := s.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	state, obs, err := s.view.instant(r.Context())
-	if err != nil {
+	if err := checkNotOwnedByLiveProgram(r, state, "apply", req.Set, topology.KeysOf(req.Intents)...); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(checkPlan(r, state, req, in), CheckPublished(state, s.view.pool.Members, in)); err != nil {
+	admitted, err := s.admit(r, state, req)
+	if err = cmp.Or(err, checkHostsExist(state, slices.Concat(req.Lose, req.Drain))); err != nil {
 		return nil, err
 	}
-	next := withHostBlocks(state, req, in)
-	if waited, err := s.view.checkMounts(r.Context(), state, next, in); err != nil {
-		return nil, err
-	} else if waited {
+	if admitted.waited {
 		obs = s.view.leader.Observations(state)
 	}
+
+	in := admitted.in
 	what, err := req.WhatIf(state.ExplicitDays(in), s.view.voterNames())
 	if err != nil {
 		return nil, err
 	}
 	var uncompared []string
 	if what.Put != nil {
-		if what.Put.Secrets, uncompared, err = s.secrets.planned(r, state, req, in); err != nil {
+		if what.Put.Secrets, uncompared, err = s.secrets.planValues(r, state, req, in); err != nil {
 			return nil, err
 		}
 	}
+
 	preview := planner.Plan(state, obs, what)
 	if preview.Err != nil {
 		return nil, mesh.Rejection(preview.Err)
 	}
-	preview.Data, preview.Left = s.view.removedData(state, preview.Changes), s.view.leftBy(state, preview)
-	obs = topology.SupposeSettings(next, obs)
-	preview.Warnings = slices.Concat(preview.Warnings, hostWarnings(r, in, next, obs), planner.EarlierData(state, obs, in), uncompared, api.UnknownLabels(in, obs), api.UnknownPlaces(in, state), api.BackupWarnings(in, state, obs), api.LinkWarnings(in, state))
+	preview.Data, preview.Left = s.view.dataOfRemovedApps(state, preview.Changes), s.view.dataLeftByPlan(state, preview)
+	warnings, err := admitted.warnings(r, state, obs)
+	preview.Warnings = slices.Concat(preview.Warnings, uncompared, warningLines(warnings), topology.Unguarded(state, preview.Changes))
 	for _, p := range state.Programs() {
 		if len(req.Lose)+len(req.Drain) > 0 && !p.Paused {
 			preview.Warnings = append(preview.Warnings, "this plan leaves out what the live program "+p.Set+" would do; rehearse it with plan --live")
 		}
 	}
-	found, err := api.Warnings(in, state.Declared(""))
-	for _, f := range found {
-		preview.Warnings = append(preview.Warnings, api.WarningText(f))
-	}
 	return visiblePreview(r, preview), err
 }
 
-// checkPlan refuses a plan that the caller may not make, or whose apply a live program forbids.
-func checkPlan(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) error {
-	if err := checkDeclaration(r, state, req, in); err != nil {
-		return err
-	}
-	for _, host := range slices.Concat(req.Lose, req.Drain) {
+func checkHostsExist(state *topology.State, hosts []string) error {
+	for _, host := range hosts {
 		if _, ok := state.Host(host); !ok {
 			return api.Errorf(api.CodeNotFound, "plan: no host %q in mesh %s (ganglion hosts)", host, state.MeshName())
 		}
 	}
-	return cmp.Or(checkOwner(r, state, "apply", req.Set, topology.KeysOf(in)...), checkTaking(state, req))
+	return nil
 }
 
-// postSecretRollout declares the apps as they are, with the current values of some secrets.
+// postSecretRollout declares the apps again, unchanged except for the current values of the named secrets.
 func (s *appsAPI) postSecretRollout(r *http.Request, body []byte) (any, error) {
 	var req api.SecretRolloutRequest
 	if err := Decode(body, &req); err != nil {
@@ -300,7 +289,7 @@ func (s *appsAPI) postSecretRollout(r *http.Request, body []byte) (any, error) {
 	return s.declare(r, state, api.ApplyRequest{Intents: in})
 }
 
-// postScale declares an app as it is, with another count.
+// postScale declares an app again, unchanged except for its count of copies.
 func (s *appsAPI) postScale(r *http.Request, body []byte) (any, error) {
 	var req api.ScaleRequest
 	if err := Decode(body, &req); err != nil {
@@ -310,6 +299,7 @@ func (s *appsAPI) postScale(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	name := r.PathValue("app")
 	app, ok := state.App(name)
 	if !ok {
@@ -318,9 +308,10 @@ func (s *appsAPI) postScale(r *http.Request, body []byte) (any, error) {
 	if kind := app.Spec.Kind(); kind != intent.KindReplicated {
 		return nil, api.Errorf(api.CodeInvalid, "scale app %s: it is declared as %s, which has no count", name, kind)
 	}
-	if err := checkOwner(r, state, "scale", "", name); err != nil {
+	if err := checkNotOwnedByLiveProgram(r, state, "scale", "", name); err != nil {
 		return nil, err
 	}
+
 	spec := app.Spec
 	spec.Count = &req.Count
 	return s.declare(r, state, api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{spec}}})
@@ -343,9 +334,10 @@ func intentsIn(r *http.Request, state *topology.State) (any, error) {
 	if name == "" {
 		return visibleIntents(r, state.Declared(q.Get("set"))), nil
 	}
-	if err := checkCovered(r, "show", name); err != nil {
+	if err := checkCoveredByRights(r, "show", name); err != nil {
 		return nil, err
 	}
+
 	if name == topology.IngressKey {
 		return intent.Intents{Ingress: new(topology.IngressOf(state))}, nil
 	}
@@ -365,6 +357,7 @@ func intentsIn(r *http.Request, state *topology.State) (any, error) {
 			return nil, mesh.Rejection(topology.UnknownNotify("find", own))
 		}
 	}
+
 	app, ok := state.App(name)
 	if !ok {
 		return nil, api.Errorf(api.CodeNotFound, "find app %q: no such app in mesh %s (ganglion status)", name, state.MeshName())

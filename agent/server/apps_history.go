@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// getHistory lists the versions of an app that are remembered, the newest first.
+// getHistory lists the versions in an app's history, the newest first.
 func (s *appsAPI) getHistory(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
@@ -23,14 +23,19 @@ func (s *appsAPI) getHistory(r *http.Request, _ []byte) (any, error) {
 	if !ok {
 		return nil, api.Errorf(api.CodeNotFound, "find app %q: no such app in mesh %s (ganglion status)", name, s.self.MeshName())
 	}
-	return history(app), nil
+	return versionHistory(app), nil
 }
 
-func history(app topology.App) []api.AppVersion {
+func versionHistory(app topology.App) []api.AppVersion {
 	out := make([]api.AppVersion, 0, len(app.History))
 	current := false
 	for _, h := range slices.Backward(app.History) {
-		v := api.AppVersion{Version: h.Version, Index: h.Index, By: h.By, Back: h.Back, Outcome: string(h.Outcome), Why: h.Reason}
+		v := api.AppVersion{Version: h.Version, Index: h.Index, By: h.By, Back: h.Back, Outcome: string(h.Outcome), Why: h.Reason, Pruned: h.Pruned}
+		made := app.Versions[h.Version]
+		v.Digest, v.Secrets = made.Run.Digest, map[string]int{}
+		for name, use := range made.Secrets { // order does not matter
+			v.Secrets[name] = use.Version
+		}
 		if h.Outcome == "" {
 			v.Outcome = "under way"
 		}
@@ -46,8 +51,8 @@ func history(app topology.App) []api.AppVersion {
 	return out
 }
 
-// postRollback takes an app back to an earlier version. It does not undo an automatic rollback
-// unasked, which would remove the good version.
+// postRollback takes an app back to an earlier version. After an automatic rollback it does nothing unless the request
+// names a version, because a second rollback would remove the good version.
 func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	var req api.RollbackRequest
 	if err := Decode(body, &req); err != nil {
@@ -57,6 +62,7 @@ func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	name := r.PathValue("app")
 	before, _ := state.App(name) // an app that is not there is refused below
 	out := api.RollbackResponse{From: before.Version}
@@ -67,19 +73,21 @@ func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 			return out, nil
 		}
 	}
-	made, kept := before.Versions[cmp.Or(req.To, before.Earlier())]
-	if err := cmp.Or(checkSecretsOf(r, state, before, made), checkTiesOf(r, state, before, made)); err != nil && kept {
+
+	target, kept := before.Versions[cmp.Or(req.To, before.Earlier())]
+	if err := cmp.Or(checkRollbackAccess(r, state, before, target), checkRollbackTargetAccess(r, state, before, target)); err != nil && kept {
 		return nil, err
 	}
 	if err := before.CheckRollback(cmp.Or(req.To, before.Earlier())); err != nil && kept {
 		return nil, api.Errorf(api.CodeRejected, "%v", err)
 	}
-	if err := s.packages.checkRollback(r.Context(), before, cmp.Or(req.To, before.Earlier())); err != nil {
+	if err := s.packages.checkRollbackPackages(r.Context(), before, cmp.Or(req.To, before.Earlier())); err != nil {
 		return nil, err
 	}
-	if parted := planner.PartedBy(before, before.Spec.WithVolumesOf(made)); kept && len(parted) > 0 && !req.PartVolumes {
+	if parted := planner.PartedBy(before, before.Spec.WithVolumesOf(target)); kept && len(parted) > 0 && !req.PartVolumes {
 		return nil, &api.Error{Code: api.CodeRejected, Parted: parted, Message: "roll back: " + parted[0].Loss() + "; the files stay on their hosts; to go on anyway, say --yes"}
 	}
+
 	cmd := topology.Rollback{App: name, To: req.To, At: time.Now().Unix()}
 	if rightsOf(r).Scoped() { // another version may be the earlier one by the commit
 		cmd.To = cmp.Or(req.To, before.Earlier())
@@ -88,6 +96,7 @@ func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	out.Revision = res.Revision
 	if node := s.raft.Node(); node != nil {
 		if app, ok := node.State().App(name); ok {

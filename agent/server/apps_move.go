@@ -21,7 +21,8 @@ func (s *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	state, obs, err := s.view.instant(r.Context())
+
+	state, obs, err := s.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -38,6 +39,8 @@ func (s *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 	if why := planner.MoveTo(state, obs, key, req.Host); why != "" {
 		return nil, api.Errorf(api.CodeRejected, "move %s: host %s is ruled out: %s", key, req.Host, why)
 	}
+
+	// The copy's data must be reachable, unless the request gives it up.
 	from, _ := state.Placement(key)
 	a, _ := state.App(app)
 	hasData := a.KeepsData()
@@ -47,27 +50,29 @@ func (s *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 		}
 	}
 	if hasData && !req.Empty && from.Host != "" && from.Host != req.Host && !obs.Hosts[from.Host].Alive {
-		remedies := planner.RemediesFor(state, obs, mirroredMember(state, key), req.Host)
+		remedies := planner.RemediesFor(state, obs, groupCopyWithMirror(state, key), req.Host)
 		return nil, api.Errorf(api.CodeRejected, "move %s: host %s has its data and is off; start that host%s", key, from.Host, remedies)
 	}
 	if h, ok := a.Home(key.N); ok && state.Stranded(h) && !req.Empty && !req.Restore {
 		return nil, api.Errorf(api.CodeRejected, "move %s: its data is on host %s, which is not in the mesh%s", key, h.Host, planner.RemediesFor(state, obs, key, req.Host))
 	}
-	left := slices.DeleteFunc(s.view.undeclared(state, app), func(d topology.AppData) bool { return d.Host != from.Host || d.Host == req.Host })
+
+	left := slices.DeleteFunc(s.view.dataOutsideVolumes(state, app), func(d topology.AppData) bool { return d.Host != from.Host || d.Host == req.Host })
 	res, err := commit(r, s.raft, topology.Command{MoveCopy: &topology.MoveCopy{App: app, N: key.N, Host: req.Host, Empty: req.Empty, Restore: req.Restore}})
-	return api.MoveResponse{Revision: res.Revision, Copy: key.String(), From: from.Host, To: req.Host, Left: left, Group: membersOf(state, app)}, err
+	return api.MoveResponse{Revision: res.Revision, Copy: key.String(), From: from.Host, To: req.Host, Left: left, Group: appGroupMembers(state, app), Warning: planner.Crowding(state, obs, key, req.Host)}, err
 }
 
-// membersOf returns the apps in the group of an app, or nil.
-func membersOf(state *topology.State, app string) []string {
+// appGroupMembers returns the apps in the group of an app, or nil.
+func appGroupMembers(state *topology.State, app string) []string {
 	if g := state.Group(app); g != nil {
 		return g.Apps
 	}
 	return nil
 }
 
-// mirroredMember returns a copy, or else the first one of its group that has a mirror.
-func mirroredMember(state *topology.State, key topology.CopyKey) topology.CopyKey {
+// groupCopyWithMirror returns key if that copy has a mirror. Otherwise it returns the first copy of its group that has one,
+// or key if there is none.
+func groupCopyWithMirror(state *topology.State, key topology.CopyKey) topology.CopyKey {
 	g := state.Group(key.App)
 	if g == nil {
 		return key
@@ -88,6 +93,7 @@ func copyToMove(state *topology.State, app string, n *int) (topology.CopyKey, er
 	if n != nil {
 		return topology.CopyKey{App: app, N: *n}, nil
 	}
+
 	if state.Group(app) != nil { // all its copies move
 		for _, p := range state.PlacementsOf(app) {
 			if !p.Surge {
@@ -96,6 +102,7 @@ func copyToMove(state *topology.State, app string, n *int) (topology.CopyKey, er
 		}
 		return topology.CopyKey{App: app}, nil
 	}
+
 	if a.Spec.PerHost && !slices.ContainsFunc(a.Homes, state.Stranded) {
 		return topology.CopyKey{}, api.Errorf(api.CodeInvalid, "move app %s: it has a copy on every host (per_host)", app)
 	}
@@ -112,6 +119,7 @@ func copyToMove(state *topology.State, app string, n *int) (topology.CopyKey, er
 			}
 		}
 	}
+
 	var names []string
 	for n := range numbers {
 		names = append(names, topology.CopyKey{App: app, N: n}.String())

@@ -14,8 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // postBackup asks for a backup of each copy of an app, or of one.
@@ -26,6 +26,34 @@ func (s *appsAPI) postBackup(r *http.Request, _ []byte) (any, error) {
 	}
 	res, err := commit(r, s.raft, topology.Command{Backup: &topology.RequestBackup{App: r.PathValue("app"), N: n}})
 	return api.BackupResponse{Revision: res.Revision}, err
+}
+
+// postVerifyBackup starts a test restore of the last backup of each copy of an app, or of one copy.
+func (s *appsAPI) postVerifyBackup(r *http.Request, _ []byte) (any, error) {
+	n, err := copyNumber(r)
+	if err != nil {
+		return nil, err
+	}
+	state, obs, err := s.view.observedState(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	name := r.PathValue("app")
+	proofs, err := planner.ProofsOf(state, obs, name, n)
+	if err != nil {
+		return nil, api.Errorf(api.CodeRejected, "verify %s: %v", clip.Text(name), err)
+	}
+
+	r.Header.Del(api.HeaderRequest) // an idempotency key covers only one command; a repeated request starts the tests anew
+	resp := api.VerifyResponse{Revisions: map[string]uint64{}}
+	for _, o := range proofs {
+		res, err := commit(r, s.raft, topology.Command{BeginOneOff: &o})
+		if err != nil {
+			return nil, err
+		}
+		resp.Revisions[topology.CopyKey{App: o.App, N: o.N}.String()] = res.Revision
+	}
+	return resp, nil
 }
 
 // postRecover starts a copy from a mirror, a backup or kept data.
@@ -42,13 +70,20 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// Find the copy to recover.
 	name := r.PathValue("app")
 	if err := checkGroupCovered(r, state, "recover", name); err != nil {
 		return nil, err
 	}
 	if state.Group(name) != nil && req.Backup == nil && req.Kept == "" { // any member stands for the group
-		mirrored := mirroredMember(state, topology.CopyKey{App: name, N: *cmp.Or(n, new(0))})
+		mirrored := groupCopyWithMirror(state, topology.CopyKey{App: name, N: *cmp.Or(n, new(0))})
 		name, n = mirrored.App, &mirrored.N
+	}
+	into, _ := state.App(name)
+	oneDump := into.Spec.DumpPort() != "" && req.Backup != nil
+	if oneDump {
+		n = cmp.Or(n, new(0))
 	}
 	key, err := copyToRecover(state, name, n)
 	if err != nil {
@@ -57,12 +92,19 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	if _, ok := state.Host(req.Host); !ok && req.Host != "" {
 		return nil, api.Errorf(api.CodeNotFound, "recover %s: no host %q in mesh %s (ganglion hosts)", key, req.Host, state.MeshName())
 	}
+
+	// Find the source of its data.
 	resp, move := api.RecoverResponse{Copy: key.String()}, topology.MoveCopy{App: key.App, N: key.N, Host: req.Host}
-	if move.Source, err = s.findSource(r, state, key, req, &resp); err != nil {
+	if move.Source, err = s.findRestoreSource(r, state, key, req, &resp); err != nil {
 		return nil, err
 	}
-	s.awaitNewsOfHome(r.Context(), state, key)
-	state, obs, err := s.view.instant(r.Context()) // seconds may have passed
+	if oneDump && move.Source.Dump != "" {
+		return s.loadDumpIntoPeers(r, name, req, resp)
+	}
+
+	// Choose the host, from fresh observations.
+	s.awaitDataHostStatus(r.Context(), state, key)
+	state, obs, err := s.view.observedState(r.Context()) // seconds may have passed
 	if err != nil {
 		return nil, err
 	}
@@ -75,14 +117,27 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	if (req.Kept != "" || move.Source.Dump != "") && obs.Hosts[move.Host].LevelsBehind > topology.Level-topology.LineageLevel {
 		return nil, api.Errorf(api.CodeRejected, "recover %s: the agent of host %s is of an earlier release; upgrade it, or name another host with --host", key, move.Host)
 	}
+
+	// Describe the recovery, with its warnings.
 	app, _ := state.App(key.App)
 	home, _ := app.Home(key.N)
+	move.Source.Interrupts = move.Source.Dump != "" && home.Replaced != "" && obs.Hosts[home.Host].Copies[key].Loading
 	resp.From, resp.To, resp.Holder, resp.Taken = home.Host, move.Host, move.Source.Holder.Host, time.UnixMilli(move.Source.Taken).UTC()
-	resp.Group, resp.Waits = membersOf(state, key.App), planner.RecoveryWaits(state, obs, move)
+	resp.Group, resp.Waits = appGroupMembers(state, key.App), planner.RecoveryWaits(state, obs, move)
 	resp.Warnings = append(planner.RecoveryWarnings(state, obs, move), resp.Doubt.Warnings()...)
-	if resp.Backup != nil {
-		resp.Warnings = append(resp.Warnings, passwordWarning(state, *resp.Backup, app.Spec)...)
+	if move.Source.Holder.ID != 0 && !req.WithProject {
+		resp.Warnings = append(resp.Warnings, planner.ProjectWarnings(state, obs, move)...)
 	}
+	if !req.WithPeers {
+		resp.Warnings = append(resp.Warnings, planner.PeerWarnings(state, obs, key, move.Source)...)
+	}
+	if k := resp.Kept; k != nil && k.Copy == key && k.Relation == topology.RelationUnrelated {
+		resp.Warnings = append(resp.Warnings, fmt.Sprintf("the kept data %s is unrelated to the present data of %s, and may be that of a deleted app", k.ID, key))
+	}
+	if resp.Backup != nil {
+		resp.Warnings = slices.Concat(resp.Warnings, passwordWarning(state, *resp.Backup, app.Spec), backupContentWarnings(*resp.Backup, app.Spec))
+	}
+
 	if req.DryRun {
 		return resp, nil
 	}
@@ -91,8 +146,34 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	return resp, err
 }
 
-// passwordWarning warns of a restore into an app with other secrets or variables. A database
-// takes its password from those only at its first start.
+// loadDumpIntoPeers restores a dump into an app whose copies replicate among themselves (peers). The selected copy loads the
+// dump that resp names.
+func (s *appsAPI) loadDumpIntoPeers(r *http.Request, app string, req api.RecoverRequest, resp api.RecoverResponse) (any, error) {
+	state, obs, err := s.view.observedState(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	load, err := planner.LoadOf(state, obs, app, req.Host, topology.Load{Target: resp.Backup.Target, Snapshot: resp.Backup.ID})
+	if err != nil {
+		return nil, api.Errorf(api.CodeRejected, "restore %s: %v", app, err)
+	}
+	resp.Copy = topology.CopyKey{App: app, N: load.N}.String()
+	if cmp.Or(req.Host, load.Host) != load.Host {
+		return nil, api.Errorf(api.CodeInvalid, "restore %s: the selected copy %s on host %s loads the dump; leave --host out", app, resp.Copy, load.Host)
+	}
+
+	resp.Live, resp.From, resp.To, resp.Taken = true, load.Host, load.Host, resp.Backup.Taken
+	resp.Warnings = append(resp.Doubt.Warnings(), backupContentWarnings(*resp.Backup, intent.App{})...)
+	if req.DryRun {
+		return resp, nil
+	}
+	res, err := commit(r, s.raft, topology.Command{BeginOneOff: &load})
+	resp.Revision = res.Revision
+	return resp, err
+}
+
+// passwordWarning warns if a backup is restored into an app whose secrets or variables differ from the saved app's. A
+// database takes its password from those only at its first start.
 func passwordWarning(state *topology.State, b api.Backup, into intent.App) []string {
 	name, _, _ := strings.Cut(b.Copy, "/")
 	from, _ := state.App(name)
@@ -102,9 +183,27 @@ func passwordWarning(state *topology.State, b api.Backup, into intent.App) []str
 	return []string{fmt.Sprintf("the data keeps the users and passwords of %s; if %s has others, change them in the data after the restore", clip.Text(name), into.Name)}
 }
 
-// findSource returns the backup or the kept data that a request names, and adds it to resp. It returns
-// no source for a mirror.
-func (s *appsAPI) findSource(r *http.Request, state *topology.State, key topology.CopyKey, req api.RecoverRequest, resp *api.RecoverResponse) (topology.Source, error) {
+// backupContentWarnings warns if a backup comes from another mesh, is a dump, or has directories for which the app has no
+// volume.
+func backupContentWarnings(b api.Backup, into intent.App) (warnings []string) {
+	if b.Foreign {
+		warnings = append(warnings, "backup "+b.ID+" is of another mesh with the same name")
+	}
+	if b.Dump && len(into.Volumes) > 0 { // a load into a running cluster names no volumes
+		warnings = append(warnings, "backup "+b.ID+" is a dump, and is loaded into empty volumes; files beside the database stay with the former data")
+	}
+	saved := strings.Fields(string(b.Volumes))
+	for _, dir := range saved {
+		if len(saved) > 1 && !slices.Contains(into.VolumeDirs(), dir) {
+			warnings = append(warnings, fmt.Sprintf("backup %s has the directory %s, and %s has no such volume, so it will not see those files", b.ID, clip.Text(dir), into.Name))
+		}
+	}
+	return warnings
+}
+
+// findRestoreSource returns the backup or the kept data from which a request wants to restore, and adds it to resp. It returns
+// the zero Source if the request names neither, which means a mirror.
+func (s *appsAPI) findRestoreSource(r *http.Request, state *topology.State, key topology.CopyKey, req api.RecoverRequest, resp *api.RecoverResponse) (topology.Source, error) {
 	switch {
 	case req.Backup != nil && req.Kept != "":
 		return topology.Source{}, api.Errorf(api.CodeInvalid, "recover %s: name a backup or kept data, not both", key)
@@ -117,21 +216,22 @@ func (s *appsAPI) findSource(r *http.Request, state *topology.State, key topolog
 		resp.Backup, resp.Doubt = &b, doubt
 		from := topology.Source{Target: b.Target, Snapshot: b.ID, UID: b.UID, GID: b.GID, Taken: b.Taken.UnixMilli(), Lineage: b.Lineage, Bytes: b.OnDisk}
 		if b.Dump {
-			from.Dump, err = dumpReader(state, key, b)
+			from.Dump, err = appThatLoadsDump(state, key, b)
 		}
 		return from, err
 	case req.Kept == "":
 		return topology.Source{}, nil
-	case rightsOf(r).Scoped() || rightsOf(r).Confined: // an app of that name may have been somebody else's
-		return topology.Source{}, outOfScope(r, "restore kept data")
+	case rightsOf(r).Scoped() || rightsOf(r).Confined: // an earlier app of that name may have belonged to another operator
+		return topology.Source{}, outOfScopeError(r, "restore kept data")
 	}
-	k, err := s.view.findKept(r.Context(), "restore", req.Kept)
+	k, err := s.view.findKeptData(r.Context(), "restore", req.Kept)
 	resp.Kept = &k
 	return topology.Source{Holder: topology.Holder{Host: k.Host}, Kept: k.ID, Taken: k.Written.UnixMilli(), Lineage: k.Lineage}, err
 }
 
-// dumpReader returns the app whose command reads a dump into a copy: its own, or else that of the backup.
-func dumpReader(state *topology.State, key topology.CopyKey, b api.Backup) (string, error) {
+// appThatLoadsDump returns the app whose declared command loads a dump into a copy: the copy's own app, or else the app that
+// the backup was taken of.
+func appThatLoadsDump(state *topology.State, key topology.CopyKey, b api.Backup) (string, error) {
 	into, _ := state.App(key.App)
 	if why := into.Spec.WhyNoDump(); why != "" {
 		return "", api.Errorf(api.CodeRejected, "restore %s: backup %s is a dump, and %s; restore it into another app with --as", key, b.ID, why)
@@ -146,32 +246,32 @@ func dumpReader(state *topology.State, key topology.CopyKey, b api.Backup) (stri
 	return "", api.Errorf(api.CodeRejected, "restore %s: backup %s is a dump, and the app has no command that reads it; declare backup.dump, or take another backup with --id", key, b.ID)
 }
 
-// homePatience is how long gossip may take to notice that the home of a copy has died.
-const homePatience = 15 * time.Second
+// homeFailureTimeout is how long gossip may take to notice the death of a copy's home, the host that has its data.
+const homeFailureTimeout = 15 * time.Second
 
-// awaitNewsOfHome waits until the home of a copy reports again, or gossip calls it failed. A host
-// that has just died would otherwise be said to answer.
-func (s *appsAPI) awaitNewsOfHome(ctx context.Context, state *topology.State, key topology.CopyKey) {
-	ctx, cancel := context.WithTimeout(ctx, homePatience)
+// awaitDataHostStatus waits until the host that has a copy's data reports again, or gossip marks it as failed. A host that
+// has just died would otherwise still count as alive.
+func (s *appsAPI) awaitDataHostStatus(ctx context.Context, state *topology.State, key topology.CopyKey) {
+	ctx, cancel := context.WithTimeout(ctx, homeFailureTimeout)
 	defer cancel()
 	app, _ := state.App(key.App)
 	home, _ := app.Home(key.N)
 	const tick = 250 * time.Millisecond // also the time for a last report that is on its way
-	for after := time.Now().Add(tick); s.view.leader.Observations(state).Hosts[home.Host].Alive && pause.For(ctx, tick); {
+	for after := time.Now().Add(tick); s.view.leader.Observations(state).Hosts[home.Host].Alive && sleep.For(ctx, tick); {
 		if s.view.reports.Of(home.Host, time.Now()).Age < time.Since(after) {
 			return
 		}
 	}
 }
 
-// checkRestoreHost refuses to restore a backup on a worker, unless a caller with rights for the whole
-// mesh has named it. The host gets the credentials of the target, which open all backups there.
+// checkRestoreHost refuses to restore a backup on a worker, unless a caller with rights for the whole mesh has named
+// that worker. The worker would get the target's credentials, which open all backups in the target.
 func checkRestoreHost(r *http.Request, state *topology.State, move topology.MoveCopy, named string) error {
 	switch to, _ := state.Host(move.Host); {
 	case !to.Worker || move.Source.Target == "":
 		return nil
 	case rightsOf(r).Scoped():
-		return outOfScope(r, "restore a backup on the worker "+to.Name)
+		return outOfScopeError(r, "restore a backup on the worker "+to.Name)
 	case named == "":
 		return api.Errorf(api.CodeRejected, "restore %s: host %s is a worker, and would get the credentials of backup target %s, which open all its backups; name another host with --host, or this one if you trust it",
 			topology.CopyKey{App: move.App, N: move.N}, to.Name, move.Source.Target)
@@ -197,34 +297,41 @@ func copyToRecover(state *topology.State, app string, n *int) (topology.CopyKey,
 	return topology.CopyKey{App: app, N: a.Homes[0].N}, nil
 }
 
-// findBackups reads the targets for the series from whose last backup a copy is to start.
+// findBackups lists the backups in the targets that match want, and returns one series of them. The last backup of the
+// series is the one to restore.
 func (s *appsAPI) findBackups(r *http.Request, state *topology.State, key topology.CopyKey, want api.BackupChoice) (_ []api.Backup, none api.BackupDoubt, _ error) {
 	want.Of = cmp.Or(want.Of, key.String())
 	name, _, _ := strings.Cut(want.Of, "/")
-	if err := checkCovered(r, "restore a backup of", name); err != nil {
+	if err := checkCoveredByRights(r, "restore a backup of", name); err != nil {
 		return nil, none, err
 	}
+
 	app, _ := state.App(name)
 	declared, _ := app.Spec.Backup()
 	if rightsOf(r).Scoped() && (want.Mesh != "" || declared.To == "" || cmp.Or(want.Target, declared.To) != declared.To) {
-		return nil, none, outOfScope(r, "restore from another mesh, or from a target that the app does not declare")
+		return nil, none, outOfScopeError(r, "restore from another mesh, or from a target that the app does not declare")
 	}
 	if into, _ := state.App(key.App); rightsOf(r).Confined && topology.MixesKinds(app.Spec, into.Spec) {
-		return nil, none, outOfScope(r, "restore files between an image and a program of the hosts")
+		return nil, none, outOfScopeError(r, "restore files between an image and a program of the hosts")
 	}
+
 	list, err := s.backups.List(r.Context(), state, api.BackupQuery{Target: cmp.Or(want.Target, declared.To), Of: want.Of, Mesh: want.Mesh})
 	if err != nil {
 		return nil, none, err
 	}
 	for _, t := range list.Targets {
 		if t.Error != "" { // it may have a newer backup
-			return nil, none, api.Errorf(api.CodeRejected, "restore %s: backup target %s: %s", key, t.Name, targetError(r, t.Error))
+			return nil, none, api.Errorf(api.CodeRejected, "restore %s: backup target %s: %s", key, t.Name, backupTargetErrorText(r, t.Error))
 		}
+	}
+
+	if rightsOf(r).Scoped() {
+		list.Backups = slices.DeleteFunc(list.Backups, func(b api.Backup) bool { return b.Foreign })
 	}
 	return chooseBackups(state, list.Backups, key, want)
 }
 
-// chooseBackups returns the backups of a list that match, of one series.
+// chooseBackups returns the backups in list that match want and belong to one series.
 func chooseBackups(state *topology.State, list []api.Backup, key topology.CopyKey, want api.BackupChoice) (_ []api.Backup, none api.BackupDoubt, _ error) {
 	of := clip.Text(want.Of)
 	if want.ID != "" {
@@ -236,11 +343,12 @@ func chooseBackups(state *topology.State, list []api.Backup, key topology.CopyKe
 	case slices.ContainsFunc(list, func(b api.Backup) bool { return b.Copy != list[0].Copy }):
 		return nil, none, api.Errorf(api.CodeInvalid, "restore %s: several copies of %s have backups; name one, as in %s", key, of, clip.Text(list[0].Copy))
 	}
+
 	var saved topology.CopyKey
 	_ = saved.UnmarshalText([]byte(list[0].Copy)) // any other subject has no home
 	app, _ := state.App(saved.App)
 	home, _ := app.Home(saved.N)
-	if series, doubt := api.ChooseSeries(list, home.Lineage, want.At); len(series) > 0 {
+	if series, doubt := api.ChooseSeries(list, cmp.Or(state.DumpSeries(app), home.Lineage), want.At); len(series) > 0 {
 		return series, doubt, nil
 	}
 	return nil, none, api.Errorf(api.CodeNotFound, "restore %s: the oldest backup of %s is of %s (ganglion backup list %[2]s)", key, of, list[0].Taken.UTC().Format(time.RFC3339))

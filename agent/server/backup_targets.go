@@ -11,64 +11,81 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// targetsAPI serves the backup targets, at the leader.
-type targetsAPI struct {
+// backupTargetsAPI serves the backup targets, at the leader.
+type backupTargetsAPI struct {
 	raft   *mesh.RaftSlot
 	keeper *backups.Keeper
 }
 
-// getBackups lists backups. An operator of named apps sees those of the apps in this mesh.
-func (s *targetsAPI) getBackups(r *http.Request, _ []byte) (any, error) {
+// getBackups lists backups. An operator whose token is limited to some apps sees only their backups, and only of this mesh.
+func (s *backupTargetsAPI) getBackups(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
 	}
+
 	query := r.URL.Query()
 	q := api.BackupQuery{Target: query.Get("target"), Of: query.Get("of"), Mesh: query.Get("mesh")}
 	if app, _, _ := strings.Cut(q.Of, "/"); q.Of != "" {
-		if err := checkCovered(r, "list the backups of", app); err != nil {
+		if err := checkCoveredByRights(r, "list the backups of", app); err != nil {
 			return nil, err
 		}
 	}
 	scoped := rightsOf(r).Scoped()
 	if scoped && q.Mesh != "" {
-		return nil, outOfScope(r, "list the backups of another mesh")
+		return nil, outOfScopeError(r, "list the backups of another mesh")
 	}
+
 	list, err := s.keeper.List(r.Context(), state, q)
 	if err != nil {
 		return nil, err
 	}
-	list.Backups = visible(r, list.Backups, func(b api.Backup) string { return b.Copy })
+	list.Backups = filterVisible(r, list.Backups, func(b api.Backup) string { return b.Copy })
 	for i, t := range list.Targets {
 		if scoped {
-			list.Targets[i] = api.BackupTarget{Name: t.Name, Error: targetError(r, t.Error)}
+			list.Targets[i] = api.BackupTarget{Name: t.Name, Error: backupTargetErrorText(r, t.Error)}
 		}
 	}
 	return list, nil
 }
 
-// targetError hides restic's words, which name the repository, from an operator of named apps.
-func targetError(r *http.Request, why string) string {
+// backupTargetErrorText returns restic's error text, or a generic one for an operator who is limited to some apps: the text names
+// the repository.
+func backupTargetErrorText(r *http.Request, why string) string {
 	if why != "" && rightsOf(r).Scoped() {
 		return "it cannot be read; an operator of the whole mesh can see why"
 	}
 	return why
 }
 
-// postCheck begins a check of a target.
-func (s *targetsAPI) postCheck(r *http.Request, _ []byte) (any, error) {
+// postIntegrityCheck starts an integrity check of a backup target.
+func (s *backupTargetsAPI) postIntegrityCheck(r *http.Request, body []byte) (any, error) {
+	var req api.CheckRequest
+	if len(body) > 0 {
+		if err := Decode(body, &req); err != nil {
+			return nil, err
+		}
+	}
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
 	}
+	if req.ReadAll {
+		return s.keeper.CheckAll(state, r.PathValue("name"))
+	}
 	return s.keeper.Check(state, r.PathValue("name"))
 }
 
-// postMesh begins a backup of the mesh to a target.
-func (s *targetsAPI) postMesh(r *http.Request, _ []byte) (any, error) {
+// getIntegrityCheck returns the report of the last check of a target.
+func (s *backupTargetsAPI) getIntegrityCheck(r *http.Request, _ []byte) (any, error) {
+	return s.keeper.Checked(r.PathValue("name")), nil
+}
+
+// postMeshBackup begins a backup of the mesh to a target.
+func (s *backupTargetsAPI) postMeshBackup(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
@@ -76,8 +93,8 @@ func (s *targetsAPI) postMesh(r *http.Request, _ []byte) (any, error) {
 	return s.keeper.SaveMesh(state, r.PathValue("name"))
 }
 
-// postInit has a target accept the repository at its location, or initialise one.
-func (s *targetsAPI) postInit(r *http.Request, _ []byte) (any, error) {
+// postInitRepository makes a backup target adopt the repository at its location, or initialise a new one.
+func (s *backupTargetsAPI) postInitRepository(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
@@ -85,8 +102,9 @@ func (s *targetsAPI) postInit(r *http.Request, _ []byte) (any, error) {
 	return s.keeper.Init(state, r.PathValue("name"))
 }
 
-// checkMeshBackups refuses the holder of a token a new or changed target that takes the keys of the mesh.
-func checkMeshBackups(r *http.Request, state *topology.State, targets []intent.BackupTarget) error {
+// checkMeshBackupAccess refuses a caller with a token who adds or changes a backup target that has a mesh block. Such a
+// target receives the keys of the mesh.
+func checkMeshBackupAccess(r *http.Request, state *topology.State, targets []intent.BackupTarget) error {
 	if _, ok := operatorOf(r); !ok {
 		return nil
 	}
@@ -102,12 +120,16 @@ func checkMeshBackups(r *http.Request, state *topology.State, targets []intent.B
 }
 
 // deleteTarget removes a target. Its repository stays as it is.
-func (s *targetsAPI) deleteTarget(r *http.Request, _ []byte) (any, error) {
+func (s *backupTargetsAPI) deleteTarget(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
+	before, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
 	res, err := commit(r, s.raft, topology.Command{DeleteTarget: &topology.DeleteTarget{Name: name}})
 	if err != nil {
 		return nil, err
 	}
 	gone := intent.Change{Op: intent.OpRemove, Kind: intent.ChangeBackupTarget, Name: name}
-	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}}, nil
+	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}, Unguarded: topology.Unguarded(before, []intent.Change{gone})}, nil
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// certificatesAPI serves the root of the mesh's authority, and requests for new certificates.
+// certificatesAPI serves the root certificate of the mesh's CA for routes, and requests to renew certificates.
 type certificatesAPI struct {
 	raft *mesh.RaftSlot
 }
@@ -24,11 +24,11 @@ func (s *certificatesAPI) getCA(r *http.Request, _ []byte) (any, error) {
 	_, authority := topology.CertificateKeys(state)
 	block, _ := pem.Decode([]byte(authority.Public))
 	if block == nil {
-		return nil, api.Errorf(api.CodeRejected, `read the root of the mesh's authority: there is none yet; it comes with the first route that has tls = "mesh"`)
+		return nil, api.Errorf(api.CodeRejected, `read the root of the mesh's CA: there is none yet; it comes with the first route that has tls = "mesh"`)
 	}
 	root, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("read the root of the mesh's authority: %w", err)
+		return nil, fmt.Errorf("read the root of the mesh's CA: %w", err)
 	}
 	return api.CA{Root: authority.Public, Zones: root.PermittedDNSDomains}, nil
 }

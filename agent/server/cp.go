@@ -16,19 +16,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// filesAPI copies files into and out of the volumes of copies.
-type filesAPI struct {
+// volumeFilesAPI copies files into and out of the volumes of copies.
+type volumeFilesAPI struct {
 	*outputAPI
 	data *data.Keeper
 }
 
-// postCp forwards both streams to the host of the copy.
-func (s *filesAPI) postCp(w http.ResponseWriter, r *http.Request) {
+// postCp forwards the streaming request of ganglion cp, and its response, to the host of the copy.
+func (s *volumeFilesAPI) postCp(w http.ResponseWriter, r *http.Request) {
 	s.relay(w, r, "reach the files of", "/v1/local/cp/", onlyCopy)
 }
 
-// onlyCopy returns the one copy of the list if it has a host, or why there is none. Each copy has
-// files of its own, so the first of several is no answer.
+// onlyCopy returns the single copy in the list if it has a host, or else the reason. It refuses a list of several
+// copies, because each has its own files.
 func onlyCopy(copies []topology.CopyStatus) (c topology.CopyStatus, why string) {
 	switch {
 	case len(copies) == 0:
@@ -42,9 +42,9 @@ func onlyCopy(copies []topology.CopyStatus) (c topology.CopyStatus, why string) 
 }
 
 // postLocalCp copies files into or out of a copy of this host; see api.CpStart.
-func (s *filesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
-	duplex(w, r)
-	defer endInputWith(r.Context(), w)()
+func (s *volumeFilesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
+	enableDuplex(w, r)
+	defer abortBodyReadsOnCancel(r.Context(), w)()
 	id, err := workload.ParseCopyID(r.PathValue("app") + "/" + r.PathValue("n"))
 	if err != nil {
 		api.WriteError(w, api.Invalid(err))
@@ -56,14 +56,17 @@ func (s *filesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 		api.WriteError(w, api.Errorf(api.CodeInvalid, "copy files of %s: the request names no path", id))
 		return
 	}
-	told := events.AppFilesCopied{Path: commandText([]string{cmp.Or(start.Fill, start.Path)}), Direction: "out of", By: requester(r)}
+
+	event := events.AppFilesCopied{Path: commandText([]string{cmp.Or(start.Fill, start.Path)}), Direction: "out of", By: requesterOf(r)}
 	if start.Into {
-		told.Direction = "into"
+		event.Direction = "into"
 	}
-	s.emit(events.New(events.AppSubject(id.App, r.PathValue("n")), told))
+	s.emit(events.New(events.AppSubject(id.App, r.PathValue("n")), event))
+
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.WriteHeader(http.StatusOK)
 	_ = http.NewResponseController(w).Flush() // seen at the next write
+
 	end := api.CpEnd{Owners: start.Owners}
 	if start.Into && start.Fill != "" {
 		err = s.data.FillVolume(r.Context(), id, start.Fill, &api.CpReader{R: r.Body})
@@ -73,27 +76,28 @@ func (s *filesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 	} else if start.Into {
 		err = s.data.WriteFiles(r.Context(), id, start.Path, &api.CpReader{R: r.Body})
 	} else {
-		out := bufio.NewWriterSize(api.FrameWriter{W: whileActive{r.Context(), w}, Kind: api.FrameStdout}, 128<<10)
+		out := bufio.NewWriterSize(api.FrameWriter{W: contextWriter{r.Context(), w}, Kind: api.FrameStdout}, 128<<10)
 		if end.Skipped, err = s.data.ReadFiles(r.Context(), id, start.Path, out); err == nil {
 			err = out.Flush()
 		}
 	}
+
 	if err != nil {
 		end.Error = err.Error()
 	}
-	_ = api.WriteJSONFrame(flushing{w}, api.FrameEnd, end) // the client has gone
+	_ = api.WriteJSONFrame(flushingWriter{w}, api.FrameEnd, end) // the client has gone
 	if start.Into {
 		_, _ = io.Copy(io.Discard, r.Body) // a client whose write fails may drop the answer unread
 	}
 }
 
-// whileActive is a writer that fails after ctx has ended, as it does with the caller's token.
-type whileActive struct {
+// contextWriter is a writer that fails once ctx has ended, for example because the caller's token was revoked.
+type contextWriter struct {
 	ctx context.Context
 	w   io.Writer
 }
 
-func (a whileActive) Write(p []byte) (int, error) {
+func (a contextWriter) Write(p []byte) (int, error) {
 	if err := context.Cause(a.ctx); err != nil {
 		return 0, err
 	}

@@ -16,23 +16,23 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/panics"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 )
 
 const (
 	maxDebugFile = 16 << 20 // bytes
-	// debugPatience is how long the files of a host may take, beside the CPU profile.
-	debugPatience = 5 * time.Second
-	// debugMembers is the size of a mesh up to which each host lists all members.
-	debugMembers = 50
+	// debugTimeout is how long a host may take to produce its debug files, not counting the CPU profile.
+	debugTimeout = 5 * time.Second
+	// maxDebugMembers is the largest mesh in which each host lists all gossip members.
+	maxDebugMembers = 50
 )
 
-// debugAPI serves the parts of a bug report. It needs no leader. Each host sifts its own data, so
-// that nothing that is omitted leaves it.
+// debugAPI serves the parts of a bug report, and needs no leader. Each host filters its own data, so that omitted data
+// never leaves the host.
 type debugAPI struct {
-	cfg *Config
-	to  *dispatcher
+	cfg        *Config
+	dispatcher *dispatcher
 }
 
 // getHosts lists the hosts that gossip knows.
@@ -59,10 +59,10 @@ func (s *debugAPI) getHosts(*http.Request, []byte) (any, error) {
 	return out, nil
 }
 
-// getHost answers with the files of this host, or of another.
+// getHost answers with the debug files of the host in the path, and forwards the request if that is another host.
 func (s *debugAPI) getHost(w http.ResponseWriter, r *http.Request) {
 	if r.PathValue("host") == s.cfg.Mesh.Self.Name {
-		s.to.here(s.getFiles)(w, r)
+		s.dispatcher.onThisHost(s.getFiles)(w, r)
 	} else if err := s.forward(w, r); err != nil {
 		api.WriteError(w, err)
 	}
@@ -78,7 +78,8 @@ func (s *debugAPI) forward(w http.ResponseWriter, r *http.Request) error {
 	case !known:
 		return api.Errorf(api.CodeNotFound, "find host %q: gossip does not know it (ganglion hosts)", clip.Text(name))
 	}
-	req, err := outgoing(r, nil, m.Tags[mesh.TagMesh], 1)
+
+	req, err := newForwardedRequest(r, nil, m.Tags[mesh.TagMesh], 1)
 	if err != nil {
 		return err
 	}
@@ -90,14 +91,14 @@ func (s *debugAPI) forward(w http.ResponseWriter, r *http.Request) error {
 		_ = resp.Body.Close()
 		return api.Errorf(api.CodeNotYet, "ask host %s: its agent is of an earlier release; upgrade it", name)
 	}
-	passBack(w, resp)
+	copyResponse(w, resp)
 	return nil
 }
 
-// debugFile makes one file, or nil if this host has no such file.
+// debugFile produces the content of one debug file, or nil if this host has no such file.
 type debugFile func() ([]byte, error)
 
-// getFiles answers with the files of this host.
+// getFiles answers with the debug files of this host.
 func (s *debugAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 	q := r.URL.Query()
 	cpu, err := time.ParseDuration(cmp.Or(q.Get("cpu"), "0"))
@@ -108,16 +109,17 @@ func (s *debugAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 	if err != nil || last > api.MaxDebugEvents {
 		return nil, api.Errorf(api.CodeInvalid, "events %q: want a number of at most %d", clip.Text(q.Get("events")), api.MaxDebugEvents)
 	}
+
 	out := api.DebugFiles{Files: map[string][]byte{}, Missing: map[string]string{}}
-	collectFiles(r.Context(), out, debugPatience, s.files(last))
-	if cpu > 0 { // afterwards, so that it does not show the report itself
-		collectFiles(r.Context(), out, cpu+debugPatience, map[string]debugFile{"cpu.pprof": func() ([]byte, error) { return debuginfo.CPU(r.Context(), cpu) }})
+	collectDebugFiles(r.Context(), out, debugTimeout, s.fileProducers(last))
+	if cpu > 0 { // afterwards, so that the profile does not show the work on the other files
+		collectDebugFiles(r.Context(), out, cpu+debugTimeout, map[string]debugFile{"cpu.pprof": func() ([]byte, error) { return debuginfo.CPU(r.Context(), cpu) }})
 	}
 	return out, nil
 }
 
-// files returns the makers of all files but the CPU profile.
-func (s *debugAPI) files(lastEvents uint64) map[string]debugFile {
+// fileProducers returns, by name, the functions that produce all debug files but the CPU profile.
+func (s *debugAPI) fileProducers(lastEvents uint64) map[string]debugFile {
 	c := s.cfg
 	files := map[string]debugFile{
 		"host.json":        func() ([]byte, error) { return debuginfo.JSON(debuginfo.Describe(c.Host.Version(), c.Notes.List())) },
@@ -130,21 +132,22 @@ func (s *debugAPI) files(lastEvents uint64) map[string]debugFile {
 		"goroutines.txt":   debuginfo.Goroutines,
 		"heap.pprof":       debuginfo.Heap,
 	}
+
 	node := c.Mesh.Raft.Node()
 	if node == nil {
 		return files
 	}
 	state := node.State()
 	files["raft.json"] = func() ([]byte, error) { return debuginfo.JSON(node.Status()) }
-	files["state.json"] = func() ([]byte, error) { return debuginfo.JSON(stateForReport(state)) }
+	files["state.json"] = func() ([]byte, error) { return debuginfo.JSON(stateForBugReport(state)) }
 	if c.Leader.Leading() {
 		files["status.json"] = func() ([]byte, error) { return debuginfo.JSON(planner.Status(state, c.Leader.Observations(state))) }
 	}
 	return files
 }
 
-// stateForReport selects the parts of a state. The keys, the tokens and the secrets are not among them.
-func stateForReport(s *topology.State) map[string]any {
+// stateForBugReport selects the parts of the state that go into a bug report. It omits keys, tokens and secrets.
+func stateForBugReport(s *topology.State) map[string]any {
 	return map[string]any{
 		"era": s.Era(), "revision": s.Revision(), "level": s.Level(),
 		"hosts": s.Hosts(), "apps": s.Apps(), "placements": s.Placements(), "leases": s.Leases(), "orphans": s.Orphans(), "transfers": s.Transfers(),
@@ -153,10 +156,10 @@ func stateForReport(s *topology.State) map[string]any {
 	}
 }
 
-// members returns this host's view of gossip. In a large mesh it has only those that are not alive.
+// members returns this host's view of gossip. In a large mesh it lists only the members that are not alive.
 func (s *debugAPI) members() []gossip.Member {
 	all := s.cfg.Mesh.Pool.Members()
-	if len(all) <= debugMembers {
+	if len(all) <= maxDebugMembers {
 		return all
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(m gossip.Member) bool { return m.Status == gossip.StatusAlive })
@@ -174,17 +177,18 @@ func (s *debugAPI) events(n uint64) (out []byte, err error) {
 	return out, cmp.Or(failed, err)
 }
 
-// collectFiles makes files side by side and adds them to out. A part of the agent that hangs or
-// panics costs only its own file; its goroutine is left behind.
-func collectFiles(ctx context.Context, out api.DebugFiles, patience time.Duration, files map[string]debugFile) {
+// collectDebugFiles produces files concurrently and adds them to out. If a producer hangs or panics, only its own file is
+// missing; a hung goroutine is left behind.
+func collectDebugFiles(ctx context.Context, out api.DebugFiles, timeout time.Duration, files map[string]debugFile) {
 	type result struct {
 		name string
 		data []byte
 		err  error
 	}
+
 	results := make(chan result, len(files))
 	for name, produce := range files {
-		out.Missing[name] = fmt.Sprintf("not ready within %v", patience)
+		out.Missing[name] = fmt.Sprintf("not ready within %v", timeout)
 		go func() {
 			made := result{name: name}
 			if err := panics.Catch(func() { made.data, made.err = produce() }); err != nil {
@@ -193,7 +197,8 @@ func collectFiles(ctx context.Context, out api.DebugFiles, patience time.Duratio
 			results <- made
 		}()
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for range files {
 		select {

@@ -16,14 +16,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // maxHops bounds how often a request is forwarded: from an agent to a voter, from there to
 // the leader, and once more if leadership moved meanwhile.
 const maxHops = 3
 
-// The pause between two attempts to reach the leader: at least, and for each request that waits.
+// The pause between two attempts to reach the leader: its minimum, and its length for each request that is waiting.
 const (
 	leaderRetry           = 100 * time.Millisecond
 	leaderRetryPerRequest = 2 * time.Millisecond
@@ -40,8 +40,8 @@ type dispatcher struct {
 	waiting atomic.Int64 // requests in awaitLeader
 }
 
-// here serves a request that any agent answers by itself.
-func (s *dispatcher) here(h handler) http.HandlerFunc {
+// onThisHost adapts a handler for requests that any agent answers by itself.
+func (s *dispatcher) onThisHost(h handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := ReadBody(r)
 		if err != nil {
@@ -53,8 +53,8 @@ func (s *dispatcher) here(h handler) http.HandlerFunc {
 	}
 }
 
-// atLeader serves a request here if this host leads, and otherwise forwards it. It waits for an
-// election to end. A request that a leader has begun to execute is never repeated.
+// atLeader adapts a handler that must run on the leader: other hosts forward the request. During an election the request
+// waits. A request that a leader has begun to execute is never repeated.
 func (s *dispatcher) atLeader(h handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := ReadBody(r)
@@ -74,31 +74,31 @@ func (s *dispatcher) atLeader(h handler) http.HandlerFunc {
 				cancel()
 			}
 			if !s.awaitLeader(ctx) {
-				api.WriteError(w, endedBy(r, s.noLeader(gone)))
+				api.WriteError(w, preferDeniedError(r, s.noLeaderError(gone)))
 				return
 			}
 		}
 	}
 }
 
-// noLeader returns the error for a request that found no leader. gone, unless nil, is the verdict
-// of a Raft server, which a host outside the quorum cannot reach by itself.
-func (s *dispatcher) noLeader(gone *api.Quorum) error {
+// noLeaderError returns the error for a request that found no leader. gone, unless nil, is a Raft server's finding that
+// the quorum is lost, which a host without a Raft server cannot determine by itself.
+func (s *dispatcher) noLeaderError(gone *api.Quorum) error {
 	if gone != nil {
 		return gone.Refusal()
 	}
 	return s.host.NoLeader()
 }
 
-// awaitLeader pauses before a request looks for the leader again, and returns false if ctx ends. A
-// deposed leader holds a read of every host, so the pause grows with the requests that wait.
+// awaitLeader pauses before a request looks for the leader again, and returns false if ctx ends. A deposed leader has
+// one blocking read from every host, so the pause grows with the number of waiting requests.
 func (s *dispatcher) awaitLeader(ctx context.Context) bool {
 	defer s.waiting.Add(-1)
-	return pause.For(ctx, max(leaderRetry, time.Duration(s.waiting.Add(1))*leaderRetryPerRequest))
+	return sleep.For(ctx, max(leaderRetry, time.Duration(s.waiting.Add(1))*leaderRetryPerRequest))
 }
 
-// tryLeader answers r if a leader can be reached now. Otherwise it returns the quorum, if a host
-// that it has asked calls that gone.
+// tryLeader answers r and returns done if a leader can be reached now. Otherwise gone is set if a host that it asked
+// reports the quorum as lost.
 func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []byte, hops int, h handler) (done bool, gone *api.Quorum) {
 	if node := s.raft.Node(); node != nil && node.Status().Leader {
 		if node.State().Founding() {
@@ -112,17 +112,20 @@ func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []by
 		s.respond(w, r, v, err)
 		return true, nil
 	}
+
 	if hops >= maxHops {
 		api.WriteError(w, s.host.NoLeader())
 		return true, nil
 	}
+
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	answered := func() {}
-	if repeatable(r) {
+	if isRepeatable(r) {
 		answered = s.raft.WhenElected(cancel) // before the addresses are chosen
 		defer answered()
 	}
+
 	addrs := s.router.LeaderAddrs()
 	if hops == 0 { // the leader may be cut off from this host alone: other voters forward
 		addrs = s.router.VoterAddrs()
@@ -131,7 +134,7 @@ func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []by
 		if ctx.Err() != nil {
 			return false, nil // a new leader was elected: ask it first
 		}
-		resp, err := s.ask(ctx, r, body, addr, hops+1)
+		resp, err := s.forwardTo(ctx, r, body, addr, hops+1)
 		if refusal, ok := errors.AsType[*api.Error](err); ok && refusal.Quorum != nil {
 			gone = refusal.Quorum
 		} else if err != nil {
@@ -140,7 +143,7 @@ func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []by
 		}
 		if resp != nil {
 			answered()
-			passBack(w, resp)
+			copyResponse(w, resp)
 			return true, nil
 		}
 	}
@@ -157,15 +160,15 @@ func hopsOf(r *http.Request) int {
 	return max(hops, 0)
 }
 
-// repeatable reports whether r is a read or has an idempotency key.
-func repeatable(r *http.Request) bool {
+// isRepeatable reports whether r is a read or has an idempotency key.
+func isRepeatable(r *http.Request) bool {
 	return r.Method == http.MethodGet || r.Header.Get(api.HeaderRequest) != ""
 }
 
-// ask forwards the request to addr and returns the answer. It returns nil, nil if that agent is
-// unreachable or knows no leader, and a retry is safe. A retry is also safe after an error with a Quorum.
-func (s *dispatcher) ask(ctx context.Context, r *http.Request, body []byte, addr string, hops int) (*http.Response, error) {
-	req, err := outgoing(r, body, addr, hops)
+// forwardTo forwards the request to addr and returns the answer. It returns nil, nil if that agent is unreachable or
+// knows no leader, and a retry is safe. A retry is also safe after an api.Error that has a Quorum.
+func (s *dispatcher) forwardTo(ctx context.Context, r *http.Request, body []byte, addr string, hops int) (*http.Response, error) {
+	req, err := newForwardedRequest(r, body, addr, hops)
 	if err != nil {
 		return nil, err
 	}
@@ -177,6 +180,7 @@ func (s *dispatcher) ask(ctx context.Context, r *http.Request, body []byte, addr
 		s.router.Hint.Set(addr)
 		return resp, nil
 	}
+
 	s.router.Hint.Wrong(addr)
 	switch {
 	case err == nil:
@@ -186,15 +190,15 @@ func (s *dispatcher) ask(ctx context.Context, r *http.Request, body []byte, addr
 			return nil, &refusal
 		}
 		return nil, nil
-	case repeatable(r), isDialError(err):
+	case isRepeatable(r), isDialError(err):
 		return nil, nil
 	default:
 		return nil, api.Errorf(api.CodeUnknown, "%s at the leader %s: %v: it may or may not have happened; look before you try again", r.URL.Path, addr, err)
 	}
 }
 
-// passBack copies another agent's response to w.
-func passBack(w http.ResponseWriter, resp *http.Response) {
+// copyResponse copies another agent's response to w.
+func copyResponse(w http.ResponseWriter, resp *http.Response) {
 	defer resp.Body.Close()
 	for _, k := range []string{"Content-Type", api.HeaderHost, api.HeaderLeaderless, headerCursor} {
 		if v := resp.Header.Get(k); v != "" {
@@ -205,14 +209,14 @@ func passBack(w http.ResponseWriter, resp *http.Response) {
 	io.Copy(w, resp.Body) //nolint:errcheck // the client has gone, or sees a short answer
 }
 
-func outgoing(r *http.Request, body []byte, addr string, hops int) (*http.Request, error) {
+func newForwardedRequest(r *http.Request, body []byte, addr string, hops int) (*http.Request, error) {
 	c, err := callerOf(r)
 	if err != nil {
 		return nil, err
 	}
 	u := *r.URL
 	u.Scheme, u.Host = "https", addr
-	req, err := http.NewRequestWithContext(r.Context(), r.Method, u.String(), newBody(body))
+	req, err := http.NewRequestWithContext(r.Context(), r.Method, u.String(), bodyReaderOrNil(body))
 	if err != nil {
 		return nil, err
 	}
@@ -230,13 +234,13 @@ func (s *dispatcher) respond(w http.ResponseWriter, r *http.Request, v any, err 
 	case err == nil && v == nil:
 		w.WriteHeader(http.StatusNoContent)
 	case err == nil:
-		if c, ok := v.(cursored); ok {
+		if c, ok := v.(valueWithCursor); ok {
 			w.Header().Set(headerCursor, c.cursor)
 			v = c.value
 		}
 		api.WriteJSON(w, http.StatusOK, v)
 	default:
-		err = endedBy(r, mesh.APIError(err))
+		err = preferDeniedError(r, mesh.APIError(err))
 		if api.CodeOf(err) == api.CodeInternal && r.Context().Err() == nil {
 			s.log.Log(r.Context(), slog.LevelWarn, "request failed", "method", r.Method, "path", r.URL.Path, "error", err)
 		}
@@ -244,9 +248,9 @@ func (s *dispatcher) respond(w http.ResponseWriter, r *http.Request, v any, err 
 	}
 }
 
-// endedBy returns why the caller of a read has lost its rights meanwhile, or else err. A write
-// keeps err, which says whether it may have happened.
-func endedBy(r *http.Request, err error) error {
+// preferDeniedError returns the reason if the caller of a read has lost its rights during the request, and otherwise err. A write
+// always keeps err, which says whether the write may have happened.
+func preferDeniedError(r *http.Request, err error) error {
 	if why := context.Cause(r.Context()); r.Method == http.MethodGet && api.CodeOf(why) == api.CodeDenied {
 		return why
 	}
@@ -258,7 +262,7 @@ func isDialError(err error) bool {
 	return errors.As(err, &op) && op.Op == "dial"
 }
 
-func newBody(b []byte) io.Reader {
+func bodyReaderOrNil(b []byte) io.Reader {
 	if len(b) == 0 {
 		return nil
 	}

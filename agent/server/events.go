@@ -15,25 +15,25 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// eventsAPI reads the recorders of this host and of the others.
+// eventsAPI serves events from the recorders of this host and of the other hosts.
 type eventsAPI struct {
 	pool     *gossip.Pool
 	links    *mesh.Links
 	recorder *events.Recorder
-	stream   *events.Stream // nil: there is none
+	stream   *events.Stream // nil if nats_stream is off
 	log      *slog.Logger
 }
 
 // eventQuery holds the parameters of a request for events.
 type eventQuery struct {
-	since   time.Time // zero: only with follow, from now on
+	since   time.Time // zero means from now on if follow is set, and otherwise from the beginning
 	filter  events.Filter
 	follow  bool
-	after   uint64 // with resumes: a follower that lost its stream continues after this seq
+	after   uint64 // if resumes is set, the sequence number after which a reconnecting follower continues
 	resumes bool
 }
 
@@ -47,6 +47,7 @@ func parseEventQuery(q url.Values) (eventQuery, error) {
 	if out.filter, err = events.CompileFilter(pattern); err != nil {
 		return out, api.Errorf(api.CodeInvalid, "%v", err)
 	}
+
 	out.follow = q.Get("follow") == "true"
 	if s := q.Get("since"); s != "" {
 		d, err := intent.ParseDuration(s)
@@ -64,18 +65,19 @@ func parseEventQuery(q url.Values) (eventQuery, error) {
 	return out, nil
 }
 
-// getLocalEvents streams this host's recorder. HeaderSeq gives the starting position, so that a
-// follower can resume before its first event.
+// getLocalEvents streams the events that this host records. HeaderSeq gives the starting position, so that a client can
+// resume even if the connection breaks before any event has arrived.
 func (s *eventsAPI) getLocalEvents(w http.ResponseWriter, r *http.Request) {
 	q, err := parseEventQuery(r.URL.Query())
 	if err != nil {
 		api.WriteError(w, err)
 		return
 	}
+
 	from := s.recorder.Last() + 1
 	switch {
 	case q.resumes:
-		// Not beyond the end: a recorder that lost its tail counts on from there.
+		// Never start beyond the end: a recorder that lost its last events reuses their sequence numbers.
 		from = min(q.after+1, from)
 	case !q.since.IsZero() || !q.follow:
 		if from, err = s.recorder.Since(q.since); err != nil {
@@ -83,10 +85,11 @@ func (s *eventsAPI) getLocalEvents(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+
 	w.Header().Set(api.HeaderSeq, strconv.FormatUint(max(from, 1)-1, 10))
-	out, has := newLines(w), rightsOf(r)
+	out, has := newLineWriter(w), rightsOf(r)
 	yield := func(e events.Event) bool {
-		return !q.filter.Match(e) || !showsEvent(has, e) || out.json(e)
+		return !q.filter.Match(e) || !maySeeEvent(has, e) || out.putJSON(e)
 	}
 	if q.follow {
 		err = s.recorder.Follow(r.Context(), from, yield)
@@ -98,9 +101,9 @@ func (s *eventsAPI) getLocalEvents(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// getEvents streams the events of the whole mesh from the recorders of all hosts that can be
-// reached, so that it needs neither a leader nor NATS. Without follow it is merged by time,
-// each host's events in their own order. The stream, if there is one, adds those of the other hosts.
+// getEvents streams the events of the whole mesh from the recorders of all reachable hosts, so it needs neither a leader
+// nor NATS. Without follow, the events are merged by time, and each host's keep their order. The JetStream stream, if
+// there is one, adds the events of unreachable hosts.
 func (s *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 	q, err := parseEventQuery(r.URL.Query())
 	if err != nil {
@@ -108,16 +111,18 @@ func (s *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if q.follow {
-		s.followEvents(r, q, newLines(w))
+		s.followEvents(r, q, newLineWriter(w))
 		return
 	}
-	for _, host := range s.unmet(r.Context()) {
+
+	for _, host := range s.awaitGossipMembers(r.Context()) {
 		w.Header().Add(api.HeaderMissing, host)
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	var reading sync.WaitGroup
 	defer reading.Wait()
 	defer cancel()
+
 	var sources []*eventSource
 	for _, m := range s.pool.Members() {
 		if m.Status == gossip.StatusLeft {
@@ -134,13 +139,15 @@ func (s *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 			w.Header().Add(api.HeaderMissing, src.host)
 		}
 	}
-	if s.asksStream(w.Header().Get(api.HeaderMissing) != "") {
+
+	if s.shouldReadStream(w.Header().Get(api.HeaderMissing) != "") {
 		src := newEventSource("")
 		sources = append(sources, src)
 		reading.Go(func() { src.readStream(ctx, s, q, answers) })
 	}
-	out, has := newLines(w), rightsOf(r)
-	if mergeEvents(sources, func(e events.Event) bool { return !showsEvent(has, e) || out.json(e) }) {
+
+	out, has := newLineWriter(w), rightsOf(r)
+	if mergeEvents(sources, func(e events.Event) bool { return !maySeeEvent(has, e) || out.putJSON(e) }) {
 		for _, src := range sources {
 			if src.broken {
 				w.Header().Add(http.TrailerPrefix+api.HeaderMissing, src.host)
@@ -149,14 +156,13 @@ func (s *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// meetTime is how long a replay waits for an agent that has just started to find
-// the other hosts again.
-const meetTime = 5 * time.Second
+// gossipJoinTimeout is how long a request for past events waits for a newly started agent to find the other hosts again.
+const gossipJoinTimeout = 5 * time.Second
 
-// unmet waits up to meetTime for gossip to find the other hosts, and returns the addresses of
+// awaitGossipMembers waits up to gossipJoinTimeout for gossip to find the other hosts, and returns the addresses of
 // those still missing.
-func (s *eventsAPI) unmet(ctx context.Context) []string {
-	late := time.After(meetTime)
+func (s *eventsAPI) awaitGossipMembers(ctx context.Context) []string {
+	late := time.After(gossipJoinTimeout)
 	for {
 		changed := s.pool.Changed()
 		missing := s.pool.Unmet()
@@ -173,10 +179,10 @@ func (s *eventsAPI) unmet(ctx context.Context) []string {
 	}
 }
 
-// openTime is how long a host has to begin its part of a replay.
-const openTime = 15 * time.Second
+// sourceOpenTimeout is how long a host may take to begin sending its past events.
+const sourceOpenTimeout = 15 * time.Second
 
-// eventSource is one host's part of a replay. It buffers few events, so the client sets the pace.
+// eventSource delivers the past events of one host for merging. It buffers few events, so the client sets the pace.
 type eventSource struct {
 	host   string
 	member gossip.Member
@@ -189,11 +195,11 @@ func newEventSource(host string) *eventSource {
 	return &eventSource{host: host, open: make(chan bool, 1), events: make(chan events.Event, 16)}
 }
 
-// read reads the host's recorder until its end or that of ctx.
+// read reads the host's recorder into src.events, until the recorder's end or until ctx ends.
 func (src *eventSource) read(ctx context.Context, client *api.Client, q url.Values) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	late := time.AfterFunc(openTime, cancel)
+	late := time.AfterFunc(sourceOpenTimeout, cancel)
 	opened := false
 	err := client.StreamWithHeader(ctx, "/v1/local/events", q, func(h http.Header) {
 		if !opened {
@@ -202,7 +208,7 @@ func (src *eventSource) read(ctx context.Context, client *api.Client, q url.Valu
 		}
 	}, func(line []byte) bool {
 		e, err := events.Parse(line)
-		if err != nil || !believed(src.member, e) {
+		if err != nil || !isCredibleEvent(src.member, e) {
 			return true
 		}
 		select {
@@ -212,6 +218,7 @@ func (src *eventSource) read(ctx context.Context, client *api.Client, q url.Valu
 			return false
 		}
 	})
+
 	if src.broken = opened && err != nil; !opened {
 		select {
 		case src.open <- false:
@@ -234,6 +241,7 @@ func mergeEvents(sources []*eventSource, yield func(events.Event) bool) bool {
 			heads = append(heads, head{e, src})
 		}
 	}
+
 	for len(heads) > 0 {
 		first := 0
 		for i, h := range heads {
@@ -253,27 +261,28 @@ func mergeEvents(sources []*eventSource, yield func(events.Event) bool) bool {
 	return true
 }
 
-// followEvents passes on every host's events as they come, hosts that appear
-// later included, until the client goes.
-func (s *eventsAPI) followEvents(r *http.Request, asked eventQuery, out *lines) {
+// followEvents streams the new events of every host, also of hosts that join later, until the client disconnects.
+func (s *eventsAPI) followEvents(r *http.Request, asked eventQuery, out *lineWriter) {
 	ctx, cancel := context.WithCancel(r.Context())
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
 	yield := func(line []byte) bool {
-		if showsLine(rightsOf(r), line) && !out.put(line) {
+		if maySeeEventLine(rightsOf(r), line) && !out.put(line) {
 			cancel()
 			return false
 		}
 		return true
 	}
+
 	followed := map[string]string{} // host ids by name: a host that rejoins restarts its sequence
 	from := asked.since
 	if from.IsZero() {
 		from = time.Now()
 	}
 	q := r.URL.Query() // current hosts stream from now on, whatever their clocks show
-	sinceAsked := func() url.Values { return cloneQuery(r.URL.Query(), "since", time.Since(from).String()) }
+	sinceAsked := func() url.Values { return queryWith(r.URL.Query(), "since", time.Since(from).String()) }
+
 	for {
 		changed := s.pool.Changed()
 		for _, m := range s.pool.Members() {
@@ -294,10 +303,11 @@ func (s *eventsAPI) followEvents(r *http.Request, asked eventQuery, out *lines) 
 	}
 }
 
-// followHost passes each line from one host to yield until the host leaves, and resumes after
-// each break. It starts with the query q, and uses late if q is nil or gave no position.
+// followHost passes each event line from one host to yield until the host leaves, and reconnects after each
+// interruption. It starts with the query q. It calls late for a query if q is nil, or if the host has sent no position
+// yet.
 func (s *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Values, late func() url.Values, yield func(line []byte) bool) {
-	var retry pause.Backoff
+	var retry sleep.Backoff
 	for ctx.Err() == nil {
 		m, known := gossip.Find(s.pool.Members(), host.Name)
 		if known && (m.Status == gossip.StatusLeft || m.Tags[mesh.TagHostID] != host.Tags[mesh.TagHostID]) {
@@ -308,15 +318,15 @@ func (s *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Va
 		}
 		err := s.links.To(m).StreamWithHeader(ctx, "/v1/local/events", q, func(h http.Header) {
 			if seq := h.Get(api.HeaderSeq); seq != "" {
-				q = cloneQuery(q, "after", seq)
+				q = queryWith(q, "after", seq)
 			}
 		}, func(line []byte) bool {
 			retry.Reset()
 			e, err := events.Parse(line)
 			if err == nil {
-				q = cloneQuery(q, "after", strconv.FormatUint(e.Seq, 10))
+				q = queryWith(q, "after", strconv.FormatUint(e.Seq, 10))
 			}
-			return !believed(m, e) || yield(slices.Clone(line))
+			return !isCredibleEvent(m, e) || yield(slices.Clone(line))
 		})
 		if err != nil && ctx.Err() == nil {
 			s.log.Debug("follow events", "host", host.Name, "error", err)
@@ -328,7 +338,7 @@ func (s *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Va
 	}
 }
 
-func cloneQuery(q url.Values, key, value string) url.Values {
+func queryWith(q url.Values, key, value string) url.Values {
 	out := url.Values{}
 	for k, v := range q {
 		out[k] = v

@@ -9,17 +9,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// removedPatience is how long why searches the stream while all hosts answer. It can then add only
-// the events of hosts that were removed.
-const removedPatience = 2 * time.Second
+// removedHostsTimeout is how long ganglion why searches the event stream while all hosts answer. The stream can then add
+// only the events of removed hosts.
+const removedHostsTimeout = 2 * time.Second
 
-// asksStream reports whether to read the stream for hosts that are dead or were removed. A stream
-// that is unwell may be slow to fail, so it is asked only if a host is missing.
-func (s *eventsAPI) asksStream(missing bool) bool {
+// shouldReadStream reports whether to read the JetStream stream for the events of dead or removed hosts. An unhealthy
+// stream may be slow to fail, so it is read only if a host is missing.
+func (s *eventsAPI) shouldReadStream(missing bool) bool {
 	return s.stream != nil && (missing || s.stream.Err() == nil)
 }
 
-// readStream reads the events of all hosts but those that answer from the stream.
+// readStream reads past events from the JetStream stream, except those of the hosts that answer themselves.
 func (src *eventSource) readStream(ctx context.Context, s *eventsAPI, q eventQuery, answers map[string]bool) {
 	defer close(src.events)
 	seen := map[string]bool{}
@@ -40,28 +40,30 @@ func (src *eventSource) readStream(ctx context.Context, s *eventsAPI, q eventQue
 	}
 }
 
-// streamInquiry returns a function that asks the stream what the hosts were asked, for those that
-// did not answer. It gives up for good after an error, or when its time is used up.
-func (s *eventsAPI) streamInquiry(ctx context.Context, q *events.Inquiry, missing map[string]bool) func(url.Values) {
+// streamQueryFunc returns a function that runs a query of ganglion why against the JetStream stream, for the hosts that
+// did not answer. After an error, or once its time is used up, the function does nothing.
+func (s *eventsAPI) streamQueryFunc(ctx context.Context, q *events.Inquiry, missing map[string]bool) func(url.Values) {
 	var used time.Duration
 	return func(ask url.Values) {
-		left := whyPatience - used
+		left := hostSearchTimeout - used
 		if len(missing) == 0 {
-			left = removedPatience - used
+			left = removedHostsTimeout - used
 		}
-		if left <= 0 || !s.asksStream(len(missing) > 0) {
+		if left <= 0 || !s.shouldReadStream(len(missing) > 0) {
 			return
 		}
+
 		answers := map[string]bool{}
 		for _, m := range s.pool.Members() {
 			answers[m.Name] = m.Status != gossip.StatusLeft && !missing[m.Name]
 		}
+
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(ctx, left)
 		defer cancel()
 		err := s.stream.Inquire(ctx, q, ask["about"], ask["id"], func(host string) bool { return answers[host] })
 		if used += time.Since(began); err != nil {
-			used = whyPatience
+			used = hostSearchTimeout
 			s.log.Warn("read the events of absent hosts", "error", err)
 		}
 	}

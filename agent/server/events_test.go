@@ -34,10 +34,10 @@ func TestReplayIsMergedByTime(t *testing.T) {
 	}
 }
 
-// TestReplayTellsWhoBroke: a stream that breaks after it has begun is reported as missing too.
-func TestReplayTellsWhoBroke(t *testing.T) {
+// TestReplayReportsABrokenStreamAsMissing: a stream that breaks after it has begun is reported as missing too.
+func TestReplayReportsABrokenStreamAsMissing(t *testing.T) {
 	broken := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		newLines(w)
+		newLineWriter(w)
 		panic(http.ErrAbortHandler)
 	}))
 	defer broken.Close()

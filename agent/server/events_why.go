@@ -17,18 +17,18 @@ import (
 )
 
 const (
-	// whyPatience is how long a host may take to search its recorder. doubtPatience applies to a
-	// host that gossip calls failed.
-	whyPatience   = 10 * time.Second
-	doubtPatience = time.Second
+	// hostSearchTimeout is how long a host may take to search its recorder. failedHostTimeout applies instead to a host
+	// that gossip marks as failed.
+	hostSearchTimeout = 10 * time.Second
+	failedHostTimeout = time.Second
 	// maxWhyDepth bounds the length of a chain of causes.
 	maxWhyDepth = 32
 	// maxWhyAsked bounds the subjects and ids in one request.
 	maxWhyAsked = 1024
 )
 
-// getWhy explains the state of an app, copy or host from the recorders of all hosts. It needs
-// neither a leader nor NATS. The stream, if there is one, answers for the hosts that do not.
+// getWhy explains the state of an app, copy or host from the events of all hosts. It needs neither a leader nor NATS.
+// The JetStream stream, if there is one, supplies the events of hosts that do not answer.
 func (s *eventsAPI) getWhy(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
 	if err := intent.CheckName(name); err != nil {
@@ -38,6 +38,7 @@ func (s *eventsAPI) getWhy(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	about := []string{
 		events.AppSubject(name, ""), events.RolloutSubject(name), events.IntentSubject(name),
 		events.HostSubject(name), events.FreezeSubject(name),
@@ -45,16 +46,19 @@ func (s *eventsAPI) getWhy(r *http.Request, _ []byte) (any, error) {
 	if n != nil {
 		about = []string{events.AppSubject(name, strconv.Itoa(*n))}
 	}
+
 	q := events.NewInquiry(about...)
 	missing := map[string]bool{}
-	for _, host := range s.unmet(r.Context()) {
+	for _, host := range s.awaitGossipMembers(r.Context()) {
 		missing[host] = true
 	}
-	askStream := s.streamInquiry(r.Context(), q, missing)
+	askStream := s.streamQueryFunc(r.Context(), q, missing)
 	inquire := func(ask url.Values) {
-		s.inquire(r.Context(), q, ask, missing)
+		s.queryHosts(r.Context(), q, ask, missing)
 		askStream(ask)
 	}
+
+	// Fetch the last events of the subject, and then follow their causes backwards.
 	inquire(url.Values{"about": about})
 	for range maxWhyDepth {
 		if hosts := q.Hosts(); len(hosts) > 0 {
@@ -71,18 +75,19 @@ func (s *eventsAPI) getWhy(r *http.Request, _ []byte) (any, error) {
 	return api.Why{Events: visibleCauses(r, q.Why()), Missing: append([]string{}, slices.Sorted(maps.Keys(missing))...)}, nil
 }
 
-// inquire queries all hosts that are not in missing, in parallel, and adds those that fail to missing.
-func (s *eventsAPI) inquire(ctx context.Context, q *events.Inquiry, ask url.Values, missing map[string]bool) {
+// queryHosts sends a query to all hosts that are not in missing, in parallel, and adds their events to q. It adds the
+// hosts that fail to missing.
+func (s *eventsAPI) queryHosts(ctx context.Context, q *events.Inquiry, ask url.Values, missing map[string]bool) {
 	members := slices.DeleteFunc(slices.Clone(s.pool.Members()), func(m gossip.Member) bool { return m.Status == gossip.StatusLeft || missing[m.Name] })
 	var asking sync.WaitGroup
 	var mu sync.Mutex
 	for _, m := range members {
-		patience := whyPatience
+		timeout := hostSearchTimeout
 		if m.Status == gossip.StatusFailed {
-			patience = doubtPatience
+			timeout = failedHostTimeout
 		}
 		asking.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, patience)
+			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			var heard []events.Event
 			err := s.links.To(m).Get(ctx, "/v1/local/why", ask, &heard)
@@ -92,7 +97,7 @@ func (s *eventsAPI) inquire(ctx context.Context, q *events.Inquiry, ask url.Valu
 				missing[m.Name] = true
 			}
 			for _, e := range heard {
-				if believed(m, e) {
+				if isCredibleEvent(m, e) {
 					q.Hear(e)
 				}
 			}
@@ -101,7 +106,7 @@ func (s *eventsAPI) inquire(ctx context.Context, q *events.Inquiry, ask url.Valu
 	asking.Wait()
 }
 
-// getLocalWhy returns this host's last events of some subjects, and some events by id.
+// getLocalWhy returns this host's last events about the subjects in ?about=, and the events with the ids in ?id=.
 func (s *eventsAPI) getLocalWhy(r *http.Request, _ []byte) (any, error) {
 	ask := r.URL.Query()
 	if n := len(ask["about"]) + len(ask["id"]); n == 0 || n > maxWhyAsked {

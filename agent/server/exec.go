@@ -15,30 +15,29 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// duplex lets a handler write while it reads the request. An HTTP/1 connection is not used
-// again, because the handler may return before the request has ended.
-func duplex(w http.ResponseWriter, r *http.Request) {
+// enableDuplex lets a handler write its response while it still reads the request. An HTTP/1 connection is closed
+// afterwards, because the handler may return before the request has ended.
+func enableDuplex(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 1 {
 		w.Header().Set("Connection", "close")
 		_ = http.NewResponseController(w).EnableFullDuplex() // the servers of net/http support it
 	}
 }
 
-// postExec forwards a command and both streams to the host of the copy.
+// postExec forwards the streaming request of ganglion exec, and its response, to the host of the copy.
 func (s *outputAPI) postExec(w http.ResponseWriter, r *http.Request) {
-	s.relay(w, r, "run a command in", "/v1/local/exec/", firstRunning)
+	s.relay(w, r, "run a command in", "/v1/local/exec/", firstRunningCopy)
 }
 
-// relay forwards both streams of a request to a route on the host of the copy that pick returns.
-// Errors begin with op.
+// relay forwards a streaming request and its response to route on the host of the copy that pick returns. Errors begin with op.
 func (s *outputAPI) relay(w http.ResponseWriter, r *http.Request, op, route string, pick func([]topology.CopyStatus) (c topology.CopyStatus, why string)) {
-	duplex(w, r)
-	defer endInput(w)
-	copies, _, err := s.whereIs(r, "")
+	enableDuplex(w, r)
+	defer abortBodyReads(w)
+	copies, _, err := s.locateCopies(r, "")
 	if err != nil {
 		api.WriteError(w, err)
 		return
@@ -51,7 +50,7 @@ func (s *outputAPI) relay(w http.ResponseWriter, r *http.Request, op, route stri
 	s.relayTo(w, r, op+" "+c.ID, c.Host, route+c.ID)
 }
 
-// relayTo forwards both streams of a duplex request to a path on a host. Errors begin with op.
+// relayTo forwards a streaming request and its response to path on a host. Errors begin with op.
 func (s *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, op, host, path string) {
 	who, err := callerOf(r)
 	if err != nil {
@@ -63,7 +62,9 @@ func (s *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, op, host, pa
 		api.WriteError(w, api.Errorf(api.CodeRejected, "%s: gossip does not know its host %s", op, clip.Text(host)))
 		return
 	}
-	// The transport reports a lost connection only after its read of the body, and it can end only the read of a pipe.
+
+	// Send the body through a pipe. The transport reports a lost connection only after its read of the body has
+	// returned, and it can abort that read only on a pipe.
 	body, input := io.Pipe()
 	req, err := http.NewRequestWithContext(r.Context(), http.MethodPost, "https://"+m.Tags[mesh.TagMesh]+path, body)
 	if err != nil {
@@ -71,6 +72,7 @@ func (s *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, op, host, pa
 		return
 	}
 	forwardCaller(req, r, who)
+
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		_, err := io.Copy(input, r.Body)
@@ -83,36 +85,38 @@ func (s *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, op, host, pa
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(linger))
 		reading.Wait()
 	}()
-	defer endInputWith(r.Context(), w)() // likewise for a client that goes
+	defer abortBodyReadsOnCancel(r.Context(), w)() // also abort the input when the client disconnects
+
 	resp, err := s.links.BulkTo(m).RoundTrip(req)
 	if err != nil {
 		api.WriteError(w, api.Errorf(api.CodeUnknown, "%s on host %s: %v", op, host, err))
 		return
 	}
 	defer resp.Body.Close()
+
 	w.Header().Set(api.HeaderHost, host)
 	w.WriteHeader(resp.StatusCode)
 	_ = http.NewResponseController(w).Flush() // a command may be silent for long
-	_, err = io.Copy(flushing{w}, resp.Body)
+	_, err = io.Copy(flushingWriter{w}, resp.Body)
 	if err == nil && resp.StatusCode == http.StatusOK && r.ProtoMajor == 1 && r.Context().Err() == nil {
 		linger = lingerFor
 	}
 }
 
-// lingerFor is how long a relay waits for an HTTP/1 client to close after the whole answer. A client
-// whose write fails would drop the part of the answer that it has yet to read.
+// lingerFor is how long a relay waits for an HTTP/1 client to close the connection after the whole answer. If the relay
+// closed first, the client's next write would fail, and it would drop the unread part of the answer.
 const lingerFor = 2 * time.Second
 
-// endInput aborts reads of a request's body, which may be waiting for an idle client.
-func endInput(w http.ResponseWriter) {
+// abortBodyReads aborts reads of a request's body, which may be waiting for an idle client.
+func abortBodyReads(w http.ResponseWriter) {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now())
 }
 
-// endInputWith calls endInput when ctx ends. The handler calls stop before it returns.
-func endInputWith(ctx context.Context, w http.ResponseWriter) (stop func()) {
+// abortBodyReadsOnCancel calls abortBodyReads when ctx ends. The handler calls stop before it returns.
+func abortBodyReadsOnCancel(ctx context.Context, w http.ResponseWriter) (stop func()) {
 	done := make(chan struct{})
 	cancel := context.AfterFunc(ctx, func() {
-		endInput(w)
+		abortBodyReads(w)
 		close(done)
 	})
 	return func() {
@@ -122,8 +126,8 @@ func endInputWith(ctx context.Context, w http.ResponseWriter) (stop func()) {
 	}
 }
 
-// firstRunning returns the first running copy, or why none runs.
-func firstRunning(copies []topology.CopyStatus) (c topology.CopyStatus, why string) {
+// firstRunningCopy returns the first running copy, or why none runs.
+func firstRunningCopy(copies []topology.CopyStatus) (c topology.CopyStatus, why string) {
 	why = "it has no copies"
 	for _, c := range copies {
 		if c.Pid != 0 && c.Host != "" {
@@ -136,10 +140,10 @@ func firstRunning(copies []topology.CopyStatus) (c topology.CopyStatus, why stri
 	return topology.CopyStatus{}, why
 }
 
-// flushing flushes the response after each write.
-type flushing struct{ w http.ResponseWriter }
+// flushingWriter flushes the response after each write.
+type flushingWriter struct{ w http.ResponseWriter }
 
-func (f flushing) Write(b []byte) (int, error) {
+func (f flushingWriter) Write(b []byte) (int, error) {
 	n, err := f.w.Write(b)
 	if err == nil {
 		err = http.NewResponseController(f.w).Flush()
@@ -147,31 +151,34 @@ func (f flushing) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// postLocalExec runs a command beside a copy of this host. The two streams are made of
-// frames, see api.ExecStart. When the client goes, the command ends.
+// postLocalExec runs a command beside a copy on this host. The request and the response consist of frames, see
+// api.ExecStart. The command ends when the client disconnects.
 func (s *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
-	duplex(w, r)
+	enableDuplex(w, r)
 	id, err := workload.ParseCopyID(r.PathValue("app") + "/" + r.PathValue("n"))
 	if err != nil {
 		api.WriteError(w, api.Errorf(api.CodeInvalid, "%v", err))
 		return
 	}
+
 	var start api.RunStart
 	kind, data, err := api.ReadFrame(r.Body)
 	if err != nil || kind != api.FrameStart && kind != api.FrameStartAs || json.Unmarshal(data, &start) != nil || len(start.Command) == 0 {
 		api.WriteError(w, api.Errorf(api.CodeInvalid, "run a command in %s: the request does not say what to run", id))
 		return
 	}
-	by := requester(r)
+
+	by := requesterOf(r)
 	s.log.Info("a user runs a command beside a copy", "copy", id.String(), "by", by)
 	s.emit(events.New(events.AppSubject(id.App, r.PathValue("n")), events.AppExec{
 		Command: commandText(start.Command), Terminal: start.Terminal, By: by,
 	}))
+
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.WriteHeader(http.StatusOK)
-	out := &frames{w: flushing{w}}
+	out := &syncFrameWriter{w: flushingWriter{w}}
 	_ = http.NewResponseController(w).Flush() // seen at the next write
-	out.json(api.FrameEnd, attach(r.Context(), start.ExecStart, r.Body, func() { endInput(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
+	out.writeJSON(api.FrameEnd, runAttached(r.Context(), start.ExecStart, r.Body, func() { abortBodyReads(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
 		return s.copies.Attach(ctx, id, c, copies.Override{Env: start.Env, User: start.User})
 	}))
 }
@@ -186,6 +193,5 @@ func commandText(command []string) string {
 	return strings.ToValidUTF8(text, "?")
 }
 
-// drainFor is how long output may be silent after its command has ended. A leftover process may
-// hold the stream open.
+// drainFor is how long to wait for further output after a command has ended. A leftover process may hold the stream open.
 const drainFor = 200 * time.Millisecond

@@ -15,71 +15,71 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// frames writes frames from any goroutine, each whole.
-type frames struct {
+// syncFrameWriter writes whole frames, and is safe for concurrent use.
+type syncFrameWriter struct {
 	mu sync.Mutex
 	w  io.Writer
 }
 
-func (f *frames) put(kind byte, data []byte) error {
+func (f *syncFrameWriter) write(kind byte, data []byte) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return api.WriteFrame(f.w, kind, data)
 }
 
-func (f *frames) json(kind byte, v any) {
+func (f *syncFrameWriter) writeJSON(kind byte, v any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	_ = api.WriteJSONFrame(f.w, kind, v) // the client has gone
 }
 
-// streams holds both ends of a command's standard streams.
-type streams struct {
-	theirs   [3]*os.File // standard input, output, error; with a terminal all the same
-	in       *os.File
-	out      *os.File
-	err      *os.File // nil: there is a terminal
-	terminal string   // its path; empty: there is none
+// commandStreams holds both ends of a command's standard streams.
+type commandStreams struct {
+	commandEnds [3]*os.File // the command's standard input, output and error; one file if it has a terminal
+	in          *os.File
+	out         *os.File
+	err         *os.File // nil if the command has a terminal
+	terminal    string   // the path of the terminal; empty if there is none
 }
 
 // openStreams opens a terminal or pipes.
-func openStreams(start api.ExecStart) (s *streams, err error) {
-	s = &streams{}
+func openStreams(start api.ExecStart) (s *commandStreams, err error) {
+	s = &commandStreams{}
 	if start.Terminal {
 		ours, theirs, err := pty.Open()
 		if err != nil {
 			return nil, err
 		}
-		s.in, s.out, s.theirs, s.terminal = ours, ours, [3]*os.File{theirs, theirs, theirs}, theirs.Name()
+		s.in, s.out, s.commandEnds, s.terminal = ours, ours, [3]*os.File{theirs, theirs, theirs}, theirs.Name()
 		s.resize(start.ExecSize)
 		return s, nil
 	}
 	var errs [3]error
-	s.theirs[0], s.in, errs[0] = os.Pipe()
-	s.out, s.theirs[1], errs[1] = os.Pipe()
-	s.err, s.theirs[2], errs[2] = os.Pipe()
+	s.commandEnds[0], s.in, errs[0] = os.Pipe()
+	s.out, s.commandEnds[1], errs[1] = os.Pipe()
+	s.err, s.commandEnds[2], errs[2] = os.Pipe()
 	if err = errors.Join(errs[:]...); err != nil {
-		s.closeTheirs()
-		s.closeOurs()
+		s.closeCommandEnds()
+		s.closeAgentEnds()
 	}
 	return s, err
 }
 
-func (s *streams) resize(size api.ExecSize) {
+func (s *commandStreams) resize(size api.ExecSize) {
 	if size.Rows > 0 && size.Cols > 0 {
 		_ = pty.Setsize(s.out, &pty.Winsize{Rows: size.Rows, Cols: size.Cols}) // fails if the terminal is gone
 	}
 }
 
-func (s *streams) closeTheirs() {
-	for _, f := range s.theirs {
+func (s *commandStreams) closeCommandEnds() {
+	for _, f := range s.commandEnds {
 		if f != nil {
 			f.Close() // a terminal is closed more than once
 		}
 	}
 }
 
-func (s *streams) closeOurs() {
+func (s *commandStreams) closeAgentEnds() {
 	for _, f := range []*os.File{s.in, s.out, s.err} {
 		if f != nil {
 			f.Close()
@@ -87,32 +87,36 @@ func (s *streams) closeOurs() {
 	}
 }
 
-// attach runs a command with its streams connected to those of a request. Before it returns, it
-// calls endInput and waits for its reads of in to fail.
-func attach(ctx context.Context, start api.ExecStart, in io.Reader, endInput func(), out *frames, run func(context.Context, workload.Command) (workload.Exit, error)) api.ExecEnd {
+// runAttached runs a command with its standard streams connected to a request's frames. Before it returns, it calls
+// endInput and waits for its reads of in to fail.
+func runAttached(ctx context.Context, start api.ExecStart, in io.Reader, endInput func(), out *syncFrameWriter, run func(context.Context, workload.Command) (workload.Exit, error)) api.ExecEnd {
 	std, err := openStreams(start)
 	if err != nil {
 		return api.ExecEnd{Error: "open streams: " + err.Error()}
 	}
+
 	var reading sync.WaitGroup
 	over := make(chan struct{})
-	reading.Go(func() { forward(std.out, over, func(b []byte) error { return out.put(api.FrameStdout, b) }) })
+	reading.Go(func() { copyOutput(std.out, over, func(b []byte) error { return out.write(api.FrameStdout, b) }) })
 	if std.err != nil {
-		reading.Go(func() { forward(std.err, over, func(b []byte) error { return out.put(api.FrameStderr, b) }) })
+		reading.Go(func() { copyOutput(std.err, over, func(b []byte) error { return out.write(api.FrameStderr, b) }) })
 	}
+
 	ctx, gone := context.WithCancel(ctx)
-	reading.Go(func() { std.feed(in, gone) })
+	reading.Go(func() { std.feedInput(in, gone) })
 	exit, err := run(ctx, workload.Command{
 		Argv: start.Command, Term: start.Term, Terminal: std.terminal,
-		Stdin: std.theirs[0], Stdout: std.theirs[1], Stderr: std.theirs[2],
+		Stdin: std.commandEnds[0], Stdout: std.commandEnds[1], Stderr: std.commandEnds[2],
 	})
-	std.closeTheirs()
+
+	std.closeCommandEnds()
 	close(over)
 	endInput()
 	_ = std.in.SetWriteDeadline(time.Now()) // the remaining input has no reader
 	reading.Wait()
 	gone()
-	std.closeOurs()
+	std.closeAgentEnds()
+
 	switch {
 	case err != nil:
 		return api.ExecEnd{Error: err.Error()}
@@ -124,8 +128,8 @@ func attach(ctx context.Context, start api.ExecStart, in io.Reader, endInput fun
 	return api.ExecEnd{Code: exit.Code}
 }
 
-// feed passes the client's input to the command, and calls gone when the client disconnects.
-func (s *streams) feed(in io.Reader, gone func()) {
+// feedInput passes the client's input to the command, and calls gone when the client disconnects.
+func (s *commandStreams) feedInput(in io.Reader, gone func()) {
 	defer gone()
 	for {
 		kind, data, err := api.ReadFrame(in)
@@ -148,9 +152,9 @@ func (s *streams) feed(in io.Reader, gone func()) {
 	}
 }
 
-// forward copies output until EOF, or until it falls silent after the command has ended: a
-// leftover process may hold it open for ever.
-func forward(from *os.File, over <-chan struct{}, put func([]byte) error) {
+// copyOutput passes a command's output to put until EOF. After the command has ended, it also stops when the output
+// falls silent, because a leftover process may hold it open for ever.
+func copyOutput(from *os.File, over <-chan struct{}, put func([]byte) error) {
 	ended := make(chan struct{})
 	defer close(ended)
 	go func() {
@@ -160,6 +164,7 @@ func forward(from *os.File, over <-chan struct{}, put func([]byte) error) {
 		case <-ended:
 		}
 	}()
+
 	buf := make([]byte, 32<<10)
 	silent := false
 	for {

@@ -11,7 +11,7 @@ import (
 // A refused exec leaves its request unread, which must not harm the next request.
 func TestRefusedExecClosesItsConnection(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		duplex(w, r)
+		enableDuplex(w, r)
 		http.Error(w, "refused", http.StatusForbidden)
 	}))
 	defer srv.Close()

@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// expiryWarning is how long before a certificate or a token expires a person hears of it. A short life
-// has a short warning: one lifeShare of it. A certificate is renewed twice as early.
+// expiryWarning is how long before a certificate or a token expires the mesh warns about it. For a short validity
+// period, the warning covers only 1/lifeShare of it. A certificate is renewed twice as early.
 const (
 	expiryWarning = 7 * 24 * time.Hour
 	lifeShare     = 6
@@ -21,9 +21,9 @@ func expiresSoon(from, until, now time.Time) bool {
 	return until.Sub(now) < min(expiryWarning, until.Sub(from)/lifeShare)
 }
 
-// addStalePairs sets RouteStatus.AppUntil. The state has the dates only of the current certificate, so
-// it reads those of an older one from the secret.
-func (s *statusAPI) addStalePairs(ctx context.Context, state *topology.State, st topology.AppStatus) {
+// addAppCertificateExpiry sets RouteStatus.AppUntil if the app still uses an older certificate that expires soon. The
+// state has only the dates of the current certificate, so the older one is read from its secret.
+func (s *statusAPI) addAppCertificateExpiry(ctx context.Context, state *topology.State, st topology.AppStatus) {
 	for i, route := range st.Routes {
 		pair, stale := topology.StalePair(state, st.App, route.Name)
 		if !stale {
@@ -31,7 +31,7 @@ func (s *statusAPI) addStalePairs(ctx context.Context, state *topology.State, st
 		}
 		text, err := s.vault.Open(ctx, state, pair.Name, pair.Version)
 		if err != nil {
-			continue // a copy that lacks its secret says so itself
+			continue // a copy that lacks its secret reports that itself
 		}
 		if cert, err := tls.X509KeyPair(text, text); err == nil && expiresSoon(cert.Leaf.NotBefore, cert.Leaf.NotAfter, time.Now()) {
 			st.Routes[i].AppUntil = cert.Leaf.NotAfter.Unix()
@@ -39,8 +39,8 @@ func (s *statusAPI) addStalePairs(ctx context.Context, state *topology.State, st
 	}
 }
 
-// expiringTokens returns the tokens of operators that are in use, expire soon, and have no successor of
-// their name. A token for less than a week is meant to expire.
+// expiringTokens returns the operators' tokens that are in use and expire soon, unless a longer-lasting token has the
+// same operator name. It skips tokens issued for less than a week, which are meant to expire.
 func expiringTokens(tokens []topology.PutToken, now time.Time) (list []api.ExpiringToken) {
 	for _, t := range tokens {
 		if !t.OfOperator() || t.Terms.Expires == 0 || t.Expired(now) || t.Terms.LastUsed == 0 && len(t.Terms.Keys) == 0 {

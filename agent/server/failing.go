@@ -13,7 +13,7 @@ import (
 // appStatuses is the status of all apps, sorted by app.
 type appStatuses []topology.AppStatus
 
-// find returns nil for an unknown app.
+// find returns the status of an app, or nil if the app is unknown.
 func (all appStatuses) find(app string) *topology.AppStatus {
 	i, ok := slices.BinarySearchFunc(all, app, func(st topology.AppStatus, app string) int { return strings.Compare(st.App, app) })
 	if !ok {
@@ -22,13 +22,14 @@ func (all appStatuses) find(app string) *topology.AppStatus {
 	return &all[i]
 }
 
-// addRequests adds what the ingress hosts report of the requests to apps.
-func (all appStatuses) addRequests(state *topology.State, obs topology.Observations, reports HostReports) {
+// addIngressReports adds the ingress hosts' reports about requests: failing apps, copies left out as outliers, and apps that
+// were served.
+func (all appStatuses) addIngressReports(state *topology.State, obs topology.Observations, reports HostReports) {
 	now := time.Now()
 	for _, host := range topology.IngressHosts(state) {
 		r, _ := reports.Of(host, now).Current()
 		for _, f := range r.Failing {
-			addFailing(all.find(f.App), host, f)
+			addFailingAppReport(all.find(f.App), host, f)
 		}
 		for _, id := range r.Outliers {
 			all.addOutlier(id, host)
@@ -45,9 +46,9 @@ func (all appStatuses) addRequests(state *topology.State, obs topology.Observati
 	}
 }
 
-// addFailing adds the report of one ingress to AppStatus.Failing. Of two failing versions that still
-// serve, the declared one counts. st may be nil.
-func addFailing(st *topology.AppStatus, host string, f api.FailingReport) {
+// addFailingAppReport adds the report of one ingress to AppStatus.Failing. If two versions that still serve are both failing, it
+// keeps the declared one. st may be nil.
+func addFailingAppReport(st *topology.AppStatus, host string, f api.FailingReport) {
 	if st == nil || !slices.ContainsFunc(st.Copies, func(c topology.CopyStatus) bool { return c.Ready && c.Version == f.Version }) {
 		return
 	}
@@ -71,8 +72,8 @@ func (all appStatuses) addOutlier(copyID, host string) {
 	}
 }
 
-// addUnreached sets AppStatus.UnreachableFrom. A worker's word raises no alarm.
-func (all appStatuses) addUnreached(state *topology.State, reports HostReports) {
+// addUnreachableFrom sets AppStatus.UnreachableFrom. It ignores the reports of workers, which are not trusted.
+func (all appStatuses) addUnreachableFrom(state *topology.State, reports HostReports) {
 	now := time.Now()
 	for h := range state.EachHost() {
 		r, _ := reports.Of(h.Name, now).Current()

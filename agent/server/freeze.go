@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // freezeAPI freezes and thaws the mesh.
@@ -23,7 +23,7 @@ type freezeAPI struct {
 	log    *slog.Logger
 }
 
-// frozenView is a View as users see it; nil if nothing is frozen.
+// frozenView converts a freeze.View to its API form. It returns nil if nothing is frozen.
 func frozenView(v *freeze.View) *api.Frozen {
 	if !v.Frozen() {
 		return nil
@@ -31,12 +31,13 @@ func frozenView(v *freeze.View) *api.Frozen {
 	return &api.Frozen{Epoch: v.Epoch, Hard: v.Hard(), Apps: append([]string{}, v.Apps()...), Until: v.Until.UTC()}
 }
 
-// postFreeze freezes the mesh from this host, with no leader.
+// postFreeze freezes the mesh from this host. It needs no leader.
 func (s *freezeAPI) postFreeze(r *http.Request, body []byte) (any, error) {
 	var req api.FreezeRequest
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
+
 	node := s.raft.Node()
 	for _, app := range req.Apps {
 		if err := intent.CheckName(app); err != nil {
@@ -50,6 +51,7 @@ func (s *freezeAPI) postFreeze(r *http.Request, body []byte) (any, error) {
 		}
 	}
 	slices.Sort(req.Apps)
+
 	var until int64
 	switch {
 	case req.For < 0 || req.For > intent.MaxSpan:
@@ -57,7 +59,8 @@ func (s *freezeAPI) postFreeze(r *http.Request, body []byte) (any, error) {
 	case req.For > 0:
 		until = time.Now().Add(req.For.Std()).Unix() + 1
 	}
-	if _, err := s.freeze.FreezeUntil(slices.Compact(req.Apps), req.Hard, until, requester(r)); err != nil {
+
+	if _, err := s.freeze.FreezeUntil(slices.Compact(req.Apps), req.Hard, until, requesterOf(r)); err != nil {
 		return nil, err
 	}
 	return s.getLocalFreeze(r, nil)
@@ -66,15 +69,15 @@ func (s *freezeAPI) postFreeze(r *http.Request, body []byte) (any, error) {
 // getLocalFreeze returns this host's view of the freeze.
 func (s *freezeAPI) getLocalFreeze(r *http.Request, _ []byte) (any, error) {
 	v := s.freeze.View()
-	out := api.FreezeState{Host: s.self.Name, Frozen: visibleFrozen(r, frozenView(v)), By: v.By, Thawed: v.Thawed}
+	out := api.FreezeState{Host: s.self.Name, Frozen: visibleFreeze(r, frozenView(v)), By: v.By, Thawed: v.Thawed}
 	if !rightsOf(r).Scoped() { // records name apps
 		out.Records = s.freeze.Records()
 	}
 	return out, nil
 }
 
-// postThaw commits a thaw, which ends all freezes known to this leader or to the host that was
-// asked first.
+// postThaw commits a thaw. It ends all freezes that this leader knows, and those in the records that the request brings
+// from the host that the client asked.
 func (s *freezeAPI) postThaw(r *http.Request, body []byte) (any, error) {
 	var req api.ThawRequest
 	if err := Decode(body, &req); err != nil {
@@ -84,23 +87,26 @@ func (s *freezeAPI) postThaw(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := s.freeze.Merge(req.Records); err != nil {
 		s.log.Warn("thaw: a freeze record of the asking host was refused", "error", err)
 	}
 	if !s.freeze.View().Frozen() {
 		return s.getLocalFreeze(r, nil)
 	}
+
 	by := s.self.Name
 	if c, err := callerOf(r); err == nil && (c.isAgent() || c.via == callerLocal) {
 		by = c.peer.Host
 	}
 	thaw := topology.Thaw{Epoch: max(s.freeze.Epoch(), state.Thawed().Epoch) + 1, By: by}
 	if state.Level() >= topology.AccessLevel {
-		thaw.User = requester(r)
+		thaw.User = requesterOf(r)
 	}
 	if _, err := commit(r, s.raft, topology.Command{Thaw: &thaw}); err != nil {
 		return nil, err
 	}
+
 	if state, err = s.raft.Settled(r.Context()); err != nil {
 		return nil, err
 	}

@@ -8,38 +8,34 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 func isHostBlock(ch intent.Change) bool { return ch.Kind == intent.ChangeHost }
 
-// checkHostBlocks refuses the change of a host block to all but administrators.
+// checkHostBlocks refuses changes of host blocks unless the caller is an administrator.
 func checkHostBlocks(r *http.Request, changes []intent.Change) error {
 	i := slices.IndexFunc(changes, isHostBlock)
-	if i < 0 {
+	if i < 0 || isAdmin(r) {
 		return nil
-	}
-	c, err := callerOf(r)
-	if _, token := operatorOf(r); err != nil || !token && c.governs() {
-		return err
 	}
 	return api.Errorf(api.CodeDenied, "%s host block %q: only administrators may; %s", changes[i].Op, clip.Text(changes[i].Name), asAdmin.remedy())
 }
 
-func (s *hostsAPI) deleteBlock(r *http.Request, _ []byte) (any, error) {
+func (s *hostsAPI) deleteHostBlock(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
 	res, err := commit(r, s.raft, topology.Command{DeleteHostBlock: &topology.DeleteHostBlock{Name: name}})
 	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{{Op: intent.OpRemove, Kind: intent.ChangeHost, Name: name}}}, err
 }
 
-// withHostBlocks returns state with the host blocks that a request would leave.
+// withHostBlocks returns state with its host blocks as they would be after the request.
 func withHostBlocks(state *topology.State, req api.ApplyRequest, in intent.Intents) *topology.State {
 	return topology.WithHostBlocks(state, topology.PutIntents{Intents: in, Set: req.Set, Prune: req.Prune})
 }
 
-// hostWarnings names the hosts on which the blocks of in have no effect, and the apps that lose a
-// path. next has the blocks, and obs comes from topology.SupposeSettings.
+// hostWarnings warns about hosts on which the declared host blocks have no effect, and about apps that may no longer
+// mount a host path. next is the state with the new blocks, and obs comes from topology.SupposeSettings.
 func hostWarnings(r *http.Request, in intent.Intents, next *topology.State, obs topology.Observations) (out []string) {
 	for _, block := range in.Hosts {
 		hosts := next.Hosts
@@ -49,8 +45,9 @@ func hostWarnings(r *http.Request, in intent.Intents, next *topology.State, obs 
 			out = append(out, fmt.Sprintf("host %q: the mesh has no such host; the block takes effect when it joins", block.Name))
 			continue
 		}
-		out = append(out, ignoredKeys(block, hosts(), obs)...)
+		out = append(out, ignoredKeyWarnings(block, hosts(), obs)...)
 	}
+
 	for h := range next.EachHost() {
 		paths := obs.Hosts[h.Name].Paths
 		if paths == nil || !paths.Supposed {
@@ -65,14 +62,14 @@ func hostWarnings(r *http.Request, in intent.Intents, next *topology.State, obs 
 	return out
 }
 
-func ignoredKeys(block intent.Host, hosts []topology.Host, obs topology.Observations) (out []string) {
-	var deaf []string
+func ignoredKeyWarnings(block intent.Host, hosts []topology.Host, obs topology.Observations) (out []string) {
+	var refusing []string
 	own, keys := map[string][]string{}, topology.KeysSetIn(block)
 	for _, h := range hosts {
 		o := obs.Hosts[h.Name]
 		if o.Settings == nil {
 			if o.Reported {
-				deaf = append(deaf, h.Name)
+				refusing = append(refusing, h.Name)
 			}
 			continue
 		}
@@ -87,18 +84,20 @@ func ignoredKeys(block intent.Host, hosts []topology.Host, obs topology.Observat
 			}
 		}
 	}
+
 	for key, names := range own {
 		out = append(out, fmt.Sprintf("host %q: agent.hcl sets %s on %s, and wins", block.Name, key, phrase.List(names)))
 	}
 	slices.Sort(out)
-	if len(deaf) > 0 {
-		out = append(out, fmt.Sprintf("host %q has no effect on %s; write allow_host_blocks = true into agent.hcl there and restart the agent, or run ganglion add HOST", block.Name, phrase.List(deaf)))
+	if len(refusing) > 0 {
+		out = append(out, fmt.Sprintf("host %q has no effect on %s; write allow_host_blocks = true into agent.hcl there and restart the agent, or run ganglion add HOST", block.Name, phrase.List(refusing)))
 	}
 	return out
 }
 
-// settingsOf describes where a host has its keys from. It returns nil for one that takes no blocks.
-func settingsOf(h topology.Host, o topology.HostObs, waits, turn string) *api.HostSettings {
+// describeHostSettings describes which of a host's settings come from host blocks, and which from agent.hcl. It returns nil for a
+// host that accepts no host blocks.
+func describeHostSettings(h topology.Host, o topology.HostObs, waits, turn string) *api.HostSettings {
 	if o.Settings == nil && waits == "" {
 		return nil
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
 // The roles of a host as `hosts` shows them.
@@ -33,19 +33,19 @@ type hostsAPI struct {
 	view    *leaderView
 }
 
-// getHosts lists all hosts of the roster, and those that gossip knows besides.
+// getHosts lists the hosts of the roster.
 func (s *hostsAPI) getHosts(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	return s.list(r, state), nil
+	return s.listHosts(r, state), nil
 }
 
-func (s *hostsAPI) list(r *http.Request, state *topology.State) []api.Host {
+func (s *hostsAPI) listHosts(r *http.Request, state *topology.State) []api.Host {
 	now := time.Now()
 	roles := map[string]string{}
-	for _, p := range s.view.quorum() {
+	for _, p := range s.view.raftServers() {
 		switch {
 		case p.Leader:
 			roles[p.Name] = roleLeader
@@ -53,14 +53,16 @@ func (s *hostsAPI) list(r *http.Request, state *topology.State) []api.Host {
 			roles[p.Name] = roleVoter
 		}
 	}
+
 	all := s.pool.Members()
 	members, obs, closed := mesh.ByName(all), s.leader.Observations(state), s.leader.ClosedPorts(all, now)
 	maintenance := planner.DescribeMaintenance(state, obs)
 	waits := planner.RollSettings(state, obs, s.leader.Voters).Waits
 	cordonsIgnored := planner.CordonsIgnored(state, obs)
+
 	out, ingress := []api.Host{}, topology.IngressHosts(state)
 	for _, h := range state.Hosts() {
-		line := s.hostLine(state, h, mesh.MemberOf(members, h), obs.Hosts[h.Name], roles[h.Name], now)
+		line := s.describeHost(state, h, mesh.MemberOf(members, h), obs.Hosts[h.Name], roles[h.Name], now)
 		if line.Status != statusJoining {
 			line.Notes = append(mesh.NotesOf(health.HostNetwork, closed[h.Name]...), line.Notes...)
 		}
@@ -69,12 +71,12 @@ func (s *hostsAPI) list(r *http.Request, state *topology.State) []api.Host {
 		}
 		line.Notes, line.Note = mesh.ShowNotes(line.Notes)
 		line.Reflexes = visibleReflexTroubles(r, line.Reflexes)
-		line.Settings = settingsOf(h, obs.Hosts[h.Name], waits[h.Name], topology.SettingsTurn(state))
+		line.Settings = describeHostSettings(h, obs.Hosts[h.Name], waits[h.Name], topology.SettingsTurn(state))
 		if waits[h.Name] != "" && rightsOf(r).Scoped() {
 			line.Settings.Waits = "it is not its turn, or its agent restarts" // the reason may name other apps
 		}
 		if _, is := slices.BinarySearch(ingress, h.Name); is {
-			line.Ingress = s.ingressAt(h.Name, line.Status == statusJoining, now)
+			line.Ingress = s.ingressReportOf(h.Name, line.Status == statusJoining, now)
 		}
 		if maintenance.Open() && maintenance.Host == h.Name {
 			if line.Maintenance = &maintenance; rightsOf(r).Scoped() {
@@ -82,15 +84,15 @@ func (s *hostsAPI) list(r *http.Request, state *topology.State) []api.Host {
 			}
 		}
 		if r.URL.Query().Get("data") == "true" {
-			line.Data = visibleData(r, s.view.dataOn(state, h, now))
+			line.Data = visibleData(r, s.view.appDataOnHost(state, h, now))
 		}
 		out = append(out, line)
 	}
-	return ownHost(r, out)
+	return visibleHosts(r, out)
 }
 
-// ingressAt returns the state of the ingress on a host that is to run it.
-func (s *hostsAPI) ingressAt(host string, joining bool, now time.Time) *api.IngressReport {
+// ingressReportOf returns the state of the ingress on a host that should run it.
+func (s *hostsAPI) ingressReportOf(host string, joining bool, now time.Time) *api.IngressReport {
 	r, current := s.reports.Of(host, now).Current()
 	switch {
 	case joining:
@@ -103,9 +105,9 @@ func (s *hostsAPI) ingressAt(host string, joining bool, now time.Time) *api.Ingr
 	return &api.IngressReport{Ready: r.Ingress.Ready, Why: mesh.JoinNotes([]string{r.Ingress.Why}), Public: r.Ingress.Public.WithZone("")}
 }
 
-// The values of api.Host.Status besides those of gossip.
+// The values of api.Host.Status other than the member statuses of gossip.
 const (
-	statusSuspect = "suspect" // gossip calls the host alive, and it does not report to the leader
+	statusSuspect = "suspect" // gossip sees the host alive, but it does not report to the leader
 	statusJoining = "joining" // see topology.HostObs.Joining
 )
 
@@ -121,8 +123,8 @@ func hostStatus(m gossip.Member, o topology.HostObs) string {
 	return string(m.Status)
 }
 
-// copiesOn counts the copies placed on a host, except finished runs of jobs.
-func copiesOn(state *topology.State, host string) (n int) {
+// countCopiesOn counts the copies placed on a host, except finished runs of jobs.
+func countCopiesOn(state *topology.State, host string) (n int) {
 	for _, p := range state.PlacementsOn(host) {
 		if !state.Spent(p) {
 			n++
@@ -131,17 +133,17 @@ func copiesOn(state *topology.State, host string) (n int) {
 	return n
 }
 
-func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Member, o topology.HostObs, role string, now time.Time) api.Host {
+func (s *hostsAPI) describeHost(state *topology.State, h topology.Host, m gossip.Member, o topology.HostObs, role string, now time.Time) api.Host {
 	line := api.Host{
 		Name: h.Name, Addr: m.Addr, Status: hostStatus(m, o), Drain: h.Drain, Role: role, Version: m.Tags[mesh.TagVersion],
-		Labels: map[string]string{}, Copies: copiesOn(state, h.Name), Vitals: mesh.VitalsOf(s.pool, h.Name), MeshAddr: m.Tags[mesh.TagMesh],
+		Labels: map[string]string{}, Copies: countCopiesOn(state, h.Name), Vitals: mesh.VitalsOf(s.pool, h.Name), MeshAddr: m.Tags[mesh.TagMesh],
 	}
 	if role == "" {
 		line.Role = roleAgent
 	}
 	note := func(kind health.Kind, text string) { line.Notes = append(line.Notes, api.Note{Kind: kind, Text: text}) }
 
-	// What was wrong at the last report stays wrong until another says otherwise.
+	// The troubles in a host's last report stay listed until a newer report clears them.
 	last := s.reports.Of(h.Name, now)
 	r, ok := last.LastKnown()
 	_, line.Reporting = last.Current()
@@ -151,7 +153,8 @@ func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Mem
 		line.Cordon = &api.Cordon{Cause: o.Cordon, Why: mesh.JoinNotes([]string{r.Cordon.Why})}
 	}
 	line.NeverVoter, line.Reflexes = r.Voter == "never", api.BoundReflexTroubles(r.Reflexes)
-	line.Addresses = addressesAt(h.Name, state.HeldAddresses(), r, line.Reporting)
+	line.Addresses = floatingAddressesAt(h.Name, state.HeldAddresses(), r, line.Reporting)
+
 	switch {
 	case ok && r.HostID != h.ID:
 		note(health.HostIdentity, "another host reports under this name")
@@ -159,10 +162,11 @@ func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Mem
 		line.Labels = o.Labels
 	}
 	if h.Worker {
-		if line = asWorker(line); o.Labels != nil {
+		if line = markedAsWorker(line); o.Labels != nil {
 			line.Labels = o.Labels
 		}
 	}
+
 	if h.Removing {
 		note(health.HostLeaving, "is being removed: ganglion remove "+h.Name+" goes on, ganglion undrain takes it back")
 	}
@@ -190,7 +194,7 @@ func (s *hostsAPI) postDrain(r *http.Request, body []byte) (any, error) {
 	if r.URL.Path == "/v1/hosts/"+set.Host+"/undrain" {
 		set.Drain, set.MayStop = topology.DrainNone, false
 	} else if req.MoveData {
-		if err := s.moveData(r, set.Host); err != nil {
+		if err := s.moveDataOffHost(r, set.Host); err != nil {
 			return nil, err
 		}
 	}
@@ -202,20 +206,20 @@ func (s *hostsAPI) drain(r *http.Request, set topology.SetDrain) (any, error) {
 	return api.ApplyResponse{Revision: res.Revision}, err
 }
 
-// moveData starts moving the data off a host before its drain.
-func (s *hostsAPI) moveData(r *http.Request, host string) error {
-	state, obs, err := s.view.instant(r.Context())
+// moveDataOffHost starts moving the data off a host before its drain.
+func (s *hostsAPI) moveDataOffHost(r *http.Request, host string) error {
+	state, obs, err := s.view.observedState(r.Context())
 	if err != nil {
 		return err
 	}
 	moves, stay := planner.Evacuation(state, obs, host)
 	if len(stay) > 0 {
-		return api.Errorf(api.CodeRejected, "move the data off host %s: no other host takes %s; nothing was changed", host, reasons(stay))
+		return api.Errorf(api.CodeRejected, "move the data off host %s: no other host takes %s; nothing was changed", host, joinUnplacedReasons(stay))
 	}
-	return s.beginMoves(r, moves)
+	return s.beginCopyMoves(r, moves)
 }
 
-func reasons(stay []topology.Unplaced) string {
+func joinUnplacedReasons(stay []topology.Unplaced) string {
 	var why []string
 	for _, u := range stay {
 		why = append(why, fmt.Sprintf("%s: %s", u.Copy, u.Reason))
@@ -223,11 +227,11 @@ func reasons(stay []topology.Unplaced) string {
 	return strings.Join(why, "; ")
 }
 
-func (s *hostsAPI) beginMoves(r *http.Request, moves []topology.MoveCopy) error {
+func (s *hostsAPI) beginCopyMoves(r *http.Request, moves []topology.MoveCopy) error {
 	request := r.Header.Get(api.HeaderRequest)
 	defer r.Header.Set(api.HeaderRequest, request)
 	for _, m := range moves {
-		r.Header.Del(api.HeaderRequest) // the key belongs to the drain; a move in progress is not restarted anyway
+		r.Header.Del(api.HeaderRequest) // the idempotency key belongs to the drain; a move in progress is not restarted anyway
 		if _, err := commit(r, s.raft, topology.Command{MoveCopy: &m}); err != nil {
 			return err
 		}
@@ -235,9 +239,9 @@ func (s *hostsAPI) beginMoves(r *http.Request, moves []topology.MoveCopy) error 
 	return nil
 }
 
-// addressesAt lists the claimed addresses of a host. A fresh report overrules the lease: the
-// host may have failed to add the address, or be giving it back.
-func addressesAt(host string, held []topology.HeldAddress, r api.Report, fresh bool) (out []api.HostAddress) {
+// floatingAddressesAt lists the floating addresses that a host holds. A fresh report overrules the lease: the host may have
+// failed to add the address, or may be releasing it.
+func floatingAddressesAt(host string, held []topology.HeldAddress, r api.Report, fresh bool) (out []api.HostAddress) {
 	for _, a := range held {
 		if a.Host == host && (!fresh || slices.Contains(r.Wants, a.Address)) {
 			out = append(out, api.HostAddress{Address: a.Address, Token: a.Token})

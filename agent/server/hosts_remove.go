@@ -26,6 +26,7 @@ func (s *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
 			return nil, err
 		}
 	}
+
 	name := r.PathValue("host")
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
@@ -33,24 +34,27 @@ func (s *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
 	}
 	h, ok := state.Host(name)
 	if !ok {
-		return removedBefore(state, name)
+		return describePastRemoval(state, name)
 	}
 	if len(state.Hosts()) == 1 {
 		return nil, api.Errorf(api.CodeRejected, "remove host %s: it is the last host of mesh %s; run ganglion leave there to end the mesh", name, s.self.MeshName())
 	}
-	if onlyWorkersBeside(state, name) {
+	if allOthersAreWorkers(state, name) {
 		return nil, api.Errorf(api.CodeRejected, "remove host %s: all other hosts are workers, which cannot lead; add a host with ganglion token create first", name)
 	}
+
+	// A host that answers is emptied first. A silent one is removed only by force.
 	out := api.Removal{Host: name, ID: h.ID, Proved: []string{}, Unproved: []string{}}
 	rm := topology.RemoveHost{Name: name, ID: h.ID}
-	if s.answers(h, time.Now()) && !(h.Worker && req.Force) { // a worker could refuse to be emptied
+	if s.isReachable(h, time.Now()) && !(h.Worker && req.Force) { // a worker could refuse to be emptied
 		rm.Drained = true
-		out.Waiting, err = s.emptied(r, state, h, req.Force, &out)
+		out.Waiting, err = s.emptyHost(r, state, h, req.Force, &out)
 	} else if out.Unproved = []string{mesh.ProvedCopies, mesh.ProvedFiles}; !req.Force {
 		return nil, api.Errorf(api.CodeRejected, "remove host %s: it does not answer, so nobody can see whether its copies have ended and its files are gone; start it and try again, or remove it without that proof (--force)", name)
 	}
+
 	if err == nil && out.Waiting == "" {
-		out.Waiting, err = s.outOfQuorum(r.Context(), h)
+		out.Waiting, err = s.removeFromQuorum(r.Context(), h)
 	}
 	if err != nil || out.Waiting != "" {
 		return out, err
@@ -59,9 +63,9 @@ func (s *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
 	return s.unenrol(r, rm, out)
 }
 
-// answers reports whether a host can be asked to clear out: gossip calls it alive or it
-// reports. One that has just gone silent is not given up at once.
-func (s *hostsAPI) answers(h topology.Host, now time.Time) bool {
+// isReachable reports whether a host can be asked to remove its copies and files: gossip sees it alive, or it reports to
+// the leader. A host that has only just gone silent still counts.
+func (s *hostsAPI) isReachable(h topology.Host, now time.Time) bool {
 	m, known := gossip.Find(s.pool.Members(), h.Name)
 	if known && m.Status != gossip.StatusFailed && m.Status != gossip.StatusLeft {
 		return true
@@ -70,11 +74,10 @@ func (s *hostsAPI) answers(h topology.Host, now time.Time) bool {
 	return ok && r.HostID == h.ID
 }
 
-// emptied drains a host and checks that it has removed its files. It returns the reason to
-// wait, empty when done.
-func (s *hostsAPI) emptied(r *http.Request, state *topology.State, h topology.Host, force bool, out *api.Removal) (string, error) {
+// emptyHost drains a host and checks that it has removed its files. It returns the reason to wait, or "" when done.
+func (s *hostsAPI) emptyHost(r *http.Request, state *topology.State, h topology.Host, force bool, out *api.Removal) (string, error) {
 	if !h.Removing {
-		if waits, err := s.dataMoved(r, h, force); err != nil || waits != "" {
+		if waits, err := s.evacuateData(r, h, force); err != nil || waits != "" {
 			return waits, err
 		}
 		if _, err := s.drain(r, topology.SetDrain{Host: h.Name, Drain: topology.DrainDraining, Removing: true}); err != nil {
@@ -83,8 +86,9 @@ func (s *hostsAPI) emptied(r *http.Request, state *topology.State, h topology.Ho
 		return "it is being emptied", nil
 	}
 	if h.Drain != topology.DrainDrained {
-		return s.stillOn(state, h.Name), nil
+		return s.whyNotDrained(state, h.Name), nil
 	}
+
 	rep, ok := s.reports.Of(h.Name, time.Now()).Current()
 	switch {
 	case !ok || rep.HostID != h.ID || rep.SliceIndex < state.AssignmentsOf(h.Name).Index:
@@ -103,10 +107,10 @@ func (s *hostsAPI) emptied(r *http.Request, state *topology.State, h topology.Ho
 	return "", nil
 }
 
-// dataMoved moves the data off a host that is to be removed, and drains it. It returns the reason to
-// wait, empty when done. With force, data that cannot move is left to the removal.
-func (s *hostsAPI) dataMoved(r *http.Request, h topology.Host, force bool) (string, error) {
-	state, obs, err := s.view.instant(r.Context())
+// evacuateData moves the data off a host that is to be removed, and drains it. It returns the reason to wait, or "" when
+// done. With force, data that cannot move does not stop the removal.
+func (s *hostsAPI) evacuateData(r *http.Request, h topology.Host, force bool) (string, error) {
+	state, obs, err := s.view.observedState(r.Context())
 	if _, ok := obs.Hosts[h.Name]; err != nil || !ok {
 		return "", err
 	}
@@ -116,16 +120,16 @@ func (s *hostsAPI) dataMoved(r *http.Request, h topology.Host, force bool) (stri
 		if h.Drain != topology.DrainNone {
 			again = "run ganglion undrain " + h.Name + " and " + again
 		}
-		return "", api.Errorf(api.CodeRejected, "remove host %s: the mesh would lose data of %s. Mend that, then %s; or give the data up with --force", h.Name, reasons(plan.Stay), again)
+		return "", api.Errorf(api.CodeRejected, "remove host %s: the mesh would lose data of %s. Fix that, then %s; or give the data up with --force", h.Name, joinUnplacedReasons(plan.Stay), again)
 	}
-	if err = s.beginMoves(r, plan.Moves); err == nil && plan.Waits != "" && h.Drain == topology.DrainNone {
+	if err = s.beginCopyMoves(r, plan.Moves); err == nil && plan.Waits != "" && h.Drain == topology.DrainNone {
 		_, err = s.drain(r, topology.SetDrain{Host: h.Name, Drain: topology.DrainDraining})
 	}
 	return plan.Waits, err
 }
 
-// stillOn explains why a host is not drained yet, with the reason for one copy if it is known.
-func (s *hostsAPI) stillOn(state *topology.State, host string) string {
+// whyNotDrained explains why a host is not drained yet, with the reason for one copy if it is known.
+func (s *hostsAPI) whyNotDrained(state *topology.State, host string) string {
 	placed := state.PlacementsOn(host)
 	if len(placed) == 0 {
 		return "its copies are being stopped"
@@ -141,9 +145,9 @@ func (s *hostsAPI) stillOn(state *topology.State, host string) string {
 	return text + ": " + placed[0].Key().String() + " is on its way"
 }
 
-// outOfQuorum takes a host's Raft server out of the quorum. It returns the reason to wait,
-// empty when done. A leader transfers leadership first.
-func (s *hostsAPI) outOfQuorum(ctx context.Context, h topology.Host) (string, error) {
+// removeFromQuorum takes a host's Raft server out of the quorum. It returns the reason to wait, or "" when done. If the
+// host is the leader, it transfers leadership first.
+func (s *hostsAPI) removeFromQuorum(ctx context.Context, h topology.Host) (string, error) {
 	if h.Name == s.self.Name {
 		node := s.raft.Node()
 		if node == nil {
@@ -156,7 +160,7 @@ func (s *hostsAPI) outOfQuorum(ctx context.Context, h topology.Host) (string, er
 		}
 		return "it led; another leads now", nil
 	}
-	for _, p := range s.view.quorum() {
+	for _, p := range s.view.raftServers() {
 		if p.Name == h.Name {
 			s.leader.Retire(h.ID)
 			return "it is still in the quorum", nil
@@ -176,22 +180,33 @@ func (s *hostsAPI) unenrol(r *http.Request, rm topology.RemoveHost, out api.Remo
 	out.Done, out.Revision = true, res.Revision
 	out.Proved = append(out.Proved, mesh.ProvedPeer, mesh.ProvedIdentity)
 	if node := s.raft.Node(); node != nil {
-		addSeenSecrets(&out, node.State())
+		addExposedSecrets(&out, node.State())
 		out.Tokens = tokensMadeOn(node.State(), rm.Name, time.Now())
+	}
+	c, _ := callerOf(r) // the route has refused an unknown caller
+	if id, ok := c.token(); ok {
+		out.OwnToken = id
 	}
 	return out, nil
 }
 
-// addSeenSecrets adds the secrets that a removed host could read, as far as they still exist, and
-// for each the apps with volumes that use it.
-func addSeenSecrets(out *api.Removal, state *topology.State) {
+// addExposedSecrets adds to out the existing secrets that a removed host could read. For each, it also lists the backup
+// targets and the apps with volumes that use it.
+func addExposedSecrets(out *api.Removal, state *topology.State) {
 	r, _ := state.Revoked(out.ID)
-	out.WithData, out.Passwords = map[string][]string{}, map[string][]string{}
+	out.WithData, out.Passwords, out.Credentials = map[string][]string{}, map[string][]string{}, map[string][]string{}
 	for _, t := range state.BackupTargets() {
-		if name := t.Spec.Password; slices.Contains(r.Secrets, name) {
-			out.Passwords[name] = append(out.Passwords[name], t.Spec.Name)
+		for _, name := range t.Spec.SecretNames() {
+			switch {
+			case !slices.Contains(r.Secrets, name):
+			case name == t.Spec.Password:
+				out.Passwords[name] = append(out.Passwords[name], t.Spec.Name)
+			default:
+				out.Credentials[name] = append(out.Credentials[name], t.Spec.Name)
+			}
 		}
 	}
+
 	for a := range state.AppEntries() {
 		for name, use := range a.Spec.Secrets { // order does not matter
 			if a.KeepsData() && use.Certificate == "" && slices.Contains(r.Secrets, name) {
@@ -199,6 +214,7 @@ func addSeenSecrets(out *api.Removal, state *topology.State) {
 			}
 		}
 	}
+
 	for _, name := range r.Secrets {
 		switch x, ok := topology.SecretsOf(state).Get(name); {
 		case name == topology.PairSecrets:
@@ -212,21 +228,21 @@ func addSeenSecrets(out *api.Removal, state *topology.State) {
 	}
 }
 
-// removedBefore answers for a host that is off the roster already, so that asking twice is harmless.
-func removedBefore(state *topology.State, name string) (any, error) {
+// describePastRemoval answers for a host that is already off the roster, so that asking twice is harmless.
+func describePastRemoval(state *topology.State, name string) (any, error) {
 	r, ok := state.RevokedName(name)
 	if !ok || r.Left && !r.Lost() {
 		return nil, api.Errorf(api.CodeNotFound, "remove host %s: there is no such host in mesh %s (ganglion hosts)", name, state.MeshName())
 	}
 	out := api.Removal{Host: name, ID: r.ID, Done: true, Revision: r.Index}
-	addSeenSecrets(&out, state)
+	addExposedSecrets(&out, state)
 	out.Tokens = tokensMadeOn(state, name, time.Now())
 	out.Proved, out.Unproved = mesh.Proofs(r)
 	return out, nil
 }
 
-// postRetire takes a drained host off the roster, at its own request, once it is out of the
-// quorum. The leader cannot retire itself: it hands over first.
+// postRetire takes a drained host off the roster at its own request, once it is out of the quorum. The leader cannot
+// retire itself, so it transfers leadership first.
 func (s *hostsAPI) postRetire(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("host")
 	c, err := callerOf(r)
@@ -236,6 +252,7 @@ func (s *hostsAPI) postRetire(r *http.Request, _ []byte) (any, error) {
 	if !c.isHost(name) {
 		return nil, api.Errorf(api.CodeDenied, "retire host %s: only its own agent may", name)
 	}
+
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
@@ -247,7 +264,7 @@ func (s *hostsAPI) postRetire(r *http.Request, _ []byte) (any, error) {
 	if h.Drain != topology.DrainDrained {
 		return nil, api.Errorf(api.CodeRejected, "retire host %s: it is not drained", name)
 	}
-	if waiting, err := s.outOfQuorum(r.Context(), h); err != nil || waiting != "" {
+	if waiting, err := s.removeFromQuorum(r.Context(), h); err != nil || waiting != "" {
 		if err == nil {
 			err = api.Errorf(api.CodeRejected, "retire host %s: %s", name, waiting)
 		}

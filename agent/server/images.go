@@ -13,22 +13,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/packages"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// imagesAPI names, describes and checks container images. Their packages travel by packagesAPI.
+// imagesAPI names, describes and checks container images. packagesAPI transfers their content.
 type imagesAPI struct {
 	raft     *mesh.RaftSlot
 	leader   Leader
 	store    *artifact.Images
 	packages *packages.Keeper
-	checks   chan struct{} // cap 1: the tree of an image can take much memory
+	checks   chan struct{} // cap 1: allows one check at a time, since the file tree of an image can take much memory
 }
 
 func (s *imagesAPI) getImages(r *http.Request, _ []byte) (any, error) {
-	state, obs, err := reported(r.Context(), s.raft, s.leader)
+	state, obs, err := stateAfterReports(r.Context(), s.raft, s.leader)
 	if err != nil {
 		return nil, err
 	}
@@ -38,9 +38,9 @@ func (s *imagesAPI) getImages(r *http.Request, _ []byte) (any, error) {
 // reportWait is how long a new leader waits for the first reports of its hosts.
 const reportWait = 2500 * time.Millisecond
 
-// reported returns the state and the observations, once all live hosts have reported or reportWait is over.
-func reported(ctx context.Context, raft *mesh.RaftSlot, leader Leader) (*topology.State, topology.Observations, error) {
-	for begun := time.Now(); ; pause.For(ctx, 100*time.Millisecond) {
+// stateAfterReports returns the state and the observations, once all live hosts have reported or reportWait has passed.
+func stateAfterReports(ctx context.Context, raft *mesh.RaftSlot, leader Leader) (*topology.State, topology.Observations, error) {
+	for begun := time.Now(); ; sleep.For(ctx, 100*time.Millisecond) {
 		state, err := raft.Settled(ctx)
 		if err != nil {
 			return nil, topology.Observations{}, err
@@ -63,38 +63,38 @@ func (s *imagesAPI) postImage(r *http.Request, body []byte) (any, error) {
 	if err != nil || !intent.IsImageName(req.Name) {
 		return nil, api.Errorf(api.CodeInvalid, "name image: want a name such as shop:1.2, and sha256: with 64 hex digits")
 	}
-	im, err := s.image(r.Context(), d)
+	im, err := s.fetchImage(r.Context(), d)
 	if err != nil {
 		return nil, err
 	}
-	return req, s.name(r, "push", topology.NamedImage{Name: req.Name, Digest: req.Digest, Layers: im.Layers()})
+	return req, s.commitImageName(r, "push", topology.NamedImage{Name: req.Name, Digest: req.Digest, Layers: im.Layers()})
 }
 
 func (s *imagesAPI) deleteImage(r *http.Request, _ []byte) (any, error) {
 	req := api.ImageName{Name: r.PathValue("name")}
-	return req, s.name(r, "remove", topology.NamedImage{Name: req.Name})
+	return req, s.commitImageName(r, "remove", topology.NamedImage{Name: req.Name})
 }
 
-// name commits the change of a name, with the caller as its owner.
-func (s *imagesAPI) name(r *http.Request, verb string, n topology.NamedImage) error {
+// commitImageName commits a change of an image's name, with the caller as the name's owner.
+func (s *imagesAPI) commitImageName(r *http.Request, verb string, n topology.NamedImage) error {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return err
 	}
-	if n.Owner, err = checkImageName(r, state, verb, n.Name); err != nil {
+	if n.Owner, err = checkImageNameAccess(r, state, verb, n.Name); err != nil {
 		return err
 	}
 	_, err = commit(r, s.raft, topology.Command{NameImage: &n})
 	return err
 }
 
-// getImage returns the package of an image, from whichever host has it.
+// getImage returns the description of an image, and fetches it from another host if necessary.
 func (s *imagesAPI) getImage(r *http.Request, _ []byte) (any, error) {
-	d, err := digestIn(r)
+	d, err := digestInPath(r)
 	if err != nil {
 		return nil, err
 	}
-	im, err := s.image(r.Context(), d)
+	im, err := s.fetchImage(r.Context(), d)
 	if err != nil {
 		return nil, err
 	}
@@ -102,8 +102,8 @@ func (s *imagesAPI) getImage(r *http.Request, _ []byte) (any, error) {
 	return api.ImageContent{Image: b}, err
 }
 
-func (s *imagesAPI) image(ctx context.Context, d artifact.Digest) (image.Image, error) {
-	ctx, cancel := context.WithTimeout(ctx, deafFor)
+func (s *imagesAPI) fetchImage(ctx context.Context, d artifact.Digest) (image.Image, error) {
+	ctx, cancel := context.WithTimeout(ctx, lastHostTimeout)
 	defer cancel()
 	if st := awaitPackage(ctx, s.packages, d, "", true); !st.Ready {
 		return image.Image{}, api.Errorf(api.CodeNotFound, "get image %s: %s; push it again", d.Short(), st.Why)
@@ -118,14 +118,15 @@ func (s *imagesAPI) postCheck(r *http.Request, body []byte) (any, error) {
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	d, err := digestIn(r)
+	d, err := digestInPath(r)
 	if err != nil {
 		return nil, err
 	}
-	im, err := s.image(r.Context(), d)
+	im, err := s.fetchImage(r.Context(), d)
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), fetchWait)
 	defer cancel()
 	for _, layer := range intent.ImageLayers(im.Layers()) {
@@ -136,10 +137,11 @@ func (s *imagesAPI) postCheck(r *http.Request, body []byte) (any, error) {
 			return api.ImageChecked{Waiting: st.Why, Stuck: st.Stuck}, nil
 		}
 	}
-	return api.ImageChecked{}, s.check(r.Context(), im, req.Apps)
+
+	return api.ImageChecked{}, s.checkImageForApps(r.Context(), im, req.Apps)
 }
 
-func (s *imagesAPI) check(ctx context.Context, im image.Image, apps []intent.App) error {
+func (s *imagesAPI) checkImageForApps(ctx context.Context, im image.Image, apps []intent.App) error {
 	select {
 	case s.checks <- struct{}{}:
 		defer func() { <-s.checks }()

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// deleteIngress takes the ingress back to its defaults.
+// deleteIngress resets the ingress to its defaults.
 func (s *appsAPI) deleteIngress(r *http.Request, _ []byte) (any, error) {
 	res, err := commit(r, s.raft, topology.Command{DeleteIngress: &topology.DeleteIngress{}})
 	if err != nil {
@@ -20,8 +20,8 @@ func (s *appsAPI) deleteIngress(r *http.Request, _ []byte) (any, error) {
 	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}}, nil
 }
 
-// permitRoutes refuses an operator of named apps a new route that would take requests from another
-// app, or that would present the certificate in a secret.
+// permitRoutes refuses certain new routes to an operator who is limited to some apps: those that would take requests
+// from another app, and those that would present the certificate in a secret.
 func permitRoutes(op api.Operator, state *topology.State, app intent.App) error {
 	for _, r := range app.Routes {
 		named := topology.RoutesNamed(state, r.Name)
@@ -29,13 +29,13 @@ func permitRoutes(op api.Operator, state *topology.State, app intent.App) error 
 			continue
 		}
 		if r.Secret() != "" && !slices.ContainsFunc(named, func(o topology.AppRoute) bool { return o.TLS == r.TLS }) {
-			return denied(op, "give route "+r.String()+" the secret "+r.Secret())
+			return deniedError(op, "give route "+r.String()+" the secret "+r.Secret())
 		}
 		if _, zone, ok := strings.Cut(r.Name, "."); ok && len(named) == 0 {
 			named = topology.RoutesNamed(state, "*."+zone)
 		}
 		if slices.ContainsFunc(named, func(o topology.AppRoute) bool { return !op.Covers(o.App) }) {
-			return denied(op, "give app "+app.Name+" the route "+r.String()+", whose name another app serves")
+			return deniedError(op, "give app "+app.Name+" the route "+r.String()+", whose name another app serves")
 		}
 	}
 	return nil

@@ -12,28 +12,28 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// keptAPI lists and deletes the data that hosts keep and no copy uses.
-type keptAPI struct {
+// keptDataAPI lists and deletes kept data: volume data that a host still stores although no copy uses it.
+type keptDataAPI struct {
 	view  *leaderView
 	links *mesh.Links
 	data  *data.Keeper
 }
 
-func (s *keptAPI) getKept(r *http.Request, _ []byte) (any, error) {
-	state, obs, err := s.view.instant(r.Context())
+func (s *keptDataAPI) getKeptData(r *http.Request, _ []byte) (any, error) {
+	state, obs, err := s.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	return append([]topology.KeptData{}, visible(r, planner.Kept(state, obs), func(k topology.KeptData) string { return k.Copy.App })...), nil
+	return append([]topology.KeptData{}, filterVisible(r, planner.Kept(state, obs), func(k topology.KeptData) string { return k.Copy.App })...), nil
 }
 
-// findKept returns the kept data with an id. Its host must answer.
-func (s *leaderView) findKept(ctx context.Context, verb, id string) (topology.KeptData, error) {
-	state, obs, err := s.instant(ctx)
+// findKeptData returns the kept data with the given id. It fails if the host that stores the data is down.
+func (s *leaderView) findKeptData(ctx context.Context, verb, id string) (topology.KeptData, error) {
+	state, obs, err := s.observedState(ctx)
 	if err != nil {
 		return topology.KeptData{}, err
 	}
@@ -49,11 +49,11 @@ func (s *leaderView) findKept(ctx context.Context, verb, id string) (topology.Ke
 	return list[0], nil
 }
 
-// keptPatience bounds the wait for the report that follows a deletion.
-const keptPatience = 3 * time.Second
+// keptReportTimeout bounds the wait for the host's report that confirms the deletion of kept data.
+const keptReportTimeout = 3 * time.Second
 
-func (s *keptAPI) deleteKept(r *http.Request, _ []byte) (any, error) {
-	k, err := s.view.findKept(r.Context(), "delete", r.PathValue("id"))
+func (s *keptDataAPI) deleteKeptData(r *http.Request, _ []byte) (any, error) {
+	k, err := s.view.findKeptData(r.Context(), "delete", r.PathValue("id"))
 	if err != nil {
 		return nil, err
 	}
@@ -61,9 +61,10 @@ func (s *keptAPI) deleteKept(r *http.Request, _ []byte) (any, error) {
 	if err := s.links.To(host).Delete(r.Context(), "/v1/local/kept/"+k.ID, nil); err != nil {
 		return nil, api.Errorf(api.CodeOf(err), "delete kept data %s on host %s: %v", k.ID, k.Host, err)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), keptPatience)
+
+	ctx, cancel := context.WithTimeout(r.Context(), keptReportTimeout)
 	defer cancel()
-	for pause.For(ctx, 20*time.Millisecond) {
+	for sleep.For(ctx, 20*time.Millisecond) {
 		if rep, _ := s.view.reports.Of(k.Host, time.Now()).LastKnown(); !slices.ContainsFunc(rep.Kept, func(x topology.KeptData) bool { return x.ID == k.ID }) {
 			break
 		}
@@ -71,7 +72,7 @@ func (s *keptAPI) deleteKept(r *http.Request, _ []byte) (any, error) {
 	return k, nil
 }
 
-func (s *keptAPI) deleteLocalKept(r *http.Request, _ []byte) (any, error) {
+func (s *keptDataAPI) deleteLocalKeptData(r *http.Request, _ []byte) (any, error) {
 	if err := s.data.Delete(r.Context(), r.PathValue("id")); err != nil {
 		return nil, api.Errorf(api.CodeRejected, "%v", err)
 	}

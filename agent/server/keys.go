@@ -42,14 +42,14 @@ func (s *keysAPI) postRotate(r *http.Request, _ []byte) (any, error) {
 	if _, err := commit(r, s.raft, topology.Command{RotateGossip: &topology.RotateGossip{Key: key}}); err != nil {
 		return nil, err
 	}
-	if node := s.raft.Node(); node != nil { // no barrier: its failure would make the caller repeat the request
+	if node := s.raft.Node(); node != nil { // not a linearizable read, whose failure would make the caller repeat the rotation
 		state = node.State()
 	}
 	return keys.Status(state, s.pool.Members(), s.reports, time.Now()), nil
 }
 
-// signHost signs the certificate of a host that joins. It is short-lived if the host renews it.
-func (s *meshAPI) signHost(state *topology.State, req trust.JoinRequest, worker bool) ([]byte, error) {
+// signHostCertificate signs the certificate of a joining host. The certificate is short-lived if the host's release can renew it.
+func (s *meshAPI) signHostCertificate(state *topology.State, req trust.JoinRequest, worker bool) ([]byte, error) {
 	life := trust.LongLife
 	if req.Renews {
 		life = keys.LifeIn(state, s.certLife)

@@ -14,8 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// leaderlessAPI answers reads with ?stale= while there is no leader: from the state of this
-// host's Raft server, from gossip, and from the hosts that answer.
+// leaderlessAPI answers reads that allow stale data (?stale=) while there is no leader. It uses the state of this host's
+// Raft server, gossip, and the answers of reachable hosts.
 type leaderlessAPI struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
@@ -26,87 +26,91 @@ type leaderlessAPI struct {
 	reflexes    Reflexes
 	assignments mesh.Assignments
 	freeze      *freeze.Keeper
-	to          *dispatcher
+	dispatcher  *dispatcher
 }
 
-// staleHandler answers a read from a state that may be behind. That of a host without one is empty.
+// staleHandler answers a read from a state that may be out of date. The state is empty on a host without a Raft server.
 type staleHandler func(r *http.Request, state *topology.State) (any, error)
 
-// or serves a read at the leader. If the caller allows it, stale answers when there is none.
-func (s *leaderlessAPI) or(atLeader handler, stale staleHandler) http.HandlerFunc {
-	strict := s.to.atLeader(atLeader)
+// atLeaderOrStale returns a handler that serves a read at the leader. If there is no leader and the caller allows stale
+// data, stale answers instead.
+func (s *leaderlessAPI) atLeaderOrStale(atLeader handler, stale staleHandler) http.HandlerFunc {
+	strict := s.dispatcher.atLeader(atLeader)
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch mode := r.URL.Query().Get("stale"); {
 		case mode == api.StaleNow:
-			s.answer(w, r, stale)
+			s.answerStale(w, r, stale)
 		case mode != api.StaleAllowed:
 			strict(w, r)
 		case hopsOf(r) > 0 && !s.router.QuorumGone(): // the forwarder waits for the election
 			strict(w, r)
-		case !s.tryElected(w, r, atLeader):
-			s.answer(w, r, stale)
+		case !s.tryAnswerAtLeader(w, r, atLeader):
+			s.answerStale(w, r, stale)
 		}
 	}
 }
 
-// tryElected answers r if a leader is found before the quorum is gone or the wait for it ends.
-func (s *leaderlessAPI) tryElected(w http.ResponseWriter, r *http.Request, h handler) bool {
+// tryAnswerAtLeader waits for a leader, has it answer r, and reports whether that worked. It gives up when the quorum is lost
+// or after mesh.LeaderTimeout.
+func (s *leaderlessAPI) tryAnswerAtLeader(w http.ResponseWriter, r *http.Request, h handler) bool {
 	ctx, cancel := context.WithTimeout(r.Context(), mesh.LeaderTimeout)
 	defer cancel()
 	for !s.router.QuorumGone() {
-		if done, _ := s.to.tryLeader(w, r, nil, hopsOf(r), h); done {
+		if done, _ := s.dispatcher.tryLeader(w, r, nil, hopsOf(r), h); done {
 			return true
 		}
-		if !s.to.awaitLeader(ctx) {
+		if !s.dispatcher.awaitLeader(ctx) {
 			break
 		}
 	}
 	return false
 }
 
-// answer answers r without a leader. A host without a state first asks the Raft servers.
-func (s *leaderlessAPI) answer(w http.ResponseWriter, r *http.Request, h staleHandler) {
+// answerStale answers r without a leader. A host that has no state first tries to have a Raft server answer.
+func (s *leaderlessAPI) answerStale(w http.ResponseWriter, r *http.Request, h staleHandler) {
 	state := s.router.KnownState()
-	if state.MeshID() == "" && hopsOf(r) == 0 && s.relay(w, r) {
+	if state.MeshID() == "" && hopsOf(r) == 0 && s.relayToRaftServer(w, r) {
 		return
 	}
+
 	mark := api.Leaderless{Quorum: s.router.Quorum(), Host: s.self.Name, Revision: state.Revision()}
 	mark.Behind = mark.Revision > 0 && s.assignments.Current().Index > mark.Revision
 	if !mark.Gone() {
 		mark.Why = s.host.NoLeader().Error()
 	}
+
 	v, err := h(r, state)
 	if api.CodeOf(err) == api.CodeNotFound { // only a leader can say that something does not exist
 		err = api.Errorf(api.CodeNoLeader, "%v; %s", err, mark.Trouble())
 	}
 	mark.Mark(w.Header())
-	s.to.respond(w, r, v, err)
+	s.dispatcher.respond(w, r, v, err)
 }
 
-// relay passes on the answer of the first Raft server that gives one.
-func (s *leaderlessAPI) relay(w http.ResponseWriter, r *http.Request) bool {
+// relayToRaftServer forwards r to the hosts with a Raft server, passes on the first answer, and reports whether there was one.
+func (s *leaderlessAPI) relayToRaftServer(w http.ResponseWriter, r *http.Request) bool {
 	now := r.Clone(r.Context())
-	now.URL.RawQuery = cloneQuery(r.URL.Query(), "stale", api.StaleNow).Encode()
-	ctx, cancel := context.WithTimeout(r.Context(), 2*askTime)
+	now.URL.RawQuery = queryWith(r.URL.Query(), "stale", api.StaleNow).Encode()
+	ctx, cancel := context.WithTimeout(r.Context(), 2*askHostsTimeout)
 	defer cancel()
 	for _, m := range s.pool.Tagged(mesh.TagRaftID) {
 		if m.Name == s.self.Name {
 			continue
 		}
-		if resp, _ := s.to.ask(ctx, now, nil, m.Tags[mesh.TagMesh], 1); resp != nil {
-			passBack(w, resp)
+		if resp, _ := s.dispatcher.forwardTo(ctx, now, nil, m.Tags[mesh.TagMesh], 1); resp != nil {
+			copyResponse(w, resp)
 			return true
 		}
 	}
 	return false
 }
 
-// statuses asks all hosts for their copies of an app, or of all apps for "".
+// statuses asks all hosts for the status of their copies of app, or of all apps if app is empty.
 func (s *leaderlessAPI) statuses(ctx context.Context, state *topology.State, app string) []topology.AppStatus {
 	answers, _ := askHosts[[]topology.AppStatus](ctx, s.pool, s.links, "/v1/local/status", url.Values{"app": {app}})
 	for _, m := range s.pool.Members() {
 		if answer, ok := answers[m.Name]; ok && mesh.IsWorker(m) {
-			answers[m.Name] = keepPlaced(state, m.Name, answer)
+			answers[m.Name] = dropCopiesNotPlacedOn(state, m.Name, answer)
 		}
 	}
 	return staleStatuses(state, answers, time.Now())
@@ -117,7 +121,7 @@ func (s *leaderlessAPI) getStatus(r *http.Request, state *topology.State) (any, 
 	if app == "" {
 		return visibleStatus(r, s.statuses(r.Context(), state, "")), nil
 	}
-	if err := checkCovered(r, "read the status of", app); err != nil {
+	if err := checkCoveredByRights(r, "read the status of", app); err != nil {
 		return nil, err
 	}
 	for _, st := range s.statuses(r.Context(), state, app) {
@@ -140,13 +144,13 @@ func (s *leaderlessAPI) getHosts(r *http.Request, state *topology.State) (any, e
 	}
 	for i := range hosts {
 		h := &hosts[i]
-		h.Vitals, h.Copies = mesh.VitalsOf(s.pool, h.Name), copiesOn(state, h.Name)+running[h.Name]
+		h.Vitals, h.Copies = mesh.VitalsOf(s.pool, h.Name), countCopiesOn(state, h.Name)+running[h.Name]
 		if h.Name == s.self.Name {
 			h.Notes, h.Note = mesh.ShowNotes(s.notes.All())
 			h.Reflexes = visibleReflexTroubles(r, s.reflexes.Troubles())
 		}
 	}
-	return ownHost(r, hosts), nil
+	return visibleHosts(r, hosts), nil
 }
 
 func (s *leaderlessAPI) getPeers(*http.Request, *topology.State) (any, error) {
@@ -160,24 +164,25 @@ func (s *leaderlessAPI) getPeers(*http.Request, *topology.State) (any, error) {
 func (s *leaderlessAPI) getMesh(r *http.Request, state *topology.State) (any, error) {
 	m := api.Mesh{ID: s.self.MeshID(), Name: s.self.MeshName(), Voters: []string{}}
 	if state.MeshID() != "" {
-		m = meshIn(state)
+		m = meshSettingsOf(state)
 	}
 	m.Voters = append(m.Voters, votersOf(s.router.Servers())...)
-	m.Frozen, m.Stale = visibleFrozen(r, frozenView(s.freeze.View())), true
+	m.Frozen, m.Stale = visibleFreeze(r, frozenView(s.freeze.View())), true
 	return m, nil
 }
 
 func (s *leaderlessAPI) getIntents(r *http.Request, state *topology.State) (any, error) {
 	if state.MeshID() == "" {
-		return nil, s.noState("read declarations")
+		return nil, s.noStateError("read declarations")
 	}
 	return intentsIn(r, state)
 }
 
-// getSnapshot returns this host's state. Its observations say only which hosts are alive.
+// getSnapshot returns a snapshot of this host's state, without a leader. The observations in it say only which hosts
+// are alive.
 func (s *leaderlessAPI) getSnapshot(_ *http.Request, state *topology.State) (any, error) {
 	if state.MeshID() == "" {
-		return nil, s.noState("save snapshot")
+		return nil, s.noStateError("save snapshot")
 	}
 	seen, members := topology.Observations{Hosts: map[string]topology.HostObs{}, Now: time.Now()}, mesh.ByName(s.pool.Members())
 	for h := range state.EachHost() {
@@ -189,6 +194,6 @@ func (s *leaderlessAPI) getSnapshot(_ *http.Request, state *topology.State) (any
 	return api.Snapshot{Data: file.Bytes()}, err
 }
 
-func (s *leaderlessAPI) noState(what string) error {
+func (s *leaderlessAPI) noStateError(what string) error {
 	return api.Errorf(api.CodeNotFound, "%s: no host that %s reaches has the state of the mesh", what, s.self.Name)
 }

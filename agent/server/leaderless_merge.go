@@ -15,16 +15,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// staleStatuses merges a state, which may be behind or empty, with the local status of each host
-// that has answered. It leaves out the reasons that predict what a leader will do.
+// staleStatuses builds the status of apps without a leader. It merges a state, which may be out of date or empty, with
+// the local status of each host that answered. It omits the reasons that predict what a leader will do.
 func staleStatuses(state *topology.State, answers map[string][]topology.AppStatus, now time.Time) []topology.AppStatus {
 	obs := topology.Observations{Hosts: map[string]topology.HostObs{}, Now: now}
 	for host := range answers {
 		obs.Hosts[host] = topology.HostObs{Alive: true, Reported: true}
 	}
+
 	apps := map[string]*topology.AppStatus{}
 	for _, st := range planner.Status(state, obs) {
-		st.Data, st.OneHost = nil, "" // both rest on the reports to a leader
+		st.Data, st.OneHost = nil, "" // both depend on reports to a leader
 		if g := st.Group; g != nil {
 			st.Group = &topology.GroupStatus{Apps: g.Apps, Host: g.Host}
 		}
@@ -39,6 +40,7 @@ func staleStatuses(state *topology.State, answers map[string][]topology.AppStatu
 		}
 		apps[st.App] = &st
 	}
+
 	for _, host := range slices.Sorted(maps.Keys(answers)) {
 		for _, local := range answers[host] {
 			if apps[local.App] == nil {
@@ -50,15 +52,16 @@ func staleStatuses(state *topology.State, answers map[string][]topology.AppStatu
 			}
 		}
 	}
+
 	out := make([]topology.AppStatus, 0, len(apps))
 	for _, name := range slices.Sorted(maps.Keys(apps)) {
 		_, declared := state.App(name)
-		out = append(out, judgeStale(*apps[name], declared))
+		out = append(out, summarizeStale(*apps[name], declared))
 	}
 	return out
 }
 
-// putCopy replaces a placed copy by its host's own account of it, or adds that.
+// putCopy replaces a copy in st by the status that its host reports, or adds the copy if st lacks it.
 func putCopy(st *topology.AppStatus, c topology.CopyStatus) {
 	i := slices.IndexFunc(st.Copies, func(p topology.CopyStatus) bool { return p.ID == c.ID && (p.Host == c.Host || p.Host == "") })
 	if i < 0 {
@@ -69,12 +72,13 @@ func putCopy(st *topology.AppStatus, c topology.CopyStatus) {
 	st.Copies[i] = c
 }
 
-// judgeStale counts the ready copies of an app and sets its state. An app that is not known to
-// be declared is never steady, because copies may be missing.
-func judgeStale(st topology.AppStatus, declared bool) topology.AppStatus {
+// summarizeStale counts the ready copies of an app and sets the app's state. An app that is not known to be declared is
+// never steady, because copies may be missing.
+func summarizeStale(st topology.AppStatus, declared bool) topology.AppStatus {
 	slices.SortStableFunc(st.Copies, func(a, b topology.CopyStatus) int {
 		return cmp.Or(cmp.Compare(len(a.ID), len(b.ID)), cmp.Compare(a.ID, b.ID)) // by number
 	})
+
 	st.Stale, st.Ready = true, 0
 	cause, done := "", 0
 	for _, c := range st.Copies {
@@ -86,6 +90,7 @@ func judgeStale(st topology.AppStatus, declared bool) topology.AppStatus {
 			cause = "; " + c.ID + ": " + c.Why
 		}
 	}
+
 	isJob := st.Kind == intent.KindOnce || st.Kind == intent.KindSchedule
 	switch {
 	case !declared:
@@ -101,8 +106,8 @@ func judgeStale(st topology.AppStatus, declared bool) topology.AppStatus {
 	return st
 }
 
-// staleHosts lists the hosts of the roster, and the other members of gossip unless the state has
-// removed them.
+// staleHosts lists the hosts without a leader: those of the roster, and the other gossip members that the state does not
+// show as removed.
 func staleHosts(state *topology.State, members []gossip.Member, servers []api.Peer) []api.Host {
 	lines := map[string]api.Host{}
 	add := func(name string, m gossip.Member, drain topology.Drain) {
@@ -111,18 +116,21 @@ func staleHosts(state *topology.State, members []gossip.Member, servers []api.Pe
 			Labels: map[string]string{}, Version: m.Tags[mesh.TagVersion], Stale: true,
 		}
 		if h, enrolled := state.Host(name); h.Worker || !enrolled && mesh.IsWorker(m) {
-			lines[name] = asWorker(lines[name])
+			lines[name] = markedAsWorker(lines[name])
 		}
 	}
+
 	for _, m := range members {
 		if _, removed := state.Revoked(m.Tags[mesh.TagHostID]); !removed {
 			add(m.Name, m, topology.DrainNone)
 		}
 	}
+
 	byName := mesh.ByName(members)
 	for h := range state.EachHost() {
 		add(h.Name, mesh.MemberOf(byName, *h), h.Drain)
 	}
+
 	for _, name := range votersOf(servers) {
 		if _, ok := lines[name]; !ok {
 			add(name, gossip.Member{}, topology.DrainNone)

@@ -6,26 +6,26 @@ import (
 	"sync"
 )
 
-// lines writes NDJSON to a client, one value at a time from any goroutine, each
-// flushed so that a follower sees it at once.
-type lines struct {
+// lineWriter writes NDJSON to a client, and is safe for concurrent use. It flushes each line, so that a follower sees it
+// at once.
+type lineWriter struct {
 	mu sync.Mutex
 	w  http.ResponseWriter
 	rc *http.ResponseController
 
-	replay bool // past output, which needs no flush after each line
+	replay bool // set while past output is written, which needs no flush after each line
 }
 
-func newLines(w http.ResponseWriter) *lines {
+func newLineWriter(w http.ResponseWriter) *lineWriter {
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	w.WriteHeader(http.StatusOK)
-	l := &lines{w: w, rc: http.NewResponseController(w)}
+	l := &lineWriter{w: w, rc: http.NewResponseController(w)}
 	l.rc.Flush() //nolint:errcheck // seen at the next write
 	return l
 }
 
-// put writes one line as it is; false means that the client has gone.
-func (l *lines) put(line []byte) bool {
+// put writes one encoded line. It returns false if the client has disconnected.
+func (l *lineWriter) put(line []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if _, err := l.w.Write(append(line, '\n')); err != nil {
@@ -37,15 +37,16 @@ func (l *lines) put(line []byte) bool {
 	return l.rc.Flush() == nil
 }
 
-// endReplay sends the buffered past, and flushes each later line; false means that the client has gone.
-func (l *lines) endReplay() bool {
+// flushAndGoLive flushes the buffered past output, and makes put flush each later line. It returns false if the client has
+// disconnected.
+func (l *lineWriter) flushAndGoLive() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.replay = false
 	return l.rc.Flush() == nil
 }
 
-func (l *lines) json(v any) bool {
+func (l *lineWriter) putJSON(v any) bool {
 	b, err := json.Marshal(v)
 	return err == nil && l.put(b)
 }

@@ -16,19 +16,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// liveAPI declares, explains and rehearses live programs, at the leader.
-type liveAPI struct {
+// liveProgramsAPI declares, explains and rehearses live programs, at the leader.
+type liveProgramsAPI struct {
 	raft   *mesh.RaftSlot
 	view   *leaderView
 	runner *programs.Runner
 }
 
-// coversProgram reports whether the caller's rights include those of the program of a set, if it
-// has one, and all intents of the set. The view of a program shows all that its rights cover.
-func coversProgram(r *http.Request, state *topology.State, set string) bool {
+// mayAccessLiveProgram reports whether the caller may access the live program of a set. The caller's rights must cover all
+// intents of the set. They must also include the program's own rights, because its input shows all that those cover.
+func mayAccessLiveProgram(r *http.Request, state *topology.State, set string) bool {
 	has := rightsOf(r)
 	if !has.Scoped() {
 		return true
@@ -36,11 +36,11 @@ func coversProgram(r *http.Request, state *topology.State, set string) bool {
 	p, ok := state.Program(set)
 	beyond := func(key string) bool { return !has.Covers(key) }
 	own := has.Set == "" || has.Set == set
-	return own && (!ok || granted(r, state).Includes(p.Rights)) && !slices.ContainsFunc(topology.KeysOf(state.Declared(set)), beyond)
+	return own && (!ok || tokenRights(r, state).Includes(p.Rights)) && !slices.ContainsFunc(topology.KeysOf(state.Declared(set)), beyond)
 }
 
-// program returns the program in the path of r.
-func (s *liveAPI) program(r *http.Request, verb string) (*topology.State, topology.Program, error) {
+// programInPath returns the live program that the path of r names, if the caller may access it.
+func (s *liveProgramsAPI) programInPath(r *http.Request, verb string) (*topology.State, topology.Program, error) {
 	set := r.PathValue("set")
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
@@ -50,29 +50,30 @@ func (s *liveAPI) program(r *http.Request, verb string) (*topology.State, topolo
 	switch {
 	case !ok:
 		err = mesh.Rejection(topology.UnknownProgram(verb, set))
-	case !coversProgram(r, state, set):
-		err = outOfScope(r, verb+" live program "+set)
+	case !mayAccessLiveProgram(r, state, set):
+		err = outOfScopeError(r, verb+" live program "+set)
 	}
 	return state, p, err
 }
 
-// list returns the status of the programs that the caller may see.
-func (s *liveAPI) list(r *http.Request, state *topology.State) []api.LiveStatus {
+// listPrograms returns the status of the programs that the caller may see.
+func (s *liveProgramsAPI) listPrograms(r *http.Request, state *topology.State) []api.LiveStatus {
 	list := []api.LiveStatus{}
 	for _, p := range state.Programs() {
-		if coversProgram(r, state, p.Set) {
+		if mayAccessLiveProgram(r, state, p.Set) {
 			list = append(list, s.status(state, p))
 		}
 	}
 	return list
 }
 
-func (s *liveAPI) status(state *topology.State, p topology.Program) api.LiveStatus {
+func (s *liveProgramsAPI) status(state *topology.State, p topology.Program) api.LiveStatus {
 	progress := s.runner.Progress(p)
 	st := api.LiveStatus{
 		Set: p.Set, Paused: p.Paused, By: p.By, Applied: p.Applied, Architectures: p.Architectures(), Limits: p.Limits, Versions: map[string]string{},
 		Holds: append([]topology.Hold{}, progress.Holds...), Pending: progress.Pending, Runs: progress.Runs, Unenforced: progress.Unenforced,
 	}
+
 	if t, ok := state.Token(p.Token); ok && t.OfOperator() {
 		st.Expires = timeOf(t.Terms.Expires)
 	}
@@ -90,8 +91,8 @@ func (s *liveAPI) status(state *topology.State, p topology.Program) api.LiveStat
 	return st
 }
 
-// ofApp returns the part of an app's status that concerns its live program; nil if it has none.
-func (s *liveAPI) ofApp(r *http.Request, state *topology.State, app string) *topology.AppLive {
+// liveStatusOfApp returns the part of an app's status that concerns its live program, or nil if the app has none.
+func (s *liveProgramsAPI) liveStatusOfApp(r *http.Request, state *topology.State, app string) *topology.AppLive {
 	set, _ := state.SetOf(app)
 	p, ok := state.Program(set)
 	if !ok {
@@ -101,7 +102,7 @@ func (s *liveAPI) ofApp(r *http.Request, state *topology.State, app string) *top
 	if c, ok := p.LastChange(app); ok {
 		out.Last = c.String()
 	}
-	if !coversProgram(r, state, set) { // holds can name other apps, and quote the program
+	if !mayAccessLiveProgram(r, state, set) { // the reasons for held changes can name other apps, and quote the program
 		return out
 	}
 	for _, h := range s.runner.Progress(p).Holds {
@@ -113,17 +114,17 @@ func (s *liveAPI) ofApp(r *http.Request, state *topology.State, app string) *top
 }
 
 // getPrograms lists the live programs.
-func (s *liveAPI) getPrograms(r *http.Request, _ []byte) (any, error) {
+func (s *liveProgramsAPI) getPrograms(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	return s.list(r, state), nil
+	return s.listPrograms(r, state), nil
 }
 
 // getProgram answers with the status of one live program.
-func (s *liveAPI) getProgram(r *http.Request, _ []byte) (any, error) {
-	state, p, err := s.program(r, "show")
+func (s *liveProgramsAPI) getProgram(r *http.Request, _ []byte) (any, error) {
+	state, p, err := s.programInPath(r, "show")
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +132,7 @@ func (s *liveAPI) getProgram(r *http.Request, _ []byte) (any, error) {
 }
 
 // postProgram declares a live program with the rights of the caller.
-func (s *liveAPI) postProgram(r *http.Request, body []byte) (any, error) {
+func (s *liveProgramsAPI) postProgram(r *http.Request, body []byte) (any, error) {
 	var req api.LiveRequest
 	if err := Decode(body, &req); err != nil {
 		return nil, err
@@ -140,28 +141,31 @@ func (s *liveAPI) postProgram(r *http.Request, body []byte) (any, error) {
 	if err := req.Limits.Validate(); err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "apply live program %s: %v", clip.Text(set), err)
 	}
+
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	if !coversProgram(r, state, set) || slices.ContainsFunc(req.Adopt, func(key string) bool { return !rightsOf(r).Covers(key) }) {
-		return nil, outOfScope(r, "apply live program "+clip.Text(set))
+	if !mayAccessLiveProgram(r, state, set) || slices.ContainsFunc(req.Adopt, func(key string) bool { return !rightsOf(r).Covers(key) }) {
+		return nil, outOfScopeError(r, "apply live program "+clip.Text(set))
 	}
+
 	spec := topology.ProgramSpec{Set: set, Binaries: req.Binaries, Pins: req.Pins, Limits: req.Limits.WithDefaults()}
 	if op, ok := operatorOf(r); ok {
 		if op.Confined && !ownsSet(op, state, set) {
-			return nil, denied(op, "apply live program "+clip.Text(set))
+			return nil, deniedError(op, "apply live program "+clip.Text(set))
 		}
-		spec.Token, spec.Rights = op.ID, granted(r, state)
+		spec.Token, spec.Rights = op.ID, tokenRights(r, state)
 	}
+
 	res, err := commit(r, s.raft, topology.Command{PutProgram: &topology.PutProgram{Spec: spec, Adopt: req.Adopt}})
 	return api.ApplyResponse{Revision: res.Revision}, err
 }
 
-// change returns the handler of an operation on a program.
-func (s *liveAPI) change(op topology.ProgramOp) handler {
+// operationHandler returns the handler that pauses, resumes or deletes a live program, as op says.
+func (s *liveProgramsAPI) operationHandler(op topology.ProgramOp) handler {
 	return func(r *http.Request, _ []byte) (any, error) {
-		_, p, err := s.program(r, string(op))
+		_, p, err := s.programInPath(r, string(op))
 		if err != nil {
 			return nil, err
 		}
@@ -170,15 +174,16 @@ func (s *liveAPI) change(op topology.ProgramOp) handler {
 	}
 }
 
-// postApprove applies the output of a program in spite of the holds that the caller has seen.
-func (s *liveAPI) postApprove(r *http.Request, body []byte) (any, error) {
+// postApprove applies the pending output of a live program, overriding the safeguards that hold it back. The request
+// identifies the output that the caller has seen.
+func (s *liveProgramsAPI) postApprove(r *http.Request, body []byte) (any, error) {
 	var req api.LiveApproval
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	_, p, err := s.program(r, "approve")
+	_, p, err := s.programInPath(r, "approve")
 	if err == nil {
-		err = s.runner.Approve(r.Context(), p, req.Pending, requester(r))
+		err = s.runner.Approve(r.Context(), p, req.Pending, requesterOf(r))
 	}
 	if err != nil {
 		return nil, err
@@ -186,9 +191,9 @@ func (s *liveAPI) postApprove(r *http.Request, body []byte) (any, error) {
 	return s.getProgram(r, nil)
 }
 
-// run returns the run in the path of r: that of a decision by its index, or the last one.
-func (s *liveAPI) run(r *http.Request) (p topology.Program, record live.Record, err error) {
-	if _, p, err = s.program(r, "show"); err != nil {
+// programRunInPath returns the recorded run of a live program that the path of r names: "last", or the index of a decision.
+func (s *liveProgramsAPI) programRunInPath(r *http.Request) (p topology.Program, record live.Record, err error) {
+	if _, p, err = s.programInPath(r, "show"); err != nil {
 		return p, record, err
 	}
 	which := r.PathValue("run")
@@ -198,6 +203,7 @@ func (s *liveAPI) run(r *http.Request) (p topology.Program, record live.Record, 
 	if which == "last" {
 		return p, record, api.Errorf(api.CodeNotFound, "find the last run of live program %s: it has had no good run at this leader (ganglion live show %[1]s)", p.Set)
 	}
+
 	i := slices.IndexFunc(p.Decisions, func(d topology.LiveDecision) bool { return strconv.FormatUint(d.Index, 10) == which })
 	if i < 0 {
 		return p, record, api.Errorf(api.CodeNotFound, "find run %q of live program %s: it is not kept; ganglion live show %[2]s lists the decisions that are", clip.Text(which), p.Set)
@@ -208,23 +214,23 @@ func (s *liveAPI) run(r *http.Request) (p topology.Program, record live.Record, 
 	return p, record, err
 }
 
-// getRun answers with the view and the output of a run.
-func (s *liveAPI) getRun(r *http.Request, _ []byte) (any, error) {
-	_, record, err := s.run(r)
+// getRun answers with the input (the view) and the output of a live program's run.
+func (s *liveProgramsAPI) getRun(r *http.Request, _ []byte) (any, error) {
+	_, record, err := s.programRunInPath(r)
 	return api.LiveRun(record), err
 }
 
-// postReplay runs the present program on the view of a run.
-func (s *liveAPI) postReplay(r *http.Request, _ []byte) (any, error) {
-	p, record, err := s.run(r)
+// postReplay runs the current version of a live program on the input of a recorded run.
+func (s *liveProgramsAPI) postReplay(r *http.Request, _ []byte) (any, error) {
+	p, record, err := s.programRunInPath(r)
 	if err == nil {
 		record.Output, err = s.runner.Replay(r.Context(), p, record.View)
 	}
 	return api.LiveRun(record), err
 }
 
-// postMeasure has the hosts measure some values once.
-func (s *liveAPI) postMeasure(r *http.Request, body []byte) (any, error) {
+// postMeasure has the hosts measure the requested values once, as for a live program.
+func (s *liveProgramsAPI) postMeasure(r *http.Request, body []byte) (any, error) {
 	var reads []intent.Read
 	if err := Decode(body, &reads); err != nil {
 		return nil, err
@@ -232,39 +238,41 @@ func (s *liveAPI) postMeasure(r *http.Request, body []byte) (any, error) {
 	if err := intent.CheckReads(reads); err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "measure: %v", err)
 	}
-	state, _, err := s.view.instant(r.Context())
+	state, _, err := s.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	return s.runner.Measure(r.Context(), state, reads, rightsOf(r)), nil
 }
 
-// postPlan rehearses one output of a program, after the loss or drain of hosts.
-func (s *liveAPI) postPlan(r *http.Request, body []byte) (any, error) {
+// postPlan previews the effect of one output of a live program, optionally after the loss or drain of hosts.
+func (s *liveProgramsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	var req api.LivePlanRequest
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	state, obs, err := s.view.instant(r.Context())
+	state, obs, err := s.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	hosts := api.ApplyRequest{Lose: req.Lose, Drain: req.Drain}
-	if err := checkPlan(r, state, hosts, intent.Intents{}); err != nil {
+	if err := cmp.Or(checkDeclarationAccess(r, state, hosts, intent.Intents{}), checkHostsExist(state, slices.Concat(req.Lose, req.Drain))); err != nil {
 		return nil, err
 	}
+
 	what := topology.WhatIf{Lose: req.Lose, Drain: req.Drain, PutLast: len(req.Lose)+len(req.Drain) > 0, Voters: s.view.voterNames()}
 	end := planner.Rehearsal{State: state, Obs: obs}
 	if what.PutLast {
 		end = planner.Rehearse(state, obs, what)
 	}
-	out := api.LivePlan{Architectures: architectures(obs)}
+
+	out := api.LivePlan{Architectures: hostArchitectures(obs)}
 	switch {
 	case end.NoLeader:
 		end.State, end.Obs = state, obs
 		out.Holds = []topology.Hold{{Kind: topology.HoldGate, Why: "it runs only on a leader"}}
 	case req.Intents != nil && end.Err == nil:
-		if what.Put, out.Holds, err = s.verdict(r, state, end.Obs, req); err != nil {
+		if what.Put, out.Holds, err = s.planOutput(r, state, end.Obs, req); err != nil {
 			return nil, err
 		}
 		end = planner.Rehearse(state, obs, what)
@@ -273,26 +281,29 @@ func (s *liveAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	if end.Err != nil {
 		return nil, mesh.Rejection(end.Err)
 	}
-	end.Data = s.view.removedData(state, end.Changes)
+
+	end.Data = s.view.dataOfRemovedApps(state, end.Changes)
 	out.Preview, out.View = visiblePreview(r, end.Preview), s.runner.View(end.State, end.Obs, rightsOf(r))
 	return out, nil
 }
 
-// verdict returns the whole set as the program would leave it after all waits.
-func (s *liveAPI) verdict(r *http.Request, state *topology.State, obs topology.Observations, req api.LivePlanRequest) (*topology.PutIntents, []topology.Hold, error) {
+// planOutput returns the intents of the whole set as the program's output would leave them once all delays have passed,
+// and the safeguards that would hold changes back.
+func (s *liveProgramsAPI) planOutput(r *http.Request, state *topology.State, obs topology.Observations, req api.LivePlanRequest) (*topology.PutIntents, []topology.Hold, error) {
 	if err := cmp.Or(intent.CheckName(req.Set), req.Limits.Validate()); err != nil {
 		return nil, nil, api.Errorf(api.CodeInvalid, "plan live program: %v", err)
 	}
-	if !coversProgram(r, state, req.Set) {
-		return nil, nil, outOfScope(r, "plan live program "+req.Set)
+	if !mayAccessLiveProgram(r, state, req.Set) {
+		return nil, nil, outOfScopeError(r, "plan live program "+req.Set)
 	}
 	in, err := api.CheckIntents(*req.Intents)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := checkDeclaration(r, state, api.ApplyRequest{Set: req.Set}, in); err != nil {
+	if err := checkDeclarationAccess(r, state, api.ApplyRequest{Set: req.Set}, in); err != nil {
 		return nil, nil, err
 	}
+
 	v := new(live.Governor).Decide(live.Input{
 		State: state, Obs: obs, Program: topology.Program{ProgramSpec: topology.ProgramSpec{Set: req.Set, Limits: req.Limits.WithDefaults()}},
 		Intents: in, Partial: req.Partial, HasData: s.runner.HasData(state), Rehearsal: true,
@@ -301,8 +312,8 @@ func (s *liveAPI) verdict(r *http.Request, state *topology.State, obs topology.O
 	return &topology.PutIntents{Intents: v.Target, Set: req.Set, Prune: true, Far: far}, v.Holds, err
 }
 
-// architectures returns those of this host and of the hosts that have reported theirs.
-func architectures(obs topology.Observations) []string {
+// hostArchitectures returns the CPU architectures of this host and of the hosts that have reported theirs.
+func hostArchitectures(obs topology.Observations) []string {
 	all := map[string]bool{runtime.GOARCH: true}
 	for _, h := range obs.Hosts {
 		all[h.ImageArch] = true

@@ -14,11 +14,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// localAPI answers for this host alone, with no leader.
+// localAPI serves the requests that concern only this host, and need no leader.
 type localAPI struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
@@ -37,9 +37,9 @@ func (s *localAPI) getVersion(*http.Request, []byte) (any, error) {
 	return v, nil
 }
 
-// refuseMesh answers init and join on a host that has a mesh.
-func (s *localAPI) refuseMesh(*http.Request, []byte) (any, error) {
-	if note := s.quorumNote(); note != "" {
+// refuseInitOrJoin refuses init and join, because this host already has a mesh.
+func (s *localAPI) refuseInitOrJoin(*http.Request, []byte) (any, error) {
+	if note := s.lostQuorumSuffix(); note != "" {
 		return nil, api.Errorf(api.CodeRejected, "host %s is in mesh %s already; to give that mesh up, run ganglion leave --force here first%s", s.self.Name, s.self.MeshName(), note)
 	}
 	return nil, api.Errorf(api.CodeRejected, "host %s is in mesh %s already; run ganglion leave here first", s.self.Name, s.self.MeshName())
@@ -54,14 +54,14 @@ func (s *localAPI) getLocalHosts(*http.Request, []byte) (any, error) {
 			line.Notes, line.Note = mesh.ShowNotes(s.notes.All())
 		}
 		if mesh.IsWorker(m) {
-			line = asWorker(line)
+			line = markedAsWorker(line)
 		}
 		out = append(out, line)
 	}
 	return out, nil
 }
 
-// getNATS answers how a NATS client connects.
+// getNATS answers with the addresses and credentials that a NATS client needs.
 func (s *localAPI) getNATS(r *http.Request, _ []byte) (any, error) {
 	dialled := ""
 	if r.TLS != nil {
@@ -70,11 +70,13 @@ func (s *localAPI) getNATS(r *http.Request, _ []byte) (any, error) {
 	return s.host.NATS(rightsOf(r), dialled), nil
 }
 
-// getTargets answers with the target list for Prometheus.
-func (s *localAPI) getTargets(*http.Request, []byte) (any, error) { return s.targets(), nil }
+// getPrometheusTargets answers with the target list for Prometheus.
+func (s *localAPI) getPrometheusTargets(*http.Request, []byte) (any, error) { return s.targets(), nil }
 
-// getReach answers which ports of other hosts this host cannot reach.
-func (s *localAPI) getReach(*http.Request, []byte) (any, error) { return s.host.Reach(), nil }
+// getUnreachablePorts answers which ports of other hosts this host cannot reach.
+func (s *localAPI) getUnreachablePorts(*http.Request, []byte) (any, error) {
+	return s.host.Reach(), nil
+}
 
 // postLeave takes this host out of the mesh. The agent forgets its identity after the answer.
 func (s *localAPI) postLeave(r *http.Request, _ []byte) (any, error) {
@@ -95,6 +97,7 @@ func (s *localAPI) localStatus(app string) []topology.AppStatus {
 	for _, a := range s.assignments.Current().Assignments {
 		specs[a.Placement.App] = a
 	}
+
 	out := []topology.AppStatus{}
 	for _, c := range s.copies.Reports() {
 		if app != "" && c.ID.App != app {
@@ -106,8 +109,9 @@ func (s *localAPI) localStatus(app string) []topology.AppStatus {
 				Copies: []topology.CopyStatus{},
 			})
 		}
+
 		st := &out[len(out)-1]
-		cs := s.localCopy(c)
+		cs := s.localCopyStatus(c)
 		spec := specs[c.ID.App].Spec
 		cs.Done = (spec.Restart.On != "" || spec.Once || spec.Schedule != "") && c.Completed(c.Generation)
 		if cs.Done && spec.Restart.On == "" { // the mesh stops a job after its run
@@ -116,6 +120,7 @@ func (s *localAPI) localStatus(app string) []topology.AppStatus {
 		if st.Copies = append(st.Copies, cs); cs.Done {
 			continue
 		}
+
 		st.Want++
 		if c.Ready {
 			st.Ready++
@@ -126,7 +131,7 @@ func (s *localAPI) localStatus(app string) []topology.AppStatus {
 	return out
 }
 
-func (s *localAPI) localCopy(c copies.CopyReport) topology.CopyStatus {
+func (s *localAPI) localCopyStatus(c copies.CopyReport) topology.CopyStatus {
 	cs := topology.CopyStatus{
 		ID: c.ID.String(), Host: s.self.Name, Version: c.Version, State: c.State,
 		Ready: c.Ready, Pid: c.Pid, Restarts: c.Restarts, Token: c.Token, Since: c.Since, Ports: c.Ports, Why: c.Why, HostNote: mesh.JoinNotes(s.notes.List()),
@@ -137,8 +142,8 @@ func (s *localAPI) localCopy(c copies.CopyReport) topology.CopyStatus {
 	return cs
 }
 
-// postLocalVerb stops, starts or restarts copies of this host with no leader.
-func (s *localAPI) postLocalVerb(r *http.Request, _ []byte) (any, error) {
+// postLocalAppVerb stops, starts or restarts copies on this host, without a leader.
+func (s *localAPI) postLocalAppVerb(r *http.Request, _ []byte) (any, error) {
 	n, err := copyNumber(r)
 	if err != nil {
 		return nil, err
@@ -149,6 +154,7 @@ func (s *localAPI) postLocalVerb(r *http.Request, _ []byte) (any, error) {
 	if act == nil {
 		return nil, api.Errorf(api.CodeNotFound, "act on app %s: no such action %q", r.PathValue("app"), r.PathValue("verb"))
 	}
+
 	var before []copies.CopyReport
 	for _, c := range s.copies.Reports() {
 		if c.ID.App != r.PathValue("app") || n != nil && c.ID.N != *n {
@@ -162,21 +168,22 @@ func (s *localAPI) postLocalVerb(r *http.Request, _ []byte) (any, error) {
 	if len(before) == 0 {
 		return nil, api.Errorf(api.CodeNotFound, "find app %q on host %s: none of its copies are here (ganglion status --local)", r.PathValue("app"), s.self.Name)
 	}
+
 	if verb := r.PathValue("verb"); verb != "stop" {
-		if why := s.awaitStart(r.Context(), before); why != "" {
-			return nil, api.Errorf(api.CodeRejected, "%s %s on host %s: nothing has started: %s%s", verb, r.PathValue("app"), s.self.Name, why, s.quorumNote())
+		if why := s.awaitCopyStart(r.Context(), before); why != "" {
+			return nil, api.Errorf(api.CodeRejected, "%s %s on host %s: nothing has started: %s%s", verb, r.PathValue("app"), s.self.Name, why, s.lostQuorumSuffix())
 		}
 	}
 	return api.Version{Host: s.self.Name}, nil
 }
 
-// startPatience is how long a local start waits for a copy to run.
-const startPatience = 5 * time.Second
+// localStartTimeout is how long a start without a leader waits for a copy to run.
+const localStartTimeout = 5 * time.Second
 
-// awaitStart waits until one of some copies runs. If none has within startPatience, it returns
-// their reasons. Copies that are only slow have none.
-func (s *localAPI) awaitStart(ctx context.Context, before []copies.CopyReport) (why string) {
-	ctx, cancel := context.WithTimeout(ctx, startPatience)
+// awaitCopyStart waits until one of the copies in before runs, and then returns "". After localStartTimeout it returns their
+// reasons for not running. It also returns "" if a copy has no reason, and so is only slow.
+func (s *localAPI) awaitCopyStart(ctx context.Context, before []copies.CopyReport) (why string) {
+	ctx, cancel := context.WithTimeout(ctx, localStartTimeout)
 	defer cancel()
 	for {
 		var reasons []string
@@ -192,7 +199,7 @@ func (s *localAPI) awaitStart(ctx context.Context, before []copies.CopyReport) (
 				reasons = append(reasons, c.ID.String()+": its run has ended")
 			}
 		}
-		if !pause.For(ctx, 20*time.Millisecond) {
+		if !sleep.For(ctx, 20*time.Millisecond) {
 			if len(reasons) < len(before) {
 				return ""
 			}
@@ -201,8 +208,8 @@ func (s *localAPI) awaitStart(ctx context.Context, before []copies.CopyReport) (
 	}
 }
 
-// quorumNote returns a suffix for an error if the quorum is gone.
-func (s *localAPI) quorumNote() string {
+// lostQuorumSuffix returns a suffix for an error if the quorum is gone.
+func (s *localAPI) lostQuorumSuffix() string {
 	if !s.router.QuorumGone() {
 		return ""
 	}

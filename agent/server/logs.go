@@ -24,8 +24,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/output"
 )
@@ -42,8 +42,8 @@ type outputAPI struct {
 	log     *slog.Logger
 }
 
-// logPlace formats a position in the output of a copy: the offsets in stdout and stderr.
-const logPlace = "%d,%d"
+// logCursorFormat is the format of a position in the output of a copy: the offsets in stdout and stderr.
+const logCursorFormat = "%d,%d"
 
 // logOptions parses the parameters of a request for output.
 func logOptions(q url.Values) (opt output.ReadOptions, err error) {
@@ -66,26 +66,26 @@ func logOptions(q url.Values) (opt output.ReadOptions, err error) {
 	if q.Get("until") != "" {
 		opt.Until = new(output.Cursor)
 	}
-	return opt, cmp.Or(parsePlace(q, "from", &opt.From), parsePlace(q, "after", &opt.From), parsePlace(q, "until", opt.Until))
+	return opt, cmp.Or(parseLogCursor(q, "from", &opt.From), parseLogCursor(q, "after", &opt.From), parseLogCursor(q, "until", opt.Until))
 }
 
-// parsePlace reads the parameter key into to, if it is given.
-func parsePlace(q url.Values, key string, to *output.Cursor) error {
+// parseLogCursor reads the position in the query parameter key into to, if the parameter is given.
+func parseLogCursor(q url.Values, key string, to *output.Cursor) error {
 	if at := q.Get(key); at != "" {
-		if _, err := fmt.Sscanf(at, logPlace, &to.Stdout, &to.Stderr); err != nil || to.Stdout < 0 || to.Stderr < 0 {
+		if _, err := fmt.Sscanf(at, logCursorFormat, &to.Stdout, &to.Stderr); err != nil || to.Stdout < 0 || to.Stderr < 0 {
 			return api.Errorf(api.CodeInvalid, "%s %q: want the next of a line, or the from or until of a run", key, clip.Text(at))
 		}
 	}
 	return nil
 }
 
-// resumed returns the query for one copy on one host. Each ?resume=COPY HOST NEXT of a follower that
-// has lost its stream stands for the ?after= of that place.
-func resumed(q url.Values, c topology.CopyStatus) url.Values {
+// logQueryForCopy returns the log query for one copy on one host. A reconnecting follower sends ?resume=COPY HOST NEXT for
+// each copy; the matching one becomes ?after=NEXT.
+func logQueryForCopy(q url.Values, c topology.CopyStatus) url.Values {
 	out := maps.Clone(q)
 	out.Del("resume")
 	for _, at := range q["resume"] {
-		if next, ok := strings.CutPrefix(at, placeOf(c)+" "); ok {
+		if next, ok := strings.CutPrefix(at, copyHostKey(c)+" "); ok {
 			out.Set("after", next)
 		}
 	}
@@ -99,14 +99,14 @@ func (s *outputAPI) getLocalLogs(w http.ResponseWriter, r *http.Request) {
 		api.WriteError(w, api.Errorf(api.CodeInvalid, "%v", err))
 		return
 	}
-	opt, err := logOptions(resumed(r.URL.Query(), topology.CopyStatus{ID: id.String(), Host: s.self.Name}))
+	opt, err := logOptions(logQueryForCopy(r.URL.Query(), topology.CopyStatus{ID: id.String(), Host: s.self.Name}))
 	if err != nil {
 		api.WriteError(w, err)
 		return
 	}
-	out := newLines(w)
+	out := newLineWriter(w)
 	out.replay = !opt.Follow
-	if err := s.readOutput(r.Context(), id, opt, func(c api.LogChunk) bool { return out.json(c) }); err != nil {
+	if err := s.readOutput(r.Context(), id, opt, func(c api.LogChunk) bool { return out.putJSON(c) }); err != nil {
 		s.log.Debug("stream logs", "copy", id, "error", err)
 	}
 }
@@ -122,7 +122,7 @@ func (s *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt outp
 			return nil
 		}
 		if !yield(api.LogChunk{
-			Copy: id.String(), Host: s.self.Name, Stream: c.Stream, Data: s.redact(id.App, string(c.Data)), Next: formatPlace(c.Next),
+			Copy: id.String(), Host: s.self.Name, Stream: c.Stream, Data: s.redact(id.App, string(c.Data)), Next: formatLogCursor(c.Next),
 			Time: c.Time.UTC(), Start: c.Start, Version: c.Version, Began: c.Began.UTC(), Ended: c.Ended.UTC(), Exit: c.Exit,
 		}) {
 			return io.ErrClosedPipe
@@ -135,40 +135,40 @@ func (s *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt outp
 	return err
 }
 
-// locateEvery is the least time between two lookups of the copies for a follower of logs.
+// locateEvery is the minimum time between two lookups of where an app's copies run, while a client follows their logs.
 const locateEvery = time.Second
 
-// getLogs streams the output of an app's copies, or with ?copy=N of one. Past output comes
-// first, from all hosts that have some, merged by time. A follower then gets new output, also after
-// a copy moves.
+// getLogs streams the output of an app's copies, or with ?copy=N of one. Past output comes first, from all hosts that
+// have some, merged by time. A follower then gets new output, also after a copy moves.
 func (s *outputAPI) getLogs(w http.ResponseWriter, r *http.Request) {
 	if _, err := logOptions(r.URL.Query()); err != nil {
 		api.WriteError(w, err)
 		return
 	}
-	copies, cursor, err := s.whereIs(r, "")
+	copies, cursor, err := s.locateCopies(r, "")
 	var places []topology.CopyStatus
 	if err == nil {
-		places, err = s.placesOf(r, copies)
+		places, err = s.logSourcesOf(r, copies)
 	}
 	if err != nil {
 		api.WriteError(w, err)
 		return
 	}
-	out := newLines(w)
+
+	out := newLineWriter(w)
 	past := s.pastLogs(r, places)
 	out.replay = true
-	next, there := past.write(r.Context(), out)
-	if out.endReplay() && past.follow && there {
+	next, connected := past.write(r.Context(), out)
+	if out.flushAndGoLive() && past.follow && connected {
 		s.followLogs(r, copies, cursor, next, out)
 	}
 }
 
-// placesOf returns the copies and hosts whose past output a request wants.
-func (s *outputAPI) placesOf(r *http.Request, copies []topology.CopyStatus) ([]topology.CopyStatus, error) {
+// logSourcesOf returns the pairs of copy and host whose past output a request wants.
+func (s *outputAPI) logSourcesOf(r *http.Request, copies []topology.CopyStatus) ([]topology.CopyStatus, error) {
 	app := r.PathValue("app")
 	n, _ := copyNumber(r) // it was checked
-	places := s.withFormerHosts(r.Context(), app, n, copies)
+	places := s.withFormerLogHosts(r.Context(), app, n, copies)
 	if n != nil && len(places) == 0 {
 		return nil, api.Errorf(api.CodeNotFound, "find copy %s/%d: app %s has no such copy (ganglion status %s)", app, *n, app, app)
 	}
@@ -178,8 +178,9 @@ func (s *outputAPI) placesOf(r *http.Request, copies []topology.CopyStatus) ([]t
 	return places, nil
 }
 
-// followLogs streams new output. next holds the positions of the copies that were already read.
-func (s *outputAPI) followLogs(r *http.Request, copies []topology.CopyStatus, cursor string, next map[string]string, out *lines) {
+// followLogs streams the new output of an app's copies, and follows copies that move. next holds the positions up to
+// which past output was sent.
+func (s *outputAPI) followLogs(r *http.Request, copies []topology.CopyStatus, cursor string, next map[string]string, out *lineWriter) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	var reading sync.WaitGroup
@@ -187,36 +188,36 @@ func (s *outputAPI) followLogs(r *http.Request, copies []topology.CopyStatus, cu
 	known := map[string]bool{}
 	for {
 		for _, c := range copies {
-			place := placeOf(c)
+			place := copyHostKey(c)
 			if c.Host == "" || known[place] {
-				continue // it has no host yet, or is read there
+				continue // it has no host yet, or is already being read on this host
 			}
 			known[place] = true
-			q := resumed(r.URL.Query(), c)
+			q := logQueryForCopy(r.URL.Query(), c)
 			if at := next[place]; at != "" {
-				q = cloneQuery(q, "after", at)
+				q = queryWith(q, "after", at)
 			}
-			reading.Go(func() { s.readCopy(ctx, c, q, out) })
+			reading.Go(func() { s.followCopy(ctx, c, q, out) })
 		}
+
 		wait := locateEvery
 		if cursor == "" { // there is no leader, so each lookup asks all hosts
 			wait = locateTimeout
 		}
-		if !pause.For(ctx, wait) {
+		if !sleep.For(ctx, wait) {
 			return
 		}
-		if now, next, err := s.whereIs(r, cursor); err == nil {
+		if now, next, err := s.locateCopies(r, cursor); err == nil {
 			copies, cursor = now, next
 		}
 	}
 }
 
-func placeOf(c topology.CopyStatus) string { return c.ID + " " + c.Host }
+func copyHostKey(c topology.CopyStatus) string { return c.ID + " " + c.Host }
 
-// readCopy forwards a copy's output from one host while that host is in the mesh. It resumes
-// after each break.
-func (s *outputAPI) readCopy(ctx context.Context, c topology.CopyStatus, q url.Values, out *lines) {
-	var retry pause.Backoff
+// followCopy forwards a copy's output from one host while that host is in the mesh. It reconnects after each interruption.
+func (s *outputAPI) followCopy(ctx context.Context, c topology.CopyStatus, q url.Values, out *lineWriter) {
+	var retry sleep.Backoff
 	broken := false // the client was notified of the break
 	for {
 		m, ok := gossip.Find(s.pool.Members(), c.Host)
@@ -227,14 +228,15 @@ func (s *outputAPI) readCopy(ctx context.Context, c topology.CopyStatus, q url.V
 				broken = false
 				var chunk api.LogChunk
 				if json.Unmarshal(line, &chunk) == nil && chunk.Next != "" {
-					q = cloneQuery(q, "after", chunk.Next)
+					q = queryWith(q, "after", chunk.Next)
 				}
 				return out.put(slices.Clone(line))
 			})
 		}
+
 		if err != nil && !broken && ctx.Err() == nil {
 			broken = true
-			out.json(api.LogChunk{Copy: c.ID, Host: c.Host, Error: err.Error()})
+			out.putJSON(api.LogChunk{Copy: c.ID, Host: c.Host, Error: err.Error()})
 		}
 		if !ok || m.Status == gossip.StatusLeft || !retry.Wait(ctx) {
 			return
@@ -246,14 +248,15 @@ func (s *outputAPI) readCopy(ctx context.Context, c topology.CopyStatus, q url.V
 // enough for an election.
 const locateTimeout = 6 * time.Second
 
-// whereIs asks the leader for the copies that a request names, and returns the cursor of the
-// answer. If after is set, it waits for a change and fails on timeout. Without a leader the
-// reachable hosts answer, and the cursor is empty.
-func (s *outputAPI) whereIs(r *http.Request, after string) (copies []topology.CopyStatus, cursor string, err error) {
+// locateCopies asks the leader for the copies that a request names, and returns the status cursor of the answer. If
+// after is set, it waits for a change since that cursor, and fails on timeout. Without a leader the reachable hosts
+// answer, and the cursor is empty.
+func (s *outputAPI) locateCopies(r *http.Request, after string) (copies []topology.CopyStatus, cursor string, err error) {
 	n, err := copyNumber(r)
 	if err != nil {
 		return nil, "", err
 	}
+
 	var st topology.AppStatus
 	ctx, cancel := context.WithTimeout(r.Context(), locateTimeout)
 	defer cancel()
@@ -264,11 +267,12 @@ func (s *outputAPI) whereIs(r *http.Request, after string) (copies []topology.Co
 	}
 	head, err := self.GetWithHeader(ctx, "/v1/status", query, &st)
 	if err != nil && after == "" && ctx.Err() != nil {
-		head, err = self.GetWithHeader(r.Context(), "/v1/status", cloneQuery(query, "stale", api.StaleNow), &st)
+		head, err = self.GetWithHeader(r.Context(), "/v1/status", queryWith(query, "stale", api.StaleNow), &st)
 	}
 	if err != nil {
 		return nil, "", err
 	}
+
 	cursor = head.Get(headerCursor)
 	if n == nil {
 		return st.Copies, cursor, nil

@@ -16,15 +16,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/output"
 )
 
-// pastLogs merges the output written before a request, by the timestamps of the hosts.
+// pastLogs merges the output that copies wrote before a request, ordered by the timestamps of their hosts.
 type pastLogs struct {
-	sources []*logSource
-	tail    int // only the last lines of all copies together; 0: all
-	follow  bool
-	timed   bool // the request cannot be met by hosts that keep no times
+	sources         []*logSource
+	tail            int // how many last lines of all copies together to send; 0 means all
+	follow          bool
+	needsTimestamps bool // the request filters by time or version, which agents of an earlier release do not record
 }
 
-// logSource is one copy's part. Few of its chunks are in memory at any time.
+// logSource delivers the past output of one copy on one host. Few of its chunks are in memory at any time.
 type logSource struct {
 	copy   topology.CopyStatus // its id and host
 	read   func(ctx context.Context, yield func(api.LogChunk) bool) error
@@ -33,14 +33,14 @@ type logSource struct {
 
 func newPastLogs(q url.Values) *pastLogs {
 	tail, _ := strconv.Atoi(q.Get("tail")) // it was checked
-	return &pastLogs{tail: tail, follow: q.Get("follow") == "true", timed: q.Has("since") || q.Has("version")}
+	return &pastLogs{tail: tail, follow: q.Get("follow") == "true", needsTimestamps: q.Has("since") || q.Has("version")}
 }
 
 func (p *pastLogs) add(c topology.CopyStatus, read func(ctx context.Context, yield func(api.LogChunk) bool) error) {
 	p.sources = append(p.sources, &logSource{copy: c, read: read, chunks: make(chan api.LogChunk, 64)})
 }
 
-// pastLogs asks the hosts of some copies.
+// pastLogs prepares to read the past output of copies from their hosts.
 func (s *outputAPI) pastLogs(r *http.Request, copies []topology.CopyStatus) *pastLogs {
 	q := r.URL.Query()
 	p := newPastLogs(q)
@@ -56,12 +56,12 @@ func (s *outputAPI) pastLogs(r *http.Request, copies []topology.CopyStatus) *pas
 			}
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
-			patience := whyPatience
+			timeout := hostSearchTimeout
 			if m.Status == gossip.StatusFailed {
-				patience = doubtPatience
+				timeout = failedHostTimeout
 			}
-			late := time.AfterFunc(patience, cancel) // all others wait for it to begin
-			return streamOutput(ctx, s.links.To(m), c, resumed(q, c), func() { late.Stop() }, func(line []byte) bool {
+			late := time.AfterFunc(timeout, cancel) // the merge waits for every host's first chunk
+			return streamOutput(ctx, s.links.To(m), c, logQueryForCopy(q, c), func() { late.Stop() }, func(line []byte) bool {
 				var chunk api.LogChunk
 				return json.Unmarshal(line, &chunk) != nil || yield(chunk)
 			})
@@ -86,14 +86,14 @@ func (s *outputAPI) getLocalAppLogs(w http.ResponseWriter, r *http.Request) {
 			return s.readOutput(ctx, id, opt, yield)
 		})
 	}
-	out := newLines(w)
+	out := newLineWriter(w)
 	out.replay = true
 	p.write(r.Context(), out)
 }
 
-// write writes all sources, merged by time. It returns the position reached in each, and
-// whether the client is still connected.
-func (p *pastLogs) write(ctx context.Context, out *lines) (next map[string]string, there bool) {
+// write writes the output of all sources, merged by time. It returns the position reached in each, and whether the
+// client is still connected.
+func (p *pastLogs) write(ctx context.Context, out *lineWriter) (next map[string]string, connected bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	var reading sync.WaitGroup
 	defer reading.Wait()
@@ -101,20 +101,22 @@ func (p *pastLogs) write(ctx context.Context, out *lines) (next map[string]strin
 	for _, src := range p.sources {
 		reading.Go(func() { p.read(ctx, src) })
 	}
+
 	next = map[string]string{}
 	if p.tail <= 0 || len(p.sources) < 2 {
-		return next, p.merge(next, func(c api.LogChunk) bool { return out.json(c) })
+		return next, p.merge(next, func(c api.LogChunk) bool { return out.putJSON(c) })
 	}
+
 	var chunks []api.LogChunk
 	p.merge(next, func(c api.LogChunk) bool {
 		chunks = append(chunks, c)
 		return true
 	})
-	return next, writeLast(chunks, p.tail, out)
+	return next, writeLastLogLines(chunks, p.tail, out)
 }
 
-// writeLast writes the last lines of chunks, and all errors among them.
-func writeLast(chunks []api.LogChunk, tail int, out *lines) bool {
+// writeLastLogLines writes the last tail lines of chunks, and all chunks that carry an error.
+func writeLastLogLines(chunks []api.LogChunk, tail int, out *lineWriter) bool {
 	pieces := make([][]byte, len(chunks))
 	for i, c := range chunks {
 		pieces[i] = []byte(c.Data)
@@ -124,7 +126,7 @@ func writeLast(chunks []api.LogChunk, tail int, out *lines) bool {
 		if i == first {
 			c.Data = c.Data[skip:]
 		}
-		if (i >= first || c.Error != "") && !out.json(c) {
+		if (i >= first || c.Error != "") && !out.putJSON(c) {
 			return false
 		}
 	}
@@ -143,14 +145,16 @@ func (p *pastLogs) read(ctx context.Context, src *logSource) {
 			return false
 		}
 	}
+
 	err := src.read(ctx, func(c api.LogChunk) bool {
-		old = p.timed && c.Error == "" && c.Time.IsZero()
+		old = p.needsTimestamps && c.Error == "" && c.Time.IsZero()
 		return !old && put(c)
 	})
+
 	if old {
 		err = errors.New("its agent is of an earlier release, which keeps neither times nor versions of output: upgrade it, or leave out --since and --version")
 	}
-	if err != nil && ctx.Err() == nil && !p.follow { // a follower gets the error from readCopy
+	if err != nil && ctx.Err() == nil && !p.follow { // a follower gets the error from followCopy
 		put(api.LogChunk{Copy: src.copy.ID, Host: src.copy.Host, Error: err.Error()})
 	}
 }
@@ -164,6 +168,7 @@ func (p *pastLogs) merge(next map[string]string, yield func(api.LogChunk) bool) 
 			heads[src] = c
 		}
 	}
+
 	for len(heads) > 0 {
 		var first *logSource
 		for _, src := range p.sources { // in the order of the copies, where times are equal
@@ -173,7 +178,7 @@ func (p *pastLogs) merge(next map[string]string, yield func(api.LogChunk) bool) 
 		}
 		c := heads[first]
 		if c.Next != "" {
-			next[placeOf(first.copy)] = c.Next
+			next[copyHostKey(first.copy)] = c.Next
 		}
 		if !yield(c) {
 			return false

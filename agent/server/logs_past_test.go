@@ -53,7 +53,7 @@ func TestPastLogsOfAllCopies(t *testing.T) {
 		source("h3")
 		source("h4", "old1", "old2")
 		w := httptest.NewRecorder()
-		next, there := p.write(t.Context(), newLines(w))
+		next, there := p.write(t.Context(), newLineWriter(w))
 		var got []string
 		for line := range strings.Lines(w.Body.String()) {
 			var c api.LogChunk

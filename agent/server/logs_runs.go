@@ -16,15 +16,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/output"
 )
 
-// The number of runs that a request gets of each copy on each host: by default, and at most.
+// How many runs of each copy on each host a request returns: by default, and at most.
 const (
-	usualRuns = 20
-	mostRuns  = 1000
+	defaultRuns = 20
+	maxRuns     = 1000
 )
 
 // runsQuery holds the parameters of a request for runs.
@@ -35,17 +35,17 @@ type runsQuery struct {
 }
 
 func parseRunsQuery(r *http.Request) (q runsQuery, err error) {
-	q = runsQuery{app: r.PathValue("app"), last: usualRuns}
+	q = runsQuery{app: r.PathValue("app"), last: defaultRuns}
 	if text := r.URL.Query().Get("last"); text != "" {
-		if q.last, err = strconv.Atoi(text); err != nil || q.last < 1 || q.last > mostRuns {
-			return q, api.Errorf(api.CodeInvalid, "last %q: want a number of runs from 1 to %d", clip.Text(text), mostRuns)
+		if q.last, err = strconv.Atoi(text); err != nil || q.last < 1 || q.last > maxRuns {
+			return q, api.Errorf(api.CodeInvalid, "last %q: want a number of runs from 1 to %d", clip.Text(text), maxRuns)
 		}
 	}
 	q.copy, err = copyNumber(r)
 	return q, err
 }
 
-// getLocalRuns lists the runs whose output this host has, also of copies that have left it.
+// getLocalRuns lists the runs whose output this host has, also those of copies that have moved away.
 func (s *outputAPI) getLocalRuns(w http.ResponseWriter, r *http.Request) {
 	q, err := parseRunsQuery(r)
 	if err != nil {
@@ -62,7 +62,7 @@ func (s *outputAPI) getLocalRuns(w http.ResponseWriter, r *http.Request) {
 			list = append(list, api.Run{
 				Copy: id.String(), Host: s.self.Name, Version: run.Version, Starts: run.Starts,
 				Began: run.Began.UTC(), Ended: run.Ended.UTC(), Exit: run.Exit,
-				From: formatPlace(run.From), Until: formatPlace(run.Until),
+				From: formatLogCursor(run.From), Until: formatLogCursor(run.Until),
 				Bytes: run.Until.Stdout + run.Until.Stderr - run.From.Stdout - run.From.Stderr,
 			})
 		}
@@ -78,7 +78,7 @@ func (s *outputAPI) storedCopies(app string) []workload.CopyID {
 	return s.outputs.Copies(app)
 }
 
-func formatPlace(c output.Cursor) string { return fmt.Sprintf(logPlace, c.Stdout, c.Stderr) }
+func formatLogCursor(c output.Cursor) string { return fmt.Sprintf(logCursorFormat, c.Stdout, c.Stderr) }
 
 func newestFirst(list []api.Run) []api.Run {
 	slices.SortFunc(list, func(a, b api.Run) int {
@@ -87,25 +87,27 @@ func newestFirst(list []api.Run) []api.Run {
 	return list
 }
 
-// getRuns lists the last runs of an app on all hosts, and the last run of a job that the mesh has
-// recorded. It works without a leader.
+// getRuns lists the last runs of an app on all hosts. For a job, it adds the last run that the mesh has recorded. It
+// works without a leader.
 func (s *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
 	q, err := parseRunsQuery(r)
 	if err != nil {
 		api.WriteError(w, err)
 		return
 	}
+
 	var st topology.AppStatus
 	var asking sync.WaitGroup
 	asking.Go(func() {
-		ctx, cancel := context.WithTimeout(r.Context(), askTime)
+		ctx, cancel := context.WithTimeout(r.Context(), askHostsTimeout)
 		defer cancel()
 		_ = s.links.Client(s.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {q.app}, "stale": {api.StaleAllowed}}, &st) // without it, the lists of the hosts stand
 	})
 	list, missing := s.runsOf(r.Context(), q)
 	asking.Wait()
+
 	if q.copy == nil || *q.copy == 0 {
-		list = withRecordedRun(list, st)
+		list = withRecordedJobRun(list, st)
 	}
 	for _, host := range missing {
 		w.Header().Add(api.HeaderMissing, host)
@@ -113,16 +115,18 @@ func (s *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
 	api.WriteJSON(w, http.StatusOK, list[:min(len(list), q.last)])
 }
 
-// runSkew is how far the clock of a host may be behind the leader's for their runs to match.
+// runSkew is how far a host's clock may be behind the leader's, so that a run in the host's list still matches the
+// leader's record.
 const runSkew = 30 * time.Second
 
-// withRecordedRun completes the runs of a job, the newest first, with the last one that the mesh has
-// recorded. Hosts do not flush their lists, so a power cut loses a run or its end.
-func withRecordedRun(list []api.Run, st topology.AppStatus) []api.Run {
+// withRecordedJobRun adds the last run of a job, as the mesh has recorded it, to the hosts' list of runs (newest first).
+// Hosts do not flush their lists to disk, so a power cut can lose a run or its end.
+func withRecordedJobRun(list []api.Run, st topology.AppStatus) []api.Run {
 	last := st.Last
 	if last == nil || last.Host == "" {
 		return list
 	}
+
 	exit := "stopped"
 	switch last.Outcome {
 	case topology.RunDone:
@@ -131,12 +135,13 @@ func withRecordedRun(list []api.Run, st topology.AppStatus) []api.Run {
 		exit = "unknown"
 	case topology.RunReplaced, topology.RunStopped:
 	}
+
 	same := func(r api.Run) bool {
 		return r.Host == last.Host && r.Version == last.Version && r.Began.After(last.Began.Add(-runSkew))
 	}
 	i := slices.IndexFunc(list, same)
 	if i < 0 {
-		nothing := formatPlace(output.Cursor{})
+		nothing := formatLogCursor(output.Cursor{})
 		return newestFirst(append(list, api.Run{
 			Copy: workload.CopyID{App: st.App}.String(), Host: last.Host, Version: last.Version,
 			Began: last.Began.UTC(), Ended: last.Ended.UTC(), Exit: exit, From: nothing, Until: nothing,
@@ -162,30 +167,30 @@ func (s *outputAPI) runsOf(ctx context.Context, q runsQuery) (all []api.Run, mis
 	return newestFirst(all), missing
 }
 
-// withFormerHosts adds to copies the other places that have output of the app, or of its copy n:
-// hosts that a copy has left, and copies that are gone.
-func (s *outputAPI) withFormerHosts(ctx context.Context, app string, n *int, copies []topology.CopyStatus) []topology.CopyStatus {
+// withFormerLogHosts adds to copies the other pairs of copy and host that have output of the app, or of its copy n: hosts
+// that a copy has left, and copies that no longer exist.
+func (s *outputAPI) withFormerLogHosts(ctx context.Context, app string, n *int, copies []topology.CopyStatus) []topology.CopyStatus {
 	runs, _ := s.runsOf(ctx, runsQuery{app: app, copy: n, last: 1})
 	known := map[string]bool{}
 	for _, c := range copies {
-		known[placeOf(c)] = true
+		known[copyHostKey(c)] = true
 	}
 	var former []topology.CopyStatus
 	for _, run := range slices.Backward(runs) {
-		if c := (topology.CopyStatus{ID: run.Copy, Host: run.Host}); !known[placeOf(c)] {
+		if c := (topology.CopyStatus{ID: run.Copy, Host: run.Host}); !known[copyHostKey(c)] {
 			former = append(former, c)
 		}
 	}
 	return append(former, copies...)
 }
 
-// askTime is how long all hosts together have to answer askHosts.
-const askTime = 3 * time.Second
+// askHostsTimeout is how long askHosts waits for the answers of all hosts.
+const askHostsTimeout = 3 * time.Second
 
-// askHosts sends a GET to every host that gossip sees alive. It returns the answers by host, and the
-// names of the other members.
+// askHosts sends a GET to every host that gossip sees alive. It returns the answers by host, and the names of the
+// members that gave none.
 func askHosts[T any](ctx context.Context, pool *gossip.Pool, links *mesh.Links, path string, query url.Values) (answers map[string]T, missing []string) {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+	ctx, cancel := context.WithTimeout(ctx, askHostsTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup
@@ -205,6 +210,7 @@ func askHosts[T any](ctx context.Context, pool *gossip.Pool, links *mesh.Links, 
 		})
 	}
 	asking.Wait()
+
 	for _, m := range members {
 		if _, ok := answers[m.Name]; !ok && m.Status != gossip.StatusLeft {
 			missing = append(missing, m.Name)

@@ -38,10 +38,11 @@ func (s *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, err
 	if req.All && len(req.Hosts) > 0 {
 		return nil, api.Errorf(api.CodeInvalid, "maintain hosts: name hosts or all, not both")
 	}
-	state, obs, err := s.view.instant(r.Context())
+	state, obs, err := s.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
+
 	begin := topology.BeginMaintenance{
 		Step: req.Step, Hosts: req.Hosts, Version: req.Version, Packages: req.Packages,
 		Timeout: cmp.Or(req.Timeout, intent.Duration(topology.DefaultMaintenanceTimeout)),
@@ -51,6 +52,7 @@ func (s *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, err
 			begin.Hosts = append(begin.Hosts, h.Name)
 		}
 	}
+
 	obs.Voters = s.leader.Voters()
 	plan, refused := planner.PlanMaintenance(state, obs, begin)
 	repeated := !req.DryRun && state.Accepted(r.Header.Get(api.HeaderRequest)) // commit returns the first result
@@ -60,12 +62,14 @@ func (s *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, err
 	if req.DryRun {
 		return plan, nil
 	}
+
 	for _, p := range begin.Packages {
 		if state.Signing().Required && len(state.SignedBy(p.Digest)) == 0 {
 			return nil, api.Errorf(api.CodeRejected, "upgrade: the %s for %s is not signed by a key that this mesh trusts, and signatures are required; "+
 				"put its signature beside it, as FILE.minisig or FILE.sig", p.Format, p.Arch)
 		}
 	}
+
 	res, err := commit(r, s.raft, topology.Command{BeginMaintenance: &begin})
 	plan.ID = res.Revision
 	return plan, err

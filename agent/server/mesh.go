@@ -18,7 +18,7 @@ import (
 
 // meshAPI serves the settings, voters, joins and snapshots of the mesh.
 type meshAPI struct {
-	live   *liveAPI
+	live   *liveProgramsAPI
 	self   *mesh.Self
 	pool   *gossip.Pool
 	raft   *mesh.RaftSlot
@@ -44,8 +44,8 @@ func (s *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
 }
 
 func (s *meshAPI) describe(r *http.Request, state *topology.State) api.Mesh {
-	m := meshIn(state)
-	for _, p := range s.view.quorum() {
+	m := meshSettingsOf(state)
+	for _, p := range s.view.raftServers() {
 		if p.Leader {
 			m.Leader = p.Name
 		}
@@ -53,14 +53,16 @@ func (s *meshAPI) describe(r *http.Request, state *topology.State) api.Mesh {
 			m.Voters = append(m.Voters, p.Name)
 		}
 	}
-	m.Frozen = visibleFrozen(r, frozenView(s.freeze.View()))
-	for _, st := range s.live.list(r, state) {
+
+	m.Frozen = visibleFreeze(r, frozenView(s.freeze.View()))
+	for _, st := range s.live.listPrograms(r, state) {
 		st.Reads, st.Decisions = nil, nil
 		m.Live = append(m.Live, st)
 	}
 	if d := s.leader.Decision(); d != nil {
-		m.Held, m.GateShut, m.Balance = heldWhy(*d), d.GateShut, d.Balance
+		m.Held, m.GateShut, m.Balance = whyFailoverHeld(*d), d.GateShut, d.Balance
 	}
+
 	if m.Addresses = s.leader.Addresses(state); rightsOf(r).Scoped() {
 		m.Balance = "" // it names the copy that moves
 		m.Addresses = slices.DeleteFunc(m.Addresses, func(a api.MeshAddress) bool { return a.Rule != "" })
@@ -71,8 +73,8 @@ func (s *meshAPI) describe(r *http.Request, state *topology.State) api.Mesh {
 	return m
 }
 
-// meshIn returns the identity and the settings of a mesh.
-func meshIn(state *topology.State) api.Mesh {
+// meshSettingsOf returns the identity and the settings of a mesh.
+func meshSettingsOf(state *topology.State) api.Mesh {
 	network := state.Network()
 	return api.Mesh{
 		ID: state.MeshID(), Name: state.MeshName(), Revision: state.Revision(), Voters: []string{},
@@ -82,16 +84,16 @@ func meshIn(state *topology.State) api.Mesh {
 	}
 }
 
-// getPeers lists the Raft side of the mesh.
+// getPeers lists the Raft servers of the mesh.
 func (s *meshAPI) getPeers(r *http.Request, _ []byte) (any, error) {
 	if _, err := s.raft.Settled(r.Context()); err != nil {
 		return nil, err
 	}
-	return s.view.quorum(), nil
+	return s.view.raftServers(), nil
 }
 
-// heldWhy says why the copies of lost hosts stay where they are, or would.
-func heldWhy(d planner.Decision) string {
+// whyFailoverHeld explains why the copies of lost hosts are not moved, or would not be. It returns "" if nothing prevents that.
+func whyFailoverHeld(d planner.Decision) string {
 	switch {
 	case d.OpensIn > 0:
 		why := cmp.Or(d.Held, "too many hosts looked unhealthy a moment ago: lost hosts would keep their copies")
@@ -110,7 +112,7 @@ func (s *meshAPI) postMesh(r *http.Request, body []byte) (any, error) {
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	cmds, set, err := meshCommands(req)
+	cmds, set, err := meshSettingsCommands(req)
 	if err != nil {
 		return nil, err
 	}
@@ -123,9 +125,10 @@ func (s *meshAPI) postMesh(r *http.Request, body []byte) (any, error) {
 			return nil, mesh.Rejection(why)
 		}
 	}
+
 	out := api.MeshSet{MeshSettings: set}
 	for i, cmd := range cmds {
-		if i > 0 { // one key is good for one command
+		if i > 0 { // an idempotency key covers only one command
 			r.Header.Del(api.HeaderRequest)
 		}
 		res, err := commit(r, s.raft, cmd)
@@ -138,8 +141,8 @@ func (s *meshAPI) postMesh(r *http.Request, body []byte) (any, error) {
 	return out, nil
 }
 
-// meshCommands returns the commands that change the settings, and the new settings.
-func meshCommands(req api.MeshSettings) (cmds []topology.Command, set api.MeshSettings, err error) {
+// meshSettingsCommands returns the commands that change the settings, and the new settings.
+func meshSettingsCommands(req api.MeshSettings) (cmds []topology.Command, set api.MeshSettings, err error) {
 	if req.Rebalance != "" {
 		v, err := topology.ParseRebalance(req.Rebalance)
 		if err != nil {

@@ -16,10 +16,10 @@ import (
 // maxSeeds bounds the members that are sent to a joining host.
 const maxSeeds = 16
 
-// postEnrol checks a token and makes its bearer a host or an operator of the mesh.
+// postEnrol checks a token, and enrols its bearer as a host or logs them in as an operator.
 func (s *meshAPI) postEnrol(r *http.Request, body []byte) (any, error) {
 	var req trust.JoinRequest
-	if err := decodeAgents(body, &req); err != nil {
+	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
 	state, err := s.raft.Settled(r.Context())
@@ -30,11 +30,12 @@ func (s *meshAPI) postEnrol(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if req.IsLogin() {
 		return login(r, s.raft, state, stored, req.CSR)
 	}
-	// Ids are public: without this check, any bearer of a token could get the certificate of an
-	// enrolled host.
+
+	// Host ids are public. Without this check, any bearer of a token could get a certificate for an enrolled host.
 	if id, err := mesh.CSRID(req.CSR); err != nil || id != req.HostID {
 		return nil, api.Errorf(api.CodeInvalid, "enrol host %s: its id is not that of its key", req.Host)
 	}
@@ -46,16 +47,17 @@ func (s *meshAPI) postEnrol(r *http.Request, body []byte) (any, error) {
 
 // enrol makes the bearer of a valid join token a host of the mesh.
 func (s *meshAPI) enrol(r *http.Request, state *topology.State, stored topology.PutToken, req trust.JoinRequest) (any, error) {
-	if err := s.nameTaken(state, req); err != nil {
+	if err := s.checkNameFree(state, req); err != nil {
 		return nil, err
 	}
 	tr := state.Trust()
-	cert, err := s.signHost(state, req, stored.ForWorkers())
+	cert, err := s.signHostCertificate(state, req, stored.ForWorkers())
 	if err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "%v", err)
 	}
+
 	cmd := topology.Command{EnrolHost: &topology.EnrolHost{Name: req.Host, ID: req.HostID, Worker: stored.ForWorkers()}}
-	if state.Level() >= topology.AccessLevel { // below it no token has terms
+	if state.Level() >= topology.AccessLevel { // below this feature level, tokens have no terms to update
 		cmd.EnrolHost.Token, cmd.By = stored.ID, trust.RoleToken+"/"+stored.ID
 	}
 	if _, err := commit(r, s.raft, cmd); err != nil {
@@ -67,8 +69,8 @@ func (s *meshAPI) enrol(r *http.Request, state *topology.State, stored topology.
 	}, nil
 }
 
-// nameTaken refuses a second host with the same name, and suggests a remedy.
-func (s *meshAPI) nameTaken(state *topology.State, req trust.JoinRequest) error {
+// checkNameFree refuses a joining host whose name another host already has, and suggests a remedy.
+func (s *meshAPI) checkNameFree(state *topology.State, req trust.JoinRequest) error {
 	h, ok := state.Host(req.Host)
 	if !ok || h.ID == req.HostID {
 		return nil
@@ -76,7 +78,7 @@ func (s *meshAPI) nameTaken(state *topology.State, req trust.JoinRequest) error 
 	return api.Errorf(api.CodeRejected, "mesh %s has a host named %s already, with another key; if this is that host, installed anew, run ganglion remove %s --force on a member and join again; else set another name", state.MeshName(), req.Host, req.Host)
 }
 
-// gossipSeeds lists living members for a joiner.
+// gossipSeeds lists the gossip addresses of live members, for a joining host.
 func (s *meshAPI) gossipSeeds() []string {
 	var out []string
 	for _, m := range s.pool.Members() {

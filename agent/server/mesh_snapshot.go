@@ -16,8 +16,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// getSnapshot returns the state and observations of one instant. It omits the keys, because it
-// may pass through hosts that must not have them.
+// getSnapshot returns a consistent snapshot of the state and the observations. It omits the mesh's keys, because the
+// answer may pass through hosts that must not have them.
 func (s *meshAPI) getSnapshot(r *http.Request, _ []byte) (any, error) {
 	b, err := s.snapshot(r.Context())
 	if err != nil {
@@ -31,7 +31,7 @@ func (s *meshAPI) getSnapshot(r *http.Request, _ []byte) (any, error) {
 }
 
 func (s *meshAPI) snapshot(ctx context.Context) (topology.Backup, error) {
-	state, obs, err := s.view.instant(ctx)
+	state, obs, err := s.view.observedState(ctx)
 	if err != nil {
 		return topology.Backup{}, err
 	}
@@ -44,7 +44,7 @@ func (s *Server) Snapshot(ctx context.Context) (topology.Backup, error) {
 	if err != nil {
 		return b, err
 	}
-	keys, err := s.mesh.keys(ctx)
+	keys, err := s.mesh.readKeys(ctx)
 	if err == nil {
 		b.State, err = b.State.WithKeys(keys)
 	}
@@ -61,7 +61,7 @@ func (s *meshAPI) getKeys(r *http.Request, _ []byte) (any, error) {
 	if !c.local && (c.peer.Role != trust.RoleOperator || c.via != "") {
 		return nil, api.Errorf(api.CodeDenied, "read the keys of the mesh: only through the socket of a voter, or as an operator")
 	}
-	keys, err := s.keys(r.Context())
+	keys, err := s.readKeys(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (s *meshAPI) getKeys(r *http.Request, _ []byte) (any, error) {
 	return api.Keys{Keys: keys}, nil
 }
 
-func (s *meshAPI) keys(ctx context.Context) (topology.Trust, error) {
+func (s *meshAPI) readKeys(ctx context.Context) (topology.Trust, error) {
 	node := s.raft.Node()
 	if node == nil || !mesh.InQuorum(node.Status()) {
 		return topology.Trust{}, api.Errorf(api.CodeRejected, "read the keys of mesh %s: host %s is no voter and has none; ask on a voter (ganglion peers)", s.self.MeshName(), s.self.Name)
@@ -79,6 +79,7 @@ func (s *meshAPI) keys(ctx context.Context) (topology.Trust, error) {
 	if len(keys.CAKey) == 0 {
 		return topology.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: host %s has not caught up with the leader yet", s.self.MeshName(), s.self.Name)
 	}
+
 	needed := topology.SecretsOf(state).Keys()
 	if err := s.secrets.vault.Fetch(ctx, needed); err != nil && !secrets.IsLost(err) {
 		return topology.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: %v; try again, or ask on another voter", s.self.MeshName(), err)
@@ -93,42 +94,47 @@ func (s *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	if err := checkSaved(req.Restore); err != nil {
+	if err := checkSnapshotIntents(req.Restore); err != nil {
 		return nil, err
 	}
-	state, obs, err := s.view.instant(r.Context())
+
+	state, obs, err := s.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	for _, t := range req.Restore.BackupTargets {
-		if err := checkMeshBackups(r, state, []intent.BackupTarget{t.Spec}); err != nil {
+		if err := checkMeshBackupAccess(r, state, []intent.BackupTarget{t.Spec}); err != nil {
 			return nil, err
 		}
 	}
+
 	if req.NewMesh {
 		req.Restore = req.Restore.Into(state)
 	}
 	resp := api.ApplyResponse{Revision: state.Revision(), Versions: map[string]string{}}
-	if req.Restore, resp.LostSecrets, err = s.secrets.restored(r, state, req); err != nil {
+	if req.Restore, resp.LostSecrets, err = s.secrets.restoreSecrets(r, state, req); err != nil {
 		return nil, err
 	}
 	cmd := topology.Command{Restore: new(req.Restore.Trimmed(state, obs))}
+
 	resp.Changes = append([]intent.Change{}, topology.RestoreChanges(state, req.Restore)...)
 	if err := checkHostBlocks(r, resp.Changes); err != nil {
 		return nil, err
 	}
-	resp.Data = s.view.removedData(state, resp.Changes)
+	resp.Data = s.view.dataOfRemovedApps(state, resp.Changes)
 	for _, a := range req.Restore.Apps {
 		resp.Versions[a.Spec.Name] = a.Version
 		present, _ := state.App(a.Spec.Name)
 		resp.Parted = append(resp.Parted, planner.PartedBy(present, a.Spec)...)
 	}
+
 	if req.Check {
 		if _, res := state.Apply(state.Revision()+1, cmd); res.Err != nil {
 			return nil, mesh.Rejection(res.Err)
 		}
 		return resp, nil
 	}
+
 	cmd.Restore.Differs = topology.DiffersIn(resp.Changes)
 	res, err := commit(r, s.raft, cmd)
 	if err != nil {
@@ -139,8 +145,8 @@ func (s *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
 	return resp, nil
 }
 
-// checkSaved refuses a backup with intents that this release would not apply.
-func checkSaved(c topology.Restore) error {
+// checkSnapshotIntents refuses a snapshot with intents that this release would not apply.
+func checkSnapshotIntents(c topology.Restore) error {
 	var in intent.Intents
 	for _, a := range c.Apps {
 		in.Apps = append(in.Apps, a.Spec)

@@ -13,11 +13,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// pathsPatience is how long a plan or an apply waits for the hosts' reports on new paths.
-const pathsPatience = 4 * time.Second
+// pathsTimeout is how long a plan or an apply waits for the hosts to report on newly mounted paths.
+const pathsTimeout = 4 * time.Second
 
-// checkMounts has the hosts look for the paths and devices that apps newly use, and refuses apps whose
-// mounts no host allows. next has the host blocks that count. It reports whether it has waited for reports.
+// checkMounts has the hosts check the paths and devices that apps newly use, and refuses apps whose mounts no host
+// allows. next is the state whose host blocks apply. waited reports whether it had to wait for the hosts' reports.
 func (s *leaderView) checkMounts(ctx context.Context, state, next *topology.State, in intent.Intents) (waited bool, err error) {
 	var apps []intent.App
 	var paths []string
@@ -32,24 +32,25 @@ func (s *leaderView) checkMounts(ctx context.Context, state, next *topology.Stat
 	if len(apps) == 0 {
 		return false, nil
 	}
+
 	s.leader.AskForPaths(paths)
-	ctx, cancel := context.WithTimeout(ctx, pathsPatience)
+	ctx, cancel := context.WithTimeout(ctx, pathsTimeout)
 	defer cancel()
 	for ; ; waited = true {
-		news := s.reports.News()
-		if obs := s.leader.Observations(state); !awaitsPaths(obs, paths) {
-			return waited, refuseMounts(topology.SupposeSettings(next, obs), apps)
+		changed := s.reports.News()
+		if obs := s.leader.Observations(state); !hasUnreportedMountPaths(obs, paths) {
+			return waited, checkMountsAllowed(topology.SupposeSettings(next, obs), apps)
 		}
 		select {
-		case <-news:
-		case <-ctx.Done(): // the other copies wait for a host that answers
-			return true, refuseMounts(topology.SupposeSettings(next, s.leader.Observations(state)), apps)
+		case <-changed:
+		case <-ctx.Done(): // decide without the hosts that have not answered
+			return true, checkMountsAllowed(topology.SupposeSettings(next, s.leader.Observations(state)), apps)
 		}
 	}
 }
 
-// awaitsPaths reports whether a live host has yet to report on one of the paths.
-func awaitsPaths(obs topology.Observations, paths []string) bool {
+// hasUnreportedMountPaths reports whether a live host has yet to report on one of the paths.
+func hasUnreportedMountPaths(obs topology.Observations, paths []string) bool {
 	for _, h := range obs.Hosts {
 		if h.Paths == nil || !h.Alive || h.LevelsBehind > 0 {
 			continue
@@ -64,9 +65,9 @@ func awaitsPaths(obs topology.Observations, paths []string) bool {
 	return false
 }
 
-// refuseMounts returns an error if every host forbids a mount of an app. Its advice for each host
-// covers all such apps.
-func refuseMounts(obs topology.Observations, apps []intent.App) error {
+// checkMountsAllowed returns an error if an app has mounts that no host allows. The error's advice for each host covers all
+// such apps.
+func checkMountsAllowed(obs topology.Observations, apps []intent.App) error {
 	const most = 5 // hosts that the error names
 	hosts := slices.Sorted(maps.Keys(obs.Hosts))
 	var refused, causes []string
@@ -84,12 +85,14 @@ func refuseMounts(obs topology.Observations, apps []intent.App) error {
 	if len(refused) == 0 {
 		return nil
 	}
+
 	for _, host := range hosts[:min(len(hosts), most)] {
 		causes = append(causes, host+" is "+obs.Hosts[host].Paths.Refuses(host, mounts).Text)
 	}
 	if len(hosts) > most {
 		causes = append(causes, "and "+strconv.Itoa(len(hosts)-most)+" more hosts")
 	}
+
 	what := "app " + refused[0] + ": no host allows its mounts"
 	if len(refused) > 1 {
 		what = "apps " + strings.Join(refused, ", ") + ": no host allows their mounts"
@@ -97,9 +100,9 @@ func refuseMounts(obs topology.Observations, apps []intent.App) error {
 	return api.Errorf(api.CodeRejected, "%s: %s; also create the paths that are missing, because the mesh makes none", what, strings.Join(causes, "; "))
 }
 
-// newMount returns a path of the hosts that a version mounts, and that the declared version of the
-// app does not. Other apps may keep their files there.
-func newMount(stored topology.App, next intent.App) (path string, ok bool) {
+// findNewlyMountedPath returns a host path that next mounts, and that neither the declared nor the stable version of the
+// app mounts. Other apps may keep their files there.
+func findNewlyMountedPath(stored topology.App, next intent.App) (path string, ok bool) {
 	if len(next.Mounts) == 0 {
 		return "", false
 	}
@@ -108,7 +111,7 @@ func newMount(stored topology.App, next intent.App) (path string, ok bool) {
 		had = append(had, topology.JoinHostPath(m.Host, m.ReadOnly))
 	}
 	for _, m := range next.Mounts {
-		// Not a path below one that it had: the app could have put a link there.
+		// A path below an earlier mount counts as new: the app could have put a symbolic link there.
 		if !slices.Contains(had, topology.JoinHostPath(m.Host, m.ReadOnly)) && !slices.Contains(had, topology.JoinHostPath(m.Host, false)) {
 			return m.Host, true
 		}

@@ -13,7 +13,7 @@ func TestOperatorOfSomeAppsAddsNoMount(t *testing.T) {
 		{Host: "/srv/own"}: false, {Host: "/srv/own", ReadOnly: true}: false, {Host: "/etc/localtime", ReadOnly: true}: false,
 		{Host: "/srv/music"}: true, {Host: "/srv/own/link"}: true, {Host: "/srv", ReadOnly: true}: true,
 	} {
-		if _, got := newMount(stored, intent.App{Mounts: map[string]intent.Mount{"/c": m}}); got != want {
+		if _, got := findNewlyMountedPath(stored, intent.App{Mounts: map[string]intent.Mount{"/c": m}}); got != want {
 			t.Errorf("%+v counts as new: %v", m, got)
 		}
 	}

@@ -17,7 +17,7 @@ type notifyAPI struct {
 	test func(ctx context.Context, state *topology.State, name string) error
 }
 
-// postTest sends a test message, and answers when the webhook has.
+// postTest sends a test message to a webhook, and waits for the webhook's answer.
 func (s *notifyAPI) postTest(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
@@ -28,12 +28,16 @@ func (s *notifyAPI) postTest(r *http.Request, _ []byte) (any, error) {
 
 func (s *notifyAPI) deleteNotify(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
+	before, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
 	res, err := commit(r, s.raft, topology.Command{DeleteNotify: &topology.DeleteNotify{Name: name}})
 	if err != nil {
 		return nil, err
 	}
 	gone := intent.Change{Op: intent.OpRemove, Kind: intent.ChangeNotify, Name: name}
-	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}}, nil
+	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}, Unguarded: topology.Unguarded(before, []intent.Change{gone})}, nil
 }
 
 func notifyStatuses(state *topology.State) (list []api.NotifyStatus) {
@@ -51,9 +55,9 @@ func notifyStatuses(state *topology.State) (list []api.NotifyStatus) {
 	return list
 }
 
-// Describe returns what this leader answers to an administrator about the mesh, its hosts and its
-// apps. It commits nothing, so state may be behind.
+// Describe returns the status of the mesh, its hosts and its apps, as this leader would show it to an administrator. It
+// makes no linearizable read, so state may be out of date.
 func (s *Server) Describe(ctx context.Context, state *topology.State) (api.Mesh, []api.Host, []topology.AppStatus) {
 	r := (&http.Request{URL: &url.URL{}}).WithContext(ctx)
-	return s.mesh.describe(r, state), s.hosts.list(r, state), s.status.list(r, state)
+	return s.mesh.describe(r, state), s.hosts.listHosts(r, state), s.status.listStatuses(r, state)
 }

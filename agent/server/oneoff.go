@@ -12,17 +12,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// postOneOff begins a one-off. Its host ends it, also if no command arrives.
+// postOneOff places a one-off command of an app on a host. That host ends the one-off, even if the command never arrives.
 func (s *appsAPI) postOneOff(r *http.Request, _ []byte) (any, error) {
 	n, err := copyNumber(r)
 	if err != nil {
 		return nil, err
 	}
-	state, obs, err := s.view.instant(r.Context())
+	state, obs, err := s.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -39,43 +39,45 @@ func (s *appsAPI) postOneOff(r *http.Request, _ []byte) (any, error) {
 	return o, err
 }
 
-// postEndOneOff ends a one-off of the calling host.
+// postEndOneOff records that a one-off command on the calling host has ended.
 func (s *agentsAPI) postEndOneOff(r *http.Request, body []byte) (any, error) {
 	var req topology.EndOneOff
-	if err := decodeAgents(body, &req); err != nil {
+	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
-	if _, err := s.access.onlyFor(r, req.Host, "end a one-off"); err != nil {
+	if _, err := s.access.requireHost(r, req.Host, "end a one-off"); err != nil {
 		return nil, err
 	}
 	res, err := commit(r, s.raft, topology.Command{EndOneOff: &req})
 	return api.ApplyResponse{Revision: res.Revision}, err
 }
 
-// postRun forwards both streams of a one-off to its host.
-func (s *outputAPI) postRun(w http.ResponseWriter, r *http.Request) {
-	duplex(w, r)
-	defer endInput(w)
+// postRunOneOff forwards the streaming request of a one-off command, and its response, to the host that runs it.
+func (s *outputAPI) postRunOneOff(w http.ResponseWriter, r *http.Request) {
+	enableDuplex(w, r)
+	defer abortBodyReads(w)
 	app := r.PathValue("app")
 	s.relayTo(w, r, "run a command of "+clip.Text(app), r.PathValue("host"), "/v1/local/one-offs/"+url.PathEscape(app)+"/"+url.PathEscape(r.PathValue("id")))
 }
 
-// postLocalRun runs the command of a one-off of this host. When the client goes, the command ends.
-func (s *outputAPI) postLocalRun(w http.ResponseWriter, r *http.Request) {
-	duplex(w, r)
+// postLocalRunOneOff runs a one-off command that is placed on this host. The command ends when the client disconnects.
+func (s *outputAPI) postLocalRunOneOff(w http.ResponseWriter, r *http.Request) {
+	enableDuplex(w, r)
 	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 	var start api.RunStart
 	if kind, data, unread := api.ReadFrame(r.Body); err != nil || unread != nil || kind != api.FrameStart || json.Unmarshal(data, &start) != nil {
 		api.WriteError(w, api.Errorf(api.CodeInvalid, "the request does not say what to run"))
 		return
 	}
+
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.WriteHeader(http.StatusOK)
-	out := &frames{w: flushing{w}}
+	out := &syncFrameWriter{w: flushingWriter{w}}
 	_ = http.NewResponseController(w).Flush() // seen at the next write
+
 	o := copies.OneOff{ID: id, App: r.PathValue("app"), Env: start.Env, User: start.User, Entrypoint: start.Entrypoint}
 	o.Begins = func(owner workload.CopyID) {
-		command, by := start.Command, requester(r)
+		command, by := start.Command, requesterOf(r)
 		if start.Entrypoint != nil {
 			command = append([]string{*start.Entrypoint}, command...)
 		}
@@ -84,8 +86,9 @@ func (s *outputAPI) postLocalRun(w http.ResponseWriter, r *http.Request) {
 			Command: commandText(command), Terminal: start.Terminal, OneOff: true, By: by,
 		}))
 	}
-	o.Waits = func(why string) { _ = out.put(api.FrameStderr, []byte("ganglion: "+why+"\r\n")) } // the client has gone
-	out.json(api.FrameEnd, attach(r.Context(), start.ExecStart, r.Body, func() { endInput(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
+	o.Waits = func(why string) { _ = out.write(api.FrameStderr, []byte("ganglion: "+why+"\r\n")) } // the client has gone
+
+	out.writeJSON(api.FrameEnd, runAttached(r.Context(), start.ExecStart, r.Body, func() { abortBodyReads(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
 		return s.copies.RunOneOff(ctx, o, c)
 	}))
 }

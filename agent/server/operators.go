@@ -11,28 +11,28 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
-	// operatorWait is how long the leader holds a blocking read of an operator.
+	// operatorWait is how long the leader holds a blocking read that waits for an operator's token to become invalid.
 	operatorWait = 10 * time.Second
-	// operatorGrace is how long a request goes on while the operator's token cannot be confirmed.
+	// operatorGrace is how long a running request may continue while no leader confirms the operator's token.
 	operatorGrace = 30 * time.Second
-	// operatorPause precedes each blocking read, so that a short request needs none.
+	// operatorPause is the pause before each blocking read of a token, so that a short request needs no such read.
 	operatorPause = 250 * time.Millisecond
 )
 
-// operators finds the rights of operators who hold a token. The certificate names only the
-// token, and the leader is asked about it for each request.
-type operators struct {
+// operatorAuth authorizes the requests of operators who logged in with a token. Their certificate names only the token,
+// so the leader is asked for its rights on each request.
+type operatorAuth struct {
 	self  *mesh.Self
 	raft  *mesh.RaftSlot
 	links *mesh.Links
 }
 
-// operatorKey marks the api.Operator in the context of a request.
+// operatorKey is the context key of a request's api.Operator.
 type operatorKey struct{}
 
 // operatorOf returns the operator whose token authorizes r, if there is one.
@@ -41,8 +41,8 @@ func operatorOf(r *http.Request) (api.Operator, bool) {
 	return op, ok
 }
 
-// operatorIn returns the operator of a token that is valid at now.
-func operatorIn(state *topology.State, id string, now time.Time) (api.Operator, error) {
+// operatorOfToken returns the operator of a token that is valid at now.
+func operatorOfToken(state *topology.State, id string, now time.Time) (api.Operator, error) {
 	t, ok := state.Token(id)
 	switch {
 	case !ok || !t.OfOperator():
@@ -55,35 +55,35 @@ func operatorIn(state *topology.State, id string, now time.Time) (api.Operator, 
 	return op, nil
 }
 
-// getOperator answers with the operator of a token, at the leader. With ?wait=true it first
-// waits for the token to end, for operatorWait at most.
-func (o *operators) getOperator(r *http.Request, _ []byte) (any, error) {
+// getOperator answers with the operator of a token, at the leader. With ?wait=true it first waits up to operatorWait for
+// the token to expire or be revoked.
+func (o *operatorAuth) getOperator(r *http.Request, _ []byte) (any, error) {
 	id := r.PathValue("id")
 	if own, ok := operatorOf(r); ok && own.ID != id {
 		return nil, api.Errorf(api.CodeDenied, "read token %s: operator %s may read only their own", clip.Text(id), own.Name)
 	}
 	if r.URL.Query().Get("wait") == "true" {
-		o.awaitEnd(r.Context(), id)
+		o.awaitTokenInvalid(r.Context(), id)
 	}
-	return o.settled(r.Context(), id)
+	return o.readAtLeader(r.Context(), id)
 }
 
-// settled returns the operator of a token at a linearizable point. It fails anywhere but at the leader.
-func (o *operators) settled(ctx context.Context, id string) (api.Operator, error) {
+// readAtLeader returns the operator of a token from a linearizable read. It fails unless this host leads.
+func (o *operatorAuth) readAtLeader(ctx context.Context, id string) (api.Operator, error) {
 	state, err := o.raft.Settled(ctx)
 	if err != nil {
 		return api.Operator{}, err
 	}
-	return operatorIn(state, id, time.Now())
+	return operatorOfToken(state, id, time.Now())
 }
 
-// awaitEnd returns when a token has ended, this host has stopped leading, or operatorWait is over.
-func (o *operators) awaitEnd(ctx context.Context, id string) {
+// awaitTokenInvalid returns when a token has expired or was revoked, this host has stopped leading, or operatorWait has passed.
+func (o *operatorAuth) awaitTokenInvalid(ctx context.Context, id string) {
 	ctx, cancel := context.WithTimeout(ctx, operatorWait)
 	defer cancel()
 	for node := o.raft.Node(); node != nil && ctx.Err() == nil; node = o.raft.Node() {
 		moved, state := node.Leadership(), node.State()
-		op, err := operatorIn(state, id, time.Now())
+		op, err := operatorOfToken(state, id, time.Now())
 		if err != nil || !node.Status().Leader {
 			return
 		}
@@ -100,16 +100,17 @@ func (o *operators) awaitEnd(ctx context.Context, id string) {
 	}
 }
 
-// find asks the leader for the operator of a token; query is that of getOperator. Without a
-// leader, a voter answers a reader from its own state, because events and logs matter most then.
-func (o *operators) find(ctx context.Context, id string, need right, query url.Values) (op api.Operator, err error) {
+// lookUp asks the leader for the operator of a token; query is that of getOperator. Without a leader, a voter authorizes
+// read requests from its own state, because events and logs matter most then.
+func (o *operatorAuth) lookUp(ctx context.Context, id string, need routeRight, query url.Values) (op api.Operator, err error) {
 	node := o.raft.Node()
-	stale := node != nil && need.can() == topology.CanRead && mesh.InQuorum(node.Status()) && node.State().MeshID() != ""
+	stale := node != nil && need.tokenAccess() == topology.CanRead && mesh.InQuorum(node.Status()) && node.State().MeshID() != ""
 	if stale && node.Status().LeaderAddr == "" {
-		return operatorIn(node.State(), id, time.Now())
+		return operatorOfToken(node.State(), id, time.Now())
 	}
-	if query == nil && leads(node) {
-		if op, err = o.settled(ctx, id); err == nil || api.CodeOf(err) == api.CodeDenied {
+
+	if query == nil && isLeader(node) {
+		if op, err = o.readAtLeader(ctx, id); err == nil || api.CodeOf(err) == api.CodeDenied {
 			return op, err
 		}
 	}
@@ -117,44 +118,49 @@ func (o *operators) find(ctx context.Context, id string, need right, query url.V
 	case err == nil || api.CodeOf(err) == api.CodeDenied:
 		return op, err
 	case stale && api.CodeOf(err) == api.CodeNoLeader:
-		return operatorIn(node.State(), id, time.Now())
+		return operatorOfToken(node.State(), id, time.Now())
 	}
 	return op, api.Errorf(api.CodeNoLeader, "authorize operator: host %s cannot confirm token %s, and only voters answer reads without a leader: %v", o.self.Name, clip.Text(id), err)
 }
 
-func leads(node *consensus.Node) bool { return node != nil && node.Status().Leader }
+func isLeader(node *consensus.Node) bool { return node != nil && node.Status().Leader }
 
-// serve runs h for the holder of a token that grants the right.
-func (o *operators) serve(w http.ResponseWriter, r *http.Request, c caller, need right, h http.HandlerFunc) {
+// serve runs h if the caller's token grants the right need. It cancels the request if the token becomes invalid meanwhile.
+func (o *operatorAuth) serve(w http.ResponseWriter, r *http.Request, c caller, need routeRight, h http.HandlerFunc) {
 	id, _ := c.token()
-	op, err := o.find(r.Context(), id, need, nil)
-	if err == nil && !need.grantedBy(op.Rights, appIn(r)) {
-		err = api.Errorf(api.CodeDenied, "%s: operator %s may only %s%s; %s", operation(r), op.Name, op.Rights, withheld(op), need.remedy())
+	op, err := o.lookUp(r.Context(), id, need, nil)
+	if err == nil && !need.grantedBy(op.Rights, appInPath(r)) {
+		err = api.Errorf(api.CodeDenied, "%s: operator %s may only %s%s; %s", describeRequest(r), op.Name, op.Rights, uncoveredAppClause(op), need.remedy())
+		if need.tokenAccess() == "" { // the operator's rights are not the cause
+			err = api.Errorf(api.CodeDenied, "%s: operator %s is logged in with a token; %s", describeRequest(r), op.Name, need.remedy())
+		}
 	}
 	if err != nil {
 		api.WriteError(w, err)
 		return
 	}
+
 	ctx, end := context.WithCancelCause(context.WithValue(r.Context(), operatorKey{}, op))
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer end(nil)
-	if c.via == "" { // a forwarded request ends with the one that the operator has sent
-		watching.Go(func() { end(o.watch(ctx, id, need)) })
+	if c.via == "" { // the first host watches the token, and its cancellation ends a forwarded request too
+		watching.Go(func() { end(o.watchToken(ctx, id, need)) })
 	}
+
 	h(w, r.WithContext(ctx))
 	if why := context.Cause(ctx); api.CodeOf(why) == api.CodeDenied {
 		w.Header().Set(http.TrailerPrefix+api.HeaderDenied, why.Error())
 	}
 }
 
-// watch returns an error when a token has ended or was not confirmed for operatorGrace. It
-// returns nil when ctx ends.
-func (o *operators) watch(ctx context.Context, id string, need right) error {
+// watchToken returns an error when a token has expired, was revoked, or was not confirmed for operatorGrace. It returns
+// nil when ctx ends.
+func (o *operatorAuth) watchToken(ctx context.Context, id string, need routeRight) error {
 	deadline := time.Now().Add(operatorGrace)
-	for pause.For(ctx, operatorPause) {
+	for sleep.For(ctx, operatorPause) {
 		asking, cancel := context.WithDeadline(ctx, deadline)
-		_, err := o.find(asking, id, need, url.Values{"wait": {"true"}})
+		_, err := o.lookUp(asking, id, need, url.Values{"wait": {"true"}})
 		cancel()
 		switch {
 		case err == nil:

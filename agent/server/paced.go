@@ -7,31 +7,30 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
-	// unpaced answers go out at once: in a burst, and in each second.
-	unpaced = 100
-	// Any further answer waits while more than maxBacklog goroutines wait for a processor, but at
-	// most maxLooks times lookEvery after the answer before it.
-	maxBacklog = 16
-	maxLooks   = 10
-	lookEvery  = time.Millisecond
+	// maxUnpaced is how many answers are sent without pacing, both in a burst and per second.
+	maxUnpaced = 100
+	// Each further answer waits while more than maxBacklog goroutines wait for a processor. It checks every
+	// backlogCheckInterval, at most maxBacklogChecks times.
+	maxBacklog           = 16
+	maxBacklogChecks     = 10
+	backlogCheckInterval = time.Millisecond
 )
 
-// pacer sends the answers of a blocking read that every host does no faster than this agent can
-// handle them. One change can end thousands of such reads, and Go's scheduler would let Raft's
-// heartbeats wait behind all of them.
-type pacer struct {
+// responsePacer spreads out the answers to a blocking read that every host makes, so that they do not overload this agent. One
+// change can end thousands of such reads, and Go's scheduler would let Raft's heartbeats wait behind all of them.
+type responsePacer struct {
 	backlog func() int // see overload.Backlog
 	free    *rate.Limiter
 	turn    chan struct{} // cap 1: held by the next answer
 }
 
-// paced returns h with a pacer of its own.
-func paced(h handler, backlog func() int) handler {
-	p := &pacer{backlog: backlog, free: rate.NewLimiter(unpaced, unpaced), turn: make(chan struct{}, 1)}
+// withPacing wraps h, so that a pacer of its own delays the answers.
+func withPacing(h handler, backlog func() int) handler {
+	p := &responsePacer{backlog: backlog, free: rate.NewLimiter(maxUnpaced, maxUnpaced), turn: make(chan struct{}, 1)}
 	return func(r *http.Request, body []byte) (any, error) {
 		defer p.await(r.Context())
 		return h(r, body)
@@ -39,7 +38,7 @@ func paced(h handler, backlog func() int) handler {
 }
 
 // await returns when an answer may be sent, or ctx has ended.
-func (p *pacer) await(ctx context.Context) {
+func (p *responsePacer) await(ctx context.Context) {
 	if p.free.Allow() {
 		return
 	}
@@ -48,8 +47,8 @@ func (p *pacer) await(ctx context.Context) {
 		return
 	case p.turn <- struct{}{}:
 	}
-	for looks := 0; looks < maxLooks && p.backlog() > maxBacklog; looks++ {
-		pause.For(ctx, lookEvery)
+	for looks := 0; looks < maxBacklogChecks && p.backlog() > maxBacklog; looks++ {
+		sleep.For(ctx, backlogCheckInterval)
 	}
 	<-p.turn
 }

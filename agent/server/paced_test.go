@@ -12,7 +12,7 @@ import (
 func TestAnswersWaitForABusyAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var backlog, answered atomic.Int64
-		read := paced(func(*http.Request, []byte) (any, error) { return "table", nil }, func() int { return int(backlog.Load()) })
+		read := withPacing(func(*http.Request, []byte) (any, error) { return "table", nil }, func() int { return int(backlog.Load()) })
 		backlog.Store(1000)
 		for range 5000 {
 			go func() {
@@ -28,9 +28,9 @@ func TestAnswersWaitForABusyAgent(t *testing.T) {
 				t.Errorf("%s: %d answers, want %d", when, answered.Load(), want)
 			}
 		}
-		expect("at once", 0, unpaced)
-		expect("after a busy second", time.Second, unpaced+100)
+		expect("at once", 0, maxUnpaced)
+		expect("after a busy second", time.Second, maxUnpaced+100)
 		backlog.Store(0)
-		expect("without a backlog", lookEvery, 5000)
+		expect("without a backlog", backlogCheckInterval, 5000)
 	})
 }

@@ -22,11 +22,11 @@ import (
 )
 
 const (
-	// bodyStall is how long a push may send nothing.
-	bodyStall = time.Minute
-	// slowest is the rate, in bytes a second, below which a download is aborted.
-	slowest = 64 << 10
-	// slotTimeout is how long a request waits for a slot.
+	// bodyStallTimeout is how long an upload may send no data.
+	bodyStallTimeout = time.Minute
+	// minDownloadRate is the rate, in bytes a second, below which a download is aborted.
+	minDownloadRate = 64 << 10
+	// slotTimeout is how long an upload or download waits for a free slot.
 	slotTimeout = 10 * time.Second
 )
 
@@ -36,7 +36,7 @@ const (
 	maxReads   = 64
 )
 
-// packagesAPI receives, serves, spreads and removes packages.
+// packagesAPI receives, serves, replicates and removes packages, the artifacts that apps run from.
 type packagesAPI struct {
 	self      *mesh.Self
 	pool      *gossip.Pool
@@ -45,15 +45,15 @@ type packagesAPI struct {
 	leader    Leader
 	artifacts *artifact.Store
 	packages  *packages.Keeper
-	uploads   chan struct{} // a slot for each push, or check of a signature, under way
+	uploads   chan struct{} // a slot for each running upload or check of a signature
 	log       *slog.Logger
 
 	reads chan struct{} // a slot for each package that is being served
 
 }
 
-// acquireSlot waits for a slot. Calling back releases it.
-func acquireSlot(r *http.Request, slots chan struct{}) (back func(), err error) {
+// acquireSlot waits for a free slot in slots, and returns the function that releases it.
+func acquireSlot(r *http.Request, slots chan struct{}) (release func(), err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), slotTimeout)
 	defer cancel()
 	select {
@@ -67,7 +67,7 @@ func acquireSlot(r *http.Request, slots chan struct{}) (back func(), err error) 
 // putArtifact receives a package as a bounded stream. The package becomes visible only if it
 // matches its digest.
 func (s *packagesAPI) putArtifact(w http.ResponseWriter, r *http.Request) {
-	d, err := s.take(w, r)
+	d, err := s.receivePackage(w, r)
 	if err != nil {
 		err = artifactError(err)
 		s.log.Debug("take package", "error", err)
@@ -77,33 +77,33 @@ func (s *packagesAPI) putArtifact(w http.ResponseWriter, r *http.Request) {
 	api.WriteJSON(w, http.StatusOK, api.ArtifactSpread{Digest: string(d), Hosts: []string{s.self.Name}})
 }
 
-func (s *packagesAPI) take(w http.ResponseWriter, r *http.Request) (artifact.Digest, error) {
-	d, err := digestIn(r)
+func (s *packagesAPI) receivePackage(w http.ResponseWriter, r *http.Request) (artifact.Digest, error) {
+	d, err := digestInPath(r)
 	if err != nil {
 		return "", err
 	}
-	back, err := acquireSlot(r, s.uploads)
+	release, err := acquireSlot(r, s.uploads)
 	if err != nil {
 		return "", err
 	}
-	defer back()
+	defer release()
 	s.packages.Offer(d)
 	opt := artifact.PutOptions{Want: d, Name: r.URL.Query().Get("name"), Size: r.ContentLength}
-	return s.artifacts.Put(r.Context(), &lively{http.NewResponseController(w), r.Body}, opt)
+	return s.artifacts.Put(r.Context(), &stallTimeoutReader{http.NewResponseController(w), r.Body}, opt)
 }
 
-// lively reads a body that must not stall.
-type lively struct {
+// stallTimeoutReader reads a request body, and fails if no data arrives for bodyStallTimeout.
+type stallTimeoutReader struct {
 	rc *http.ResponseController
 	r  io.Reader
 }
 
-func (l *lively) Read(p []byte) (int, error) {
-	l.rc.SetReadDeadline(time.Now().Add(bodyStall)) //nolint:errcheck // the deadline is best effort
+func (l *stallTimeoutReader) Read(p []byte) (int, error) {
+	l.rc.SetReadDeadline(time.Now().Add(bodyStallTimeout)) //nolint:errcheck // the deadline is best effort
 	return l.r.Read(p)
 }
 
-func digestIn(r *http.Request) (artifact.Digest, error) {
+func digestInPath(r *http.Request) (artifact.Digest, error) {
 	d, err := artifact.ParseDigest(r.PathValue("digest"))
 	if err != nil {
 		return "", api.Errorf(api.CodeInvalid, "%v", err)
@@ -113,28 +113,30 @@ func digestIn(r *http.Request) (artifact.Digest, error) {
 
 // getArtifact serves a package that this host has, or a range of it.
 func (s *packagesAPI) getArtifact(w http.ResponseWriter, r *http.Request) {
-	d, err := digestIn(r)
-	var back func()
+	d, err := digestInPath(r)
+	var release func()
 	if err == nil {
-		back, err = acquireSlot(r, s.reads)
+		release, err = acquireSlot(r, s.reads)
 	}
 	if err != nil {
 		api.WriteError(w, err)
 		return
 	}
-	defer back()
+	defer release()
+
 	f, err := s.artifacts.Open(d)
 	if err != nil {
 		api.WriteError(w, artifactError(err))
 		return
 	}
 	defer f.Close()
-	if onlyReads(r) && isSourceWithEnvFile(r.Context(), f) {
+	if isReadOnlyCaller(r) && isSourceWithEnvFile(r.Context(), f) {
 		api.WriteError(w, envFileDenied(d))
 		return
 	}
+
 	if info, err := f.Stat(); err == nil {
-		most := time.Minute + time.Duration(info.Size()/slowest)*time.Second
+		most := time.Minute + time.Duration(info.Size()/minDownloadRate)*time.Second
 		http.NewResponseController(w).SetWriteDeadline(time.Now().Add(most)) //nolint:errcheck // the deadline is best effort
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
@@ -142,10 +144,10 @@ func (s *packagesAPI) getArtifact(w http.ResponseWriter, r *http.Request) {
 	http.ServeContent(frameWriter{w}, r, "", time.Time{}, f)
 }
 
-func onlyReads(r *http.Request) bool { return !rightsOf(r).Allows(topology.CanWrite) }
+func isReadOnlyCaller(r *http.Request) bool { return !rightsOf(r).Allows(topology.CanWrite) }
 
-// isSourceWithEnvFile reports whether a package is the source of a file or a volume, and has an env
-// file. The directory of a Compose project has one, with the passwords that its apps get as secrets.
+// isSourceWithEnvFile reports whether a package supplies an app's files or volume, and contains an env file. The
+// directory of a Compose project does, with the passwords that its apps get as secrets.
 func isSourceWithEnvFile(ctx context.Context, f *os.File) bool {
 	files, _ := artifact.Files(ctx, f) // a source is a tar, and the limit is that of Compose's directories
 	_, source := files[appfiles.ListName]
@@ -156,7 +158,7 @@ func envFileDenied(d artifact.Digest) error {
 	return api.Errorf(api.CodeDenied, "read package %s: its env files may hold passwords; ask for a token that can write", d.Short())
 }
 
-// frameWriter copies in whole frames of the bulk connections. io.Copy would send half frames.
+// frameWriter copies a response in pieces of the bulk connections' frame size. io.Copy would send half-filled frames.
 type frameWriter struct{ http.ResponseWriter }
 
 func (w frameWriter) ReadFrom(r io.Reader) (int64, error) {
@@ -166,10 +168,10 @@ func (w frameWriter) ReadFrom(r io.Reader) (int64, error) {
 // maxTexts is how many files one request may read from a package.
 const maxTexts = 100
 
-// getFiles lists the files of a package, or returns the texts of those that ?text= names. Unless
-// ?local=true, it asks a host that has the package if this one lacks it.
+// getFiles lists the files in a package, or returns the content of those that ?text= names. If this host lacks the
+// package, it asks a host that has it, unless ?local=true.
 func (s *packagesAPI) getFiles(r *http.Request, _ []byte) (any, error) {
-	d, err := digestIn(r)
+	d, err := digestInPath(r)
 	if err != nil {
 		return nil, err
 	}
@@ -177,11 +179,12 @@ func (s *packagesAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 	if len(texts) > maxTexts {
 		return nil, api.Errorf(api.CodeInvalid, "read files of package %s: %d names; at most %d are allowed", d.Short(), len(texts), maxTexts)
 	}
-	if onlyReads(r) && slices.ContainsFunc(texts, appfiles.IsEnvFile) {
+	if isReadOnlyCaller(r) && slices.ContainsFunc(texts, appfiles.IsEnvFile) {
 		return nil, envFileDenied(d)
 	}
+
 	if !s.artifacts.Has(d) && r.URL.Query().Get("local") != "true" {
-		for host, list := range s.localLists(r.Context()) {
+		for host, list := range s.packagesByHost(r.Context()) {
 			m, _ := gossip.Find(s.pool.Members(), host)
 			if !mesh.IsWorker(m) && slices.ContainsFunc(list, func(l api.LocalArtifact) bool { return l.Digest == string(d) && l.Size > 0 }) {
 				var files map[string]string
@@ -190,11 +193,12 @@ func (s *packagesAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 			}
 		}
 	}
-	back, err := acquireSlot(r, s.uploads)
+
+	release, err := acquireSlot(r, s.uploads)
 	if err != nil {
 		return nil, err
 	}
-	defer back()
+	defer release()
 	f, err := s.artifacts.Open(d)
 	if err != nil {
 		return nil, artifactError(err)
@@ -210,7 +214,7 @@ func (s *packagesAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 
 // getLocalArtifact describes a local package to a host that fetches it.
 func (s *packagesAPI) getLocalArtifact(r *http.Request, _ []byte) (any, error) {
-	d, err := digestIn(r)
+	d, err := digestInPath(r)
 	if err != nil {
 		return nil, err
 	}
@@ -238,7 +242,7 @@ const fetchWait = 2 * time.Second
 
 // postFetch starts fetching a package to this host, and returns the progress.
 func (s *packagesAPI) postFetch(r *http.Request, _ []byte) (any, error) {
-	d, err := digestIn(r)
+	d, err := digestInPath(r)
 	if err != nil {
 		return nil, err
 	}
@@ -248,8 +252,8 @@ func (s *packagesAPI) postFetch(r *http.Request, _ []byte) (any, error) {
 	return api.ArtifactFetch{Have: st.Ready, Failed: st.Failed, Stuck: st.Stuck, Why: st.Why}, nil
 }
 
-// awaitPackage fetches a package, and waits until it is here, has failed or ctx ends. With once, a
-// single failed try ends the wait.
+// awaitPackage fetches a package, and waits until it has arrived, the fetch has failed, or ctx ends. If once is set, a
+// single failed attempt ends the wait.
 func awaitPackage(ctx context.Context, k *packages.Keeper, d artifact.Digest, from string, once bool) packages.State {
 	for {
 		changed := k.Changed()
@@ -265,7 +269,7 @@ func awaitPackage(ctx context.Context, k *packages.Keeper, d artifact.Digest, fr
 
 // deleteLocalArtifact removes a package from this host, unless it is needed.
 func (s *packagesAPI) deleteLocalArtifact(r *http.Request, _ []byte) (any, error) {
-	d, err := digestIn(r)
+	d, err := digestInPath(r)
 	if err != nil {
 		return nil, err
 	}

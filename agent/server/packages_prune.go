@@ -13,9 +13,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-// getEarlier lists the packages that a host may remove to make room.
-func (s *packagesAPI) getEarlier(r *http.Request, _ []byte) (any, error) {
-	state, obs, err := reported(r.Context(), s.raft, s.leader)
+// getEarlierVersionPackages lists the packages that only earlier app versions use, which a host may remove to free space.
+func (s *packagesAPI) getEarlierVersionPackages(r *http.Request, _ []byte) (any, error) {
+	state, obs, err := stateAfterReports(r.Context(), s.raft, s.leader)
 	if err != nil {
 		return nil, err
 	}
@@ -27,7 +27,7 @@ func (s *packagesAPI) getEarlier(r *http.Request, _ []byte) (any, error) {
 	return list, nil
 }
 
-// postPrune has every host remove the packages and unpacked files that nothing runs from.
+// postPrune has every host remove the packages and unpacked files that no copy uses.
 func (s *packagesAPI) postPrune(r *http.Request, body []byte) (any, error) {
 	var req api.ArtifactPrune
 	if err := Decode(body, &req); err != nil {
@@ -62,19 +62,21 @@ func (s *packagesAPI) postLocalPrune(r *http.Request, body []byte) (any, error) 
 	return out, nil
 }
 
-// checkRollback refuses a rollback to an earlier version if no host has one of its packages.
-func (s *packagesAPI) checkRollback(ctx context.Context, app topology.App, version string) error {
+// checkRollbackPackages refuses a rollback to an earlier version if one of that version's packages is on no host.
+func (s *packagesAPI) checkRollbackPackages(ctx context.Context, app topology.App, version string) error {
 	run := app.Versions[version].Run
 	if version == app.Version || version == app.Stable {
 		return nil
 	}
+
 	missing := slices.DeleteFunc(topology.DigestsOf(app.Versions[version]), func(d string) bool {
 		return s.artifacts.Has(artifact.Digest(d)) || d == run.Digest && strings.HasPrefix(run.Artifact, "https://")
 	})
 	if len(missing) == 0 {
 		return nil
 	}
-	for _, list := range s.localLists(ctx) {
+
+	for _, list := range s.packagesByHost(ctx) {
 		for _, l := range list {
 			missing = slices.DeleteFunc(missing, func(d string) bool { return d == l.Digest && l.Size > 0 })
 		}
@@ -82,6 +84,7 @@ func (s *packagesAPI) checkRollback(ctx context.Context, app topology.App, versi
 	if len(missing) == 0 {
 		return nil
 	}
+
 	what := "package " + artifact.Digest(missing[0]).Short()
 	if run.Image != "" && !slices.Contains(app.Versions[version].Sources(), missing[0]) {
 		what = "all of its image " + run.Image

@@ -16,25 +16,25 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/packages"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-// A host that is silent or stuck while it fetches a package is given up after deafFor, or after
-// passOver if another host can be asked.
+// A host that is silent or stuck while it fetches a package is given up after lastHostTimeout, or after the shorter
+// nextHostTimeout if another host can be tried.
 const (
-	deafFor  = 8 * time.Second
-	passOver = 2 * time.Second
+	lastHostTimeout = 8 * time.Second
+	nextHostTimeout = 2 * time.Second
 )
 
-// postSpread ensures that enough hosts have a package before an app names it: two voters, or
-// all hosts but workers where there are fewer.
-func (s *packagesAPI) postSpread(r *http.Request, _ []byte) (any, error) {
-	d, err := digestIn(r)
+// postReplicatePackage ensures that enough hosts have a package before an app refers to it. That is two voters, or in a mesh with
+// fewer voters up to two hosts that are not workers.
+func (s *packagesAPI) postReplicatePackage(r *http.Request, _ []byte) (any, error) {
+	d, err := digestInPath(r)
 	if err != nil {
 		return nil, err
 	}
-	targets, need, err := s.holders(r.Context(), d)
+	targets, need, err := s.replicationTargets(r.Context(), d)
 	if err != nil {
 		return nil, err
 	}
@@ -42,18 +42,18 @@ func (s *packagesAPI) postSpread(r *http.Request, _ []byte) (any, error) {
 	if s.artifacts.Has(d) {
 		from = s.self.Name
 	}
-	hosts, err := s.spread(r.Context(), d, from, targets, need)
+	hosts, err := s.replicatePackage(r.Context(), d, from, targets, need)
 	if err != nil {
 		return nil, err
 	}
 	return api.ArtifactSpread{Digest: string(d), Hosts: hosts}, nil
 }
 
-// target is a host that may be asked to hold a package.
-type target struct{ name, addr string }
+// replicationTarget is a host that may be asked to store a package.
+type replicationTarget struct{ name, addr string }
 
-// holders returns the hosts that may hold d, in order of preference, and how many must.
-func (s *packagesAPI) holders(ctx context.Context, d artifact.Digest) ([]target, int, error) {
+// replicationTargets returns the hosts that may store the package d, in order of preference, and how many of them must.
+func (s *packagesAPI) replicationTargets(ctx context.Context, d artifact.Digest) ([]replicationTarget, int, error) {
 	addr := map[string]string{}
 	for _, h := range s.pool.Members() {
 		if h.Status == gossip.StatusAlive && h.Tags[mesh.TagMesh] != "" && !mesh.IsWorker(h) {
@@ -61,6 +61,7 @@ func (s *packagesAPI) holders(ctx context.Context, d artifact.Digest) ([]target,
 		}
 	}
 	addr[s.self.Name] = s.self.Addr()
+
 	var peers []api.Peer
 	ctx, cancel := context.WithTimeout(ctx, mesh.LeaderTimeout)
 	defer cancel()
@@ -73,20 +74,23 @@ func (s *packagesAPI) holders(ctx context.Context, d artifact.Digest) ([]target,
 			names = append(names, p.Name)
 		}
 	}
+
 	need := packages.Holders
 	if len(names) < need { // a mesh of one or two, or one that lost most voters
 		names = slices.Collect(maps.Keys(addr))
 		need = min(need, len(names))
 	}
-	var out []target
+
+	var out []replicationTarget
 	for _, name := range packages.Share(d, slices.Sorted(slices.Values(names))) {
-		out = append(out, target{name, addr[name]})
+		out = append(out, replicationTarget{name, addr[name]})
 	}
 	return out, need, nil
 }
 
-// spread gets a package onto need of the targets, and tries the next target after each failure.
-func (s *packagesAPI) spread(ctx context.Context, d artifact.Digest, from string, targets []target, need int) ([]string, error) {
+// replicatePackage copies a package to need of the targets, and tries the next target after each failure. It returns the hosts
+// that have it.
+func (s *packagesAPI) replicatePackage(ctx context.Context, d artifact.Digest, from string, targets []replicationTarget, need int) ([]string, error) {
 	var (
 		mu      sync.Mutex
 		next    int
@@ -94,6 +98,7 @@ func (s *packagesAPI) spread(ctx context.Context, d artifact.Digest, from string
 		failed  []error
 		workers sync.WaitGroup
 	)
+
 	for range need {
 		workers.Go(func() {
 			for {
@@ -104,12 +109,12 @@ func (s *packagesAPI) spread(ctx context.Context, d artifact.Digest, from string
 				}
 				t := targets[next]
 				next++
-				patience := deafFor
+				timeout := lastHostTimeout
 				if next < len(targets) {
-					patience = passOver
+					timeout = nextHostTimeout
 				}
 				mu.Unlock()
-				err := s.hold(ctx, d, from, t, patience)
+				err := s.storeOnHost(ctx, d, from, t, timeout)
 				mu.Lock()
 				if err == nil {
 					hosts = append(hosts, t.name)
@@ -122,6 +127,7 @@ func (s *packagesAPI) spread(ctx context.Context, d artifact.Digest, from string
 		})
 	}
 	workers.Wait()
+
 	if len(hosts) < need {
 		code := api.CodeRejected
 		if from == "" && len(hosts) == 0 {
@@ -133,14 +139,14 @@ func (s *packagesAPI) spread(ctx context.Context, d artifact.Digest, from string
 	return hosts, nil
 }
 
-// hold asks a host to fetch a package until it has it. If that host cannot reach this one, hold
-// pushes the package.
-func (s *packagesAPI) hold(ctx context.Context, d artifact.Digest, from string, t target, patience time.Duration) error {
+// storeOnHost asks a host to fetch a package, and waits until the host has it. If that host cannot reach this one, storeOnHost
+// uploads the package instead.
+func (s *packagesAPI) storeOnHost(ctx context.Context, d artifact.Digest, from string, t replicationTarget, timeout time.Duration) error {
 	q := url.Values{}
 	if from != "" && from != t.name {
 		q.Set("from", from)
 	}
-	heard, sent := time.Now(), false
+	lastProgress, sent := time.Now(), false
 	for {
 		var st api.ArtifactFetch
 		err := s.links.Client(t.addr).Post(ctx, "/v1/local/artifacts/"+string(d)+"/fetch", q, struct{}{}, &st)
@@ -151,25 +157,25 @@ func (s *packagesAPI) hold(ctx context.Context, d artifact.Digest, from string, 
 			return nil
 		case err == nil && st.Stuck && from == s.self.Name && !sent:
 			sent = true
-			if err := s.send(ctx, d, t); err != nil {
+			if err := s.uploadToHost(ctx, d, t); err != nil {
 				s.log.Debug("send package", "package", d.Short(), "host", t.name, "error", err)
 			}
-			heard = time.Now()
-		case err == nil && (st.Failed || st.Stuck && time.Since(heard) > patience):
+			lastProgress = time.Now()
+		case err == nil && (st.Failed || st.Stuck && time.Since(lastProgress) > timeout):
 			return errors.New(st.Why)
 		case err == nil && !st.Stuck: // in progress or queued
-			heard = time.Now()
-		case err != nil && time.Since(heard) > patience:
+			lastProgress = time.Now()
+		case err != nil && time.Since(lastProgress) > timeout:
 			return err
 		}
 		if err != nil {
-			pause.For(ctx, 200*time.Millisecond)
+			sleep.For(ctx, 200*time.Millisecond)
 		}
 	}
 }
 
-// send pushes a package that this host has to another.
-func (s *packagesAPI) send(ctx context.Context, d artifact.Digest, t target) error {
+// uploadToHost pushes a package that this host has to another.
+func (s *packagesAPI) uploadToHost(ctx context.Context, d artifact.Digest, t replicationTarget) error {
 	f, err := s.artifacts.Open(d)
 	if err != nil {
 		return err
@@ -188,6 +194,7 @@ func (s *packagesAPI) getArtifacts(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	found := map[string]*api.Artifact{}
 	at := func(digest string) *api.Artifact {
 		if found[digest] == nil {
@@ -195,6 +202,7 @@ func (s *packagesAPI) getArtifacts(r *http.Request, _ []byte) (any, error) {
 		}
 		return found[digest]
 	}
+
 	for _, app := range state.Apps() {
 		for _, p := range app.Packages() {
 			if ref, ok, _ := packages.RefOf(p.Run()); ok {
@@ -204,7 +212,8 @@ func (s *packagesAPI) getArtifacts(r *http.Request, _ []byte) (any, error) {
 			}
 		}
 	}
-	for host, list := range s.localLists(r.Context()) {
+
+	for host, list := range s.packagesByHost(r.Context()) {
 		for _, l := range list {
 			if a := at(l.Digest); l.Size > 0 {
 				a.Size, a.Hosts = l.Size, append(a.Hosts, host)
@@ -212,6 +221,7 @@ func (s *packagesAPI) getArtifacts(r *http.Request, _ []byte) (any, error) {
 			}
 		}
 	}
+
 	out := []api.Artifact{}
 	for _, digest := range slices.Sorted(maps.Keys(found)) {
 		slices.Sort(found[digest].Hosts)
@@ -220,8 +230,8 @@ func (s *packagesAPI) getArtifacts(r *http.Request, _ []byte) (any, error) {
 	return visibleArtifacts(r, out), nil
 }
 
-// localLists asks all hosts for their packages, and omits hosts that do not answer.
-func (s *packagesAPI) localLists(ctx context.Context) map[string][]api.LocalArtifact {
+// packagesByHost asks all hosts for their packages, and omits hosts that do not answer.
+func (s *packagesAPI) packagesByHost(ctx context.Context) map[string][]api.LocalArtifact {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	var mu sync.Mutex
@@ -248,7 +258,7 @@ func (s *packagesAPI) localLists(ctx context.Context) map[string][]api.LocalArti
 
 // deleteArtifact removes a package from all hosts, unless an app needs it.
 func (s *packagesAPI) deleteArtifact(r *http.Request, _ []byte) (any, error) {
-	d, err := digestIn(r)
+	d, err := digestInPath(r)
 	if err != nil {
 		return nil, err
 	}
@@ -256,6 +266,7 @@ func (s *packagesAPI) deleteArtifact(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, app := range state.Apps() {
 		for _, p := range app.Packages() {
 			if ref, ok, _ := packages.RefOf(p.Run()); ok && ref.Digest == d {
@@ -273,25 +284,26 @@ func (s *packagesAPI) deleteArtifact(r *http.Request, _ []byte) (any, error) {
 			return nil, api.Errorf(api.CodeRejected, "remove package %s: the live program %s needs it; run ganglion live delete %[2]s first", d.Short(), p.Set)
 		}
 	}
+
 	return s.removeEverywhere(r.Context(), d)
 }
 
-// releaseTime is how long the hosts may take to hear of a deletion, and to stop its copies.
-const releaseTime = 15 * time.Second
+// releaseTimeout is how long the hosts may take to learn that an app was deleted, and to stop its copies.
+const releaseTimeout = 15 * time.Second
 
-// removeEverywhere removes a package from all hosts. A host that still uses it gets releaseTime.
+// removeEverywhere removes a package from all hosts. It retries for releaseTimeout on a host that still uses the package.
 func (s *packagesAPI) removeEverywhere(ctx context.Context, d artifact.Digest) (any, error) {
-	late := time.Now().Add(releaseTime)
+	late := time.Now().Add(releaseTimeout)
 	var hosts []string
 	var failed []error
-	for host, list := range s.localLists(ctx) {
+	for host, list := range s.packagesByHost(ctx) {
 		if !slices.ContainsFunc(list, func(l api.LocalArtifact) bool { return l.Digest == string(d) }) {
 			continue
 		}
 		m, _ := gossip.Find(s.pool.Members(), host)
 		remove := func() error { return s.links.To(m).Delete(ctx, "/v1/local/artifacts/"+string(d), nil) }
 		err := remove()
-		for api.CodeOf(err) == api.CodeRejected && time.Now().Before(late) && pause.For(ctx, 200*time.Millisecond) {
+		for api.CodeOf(err) == api.CodeRejected && time.Now().Before(late) && sleep.For(ctx, 200*time.Millisecond) {
 			err = remove()
 		}
 		if err != nil {
@@ -300,6 +312,7 @@ func (s *packagesAPI) removeEverywhere(ctx context.Context, d artifact.Digest) (
 		}
 		hosts = append(hosts, host)
 	}
+
 	switch {
 	case len(failed) > 0:
 		return nil, api.Errorf(api.CodeRejected, "remove package %s: %v", d.Short(), errors.Join(failed...))

@@ -21,8 +21,8 @@ type agentPort struct {
 	port intent.Port // Publish holds its address
 }
 
-// CheckPublished refuses intents that publish a port of ganglion itself, or that give the ingress
-// an address with another use. Each host may have other ports, so only gossip knows them.
+// CheckPublished refuses intents that publish a port which ganglion itself uses, or that give the ingress an address
+// which is used otherwise. The ports of ganglion can differ by host, so they are taken from gossip.
 func CheckPublished(state *topology.State, members func() []gossip.Member, in intent.Intents) error {
 	var used []agentPort
 	for _, app := range in.Apps {
@@ -47,7 +47,7 @@ func CheckPublished(state *topology.State, members func() []gossip.Member, in in
 	return checkIngressAddress(state, members, in)
 }
 
-// agentPorts returns each port of ganglion once, with the first host that has it.
+// agentPorts lists each port that ganglion uses once, described by the first host that uses it.
 func agentPorts(state *topology.State, members []gossip.Member) (list []agentPort) {
 	seen := map[intent.Port]bool{}
 	add := func(what, at, protocol string) {
@@ -58,6 +58,7 @@ func agentPorts(state *topology.State, members []gossip.Member) (list []agentPor
 			seen[p], list = true, append(list, agentPort{what, p})
 		}
 	}
+
 	add("DNS port for copies", strconv.Itoa(netns.DNSPort), intent.ProtocolBoth)
 	add("link_port", strconv.Itoa(state.Network().Port), intent.ProtocolUDP)
 	for _, m := range members {

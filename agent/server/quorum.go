@@ -11,15 +11,17 @@ import (
 
 // quorumAPI serves the recovery of a lost quorum.
 type quorumAPI struct {
-	recoverer *quorum.Recoverer
-	links     *mesh.Links
-	to        *dispatcher
+	recoverer  *quorum.Recoverer
+	links      *mesh.Links
+	dispatcher *dispatcher
 }
 
-func (s *quorumAPI) getSurvey(*http.Request, []byte) (any, error) { return s.recoverer.Survey() }
+func (s *quorumAPI) getRecoverySurvey(*http.Request, []byte) (any, error) {
+	return s.recoverer.Survey()
+}
 
-// postRecover serves the request here, or forwards it to the host with the best log. That host may
-// find a survivor with a still better one.
+// postRecover recovers a lost quorum on this host, or forwards the request to the host with the most complete Raft log.
+// That host may forward it again, if it finds a still better log.
 func (s *quorumAPI) postRecover(w http.ResponseWriter, r *http.Request) {
 	var req api.QuorumRequest
 	body, err := ReadBody(r)
@@ -30,20 +32,22 @@ func (s *quorumAPI) postRecover(w http.ResponseWriter, r *http.Request) {
 		api.WriteError(w, err)
 		return
 	}
-	plan, err := s.recoverer.Recover(r.Context(), req, requester(r))
+
+	plan, err := s.recoverer.Recover(r.Context(), req, requesterOf(r))
 	best, elsewhere := errors.AsType[*quorum.ElsewhereError](err)
 	if !elsewhere || hopsOf(r) >= maxHops {
-		s.to.respond(w, r, plan, err)
+		s.dispatcher.respond(w, r, plan, err)
 		return
 	}
-	out, err := outgoing(r, body, best.Addr, hopsOf(r)+1)
+
+	out, err := newForwardedRequest(r, body, best.Addr, hopsOf(r)+1)
 	var resp *http.Response
 	if err == nil {
-		resp, err = s.links.HTTP.RoundTrip(out) //nolint:bodyclose // passBack closes it
+		resp, err = s.links.HTTP.RoundTrip(out) //nolint:bodyclose // copyResponse closes it
 	}
 	if err != nil {
 		api.WriteError(w, api.Errorf(api.CodeUnknown, "recover on host %s, which has the best log: %v; run the command again", best.Host, err))
 		return
 	}
-	passBack(w, resp)
+	copyResponse(w, resp)
 }

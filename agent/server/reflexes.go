@@ -18,7 +18,7 @@ type reflexesAPI struct {
 	reflexes Reflexes
 }
 
-// getReflexes lists all reflexes that are declared, those of apps among them.
+// getReflexes lists all declared reflexes, including those inside apps.
 func (s *reflexesAPI) getReflexes(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
@@ -28,6 +28,7 @@ func (s *reflexesAPI) getReflexes(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	out := []api.Reflex{}
 	for _, r := range state.Reflexes() {
 		out = append(out, api.ShowReflex(r.Spec, ""))
@@ -37,19 +38,20 @@ func (s *reflexesAPI) getReflexes(r *http.Request, _ []byte) (any, error) {
 			out = append(out, api.ShowReflex(r, a.Spec.Name))
 		}
 	}
+
 	for i, r := range out {
 		if rule, err := judge.Rule(r.Declared, r.App); err == nil {
 			out[i].Describe(rule)
 		}
 		if st, ok := state.Stage(api.RuleName(r.Name, r.App)); ok {
-			out[i].Stage = st.String() + stageWait(s.leader.Decision(), st.Rule)
+			out[i].Stage = st.String() + reflexRolloutWaitReason(s.leader.Decision(), st.Rule)
 		}
 	}
-	return visible(r, out, func(x api.Reflex) string { return x.App }), nil
+	return filterVisible(r, out, func(x api.Reflex) string { return x.App }), nil
 }
 
-// stageWait says what a staged reflex waits for.
-func stageWait(d *planner.Decision, rule string) string {
+// reflexRolloutWaitReason returns why the staged rollout of a reflex waits, as a suffix for its stage, or "".
+func reflexRolloutWaitReason(d *planner.Decision, rule string) string {
 	if d != nil {
 		for _, w := range d.Stages {
 			if w.Rule == rule {
@@ -85,7 +87,7 @@ func (s *reflexesAPI) deleteSense(r *http.Request, _ []byte) (any, error) {
 // getLocalReflexes answers with the state of this host's reflexes, or with ?name= of one.
 func (s *reflexesAPI) getLocalReflexes(r *http.Request, _ []byte) (any, error) {
 	list, err := s.reflexes.Explain(r.Context(), r.URL.Query().Get("name"))
-	return visible(r, list, func(x api.LocalReflex) string { return x.App }), err
+	return filterVisible(r, list, func(x api.LocalReflex) string { return x.App }), err
 }
 
 // getLocalVars answers with the variables that this host senses now.

@@ -37,9 +37,9 @@ func ReadBody(r *http.Request) ([]byte, error) {
 	return body, nil
 }
 
-// decodeAgents decodes a request from another agent. It allows unknown fields, so that an agent
+// decodeFromAgent decodes a request from another agent. It allows unknown fields, so that an agent
 // of a later release does not look silent.
-func decodeAgents(body []byte, v any) error {
+func decodeFromAgent(body []byte, v any) error {
 	if err := json.Unmarshal(body, v); err != nil {
 		return api.Errorf(api.CodeInvalid, "read request: %v", err)
 	}
@@ -60,8 +60,7 @@ func Decode(body []byte, v any) error {
 	return nil
 }
 
-// commit proposes cmd and turns a rejection into an error of the API. The
-// caller runs at the leader.
+// commit proposes cmd to Raft, and turns a rejection into an API error. It works only on the leader.
 func commit(r *http.Request, raft *mesh.RaftSlot, cmd topology.Command) (topology.Result, error) {
 	node := raft.Node()
 	if node == nil {
@@ -69,7 +68,7 @@ func commit(r *http.Request, raft *mesh.RaftSlot, cmd topology.Command) (topolog
 	}
 	cmd.RequestID = r.Header.Get(api.HeaderRequest)
 	if cmd.By == "" {
-		cmd.By = requester(r)
+		cmd.By = requesterOf(r)
 	}
 	if err := node.CheckLevel(r.Context(), cmd); err != nil {
 		return topology.Result{}, err

@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// uidKey marks the user id in the context of a connection of the local socket.
+// uidKey is the context key of the user id at the other end of a connection to the local socket.
 type uidKey struct{}
 
 // WithSocketUser is the ConnContext of the local socket. It notes the user at the other end.
@@ -44,7 +44,7 @@ func SocketUser(ctx context.Context, host string) string {
 		return callerLocal + "@" + host
 	}
 	name := strconv.FormatUint(uint64(uid), 10)
-	if u, err := user.LookupId(name); err == nil && plainName(u.Username, maxUserName) {
+	if u, err := user.LookupId(name); err == nil && isPlainName(u.Username, maxUserName) {
 		name = u.Username
 	}
 	return callerLocal + "/" + name + "@" + host
@@ -56,14 +56,14 @@ const (
 	maxSocketUser = 128
 )
 
-// plainName reports whether s has 1 to most printable ASCII characters and no blank.
-func plainName(s string, most int) bool {
-	return s != "" && len(s) <= most && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' })
+// isPlainName reports whether s consists of 1 to maxLen printable ASCII characters, without a space.
+func isPlainName(s string, maxLen int) bool {
+	return s != "" && len(s) <= maxLen && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' })
 }
 
-// requester names the sender of r for history and events: a result of SocketUser, operator/NAME
+// requesterOf names the sender of r for history and events: a result of SocketUser, operator/NAME
 // or agent/HOST. It is empty if the sender is not known.
-func requester(r *http.Request) string {
+func requesterOf(r *http.Request) string {
 	if op, ok := operatorOf(r); ok {
 		return trust.RoleOperator + "/" + op.Name
 	}
@@ -72,18 +72,18 @@ func requester(r *http.Request) string {
 	case err != nil:
 		return ""
 	case c.local:
-		host, _ := r.Context().Value(localKey{}).(string)
+		host, _ := r.Context().Value(localSocketKey{}).(string)
 		return SocketUser(r.Context(), host)
-	case c.origin() == callerLocal && strings.HasPrefix(named, callerLocal) && plainName(named, maxSocketUser):
+	case c.origin() == callerLocal && strings.HasPrefix(named, callerLocal) && isPlainName(named, maxSocketUser):
 		return named
 	}
 	return strings.ToValidUTF8(clip.Text(c.origin()), "")
 }
 
-// forwardCaller names the original caller of r in a request to another host.
+// forwardCaller sets the headers of req, a request to another host, that name the original caller of r.
 func forwardCaller(req, r *http.Request, c caller) {
 	req.Header.Set(api.HeaderCaller, c.origin())
 	if c.origin() == callerLocal {
-		req.Header.Set(api.HeaderUser, requester(r))
+		req.Header.Set(api.HeaderUser, requesterOf(r))
 	}
 }

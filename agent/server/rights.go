@@ -7,41 +7,44 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// right names the callers of a route. SECURITY.md publishes the right of each route.
-type right string
+// routeRight is the permission that a route requires of its callers. SECURITY.md lists the right of each route.
+type routeRight string
 
-// The rights. Each admits the local socket, hosts and operators without a token, unless its
-// comment says otherwise. A handler may refuse more. None admits a worker; see workers.go.
+// The rights of routes. Unless its comment says otherwise, each admits users of the local socket, hosts, and operators
+// without a token. The comments of the first group name the operators with a token that are admitted too. A handler may
+// refuse more callers. No right admits a worker; see workers.go.
 const (
-	readAny   right = "read"       // every operator; the handler leaves out the apps that rightsOf does not cover
-	readApp   right = "read app"   // operators whose rights cover the {app} of the path
-	readMesh  right = "read mesh"  // operators whose rights cover the whole mesh
-	writeAny  right = "write"      // every operator who can write; the handler checks the apps with rightsOf
-	writeApp  right = "write app"  // as readApp, if they can write
-	writeMesh right = "write mesh" // as readMesh, if they can write
-	execApp   right = "exec"       // as writeApp; no host by itself
+	readAny   routeRight = "read"       // every operator; the handler leaves out the apps that rightsOf does not cover
+	readApp   routeRight = "read app"   // operators whose rights cover the {app} of the path
+	readMesh  routeRight = "read mesh"  // operators whose rights cover the whole mesh
+	writeAny  routeRight = "write"      // every operator who can write; the handler checks the apps with rightsOf
+	writeApp  routeRight = "write app"  // as readApp, if they can write
+	writeMesh routeRight = "write mesh" // as readMesh, if they can write
+	execApp   routeRight = "exec"       // as writeApp, but not a host's agent on its own behalf
 
-	// No holder of an operator's token has the following rights.
+	// No operator's token grants the following rights.
 
-	asMember right = "member"
-	asAdmin  right = "admin"    // no host by itself
-	readKeys right = "keys"     // no host, and no forwarded request
-	atSocket right = "socket"   // only the local socket
-	asAgent  right = "agent"    // only hosts
-	asHost   right = "on hosts" // hosts and the local socket
+	asMember routeRight = "member"
+	asAdmin  routeRight = "admin"    // not a host's agent on its own behalf
+	readKeys routeRight = "keys"     // no host, and no forwarded request
+	atSocket routeRight = "socket"   // only the local socket
+	asAgent  routeRight = "agent"    // only hosts
+	asHost   routeRight = "on hosts" // hosts and the local socket
 )
 
-// admits returns the callers without a token that have the right, and whether c is one of them.
-func (need right) admits(c caller) (who string, ok bool) {
+// admits reports whether the caller c may use a route that requires the right need. It is only for callers that have not
+// logged in with an operator's token; grantedBy decides for the others. who names the kinds of callers that are allowed,
+// for use in an error message.
+func (need routeRight) admits(c caller) (who string, ok bool) {
 	switch need {
 	case readAny, readApp, readMesh, writeAny, writeApp, writeMesh, asMember:
 		return "members of the mesh", true
 	case execApp, asAdmin:
-		return "local root and operators", c.governs()
+		return "local root and operators", c.isAdmin()
 	case readKeys:
 		return "local root of a voter and operators", c.local || c.peer.Role == trust.RoleOperator && c.via == ""
 	case atSocket:
@@ -54,8 +57,8 @@ func (need right) admits(c caller) (who string, ok bool) {
 	return "callers with a known right", false
 }
 
-// can returns what the holder of a token needs for the right; empty if no token is enough.
-func (need right) can() topology.Can {
+// tokenAccess returns the access, read or write, that a token needs for the right. It is empty if no token is enough.
+func (need routeRight) tokenAccess() topology.Can {
 	switch need {
 	case readAny, readApp, readMesh:
 		return topology.CanRead
@@ -66,9 +69,9 @@ func (need right) can() topology.Can {
 }
 
 // grantedBy reports whether the rights of a token include the right. app is the one in the path.
-func (need right) grantedBy(has topology.Rights, app string) bool {
+func (need routeRight) grantedBy(has topology.Rights, app string) bool {
 	switch {
-	case !has.Allows(need.can()):
+	case !has.Allows(need.tokenAccess()):
 		return false
 	case need == readAny, need == writeAny:
 		return true
@@ -78,8 +81,8 @@ func (need right) grantedBy(has topology.Rights, app string) bool {
 	return has.Covers(app)
 }
 
-// rightsOf returns the rights of the caller of r. A caller without an operator's token can
-// write the whole mesh; the right of the route has decided the rest.
+// rightsOf returns the rights of the caller of r. A caller without a token gets write access to the whole mesh, because
+// the route's right has already restricted such callers.
 func rightsOf(r *http.Request) topology.Rights {
 	if op, ok := operatorOf(r); ok {
 		return op.Rights
@@ -87,12 +90,12 @@ func rightsOf(r *http.Request) topology.Rights {
 	return topology.Rights{Can: topology.CanWrite}
 }
 
-// appIn returns the app in the path of r. The route of why calls it name.
-func appIn(r *http.Request) string { return cmp.Or(r.PathValue("app"), r.PathValue("name")) }
+// appInPath returns the app in the path of r. The route /v1/why calls that parameter "name".
+func appInPath(r *http.Request) string { return cmp.Or(r.PathValue("app"), r.PathValue("name")) }
 
-// remedy says how an operator who lacks the right gets the request done.
-func (need right) remedy() string {
-	if need.can() == "" {
+// remedy returns the advice for an operator who lacks the right.
+func (need routeRight) remedy() string {
+	if need.tokenAccess() == "" {
 		return api.NoTokenAllows + ", so run it as root on a host"
 	}
 	return "ask for a token with more rights"
@@ -101,16 +104,16 @@ func (need right) remedy() string {
 // Route is one route of the API with the name of the right that it needs.
 type Route struct{ Pattern, Right string }
 
-// routeTable routes requests. It has no way to add a route without a right.
+// routeTable routes requests. Every route must be added with the right that it requires.
 type routeTable struct {
 	mux       *http.ServeMux
 	routes    []Route
-	operators *operators
+	operators *operatorAuth
 	workers   *workerGate
 }
 
-// HandleFunc adds a route that serves only the callers with a right.
-func (t *routeTable) HandleFunc(pattern string, need right, h http.HandlerFunc) {
+// HandleFunc adds a route that serves only the callers who have the right need.
+func (t *routeTable) HandleFunc(pattern string, need routeRight, h http.HandlerFunc) {
 	t.routes = append(t.routes, Route{pattern, string(need)})
 	t.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		c, err := callerOf(r)
@@ -118,16 +121,18 @@ func (t *routeTable) HandleFunc(pattern string, need right, h http.HandlerFunc) 
 			api.WriteError(w, err)
 			return
 		}
+
 		if _, ok := c.token(); ok {
 			t.operators.serve(w, r, c, need, h)
 			return
 		}
+
 		if name, ok := c.worker(); ok {
-			err = t.workers.refusal(pattern, name, r)
+			err = t.workers.checkWorker(pattern, name, r)
 		} else if who, ok := need.admits(c); !ok {
-			err = api.Errorf(api.CodeDenied, "%s: only %s may; the caller is %s", operation(r), who, clip.Text(c.origin()))
+			err = api.Errorf(api.CodeDenied, "%s: only %s may; the caller is %s", describeRequest(r), who, clip.Text(c.origin()))
 		} else if c.local {
-			err = t.workers.socketRefusal(pattern)
+			err = t.workers.checkSocketRequest(pattern)
 		}
 		if err != nil {
 			api.WriteError(w, err)
@@ -137,8 +142,8 @@ func (t *routeTable) HandleFunc(pattern string, need right, h http.HandlerFunc) 
 	})
 }
 
-// operation names a request in an error.
-func operation(r *http.Request) string { return r.Method + " " + clip.Text(r.URL.EscapedPath()) }
+// describeRequest names a request in an error.
+func describeRequest(r *http.Request) string { return r.Method + " " + clip.Text(r.URL.EscapedPath()) }
 
 // Routes returns all routes, in the order of routes.go.
 func (s *Server) Routes() []Route { return slices.Clone(s.mux.routes) }

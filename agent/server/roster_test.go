@@ -23,7 +23,7 @@ func TestAddressIsShownOnlyAtAHostThatHasIt(t *testing.T) {
 		{"silent holder", "h1", nil, false, 1},
 		{"candidate", "h2", []string{addr}, true, 0},
 	} {
-		if got := addressesAt(c.host, held, api.Report{Wants: c.wants}, c.fresh); len(got) != c.shown {
+		if got := floatingAddressesAt(c.host, held, api.Report{Wants: c.wants}, c.fresh); len(got) != c.shown {
 			t.Errorf("%s: %+v", c.name, got)
 		}
 	}
@@ -33,11 +33,11 @@ func TestRefusalOfAReinstalledHostNamesTheRemedy(t *testing.T) {
 	state, _ := topology.New().Apply(1, topology.Command{Found: &topology.Found{MeshID: "id", Name: "main"}})
 	state, _ = state.Apply(2, topology.Command{EnrolHost: &topology.EnrolHost{Name: "h2", ID: "old"}})
 	s, join := &meshAPI{}, trust.JoinRequest{Host: "h2", HostID: "new"}
-	if err := s.nameTaken(state, join); err == nil || !strings.Contains(err.Error(), "ganglion remove h2 --force on a member") {
+	if err := s.checkNameFree(state, join); err == nil || !strings.Contains(err.Error(), "ganglion remove h2 --force on a member") {
 		t.Errorf("another key: %v", err)
 	}
 	join.HostID = "old"
-	if err := s.nameTaken(state, join); err != nil {
+	if err := s.checkNameFree(state, join); err != nil {
 		t.Errorf("the same key: %v", err)
 	}
 }

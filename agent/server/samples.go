@@ -15,7 +15,7 @@ type samplesAPI struct {
 
 func (s *samplesAPI) postSamples(r *http.Request, body []byte) (any, error) {
 	var req api.SampleRequest
-	if err := decodeAgents(body, &req); err != nil {
+	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
 	answer := s.sample(r.Context(), req)

@@ -9,9 +9,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// This file keeps an operator of some apps from ending their backups, and from erasing earlier ones.
+// This file keeps an operator who is limited to some apps from stopping their backups, and from erasing earlier ones.
 
-// permitBackup refuses a declaration that weakens the backup of an app, now or when its rollout fails.
+// permitBackup refuses a declaration that weakens the backup of an app, either at once or if its rollout is rolled back.
 func permitBackup(op api.Operator, stored topology.App, next intent.App) error {
 	if err := permitBackupChange(op, stored.Spec, next); err != nil {
 		return err
@@ -19,7 +19,7 @@ func permitBackup(op api.Operator, stored topology.App, next intent.App) error {
 	stable, ok := stored.Versions[stored.Stable]
 	survives := func(a intent.App) bool { return permitBackupChange(op, stored.Spec, a.WithVolumesOf(stable)) == nil }
 	if ok && survives(stored.Spec) && !survives(next) {
-		return denied(op, "move the backup of app "+next.Name+" to a new volume, which a rollback would remove")
+		return deniedError(op, "move the backup of app "+next.Name+" to a new volume, which a rollback would remove")
 	}
 	return nil
 }
@@ -32,35 +32,35 @@ func permitBackupChange(op api.Operator, was, next intent.App) error {
 	switch {
 	case !op.Scoped():
 	case has && b.To != before.To: // a target sends its credentials to further hosts, and they open the backups of all apps
-		return denied(op, "give app "+next.Name+" the backup target "+b.To)
+		return deniedError(op, "give app "+next.Name+" the backup target "+b.To)
 	case !had:
 	case !has:
-		return denied(op, "end the backup of app "+was.Name)
+		return deniedError(op, "end the backup of app "+was.Name)
 	case !b.Keep.Covers(before.Keep):
-		return denied(op, "shorten backup.keep of app "+was.Name)
+		return deniedError(op, "shorten backup.keep of app "+was.Name)
 	case !reflect.DeepEqual(b, longer): // a rare schedule or a source that saves nothing would end it too
-		return denied(op, "change the schedule or the source of the backup of app "+was.Name)
+		return deniedError(op, "change the schedule or the source of the backup of app "+was.Name)
 	}
 	return nil
 }
 
-// permitRemoval refuses to delete an app that has a backup.
-func permitRemoval(op api.Operator, state *topology.State, name string) error {
+// permitAppRemoval refuses to delete an app that has a backup.
+func permitAppRemoval(op api.Operator, state *topology.State, name string) error {
 	app, _ := state.App(name)
 	if _, saved := app.Spec.Backup(); saved && op.Scoped() {
-		return denied(op, "delete app "+name+", which would end its backup")
+		return deniedError(op, "delete app "+name+", which would end its backup")
 	}
 	return nil
 }
 
-// permitPrune is permitRemoval for the apps that a request prunes.
+// permitPrune refuses a request whose prune would delete an app that has a backup; see permitAppRemoval.
 func permitPrune(op api.Operator, state *topology.State, req api.ApplyRequest, in intent.Intents) (err error) {
 	if !req.Prune {
 		return nil
 	}
 	for _, change := range topology.Changes(state, topology.PutIntents{Intents: in, Set: req.Set, Prune: true, Keep: req.Keep}) {
 		if change.Op == intent.OpRemove && change.Kind == intent.ChangeApp {
-			err = cmp.Or(err, permitRemoval(op, state, change.Name))
+			err = cmp.Or(err, permitAppRemoval(op, state, change.Name))
 		}
 	}
 	return err

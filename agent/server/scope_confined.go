@@ -8,50 +8,52 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// permitConfined refuses a confined operator a declaration that gives rights on a host, or that takes
-// connections from others. set is that of the request, and beside holds its apps.
+// permitConfined refuses an operator with a confined token an app that gains privileges on a host, or that could take
+// connections meant for other apps. set is the request's set, and beside holds the request's apps.
 func permitConfined(op api.Operator, state *topology.State, set string, app intent.App, beside []intent.App) error {
 	if !op.Confined {
 		return nil
 	}
-	if err := permitVersion(op, state, app, beside); err != nil {
+	if err := permitConfinedVersion(op, state, app, beside); err != nil {
 		return err
 	}
+
 	stored, _ := state.App(app.Name)
 	for _, name := range slices.Sorted(maps.Keys(app.Ports)) {
 		p, had := app.Ports[name], stored.Spec.Ports[name]
 		same := p.Publish == had.Publish && p.Count == had.Count && p.Protocol == had.Protocol
 		if p.Publish != "" && p.Published().Port() < topology.FirstUnprivilegedPort && !same {
-			return confined(op, app, topology.HostRight{Field: "ports." + name + ".publish", Does: "takes a port below 1024 of the hosts", Way: "use a higher port, or a route"})
+			return confinedError(op, app, topology.HostRight{Field: "ports." + name + ".publish", Does: "takes a port below 1024 of the hosts", Way: "use a higher port, or a route"})
 		}
 	}
+
 	external := slices.ContainsFunc(slices.Collect(maps.Values(app.Networks)), func(n intent.Network) bool { return n.External })
-	if field := newName(stored.Spec, app); field != "" && (external || !ownsSet(op, state, cmp.Or(set, stored.Set, op.Set))) {
-		return confined(op, app, topology.HostRight{Field: field, Does: "changes a name in a network with apps of others", Way: "apply the app in a set of its own"})
+	if field := findAddedNetworkNameField(stored.Spec, app); field != "" && (external || !ownsSet(op, state, cmp.Or(set, stored.Set, op.Set))) {
+		return confinedError(op, app, topology.HostRight{Field: field, Does: "changes a name in a network with apps of others", Way: "apply the app in a set of its own"})
 	}
 	return nil
 }
 
-// permitVersion is the part of permitConfined that also holds for a rollback.
-func permitVersion(op api.Operator, state *topology.State, app intent.App, beside []intent.App) error {
+// permitConfinedVersion makes those checks of a confined token that apply to a rollback as well as to an apply.
+func permitConfinedVersion(op api.Operator, state *topology.State, app intent.App, beside []intent.App) error {
 	if !op.Confined {
 		return nil
 	}
 	if right, has := topology.HostRightOf(state, app, beside); has {
-		return confined(op, app, right)
+		return confinedError(op, app, right)
 	}
 	if stored, exists := state.App(app.Name); exists && topology.MixesKinds(stored.Spec, app) {
-		return confined(op, app, topology.HostRight{Field: "run.image", Does: "passes the app's files between an image and a program of the hosts", Way: "delete the app first"})
+		return confinedError(op, app, topology.HostRight{Field: "run.image", Does: "passes the app's files between an image and a program of the hosts", Way: "delete the app first"})
 	}
-	return permitReach(op, state, app)
+	return permitAppDependencies(op, state, app)
 }
 
-// permitReach refuses a new dependency on an app of others in a mesh with confined_reach=own. A copy
-// reaches the apps that it refers to or starts after.
-func permitReach(op api.Operator, state *topology.State, app intent.App) error {
+// permitAppDependencies refuses a new dependency on another operator's app, if the mesh has confined_reach=own. A copy may
+// connect to the apps that it refers to or starts after.
+func permitAppDependencies(op api.Operator, state *topology.State, app intent.App) error {
 	if topology.BoundariesOf(state).ConfinedReach != topology.BoundaryOwn {
 		return nil
 	}
@@ -59,7 +61,7 @@ func permitReach(op api.Operator, state *topology.State, app intent.App) error {
 	had := slices.Concat(stored.Spec.After, referredApps(stored.Spec), referredApps(stored.Versions[stored.Stable]))
 	for _, other := range slices.Concat(app.After, referredApps(app)) {
 		if !op.Covers(other) && !slices.Contains(had, other) {
-			return denied(op, "let app "+app.Name+" refer to or start after app "+clip.Text(other)+" (confined_reach=own)")
+			return deniedError(op, "let app "+app.Name+" refer to or start after app "+clip.Text(other)+" (confined_reach=own)")
 		}
 	}
 	return nil
@@ -72,8 +74,9 @@ func referredApps(app intent.App) (names []string) {
 	return names
 }
 
-// newName returns a field by which an app gets a bare name or joins a network, or "".
-func newName(was, app intent.App) string {
+// findAddedNetworkNameField returns the field by which app newly gets a short DNS name or joins a network, compared with was.
+// It returns "" if there is none.
+func findAddedNetworkNameField(was, app intent.App) string {
 	if app.Service != was.Service && app.Service != "" {
 		return "service"
 	}
@@ -89,13 +92,13 @@ func newName(was, app intent.App) string {
 	return ""
 }
 
-func confined(op api.Operator, app intent.App, right topology.HostRight) error {
+func confinedError(op api.Operator, app intent.App, right topology.HostRight) error {
 	return api.Errorf(api.CodeDenied, "app.%s.%s: it %s, and the token of operator %s is confined; %s",
 		app.Name, clip.Text(right.Field), right.Does, op.Name, cmp.Or(right.Way, "remove it, or apply the app with more rights"))
 }
 
-// withheld names the first app that a confined token leaves out, as a clause of a refusal.
-func withheld(op api.Operator) string {
+// uncoveredAppClause returns a clause for an error that names the first app which a confined token does not cover, or "".
+func uncoveredAppClause(op api.Operator) string {
 	for _, app := range slices.Sorted(maps.Keys(op.Withheld)) {
 		return ", but not app " + app + ", whose " + op.Withheld[app]
 	}

@@ -114,15 +114,15 @@ func TestConfinedToken(t *testing.T) {
 		"the set that it is in":      {byApp, api.ApplyRequest{Set: "blog"}, []intent.App{imageApp("blog-web")}, ""},
 		"the name of a neighbour":    {byApp, api.ApplyRequest{Set: "blog"}, []intent.App{imageApp("blog-web", alias)}, "networks.default"},
 	} {
-		wantRefusal(t, name, checkDeclaration(c.by, w.State, c.req, intent.Intents{Apps: c.apps}), c.refusal)
+		wantRefusal(t, name, checkDeclarationAccess(c.by, w.State, c.req, intent.Intents{Apps: c.apps}), c.refusal)
 	}
 	for name, own := range map[string]bool{"shop-key": true, "shop-new": true, "shop-lent": false, "blog-key": false} {
-		if _, foreign := foreignValue(shop, w.State, value(name)); foreign == own {
+		if _, foreign := forbiddenSecretValue(shop, w.State, value(name)); foreign == own {
 			t.Errorf("the value of %s is foreign: %v", name, foreign)
 		}
 	}
 	old := w.App("old")
-	wantRefusal(t, "rollback", checkTiesOf(shop, w.State, old, imageApp("old", func(a *intent.App) { a.Run.Privileged = true })), "run.privileged")
+	wantRefusal(t, "rollback", checkRollbackTargetAccess(shop, w.State, old, imageApp("old", func(a *intent.App) { a.Run.Privileged = true })), "run.privileged")
 }
 
 // A copy of an earlier version still has that version's rights, and exec would share them.
@@ -148,13 +148,13 @@ func TestImageNamesOfOperators(t *testing.T) {
 	shop, blog := asOperator(w, "shop", topology.Rights{Set: "shop", Confined: true}), asOperator(w, "blog", topology.Rights{Apps: []string{"blog"}})
 	all := asOperator(w, "all", topology.Rights{})
 	for name, by := range map[string]*http.Request{"base:1": all, "postgres:17": shop, "blog:1": blog} {
-		owner, err := checkImageName(by, w.State, "push", name)
+		owner, err := checkImageNameAccess(by, w.State, "push", name)
 		wantRefusal(t, name, err, "")
 		run := imageApp("any").Run
 		w.Must(topology.Command{NameImage: &topology.NamedImage{Name: name, Digest: run.Digest, Layers: run.Layers, Owner: owner}})
 	}
 	for name, refusal := range map[string]string{"postgres:17": "", "base:1": "other rights", "blog:1": "other rights"} {
-		_, err := checkImageName(shop, w.State, "push", name)
+		_, err := checkImageNameAccess(shop, w.State, "push", name)
 		wantRefusal(t, name, err, refusal)
 	}
 	list := func(by *http.Request) (names []string, limits map[string][]string) {
@@ -187,7 +187,7 @@ func TestTokenRepeatsTheTargetsAndNotificationsOfItsSet(t *testing.T) {
 	}
 	same := func(*intent.Intents) {}
 	shop := asOperator(w, "shop", topology.Rights{Set: "shop", Confined: true})
-	wantRefusal(t, "the first apply", checkDeclaration(shop, w.State, api.ApplyRequest{Set: "shop"}, file(same)), "declare a backup target")
+	wantRefusal(t, "the first apply", checkDeclarationAccess(shop, w.State, api.ApplyRequest{Set: "shop"}, file(same)), "declare a backup target")
 	w.Must(topology.Command{PutIntents: &topology.PutIntents{Set: "shop", Intents: file(same)}})
 	for name, c := range map[string]struct {
 		prune   bool
@@ -200,12 +200,12 @@ func TestTokenRepeatsTheTargetsAndNotificationsOfItsSet(t *testing.T) {
 		"left out":           {false, func(in *intent.Intents) { in.Notifies = nil }, ""},
 		"pruned":             {true, func(in *intent.Intents) { in.Notifies = nil }, "prune a set"},
 	} {
-		wantRefusal(t, name, checkDeclaration(shop, w.State, api.ApplyRequest{Set: "shop", Prune: c.prune}, file(c.change)), c.refusal)
+		wantRefusal(t, name, checkDeclarationAccess(shop, w.State, api.ApplyRequest{Set: "shop", Prune: c.prune}, file(c.change)), c.refusal)
 	}
 	other := asOperator(w, "vault", topology.Rights{Set: "vault"})
 	for _, set := range []string{"", "shop", "vault"} {
 		in := file(func(in *intent.Intents) { in.Apps = nil })
-		wantRefusal(t, "another token in the set "+set, checkDeclaration(other, w.State, api.ApplyRequest{Set: set, Take: true}, in), "declare a backup target")
+		wantRefusal(t, "another token in the set "+set, checkDeclarationAccess(other, w.State, api.ApplyRequest{Set: set, Take: true}, in), "declare a backup target")
 	}
 }
 
@@ -230,7 +230,7 @@ func TestConfinedReach(t *testing.T) {
 			}
 		}
 		declare := func(r *http.Request, apps ...intent.App) error { // as an apply and a live program do
-			return Permit(operatorAt(r, w.State), w.State, intent.Intents{Apps: apps})
+			return Permit(operatorWithCurrentApps(r, w.State), w.State, intent.Intents{Apps: apps})
 		}
 		check("a reference", true, declare(ci, app("shop", "pay")))
 		check("after", true, declare(ci, app("shop", "", "pay")))
@@ -238,7 +238,7 @@ func TestConfinedReach(t *testing.T) {
 		check("a kept one", false, declare(ci, app("shop", "mail", "mail")))
 		check("own apps", false, declare(ci, app("shop", "shop-new", "shop-db"), app("shop-new", "")))
 		check("not confined", false, declare(plain, app("shop", "pay")))
-		check("a rollback", true, checkTiesOf(ci, w.State, w.App("shop"), app("shop", "pay")))
-		check("a rollback restores no after", false, checkTiesOf(ci, w.State, w.App("shop"), app("shop", "", "pay")))
+		check("a rollback", true, checkRollbackTargetAccess(ci, w.State, w.App("shop"), app("shop", "pay")))
+		check("a rollback restores no after", false, checkRollbackTargetAccess(ci, w.State, w.App("shop"), app("shop", "", "pay")))
 	}
 }

@@ -6,12 +6,12 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// visibleImages returns the images that the caller's apps run, and the names that hold for them.
+// visibleImages returns the images that the caller's apps run, and the image names that apply to those apps.
 func visibleImages(r *http.Request, state *topology.State, all api.Images) api.Images {
-	has := granted(r, state)
+	has := tokenRights(r, state)
 	if !has.Scoped() {
 		return all
 	}
@@ -40,10 +40,10 @@ func imageOwners(state *topology.State) map[string]topology.Rights {
 	return owners
 }
 
-// checkImageName refuses to change a name that holds for apps beyond the caller's. It returns the
-// owner that the name gets.
-func checkImageName(r *http.Request, state *topology.State, verb, name string) (topology.Rights, error) {
-	has := granted(r, state)
+// checkImageNameAccess refuses to change an image name that also applies to apps outside the caller's rights. It returns the
+// rights that become the name's owner.
+func checkImageNameAccess(r *http.Request, state *topology.State, verb, name string) (topology.Rights, error) {
+	has := tokenRights(r, state)
 	if !has.Scoped() {
 		return topology.Rights{}, nil
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/secrets"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // secretsAPI sets, lists and deletes secrets for users, and serves keys and values to agents.
@@ -26,12 +26,13 @@ func newSecretsAPI(cfg *Config) *secretsAPI {
 	return &secretsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, vault: cfg.Vault}
 }
 
-// getSecrets lists the secrets. An operator of named apps sees those that the apps use.
+// getSecrets lists the secrets, without values. An operator who is limited to some apps sees only those that the apps use.
 func (s *secretsAPI) getSecrets(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
 	}
+
 	rights, uses, out := rightsOf(r), topology.SecretUses(state), []api.Secret{}
 	for _, x := range topology.SecretsOf(state).OfUsers() {
 		v, _ := x.Value(x.Current)
@@ -60,7 +61,7 @@ func (s *secretsAPI) getSecrets(r *http.Request, _ []byte) (any, error) {
 	return out, nil
 }
 
-// postSecret makes a value the current one of a secret, and rolls it out.
+// postSecret sets the current value of a secret, and rolls it out to the apps that use it.
 func (s *secretsAPI) postSecret(r *http.Request, body []byte) (any, error) {
 	name := r.PathValue("name")
 	req, err := decodeSecret(name, body)
@@ -71,13 +72,15 @@ func (s *secretsAPI) postSecret(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	old, exists := topology.SecretsOf(state).Get(name)
 	resp := api.SetSecretResponse{ApplyResponse: api.ApplyResponse{Revision: state.Revision(), Changes: []intent.Change{}, Versions: map[string]string{}}}
 	if v, _ := old.Value(old.Current); exists && req.IfMissing && v.Key != "" {
 		resp.Version, resp.Kept = old.Current, true
 		return resp, nil
 	}
-	value, err := s.nextValue(r, state, name, req)
+
+	value, err := s.nextSecretValue(r, state, name, req)
 	if err != nil {
 		return nil, err
 	}
@@ -89,11 +92,12 @@ func (s *secretsAPI) postSecret(r *http.Request, body []byte) (any, error) {
 		resp.Version = old.Current
 		return resp, nil
 	}
+
 	res, err := commit(r, s.raft, topology.Command{PutSecret: &cmd})
 	if err != nil {
 		return nil, err
 	}
-	if resp.Revision, resp.Version = res.Revision, value.Version; res.Repeated { // state has the first attempt
+	if resp.Revision, resp.Version = res.Revision, value.Version; res.Repeated { // state already includes the first attempt
 		resp.Version, cmd = old.Current, topology.PutSecret{}
 	}
 	resp.Changes = append(resp.Changes, cmd.Changes(state)...)
@@ -123,8 +127,8 @@ func decodeSecret(name string, body []byte) (req api.SetSecretRequest, err error
 	return req, nil
 }
 
-// nextValue returns the value that a request makes current.
-func (s *secretsAPI) nextValue(r *http.Request, state *topology.State, name string, req api.SetSecretRequest) (topology.SecretValue, error) {
+// nextSecretValue returns the value that a request makes current.
+func (s *secretsAPI) nextSecretValue(r *http.Request, state *topology.State, name string, req api.SetSecretRequest) (topology.SecretValue, error) {
 	old, exists := topology.SecretsOf(state).Get(name)
 	current, _ := old.Value(old.Current)
 	target, kept := old.Value(cmp.Or(req.To, old.Previous()))
@@ -142,10 +146,13 @@ func (s *secretsAPI) nextValue(r *http.Request, state *topology.State, name stri
 	case exists && s.vault.Equal(name, current, req.Value):
 		return topology.SecretValue{Version: old.Current}, nil
 	}
+
 	if node := s.raft.Node(); node != nil && current.Generated {
-		// Nobody knows the old value, so raise the mesh to the level that keeps it, if all voters can.
+		// No user knows a generated value, so it must be kept: raise the mesh to the feature level that does so, if all
+		// voters can.
 		_ = node.CheckLevel(r.Context(), topology.Command{PutSecret: &topology.PutSecret{Value: topology.SecretValue{Until: 1}}})
 	}
+
 	sealer, err := s.sealer(r, state)
 	if err != nil {
 		return topology.SecretValue{}, err
@@ -155,7 +162,8 @@ func (s *secretsAPI) nextValue(r *http.Request, state *topology.State, name stri
 	return value, err
 }
 
-// sealer checks the level of the mesh first, because voters of an earlier release cannot store a key.
+// sealer returns the Sealer that encrypts new values. It first checks the mesh's feature level, because voters of an
+// earlier release cannot store a key.
 func (s *secretsAPI) sealer(r *http.Request, state *topology.State) (secrets.Sealer, error) {
 	if node := s.raft.Node(); node != nil {
 		if err := node.CheckLevel(r.Context(), topology.Command{PutSecret: &topology.PutSecret{}}); err != nil {
@@ -174,10 +182,10 @@ func (s *secretsAPI) deleteSecret(r *http.Request, _ []byte) (any, error) {
 	return api.ApplyResponse{Revision: res.Revision}, err
 }
 
-// postValues returns the values that the copies of the calling host use.
+// postValues returns the values of the secrets that the calling host's copies use.
 func (s *secretsAPI) postValues(r *http.Request, body []byte) (any, error) {
 	var req api.SecretValuesRequest
-	if err := decodeAgents(body, &req); err != nil {
+	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
 	if c, err := callerOf(r); err != nil || !c.isHost(req.Host) {
@@ -186,10 +194,10 @@ func (s *secretsAPI) postValues(r *http.Request, body []byte) (any, error) {
 	return s.vault.Values(r.Context(), req.Host, req.Wanted)
 }
 
-// postKeys returns wrapping keys to another Raft server.
+// postKeys returns the keys that encrypt secrets to another Raft server.
 func (s *secretsAPI) postKeys(r *http.Request, body []byte) (any, error) {
 	var req api.SecretKeysRequest
-	if err := decodeAgents(body, &req); err != nil {
+	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
 	return s.vault.Share(mesh.CertID(r.TLS.PeerCertificates[0]), req)
@@ -198,10 +206,10 @@ func (s *secretsAPI) postKeys(r *http.Request, body []byte) (any, error) {
 // maxKeyIDs bounds the keys that one request makes a voter fetch.
 const maxKeyIDs = 16
 
-// postFetchKeys answers once this voter has the keys.
+// postFetchKeys has this voter fetch the keys that encrypt secrets, and answers once it has them.
 func (s *secretsAPI) postFetchKeys(r *http.Request, body []byte) (any, error) {
 	var req api.FetchSecretKeys
-	if err := decodeAgents(body, &req); err != nil {
+	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
 	node := s.raft.Node()
@@ -219,9 +227,9 @@ func (s *secretsAPI) postFetchKeys(r *http.Request, body []byte) (any, error) {
 	return nil, nil
 }
 
-// restored returns a restore with the secrets that the mesh lacks, and the names of those that
-// stay lost.
-func (s *secretsAPI) restored(r *http.Request, state *topology.State, req api.RestoreRequest) (topology.Restore, []string, error) {
+// restoreSecrets returns the request's Restore with the secrets that the mesh lacks. It also returns the names of the
+// secrets that cannot be restored.
+func (s *secretsAPI) restoreSecrets(r *http.Request, state *topology.State, req api.RestoreRequest) (topology.Restore, []string, error) {
 	if len(req.Restore.Secrets) == 0 {
 		return req.Restore, nil, nil
 	}

@@ -9,25 +9,25 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/secrets"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// planned returns the secrets of a plan. Only a caller who may set secrets learns whether a value
-// differs, because others could test guesses.
-func (s *secretsAPI) planned(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) (map[string]topology.SecretValue, []string, error) {
-	if _, foreign := foreignValue(r, state, req.Secrets); foreign || len(req.Secrets) == 0 {
+// planValues returns the changes of secrets that a plan shows, and warnings about values that were not compared. Only a
+// caller who may set the secrets learns whether a value differs, because others could test guesses.
+func (s *secretsAPI) planValues(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) (map[string]topology.SecretValue, []string, error) {
+	if _, foreign := forbiddenSecretValue(r, state, req.Secrets); foreign || len(req.Secrets) == 0 {
 		return req.PlannedSecrets(state, in, nil)
 	}
 	_ = s.vault.Fetch(r.Context(), topology.SecretsOf(state).Keys()) // a value without a key counts as changed
 	return req.PlannedSecrets(state, in, s.vault.Equal)
 }
 
-// sealed returns the secrets of an apply.
-func (s *secretsAPI) sealed(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) (map[string]topology.SecretValue, error) {
-	if name, foreign := foreignValue(r, state, req.Secrets); foreign {
-		return nil, outOfScope(r, "apply the value of secret "+clip.Text(name))
+// sealValues encrypts the secret values that an apply changes.
+func (s *secretsAPI) sealValues(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) (map[string]topology.SecretValue, error) {
+	if name, foreign := forbiddenSecretValue(r, state, req.Secrets); foreign {
+		return nil, outOfScopeError(r, "apply the value of secret "+clip.Text(name))
 	}
-	values, _, err := s.planned(r, state, req, in)
+	values, _, err := s.planValues(r, state, req, in)
 	if err != nil || len(values) == 0 {
 		return nil, err
 	}

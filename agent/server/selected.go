@@ -9,8 +9,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// addUnselected sets ServiceStatus.UnselectedSince. The time before the first copy was ready does not count.
-func addUnselected(st topology.AppStatus, obs topology.Observations, reports HostReports) {
+// setUnselectedSince sets ServiceStatus.UnselectedSince, the time since which a port has had no selected copy. The time
+// before the first copy was ready does not count.
+func setUnselectedSince(st topology.AppStatus, obs topology.Observations, reports HostReports) {
 	ports := st.UnselectedPorts()
 	if len(ports) == 0 {
 		return
@@ -30,7 +31,7 @@ func addUnselected(st topology.AppStatus, obs topology.Observations, reports Hos
 	st.Service.UnselectedSince = now.Add(-min(unselected, ready)).UTC().Truncate(time.Second)
 }
 
-// servedPorts returns the ports that lead to a copy, with the numbers that it listens on.
+// servedPorts returns the service ports that lead to a copy, by name, with the numbers on which the copy listens.
 func servedPorts(c topology.CopyStatus, service *topology.ServiceStatus) map[string]int {
 	if service == nil || len(service.Selected) == 0 {
 		return c.Ports

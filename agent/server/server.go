@@ -74,7 +74,7 @@ type Config struct {
 	Log      *debuginfo.Log // the last lines of Logger
 	DataDir  string
 
-	CertificateLife time.Duration // of a host that renews its certificate
+	CertificateLife time.Duration // the validity period of the certificate of a host that renews it
 
 	NeverVoter bool // refuse to start a Raft server
 	// Serve, if set, overrides the assignments that this voter serves. It is for tests.
@@ -84,7 +84,8 @@ type Config struct {
 // Host is the agent that the server belongs to.
 type Host interface {
 	Version() api.Version
-	// NATS describes NATS to a caller who has dialled a name or address; "" is the local socket.
+	// NATS describes how to connect to NATS. dialled is the name or address at which the caller reached this host, or ""
+	// for the local socket.
 	NATS(has topology.Rights, dialled string) api.NATS
 	// Reach returns the ports of other hosts that this host cannot reach.
 	Reach() reach.Result
@@ -94,9 +95,9 @@ type Host interface {
 	Leave(ctx context.Context) error
 	// ForceLeave stops the copies of this host and forgets the mesh. It asks no leader.
 	ForceLeave(ctx context.Context) error
-	// NoteDuplicate records that the machine at addr has this host's identity, or had it.
+	// NoteDuplicate records that the machine at addr has this host's identity. If over is set, it no longer does.
 	NoteDuplicate(addr string, over bool)
-	// GivesWay reports whether this machine is leaving its identity to another.
+	// GivesWay reports whether this machine is giving up its identity, because another machine uses it.
 	GivesWay() bool
 }
 
@@ -107,7 +108,7 @@ type Leader interface {
 	// Decision returns the last decision of this term, nil before the first.
 	Decision() *planner.Decision
 	ClosedPorts(members []gossip.Member, now time.Time) map[string][]string
-	// Addresses returns the claimed addresses that have a holder, or should have one.
+	// Addresses returns the floating addresses that a host holds, or that some host should hold.
 	Addresses(*topology.State) []api.MeshAddress
 	// AskForPaths has the hosts report on paths that an app is about to mount.
 	AskForPaths(paths []string)
@@ -123,7 +124,8 @@ type HostReports interface {
 	Of(host string, now time.Time) mesh.Reported
 	// LastSelected returns the last time at which a port may have had a selected copy.
 	LastSelected(app, port string) time.Time
-	// Complete applies changes of size bytes. It reports false if the host has to send a complete report.
+	// Complete applies an incremental report, whose encoding has size bytes, to the host's last report. It reports false
+	// if the host has to send a complete report.
 	Complete(c api.ReportChanges, hostID string, size int) (api.Report, bool)
 	// Withdrawn returns the ready copies that get no new connections.
 	Withdrawn() names.Withdrawals
@@ -144,10 +146,10 @@ type Grants interface {
 
 // Reflexes is the reflex runtime of this host. Its errors are errors of the API.
 type Reflexes interface {
-	// Explain returns the state of the reflexes of a name, or of all with "".
+	// Explain returns the state of the reflexes with the given name, or of all if name is empty.
 	Explain(ctx context.Context, name string) ([]api.LocalReflex, error)
 	Vars(context.Context) ([]api.ReflexVar, error)
-	// Troubles returns the reflexes of this host that need a person.
+	// Troubles returns the reflexes of this host that need an operator's attention.
 	Troubles() []api.ReflexTrouble
 	Mute(api.ReflexMute) error
 	Reset(context.Context, api.ReflexAbout) error
@@ -162,9 +164,9 @@ type Names interface {
 // Services keeps the service addresses of this host.
 type Services interface {
 	Describe() api.Services
-	// TryCopies has another host try this host's ready copies of an app. The result is by copy and port.
+	// TryCopies has another host test connections to this host's ready copies of an app. The result is by copy and port.
 	TryCopies(ctx context.Context, app string) map[string]map[string]api.PortReach
-	// TryLink sends datagrams to a host through the link, and returns the size of the largest.
+	// TryLink sends datagrams to a host through the overlay link, and returns the size of the largest.
 	TryLink(host string, req api.TryLinkRequest) (mtu int, err error)
 }
 
@@ -187,7 +189,7 @@ type Usage interface {
 // Server is the API of one host. As an http.Handler it serves the mesh port.
 type Server struct {
 	host   string
-	access *access
+	access *accessControl
 	mux    *routeTable
 	mesh   *meshAPI
 	hosts  *hostsAPI
@@ -198,25 +200,27 @@ type Server struct {
 // New returns a Server. It starts no goroutine.
 func New(cfg Config) *Server {
 	s := &Server{host: cfg.Mesh.Self.Name, mux: &routeTable{mux: http.NewServeMux()}}
-	s.mux.operators = &operators{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, links: cfg.Mesh.Links}
+	s.mux.operators = &operatorAuth{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, links: cfg.Mesh.Links}
 	s.mux.workers = &workerGate{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft}
-	s.access = &access{raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster}
-	to := &dispatcher{links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
+	s.access = &accessControl{raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster}
+
+	dispatch := &dispatcher{links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
 	view := &leaderView{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports}
 	s.stale = &leaderlessAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, router: cfg.Mesh.Router,
-		host: cfg.Host, notes: cfg.Notes, reflexes: cfg.Reflexes, assignments: cfg.Assignments, freeze: cfg.Freeze, to: to,
+		host: cfg.Host, notes: cfg.Notes, reflexes: cfg.Reflexes, assignments: cfg.Assignments, freeze: cfg.Freeze, dispatcher: dispatch,
 	}
-	pkgs := s.routePackages(&cfg, to)
-	live := s.routeLive(&cfg, to, view)
-	s.routeApps(&cfg, to, view, pkgs, live)
-	s.routeMesh(&cfg, to, view, s.routeSecrets(&cfg, to), live)
-	s.routeBackupTargets(&cfg, to)
-	s.routeNotifies(&cfg, to)
-	s.routeHost(&cfg, to)
-	s.routeServices(&cfg, to)
-	s.routeStreams(&cfg, to)
-	s.routeDebug(&cfg, to)
+
+	pkgs := s.routePackages(&cfg, dispatch)
+	live := s.routeLivePrograms(&cfg, dispatch, view)
+	s.routeApps(&cfg, dispatch, view, pkgs, live)
+	s.routeMesh(&cfg, dispatch, view, s.routeSecrets(&cfg, dispatch), live)
+	s.routeBackupTargets(&cfg, dispatch)
+	s.routeNotifies(&cfg, dispatch)
+	s.routeHost(&cfg, dispatch)
+	s.routeServices(&cfg, dispatch)
+	s.routeStreams(&cfg, dispatch)
+	s.routeDebug(&cfg, dispatch)
 	return s
 }
 
@@ -229,11 +233,11 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mux.mux.ServeHTTP(w, r)
 }
 
-// localKey marks the context of a request that came through the local socket. Its value is
+// localSocketKey marks the context of a request that came through the local socket. Its value is
 // the name of this host.
-type localKey struct{}
+type localSocketKey struct{}
 
 // ServeLocal serves a request of the local socket, whose users have the rights of root.
 func (s *Server) ServeLocal(w http.ResponseWriter, r *http.Request) {
-	s.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), localKey{}, s.host)))
+	s.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), localSocketKey{}, s.host)))
 }

@@ -22,14 +22,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 const (
-	// tryHostsAtOnce bounds the hosts that one request has try their copies at a time.
+	// tryHostsAtOnce is how many hosts test the ports of their copies at the same time, for one request.
 	tryHostsAtOnce = 64
-	// tryLimit bounds that request. It lets each host ask two others.
-	tryLimit = 8 * time.Second
+	// tryTimeout bounds a request to test ports. It leaves each host time to ask two others.
+	tryTimeout = 8 * time.Second
 )
 
 // servicesAPI serves the names table and the service addresses of this host.
@@ -40,8 +40,8 @@ type servicesAPI struct {
 	services Services
 }
 
-// getNames is the blocking read of the names table's changes, at the leader.
-func (s *servicesAPI) getNames(r *http.Request, _ []byte) (any, error) {
+// getNamesTable is the blocking read of the names table's changes, at the leader.
+func (s *servicesAPI) getNamesTable(r *http.Request, _ []byte) (any, error) {
 	q := r.URL.Query()
 	version, _ := strconv.ParseUint(q.Get("version"), 10, 64) // without a cursor, the answer is the whole table
 	read := names.Read{At: names.Cursor{Journal: q.Get("journal"), Version: version}, Patch: q.Get("patch") == "true"}
@@ -52,15 +52,15 @@ func (s *servicesAPI) getLocalServices(*http.Request, []byte) (any, error) {
 	return s.services.Describe(), nil
 }
 
-// getLocalEndpoints answers whether this host's ready copies of an app answer another host.
+// getLocalEndpoints tests whether another host can connect to this host's ready copies of an app.
 func (s *servicesAPI) getLocalEndpoints(r *http.Request, _ []byte) (any, error) {
 	return s.services.TryCopies(r.Context(), r.PathValue("app")), nil
 }
 
-// postTry connects to ports of the asking host, and to no other.
-func (s *servicesAPI) postTry(r *http.Request, body []byte) (any, error) {
+// postProbePorts tests TCP connections to ports of the calling host. It never connects to any other host.
+func (s *servicesAPI) postProbePorts(r *http.Request, body []byte) (any, error) {
 	var req api.TryRequest
-	if err := decodeAgents(body, &req); err != nil {
+	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
 	c, err := callerOf(r)
@@ -74,6 +74,7 @@ func (s *servicesAPI) postTry(r *http.Request, body []byte) (any, error) {
 	if !known {
 		return nil, api.Errorf(api.CodeNotFound, "try ports of host %s: gossip does not know it", c.peer.Host)
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), mesh.TryTimeout)
 	defer cancel()
 	outcomes := make([]string, len(req.Ports))
@@ -95,10 +96,10 @@ func (s *servicesAPI) postTry(r *http.Request, body []byte) (any, error) {
 	return outcomes, nil
 }
 
-// postTryLink sends datagrams to the asking host, and to no other.
-func (s *servicesAPI) postTryLink(r *http.Request, body []byte) (any, error) {
+// postProbeOverlayLink sends test datagrams to the calling host through the overlay link. It never sends to any other host.
+func (s *servicesAPI) postProbeOverlayLink(r *http.Request, body []byte) (any, error) {
 	var req api.TryLinkRequest
-	if err := decodeAgents(body, &req); err != nil {
+	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
 	c, err := callerOf(r)
@@ -113,9 +114,9 @@ func (s *servicesAPI) postTryLink(r *http.Request, body []byte) (any, error) {
 	return api.TryLinkResponse{MTU: mtu, Caller: from.Addr().Unmap()}, nil
 }
 
-// addReach has the host of each endpoint try its ports from another host.
-func addReach(ctx context.Context, pool *gossip.Pool, links *mesh.Links, app string, list []api.Endpoint) {
-	ctx, cancel := context.WithTimeout(ctx, tryLimit)
+// addEndpointReachability sets Endpoint.Reach. It asks the host of each endpoint to have the ports tested from another host.
+func addEndpointReachability(ctx context.Context, pool *gossip.Pool, links *mesh.Links, app string, list []api.Endpoint) {
+	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
 	onHost := map[string][]*api.Endpoint{}
 	for i, e := range list {
@@ -123,6 +124,7 @@ func addReach(ctx context.Context, pool *gossip.Pool, links *mesh.Links, app str
 			onHost[e.Host] = append(onHost[e.Host], &list[i])
 		}
 	}
+
 	members, turns := mesh.ByName(pool.Members()), make(chan struct{}, tryHostsAtOnce)
 	var asking sync.WaitGroup
 	for host, endpoints := range onHost {
@@ -145,8 +147,8 @@ func addReach(ctx context.Context, pool *gossip.Pool, links *mesh.Links, app str
 	asking.Wait()
 }
 
-// serviceNotes returns the limits on how an app's copies are reached, and reach other apps. Each
-// limit is named once, with the first copy or host that has it.
+// serviceNotes returns notes on restrictions in how an app's copies are reached, and how they reach other apps. Each
+// restriction is listed once, with the first copy or host that has it.
 func serviceNotes(state *topology.State, st topology.AppStatus, reports HostReports, alone bool) (notes []string) {
 	app, _ := state.App(st.App)
 	refers, now, seen := len(app.Spec.References()) > 0, time.Now(), map[string]bool{}
@@ -155,6 +157,7 @@ func serviceNotes(state *topology.State, st topology.AppStatus, reports HostRepo
 			seen[key], notes = true, append(notes, text)
 		}
 	}
+
 	for _, c := range st.Copies {
 		r, _ := reports.Of(c.Host, now).LastKnown()
 		if r.Services == nil {

@@ -21,7 +21,7 @@ func (s *appsAPI) getSets(r *http.Request, _ []byte) (any, error) {
 		}
 		return visibleSets(r, state), nil
 	}
-	state, obs, err := s.view.instant(r.Context())
+	state, obs, err := s.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +36,8 @@ func (s *appsAPI) getSets(r *http.Request, _ []byte) (any, error) {
 	return sets, nil
 }
 
-// mayRunOwnNetworks reports false only if hosts have reported, and none of them can.
+// mayRunOwnNetworks reports whether some host may be able to give copies their own network. It is false only if hosts
+// have reported, and none of them can.
 func mayRunOwnNetworks(obs topology.Observations) bool {
 	reported := false
 	for _, h := range obs.Hosts {
@@ -54,12 +55,12 @@ func (s *leaderlessAPI) getSets(r *http.Request, state *topology.State) (any, er
 
 func visibleSets(r *http.Request, state *topology.State) api.Sets {
 	sets := api.SetsIn(state)
-	sets.Apps = visible(r, sets.Apps, func(a api.SetApp) string { return a.App })
+	sets.Apps = filterVisible(r, sets.Apps, func(a api.SetApp) string { return a.App })
 	return sets
 }
 
-// checkTaking refuses a request that takes intents from another set without the consent to that.
-func checkTaking(state *topology.State, req api.ApplyRequest) error {
+// checkTakeFromOtherSet refuses a request that moves intents out of another set, unless the request sets Take.
+func checkTakeFromOtherSet(state *topology.State, req api.ApplyRequest) error {
 	if why := state.CheckTaking(req.Set, req.Intents); why != nil && !req.Take {
 		return mesh.Rejection(why)
 	}

@@ -28,7 +28,7 @@ type signingAPI struct {
 	raft      *mesh.RaftSlot
 	artifacts *artifact.Store
 	packages  *packages.Keeper
-	uploads   chan struct{} // a slot for each push, or check of a signature, under way
+	uploads   chan struct{} // a slot for each running upload or check of a signature
 	log       *slog.Logger
 }
 
@@ -37,11 +37,11 @@ func (s *signingAPI) setSigning(r *http.Request, c topology.SetSigning, what str
 	if _, err := commit(r, s.raft, topology.Command{SetSigning: &c}); err != nil {
 		return err
 	}
-	s.log.Warn("the policy on signatures of packages was changed", "change", what, "by", requester(r))
+	s.log.Warn("the policy on signatures of packages was changed", "change", what, "by", requesterOf(r))
 	return nil
 }
 
-// getSigning answers the policy on signatures.
+// getSigning answers with the policy on package signatures.
 func (s *signingAPI) getSigning(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
@@ -72,7 +72,7 @@ func (s *signingAPI) postSigning(r *http.Request, body []byte) (any, error) {
 	return nil, s.setSigning(r, topology.SetSigning{Require: &req.Required}, what)
 }
 
-// postSigningKey trusts a key.
+// postSigningKey adds a key to those whose package signatures the mesh trusts.
 func (s *signingAPI) postSigningKey(r *http.Request, body []byte) (any, error) {
 	var req api.TrustRequest
 	if err := Decode(body, &req); err != nil {
@@ -89,7 +89,7 @@ func (s *signingAPI) postSigningKey(r *http.Request, body []byte) (any, error) {
 	return api.SigningKey{Name: req.Name, Kind: key.Kind(), ID: key.ID(), Key: key.String()}, nil
 }
 
-// deleteSigningKey distrusts a key. Apps that it admitted keep running.
+// deleteSigningKey removes a trusted signing key. Apps that were admitted with its signature keep running.
 func (s *signingAPI) deleteSigningKey(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
@@ -113,7 +113,7 @@ func (s *signingAPI) deleteSigningKey(r *http.Request, _ []byte) (any, error) {
 // postSignature stores a signature of a package. The leader verifies it itself, and fetches the
 // package for that.
 func (s *signingAPI) postSignature(r *http.Request, body []byte) (any, error) {
-	d, err := digestIn(r)
+	d, err := digestInPath(r)
 	if err != nil {
 		return nil, err
 	}
@@ -125,14 +125,16 @@ func (s *signingAPI) postSignature(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "sign package %s: %v", d.Short(), err)
 	}
+
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	key, waiting, err := s.signer(r, state.Signing(), sig, d, req.URL)
+	key, waiting, err := s.findSigner(r, state.Signing(), sig, d, req.URL)
 	if err != nil || waiting.Why != "" {
 		return api.SignatureResponse{Digest: string(d), SignedBy: []string{}, Waiting: waiting.Why, Stuck: waiting.Stuck}, err
 	}
+
 	put := topology.PutSignature{Digest: string(d), Key: key, Text: sig.String()}
 	if _, err := commit(r, s.raft, topology.Command{PutSignature: &put}); err != nil {
 		return nil, err
@@ -144,27 +146,30 @@ func (s *signingAPI) postSignature(r *http.Request, body []byte) (any, error) {
 	return api.SignatureResponse{Digest: string(d), SignedBy: state.SignedBy(string(d))}, nil
 }
 
-// signer returns the trusted key that signed the package, or the progress of the fetch that the
-// check waits for.
-func (s *signingAPI) signer(r *http.Request, p topology.Signing, sig signature.Signature, d artifact.Digest, url string) (string, packages.State, error) {
-	keys := keysOf(p, sig)
+// findSigner returns the trusted key that signed the package. If the check needs the package and this host is still
+// fetching it, findSigner returns the state of the fetch instead.
+func (s *signingAPI) findSigner(r *http.Request, p topology.Signing, sig signature.Signature, d artifact.Digest, url string) (string, packages.State, error) {
+	keys := keysMatching(p, sig)
 	if len(keys) == 0 {
 		return "", packages.State{}, api.Errorf(api.CodeRejected, "sign package %s: key %s has made this signature, and this mesh does not trust it (ganglion artifact policy)", d.Short(), sig.KeyID())
 	}
+
 	for _, k := range keys {
 		err := sig.Check(k, string(d), nil)
 		if err == nil {
 			return k.String(), packages.State{}, nil
 		}
 	}
-	if st := s.fetchToCheck(r.Context(), d, url); !st.Ready {
+
+	if st := s.fetchPackageToVerify(r.Context(), d, url); !st.Ready {
 		return "", st, nil
 	}
-	back, err := acquireSlot(r, s.uploads)
+	release, err := acquireSlot(r, s.uploads)
 	if err != nil {
 		return "", packages.State{}, err
 	}
-	defer back()
+	defer release()
+
 	for _, k := range keys {
 		c := packages.NewContent(s.artifacts, d)
 		err = sig.Check(k, string(d), c.Open)
@@ -175,15 +180,16 @@ func (s *signingAPI) signer(r *http.Request, p topology.Signing, sig signature.S
 			return k.String(), packages.State{}, nil
 		}
 	}
+
 	if errors.Is(err, signature.ErrBad) {
 		return "", packages.State{}, api.Errorf(api.CodeInvalid, "sign package %s: the signature by key %s is of something else; sign the archive itself, or the line that ganglion artifact push prints", d.Short(), sig.KeyID())
 	}
 	return "", packages.State{}, api.Errorf(api.CodeRejected, "sign package %s: %v", d.Short(), err)
 }
 
-// keysOf returns the trusted keys with the signature's key id. A minisign id proves nothing,
+// keysMatching returns the trusted keys with the signature's key id. A minisign id proves nothing,
 // and two keys may share one.
-func keysOf(p topology.Signing, sig signature.Signature) (list []signature.Key) {
+func keysMatching(p topology.Signing, sig signature.Signature) (list []signature.Key) {
 	for _, k := range p.Keys {
 		if key, err := signature.ParseKey(k.Key); err == nil && key.ID() == sig.KeyID() {
 			list = append(list, key)
@@ -192,8 +198,8 @@ func keysOf(p topology.Signing, sig signature.Signature) (list []signature.Key) 
 	return list
 }
 
-// fetchToCheck ensures that the package is on this host, and waits a moment for it.
-func (s *signingAPI) fetchToCheck(ctx context.Context, d artifact.Digest, url string) packages.State {
+// fetchPackageToVerify starts fetching a package to this host, and waits up to signWait for it.
+func (s *signingAPI) fetchPackageToVerify(ctx context.Context, d artifact.Digest, url string) packages.State {
 	ctx, cancel := context.WithTimeout(ctx, signWait)
 	defer cancel()
 	run := intent.Run{Artifact: string(d)}

@@ -4,9 +4,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// allDone reports whether copy n of an app, or each copy if n is nil, has ended with success and
-// is not stopped. To start such copies is to restart them.
-func (s *appsAPI) allDone(state *topology.State, app string, n *int) (done bool) {
+// allCopiesDone reports whether copy n of an app, or each copy if n is nil, has exited successfully and is not stopped.
+// A request to start such copies must restart them.
+func (s *appsAPI) allCopiesDone(state *topology.State, app string, n *int) (done bool) {
 	a, _ := state.App(app)
 	if a.Spec.Restart.On == "" {
 		return false

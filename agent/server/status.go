@@ -16,14 +16,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// headerCursor names the moment of an answer, for ?after= of the next read.
+// headerCursor is the response header with the cursor of an answer, which the next read passes as ?after=.
 const headerCursor = api.HeaderCursor
 
 // maxStatusWait bounds how long a blocking status read is held.
 const maxStatusWait = 25 * time.Second
 
-// cursored is an answer with the cursor that belongs to it.
-type cursored struct {
+// valueWithCursor is an answer together with the cursor for the next blocking read.
+type valueWithCursor struct {
 	value  any
 	cursor string
 }
@@ -37,46 +37,49 @@ type statusAPI struct {
 	leader  Leader
 	reports HostReports
 	view    *leaderView
-	live    *liveAPI
+	live    *liveProgramsAPI
 	vault   *secrets.Vault
 }
 
-// getStatus answers with the status of all apps, or with ?app= of one. With
-// ?after=CURSOR it waits until something may have changed since that answer, or
-// for a while.
+// getStatus answers with the status of all apps, or with ?app= of one. With ?after=CURSOR it first waits up to
+// maxStatusWait until the status may have changed since that answer.
 func (s *statusAPI) getStatus(r *http.Request, _ []byte) (any, error) {
 	q := r.URL.Query()
 	if after := q.Get("after"); after != "" {
-		s.awaitNews(r.Context(), after)
+		s.awaitChange(r.Context(), after)
 	}
 	cursor := s.cursor()
+
 	if app := q.Get("app"); app != "" {
-		if err := checkCovered(r, "read the status of", app); err != nil && !s.leftSet(r, app) {
+		if err := checkCoveredByRights(r, "read the status of", app); err != nil && !s.isDeletedFromOwnSet(r, app) {
 			return nil, err
 		}
 		st, err := s.appStatus(r, app)
 		if _, ok := workerOf(r); ok {
-			return whereDataIs(st), err
+			return statusForWorker(st), err
 		}
-		return cursored{st, cursor}, err
+		return valueWithCursor{st, cursor}, err
 	}
+
 	all, err := s.statuses(r)
-	hidden := func(st topology.AppStatus) bool { return !rightsOf(r).Covers(st.App) && !s.leftSet(r, st.App) }
-	return cursored{slices.DeleteFunc(slices.Clone(all), hidden), cursor}, err
+	hidden := func(st topology.AppStatus) bool {
+		return !rightsOf(r).Covers(st.App) && !s.isDeletedFromOwnSet(r, st.App)
+	}
+	return valueWithCursor{slices.DeleteFunc(slices.Clone(all), hidden), cursor}, err
 }
 
-// leftSet reports whether an app is deleted, and has a name of the caller's set. Its status shows the
-// caller when the copies are gone.
-func (s *statusAPI) leftSet(r *http.Request, app string) bool {
+// isDeletedFromOwnSet reports whether app is deleted and is named after the caller's set. The caller may still read its
+// status, to see when its copies are gone.
+func (s *statusAPI) isDeletedFromOwnSet(r *http.Request, app string) bool {
 	set, node := rightsOf(r).Set, s.raft.Node()
-	if set == "" || node == nil || !namedAfter(set, app) {
+	if set == "" || node == nil || !isNamedAfter(set, app) {
 		return false
 	}
 	_, exists := node.State().App(app)
 	return !exists
 }
 
-// cursor identifies this leader's current state and reports.
+// cursor returns a value that changes whenever this leader's state or the hosts' reports change.
 func (s *statusAPI) cursor() string {
 	var index uint64
 	if n := s.raft.Node(); n != nil {
@@ -85,12 +88,12 @@ func (s *statusAPI) cursor() string {
 	return fmt.Sprintf("%s-%d-%d", s.self.Life, index, s.reports.Version())
 }
 
-// awaitNews blocks until the cursor differs from after.
-func (s *statusAPI) awaitNews(ctx context.Context, after string) {
+// awaitChange blocks until the cursor differs from after.
+func (s *statusAPI) awaitChange(ctx context.Context, after string) {
 	ctx, cancel := context.WithTimeout(ctx, maxStatusWait)
 	defer cancel()
 	for ctx.Err() == nil {
-		news := s.reports.News()
+		changed := s.reports.News()
 		node := s.raft.Node()
 		if node == nil {
 			return
@@ -101,7 +104,7 @@ func (s *statusAPI) awaitNews(ctx context.Context, after string) {
 		}
 		select {
 		case <-ctx.Done():
-		case <-news:
+		case <-changed:
 		case <-node.Changed(revision):
 		case <-moved:
 			return
@@ -109,33 +112,33 @@ func (s *statusAPI) awaitNews(ctx context.Context, after string) {
 	}
 }
 
-// statuses is the status of every app at a linearizable point.
+// statuses returns the status of every app from a linearizable read.
 func (s *statusAPI) statuses(r *http.Request) ([]topology.AppStatus, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	return s.list(r, state), nil
+	return s.listStatuses(r, state), nil
 }
 
-func (s *statusAPI) list(r *http.Request, state *topology.State) []topology.AppStatus {
+func (s *statusAPI) listStatuses(r *http.Request, state *topology.State) []topology.AppStatus {
 	obs := s.leader.Observations(state)
 	all := planner.Status(state, obs)
-	appStatuses(all).addRequests(state, obs, s.reports)
-	appStatuses(all).addUnreached(state, s.reports)
+	appStatuses(all).addIngressReports(state, obs, s.reports)
+	appStatuses(all).addUnreachableFrom(state, s.reports)
 	for i := range all {
-		s.addAddrs(all[i].Copies)
-		nameCopies(&all[i])
-		s.addStalePairs(r.Context(), state, all[i])
-		addUnselected(all[i], obs, s.reports)
-		all[i].Live = s.live.ofApp(r, state, all[i].App)
-		all[i].Undeclared = s.view.undeclared(state, all[i].App)
+		s.addHostAddrsAndNotes(all[i].Copies)
+		setCopiesInReasons(&all[i])
+		s.addAppCertificateExpiry(r.Context(), state, all[i])
+		setUnselectedSince(all[i], obs, s.reports)
+		all[i].Live = s.live.liveStatusOfApp(r, state, all[i].App)
+		all[i].Undeclared = s.view.dataOutsideVolumes(state, all[i].App)
 		all[i].Notes = append(all[i].Notes, serviceNotes(state, all[i], s.reports, len(obs.Hosts) == 1)...)
 	}
-	return append(all, s.leftovers(state, obs)...)
+	return append(all, s.deletedAppStatuses(state, obs)...)
 }
 
-// appStatus is the status of one app; an unknown app is an error.
+// appStatus returns the status of one app, or an error if the app is unknown.
 func (s *statusAPI) appStatus(r *http.Request, app string) (topology.AppStatus, error) {
 	all, err := s.statuses(r)
 	if err != nil {
@@ -149,9 +152,9 @@ func (s *statusAPI) appStatus(r *http.Request, app string) (topology.AppStatus, 
 	return topology.AppStatus{}, api.Errorf(api.CodeNotFound, "find app %q: no such app in mesh %s (ganglion status)", app, s.self.MeshName())
 }
 
-// leftovers lists apps that were deleted and of which hosts still report
-// copies: they are not gone before their copies are.
-func (s *statusAPI) leftovers(state *topology.State, obs topology.Observations) []topology.AppStatus {
+// deletedAppStatuses lists the deleted apps of which hosts still report copies. Such an app stays visible until its
+// copies are gone.
+func (s *statusAPI) deletedAppStatuses(state *topology.State, obs topology.Observations) []topology.AppStatus {
 	byApp := map[string]*topology.AppStatus{}
 	var order []string
 	for _, h := range state.Hosts() {
@@ -173,6 +176,7 @@ func (s *statusAPI) leftovers(state *topology.State, obs topology.Observations) 
 			})
 		}
 	}
+
 	out := make([]topology.AppStatus, 0, len(order))
 	for _, app := range slices.Sorted(slices.Values(order)) {
 		out = append(out, *byApp[app])
@@ -180,13 +184,14 @@ func (s *statusAPI) leftovers(state *topology.State, obs topology.Observations) 
 	return out
 }
 
-// nameCopies sets FailedCopy and WhyCopy. The state stores a failure only as the text of
-// topology.CopyReason. The leader decodes that text, so that no client depends on its wording.
-func nameCopies(st *topology.AppStatus) {
+// setCopiesInReasons sets FailedCopy and WhyCopy, the copies that a status's reasons are about. The state stores a failure
+// only as the text of topology.CopyReason. The leader parses that text, so that no client depends on its wording.
+func setCopiesInReasons(st *topology.AppStatus) {
 	key := topology.CopyKey{App: st.App}
 	if _, err := fmt.Sscanf(st.Rollout.Reason, st.App+"/%d", &key.N); err == nil {
 		st.FailedCopy = key.String()
 	}
+
 	for _, cp := range st.Copies {
 		cause, _, _ := strings.Cut(cp.Why, " (") // the retry count may have changed since
 		if cause != "" && strings.HasPrefix(st.Why, topology.CopyReason(cp.ID, cp.Host, cause)) {
@@ -195,8 +200,8 @@ func nameCopies(st *topology.AppStatus) {
 	}
 }
 
-// addAddrs fills in the address and the notes of each copy's host.
-func (s *statusAPI) addAddrs(copies []topology.CopyStatus) {
+// addHostAddrsAndNotes fills in the address and the notes of each copy's host.
+func (s *statusAPI) addHostAddrsAndNotes(copies []topology.CopyStatus) {
 	now := time.Now()
 	for i, c := range copies {
 		if r, ok := s.reports.Of(c.Host, now).LastKnown(); ok {
@@ -216,6 +221,7 @@ func (s *statusAPI) getEndpoints(r *http.Request, _ []byte) (any, error) {
 	for key := range s.reports.Withdrawn() {
 		st.Copies = slices.DeleteFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == key.String() })
 	}
+
 	out := []api.Endpoint{}
 	for _, c := range st.Copies {
 		e := endpointOf(c, st.Service)
@@ -224,7 +230,7 @@ func (s *statusAPI) getEndpoints(r *http.Request, _ []byte) (any, error) {
 		}
 	}
 	if r.URL.Query().Get("try") == "true" {
-		addReach(r.Context(), s.pool, s.links, st.App, out)
+		addEndpointReachability(r.Context(), s.pool, s.links, st.App, out)
 	}
 	return out, nil
 }

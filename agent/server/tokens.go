@@ -12,11 +12,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// The bounds of a token's lifetime, other than never.
+// The bounds of a token's lifetime, unless it never expires.
 const (
 	minTokenTTL = time.Second
 	maxTokenTTL = 3650 * 24 * time.Hour
@@ -33,9 +33,10 @@ func (s *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 			return nil, err
 		}
 	}
-	if c, err := callerOf(r); req.Role == trust.RoleOperator && (err != nil || !c.governs()) {
+	if c, err := callerOf(r); req.Role == trust.RoleOperator && (err != nil || !c.isAdmin()) {
 		return nil, api.Errorf(api.CodeDenied, "create token for an operator: only local root may, no host by itself")
 	}
+
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
@@ -44,6 +45,7 @@ func (s *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// With an idempotency key, a repeated request would store nothing and return an invalid token.
 	r.Header.Del(api.HeaderRequest)
 	if _, err := commit(r, s.raft, topology.Command{PutToken: &put}); err != nil {
@@ -52,8 +54,8 @@ func (s *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 	return made, nil
 }
 
-// NewToken returns a new token and the command that stores it. Below topology.AccessLevel a
-// plain join token has no terms, so that the request neither fails nor raises the level.
+// NewToken returns a new token and the command that stores it. In a mesh below the feature level topology.AccessLevel, a
+// plain join token is stored without TokenTerms, so that the request neither fails nor raises the level.
 func NewToken(state *topology.State, req api.TokenRequest, now time.Time) (api.Token, topology.PutToken, error) {
 	req.Role = cmp.Or(req.Role, trust.RoleAgent)
 	if req.Role != trust.RoleAgent && req.Role != trust.RoleWorker && req.Role != trust.RoleOperator {
@@ -62,14 +64,16 @@ func NewToken(state *topology.State, req api.TokenRequest, now time.Time) (api.T
 	if len(state.Trust().CACert) == 0 { // the first leader has not committed it yet
 		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeNoLeader, "create token: the mesh is being founded; try again in a moment")
 	}
+
 	t, err := trust.NewToken(state.Trust().CACert, req.Role)
 	if err != nil {
 		return api.Token{}, topology.PutToken{}, err
 	}
-	terms, err := termsOf(req, t.ID, now)
+	terms, err := tokenTermsOf(req, t.ID, now)
 	if err != nil {
 		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeInvalid, "create token: %v", err)
 	}
+
 	made := api.Token{Token: t.String(), Role: t.Role, ID: t.ID}
 	put := topology.PutToken{ID: t.ID, Role: t.Role, Hash: t.Hash()}
 	plain := req.Role == trust.RoleAgent && (req.TTL == "" || req.TTL == api.TTLNever) && req.Uses == 0 && req.Host == ""
@@ -79,8 +83,8 @@ func NewToken(state *topology.State, req api.TokenRequest, now time.Time) (api.T
 	return made, put, nil
 }
 
-// termsOf returns the terms of a requested token with their defaults.
-func termsOf(req api.TokenRequest, id string, now time.Time) (topology.TokenTerms, error) {
+// tokenTermsOf returns the expiry, use limit and rights of a requested token, with defaults filled in.
+func tokenTermsOf(req api.TokenRequest, id string, now time.Time) (topology.TokenTerms, error) {
 	terms := topology.TokenTerms{
 		Uses: req.Uses, Host: req.Host, Worker: req.Role == trust.RoleWorker, Operator: req.Name,
 		Rights: topology.Rights{Can: req.Can, Apps: slices.Compact(slices.Sorted(slices.Values(req.Apps))), Set: req.Set, Confined: req.Confined},
@@ -92,6 +96,7 @@ func termsOf(req api.TokenRequest, id string, now time.Time) (topology.TokenTerm
 	case req.Name != "" || req.Can != "" || terms.Rights.Scoped() || req.Confined:
 		return terms, errors.New("name, can, apps, set and confined are for the role operator")
 	}
+
 	if req.TTL != "" && req.TTL != api.TTLNever {
 		var err error
 		if ttl, err = intent.ParseDuration(req.TTL); err != nil || ttl < minTokenTTL || ttl > maxTokenTTL {
@@ -104,7 +109,7 @@ func termsOf(req api.TokenRequest, id string, now time.Time) (topology.TokenTerm
 	return terms, terms.Check()
 }
 
-// timeOf converts a time of topology.TokenTerms; nil for 0.
+// timeOf converts Unix milliseconds, as in topology.TokenTerms, to a time. It returns nil for 0.
 func timeOf(unixMilli int64) *time.Time {
 	if unixMilli == 0 {
 		return nil
@@ -147,7 +152,7 @@ func tokenInfo(t topology.PutToken, now time.Time) api.TokenInfo {
 	return info
 }
 
-// tokensMadeOn returns the valid tokens whose requester was a user or the agent of a host.
+// tokensMadeOn returns the valid tokens that were created by a local user of host, or by its agent.
 func tokensMadeOn(state *topology.State, host string, now time.Time) (list []api.TokenInfo) {
 	for _, t := range state.Tokens() {
 		info := tokenInfo(t, now)
@@ -191,8 +196,8 @@ func presentedToken(state *topology.State, req trust.JoinRequest, now time.Time)
 	return t, nil
 }
 
-// login trades an operator's token for a certificate that names the token. The answer holds
-// neither the gossip key nor members.
+// login exchanges an operator's token for a client certificate that names the token. The answer contains neither the
+// gossip key nor the addresses of members.
 func login(r *http.Request, raft *mesh.RaftSlot, state *topology.State, t topology.PutToken, csr []byte) (any, error) {
 	key, err := mesh.CSRID(csr)
 	if err != nil {
@@ -201,6 +206,7 @@ func login(r *http.Request, raft *mesh.RaftSlot, state *topology.State, t topolo
 	if why := t.Refuses("", key); why != "" {
 		return nil, api.Errorf(api.CodeDenied, "%s", why)
 	}
+
 	authority := mesh.AuthorityIn(state)
 	cert, err := authority.Sign(csr, t.ID, trust.RoleToken)
 	if err != nil {

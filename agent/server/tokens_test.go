@@ -55,7 +55,7 @@ func FuzzTermsOf(f *testing.F) {
 		if role == trust.RoleOperator {
 			req.Apps = []string{app}
 		}
-		terms, err := termsOf(req, "id", now)
+		terms, err := tokenTermsOf(req, "id", now)
 		if err != nil {
 			return
 		}
@@ -86,7 +86,7 @@ func TestOnlyAgentsNameAnotherCaller(t *testing.T) {
 		r := requestOf(c.role, c.via, c.user)
 		who, err := callerOf(r)
 		id, holds := who.token()
-		if got := requester(r); err != nil || got != c.requester || holds != (c.token != "") || holds && (id != c.token || who.governs() || who.isAgent()) {
+		if got := requesterOf(r); err != nil || got != c.requester || holds != (c.token != "") || holds && (id != c.token || who.isAdmin() || who.isAgent()) {
 			t.Errorf("%+v: requester %q, token %q %v, %v", c, got, id, holds, err)
 		}
 	}

@@ -29,17 +29,17 @@ type usageAPI struct {
 	traffic func(context.Context) ([]api.Traffic, error)
 }
 
-func (s *usageAPI) local(ctx context.Context) api.HostUsage {
+func (s *usageAPI) localUsage(ctx context.Context) api.HostUsage {
 	traffic, _ := s.traffic(ctx) // the status names an ingress that does not answer
 	return api.HostUsage{Host: s.self.Name, Copies: s.usage.Measure(s.copies.Reports()), Traffic: traffic}
 }
 
 // getLocalUsage measures the copies of this host.
 func (s *usageAPI) getLocalUsage(r *http.Request, _ []byte) (any, error) {
-	return visibleUsage(r, s.local(r.Context())), nil
+	return visibleUsage(r, s.localUsage(r.Context())), nil
 }
 
-// getUsage asks every host that gossip calls alive.
+// getUsage collects the usage of copies from every host that gossip sees alive.
 func (s *usageAPI) getUsage(w http.ResponseWriter, r *http.Request) {
 	others := slices.DeleteFunc(slices.Clone(s.pool.Members()), func(m gossip.Member) bool {
 		return m.Status != gossip.StatusAlive || m.Name == s.self.Name
@@ -48,10 +48,11 @@ func (s *usageAPI) getUsage(w http.ResponseWriter, r *http.Request) {
 		err = s.links.To(m).Get(ctx, "/v1/local/usage", nil, &u)
 		return u, err
 	})
+
 	for _, host := range missing {
 		w.Header().Add(api.HeaderMissing, host)
 	}
-	all = append(all, s.local(r.Context()))
+	all = append(all, s.localUsage(r.Context()))
 	for i, u := range all {
 		all[i] = visibleUsage(r, u)
 	}
@@ -63,6 +64,7 @@ func (s *usageAPI) getUsage(w http.ResponseWriter, r *http.Request) {
 func gatherUsage(ctx context.Context, hosts []gossip.Member, ask func(context.Context, gossip.Member) (api.HostUsage, error)) (all []api.HostUsage, missing []string) {
 	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
 	defer cancel()
+
 	answers := make([]api.HostUsage, len(hosts))
 	slots := make(chan struct{}, usageAtOnce)
 	var asking sync.WaitGroup
@@ -76,6 +78,7 @@ func gatherUsage(ctx context.Context, hosts []gossip.Member, ask func(context.Co
 		})
 	}
 	asking.Wait()
+
 	for i, m := range hosts {
 		if answers[i].Host == m.Name { // another host may have taken over the address
 			all = append(all, answers[i])

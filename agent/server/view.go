@@ -17,7 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 )
 
-// leaderView answers the questions about the mesh that several handlers ask at the leader.
+// leaderView provides the views of the mesh that several handlers need at the leader.
 type leaderView struct {
 	self    *mesh.Self
 	pool    *gossip.Pool
@@ -26,11 +26,11 @@ type leaderView struct {
 	reports HostReports
 }
 
-// instant returns the state with its observations. A new leader first waits for the reports of
-// the hosts, which would otherwise look lost.
-func (s *leaderView) instant(ctx context.Context) (*topology.State, topology.Observations, error) {
+// observedState returns the current state with the leader's observations of the hosts. A new leader first waits for the
+// hosts' reports, because the hosts would otherwise look lost.
+func (s *leaderView) observedState(ctx context.Context) (*topology.State, topology.Observations, error) {
 	for {
-		news := s.reports.News()
+		changed := s.reports.News()
 		state, err := s.raft.Settled(ctx)
 		if err != nil {
 			return nil, topology.Observations{}, err
@@ -43,14 +43,14 @@ func (s *leaderView) instant(ctx context.Context) (*topology.State, topology.Obs
 		select {
 		case <-ctx.Done():
 			return nil, obs, ctx.Err()
-		case <-news:
+		case <-changed:
 		case <-time.After(time.Second):
 		}
 	}
 }
 
 // voterNames lists the hosts that vote.
-func (s *leaderView) voterNames() []string { return votersOf(s.quorum()) }
+func (s *leaderView) voterNames() []string { return votersOf(s.raftServers()) }
 
 func votersOf(servers []api.Peer) (names []string) {
 	for _, p := range servers {
@@ -61,13 +61,13 @@ func votersOf(servers []api.Peer) (names []string) {
 	return names
 }
 
-// quorum lists the Raft servers by the names of their hosts.
-func (s *leaderView) quorum() []api.Peer {
+// raftServers lists the Raft servers, with the names of their hosts.
+func (s *leaderView) raftServers() []api.Peer {
 	node := s.raft.Node()
 	if node == nil {
 		return []api.Peer{}
 	}
-	hostOf := map[string]string{} // by the id of a server, or of a host whose broken disk has ended its server
+	hostOf := map[string]string{} // by Raft server id, or by host id if a broken disk has stopped the host's server
 	for _, m := range s.pool.Members() {
 		if id := m.Tags[mesh.TagRaftID]; id != "" {
 			hostOf[id] = m.Name
@@ -76,6 +76,7 @@ func (s *leaderView) quorum() []api.Peer {
 		}
 	}
 	hostOf[node.ServerID()] = s.self.Name
+
 	out := []api.Peer{}
 	for _, p := range node.Status().Peers {
 		name := cmp.Or(hostOf[p.ID], hostOf[consensus.HostOf(p.ID)])
@@ -87,8 +88,8 @@ func (s *leaderView) quorum() []api.Peer {
 	return out
 }
 
-// removedData lists, by host, the data of the apps that changes remove.
-func (s *leaderView) removedData(state *topology.State, changes []intent.Change) (out []topology.AppData) {
+// dataOfRemovedApps lists, by host, the data of the apps that changes remove.
+func (s *leaderView) dataOfRemovedApps(state *topology.State, changes []intent.Change) (out []topology.AppData) {
 	gone := func(d topology.AppData) bool {
 		return slices.ContainsFunc(changes, func(c intent.Change) bool {
 			return c.Op == intent.OpRemove && c.Kind == intent.ChangeApp && c.Name == d.App
@@ -97,9 +98,10 @@ func (s *leaderView) removedData(state *topology.State, changes []intent.Change)
 	if !slices.ContainsFunc(changes, func(c intent.Change) bool { return c.Op == intent.OpRemove && c.Kind == intent.ChangeApp }) {
 		return nil
 	}
+
 	now := time.Now()
 	for _, h := range state.Hosts() {
-		for _, d := range s.dataOn(state, h, now) {
+		for _, d := range s.appDataOnHost(state, h, now) {
 			if gone(d) {
 				out = append(out, d)
 			}
@@ -108,9 +110,9 @@ func (s *leaderView) removedData(state *topology.State, changes []intent.Change)
 	return out
 }
 
-// dataOn lists the data of apps on a host. It includes volumes that the host has not
+// appDataOnHost lists the data of apps on a host. It includes volumes that the host has not
 // reported, because they are new or the host is off.
-func (s *leaderView) dataOn(state *topology.State, h topology.Host, now time.Time) []topology.AppData {
+func (s *leaderView) appDataOnHost(state *topology.State, h topology.Host, now time.Time) []topology.AppData {
 	out := s.reportedData(state, h, now)
 	for _, a := range state.Apps() {
 		if !a.KeepsData() {
@@ -132,6 +134,7 @@ func (s *leaderView) reportedData(state *topology.State, h topology.Host, now ti
 	if !ok || r.HostID != h.ID {
 		return nil
 	}
+
 	if r.Removed == "" {
 		for _, p := range state.PlacementsOn(h.Name) {
 			if !slices.ContainsFunc(out, func(d topology.AppData) bool { return d.App == p.App }) {
@@ -140,6 +143,7 @@ func (s *leaderView) reportedData(state *topology.State, h topology.Host, now ti
 		}
 		return out
 	}
+
 	for _, st := range r.Stored {
 		if st.Bytes == 0 && (st.Scratch > 0 || st.File != "") {
 			continue
@@ -152,14 +156,15 @@ func (s *leaderView) reportedData(state *topology.State, h topology.Host, now ti
 	return out
 }
 
-// undeclared lists the data that a move would leave behind: a changed file of the app, and large
-// amounts of scratch files or in the STATE_DIR of an app without volumes.
-func (s *leaderView) undeclared(state *topology.State, app string) (out []topology.AppData) {
+// dataOutsideVolumes lists an app's data outside of volumes, which a move would leave behind: a changed file of the app,
+// many scratch files, or much data in the STATE_DIR of an app without volumes.
+func (s *leaderView) dataOutsideVolumes(state *topology.State, app string) (out []topology.AppData) {
 	a, ok := state.App(app)
 	stays := a.KeepsData() || a.Spec.PerHost
 	if !ok || stays && a.Spec.Run.Image == "" && len(a.Spec.Files) == 0 {
 		return nil
 	}
+
 	now, seen := time.Now(), map[string]bool{}
 	for _, p := range state.PlacementsOf(app) {
 		r, ok := s.reports.Of(p.Host, now).LastKnown()
@@ -182,28 +187,30 @@ func (s *leaderView) undeclared(state *topology.State, app string) (out []topolo
 	return out
 }
 
-// leftBy lists the data that the moves of a plan leave behind, and the data of apps that
-// the plan changes without giving them a volume.
-func (s *leaderView) leftBy(state *topology.State, p topology.Preview) (out []topology.AppData) {
+// dataLeftByPlan lists the data that the moves of a plan leave behind, and the data of apps that the plan changes
+// without giving them a volume.
+func (s *leaderView) dataLeftByPlan(state *topology.State, p topology.Preview) (out []topology.AppData) {
 	moves := p.Moves
 	if p.IfRemoved != nil {
 		moves = slices.Concat(moves, p.IfRemoved.Moves)
 	}
+
 	seen := map[topology.AppData]bool{}
 	for _, c := range p.Changes {
 		addsVolume := slices.ContainsFunc(c.Fields, func(f intent.FieldChange) bool { return strings.HasPrefix(f.Path, "volumes.") })
 		if c.Kind != intent.ChangeApp || c.Op != intent.OpChange {
 			continue
 		}
-		for _, d := range s.undeclared(state, c.Name) {
+		for _, d := range s.dataOutsideVolumes(state, c.Name) {
 			if !addsVolume || d.Scratch+d.File != "" {
 				seen[d] = true
 				out = append(out, d)
 			}
 		}
 	}
+
 	for _, m := range moves {
-		for _, d := range s.undeclared(state, m.Copy.App) {
+		for _, d := range s.dataOutsideVolumes(state, m.Copy.App) {
 			if d.Host == m.From && !seen[d] {
 				seen[d] = true
 				out = append(out, d)

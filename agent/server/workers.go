@@ -13,21 +13,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// This file keeps workers to their own copies. The right of a route does not apply to a worker: a
-// route that this file does not name refuses it.
+// This file restricts workers, the hosts that may only run their copies. The right of a route does not apply to a
+// worker: every route that this file does not name refuses it.
 
 // worker returns the name of the worker that is the original caller, if it is one.
 func (c caller) worker() (name string, ok bool) {
 	return strings.CutPrefix(c.origin(), trust.RoleWorker+"/")
 }
 
-// workerOf is caller.worker for the caller of r.
+// workerOf returns the name of the host that sent r, and reports whether that host is a worker.
 func workerOf(r *http.Request) (name string, ok bool) {
 	c, _ := callerOf(r) // the route has refused an unknown caller
 	return c.worker()
 }
 
-// workerGate decides the requests of workers, and those at the socket of a worker.
+// workerGate authorizes the requests that workers send, and the requests at the local socket of a worker.
 type workerGate struct {
 	self *mesh.Self
 	raft *mesh.RaftSlot
@@ -35,7 +35,7 @@ type workerGate struct {
 
 // admits reports whether the named worker may call a route.
 func (g *workerGate) admits(pattern, name string, r *http.Request) bool {
-	switch pattern { // each of these handlers serves the caller only what is ordered for it
+	switch pattern { // each of these handlers serves only what the leader has ordered for the caller
 	case "POST /v1/local/data/{id}/{what}", "POST /v1/local/mirrors/{app}/{id}", "POST /v1/try", "POST /v1/try/link", "POST /v1/duplicate":
 		return true
 	}
@@ -47,12 +47,12 @@ func (g *workerGate) admits(pattern, name string, r *http.Request) bool {
 		"POST /v1/secret-values", "POST /v1/hosts/{host}/retire":
 		return true // the handler serves only the host that the request is about
 	case "GET /v1/hosts", "GET /v1/artifacts/earlier":
-		return true // the handler leaves out the rest
+		return true // the handler filters the answer for a worker
 	case "GET /v1/names":
 		return true // its copies reach the others by this table
 	case "GET /v1/operators/{id}":
-		return true // it learns an id when that operator runs a command beside its copy
-	case "GET /v1/status": // see whereDataIs
+		return true // a worker must check the token of an operator who runs a command beside its copy
+	case "GET /v1/status": // see statusForWorker
 		return r.URL.Query().Get("app") != "" && len(r.URL.Query()) == 1
 	case "POST /v1/hosts/{host}/drain": // to leave
 		return r.PathValue("host") == name
@@ -63,17 +63,17 @@ func (g *workerGate) admits(pattern, name string, r *http.Request) bool {
 	return false
 }
 
-// refusal returns the error for a worker that calls a route which it may not, or nil.
-func (g *workerGate) refusal(pattern, name string, r *http.Request) error {
+// checkWorker returns an error if the named worker may not call the route.
+func (g *workerGate) checkWorker(pattern, name string, r *http.Request) error {
 	if g.admits(pattern, name, r) {
 		return nil
 	}
-	return api.Errorf(api.CodeDenied, "%s: host %s is a worker, and may only run its copies", operation(r), name)
+	return api.Errorf(api.CodeDenied, "%s: host %s is a worker, and may only run its copies", describeRequest(r), name)
 }
 
-// socketRefusal returns the error for a request at the socket of a worker that needs other hosts, or
-// nil. They would refuse it with a less helpful one.
-func (g *workerGate) socketRefusal(pattern string) error {
+// checkSocketRequest returns an error if this host is a worker and a request at its socket needs other hosts. Those
+// would refuse it with a less helpful error.
+func (g *workerGate) checkSocketRequest(pattern string) error {
 	local := []string{"GET /v1/version", "GET /v1/hosts", "GET /v1/prometheus", "GET /v1/debug", "GET /v1/debug/{host}", "POST /v1/init", "POST /v1/join", "POST /v1/leave"}
 	if !g.self.Worker() || strings.Contains(pattern, " /v1/local/") || slices.Contains(local, pattern) {
 		return nil
@@ -82,20 +82,21 @@ func (g *workerGate) socketRefusal(pattern string) error {
 		"Here, status, logs, stop, start and restart work with --local", g.self.Name)
 }
 
-// ownHost returns the hosts that the caller of r may see.
-func ownHost(r *http.Request, hosts []api.Host) []api.Host {
+// visibleHosts returns the hosts that the caller of r may see. A worker sees only itself.
+func visibleHosts(r *http.Request, hosts []api.Host) []api.Host {
 	name, ok := workerOf(r)
 	return slices.DeleteFunc(hosts, func(h api.Host) bool { return ok && h.Name != name })
 }
 
-// asWorker marks the line of a worker.
-func asWorker(line api.Host) api.Host {
+// markedAsWorker marks an entry in the list of hosts as a worker.
+func markedAsWorker(line api.Host) api.Host {
 	line.Role, line.Worker, line.NeverVoter = trust.RoleWorker, true, true
 	return line
 }
 
-// whereDataIs returns the part of a status that a worker needs to remove the files that an app has left.
-func whereDataIs(st topology.AppStatus) topology.AppStatus {
+// statusForWorker reduces an app's status to the locations of its data, which a worker needs to remove the app's
+// leftover files.
+func statusForWorker(st topology.AppStatus) topology.AppStatus {
 	out := topology.AppStatus{App: st.App, Created: st.Created}
 	for _, d := range st.Data {
 		out.Data = append(out.Data, topology.CopyData{Copy: d.Copy, Host: d.Host, OlderHost: d.OlderHost, Number: d.Number})
@@ -103,14 +104,15 @@ func whereDataIs(st topology.AppStatus) topology.AppStatus {
 	return out
 }
 
-// believed reports whether a member may have recorded an event that it has sent.
-func believed(m gossip.Member, e events.Event) bool {
+// isCredibleEvent reports whether to accept an event that member m has sent. A worker may send only the events that a
+// worker records.
+func isCredibleEvent(m gossip.Member, e events.Event) bool {
 	return !mesh.IsWorker(m) || events.WorkerRecords(m.Name, e)
 }
 
-// keepPlaced removes the copies that the state does not give to a worker from its answer. Without a
-// leader, exec and cp go to the hosts that these answers name.
-func keepPlaced(state *topology.State, host string, answer []topology.AppStatus) []topology.AppStatus {
+// dropCopiesNotPlacedOn removes from a worker's status answer the copies that the state does not place on that worker. Without a
+// leader, exec and cp go to the hosts that such answers name.
+func dropCopiesNotPlacedOn(state *topology.State, host string, answer []topology.AppStatus) []topology.AppStatus {
 	for i, st := range answer {
 		answer[i].Copies = slices.DeleteFunc(st.Copies, func(c topology.CopyStatus) bool {
 			var key topology.CopyKey
@@ -120,7 +122,7 @@ func keepPlaced(state *topology.State, host string, answer []topology.AppStatus)
 	return slices.DeleteFunc(answer, func(st topology.AppStatus) bool { return len(st.Copies) == 0 })
 }
 
-// onlyWorkersBeside reports whether a mesh has no host with all rights but the named one.
-func onlyWorkersBeside(state *topology.State, name string) bool {
+// allOthersAreWorkers reports whether all hosts of the mesh except the named one are workers.
+func allOthersAreWorkers(state *topology.State, name string) bool {
 	return !slices.ContainsFunc(state.Hosts(), func(h topology.Host) bool { return h.Name != name && !h.Worker })
 }

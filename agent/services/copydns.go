@@ -18,49 +18,49 @@ import (
 )
 
 const (
-	// renewEvery is how often the DNS server of the copies signals to the kernel that it answers.
-	renewEvery = kernel.DNSLapse * 2 / 5
-	// reportWait is how long a query waits for the report of its copy. A program may ask before its
-	// start, or its adoption, is reported.
-	reportWait = 2 * time.Second
+	// dnsHeartbeatInterval is how often the copies' DNS server signals to the kernel that it is alive.
+	dnsHeartbeatInterval = kernel.DNSLapse * 2 / 5
+	// copyReportTimeout is how long a DNS query waits for the copy that sent it to become known. A program may send a query
+	// before the copies manager has reported its start or adoption.
+	copyReportTimeout = 2 * time.Second
 )
 
-// nameNeighbours gives s its sets, and passes changed ones to the driver. That comes before s is
-// published, so a copy that waited for s starts with its names.
-func (k *Keeper) nameNeighbours(before, s *snapshot) {
+// updateNeighbourNames computes s.sets, the names by which apps in one network find each other, and passes them to the
+// driver if they have changed. It runs before s is published, so a copy that waited for s starts with its names in place.
+func (k *Keeper) updateNeighbourNames(before, s *snapshot) {
 	if s.view.Network == nil {
 		return
 	}
-	if s.sets = resolver.NewSets(k.naming.zone, s.table, s.view); !s.sets.Equal(before.sets) {
+	if s.sets = resolver.NewSets(k.namePublisher.zone, s.table, s.view); !s.sets.Equal(before.sets) {
 		k.cfg.SetNeighbours(s.sets.Neighbours)
 	}
 }
 
 // copyDNS runs the DNS server of the copies with a network of their own. It belongs to one goroutine.
 type copyDNS struct {
-	k        *Keeper
-	sources  sources
-	server   *resolver.CopyServer // nil: not listening
-	self     names.Peer           // for which it listens
-	replaced int                  // see provided
-	renewed  time.Time
+	keeper        *Keeper
+	sources       querySources
+	server        *resolver.CopyServer // nil: not listening
+	self          names.Peer           // this host's block and gateway, for which the server listens
+	replaced      int                  // the last seen provision.replaced
+	lastHeartbeat time.Time
 }
 
-// serveCopies follows the directory until ctx ends. The kernel then sends the queries of copies to
-// the host's name server.
-func (k *Keeper) serveCopies(ctx context.Context) {
-	c := &copyDNS{k: k, sources: sources{copies: k.cfg.Copies}}
+// serveCopyDNS runs the copies' DNS server and keeps it in step with the directory until ctx ends. After that, the kernel
+// sends the copies' queries to the host's name server.
+func (k *Keeper) serveCopyDNS(ctx context.Context) {
+	c := &copyDNS{keeper: k, sources: querySources{copies: k.cfg.Copies}}
 	defer c.stop()
 	for {
 		s, changed := k.cfg.Directory.watch()
 		note := ""
-		if err := c.follow(ctx, s); err != nil {
+		if err := c.applySnapshot(ctx, s); err != nil {
 			note = "copies with a network of their own find apps only in /etc/hosts: " + err.Error()
 		}
 		k.cfg.Notes.Set(health.HostNetwork, "names of copies", note)
 		var renew <-chan time.Time
 		if c.server != nil {
-			renew = time.After(renewEvery - time.Since(c.renewed))
+			renew = time.After(dnsHeartbeatInterval - time.Since(c.lastHeartbeat))
 		}
 		select {
 		case <-ctx.Done():
@@ -71,29 +71,33 @@ func (k *Keeper) serveCopies(ctx context.Context) {
 	}
 }
 
-func (c *copyDNS) follow(ctx context.Context, s *snapshot) (err error) {
+func (c *copyDNS) applySnapshot(ctx context.Context, s *snapshot) (err error) {
 	if s.view.Self.Block != c.self.Block || s.mode != api.ServicesKernel {
 		c.stop()
 	}
 	if s.view.Network == nil || s.mode != api.ServicesKernel {
 		return nil
 	}
-	zone := resolver.Zone{Name: c.k.naming.zone, View: s.view, Hosts: s.hosts}
+
+	zone := resolver.Zone{Name: c.keeper.namePublisher.zone, View: s.view, Hosts: s.hosts}
 	if c.server == nil {
-		c.self, c.renewed = s.view.Self, time.Time{}
+		c.self, c.lastHeartbeat = s.view.Self, time.Time{}
 		c.server, err = resolver.ListenForCopies(ctx, resolver.CopyConfig{
-			Addr: netip.AddrPortFrom(c.self.Gateway(), netns.DNSPort), Block: c.self.Block, AppAt: c.sources.appAt, DialFrom: c.sources.dialFrom, Upstream: c.k.provider.upstream,
+			Addr: netip.AddrPortFrom(c.self.Gateway(), netns.DNSPort), Block: c.self.Block, AppAt: c.sources.appAt, DialFrom: c.sources.dialFrom, Upstream: c.keeper.provider.upstream,
 		}, zone, s.sets)
 		if err != nil {
 			return err
 		}
 	}
 	c.server.Set(zone, s.sets)
-	since := time.Since(c.renewed)
+
+	// The kernel sends queries to this server only while it gets heartbeats. After a lapse, flows that went to the fallback
+	// server are ended, so that they come back here.
+	since := time.Since(c.lastHeartbeat)
 	lapsed := since >= kernel.DNSLapse || s.replaced != c.replaced
-	if lapsed || since >= renewEvery {
+	if lapsed || since >= dnsHeartbeatInterval {
 		c.server.Signal([]byte(kernel.DNSAlive))
-		c.renewed, c.replaced = time.Now(), s.replaced
+		c.lastHeartbeat, c.replaced = time.Now(), s.replaced
 	}
 	if lapsed {
 		c.endFlows(false)
@@ -112,29 +116,30 @@ func (c *copyDNS) stop() {
 
 func (c *copyDNS) endFlows(toAgent bool) {
 	if err := kernel.EndDNSFlows(c.self, toAgent); err != nil {
-		c.k.cfg.Logger.Warn("a copy that keeps its socket for DNS may not find names", "error", err)
+		c.keeper.cfg.Logger.Warn("a copy that keeps its socket for DNS may not find names", "error", err)
 	}
 }
 
-// sources finds the copy behind a query. It is safe for concurrent use.
-type sources struct {
+// querySources maps the source address of a DNS query to the copy that sent it. It is safe for concurrent use.
+type querySources struct {
 	copies *copies.Manager
 
 	mu    sync.Mutex
-	apps  map[netip.Addr]source
+	apps  map[netip.Addr]querySource
 	stale <-chan struct{} // closed when apps is out of date
 }
 
-// source is the network of a copy, with the app that owns it.
-type source struct {
+// querySource is the network namespace of a copy, and the app that owns that network.
+type querySource struct {
 	app    string
 	net    workload.Net
-	client bool // only a one-off command runs in it
+	oneOff bool // only a one-off command runs in the network
 }
 
-// dialFrom connects as a copy does. So the servers of run.dns are those that the copy itself may reach.
-func (s *sources) dialFrom(ctx context.Context, from netip.Addr, network, to string) (conn net.Conn, err error) {
-	apps, _ := s.current()
+// dialFrom connects from inside the network namespace of the copy with address from. So the name servers in an app's run.dns
+// work only if the copy itself may reach them.
+func (s *querySources) dialFrom(ctx context.Context, from netip.Addr, network, to string) (conn net.Conn, err error) {
+	apps, _ := s.byAddr()
 	err = netns.Inside(apps[from].net, func() (err error) {
 		conn, err = new(net.Dialer).DialContext(ctx, network, to)
 		return err
@@ -142,15 +147,15 @@ func (s *sources) dialFrom(ctx context.Context, from netip.Addr, network, to str
 	return conn, err
 }
 
-func (s *sources) appAt(ctx context.Context, addr netip.Addr) (app string, client, ok bool) {
-	for giveUp := time.After(reportWait); ; {
-		apps, stale := s.current()
+func (s *querySources) appAt(ctx context.Context, addr netip.Addr) (app string, client, ok bool) {
+	for timeout := time.After(copyReportTimeout); ; {
+		apps, stale := s.byAddr()
 		if found, ok := apps[addr]; ok {
-			return found.app, found.client, true
+			return found.app, found.oneOff, true
 		}
 		select {
 		case <-stale:
-		case <-giveUp:
+		case <-timeout:
 			return "", false, false
 		case <-ctx.Done():
 			return "", false, false
@@ -158,19 +163,19 @@ func (s *sources) appAt(ctx context.Context, addr netip.Addr) (app string, clien
 	}
 }
 
-func (s *sources) current() (map[netip.Addr]source, <-chan struct{}) {
+func (s *querySources) byAddr() (map[netip.Addr]querySource, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if changed := s.copies.Changed(); changed != s.stale {
-		s.apps, s.stale = map[netip.Addr]source{}, changed
+		s.apps, s.stale = map[netip.Addr]querySource{}, changed
 		for _, c := range s.copies.Reports() {
 			if c.Addr.IsValid() {
-				s.apps[c.Addr] = source{app: c.NetApp, net: c.Net}
+				s.apps[c.Addr] = querySource{app: c.NetApp, net: c.Net}
 			}
 		}
 		for n, app := range s.copies.OneOffNetworks() {
 			if _, shared := s.apps[n.Addr]; !shared {
-				s.apps[n.Addr] = source{app: app, net: n, client: true}
+				s.apps[n.Addr] = querySource{app: app, net: n, oneOff: true}
 			}
 		}
 	}

@@ -20,31 +20,31 @@ type snapshot struct {
 	current   bool
 	observer  names.Observer
 	view      names.View
-	unreached []string              // of view
-	hosts     map[string]netip.Addr // of all hosts that gossip knows
-	sets      resolver.Sets         // empty without view.Network
-	provided
+	unreached []string              // cached result of view.Unreached
+	hosts     map[string]netip.Addr // addresses of all hosts that gossip knows, by name
+	sets      resolver.Sets         // names within the apps' networks; empty without view.Network
+	provision
 
 	ports func() map[netip.AddrPort]reach.Path // returns names.Table.PathsTo, which it computes once; nil before the first step
 }
 
-// Directory answers the questions of copies about other apps. It shows a state only after the
-// kernel or the forwarder has it. It is safe for concurrent use.
+// Directory tells this host's copies where other apps are and whether they are up. It shows a new state only after the
+// kernel or the forwarder has been updated. It is safe for concurrent use.
 type Directory struct {
 	mu      sync.Mutex
-	now     *snapshot
+	latest  *snapshot
 	changed chan struct{}
 }
 
 // NewDirectory returns an empty Directory, which a Keeper fills.
 func NewDirectory() *Directory {
-	return &Directory{now: &snapshot{}, changed: make(chan struct{})}
+	return &Directory{latest: &snapshot{}, changed: make(chan struct{})}
 }
 
 func (d *Directory) publish(s *snapshot) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.now = s
+	d.latest = s
 	close(d.changed)
 	d.changed = make(chan struct{})
 }
@@ -53,7 +53,7 @@ func (d *Directory) publish(s *snapshot) {
 func (d *Directory) watch() (*snapshot, <-chan struct{}) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.now, d.changed
+	return d.latest, d.changed
 }
 
 // View returns the services with their backends, or false if this host has no names table yet.
@@ -86,14 +86,14 @@ func (d *Directory) Fault() error {
 	return s.err
 }
 
-// Up reports whether other apps may start after an app; see names.Table.Up.
+// Up reports whether an app is up, so that the apps that wait for it may start; see names.Table.Up.
 func (d *Directory) Up(app string) bool {
 	s, _ := d.watch()
 	return s.table.Up(app, s.observer, s.current)
 }
 
-// Withdrawn returns for how long a copy of this host had got no new connections when it was given a
-// generation; see names.Credit.
+// Withdrawn returns how long a copy of this host had already been receiving no new connections when its assignment reached
+// the given generation. It returns 0 if that is unknown; see names.Credit.
 func (d *Directory) Withdrawn(id workload.CopyID, generation uint64) time.Duration {
 	s, _ := d.watch()
 	if c, _ := s.table.Copy(topology.CopyKey(id), s.observer.Name); s.current && s.err == nil && c.Credit.Generation == generation {

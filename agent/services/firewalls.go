@@ -12,41 +12,41 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/services/firewall"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
-	// firewallGap is the least time between two rounds. A firewall loads in many transactions.
-	firewallGap = 250 * time.Millisecond
-	// lastFirewallRetry bounds the pause after a failed round, which doubles.
-	lastFirewallRetry = 5 * time.Minute
+	// firewallSyncGap is the minimum time between two syncs, because a firewall loads its rules in many transactions.
+	firewallSyncGap = 250 * time.Millisecond
+	// maxFirewallRetry bounds the doubling delay after a failed sync.
+	maxFirewallRetry = 5 * time.Minute
 )
 
-// firewalls keeps the firewalls of other programs open for copies with a network of their own. It
-// has a goroutine of its own, because iptables may wait for a lock and firewalld may be slow.
-type firewalls struct {
-	open   func(context.Context, firewall.Need) (firewall.Result, error)
-	remove func(context.Context) error
-	legacy func() uint64 // see firewall.LegacyDigest
-	notes  *mesh.Notes
-	log    *slog.Logger
-	rules  chan struct{} // cap 1: the host's ruleset has changed
+// firewallSyncer keeps the firewalls of other programs open for copies with a network of their own. It runs in its own
+// goroutine, because iptables may wait for a lock and firewalld may be slow.
+type firewallSyncer struct {
+	open         func(context.Context, firewall.Need) (firewall.Result, error)
+	remove       func(context.Context) error
+	legacyDigest func() uint64 // see firewall.LegacyDigest
+	notes        *mesh.Notes
+	log          *slog.Logger
+	rulesChanged chan struct{} // cap 1: the host's ruleset has changed
 
-	noted int // the number of notes that are set
+	noteCount int // the number of host notes that are currently set
 }
 
-func newFirewalls(host firewall.Host, notes *mesh.Notes, log *slog.Logger) *firewalls {
-	return &firewalls{open: host.Open, remove: host.Remove, legacy: firewall.LegacyDigest, notes: notes, log: log, rules: make(chan struct{}, 1)}
+func newFirewallSyncer(host firewall.Host, notes *mesh.Notes, log *slog.Logger) *firewallSyncer {
+	return &firewallSyncer{open: host.Open, remove: host.Remove, legacyDigest: firewall.LegacyDigest, notes: notes, log: log, rulesChanged: make(chan struct{}, 1)}
 }
 
-// run follows the directory until ctx ends. The rules stay afterwards. A round that changes
-// nftables causes one more, which finds nothing to do.
-func (f *firewalls) run(ctx context.Context, d *Directory) {
+// run syncs the firewalls whenever the network or the host's rules change, until ctx ends. The rules stay afterwards. A sync
+// that changes nftables triggers one more sync, which finds nothing to do.
+func (f *firewallSyncer) run(ctx context.Context, d *Directory) {
 	var (
-		done    *names.Network // of the last round
+		synced  *names.Network // the network of the last sync
 		digest  uint64
 		due     = true
-		backoff time.Duration // 0: the last round has succeeded
+		backoff time.Duration // 0 if the last sync succeeded
 		retry   <-chan time.Time
 	)
 	for {
@@ -55,31 +55,33 @@ func (f *firewalls) run(ctx context.Context, d *Directory) {
 		if s.mode != api.ServicesKernel {
 			network = nil
 		}
+
 		// Without the leader's table, a starting agent does not know that the network is gone.
 		known := network != nil || s.current || s.mode != api.ServicesKernel
-		if known && (due || !network.Equal(done)) {
-			if done, due, retry = network, false, nil; network != nil {
-				digest = f.legacy()
+		if known && (due || !network.Equal(synced)) {
+			if synced, due, retry = network, false, nil; network != nil {
+				digest = f.legacyDigest()
 			}
-			if f.round(ctx, network, s.observer.Name, backoff > 0) {
+			if f.syncOnce(ctx, network, s.observer.Name, backoff > 0) {
 				backoff = 0
 			} else {
-				backoff = pause.Doubled(backoff, failureRetry, lastFirewallRetry)
+				backoff = sleep.Doubled(backoff, failureRetry, maxFirewallRetry)
 				retry = time.After(backoff)
 			}
-			if !pause.For(ctx, firewallGap) {
+			if !sleep.For(ctx, firewallSyncGap) {
 				return
 			}
 		}
+
 		var rules <-chan struct{}
-		if done != nil {
-			rules = f.rules
+		if synced != nil {
+			rules = f.rulesChanged
 		}
-		select { // the directory changes at least every mendEvery
+		select { // the directory changes at least every repairInterval, so legacy iptables gets polled
 		case <-ctx.Done():
 			return
 		case <-changed:
-			due = due || done != nil && f.legacy() != digest
+			due = due || synced != nil && f.legacyDigest() != digest
 		case <-rules:
 			due = true
 		case <-retry:
@@ -88,9 +90,9 @@ func (f *firewalls) run(ctx context.Context, d *Directory) {
 	}
 }
 
-// round reports whether it has succeeded. Only a repeated failure gets a note, because a firewall
-// that is just loading may refuse a change.
-func (f *firewalls) round(ctx context.Context, network *names.Network, self string, failedBefore bool) bool {
+// syncOnce adds or removes the agent's firewall rules, updates the host's notes, and reports whether it succeeded. Only a
+// repeated failure gets a note, because a firewall that is just loading may refuse a change.
+func (f *firewallSyncer) syncOnce(ctx context.Context, network *names.Network, self string, failedBefore bool) bool {
 	var result firewall.Result
 	var err error
 	failure := "the agent's rules are still in the firewall: "
@@ -106,6 +108,7 @@ func (f *firewalls) round(ctx context.Context, network *names.Network, self stri
 	if result.Changed && err == nil {
 		f.log.Info("changed the agent's rules in the host's firewall")
 	}
+
 	var notes []string
 	if err != nil && failedBefore {
 		notes = append(notes, failure+strings.ReplaceAll(err.Error(), "\n", "; "))
@@ -113,13 +116,15 @@ func (f *firewalls) round(ctx context.Context, network *names.Network, self stri
 	for _, a := range result.Advice {
 		notes = append(notes, a.Firewall+" blocks own networks; run on this host: "+strings.Join(a.Commands, " && "))
 	}
-	for i := range max(len(notes), f.noted) {
+
+	// Also clear the surplus notes of the previous sync.
+	for i := range max(len(notes), f.noteCount) {
 		text := ""
 		if i < len(notes) {
 			text = notes[i]
 		}
 		f.notes.Set(health.HostNetwork, "firewall "+strconv.Itoa(i), text)
 	}
-	f.noted = len(notes)
+	f.noteCount = len(notes)
 	return err == nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/services/firewall"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
 func TestFirewallsAreReadOnlyAfterAChange(t *testing.T) {
@@ -33,12 +33,12 @@ func TestFirewallsAreReadOnlyAfterAChange(t *testing.T) {
 			return failure
 		}
 		log := slog.New(slog.DiscardHandler)
-		f, d := newFirewalls(firewall.Host{}, mesh.NewNotes(log, make(chan struct{}, 1)), log), NewDirectory()
+		f, d := newFirewallSyncer(firewall.Host{}, mesh.NewNotes(log, make(chan struct{}, 1)), log), NewDirectory()
 		f.open = func(context.Context, firewall.Need) (firewall.Result, error) {
 			return firewall.Result{}, called("open")
 		}
 		f.remove = func(context.Context) error { return called("remove") }
-		f.legacy = func() uint64 { mu.Lock(); defer mu.Unlock(); return digest }
+		f.legacyDigest = func() uint64 { mu.Lock(); defer mu.Unlock(); return digest }
 		after := func(what, want string, wait time.Duration, change func()) {
 			t.Helper()
 			mu.Lock()
@@ -54,7 +54,7 @@ func TestFirewallsAreReadOnlyAfterAChange(t *testing.T) {
 			}
 		}
 		publish := func(current, own bool) func() {
-			s := &snapshot{current: current, provided: provided{mode: api.ServicesKernel}}
+			s := &snapshot{current: current, provision: provision{mode: api.ServicesKernel}}
 			if own {
 				s.view.Network = &names.Network{Range: netip.MustParsePrefix("10.198.0.0/16")}
 			}
@@ -66,9 +66,9 @@ func TestFirewallsAreReadOnlyAfterAChange(t *testing.T) {
 		after("no table yet", "", time.Hour, func() {})
 		after("stored table", "open", time.Hour, publish(false, true))
 		after("equal network", "", time.Hour, publish(true, true))
-		after("change of nftables", "open", time.Hour, func() { notify.Send(f.rules) })
+		after("change of nftables", "open", time.Hour, func() { wakeup.Send(f.rulesChanged) })
 		after("change of legacy iptables", "open", time.Hour, func() { digest++; publish(true, true)() })
-		after("one failure", "open", failureRetry/2, func() { failure = errors.New("locked"); notify.Send(f.rules) })
+		after("one failure", "open", failureRetry/2, func() { failure = errors.New("locked"); wakeup.Send(f.rulesChanged) })
 		if notes := f.notes.List(); notes != nil {
 			t.Errorf("one failure: %q", notes)
 		}
@@ -78,7 +78,7 @@ func TestFirewallsAreReadOnlyAfterAChange(t *testing.T) {
 		}
 		after("success", "open", time.Hour, func() { failure = nil })
 		after("no own network", "remove", time.Hour, publish(true, false))
-		after("change without own network", "", time.Hour, func() { notify.Send(f.rules); digest++; publish(true, false)() })
+		after("change without own network", "", time.Hour, func() { wakeup.Send(f.rulesChanged); digest++; publish(true, false)() })
 		if notes := f.notes.List(); notes != nil {
 			t.Errorf("at the end: %q", notes)
 		}

@@ -18,42 +18,42 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/agent/services/link"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
 const (
 	// linkFile marks a data directory whose agent has set up the network of copies.
 	linkFile = "link.installed"
-	// linkKeyFile holds a generation of 8 bytes, and its private WireGuard key.
+	// linkKeyFile holds the key generation (8 bytes), followed by this host's private WireGuard key.
 	linkKeyFile = "link.key"
 )
 
-// meshLink keeps this host's part of the network of copies. It belongs to the Keeper's goroutine,
-// except for report.
+// meshLink maintains this host's part of the overlay network for copies with their own network. Only the Keeper's goroutine
+// may use it, except for report.
 type meshLink struct {
-	cfg        Config
-	installed  bool
-	applied    link.Config
-	at         time.Time // of the last write; zero: the next step writes
-	free       bool      // this host may use the range
-	generation uint64    // of applied.Key
-	status     atomic.Pointer[api.LinkReport]
+	cfg         Config
+	installed   bool
+	applied     link.Config
+	appliedAt   time.Time // time of the last write; if zero, the next step writes
+	rangeUsable bool      // the range of copies conflicts with nothing on this host
+	generation  uint64    // of applied.Key
+	status      atomic.Pointer[api.LinkReport]
 }
 
 func newMeshLink(cfg Config) *meshLink {
 	_, err := os.Lstat(filepath.Join(cfg.Host.Dir, linkFile))
 	l := &meshLink{cfg: cfg, installed: err == nil}
-	idle := l.idle()
+	idle := l.idleStatus()
 	l.status.Store(&idle)
 	return l
 }
 
-// idle returns the status while no app has its own network. It has the cause of a certain failure,
-// so that the first Compose project learns of that as later ones do.
-func (l *meshLink) idle() api.LinkReport {
+// idleStatus returns the link's status while no app has its own network. The status already names a failure that is certain,
+// so that the first Compose project gets the same warning as later ones.
+func (l *meshLink) idleStatus() api.LinkReport {
 	status, last := api.LinkReport{Idle: true}, l.status.Load()
 	if (last == nil || last.Why != "") && l.cfg.Host.Mode != ModeSimulated && netns.SysctlsReadOnly() {
 		status.Why = "its /proc/sys/net is read-only"
@@ -61,7 +61,7 @@ func (l *meshLink) idle() api.LinkReport {
 	return status
 }
 
-// report returns the status for a host that provides service addresses in that mode.
+// report returns the link's status. It is empty unless mode says that the kernel provides the service addresses.
 func (l *meshLink) report(mode string) api.LinkReport {
 	if mode != api.ServicesKernel {
 		return api.LinkReport{}
@@ -69,51 +69,56 @@ func (l *meshLink) report(mode string) api.LinkReport {
 	return *l.status.Load()
 }
 
-// provide makes the network of the table take effect. It returns that network, or nil if this host
-// must leave the range alone.
+// provide sets up the network that the names table describes. It returns that network, or nil if this host cannot use the
+// network's address range.
 func (l *meshLink) provide(s *snapshot, inKernel bool) *names.Network {
 	next := link.Config{Network: s.table.Network, Host: s.observer.Name, Local: s.observer.Addr, Key: l.applied.Key}
 	if !inKernel {
 		next.Network = nil
 	}
-	if !next.Network.Equal(l.applied.Network) || next.Local != l.applied.Local || time.Since(l.at) >= mendEvery/2 {
-		l.at = time.Now()
+	if !next.Network.Equal(l.applied.Network) || next.Local != l.applied.Local || time.Since(l.appliedAt) >= repairInterval/2 {
+		l.appliedAt = time.Now()
 		status := l.apply(&next)
 		l.applied = next
 		if old := l.status.Swap(&status); *old != status {
-			notify.Send(l.cfg.ReportNow)
+			wakeup.Send(l.cfg.ReportNow)
 		}
 	}
-	if next.Network != nil && !l.free {
+	if next.Network != nil && !l.rangeUsable {
 		return nil
 	}
 	return s.table.Network
 }
 
 func (l *meshLink) apply(c *link.Config) api.LinkReport {
-	n, actual := c.Network, l.cfg.Host.Mode != ModeSimulated
+	n, realHost := c.Network, l.cfg.Host.Mode != ModeSimulated
 	if n == nil {
 		l.uninstall()
 		l.cfg.Notes.Set(health.HostNetwork, "link", "")
-		return l.idle()
+		return l.idleStatus()
 	}
-	status := api.LinkReport{Kernel: c.Local.Is4(), WireGuard: l.status.Load().WireGuard || !actual}
-	// Each question to a kernel without WireGuard starts modprobe.
+
+	status := api.LinkReport{Kernel: c.Local.Is4(), WireGuard: l.status.Load().WireGuard || !realHost}
+	// Ask rarely: each query to a kernel without WireGuard starts modprobe.
 	if !status.WireGuard && (n.Link == topology.LinkWireGuard || n.Link == "" && !n.Equal(l.applied.Network)) {
 		status.WireGuard = link.HasWireGuard()
 	}
+
 	note, err := "", checkBlock(*c)
-	if err == nil && actual {
-		// Running copies keep their range, unless that cuts the host itself off.
-		if err = link.CheckFree(n); err != nil && l.uses(n.Range) && !n.Range.Contains(c.Local) {
-			note, err = lateOverlap+err.Error(), nil
+	if err == nil && realHost {
+		// An overlap that appears later only gets a note, so that running copies keep their range, unless the range contains
+		// the host's own address.
+		if err = link.CheckFree(n); err != nil && l.isRangeInUse(n.Range) && !n.Range.Contains(c.Local) {
+			note, err = lateOverlapNote+err.Error(), nil
 		}
 	}
-	if l.free = err == nil; !l.free {
+
+	if l.rangeUsable = err == nil; !l.rangeUsable {
 		l.uninstall()
-	} else if err = l.loadKey(c, status.WireGuard); err == nil && actual {
+	} else if err = l.loadKey(c, status.WireGuard); err == nil && realHost {
 		err = l.install(*c)
 	}
+
 	if c.Key != (link.Key{}) {
 		status.Key = c.Key.Public()
 	}
@@ -125,12 +130,13 @@ func (l *meshLink) apply(c *link.Config) api.LinkReport {
 	return status
 }
 
-// uses reports whether this agent, or an earlier one since the boot, has set up a range.
-func (l *meshLink) uses(copies netip.Prefix) bool {
+// isRangeInUse reports whether this agent, or an earlier one since the boot, has set up the given range of copy addresses.
+func (l *meshLink) isRangeInUse(copies netip.Prefix) bool {
 	return l.installed && (l.applied.Network != nil && l.applied.Network.Range == copies || kernel.InUse(copies))
 }
 
-// checkBlock returns why this host cannot have a part of the network.
+// checkBlock returns an error if this host has no IPv4 address or no block of copy addresses, and so cannot join the
+// network.
 func checkBlock(c link.Config) error {
 	n := c.Network
 	if !c.Local.Is4() {
@@ -178,6 +184,7 @@ func (l *meshLink) loadKey(c *link.Config, wireGuard bool) error {
 	if !wireGuard || c.Network.Link == topology.LinkVXLAN || l.generation == c.Network.Generation && c.Key != (link.Key{}) {
 		return nil
 	}
+
 	path, head := filepath.Join(l.cfg.Host.Dir, linkKeyFile), binary.BigEndian.AppendUint64(nil, c.Network.Generation)
 	data, _ := os.ReadFile(path)
 	key, ok := bytes.CutPrefix(data, head)

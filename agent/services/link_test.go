@@ -78,10 +78,10 @@ func TestProbeNotes(t *testing.T) {
 		{topology.LinkVXLAN, own, own, link.Arrived{Port: true, Largest: 1350}, "ganglion mesh set link_mtu=1350"},
 	} {
 		o := probeOutcome{
-			peer: "h2", link: c.link, port: 7949, advertised: c.advertised, translated: c.seen != own,
+			peer: "h2", link: c.link, port: 7949, advertised: c.advertised, behindNAT: c.seen != own,
 			sent: api.TryLinkResponse{MTU: 1420, Caller: c.seen}, arrived: c.arrived,
 		}
-		if got := o.note(func() string { return "COMMAND" }); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		if got := o.faultNote(func() string { return "COMMAND" }); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%+v: got %q", c, got)
 		}
 	}

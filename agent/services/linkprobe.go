@@ -17,49 +17,50 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// probeWait is how long the datagrams of a probe may take.
-const probeWait = time.Second
+// probeArrivalTimeout is how long the datagrams of a link probe may take to arrive.
+const probeArrivalTimeout = time.Second
 
-// linkProbe has the next host send datagrams to this one, to find out why the link carries nothing.
-// It does so once after a change of the link, of one of the two hosts or of this host's firewall,
-// and again only while the probe fails.
+// linkProbe diagnoses the overlay link between hosts: it asks another host to send datagrams to this one, and reports why
+// they do not arrive. It probes once after a change of the link, of either host or of this host's firewall, and repeats only
+// while the probe fails.
 type linkProbe struct {
-	tries *tries
-	rules chan struct{} // cap 1: the host's ruleset has changed
+	checker      *portChecker
+	rulesChanged chan struct{} // cap 1: the host's ruleset has changed
 }
 
-// probeSubject has all that the outcome of a probe holds for.
-type probeSubject struct {
+// probeInputs are the facts that a link probe's outcome depends on. A change of any of them triggers a new probe.
+type probeInputs struct {
 	settings   topology.NetworkSettings
 	self, next names.Peer
 }
 
 func (p *linkProbe) run(ctx context.Context) {
 	var (
-		done    probeSubject
+		probed  probeInputs
 		due     bool
-		faults  int // in a row
+		faults  int // consecutive failed probes
 		backoff time.Duration
 		retry   <-chan time.Time
 	)
 	for {
-		s, changed := p.tries.directory.watch()
-		peers, subject := probePeers(s), probeSubject{}
+		s, changed := p.checker.directory.watch()
+		peers, inputs := probePeers(s), probeInputs{}
 		if len(peers) > 0 {
-			subject = probeSubject{s.view.Network.Settings(), s.view.Self, s.view.Network.Hosts[peers[0]]}
+			inputs = probeInputs{s.view.Network.Settings(), s.view.Self, s.view.Network.Hosts[peers[0]]}
 		}
-		if subject != done {
-			done, due, faults, backoff = subject, true, 0, 0
+		if inputs != probed {
+			probed, due, faults, backoff = inputs, true, 0, 0
 		}
+
 		if due {
-			if len(peers) > 0 && !pause.For(ctx, tryGap) { // the other host makes the same change
+			if len(peers) > 0 && !sleep.For(ctx, checkGap) { // give the other host time to apply the same change
 				return
 			}
 			note, err := p.probe(ctx, s, peers, faults > 0)
-			due, retry, backoff = false, nil, pause.Doubled(backoff, tryGap, retrySpare)
+			due, retry, backoff = false, nil, sleep.Doubled(backoff, checkGap, retrySpare)
 			switch {
 			case err != nil: // no host could send
 				retry = time.After(backoff)
@@ -71,13 +72,14 @@ func (p *linkProbe) run(ctx context.Context) {
 			default:
 				retry = time.After(retryBlocked)
 			}
-			p.tries.notes.Set(health.HostNetwork, "link probe", note)
+			p.checker.notes.Set(health.HostNetwork, "link probe", note)
 		}
+
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
-		case <-p.rules:
+		case <-p.rulesChanged:
 			due = true
 		case <-retry:
 			due = true
@@ -85,7 +87,7 @@ func (p *linkProbe) run(ctx context.Context) {
 	}
 }
 
-// probePeers returns the next live hosts of the link, in the order of names.
+// probePeers returns up to maxHelperHosts live, linked hosts that follow this host in the order of names.
 func probePeers(s *snapshot) (peers []string) {
 	n := s.view.Network
 	if n == nil || s.mode != api.ServicesKernel || !n.Linked(s.view.Self) {
@@ -93,7 +95,7 @@ func probePeers(s *snapshot) (peers []string) {
 	}
 	hosts := slices.Sorted(maps.Keys(n.Hosts))
 	at, _ := slices.BinarySearch(hosts, s.observer.Name)
-	for i := 1; i < len(hosts) && len(peers) < tryPeers; i++ {
+	for i := 1; i < len(hosts) && len(peers) < maxHelperHosts; i++ {
 		if name := hosts[(at+i)%len(hosts)]; n.Linked(n.Hosts[name]) && !s.observer.Down(name) {
 			peers = append(peers, name)
 		}
@@ -101,7 +103,8 @@ func probePeers(s *snapshot) (peers []string) {
 	return peers
 }
 
-// probe asks the first of peers that can send, and returns the note for the outcome.
+// probe asks peers in turn until one sends the datagrams, and returns the host note for the outcome. With ladder, the peer
+// sends a series of sizes, to find the largest that arrives.
 func (p *linkProbe) probe(ctx context.Context, s *snapshot, peers []string, ladder bool) (note string, err error) {
 	if len(peers) == 0 {
 		return "", nil
@@ -111,24 +114,26 @@ func (p *linkProbe) probe(ctx context.Context, s *snapshot, peers []string, ladd
 		return "", err
 	}
 	defer l.Close()
+
 	for _, name := range peers {
 		o := probeOutcome{peer: name, port: s.view.Network.Port, link: s.view.Network.Link, advertised: s.view.Self.Addr}
-		peer, _ := gossip.Find(p.tries.mesh.Pool.Members(), name)
-		one, cancel := context.WithTimeout(ctx, mesh.TryTimeout)
-		err = p.tries.mesh.Links.To(peer).Post(one, "/v1/try/link", nil, api.TryLinkRequest{Nonce: l.Nonce, Ladder: ladder}, &o.sent)
+		peer, _ := gossip.Find(p.checker.mesh.Pool.Members(), name)
+		stepCtx, cancel := context.WithTimeout(ctx, mesh.TryTimeout)
+		err = p.checker.mesh.Links.To(peer).Post(stepCtx, "/v1/try/link", nil, api.TryLinkRequest{Nonce: l.Nonce, Ladder: ladder}, &o.sent)
 		if cancel(); err != nil {
 			continue
 		}
-		one, cancel = context.WithTimeout(ctx, probeWait)
-		o.arrived = l.Await(one, o.sent.MTU)
+
+		stepCtx, cancel = context.WithTimeout(ctx, probeArrivalTimeout)
+		o.arrived = l.Await(stepCtx, o.sent.MTU)
 		cancel()
-		o.translated = !isLocal(o.sent.Caller)
-		return o.note(func() string { return p.tries.remedy(name) }), ctx.Err()
+		o.behindNAT = !isLocalAddr(o.sent.Caller)
+		return o.faultNote(func() string { return p.checker.firewallRemedy(name) }), ctx.Err()
 	}
 	return "", err
 }
 
-func isLocal(addr netip.Addr) bool {
+func isLocalAddr(addr netip.Addr) bool {
 	list, err := net.InterfaceAddrs()
 	return err != nil || slices.ContainsFunc(list, func(a net.Addr) bool {
 		prefix, _ := netip.ParsePrefix(a.String())
@@ -142,22 +147,22 @@ type probeOutcome struct {
 	link       string
 	port       int
 	advertised netip.Addr // of this host
-	translated bool       // the peer sees this host at an address that this host does not have
+	behindNAT  bool       // the peer sees this host at an address that this host does not have
 	sent       api.TryLinkResponse
 	arrived    link.Arrived
 }
 
-// note names the fault and its remedy, or returns "". firewall returns the command that opens this
-// host's firewall.
-func (o probeOutcome) note(firewall func() string) string {
+// faultNote describes the link's fault and its remedy, or returns "" if the link works. firewall returns the command that opens
+// this host's firewall.
+func (o probeOutcome) faultNote(firewall func() string) string {
 	const effect = "copies with their own network on other hosts cannot reach those here"
-	// WireGuard passes a closed port for as long as a firewall remembers this host's own packets.
+	// WireGuard traffic can pass a closed port while the firewall still tracks this host's outgoing packets.
 	closed := !o.arrived.Port && (o.arrived.Largest == 0 || o.link == topology.LinkWireGuard)
 	switch {
-	case closed && o.translated && o.sent.Caller != o.advertised:
+	case closed && o.behindNAT && o.sent.Caller != o.advertised:
 		return fmt.Sprintf("this host is behind NAT: host %s sees it as %s and cannot reach it at %s, so %s; put all hosts in a VPN, and set advertise to their addresses in it",
 			o.peer, o.sent.Caller, o.advertised, effect)
-	case closed && o.translated:
+	case closed && o.behindNAT:
 		return fmt.Sprintf("this host is behind NAT at %s, and UDP port %d does not reach it from host %s, so %s; forward and open that port, or put all hosts in a VPN",
 			o.advertised, o.port, o.peer, effect)
 	case closed:
@@ -168,6 +173,7 @@ func (o probeOutcome) note(firewall func() string) string {
 	case o.arrived.Largest >= o.sent.MTU:
 		return ""
 	}
+
 	works := max(o.arrived.Largest, topology.MinLinkMTU)
 	return fmt.Sprintf("the link's MTU is too high: packets of %d bytes from host %s get lost and smaller ones arrive, so connections of copies hang; run: ganglion mesh set link_mtu=%d",
 		o.sent.MTU, o.peer, works)

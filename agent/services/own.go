@@ -12,16 +12,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// Bounds of the pause between two inspections of a copy that does not listen for other hosts on
-// all its ports. The pause doubles.
+// Bounds of the doubling delay between two inspections of a copy whose ports are not all reachable from other hosts yet.
 const (
-	firstInspection = 500 * time.Millisecond
-	lastInspection  = time.Minute
+	minInspectionDelay = 500 * time.Millisecond
+	maxInspectionDelay = time.Minute
 )
 
 // ownCopies finds the ready copies of this host, and the addresses at which they listen. It is
@@ -29,28 +28,28 @@ const (
 type ownCopies struct {
 	self    *mesh.Self
 	replica *Replica
-	inspect bool            // false: the host has no sockets to look at
+	inspect bool            // false on a simulated host, which has no sockets
 	changed chan<- struct{} // cap 1: an inspection has found something new
 
-	mu   sync.Mutex
-	seen map[topology.CopyKey]inspection
+	mu          sync.Mutex
+	inspections map[topology.CopyKey]inspection
 }
 
-// inspection describes the sockets of one process.
+// inspection records on which addresses the ports of one copy's process listen.
 type inspection struct {
 	pid      int
 	open     []string              // ports that listen at the host's address, or at the copy's own
 	loopback map[string]netip.Addr // ports that listen on loopback alone
 	pause    time.Duration
-	due      time.Time // of the next inspection; zero: all ports are open
+	due      time.Time // time of the next inspection; zero if all ports are open
 }
 
-// ready returns the copies that may get requests, given the result of copies.Manager.Survey. A
+// readyCopies returns the copies that may get requests, given the result of copies.Manager.Survey. A
 // starting agent assumes that a copy is still ready until its first check ends. Otherwise each
 // upgrade of an agent would take its copies out of the table.
-func (o *ownCopies) ready(running []copies.CopyReport, index uint64) (out []names.Ready) {
+func (o *ownCopies) readyCopies(running []copies.CopyReport, index uint64) (out []names.Ready) {
 	table := o.replica.Table()
-	assume := func(key topology.CopyKey, doubtful bool) bool {
+	assumeFromTable := func(key topology.CopyKey, doubtful bool) bool {
 		c, _ := table.Copy(key, o.self.Name)
 		c.Doubtful = c.Doubtful || doubtful
 		if c.Assumed = c.Ready || c.Withdrawn || c.Unready; c.Assumed {
@@ -58,40 +57,43 @@ func (o *ownCopies) ready(running []copies.CopyReport, index uint64) (out []name
 		}
 		return c.Assumed
 	}
+
 	if index == 0 { // the copies are not adopted yet
 		for _, app := range slices.Sorted(maps.Keys(table.Apps)) {
 			for _, c := range table.Apps[app].Copies {
-				assume(topology.CopyKey{App: app, N: c.N}, false)
+				assumeFromTable(topology.CopyKey{App: app, N: c.N}, false)
 			}
 		}
 		return out
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	before, sockets := o.seen, listeners{}
-	o.seen = map[topology.CopyKey]inspection{}
-	inhabited := map[netip.Addr]bool{} // a copy of another app may serve while the owner of the address is down
+	before, sockets := o.inspections, listenerCache{}
+	o.inspections = map[topology.CopyKey]inspection{}
+	addrInUse := map[netip.Addr]bool{} // a copy of another app may serve while the owner of the address is down
 	for _, c := range running {
 		if c.Addr.IsValid() && c.Pid > 0 {
-			inhabited[c.Addr] = true
+			addrInUse[c.Addr] = true
 		}
 	}
+
 	for _, c := range running {
-		c.Ports = withAliases(c)
+		c.Ports = portsWithAliases(c)
 		switch key := topology.CopyKey(c.ID); {
 		case c.Loading:
-		case c.Unchecked && assume(key, c.Doubtful):
+		case c.Unchecked && assumeFromTable(key, c.Doubtful):
 		case c.Ready && !c.Unchecked:
-			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: offered(c), Own: c.Addr, Loopback: o.look(c, before[key], sockets), Doubtful: c.Doubtful}})
-		case inhabited[c.Addr] && c.State != topology.CopyStopping && table.Apps[key.App].Service != "", c.Pid > 0 && table.IsPeer(key):
-			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: offered(c), Own: c.Addr, Unready: true}})
+			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: offeredPorts(c), Own: c.Addr, Loopback: o.inspectIfDue(c, before[key], sockets), Doubtful: c.Doubtful}})
+		case addrInUse[c.Addr] && c.State != topology.CopyStopping && table.Apps[key.App].Service != "", c.Pid > 0 && table.IsPeer(key):
+			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: offeredPorts(c), Own: c.Addr, Unready: true}})
 		}
 	}
 	return out
 }
 
-// withAliases returns the ports of a copy, and those that lead to them by intent.Port.Of.
-func withAliases(c copies.CopyReport) map[string]int {
+// portsWithAliases returns the ports of a copy, plus the selected ports that are aliases of them (intent.Port.Of).
+func portsWithAliases(c copies.CopyReport) map[string]int {
 	for _, name := range c.Selects {
 		if number, ok := c.Ports[c.Declared[name].Of]; ok {
 			c.Ports = maps.Clone(c.Ports)
@@ -101,8 +103,8 @@ func withAliases(c copies.CopyReport) map[string]int {
 	return c.Ports
 }
 
-// offered returns the ports of a copy, without those for which it is not selected.
-func offered(c copies.CopyReport) map[string]int {
+// offeredPorts returns the ports of a copy, without those whose select check the copy does not pass.
+func offeredPorts(c copies.CopyReport) map[string]int {
 	for _, name := range c.Selects {
 		if !slices.Contains(c.Selected.Ports(), name) {
 			c.Ports = maps.Clone(c.Ports)
@@ -112,7 +114,7 @@ func offered(c copies.CopyReport) map[string]int {
 	return c.Ports
 }
 
-// versionsOf returns names.Reported.Version for the result of copies.Manager.Survey.
+// versionsOf returns a function that looks up the version of a running copy, for names.Reported.Version.
 func versionsOf(running []copies.CopyReport) func(topology.CopyKey) string {
 	return func(key topology.CopyKey) string {
 		if i := slices.IndexFunc(running, func(c copies.CopyReport) bool { return topology.CopyKey(c.ID) == key }); i >= 0 {
@@ -122,8 +124,9 @@ func versionsOf(running []copies.CopyReport) func(topology.CopyKey) string {
 	}
 }
 
-// look inspects a copy if that is due, and returns its ports on loopback. It is called with mu held.
-func (o *ownCopies) look(c copies.CopyReport, last inspection, sockets listeners) map[string]netip.Addr {
+// inspectIfDue inspects a copy's listening sockets if that is due, and returns its ports that listen only on loopback. The
+// caller holds o.mu.
+func (o *ownCopies) inspectIfDue(c copies.CopyReport, last inspection, sockets listenerCache) map[string]netip.Addr {
 	if !o.inspect || len(c.Ports) == 0 {
 		return nil
 	}
@@ -131,29 +134,31 @@ func (o *ownCopies) look(c copies.CopyReport, last inspection, sockets listeners
 	if last.pid != c.Pid {
 		last = inspection{due: now}
 	}
+
 	if !last.due.IsZero() && !now.Before(last.due) {
 		if c.Addr.IsValid() {
-			next = inspection{pid: c.Pid} // if it cannot be entered, all ports count as reachable
-			_ = netns.Inside(c.Net, func() error { next = inspectPorts(c, c.Addr, listeners{}); return nil })
+			next = inspection{pid: c.Pid} // if the namespace cannot be entered, all ports count as reachable
+			_ = netns.Inside(c.Net, func() error { next = inspectPorts(c, c.Addr, listenerCache{}); return nil })
 		} else {
 			next = inspectPorts(c, ownAddr(o.self), sockets)
 		}
 		if len(next.open) < len(c.Ports) {
-			next.pause = pause.Doubled(last.pause, firstInspection, lastInspection)
+			next.pause = sleep.Doubled(last.pause, minInspectionDelay, maxInspectionDelay)
 			next.due = now.Add(next.pause)
 		}
 		if last.pid == c.Pid && (!slices.Equal(next.open, last.open) || !maps.Equal(next.loopback, last.loopback)) {
-			notify.Send(o.changed)
+			wakeup.Send(o.changed)
 		}
 	}
-	o.seen[topology.CopyKey(c.ID)] = next
+
+	o.inspections[topology.CopyKey(c.ID)] = next
 	return next.loopback
 }
 
-func inspectPorts(c copies.CopyReport, self netip.Addr, sockets listeners) inspection {
+func inspectPorts(c copies.CopyReport, self netip.Addr, sockets listenerCache) inspection {
 	found := inspection{pid: c.Pid}
 	for _, name := range slices.Sorted(maps.Keys(c.Ports)) {
-		addrs := sockets.all(c.Declared[name].TCP())[c.Ports[name]]
+		addrs := sockets.byPort(c.Declared[name].TCP())[c.Ports[name]]
 		if slices.ContainsFunc(addrs, func(a netip.Addr) bool { return a.IsUnspecified() || a == self }) {
 			found.open = append(found.open, name)
 			continue
@@ -170,19 +175,19 @@ func inspectPorts(c copies.CopyReport, self netip.Addr, sockets listeners) inspe
 	return found
 }
 
-// listens reports whether a port of a ready copy listens at the host's address, or at the copy's own.
-func (o *ownCopies) listens(key topology.CopyKey, port string) bool {
+// isListening reports whether a port of a ready copy listens at the host's address, or at the copy's own.
+func (o *ownCopies) isListening(key topology.CopyKey, port string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return slices.Contains(o.seen[key].open, port)
+	return slices.Contains(o.inspections[key].open, port)
 }
 
-// listeners caches the results of kernel.Listeners, by its argument.
-type listeners map[bool]map[int][]netip.Addr
+// listenerCache caches the results of kernel.Listeners. The key is true for TCP and false for UDP.
+type listenerCache map[bool]map[int][]netip.Addr
 
-// all returns the addresses that listen, by port. If the kernel cannot list its sockets, no port
+// byPort returns the addresses that listen, by port. If the kernel cannot list its sockets, no port
 // is known to listen, and all count as reachable.
-func (l listeners) all(tcp bool) map[int][]netip.Addr {
+func (l listenerCache) byPort(tcp bool) map[int][]netip.Addr {
 	if _, ok := l[tcp]; !ok {
 		l[tcp], _ = kernel.Listeners(tcp)
 	}

@@ -16,8 +16,8 @@ func TestCopyThatLoadsADumpGetsNoClients(t *testing.T) {
 	db.Service = "db"
 	own := &ownCopies{replica: &Replica{table: names.Table{Apps: map[string]names.App{"db": db}}}}
 	for want, loading := range []bool{true, false} {
-		c := copies.CopyReport{ID: workload.CopyID{App: "db"}, Loading: loading, CopyObs: topology.CopyObs{Pid: 7, Addr: netip.MustParseAddr("10.198.0.2")}}
-		if got := own.ready([]copies.CopyReport{c}, 1); len(got) != want {
+		c := copies.CopyReport{ID: workload.CopyID{App: "db"}, CopyObs: topology.CopyObs{Loading: loading, Pid: 7, Addr: netip.MustParseAddr("10.198.0.2")}}
+		if got := own.readyCopies([]copies.CopyReport{c}, 1); len(got) != want {
 			t.Errorf("loading = %t: the table gets %+v", loading, got)
 		}
 	}

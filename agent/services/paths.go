@@ -17,31 +17,33 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
 const (
-	// readEvery is how often the kernel is asked for unanswered connections. It is below kernel.UnansweredFor.
-	readEvery = 2 * time.Second
+	// unansweredPollInterval is how often the kernel is asked for unanswered connections. It must be shorter than
+	// kernel.UnansweredFor.
+	unansweredPollInterval = 2 * time.Second
 
-	// A probe takes probeSteps of probeStep, and begins a connection at each of the first probeDials.
-	// The kernel repeats each SYN once. So if half of all attempts fail, one probe in 65,000 does.
+	// A probe lasts probeSteps steps of probeStep, and starts a connection in each of the first probeDials steps. The kernel
+	// retransmits each SYN once, so with 50 % packet loss only one probe in 65,000 fails.
 	probeStep  = 125 * time.Millisecond
 	probeSteps = 16
 	probeDials = 8
 
-	// deadHostFor is how long the paths to a host are still probed after gossip has called it failed.
-	deadHostFor = time.Minute
+	// deadHostProbePeriod is how long the paths to a host are still probed after gossip has called it failed.
+	deadHostProbePeriod = time.Minute
 )
 
-// pathWatch finds the paths on which this host cannot connect to copies. It is safe for concurrent use.
-type pathWatch struct {
+// pathMonitor finds the network paths on which this host cannot connect to copies of other hosts. It is safe for concurrent
+// use.
+type pathMonitor struct {
 	pool      *gossip.Pool
 	dialer    mesh.Dialer
 	directory *Directory
 	inKernel  bool   // the nftables table may be read
-	changed   func() // called when reports has another result
+	changed   func() // called when the result of reports has changed
 	log       *slog.Logger
 	wake      chan struct{} // cap 1
 
@@ -50,8 +52,8 @@ type pathWatch struct {
 	current []reach.PathReport
 }
 
-// run sends the probes that are due until ctx ends. It sleeps while the mesh has no service and no doubt.
-func (w *pathWatch) run(ctx context.Context) {
+// run sends the probes that are due until ctx ends. It sleeps while there is no service to monitor and no suspect path.
+func (w *pathMonitor) run(ctx context.Context) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	var unanswered kernel.Unanswered
@@ -65,7 +67,7 @@ func (w *pathWatch) run(ctx context.Context) {
 			if err != nil {
 				w.log.Debug("find copies that do not answer", "error", err)
 			}
-			w.doubtAll(s, list)
+			w.suspectPathsTo(s, list)
 		}
 
 		due, watching := w.step(s)
@@ -75,7 +77,7 @@ func (w *pathWatch) run(ctx context.Context) {
 
 		var tick <-chan time.Time
 		if reads || watching {
-			tick, published = time.After(pause.Tick(readEvery)), nil
+			tick, published = time.After(sleep.Tick(unansweredPollInterval)), nil
 		}
 		select {
 		case <-ctx.Done():
@@ -87,8 +89,8 @@ func (w *pathWatch) run(ctx context.Context) {
 	}
 }
 
-// doubtAll doubts the paths to those of the addresses that belong to copies on other hosts.
-func (w *pathWatch) doubtAll(s *snapshot, unanswered []netip.AddrPort) {
+// suspectPathsTo marks as suspect the paths to those unanswered addresses that belong to copies on other hosts.
+func (w *pathMonitor) suspectPathsTo(s *snapshot, unanswered []netip.AddrPort) {
 	if len(unanswered) == 0 {
 		return
 	}
@@ -107,12 +109,12 @@ func (w *pathWatch) doubtAll(s *snapshot, unanswered []netip.AddrPort) {
 }
 
 // step returns the paths to probe now, and whether any path needs a later step.
-func (w *pathWatch) step(s *snapshot) (due []reach.Path, watching bool) {
+func (w *pathMonitor) step(s *snapshot) (due []reach.Path, watching bool) {
 	w.mu.Lock()
 	now := time.Now()
 	w.paths.Forget(now, func(p reach.Path, asked bool) bool {
 		m, _ := gossip.Find(w.pool.Members(), p.Host)
-		dead := m.Status != gossip.StatusAlive && now.Sub(m.Since) >= deadHostFor
+		dead := m.Status != gossip.StatusAlive && now.Sub(m.Since) >= deadHostProbePeriod
 		return dead && !asked || !probeAddr(s, m, p).IsValid()
 	})
 	due, watching = w.paths.Due(now), w.paths.Len() > 0
@@ -128,16 +130,16 @@ func (w *pathWatch) step(s *snapshot) (due []reach.Path, watching bool) {
 	return due, watching
 }
 
-// probeAddr returns the address that answers for a path to host m. It is not valid if the path leads nowhere.
+// probeAddr returns the address to connect to in order to probe path p to host m, or an invalid address if there is none.
 func probeAddr(s *snapshot, m gossip.Member, p reach.Path) (addr netip.AddrPort) {
 	switch {
 	case p.Host == s.observer.Name:
-	case p.Port.IsValid(): // only doubtAll adds such a path, after the first step
+	case p.Port.IsValid(): // only suspectPathsTo adds such a path, and only after the first step
 		addr = s.ports()[p.Port].Port
 	case !p.Link:
 		addr, _ = netip.ParseAddrPort(m.Tags[mesh.TagMesh])
 	case s.view.Network != nil:
-		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // the table of an earlier release does not answer
+		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // the nftables table of an earlier release does not answer probes
 		if peer, ok := s.view.Network.Peer(p.Host); ok && s.view.Network.Linked(peer) && level >= topology.RepairLevel {
 			addr = netip.AddrPortFrom(peer.Gateway(), kernel.ProbePort)
 		}
@@ -145,7 +147,7 @@ func probeAddr(s *snapshot, m gossip.Member, p reach.Path) (addr netip.AddrPort)
 	return addr
 }
 
-func (w *pathWatch) probe(ctx context.Context, s *snapshot, p reach.Path) {
+func (w *pathMonitor) probe(ctx context.Context, s *snapshot, p reach.Path) {
 	m, _ := gossip.Find(w.pool.Members(), p.Host)
 	addrs := []netip.AddrPort{probeAddr(s, m, p)}
 	if p == (reach.Path{Host: p.Host}) && s.ports != nil { // a firewall may close only the mesh port
@@ -156,7 +158,7 @@ func (w *pathWatch) probe(ctx context.Context, s *snapshot, p reach.Path) {
 			}
 		}
 	}
-	answered := answers(ctx, w.dialer, addrs)
+	answered := anyAddrAnswers(ctx, w.dialer, addrs)
 	if ctx.Err() != nil {
 		return
 	}
@@ -164,12 +166,12 @@ func (w *pathWatch) probe(ctx context.Context, s *snapshot, p reach.Path) {
 	w.mu.Lock()
 	w.paths.Note(p, answered, time.Now())
 	w.mu.Unlock()
-	notify.Send(w.wake)
+	wakeup.Send(w.wake)
 }
 
-// answers reports whether the kernel accepts or refuses a connection at one of addrs, which take turns.
-// It counts steps and not time, so that a host which lacks CPU time does not blame the network.
-func answers(ctx context.Context, dialer mesh.Dialer, addrs []netip.AddrPort) bool {
+// anyAddrAnswers connects to addrs in turn, and reports whether one of them accepts or refuses a connection. It counts steps
+// instead of elapsed time, so that a lack of CPU time does not fail the probe.
+func anyAddrAnswers(ctx context.Context, dialer mesh.Dialer, addrs []netip.AddrPort) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	var dials sync.WaitGroup
 	defer dials.Wait()
@@ -184,7 +186,7 @@ func answers(ctx context.Context, dialer mesh.Dialer, addrs []netip.AddrPort) bo
 					conn.Close()
 				}
 				if err == nil || errors.Is(err, syscall.ECONNREFUSED) {
-					notify.Send(answered)
+					wakeup.Send(answered)
 				}
 			})
 		}
@@ -200,14 +202,14 @@ func answers(ctx context.Context, dialer mesh.Dialer, addrs []netip.AddrPort) bo
 }
 
 // reports returns the last state of the paths. The caller must not change it.
-func (w *pathWatch) reports() []reach.PathReport {
+func (w *pathMonitor) reports() []reach.PathReport {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.current
 }
 
-// states returns names.Observer.Paths.
-func (w *pathWatch) states() map[reach.Path]reach.PathState {
+// states returns the state of each monitored path, for names.Observer.Paths.
+func (w *pathMonitor) states() map[reach.Path]reach.PathState {
 	states := map[reach.Path]reach.PathState{}
 	for _, r := range w.reports() {
 		states[r.Path] = r.State
@@ -215,20 +217,20 @@ func (w *pathWatch) states() map[reach.Path]reach.PathState {
 	return states
 }
 
-// DoubtHost has the path to a host's address probed, after a failure to connect there. It never blocks.
+// DoubtHost schedules a probe of the path to a host, after a failure to connect there. It never blocks.
 func (k *Keeper) DoubtHost(host string) {
 	k.paths.mu.Lock()
 	defer k.paths.mu.Unlock()
 	k.paths.paths.Doubt(reach.Path{Host: host})
-	notify.Send(k.paths.wake)
+	wakeup.Send(k.paths.wake)
 }
 
-// Probe has the paths probed that the leader asks about. It never blocks.
+// Probe schedules probes of the paths that the leader asks about. It never blocks.
 func (k *Keeper) Probe(paths []reach.Path) {
 	k.paths.mu.Lock()
 	defer k.paths.mu.Unlock()
 	for _, p := range paths {
 		k.paths.paths.Ask(p.Whole(), time.Now())
-		notify.Send(k.paths.wake)
+		wakeup.Send(k.paths.wake)
 	}
 }

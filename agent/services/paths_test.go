@@ -22,7 +22,7 @@ func (d dropping) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return nil, ctx.Err()
 }
 
-func TestWhatAnswersAProbe(t *testing.T) {
+func TestProbeCountsRefusalAsAnswer(t *testing.T) {
 	const meshPort, copyPort = "10.0.0.2:7947", "10.0.0.2:20000"
 	for name, c := range map[string]struct {
 		dialer dropping
@@ -34,7 +34,7 @@ func TestWhatAnswersAProbe(t *testing.T) {
 		"only the mesh port is dropped": {dropping{copyPort: syscall.ECONNREFUSED}, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			if got := answers(t.Context(), c.dialer, []netip.AddrPort{netip.MustParseAddrPort(meshPort), netip.MustParseAddrPort(copyPort)}); got != c.want {
+			if got := anyAddrAnswers(t.Context(), c.dialer, []netip.AddrPort{netip.MustParseAddrPort(meshPort), netip.MustParseAddrPort(copyPort)}); got != c.want {
 				t.Errorf("%s: %v", name, got)
 			}
 		})

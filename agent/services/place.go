@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// Place returns where the copies of an app with its own network get their addresses on this host.
-// Until the kernel has the rules for them and for these references, it returns what they wait for instead.
+// Place returns the address block and device group for the copies of an app with its own network on this host. While the
+// kernel still lacks the rules for the app or for its references, waits says what the copies are waiting for.
 func (d *Directory) Place(app string, refers ...intent.Reference) (at netns.Place, waits string) {
 	s, _ := d.watch()
 	entry := s.table.Apps[app]

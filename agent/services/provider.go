@@ -23,58 +23,59 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// installedFile marks a data directory whose agent has changed the host's network. Only that
-// agent removes the changes, so a mesh for play beside it cannot.
+// installedFile marks a data directory whose agent has changed the host's network. Only that agent removes the changes, so a
+// test mesh on the same machine cannot remove them.
 const installedFile = "services.installed"
 
-// lateOverlap begins the note about a network that has appeared within a range in use.
-const lateOverlap = "apps hide a network from this host, and may lose their addresses at its next boot: "
+// lateOverlapNote is the start of the host note about a host network that has appeared inside an address range already in
+// use.
+const lateOverlapNote = "apps hide a network from this host, and may lose their addresses at its next boot: "
 
 func isInstalled(dir string) bool {
 	_, err := os.Lstat(filepath.Join(dir, installedFile))
 	return err == nil
 }
 
-// provided describes how a view reaches the programs of this host.
-type provided struct {
+// provision is the outcome of writing a view of the services to the kernel or the forwarder.
+type provision struct {
 	mode      string // a mode of package api
 	why       string // why the kernel is not used
 	forwarded map[intent.Reference]netip.AddrPort
 	replaced  int   // counts the replacements of the whole nftables table
-	err       error // the view is not fully provided
+	err       error // why the view is not fully in effect
 
 	unpublished []api.Note // the published ports that this host cannot provide
 	unrouted    error      // why the host does not forward for copies with their own network
 	overlap     error      // a network of the host has appeared within the service range
 }
 
-// provider writes views into the kernel, or else into the forwarder. It belongs to the Keeper's
-// goroutine.
+// provider writes the view of the services into the kernel, or into the userspace forwarder if the kernel cannot be used.
+// Only the Keeper's goroutine may use it.
 type provider struct {
 	host Host
 	log  *slog.Logger
 
-	balancer  *kernel.Balancer // nil: the kernel is not used
-	why       string           // why not
-	installed bool             // the kernel may have a table of this agent or an earlier one
-	checked   netip.Prefix     // the last range that was checked for overlaps
-	checkedAt time.Time
-	overlap   error  // see provided
-	refusal   string // why the kernel does not get that range
-	replaced  int
-	held      heldPorts
-	unrouted  error
+	balancer     *kernel.Balancer // nil: the kernel is not used
+	why          string           // why the kernel is not used
+	installed    bool             // the kernel may have a table of this agent or an earlier one
+	checkedRange netip.Prefix     // the last range that was checked for overlaps
+	checkedAt    time.Time
+	overlap      error  // see provision.overlap
+	refusal      string // why the checked range is not set up in the kernel
+	replaced     int
+	reserved     portReservations
+	unrouted     error
 
 	upstream *resolver.Upstream // the host's resolver
 
 	forwarder *forward.Client
 	inherited bool                      // a forwarder of an earlier agent may run
-	refs      map[intent.Reference]bool // that copies of this host may hold
+	refs      map[intent.Reference]bool // references whose addresses this host's copies may still use
 }
 
 func newProvider(host Host, wake func(), log *slog.Logger) *provider {
 	p := &provider{
-		host: host, log: log, installed: isInstalled(host.Dir), held: heldPorts{},
+		host: host, log: log, installed: isInstalled(host.Dir), reserved: portReservations{},
 		forwarder: &forward.Client{Dir: host.Dir, Command: host.Forwarder, Ended: wake}, inherited: true, refs: map[intent.Reference]bool{},
 		upstream: resolver.NewUpstream(filepath.Dir(filepath.Dir(host.HostsFile))),
 	}
@@ -97,13 +98,13 @@ func (p *provider) close() {
 	if p.balancer != nil {
 		p.balancer.Close()
 	}
-	p.held.hold(names.View{})
+	p.reserved.reserve(names.View{})
 	p.forwarder.Close()
 }
 
-// idle returns the mode, without any address.
-func (p *provider) idle() provided {
-	out := provided{mode: api.ServicesKernel, why: p.why + p.refusal, replaced: p.replaced}
+// emptyProvision returns a provision that has the current mode and the reason for it, but no addresses.
+func (p *provider) emptyProvision() provision {
+	out := provision{mode: api.ServicesKernel, why: p.why + p.refusal, replaced: p.replaced}
 	if p.host.Mode == api.ServicesOff {
 		out.mode = api.ServicesOff
 	} else if out.why != "" {
@@ -121,30 +122,31 @@ func (p *provider) localAddr(advertised netip.Addr) netip.Addr {
 }
 
 // provide makes the view of s take effect.
-func (p *provider) provide(s *snapshot, assigned topology.HostAssignments, running []copies.CopyReport) provided {
+func (p *provider) provide(s *snapshot, assigned topology.HostAssignments, running []copies.CopyReport) provision {
 	if p.host.Mode == ModeSimulated {
-		return p.idle()
+		return p.emptyProvision()
 	}
-	unpublished := p.held.hold(s.view)
-	err := p.balance(s)
-	out := p.idle()
+	unpublished := p.reserved.reserve(s.view)
+	err := p.writeToKernel(s)
+	out := p.emptyProvision()
 	out.unpublished, out.unrouted, out.overlap = unpublished, p.unrouted, p.overlap
-	// Copies that started with a forwarder keep using it after the host has got its table.
+	// Copies that were started with forwarder addresses keep using them after the host has switched to nftables.
 	if p.inherited = p.inherited && p.forwarder.Running(); out.mode == api.ServicesForward || p.inherited {
-		out.forwarded, out.err = p.forward(s.view, assigned, running)
+		out.forwarded, out.err = p.writeToForwarder(s.view, assigned, running)
 	}
 	out.err = errors.Join(err, out.err)
 	return out
 }
 
-// balance writes the view into the kernel. A host without services has no table, which would
-// turn on connection tracking for nothing.
-func (p *provider) balance(s *snapshot) error {
+// writeToKernel writes the view into nftables. A host without services gets no table, because a table would needlessly turn
+// on connection tracking.
+func (p *provider) writeToKernel(s *snapshot) error {
 	p.checkRange(s)
-	if p.idle().mode != api.ServicesKernel || len(s.view.Services) == 0 {
+	if p.emptyProvision().mode != api.ServicesKernel || len(s.view.Services) == 0 {
 		p.uninstall()
 		return nil
 	}
+
 	if s.view.Network != nil {
 		p.balancer.SetFallback(p.upstream.Fallback())
 	}
@@ -155,7 +157,9 @@ func (p *provider) balance(s *snapshot) error {
 			p.log.Warn("mark service addresses as installed: a later agent may leave them behind", "error", err)
 		}
 	}
-	switch err := p.apply(s); {
+
+	// If the very first write fails, fall back to the forwarder.
+	switch err := p.applyTable(s); {
 	case err != nil && first: // for example, the kernel lacks NAT
 		p.refusal = err.Error()
 		p.uninstall()
@@ -163,37 +167,39 @@ func (p *provider) balance(s *snapshot) error {
 	case err != nil:
 		return err
 	}
-	return p.balancer.Mend()
+	return p.balancer.Fix()
 }
 
-// checkRange refuses a new service range that overlaps a network of the host. A range in use stays,
-// because running copies hold its addresses.
+// checkRange refuses a new service range that overlaps a network of the host. A range that is already in use stays, because
+// running copies depend on its addresses.
 func (p *provider) checkRange(s *snapshot) {
 	if p.balancer == nil || len(s.view.Services) == 0 {
 		p.overlap, p.checkedAt = nil, time.Time{}
 		return
 	}
-	if s.view.Range == p.checked && (p.refusal != "" || time.Since(p.checkedAt) < mendEvery/2) {
+	if s.view.Range == p.checkedRange && (p.refusal != "" || time.Since(p.checkedAt) < repairInterval/2) {
 		return
 	}
-	known := s.view.Range == p.checked
-	p.checked, p.checkedAt, p.refusal = s.view.Range, time.Now(), ""
-	p.overlap = kernel.CheckFree(p.checked, topology.SpareAddr(s.table.Range))
-	if p.overlap != nil && (!p.installed || !known && !kernel.InUse(p.checked) || p.checked.Contains(s.observer.Addr)) {
+	known := s.view.Range == p.checkedRange
+	p.checkedRange, p.checkedAt, p.refusal = s.view.Range, time.Now(), ""
+	p.overlap = kernel.CheckFree(p.checkedRange, topology.SpareAddr(s.table.Range))
+	if p.overlap != nil && (!p.installed || !known && !kernel.InUse(p.checkedRange) || p.checkedRange.Contains(s.observer.Addr)) {
 		p.refusal, p.overlap = p.overlap.Error(), nil
 	}
 }
 
-// apply writes the table. Links forward for copies only while the table confines them. A failure of
-// the forwarding concerns only copies with their own network, so it goes to p.unrouted.
-func (p *provider) apply(s *snapshot) error {
-	f := forwarding(p.host.Dir)
+// applyTable writes the nftables table, and then turns on IP forwarding, so that interfaces forward only while the table
+// restricts them. A forwarding failure affects only copies with their own network, so it is stored in p.unrouted instead of
+// returned.
+func (p *provider) applyTable(s *snapshot) error {
+	f := forwardingFor(p.host.Dir)
 	var plan kernel.ForwardingPlan
 	if s.view.Network == nil {
 		p.unrouted = f.Restore()
 	} else {
 		plan, p.unrouted = f.Plan()
 	}
+
 	p.balancer.Confine(plan.Uplinks)
 	replaced, err := p.balancer.Apply(s.view, s.observer.Addr)
 	if err != nil {
@@ -202,13 +208,14 @@ func (p *provider) apply(s *snapshot) error {
 	if replaced {
 		p.replaced++
 	}
+
 	if p.unrouted == nil {
 		p.unrouted = plan.TurnOn()
 	}
 	return nil
 }
 
-func forwarding(dir string) kernel.Forwarding {
+func forwardingFor(dir string) kernel.Forwarding {
 	return kernel.Forwarding{File: filepath.Join(dir, "services.uplinks")}
 }
 
@@ -231,16 +238,16 @@ func removeTable(dir string, b *kernel.Balancer) error {
 		}
 		defer b.Close()
 	}
-	if err := errors.Join(forwarding(dir).Restore(), b.Remove()); err != nil {
+	if err := errors.Join(forwardingFor(dir).Restore(), b.Remove()); err != nil {
 		return err
 	}
 	return removeFile(dir, installedFile)
 }
 
-// forward gives the forwarder a route for each reference of this host's copies, and returns the
+// writeToForwarder gives the forwarder a route for each reference of this host's copies, and returns the
 // addresses of these routes.
-func (p *provider) forward(view names.View, assigned topology.HostAssignments, running []copies.CopyReport) (map[intent.Reference]netip.AddrPort, error) {
-	p.noteReferences(assigned, running)
+func (p *provider) writeToForwarder(view names.View, assigned topology.HostAssignments, running []copies.CopyReport) (map[intent.Reference]netip.AddrPort, error) {
+	p.collectReferences(assigned, running)
 	var routes []forward.Route
 	addrs := map[intent.Reference]netip.AddrPort{}
 	for _, ref := range slices.SortedFunc(maps.Keys(p.refs), intent.Reference.Compare) {
@@ -255,6 +262,7 @@ func (p *provider) forward(view names.View, assigned topology.HostAssignments, r
 		}
 		routes, addrs[ref] = append(routes, route), route.Listen
 	}
+
 	err := p.forwarder.Apply(routes)
 	if errors.Is(err, forward.ErrNoCommand) {
 		err = fmt.Errorf("start forwarder: %w", workload.ErrNoHelpers)
@@ -265,9 +273,9 @@ func (p *provider) forward(view names.View, assigned topology.HostAssignments, r
 	return addrs, nil
 }
 
-// noteReferences collects the references of the assignments. It keeps the earlier ones while a
-// copy of an earlier assignment still runs.
-func (p *provider) noteReferences(assigned topology.HostAssignments, running []copies.CopyReport) {
+// collectReferences updates p.refs from the assignments. It keeps earlier references while a copy of an earlier version
+// still runs.
+func (p *provider) collectReferences(assigned topology.HostAssignments, running []copies.CopyReport) {
 	versions := map[topology.CopyKey]string{}
 	for _, a := range assigned.Assignments {
 		versions[a.Placement.Key()] = a.Placement.Version
@@ -292,5 +300,5 @@ func Remove(host Host) error {
 	if !isInstalled(host.Dir) {
 		return err
 	}
-	return errors.Join(err, newNaming(host, "", nil).remove(), removeTable(host.Dir, nil))
+	return errors.Join(err, newNamePublisher(host, "", nil).remove(), removeTable(host.Dir, nil))
 }

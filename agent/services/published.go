@@ -13,19 +13,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
-// heldPorts binds the published ports of this host. Translation would silently take a port from a
-// program of the host, such as sshd. So a port is published only once it is bound, and a program that
-// comes later finds it in use. The sockets get no traffic. It belongs to the Keeper's goroutine.
-type heldPorts map[hostPort]int
+// portReservations holds a bound socket for each published port of this host. NAT would otherwise silently take a port from
+// a host program such as sshd. So a port is published only once it is bound, and a program that starts later finds it in
+// use. The sockets get no traffic. Only the Keeper's goroutine may use the map.
+type portReservations map[hostPort]int
 
 type hostPort struct {
 	at   netip.AddrPort
 	kind int // SOCK_STREAM or SOCK_DGRAM
 }
 
-// hold binds the published ports of a view, and releases all others. It removes the ports that it
-// cannot bind from the view, and describes the first of those for each app.
-func (h heldPorts) hold(view names.View) (notes []api.Note) {
+// reserve binds the published ports of a view, and releases all others. It removes the ports that it cannot bind from the
+// view, and returns a note about the first such port of each app.
+func (h portReservations) reserve(view names.View) (notes []api.Note) {
 	wanted := map[hostPort]bool{}
 	for _, s := range view.Services {
 		for _, p := range s.Ports {
@@ -34,18 +34,20 @@ func (h heldPorts) hold(view names.View) (notes []api.Note) {
 			}
 		}
 	}
+
 	for port, fd := range h {
 		if !wanted[port] {
 			unix.Close(fd)
 			delete(h, port)
 		}
 	}
-	sockets := listeners{}
+
+	sockets := listenerCache{}
 	for _, s := range view.Services {
 		noted := false
 		for i, p := range s.Ports {
 			at, err := p.Publish, h.bind(hostPortsOf(p))
-			if busy := busyPorts(p, sockets); len(busy) > maxBusy {
+			if busy := busyPorts(p, sockets); len(busy) > maxBusyPorts {
 				s.Ports[i].Publish, err = netip.AddrPort{}, fmt.Errorf("other programs have %d ports of the range; stop them, or publish another range", len(busy))
 			} else if len(busy) > 0 {
 				s.Ports[i].Busy, at, err = busy, netip.AddrPortFrom(at.Addr(), uint16(busy[0])), unix.EADDRINUSE //nolint:gosec // a port
@@ -67,12 +69,13 @@ func (h heldPorts) hold(view names.View) (notes []api.Note) {
 	return notes
 }
 
-// maxBusy bounds the ports that a published range leaves to programs of the host. Each costs a rule.
-const maxBusy = 64
+// maxBusyPorts bounds how many ports of a published range may be in use by host programs. Each such port costs an nftables
+// rule.
+const maxBusyPorts = 64
 
-// busyPorts returns the ports of a published range at which programs of the host listen, sorted. A
-// range is not bound, which would take thousands of sockets.
-func busyPorts(p names.Port, sockets listeners) (busy []int) {
+// busyPorts returns the ports of a published range on which host programs listen, sorted. Ranges are not reserved by
+// binding, because that would take thousands of sockets.
+func busyPorts(p names.Port, sockets listenerCache) (busy []int) {
 	if !p.IsRange() {
 		return nil
 	}
@@ -82,7 +85,7 @@ func busyPorts(p names.Port, sockets listeners) (busy []int) {
 		if !used {
 			continue
 		}
-		for port, addrs := range sockets.all(tcp) {
+		for port, addrs := range sockets.byPort(tcp) {
 			if port >= first && port < first+p.Count && slices.ContainsFunc(addrs, overlaps) {
 				busy = append(busy, port)
 			}
@@ -105,7 +108,7 @@ func hostPortsOf(p names.Port) (ports []hostPort) {
 	return ports
 }
 
-func (h heldPorts) bind(ports []hostPort) error {
+func (h portReservations) bind(ports []hostPort) error {
 	for _, port := range ports {
 		if _, held := h[port]; held {
 			continue
@@ -114,8 +117,9 @@ func (h heldPorts) bind(ports []hostPort) error {
 		if err != nil {
 			return err
 		}
+
 		reuse := 0
-		if port.kind == unix.SOCK_STREAM { // only to pass connections in TIME_WAIT
+		if port.kind == unix.SOCK_STREAM { // only so that connections in TIME_WAIT do not block the bind
 			reuse = 1
 		}
 		err = errors.Join(
@@ -123,6 +127,7 @@ func (h heldPorts) bind(ports []hostPort) error {
 			unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, reuse),
 			unix.Bind(fd, &unix.SockaddrInet4{Addr: port.at.Addr().As4(), Port: int(port.at.Port())}),
 			unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 0))
+
 		if err != nil {
 			unix.Close(fd)
 			return err

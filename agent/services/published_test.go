@@ -18,11 +18,11 @@ func TestAPortIsPublishedOnlyWhileItIsHeld(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer sshd.Close()
-	at, held := netip.MustParseAddrPort(sshd.Addr().String()), heldPorts{}
-	defer held.hold(names.View{})
+	at, held := netip.MustParseAddrPort(sshd.Addr().String()), portReservations{}
+	defer held.reserve(names.View{})
 	publish := func() (published bool, note string) {
 		ports := []names.Port{{ServicePort: topology.ServicePort{Name: "ssh", Publish: at}}}
-		_, note = mesh.ShowNotes(held.hold(names.View{Services: []names.Service{{App: "git", Ports: ports}}}))
+		_, note = mesh.ShowNotes(held.reserve(names.View{Services: []names.Service{{App: "git", Ports: ports}}}))
 		return ports[0].Publish.IsValid(), note
 	}
 	if published, note := publish(); published || !strings.Contains(note, "another program has that port") {
@@ -38,7 +38,7 @@ func TestAPortIsPublishedOnlyWhileItIsHeld(t *testing.T) {
 		l.Close()
 		t.Error("a later program has got the published port")
 	}
-	held.hold(names.View{})
+	held.reserve(names.View{})
 	if sshd, err = net.Listen("tcp", at.String()); err != nil {
 		t.Fatalf("after the port was released: %v", err)
 	}

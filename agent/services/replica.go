@@ -9,25 +9,25 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
 const (
 	fileFormat = 1
-	// saveGap is the least time between two writes of the table. A large mesh has a large table
-	// that changes all the time, and waits saveGapPerHost for each host.
+	// saveGap is the minimum time between two writes of the table to disk. A large mesh has a large table that changes all
+	// the time, so the gap grows by saveGapPerHost for each host.
 	saveGap        = time.Second
 	saveGapPerHost = 10 * time.Millisecond
-	// fetchRetry is the mean pause after a failed read. It does not grow, because a host needs
-	// the table at once when a cut has healed.
+	// fetchRetry is the mean delay after a failed read. It does not grow, because a host needs the table at once when a
+	// network partition ends.
 	fetchRetry = 300 * time.Millisecond
-	// unknownRetry is the pause if the leader is of a release without the table.
-	unknownRetry = 5 * time.Second
+	// oldLeaderRetry is the delay between reads if the leader runs a release that has no names table.
+	oldLeaderRetry = 5 * time.Second
 )
 
-// Fetch waits at the leader for the changes of the names table after a cursor.
+// Fetch long-polls the leader for the changes of the names table after a cursor.
 type Fetch func(context.Context, names.Cursor) (names.Update, error)
 
 // Replica is this host's copy of the names table, in memory and on disk. It is safe for
@@ -37,9 +37,9 @@ type Replica struct {
 	log     *slog.Logger
 	changed chan struct{} // cap 1, for the Keeper
 
-	mu    sync.Mutex
-	table names.Table
-	at    names.Cursor // of table; zero until a leader has sent it
+	mu     sync.Mutex
+	table  names.Table
+	cursor names.Cursor // position of table; zero until a leader has sent the table
 }
 
 // OpenReplica loads the table that an earlier agent saved at path.
@@ -59,18 +59,18 @@ func (r *Replica) Table() names.Table {
 func (r *Replica) Latest() (names.Table, names.Cursor) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.table, r.at
+	return r.table, r.cursor
 }
 
-// read also reports whether a leader has sent the table since the agent started.
+// read returns the table, and whether a leader has sent it since the agent started.
 func (r *Replica) read() (t names.Table, current bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.table, r.at != names.Cursor{}
+	return r.table, r.cursor != names.Cursor{}
 }
 
-// follow applies the leader's changes until ctx ends.
-func (r *Replica) follow(ctx context.Context, fetch Fetch, m mesh.Membership) {
+// followLeader applies the leader's changes until ctx ends.
+func (r *Replica) followLeader(ctx context.Context, fetch Fetch, m mesh.Membership) {
 	unsaved := make(chan struct{}, 1)
 	var saving sync.WaitGroup
 	defer saving.Wait()
@@ -78,39 +78,40 @@ func (r *Replica) follow(ctx context.Context, fetch Fetch, m mesh.Membership) {
 	saving.Go(func() {
 		for range unsaved {
 			r.save()
-			pause.For(ctx, max(saveGap, m.Pace.PerHost(saveGapPerHost)))
+			sleep.For(ctx, max(saveGap, m.Pace.PerHost(saveGapPerHost)))
 		}
 	})
+
 	var at names.Cursor
 	for ctx.Err() == nil {
 		u, err := fetch(ctx, at)
 		switch {
 		case api.CodeOf(err) == api.CodeNotFound:
-			pause.For(ctx, unknownRetry)
+			sleep.For(ctx, oldLeaderRetry)
 		case err != nil:
 			r.log.Debug("read names table", "error", err)
-			m.Router.Contact.AwaitRetry(ctx, pause.Jitter(fetchRetry))
+			m.Router.Contact.AwaitRetry(ctx, sleep.Jitter(fetchRetry))
 		case u.Cursor != at:
 			at = u.Cursor
 			if r.apply(u) {
-				notify.Send(unsaved)
+				wakeup.Send(unsaved)
 			}
 		}
 	}
 }
 
-// apply reports whether the table before or after the update has an app, and so must be saved.
+// apply applies an update. It reports whether the table must be saved, which is so if it had or now has any app.
 func (r *Replica) apply(u names.Update) bool {
-	defer notify.Send(r.changed)
+	defer wakeup.Send(r.changed)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	had := len(r.table.Apps)
-	r.table, r.at = r.table.Apply(u), u.Cursor
+	r.table, r.cursor = r.table.Apply(u), u.Cursor
 	return had+len(r.table.Apps) > 0
 }
 
-// save writes the table. After a failure the file is older than the table, which costs little:
-// the next agent uses it only until a leader answers.
+// save writes the table to disk. A failure only leaves an older table there, which the next agent uses just until a leader
+// answers.
 func (r *Replica) save() {
 	data, err := durable.Marshal(fileFormat, r.Table())
 	if err == nil {

@@ -19,75 +19,77 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// deadAfter is how long the kernel of a failed host has to answer before the connections to its
-// copies are ended.
-const deadAfter = 400 * time.Millisecond
+// deadHostTimeout is how long a failed host's kernel may take to answer a connection attempt. Without an answer, the
+// connections to that host's copies are ended.
+const deadHostTimeout = 400 * time.Millisecond
 
-// After the table was replaced, clients are prompted so often, with a pause between: a prompt may
-// be lost, and a socket answers only one in 500 ms.
+// How often, and how far apart, kernel.Prompt is called after the nftables table was replaced. It is repeated because a
+// prompt may be lost, and a socket answers only one per 500 ms.
 const (
-	prompts     = 3
+	promptCount = 3
 	promptPause = time.Second
 )
 
-// sweeper ends the flows to copies that have left the view, and the connections that broke while the
-// table was missing. It has a goroutine of its own, because a sweep reads the whole conntrack
-// table.
-type sweeper struct {
+// flowSweeper ends the conntrack flows to copies that are no longer backends, and the connections that broke while the
+// nftables table was missing. It runs in its own goroutine, because a sweep reads the whole conntrack table.
+type flowSweeper struct {
 	pool *gossip.Pool
 	log  *slog.Logger
 
-	// spared lists the failed hosts whose kernels answer, and to which connections are open.
+	// spared lists the failed hosts whose kernels still answer. Their open connections are left alone for now.
 	spared []gossip.Member
 }
 
-func (w *sweeper) run(ctx context.Context, d *Directory) {
-	var again <-chan time.Time
-	owed := 0 // prompts
+func (w *flowSweeper) run(ctx context.Context, d *Directory) {
+	var nextPrompt <-chan time.Time
+	promptsLeft := 0 // calls of kernel.Prompt that are still due
 	for last := (&snapshot{}); ; {
 		s, changed := d.watch()
 		if s.mode == api.ServicesKernel && len(s.view.Services) > 0 && s.err == nil {
 			if s.replaced != last.replaced {
-				owed, again = prompts, nil
+				promptsLeft, nextPrompt = promptCount, nil
 			}
-			if owed > 0 && again == nil {
-				owed, again = owed-1, time.After(promptPause)
-				if err := kernel.Prompt(s.view.Range); err != nil && owed == 0 {
+			if promptsLeft > 0 && nextPrompt == nil {
+				promptsLeft, nextPrompt = promptsLeft-1, time.After(promptPause)
+				if err := kernel.Prompt(s.view.Range); err != nil && promptsLeft == 0 {
 					w.log.Warn("connections that broke while the nftables table was missing may hang", "error", err)
 				}
 			}
 			if needsSweep(last, s) {
 				w.sweep(ctx, s.view)
 			}
-			w.endDead(ctx, s.view)
+			w.endFlowsToDeadHosts(ctx, s.view)
 			last = s
 		}
+
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
-		case <-again:
-			again = nil
+		case <-nextPrompt:
+			nextPrompt = nil
 		}
 	}
 }
 
-// needsSweep reports whether flows may hang after a step. TCP connections to a copy that leaves
-// a live host end by themselves, but a copy that loses its role runs on.
+// needsSweep reports whether the change from one snapshot to the next may leave flows hanging. TCP connections to a copy
+// that stops on a live host end by themselves, but a copy that is merely deselected keeps running.
 func needsSweep(before, now *snapshot) bool {
 	if before.replaced != now.replaced || before.observer.Down == nil {
 		return true // flows that began without the table are untranslated
 	}
+
 	for host := range now.hosts {
 		if now.observer.Down(host) && !before.observer.Down(host) {
 			return true
 		}
 	}
-	for p, state := range now.observer.Paths { // a connect that waits for such a copy gets another
+	for p, state := range now.observer.Paths { // a pending connect to an unreachable copy should go to another one
 		if state == reach.PathSilent && before.observer.Paths[p] != state {
 			return true
 		}
 	}
+
 	for _, old := range before.view.Services {
 		service, _ := now.view.Service(old.App)
 		if service.Equal(old) {
@@ -108,6 +110,8 @@ func needsSweep(before, now *snapshot) bool {
 			}
 		}
 	}
+
+	// A UDP flow that is older than its published port stays untranslated until it is swept.
 	return slices.ContainsFunc(now.view.Services, func(s names.Service) bool {
 		return slices.ContainsFunc(s.Ports, func(p names.Port) bool {
 			if !p.Publish.IsValid() || !p.Port().UDP() {
@@ -120,8 +124,9 @@ func needsSweep(before, now *snapshot) bool {
 	})
 }
 
-// sweep moves the flows that can move, and notes the failed hosts with open connections.
-func (w *sweeper) sweep(ctx context.Context, view names.View) {
+// sweep ends the stale flows that can be rebalanced, and records in w.spared the failed hosts that still have open
+// connections.
+func (w *flowSweeper) sweep(ctx context.Context, view names.View) {
 	left, err := kernel.EndFlows(view, nil)
 	if err != nil && ctx.Err() == nil {
 		w.log.Warn("connections to copies that are gone may hang", "error", err)
@@ -131,14 +136,15 @@ func (w *sweeper) sweep(ctx context.Context, view names.View) {
 	})
 }
 
-// endDead ends the open connections to the spared hosts whose kernels have stopped answering.
-// Copies outlive their agent, so gossip alone does not prove a connection dead.
-func (w *sweeper) endDead(ctx context.Context, view names.View) {
+// endFlowsToDeadHosts ends the open connections to the spared hosts whose kernels have stopped answering. Copies outlive
+// their agent, so gossip alone does not prove a connection dead.
+func (w *flowSweeper) endFlowsToDeadHosts(ctx context.Context, view names.View) {
 	if len(w.spared) == 0 {
 		return
 	}
 	now := mesh.ByName(w.pool.Members())
 	w.spared = slices.DeleteFunc(w.spared, func(m gossip.Member) bool { return now[m.Name].Status == gossip.StatusAlive })
+
 	var dead []netip.Addr
 	var mu sync.Mutex
 	var probes sync.WaitGroup
@@ -151,6 +157,7 @@ func (w *sweeper) endDead(ctx context.Context, view names.View) {
 			}
 		})
 	}
+
 	if probes.Wait(); len(dead) == 0 || ctx.Err() != nil {
 		return
 	}
@@ -163,7 +170,7 @@ func (w *sweeper) endDead(ctx context.Context, view names.View) {
 
 // kernelAnswers reports whether a connection to addr is accepted or refused.
 func kernelAnswers(ctx context.Context, addr string) bool {
-	conn, err := (&net.Dialer{Timeout: deadAfter}).DialContext(ctx, "tcp", addr)
+	conn, err := (&net.Dialer{Timeout: deadHostTimeout}).DialContext(ctx, "tcp", addr)
 	if err == nil {
 		conn.Close()
 	}

@@ -20,43 +20,43 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
-	tryGap       = time.Second      // the least time between two rounds
-	retryBlocked = 10 * time.Second // a blocked port is tried again after so long
-	// retrySpare is how often the spare port is tried, for a firewall that nftables does not report.
-	retrySpare = 5 * time.Minute
-	tryPeers   = 2 // hosts that are asked before a round fails
+	checkGap     = time.Second      // minimum time between two rounds of checks
+	retryBlocked = 10 * time.Second // delay before a blocked port is checked again
+	// retrySpare is how often the spare port is checked, to notice changes of a firewall that nftables does not report.
+	retrySpare     = 5 * time.Minute
+	maxHelperHosts = 2 // how many other hosts are asked before a check fails
 )
 
-// tries has another host connect to the TCP ports of this host's copies, to find a firewall.
+// portChecker asks another host to connect to the TCP ports of this host's copies, to detect a firewall.
 //
-// A port that has answered is not tried again: some programs log or count each connection that
-// sends nothing. A spare port stands in for it. If the spare port's outcome changes, so has the
-// firewall, and all ports are tried anew.
-type tries struct {
-	mesh      mesh.Membership
-	own       *ownCopies
-	directory *Directory
-	notes     *mesh.Notes
-	sparePort int
-	rules     chan struct{} // cap 1: the host's ruleset has changed
+// A port that has answered is not checked again, because some programs log or count each connection that sends nothing. An
+// unused spare port is checked instead. If the spare port's outcome changes, the firewall has changed, and all ports are
+// checked again.
+type portChecker struct {
+	mesh         mesh.Membership
+	own          *ownCopies
+	directory    *Directory
+	notes        *mesh.Notes
+	sparePort    int
+	rulesChanged chan struct{} // cap 1: the host's ruleset has changed
 
 	mu       sync.Mutex
-	outcomes map[int]api.PortReach // the last, by port number
+	outcomes map[int]api.PortReach // the latest outcome by port number
 }
 
-func (t *tries) run(ctx context.Context) {
-	var due time.Time // of the next round, even if no port is new
-	for pause.For(ctx, tryGap) {
+func (t *portChecker) run(ctx context.Context) {
+	var due time.Time // when the next round is due even without a new port
+	for sleep.For(ctx, checkGap) {
 		s, changed := t.directory.watch()
-		ports := t.listening(s)
-		untried, blocked := t.classify(ports)
+		ports := t.listeningPorts(s)
+		untried, blocked := t.untriedAndBlocked(ports)
 		if len(untried) > 0 || len(ports) > 0 && !time.Now().Before(due) {
-			err := t.round(ctx, slices.Concat(untried, blocked))
-			untried, blocked = t.classify(ports)
+			err := t.checkPorts(ctx, slices.Concat(untried, blocked))
+			untried, blocked = t.untriedAndBlocked(ports)
 			if due = time.Now().Add(retrySpare); len(blocked) > 0 {
 				due = time.Now().Add(retryBlocked)
 			}
@@ -64,22 +64,23 @@ func (t *tries) run(ctx context.Context) {
 				continue
 			}
 		}
-		t.notes.Set(health.HostNetwork, "firewall", t.note(blocked))
-		select { // the directory changes at least every mendEvery
+
+		t.notes.Set(health.HostNetwork, "firewall", t.blockedNote(blocked))
+		select { // the directory changes at least every repairInterval
 		case <-ctx.Done():
 		case <-changed:
-		case <-t.rules:
+		case <-t.rulesChanged:
 			due = time.Time{}
 		}
 	}
 }
 
-// listening returns the TCP ports of this host's backends that listen at the host's address.
-func (t *tries) listening(s *snapshot) (ports []int) {
+// listeningPorts returns the TCP ports of this host's backends that listen at the host's address.
+func (t *portChecker) listeningPorts(s *snapshot) (ports []int) {
 	for key, l := range s.observer.Ready {
 		service, _ := s.view.Service(key.App)
 		for name, number := range l.Ports {
-			if p, ok := service.Port(name); ok && !l.Own.IsValid() && p.Port().TCP() && t.own.listens(key, name) {
+			if p, ok := service.Port(name); ok && !l.Own.IsValid() && p.Port().TCP() && t.own.isListening(key, name) {
 				ports = append(ports, number)
 			}
 		}
@@ -88,7 +89,7 @@ func (t *tries) listening(s *snapshot) (ports []int) {
 	return slices.Compact(ports)
 }
 
-func (t *tries) classify(ports []int) (untried, blocked []int) {
+func (t *portChecker) untriedAndBlocked(ports []int) (untried, blocked []int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, port := range ports {
@@ -101,9 +102,9 @@ func (t *tries) classify(ports []int) (untried, blocked []int) {
 	return untried, blocked
 }
 
-// round tries the spare port and as many of ports as one request holds.
-func (t *tries) round(ctx context.Context, ports []int) error {
-	found, err := t.ask(ctx, append([]int{t.sparePort}, ports...))
+// checkPorts checks the spare port and as many of ports as fit in one request, and records the outcomes.
+func (t *portChecker) checkPorts(ctx context.Context, ports []int) error {
+	found, err := t.askOtherHost(ctx, append([]int{t.sparePort}, ports...))
 	if err != nil {
 		return err
 	}
@@ -116,20 +117,22 @@ func (t *tries) round(ctx context.Context, ports []int) error {
 	return nil
 }
 
-// ask has the next live host in the order of names try the first api.MaxTried ports.
-func (t *tries) ask(ctx context.Context, ports []int) (map[int]api.PortReach, error) {
+// askOtherHost asks the next live host in the order of names to connect to the first api.MaxTried ports, and returns the
+// outcomes by port.
+func (t *portChecker) askOtherHost(ctx context.Context, ports []int) (map[int]api.PortReach, error) {
 	ports = ports[:min(len(ports), api.MaxTried)]
 	peers := slices.DeleteFunc(slices.Clone(t.mesh.Pool.Members()), func(m gossip.Member) bool {
 		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel])
 		return m.Name == t.mesh.Self.Name || m.Status != gossip.StatusAlive || level < topology.ServiceLevel
 	})
 	next, _ := slices.BinarySearchFunc(peers, t.mesh.Self.Name, func(m gossip.Member, name string) int { return cmp.Compare(m.Name, name) })
+
 	err := errors.New("no other host can try it")
-	for i := range min(len(peers), tryPeers) {
+	for i := range min(len(peers), maxHelperHosts) {
 		peer := peers[(next+i)%len(peers)]
 		var outcomes []string
-		one, cancel := context.WithTimeout(ctx, mesh.TryTimeout+time.Second)
-		err = t.mesh.Links.To(peer).Post(one, "/v1/try", nil, api.TryRequest{Ports: ports}, &outcomes)
+		requestCtx, cancel := context.WithTimeout(ctx, mesh.TryTimeout+time.Second)
+		err = t.mesh.Links.To(peer).Post(requestCtx, "/v1/try", nil, api.TryRequest{Ports: ports}, &outcomes)
 		cancel()
 		if err == nil {
 			found := map[int]api.PortReach{}
@@ -142,8 +145,8 @@ func (t *tries) ask(ctx context.Context, ports []int) (map[int]api.PortReach, er
 	return nil, err
 }
 
-// note describes the blocked ports for the host's notes.
-func (t *tries) note(blocked []int) string {
+// blockedNote describes the blocked ports for the host's notes.
+func (t *portChecker) blockedNote(blocked []int) string {
 	if len(blocked) == 0 {
 		return ""
 	}
@@ -154,12 +157,12 @@ func (t *tries) note(blocked []int) string {
 	if len(blocked) > 1 {
 		which = fmt.Sprintf("port %d and other ports of copies", blocked[0])
 	}
-	return fmt.Sprintf("a firewall keeps host %s from %s; %s", from, which, t.remedy(from))
+	return fmt.Sprintf("a firewall keeps host %s from %s; %s", from, which, t.firewallRemedy(from))
 }
 
-// remedy returns the command that opens the firewall: for this host's network, if it is private
-// and holds all hosts, or else for the host that tried.
-func (t *tries) remedy(from string) string {
+// firewallRemedy returns advice with the command that opens this host's firewall. The command admits this host's subnet if
+// that is private and contains all hosts, and otherwise only the host named from.
+func (t *portChecker) firewallRemedy(from string) string {
 	s, _ := t.directory.watch()
 	self := ownAddr(t.mesh.Self)
 	networks, _ := net.InterfaceAddrs()
@@ -173,8 +176,8 @@ func (t *tries) remedy(from string) string {
 	return "on " + t.mesh.Self.Name + " run this for each other host: " + kernel.AllowCommand(netip.PrefixFrom(peer, peer.BitLen()))
 }
 
-// tryApp tries the ports of an app's ready copies now.
-func (t *tries) tryApp(ctx context.Context, app string) map[string]map[string]api.PortReach {
+// checkApp checks the ports of an app's ready copies now, and returns the outcomes by copy and port name.
+func (t *portChecker) checkApp(ctx context.Context, app string) map[string]map[string]api.PortReach {
 	s, _ := t.directory.watch()
 	service, _ := s.view.Service(app)
 	copies := maps.Clone(s.observer.Ready)
@@ -185,7 +188,8 @@ func (t *tries) tryApp(ctx context.Context, app string) map[string]map[string]ap
 			ports = slices.AppendSeq(ports, maps.Values(l.Ports))
 		}
 	}
-	found, err := t.ask(ctx, ports)
+
+	found, err := t.askOtherHost(ctx, ports)
 	out := map[string]map[string]api.PortReach{}
 	for key, l := range copies {
 		out[key.String()] = map[string]api.PortReach{}
@@ -202,10 +206,10 @@ func (t *tries) tryApp(ctx context.Context, app string) map[string]map[string]ap
 				r = api.PortReach{Outcome: api.ReachUnknown, Why: "UDP is not tried"}
 			case r.Outcome == "":
 				r = api.PortReach{Outcome: api.ReachUnknown, Why: cmp.Or(err, errors.New("the host has too many ports to try")).Error()}
-			case r.Outcome == api.ReachRefused && !t.own.listens(key, name):
+			case r.Outcome == api.ReachRefused && !t.own.isListening(key, name):
 				r.Why = fmt.Sprintf("nothing listens at %s", netip.AddrPortFrom(ownAddr(t.mesh.Self), uint16(number)))
 			default:
-				r.Why = "a firewall blocks it; " + t.remedy(r.From)
+				r.Why = "a firewall blocks it; " + t.firewallRemedy(r.From)
 			}
 			out[key.String()][name] = r
 		}

@@ -1,8 +1,8 @@
-// Package trials counts the requests that the ingress of this host passes to versions on trial.
-// The leader holds the counts of all hosts against update.max_error_rate.
+// Package trials counts the requests that this host's ingress passes to versions that are on trial in a rollout. The leader
+// compares the counts of all hosts with update.max_error_rate.
 //
-// The counts of the ingress include earlier attempts with the same version. So the count of a trial
-// begins when the names table first names it, and again when the agent restarts.
+// The ingress's own counts include earlier attempts with the same version. So the count of a trial starts when the names
+// table first lists it, and again when the agent restarts.
 package trials
 
 import (
@@ -16,8 +16,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 )
 
-// Counter counts while the names table has a trial, and reads nothing otherwise. All exported fields
-// are required. It is safe for concurrent use.
+// Counter counts the requests and errors of the versions on trial. It reads the ingress only while the names table has a
+// trial. All exported fields are required. It is safe for concurrent use.
 type Counter struct {
 	// Apps returns the apps of the names table, or nil on a host without an ingress.
 	Apps func() map[string]names.App
@@ -25,19 +25,19 @@ type Counter struct {
 	Changed func() <-chan struct{}
 	Read    func(context.Context) ([]api.Traffic, error)
 	Every   func() time.Duration // the pause between two readings
-	Counted func()               // called when Reports has news
+	Counted func()               // called when the result of Reports has changed
 
-	mu     sync.Mutex
-	trials map[string]*trial // by app
-	last   []api.Traffic
+	mu          sync.Mutex
+	trials      map[string]*trialCounts // by app
+	lastReading []api.Traffic
 }
 
-// trial holds the requests between its first and its last reading.
-type trial struct {
+// trialCounts holds the requests and errors of one trial between its first and its last reading.
+type trialCounts struct {
 	names.Trial
 	requests, errors uint64
 	first            time.Time // zero: no reading yet
-	last             time.Time // without a reading, when the trial was first seen
+	last             time.Time // time of the last reading; before the first, when the trial was first seen
 }
 
 // Run counts until ctx ends.
@@ -45,17 +45,18 @@ func (c *Counter) Run(ctx context.Context) error {
 	var due <-chan time.Time
 	for elapsed := false; ; {
 		changed := c.Changed()
-		switch begun, some := c.follow(c.Apps(), time.Now()); {
-		case !some:
+		switch hasNew, hasTrials := c.syncTrials(c.Apps(), time.Now()); {
+		case !hasTrials:
 			due = nil
-		case begun || elapsed:
+		case hasNew || elapsed:
 			at := time.Now()
-			if reading, err := c.Read(ctx); err == nil { // otherwise the age of the counts grows
-				c.add(reading, at)
+			if reading, err := c.Read(ctx); err == nil { // after an error, the reported age of the counts grows
+				c.addReading(reading, at)
 			}
 			c.Counted()
 			due = time.After(c.Every())
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -67,36 +68,36 @@ func (c *Counter) Run(ctx context.Context) error {
 	}
 }
 
-// follow adopts the trials of apps. It reports whether one is new, and whether there is any.
-func (c *Counter) follow(apps map[string]names.App, now time.Time) (begun, some bool) {
+// syncTrials makes the tracked trials match those of apps. It reports whether one of them is new, and whether there is any.
+func (c *Counter) syncTrials(apps map[string]names.App, now time.Time) (hasNew, hasTrials bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	before := c.trials
-	c.trials = map[string]*trial{}
+	c.trials = map[string]*trialCounts{}
 	for name, a := range apps {
 		switch t := before[name]; {
 		case a.Trial == names.Trial{}:
 		case t != nil && t.Trial == a.Trial:
 			c.trials[name] = t
 		default:
-			c.trials[name], begun = &trial{Trial: a.Trial, last: now}, true
+			c.trials[name], hasNew = &trialCounts{Trial: a.Trial, last: now}, true
 		}
 	}
 	if len(c.trials) == 0 {
-		c.last = nil
+		c.lastReading = nil
 	}
-	return begun, len(c.trials) > 0
+	return hasNew, len(c.trials) > 0
 }
 
-func (c *Counter) add(reading []api.Traffic, at time.Time) {
+func (c *Counter) addReading(reading []api.Traffic, at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, more := range api.TrafficSince(c.last, reading) {
+	for _, more := range api.TrafficSince(c.lastReading, reading) {
 		if t := c.trials[more.App]; t != nil && t.Version == more.Version && !t.first.IsZero() {
 			t.requests, t.errors = t.requests+more.Requests(), t.errors+more.Errors()
 		}
 	}
-	c.last = reading
+	c.lastReading = reading
 	for _, t := range c.trials {
 		if t.last = at; t.first.IsZero() {
 			t.first = at

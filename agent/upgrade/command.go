@@ -10,12 +10,12 @@ import (
 	"time"
 )
 
-// commandTime bounds each command. The scripts of a package wait for the start of the agent.
-const commandTime = 3 * time.Minute
+// commandTimeout bounds each command. It is long because the scripts of a package wait for the agent to start.
+const commandTimeout = 3 * time.Minute
 
-// run returns the output of a command. Its error has the end of the output.
+// run runs a command and returns its output. An error includes the end of that output.
 func (h Host) run(ctx context.Context, argv ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, commandTime)
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	run := h.Run
 	if run == nil {
@@ -27,9 +27,9 @@ func (h Host) run(ctx context.Context, argv ...string) (string, error) {
 	case err == nil:
 		return out, nil
 	case ctx.Err() != nil:
-		return out, fmt.Errorf("%s did not end within %s", argv[0], commandTime)
+		return out, fmt.Errorf("%s did not end within %s", argv[0], commandTimeout)
 	}
-	return out, fmt.Errorf("%s: %w: %s", argv[0], err, tail(out))
+	return out, fmt.Errorf("%s: %w: %s", argv[0], err, tailLine(out))
 }
 
 func execute(ctx context.Context, argv ...string) (string, error) {
@@ -42,8 +42,8 @@ func execute(ctx context.Context, argv ...string) (string, error) {
 	return string(out), err
 }
 
-// tail returns the end of a text as one line.
-func tail(text string) string {
+// tailLine returns the end of a text as one line.
+func tailLine(text string) string {
 	const longest = 240
 	line := strings.Join(strings.Fields(text), " ")
 	if len(line) > longest {

@@ -11,23 +11,23 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// When an agent has come up.
+// The limits by which the guard decides whether an agent has come up.
 const (
-	upTime    = 90 * time.Second // for all of the following
-	wellFor   = 10 * time.Second // one process of the agent must answer and reach the mesh for so long
-	mostStart = 3                // so many starts mean that the agent crashes
-	askTime   = 5 * time.Second
-	askEvery  = 500 * time.Millisecond
+	startupTimeout = 90 * time.Second // the time that the agent has to become healthy
+	healthyFor     = 10 * time.Second // one process of the agent must answer and reach the mesh for this long
+	maxStarts      = 3                // this many starts mean that the agent keeps crashing
+	askTimeout     = 5 * time.Second
+	askEvery       = 500 * time.Millisecond
 )
 
-// guard carries out an upgrade.
+// guard carries out an upgrade in a process of its own, and rolls it back if the new agent does not come up.
 type guard struct {
 	Host
 	Record
-	// ask returns whether the agent serves its socket, and why it is not well.
+	// ask reports whether the agent serves its socket, and returns an error if the agent is not healthy.
 	ask func(ctx context.Context, socket string) (answers bool, err error)
 	log io.Writer
 }
@@ -36,79 +36,83 @@ type guard struct {
 // and run again.
 func RunGuard(dir string) error {
 	g := &guard{Host: Host{Dir: dir}, ask: askAgent, log: os.Stderr}
-	return g.work(context.Background())
+	return g.continueUpgrade(context.Background())
 }
 
-func (g *guard) work(ctx context.Context) (err error) {
+func (g *guard) continueUpgrade(ctx context.Context) (err error) {
 	if g.Record, err = g.Last(); err != nil {
 		return err
 	}
 	switch g.Phase {
 	case Prepared:
-		err = g.forward(ctx)
+		err = g.installNew(ctx)
 	case Installing:
-		err = g.enter(Returning, "the installation was interrupted, as by a loss of power")
+		err = g.enterPhase(Returning, "the installation was interrupted, as by a loss of power")
 	}
 	if err == nil && g.Phase == Returning {
-		err = g.back(ctx)
+		err = g.rollBack(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("upgrade to %s: %w", g.Version, err)
 	}
-	return g.tidy(ctx)
+	return g.cleanUp(ctx)
 }
 
-func (g *guard) enter(p Phase, reason string) error {
+func (g *guard) enterPhase(p Phase, reason string) error {
 	g.Phase, g.Reason = p, reason
 	fmt.Fprintln(g.log, "upgrade to", g.Version+":", p, reason)
 	return g.save(g.Record)
 }
 
-func (g *guard) forward(ctx context.Context) error {
-	if err := g.keepEarlier(ctx, g.Format); err != nil {
-		_ = os.RemoveAll(g.own(earlierDir)) // the disk may be full
-		return g.enter(Failed, "keep a copy of the installed release: "+err.Error()+"; nothing was changed")
+func (g *guard) installNew(ctx context.Context) error {
+	if err := g.saveEarlierRelease(ctx, g.Format); err != nil {
+		_ = os.RemoveAll(g.upgradePath(earlierDir)) // the disk may be full
+		return g.enterPhase(Failed, "keep a copy of the installed release: "+err.Error()+"; nothing was changed")
 	}
-	if err := g.enter(Installing, ""); err != nil {
+
+	if err := g.enterPhase(Installing, ""); err != nil {
 		return err
 	}
 	before := g.lastStart(ctx).invocation
 	err := g.install(ctx, g.Format, g.packageFile(g.Format))
 	switch {
 	case errors.Is(err, errLocked):
-		return g.enter(Failed, err.Error()+"; nothing was changed")
+		return g.enterPhase(Failed, err.Error()+"; nothing was changed")
 	case err != nil:
-		return g.enter(Returning, "the package could not be installed: "+err.Error())
+		return g.enterPhase(Returning, "the package could not be installed: "+err.Error())
 	}
-	if g.Answered, err = g.await(ctx, before); err != nil {
-		return g.enter(Returning, "the new agent "+err.Error())
+
+	if g.Answered, err = g.awaitHealthyAgent(ctx, before); err != nil {
+		return g.enterPhase(Returning, "the new agent "+err.Error())
 	}
-	return g.enter(Done, "")
+	return g.enterPhase(Done, "")
 }
 
-// back returns to the earlier release. If its agent cannot start any more, the new agent has
-// raised a format or the level of the log, and only the new release can run here.
-func (g *guard) back(ctx context.Context) error {
+// rollBack returns to the earlier release. If the earlier agent cannot start any more, the new one has raised a file
+// format or the log's feature level. Then only the new release can run here, and rollBack installs it again.
+func (g *guard) rollBack(ctx context.Context) error {
 	before := g.lastStart(ctx).invocation
 	recorded, err := g.restoreEarlier(ctx, g.Format)
 	if err != nil {
 		return fmt.Errorf("restore the earlier release: %w", err) // systemd runs the guard again
 	}
+
 	now := "the earlier agent runs again"
-	switch answers, err := g.await(ctx, before); {
+	switch answers, err := g.awaitHealthyAgent(ctx, before); {
 	case err == nil:
 	case g.Answered && (!answers || errors.Is(err, errCrashes)):
-		if again := g.install(ctx, g.Format, g.packageFile(g.Format)); again == nil {
-			return g.enter(Failed, g.Reason+"; the earlier agent "+err.Error()+", so the new one is installed again")
+		if installErr := g.install(ctx, g.Format, g.packageFile(g.Format)); installErr == nil {
+			return g.enterPhase(Failed, g.Reason+"; the earlier agent "+err.Error()+", so the new one is installed again")
 		}
 		fallthrough
 	default:
 		now = "the earlier agent is back, but " + err.Error()
 	}
+
 	if !recorded {
 		now += "; the package manager still lists " + g.Version + ": install a package to correct that"
 	}
-	return g.enter(Failed, g.Reason+"; "+now)
+	return g.enterPhase(Failed, g.Reason+"; "+now)
 }
 
 // agentStart is one start of the agent by systemd.
@@ -117,7 +121,7 @@ type agentStart struct {
 	pid        string
 }
 
-// lastStart returns the agent's present or last start.
+// lastStart returns the agent's current or most recent start.
 func (g *guard) lastStart(ctx context.Context) agentStart {
 	out, err := g.run(ctx, "systemctl", "show", "--property=InvocationID,ExecMainPID", agentUnit)
 	if err != nil {
@@ -133,47 +137,49 @@ func (g *guard) lastStart(ctx context.Context) agentStart {
 
 var errCrashes = errors.New("keeps ending")
 
-// await waits until an agent that started after before has been well for long enough. It
-// returns whether such an agent has answered at all. The error continues "the agent …".
-func (g *guard) await(ctx context.Context, before string) (answered bool, _ error) {
+// awaitHealthyAgent waits until an agent with another systemd invocation id than before has been healthy for healthyFor.
+// It reports whether such an agent has answered at all. The error's text completes the sentence "the agent …".
+func (g *guard) awaitHealthyAgent(ctx context.Context, before string) (answered bool, _ error) {
 	begun := time.Now()
-	if g.lastStart(ctx).invocation == before { // the host's policy, or a copy of files, restarts nothing
+	// the host's policy may forbid restarts by packages, and copying files restarts nothing
+	if g.lastStart(ctx).invocation == before {
 		_, _ = g.run(ctx, "systemctl", "daemon-reload")
 		_, _ = g.run(ctx, "systemctl", "restart", "--no-block", agentUnit) // a failure shows below
 	}
 
 	var starts []agentStart
-	for well := begun; ; pause.For(ctx, askEvery) {
+	for healthySince := begun; ; sleep.For(ctx, askEvery) {
 		latest := g.lastStart(ctx)
 		answers, err := g.ask(ctx, g.Socket)
 		if latest.invocation == before || latest.invocation == "" {
 			answers, err = false, errors.New("systemd has not started it")
 		} else if len(starts) == 0 || starts[len(starts)-1].invocation != latest.invocation {
-			starts, well = append(starts, latest), time.Now()
+			starts, healthySince = append(starts, latest), time.Now()
 		}
 		if answered = answered || answers; err != nil {
-			well = time.Now()
+			healthySince = time.Now()
 		}
+
 		switch {
-		case len(starts) >= mostStart:
+		case len(starts) >= maxStarts:
 			// The latest process may still be starting, so its last line is not the cause.
 			return answered, fmt.Errorf("%w%s", errCrashes, g.lastLogLine(ctx, starts[:len(starts)-1]))
-		case time.Since(well) >= wellFor:
+		case time.Since(healthySince) >= healthyFor:
 			return true, nil
-		case err == nil || time.Since(begun) < upTime && ctx.Err() == nil:
+		case err == nil || time.Since(begun) < startupTimeout && ctx.Err() == nil:
 		case answers:
-			return answered, fmt.Errorf("did not reach the mesh within %s: %s", upTime, tail(err.Error()))
+			return answered, fmt.Errorf("did not reach the mesh within %s: %s", startupTimeout, tailLine(err.Error()))
 		default:
-			return answered, fmt.Errorf("did not answer within %s%s", upTime, g.lastLogLine(ctx, starts))
+			return answered, fmt.Errorf("did not answer within %s%s", startupTimeout, g.lastLogLine(ctx, starts))
 		}
 	}
 }
 
-// lastLogLine returns the last line that these processes have logged, for the end of a reason.
+// lastLogLine returns the last line that these processes have logged, formatted as a suffix for an error.
 //
-// It selects lines by the process id, which the kernel gives to journald with each line. journald
-// looks the unit up later, and may not find it for a process that has exited. A span of time would
-// also hold the last lines of the earlier agent.
+// It selects lines by the process id, which the kernel gives to journald with each line. journald looks the unit up
+// later, and may not find it for a process that has exited. Selecting by time would also match the last lines of the
+// earlier agent.
 func (g *guard) lastLogLine(ctx context.Context, starts []agentStart) string {
 	if len(starts) == 0 {
 		return ""
@@ -188,23 +194,25 @@ func (g *guard) lastLogLine(ctx context.Context, starts []agentStart) string {
 	if err != nil || out == "" {
 		return ""
 	}
-	return " (its last line: " + tail(out) + ")"
+	return " (its last line: " + tailLine(out) + ")"
 }
 
-// askAgent uses only routes that every release has. An agent is well if the leader answers
-// through it, and has this host as alive.
+// askAgent checks the agent's health, using only routes that every release has. An agent is healthy if the leader
+// answers through it, and lists this host as alive.
 func askAgent(ctx context.Context, socket string) (answers bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	c, err := api.Dial("unix:"+socket, nil)
 	if err != nil {
 		return false, err
 	}
 	defer c.CloseIdle()
+
 	var v api.Version
 	if err := c.Get(ctx, "/v1/version", nil, &v); err != nil {
 		return false, err
 	}
+
 	var hosts []api.Host
 	if err := c.Get(ctx, "/v1/hosts", nil, &hosts); err != nil {
 		return true, errors.New("no leader answers through it")

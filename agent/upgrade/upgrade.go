@@ -1,8 +1,8 @@
 // Package upgrade installs another release of ganglion on this host, and returns to the earlier
 // one if the new agent does not come up.
 //
-// The agent only prepares an upgrade. A guard carries it out: a copy of the agent's own program,
-// in a unit of its own. DESIGN.md has the steps.
+// The agent only prepares an upgrade. A guard process carries it out: a copy of the agent's own program, in a systemd
+// unit of its own. DESIGN.md has the steps.
 package upgrade
 
 import (
@@ -17,23 +17,23 @@ import (
 	"runtime"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload/syspackage"
 )
 
-// Command is the argument that makes the program a guard. The directory of the upgrade follows it.
+// Command is the argument that runs the program as the upgrade guard. The next argument is the directory of the upgrade.
 const Command = "upgrade-guard"
 
 // Paths on the host.
 const (
-	program   = "/usr/bin/ganglion"
-	agentUnit = "ganglion.service"
-	guardUnit = "ganglion.upgrade.service"
-	unitDir   = "/etc/systemd/system"
-	wantsDir  = unitDir + "/multi-user.target.wants"
+	programPath = "/usr/bin/ganglion"
+	agentUnit   = "ganglion.service"
+	guardUnit   = "ganglion.upgrade.service"
+	unitDir     = "/etc/systemd/system"
+	wantsDir    = unitDir + "/multi-user.target.wants"
 )
 
-// Files in the directory of the upgrade. Only the record outlasts it.
+// Files in the directory of the upgrade. Only the record remains after the upgrade.
 const (
 	recordFile = "record.json"
 	workDir    = "work"
@@ -41,7 +41,8 @@ const (
 	earlierDir = workDir + "/earlier" // the files of the earlier package
 )
 
-// recordFormat must stay readable for earlier releases: their guards write what later agents read.
+// recordFormat is the format of the record file. It must stay compatible across releases, because the guard of an
+// earlier release writes the record that a later agent reads.
 const recordFormat = 1
 
 // Phase is how far an upgrade has come.
@@ -56,7 +57,7 @@ const (
 	Failed     Phase = "failed"
 )
 
-// Over reports whether the phase is an outcome.
+// Over reports whether the upgrade has ended, as Done or Failed.
 func (p Phase) Over() bool { return p == Done || p == Failed }
 
 // Record is the state of the last upgrade of a host. The zero value is none.
@@ -68,7 +69,7 @@ type Record struct {
 	To      string `json:"to"`      // that of the new one
 	Socket  string `json:"socket"`  // of the agent
 	Phase   Phase  `json:"phase"`
-	// Answered says that the new agent has served its socket, so it may have changed stored data.
+	// Answered says that the new agent has served its socket, and so may have changed stored data.
 	Answered bool   `json:"answered,omitempty"`
 	Reason   string `json:"reason,omitempty"` // why it failed, and what runs now
 }
@@ -77,13 +78,13 @@ type Record struct {
 type Host struct {
 	Dir  string // of the upgrade, below data_dir
 	Root string // the directory below which the host's / can be written; empty: /
-	// Run runs a command of the host, and returns its output. Nil: for real.
+	// Run runs a command on the host, and returns its output. If it is nil, the command is really executed.
 	Run func(ctx context.Context, argv ...string) (string, error)
 }
 
-// Installed returns the format of the package that the running program belongs to, or "".
+// Installed returns the format (deb or rpm) of the package that the running program was installed from, or "".
 func Installed() string {
-	if self, _ := os.Executable(); self != program {
+	if self, _ := os.Executable(); self != programPath {
 		return ""
 	}
 	// The package managers are not asked: the agent starts while they hold their locks.
@@ -98,7 +99,7 @@ func Installed() string {
 
 // Last returns the record of the last upgrade.
 func (h Host) Last() (r Record, err error) {
-	err = durable.Read(h.own(recordFile), recordFormat, &r)
+	err = durable.Read(h.upgradePath(recordFile), recordFormat, &r)
 	return r, err
 }
 
@@ -107,13 +108,15 @@ func (h Host) save(r Record) error {
 	if err != nil {
 		return err
 	}
-	return durable.Replace(h.own(recordFile), data, 0o600)
+	return durable.Replace(h.upgradePath(recordFile), data, 0o600)
 }
 
-func (h Host) own(name string) string  { return filepath.Join(h.Dir, name) }
-func (h Host) path(name string) string { return filepath.Join("/", h.Root, name) }
+func (h Host) upgradePath(name string) string { return filepath.Join(h.Dir, name) }
+func (h Host) hostPath(name string) string    { return filepath.Join("/", h.Root, name) }
 
-func (h Host) packageFile(format string) string { return h.own(workDir + "/ganglion." + format) }
+func (h Host) packageFile(format string) string {
+	return h.upgradePath(workDir + "/ganglion." + format)
+}
 
 // Request asks for an upgrade.
 type Request struct {
@@ -126,25 +129,25 @@ type Request struct {
 	Socket   string
 }
 
-// Begin checks the package and starts the guard. It changes nothing of the installation itself.
-// Call it once for an ID, while Last has another.
+// Begin checks the package and starts the guard. It does not change the installation itself. Call it only once for an
+// ID, while Last still returns another.
 func (h Host) Begin(ctx context.Context, req Request) error {
 	if state, _ := h.run(ctx, "systemctl", "is-active", guardUnit); state == "active" || state == "activating" {
 		return errors.New("an earlier upgrade is still under way: see journalctl -u " + guardUnit)
 	}
-	info, err := check(req)
+	info, err := checkPackage(req)
 	if err != nil {
 		return fmt.Errorf("check the package: %w", err)
 	}
 	r := Record{ID: req.ID, Format: info.Format, Version: info.Version, From: req.From, To: req.To, Socket: req.Socket, Phase: Prepared}
 	if err := h.prepare(ctx, req, r); err != nil {
 		r.Phase, r.Reason = Failed, "prepare the upgrade: "+err.Error()+"; nothing was changed"
-		return errors.Join(h.tidy(ctx), h.save(r))
+		return errors.Join(h.cleanUp(ctx), h.save(r))
 	}
 	return nil
 }
 
-func check(req Request) (syspackage.Info, error) {
+func checkPackage(req Request) (syspackage.Info, error) {
 	sum := sha256.New()
 	size, err := io.Copy(sum, io.NewSectionReader(req.Package, 0, math.MaxInt64))
 	if err != nil {
@@ -160,42 +163,45 @@ func check(req Request) (syspackage.Info, error) {
 	return info, err
 }
 
-// prepare saves the record after all else is in place. A guard that finds an earlier record only tidies.
+// prepare puts the package, the guard and its unit in place, and starts the guard. It saves the record last, so a guard
+// that starts too early finds the previous record and only cleans up.
 func (h Host) prepare(ctx context.Context, req Request, r Record) error {
-	if err := os.RemoveAll(h.own(workDir)); err != nil {
+	if err := os.RemoveAll(h.upgradePath(workDir)); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(h.own(workDir), 0o700); err != nil {
+	if err := os.MkdirAll(h.upgradePath(workDir), 0o700); err != nil {
 		return err
 	}
 	if err := writeFile(h.packageFile(r.Format), req.Package, 0o600); err != nil {
 		return err
 	}
-	if err := copyFile(req.Self, h.own(guardFile)); err != nil {
+	if err := copyFile(req.Self, h.upgradePath(guardFile)); err != nil {
 		return err
 	}
+
 	if err := h.addUnit(); err != nil {
 		return err
 	}
 	if _, err := h.run(ctx, "systemctl", "daemon-reload"); err != nil {
 		return err
 	}
+
 	if err := h.save(r); err != nil {
 		return err
 	}
 	return h.Resume(ctx)
 }
 
-// Resume starts the guard unless it runs. An agent calls it when it finds an upgrade without an
-// outcome, because its predecessor may have ended between the record and the start.
+// Resume starts the guard unless it is running. An agent calls it for an unfinished upgrade, because the previous agent
+// may have ended between saving the record and starting the guard.
 func (h Host) Resume(ctx context.Context) error {
 	_, err := h.run(ctx, "systemctl", "start", "--no-block", guardUnit)
 	return err
 }
 
-// unit is not part of the package, which could replace or remove it. It is enabled, so that a
-// boot continues the upgrade.
-const unit = `[Unit]
+// unitTemplate is the systemd unit of the guard. It is not part of the package, which could replace or remove it. The
+// unit is enabled, so that the upgrade continues after a boot.
+const unitTemplate = `[Unit]
 Description=upgrade of ganglion, and the way back
 ConditionPathExists=%[1]s
 RequiresMountsFor="%[2]s"
@@ -212,19 +218,19 @@ func (h Host) addUnit() error {
 	if strings.ContainsAny(h.Dir, "\"\\%$\n") {
 		return fmt.Errorf("a unit of systemd cannot name %q: choose another data_dir", h.Dir)
 	}
-	text := fmt.Sprintf(unit, h.own(guardFile), h.Dir)
-	if err := writeFile(h.path(unitDir+"/"+guardUnit), strings.NewReader(text), 0o644); err != nil {
+	text := fmt.Sprintf(unitTemplate, h.upgradePath(guardFile), h.Dir)
+	if err := writeFile(h.hostPath(unitDir+"/"+guardUnit), strings.NewReader(text), 0o644); err != nil {
 		return err
 	}
-	if err := os.Symlink(unitDir+"/"+guardUnit, h.path(wantsDir+"/"+guardUnit)); err != nil && !errors.Is(err, os.ErrExist) {
+	if err := os.Symlink(unitDir+"/"+guardUnit, h.hostPath(wantsDir+"/"+guardUnit)); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
-	return durable.SyncDir(h.path(wantsDir))
+	return durable.SyncDir(h.hostPath(wantsDir))
 }
 
-// tidy removes all but the record.
-func (h Host) tidy(ctx context.Context) error {
-	err := errors.Join(os.RemoveAll(h.path(wantsDir+"/"+guardUnit)), os.RemoveAll(h.path(unitDir+"/"+guardUnit)), os.RemoveAll(h.own(workDir)))
+// cleanUp removes the guard's unit and all files of the upgrade except the record.
+func (h Host) cleanUp(ctx context.Context) error {
+	err := errors.Join(os.RemoveAll(h.hostPath(wantsDir+"/"+guardUnit)), os.RemoveAll(h.hostPath(unitDir+"/"+guardUnit)), os.RemoveAll(h.upgradePath(workDir)))
 	_, _ = h.run(ctx, "systemctl", "daemon-reload") // any later reload does as well
 	return err
 }

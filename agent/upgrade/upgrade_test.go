@@ -46,8 +46,8 @@ func onMachine(t *testing.T, format, next string, f func(m *machine)) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{t: t, format: format, next: next, listed: "earlier"}
 		m.Host = Host{Dir: t.TempDir(), Root: t.TempDir(), Run: m.command}
-		for path, text := range map[string]string{program: "earlier", config: "mine", "/info/ganglion.postinst": "script", wantsDir + "/other": ""} {
-			m.write(m.path(path), text)
+		for path, text := range map[string]string{programPath: "earlier", config: "mine", "/info/ganglion.postinst": "script", wantsDir + "/other": ""} {
+			m.write(m.hostPath(path), text)
 		}
 		m.restart()
 		f(m)
@@ -66,7 +66,7 @@ func read(path string) string {
 }
 
 func (m *machine) restart() {
-	m.running, m.since = read(m.path(program)), time.Now()
+	m.running, m.since = read(m.hostPath(programPath)), time.Now()
 	m.starts++
 	m.migrated = m.migrated || m.running == "migrates"
 }
@@ -98,7 +98,7 @@ func (m *machine) command(_ context.Context, argv ...string) (string, error) {
 	case argv[0] == "journalctl":
 		return m.journal(argv), nil
 	case strings.Contains(line, "--list"):
-		return "/.\n/usr\n" + program + "\n/usr/share/doc/excluded\n" + config + "\n", nil
+		return "/.\n/usr\n" + programPath + "\n/usr/share/doc/excluded\n" + config + "\n", nil
 	case strings.Contains(line, "--status"):
 		return "Package: ganglion\nStatus: install ok installed\nVersion: 1\n", nil
 	case strings.Contains(line, "--control-path"):
@@ -108,7 +108,7 @@ func (m *machine) command(_ context.Context, argv ...string) (string, error) {
 		if got := read(from+"/DEBIAN/control") + read(from+"/DEBIAN/postinst") + read(from+config); got != "Package: ganglion\nVersion: 1\nscript" {
 			m.t.Errorf("the earlier deb is built from %q", got)
 		}
-		m.write(argv[len(argv)-1], read(from+program))
+		m.write(argv[len(argv)-1], read(from+programPath))
 	case argv[0] == "dpkg" || argv[0] == "rpm":
 		return m.installFile(argv[len(argv)-1])
 	}
@@ -137,7 +137,7 @@ func (m *machine) installFile(file string) (string, error) {
 	if m.listed = m.next; file != m.packageFile(m.format) {
 		m.listed = read(file)
 	}
-	m.write(m.path(program), m.listed)
+	m.write(m.hostPath(programPath), m.listed)
 	if m.listed == m.refuses {
 		return "dpkg: dependency problems\n", errors.New("exit status 1")
 	}
@@ -165,21 +165,21 @@ func (m *machine) begin(content []byte) error {
 		m.t.Fatal(err)
 	}
 	defer f.Close()
-	return m.Begin(m.t.Context(), Request{ID: 7, Format: m.format, Package: f, Digest: fmt.Sprintf("sha256:%x", sha256.Sum256(content)), Self: m.path(program)})
+	return m.Begin(m.t.Context(), Request{ID: 7, Format: m.format, Package: f, Digest: fmt.Sprintf("sha256:%x", sha256.Sum256(content)), Self: m.hostPath(programPath)})
 }
 
 // guard runs the guard as systemd would, and reports whether it ended by itself.
 func (m *machine) guard() (ended bool) {
-	if _, err := os.Lstat(m.path(wantsDir + "/" + guardUnit)); err != nil {
+	if _, err := os.Lstat(m.hostPath(wantsDir + "/" + guardUnit)); err != nil {
 		return true
 	}
-	if got := read(m.own(guardFile)); got != "earlier" {
+	if got := read(m.upgradePath(guardFile)); got != "earlier" {
 		m.t.Errorf("the guard is the program %q", got)
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if err := (&guard{Host: m.Host, ask: m.ask, log: io.Discard}).work(m.t.Context()); err != nil {
+		if err := (&guard{Host: m.Host, ask: m.ask, log: io.Discard}).continueUpgrade(m.t.Context()); err != nil {
 			m.t.Error(err)
 		}
 		ended = true
@@ -200,17 +200,17 @@ func (m *machine) outcome() Record {
 	if err != nil || r.ID != 7 || !r.Phase.Over() {
 		m.t.Errorf("the record is %+v, %v", r, err)
 	}
-	units, _ := filepath.Glob(m.path(unitDir + "/ganglion*"))
-	if own, _ := os.ReadDir(m.Dir); len(own) != 1 || len(units) > 0 || read(m.path(config)) != "mine" {
-		m.t.Errorf("left are %v and %v, and the configuration is %q", own, units, read(m.path(config)))
+	units, _ := filepath.Glob(m.hostPath(unitDir + "/ganglion*"))
+	if own, _ := os.ReadDir(m.Dir); len(own) != 1 || len(units) > 0 || read(m.hostPath(config)) != "mine" {
+		m.t.Errorf("left are %v and %v, and the configuration is %q", own, units, read(m.hostPath(config)))
 	}
-	if installed := read(m.path(program)); installed != m.running {
+	if installed := read(m.hostPath(programPath)); installed != m.running {
 		m.t.Errorf("%q is installed, and %q runs", installed, m.running)
 	}
 	return r
 }
 
-func TestOutcomes(t *testing.T) {
+func TestUpgradeOutcomes(t *testing.T) {
 	const back = "; the earlier agent runs again"
 	const unlisted = "; the package manager still lists 2-1: install a package to correct that"
 	for _, c := range []struct {
@@ -256,7 +256,7 @@ func TestOutcomes(t *testing.T) {
 }
 
 // The power fails at each command in turn. After the boot, a working agent runs, and the record says which.
-func TestLossOfPower(t *testing.T) {
+func TestUpgradeAfterALossOfPower(t *testing.T) {
 	for _, c := range [][2]string{{"deb", "good"}, {"deb", "crashes"}, {"rpm", "crashes"}} {
 		for at, ended := 1, false; !ended && !t.Failed(); at++ {
 			onMachine(t, c[0], c[1], func(m *machine) {

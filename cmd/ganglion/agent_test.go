@@ -17,7 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // startAgentCommand runs the agent command in a directory of its own.

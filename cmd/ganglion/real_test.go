@@ -19,8 +19,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -186,7 +186,7 @@ func startDev(t *testing.T, hosts int) (m devMesh) {
 func TestDev(t *testing.T) {
 	m := startDev(t, 2)
 	if resp, err := http.Get(m.page); err != nil || resp.StatusCode != http.StatusOK {
-		t.Errorf("the page: %v, %v", resp, err)
+		t.Errorf("the dashboard: %v, %v", resp, err)
 	}
 	useDev(t, m.env, m.dir)
 }

@@ -14,25 +14,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// callTimeout is how long a call may take, as on a real network: an unreachable server
-// sends no error.
+// callTimeout is how long a call waits for an answer. As on a real network, an unreachable server sends no error.
 const callTimeout = 500 * time.Millisecond
 
-// snapshotTimeout is the same for a snapshot.
+// snapshotTimeout is how long the installation of a snapshot waits for an answer.
 const snapshotTimeout = 10 * time.Second
 
 // Network connects transports by address. Links can be cut in one direction
 // or both. The zero value is not usable: call NewNetwork.
 type Network struct {
-	mu    sync.Mutex
-	ends  map[raft.ServerAddress]*Transport
-	cut   map[[2]raft.ServerAddress]bool
-	calls int
+	mu         sync.Mutex
+	transports map[raft.ServerAddress]*Transport
+	cut        map[[2]raft.ServerAddress]bool
+	calls      int
 }
 
 // NewNetwork makes a network without servers.
 func NewNetwork() *Network {
-	return &Network{ends: map[raft.ServerAddress]*Transport{}, cut: map[[2]raft.ServerAddress]bool{}}
+	return &Network{transports: map[raft.ServerAddress]*Transport{}, cut: map[[2]raft.ServerAddress]bool{}}
 }
 
 // Transport makes the transport of the server at addr, for
@@ -42,7 +41,7 @@ func (n *Network) Transport(addr string) *Transport {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	t := &Transport{net: n, addr: raft.ServerAddress(addr), rpcs: make(chan raft.RPC), closed: make(chan struct{})}
-	n.ends[t.addr] = t
+	n.transports[t.addr] = t
 	return t
 }
 
@@ -63,14 +62,14 @@ func (n *Network) Isolate(addr string) {
 	}
 }
 
-// Heal mends all links.
+// Heal restores all links that were cut.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.cut)
 }
 
-// Calls returns the number of calls made, so that a test can check that it did anything.
+// Calls returns the number of calls made so far, so that a test can check that there was traffic.
 func (n *Network) Calls() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -81,15 +80,15 @@ func (n *Network) addrs() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var out []string
-	for a := range n.ends {
+	for a := range n.transports {
 		out = append(out, string(a))
 	}
 	slices.Sort(out)
 	return out
 }
 
-// passes reports whether a message gets from one to the other now.
-func (n *Network) passes(from, to raft.ServerAddress) bool {
+// canDeliver reports whether messages from one address currently reach the other.
+func (n *Network) canDeliver(from, to raft.ServerAddress) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return !n.cut[[2]raft.ServerAddress{from, to}]
@@ -99,7 +98,7 @@ func (n *Network) find(addr raft.ServerAddress) *Transport {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.calls++
-	return n.ends[addr]
+	return n.transports[addr]
 }
 
 // Transport is one server's end of a Network.
@@ -129,10 +128,10 @@ func (t *Transport) Identify(id raft.ServerID) {
 	t.id = id
 }
 
-// Consumer is where raft takes calls from.
+// Consumer returns the channel on which Raft receives incoming calls.
 func (t *Transport) Consumer() <-chan raft.RPC { return t.rpcs }
 
-// LocalAddr is the address.
+// LocalAddr returns the transport's address.
 func (t *Transport) LocalAddr() raft.ServerAddress { return t.addr }
 
 // SetHeartbeatHandler sets the handler that answers heartbeats beside the main loop.
@@ -142,13 +141,13 @@ func (t *Transport) SetHeartbeatHandler(h func(raft.RPC)) {
 	t.heartbeat = h
 }
 
-// Close ends it: calls to and from it fail.
+// Close closes the transport. Calls to and from it fail afterwards.
 func (t *Transport) Close() error {
 	t.once.Do(func() { close(t.closed) })
 	return nil
 }
 
-// EncodePeer is the address as bytes.
+// EncodePeer returns the address as bytes.
 func (t *Transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte { return []byte(addr) }
 
 // DecodePeer undoes EncodePeer.
@@ -159,7 +158,7 @@ func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (ra
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// AppendEntries replicates; entries are copied, as a wire would.
+// AppendEntries sends entries to a server. It copies them, as a real network would.
 func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	sent := *req
 	sent.Entries = make([]*raft.Log, len(req.Entries))
@@ -194,13 +193,14 @@ func (t *Transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raf
 	return call(t, id, to, &sent, resp, nil)
 }
 
-// call makes one call. The answer travels back over the link as it is then.
+// call sends one request and waits for the answer. The answer is lost if the return link is cut when it is sent.
 func call[R any](t *Transport, id raft.ServerID, to raft.ServerAddress, req any, resp *R, data io.Reader) error {
 	select {
 	case <-t.closed:
 		return raft.ErrTransportShutdown
 	default:
 	}
+
 	limit := callTimeout
 	if data != nil {
 		limit = snapshotTimeout
@@ -213,14 +213,15 @@ func call[R any](t *Transport, id raft.ServerID, to raft.ServerAddress, req any,
 		return fmt.Errorf("call %s: nobody is there", to)
 	}
 	answer := make(chan raft.RPCResponse, 1)
-	if t.net.passes(t.addr, to) {
+	if t.net.canDeliver(t.addr, to) {
 		if err := peer.serve(raft.RPC{Command: req, Reader: data, RespChan: answer}, id, timer, t.closed); err != nil {
 			return fmt.Errorf("call %s: %w", to, err)
 		}
 	}
+
 	select {
 	case r := <-answer:
-		if !t.net.passes(to, t.addr) {
+		if !t.net.canDeliver(to, t.addr) {
 			<-timer.C // lost on the way back
 			return fmt.Errorf("call %s: %w", to, errTimeout)
 		}
@@ -238,8 +239,8 @@ func call[R any](t *Transport, id raft.ServerID, to raft.ServerAddress, req any,
 
 var errTimeout = errors.New("timed out")
 
-// serve hands a call to raft: heartbeats beside the main loop, as the network transport
-// does, so that heartbeats continue while a disk hangs.
+// serve delivers a call to Raft. Like the network transport, it handles heartbeats outside the main loop, so that they
+// continue while a disk hangs.
 func (t *Transport) serve(rpc raft.RPC, meant raft.ServerID, timer *time.Timer, callerGone <-chan struct{}) error {
 	t.mu.Lock()
 	id, heartbeat := t.id, t.heartbeat
@@ -252,8 +253,9 @@ func (t *Transport) serve(rpc raft.RPC, meant raft.ServerID, timer *time.Timer, 
 		return errors.New("connection refused")
 	default:
 	}
+
 	if heartbeat != nil && isHeartbeat(rpc.Command) {
-		go heartbeat(rpc) // ends with its answer: RespChan has room
+		go heartbeat(rpc) // never blocks, because RespChan is buffered
 		return nil
 	}
 	select {

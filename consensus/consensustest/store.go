@@ -19,7 +19,7 @@ type Store struct {
 // NewStore makes an empty store that works.
 func NewStore() *Store { return &Store{InmemStore: raft.NewInmemStore()} }
 
-// Fail makes every write fail from now on; nil ends it.
+// Fail makes every later write return err. Fail(nil) makes writes succeed again.
 func (s *Store) Fail(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -41,7 +41,7 @@ func (s *Store) Hang() (resume func()) {
 	})
 }
 
-func (s *Store) fault() error {
+func (s *Store) injectedFault() error {
 	s.mu.Lock()
 	hang := s.hang
 	s.mu.Unlock()
@@ -53,7 +53,7 @@ func (s *Store) fault() error {
 	return s.err
 }
 
-// Close does nothing: the content stays.
+// Close does nothing, so that a restarted node finds the same content.
 func (s *Store) Close() error { return nil }
 
 // StoreLog appends an entry.
@@ -61,7 +61,7 @@ func (s *Store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l})
 
 // StoreLogs appends entries, copied as a disk would.
 func (s *Store) StoreLogs(ls []*raft.Log) error {
-	if err := s.fault(); err != nil {
+	if err := s.injectedFault(); err != nil {
 		return err
 	}
 	kept := make([]*raft.Log, len(ls))
@@ -74,7 +74,7 @@ func (s *Store) StoreLogs(ls []*raft.Log) error {
 
 // DeleteRange drops entries.
 func (s *Store) DeleteRange(min, max uint64) error {
-	if err := s.fault(); err != nil {
+	if err := s.injectedFault(); err != nil {
 		return err
 	}
 	return s.InmemStore.DeleteRange(min, max)
@@ -82,7 +82,7 @@ func (s *Store) DeleteRange(min, max uint64) error {
 
 // Set stores a value.
 func (s *Store) Set(key, val []byte) error {
-	if err := s.fault(); err != nil {
+	if err := s.injectedFault(); err != nil {
 		return err
 	}
 	return s.InmemStore.Set(key, val)
@@ -90,7 +90,7 @@ func (s *Store) Set(key, val []byte) error {
 
 // SetUint64 stores a number.
 func (s *Store) SetUint64(key []byte, val uint64) error {
-	if err := s.fault(); err != nil {
+	if err := s.injectedFault(); err != nil {
 		return err
 	}
 	return s.InmemStore.SetUint64(key, val)

@@ -19,27 +19,28 @@ import (
 const (
 	// Window is the time for which a change counts against LiveLimits.Changes.
 	Window = 10 * time.Minute
-	// pace is the least time between two changes, so that a burst of outputs spends few of them.
-	pace = 4 * time.Second
+	// minChangeInterval is the minimum time between two changes, so that a burst of outputs uses little of the rate limit.
+	minChangeInterval = 4 * time.Second
 )
 
-// Input is an output with all that decides what becomes of it.
+// Input holds one output of a live program, and everything that the Governor needs to decide on it.
 type Input struct {
 	State   *topology.State
 	Obs     topology.Observations
 	Program topology.Program
-	// Intents are those of the output: pinned, validated and normalized. Partial is set if it lacks
-	// values, so that an absent intent is not to be removed.
+	// Intents holds the program's output, pinned, validated and normalized. Partial is set if the program lacked some
+	// input values; an intent that is absent from the output is then not removed.
 	Intents intent.Intents
 	Partial bool
-	Run     Record // that gave the output; only for the reasons of changes
+	Run     Record // the run that gave the output; used only to explain changes
 	HasData func(app string) bool
 	// Understated reports whether the view may understate the load of an app, and why. It may be nil.
 	Understated func(app string, state *topology.State, obs topology.Observations) (topology.Hold, bool)
 
-	// Approved is the Pending of an earlier verdict that the user By has approved.
+	// Approved is the Verdict.Pending value that a user has approved, and By names that user.
 	Approved, By string
-	// Rehearsal asks for the outcome after all waits, for a program that is yet to be applied.
+	// Rehearsal requests a preview for a program that is not applied yet. The verdict shows the outcome after all
+	// waits.
 	Rehearsal bool
 }
 
@@ -51,30 +52,29 @@ type Verdict struct {
 	// Pending identifies the holds that an approval lifts; empty if there are none.
 	Pending string
 
-	lowers bool
+	lowersCount bool
 }
 
-// Governor holds the outputs of one program to its limits. It remembers for how long a lower count
-// has been wanted. A new leader begins with a new one, which can only lengthen that wait. The zero
-// value is ready.
+// Governor enforces the limits of one live program on its outputs. It remembers how long a lower count has been wanted.
+// A new leader starts with a new Governor, which can only lengthen that wait. The zero value is ready.
 type Governor struct {
-	wishes           map[string]wishes
-	changed, lowered time.Time
+	wantedCounts             map[string]countHistory
+	lastChange, lastLowering time.Time
 }
 
-// Forget restarts the waits for lower counts. Call it while there is no good output.
-func (g *Governor) Forget() { g.wishes = nil }
+// Forget restarts the waiting periods for lower counts. Call it while the program has no valid output.
+func (g *Governor) Forget() { g.wantedCounts = nil }
 
 // Committed notes that the Put of v has been committed.
 func (g *Governor) Committed(v Verdict, now time.Time) {
-	if g.changed = now; v.lowers {
-		g.lowered = now
+	if g.lastChange = now; v.lowersCount {
+		g.lastLowering = now
 	}
 }
 
 // Decide returns the verdict on an output. now is a reading of a monotonic clock.
 func (g *Governor) Decide(in Input, now time.Time) Verdict {
-	if hold, ok := wholeHold(in); ok {
+	if hold, ok := holdForWholeOutput(in); ok {
 		g.Forget()
 		return Verdict{Target: in.State.Declared(in.Program.Set), Holds: []topology.Hold{hold}}
 	}
@@ -85,8 +85,8 @@ func (g *Governor) Decide(in Input, now time.Time) Verdict {
 	return v
 }
 
-// wholeHold returns the reason why no part of an output is applied, whatever it declares.
-func wholeHold(in Input) (topology.Hold, bool) {
+// holdForWholeOutput returns the hold that blocks a program's whole output, if there is one.
+func holdForWholeOutput(in Input) (topology.Hold, bool) {
 	if shut, _ := planner.Gate(in.State, in.Obs); shut || in.Obs.GateShut {
 		return topology.Hold{Kind: topology.HoldGate, Why: "the failure gate is shut"}, true
 	}
@@ -107,22 +107,24 @@ func wholeHold(in Input) (topology.Hold, bool) {
 
 func (g *Governor) decide(in Input, approved bool, now time.Time) Verdict {
 	d := newDraft(in, g, approved, now)
-	d.apps()
-	d.rules()
-	g.wishes = d.wishes
-	v := Verdict{Target: sorted(d.target), Holds: d.holds, lowers: d.lowers}
+	d.decideApps()
+	d.decideReflexesAndSenses()
+	g.wantedCounts = d.wantedCounts
+
+	v := Verdict{Target: sortedByName(d.target), Holds: d.holds, lowersCount: d.lowersCount}
 	if changes := intent.Diff(d.before, d.after); len(changes) > 0 {
-		v.Put = put(in, d.after, changes, Sum(v.Target))
+		v.Put = buildPutIntents(in, d.after, changes, Sum(v.Target))
 		if approved {
 			v.Put.Live.Decision.ApprovedBy = in.By
-		} else if hold, ok := g.wait(in, v.Put.Live, now); ok && !in.Rehearsal {
+		} else if hold, ok := g.rateLimitHold(in, v.Put.Live, now); ok && !in.Rehearsal {
 			v.Put, v.Holds = nil, append(v.Holds, hold)
 		}
 	}
-	pending := d.asked
+
+	pending := d.awaitedCounts
 	for _, h := range v.Holds {
 		if h.Kind != topology.HoldApproval {
-			h.Why = "" // it has the time that is left
+			h.Why = "" // omit the text, because it contains the remaining time
 		}
 		if h.Approvable() {
 			pending = append(pending, h)
@@ -134,32 +136,35 @@ func (g *Governor) decide(in Input, approved bool, now time.Time) Verdict {
 	return v
 }
 
-// wait returns the reason why a program may not make a change now.
-func (g *Governor) wait(in Input, step *topology.LiveStep, now time.Time) (topology.Hold, bool) {
-	spent, before := in.Program.Spent, 0
+// rateLimitHold returns the hold that delays a change, if the output flips back and forth, exceeds the rate limit, or
+// comes too soon after the last change.
+func (g *Governor) rateLimitHold(in Input, step *topology.LiveStep, now time.Time) (topology.Hold, bool) {
+	spent, repeats := in.Program.Spent, 0
 	for _, s := range spent {
 		if s.Result == step.Result {
-			before++
+			repeats++
 		}
 	}
+
 	onlyRaises := !slices.ContainsFunc(step.Decision.Changes, func(c topology.LiveChange) bool {
 		return c.Op != intent.OpChange || c.To <= c.From || len(c.Fields) > 0
 	})
-	// A request may wait in the ingress for the first copy.
-	wakes := onlyRaises && slices.ContainsFunc(step.Decision.Changes, func(c topology.LiveChange) bool { return c.From == 0 })
+	// Scaling up from zero is not delayed, because a request may be waiting in the ingress for the first copy.
+	scalesFromZero := onlyRaises && slices.ContainsFunc(step.Decision.Changes, func(c topology.LiveChange) bool { return c.From == 0 })
 	switch first := step.Decision.Changes[0]; {
-	case before >= 2 && !onlyRaises:
+	case repeats >= 2 && !onlyRaises:
 		return topology.Hold{Kind: topology.HoldFlips, Why: fmt.Sprintf("its output flips: it returns to the same declaration of %s %s for the third time in ten minutes", first.Kind, first.Name)}, true
 	case len(spent) >= in.Program.Limits.Changes:
 		return topology.Hold{Kind: topology.HoldLimit, Why: fmt.Sprintf("it has reached its limit of %d changes in ten minutes; the next follows in %s, and m.Limits allows more with Changes",
-			in.Program.Limits.Changes, roughly(Window-in.Obs.Spent[spent[0].Index]))}, true
-	case !g.changed.IsZero() && now.Sub(g.changed) < pace && !wakes:
+			in.Program.Limits.Changes, formatWait(Window-in.Obs.Spent[spent[0].Index]))}, true
+	case !g.lastChange.IsZero() && now.Sub(g.lastChange) < minChangeInterval && !scalesFromZero:
 		return topology.Hold{Kind: topology.HoldPace, Why: "its last change was a moment ago"}, true
 	}
 	return topology.Hold{}, false
 }
 
-// Expired returns the command that frees the changes of a program that have left the Window.
+// Expired returns the command that removes a program's changes older than Window from its rate limit, and reports
+// whether there are any.
 func Expired(p topology.Program, obs topology.Observations) (topology.SetProgram, bool) {
 	c := topology.SetProgram{Set: p.Set, Op: topology.ProgramExpire}
 	for _, s := range p.Spent {
@@ -170,15 +175,16 @@ func Expired(p topology.Program, obs topology.Observations) (topology.SetProgram
 	return c, c.Through != 0
 }
 
-// put returns the command for changes. after holds the new form of the intents that they name.
-func put(in Input, after intent.Intents, changes []intent.Change, result string) *topology.PutIntents {
+// buildPutIntents returns the command that applies changes. after holds the new form of the changed intents.
+func buildPutIntents(in Input, after intent.Intents, changes []intent.Change, result string) *topology.PutIntents {
 	step := &topology.LiveStep{After: in.Program.Modified, Result: result}
 	c := &topology.PutIntents{Set: in.Program.Set, Live: step, Differs: topology.DiffersIn(changes), Expect: map[string]uint64{}}
 	counts := map[string]int{}
 	for _, a := range after.Apps {
 		counts[a.Name] = a.Copies()
 	}
-	why, earlier := newReasons(in), planner.EarlierData(in.State, in.Obs, after)
+
+	why, earlier := newChangeExplainer(in), planner.EarlierData(in.State, in.Obs, after)
 	changed := map[string]bool{}
 	for _, change := range changes {
 		key := topology.KeyOf(change.Kind, change.Name)
@@ -190,6 +196,7 @@ func put(in Input, after intent.Intents, changes []intent.Change, result string)
 			step.Decision.More++
 			continue
 		}
+
 		stored, exists := in.State.App(key)
 		line := topology.LiveChange{Op: change.Op, Kind: change.Kind, Name: change.Name, To: counts[key]}
 		if exists {
@@ -200,7 +207,8 @@ func put(in Input, after intent.Intents, changes []intent.Change, result string)
 				line.Fields = append(line.Fields, OneLine(f.Path))
 			}
 		}
-		line.Because = why.of(line)
+
+		line.Because = why.explain(line)
 		if i := slices.IndexFunc(earlier, func(text string) bool { return strings.HasPrefix(text, key+"/") }); i >= 0 {
 			line.Because = OneLine(strings.TrimPrefix(line.Because+"; "+earlier[i], "; "))
 		}
@@ -213,7 +221,7 @@ func put(in Input, after intent.Intents, changes []intent.Change, result string)
 	return c
 }
 
-// OneLine returns a program's text in a form that can be stored and shown.
+// OneLine clips a text from a live program and replaces its unprintable characters, so that it can be stored and shown.
 func OneLine(text string) string {
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
@@ -230,16 +238,16 @@ func Hash[T intent.Intents | intent.ViewData | []topology.Hold](v T) string {
 	return hex.EncodeToString(sum.Sum(nil)[:8])
 }
 
-// roughly formats a wait for people.
-func roughly(d time.Duration) string {
+// formatWait formats a duration for people, rounded to seconds, or up to whole minutes if it is above one minute.
+func formatWait(d time.Duration) string {
 	if d > time.Minute {
 		d = (d + time.Minute - 1).Truncate(time.Minute)
 	}
 	return intent.Duration(max(d.Round(time.Second), time.Second)).String()
 }
 
-// withStoredSecrets keeps the versions of the secrets that an app has. A new value is rolled out
-// by ganglion secret, not by the next output.
+// withStoredSecrets returns spec with the secret versions of the stored app. A new secret value is rolled out by
+// ganglion secret, not by a program's next output.
 func withStoredSecrets(spec, stored intent.App) intent.App {
 	spec.Secrets = maps.Clone(spec.Secrets)
 	for name, use := range spec.Secrets { // order does not matter

@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // counts holds the count of each app of a set or of an output.
@@ -29,7 +29,7 @@ func (c counts) of(app string) int {
 	if n, ok := c[app]; ok {
 		return n
 	}
-	return gone
+	return removedCount
 }
 
 func randomOutput(rng *rand.Rand) (in intent.Intents) {

@@ -24,7 +24,8 @@ func lastLabels(h *topology.Host, o topology.HostObs) map[string]string {
 	return h.Labels
 }
 
-// ChangedLabels returns the command that brings the stored labels up to date, if reads has a label.
+// ChangedLabels returns the command that updates the hosts' stored labels. ok is false if none has changed, or if reads
+// includes no label.
 func ChangedLabels(state *topology.State, obs topology.Observations, reads []intent.Read) (c topology.RecordLabels, ok bool) {
 	if state.Level() < topology.LineageLevel || !slices.ContainsFunc(reads, func(r intent.Read) bool { return r.Topic == intent.TopicLabel }) {
 		return c, false

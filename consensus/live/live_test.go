@@ -180,7 +180,7 @@ func TestApprovalIsForTheCountThatWasSeen(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(moment, app("web", 20))
 	d.wants(moment, app("web", 18))
-	d.output = only(app("web", 1))
+	d.output = intentsOf(app("web", 1))
 	d.approve()
 	d.has("web=20 | lowering")
 	d.approve()
@@ -221,7 +221,7 @@ func TestLimitOnChanges(t *testing.T) {
 		d.wants(moment, app("worker", n+1))
 	}
 	d.has("worker=10 | limit")
-	put := put(Input{State: d.State, Program: d.program()}, d.output, intent.Diff(d.State.Declared("infra"), d.output), "")
+	put := buildPutIntents(Input{State: d.State, Program: d.program()}, d.output, intent.Diff(d.State.Declared("infra"), d.output), "")
 	if why := d.Refuse(topology.RejectConflict, topology.Command{PutIntents: put}); !strings.Contains(why, "10 changes") {
 		t.Errorf("a voter says: %s", why)
 	}
@@ -307,7 +307,7 @@ func TestFreezeAndGateHold(t *testing.T) {
 func TestProgramTakesNoAppOfOthers(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.Put(app("free", 1))
-	d.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: only(app("taken", 1)), Set: "other"}})
+	d.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: intentsOf(app("taken", 1)), Set: "other"}})
 	d.wants(moment, app("free", 2))
 	d.has("| failed")
 	d.apply(intent.LiveLimits{}, "free", "taken")
@@ -318,7 +318,7 @@ func TestProgramTakesNoAppOfOthers(t *testing.T) {
 
 func TestStaleDecisionIsRefused(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
-	in := Input{State: d.State, Obs: d.obs, Program: d.program(), Intents: only(app("old", 1))}
+	in := Input{State: d.State, Obs: d.obs, Program: d.program(), Intents: intentsOf(app("old", 1))}
 	stale := topology.Command{PutIntents: new(Governor).Decide(in, d.now).Put}
 	d.wants(moment, app("new", 1))
 	d.Refuse(topology.RejectConflict, stale)

@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// Pinned returns the intents of an output by name, with the digests of their pins and the defaults
-// of their images, as apply would send them. read returns the image of a digest.
+// Pinned returns a program's output sorted by name, with images and packages replaced by their pinned digests and the
+// images' defaults filled in, as apply would send it. read returns the image with a digest.
 func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (image.Image, error)) (intent.Intents, error) {
 	for kind, name := range in.Names() {
 		switch kind {
@@ -24,7 +24,8 @@ func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (im
 			return in, fmt.Errorf("a live program cannot declare %s %s; apply it from a file", strings.ReplaceAll(kind, "_", " "), topology.Clip(name))
 		}
 	}
-	in = sorted(in)
+
+	in = sortedByName(in)
 	source := func(source string, _ bool) (string, error) {
 		at := slices.IndexFunc(pins, func(p topology.Pin) bool { return p.Source == intent.SourcePin(source) })
 		if at < 0 {
@@ -32,6 +33,7 @@ func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (im
 		}
 		return pins[at].Digest, nil
 	}
+
 	for i, app := range in.Apps {
 		if app.Run.Build != nil {
 			return in, fmt.Errorf("app %s has run.build, and a live program cannot build; push the image with ganglion image push, and name it in run.image", topology.Clip(app.Name))
@@ -41,6 +43,7 @@ func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (im
 			return in, fmt.Errorf("app.%s.%w", app.Name, err)
 		}
 		in.Apps[i] = app
+
 		if app.Run.Image == "" && !app.Run.LocalArtifact() {
 			continue
 		}
@@ -52,6 +55,7 @@ func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (im
 			in.Apps[i].Run.Artifact = pins[at].Digest
 			continue
 		}
+
 		app.Run.Pull = "" // the image is pinned
 		im, err := read(pins[at].Digest)
 		if err == nil {
@@ -66,8 +70,8 @@ func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (im
 	return in, nil
 }
 
-// sorted returns a copy of the intents in which the order of declaration has left no trace.
-func sorted(in intent.Intents) intent.Intents {
+// sortedByName returns a copy of the apps, reflexes and senses, each sorted by name.
+func sortedByName(in intent.Intents) intent.Intents {
 	return intent.Intents{
 		Apps:     slices.SortedFunc(slices.Values(in.Apps), func(a, b intent.App) int { return cmp.Compare(a.Name, b.Name) }),
 		Reflexes: slices.SortedFunc(slices.Values(in.Reflexes), func(a, b intent.Reflex) int { return cmp.Compare(a.Name, b.Name) }),
@@ -76,4 +80,4 @@ func sorted(in intent.Intents) intent.Intents {
 }
 
 // Sum returns a hash of intents, whatever their order.
-func Sum(in intent.Intents) string { return Hash(sorted(in)) }
+func Sum(in intent.Intents) string { return Hash(sortedByName(in)) }

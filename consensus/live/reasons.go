@@ -11,29 +11,29 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// reasons explains the changes of a decision. It has the program's own reasons, and the differences
-// between the view of this decision and that of the last.
-type reasons struct {
+// changeExplainer explains the changes of a live program's decision. It uses the reasons that the program gave, and the
+// differences between the program's view in this decision and in the previous one.
+type changeExplainer struct {
 	before, now Record
-	first       bool     // since the program was applied
+	first       bool     // this is the first decision since the program was applied
 	others      []string // the changes of hosts and apps
 }
 
-func newReasons(in Input) reasons {
-	r := reasons{now: in.Run, first: true}
+func newChangeExplainer(in Input) changeExplainer {
+	r := changeExplainer{now: in.Run, first: true}
 	if n := len(in.Program.Decisions); n > 0 && in.Program.Decisions[n-1].Index > in.Program.Applied {
 		r.before, _ = DecodeRecord(in.Program.Decisions[n-1].Record) // without it there are no differences
 		r.first = false
 	}
 	was, is := r.before.View, r.now.View
-	r.others = slices.Concat(differences("host", was.Hosts, is.Hosts, hostChange), differences("app", was.Apps, is.Apps, appChange))
+	r.others = slices.Concat(describeDifferences("host", was.Hosts, is.Hosts, describeHostChange), describeDifferences("app", was.Apps, is.Apps, describeAppChange))
 	r.others = r.others[:min(len(r.others), intent.MaxReasons)]
 	return r
 }
 
-// of returns the reason for a change. A value that has stayed the same is no reason, unless a count
-// has waited for it.
-func (r reasons) of(c topology.LiveChange) string {
+// explain returns the reason for a change. It prefers the program's own reason if that has changed, or if the count is
+// lowered, which happens only after a wait.
+func (r changeExplainer) explain(c topology.LiveChange) string {
 	key, list := topology.KeyOf(c.Kind, c.Name), r.others
 	own, was, is := r.now.Output.Because[key], r.before.View.Time, r.now.View.Time
 	switch {
@@ -50,8 +50,8 @@ func (r reasons) of(c topology.LiveChange) string {
 	return OneLine(strings.Join(list, ", "))
 }
 
-// differences describes the entries that differ between two views, if both have any.
-func differences[V any](kind string, before, after map[string]V, change func(was, is V) string) (list []string) {
+// describeDifferences describes the entries that differ between two views. It returns nil if either view is empty.
+func describeDifferences[V any](kind string, before, after map[string]V, change func(was, is V) string) (list []string) {
 	if len(before) == 0 || len(after) == 0 {
 		return nil
 	}
@@ -76,7 +76,7 @@ func differences[V any](kind string, before, after map[string]V, change func(was
 	return list
 }
 
-func hostChange(was, is intent.HostData) string {
+func describeHostChange(was, is intent.HostData) string {
 	switch {
 	case was.State != is.State && is.State == "":
 		return "is back"
@@ -88,7 +88,7 @@ func hostChange(was, is intent.HostData) string {
 	return ""
 }
 
-func appChange(was, is intent.AppData) string {
+func describeAppChange(was, is intent.AppData) string {
 	switch {
 	case was.Wanted != is.Wanted:
 		return fmt.Sprintf("has a count of %d", is.Wanted)

@@ -12,7 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Record is one run of a program. The view has only what the program has read.
+// Record holds the input and the output of one run of a live program. View has only the values that the program has
+// read.
 type Record struct {
 	View   intent.ViewData `json:"view"`
 	Output intent.Output   `json:"output"`
@@ -21,7 +22,8 @@ type Record struct {
 // maxRecordJSON bounds a record before it is compressed.
 const maxRecordJSON = 16 << 20
 
-// Encode returns the form of topology.LiveDecision.Record: JSON in gzip. It returns nil if that is too large.
+// Encode returns the record as gzipped JSON, for topology.LiveDecision.Record. It returns nil if the record is too
+// large.
 func (r Record) Encode() []byte {
 	text, err := json.Marshal(r)
 	var out bytes.Buffer

@@ -1,6 +1,6 @@
-// Package live decides what becomes of the output of a live program: it builds the program's view,
-// and holds the output to the program's limits. Like the planner it only proposes, and has no clock
-// and no I/O. Package agent/programs runs the programs.
+// Package live decides which part of a live program's output is applied. It builds the view of the mesh that the
+// program reads, and enforces the program's limits on its output. Like the planner it only proposes commands, and has
+// no clock and no I/O. Package agent/programs runs the programs.
 package live
 
 import (
@@ -15,19 +15,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Measured holds the values that hosts collect on request.
+// Measured holds the samples that hosts have collected for each read of a live program.
 type Measured map[intent.Read][]intent.Sample
 
-// Source is the knowledge from which a view is built.
+// Source holds the state and the observations from which a live program's view is built.
 type Source struct {
 	State  *topology.State
 	Obs    topology.Observations
 	Now    time.Time
-	Vitals func(host string) *intent.Vitals // nil result: stale
+	Vitals func(host string) *intent.Vitals // returns nil if the host's vitals are stale
 	Rights topology.Rights                  // the view has only the apps that they cover
 }
 
-// View returns the view of a program, without the Measured values.
+// View returns the view of the mesh that a live program reads, without the Measured values.
 func View(src Source) intent.ViewData {
 	view := intent.ViewData{
 		Time: src.Now.UTC().Truncate(time.Second), Hosts: make(map[string]intent.HostData, src.State.NumHosts()),
@@ -52,26 +52,26 @@ func View(src Source) intent.ViewData {
 	return view
 }
 
-// AddTo puts the values into a view. Those of the copies of an app without a ready one, and those of
-// a lost host, stay out.
+// AddTo adds the samples to a view. It omits the samples of lost hosts, and the samples from copies of an app that has
+// no ready copy.
 func (m Measured) AddTo(view *intent.ViewData) {
 	view.Senses = map[string][]intent.Sample{}
 	for r, samples := range m { // reads of one series have the same samples
 		addMeasured(view, r, samples)
 	}
-	for name, samples := range view.Senses { // a read of one host repeats that of all
-		slices.SortFunc(samples, byHost)
-		view.Senses[name] = slices.CompactFunc(samples, func(a, b intent.Sample) bool { return byHost(a, b) == 0 })
+	for name, samples := range view.Senses { // a read of one host duplicates samples of a read of all hosts
+		slices.SortFunc(samples, compareByHost)
+		view.Senses[name] = slices.CompactFunc(samples, func(a, b intent.Sample) bool { return compareByHost(a, b) == 0 })
 	}
 }
 
-// MissingText says that a program lacks a value. why may be empty.
+// MissingText returns the message that a program waits for the value r. why may be empty.
 func MissingText(r intent.Read, why string) string {
 	return OneLine(strings.TrimSuffix("it waits for the "+r.String()+": "+why, ": "))
 }
 
-// AbsentApp returns the reason for a missing value of an app that neither exists nor is declared
-// by the run, or "". The program cannot end that wait by itself.
+// AbsentApp returns an explanation if r reads a value of an app that neither exists nor is declared by this run, and
+// otherwise "". Such a program would wait for the value for ever.
 func (run Record) AbsentApp(r intent.Read) string {
 	if _, exists := run.View.Apps[r.App]; exists || r.App == "" || slices.Contains(topology.KeysOf(run.Output.Intents), r.App) {
 		return ""
@@ -79,7 +79,9 @@ func (run Record) AbsentApp(r intent.Read) string {
 	return "there is no app " + r.App + "; declare the app before this read, or ask Exists() first"
 }
 
-func byHost(a, b intent.Sample) int { return strings.Compare(a.Labels["host"], b.Labels["host"]) }
+func compareByHost(a, b intent.Sample) int {
+	return strings.Compare(a.Labels["host"], b.Labels["host"])
+}
 
 func addMeasured(view *intent.ViewData, r intent.Read, samples []intent.Sample) {
 	if r.Topic == intent.TopicSense {
@@ -113,8 +115,8 @@ func addMeasured(view *intent.ViewData, r intent.Read, samples []intent.Sample) 
 	view.Apps[r.App] = app
 }
 
-// SpreadCPU divides the CPU load of each app evenly among its ready copies. A rehearsal needs that:
-// more copies do not make more work.
+// SpreadCPU divides the total CPU load of each app evenly among its ready copies. A rehearsal needs this, because more
+// copies do not create more load.
 func SpreadCPU(view intent.ViewData) {
 	for name, app := range view.Apps {
 		if len(app.CPU) == 0 || len(app.CPU) == app.Ready {
@@ -129,8 +131,8 @@ func SpreadCPU(view intent.ViewData) {
 	}
 }
 
-// Restrict returns the part of a view that the reads cover. A program that made those reads gives
-// the same output for it, and must run again only when it changes.
+// Restrict returns the part of a view that the reads cover. A program that made those reads gives the same output for
+// this part as for the whole view, so it needs to run again only when this part changes.
 func Restrict(view intent.ViewData, reads []intent.Read) intent.ViewData {
 	out := intent.ViewData{Hosts: map[string]intent.HostData{}, Apps: map[string]intent.AppData{}, Senses: map[string][]intent.Sample{}}
 	var every time.Duration
@@ -138,6 +140,7 @@ func Restrict(view intent.ViewData, reads []intent.Read) intent.ViewData {
 	for _, r := range reads {
 		read[r] = true
 	}
+
 	for _, r := range reads {
 		switch r.Topic {
 		case intent.TopicTime:
@@ -146,7 +149,7 @@ func Restrict(view intent.ViewData, reads []intent.Read) intent.ViewData {
 			}
 			out.Time = view.Time.Truncate(every)
 		case intent.TopicHosts, intent.TopicState, intent.TopicLabel, intent.TopicVitals:
-			for name, h := range chosen(view.Hosts, r.Host) {
+			for name, h := range selectByName(view.Hosts, r.Host) {
 				out.Hosts[name] = withHostValue(out.Hosts[name], h, r)
 			}
 		case intent.TopicSense:
@@ -154,7 +157,7 @@ func Restrict(view intent.ViewData, reads []intent.Read) intent.ViewData {
 				return !read[intent.Read{Topic: r.Topic, Name: r.Name}] && !read[intent.Read{Topic: r.Topic, Name: r.Name, Host: s.Labels["host"]}]
 			})
 		default:
-			for name, a := range chosen(view.Apps, r.App) {
+			for name, a := range selectByName(view.Apps, r.App) {
 				out.Apps[name] = withAppValue(out.Apps[name], a, r, read)
 			}
 		}
@@ -162,8 +165,8 @@ func Restrict(view intent.ViewData, reads []intent.Read) intent.ViewData {
 	return out
 }
 
-// chosen returns the entry of a name, or all entries if the name is empty.
-func chosen[V any](all map[string]V, name string) map[string]V {
+// selectByName returns a map with only the named entry, or the whole map if name is empty.
+func selectByName[V any](all map[string]V, name string) map[string]V {
 	if name == "" {
 		return all
 	}
@@ -180,8 +183,8 @@ func withHostValue(to, from intent.HostData, r intent.Read) intent.HostData {
 	if r.Topic == intent.TopicVitals {
 		to.Vitals = from.Vitals
 	}
-	kept := from.State == intent.HostLost && from.Labels != nil // nil would make them missing
-	if labels := chosen(from.Labels, r.Name); r.Topic == intent.TopicLabel && (len(labels) > 0 || kept) {
+	kept := from.State == intent.HostLost && from.Labels != nil // nil would mean that the labels are unknown
+	if labels := selectByName(from.Labels, r.Name); r.Topic == intent.TopicLabel && (len(labels) > 0 || kept) {
 		if to.Labels == nil {
 			to.Labels = map[string]string{}
 		}

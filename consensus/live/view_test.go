@@ -9,7 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
@@ -163,13 +163,13 @@ func TestReasonsNameWhatHasChanged(t *testing.T) {
 		{record("jobs was 1", 1, intent.HostLost), 9, "host h2 is lost"},
 		{record("a\x1b[2J\nb", 0, ""), 9, "a [2J b"},
 	} {
-		if got := newReasons(Input{Program: p, Run: c.now}).of(topology.LiveChange{Kind: intent.ChangeApp, Name: "w", From: 5, To: c.to}); got != c.want {
+		if got := newChangeExplainer(Input{Program: p, Run: c.now}).explain(topology.LiveChange{Kind: intent.ChangeApp, Name: "w", From: 5, To: c.to}); got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}
 }
 
-func TestPinned(t *testing.T) {
+func TestPinnedReplacesSourcesWithDigests(t *testing.T) {
 	layers := map[string][]string{"amd64": {someDigest}}
 	pins := []topology.Pin{{Source: "package ./w", Digest: someDigest}, {Source: "image db:1", Digest: someDigest, Layers: layers}}
 	read := func(string) (image.Image, error) {
@@ -180,7 +180,7 @@ func TestPinned(t *testing.T) {
 	if err != nil || len(out.LocalArtifacts()) > 0 || out.Apps[0].Run.User != "70" || in.Apps[0].Run.Artifact != "./w" {
 		t.Errorf("got %+v, %v", out, err)
 	}
-	if _, err := Pinned(only(intent.App{Name: "db", Run: intent.Run{Image: "db:2"}}), pins, read); err == nil || !strings.Contains(err.Error(), "m.Pin") {
+	if _, err := Pinned(intentsOf(intent.App{Name: "db", Run: intent.Run{Image: "db:2"}}), pins, read); err == nil || !strings.Contains(err.Error(), "m.Pin") {
 		t.Errorf("an image without a pin: %v", err)
 	}
 	if _, err := Pinned(intent.Intents{BackupTargets: []intent.BackupTarget{{Name: "x"}}}, pins, read); err == nil {

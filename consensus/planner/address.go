@@ -14,26 +14,28 @@ type addressPlanner struct {
 	draft *draft
 }
 
-// plan grants each free address to one of the hosts that want it. A grant disrupts nothing and
-// so costs no token. The failure gate (S9) does not hold it back: a free address is on no host,
-// whatever the leader believes about them.
+// plan grants each free address to one of the hosts that want it. A grant disrupts nothing, so it costs no budget
+// token. The failure gate (S9) does not block a grant: no host has a free address, whatever the leader believes about
+// the hosts.
 func (p *addressPlanner) plan() {
-	wanted := p.wanted()
+	wanted := p.candidatesByAddress()
 	if len(wanted) == 0 {
 		return
 	}
+
 	declared := p.view.state.ClaimedAddresses()
 	for _, addr := range slices.Sorted(maps.Keys(wanted)) {
 		l := p.view.lease(addr)
 		switch {
 		case !declared[addr]:
-			continue // its host has not heard yet that the rule is gone
+			continue // the host has not yet learned that the rule was deleted
 		case l.live:
-			p.draft.wake(l.left)
+			p.draft.wakeAfter(l.left)
 			continue
-		case p.view.obs.Freeze.All, p.owned(addr):
+		case p.view.obs.Freeze.All, p.isOwnedByHost(addr):
 			continue
 		}
+
 		h := chooseAddressHost(wanted[addr], l.Host)
 		p.draft.addresses = append(p.draft.addresses, topology.Grant{
 			App: addr, Host: h.Name, Boot: h.obs.Boot, Prev: l.Token, Renewed: l.Renewed, Timers: p.view.obs.Timers.OrDefault(),
@@ -43,13 +45,14 @@ func (p *addressPlanner) plan() {
 	}
 }
 
-// owned reports whether a host has an address as its own, outside any lease.
-func (p *addressPlanner) owned(addr string) bool {
-	return slices.ContainsFunc(p.view.hosts, func(h *hostPlan) bool { return h.fresh && h.obs.OwnsAddress }) && addr == topology.IngressAddress(p.view.state)
+// isOwnedByHost reports whether a host has an address as its own, without a lease.
+func (p *addressPlanner) isOwnedByHost(addr string) bool {
+	return slices.ContainsFunc(p.view.hosts, func(h *hostPlan) bool { return h.reporting && h.obs.OwnsAddress }) && addr == topology.IngressAddress(p.view.state)
 }
 
-// wanted lists the hosts that would take an address now, by address.
-func (p *addressPlanner) wanted() map[string][]*hostPlan {
+// candidatesByAddress lists, by address, the hosts that would take the address now. It also counts the leased addresses of each
+// host.
+func (p *addressPlanner) candidatesByAddress() map[string][]*hostPlan {
 	wanted := map[string][]*hostPlan{}
 	for _, h := range p.view.hosts {
 		if !h.mayHoldAddress() {
@@ -61,6 +64,7 @@ func (p *addressPlanner) wanted() map[string][]*hostPlan {
 			}
 		}
 	}
+
 	if len(wanted) > 0 {
 		for _, a := range p.view.state.HeldAddresses() {
 			if h := p.view.byName[a.Host]; h != nil {
@@ -72,7 +76,7 @@ func (p *addressPlanner) wanted() map[string][]*hostPlan {
 }
 
 func (h *hostPlan) mayHoldAddress() bool {
-	return h.fresh && h.Drain == topology.DrainNone && h.obs.Boot != ""
+	return h.reporting && h.Drain == topology.DrainNone && h.obs.Boot != ""
 }
 
 // chooseAddressHost prefers a host in service, then the last holder, then the host with the fewest addresses.

@@ -7,17 +7,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// findAwaitedJob sets a.awaited if the app's version is new and a one-shot in its after list has
-// not succeeded, or its certificate is not issued. The wait passes along chains of after,
-// so that a release starts in order.
+// findAwaitedJob sets a.awaitedJob if the app's version is new and must wait: for a one-shot job in its after list to
+// succeed, or for its certificate. The wait passes along chains of after, so that the apps of a release start in
+// order.
 func (v *meshView) findAwaitedJob(a *appPlan) {
-	if a.afterRead || a.Version == a.Stable || a.Rollout.Back {
+	if a.afterListChecked || a.Version == a.Stable || a.Rollout.Back {
 		return
 	}
-	a.afterRead = true
-	if a.uncertified = topology.LackedCertificate(v.state, a.Spec); a.uncertified != "" {
-		a.awaited = a
+	a.afterListChecked = true
+
+	if a.missingCertificate = topology.LackedCertificate(v.state, a.Spec); a.missingCertificate != "" {
+		a.awaitedJob = a
 	}
+
 	for _, name := range a.Spec.After {
 		i, ok := slices.BinarySearchFunc(v.apps, name, func(o *appPlan, name string) int { return strings.Compare(o.Spec.Name, name) })
 		if !ok {
@@ -25,28 +27,29 @@ func (v *meshView) findAwaitedJob(a *appPlan) {
 		}
 		other := v.apps[i]
 		v.findAwaitedJob(other)
-		job := other.awaited
-		if job == nil && other.Spec.Once && (other.toBegin() || other.Job.Run.Outcome != topology.RunDone) {
+		job := other.awaitedJob
+		if job == nil && other.Spec.Once && (other.hasPendingRun() || other.Job.Run.Outcome != topology.RunDone) {
 			job = other
 		}
-		if job != nil && (a.awaited == nil || job.needsUser()) {
-			a.awaited = job
+		if job != nil && (a.awaitedJob == nil || job.needsUser()) {
+			a.awaitedJob = job
 		}
 	}
 }
 
-// needsUser reports whether a one-shot that has not succeeded will not do so by itself.
+// needsUser reports whether a one-shot job that has not succeeded is stopped or has failed, so that only a user can
+// help.
 func (a *appPlan) needsUser() bool {
-	return a.uncertified == "" && (a.Stopped || !a.toBegin() && !a.Job.Active())
+	return a.missingCertificate == "" && (a.Stopped || !a.hasPendingRun() && !a.Job.Active())
 }
 
-// awaitedWhy returns the reason shown for a version that waits for a job or a certificate.
-func (a *appPlan) awaitedWhy() string {
-	job := a.awaited
+// awaitedJobReason returns the reason shown for a version that waits for a job or a certificate.
+func (a *appPlan) awaitedJobReason() string {
+	job := a.awaitedJob
 	why := "version " + a.Version + " waits for job " + job.Spec.Name
 	switch {
-	case job.uncertified != "":
-		return "version " + a.Version + " waits for the certificate of " + job.uncertified
+	case job.missingCertificate != "":
+		return "version " + a.Version + " waits for the certificate of " + job.missingCertificate
 	case job.Stopped:
 		return why + ", which is stopped (ganglion start " + job.Spec.Name + ")"
 	case job.needsUser():
@@ -55,15 +58,15 @@ func (a *appPlan) awaitedWhy() string {
 	return why + " to succeed"
 }
 
-// markAwaited marks the status of an app whose version waits for a job or a certificate.
-func (a *appPlan) markAwaited(st *topology.AppStatus) {
-	if a.awaited == nil || st.State != topology.AppPending && st.State != topology.AppRolling {
+// addAwaitedJobToStatus adds the reason to the status of an app whose version waits for a job or a certificate.
+func (a *appPlan) addAwaitedJobToStatus(st *topology.AppStatus) {
+	if a.awaitedJob == nil || st.State != topology.AppPending && st.State != topology.AppRolling {
 		return
 	}
-	if st.Why = a.awaitedWhy(); a.awaited.uncertified == "" {
-		st.AwaitedJob = a.awaited.Spec.Name
+	if st.Why = a.awaitedJobReason(); a.awaitedJob.missingCertificate == "" {
+		st.AwaitedJob = a.awaitedJob.Spec.Name
 	}
-	if a.awaited.needsUser() {
+	if a.awaitedJob.needsUser() {
 		st.State = topology.AppHeld
 	}
 }
@@ -72,8 +75,8 @@ func (a *appPlan) markAwaited(st *topology.AppStatus) {
 func decideAfterJobs(s *topology.State, obs topology.Observations) Decision {
 	p := newPlanner(s, obs)
 	for _, a := range p.view.apps {
-		if a.awaited != nil && !a.awaited.needsUser() {
-			a.awaited = nil
+		if a.awaitedJob != nil && !a.awaitedJob.needsUser() {
+			a.awaitedJob = nil
 		}
 	}
 	return p.decide()

@@ -87,21 +87,21 @@ func TestVersionWaitsForItsJob(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newReleaseSim(t)
-			r.settle(r.suppose(release("v1", kind)))
+			r.settle(r.applyWhatIf(release("v1", kind)))
 			r.expect(AppPending, "", "web", "proxy")
 			r.end("mig", RunDone)
 			r.expect(AppSteady, "v1", "web", "proxy")
 
-			r.settle(r.suppose(release("v2", kind)))
+			r.settle(r.applyWhatIf(release("v2", kind)))
 			r.expect(AppRolling, "v1", "web", "proxy")
 			r.end("mig", RunFailed)
 			r.expect(AppHeld, "v1", "web", "proxy")
-			r.settle(r.suppose(release("v2", kind))) // tries the job again
+			r.settle(r.applyWhatIf(release("v2", kind))) // tries the job again
 			r.expect(AppRolling, "v1", "web", "proxy")
 			r.end("mig", RunDone)
 			r.expect(AppSteady, "v2", "web", "proxy")
 
-			r.settle(r.suppose(release("v3", kind)))
+			r.settle(r.applyWhatIf(release("v3", kind)))
 			r.end("mig", RunFailed)
 			for _, earlier := range []string{"v2", "v1"} {
 				r.settle(r.apply(Command{Rollback: &Rollback{App: "web"}}))
@@ -113,13 +113,13 @@ func TestVersionWaitsForItsJob(t *testing.T) {
 
 func TestProvedVersionMovesAndScalesWhileAJobHoldsTheNext(t *testing.T) {
 	r := newReleaseSim(t)
-	r.settle(r.suppose(release("v1", twoCopies)))
+	r.settle(r.applyWhatIf(release("v1", twoCopies)))
 	r.end("mig", RunDone)
-	r.settle(r.suppose(release("v2", func(a *intent.App) { a.Count = new(3) })))
+	r.settle(r.applyWhatIf(release("v2", func(a *intent.App) { a.Count = new(3) })))
 	r.end("mig", RunFailed)
 	before := r.state.PlacementsOf("web")
 	lost, drained := before[0].Host, before[1].Host
-	r.settle(r.suppose(WhatIf{Lose: []string{lost}, Drain: []string{drained}}))
+	r.settle(r.applyWhatIf(WhatIf{Lose: []string{lost}, Drain: []string{drained}}))
 	r.expect(AppHeld, "v1", "web")
 	after := r.state.PlacementsOf("web")
 	if len(after) != 3 || slices.ContainsFunc(after, func(p Placement) bool { return p.Host == lost || p.Host == drained }) {
@@ -129,7 +129,7 @@ func TestProvedVersionMovesAndScalesWhileAJobHoldsTheNext(t *testing.T) {
 
 func TestJobWaitsForAJob(t *testing.T) {
 	r := newReleaseSim(t)
-	r.settle(r.suppose(release("v1", func(a *intent.App) { a.Once = true })))
+	r.settle(r.applyWhatIf(release("v1", func(a *intent.App) { a.Once = true })))
 	r.expect(AppPending, "", "web", "proxy")
 	r.end("mig", RunDone)
 	if len(r.state.PlacementsOf("web")) != 1 || len(r.state.PlacementsOf("proxy")) != 0 {
@@ -150,10 +150,10 @@ func TestVersionWaitsForItsCertificate(t *testing.T) {
 	const name = "web.example.com"
 	r := newReleaseSim(t)
 	r.settle(r.apply(Command{SetLevel: &SetLevel{Level: Level}}))
-	r.settle(r.suppose(release("v1", func(a *intent.App) { a.Singleton = true })))
+	r.settle(r.applyWhatIf(release("v1", func(a *intent.App) { a.Singleton = true })))
 	r.end("mig", RunDone)
 	before := r.state.PlacementsOf("web")[0]
-	r.settle(r.suppose(release("v2", func(a *intent.App) {
+	r.settle(r.applyWhatIf(release("v2", func(a *intent.App) {
 		a.Singleton, a.Ports, a.Routes = true, map[string]intent.Port{"http": {}}, []intent.Route{{Name: name}}
 		a.Secrets = map[string]intent.Secret{"tls": {Certificate: name, Version: 1}}
 	})))

@@ -16,9 +16,9 @@ func (a *appPlan) lastApply() topology.Applied {
 	return topology.Applied{}
 }
 
-// markAhead names the apps that a rollback of a has left at their versions of the same apply. It
-// leaves out one-shots, which have run, and apps with nothing to go back to.
-func (v *meshView) markAhead(a *appPlan, st *topology.AppStatus) {
+// addAppsAheadToStatus lists in st the apps of the same set that still run their versions of the apply which a has rolled back.
+// It omits one-shot jobs, which have already run, and apps without an earlier version.
+func (v *meshView) addAppsAheadToStatus(a *appPlan, st *topology.AppStatus) {
 	left := a.lastApply()
 	if a.Set == "" || left.Version == a.Version || left.Index == 0 {
 		return

@@ -7,14 +7,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// avoidance holds an app's part in the rules of place.avoid. It is zero for an app that no rule
-// concerns.
-type avoidance struct {
-	rivals []*appPlan         // the apps that it avoids or that avoid it, by name
-	data   map[*hostPlan]bool // hosts that have its data, or are receiving it
+// avoidState holds the data that the planner needs to enforce place.avoid for one app. It is zero if no such rule
+// concerns the app.
+type avoidState struct {
+	rivals    []*appPlan         // apps that this app avoids or that avoid it, sorted by name
+	dataHosts map[*hostPlan]bool // hosts that have the app's data, or are receiving it
 }
 
-// findRivals applies each rule of place.avoid to both of its apps.
+// findRivals records each place.avoid rule on both of its apps, which are then each other's rivals.
 func (v *meshView) findRivals() {
 	byName := func(a *appPlan, name string) int { return cmp.Compare(a.Spec.Name, name) }
 	add := func(a, rival *appPlan) {
@@ -30,25 +30,27 @@ func (v *meshView) findRivals() {
 			}
 		}
 	}
+
+	// An app with volumes also keeps its rivals off the hosts of its data.
 	for _, a := range v.apps {
 		if len(a.rivals) == 0 || !a.KeepsData() {
 			continue
 		}
-		a.data = map[*hostPlan]bool{}
+		a.dataHosts = map[*hostPlan]bool{}
 		for i, home := range a.Homes {
-			a.data[v.homeHost(&a.Homes[i])] = true
+			a.dataHosts[v.homeHost(&a.Homes[i])] = true
 			if x, ok := v.state.Transfer(topology.CopyKey{App: a.Spec.Name, N: home.N}); ok {
-				a.data[v.byName[x.To]] = true
+				a.dataHosts[v.byName[x.To]] = true
 			}
 		}
 	}
 }
 
-// occupies reports whether an app keeps its rivals off a host. Its data counts too, because its
-// copy can return to no other host.
-func (a *appPlan) occupies(h *hostPlan) bool { return h.perApp[a.Spec.Name] > 0 || a.data[h] }
+// occupies reports whether an app has a copy or data on a host, and so keeps its rivals (place.avoid) away. Data
+// counts because its copy can return to no other host.
+func (a *appPlan) occupies(h *hostPlan) bool { return h.copiesByApp[a.Spec.Name] > 0 || a.dataHosts[h] }
 
-// rivalOn returns a rival that occupies a host, or nil.
+// rivalOn returns an app that occupies the host and conflicts with a by place.avoid, or nil.
 func (a *appPlan) rivalOn(h *hostPlan) *appPlan {
 	for _, rival := range a.rivals {
 		if rival.occupies(h) {
@@ -58,15 +60,15 @@ func (a *appPlan) rivalOn(h *hostPlan) *appPlan {
 	return nil
 }
 
-// avoids reports whether the app itself declares the rule against a rival.
+// avoids reports whether a itself, and not only the rival, declares the place.avoid rule.
 func (a *appPlan) avoids(rival *appPlan) bool {
 	return slices.Contains(a.Spec.Place.Avoid, rival.Spec.Name)
 }
 
-// rivalText describes a rival on a host. The words follow "with" or "has".
+// rivalText describes a place.avoid conflict on a host, as a phrase that follows "with" or "has".
 func (a *appPlan) rivalText(rival *appPlan, h *hostPlan) string {
 	what := "a copy of "
-	if h.perApp[rival.Spec.Name] == 0 {
+	if h.copiesByApp[rival.Spec.Name] == 0 {
 		what = "the data of "
 	}
 	if a.avoids(rival) {
@@ -75,18 +77,18 @@ func (a *appPlan) rivalText(rival *appPlan, h *hostPlan) string {
 	return what + rival.Spec.Name + ", which avoids " + a.Spec.Name
 }
 
-// rivalsAllow reports whether place.avoid allows the copy on a host. A rule never keeps a copy from
-// its data, or a singleton from renewing its place: if the two apps cannot part, both run.
-func (n *need) rivalsAllow(h *hostPlan) bool {
-	return len(n.app.rivals) == 0 || n.home != nil || n.stays == h || n.app.rivalOn(h) == nil
+// rivalsAllow reports whether place.avoid allows the copy on a host. A rule never keeps a copy from its data, or a
+// singleton from a new lease on its current host: if the two apps cannot be separated, both run.
+func (n *placementNeed) rivalsAllow(h *hostPlan) bool {
+	return len(n.app.rivals) == 0 || n.home != nil || n.mayStayOn == h || n.app.rivalOn(h) == nil
 }
 
-// fillOrder returns the apps in the order in which they get new copies: by name, unless some avoid
-// each other. Then an app that names its hosts chooses first, and one that declares a rule last.
-func (v *meshView) fillOrder() []*appPlan {
-	turn := func(a *appPlan) int {
+// appsInPlacementOrder returns the apps in the order in which they get new copies. The order is by name, unless apps
+// avoid each other. Then an app that names its hosts chooses first, and an app that declares place.avoid chooses last.
+func (v *meshView) appsInPlacementOrder() []*appPlan {
+	priority := func(a *appPlan) int {
 		switch {
-		case len(a.rivals) > 0 && a.unnamed != nil:
+		case len(a.rivals) > 0 && a.unnamedHostFit != nil:
 			return -1
 		case slices.ContainsFunc(a.rivals, a.avoids):
 			return 1
@@ -96,31 +98,33 @@ func (v *meshView) fillOrder() []*appPlan {
 	if !slices.ContainsFunc(v.apps, func(a *appPlan) bool { return len(a.rivals) > 0 }) {
 		return v.apps
 	}
-	return slices.SortedStableFunc(slices.Values(v.apps), func(x, y *appPlan) int { return cmp.Compare(turn(x), turn(y)) })
+	return slices.SortedStableFunc(slices.Values(v.apps), func(x, y *appPlan) int { return cmp.Compare(priority(x), priority(y)) })
 }
 
-// mustYield reports whether a copy has to leave its host to a rival.
-func (c *copyPlan) mustYield() bool { return c.yieldsTo != nil && c.yieldsTo.occupies(c.host) }
-
-// restsSoon reports whether an app's rollout is about to end because it has no copy to change, as
-// after an apply that only adds a rule.
-func (a *appPlan) restsSoon(t *tally) bool {
-	return a.changing() && !a.halted && a.Stable == a.Version && t.outdated+t.unsettled+len(a.surge) == 0
+// mustYieldHostToRival reports whether a copy has to leave its host because of a place.avoid conflict with another app.
+func (c *copyPlan) mustYieldHostToRival() bool {
+	return c.yieldsTo != nil && c.yieldsTo.occupies(c.host)
 }
 
-// avoidPlanner separates rivals that share a host, as they may after a new rule. It only marks the
-// copies that yield; the other planners move them. A copy moves only to a host without rivals, so
-// each move ends a conflict and begins none.
+// rolloutEndsSoon reports whether an app's rollout is about to end because it has no copy to change, as after an apply that
+// only adds a place.avoid rule.
+func (a *appPlan) rolloutEndsSoon(t *disruptionTally) bool {
+	return a.isChanging() && !a.halted && a.Stable == a.Version && t.outdated+t.unhealthy+len(a.surge) == 0
+}
+
+// avoidPlanner separates apps that share a host although place.avoid forbids it, as happens after a new rule. It only
+// marks the copies that must leave; the other planners move them. A copy moves only to a host without conflicting
+// apps, so each move ends one conflict and creates none.
 type avoidPlanner struct {
 	view      *meshView
 	scheduler *scheduler
 	draft     *draft
 }
 
-// party is one of two rivals on a host.
-type party struct {
+// avoidConflictSide is one of the two apps in a place.avoid conflict on a host.
+type avoidConflictSide struct {
 	app    *appPlan
-	copies []*copyPlan // its regular copies there
+	copies []*copyPlan // the app's regular copies on that host
 }
 
 func (p *avoidPlanner) plan() {
@@ -131,67 +135,68 @@ func (p *avoidPlanner) plan() {
 			}
 			for _, h := range p.view.hosts {
 				if a.occupies(h) && b.occupies(h) && h.Drain == topology.DrainNone {
-					p.separate(h, a.partyOn(h), b.partyOn(h))
+					p.separate(h, a.conflictSideOn(h), b.conflictSideOn(h))
 				}
 			}
 		}
 	}
 }
 
-func (a *appPlan) partyOn(h *hostPlan) party {
-	x := party{app: a}
+func (a *appPlan) conflictSideOn(h *hostPlan) avoidConflictSide {
+	x := avoidConflictSide{app: a}
 	for _, c := range a.copies {
-		if c.host == h && !c.spent {
+		if c.host == h && !c.runEnded {
 			x.copies = append(x.copies, c)
 		}
 	}
 	return x
 }
 
-// separate lets one of two rivals yield: the one that has begun to move, or else the first that can
-// move. An app that declares the rule comes first, then the one with fewer copies on the host.
-func (p *avoidPlanner) separate(h *hostPlan, x, y party) {
+// separate marks one of two conflicting apps to leave the host: the one that has begun to move, or else the first that
+// can move. The app that declares the rule is tried first, then the one with fewer copies on the host.
+func (p *avoidPlanner) separate(h *hostPlan, x, y avoidConflictSide) {
 	if xs, ys := x.app.avoids(y.app), y.app.avoids(x.app); ys && (!xs || len(y.copies) < len(x.copies)) {
 		x, y = y, x
 	}
 	switch {
-	case x.moving():
-		x.yield(y)
-	case y.moving():
-		y.yield(x)
-	case p.passing(h, x) || p.passing(h, y):
+	case x.isMoving():
+		x.yieldHostTo(y)
+	case y.isMoving():
+		y.yieldHostTo(x)
+	case p.isTemporaryOn(h, x) || p.isTemporaryOn(h, y):
 	case p.stayReason(x, y) == "":
-		x.yield(y)
+		x.yieldHostTo(y)
 	case p.stayReason(y, x) == "":
-		y.yield(x)
-	case h.fresh:
-		p.report(h, x, y)
-		p.report(h, y, x)
+		y.yieldHostTo(x)
+	case h.reporting:
+		p.recordConflict(h, x, y)
+		p.recordConflict(h, y, x)
 	}
 }
 
-func (x party) yield(to party) {
+// yieldHostTo marks the copies of x to leave their host to the other app.
+func (x avoidConflictSide) yieldHostTo(to avoidConflictSide) {
 	for _, c := range x.copies {
 		c.yieldsTo = cmp.Or(c.yieldsTo, to.app)
 	}
 }
 
-// moving reports whether a party's copies have begun to leave the host, or are marked to.
-func (x party) moving() bool {
+// isMoving reports whether the app's copies have begun to leave the host, or are marked to leave.
+func (x avoidConflictSide) isMoving() bool {
 	return !x.app.KeepsData() && x.app.group == nil && !x.app.IsJob() && slices.ContainsFunc(x.copies, func(c *copyPlan) bool {
 		return c.yieldsTo != nil || c.Leaving != "" ||
 			slices.ContainsFunc(x.app.replacements, func(r *copyPlan) bool { return r.Relief.N == c.N })
 	})
 }
 
-// passing reports whether a party's stay on a host may end by itself: it is a run of a job, a surge
-// copy, or a copy that a user moves with its data.
-func (p *avoidPlanner) passing(h *hostPlan, x party) bool {
-	return x.app.IsJob() && !x.app.data[h] || h.perApp[x.app.Spec.Name] > len(x.copies) || slices.ContainsFunc(x.copies, p.view.transferring)
+// isTemporaryOn reports whether an app may leave a host without the planner's help: it is there with a job run, a surge
+// copy, or a copy that a user is moving with its data.
+func (p *avoidPlanner) isTemporaryOn(h *hostPlan, x avoidConflictSide) bool {
+	return x.app.IsJob() && !x.app.dataHosts[h] || h.copiesByApp[x.app.Spec.Name] > len(x.copies) || slices.ContainsFunc(x.copies, p.view.isTransferring)
 }
 
-// stayReason returns why a party cannot leave its host to another, or "" if it can.
-func (p *avoidPlanner) stayReason(x, other party) string {
+// stayReason returns why x cannot leave the host to the other app, or "" if it can.
+func (p *avoidPlanner) stayReason(x, other avoidConflictSide) string {
 	switch a := x.app; {
 	case a.Spec.PerHost && (a.KeepsData() || !a.avoids(other.app)):
 		return "it runs on each host (per_host)"
@@ -202,8 +207,9 @@ func (p *avoidPlanner) stayReason(x, other party) string {
 	case a.KeepsData() || len(x.copies) == 0:
 		return "its data is there, and only ganglion move takes it along"
 	}
+
 	c := x.copies[0]
-	n := x.app.need(c.Key(), c.Version, c.Ports)
+	n := x.app.needFor(c.Key(), c.Version, c.Ports)
 	n.moving = true
 	if p.scheduler.choose(n) == nil {
 		return "no other host will do: " + p.scheduler.refusalExcept(n, c.host)
@@ -211,10 +217,10 @@ func (p *avoidPlanner) stayReason(x, other party) string {
 	return ""
 }
 
-// report records why the copies of a party stay beside a rival.
-func (p *avoidPlanner) report(h *hostPlan, x, other party) {
+// recordConflict records why the copies of x stay on a host although place.avoid forbids it.
+func (p *avoidPlanner) recordConflict(h *hostPlan, x, other avoidConflictSide) {
 	why := "stays on " + h.Name + " although that has " + x.app.rivalText(other.app, h) + "; " + p.stayReason(x, other)
 	for _, c := range x.copies {
-		p.draft.unplaced(c.Key(), why)
+		p.draft.recordUnplaced(c.Key(), why)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func onHost(name string) func(*intent.App) { return func(a *intent.App) { a.Place.Host = name } }
@@ -152,7 +152,7 @@ func TestAvoidKeepsTheHostOfDataFree(t *testing.T) {
 func TestRebalancingRespectsPlace(t *testing.T) {
 	w := newHomeWorld(t, NewApp("web", 4, onHost("box2")), NewApp("db", 1, onHost("box1")), NewApp("tied", 2, onHost("box1")))
 	for name, o := range w.obs.Hosts {
-		o.WellFor = steadyFor
+		o.WellFor = requiredHealthyTime
 		w.obs.Hosts[name] = o
 	}
 	w.Must(Command{Rebalance: &SetRebalance{Rebalance: tenIn10m}})
@@ -164,7 +164,7 @@ func TestRebalancingRespectsPlace(t *testing.T) {
 
 // Whatever rules come and go, the mesh comes to rest. Rivals then share a host only if they did
 // before, and the status of each says why.
-func TestRandomRulesComeToRest(t *testing.T) {
+func TestRandomAvoidRulesConverge(t *testing.T) {
 	names, shared := []string{"a", "b", "c", "d"}, 0
 	for _, seed := range tiertest.Seeds(t, 200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

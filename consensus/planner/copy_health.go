@@ -7,81 +7,85 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func (c *copyPlan) observe() {
-	c.obs, c.known = c.host.obs.Copies[c.Key()]
-	c.seen = c.known && c.obs.Generation == c.Generation
-	c.ready = c.host.fresh && c.seen && c.obs.Ready && !c.Stopped
-	c.settled = c.ready && c.obs.ReadyFor >= c.app.healthy
-	if c.app.traffic != nil && c.settled && c.Version == c.app.Version && !c.app.BlueGreen() {
-		c.settled = c.app.servedWell(c.obs.ReadyFor)
+// applyReport derives the copy's health flags from the last report of its host.
+func (c *copyPlan) applyReport() {
+	c.obs, c.reported = c.host.obs.Copies[c.Key()]
+	c.reportCurrent = c.reported && c.obs.Generation == c.Generation
+	c.ready = c.host.reporting && c.reportCurrent && c.obs.Ready && !c.Stopped
+	c.healthy = c.ready && c.obs.ReadyFor >= c.app.healthyFor
+	if c.app.traffic != nil && c.healthy && c.Version == c.app.Version && !c.app.BlueGreen() {
+		c.healthy = c.app.passedErrorRateCheck(c.obs.ReadyFor)
 	}
 	if c.done = !c.app.IsJob() && !c.Stopped && c.obs.Completed(c.Generation); c.done {
-		c.ready, c.settled = c.host.fresh, c.host.fresh
+		c.ready, c.healthy = c.host.reporting, c.host.reporting
 	}
 }
 
-// idle reports whether a user has stopped the copy.
-func (c *copyPlan) idle() bool { return c.Stopped && c.Leaving == "" }
+// isStoppedByUser reports whether a user has stopped the copy, as opposed to a stop for a move.
+func (c *copyPlan) isStoppedByUser() bool { return c.Stopped && c.Leaving == "" }
 
-// gone reports whether the host has received the order to stop the copy and reports no process
+// isConfirmedStopped reports whether the host has received the order to stop the copy and reports no process
 // for it.
-func (c *copyPlan) gone() bool {
-	return c.host.fresh && c.host.obs.Slice >= c.Generation && (!c.known || c.obs.Over() || c.seen && c.obs.State == topology.CopyFailed)
+func (c *copyPlan) isConfirmedStopped() bool {
+	return c.host.reporting && c.host.obs.Slice >= c.Generation && (!c.reported || c.obs.Over() || c.reportCurrent && c.obs.State == topology.CopyFailed)
 }
 
-// failsVersion reports whether a copy has failed at the current version.
-func (c *copyPlan) failsVersion() bool {
+// failedAtCurrentVersion reports whether a copy has failed at the current version.
+func (c *copyPlan) failedAtCurrentVersion() bool {
 	// A ready copy that predates the app's last change has recovered, though its host may still
 	// report the failure. Outside of a trial, the change must not restart it.
 	if c.ready && c.obs.Version == c.Version && c.Generation < c.app.Modified && !c.app.OnTrial() {
 		return false
 	}
-	return c.Version == c.app.Version && (c.fails() || c.lapsed())
+	return c.Version == c.app.Version && (c.isFailing() || c.failedAfterHealthy())
 }
 
-// lapsed reports whether a copy was ready for healthy_for during a trial, and then exited or
-// failed its checks. A later recovery counts only with on_failure = forward.
-func (c *copyPlan) lapsed() bool {
-	if !c.seen || !c.host.fresh || c.Stopped || !c.app.OnTrial() || !c.app.changing() {
+// failedAfterHealthy reports whether a copy of the version on trial was ready for healthy_for, and then exited or failed its
+// checks. A later recovery clears this only with on_failure = forward.
+func (c *copyPlan) failedAfterHealthy() bool {
+	if !c.reportCurrent || !c.host.reporting || c.Stopped || !c.app.OnTrial() || !c.app.isChanging() {
 		return false
 	}
 	after := c.obs.LapsedAfter
-	return after > 0 && after >= c.app.healthy && (!c.settled || c.app.Spec.Update.OnFailure != intent.OnFailureForward)
+	return after > 0 && after >= c.app.healthyFor && (!c.healthy || c.app.Spec.Update.OnFailure != intent.OnFailureForward)
 }
 
-// fails reports whether a copy cannot run on its host, missed its deadline, or flaps.
-func (c *copyPlan) fails() bool {
-	if !c.seen || !c.host.fresh || c.Stopped {
+// isFailing reports whether a copy cannot run on its host, missed its deadline, or flaps.
+func (c *copyPlan) isFailing() bool {
+	if !c.reportCurrent || !c.host.reporting || c.Stopped {
 		return false
 	}
-	return c.obs.Failed || !c.ready && c.unready() >= c.app.timeout && !c.inFirstStart() || c.flaps()
+	return c.obs.Failed || !c.ready && c.unreadyFor() >= c.app.deadline && !c.mayBeMigrating() || c.isFlapping()
 }
 
-// flaps reports whether a copy became ready but never stayed ready for healthy_for in the time
+// isFlapping reports whether a copy became ready but never stayed ready for healthy_for in the time
 // allowed. A short outage of a copy that once stayed ready does not count.
-func (c *copyPlan) flaps() bool {
+func (c *copyPlan) isFlapping() bool {
 	best := max(c.obs.BestReady, c.obs.ReadyFor)
-	return !c.settled && best > 0 && best < c.app.healthy && c.obs.Age >= c.app.timeout+c.app.healthy && !c.inFirstStart()
+	return !c.healthy && best > 0 && best < c.app.healthyFor && c.obs.Age >= c.app.deadline+c.app.healthyFor && !c.mayBeMigrating()
 }
 
-func (c *copyPlan) unready() time.Duration {
+// unreadyFor returns how long the copy has not been ready.
+func (c *copyPlan) unreadyFor() time.Duration {
 	if c.obs.UnreadyFor > 0 {
 		return c.obs.UnreadyFor
 	}
 	return c.obs.Age
 }
 
-// wasProved reports whether a copy had been ready for healthy_for at its host's last report.
-func (c *copyPlan) wasProved() bool {
-	return c.done || c.seen && max(c.obs.ReadyFor, c.obs.BestReady) >= c.app.healthy && c.obs.LapsedAfter == 0
+// wasProvedHealthy reports whether a copy had proved its version, by being ready for healthy_for, as of its host's last
+// report.
+func (c *copyPlan) wasProvedHealthy() bool {
+	return c.done || c.reportCurrent && max(c.obs.ReadyFor, c.obs.BestReady) >= c.app.healthyFor && c.obs.LapsedAfter == 0
 }
 
-// outdated reports whether a copy is still to be changed: it has another
-// version, is misnumbered or due for a restart, or had failed before the user applied again.
-func (c *copyPlan) outdated() bool {
-	return c.Version != c.app.Version || c.misnumbered() || c.Generation < c.app.RestartAt && !c.touched && !c.Surge ||
-		c.app.changing() && c.Generation < c.app.Modified && c.failsVersion()
+// isOutdated reports whether a rollout has yet to change the copy. That is so if the copy has another version or too
+// high a number, is due for a restart, or had failed before the user's last apply.
+func (c *copyPlan) isOutdated() bool {
+	return c.Version != c.app.Version || c.hasPeerNumberBeyondCount() || c.Generation < c.app.RestartAt && !c.changed && !c.Surge ||
+		c.app.isChanging() && c.Generation < c.app.Modified && c.failedAtCurrentVersion()
 }
 
-// misnumbered reports whether a copy of an app with peers has a number without an address.
-func (c *copyPlan) misnumbered() bool { return c.app.numbered && c.N >= c.app.want }
+// hasPeerNumberBeyondCount reports whether a copy of an app with peers has a number beyond the count. Such a number has
+// no service address.
+func (c *copyPlan) hasPeerNumberBeyondCount() bool { return c.app.hasPeers && c.N >= c.app.want }

@@ -12,8 +12,8 @@ const (
 	manyCordonsWhy = "too many hosts are out of service to do without it"
 )
 
-// CordonsIgnored returns why the mesh does not act on the cordons of its hosts, or "" if it does.
-// Cordons do not shut the failure gate: a host with a full disk must not keep the copies of a lost one.
+// CordonsIgnored returns why the mesh does not act on the cordons of its hosts, or "" if it does. Cordons do not shut
+// the failure gate: a host with a full disk must not block the replacement of a lost host's copies.
 func CordonsIgnored(s *topology.State, obs topology.Observations) string {
 	if s.SelfCordon().Off {
 		return cordonsOffWhy
@@ -41,7 +41,7 @@ func (v *meshView) markCordons() {
 		if len(h.obs.Misses) == 0 || !h.obs.Reports() {
 			continue
 		}
-		v.cutOff = append(v.cutOff, h)
+		v.cutOffHosts = append(v.cutOffHosts, h)
 		for _, m := range h.obs.Misses {
 			if to := v.byName[m.Host]; to != nil {
 				to.linkMissed, to.addressMissed = to.linkMissed || m.Link, to.addressMissed || !m.Link
@@ -50,19 +50,20 @@ func (v *meshView) markCordons() {
 	}
 }
 
-// cordonAllows reports whether a host's cordon lets a copy be placed there. A copy that has no other
-// choice may: a cordon must not be the cause of an outage.
-func (n *need) cordonAllows(h *hostPlan) bool {
-	return h.cordon == "" || n.home != nil || n.group.pinned() || n.stays == h || n.lastResort
+// cordonAllows reports whether a host's cordon lets a copy be placed there. A copy with no other choice may use a
+// cordoned host, because a cordon must not cause an outage.
+func (n *placementNeed) cordonAllows(h *hostPlan) bool {
+	return h.cordon == "" || n.home != nil || n.group.isPinned() || n.mayStayOn == h || n.lastResort
 }
 
-// stuck reports whether a cordoned host may be unable to stop a copy.
-func (h *hostPlan) stuck() bool { return h.cordon == topology.CordonDisk }
+// hasDiskCordon reports whether a host is cordoned for a failing disk, and so may be unable to stop a copy.
+func (h *hostPlan) hasDiskCordon() bool { return h.cordon == topology.CordonDisk }
 
-// leavesCordon reports whether a copy is to leave its cordoned host. Data stays, and so do jobs and the
-// apps that are bound to their hosts.
+// leavesCordon reports whether a copy is to leave its cordoned host. Copies with data, jobs and apps that are bound to
+// their hosts stay.
 func (c *copyPlan) leavesCordon() bool { return c.mayLeaveCordon() && !c.hasUndeclaredData() }
 
+// hasUndeclaredData reports whether the host has found that the copy's app keeps data outside of volumes.
 func (c *copyPlan) hasUndeclaredData() bool { return slices.Contains(c.host.obs.Undeclared, c.App) }
 
 func (c *copyPlan) mayLeaveCordon() bool {
@@ -75,11 +76,12 @@ func (c *copyPlan) mayLeaveCordon() bool {
 			return false
 		}
 	}
-	return a.replace && !a.Spec.PerHost && !a.IsJob() && !a.KeepsData() && a.group == nil && !a.Stopped && !c.idle()
+	return a.replacesLost && !a.Spec.PerHost && !a.IsJob() && !a.KeepsData() && a.group == nil && !a.Stopped && !c.isStoppedByUser()
 }
 
-// stopsForCordon reports whether a copy leaves its cordoned host by a stop-first move. That has a gap,
-// so it is for a copy that serves nobody, or whose host has asked and that can never run twice.
+// stopsForCordon reports whether a copy leaves its cordoned host by a stop-first move. Such a move interrupts the
+// service, so it is used only for a copy that is not ready, or for one that can never run twice and whose host a rule
+// has cordoned or others cannot reach.
 func (c *copyPlan) stopsForCordon() bool {
 	a := c.app
 	switch {
@@ -87,76 +89,76 @@ func (c *copyPlan) stopsForCordon() bool {
 		return false
 	case c.Leaving != "":
 		return true
-	case a.startsFirst() || c.host.stuck():
+	case a.movesStartFirst() || c.host.hasDiskCordon():
 		return false
 	case !c.ready:
 		return true
 	}
 
-	alone := a.Spec.Singleton || a.numbered || a.stopsFirst() || usesNumber(a.Versions[c.Version])
-	return alone && (c.host.cordon == topology.CordonRule || c.host.cordon == topology.CordonUnreachable && c.servesMoreElsewhere())
+	alone := a.Spec.Singleton || a.hasPeers || a.stopsFirst() || usesCopyNumber(a.Versions[c.Version])
+	return alone && (c.host.cordon == topology.CordonRule || c.host.cordon == topology.CordonUnreachable && c.shouldMoveForReachability())
 }
 
-// servesMoreElsewhere reports whether other hosts miss a ready copy, and its own host can do without it.
-// The only ready copy leaves in any case, because the other hosts are more.
-func (c *copyPlan) servesMoreElsewhere() bool {
+// shouldMoveForReachability reports whether other hosts cannot reach a ready copy, and the copy's own host can reach another
+// ready copy. The app's only ready copy always qualifies, because the other hosts outnumber its own.
+func (c *copyPlan) shouldMoveForReachability() bool {
 	missed := c.host.addressMissed
 	if c.app.Versions[c.Version].Run.OwnNetwork() {
 		missed = c.host.linkMissed
 	}
 
 	others := slices.DeleteFunc(slices.Clone(c.app.copies), func(o *copyPlan) bool { return o == c || !o.ready })
-	return missed && (len(others) == 0 || slices.ContainsFunc(others, c.host.reaches))
+	return missed && (len(others) == 0 || slices.ContainsFunc(others, c.host.canReach))
 }
 
-func (h *hostPlan) cordonWhy() string {
+func (h *hostPlan) cordonReason() string {
 	return "host " + h.Name + " is cordoned: " + h.cordon.Describe()
 }
 
-// reaches reports whether a host can connect to a copy, as far as is known.
-func (h *hostPlan) reaches(c *copyPlan) bool {
+// canReach reports whether a host can connect to a copy, as far as is known.
+func (h *hostPlan) canReach(c *copyPlan) bool {
 	if c.host == h {
 		return true
 	}
 	link := c.app.Versions[c.Version].Run.OwnNetwork()
 	return !slices.ContainsFunc(h.obs.Misses, func(m topology.MissedHost) bool {
-		// A host that nobody reaches has tried only its witnesses, and they stand for all.
+		// A host that nobody reaches has probed only a few witness hosts, so their result stands for all hosts.
 		return m.Link == link && (m.Host == c.Host || h.obs.Unreachable)
 	})
 }
 
-// lastReachable reports whether some host can connect to a ready copy, and to no other of its app.
-func (v *meshView) lastReachable(c *copyPlan) bool {
-	if len(c.app.Spec.Ports) == 0 && c.app.Spec.Run.HostNetwork() || !c.seen || !c.obs.Ready {
+// isLastReachableCopy reports whether some host can connect to this ready copy, but to no other ready copy of the app.
+func (v *meshView) isLastReachableCopy(c *copyPlan) bool {
+	if len(c.app.Spec.Ports) == 0 && c.app.Spec.Run.HostNetwork() || !c.reportCurrent || !c.obs.Ready {
 		return false
 	}
-	all := c.app.all()
-	return slices.ContainsFunc(v.cutOff, func(h *hostPlan) bool {
-		return h.reaches(c) && !slices.ContainsFunc(all, func(other *copyPlan) bool { return other != c && other.ready && h.reaches(other) })
+	all := c.app.allCopies()
+	return slices.ContainsFunc(v.cutOffHosts, func(h *hostPlan) bool {
+		return h.canReach(c) && !slices.ContainsFunc(all, func(other *copyPlan) bool { return other != c && other.ready && h.canReach(other) })
 	})
 }
 
-// replacing counts the replacements that update.parallel bounds. A ready one that waits beside the copy
-// of a cordoned host may wait for long, and must not hold up a drain.
-func (a *appPlan) replacing() (n int) {
+// countActiveReplacements counts the replacements that update.parallel limits. A healthy replacement for a copy on a cordoned host
+// does not count: it may wait for long, and must not block a drain.
+func (a *appPlan) countActiveReplacements() (n int) {
 	for _, r := range a.replacements {
-		if old := a.replaced(r); old == nil || !r.settled || r.Relief.Balance || old.leavesHere() {
+		if old := a.replacedCopy(r); old == nil || !r.healthy || r.Relief.Balance || old.isAskedToLeave() {
 			n++
 		}
 	}
 	return n
 }
 
-// chooseAny is choose for a copy that runs nowhere. It takes a cordoned host if there is no other.
-func (sc *scheduler) chooseAny(n *need) *hostPlan {
-	if h := sc.choose(n); h != nil || n.busy || !sc.view.hasCordons {
+// chooseEvenCordoned returns the best host for a copy that runs nowhere. It takes a cordoned host if there is no other.
+func (sc *scheduler) chooseEvenCordoned(n *placementNeed) *hostPlan {
+	if h := sc.choose(n); h != nil || n.skippedBusyHost || !sc.view.hasCordons {
 		return h
 	}
-	n.lastResort, n.ranks = true, nil
+	n.lastResort, n.ranking = true, nil
 	return sc.choose(n)
 }
 
-// cordonPlanner replaces the copies of cordoned hosts. movePlanner has those that stop first.
+// cordonPlanner replaces the copies on cordoned hosts. Copies that must stop first are left to movePlanner.
 type cordonPlanner struct {
 	view         *meshView
 	gate         *failureGate
@@ -168,7 +170,7 @@ type cordonPlanner struct {
 
 func (p *cordonPlanner) plan(a *appPlan) {
 	for _, c := range slices.Clone(a.copies) {
-		if !c.mayLeaveCordon() || c.stopsForCordon() || c.touched || p.draft.full() || !c.host.obs.Alive && !c.host.obs.Reports() {
+		if !c.mayLeaveCordon() || c.stopsForCordon() || c.changed || p.draft.isFull() || !c.host.obs.Alive && !c.host.obs.Reports() {
 			continue
 		}
 		if slices.ContainsFunc(a.replacements, func(r *copyPlan) bool { return r.Relief.N == c.N }) {
@@ -177,74 +179,76 @@ func (p *cordonPlanner) plan(a *appPlan) {
 
 		switch {
 		case c.hasUndeclaredData():
-			p.stays(c, "it has data outside of volumes, which a move would leave behind")
+			p.recordStayReason(c, "it has data outside of volumes, which a move would leave behind")
 		case a.frozen:
-			p.stays(c, frozenWhy)
+			p.recordStayReason(c, frozenWhy)
 		case p.gate.shut:
-			p.stays(c, p.gate.why())
-		case p.gate.wary: // too short to report
-		case a.startsFirst():
+			p.recordStayReason(c, p.gate.reason())
+		case p.gate.mayShut: // this state is too brief to report
+		case a.movesStartFirst():
 			p.startReplacement(a, c)
-		case c.host.stuck() && !c.ready:
-			p.abandon(a, c)
+		case c.host.hasDiskCordon() && !c.ready:
+			p.abandonCopy(a, c)
 		}
 	}
 }
 
-func (p *cordonPlanner) stays(c *copyPlan, why string) {
-	p.draft.unplaced(c.Key(), "stays on "+c.Host+" although "+c.host.cordonWhy()+"; "+why)
+// recordStayReason records why a copy stays on its cordoned host.
+func (p *cordonPlanner) recordStayReason(c *copyPlan, why string) {
+	p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+c.host.cordonReason()+"; "+why)
 }
 
-// maySurge reports whether the log would take another replacement.
-func (a *appPlan) maySurge() bool { return len(a.replacements) < a.SurgeLimit(a.want) }
+// mayAddReplacement reports whether the state machine would accept another replacement within the app's surge limit.
+func (a *appPlan) mayAddReplacement() bool { return len(a.replacements) < a.SurgeLimit(a.want) }
 
 func (p *cordonPlanner) startReplacement(a *appPlan, c *copyPlan) {
-	n, ok := p.replacements.need(a)
+	n, ok := p.replacements.needForReplacement(a)
 	if !ok || len(a.replacements)+p.view.countOrphans(a) >= a.SurgeLimit(a.want) { // an old copy may still be stopping
 		return
 	}
 
-	n.paced, n.tried = true, a.closedHosts()
+	n.paced, n.avoidHosts = true, a.hostsClosedToReplacements()
 	switch to := p.scheduler.choose(n); {
 	case to != nil:
-		p.replacements.start(a, n, to, topology.Relief{N: c.N, From: c.Host, Why: c.host.cordonWhy()}, nil)
+		p.replacements.start(a, n, to, topology.Relief{N: c.N, From: c.Host, Why: c.host.cordonReason()}, nil)
 		to.starting++
-	case n.busy:
-		p.draft.wake(startTime / 10)
+	case n.skippedBusyHost:
+		p.draft.wakeAfter(startingPeriod / 10)
 	default:
-		p.stays(c, p.scheduler.refusalExcept(n, c.host))
+		p.recordStayReason(c, p.scheduler.refusalExcept(n, c.host))
 	}
 }
 
-// abandon treats a copy that does not work, and that its host cannot stop, like that of a lost host. A
-// singleton only gets the order to leave: the leader then lets its lease run out.
-func (p *cordonPlanner) abandon(a *appPlan, c *copyPlan) {
-	failing := a.grace // a copy that its host has never started waits for nothing
+// abandonCopy moves a failing copy off a host that cannot stop it, as if the host were lost. A singleton only gets the
+// order to leave; the leader then lets its lease expire.
+func (p *cordonPlanner) abandonCopy(a *appPlan, c *copyPlan) {
+	failing := a.grace // a copy that its host has never started gets no grace period
 	if !c.host.obs.Reports() {
 		failing = c.host.obs.ReportAge
-	} else if c.seen {
-		failing = c.unready()
+	} else if c.reportCurrent {
+		failing = c.unreadyFor()
 	}
 	if failing < a.grace {
-		p.draft.wake(a.grace - failing)
+		p.draft.wakeAfter(a.grace - failing)
 		return
 	}
 
-	version := c.versionElsewhere()
-	n := a.need(c.Key(), version, c.Ports)
+	version := c.versionAfterMove()
+	n := a.needFor(c.Key(), version, c.Ports)
 	n.moving = true
 	switch to := p.scheduler.choose(n); {
 	case to == nil:
-		p.stays(c, p.scheduler.refusalExcept(n, c.host))
+		p.recordStayReason(c, p.scheduler.refusalExcept(n, c.host))
 	case a.Spec.Singleton:
-		p.moves.leave(a, c, c.host.cordonWhy(), c.Version)
+		p.moves.stopForMove(a, c, c.host.cordonReason(), c.Version)
 	default:
-		p.draft.put(a, c, n.placeOn(to, version), c.host.cordonWhy())
+		p.draft.put(a, c, n.placeOn(to, version), c.host.cordonReason())
 	}
 }
 
-// yieldsAddress returns the cordoned holder of the ingress's address, if a host in service would take it.
-func (v *meshView) yieldsAddress() string {
+// hostToYieldAddress returns the cordoned host that holds the ingress address, if a host in service would take the address;
+// otherwise "".
+func (v *meshView) hostToYieldAddress() string {
 	addr := topology.IngressAddress(v.state)
 	lease, held := v.state.Lease(addr)
 	holder := v.byName[lease.Host]

@@ -23,18 +23,19 @@ func Decide(s *topology.State, obs topology.Observations) Decision {
 	return newPlanner(s, obs).decide()
 }
 
-// planner is one run of Decide. Each topic has a planner of its own, which reads the view and
-// records its changes in the draft.
+// planner holds the state of one Decide call. Each topic has its own sub-planner, which reads the view and records its
+// changes in the draft.
 type planner struct {
 	view      *meshView
 	scheduler *scheduler
 	draft     *draft
 
-	stages       *stagePlanner
+	stages       *reflexStagePlanner
 	addresses    *addressPlanner
 	transfers    *transferPlanner
 	avoids       *avoidPlanner
 	recoveries   *recoveryPlanner
+	proofs       *testRestorePlanner
 	mirrors      *mirrorPlanner
 	surge        *surgePlanner
 	replacements *replacementPlanner
@@ -54,12 +55,14 @@ func newPlanner(s *topology.State, obs topology.Observations) *planner {
 	gate := newFailureGate(view)
 	sc, d := &scheduler{view, gate}, newDraft(view, gate)
 	p := &planner{view: view, scheduler: sc, draft: d}
-	p.stages = &stagePlanner{view, gate, d}
+
+	p.stages = &reflexStagePlanner{view, gate, d}
 	p.addresses = &addressPlanner{view, d}
 	p.transfers = &transferPlanner{view, d}
 	p.avoids = &avoidPlanner{view, sc, d}
 	p.recoveries = &recoveryPlanner{view, gate, sc, d}
 	p.mirrors = &mirrorPlanner{view: view, gate: gate, draft: d}
+	p.proofs = &testRestorePlanner{view: view, draft: d}
 	p.surge = &surgePlanner{view, gate, sc, d}
 	p.replacements = &replacementPlanner{view, gate, sc, d}
 	p.balance = &balancePlanner{view, gate, d, p.replacements}
@@ -71,21 +74,26 @@ func newPlanner(s *topology.State, obs topology.Observations) *planner {
 	p.jobs = &jobPlanner{view, gate, sc, d, p.moves, p.placements, p.lostHosts}
 	p.rollouts = &rolloutPlanner{view, sc, d, p.surge, p.moves}
 	p.groups = &groupPlanner{view, gate, sc, d, p.jobs}
+
 	return p
 }
 
 // decide runs the steps of one decision in their fixed order.
 func (p *planner) decide() Decision {
-	p.scheduler.findPlaceless()
+	p.scheduler.markCopiesWithNoHost()
 	if !p.view.obs.Settled {
 		p.draft.out.Held = "waiting until the hosts have reported to the new leader"
 		return p.draft.out
 	}
+
 	p.stages.plan()
 	p.avoids.plan()
 	p.groups.plan()
+	p.proofs.plan()
+
+	// The first pass handles existing copies: failures, surplus copies, lost hosts and moves under way.
 	for _, a := range p.view.apps {
-		if a.held() {
+		if a.isGroupStopping() {
 			continue
 		}
 		p.recoveries.plan(a)
@@ -96,45 +104,47 @@ func (p *planner) decide() Decision {
 		}
 		if !a.frozen {
 			p.replacements.plan(a)
-			p.rollouts.release(a)
+			p.rollouts.resumeIfHealthy(a)
 			p.rollouts.begin(a)
-			p.rollouts.watch(a)
+			p.rollouts.checkForFailure(a)
 		}
-		p.placements.trim(a)
+		p.placements.removeSurplus(a)
 		if !a.frozen {
 			p.surge.trim(a)
 		}
 		p.transfers.plan(a)
 		p.lostHosts.replace(a)
 		p.cordons.plan(a)
-		p.moves.finish(a)
+		p.moves.finishMoves(a)
 	}
-	// New copies are placed in a second pass, so that they cannot take the room of copies that
-	// lost their host.
-	for _, a := range p.view.groupsTogether(p.view.fillOrder()) {
-		if a.held() {
+
+	// New copies are placed in a second pass, so that they cannot take the capacity that the copies of lost hosts
+	// need.
+	for _, a := range p.view.sortGroupsTogether(p.view.appsInPlacementOrder()) {
+		if a.isGroupStopping() {
 			continue
 		}
 		if a.IsJob() {
 			p.jobs.nextRun(a)
-			p.jobs.expire(a)
+			p.jobs.deleteIfExpired(a)
 			continue
 		}
-		p.placements.fill(a)
+		p.placements.placeMissing(a)
 		if !a.frozen {
 			p.placements.repairPorts(a)
 			p.surge.grow(a)
 		}
 		p.rollouts.step(a)
-		if a.mayProceed() {
+		if a.mayContinueChange() {
 			p.rollouts.advance(a)
-			p.rollouts.awaitRoom(a)
+			p.rollouts.awaitCapacity(a)
 		}
 	}
+
 	p.moves.stopUnmovable()
 	p.addresses.plan()
-	p.draft.out.YieldsAddress = p.view.yieldsAddress()
-	p.leases.end()
+	p.draft.out.YieldsAddress = p.view.hostToYieldAddress()
+	p.leases.endLeases()
 	p.balance.plan()
 	return p.draft.decision()
 }
@@ -148,17 +158,20 @@ type Decision struct {
 	Unplaced []topology.Unplaced
 	Stays    []topology.Unplaced // copies on draining hosts that no other host takes; they stay, or stop if a user agreed
 	Withheld []topology.Unplaced // copies that stay on lost hosts because of Held; the reasons have no changing numbers
-	Held     string              // why nothing is moved although something seems lost; empty if not held
+	Held     string              // why nothing is moved although a host seems lost; empty if moves are not held
 	Stages   []StageWait         // why staged reflexes wait
-	Balance  string              // the current rebalancing move, or why it waits; empty: none
+	Balance  string              // the current rebalancing move, or why that move waits; empty if there is none
 	GateShut bool                // the failure gate is shut; pass it back in Observations
-	Calm     bool                // few enough hosts are unhealthy for the gate to open in time
-	OpensIn  time.Duration       // when a shut gate opens if the mesh stays calm; 0: it is open, or the mesh is not calm
-	Wake     time.Duration       // decide again after this delay even if nothing changes; 0: no need
+	Calm     bool                // so few hosts are unhealthy that a shut failure gate will open after its delay
+	// The time until a shut gate opens if the mesh stays calm; 0 if the gate is open or the mesh is not calm.
+	OpensIn time.Duration
+	Wake    time.Duration // decide again after this delay even if nothing changes; 0: no need
 
-	Rounds map[string][]topology.CopyRest // the last rounds that each holder is to fetch
+	Rounds map[string][]topology.CopyRest // by holder: the stopped copies whose mirrors are due for a final update
 
 	YieldsAddress string // the cordoned host that is to give up the address of the ingress
 
 	Withdrawn []topology.CopyKey // ready copies that are about to be changed, and should get no new connections
+
+	updateWaits []topology.CopyKey // the copies in Unplaced that run, and whose update waits for update.min_ready
 }

@@ -106,12 +106,12 @@ func TestGateShutsAndOpensWithHysteresis(t *testing.T) {
 	find(obs, "h3")
 	step("back to 30 % does not open it", true, false, 0)
 	find(obs, "h2")
-	if d := step("nor do 20 % at once", true, true, 0); d.Wake != calmBefore {
+	if d := step("nor do 20 % at once", true, true, 0); d.Wake != gateOpenDelay {
 		t.Errorf("looks again after %s", d.Wake)
 	}
-	obs.CalmFor = calmBefore - time.Second
+	obs.CalmFor = gateOpenDelay - time.Second
 	step("nor after a while", true, true, 0)
-	obs.CalmFor = calmBefore
+	obs.CalmFor = gateOpenDelay
 	step("but after two minutes they do", false, true, 2)
 	o := obs.Hosts["h5"]
 	for _, name := range []string{"h5", "h6"} { // silent, though alive by gossip
@@ -237,7 +237,7 @@ func TestPortsAreStable(t *testing.T) {
 }
 
 // A decision of any size is made in batches, each of which can be committed.
-func TestBatches(t *testing.T) {
+func TestLargeDecisionIsSplitIntoBatches(t *testing.T) {
 	w, obs := ten(t)
 	w.Put(NewApp("many", 1200, func(a *intent.App) { a.Ports = map[string]intent.Port{"p": {}} }))
 	d := Decide(w.State, obs)
@@ -275,7 +275,7 @@ func TestOtherKindsAreNotPlaced(t *testing.T) {
 }
 
 // A plan changes nothing, and predicts the outcome.
-func TestPlanForetells(t *testing.T) {
+func TestPlanPredictsTheOutcome(t *testing.T) {
 	w, obs := ten(t)
 	before := string(SnapshotOf(t, w.State))
 	p := Plan(w.State, obs, WhatIf{Lose: []string{"h1"}, Drain: []string{"h2"}})
@@ -324,11 +324,11 @@ func TestPlanForetells(t *testing.T) {
 
 // Hosts that fail together are detected one by one. Recovery of the first waits for hosts
 // whose reports are late, but those do not close the failure gate.
-func TestTheFirstOfAHerdWaits(t *testing.T) {
+func TestFirstLostHostWaitsForLateHosts(t *testing.T) {
 	w, obs := ten(t)
 	lose(obs, 5*time.Second, "h0", "h1", "h2")
 	late := obs.Hosts["h3"]
-	late.ReportAge = reportLate
+	late.ReportAge = lateReportAge
 	obs.Hosts["h3"] = late
 	d := Decide(w.State, obs)
 	if len(d.Moves) != 0 || d.GateShut || !strings.Contains(d.Held, "h3") || d.Wake == 0 {
@@ -342,7 +342,7 @@ func TestTheFirstOfAHerdWaits(t *testing.T) {
 }
 
 // An odd report affects only its own host, and blocks no other.
-func TestOddReportsHoldUpNobody(t *testing.T) {
+func TestOddReportBlocksNoOtherHost(t *testing.T) {
 	w, obs := ten(t)
 	long := strings.Repeat("ж", 600)
 	for name, o := range obs.Hosts {
@@ -393,7 +393,7 @@ func TestFailingCopyIsLeftToItsHostFirst(t *testing.T) {
 }
 
 // A host with overcommitted cores still takes copies that request none.
-func TestShrunkHostTakesWhatAsksForNothing(t *testing.T) {
+func TestOvercommittedHostTakesCopiesWithoutRequests(t *testing.T) {
 	w, obs := ten(t)
 	w.Put(NewApp("big", 10, func(a *intent.App) { a.Resources.CPU = 4 }))
 	converge(w, obs)

@@ -6,118 +6,121 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// tally holds the counts that the disruption budget (S5) limits.
-type tally struct {
-	unsettled int // copies that are missing or not yet healthy; the planner causes at most parallel of them
-	trying    int // changed copies that are not healthy yet
-	exposed   int // copies that have or will get the current version and are not healthy
-	outdated  int // copies still to be changed, except those that a user stopped
-	leaving   int
-	helping   int // healthy surge copies that serve
+// disruptionTally holds the counts that the disruption budget (S5) limits.
+type disruptionTally struct {
+	unhealthy        int // copies that are missing or not yet healthy; the planner causes at most parallel of them
+	changedUnhealthy int // copies that already have their change and are not healthy yet
+	exposed          int // copies that have or will get the current version and are not healthy
+	outdated         int // copies still to be changed, except those that a user stopped
+	leaving          int // copies that are stopping for a move
+	healthySurge     int // healthy surge copies that serve
 }
 
-func (a *appPlan) tally() (t tally) {
+func (a *appPlan) countDisruptions() (t disruptionTally) {
 	if !a.Spec.PerHost { // a per-host copy that no host takes does not count as missing
-		t.unsettled = max(0, a.want-len(a.copies)-a.unplaceable)
+		t.unhealthy = max(0, a.want-len(a.copies)-a.unplaceable)
 	}
+
 	for _, c := range a.copies {
-		outdated, absent := c.outdated(), c.absent()
+		outdated, absent := c.isOutdated(), c.isIgnoredByBudget()
 		if outdated && !absent {
 			t.outdated++
 		}
-		if c.Leaving != "" && c.noPlace == "" {
+		if c.Leaving != "" && c.noPlaceReason == "" {
 			t.leaving++
 		}
-		if c.settled || c.idle() {
+		if c.healthy || c.isStoppedByUser() {
 			continue
 		}
 		if !absent {
-			t.unsettled++
+			t.unhealthy++
 			if !outdated {
-				t.trying++
+				t.changedUnhealthy++
 			}
 		}
-		if (c.Version == a.Version || c.Leaving != "") && !c.excused() { // a leaving copy gets the current version on its next host
+		if (c.Version == a.Version || c.Leaving != "") && !c.isExemptFromRolloutLimit() { // a leaving copy gets the current version on its next host
 			t.exposed++
 		}
 	}
+
 	for _, c := range a.surge {
 		switch {
-		case c.settled && !a.BlueGreen():
-			t.helping++
-		case !c.settled && c.Version == a.Version && !c.absent():
+		case c.healthy && !a.BlueGreen():
+			t.healthySurge++
+		case !c.healthy && c.Version == a.Version && !c.isIgnoredByBudget():
 			t.exposed++
 		}
 	}
+
 	if a.Rollout.Phase == topology.PhaseCanary { // proved canaries count too; a copy that a user stopped does not
 		t.exposed = 0
-		for _, c := range a.all() {
-			if !c.idle() && !c.excused() && (c.Version == a.Version || c.Leaving != "" && !c.settled) {
+		for _, c := range a.allCopies() {
+			if !c.isStoppedByUser() && !c.isExemptFromRolloutLimit() && (c.Version == a.Version || c.Leaving != "" && !c.healthy) {
 				t.exposed++
 			}
 		}
 	}
+
 	return t
 }
 
-// limit returns how many copies may have the version without having proved it.
-func (a *appPlan) limit() int {
+// maxCopiesOnUnprovedVersion returns how many copies may run the new version before it has proved healthy on them.
+func (a *appPlan) maxCopiesOnUnprovedVersion() int {
 	if a.Rollout.Phase == topology.PhaseCanary {
-		return a.canaries()
+		return a.canaryCount()
 	}
 	return a.parallel
 }
 
-// mayTake reports whether the planner may stop a ready copy. Healthy surge copies offset
+// mayStopReadyCopy reports whether the planner may stop a ready copy. Healthy surge copies offset
 // unhealthy regular ones. Where surge copies are possible, the planner never takes the app
 // below its count.
-func (a *appPlan) mayTake(t *tally) bool {
-	return t.unsettled-t.helping < a.allowance()
+func (a *appPlan) mayStopReadyCopy(t *disruptionTally) bool {
+	return t.unhealthy-t.healthySurge < a.maxUnavailable()
 }
 
-// allowance returns how many copies may be unavailable without a surge copy to offset them.
-func (a *appPlan) allowance() int {
+// maxUnavailable returns how many copies may be unavailable without a surge copy to offset them.
+func (a *appPlan) maxUnavailable() int {
 	switch {
 	case a.Spec.PerHost || a.BlueGreen() || !a.Surges() || a.Rollout.InPlace:
 		return a.parallel
-	case a.rollingBack() && slices.ContainsFunc(a.surge, func(c *copyPlan) bool { return c.settled }):
+	case a.isRollingBack() && slices.ContainsFunc(a.surge, func(c *copyPlan) bool { return c.healthy }):
 		return 0
-	case !a.trialActive() || a.awaited != nil || a.surgeSlots() <= 0:
+	case !a.trialActive() || a.awaitedJob != nil || a.surgeSlots() <= 0:
 		return a.parallel
-	case a.noRoom:
+	case a.noSurgeCapacity:
 		return max(0, a.parallel-len(a.surge))
 	default:
 		return 0
 	}
 }
 
-// absent reports whether the disruption budget ignores a copy, because a user stopped it or it
-// has no place. Such a copy must not block a rollout. It may still count as exposed to the
-// version on trial; see excused.
-func (c *copyPlan) absent() bool {
-	return c.idle() || c.noPlace != "" || c.app.Spec.PerHost && !c.host.obs.Alive
+// isIgnoredByBudget reports whether the disruption budget ignores a copy, because a user stopped it or no host can run it. Such a
+// copy must not block a rollout. It may still count as exposed to the version on trial; see isExemptFromRolloutLimit.
+func (c *copyPlan) isIgnoredByBudget() bool {
+	return c.isStoppedByUser() || c.noPlaceReason != "" || c.app.Spec.PerHost && !c.host.obs.Alive
 }
 
-// mayExpose reports whether a copy may get the current version. c is a leaving copy, which the
-// tally already counts, or nil for a new copy.
-func (a *appPlan) mayExpose(c *copyPlan) bool {
-	if a.awaited != nil {
+// mayGiveCurrentVersion reports whether one more copy may get the app's current version. c is a leaving copy, which the tally
+// already counts, or nil for a new copy.
+func (a *appPlan) mayGiveCurrentVersion(c *copyPlan) bool {
+	if a.awaitedJob != nil {
 		return false
 	}
 	if a.Stable == "" || a.Stable == a.Version {
 		return true
 	}
-	allowed := a.limit()
+	allowed := a.maxCopiesOnUnprovedVersion()
 	if c != nil {
 		allowed++
 	}
-	return !a.halted && !a.usesSecondSet() && a.tally().exposed < allowed
+	return !a.halted && !a.inBlueGreenTrial() && a.countDisruptions().exposed < allowed
 }
 
-// fillVersion returns the version for a new copy: the current one, or the stable one if the
+// versionForNewCopy returns the version for a new copy: the current one, or the stable one if the
 // trial has reached its limit or waits for a job.
-func (a *appPlan) fillVersion() string {
-	if a.AwaitsData || a.mayExpose(nil) {
+func (a *appPlan) versionForNewCopy() string {
+	if a.AwaitsData || a.mayGiveCurrentVersion(nil) {
 		return a.Version
 	}
 	return a.Stable

@@ -12,43 +12,43 @@ type draft struct {
 	view *meshView
 	gate *failureGate
 
-	ops       []op
-	together  int                   // so many ops must be in one command, even beyond maxOps
-	homes     []topology.Rehomed    // of members of groups that have no placement
-	rollouts  []topology.SetRollout // at most one for each app
-	runs      []topology.RunRecord
-	expired   []string // finished jobs to delete
-	ends      []topology.EndLease
-	addresses []topology.Grant
-	transfers []topology.SetTransfer
-	mirrors   []topology.Command // changes of holders, and the leader's own recoveries
-	stages    []topology.SetStage
-	unfit     []topology.UnfitHost // hosts on which replacements were given up
-	returned  []uint64             // entries of the rebalance budget whose window is over
-	givesUp   string               // the host that copies leave because they keep failing there
-	granted   map[string]bool      // apps and addresses whose lease this decision grants
-	out       Decision
+	ops                   []placementOp
+	atomicOps             int                   // this many leading ops must be in one command, even beyond maxOps
+	homes                 []topology.Rehomed    // new homes for the data of group members that have no placement
+	rollouts              []topology.SetRollout // at most one for each app
+	runs                  []topology.RunRecord
+	expiredJobs           []string // finished jobs to delete
+	leaseEnds             []topology.EndLease
+	addresses             []topology.Grant
+	transfers             []topology.SetTransfer
+	mirrors               []topology.Command // changes of mirror holders, recoveries that the leader begins, and one-offs
+	stages                []topology.SetStage
+	unfit                 []topology.UnfitHost // hosts on which replacements were given up
+	expiredBalanceEntries []uint64             // entries of the rebalance budget whose time window has expired
+	failingHost           string               // the host that copies leave because they keep failing there
+	granted               map[string]bool      // apps and addresses whose lease this decision grants
+	out                   Decision
 }
 
-// newDraft returns a draft that holds only the verdict of the failure gate.
+// newDraft returns a draft without changes, which holds only the state of the failure gate.
 func newDraft(view *meshView, gate *failureGate) *draft {
 	d := &draft{view: view, gate: gate, granted: map[string]bool{}}
 	d.out.GateShut, d.out.Calm = gate.shut, gate.calm
-	if gate.wary {
-		d.wake(reportLate)
+	if gate.mayShut {
+		d.wakeAfter(lateReportAge)
 	}
 	if gate.shut && gate.calm {
-		d.out.OpensIn = calmBefore - view.obs.CalmFor
-		d.wake(d.out.OpensIn)
+		d.out.OpensIn = gateOpenDelay - view.obs.CalmFor
+		d.wakeAfter(d.out.OpensIn)
 	}
 	return d
 }
 
-// op is one change of a placement, and the resulting move.
-type op struct {
+// placementOp is one change of a placement, with the move that results from it.
+type placementOp struct {
 	put      *topology.Placement
 	grant    *topology.Grant  // the lease that comes with put
-	remove   topology.CopyKey // if put is nil
+	remove   topology.CopyKey // the copy to remove, if put is nil
 	move     *topology.Move
 	transfer uint64 // the transfer that brought the copy's data
 }
@@ -59,54 +59,56 @@ func (d *draft) put(a *appPlan, c *copyPlan, next topology.Placement, reason str
 	if c.Host != next.Host {
 		move = &topology.Move{Copy: next.Key(), From: c.Host, To: next.Host, Reason: reason}
 	}
-	if c.host != nil && !c.spent {
-		c.host.free(a, c.Placement)
+
+	if c.host != nil && !c.runEnded {
+		c.host.release(a, c.Placement)
 	}
 	next.Stopped = a.Stops(next)
 	c.Placement, c.host = next, d.view.byName[next.Host]
-	c.host.take(a, next)
-	if g := a.group; g != nil && !g.pinned() {
+	c.host.reserve(a, next)
+	if g := a.group; g != nil && !g.isPinned() {
 		g.site = c.host
 	}
-	c.touched, c.known, c.seen, c.ready, c.settled, c.spent, c.noPlace = true, false, false, false, false, false, ""
-	d.ops = append(d.ops, op{put: &next, grant: d.grantFor(a, next), move: move})
-	a.spreads = nil
+
+	c.changed, c.reported, c.reportCurrent, c.ready, c.healthy, c.runEnded, c.noPlaceReason = true, false, false, false, false, false, ""
+	d.ops = append(d.ops, placementOp{put: &next, grant: d.leaseGrantFor(a, next), move: move})
+	a.spreadCache = nil
 }
 
 // add places a new copy.
 func (d *draft) add(a *appPlan, next topology.Placement) {
 	c := &copyPlan{app: a, Placement: topology.Placement{App: next.App, N: next.N, Host: next.Host}}
 	d.put(a, c, next, "")
-	list := a.listOf(next)
+	list := a.copyListFor(next)
 	i, _ := findCopy(*list, next.N)
 	*list = slices.Insert(*list, i, c)
 }
 
 // drop removes the placement of a copy.
 func (d *draft) drop(a *appPlan, c *copyPlan) {
-	if !c.Stopped || !c.gone() {
-		d.view.orphans[c.Key()] = append(d.view.orphans[c.Key()], c.host) // it has yet to stop
+	if !c.Stopped || !c.isConfirmedStopped() {
+		d.view.orphans[c.Key()] = append(d.view.orphans[c.Key()], c.host) // the copy may run until its host has stopped it
 	}
-	if !c.spent {
-		c.host.free(a, c.Placement)
+	if !c.runEnded {
+		c.host.release(a, c.Placement)
 	}
-	is := func(x *copyPlan) bool { return x == c }
-	list := a.listOf(c.Placement)
-	*list = slices.DeleteFunc(*list, is)
+	isDropped := func(x *copyPlan) bool { return x == c }
+	list := a.copyListFor(c.Placement)
+	*list = slices.DeleteFunc(*list, isDropped)
 	if i, stopped := slices.BinarySearch(a.StoppedCopies, c.N); stopped && !(c.host.MayStop && !c.Surge && len(a.copies) < a.want) {
 		entry := *a.AppEntry // clear the stopped mark, as Apply will
 		entry.StoppedCopies = slices.Delete(slices.Clone(a.StoppedCopies), i, i+1)
 		a.AppEntry = &entry
 	}
-	d.ops = append(d.ops, op{remove: c.Key()})
-	a.spreads = nil
+	d.ops = append(d.ops, placementOp{remove: c.Key()})
+	a.spreadCache = nil
 }
 
-// inPlace restarts a copy on its host, at a version that fits there.
-func (d *draft) inPlace(a *appPlan, c *copyPlan, version string) {
-	c.host.free(a, c.Placement)
-	next := a.need(c.Key(), version, c.Ports).placeOn(c.host, version)
-	c.host.take(a, c.Placement)
+// restartInPlace restarts a copy on its host, at a version that fits there.
+func (d *draft) restartInPlace(a *appPlan, c *copyPlan, version string) {
+	c.host.release(a, c.Placement)
+	next := a.needFor(c.Key(), version, c.Ports).placeOn(c.host, version)
+	c.host.reserve(a, c.Placement)
 	if version == c.Version {
 		next.Tried = c.Tried
 		if next.Ports == nil {
@@ -116,9 +118,9 @@ func (d *draft) inPlace(a *appPlan, c *copyPlan, version string) {
 	d.put(a, c, next, "")
 }
 
-// grantFor returns the grant that has to come with a placement of a singleton;
+// leaseGrantFor returns the grant that has to come with a placement of a singleton;
 // nil if its host has the lease, or keeps the copy stopped.
-func (d *draft) grantFor(a *appPlan, next topology.Placement) *topology.Grant {
+func (d *draft) leaseGrantFor(a *appPlan, next topology.Placement) *topology.Grant {
 	h := d.view.byName[next.Host]
 	if !a.Spec.Singleton || next.Stopped || a.holdsLease(h) {
 		return nil
@@ -126,15 +128,16 @@ func (d *draft) grantFor(a *appPlan, next topology.Placement) *topology.Grant {
 	l := &a.lease
 	g := &topology.Grant{App: next.App, Host: next.Host, Boot: h.obs.Boot, Prev: l.Token, Renewed: l.Renewed, Timers: d.view.obs.Timers.OrDefault()}
 	// The rest of this decision sees the new lease.
-	*l = lease{Lease: topology.Lease{App: next.App, Host: h.Name, HostID: h.ID, Boot: h.obs.Boot, Timers: g.Timers}, had: true, live: true, left: g.Timers.Grace}
+	*l = lease{Lease: topology.Lease{App: next.App, Host: h.Name, HostID: h.ID, Boot: h.obs.Boot, Timers: g.Timers}, exists: true, live: true, left: g.Timers.Grace}
 	d.granted[next.App] = true
 	return g
 }
 
-// keepTogether puts all ops so far into the next Place, because no part of a group's move is consistent.
-func (d *draft) keepTogether() { d.together = len(d.ops) }
+// markOpsAtomic makes all ops so far go into the next Place command, because a partial move of a group is inconsistent.
+func (d *draft) markOpsAtomic() { d.atomicOps = len(d.ops) }
 
-func (d *draft) full() bool { return len(d.ops) >= maxOps }
+// isFull reports whether the draft has as many placement changes as one decision may make.
+func (d *draft) isFull() bool { return len(d.ops) >= maxOps }
 
 // setRollout records the next state of an app's rollout. The last call of a decision wins.
 func (d *draft) setRollout(a *appPlan, c topology.SetRollout) {
@@ -150,34 +153,35 @@ func (d *draft) setRollout(a *appPlan, c topology.SetRollout) {
 	d.rollouts[i] = c
 }
 
-func (d *draft) unplaced(key topology.CopyKey, reason string) {
+// recordUnplaced records the reason why a copy is not placed as it should be.
+func (d *draft) recordUnplaced(key topology.CopyKey, reason string) {
 	d.out.Unplaced = append(d.out.Unplaced, topology.Unplaced{Copy: key, Reason: reason})
 }
 
-// lacksRoom records that a rollout waits for a copy that fits at the stable version but not at
+// recordNoCapacity records that a rollout waits for a copy that fits at the stable version but not at
 // the version on trial.
-func (d *draft) lacksRoom(a *appPlan, n *need, reason string) {
-	d.unplaced(n.key, reason)
-	if a.lacks == "" {
-		a.lacks, a.neverFits = n.key.String()+": "+reason, d.view.neverFits(n)
+func (d *draft) recordNoCapacity(a *appPlan, n *placementNeed, reason string) {
+	d.recordUnplaced(n.key, reason)
+	if a.capacityWaitReason == "" {
+		a.capacityWaitReason, a.neverFits = n.key.String()+": "+reason, d.view.neverFits(n)
 	}
 }
 
-// withhold records why a copy stays on a lost host.
-func (d *draft) withhold(c *copyPlan, why string) {
+// recordReplacementWithheld records why a copy stays on a lost host instead of being replaced.
+func (d *draft) recordReplacementWithheld(c *copyPlan, why string) {
 	d.out.Withheld = append(d.out.Withheld, topology.Unplaced{Copy: c.Key(), Reason: "stays on " + c.Host + " although that is lost; " + why})
 }
 
 // withholdByFreeze records that a freeze keeps a copy on a lost host.
 func (d *draft) withholdByFreeze(c *copyPlan) {
-	d.withhold(c, frozenWhy)
+	d.recordReplacementWithheld(c, frozenWhy)
 	if d.out.Held == "" {
 		d.out.Held = "host " + c.Host + " is lost, and its copies stay: " + frozenWhy
 	}
 }
 
-// wake requests another decision after delay.
-func (d *draft) wake(delay time.Duration) {
+// wakeAfter requests another decision after delay.
+func (d *draft) wakeAfter(delay time.Duration) {
 	if delay > 0 && (d.out.Wake == 0 || delay < d.out.Wake) {
 		d.out.Wake = delay
 	}
@@ -186,9 +190,10 @@ func (d *draft) wake(delay time.Duration) {
 // decision turns the draft into commands. Placements beyond maxOps are left for the next
 // decision; any prefix of the ops is consistent.
 func (d *draft) decision() Decision {
-	if ops := d.ops[:min(len(d.ops), max(maxOps, d.together))]; len(ops)+len(d.homes) > 0 {
+	if ops := d.ops[:min(len(d.ops), max(maxOps, d.atomicOps))]; len(ops)+len(d.homes) > 0 {
 		d.out.Commands = append(d.out.Commands, topology.Command{Place: d.placeCommand(ops)})
 	}
+
 	for _, x := range d.transfers {
 		d.out.Commands = append(d.out.Commands, topology.Command{SetTransfer: &x})
 	}
@@ -196,7 +201,7 @@ func (d *draft) decision() Decision {
 	for _, s := range d.stages {
 		d.out.Commands = append(d.out.Commands, topology.Command{SetStage: &s})
 	}
-	for _, e := range d.ends {
+	for _, e := range d.leaseEnds {
 		d.out.Commands = append(d.out.Commands, topology.Command{EndLease: &e})
 	}
 	for _, g := range d.addresses {
@@ -205,33 +210,38 @@ func (d *draft) decision() Decision {
 	for _, r := range d.rollouts {
 		d.out.Commands = append(d.out.Commands, topology.Command{SetRollout: &r})
 	}
-	if len(d.view.swept) > 0 {
-		d.out.Commands = append(d.out.Commands, topology.Command{Sweep: &topology.Sweep{Orphans: d.view.swept}})
+
+	if len(d.view.goneOrphans) > 0 {
+		d.out.Commands = append(d.out.Commands, topology.Command{Sweep: &topology.Sweep{Orphans: d.view.goneOrphans}})
 	}
 	if len(d.runs) > 0 {
 		d.out.Commands = append(d.out.Commands, topology.Command{RecordRuns: &topology.RecordRuns{Runs: d.runs}})
 	}
+
 	for _, h := range d.view.hosts {
-		if d.view.drained(h) {
+		if d.view.isDrained(h) {
 			d.out.Commands = append(d.out.Commands, topology.Command{SetDrain: &topology.SetDrain{Host: h.Name, Drain: topology.DrainDrained}})
 		}
 	}
+
 	if list, lines := newCheckpoints(d.view.state, d.view.hosts), d.view.newLineages(); len(list)+len(lines) > 0 {
 		d.out.Commands = append(d.out.Commands, topology.Command{RecordData: &topology.RecordData{Checkpoints: list, Lineages: lines}})
 	}
-	d.out.Rounds = d.view.lastRounds()
-	for _, name := range d.expired {
+	d.out.Rounds = d.view.finalMirrorRoundsByHolder()
+
+	for _, name := range d.expiredJobs {
 		d.out.Commands = append(d.out.Commands, topology.Command{DeleteApp: &topology.DeleteApp{Name: name, DecidedAt: d.view.state.Revision()}})
 	}
 	return d.out
 }
 
 // placeCommand combines ops into one Place, and records the moves among them.
-func (d *draft) placeCommand(ops []op) *topology.Place {
-	place := &topology.Place{Expect: d.view.state.Revision(), Unfit: d.unfit, Returned: d.returned, Rehomed: d.homes}
-	if d.givesUp != "" {
+func (d *draft) placeCommand(ops []placementOp) *topology.Place {
+	place := &topology.Place{Expect: d.view.state.Revision(), Unfit: d.unfit, Returned: d.expiredBalanceEntries, Rehomed: d.homes}
+	if d.failingHost != "" {
 		place.Repaid = d.view.obs.Repaid
 	}
+
 	for _, o := range ops {
 		if o.put != nil {
 			place.Put = append(place.Put, *o.put)
@@ -241,7 +251,7 @@ func (d *draft) placeCommand(ops []op) *topology.Place {
 		} else {
 			place.Remove = append(place.Remove, o.remove)
 		}
-		if from, ok := d.view.leavesData(o); ok || o.transfer != 0 {
+		if from, ok := d.view.dataLeftBehind(o); ok || o.transfer != 0 {
 			place.Rehomed = append(place.Rehomed, topology.Rehomed{Copy: o.put.Key(), Transfer: o.transfer})
 			if o.move != nil && o.transfer == 0 {
 				o.move.Reason = topology.EmptyReason(from)

@@ -10,64 +10,68 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// startsFirst reports whether a drain starts a replacement before it stops a copy of the app.
-// These apps stop first instead: singletons and jobs, which never run twice; per-host apps and
-// those with disconnect = keep, which are bound to their hosts; and apps that use their copy
-// numbers. While an app changes in another way, its copies move at the pace of that change.
-func (a *appPlan) startsFirst() bool {
-	return a.atRest() && a.replace && len(a.StillUnfit()) < topology.MaxTried && !usesNumber(a.Versions[a.Version])
+// movesStartFirst reports whether a drain starts a replacement before it stops a copy of the app. These apps stop first
+// instead: singletons and jobs, which never run twice; per-host apps and those with disconnect = keep, which are bound
+// to their hosts; and apps that use their copy numbers. While an app is being changed in another way, its copies move
+// at the pace of that change.
+func (a *appPlan) movesStartFirst() bool {
+	return a.allowsReplacements() && a.replacesLost && len(a.StillUnfit()) < topology.MaxTried && !usesCopyNumber(a.Versions[a.Version])
 }
 
-// usesNumber reports whether an app passes the copy number to its copies. A number in runtime_dir
-// only keeps the copies of a host apart.
-func usesNumber(spec intent.App) bool {
+// usesCopyNumber reports whether an app passes the copy number to its copies. A number in runtime_dir does not count,
+// because it only separates the copies on one host.
+func usesCopyNumber(spec intent.App) bool {
 	const number = "${" + intent.PlaceholderCopy + "}"
-	says := func(s string) bool { return strings.Contains(s, number) }
+	hasPlaceholder := func(s string) bool { return strings.Contains(s, number) }
 	for _, value := range spec.Run.Env { // order does not matter
-		if says(value) {
+		if hasPlaceholder(value) {
 			return true
 		}
 	}
 	for _, file := range spec.Files { // order does not matter
-		if says(file.Content) {
+		if hasPlaceholder(file.Content) {
 			return true
 		}
 	}
-	return says(spec.Run.Hostname) || slices.ContainsFunc(slices.Concat(spec.Run.Command, spec.Run.Args), says) || slices.ContainsFunc(spec.Checks, func(c intent.Check) bool {
-		return says(c.Path) || slices.ContainsFunc(slices.Collect(maps.Values(c.Headers)), says) || slices.ContainsFunc(c.Command, says)
+	return hasPlaceholder(spec.Run.Hostname) || slices.ContainsFunc(slices.Concat(spec.Run.Command, spec.Run.Args), hasPlaceholder) || slices.ContainsFunc(spec.Checks, func(c intent.Check) bool {
+		return hasPlaceholder(c.Path) || slices.ContainsFunc(slices.Collect(maps.Values(c.Headers)), hasPlaceholder) || slices.ContainsFunc(c.Command, hasPlaceholder)
 	})
 }
 
 // startForDrain starts a replacement for a ready copy that is drained, evicted or moved by a
 // user. It returns false if the copy has to move stop-first instead.
-func (p *replacementPlanner) startForDrain(a *appPlan, c *copyPlan, reason string, t *tally) bool {
-	if !c.leavesHere() || !c.ready || !a.startsFirst() {
+func (p *replacementPlanner) startForDrain(a *appPlan, c *copyPlan, reason string, t *disruptionTally) bool {
+	if !c.isAskedToLeave() || !c.ready || !a.movesStartFirst() {
 		return false
 	}
-	if slices.ContainsFunc(a.replacements, func(r *copyPlan) bool { return r.Relief.N == c.N }) || a.replacing()+t.leaving+p.view.countOrphans(a) >= a.parallel {
+
+	// The copy waits if its replacement has begun, or if update.parallel is used up.
+	if slices.ContainsFunc(a.replacements, func(r *copyPlan) bool { return r.Relief.N == c.N }) || a.countActiveReplacements()+t.leaving+p.view.countOrphans(a) >= a.parallel {
 		return true
 	}
-	n, ok := p.need(a)
-	if !ok || !a.maySurge() { // the copy that waits beside a cordoned one then covers the gap
+
+	n, ok := p.needForReplacement(a)
+	if !ok || !a.mayAddReplacement() { // at the surge limit, the replacement that waits for a cordoned copy covers the gap
 		return false
 	}
+
 	n.goal = c.Goal
-	_, avoid := a.whyMove(c)
+	_, avoid := a.moveReason(c)
 	to := p.scheduler.choose(n)
-	if to == nil { // a move that stops first could take these hosts too
-		n.tried = append(a.closedHosts(), avoid...)
+	if to == nil { // retry with the hosts that a stop-first move would accept too
+		n.avoidHosts = append(a.hostsClosedToReplacements(), avoid...)
 		to = p.scheduler.choose(n)
 	}
 	if to == nil {
 		return false
 	}
+
 	p.start(a, n, to, topology.Relief{N: c.N, From: c.Host, Why: reason}, avoid)
 	return true
 }
 
-// stopUnmovable handles the copies on draining hosts that no other host takes. If a user
-// agreed, it stops them after all other copies have moved. They have no place until the drain
-// ends.
+// stopUnmovable handles the copies on draining hosts that no other host takes. If a user agreed, it stops them after
+// all other copies have moved. They then stay unplaced until the drain ends.
 func (p *movePlanner) stopUnmovable() {
 	moving, stay := map[*hostPlan]bool{}, map[*hostPlan][]*copyPlan{}
 	for _, a := range p.view.apps {
@@ -76,13 +80,13 @@ func (p *movePlanner) stopUnmovable() {
 				moving[a.copies[i].host] = true
 			}
 		}
-		for _, c := range a.selectedLast(a.copies) {
-			why := cmp.Or(c.stays, c.noPlace)
-			held := c.noPlace != "" && (a.frozen || p.gate.shut || c.host.obs.Alive)
+		for _, c := range a.sortSelectedLast(a.copies) {
+			why := cmp.Or(c.stayReason, c.noPlaceReason)
+			held := c.noPlaceReason != "" && (a.frozen || p.gate.shut || c.host.obs.Alive)
 			switch {
-			case c.host.Drain != topology.DrainDraining || c.spent:
+			case c.host.Drain != topology.DrainDraining || c.runEnded:
 			case a.Spec.PerHost: // trimPerHost removes it last
-			case why == "" || held || c.touched || c.Leaving != "" && c.host.fresh:
+			case why == "" || held || c.changed || c.Leaving != "" && c.host.reporting:
 				moving[c.host] = true
 			default:
 				p.draft.out.Stays = append(p.draft.out.Stays, topology.Unplaced{Copy: c.Key(), Reason: why})
@@ -90,27 +94,29 @@ func (p *movePlanner) stopUnmovable() {
 			}
 		}
 	}
+
 	for _, h := range p.view.hosts {
 		if moving[h] || !h.MayStop && !h.Removing {
 			continue
 		}
 		for _, c := range stay[h] {
-			if !p.draft.full() && !p.draft.keeps(c, "waits to leave "+c.Host) {
+			if !p.draft.isFull() && !p.draft.blockedByMinReady(c, "waits to leave "+c.Host) {
 				p.draft.drop(c.app, c)
 			}
 		}
 	}
 }
 
-// drained reports whether a draining host is drained: nothing was placed on it
-// when this decision began, no process is left as far as can be known, and the mirrors have had their last round.
-func (v *meshView) drained(h *hostPlan) bool {
-	if h.Drain != topology.DrainDraining || h.reboots || h.copies > 0 || len(v.state.PlacementsOn(h.Name)) > 0 {
+// isDrained reports whether the drain of a host is complete: the host had no placements when this decision began, no
+// process is known to be left, and the mirrors of its data have had their final update.
+func (v *meshView) isDrained(h *hostPlan) bool {
+	if h.Drain != topology.DrainDraining || h.drainsForReboot || h.copies > 0 || len(v.state.PlacementsOn(h.Name)) > 0 {
 		return false
 	}
 	if !h.obs.Alive {
 		return true
 	}
+
 	for _, a := range v.state.HeldAddresses() {
 		if a.Host == h.Name {
 			return false // the host has yet to release the address
@@ -121,5 +127,5 @@ func (v *meshView) drained(h *hostPlan) bool {
 			return false
 		}
 	}
-	return h.fresh && h.orphans == 0 && v.awaitsLastRound(h) == ""
+	return h.reporting && h.orphans == 0 && v.finalMirrorRoundWaitReason(h) == ""
 }

@@ -9,7 +9,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // serving counts the copies of an app that are ready, wherever, and those that run.
@@ -91,7 +91,7 @@ func TestDrainsStartFirst(t *testing.T) {
 
 // Cancelling a drain cancels its replacement. If a replacement does not become ready, the copy
 // moves without one.
-func TestReliefsOfDrains(t *testing.T) {
+func TestDrainReplacementIsCancelledOrSkipped(t *testing.T) {
 	w, obs := lopsidedMesh(t, Rebalance{})
 	w.Must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining}})
 	p := begin(t, w, obs)
@@ -154,7 +154,7 @@ func TestMovesKeepNumbersInUse(t *testing.T) {
 	} {
 		r := newReleaseSim(t)
 		for _, app := range []intent.App{NewApp("web", 2, change, func(a *intent.App) { a.Place.Host = "h1" }), NewApp("web", 2, change)} {
-			r.settle(r.suppose(WhatIf{Put: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app}}.Normalize()}}))
+			r.settle(r.applyWhatIf(WhatIf{Put: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app}}.Normalize()}}))
 		}
 		drained := Plan(r.state, r.obs, WhatIf{Drain: []string{"h1"}}).Moves
 		if len(drained) != 2 || (drained[0].As != nil) != (where == "nowhere") {

@@ -9,29 +9,30 @@ import (
 )
 
 const (
-	// A version fails by max_error_rate only with at least so many requests and errors.
+	// A version fails by max_error_rate only after at least this many requests and errors.
 	minRequests, minErrors = 10, 5
-	// minCounted is the least time for which the requests to a new copy are counted.
-	minCounted = time.Second
-	// countsPatience is how long an update waits for an ingress whose counts do not advance.
-	countsPatience = 30 * time.Second
+	// minCountedTime is the shortest time for which the requests to a new copy are counted.
+	minCountedTime = time.Second
+	// trafficCountsTimeout is how long an update waits for an ingress host whose request counts do not advance.
+	trafficCountsTimeout = 30 * time.Second
 )
 
-// trialTraffic sums the counts of all ingress hosts for a version on trial.
+// trialTraffic sums the request and error counts of all ingress hosts for a version on trial.
 type trialTraffic struct {
 	requests, errors uint64
 
-	// The rest concerns the hosts for whose counts the update waits.
-	counted time.Duration // the shortest time that the counts of a host cover
-	age     time.Duration // of the oldest counts
-	silent  string        // a host that has no counts of this attempt, or only old ones
+	// The fields below cover only the ingress hosts whose counts the update waits for.
+	counted    time.Duration // the shortest time that the counts of a host cover
+	age        time.Duration // the age of the oldest counts
+	silentHost string        // a host with no counts for this rollout attempt, or only old ones
 }
 
-// trafficOf returns the traffic of an app's version, or nil unless max_error_rate applies now.
-func (v *meshView) trafficOf(a *appPlan) *trialTraffic {
+// trialTrafficOf returns the request counts of an app's current version, or nil if max_error_rate does not apply now.
+func (v *meshView) trialTrafficOf(a *appPlan) *trialTraffic {
 	if !a.CountsErrors() {
 		return nil
 	}
+
 	t := &trialTraffic{counted: math.MaxInt64}
 	for _, h := range v.hosts {
 		o, ok := h.obs.Trials[a.Spec.Name]
@@ -40,44 +41,54 @@ func (v *meshView) trafficOf(a *appPlan) *trialTraffic {
 		}
 		switch {
 		case !h.obs.Ingress || !h.obs.Alive:
-		case !ok && h.fresh:
-			t.counted, t.silent = 0, h.Name
-		case ok && o.Age < countsPatience:
+		case !ok && h.reporting:
+			t.counted, t.silentHost = 0, h.Name
+		case ok && o.Age < trafficCountsTimeout:
 			t.counted, t.age = min(t.counted, o.Counted), max(t.age, o.Age)
 			if o.Age > topology.MissedReport {
-				t.silent = h.Name
+				t.silentHost = h.Name
 			}
 		}
 	}
 	return t
 }
 
-// tooManyErrors reports whether the version has failed by max_error_rate.
+// tooManyErrors reports whether the version has failed by max_error_rate. With few requests, the version fails only at
+// the update's deadline.
 func (a *appPlan) tooManyErrors() bool {
 	t := a.traffic
-	return t != nil && t.requests >= minRequests && t.errors >= minErrors && t.share() > a.Spec.Update.MaxErrorRate
+	return a.exceedsErrorRate() && (t.requests >= minRequests && t.errors >= minErrors || t.counted >= a.deadline && t.counted != math.MaxInt64)
 }
 
-func (t *trialTraffic) share() float64 { return float64(t.errors) / float64(t.requests) }
+// exceedsErrorRate reports whether the share of errors is above the limit, however few the requests.
+func (a *appPlan) exceedsErrorRate() bool {
+	return a.traffic != nil && a.traffic.errors > 0 && a.traffic.errorRate() > a.Spec.Update.MaxErrorRate
+}
 
-// errorsFailure returns the reason for tooManyErrors.
-func (a *appPlan) errorsFailure() string {
+func (t *trialTraffic) errorRate() float64 { return float64(t.errors) / float64(t.requests) }
+
+// errorRateFailureReason returns the failure reason for a version that has exceeded max_error_rate.
+func (a *appPlan) errorRateFailureReason() string {
 	t := a.traffic
 	return fmt.Sprintf("%d of %d requests to version %s ended with status 5xx (%.3g %%); update.max_error_rate is %.3g %%",
-		t.errors, t.requests, a.Version, 100*t.share(), 100*a.Spec.Update.MaxErrorRate)
+		t.errors, t.requests, a.Version, 100*t.errorRate(), 100*a.Spec.Update.MaxErrorRate)
 }
 
-// servedWell reports whether the counts of healthy_for have arrived and are within the limit, for
-// copies that have been ready for a time. Readiness alone would let the update overtake the counts.
-func (a *appPlan) servedWell(readyFor time.Duration) bool {
+// passedErrorRateCheck reports whether a copy's requests were counted for at least healthy_for, and stayed within
+// max_error_rate. The copy has been ready for readyFor. Readiness alone would let the update proceed before the counts
+// arrive.
+func (a *appPlan) passedErrorRateCheck(readyFor time.Duration) bool {
 	t := a.traffic
-	return t == nil || !a.tooManyErrors() && min(t.counted, readyFor-t.age) >= max(a.healthy, minCounted)
+	return t == nil || !a.exceedsErrorRate() && min(t.counted, readyFor-t.age) >= max(a.healthyFor, minCountedTime)
 }
 
-// countsWhy returns a suffix that names an ingress host for which the update waits, or "".
-func (a *appPlan) countsWhy() string {
-	if a.traffic == nil || a.traffic.silent == "" {
+// trafficWaitText returns a suffix for the status that names the request counts which the update waits for, or "".
+func (a *appPlan) trafficWaitText() string {
+	if a.exceedsErrorRate() {
+		return "; waits for more requests, because too many of the first have failed"
+	}
+	if a.traffic == nil || a.traffic.silentHost == "" {
 		return ""
 	}
-	return "; waits for the request counts of the ingress on " + a.traffic.silent
+	return "; waits for the request counts of the ingress on " + a.traffic.silentHost
 }

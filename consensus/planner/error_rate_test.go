@@ -10,7 +10,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func limitErrors(a *intent.App) {
@@ -102,11 +102,11 @@ func (r *errorRig) serving() (list string) {
 func TestErrorRateVerdicts(t *testing.T) {
 	for name, c := range map[string]struct {
 		requests, errors uint64 // on each of two hosts
-		end              string
+		end              string // empty: the update waits
 	}{
 		"no traffic":       {0, 0, "done"},
-		"too few requests": {4, 4, "done"},
-		"too few errors":   {10, 2, "done"},
+		"too few requests": {4, 4, ""},
+		"too few errors":   {10, 2, ""},
 		"at the limit":     {100, 5, "done"},
 		"above the limit":  {99, 5, "rolledback"},
 		"few, but enough":  {5, 3, "rolledback"},
@@ -140,7 +140,7 @@ func TestAnUpdateWaitsForTheCounts(t *testing.T) {
 	r.readyFor = 6 * time.Second
 	r.counts(passing, TrialObs{Counted: time.Minute, Age: 2 * time.Second})
 	waits("the counts of one host end before healthy_for does")
-	r.counts(passing, TrialObs{Counted: time.Minute, Age: countsPatience})
+	r.counts(passing, TrialObs{Counted: time.Minute, Age: trafficCountsTimeout})
 	r.want("the counts of one host have stopped", "done")
 
 	r.apply("3")
@@ -252,4 +252,18 @@ func TestRolloutsUnderTraffic(t *testing.T) {
 			tiertest.TooFew(t, "no rollout ended as %q, only as %v", must, slices.Sorted(maps.Keys(ends)))
 		}
 	}
+}
+
+func TestFewFailedRequestsHoldTheUpdate(t *testing.T) {
+	r := newErrorRig(t, func(*intent.App) {})
+	few := TrialObs{Requests: 3, Errors: 3, Counted: time.Minute}
+	r.counts(few, few)
+	r.want("few requests have failed", string(PhaseRolling))
+	if got := r.serving(); got != "12" {
+		t.Fatalf("the versions %s serve", got)
+	}
+
+	few.Counted = time.Hour
+	r.counts(few, few)
+	r.want("the deadline has passed", string(OutcomeRolledBack))
 }

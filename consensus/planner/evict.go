@@ -16,8 +16,8 @@ func Elsewhere(s *topology.State, obs topology.Observations, key topology.CopyKe
 			continue
 		}
 		c := a.copies[i]
-		n := a.need(key, c.Version, nil)
-		n.moving, n.tried = true, c.hostsToAvoid()
+		n := a.needFor(key, c.Version, nil)
+		n.moving, n.avoidHosts = true, c.hostsToAvoid()
 		if sc.choose(n) == nil {
 			return sc.refusal(n)
 		}
@@ -32,7 +32,7 @@ func (c *copyPlan) hostsToAvoid() []string {
 	return tried[max(len(tried)-topology.MaxTried, 0):]
 }
 
-// leavesHere reports whether a copy is drained, evicted, moved by a user, or yields to a rival.
-func (c *copyPlan) leavesHere() bool {
-	return c.host.Drain != topology.DrainNone || c.Evicted != "" || c.Goal != "" || c.mustYield()
+// isAskedToLeave reports whether a copy must leave its host because of a drain, an eviction, a user's move or place.avoid.
+func (c *copyPlan) isAskedToLeave() bool {
+	return c.host.Drain != topology.DrainNone || c.Evicted != "" || c.Goal != "" || c.mustYieldHostToRival()
 }

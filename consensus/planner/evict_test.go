@@ -11,7 +11,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // TestEvictStartsFirst: copies that a reflex evicts move to other hosts and do not return at
@@ -153,9 +153,9 @@ func TestEvictRefused(t *testing.T) {
 	}
 }
 
-// TestChainOfRulesIsTold: every step that the leader takes for an action of a reflex carries
+// TestEvictionCarriesItsChainOfRules: every step that the leader takes for an action of a reflex carries
 // the chain of rules. Later steps do not.
-func TestChainOfRulesIsTold(t *testing.T) {
+func TestEvictionCarriesItsChainOfRules(t *testing.T) {
 	for _, numbered := range []bool{false, true} {
 		s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(1, 21)), hosts: map[string]*simHost{}, excused: map[string]bool{}}
 		for i := range 3 {

@@ -8,12 +8,12 @@ import (
 type Verdict struct {
 	Host  string `json:"host"`
 	Fits  bool   `json:"fits"`
-	Why   string `json:"why,omitempty"`   // why not
+	Why   string `json:"why,omitempty"`   // why the host does not fit
 	Chose bool   `json:"chose,omitempty"` // the host that would be chosen now
 }
 
-// Explain judges every host, by name, for one copy of an app, as if the copy
-// had to be placed now. It is nil for an app that does not exist.
+// Explain returns the scheduler's verdict on every host, sorted by name, as if one copy of an app had to be placed
+// now. It returns nil for an app that does not exist.
 func Explain(s *topology.State, obs topology.Observations, key topology.CopyKey) []Verdict {
 	view := newMeshView(s, obs)
 	sc := &scheduler{view, newFailureGate(view)}
@@ -27,17 +27,18 @@ func Explain(s *topology.State, obs topology.Observations, key topology.CopyKey)
 
 func (sc *scheduler) explain(a *appPlan, key topology.CopyKey) []Verdict {
 	version, keep := a.Version, map[string]int(nil)
-	for _, c := range a.all() {
+	for _, c := range a.allCopies() {
 		if c.N == key.N {
 			version, keep = c.Version, c.Ports
-			c.host.free(a, c.Placement)
+			c.host.release(a, c.Placement)
 		}
 	}
-	n := a.need(key, version, keep)
+
+	n := a.needFor(key, version, keep)
 	best := sc.choose(n)
 	list := make([]Verdict, 0, len(sc.view.hosts))
 	for _, h := range sc.view.hosts {
-		why := h.refuses(n)
+		why := h.refusal(n)
 		list = append(list, Verdict{Host: h.Name, Fits: why == "", Why: why, Chose: h == best})
 	}
 	return list

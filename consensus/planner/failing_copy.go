@@ -6,58 +6,56 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// stableAgain is how long a copy has to work until the hosts that it failed on are forgotten.
-const stableAgain = 10 * time.Minute
+// forgetFailedHostsAfter is how long a copy has to work before the hosts that it failed on are forgotten.
+const forgetFailedHostsAfter = 10 * time.Minute
 
-// giveUpReason returns why a copy of a proved version should be tried on another host, or "".
-// That is the case when restarts do not help and nothing suggests that it would fail
-// everywhere.
+// giveUpReason returns why a failing copy of a stable version should be tried on another host, or "". That is the case
+// when restarts do not help and nothing suggests that the copy would fail everywhere.
 func (a *appPlan) giveUpReason(c *copyPlan) string {
 	ended := a.Rollout.Outcome == topology.OutcomeDone || a.Rollout.Outcome == topology.OutcomeRolledBack
-	if !ended && !a.rollingBack() || !c.stuck() || a.KeepsData() || a.group != nil {
+	if !ended && !a.isRollingBack() || !c.isBeyondLocalRepair() || a.KeepsData() || a.group != nil {
 		return ""
 	}
-	if len(c.failedHosts()) >= topology.MaxTried || c.leaseless() { // without its lease it need not run
+	if len(c.failedHosts()) >= topology.MaxTried || c.lacksLease() { // a singleton without its lease is not expected to run
 		return ""
 	}
 	for _, other := range a.copies {
-		if other.host != c.host && other.fails() {
+		if other.host != c.host && other.isFailing() {
 			return "" // a common cause: moving would not help
 		}
 	}
-	return failsOn(c.Host)
+	return keepsFailingReason(c.Host)
 }
 
-// stuck reports whether a copy fails and its host cannot repair it: it cannot start, reached
-// the restart limit, or missed its deadline. A copy that fails its checks is first restarted
-// in place, or left alone if its app says so.
-func (c *copyPlan) stuck() bool {
-	exhausted := c.obs.State == topology.CopyFailed || c.obs.Restarts >= c.app.Spec.Restart.Limit || !c.ready && c.unready() >= c.app.timeout || c.flaps()
-	return exhausted && c.Version == c.app.Version && c.fails()
+// isBeyondLocalRepair reports whether a copy fails and its host cannot repair it: the copy cannot start, has reached
+// the restart limit, or has missed its deadline. A copy that only fails its checks is first restarted in place, or
+// left alone if its app says so.
+func (c *copyPlan) isBeyondLocalRepair() bool {
+	exhausted := c.obs.State == topology.CopyFailed || c.obs.Restarts >= c.app.Spec.Restart.Limit || !c.ready && c.unreadyFor() >= c.app.deadline || c.isFlapping()
+	return exhausted && c.Version == c.app.Version && c.isFailing()
 }
 
-func failsOn(host string) string { return "it keeps failing on host " + host }
+func keepsFailingReason(host string) string { return "it keeps failing on host " + host }
 
 // failedHosts returns the hosts on which a copy recently kept failing, or from which it was evicted.
 func (c *copyPlan) failedHosts() []string {
-	if c.seen && max(c.obs.ReadyFor, c.obs.Age-c.unready()) >= stableAgain {
+	if c.reportCurrent && max(c.obs.ReadyFor, c.obs.Age-c.unreadyFor()) >= forgetFailedHostsAfter {
 		return nil
 	}
 	return c.Tried
 }
 
-// Moving failing copies off a host is a mesh-wide action, like an Evict. It costs one token of
-// the action budget (S7) per host, for any number of copies. The leader acts itself, so no
-// host borrows the token.
+// Moving failing copies off a host is a mesh-wide action, like an Evict. It costs one token of the action budget (S7)
+// per host, for any number of copies. The leader acts itself, so the token is charged to no host's permit.
 
-// budgetWhy is the reason shown for a copy that waits for a token.
+// budgetWhy is the reason shown for a copy whose move waits for a token of the action budget.
 const budgetWhy = "the mesh's budget of automatic actions is spent for now"
 
-// mayGiveUp reports whether the action budget allows moving failing copies off a host. One
+// mayMoveFailingCopies reports whether the action budget allows moving failing copies off a host. One
 // decision charges for at most one host.
-func (p *movePlanner) mayGiveUp(host string) bool {
+func (p *movePlanner) mayMoveFailingCopies(host string) bool {
 	if p.view.state.GaveUpOn(host, p.view.obs.Repaid) {
 		return true
 	}
-	return p.draft.givesUp == host || p.draft.givesUp == "" && p.view.state.Free(p.view.obs.Repaid) > 0
+	return p.draft.failingHost == host || p.draft.failingHost == "" && p.view.state.Free(p.view.obs.Repaid) > 0
 }

@@ -8,35 +8,36 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// failureGate is the verdict of the failure gate (S9). When many hosts look unhealthy, the fault
-// is more likely the observer's, so lost hosts keep their copies.
+// failureGate is the state of the failure gate (S9), which stops automatic moves. When many hosts look unhealthy at
+// once, the fault is more likely the observer's, so lost hosts keep their copies.
 type failureGate struct {
-	shut bool
-	calm bool // few enough hosts are unhealthy for the gate to open after calmBefore
-	wary bool // the gate is open, but would shut if the late hosts proved unhealthy
+	shut    bool
+	calm    bool // so few hosts are unhealthy that the gate opens after gateOpenDelay
+	mayShut bool // the gate is open, but would shut if the hosts with late reports proved unhealthy
 }
 
 func newFailureGate(view *meshView) *failureGate {
 	unhealthy, late := 0, 0
 	for _, h := range view.hosts {
-		if h.unhealthy() {
+		if h.isUnhealthy() {
 			unhealthy++
-		} else if h.obs.ReportAge >= reportLate {
+		} else if h.obs.ReportAge >= lateReportAge {
 			late++
 		}
 	}
+
 	g := &failureGate{}
-	g.shut, g.calm = judgeGate(len(view.hosts), unhealthy, view.obs)
+	g.shut, g.calm = evaluateFailureGate(len(view.hosts), unhealthy, view.obs)
 	// Hosts that fail together are not detected at the same instant. Late hosts do not
 	// shut the gate, but the copies of the first lost host wait until their state is clear.
-	g.wary = !g.shut && (unhealthy+late)*10 > max(10, len(view.hosts)*3)
+	g.mayShut = !g.shut && (unhealthy+late)*10 > max(10, len(view.hosts)*3)
 	return g
 }
 
-// blocks reports whether automatic moves have to wait.
-func (g *failureGate) blocks() bool { return g.shut || g.wary }
+// blocksMoves reports whether automatic moves have to wait.
+func (g *failureGate) blocksMoves() bool { return g.shut || g.mayShut }
 
-func (h *hostPlan) unhealthy() bool { return Unhealthy(h.obs) }
+func (h *hostPlan) isUnhealthy() bool { return Unhealthy(h.obs) }
 
 // Unhealthy reports whether a host counts toward the failure gate.
 func Unhealthy(o topology.HostObs) bool { return !o.Alive || o.ReportAge >= topology.MissedReport }
@@ -50,11 +51,11 @@ func Present(o topology.HostObs) bool {
 // Calm reports whether few enough hosts are unhealthy for the failure gate to open.
 func Calm(hosts, unhealthy int) bool { return unhealthy*10 <= max(10, hosts*2) }
 
-// judgeGate reports whether the failure gate is shut, and whether few enough hosts are
-// unhealthy for it to open after calmBefore.
-func judgeGate(hosts, unhealthy int, obs topology.Observations) (shut, calm bool) {
+// evaluateFailureGate reports whether the failure gate is shut, and whether so few hosts are unhealthy that it opens after
+// gateOpenDelay.
+func evaluateFailureGate(hosts, unhealthy int, obs topology.Observations) (shut, calm bool) {
 	calm = Calm(hosts, unhealthy)
-	opens := calm && obs.CalmFor >= calmBefore
+	opens := calm && obs.CalmFor >= gateOpenDelay
 	return unhealthy*10 > max(10, hosts*3) || obs.GateShut && !opens, calm
 }
 
@@ -69,12 +70,12 @@ func Gate(s *topology.State, obs topology.Observations) (shut, calm bool) {
 			unhealthy++
 		}
 	}
-	return judgeGate(hosts, unhealthy, obs)
+	return evaluateFailureGate(hosts, unhealthy, obs)
 }
 
 // HostGate evaluates the failure gate for a host that knows only the size of the roster.
 func HostGate(hosts, unhealthy int, shutBefore bool, calmFor time.Duration) (shut, calm bool) {
-	return judgeGate(hosts, unhealthy, topology.Observations{GateShut: shutBefore, CalmFor: calmFor})
+	return evaluateFailureGate(hosts, unhealthy, topology.Observations{GateShut: shutBefore, CalmFor: calmFor})
 }
 
 // The reasons shown for a copy that the failure gate keeps in place.
@@ -83,7 +84,7 @@ const (
 	calmWhy = "too many hosts looked unhealthy a moment ago; the failure gate opens after two calm minutes (ganglion mesh shows the time left)"
 )
 
-func (g *failureGate) why() string {
+func (g *failureGate) reason() string {
 	if g.calm {
 		return calmWhy
 	}
@@ -92,24 +93,28 @@ func (g *failureGate) why() string {
 
 // withholdByGate records that the failure gate keeps copies on a lost host.
 func (d *draft) withholdByGate(lost *hostPlan, copies ...*copyPlan) {
-	if d.gate.shut { // the wary state is too short to report
+	if d.gate.shut { // the mayShut state is too brief to report
 		for _, c := range copies {
-			d.withhold(c, d.gate.why())
+			d.recordReplacementWithheld(c, d.gate.reason())
 		}
 	}
+
+	// Only the first reason of a decision is kept.
 	if d.out.Held != "" {
 		return
 	}
+
 	var down []string
 	for _, h := range d.view.hosts {
-		if h.unhealthy() || d.gate.wary && h.obs.ReportAge >= reportLate {
+		if h.isUnhealthy() || d.gate.mayShut && h.obs.ReportAge >= lateReportAge {
 			down = append(down, h.Name)
 		}
 	}
 	if d.gate.shut && d.gate.calm {
-		d.out.Held = fmt.Sprintf("too many of %d hosts looked unhealthy a moment ago: the copies of %s stay until it has been calm for %s", len(d.view.hosts), lost.Name, calmBefore)
+		d.out.Held = fmt.Sprintf("too many of %d hosts looked unhealthy a moment ago: the copies of %s stay until it has been calm for %s", len(d.view.hosts), lost.Name, gateOpenDelay)
 		return
 	}
+
 	const most = 10
 	list := strings.Join(down[:min(len(down), most)], ", ")
 	if len(down) > most {

@@ -13,37 +13,38 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// need holds a copy's requirements for a host.
-type need struct {
-	app     *appPlan
-	key     topology.CopyKey
-	spec    intent.App     // of the version to run
-	keep    map[string]int // current ports, kept where possible
-	ports   []string       // names of the spec's ports that take a port of the host, in order
-	statics int            // how many of them are static
-	moving  bool           // the copy stops on its current host first
-	tried   []string       // hosts where it kept failing
-	paced   bool           // skip hosts that are busy starting other copies
-	busy    bool           // set by choose if it skipped such a host
-	home    *topology.Home // the host that has its data; nil: it may have any
-	group   *groupPlan     // with which it runs; nil: it may have any host
-	goal    string         // the host to which a user moves it; empty: any
-	stays   *hostPlan      // the host on which it may stay beside a rival; may be nil
-	ranks   *ranking       // spares choose its pass over all hosts; may be nil
+// placementNeed holds a copy's requirements for a host.
+type placementNeed struct {
+	app             *appPlan
+	key             topology.CopyKey
+	spec            intent.App     // the spec of the version to run
+	currentPorts    map[string]int // current ports, kept where possible
+	ports           []string       // names of the spec's ports that take a port of the host, in order
+	staticPortCount int            // how many of those ports are static
+	moving          bool           // the copy stops on its current host first
+	avoidHosts      []string       // hosts to avoid, such as those where the copy kept failing
+	paced           bool           // skip hosts that are busy starting other copies
+	skippedBusyHost bool           // set by choose if it skipped a host that is busy with other starts
+	home            *topology.Home // the host that has the copy's data; nil if no data binds the copy
+	group           *groupPlan     // the group that the copy runs with; nil if there is none
+	goal            string         // the host to which a user moves the copy; empty if any host will do
+	mayStayOn       *hostPlan      // a host where the copy may stay despite place.avoid or a cordon; may be nil
+	ranking         *hostRanking   // presorted hosts, which save choose a pass over all hosts; may be nil
 
-	lastResort bool // a cordoned host will do
+	lastResort bool // a cordoned host is acceptable
 
-	unknown map[levelCase]string // results of unknownFeature
+	unknownFeatures map[featureCacheKey]string // cached results of unknownFeature
 }
 
-// levelCase holds the inputs of unknownFeature that vary for one need.
-type levelCase struct {
+// featureCacheKey is the cache key of unknownFeature: the inputs that differ between hosts or calls for one copy.
+type featureCacheKey struct {
 	levelsBehind uint
 	hasHome      bool
 }
 
-func (a *appPlan) need(key topology.CopyKey, version string, keep map[string]int) *need {
-	n := &need{app: a, key: key, spec: a.Versions[version], keep: keep, group: a.group}
+// needFor returns the requirements of a copy at a version. currentPorts are reused where possible.
+func (a *appPlan) needFor(key topology.CopyKey, version string, currentPorts map[string]int) *placementNeed {
+	n := &placementNeed{app: a, key: key, spec: a.Versions[version], currentPorts: currentPorts, group: a.group}
 	if h, ok := a.Home(key.N); ok && a.KeepsData() {
 		n.home = &h
 	}
@@ -55,156 +56,160 @@ func (a *appPlan) need(key topology.CopyKey, version string, keep map[string]int
 	}
 	for _, name := range n.ports {
 		if n.spec.Ports[name].Static != 0 {
-			n.statics++
+			n.staticPortCount++
 		}
 	}
 	return n
 }
 
-// unknownFeature names a feature of the copy that the host's agent would ignore, or returns "".
-// It is computed once for all hosts of a level, because HasLiteral encodes the whole spec.
-func (n *need) unknownFeature(h *hostPlan) string {
+// unknownFeature names a feature of the copy that the host's older agent would ignore, or returns "". The result is
+// cached for all hosts at one feature level, because HasLiteral encodes the whole spec.
+func (n *placementNeed) unknownFeature(h *hostPlan) string {
 	if h.obs.LevelsBehind == 0 {
 		return ""
 	}
-	key := levelCase{h.obs.LevelsBehind, n.home != nil}
-	name, ok := n.unknown[key]
+
+	key := featureCacheKey{h.obs.LevelsBehind, n.home != nil}
+	name, ok := n.unknownFeatures[key]
 	if !ok {
 		spec := n.spec
 		if spec.Volumes = n.app.Spec.Volumes; key.hasHome {
 			spec.Volumes = nil // a copy whose data is there already stays
 		}
 		name = h.obs.UnknownFeature(spec)
-		if n.unknown == nil {
-			n.unknown = map[levelCase]string{}
+		if n.unknownFeatures == nil {
+			n.unknownFeatures = map[featureCacheKey]string{}
 		}
-		n.unknown[key] = name
+		n.unknownFeatures[key] = name
 	}
 	return name
 }
 
-// filter is one reason why a host cannot have a copy. Check decides and Explain
-// says why not, in words that follow "2 of 3 hosts ".
+// filter is one condition that a host must meet to get a copy. check tests the condition, and explain describes its
+// failure in words that follow "2 of 3 hosts ".
 type filter struct {
-	check   func(*need, *hostPlan) bool
-	explain func(*need, *hostPlan) string
+	check   func(*placementNeed, *hostPlan) bool
+	explain func(*placementNeed, *hostPlan) string
 }
 
-// hostFilters check a host's state, and capacityFilters its free resources. Both are constant,
-// and ordered as a user would ask.
+// hostFilters check a host's state, and capacityFilters its free resources. Both lists are constant. Their order
+// decides which refusal a user sees.
 var hostFilters = []filter{
 	{
-		check:   (*need).mayHaveData,
-		explain: func(n *need, _ *hostPlan) string { return "without its data, which is on " + n.home.Host },
+		check:   (*placementNeed).dataAllows,
+		explain: func(n *placementNeed, _ *hostPlan) string { return "without its data, which is on " + n.home.Host },
 	}, {
-		check:   func(n *need, h *hostPlan) bool { return n.goal == "" || n.goal == h.Name },
-		explain: func(n *need, _ *hostPlan) string { return "not " + n.goal + ", to which a user moves it" },
+		check:   func(n *placementNeed, h *hostPlan) bool { return n.goal == "" || n.goal == h.Name },
+		explain: func(n *placementNeed, _ *hostPlan) string { return "not " + n.goal + ", to which a user moves it" },
 	}, {
-		check:   func(_ *need, h *hostPlan) bool { return h.obs.Alive },
-		explain: func(*need, *hostPlan) string { return "down" },
+		check:   func(_ *placementNeed, h *hostPlan) bool { return h.obs.Alive },
+		explain: func(*placementNeed, *hostPlan) string { return "down" },
 	}, {
-		check:   func(_ *need, h *hostPlan) bool { return h.fresh && !h.obs.Suspect },
-		explain: func(*need, *hostPlan) string { return "not heard from in time" },
+		check:   func(_ *placementNeed, h *hostPlan) bool { return h.reporting && !h.obs.Suspect },
+		explain: func(*placementNeed, *hostPlan) string { return "not heard from in time" },
 	}, {
-		check:   func(_ *need, h *hostPlan) bool { return h.Drain == topology.DrainNone },
-		explain: func(_ *need, h *hostPlan) string { return "being emptied (drain)" },
+		check:   func(_ *placementNeed, h *hostPlan) bool { return h.Drain == topology.DrainNone },
+		explain: func(_ *placementNeed, h *hostPlan) string { return "being emptied (drain)" },
 	}, {
-		check:   func(_ *need, h *hostPlan) bool { return h.obs.Disk == "" },
-		explain: func(_ *need, h *hostPlan) string { return "unable to write to its disk (" + h.obs.Disk + ")" },
+		check:   func(_ *placementNeed, h *hostPlan) bool { return h.obs.Disk == "" },
+		explain: func(_ *placementNeed, h *hostPlan) string { return "unable to write to its disk (" + h.obs.Disk + ")" },
 	}, {
-		check:   (*need).cordonAllows,
-		explain: func(_ *need, h *hostPlan) string { return "cordoned (" + h.cordon.Describe() + ")" },
+		check:   (*placementNeed).cordonAllows,
+		explain: func(_ *placementNeed, h *hostPlan) string { return "cordoned (" + h.cordon.Describe() + ")" },
 	}, {
-		check:   (*need).leaseAllows,
-		explain: func(n *need, h *hostPlan) string { return n.leaseRefuses(h) },
+		check:   (*placementNeed).leaseAllows,
+		explain: func(n *placementNeed, h *hostPlan) string { return n.leaseRefusal(h) },
 	}, {
-		check:   func(n *need, h *hostPlan) bool { return !slices.Contains(n.tried, h.Name) },
-		explain: func(*need, *hostPlan) string { return "where it kept failing" },
+		check:   func(n *placementNeed, h *hostPlan) bool { return !slices.Contains(n.avoidHosts, h.Name) },
+		explain: func(*placementNeed, *hostPlan) string { return "where it kept failing" },
 	}, {
-		check:   func(n *need, h *hostPlan) bool { return n.app.fit(h).refused == "" },
-		explain: func(n *need, h *hostPlan) string { return "refused by " + n.app.fit(h).refused },
+		check:   func(n *placementNeed, h *hostPlan) bool { return n.app.fit(h).refused == "" },
+		explain: func(n *placementNeed, h *hostPlan) string { return "refused by " + n.app.fit(h).refused },
 	}, {
-		check:   (*need).rivalsAllow,
-		explain: func(n *need, h *hostPlan) string { return "with " + n.app.rivalText(n.app.rivalOn(h), h) },
+		check:   (*placementNeed).rivalsAllow,
+		explain: func(n *placementNeed, h *hostPlan) string { return "with " + n.app.rivalText(n.app.rivalOn(h), h) },
 	},
 }
 
 var capacityFilters = []filter{
 	{
-		check: func(n *need, h *hostPlan) bool {
+		check: func(n *placementNeed, h *hostPlan) bool {
 			if !h.Worker || n.home != nil && n.home.IsOn(h.Host) { // a copy whose data is there already stays
 				return true
 			}
 			b, _ := n.app.Spec.Backup()
 			return !b.AtHome()
 		},
-		explain: func(*need, *hostPlan) string { return "a worker, which makes no backups" },
+		explain: func(*placementNeed, *hostPlan) string { return "a worker, which makes no backups" },
 	}, {
-		check:   func(n *need, h *hostPlan) bool { return imageRefuses(n.spec.Run, h.obs) == "" },
-		explain: func(n *need, h *hostPlan) string { return imageRefuses(n.spec.Run, h.obs) },
+		check:   func(n *placementNeed, h *hostPlan) bool { return imageRefusal(n.spec.Run, h.obs) == "" },
+		explain: func(n *placementNeed, h *hostPlan) string { return imageRefusal(n.spec.Run, h.obs) },
 	}, {
-		check: func(n *need, h *hostPlan) bool { return n.spec.Run.User == "" || h.obs.CanUser },
-		explain: func(n *need, _ *hostPlan) string {
+		check: func(n *placementNeed, h *hostPlan) bool { return n.spec.Run.User == "" || h.obs.CanUser },
+		explain: func(n *placementNeed, _ *hostPlan) string {
 			return "unable to run copies as user " + strconv.Quote(n.spec.Run.User)
 		},
 	}, {
-		check: func(n *need, h *hostPlan) bool {
+		check: func(n *placementNeed, h *hostPlan) bool {
 			return !h.obs.NoServices || len(n.app.Spec.After)+len(n.spec.References()) == 0
 		},
-		explain: func(*need, *hostPlan) string {
+		explain: func(*placementNeed, *hostPlan) string {
 			return `without service addresses (an agent of an earlier release, or services = "off")`
 		},
 	}, {
-		check: func(n *need, h *hostPlan) bool { return n.unknownFeature(h) == "" },
-		explain: func(n *need, h *hostPlan) string {
+		check: func(n *placementNeed, h *hostPlan) bool { return n.unknownFeature(h) == "" },
+		explain: func(n *placementNeed, h *hostPlan) string {
 			return "with an agent of an earlier release, which knows no " + n.unknownFeature(h)
 		},
 	}, {
-		check:   func(n *need, h *hostPlan) bool { return h.refusesMounts(n) == "" },
-		explain: func(n *need, h *hostPlan) string { return h.refusesMounts(n) },
+		check:   func(n *placementNeed, h *hostPlan) bool { return h.mountRefusal(n) == "" },
+		explain: func(n *placementNeed, h *hostPlan) string { return h.mountRefusal(n) },
 	}, {
-		check:   func(n *need, h *hostPlan) bool { return h.lacksDevice(n) == "" },
-		explain: func(n *need, h *hostPlan) string { return h.lacksDevice(n) },
+		check:   func(n *placementNeed, h *hostPlan) bool { return h.deviceRefusal(n) == "" },
+		explain: func(n *placementNeed, h *hostPlan) string { return h.deviceRefusal(n) },
 	}, {
-		check: func(n *need, h *hostPlan) bool { return h.givesNetwork(n) },
-		explain: func(_ *need, h *hostPlan) string {
-			return "unable to give a copy its own network (" + string(h.noNetwork()) + ")"
+		check: func(n *placementNeed, h *hostPlan) bool { return h.canProvideNetwork(n) },
+		explain: func(_ *placementNeed, h *hostPlan) string {
+			return "unable to give a copy its own network (" + string(h.networkRefusal()) + ")"
 		},
 	}, {
-		check:   func(n *need, h *hostPlan) bool { return h.staticTaken(n) == "" },
-		explain: func(n *need, h *hostPlan) string { return h.staticTaken(n) },
+		check:   func(n *placementNeed, h *hostPlan) bool { return h.staticPortRefusal(n) == "" },
+		explain: func(n *placementNeed, h *hostPlan) string { return h.staticPortRefusal(n) },
 	}, {
-		check: func(n *need, h *hostPlan) bool {
+		check: func(n *placementNeed, h *hostPlan) bool {
 			return n.spec.Resources.CPU == 0 || n.spec.Resources.CPU <= h.freeCPU()
 		},
-		explain: func(n *need, h *hostPlan) string {
-			return fmt.Sprintf("without enough CPU (needs %s, %s free)", cores(n.spec.Resources.CPU), cores(max(0, h.freeCPU())))
+		explain: func(n *placementNeed, h *hostPlan) string {
+			return fmt.Sprintf("without enough CPU (needs %s, %s free)", formatCores(n.spec.Resources.CPU), formatCores(max(0, h.freeCPU())))
 		},
 	}, {
-		check: func(n *need, h *hostPlan) bool {
-			return n.spec.Resources.Memory == 0 || int64(n.spec.Resources.Memory) <= h.freeFor(n.key)
+		check: func(n *placementNeed, h *hostPlan) bool {
+			return n.spec.Resources.Memory == 0 || int64(n.spec.Resources.Memory) <= h.freeMemoryFor(n.key)
 		},
-		explain: func(n *need, h *hostPlan) string {
-			return fmt.Sprintf("without enough memory (needs %s, %s free)", size(int64(n.spec.Resources.Memory)), size(h.freeFor(n.key)))
+		explain: func(n *placementNeed, h *hostPlan) string {
+			return fmt.Sprintf("without enough memory (needs %s, %s free)", formatBytes(int64(n.spec.Resources.Memory)), formatBytes(h.freeMemoryFor(n.key)))
 		},
 	}, {
-		check:   func(n *need, h *hostPlan) bool { return h.canAssign(n) },
-		explain: func(*need, *hostPlan) string { return "without enough free ports" },
+		check:   func(n *placementNeed, h *hostPlan) bool { return h.canAssignPorts(n) },
+		explain: func(*placementNeed, *hostPlan) string { return "without enough free ports" },
 	},
 }
 
-func (h *hostPlan) givesNetwork(n *need) bool { return !n.spec.Run.OwnNetwork() || h.noNetwork() == "" }
+func (h *hostPlan) canProvideNetwork(n *placementNeed) bool {
+	return !n.spec.Run.OwnNetwork() || h.networkRefusal() == ""
+}
 
-func (h *hostPlan) refusesMounts(n *need) string {
+func (h *hostPlan) mountRefusal(n *placementNeed) string {
 	if len(n.spec.Mounts) > 0 && h.obs.Paths != nil && !h.obs.CanUser {
 		return "unable to mount paths (its agent is not root)"
 	}
 	return h.obs.Paths.Refuses(h.Name, n.spec.Mounts).Text
 }
 
-// lacksDevice returns why a host cannot give a copy its devices, or "". An agent of an earlier release
-// may have any device. A late report does not rule out a host on which the app runs.
-func (h *hostPlan) lacksDevice(n *need) string {
+// deviceRefusal returns why a host cannot give a copy its devices, or "". A host with an agent of an earlier release is
+// assumed to have every device. A host that already runs the app is not ruled out because its report on a device is
+// late.
+func (h *hostPlan) deviceRefusal(n *placementNeed) string {
 	if h.obs.Paths == nil || h.obs.LevelsBehind > 0 {
 		return ""
 	}
@@ -220,25 +225,26 @@ func (h *hostPlan) lacksDevice(n *need) string {
 	return ""
 }
 
-func (h *hostPlan) noNetwork() topology.NoNetwork {
+// networkRefusal returns why the host cannot give a copy its own network, or "".
+func (h *hostPlan) networkRefusal() topology.NoNetwork {
 	if h.obs.NoNetwork == "" && h.Block == 0 {
 		return "copy_range has no block left for it; set a larger one with ganglion mesh set"
 	}
 	return h.obs.NoNetwork
 }
 
-// refuses returns why a host cannot have the copy, or "".
-func (h *hostPlan) refuses(n *need) string {
+// refusal returns why a host cannot have the copy, or "".
+func (h *hostPlan) refusal(n *placementNeed) string {
 	if why := firstRefusal(hostFilters, n, h); why != "" {
 		return why
 	}
 	if !n.groupAllows(h) {
-		return n.groupRefuses(h)
+		return n.groupRefusal(h)
 	}
 	return firstRefusal(capacityFilters, n, h)
 }
 
-func firstRefusal(list []filter, n *need, h *hostPlan) string {
+func firstRefusal(list []filter, n *placementNeed, h *hostPlan) string {
 	for i := range list {
 		if !list[i].check(n, h) {
 			return list[i].explain(n, h)
@@ -248,18 +254,18 @@ func firstRefusal(list []filter, n *need, h *hostPlan) string {
 }
 
 // accepts reports whether a host passes all filters.
-func (h *hostPlan) accepts(n *need) bool {
+func (h *hostPlan) accepts(n *placementNeed) bool {
 	for i := range hostFilters {
 		if !hostFilters[i].check(n, h) {
 			return false
 		}
 	}
-	return h.hasRoomFor(n)
+	return h.hasCapacityFor(n)
 }
 
-// hasRoomFor reports whether there is room for the copy, whatever the host's state. A copy has
-// none away from its group, so that it gets no new version there.
-func (h *hostPlan) hasRoomFor(n *need) bool {
+// hasCapacityFor reports whether a host has the capacity for the copy, whatever the host's state. A host other than that
+// of the copy's group never has, so that the copy gets no new version there.
+func (h *hostPlan) hasCapacityFor(n *placementNeed) bool {
 	if !n.groupAllows(h) {
 		return false
 	}
@@ -271,24 +277,25 @@ func (h *hostPlan) hasRoomFor(n *need) bool {
 	return true
 }
 
-// slack is the rounding tolerance in cores: sums of 0.1 are not exact.
-const slack = 1e-9
+// cpuTolerance is the rounding tolerance for CPU amounts, in cores: sums of 0.1 are not exact.
+const cpuTolerance = 1e-9
 
-func (h *hostPlan) freeCPU() float64 { return h.obs.CPU - h.cpu + slack }
+func (h *hostPlan) freeCPU() float64 { return h.obs.CPU - h.cpu + cpuTolerance }
 
-func (h *hostPlan) freeMemory() int64 { return max(0, h.obs.Memory-h.memory-h.keptMemory) }
+func (h *hostPlan) freeMemory() int64 { return max(0, h.obs.Memory-h.memory-h.orphanMemory) }
 
-// freeFor returns freeMemory plus the memory reserved for the copy's own orphan.
-func (h *hostPlan) freeFor(key topology.CopyKey) int64 {
+// freeMemoryFor returns freeMemory plus the memory reserved for the copy's own orphan.
+func (h *hostPlan) freeMemoryFor(key topology.CopyKey) int64 {
 	own := int64(0)
-	if m := h.kept[key]; m != nil {
+	if m := h.reservingOrphans[key]; m != nil {
 		own = m.Memory
 	}
-	return max(0, h.obs.Memory-h.memory-h.keptMemory+own)
+	return max(0, h.obs.Memory-h.memory-h.orphanMemory+own)
 }
 
-func (h *hostPlan) staticTaken(n *need) string {
-	if n.statics == 0 {
+// staticPortRefusal returns why a static port of the copy is not free on the host, or "".
+func (h *hostPlan) staticPortRefusal(n *placementNeed) string {
+	if n.staticPortCount == 0 {
 		return ""
 	}
 	for _, name := range n.ports {
@@ -299,7 +306,7 @@ func (h *hostPlan) staticTaken(n *need) string {
 		if by, ok := h.ports[port]; ok {
 			return fmt.Sprintf("with port %d taken by %s", port, by)
 		}
-		if by, ok := h.keeps(port, n.key); ok {
+		if by, ok := h.orphanWithPort(port, n.key); ok {
 			return fmt.Sprintf("with port %d until %s has ended there", port, by)
 		}
 		if h.portTaken(port) {
@@ -311,11 +318,11 @@ func (h *hostPlan) staticTaken(n *need) string {
 
 // refusal sums up why no host can have the copy: "no host will do: of 3, 2 refused by
 // zone != 'c'; 1 down".
-func (sc *scheduler) refusal(n *need) string {
+func (sc *scheduler) refusal(n *placementNeed) string {
 	if len(sc.view.hosts) == 0 {
 		return "the mesh has no hosts"
 	}
-	if n.group.pinned() {
+	if n.group.isPinned() {
 		return sc.groupWaitReason(n)
 	}
 	if n.home != nil {
@@ -324,21 +331,21 @@ func (sc *scheduler) refusal(n *need) string {
 	return "no host will do: " + sc.refusalExcept(n, nil)
 }
 
-// refusalHere returns why a copy's own host cannot meet n.
-func refusalHere(a *appPlan, c *copyPlan, n *need) string {
-	c.host.free(a, c.Placement)
-	why := c.host.refuses(n)
-	c.host.take(a, c.Placement)
+// currentHostRefusal returns why a copy's current host does not meet the requirements n.
+func currentHostRefusal(a *appPlan, c *copyPlan, n *placementNeed) string {
+	c.host.release(a, c.Placement)
+	why := c.host.refusal(n)
+	c.host.reserve(a, c.Placement)
 	return cmp.Or(why, "it does not fit")
 }
 
 // refusalExcept sums up why no host but own can have the copy.
-func (sc *scheduler) refusalExcept(n *need, own *hostPlan) string {
-	return sc.sumUp(own, func(h *hostPlan) string { return h.refuses(n) })
+func (sc *scheduler) refusalExcept(n *placementNeed, own *hostPlan) string {
+	return sc.summarizeRefusals(own, func(h *hostPlan) string { return h.refusal(n) })
 }
 
-// sumUp sums up the refusals of all hosts but own.
-func (sc *scheduler) sumUp(own *hostPlan, refuses func(*hostPlan) string) string {
+// summarizeRefusals counts the refusals of all hosts but own by reason, and formats them as one phrase.
+func (sc *scheduler) summarizeRefusals(own *hostPlan, refuses func(*hostPlan) string) string {
 	var order []string
 	times, asked := map[string]int{}, 0
 	for _, h := range sc.view.hosts {
@@ -352,14 +359,16 @@ func (sc *scheduler) sumUp(own *hostPlan, refuses func(*hostPlan) string) string
 		}
 		times[why]++
 	}
+
 	const most = 8 // reasons listed
 	var b strings.Builder
 	switch asked {
 	case 0:
 		return "there is no other host"
 	case 1:
-		return onlyHost(order[0], own != nil)
+		return onlyHostSentence(order[0], own != nil)
 	}
+
 	fmt.Fprintf(&b, "of %d, ", asked)
 	for i, why := range order {
 		if i == most {
@@ -374,8 +383,8 @@ func (sc *scheduler) sumUp(own *hostPlan, refuses func(*hostPlan) string) string
 	return b.String()
 }
 
-// onlyHost returns the explanation of a filter as a sentence about a single host.
-func onlyHost(why string, other bool) string {
+// onlyHostSentence turns a filter's explanation into a sentence about the only host, or the only other host.
+func onlyHostSentence(why string, other bool) string {
 	subject := "the only host"
 	if other {
 		subject = "the only other host"
@@ -386,10 +395,10 @@ func onlyHost(why string, other bool) string {
 	return subject + " is " + why
 }
 
-func cores(n float64) string { return strconv.FormatFloat(math.Round(n*1e6)/1e6, 'f', -1, 64) }
+func formatCores(n float64) string { return strconv.FormatFloat(math.Round(n*1e6)/1e6, 'f', -1, 64) }
 
-// size prints bytes for people, rounded down.
-func size(n int64) string {
+// formatBytes formats a number of bytes with a binary unit, rounded down.
+func formatBytes(n int64) string {
 	for _, u := range []struct {
 		size int64
 		name string
@@ -401,8 +410,8 @@ func size(n int64) string {
 	return strconv.FormatInt(n, 10) + "B"
 }
 
-// imageRefuses returns why a host cannot run the image of run, or "".
-func imageRefuses(run intent.Run, h topology.HostObs) string {
+// imageRefusal returns why a host cannot run the image of run, or "".
+func imageRefusal(run intent.Run, h topology.HostObs) string {
 	switch _, has := run.Layers[h.ImageArch]; {
 	case run.Image == "":
 	case h.NoImages:

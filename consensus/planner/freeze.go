@@ -9,14 +9,14 @@ import (
 // frozenWhy is the reason shown for a change that a freeze blocks.
 const frozenWhy = "frozen: ganglion thaw lets it go on"
 
-// mayProceed reports whether an app's change may continue. A freeze allows restarts and first
+// mayContinueChange reports whether an app's change may continue. A freeze allows restarts and first
 // placements, but no change of version.
-func (a *appPlan) mayProceed() bool {
-	if a.awaited != nil {
+func (a *appPlan) mayContinueChange() bool {
+	if a.awaitedJob != nil {
 		return false
 	}
-	return !a.frozen || !a.OnTrial() && !a.rollingBack() &&
-		!slices.ContainsFunc(a.all(), func(c *copyPlan) bool { return c.Version != a.Version })
+	return !a.frozen || !a.OnTrial() && !a.isRollingBack() &&
+		!slices.ContainsFunc(a.allCopies(), func(c *copyPlan) bool { return c.Version != a.Version })
 }
 
 // markFrozen marks the status of a frozen app, and adds the freeze to the reason if it blocks

@@ -9,28 +9,28 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// groupPlan is a group with its members. The scheduler offers their copies only its site, so no
-// planner but groupPlanner can take one elsewhere.
+// groupPlan is a group of apps that must run on one host, its site. The scheduler offers their copies no other host,
+// so only groupPlanner can move them.
 type groupPlan struct {
 	*topology.Group
 	apps  []*appPlan
 	homes []topology.AppHome
 	moves []topology.AppTransfer
-	// site is the host of its data, or else of its copies. It is nil while the group has neither, and if
-	// the host of its data was removed.
+	// site is the host of the group's data, or else of its copies. It is nil while the group has neither, and if the
+	// host of its data was removed.
 	site *hostPlan
-	goal *hostPlan // to which a user moves a group without data
+	goal *hostPlan // the host to which a user moves a group without data
 
-	to      *hostPlan // the host to which it moves
-	waits   string    // the step of that move, or why a move that is due cannot begin
-	closing bool      // it is about to stop, so no run of a job begins
-	held    bool      // it stops for that move, so no other planner changes its copies
+	to          *hostPlan // the host to which the group is moving
+	waitReason  string    // the current step of the move, or why a due move cannot begin
+	aboutToStop bool      // the group is about to stop, so no job run begins
+	stopping    bool      // the group is stopping for a move, so no other planner changes its copies
 
-	fits    map[*hostPlan]groupFit // see refusal
-	holders []string               // see mirrorPlanner.groupHolders
+	fits    map[*hostPlan]groupFit // cached results of refusal
+	holders []string               // the hosts of the group's mirrors; see mirrorPlanner.groupHolders
 }
 
-// groupFit is why a host refuses a group, with the use of the host for which that holds.
+// groupFit caches why a host refuses a group, with the host's resource use at that time.
 type groupFit struct {
 	copies int
 	cpu    float64
@@ -38,7 +38,7 @@ type groupFit struct {
 	why    string
 }
 
-// findGroups gives each member its group, and each group its site.
+// findGroups links each app to its group, and finds the host (site) of each group.
 func (v *meshView) findGroups() {
 	plans := map[*topology.Group]*groupPlan{}
 	for _, a := range v.apps {
@@ -53,6 +53,7 @@ func (v *meshView) findGroups() {
 		a.group = plans[group]
 		a.group.apps = append(a.group.apps, a)
 	}
+
 	for _, g := range v.groups {
 		for _, a := range g.apps {
 			for _, owner := range []string{a.Spec.Run.NetworkApp(), a.Versions[a.Stable].Run.NetworkApp()} {
@@ -61,35 +62,39 @@ func (v *meshView) findGroups() {
 				}
 			}
 		}
+
+		// A user's move of one member applies to the whole group.
 		for _, c := range g.copies() {
 			if len(g.homes) == 0 {
 				g.goal = cmp.Or(g.goal, v.byName[c.Goal])
 			}
-			c.Goal, c.returns = "", false
+			c.Goal, c.returnsAfterReboot = "", false
 		}
-		g.site = g.findSite(v)
+		g.site = g.findCurrentHost(v)
 	}
 }
 
-// findSite returns the host on which a group runs. Apps without data that have just become a group
-// may run on several. They gather on the one with the most copies that takes all.
-func (g *groupPlan) findSite(v *meshView) *hostPlan {
+// findCurrentHost returns the host on which a group runs. Apps without data that have just become a group may run on several
+// hosts. They gather on the host with the most copies among those that fit the whole group.
+func (g *groupPlan) findCurrentHost(v *meshView) *hostPlan {
 	if len(g.homes) > 0 {
 		return v.homeHost(&g.homes[0].Home)
 	}
+
 	var hosts []*hostPlan
 	copies := map[*hostPlan]int{}
 	for _, c := range g.copies() {
 		if _, ok := copies[c.host]; !ok {
 			hosts = append(hosts, c.host)
 		}
-		copies[c.host] += one(c.Leaving == "")
+		copies[c.host] += countIf(c.Leaving == "")
 	}
 	if len(hosts) == 0 {
 		return nil
 	}
+
 	return slices.MinFunc(hosts, func(x, y *hostPlan) int {
-		return cmp.Or(cmp.Compare(one(g.refusal(x) != ""), one(g.refusal(y) != "")), cmp.Compare(copies[y], copies[x]), cmp.Compare(x.Name, y.Name))
+		return cmp.Or(cmp.Compare(countIf(g.refusal(x) != ""), countIf(g.refusal(y) != "")), cmp.Compare(copies[y], copies[x]), cmp.Compare(x.Name, y.Name))
 	})
 }
 
@@ -103,7 +108,7 @@ func (g *groupPlan) member(name string) *appPlan {
 // copies returns the copies of all members, except finished runs.
 func (g *groupPlan) copies() (list []*copyPlan) {
 	for _, a := range g.apps {
-		list = append(list, slices.DeleteFunc(a.all(), func(c *copyPlan) bool { return c.spent })...)
+		list = append(list, slices.DeleteFunc(a.allCopies(), func(c *copyPlan) bool { return c.runEnded })...)
 	}
 	return list
 }
@@ -115,28 +120,28 @@ func (a *appPlan) Surges() bool { return !a.ownsNamespace && a.App.Surges() }
 // BlueGreen reports whether the app proves new versions in a second set of copies.
 func (a *appPlan) BlueGreen() bool { return !a.ownsNamespace && a.App.BlueGreen() }
 
-// held reports whether the app's group is stopping for a move.
-func (a *appPlan) held() bool { return a.group != nil && a.group.held }
+// isGroupStopping reports whether the app's group is stopping for a move.
+func (a *appPlan) isGroupStopping() bool { return a.group != nil && a.group.stopping }
 
-// groupMoves reports whether the app's group is on its way to another host.
-func (a *appPlan) groupMoves() bool {
+// isGroupMoving reports whether the app's group is moving to another host.
+func (a *appPlan) isGroupMoving() bool {
 	return a.group != nil && (a.group.to != nil || len(a.group.moves) > 0)
 }
 
-// strays reports whether a copy is not on the host of its group, as after the app has joined that.
-func (c *copyPlan) strays() bool {
+// isAwayFromGroup reports whether a copy is not on the host of its group, as happens after its app has joined the group.
+func (c *copyPlan) isAwayFromGroup() bool {
 	g := c.app.group
 	return g != nil && g.site != nil && g.site != c.host
 }
 
-// groupAllows reports whether a host is the site of the copy's group, or could become it.
-func (n *need) groupAllows(h *hostPlan) bool {
+// groupAllows reports whether a host is the one where the copy's group runs, or could become that host.
+func (n *placementNeed) groupAllows(h *hostPlan) bool {
 	g := n.group
 	return g == nil || g.site == h || g.site == nil && len(g.homes) == 0 && g.refusal(h) == ""
 }
 
-// groupRefuses returns why groupAllows refuses a host.
-func (n *need) groupRefuses(h *hostPlan) string {
+// groupRefusal returns why groupAllows refuses a host.
+func (n *placementNeed) groupRefusal(h *hostPlan) string {
 	switch g := n.group; {
 	case len(g.homes) > 0:
 		return "without the data of its " + g.String() + ", which is on " + g.homes[0].Host
@@ -146,12 +151,13 @@ func (n *need) groupRefuses(h *hostPlan) string {
 	return n.group.refusal(h)
 }
 
-// refusal returns why a host cannot have all copies that the group is to run, or "". The words are
-// those of a filter. Each member asks about each host, so the result is kept until the host changes.
+// refusal returns why a host cannot have all copies that the group is to run, or "". The text has the form of a
+// filter's explanation. Each member asks about each host, so the result is cached until the host's resource use
+// changes.
 func (g *groupPlan) refusal(h *hostPlan) string {
 	fit, ok := g.fits[h]
 	if now := (groupFit{h.copies, h.cpu, h.memory, fit.why}); !ok || fit != now {
-		if now.why = g.tryHost(h, true); g.fits == nil {
+		if now.why = g.fitRefusal(h, true); g.fits == nil {
 			g.fits = map[*hostPlan]groupFit{}
 		}
 		fit, g.fits[h] = now, now
@@ -159,58 +165,63 @@ func (g *groupPlan) refusal(h *hostPlan) string {
 	return fit.why
 }
 
-// tryHost returns why a host cannot have the group's placed copies, or "". With whole, the copies that
-// have no place yet must fit too.
-func (g *groupPlan) tryHost(h *hostPlan, whole bool) string {
+// fitRefusal returns why a host cannot have the group's placed copies, or "". If includeUnplaced is set, the copies
+// that are not placed yet must fit too.
+func (g *groupPlan) fitRefusal(h *hostPlan, includeUnplaced bool) string {
 	trial := *h
-	trial.perApp, trial.ports = map[string]int{}, maps.Clone(h.ports)
+	trial.copiesByApp, trial.ports = map[string]int{}, maps.Clone(h.ports)
+
 	for _, a := range g.apps {
-		of := " for " + a.Spec.Name + " of " + g.String()
-		n := a.looseNeed(0, a.Version, nil)
+		forMember := " for " + a.Spec.Name + " of " + g.String()
+		n := a.needForGroupMove(0, a.Version, nil)
 		if why := firstRefusal(hostFilters, n, h); why != "" {
 			if a.fit(h).refused != "" {
-				why += of
+				why += forMember
 			}
 			return why
 		}
+
 		var coming []topology.Placement
 		for _, c := range a.copies {
-			if c.host != h && !c.spent {
+			if c.host != h && !c.runEnded {
 				coming = append(coming, c.Placement)
 			}
 		}
-		if whole {
-			for _, number := range a.awaitedCopies() {
+		if includeUnplaced {
+			for _, number := range a.copiesToPlace() {
 				coming = append(coming, topology.Placement{N: number, Version: a.Version})
 			}
 		}
+
+		// Each copy takes its resources on the trial host, so that the next one sees less capacity.
 		for _, p := range coming {
-			n := a.looseNeed(p.N, p.Version, p.Ports)
+			n := a.needForGroupMove(p.N, p.Version, p.Ports)
 			if why := firstRefusal(capacityFilters, n, &trial); why != "" {
-				return why + of
+				return why + forMember
 			}
-			trial.take(a, n.placeOn(&trial, p.Version))
+			trial.reserve(a, n.placeOn(&trial, p.Version))
 		}
 	}
 	return ""
 }
 
-// awaitedCopies returns the numbers of the copies that an app lacks, or will lack at its next run.
-func (a *appPlan) awaitedCopies() []int {
+// copiesToPlace returns the numbers of the copies that an app lacks, or that a job will need for its next run.
+func (a *appPlan) copiesToPlace() []int {
 	switch {
 	case a.Stopped && !a.AwaitsData:
 		return nil
 	case !a.IsJob():
-		return a.vacancies()
-	case a.running() == nil && (a.Spec.Schedule != "" || a.Job.Active() || a.Job.Run.Version != a.Version):
+		return a.missingCopyNumbers()
+	case a.currentRunCopy() == nil && (a.Spec.Schedule != "" || a.Job.Active() || a.Job.Run.Version != a.Version):
 		return []int{0}
 	}
 	return nil
 }
 
-// looseNeed returns the requirements of a member's copy for a host to which its whole group goes.
-func (a *appPlan) looseNeed(number int, version string, keep map[string]int) *need {
-	n := a.need(topology.CopyKey{App: a.Spec.Name, N: number}, version, keep)
+// needForGroupMove returns the requirements of a member's copy, without the ties to its current host, for a move of the whole
+// group.
+func (a *appPlan) needForGroupMove(number int, version string, currentPorts map[string]int) *placementNeed {
+	n := a.needFor(topology.CopyKey{App: a.Spec.Name, N: number}, version, currentPorts)
 	n.group, n.home, n.goal, n.moving = nil, nil, "", true
 	return n
 }
@@ -219,23 +230,23 @@ func (a *appPlan) looseNeed(number int, version string, keep map[string]int) *ne
 func (g *groupPlan) score(h *hostPlan) score {
 	s := score{load: h.load(), name: h.Name}
 	for _, a := range g.apps {
-		s.bare, s.here = s.bare+a.emptyMounts(h), s.here-a.fit(h).prefer
+		s.emptyMounts, s.copiesHere = s.emptyMounts+a.countEmptyMounts(h), s.copiesHere-a.fit(h).prefer
 	}
-	s.here /= float64(len(g.apps))
+	s.copiesHere /= float64(len(g.apps))
 	if i := slices.IndexFunc(g.apps, func(a *appPlan) bool { return a.neighbours != nil }); i >= 0 {
-		s.apart = g.apps[i].apart(h)
+		s.separatedNeighbours = g.apps[i].countProjectAppsElsewhere(h)
 	}
 	return s
 }
 
-// otherHost returns the best host for a group apart from its site, or nil. A member that fits
-// nowhere does not keep the others from moving.
-func (sc *scheduler) otherHost(g *groupPlan) (best *hostPlan) {
+// bestOtherHost returns the best host for a group other than its current one, or nil. A member that fits nowhere does not
+// keep the others from moving.
+func (sc *scheduler) bestOtherHost(g *groupPlan) (best *hostPlan) {
 	for _, whole := range []bool{true, false} {
 		var least score
 		for _, h := range sc.view.hosts {
 			s := g.score(h)
-			if h != g.site && (best == nil || s.compare(least) < 0) && g.tryHost(h, whole) == "" {
+			if h != g.site && (best == nil || s.compare(least) < 0) && g.fitRefusal(h, whole) == "" {
 				best, least = h, s
 			}
 		}
@@ -246,63 +257,63 @@ func (sc *scheduler) otherHost(g *groupPlan) (best *hostPlan) {
 	return best
 }
 
-// otherHostRefusal sums up why otherHost has found none.
+// otherHostRefusal summarizes why bestOtherHost has found no host.
 func (sc *scheduler) otherHostRefusal(g *groupPlan) string {
-	return sc.sumUp(g.site, func(h *hostPlan) string { return g.tryHost(h, false) })
+	return sc.summarizeRefusals(g.site, func(h *hostPlan) string { return g.fitRefusal(h, false) })
 }
 
-// groupWaitReason returns why a copy waits for the site of its group.
-func (sc *scheduler) groupWaitReason(n *need) string {
+// groupWaitReason returns why a copy waits for the host of its group.
+func (sc *scheduler) groupWaitReason(n *placementNeed) string {
 	g := n.group
 	switch {
 	case g.site == nil || len(g.homes) > 0 && !g.site.obs.Alive:
 		if n.home == nil {
-			n = g.member(g.homes[0].App).need(g.homes[0].Key(), g.member(g.homes[0].App).Version, nil)
+			n = g.member(g.homes[0].App).needFor(g.homes[0].Key(), g.member(g.homes[0].App).Version, nil)
 			return "needs the data of " + n.key.String() + " in its " + g.String() + ", and " + sc.dataWaitReason(n)
 		}
 		return sc.dataWaitReason(n)
-	case g.waits != "":
-		return "its " + g.String() + " " + g.waits
+	case g.waitReason != "":
+		return "its " + g.String() + " " + g.waitReason
 	}
-	return "needs " + g.site.Name + ", where its " + g.String() + " runs; that host is ruled out: " + cmp.Or(g.site.refuses(n), "the copy is to leave it")
+	return "needs " + g.site.Name + ", where its " + g.String() + " runs; that host is ruled out: " + cmp.Or(g.site.refusal(n), "the copy is to leave it")
 }
 
-// pinned reports whether a group has a host, or waits for one.
-func (g *groupPlan) pinned() bool { return g != nil && (g.site != nil || len(g.homes) > 0) }
+// isPinned reports whether a group is bound to a host: it runs there, or waits for its data there. g may be nil.
+func (g *groupPlan) isPinned() bool { return g != nil && (g.site != nil || len(g.homes) > 0) }
 
-// beginsEmpty reports whether all members with data begin without it when their host is lost.
-func (g *groupPlan) beginsEmpty() bool {
+// mayRestartWithoutData reports whether all members with data may restart without that data when their host is lost.
+func (g *groupPlan) mayRestartWithoutData() bool {
 	return !slices.ContainsFunc(g.homes, func(h topology.AppHome) bool { return !g.member(h.App).BeginsWithout(h.Home) })
 }
 
-// groupStayReason returns why a group cannot leave its site by itself, or "" if it can.
+// groupStayReason returns why a group cannot leave its host without a user's request, or "" if it can.
 func (sc *scheduler) groupStayReason(g *groupPlan) string {
 	alive := g.site != nil && g.site.obs.Alive
 	switch {
 	case len(g.homes) > 0 && alive:
 		return "the data of its " + g.String() + " is there; ganglion move " + g.homes[0].App + " HOST takes all"
-	case !g.beginsEmpty():
+	case !g.mayRestartWithoutData():
 		return "the data of its " + g.String() + " is there"
 	}
 	for _, a := range g.apps {
-		if !a.replace && !a.Spec.Singleton && !alive && g.site != nil {
+		if !a.replacesLost && !a.Spec.Singleton && !alive && g.site != nil {
 			return "app " + a.Spec.Name + " of its group says disconnect = keep, so the group waits for its host"
 		}
 	}
-	if slices.ContainsFunc(sc.view.hosts, func(h *hostPlan) bool { return h != g.site && (g.tryHost(h, false) == "" || g.soon(h)) }) {
+	if slices.ContainsFunc(sc.view.hosts, func(h *hostPlan) bool { return h != g.site && (g.fitRefusal(h, false) == "" || g.mayFitSoon(h)) }) {
 		return ""
 	}
 	return sc.otherHostRefusal(g)
 }
 
-// soon reports whether a host that refuses a group may take it shortly.
-func (g *groupPlan) soon(h *hostPlan) bool {
-	return !slices.ContainsFunc(g.apps, func(a *appPlan) bool { return !h.soon(a.looseNeed(0, a.Version, nil)) })
+// mayFitSoon reports whether a host that refuses a group may take it shortly.
+func (g *groupPlan) mayFitSoon(h *hostPlan) bool {
+	return !slices.ContainsFunc(g.apps, func(a *appPlan) bool { return !h.mayAcceptSoon(a.needForGroupMove(0, a.Version, nil)) })
 }
 
-// groupsTogether returns apps with the members of each group behind its first one. A group then
-// takes its room before another one chooses its host.
-func (v *meshView) groupsTogether(apps []*appPlan) []*appPlan {
+// sortGroupsTogether reorders apps so that the members of each group follow its first member. One group then reserves all
+// its capacity before the next chooses a host.
+func (v *meshView) sortGroupsTogether(apps []*appPlan) []*appPlan {
 	if len(v.groups) == 0 {
 		return apps
 	}
@@ -317,8 +328,8 @@ func (v *meshView) groupsTogether(apps []*appPlan) []*appPlan {
 	return order
 }
 
-// revertRefusal returns why the settings or the group of an app do not allow its stable version back, or "".
-func (v *meshView) revertRefusal(a *appPlan) string {
+// rollbackRefusal returns why an app's settings or its group forbid a rollback to the stable version, or "".
+func (v *meshView) rollbackRefusal(a *appPlan) string {
 	if err := a.CheckRollback(a.Stable); err != nil {
 		return err.Error()
 	}
@@ -332,8 +343,8 @@ func (v *meshView) revertRefusal(a *appPlan) string {
 	return ""
 }
 
-// groupsOf returns the members of the groups of apps, except for a group of one.
-func groupsOf(s *topology.State, apps []intent.App) (list [][]string) {
+// groupMemberNames returns the member names of each group that one of apps belongs to. It omits groups of a single app.
+func groupMemberNames(s *topology.State, apps []intent.App) (list [][]string) {
 	seen := map[*topology.Group]bool{nil: true}
 	for _, a := range apps {
 		if g := s.Group(a.Name); !seen[g] && len(g.Apps) > 1 {

@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// groupPlanner moves groups. All copies stop, and then one Place puts them and all homes on the new
-// host. If a move ends before that, the other planners restart the copies where they are.
+// groupPlanner moves groups of apps. All copies stop, and then one Place command puts them and their homes on the new
+// host. If a move is aborted before that, the other planners restart the copies where they are.
 type groupPlanner struct {
 	view      *meshView
 	gate      *failureGate
@@ -20,75 +20,78 @@ type groupPlanner struct {
 func (p *groupPlanner) plan() {
 	for _, g := range p.view.groups {
 		if len(g.moves) == 0 {
-			p.relocate(g)
-		} else if why := p.transfer(g); why != "" {
+			p.moveWithoutData(g)
+		} else if why := p.moveWithData(g); why != "" {
 			x := g.moves[0]
-			g.held = true // until the transfers are over
+			g.stopping = true // until the transfers are over
 			p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: x.Key(), ID: x.ID, Ended: topology.Clip(why)})
 		}
 	}
 }
 
-// relocate moves a group that takes no data along: it has none, or begins without it.
-func (p *groupPlanner) relocate(g *groupPlan) {
-	reason, to := p.whyLeave(g)
+// moveWithoutData moves a group without transferring data: the group has none, or restarts without it.
+func (p *groupPlanner) moveWithoutData(g *groupPlan) {
+	reason, to := p.leaveReason(g)
 	if reason == "" {
 		return
 	}
 	if to == nil {
-		to = p.scheduler.otherHost(g)
+		to = p.scheduler.bestOtherHost(g)
 	}
 	if to == nil {
-		g.waits = "finds no other host: " + p.scheduler.otherHostRefusal(g)
+		g.waitReason = "finds no other host: " + p.scheduler.otherHostRefusal(g)
 		return
 	}
-	if g.to = to; p.stop(g, reason) {
-		p.arrive(g, reason)
+	if g.to = to; p.stopCopies(g, reason) {
+		p.placeOnTarget(g, reason)
 	}
 }
 
-// whyLeave returns why a group is to leave its site without data, or "". to is nil if any host will do.
-func (p *groupPlanner) whyLeave(g *groupPlan) (reason string, to *hostPlan) {
+// leaveReason returns why a group must leave its host without data, or "". to is the target, or nil if any host will do.
+func (p *groupPlanner) leaveReason(g *groupPlan) (reason string, to *hostPlan) {
 	site := g.site
 	switch {
-	case !g.pinned():
+	case !g.isPinned():
 		return "", nil
 	case slices.ContainsFunc(g.apps, func(a *appPlan) bool { return a.frozen }):
 		return "", nil
-	case g.goal != nil && g.tryHost(g.goal, false) == "" && (site.obs.Alive || p.lost(g, site)):
+	case g.goal != nil && g.fitRefusal(g.goal, false) == "" && (site.obs.Alive || p.isHostLost(g, site)):
 		return "a user moves its group to host " + g.goal.Name, g.goal
 	case site == nil || !site.obs.Alive:
 		return p.lossReason(g), nil
-	case len(g.homes) > 0 || !site.fresh:
+	case len(g.homes) > 0 || !site.reporting:
 		return "", nil
-	case site.reboots:
+	case site.drainsForReboot:
 		return "host " + site.Name + " is about to reboot", nil
 	case site.Drain != topology.DrainNone:
 		return "host " + site.Name + " is being emptied", nil
 	}
+
 	for _, a := range g.apps {
 		if rule := a.fit(site).refused; rule != "" {
 			return "host " + site.Name + " does not satisfy " + rule + " of app " + a.Spec.Name, nil
 		}
 	}
-	if slices.ContainsFunc(g.copies(), (*copyPlan).strays) && g.refusal(site) != "" {
-		if to = p.scheduler.otherHost(g); to != nil && g.refusal(to) == "" {
+
+	// A new group that is spread over several hosts may fit on none of them.
+	if slices.ContainsFunc(g.copies(), (*copyPlan).isAwayFromGroup) && g.refusal(site) != "" {
+		if to = p.scheduler.bestOtherHost(g); to != nil && g.refusal(to) == "" {
 			return "none of its hosts takes its whole group", to
 		}
 	}
 	return "", nil
 }
 
-// lossReason returns why a group whose site is off or removed begins elsewhere, or "" if it waits.
+// lossReason returns why a group whose host is down or removed restarts on another host, or "" if the group waits.
 func (p *groupPlanner) lossReason(g *groupPlan) string {
 	runs := func(a *appPlan) bool {
-		return !a.Stopped && (len(a.awaitedCopies()) > 0 || slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.idle() }))
+		return !a.Stopped && (len(a.copiesToPlace()) > 0 || slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.isStoppedByUser() }))
 	}
-	keeps := func(a *appPlan) bool { return !a.replace && !a.Spec.Singleton }
+	keeps := func(a *appPlan) bool { return !a.replacesLost && !a.Spec.Singleton }
 	switch {
-	case !g.beginsEmpty() || !slices.ContainsFunc(g.apps, runs):
+	case !g.mayRestartWithoutData() || !slices.ContainsFunc(g.apps, runs):
 		return ""
-	case g.site != nil && (slices.ContainsFunc(g.apps, keeps) || !p.lost(g, g.site) || p.gate.blocks()):
+	case g.site != nil && (slices.ContainsFunc(g.apps, keeps) || !p.isHostLost(g, g.site) || p.gate.blocksMoves()):
 		return ""
 	case len(g.homes) > 0:
 		return topology.EmptyReason(g.homes[0].Host)
@@ -96,47 +99,51 @@ func (p *groupPlanner) lossReason(g *groupPlan) string {
 	return "host " + g.site.Name + " is lost"
 }
 
-// lost reports whether a host is lost to all members, and else requests a decision for then.
-func (p *groupPlanner) lost(g *groupPlan, h *hostPlan) bool {
+// isHostLost reports whether a host counts as lost for all members of a group. If a dead host is not lost yet, it requests a
+// decision for the end of the grace period.
+func (p *groupPlanner) isHostLost(g *groupPlan, h *hostPlan) bool {
 	if h.obs.Alive {
 		return false
 	}
 	for _, a := range g.apps {
-		if !a.lost(h) {
-			p.draft.wake(a.lostIn(h))
+		if !a.isHostLost(h) {
+			p.draft.wakeAfter(a.timeUntilLost(h))
 			return false
 		}
 	}
 	return true
 }
 
-// stop stops the copies of a group, and reports whether none of them runs any more. A run of a job
-// that is at work ends first.
-func (p *groupPlanner) stop(g *groupPlan, reason string) bool {
-	if p.keeps(g) {
+// stopCopies stops the copies of a group, and reports whether all have stopped. A job run that is in progress finishes
+// first.
+func (p *groupPlanner) stopCopies(g *groupPlan, reason string) bool {
+	if p.blockedByMinReady(g) {
 		return false
 	}
+
 	copies := g.copies()
-	g.closing = true
+	g.aboutToStop = true
 	for _, c := range copies {
-		if a := c.app; a.IsJob() && !c.Stopped && !p.lost(g, c.host) && (!c.seen || c.working() || a.Spec.Restart.Never) {
-			if g.waits = "waits until " + c.Key().String() + " has finished its run"; g.held && a.running() == c {
-				p.jobs.conclude(a, c)
+		if a := c.app; a.IsJob() && !c.Stopped && !p.isHostLost(g, c.host) && (!c.reportCurrent || c.isJobWorking() || a.Spec.Restart.Never) {
+			if g.waitReason = "waits until " + c.Key().String() + " has finished its run"; g.stopping && a.currentRunCopy() == c {
+				p.jobs.recordRunEnd(a, c)
 			}
 			return false
 		}
 	}
-	g.held, g.waits = true, "stops"
-	if p.draft.full() {
+
+	g.stopping, g.waitReason = true, "stops"
+	if p.draft.isFull() {
 		return false
 	}
+
 	stopped := true
 	for _, c := range copies {
-		a, lost := c.app, p.lost(g, c.host)
+		a, lost := c.app, p.isHostLost(g, c.host)
 		switch {
 		case c.Surge:
 			p.draft.drop(a, c)
-		case a.IsJob() && a.running() == c && p.endRun(c, lost):
+		case a.IsJob() && a.currentRunCopy() == c && p.endRun(c, lost):
 			stopped = false
 		case c.Leaving == "" && (!lost || len(g.moves) > 0):
 			next := c.Placement
@@ -145,117 +152,129 @@ func (p *groupPlanner) stop(g *groupPlan, reason string) bool {
 				next.Goal = g.goal.Name
 			}
 			p.draft.put(a, c, next, "")
-		case !lost && !c.gone():
+		case !lost && !c.isConfirmedStopped():
 			stopped = false
 		}
 	}
-	p.draft.keepTogether()
+	p.draft.markOpsAtomic()
+
+	// A singleton may run for as long as its lease is live.
 	for _, a := range g.apps {
 		if a.Spec.Singleton && a.lease.live {
-			p.draft.wake(a.lease.left)
-			g.waits, stopped = "is "+leaseWaitReason(a), false
+			p.draft.wakeAfter(a.lease.left)
+			g.waitReason, stopped = "is "+leaseWaitReason(a), false
 		}
 	}
 	return stopped && !p.hasOrphans(g)
 }
 
-// keeps reports whether update.min_ready of a member keeps a group running. A recovery is a repair, and
-// does not wait.
-func (p *groupPlanner) keeps(g *groupPlan) bool {
-	if len(g.moves) > 0 && g.lead().Recovers() {
+// blockedByMinReady reports whether update.min_ready of a member forbids stopping the group, and records why. A recovery is a
+// repair, and is never blocked.
+func (p *groupPlanner) blockedByMinReady(g *groupPlan) bool {
+	if len(g.moves) > 0 && g.leadTransfer().Recovers() {
 		return false
 	}
 	for _, a := range g.apps {
-		if why := p.view.tooFewWithout(a.copies...); why != "" {
-			g.waits = "waits: " + why
-			p.draft.keep(a.copies[0], "waits to leave "+a.copies[0].Host, why)
+		if why := p.view.minReadyRefusal(a.copies...); why != "" {
+			g.waitReason = "waits: " + why
+			p.draft.recordMinReadyWait(a.copies[0], "waits to leave "+a.copies[0].Host, why)
 			return true
 		}
 	}
 	return false
 }
 
-// endRun records the end of a job's run, if its host reports that or the run may not be tried again.
+// endRun records the end of a job's run, if its host reports the end or the run may not be retried. It reports whether
+// the run has ended.
 func (p *groupPlanner) endRun(c *copyPlan, lost bool) bool {
 	a := c.app
-	if p.jobs.conclude(a, c) {
+	if p.jobs.recordRunEnd(a, c) {
 		return true
 	}
 	if lost && a.Spec.Restart.Never {
 		p.draft.runs = append(p.draft.runs, topology.RunRecord{
-			App: a.Spec.Name, Of: a.Job.Run.Index, At: p.jobs.unixNow(), Host: c.Host, Outcome: topology.RunFailed, Why: neverAgain(c),
+			App: a.Spec.Name, Of: a.Job.Run.Index, At: p.jobs.unixNow(), Host: c.Host, Outcome: topology.RunFailed, Why: noRetryReason(c),
 		})
 	}
 	return lost && a.Spec.Restart.Never
 }
 
-// hasOrphans reports whether a removed copy of a member may still run. One of a deleted app on the
-// site counts too, because it may have been a member, and still write.
+// hasOrphans reports whether a removed copy of a member may still run. A copy of a deleted app on the group's host
+// counts too, because that app may have been a member and may still write.
 func (p *groupPlanner) hasOrphans(g *groupPlan) bool {
 	for key, hosts := range p.view.orphans { // order does not matter
 		member := g.member(key.App) != nil
 		_, declared := p.view.state.AppEntry(key.App)
-		if (member || !declared && len(g.moves) > 0) && slices.ContainsFunc(hosts, func(h *hostPlan) bool { return (member || h == g.site) && !p.lost(g, h) }) {
+		if (member || !declared && len(g.moves) > 0) && slices.ContainsFunc(hosts, func(h *hostPlan) bool { return (member || h == g.site) && !p.isHostLost(g, h) }) {
 			return true
 		}
 	}
 	return false
 }
 
-// arrive places all copies of a stopped group on g.to, and moves its homes there.
-func (p *groupPlanner) arrive(g *groupPlan, reason string) {
+// placeOnTarget places all copies of a stopped group on g.to, and moves its homes there.
+func (p *groupPlanner) placeOnTarget(g *groupPlan, reason string) {
 	transfers, placed := map[topology.CopyKey]uint64{}, map[topology.CopyKey]bool{}
 	for _, x := range g.moves {
 		transfers[x.Key()] = x.ID
 	}
+
 	for _, a := range g.apps {
 		for _, c := range slices.Clone(a.copies) {
-			if c.spent {
+			if c.runEnded {
 				if c.host != g.to {
 					p.draft.drop(a, c)
 				}
 				continue
 			}
-			c.host.free(a, c.Placement)
-			next := a.looseNeed(c.N, c.Version, c.Ports).placeOn(g.to, c.Version)
-			c.host.take(a, c.Placement)
+			c.host.release(a, c.Placement)
+			next := a.needForGroupMove(c.N, c.Version, c.Ports).placeOn(g.to, c.Version)
+			c.host.reserve(a, c.Placement)
 			p.draft.put(a, c, next, reason)
 			p.draft.ops[len(p.draft.ops)-1].transfer, placed[c.Key()] = transfers[c.Key()], true
 		}
 	}
+
+	// The data of copies without a placement moves too.
 	for _, h := range g.homes {
 		if id := transfers[h.Key()]; !placed[h.Key()] && (id != 0 || !h.IsOn(g.to.Host)) {
 			p.draft.homes = append(p.draft.homes, topology.Rehomed{Copy: h.Key(), Transfer: id, Host: g.to.Name})
 		}
 	}
-	p.draft.keepTogether()
+
+	p.draft.markOpsAtomic()
 	g.site = g.to
 }
 
-// transfer advances the move of a group with its data: each home gets a transfer, the first passes
-// run, all copies stop, and the last passes run. It returns a reason if the move must be aborted.
-func (p *groupPlanner) transfer(g *groupPlan) (ended string) {
+// moveWithData advances the move of a group with its data. Each home gets a transfer, the data is copied once while the
+// copies run, all copies stop, and the last writes are copied. It returns a reason if the move must be aborted.
+func (p *groupPlanner) moveWithData(g *groupPlan) (ended string) {
 	to := p.view.byName[g.moves[0].To]
-	g.to, g.waits = to, "copies its data"
-	g.held = slices.ContainsFunc(g.copies(), func(c *copyPlan) bool { return c.Leaving != "" && !c.strays() }) ||
+	g.to, g.waitReason = to, "copies its data"
+	g.stopping = slices.ContainsFunc(g.copies(), func(c *copyPlan) bool { return c.Leaving != "" && !c.isAwayFromGroup() }) ||
 		slices.ContainsFunc(g.moves, func(x topology.AppTransfer) bool { return x.Final })
-	if why := p.abortReason(g); why != "" || !to.fresh || to.obs.Suspect {
-		g.waits = "waits for host " + to.Name
+	if why := p.abortReason(g); why != "" || !to.reporting || to.obs.Suspect {
+		g.waitReason = "waits for host " + to.Name
 		return why
 	}
-	if !p.accompany(g) {
+
+	// The copies run on until every home has a transfer that has finished its first pass.
+	if !p.beginMissingTransfers(g) {
 		return ""
 	}
 	for _, x := range g.moves {
 		if got := to.obs.Transfers[x.ID]; !x.Empty && (x.Recovers() && !got.Done || !x.Recovers() && !got.Synced && !got.Done) {
-			g.waits = cmp.Or(got.Why, g.waits)
+			g.waitReason = cmp.Or(got.Why, g.waitReason)
 			return ""
 		}
 	}
+
 	reason := g.moveReason()
-	if g.site != nil && !g.site.fresh && !p.lost(g, g.site) || !p.stop(g, reason) {
+	if g.site != nil && !g.site.reporting && !p.isHostLost(g, g.site) || !p.stopCopies(g, reason) {
 		return ""
 	}
+
+	// All copies have stopped, so the final passes can copy the last writes.
 	done := true
 	for _, x := range g.moves {
 		if x.Empty || x.Recovers() {
@@ -265,19 +284,20 @@ func (p *groupPlanner) transfer(g *groupPlan) (ended string) {
 			p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: x.Key(), ID: x.ID, Final: true})
 		}
 	}
-	if g.waits = "has stopped, and copies its last writes"; done {
-		p.arrive(g, reason)
+	if g.waitReason = "has stopped, and copies its last writes"; done {
+		p.placeOnTarget(g, reason)
 	}
 	return ""
 }
 
-// lead returns the transfer that says how the other members follow: a recovery, or else any.
-func (g *groupPlan) lead() topology.AppTransfer {
+// leadTransfer returns the transfer that the other members' transfers are modelled on: a recovery if there is one, or else the
+// first.
+func (g *groupPlan) leadTransfer() topology.AppTransfer {
 	return g.moves[max(0, slices.IndexFunc(g.moves, topology.AppTransfer.Recovers))]
 }
 
 func (g *groupPlan) moveReason() string {
-	switch x := g.lead(); {
+	switch x := g.leadTransfer(); {
 	case x.Recovers():
 		return x.Key().String() + " of its group starts from " + x.Source.String()
 	case x.Empty:
@@ -286,32 +306,34 @@ func (g *groupPlan) moveReason() string {
 	return "a user moves its group to host " + g.to.Name
 }
 
-// abortReason returns why the transfers of a group cannot end well, or "".
+// abortReason returns why the data transfers of a group cannot succeed, or "".
 func (p *groupPlanner) abortReason(g *groupPlan) string {
 	to := g.to
-	if p.lost(g, to) {
+	if p.isHostLost(g, to) {
 		return "host " + to.Name + " is lost"
 	}
+
 	for _, x := range g.moves {
 		got, from, holder := to.obs.Transfers[x.ID], p.view.byName[x.From], p.view.byName[x.Source.Holder.Host]
-		gone := from == nil || p.lost(g, from)
+		gone := from == nil || p.isHostLost(g, from)
 		switch {
 		case x.To != to.Name:
 			return x.Key().String() + " of its group moves to host " + x.To
 		case x.Empty:
-		case x.Source.Auto && g.site != nil && g.site.obs.Alive:
+		case x.Source.Auto && g.site != nil && g.site.obs.Alive, x.Source.Holder.ID != 0 && p.view.isAllDataAvailable(g):
 			return "host " + x.From + " has returned"
-		case holder != nil && !got.Done && p.lost(g, holder):
+		case holder != nil && !got.Done && p.isHostLost(g, holder):
 			return "host " + holder.Name + ", which has the mirror of " + x.Key().String() + ", is lost"
-		case !x.Recovers() && gone && !(x.Final && got.Done) && (from == nil || g.held || g.lead().Recovers() || g.startsElsewhere()):
+		case !x.Recovers() && gone && !(x.Final && got.Done) && (from == nil || g.stopping || g.leadTransfer().Recovers() || g.mayStartElsewhere()):
 			return "host " + x.From + " is lost"
 		case !x.Recovers() && !got.Done && g.member(x.App).lacksData(x.N):
 			return "the data of " + x.Key().String() + " is missing on " + x.From
-		case got.Why != "" && !got.Done && to.fresh && (x.Recovers() && !x.Source.Auto || x.Final && from != nil && from.fresh):
+		case got.Why != "" && !got.Done && to.reporting && (x.Recovers() && !x.Source.Auto || x.Final && from != nil && from.reporting):
 			return x.Key().String() + ": " + got.Why
 		}
 	}
-	if to.fresh && !to.obs.Suspect {
+
+	if to.reporting && !to.obs.Suspect {
 		if why := g.recoveryRefusal(to); why != "" {
 			return "host " + to.Name + " is ruled out: " + why
 		}
@@ -319,30 +341,42 @@ func (p *groupPlanner) abortReason(g *groupPlan) string {
 	return ""
 }
 
-// startsElsewhere reports whether on_loss lets a group begin on another host by itself.
-func (g *groupPlan) startsElsewhere() bool {
-	return g.beginsEmpty() || slices.ContainsFunc(g.apps, func(a *appPlan) bool { return a.Spec.BeginsFromMirror() })
+// isAllDataAvailable reports whether the home of each member answers and has its data.
+func (v *meshView) isAllDataAvailable(g *groupPlan) bool {
+	for _, h := range g.homes {
+		if !v.isDataAvailable(h.Home) {
+			return false
+		}
+	}
+	return true
 }
 
-// recoveryRefusal returns why a host would not take a group with its data, or "". Its own site always does.
+// mayStartElsewhere reports whether on_loss lets a group begin on another host by itself.
+func (g *groupPlan) mayStartElsewhere() bool {
+	return g.mayRestartWithoutData() || slices.ContainsFunc(g.apps, func(a *appPlan) bool { return a.Spec.BeginsFromMirror() })
+}
+
+// recoveryRefusal returns why a host would refuse a group with its data, or "". The group's current host accepts it if
+// that host is alive.
 func (g *groupPlan) recoveryRefusal(to *hostPlan) string {
 	switch {
-	case !to.knowsMirrors():
+	case !to.supportsMirrors():
 		return "with an agent of an earlier release, which knows no groups"
 	case to == g.site && to.obs.Alive:
 		return ""
 	}
-	return g.tryHost(to, false)
+	return g.fitRefusal(to, false)
 }
 
-// accompany begins a transfer for each home that lacks one, and reports whether none did.
-func (p *groupPlanner) accompany(g *groupPlan) (complete bool) {
-	lead := g.lead()
+// beginMissingTransfers begins a transfer for each home of the group that lacks one, and reports whether all had one already.
+func (p *groupPlanner) beginMissingTransfers(g *groupPlan) (complete bool) {
+	lead := g.leadTransfer()
 	complete = true
 	for _, h := range g.homes {
 		if _, moves := p.view.state.Transfer(h.Key()); moves || h.IsOn(g.to.Host) {
 			continue
 		}
+
 		complete = false
 		move, why := topology.MoveCopy{Empty: lead.Empty}, ""
 		if lead.Recovers() {
@@ -350,7 +384,7 @@ func (p *groupPlanner) accompany(g *groupPlan) (complete bool) {
 			move.Source.Auto = lead.Source.Auto && move.Source.Holder.ID != 0
 		}
 		if why != "" {
-			g.waits = p.view.noSourceReason(h, why, g.to.Name)
+			g.waitReason = p.view.noSourceReason(h, why, g.to.Name)
 		} else if len(p.draft.mirrors) < maxOps {
 			move.App, move.N, move.Host, move.With = h.App, h.N, g.to.Name, lead.ID
 			p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &move})
@@ -359,15 +393,15 @@ func (p *groupPlanner) accompany(g *groupPlan) (complete bool) {
 	return complete
 }
 
-// recoverySource returns how the data of a member follows the recovery of another member: from its
-// home, from its mirror, or not at all if it may begin empty. Otherwise it returns why it cannot.
+// recoverySource returns where a member gets its data when another member of its group is recovered: from its home,
+// from its mirror, or nowhere if it may start empty. If there is no source, it returns the reason.
 func (v *meshView) recoverySource(a *appPlan, h topology.Home) (move topology.MoveCopy, why string) {
 	holder, newest := v.newestMirror(a, h)
 	switch {
-	case v.hasData(h):
+	case v.isDataAvailable(h):
 	case newest.Taken != 0:
-		move.Source = v.source(holder, newest)
-	case slices.ContainsFunc(h.Holders, func(x topology.Holder) bool { return x.Host != h.Host && !v.byName[x.Host].fresh }):
+		move.Source = v.mirrorSource(holder, newest)
+	case slices.ContainsFunc(h.Holders, func(x topology.Holder) bool { return x.Host != h.Host && !v.byName[x.Host].reporting }):
 		why = noMirrorReason(v, h)
 	case a.BeginsWithout(h), !a.HasFiles(h):
 		move.Empty = true
@@ -377,8 +411,8 @@ func (v *meshView) recoverySource(a *appPlan, h topology.Home) (move topology.Mo
 	return move, why
 }
 
-// recoveryGap returns why a member of a group could not follow the recovery of another, or "".
-func (v *meshView) recoveryGap(g *groupPlan, recovered topology.CopyKey, to string) string {
+// groupRecoveryBlocker returns why some member of a group has no data source to follow the recovery of another member, or "".
+func (v *meshView) groupRecoveryBlocker(g *groupPlan, recovered topology.CopyKey, to string) string {
 	for _, h := range g.homes {
 		if x, ok := v.state.Transfer(h.Key()); h.Key() == recovered || ok && x.To == to && x.Recovers() {
 			continue
@@ -391,12 +425,12 @@ func (v *meshView) recoveryGap(g *groupPlan, recovered topology.CopyKey, to stri
 }
 
 func (v *meshView) noSourceReason(h topology.AppHome, why, to string) string {
-	r := v.remedies(v.app(h.App), h.Home, to)
+	r := v.dataLossRemedies(v.app(h.App), h.Home, to)
 	r.Stranded = false // --restore is for the whole group
 	return "waits for the data of " + h.Key().String() + ": " + why + r.String()
 }
 
-// RecoveryWaits returns what the group of a copy would wait for after a result of Recovery, or "".
+// RecoveryWaits returns the data that a copy's group would wait for if c, a result of Recovery, were committed; or "".
 func RecoveryWaits(s *topology.State, obs topology.Observations, c topology.MoveCopy) string {
 	if s.Group(c.App) == nil {
 		return ""
@@ -404,16 +438,16 @@ func RecoveryWaits(s *topology.State, obs topology.Observations, c topology.Move
 	view := newMeshView(s, obs)
 	for _, g := range view.groups {
 		if g.member(c.App) != nil && (g.site == nil || g.site.Name != c.Host) {
-			return view.recoveryGap(g, topology.CopyKey{App: c.App, N: c.N}, c.Host)
+			return view.groupRecoveryBlocker(g, topology.CopyKey{App: c.App, N: c.N}, c.Host)
 		}
 	}
 	return ""
 }
 
-// groupMayFailOver reports whether all members of a group can follow one that starts from its mirror
-// by itself. Members that may begin empty do so only together with it.
+// groupMayFailOver reports whether all members of a group can follow a, which fails over to its mirror automatically.
+// Members that may start empty do so only together with a.
 func (v *meshView) groupMayFailOver(g *groupPlan, a *appPlan) bool {
-	return !slices.ContainsFunc(g.apps, func(a *appPlan) bool { return a.frozen }) && v.recoveryGap(g, topology.CopyKey{App: a.Spec.Name}, "") == ""
+	return !slices.ContainsFunc(g.apps, func(a *appPlan) bool { return a.frozen }) && v.groupRecoveryBlocker(g, topology.CopyKey{App: a.Spec.Name}, "") == ""
 }
 
 // groupStatus returns the status of each group. decided is the view after a decision.
@@ -430,6 +464,7 @@ func groupStatus(decided, view *meshView) map[*topology.Group]*topology.GroupSta
 				st.Why = "its last move failed, " + h.Stayed
 			}
 		}
+
 		if to := cmp.Or(decided.groups[i].to, g.goal); to != nil {
 			st.To, st.Why = to.Name, ""
 		}
@@ -438,11 +473,12 @@ func groupStatus(decided, view *meshView) map[*topology.Group]*topology.GroupSta
 			st.To, st.Why, st.Bytes, st.Total = x.To, "", st.Bytes+got.Bytes, st.Total+got.Total
 		}
 		if g.goal != nil && decided.groups[i].to == nil {
-			st.Why = g.tryHost(g.goal, false)
+			st.Why = g.fitRefusal(g.goal, false)
 		}
-		st.Why = cmp.Or(decided.groups[i].waits, st.Why)
+		st.Why = cmp.Or(decided.groups[i].waitReason, st.Why)
+
 		for _, c := range g.copies() {
-			if st.Starting == "" && !c.ready && !c.idle() && !c.app.IsJob() && !c.fails() && !(c.seen && c.obs.Restarts > 0) {
+			if st.Starting == "" && !c.ready && !c.isStoppedByUser() && !c.app.IsJob() && !c.isFailing() && !(c.reportCurrent && c.obs.Restarts > 0) {
 				st.Starting = c.Key().String()
 			}
 		}

@@ -10,7 +10,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // TestGroupHistories runs meshes through random faults, changes and moves while their apps join and

@@ -300,7 +300,7 @@ func TestJoiningAGroup(t *testing.T) {
 	}
 }
 
-func TestLenderOutlivesItsBorrowers(t *testing.T) {
+func TestVolumeOwnerOutlivesAppsThatMountIt(t *testing.T) {
 	unshared := func(a *intent.App) { a.Volumes = map[string]intent.Volume{"up": {Path: "/up"}} }
 	inSet := func(set string, prune bool, apps ...intent.App) Command {
 		c := put(apps...)

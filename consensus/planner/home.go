@@ -6,7 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// hasDataText follows the name of a copy's home in reasons. showData appends the size.
+// hasDataText follows the name of a copy's home host in reasons. addDataDetails appends the size of the data.
 const hasDataText = "which has its data"
 
 // homeHost returns the host that has the data of h, or nil if it was removed from the mesh.
@@ -17,7 +17,7 @@ func (v *meshView) homeHost(h *topology.Home) *hostPlan {
 	return nil
 }
 
-// strandedCopies returns the copies of an app that wait for files on a host outside the mesh.
+// strandedCopies returns the copies of an app that wait for data on a host that is no longer in the mesh.
 func (v *meshView) strandedCopies(a *appPlan) (keys []topology.CopyKey) {
 	for i, h := range a.Homes {
 		if h.Checkpoint.Filled != "" && v.homeHost(&a.Homes[i]) == nil && !a.BeginsWithout(h) {
@@ -27,38 +27,38 @@ func (v *meshView) strandedCopies(a *appPlan) (keys []topology.CopyKey) {
 	return keys
 }
 
-// mayHaveData reports whether the copy's data allows it to run on a host.
-func (n *need) mayHaveData(h *hostPlan) bool { return n.home == nil || n.home.IsOn(h.Host) }
+// dataAllows reports whether the copy's data allows it to run on a host.
+func (n *placementNeed) dataAllows(h *hostPlan) bool { return n.home == nil || n.home.IsOn(h.Host) }
 
-// releaseHome lets a copy begin without its data, if the host that has it is lost and the app's
-// volumes allow that.
-func (sc *scheduler) releaseHome(n *need) {
+// releaseLostHome lets a copy start on any host without its data, if the host with the data is lost and the app's volumes
+// allow an empty start.
+func (sc *scheduler) releaseLostHome(n *placementNeed) {
 	if n.home == nil || n.group != nil || !n.app.BeginsWithout(*n.home) {
 		return
 	}
 	h := sc.view.homeHost(n.home)
-	if h == nil || n.app.replace && !n.app.frozen && !h.obs.Alive && n.app.lost(h) && !sc.gate.blocks() {
+	if h == nil || n.app.replacesLost && !n.app.frozen && !h.obs.Alive && n.app.isHostLost(h) && !sc.gate.blocksMoves() {
 		n.home = nil
 	}
 }
 
 // dataWaitReason returns why a copy waits for the host that has its data. The text has no
 // changing numbers, because every new text emits an event.
-func (sc *scheduler) dataWaitReason(n *need) string {
+func (sc *scheduler) dataWaitReason(n *placementNeed) string {
 	h := sc.view.homeHost(n.home)
 	switch {
 	case h == nil && n.home.Foreign():
-		return fmt.Sprintf("waits for %s, %s and is of the former mesh%s", n.home.Host, hasDataText, sc.remedies(n.app, *n.home))
+		return fmt.Sprintf("waits for %s, %s and is of the former mesh%s", n.home.Host, hasDataText, sc.dataLossRemedies(n.app, *n.home))
 	case h == nil:
-		return fmt.Sprintf("waits for %s, %s and was removed from the mesh%s", n.home.Host, hasDataText, sc.remedies(n.app, *n.home))
+		return fmt.Sprintf("waits for %s, %s and was removed from the mesh%s", n.home.Host, hasDataText, sc.dataLossRemedies(n.app, *n.home))
 	case !h.obs.Alive:
 		return fmt.Sprintf("waits for %s, %s", h.Name, hasDataText)
 	}
-	return fmt.Sprintf("needs %s, %s; that host is ruled out: %s", h.Name, hasDataText, h.refuses(n))
+	return fmt.Sprintf("needs %s, %s; that host is ruled out: %s", h.Name, hasDataText, h.refusal(n))
 }
 
-// leavesData returns the host that has the data of a copy which an op places elsewhere.
-func (v *meshView) leavesData(o op) (host string, leaves bool) {
+// dataLeftBehind reports whether o places a copy on a host that lacks its data, and returns the host that has the data.
+func (v *meshView) dataLeftBehind(o placementOp) (host string, leaves bool) {
 	if o.put == nil {
 		return "", false
 	}
@@ -82,7 +82,7 @@ func (p *transferPlanner) plan(a *appPlan) {
 		return
 	}
 	for _, c := range a.copies {
-		if x, ok := p.view.state.Transfer(c.Key()); ok && !x.Recovers() && !x.Unplaced && !c.touched && !p.draft.full() {
+		if x, ok := p.view.state.Transfer(c.Key()); ok && !x.Recovers() && !x.Unplaced && !c.changed && !p.draft.isFull() {
 			if why := p.step(a, c, x); why != "" {
 				p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: c.Key(), ID: x.ID, Ended: topology.Clip(why)})
 			}
@@ -94,38 +94,41 @@ func (p *transferPlanner) plan(a *appPlan) {
 func (p *transferPlanner) step(a *appPlan, c *copyPlan, x topology.Transfer) (ended string) {
 	to := p.view.byName[x.To]
 	got := to.obs.Transfers[x.ID]
-	lost := !c.host.obs.Alive && a.lost(c.host)
+	lost := !c.host.obs.Alive && a.isHostLost(c.host)
 	ready := x.Empty || x.Final && got.Done
 	switch {
-	case a.lost(to):
+	case a.isHostLost(to):
 		return "host " + x.To + " is lost"
-	case x.Final && !c.Stopped: // the last pass would lack its new writes
+	case x.Final && !c.Stopped: // the final pass would miss the copy's new writes
 		return "it was started on " + x.From + " during the move"
-	case !to.fresh || to.obs.Suspect:
+	case !to.reporting || to.obs.Suspect:
 		return ""
 	case lost && !ready && (c.Leaving != "" || a.Spec.BeginsEmpty() || a.Spec.BeginsFromMirror()):
 		return "host " + x.From + " is lost"
 	case !ready && a.lacksData(c.N):
 		return "its data is missing on " + x.From
 	}
-	n := a.need(c.Key(), c.Version, c.Ports)
-	n.home, n.moving, n.tried = nil, true, nil
-	if why := to.refuses(n); why != "" {
+
+	n := a.needFor(c.Key(), c.Version, c.Ports)
+	n.home, n.moving, n.avoidHosts = nil, true, nil
+	if why := to.refusal(n); why != "" {
 		return "host " + x.To + " is ruled out: " + why
 	}
+
+	// The copy stops after the first pass. It moves once the final pass has copied its last writes.
 	switch {
-	case lost && x.Empty && !c.leased():
+	case lost && x.Empty && !c.mayRunUnderLease():
 	case !c.Stopped:
-		if c.host.fresh && (x.Empty || got.Synced) {
+		if c.host.reporting && (x.Empty || got.Synced) {
 			p.stopCopy(a, c, x)
 		}
 		return ""
-	case !c.gone() && !(lost && ready) || c.leased():
+	case !c.isConfirmedStopped() && !(lost && ready) || c.mayRunUnderLease():
 		return ""
-	case !ready && x.Final && got.Why != "" && c.host.fresh:
+	case !ready && x.Final && got.Why != "" && c.host.reporting:
 		return got.Why
-	case !ready && !x.Final && c.Leaving == "": // a user stopped it, and could start it during the last pass
-		p.leave(a, c, x)
+	case !ready && !x.Final && c.Leaving == "": // a user stopped the copy, and could restart it during the final pass
+		p.markLeaving(a, c, x)
 		return ""
 	case !ready && !x.Final:
 		p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: c.Key(), ID: x.ID, Final: true})
@@ -133,6 +136,7 @@ func (p *transferPlanner) step(a *appPlan, c *copyPlan, x topology.Transfer) (en
 	case !ready:
 		return ""
 	}
+
 	why := "a user moved it with its data"
 	if x.Empty {
 		why = "a user moved it without its data, which is on " + x.From
@@ -148,31 +152,33 @@ func (a *appPlan) lacksData(n int) bool {
 	return h.Checkpoint.Missing != ""
 }
 
-// leased reports whether a singleton's copy may still run under its lease.
-func (c *copyPlan) leased() bool { return c.app.Spec.Singleton && !c.idle() && c.app.lease.live }
-
-// stopCopy stops a copy after the first pass of its transfer. Other unhealthy copies do not
-// delay a user's move of a single copy, except by update.min_ready.
-func (p *transferPlanner) stopCopy(a *appPlan, c *copyPlan, x topology.Transfer) {
-	if p.draft.keeps(c, "waits to leave "+c.Host) || x.Paced && c.goesLater(p.view.transferring) {
-		return
-	}
-	t := a.tally()
-	if t.leaving >= a.parallel || x.Paced && c.ready && !a.mayTake(&t) {
-		return
-	}
-	p.leave(a, c, x)
+// mayRunUnderLease reports whether a singleton's copy may still run under its lease.
+func (c *copyPlan) mayRunUnderLease() bool {
+	return c.app.Spec.Singleton && !c.isStoppedByUser() && c.app.lease.live
 }
 
-// leave keeps a copy stopped until its transfer has ended.
-func (p *transferPlanner) leave(a *appPlan, c *copyPlan, x topology.Transfer) {
+// stopCopy stops a copy after the first pass of its transfer. Other unhealthy copies do not delay a user's move of a
+// single copy, unless update.min_ready requires it.
+func (p *transferPlanner) stopCopy(a *appPlan, c *copyPlan, x topology.Transfer) {
+	if p.draft.blockedByMinReady(c, "waits to leave "+c.Host) || x.Paced && c.waitsForLowerRoleCopies(p.view.isTransferring) {
+		return
+	}
+	t := a.countDisruptions()
+	if t.leaving >= a.parallel || x.Paced && c.ready && !a.mayStopReadyCopy(&t) {
+		return
+	}
+	p.markLeaving(a, c, x)
+}
+
+// markLeaving marks a copy as leaving, which keeps it stopped until its transfer has ended.
+func (p *transferPlanner) markLeaving(a *appPlan, c *copyPlan, x topology.Transfer) {
 	next := c.Placement
 	next.Leaving = "a user moves it to host " + x.To
 	p.draft.put(a, c, next, "")
 }
 
-// transferring reports whether the data of a copy is on its way to another host.
-func (v *meshView) transferring(c *copyPlan) bool {
+// isTransferring reports whether the data of a copy is on its way to another host.
+func (v *meshView) isTransferring(c *copyPlan) bool {
 	_, ok := v.state.Transfer(c.Key())
 	return ok || c.app.group != nil && len(c.app.group.moves) > 0
 }

@@ -8,7 +8,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // TestDataHistories runs meshes whose apps have volumes through random faults, changes and

@@ -9,21 +9,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// showEmptyFor is how long the status shows that a copy started without its data, or may have
+// showDataLossFor is how long the status shows that a copy started without its data, or may have
 // lost writes.
-const showEmptyFor = 7 * 24 * time.Hour
+const showDataLossFor = 7 * 24 * time.Hour
 
-// addData adds the data of an app's copies to its status.
-func (sb *statusBuilder) addData(a *appPlan, st *topology.AppStatus) {
+// addDataStatus adds the size, location and condition of each copy's data to the app's status.
+func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 	if !a.KeepsData() {
 		return
 	}
 	for _, h := range a.Homes {
 		key := topology.CopyKey{App: a.Spec.Name, N: h.N}
-		d := topology.CopyData{Copy: key.String(), Host: h.Host, Stayed: h.Stayed, Moving: sb.moving(a, h), Number: h.Data.ID}
-		d.Lineage, d.Missing = sb.view.lineageOf(a, h), h.Checkpoint.Missing != ""
+		d := topology.CopyData{Copy: key.String(), Host: h.Host, Stayed: h.Stayed, Moving: sb.transferProgress(a, h), Number: h.Data.ID}
+		d.Lineage, d.Missing, d.RestoreFailed = sb.view.lineageOf(a, h), h.Checkpoint.Missing != "", h.RestoreFailed
 		d.Bytes, d.Written = dataUsage(sb.view.homeHost(&h), key, h.Checkpoint)
-		if why := h.Checkpoint.Loss.Why; why != "" && sb.view.obs.Now.Sub(time.UnixMilli(h.LossAt)) < showEmptyFor {
+
+		if why := h.Checkpoint.Loss.Why; why != "" && !h.LossIsDismissed() && sb.view.obs.Now.Sub(time.UnixMilli(h.LossAt)) < showDataLossFor {
 			d.Loss = why
 			if st.State == topology.AppSteady && st.Why == "" {
 				st.Why = fmt.Sprintf("%s may have lost writes: %s", key, why)
@@ -31,27 +32,35 @@ func (sb *statusBuilder) addData(a *appPlan, st *topology.AppStatus) {
 		}
 		if h.Older != nil {
 			d.OlderHost, d.Emptied = h.Older.Host, time.UnixMilli(h.Older.At).UTC()
-			if st.State == topology.AppSteady && st.Why == "" && sb.view.obs.Now.Sub(d.Emptied) < showEmptyFor {
+			if st.State == topology.AppSteady && st.Why == "" && sb.view.obs.Now.Sub(d.Emptied) < showDataLossFor {
 				st.Why = fmt.Sprintf("%s began empty on %s; its older data is on %s", key, h.Host, h.Older.Host)
 			}
 		}
-		sb.addMirror(a, h, &d, st)
-		sb.addKept(a, h, &d)
+
+		sb.addMirrorStatus(a, h, &d, st)
+		sb.addKeptData(a, h, &d)
+		d.Client = a.losesNothingIfEmptied(h)
+		d.Returns = sb.view.dataBeforeFailedDumpLoad(a, h).ID != ""
+
+		// The copy's own status explains how its data affects it.
 		for i, cs := range st.Copies {
 			if cs.ID != d.Copy {
 				continue
 			}
-			st.Copies[i].Why = showData(d, cs.Why, sb.view.obs.Now)
-			if sb.awaitsHome(a, h, cs) {
+			st.Copies[i].Why = addDataDetails(d, cs.Why, sb.view.obs.Now)
+			if sb.awaitsDataHost(a, h, cs) {
 				hint := ""
 				if d.Moving == nil {
-					hint = sb.lossHint(a, h)
+					hint = sb.lostDataHostHint(a, h)
 				}
 				st.Copies[i].Why += hint
-				st.Copies[i].DataWait = showData(d, sb.scheduler.dataWaitReason(a.need(key, a.Version, nil)), sb.view.obs.Now) + hint
+				st.Copies[i].DataWait = addDataDetails(d, sb.scheduler.dataWaitReason(a.needFor(key, a.Version, nil)), sb.view.obs.Now) + hint
 			}
-			if cause, _, _ := strings.Cut(cs.Why, "; "); d.Missing && cs.State == topology.CopyFailed { // its host knows no other host's data
-				st.Copies[i].Why = cause + sb.view.remedies(a, h, h.Host).String()
+			if cause, _, _ := strings.Cut(cs.Why, "; "); d.Missing && cs.State == topology.CopyFailed { // the copy's host does not know what other hosts keep
+				st.Copies[i].Why = cause + sb.view.dataLossRemedies(a, h, h.Host).String()
+			}
+			if c := a.copyByNumber(h.N); c != nil && c.obs.LoadFailed && !d.Returns {
+				st.Copies[i].Why += "; to try again: ganglion restart " + d.Copy
 			}
 			if m := d.Moving; m != nil && m.From != "" {
 				st.Copies[i].Why, st.Copies[i].DataWait = "starts on "+m.To+" from "+m.From, ""
@@ -63,32 +72,34 @@ func (sb *statusBuilder) addData(a *appPlan, st *topology.AppStatus) {
 	}
 }
 
-// awaitsHome reports whether a copy cannot run because the host with its data is off, or was removed.
-func (sb *statusBuilder) awaitsHome(a *appPlan, h topology.Home, cs topology.CopyStatus) bool {
+// awaitsDataHost reports whether a copy cannot run because the host with its data is off, or was removed.
+func (sb *statusBuilder) awaitsDataHost(a *appPlan, h topology.Home, cs topology.CopyStatus) bool {
 	if home := sb.view.homeHost(&h); home != nil && home.obs.Alive || a.Stopped || a.BeginsWithout(h) {
 		return false
 	}
-	if _, moves := sb.view.state.Transfer(a.key(h)); moves && a.lease.live { // it waits for the lease
+	if _, moves := sb.view.state.Transfer(a.copyKey(h)); moves && a.lease.live { // the copy waits for the lease instead
 		return false
 	}
 	return cs.Host == "" && sb.view.obs.Settled || cs.State == topology.CopyLost && !a.Spec.PerHost
 }
 
-// addKept sets CopyData.Kept.
-func (sb *statusBuilder) addKept(a *appPlan, h topology.Home, d *topology.CopyData) {
-	has := sb.view.hasData(h)
+// addKeptData sets d.Kept to the best unused data of the copy, if the copy's own data is missing or may be incomplete.
+func (sb *statusBuilder) addKeptData(a *appPlan, h topology.Home, d *topology.CopyData) {
+	has := sb.view.isDataAvailable(h)
 	if has && d.Loss == "" && h.Older == nil {
 		return
 	}
-	list := slices.DeleteFunc(sb.view.keptOf(a.Spec, h.N), func(k topology.KeptData) bool { return has && k.Relation != topology.RelationForked })
+	list := slices.DeleteFunc(sb.view.keptDataOf(a.Spec, h.N), func(k topology.KeptData) bool {
+		return k.Relation == topology.RelationUnrelated || has && k.Relation != topology.RelationForked
+	})
 	if len(list) > 0 {
-		d.Kept = new(bestKept(list))
+		d.Kept = new(bestKeptData(list))
 	}
 }
 
-// moving returns the progress of a copy's transfer, or nil if there is none.
-func (sb *statusBuilder) moving(a *appPlan, h topology.Home) *topology.Moving {
-	x, ok := sb.view.state.Transfer(a.key(h))
+// transferProgress returns the progress of a copy's transfer, or nil if there is none.
+func (sb *statusBuilder) transferProgress(a *appPlan, h topology.Home) *topology.Moving {
+	x, ok := sb.view.state.Transfer(a.copyKey(h))
 	if !ok {
 		return nil
 	}
@@ -97,7 +108,7 @@ func (sb *statusBuilder) moving(a *appPlan, h topology.Home) *topology.Moving {
 	case !sb.view.obs.Hosts[x.To].Alive:
 		o.Why = "waits for " + x.To + ", which is off"
 	case !sb.view.obs.Hosts[x.From].Alive && !x.Empty && !x.Recovers() && !o.Done:
-		o.Why = fmt.Sprintf("waits for %s, %s and is off; start that host%s", x.From, hasDataText, sb.view.remedies(a, h, x.To))
+		o.Why = fmt.Sprintf("waits for %s, %s and is off; start that host%s", x.From, hasDataText, sb.view.dataLossRemedies(a, h, x.To))
 	}
 	m := &topology.Moving{To: x.To, Bytes: o.Bytes, Total: o.Total, Stopped: x.Final, Why: o.Why}
 	if x.Recovers() {
@@ -106,16 +117,16 @@ func (sb *statusBuilder) moving(a *appPlan, h topology.Home) *topology.Moving {
 	return m
 }
 
-// MoveTo returns why a host would not take a copy that a user moves there; empty if it would.
+// MoveTo returns why a host would refuse a copy that a user moves there, or "" if the host would take the copy.
 func MoveTo(s *topology.State, obs topology.Observations, key topology.CopyKey, host string) string {
 	view := newMeshView(s, obs)
 	for _, a := range view.apps {
 		if h := view.byName[host]; a.Spec.Name == key.App && a.group != nil && h != nil && h != a.group.site {
-			return a.group.tryHost(h, false)
+			return a.group.fitRefusal(h, false)
 		}
 		i, ok := findCopy(a.copies, key.N)
 		if h := view.byName[host]; a.Spec.Name == key.App && ok && a.group == nil && h != nil && h != a.copies[i].host {
-			return h.refuses(a.freeNeed(a.copies[i]))
+			return h.refusal(a.needForMove(a.copies[i]))
 		}
 		if a.Spec.Name == key.App && !ok && topology.Barred(s, key.App, host) { // only its data would move
 			return "refused by " + optInRule
@@ -124,65 +135,76 @@ func MoveTo(s *topology.State, obs topology.Observations, key topology.CopyKey, 
 	return ""
 }
 
-// freeNeed returns a copy's requirements for the target of a transfer.
-func (a *appPlan) freeNeed(c *copyPlan) *need {
-	n := a.need(c.Key(), c.Version, c.Ports)
+// needForMove returns what a copy requires of a host that it moves to. Neither the host that has its data nor an earlier
+// destination restricts the choice.
+func (a *appPlan) needForMove(c *copyPlan) *placementNeed {
+	n := a.needFor(c.Key(), c.Version, c.Ports)
 	n.home, n.goal, n.moving = nil, "", true
 	return n
 }
 
-// Evacuation chooses hosts for the copies that stay on a host with their data, and says why
-// some have none.
+// Evacuation chooses new hosts for the copies that their data binds to a host, and explains why some find none. It
+// chooses no host that would then have more copies of an app than its quorum can lose.
 func Evacuation(s *topology.State, obs topology.Observations, host string) (moves []topology.MoveCopy, stay []topology.Unplaced) {
 	view := newMeshView(s, obs)
-	return (&scheduler{view, newFailureGate(view)}).evacuate(view.byName[host])
+	return (&scheduler{view, newFailureGate(view)}).evacuate(view.byName[host], false)
 }
 
-func (sc *scheduler) evacuate(own *hostPlan) (moves []topology.MoveCopy, stay []topology.Unplaced) {
+// evacuate implements Evacuation for host own. With mayCrowd, a target may get more copies than an app's quorum can
+// lose.
+func (sc *scheduler) evacuate(own *hostPlan, mayCrowd bool) (moves []topology.MoveCopy, stay []topology.Unplaced) {
 	view := sc.view
+
 	for _, g := range view.groups {
 		if len(g.homes) == 0 || len(g.moves) > 0 || g.site != own || own == nil {
 			continue
 		}
-		key, to := g.homes[0].Key(), sc.otherHost(g)
+		key, to := g.homes[0].Key(), sc.bestOtherHost(g)
 		if to == nil {
 			stay = append(stay, topology.Unplaced{Copy: key, Reason: "no host will do for its " + g.String() + ": " + sc.otherHostRefusal(g)})
 			continue
 		}
 		for _, c := range g.copies() {
-			to.take(c.app, c.app.looseNeed(c.N, c.Version, c.Ports).placeOn(to, c.Version))
+			to.reserve(c.app, c.app.needForGroupMove(c.N, c.Version, c.Ports).placeOn(to, c.Version))
 		}
 		for _, a := range g.apps {
-			a.bound = to
+			a.dataTarget = to
 		}
 		moves = append(moves, topology.MoveCopy{App: key.App, N: key.N, Host: to.Name})
 	}
+
+	// A copy that need not share a host with other apps gets a destination host of its own.
 	for _, a := range view.apps {
 		if !a.KeepsData() || a.Spec.PerHost || a.group != nil || own == nil {
 			continue
 		}
 		for _, c := range a.copies {
-			if c.host != own || view.transferring(c) {
+			if c.host != own || view.isTransferring(c) {
 				continue
 			}
-			n := a.freeNeed(c)
-			n.tried = []string{own.Name}
+			n := a.needForMove(c)
+			n.avoidHosts = []string{own.Name}
 			to := sc.choose(n)
 			if to == nil {
 				stay = append(stay, topology.Unplaced{Copy: c.Key(), Reason: sc.refusal(n)})
 				continue
 			}
+			if !mayCrowd && a.risksQuorumOn(c.N, to) {
+				why := fmt.Sprintf("%s; join another host, or accept that with ganglion move %s %s", a.quorumRiskText(to.Name), c.Key(), to.Name)
+				stay = append(stay, topology.Unplaced{Copy: c.Key(), Reason: why})
+				continue
+			}
 			next := n.placeOn(to, c.Version)
-			to.take(a, next)
-			a.spreads, a.bound = nil, to
+			to.reserve(a, next)
+			a.spreadCache, a.dataTarget = nil, to
 			moves = append(moves, topology.MoveCopy{App: c.App, N: c.N, Host: to.Name, Paced: true})
 		}
 	}
 	return moves, stay
 }
 
-// showData adds the size and age of a copy's data to a reason.
-func showData(d topology.CopyData, why string, now time.Time) string {
+// addDataDetails adds the size and age of a copy's data to a reason.
+func addDataDetails(d topology.CopyData, why string, now time.Time) string {
 	if d.Bytes == 0 && d.Written.IsZero() {
 		return why
 	}

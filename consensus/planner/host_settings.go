@@ -10,12 +10,13 @@ import (
 // SettingsDecision is the result of RollSettings.
 type SettingsDecision struct {
 	Give  *topology.GiveSettings // nil: nothing is to be committed now
-	Waits map[string]string      // what each host waits for that has yet to take its host blocks
+	Waits map[string]string      // by host that has yet to apply its host blocks: the reason why it waits
 }
 
-// RollSettings decides which host gets its host blocks next. Its agent then restarts, so hosts take
-// turns: the leader after the others, and workers last. A host that does not come back keeps the turn,
-// so that no other follows it. A worker is not trusted to hold up any but workers.
+// RollSettings decides which host applies its changed host blocks (its declared settings) next. That restarts the
+// host's agent, so hosts take turns: the leader after the other hosts, and workers last. A host that does not come
+// back keeps the turn, so that no other follows it. Workers are not trusted, so a worker's turn blocks only other
+// workers.
 //
 // voters returns Observations.Voters.
 func RollSettings(s *topology.State, obs topology.Observations, voters func() map[string]bool) (d SettingsDecision) {
@@ -30,17 +31,21 @@ func RollSettings(s *topology.State, obs topology.Observations, voters func() ma
 	if turn == "" && len(due) == 0 {
 		return d
 	}
+
 	obs.Voters, d.Waits = voters(), map[string]string{}
 	view := newMeshView(s, obs)
-	held := view.settingsHeld()
+	held := view.settingsBlockedReason()
+
+	// The current turn ends when its host is back.
 	if h := view.byName[turn]; h != nil {
-		again, why := slices.Contains(due, turn), view.notBack(h)
-		if obs.Settled && (why == "" || again && !h.fresh) { // a corrected block may bring it back
+		dueAgain, why := slices.Contains(due, turn), view.restartPendingReason(h)
+		if obs.Settled && (why == "" || dueAgain && !h.reporting) { // corrected settings may bring the host back
 			d.Give = &topology.GiveSettings{Host: turn, Done: why == ""}
 		}
 		d.Waits[turn] = cmp.Or(why, "it is done")
 	}
-	rank := func(name string) int { return 2*one(view.byName[name].Worker) + one(name == obs.Leader) }
+
+	rank := func(name string) int { return 2*countIf(view.byName[name].Worker) + countIf(name == obs.Leader) }
 	slices.SortStableFunc(due, func(a, b string) int { return rank(a) - rank(b) })
 	for _, name := range due {
 		h, why := view.byName[name], cmp.Or(d.Waits[name], held)
@@ -49,7 +54,7 @@ func RollSettings(s *topology.State, obs topology.Observations, voters func() ma
 		case turn != "" && (h.Worker || !view.byName[turn].Worker):
 			why = "it is the turn of " + turn
 		default:
-			why = view.restartRisk(h)
+			why = view.agentRestartRisk(h)
 		}
 		if d.Waits[name] = cmp.Or(why, "it is next"); why == "" {
 			d.Give, turn = &topology.GiveSettings{Host: name}, name
@@ -58,8 +63,8 @@ func RollSettings(s *topology.State, obs topology.Observations, voters func() ma
 	return d
 }
 
-// settingsHeld returns why no host gets its turn now, or "".
-func (v *meshView) settingsHeld() string {
+// settingsBlockedReason returns why no host may apply its host blocks now, or "".
+func (v *meshView) settingsBlockedReason() string {
 	switch m := v.state.Maintenance(); {
 	case !v.obs.Settled:
 		return "the hosts have yet to report to the new leader"
@@ -71,13 +76,13 @@ func (v *meshView) settingsHeld() string {
 	return ""
 }
 
-// notBack returns why the turn of a host is not over, or "".
-func (v *meshView) notBack(h *hostPlan) string {
+// restartPendingReason returns why a host has not finished the agent restart that applies its host blocks, or "".
+func (v *meshView) restartPendingReason(h *hostPlan) string {
 	answers, votes := v.obs.Voters[h.Name]
 	switch r := h.obs.Settings; {
-	case !h.fresh:
+	case !h.reporting:
 		return "it has not returned from the restart of its agent"
-	case h.obs.Disk != "" && !h.current:
+	case h.obs.Disk != "" && !h.upToDate:
 		return "it cannot write to its disk"
 	case r != nil && r.Given != h.Settings.Get().Given, votes && !answers:
 		return "its agent restarts"
@@ -85,22 +90,22 @@ func (v *meshView) notBack(h *hostPlan) string {
 	return ""
 }
 
-// restartRisk returns why the agent of a host must not restart now, or "".
-func (v *meshView) restartRisk(h *hostPlan) string {
+// agentRestartRisk returns why the agent of a host must not restart now, or "".
+func (v *meshView) agentRestartRisk(h *hostPlan) string {
 	switch {
-	case !h.fresh || h.obs.Joining:
+	case !h.reporting || h.obs.Joining:
 		return "it does not report to the leader"
 	case h.obs.Disk != "":
 		return "it cannot write to its disk"
-	case h.backsUp():
+	case h.isBackingUp():
 		return "it makes a backup"
 	case len(v.state.AssignmentsOf(h.Name).OneOffs) > 0:
 		return "it runs a command of ganglion run"
 	}
-	return cmp.Or(v.movesData(h.Name), v.quorumRisk(h.Name))
+	return cmp.Or(v.transferReason(h.Name), v.quorumRisk(h.Name))
 }
 
-func (h *hostPlan) backsUp() (running bool) {
+func (h *hostPlan) isBackingUp() (running bool) {
 	for _, b := range h.obs.Backups { // order does not matter
 		running = running || b.Running
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/cron"
 )
 
-// missedBound is how late a run may still begin after a time without a leader. Several missed
-// due times give one run.
-const missedBound = 24 * time.Hour
+// maxRunLateness is how late a scheduled run may still begin after a time without a leader. Several missed due times
+// result in one run.
+const maxRunLateness = 24 * time.Hour
 
 // jobPlanner begins, places and concludes the runs of jobs.
 type jobPlanner struct {
@@ -29,24 +29,25 @@ type jobPlanner struct {
 // watchRun records the end of the current run, moves it off a lost host, and finishes its
 // move. It also removes the placements of earlier runs from draining hosts.
 func (p *jobPlanner) watchRun(a *appPlan) {
-	for _, c := range a.all() {
-		if c.N != 0 || c.Surge || c.Stopped && (a.Stopped || c.Leaving == "") && c.host.Drain != topology.DrainNone && !c.host.reboots && (c.gone() || !c.host.obs.Alive) {
-			p.draft.drop(a, c) // left from the app's previous kind, or unused
+	for _, c := range a.allCopies() {
+		if c.N != 0 || c.Surge || c.Stopped && (a.Stopped || c.Leaving == "") && c.host.Drain != topology.DrainNone && !c.host.drainsForReboot && (c.isConfirmedStopped() || !c.host.obs.Alive) {
+			p.draft.drop(a, c) // left over from before the app became a job, or no longer needed
 		}
 	}
-	c := a.running()
+
+	c := a.currentRunCopy()
 	if c == nil || a.Stopped {
 		return
 	}
-	if p.conclude(a, c) {
+	if p.recordRunEnd(a, c) {
 		return
 	}
 	p.lostHosts.replace(a)
 	p.finishRunMove(a, c)
 }
 
-// running returns the copy of the run that is under way, if it has a place.
-func (a *appPlan) running() *copyPlan {
+// currentRunCopy returns the copy of the job's current run, or nil if no run is active and placed.
+func (a *appPlan) currentRunCopy() *copyPlan {
 	for _, c := range a.copies {
 		if c.N == 0 && a.Job.Active() && a.Job.InRun(c.Placement) {
 			return c
@@ -55,17 +56,17 @@ func (a *appPlan) running() *copyPlan {
 	return nil
 }
 
-// conclude records the end of the run if its host reports it, or is lost and no other may try.
-// Any generation of the run counts, because the copy may have ended just as it was moved or stopped.
-func (p *jobPlanner) conclude(a *appPlan, c *copyPlan) bool {
+// recordRunEnd records the end of the run and returns true if the host reports the end, or if the host is lost and no
+// retry is allowed. Any generation of the run counts, because the copy may have ended just as it was moved or stopped.
+func (p *jobPlanner) recordRunEnd(a *appPlan, c *copyPlan) bool {
 	r := topology.RunRecord{App: a.Spec.Name, Of: a.Job.Run.Index, At: p.unixNow(), Host: c.Host, Why: topology.Clip(c.obs.Why)}
 	switch {
-	case c.known && c.obs.Done > a.Job.Run.Index:
+	case c.reported && c.obs.Done > a.Job.Run.Index:
 		r.Outcome = topology.RunDone
-	case c.seen && c.obs.Failed && c.obs.State == topology.CopyFailed:
+	case c.reportCurrent && c.obs.Failed && c.obs.State == topology.CopyFailed:
 		r.Outcome = topology.RunFailed
-	case a.Spec.Restart.Never && a.replace && a.lost(c.host) && !a.frozen && !p.gate.blocks():
-		r.Outcome, r.Why = topology.RunFailed, neverAgain(c)
+	case a.Spec.Restart.Never && a.replacesLost && a.isHostLost(c.host) && !a.frozen && !p.gate.blocksMoves():
+		r.Outcome, r.Why = topology.RunFailed, noRetryReason(c)
 	default:
 		return false
 	}
@@ -73,7 +74,7 @@ func (p *jobPlanner) conclude(a *appPlan, c *copyPlan) bool {
 	return true
 }
 
-func neverAgain(c *copyPlan) string {
+func noRetryReason(c *copyPlan) string {
 	return "host " + c.Host + " is lost, and restart.limit = 0 allows no other try"
 }
 
@@ -85,72 +86,75 @@ func (p *jobPlanner) unixNow() int64 {
 	return p.view.obs.Now.Unix()
 }
 
-// finishRunMove places a run's copy that has stopped on the host it had to
-// leave, or lets it begin again there if the reason has gone or no host takes
-// it.
+// finishRunMove places a run's copy on a new host once it has stopped on the host that it had to leave. The copy
+// restarts on the old host if the reason to leave is gone or no other host takes it.
 func (p *jobPlanner) finishRunMove(a *appPlan, c *copyPlan) {
 	switch {
-	case c.Leaving == "" || c.touched || !c.host.fresh || p.draft.full():
-	case c.mustLeave() == "" && c.refits(c.Version):
-		p.draft.inPlace(a, c, c.Version)
-	case c.gone() && !p.moves.arrive(a, c, c.Version):
-		p.moves.stay(a, c, a.need(c.Key(), c.Version, c.Ports))
+	case c.Leaving == "" || c.changed || !c.host.reporting || p.draft.isFull():
+	case c.leaveReason() == "" && c.fitsInPlace(c.Version):
+		p.draft.restartInPlace(a, c, c.Version)
+	case c.isConfirmedStopped() && !p.moves.placeOnNewHost(a, c, c.Version):
+		p.moves.restartOnOldHost(a, c, a.needFor(c.Key(), c.Version, c.Ports))
 	}
 }
 
 // nextRun begins a run that is due or requested, and places or moves the current run.
 func (p *jobPlanner) nextRun(a *appPlan) {
-	if a.AwaitsData && !a.has(0) && !p.draft.full() { // the stopped copy receives the files
-		n := a.need(topology.CopyKey{App: a.Spec.Name}, a.Version, nil)
-		if target, why := p.placements.target(n); target != nil {
+	if a.AwaitsData && !a.hasCopyNumber(0) && !p.draft.isFull() { // the stopped copy receives the files
+		n := a.needFor(topology.CopyKey{App: a.Spec.Name}, a.Version, nil)
+		if target, why := p.placements.chooseHost(n); target != nil {
 			p.draft.add(a, n.placeOn(target, a.Version))
 		} else {
-			p.draft.unplaced(n.key, why)
+			p.draft.recordUnplaced(n.key, why)
 		}
 	}
 	if a.Stopped {
 		return
 	}
-	if ended := slices.ContainsFunc(p.draft.runs, func(r topology.RunRecord) bool { return r.App == a.Spec.Name }); ended || p.begin(a) {
-		return // the next decision knows more
+
+	if ended := slices.ContainsFunc(p.draft.runs, func(r topology.RunRecord) bool { return r.App == a.Spec.Name }); ended || p.beginIfDue(a) {
+		return // the next decision will see the recorded run
 	}
 	if !a.Job.Active() {
 		return
 	}
-	c := a.running()
+
+	c := a.currentRunCopy()
 	if c == nil {
 		p.placeRun(a)
 		return
 	}
-	if a.frozen || a.groupMoves() {
+	if a.frozen || a.isGroupMoving() {
 		return
 	}
+
+	// The run is placed; it moves only if it cannot stay on its host.
 	p.placements.repairPorts(a)
-	reason := c.mustLeave()
-	if c.touched || c.Leaving != "" || !c.host.fresh || !c.seen || reason == "" || p.draft.full() {
+	reason := c.leaveReason()
+	if c.changed || c.Leaving != "" || !c.host.reporting || !c.reportCurrent || reason == "" || p.draft.isFull() {
 		return
 	}
-	if a.Spec.Restart.Never || c.host.Drain != topology.DrainNone && c.working() {
-		p.draft.unplaced(c.Key(), "finishes its run on "+c.Host+" although "+reason+"; ganglion restart "+a.Spec.Name+" begins it anew elsewhere")
+	if a.Spec.Restart.Never || c.host.Drain != topology.DrainNone && c.isJobWorking() {
+		p.draft.recordUnplaced(c.Key(), "finishes its run on "+c.Host+" although "+reason+"; ganglion restart "+a.Spec.Name+" begins it anew elsewhere")
 		return
 	}
-	if !p.moves.leave(a, c, reason, c.Version) {
+	if !p.moves.stopForMove(a, c, reason, c.Version) {
 		if c.host.Drain != topology.DrainNone {
-			c.stays = p.scheduler.noOtherHostReason(a, c)
+			c.stayReason = p.scheduler.noOtherHostReason(a, c)
 		}
-		p.draft.unplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(a.need(c.Key(), c.Version, c.Ports)))
+		p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(a.needFor(c.Key(), c.Version, c.Ports)))
 	}
 }
 
-// begin records that a run begins, or why one that is due does not. It reports
-// whether there was anything to record.
-func (p *jobPlanner) begin(a *appPlan) bool {
+// beginIfDue records that a job's run begins, or why a due run does not. It reports whether there was anything to
+// record.
+func (p *jobPlanner) beginIfDue(a *appPlan) bool {
 	r := topology.RunRecord{App: a.Spec.Name, Of: a.Job.Run.Index, At: p.unixNow()}
 	switch {
 	case a.RestartAt > a.Job.Run.Index:
 		p.beginRun(a, r, topology.RunReplaced, "a restart was asked for")
 	case a.Spec.Schedule != "":
-		return p.schedule(a, r)
+		return p.beginScheduledRun(a, r)
 	case a.Job.Run.Index == 0 || a.Job.Run.Version != a.Version:
 		p.beginRun(a, r, topology.RunReplaced, "version "+a.Version+" takes its place")
 	default:
@@ -168,33 +172,34 @@ func (p *jobPlanner) beginRun(a *appPlan, r topology.RunRecord, before topology.
 	p.draft.runs = append(p.draft.runs, r)
 }
 
-// clockSkew is the tolerated difference between the clocks of two leaders. Within it, a
-// recorded due time stays settled.
+// clockSkew is the tolerated difference between the clocks of two leaders. Within it, a due time that is recorded as
+// handled stays handled.
 const clockSkew = 3 * time.Hour
 
-// passed returns the time up to which due times are settled. invalid is true if the recorded
-// time lies too far ahead, because a clock was ahead or has been set back. Without that check
-// the schedule would stall until the recorded time.
-func (a *appPlan) passed(sched cron.Schedule, now time.Time) (from time.Time, invalid bool) {
-	from = unix(a.Job.From)
-	if ahead := from.Sub(now); ahead > clockSkew && (ahead > missedBound || sched.Next(now).Before(from)) {
+// cronCheckedUntil returns the time up to which the schedule's due times have been handled. invalid is true if the
+// recorded time lies too far in the future, because a clock was ahead or has been set back. Without that check the
+// schedule would stall until the recorded time.
+func (a *appPlan) cronCheckedUntil(sched cron.Schedule, now time.Time) (from time.Time, invalid bool) {
+	from = timeFromUnix(a.Job.From)
+	if ahead := from.Sub(now); ahead > clockSkew && (ahead > maxRunLateness || sched.Next(now).Before(from)) {
 		return now, true
 	}
 	// A time recorded while the clock was behind must not repeat a run of a later due time.
 	for _, due := range []int64{a.Job.Run.Due, a.Job.Last.Due} {
-		if d := unix(due); !d.After(now) {
+		if d := timeFromUnix(due); !d.After(now) {
 			from = latest(from, d)
 		}
 	}
 	return from, false
 }
 
-// schedule begins a run if one is due. Each due time is recorded before anything starts, and
-// counts once. Setting the clock back by less than one interval repeats no run.
-func (p *jobPlanner) schedule(a *appPlan, r topology.RunRecord) bool {
+// beginScheduledRun begins a scheduled run if one is due, and reports whether it recorded anything. Each due time is recorded
+// before the run starts, and counts once. Setting the clock back by less than one interval repeats no run.
+func (p *jobPlanner) beginScheduledRun(a *appPlan, r topology.RunRecord) bool {
 	if p.view.obs.Now.IsZero() {
 		return false
 	}
+
 	sched, now := a.Schedule(), p.view.obs.Now
 	r.Schedule = a.Spec.Schedule
 	if a.Job.Schedule != a.Spec.Schedule {
@@ -206,63 +211,68 @@ func (p *jobPlanner) schedule(a *appPlan, r topology.RunRecord) bool {
 		p.draft.runs = append(p.draft.runs, r)
 		return true
 	}
-	from, invalid := a.passed(sched, now)
+
+	from, invalid := a.cronCheckedUntil(sched, now)
 	if invalid {
 		r.From = now.Unix()
 		p.draft.runs = append(p.draft.runs, r)
 		return true
 	}
+
 	next := sched.Next(from)
 	if next.IsZero() {
 		return false
 	}
 	if next.After(now) {
-		p.draft.wake(next.Sub(now))
+		p.draft.wakeAfter(next.Sub(now))
 		return false
 	}
 	if a.frozen {
 		return false // the run is still due after the thaw
 	}
-	due := sched.Last(latest(from, now.Add(-missedBound)), now)
-	if due.IsZero() { // it was due once, but too long ago
-		r.From, r.Passed = now.Add(-missedBound).Unix(), fmt.Sprintf("the run due at %s was missed by more than %s: no leader was there", stamp(next), intent.Duration(missedBound))
+
+	// Of several passed due times, only the last one counts.
+	due := sched.Last(latest(from, now.Add(-maxRunLateness)), now)
+	if due.IsZero() { // a run was due, but too long ago
+		r.From, r.Passed = now.Add(-maxRunLateness).Unix(), fmt.Sprintf("the run due at %s was missed by more than %s: no leader was there", formatTime(next), intent.Duration(maxRunLateness))
 		p.draft.runs = append(p.draft.runs, r)
 		return true
 	}
+
 	r.From = due.Unix()
-	if why := overlapReason(a); why != "" {
-		r.Passed, r.Overlap = fmt.Sprintf("the run due at %s is skipped: %s", stamp(due), why), true
+	if why := previousRunActiveReason(a); why != "" {
+		r.Passed, r.Overlap = fmt.Sprintf("the run due at %s is skipped: %s", formatTime(due), why), true
 		p.draft.runs = append(p.draft.runs, r)
 		return true
 	}
 	r.Due = r.From
-	p.beginRun(a, r, topology.RunFailed, "it had not succeeded when the next was due; "+runTrouble(a))
+	p.beginRun(a, r, topology.RunFailed, "it had not succeeded when the next was due; "+unfinishedRunReason(a))
 	return true
 }
 
-// overlapReason returns why the previous run may still be working, or "". A run that is
-// between retries or has no place yields to the next.
-func overlapReason(a *appPlan) string {
-	c := a.running()
+// previousRunActiveReason returns why the previous run may still be working, or "". A run that is between retries or is
+// unplaced does not block the next run.
+func previousRunActiveReason(a *appPlan) string {
+	c := a.currentRunCopy()
 	switch {
 	case c == nil:
 		return ""
-	case !c.seen || !c.host.fresh:
+	case !c.reportCurrent || !c.host.reporting:
 		return "the one before it may still run on " + c.Host
-	case !c.working():
+	case !c.isJobWorking():
 		return ""
 	}
 	return "the one before it still runs on " + c.Host
 }
 
-// working reports whether a job's copy is neither waiting for a try nor given up.
-func (c *copyPlan) working() bool {
+// isJobWorking reports whether a job's copy is at work: it is not pending, in back-off or failed.
+func (c *copyPlan) isJobWorking() bool {
 	return c.obs.State != topology.CopyBackoff && c.obs.State != topology.CopyFailed && c.obs.State != topology.CopyPending
 }
 
-// runTrouble returns why a run has not succeeded yet.
-func runTrouble(a *appPlan) string {
-	if c := a.running(); c != nil {
+// unfinishedRunReason returns why a run has not succeeded yet.
+func unfinishedRunReason(a *appPlan) string {
+	if c := a.currentRunCopy(); c != nil {
 		return cmp.Or(c.obs.Why, "its host does not say why")
 	}
 	return "no host took it"
@@ -271,14 +281,15 @@ func runTrouble(a *appPlan) string {
 // placeRun places the current run once the previous run has stopped.
 func (p *jobPlanner) placeRun(a *appPlan) {
 	key := topology.CopyKey{App: a.Spec.Name}
-	if a.awaited != nil && a.Job.Run.Version == a.Version {
-		p.draft.unplaced(key, a.awaitedWhy())
+	if a.awaitedJob != nil && a.Job.Run.Version == a.Version {
+		p.draft.recordUnplaced(key, a.awaitedJobReason())
 		return
 	}
-	if g := a.group; g != nil && g.closing {
-		p.draft.unplaced(key, "its "+g.String()+" moves to host "+g.to.Name)
+	if g := a.group; g != nil && g.aboutToStop {
+		p.draft.recordUnplaced(key, "its "+g.String()+" moves to host "+g.to.Name)
 		return
 	}
+
 	var old *copyPlan
 	keep := map[string]int(nil)
 	for _, c := range a.copies {
@@ -286,38 +297,39 @@ func (p *jobPlanner) placeRun(a *appPlan) {
 			old, keep = c, c.Ports
 		}
 	}
-	if old != nil && !p.vacated(a, old) {
-		p.draft.unplaced(key, "waiting for "+old.Host+" to stop the run before it")
+	if old != nil && !p.hasRunStopped(a, old) {
+		p.draft.recordUnplaced(key, "waiting for "+old.Host+" to stop the run before it")
 		return
 	}
-	if p.draft.full() {
+	if p.draft.isFull() {
 		return
 	}
-	n := a.need(key, a.Job.Run.Version, keep)
-	target, why := p.placements.target(n)
+
+	n := a.needFor(key, a.Job.Run.Version, keep)
+	target, why := p.placements.chooseHost(n)
 	if target == nil {
-		p.draft.unplaced(key, why)
+		p.draft.recordUnplaced(key, why)
 		return
 	}
 	a.copies = slices.DeleteFunc(a.copies, func(c *copyPlan) bool { return c == old })
 	p.draft.add(a, n.placeOn(target, a.Job.Run.Version))
 }
 
-// vacated reports whether an earlier run counts as stopped: its host reported that, its end is
-// recorded, or the host is lost and the app replaces lost copies.
-func (p *jobPlanner) vacated(a *appPlan, c *copyPlan) bool {
+// hasRunStopped reports whether an earlier run counts as stopped: its host reported the stop, its end is recorded, or the
+// host is lost and the app replaces lost copies.
+func (p *jobPlanner) hasRunStopped(a *appPlan, c *copyPlan) bool {
 	last := a.Job.Last
 	switch {
-	case c.host.fresh:
-		return c.gone()
-	case c.known && (c.obs.Over() || c.obs.State == topology.CopyFailed):
+	case c.host.reporting:
+		return c.isConfirmedStopped()
+	case c.reported && (c.obs.Over() || c.obs.State == topology.CopyFailed):
 		return true
 	case last.Outcome == topology.RunDone || last.Outcome == topology.RunFailed:
 		if c.Generation > last.Index {
 			return true
 		}
 	}
-	return a.replace && a.lost(c.host) && !p.gate.blocks()
+	return a.replacesLost && a.isHostLost(c.host) && !p.gate.blocksMoves()
 }
 
 func latest(x, y time.Time) time.Time {
@@ -327,9 +339,9 @@ func latest(x, y time.Time) time.Time {
 	return y
 }
 
-func stamp(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 MST") }
+func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 MST") }
 
-func unix(sec int64) time.Time {
+func timeFromUnix(sec int64) time.Time {
 	if sec == 0 {
 		return time.Time{}
 	}

@@ -7,18 +7,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// maxExpired bounds the finished jobs that one decision deletes. Each takes a command.
-const maxExpired = 20
+// maxExpiredPerDecision limits how many finished jobs one decision deletes, because each deletion takes a command.
+const maxExpiredPerDecision = 20
 
-// expire deletes a one-shot whose ttl_after_finished has passed.
-func (p *jobPlanner) expire(a *appPlan) {
+// deleteIfExpired deletes a one-shot whose ttl_after_finished has passed.
+func (p *jobPlanner) deleteIfExpired(a *appPlan) {
 	at, now := a.expiresAt(), p.view.obs.Now
 	switch {
-	case at.IsZero() || now.IsZero() || a.frozen || len(p.draft.expired) == maxExpired:
+	case at.IsZero() || now.IsZero() || a.frozen || len(p.draft.expiredJobs) == maxExpiredPerDecision:
 	case now.Before(at):
-		p.draft.wake(at.Sub(now))
-	case p.view.dependent(a) == "":
-		p.draft.expired = append(p.draft.expired, a.Spec.Name)
+		p.draft.wakeAfter(at.Sub(now))
+	case p.view.firstDependent(a) == "":
+		p.draft.expiredJobs = append(p.draft.expiredJobs, a.Spec.Name)
 	}
 }
 
@@ -26,14 +26,14 @@ func (p *jobPlanner) expire(a *appPlan) {
 // other app. A failed or stopped job waits for a user.
 func (a *appPlan) expiresAt() time.Time {
 	run := a.Job.Run
-	if a.Spec.TTLAfterFinished == 0 || !a.Spec.Once || a.Stopped || a.toBegin() || run.Outcome != topology.RunDone || run.Ended == 0 {
+	if a.Spec.TTLAfterFinished == 0 || !a.Spec.Once || a.Stopped || a.hasPendingRun() || run.Outcome != topology.RunDone || run.Ended == 0 {
 		return time.Time{}
 	}
-	return unix(run.Ended).Add(a.Spec.TTLAfterFinished.Std())
+	return timeFromUnix(run.Ended).Add(a.Spec.TTLAfterFinished.Std())
 }
 
-// dependent returns the name of the first app that starts after a, or "".
-func (v *meshView) dependent(a *appPlan) string {
+// firstDependent returns the name of the first app that starts after a, or "".
+func (v *meshView) firstDependent(a *appPlan) string {
 	for _, other := range v.apps {
 		if slices.Contains(other.Spec.After, a.Spec.Name) {
 			return other.Spec.Name
@@ -48,8 +48,8 @@ func (v *meshView) expiryNote(a *appPlan) string {
 	if at.IsZero() {
 		return ""
 	}
-	if other := v.dependent(a); other != "" {
+	if other := v.firstDependent(a); other != "" {
 		return "; kept while " + other + " names it in after"
 	}
-	return "; to be deleted at " + stamp(at)
+	return "; to be deleted at " + formatTime(at)
 }

@@ -230,9 +230,9 @@ func (s *jobSim) checkRuns(c RecordRuns) {
 			continue
 		}
 		if r.Due <= s.due[r.App] {
-			s.mistake("%s begins a run for %s after one for %s", r.App, unix(r.Due), unix(s.due[r.App]))
+			s.mistake("%s begins a run for %s after one for %s", r.App, timeFromUnix(r.Due), timeFromUnix(s.due[r.App]))
 		}
-		if late := s.clock().Unix() - r.Due; late < 0 || late > int64(missedBound/time.Second) {
+		if late := s.clock().Unix() - r.Due; late < 0 || late > int64(maxRunLateness/time.Second) {
 			s.mistake("%s begins %ds late", r.App, late)
 		}
 		s.due[r.App] = r.Due

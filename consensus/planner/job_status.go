@@ -15,7 +15,7 @@ func runStatus(r topology.Run) *topology.RunStatus {
 	}
 	return &topology.RunStatus{
 		Outcome: r.Outcome, Version: r.Version, Host: r.Host,
-		Due: unix(r.Due), Began: unix(r.Began), Ended: unix(r.Ended), Why: r.Why, Index: r.Index,
+		Due: timeFromUnix(r.Due), Began: timeFromUnix(r.Began), Ended: timeFromUnix(r.Ended), Why: r.Why, Index: r.Index,
 	}
 }
 
@@ -27,7 +27,8 @@ func (sb *statusBuilder) jobStatus(a *appPlan, reasons []topology.Unplaced, held
 	for _, u := range reasons {
 		why = u.Reason
 	}
-	now := a.running()
+
+	now := a.currentRunCopy()
 	switch {
 	case a.Stopped || !a.Job.Active():
 	case now == nil:
@@ -36,10 +37,10 @@ func (sb *statusBuilder) jobStatus(a *appPlan, reasons []topology.Unplaced, held
 			ID: topology.CopyKey{App: a.Spec.Name}.String(), Version: a.Job.Run.Version, State: topology.CopyPending,
 			Ports: map[string]int{}, Why: cmp.Or(why, cmp.Or(held, "waiting to be placed")),
 		})
-		n := a.need(topology.CopyKey{App: a.Spec.Name}, a.Job.Run.Version, nil)
+		n := a.needFor(topology.CopyKey{App: a.Spec.Name}, a.Job.Run.Version, nil)
 		if cs := &st.Copies[0]; len(sb.view.orphans[n.key]) == 0 {
 			if cs.NoPlace = sb.scheduler.noHostReason(n, nil); cs.NoPlace != "" {
-				cs.WaitsFor = sb.scheduler.awaitedHost(n)
+				cs.WaitsFor = sb.scheduler.suitableUnavailableHost(n)
 			}
 		}
 	default:
@@ -50,29 +51,35 @@ func (sb *statusBuilder) jobStatus(a *appPlan, reasons []topology.Unplaced, held
 		}
 		st.Copies = append(st.Copies, cs)
 	}
+
+	// Without a current run, the copy of the last run is listed.
 	for _, c := range a.copies {
 		if c.N == 0 && len(st.Copies) == 0 {
-			st.Copies = append(st.Copies, a.spentStatus(c))
+			st.Copies = append(st.Copies, a.finishedRunStatus(c))
 		}
 	}
+
 	for _, cs := range st.Copies {
 		if cs.Ready {
 			st.Ready++
 		}
 	}
+
 	if sched := a.Schedule(); a.Job.Schedule == a.Spec.Schedule && !a.Stopped {
-		from := unix(a.Job.From)
+		from := timeFromUnix(a.Job.From)
 		if !sb.view.obs.Now.IsZero() {
-			from, _ = a.passed(sched, sb.view.obs.Now)
+			from, _ = a.cronCheckedUntil(sched, sb.view.obs.Now)
 		}
 		st.Next = sched.Next(latest(from, sb.view.obs.Now))
 	}
+
 	if a.Job.Active() && !a.Stopped {
-		st.Began, st.Skipped = unix(a.Job.Run.Began), a.skippedRuns()
+		st.Began, st.Skipped = timeFromUnix(a.Job.Run.Began), a.skippedRuns()
 	}
 	if a.Job.Last.Version == a.Version && !a.Stopped {
 		st.FailedRuns = a.Job.Failures
 	}
+
 	st.State, st.Why = a.jobState(st, why, sb.view.obs.Now)
 	st.Why += sb.view.expiryNote(a)
 	return st
@@ -81,26 +88,25 @@ func (sb *statusBuilder) jobStatus(a *appPlan, reasons []topology.Unplaced, held
 // maxSkipped bounds the count of skipped runs, which is computed for every status.
 const maxSkipped = 1000
 
-// skippedRuns counts the due times that were settled since the current run began. The run has
-// kept each of them from beginning.
+// skippedRuns counts the due times that were skipped because the current run was still active.
 func (a *appPlan) skippedRuns() (n int) {
-	job := a.Job
-	if job.Schedule == "" || job.Schedule != a.Spec.Schedule || job.Run.Began == 0 {
+	jobState := a.Job
+	if jobState.Schedule == "" || jobState.Schedule != a.Spec.Schedule || jobState.Run.Began == 0 {
 		return 0
 	}
-	sched, settled := a.Schedule(), unix(job.From)
+	sched, settled := a.Schedule(), timeFromUnix(jobState.From)
 	if !sched.Next(settled.Add(-time.Second)).Equal(settled) {
 		return 0 // From is the time at which the schedule was changed
 	}
-	for due := sched.Next(unix(job.Run.Began)); !due.IsZero() && !due.After(settled) && n < maxSkipped; due = sched.Next(due) {
+	for due := sched.Next(timeFromUnix(jobState.Run.Began)); !due.IsZero() && !due.After(settled) && n < maxSkipped; due = sched.Next(due) {
 		n++
 	}
 	return n
 }
 
-// lasted returns how long the current run has lasted, as " for 3h20m". It is rounded, so that a
+// runDurationText returns how long the current run has lasted, as " for 3h20m". It is rounded, so that a
 // status changes at most once a minute, and empty in the first minute.
-func lasted(st topology.AppStatus, now time.Time) string {
+func runDurationText(st topology.AppStatus, now time.Time) string {
 	const day = 24 * time.Hour
 	switch d := now.Sub(st.Began); {
 	case st.Began.IsZero() || d < time.Minute:
@@ -112,34 +118,33 @@ func lasted(st topology.AppStatus, now time.Time) string {
 	}
 }
 
-// overlapWhy describes a run that has kept due runs from beginning.
-func overlapWhy(st topology.AppStatus, now time.Time) string {
-	skipped := copiesText(st.Skipped, "due run", "due runs")
+// skippedRunsText describes a run that lasts so long that scheduled runs were skipped.
+func skippedRunsText(st topology.AppStatus, now time.Time) string {
+	skipped := countText(st.Skipped, "due run", "due runs")
 	if st.Skipped == maxSkipped {
 		skipped = "at least " + skipped
 	}
-	return fmt.Sprintf("it runs%s; %s skipped; if it hangs, run ganglion restart %s, and set run.timeout", lasted(st, now), skipped, st.App)
+	return fmt.Sprintf("it runs%s; %s skipped; if it hangs, run ganglion restart %s, and set run.timeout", runDurationText(st, now), skipped, st.App)
 }
 
-// spentStatus is the status of a copy of a run that is over, or that a user has
-// stopped.
-func (a *appPlan) spentStatus(c *copyPlan) topology.CopyStatus {
+// finishedRunStatus returns the status of a job's copy whose run has ended or was stopped by a user.
+func (a *appPlan) finishedRunStatus(c *copyPlan) topology.CopyStatus {
 	cs := a.copyStatus(c, "")
-	if !a.Job.InRun(c.Placement) || a.Job.Run.Outcome == "" || c.known && !c.gone() && c.host.fresh {
+	if !a.Job.InRun(c.Placement) || a.Job.Run.Outcome == "" || c.reported && !c.isConfirmedStopped() && c.host.reporting {
 		return cs
 	}
 	cs.State, cs.Ready, cs.Why = topology.CopyStopped, false, runSummary(a.Job.Run)
-	if a.Job.Run.Outcome == topology.RunFailed && !a.toBegin() {
+	if a.Job.Run.Outcome == topology.RunFailed && !a.hasPendingRun() {
 		cs.State = topology.CopyFailed
 	}
 	return cs
 }
 
-// runSummary says in words how a run ended.
+// runSummary describes how a run ended, for the status.
 func runSummary(r topology.Run) string {
 	text := string(r.Outcome)
 	if r.Ended != 0 {
-		text += " at " + stamp(unix(r.Ended))
+		text += " at " + formatTime(timeFromUnix(r.Ended))
 	}
 	if r.Why != "" {
 		text += ": " + r.Why
@@ -147,8 +152,8 @@ func runSummary(r topology.Run) string {
 	return text
 }
 
-// toBegin reports whether a requested run has yet to begin. It ignores scheduled runs.
-func (a *appPlan) toBegin() bool {
+// hasPendingRun reports whether a requested run has yet to begin. It ignores scheduled runs.
+func (a *appPlan) hasPendingRun() bool {
 	return a.RestartAt > a.Job.Run.Index || a.Spec.Once && a.Job.Run.Version != a.Version
 }
 
@@ -161,12 +166,12 @@ func (a *appPlan) jobState(st topology.AppStatus, unplaced string, now time.Time
 	switch {
 	case a.Stopped:
 		return topology.AppStopped, ""
-	case a.Spec.Once && a.toBegin():
+	case a.Spec.Once && a.hasPendingRun():
 		return topology.AppPending, "its run has yet to begin"
-	case a.Spec.Once && active && a.running() == nil:
+	case a.Spec.Once && active && a.currentRunCopy() == nil:
 		return topology.AppPending, st.Copies[0].Why
 	case a.Spec.Once && active:
-		return topology.AppRolling, "it runs" + lasted(st, now)
+		return topology.AppRolling, "it runs" + runDurationText(st, now)
 	case a.Spec.Once && run.Outcome == topology.RunDone:
 		return topology.AppSteady, runSummary(run)
 	case a.Spec.Once:
@@ -174,15 +179,16 @@ func (a *appPlan) jobState(st topology.AppStatus, unplaced string, now time.Time
 	case a.Job.Schedule != a.Spec.Schedule:
 		return topology.AppPending, "the schedule has yet to be taken up"
 	}
+
 	next := "never due"
 	if !st.Next.IsZero() {
-		next = "next due at " + stamp(st.Next)
+		next = "next due at " + formatTime(st.Next)
 	}
 	switch {
-	case active && a.running() == nil && unplaced != "":
+	case active && a.currentRunCopy() == nil && unplaced != "":
 		return topology.AppDegraded, fmt.Sprintf("its run has no place: %s; %s", unplaced, next)
 	case st.Skipped > 0:
-		return topology.AppDegraded, overlapWhy(st, now) + "; " + next
+		return topology.AppDegraded, skippedRunsText(st, now) + "; " + next
 	case failed:
 		return topology.AppDegraded, fmt.Sprintf("the last run: %s; %s", runSummary(a.Job.Last), next)
 	case a.Job.Last.Outcome != "":

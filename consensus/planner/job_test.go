@@ -262,11 +262,11 @@ func TestMissedRuns(t *testing.T) {
 		r := w.run("job")
 		if c.due == "" {
 			if r.Index != 0 {
-				t.Errorf("%s at %s: begun for %s", c.schedule, c.back, unix(r.Due))
+				t.Errorf("%s at %s: begun for %s", c.schedule, c.back, timeFromUnix(r.Due))
 			}
 			continue
 		}
-		if got := unix(r.Due).Format("2006-01-02 15:04:05"); got != c.due {
+		if got := timeFromUnix(r.Due).Format("2006-01-02 15:04:05"); got != c.due {
 			t.Errorf("%s at %s: begun for %s, want %s", c.schedule, c.back, got, c.due)
 		}
 		w.done("job")
@@ -336,7 +336,7 @@ func TestScheduleOutlivesAWrongClock(t *testing.T) {
 			t.Errorf("%s after %s: a run began before %s", c.schedule, c.wrong, c.next)
 		}
 		w.at(c.next)
-		if r := w.run("job"); unix(r.Due) != at(t, c.next) {
+		if r := w.run("job"); timeFromUnix(r.Due) != at(t, c.next) {
 			t.Errorf("%s after %s: the run due at %s has not begun: %+v", c.schedule, c.wrong, c.next, r)
 		}
 	}

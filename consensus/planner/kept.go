@@ -7,14 +7,15 @@ import (
 	"path"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Kept returns the data that hosts keep and no copy uses, by copy and then the newest first.
+// Kept returns the data that hosts keep although no copy uses it, sorted by copy and then newest first.
 func Kept(s *topology.State, obs topology.Observations) []topology.KeptData {
-	return newMeshView(s, obs).kept(func(topology.CopyKey) bool { return true })
+	return newMeshView(s, obs).listKeptData(func(topology.CopyKey) bool { return true })
 }
 
 func (v *meshView) app(name string) *appPlan {
@@ -24,7 +25,8 @@ func (v *meshView) app(name string) *appPlan {
 	return nil
 }
 
-func (v *meshView) kept(wanted func(topology.CopyKey) bool) (list []topology.KeptData) {
+// listKeptData returns the unused data that hosts report for the wanted copies, sorted by copy and then newest first.
+func (v *meshView) listKeptData(wanted func(topology.CopyKey) bool) (list []topology.KeptData) {
 	for _, host := range v.hosts {
 		for _, k := range host.obs.Kept {
 			if !wanted(k.Copy) || !topology.ValidKeptID(k.ID) || intent.CheckName(k.Copy.App) != nil {
@@ -34,7 +36,7 @@ func (v *meshView) kept(wanted func(topology.CopyKey) bool) (list []topology.Kep
 			if a := v.app(k.Copy.App); a != nil {
 				h, _ := a.Home(k.Copy.N)
 				if h.IsOn(host.Host) && h.Data.ID == k.Number {
-					continue // the copy is only not placed
+					continue // the data is still the copy's own; the copy is merely unplaced
 				}
 				if now := v.lineageOf(a, h); now != "" && k.Lineage != "" {
 					k.Relation = k.Lineage.Compare(now.Whole())
@@ -43,34 +45,36 @@ func (v *meshView) kept(wanted func(topology.CopyKey) bool) (list []topology.Kep
 			list = append(list, k)
 		}
 	}
+
 	slices.SortStableFunc(list, func(x, y topology.KeptData) int {
 		return cmp.Or(topology.CompareKeys(x.Copy, y.Copy), y.Written.Compare(x.Written))
 	})
 	return list
 }
 
-// keptOf returns the kept data of a copy that the mesh may offer: its host answers, and is no worker
-// that the app does not name.
-func (v *meshView) keptOf(spec intent.App, n int) []topology.KeptData {
-	list := v.kept(func(key topology.CopyKey) bool { return key.App == spec.Name && (n < 0 || key.N == n) })
+// keptDataOf returns the unused data of copy n, or of all copies if n is negative, that the mesh may offer for a restore.
+// The data's host must be alive, and must not be a worker unless the app names it.
+func (v *meshView) keptDataOf(spec intent.App, n int) []topology.KeptData {
+	list := v.listKeptData(func(key topology.CopyKey) bool { return key.App == spec.Name && (n < 0 || key.N == n) })
 	return slices.DeleteFunc(list, func(k topology.KeptData) bool {
-		return !v.byName[k.Host].obs.Alive || v.byName[k.Host].Worker && !names(spec, k.Host)
+		return !v.byName[k.Host].obs.Alive || v.byName[k.Host].Worker && !namesHost(spec, k.Host)
 	})
 }
 
-// bestKept returns the newest data of a list, and prefers that with the copy's identity. The result is
+// bestKeptData returns the newest data in list, preferring data that is related to the copy's current data. The result is
 // zero for an empty list.
-func bestKept(list []topology.KeptData) topology.KeptData {
+func bestKeptData(list []topology.KeptData) topology.KeptData {
 	if len(list) == 0 {
 		return topology.KeptData{}
 	}
 	return slices.MaxFunc(list, func(x, y topology.KeptData) int {
-		return cmp.Or(one(y.Relation == topology.RelationUnrelated)-one(x.Relation == topology.RelationUnrelated),
-			byLineage(x.Lineage, y.Lineage), x.Written.Compare(y.Written), one(y.Mirror)-one(x.Mirror))
+		return cmp.Or(countIf(y.Relation == topology.RelationUnrelated)-countIf(x.Relation == topology.RelationUnrelated),
+			compareLineages(x.Lineage, y.Lineage), x.Written.Compare(y.Written), countIf(y.Mirror)-countIf(x.Mirror))
 	})
 }
 
-// EarlierData returns a warning for each copy of a new app that begins empty while a host keeps data of its name.
+// EarlierData returns a warning for each copy of a new app that starts empty although a host keeps earlier data under
+// the copy's name.
 func EarlierData(s *topology.State, obs topology.Observations, in intent.Intents) (warnings []string) {
 	view := sync.OnceValue(func() *meshView { return newMeshView(s, obs) })
 	for _, spec := range in.Apps {
@@ -78,48 +82,67 @@ func EarlierData(s *topology.State, obs topology.Observations, in intent.Intents
 			continue
 		}
 		byCopy := map[int][]topology.KeptData{}
-		for _, k := range view().keptOf(spec, -1) {
+		for _, k := range view().keptDataOf(spec, -1) {
 			if spec.PerHost || k.Copy.N < max(spec.Copies(), 1) {
 				byCopy[k.Copy.N] = append(byCopy[k.Copy.N], k)
 			}
 		}
 		for _, n := range slices.Sorted(maps.Keys(byCopy)) {
-			k := bestKept(byCopy[n])
-			warnings = append(warnings, fmt.Sprintf("%s begins empty, and %s keeps earlier data of that name (%s); to start on it, run after the apply: %s",
-				k.Copy, k.Host, topology.DataSize(k.Bytes), k.RestoreCommand()))
+			k := bestKeptData(byCopy[n])
+			undelete := topology.Remedy{
+				If: "you want that app back", Does: "replace all data of " + k.Copy.String() + " after the apply",
+				Command: k.RestoreCommand(), Harm: topology.HarmData,
+			}
+			warnings = append(warnings, fmt.Sprintf("%s begins empty, and %s keeps earlier data of that name (%s), from a deleted app; %s",
+				k.Copy, k.Host, keptSizeText(k, obs.Now), undelete.WithPrecondition()))
 		}
 	}
 	return warnings
 }
 
-// remedies returns the ways to start a copy on a host without the data at its home.
-func (v *meshView) remedies(a *appPlan, h topology.Home, host string) topology.Remedies {
+// keptSizeText returns the size of kept data, and its age if that is known.
+func keptSizeText(k topology.KeptData, now time.Time) string {
+	if k.Written.IsZero() || now.IsZero() {
+		return topology.DataSize(k.Bytes)
+	}
+	return topology.DataSize(k.Bytes) + ", written " + topology.Ago(now.Sub(k.Written))
+}
+
+// dataLossRemedies returns the ways to start a copy on host when the data at its home is unavailable.
+func (v *meshView) dataLossRemedies(a *appPlan, h topology.Home, host string) topology.Remedies {
 	_, newest := v.newestMirror(a, h)
 	r := topology.Remedies{
-		Copy: a.key(h), Host: host, Mirror: newest.Taken != 0, Backup: a.BacksUp(h), Kept: bestKept(v.keptOf(a.Spec, h.N)),
+		Copy: a.copyKey(h), Host: host, Home: h.Host, Rejoins: a.hasQuorumWithout(h.N), Client: a.losesNothingIfEmptied(h),
+		Mirror: newest.Taken != 0, MirrorTaken: timeFromMillis(newest.Taken), Kept: bestKeptData(v.keptDataOf(a.Spec, h.N)),
 		Stranded: v.homeHost(&h) == nil, Empty: true,
 	}
+	if b, _ := a.Spec.Backup(); a.BacksUp(h) && !a.restoreOverwritesOthers(h) {
+		r.Backup, r.BackupTaken = true, (&statusBuilder{view: v}).backupStatus(a, h, b).Taken
+	}
 	if home := v.homeHost(&h); home != nil && home.obs.Alive && h.Checkpoint.Missing != "" {
-		r.Volume = path.Base(h.Checkpoint.Missing.First())
+		r.Home, r.Volume = "", path.Base(h.Checkpoint.Missing.First())
 	}
 	return r
 }
 
-// remedies is meshView.remedies for the holder of the newest mirror, or another host that takes the copy.
-func (sc *scheduler) remedies(a *appPlan, h topology.Home) topology.Remedies {
-	r := sc.view.remedies(a, h, "")
-	if holder, _ := sc.view.newestMirror(a, h); r.Mirror {
+// dataLossRemedies is that of meshView with a suggested host: the holder of the newest mirror, or another host that
+// takes the copy.
+func (sc *scheduler) dataLossRemedies(a *appPlan, h topology.Home) topology.Remedies {
+	r := sc.view.dataLossRemedies(a, h, "")
+	if holder, _ := sc.view.newestMirror(a, h); r.Rejoins || r.Client {
+		r.Host = sc.quorumSafeHost(a, h.N)
+	} else if r.Mirror {
 		r.Host = cmp.Or(sc.recoveryHost(a, h, holder.Host), sc.view.byName[holder.Host]).Name
 	}
 	return r
 }
 
-// RemediesFor returns the ways to start a copy on a host without the data at its home.
+// RemediesFor returns the ways to start a copy on host when the data at its home is unavailable.
 func RemediesFor(s *topology.State, obs topology.Observations, key topology.CopyKey, host string) topology.Remedies {
 	view := newMeshView(s, obs)
 	a := view.app(key.App)
 	h, _ := a.Home(key.N)
-	r := view.remedies(a, h, host)
+	r := view.dataLossRemedies(a, h, host)
 	r.Copy, r.Stranded = key, r.Stranded && h.Host != ""
 	return r
 }

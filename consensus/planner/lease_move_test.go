@@ -44,7 +44,7 @@ func TestFailingSingletonIsTriedElsewhere(t *testing.T) {
 }
 
 // A singleton that has left its host, and finds no other, begins there again.
-func TestSingletonWithoutAnElsewhereComesBack(t *testing.T) {
+func TestSingletonWithoutAnotherHostComesBack(t *testing.T) {
 	l := newLeased(t, "a", "b")
 	first := l.lease()
 	l.Must(Command{SetDrain: &SetDrain{Host: first.Host, Drain: DrainDraining}})

@@ -6,16 +6,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// showLease adds a singleton's lease to the status of its copy.
-func (a *appPlan) showLease(cs *topology.CopyStatus) {
+// addLeaseToStatus adds a singleton's lease to the status of its copy.
+func (a *appPlan) addLeaseToStatus(cs *topology.CopyStatus) {
 	if a.lease.live && cs.Host == a.lease.Host && cs.State != topology.CopyStopped {
 		cs.Token = a.lease.Token
 	}
 }
 
-// failovers returns the failover times of each singleton in the planned state, by name. It
-// uses the timers of the current lease, or else those of the next.
-func failovers(now, planned *topology.State, obs topology.Observations) []topology.Failover {
+// failoverTimes returns the failover times of each singleton in the planned state, sorted by name. It uses the timers of
+// the current lease, or else those that the next lease would get.
+func failoverTimes(now, planned *topology.State, obs topology.Observations) []topology.Failover {
 	var list []topology.Failover
 	for e := range planned.AppEntries() {
 		if !e.Spec.Singleton {
@@ -27,7 +27,7 @@ func failovers(now, planned *topology.State, obs topology.Observations) []topolo
 		}
 		list = append(list, topology.Failover{
 			App: e.Spec.Name, WindowMS: t.Window().Milliseconds(), LeaderMS: topology.LeaderWindow.Milliseconds(),
-			HoldMS: t.Hold.Milliseconds(), FenceMS: min(t.Fence(), or(e.Spec.Stop.Grace.Std(), 10*time.Second)).Milliseconds(),
+			HoldMS: t.Hold.Milliseconds(), FenceMS: min(t.Fence(), durationOr(e.Spec.Stop.Grace.Std(), 10*time.Second)).Milliseconds(),
 			WaitsForData: e.KeepsData() && !e.Spec.BeginsEmpty(),
 		})
 		if m, ok := e.Spec.Mirror(); ok && e.Spec.BeginsFromMirror() {
@@ -44,16 +44,17 @@ func simulatedLeases(s *topology.State, obs topology.Observations) map[string]to
 	for _, l := range s.Leases() {
 		o := topology.LeaseObs{Token: l.Token, Renewed: l.Renewed}
 		host := obs.Hosts[l.Host]
-		if topology.IsAddress(l.App) && responsive(host) {
+		if topology.IsAddress(l.App) && isResponsive(host) {
 			out[l.App] = o // in a preview a host keeps wanting its address
 			continue
 		}
+
 		runs := false
 		for p := range s.EachPlacementOf(l.App) {
 			runs = runs || p.Host == l.Host && !p.Stopped
 		}
 		switch {
-		case !responsive(host):
+		case !isResponsive(host):
 			o.Age = l.Timers.Grace
 		case !runs || host.Boot != "" && host.Boot != l.Boot:
 			o.Ended = true

@@ -403,7 +403,7 @@ func (l *leased) becomesSingle(name string) {
 	}
 }
 
-func TestPlanTellsTheWindowOfSingletons(t *testing.T) {
+func TestPlanReportsFailoverTimesOfSingletons(t *testing.T) {
 	l := newLeased(t, "a", "b", "c", "d")
 	put := &PutIntents{Intents: intent.Intents{Apps: []intent.App{singleton("one", func(a *intent.App) { a.Stop.Grace = intent.Duration(time.Second) })}}}
 	l.obs.Timers = Timers{Hold: 20 * time.Second, Kill: 5 * time.Second, Grace: 40 * time.Second}

@@ -72,7 +72,7 @@ func TestMirrorOfGivenUpDataComesLast(t *testing.T) {
 	}
 }
 
-func TestHoldersByRoomAndByName(t *testing.T) {
+func TestHoldersAreChosenByFreeSpaceAndName(t *testing.T) {
 	for name, c := range map[string]struct {
 		free2, free3 int64
 		named, want  []string
@@ -93,7 +93,7 @@ func TestHoldersByRoomAndByName(t *testing.T) {
 	}
 }
 
-func TestFullHolderIsReplacedOnlyByOneWithRoom(t *testing.T) {
+func TestFullHolderIsReplacedOnlyByOneWithFreeSpace(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 1)))
 	full, other := w.holders()[0], "box3"
 	w.mirror(full, 1, 0)
@@ -145,8 +145,9 @@ func TestRemediesComeInTheOrderOfTheirHarm(t *testing.T) {
 		o.Kept = []KeptData{{ID: foreign, Copy: db0, Lineage: "2:2.9", Written: w.obs.Now}, {ID: newer, Copy: db0, Lineage: "1:1.5"}, {ID: older, Copy: db0, Lineage: "1:1.4", Written: w.obs.Now}}
 	})
 	w.lose(w.hostOf("db"))
-	want := "; to start from its mirror: ganglion move db/0 box2 --from-mirror; to start from its backup: ganglion backup restore db/0" +
-		"; to start from data that box3 keeps: ganglion volume restore db/0 " + newer + "; to begin without the data: ganglion move db/0 box2 --empty"
+	want := "; to start from its mirror, without the writes since 2027-01-15 08:00:00 UTC: ganglion move db/0 box2 --from-mirror" +
+		"; to start from its backup, without the later writes: ganglion backup restore db/0" +
+		"; to start from data that box3 keeps, without the later writes: ganglion volume restore db/0 " + newer + "; to begin without the data: ganglion move db/0 box2 --empty"
 	if got := RemediesFor(w.State, w.obs, db0, "box2").String(); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

@@ -56,9 +56,9 @@ func why(st AppStatus, host string) string {
 	return ""
 }
 
-// TestGateOfThoseWhoDoNotLead checks that other hosts compute the same failure gate as the
+// TestFollowersEvaluateTheFailureGate checks that other hosts compute the same failure gate as the
 // leader from the same observations.
-func TestGateOfThoseWhoDoNotLead(t *testing.T) {
+func TestFollowersEvaluateTheFailureGate(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := New()
 		obs := Observations{Hosts: map[string]HostObs{}, GateShut: rapid.Bool().Draw(t, "shut"), CalmFor: time.Duration(rapid.IntRange(0, 300).Draw(t, "calm")) * time.Second}

@@ -11,56 +11,58 @@ import (
 // upgradeGrace is how long a host keeps its copies while an upgrade has stopped its agent.
 const upgradeGrace = 3 * time.Minute
 
-// markMaintained shows a maintenance to the other planners: its host drains before a reboot, is not
-// lost during the step, and gets its copies back afterwards.
-func (v *meshView) markMaintained() {
+// applyMaintenance applies an active maintenance to the view, for the other planners. The host counts as draining before
+// a reboot, is not lost during the reboot or upgrade, and gets its copies back afterwards.
+func (v *meshView) applyMaintenance() {
 	m := v.state.Maintenance()
 	h := v.byName[m.Host]
 	if !m.Active() || h == nil {
 		return
 	}
 	if m.Vacates(h.Name) && h.Drain == topology.DrainNone {
-		h.Drain, h.reboots = topology.DrainDraining, true
+		h.Drain, h.drainsForReboot = topology.DrainDraining, true
 	}
-	h.goesDown = m.Vacates(h.Name) && m.Phase != topology.HostMoving
+	h.stoppingForReboot = m.Vacates(h.Name) && m.Phase != topology.HostMoving
 	switch {
 	case m.Step == topology.StepUpgrade:
-		h.expected = upgradeGrace
+		h.maintenanceGrace = upgradeGrace
 	case m.Phase == topology.HostOrdered:
-		h.expected = m.Timeout.Std()
+		h.maintenanceGrace = m.Timeout.Std()
 	case m.Phase == topology.HostReturning:
 		for _, a := range v.apps {
-			a.markReturning(h, m.Ready[a.Spec.Name])
+			a.markCopiesToMoveBack(h, m.Ready[a.Spec.Name])
 		}
 	}
 }
 
-// markReturning gives copies the goal of a rebooted host, until that has as many as it had. An app's
+// markCopiesToMoveBack marks copies to move back to a rebooted host, until the host has as many as before. An app's
 // only copy stays where it is if the move would interrupt it.
-func (a *appPlan) markReturning(h *hostPlan, had int) {
+func (a *appPlan) markCopiesToMoveBack(h *hostPlan, countBeforeReboot int) {
 	var away []*copyPlan
 	underWay := false
 	for _, c := range a.copies {
 		switch {
 		case c.host == h:
-			had--
+			countBeforeReboot--
 		case c.Goal == h.Name || slices.ContainsFunc(a.replacements, func(r *copyPlan) bool { return r.host == h && r.Relief.N == c.N }):
-			c.Goal, c.returns, underWay = h.Name, true, true
-		case !c.idle() && c.Goal == "":
+			c.Goal, c.returnsAfterReboot, underWay = h.Name, true, true
+		case !c.isStoppedByUser() && c.Goal == "":
 			away = append(away, c)
 		}
 	}
-	free := a.atRest() || a.numbered && a.unbound()
-	if underWay || had <= 0 || len(away) == 0 || a.frozen || !free || a.want < 2 && !a.startsFirst() || slices.Contains(a.excludedHosts(), h.Name) {
+
+	free := a.allowsReplacements() || a.hasPeers && a.isStableStatelessUngrouped()
+	if underWay || countBeforeReboot <= 0 || len(away) == 0 || a.frozen || !free || a.want < 2 && !a.movesStartFirst() || slices.Contains(a.excludedHosts(), h.Name) {
 		return
 	}
-	// The fullest host gives first, and of its copies the unselected one that came last.
+
+	// Copies on the fullest host return first. Among those, unselected copies go first, and then the newest.
 	slices.SortStableFunc(away, func(x, y *copyPlan) int {
-		return cmp.Or(cmp.Compare(y.host.perApp[y.App], x.host.perApp[x.App]), cmp.Compare(x.rank, y.rank), cmp.Compare(y.Generation, x.Generation))
+		return cmp.Or(cmp.Compare(y.host.copiesByApp[y.App], x.host.copiesByApp[x.App]), cmp.Compare(x.roleRank, y.roleRank), cmp.Compare(y.Generation, x.Generation))
 	})
-	if h.accepts(a.freeNeed(away[0])) {
-		for _, c := range away[:min(had, a.parallel, len(away))] {
-			c.Goal, c.returns = h.Name, true
+	if h.accepts(a.needForMove(away[0])) {
+		for _, c := range away[:min(countBeforeReboot, a.parallel, len(away))] {
+			c.Goal, c.returnsAfterReboot = h.Name, true
 		}
 	}
 }
@@ -68,21 +70,22 @@ func (a *appPlan) markReturning(h *hostPlan, had int) {
 // copiesOn lists the copies on a host, except finished runs.
 func (v *meshView) copiesOn(h *hostPlan) (list []*copyPlan) {
 	for _, a := range v.apps {
-		if h.perApp[a.Spec.Name] > 0 {
-			list = append(list, slices.DeleteFunc(a.all(), func(c *copyPlan) bool { return c.host != h || c.spent })...)
+		if h.copiesByApp[a.Spec.Name] > 0 {
+			list = append(list, slices.DeleteFunc(a.allCopies(), func(c *copyPlan) bool { return c.host != h || c.runEnded })...)
 		}
 	}
 	return list
 }
 
-// stopFirst names the apps among running that no other of them needs. Apps that need each other
-// stop together. Per-host apps stop as late as possible, as in a drain.
-func (v *meshView) stopFirst(running []*appPlan) []string {
+// nextAppsToStop names the apps in running that no other app in running depends on. Apps that depend on each other stop
+// together. Per-host apps stop as late as possible, as in a drain.
+func (v *meshView) nextAppsToStop(running []*appPlan) []string {
 	needs := map[*appPlan]map[string]bool{}
 	for _, a := range running {
 		needs[a] = map[string]bool{}
-		v.addNeeds(needs[a], a.AppEntry)
+		v.addDependencies(needs[a], a.AppEntry)
 	}
+
 	var first, perHost []string
 	for _, a := range running {
 		switch name := a.Spec.Name; {
@@ -99,8 +102,8 @@ func (v *meshView) stopFirst(running []*appPlan) []string {
 	return first
 }
 
-// addNeeds adds the apps that an app starts after or refers to, directly or through others.
-func (v *meshView) addNeeds(to map[string]bool, a *topology.AppEntry) {
+// addDependencies adds the apps that an app starts after or refers to, directly or through others.
+func (v *meshView) addDependencies(to map[string]bool, a *topology.AppEntry) {
 	names := slices.Clone(a.Spec.After)
 	for _, ref := range a.Spec.References() {
 		names = append(names, ref.App)
@@ -108,7 +111,7 @@ func (v *meshView) addNeeds(to map[string]bool, a *topology.AppEntry) {
 	for _, name := range names {
 		if next, ok := v.state.AppEntry(name); ok && !to[name] {
 			to[name] = true
-			v.addNeeds(to, next)
+			v.addDependencies(to, next)
 		}
 	}
 }

@@ -7,18 +7,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// PlanMaintenance previews a maintenance. Each host is judged as the mesh is now. The error names
-// the hosts that do not answer, do not consent, or are needed for the quorum.
+// PlanMaintenance previews a reboot or an upgrade of hosts, judging each host by the current state of the mesh. The
+// error names the hosts that do not answer, do not allow the step, or are needed for the quorum.
 func PlanMaintenance(s *topology.State, obs topology.Observations, c topology.BeginMaintenance) (topology.MaintenancePlan, *topology.Rejected) {
 	plan := topology.MaintenancePlan{Hosts: []topology.HostPlan{}}
 	if _, res := s.Apply(s.Revision()+1, topology.Command{BeginMaintenance: &c}); res.Err != nil {
 		return plan, res.Err
 	}
+
 	view := newMeshView(s, obs)
 	sc := &scheduler{view, newFailureGate(view)}
 	var reasons []string
 	refused := map[string][]string{}
-	for _, name := range view.sequence(c.Step, c.Hosts) {
+	for _, name := range view.maintenanceOrder(c.Step, c.Hosts) {
 		h := view.byName[name]
 		if why := view.maintenanceRefusal(h, c); why != "" {
 			if refused[why] == nil {
@@ -34,6 +35,7 @@ func PlanMaintenance(s *topology.State, obs topology.Observations, c topology.Be
 		}
 		plan.Hosts = append(plan.Hosts, line)
 	}
+
 	if len(reasons) == 0 {
 		return plan, nil
 	}
@@ -44,7 +46,7 @@ func PlanMaintenance(s *topology.State, obs topology.Observations, c topology.Be
 }
 
 func (v *meshView) maintenanceRefusal(h *hostPlan, c topology.BeginMaintenance) string {
-	if !h.fresh {
+	if !h.reporting {
 		return "the host does not report to the leader; bring it back, or name only the other hosts"
 	}
 	r := h.obs.Maintenance
@@ -61,7 +63,7 @@ func (v *meshView) maintenanceRefusal(h *hostPlan, c topology.BeginMaintenance) 
 func (sc *scheduler) previewReboot(h *hostPlan) (moves, stops []topology.CopyKey) {
 	for _, c := range sc.view.copiesOn(h) {
 		switch {
-		case c.idle() || c.Surge || c.app.IsJob():
+		case c.isStoppedByUser() || c.Surge || c.app.IsJob():
 		case sc.noOtherHostReason(c.app, c) == "":
 			moves = append(moves, c.Key())
 		default:
@@ -80,7 +82,7 @@ func DescribeMaintenance(s *topology.State, obs topology.Observations) topology.
 	}
 	if m.Active() {
 		d := Maintain(s, obs)
-		st.Host, st.Why, st.Pending = d.Host, d.Waits, newMeshView(s, obs).sequence(m.Step, m.Pending())
+		st.Host, st.Why, st.Pending = d.Host, d.Waits, newMeshView(s, obs).maintenanceOrder(m.Step, m.Pending())
 	}
 	return st
 }

@@ -8,37 +8,36 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// waitsToChange begins the reason of a copy whose update is held.
-const waitsToChange = "waits to be changed"
-
-// staysReady reports whether a regular copy counts for update.min_ready: it is ready, nothing is about
-// to stop it, and its host is not in doubt. Surge copies never count, so they may be dropped freely.
-func (c *copyPlan) staysReady() bool {
-	return c.ready && !c.taken && !c.host.goesDown && !c.host.obs.Suspect && c.host.obs.ReportAge < reportLate
+// countsForMinReady reports whether a regular copy counts toward update.min_ready: it is ready, nothing is about to stop it,
+// and its host is neither suspect nor late. Surge copies never count, so they may be dropped freely.
+func (c *copyPlan) countsForMinReady() bool {
+	return c.ready && !c.stopPermitted && !c.host.stoppingForReboot && !c.host.obs.Suspect && c.host.obs.ReportAge < lateReportAge
 }
 
-// returnsSoon reports whether a copy is down only for an orderly start or move.
-func (c *copyPlan) returnsSoon() bool {
-	return !c.ready && c.host.fresh && !c.idle() && !c.fails() && (!c.seen || c.obs.Age < c.app.timeout)
+// isDownForStartOrMove reports whether a copy is down only for an orderly start or move.
+func (c *copyPlan) isDownForStartOrMove() bool {
+	return !c.ready && c.host.reporting && !c.isStoppedByUser() && !c.isFailing() && (!c.reportCurrent || c.obs.Age < c.app.deadline)
 }
 
-// tooFewWithout returns why update.min_ready keeps some copies of one app running, or "". It never
-// keeps a copy that is not ready. The text has no times, because each new text emits an event.
-func (v *meshView) tooFewWithout(stop ...*copyPlan) string {
+// minReadyRefusal returns why update.min_ready forbids stopping these copies of one app, or "". Copies that are not
+// ready may always stop. The text contains no times, because each new text emits an event.
+func (v *meshView) minReadyRefusal(stop ...*copyPlan) string {
 	i := slices.IndexFunc(stop, func(c *copyPlan) bool { return c.ready && !c.done })
 	if i < 0 || stop[i].app.minReady == 0 {
 		return ""
 	}
+
 	a, left, remedy := stop[i].app, 0, ""
 	for _, c := range a.copies {
 		switch {
 		case slices.Contains(stop, c):
-		case c.staysReady():
+		case c.countsForMinReady():
 			left++
 		case remedy == "":
-			remedy = c.remedy()
+			remedy = c.minReadyRemedy()
 		}
 	}
+
 	switch {
 	case left >= a.minReady && v.obs.TakenUnknown:
 		return "update.min_ready waits a moment for the new leader"
@@ -50,49 +49,50 @@ func (v *meshView) tooFewWithout(stop ...*copyPlan) string {
 		return fmt.Sprintf("update.min_ready of %s is %d, and its group stops as a whole; remove min_ready, or stop the app", a.Spec.Name, a.minReady)
 	}
 	return fmt.Sprintf("update.min_ready of %s is %d, and %s would be left ready; %s, or lower min_ready",
-		a.Spec.Name, a.minReady, copiesText(left, "copy", "copies"), cmp.Or(remedy, "run more copies on other hosts"))
+		a.Spec.Name, a.minReady, countText(left, "copy", "copies"), cmp.Or(remedy, "run more copies on other hosts"))
 }
 
-// remedy returns how a copy comes to count for update.min_ready again.
-func (c *copyPlan) remedy() string {
+// minReadyRemedy returns advice on how to make a copy count toward update.min_ready again.
+func (c *copyPlan) minReadyRemedy() string {
 	switch id := c.Key().String(); {
-	case c.idle():
+	case c.isStoppedByUser():
 		return "start " + id
-	case c.host.goesDown, c.ready, c.returnsSoon():
+	case c.host.stoppingForReboot, c.ready, c.isDownForStartOrMove():
 		return "wait for " + id
-	case !c.host.fresh:
+	case !c.host.reporting:
 		return "bring back host " + c.Host + " with " + id
 	default:
-		return "mend " + id
+		return "fix " + id
 	}
 }
 
-// keeps reports whether update.min_ready keeps a copy running, and records why. Each planner asks
-// just before it stops a copy, and the view has all earlier stops, so disruptions do not add up.
-func (d *draft) keeps(c *copyPlan, waitsTo string) bool {
-	why := d.view.tooFewWithout(c)
+// blockedByMinReady reports whether update.min_ready forbids stopping a copy, and records why. Each planner asks just before it
+// stops a copy, and the view includes all earlier stops, so together they cannot go below min_ready.
+func (d *draft) blockedByMinReady(c *copyPlan, waitsTo string) bool {
+	why := d.view.minReadyRefusal(c)
 	if why != "" {
-		d.keep(c, waitsTo, why)
+		d.recordMinReadyWait(c, waitsTo, why)
 	}
 	return why != ""
 }
 
-// keep records that a copy waits for update.min_ready. That replaces its other reasons.
-func (d *draft) keep(c *copyPlan, waitsTo, why string) {
-	c.waits = waitsTo + ": " + why
+// recordMinReadyWait records that a copy waits for update.min_ready. This reason replaces the copy's other reasons.
+func (d *draft) recordMinReadyWait(c *copyPlan, waitsTo, why string) {
+	c.minReadyWait = waitsTo + ": " + why
 	d.out.Unplaced = slices.DeleteFunc(d.out.Unplaced, func(u topology.Unplaced) bool { return u.Copy == c.Key() })
-	d.unplaced(c.Key(), c.waits)
+	d.out.updateWaits = slices.DeleteFunc(d.out.updateWaits, func(key topology.CopyKey) bool { return key == c.Key() })
+	d.recordUnplaced(c.Key(), c.minReadyWait)
 }
 
-// markKept adds the copies that a decision has kept running to the status of their app.
-func (a *appPlan) markKept(st *topology.AppStatus) {
+// addMinReadyToStatus adds to an app's status the copies that a decision kept running for update.min_ready.
+func (a *appPlan) addMinReadyToStatus(st *topology.AppStatus) {
 	for _, c := range a.copies {
-		if c.waits == "" {
+		if c.minReadyWait == "" {
 			continue
 		}
 		id := c.Key().String()
 		if i := slices.IndexFunc(st.Copies, func(cs topology.CopyStatus) bool { return cs.ID == id }); i >= 0 {
-			st.Copies[i].Needed = c.waits
+			st.Copies[i].Needed = c.minReadyWait
 		}
 	}
 	if why := st.Needed(); why != "" && st.Why != "" {
@@ -102,13 +102,13 @@ func (a *appPlan) markKept(st *topology.AppStatus) {
 	}
 }
 
-// Needed returns why update.min_ready forbids a host to stop a copy that it sees ready, or "".
+// Needed returns why update.min_ready forbids a host to stop a copy that is ready on that host, or "".
 func Needed(s *topology.State, obs topology.Observations, key topology.CopyKey) string {
 	view := newMeshView(s, obs)
 	for _, a := range view.apps {
-		if c := a.copy(key.N); a.Spec.Name == key.App && c != nil {
-			c.ready = true // its report may be on the way
-			return view.tooFewWithout(c)
+		if c := a.copyByNumber(key.N); a.Spec.Name == key.App && c != nil {
+			c.ready = true // the host's report of that may not have arrived yet
+			return view.minReadyRefusal(c)
 		}
 	}
 	return ""

@@ -102,7 +102,7 @@ func (s *sim) checkMinReady(c *Place, obs Observations) {
 			for _, p := range state.PlacementsOf(a.Spec.Name) {
 				h := obs.Hosts[p.Host]
 				o := h.Copies[p.Key()]
-				n += one(!p.Surge && h.Alive && h.ReportAge < MissedReport && o.Ready && o.Generation == p.Generation)
+				n += countIf(!p.Surge && h.Alive && h.ReportAge < MissedReport && o.Ready && o.Generation == p.Generation)
 			}
 			return n
 		}
@@ -261,7 +261,7 @@ func TestPeersGetTheLowestNumbers(t *testing.T) {
 	}
 }
 
-func TestPlanSaysHowManyStayReady(t *testing.T) {
+func TestPlanReportsHowManyCopiesStayReady(t *testing.T) {
 	s := newQuorumSim(t, 1, 3, replicas(3, 0, "first", ownData))
 	for _, c := range []struct {
 		least         int
@@ -291,7 +291,7 @@ func TestRebootsKeepQuorumAndRole(t *testing.T) {
 		}
 		s.Put(app)
 		s.run(time.Minute)
-		home := s.hosts[one(s.leader == s.hosts[0])]
+		home := s.hosts[countIf(s.leader == s.hosts[0])]
 		primary, vacant, phase := s.running(home, "db")[0], 0, HostStopping
 		primary.selected = "primary"
 		for s.begin(); s.State.Maintenance().Active(); {
@@ -312,7 +312,7 @@ func TestRebootsKeepQuorumAndRole(t *testing.T) {
 			if len(s.State.Maintenance().Done) > len(before.Done) && vacant > 0 && len(before.Selected) > 0 {
 				s.fatalf("seed %d: %s is finished without a primary", seed, before.Host)
 			}
-			if vacant += one(primary.goneAt > 0); vacant > 200 {
+			if vacant += countIf(primary.goneAt > 0); vacant > 200 {
 				for _, h := range s.hosts {
 					if list := s.running(h, "db"); len(list) == 1 && vacant > 0 {
 						primary, list[0].selected, vacant = list[0], "primary", 0

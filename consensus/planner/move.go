@@ -15,84 +15,90 @@ type movePlanner struct {
 	replacements *replacementPlanner
 }
 
-// start makes copies leave hosts they cannot stay on, within the update
+// startMoves makes copies leave hosts they cannot stay on, within the update
 // policy, and only if another host would take them.
-func (p *movePlanner) start(a *appPlan, t *tally) {
-	if a.Spec.PerHost || a.groupMoves() {
+func (p *movePlanner) startMoves(a *appPlan, t *disruptionTally) {
+	if a.Spec.PerHost || a.isGroupMoving() {
 		return
 	}
-	for _, c := range a.selectedLast(a.copies) {
-		if c.touched || c.Leaving != "" || !c.host.fresh || p.draft.full() {
+	for _, c := range a.sortSelectedLast(a.copies) {
+		if c.changed || c.Leaving != "" || !c.host.reporting || p.draft.isFull() {
 			continue
 		}
-		reason, tried := a.whyMove(c)
-		if reason == "" || p.postpone(a, c, reason) {
+
+		reason, tried := a.moveReason(c)
+		if reason == "" || p.postponeIfBlocked(a, c, reason) {
 			continue
 		}
-		if c.host.Drain != topology.DrainNone && !p.view.transferring(c) {
-			c.stays = p.scheduler.noOtherHostReason(a, c)
+
+		if c.host.Drain != topology.DrainNone && !p.view.isTransferring(c) {
+			c.stayReason = p.scheduler.noOtherHostReason(a, c)
 		}
-		if c.host.reboots && (c.stays != "" || c.idle()) {
+		if c.host.drainsForReboot && (c.stayReason != "" || c.isStoppedByUser()) {
 			continue
 		}
-		if c.idle() {
-			p.moveIdle(a, c, c.Version, reason)
+		if c.isStoppedByUser() {
+			p.moveStoppedCopy(a, c, c.Version, reason)
 			continue
 		}
-		if c.mustYield() && a.restsSoon(t) {
-			continue // then a replacement can start first
+		if c.mustYieldHostToRival() && a.rolloutEndsSoon(t) {
+			continue // once the rollout has ended, a replacement can start first
 		}
 		if p.replacements.startForDrain(a, c, reason, t) {
 			continue
 		}
-		if p.draft.keeps(c, "waits to leave "+c.Host) || c.goesLater(nil) {
+
+		// The copy has to stop first, so update.min_ready and the disruption budget apply.
+		if p.draft.blockedByMinReady(c, "waits to leave "+c.Host) || c.waitsForLowerRoleCopies(nil) {
 			continue
 		}
-		if !c.seen || t.leaving+a.replacing() >= a.parallel || c.ready && !a.mayTake(t) {
+		if !c.reportCurrent || t.leaving+a.countActiveReplacements() >= a.parallel || c.ready && !a.mayStopReadyCopy(t) {
 			continue
 		}
-		settled := c.settled
-		if !p.leave(a, c, reason, c.Version, tried...) {
-			p.draft.unplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(a.need(c.Key(), c.Version, c.Ports)))
+
+		settled := c.healthy
+		if !p.stopForMove(a, c, reason, c.Version, tried...) {
+			p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(a.needFor(c.Key(), c.Version, c.Ports)))
 			continue
 		}
 		if c.Evicted == "" && c.GivenUp() && !p.view.state.GaveUpOn(c.Host, p.view.obs.Repaid) {
-			p.draft.givesUp = c.Host
+			p.draft.failingHost = c.Host
 		}
 		t.leaving++
 		if settled {
-			t.unsettled++
+			t.unhealthy++
 		}
 	}
 }
 
-// postpone reports whether a move has to wait, and records why. A freeze postpones every move.
+// postponeIfBlocked reports whether a move has to wait, and records why. A freeze postpones every move.
 // The failure gate and the action budget postpone only moves that no user requested.
-func (p *movePlanner) postpone(a *appPlan, c *copyPlan, reason string) bool {
+func (p *movePlanner) postponeIfBlocked(a *appPlan, c *copyPlan, reason string) bool {
 	why := budgetWhy
 	switch {
 	case a.frozen:
 		why = frozenWhy
-	case c.host.Drain != topology.DrainNone || a.fit(c.host).refused != "" || c.Goal != "" || c.mustYield() || c.strays():
+	case c.host.Drain != topology.DrainNone || a.fit(c.host).refused != "" || c.Goal != "" || c.mustYieldHostToRival() || c.isAwayFromGroup():
 		return false // a user requested the move
 	case p.gate.shut:
-		why = p.gate.why()
-	case p.gate.wary:
-		return true // too short to report
-	case c.Evicted != "" || c.leavesCordon() || p.mayGiveUp(c.Host): // an Evict has paid for itself, and cordons have a bound of their own
+		why = p.gate.reason()
+	case p.gate.mayShut:
+		return true // this state is too brief to report
+	// An Evict is charged already, and cordons have their own limit.
+	case c.Evicted != "" || c.leavesCordon() || p.mayMoveFailingCopies(c.Host):
 		return false
-	case p.draft.givesUp != "":
-		return true // the next decision knows more
+	case p.draft.failingHost != "":
+		return true // a decision charges for one host; the next one handles this copy
 	}
-	p.draft.unplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+why)
+	p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+why)
 	return true
 }
 
-// leave stops a copy so that it can be placed on another host, other than those in tried. It
+// stopForMove stops a copy so that it can be placed on another host, other than those in tried. It
 // returns false and changes nothing if no host would take the copy.
-func (p *movePlanner) leave(a *appPlan, c *copyPlan, reason, version string, tried ...string) bool {
-	n := a.need(c.Key(), version, c.Ports)
-	n.moving, n.tried = true, tried
+func (p *movePlanner) stopForMove(a *appPlan, c *copyPlan, reason, version string, tried ...string) bool {
+	n := a.needFor(c.Key(), version, c.Ports)
+	n.moving, n.avoidHosts = true, tried
 	if p.scheduler.choose(n) == nil {
 		return false
 	}
@@ -102,51 +108,52 @@ func (p *movePlanner) leave(a *appPlan, c *copyPlan, reason, version string, tri
 	return true
 }
 
-// moveIdle moves a copy that a user has stopped.
-func (p *movePlanner) moveIdle(a *appPlan, c *copyPlan, version, reason string) {
-	if a.Spec.PerHost || !c.gone() {
+// moveStoppedCopy moves a copy that a user has stopped.
+func (p *movePlanner) moveStoppedCopy(a *appPlan, c *copyPlan, version, reason string) {
+	if a.Spec.PerHost || !c.isConfirmedStopped() {
 		return
 	}
-	n := a.need(c.Key(), version, c.Ports)
+	n := a.needFor(c.Key(), version, c.Ports)
 	if target := p.scheduler.choose(n); target != nil {
 		p.draft.put(a, c, n.placeOn(target, version), reason)
 	} else {
-		p.draft.unplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(n))
+		p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(n))
 	}
 }
 
-// finish places the copies that have stopped on the host they had to
-// leave, or lets them stay if the reason has gone or no host takes them.
-func (p *movePlanner) finish(a *appPlan) {
+// finishMoves places each leaving copy on a new host once it has stopped on the old one. A copy restarts on its old host if
+// the reason to leave is gone or no other host takes it.
+func (p *movePlanner) finishMoves(a *appPlan) {
 	if a.Spec.Singleton {
 		return // leasePlanner places it when the lease is over
 	}
 	for _, c := range slices.Clone(a.copies) {
-		if c.Leaving == "" || c.touched || !c.host.fresh || p.draft.full() || p.view.transferring(c) {
+		if c.Leaving == "" || c.changed || !c.host.reporting || p.draft.isFull() || p.view.isTransferring(c) {
 			continue
 		}
+
 		version := c.Version
-		if a.mayExpose(c) {
+		if a.mayGiveCurrentVersion(c) {
 			version = a.Version
 		}
-		if c.mustLeave() == "" && c.refits(version) {
-			p.draft.inPlace(a, c, version)
+		if c.leaveReason() == "" && c.fitsInPlace(version) {
+			p.draft.restartInPlace(a, c, version)
 			continue
 		}
-		if !c.gone() {
+		if !c.isConfirmedStopped() {
 			continue
 		}
-		if !p.arrive(a, c, version) && (version == c.Version || !p.arrive(a, c, c.Version)) {
-			p.stay(a, c, a.need(c.Key(), version, c.Ports))
+		if !p.placeOnNewHost(a, c, version) && (version == c.Version || !p.placeOnNewHost(a, c, c.Version)) {
+			p.restartOnOldHost(a, c, a.needFor(c.Key(), version, c.Ports))
 		}
 	}
 }
 
-// arrive places a copy that has left its host on another.
-func (p *movePlanner) arrive(a *appPlan, c *copyPlan, version string) bool {
-	n := a.need(c.Key(), version, c.Ports)
+// placeOnNewHost places a copy that has left its host on another.
+func (p *movePlanner) placeOnNewHost(a *appPlan, c *copyPlan, version string) bool {
+	n := a.needFor(c.Key(), version, c.Ports)
 	if version == c.Version {
-		n.tried = c.Tried
+		n.avoidHosts = c.Tried
 	}
 	target := p.scheduler.choose(n)
 	if target != nil {
@@ -155,18 +162,18 @@ func (p *movePlanner) arrive(a *appPlan, c *copyPlan, version string) bool {
 	return target != nil
 }
 
-// stay restarts a leaving copy on its old host, because no other host takes it.
-func (p *movePlanner) stay(a *appPlan, c *copyPlan, n *need) {
-	p.draft.unplaced(c.Key(), "stays on "+c.Host+", which it should leave ("+c.Leaving+"); "+p.scheduler.refusal(n))
-	p.draft.inPlace(a, c, c.Version)
+// restartOnOldHost restarts a leaving copy on its old host, because no other host takes it.
+func (p *movePlanner) restartOnOldHost(a *appPlan, c *copyPlan, n *placementNeed) {
+	p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+", which it should leave ("+c.Leaving+"); "+p.scheduler.refusal(n))
+	p.draft.restartInPlace(a, c, c.Version)
 }
 
-// whyMove returns why a copy must leave its host, or "", and the hosts that it must avoid.
-func (a *appPlan) whyMove(c *copyPlan) (reason string, tried []string) {
+// moveReason returns why a copy must leave its host, or "", and the hosts that it must avoid.
+func (a *appPlan) moveReason(c *copyPlan) (reason string, tried []string) {
 	if c.Evicted != "" {
 		tried = c.hostsToAvoid()
 	}
-	if reason = c.mustLeave(); reason != "" || c.idle() {
+	if reason = c.leaveReason(); reason != "" || c.isStoppedByUser() {
 		return reason, tried
 	}
 	if reason = a.giveUpReason(c); reason != "" {
@@ -175,9 +182,9 @@ func (a *appPlan) whyMove(c *copyPlan) (reason string, tried []string) {
 	return reason, tried
 }
 
-// mustLeave returns why a copy cannot stay on its host, or "".
-func (c *copyPlan) mustLeave() string {
-	if c.host.reboots {
+// leaveReason returns why a copy cannot stay on its host, or "".
+func (c *copyPlan) leaveReason() string {
+	if c.host.drainsForReboot {
 		return "host " + c.Host + " is about to reboot"
 	}
 	if c.host.Drain != topology.DrainNone {
@@ -187,27 +194,28 @@ func (c *copyPlan) mustLeave() string {
 		return c.Evicted
 	}
 	if c.GivenUp() {
-		return failsOn(c.Host)
+		return keepsFailingReason(c.Host)
 	}
-	if c.returns {
+	if c.returnsAfterReboot {
 		return "host " + c.Goal + " is back from its reboot"
 	}
 	if c.Goal != "" {
 		return "a user moves it to host " + c.Goal
 	}
-	if c.host.fresh {
+
+	if c.host.reporting {
 		if src := c.app.fit(c.host).refused; src != "" {
 			return "host " + c.Host + " does not satisfy " + src
 		}
 	}
-	if c.strays() {
+	if c.isAwayFromGroup() {
 		return "its " + c.app.group.String() + " runs on host " + c.app.group.site.Name
 	}
-	if c.mustYield() {
+	if c.mustYieldHostToRival() {
 		return "host " + c.Host + " has " + c.app.rivalText(c.yieldsTo, c.host)
 	}
 	if c.stopsForCordon() {
-		return c.host.cordonWhy()
+		return c.host.cordonReason()
 	}
 	return ""
 }

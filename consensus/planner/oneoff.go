@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// PlaceOneOff chooses the copy in whose setting a one-off runs, and its host. That is copy n, or
-// with a nil n the first copy on a host that answers. It returns why there is none.
+// PlaceOneOff chooses the copy whose environment a one-off command runs in, and its host. That is copy n or, if n is
+// nil, the first copy on a live host. If there is no such copy, it returns the reason.
 func PlaceOneOff(s *topology.State, obs topology.Observations, app topology.App, n *int) (o topology.OneOff, why string) {
 	var known []topology.OneOff
 	for _, p := range s.PlacementsOf(app.Spec.Name) {
@@ -21,17 +21,19 @@ func PlaceOneOff(s *topology.State, obs topology.Observations, app topology.App,
 			known = append(known, topology.OneOff{App: app.Spec.Name, N: h.N, Host: h.Host})
 		}
 	}
+
 	if n != nil {
 		if known = slices.DeleteFunc(known, func(o topology.OneOff) bool { return o.N != *n }); len(known) == 0 && *n != 0 {
 			return o, fmt.Sprintf("it has no copy %d", *n)
 		}
 	}
 	if len(known) == 0 {
-		if o, why = chooseForOneOff(s, obs, app); why != "" {
+		if o, why = chooseOneOffHost(s, obs, app); why != "" {
 			return o, why
 		}
 		known = append(known, o)
 	}
+
 	for _, o := range known {
 		switch h := obs.Hosts[o.Host]; {
 		case topology.Barred(s, o.App, o.Host):
@@ -47,8 +49,8 @@ func PlaceOneOff(s *topology.State, obs topology.Observations, app topology.App,
 	return o, why
 }
 
-// chooseForOneOff returns the host that would get the first copy of an app that has none.
-func chooseForOneOff(s *topology.State, obs topology.Observations, app topology.App) (o topology.OneOff, why string) {
+// chooseOneOffHost returns the host that would get the first copy of an app that has none.
+func chooseOneOffHost(s *topology.State, obs topology.Observations, app topology.App) (o topology.OneOff, why string) {
 	o.App = app.Spec.Name
 	for _, name := range app.Spec.Partners() {
 		partner, _ := s.App(name)
@@ -61,14 +63,15 @@ func chooseForOneOff(s *topology.State, obs topology.Observations, app topology.
 			return o, ""
 		}
 	}
+
 	view := newMeshView(s, obs)
 	sc := &scheduler{view, newFailureGate(view)}
 	for _, a := range view.apps {
 		if a.Spec.Name != o.App {
 			continue
 		}
-		n := a.need(topology.CopyKey{App: o.App}, a.Version, nil)
-		n.ports, n.statics = nil, 0 // a one-off takes none
+		n := a.needFor(topology.CopyKey{App: o.App}, a.Version, nil)
+		n.ports, n.staticPortCount = nil, 0 // a one-off takes no ports
 		if h := sc.choose(n); h != nil {
 			o.Host = h.Name
 			return o, ""

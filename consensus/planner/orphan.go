@@ -6,49 +6,49 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// remains reports whether m may still be there.
-func (h *hostPlan) remains(m *topology.Orphan) bool {
-	if !h.obs.Reported || h.obs.Slice < m.Index {
+// mayStillRun reports whether the process of an orphan, a copy that is no longer assigned to the host, may still run.
+func (h *hostPlan) mayStillRun(orphan *topology.Orphan) bool {
+	if !h.obs.Reported || h.obs.Slice < orphan.Index {
 		return true
 	}
-	o, known := h.obs.Copies[m.Key()]
+	o, known := h.obs.Copies[orphan.Key()]
 	return known && !o.Over()
 }
 
 // findRecordedOrphans adds the state's orphans to those that hosts report, and collects the
 // ones that are gone for a Sweep.
 func (v *meshView) findRecordedOrphans() {
-	for m := range v.state.EachOrphan() {
-		switch h := v.byName[m.Host]; {
-		case h.remains(m):
+	for orphan := range v.state.EachOrphan() {
+		switch h := v.byName[orphan.Host]; {
+		case h.mayStillRun(orphan):
 			h.orphans++
-			h.keep(m)
-			if !slices.Contains(v.orphans[m.Key()], h) {
-				v.orphans[m.Key()] = append(v.orphans[m.Key()], h)
+			h.reserveForOrphan(orphan)
+			if !slices.Contains(v.orphans[orphan.Key()], h) {
+				v.orphans[orphan.Key()] = append(v.orphans[orphan.Key()], h)
 			}
-		case len(v.swept) < topology.MaxSwept:
-			v.swept = append(v.swept, topology.Orphan{App: m.App, N: m.N, Host: m.Host, Index: m.Index})
+		case len(v.goneOrphans) < topology.MaxSwept:
+			v.goneOrphans = append(v.goneOrphans, topology.Orphan{App: orphan.App, N: orphan.N, Host: orphan.Host, Index: orphan.Index})
 		}
 	}
 }
 
-// keep reserves an orphan's ports and memory. Its CPU is not reserved.
-func (h *hostPlan) keep(m *topology.Orphan) {
-	if len(m.Ports) == 0 && m.Memory == 0 {
+// reserveForOrphan reserves an orphan's ports and memory. Its CPU is not reserved.
+func (h *hostPlan) reserveForOrphan(orphan *topology.Orphan) {
+	if len(orphan.Ports) == 0 && orphan.Memory == 0 {
 		return
 	}
-	if h.kept == nil {
-		h.kept = map[topology.CopyKey]*topology.Orphan{}
+	if h.reservingOrphans == nil {
+		h.reservingOrphans = map[topology.CopyKey]*topology.Orphan{}
 	}
-	h.kept[m.Key()] = m
-	h.keptMemory += m.Memory
+	h.reservingOrphans[orphan.Key()] = orphan
+	h.orphanMemory += orphan.Memory
 }
 
-// keeps returns the orphan that reserves a port. A returning copy may reuse the ports of its
-// own orphan.
-func (h *hostPlan) keeps(port int, comes topology.CopyKey) (by topology.CopyKey, kept bool) {
-	for key, m := range h.kept { // the lowest key wins, so that map order does not matter
-		if key != comes && slices.Contains(m.Ports, port) && (!kept || topology.CompareKeys(key, by) < 0) {
+// orphanWithPort returns the orphan that reserves a port, if there is one. A copy that returns to the host may reuse the ports
+// of its own orphan.
+func (h *hostPlan) orphanWithPort(port int, incoming topology.CopyKey) (by topology.CopyKey, kept bool) {
+	for key, orphan := range h.reservingOrphans { // the lowest key wins, so that map order does not matter
+		if key != incoming && slices.Contains(orphan.Ports, port) && (!kept || topology.CompareKeys(key, by) < 0) {
 			by, kept = key, true
 		}
 	}

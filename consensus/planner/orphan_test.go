@@ -59,7 +59,7 @@ func begins(t *testing.T, w *World, obs Observations, what string) {
 
 // An assigned copy may be running until its host reports otherwise. Earlier reports do not
 // count.
-func TestWhatWasTakenFromAHostIsWaitedFor(t *testing.T) {
+func TestOrphanIsAwaitedUntilItsHostReports(t *testing.T) {
 	w, obs := takenAway(t)
 	waits(t, w, obs, "nothing is reported yet")
 	running := map[CopyKey]CopyObs{{App: "web", N: 0}: {Version: "v", Generation: 4, State: CopyStopping}}
@@ -72,7 +72,7 @@ func TestWhatWasTakenFromAHostIsWaitedFor(t *testing.T) {
 	}
 }
 
-func TestWhatWasTakenFromALostHost(t *testing.T) {
+func TestOrphanOnALostHost(t *testing.T) {
 	lose := func(obs Observations) {
 		o := obs.Hosts["h1"]
 		o.Alive, o.DownFor, o.ReportAge = false, time.Minute, time.Minute
@@ -94,7 +94,7 @@ func TestWhatWasTakenFromALostHost(t *testing.T) {
 
 // An app that becomes a singleton waits for orphans without a lease. A copy that ran under a
 // lease is tracked by that lease.
-func TestWhatWasTakenFromASingleton(t *testing.T) {
+func TestSingletonWaitsForOrphansWithoutALease(t *testing.T) {
 	w, obs := takenAway(t, func(a *intent.App) { a.Count, a.Singleton = nil, true })
 	waits(t, w, obs, "nothing is reported yet")
 	says(w, obs, "h1", nil)
@@ -106,7 +106,7 @@ func TestWhatWasTakenFromASingleton(t *testing.T) {
 }
 
 // A host that gets the copy again has one process of it.
-func TestTakenAndGivenBack(t *testing.T) {
+func TestCopyReturnsToTheHostOfItsOrphan(t *testing.T) {
 	w, obs := takenAway(t)
 	w.Put(NewApp("web", 1))
 	begun := Decide(w.State, obs)
@@ -151,7 +151,7 @@ func TestAnOldReportProvesNothing(t *testing.T) {
 }
 
 // A host counts as drained only after it has reported on all its assignments.
-func TestDrainedIsWhatSaysSo(t *testing.T) {
+func TestHostIsDrainedOnlyAfterItsReport(t *testing.T) {
 	w, obs := takenAway(t)
 	w.Must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining}})
 	for _, c := range Decide(w.State, obs).Commands {
@@ -170,7 +170,7 @@ func TestDrainedIsWhatSaysSo(t *testing.T) {
 
 // A possible orphan keeps its ports and memory until the host reports its end. Only the same
 // copy may reuse them earlier.
-func TestWhatMayStillRunKeepsItsPortsAndMemory(t *testing.T) {
+func TestOrphanKeepsItsPortsAndMemory(t *testing.T) {
 	static := func(a *intent.App) { a.Ports = map[string]intent.Port{"http": {Static: 8080}} }
 	big := func(a *intent.App) { a.Resources.Memory = 5 << 30 }
 	dynamic := func(a *intent.App) { a.Ports = map[string]intent.Port{"http": {}} }

@@ -31,7 +31,7 @@ func (s *sim) awaitPeers() {
 }
 
 // TestNoBudgetBlocksARepair gives a bad version to copies that need a quorum of each other, often while
-// a host is off. A rollback, the earlier file and a mended one must each bring the quorum back.
+// a host is off. A rollback, the earlier file and a fixed one must each bring the quorum back.
 func TestNoBudgetBlocksARepair(t *testing.T) {
 	for _, seed := range seeds(t, 120) {
 		tr := newTrial(t, seed, nil)
@@ -39,7 +39,7 @@ func TestNoBudgetBlocksARepair(t *testing.T) {
 		if perHost {
 			count = len(tr.names)
 		}
-		quorum, remedy := count/2+1, []string{"none", "rollback", "earlier", "mended"}[tr.rnd.IntN(4)]
+		quorum, remedy := count/2+1, []string{"none", "rollback", "earlier", "fixed"}[tr.rnd.IntN(4)]
 		version := func(goes, name string) intent.App {
 			return NewApp("web", count, func(a *intent.App) {
 				a.Run.Env = map[string]string{"GOES": goes, "V": name, "PEERS": strings.Repeat("x", quorum)}
@@ -85,7 +85,7 @@ func TestNoBudgetBlocksARepair(t *testing.T) {
 			tr.Apply(Command{Rollback: &Rollback{App: "web"}})
 		case "earlier":
 			tr.Put(version("well", "first"))
-		case "mended":
+		case "fixed":
 			tr.Put(version("well", "third"))
 		}
 		wait(120)

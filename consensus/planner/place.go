@@ -18,15 +18,15 @@ type placementPlanner struct {
 	leases    *leasePlanner
 }
 
-// trim removes the copies beyond the count.
-func (p *placementPlanner) trim(a *appPlan) {
+// removeSurplus removes the copies beyond the count.
+func (p *placementPlanner) removeSurplus(a *appPlan) {
 	if a.Spec.PerHost {
 		p.trimPerHost(a)
 		return
 	}
-	if a.numbered {
+	if a.hasPeers {
 		for _, c := range slices.Clone(a.copies) {
-			if c.misnumbered() && c.idle() { // the rollout replaces those that run
+			if c.hasPeerNumberBeyondCount() && c.isStoppedByUser() { // the rollout replaces the misnumbered copies that are running
 				p.draft.drop(a, c)
 			}
 		}
@@ -34,29 +34,31 @@ func (p *placementPlanner) trim(a *appPlan) {
 	if len(a.copies) <= a.want {
 		return
 	}
-	for _, c := range slices.Backward(a.keptFirst()[a.want:]) {
-		if !p.draft.keeps(c, "waits to be removed") {
+	for _, c := range slices.Backward(a.scaleDownOrder()[a.want:]) {
+		if !p.draft.blockedByMinReady(c, "waits to be removed") {
 			p.draft.drop(a, c)
 		}
 	}
 }
 
-// keptFirst returns the copies in the order in which a lower count keeps them. Among copies of equal
-// worth, those of the fullest hosts and zones come last, as they would in a placement.
-func (a *appPlan) keptFirst() []*copyPlan {
+// scaleDownOrder sorts an app's copies for a scale-down, with the copies to keep first. Among equally valuable copies,
+// those in the fullest hosts and zones come last, as they would in a placement.
+func (a *appPlan) scaleDownOrder() []*copyPlan {
 	order := slices.Clone(a.copies)
-	if a.numbered || a.KeepsData() && !a.Spec.BeginsEmpty() { // a passing trouble must not decide whose data is left
+	if a.hasPeers || a.KeepsData() && !a.Spec.BeginsEmpty() { // a temporary fault must not decide which copy's data is dropped
 		return order
 	}
+
 	crowd := map[*copyPlan]float64{}
 	sort := func() {
 		slices.SortStableFunc(order, func(x, y *copyPlan) int {
-			return cmp.Or(cmp.Compare(y.worth(), x.worth()), cmp.Compare(y.rank, x.rank), cmp.Compare(crowd[x], crowd[y]))
+			return cmp.Or(cmp.Compare(y.keepPriority(), x.keepPriority()), cmp.Compare(y.roleRank, x.roleRank), cmp.Compare(crowd[x], crowd[y]))
 		})
 	}
-	if sort(); a.KeepsData() || usesNumber(a.Spec) {
+	if sort(); a.KeepsData() || usesCopyNumber(a.Spec) {
 		return order
 	}
+
 	onHost, inZone := map[*hostPlan]float64{}, map[string]float64{}
 	for _, c := range order {
 		onHost[c.host]++
@@ -73,9 +75,9 @@ func (a *appPlan) keptFirst() []*copyPlan {
 	return order
 }
 
-// worth ranks a copy for removal, lowest first: on a dead host, on a draining host, not ready,
-// ready.
-func (c *copyPlan) worth() int {
+// keepPriority ranks a copy for a scale-down. Copies are removed in this order: on a dead host, on a draining host, not
+// ready, ready.
+func (c *copyPlan) keepPriority() int {
 	switch {
 	case !c.host.obs.Alive:
 		return 0
@@ -94,9 +96,9 @@ func (p *placementPlanner) trimPerHost(a *appPlan) {
 	seen := map[*hostPlan]bool{}
 	for _, c := range slices.Clone(a.copies) {
 		h := c.host
-		unwanted := h.fresh && (a.fit(h).refused != "" || c.mustYield()) || h.Drain != topology.DrainNone && !h.reboots && h.movers == 0
+		unwanted := h.reporting && (a.fit(h).refused != "" || c.mustYieldHostToRival()) || h.Drain != topology.DrainNone && !h.drainsForReboot && h.movableCopies == 0
 		switch {
-		case seen[h], unwanted && !a.frozen && !p.draft.keeps(c, "waits to stop"):
+		case seen[h], unwanted && !a.frozen && !p.draft.blockedByMinReady(c, "waits to stop"):
 			p.draft.drop(a, c)
 		default:
 			seen[h] = true
@@ -105,29 +107,30 @@ func (p *placementPlanner) trimPerHost(a *appPlan) {
 	a.want = len(a.copies)
 }
 
-// target chooses a host for a copy that has none or whose host is lost. If the copy has an
-// orphan, only the orphan's host qualifies: a second process must not start before the first
-// has ended.
-func (p *placementPlanner) target(n *need) (*hostPlan, string) {
-	p.scheduler.releaseHome(n)
+// chooseHost chooses a host for a copy that has none or whose host is lost, or returns why there is none. If an earlier
+// process of the copy may still run (an orphan), only that host qualifies: a second process must not start before the
+// first has ended.
+func (p *placementPlanner) chooseHost(n *placementNeed) (*hostPlan, string) {
+	p.scheduler.releaseLostHome(n)
 	if n.app.Spec.Singleton {
-		if why := p.leases.firstWaitReason(n.app); why != "" {
+		if why := p.leases.placementWaitReason(n.app); why != "" {
 			return nil, why
 		}
-		if h := p.scheduler.chooseAny(n); h != nil {
+		if h := p.scheduler.chooseEvenCordoned(n); h != nil {
 			return h, ""
 		}
 		return nil, p.scheduler.refusal(n)
 	}
+
 	var holders []*hostPlan
 	for _, h := range p.view.orphans[n.key] {
-		if !n.app.replace || !n.app.lost(h) {
+		if !n.app.replacesLost || !n.app.isHostLost(h) {
 			holders = append(holders, h)
 		}
 	}
 	switch len(holders) {
 	case 0:
-		if h := p.scheduler.chooseAny(n); h != nil {
+		if h := p.scheduler.chooseEvenCordoned(n); h != nil {
 			return h, ""
 		}
 		return nil, p.scheduler.refusal(n)
@@ -141,24 +144,24 @@ func (p *placementPlanner) target(n *need) (*hostPlan, string) {
 	}
 }
 
-// refits reports whether a copy can run a version on the host it is on. Where it
-// runs already there is room for it, even if the host has shrunk since.
-func (c *copyPlan) refits(version string) bool {
-	c.host.free(c.app, c.Placement)
-	n := c.app.need(c.Key(), version, c.Ports)
-	ok := version == c.Version && c.host.canAssign(n) || c.host.hasRoomFor(n)
-	c.host.take(c.app, c.Placement)
+// fitsInPlace reports whether a copy can run a version on its current host. The version that it already runs always has
+// enough capacity, even if the host has shrunk since.
+func (c *copyPlan) fitsInPlace(version string) bool {
+	c.host.release(c.app, c.Placement)
+	n := c.app.needFor(c.Key(), version, c.Ports)
+	ok := version == c.Version && c.host.canAssignPorts(n) || c.host.hasCapacityFor(n)
+	c.host.reserve(c.app, c.Placement)
 	return ok
 }
 
-// fill places the copies that have no host.
-func (p *placementPlanner) fill(a *appPlan) {
+// placeMissing places the copies that have no host.
+func (p *placementPlanner) placeMissing(a *appPlan) {
 	if a.Stopped && !a.AwaitsData {
 		return
 	}
-	if a.awaited != nil && a.Stable == "" && !a.AwaitsData { // there is no other version to place
+	if a.awaitedJob != nil && a.Stable == "" && !a.AwaitsData { // there is no other version to place
 		if !a.Spec.PerHost {
-			p.allUnplaced(a, a.vacancies(), a.awaitedWhy())
+			p.recordAllUnplaced(a, a.missingCopyNumbers(), a.awaitedJobReason())
 		}
 		return
 	}
@@ -166,78 +169,82 @@ func (p *placementPlanner) fill(a *appPlan) {
 		p.fillPerHost(a)
 		return
 	}
-	var ranks *ranking
-	vacant := a.vacancies()
+
+	var ranks *hostRanking
+	vacant := a.missingCopyNumbers()
 	for i, n := range vacant {
-		if p.draft.full() {
+		if p.draft.isFull() {
 			return
 		}
 		rest := vacant[i+1:]
-		version := a.fillVersion()
+		version := a.versionForNewCopy()
 		if ranks != nil && ranks.version != version {
 			ranks = nil
 		}
-		if ranks == nil && len(rest) >= rankFrom && a.group == nil {
+		if ranks == nil && len(rest) >= minCopiesForRanking && a.group == nil {
 			ranks = newRanking(p.view, a, version)
 		}
-		need := a.need(topology.CopyKey{App: a.Spec.Name, N: n}, version, nil)
-		need.ranks = ranks
-		target, why := p.target(need)
+
+		need := a.needFor(topology.CopyKey{App: a.Spec.Name, N: n}, version, nil)
+		need.ranking = ranks
+		target, why := p.chooseHost(need)
 		if target == nil && p.surge.promote(a) {
 			continue
 		}
 		if target == nil && need.home != nil {
-			p.draft.unplaced(need.key, why)
-			continue // others may have their data elsewhere
+			p.draft.recordUnplaced(need.key, why)
+			continue // the other copies may have their data on other hosts
 		}
 		if target == nil {
 			if a.unplaceable > 0 {
-				p.draft.unplaced(need.key, why)
+				p.draft.recordUnplaced(need.key, why)
 			} else {
-				p.draft.lacksRoom(a, need, why)
+				p.draft.recordNoCapacity(a, need, why)
 			}
 			if len(rest) > 0 && p.view.orphans[need.key] == nil {
-				p.allUnplaced(a, rest, why)
+				p.recordAllUnplaced(a, rest, why)
 				return // no host would take the remaining copies either
 			}
 			continue
 		}
+
 		p.draft.add(a, need.placeOn(target, version))
 		if ranks != nil {
-			ranks.placed(target)
+			ranks.recordPlacement(target)
 		}
 	}
 }
 
-// vacancies returns the numbers of the copies that an app lacks. Those with a home come first, or
-// a copy would begin empty under a lower number.
-func (a *appPlan) vacancies() (numbers []int) {
+// missingCopyNumbers returns the numbers of the copies that an app lacks. Numbers that have data on some host come first;
+// otherwise a copy would start empty under a lower number.
+func (a *appPlan) missingCopyNumbers() (numbers []int) {
 	missing := a.want - len(a.copies)
-	if a.numbered {
+	if a.hasPeers {
 		for n := 0; len(numbers) < missing && n < a.want; n++ {
-			if !a.has(n) {
+			if !a.hasCopyNumber(n) {
 				numbers = append(numbers, n)
 			}
 		}
 		return numbers
 	}
+
 	for i := 0; len(numbers) < missing && i < len(a.Homes); i++ {
-		if n := a.Homes[i].N; !a.has(n) {
+		if n := a.Homes[i].N; !a.hasCopyNumber(n) {
 			numbers = append(numbers, n)
 		}
 	}
 	for n := 0; len(numbers) < missing && n < intent.MaxCopies; n++ {
-		if !a.has(n) && !a.homed(n) {
+		if !a.hasCopyNumber(n) && !a.hasHome(n) {
 			numbers = append(numbers, n)
 		}
 	}
 	return numbers
 }
 
-// allUnplaced records the same reason for several copies.
-func (p *placementPlanner) allUnplaced(a *appPlan, numbers []int, why string) {
+// recordAllUnplaced records the same reason for several copies.
+func (p *placementPlanner) recordAllUnplaced(a *appPlan, numbers []int, why string) {
 	for _, n := range numbers {
-		p.draft.unplaced(topology.CopyKey{App: a.Spec.Name, N: n}, why)
+		p.draft.recordUnplaced(topology.CopyKey{App: a.Spec.Name, N: n}, why)
 	}
 }
 
@@ -246,12 +253,15 @@ func (p *placementPlanner) fillPerHost(a *appPlan) {
 	for _, c := range a.copies {
 		has[c.host] = true
 	}
+
 	next, stranded, waits := 0, p.view.strandedCopies(a), false
 	for _, h := range p.view.hosts {
-		if has[h] || !h.fresh || h.Drain != topology.DrainNone || a.fit(h).refused != "" {
+		if has[h] || !h.reporting || h.Drain != topology.DrainNone || a.fit(h).refused != "" {
 			continue
 		}
-		number, kept := p.numberOn(a, h)
+
+		// A host that has the data of a copy gets that copy's number. Any other host gets the next unused number.
+		number, kept := p.copyNumberWithDataOn(a, h)
 		if !kept && a.rivalOn(h) != nil {
 			continue
 		}
@@ -259,20 +269,21 @@ func (p *placementPlanner) fillPerHost(a *appPlan) {
 			waits = true // only a user knows which host gets the data
 			continue
 		}
-		for !kept && (a.has(next) || a.homed(next) || p.view.orphanElsewhere(topology.CopyKey{App: a.Spec.Name, N: next}, h)) {
+		for !kept && (a.hasCopyNumber(next) || a.hasHome(next) || p.view.hasOrphanElsewhere(topology.CopyKey{App: a.Spec.Name, N: next}, h)) {
 			next++
 		}
 		if !kept {
 			number = next
 		}
-		if p.draft.full() || number >= intent.MaxCopies {
+		if p.draft.isFull() || number >= intent.MaxCopies {
 			return
 		}
-		version := a.fillVersion()
-		need := a.need(topology.CopyKey{App: a.Spec.Name, N: number}, version, nil)
-		a.want++ // also counted if refused: it should be there
-		if why := h.refuses(need); why != "" {
-			p.draft.unplaced(need.key, "on "+h.Name+": "+why)
+
+		version := a.versionForNewCopy()
+		need := a.needFor(topology.CopyKey{App: a.Spec.Name, N: number}, version, nil)
+		a.want++ // a refused copy counts too, because the host should have one
+		if why := h.refusal(need); why != "" {
+			p.draft.recordUnplaced(need.key, "on "+h.Name+": "+why)
 			if !kept {
 				next++
 			}
@@ -280,41 +291,41 @@ func (p *placementPlanner) fillPerHost(a *appPlan) {
 		}
 		p.draft.add(a, need.placeOn(h, version))
 	}
+
 	for i := 0; waits && i < len(stranded); i++ {
-		p.draft.unplaced(stranded[i], p.scheduler.dataWaitReason(a.need(stranded[i], a.Version, nil)))
+		p.draft.recordUnplaced(stranded[i], p.scheduler.dataWaitReason(a.needFor(stranded[i], a.Version, nil)))
 	}
 }
 
-// numberOn returns the number of the per-host copy whose data is on a host.
-func (p *placementPlanner) numberOn(a *appPlan, host *hostPlan) (n int, ok bool) {
+// copyNumberWithDataOn returns the number of the per-host copy whose data is on a host.
+func (p *placementPlanner) copyNumberWithDataOn(a *appPlan, host *hostPlan) (n int, ok bool) {
 	if !a.KeepsData() {
 		return 0, false
 	}
 	for _, h := range a.Homes {
-		if h.IsOn(host.Host) && !a.has(h.N) && !p.view.orphanElsewhere(topology.CopyKey{App: a.Spec.Name, N: h.N}, host) {
+		if h.IsOn(host.Host) && !a.hasCopyNumber(h.N) && !p.view.hasOrphanElsewhere(topology.CopyKey{App: a.Spec.Name, N: h.N}, host) {
 			return h.N, true
 		}
 	}
 	return 0, false
 }
 
-// homed reports whether some host has data of that copy.
-func (a *appPlan) homed(n int) bool {
+// hasHome reports whether some host has the data of copy n.
+func (a *appPlan) hasHome(n int) bool {
 	_, ok := a.Home(n)
 	return ok && a.KeepsData()
 }
 
-// repairPorts gives another port to a copy whose host found one of its dynamic
-// ports taken by something else.
+// repairPorts restarts a copy with another port if its host found one of its dynamic ports taken by another program.
 func (p *placementPlanner) repairPorts(a *appPlan) {
 	for _, c := range a.copies {
-		if c.ready || c.touched || !c.host.fresh || c.Stopped || !c.seen || len(c.host.obs.Ports) == 0 || c.leaseless() || p.draft.full() {
+		if c.ready || c.changed || !c.host.reporting || c.Stopped || !c.reportCurrent || len(c.host.obs.Ports) == 0 || c.lacksLease() || p.draft.isFull() {
 			continue
 		}
 		spec := a.Versions[c.Version]
 		for _, name := range slices.Sorted(maps.Keys(a.HostPorts(c.Placement))) {
-			if spec.Ports[name].Static == 0 && c.host.portTaken(c.Ports[name]) && c.refits(c.Version) {
-				p.draft.inPlace(a, c, c.Version)
+			if spec.Ports[name].Static == 0 && c.host.portTaken(c.Ports[name]) && c.fitsInPlace(c.Version) {
+				p.draft.restartInPlace(a, c, c.Version)
 				break
 			}
 		}

@@ -9,14 +9,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Plan previews w. It applies w to copies of s and obs, and runs Decide until nothing is left
-// to do. It assumes that live hosts follow their assignments at once and that new copies are
+// Plan previews the effect of the hypothetical changes in w. It applies them to copies of s and obs, and runs Decide
+// until nothing is left to do. It assumes that live hosts follow their assignments at once and that new copies are
 // healthy.
 func Plan(s *topology.State, obs topology.Observations, w topology.WhatIf) topology.Preview {
 	return Rehearse(s, obs, w).Preview
 }
 
-// Rehearsal is a preview with the mesh at its end.
+// Rehearsal is a preview together with the simulated state of the mesh at its end.
 type Rehearsal struct {
 	topology.Preview
 	State    *topology.State // nil if there is an Err, or NoLeader is set
@@ -24,7 +24,7 @@ type Rehearsal struct {
 	NoLeader bool // the hosts to lose leave no quorum
 }
 
-// Rehearse is Plan with the state and the observations that result.
+// Rehearse is like Plan, but also returns the resulting state and observations.
 func Rehearse(s *topology.State, obs topology.Observations, w topology.WhatIf) Rehearsal {
 	preview := Rehearsal{Preview: topology.Preview{Changes: []intent.Change{}}}
 	if w.Put != nil {
@@ -37,24 +37,29 @@ func Rehearse(s *topology.State, obs topology.Observations, w topology.WhatIf) R
 		preview.Refused = s.Refusals(*w.Put)
 		preview.Parted, preview.Warnings = PartedVolumes(s, w.Put.Intents), fileWarnings(s, w.Put.Intents)
 		preview.Warnings = append(preview.Warnings, topology.WorkerWarnings(s, obs, w.Put.Intents, preview.Changes)...)
-		preview.Staged, preview.Ready = wouldStage(s, *w.Put), StayReady(s, obs, w)
+		preview.Staged, preview.Ready = reflexesToStage(s, *w.Put), StayReady(s, obs, w)
 	}
-	if why := leaderless(obs, w); why != "" {
-		return Rehearsal{Preview: withoutLeader(preview.Preview, s, obs, w, why), NoLeader: true}
+
+	if why := noQuorumReason(obs, w); why != "" {
+		return Rehearsal{Preview: previewWithoutLeader(preview.Preview, s, obs, w, why), NoLeader: true}
 	}
+
 	sim, err := simulate(s, obs, w, nil)
 	if err != nil {
 		preview.Err = err
 		return preview
 	}
+
 	preview.Rest, preview.Held = sim.outcome(s), sim.last.Held
-	preview.Singletons, preview.State, preview.Obs = failovers(s, sim.state, obs), sim.state, sim.obs
+	preview.Singletons, preview.State, preview.Obs = failoverTimes(s, sim.state, obs), sim.state, sim.obs
 	if w.Put != nil && len(preview.Changes) > 0 {
-		preview.Groups = groupsOf(sim.state, w.Put.Intents.Apps)
+		preview.Groups = groupMemberNames(sim.state, w.Put.Intents.Apps)
 	}
 	if len(w.Lose) > 0 {
 		preview.RecoverOn = sim.recoveryHosts(w.Lose)
 	}
+
+	// If copies stay on the lost hosts, the preview also shows the effect of removing those hosts.
 	if preview.Held != "" && len(w.Lose) > 0 {
 		if sim, err := simulate(s, obs, w, w.Lose); err == nil {
 			removed := sim.outcome(s)
@@ -64,8 +69,8 @@ func Rehearse(s *topology.State, obs topology.Observations, w topology.WhatIf) R
 	return preview
 }
 
-// leaderless returns why losing the hosts in w leaves no quorum, or "".
-func leaderless(obs topology.Observations, w topology.WhatIf) string {
+// noQuorumReason returns why losing the hosts in w leaves no quorum, or "".
+func noQuorumReason(obs topology.Observations, w topology.WhatIf) string {
 	var lost []string
 	for _, name := range w.Voters {
 		if slices.Contains(w.Lose, name) || !obs.Hosts[name].Alive {
@@ -80,15 +85,15 @@ func leaderless(obs topology.Observations, w topology.WhatIf) string {
 		len(lost), len(w.Voters), strings.Join(lost, ", "))
 }
 
-// withoutLeader returns the preview for a mesh without a quorum. Nothing changes, except that
+// previewWithoutLeader returns the preview for a mesh without a quorum. Nothing changes, except that
 // singletons stop when their leases expire.
-func withoutLeader(p topology.Preview, s *topology.State, obs topology.Observations, w topology.WhatIf, why string) topology.Preview {
+func previewWithoutLeader(p topology.Preview, s *topology.State, obs topology.Observations, w topology.WhatIf, why string) topology.Preview {
 	sim := newSimulation(s, obs)
-	if p.Err = sim.suppose(topology.WhatIf{Lose: w.Lose}); p.Err != nil {
+	if p.Err = sim.applyWhatIf(topology.WhatIf{Lose: w.Lose}); p.Err != nil {
 		return p
 	}
 	sim.converged, sim.paced, sim.last.Held = true, true, why
-	p.Rest, p.Held, p.Singletons = sim.outcome(s), why, failovers(s, s, obs)
+	p.Rest, p.Held, p.Singletons = sim.outcome(s), why, failoverTimes(s, s, obs)
 	for _, l := range s.Leases() {
 		c, ok := s.Placement(topology.CopyKey{App: l.App})
 		if ok && !l.Over && !c.Stopped && c.Host == l.Host && sim.obs.Hosts[l.Host].Alive {
@@ -99,49 +104,54 @@ func withoutLeader(p topology.Preview, s *topology.State, obs topology.Observati
 }
 
 // outcome compares the final state of the simulation with the initial one.
-func (sim *simulation) outcome(began *topology.State) topology.Rest {
+func (sim *simulation) outcome(initial *topology.State) topology.Rest {
 	out := topology.Rest{
 		Moves: []topology.Move{}, Unplaced: append([]topology.Unplaced{}, sim.last.Unplaced...), Placed: []topology.Placed{}, Ended: []topology.Placed{}, Down: []topology.Down{},
 		Converged: sim.converged, Steps: sim.steps, Paced: sim.paced,
 	}
+
 	missed := map[topology.CopyKey]bool{}
 	for _, u := range sim.last.Unplaced {
 		missed[u.Copy] = true
 	}
-	// Preview.Ready describes an update that waits; its copies have their places.
-	out.Unplaced = slices.DeleteFunc(out.Unplaced, func(u topology.Unplaced) bool { return strings.HasPrefix(u.Reason, waitsToChange) })
-	out.Unplaced = append(out.Unplaced, sim.stuck(missed)...)
-	renamed := sim.renamed()
-	for _, before := range began.Placements() {
+	// Copies whose update waits for min_ready are placed; Preview.Ready describes them instead.
+	out.Unplaced = slices.DeleteFunc(out.Unplaced, func(u topology.Unplaced) bool { return slices.Contains(sim.last.updateWaits, u.Copy) })
+	out.Unplaced = append(out.Unplaced, sim.stuckOnDrainingHosts(missed)...)
+
+	renamed := sim.replacementsByOrigin()
+	for _, before := range initial.Placements() {
 		key := before.Key()
 		now, ok := sim.state.Placement(key)
-		if app, _ := began.AppEntry(before.App); app.Spent(before) {
+		if app, _ := initial.AppEntry(before.App); app.Spent(before) {
 			continue // a finished run; the next run gets its own placement
 		}
-		as, goesOn := renamed[key]
+		as, replaced := renamed[key]
 		switch {
-		case goesOn:
+		case replaced:
 			name := as.Key()
-			out.Moves = append(out.Moves, topology.Move{Copy: key, From: before.Host, To: as.Host, Reason: sim.reason(key, before.Host), As: &name})
+			out.Moves = append(out.Moves, topology.Move{Copy: key, From: before.Host, To: as.Host, Reason: sim.moveReason(key, before.Host), As: &name})
 		case ok && now.Host != before.Host:
-			out.Moves = append(out.Moves, topology.Move{Copy: key, From: before.Host, To: now.Host, Reason: sim.reason(key, before.Host)})
+			out.Moves = append(out.Moves, topology.Move{Copy: key, From: before.Host, To: now.Host, Reason: sim.moveReason(key, before.Host)})
 		case !ok && !missed[key]:
 			out.Ended = append(out.Ended, topology.Placed{Copy: key, Host: before.Host})
 		}
 	}
+
 	for _, now := range sim.state.Placements() {
-		_, goesOn := sim.origin[now.Key()]
-		if _, had := began.Placement(now.Key()); !had && !goesOn {
+		_, replaced := sim.origin[now.Key()]
+		if _, had := initial.Placement(now.Key()); !had && !replaced {
 			out.Placed = append(out.Placed, topology.Placed{Copy: now.Key(), Host: now.Host})
 		}
 	}
-	out.Down = append(out.Down, sim.down(missed)...)
-	out.Stops = sim.stops(began)
-	out.Capacity = sim.capacity(began)
+
+	out.Down = append(out.Down, sim.downOnDeadHosts(missed)...)
+	out.Stops = sim.stoppedByDrain(initial)
+	out.Capacity = sim.capacity(initial)
 	return out
 }
 
-// recoveryHosts returns Preview.RecoverOn.
+// recoveryHosts suggests, by copy, a host on which to recover each copy whose data is on a lost host
+// (Preview.RecoverOn).
 func (sim *simulation) recoveryHosts(lost []string) map[string]string {
 	view, hosts := newMeshView(sim.state, sim.obs), map[string]string{}
 	sc := &scheduler{view, newFailureGate(view)}
@@ -150,7 +160,7 @@ func (sim *simulation) recoveryHosts(lost []string) map[string]string {
 			if !slices.Contains(lost, h.Host) {
 				continue
 			}
-			if r := sc.remedies(a, h); r.Mirror {
+			if r := sc.dataLossRemedies(a, h); r.Host != "" {
 				hosts[r.Copy.String()] = r.Host
 			}
 		}
@@ -158,9 +168,9 @@ func (sim *simulation) recoveryHosts(lost []string) map[string]string {
 	return hosts
 }
 
-// stuck lists the copies that remain on a draining host because they wait for other copies,
-// not for a place.
-func (sim *simulation) stuck(missed map[topology.CopyKey]bool) (list []topology.Unplaced) {
+// stuckOnDrainingHosts lists the copies that remain on a draining host because too few other copies are healthy, not for lack of a
+// host.
+func (sim *simulation) stuckOnDrainingHosts(missed map[topology.CopyKey]bool) (list []topology.Unplaced) {
 	for _, h := range sim.state.Hosts() {
 		if h.Drain == topology.DrainNone || !sim.obs.Hosts[h.Name].Alive {
 			continue
@@ -174,13 +184,13 @@ func (sim *simulation) stuck(missed map[topology.CopyKey]bool) (list []topology.
 	return list
 }
 
-// stops lists the copies that a drain stops because no other host takes them.
-func (sim *simulation) stops(began *topology.State) (list []topology.Down) {
+// stoppedByDrain lists the copies that a drain stops because no other host takes them.
+func (sim *simulation) stoppedByDrain(initial *topology.State) (list []topology.Down) {
 	for _, h := range sim.state.Hosts() {
-		if before, ok := began.Host(h.Name); h.Drain == topology.DrainNone || !ok || before.Drain == topology.DrainDrained {
+		if before, ok := initial.Host(h.Name); h.Drain == topology.DrainNone || !ok || before.Drain == topology.DrainDrained {
 			continue
 		}
-		for p := range began.EachPlacementOn(h.Name) {
+		for p := range initial.EachPlacementOn(h.Name) {
 			if app, ok := sim.state.AppEntry(p.App); ok && app.Spec.PerHost && !p.Surge && !p.Stopped {
 				list = append(list, topology.Down{Copy: p.Key(), Host: h.Name, Reason: "it is the copy of host " + h.Name + " (per_host)"})
 			}
@@ -194,16 +204,16 @@ func (sim *simulation) stops(began *topology.State) (list []topology.Down) {
 	return list
 }
 
-func (sim *simulation) reason(key topology.CopyKey, from string) string {
+func (sim *simulation) moveReason(key topology.CopyKey, from string) string {
 	if sim.removed[from] {
 		return "host " + from + " is removed"
 	}
 	return sim.reasons[key]
 }
 
-// down lists the copies that remain on dead hosts, except those that a user stopped or that
+// downOnDeadHosts lists the copies that remain on dead hosts, except those that a user stopped or that
 // are listed as unplaced.
-func (sim *simulation) down(missed map[topology.CopyKey]bool) (list []topology.Down) {
+func (sim *simulation) downOnDeadHosts(missed map[topology.CopyKey]bool) (list []topology.Down) {
 	for _, h := range sim.state.Hosts() {
 		if sim.obs.Hosts[h.Name].Alive {
 			continue
@@ -213,13 +223,13 @@ func (sim *simulation) down(missed map[topology.CopyKey]bool) (list []topology.D
 			if p.Stopped && p.Leaving == "" || missed[p.Key()] {
 				continue
 			}
-			list = append(list, topology.Down{Copy: p.Key(), Host: h.Name, Reason: sim.whyDown(app, h.Name)})
+			list = append(list, topology.Down{Copy: p.Key(), Host: h.Name, Reason: sim.downReason(app, h.Name)})
 		}
 	}
 	return list
 }
 
-func (sim *simulation) whyDown(app *topology.AppEntry, host string) string {
+func (sim *simulation) downReason(app *topology.AppEntry, host string) string {
 	switch {
 	case app.Spec.PerHost:
 		return "it is the copy of host " + host
@@ -233,7 +243,7 @@ func (sim *simulation) whyDown(app *topology.AppEntry, host string) string {
 }
 
 // capacity returns the free resources of every host.
-func (sim *simulation) capacity(began *topology.State) []topology.Capacity {
+func (sim *simulation) capacity(initial *topology.State) []topology.Capacity {
 	view := newMeshView(sim.state, sim.obs)
 	list := make([]topology.Capacity, 0, len(view.hosts))
 	for _, host := range view.hosts {
@@ -242,11 +252,12 @@ func (sim *simulation) capacity(began *topology.State) []topology.Capacity {
 			Host: host.Name, State: host.capacityState(), Copies: host.copies,
 			CPU: host.obs.CPU, Memory: host.obs.Memory, Ports: max(0, last-first+1),
 		}
-		for p := range began.EachPlacementOn(host.Name) {
-			if app, _ := began.AppEntry(p.App); !app.Spent(*p) {
+		for p := range initial.EachPlacementOn(host.Name) {
+			if app, _ := initial.AppEntry(p.App); !app.Spent(*p) {
 				c.Before++
 			}
 		}
+
 		if c.State == topology.CapacityUp {
 			c.CPUFree = max(0, host.obs.CPU-host.cpu)
 			c.MemoryFree = host.freeMemory()
@@ -273,15 +284,15 @@ func (h *hostPlan) capacityState() string {
 		return topology.CapacityLost
 	case h.Drain != topology.DrainNone:
 		return topology.CapacityDrain
-	case !h.fresh:
+	case !h.reporting:
 		return topology.CapacitySilent
 	default:
 		return topology.CapacityUp
 	}
 }
 
-// wouldStage returns the reflexes that a PutIntents would stage.
-func wouldStage(s *topology.State, c topology.PutIntents) (rules []string) {
+// reflexesToStage returns the reflexes that a PutIntents would stage.
+func reflexesToStage(s *topology.State, c topology.PutIntents) (rules []string) {
 	index := s.Revision() + 1
 	c.Expect = nil
 	next, _ := s.Apply(index, topology.Command{PutIntents: &c})

@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// StayReady returns how many copies stay ready in the updates that w.Put begins. It lists the apps with
-// update.min_ready, and those with data of which a copy is away.
+// StayReady returns how many copies stay ready during the updates that w.Put begins. It lists the apps with
+// update.min_ready, and the apps with data that have a copy on an unavailable host.
 func StayReady(s *topology.State, obs topology.Observations, w topology.WhatIf) (list []topology.ReadyLeft) {
 	apps := slices.DeleteFunc(slices.Clone(w.Put.Intents.Apps), func(a intent.App) bool {
 		return a.Update.MinReady == 0 && (!a.KeepsData() || a.Copies() < 2 && !a.PerHost)
@@ -17,32 +17,33 @@ func StayReady(s *topology.State, obs topology.Observations, w topology.WhatIf) 
 		return nil
 	}
 	sim := newSimulation(s, obs)
-	if sim.suppose(topology.WhatIf{Put: w.Put, Lose: w.Lose}) != nil {
+	if sim.applyWhatIf(topology.WhatIf{Put: w.Put, Lose: w.Lose}) != nil {
 		return nil
 	}
 	view := newMeshView(sim.state, sim.obs)
-	(&scheduler{view, newFailureGate(view)}).findPlaceless()
+	(&scheduler{view, newFailureGate(view)}).markCopiesWithNoHost()
 	for _, spec := range apps {
-		if left, ok := view.app(spec.Name).readyLeft(); ok {
+		if left, ok := view.app(spec.Name).readyDuringUpdate(); ok {
 			list = append(list, left)
 		}
 	}
 	return list
 }
 
-// readyLeft assumes that unready copies on working hosts become ready, because they are changed first.
-func (a *appPlan) readyLeft() (r topology.ReadyLeft, matters bool) {
+// readyDuringUpdate estimates how many copies stay ready during an update, and reports whether that is worth showing. It
+// assumes that unready copies on working hosts become ready, because they are changed first.
+func (a *appPlan) readyDuringUpdate() (r topology.ReadyLeft, matters bool) {
 	r = topology.ReadyLeft{App: a.Spec.Name, Want: a.want, MinReady: a.minReady, Away: a.unplaceable}
 	if a.Spec.PerHost {
 		r.Want = len(a.copies)
 	}
 	stops := 0
 	for _, c := range a.copies[:min(len(a.copies), r.Want)] {
-		r.Away += one(c.absent() || !c.host.fresh && a.KeepsData())
-		r.Left += one(c.ready)
-		stops += one(c.ready && c.outdated())
+		r.Away += countIf(c.isIgnoredByBudget() || !c.host.reporting && a.KeepsData())
+		r.Left += countIf(c.ready)
+		stops += countIf(c.ready && c.isOutdated())
 	}
-	if !a.usesSecondSet() {
+	if !a.inBlueGreenTrial() {
 		r.Left, r.Waits = min(r.Left, max(r.Want-r.Away-a.parallel, a.minReady)), r.Want-r.Away <= a.minReady
 	}
 	return r, stops > 0 && r.MinReady+r.Away > 0

@@ -20,12 +20,12 @@ type simulation struct {
 	index   uint64
 	applied map[string]uint64 // by host: index of the assignments that it has applied
 
-	removed   map[string]bool                       // hosts that a human took off the roster
+	removed   map[string]bool                       // hosts that the simulation has removed from the mesh
 	reasons   map[topology.CopyKey]string           // why copies moved
 	origin    map[topology.CopyKey]topology.CopyKey // original names of replaced copies, by new name
 	last      Decision
 	steps     int
-	paced     bool // updates keep their pace
+	paced     bool // updates keep their declared pace
 	converged bool
 }
 
@@ -34,31 +34,33 @@ func newSimulation(s *topology.State, obs topology.Observations) *simulation {
 		decide: decideAfterJobs, state: s, obs: obs, index: s.Revision(),
 		applied: map[string]uint64{}, removed: map[string]bool{}, reasons: map[topology.CopyKey]string{}, origin: map[topology.CopyKey]topology.CopyKey{},
 	}
+
 	sim.state = s.WithoutPolicies()                  // the packages may not be pushed or signed yet
 	sim.obs.Settled, sim.obs.Now = true, time.Time{} // no time passes, so no run is due
-	sim.obs.CalmFor = longAgo                        // a gate that only waits for its time opens
+	sim.obs.CalmFor = longAgo                        // a shut gate that only waits for its delay opens
 	sim.obs.Taken, sim.obs.TakenUnknown = nil, false
+
 	sim.obs.Hosts = maps.Clone(obs.Hosts)
 	if sim.obs.Hosts == nil {
 		sim.obs.Hosts = map[string]topology.HostObs{}
 	}
 	for name, o := range sim.obs.Hosts {
-		if responsive(o) { // ignore a slightly late report
+		if isResponsive(o) { // ignore a slightly late report
 			o.ReportAge, o.Suspect, o.WellFor = 0, false, longAgo
 		}
-		o.Ingress = false // no update waits for its counts
+		o.Ingress = false // no update waits for this host's request counts
 		sim.obs.Hosts[name] = o
 	}
 	return sim
 }
 
-// responsive reports whether a host is alive and reports in time.
-func responsive(o topology.HostObs) bool {
+// isResponsive reports whether a host is alive and reports in time.
+func isResponsive(o topology.HostObs) bool {
 	return o.Alive && o.Reported && o.ReportAge < topology.MissedReport
 }
 
-// suppose applies w to the simulation.
-func (sim *simulation) suppose(w topology.WhatIf) *topology.Rejected {
+// applyWhatIf applies w to the simulation.
+func (sim *simulation) applyWhatIf(w topology.WhatIf) *topology.Rejected {
 	if w.Put != nil && !w.PutLast {
 		if err := sim.apply(topology.Command{PutIntents: w.Put}); err != nil {
 			return err
@@ -80,7 +82,7 @@ func (sim *simulation) suppose(w topology.WhatIf) *topology.Rejected {
 	return nil
 }
 
-// remove takes hosts off the roster, as a human would.
+// remove removes hosts from the simulated mesh, as an operator would.
 func (sim *simulation) remove(hosts []string) *topology.Rejected {
 	for _, name := range hosts {
 		h, ok := sim.state.Host(name)
@@ -104,19 +106,20 @@ func (sim *simulation) apply(c topology.Command) *topology.Rejected {
 	return result.Err
 }
 
-// simulate applies w and runs the simulation to its end. It keeps the declared pace of
-// updates, which affects placement: a copy that has not left yet occupies room. If that takes
-// too many decisions, it repeats the simulation without the pace.
+// simulate applies w and runs the simulation to its end. It keeps the declared pace of updates, which affects
+// placement: a copy that has not left yet occupies capacity. If that takes too many decisions, it repeats the
+// simulation without pacing.
 func simulate(s *topology.State, obs topology.Observations, w topology.WhatIf, removed []string) (*simulation, *topology.Rejected) {
 	var sim *simulation
 	for _, paced := range []bool{true, false} {
 		sim = newSimulation(s, obs)
-		if err := sim.suppose(w); err != nil {
+		if err := sim.applyWhatIf(w); err != nil {
 			return sim, err
 		}
 		if err := sim.remove(removed); err != nil {
 			return sim, err
 		}
+
 		if sim.paced = paced; !paced {
 			sim.state = sim.state.Unpaced()
 		}
@@ -141,13 +144,13 @@ func simulate(s *topology.State, obs topology.Observations, w topology.WhatIf, r
 func (sim *simulation) run() {
 	for most := sim.maxSteps(); sim.steps < most; {
 		sim.steps++
-		sim.work()
+		sim.applyAssignments()
 		sim.obs.Leases = simulatedLeases(sim.state, sim.obs)
 		d := sim.decide(sim.state, sim.obs)
 		before := sim.state
 		for _, c := range d.Commands {
 			if sim.apply(c) == nil && c.Place != nil {
-				sim.moved(d.Moves)
+				sim.recordMoves(d.Moves)
 			}
 		}
 		sim.last, sim.obs.GateShut = d, d.GateShut
@@ -158,7 +161,7 @@ func (sim *simulation) run() {
 	}
 }
 
-func (sim *simulation) moved(moves []topology.Move) {
+func (sim *simulation) recordMoves(moves []topology.Move) {
 	for _, m := range moves {
 		first, ok := sim.origin[m.Copy]
 		if !ok {
@@ -172,8 +175,8 @@ func (sim *simulation) moved(moves []topology.Move) {
 	}
 }
 
-// renamed returns the placements of replaced copies, by original name.
-func (sim *simulation) renamed() map[topology.CopyKey]topology.Placement {
+// replacementsByOrigin returns the placements of replaced copies, by original name.
+func (sim *simulation) replacementsByOrigin() map[topology.CopyKey]topology.Placement {
 	out := map[topology.CopyKey]topology.Placement{}
 	for now, first := range sim.origin { // order does not matter
 		if p, ok := sim.state.Placement(now); ok {
@@ -200,28 +203,29 @@ func (sim *simulation) maxSteps() int {
 	return atOnce
 }
 
-// work lets every responsive host apply its assignments at once.
-func (sim *simulation) work() {
+// applyAssignments lets every responsive host apply its assignments at once.
+func (sim *simulation) applyAssignments() {
 	transfers := sim.state.Transfers()
 	for e, index := range sim.state.EachHost() {
 		o := sim.obs.Hosts[e.Name]
-		if len(transfers) > 0 && responsive(o) {
+		if len(transfers) > 0 && isResponsive(o) {
 			o.Transfers = transfersTo(transfers, e.Name)
 			sim.obs.Hosts[e.Name] = o
 		}
-		if taken, ok := sim.applied[e.Name]; !responsive(o) || ok && taken == index {
+		if taken, ok := sim.applied[e.Name]; !isResponsive(o) || ok && taken == index {
 			continue
 		}
+
 		sim.applied[e.Name] = index
 		o.Slice = index
 		old := o.Copies
 		o.Copies = map[topology.CopyKey]topology.CopyObs{}
 		for p := range sim.state.EachPlacementOn(e.Name) {
-			told := idealReport(p, old[p.Key()])
+			report := idealReport(p, old[p.Key()])
 			if app, ok := sim.state.App(p.App); ok && app.Rollout.RunsSmoke(p.N) {
-				told.Smoke, told.SmokeEnd = app.Rollout.SmokeID, topology.SmokePassed
+				report.Smoke, report.SmokeEnd = app.Rollout.SmokeID, topology.SmokePassed
 			}
-			o.Copies[p.Key()] = told
+			o.Copies[p.Key()] = report
 		}
 		sim.obs.Hosts[e.Name] = o
 	}

@@ -12,7 +12,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // foretold is a random converged mesh and a request for a plan.
@@ -235,7 +235,7 @@ func TestPlanWithoutVoters(t *testing.T) {
 }
 
 // Copies that wait for their host are down, not gone, and not unplaced.
-func TestPlanTellsWhatIsDown(t *testing.T) {
+func TestPlanListsCopiesThatAreDown(t *testing.T) {
 	w, obs := ten(t)
 	w.Put(NewApp("kept", 10, func(a *intent.App) { a.Disconnect.Policy = intent.DisconnectKeep }))
 	w.Put(NewApp("each", 0, func(a *intent.App) { a.Count, a.PerHost = nil, true }))

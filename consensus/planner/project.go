@@ -2,20 +2,22 @@ package planner
 
 import "github.com/ganglion-mesh/ganglion/consensus/topology"
 
-// A Compose project was written for one machine. This file has the two preferences of its services
-// that follow from that. They order the hosts for a copy that needs one, and never move a copy.
+// A Compose project was written for one machine, so its services prefer hosts that have the project's other data, and
+// hosts where their mounted directories have files. These preferences only order the hosts for a copy that needs one;
+// they never move a copy.
 
-// maxNeighbours bounds the work for each host in a large project.
+// maxNeighbours limits how many services of a Compose project affect a host's score, to bound the work in a large
+// project.
 const maxNeighbours = 16
 
-func (a *appPlan) inProject() bool { return a.Spec.Service != "" && a.Set != "" }
+func (a *appPlan) inComposeProject() bool { return a.Spec.Service != "" && a.Set != "" }
 
-// findNeighbours gives each service with data the first such services of its project. A service with
-// peers spreads instead.
-func (v *meshView) findNeighbours() {
+// findProjectNeighbours records, for each Compose service with data, the first maxNeighbours such services of its project,
+// which it prefers to share a host with. Services with peers are left out, because they spread instead.
+func (v *meshView) findProjectNeighbours() {
 	var projects map[string][]*appPlan
 	for _, a := range v.apps {
-		if !a.inProject() || !a.KeepsData() || a.Spec.PerHost || a.numbered {
+		if !a.inComposeProject() || !a.KeepsData() || a.Spec.PerHost || a.hasPeers {
 			continue
 		}
 		if projects == nil {
@@ -24,7 +26,7 @@ func (v *meshView) findNeighbours() {
 		projects[a.Set] = append(projects[a.Set], a)
 		if len(a.Homes) > 0 {
 			x, _ := v.state.Transfer(topology.CopyKey{App: a.Spec.Name, N: a.Homes[0].N})
-			a.bound = v.byName[x.To]
+			a.dataTarget = v.byName[x.To]
 		}
 	}
 	for _, apps := range projects { // order does not matter
@@ -34,38 +36,39 @@ func (v *meshView) findNeighbours() {
 	}
 }
 
-// apart counts the neighbours of an app that would not be with it on a host.
-func (a *appPlan) apart(h *hostPlan) (count int) {
+// countProjectAppsElsewhere counts the services of the app's Compose project that would be on another host if the app
+// were on h.
+func (a *appPlan) countProjectAppsElsewhere(h *hostPlan) (count int) {
 	for _, other := range a.neighbours {
-		if other != a && (a.group == nil || other.group != a.group) && !other.joins(h) {
+		if other != a && (a.group == nil || other.group != a.group) && !other.wouldBeOn(h) {
 			count++
 		}
 	}
 	return count
 }
 
-// joins reports whether an app has its data on a host, or needs a host and could have this one.
-func (a *appPlan) joins(h *hostPlan) bool {
+// wouldBeOn reports whether an app has its data on a host, or still needs a host and could use this one.
+func (a *appPlan) wouldBeOn(h *hostPlan) bool {
 	switch {
-	case a.bound != nil:
-		return a.bound == h
+	case a.dataTarget != nil:
+		return a.dataTarget == h
 	case a.group != nil && a.group.site != nil && a.group.site.Drain == topology.DrainNone:
 		return a.group.site == h
 	case len(a.copies) > 0 && a.copies[0].host.Drain == topology.DrainNone:
 		return a.copies[0].host == h
 	case len(a.copies) == 0 && len(a.Homes) > 0:
 		return a.Homes[0].IsOn(h.Host)
-	case a.emptyMounts(h) > 0:
+	case a.countEmptyMounts(h) > 0:
 		return false
 	case a.group != nil:
 		return a.group.refusal(h) == ""
 	}
-	return h.accepts(a.looseNeed(0, a.Version, nil))
+	return h.accepts(a.needForGroupMove(0, a.Version, nil))
 }
 
-// emptyMounts counts the directories that a service mounts, and that have no files on a host.
-func (a *appPlan) emptyMounts(h *hostPlan) (count int) {
-	if !a.inProject() {
+// countEmptyMounts counts the directories that a service mounts, and that have no files on a host.
+func (a *appPlan) countEmptyMounts(h *hostPlan) (count int) {
+	if !a.inComposeProject() {
 		return 0
 	}
 	for _, m := range a.Spec.Mounts { // order does not matter

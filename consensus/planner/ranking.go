@@ -6,28 +6,28 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// rankFrom is the number of further copies from which a ranking costs less than it saves.
-const rankFrom = 3
+// minCopiesForRanking is the number of remaining new copies from which presorting the hosts pays off.
+const minCopiesForRanking = 3
 
-// ranking keeps the hosts in order while an app gets many new copies of one version, so that a
-// copy does not cost a pass over all hosts. For the copies that it covers, it chooses the host that
-// scheduler.choose would. It stays valid only if each change of the view is passed to placed.
-type ranking struct {
+// hostRanking keeps the hosts sorted while an app gets many new copies of one version, so that a copy does not cost a pass
+// over all hosts. For the copies that it covers, it chooses the same host as scheduler.choose. It stays valid only if
+// each new placement is passed to recordPlacement.
+type hostRanking struct {
 	version  string
-	typical  *need                     // of a copy that has no data and has run nowhere
+	typical  *placementNeed            // the requirements of a copy that has no data and has run nowhere
 	reported map[topology.CopyKey]bool // copies that a host still reports; the scheduler prefers that host
-	groups   map[string]*rankGroup     // by the value of the spread label; only "" without one
+	groups   map[string]*rankGroup     // by the value of the spread label; without that label, the only key is ""
 }
 
 // rankGroup holds the hosts with one value of the spread label that accept a typical copy.
 type rankGroup struct {
-	copies int     // of the app, on all hosts with that value
-	hosts  []score // best first, without their spread
+	copies int     // the app's copies on all hosts with this label value
+	hosts  []score // best first; the scores omit spread
 }
 
-func newRanking(v *meshView, a *appPlan, version string) *ranking {
-	r := &ranking{
-		version: version, typical: a.need(topology.CopyKey{App: a.Spec.Name, N: -1}, version, nil),
+func newRanking(v *meshView, a *appPlan, version string) *hostRanking {
+	r := &hostRanking{
+		version: version, typical: a.needFor(topology.CopyKey{App: a.Spec.Name, N: -1}, version, nil),
 		reported: map[topology.CopyKey]bool{}, groups: map[string]*rankGroup{},
 	}
 	for _, h := range v.hosts {
@@ -37,7 +37,7 @@ func newRanking(v *meshView, a *appPlan, version string) *ranking {
 			}
 		}
 		if g := r.groupOf(h); h.accepts(r.typical) {
-			g.hosts = append(g.hosts, a.ownScore(r.typical, h))
+			g.hosts = append(g.hosts, a.localScore(r.typical, h))
 		}
 	}
 	for _, g := range r.groups {
@@ -46,24 +46,25 @@ func newRanking(v *meshView, a *appPlan, version string) *ranking {
 	return r
 }
 
-func (r *ranking) groupOf(h *hostPlan) *rankGroup {
+func (r *hostRanking) groupOf(h *hostPlan) *rankGroup {
 	a, value := r.typical.app, ""
 	if a.Spec.Place.Spread != "" {
 		value = h.obs.Labels[a.Spec.Place.Spread]
 	}
 	if r.groups[value] == nil {
-		r.groups[value] = &rankGroup{copies: a.spreadAt(h)}
+		r.groups[value] = &rankGroup{copies: a.copiesInSpreadDomainOf(h)}
 	}
 	return r.groups[value]
 }
 
-// covers reports whether the hosts look to a new copy as they do to a typical one.
-func (r *ranking) covers(v *meshView, n *need) bool {
+// isValidFor reports whether the ranking is valid for a copy: no data or earlier process makes the copy prefer a host. r
+// may be nil.
+func (r *hostRanking) isValidFor(v *meshView, n *placementNeed) bool {
 	return r != nil && n.home == nil && !r.reported[n.key] && len(v.orphans[n.key]) == 0
 }
 
 // best returns the name of the best host, or "" if none accepts a copy.
-func (r *ranking) best() string {
+func (r *hostRanking) best() string {
 	var least score
 	for _, g := range r.groups { // order does not matter
 		if len(g.hosts) == 0 {
@@ -77,15 +78,15 @@ func (r *ranking) best() string {
 	return least.name
 }
 
-// placed records that h has got a copy.
-func (r *ranking) placed(h *hostPlan) {
+// recordPlacement updates the ranking after a copy was placed on h.
+func (r *hostRanking) recordPlacement(h *hostPlan) {
 	g := r.groupOf(h)
 	g.copies++
 	if i := slices.IndexFunc(g.hosts, func(s score) bool { return s.name == h.Name }); i >= 0 {
 		g.hosts = slices.Delete(g.hosts, i, i+1)
 	}
 	if h.accepts(r.typical) {
-		s := r.typical.app.ownScore(r.typical, h)
+		s := r.typical.app.localScore(r.typical, h)
 		i, _ := slices.BinarySearchFunc(g.hosts, s, score.compare)
 		g.hosts = slices.Insert(g.hosts, i, s)
 	}

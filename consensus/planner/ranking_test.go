@@ -8,7 +8,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // randomMesh has hosts that differ in size, labels and health. Some report copies of the app "web",
@@ -50,14 +50,14 @@ func TestRankingChoosesAsTheScheduler(t *testing.T) {
 		}
 		p := newPlanner(w.State, obs)
 		for _, a := range p.view.apps {
-			var ranks *ranking
+			var ranks *hostRanking
 			for n, first := 0, rnd.IntN(10); n < a.want; n++ {
 				if n == first {
 					ranks = newRanking(p.view, a, a.Version)
 				}
-				need := a.need(CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
+				need := a.needFor(CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
 				want := p.scheduler.choose(need)
-				if ranks.covers(p.view, need) {
+				if ranks.isValidFor(p.view, need) {
 					if compared++; p.view.byName[ranks.best()] != want {
 						t.Fatalf("seed %d: the ranking puts %s on %q, the scheduler on %+v", seed, need.key, ranks.best(), want)
 					}
@@ -66,7 +66,7 @@ func TestRankingChoosesAsTheScheduler(t *testing.T) {
 					break
 				}
 				if p.draft.add(a, need.placeOn(want, a.Version)); ranks != nil {
-					ranks.placed(want)
+					ranks.recordPlacement(want)
 				}
 			}
 		}

@@ -11,7 +11,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 const meshes = 2000 // random meshes to rebalance

@@ -21,65 +21,90 @@ type recoveryPlanner struct {
 
 // plan advances the recoveries of an app, and begins those that on_loss asks for.
 func (p *recoveryPlanner) plan(a *appPlan) {
-	if a.groupMoves() {
+	if a.isGroupMoving() {
 		return
 	}
 	for _, h := range a.Homes {
 		key := topology.CopyKey{App: a.Spec.Name, N: h.N}
 		x, moves := p.view.state.Transfer(key)
 		switch {
-		case p.draft.full():
+		case p.draft.isFull():
 			return
 		case x.Recovers(), x.Unplaced:
 			step := p.step
 			if x.Unplaced {
-				step = p.stepUnplaced
+				step = p.advanceUnplacedTransfer
 			}
 			if why := step(a, h, x); why != "" {
 				p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: key, ID: x.ID, Ended: topology.Clip(why)})
 			}
 		case moves && a.IsJob():
 			p.moveJob(a, x)
+		case !moves && p.view.dataBeforeFailedDumpLoad(a, h).ID != "":
+			p.undoDumpLoad(a, h)
 		case !moves && h.N == 0 && a.Spec.BeginsFromMirror():
 			p.failOver(a, h)
 		}
 	}
 }
 
-// moveJob turns the move of a job into that of a copy without a placement, once its run has ended.
+// moveJob drops a job's placement once its run has ended, and continues the move as one of data without a placement.
 func (p *recoveryPlanner) moveJob(a *appPlan, x topology.Transfer) {
-	if c := a.copy(x.N); c != nil && c.spent && (c.gone() || x.Empty) && p.view.state.Level() >= topology.LineageLevel {
+	if c := a.copyByNumber(x.N); c != nil && c.runEnded && (c.isConfirmedStopped() || x.Empty) && p.view.state.Level() >= topology.LineageLevel {
 		p.draft.drop(a, c)
 		p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &topology.MoveCopy{App: c.App, N: c.N, Host: x.To, Empty: x.Empty, Unplaced: !x.Empty}})
 	}
 }
 
+// dataBeforeFailedDumpLoad returns the data that a copy had before a dump was loaded, if the load has failed and a live
+// host still keeps that data. Otherwise the result is zero.
+func (v *meshView) dataBeforeFailedDumpLoad(a *appPlan, h topology.Home) topology.KeptData {
+	if c := a.copyByNumber(h.N); h.Replaced == "" || h.Stayed != "" || c == nil || !c.reportCurrent || !c.obs.LoadFailed {
+		return topology.KeptData{}
+	}
+	return bestKeptData(slices.DeleteFunc(v.keptDataOf(a.Spec, h.N), func(k topology.KeptData) bool { return k.Mirror || !k.Lineage.Includes(h.Replaced) }))
+}
+
+// undoDumpLoad returns a copy to the data that it had before a failed load of a dump. If that recovery fails too,
+// Home.Stayed prevents further attempts.
+func (p *recoveryPlanner) undoDumpLoad(a *appPlan, h topology.Home) {
+	k, why := p.view.dataBeforeFailedDumpLoad(a, h), a.copyByNumber(h.N).obs.Why
+	move := topology.MoveCopy{App: a.Spec.Name, N: h.N, Host: h.Host, Source: topology.Source{
+		Holder: topology.Holder{Host: k.Host}, Kept: k.ID, Taken: k.Written.UnixMilli(), Lineage: k.Lineage,
+		Undoes: topology.Clip("to a backup: " + why),
+	}}
+	p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &move})
+}
+
 // failOver begins the recovery of a singleton whose home has been lost for long enough.
 func (p *recoveryPlanner) failOver(a *appPlan, h topology.Home) {
 	m, _ := a.Spec.Mirror()
-	if home := p.view.homeHost(&h); !a.Spec.Singleton || a.Stopped || home != nil && !p.draft.longLost(a, home, m) {
+	if home := p.view.homeHost(&h); !a.Spec.Singleton || a.Stopped || home != nil && !p.draft.isLongLost(a, home, m) {
 		return
 	}
-	if a.frozen || p.gate.blocks() || a.lease.live {
-		p.draft.wake(a.lease.left)
+	if a.frozen || p.gate.blocksMoves() || a.lease.live {
+		p.draft.wakeAfter(a.lease.left)
 		return
 	}
+
 	holder, newest := p.view.newestMirror(a, h)
-	if newest.Taken == 0 || p.view.silentHolder(h) != "" || p.view.failoverRefusal(a, h) != "" || a.group != nil && !p.view.groupMayFailOver(a.group, a) {
+	if newest.Taken == 0 || p.view.unreportedMirrorHolder(h) != "" || p.view.failoverRefusal(a, h) != "" || a.group != nil && !p.view.groupMayFailOver(a.group, a) {
 		return
 	}
+
 	if to := p.scheduler.recoveryHost(a, h, holder.Host); to != nil {
 		if a.group != nil {
 			a.group.to = to
 		}
-		move := topology.MoveCopy{App: a.Spec.Name, N: h.N, Host: to.Name, Source: p.view.source(holder, newest)}
+		move := topology.MoveCopy{App: a.Spec.Name, N: h.N, Host: to.Name, Source: p.view.mirrorSource(holder, newest)}
 		move.Source.Auto = true
 		p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &move})
 	}
 }
 
-// silentHolder returns a holder that answers gossip and has yet to report, or "". It may have the newest mirror.
-func (v *meshView) silentHolder(h topology.Home) string {
+// unreportedMirrorHolder returns a mirror holder that is alive in gossip but has yet to report, or "". Such a host may
+// have the newest mirror.
+func (v *meshView) unreportedMirrorHolder(h topology.Home) string {
 	for _, x := range h.Holders {
 		if o := v.obs.Hosts[x.Host]; o.Alive && !o.Reported && o.ReportAge < mirrorSlack {
 			return x.Host
@@ -88,16 +113,16 @@ func (v *meshView) silentHolder(h topology.Home) string {
 	return ""
 }
 
-// failoverRefusal returns why on_loss does not take the newest mirror of a copy or its group, or "".
+// failoverRefusal returns why on_loss must not fail over to the newest mirror of a copy or its group, or "".
 func (v *meshView) failoverRefusal(a *appPlan, h topology.Home) string {
-	for _, h := range a.together(h) {
+	for _, h := range a.homesSharingHolders(h) {
 		a := v.app(h.App)
 		m, _ := a.Spec.Mirror()
 		holder, o := v.newestMirror(a, h.Home)
-		age, most := v.lastWrite(a, h.Home).Sub(millis(o.Taken)), cmp.Or(m.MaxAge.Std(), lateAge(m, o))
+		age, most := v.lastWrite(a, h.Home).Sub(timeFromMillis(o.Taken)), cmp.Or(m.MaxAge.Std(), mirrorLateAge(m, o))
 		switch {
 		case o.Taken == 0 || !a.Spec.BeginsFromMirror():
-		case !v.onLine(a, h.Home, o):
+		case !v.mirrorsCurrentData(a, h.Home, o):
 			return fmt.Sprintf("the mirror on %s has data that %s has since replaced", holder.Host, h.Key())
 		case age > most:
 			return fmt.Sprintf("the mirror of %s on %s was %s old when %s was lost, and mirror.max_age allows %s", h.Key(), holder.Host, age.Round(time.Second), h.Host, most.Round(time.Second))
@@ -106,72 +131,76 @@ func (v *meshView) failoverRefusal(a *appPlan, h topology.Home) string {
 	return ""
 }
 
-// RenewedAtPrecision returns how far Lease.RenewedAt of an app may lag behind its last renewal, or 0
-// if no decision reads it. That is a tenth of the age up to which a failover takes a mirror.
+// RenewedAtPrecision returns how far Lease.RenewedAt of an app may lag behind the last renewal, or 0 if no decision
+// reads that field. The lag is a tenth of the greatest mirror age that a failover accepts.
 func RenewedAtPrecision(state *topology.State, app string) time.Duration {
 	if a, ok := state.AppEntry(app); ok {
 		if m, ok := a.Spec.Mirror(); ok {
-			return cmp.Or(m.MaxAge.Std(), lateAge(m, topology.MirrorObs{})) / 10
+			return cmp.Or(m.MaxAge.Std(), mirrorLateAge(m, topology.MirrorObs{})) / 10
 		}
 	}
 	return 0
 }
 
-// lastWrite returns about the last time at which a singleton could write at its lost home.
+// lastWrite estimates the last time at which a singleton could have written on its lost home host.
 func (v *meshView) lastWrite(a *appPlan, h topology.Home) time.Time {
 	if l, _ := v.state.Lease(a.Spec.Name); l.RenewedAt != 0 {
-		return millis(l.RenewedAt)
+		return timeFromMillis(l.RenewedAt)
 	}
 	if home := v.homeHost(&h); home != nil {
 		return v.obs.Now.Add(-home.obs.DownFor)
 	}
-	return millis(h.Checkpoint.Written)
+	return timeFromMillis(h.Checkpoint.Written)
 }
 
 // step advances a recovery: the target gets the data, the copy stops where it was, and then it
 // starts on the target. It returns a reason if the recovery must be aborted.
 func (p *recoveryPlanner) step(a *appPlan, h topology.Home, x topology.Transfer) (ended string) {
-	to, c := p.view.byName[x.To], a.copy(h.N)
+	to, c := p.view.byName[x.To], a.copyByNumber(h.N)
 	got, home, holder := to.obs.Transfers[x.ID], p.view.homeHost(&h), p.view.byName[x.Source.Holder.Host]
 	switch {
-	case a.lost(to):
+	case a.isHostLost(to):
 		return "host " + x.To + " is lost"
-	case x.Source.Auto && home != nil && home.obs.Alive:
+	case x.Source.Auto && home != nil && home.obs.Alive, x.Source.Holder.ID != 0 && p.view.isDataAvailable(h):
 		return "host " + x.From + " has returned"
-	case !got.Done && holder != nil && a.lost(holder):
+	case x.Source.Undoes != "" && c != nil && c.reportCurrent && c.obs.Ready:
+		return "its dump has been loaded after all"
+	case !got.Done && holder != nil && a.isHostLost(holder):
 		return "host " + holder.Name + ", which has the data, is lost"
-	case !to.fresh || to.obs.Suspect || c != nil && c.touched:
+	case !to.reporting || to.obs.Suspect || c != nil && c.changed:
 		return ""
-	case got.Why != "" && !x.Source.Auto: // the leader would only begin again
+	case got.Why != "" && !x.Source.Auto: // an automatic recovery is not aborted, because the leader would begin it again
 		return got.Why
 	}
+
 	if why := a.recoveryRefusal(h, to); why != "" {
 		return "host " + x.To + " is ruled out: " + why
 	}
-	lost := c != nil && a.lost(c.host)
+
+	lost := c != nil && a.isHostLost(c.host)
 	switch {
 	case !got.Done:
-	case c == nil, a.IsJob() && (lost || c.Stopped && c.gone()):
+	case c == nil, a.IsJob() && (lost || c.Stopped && c.isConfirmedStopped()):
 		p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: topology.CopyKey{App: a.Spec.Name, N: h.N}, ID: x.ID, Arrived: true})
-	case a.IsJob(): // its run ends first
+	case a.IsJob(): // the job's run ends first
 	case !lost && !c.Stopped:
-		if c.host.fresh {
+		if c.host.reporting {
 			next := c.Placement
 			next.Leaving = "it starts from " + x.Source.String()
 			p.draft.put(a, c, next, "")
 		}
-	case (lost || c.gone()) && !c.leased():
-		c.host.free(a, c.Placement)
+	case (lost || c.isConfirmedStopped()) && !c.mayRunUnderLease():
+		c.host.release(a, c.Placement)
 		next := a.recoveryNeed(h).placeOn(to, c.Version)
-		c.host.take(a, c.Placement)
+		c.host.reserve(a, c.Placement)
 		p.draft.put(a, c, next, "it starts from "+x.Source.String())
 		p.draft.ops[len(p.draft.ops)-1].transfer = x.ID
 	}
 	return ""
 }
 
-// copy returns regular copy n, or nil if it has no placement.
-func (a *appPlan) copy(n int) *copyPlan {
+// copyByNumber returns regular copy n, or nil if it has no placement.
+func (a *appPlan) copyByNumber(n int) *copyPlan {
 	if i, ok := findCopy(a.copies, n); ok {
 		return a.copies[i]
 	}
@@ -179,46 +208,46 @@ func (a *appPlan) copy(n int) *copyPlan {
 }
 
 // recoveryNeed returns a copy's requirements for the target of a recovery.
-func (a *appPlan) recoveryNeed(h topology.Home) *need {
-	if c := a.copy(h.N); c != nil {
-		return a.freeNeed(c)
+func (a *appPlan) recoveryNeed(h topology.Home) *placementNeed {
+	if c := a.copyByNumber(h.N); c != nil {
+		return a.needForMove(c)
 	}
-	n := a.need(topology.CopyKey{App: a.Spec.Name, N: h.N}, a.Version, nil)
+	n := a.needFor(topology.CopyKey{App: a.Spec.Name, N: h.N}, a.Version, nil)
 	n.home, n.moving = nil, true
 	return n
 }
 
-// recoveryRefusal returns why a host would not take a recovered copy, or "". The host that the copy
-// is placed on always does, if its agent knows recoveries.
+// recoveryRefusal returns why a host would refuse a recovered copy, or "". The live host that the copy is placed on
+// always accepts it, if its agent supports recoveries.
 func (a *appPlan) recoveryRefusal(h topology.Home, to *hostPlan) string {
-	c := a.copy(h.N)
+	c := a.copyByNumber(h.N)
 	switch {
 	case a.group != nil:
 		return a.group.recoveryRefusal(to)
-	case !to.knowsMirrors():
+	case !to.supportsMirrors():
 		return "with an agent of an earlier release, which knows no mirrors"
 	case c != nil && c.host == to && to.obs.Alive:
 		return ""
 	}
-	return to.refuses(a.recoveryNeed(h))
+	return to.refusal(a.recoveryNeed(h))
 }
 
 // recoveryHost returns the preferred host if it takes a recovered copy, or else the best other one, or nil.
 func (sc *scheduler) recoveryHost(a *appPlan, h topology.Home, preferred string) *hostPlan {
-	taken := sc.view.takenHosts(a, h)
+	taken := sc.view.hostsOfOtherCopies(a, h)
 	if to := sc.view.byName[preferred]; to != nil && !slices.Contains(taken, preferred) && a.recoveryRefusal(h, to) == "" {
 		return to
 	}
 	if a.group != nil {
-		return sc.otherHost(a.group)
+		return sc.bestOtherHost(a.group)
 	}
 	n := a.recoveryNeed(h)
-	n.tried = append(n.tried, taken...)
+	n.avoidHosts = append(n.avoidHosts, taken...)
 	return sc.choose(n)
 }
 
-// takenHosts returns the hosts that have the data of the other copies of a per-host app.
-func (v *meshView) takenHosts(a *appPlan, h topology.Home) (hosts []string) {
+// hostsOfOtherCopies returns the hosts that have the data of the other copies of a per-host app.
+func (v *meshView) hostsOfOtherCopies(a *appPlan, h topology.Home) (hosts []string) {
 	for _, other := range a.Homes {
 		if a.Spec.PerHost && other.N != h.N && !v.state.Stranded(other) {
 			hosts = append(hosts, other.Host)
@@ -227,8 +256,8 @@ func (v *meshView) takenHosts(a *appPlan, h topology.Home) (hosts []string) {
 	return hosts
 }
 
-// Recovery completes a user's request to start a copy from a backup or kept data, or from its newest mirror if
-// c has no Source. Without a Host it chooses one: the holder of the mirror, or the home.
+// Recovery fills in a user's request to start a copy from a backup, from kept data or, if c has no Source, from its
+// newest mirror. If c has no Host, Recovery prefers the holder of the mirror, or else the copy's home.
 func Recovery(s *topology.State, obs topology.Observations, c topology.MoveCopy) (topology.MoveCopy, error) {
 	view := newMeshView(s, obs)
 	a := view.app(c.App)
@@ -239,19 +268,21 @@ func Recovery(s *topology.State, obs topology.Observations, c topology.MoveCopy)
 	if !ok {
 		return c, fmt.Errorf("it has no volume, or was never placed (ganglion status %s)", c.App)
 	}
+
 	if c.Source == (topology.Source{}) {
 		holder, newest := view.newestMirror(a, h)
-		if view.hasData(h) {
+		if view.isDataAvailable(h) {
 			return c, fmt.Errorf("host %s answers and has newer data; leave --from-mirror out", h.Host)
 		}
 		if newest.Taken == 0 {
-			return c, errors.New(noMirrorReason(view, h) + view.remedies(a, h, c.Host).String())
+			return c, errors.New(noMirrorReason(view, h) + view.dataLossRemedies(a, h, c.Host).String())
 		}
-		c.Source = view.source(holder, newest)
+		c.Source = view.mirrorSource(holder, newest)
 	}
-	c.Source = view.atLevel(c.Source)
-	if g := a.group; g != nil && c.Host == "" && len(g.moves) > 0 && g.lead().Recovers() {
-		c.Host = g.lead().To
+
+	c.Source = view.limitToFeatureLevel(c.Source)
+	if g := a.group; g != nil && c.Host == "" && len(g.moves) > 0 && g.leadTransfer().Recovers() {
+		c.Host = g.leadTransfer().To
 	}
 	if to := view.byName[c.Host]; to != nil {
 		if why := a.recoveryRefusal(h, to); why != "" {
@@ -259,9 +290,10 @@ func Recovery(s *topology.State, obs topology.Observations, c topology.MoveCopy)
 		}
 		return c, nil
 	}
+
 	sc := &scheduler{view, newFailureGate(view)}
 	to := sc.recoveryHost(a, h, cmp.Or(c.Source.Holder.Host, h.Host))
-	if to == nil && len(view.takenHosts(a, h)) > 0 {
+	if to == nil && len(view.hostsOfOtherCopies(a, h)) > 0 {
 		return c, errors.New("its app has one copy on each host, and no host without a copy takes it; join another host")
 	}
 	if to == nil && a.group != nil {
@@ -274,10 +306,10 @@ func Recovery(s *topology.State, obs topology.Observations, c topology.MoveCopy)
 	return c, nil
 }
 
-// noMirrorReason returns why newestMirror has found none.
+// noMirrorReason returns why a copy has no usable mirror.
 func noMirrorReason(v *meshView, h topology.Home) string {
 	for _, x := range h.Holders {
-		if x.Host != h.Host && !v.byName[x.Host].fresh {
+		if x.Host != h.Host && !v.byName[x.Host].reporting {
 			return "host " + x.Host + ", which holds its mirror, does not answer"
 		}
 	}

@@ -40,7 +40,7 @@ func TestRecoveryIsPaced(t *testing.T) {
 				}
 			}
 			for host, n := range came {
-				if n > leastStarts {
+				if n > minConcurrentStarts {
 					s.mistake("%d copies come to %s at once", n, host)
 				}
 			}

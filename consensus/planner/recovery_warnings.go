@@ -4,52 +4,96 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// RecoveryWarnings returns what a user has to know about a result of Recovery, one line each.
+// RecoveryWarnings returns the risks of c, a result of Recovery, as one line each for the user.
 func RecoveryWarnings(s *topology.State, obs topology.Observations, c topology.MoveCopy) (out []string) {
 	view := newMeshView(s, obs)
 	a := view.app(c.App)
 	h, _ := a.Home(c.N)
-	key := a.key(h)
-	if view.mayRunOn(a, h) {
+	key := a.copyKey(h)
+	if view.mayStillWriteAtHome(a, h) {
 		out = append(out, fmt.Sprintf("if %s is only cut off, %s runs on there, and there are two writers; switch %[1]s off first", h.Host, key))
 	}
-	if cp := a.copy(h.N); c.Source.Dump != "" && (a.Stopped || slices.Contains(a.StoppedCopies, h.N) || cp == nil && view.hasData(h)) {
+	if cp := a.copyByNumber(h.N); c.Source.Dump != "" && (a.Stopped || slices.Contains(a.StoppedCopies, h.N) || cp == nil && view.isDataAvailable(h)) {
 		out = append(out, key.String()+" does not run, and loads the dump at its next start")
 	}
+	if c.Source.Dump != "" && a.DumpsAnotherApp(h) {
+		out = append(out, key.String()+" has no data of its own, so its dump overwrites the data of the app that it connects to, and nothing keeps that data")
+	}
+
 	holder, newest := view.newestMirror(a, h)
 	if c.Source.Holder.ID != 0 {
 		out = append(out, view.mirrorWarnings(a, h, newest)...)
-	} else if !view.hasData(h) && newest.Taken > c.Source.Taken {
-		out = append(out, fmt.Sprintf("%s is newer; to start from it: ganglion move %s %s --from-mirror", view.source(holder, newest), key, c.Host))
+	} else if !view.isDataAvailable(h) && newest.Taken > c.Source.Taken {
+		fromMirror := startFromIt(fmt.Sprintf("ganglion move %s %s --from-mirror", key, c.Host), timeFromMillis(newest.Taken))
+		out = append(out, fmt.Sprintf("%s is newer; %s", view.mirrorSource(holder, newest), fromMirror))
 	}
-	if k := bestKept(view.keptOf(a.Spec, h.N)); !view.hasData(h) && k.ID != c.Source.Kept && k.Relation != topology.RelationUnrelated &&
-		cmp.Or(byLineage(k.Lineage, c.Source.Lineage), k.Written.Compare(millis(c.Source.Taken))) > 0 {
-		out = append(out, fmt.Sprintf("%s keeps newer data; to start from it: %s", k.Host, k.RestoreCommand()))
+	if k := bestKeptData(view.keptDataOf(a.Spec, h.N)); !view.isDataAvailable(h) && k.ID != c.Source.Kept && k.Relation != topology.RelationUnrelated &&
+		cmp.Or(compareLineages(k.Lineage, c.Source.Lineage), k.Written.Compare(timeFromMillis(c.Source.Taken))) > 0 {
+		out = append(out, fmt.Sprintf("%s keeps newer data; %s", k.Host, startFromIt(k.RestoreCommand(), k.Written)))
 	}
 	return out
 }
 
-// mayRunOn reports whether a copy or its group may still write on a home that the mesh cannot reach.
-func (v *meshView) mayRunOn(a *appPlan, h topology.Home) bool {
+// startFromIt returns the remedy that starts a copy from the data that a warning has just named.
+func startFromIt(command string, taken time.Time) topology.Remedy {
+	return topology.Remedy{Does: "start from it", Command: command, Harm: topology.HarmWrites, Since: taken}
+}
+
+// mayStillWriteAtHome reports whether a copy or its group may still write on a home that the mesh cannot reach.
+func (v *meshView) mayStillWriteAtHome(a *appPlan, h topology.Home) bool {
 	gone, _ := v.state.Revoked(h.HostID)
 	home := v.homeHost(&h)
-	return (home != nil && !home.fresh || len(gone.Unproved) > 0) && slices.ContainsFunc(a.members(), func(a *appPlan) bool { return !a.Spec.Singleton })
+	return (home != nil && !home.reporting || len(gone.Unproved) > 0) && slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool { return !a.Spec.Singleton })
 }
 
 func (v *meshView) mirrorWarnings(a *appPlan, h topology.Home, o topology.MirrorObs) (out []string) {
-	if h.Checkpoint.Missing == "" && !v.onLine(a, h, o) {
-		out = append(out, "the mirror has data that "+a.key(h).String()+" has since replaced")
+	if h.Checkpoint.Missing == "" && !v.mirrorsCurrentData(a, h, o) {
+		out = append(out, "the mirror has data that "+a.copyKey(h).String()+" has since replaced")
 	}
 	if o.Emptied != "" {
 		out = append(out, fmt.Sprintf("the mirror has older files of %s, which was empty on %s", o.Emptied, h.Host))
 	}
 	for _, x := range h.Holders {
-		if x.Host != h.Host && !v.byName[x.Host].fresh {
+		if x.Host != h.Host && !v.byName[x.Host].reporting {
 			out = append(out, "host "+x.Host+" does not answer, and may have a newer mirror")
+		}
+	}
+	return out
+}
+
+// PeerWarnings returns a warning if one copy is to start from older data beside peers that are ready.
+func PeerWarnings(s *topology.State, obs topology.Observations, key topology.CopyKey, from topology.Source) []string {
+	a := newMeshView(s, obs).app(key.App)
+	if !a.hasReadyPeer(key.N) {
+		return nil
+	}
+	if from.Dump != "" {
+		return []string{fmt.Sprintf("the peers of %s are ready, and may replicate the load of its dump; the whole cluster then lacks the later writes", key)}
+	}
+	restoreAll := topology.Remedy{Does: "take the whole cluster back to its backup", Command: "ganglion backup restore " + key.App, Harm: topology.HarmWrites}
+	return []string{fmt.Sprintf("the peers of %s are ready, and will overwrite or refuse older data; %s", key, restoreAll)}
+}
+
+// ProjectWarnings warns, when a copy starts from its mirror, of the other data in its Compose project that waits for
+// the same host.
+func ProjectWarnings(s *topology.State, obs topology.Observations, c topology.MoveCopy) (out []string) {
+	view := newMeshView(s, obs)
+	a := view.app(c.App)
+	own, _ := a.Home(c.N)
+	for _, other := range view.apps {
+		if a.Spec.Service == "" || other.Set != a.Set || slices.Contains(a.groupMembers(), other) {
+			continue
+		}
+		for _, h := range other.Homes {
+			if _, newest := view.newestMirror(other, h); h.Host == own.Host && newest.Taken != 0 && !view.isDataAvailable(h) {
+				apart := timeFromMillis(newest.Taken).Sub(timeFromMillis(c.Source.Taken)).Abs().Round(time.Second)
+				out = append(out, fmt.Sprintf("%s of the same project waits for %s too, and its mirror is %s apart; to start both: ganglion move %s/ %s --from-mirror", other.copyKey(h), h.Host, apart, a.Set, c.Host))
+			}
 		}
 	}
 	return out

@@ -7,23 +7,23 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// DataRemoval is what has to happen to the data on a living host before the host is removed.
+// DataRemoval describes what has to happen to the data on a live host before the host is removed.
 type DataRemoval struct {
-	Moves []topology.MoveCopy // to begin now
-	Waits string              // empty: no data is left to move
+	Moves []topology.MoveCopy // the moves to begin now
+	Waits string              // the data that the removal waits for; empty if none is left to move
 	Stay  []topology.Unplaced // data that the mesh would lose with the host
 }
 
-// Removal plans the next moves of the data on a host. A move that has failed since the drain began is
-// in Stay, so that it does not stop its copy again and again.
+// Removal plans the next moves of the data on a host. A move that has failed since the drain began is listed in Stay
+// and not retried, because each attempt stops its copy.
 func Removal(s *topology.State, obs topology.Observations, host string) (r DataRemoval) {
 	view := newMeshView(s, obs)
 	sc, own := &scheduler{view, newFailureGate(view)}, view.byName[host]
-	moves, stay := sc.evacuate(own)
+	moves, stay := sc.evacuate(own, true) // crowding is allowed: too few hosts will be left, and a trouble reports that
 	for _, a := range view.apps {
 		for _, h := range a.Homes {
-			key := a.key(h)
-			if why := view.lastMirrorOn(own, a, h); why != "" {
+			key := a.copyKey(h)
+			if why := view.lastMirrorReason(own, a, h); why != "" {
 				r.Stay = append(r.Stay, topology.Unplaced{Copy: key, Reason: why})
 			}
 			if !h.IsOn(own.Host) || a.Spec.PerHost || h.Checkpoint.Missing != "" && a.group == nil {
@@ -42,10 +42,10 @@ func Removal(s *topology.State, obs topology.Observations, host string) (r DataR
 	return r
 }
 
-// removalMove returns the move to begin for a home, if one is due, or why its data cannot leave. moves
-// and stay are the evacuation of the placed copies.
+// removalMove returns the move to begin for the data at home h, if one is due, or why the data cannot leave. moves and
+// stay are the results of evacuate for the placed copies.
 func (sc *scheduler) removalMove(a *appPlan, h topology.Home, moves []topology.MoveCopy, stay []topology.Unplaced) (_ []topology.MoveCopy, why string) {
-	key := a.key(h)
+	key := a.copyKey(h)
 	if x, ok := sc.view.state.Transfer(key); ok {
 		return nil, sc.view.obs.Hosts[x.To].Transfers[x.ID].Why
 	}
@@ -54,59 +54,61 @@ func (sc *scheduler) removalMove(a *appPlan, h topology.Home, moves []topology.M
 	}); i >= 0 {
 		return nil, stay[i].Reason
 	}
+
 	switch {
 	case h.Stayed != "" && sc.view.byName[h.Host].Drain != topology.DrainNone:
 		return nil, "its last move failed, " + h.Stayed
-	case a.group != nil, a.copy(h.N) != nil && !a.IsJob():
+	case a.group != nil, a.copyByNumber(h.N) != nil && !a.IsJob():
 		return slices.DeleteFunc(slices.Clone(moves), func(m topology.MoveCopy) bool { return m.App != key.App || m.N != key.N }), ""
-	case a.copy(h.N) != nil: // the drain ends the placement of a job
+	case a.copyByNumber(h.N) != nil: // the drain ends the placement of a job
 		return nil, ""
 	case slices.ContainsFunc(sc.view.hosts, func(x *hostPlan) bool {
 		_, votes := sc.view.obs.Voters[x.Name]
-		return votes && !x.knows(topology.LineageLevel)
+		return votes && !x.supportsLevel(topology.LineageLevel)
 	}):
 		return nil, "it runs nowhere, and its data can move only when all voters are upgraded"
 	}
+
 	n := a.recoveryNeed(h)
-	n.tried = []string{h.Host}
+	n.avoidHosts = []string{h.Host}
 	if to := sc.choose(n); to != nil {
 		return []topology.MoveCopy{{App: key.App, N: key.N, Host: to.Name, Unplaced: true}}, ""
 	}
 	return nil, sc.refusal(n)
 }
 
-// lastMirrorOn returns a reason if a host has the newest mirror of a copy whose own data is out of reach.
-func (v *meshView) lastMirrorOn(host *hostPlan, a *appPlan, h topology.Home) string {
-	if holder, _ := v.newestMirror(a, h); holder.Host != host.Name || v.hasData(h) {
+// lastMirrorReason returns a reason if a host has the newest mirror of a copy whose own data is out of reach.
+func (v *meshView) lastMirrorReason(host *hostPlan, a *appPlan, h topology.Home) string {
+	if holder, _ := v.newestMirror(a, h); holder.Host != host.Name || v.isDataAvailable(h) {
 		return ""
 	}
 	return "its data on " + h.Host + " is out of reach, and this host has its newest mirror"
 }
 
-// hasData reports whether the home of a copy answers, and has its data.
-func (v *meshView) hasData(h topology.Home) bool {
+// isDataAvailable reports whether the home of a copy answers, and has its data.
+func (v *meshView) isDataAvailable(h topology.Home) bool {
 	home := v.homeHost(&h)
 	return home != nil && home.obs.Alive && h.Checkpoint.Missing == ""
 }
 
-// stepUnplaced advances an Unplaced transfer. It returns a reason if the transfer must be aborted.
-func (p *recoveryPlanner) stepUnplaced(a *appPlan, h topology.Home, x topology.Transfer) (ended string) {
+// advanceUnplacedTransfer advances an Unplaced transfer. It returns a reason if the transfer must be aborted.
+func (p *recoveryPlanner) advanceUnplacedTransfer(a *appPlan, h topology.Home, x topology.Transfer) (ended string) {
 	to, from := p.view.byName[x.To], p.view.homeHost(&h)
 	got := to.obs.Transfers[x.ID]
 	switch {
-	case a.lost(to):
+	case a.isHostLost(to):
 		return "host " + x.To + " is lost"
-	case !to.fresh:
+	case !to.reporting:
 	case to.Drain != topology.DrainNone:
 		return "host " + x.To + " is being emptied"
 	case x.Final && got.Done:
-		p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: a.key(h), ID: x.ID, Arrived: true})
-	case from == nil || a.lost(from):
+		p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: a.copyKey(h), ID: x.ID, Arrived: true})
+	case from == nil || a.isHostLost(from):
 		return "host " + x.From + " is lost"
 	case got.Why != "":
 		return got.Why
-	case !x.Final && from.fresh && !slices.Contains(p.view.orphans[a.key(h)], from):
-		p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: a.key(h), ID: x.ID, Final: true})
+	case !x.Final && from.reporting && !slices.Contains(p.view.orphans[a.copyKey(h)], from):
+		p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: a.copyKey(h), ID: x.ID, Final: true})
 	}
 	return ""
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// replacementPlanner starts replacements and lets them take over.
+// replacementPlanner handles start-first moves: it starts a replacement on the new host, and lets it take over once it
+// is healthy.
 type replacementPlanner struct {
 	view      *meshView
 	gate      *failureGate
@@ -21,25 +22,25 @@ func (p *replacementPlanner) plan(a *appPlan) {
 		if len(p.draft.ops)+2 > maxOps { // a takeover is two ops that must be in one command
 			return
 		}
-		old := a.replaced(c)
+		old := a.replacedCopy(c)
 		switch {
-		case old == nil && fillsGap(a, c):
-			p.adopt(a, c)
+		case old == nil && canBecomeRegular(a, c):
+			p.makeRegular(a, c)
 		case old == nil || c.Stopped || !p.stillWanted(c, old):
 			p.draft.drop(a, c)
-		case c.host.Drain != topology.DrainNone, c.host.fresh && a.fit(c.host).refused != "", c.portTaken():
+		case c.host.Drain != topology.DrainNone, c.host.reporting && a.fit(c.host).refused != "", c.hasPortConflict():
 			p.draft.drop(a, c)
 		case !c.host.obs.Alive:
 			p.dropIfLost(a, c)
-		case c.fails():
+		case c.isFailing():
 			p.draft.unfit = append(p.draft.unfit, topology.UnfitHost{App: a.Spec.Name, Host: c.Host})
 			p.draft.drop(a, c)
 		case p.mayTakeOver(a, c, old):
 			p.takeOver(a, c, old)
-		case c.ready && !c.settled:
-			p.draft.wake(a.healthy - c.obs.ReadyFor)
-		case c.seen && c.host.fresh && !c.ready:
-			p.draft.wake(a.timeout - c.unready())
+		case c.ready && !c.healthy:
+			p.draft.wakeAfter(a.healthyFor - c.obs.ReadyFor)
+		case c.reportCurrent && c.host.reporting && !c.ready:
+			p.draft.wakeAfter(a.deadline - c.unreadyFor())
 		}
 	}
 }
@@ -50,42 +51,43 @@ func (p *replacementPlanner) stillWanted(c, old *copyPlan) bool {
 	if c.Relief.Balance {
 		return p.view.state.Rebalance().Moves > 0
 	}
-	// A cordon that the mesh has ceased to act on may still leave the old copy of no use.
-	return old.leavesHere() || old.host.obs.Cordon != "" || old.host.obs.Unreachable
+	// Even a cordon that the mesh no longer acts on may mean that the old copy is unusable.
+	return old.isAskedToLeave() || old.host.obs.Cordon != "" || old.host.obs.Unreachable
 }
 
-// replaced returns the copy that a replacement takes over from. It returns nil if that copy
+// replacedCopy returns the copy that a replacement takes over from. It returns nil if that copy
 // has moved or the app is changing.
-func (a *appPlan) replaced(c *copyPlan) *copyPlan {
+func (a *appPlan) replacedCopy(c *copyPlan) *copyPlan {
 	i, ok := findCopy(a.copies, c.Relief.N)
-	if !ok || !a.atRest() || c.Version != a.Version {
+	if !ok || !a.allowsReplacements() || c.Version != a.Version {
 		return nil
 	}
 	old := a.copies[i]
-	if old.Host != c.Relief.From || old.Leaving != "" || old.idle() {
+	if old.Host != c.Relief.From || old.Leaving != "" || old.isStoppedByUser() {
 		return nil
 	}
 	return old
 }
 
-// atRest reports whether an app is unbound and may have a replacement beside a copy.
-func (a *appPlan) atRest() bool {
-	return a.unbound() && !a.numbered && a.Spec.Update.Order != intent.OrderStopFirst
+// allowsReplacements reports whether an app is idle and movable (see isStableStatelessUngrouped), and may run a
+// replacement beside a copy.
+func (a *appPlan) allowsReplacements() bool {
+	return a.isStableStatelessUngrouped() && !a.hasPeers && a.Spec.Update.Order != intent.OrderStopFirst
 }
 
-// unbound reports whether a replicated app without volumes or a group runs as declared, with no
+// isStableStatelessUngrouped reports whether a replicated app without volumes or a group runs as declared, with no
 // change under way.
-func (a *appPlan) unbound() bool {
-	return a.Spec.Kind() == intent.KindReplicated && !a.KeepsData() && a.group == nil && !a.Stopped && !a.changing() && !a.halted &&
+func (a *appPlan) isStableStatelessUngrouped() bool {
+	return a.Spec.Kind() == intent.KindReplicated && !a.KeepsData() && a.group == nil && !a.Stopped && !a.isChanging() && !a.halted &&
 		a.Stable == a.Version && len(a.copies) == a.want && len(a.surge) == 0
 }
 
 // dropIfLost drops a replacement once its host is lost. The app does not need it.
 func (p *replacementPlanner) dropIfLost(a *appPlan, c *copyPlan) {
 	switch {
-	case !a.lost(c.host):
-		p.draft.wake(a.lostIn(c.host))
-	case p.gate.blocks():
+	case !a.isHostLost(c.host):
+		p.draft.wakeAfter(a.timeUntilLost(c.host))
+	case p.gate.blocksMoves():
 		p.draft.withholdByGate(c.host, c)
 	default:
 		p.draft.drop(a, c)
@@ -96,37 +98,37 @@ func (p *replacementPlanner) dropIfLost(a *appPlan, c *copyPlan) {
 // stops only while all others are healthy. The failure gate does not block a drain, as with
 // stop-first moves: the drain was requested, and the replacement has proved itself.
 func (p *replacementPlanner) mayTakeOver(a *appPlan, c, old *copyPlan) bool {
-	held := p.gate.blocks() && old.host.Drain == topology.DrainNone
-	if !c.settled || c.host.obs.Suspect || held {
+	held := p.gate.blocksMoves() && old.host.Drain == topology.DrainNone
+	if !c.healthy || c.host.obs.Suspect || held {
 		return false
 	}
-	if !c.Relief.Balance && !old.leavesHere() { // only a cordon asks for it
-		if !old.leavesCordon() && !a.lost(old.host) || p.view.lastReachable(old) {
+	if !c.Relief.Balance && !old.isAskedToLeave() { // only a cordon asks for this replacement
+		if !old.leavesCordon() && !a.isHostLost(old.host) || p.view.isLastReachableCopy(old) {
 			return false
 		}
-	} else if !old.host.fresh && !(a.replace && a.lost(old.host)) {
+	} else if !old.host.reporting && !(a.replacesLost && a.isHostLost(old.host)) {
 		return false
 	}
 	return !old.ready || !slices.ContainsFunc(a.copies, func(x *copyPlan) bool {
-		return x != old && !x.settled && !x.idle()
-	}) && (c.staysReady() || p.view.tooFewWithout(old) == "")
+		return x != old && !x.healthy && !x.isStoppedByUser()
+	}) && (c.countsForMinReady() || p.view.minReadyRefusal(old) == "")
 }
 
-// fillsGap reports whether a replacement with no copy to replace can become a regular copy,
+// canBecomeRegular reports whether a replacement with no copy to replace can become a regular copy,
 // because the app has too few.
-func fillsGap(a *appPlan, c *copyPlan) bool {
+func canBecomeRegular(a *appPlan, c *copyPlan) bool {
 	return c.ready && c.host.Drain == topology.DrainNone && c.Version == a.Version && a.Stable == a.Version &&
 		!a.Stopped && !a.halted && a.Surges() && !a.Spec.PerHost && len(a.copies) < a.want
 }
 
-// adopt makes a replacement a regular copy.
-func (p *replacementPlanner) adopt(a *appPlan, c *copyPlan) {
+// makeRegular makes a replacement a regular copy.
+func (p *replacementPlanner) makeRegular(a *appPlan, c *copyPlan) {
 	a.replacements = slices.DeleteFunc(a.replacements, func(x *copyPlan) bool { return x == c })
 	at, _ := findCopy(a.copies, c.N)
 	a.copies = slices.Insert(a.copies, at, c)
-	c.Surge, c.Relief, c.touched = false, nil, true
+	c.Surge, c.Relief, c.changed = false, nil, true
 	next := c.Placement
-	p.draft.ops = append(p.draft.ops, op{put: &next})
+	p.draft.ops = append(p.draft.ops, placementOp{put: &next})
 }
 
 // takeOver makes a replacement a regular copy and removes the old copy.
@@ -134,12 +136,12 @@ func (p *replacementPlanner) takeOver(a *appPlan, c, old *copyPlan) {
 	key := c.Key()
 	move := &topology.Move{Copy: old.Key(), From: old.Host, To: c.Host, Reason: c.Relief.Why, As: &key}
 	p.draft.drop(a, old)
-	p.adopt(a, c)
+	p.makeRegular(a, c)
 	p.draft.ops[len(p.draft.ops)-1].move = move
 }
 
-// start places a replacement on a host that accepts it. It stays off the hosts in avoid for a while.
-func (p *replacementPlanner) start(a *appPlan, n *need, to *hostPlan, r topology.Relief, avoid []string) {
+// start places a replacement on a host that accepts it. The new copy stays off the hosts in avoid for a while.
+func (p *replacementPlanner) start(a *appPlan, n *placementNeed, to *hostPlan, r topology.Relief, avoid []string) {
 	next := n.placeOn(to, a.Version)
 	r.Why = topology.Clip(r.Why)
 	next.Surge, next.Relief, next.Tried = true, &r, avoid
@@ -150,25 +152,26 @@ func (p *replacementPlanner) start(a *appPlan, n *need, to *hostPlan, r topology
 // lowest keeps numbers from rising with every move.
 func (p *replacementPlanner) freeNumber(a *appPlan) (int, bool) {
 	for n := range intent.MaxCopies {
-		if _, stopped := slices.BinarySearch(a.StoppedCopies, n); !stopped && !a.has(n) && len(p.view.orphans[topology.CopyKey{App: a.Spec.Name, N: n}]) == 0 {
+		if _, stopped := slices.BinarySearch(a.StoppedCopies, n); !stopped && !a.hasCopyNumber(n) && len(p.view.orphans[topology.CopyKey{App: a.Spec.Name, N: n}]) == 0 {
 			return n, true
 		}
 	}
 	return 0, false
 }
 
-// excludedHosts returns closedHosts, and those that copies have recently left after failures or an eviction.
+// excludedHosts returns the hosts of hostsClosedToReplacements, plus those that copies have recently left after
+// failures or an eviction.
 func (a *appPlan) excludedHosts() []string {
-	hosts := a.closedHosts()
+	hosts := a.hostsClosedToReplacements()
 	for _, c := range a.copies {
 		hosts = append(hosts, c.failedHosts()...)
 	}
 	return hosts
 }
 
-// closedHosts returns the hosts that get no replacement, because replacements of the version
+// hostsClosedToReplacements returns the hosts that get no replacement, because replacements of the version
 // failed there or copies are being evicted from there.
-func (a *appPlan) closedHosts() []string {
+func (a *appPlan) hostsClosedToReplacements() []string {
 	var hosts []string
 	for _, u := range a.StillUnfit() {
 		hosts = append(hosts, u.Host)
@@ -181,12 +184,13 @@ func (a *appPlan) closedHosts() []string {
 	return hosts
 }
 
-func (p *replacementPlanner) need(a *appPlan) (*need, bool) {
+// needForReplacement returns the requirements of a new replacement, and false if no copy number is free.
+func (p *replacementPlanner) needForReplacement(a *appPlan) (*placementNeed, bool) {
 	number, ok := p.freeNumber(a)
 	if !ok {
 		return nil, false
 	}
-	n := a.need(topology.CopyKey{App: a.Spec.Name, N: number}, a.Version, nil)
-	n.tried = a.excludedHosts()
+	n := a.needFor(topology.CopyKey{App: a.Spec.Name, N: number}, a.Version, nil)
+	n.avoidHosts = a.excludedHosts()
 	return n, true
 }

@@ -18,7 +18,7 @@ func lopsidedMesh(t *testing.T, set Rebalance, change ...func(*intent.App)) (*Wo
 	obs := Observations{Settled: true, Hosts: map[string]HostObs{}}
 	for _, name := range []string{"h1", "h2"} {
 		w.Enrol(name)
-		obs.Hosts[name] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 29999, WellFor: steadyFor}
+		obs.Hosts[name] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 29999, WellFor: requiredHealthyTime}
 		if name == "h1" {
 			w.Put(NewApp("web", 2, change...))
 			converge(w, obs)
@@ -43,7 +43,7 @@ func begin(t *testing.T, w *World, obs Observations) Placement {
 	return p
 }
 
-func TestReliefTakesOver(t *testing.T) {
+func TestReplacementTakesOver(t *testing.T) {
 	w, obs := lopsidedMesh(t, tenIn10m)
 	p := begin(t, w, obs)
 	if p.Host != "h2" || p.Relief.N != 0 && p.Relief.N != 1 || p.Relief.From != "h1" || p.Relief.Why != "moved to balance: host h1 has 2 copies of web, h2 has 0" {
@@ -78,7 +78,7 @@ func TestReliefTakesOver(t *testing.T) {
 
 // A replacement is cancelled when it becomes unnecessary or another change begins. The
 // original copy is unaffected.
-func TestReliefIsGivenUp(t *testing.T) {
+func TestReplacementIsCancelled(t *testing.T) {
 	stop := 0
 	for name, f := range map[string]func(w *World, obs Observations, p Placement){
 		"the setting is off": func(w *World, _ Observations, _ Placement) { w.Must(Command{Rebalance: &SetRebalance{}}) },
@@ -118,7 +118,7 @@ func TestReliefIsGivenUp(t *testing.T) {
 
 // While another copy is unhealthy, a replacement takes over only from a copy that is not
 // ready.
-func TestReliefWaitsForTheOthers(t *testing.T) {
+func TestReplacementWaitsForUnhealthyCopies(t *testing.T) {
 	w, obs := lopsidedMesh(t, tenIn10m)
 	p := begin(t, w, obs)
 	well(w.State, obs)
@@ -196,7 +196,7 @@ func TestBudgetIsKeptByApply(t *testing.T) {
 }
 
 // A plan lists the copies that would move, by their current names.
-func TestPlanTellsWhatIsMovedToBalance(t *testing.T) {
+func TestPlanListsRebalancingMoves(t *testing.T) {
 	w, obs := lopsidedMesh(t, tenIn10m)
 	p := Plan(w.State, obs, WhatIf{})
 	if len(p.Moves) != 1 || len(p.Placed)+len(p.Ended)+len(p.Unplaced) != 0 || !p.Converged {

@@ -11,7 +11,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // A restore returns deleted apps to their hosts where possible, removes apps declared since,
@@ -118,7 +118,7 @@ func TestRestoreKeepsWhatIsTaken(t *testing.T) {
 }
 
 // A restore at any moment breaks no bound, and the mesh converges to the backup.
-func TestRestoreInTrouble(t *testing.T) {
+func TestRestoreDuringFaultsConverges(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 40) {
 		s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(seed, 11)), hosts: map[string]*simHost{}, excused: map[string]bool{}}
 		for i, zone := range []string{"a", "b", "c", "a"} {

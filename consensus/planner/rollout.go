@@ -10,20 +10,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// changing reports whether a change asked for by a user has not ended yet. Every
-// apply and every restart of an app ends in a Rollout with an outcome.
-func (a *appPlan) changing() bool { return a.Rollout.Outcome == "" }
+// isChanging reports whether a change that a user requested is still under way. Every apply and every restart of an app
+// ends by giving its Rollout an outcome.
+func (a *appPlan) isChanging() bool { return a.Rollout.Outcome == "" }
 
-// trialActive reports whether a version is on trial, and not given up.
-func (a *appPlan) trialActive() bool { return a.changing() && !a.halted && a.OnTrial() }
+// trialActive reports whether a rollout is testing a new version, and has not been halted.
+func (a *appPlan) trialActive() bool { return a.isChanging() && !a.halted && a.OnTrial() }
 
-// rollingBack reports whether the app is on its way back to the version that was
-// stable before.
-func (a *appPlan) rollingBack() bool { return a.changing() && a.Rollout.Back && a.Stable == a.Version }
+// isRollingBack reports whether the app is returning to the version that was stable before.
+func (a *appPlan) isRollingBack() bool {
+	return a.isChanging() && a.Rollout.Back && a.Stable == a.Version
+}
 
-// usesSecondSet reports whether a version proves itself in a second set of copies, so
-// that the first set is to stay as it is.
-func (a *appPlan) usesSecondSet() bool { return a.trialActive() && a.BlueGreen() }
+// inBlueGreenTrial reports whether a blue-green update is testing the new version in a second set of copies. The first
+// set then stays unchanged.
+func (a *appPlan) inBlueGreenTrial() bool { return a.trialActive() && a.BlueGreen() }
 
 // rolloutPlanner takes a rollout through its phases and handles its failure.
 type rolloutPlanner struct {
@@ -50,7 +51,7 @@ func (p *rolloutPlanner) begin(a *appPlan) {
 	switch {
 	case a.BlueGreen():
 		first = topology.PhaseBeside
-	case a.canaries() > 0:
+	case a.canaryCount() > 0:
 		first = topology.PhaseCanary
 	}
 	r := a.Rollout
@@ -61,42 +62,45 @@ func (p *rolloutPlanner) begin(a *appPlan) {
 	p.draft.setRollout(a, topology.SetRollout{Rollout: r})
 }
 
-// canaries is how many copies have to prove a version before the others get it.
-func (a *appPlan) canaries() int {
+// canaryCount returns how many copies have to prove a version healthy before the others get it.
+func (a *appPlan) canaryCount() int {
 	if a.Rollout.Back || a.Spec.Singleton || a.IsJob() {
 		return 0
 	}
 	return min(a.Spec.Update.Canary, max(a.want, len(a.copies)))
 }
 
-// watch ends a change at its first failure. From then on no copy gets
-// the version until someone applies again.
-func (p *rolloutPlanner) watch(a *appPlan) {
-	if !a.changing() || a.Stopped || a.rollingBack() {
+// checkForFailure fails a rollout at its first failed copy or at too many errors. From then on no copy gets the version until
+// someone applies again.
+func (p *rolloutPlanner) checkForFailure(a *appPlan) {
+	if !a.isChanging() || a.Stopped || a.isRollingBack() {
 		return // a rollback is never abandoned; wait for its copies
 	}
+
 	failing := a.tooManyErrors()
 	if failing {
-		if p.fail(a, a.errorsFailure()); a.halted {
+		if p.fail(a, a.errorRateFailureReason()); a.halted {
 			return
 		}
 	}
-	for _, c := range a.all() {
+
+	for _, c := range a.allCopies() {
 		switch {
-		case c.outdated() || c.Stopped:
-		case c.failsVersion():
-			if p.fail(a, a.failure(c)); a.halted {
+		case c.isOutdated() || c.Stopped:
+		case c.failedAtCurrentVersion():
+			if p.fail(a, a.failureReason(c)); a.halted {
 				return
 			}
 			failing = true
-		case c.seen && c.host.fresh && !c.ready:
-			p.draft.wake(a.timeout - c.unready())
-		case c.ready && !c.settled:
-			p.draft.wake(a.healthy - c.obs.ReadyFor)
+		case c.reportCurrent && c.host.reporting && !c.ready:
+			p.draft.wakeAfter(a.deadline - c.unreadyFor())
+		case c.ready && !c.healthy:
+			p.draft.wakeAfter(a.healthyFor - c.obs.ReadyFor)
 		}
 	}
-	unseen := slices.ContainsFunc(a.all(), func(c *copyPlan) bool {
-		return c.Version == a.Version && (!c.seen || !c.host.fresh || !c.host.obs.Alive) && !c.wasProved()
+
+	unseen := slices.ContainsFunc(a.allCopies(), func(c *copyPlan) bool {
+		return c.Version == a.Version && (!c.reportCurrent || !c.host.reporting || !c.host.obs.Alive) && !c.wasProvedHealthy()
 	})
 	if !failing && !unseen && a.Rollout.Reason != "" && a.Rollout.Phase != topology.PhaseSmoke && a.Rollout.Waits == 0 {
 		r := a.Rollout
@@ -105,35 +109,35 @@ func (p *rolloutPlanner) watch(a *appPlan) {
 	}
 }
 
-// release resumes a held change once all copies have the version and are healthy, so that the
-// change can end. A version on trial stays held, because on_failure = hold leaves that decision
-// to a user. So does a change that reached its smoke checks, which healthy copies do not disprove.
-func (p *rolloutPlanner) release(a *appPlan) {
+// resumeIfHealthy resumes a held change once all copies have the version and are healthy, so that the change can end. A
+// version on trial stays held, because on_failure = hold leaves that decision to a user. A change that was held at its
+// smoke checks stays held too, because healthy copies do not show that those checks would pass.
+func (p *rolloutPlanner) resumeIfHealthy(a *appPlan) {
 	r := a.Rollout
 	if r.Outcome != topology.OutcomeHeld || r.Phase == topology.PhaseSmoke || r.Failed != "" || a.Stopped || a.OnTrial() {
 		return
 	}
-	healthy := slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return c.settled })
-	if !healthy || slices.ContainsFunc(a.all(), (*copyPlan).fails) || !a.allProved() {
+	healthy := slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return c.healthy })
+	if !healthy || slices.ContainsFunc(a.allCopies(), (*copyPlan).isFailing) || !a.allCopiesUpdatedAndHealthy() {
 		return
 	}
 	r.Outcome, r.Reason, a.halted = "", "", false
 	p.draft.setRollout(a, topology.SetRollout{Rollout: r})
 }
 
-// failure returns why a copy counts as failed.
-func (a *appPlan) failure(c *copyPlan) string {
+// failureReason returns why a copy counts as failed.
+func (a *appPlan) failureReason(c *copyPlan) string {
 	why := c.obs.Why
 	switch {
 	case c.obs.Failed:
-	case c.lapsed():
+	case c.failedAfterHealthy():
 		why = fmt.Sprintf("%s; it had been ready for %s", cmp.Or(c.obs.LapsedWhy, "its host does not say why"), c.obs.LapsedAfter.Round(time.Second/10))
-	case c.ready || c.unready() < a.timeout:
+	case c.ready || c.unreadyFor() < a.deadline:
 		why = fmt.Sprintf("within %s it was never ready for %s on end", a.Spec.Update.Deadline, a.Spec.Update.HealthyFor)
 	default:
 		why = fmt.Sprintf("it was not ready within %s", a.Spec.Update.Deadline)
 		if c.obs.State != topology.CopyBackoff {
-			why += "; if it needs longer, raise " + deadlineKey(a.Spec)
+			why += "; if it needs longer, raise " + deadlineSettingName(a.Spec)
 		}
 		if c.obs.Why != "" {
 			why = c.obs.Why + "; " + why
@@ -142,8 +146,8 @@ func (a *appPlan) failure(c *copyPlan) string {
 	return topology.CopyReason(c.Key().String(), c.Host, cmp.Or(why, "its host does not say why"))
 }
 
-// deadlineKey returns the key by which the user of an app raises its deadline.
-func deadlineKey(spec intent.App) string {
+// deadlineSettingName returns the name of the setting with which a user raises the app's update deadline.
+func deadlineSettingName(spec intent.App) string {
 	if spec.HasHealthcheck() {
 		return intent.StartPeriodKey
 	}
@@ -156,12 +160,14 @@ func (p *rolloutPlanner) fail(a *appPlan, reason string) {
 	if r.Reason == "" {
 		r.Reason = topology.Clip(reason)
 	}
+
 	on := a.Spec.Update.OnFailure
 	if a.OnTrial() && on != intent.OnFailureHold && on != intent.OnFailureForward {
-		if why := p.view.revertRefusal(a); why != "" {
+		if why := p.view.rollbackRefusal(a); why != "" {
 			on, r.Reason = intent.OnFailureHold, topology.Clip(r.Reason)+topology.Clip("; cannot "+why)
 		}
 	}
+
 	switch {
 	case on == intent.OnFailureForward:
 		if r != a.Rollout {
@@ -169,7 +175,7 @@ func (p *rolloutPlanner) fail(a *appPlan, reason string) {
 		}
 		return
 	case a.OnTrial() && on != intent.OnFailureHold:
-		r.Reason = topology.Clip(r.Reason) + leftByRevert(a.App)
+		r.Reason = topology.Clip(r.Reason) + filesLeftByRollbackText(a.App)
 		p.draft.setRollout(a, topology.SetRollout{Rollout: r, Revert: true})
 	default:
 		r.Outcome, r.Waits = topology.OutcomeHeld, 0
@@ -180,60 +186,61 @@ func (p *rolloutPlanner) fail(a *appPlan, reason string) {
 
 // advance moves a rollout to its next phase, or ends it, once the current phase has succeeded.
 func (p *rolloutPlanner) advance(a *appPlan) {
-	if a.halted || a.Stopped || !a.changing() || slices.ContainsFunc(a.all(), func(c *copyPlan) bool { return c.touched }) {
+	if a.halted || a.Stopped || !a.isChanging() || slices.ContainsFunc(a.allCopies(), func(c *copyPlan) bool { return c.changed }) {
 		return
 	}
-	if a.Spec.PerHost && len(a.copies) == 0 && !slices.ContainsFunc(p.view.hosts, func(h *hostPlan) bool { return h.fresh }) {
-		return // it has no copy only because no host has reported yet
+	if a.Spec.PerHost && len(a.copies) == 0 && !slices.ContainsFunc(p.view.hosts, func(h *hostPlan) bool { return h.reporting }) {
+		return // the app has no copy only because no host has reported yet
 	}
+
 	switch a.Rollout.Phase {
 	case topology.PhaseCanary:
 		if a.canariesProved() {
 			p.setPhase(a, topology.PhaseRolling)
 		}
 	case topology.PhaseBeside:
-		if a.secondSetProved() {
-			p.proved(a)
+		if a.greenSetHealthy() {
+			p.continueAfterAllHealthy(a)
 		}
 	case topology.PhaseSmoke:
-		p.smoke(a)
+		p.runSmokeChecks(a)
 	case topology.PhaseServing:
-		if !a.secondSetProved() {
-			p.setPhase(a, topology.PhaseBeside) // the first set serves until the second one is whole again
-		} else if a.servedWell(longAgo) {
-			p.exchangeSets(a)
+		if !a.greenSetHealthy() {
+			p.setPhase(a, topology.PhaseBeside) // the first set serves until the second one is complete again
+		} else if a.passedErrorRateCheck(longAgo) {
+			p.switchBlueGreenSets(a)
 		}
 	case topology.PhaseRemoving:
 		if len(a.surge) == 0 {
 			p.end(a)
 		}
 	default:
-		if a.allProved() {
-			p.proved(a)
+		if a.allCopiesUpdatedAndHealthy() {
+			p.continueAfterAllHealthy(a)
 		}
 	}
 }
 
-// proved continues after all copies are healthy: with the smoke checks of a version on trial,
-// then with the end of the rollout.
-func (p *rolloutPlanner) proved(a *appPlan) {
+// continueAfterAllHealthy continues a rollout whose copies are all healthy: with the smoke checks if the version is on
+// trial, and then with the switch of a blue-green update or the end of the rollout.
+func (p *rolloutPlanner) continueAfterAllHealthy(a *appPlan) {
 	smoke := slices.ContainsFunc(a.Spec.Checks, func(c intent.Check) bool { return c.Type == intent.CheckSmoke })
 	if smoke && a.Rollout.Phase != topology.PhaseSmoke && a.Stable != a.Version {
 		p.setPhase(a, topology.PhaseSmoke)
 		return
 	}
 	switch {
-	case !a.usesSecondSet():
+	case !a.inBlueGreenTrial():
 		p.end(a)
 	case a.LimitsErrors():
 		p.setPhase(a, topology.PhaseServing)
 	default:
-		p.exchangeSets(a)
+		p.switchBlueGreenSets(a)
 	}
 }
 
-// exchangeSets makes the second set the regular one, and its version stable.
-func (p *rolloutPlanner) exchangeSets(a *appPlan) {
+// switchBlueGreenSets makes the second set of a blue-green update the regular one, and its version stable.
+func (p *rolloutPlanner) switchBlueGreenSets(a *appPlan) {
 	r := a.Rollout
 	r.Phase, r.SmokeN, r.SmokeID, r.Waits = topology.PhaseRemoving, 0, 0, 0
 	p.draft.setRollout(a, topology.SetRollout{Rollout: r, Flip: true})
@@ -259,59 +266,60 @@ func (p *rolloutPlanner) end(a *appPlan) {
 // canariesProved reports whether enough canaries have the version and are healthy.
 func (a *appPlan) canariesProved() bool {
 	proved := 0
-	for _, c := range a.all() {
+	for _, c := range a.allCopies() {
 		switch {
-		case c.Version != a.Version || c.absent():
-		case !c.settled:
+		case c.Version != a.Version || c.isIgnoredByBudget():
+		case !c.healthy:
 			return false
 		default:
 			proved++
 		}
 	}
-	if proved == 0 && (a.Spec.PerHost || !a.Surges() || a.surgeSlots() <= 0) && !slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.idle() }) {
+	if proved == 0 && (a.Spec.PerHost || !a.Surges() || a.surgeSlots() <= 0) && !slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.isStoppedByUser() }) {
 		return true // users have stopped all copies, and there are no surge copies
 	}
-	return proved >= a.canaries() || proved > 0 && a.tally().outdated == 0
+	return proved >= a.canaryCount() || proved > 0 && a.countDisruptions().outdated == 0
 }
 
-// secondSetProved reports whether there is a whole second set of copies and all
-// of them are healthy.
-func (a *appPlan) secondSetProved() bool {
+// greenSetHealthy reports whether the second set of a blue-green update is complete and all its copies are healthy.
+func (a *appPlan) greenSetHealthy() bool {
 	proved := 0
 	for _, c := range a.surge {
 		switch {
 		case c.Version != a.Version:
 			return false
-		case c.settled:
+		case c.healthy:
 			proved++
-		case !c.absent():
+		case !c.isIgnoredByBudget():
 			return false
 		}
 	}
-	least := a.secondSet()
-	if a.noRoom {
-		least -= a.missing()
+
+	least := a.greenSetSize()
+	if a.noSurgeCapacity {
+		least -= a.countCopiesWithNoHost()
 	}
 	return proved >= least && (proved > 0 || a.want == 0)
 }
 
-// allProved reports whether every copy has the current version and is healthy. Dead hosts do
+// allCopiesUpdatedAndHealthy reports whether every copy has the current version and is healthy. Dead hosts do
 // not block a per-host app, but at least one copy must have proved the version.
-func (a *appPlan) allProved() bool {
-	if t := a.tally(); t.unsettled > 0 || t.leaving > 0 || t.exposed > 0 {
+func (a *appPlan) allCopiesUpdatedAndHealthy() bool {
+	if t := a.countDisruptions(); t.unhealthy > 0 || t.leaving > 0 || t.exposed > 0 {
 		return false
 	}
-	if !a.Spec.PerHost && len(a.copies) > a.want { // update.min_ready keeps one
+	if !a.Spec.PerHost && len(a.copies) > a.want { // update.min_ready keeps a surplus copy running
 		return false
 	}
+
 	proved, idle := 0, 0
 	for _, c := range a.copies {
-		if c.touched || c.outdated() && !c.absent() {
+		if c.changed || c.isOutdated() && !c.isIgnoredByBudget() {
 			return false
 		}
-		if c.idle() {
+		if c.isStoppedByUser() {
 			idle++
-		} else if c.settled && c.Version == a.Version {
+		} else if c.healthy && c.Version == a.Version {
 			proved++
 		}
 	}

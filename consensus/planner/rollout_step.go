@@ -9,55 +9,58 @@ import (
 // step moves copies off hosts they cannot stay on, and changes the next copies
 // to the current version, as many as the update policy allows.
 func (p *rolloutPlanner) step(a *appPlan) {
-	t := a.tally()
-	p.moves.start(a, &t)
-	if !a.mayProceed() || a.halted || a.Stopped || a.usesSecondSet() {
+	t := a.countDisruptions()
+	p.moves.startMoves(a, &t)
+	if !a.mayContinueChange() || a.halted || a.Stopped || a.inBlueGreenTrial() {
 		return
 	}
-	p.withdraw(a)
-	for _, turn := range []turn{turnBroken, turnUnready, turnReady} {
-		for _, c := range a.selectedLast(a.inOrder()) {
-			if c.turn() == turn && c.canChange() && !c.idle() {
-				p.change(a, c, &t)
+
+	p.withdrawTrafficFromNextCopies(a)
+	for _, turn := range []changePriority{priorityBroken, priorityUnready, priorityReady} {
+		for _, c := range a.sortSelectedLast(a.copiesInUpdateOrder()) {
+			if c.changePriority() == turn && c.canChange() && !c.isStoppedByUser() {
+				p.changeCopy(a, c, &t)
 			}
 		}
 	}
+
 	// Copies that a user has stopped follow once the version is proved.
-	if t.exposed == 0 && t.unsettled == 0 && t.outdated == 0 {
+	if t.exposed == 0 && t.unhealthy == 0 && t.outdated == 0 {
 		for _, c := range a.copies {
-			if !c.idle() || !c.canChange() || p.draft.full() {
+			if !c.isStoppedByUser() || !c.canChange() || p.draft.isFull() {
 				continue
 			}
-			if c.refits(a.Version) {
-				p.draft.inPlace(a, c, a.Version)
+			if c.fitsInPlace(a.Version) {
+				p.draft.restartInPlace(a, c, a.Version)
 			} else {
-				p.moves.moveIdle(a, c, a.Version, cannotTake(a, c))
+				p.moves.moveStoppedCopy(a, c, a.Version, cannotTakeVersionReason(a, c))
 			}
 		}
 	}
 }
 
-// turn orders the changes of copies. Those that are not ready cost no availability.
-type turn int
+// changePriority orders the copies in a rollout. Copies that are not ready go first, because changing them costs no
+// availability.
+type changePriority int
 
 const (
-	turnBroken  turn = iota // not ready, at a version that is neither wanted nor proved; the others may need it
-	turnUnready             // not ready
-	turnReady
+	priorityBroken  changePriority = iota // not ready, at a version that is neither current nor stable; other copies may need it
+	priorityUnready                       // not ready
+	priorityReady
 )
 
-func (c *copyPlan) turn() turn {
+func (c *copyPlan) changePriority() changePriority {
 	switch {
 	case c.ready:
-		return turnReady
+		return priorityReady
 	case c.Version != c.app.Version && c.Version != c.app.Stable:
-		return turnBroken
+		return priorityBroken
 	}
-	return turnUnready
+	return priorityUnready
 }
 
-// inOrder returns the copies in update order: by number, or by host for a per-host app.
-func (a *appPlan) inOrder() []*copyPlan {
+// copiesInUpdateOrder returns the copies in update order: by number, or by host for a per-host app.
+func (a *appPlan) copiesInUpdateOrder() []*copyPlan {
 	if !a.Spec.PerHost {
 		return slices.Clone(a.copies)
 	}
@@ -65,54 +68,60 @@ func (a *appPlan) inOrder() []*copyPlan {
 }
 
 func (c *copyPlan) canChange() bool {
-	return !c.touched && c.Leaving == "" && c.host.fresh && c.outdated() && !c.leaseless()
+	return !c.changed && c.Leaving == "" && c.host.reporting && c.isOutdated() && !c.lacksLease()
 }
 
-// change is one step of a rolling update, in place where the host can take it.
-func (p *rolloutPlanner) change(a *appPlan, c *copyPlan, t *tally) {
-	newly := c.Version != a.Version
-	if newly && t.exposed >= a.limit() && len(a.lostOnTrial) > 1 {
-		a.lacks = "hosts " + strings.Join(a.lostOnTrial, ", ") + " were lost with it before it had proved itself there"
-		p.draft.unplaced(c.Key(), "not changed to version "+a.Version+": "+a.lacks)
+// changeCopy updates one copy to the current version if the limits allow: in place if its host can run the version, or
+// else by a move.
+func (p *rolloutPlanner) changeCopy(a *appPlan, c *copyPlan, t *disruptionTally) {
+	versionChanges := c.Version != a.Version
+	if versionChanges && t.exposed >= a.maxCopiesOnUnprovedVersion() && len(a.lostOnTrial) > 1 {
+		a.capacityWaitReason = "hosts " + strings.Join(a.lostOnTrial, ", ") + " were lost with it before it had proved itself there"
+		p.draft.recordUnplaced(c.Key(), "not changed to version "+a.Version+": "+a.capacityWaitReason)
 		return
 	}
-	if why := p.view.tooFewWithout(c); why != "" {
-		if !slices.ContainsFunc(a.copies, (*copyPlan).returnsSoon) { // else this is the pace of the update
-			p.draft.keep(c, waitsToChange, why)
+
+	if why := p.view.minReadyRefusal(c); why != "" {
+		if !slices.ContainsFunc(a.copies, (*copyPlan).isDownForStartOrMove) { // otherwise the wait is just the normal pace of the update
+			p.draft.recordMinReadyWait(c, "waits to be changed", why)
+			p.draft.out.updateWaits = append(p.draft.out.updateWaits, c.Key())
 		}
 		return
 	}
-	if c.goesLater((*copyPlan).outdated) {
+	if c.waitsForLowerRoleCopies((*copyPlan).isOutdated) {
 		return
 	}
-	// No budget blocks a return to the proved version: the copies that use it up may need this one.
-	repairs := c.turn() == turnBroken && a.Version == a.Stable
-	if !repairs && (t.trying >= a.parallel || newly && t.exposed >= a.limit()) || p.draft.full() || c.ready && !a.mayTake(t) {
+
+	// No budget blocks a return to the stable version: the copies that use up the budget may depend on this one.
+	repairs := c.changePriority() == priorityBroken && a.Version == a.Stable
+	if !repairs && (t.changedUnhealthy >= a.parallel || versionChanges && t.exposed >= a.maxCopiesOnUnprovedVersion()) || p.draft.isFull() || c.ready && !a.mayStopReadyCopy(t) {
 		return
 	}
-	settled := c.settled
-	if c.misnumbered() {
-		p.draft.drop(a, c) // fill adds a copy with a free number
-	} else if c.refits(a.Version) {
-		p.draft.inPlace(a, c, a.Version)
-	} else if p.surge.makeWay(a, c.host) {
+
+	settled := c.healthy
+	if c.hasPeerNumberBeyondCount() {
+		p.draft.drop(a, c) // placeMissing adds a copy with a free number
+	} else if c.fitsInPlace(a.Version) {
+		p.draft.restartInPlace(a, c, a.Version)
+	} else if p.surge.switchToInPlace(a, c.host) {
 		return
-	} else if a.Spec.PerHost || !p.moves.leave(a, c, cannotTake(a, c), a.Version) {
-		n := a.need(c.Key(), a.Version, c.Ports)
-		p.draft.lacksRoom(a, n, "cannot be changed to version "+a.Version+" on "+c.Host+": "+refusalHere(a, c, n)+"; no other host will do: "+p.scheduler.refusalExcept(n, c.host))
+	} else if a.Spec.PerHost || !p.moves.stopForMove(a, c, cannotTakeVersionReason(a, c), a.Version) {
+		n := a.needFor(c.Key(), a.Version, c.Ports)
+		p.draft.recordNoCapacity(a, n, "cannot be changed to version "+a.Version+" on "+c.Host+": "+currentHostRefusal(a, c, n)+"; no other host will do: "+p.scheduler.refusalExcept(n, c.host))
 		return
 	} else {
 		t.leaving++
 	}
-	t.trying++
-	if newly || settled {
+
+	t.changedUnhealthy++
+	if versionChanges || settled {
 		t.exposed++
 	}
 	if settled {
-		t.unsettled++
+		t.unhealthy++
 	}
 }
 
-func cannotTake(a *appPlan, c *copyPlan) string {
+func cannotTakeVersionReason(a *appPlan, c *copyPlan) string {
 	return "host " + c.Host + " cannot take version " + a.Version
 }

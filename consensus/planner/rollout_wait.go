@@ -8,57 +8,58 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// noRoomSoon is how long a rollout waits for a version that can never fit on any host.
-const noRoomSoon = 10 * time.Second
+// neverFitsTimeout is how long a rollout waits for a version that can never fit on any host.
+const neverFitsTimeout = 10 * time.Second
 
-// awaitRoom fails a rollout that finds no host for its next copy within the deadline. The
-// start of the wait is in the log, so every voter can time it and a change of leader does not
-// restart it. The wait begins only after the app's removed copies have stopped, because they
-// hold their room for up to stop.grace.
-func (p *rolloutPlanner) awaitRoom(a *appPlan) {
-	decided := func(r topology.SetRollout) bool { return r.App == a.Spec.Name }
-	if !a.trialActive() || slices.ContainsFunc(p.draft.rollouts, decided) {
+// awaitCapacity fails a rollout that finds no host for its next copy within the deadline. The start of the wait is in the
+// log, so every voter can time it and a change of leader does not restart it. The wait begins only after the app's
+// removed copies have stopped, because they occupy their resources for up to stop.grace.
+func (p *rolloutPlanner) awaitCapacity(a *appPlan) {
+	isForApp := func(r topology.SetRollout) bool { return r.App == a.Spec.Name }
+	if !a.trialActive() || slices.ContainsFunc(p.draft.rollouts, isForApp) {
 		return
 	}
+
 	r := a.Rollout
-	waited, patience := p.view.obs.Waited[r.Waits], a.timeout
+	waited, timeout := p.view.obs.Waited[r.Waits], a.deadline
 	if a.neverFits {
-		patience = min(patience, noRoomSoon)
+		timeout = min(timeout, neverFitsTimeout)
 	}
+
 	switch {
-	case a.lacks == "" || p.view.countOrphans(a) > 0 || slices.ContainsFunc(a.all(), func(c *copyPlan) bool { return c.touched }):
+	case a.capacityWaitReason == "" || p.view.countOrphans(a) > 0 || slices.ContainsFunc(a.allCopies(), func(c *copyPlan) bool { return c.changed }):
 		if r.Waits != 0 {
 			r.Waits = 0
 			p.draft.setRollout(a, topology.SetRollout{Rollout: r})
 		}
 	case r.Waits == 0:
 		p.draft.setRollout(a, topology.SetRollout{Rollout: r, Wait: true})
-	case waited < patience:
-		p.draft.wake(patience - waited)
+	case waited < timeout:
+		p.draft.wakeAfter(timeout - waited)
 	case len(a.lostOnTrial) > 1:
-		p.fail(a, a.lacks)
+		p.fail(a, a.capacityWaitReason)
 	default:
-		p.fail(a, fmt.Sprintf("it found no room within %s: %s", patience, a.lacks))
+		p.fail(a, fmt.Sprintf("it found no room within %s: %s", timeout, a.capacityWaitReason))
 	}
 }
 
 // neverFits reports whether no live host would take a copy, even after all pending stops.
-func (v *meshView) neverFits(n *need) bool {
+func (v *meshView) neverFits(n *placementNeed) bool {
 	for _, a := range v.apps {
-		if a != n.app && a.changing() {
+		if a != n.app && a.isChanging() {
 			return false // the other app may free the needed resources
 		}
 	}
 	return !slices.ContainsFunc(v.hosts, func(h *hostPlan) bool {
-		return h.obs.Alive && (!h.fresh || h.Drain == topology.DrainNone && n.app.fit(h).refused == "" && v.couldHold(h, n))
+		return h.obs.Alive && (!h.reporting || h.Drain == topology.DrainNone && n.app.fit(h).refused == "" && v.couldHold(h, n))
 	})
 }
 
 // couldHold reports whether a host is large enough for a copy, and none of the copy's static
 // ports is permanently taken there.
-func (v *meshView) couldHold(h *hostPlan, n *need) bool {
+func (v *meshView) couldHold(h *hostPlan, n *placementNeed) bool {
 	res := n.spec.Resources
-	if imageRefuses(n.spec.Run, h.obs) != "" || !h.givesNetwork(n) || n.spec.Run.User != "" && !h.obs.CanUser || res.CPU > h.obs.CPU+slack || int64(res.Memory) > h.obs.Memory {
+	if imageRefusal(n.spec.Run, h.obs) != "" || !h.canProvideNetwork(n) || n.spec.Run.User != "" && !h.obs.CanUser || res.CPU > h.obs.CPU+cpuTolerance || int64(res.Memory) > h.obs.Memory {
 		return false
 	}
 	for _, name := range n.ports {

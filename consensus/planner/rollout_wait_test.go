@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestRolloutWaitsForTheRoomOfACopyThatStops(t *testing.T) {
+func TestRolloutWaitsForTheCapacityOfAStoppingCopy(t *testing.T) {
 	needs := func(memory intent.Bytes) func(*intent.App) {
 		return func(a *intent.App) { a.Resources.Memory = memory }
 	}

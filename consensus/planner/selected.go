@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// rankRoles sets the rank of each copy that a check selects. The rarer its role, the higher the rank,
-// so a primary outranks the replicas behind another port. In a tie the earlier check wins.
+// rankRoles ranks each copy that a check selects for a port, such as a database primary. The fewer copies share a
+// role, the higher the rank, so a primary outranks the replicas behind another port. In a tie the earlier check wins.
 func (a *appPlan) rankRoles() {
 	checks := a.Spec.Checks
 	if a.OnTrial() { // the new version may name the port differently
@@ -19,53 +19,54 @@ func (a *appPlan) rankRoles() {
 		if check.Selects == "" {
 			continue
 		}
-		holders := a.selected(check.Selects)
+		holders := a.selectedCopies(check.Selects)
 		for _, c := range holders {
-			c.rank, a.ranked = max(c.rank, (intent.MaxCopies+1-len(holders))*len(checks)-i), true
+			c.roleRank, a.hasSelectedCopy = max(c.roleRank, (intent.MaxCopies+1-len(holders))*len(checks)-i), true
 		}
 	}
 }
 
-// selected returns the copies behind a port whose copies a check selects.
-func (a *appPlan) selected(port string) []*copyPlan {
-	return slices.DeleteFunc(a.all(), func(c *copyPlan) bool { return !c.ready || !slices.Contains(c.obs.Selected.Ports(), port) })
+// selectedCopies returns the ready copies that a check selects to serve a port.
+func (a *appPlan) selectedCopies(port string) []*copyPlan {
+	return slices.DeleteFunc(a.allCopies(), func(c *copyPlan) bool { return !c.ready || !slices.Contains(c.obs.Selected.Ports(), port) })
 }
 
-// selectedLast returns copies of the app by rising rank.
-func (a *appPlan) selectedLast(copies []*copyPlan) []*copyPlan {
-	if !a.ranked {
+// sortSelectedLast sorts copies by rising roleRank, so that a primary comes last.
+func (a *appPlan) sortSelectedLast(copies []*copyPlan) []*copyPlan {
+	if !a.hasSelectedCopy {
 		return copies
 	}
-	return slices.SortedStableFunc(slices.Values(copies), func(x, y *copyPlan) int { return cmp.Compare(x.rank, y.rank) })
+	return slices.SortedStableFunc(slices.Values(copies), func(x, y *copyPlan) int { return cmp.Compare(x.roleRank, y.roleRank) })
 }
 
-// goesLater reports whether a selected copy waits for a copy of lower rank that is due too, or is not
-// healthy yet. The role then passes once, to a copy that stays. due may be nil.
-func (c *copyPlan) goesLater(due func(*copyPlan) bool) bool {
-	return c.rank > 0 && slices.ContainsFunc(c.app.copies, func(x *copyPlan) bool {
-		return x.rank < c.rank && !x.absent() && !x.fails() && (!x.settled || due != nil && due(x))
+// waitsForLowerRoleCopies reports whether a selected copy, such as a primary, must wait for a copy of lower rank that
+// is also due or not healthy yet. The role then passes only once, to a copy that stays. due may be nil.
+func (c *copyPlan) waitsForLowerRoleCopies(due func(*copyPlan) bool) bool {
+	return c.roleRank > 0 && slices.ContainsFunc(c.app.copies, func(x *copyPlan) bool {
+		return x.roleRank < c.roleRank && !x.isIgnoredByBudget() && !x.isFailing() && (!x.healthy || due != nil && due(x))
 	})
 }
 
-// sequence returns the order of hosts in a maintenance. A reboot takes a host the later, the more apps
-// have their highest role there. The leader is last.
-func (v *meshView) sequence(step topology.MaintenanceStep, hosts []string) []string {
+// maintenanceOrder sorts hosts for a maintenance. In a reboot, the more apps have their highest-ranked copy (such as a
+// primary) on a host, the later that host comes. The leader is last.
+func (v *meshView) maintenanceOrder(step topology.MaintenanceStep, hosts []string) []string {
 	roles := map[string]int{}
 	for _, a := range v.apps {
-		if order := a.selectedLast(a.copies); a.ranked && step == topology.StepReboot {
+		if order := a.sortSelectedLast(a.copies); a.hasSelectedCopy && step == topology.StepReboot {
 			for _, c := range order {
-				roles[c.Host] += one(c.rank == order[len(order)-1].rank)
+				roles[c.Host] += countIf(c.roleRank == order[len(order)-1].roleRank)
 			}
 		}
 	}
 	return MaintenanceSequence(slices.SortedStableFunc(slices.Values(hosts), func(x, y string) int { return roles[x] - roles[y] }), v.obs.Leader)
 }
 
-// selectedPorts returns the ports of some apps, as APP.PORT, by whether they lead to a selected copy.
-func (v *meshView) selectedPorts(apps map[string]int, filled bool) (ports []string) {
+// selectedPorts returns ports of the given apps, as APP.PORT: those with a selected copy if hasSelectedCopy is true, and
+// otherwise those without one.
+func (v *meshView) selectedPorts(apps map[string]int, hasSelectedCopy bool) (ports []string) {
 	for _, a := range v.apps {
 		for _, port := range a.Spec.SelectedPorts() {
-			if apps[a.Spec.Name] > 0 && !a.Stopped && a.want+len(a.copies) > 0 && len(a.selected(port)) > 0 == filled {
+			if apps[a.Spec.Name] > 0 && !a.Stopped && a.want+len(a.copies) > 0 && len(a.selectedCopies(port)) > 0 == hasSelectedCopy {
 				ports = append(ports, a.Spec.Name+"."+port)
 			}
 		}

@@ -8,7 +8,7 @@ import (
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // balanceWatch holds the simulated leader's observations for rebalancing, and the state for
@@ -25,7 +25,7 @@ func (b *balanceWatch) wellFor(s *sim, host string, o HostObs) time.Duration {
 	if b.unwell == nil {
 		b.unwell, b.seen = map[string]int{}, map[uint64]int{}
 	}
-	if !o.Alive || !o.Reported || o.ReportAge >= reportLate {
+	if !o.Alive || !o.Reported || o.ReportAge >= lateReportAge {
 		b.unwell[host] = s.now
 	}
 	return seconds(s.now - max(b.unwell[host], s.office))
@@ -80,11 +80,11 @@ func (b *balanceWatch) checkBegin(s *sim, p Placement, obs Observations, gate bo
 	if a.Rollout.Outcome == "" || a.Rollout.Outcome == OutcomeHeld || a.Stopped || a.Spec.PerHost || a.Spec.Disconnect.Policy == intent.DisconnectKeep {
 		s.mistake("%s moves to balance: %+v", p.Key(), a.Rollout)
 	}
-	if gate || s.now-s.office < int(steadyFor/time.Second) {
+	if gate || s.now-s.office < int(requiredHealthyTime/time.Second) {
 		s.mistake("%s moves to balance, gate shut %v, leader since %d", p.Key(), gate, s.office)
 	}
 	for _, name := range s.names {
-		if o := obs.Hosts[name]; o.Alive && o.ReportAge >= reportLate || !o.Alive && max(o.ReportAge, o.DownFor) < calmBefore {
+		if o := obs.Hosts[name]; o.Alive && o.ReportAge >= lateReportAge || !o.Alive && max(o.ReportAge, o.DownFor) < gateOpenDelay {
 			if host, _ := s.State.Host(name); host.Drain != DrainDrained {
 				s.mistake("%s moves to balance, and %s is not well", p.Key(), name)
 			}

@@ -11,7 +11,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 const histories = 80 // random histories to run
@@ -167,7 +167,7 @@ func (s *sim) placeless(a App, obs Observations) (n int) {
 			free.N++
 		}
 		o := obs.Hosts[p.Host]
-		silent := o.Alive && o.ReportAge >= silentLong
+		silent := o.Alive && o.ReportAge >= silentHostTimeout
 		lost := !o.Alive && max(o.ReportAge, o.DownFor) >= a.Spec.Disconnect.Grace.Std()
 		if silent || lost && (obs.GateShut || s.gate || s.freeze.Covers(a.Spec.Name) || a.Spec.Disconnect.Policy == "keep" || a.Spec.PerHost || !fits(p.Key())) {
 			n++
@@ -176,7 +176,7 @@ func (s *sim) placeless(a App, obs Observations) (n int) {
 	if missing := a.Spec.Copies() - asked; missing > 0 {
 		gone := false // a missing copy may be on a host that has long been silent
 		for _, o := range obs.Hosts {
-			gone = gone || !o.Alive || o.ReportAge >= silentLong
+			gone = gone || !o.Alive || o.ReportAge >= silentHostTimeout
 		}
 		if gone || !fits(free) {
 			n += missing
@@ -193,7 +193,7 @@ func (s *sim) exposedTo(version string, has map[CopyKey]bool, hosts map[CopyKey]
 		if !yes {
 			continue
 		}
-		if o := s.decided.Hosts[hosts[key]]; !o.Alive || o.ReportAge >= silentLong {
+		if o := s.decided.Hosts[hosts[key]]; !o.Alive || o.ReportAge >= silentHostTimeout {
 			if s.lostWith == nil {
 				s.lostWith = map[string]bool{}
 			}

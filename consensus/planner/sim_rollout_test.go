@@ -10,7 +10,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 const rollouts = 1000 // virtual rollouts to run
@@ -97,7 +97,7 @@ func (tr *trial) bringOut() {
 			tr.upset()
 		}
 		if i == 40 {
-			tr.mend()
+			tr.fix()
 		}
 		tr.second(a)
 		if app, _ := tr.State.App("web"); i >= 40 && app.Rollout.Outcome != "" && app.Rollout.Outcome != OutcomeDone {
@@ -143,7 +143,7 @@ func (tr *trial) upset() {
 	}
 }
 
-func (tr *trial) mend() {
+func (tr *trial) fix() {
 	for _, name := range tr.names {
 		h := tr.hosts[name]
 		tr.revive(h)

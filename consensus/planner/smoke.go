@@ -7,31 +7,34 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// smoke asks one copy's host to run the smoke checks, and handles the result. If that copy is
+// runSmokeChecks asks one copy's host to run the smoke checks, and handles the result. If that copy is
 // lost, it picks another.
-func (p *rolloutPlanner) smoke(a *appPlan) {
+func (p *rolloutPlanner) runSmokeChecks(a *appPlan) {
 	set := a.copies
-	if a.usesSecondSet() {
+	if a.inBlueGreenTrial() {
 		set = a.surge
 	}
+
 	r := a.Rollout
 	if i, ok := findCopy(set, r.SmokeN); ok && r.SmokeID != 0 && set[i].Version == a.Version && set[i].host.obs.Alive && !set[i].Stopped && !set[i].done {
 		c := set[i]
-		if !c.known || c.obs.Smoke != r.SmokeID {
+		if !c.reported || c.obs.Smoke != r.SmokeID {
 			return
 		}
 		switch {
 		case c.obs.SmokeEnd == topology.SmokeFailed:
 			p.fail(a, "the smoke check failed, run beside "+c.Key().String()+" on "+c.Host+": "+c.smokeFailure())
-		case c.obs.SmokeEnd == topology.SmokePassed && (a.usesSecondSet() && a.secondSetProved() || !a.usesSecondSet() && a.allProved()):
-			p.proved(a)
+		case c.obs.SmokeEnd == topology.SmokePassed && (a.inBlueGreenTrial() && a.greenSetHealthy() || !a.inBlueGreenTrial() && a.allCopiesUpdatedAndHealthy()):
+			p.continueAfterAllHealthy(a)
 		}
 		return
 	}
-	i := slices.IndexFunc(set, func(c *copyPlan) bool { return c.settled && !c.done && c.Version == a.Version })
+
+	// No usable copy has been asked yet, so a healthy one is picked.
+	i := slices.IndexFunc(set, func(c *copyPlan) bool { return c.healthy && !c.done && c.Version == a.Version })
 	if i < 0 {
-		if (len(set) > 0 || a.want == 0) && !slices.ContainsFunc(set, func(c *copyPlan) bool { return !c.idle() && !c.done }) {
-			p.proved(a) // no copy should run, so there is nothing to check
+		if (len(set) > 0 || a.want == 0) && !slices.ContainsFunc(set, func(c *copyPlan) bool { return !c.isStoppedByUser() && !c.done }) {
+			p.continueAfterAllHealthy(a) // no copy should run, so there is nothing to check
 		}
 		return
 	}

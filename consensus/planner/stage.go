@@ -14,24 +14,24 @@ const (
 	// stageReportWait is how long the choice of the first host waits for all hosts to report
 	// on the reflex.
 	stageReportWait = 5 * time.Second
-	// blameWindow is how long after an action a host's failure is blamed on the staged reflex.
-	// It covers gossip's detection time with a margin.
-	blameWindow = time.Minute
+	// failureAttributionWindow is how long after a staged reflex's action a failure of the host is attributed to that reflex. It
+	// covers gossip's detection time with a margin.
+	failureAttributionWindow = time.Minute
 	// stageDivisor sets the size of the second stage without zones: one host in this many.
 	stageDivisor = 10
-	// labelZone is the label whose value makes the second stage.
+	// labelZone is the host label whose value selects the hosts of the second stage.
 	labelZone = "zone"
 )
 
-// stagePlanner advances or reverts staged reflexes.
-type stagePlanner struct {
+// reflexStagePlanner rolls a new reflex out to more hosts in stages, or reverts it.
+type reflexStagePlanner struct {
 	view  *meshView
 	gate  *failureGate
 	draft *draft
 }
 
 // plan advances or reverts each staged reflex by at most one step.
-func (p *stagePlanner) plan() {
+func (p *reflexStagePlanner) plan() {
 	for _, st := range p.view.state.Stages() {
 		if st.Reach == topology.ReachTaken {
 			continue
@@ -54,28 +54,31 @@ type StageWait struct {
 }
 
 // nextStage returns the next step of a staged reflex, or the reason why it waits.
-func (p *stagePlanner) nextStage(st *topology.Stage) (*topology.SetStage, string) {
-	if why := p.trouble(st); why != "" {
+func (p *reflexStagePlanner) nextStage(st *topology.Stage) (*topology.SetStage, string) {
+	if why := p.revertReason(st); why != "" {
 		return &topology.SetStage{Reach: topology.ReachTaken, First: st.First, Why: why}, ""
 	}
+
 	bake := p.view.state.ReflexStage().Bake()
 	if bake == 0 {
 		return &topology.SetStage{Reach: topology.ReachDone}, ""
 	}
-	if next := p.withoutLost(st); next != nil {
+	if next := p.stageWithoutLostHosts(st); next != nil {
 		return next, ""
 	}
 	switch {
 	case p.gate.shut:
 		return nil, "waits until it is known which hosts are healthy"
-	case p.frozen(st):
+	case p.isFrozen(st):
 		return nil, "waits until the freeze is thawed"
 	}
 	if st.Reach == topology.ReachNone {
 		return p.firstStage(st)
 	}
+
+	// Each stage has to last for the bake time before the reflex reaches more hosts.
 	if left := bake - p.view.obs.Staged[st.Step]; left > 0 {
-		p.draft.wake(left)
+		p.draft.wakeAfter(left)
 		return nil, fmt.Sprintf("goes on after %s of calm", bake)
 	}
 	switch st.Reach {
@@ -90,15 +93,14 @@ func (p *stagePlanner) nextStage(st *topology.Stage) (*topology.SetStage, string
 	return &topology.SetStage{Reach: topology.ReachDone}, ""
 }
 
-// frozen reports whether a freeze blocks the reflex. A stage without trouble would then prove
-// nothing.
-func (p *stagePlanner) frozen(st *topology.Stage) bool {
-	app, _, of := strings.Cut(st.Rule, "/")
-	return p.view.obs.Freeze.All || of && p.view.obs.Freeze.Covers(app)
+// isFrozen reports whether a freeze blocks the reflex. A stage without failures would then prove nothing.
+func (p *reflexStagePlanner) isFrozen(st *topology.Stage) bool {
+	app, _, belongsToApp := strings.Cut(st.Rule, "/")
+	return p.view.obs.Freeze.All || belongsToApp && p.view.obs.Freeze.Covers(app)
 }
 
-// trouble returns why a version must be reverted, or "".
-func (p *stagePlanner) trouble(st *topology.Stage) string {
+// revertReason returns why a staged reflex must be reverted, or "".
+func (p *reflexStagePlanner) revertReason(st *topology.Stage) string {
 	for _, h := range p.view.hosts {
 		if !st.InForce(h.Name) {
 			continue
@@ -107,31 +109,32 @@ func (p *stagePlanner) trouble(st *topology.Stage) string {
 			if o.Rule == st.Rule && o.Begun == st.Begun && o.Trouble != "" {
 				return topology.Clip("host " + h.Name + ": " + o.Trouble)
 			}
-			// A fresh report is from a host that the repair has brought back, whatever gossip still says.
-			silent := h.unhealthy() && !h.obs.Left && h.obs.ReportAge >= topology.MissedReport
+			// A recent report shows that the host is back after the repair, even if gossip still says otherwise.
+			silent := h.isUnhealthy() && !h.obs.Left && h.obs.ReportAge >= topology.MissedReport
 			if o.Rule == st.Rule && o.Begun == st.Begun && o.Repairing && silent {
 				return "host " + h.Name + " has gone silent, right after the reflex repaired it"
 			}
 		}
 	}
+
 	for _, a := range st.Acts {
 		h, ok := p.view.byName[a.Host]
-		if ok && h.unhealthy() && !h.obs.Left && p.view.obs.Staged[a.Index] < blameWindow+topology.MissedReport {
+		if ok && h.isUnhealthy() && !h.obs.Left && p.view.obs.Staged[a.Index] < failureAttributionWindow+topology.MissedReport {
 			return "host " + a.Host + " is not well any more, right after the reflex acted there"
 		}
 	}
 	return ""
 }
 
-// firstStage chooses the first host. It prefers one that has a target of the reflex, is not
+// firstStage chooses the first host to get a staged reflex. It prefers a host that has a target of the reflex, is not
 // draining and does not lead.
-func (p *stagePlanner) firstStage(st *topology.Stage) (*topology.SetStage, string) {
+func (p *reflexStagePlanner) firstStage(st *topology.Stage) (*topology.SetStage, string) {
 	list := p.candidates(st)
 	if len(list) == 0 {
 		return nil, "waits for a healthy host"
 	}
-	if age := p.view.obs.Staged[st.Step]; age < stageReportWait && slices.ContainsFunc(list, func(h *hostPlan) bool { _, looked := h.stageReport(st); return !looked }) {
-		p.draft.wake(stageReportWait - age)
+	if age := p.view.obs.Staged[st.Step]; age < stageReportWait && slices.ContainsFunc(list, func(h *hostPlan) bool { _, reported := h.stagedReflexReport(st); return !reported }) {
+		p.draft.wakeAfter(stageReportWait - age)
 		return nil, "waits until the hosts have received the reflex"
 	}
 	first := list[0].Name
@@ -139,15 +142,15 @@ func (p *stagePlanner) firstStage(st *topology.Stage) (*topology.SetStage, strin
 }
 
 // candidates returns the healthy hosts, in order of preference.
-func (p *stagePlanner) candidates(st *topology.Stage) (list []*hostPlan) {
+func (p *reflexStagePlanner) candidates(st *topology.Stage) (list []*hostPlan) {
 	for _, h := range p.view.hosts {
-		if h.fresh && !h.obs.Suspect {
+		if h.reporting && !h.obs.Suspect {
 			list = append(list, h)
 		}
 	}
 	slices.SortStableFunc(list, func(a, b *hostPlan) int {
 		return cmp.Or(
-			cmp.Compare(btoi(!a.hasTarget(st)), btoi(!b.hasTarget(st))),
+			cmp.Compare(btoi(!a.hasReflexTarget(st)), btoi(!b.hasReflexTarget(st))),
 			cmp.Compare(btoi(a.Drain != topology.DrainNone), btoi(b.Drain != topology.DrainNone)),
 			cmp.Compare(btoi(a.Name == p.view.obs.Leader), btoi(b.Name == p.view.obs.Leader)),
 		)
@@ -162,8 +165,8 @@ func btoi(b bool) int {
 	return 0
 }
 
-// stageReport returns the host's report on a staged reflex, if there is one.
-func (h *hostPlan) stageReport(st *topology.Stage) (topology.StageObs, bool) {
+// stagedReflexReport returns the host's report on a staged reflex, if there is one.
+func (h *hostPlan) stagedReflexReport(st *topology.Stage) (topology.StageObs, bool) {
 	i := slices.IndexFunc(h.obs.Stages, func(o topology.StageObs) bool { return o.Rule == st.Rule && o.Begun == st.Begun })
 	if i < 0 {
 		return topology.StageObs{}, false
@@ -171,18 +174,18 @@ func (h *hostPlan) stageReport(st *topology.Stage) (topology.StageObs, bool) {
 	return h.obs.Stages[i], true
 }
 
-// hasTarget reports whether the host has reported a target of a staged reflex.
-func (h *hostPlan) hasTarget(st *topology.Stage) bool {
-	o, _ := h.stageReport(st)
+// hasReflexTarget reports whether the host has reported a target of a staged reflex.
+func (h *hostPlan) hasReflexTarget(st *topology.Stage) bool {
+	o, _ := h.stagedReflexReport(st)
 	return o.Has
 }
 
-// withoutLost restarts the stage without its lost or removed hosts, which prove nothing. It
-// returns nil if there are none.
-func (p *stagePlanner) withoutLost(st *topology.Stage) *topology.SetStage {
+// stageWithoutLostHosts restarts a reflex's stage without its lost or removed hosts, which say nothing about the
+// reflex. It returns nil if there are none.
+func (p *reflexStagePlanner) stageWithoutLostHosts(st *topology.Stage) *topology.SetStage {
 	left := slices.DeleteFunc(slices.Clone(st.Hosts), func(host string) bool {
 		h, ok := p.view.byName[host]
-		return !ok || !h.fresh
+		return !ok || !h.reporting
 	})
 	switch {
 	case len(left) == len(st.Hosts):
@@ -193,13 +196,14 @@ func (p *stagePlanner) withoutLost(st *topology.Stage) *topology.SetStage {
 	return &topology.SetStage{Reach: st.Reach, Hosts: left, First: st.First, Zone: st.Zone}
 }
 
-// secondStage chooses the hosts in the first host's zone. If there is no zone, or it holds one
-// host or all, it chooses a tenth of the hosts. It returns nil if that adds no host.
-func (p *stagePlanner) secondStage(st *topology.Stage) *topology.SetStage {
+// secondStage chooses the hosts for the second stage of a reflex: those in the first host's zone. If there is no zone,
+// or the zone has one host or all, it chooses a tenth of the hosts. It returns nil if that adds no host.
+func (p *reflexStagePlanner) secondStage(st *topology.Stage) *topology.SetStage {
 	first, ok := p.view.byName[st.First]
 	if !ok {
 		return nil
 	}
+
 	list := p.candidates(st)
 	next := &topology.SetStage{Reach: topology.ReachPart, First: st.First}
 	if zone := first.obs.Labels[labelZone]; zone != "" {
@@ -210,6 +214,7 @@ func (p *stagePlanner) secondStage(st *topology.Stage) *topology.SetStage {
 		}
 		next.Zone = topology.Clip(zone)
 	}
+
 	if n := len(next.Hosts); n <= 1 || n >= len(list) {
 		next.Hosts, next.Zone = []string{st.First}, ""
 		for _, r := range list {

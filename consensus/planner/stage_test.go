@@ -13,7 +13,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func flee(when string) intent.Reflex {
@@ -162,9 +162,9 @@ func TestStagesInTurn(t *testing.T) {
 	}
 }
 
-// TestStageTakenBack: trouble on a host that has the version reverts it permanently, with a
+// TestFailingStagedRuleIsReverted: trouble on a host that has the version reverts it permanently, with a
 // fact that gives the reason. Declaring the version again retries it.
-func TestStageTakenBack(t *testing.T) {
+func TestFailingStagedRuleIsReverted(t *testing.T) {
 	s := newStaged(t, "", "", "")
 	s.Must(putFar(flee("x")))
 	s.fetch(s.names()...)
@@ -229,7 +229,7 @@ func TestStageTakenBack(t *testing.T) {
 }
 
 // The log has no record of a local repair, so the last report of its host is the evidence.
-func TestRuleIsTakenBackIfItsRepairSilencesTheHost(t *testing.T) {
+func TestRuleIsRevertedIfItsRepairSilencesTheHost(t *testing.T) {
 	for name, c := range map[string]struct {
 		change    func(*HostObs)
 		takenBack bool

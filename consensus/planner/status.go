@@ -13,18 +13,20 @@ import (
 func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 	decided := newPlanner(s, obs)
 	for _, a := range decided.view.apps {
-		a.lease.counted = a.lease.live
+		a.lease.showTimeLeft = a.lease.live
 	}
 	decision := decided.decide()
 	reasons := map[string][]topology.Unplaced{}
 	for _, u := range decision.Unplaced {
 		reasons[u.Copy.App] = append(reasons[u.Copy.App], u)
 	}
+
+	// The decision has changed its view, so the statuses are built from a new one.
 	view := newMeshView(s, obs)
 	sc := &scheduler{view, newFailureGate(view)}
 	sb := statusBuilder{view, sc}
-	sc.findPlaceless()
-	sb.findStays(decision)
+	sc.markCopiesWithNoHost()
+	sb.markCopiesUnableToLeave(decision)
 	groups := groupStatus(decided.view, view)
 	list := make([]topology.AppStatus, 0, len(view.apps))
 	for i, a := range view.apps {
@@ -33,6 +35,7 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 		} else {
 			list = append(list, sb.status(a, reasons[a.Spec.Name], decision.Held))
 		}
+
 		st := &list[len(list)-1]
 		st.Set, st.ServiceName, st.Created = a.Set, a.Spec.Service, a.Created
 		if st.AwaitsData = a.AwaitsData; a.AwaitsData {
@@ -43,11 +46,12 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 				})
 			}
 		}
-		a.markAwaited(st)
-		sb.addData(a, st)
-		a.markMigrated(st)
-		decided.view.apps[i].markKept(st)
-		view.markAhead(a, st)
+
+		a.addAwaitedJobToStatus(st)
+		sb.addDataStatus(a, st)
+		a.addMigrationHint(st)
+		decided.view.apps[i].addMinReadyToStatus(st)
+		view.addAppsAheadToStatus(a, st)
 		st.OneHost, st.Group = view.crowdedHost(a), groups[s.Group(st.App)]
 		st.Service, st.Notes = s.ServiceStatus(a.Spec), topology.Dangling(s, a.Spec)
 		st.Needs, st.Routes = slices.Clone(a.Spec.After), topology.RouteStatuses(s, a.Spec)
@@ -68,28 +72,32 @@ type statusBuilder struct {
 
 func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, held string) topology.AppStatus {
 	st := topology.AppStatus{App: a.Spec.Name, Kind: a.Spec.Kind(), Version: a.Version, Want: a.want, Copies: []topology.CopyStatus{}, Rollout: a.Rollout}
+	st.Peers, st.Quorum = a.Spec.HasPeers(), sb.quorumStatus(a)
+
 	why := map[int]string{}
 	for _, u := range reasons {
 		why[u.Copy.N] = u.Reason
 	}
-	for _, c := range a.all() {
+	for _, c := range a.allCopies() {
 		cs := a.copyStatus(c, why[c.N])
 		if cs.Why == "" && held != "" && !c.host.obs.Alive {
 			cs.Why = held
 		}
-		if a.showLease(&cs); cs.Ready && cs.Role != topology.RoleStandby {
+		if a.addLeaseToStatus(&cs); cs.Ready && cs.Role != topology.RoleStandby {
 			st.Ready++
 		}
 		st.Copies = append(st.Copies, cs)
 	}
+
 	if a.Spec.PerHost {
 		st.Want = len(a.copies)
 	}
 	for _, c := range a.copies {
-		if c.idle() || c.done && c.ready {
-			st.Want-- // it is not meant to run
+		if c.isStoppedByUser() || c.done && c.ready {
+			st.Want-- // the copy is not meant to run
 		}
 	}
+
 	var stranded []topology.CopyKey
 	if a.Spec.PerHost {
 		stranded = sb.view.strandedCopies(a)
@@ -107,18 +115,19 @@ func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, held st
 		}
 		if cs.NoPlace != "" {
 			cs.HadPlace = a.Placed >= a.want && !a.Spec.PerHost
-			cs.WaitsFor = sb.scheduler.awaitedHost(a.need(key, a.provedVersion(), nil))
+			cs.WaitsFor = sb.scheduler.suitableUnavailableHost(a.needFor(key, a.provedVersion(), nil))
 		}
-		a.showLease(&cs)
+		a.addLeaseToStatus(&cs)
 		st.Copies = append(st.Copies, cs)
 	}
+
 	slices.SortStableFunc(st.Copies, func(x, y topology.CopyStatus) int {
 		return cmp.Or(cmp.Compare(len(x.ID), len(y.ID)), cmp.Compare(x.ID, y.ID)) // by number
 	})
 	st.State, st.Why = appState(a, st)
 	a.markFrozen(&st)
 	for _, u := range reasons {
-		if st.State == topology.AppRolling && a.usesSecondSet() && !a.has(u.Copy.N) {
+		if st.State == topology.AppRolling && a.inBlueGreenTrial() && !a.hasCopyNumber(u.Copy.N) {
 			st.Why += "; " + u.Copy.String() + ": " + u.Reason
 			break
 		}
@@ -133,13 +142,13 @@ func unplacedKeys(a *appPlan, reasons []topology.Unplaced) (keys []topology.Copy
 	}
 	if a.Spec.PerHost {
 		for _, u := range reasons {
-			if !a.has(u.Copy.N) {
+			if !a.hasCopyNumber(u.Copy.N) {
 				keys = append(keys, u.Copy)
 			}
 		}
 		return keys
 	}
-	for _, n := range a.vacancies() {
+	for _, n := range a.missingCopyNumbers() {
 		keys = append(keys, topology.CopyKey{App: a.Spec.Name, N: n})
 	}
 	return keys
@@ -148,11 +157,12 @@ func unplacedKeys(a *appPlan, reasons []topology.Unplaced) (keys []topology.Copy
 func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 	cs := topology.CopyStatus{
 		ID: c.Key().String(), Host: c.Host, Version: c.Version, State: topology.CopyPending,
-		Ports: c.Ports, Why: why, NoPlace: c.noPlace, Stays: c.stays,
+		Ports: c.Ports, Why: why, NoPlace: c.noPlaceReason, Stays: c.stayReason,
 	}
-	if c.noPlace != "" {
+	if c.noPlaceReason != "" {
 		cs.WaitsFor, cs.HadPlace = c.Host, true
 	}
+
 	switch {
 	case c.Relief != nil:
 		cs.Role = topology.RoleSurge
@@ -165,7 +175,8 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 	if cs.Ports == nil {
 		cs.Ports = map[string]int{}
 	}
-	if c.known {
+
+	if c.reported {
 		o := c.obs
 		cs.State, cs.Restarts, cs.Since, cs.Crashes = o.State, o.Restarts, o.Since, o.Crashes
 		if c.host.obs.Reports() { // the process of an old report may have ended
@@ -176,7 +187,7 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 		if o.Version != "" {
 			cs.Version = o.Version // the running version, not the assigned one
 		}
-		cs.Ready, cs.Done = o.Ready && c.host.fresh, c.done && c.ready
+		cs.Ready, cs.Done = o.Ready && c.host.reporting, c.done && c.ready
 		if cs.Ready && c.host.obs.Alive {
 			cs.Selected = o.Selected.Ports()
 		}
@@ -184,21 +195,22 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 			cs.Why = o.Why + "; " + why // the cause comes before the refused move
 		}
 	}
+
 	cs.Network = a.Versions[cs.Version].Run.Network
 	cs.SetOwnAddr(c.obs.Addr)
 	switch {
 	case !c.host.obs.Alive:
 		cs.State = topology.CopyLost
-		cs.Why = cmp.Or(cs.Why, a.awayWhy(c.host))
-	case !c.host.fresh:
+		cs.Why = cmp.Or(cs.Why, a.unreachableHostReason(c.host))
+	case !c.host.reporting:
 		cs.Why = cmp.Or(cs.Why, "host "+c.Host+" has not reported lately")
 	case c.Leaving != "":
 		cs.Why = cmp.Or(cs.Why, "moves away: "+c.Leaving)
-	case c.idle() && !c.known:
+	case c.isStoppedByUser() && !c.reported:
 		cs.State = topology.CopyStopped
-	case !c.known:
+	case !c.reported:
 		cs.Why = cmp.Or(cs.Why, "waiting for host "+c.Host+" to take it up")
-	case !c.seen && !c.idle() && cs.State == topology.CopyStopped: // the report is from before the order to start
+	case !c.reportCurrent && !c.isStoppedByUser() && cs.State == topology.CopyStopped: // the report is from before the order to start
 		cs.State = topology.CopyPending
 	}
 	return cs
@@ -207,37 +219,38 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 // appState returns an app's state and reason. An app is steady only if the declared version is
 // proved and all wanted copies are healthy at it.
 func appState(a *appPlan, st topology.AppStatus) (topology.AppState, string) {
-	short := ""
+	shortfall := ""
 	if st.Ready < st.Want {
-		short = fmt.Sprintf("%d of %d copies are ready%s", st.Ready, st.Want, firstWaiting(st))
+		shortfall = fmt.Sprintf("%d of %d copies are ready%s", st.Ready, st.Want, firstWaitingCopyText(st))
 	}
 	outdated, unready := 0, 0
 	for _, c := range a.copies {
-		if c.outdated() && c.noPlace == "" {
+		if c.isOutdated() && c.noPlaceReason == "" {
 			outdated++
 		}
-		if !c.ready && !c.idle() {
+		if !c.ready && !c.isStoppedByUser() {
 			unready++
 		}
 	}
+
 	switch {
 	case a.Stopped:
 		return topology.AppStopped, ""
 	case a.Rollout.Outcome == topology.OutcomeHeld:
 		return topology.AppHeld, a.Rollout.Reason
-	case a.changing() && a.Rollout.Reason != "" && !a.rollingBack():
-		return topology.AppHeld, a.Rollout.Reason + "; it goes on when that is mended (on_failure forward)"
+	case a.isChanging() && a.Rollout.Reason != "" && !a.isRollingBack():
+		return topology.AppHeld, a.Rollout.Reason + "; it goes on when that is fixed (on_failure forward)"
 	case a.Stable == "":
-		return topology.AppPending, short
-	case a.rollingBack() && slices.ContainsFunc(a.copies, (*copyPlan).failsVersion):
-		return topology.AppDegraded, a.rollingWhy(outdated, short) + "; copies of version " + a.Version + " fail too"
-	case a.changing() && (outdated > 0 || len(a.surge) > 0 || a.Stable != a.Version):
-		return topology.AppRolling, strings.TrimPrefix(a.rollingWhy(outdated, short)+a.countsWhy()+a.slowWhy(), "; ")
-	case unready > 0 || len(a.copies) < a.want || len(st.Copies) > len(a.all()) || outdated > 0:
-		return topology.AppDegraded, short
-	case a.changing():
-		return topology.AppRolling, short // every copy is ready, but not for healthy_for yet
-	case a.Rollout.Outcome == topology.OutcomeRolledBack:
+		return topology.AppPending, shortfall
+	case a.isRollingBack() && slices.ContainsFunc(a.copies, (*copyPlan).failedAtCurrentVersion):
+		return topology.AppDegraded, a.rolloutProgressText(outdated, shortfall) + "; copies of version " + a.Version + " fail too"
+	case a.isChanging() && (outdated > 0 || len(a.surge) > 0 || a.Stable != a.Version):
+		return topology.AppRolling, strings.TrimPrefix(a.rolloutProgressText(outdated, shortfall)+a.trafficWaitText()+a.slowStartText(), "; ")
+	case unready > 0 || len(a.copies) < a.want || len(st.Copies) > len(a.allCopies()) || outdated > 0:
+		return topology.AppDegraded, shortfall
+	case a.isChanging():
+		return topology.AppRolling, shortfall // every copy is ready, but not for healthy_for yet
+	case a.Rollout.Outcome == topology.OutcomeRolledBack && !a.Rollout.Dismissed:
 		return topology.AppSteady, "version " + a.Rollout.Failed + " was rolled back: " + a.Rollout.Reason
 	case st.AllDone():
 		return topology.AppSteady, st.Copies[0].Why
@@ -246,20 +259,20 @@ func appState(a *appPlan, st topology.AppStatus) (topology.AppState, string) {
 	}
 }
 
-// rollingWhy describes the progress of a rollout.
-func (a *appPlan) rollingWhy(outdated int, short string) string {
-	left := short
+// rolloutProgressText describes the progress of a rollout.
+func (a *appPlan) rolloutProgressText(outdated int, shortfall string) string {
+	left := shortfall
 	if outdated > 0 {
 		left = fmt.Sprintf("%d of %d copies are still to be changed", outdated, len(a.copies))
 	}
-	if a.rollingBack() && a.Rollout.Failed != "" {
+	if a.isRollingBack() && a.Rollout.Failed != "" {
 		return fmt.Sprintf("version %s is rolled back: %s; %s", a.Rollout.Failed, a.Rollout.Reason, cmp.Or(left, "nearly done"))
 	}
 	switch a.Rollout.Phase {
 	case topology.PhaseCanary:
-		return fmt.Sprintf("%s prove the version; %s", copiesText(a.canaries(), "canary", "canaries"), left)
+		return fmt.Sprintf("%s prove the version; %s", countText(a.canaryCount(), "canary", "canaries"), left)
 	case topology.PhaseBeside:
-		return fmt.Sprintf("a second set of %s proves the version", copiesText(len(a.surge), "copy", "copies"))
+		return fmt.Sprintf("a second set of %s proves the version", countText(len(a.surge), "copy", "copies"))
 	case topology.PhaseSmoke:
 		return "the smoke checks run"
 	case topology.PhaseServing:
@@ -270,28 +283,28 @@ func (a *appPlan) rollingWhy(outdated int, short string) string {
 	return left
 }
 
-func copiesText(n int, one, many string) string {
+func countText(n int, one, many string) string {
 	if n == 1 {
 		return "1 " + one
 	}
 	return fmt.Sprintf("%d %s", n, many)
 }
 
-// findStays marks the copies that a decision found unable to leave their hosts.
-func (sb *statusBuilder) findStays(d Decision) {
+// markCopiesUnableToLeave marks the copies that a decision found unable to leave their hosts.
+func (sb *statusBuilder) markCopiesUnableToLeave(d Decision) {
 	why := map[topology.CopyKey]string{}
 	for _, u := range d.Stays {
 		why[u.Copy] = u.Reason
 	}
 	for _, a := range sb.view.apps {
 		for _, c := range a.copies {
-			c.stays = why[c.Key()]
+			c.stayReason = why[c.Key()]
 		}
 	}
 }
 
-// firstWaiting returns a suffix that names the first copy waiting for a host, or "".
-func firstWaiting(st topology.AppStatus) string {
+// firstWaitingCopyText returns a suffix that names the first copy waiting for a host, or "".
+func firstWaitingCopyText(st topology.AppStatus) string {
 	for _, cp := range st.Copies {
 		if cp.WaitsFor != "" {
 			return "; " + cp.ID + " waits for host " + cp.WaitsFor

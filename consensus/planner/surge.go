@@ -26,75 +26,74 @@ func (p *surgePlanner) trim(a *appPlan) {
 		return
 	}
 	for _, c := range slices.Clone(a.surge) {
-		if p.draft.full() {
+		if p.draft.isFull() {
 			return
 		}
-		if p.cannotStay(a, c) || !a.halted && surgeObsolete(a, c) {
+		if p.cannotStay(a, c) || !a.halted && isSurgeObsolete(a, c) {
 			p.draft.drop(a, c)
 		}
 	}
 }
 
-// cannotStay reports whether a surge copy cannot stay on its host. Copies of lost
-// hosts go by the rules for all copies, and one that serves goes only when it is
-// not needed.
+// cannotStay reports whether a surge copy must be dropped from its host. On a lost host the rules for regular copies
+// apply. On a draining or unsuitable host, the copy stays as long as it stands in for an unhealthy copy.
 func (p *surgePlanner) cannotStay(a *appPlan, c *copyPlan) bool {
 	switch {
 	case !c.host.obs.Alive:
-		if !a.lost(c.host) {
-			p.draft.wake(a.grace - c.host.obs.ReportAge)
+		if !a.isHostLost(c.host) {
+			p.draft.wakeAfter(a.grace - c.host.obs.ReportAge)
 			return false
 		}
-		if !a.replace && !a.changing() { // else the rollout would wait for the host
+		if !a.replacesLost && !a.isChanging() { // else the rollout would wait for the host
 			return false
 		}
-		if p.gate.blocks() {
+		if p.gate.blocksMoves() {
 			p.draft.withholdByGate(c.host, c)
 			return false
 		}
 		return true
-	case c.host.Drain != topology.DrainNone, c.host.fresh && a.fit(c.host).refused != "":
-		return !surgeNeeded(a, c)
+	case c.host.Drain != topology.DrainNone, c.host.reporting && a.fit(c.host).refused != "":
+		return !isSurgeNeeded(a, c)
 	}
 	return false
 }
 
-// surgeObsolete reports whether a surge copy has lost its purpose.
-func surgeObsolete(a *appPlan, c *copyPlan) bool {
+// isSurgeObsolete reports whether a surge copy has lost its purpose.
+func isSurgeObsolete(a *appPlan, c *copyPlan) bool {
 	old := c.Version != a.Version
 	switch {
-	case !a.changing():
+	case !a.isChanging():
 		return true
-	case a.BlueGreen() && (!a.OnTrial() || old || c.outdated()):
+	case a.BlueGreen() && (!a.OnTrial() || old || c.isOutdated()):
 		return true // the old set, or a set for an outdated version
 	case a.BlueGreen():
-		return len(a.surge) > a.secondSet() || a.Spec.PerHost && !a.pairs(c.host) || c.portTaken()
-	case c.idle() || a.Spec.PerHost || !a.Surges():
+		return len(a.surge) > a.greenSetSize() || a.Spec.PerHost && !a.needsGreenCopyOn(c.host) || c.hasPortConflict()
+	case c.isStoppedByUser() || a.Spec.PerHost || !a.Surges():
 		return true
-	case a.Stable == a.Version && old: // during a rollback it serves until the regular copies do
-		return c.host.fresh && !c.ready
-	case old, a.Rollout.InPlace, c.outdated(), c.portTaken(), len(a.surge) > a.SurgeLimit(a.want):
-		return c.host.fresh && !surgeNeeded(a, c)
+	case a.Stable == a.Version && old: // in a rollback, the surge copy serves until the regular copies do
+		return c.host.reporting && !c.ready
+	case old, a.Rollout.InPlace, c.isOutdated(), c.hasPortConflict(), len(a.surge) > a.SurgeLimit(a.want):
+		return c.host.reporting && !isSurgeNeeded(a, c)
 	}
 	return false
 }
 
-// surgeNeeded reports whether a surge copy makes up for one that is not healthy.
-func surgeNeeded(a *appPlan, c *copyPlan) bool {
+// isSurgeNeeded reports whether a surge copy stands in for a regular copy that is not healthy.
+func isSurgeNeeded(a *appPlan, c *copyPlan) bool {
 	if !c.ready || a.BlueGreen() {
 		return false
 	}
-	t := a.tally()
-	if c.settled {
-		t.helping--
+	t := a.countDisruptions()
+	if c.healthy {
+		t.healthySurge--
 	}
-	return t.unsettled > t.helping
+	return t.unhealthy > t.healthySurge
 }
 
-// portTaken reports whether the host found a port of the copy taken by
+// hasPortConflict reports whether the host found a port of the copy taken by
 // something else.
-func (c *copyPlan) portTaken() bool {
-	if c.ready || !c.seen || !c.host.fresh {
+func (c *copyPlan) hasPortConflict() bool {
+	if c.ready || !c.reportCurrent || !c.host.reporting {
 		return false
 	}
 	for name, port := range c.app.HostPorts(c.Placement) {
@@ -108,11 +107,11 @@ func (c *copyPlan) portTaken() bool {
 // grow begins the surge copies that the rollout calls for.
 func (p *surgePlanner) grow(a *appPlan) {
 	switch {
-	case !a.trialActive() || a.Stopped || a.awaited != nil:
-	case a.usesSecondSet() && a.Spec.PerHost:
+	case !a.trialActive() || a.Stopped || a.awaitedJob != nil:
+	case a.inBlueGreenTrial() && a.Spec.PerHost:
 		p.growPerHost(a)
-	case a.usesSecondSet():
-		p.growTo(a, a.secondSet(), true)
+	case a.inBlueGreenTrial():
+		p.growTo(a, a.greenSetSize(), true)
 	case !a.Spec.PerHost && a.Surges() && !a.Rollout.InPlace:
 		p.growTo(a, a.surgeSlots(), false)
 	}
@@ -121,10 +120,11 @@ func (p *surgePlanner) grow(a *appPlan) {
 // surgeSlots returns the number of surge copies for a rolling update: the canaries first, then
 // up to parallel while ready copies remain to be changed.
 func (a *appPlan) surgeSlots() int {
-	// A program that ends would do its work twice, and there are no requests to take over.
+	// A surge copy of a program that exits would do its work twice, and has no requests to take over.
 	if a.Spec.Restart.On != "" && len(a.Spec.Ports) == 0 || slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return c.done }) {
 		return 0
 	}
+
 	if a.Rollout.Phase == topology.PhaseCanary {
 		others := 0
 		for _, c := range a.copies {
@@ -132,35 +132,37 @@ func (a *appPlan) surgeSlots() int {
 				others++
 			}
 		}
-		return a.canaries() - others
+		return a.canaryCount() - others
 	}
+
 	ready := 0
 	for _, c := range a.copies {
-		if c.ready && c.outdated() {
+		if c.ready && c.isOutdated() {
 			ready++
 		}
 	}
 	return min(a.parallel, ready)
 }
 
-// growTo adds surge copies up to most, within the limit of exposed copies. With must, that
-// limit does not apply and a lack of room is reported.
-func (p *surgePlanner) growTo(a *appPlan, most int, must bool) {
-	for len(a.surge) < most && !p.draft.full() {
-		if !must && a.tally().exposed >= a.limit() {
+// growTo adds surge copies until their number reaches limit, within the maximum of copies that may run an unproved version.
+// If required is set, that maximum does not apply and a lack of capacity is reported.
+func (p *surgePlanner) growTo(a *appPlan, limit int, required bool) {
+	for len(a.surge) < limit && !p.draft.isFull() {
+		if !required && a.countDisruptions().exposed >= a.maxCopiesOnUnprovedVersion() {
 			return
 		}
+
 		n, ok := p.freeNumber(a)
 		if !ok {
-			a.noRoom = true
+			a.noSurgeCapacity = true
 			return
 		}
-		need := a.need(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
+		need := a.needFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
 		h := p.scheduler.choose(need)
 		if h == nil {
-			a.noRoom = true
-			if must && most-len(a.surge) > a.missing() { // else the set is as large as the first one
-				p.draft.lacksRoom(a, need, "the second set waits for it; "+p.scheduler.refusal(need))
+			a.noSurgeCapacity = true
+			if required && limit-len(a.surge) > a.countCopiesWithNoHost() { // otherwise the second set is already as large as the first
+				p.draft.recordNoCapacity(a, need, "the second set waits for it; "+p.scheduler.refusal(need))
 			}
 			return
 		}
@@ -168,7 +170,7 @@ func (p *surgePlanner) growTo(a *appPlan, most int, must bool) {
 	}
 }
 
-func (p *surgePlanner) add(a *appPlan, n *need, h *hostPlan) {
+func (p *surgePlanner) add(a *appPlan, n *placementNeed, h *hostPlan) {
 	next := n.placeOn(h, a.Version)
 	next.Surge = true
 	p.draft.add(a, next)
@@ -182,34 +184,34 @@ func (p *surgePlanner) freeNumber(a *appPlan) (int, bool) {
 		n = a.copies[k-1].N + 1
 	}
 	if !a.BlueGreen() {
-		n = max(n, a.want, one(a.KeepsData())) // copy 0 has the shared files
+		n = max(n, a.want, countIf(a.KeepsData())) // copy 0 has the shared files
 	}
 	for ; n < intent.MaxCopies; n++ {
 		_, stopped := slices.BinarySearch(a.StoppedCopies, n)
-		if !stopped && !a.has(n) && !a.homed(n) && len(p.view.orphans[topology.CopyKey{App: a.Spec.Name, N: n}]) == 0 {
+		if !stopped && !a.hasCopyNumber(n) && !a.hasHome(n) && len(p.view.orphans[topology.CopyKey{App: a.Spec.Name, N: n}]) == 0 {
 			return n, true
 		}
 	}
 	return 0, false
 }
 
-// secondSet is how many copies a second set must have.
-func (a *appPlan) secondSet() int {
+// greenSetSize returns how many copies the second set of a blue-green update must have.
+func (a *appPlan) greenSetSize() int {
 	if !a.Spec.PerHost {
 		return a.want
 	}
 	n := 0
 	for _, c := range a.copies {
-		if c.host.obs.Alive && a.pairs(c.host) {
+		if c.host.obs.Alive && a.needsGreenCopyOn(c.host) {
 			n++
 		}
 	}
 	return n
 }
 
-// pairs reports whether a host should have a copy of a per-host app's second
-// set: it has one of the first and may keep it.
-func (a *appPlan) pairs(h *hostPlan) bool {
+// needsGreenCopyOn reports whether a host should have a copy of a per-host app's second (blue-green) set: it has a copy
+// of the first set, and is not draining.
+func (a *appPlan) needsGreenCopyOn(h *hostPlan) bool {
 	return h.Drain == topology.DrainNone && slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return c.host == h })
 }
 
@@ -220,34 +222,34 @@ func (p *surgePlanner) growPerHost(a *appPlan) {
 		has[c.host] = true
 	}
 	for _, h := range p.view.hosts {
-		if has[h] || !h.fresh || !a.pairs(h) {
+		if has[h] || !h.reporting || !a.needsGreenCopyOn(h) {
 			continue
 		}
 		n, ok := p.freeNumber(a)
-		if !ok || p.draft.full() {
+		if !ok || p.draft.isFull() {
 			return
 		}
-		need := a.need(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
-		if why := h.refuses(need); why != "" {
-			p.draft.lacksRoom(a, need, "the second set waits for it; on "+h.Name+": "+why)
+		need := a.needFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
+		if why := h.refusal(need); why != "" {
+			p.draft.recordNoCapacity(a, need, "the second set waits for it; on "+h.Name+": "+why)
 			continue
 		}
 		p.add(a, need, h)
 	}
 }
 
-// promotable returns the index of a surge copy that can become a regular copy, or -1.
-func (a *appPlan) promotable() int {
-	if a.halted || a.BlueGreen() || a.KeepsData() || a.numbered {
+// promotableSurgeIndex returns the index of a surge copy that can become a regular copy, or -1.
+func (a *appPlan) promotableSurgeIndex() int {
+	if a.halted || a.BlueGreen() || a.KeepsData() || a.hasPeers {
 		return -1
 	}
 	return slices.IndexFunc(a.surge, func(c *copyPlan) bool { return c.ready && c.host.Drain == topology.DrainNone })
 }
 
-// promote makes a ready surge copy a regular copy when no host has room for a new one. It
-// reports whether it found one.
+// promote makes a ready surge copy a regular copy when no host has capacity for a new one. It reports whether it found
+// such a copy.
 func (p *surgePlanner) promote(a *appPlan) bool {
-	i := a.promotable()
+	i := a.promotableSurgeIndex()
 	if i < 0 {
 		return false
 	}
@@ -255,15 +257,15 @@ func (p *surgePlanner) promote(a *appPlan) bool {
 	a.surge = slices.Delete(a.surge, i, i+1)
 	at, _ := findCopy(a.copies, c.N)
 	a.copies = slices.Insert(a.copies, at, c)
-	c.Surge, c.touched = false, true
+	c.Surge, c.changed = false, true
 	next := c.Placement
-	p.draft.ops = append(p.draft.ops, op{put: &next})
+	p.draft.ops = append(p.draft.ops, placementOp{put: &next})
 	return true
 }
 
-// makeWay switches the rollout to in-place updates if a surge copy occupies room that a
-// regular copy on the host needs. It reports whether it did.
-func (p *surgePlanner) makeWay(a *appPlan, h *hostPlan) bool {
+// switchToInPlace switches the rollout to in-place updates if a surge copy occupies capacity that a regular copy on the host
+// needs. It reports whether it switched.
+func (p *surgePlanner) switchToInPlace(a *appPlan, h *hostPlan) bool {
 	here := slices.ContainsFunc(a.surge, func(c *copyPlan) bool { return c.host == h })
 	if !here || a.Rollout.InPlace || a.BlueGreen() {
 		return false

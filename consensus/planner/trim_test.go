@@ -22,7 +22,7 @@ func TestLowerCountKeepsCopiesSpread(t *testing.T) {
 			r.obs.Hosts[name] = o
 		}
 		for _, app := range []intent.App{NewApp("web", 3, change, func(a *intent.App) { a.Place.Host = "h1" }), NewApp("web", 30, change), NewApp("web", 3, change)} {
-			r.settle(r.suppose(WhatIf{Put: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app}}.Normalize()}}))
+			r.settle(r.applyWhatIf(WhatIf{Put: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app}}.Normalize()}}))
 		}
 		got := map[string]int{}
 		for _, p := range r.state.PlacementsOf("web") {

@@ -11,133 +11,136 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Thresholds of decisions. The observer measures the times.
+// Thresholds for decisions. The caller measures the times, and passes them in Observations.
 const (
-	reportLate = 3500 * time.Millisecond // the host may be about to miss its reports
-	calmBefore = 2 * time.Minute         // the failure gate opens after this much calm
-	maxOps     = 500                     // placements changed by one decision
+	lateReportAge = 3500 * time.Millisecond // a host with a report this old may be about to miss its reports
+	gateOpenDelay = 2 * time.Minute         // a shut failure gate opens after the mesh has been calm for this long
+	maxOps        = 500                     // the most placements that one decision changes
 )
 
 // meshView joins the state with the observations. A draft updates it with every change it
 // records, so that later steps of a decision see the earlier ones.
 type meshView struct {
-	state   *topology.State
-	obs     topology.Observations
-	hosts   []*hostPlan // the roster, sorted by name
-	byName  map[string]*hostPlan
-	apps    []*appPlan                       // sorted by name
-	orphans map[topology.CopyKey][]*hostPlan // hosts that may still run a copy that is not placed there
-	groups  []*groupPlan                     // by their first members
-	cutOff  []*hostPlan                      // hosts that cannot connect to some others
-	swept   []topology.Orphan                // orphans that their hosts have reported gone
+	state       *topology.State
+	obs         topology.Observations
+	hosts       []*hostPlan // the roster, sorted by name
+	byName      map[string]*hostPlan
+	apps        []*appPlan                       // sorted by name
+	orphans     map[topology.CopyKey][]*hostPlan // hosts that may still run a copy that is not placed there
+	groups      []*groupPlan                     // sorted by the name of their first member
+	cutOffHosts []*hostPlan                      // hosts that cannot connect to some others
+	goneOrphans []topology.Orphan                // orphans that their hosts have reported gone
 
-	hasCordons bool // the mesh acts on the cordon of some host
+	hasCordons bool // some host is cordoned, and the mesh acts on cordons
 }
 
 // hostPlan is a host with its observation and the resources in use.
 type hostPlan struct {
 	topology.Host
-	labels     int // hosts with equal labels have equal numbers
-	obs        topology.HostObs
-	fresh      bool                                  // alive by gossip, and its reports arrive
-	current    bool                                  // its last report is based on its current assignments
-	cordon     topology.Cordon                       // empty also if the mesh does not act on it
-	copies     int                                   // placed here
-	orphans    int                                   // orphans that may still run here
-	kept       map[topology.CopyKey]*topology.Orphan // those of them that have ports or memory
-	keptMemory int64                                 // bytes
-	starting   int                                   // copies that are starting
-	movers     int                                   // copies that can move: all but per-host copies
-	perApp     map[string]int
-	cpu        float64
-	memory     int64
-	ports      map[int]topology.CopyKey
-	published  map[int]bool // ports that apps publish on every host; all hosts share the map
+	labelSet         int // identifies the host's set of labels; equal sets have equal numbers
+	obs              topology.HostObs
+	reporting        bool                                  // the host is alive in gossip, and its reports arrive
+	upToDate         bool                                  // the host's last report is based on its current assignments
+	cordon           topology.Cordon                       // empty if the host is in service, or the mesh ignores cordons
+	copies           int                                   // the number of copies placed here
+	orphans          int                                   // orphans that may still run here
+	reservingOrphans map[topology.CopyKey]*topology.Orphan // orphans that still reserve ports or memory
+	orphanMemory     int64                                 // bytes that orphans reserve
+	starting         int                                   // copies that are starting
+	movableCopies    int                                   // copies that can move: all but per-host copies
+	copiesByApp      map[string]int
+	cpu              float64
+	memory           int64
+	ports            map[int]topology.CopyKey
+	published        map[int]bool // ports that apps publish on every host; all hosts share the map
 
-	addresses int // leased to it; counted where one is wanted
+	addresses int // the number of addresses leased to the host; counted only if some address is wanted
 
-	reboots  bool          // it counts as draining only because it is about to reboot
-	goesDown bool          // its copies are being stopped for a reboot
-	expected time.Duration // a maintenance takes it away: it is not lost before this much silence
+	drainsForReboot   bool          // the host counts as draining only because it is about to reboot
+	stoppingForReboot bool          // the host's copies are being stopped for a reboot
+	maintenanceGrace  time.Duration // during a maintenance, the host is not lost before this much silence
 
-	addressMissed, linkMissed bool // another host cannot connect to it in that way
+	addressMissed, linkMissed bool // another host cannot reach this one at its address, or over the tunnel
 }
 
 // appPlan is an app with its copies.
 type appPlan struct {
 	*topology.AppEntry
-	copies       []*copyPlan // regular copies, by number
-	surge        []*copyPlan // surge copies other than replacements, by number
-	replacements []*copyPlan // by number
-	halted       bool        // nothing is changed: the rollout is held, or has just failed
-	frozen       bool        // no automatic change begins
-	lacks        string      // why the rollout waits for room
-	neverFits    bool        // no host will ever have that room
-	patient      bool        // hosts know topology.Assignment.MayMigrate
-	noRoom       bool        // no host takes a needed surge copy
-	want         int         // copies there should be, without surge copies
-	minReady     int         // update.min_ready; 0 with a count of 0
-	numbered     bool        // it has peers, so its copies are 0 to want-1
-	ranked       bool        // a check selects one of its copies
+	copies             []*copyPlan // regular copies, by number
+	surge              []*copyPlan // surge copies other than replacements, by number
+	replacements       []*copyPlan // by number
+	halted             bool        // no copy is changed: the rollout is held, or has just failed
+	frozen             bool        // no automatic change begins
+	capacityWaitReason string      // why the rollout waits for capacity
+	neverFits          bool        // no host will ever have the capacity that the rollout waits for
+	supportsMigration  bool        // all hosts support topology.Assignment.MayMigrate
+	noSurgeCapacity    bool        // no host takes a needed surge copy
+	want               int         // the desired number of copies, without surge copies
+	minReady           int         // update.min_ready; 0 if the app's count is 0
+	hasPeers           bool        // the app has peers, so its copies are numbered 0 to want-1
+	hasSelectedCopy    bool        // a check selects one of the app's copies
 
 	traffic *trialTraffic // nil: max_error_rate does not apply now
 
-	awaited     *appPlan // the job that must succeed, or the app that must get a certificate, before any copy gets the version
-	uncertified string   // the name whose certificate the version lacks
-	afterRead   bool     // findAwaitedJob has seen the app
+	awaitedJob         *appPlan // the job that must succeed, or the app that must get a certificate, before any copy gets the version
+	missingCertificate string   // the DNS name whose certificate the version lacks
+	afterListChecked   bool     // findAwaitedJob has seen the app
 
-	unplaceable    int               // copies without a placement that no host takes; see findPlaceless
+	unplaceable    int               // copies without a placement that no host takes; see markCopiesWithNoHost
 	unplaceableWhy string            // the reason for unplaceable
-	nowhere        map[string]string // by version: why no other host takes a copy of a lost one
+	noHostReasons  map[string]string // by version: why no other host takes a copy from a lost host
 	lostOnTrial    []string          // missing hosts whose copies had the version on trial and had not proved it
 
-	parallel         int
-	healthy, timeout time.Duration
-	grace            time.Duration  // until a silent, dead host's copies are re-placed
-	replace          bool           // whether copies of lost hosts are replaced
-	spreads          map[string]int // see spread
-	fits             []*fit         // by hostPlan.labels; see fit
-	lease            lease          // of a singleton
-	unnamed          *fit           // of a host that place.host leaves out; nil: the app names no host
-	onWorker         *fit           // of a worker; nil: as of any host
-	avoidance
+	parallel int
+	// update.healthy_for and update.deadline
+	healthyFor, deadline time.Duration
+	grace                time.Duration  // how long a host must be dead and silent before its copies are replaced
+	replacesLost         bool           // whether copies of lost hosts are replaced
+	spreadCache          map[string]int // cached result of spread
+	fits                 []*hostFit     // cached results of fit, by hostPlan.labelSet
+	lease                lease          // set only for a singleton
+	unnamedHostFit       *hostFit       // the fit of a host that place.host leaves out; nil if the app names no host
+	workerFit            *hostFit       // the fit of a worker; nil if workers are judged like any host
+	avoidState
 
-	group         *groupPlan // nil: it has none
-	ownsNamespace bool       // another app runs in its network namespace
+	group         *groupPlan // nil if the app is in no group
+	ownsNamespace bool       // another app runs in this app's network namespace
 
-	neighbours []*appPlan // see findNeighbours
-	bound      *hostPlan  // to which its data is about to move
+	neighbours []*appPlan // services of the same Compose project with data; see findProjectNeighbours
+	dataTarget *hostPlan  // the host to which the app's data is about to move
+
+	memberTargets map[int]*hostPlan // see findMemberTargets
 }
 
-// optInRule follows "refused by".
+// optInRule names the rule that keeps an app off workers, in words that follow "refused by".
 const optInRule = "workers=opt-in (the app lacks place.workers = true)"
 
-// fit is the result of an app's placement expressions for a host's labels.
-type fit struct {
+// hostFit is the result of an app's placement expressions for a host's labels.
+type hostFit struct {
 	refused string // the first requirement that does not hold
 	prefer  float64
 }
 
 // fit evaluates the app's expressions for a host. It caches the result per set of labels,
 // because evaluation dominates the cost in a large mesh.
-func (a *appPlan) fit(h *hostPlan) *fit {
-	if a.unnamed != nil && !slices.Contains(a.Spec.Place.NamedHosts(), h.Name) {
-		return a.unnamed
+func (a *appPlan) fit(h *hostPlan) *hostFit {
+	if a.unnamedHostFit != nil && !slices.Contains(a.Spec.Place.NamedHosts(), h.Name) {
+		return a.unnamedHostFit
 	}
-	if h.Worker && a.onWorker != nil {
-		return a.onWorker
+	if h.Worker && a.workerFit != nil {
+		return a.workerFit
 	}
-	for len(a.fits) <= h.labels {
+	for len(a.fits) <= h.labelSet {
 		a.fits = append(a.fits, nil)
 	}
-	if a.fits[h.labels] == nil {
-		a.fits[h.labels] = &fit{a.RefusedBy(h.obs.Labels), a.Preferred(h.obs.Labels)}
+	if a.fits[h.labelSet] == nil {
+		a.fits[h.labelSet] = &hostFit{a.RefusedBy(h.obs.Labels), a.Preferred(h.obs.Labels)}
 	}
-	return a.fits[h.labels]
+	return a.fits[h.labelSet]
 }
 
-// numberLabels gives equal sets of labels equal numbers.
-func (v *meshView) numberLabels() {
+// assignLabelSetIDs gives equal sets of labels equal numbers.
+func (v *meshView) assignLabelSetIDs() {
 	numbers := map[string]int{}
 	for _, h := range v.hosts {
 		var b strings.Builder
@@ -149,86 +152,91 @@ func (v *meshView) numberLabels() {
 			n = len(numbers)
 			numbers[b.String()] = n
 		}
-		h.labels = n
+		h.labelSet = n
 	}
 }
 
 // copyPlan is a placed copy with its host's report.
 type copyPlan struct {
 	topology.Placement
-	app     *appPlan
-	host    *hostPlan
-	obs     topology.CopyObs
-	known   bool // its host reports it, of whatever generation
-	seen    bool // its host reports this generation
-	ready   bool
-	settled bool   // ready for healthy_for; in a rolling trial, see servedWell too
-	done    bool   // it has exited with 0 under restart.on = "failure", and counts as settled
-	touched bool   // changed by this decision
-	spent   bool   // its run is over: it takes no room
-	noPlace string // why no host runs it now or soon; see findPlaceless
-	stays   string // why it cannot leave its host, which is draining
+	app           *appPlan
+	host          *hostPlan
+	obs           topology.CopyObs
+	reported      bool // the host reports the copy, at any generation
+	reportCurrent bool // the host reports the copy's current generation
+	ready         bool
+	healthy       bool   // ready for healthy_for; in a rolling update with max_error_rate, also within that rate
+	done          bool   // the copy has exited with 0 under restart.on = "failure", and counts as healthy
+	changed       bool   // changed by this decision
+	runEnded      bool   // the copy's job run has ended, so it reserves no resources
+	noPlaceReason string // why no host runs the copy now or soon; see markCopiesWithNoHost
+	stayReason    string // why the copy cannot leave its draining host
 
-	yieldsTo *appPlan // the rival to which it leaves its host; see avoidPlanner
-	returns  bool     // its Goal is a host that has rebooted
+	yieldsTo           *appPlan // the app for which the copy must leave its host (place.avoid)
+	returnsAfterReboot bool     // the copy's Goal is a host that has rebooted
 
-	rank  int    // see rankRoles; 0: no check selects it
-	taken bool   // a reflex has the permit to stop it
-	waits string // why update.min_ready keeps it running
+	roleRank      int    // see rankRoles; 0 if no check selects the copy
+	stopPermitted bool   // a reflex has a permit to stop the copy
+	minReadyWait  string // why update.min_ready keeps the copy running
 }
 
 func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 	v := &meshView{state: s, obs: obs, byName: map[string]*hostPlan{}, orphans: map[topology.CopyKey][]*hostPlan{}}
 	published := s.PublishedPorts()
+
 	for e, index := range s.EachHost() {
 		o := obs.Hosts[e.Name]
 		if len(o.Boot) > topology.MaxID {
 			o.Boot = "" // Apply would reject a grant, and the whole Place with it
 		}
 		h := &hostPlan{
-			Host: *e, obs: o, fresh: o.Alive && o.Reports(),
-			current: o.Reported && o.Slice >= index, perApp: map[string]int{}, ports: map[int]topology.CopyKey{}, published: published,
+			Host: *e, obs: o, reporting: o.Alive && o.Reports(),
+			upToDate: o.Reported && o.Slice >= index, copiesByApp: map[string]int{}, ports: map[int]topology.CopyKey{}, published: published,
 		}
 		v.hosts = append(v.hosts, h)
 		v.byName[e.Name] = h
 	}
-	v.numberLabels()
+
+	v.assignLabelSetIDs()
 	v.markCordons()
+
 	for e := range s.AppEntries() {
-		v.apps = append(v.apps, v.planApp(e))
+		v.apps = append(v.apps, v.newAppPlan(e))
 	}
 	for _, a := range v.apps {
 		v.findAwaitedJob(a)
 	}
+
 	v.findRivals()
 	v.findReportedOrphans()
 	v.findRecordedOrphans()
-	v.markMaintained()
+	v.applyMaintenance()
 	v.findGroups()
-	v.findNeighbours()
+	v.findProjectNeighbours()
 	return v
 }
 
-func (v *meshView) planApp(e *topology.AppEntry) *appPlan {
+func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 	a := &appPlan{
 		AppEntry: e, halted: e.Rollout.Outcome == topology.OutcomeHeld, want: e.Spec.Copies(),
-		parallel: max(1, e.Spec.Update.Parallel),
-		healthy:  e.Spec.Update.HealthyFor.Std(),
-		timeout:  or(e.Spec.Update.Deadline.Std(), 2*time.Minute),
-		grace:    or(e.Spec.Disconnect.Grace.Std(), 5*time.Second),
-		replace:  e.Spec.Disconnect.Policy != intent.DisconnectKeep,
-		patient:  v.state.Level() >= topology.LineageLevel,
+		parallel:          max(1, e.Spec.Update.Parallel),
+		healthyFor:        e.Spec.Update.HealthyFor.Std(),
+		deadline:          durationOr(e.Spec.Update.Deadline.Std(), 2*time.Minute),
+		grace:             durationOr(e.Spec.Disconnect.Grace.Std(), 5*time.Second),
+		replacesLost:      e.Spec.Disconnect.Policy != intent.DisconnectKeep,
+		supportsMigration: v.state.Level() >= topology.LineageLevel,
 	}
-	a.frozen, a.traffic = v.obs.Freeze.Covers(e.Spec.Name), v.trafficOf(a)
-	a.numbered = e.Spec.Kind() == intent.KindReplicated && e.Spec.HasPeers()
+
+	a.frozen, a.traffic = v.obs.Freeze.Covers(e.Spec.Name), v.trialTrafficOf(a)
+	a.hasPeers = e.Spec.Kind() == intent.KindReplicated && e.Spec.HasPeers()
 	if a.want > 0 || e.Spec.PerHost {
 		a.minReady = e.Spec.Update.MinReady
 	}
 	if rule := e.Spec.Place.HostRule(); rule != "" {
-		a.unnamed = &fit{refused: rule}
+		a.unnamedHostFit = &hostFit{refused: rule}
 	}
 	if e.BarredFromWorkers(v.state) {
-		a.onWorker = &fit{refused: optInRule}
+		a.workerFit = &hostFit{refused: optInRule}
 	}
 	if e.Spec.Singleton {
 		a.lease = v.lease(e.Spec.Name)
@@ -239,30 +247,33 @@ func (v *meshView) planApp(e *topology.AppEntry) *appPlan {
 			a.want = 1
 		}
 	}
+
 	for placement := range v.state.EachPlacementOf(e.Spec.Name) {
-		c := &copyPlan{app: a, Placement: *placement, host: v.byName[placement.Host], taken: v.obs.Taken[placement.Key()]}
+		c := &copyPlan{app: a, Placement: *placement, host: v.byName[placement.Host], stopPermitted: v.obs.Taken[placement.Key()]}
 		if goal := v.byName[c.Goal]; goal == nil || goal.Drain != topology.DrainNone {
 			c.Goal = "" // nothing can go there
 		}
-		if c.spent = a.Spent(c.Placement); !c.spent {
-			c.host.take(a, c.Placement)
+		if c.runEnded = a.Spent(c.Placement); !c.runEnded {
+			c.host.reserve(a, c.Placement)
 		}
-		c.observe()
-		if c.starting() {
+		c.applyReport()
+		if c.isStarting() {
 			c.host.starting++
 		}
-		list := a.listOf(c.Placement)
+		list := a.copyListFor(c.Placement)
 		*list = append(*list, c)
 	}
+
 	a.rankRoles()
+	a.memberTargets = v.findMemberTargets(a)
 	return a
 }
 
-// all is every copy, the surge copies last.
-func (a *appPlan) all() []*copyPlan { return slices.Concat(a.copies, a.surge, a.replacements) }
+// allCopies returns the regular copies, followed by the surge copies and the replacements.
+func (a *appPlan) allCopies() []*copyPlan { return slices.Concat(a.copies, a.surge, a.replacements) }
 
-// listOf is the list that a placement belongs to.
-func (a *appPlan) listOf(c topology.Placement) *[]*copyPlan {
+// copyListFor returns the app's list that a placement belongs in: regular copies, surge copies or replacements.
+func (a *appPlan) copyListFor(c topology.Placement) *[]*copyPlan {
 	switch {
 	case c.Relief != nil:
 		return &a.replacements
@@ -285,31 +296,33 @@ func (v *meshView) findReportedOrphans() {
 	}
 }
 
-func (h *hostPlan) take(a *appPlan, c topology.Placement) {
+// reserve adds a copy's CPU, memory and ports to the host's use.
+func (h *hostPlan) reserve(a *appPlan, c topology.Placement) {
 	need := a.Versions[c.Version].Resources
 	h.cpu += need.CPU
 	h.memory += int64(need.Memory)
-	h.count(a, 1)
+	h.addToCopyCounts(a, 1)
 	for _, port := range a.HostPorts(c) {
 		h.ports[port] = c.Key()
 	}
 }
 
-func (h *hostPlan) free(a *appPlan, c topology.Placement) {
+// release removes a copy's CPU, memory and ports from the host's use.
+func (h *hostPlan) release(a *appPlan, c topology.Placement) {
 	need := a.Versions[c.Version].Resources
 	h.cpu -= need.CPU
 	h.memory -= int64(need.Memory)
-	h.count(a, -1)
+	h.addToCopyCounts(a, -1)
 	for _, port := range a.HostPorts(c) {
 		delete(h.ports, port)
 	}
 }
 
-func (h *hostPlan) count(a *appPlan, by int) {
-	h.copies += by
-	h.perApp[a.Spec.Name] += by
+func (h *hostPlan) addToCopyCounts(a *appPlan, delta int) {
+	h.copies += delta
+	h.copiesByApp[a.Spec.Name] += delta
 	if !a.Spec.PerHost {
-		h.movers += by
+		h.movableCopies += delta
 	}
 }
 
@@ -317,29 +330,29 @@ func findCopy(list []*copyPlan, n int) (int, bool) {
 	return slices.BinarySearchFunc(list, n, func(c *copyPlan, n int) int { return c.N - n })
 }
 
-// has reports whether the number is taken.
-func (a *appPlan) has(n int) bool {
+// hasCopyNumber reports whether any copy of the app, including surge copies and replacements, has number n.
+func (a *appPlan) hasCopyNumber(n int) bool {
 	_, asked := findCopy(a.copies, n)
 	_, surge := findCopy(a.surge, n)
 	_, replacement := findCopy(a.replacements, n)
 	return asked || surge || replacement
 }
 
-func or(d, otherwise time.Duration) time.Duration {
+func durationOr(d, otherwise time.Duration) time.Duration {
 	if d > 0 {
 		return d
 	}
 	return otherwise
 }
 
-// countOrphans counts an app's orphans on hosts that report, and can stop them.
+// countOrphans counts an app's orphans on hosts that report to the leader and are able to stop them.
 func (v *meshView) countOrphans(a *appPlan) (n int) {
 	for key, hosts := range v.orphans { // order does not matter
 		if key.App != a.Spec.Name {
 			continue
 		}
 		for _, h := range hosts {
-			if h.fresh && h.obs.Cordon != topology.CordonDisk {
+			if h.reporting && h.obs.Cordon != topology.CordonDisk {
 				n++
 			}
 		}
@@ -347,7 +360,7 @@ func (v *meshView) countOrphans(a *appPlan) (n int) {
 	return n
 }
 
-// orphanElsewhere reports whether a copy has an orphan on a host other than h.
-func (v *meshView) orphanElsewhere(key topology.CopyKey, h *hostPlan) bool {
+// hasOrphanElsewhere reports whether a copy has an orphan on a host other than h.
+func (v *meshView) hasOrphanElsewhere(key topology.CopyKey, h *hostPlan) bool {
 	return slices.ContainsFunc(v.orphans[key], func(s *hostPlan) bool { return s != h })
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// PartedVolumes returns the volumes with files that the apps in a declaration would no longer see.
-// It leaves out a volume that only gets another path, because the declaration names that path.
+// PartedVolumes returns the non-empty volumes whose files the apps would no longer see if in were applied. It omits a
+// volume that only gets another path, because the declaration names that path.
 func PartedVolumes(s *topology.State, in intent.Intents) (list []topology.PartedVolume) {
 	for _, next := range in.Apps {
 		a, _ := s.App(next.Name)
@@ -20,20 +20,20 @@ func PartedVolumes(s *topology.State, in intent.Intents) (list []topology.Parted
 	return slices.DeleteFunc(list, func(p topology.PartedVolume) bool { return p.MovedTo != "" })
 }
 
-// PartedBy returns the volumes with files that their paths would no longer show if an app had the
-// specification next.
+// PartedBy returns the non-empty volumes whose files would no longer appear at their paths if an app had the spec
+// next.
 func PartedBy(a topology.App, next intent.App) (list []topology.PartedVolume) {
 	dirs := next.VolumeDirs()
 	_, hasFirst := a.Home(0)
 	for _, name := range filledVolumes(a) {
 		parted := topology.PartedVolume{App: next.Name, Volume: name, Path: a.Spec.Volumes[name].Path}
-		covered := coveredParts(parted, a.Spec, next)
+		covered := pathsHiddenByNewVolumes(parted, a.Spec, next)
 		switch {
 		case next.Volumes[name].From != "":
 			parted.From, _, _ = next.Volumes[name].Lender(name)
 			parted.Path = next.Volumes[name].Path
-		case next.Volumes[name].Shared && !a.Spec.Volumes[name].Shared && parted.Path != "" && filledLater(a, name) > 0:
-			parted.Copy = topology.CopyKey{App: next.Name, N: filledLater(a, name)}.String()
+		case next.Volumes[name].Shared && !a.Spec.Volumes[name].Shared && parted.Path != "" && firstLaterCopyWithFiles(a, name) > 0:
+			parted.Copy = topology.CopyKey{App: next.Name, N: firstLaterCopyWithFiles(a, name)}.String()
 			parted.From = topology.CopyKey{App: next.Name}.String()
 		case !slices.Contains(dirs, a.Spec.VolumeDir(name)) && (parted.Path != "" || len(dirs) == 0): // any volume keeps STATE_DIR
 		case (next.Once || next.Schedule != "") && !a.IsJob() && !hasFirst:
@@ -49,8 +49,8 @@ func PartedBy(a topology.App, next intent.App) (list []topology.PartedVolume) {
 	return list
 }
 
-// filledLater returns the first copy after copy 0 that has files in a volume, or 0.
-func filledLater(a topology.App, volume string) int {
+// firstLaterCopyWithFiles returns the first copy after copy 0 that has files in a volume, or 0.
+func firstLaterCopyWithFiles(a topology.App, volume string) int {
 	for _, h := range a.Homes {
 		if h.N > 0 && h.Checkpoint.Filled.Has(a.Spec.VolumeDir(volume)) {
 			return h.N
@@ -59,9 +59,9 @@ func filledLater(a topology.App, volume string) int {
 	return 0
 }
 
-// coveredParts returns the paths at which another volume would hide files of volume v: a new one
-// inside it, or a new one at its former path.
-func coveredParts(v topology.PartedVolume, before, next intent.App) (list []topology.PartedVolume) {
+// pathsHiddenByNewVolumes returns the paths at which a new volume would hide files of volume v, because it is mounted inside v or
+// at v's former path.
+func pathsHiddenByNewVolumes(v topology.PartedVolume, before, next intent.App) (list []topology.PartedVolume) {
 	outer := next.Volumes[v.Volume].Path
 	for _, other := range slices.Sorted(maps.Keys(next.Volumes)) {
 		inner, was := next.Volumes[other].Path, before.Volumes[other].Path
@@ -73,9 +73,9 @@ func coveredParts(v topology.PartedVolume, before, next intent.App) (list []topo
 	return list
 }
 
-// leftByRevert returns a suffix for the reason of an automatic rollback that names the files which
-// the stable version does not see. The rollback goes ahead, because that version never needed them.
-func leftByRevert(a topology.App) string {
+// filesLeftByRollbackText returns a suffix for the reason of an automatic rollback. The suffix names the files that the stable
+// version does not see. The rollback proceeds anyway, because that version never needed them.
+func filesLeftByRollbackText(a topology.App) string {
 	var left []string
 	for _, p := range PartedBy(a, a.Spec.WithVolumesOf(a.Versions[a.Stable])) {
 		for _, h := range a.Homes {
@@ -97,7 +97,8 @@ func filledVolumes(a topology.App) []string {
 	})
 }
 
-// fileWarnings describes the changes that affect files without parting an app from its volumes.
+// fileWarnings warns of changes that affect an app's files although it keeps its volumes: another user, or a volume
+// that hides host files.
 func fileWarnings(s *topology.State, in intent.Intents) (lines []string) {
 	for _, next := range in.Apps {
 		a, exists := s.App(next.Name)

@@ -84,7 +84,7 @@ func (s *sim) checkWithdrawn(d Decision, obs Observations) {
 		spec, ready := s.App(name).Spec, 0
 		for _, p := range s.State.PlacementsOf(name) {
 			h := obs.Hosts[p.Host]
-			ready += one(h.Alive && h.Copies[p.Key()].Ready && h.Copies[p.Key()].Generation == p.Generation)
+			ready += countIf(h.Alive && h.Copies[p.Key()].Ready && h.Copies[p.Key()].Generation == p.Generation)
 		}
 		serving := spec.Copies()
 		if spec.Update.Order == intent.OrderStopFirst {

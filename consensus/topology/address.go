@@ -5,17 +5,16 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // MaxAddresses bounds the addresses that are leased at a time, and those that one
 // host may want.
 const MaxAddresses = 1000
 
-// A claimed address is leased like a singleton. Lease.App holds the address as net/netip
-// prints it; the dot or colon distinguishes it from an app name. The state holds only the
-// lease: no copy comes with it, and each host reports the addresses that its own rules want.
-// The lease is deleted when it is over.
+// A claimed address is a floating IP address, which one host at a time holds by a lease. Lease.App holds the address as
+// net/netip prints it; the dot or colon distinguishes it from an app name. The state holds only the lease, and no copy
+// comes with it. Each host reports the addresses that its own rules want. An ended lease is deleted.
 
 // IsAddress reports whether a lease name is an address rather than a singleton.
 func IsAddress(leased string) bool { return strings.ContainsAny(leased, ".:") }
@@ -27,7 +26,7 @@ type HeldAddress struct {
 	Token   uint64 `json:"token"`
 }
 
-// HeldAddresses lists the addresses whose leases are not over.
+// HeldAddresses lists the floating IP addresses that are currently leased to a host.
 func (s *State) HeldAddresses() (list []HeldAddress) {
 	for l := range radix.Values(s.leases) {
 		if IsAddress(l.App) && !l.Over {
@@ -37,7 +36,7 @@ func (s *State) HeldAddresses() (list []HeldAddress) {
 	return list
 }
 
-// IngressAddress returns the address of the ingress as its lease names it, or "" if none is declared.
+// IngressAddress returns the floating IP address of the ingress without its prefix length, or "" if none is declared.
 func IngressAddress(s *State) string {
 	if p, err := netip.ParsePrefix(IngressOf(s).Address); err == nil {
 		return p.Addr().String()
@@ -45,14 +44,14 @@ func IngressAddress(s *State) string {
 	return ""
 }
 
-// Claim is a rule that claims an address.
+// Claim is a reflex that claims a floating IP address.
 type Claim struct {
-	Address string // as its lease names it
-	App     string // in which the rule is declared; empty: outside of apps
+	Address string // without a prefix length, as in Lease.App
+	App     string // the app that declares the reflex; empty for a reflex outside of apps
 	Rule    intent.Reflex
 }
 
-// ClaimsIn lists the claims of rules that are declared in an app, or outside of apps for "".
+// ClaimsIn lists the address claims among the reflexes of an app. app is "" for reflexes outside of apps.
 func ClaimsIn(app string, rules []intent.Reflex) (list []Claim) {
 	for _, r := range rules {
 		for _, a := range r.Act {
@@ -67,7 +66,7 @@ func ClaimsIn(app string, rules []intent.Reflex) (list []Claim) {
 	return list
 }
 
-// ClaimsOf lists the claims of all rules.
+// ClaimsOf lists the address claims of all reflexes in the mesh.
 func ClaimsOf(s *State) []Claim {
 	list := ClaimsIn("", reflexSpecs(s.reflexes))
 	for e := range radix.Values(s.apps) {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// Limits of the state. They bound what one command can make every voter hold.
+// Limits of the state. They bound how much memory commands can make each voter use.
 const (
 	MaxApps     = 10_000
 	MaxHosts    = 10_000
@@ -47,10 +47,10 @@ func reject(kind RejectKind, format string, args ...any) *Rejected {
 // Result is the outcome of a committed command.
 type Result struct {
 	Err      *Rejected // not nil: refused, nothing changed
-	Revision uint64    // of the state after it; for a repeated request, after the first
-	Changed  bool      // whether the revision moved
+	Revision uint64    // the revision after the command; for a repeated request, after its first application
+	Changed  bool      // whether the revision rose
 	Repeated bool      // the request was already accepted earlier
-	Loan     uint64    // of a Lend: the id of the loan
+	Loan     uint64    // the id of the new loan, if the command is a Lend
 }
 
 // Apply returns the state after a command that was committed at index, and the command's
@@ -58,7 +58,7 @@ type Result struct {
 // returns s itself.
 func (s *State) Apply(index uint64, c Command) (*State, Result) {
 	refuse := func(r *Rejected) (*State, Result) { return s, Result{Err: r, Revision: s.revision} }
-	kind, _, err := c.change()
+	kind, _, err := c.payload()
 	if err != nil {
 		return refuse(reject(RejectInvalid, "%v", err))
 	}
@@ -71,52 +71,61 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 	if len(c.RequestID) > maxRequestID {
 		return refuse(reject(RejectInvalid, "apply %s: request id has %d bytes, the limit is %d", kind, len(c.RequestID), maxRequestID))
 	}
+
+	// A repeated request gets its first result and changes nothing.
 	if c.RequestID != "" {
 		if first, ok := s.requests.Get([]byte(c.RequestID)); ok {
 			if first.Kind != kind {
 				return refuse(reject(RejectConflict, "apply %s: request id %q was used for %s; use a new one", kind, c.RequestID, first.Kind))
 			}
-			again := Result{Revision: first.Revision, Repeated: true}
+			repeated := Result{Revision: first.Revision, Repeated: true}
 			if c.Lend != nil {
-				again.Loan = first.Index
+				repeated.Loan = first.Index
 			}
-			return s, again
+			return s, repeated
 		}
 	}
+
 	t := newTxn(s, index, c)
 	editors := newEditors(t)
 	if r := editors.dispatch(c); r != nil {
 		return refuse(r)
 	}
-	t.followGroups(s)
+
+	// Update the state that is derived from apps and hosts, and check the invariants that span several topics.
+	t.updateAppGroups(s)
 	if r := checkGroups(t, s, c); r != nil {
 		return refuse(r)
 	}
-	if r := editors.services.follow(s); r != nil {
+	if r := editors.services.updateServices(s); r != nil {
 		return refuse(r)
 	}
-	if r := checkPublished(t, s, c); r != nil {
+	if r := checkPublishedPorts(t, s, c); r != nil {
 		return refuse(r)
 	}
-	if r := editors.network.follow(s); r != nil {
+	if r := editors.network.assignAddressBlocks(s); r != nil {
 		return refuse(r)
 	}
-	if r := editors.ingress.follow(s, c); r != nil {
+	if r := editors.ingress.updateAndCheckRoutes(s, c); r != nil {
 		return refuse(r)
 	}
-	editors.certificates.follow(c)
-	editors.oneOffs.follow()
+	editors.certificates.expireUnusedRecords(c)
+	editors.oneOffs.endInvalidOneOffs()
+
+	// Facts are derived by comparing the two states, so that no editor can forget one.
 	if t.changed {
 		facts := factBuilder{before: s, state: t.state, tx: t}
-		facts.record(c)
+		facts.recordFacts(c)
 		facts.linkCauses()
 		t.state.outbox.add(t.facts, index)
 	}
-	editors.transfers.sweep()
-	editors.secrets.sweep()
+
+	editors.transfers.endObsoleteTransfers()
+	editors.secrets.retireUnusedValues()
 	if r := editors.secrets.checkLimits(); r != nil {
 		return refuse(r)
 	}
+
 	next := t.commit(s, kind, c.RequestID)
 	res := Result{Revision: next.revision, Changed: t.changed}
 	if c.Lend != nil {
@@ -125,8 +134,8 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 	return next, res
 }
 
-// editors routes a command to the editor of its topic. All editors write to the same draft
-// state; each holds only the other editors that it calls.
+// editors routes a command to the editor of its topic. An editor is the part of Apply for one topic, such as hosts or
+// secrets. All editors write to the same draft state; each refers only to the editors that it calls.
 type editors struct {
 	state *State
 	tx    *txn
@@ -193,11 +202,11 @@ func newEditors(t *txn) *editors {
 func (ed *editors) dispatch(c Command) *Rejected {
 	switch {
 	case c.Found != nil:
-		return ed.settings.found(*c.Found)
+		return ed.settings.foundMesh(*c.Found)
 	case c.PutIntents != nil && c.PutIntents.Live != nil:
-		return ed.programs.decide(*c.PutIntents)
+		return ed.programs.applyDecision(*c.PutIntents)
 	case c.PutIntents != nil:
-		if r := ed.secrets.declare(*c.PutIntents); r != nil {
+		if r := ed.secrets.storeAppliedSecrets(*c.PutIntents); r != nil {
 			return r
 		}
 		return ed.apps.putIntents(*c.PutIntents)
@@ -226,7 +235,7 @@ func (ed *editors) dispatch(c Command) *Rejected {
 	case c.Place != nil:
 		return ed.placements.place(*c.Place)
 	case c.SetRollout != nil:
-		return ed.rollouts.set(*c.SetRollout)
+		return ed.rollouts.recordProgress(*c.SetRollout)
 	case c.RenewLeases != nil:
 		return ed.leases.renew(*c.RenewLeases)
 	case c.EndLease != nil:
@@ -243,35 +252,37 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return ed.signing.putSignature(*c.PutSignature)
 	case c.Rollback != nil:
 		return ed.rollouts.rollback(*c.Rollback)
+	case c.Dismiss != nil:
+		return ed.rollouts.dismissNotices(*c.Dismiss)
 	case c.Rebalance != nil:
 		return ed.settings.setRebalance(*c.Rebalance)
 	case c.Told != nil:
 		ed.state.outbox.acknowledge(*c.Told)
 		return nil
 	case c.Sweep != nil:
-		ed.state.orphans.sweep(*c.Sweep)
+		ed.state.orphans.deleteReported(*c.Sweep)
 		return nil
 	case c.Thaw != nil:
 		return ed.settings.thaw(*c.Thaw)
 	case c.Lend != nil:
-		return ed.actions.lend(*c.Lend)
+		return ed.actions.grantTokens(*c.Lend)
 	case c.SettleLoan != nil:
-		ed.state.loans.settle(*c.SettleLoan, ed.tx.index)
+		ed.state.loans.settleLoan(*c.SettleLoan, ed.tx.index)
 		return nil
 	case c.Evict != nil:
-		return ed.actions.evict(*c.Evict)
+		return ed.actions.evictCopies(*c.Evict)
 	case c.ReflexStage != nil:
 		return ed.settings.setReflexStage(*c.ReflexStage)
 	case c.SetStage != nil:
-		return ed.stages.set(*c.SetStage)
+		return ed.stages.advanceStage(*c.SetStage)
 	case c.NoteAct != nil:
 		return ed.actions.noteAction(*c.NoteAct)
 	case c.MoveCopy != nil:
 		return ed.transfers.moveCopy(*c.MoveCopy)
 	case c.SetTransfer != nil:
-		return ed.transfers.set(*c.SetTransfer)
+		return ed.transfers.advanceTransfer(*c.SetTransfer)
 	case c.RecordData != nil:
-		ed.homes.recordData(*c.RecordData)
+		ed.homes.recordCheckpointsAndLineages(*c.RecordData)
 		return nil
 	case c.SetHolders != nil:
 		return ed.homes.setHolders(*c.SetHolders)
@@ -288,7 +299,7 @@ func (ed *editors) dispatch(c Command) *Rejected {
 	case c.DeleteSecret != nil:
 		return ed.secrets.delete(*c.DeleteSecret)
 	case c.ShareSecrets != nil:
-		return ed.secrets.share(*c.ShareSecrets)
+		return ed.secrets.markKeyShared(*c.ShareSecrets)
 	case c.Boundaries != nil:
 		return ed.settings.setBoundaries(*c.Boundaries)
 	case c.SelfCordon != nil:
@@ -304,7 +315,7 @@ func (ed *editors) dispatch(c Command) *Rejected {
 	case c.DeleteTarget != nil:
 		return ed.targets.delete(*c.DeleteTarget)
 	case c.PutCertificates != nil && c.PutCertificates.Rollout != nil:
-		return cmp.Or(ed.apps.compare(c.PutCertificates.Rollout.Expect), ed.secrets.rollOut(*c.PutCertificates.Rollout))
+		return cmp.Or(ed.apps.checkUnchanged(c.PutCertificates.Rollout.Expect), ed.secrets.rollOut(*c.PutCertificates.Rollout))
 	case c.PutCertificates != nil:
 		return ed.certificates.put(*c.PutCertificates)
 	case c.DeleteIngress != nil:
@@ -312,15 +323,15 @@ func (ed *editors) dispatch(c Command) *Rejected {
 	case c.DeleteNotify != nil:
 		return notifyEditor{ed.state, ed.tx}.delete(*c.DeleteNotify)
 	case c.RecordAlerts != nil:
-		return notifyEditor{ed.state, ed.tx}.record(*c.RecordAlerts)
+		return notifyEditor{ed.state, ed.tx}.recordAlerts(*c.RecordAlerts)
 	case c.RecordChore != nil:
-		return ed.targets.record(*c.RecordChore)
+		return ed.targets.recordChore(*c.RecordChore)
 	case c.RecordLabels != nil:
 		return ed.hosts.recordLabels(*c.RecordLabels)
 	case c.DeleteHostBlock != nil:
 		return hostBlockEditor{ed.state, ed.tx}.delete(c.DeleteHostBlock.Name)
 	case c.GiveSettings != nil:
-		return ed.hosts.giveSettings(*c.GiveSettings)
+		return ed.hosts.giveSettingsToHost(*c.GiveSettings)
 	case c.RecordRepository != nil:
 		return ed.targets.recordRepository(*c.RecordRepository)
 	case c.BeginMaintenance != nil:
@@ -330,7 +341,7 @@ func (ed *editors) dispatch(c Command) *Rejected {
 	case c.BeginOneOff != nil:
 		return ed.oneOffs.begin(*c.BeginOneOff)
 	case c.EndOneOff != nil:
-		ed.oneOffs.end(func(o OneOff) bool { return o.ID == c.EndOneOff.ID && o.Host == c.EndOneOff.Host })
+		ed.oneOffs.finishOneOff(*c.EndOneOff)
 		return nil
 	case c.SetLevel != nil:
 		return ed.settings.setLevel(*c.SetLevel)

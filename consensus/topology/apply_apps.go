@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // appEditor declares, deletes, stops, starts and restarts apps.
@@ -24,34 +24,35 @@ type appEditor struct {
 }
 
 func (ed *appEditor) putIntents(c PutIntents) *Rejected {
-	if r := checkPut(c); r != nil {
+	if r := checkPutIntents(c); r != nil {
 		return r
 	}
-	if r := ed.compare(c.Expect); r != nil {
+	if r := ed.checkUnchanged(c.Expect); r != nil {
 		return r
 	}
 	for _, spec := range c.Intents.Apps {
-		if r := ed.state.secrets.checkBound(spec); r != nil {
+		if r := ed.state.secrets.checkVersionsExist(spec); r != nil {
 			return r
 		}
-		if r := checkPairRoutes("declare", spec); r != nil {
+		if r := checkCertificatesHaveRoutes("declare", spec); r != nil {
 			return r
 		}
 		if r := ed.homes.checkSpec(spec); r != nil {
 			return r
 		}
-		if r := ed.admit(spec); r != nil {
+		if r := ed.checkPolicies(spec); r != nil {
 			return r
 		}
 	}
+
 	apps, reflexes := ed.state.apps, ed.state.reflexes // before the change
-	if r := ed.store(c); r != nil {
+	if r := ed.storeApps(c); r != nil {
 		return r
 	}
 	if r := ed.senses.store(c); r != nil {
 		return r
 	}
-	if r := ed.targets.store(c); r != nil {
+	if r := ed.targets.storeTargets(c); r != nil {
 		return r
 	}
 	if r := (notifyEditor{ed.state, ed.tx}).store(c); r != nil {
@@ -64,12 +65,13 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 		return r
 	}
 	ed.ingress.store(c)
-	ed.stages.restage(apps, reflexes, c)
+	ed.stages.beginStages(apps, reflexes, c)
 	return nil
 }
 
-// compare rejects a command if an intent in expect has changed.
-func (ed *appEditor) compare(expect map[string]uint64) *Rejected {
+// checkUnchanged rejects a command if a declaration has changed since the writer read it. expect maps the key of each
+// declaration to the Modified index that the writer saw.
+func (ed *appEditor) checkUnchanged(expect map[string]uint64) *Rejected {
 	for _, name := range slices.Sorted(maps.Keys(expect)) {
 		if modified, want := ed.state.ModifiedOf(name), expect[name]; want != modified {
 			kind := "app "
@@ -82,28 +84,58 @@ func (ed *appEditor) compare(expect map[string]uint64) *Rejected {
 	return nil
 }
 
-// store stores the checked apps, and prunes the set.
-func (ed *appEditor) store(c PutIntents) *Rejected {
+// storeApps stores the already validated apps of an apply. With Prune it also deletes the other apps of the apply's set.
+func (ed *appEditor) storeApps(c PutIntents) *Rejected {
 	named := map[string]bool{}
 	for _, spec := range c.Intents.Apps {
 		named[spec.Name] = true
-		ed.put(spec, c)
+		ed.putApp(spec, c)
 	}
+
 	if c.Prune {
+		var services []*AppEntry
 		for e := range radix.Values(ed.state.apps) {
-			if c.Prunes(e.Set, e.Spec.Name) && !named[e.Spec.Name] {
-				ed.drop(e.Spec.Name)
+			if !c.Prunes(e.Set, e.Spec.Name) || named[e.Spec.Name] {
+				continue
+			}
+			ed.dropApp(e.Spec.Name)
+			if e.Spec.Service != "" {
+				services = append(services, e)
 			}
 		}
+		ed.recordPruned(c.Intents.Apps, services)
 	}
+
 	if ed.state.apps.Len() > MaxApps {
 		return reject(RejectLimit, "apply: the mesh would have %d apps, the limit is %d", ed.state.apps.Len(), MaxApps)
 	}
-	ed.awaitData(c.AwaitData)
+	ed.stopUntilDataCopied(c.AwaitData)
 	return nil
 }
 
-func checkPut(c PutIntents) *Rejected {
+// recordPruned adds the pruned services to the last history entry of each app that remains. It leaves out those that
+// the state before that entry lacked too.
+func (ed *appEditor) recordPruned(remaining []intent.App, services []*AppEntry) {
+	if len(services) == 0 || ed.state.level < RepairLevel {
+		return
+	}
+	for _, spec := range remaining {
+		app, _ := ed.state.App(spec.Name)
+		if len(app.History) == 0 {
+			continue
+		}
+		app.History = slices.Clone(app.History)
+		last := &app.History[len(app.History)-1]
+		for _, service := range services {
+			if service.Created < last.Index && len(last.Pruned) < maxPruned {
+				last.Pruned = append(slices.Clip(last.Pruned), service.Spec.Name)
+			}
+		}
+		ed.tx.setApp(app)
+	}
+}
+
+func checkPutIntents(c PutIntents) *Rejected {
 	if c.Prune && c.Set == "" {
 		return reject(RejectInvalid, "apply: prune needs the name of a set; an empty name matches nothing")
 	}
@@ -116,6 +148,7 @@ func checkPut(c PutIntents) *Rejected {
 	if r := checkSenses(c.Intents.Senses); r != nil {
 		return r
 	}
+
 	seen := map[string]bool{}
 	for _, spec := range c.Intents.Apps {
 		if err := intent.CheckName(spec.Name); err != nil {
@@ -132,6 +165,7 @@ func checkPut(c PutIntents) *Rejected {
 		}
 		seen[spec.Name] = true
 	}
+
 	for _, name := range c.AwaitData {
 		if !seen[name] {
 			return reject(RejectInvalid, "apply: await_data names the app %q, which is not declared with it", Clip(name))
@@ -140,53 +174,59 @@ func checkPut(c PutIntents) *Rejected {
 	return nil
 }
 
-// put stores one app. Applying the same specification again changes nothing, except that it
+// putApp stores one app. Applying the same specification again changes nothing, except that it
 // retries a held rollout or a failed one-shot.
-func (ed *appEditor) put(spec intent.App, c PutIntents) {
+func (ed *appEditor) putApp(spec intent.App, c PutIntents) {
 	version := c.Versions[spec.Name]
-	if version == "" { // in a preview, which skips Proposal
+	if version == "" { // only in a preview, which does not call Proposal
 		version = ed.state.VersionOf(spec)
 	}
+
 	e, ok := ed.state.apps.Get([]byte(spec.Name))
 	if !ok {
-		made := App{
+		created := App{
 			Spec: spec, Version: version, Set: c.Set, Created: ed.tx.index, Modified: ed.tx.index,
 			Versions: map[string]intent.App{version: spec},
 			Rollout:  Rollout{Version: version, Started: ed.tx.index},
-			History:  []Applied{{Version: version, Index: ed.tx.index, At: c.At, By: ed.tx.historyBy()}},
+			History:  []Applied{{Version: version, Index: ed.tx.index, At: c.At, By: ed.tx.requesterForHistory()}},
 		}
-		made.Signed = ed.state.keyring.signedVersions(made, version)
-		ed.tx.setApp(made)
+		created.Signed = ed.state.keyring.signedVersions(created, version)
+		ed.tx.setApp(created)
 		return
 	}
+
 	next := e.App
 	if c.Set != "" {
 		next.Set = c.Set
 	}
-	if next.Set == e.Set && !e.TriesAgain() && sameStored(e.Spec, spec) {
+	if next.Set == e.Set && !e.TriesAgain() && sameEncoding(e.Spec, spec) {
 		return
 	}
 	next.Spec, next.Version, next.Modified = spec, version, ed.tx.index
 	next.Versions = maps.Clone(e.Versions)
 	next.Versions[version] = spec
 	next.Signed = ed.state.keyring.signedVersions(next, version)
+
 	switch {
 	case version != e.Version:
 		next.Rollout = Rollout{Version: version, Started: ed.tx.index}
-		next.History = withEntry(e.History, Applied{Version: version, Index: ed.tx.index, At: c.At, By: ed.tx.historyBy()})
+		next.History = withHistoryEntry(e.History, Applied{Version: version, Index: ed.tx.index, At: c.At, By: ed.tx.requesterForHistory()})
 	case e.Rollout.Outcome != "" || e.Spec.Update.Strategy != spec.Update.Strategy || e.Spec.Update.Canary != spec.Update.Canary:
 		next.Rollout = Rollout{Version: version, Started: ed.tx.index, Back: e.Rollout.Back && e.OnTrial()}
-		next.History = withOutcome(e.History, version, "", "")
+		next.History = withHistoryOutcome(e.History, version, "", "")
 	}
-	next.rebase(e.App)
-	ed.homes.followSpec(&next, e.App)
+
+	next.resetJobAfterApply(e.App)
+	ed.homes.updateHomesForSpec(&next, e.App)
 	ed.tx.setApp(next)
 	if next.IsJob() || e.IsJob() {
-		ed.tx.syncStopped(next)
+		ed.tx.syncPlacementsStopped(next)
 	}
-	if !sameStored(e.assigned(e.Version), next.assigned(e.Version)) {
-		for p := range prefixed(ed.state.copies, spec.Name) {
-			ed.tx.touched[p.Host] = true
+
+	// Hosts must learn of changed settings that belong to no version, such as the stop rule.
+	if !sameEncoding(e.specForHost(e.Version), next.specForHost(e.Version)) {
+		for p := range entriesOfAppOrHost(ed.state.copies, spec.Name) {
+			ed.tx.changedHosts[p.Host] = true
 		}
 	}
 }
@@ -199,15 +239,15 @@ func (ed *appEditor) delete(c DeleteApp) *Rejected {
 	if c.DecidedAt != 0 && max(e.Modified, e.RestartAt) > c.DecidedAt {
 		return reject(RejectConflict, "delete finished job %s: it was changed or restarted after index %d", c.Name, c.DecidedAt)
 	}
-	ed.drop(c.Name)
-	ed.stages.sweep()
+	ed.dropApp(c.Name)
+	ed.stages.dropObsoleteStages()
 	return nil
 }
 
-func (ed *appEditor) drop(name string) {
+func (ed *appEditor) dropApp(name string) {
 	ed.unplaceAll(name)
 	ed.state.apps = remove(ed.state.apps, name)
-	ed.tx.dirty[name] = true
+	ed.tx.changedApps[name] = true
 	if l, ok := ed.state.leases.Get([]byte(name)); ok && l.Over {
 		ed.state.leases = remove(ed.state.leases, name)
 	}
@@ -219,30 +259,32 @@ func (ed *appEditor) setRunning(c SetRunning) *Rejected {
 	if !ok {
 		return unknownApp("stop or start", c.App)
 	}
+
 	next := e.App
 	if c.N == nil || e.IsJob() && *c.N == 0 {
 		next.Stopped, next.StoppedCopies = c.Stopped, nil
-		next.haltJob()
-		if e.AwaitsData && !c.Stopped { // the usual rules place it again: a job when it is due, an app after its job
+		next.recordJobStopped()
+		if e.AwaitsData && !c.Stopped { // the planner places the copies again: a job when it is due, an app after its job
 			next.AwaitsData = false
 			ed.unplaceAll(c.App)
 		}
 	} else {
 		key := CopyKey{c.App, *c.N}
-		if *c.N < 0 || *c.N >= intent.MaxCopies || !ed.tx.placed(key) {
+		if *c.N < 0 || *c.N >= intent.MaxCopies || !ed.tx.isPlaced(key) {
 			return unknownCopy("stop or start", key)
 		}
 		if !c.Stopped && e.Stopped {
 			return reject(RejectConflict, "start copy %s: the whole app is stopped; start the app", key)
 		}
-		next.StoppedCopies = withNumber(e.StoppedCopies, *c.N, c.Stopped)
+		next.StoppedCopies = addOrRemoveSorted(e.StoppedCopies, *c.N, c.Stopped)
 	}
+
 	if next.Stopped == e.Stopped && slices.Equal(next.StoppedCopies, e.StoppedCopies) {
 		return nil
 	}
 	next.Modified = ed.tx.index
 	ed.tx.setApp(next)
-	ed.tx.syncStopped(next)
+	ed.tx.syncPlacementsStopped(next)
 	return nil
 }
 
@@ -251,6 +293,7 @@ func (ed *appEditor) restart(c RestartApp) *Rejected {
 	if !ok {
 		return unknownApp("restart", c.App)
 	}
+
 	if c.N == nil || e.IsJob() && *c.N == 0 {
 		if e.Rollout.Outcome == OutcomeHeld && e.OnTrial() {
 			return reject(RejectConflict, "restart app %s: its change to version %s is held (%s); apply again, roll back, or restart single copies", c.App, e.Version, e.Rollout.Reason)
@@ -263,8 +306,9 @@ func (ed *appEditor) restart(c RestartApp) *Rejected {
 		ed.tx.setApp(next)
 		return nil
 	}
+
 	key := CopyKey{c.App, *c.N}
-	if *c.N < 0 || *c.N >= intent.MaxCopies || !ed.tx.placed(key) {
+	if *c.N < 0 || *c.N >= intent.MaxCopies || !ed.tx.isPlaced(key) {
 		return unknownCopy("restart", key)
 	}
 	p, _ := ed.state.copies.Get(copyKey(key))
@@ -272,20 +316,20 @@ func (ed *appEditor) restart(c RestartApp) *Rejected {
 	return nil
 }
 
-// sameStored compares the encoded forms, so that nil equals empty.
-func sameStored[T any](a, b T) bool {
+// sameEncoding reports whether two values have the same encoding, so that a nil map or slice equals an empty one.
+func sameEncoding[T any](a, b T) bool {
 	x, errX := commandCodec.enc.Marshal(a)
 	y, errY := commandCodec.enc.Marshal(b)
 	return errX == nil && errY == nil && bytes.Equal(x, y)
 }
 
-// withNumber returns the sorted list with n added or removed.
-func withNumber(list []int, n int, in bool) []int {
+// addOrRemoveSorted returns the sorted list with n added if include is true, and otherwise with n removed.
+func addOrRemoveSorted(list []int, n int, include bool) []int {
 	i, found := slices.BinarySearch(list, n)
 	switch {
-	case in && !found:
+	case include && !found:
 		return slices.Insert(slices.Clone(list), i, n)
-	case !in && found:
+	case !include && found:
 		return slices.Delete(slices.Clone(list), i, i+1)
 	default:
 		return list
@@ -305,10 +349,10 @@ func unknownCopy(verb string, k CopyKey) *Rejected {
 	return reject(RejectUnknown, "%s copy %s: there is no such copy; see the app's status", verb, k)
 }
 
-// admit rejects an app that the policies on signatures and images do not admit.
-func (ed *appEditor) admit(spec intent.App) *Rejected {
+// checkPolicies rejects a new, changed or retried app that violates the signing policy or the image policy.
+func (ed *appEditor) checkPolicies(spec intent.App) *Rejected {
 	if !ed.state.needsAdmission(spec) {
 		return nil
 	}
-	return mayRun(ed.state, "apply app "+spec.Name, spec)
+	return checkRunPolicies(ed.state, "apply app "+spec.Name, spec)
 }

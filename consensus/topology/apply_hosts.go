@@ -2,10 +2,10 @@ package topology
 
 import (
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// hostEditor changes the roster and drains.
+// hostEditor enrols, removes and drains hosts.
 type hostEditor struct {
 	state   *State
 	tx      *txn
@@ -21,15 +21,18 @@ func (ed *hostEditor) enrol(c EnrolHost) *Rejected {
 	if c.ID == "" || len(c.ID) > MaxID {
 		return reject(RejectInvalid, "enrol host %s: host id must have 1 to %d bytes", c.Name, MaxID)
 	}
+
+	// A host may repeat its enrolment, for example after a lost answer.
 	if e, ok := ed.state.hosts.Get([]byte(c.Name)); ok {
 		if e.ID != c.ID {
 			return reject(RejectConflict, "enrol host %s: another host (id %s) has this name; choose another name, or remove that host first", c.Name, e.ID)
 		}
 		if e.Worker != c.Worker {
-			return reject(RejectConflict, "enrol host %s: it is enrolled as %s; remove it, and join again", c.Name, kindOfHost(e.Worker))
+			return reject(RejectConflict, "enrol host %s: it is enrolled as %s; remove it, and join again", c.Name, describeHostKind(e.Worker))
 		}
 		return nil
 	}
+
 	if _, gone := ed.state.revoked.Get([]byte(c.ID)); gone {
 		return reject(RejectConflict, "enrol host %s: the host with id %s was removed from the mesh; run ganglion leave on it, then join again", c.Name, c.ID)
 	}
@@ -41,14 +44,16 @@ func (ed *hostEditor) enrol(c EnrolHost) *Rejected {
 	if ed.state.hosts.Len() >= MaxHosts {
 		return reject(RejectLimit, "enrol host %s: the mesh has %d hosts, the limit", c.Name, MaxHosts)
 	}
+
 	if c.Token != "" {
-		if r := checkKind(ed.state, c); r != nil {
+		if r := checkWorkerEnrolment(ed.state, c); r != nil {
 			return r
 		}
-		if r := ed.tokens.spend(c.Token, c.Name, c.ID); r != nil {
+		if r := ed.tokens.spendUse(c.Token, c.Name, c.ID); r != nil {
 			return r
 		}
 	}
+
 	ed.state.hosts = insert(ed.state.hosts, c.Name, &hostEntry{
 		Host:             Host{Name: c.Name, ID: c.ID, Enrolled: ed.tx.index, Drain: DrainNone, Worker: c.Worker},
 		assignmentsIndex: ed.tx.index,
@@ -71,15 +76,17 @@ func (ed *hostEditor) remove(c RemoveHost) *Rejected {
 	if len(c.Unproved) > maxUnproved {
 		return reject(RejectInvalid, "remove host %s: more than %d items are unproved", c.Name, maxUnproved)
 	}
-	for _, p := range collect(prefixed(ed.state.onHost, c.Name)) {
+
+	for _, p := range collectPlacements(entriesOfAppOrHost(ed.state.copiesByHost, c.Name)) {
 		ed.tx.unplace(p.Key())
 	}
 	ed.state.orphans.forgetHost(c.Name)
 	ed.homes.forgetHost(e.Host)
 	ed.state.hosts = remove(ed.state.hosts, c.Name)
-	revoked := Revocation{ID: e.ID, Name: e.Name, Index: ed.tx.index, Left: c.Left, Worker: e.Worker, Unproved: c.Unproved, Secrets: ed.state.secrets.seenBy(e.Host)}
-	ed.revoke(revoked)
-	ed.tx.note(Fact{Removed: &revoked})
+
+	revoked := Revocation{ID: e.ID, Name: e.Name, Index: ed.tx.index, Left: c.Left, Worker: e.Worker, Unproved: c.Unproved, Secrets: ed.state.secrets.namesReadableBy(e.Host)}
+	ed.revokeIdentity(revoked)
+	ed.tx.addFact(Fact{Removed: &revoked})
 	ed.tx.changed = true
 	return nil
 }
@@ -102,14 +109,16 @@ func (ed *hostEditor) setDrain(c SetDrain) *Rejected {
 		return reject(RejectConflict, "drain host %s: it is not draining", c.Host)
 	case c.Loan != 0 && (c.Drain != DrainDraining || c.Removing):
 		return reject(RejectInvalid, "drain host %s: a loan can pay only for starting a drain", c.Host)
-	case c.Drain == DrainDrained && len(collect(prefixed(ed.state.onHost, c.Host))) > 0:
+	case c.Drain == DrainDrained && len(collectPlacements(entriesOfAppOrHost(ed.state.copiesByHost, c.Host))) > 0:
 		return reject(RejectConflict, "drain host %s: copies are still placed on it", c.Host)
 	}
+
 	if c.Loan != 0 {
-		if r := ed.actions.charge("drain host "+c.Host, c.For, c.Host, c.Loan); r != nil {
+		if r := ed.actions.chargeAction("drain host "+c.Host, c.For, c.Host, c.Loan); r != nil {
 			return r
 		}
 	}
+
 	next := *e
 	next.Removing = c.Removing || e.Removing && c.Drain != DrainNone
 	next.MayStop = c.MayStop || e.MayStop && c.Drain != DrainNone
@@ -120,14 +129,15 @@ func (ed *hostEditor) setDrain(c SetDrain) *Rejected {
 		next.DrainChain = c.Chain
 	}
 	ed.state.hosts = insert(ed.state.hosts, c.Host, &next)
-	ed.tx.touched[c.Host] = true
+	ed.tx.changedHosts[c.Host] = true
 	ed.tx.changed = true
 	return nil
 }
 
-// revoke records the removal of a host and notifies all hosts.
-func (ed *hostEditor) revoke(r Revocation) {
+// revokeIdentity records the removal of a host, and marks the assignments of all hosts as changed so that they refuse it.
+func (ed *hostEditor) revokeIdentity(r Revocation) {
 	ed.state.revoked = insert(ed.state.revoked, r.ID, r)
+
 	if ed.state.revoked.Len() > MaxRevoked {
 		oldest := r
 		for o := range radix.Values(ed.state.revoked) {
@@ -137,13 +147,14 @@ func (ed *hostEditor) revoke(r Revocation) {
 		}
 		ed.state.revoked = remove(ed.state.revoked, oldest.ID)
 	}
+
 	for e := range radix.Values(ed.state.hosts) {
-		ed.tx.touched[e.Name] = true
+		ed.tx.changedHosts[e.Name] = true
 	}
 }
 
-// TargetVoters is the number of voters for a number of hosts. Two voters are
-// worse than one: either one's death would stop changes.
+// TargetVoters returns how many Raft voters a mesh of the given size should have. It never returns two, because the
+// failure of either voter would stop all changes.
 func TargetVoters(hosts int) int {
 	switch {
 	case hosts >= 7:

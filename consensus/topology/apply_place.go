@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // placementEditor checks and applies Place commands.
@@ -21,17 +21,19 @@ func (ed *placementEditor) place(c Place) *Rejected {
 	if c.Expect != 0 && c.Expect != ed.state.revision {
 		return reject(RejectConflict, "place: decided at revision %d, it is now %d; decide again", c.Expect, ed.state.revision)
 	}
+
 	was := *ed.state
 	for _, key := range c.Remove {
-		if key.N < 0 || key.N >= intent.MaxCopies || !ed.tx.placed(key) {
+		if key.N < 0 || key.N >= intent.MaxCopies || !ed.tx.isPlaced(key) {
 			continue // already removed
 		}
 		p, _ := ed.state.copies.Get(copyKey(key))
 		ed.tx.unplace(key)
-		if !ed.comesBack(*p) {
-			ed.forgetStop(key)
+		if !ed.returnsAfterDrain(*p) {
+			ed.clearStoppedMark(key)
 		}
 	}
+
 	for _, g := range c.Grant {
 		if r := ed.leases.grant(g, c.Put); r != nil {
 			return r
@@ -40,13 +42,14 @@ func (ed *placementEditor) place(c Place) *Rejected {
 	if r := ed.chargeRebalance(c); r != nil {
 		return r
 	}
-	if r := ed.actions.payGivenUp(c); r != nil {
+	if r := ed.actions.chargeFailingCopyMove(c); r != nil {
 		return r
 	}
-	ed.markUnfit(c.Unfit)
+	ed.markUnfitHosts(c.Unfit)
 	if r := ed.homes.rehomeUnplaced(c.Rehomed); r != nil {
 		return r
 	}
+
 	before := ed.state.copies
 	seen := map[CopyKey]bool{}
 	for _, p := range c.Put {
@@ -60,31 +63,32 @@ func (ed *placementEditor) place(c Place) *Rejected {
 		if r := ed.leases.checkPlacement(p); r != nil {
 			return r
 		}
-		rehomed := c.rehomed(p.Key())
+		rehomed := c.rehomedEntry(p.Key())
 		if r := ed.homes.checkPlacement(p, rehomed); r != nil {
 			return r
 		}
 		ed.tx.putPlacement(p)
-		ed.homes.record(p, rehomed)
+		ed.homes.recordHome(p, rehomed)
 	}
+
 	for _, p := range c.Put {
-		ed.homes.recordLenders(p)
+		ed.homes.ensureVolumeOwnersHaveHomes(p)
 	}
-	if r := checkTogether(ed.state, &was, c); r != nil {
+	if r := checkGroupsStayTogether(ed.state, &was, c); r != nil {
 		return r
 	}
-	return ed.checkPlaced(before, c.Put)
+	return ed.checkCountsAndPorts(before, c.Put)
 }
 
-// comesBack reports whether a copy was removed only until its host's drain ends. Such a copy
-// keeps its stopped mark.
-func (ed *placementEditor) comesBack(p Placement) bool {
+// returnsAfterDrain reports whether a removed copy will be placed again when the drain of its host ends. Such a copy
+// keeps its entry in App.StoppedCopies.
+func (ed *placementEditor) returnsAfterDrain(p Placement) bool {
 	e, ok := ed.state.hosts.Get([]byte(p.Host))
 	if !ok || !e.MayStop {
 		return false
 	}
 	app, _ := ed.state.apps.Get([]byte(p.App))
-	asked, _ := count(ed.state.copies, p.App)
+	asked, _ := countCopies(ed.state.copies, p.App)
 	return !p.Surge && !app.Spec.PerHost && asked < app.Spec.Copies()
 }
 
@@ -99,6 +103,7 @@ func (ed *placementEditor) checkPlacement(p Placement) *Rejected {
 	if _, ok := app.Versions[p.Version]; !ok {
 		return reject(RejectUnknown, "place copy %s: app has no version %q", p.Key(), p.Version)
 	}
+
 	if p.N < 0 || p.N >= intent.MaxCopies {
 		return reject(RejectInvalid, "place copy %s: number is not within 0 and %d", p.Key(), intent.MaxCopies-1)
 	}
@@ -122,9 +127,9 @@ func (ed *placementEditor) checkPlacement(p Placement) *Rejected {
 	return checkReplacement(p)
 }
 
-// checkPlaced enforces two invariants independently of the planner: no port is assigned twice
+// checkCountsAndPorts enforces two invariants independently of the planner: no port is assigned twice
 // on a host, and no app exceeds its count.
-func (ed *placementEditor) checkPlaced(before radix.Tree[*Placement], put []Placement) *Rejected {
+func (ed *placementEditor) checkCountsAndPorts(before radix.Tree[*Placement], put []Placement) *Rejected {
 	hosts, apps := map[string]bool{}, map[string]bool{}
 	for _, p := range put {
 		if !apps[p.App] {
@@ -143,17 +148,17 @@ func (ed *placementEditor) checkPlaced(before radix.Tree[*Placement], put []Plac
 	return nil
 }
 
-// checkCount allows an app that has too many copies, after its count went down,
-// to keep them until they are removed, but not to gain one. The same goes for
-// its surge copies.
+// checkCount rejects a Place that raises the number of an app's copies, or of its surge copies, above the limit. After
+// its count was lowered, an app may keep the excess copies until they are removed.
 func (ed *placementEditor) checkCount(before radix.Tree[*Placement], name string) *Rejected {
 	app, _ := ed.state.apps.Get([]byte(name))
-	limit := app.most()
+	limit := app.maxRegularCopies()
 	if app.Spec.PerHost {
 		limit = ed.state.hosts.Len()
 	}
-	have, surge := count(ed.state.copies, name)
-	had, surgeBefore := count(before, name)
+
+	have, surge := countCopies(ed.state.copies, name)
+	had, surgeBefore := countCopies(before, name)
 	if have > limit && have > had {
 		return reject(RejectConflict, "place app %s: it would have %d copies, it asks for %d", name, have, limit)
 	}
@@ -163,21 +168,21 @@ func (ed *placementEditor) checkCount(before radix.Tree[*Placement], name string
 	return nil
 }
 
-// count returns the numbers of regular and surge copies of an app.
-func count(copies radix.Tree[*Placement], app string) (asked, surge int) {
-	for p := range prefixed(copies, app) {
+// countCopies returns the numbers of regular and surge copies of an app.
+func countCopies(copies radix.Tree[*Placement], app string) (regular, surge int) {
+	for p := range entriesOfAppOrHost(copies, app) {
 		if p.Surge {
 			surge++
 		} else {
-			asked++
+			regular++
 		}
 	}
-	return asked, surge
+	return regular, surge
 }
 
 func (ed *placementEditor) checkPorts(host string) *Rejected {
 	taken := map[int]CopyKey{}
-	for p := range prefixed(ed.state.onHost, host) {
+	for p := range entriesOfAppOrHost(ed.state.copiesByHost, host) {
 		for _, port := range ed.state.hostPorts(*p) {
 			if other, ok := taken[port]; ok {
 				return reject(RejectConflict, "place copy %s: port %d on %s belongs to %s", p.Key(), port, host, other)
@@ -188,8 +193,8 @@ func (ed *placementEditor) checkPorts(host string) *Rejected {
 	return nil
 }
 
-// HostPorts returns the ports of a placement that are ports of its host: none, if the copy has
-// a network namespace.
+// HostPorts returns the ports that a placement occupies on its host. It returns nil if the copy has its own network
+// namespace.
 func (a *App) HostPorts(p Placement) map[string]int {
 	if len(p.Ports) == 0 || !a.Versions[p.Version].Run.HostNetwork() {
 		return nil
@@ -206,35 +211,34 @@ func (s *State) hostPorts(p Placement) []int {
 	return slices.Sorted(maps.Values(ports))
 }
 
-// RunsAs reports whether two placements of a copy are equal for its host.
+// RunsAs reports whether two placements of a copy have the same host, version and ports, and neither is leaving.
 func (p Placement) RunsAs(o Placement) bool {
 	return p.Host == o.Host && p.Version == o.Version && p.Leaving == "" && o.Leaving == "" && maps.Equal(p.Ports, o.Ports)
 }
 
-// Stops reports whether a host keeps the copy stopped: because a user said so,
-// because it is on its way to another host, or because its run is over.
+// Stops reports whether the host must keep a copy stopped: because a user stopped it, because it is moving to another
+// host, or because its job run is over.
 func (a App) Stops(p Placement) bool {
 	_, one := slices.BinarySearch(a.StoppedCopies, p.N)
 	return a.Stopped || one || p.Leaving != "" || a.Spent(p)
 }
 
-// forgetStop clears the stopped mark of a copy number, so that a later copy with that number
-// runs.
-func (ed *placementEditor) forgetStop(k CopyKey) {
+// clearStoppedMark removes a copy's number from App.StoppedCopies, so that a later copy with that number starts.
+func (ed *placementEditor) clearStoppedMark(k CopyKey) {
 	e, ok := ed.state.apps.Get([]byte(k.App))
 	if !ok {
 		return
 	}
-	if left := withNumber(e.StoppedCopies, k.N, false); len(left) != len(e.StoppedCopies) {
+	if left := addOrRemoveSorted(e.StoppedCopies, k.N, false); len(left) != len(e.StoppedCopies) {
 		next := e.App
 		next.StoppedCopies = left
 		ed.tx.setApp(next)
 	}
 }
 
-// chargeRebalance charges the moves that a Place begins to the rebalance budget, and enforces
-// that budget independently of the planner. The leader names the expired entries, because only
-// it knows their ages.
+// chargeRebalance charges the moves that a Place begins to the rebalance budget, and enforces that budget independently
+// of the planner. Place.Returned lists the earlier moves that no longer count, because only the leader knows their
+// ages.
 func (ed *placementEditor) chargeRebalance(c Place) *Rejected {
 	begun := 0
 	for _, p := range c.Put {
@@ -245,19 +249,20 @@ func (ed *placementEditor) chargeRebalance(c Place) *Rejected {
 	if begun == 0 {
 		return nil
 	}
-	left := slices.DeleteFunc(slices.Clone(ed.state.moved), func(i uint64) bool { return slices.Contains(c.Returned, i) })
+
+	left := slices.DeleteFunc(slices.Clone(ed.state.rebalanceMoves), func(i uint64) bool { return slices.Contains(c.Returned, i) })
 	for range begun {
 		left = append(left, ed.tx.index)
 	}
 	if len(left) > ed.state.rebalance.Moves {
 		return reject(RejectConflict, "place: %d rebalancing moves would exceed the budget of %s", len(left), ed.state.rebalance)
 	}
-	ed.state.moved = left
+	ed.state.rebalanceMoves = left
 	return nil
 }
 
-// markUnfit records the hosts on which replacements failed.
-func (ed *placementEditor) markUnfit(list []UnfitHost) {
+// markUnfitHosts records the hosts on which replacements failed.
+func (ed *placementEditor) markUnfitHosts(list []UnfitHost) {
 	for _, u := range list {
 		e, ok := ed.state.apps.Get([]byte(u.App))
 		if !ok {

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// MaxReason is the most bytes of a stored reason.
+// MaxReason is the maximum length of a stored reason, in bytes.
 const MaxReason = 1024
 
 // rolloutEditor records the progress of rollouts and applies rollbacks.
@@ -15,7 +15,7 @@ type rolloutEditor struct {
 	homes *homeEditor
 }
 
-func (ed *rolloutEditor) set(c SetRollout) *Rejected {
+func (ed *rolloutEditor) recordProgress(c SetRollout) *Rejected {
 	e, ok := ed.state.apps.Get([]byte(c.App))
 	if !ok {
 		return unknownApp("record rollout of", c.App)
@@ -32,51 +32,54 @@ func (ed *rolloutEditor) set(c SetRollout) *Rejected {
 	case c.Rollout == e.Rollout && !c.Flip && !c.Revert && !c.Wait && (c.Rollout.Outcome != OutcomeDone || e.Stable == e.Version):
 		return nil
 	}
+
 	next := e.App
 	if next.Rollout = c.Rollout; c.Wait {
 		next.Rollout.Waits = ed.tx.index
 	}
 	switch {
 	case c.Revert:
-		next = next.reverted(ed.tx.index, c.Rollout.Reason)
-		next.History = withOutcome(e.History, e.Version, OutcomeRolledBack, c.Rollout.Reason)
-		ed.homes.followSpec(&next, e.App)
+		next = next.revertedToStable(ed.tx.index, c.Rollout.Reason)
+		next.History = withHistoryOutcome(e.History, e.Version, OutcomeRolledBack, c.Rollout.Reason)
+		ed.homes.updateHomesForSpec(&next, e.App)
 	case c.Flip:
 		next.Stable = e.Version
-		ed.flip(c.App)
+		ed.swapSurgeCopies(c.App)
 	case c.Rollout.Outcome == OutcomeRolledBack:
-		next.History = withOutcome(e.History, e.Version, OutcomeDone, "")
+		next.History = withHistoryOutcome(e.History, e.Version, OutcomeDone, "")
 	case c.Rollout.Outcome != "":
-		next.History = withOutcome(e.History, e.Version, c.Rollout.Outcome, c.Rollout.Reason)
+		next.History = withHistoryOutcome(e.History, e.Version, c.Rollout.Outcome, c.Rollout.Reason)
 	}
+
 	if c.Rollout.Outcome == OutcomeDone {
 		next.Stable = e.Version
 	}
 	ed.tx.setApp(next)
-	ed.wakeForSmoke(e.App, next)
+	ed.markSmokeHostsChanged(e.App, next)
 	return nil
 }
 
-// flip swaps the regular and the surge copies. No copy restarts.
-func (ed *rolloutEditor) flip(app string) {
-	for _, p := range collect(prefixed(ed.state.copies, app)) {
+// swapSurgeCopies swaps the roles of an app's regular and surge copies at the end of a blue-green update. No copy
+// restarts.
+func (ed *rolloutEditor) swapSurgeCopies(app string) {
+	for _, p := range collectPlacements(entriesOfAppOrHost(ed.state.copies, app)) {
 		if p.Relief == nil {
 			ed.tx.toggleSurge(p)
 		}
 	}
 }
 
-// wakeForSmoke notifies the hosts whose smoke checks begin or end.
-func (ed *rolloutEditor) wakeForSmoke(before, after App) {
-	for p := range prefixed(ed.state.copies, after.Spec.Name) {
-		if before.assignment(*p).Smoke != after.assignment(*p).Smoke {
-			ed.tx.touched[p.Host] = true
+// markSmokeHostsChanged marks the assignments of the hosts whose smoke checks begin or end as changed.
+func (ed *rolloutEditor) markSmokeHostsChanged(before, after App) {
+	for p := range entriesOfAppOrHost(ed.state.copies, after.Spec.Name) {
+		if before.assignmentFor(*p).Smoke != after.assignmentFor(*p).Smoke {
+			ed.tx.changedHosts[p.Host] = true
 		}
 	}
 }
 
-// reverted returns the app with a rollback to its stable version under way.
-func (a App) reverted(index uint64, reason string) App {
+// revertedToStable returns the app with a rollback to its stable version under way.
+func (a App) revertedToStable(index uint64, reason string) App {
 	failed := a.Version
 	a = a.withVersion(a.Stable, index)
 	a.Rollout = Rollout{Version: a.Version, From: a.Version, Started: index, Phase: PhaseRolling, Back: true, Failed: failed, Reason: reason}
@@ -86,7 +89,7 @@ func (a App) reverted(index uint64, reason string) App {
 // withVersion returns the app with the versioned fields of its specification taken from
 // version.
 func (a App) withVersion(version string, index uint64) App {
-	a.Spec = a.specAt(version)
+	a.Spec = a.specAtVersion(version)
 	a.Version, a.Modified = version, index
 	a.Versions = maps.Clone(a.Versions)
 	a.Versions[version] = a.Spec
@@ -98,6 +101,7 @@ func (ed *rolloutEditor) rollback(c Rollback) *Rejected {
 	if !ok {
 		return unknownApp("roll back", c.App)
 	}
+
 	to := c.To
 	if to == "" {
 		to = e.Earlier()
@@ -112,49 +116,52 @@ func (ed *rolloutEditor) rollback(c Rollback) *Rejected {
 	case !kept:
 		return reject(RejectUnknown, "roll back app %s: version %q is not kept; see its history for those that are", c.App, to)
 	}
-	next, to, r := ed.state.secrets.revive(e.App, to, c.As)
+
+	next, to, r := ed.state.secrets.resolveRollbackVersion(e.App, to, c.As)
 	if r != nil {
 		return r
 	}
-	// Abandoning a trial needs no signature, because the old version still runs.
-	if r := mayRun(ed.state, "roll back app "+c.App+" to version "+to, next.Versions[to]); r != nil && !(e.OnTrial() && to == e.Stable) {
+
+	// A return from an unproved version to the stable one needs no signature, because the stable version still runs.
+	if r := checkRunPolicies(ed.state, "roll back app "+c.App+" to version "+to, next.Versions[to]); r != nil && !(e.OnTrial() && to == e.Stable) {
 		return r
 	}
 	next.Signed = ed.state.keyring.signedVersions(next, to)
+
 	if e.OnTrial() && to == e.Stable {
 		const reason = "a user asked for it"
-		next = next.reverted(ed.tx.index, reason)
-		next.History = withOutcome(e.History, e.Version, OutcomeRolledBack, reason)
+		next = next.revertedToStable(ed.tx.index, reason)
+		next.History = withHistoryOutcome(e.History, e.Version, OutcomeRolledBack, reason)
 	} else {
 		next = next.withVersion(to, ed.tx.index)
-		if r := checkPairRoutes("roll back", next.Spec); r != nil {
+		if r := checkCertificatesHaveRoutes("roll back", next.Spec); r != nil {
 			return r
 		}
 		next.Rollout = Rollout{Version: to, Started: ed.tx.index, Back: true}
 	}
-	next.History = withEntry(next.History, Applied{Version: to, Index: ed.tx.index, At: c.At, By: ed.tx.historyBy(), Back: true})
-	ed.homes.followSpec(&next, e.App)
+
+	next.History = withHistoryEntry(next.History, Applied{Version: to, Index: ed.tx.index, At: c.At, By: ed.tx.requesterForHistory(), Back: true})
+	ed.homes.updateHomesForSpec(&next, e.App)
 	ed.tx.setApp(next)
 	return nil
 }
 
-// Earlier returns the default target of a rollback: the stable version during a trial,
-// otherwise the last other version that was proved, apart from renewals. It is empty if there is none.
+// Earlier returns the default target of a rollback, or "" if there is none. During a trial that is the stable version.
+// Otherwise it is the last other version that rolled out successfully and differs in more than renewed certificates.
 func (a App) Earlier() string {
 	if a.OnTrial() {
 		return a.Stable
 	}
 	for _, h := range slices.Backward(a.History) {
-		if h.Outcome == OutcomeDone && h.Version != a.Version && !a.renewalOf(h.Version) {
+		if h.Outcome == OutcomeDone && h.Version != a.Version && !a.isCertificateRenewalOf(h.Version) {
 			return h.Version
 		}
 	}
 	return ""
 }
 
-// GivenUp returns the last version that was rolled back, and the reason, if that rollback is
-// done or under way. A rollback without a target then has nothing to undo. The result is empty
-// if the earlier version fails too.
+// GivenUp returns the failed version and the reason, if the app's last change was rolled back or is being rolled back.
+// A rollback without a target then has nothing to undo. The results are empty if the earlier version has failed too.
 func (a App) GivenUp() (version, why string) {
 	n := len(a.History)
 	if n == 0 || a.Rollout.Outcome == OutcomeHeld {
@@ -169,8 +176,9 @@ func (a App) GivenUp() (version, why string) {
 	return "", ""
 }
 
-// withEntry returns a copy of history with entry appended.
-func withEntry(history []Applied, entry Applied) []Applied {
+// withHistoryEntry returns a copy of history with entry appended. It marks an unfinished last entry as superseded, and
+// keeps at most MaxHistory entries.
+func withHistoryEntry(history []Applied, entry Applied) []Applied {
 	list := slices.Clone(history)
 	if n := len(list); n > 0 && list[n-1].Outcome == "" {
 		list[n-1].Outcome = OutcomeSuperseded
@@ -179,12 +187,12 @@ func withEntry(history []Applied, entry Applied) []Applied {
 	return list[max(0, len(list)-MaxHistory):]
 }
 
-// withOutcome returns a copy of history with the outcome set in the last entry of version.
-func withOutcome(history []Applied, version string, outcome Outcome, reason string) []Applied {
+// withHistoryOutcome returns a copy of history with the outcome set in the last entry of version.
+func withHistoryOutcome(history []Applied, version string, outcome Outcome, reason string) []Applied {
 	list := slices.Clone(history)
 	for i := range slices.Backward(list) {
 		if list[i].Version == version {
-			// A version that was proved stays so when a restart of it is held.
+			// A version that once rolled out successfully keeps that outcome, even if a later restart fails.
 			if list[i].Outcome != OutcomeDone {
 				list[i].Outcome, list[i].Reason = outcome, reason
 			}
@@ -194,7 +202,7 @@ func withOutcome(history []Applied, version string, outcome Outcome, reason stri
 	return list
 }
 
-// SurgeLimit returns the most surge copies that an app may have.
+// SurgeLimit returns the maximum number of surge copies for an app that asks for the given number of regular copies.
 func (a App) SurgeLimit(asked int) int {
 	switch {
 	case !a.Surges():

@@ -10,7 +10,7 @@ type settingsEditor struct {
 	tx    *txn
 }
 
-func (ed *settingsEditor) found(f Found) *Rejected {
+func (ed *settingsEditor) foundMesh(f Found) *Rejected {
 	switch {
 	case ed.state.meshID != "":
 		return reject(RejectConflict, "found mesh %q: this is already mesh %q (%s)", f.Name, ed.state.meshName, ed.state.meshID)
@@ -24,18 +24,18 @@ func (ed *settingsEditor) found(f Found) *Rejected {
 	}
 	ed.state.era, ed.state.meshID, ed.state.meshName = 1, f.MeshID, f.Name
 	ed.state.trust = Trust{CACert: f.CACert, CAKey: f.CAKey, GossipKey: f.GossipKey}
-	ed.tx.touchAll() // assignments name the mesh
+	ed.tx.markAllHostsChanged() // assignments include the mesh id
 	return nil
 }
 
 func (ed *settingsEditor) setLevel(c SetLevel) *Rejected {
 	if c.Level > ed.state.level {
 		if c.Level >= AccessLevel {
-			ed.tx.touchAll() // assignments name the level
+			ed.tx.markAllHostsChanged() // assignments include the level
 		}
 		ed.state.level, ed.tx.changed = c.Level, true
 		for _, a := range ed.state.Apps() {
-			ed.tx.notePlaced(a.Spec.Name)
+			ed.tx.updatePlacedCount(a.Spec.Name)
 		}
 	}
 	return nil
@@ -50,29 +50,29 @@ func (ed *settingsEditor) thaw(c Thaw) *Rejected {
 	if len(c.User) > maxBy {
 		return reject(RejectInvalid, "thaw: the requester's name has %d bytes, the limit is %d", len(c.User), maxBy)
 	}
-	if c.Epoch > ed.state.thawed.Epoch {
-		ed.state.thawed, ed.tx.changed = c, true
+	if c.Epoch > ed.state.lastThaw.Epoch {
+		ed.state.lastThaw, ed.tx.changed = c, true
 	}
 	return nil
 }
 
 func (ed *settingsEditor) setRebalance(c SetRebalance) *Rejected {
-	if why := c.Rebalance.invalid(); why != "" {
+	if why := c.Rebalance.whyInvalid(); why != "" {
 		return reject(RejectInvalid, "set rebalance: %s", why)
 	}
 	if c.Rebalance != ed.state.rebalance {
-		ed.tx.noteSetting(SettingRebalance, ed.state.rebalance.String(), c.Rebalance.String())
+		ed.tx.addSettingFact(SettingRebalance, ed.state.rebalance.String(), c.Rebalance.String())
 		ed.state.rebalance, ed.tx.changed = c.Rebalance, true
 	}
 	return nil
 }
 
 func (ed *settingsEditor) setReflexStage(c SetReflexStage) *Rejected {
-	if why := c.ReflexStage.invalid(); why != "" {
+	if why := c.ReflexStage.whyInvalid(); why != "" {
 		return reject(RejectInvalid, "set reflex_stage: %s", why)
 	}
 	if c.ReflexStage != ed.state.reflexStage {
-		ed.tx.noteSetting(SettingReflexStage, ed.state.reflexStage.String(), c.ReflexStage.String())
+		ed.tx.addSettingFact(SettingReflexStage, ed.state.reflexStage.String(), c.ReflexStage.String())
 		ed.state.reflexStage, ed.tx.changed = c.ReflexStage, true
 	}
 	return nil

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // signingEditor changes the signing policy and stores signatures.
@@ -18,21 +18,22 @@ func (ed *signingEditor) setPolicy(c SetSigning) *Rejected {
 	next, r := ed.state.keyring.policy, (*Rejected)(nil)
 	switch {
 	case c.Require != nil && c.Trust == nil && c.Distrust == "":
-		r = next.require(*c.Require)
+		r = next.setRequired(*c.Require)
 	case c.Trust != nil && c.Require == nil && c.Distrust == "":
-		r = next.trust(*c.Trust)
+		r = next.addTrustedKey(*c.Trust)
 	case c.Distrust != "" && c.Require == nil && c.Trust == nil:
-		r = next.distrust(c.Distrust)
+		r = next.removeTrustedKey(c.Distrust)
 	default:
 		r = reject(RejectInvalid, "change the policy on signatures: exactly one change at a time")
 	}
 	if r != nil {
 		return r
 	}
-	ed.notePolicy(ed.state.keyring.policy, next)
+
+	ed.recordPolicyChanges(ed.state.keyring.policy, next)
 	if next.Required != ed.state.keyring.policy.Required {
 		for e := range radix.Values(ed.state.hosts) {
-			ed.tx.touched[e.Name] = true // assignments include this setting
+			ed.tx.changedHosts[e.Name] = true // assignments include this setting
 		}
 	}
 	ed.tx.changed = ed.tx.changed || next.Required != ed.state.keyring.policy.Required || !slices.Equal(next.Keys, ed.state.keyring.policy.Keys)
@@ -40,17 +41,17 @@ func (ed *signingEditor) setPolicy(c SetSigning) *Rejected {
 	return nil
 }
 
-// notePolicy records a fact for each difference between two policies.
-func (ed *signingEditor) notePolicy(before, after Signing) {
-	ed.tx.noteSetting(SettingSignatures, before.word(), after.word())
+// recordPolicyChanges records a fact for each difference between two policies.
+func (ed *signingEditor) recordPolicyChanges(before, after Signing) {
+	ed.tx.addSettingFact(SettingSignatures, before.requirementText(), after.requirementText())
 	for _, k := range after.Keys {
 		if before.Name(k.Key) != k.Name {
-			ed.tx.noteSetting(SettingKeys, "", k.Name+" "+k.Key)
+			ed.tx.addSettingFact(SettingKeys, "", k.Name+" "+k.Key)
 		}
 	}
 	for _, k := range before.Keys {
 		if after.Name(k.Key) != k.Name {
-			ed.tx.noteSetting(SettingKeys, k.Name+" "+k.Key, "")
+			ed.tx.addSettingFact(SettingKeys, k.Name+" "+k.Key, "")
 		}
 	}
 }
@@ -64,10 +65,11 @@ func (ed *signingEditor) putSignature(c PutSignature) *Rejected {
 	case ed.state.keyring.policy.Name(c.Key) == "":
 		return reject(RejectConflict, "sign package %s: the key that signed it is not trusted any more (ganglion artifact policy)", shortDigest(c.Digest))
 	}
+
 	if _, ok := ed.state.keyring.signatures.Get(signatureKey(c.Digest, c.Key)); ok {
 		return nil // one valid signature per key is enough
 	}
-	if ed.state.keyring.signatures.Len() >= MaxSignatures && !ed.forgetSignature() {
+	if ed.state.keyring.signatures.Len() >= MaxSignatures && !ed.dropOldestUnusedSignature() {
 		return reject(RejectLimit, "sign package %s: apps name %d signed packages, the most that can be kept", shortDigest(c.Digest), MaxSignatures)
 	}
 	s := &Signature{Digest: c.Digest, Key: c.Key, Text: c.Text, Index: ed.tx.index}
@@ -76,20 +78,21 @@ func (ed *signingEditor) putSignature(c PutSignature) *Rejected {
 	return nil
 }
 
-// forgetSignature drops the oldest signature of a package that is neither a standing one nor in a
-// kept version of an app.
-func (ed *signingEditor) forgetSignature() bool {
+// dropOldestUnusedSignature drops the oldest signature of an unused package, and reports whether there was one. A
+// package is in use if it belongs to a kept version of an app or to StandingPackages.
+func (ed *signingEditor) dropOldestUnusedSignature() bool {
 	named := map[string]bool{}
 	for e := range radix.Values(ed.state.apps) {
 		for _, spec := range e.Versions { // order does not matter
-			for _, digest := range namedPackages(spec) {
+			for _, digest := range packagesNeedingSignature(spec) {
 				named[digest] = true
 			}
 		}
 	}
 	for _, p := range ed.state.StandingPackages() {
-		named[packageOf(p.Run())] = true
+		named[packageDigest(p.Run())] = true
 	}
+
 	var oldest *Signature
 	for s := range radix.Values(ed.state.keyring.signatures) {
 		if !named[s.Digest] && (oldest == nil || s.Index < oldest.Index) {
@@ -103,15 +106,15 @@ func (ed *signingEditor) forgetSignature() bool {
 	return true
 }
 
-// word returns the policy as users write it.
-func (p Signing) word() string {
+// requirementText returns "required" or "optional", as users write the policy.
+func (p Signing) requirementText() string {
 	if p.Required {
 		return "required"
 	}
 	return "optional"
 }
 
-func (p *Signing) require(required bool) *Rejected {
+func (p *Signing) setRequired(required bool) *Rejected {
 	if required && len(p.Keys) == 0 {
 		return reject(RejectConflict, "require signatures: this mesh trusts no key yet, so that nothing could be applied; first ganglion artifact trust NAME KEY")
 	}
@@ -119,13 +122,14 @@ func (p *Signing) require(required bool) *Rejected {
 	return nil
 }
 
-func (p *Signing) trust(k SigningKey) *Rejected {
+func (p *Signing) addTrustedKey(k SigningKey) *Rejected {
 	if err := intent.CheckName(k.Name); err != nil {
 		return reject(RejectInvalid, "trust key: %v", err)
 	}
 	if k.Key == "" || len(k.Key) > maxSigningKey {
 		return reject(RejectInvalid, "trust key %s: it must have 1 to %d bytes", k.Name, maxSigningKey)
 	}
+
 	for _, old := range p.Keys {
 		switch {
 		case old == k:
@@ -136,6 +140,7 @@ func (p *Signing) trust(k SigningKey) *Rejected {
 			return reject(RejectConflict, "trust key %s: it is trusted already, as %s", k.Name, old.Name)
 		}
 	}
+
 	if len(p.Keys) == MaxSigningKeys {
 		return reject(RejectLimit, "trust key %s: this mesh trusts %d keys, the limit; distrust one first", k.Name, MaxSigningKeys)
 	}
@@ -144,7 +149,7 @@ func (p *Signing) trust(k SigningKey) *Rejected {
 	return nil
 }
 
-func (p *Signing) distrust(name string) *Rejected {
+func (p *Signing) removeTrustedKey(name string) *Rejected {
 	i := slices.IndexFunc(p.Keys, func(k SigningKey) bool { return k.Name == name })
 	switch {
 	case i < 0:
@@ -154,7 +159,7 @@ func (p *Signing) distrust(name string) *Rejected {
 	}
 	p.Keys = slices.Delete(slices.Clone(p.Keys), i, i+1)
 	if len(p.Keys) == 0 {
-		p.Keys = nil // as a policy that was never set: equal states have equal snapshots
+		p.Keys = nil // like a policy that was never set, so that equal states have equal snapshots
 	}
 	return nil
 }

@@ -127,7 +127,7 @@ func TestRequestIDIsRememberedAndForgotten(t *testing.T) {
 	w.Must(rejected)
 }
 
-func TestRejections(t *testing.T) {
+func TestApplyRejectsInvalidCommands(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1", "h2")
 	w.Put(NewApp("web", 2))
@@ -186,7 +186,7 @@ func TestRejections(t *testing.T) {
 }
 
 // A host's index changes exactly when its assignments change.
-func TestSliceIndexMovesOnlyWithTheSlice(t *testing.T) {
+func TestAssignmentsIndexRisesOnlyOnChange(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1", "h2", "h3")
 	w.Put(NewApp("web", 2), NewApp("db", 1))
@@ -336,7 +336,7 @@ func TestRemoveHostUnplaces(t *testing.T) {
 	}
 }
 
-func TestApplySameAgainRetriesWhatHalted(t *testing.T) {
+func TestReapplyRetriesHeldRollout(t *testing.T) {
 	w := newWorld(t)
 	w.Put(NewApp("web", 1))
 	v, modified := w.App("web").Version, w.App("web").Modified
@@ -355,9 +355,9 @@ func TestApplySameAgainRetriesWhatHalted(t *testing.T) {
 	}
 }
 
-// TestGivenUp: a rollback has nothing left to undo where the mesh was faster, or another
+// TestGivenUpNamesRolledBackVersion: a rollback has nothing left to undo where the mesh was faster, or another
 // rollback is under way, and only there.
-func TestGivenUp(t *testing.T) {
+func TestGivenUpNamesRolledBackVersion(t *testing.T) {
 	w := newWorld(t)
 	var versions []string
 	put := func(n string) {

@@ -4,11 +4,10 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// Assignment is a copy that a host should run: its placement with the
-// specification of its version, and the name by which others reach the host.
+// Assignment is a copy that a host should run: its placement, the specification of its version, and its data.
 type Assignment struct {
 	Placement Placement  `json:"placement"`
 	Spec      intent.App `json:"spec"` // of Placement.Version; Stop, Restart, Update as last applied
@@ -19,24 +18,26 @@ type Assignment struct {
 	// Checkpoint is the last recorded description of that data.
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
 	Lineage    Lineage    `json:"lineage,omitempty"` // Home.Lineage
-	// Borrowed lists the volumes of Spec whose files belong to another copy, by name.
+	// Began is the reason why this copy of an app with peers started with empty volumes; EmptyCause interprets "".
+	Began EmptyCause `json:"began,omitempty"`
+	// Borrowed lists the volumes of Spec whose files are in another copy's directory, sorted by name.
 	Borrowed []Borrowed `json:"borrowed,omitempty"`
-	// Smoke, if not 0, asks the host to run the smoke checks of Spec against this
-	// copy, once for each value, and to report how they ended.
+	// Smoke, if not 0, identifies a run of the smoke checks of Spec. The host runs them against this copy once for each
+	// new value, and reports the outcome.
 	Smoke uint64 `json:"smoke,omitempty"`
-	// Standby marks a copy that is not placed here, and that the host knows only for a one-off.
+	// Standby marks a copy that is not placed on this host. The host gets it only to run a one-off command.
 	Standby bool `json:"standby,omitempty"`
-	// MayMigrate is App.MayMigrate, from LineageLevel on.
+	// MayMigrate is set if the copy's first start may migrate data and must not be cut short; see App.MayMigrate. It is
+	// always false below LineageLevel.
 	MayMigrate bool `json:"may_migrate,omitempty"`
 }
 
-// HostAssignments is everything one host needs to know. Index is the host's own modified
-// index: it moves only when this host's part changed.
+// HostAssignments is the part of the state that one host needs. Index is the log index at which that part last changed.
 type HostAssignments struct {
 	MeshID      string       `json:"mesh_id"`
 	Host        string       `json:"host"`
 	Era         uint64       `json:"era"`
-	Term        uint64       `json:"term"` // of the voter that served it
+	Term        uint64       `json:"term"` // Raft term of the voter that sent the assignments
 	Index       uint64       `json:"index"`
 	Drain       Drain        `json:"drain"`
 	Assignments []Assignment `json:"assignments"`
@@ -57,6 +58,8 @@ type HostAssignments struct {
 	SelfCordonOff bool `json:"self_cordon_off,omitempty"` // see SetSelfCordon
 
 	OneOffs []OneOffOrder `json:"one_offs,omitempty"` // by ID
+	Proofs  []ProofOrder  `json:"proofs,omitempty"`   // by ID
+	Loads   []LoadOrder   `json:"loads,omitempty"`    // by ID
 
 	Transfers []TransferOrder `json:"transfers,omitempty"` // that the host takes part in, by app
 	Mirrors   []MirrorOrder   `json:"mirrors,omitempty"`   // of which the host is the home or the holder
@@ -66,9 +69,9 @@ type HostAssignments struct {
 	Ingress *IngressOrder `json:"ingress,omitempty"` // set if the host is to run the ingress
 
 	Level      uint   `json:"level,omitempty"`       // of the mesh, from AccessLevel on
-	GossipStep uint64 `json:"gossip_step,omitempty"` // see GossipRotation; a host that is behind fetches the keys
+	GossipStep uint64 `json:"gossip_step,omitempty"` // GossipRotation.Step; a host with a lower step fetches the keys
 
-	Maintenance *MaintenanceOrder `json:"maintenance,omitempty"` // set while it is this host's turn
+	Maintenance *MaintenanceOrder `json:"maintenance,omitempty"` // set while this host is being rebooted or upgraded
 
 	Settings *HostSettings `json:"settings,omitempty"`
 
@@ -80,16 +83,16 @@ type HostAssignments struct {
 // Slice is the former name of HostAssignments. It is public through agent.Seams.
 type Slice = HostAssignments
 
-// AssignmentsOf returns the assignments of a host. For a host that is not on the roster they are
-// empty, with Index 0.
+// AssignmentsOf returns the assignments of a host. For a host that is not enrolled they are empty, with Index 0.
 func (s *State) AssignmentsOf(host string) HostAssignments {
-	share := hostShare{s, host}
+	share := assignmentSelector{s, host}
 	out := HostAssignments{MeshID: s.meshID, Host: host, Era: s.era, Drain: DrainNone}
 	if e, ok := s.hosts.Get([]byte(host)); ok {
 		out.Index, out.Drain, out.Removing, out.Revoked = e.assignmentsIndex, e.Drain, e.Removing, revokedIDs(s.revoked)
-		out.Reflexes, out.Senses, out.Stages = reflexSpecs(s.reflexes), senseSpecs(s.senses), share.stages()
+		out.Reflexes, out.Senses, out.Stages = reflexSpecs(s.reflexes), senseSpecs(s.senses), share.stagedReflexes()
 		out.Settings = e.Settings
 	}
+
 	m := s.Maintenance()
 	if out.Maintenance = m.orderFor(host); m.Vacates(host) && out.Drain == DrainNone {
 		out.Drain = DrainDraining // the host releases its addresses
@@ -97,16 +100,18 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 	if s.level >= AccessLevel {
 		out.Level, out.GossipStep = s.level, s.trust.Rotation.Step
 	}
-	out.Leases, out.ImageRootOff, out.SelfCordonOff = share.leases(), s.images.RootOff, s.selfCordonOff
-	for p := range prefixed(s.onHost, host) {
+	out.Leases, out.ImageRootOff, out.SelfCordonOff = share.heldLeases(), s.images.RootOff, s.selfCordonOff
+
+	for p := range entriesOfAppOrHost(s.copiesByHost, host) {
 		app, _ := s.apps.Get([]byte(p.App))
-		as := app.assignment(*p)
-		as.Borrowed, as.MayMigrate = s.borrowed(as), s.level >= LineageLevel && app.MayMigrate(*p)
+		as := app.assignmentFor(*p)
+		as.Borrowed, as.MayMigrate = s.borrowedVolumes(as), s.level >= LineageLevel && app.MayMigrate(*p)
 		out.Assignments = append(out.Assignments, as)
 	}
-	out.Packages, out.Transfers, out.Secrets = share.packages(), share.transfers(), AssignedSecrets(s, host)
-	out.Mirrors, out.Targets, out.Ingress = share.mirrors(), share.targets(), share.ingress()
-	out.Backups = share.backups()
+
+	out.Packages, out.Transfers, out.Secrets = share.neededPackages(), share.transferOrders(), AssignedSecrets(s, host)
+	out.Mirrors, out.Targets, out.Ingress = share.mirrorOrders(), share.targetOrders(), share.ingressOrder()
+	out.Backups = share.backupOrders()
 	s.addOneOffs(&out)
 	out.SignaturesRequired, out.Signatures = s.keyring.policy.Required, s.keyring.signaturesFor(out.Packages)
 	return out
@@ -127,14 +132,14 @@ func (s *State) Farewell(id string) (HostAssignments, bool) {
 	return HostAssignments{MeshID: s.meshID, Host: r.Name, Era: s.era, Index: r.Index, Drain: DrainDrained, Gone: &r}, ok
 }
 
-// hostShare selects the parts of a state that concern one host.
-type hostShare struct {
+// assignmentSelector selects the parts of a state that go into one host's assignments.
+type assignmentSelector struct {
 	state *State
 	host  string
 }
 
-// leases returns the leases of a host by app.
-func (h hostShare) leases() (list []HeldLease) {
+// heldLeases returns the current leases that the host holds, sorted by app.
+func (h assignmentSelector) heldLeases() (list []HeldLease) {
 	for l := range radix.Values(h.state.leases) {
 		if l.Host == h.host && !l.Over {
 			list = append(list, HeldLease{App: l.App, Token: l.Token, Boot: l.Boot, Hold: l.Timers.Hold, Fence: l.Timers.Fence()})
@@ -143,11 +148,11 @@ func (h hostShare) leases() (list []HeldLease) {
 	return list
 }
 
-// packages returns the packages of the apps that have copies on the host.
-func (h hostShare) packages() []Package {
+// neededPackages returns the packages of the apps that have copies on the host.
+func (h assignmentSelector) neededPackages() []Package {
 	var list []Package
 	last := ""
-	for p := range prefixed(h.state.onHost, h.host) {
+	for p := range entriesOfAppOrHost(h.state.copiesByHost, h.host) {
 		if p.App == last {
 			continue // copies are ordered by app
 		}
@@ -159,14 +164,14 @@ func (h hostShare) packages() []Package {
 	return list
 }
 
-// transfers lists the transfers that a host takes part in.
-func (h hostShare) transfers() (list []TransferOrder) {
+// transferOrders lists the transfers that a host takes part in.
+func (h assignmentSelector) transferOrders() (list []TransferOrder) {
 	for x := range radix.Values(h.state.transfers) {
 		if x.Empty || x.From != h.host && x.To != h.host && x.Source.Holder.Host != h.host {
 			continue
 		}
 		app, _ := h.state.apps.Get([]byte(x.App))
-		o := TransferOrder{App: x.App, Transfer: x.Transfer, Spec: app.assigned(app.Version), Created: app.Created}
+		o := TransferOrder{App: x.App, Transfer: x.Transfer, Spec: app.specForHost(app.Version), Created: app.Created}
 		if home, _ := app.Home(x.N); (h.state.groups[x.App] != nil || x.Unplaced) && x.From == h.host {
 			o.Data, o.Checkpoint = home.Data, home.Checkpoint
 		}
@@ -179,22 +184,31 @@ func (h hostShare) transfers() (list []TransferOrder) {
 	return list
 }
 
-// targets returns the backup targets that a host uses.
-func (h hostShare) targets() (list []TargetOrder) {
+// targetOrders returns the backup targets that a host uses.
+func (h assignmentSelector) targetOrders() (list []TargetOrder) {
 	if h.state.targets.Len() == 0 {
 		return nil
 	}
+
 	used := map[string]bool{}
 	host, _ := h.state.Host(h.host)
-	for o := range prefixed(h.state.mirrors.tree, h.host) {
-		used[o.Backup.To] = used[o.Backup.To] || o.Holder.Host == h.host && !host.Worker // it may hold a mirror that has just got a backup
+	for o := range entriesOfAppOrHost(h.state.mirrors.tree, h.host) {
+		used[o.Backup.To] = used[o.Backup.To] || o.Holder.Host == h.host && !host.Worker // a mirror that it holds may just have got a backup
 	}
-	for _, o := range h.backups() {
+	for _, o := range h.backupOrders() {
 		used[o.Backup.To] = true
 	}
 	for x := range radix.Values(h.state.transfers) {
 		used[x.Source.Target] = used[x.Source.Target] || x.To == h.host
 	}
+	for _, o := range h.state.oneOffs {
+		if app, _ := h.state.App(o.App); o.Proof && o.Host == h.host {
+			backup, _ := app.Spec.Backup()
+			used[backup.To] = true
+		}
+		used[o.Load.Target] = used[o.Load.Target] || o.Host == h.host
+	}
+
 	for t := range radix.Values(h.state.targets) {
 		if used[t.Spec.Name] {
 			o, _ := h.state.targetOrder(t.Spec.Name)
@@ -214,10 +228,11 @@ func (s HostAssignments) Target(name string) (TargetOrder, bool) {
 	return TargetOrder{}, false
 }
 
-// stages returns the stages of the mesh's reflexes, and of the reflexes of the host's apps.
-func (h hostShare) stages() (list []RuleStage) {
+// stagedReflexes returns, for each reflex whose new version is being rolled out in stages, which version is in force on
+// this host. It leaves out the reflexes of apps that have no copy on the host.
+func (h assignmentSelector) stagedReflexes() (list []RuleStage) {
 	for st := range radix.Values(h.state.stages) {
-		if app, _, of := strings.Cut(st.Rule, "/"); of && !h.hasApp(app) {
+		if app, _, inApp := strings.Cut(st.Rule, "/"); inApp && !h.hasApp(app) {
 			continue
 		}
 		one := RuleStage{Rule: st.Rule, Begun: st.Begun, InForce: st.InForce(h.host), Why: st.String()}
@@ -229,8 +244,8 @@ func (h hostShare) stages() (list []RuleStage) {
 	return list
 }
 
-func (h hostShare) hasApp(app string) bool {
-	for p := range prefixed(h.state.onHost, h.host) {
+func (h assignmentSelector) hasApp(app string) bool {
+	for p := range entriesOfAppOrHost(h.state.copiesByHost, h.host) {
 		if p.App == app {
 			return true
 		}
@@ -238,13 +253,12 @@ func (h hostShare) hasApp(app string) bool {
 	return false
 }
 
-// assignment returns the host's view of a placement, without the fields that only the leader
-// uses.
-func (a App) assignment(p Placement) Assignment {
+// assignmentFor returns a placement as its host receives it, without the fields that only the leader uses.
+func (a App) assignmentFor(p Placement) Assignment {
 	p.Surge, p.Relief, p.Tried, p.Evicted, p.EvictedChain, p.EvictedBy, p.Goal = false, nil, nil, "", "", "", ""
-	as := Assignment{Placement: p, Spec: a.assigned(p.Version), Created: a.Created}
+	as := Assignment{Placement: p, Spec: a.specForHost(p.Version), Created: a.Created}
 	if h, ok := a.Home(p.N); ok {
-		as.Data, as.Checkpoint, as.Lineage = h.Data, h.Checkpoint, h.Lineage
+		as.Data, as.Checkpoint, as.Lineage, as.Began = h.Data, h.Checkpoint, h.Lineage, h.Began
 	}
 	if a.Rollout.RunsSmoke(p.N) {
 		as.Smoke = a.Rollout.SmokeID
@@ -252,12 +266,12 @@ func (a App) assignment(p Placement) Assignment {
 	return as
 }
 
-// assigned returns the specification that a host gets for a version. Versioned fields come
+// specForHost returns the specification that a host gets for a version. Versioned fields come
 // from that version; the others, such as the stop rule, are as last applied. Place and count
 // are cleared, so that scaling changes no other host's assignments. A count of 1 is kept,
 // because a host must know that it has the only copy.
-func (a App) assigned(version string) intent.App {
-	spec := a.specAt(version)
+func (a App) specForHost(version string) intent.App {
+	spec := a.specAtVersion(version)
 	spec.Place = intent.Place{}
 	if spec.Count != nil && *spec.Count != 1 {
 		spec.Count = nil
@@ -265,11 +279,12 @@ func (a App) assigned(version string) intent.App {
 	return spec
 }
 
-// specAt returns the specification with the fields that belong to a version as that version has them.
-func (a App) specAt(version string) intent.App {
-	made := a.Versions[version]
-	spec := a.Spec.WithVolumesOf(made).WithPortsOf(made)
-	spec.Run, spec.Resources, spec.Checks, spec.Secrets = made.Run, made.Resources, made.Checks, made.Secrets
-	spec.Files, spec.Mounts, spec.Restart.On = made.Files, made.Mounts, made.Restart.On
+// specAtVersion returns the app's current specification with the versioned fields, such as Run and Resources, taken
+// from the given version.
+func (a App) specAtVersion(version string) intent.App {
+	versioned := a.Versions[version]
+	spec := a.Spec.WithVolumesOf(versioned).WithPortsOf(versioned)
+	spec.Run, spec.Resources, spec.Checks, spec.Secrets = versioned.Run, versioned.Resources, versioned.Checks, versioned.Secrets
+	spec.Files, spec.Mounts, spec.Restart.On = versioned.Files, versioned.Mounts, versioned.Restart.On
 	return spec
 }

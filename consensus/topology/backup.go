@@ -19,31 +19,31 @@ type Backup struct {
 	By     string    // the release that saved it; for display
 }
 
-// backupFrame is constant.
-var backupFrame = frame{"GNGLSNAP", 1, "a file of ganglion snapshot save"}
+// backupFormat is the file format of ganglion snapshot save. It is never modified.
+var backupFormat = fileFormat{"GNGLSNAP", 1, "a file of ganglion snapshot save"}
 
-// backupCodec ignores unknown fields, because observations are not part of the state. The
-// state itself is read strictly. The first release rejects unknown fields here too, so none
-// may be added. The value is constant.
+// backupCodec decodes snapshot files and ignores unknown fields, because observations are not part of the state. The
+// state within the file is still read strictly. No field may be added to the file, because the first release rejects
+// unknown ones. The variable is never modified.
 var backupCodec = codecWith(1<<27, cbor.ExtraDecErrorNone)
 
-// backupImage is a Backup as plain data.
+// backupImage is the serialized form of a Backup.
 type backupImage struct {
-	SavedUnix int64        `json:"saved_unix"`
-	By        string       `json:"by"`
-	Voters    []string     `json:"voters"`
-	State     []byte       `json:"state"` // as (*State).Write writes it
-	Seen      Observations `json:"seen"`  // without Hosts
-	Hosts     []seenImage  `json:"hosts"`
+	SavedUnix int64          `json:"saved_unix"`
+	By        string         `json:"by"`
+	Voters    []string       `json:"voters"`
+	State     []byte         `json:"state"` // as (*State).Write writes it
+	Seen      Observations   `json:"seen"`  // without Hosts
+	Hosts     []hostObsImage `json:"hosts"`
 }
 
-type seenImage struct {
-	Host   string      `json:"host"`
-	Seen   HostObs     `json:"seen"` // without Copies
-	Copies []copyImage `json:"copies"`
+type hostObsImage struct {
+	Host   string         `json:"host"`
+	Seen   HostObs        `json:"seen"` // without Copies
+	Copies []copyObsImage `json:"copies"`
 }
 
-type copyImage struct {
+type copyObsImage struct {
 	Copy CopyKey `json:"copy"`
 	Seen CopyObs `json:"seen"`
 }
@@ -57,16 +57,18 @@ func (b Backup) Write(w io.Writer) error {
 		return err
 	}
 	im.State = state.Bytes()
+
 	for _, name := range sortedKeys(b.Seen.Hosts) {
 		o := b.Seen.Hosts[name]
-		seen := seenImage{Host: name, Seen: o}
+		seen := hostObsImage{Host: name, Seen: o}
 		seen.Seen.Copies = nil
 		for _, key := range sortedCopies(o.Copies) {
-			seen.Copies = append(seen.Copies, copyImage{key, o.Copies[key]})
+			seen.Copies = append(seen.Copies, copyObsImage{key, o.Copies[key]})
 		}
 		im.Hosts = append(im.Hosts, seen)
 	}
-	if err := backupFrame.write(w, im); err != nil {
+
+	if err := backupFormat.write(w, im); err != nil {
 		return fmt.Errorf("write snapshot file: %w", err)
 	}
 	return nil
@@ -75,7 +77,7 @@ func (b Backup) Write(w io.Writer) error {
 // ReadBackup reads the output of Write. It rejects a file that is truncated, altered,
 // inconsistent or of a later format.
 func ReadBackup(r io.Reader) (Backup, error) {
-	body, err := backupFrame.read(r)
+	body, err := backupFormat.read(r)
 	if err != nil {
 		return Backup{}, fmt.Errorf("read snapshot file: %w", err)
 	}
@@ -95,6 +97,7 @@ func decodeBackup(body []byte) (Backup, error) {
 	if err != nil {
 		return Backup{}, err
 	}
+
 	b := Backup{State: state, Saved: time.Unix(im.SavedUnix, 0), By: im.By, Voters: im.Voters, Seen: im.Seen}
 	b.Seen.Hosts = make(map[string]HostObs, len(im.Hosts))
 	for _, h := range im.Hosts {
@@ -108,7 +111,7 @@ func decodeBackup(body []byte) (Backup, error) {
 	return b, nil
 }
 
-// WithoutSecrets returns the state without the CA key, the gossip key and the tokens.
+// WithoutSecrets returns the state without the CA key, the gossip key and the join and operator tokens.
 func (s *State) WithoutSecrets() *State {
 	bare := *s
 	bare.trust = Trust{CACert: s.trust.CACert}

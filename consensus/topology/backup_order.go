@@ -2,18 +2,24 @@ package topology
 
 import "github.com/ganglion-mesh/ganglion/intent"
 
-// BackupOrder has a host make the backups of a copy.
+// BackupOrder tells a host to make the backups of a copy.
 type BackupOrder struct {
 	Copy      CopyKey       `json:"copy"`
 	Data      Data          `json:"data"`
 	Volumes   []string      `json:"volumes"` // intent.App.VolumeDirs
 	Backup    intent.Backup `json:"backup"`
 	Requested uint64        `json:"requested,omitempty"` // Home.Requested
+	Rank      int           `json:"rank,omitempty"`      // DataPlace.Rank
+
+	// Port and Series are set for an app with peers, which has one dump for all its copies. The host makes the dump
+	// only while its copy is selected for Port. It saves the dump under the name of copy 0, with the lineage Series.
+	Port   string  `json:"port,omitempty"`
+	Series Lineage `json:"series,omitempty"`
 }
 
 // BackupOrder returns the part of the order that is about backups.
 func (o MirrorOrder) BackupOrder() BackupOrder {
-	return BackupOrder{Copy: o.Copy, Data: o.Data, Volumes: o.Volumes, Backup: o.Backup, Requested: o.Requested}
+	return BackupOrder{Copy: o.Copy, Data: o.Data, Volumes: o.Volumes, Backup: o.Backup, Requested: o.Requested, Rank: o.Place.Rank}
 }
 
 // HomeBackup is the state of the backups that a copy's home makes.
@@ -22,17 +28,19 @@ type HomeBackup struct {
 	BackupObs
 }
 
-// backups returns the backups that a host makes of its own copies. A worker makes none, because the
-// credentials of a target open the backups of all apps.
-func (h hostShare) backups() (list []BackupOrder) {
+// backupOrders returns the orders for the backups that the host makes of its own copies. A worker gets none, because the
+// credentials of a target give access to the backups of all apps.
+func (h assignmentSelector) backupOrders() (list []BackupOrder) {
 	host, _ := h.state.Host(h.host)
-	for o := range prefixed(h.state.mirrors.tree, h.host) {
+	for o := range entriesOfAppOrHost(h.state.mirrors.tree, h.host) {
 		if !o.Backup.AtHome() || host.Worker {
 			continue
 		}
 		app, _ := h.state.App(o.Copy.App)
 		if home, _ := app.Home(o.Copy.N); home.IsOn(host) && app.HasFiles(home) {
-			list = append(list, o.BackupOrder())
+			order := o.BackupOrder()
+			order.Port, order.Series, order.Rank = app.Spec.DumpPort(), h.state.DumpSeries(app), h.state.dataSaveOrderOf(app).Rank
+			list = append(list, order)
 		}
 	}
 	return list

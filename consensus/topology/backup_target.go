@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // MaxBackupTargets limits the backup targets of a mesh.
@@ -23,7 +23,8 @@ type BackupTarget struct {
 	// RepositoryID is restic's id of the repository. It is empty until the leader has opened the
 	// repository at LineageLevel.
 	RepositoryID string `json:"repository_id,omitempty"`
-	// Existed is set if the target comes from a snapshot that has a successful check of it, and no id.
+	// Existed is set if the repository is known to have existed although RepositoryID is empty: the target was restored
+	// from a snapshot that records a successful check.
 	Existed bool `json:"existed,omitempty"`
 }
 
@@ -36,7 +37,7 @@ const (
 	ChoreMesh  ChoreKind = "mesh"  // back up the mesh's own snapshot
 )
 
-// Chore is the record of one kind of work on a target. Times are Unix seconds by a leader's clock.
+// Chore records the outcomes of one recurring task on a backup target. Times are Unix seconds by a leader's clock.
 type Chore struct {
 	Since int64  `json:"since,omitempty"` // when the chore was declared for this repository
 	Done  int64  `json:"done,omitempty"`  // the end of the last success
@@ -61,9 +62,10 @@ func (t BackupTarget) Chore(kind ChoreKind) (_ Chore, schedule string, ok bool) 
 	return Chore{}, "", false
 }
 
-// opening reports whether the first check has yet to try the present repository and credentials.
-// Below LineageLevel a directory needs no wait: it has a lock for its initialisation, and no id.
-func (t BackupTarget) opening(level uint) bool {
+// awaitsRepositoryInit reports whether the leader has yet to initialise the repository, which it does in the first
+// check with the current location and credentials. Below LineageLevel it is false for a local directory, which is
+// initialised under a lock and has no recorded id.
+func (t BackupTarget) awaitsRepositoryInit(level uint) bool {
 	return (!t.Spec.Local() || level >= LineageLevel) && t.RepositoryID == "" && t.Check.Done == 0 && t.Check.Failures == 0
 }
 
@@ -82,21 +84,22 @@ type RecordChore struct {
 	Saved      string    `json:"saved,omitempty"` // as in Chore
 }
 
-// RecordRepository ties a target to the repository with an id. It is rejected like RecordChore.
+// RecordRepository stores the restic id of a target's repository. It is rejected if the target's repository has
+// changed.
 type RecordRepository struct {
 	Target     string `json:"target"`
 	Repository string `json:"repository"`
 	ID         string `json:"id"`
 }
 
-// TargetOrder is what a host needs to use a target.
+// TargetOrder holds the settings and secrets that a host needs to use a backup target.
 type TargetOrder struct {
 	Spec    intent.BackupTarget `json:"spec"`
 	Secrets []SecretRef         `json:"secrets"` // the current values, by name
 	// Opening is set while the leader is to initialise the repository. Backups wait for that, because
 	// two hosts that initialise remote storage at once damage the repository.
 	Opening bool `json:"opening,omitempty"`
-	// Opened is set if the repository has existed, so that nobody may initialise it.
+	// Opened is set if the repository is known to have existed. No host may then initialise it again.
 	Opened       bool   `json:"opened,omitempty"`
 	RepositoryID string `json:"repository_id,omitempty"` // empty: not recorded
 }
@@ -113,14 +116,14 @@ func (s *State) BackupTargets() (list []BackupTarget) {
 }
 
 // BackupTarget returns a backup target by its name.
-func (s *State) BackupTarget(name string) (BackupTarget, bool) { return found(s.targets, name) }
+func (s *State) BackupTarget(name string) (BackupTarget, bool) { return lookupValue(s.targets, name) }
 
-// TargetOrderOf returns the order for a target, as the leader needs it for its own use.
+// TargetOrderOf returns the settings and secrets of a backup target, for the leader's own use.
 func TargetOrderOf(s *State, name string) (TargetOrder, bool) { return s.targetOrder(name) }
 
 func (s *State) targetOrder(name string) (TargetOrder, bool) {
 	t, ok := s.BackupTarget(name)
-	o := TargetOrder{Spec: t.Spec, Opening: t.opening(s.level), RepositoryID: t.RepositoryID}
+	o := TargetOrder{Spec: t.Spec, Opening: t.awaitsRepositoryInit(s.level), RepositoryID: t.RepositoryID}
 	o.Opened = t.RepositoryID != "" || t.Existed || t.Check.Done != 0 || t.Mesh.Done != 0
 	for _, secret := range t.Spec.SecretNames() {
 		x, _ := s.secrets.Get(secret)
@@ -151,17 +154,19 @@ type targetEditor struct {
 	tx    *txn
 }
 
-// store stores the targets of an apply and prunes the set. The apps of c must be stored already.
-func (ed *targetEditor) store(c PutIntents) *Rejected {
+// storeTargets stores the backup targets of an apply. With Prune it also deletes the other targets of the apply's set.
+// The apps of c must be stored already.
+func (ed *targetEditor) storeTargets(c PutIntents) *Rejected {
 	named := map[string]bool{}
 	for _, spec := range c.Intents.BackupTargets {
-		if r := ed.put(spec, c.Set, named); r != nil {
+		if r := ed.putTarget(spec, c.Set, named); r != nil {
 			return r
 		}
-		if r := checkPassword(ed.state, spec); r != nil {
+		if r := checkPasswordNotGenerated(ed.state, spec); r != nil {
 			return r
 		}
 	}
+
 	for _, t := range ed.state.BackupTargets() {
 		if c.Prune && t.Set == c.Set && !named[t.Spec.Name] {
 			if r := ed.delete(DeleteTarget{t.Spec.Name}); r != nil {
@@ -169,6 +174,7 @@ func (ed *targetEditor) store(c PutIntents) *Rejected {
 			}
 		}
 	}
+
 	for _, spec := range c.Intents.Apps {
 		if b, ok := spec.Backup(); ok {
 			if _, ok := ed.state.BackupTarget(b.To); !ok {
@@ -186,8 +192,9 @@ func (ed *targetEditor) checkCount() *Rejected {
 	return nil
 }
 
-// checkPassword rejects a password that would be lost with the mesh.
-func checkPassword(s *State, spec intent.BackupTarget) *Rejected {
+// checkPasswordNotGenerated rejects a generated secret as a target's password. No user can read such a password, so the
+// backups would be lost with the mesh.
+func checkPasswordNotGenerated(s *State, spec intent.BackupTarget) *Rejected {
 	x, _ := s.secrets.Get(spec.Password)
 	if v, _ := x.Value(x.Current); v.Generated {
 		return reject(RejectConflict, "backup target %s cannot have a generated value as its password: nobody can read it, so the backups would be lost with the mesh; run ganglion secret set %s with a password that you also keep elsewhere", spec.Name, spec.Password)
@@ -195,8 +202,8 @@ func checkPassword(s *State, spec intent.BackupTarget) *Rejected {
 	return nil
 }
 
-// put stores one target, and adds it to named. Applying the same target again changes nothing.
-func (ed *targetEditor) put(spec intent.BackupTarget, set string, named map[string]bool) *Rejected {
+// putTarget stores one target, and adds it to named. Applying the same target again changes nothing.
+func (ed *targetEditor) putTarget(spec intent.BackupTarget, set string, named map[string]bool) *Rejected {
 	if err := intent.CheckName(spec.Name); err != nil {
 		return reject(RejectInvalid, "declare backup target: %v", err)
 	}
@@ -209,15 +216,17 @@ func (ed *targetEditor) put(spec intent.BackupTarget, set string, named map[stri
 			return reject(RejectUnknown, "declare backup target %s: there is no secret %q; run ganglion secret set %[2]s", spec.Name, Clip(name))
 		}
 	}
+
 	old, had := ed.state.BackupTarget(spec.Name)
 	next := old
 	if set != "" {
 		next.Set = set
 	}
-	same := had && sameStored(old.Spec, spec)
+	same := had && sameEncoding(old.Spec, spec)
 	if same && next.Set == old.Set {
 		return nil
 	}
+
 	next.Spec, next.Modified = spec, ed.tx.index
 	fresh, moved := Chore{Since: ed.tx.at / 1000}, !had || old.Spec.Repository != spec.Repository
 	if moved {
@@ -228,9 +237,9 @@ func (ed *targetEditor) put(spec intent.BackupTarget, set string, named map[stri
 	} else if moved || old.Spec.Mesh == nil {
 		next.Mesh = fresh
 	}
-	if !same { // else hosts have it already
+	if !same { // if only the set changed, the hosts need no update
 		next.Check.Failures, next.Mesh.Failures = 0, 0
-		ed.tx.touchAll()
+		ed.tx.markAllHostsChanged()
 	}
 	ed.save(next)
 	return nil
@@ -259,35 +268,36 @@ func (ed *targetEditor) delete(c DeleteTarget) *Rejected {
 
 func (ed *targetEditor) drop(name string) {
 	ed.state.targets = remove(ed.state.targets, name)
-	ed.tx.touchAll()
+	ed.tx.markAllHostsChanged()
 }
 
-// followSecret passes the new value of a secret on to the targets that use it.
-func (ed *targetEditor) followSecret(secret string) {
+// handleSecretChange resets the failure counts of the targets that use a changed secret, and updates all hosts.
+func (ed *targetEditor) handleSecretChange(secret string) {
 	for _, name := range TargetsUsing(ed.state, secret) {
 		t, _ := ed.state.BackupTarget(name)
 		t.Check.Failures, t.Mesh.Failures = 0, 0
 		ed.save(t)
-		ed.tx.touchAll()
+		ed.tx.markAllHostsChanged()
 	}
 }
 
-// checkSecret rejects the current value of a secret if a target cannot have it as its password.
+// checkSecret rejects a generated value for a secret that is the password of a backup target.
 func (ed *targetEditor) checkSecret(secret string) *Rejected {
 	for t := range radix.Values(ed.state.targets) {
 		if t.Spec.Password == secret {
-			return checkPassword(ed.state, t.Spec)
+			return checkPasswordNotGenerated(ed.state, t.Spec)
 		}
 	}
 	return nil
 }
 
-func (ed *targetEditor) record(c RecordChore) *Rejected {
+func (ed *targetEditor) recordChore(c RecordChore) *Rejected {
 	t, ok := ed.state.BackupTarget(c.Target)
 	chore, _, has := t.Chore(c.Kind)
 	if !ok || !has || t.Spec.Repository != c.Repository {
 		return reject(RejectConflict, "record the outcome for backup target %s: the target has changed meanwhile", Clip(c.Target))
 	}
+
 	chore.Tried, chore.Why, chore.Failures = c.At, Clip(c.Why), chore.Failures+1
 	if c.Why == "" {
 		chore.Done, chore.Count, chore.Failures, chore.Saved = c.At, chore.Count+1, 0, Clip(c.Saved)
@@ -295,8 +305,8 @@ func (ed *targetEditor) record(c RecordChore) *Rejected {
 	if c.Kind == ChoreMesh {
 		t.Mesh = chore
 	} else {
-		if t.opening(ed.state.level) {
-			ed.tx.touchAll()
+		if t.awaitsRepositoryInit(ed.state.level) {
+			ed.tx.markAllHostsChanged()
 		}
 		t.Check = chore
 	}
@@ -309,21 +319,21 @@ func (ed *targetEditor) recordRepository(c RecordRepository) *Rejected {
 	if !ok || t.Spec.Repository != c.Repository {
 		return reject(RejectConflict, "record the repository of backup target %s: the target has changed meanwhile", Clip(c.Target))
 	}
-	if t.RepositoryID != "" && t.RepositoryID != c.ID && t.Spec.Mesh != nil { // the new one lacks a backup of the mesh
+	if t.RepositoryID != "" && t.RepositoryID != c.ID && t.Spec.Mesh != nil { // the new repository has no backup of the mesh yet
 		t.Mesh = Chore{Since: ed.tx.at / 1000}
 	}
 	t.RepositoryID = c.ID
 	ed.save(t)
-	ed.tx.touchAll()
+	ed.tx.markAllHostsChanged()
 	return nil
 }
 
-// restore takes the targets back to those of a backup. The outcomes describe the present mesh, and
-// stay. So does the id of a repository at the same location.
+// restore replaces the backup targets with those of a snapshot. A target whose location is unchanged keeps its chore
+// records and its repository id, because they describe the present mesh.
 func (ed *targetEditor) restore(saved []BackupTarget) *Rejected {
 	named := map[string]bool{}
 	for _, t := range saved {
-		if r := ed.put(t.Spec, t.Set, named); r != nil {
+		if r := ed.putTarget(t.Spec, t.Set, named); r != nil {
 			return r
 		}
 		if now, _ := ed.state.BackupTarget(t.Spec.Name); now.RepositoryID == "" && ed.state.level >= LineageLevel {
@@ -332,6 +342,7 @@ func (ed *targetEditor) restore(saved []BackupTarget) *Rejected {
 			ed.save(now)
 		}
 	}
+
 	for _, t := range ed.state.BackupTargets() {
 		if !named[t.Spec.Name] {
 			ed.drop(t.Spec.Name)

@@ -17,8 +17,8 @@ func TestBackupHasTheFieldsOfTheFirstRelease(t *testing.T) {
 		fields string
 	}{
 		{backupImage{}, "by hosts saved_unix seen state voters"},
-		{seenImage{}, "copies host seen"},
-		{copyImage{}, "copy seen"},
+		{hostObsImage{}, "copies host seen"},
+		{copyObsImage{}, "copy seen"},
 		{Observations{}, "CalmFor Freeze GateShut Hosts Leader Leases Moved Now Repaid Settled Staged Timers Waited"},
 		{HostObs{}, "Alive Asking Boot CPU CanUser Copies DownFor Hung Labels Left Memory PortMax PortMin Ports ReportAge Reported Slice Stages Suspect Wants WellFor"},
 		{CopyObs{}, "Age BestReady Done Failed Generation LapsedAfter LapsedWhy Pid Ready ReadyFor Restarts Since Smoke SmokeEnd SmokeWhy State UnreadyFor Version Why"},
@@ -49,7 +49,7 @@ func TestBackupOfALaterRelease(t *testing.T) {
 		"state": state.Bytes(), "later": 1,
 		"hosts": []any{map[string]any{"host": "h1", "seen": map[string]any{"CPU": 2, "Later": true}}},
 	}
-	if err := backupFrame.write(&file, later); err != nil {
+	if err := backupFormat.write(&file, later); err != nil {
 		t.Fatal(err)
 	}
 	b, err := ReadBackup(&file)

@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// Borrowed is a volume whose files are in the directory of copy 0 of an app, its lender. These are
-// the volumes with From, and the Shared ones of every copy but copy 0.
+// Borrowed is a volume that a copy mounts from the directory of another copy, the lender. The lender is always copy 0
+// of an app. A volume is borrowed if it has From, or if it is Shared and the copy is not copy 0.
 type Borrowed struct {
 	Volume string  `json:"volume"`           // its name in Assignment.Spec, which has Path, Subdir and ReadOnly
-	Lender CopyKey `json:"lender"`           // it need not be assigned: its app may be a job, or have no copies
+	Lender CopyKey `json:"lender"`           // may have no assignment: its app may be a job, or have no copies
 	Dir    string  `json:"dir"`              // relative to the lender's directory, as intent.App.VolumeDir
 	Source string  `json:"source,omitempty"` // of the lender's volume, like Owner and Mode
 	Owner  string  `json:"owner,omitempty"`
@@ -22,13 +22,14 @@ type Borrowed struct {
 	Volumes    []string   `json:"volumes,omitempty"` // intent.App.VolumeDirs of the lender
 }
 
-// borrowed returns the borrowed volumes of an assignment, by name.
-func (s *State) borrowed(as Assignment) (list []Borrowed) {
+// borrowedVolumes returns the borrowed volumes of an assignment, by name.
+func (s *State) borrowedVolumes(as Assignment) (list []Borrowed) {
 	if !as.Spec.Grouped() {
 		return nil
 	}
 	host, _ := s.Host(as.Placement.Host)
 	own, _ := s.App(as.Placement.App)
+
 	for _, name := range slices.Sorted(maps.Keys(as.Spec.Volumes)) {
 		v := as.Spec.Volumes[name]
 		app, volume, ok := v.Lender(name)
@@ -38,6 +39,7 @@ func (s *State) borrowed(as Assignment) (list []Borrowed) {
 		if !ok {
 			continue
 		}
+
 		lender, _ := s.App(app)
 		spec := lender.Spec
 		if app == as.Placement.App {
@@ -54,21 +56,22 @@ func (s *State) borrowed(as Assignment) (list []Borrowed) {
 	return list
 }
 
-// recordLenders gives a home to each lender of a copy that was just placed, if the lender has none.
-func (ed *homeEditor) recordLenders(p Placement) {
+// ensureVolumeOwnersHaveHomes gives a home to each copy whose volumes the newly placed copy p mounts, unless it has
+// one. The new home is p's host.
+func (ed *homeEditor) ensureVolumeOwnersHaveHomes(p Placement) {
 	app, _ := ed.state.apps.Get([]byte(p.App))
 	made := app.Versions[p.Version]
 	if !made.Grouped() {
 		return
 	}
-	for _, b := range ed.state.borrowed(Assignment{Placement: p, Spec: made}) {
+	for _, b := range ed.state.borrowedVolumes(Assignment{Placement: p, Spec: made}) {
 		lender, ok := ed.state.apps.Get([]byte(b.Lender.App))
 		if !ok || !lender.KeepsData() || ed.state.groups[b.Lender.App] != ed.state.groups[p.App] {
 			continue
 		}
 		if _, has := lender.Home(0); !has {
 			host, _ := ed.state.Host(p.Host)
-			ed.set(lender, lender.withHome(Home{Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}}))
+			ed.setHomes(lender, lender.withHome(Home{Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}}))
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // Boundary is a value of the settings workers and confined_reach.
@@ -28,10 +28,10 @@ type Boundaries struct {
 
 // BoundariesOf returns the settings with their defaults.
 func BoundariesOf(s *State) Boundaries {
-	return s.boundaries.over(Boundaries{Workers: BoundaryAny, ConfinedReach: BoundaryAny})
+	return s.boundaries.withFallback(Boundaries{Workers: BoundaryAny, ConfinedReach: BoundaryAny})
 }
 
-func (b Boundaries) over(base Boundaries) Boundaries {
+func (b Boundaries) withFallback(base Boundaries) Boundaries {
 	return Boundaries{Workers: cmp.Or(b.Workers, base.Workers), ConfinedReach: cmp.Or(b.ConfinedReach, base.ConfinedReach)}
 }
 
@@ -40,9 +40,9 @@ func CheckBoundaries(b Boundaries) error {
 	return cmp.Or(b.Workers.check(SettingWorkers, BoundaryOptIn), b.ConfinedReach.check(SettingConfinedReach, BoundaryOwn))
 }
 
-func (b Boundary) check(setting string, closed Boundary) error {
-	if b != "" && b != BoundaryAny && b != closed {
-		return fmt.Errorf("set %s: %.40q is neither %s nor %s", setting, b, BoundaryAny, closed)
+func (b Boundary) check(setting string, restrictive Boundary) error {
+	if b != "" && b != BoundaryAny && b != restrictive {
+		return fmt.Errorf("set %s: %.40q is neither %s nor %s", setting, b, BoundaryAny, restrictive)
 	}
 	return nil
 }
@@ -52,30 +52,31 @@ func (ed *settingsEditor) setBoundaries(c Boundaries) *Rejected {
 		return reject(RejectInvalid, "%v", err)
 	}
 	before := BoundariesOf(ed.state)
-	next := c.over(before)
+	next := c.withFallback(before)
 	if next == before {
 		return nil
 	}
 	ed.state.boundaries, ed.tx.changed = next, true
-	ed.tx.noteSetting(SettingWorkers, string(before.Workers), string(next.Workers))
-	ed.tx.noteSetting(SettingConfinedReach, string(before.ConfinedReach), string(next.ConfinedReach))
+	ed.tx.addSettingFact(SettingWorkers, string(before.Workers), string(next.Workers))
+	ed.tx.addSettingFact(SettingConfinedReach, string(before.ConfinedReach), string(next.ConfinedReach))
 	return nil
 }
 
-// CheckOptIn refuses the change to workers=opt-in while a worker has a copy that it could not get: one
-// with data would stay there, and others would move or end without a plan. The proposer calls it,
-// because Apply compiles no expressions.
+// CheckOptIn rejects the change to workers=opt-in while a worker has a copy of an app that does not allow workers. Such
+// a copy would stay there if it has data, and would otherwise move or end without a plan. The proposer calls
+// CheckOptIn, because Apply compiles no placement expressions.
 func CheckOptIn(s *State) *Rejected {
 	next := *s
 	next.boundaries.Workers = BoundaryOptIn
-	if apps := barredApps(&next); len(apps) > 0 && s.boundaries != next.boundaries {
+	if apps := appsBarredFromTheirWorkers(&next); len(apps) > 0 && s.boundaries != next.boundaries {
 		return reject(RejectConflict, "set workers=opt-in: these apps have copies on workers and do not allow that: %s; give them place.workers = true, or drain the workers first", strings.Join(apps, ", "))
 	}
 	return nil
 }
 
-// barredApps returns the apps with a copy on, or on its way to, a host from which they are Barred.
-func barredApps(s *State) (apps []string) {
+// appsBarredFromTheirWorkers returns the apps that have a copy on a worker, or are moving one there, although the
+// setting workers forbids it.
+func appsBarredFromTheirWorkers(s *State) (apps []string) {
 	for p := range radix.Values(s.copies) {
 		if Barred(s, p.App, p.Host) {
 			apps = append(apps, p.App)

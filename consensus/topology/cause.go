@@ -23,7 +23,7 @@ type Cause struct {
 // app, or else the app's latest earlier fact.
 func (fb *factBuilder) appCause(app string) Cause {
 	for i := len(fb.tx.facts) - 1; i >= 0; i-- {
-		if fb.tx.facts[i].drivesApp(app) {
+		if fb.tx.facts[i].causesAppChanges(app) {
 			return Cause{Fact: fb.tx.facts[i].Ref}
 		}
 	}
@@ -31,8 +31,8 @@ func (fb *factBuilder) appCause(app string) Cause {
 	return Cause{Fact: e.Told}
 }
 
-// drivesApp reports whether the fact is the cause of later changes to an app's copies.
-func (f Fact) drivesApp(app string) bool {
+// causesAppChanges reports whether the fact is the cause of later changes to an app's copies.
+func (f Fact) causesAppChanges(app string) bool {
 	switch {
 	case f.Intent != nil:
 		return f.Intent.Kind == intent.ChangeApp && f.Intent.Name == app
@@ -42,7 +42,7 @@ func (f Fact) drivesApp(app string) bool {
 	return false
 }
 
-// removalCause returns the fact that this command removed a host, or zero.
+// removalCause returns the fact in which this command records the removal of a host, or the zero Cause.
 func (fb *factBuilder) removalCause(host string) Cause {
 	for _, f := range fb.tx.facts {
 		if f.Removed != nil && f.Removed.Name == host {
@@ -78,13 +78,14 @@ func (fb *factBuilder) linkCauses() {
 			next := *host
 			next.Told = f.Ref
 			fb.state.hosts = insert(fb.state.hosts, f.Host.Name, &next)
-		case f.Intent != nil && f.drivesApp(f.Intent.Name):
-			fb.linkApp(f.Intent.Name, f.Ref)
-		case f.Rollout != nil && f.drivesApp(f.Rollout.App):
-			fb.linkApp(f.Rollout.App, f.Ref)
+		case f.Intent != nil && f.causesAppChanges(f.Intent.Name):
+			fb.setLatestAppFact(f.Intent.Name, f.Ref)
+		case f.Rollout != nil && f.causesAppChanges(f.Rollout.App):
+			fb.setLatestAppFact(f.Rollout.App, f.Ref)
 		}
 	}
-	for key := range fb.tx.shifted { // order does not matter
+
+	for key := range fb.tx.changedCopies { // order does not matter
 		p, ok := fb.state.Placement(key)
 		if !ok || p.Generation != fb.tx.index {
 			continue
@@ -94,11 +95,11 @@ func (fb *factBuilder) linkCauses() {
 		} else if p.Cause == (Cause{}) {
 			p.Cause = fb.appCause(key.App)
 		}
-		fb.tx.annotate(p)
+		fb.tx.storeLeaderOnlyFields(p)
 	}
 }
 
-func (fb *factBuilder) linkApp(name string, to Ref) {
+func (fb *factBuilder) setLatestAppFact(name string, to Ref) {
 	if e, ok := fb.state.apps.Get([]byte(name)); ok {
 		next := e.App
 		next.Told = to

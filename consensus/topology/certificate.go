@@ -6,37 +6,40 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// The names of the secrets that the mesh keeps for itself. No name that a user can give has a slash.
+// The names of the secrets that the mesh keeps for itself. They contain a slash, which the name of a user's secret
+// cannot.
 const (
 	AccountSecret   = "ingress/account"   // the key of the ACME account
-	AuthoritySecret = "ingress/authority" // the key of the mesh's authority
-	// PairSecrets begins the name of each PairSecret. In Revocation.Secrets it stands for all of them.
+	AuthoritySecret = "ingress/authority" // the key of the mesh's CA for routes
+	// PairSecrets is the name prefix of the secrets that hold a certificate and its key; see PairSecret. In
+	// Revocation.Secrets it stands for all of these secrets.
 	PairSecrets = "certificate/"
 )
 
-// MaxPairBytes limits the chain and the key that an authority issues.
+// MaxPairBytes limits the size of an issued certificate chain with its key.
 const MaxPairBytes = 16 << 10
 
-// maxCertificates is the number of records above which a removed route loses its certificate at once.
+// maxCertificates is the number of certificate records above which the record of a removed route is deleted at once,
+// without the usual retention.
 const maxCertificates = MaxRoutes + 1024
 
-// PairSecret returns the name of the secret with the chain and the key that the mesh got for a name.
+// PairSecret returns the name of the secret that holds the certificate chain and private key issued for a DNS name.
 func PairSecret(name string) string { return PairSecrets + name }
 
 // OwnSecret reports whether a secret is one that the mesh keeps for itself.
 func OwnSecret(name string) bool { return strings.Contains(name, "/") }
 
-// Certificate is the record of a name that routes serve with TLS. Times are Unix seconds by a
-// leader's clock.
+// Certificate records the TLS certificate of one DNS name that routes serve. Times are Unix seconds by a leader's
+// clock.
 type Certificate struct {
 	Name     string `json:"name"`
 	Modified uint64 `json:"modified"` // index of the last change by a PutCertificates
 
-	// Pair holds the chain and the key that are served: the PairSecret, or a checked value of a user's
-	// secret. It is zero until there is one.
+	// Pair refers to the secret with the served certificate chain and key: the PairSecret, or a validated version of a
+	// user's secret. It is zero until there is a certificate.
 	Pair   SecretRef `json:"pair,omitzero"`
 	Issuer string    `json:"issuer,omitempty"` // the source of Pair
 	From   int64     `json:"from,omitempty"`
@@ -44,65 +47,65 @@ type Certificate struct {
 	Renew  int64     `json:"renew,omitempty"` // when Pair is to be replaced; 0: at once
 
 	Failure CertificateFailure `json:"failure,omitzero"`
-	// Forget is set while no route has the name. The first change of an app after that time deletes
-	// the record.
+	// Forget is the time after which the record may be deleted. It is set while no TLS route has the name. The first
+	// change of any app after that time deletes the record.
 	Forget int64 `json:"forget,omitempty"`
 }
 
-func (c Certificate) served() bool { return c.Forget == 0 && c.Pair.ID != "" }
+func (c Certificate) isServed() bool { return c.Forget == 0 && c.Pair.ID != "" }
 
-// CertificateFailure records the failed attempts since the last success.
+// CertificateFailure records the failed attempts to obtain a certificate since the last success.
 type CertificateFailure struct {
 	Why         string `json:"why"`
-	Since       int64  `json:"since"`                 // the first one
+	Since       int64  `json:"since"`                 // time of the first failure
 	Count       int    `json:"count"`                 // the attempts with these Settings
-	Validations int    `json:"validations,omitempty"` // that the authority has failed in them
-	Retry       int64  `json:"retry"`                 // no attempt begins before, unless Settings change
-	Settings    string `json:"settings"`              // a digest of all that an attempt depends on
+	Validations int    `json:"validations,omitempty"` // validations that failed at the CA in these attempts
+	Retry       int64  `json:"retry"`                 // earliest time of the next attempt, unless Settings change
+	Settings    string `json:"settings"`              // a digest of all settings that an attempt depends on
 }
 
-// CertificateKey is a key of the mesh for certificates. It is zero until a route needs it.
+// CertificateKey is the key of the mesh's ACME account or of its CA. It is zero until a route needs it.
 type CertificateKey struct {
 	Secret SecretRef `json:"secret"`
-	// Public is the thumbprint of the account, or the root certificate of the authority as PEM.
+	// Public is the thumbprint of the ACME account, or the root certificate of the CA as PEM.
 	Public string `json:"public"`
 }
 
-// Certificates holds the records and the keys, as in a snapshot.
+// Certificates is the snapshot form of the certificate records, the ACME account key and the CA key.
 type Certificates struct {
 	List      []Certificate  `json:"list,omitempty"`
 	Account   CertificateKey `json:"account,omitzero"`
 	Authority CertificateKey `json:"authority,omitzero"`
 }
 
-// certificateSet is Certificates within a State.
+// certificateSet is the in-memory form of Certificates, indexed by DNS name.
 type certificateSet struct {
-	tree               radix.Tree[*Certificate] // by name
-	account, authority CertificateKey
+	tree        radix.Tree[*Certificate] // by name
+	account, ca CertificateKey
 }
 
-// CertificateOf returns the record of a name of a route.
+// CertificateOf returns the certificate record for the DNS name of a route.
 func CertificateOf(s *State, name string) (Certificate, bool) {
-	return found(s.certificates.tree, name)
+	return lookupValue(s.certificates.tree, name)
 }
 
-// CertificateKeys returns the key of the ACME account, and that of the mesh's authority.
+// CertificateKeys returns the key of the ACME account and the key of the mesh's CA.
 func CertificateKeys(s *State) (account, authority CertificateKey) {
-	return s.certificates.account, s.certificates.authority
+	return s.certificates.account, s.certificates.ca
 }
 
-// saved returns nil for a mesh that has never had a certificate.
-func (x certificateSet) saved() *Certificates {
-	if x.tree.Len() == 0 && x.account == (CertificateKey{}) && x.authority == (CertificateKey{}) {
+// snapshotForm returns the set in its snapshot form, or nil if it has no records and no keys.
+func (set certificateSet) snapshotForm() *Certificates {
+	if set.tree.Len() == 0 && set.account == (CertificateKey{}) && set.ca == (CertificateKey{}) {
 		return nil
 	}
-	return &Certificates{List: listed(x.tree), Account: x.account, Authority: x.authority}
+	return &Certificates{List: listValues(set.tree), Account: set.account, Authority: set.ca}
 }
 
 func loadCertificates(saved *Certificates) certificateSet {
 	x := certificateSet{}
 	if saved != nil {
-		x.account, x.authority = saved.Account, saved.Authority
+		x.account, x.ca = saved.Account, saved.Authority
 		for _, c := range saved.List {
 			x.tree = insert(x.tree, c.Name, &c)
 		}
@@ -110,10 +113,10 @@ func loadCertificates(saved *Certificates) certificateSet {
 	return x
 }
 
-// byName returns the pairs that ingress hosts need, by name; nil if there are none.
-func (x certificateSet) byName() (pairs map[string]SecretRef) {
-	for c := range radix.Values(x.tree) {
-		if c.served() {
+// servedByName returns the secrets of the served certificates by DNS name, or nil if there are none.
+func (set certificateSet) servedByName() (pairs map[string]SecretRef) {
+	for c := range radix.Values(set.tree) {
+		if c.isServed() {
 			if pairs == nil {
 				pairs = map[string]SecretRef{}
 			}
@@ -131,8 +134,9 @@ func (im image) checkCertificates(s *State) error {
 	return nil
 }
 
-// addRouteUses adds the users' secrets that routes name, and the values that still serve them.
-func addRouteUses(s *State, uses map[string][]SecretUse) {
+// addRouteSecretUses adds to uses the users' secrets that routes name as their certificates: both the current version
+// of each and the version that is still served.
+func addRouteSecretUses(s *State, uses map[string][]SecretUse) {
 	for _, r := range s.routes {
 		if x, ok := s.secrets.Get(r.Secret()); ok {
 			uses[x.Name] = append(uses[x.Name], SecretUse{r.App, x.Current})
@@ -148,12 +152,12 @@ func HookUses(s *State, secret string) bool {
 	return s.ingress != nil && slices.Contains(s.ingress.Spec.SecretNames(), secret)
 }
 
-// pairs returns the distinct values of IngressOrder.Certificates that come from users' secrets, and
-// those that the mesh got.
-func (x certificateSet) pairs() (users, own []SecretRef) {
-	for c := range radix.Values(x.tree) {
+// servedSecrets returns the distinct secrets of all served certificates. users holds those that users have supplied,
+// and own those that the mesh has obtained.
+func (set certificateSet) servedSecrets() (users, own []SecretRef) {
+	for c := range radix.Values(set.tree) {
 		switch {
-		case !c.served():
+		case !c.isServed():
 		case OwnSecret(c.Pair.Name):
 			own = append(own, c.Pair)
 		case !slices.Contains(users, c.Pair):
@@ -163,7 +167,7 @@ func (x certificateSet) pairs() (users, own []SecretRef) {
 	return users, own
 }
 
-// withCertificate returns the status of a route with that of its certificate.
+// withCertificate returns the route status with the expiry and the last failure of its certificate filled in.
 func (st RouteStatus) withCertificate(s *State) RouteStatus {
 	if st.TLS == intent.TLSOff {
 		return st

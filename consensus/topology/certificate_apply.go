@@ -9,34 +9,37 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// PutCertificates stores records and keys, all or none.
+// PutCertificates stores certificate records, the ACME account key and the CA key in one atomic change.
 type PutCertificates struct {
 	List      []PutCertificate   `json:"list,omitempty"`
 	Account   *PutCertificateKey `json:"account,omitempty"`
 	Authority *PutCertificateKey `json:"authority,omitempty"`
-	// Rollout stands alone. It selects a kept value of a PairSecret for apps; see NextPairRollout.
+	// Rollout gives apps a kept version of a PairSecret; see NextPairRollout. If it is set, the other fields are
+	// ignored.
 	Rollout *PutSecret `json:"rollout,omitempty"`
 }
 
-// PutCertificate replaces a record. Record.Modified is that of the record that the writer saw.
+// PutCertificate replaces a certificate record. It is rejected unless Record.Modified matches the stored record.
 type PutCertificate struct {
 	Record Certificate `json:"record"`
-	// Value, if set, is the next version of the PairSecret. It becomes Record.Pair.
+	// Value, if set, is a new certificate chain with its private key. It is stored as the next version of the
+	// certificate's secret (see PairSecret), and Record.Pair is set to refer to that version.
 	Value *SecretValue `json:"value,omitempty"`
 }
 
-// PutCertificateKey changes a key. Without Public it deletes the key, and the leader makes another.
+// PutCertificateKey changes the ACME account key or the CA key. An empty Public deletes the key, and the leader then
+// generates a new one.
 type PutCertificateKey struct {
 	Expect SecretRef    `json:"expect,omitzero"` // the CertificateKey.Secret that the writer saw
 	Public string       `json:"public,omitempty"`
 	Value  *SecretValue `json:"value,omitempty"` // the next version; nil: the key stays
 }
 
-// NewRenewal returns the command that makes the certificates of names due at once; without names,
-// those of all routes. With keys, the mesh also gets another account and another authority.
+// NewRenewal returns the command that makes the certificates of names due for renewal at once. Empty names means all
+// routes. If keys is true, the command also replaces the ACME account and the mesh's CA.
 func NewRenewal(s *State, names []string, keys bool) (put PutCertificates, _ *Rejected) {
 	for _, name := range names {
 		if routes := RoutesNamed(s, name); len(routes) == 0 || routes[0].TLS == intent.TLSOff {
@@ -51,12 +54,13 @@ func NewRenewal(s *State, names []string, keys bool) (put PutCertificates, _ *Re
 		}
 	}
 	if keys {
-		put.Account, put.Authority = &PutCertificateKey{Expect: s.certificates.account.Secret}, &PutCertificateKey{Expect: s.certificates.authority.Secret}
+		put.Account, put.Authority = &PutCertificateKey{Expect: s.certificates.account.Secret}, &PutCertificateKey{Expect: s.certificates.ca.Secret}
 	}
 	return put, nil
 }
 
-// CertificateFact records that a name has a new certificate or, with Why, a new cause for lacking one.
+// CertificateFact records that a DNS name has got a new certificate or, if Why is set, that obtaining one has failed
+// for a new reason.
 type CertificateFact struct {
 	Name   string `json:"name"`
 	Issuer string `json:"issuer,omitempty"`
@@ -65,8 +69,8 @@ type CertificateFact struct {
 }
 
 // NextVersion returns the version that the next value of a secret must have.
-func (x Secrets) NextVersion(name string) int {
-	secret, _ := x.Get(name)
+func (secrets Secrets) NextVersion(name string) int {
+	secret, _ := secrets.Get(name)
 	return secret.Last + 1
 }
 
@@ -78,46 +82,50 @@ type certificateEditor struct {
 
 func (ed *certificateEditor) put(c PutCertificates) *Rejected {
 	set, before := &ed.state.certificates, ed.state.certificates
-	if r := cmp.Or(ed.putKey(&set.account, AccountSecret, c.Account), ed.putKey(&set.authority, AuthoritySecret, c.Authority)); r != nil {
+	if r := cmp.Or(ed.putKey(&set.account, AccountSecret, c.Account), ed.putKey(&set.ca, AuthoritySecret, c.Authority)); r != nil {
 		return r
 	}
-	ed.tx.noteSetting(SettingAuthority, before.authority.fingerprint(), set.authority.fingerprint())
-	reaches := set.account != before.account
+	ed.tx.addSettingFact(SettingAuthority, before.ca.fingerprint(), set.ca.fingerprint())
+
+	ingressChanged := set.account != before.account
 	for _, p := range c.List {
 		next := p.Record
 		old, _ := CertificateOf(ed.state, next.Name)
 		if next.Modified != old.Modified {
 			return reject(RejectConflict, "record the certificate of %s: it was changed meanwhile; try again", Clip(next.Name))
 		}
+
 		if p.Value != nil {
 			var r *Rejected
 			if next.Pair, r = ed.putSecret(PairSecret(next.Name), *p.Value); r != nil {
 				return r
 			}
 		}
-		if next.Pair != (SecretRef{}) && (!ed.state.secrets.keeps(next.Pair) || OwnSecret(next.Pair.Name) && next.Pair.Name != PairSecret(next.Name)) {
+		if next.Pair != (SecretRef{}) && (!ed.state.secrets.hasValue(next.Pair) || OwnSecret(next.Pair.Name) && next.Pair.Name != PairSecret(next.Name)) {
 			return reject(RejectConflict, "record the certificate of %s: its secret was changed meanwhile; try again", Clip(next.Name))
 		}
+
 		next.Modified, next.Forget, next.Failure.Why = ed.tx.index, old.Forget, Clip(next.Failure.Why)
 		ed.save(next)
 		if next.Pair != old.Pair {
-			reaches = true
-			ed.wakeCopies(next)
-			ed.tx.note(Fact{Certificate: &CertificateFact{Name: next.Name, Issuer: next.Issuer, Until: next.Until}})
+			ingressChanged = true
+			ed.markWaitingHostsChanged(next)
+			ed.tx.addFact(Fact{Certificate: &CertificateFact{Name: next.Name, Issuer: next.Issuer, Until: next.Until}})
 		}
 		if f := next.Failure; f.Why != "" && f.Why != old.Failure.Why {
-			ed.tx.note(Fact{Certificate: &CertificateFact{Name: next.Name, Until: next.Until, Why: f.Why}})
+			ed.tx.addFact(Fact{Certificate: &CertificateFact{Name: next.Name, Until: next.Until, Why: f.Why}})
 		}
 	}
-	if reaches {
+
+	if ingressChanged {
 		for _, host := range IngressHosts(ed.state) {
-			ed.tx.touched[host] = true
+			ed.tx.changedHosts[host] = true
 		}
 	}
 	return nil
 }
 
-// fingerprint identifies the public part in events; empty for the zero key.
+// fingerprint returns a short hash of Public for events, or "" for the zero key.
 func (k CertificateKey) fingerprint() string {
 	if k.Public == "" {
 		return ""
@@ -143,7 +151,8 @@ func (ed *certificateEditor) putKey(key *CertificateKey, secret string, c *PutCe
 	return r
 }
 
-// putSecret replaces the value of a secret of the mesh. Earlier pairs stay until sweepPairs.
+// putSecret stores the next version of one of the mesh's own secrets. Earlier versions of a certificate stay until
+// deleteUnusedCertSecrets removes them; those of other secrets are dropped.
 func (ed *certificateEditor) putSecret(name string, v SecretValue) (SecretRef, *Rejected) {
 	if v.Version != ed.state.secrets.NextVersion(name) {
 		return SecretRef{}, reject(RejectConflict, "set secret %s: it was changed meanwhile; try again", Clip(name))
@@ -163,18 +172,19 @@ func (ed *certificateEditor) save(c Certificate) {
 	ed.state.certificates.tree, ed.tx.changed = insert(ed.state.certificates.tree, c.Name, &c), true
 }
 
-// follow sets and clears Forget, and deletes the records that no route needs. An issued pair stays
-// for some days, because authorities limit how often they issue one name.
-func (ed *certificateEditor) follow(c Command) {
+// expireUnusedRecords marks the certificate records that no route needs for deletion, and deletes those whose time has
+// come. An issued certificate is kept for some days, because CAs limit how often they issue one name.
+func (ed *certificateEditor) expireUnusedRecords(c Command) {
 	set := &ed.state.certificates
-	if len(ed.tx.dirty) == 0 && c.PutCertificates == nil && c.Restore == nil {
+	if len(ed.tx.changedApps) == 0 && c.PutCertificates == nil && c.Restore == nil {
 		return
 	}
+
 	now := ed.tx.at / 1000
 	for c := range radix.Values(set.tree) {
 		next, routes := *c, RoutesNamed(ed.state, c.Name)
 		if next.Forget = 0; len(routes) == 0 || routes[0].TLS == intent.TLSOff {
-			next.Forget = cmp.Or(c.Forget, now+retiredFor)
+			next.Forget = cmp.Or(c.Forget, now+retiredSeconds)
 		}
 		switch {
 		case next.Forget != 0 && (next.Forget <= now || !OwnSecret(c.Pair.Name) || set.tree.Len() > maxCertificates):
@@ -183,11 +193,11 @@ func (ed *certificateEditor) follow(c Command) {
 			ed.save(next)
 		}
 	}
-	ed.sweepPairs()
+	ed.deleteUnusedCertSecrets()
 }
 
-// sweepPairs deletes the issued pairs that neither a record nor an app has.
-func (ed *certificateEditor) sweepPairs() {
+// deleteUnusedCertSecrets deletes the issued certificates that no certificate record and no app uses.
+func (ed *certificateEditor) deleteUnusedCertSecrets() {
 	uses := sync.OnceValue(func() map[string][]SecretUse { return SecretUses(ed.state) })
 	for x := range radix.WithPrefix(ed.state.secrets.tree, []byte(PairSecrets)) {
 		switch c, _ := CertificateOf(ed.state, strings.TrimPrefix(x.Name, PairSecrets)); {
@@ -203,22 +213,23 @@ func (ed *certificateEditor) sweepPairs() {
 	}
 }
 
-// wakeCopies notifies the hosts of the copies that were placed before their pair was issued.
-func (ed *certificateEditor) wakeCopies(c Certificate) {
+// markWaitingHostsChanged marks as changed the assignments of the hosts whose copies were placed before this
+// certificate was issued.
+func (ed *certificateEditor) markWaitingHostsChanged(c Certificate) {
 	for _, r := range RoutesNamed(ed.state, c.Name) {
 		a, _ := ed.state.App(r.App)
 		if version, ok := BoundSecret(a.Spec, PairSecret(c.Name)); ok && version == c.Pair.Version {
-			for p := range prefixed(ed.state.copies, r.App) {
-				ed.tx.touched[p.Host] = true
+			for p := range entriesOfAppOrHost(ed.state.copies, r.App) {
+				ed.tx.changedHosts[p.Host] = true
 			}
 		}
 	}
 }
 
-// restore follows the restore of secrets. The present records and keys stay, unless their secrets
-// are gone; those of the backup fill the gaps.
+// restore merges the certificates of a snapshot into the state. It must run after the secrets are restored. Current
+// records and keys stay unless their secrets are gone, and the snapshot supplies the missing ones.
 func (ed *certificateEditor) restore(saved *Certificates) {
-	set, old, keeps := &ed.state.certificates, loadCertificates(saved), ed.state.secrets.keeps
+	set, old, keeps := &ed.state.certificates, loadCertificates(saved), ed.state.secrets.hasValue
 	restoreKey := func(key *CertificateKey, from CertificateKey) {
 		if !keeps(key.Secret) {
 			if *key = (CertificateKey{}); keeps(from.Secret) {
@@ -227,7 +238,8 @@ func (ed *certificateEditor) restore(saved *Certificates) {
 		}
 	}
 	restoreKey(&set.account, old.account)
-	restoreKey(&set.authority, old.authority)
+	restoreKey(&set.ca, old.ca)
+
 	for c := range radix.Values(set.tree) {
 		if !keeps(c.Pair) {
 			set.tree = remove(set.tree, c.Name)

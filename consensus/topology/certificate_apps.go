@@ -6,14 +6,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// This file gives apps the pairs of their routes. Such an app binds a version of the PairSecret, as it
-// does of any other secret.
+// This file gives apps the "pair" of a route: its certificate chain and private key. Such an app binds a version of the
+// PairSecret, like a version of any other secret.
 
-// pairPatience is how long a renewal waits for another rollout, or after its own has failed. The unit is
-// that of Applied.At.
-const pairPatience = 24 * 60 * 60
+// renewalDelay is how many seconds the rollout of a renewed certificate waits for another rollout of the app, or before
+// it is retried after a rollback.
+const renewalDelay = 24 * 60 * 60
 
-// StoredSecret returns the secret of the mesh that an entry of intent.App.Secrets stands for.
+// StoredSecret returns the name under which the state stores the secret for an entry of intent.App.Secrets.
 func StoredSecret(key string, use intent.Secret) string {
 	if use.Certificate != "" {
 		return PairSecret(use.Certificate)
@@ -21,7 +21,8 @@ func StoredSecret(key string, use intent.Secret) string {
 	return key
 }
 
-// BoundSecret returns the version of a StoredSecret that an app has; of several, the lowest.
+// BoundSecret returns the version at which an app uses the stored secret name. If the app uses it several times, it
+// returns the lowest version.
 func BoundSecret(spec intent.App, name string) (version int, ok bool) {
 	for key, use := range spec.Secrets { // order does not matter
 		if StoredSecret(key, use) == name && (!ok || use.Version < version) {
@@ -31,8 +32,8 @@ func BoundSecret(spec intent.App, name string) (version int, ok bool) {
 	return version, ok
 }
 
-// pairsOf returns the names whose pairs an app declares, sorted.
-func pairsOf(spec intent.App) (names []string) {
+// declaredCertificates returns the sorted DNS names whose certificates an app declares as secrets.
+func declaredCertificates(spec intent.App) (names []string) {
 	for _, use := range spec.Secrets { // order does not matter
 		if use.Certificate != "" {
 			names = append(names, use.Certificate)
@@ -42,19 +43,21 @@ func pairsOf(spec intent.App) (names []string) {
 	return names
 }
 
-// LackedCertificate returns a name whose pair an app declares and the mesh does not have, or "".
+// LackedCertificate returns a DNS name whose certificate the app declares as a secret and the mesh does not have, or
+// "".
 func LackedCertificate(s *State, spec intent.App) string {
-	for _, name := range pairsOf(spec) {
-		if version, _ := BoundSecret(spec, PairSecret(name)); !s.secrets.live(PairSecret(name), version) {
+	for _, name := range declaredCertificates(spec) {
+		if version, _ := BoundSecret(spec, PairSecret(name)); !s.secrets.isLive(PairSecret(name), version) {
 			return name
 		}
 	}
 	return ""
 }
 
-// checkPairRoutes rejects an app that declares a pair which none of its routes brings.
-func checkPairRoutes(verb string, spec intent.App) *Rejected {
-	for _, name := range pairsOf(spec) {
+// checkCertificatesHaveRoutes rejects an app that declares a certificate as a secret, unless the mesh obtains that
+// certificate for one of the app's own routes.
+func checkCertificatesHaveRoutes(verb string, spec intent.App) *Rejected {
+	for _, name := range declaredCertificates(spec) {
 		switch i := slices.IndexFunc(spec.Routes, func(r intent.Route) bool { return r.Name == name }); {
 		case i < 0 || spec.Routes[i].TLS == intent.TLSOff:
 			return reject(RejectInvalid, "%s app %s: a secret has certificate = %q, and the app has no route of that name with TLS; add the route, or remove the secret", verb, spec.Name, Clip(name))
@@ -65,8 +68,8 @@ func checkPairRoutes(verb string, spec intent.App) *Rejected {
 	return nil
 }
 
-// NextPairRollout returns the change that gives one app the current pair of its route, or nil. now is
-// in Unix seconds.
+// NextPairRollout returns the command that gives one app the renewed certificate of its route, or nil if no app is due.
+// now is in Unix seconds.
 func NextPairRollout(s *State, now int64) *PutSecret {
 	for _, r := range s.routes {
 		e, _ := s.apps.Get([]byte(r.App))
@@ -76,7 +79,7 @@ func NextPairRollout(s *State, now int64) *PutSecret {
 			continue
 		}
 		put := PutSecret{Name: c.Pair.Name, Value: SecretValue{Version: c.Pair.Version}, Expect: map[string]uint64{r.App: e.Modified}}
-		if version := s.VersionOf(put.rebound(e.Spec)); !s.secrets.live(put.Name, has) || e.takesRenewal(version, now) {
+		if version := s.VersionOf(put.withNewValue(e.Spec)); !s.secrets.isLive(put.Name, has) || e.canRollOutRenewedCert(version, now) {
 			put.Apps = map[string]string{r.App: version}
 			return &put
 		}
@@ -84,20 +87,21 @@ func NextPairRollout(s *State, now int64) *PutSecret {
 	return nil
 }
 
-// takesRenewal reports whether the rollout of a version with a renewed pair may begin. It would resume
-// a held trial, which only a user may do.
-func (a App) takesRenewal(version string, now int64) bool {
+// canRollOutRenewedCert reports whether the rollout of a version with a renewed certificate may begin now. It may not
+// while a failed trial is held, because only a user may resume that. It also waits for renewalDelay after the start of
+// an unfinished rollout, or of its own rolled-back attempt.
+func (a App) canRollOutRenewedCert(version string, now int64) bool {
 	if a.OnTrial() && a.Rollout.Outcome == OutcomeHeld {
 		return false
 	}
 	return !slices.ContainsFunc(a.History, func(h Applied) bool {
-		return now-h.At < pairPatience && (a.Rollout.Outcome == "" || h.Version == version && h.Outcome == OutcomeRolledBack)
+		return now-h.At < renewalDelay && (a.Rollout.Outcome == "" || h.Version == version && h.Outcome == OutcomeRolledBack)
 	})
 }
 
-// renewalOf reports whether the app's version differs from another one only in renewed pairs.
-func (a App) renewalOf(version string) bool {
-	return len(pairsOf(a.Spec)) > 0 && sameStored(a.specAt(a.Version), bound(a.specAt(version), func(name string, had int) int {
+// isCertificateRenewalOf reports whether the app's current version differs from the given one only in renewed certificates.
+func (a App) isCertificateRenewalOf(version string) bool {
+	return len(declaredCertificates(a.Spec)) > 0 && sameEncoding(a.specAtVersion(a.Version), withSecretVersions(a.specAtVersion(version), func(name string, had int) int {
 		if has, _ := BoundSecret(a.Spec, name); OwnSecret(name) {
 			return has
 		}
@@ -105,7 +109,8 @@ func (a App) renewalOf(version string) bool {
 	}))
 }
 
-// StalePair returns the oldest version of a route's pair that a placed copy of an app has, if the mesh has renewed it since.
+// StalePair returns the oldest version of a route's certificate that a placed, unstopped copy of the app has. stale is
+// true if the mesh has renewed the certificate since.
 func StalePair(s *State, app, route string) (pair SecretRef, stale bool) {
 	e, declared := s.apps.Get([]byte(app))
 	c, _ := CertificateOf(s, route)

@@ -8,10 +8,10 @@ import (
 // Checkpoint describes a copy's data as its host last saw it. Both the host and the state keep
 // it, so the host can detect that its own files are missing or older.
 type Checkpoint struct {
-	// Serial counts the checkpoints of one Data from 1. A host raises it only after the state has
-	// the previous one, so a host that was restored from a backup cannot overtake the state.
+	// Serial numbers the checkpoints of one Data from 1. A host raises it only after the state has stored the previous
+	// checkpoint, so a host that was restored from a backup cannot get ahead of the state.
 	Serial uint64 `json:"serial"`
-	// Nonce is random. It distinguishes a Serial that a restored host has used a second time.
+	// Nonce is random. It distinguishes two checkpoints with the same Serial, which a restored host can produce.
 	Nonce   uint32 `json:"nonce"`
 	Filled  DirSet `json:"filled,omitempty"`  // volumes that hold files, or should
 	Missing DirSet `json:"missing,omitempty"` // those of Filled that are gone
@@ -20,7 +20,7 @@ type Checkpoint struct {
 	Loss    Loss   `json:"loss,omitzero"`
 }
 
-// Loss is the last sign that a copy has lost writes.
+// Loss records the latest evidence that a copy has lost writes.
 type Loss struct {
 	Nonce uint32 `json:"nonce"` // distinguishes two losses with the same reason
 	Why   string `json:"why"`
@@ -39,7 +39,7 @@ func (s DirSet) First() string { dir, _, _ := strings.Cut(string(s), " "); retur
 // With returns the set with dir appended.
 func (s DirSet) With(dir string) DirSet { return DirSet(strings.TrimSpace(string(s) + " " + dir)) }
 
-// CopyCheckpoint is a Checkpoint with the data that it describes.
+// CopyCheckpoint is a Checkpoint together with the copy and the id of the data that it describes.
 type CopyCheckpoint struct {
 	Copy       CopyKey    `json:"copy"`
 	Data       uint64     `json:"data"` // Data.ID
@@ -55,7 +55,8 @@ type RecordData struct {
 // maxCheckpointText bounds the strings of a checkpoint together, in bytes.
 const maxCheckpointText = 4 << 10
 
-// Advances returns the home of c's copy, and reports whether c is to replace its checkpoint.
+// Advances returns the home of the copy, and reports whether c is a valid checkpoint of the home's data and newer than
+// the stored one.
 func (c CopyCheckpoint) Advances(s *State) (Home, bool) {
 	app, ok := s.apps.Get([]byte(c.Copy.App))
 	if cp := c.Checkpoint; !ok || len(cp.Filled)+len(cp.Missing)+len(cp.Loss.Why) > maxCheckpointText {
@@ -65,7 +66,7 @@ func (c CopyCheckpoint) Advances(s *State) (Home, bool) {
 	return h, ok && h.Data.ID == c.Data && h.Checkpoint.Serial < c.Checkpoint.Serial
 }
 
-func (ed *homeEditor) recordData(c RecordData) {
+func (ed *homeEditor) recordCheckpointsAndLineages(c RecordData) {
 	ed.recordLineages(c.Lineages)
 	for _, one := range c.Checkpoints {
 		h, ok := one.Advances(ed.state)
@@ -77,7 +78,7 @@ func (ed *homeEditor) recordData(c RecordData) {
 		}
 		h.Checkpoint = one.Checkpoint
 		app, _ := ed.state.apps.Get([]byte(one.Copy.App))
-		ed.set(app, app.withHome(h))
-		ed.tx.touched[h.Host] = true
+		ed.setHomes(app, app.withHome(h))
+		ed.tx.changedHosts[h.Host] = true
 	}
 }

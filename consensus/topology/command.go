@@ -74,6 +74,7 @@ type Command struct {
 	GiveSettings     *GiveSettings     `json:"give_settings,omitempty"`
 	Boundaries       *Boundaries       `json:"set_boundaries,omitempty"`
 	SelfCordon       *SetSelfCordon    `json:"set_self_cordon,omitempty"`
+	Dismiss          *Dismiss          `json:"dismiss,omitempty"`
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
 	// an accepted one changes nothing and returns the first result. The last MaxRequests keys
@@ -86,7 +87,7 @@ type Command struct {
 	At int64  `json:"at,omitempty"`
 }
 
-// Found gives a new mesh its identity and trust. Applied once.
+// Found is the command that founds a mesh: it sets the id, the name, the CA and the gossip key. It is applied once.
 type Found struct {
 	MeshID    string `json:"mesh_id"`
 	Name      string `json:"name"`
@@ -107,19 +108,21 @@ type PutIntents struct {
 	Set     string            `json:"set,omitempty"`
 	Prune   bool              `json:"prune,omitempty"`
 	At      int64             `json:"at,omitempty"` // Unix seconds by the proposer's clock, for the history alone
-	// Keep lists the apps that Prune leaves. AwaitData lists those that get App.AwaitsData.
+	// Keep lists the apps that Prune must not delete. AwaitData lists the apps that stay stopped until a client has
+	// copied files into their volumes; see App.AwaitsData.
 	Keep      []string `json:"keep,omitempty"`
 	AwaitData []string `json:"await_data,omitempty"`
 	// Far lists, by RuleKey, the reflexes in Intents that have mesh-wide actions. They are
 	// staged when they are new or changed.
 	Far     []string `json:"far,omitempty"`
 	Differs Differs  `json:"differs,omitempty"`
-	// Versions names the version of each app, see Proposal.
+	// Versions maps each app to the name of its version. Proposal fills it in.
 	Versions map[string]string `json:"versions,omitempty"`
-	// Refers is set if an app has a reference to another, see Proposal. References are text,
-	// so this field makes the command need the level of service addresses.
+	// Refers is set by Proposal if an app has a reference to another app. A reference is plain text that the level
+	// check cannot see, so this flag makes the command require ServiceLevel.
 	Refers bool `json:"refers,omitempty"`
-	// The fields below do the same for other forms of text that earlier releases cannot read.
+	// Each flag below marks a syntax that earlier releases cannot parse. A command with the flag requires the log level that
+	// introduced the syntax.
 	Literal bool `json:"literal,omitempty"` // intent.LiteralOpen
 	Cron    bool `json:"cron,omitempty"`    // see cron.Extended
 	Labels  bool `json:"labels,omitempty"`  // see expr.IndexesLabels
@@ -130,10 +133,10 @@ type PutIntents struct {
 	Conditions bool `json:"conditions,omitempty"`
 	Cordons    bool `json:"cordons,omitempty"` // see intent.Reflex.Cordons
 
-	// Secrets are the values that travel with the apps, each as in PutSecret.Value.
+	// Secrets holds the secret values that are applied together with the apps, each as in PutSecret.Value.
 	Secrets map[string]SecretValue `json:"secrets,omitempty"`
 
-	Live *LiveStep `json:"live,omitempty"` // set if the live program of Set has decided this
+	Live *LiveStep `json:"live,omitempty"` // set if the live program of Set, not a user, makes this change
 }
 
 // DeleteApp removes an app; its copies stop by its stop rule.
@@ -158,18 +161,17 @@ type RestartApp struct {
 	N   *int   `json:"n,omitempty"`
 }
 
-// EnrolHost adds a host to the roster, or updates its identity.
+// EnrolHost adds a host to the mesh. Repeating it with the same name and ID changes nothing.
 type EnrolHost struct {
 	Name string `json:"name"`
 	ID   string `json:"id"` // made by the host at enrolment; distinguishes hosts of the same name
 	// Token is the id of the join token. A new host spends one of its uses.
 	Token string `json:"token,omitempty"`
-	// Worker is Host.Worker. It must be that of the token.
+	// Worker enrols the host as a worker. It must match the kind of the join token.
 	Worker bool `json:"worker,omitempty"`
 }
 
-// RemoveHost takes a host off the roster and revokes its identity. Its
-// placements become unplaced.
+// RemoveHost removes a host from the mesh and revokes its identity. Its copies lose their placements.
 type RemoveHost struct {
 	Name     string   `json:"name"`
 	ID       string   `json:"id"`
@@ -178,11 +180,12 @@ type RemoveHost struct {
 	Unproved []string `json:"unproved,omitempty"` // goes into the Revocation
 }
 
-// SetDrain sets a host's drain state. Users set draining and none; Decide sets drained once
-// the host is empty. Removing and MayStop are set with draining and cleared with none. MayStop
-// allows stopping the copies that no other host takes. A non-zero Loan pays one token for a
-// drain by the host's own reflex; nothing is charged if the host is already draining or
-// drained.
+// SetDrain sets a host's drain state. Users set DrainDraining and DrainNone; the planner sets DrainDrained once the
+// host is empty.
+//
+// Removing and MayStop are set with DrainDraining and cleared with DrainNone. MayStop allows stopping the copies that
+// no other host takes. If Loan is not 0, the host's own reflex requests the drain and spends one budget token, unless
+// the host is already draining or drained.
 type SetDrain struct {
 	Host     string `json:"host"`
 	Drain    Drain  `json:"drain"`
@@ -197,7 +200,7 @@ type SetDrain struct {
 	Cause string `json:"cause,omitempty"`
 }
 
-// PutToken stores a token by the hash of its secret.
+// PutToken stores a join token or an operator's token. Only the hash of its secret is stored.
 type PutToken struct {
 	ID   string `json:"id"`
 	Role string `json:"role"`
@@ -222,15 +225,14 @@ type Place struct {
 	Put    []Placement `json:"put,omitempty"`
 	Remove []CopyKey   `json:"remove,omitempty"`
 	Grant  []Grant     `json:"grant,omitempty"` // leases of singletons that Put begins
-	// Unfit lists the hosts on which replacements in Remove failed. Returned lists the entries
-	// of State.Rebalanced whose window is over.
+	// Unfit lists the hosts on which the replacement copies in Remove failed. Returned lists the entries of
+	// State.Rebalanced that no longer count against the rebalance budget.
 	Unfit    []UnfitHost `json:"unfit,omitempty"`
 	Returned []uint64    `json:"returned,omitempty"`
-	// Repaid lists the loans whose tokens are free again; see Lend. It is set when Put moves
-	// failing copies off a host.
+	// Repaid lists the loans whose budget tokens are free again; see Lend. It is set when Put moves failing copies off
+	// a host.
 	Repaid []uint64 `json:"repaid,omitempty"`
-	// Rehomed are the copies of Put that begin on another host than the one that has their
-	// data.
+	// Rehomed lists the copies in Put that start on a host other than the one that had their data.
 	Rehomed []Rehomed `json:"rehomed,omitempty"`
 	// Moves gives the reasons for the changes of host in Put. It is used only in events.
 	Moves []Move `json:"moves,omitempty"`
@@ -244,10 +246,9 @@ type SetRollout struct {
 	// Flip swaps the surge and the regular copies, so that the new set takes over. The version
 	// becomes stable.
 	Flip bool `json:"flip,omitempty"`
-	// Revert gives the version up, for Rollout.Reason: the app is to go back to
-	// its stable version.
+	// Revert abandons the version, for Rollout.Reason, and returns the app to its stable version.
 	Revert bool `json:"revert,omitempty"`
-	// Wait records that the rollout begins to wait for room.
+	// Wait records that the rollout begins to wait for free capacity.
 	Wait bool `json:"wait,omitempty"`
 }
 
@@ -257,7 +258,7 @@ type SetRollout struct {
 type Rollback struct {
 	App string `json:"app"`
 	To  string `json:"to,omitempty"`
-	// As names the resulting version if To has secrets whose values are deleted; see Proposal.
+	// As is the name of the resulting version if To uses secret values that are retired or deleted. Proposal sets it.
 	As string `json:"as,omitempty"`
 	At int64  `json:"at,omitempty"` // Unix seconds by the proposer's clock, for the history alone
 }

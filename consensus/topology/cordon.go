@@ -12,7 +12,7 @@ const (
 	CordonUnreachable Cordon = "unreachable" // other hosts cannot connect to it
 	CordonDiskFull    Cordon = "disk-full"
 	CordonRule        Cordon = "rule"      // a reflex has the action cordon()
-	CordonReturning   Cordon = "returning" // the cause has ended, and the host waits to see that this lasts
+	CordonReturning   Cordon = "returning" // the cause is gone, and the host waits to be sure that it stays healthy
 )
 
 // Describe returns the cause in a few words, with the host as "it".
@@ -32,8 +32,8 @@ func (c Cordon) Describe() string {
 	return "its agent finds it unfit" // a cause of a later release
 }
 
-// CordonsApply reports whether the mesh acts on cordons while so many of its hosts are cordoned or
-// unhealthy. The bound is that of the failure gate (S9): beyond it, the rest could not take the work.
+// CordonsApply reports whether the mesh honours cordons while impaired of its hosts are cordoned or unhealthy. The
+// limit is that of the failure gate (S9): beyond it, the remaining hosts could not take over the work.
 func CordonsApply(hosts, impaired int) bool {
 	return impaired < hosts && impaired*10 <= max(10, hosts*3)
 }
@@ -64,9 +64,9 @@ func (s *State) SelfCordon() SetSelfCordon { return SetSelfCordon{Off: s.selfCor
 
 func (ed *settingsEditor) setSelfCordon(c SetSelfCordon) *Rejected {
 	if before := ed.state.SelfCordon(); before != c {
-		ed.tx.noteSetting(SettingSelfCordon, before.String(), c.String())
+		ed.tx.addSettingFact(SettingSelfCordon, before.String(), c.String())
 		ed.state.selfCordonOff, ed.tx.changed = c.Off, true
-		ed.tx.touchAll() // assignments name the setting
+		ed.tx.markAllHostsChanged() // assignments include the setting
 	}
 	return nil
 }

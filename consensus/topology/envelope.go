@@ -8,8 +8,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// MaxCommand is the largest encoded command, in bytes; MaxRestore that of a
-// Restore.
+// MaxCommand is the maximum size of an encoded command, in bytes. A Restore has the higher limit MaxRestore.
 const MaxCommand = 4 << 20
 
 // Errors for malformed commands.
@@ -35,8 +34,8 @@ const kindRestore = "restore"
 // envelopeVersion is raised when the meaning of an existing kind changes.
 const envelopeVersion = 1
 
-// envelope is a log entry. Ignorable lets an older release skip a kind it does
-// not know because the kind does not touch the state.
+// envelope is the encoded form of a command in the Raft log. Ignorable marks a kind that does not change the state, so
+// an older release may skip it if it does not know the kind.
 type envelope struct {
 	Version   uint            `json:"v"`
 	Ignorable bool            `json:"i,omitempty"`
@@ -47,15 +46,14 @@ type envelope struct {
 	Body      cbor.RawMessage `json:"b"`
 }
 
-// codec is the one encoding of commands and snapshots: deterministic out, strict
-// in. A field that this release does not know is an error, because a voter that
-// dropped it would diverge from one that did not.
+// codec encodes commands and snapshots deterministically and decodes them strictly. A field that this release does not
+// know is an error, because a voter that dropped it would diverge from one that did not.
 type codec struct {
 	enc cbor.EncMode
 	dec cbor.DecMode
 }
 
-// commandCodec is constant.
+// commandCodec encodes and decodes log entries. It is never modified.
 var commandCodec = newCodec(1 << 16)
 
 func newCodec(maxElements int) codec { return codecWith(maxElements, cbor.ExtraDecErrorUnknownField) }
@@ -65,6 +63,7 @@ func codecWith(maxElements int, refused cbor.ExtraDecErrorCond) codec {
 	if err != nil {
 		panic(err) // constant options
 	}
+
 	dec, err := cbor.DecOptions{
 		DupMapKey:         cbor.DupMapKeyEnforcedAPF,
 		IndefLength:       cbor.IndefLengthForbidden,
@@ -83,7 +82,7 @@ func codecWith(maxElements int, refused cbor.ExtraDecErrorCond) codec {
 // EncodeCommand returns the bytes of a log entry. Bytes that DecodeCommand would
 // refuse are never returned: such an entry would halt every voter for good.
 func EncodeCommand(c Command) ([]byte, error) {
-	kind, body, err := c.change()
+	kind, body, err := c.payload()
 	if err != nil {
 		return nil, fmt.Errorf("encode command: %w", err)
 	}
@@ -91,6 +90,7 @@ func EncodeCommand(c Command) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode command %q: %w", kind, err)
 	}
+
 	data, err := commandCodec.enc.Marshal(envelope{
 		Version: envelopeVersion, Ignorable: c.Heartbeat != nil,
 		Kind: kind, RequestID: c.RequestID, By: c.By, At: c.At, Body: raw,
@@ -98,15 +98,15 @@ func EncodeCommand(c Command) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode command %q: %w", kind, err)
 	}
+
 	if _, err := DecodeCommand(data); err != nil {
 		return nil, fmt.Errorf("encode command %q: it would not decode: %w", kind, err)
 	}
 	return data, nil
 }
 
-// DecodeCommand reads a log entry. An *UnknownCommandError must halt the reader;
-// an unknown kind that may be ignored comes back as a Heartbeat, which changes
-// nothing.
+// DecodeCommand decodes a log entry. The caller must halt on an *UnknownCommandError. An unknown kind that is marked as
+// ignorable is returned as a Heartbeat, which changes nothing.
 func DecodeCommand(data []byte) (Command, error) {
 	if len(data) > MaxRestore {
 		return Command{}, fmt.Errorf("decode command: %d bytes, the limit is %d", len(data), MaxRestore)
@@ -118,14 +118,16 @@ func DecodeCommand(data []byte) (Command, error) {
 	if len(data) > MaxCommand && e.Kind != kindRestore {
 		return Command{}, fmt.Errorf("decode command %q: %d bytes, the limit is %d", e.Kind, len(data), MaxCommand)
 	}
+
 	var c Command
-	field, known := c.field(e.Kind)
+	field, known := c.fieldByWireName(e.Kind)
 	if !known || e.Version > envelopeVersion {
 		if e.Ignorable {
 			return Command{Heartbeat: &Heartbeat{}, RequestID: e.RequestID}, nil
 		}
 		return Command{}, &UnknownCommandError{Kind: e.Kind, Version: e.Version}
 	}
+
 	body := reflect.New(field.Type().Elem())
 	if err := commandCodec.dec.Unmarshal(e.Body, body.Interface()); err != nil {
 		return Command{}, fmt.Errorf("decode command %q: %w", e.Kind, err)
@@ -135,8 +137,8 @@ func DecodeCommand(data []byte) (Command, error) {
 	return c, nil
 }
 
-// change returns the one field of c that is set, with its wire name.
-func (c Command) change() (kind string, body any, err error) {
+// payload returns the one field of c that is set, with its wire name.
+func (c Command) payload() (kind string, body any, err error) {
 	v := reflect.ValueOf(c)
 	for i := range v.NumField() {
 		f := v.Field(i)
@@ -154,8 +156,8 @@ func (c Command) change() (kind string, body any, err error) {
 	return kind, body, nil
 }
 
-// field returns the settable field of c for a wire name.
-func (c *Command) field(kind string) (reflect.Value, bool) {
+// fieldByWireName returns the settable field of c for a wire name.
+func (c *Command) fieldByWireName(kind string) (reflect.Value, bool) {
 	v := reflect.ValueOf(c).Elem()
 	for i := range v.NumField() {
 		if f := v.Field(i); f.Kind() == reflect.Pointer && wireName(v.Type().Field(i)) == kind {

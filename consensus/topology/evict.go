@@ -1,8 +1,7 @@
 package topology
 
-// Evict moves one copy, or all copies of an app, off a host. A reflex on that host requests it
-// and pays one token of the host's loan. The copies leave as in a drain. They stay if no other
-// host takes them.
+// Evict moves one copy, or all copies of an app, off a host. A reflex on that host requests it and spends one budget
+// token of the host's loan. The copies leave as in a drain. They stay if no other host takes them.
 type Evict struct {
 	App  string `json:"app"`
 	N    *int   `json:"n,omitempty"`
@@ -17,7 +16,7 @@ type Evict struct {
 	Cause string `json:"cause,omitempty"`
 }
 
-func (ed *actionEditor) evict(c Evict) *Rejected {
+func (ed *actionEditor) evictCopies(c Evict) *Rejected {
 	e, ok := ed.state.apps.Get([]byte(c.App))
 	if !ok {
 		return unknownApp("evict", c.App)
@@ -37,34 +36,36 @@ func (ed *actionEditor) evict(c Evict) *Rejected {
 	if g := ed.state.groups[c.App]; g != nil {
 		return reject(RejectInvalid, "evict app %s: its copies stay with %s on host %s; restart it instead", c.App, g, c.Host)
 	}
+
 	var leave []Placement
-	for p := range prefixed(ed.state.onHost, c.Host) {
-		if p.App == c.App && (c.N == nil || p.N == *c.N) && p.evictable() {
+	for p := range entriesOfAppOrHost(ed.state.copiesByHost, c.Host) {
+		if p.App == c.App && (c.N == nil || p.N == *c.N) && p.isEvictable() {
 			leave = append(leave, *p)
 		}
 	}
 	if len(leave) == 0 {
 		return reject(RejectConflict, "evict app %s: host %s has no running copy that is not leaving already", c.App, c.Host)
 	}
-	if r := ed.charge("evict app "+c.App, c.For, c.Host, c.Loan); r != nil {
+
+	if r := ed.chargeAction("evict app "+c.App, c.For, c.Host, c.Loan); r != nil {
 		return r
 	}
 	for _, p := range leave {
 		p.Evicted, p.EvictedChain, p.EvictedBy = c.Why, c.Chain, c.Cause
-		ed.tx.annotate(p)
+		ed.tx.storeLeaderOnlyFields(p)
 	}
 	return nil
 }
 
-// evictable reports whether a copy can be asked to leave.
-func (p Placement) evictable() bool {
+// isEvictable reports whether a copy can be asked to leave.
+func (p Placement) isEvictable() bool {
 	return !p.Surge && !p.Stopped && p.Leaving == "" && p.Evicted == ""
 }
 
 // Evictable lists the copies that an Evict would move.
 func (s *State) Evictable(app string, n *int, host string) (out []CopyKey) {
-	for p := range prefixed(s.onHost, host) {
-		if p.App == app && (n == nil || p.N == *n) && p.evictable() {
+	for p := range entriesOfAppOrHost(s.copiesByHost, host) {
+		if p.App == app && (n == nil || p.N == *n) && p.isEvictable() {
 			out = append(out, p.Key())
 		}
 	}

@@ -11,12 +11,12 @@ import (
 const (
 	FirstServicePort = firstServicePort
 	ServicePortCount = servicePortCount
-	MaxAllSealed     = maxAllSealed
+	MaxAllSealed     = maxTotalCiphertextBytes
 	MaxLoanTime      = maxLoanTime
 	MaxOutbox        = maxOutbox
 	MaxSignature     = maxSignature
 	SnapshotHeader   = snapshotHeader
-	UsedUpKept       = usedUpKept
+	UsedUpKept       = usedUpRetention
 )
 
 type (
@@ -30,20 +30,20 @@ var (
 	DecodeImage  = snapshotCodec.dec.Unmarshal
 )
 
-func SameStored[T any](a, b T) bool { return sameStored(a, b) }
+func SameStored[T any](a, b T) bool { return sameEncoding(a, b) }
 
 func FitsLevel(v any, level uint) error {
-	return ThisRelease().above(level).fits(reflect.ValueOf(v), level)
+	return ThisRelease().fieldsAboveLevel(level).checkUnset(reflect.ValueOf(v), level)
 }
 
-func (im image) State() (*State, error)  { return im.state() }
-func (im image) Write(w io.Writer) error { return stateFrame.write(w, im) }
+func (im image) State() (*State, error)  { return im.buildState() }
+func (im image) Write(w io.Writer) error { return stateFormat.write(w, im) }
 
-func (p ServicePort) Collides(o ServicePort) bool { return p.collides(o) }
+func (p ServicePort) Collides(o ServicePort) bool { return p.collidesWith(o) }
 
-func (s *State) Image() Image                      { return s.image() }
-func (s *State) Lent() int                         { return s.loans.lent() }
+func (s *State) Image() Image                      { return s.toImage() }
+func (s *State) Lent() int                         { return s.loans.tokensInUse() }
 func (s *State) AdmittingKey(digest string) string { return s.keyring.admittingKey(digest) }
-func (s *State) Remembered() (byID, byIndex int)   { return s.requests.Len(), s.replay.Len() }
+func (s *State) Remembered() (byID, byIndex int)   { return s.requests.Len(), s.requestIDsByIndex.Len() }
 func (s *State) AddToken(t PutToken)               { s.tokens = insert(s.tokens, t.ID, t) }
 func (s *State) SetNamedImages(list []NamedImage)  { s.images.Named = list }

@@ -8,30 +8,31 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// rules are the placement expressions and the schedule of an app, compiled when
-// first asked for: compiling is slow, voters that do not lead never need it, and
-// the result depends on the text alone (and the data of a schedule's time zone).
-type rules struct {
+// compiledRules holds the compiled placement expressions and schedule of an app. They are compiled on first use, because
+// compiling is slow and only the leader needs them. Caching is safe: the result depends only on the text and on the
+// schedule's time zone data.
+type compiledRules struct {
 	once            sync.Once
-	require, prefer []rule
+	require, prefer []placementRule
 	schedule        cron.Schedule // never due if the app has no schedule
 }
 
-// rule is one expression. One that does not compile matches no host.
-type rule struct {
+// placementRule is one placement expression. An expression that does not compile matches no host.
+type placementRule struct {
 	source   string
 	compiled *expr.Placement
 }
 
-// newAppEntry shares the compiled rules of an earlier entry of the same text.
+// newAppEntry returns the entry for an app. It reuses the compiled rules of old, which may be nil, if the expressions
+// and the schedule are unchanged.
 func newAppEntry(a App, old *AppEntry) *AppEntry {
 	if old != nil && slices.Equal(old.Spec.Place.Require, a.Spec.Place.Require) && slices.Equal(old.Spec.Place.Prefer, a.Spec.Place.Prefer) && old.Spec.Schedule == a.Spec.Schedule {
 		return &AppEntry{App: a, rules: old.rules}
 	}
-	return &AppEntry{App: a, rules: &rules{}}
+	return &AppEntry{App: a, rules: &compiledRules{}}
 }
 
-func (e *AppEntry) compile() *rules {
+func (e *AppEntry) ensureCompiled() *compiledRules {
 	e.rules.once.Do(func() {
 		e.rules.require = compileAll(e.Spec.Place.Require)
 		e.rules.prefer = compileAll(e.Spec.Place.Prefer)
@@ -42,19 +43,19 @@ func (e *AppEntry) compile() *rules {
 	return e.rules
 }
 
-func compileAll(sources []string) []rule {
-	list := make([]rule, len(sources))
+func compileAll(sources []string) []placementRule {
+	list := make([]placementRule, len(sources))
 	for i, src := range sources {
 		compiled, err := expr.CompilePlacement(src)
 		if err != nil {
 			compiled = nil
 		}
-		list[i] = rule{source: src, compiled: compiled}
+		list[i] = placementRule{source: src, compiled: compiled}
 	}
 	return list
 }
 
-func (r rule) matches(labels map[string]string) bool {
+func (r placementRule) matches(labels map[string]string) bool {
 	if r.compiled == nil {
 		return false
 	}
@@ -65,7 +66,7 @@ func (r rule) matches(labels map[string]string) bool {
 // RefusedBy returns the first required expression that labels do not satisfy,
 // or "".
 func (e *AppEntry) RefusedBy(labels map[string]string) string {
-	for _, r := range e.compile().require {
+	for _, r := range e.ensureCompiled().require {
 		if !r.matches(labels) {
 			return r.source
 		}
@@ -73,9 +74,9 @@ func (e *AppEntry) RefusedBy(labels map[string]string) string {
 	return ""
 }
 
-// Preferred is the share of the preferred expressions that labels satisfy.
+// Preferred returns the fraction of the app's preferred expressions that labels satisfy, from 0 to 1.
 func (e *AppEntry) Preferred(labels map[string]string) float64 {
-	prefer := e.compile().prefer
+	prefer := e.ensureCompiled().prefer
 	if len(prefer) == 0 {
 		return 0
 	}
@@ -89,4 +90,4 @@ func (e *AppEntry) Preferred(labels map[string]string) float64 {
 }
 
 // Schedule returns the app's schedule. It is never due if the app has none.
-func (e *AppEntry) Schedule() cron.Schedule { return e.compile().schedule }
+func (e *AppEntry) Schedule() cron.Schedule { return e.ensureCompiled().schedule }

@@ -16,7 +16,7 @@ const (
 	SettingEra          = "era"    // changes in a recovery of the quorum
 	SettingLive         = "live"   // To names a live program, and whether it was applied, paused, resumed or deleted
 
-	SettingAuthority = "authority" // a digest of the root of the mesh's authority
+	SettingAuthority = "authority" // a digest of the root certificate of the mesh's CA
 
 	SettingWorkers       = "workers"
 	SettingConfinedReach = "confined_reach"
@@ -28,8 +28,8 @@ const (
 )
 
 const (
-	// maxOutbox is the most facts that the outbox keeps; the oldest are dropped. Facts pile up
-	// only while the leader cannot write to its disk.
+	// maxOutbox is the maximum number of unpublished facts; beyond it the oldest are dropped. Facts pile up only while
+	// the leader cannot write to its disk.
 	maxOutbox = 5000
 	maxBy     = 256 // bytes of Command.By
 )
@@ -55,11 +55,11 @@ type Fact struct {
 
 	Maintenance *MaintenanceFact `json:"maintenance,omitempty"`
 	Certificate *CertificateFact `json:"certificate,omitempty"`
-	// Missed is how many facts up to this one were not kept.
+	// Missed is the number of facts up to this index that a full outbox has dropped.
 	Missed uint64 `json:"missed,omitempty"`
 }
 
-// StageChange is a step of a staged reflex.
+// StageChange records one step in the staged rollout of a reflex.
 type StageChange struct {
 	Rule   string   `json:"rule"` // as RuleKey names it
 	Reach  Reach    `json:"reach,omitempty"`
@@ -77,8 +77,8 @@ type SettingChange struct {
 	To      string `json:"to,omitempty"`
 }
 
-// kinds returns the number of pointers that are set.
-func (f Fact) kinds() (n int) {
+// countSetFields returns how many of the fact's pointer fields are set. A valid fact has exactly one.
+func (f Fact) countSetFields() (n int) {
 	for _, set := range []bool{f.Removed != nil, f.Setting != nil, f.Staged != nil, f.Intent != nil, f.Host != nil, f.Copy != nil, f.Rollout != nil, f.Run != nil, f.Maintenance != nil, f.Certificate != nil} {
 		if set {
 			n++

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 const (
@@ -18,7 +18,7 @@ const (
 // events; Apply detects changes itself.
 type Differs map[string][]string
 
-// DiffersIn returns the changed fields that events report.
+// DiffersIn returns the paths of the changed fields in changes, limited in number and length for use in events.
 func DiffersIn(changes []intent.Change) Differs {
 	out := Differs{}
 	for _, c := range changes {
@@ -40,8 +40,8 @@ const (
 	OpMove     = "move"
 )
 
-// IntentFact records that an intent was declared, changed or removed, or another request about
-// an app.
+// IntentFact records that an intent was declared, changed or removed, or that an app was stopped, started, restarted,
+// rolled back or moved.
 type IntentFact struct {
 	Op     string   `json:"op"`   // of intent.Change, or one of the Op… names
 	Kind   string   `json:"kind"` // of intent.Change
@@ -60,7 +60,7 @@ const (
 	HostConfigured = "configured"
 )
 
-// HostFact records that a host joined, is draining, is drained or has taken its host blocks.
+// HostFact records that a host has joined, changed its drain state, or applied new host settings.
 type HostFact struct {
 	Name   string `json:"name"`
 	What   string `json:"what"`             // one of the Host… names
@@ -68,7 +68,7 @@ type HostFact struct {
 	ID     string `json:"id,omitempty"`     // of a host that joined
 }
 
-// CopyFact is a copy that got a host, lost it, or goes from one to another.
+// CopyFact records that a copy was placed on a host, removed from one, or moved between two.
 type CopyFact struct {
 	App     string         `json:"app"`
 	N       int            `json:"n"`
@@ -107,7 +107,7 @@ const (
 	RolloutHeld     = "held"
 )
 
-// RolloutFact is one step of a rollout. A restart or a change of count records only a failure.
+// RolloutFact records one step of a rollout. For a restart or a change of count, only a failure is recorded.
 type RolloutFact struct {
 	App     string `json:"app"`
 	What    string `json:"what"` // one of the Rollout… names
@@ -119,7 +119,7 @@ type RolloutFact struct {
 	Want    int    `json:"want,omitempty"`    // declared copies
 }
 
-// RunFact records that a job's run ended or, with Passed, why due times got no run.
+// RunFact records that a job's run ended or, if Passed is set, why scheduled runs were skipped.
 type RunFact struct {
 	App     string     `json:"app"`
 	Of      uint64     `json:"of,omitempty"`
@@ -137,31 +137,31 @@ type factBuilder struct {
 	tx     *txn
 }
 
-// record adds the facts of c to the transaction.
-func (fb *factBuilder) record(c Command) {
+// recordFacts adds the facts of c to the transaction.
+func (fb *factBuilder) recordFacts(c Command) {
 	switch {
 	case c.PutIntents != nil:
-		fb.recordIntents(c.PutIntents.Differs, c.PutIntents.Live.reasons())
+		fb.recordIntents(c.PutIntents.Differs, c.PutIntents.Live.changeDescriptions())
 	case c.Restore != nil:
 		fb.recordIntents(c.Restore.Differs, nil)
 	case c.PutSecret != nil:
-		fb.recordIntents(c.PutSecret.differs(), nil)
+		fb.recordIntents(c.PutSecret.changedFields(), nil)
 	case c.PutCertificates != nil && c.PutCertificates.Rollout != nil:
-		fb.recordIntents(c.PutCertificates.Rollout.differs(), nil)
+		fb.recordIntents(c.PutCertificates.Rollout.changedFields(), nil)
 	case c.DeleteApp != nil || c.DeleteReflex != nil || c.DeleteSense != nil || c.DeleteTarget != nil || c.DeleteIngress != nil || c.DeleteNotify != nil || c.DeleteHostBlock != nil:
 		fb.recordIntents(nil, nil)
 	case c.SetRunning != nil && c.SetRunning.Stopped:
-		fb.recordRequest(OpStop, c.SetRunning.App, c.SetRunning.N)
+		fb.recordAppOperation(OpStop, c.SetRunning.App, c.SetRunning.N)
 	case c.SetRunning != nil:
-		fb.recordRequest(OpStart, c.SetRunning.App, c.SetRunning.N)
+		fb.recordAppOperation(OpStart, c.SetRunning.App, c.SetRunning.N)
 	case c.RestartApp != nil:
-		fb.recordRequest(OpRestart, c.RestartApp.App, c.RestartApp.N)
+		fb.recordAppOperation(OpRestart, c.RestartApp.App, c.RestartApp.N)
 	case c.Rollback != nil:
-		fb.recordRequest(OpRollback, c.Rollback.App, nil)
+		fb.recordAppOperation(OpRollback, c.Rollback.App, nil)
 	case c.MoveCopy != nil:
-		fb.recordRequest(OpMove, c.MoveCopy.App, &c.MoveCopy.N)
+		fb.recordAppOperation(OpMove, c.MoveCopy.App, &c.MoveCopy.N)
 	case c.EnrolHost != nil:
-		fb.tx.note(Fact{Host: &HostFact{Name: c.EnrolHost.Name, What: HostJoined, ID: c.EnrolHost.ID}})
+		fb.tx.addFact(Fact{Host: &HostFact{Name: c.EnrolHost.Name, What: HostJoined, ID: c.EnrolHost.ID}})
 	case c.SetDrain != nil:
 		fb.recordDrain(*c.SetDrain)
 	case c.SetRollout != nil:
@@ -172,36 +172,37 @@ func (fb *factBuilder) record(c Command) {
 	fb.recordCopies(c)
 }
 
-func (fb *factBuilder) recordRequest(op, app string, n *int) {
-	fb.tx.note(Fact{Intent: &IntentFact{Op: op, Kind: intent.ChangeApp, Name: app, N: n}})
+func (fb *factBuilder) recordAppOperation(op, app string, copyNumber *int) {
+	fb.tx.addFact(Fact{Intent: &IntentFact{Op: op, Kind: intent.ChangeApp, Name: app, N: copyNumber}})
 }
 
-// named identifies an intent of any kind, with the index of its last change.
-type named struct {
+// intentStamp identifies an intent of any kind, with the index of its last change.
+type intentStamp struct {
 	kind, name string
 	modified   uint64
 }
 
-func allNamed(s *State) []named {
-	list := make([]named, 0, s.apps.Len()+s.reflexes.Len()+s.senses.Len())
+func allIntentStamps(s *State) []intentStamp {
+	list := make([]intentStamp, 0, s.apps.Len()+s.reflexes.Len()+s.senses.Len())
 	for e := range radix.Values(s.apps) {
-		list = append(list, named{intent.ChangeApp, e.Spec.Name, e.Modified})
+		list = append(list, intentStamp{intent.ChangeApp, e.Spec.Name, e.Modified})
 	}
-	for _, k := range kinds[1:] {
+	for _, k := range declarationKinds[1:] {
 		for _, d := range k.all(s) {
-			list = append(list, named{d.kind, d.name, d.modified})
+			list = append(list, intentStamp{d.kind, d.name, d.modified})
 		}
 	}
 	return list
 }
 
 func (fb *factBuilder) recordIntents(differs Differs, reasons map[string]string) {
-	had := map[named]bool{}
-	for _, n := range allNamed(fb.before) {
+	had := map[intentStamp]bool{}
+	for _, n := range allIntentStamps(fb.before) {
 		n.modified = 0
 		had[n] = true
 	}
-	for _, n := range allNamed(fb.state) {
+
+	for _, n := range allIntentStamps(fb.state) {
 		op, modified := intent.OpAdd, n.modified
 		n.modified = 0
 		if had[n] {
@@ -211,44 +212,47 @@ func (fb *factBuilder) recordIntents(differs Differs, reasons map[string]string)
 			continue
 		}
 		fields := differs[n.kind+"/"+n.name]
-		fb.tx.note(Fact{Intent: &IntentFact{Op: op, Kind: n.kind, Name: n.name, Fields: fields[:min(len(fields), maxDiffers)], Reason: reasons[KeyOf(n.kind, n.name)]}})
+		fb.tx.addFact(Fact{Intent: &IntentFact{Op: op, Kind: n.kind, Name: n.name, Fields: fields[:min(len(fields), maxDiffers)], Reason: reasons[KeyOf(n.kind, n.name)]}})
 	}
-	for _, n := range slices.SortedFunc(maps.Keys(had), func(a, b named) int {
+
+	// The intents left in had no longer exist.
+	for _, n := range slices.SortedFunc(maps.Keys(had), func(a, b intentStamp) int {
 		return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.name, b.name))
 	}) {
-		fb.tx.note(Fact{Intent: &IntentFact{Op: intent.OpRemove, Kind: n.kind, Name: n.name, Reason: reasons[KeyOf(n.kind, n.name)]}})
+		fb.tx.addFact(Fact{Intent: &IntentFact{Op: intent.OpRemove, Kind: n.kind, Name: n.name, Reason: reasons[KeyOf(n.kind, n.name)]}})
 	}
 }
 
-// recordDrain records that a host is draining or drained, or that its drain was ended. Voters
-// below AccessLevel record no end.
+// recordDrain adds a fact when a host starts draining, becomes drained, or is undrained. The last of these is recorded
+// only from AccessLevel on.
 func (fb *factBuilder) recordDrain(c SetDrain) {
 	name := c.Host
 	was, _ := fb.before.Host(name)
 	now, _ := fb.state.Host(name)
 	if was.Drain != DrainNone && now.Drain == DrainNone && fb.state.level >= AccessLevel {
-		fb.tx.note(Fact{Host: &HostFact{Name: name, What: HostUndrained}})
+		fb.tx.addFact(Fact{Host: &HostFact{Name: name, What: HostUndrained}})
 	}
 	if now.Drain == was.Drain || now.Drain == DrainNone {
 		return
 	}
 	if now.Drain == DrainDrained {
-		fb.tx.note(Fact{Host: &HostFact{Name: name, What: HostDrained}, Chain: now.DrainChain, Cause: Cause{Fact: was.Told}})
+		fb.tx.addFact(Fact{Host: &HostFact{Name: name, What: HostDrained}, Chain: now.DrainChain, Cause: Cause{Fact: was.Told}})
 		return
 	}
-	fb.tx.note(Fact{Host: &HostFact{Name: name, What: HostDraining, Copies: len(fb.before.PlacementsOn(name))}, Chain: now.DrainChain, Cause: Cause{Event: c.Cause}})
+	fb.tx.addFact(Fact{Host: &HostFact{Name: name, What: HostDraining, Copies: len(fb.before.PlacementsOn(name))}, Chain: now.DrainChain, Cause: Cause{Event: c.Cause}})
 }
 
 // recordCopies records the copies that changed host, and the progress of rollouts.
 func (fb *factBuilder) recordCopies(c Command) {
-	hint := map[CopyKey]*Move{}
+	moveOf := map[CopyKey]*Move{}
 	for i := range c.moves() {
-		hint[c.Place.Moves[i].Copy] = &c.Place.Moves[i]
+		moveOf[c.Place.Moves[i].Copy] = &c.Place.Moves[i]
 	}
+
 	rolled := map[string]bool{}
-	for _, key := range slices.SortedFunc(maps.Keys(fb.tx.shifted), CompareKeys) {
-		if fact, ok := fb.copyFact(key, hint[key]); ok {
-			fb.tx.note(fact)
+	for _, key := range slices.SortedFunc(maps.Keys(fb.tx.changedCopies), CompareKeys) {
+		if fact, ok := fb.copyFact(key, moveOf[key]); ok {
+			fb.tx.addFact(fact)
 		}
 		old, had := fb.before.Placement(key)
 		now, has := fb.state.Placement(key)
@@ -256,9 +260,10 @@ func (fb *factBuilder) recordCopies(c Command) {
 			rolled[key.App] = true
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(rolled)) {
 		app, _ := fb.state.App(name)
-		fb.tx.note(Fact{Rollout: fb.progress(app, RolloutStepped), Cause: fb.appCause(name)})
+		fb.tx.addFact(Fact{Rollout: fb.rolloutProgressFact(app, RolloutStepped), Cause: fb.appCause(name)})
 	}
 }
 
@@ -266,12 +271,14 @@ func (fb *factBuilder) recordCopies(c Command) {
 func (fb *factBuilder) copyFact(key CopyKey, move *Move) (Fact, bool) {
 	old, had := fb.before.Placement(key)
 	now, has := fb.state.Placement(key)
+
+	// The placement of a finished job run counts as absent, unless this command deletes it.
 	had, has = had && !(has && fb.before.Spent(old)), has && !fb.state.Spent(now)
 	fact := CopyFact{App: key.App, N: key.N, From: old.Host, To: now.Host}
 	left := old
 	switch {
-	case had && !has && !fb.tx.placed(key):
-		fb.describeGone(&fact, old, move)
+	case had && !has && !fb.tx.isPlaced(key):
+		fb.describeRemovedCopy(&fact, old, move)
 	case has && !had:
 		fact.From, fact.Version, fact.Ports, fact.Relief, fact.Surge = "", now.Version, now.Ports, now.Relief, now.Surge
 		if left = (Placement{}); now.Relief != nil {
@@ -289,6 +296,8 @@ func (fb *factBuilder) copyFact(key CopyKey, move *Move) (Fact, bool) {
 	default:
 		return Fact{}, false
 	}
+
+	// Choose the most specific cause that is known.
 	cause, chain := departureCause(fb.before, left)
 	switch {
 	case move != nil && move.Cause != "":
@@ -301,9 +310,9 @@ func (fb *factBuilder) copyFact(key CopyKey, move *Move) (Fact, bool) {
 	return Fact{Copy: &fact, Chain: chain, Cause: cause}, true
 }
 
-// describeGone fills in the fact for a removed placement. The copy either continues under
-// another name or has ended.
-func (fb *factBuilder) describeGone(fact *CopyFact, old Placement, move *Move) {
+// describeRemovedCopy fills in the fact for a removed placement. Either a replacement with another number has taken
+// over, or the copy has ended.
+func (fb *factBuilder) describeRemovedCopy(fact *CopyFact, old Placement, move *Move) {
 	if move != nil && move.As != nil {
 		fact.To, fact.As, fact.Why = move.To, move.As, clipReason(move.Reason)
 		return
@@ -331,16 +340,18 @@ func (fb *factBuilder) recordRollout(c SetRollout) {
 	e, _ := fb.before.App(c.App)
 	was, now := e.Rollout, c.Rollout
 	note := func(what, version, other, why string) {
-		fact := fb.progress(e, what)
+		fact := fb.rolloutProgressFact(e, what)
 		fact.Version, fact.Other, fact.Why, fact.Phase = version, other, why, now.Phase
-		fb.tx.note(Fact{Rollout: fact, Cause: fb.appCause(c.App)})
+		fb.tx.addFact(Fact{Rollout: fact, Cause: fb.appCause(c.App)})
 	}
+
 	if was.Phase == "" && now.Phase != "" {
 		note(RolloutBegan, now.Version, now.From, "")
 	}
 	if now.Reason != "" && was.Reason == "" {
 		note(RolloutFailed, now.Version, "", now.Reason)
 	}
+
 	switch {
 	case c.Revert:
 	case now.Outcome == OutcomeHeld:
@@ -354,11 +365,11 @@ func (fb *factBuilder) recordRollout(c SetRollout) {
 	}
 }
 
-// progress returns a fact with the progress of the app's rollout.
-func (fb *factBuilder) progress(a App, what string) *RolloutFact {
+// rolloutProgressFact returns a fact with the progress of the app's rollout.
+func (fb *factBuilder) rolloutProgressFact(a App, what string) *RolloutFact {
 	fact := RolloutFact{App: a.Spec.Name, What: what, Version: a.Version, Phase: a.Rollout.Phase, Want: a.Spec.Copies()}
 	perHost := 0
-	for p := range prefixed(fb.state.copies, a.Spec.Name) {
+	for p := range entriesOfAppOrHost(fb.state.copies, a.Spec.Name) {
 		if p.Version == a.Version {
 			fact.Updated++
 		}
@@ -376,10 +387,10 @@ func (fb *factBuilder) recordRuns(runs []RunRecord) {
 	for _, r := range runs {
 		if r.Outcome == RunDone || r.Outcome == RunFailed {
 			p, _ := fb.before.Placement(CopyKey{App: r.App})
-			fb.tx.note(Fact{Run: &RunFact{App: r.App, Of: r.Of, Outcome: r.Outcome, Why: r.Why, Again: r.Begin}, Cause: p.Cause})
+			fb.tx.addFact(Fact{Run: &RunFact{App: r.App, Of: r.Of, Outcome: r.Outcome, Why: r.Why, Again: r.Begin}, Cause: p.Cause})
 		}
 		if r.Passed != "" {
-			fb.tx.note(Fact{Run: &RunFact{App: r.App, Of: r.Of, Passed: r.Passed, Overlap: r.Overlap}, Cause: fb.appCause(r.App)})
+			fb.tx.addFact(Fact{Run: &RunFact{App: r.App, Of: r.Of, Passed: r.Passed, Overlap: r.Overlap}, Cause: fb.appCause(r.App)})
 		}
 	}
 }

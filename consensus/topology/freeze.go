@@ -19,8 +19,8 @@ func (f Freeze) Covers(app string) bool { return f.All || slices.Contains(f.Apps
 // Any reports whether anything is frozen.
 func (f Freeze) Any() bool { return f.All || len(f.Apps) > 0 }
 
-// Thaw ends every freeze of a lower epoch. Committing it provides the quorum that a thaw
-// requires. A Thaw whose epoch is not above the last one changes nothing.
+// Thaw ends every freeze of a lower epoch. It is a command so that a thaw needs a quorum. A Thaw whose epoch is not
+// above the last one changes nothing.
 type Thaw struct {
 	Epoch uint64 `json:"epoch"`
 	By    string `json:"by,omitempty"`   // the host that received the request
@@ -28,4 +28,4 @@ type Thaw struct {
 }
 
 // Thawed returns the last thaw; Epoch 0: there was none.
-func (s *State) Thawed() Thaw { return s.thawed }
+func (s *State) Thawed() Thaw { return s.lastThaw }

@@ -18,8 +18,7 @@ const (
 	GossipSteady  GossipPhase = "steady"  // hosts have one key
 )
 
-// GossipRotation is the progress of the rotations of the gossip key. Trust.GossipKey is the key
-// that hosts send with.
+// GossipRotation is the progress of the gossip key rotation. Hosts encrypt with Trust.GossipKey, and also accept Other.
 type GossipRotation struct {
 	Step  uint64 `json:"step"`            // counts the phases of all rotations; 0: the first key
 	Other []byte `json:"other,omitempty"` // the key that hosts accept too
@@ -33,7 +32,8 @@ func (r GossipRotation) Phase() GossipPhase {
 // Generation returns the number of the newest key. The first key of a mesh is 1.
 func (r GossipRotation) Generation() uint64 { return (r.Step+2)/3 + 1 }
 
-// RotateGossip begins a rotation if Key is set. Otherwise it ends the phase of step After.
+// RotateGossip begins a rotation of the gossip key if Key is set. Otherwise it advances the rotation to its next phase,
+// provided that the current step is After.
 type RotateGossip struct {
 	Key   []byte `json:"key,omitempty"`
 	After uint64 `json:"after,omitempty"`
@@ -59,9 +59,10 @@ func (ed *settingsEditor) rotateGossip(c RotateGossip) *Rejected {
 	default:
 		t.Rotation.Other, did = nil, fmt.Sprintf("retire key %d", generation-1)
 	}
+
 	t.Rotation.Step++
 	ed.state.trust = t
-	ed.tx.noteSetting(SettingGossipKey, "", did)
-	ed.tx.touchAll() // assignments name the step
+	ed.tx.addSettingFact(SettingGossipKey, "", did)
+	ed.tx.markAllHostsChanged() // assignments include the step
 	return nil
 }

@@ -8,12 +8,12 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// Group is the apps that run on one host, because they share volumes or a network namespace, or
-// name each other in place.with. All homes of its members are on that host. Groups follow from the
-// apps, and are not stored.
+// Group is a set of apps that must run on the same host, because they share volumes or a network namespace, or name
+// each other in place.with. The data of all members is on that host. Groups are derived from the apps and are not
+// stored.
 type Group struct {
 	Apps []string // sorted
 }
@@ -30,26 +30,28 @@ func (g *Group) String() string {
 // Group returns the group of an app, or nil. The members of a group get the same pointer.
 func (s *State) Group(app string) *Group { return s.groups[app] }
 
-// Partners returns the apps that tie an app to its host. Until its version is proved, those of the
-// versions before it count too, because their copies may still run, or come back.
+// Partners returns the apps that must run on the same host as this app. During a trial it includes the partners of the
+// earlier versions, whose copies may still run or come back in a rollback.
 func (a *App) Partners() []string {
 	names := a.Spec.Partners()
-	for _, earlier := range a.lingering() {
+	for _, earlier := range a.earlierTrialVersions() {
 		names = append(names, earlier.Partners()...)
 	}
 	return names
 }
 
-// grouped reports whether the app's own declaration puts it into a group.
-func (a *App) grouped() bool {
-	return a.Spec.Grouped() || slices.ContainsFunc(a.lingering(), intent.App.Grouped)
+// isGrouped reports whether the app's own declaration puts it into a group.
+func (a *App) isGrouped() bool {
+	return a.Spec.Grouped() || slices.ContainsFunc(a.earlierTrialVersions(), intent.App.Grouped)
 }
 
-// lingering returns the stable version and those that followed it, except the present one.
-func (a *App) lingering() (list []intent.App) {
+// earlierTrialVersions returns the earlier versions that may still run during a trial: the stable version and those
+// applied after it, without the current one.
+func (a *App) earlierTrialVersions() (list []intent.App) {
 	if a.Stable == a.Version {
 		return nil
 	}
+
 	versions := []string{a.Stable}
 	for _, h := range slices.Backward(a.History) {
 		if h.Version == a.Stable {
@@ -57,6 +59,7 @@ func (a *App) lingering() (list []intent.App) {
 		}
 		versions = append(versions, h.Version)
 	}
+
 	for _, version := range versions {
 		if made, ok := a.Versions[version]; ok && version != a.Version {
 			made.Place = intent.Place{} // not part of a version
@@ -70,7 +73,7 @@ func (a *App) lingering() (list []intent.App) {
 func (s *State) findGroups() (groups map[string]*Group) {
 	partners := map[string][]string{}
 	for e := range radix.Values(s.apps) {
-		if !e.grouped() || e.Spec.PerHost {
+		if !e.isGrouped() || e.Spec.PerHost {
 			continue
 		}
 		names := slices.DeleteFunc(e.Partners(), func(name string) bool {
@@ -82,6 +85,7 @@ func (s *State) findGroups() (groups map[string]*Group) {
 			partners[name] = append(partners[name], e.Spec.Name)
 		}
 	}
+
 	for _, apps := range intent.Groups(partners) {
 		if groups == nil {
 			groups = make(map[string]*Group, len(partners))
@@ -94,56 +98,60 @@ func (s *State) findGroups() (groups map[string]*Group) {
 	return groups
 }
 
-// followGroups updates the groups after a change of apps, and marks the hosts whose borrowed volumes differ.
-func (t *txn) followGroups(before *State) {
-	for name := range t.dirty { // order does not matter
+// updateAppGroups recomputes which apps must run on the same host (see Group), if the transaction may have changed that.
+// If it changed the volumes or the data of a group member, the assignments of that member's old and new host are marked as
+// changed, because other copies there may mount those volumes.
+func (t *txn) updateAppGroups(before *State) {
+	for name := range t.changedApps { // order does not matter
 		was, _ := before.apps.Get([]byte(name))
 		is, _ := t.state.apps.Get([]byte(name))
-		if regroups(was, is, len(before.groups) > 0) {
+		if mayChangeGroups(was, is, len(before.groups) > 0) {
 			t.state.groups = t.state.findGroups()
 			break
 		}
 	}
+
 	if len(before.groups) == 0 {
 		return
 	}
-	for _, names := range []map[string]bool{t.dirty, t.rehomed} {
+	for _, names := range []map[string]bool{t.changedApps, t.changedHomes} {
 		for name := range names { // order does not matter
 			if before.groups[name] == nil {
 				continue
 			}
-			if was, is := before.lent(name), t.state.lent(name); was != is {
-				t.touched[was.host], t.touched[is.host] = true, true
+			if was, is := before.sharedVolumeStateOf(name), t.state.sharedVolumeStateOf(name); was != is {
+				t.changedHosts[was.host], t.changedHosts[is.host] = true, true
 			}
 		}
 	}
 }
 
-// regroups reports whether the change of an app may change a group. An entry is nil if the app does
-// not exist. named is false if no app names another.
-func regroups(was, is *AppEntry, named bool) bool {
+// mayChangeGroups reports whether the change of an app from was to is may change a group. An entry is nil if the app
+// does not exist. anyGroups is true if the state had any groups before.
+func mayChangeGroups(was, is *AppEntry, anyGroups bool) bool {
 	switch {
 	case was == is:
 		return false
 	case was == nil || is == nil:
-		return named || cmp.Or(was, is).grouped()
+		return anyGroups || cmp.Or(was, is).isGrouped()
 	case was.Set != is.Set || was.Spec.PerHost != is.Spec.PerHost:
-		return named || is.grouped()
+		return anyGroups || is.isGrouped()
 	}
-	return was.grouped() != is.grouped() || is.grouped() && !slices.Equal(was.Partners(), is.Partners())
+	return was.isGrouped() != is.isGrouped() || is.isGrouped() && !slices.Equal(was.Partners(), is.Partners())
 }
 
-// lending is the part of an app that reaches the assignments of its borrowers.
-type lending struct {
+// sharedVolumeState holds the properties of an app that appear in the assignments of the copies that mount its volumes.
+// It is comparable, so that changes are easy to detect.
+type sharedVolumeState struct {
 	host, volumes string
 	data          Data
 	checkpoint    Checkpoint
 }
 
-func (s *State) lent(name string) lending {
+func (s *State) sharedVolumeStateOf(name string) sharedVolumeState {
 	a, _ := s.App(name)
 	h, _ := a.Home(0)
-	l := lending{host: h.Host, volumes: a.Set, data: h.Data, checkpoint: h.Checkpoint}
+	l := sharedVolumeState{host: h.Host, volumes: a.Set, data: h.Data, checkpoint: h.Checkpoint}
 	for _, v := range a.Spec.OwnVolumes() {
 		l.volumes += fmt.Sprint(" ", v, a.Spec.VolumeDir(v), a.Spec.Volumes[v].Shared)
 	}
@@ -177,7 +185,7 @@ func (s *State) TransfersOf(g *Group) (list []AppTransfer) {
 		return nil
 	}
 	for _, name := range g.Apps {
-		for x := range prefixed(s.transfers, name) {
+		for x := range entriesOfAppOrHost(s.transfers, name) {
 			list = append(list, *x)
 		}
 	}
@@ -188,7 +196,7 @@ func (s *State) TransfersOf(g *Group) (list []AppTransfer) {
 func (s *State) copiesOf(g *Group) (list []Placement) {
 	for _, name := range g.Apps {
 		e, _ := s.apps.Get([]byte(name))
-		for p := range prefixed(s.copies, name) {
+		for p := range entriesOfAppOrHost(s.copies, name) {
 			if !e.Spent(*p) {
 				list = append(list, *p)
 			}
@@ -197,21 +205,22 @@ func (s *State) copiesOf(g *Group) (list []Placement) {
 	return list
 }
 
-// checkGroups rejects a command whose declarations take from an app what it borrows, or join apps
-// that have their data on different hosts.
+// checkGroups rejects a command whose declarations remove a volume or network namespace that another app uses, or that
+// group apps whose data is on different hosts.
 func checkGroups(t *txn, before *State, c Command) *Rejected {
 	if len(before.groups)+len(t.state.groups) == 0 || c.Place != nil {
 		return nil
 	}
+
 	var apps []string
 	seen := map[*Group]bool{nil: true}
-	for _, name := range slices.Sorted(maps.Keys(t.dirty)) {
+	for _, name := range slices.Sorted(maps.Keys(t.changedApps)) {
 		groups := []*Group{before.groups[name], t.state.groups[name]}
 		if seen[groups[0]] && seen[groups[1]] {
 			continue
 		}
 		was, _ := before.App(name)
-		if is, _ := t.state.App(name); was.Set == is.Set && sameStored(was.Spec, is.Spec) {
+		if is, _ := t.state.App(name); was.Set == is.Set && sameEncoding(was.Spec, is.Spec) {
 			continue
 		}
 		for _, g := range groups {
@@ -220,28 +229,30 @@ func checkGroups(t *txn, before *State, c Command) *Rejected {
 			}
 		}
 	}
+
+	// Check every member of the groups that the changed apps were in or are in now.
 	clear(seen)
 	for _, name := range apps {
 		e, ok := t.state.apps.Get([]byte(name))
 		if !ok {
 			continue
 		}
-		why := t.state.brokenTie(e, before)
-		if why == "" && c.DeleteApp != nil && e.usedWhileOnTrial(c.DeleteApp.Name) {
+		why := t.state.sharingRefusal(e, before)
+		if why == "" && c.DeleteApp != nil && e.onlyEarlierVersionNeeds(c.DeleteApp.Name) {
 			why = fmt.Sprintf("app %s uses it until its rollout has ended; wait for that (ganglion status %[1]s)", name)
 		}
 		if g := t.state.groups[name]; why == "" && g != nil && !seen[g] {
-			seen[g], why = true, t.state.splitData(g, before)
+			seen[g], why = true, t.state.explainSplitData(g, before)
 		}
 		if why != "" {
-			return reject(RejectConflict, "%s: %s", verbOf(c), why)
+			return reject(RejectConflict, "%s: %s", describeOperation(c), why)
 		}
 	}
 	return nil
 }
 
-// verbOf names a command that changes declarations.
-func verbOf(c Command) string {
+// describeOperation describes a command that changes declarations, for the beginning of a rejection message.
+func describeOperation(c Command) string {
 	switch {
 	case c.DeleteApp != nil:
 		return "delete app " + c.DeleteApp.Name
@@ -255,14 +266,15 @@ func verbOf(c Command) string {
 	return "apply"
 }
 
-// usedWhileOnTrial reports whether the stable version of an app on trial needs another app.
-func (a *App) usedWhileOnTrial(other string) bool {
+// onlyEarlierVersionNeeds reports whether only an earlier version of the app, which may run until the trial ends, needs
+// the app other.
+func (a *App) onlyEarlierVersionNeeds(other string) bool {
 	return slices.Contains(a.Partners(), other) && !slices.Contains(a.Spec.Partners(), other)
 }
 
-// brokenTie returns why an app cannot have a volume or the network namespace of another, or "".
-// Place.With may name an app that was deleted, or two apps that name each other could not be.
-func (s *State) brokenTie(e *AppEntry, before *State) string {
+// sharingRefusal returns why an app cannot use the volume or network namespace of another app, or "". It accepts a
+// Place.With that names a deleted app, because otherwise two apps that name each other could never be deleted.
+func (s *State) sharingRefusal(e *AppEntry, before *State) string {
 	name := e.Spec.Name
 	lacks := func(app, what, remedy string) string {
 		if _, had := before.App(app); !had {
@@ -270,6 +282,7 @@ func (s *State) brokenTie(e *AppEntry, before *State) string {
 		}
 		return fmt.Sprintf("app %s needs %s of app %s; %s", name, what, app, remedy)
 	}
+
 	gone := "delete " + name + " first, or remove both with apply --prune"
 	for _, volume := range slices.Sorted(maps.Keys(e.Spec.Volumes)) {
 		app, of, borrowed := e.Spec.Volumes[volume].Lender(volume)
@@ -283,6 +296,7 @@ func (s *State) brokenTie(e *AppEntry, before *State) string {
 			return lacks(app, fmt.Sprintf("volume %q", of), "keep that volume with shared = true, or change both apps in one apply")
 		}
 	}
+
 	if app := e.Spec.Run.NetworkApp(); app != "" {
 		switch owner, ok := s.App(app); {
 		case !ok:
@@ -291,29 +305,31 @@ func (s *State) brokenTie(e *AppEntry, before *State) string {
 			return lacks(app, "the network namespace", "keep network = \"own\" there, or change both apps in one apply")
 		}
 	}
+
 	for _, app := range e.Spec.Partners() {
 		if other, ok := s.App(app); ok && other.Set != e.Set {
-			return fmt.Sprintf("app %s is in %s and app %s in %s, but a group belongs to one set; apply both with the same --set", name, setText(e.Set), app, setText(other.Set))
+			return fmt.Sprintf("app %s is in %s and app %s in %s, but a group belongs to one set; apply both with the same --set", name, describeSet(e.Set), app, describeSet(other.Set))
 		}
 	}
 	return ""
 }
 
-func setText(set string) string {
+func describeSet(set string) string {
 	if set == "" {
 		return "no set"
 	}
 	return fmt.Sprintf("set %q", set)
 }
 
-// splitData returns why the members of a group cannot run on one host, with the moves that bring
-// their data together, or "".
-func (s *State) splitData(g *Group, before *State) string {
+// explainSplitData returns a message if the members of a group have their data on different hosts, or will have after a
+// move. The message lists the commands that bring the data together. It is "" if there is no such problem.
+func (s *State) explainSplitData(g *Group, before *State) string {
 	homes := s.HomesOf(g)
 	if len(homes) == 0 {
 		return ""
 	}
-	// The data that stays is that of an app which cannot be moved yet, or else the largest.
+	// Choose the data that stays in place. Prefer a host that is still in the mesh, then a new app, which cannot be
+	// moved yet, and then the largest data.
 	stays := slices.MaxFunc(homes, func(x, y AppHome) int {
 		rank := func(h AppHome) (n int) {
 			if _, ok := before.App(h.App); !ok {
@@ -326,14 +342,15 @@ func (s *State) splitData(g *Group, before *State) string {
 		}
 		return cmp.Or(cmp.Compare(rank(x), rank(y)), cmp.Compare(x.Checkpoint.Bytes, y.Checkpoint.Bytes))
 	})
+
 	var moves []string
-	told := map[*Group]bool{}
+	advised := map[*Group]bool{}
 	for _, h := range homes {
 		was := before.groups[h.App]
-		if s.sameHost(h.Home, stays.Home) || was != nil && told[was] {
+		if s.sameHost(h.Home, stays.Home) || was != nil && advised[was] {
 			continue
 		}
-		told[was] = true
+		advised[was] = true
 		move := fmt.Sprintf("ganglion move %s %s", h.Key(), stays.Host)
 		if _, placed := before.Placement(h.Key()); s.Stranded(h.Home) || !placed && was == nil {
 			move += " --empty (it runs nowhere, and its files stay on " + h.Host + ")"
@@ -343,6 +360,7 @@ func (s *State) splitData(g *Group, before *State) string {
 	if len(moves) > 0 {
 		return fmt.Sprintf("%s must run on one host, but has data on several; first run: %s", g, strings.Join(moves[:min(len(moves), 8)], "; "))
 	}
+
 	for _, x := range s.TransfersOf(g) {
 		was := before.groups[x.App]
 		joins := func(h AppHome) bool { return h.App != x.App && (was == nil || before.groups[h.App] != was) }
@@ -353,18 +371,19 @@ func (s *State) splitData(g *Group, before *State) string {
 	return ""
 }
 
-// sameHost reports whether two homes are on one host. All hosts outside the mesh count as one,
-// because no data comes back from them.
+// sameHost reports whether two homes are on the same host. All hosts outside the mesh count as one, because their data
+// is lost in any case.
 func (s *State) sameHost(x, y Home) bool {
 	return x.Host == y.Host && x.HostID == y.HostID || s.Stranded(x) && s.Stranded(y)
 }
 
-// checkTogether protects groups independently of the planner. A Place leaves all their data on one
-// host, and starts copies only there. It never spreads a group without data to a further host.
-func checkTogether(s, before *State, c Place) *Rejected {
+// checkGroupsStayTogether rejects a Place that would split a group, independently of the planner. All data of a group
+// must stay on one host, and copies may start only there. A group without data must not spread to a further host.
+func checkGroupsStayTogether(s, before *State, c Place) *Rejected {
 	if len(s.groups) == 0 {
 		return nil
 	}
+
 	var groups []*Group
 	starts := map[*Group][]Placement{}
 	note := func(app string, p ...Placement) {
@@ -381,15 +400,16 @@ func checkTogether(s, before *State, c Place) *Rejected {
 	for _, r := range c.Rehomed {
 		note(r.Copy.App)
 	}
+
 	for _, g := range groups {
-		if why := s.notTogether(g, before, starts[g]); why != "" {
+		if why := s.explainGroupSplit(g, before, starts[g]); why != "" {
 			return reject(RejectConflict, "place %s: %s; decide again", g, why)
 		}
 	}
 	return nil
 }
 
-func (s *State) notTogether(g *Group, before *State, put []Placement) string {
+func (s *State) explainGroupSplit(g *Group, before *State, put []Placement) string {
 	homes, copies := s.HomesOf(g), s.copiesOf(g)
 	if len(homes) == 0 {
 		hosts := map[string]bool{}
@@ -402,6 +422,7 @@ func (s *State) notTogether(g *Group, before *State, put []Placement) string {
 		}
 		return ""
 	}
+
 	split := func(s *State, homes []AppHome) bool {
 		return slices.ContainsFunc(homes, func(h AppHome) bool { return !s.sameHost(h.Home, homes[0].Home) })
 	}
@@ -414,6 +435,7 @@ func (s *State) notTogether(g *Group, before *State, put []Placement) string {
 			return fmt.Sprintf("%s would stay on host %s without the data", copies[i].Key(), copies[i].Host)
 		}
 	}
+
 	final := slices.ContainsFunc(s.TransfersOf(g), func(x AppTransfer) bool {
 		app, _ := s.App(x.App)
 		h, _ := app.Home(x.N)

@@ -8,28 +8,35 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Home is the host that has the data of a copy, of an app with volumes. The copy runs on no
-// other host. A home is set when the copy is placed first and kept while the copy has no
-// placement.
+// Home records which host has the volume data of a copy. The copy runs on no other host. The home is set when the copy
+// is first placed, and stays while the copy has no placement.
 type Home struct {
 	N      int    `json:"n"`
 	Host   string `json:"host"`
-	HostID string `json:"host_id"` // a host that got the name of a removed one has no data
+	HostID string `json:"host_id"` // distinguishes the host from a later one of the same name, which lacks the data
 	Data   Data   `json:"data"`
 	Older  *Older `json:"older,omitempty"`
 	Stayed string `json:"stayed,omitempty"` // why the last move of the copy did not take place
+	// RestoreFailed is set if that move was the restore of a backup, until a user dismisses the warning.
+	RestoreFailed bool `json:"restore_failed,omitempty"`
+	// Began is the reason why this copy of an app with peers started with empty volumes; Assignment.EmptyCause interprets "".
+	Began EmptyCause `json:"began,omitempty"`
 
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
 	LossAt     int64      `json:"loss_at,omitempty"` // when Checkpoint.Loss was recorded, like Older.At
-	// Lineage is the last one that a home has reported, or that of the source of a recovery.
+	// DismissedLoss is the LossAt whose notice a user has dismissed.
+	DismissedLoss int64 `json:"dismissed_loss,omitempty"`
+	// Lineage is the data's history as the home last reported it, or as the source of a recovery had it.
 	Lineage Lineage `json:"lineage,omitempty"`
+	// Replaced is the Lineage from before the restore of a dump. The copy returns to that data if the load fails.
+	Replaced Lineage `json:"replaced,omitempty"`
 
 	Holders   []Holder `json:"holders,omitempty"`
 	Requested uint64   `json:"requested,omitempty"` // index of the last RequestBackup
 }
 
-// Data names the data of a copy. A host uses a directory that was made for other data only
-// if Origin allows it.
+// Data identifies the contents of a copy's volumes. If the copy's directory was made for other data, Origin decides
+// whether the host may use it.
 type Data struct {
 	ID     uint64     `json:"id"` // index at which the data began, or that of the Transfer which brought it; 0: see Home.Foreign
 	Origin DataOrigin `json:"origin,omitempty"`
@@ -40,15 +47,15 @@ type DataOrigin string
 
 // The origins of data.
 const (
-	// DataFound is whatever the directory of the copy holds, or nothing.
+	// DataFound means that the copy uses whatever its directory holds, which may be nothing.
 	DataFound DataOrigin = ""
-	// DataEmpty is an empty directory. One with other data is moved aside.
+	// DataEmpty means that the copy starts on an empty directory. A directory with other data is moved aside.
 	DataEmpty DataOrigin = "empty"
 	// DataMoved is the data that a Transfer brought. The copy must not start without it.
 	DataMoved DataOrigin = "moved"
 )
 
-// Older is the data that a copy left behind when it started empty.
+// Older records where a copy left its earlier data when it started empty.
 type Older struct {
 	Host  string `json:"host"`
 	Index uint64 `json:"index"`        // at which it began without the data
@@ -71,7 +78,7 @@ func (a App) findHome(n int) (int, bool) {
 	return slices.BinarySearchFunc(a.Homes, n, func(h Home, n int) int { return cmp.Compare(h.N, n) })
 }
 
-// withHome returns the homes of a with h among them.
+// withHome returns a copy of a.Homes in which h is added, or replaces the home with the same number.
 func (a App) withHome(h Home) []Home {
 	i, ok := a.findHome(h.N)
 	list := slices.Clone(a.Homes)
@@ -108,6 +115,7 @@ func (ed *homeEditor) checkPlacement(p Placement, r *Rehomed) *Rejected {
 	if p.Surge && (!app.Surges() || p.N == 0) {
 		return reject(RejectConflict, "place copy %s: an app with volumes cannot have surge copies", p.Key())
 	}
+
 	h, ok := app.Home(p.N)
 	host, _ := ed.state.hosts.Get([]byte(p.Host))
 	switch {
@@ -126,8 +134,8 @@ func (ed *homeEditor) checkPlacement(p Placement, r *Rehomed) *Rejected {
 	return nil
 }
 
-// rehomed returns the entry of c.Rehomed for a copy, or nil.
-func (c Place) rehomed(key CopyKey) *Rehomed {
+// rehomedEntry returns the entry of c.Rehomed for a copy, or nil.
+func (c Place) rehomedEntry(key CopyKey) *Rehomed {
 	for i := range c.Rehomed {
 		if c.Rehomed[i].Copy == key && c.Rehomed[i].Host == "" {
 			return &c.Rehomed[i]
@@ -136,64 +144,70 @@ func (c Place) rehomed(key CopyKey) *Rehomed {
 	return nil
 }
 
-// IsOn reports whether h is that host, and not one that got its name later.
+// IsOn reports whether the home is on the given host. It compares ids too, because a later host may reuse the name.
 func (h Home) IsOn(host Host) bool { return h.Host == host.Name && h.HostID == host.ID }
 
-// Foreign reports whether the data is that of another mesh, and has yet to arrive in this one.
+// Foreign reports whether the home was restored from another mesh's snapshot, and its data has yet to arrive in this
+// mesh.
 func (h Home) Foreign() bool { return h.Data.ID == 0 }
 
-// BeginsWithout reports whether a copy begins empty by itself if the host of h is lost. The copy of
-// another mesh waits if it has a backup, because the backups of its empty volume would be the newest.
+// BeginsWithout reports whether the copy automatically starts with empty volumes if the host of h is lost. A copy
+// restored from another mesh waits instead if it has backups, because backups of its empty volumes would become the
+// newest.
 func (a App) BeginsWithout(h Home) bool {
 	_, saved := a.Spec.Backup()
 	return a.Spec.BeginsEmpty() && (!saved || !h.Foreign())
 }
 
-// record sets the home of a copy that was just placed.
-func (ed *homeEditor) record(p Placement, r *Rehomed) {
+// recordHome sets the home of a copy that was just placed.
+func (ed *homeEditor) recordHome(p Placement, r *Rehomed) {
 	app, _ := ed.state.apps.Get([]byte(p.App))
 	if !app.KeepsData() || p.Surge {
 		return
 	}
+
 	host, _ := ed.state.hosts.Get([]byte(p.Host))
 	old, had := app.Home(p.N)
 	x, moved := ed.state.Transfer(p.Key())
 	moved = moved && r != nil && r.Transfer == x.ID && !x.Empty
 	if moved && x.Recovers() {
-		ed.set(app, app.withHome(ed.recovered(old, host.Host, x)))
+		ed.setHomes(app, app.withHome(ed.homeAfterRecovery(old, host.Host, x)))
 		return
 	}
+
 	if had && old.IsOn(host.Host) {
 		return
 	}
 	h := Home{N: p.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}, Older: old.Older, Lineage: old.Lineage}
+	h.Began = ed.emptyVolumesCause(app.App, old)
 	if had {
 		if moved {
-			h.Data, h.Holders, h.Requested = Data{ID: x.ID, Origin: DataMoved}, old.holdersAfter(host.Name, x), old.Requested
-			h.Checkpoint, h.LossAt = old.Checkpoint, old.LossAt
+			h.Data, h.Holders, h.Requested = Data{ID: x.ID, Origin: DataMoved}, old.holdersAfterTransfer(host.Name, x), old.Requested
+			h.Checkpoint, h.LossAt, h.DismissedLoss, h.Began = old.Checkpoint, old.LossAt, old.DismissedLoss, old.Began
 			h.Checkpoint.Serial, h.Checkpoint.Nonce = 0, 0 // the new host has yet to put the data in place
 		} else {
 			h.Data.Origin, h.Older = DataEmpty, &Older{Host: old.Host, Index: ed.tx.index, At: ed.tx.at}
 		}
 	}
-	ed.set(app, app.withHome(h))
+	ed.setHomes(app, app.withHome(h))
 }
 
-func (ed *homeEditor) set(e *AppEntry, homes []Home) {
+func (ed *homeEditor) setHomes(e *AppEntry, homes []Home) {
 	next := e.App
 	next.Homes = homes
 	ed.state.apps = insert(ed.state.apps, e.Spec.Name, newAppEntry(next, e))
-	ed.tx.changed, ed.tx.rehomed[e.Spec.Name] = true, true
+	ed.tx.changed, ed.tx.changedHomes[e.Spec.Name] = true, true
 }
 
-// checkSpec rejects a specification that replaces a used volume by an empty one. A volume's
-// directory depends on its name and on whether it has a path. From LineageLevel on, a volume with a
-// path may give way to one of another name: that needs the same consent as its removal.
+// checkSpec rejects a specification that would replace a used volume by an empty one. That happens when the volume's
+// directory changes, which depends on its name and on whether it has a path. From LineageLevel on, a volume with a path
+// may be replaced by one of another name, with the same user consent as its removal.
 func (ed *homeEditor) checkSpec(spec intent.App) *Rejected {
 	e, ok := ed.state.apps.Get([]byte(spec.Name))
 	if !ok || len(e.Homes) == 0 {
 		return nil
 	}
+
 	if spec.HasPeers() && !e.Spec.HasPeers() && spec.KeepsData() {
 		for _, h := range e.Homes[:min(len(e.Homes), spec.Copies())] {
 			if h.N >= spec.Copies() {
@@ -202,11 +216,12 @@ func (ed *homeEditor) checkSpec(spec intent.App) *Rejected {
 			}
 		}
 	}
+
 	before, after := e.Spec.VolumeDirs(), spec.VolumeDirs()
 	for _, old := range e.Spec.OwnVolumes() {
 		dir := e.Spec.VolumeDir(old)
 		// A volume that has never worked, such as one with a path that hosts refuse, may be corrected.
-		used := e.Stable != "" && slices.Contains(e.assigned(e.Stable).VolumeDirs(), dir) ||
+		used := e.Stable != "" && slices.Contains(e.specForHost(e.Stable).VolumeDirs(), dir) ||
 			slices.ContainsFunc(e.Homes, func(h Home) bool { return h.Checkpoint.Filled.Has(dir) })
 		removable := ed.state.level >= LineageLevel && e.Spec.Volumes[old].Path != ""
 		for _, name := range spec.OwnVolumes() {
@@ -220,12 +235,12 @@ func (ed *homeEditor) checkSpec(spec intent.App) *Rejected {
 	return nil
 }
 
-// followSpec updates the homes after a change of specification. When an app gets its first
+// updateHomesForSpec updates the homes after a change of specification. When an app gets its first
 // volume, each copy's current host becomes its home.
-func (ed *homeEditor) followSpec(next *App, before App) {
+func (ed *homeEditor) updateHomesForSpec(next *App, before App) {
 	_, hadMirror := before.Spec.Mirror()
 	_, hasMirror := next.Spec.Mirror()
-	ed.followCount(next, before)
+	ed.trimCopiesForLowerCount(next, before)
 	switch {
 	case !next.KeepsData():
 		next.Homes = nil
@@ -233,7 +248,7 @@ func (ed *homeEditor) followSpec(next *App, before App) {
 		next.Homes = withoutHolders(next.Homes)
 	case !before.KeepsData():
 		next.Homes = nil
-		for p := range prefixed(ed.state.copies, next.Spec.Name) {
+		for p := range entriesOfAppOrHost(ed.state.copies, next.Spec.Name) {
 			if host, _ := ed.state.hosts.Get([]byte(p.Host)); !p.Surge {
 				next.Homes = append(next.Homes, Home{N: p.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}})
 			}
@@ -241,15 +256,17 @@ func (ed *homeEditor) followSpec(next *App, before App) {
 	}
 }
 
-// followCount ends the copies that a smaller count leaves out in favour of a lower number that has data
-// and no placement. The planner cannot: it would not know that copy from one that an earlier count ended.
-func (ed *homeEditor) followCount(next *App, before App) {
+// trimCopiesForLowerCount removes placements after the count was lowered, so that an unplaced copy with data and a
+// lower number is kept instead. The planner cannot do this, because it cannot tell such a copy from one that an
+// earlier, lower count removed.
+func (ed *homeEditor) trimCopiesForLowerCount(next *App, before App) {
 	count := next.Spec.Copies()
 	if ed.state.level < LineageLevel || count >= before.Spec.Copies() || !next.KeepsData() || next.Spec.BeginsEmpty() || next.Spec.PerHost || next.IsJob() {
 		return
 	}
+
 	var wanted []int
-	for p := range prefixed(ed.state.copies, next.Spec.Name) {
+	for p := range entriesOfAppOrHost(ed.state.copies, next.Spec.Name) {
 		if !p.Surge {
 			wanted = append(wanted, p.N)
 		}
@@ -263,15 +280,16 @@ func (ed *homeEditor) followCount(next *App, before App) {
 	if len(wanted) == placed || len(wanted) <= count {
 		return
 	}
+
 	slices.Sort(wanted)
 	for _, n := range wanted[count:] {
 		ed.tx.unplace(CopyKey{next.Spec.Name, n})
-		next.StoppedCopies = withNumber(next.StoppedCopies, n, false)
+		next.StoppedCopies = addOrRemoveSorted(next.StoppedCopies, n, false)
 	}
 }
 
-// forgetHost drops the homes of per-host copies on a removed host, because no copy waits for
-// them. From RetentionLevel on, it keeps those on another mesh's host of the same name.
+// forgetHost drops a removed host from all mirrors, and deletes the homes of its per-host copies, because no copy waits
+// for those. From RetentionLevel on, it keeps homes on a host of the same name in another mesh.
 func (ed *homeEditor) forgetHost(host Host) {
 	ed.forgetHolder(host.Name)
 	there := func(h Home) bool { return h.IsOn(host) || h.Host == host.Name && ed.state.level < RetentionLevel }
@@ -280,7 +298,7 @@ func (ed *homeEditor) forgetHost(host Host) {
 			continue
 		}
 		e, _ := ed.state.apps.Get([]byte(a.Spec.Name))
-		ed.set(e, slices.DeleteFunc(slices.Clone(a.Homes), there))
+		ed.setHomes(e, slices.DeleteFunc(slices.Clone(a.Homes), there))
 	}
 }
 
@@ -290,7 +308,7 @@ func (s *State) Stranded(h Home) bool {
 	return !ok || !h.IsOn(host)
 }
 
-// EmptyReason returns why a copy begins without its data, and where that is.
+// EmptyReason returns the message that a copy starts empty because the host with its data is lost.
 func EmptyReason(host string) string {
 	return "host " + host + " is lost; the copy begins empty, and its older data is on " + host
 }

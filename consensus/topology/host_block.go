@@ -2,12 +2,13 @@ package topology
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// HostBlock is a declared host block. The host that it names need not exist.
+// HostBlock is a stored host block: declared settings for one host or for all. The host that it names need not exist.
 type HostBlock struct {
 	Spec     intent.Host `json:"spec"`
 	Set      string      `json:"set,omitempty"`
@@ -19,20 +20,30 @@ type DeleteHostBlock struct {
 	Name string `json:"name"`
 }
 
-// HostBlocksOf returns all host blocks, by name. Without any it returns nil, which needs no level.
-func HostBlocksOf(s *State) []HostBlock { return append([]HostBlock(nil), listed(s.hostBlocks)...) }
+// HostBlocksOf returns all host blocks, sorted by name. Without any it returns nil, so that a command that carries the
+// result needs no higher mesh level.
+func HostBlocksOf(s *State) []HostBlock { return append([]HostBlock(nil), listValues(s.hostBlocks)...) }
 
-func hostBlockOf(s *State, name string) (HostBlock, bool) { return found(s.hostBlocks, name) }
+func hostBlockOf(s *State, name string) (HostBlock, bool) { return lookupValue(s.hostBlocks, name) }
 
-// RepeatedHostBlocks returns the keys of the host blocks of in that are already declared so. They need
-// no rights, so that several projects and their pipelines can apply one file.
+// RepeatedHostBlocks returns the keys of the host blocks in an apply that equal the stored ones. Repeating a block
+// needs no rights, so that several projects and their pipelines can apply one file.
 func RepeatedHostBlocks(s *State, in intent.Intents) (keys []string) {
 	for _, spec := range in.Hosts {
-		if b, ok := hostBlockOf(s, spec.Name); ok && sameStored(b.Spec, spec) {
+		if b, ok := hostBlockOf(s, spec.Name); ok && sameEncoding(b.Spec, spec) {
 			keys = append(keys, KeyOf(intent.ChangeHost, spec.Name))
 		}
 	}
 	return keys
+}
+
+// WithoutForeignBlocks returns blocks without those that are already stored unchanged outside of set. Storing such a
+// block again would take it out of its own set, and a prune of that set could then not remove it.
+func WithoutForeignBlocks(s *State, set string, blocks []intent.Host) []intent.Host {
+	return slices.DeleteFunc(slices.Clone(blocks), func(spec intent.Host) bool {
+		b, ok := hostBlockOf(s, spec.Name)
+		return ok && b.Set != set && sameEncoding(b.Spec, spec)
+	})
 }
 
 // UnknownHostBlock rejects a request that names no host block of the mesh.
@@ -55,27 +66,27 @@ type hostBlockEditor struct {
 	tx    *txn
 }
 
-// store stores the blocks of an apply and prunes the set.
+// store stores the host blocks of an apply. With Prune it also deletes the other blocks of the apply's set.
 func (ed hostBlockEditor) store(c PutIntents) *Rejected {
 	var list []HostBlock
 	for _, spec := range c.Intents.Hosts {
 		b, had := hostBlockOf(ed.state, spec.Name)
-		if !had || !sameStored(b.Spec, spec) {
+		if !had || !sameEncoding(b.Spec, spec) {
 			b = HostBlock{Spec: spec, Set: cmp.Or(c.Set, b.Set)}
 		} else if c.Set != "" && c.Set != b.Set {
 			b.Set = "" // several sets need it, so none of them may prune it
 		}
 		list = append(list, b)
 	}
-	return ed.replace(list, func(b *HostBlock) bool { return c.Prune && b.Set == c.Set })
+	return ed.replaceBlocks(list, func(b *HostBlock) bool { return c.Prune && b.Set == c.Set })
 }
 
 func (ed hostBlockEditor) restore(saved []HostBlock) *Rejected {
-	return ed.replace(saved, func(*HostBlock) bool { return true })
+	return ed.replaceBlocks(saved, func(*HostBlock) bool { return true })
 }
 
-// replace stores list, and removes the other blocks for which goes reports true.
-func (ed hostBlockEditor) replace(list []HostBlock, goes func(*HostBlock) bool) *Rejected {
+// replaceBlocks stores the blocks in list, and deletes each other block for which shouldDelete returns true.
+func (ed hostBlockEditor) replaceBlocks(list []HostBlock, shouldDelete func(*HostBlock) bool) *Rejected {
 	named := map[string]bool{}
 	for _, b := range list {
 		name := b.Spec.Name
@@ -86,13 +97,14 @@ func (ed hostBlockEditor) replace(list []HostBlock, goes func(*HostBlock) bool) 
 			return reject(RejectInvalid, "declare host %s: it is declared twice", name)
 		}
 		named[name] = true
-		if was, had := hostBlockOf(ed.state, name); !had || was.Set != b.Set || !sameStored(was.Spec, b.Spec) {
+		if was, had := hostBlockOf(ed.state, name); !had || was.Set != b.Set || !sameEncoding(was.Spec, b.Spec) {
 			b.Modified, ed.tx.changed = ed.tx.index, true
 			ed.state.hostBlocks = insert(ed.state.hostBlocks, name, &b)
 		}
 	}
+
 	for b := range radix.Values(ed.state.hostBlocks) {
-		if !named[b.Spec.Name] && goes(b) {
+		if !named[b.Spec.Name] && shouldDelete(b) {
 			_ = ed.delete(b.Spec.Name) // it exists
 		}
 	}

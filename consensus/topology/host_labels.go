@@ -14,7 +14,7 @@ type HostLabels struct {
 
 func (ed *hostEditor) recordLabels(c RecordLabels) *Rejected {
 	for _, h := range c.Hosts {
-		if e, ok := found(ed.state.hosts, h.Host); ok && e.ID == h.ID {
+		if e, ok := lookupValue(ed.state.hosts, h.Host); ok && e.ID == h.ID {
 			e.Labels = h.Labels
 			ed.state.hosts, ed.tx.changed = insert(ed.state.hosts, h.Host, &e), true
 		}

@@ -7,29 +7,30 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/fields"
-	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/lib/fields"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 )
 
-// HostSettings are the host blocks as one host has been given them.
+// HostSettings is the merged result of the host blocks, as last sent to one host.
 type HostSettings struct {
 	Spec  intent.Host `json:"spec"`  // see DeclaredSettings
 	Given uint64      `json:"given"` // the index of the GiveSettings
 }
 
-// GiveSettings gives a host its DeclaredSettings, and begins its turn. With Done it ends the turn.
+// GiveSettings sends a host its DeclaredSettings. Hosts take turns: the command begins this host's turn or, with Done,
+// ends it.
 type GiveSettings struct {
 	Host string `json:"host"`
 	Done bool   `json:"done,omitempty"`
 }
 
-// SettingsReport is the report of a host that takes host blocks.
+// SettingsReport tells the leader which settings a host has applied. Only agents that support host blocks send it.
 type SettingsReport struct {
-	Given uint64   `json:"given,omitempty"` // of the HostSettings with which its agent has come to rest
+	Given uint64   `json:"given,omitempty"` // HostSettings.Given of the settings that the agent has finished applying
 	Own   []string `json:"own,omitempty"`   // the keys that its agent.hcl sets, except labels
 }
 
-// SourceOf returns where a host with a report, which may be nil, takes its keys from.
+// SourceOf returns where a host gets its configuration keys from: host blocks or its own agent.hcl. r may be nil.
 func SourceOf(r *SettingsReport) hostconfig.Source {
 	if r == nil {
 		return hostconfig.Source{}
@@ -45,7 +46,7 @@ func (s *HostSettings) Get() HostSettings {
 	return *s
 }
 
-// DeclaredSettings merges the blocks that hold for a host. The result has no name.
+// DeclaredSettings merges the block for all hosts with the block for the named host. The result has an empty Name.
 func DeclaredSettings(s *State, host string) intent.Host {
 	common, _ := hostBlockOf(s, intent.AllHosts)
 	named, _ := hostBlockOf(s, host)
@@ -53,12 +54,12 @@ func DeclaredSettings(s *State, host string) intent.Host {
 	h.Name, h.HTTP = "", cmp.Or(own.HTTP, h.HTTP)
 	h.AllowRun, h.AllowReboot, h.AllowUpgrade = cmp.Or(own.AllowRun, h.AllowRun), cmp.Or(own.AllowReboot, h.AllowReboot), cmp.Or(own.AllowUpgrade, h.AllowUpgrade)
 	h.Labels, h.ReflexAddresses = Overlaid(h.Labels, own.Labels), Overlaid(h.ReflexAddresses, own.ReflexAddresses)
-	h.HostPaths, h.ReflexUnits = united(h.HostPaths, own.HostPaths), united(h.ReflexUnits, own.ReflexUnits)
-	h.LocalRepairs = united(h.LocalRepairs, own.LocalRepairs)
+	h.HostPaths, h.ReflexUnits = sortedUnion(h.HostPaths, own.HostPaths), sortedUnion(h.ReflexUnits, own.ReflexUnits)
+	h.LocalRepairs = sortedUnion(h.LocalRepairs, own.LocalRepairs)
 	return h
 }
 
-// Overlaid returns the entries of both maps, and changes neither. Those of over win.
+// Overlaid returns the union of two maps without changing either. For a key in both, the value in over wins.
 func Overlaid(base, over map[string]string) map[string]string {
 	switch {
 	case len(base) == 0:
@@ -71,7 +72,7 @@ func Overlaid(base, over map[string]string) map[string]string {
 	return both
 }
 
-func united(a, b []string) []string {
+func sortedUnion(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
@@ -85,15 +86,15 @@ func KeysSetIn(h intent.Host) (keys []string) {
 	return keys
 }
 
-// SettingsDue reports whether a host that takes host blocks has yet to be given the present ones.
+// SettingsDue reports whether the declared settings of a host differ from those last sent to it.
 func SettingsDue(s *State, h *Host) bool {
 	if h.Settings == nil && s.hostBlocks.Len() == 0 {
 		return false
 	}
-	return !sameStored(DeclaredSettings(s, h.Name), h.Settings.Get().Spec)
+	return !sameEncoding(DeclaredSettings(s, h.Name), h.Settings.Get().Spec)
 }
 
-// SettingsTurn returns the host that has been given settings and has yet to be well with them, or "".
+// SettingsTurn returns the host that has received new settings and has yet to prove healthy with them, or "".
 func SettingsTurn(s *State) string {
 	if h, _ := s.Host(s.settingsTurn); h.Settings == nil { // it was removed
 		return ""
@@ -101,8 +102,8 @@ func SettingsTurn(s *State) string {
 	return s.settingsTurn
 }
 
-// DeclareLabels adds the declared labels to those of the hosts in obs. They count for all hosts at
-// once: host by host, a renamed label would drive copies to the hosts that still have it.
+// DeclareLabels adds the labels from host blocks to the labels of the hosts in obs. They apply to all hosts at once. If
+// they applied host by host, renaming a label would drive copies to the hosts that still have the old one.
 func DeclareLabels(s *State, obs Observations) {
 	common, _ := hostBlockOf(s, intent.AllHosts)
 	for name, o := range obs.Hosts { // order does not matter
@@ -118,7 +119,7 @@ func DeclareLabels(s *State, obs Observations) {
 	}
 }
 
-// SupposeSettings returns obs with the labels and host_paths that hosts have once they have taken the
+// SupposeSettings returns obs with the labels and host_paths that the hosts will have once they have applied the host
 // blocks of s.
 func SupposeSettings(s *State, obs Observations) Observations {
 	obs.Hosts = maps.Clone(obs.Hosts)
@@ -135,8 +136,8 @@ func SupposeSettings(s *State, obs Observations) Observations {
 	return obs
 }
 
-func (ed *hostEditor) giveSettings(c GiveSettings) *Rejected {
-	e, ok := found(ed.state.hosts, c.Host)
+func (ed *hostEditor) giveSettingsToHost(c GiveSettings) *Rejected {
+	e, ok := lookupValue(ed.state.hosts, c.Host)
 	turn := SettingsTurn(ed.state)
 	switch holder, _ := ed.state.Host(turn); {
 	case !ok:
@@ -145,10 +146,10 @@ func (ed *hostEditor) giveSettings(c GiveSettings) *Rejected {
 		return reject(RejectConflict, "configure host %s: it is not its turn", c.Host)
 	case c.Done:
 		ed.state.settingsTurn = ""
-		ed.tx.note(Fact{Host: &HostFact{Name: c.Host, What: HostConfigured}})
+		ed.tx.addFact(Fact{Host: &HostFact{Name: c.Host, What: HostConfigured}})
 	default:
 		e.Settings = &HostSettings{Spec: DeclaredSettings(ed.state, c.Host), Given: ed.tx.index}
-		ed.state.hosts, ed.state.settingsTurn, ed.tx.touched[c.Host] = insert(ed.state.hosts, c.Host, &e), c.Host, true
+		ed.state.hosts, ed.state.settingsTurn, ed.tx.changedHosts[c.Host] = insert(ed.state.hosts, c.Host, &e), c.Host, true
 	}
 	ed.tx.changed = true
 	return nil

@@ -10,12 +10,12 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// HostPaths is host_paths of a host's agent: the paths at and below which copies may mount. An entry
-// that ends in ":ro" allows only read-only mounts.
+// HostPaths is the agent setting host_paths: the host directories at and below which copies may mount. An entry that
+// ends in ":ro" allows only read-only mounts.
 type HostPaths []string
 
 // MaxHostPaths is how many entries host_paths may have.
@@ -48,7 +48,7 @@ func (h HostPaths) WithDefaults() HostPaths {
 	return append(HostPaths{"/etc/localtime:ro", "/etc/timezone:ro"}, h...)
 }
 
-// Allows reports whether an entry covers a mount of a clean path. It knows nothing of links.
+// Allows reports whether an entry permits mounting the clean path p. It does not resolve symbolic links.
 func (h HostPaths) Allows(p string, readOnly bool) bool {
 	return slices.ContainsFunc(h, func(entry string) bool {
 		dir, onlyRead := SplitHostPath(entry)
@@ -56,20 +56,20 @@ func (h HostPaths) Allows(p string, readOnly bool) bool {
 	})
 }
 
-// IsDevice reports whether a clean path may name a device. A host reports whether it has such a path,
-// whatever host_paths says.
+// IsDevice reports whether a clean path is below /dev. Hosts report whether such a path exists, even if host_paths does
+// not allow it.
 func IsDevice(p string) bool { return strings.HasPrefix(p, "/dev/") }
 
-// HostPath is a path that an app mounts, or a device, as a host has found it.
+// HostPath is a host's report on one path that an app mounts or uses as a device.
 type HostPath struct {
 	Path    string `json:"path"`
-	Real    string `json:"real,omitempty"` // without links, if it has any
+	Real    string `json:"real,omitempty"` // the path with symbolic links resolved, if it has any
 	Missing bool   `json:"missing,omitempty"`
-	Fault   string `json:"fault,omitempty"` // why it counts as missing, if it may exist
-	// Readable and Writable report whether host_paths allows the path without its links.
+	Fault   string `json:"fault,omitempty"` // the error that makes the path count as missing, although it may exist
+	// Readable and Writable report whether host_paths allows the path after symbolic links are resolved.
 	Readable bool `json:"readable,omitempty"`
 	Writable bool `json:"writable,omitempty"`
-	// Agents reports whether the path belongs to the agent, and AboveAgents whether one below it does.
+	// Agents is set if the path holds the agent's own files. AboveAgents is set if a path below it does.
 	Agents      bool `json:"agents,omitempty"`
 	AboveAgents bool `json:"above_agents,omitempty"`
 	// Empty reports whether the path is a directory without files.
@@ -82,7 +82,8 @@ type HostPathsObs struct {
 	Found   []HostPath // sorted by Path
 
 	Settings *SettingsReport // of the host
-	// Supposed reports whether the host has yet to get Allowed. Its paths then count as present.
+	// Supposed is set if Allowed is a prediction that the host has not applied yet. Paths then count as present unless
+	// the host has reported them missing.
 	Supposed bool
 }
 
@@ -98,24 +99,25 @@ func (o *HostPathsObs) Find(path string) (p HostPath, known bool) {
 	return p, known
 }
 
-// MountRefusal is why a host cannot give a copy its mounts. The zero value is none.
+// MountRefusal explains why a host cannot provide the mounts of a copy. The zero value means that it can.
 type MountRefusal struct {
-	Text string // follows "is"
+	Text string // completes the sentence "the host is …"
 	// Forbidden reports whether the host's configuration is the cause. Pending reports whether the
 	// host has yet to answer.
 	Forbidden, Pending bool
 }
 
-// Sentence returns the refusal for a reader who knows the host.
+// Sentence returns the refusal as a sentence that does not name the host: "the host is …".
 func (r MountRefusal) Sentence() string { return "the host is " + r.Text }
 
-// Refuses returns why the named host cannot give a copy the mounts. It accepts all if o is nil.
+// Refuses returns why the named host cannot provide the mounts. If o is nil, it accepts all mounts.
 func (o *HostPathsObs) Refuses(host string, mounts map[string]intent.Mount) (why MountRefusal) {
 	if o == nil || len(mounts) == 0 {
 		return why
 	}
+
 	var add HostPaths
-	var denied string // the first such mount
+	var denied string // the first mount that host_paths forbids
 	var missing []string
 	allowed := o.Allowed.WithDefaults()
 	deny := func(what, dir string, readOnly bool) {
@@ -123,6 +125,7 @@ func (o *HostPathsObs) Refuses(host string, mounts map[string]intent.Mount) (why
 			add = append(add, JoinHostPath(dir, readOnly))
 		}
 	}
+
 	for _, at := range slices.Sorted(maps.Keys(mounts)) {
 		m := mounts[at]
 		switch p, known := o.Find(m.Host); {
@@ -146,9 +149,10 @@ func (o *HostPathsObs) Refuses(host string, mounts map[string]intent.Mount) (why
 			missing = append(missing, m.Host)
 		}
 	}
+
 	switch {
 	case len(add) > 0:
-		return MountRefusal{Forbidden: true, Text: fmt.Sprintf("not allowed to mount %s (%s)", denied, SourceOf(o.Settings).Advice(host, "host_paths", slices.Concat(o.Allowed, add).hcl()))}
+		return MountRefusal{Forbidden: true, Text: fmt.Sprintf("not allowed to mount %s (%s)", denied, SourceOf(o.Settings).Advice(host, "host_paths", slices.Concat(o.Allowed, add).formatHCL()))}
 	case why.Text != "", len(missing) == 0:
 		return why
 	case len(missing) == 1:
@@ -157,8 +161,8 @@ func (o *HostPathsObs) Refuses(host string, mounts map[string]intent.Mount) (why
 	return MountRefusal{Text: fmt.Sprintf("without %s (they do not exist on %s; create them)", strings.Join(missing, ", "), host)}
 }
 
-// hcl returns h as a list in HCL.
-func (h HostPaths) hcl() string {
+// formatHCL returns h as a list in HCL.
+func (h HostPaths) formatHCL() string {
 	quoted := make([]string, len(h))
 	for i, entry := range h {
 		quoted[i] = strings.NewReplacer("${", "$${", "%{", "%%{").Replace(strconv.Quote(entry))
@@ -166,7 +170,7 @@ func (h HostPaths) hcl() string {
 	return "[" + strings.Join(quoted, ", ") + "]"
 }
 
-// PathsOf returns the paths of hosts that an app mounts, and those of its devices, sorted.
+// PathsOf returns the sorted host paths that an app mounts or uses as devices.
 func PathsOf(app intent.App) (paths []string) {
 	for _, m := range app.Mounts {
 		paths = append(paths, m.Host)

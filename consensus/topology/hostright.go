@@ -8,11 +8,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// HostRight is a field of an app by which its copies get more of a host than an unprivileged
-// user or a default Docker container has.
+// HostRight is a field of an app that gives its copies more access to a host than an unprivileged user or a default
+// Docker container has.
 type HostRight struct {
 	Field string // its path in the app
-	Does  string // a predicate
+	Does  string // the effect, as a phrase that follows Field
 	Way   string // how to do without it; empty: remove the field
 }
 
@@ -21,13 +21,14 @@ func (h HostRight) String() string { return h.Field + " " + h.Does }
 // FirstUnprivilegedPort is the lowest port that any user may bind, by Linux's default.
 const FirstUnprivilegedPort = 1024
 
-// HostRightOf returns the first HostRight of an app. The apps of beside take the place of those
-// of the state.
+// HostRightOf returns the first field of an app that gives extra access to hosts. Other apps are looked up in beside
+// first, and then in the state.
 func HostRightOf(s *State, app intent.App, beside []intent.App) (HostRight, bool) {
 	rights := programRights(app)
 	if app.Run.Image != "" {
 		rights = imageRights(app)
 	}
+
 	for _, name := range sortedKeys(app.Volumes) {
 		if lender, _, ok := app.Volumes[name].Lender(name); ok {
 			other, found := s.App(lender)
@@ -39,6 +40,7 @@ func HostRightOf(s *State, app intent.App, beside []intent.App) (HostRight, bool
 			}
 		}
 	}
+
 	for _, reflex := range app.Reflexes {
 		if !StaysInApp(reflex, app.Name) {
 			rights = append(rights, HostRight{Field: "reflexes." + reflex.Name, Does: "reaches beyond its app"})
@@ -50,12 +52,12 @@ func HostRightOf(s *State, app intent.App, beside []intent.App) (HostRight, bool
 	return rights[0], true
 }
 
-// MixesKinds reports whether only one of two apps runs an image. They must not have the same
-// files: root of an image can make a device node, which a program of the host can open.
+// MixesKinds reports whether exactly one of two apps runs a container image. Two such apps must not share files: root
+// in the container can create a device node, which the other app's process can open on the host.
 func MixesKinds(a, b intent.App) bool { return (a.Run.Image == "") != (b.Run.Image == "") }
 
-// imageRights returns the rights of an app with an image. Its users are no right, because off the
-// host's network and processes a user id opens nothing.
+// imageRights returns the fields that give an app with an image extra access to hosts. run.user is not one of them,
+// because a user id gives no access without the host's network or processes.
 func imageRights(app intent.App) (rights []HostRight) {
 	run := app.Run
 	add := func(has bool, field, does, way string) {
@@ -77,7 +79,8 @@ func imageRights(app intent.App) (rights []HostRight) {
 	return rights
 }
 
-// programRights returns the rights of an app without an image. Its mount points are made on the hosts.
+// programRights returns the fields that give an app without an image extra access to hosts. Paths of files and volumes
+// count, because their mount points are created on the host.
 func programRights(app intent.App) (rights []HostRight) {
 	add := func(has bool, field, does, way string) {
 		if has {

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// ImageLevel is the level of container images.
+// ImageLevel is the mesh level that introduced container images.
 const ImageLevel = 6
 
 // MaxNamedImages is how many images a mesh keeps by name.
@@ -21,14 +21,14 @@ type Images struct {
 	Named   []NamedImage `json:"named,omitempty"`    // by name
 }
 
-// NamedImage is an image that the voters keep, whether or not an app runs it. As a command, it
-// sets the name; without Digest it removes the name.
+// NamedImage is a pushed image that the voters keep, whether or not an app runs it. As a command, it points the name at
+// Digest, or removes the name if Digest is empty.
 type NamedImage struct {
 	Name   string              `json:"name"`
 	Digest string              `json:"digest,omitempty"`
 	Layers map[string][]string `json:"layers,omitempty"` // as intent.Run
-	// Owner holds the rights of an operator of some apps who has pushed the image. The name then
-	// stands for it only in those apps, because it may also be a name in a registry.
+	// Owner is set if an operator with rights to only some apps pushed the image, and holds those rights. The name then
+	// resolves to this image only in those apps, because other apps may mean an image in a registry.
 	Owner Rights `json:"owner,omitzero"`
 }
 
@@ -61,14 +61,14 @@ func (n NamedImage) Packages() []Package {
 	return append([]Package{{Artifact: n.Digest, Kind: PackageImage}}, layerPackages(n.Layers)...)
 }
 
-func (n NamedImage) valid() bool {
+func (n NamedImage) isValid() bool {
 	return intent.IsImageName(n.Name) && isDigest(n.Digest) && len(n.Layers) > 0 && intent.ValidLayers(n.Layers)
 }
 
 // check verifies the named images of a snapshot.
 func (im Images) check() error {
 	for i, n := range im.Named {
-		if !n.valid() || i > 0 && n.Name <= im.Named[i-1].Name {
+		if !n.isValid() || i > 0 && n.Name <= im.Named[i-1].Name {
 			return fmt.Errorf("image %.80q is invalid or out of order", n.Name)
 		}
 	}
@@ -82,7 +82,7 @@ func layerPackages(layers map[string][]string) (list []Package) {
 	return list
 }
 
-// Forbidden returns why the policy does not admit run, or "".
+// Forbidden returns why the setting image_root does not allow run, or "".
 func (im Images) Forbidden(run intent.Run) string {
 	switch field := run.RootField(); {
 	case !im.RootOff || field == "":
@@ -94,11 +94,11 @@ func (im Images) Forbidden(run intent.Run) string {
 	}
 }
 
-// mayRun rejects a version that the signing policy or the policy on images does not admit. what
+// checkRunPolicies rejects a version that the signing policy or the policy on images does not admit. what
 // names the operation in the rejection.
-func mayRun(s *State, what string, spec intent.App) *Rejected {
+func checkRunPolicies(s *State, what string, spec intent.App) *Rejected {
 	why := s.images.Forbidden(spec.Run)
-	for _, r := range s.keyring.unsigned(spec) {
+	for _, r := range s.keyring.refuseUnsigned(spec) {
 		why = cmp.Or(why, r.Reason)
 	}
 	if why != "" {
@@ -107,25 +107,26 @@ func mayRun(s *State, what string, spec intent.App) *Rejected {
 	return nil
 }
 
-// mayRestore rejects the restore of an app with a version that the policy does not admit.
-func (im Images) mayRestore(app string, run intent.Run) *Rejected {
+// checkRestorable rejects the restore of an app with a version that the policy does not admit.
+func (im Images) checkRestorable(app string, run intent.Run) *Rejected {
 	if why := im.Forbidden(run); why != "" {
 		return reject(RejectConflict, "restore app %s: %s; or run ganglion mesh set image_root=on; nothing was changed", app, why)
 	}
 	return nil
 }
 
-// setImageRoot refuses to forbid root while the declared version of an app, its stable version or
-// that of a copy needs it, because hosts would refuse the next start.
+// setImageRoot changes the setting image_root. It rejects "off" while the declared, stable or placed version of any app
+// needs root, because hosts would refuse the next start of such a copy.
 func (ed *settingsEditor) setImageRoot(c SetImageRoot) *Rejected {
 	before, next := ed.state.images, Images{RootOff: c.Off, Named: ed.state.images.Named}
 	if before.RootOff == c.Off {
 		return nil
 	}
+
 	var apps []string
 	for _, a := range ed.state.Apps() {
 		versions := []string{a.Version, a.Stable}
-		for p := range prefixed(ed.state.copies, a.Spec.Name) {
+		for p := range entriesOfAppOrHost(ed.state.copies, a.Spec.Name) {
 			versions = append(versions, p.Version)
 		}
 		if slices.ContainsFunc(versions, func(v string) bool { return next.Forbidden(a.Versions[v].Run) != "" }) {
@@ -135,9 +136,10 @@ func (ed *settingsEditor) setImageRoot(c SetImageRoot) *Rejected {
 	if len(apps) > 0 {
 		return reject(RejectConflict, "set image_root=off: these apps run an image with rights of root: %s; change or delete them first", strings.Join(apps, ", "))
 	}
-	ed.tx.noteSetting(SettingImageRoot, before.Root(), next.Root())
+
+	ed.tx.addSettingFact(SettingImageRoot, before.Root(), next.Root())
 	ed.state.images, ed.tx.changed = next, true
-	ed.tx.touchAll() // assignments name the setting
+	ed.tx.markAllHostsChanged() // assignments include the setting
 	return nil
 }
 
@@ -148,16 +150,17 @@ func (ed *settingsEditor) nameImage(c NamedImage) *Rejected {
 	if found {
 		was = named[i].Digest
 	}
+
 	switch {
 	case c.Digest == "" && !found:
 		return reject(RejectUnknown, "remove image %q: no image was pushed under that name (ganglion image list)", c.Name)
-	case c.Digest != "" && !c.valid():
+	case c.Digest != "" && !c.isValid():
 		return reject(RejectInvalid, "push image %.80q: its name, its digest or its list of layers is not valid", c.Name)
 	case c.Digest == was && c.Owner.String() == named[i].Owner.String():
 		return nil
 	case c.Digest == "":
 		if named = slices.Delete(named, i, i+1); len(named) == 0 {
-			named = nil // omitzero stores a struct that holds an empty list, and Read returns nil
+			named = nil // an empty list would be stored despite omitzero, but read back as nil
 		}
 	case found:
 		named[i] = c
@@ -166,7 +169,8 @@ func (ed *settingsEditor) nameImage(c NamedImage) *Rejected {
 	default:
 		named = slices.Insert(named, i, c)
 	}
-	ed.tx.noteSetting(SettingImage, c.Name+" "+cmp.Or(was, "none"), c.Name+" "+cmp.Or(c.Digest, "none"))
+
+	ed.tx.addSettingFact(SettingImage, c.Name+" "+cmp.Or(was, "none"), c.Name+" "+cmp.Or(c.Digest, "none"))
 	ed.state.images.Named, ed.tx.changed = named, true
 	return nil
 }

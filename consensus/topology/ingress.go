@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // MaxRoutes limits the routes of a mesh.
@@ -23,37 +23,38 @@ type Ingress struct {
 	Modified uint64         `json:"modified"` // index of the last change of Spec or Set
 }
 
-// DeleteIngress takes the ingress back to its defaults.
+// DeleteIngress removes the ingress declaration, so that the defaults apply again.
 type DeleteIngress struct{}
 
 // AppRoute is a route with its app.
 type AppRoute struct {
 	App string `json:"app"`
 	intent.Route
-	// GuardedPort stands in place of Port if the route has Clients. A host of an earlier release ignores
-	// both, and so finds no copy to which it could pass a stranger's request.
+	// GuardedPort replaces Port if the route restricts its Clients. A host of an earlier release ignores both
+	// GuardedPort and Clients. It then finds no port, and so cannot forward requests from clients that are not allowed.
 	GuardedPort string `json:"guarded_port,omitempty"`
 }
 
-// IngressOrder is what a host needs to run the ingress.
+// IngressOrder holds the settings, routes and certificates that a host needs to run the ingress.
 type IngressOrder struct {
 	Spec   intent.Ingress `json:"spec"`
 	Routes []AppRoute     `json:"routes"` // by name and path
-	// Certificates holds the secret with the chain and the key of each name that has them.
+	// Certificates maps each DNS name to the secret that holds its certificate chain and key.
 	Certificates map[string]SecretRef `json:"certificates,omitempty"`
-	// Thumbprint is that of the mesh's ACME account. The ingress answers HTTP-01 with it.
+	// Thumbprint is the thumbprint of the mesh's ACME account key. The ingress uses it to answer HTTP-01 challenges.
 	Thumbprint string `json:"thumbprint,omitempty"`
 }
 
-// RouteStatus is a route as users reach it.
+// RouteStatus is a route with its public URL and the state of its certificate.
 type RouteStatus struct {
 	intent.Route
 	URL   string `json:"url"`
-	Until int64  `json:"until,omitempty"` // the end of its certificate, in Unix seconds; 0: it has none
-	Why   string `json:"why,omitempty"`   // why no certificate, or no new one, has come
+	Until int64  `json:"until,omitempty"` // when its certificate expires, in Unix seconds; 0: it has none
+	Why   string `json:"why,omitempty"`   // why the certificate could not be obtained or renewed
 	// Failing is when the attempts to get a certificate began to fail, in Unix seconds; 0: none has.
 	Failing int64 `json:"failing,omitempty"`
-	// AppUntil is when an older certificate that the app still has as a secret expires, if that is soon or past.
+	// AppUntil is the expiry time of an older certificate that the app still has as a secret. It is set only if that
+	// time is near or past.
 	AppUntil int64 `json:"app_until,omitempty"`
 }
 
@@ -116,16 +117,16 @@ func routeStatus(s *State, r intent.Route) RouteStatus {
 	return RouteStatus{Route: r, URL: scheme + "://" + host + strings.TrimSuffix(r.Path, "/")}.withCertificate(s)
 }
 
-// ingress returns the order of an ingress host, and nil for other hosts.
-func (h hostShare) ingress() *IngressOrder {
+// ingressOrder returns the ingress configuration for the host, or nil if the host does not run the ingress.
+func (h assignmentSelector) ingressOrder() *IngressOrder {
 	if !h.runsIngress() {
 		return nil
 	}
 	set := h.state.certificates
-	return &IngressOrder{Spec: IngressOf(h.state), Routes: h.state.routes, Certificates: set.byName(), Thumbprint: set.account.Public}
+	return &IngressOrder{Spec: IngressOf(h.state), Routes: h.state.routes, Certificates: set.servedByName(), Thumbprint: set.account.Public}
 }
 
-func (h hostShare) runsIngress() bool {
+func (h assignmentSelector) runsIngress() bool {
 	if len(h.state.routes) == 0 {
 		return false
 	}
@@ -133,16 +134,18 @@ func (h hostShare) runsIngress() bool {
 	return member && h.state.ingress.runsOn(&e.Host)
 }
 
-// runsOn reports whether a host is an ingress host. A worker is one only if it is named, because the
-// ingress has the keys of all certificates.
+// runsOn reports whether a host runs the ingress. A worker runs it only if ingress.hosts names the worker, because the
+// ingress has the private keys of all certificates.
 func (in *Ingress) runsOn(h *Host) bool {
 	if h.Worker {
-		return in.names(h.Name)
+		return in.listsHost(h.Name)
 	}
 	return in == nil || in.Spec.RunsOn(h.Name)
 }
 
-func (in *Ingress) names(host string) bool { return in != nil && slices.Contains(in.Spec.Hosts, host) }
+func (in *Ingress) listsHost(host string) bool {
+	return in != nil && slices.Contains(in.Spec.Hosts, host)
+}
 
 // spec returns the declaration, or nil if there is none.
 func (in *Ingress) spec() *intent.Ingress {
@@ -152,7 +155,7 @@ func (in *Ingress) spec() *intent.Ingress {
 	return new(in.Spec)
 }
 
-// findRoutes returns the value of State.routes.
+// findRoutes collects the routes of all apps, sorted by name and path, for State.routes.
 func (s *State) findRoutes() (list []AppRoute) {
 	for e := range radix.Values(s.apps) {
 		for _, r := range e.Spec.Routes {

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // ingressEditor stores the ingress, and keeps the routes of all apps consistent with it.
@@ -14,7 +14,8 @@ type ingressEditor struct {
 	tx    *txn
 }
 
-// store stores the ingress of an apply, or prunes it.
+// store stores the ingress that an apply declares. If the apply declares none and prunes the ingress's set, store
+// deletes it.
 func (ed *ingressEditor) store(c PutIntents) {
 	switch old := ed.state.ingress; {
 	case c.Intents.Ingress != nil:
@@ -29,7 +30,7 @@ func (ed *ingressEditor) put(spec intent.Ingress, set string) {
 	if old != nil && set == "" {
 		set = old.Set
 	}
-	if old == nil || old.Set != set || !sameStored(old.Spec, spec) {
+	if old == nil || old.Set != set || !sameEncoding(old.Spec, spec) {
 		ed.state.ingress, ed.tx.changed = &Ingress{spec, set, ed.tx.index}, true
 	}
 }
@@ -52,11 +53,11 @@ func (ed *ingressEditor) restore(saved *Ingress) {
 	}
 }
 
-// follow updates the routes after any command, and rejects a user's command that leaves a route
-// which cannot work.
-func (ed *ingressEditor) follow(before *State, c Command) *Rejected {
+// updateAndCheckRoutes rebuilds State.routes after a command that changed routes or the ingress. It rejects a user's
+// command that leaves a route which cannot work.
+func (ed *ingressEditor) updateAndCheckRoutes(before *State, c Command) *Rejected {
 	changed := ed.state.ingress != before.ingress
-	for name := range ed.tx.dirty { // order does not matter
+	for name := range ed.tx.changedApps { // order does not matter
 		was, _ := before.App(name)
 		is, _ := ed.state.App(name)
 		changed = changed || !slices.Equal(was.Spec.Routes, is.Spec.Routes)
@@ -64,9 +65,11 @@ func (ed *ingressEditor) follow(before *State, c Command) *Rejected {
 	if changed {
 		ed.state.routes = ed.state.findRoutes()
 		if len(before.routes)+len(ed.state.routes) > 0 {
-			ed.tx.touchAll()
+			ed.tx.markAllHostsChanged()
 		}
 	}
+
+	// Only the commands that declare or delete something are checked.
 	if c.PutIntents == nil && c.Restore == nil && c.DeleteIngress == nil {
 		return nil
 	}
@@ -87,14 +90,16 @@ func checkIngress(s *State) *Rejected {
 	if len(s.routes) > MaxRoutes {
 		return reject(RejectLimit, "apply: the mesh would have %d routes, the limit is %d", len(s.routes), MaxRoutes)
 	}
+
 	spec := IngressOf(s)
 	for _, name := range spec.SecretNames() {
 		if _, ok := s.secrets.Get(name); !ok {
 			return reject(RejectUnknown, "declare ingress: its DNS hook needs the secret %q, and there is none; run ganglion secret set %[1]s", Clip(name))
 		}
 	}
+
 	for i, r := range s.routes {
-		if why := checkCertifiable(s, spec, r); why != nil {
+		if why := checkCertificateObtainable(s, spec, r); why != nil {
 			return why
 		}
 		if i == 0 || s.routes[i-1].Name != r.Name {
@@ -109,8 +114,8 @@ func checkIngress(s *State) *Rejected {
 	return nil
 }
 
-// checkCertifiable rejects a route whose certificate cannot come.
-func checkCertifiable(s *State, spec intent.Ingress, r AppRoute) *Rejected {
+// checkCertificateObtainable rejects a route for which no certificate can be obtained.
+func checkCertificateObtainable(s *State, spec intent.Ingress, r AppRoute) *Rejected {
 	refuse := func(kind RejectKind, format string, args ...any) *Rejected {
 		return reject(kind, "route %v of app %s: "+format, append([]any{r.Route, r.App}, args...)...)
 	}
@@ -119,16 +124,16 @@ func checkCertifiable(s *State, spec intent.Ingress, r AppRoute) *Rejected {
 	case r.Secret() != "" && !stored:
 		return refuse(RejectUnknown, "tls is not auto, mesh or off, and there is no secret %q; run cat CHAIN KEY | ganglion secret set %[3]s", r.Secret())
 	case r.TLS == intent.TLSMesh && !r.Within(spec.Zones):
-		return refuse(RejectConflict, "the mesh's authority certifies only names in %s; add a zone of the name to ingress { zones = [...] }, or write tls = \"off\"", Clip(strings.Join(spec.Zones, ", ")))
+		return refuse(RejectConflict, "the mesh's CA certifies only names in %s; add a zone of the name to ingress { zones = [...] }, or write tls = \"off\"", Clip(strings.Join(spec.Zones, ", ")))
 	case r.TLS == intent.TLSAuto && r.Private() && spec.Authority == intent.DefaultAuthority:
-		return refuse(RejectConflict, "no public authority certifies a private name; write tls = \"mesh\"")
+		return refuse(RejectConflict, "no public CA certifies a private name; write tls = \"mesh\"")
 	case r.TLS == intent.TLSAuto && r.Wildcard() && spec.DNSHook == nil:
-		return refuse(RejectConflict, "the authority certifies a wildcard only after a proof by DNS; declare ingress { dns_hook {...} }, or give tls a secret")
+		return refuse(RejectConflict, "the CA certifies a wildcard only after a proof by DNS; declare ingress { dns_hook {...} }, or give tls a secret")
 	}
 	return nil
 }
 
-// checkIngressPorts rejects a change after which an app and the ingress need one port of a host.
+// checkIngressPorts rejects a change after which an app and the ingress would need the same port on a host.
 func checkIngressPorts(s, before *State) *Rejected {
 	if len(s.routes) == 0 {
 		return nil
@@ -138,9 +143,9 @@ func checkIngressPorts(s, before *State) *Rejected {
 		if !fresh && e.Modified == before.ModifiedOf(e.Spec.Name) {
 			continue
 		}
-		for _, c := range declaredClaims(&e.App) {
+		for _, c := range declaredPortClaims(&e.App) {
 			has := func(port int) bool { return port >= c.first && port < c.first+c.port.Numbers() }
-			// With ingress.hosts, an app on the host's network may have the port on other hosts.
+			// If ingress.hosts limits the ingress to some hosts, an app may listen on the same ports on the remaining hosts.
 			if c.port.TCP() && (has(spec.HTTPPort) || has(spec.HTTPSPort)) && (c.published || len(spec.Hosts) == 0) {
 				return reject(RejectConflict, "%v, and the ingress needs the ports %d and %d for route %v; give that app a route instead, or set ingress { http_port, https_port }; nothing was changed", c, spec.HTTPPort, spec.HTTPSPort, s.routes[0].Route)
 			}

@@ -7,19 +7,19 @@ import (
 // Job records the runs of an app of kind once or schedule. Times are Unix seconds by the clock
 // of the leader that recorded them, the only clock available to a schedule.
 type Job struct {
-	// Schedule is the schedule that From belongs to; empty: there is none yet, or
-	// the app has been stopped since.
+	// Schedule is the schedule under which From was recorded. It is empty if none was recorded yet, or if the app has
+	// been stopped since.
 	Schedule string `json:"schedule,omitempty"`
-	From     int64  `json:"from,omitempty"` // due times up to this one are settled
-	Run      Run    `json:"run,omitzero"`   // the last that began
-	Last     Run    `json:"last,omitzero"`  // the last that ended; it may be the same
+	From     int64  `json:"from,omitempty"` // scheduled times up to this one have been run or skipped
+	Run      Run    `json:"run,omitzero"`   // the last run that began
+	Last     Run    `json:"last,omitzero"`  // the last run that ended; it may equal Run
 	// Failures counts the runs of one version that have failed in a row, up to Last.
 	Failures int `json:"failures,omitempty"`
 }
 
 // Run is one run of a job: a copy that runs to completion, with retries.
 type Run struct {
-	Index   uint64     `json:"index,omitempty"` // of the command that began it; 0: there was none. Its copy's generations are later
+	Index   uint64     `json:"index,omitempty"` // log index at which it began, below its copy's generations; 0: no run yet
 	Version string     `json:"version,omitempty"`
 	Due     int64      `json:"due,omitempty"` // the due time; 0: a user requested the run
 	Began   int64      `json:"began,omitempty"`
@@ -36,7 +36,7 @@ type RunOutcome string
 const (
 	RunDone     RunOutcome = "done"     // its process ended with code 0
 	RunFailed   RunOutcome = "failed"   // the retries ran out, or the next run became due
-	RunReplaced RunOutcome = "replaced" // another version, or a restart that was asked for, took its place
+	RunReplaced RunOutcome = "replaced" // a new version or a requested restart superseded it
 	RunStopped  RunOutcome = "stopped"  // a user stopped a scheduled app; the run is not resumed
 )
 
@@ -45,30 +45,30 @@ type RecordRuns struct {
 	Runs []RunRecord `json:"runs"`
 }
 
-// RunRecord is one step in the runs of a job: how run Of ended, that another
-// began, or that due times have passed.
+// RunRecord is one update of a job's state. It can record how the current run ended, that scheduled times have passed,
+// and that a new run begins.
 type RunRecord struct {
 	App string `json:"app"`
-	Of  uint64 `json:"of,omitempty"` // index of the last run that began, as it was when this was decided
+	Of  uint64 `json:"of,omitempty"` // Run.Index of the job's latest run when this record was made
 	At  int64  `json:"at"`           // now, by the leader's clock
 
 	Outcome RunOutcome `json:"outcome,omitempty"` // of run Of, which is under way
 	Why     string     `json:"why,omitempty"`
 	Host    string     `json:"host,omitempty"`
 
-	// Schedule, if not empty, is the app's schedule, which From goes with.
+	// Schedule, if set, must equal the app's schedule. It is stored together with From; see Job.From.
 	Schedule string `json:"schedule,omitempty"`
 	From     int64  `json:"from,omitempty"`
 	Passed   string `json:"passed,omitempty"`  // why the due times up to From have no run; this and Overlap are not stored
-	Overlap  bool   `json:"overlap,omitempty"` // because run Of is still under way
+	Overlap  bool   `json:"overlap,omitempty"` // the runs were skipped because run Of is still under way
 
 	Begin bool   `json:"begin,omitempty"` // a run of Version begins
 	Due   int64  `json:"due,omitempty"`
 	Ver   string `json:"version,omitempty"`
 }
 
-// maxWhy bounds the reasons that are stored, in bytes.
-const maxWhy = 1024
+// maxRunReason bounds the reasons that are stored, in bytes.
+const maxRunReason = 1024
 
 // IsJob reports whether the app's copy runs to completion.
 func (a App) IsJob() bool {
@@ -83,8 +83,8 @@ func (j Job) Active() bool { return j.Run.Index != 0 && j.Run.Outcome == "" }
 // that is not stored yet.
 func (j Job) InRun(p Placement) bool { return p.Generation == 0 || p.Generation > j.Run.Index }
 
-// Spent reports whether a placement is of a run that is over: it is kept to say
-// where the output is, takes no room, and is never started again.
+// Spent reports whether a placement belongs to a job run that is over. Such a placement is kept only to locate the
+// run's output. It reserves no resources and is never started again.
 func (a App) Spent(p Placement) bool {
 	return a.IsJob() && a.Job.Run.Index != 0 && (!a.Job.Active() || !a.Job.InRun(p))
 }
@@ -100,8 +100,8 @@ func (a App) TriesAgain() bool {
 	return a.Rollout.Outcome == OutcomeHeld || a.Spec.Once && a.Job.Run.Outcome == RunFailed
 }
 
-// most returns the most regular copies that an app may have, unless it is per-host.
-func (a App) most() int {
+// maxRegularCopies returns the maximum number of regular copies of an app. It does not apply to per-host apps.
+func (a App) maxRegularCopies() int {
 	if a.IsJob() {
 		return 1
 	}
@@ -149,8 +149,8 @@ func (r RunRecord) check(a App) *Rejected {
 		return reject(RejectConflict, "record run of app %s: a run is under way", r.App)
 	case r.Outcome != "" && r.Outcome != RunDone && r.Outcome != RunFailed && r.Outcome != RunReplaced:
 		return reject(RejectInvalid, "record run of app %s: %q is not a valid outcome", r.App, r.Outcome)
-	case len(r.Why) > maxWhy || len(r.Passed) > maxWhy || len(r.Host) > MaxID:
-		return reject(RejectInvalid, "record run of app %s: a text has more than %d bytes", r.App, maxWhy)
+	case len(r.Why) > maxRunReason || len(r.Passed) > maxRunReason || len(r.Host) > MaxID:
+		return reject(RejectInvalid, "record run of app %s: a text has more than %d bytes", r.App, maxRunReason)
 	}
 	return nil
 }
@@ -159,30 +159,32 @@ func (ed *jobEditor) recordRun(a App, r RunRecord) {
 	if r.Schedule != "" {
 		a.Job.Schedule, a.Job.From = r.Schedule, r.From
 	}
+
 	if r.Outcome != "" {
 		run := &a.Job.Run
 		run.Outcome, run.Why, run.Host, run.Ended = r.Outcome, r.Why, r.Host, r.At
 		if ed.state.level >= RepairLevel {
-			a.Job.Failures = a.Job.failuresAfter(*run)
+			a.Job.Failures = a.Job.failureCountAfter(*run)
 		}
 		a.Job.Last = *run
 		if r.Outcome == RunDone {
 			a.Stable = run.Version
-			a.History = withOutcome(a.History, run.Version, OutcomeDone, "")
+			a.History = withHistoryOutcome(a.History, run.Version, OutcomeDone, "")
 		}
 		if r.Outcome == RunDone && run.Version == a.Version {
 			a.Rollout.Outcome = OutcomeDone
 		}
 	}
+
 	if r.Begin {
 		a.Job.Run = Run{Index: ed.tx.index, Version: r.Ver, Due: r.Due, Began: r.At}
 	}
 	ed.tx.setApp(a)
-	ed.tx.syncStopped(a)
+	ed.tx.syncPlacementsStopped(a)
 }
 
-// failuresAfter returns Failures once another run has ended.
-func (j Job) failuresAfter(run Run) int {
+// failureCountAfter returns the new value of Job.Failures after run has ended.
+func (j Job) failureCountAfter(run Run) int {
 	switch {
 	case run.Outcome != RunFailed:
 		return 0
@@ -192,9 +194,9 @@ func (j Job) failuresAfter(run Run) int {
 	return j.Failures + 1
 }
 
-// rebase clears the recorded runs and a pending restart when a job changes its kind. For a
-// failed one-shot that is applied again, it requests a new run.
-func (a *App) rebase(before App) {
+// resetJobAfterApply adjusts a job after its specification was applied again. A change of kind clears the recorded runs
+// and any pending restart. For a failed one-shot job, it requests a new run.
+func (a *App) resetJobAfterApply(before App) {
 	switch {
 	case a.Spec.Kind() == before.Spec.Kind():
 		if before.TriesAgain() && a.Spec.Once {
@@ -205,9 +207,9 @@ func (a *App) rebase(before App) {
 	}
 }
 
-// haltJob updates a job that a user has stopped. Due times are skipped while it is stopped. A
-// scheduled run is not resumed later; a one-shot is.
-func (a *App) haltJob() {
+// recordJobStopped updates the state of a job that a user has stopped. Scheduled times are skipped while the job is
+// stopped. An interrupted scheduled run is not resumed later, but a one-shot run is.
+func (a *App) recordJobStopped() {
 	if !a.Stopped || !a.IsJob() {
 		return
 	}

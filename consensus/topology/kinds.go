@@ -14,17 +14,17 @@ type declaration struct {
 	addTo           func(*intent.Intents)
 }
 
-// kind says where the declarations of one kind are stored. Each kind has an editor of its own, because
-// their checks and effects have little in common.
-type kind struct {
-	name  string // as in intent.Change
-	live  bool   // a live program may own one
-	all   func(*State) []declaration
-	find  func(s *State, name string) (declaration, bool)
-	saved func(Restore) []declaration
+// declarationKind gives uniform read access to the stored declarations of one kind, such as apps or reflexes. Writes go
+// through a separate editor for each kind, because their checks and effects have little in common.
+type declarationKind struct {
+	name        string // as in intent.Change
+	liveOwnable bool   // a live program may own one
+	all         func(*State) []declaration
+	find        func(s *State, name string) (declaration, bool)
+	inRestore   func(Restore) []declaration
 }
 
-func kindOf[T any](name string, live bool, all func(*State) []T, find func(*State, string) (T, bool), saved func(Restore) []T, describe func(*T) declaration) kind {
+func newDeclarationKind[T any](name string, live bool, all func(*State) []T, find func(*State, string) (T, bool), saved func(Restore) []T, describe func(*T) declaration) declarationKind {
 	each := func(list []T) []declaration {
 		out := make([]declaration, len(list))
 		for i := range list {
@@ -33,10 +33,10 @@ func kindOf[T any](name string, live bool, all func(*State) []T, find func(*Stat
 		}
 		return out
 	}
-	return kind{
-		name: name, live: live,
-		all:   func(s *State) []declaration { return each(all(s)) },
-		saved: func(c Restore) []declaration { return each(saved(c)) },
+	return declarationKind{
+		name: name, liveOwnable: live,
+		all:       func(s *State) []declaration { return each(all(s)) },
+		inRestore: func(c Restore) []declaration { return each(saved(c)) },
 		find: func(s *State, name string) (declaration, bool) {
 			v, ok := find(s, name)
 			return describe(&v), ok
@@ -44,32 +44,32 @@ func kindOf[T any](name string, live bool, all func(*State) []T, find func(*Stat
 	}
 }
 
-// kinds lists all kinds, apps first.
-var kinds = []kind{
-	kindOf(intent.ChangeApp, true, (*State).Apps, (*State).App, func(c Restore) []App { return c.Apps }, func(a *App) declaration {
+// declarationKinds lists every kind of declaration, with apps first.
+var declarationKinds = []declarationKind{
+	newDeclarationKind(intent.ChangeApp, true, (*State).Apps, (*State).App, func(c Restore) []App { return c.Apps }, func(a *App) declaration {
 		return declaration{name: a.Spec.Name, set: a.Set, modified: a.Modified, addTo: func(in *intent.Intents) { in.Apps = append(in.Apps, a.Spec) }}
 	}),
-	kindOf(intent.ChangeReflex, true, (*State).Reflexes, (*State).Reflex, func(c Restore) []Reflex { return c.Reflexes }, func(r *Reflex) declaration {
+	newDeclarationKind(intent.ChangeReflex, true, (*State).Reflexes, (*State).Reflex, func(c Restore) []Reflex { return c.Reflexes }, func(r *Reflex) declaration {
 		return declaration{name: r.Spec.Name, set: r.Set, modified: r.Modified, addTo: func(in *intent.Intents) { in.Reflexes = append(in.Reflexes, r.Spec) }}
 	}),
-	kindOf(intent.ChangeSense, true, (*State).Senses, (*State).Sense, func(c Restore) []Sense { return c.Senses }, func(x *Sense) declaration {
+	newDeclarationKind(intent.ChangeSense, true, (*State).Senses, (*State).Sense, func(c Restore) []Sense { return c.Senses }, func(x *Sense) declaration {
 		return declaration{name: x.Spec.Name, set: x.Set, modified: x.Modified, addTo: func(in *intent.Intents) { in.Senses = append(in.Senses, x.Spec) }}
 	}),
-	kindOf(intent.ChangeBackupTarget, false, (*State).BackupTargets, (*State).BackupTarget, func(c Restore) []BackupTarget { return c.BackupTargets }, func(t *BackupTarget) declaration {
+	newDeclarationKind(intent.ChangeBackupTarget, false, (*State).BackupTargets, (*State).BackupTarget, func(c Restore) []BackupTarget { return c.BackupTargets }, func(t *BackupTarget) declaration {
 		return declaration{name: t.Spec.Name, set: t.Set, modified: t.Modified, addTo: func(in *intent.Intents) { in.BackupTargets = append(in.BackupTargets, t.Spec) }}
 	}),
-	kindOf(intent.ChangeNotify, false, NotifiesOf, NotifyOf, func(c Restore) []Notify { return c.Notifies }, func(n *Notify) declaration {
+	newDeclarationKind(intent.ChangeNotify, false, NotifiesOf, NotifyOf, func(c Restore) []Notify { return c.Notifies }, func(n *Notify) declaration {
 		return declaration{name: n.Spec.Name, set: n.Set, modified: n.Modified, addTo: func(in *intent.Intents) { in.Notifies = append(in.Notifies, n.Spec) }}
 	}),
-	kindOf(intent.ChangeHost, false, HostBlocksOf, hostBlockOf, func(c Restore) []HostBlock { return c.HostBlocks }, func(b *HostBlock) declaration {
+	newDeclarationKind(intent.ChangeHost, false, HostBlocksOf, hostBlockOf, func(c Restore) []HostBlock { return c.HostBlocks }, func(b *HostBlock) declaration {
 		return declaration{name: b.Spec.Name, set: b.Set, modified: b.Modified, addTo: func(in *intent.Intents) { in.Hosts = append(in.Hosts, b.Spec) }}
 	}),
-	kindOf(intent.ChangeIngress, false, func(s *State) []Ingress { return s.ingress.listed() }, findIngress, func(c Restore) []Ingress { return c.Ingress.listed() }, func(x *Ingress) declaration {
+	newDeclarationKind(intent.ChangeIngress, false, func(s *State) []Ingress { return s.ingress.asList() }, findIngress, func(c Restore) []Ingress { return c.Ingress.asList() }, func(x *Ingress) declaration {
 		return declaration{name: intent.IngressName, set: x.Set, modified: x.Modified, addTo: func(in *intent.Intents) { in.Ingress = x.spec() }}
 	}),
 }
 
-func (in *Ingress) listed() []Ingress {
+func (in *Ingress) asList() []Ingress {
 	if in == nil {
 		return nil
 	}
@@ -99,22 +99,22 @@ func KeysOf(in intent.Intents) (keys []string) {
 	return keys
 }
 
-// splitKey undoes KeyOf.
-func splitKey(key string) (kind, string) {
+// splitKey returns the kind and the name in a key that KeyOf has made.
+func splitKey(key string) (declarationKind, string) {
 	prefix, name, ok := strings.Cut(key, "/")
-	if i := slices.IndexFunc(kinds, func(k kind) bool { return k.name == prefix }); ok && i > 0 {
-		return kinds[i], name
+	if i := slices.IndexFunc(declarationKinds, func(k declarationKind) bool { return k.name == prefix }); ok && i > 0 {
+		return declarationKinds[i], name
 	}
-	return kinds[0], key
+	return declarationKinds[0], key
 }
 
-// neverLive reports whether no live program can own the intent with a key.
-func neverLive(key string) bool {
+// isOffLimitsToPrograms reports whether the key names a kind of intent that a live program cannot own.
+func isOffLimitsToPrograms(key string) bool {
 	k, _ := splitKey(key)
-	return !k.live
+	return !k.liveOwnable
 }
 
-func (s *State) declaration(key string) (declaration, bool) {
+func (s *State) findDeclaration(key string) (declaration, bool) {
 	k, name := splitKey(key)
 	return k.find(s, name)
 }
@@ -122,19 +122,19 @@ func (s *State) declaration(key string) (declaration, bool) {
 // ModifiedOf returns the index at which the intent named by a key of Expect last changed, or 0
 // if it does not exist.
 func (s *State) ModifiedOf(key string) uint64 {
-	d, _ := s.declaration(key)
+	d, _ := s.findDeclaration(key)
 	return d.modified
 }
 
-// SetOf returns the set of an app, or of an intent by its KeyOf.
+// SetOf returns the set that an intent belongs to. key is the name of an app, or a result of KeyOf.
 func (s *State) SetOf(key string) (set string, exists bool) {
-	d, ok := s.declaration(key)
+	d, ok := s.findDeclaration(key)
 	return d.set, ok
 }
 
-// DeclaredAs returns the one intent with a key.
+// DeclaredAs returns an Intents that holds only the declaration with the given key.
 func (s *State) DeclaredAs(key string) (in intent.Intents, exists bool) {
-	d, ok := s.declaration(key)
+	d, ok := s.findDeclaration(key)
 	if ok {
 		d.addTo(&in)
 	}
@@ -143,11 +143,11 @@ func (s *State) DeclaredAs(key string) (in intent.Intents, exists bool) {
 
 // Declared returns the intents of a set, or all intents if set is empty.
 func (s *State) Declared(set string) intent.Intents {
-	return s.declared(func(d declaration) bool { return set == "" || d.set == set })
+	return s.intentsMatching(func(d declaration) bool { return set == "" || d.set == set })
 }
 
-func (s *State) declared(wanted func(declaration) bool) (in intent.Intents) {
-	for _, k := range kinds {
+func (s *State) intentsMatching(wanted func(declaration) bool) (in intent.Intents) {
+	for _, k := range declarationKinds {
 		for _, d := range k.all(s) {
 			if wanted(d) {
 				d.addTo(&in)

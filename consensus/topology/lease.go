@@ -19,14 +19,14 @@ type Lease struct {
 	// is on the boot clock.
 	Boot  string `json:"boot"`
 	Token uint64 `json:"token"` // the index of the grant
-	// Renewed is the index of the grant or of the last renewal in the log; most renewals stay in
-	// the leader's memory. It changes neither the revision nor any assignments.
+	// Renewed is the log index of the grant or of the last logged renewal. Most renewals stay in the leader's memory. A
+	// change of Renewed raises neither the revision nor the index of any assignments.
 	Renewed uint64 `json:"renewed"`
-	// RenewedAt is the time of that entry, like Older.At. It says until when a lost copy may have
-	// written, and has no part in the expiry.
+	// RenewedAt is the time of the entry at Renewed, in Unix milliseconds. It shows until when a lost copy may have
+	// written data, and does not affect the lease's expiry.
 	RenewedAt int64 `json:"renewed_at,omitempty"`
-	// Timers are those of the leader that granted it. They hold for as long as
-	// the lease does, whatever another leader is configured with.
+	// Timers are the timers of the leader that granted the lease. They apply for the whole life of the lease, even if a
+	// later leader is configured differently.
 	Timers Timers `json:"timers"`
 	// Over marks an ended lease. It is kept until the next grant, to distinguish a singleton
 	// that has ended from one that never had a lease.
@@ -42,7 +42,7 @@ type HeldLease struct {
 	Fence time.Duration `json:"fence"` // the longest time between the stop signal and the deadline
 }
 
-// Timers are the times of leases.
+// Timers holds the durations that govern the expiry of a lease.
 type Timers struct {
 	Hold  time.Duration `json:"hold"`  // L_h: how long a holder may run from when it sent the renewal
 	Kill  time.Duration `json:"kill"`  // K: the copy is dead this long after the deadline
@@ -62,8 +62,8 @@ const (
 	maxFence = 3 * time.Second
 )
 
-// Check refuses timers by which two hosts could run one singleton at a time,
-// though both clocks are within a tenth of the true rate.
+// Check rejects timers that would let two hosts run the same singleton at once. It assumes that each clock runs within
+// 10 % of the true rate.
 func (t Timers) Check() error {
 	if t.Hold < minHold || t.Kill <= 0 || t.Grace > maxGrace {
 		return fmt.Errorf("lease timers: hold %s, kill %s, grace %s: want hold of at least %s, kill above 0 and grace of at most %s", t.Hold, t.Kill, t.Grace, minHold, maxGrace)
@@ -80,19 +80,19 @@ func (t Timers) Check() error {
 	return errors.Join(errs...)
 }
 
-// Fence is the longest that a copy has between the stop signal and the end of
-// its lease: 3 s, less where leases are shorter than 10 s.
+// Fence returns the longest time between a copy's stop signal and the expiry of its lease. It is 3 s, or less if Hold
+// is below 10 s.
 func (t Timers) Fence() time.Duration { return min(maxFence, t.Hold*3/10) }
 
-// Renew is how often a holder renews.
+// Renew returns the interval at which a holder renews its lease.
 func (t Timers) Renew() time.Duration { return t.Hold / 3 }
 
-// Window is how long a singleton may be without a running copy after its host
-// was lost; another LeaderWindow if the leader was lost with it.
+// Window returns how long a singleton may have no running copy after its host is lost. Add LeaderWindow if the leader
+// is lost at the same time.
 func (t Timers) Window() time.Duration { return t.Grace + 2*time.Second }
 
-// LeaderWindow is the time that losing the leader adds to a failover. A new leader restarts
-// the grace of all leases when it takes office.
+// LeaderWindow is the time that losing the leader adds to a failover. A new leader restarts the grace period of all
+// leases when its term begins.
 const LeaderWindow = 5 * time.Second
 
 // OrDefault fills in the defaults for timers that are not set.
@@ -103,9 +103,9 @@ func (t Timers) OrDefault() Timers {
 	return t
 }
 
-// Grant gives a host a lease. In a Place it leases a singleton, and Put must place a copy of
-// App on Host. As a command of its own it leases an address. Prev and Renewed identify the
-// previous lease, or are zero if there was none. A mismatch rejects the command.
+// Grant gives a host a lease. Within a Place it leases a singleton, and Put must place a copy of App on Host. As a
+// command of its own it leases an address. Prev and Renewed must equal the Token and Renewed of the previous lease, or
+// be zero if there was none. A mismatch rejects the command.
 type Grant struct {
 	App     string `json:"app"`
 	Host    string `json:"host"`
@@ -127,8 +127,8 @@ type LeaseRef struct {
 	Token uint64 `json:"token"`
 }
 
-// EndLease ends a lease and its token for good. Renewed is 0 if the holder released the lease.
-// If the grace expired, Renewed must match the lease.
+// EndLease ends a lease permanently. If the holder released the lease, Renewed is 0. If the grace period expired,
+// Renewed must match the lease, so that a later renewal rejects the command.
 type EndLease struct {
 	App     string `json:"app"`
 	Token   uint64 `json:"token"`
@@ -137,17 +137,17 @@ type EndLease struct {
 
 // LeaseObs is the leader's observation of a lease.
 type LeaseObs struct {
-	Token   uint64        // of the lease it is about
-	Renewed uint64        // likewise
-	Age     time.Duration // since the leader last renewed it, or took office, on its boot clock
+	Token   uint64        // Lease.Token of the observed lease
+	Renewed uint64        // Lease.Renewed of the observed lease
+	Age     time.Duration // since the last renewal or the start of the leader's term, on its boot clock
 	Ended   bool          // the holder says that its copy has ended and that it starts none under this token
 }
 
-// Lease returns the lease of an app, also of one that was deleted.
-func (s *State) Lease(app string) (Lease, bool) { return found(s.leases, app) }
+// Lease returns the lease of an app. A lease may outlive its app.
+func (s *State) Lease(app string) (Lease, bool) { return lookupValue(s.leases, app) }
 
 // Leases returns all leases by app.
-func (s *State) Leases() []Lease { return listed(s.leases) }
+func (s *State) Leases() []Lease { return listValues(s.leases) }
 
 // leaseEditor grants, renews and ends the leases of singletons and addresses.
 type leaseEditor struct {
@@ -166,7 +166,7 @@ func (ed *leaseEditor) grant(g Grant, put []Placement) *Rejected {
 	}
 	for _, p := range put {
 		if p.App == g.App && p.Host == g.Host {
-			ed.store(g)
+			ed.storeLease(g)
 			return nil
 		}
 	}
@@ -184,6 +184,7 @@ func (ed *leaseEditor) checkGrant(g Grant) *Rejected {
 	if g.Boot == "" || len(g.Boot) > MaxID {
 		return reject(RejectInvalid, "grant lease of %s: boot id of host %s must have 1 to %d bytes", g.App, g.Host, MaxID)
 	}
+
 	var now Lease
 	if old, ok := ed.state.leases.Get([]byte(g.App)); ok {
 		now = *old
@@ -194,20 +195,20 @@ func (ed *leaseEditor) checkGrant(g Grant) *Rejected {
 	return nil
 }
 
-// store stores the lease of a checked grant.
-func (ed *leaseEditor) store(g Grant) {
+// storeLease stores the lease of a checked grant.
+func (ed *leaseEditor) storeLease(g Grant) {
 	if old, ok := ed.state.leases.Get([]byte(g.App)); ok {
-		ed.tx.touched[old.Host] = true
+		ed.tx.changedHosts[old.Host] = true
 	}
 	host, _ := ed.state.hosts.Get([]byte(g.Host))
-	ed.tx.touched[g.Host] = true
+	ed.tx.changedHosts[g.Host] = true
 	ed.state.leases = insert(ed.state.leases, g.App, &Lease{
-		App: g.App, Host: g.Host, HostID: host.ID, Boot: g.Boot, Token: ed.tx.index, Renewed: ed.tx.index, RenewedAt: ed.now(), Timers: g.Timers,
+		App: g.App, Host: g.Host, HostID: host.ID, Boot: g.Boot, Token: ed.tx.index, Renewed: ed.tx.index, RenewedAt: ed.renewalTime(), Timers: g.Timers,
 	})
 }
 
-// now returns the value for Lease.RenewedAt.
-func (ed *leaseEditor) now() int64 {
+// renewalTime returns the value for Lease.RenewedAt.
+func (ed *leaseEditor) renewalTime() int64 {
 	if ed.state.level < LineageLevel {
 		return 0
 	}
@@ -227,8 +228,8 @@ func (ed *leaseEditor) checkPlacement(p Placement) *Rejected {
 	return nil
 }
 
-// renew leaves the revision unchanged, because a renewal affects no decision and must wake no
-// watcher.
+// renew records the renewal of each lease whose token is current. It leaves the revision unchanged, because a renewal
+// affects no decision and must wake no watcher.
 func (ed *leaseEditor) renew(c RenewLeases) *Rejected {
 	for _, r := range c.Leases {
 		l, ok := ed.state.leases.Get([]byte(r.App))
@@ -236,7 +237,7 @@ func (ed *leaseEditor) renew(c RenewLeases) *Rejected {
 			continue
 		}
 		next := *l
-		next.Renewed, next.RenewedAt = ed.tx.index, ed.now()
+		next.Renewed, next.RenewedAt = ed.tx.index, ed.renewalTime()
 		ed.state.leases = insert(ed.state.leases, r.App, &next)
 	}
 	return nil
@@ -247,6 +248,7 @@ func (ed *leaseEditor) end(c EndLease) *Rejected {
 	if !ok || l.Token != c.Token || c.Renewed != 0 && l.Renewed != c.Renewed {
 		return reject(RejectConflict, "end lease of %s: token %d, renewed at %d, is not the current lease; decide again", c.App, c.Token, c.Renewed)
 	}
+
 	app, ok := ed.state.apps.Get([]byte(c.App))
 	switch {
 	case !ok || !app.Spec.Singleton:
@@ -258,7 +260,7 @@ func (ed *leaseEditor) end(c EndLease) *Rejected {
 		next.Over = true
 		ed.state.leases = insert(ed.state.leases, c.App, &next)
 	}
-	ed.tx.touched[l.Host], ed.tx.changed = true, true
+	ed.tx.changedHosts[l.Host], ed.tx.changed = true, true
 	return nil
 }
 
@@ -274,7 +276,7 @@ func (ed *leaseEditor) grantAddress(g Grant) *Rejected {
 	if r := ed.checkGrant(g); r != nil {
 		return r
 	}
-	ed.store(g)
+	ed.storeLease(g)
 	ed.tx.changed = true
 	return nil
 }

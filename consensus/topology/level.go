@@ -5,12 +5,12 @@ import (
 	"reflect"
 )
 
-// Level is the highest mesh level that this release understands. A release that adds a
-// command, or a field of a command or of the state, raises Level and lists the addition in
+// Level is the highest mesh level that this release understands. The mesh level is the feature version that all voters
+// share. A release that adds a command, or a field of a command or of the state, raises Level and lists the addition in
 // features.
 const Level = 9
 
-// AccessLevel is the level of secrets, bounded tokens, operators and key rotation.
+// AccessLevel is the mesh level that introduced secrets, tokens with limits, operators and key rotation.
 const AccessLevel = 5
 
 // RetentionLevel is the level from which the mesh keeps earlier values of secrets.
@@ -19,7 +19,7 @@ const RetentionLevel = 7
 // LineageLevel is the level from which the state records the lineage of data.
 const LineageLevel = 8
 
-// RepairLevel is the level of local repairs, and of reflexes that read the output of copies.
+// RepairLevel is the mesh level that introduced local repairs, and reflexes that read the output of copies.
 const RepairLevel = 9
 
 // Release describes the log entries that a release understands.
@@ -31,8 +31,7 @@ type Release struct {
 // ThisRelease returns the running release.
 func ThisRelease() Release { return Release{Level: Level, Features: features} }
 
-// AboveLevelError says that nothing was proposed, because some voter may not
-// understand it.
+// AboveLevelError means that a command was not proposed, because it uses a feature that some voter may not understand.
 type AboveLevelError struct {
 	What        string // the field
 	Feature     string // the name that users know; may be empty
@@ -46,24 +45,23 @@ func (e *AboveLevelError) Error() string {
 	return fmt.Sprintf("%s needs level %d of the mesh, and there is %d: upgrade the agents of all voters first (ganglion peers lists them)", e.What, e.Needs, e.Have)
 }
 
-// Fits rejects a command that voters of the given level may not understand. Unset fields are
-// ignored.
+// Fits returns an *AboveLevelError if the command sets a field that voters of the given level may not understand.
 func (r Release) Fits(c Command, level uint) error {
 	if c.SetLevel != nil && c.SetLevel.Level > r.Level {
 		return &AboveLevelError{What: "raising the level", Needs: c.SetLevel.Level, Have: r.Level}
 	}
-	above := r.above(level)
+	above := r.fieldsAboveLevel(level)
 	if len(above) == 0 {
 		return nil
 	}
-	return above.fits(reflect.ValueOf(c), level)
+	return above.checkUnset(reflect.ValueOf(c), level)
 }
 
 // featureByField maps "package.Type.Field" to the feature that added the field.
 type featureByField map[string]Feature
 
-// above returns the fields that a voter of the given level does not know.
-func (r Release) above(level uint) featureByField {
+// fieldsAboveLevel returns the fields that a voter of the given level does not know.
+func (r Release) fieldsAboveLevel(level uint) featureByField {
 	above := featureByField{}
 	for _, f := range r.Features {
 		if f.Level > level {
@@ -75,21 +73,21 @@ func (r Release) above(level uint) featureByField {
 	return above
 }
 
-func (above featureByField) fits(v reflect.Value, level uint) error {
+func (above featureByField) checkUnset(v reflect.Value, level uint) error {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		if !v.IsNil() {
-			return above.fits(v.Elem(), level)
+			return above.checkUnset(v.Elem(), level)
 		}
 	case reflect.Slice, reflect.Array:
 		for i := range v.Len() {
-			if err := above.fits(v.Index(i), level); err != nil {
+			if err := above.checkUnset(v.Index(i), level); err != nil {
 				return err
 			}
 		}
 	case reflect.Map:
 		for it := v.MapRange(); it.Next(); {
-			if err := above.fits(it.Value(), level); err != nil {
+			if err := above.checkUnset(it.Value(), level); err != nil {
 				return err
 			}
 		}
@@ -99,7 +97,7 @@ func (above featureByField) fits(v reflect.Value, level uint) error {
 			if f, ok := above[name]; ok && !v.Field(i).IsZero() {
 				return &AboveLevelError{What: name, Feature: f.Name, Needs: f.Level, Have: level}
 			}
-			if err := above.fits(v.Field(i), level); err != nil {
+			if err := above.checkUnset(v.Field(i), level); err != nil {
 				return err
 			}
 		}
@@ -107,10 +105,10 @@ func (above featureByField) fits(v reflect.Value, level uint) error {
 	return nil
 }
 
-// SetLevel raises the level of the mesh: every voter understands it.
+// SetLevel raises the mesh level. It is proposed once every voter understands that level.
 type SetLevel struct {
 	Level uint `json:"level"`
 }
 
-// Level is the level of the mesh. It only rises.
+// Level returns the mesh level: the feature version that all voters understand. It never falls.
 func (s *State) Level() uint { return s.level }

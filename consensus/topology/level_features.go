@@ -10,24 +10,25 @@ import (
 
 // Feature is an addition to the commands or the state since the first release.
 type Feature struct {
-	// Level added the feature.
+	// Level is the mesh level that introduced the feature.
 	Level uint
 	// Name is the feature as users know it. It is empty for fields that only go with other
 	// features.
 	Name string
-	// Fields holds the stored fields, each as "package.Type.Field". A level covers the fields
-	// within them, too.
+	// Fields lists the stored fields that the feature added, each as "package.Type.Field". Fields nested in them are
+	// included.
 	Fields []string
 
-	// usedBy is set if the copy's host must know the feature, and reports whether an app uses
-	// it. onHost follows "an earlier release, which knows no"; empty: Name.
+	// usedBy reports whether an app uses the feature. It is set only if the agent on the copy's host must support the
+	// feature. onHost names the feature in the message "an earlier release, which knows no …"; it defaults to Name.
 	usedBy func(intent.App) bool
 	onHost string
 }
 
 const httpCheckFields = "scheme, headers or status of a check"
 
-// features is constant. A release puts all its additions at one new level.
+// features lists every addition since the first release, and is never modified. A release puts all its additions at one
+// new level.
 var features = []Feature{
 	{
 		Level: 1, Name: "a volume of an app", Fields: []string{"intent.App.Volumes"},
@@ -69,15 +70,15 @@ var features = []Feature{
 	},
 	{
 		Level: 4, Name: "the scheme of a check", Fields: []string{"intent.Check.Scheme"},
-		usedBy: anyCheck(func(c intent.Check) bool { return c.Scheme != "" }), onHost: httpCheckFields,
+		usedBy: anyCheckPredicate(func(c intent.Check) bool { return c.Scheme != "" }), onHost: httpCheckFields,
 	},
 	{
 		Level: 4, Name: "a header of a check", Fields: []string{"intent.Check.Headers"},
-		usedBy: anyCheck(func(c intent.Check) bool { return len(c.Headers) > 0 }), onHost: httpCheckFields,
+		usedBy: anyCheckPredicate(func(c intent.Check) bool { return len(c.Headers) > 0 }), onHost: httpCheckFields,
 	},
 	{
 		Level: 4, Name: "the status of a check", Fields: []string{"intent.Check.Status"},
-		usedBy: anyCheck(func(c intent.Check) bool { return len(c.Status) > 0 }), onHost: httpCheckFields,
+		usedBy: anyCheckPredicate(func(c intent.Check) bool { return len(c.Status) > 0 }), onHost: httpCheckFields,
 	},
 	{
 		Level: 4, Name: "restart.limit = 0", Fields: []string{"intent.Restart.Never"},
@@ -178,7 +179,7 @@ var features = []Feature{
 	},
 	{
 		Level: RetentionLevel, Name: "the source of a volume", Fields: []string{"intent.Volume.Source"},
-		usedBy: anyVolume(func(v intent.Volume) bool { return v.Source != "" }), onHost: "source of a volume",
+		usedBy: anyVolumePredicate(func(v intent.Volume) bool { return v.Source != "" }), onHost: "source of a volume",
 	},
 	{
 		Level: RetentionLevel, Name: "a mount", Fields: []string{"intent.App.Mounts"},
@@ -187,7 +188,7 @@ var features = []Feature{
 	{
 		Level: RetentionLevel, Name: "a shared or read-only volume",
 		Fields: []string{"intent.Volume.Shared", "intent.Volume.From", "intent.Volume.Subdir", "intent.Volume.ReadOnly"},
-		usedBy: anyVolume(func(v intent.Volume) bool { return v.Shared || v.From != "" || v.ReadOnly }), onHost: "shared or read-only volumes",
+		usedBy: anyVolumePredicate(func(v intent.Volume) bool { return v.Shared || v.From != "" || v.ReadOnly }), onHost: "shared or read-only volumes",
 	},
 	{Level: RetentionLevel, Fields: []string{"topology.MoveCopy.With", "topology.Rehomed.Host"}},
 	{Level: RetentionLevel, Name: "place.with", Fields: []string{"intent.Place.With"}},
@@ -250,7 +251,7 @@ var features = []Feature{
 	{
 		Level: LineageLevel, Name: "keep_first, file, owner or mode of a volume",
 		Fields: []string{"intent.Volume.KeepFirst", "intent.Volume.File", "intent.Volume.Owner", "intent.Volume.Mode"},
-		usedBy: anyVolume(func(v intent.Volume) bool { return v.KeepFirst || v.File+v.Owner+v.Mode != "" }),
+		usedBy: anyVolumePredicate(func(v intent.Volume) bool { return v.KeepFirst || v.File+v.Owner+v.Mode != "" }),
 	},
 	{Level: LineageLevel, Name: "update.order", Fields: []string{"intent.Update.Order"}},
 	{
@@ -266,7 +267,7 @@ var features = []Feature{
 	},
 	{
 		Level: LineageLevel, Name: "a check that selects", Fields: []string{"intent.Check.Selects", "intent.Port.Of", "topology.ServicePort.Selected"},
-		usedBy: anyCheck(func(c intent.Check) bool { return c.Selects != "" }), onHost: "checks that select",
+		usedBy: anyCheckPredicate(func(c intent.Check) bool { return c.Selects != "" }), onHost: "checks that select",
 	},
 	{Level: LineageLevel, Name: "clients, redirect or sticky of a route", Fields: []string{"intent.Route.Clients", "intent.Route.Redirect", "intent.Route.Sticky"}},
 	{Level: LineageLevel, Name: "public_port, health_path, default_certificate, proxy_protocol or access_log", Fields: []string{
@@ -274,7 +275,7 @@ var features = []Feature{
 	}},
 	{
 		Level: LineageLevel, Name: "certificate of a secret", Fields: []string{"intent.Secret.Certificate", "topology.PutCertificates.Rollout"},
-		usedBy: func(a intent.App) bool { return len(pairsOf(a)) > 0 },
+		usedBy: func(a intent.App) bool { return len(declaredCertificates(a)) > 0 },
 	},
 	{Level: LineageLevel, Name: "run.pull", Fields: []string{"intent.Run.Pull"}},
 	{Level: LineageLevel, Name: "place.holders", Fields: []string{"intent.Place.Holders"}},
@@ -305,14 +306,21 @@ var features = []Feature{
 	{Level: RepairLevel, Name: "a size or requests in the condition of a reflex", Fields: []string{"topology.PutIntents.Conditions"}},
 	{Level: RepairLevel, Name: "the action cordon()", Fields: []string{"topology.PutIntents.Cordons"}},
 	{Level: RepairLevel, Name: "the setting self_cordon", Fields: []string{"topology.Command.SelfCordon", "topology.image.SelfCordonOff"}},
+	{Level: RepairLevel, Name: "ganglion dismiss", Fields: []string{"topology.Command.Dismiss", "topology.Rollout.Dismissed", "topology.Home.DismissedLoss"}},
 	{Level: RepairLevel, Fields: []string{"topology.Job.Failures"}},
+	{Level: RepairLevel, Fields: []string{"topology.Restore.FormerMeshes", "topology.image.FormerMeshes", "topology.Source.Undoes", "topology.Source.Interrupts", "topology.Home.Replaced"}},
+	{Level: RepairLevel, Fields: []string{"topology.Home.RestoreFailed", "topology.Applied.Pruned"}},
+	{Level: RepairLevel, Name: "headers_secret or only_set of a notify", Fields: []string{"intent.Notify.HeadersSecret", "intent.Notify.OnlySet"}},
+	{Level: RepairLevel, Fields: []string{"topology.Home.Began"}},
+	{Level: RepairLevel, Name: "the restore of a dump into an app with peers", Fields: []string{"topology.OneOff.Load", "topology.App.Loaded"}},
+	{Level: RepairLevel, Name: "backup verify", Fields: []string{"intent.Backup.Verify", "topology.OneOff.Proof", "topology.EndOneOff.Result", "topology.App.Proofs"}},
 }
 
-func anyCheck(uses func(intent.Check) bool) func(intent.App) bool {
+func anyCheckPredicate(uses func(intent.Check) bool) func(intent.App) bool {
 	return func(a intent.App) bool { return slices.ContainsFunc(a.Checks, uses) }
 }
 
-func anyVolume(uses func(intent.Volume) bool) func(intent.App) bool {
+func anyVolumePredicate(uses func(intent.Volume) bool) func(intent.App) bool {
 	return func(a intent.App) bool { return slices.ContainsFunc(slices.Collect(maps.Values(a.Volumes)), uses) }
 }
 

@@ -26,7 +26,7 @@ type storedField struct {
 // StoredFields returns the fields of log entries and snapshots, by "package.Type.Field". It
 // also passes each field to the functions in visit.
 func StoredFields(t *testing.T, visit ...func(name string, f reflect.StructField)) map[string]storedField {
-	own, fields := ThisRelease().above(0), map[string]storedField{}
+	own, fields := ThisRelease().fieldsAboveLevel(0), map[string]storedField{}
 	var walk func(typ reflect.Type, outer uint)
 	walk = func(typ reflect.Type, outer uint) {
 		switch typ.Kind() {

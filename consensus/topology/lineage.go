@@ -15,39 +15,40 @@ import (
 // the types that carry it are comparable.
 type Lineage string
 
-// Relation says how one state of data stands to another.
+// Relation describes how two states of a copy's data are related by their history.
 type Relation string
 
 // The results of Lineage.Compare.
 const (
 	RelationSame      Relation = "same"
-	RelationOlder     Relation = "older" // the other has come from it
+	RelationOlder     Relation = "older" // the other state descends from this one
 	RelationNewer     Relation = "newer"
 	RelationForked    Relation = "forked" // each may have writes that the other lacks
 	RelationUnrelated Relation = "unrelated"
 )
 
 const (
-	// maxTimelines bounds a Lineage. An ancestor whose timeline was dropped compares as forked, and is kept.
+	// maxTimelines is the maximum number of timelines in a Lineage. An ancestor whose timeline was dropped compares as
+	// forked, so its data is kept.
 	maxTimelines = 32
 	// wholeTimeline is the position that includes all states of a timeline.
 	wholeTimeline = math.MaxUint32
 )
 
-type timeline struct {
+type lineageTimeline struct {
 	id       uint64
 	position uint32
 }
 
-// parse returns no timelines for an unknown or malformed Lineage.
-func (l Lineage) parse() (identity uint64, lines []timeline) {
+// parse splits a Lineage into its identity and its timelines. It returns no timelines if l is unknown or malformed.
+func (l Lineage) parse() (identity uint64, lines []lineageTimeline) {
 	parts := strings.SplitN(string(l), ":", maxTimelines+1)
 	identity, _ = strconv.ParseUint(parts[0], 16, 64) // the comparison below finds all errors
 	for _, part := range parts[1:] {
 		name, at, _ := strings.Cut(part, ".")
 		id, _ := strconv.ParseUint(name, 16, 64)
 		position, _ := strconv.ParseUint(at, 16, 32)
-		lines = append(lines, timeline{id, uint32(position)})
+		lines = append(lines, lineageTimeline{id, uint32(position)})
 	}
 	if lineageOf(identity, lines) != l {
 		return 0, nil
@@ -55,7 +56,7 @@ func (l Lineage) parse() (identity uint64, lines []timeline) {
 	return identity, lines
 }
 
-func lineageOf(identity uint64, lines []timeline) Lineage {
+func lineageOf(identity uint64, lines []lineageTimeline) Lineage {
 	if len(lines) == 0 {
 		return ""
 	}
@@ -67,11 +68,11 @@ func lineageOf(identity uint64, lines []timeline) Lineage {
 	return Lineage(b)
 }
 
-// ParseLineage returns the Lineage with a text, or the unknown one if the text is malformed.
+// ParseLineage returns text as a Lineage, or the empty (unknown) Lineage if text is malformed.
 func ParseLineage(text string) Lineage { return lineageOf(Lineage(text).parse()) }
 
-// Origin identifies the empty start from which the data has come; 0: unknown. Data of another identity
-// has another origin, and so has a result of Anew.
+// Origin returns the id of the first timeline, which began when the data was empty, or 0 if l is unknown. Data with
+// another identity has another origin, and so does a result of Anew.
 func (l Lineage) Origin() uint64 {
 	if _, lines := l.parse(); lines != nil {
 		return lines[0].id
@@ -79,21 +80,22 @@ func (l Lineage) Origin() uint64 {
 	return 0
 }
 
-// Young reports whether the data has had no restore, failover, move or restart of its agent since its
-// origin. The first round begins its second timeline.
+// Young reports whether the data has seen no restore, failover, move or agent restart since it began empty. It allows
+// two timelines, because the first mirror round begins the second.
 func (l Lineage) Young() bool {
 	_, lines := l.parse()
 	return len(lines) == 1 || len(lines) == 2
 }
 
-// Compare returns how l stands to other. An unknown Lineage is unrelated to all.
+// Compare returns whether l is the same as other, older, newer, forked or unrelated. An unknown Lineage is unrelated to
+// every other.
 func (l Lineage) Compare(other Lineage) Relation {
 	identity, lines := l.parse()
 	otherIdentity, otherLines := other.parse()
 	if lines == nil || otherLines == nil || identity != otherIdentity {
 		return RelationUnrelated
 	}
-	switch older, newer := includes(otherLines, lines), includes(lines, otherLines); {
+	switch older, newer := includesEndOfHistory(otherLines, lines), includesEndOfHistory(lines, otherLines); {
 	case older && newer:
 		return RelationSame
 	case older:
@@ -104,26 +106,59 @@ func (l Lineage) Compare(other Lineage) Relation {
 	return RelationForked
 }
 
-// includes reports whether a history has the last state of another.
-func includes(history, other []timeline) bool {
+// includesEndOfHistory reports whether history contains the last state of other.
+func includesEndOfHistory(history, other []lineageTimeline) bool {
 	last := other[len(other)-1]
-	return slices.ContainsFunc(history, func(t timeline) bool { return t.id == last.id && t.position >= last.position })
+	return slices.ContainsFunc(history, func(t lineageTimeline) bool { return t.id == last.id && t.position >= last.position })
 }
 
-// OneLine reports whether one of the two states has come from the other, or they are the same.
+// Tips reports for each Lineage in list whether it is a tip: a state from which no other state in list descends. Each
+// fork has one tip, which may occur several times in list. An unknown Lineage is never a tip.
+func Tips(list []Lineage) []bool {
+	// open holds, for each timeline, the lowest position from which no state in list descends.
+	type key struct{ identity, timeline uint64 }
+	open := map[key]uint64{}
+	for _, l := range list {
+		identity, lines := l.parse()
+		for i, t := range lines {
+			first := uint64(t.position)
+			if i < len(lines)-1 { // a later timeline continues from this position
+				first++
+			}
+			open[key{identity, t.id}] = max(open[key{identity, t.id}], first)
+		}
+	}
+
+	tips := make([]bool, len(list))
+	for i, l := range list {
+		if identity, lines := l.parse(); lines != nil {
+			last := lines[len(lines)-1]
+			tips[i] = uint64(last.position) >= open[key{identity, last.id}]
+		}
+	}
+	return tips
+}
+
+// Includes reports whether l has all writes of other.
+func (l Lineage) Includes(other Lineage) bool {
+	r := l.Compare(other)
+	return r == RelationSame || r == RelationNewer
+}
+
+// OneLine reports whether the two states are the same or one descends from the other.
 func (r Relation) OneLine() bool { return r != RelationForked && r != RelationUnrelated }
 
-// Anew returns the Lineage of data that includes no earlier state. It keeps the identity of l; if
-// that is unknown, id becomes the identity too. The id of a timeline is never used twice.
+// Anew returns the Lineage for data that starts over, with the single timeline id. It keeps the identity of l; if l is
+// unknown, id also becomes the identity. A timeline id must never be used twice.
 func (l Lineage) Anew(id uint64) Lineage {
 	identity, lines := l.parse()
 	if lines == nil {
 		identity = id
 	}
-	return lineageOf(identity, []timeline{{id: id}})
+	return lineageOf(identity, []lineageTimeline{{id: id}})
 }
 
-// Fork begins a timeline at the state l. The unknown Lineage stays unknown.
+// Fork returns l with a new timeline id that branches off at the current state. An unknown Lineage stays unknown.
 func (l Lineage) Fork(id uint64) Lineage {
 	identity, lines := l.parse()
 	if lines == nil {
@@ -132,21 +167,21 @@ func (l Lineage) Fork(id uint64) Lineage {
 	if len(lines) == maxTimelines {
 		lines = slices.Delete(lines, 1, 2) // the first one shows where the data began empty
 	}
-	return lineageOf(identity, append(lines, timeline{id: id}))
+	return lineageOf(identity, append(lines, lineageTimeline{id: id}))
 }
 
 // Next returns the next state on the timeline of l. Only the host that began the timeline may use it.
 func (l Lineage) Next() Lineage {
-	return l.at(func(p uint32) uint32 { return min(p, wholeTimeline-1) + 1 })
+	return l.withPosition(func(p uint32) uint32 { return min(p, wholeTimeline-1) + 1 })
 }
 
-// Whole returns l with all later states of its timeline.
-func (l Lineage) Whole() Lineage { return l.at(func(uint32) uint32 { return wholeTimeline }) }
+// Whole returns l with the highest possible position, so that it includes every state of its last timeline.
+func (l Lineage) Whole() Lineage { return l.withPosition(func(uint32) uint32 { return wholeTimeline }) }
 
 // Begun returns the state at which the timeline of l began.
-func (l Lineage) Begun() Lineage { return l.at(func(uint32) uint32 { return 0 }) }
+func (l Lineage) Begun() Lineage { return l.withPosition(func(uint32) uint32 { return 0 }) }
 
-func (l Lineage) at(position func(uint32) uint32) Lineage {
+func (l Lineage) withPosition(position func(uint32) uint32) Lineage {
 	identity, lines := l.parse()
 	if n := len(lines); n > 0 {
 		lines[n-1].position = position(lines[n-1].position)
@@ -154,7 +189,7 @@ func (l Lineage) at(position func(uint32) uint32) Lineage {
 	return lineageOf(identity, lines)
 }
 
-// CopyLineage is the timeline of the data in a copy's directory.
+// CopyLineage is a host's report of the lineage of the data in a copy's directory.
 type CopyLineage struct {
 	Copy    CopyKey `json:"copy"`
 	Data    uint64  `json:"data"`    // Data.ID
@@ -169,8 +204,8 @@ func (ed *homeEditor) recordLineages(list []CopyLineage) {
 		}
 		if h, ok := app.Home(one.Copy.N); ok && h.Data.ID == one.Data && h.Lineage != one.Lineage {
 			h.Lineage = ParseLineage(string(one.Lineage))
-			ed.set(app, app.withHome(h))
-			ed.tx.touched[h.Host] = true
+			ed.setHomes(app, app.withHome(h))
+			ed.tx.changedHosts[h.Host] = true
 		}
 	}
 }

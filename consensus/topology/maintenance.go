@@ -8,10 +8,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// MaintenanceStep is what a Maintenance does to each host.
+// MaintenanceStep is the operation that a Maintenance performs on each host.
 type MaintenanceStep string
 
-// The steps.
+// The operations of a Maintenance.
 const (
 	StepReboot  MaintenanceStep = "reboot"
 	StepUpgrade MaintenanceStep = "upgrade" // of the agent; it moves and stops no copy
@@ -25,7 +25,7 @@ const (
 	HostMoving    HostPhase = "moving"    // copies, addresses and leadership leave the host
 	HostStopping  HostPhase = "stopping"  // the host stops the copies that stay
 	HostOrdered   HostPhase = "ordered"   // the host carries out the step
-	HostReturning HostPhase = "returning" // the step is done; the host has to be well, and copies move back
+	HostReturning HostPhase = "returning" // the step is done; the host must become healthy, and copies move back
 	HostFinished  HostPhase = "finished"
 )
 
@@ -79,14 +79,14 @@ type BeginMaintenance struct {
 type HostProgress struct {
 	Host  string    `json:"host,omitempty"`
 	Phase HostPhase `json:"phase,omitempty"` // empty: the host has not been touched
-	// Boot is the host's boot id before a reboot. Orders hold only for that boot, so no order
-	// reboots a host twice.
+	// Boot is the host's boot id before the reboot. An order is valid only during that boot, so it cannot reboot the
+	// host twice.
 	Boot string `json:"boot,omitempty"`
 	// Ready counts the copies that were ready on the host at the beginning, by app.
 	Ready map[string]int `json:"ready,omitempty"`
 	// Stop lists the apps whose copies the host keeps stopped until it boots.
 	Stop []string `json:"stop,omitempty"`
-	// Selected lists the ports of the apps in Ready, as APP.PORT, that led to a selected copy at the beginning.
+	// Selected lists, as APP.PORT, the ports of the apps in Ready that had a selected copy when the host's turn began.
 	Selected []string `json:"selected,omitempty"`
 }
 
@@ -104,7 +104,7 @@ type Maintenance struct {
 	Why     string             `json:"why,omitempty"`     // of the outcome
 }
 
-// SetMaintenance advances or ends a Maintenance. A cancellation also dismisses one that failed.
+// SetMaintenance advances or ends a Maintenance. Cancelling a failed Maintenance dismisses its failure.
 type SetMaintenance struct {
 	ID       uint64             `json:"id"`
 	Expect   uint64             `json:"expect,omitempty"` // as Place.Expect
@@ -124,21 +124,23 @@ type MaintenanceOrder struct {
 	Packages []AgentPackage  `json:"packages,omitempty"`
 }
 
-// MaintenanceReport is what a host reports for a Maintenance.
+// MaintenanceReport is a host's report on whether it can be rebooted or upgraded, and on its current order.
 type MaintenanceReport struct {
 	Version string `json:"version,omitempty"` // of the agent
-	// Boot changes with each reboot, also of a container. Empty: the boot id of the kernel counts.
+	// Boot is an id that changes with each reboot, even if the host is a container. If it is empty, the kernel's boot
+	// id is used.
 	Boot string `json:"boot,omitempty"`
-	// Format and Arch are those of the package that an upgrade needs; empty: not known.
+	// Format and Arch describe the agent package that the host needs for an upgrade. They are empty if unknown.
 	Format string `json:"format,omitempty"`
 	Arch   string `json:"arch,omitempty"`
-	// NoReboot and NoUpgrade say why the host refuses the step, and what to do; empty: it consents.
+	// NoReboot and NoUpgrade explain why the host refuses that step, with a remedy. Each is empty if the host allows
+	// the step.
 	NoReboot  string `json:"no_reboot,omitempty"`
 	NoUpgrade string `json:"no_upgrade,omitempty"`
 	// Failed is the id of an order that the host could not carry out, and Why the reason.
 	Failed uint64 `json:"failed,omitempty"`
 	Why    string `json:"why,omitempty"`
-	// Behind is set while the host has an order, and its Raft server lacks entries up to that order.
+	// Behind is set while the host has an order, and its Raft server has not yet received the log up to that order.
 	Behind bool `json:"behind,omitempty"`
 }
 
@@ -190,8 +192,7 @@ func (o *MaintenanceOrder) Stops(app, boot string) bool {
 	return o != nil && o.Boot == boot && slices.Contains(o.Stop, app)
 }
 
-// Due reports whether a host in the given boot, with an agent of the given version, has to carry
-// out the step now. o may be nil.
+// Due reports whether the host must reboot or upgrade now, given its boot id and its agent's version. o may be nil.
 func (o *MaintenanceOrder) Due(boot, version string) bool {
 	if o == nil || o.Phase != HostOrdered {
 		return false
@@ -210,7 +211,7 @@ func (r *MaintenanceReport) Refusal(step MaintenanceStep) string {
 	return Clip(r.NoUpgrade)
 }
 
-// Check returns why the command is invalid in any state, or nil.
+// Check validates the parts of the command that do not depend on the state.
 func (c BeginMaintenance) Check() *Rejected {
 	tooLong := func(p AgentPackage) bool { return max(len(p.Format), len(p.Arch), len(p.Digest)) > MaxID }
 	switch upgrade := c.Step == StepUpgrade; {
@@ -270,16 +271,18 @@ func (ed *maintenanceEditor) set(c SetMaintenance) *Rejected {
 		return reject(RejectConflict, "%s host %s: it is not its turn", m.Step, Clip(to.Host))
 	case c.Outcome == MaintenanceFailed:
 		m.Host, m.Outcome, m.Why = to.Host, c.Outcome, c.Why
-	case c.Outcome != "" || !m.mayBecome(to):
+	case c.Outcome != "" || !m.canAdvanceTo(to):
 		return reject(RejectInvalid, "%s host %s: the phase %q cannot follow %q", m.Step, to.Host, Clip(string(to.Phase)), m.Phase)
 	default:
 		m.HostProgress = to
 	}
+
 	if m.Outcome != "" || m.Phase != ed.state.maintenance.Phase {
-		ed.tx.note(Fact{Maintenance: &MaintenanceFact{Step: m.Step, Host: m.Host, Phase: m.Phase, Outcome: m.Outcome, Why: c.Why}})
+		ed.tx.addFact(Fact{Maintenance: &MaintenanceFact{Step: m.Step, Host: m.Host, Phase: m.Phase, Outcome: m.Outcome, Why: c.Why}})
 		ed.tx.facts[len(ed.tx.facts)-1].By = cmp.Or(ed.tx.by, m.By)
 	}
-	ed.tx.touched[m.Host] = true
+
+	ed.tx.changedHosts[m.Host] = true
 	if m.Phase == HostFinished {
 		m.Done, m.HostProgress = append(slices.Clone(m.Done), m.Host), HostProgress{}
 		if len(m.Done) == len(m.Hosts) {
@@ -290,9 +293,9 @@ func (ed *maintenanceEditor) set(c SetMaintenance) *Rejected {
 	return nil
 }
 
-// mayBecome reports whether to may follow the progress on the current host. Phases only advance,
-// and the boot id stays.
-func (m Maintenance) mayBecome(to HostProgress) bool {
+// canAdvanceTo reports whether the current host's progress may change to the value to. The phase must not go back, and
+// the boot id must not change.
+func (m Maintenance) canAdvanceTo(to HostProgress) bool {
 	order := []HostPhase{HostMoving, HostStopping, HostOrdered, HostReturning, HostFinished}
 	next := slices.Index(order, to.Phase)
 	return next >= 0 && next >= slices.Index(order, m.Phase) && (m.Phase == "" || m.Boot == to.Boot)

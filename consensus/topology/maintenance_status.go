@@ -8,12 +8,12 @@ type MaintenancePlan struct {
 	ID    uint64     `json:"id,omitempty"` // of the maintenance, if it has begun
 }
 
-// HostPlan is what a Maintenance would do to one host.
+// HostPlan describes the effect that a Maintenance would have on one host.
 type HostPlan struct {
 	Host    string `json:"host"`
 	Version string `json:"version,omitempty"` // of its agent, now
 	Leader  bool   `json:"leader,omitempty"`
-	// OnlyVoter says that the mesh has no leader while the host is down.
+	// OnlyVoter is set if the host is the only voter, so that the mesh has no leader while it is down.
 	OnlyVoter bool      `json:"only_voter,omitempty"`
 	Moves     []CopyKey `json:"moves,omitempty"` // copies that go to other hosts
 	Stops     []CopyKey `json:"stops,omitempty"` // copies that are down during the reboot
@@ -27,7 +27,7 @@ type MaintenanceStatus struct {
 	By      string             `json:"by,omitempty"`
 	Done    []string           `json:"done"`
 	Pending []string           `json:"pending"`        // Host is among them
-	Host    string             `json:"host,omitempty"` // the current or next one, or that at which it ended early
+	Host    string             `json:"host,omitempty"` // the current or next host, or the host at which it ended early
 	Phase   HostPhase          `json:"phase,omitempty"`
 	Outcome MaintenanceOutcome `json:"outcome,omitempty"` // empty: it is under way
 	Why     string             `json:"why,omitempty"`     // of the outcome, or what it waits for

@@ -59,8 +59,8 @@ type App struct {
 	// Versions holds every version that a placement still names, the current
 	// one, the stable one, and those in History.
 	Versions map[string]intent.App `json:"versions"`
-	// Stable is the last version that was proved: every copy had it and was
-	// ready for healthy_for. Until Version is Stable, a change is under way.
+	// Stable is the last proved version: every copy ran it and was ready for healthy_for. While Version differs from
+	// Stable, a change is under way.
 	Stable string `json:"stable,omitempty"`
 
 	Stopped       bool    `json:"stopped,omitempty"`
@@ -73,24 +73,28 @@ type App struct {
 	// are placed, so that they have homes. A start of the app clears it.
 	AwaitsData bool `json:"awaits_data,omitempty"`
 
-	// History is the last versions that users asked for, oldest first, the
-	// present one last: at most MaxHistory of them.
+	// History lists the last versions that users applied, oldest first. It has at most MaxHistory entries.
 	History []Applied `json:"history,omitempty"`
 
-	// Signed maps each version that was declared while signatures were required to the key
-	// that admitted its package.
+	// Signed maps a version to the key that verified the signature of its package. It has only the versions that were
+	// declared while the mesh required signatures.
 	Signed map[string]string `json:"signed,omitempty"`
 
-	// Placed is the most regular copies that were ever placed at once. Copies beyond that
-	// number never had a place.
+	// Placed is the highest number of regular copies that were ever placed at once. Copies beyond that number have
+	// never been placed.
 	Placed int `json:"placed,omitempty"`
 
-	// Unfit lists the hosts on which replacements of the current version failed. After
-	// maxTried hosts, no replacement starts until a user changes the app.
+	// Unfit lists the hosts on which replacement copies of the current version failed. After failures on MaxTried
+	// hosts, no replacement starts until a user changes the app.
 	Unfit []Unfit `json:"unfit,omitempty"`
 
-	// Homes are the hosts that have the data of the copies, by number; of apps with volumes.
+	// Homes records which host has the data of each copy, sorted by copy number. Only apps with volumes have homes.
 	Homes []Home `json:"homes,omitempty"`
+	// Proofs holds the results of backup verification, sorted by copy number. They stay when a copy moves to another
+	// host.
+	Proofs []Proof `json:"proofs,omitempty"`
+	// Loaded is the outcome of the last restore of a dump into the running app.
+	Loaded LoadResult `json:"loaded,omitzero"`
 
 	// Told refers to the latest fact about the whole app, which is the cause of later changes
 	// to its copies. It is used only in events.
@@ -104,7 +108,7 @@ type Placement struct {
 	Host       string         `json:"host"`
 	Version    string         `json:"version"`
 	Ports      map[string]int `json:"ports,omitempty"`
-	Generation uint64         `json:"generation"`        // set by Apply: the index at which this placement was made, re-versioned, started or asked to restart
+	Generation uint64         `json:"generation"`        // set by Apply: index at which the copy was last placed, updated or (re)started
 	Stopped    bool           `json:"stopped,omitempty"` // set by Apply: the host keeps it stopped
 	// Leaving says why the copy must go to another host. It is first stopped
 	// here, and placed there only when its host has reported it gone, so that
@@ -115,8 +119,7 @@ type Placement struct {
 	Surge bool `json:"surge,omitempty"`
 	// Relief marks a surge copy as the replacement of another copy.
 	Relief *Relief `json:"relief,omitempty"`
-	// Tried are hosts on which this version of the copy kept failing, so that it
-	// was, or is to be, placed elsewhere.
+	// Tried lists the hosts on which this version of the copy kept failing, so that the copy was or will be moved.
 	Tried []string `json:"tried,omitempty"`
 	// Evicted is the reason why a reflex evicted the copy; see Evict. The copy runs until the
 	// planner moves it.
@@ -130,20 +133,21 @@ type Placement struct {
 	Goal string `json:"goal,omitempty"`
 	// Reload is set by Apply if the process of an earlier generation can continue as this one.
 	Reload Reload `json:"reload,omitzero"`
-	// Cause, is the cause of this generation. Apply sets it, and it is used only in events.
+	// Cause is the cause of this generation. Apply sets it, and it is used only in events.
 	Cause Cause `json:"cause,omitzero"`
 }
 
 // Key names the copy that p places.
 func (p Placement) Key() CopyKey { return CopyKey{App: p.App, N: p.N} }
 
-// Host is a host of the roster.
+// Host is a host that is enrolled in the mesh.
 type Host struct {
 	Name     string `json:"name"`
 	ID       string `json:"id"`
 	Enrolled uint64 `json:"enrolled"`
 	Drain    Drain  `json:"drain"`
-	// Worker marks a host that only runs its copies. It never changes while the host is enrolled.
+	// Worker marks a host with limited trust, which only runs its own copies. The flag never changes while the host is
+	// enrolled.
 	Worker bool `json:"worker,omitempty"`
 	// DrainChain lists the rules whose actions led to the drain. It is used only in events.
 	DrainChain string `json:"drain_chain,omitempty"`
@@ -153,11 +157,12 @@ type Host struct {
 	// MayStop allows the drain to stop copies that no other host takes. They stay down until
 	// the drain ends.
 	MayStop bool `json:"may_stop,omitempty"`
-	// Secrets lists the values that copies on the host have got. HadSecretKey is set once the
-	// host has run a Raft server while secrets existed.
+	// Secrets lists the secret values that copies on the host have received. HadSecretKey is set once the host has run
+	// a Raft server while secrets existed, and so could read all of them.
 	Secrets      []SecretRef `json:"secrets,omitempty"`
 	HadSecretKey bool        `json:"had_secret_key,omitempty"`
-	// HadPairs is set once the host's ingress has got a PairSecret. Secrets does not list those.
+	// HadPairs is set once the host's ingress has received the private key of an issued certificate. Secrets does not
+	// list those keys.
 	HadPairs bool `json:"had_pairs,omitempty"`
 	// Block is the number of the host's /24 in copy_range, from 1; 0: it has none. LinkKey is its
 	// public WireGuard key.
@@ -165,10 +170,10 @@ type Host struct {
 	LinkKey string `json:"link_key,omitempty"`
 	// Told refers to the latest fact about the host. It is used only in events.
 	Told Ref `json:"told,omitzero"`
-	// Labels are those that the host last reported while a live program read labels; nil: unknown.
-	// Only the view of a lost host uses them.
+	// Labels holds the labels that the host last reported while a live program was reading labels, or nil if they are
+	// unknown. They are used only to show a lost host to live programs.
 	Labels map[string]string `json:"labels,omitzero"`
-	// Settings is nil until the host is given some.
+	// Settings holds the settings from host blocks that were last sent to the host, or nil.
 	Settings *HostSettings `json:"settings,omitempty"`
 }
 
@@ -180,8 +185,8 @@ type Trust struct {
 	GossipKey []byte `json:"gossip_key"`
 
 	Rotation GossipRotation `json:"rotation,omitzero"`
-	// SecretKeys are the wrapping keys of secrets. Only the state of a backup has them, never that
-	// of a voter.
+	// SecretKeys are the keys that wrap the data keys of secrets. They are set only in a snapshot file, never in a
+	// voter's state.
 	SecretKeys [][]byte `json:"secret_keys,omitempty"`
 }
 
@@ -197,14 +202,14 @@ type Move struct {
 	Cause string `json:"cause,omitempty"`
 }
 
-// Unplaced is a copy that has no host, or should leave its host and cannot, and
-// why every host was refused.
+// Unplaced describes a copy that has no host, or that should leave its host and cannot. Reason explains why no host
+// takes it.
 type Unplaced struct {
 	Copy   CopyKey `json:"copy"`
 	Reason string  `json:"reason"`
 }
 
-// MaxTried is the most hosts that a copy leaves because it keeps failing.
+// MaxTried is the maximum number of hosts that a copy is moved away from because it keeps failing.
 const MaxTried = 2
 
 // GivenUp reports whether a copy was taken off its host because it kept failing.

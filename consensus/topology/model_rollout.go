@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // MaxHistory is the number of versions of an app that are kept for rollbacks.
@@ -18,19 +18,21 @@ type Rollout struct {
 	Started uint64  `json:"started,omitempty"` // index of the command that began it
 	Phase   Phase   `json:"phase,omitempty"`
 	Outcome Outcome `json:"outcome,omitempty"` // empty: under way
-	// Back is set on the way back to an earlier version, which needs no canary.
+	// Back is set while the app returns to an earlier version. Such a rollout needs no canary.
 	Back   bool   `json:"back,omitempty"`
-	Failed string `json:"failed,omitempty"` // the version that was given up, on the way back from it
+	Failed string `json:"failed,omitempty"` // during a rollback, the version that failed
 	Reason string `json:"reason,omitempty"` // the first failure
-	// InPlace is set when surge copies took the room that the regular copies need for the
-	// update. The rollout continues without surge copies.
+	// InPlace is set when surge copies have taken the capacity that the regular copies need for the update. The rollout
+	// then continues without surge copies.
 	InPlace bool `json:"in_place,omitempty"`
-	// Waits is the index at which the rollout began to wait for room, or 0.
+	// Waits is the log index at which the rollout began to wait for free capacity, or 0.
 	Waits uint64 `json:"waits,omitempty"`
 	// SmokeN is the copy whose host runs the smoke checks. SmokeID identifies the run; 0:
 	// none.
 	SmokeN  int    `json:"smoke_n,omitempty"`
 	SmokeID uint64 `json:"smoke_id,omitempty"`
+	// Dismissed is set once a user has dismissed the notice about this rollback.
+	Dismissed bool `json:"dismissed,omitempty"`
 }
 
 // Phase is a step of a rollout.
@@ -67,14 +69,19 @@ type Applied struct {
 	Back    bool    `json:"back,omitempty"`    // by a rollback that a user asked for
 	Outcome Outcome `json:"outcome,omitempty"` // empty: under way
 	Reason  string  `json:"reason,omitempty"`  // why it failed
+	// Pruned lists the services of the app's Compose project that were pruned while this entry was the last. A rollback
+	// cannot bring them back.
+	Pruned []string `json:"pruned,omitempty"`
 }
 
-// Trial reports whether the rollout is under way and is of a version that has to
-// prove itself against an earlier one.
+// maxPruned bounds Applied.Pruned.
+const maxPruned = 16
+
+// Trial reports whether the rollout is under way and tests a new version, as opposed to rolling back a failed one.
 func (r Rollout) Trial() bool { return r.Outcome == "" && r.Phase != "" && r.Failed == "" }
 
-// OnTrial reports whether the app's version has yet to prove itself against an
-// earlier one that did.
+// OnTrial reports whether the app has a stable version, and its current version is a different one that is not proved
+// yet.
 func (a App) OnTrial() bool {
 	return a.Stable != "" && a.Stable != a.Version
 }
@@ -84,8 +91,8 @@ func (r Rollout) RunsSmoke(n int) bool {
 	return r.Phase == PhaseSmoke && r.Outcome == "" && r.SmokeID != 0 && r.SmokeN == n
 }
 
-// BlueGreen reports whether the app proves new versions in a second set of copies. A singleton
-// never does.
+// BlueGreen reports whether the app tests new versions in a second set of copies. A singleton or an app with data never
+// does.
 func (a App) BlueGreen() bool {
 	return a.Spec.Update.Strategy == intent.StrategyBlueGreen && !a.KeepsData() && a.Surges()
 }
@@ -94,13 +101,13 @@ func (a App) BlueGreen() bool {
 // its data or the address of a peer, or if its copies would share a runtime directory.
 func (a App) Surges() bool {
 	return !a.Spec.Singleton && !a.IsJob() && a.Spec.Update.Order != intent.OrderStopFirst &&
-		(!a.KeepsData() || a.lendsToSurge()) && !a.Spec.Run.SharesRuntimeDir(a.Spec.Ports) && !a.Spec.HasPeers()
+		(!a.KeepsData() || a.canShareVolumesWithSurge()) && !a.Spec.Run.SharesRuntimeDir(a.Spec.Ports) && !a.Spec.HasPeers()
 }
 
-// lendsToSurge reports whether a surge copy may use the volumes of copy 0. The app must ask for it,
-// because a database may share its files only with a reader. A new source would change the files
-// under the old version, and a rollback would leave them changed.
-func (a App) lendsToSurge() bool {
+// canShareVolumesWithSurge reports whether a surge copy may use the shared volumes of copy 0. The app must opt in with
+// update.order, because a database may share its files only with a reader. No volume's source may change, because that
+// would change the files under the old version, and a rollback would leave them changed.
+func (a App) canShareVolumesWithSurge() bool {
 	if a.Spec.Update.Order != intent.OrderStartFirst || a.Spec.PrivateVolume() != "" {
 		return false
 	}
@@ -110,18 +117,18 @@ func (a App) lendsToSurge() bool {
 	})
 }
 
-// MayMigrate reports whether a copy runs a version that is not proved on the data of one that is. Its
-// first start must not be cut short. A change of secrets alone migrates nothing, and nor does a reload.
+// MayMigrate reports whether a copy runs an unproved version on data that the stable version wrote. Such a copy may be
+// migrating the data, so its first start must not be cut short. A reload, or a change of secrets alone, does not count.
 func (a App) MayMigrate(p Placement) bool {
 	if a.Stable == "" || p.Version == a.Stable || p.Reload.Since != 0 || a.IsJob() || !a.Spec.WritesData() {
 		return false
 	}
-	stable, next := a.specAt(a.Stable), a.specAt(p.Version)
+	stable, next := a.specAtVersion(a.Stable), a.specAtVersion(p.Version)
 	next.Secrets = stable.Secrets
-	return stable.WritesData() && next.WritesData() && !sameStored(stable, next)
+	return stable.WritesData() && next.WritesData() && !sameEncoding(stable, next)
 }
 
-// Waits returns the indexes at which rollouts began to wait for room.
+// Waits returns the log indexes at which the unfinished rollouts began to wait for free capacity.
 func (s *State) Waits() (list []uint64) {
 	for e := range radix.Values(s.apps) {
 		if r := e.Rollout; r.Waits != 0 && r.Outcome == "" {

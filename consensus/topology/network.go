@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // The links that carry the traffic of copies between hosts.
@@ -42,7 +42,7 @@ type NetworkSettings struct {
 // SetNetwork changes settings of the network, or the public keys of hosts.
 type SetNetwork struct {
 	Settings NetworkSettings `json:"settings,omitzero"`
-	// First is the leader's choice of the link. It has no effect if the mesh has one.
+	// First is the link type that the leader proposes. It has no effect if the mesh already has one.
 	First string    `json:"first,omitempty"`
 	Keys  []LinkKey `json:"keys,omitempty"`
 }
@@ -56,11 +56,11 @@ type LinkKey struct {
 
 // Network returns the settings of the network, with their defaults.
 func (s *State) Network() NetworkSettings {
-	return s.network.or(NetworkSettings{Range: DefaultCopyRange, Port: DefaultLinkPort, MTU: MaxLinkMTU})
+	return s.network.withFallback(NetworkSettings{Range: DefaultCopyRange, Port: DefaultLinkPort, MTU: MaxLinkMTU})
 }
 
-// NetworkInUse reports whether a version of an app has a network of its own. Hosts have no part of
-// the network otherwise.
+// NetworkInUse reports whether any kept version of an app has a network of its own. Otherwise hosts do not set up the
+// network between copies.
 func (s *State) NetworkInUse() bool {
 	if s.lastBlock == 0 {
 		return false
@@ -82,7 +82,7 @@ func (a App) hasOwnNetwork() bool {
 	return false
 }
 
-func (n NetworkSettings) or(o NetworkSettings) NetworkSettings {
+func (n NetworkSettings) withFallback(o NetworkSettings) NetworkSettings {
 	return NetworkSettings{cmp.Or(n.Range, o.Range), cmp.Or(n.Link, o.Link), cmp.Or(n.Port, o.Port), cmp.Or(n.MTU, o.MTU)}
 }
 
@@ -92,7 +92,7 @@ func (n NetworkSettings) Prefix() netip.Prefix {
 	return prefix
 }
 
-// Blocks returns how many hosts the range has room for.
+// Blocks returns the number of address blocks in the range. Each host needs one block.
 func (n NetworkSettings) Blocks() int { return 1 << (blockBits - n.Prefix().Bits()) }
 
 // Block returns the addresses of a Host.Block.
@@ -118,39 +118,41 @@ func (n NetworkSettings) Check() error {
 	return nil
 }
 
-// ValidLinkKey reports whether key is a WireGuard key in its only spelling.
+// ValidLinkKey reports whether key is a WireGuard key in canonical base64.
 func ValidLinkKey(key string) bool {
 	b, err := base64.StdEncoding.DecodeString(key)
 	return err == nil && len(b) == 32 && base64.StdEncoding.EncodeToString(b) == key
 }
 
-// networkEditor changes the network's settings, and gives hosts their blocks.
+// networkEditor changes the network's settings, and assigns each host an address block.
 type networkEditor struct {
 	state *State
 	tx    *txn
 }
 
 func (ed *networkEditor) set(c SetNetwork) *Rejected {
-	stored := c.Settings.or(ed.state.network).or(NetworkSettings{Link: c.First})
+	stored := c.Settings.withFallback(ed.state.network).withFallback(NetworkSettings{Link: c.First})
 	if err := stored.Check(); err != nil {
 		return reject(RejectInvalid, "%v", err)
 	}
+
 	old := ed.state.Network()
-	if next := stored.or(old); next != old {
-		if r := ed.mayChangeRange(old, next); r != nil {
+	if next := stored.withFallback(old); next != old {
+		if r := ed.checkRangeChange(old, next); r != nil {
 			return r
 		}
-		ed.tx.noteSetting(SettingCopyRange, old.Range, next.Range)
-		ed.tx.noteSetting(SettingLink, old.Link, next.Link)
-		ed.tx.noteSetting(SettingLinkPort, strconv.Itoa(old.Port), strconv.Itoa(next.Port))
-		ed.tx.noteSetting(SettingLinkMTU, strconv.Itoa(old.MTU), strconv.Itoa(next.MTU))
+		ed.tx.addSettingFact(SettingCopyRange, old.Range, next.Range)
+		ed.tx.addSettingFact(SettingLink, old.Link, next.Link)
+		ed.tx.addSettingFact(SettingLinkPort, strconv.Itoa(old.Port), strconv.Itoa(next.Port))
+		ed.tx.addSettingFact(SettingLinkMTU, strconv.Itoa(old.MTU), strconv.Itoa(next.MTU))
 		ed.state.network, ed.tx.changed = stored, true
 	}
+
 	for _, k := range c.Keys {
 		if !ValidLinkKey(k.Key) {
 			return reject(RejectInvalid, "store the WireGuard key of host %s: it is not 32 bytes in base64", Clip(k.Host))
 		}
-		if e, ok := found(ed.state.hosts, k.Host); ok && e.ID == k.ID && e.LinkKey != k.Key {
+		if e, ok := lookupValue(ed.state.hosts, k.Host); ok && e.ID == k.ID && e.LinkKey != k.Key {
 			e.LinkKey = k.Key
 			ed.state.hosts, ed.tx.changed = insert(ed.state.hosts, k.Host, &e), true
 		}
@@ -158,8 +160,9 @@ func (ed *networkEditor) set(c SetNetwork) *Rejected {
 	return nil
 }
 
-// mayChangeRange allows a range that only grows at its end at any time, because every block stays.
-func (ed *networkEditor) mayChangeRange(old, next NetworkSettings) *Rejected {
+// checkRangeChange rejects a new copy_range that overlaps service_range, or that would change the addresses of running
+// copies. Extending the range at its end keeps all addresses, so that is allowed while copies run.
+func (ed *networkEditor) checkRangeChange(old, next NetworkSettings) *Rejected {
 	from, to := old.Prefix(), next.Prefix()
 	switch services := ed.state.Services().Range(); {
 	case from == to:
@@ -169,6 +172,7 @@ func (ed *networkEditor) mayChangeRange(old, next NetworkSettings) *Rejected {
 	case from.Addr() == to.Addr() && to.Bits() < from.Bits():
 		return nil
 	}
+
 	var users []string
 	for p := range radix.Values(ed.state.copies) {
 		if a, _ := ed.state.App(p.App); !p.Stopped && a.Versions[p.Version].Run.OwnNetwork() {
@@ -181,11 +185,11 @@ func (ed *networkEditor) mayChangeRange(old, next NetworkSettings) *Rejected {
 	return nil
 }
 
-// follow gives each host a block, from the first app with a network of its own on. Hosts keep their
-// blocks when the last such app goes.
-func (ed *networkEditor) follow(before *State) *Rejected {
+// assignAddressBlocks assigns an address block to each host that lacks one. Blocks are first assigned when an app with
+// its own network is declared. Hosts keep their blocks after the last such app is deleted.
+func (ed *networkEditor) assignAddressBlocks(before *State) *Rejected {
 	s := ed.state
-	if s.lastBlock == 0 && !ed.needed() {
+	if s.lastBlock == 0 && !ed.changedAppNeedsNetwork() {
 		return nil
 	}
 	if s.lastBlock != 0 && s.hosts.Len() == before.hosts.Len() && s.network == before.network && s.serviceRange == before.serviceRange && s.era == before.era {
@@ -194,6 +198,7 @@ func (ed *networkEditor) follow(before *State) *Rejected {
 	if copies, services := s.Network().Prefix(), s.Services().Range(); copies.Overlaps(services) {
 		return reject(RejectConflict, "service_range %s overlaps copy_range %s, which apps with network = \"own\" need; change one of them with ganglion mesh set", services, copies)
 	}
+
 	blocks, taken := s.Network().Blocks(), map[int]bool{}
 	s.lastBlock = cmp.Or(s.lastBlock, blocks)
 	for e := range radix.Values(s.hosts) {
@@ -201,11 +206,12 @@ func (ed *networkEditor) follow(before *State) *Rejected {
 			taken[e.Block] = true
 		}
 	}
-	for _, e := range listed(s.hosts) {
+
+	for _, e := range listValues(s.hosts) {
 		if taken[e.Block] {
 			continue
 		}
-		// Blocks are given in a circle, so a removed host's block is reused after all others.
+		// Blocks are assigned round-robin, so a removed host's block is reused last.
 		for e.Block = 0; e.Block == 0 && len(taken) < blocks; {
 			if s.lastBlock = s.lastBlock%blocks + 1; !taken[s.lastBlock] {
 				e.Block, taken[s.lastBlock] = s.lastBlock, true
@@ -216,9 +222,9 @@ func (ed *networkEditor) follow(before *State) *Rejected {
 	return nil
 }
 
-// needed reports whether the command has changed an app that has a network of its own.
-func (ed *networkEditor) needed() bool {
-	for name := range ed.tx.dirty { // order does not matter
+// changedAppNeedsNetwork reports whether the command has changed an app that has a network of its own.
+func (ed *networkEditor) changedAppNeedsNetwork() bool {
+	for name := range ed.tx.changedApps { // order does not matter
 		if e, ok := ed.state.apps.Get([]byte(name)); ok && e.hasOwnNetwork() {
 			return true
 		}
@@ -241,24 +247,27 @@ func (im image) checkNetwork(s *State) error {
 	return nil
 }
 
-// SurvivingNetwork is the network as a surviving host has it.
+// SurvivingNetwork holds the network settings and the address block that a host reports during a quorum recovery.
 type SurvivingNetwork struct {
 	Settings NetworkSettings `json:"settings"`
 	Block    netip.Prefix    `json:"block"`
 }
 
-// network keeps the link and the blocks that running copies use. The leader stores the keys again.
-func (ad *adopter) network(survivors []Survivor) {
+// adoptNetwork adopts the link type and the address blocks that surviving hosts use, so that running copies keep their
+// addresses. The leader stores the WireGuard keys again later.
+func (ad *recoveryAdopter) adoptNetwork(survivors []Survivor) {
 	s := ad.state
 	for _, h := range survivors {
 		switch n := h.Network; {
 		case n == nil || n.Settings.Check() != nil:
-		case ad.log.lastBlock == 0: // the log has missed the first app with a network of its own
-			s.network = n.Settings.or(s.network)
+		case ad.logState.lastBlock == 0: // the log has missed the first app with a network of its own
+			s.network = n.Settings.withFallback(s.network)
 		default:
 			s.network.Link = cmp.Or(s.network.Link, n.Settings.Link)
 		}
 	}
+
+	// Give each survivor the block that it reports, unless another host has that block.
 	settings, free := s.Network(), map[netip.Prefix]int{}
 	for number := 1; number <= settings.Blocks(); number++ {
 		free[settings.Block(number)] = number
@@ -268,8 +277,9 @@ func (ad *adopter) network(survivors []Survivor) {
 			delete(free, settings.Block(e.Block))
 		}
 	}
+
 	for _, h := range survivors {
-		if e, ok := found(s.hosts, h.Name); ok && e.ID == h.ID && e.Block == 0 && h.Network != nil && free[h.Network.Block] != 0 {
+		if e, ok := lookupValue(s.hosts, h.Name); ok && e.ID == h.ID && e.Block == 0 && h.Network != nil && free[h.Network.Block] != 0 {
 			e.Block = free[h.Network.Block]
 			delete(free, h.Network.Block)
 			s.hosts, s.lastBlock = insert(s.hosts, h.Name, &e), max(s.lastBlock, e.Block)

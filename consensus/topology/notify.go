@@ -16,7 +16,7 @@ const (
 	MaxAlerts   = 64 // of one declaration
 )
 
-// Notify is a notify declaration as stored, with what its webhook has got and is still to get.
+// Notify is a stored notify declaration, with the alerts that its webhook has received or has yet to receive.
 type Notify struct {
 	Spec     intent.Notify `json:"spec"`
 	Set      string        `json:"set,omitempty"`
@@ -26,23 +26,23 @@ type Notify struct {
 	Failure  string        `json:"failure,omitempty"` // why the last message was not delivered
 }
 
-// Alert is a trouble, from the decision to send it until its end is delivered. Times are
-// Unix seconds by the sender's clock, for display.
+// Alert tracks a trouble from the decision to report it until its end has been delivered to the webhook. Times are Unix
+// seconds by the sender's clock, for display.
 type Alert struct {
-	Key     string `json:"key"` // stays the same while the words change
+	Key     string `json:"key"` // identifies the trouble even if its text changes
 	Text    string `json:"text"`
 	Why     string `json:"why,omitempty"`
 	Advice  string `json:"advice,omitempty"`
 	Command string `json:"command,omitempty"`
 	Since   int64  `json:"since"`
-	Until   int64  `json:"until,omitempty"` // 0: it lasts
-	Sent    bool   `json:"sent,omitempty"`  // the webhook has got its beginning
+	Until   int64  `json:"until,omitempty"` // 0 while the trouble lasts
+	Sent    bool   `json:"sent,omitempty"`  // the start of the trouble has been delivered
 
 	Warning bool   `json:"warning,omitempty"` // it is not critical
 	Cause   string `json:"cause,omitempty"`   // the text of the trouble that explains it
 }
 
-// Due reports whether the webhook lacks the beginning or the end of a.
+// Due reports whether the start or the end of the alert has yet to be delivered to the webhook.
 func (a Alert) Due() bool { return !a.Sent || a.Until != 0 }
 
 // DeleteNotify removes a notify declaration. Its webhook gets no further message.
@@ -62,7 +62,8 @@ type RecordAlerts struct {
 // NotifyKey is the key of a notify declaration in PutIntents.Expect, beside the names of apps.
 func NotifyKey(name string) string { return KeyOf(intent.ChangeNotify, name) }
 
-// notifySet is sorted by name. It is replaced, never changed.
+// notifySet holds the notify declarations, sorted by name. States share the slice, so it is replaced and never
+// modified.
 type notifySet []Notify
 
 func (set notifySet) find(name string) (int, bool) {
@@ -95,14 +96,51 @@ func NotifyOf(s *State, name string) (Notify, bool) {
 	return Notify{}, false
 }
 
-// NotifiesUsing returns the names of the notify declarations whose address is in a secret.
+// NotifiesUsing returns the names of the notify declarations whose address or headers are in a secret.
 func NotifiesUsing(s *State, secret string) (names []string) {
 	for _, n := range s.notifies {
-		if n.Spec.URLSecret == secret {
+		if n.Spec.URLSecret == secret || n.Spec.HeadersSecret == secret {
 			names = append(names, n.Spec.Name)
 		}
 	}
 	return names
+}
+
+// Repeats reports whether another notify, whose name sorts earlier, sends the same messages to the same webhook. In
+// that case only the other notify sends them.
+func (n Notify) Repeats(s *State) bool {
+	return slices.ContainsFunc(s.notifies, func(other Notify) bool {
+		spec := other.Spec
+		spec.Name = n.Spec.Name
+		return other.Spec.Name < n.Spec.Name && spec == n.Spec && (!spec.OnlySet || other.Set == n.Set)
+	})
+}
+
+// Unguarded returns a warning if changes remove the last mesh-wide notify, and another if they remove the last target
+// that backs up the mesh itself.
+func Unguarded(s *State, changes []intent.Change) (warnings []string) {
+	var notifies, backups struct{ goes, stays bool }
+	has := func(op, kind, name string) bool {
+		return slices.ContainsFunc(changes, func(c intent.Change) bool { return c.Op == op && c.Kind == kind && (name == "" || c.Name == name) })
+	}
+	for _, n := range s.notifies {
+		if goes := has(intent.OpRemove, intent.ChangeNotify, n.Spec.Name); !n.Spec.OnlySet {
+			notifies.goes, notifies.stays = notifies.goes || goes, notifies.stays || !goes
+		}
+	}
+	for _, t := range s.BackupTargets() {
+		if goes := has(intent.OpRemove, intent.ChangeBackupTarget, t.Spec.Name); t.Spec.Mesh != nil {
+			backups.goes, backups.stays = backups.goes || goes, backups.stays || !goes
+		}
+	}
+
+	if notifies.goes && !notifies.stays && !has(intent.OpAdd, intent.ChangeNotify, "") {
+		warnings = append(warnings, "that is the last notify for the whole mesh, so nobody hears of its troubles; declare one in a file of its own")
+	}
+	if backups.goes && !backups.stays && !has(intent.OpAdd, intent.ChangeBackupTarget, "") {
+		warnings = append(warnings, "that is the last backup of the mesh, so its declarations and secrets are no longer saved; declare a target with mesh {} in a file of its own")
+	}
+	return warnings
 }
 
 // UnknownNotify rejects a request that names no notify declaration of the mesh.
@@ -110,7 +148,7 @@ func UnknownNotify(verb, name string) *Rejected {
 	return reject(RejectUnknown, "%s notify %q: there is no such declaration (ganglion show)", verb, Clip(name))
 }
 
-// checkNotifySecret refuses to delete a secret that holds the address of a webhook.
+// checkNotifySecret rejects the deletion of a secret that holds the URL or the headers of a webhook.
 func checkNotifySecret(s *State, secret string) *Rejected {
 	if names := NotifiesUsing(s, secret); len(names) > 0 {
 		return reject(RejectConflict, "delete secret %s: it is used by notify %s; change or delete that declaration first", secret, strings.Join(names, ", "))
@@ -124,18 +162,18 @@ type notifyEditor struct {
 	tx    *txn
 }
 
-// store stores the declarations of an apply and prunes the set.
+// store stores the notify declarations of an apply. With Prune it also deletes the others of the apply's set.
 func (ed notifyEditor) store(c PutIntents) *Rejected {
 	var list []Notify
 	for _, spec := range c.Intents.Notifies {
 		list = append(list, Notify{Spec: spec, Set: c.Set})
 	}
-	return ed.replace(list, func(n Notify) bool { return c.Prune && n.Set == c.Set })
+	return ed.replaceDeclarations(list, func(n Notify) bool { return c.Prune && n.Set == c.Set })
 }
 
-// replace stores the Spec and the Set of each of list, and removes the others for which goes reports
-// true. The alerts describe the present mesh, and stay.
-func (ed notifyEditor) replace(list []Notify, goes func(Notify) bool) *Rejected {
+// replaceDeclarations stores the Spec and Set of each declaration in list, and deletes each other declaration for which
+// shouldDelete returns true. Existing alerts stay, because they describe the present mesh.
+func (ed notifyEditor) replaceDeclarations(list []Notify, shouldDelete func(Notify) bool) *Rejected {
 	named := map[string]bool{}
 	for _, n := range list {
 		if named[n.Spec.Name] {
@@ -146,8 +184,9 @@ func (ed notifyEditor) replace(list []Notify, goes func(Notify) bool) *Rejected 
 			return r
 		}
 	}
+
 	for _, n := range ed.state.notifies {
-		if !named[n.Spec.Name] && goes(n) {
+		if !named[n.Spec.Name] && shouldDelete(n) {
 			_ = ed.delete(DeleteNotify{n.Spec.Name}) // it exists
 		}
 	}
@@ -162,22 +201,30 @@ func (ed notifyEditor) put(spec intent.Notify, set string) *Rejected {
 	if err := intent.CheckName(spec.Name); err != nil {
 		return reject(RejectInvalid, "declare notify: %v", err)
 	}
-	if _, ok := ed.state.secrets.Get(spec.URLSecret); spec.URLSecret != "" && !ok {
-		return reject(RejectUnknown, "declare notify %s: there is no secret %q; run ganglion secret set %[2]s", spec.Name, Clip(spec.URLSecret))
+	for _, name := range []string{spec.URLSecret, spec.HeadersSecret} {
+		if _, ok := ed.state.secrets.Get(name); name != "" && !ok {
+			return reject(RejectUnknown, "declare notify %s: there is no secret %q; run ganglion secret set %[2]s", spec.Name, Clip(name))
+		}
 	}
+
 	n, had := NotifyOf(ed.state, spec.Name)
+	if spec.OnlySet && cmp.Or(set, n.Set) == "" {
+		return reject(RejectInvalid, "declare notify %s: only_set needs a set; apply it with --set", spec.Name)
+	}
 	if set = cmp.Or(set, n.Set); had && n.Spec == spec && n.Set == set {
 		return nil
 	}
-	if n.Spec.URL != spec.URL || n.Spec.URLSecret != spec.URLSecret || n.Spec.Heartbeat != spec.Heartbeat { // the new webhook has got nothing
+
+	if n.Spec.URL != spec.URL || n.Spec.URLSecret != spec.URLSecret || n.Spec.Heartbeat != spec.Heartbeat { // the new webhook has received no alert yet
 		n.Alerts, n.Failure = slices.Clone(n.Alerts), ""
 		for i := range n.Alerts {
 			n.Alerts[i].Sent = false
 		}
 	}
-	if spec.Level != intent.NotifyWarning { // they have not ended
+	if spec.Level != intent.NotifyWarning { // drop warnings without reporting an end, because they have not ended
 		n.Alerts = slices.DeleteFunc(slices.Clone(n.Alerts), func(a Alert) bool { return a.Warning })
 	}
+
 	n.Spec, n.Set, n.Modified, ed.tx.changed = spec, set, ed.tx.index, true
 	ed.save(n)
 	return nil
@@ -201,8 +248,9 @@ func (ed notifyEditor) delete(c DeleteNotify) *Rejected {
 	return nil
 }
 
-// record leaves the revision as it is, because no placement depends on alerts.
-func (ed notifyEditor) record(c RecordAlerts) *Rejected {
+// recordAlerts stores the current alerts of a notify declaration. The revision of the state stays the same, because no
+// placement depends on alerts.
+func (ed notifyEditor) recordAlerts(c RecordAlerts) *Rejected {
 	n, ok := NotifyOf(ed.state, c.Name)
 	switch {
 	case !ok || n.Recorded != c.Expect:

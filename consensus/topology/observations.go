@@ -9,69 +9,69 @@ import (
 // an election.
 type Observations struct {
 	Hosts map[string]HostObs
-	// Now is the time by the leader's wall clock, for jobs alone; zero: it is
-	// not known, and nothing is due.
+	// Now is the leader's wall-clock time, and is used only to schedule jobs. If it is zero, no job is due.
 	Now time.Time
-	// Settled is true once every alive host has reported to this leader, or the
-	// time allowed for it has passed. Before it, Decide places nothing.
+	// Settled is true once every live host has reported to this leader, or the time allowed for that has passed. Until
+	// then, the planner places no copies.
 	Settled bool
-	// GateShut is the last Decision.GateShut. CalmFor is how long Decision.Calm has been true
-	// without a break. The failure gate shuts at once and opens after two calm minutes.
-	// Followers track both with Gate, and continue from there when they lead.
+	// GateShut is the last Decision.GateShut, and CalmFor is how long Decision.Calm has been true without a break. The
+	// failure gate, which stops failover when many hosts fail, shuts at once and opens after two calm minutes.
+	// Followers track both values with Gate, and continue from them when they become leader.
 	GateShut bool
 	CalmFor  time.Duration
 	// Leases holds the observation of each lease, by app. A missing lease counts as just
 	// renewed.
 	Leases map[string]LeaseObs
 	Timers Timers // for the leases to grant; zero: the defaults
-	// Waited holds the minimum age of each entry of State.Waits. A missing entry has age 0.
+	// Waited holds, for each index in State.Waits, a lower bound on how long that rollout has waited. A missing entry
+	// counts as 0.
 	Waited map[uint64]time.Duration
-	// Moved holds the minimum age of each entry of State.Rebalanced. A missing entry has age
-	// 0.
+	// Moved holds, for each index in State.Rebalanced, a lower bound on the time since that move. A missing entry
+	// counts as 0.
 	Moved map[uint64]time.Duration
-	// Repaid are the entries of State.Loans whose tokens are free again.
+	// Repaid lists the ids of the loans whose budget tokens are free again.
 	Repaid []uint64
 	// Freeze lists the frozen apps.
 	Freeze Freeze
 	// Leader is the host that leads; empty: not known.
 	Leader string
-	// Staged holds the minimum age of each entry of State.StageSteps. A missing entry has age
-	// 0.
+	// Staged holds, for each index in State.StageSteps, a lower bound on the time since that step. A missing entry
+	// counts as 0.
 	Staged map[uint64]time.Duration
-	// Spent holds the minimum age of each entry of State.SpentChanges. A missing entry has age 0.
+	// Spent holds, for each index in State.SpentChanges, a lower bound on the time since that change by a live program.
+	// A missing entry counts as 0.
 	Spent map[uint64]time.Duration `json:"-"`
 	// Maintained is the minimum time since the last change of State.Maintenance or the last freeze.
 	Maintained time.Duration `json:"-"`
 	// Voters holds, by host, whether each voter answers the leader.
 	Voters map[string]bool `json:"-"`
-	// Taken holds the copies that a reflex has the permit to stop. TakenUnknown is set while a permit
-	// of the previous leader may be in use.
+	// Taken holds the copies that a reflex has been permitted to stop. TakenUnknown is set while a permit from the
+	// previous leader may still be in use.
 	Taken        map[CopyKey]bool `json:"-"`
 	TakenUnknown bool             `json:"-"`
 }
 
-// HostObs is the leader's observation of one host. A host unknown to gossip is not Alive, and
-// its ReportAge counts from when the leader took office. Ages use the leader's monotonic
-// clock.
+// HostObs is the leader's observation of one host. A host unknown to gossip is not Alive, and its ReportAge counts from
+// the start of the leader's term. Ages use the leader's monotonic clock.
 type HostObs struct {
 	Alive     bool          // by gossip
 	Suspect   bool          // gossip suspects a failure
-	Hung      bool          // its kernel takes connections, though it is not Alive: its agent hangs, and its copies run on
+	Hung      bool          // not Alive, but its kernel accepts connections: the agent hangs and copies run on
 	Asking    bool          // the probe for Hung is under way
 	Left      bool          // the host left gossip deliberately
-	DownFor   time.Duration // how long gossip has called it failed or left; known also from before the leader led
+	DownFor   time.Duration // how long gossip has listed it as failed or left, also before this leader's term
 	Reported  bool          // whether it has reported to this leader at all
-	ReportAge time.Duration // since its last report, or since this leader took office; scaled to a heartbeat of two seconds
+	ReportAge time.Duration // since its last report or the start of this term; scaled to a two-second heartbeat
 	Labels    map[string]string
 	CPU       float64 // cores
 	Memory    int64   // bytes
 	PortMin   int
 	PortMax   int
-	Ports     []int  // ports that cannot be assigned: found taken by something else, never by the copy they are assigned to
+	Ports     []int  // ports that cannot be assigned, because something other than their copy uses them
 	CanUser   bool   // whether it can run copies as another user (root)
 	Boot      string // the kernel's boot id
-	// Joining says that the host has just been enrolled, and has yet to gossip or to report. It
-	// counts as Alive meanwhile.
+	// Joining is set if the host has just been enrolled, and has yet to appear in gossip or to report. It counts as
+	// Alive meanwhile.
 	Joining bool `json:"-"`
 	// Disk is the reason why the host's disk rejects writes, or "". Such a host gets no new
 	// copies. Snapshot files omit the field, because the first release could not read them
@@ -79,27 +79,29 @@ type HostObs struct {
 	Disk string `json:"-"`
 	// Cordon is the cause for which the host has taken itself out of service.
 	Cordon Cordon `json:"-"`
-	// Unreachable is set while no host that has tried can connect to it. Its cordon follows from that.
+	// Unreachable is set while every host that has tried fails to connect to this host. The host is then cordoned.
 	Unreachable bool `json:"-"`
-	// Undeclared lists the apps that have data there outside of volumes; only while the host is cordoned.
+	// Undeclared lists the apps that have data outside of volumes on this host. It is set only while the host is
+	// cordoned.
 	Undeclared []string `json:"-"`
-	// Misses lists the hosts that it cannot connect to.
+	// Misses lists the hosts that this host cannot connect to.
 	Misses []MissedHost `json:"-"`
-	// LevelsBehind is Level minus the level of its agent; 0: the agent is of this level, a later
-	// one, or unknown. See UnknownFeature.
+	// LevelsBehind is how many mesh levels the host's agent is behind this release. It is 0 if the agent has the same
+	// level, a later one, or an unknown one. See UnknownFeature.
 	LevelsBehind uint `json:"-"`
-	// NoServices says that its agent is of an earlier release or has services = "off". It can
-	// fill no references, and does not wait for the apps in after.
+	// NoServices is set if the host's agent is of an earlier release or has services = "off". Such an agent cannot
+	// resolve references to other apps, and does not wait for the apps listed in after.
 	NoServices bool `json:"-"`
-	// NoImages says that it cannot run images. ImageArch is the architecture of those that it
-	// runs; empty: unknown, as in a snapshot file.
+	// NoImages is set if the host cannot run container images. ImageArch is the architecture of the images that it
+	// runs, or empty if that is unknown, as in a snapshot file.
 	NoImages  bool   `json:"-"`
 	ImageArch string `json:"-"`
-	// NoNetwork says why it cannot give a copy a network of its own; empty: it can.
+	// NoNetwork explains why the host cannot give a copy its own network. It is empty if the host can.
 	NoNetwork NoNetwork `json:"-"`
-	// Paths says which of its paths copies may mount; nil: unknown, as in a snapshot file.
+	// Paths describes the host paths that copies may mount. It is nil if they are unknown, as in a snapshot file.
 	Paths *HostPathsObs `json:"-"`
-	// Settings is nil for a host that takes no host blocks. OwnLabels are Labels without the declared ones.
+	// Settings is nil if the host's agent does not support host blocks. OwnLabels is Labels without the labels from
+	// host blocks.
 	Settings  *SettingsReport   `json:"-"`
 	OwnLabels map[string]string `json:"-"`
 	// Restic reports whether restic is installed, which backups need.
@@ -108,33 +110,34 @@ type HostObs struct {
 	Maintenance *MaintenanceReport `json:"-"`
 	// Transfers holds the progress of incoming transfers, by Transfer.ID.
 	Transfers map[uint64]TransferObs `json:"-"`
-	// Checkpoints are those that the host has not yet seen in its assignments.
+	// Checkpoints holds the host's data checkpoints that have not yet come back in its assignments.
 	Checkpoints []CopyCheckpoint `json:"-"`
-	// Lineages and Rests describe the data in the directories of its copies.
+	// Lineages holds the history of each copy's data on the host. Rests lists the copies whose data is not being
+	// written.
 	Lineages []CopyLineage `json:"-"`
 	Rests    []CopyRest    `json:"-"`
-	// Kept includes the data of its copies that are not placed.
+	// Kept lists the unused data directories on the host, including those of copies that have no placement.
 	Kept []KeptData `json:"-"`
-	// Free is about how many bytes are free beside the data of its copies; 0: not known.
+	// Free is the approximate free disk space for the data of copies, in bytes, or 0 if it is unknown.
 	Free int64 `json:"-"`
-	// Mirrors are those that the host holds.
+	// Mirrors holds the state of the mirrors that the host keeps for other hosts.
 	Mirrors map[CopyKey]MirrorObs `json:"-"`
-	// Backups are those that the host makes as the home.
+	// Backups holds the state of the backups that the host makes of its own copies.
 	Backups map[CopyKey]BackupObs `json:"-"`
-	// Ingress reports whether its ingress answers.
+	// Ingress reports whether the host's ingress answers requests.
 	Ingress bool `json:"-"`
-	// Trials holds the counts of its ingress for each app with App.CountsErrors.
+	// Trials holds the request counts of the host's ingress, for each app whose App.CountsErrors is true.
 	Trials map[string]TrialObs `json:"-"`
 	// WellFor is how long this leader has seen the host healthy without a break. It restarts
 	// with each new leader.
 	WellFor time.Duration
 	Slice   uint64     // index of the assignments that the last report is based on
 	Stages  []StageObs // of staged reflexes that it has
-	Wants   []string   // addresses that it would take over, as leases name them
-	// OwnsAddress says that the host has the address of the ingress as its own.
+	Wants   []string   // floating addresses that the host is willing to take over, as in Lease.App
+	// OwnsAddress is set if the ingress's floating address is one of the host's own addresses.
 	OwnsAddress bool `json:"-"`
-	// Copies is every copy the host has, from its first report on: one that is
-	// missing here has no process there.
+	// Copies holds every copy that the host has, starting with its first report. A copy that is missing here has no
+	// process on the host.
 	Copies map[CopyKey]CopyObs
 }
 
@@ -153,7 +156,7 @@ func (o HostObs) Runs(key CopyKey) (CopyObs, bool) {
 // NoNetwork is a reason why a host cannot give a copy a network of its own.
 type NoNetwork string
 
-// The values of NoNetwork, as users read them. A host of an earlier release has LevelsBehind.
+// The values of NoNetwork, as users read them. A host of an earlier release is recognised by LevelsBehind instead.
 const (
 	NoNetworkServices NoNetwork = "its service addresses do not use the kernel; run ganglion services there"
 	NoNetworkIPv6     NoNetwork = "it advertises an IPv6 address"
@@ -167,10 +170,10 @@ type CopyObs struct {
 	State      CopyState
 	Ready      bool
 	ReadyFor   time.Duration
-	UnreadyFor time.Duration // since it was last ready, or else first worked on; 0: not known, Age stands in, and a short lapse of an old copy may look like a failure to become ready
+	UnreadyFor time.Duration // since last ready, or since work began; 0 if unknown: Age is used, so a short lapse may look like a failed start
 	Age        time.Duration // since the host first worked on this generation
 	BestReady  time.Duration // its longest stretch of being ready, the present one included; 0: not known
-	Failed     bool          // this generation cannot work as it is: bad binary, limit of restarts reached, unhealthy past its grace
+	Failed     bool          // this generation cannot work: bad binary, restart limit reached, or unhealthy for too long
 	Why        string
 	// LapsedAfter is how long this generation had been ready before it exited or failed its
 	// checks. It is the longest such time, or 0 if the host remembers none.
@@ -178,22 +181,25 @@ type CopyObs struct {
 	LapsedWhy   string
 	Done        uint64 // the last generation that ran to completion; 0: none
 
-	Smoke    uint64     // of the Assignment whose smoke checks were last begun; 0: none
-	SmokeEnd SmokeState // how they ended; empty: they run
+	Smoke    uint64     // Assignment.Smoke of the last smoke checks that began; 0: none
+	SmokeEnd SmokeState // their outcome; empty while they run
 	SmokeWhy string     // why they failed
 
 	Restarts int // within the generation
-	// SlowStart is set while a copy with Assignment.MayMigrate runs on, although a check has failed too often.
+	// SlowStart is set while a copy that may be migrating data keeps running, although a check has failed too often.
 	SlowStart bool `json:"-"`
-	// Selected is empty unless the copy is ready.
+	// Selected holds the ports for which a check has selected this copy. It is empty unless the copy is ready.
 	Selected Selection `json:"-"`
 
-	// For Status alone.
+	// The fields below are used only for status output.
 	Crashes int `json:"-"` // see CopyStatus
-	Pid     int
-	Since   time.Time
-	Addr    netip.Addr `json:"-"` // of a copy with a network of its own
-	// OutOfMemory and MemoryLimit are those of CopyStatus.
+	// LoadFailed is set while the copy is down, because the command that loads its dump has failed.
+	LoadFailed bool `json:"-"`
+	Loading    bool `json:"-"` // the copy has yet to load its dump, and must get no clients
+	Pid        int
+	Since      time.Time
+	Addr       netip.Addr `json:"-"` // of a copy with a network of its own
+	// OutOfMemory and MemoryLimit describe the last kill for lack of memory; see CopyStatus.
 	OutOfMemory bool  `json:"-"`
 	MemoryLimit int64 `json:"-"`
 
@@ -206,7 +212,7 @@ type CopyObs struct {
 // SmokeState is how the smoke checks of a copy ended.
 type SmokeState string
 
-// The ends of smoke checks. Why they failed is in CopyObs.SmokeWhy.
+// The outcomes of smoke checks. CopyObs.SmokeWhy has the reason for a failure.
 const (
 	SmokePassed SmokeState = "passed"
 	SmokeFailed SmokeState = "failed"
@@ -242,7 +248,8 @@ type StageObs struct {
 	Begun   uint64 `json:"begun"`
 	Has     bool   `json:"has,omitempty"`     // the host has a target of the reflex
 	Trouble string `json:"trouble,omitempty"` // the problem with the reflex on this host
-	// Repairing is set from just before a local repair until a minute after it. The log has no record of one.
+	// Repairing is set from just before a local repair until a minute after it. The host reports this because the Raft
+	// log does not record local repairs.
 	Repairing bool `json:"repairing,omitempty"`
 }
 

@@ -4,23 +4,29 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// OneOff lets a host run one command of a user in the setting of a copy, which need not be placed.
-// While it lasts, the host gets the package, the secrets and the data of that copy. The planner does
-// not see it.
+// OneOff lets a host run a single user command in the environment of a copy, which need not be placed. While the
+// command runs, the host gets the package, the secrets and the data of that copy. The planner ignores one-offs.
 type OneOff struct {
 	ID   uint64 `json:"id,omitempty"` // set by Apply: the index at which it began
 	App  string `json:"app"`
 	N    int    `json:"n,omitempty"`
 	Host string `json:"host"`
+	// Proof marks the one-off as a verification of the copy's last backup. It does not use the copy's data, and it ends
+	// any earlier verification of that copy.
+	Proof bool `json:"proof,omitempty"`
+	// Load, if set, marks the one-off as the restore of a dump into the running copy.
+	Load Load `json:"load,omitzero"`
 }
 
-// EndOneOff ends a one-off of a host. It accepts one that has ended.
+// EndOneOff ends a one-off on a host. It has no effect if the one-off has already ended.
 type EndOneOff struct {
 	ID   uint64 `json:"id"`
 	Host string `json:"host"`
+	// Result is the outcome of a backup verification or of a dump load. It is nil if the one-off was abandoned.
+	Result *ProofResult `json:"result,omitempty"`
 }
 
 // OneOffOrder is a one-off as its host gets it. The assignment has the declared version of the app.
@@ -35,7 +41,7 @@ const (
 	maxOneOffsOfHost = 32
 )
 
-func (o OneOff) key() CopyKey { return CopyKey{App: o.App, N: o.N} }
+func (o OneOff) copyKey() CopyKey { return CopyKey{App: o.App, N: o.N} }
 
 // oneOffEditor begins and ends one-offs.
 type oneOffEditor struct {
@@ -52,11 +58,16 @@ func (ed *oneOffEditor) begin(o OneOff) *Rejected {
 	if len(ed.state.oneOffs) >= maxOneOffs || len(ed.state.oneOffsOn(o.Host)) >= maxOneOffsOfHost {
 		return reject(RejectLimit, "a host runs at most %d one-off commands at once, and a mesh %d; wait until one has ended", maxOneOffsOfHost, maxOneOffs)
 	}
-	p := ed.state.placementFor(o)
-	ed.homes.record(p, nil)
-	ed.homes.recordLenders(p)
+
+	if o.Proof {
+		ed.endMatching(func(earlier OneOff) bool { return earlier.Proof && earlier.copyKey() == o.copyKey() })
+	} else {
+		p := ed.state.placementFor(o)
+		ed.homes.recordHome(p, nil)
+		ed.homes.ensureVolumeOwnersHaveHomes(p)
+	}
 	ed.state.oneOffs = append(slices.Clone(ed.state.oneOffs), o)
-	ed.tx.touched[o.Host], ed.tx.changed = true, true
+	ed.tx.changedHosts[o.Host], ed.tx.changed = true, true
 	return nil
 }
 
@@ -66,33 +77,38 @@ func (s *State) checkOneOff(o OneOff) *Rejected {
 	host, enrolled := s.Host(o.Host)
 	switch home, has := app.Home(o.N); {
 	case !declared || app.Created > o.ID || o.N < 0 || o.N >= intent.MaxCopies:
-		return reject(RejectUnknown, "there is no copy %s", Clip(o.key().String()))
+		return reject(RejectUnknown, "there is no copy %s", Clip(o.copyKey().String()))
 	case !enrolled || host.Drain != DrainNone:
-		return reject(RejectConflict, "host %s is drained or removed; undrain it, or move %s", Clip(o.Host), o.key())
+		return reject(RejectConflict, "host %s is drained or removed; undrain it, or move %s", Clip(o.Host), o.copyKey())
+	case o.Proof:
+		return checkTestRestore(o, app, host)
+	case o.Loads():
+		return s.checkDumpLoad(o, app, host)
 	case has && app.KeepsData() && !home.IsOn(host):
-		return reject(RejectConflict, "the data of %s is on host %s", o.key(), home.Host)
+		return reject(RejectConflict, "the data of %s is on host %s", o.copyKey(), home.Host)
 	}
+
 	for x := range radix.Values(s.transfers) {
-		if x.Key() == o.key() || x.From == o.Host && (x.App == o.App && x.N == 0 && app.Spec.Grouped() || slices.Contains(app.Spec.Partners(), x.App)) {
+		if x.Key() == o.copyKey() || x.From == o.Host && (x.App == o.App && x.N == 0 && app.Spec.Grouped() || slices.Contains(app.Spec.Partners(), x.App)) {
 			return reject(RejectConflict, "the data of %s is being moved; try again after that", x.Key())
 		}
 	}
 	return nil
 }
 
-// follow ends the one-offs that the command has made impossible.
-func (ed *oneOffEditor) follow() {
-	ed.end(func(o OneOff) bool { return ed.state.checkOneOff(o) != nil })
+// endInvalidOneOffs ends the one-offs that the command has made impossible.
+func (ed *oneOffEditor) endInvalidOneOffs() {
+	ed.endMatching(func(o OneOff) bool { return ed.state.checkOneOff(o) != nil })
 }
 
-func (ed *oneOffEditor) end(which func(OneOff) bool) {
-	if !slices.ContainsFunc(ed.state.oneOffs, which) {
+func (ed *oneOffEditor) endMatching(matches func(OneOff) bool) {
+	if !slices.ContainsFunc(ed.state.oneOffs, matches) {
 		return
 	}
 	var kept []OneOff
 	for _, o := range ed.state.oneOffs {
-		if which(o) {
-			ed.tx.touched[o.Host], ed.tx.changed = true, true
+		if matches(o) {
+			ed.tx.changedHosts[o.Host], ed.tx.changed = true, true
 		} else {
 			kept = append(kept, o)
 		}
@@ -103,20 +119,23 @@ func (ed *oneOffEditor) end(which func(OneOff) bool) {
 // oneOffsOn returns a placement for each one-off of a host. Its generation is the ID.
 func (s *State) oneOffsOn(host string) (list []Placement) {
 	for _, o := range s.oneOffs {
-		if _, ok := s.apps.Get([]byte(o.App)); ok && o.Host == host {
+		if _, ok := s.apps.Get([]byte(o.App)); ok && o.Host == host && !o.Loads() {
 			list = append(list, s.placementFor(o))
 		}
 	}
 	return list
 }
 
-// placementFor returns the placement that a one-off stands for. It has the ports of the copy. A free
-// port of a copy that is not placed is 0.
+// placementFor returns a placement that represents a one-off, with the ports of its copy. If the copy is not placed,
+// its dynamic ports are 0.
 func (s *State) placementFor(o OneOff) Placement {
 	app, _ := s.App(o.App)
-	placed, _ := s.Placement(o.key())
+	placed, _ := s.Placement(o.copyKey())
 	p := Placement{App: o.App, N: o.N, Host: o.Host, Version: app.Version, Generation: o.ID, Ports: map[string]int{}}
-	for name, port := range app.Versions[app.Version].ListenPorts() {
+	if o.Proof && app.Stable != "" { // a bad release says nothing about the backup
+		p.Version = app.Stable
+	}
+	for name, port := range app.Versions[p.Version].ListenPorts() {
 		if p.Ports[name] = port.Static; port.Static == 0 {
 			p.Ports[name] = placed.Ports[name]
 		}
@@ -126,10 +145,16 @@ func (s *State) placementFor(o OneOff) Placement {
 
 // addOneOffs adds the one-offs of a host to its assignments.
 func (s *State) addOneOffs(out *HostAssignments) {
+	s.addTestRestores(out)
+	s.addDumpLoads(out)
 	for _, p := range s.oneOffsOn(out.Host) {
+		if slices.ContainsFunc(out.Proofs, func(o ProofOrder) bool { return o.ID == p.Generation }) {
+			continue
+		}
+
 		app, _ := s.App(p.App)
-		as := app.assignment(p)
-		as.Borrowed, as.Smoke, as.Spec.Reflexes = s.borrowed(as), 0, nil
+		as := app.assignmentFor(p)
+		as.Borrowed, as.Smoke, as.Spec.Reflexes = s.borrowedVolumes(as), 0, nil
 		out.OneOffs = append(out.OneOffs, OneOffOrder{ID: p.Generation, Assignment: as})
 		if !slices.ContainsFunc(out.Assignments, func(a Assignment) bool { return a.Placement.App == p.App }) {
 			out.Packages = append(out.Packages, app.Packages()...)
@@ -141,7 +166,7 @@ func (s *State) addOneOffs(out *HostAssignments) {
 	}
 }
 
-// oneOffSecrets returns the values that the one-offs of a host need.
+// oneOffSecrets returns the secret values that the one-offs on a host need.
 func (s *State) oneOffSecrets(host string) (list []SecretRef) {
 	for _, p := range s.oneOffsOn(host) {
 		app, _ := s.App(p.App)

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 const (
@@ -15,9 +15,9 @@ const (
 	MaxSwept = 5000
 )
 
-// Orphan is a copy that was unassigned from a host but may still run or start there. It is
-// gone once the host reports without the copy, on assignments of Index or later. Until then
-// the copy is placed on another host only by the rules for lost hosts.
+// Orphan is a copy that was unassigned from a host but may still run or start there. It counts as gone once the host
+// sends a report without the copy that is based on assignments of Index or later. Until then the copy is placed on
+// another host only by the rules for lost hosts.
 type Orphan struct {
 	App   string `json:"app"`
 	N     int    `json:"n"`
@@ -29,16 +29,16 @@ type Orphan struct {
 }
 
 // Key names the copy.
-func (m Orphan) Key() CopyKey { return CopyKey{App: m.App, N: m.N} }
+func (orphan Orphan) Key() CopyKey { return CopyKey{App: orphan.App, N: orphan.N} }
 
-// Sweep deletes the orphans that their hosts have reported gone. It leaves the revision
-// unchanged, because a decision learns the same from the reports.
+// Sweep deletes the orphans that their hosts have reported gone. It leaves the revision unchanged, because the planner
+// already knows this from the reports.
 type Sweep struct {
 	Orphans []Orphan `json:"remnants"`
 }
 
 // Orphans returns all orphans, by app and number.
-func (s *State) Orphans() []Orphan { return listed(s.orphans.tree) }
+func (s *State) Orphans() []Orphan { return listValues(s.orphans.tree) }
 
 func orphanKey(k CopyKey, host string) []byte { return append(copyKey(k), host...) }
 
@@ -47,59 +47,59 @@ type orphanSet struct {
 	tree radix.Tree[*Orphan] // by orphanKey
 }
 
-func (o *orphanSet) add(m Orphan) {
-	o.tree = o.tree.Insert(orphanKey(m.Key(), m.Host), &m)
+func (o *orphanSet) add(orphan Orphan) {
+	o.tree = o.tree.Insert(orphanKey(orphan.Key(), orphan.Host), &orphan)
 }
 
-// resume deletes the orphan of a copy that returns to the same host. A host runs only one
+// dropForReturningCopy deletes the orphan of a copy that returns to the same host. A host runs only one
 // process per copy.
-func (o *orphanSet) resume(p Placement) {
+func (o *orphanSet) dropForReturningCopy(p Placement) {
 	o.tree = o.tree.Delete(orphanKey(p.Key(), p.Host))
 }
 
-func (o *orphanSet) sweep(c Sweep) {
-	for _, m := range c.Orphans {
-		o.forget(m)
+func (o *orphanSet) deleteReported(c Sweep) {
+	for _, orphan := range c.Orphans {
+		o.forget(orphan)
 	}
 }
 
 // forget deletes m, unless a newer orphan of the same copy has replaced it.
-func (o *orphanSet) forget(m Orphan) {
-	if m.N < 0 || m.N >= intent.MaxCopies {
+func (o *orphanSet) forget(orphan Orphan) {
+	if orphan.N < 0 || orphan.N >= intent.MaxCopies {
 		return
 	}
-	key := orphanKey(m.Key(), m.Host)
-	if now, ok := o.tree.Get(key); ok && now.Index == m.Index {
+	key := orphanKey(orphan.Key(), orphan.Host)
+	if now, ok := o.tree.Get(key); ok && now.Index == orphan.Index {
 		o.tree = o.tree.Delete(key)
 	}
 }
 
 // forgetHost deletes the orphans of a removed host.
 func (o *orphanSet) forgetHost(host string) {
-	for _, m := range listed(o.tree) {
-		if m.Host == host {
-			o.forget(m)
+	for _, orphan := range listValues(o.tree) {
+		if orphan.Host == host {
+			o.forget(orphan)
 		}
 	}
 }
 
-// trim deletes the oldest orphans beyond MaxOrphans.
-func (o *orphanSet) trim() {
+// trimToLimit deletes the oldest orphans beyond MaxOrphans.
+func (o *orphanSet) trimToLimit() {
 	excess := o.tree.Len() - MaxOrphans
 	if excess <= 0 {
 		return
 	}
-	all := listed(o.tree)
+	all := listValues(o.tree)
 	slices.SortStableFunc(all, func(a, b Orphan) int { return cmp.Compare(a.Index, b.Index) })
-	for _, m := range all[:excess] {
-		o.forget(m)
+	for _, orphan := range all[:excess] {
+		o.forget(orphan)
 	}
 }
 
-// elsewhere reports whether the copy has an orphan on a host other than p.Host.
-func (o *orphanSet) elsewhere(p Placement) bool {
-	for m := range prefixed(o.tree, p.App) {
-		if m.N == p.N && m.Host != p.Host {
+// hasOrphanElsewhere reports whether the copy has an orphan on a host other than p.Host.
+func (o *orphanSet) hasOrphanElsewhere(p Placement) bool {
+	for orphan := range entriesOfAppOrHost(o.tree, p.App) {
+		if orphan.N == p.N && orphan.Host != p.Host {
 			return true
 		}
 	}

@@ -6,13 +6,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestRemnantsAreBounded(t *testing.T) {
+func TestOrphansAreBounded(t *testing.T) {
 	s := New()
 	for i := range MaxOrphans + 7 {
 		m := Orphan{App: "a", N: i % intent.MaxCopies, Host: "h" + string(rune('1'+i/intent.MaxCopies)), Index: uint64(i + 1)}
 		s.orphans.add(m)
 	}
-	s.orphans.trim()
+	s.orphans.trimToLimit()
 	left := s.Orphans()
 	for _, m := range left {
 		if m.Index <= 7 {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // outbox holds the facts that no leader is known to have published.
@@ -21,8 +21,7 @@ type droppedFacts struct {
 	Index uint64 `json:"index"`
 }
 
-// Told acknowledges that the facts up to Index are published, and removes them from the
-// outbox.
+// Told is the command that acknowledges the publication of all facts up to Index, and removes them from the outbox.
 type Told struct {
 	Index uint64 `json:"index"`
 }
@@ -62,18 +61,19 @@ func (o *outbox) add(facts []Fact, index uint64) {
 	}
 	if excess := len(facts) - maxOutbox; excess > 0 {
 		facts = facts[excess:]
-		o.miss(excess, index)
+		o.countDropped(excess, index)
 	}
+
 	o.batches = o.batches.Insert(indexKey(index), facts)
 	for o.size += len(facts); o.size > maxOutbox; {
 		key, oldest := radix.First(o.batches)
 		o.batches = o.batches.Delete(key)
 		o.size -= len(oldest)
-		o.miss(len(oldest), oldest[0].Index)
+		o.countDropped(len(oldest), oldest[0].Index)
 	}
 }
 
-func (o *outbox) miss(facts int, index uint64) {
+func (o *outbox) countDropped(facts int, index uint64) {
 	o.missed = droppedFacts{o.missed.Facts + uint64(facts), max(o.missed.Index, index)}
 }
 
@@ -97,22 +97,23 @@ func (o *outbox) acknowledge(c Told) {
 func (o *outbox) load(list []Fact, missed droppedFacts, revision uint64) error {
 	last := Fact{Ref: Ref{Nth: -1}}
 	for i, f := range list {
-		again := f.Index == last.Index && f.Nth > last.Nth
-		if (!again && f.Index <= last.Index) || f.Index > revision || f.kinds() != 1 {
+		sameBatch := f.Index == last.Index && f.Nth > last.Nth
+		if (!sameBatch && f.Index <= last.Index) || f.Index > revision || f.countSetFields() != 1 {
 			return fmt.Errorf("the fact of index %d is invalid", f.Index)
 		}
-		if last = f; !again {
-			o.batches = o.batches.Insert(indexKey(f.Index), batchOf(list[i:]))
+		if last = f; !sameBatch {
+			o.batches = o.batches.Insert(indexKey(f.Index), factsAtFirstIndex(list[i:]))
 		}
 	}
+
 	if o.size, o.missed = len(list), missed; len(list) > maxOutbox || missed.Index > revision {
 		return errors.New("too many facts")
 	}
 	return nil
 }
 
-// batchOf returns the leading facts that share one index.
-func batchOf(list []Fact) []Fact {
+// factsAtFirstIndex returns the leading facts that share one index.
+func factsAtFirstIndex(list []Fact) []Fact {
 	n := 0
 	for n < len(list) && list[n].Index == list[0].Index {
 		n++

@@ -14,8 +14,8 @@ type Package struct {
 	Artifact string `json:"artifact"`         // sha256:…, or https://… with Digest
 	Digest   string `json:"digest,omitempty"` // as intent.Run
 	Program  string `json:"program"`          // first word of the command
-	// Next is set for the version that was declared last. Hosts that have copies
-	// of the app get it at once, so that it is there before anything old stops.
+	// Next is set for the package of the app's current version. Hosts with copies of the app fetch it at once, so that
+	// it is there before any old copy stops.
 	Next bool `json:"next,omitempty"`
 	// Key is the key whose signature admitted the package. It is empty if no signature was
 	// required when the version was declared.
@@ -30,7 +30,7 @@ const (
 	PackageLayer = "layer"
 )
 
-// Run returns the part of a declaration that names the package.
+// Run returns an intent.Run that refers to this package.
 func (p Package) Run() intent.Run {
 	if p.Kind == PackageImage {
 		return intent.Run{Image: p.Artifact, Digest: p.Artifact}
@@ -55,6 +55,7 @@ func (a App) Packages() []Package {
 		case run.Artifact != "" && len(run.Command) > 0:
 			p.Artifact, p.Digest, p.Program = run.Artifact, run.Digest, run.Command[0]
 		}
+
 		if p.Artifact != "" {
 			all = slices.Concat([]Package{p}, layerPackages(run.Layers), all)
 		}
@@ -72,15 +73,14 @@ type EarlierPackage struct {
 	Digest string `json:"digest"`
 	// Applied is the index at which the newest version that uses the package was applied.
 	Applied uint64 `json:"applied"`
-	// Previous is set if a rollback without a target needs the package.
+	// Previous is set if the package belongs to the default target of a rollback.
 	Previous bool `json:"previous,omitempty"`
 }
 
-// EarlierPackages lists the packages that only earlier versions of apps use, the oldest first. It
-// leaves out the StandingPackages, and those of every version that runs or can run without a user's
-// rollback.
+// EarlierPackages lists the packages that only earlier versions of apps use, the oldest first. It omits the
+// StandingPackages, and the packages of every version that runs now or may run without a user's rollback.
 func EarlierPackages(s *State, obs Observations) []EarlierPackage {
-	running := map[string][]string{} // a copy runs on in its version while it waits for the next package
+	running := map[string][]string{} // a copy keeps running its old version while the next package is fetched
 	for _, h := range obs.Hosts {
 		for key, c := range h.Copies {
 			if !slices.Contains(running[key.App], c.Version) {
@@ -88,6 +88,7 @@ func EarlierPackages(s *State, obs Observations) []EarlierPackage {
 			}
 		}
 	}
+
 	earlier := map[string]EarlierPackage{}
 	var needed []string
 	for _, a := range s.Apps() {
@@ -101,8 +102,9 @@ func EarlierPackages(s *State, obs Observations) []EarlierPackage {
 			}
 		}
 	}
+
 	for _, p := range s.StandingPackages() {
-		needed = append(needed, packageOf(p.Run()))
+		needed = append(needed, packageDigest(p.Run()))
 	}
 	for _, d := range needed {
 		delete(earlier, d)
@@ -112,15 +114,16 @@ func EarlierPackages(s *State, obs Observations) []EarlierPackage {
 	})
 }
 
-// DigestsOf returns all packages of a version: that of its program, the layers of an image, and
-// its sources.
+// DigestsOf returns the digests of all packages of a version: its program or image, the image's layers, and the sources
+// of its files and volumes.
 func DigestsOf(spec intent.App) []string {
-	return append(namedPackages(spec), intent.ImageLayers(spec.Run.Layers)...)
+	return append(packagesNeedingSignature(spec), intent.ImageLayers(spec.Run.Layers)...)
 }
 
-// namedPackages returns the packages of a version that need a signature. That of an image covers its layers.
-func namedPackages(spec intent.App) []string {
-	if digest := packageOf(spec.Run); digest != "" {
+// packagesNeedingSignature returns the digests of the packages of a version that need a signature. Layers are omitted,
+// because the signature of an image covers them.
+func packagesNeedingSignature(spec intent.App) []string {
+	if digest := packageDigest(spec.Run); digest != "" {
 		return append([]string{digest}, spec.Sources()...)
 	}
 	return spec.Sources()
@@ -132,7 +135,7 @@ func runnableVersions(s *State, a App) []string {
 	if a.Job.Active() {
 		live = append(live, a.Job.Run.Version)
 	}
-	for p := range prefixed(s.copies, a.Spec.Name) {
+	for p := range entriesOfAppOrHost(s.copies, a.Spec.Name) {
 		if !a.Spent(*p) && !slices.Contains(live, p.Version) {
 			live = append(live, p.Version)
 		}

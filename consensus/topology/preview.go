@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // WhatIf is the input of a preview: intents to declare (nil: none), hosts to lose and hosts to
@@ -15,9 +15,10 @@ type WhatIf struct {
 	Put   *PutIntents
 	Lose  []string
 	Drain []string
-	// PutLast applies Put only when the mesh has come to rest without the hosts, as a reaction to that.
+	// PutLast delays Put until the simulated mesh has settled without the lost and drained hosts, as if Put reacted to
+	// their loss.
 	PutLast bool
-	// Voters are the hosts that vote now; nil: not known, and taken to be enough.
+	// Voters lists the current Raft voters. If it is nil, the preview assumes that a quorum remains.
 	Voters []string
 }
 
@@ -27,7 +28,7 @@ type Preview struct {
 	// Refused lists the apps in Put that the signing policy or image_root does not admit. One such
 	// app makes the whole apply fail. The rest of the preview assumes that all are admitted.
 	Refused []Refusal `json:"refused,omitempty"`
-	// Staged are the reflexes, by RuleKey, that would be in force on one host first.
+	// Staged lists, by RuleKey, the reflexes that would be rolled out in stages, starting on one host.
 	Staged []string `json:"staged,omitempty"`
 	Rest
 	Held string `json:"held,omitempty"` // why lost hosts keep their copies; see IfRemoved
@@ -36,27 +37,28 @@ type Preview struct {
 	IfRemoved *Rest `json:"if_removed,omitempty"`
 	// Singletons is how long each singleton may be down when its host is lost.
 	Singletons []Failover `json:"singletons,omitempty"`
-	// RecoverOn names, by copy, a host that would take a copy whose home is lost, from its mirror. If
-	// none would, it names the holder.
+	// RecoverOn maps each copy whose home is lost to a host that could start it from its mirror. If no host could, the
+	// value is the mirror's holder.
 	RecoverOn map[string]string `json:"recover_on,omitempty"`
 	// Data is the stored data of the removed apps, as far as hosts reported it.
 	Data []AppData `json:"data,omitempty"`
 	// Left lists large data that moving copies leave behind because their apps have no volume.
 	Left []AppData `json:"left,omitempty"`
-	// Parted lists the volumes whose files apps would no longer see. An apply then needs consent.
+	// Parted lists the volumes whose files apps would no longer see. The apply then needs the user's consent.
 	Parted []PartedVolume `json:"parted,omitempty"`
-	// Groups lists the apps of each group with several members that has an app in Put.
+	// Groups lists the members of each group that has several apps, at least one of which is in Put.
 	Groups [][]string `json:"groups,omitempty"`
-	// Packages compares the files of changed packages. The client adds it where it can read both.
+	// Packages lists the files that differ in changed packages. The client fills it in if it can read both the old and
+	// the new package.
 	Packages []PackageChange `json:"packages,omitempty"`
-	// Ready says how many copies stay ready in the updates of apps that may need a quorum.
+	// Ready gives the number of copies that stay ready during the update, for each app that may need a quorum.
 	Ready []ReadyLeft `json:"ready,omitempty"`
 	// Warnings are likely mistakes in the declarations, one line each.
 	Warnings []string  `json:"warnings,omitempty"`
 	Err      *Rejected `json:"-"` // Put, or a host to lose or drain, would be refused
 }
 
-// ReadyLeft is the fewest ready copies of an app during an update, without surge copies.
+// ReadyLeft gives the lowest number of ready copies of an app during an update, not counting surge copies.
 type ReadyLeft struct {
 	App      string `json:"app"`
 	Left     int    `json:"left"`
@@ -93,8 +95,8 @@ type FileChange struct {
 	Lines []string `json:"lines,omitempty"` // of a unified diff, for a source
 }
 
-// PartedVolume is a volume with files that a path would no longer show after a change. The files
-// stay on their hosts.
+// PartedVolume describes a volume whose files an app would no longer see at their path after a change. The files stay
+// on their hosts.
 type PartedVolume struct {
 	App       string `json:"app"`
 	Volume    string `json:"volume"`
@@ -105,7 +107,7 @@ type PartedVolume struct {
 	From      string `json:"from,omitempty"`       // the app or copy whose files Path shows instead
 }
 
-// Loss describes what the app would no longer see.
+// Loss returns a sentence about the files that the app would no longer see.
 func (p PartedVolume) Loss() string {
 	switch {
 	case p.CoveredBy != "":
@@ -122,7 +124,7 @@ func (p PartedVolume) Loss() string {
 	return fmt.Sprintf("app %s would no longer see its files in %s", p.App, p.Path)
 }
 
-// String is Loss, with the block that a declaration needs to keep a removed volume.
+// String returns the sentence of Loss. For a removed volume, it adds the declaration that would keep the volume.
 func (p PartedVolume) String() string {
 	switch {
 	case p.CoveredBy != "" || p.MovedTo != "" || p.Copy != "" || p.From != "":
@@ -139,20 +141,22 @@ type AppData struct {
 	Host  string `json:"host"`
 	Bytes int64  `json:"bytes"`          // -1: not known
 	More  bool   `json:"more,omitempty"` // there is more; not all was measured
-	// Kept is the directory of the host where the data stays until Until when the app is
-	// removed. Empty: the agent there is of an earlier release and deletes it at once.
+	// Kept is the directory on the host in which the data stays until Until, if the app is removed. It is empty if the
+	// host's agent is of an earlier release, which deletes the data at once.
 	Kept  string    `json:"kept,omitempty"`
 	Until time.Time `json:"until,omitzero"`
 	// Volume is set if the app has volumes. Their data is always kept; Kept is empty only
 	// until the host has reported the data.
 	Volume bool `json:"volume,omitempty"`
-	// Scratch is set for the scratch files of an image. It is the directory with most of them.
+	// Scratch is set if the data consists of the scratch files of an image. It names the directory that has most of
+	// them.
 	Scratch string `json:"scratch,omitempty"`
-	// File is set for a writable file of the app that a copy has changed. It is the key in intent.App.Files.
+	// File is set if the data is a writable file of the app that a copy has changed. It is the file's key in
+	// intent.App.Files.
 	File string `json:"file,omitempty"`
 }
 
-// Rest is the final state of a simulation, compared with the current state.
+// Rest describes the state in which a simulated mesh settles, compared with the current state.
 type Rest struct {
 	Moves    []Move     `json:"moves"`
 	Unplaced []Unplaced `json:"unplaced"`
@@ -167,12 +171,12 @@ type Rest struct {
 	// fields then show its progress so far.
 	Converged bool `json:"converged"`
 	Steps     int  `json:"steps"`
-	// Paced is false if the mesh is too large to simulate updates at their declared pace.
-	// Copies that compete for room may then be placed differently in reality.
+	// Paced is false if the mesh is too large to simulate updates at their declared pace. Copies that compete for
+	// capacity may then be placed differently in reality.
 	Paced bool `json:"paced"`
 }
 
-// Refusal is an app whose package is not admitted.
+// Refusal describes an app that the signing policy or the image policy rejects.
 type Refusal struct {
 	App     string `json:"app"`
 	Package string `json:"package"` // its digest; empty if the reason is image_root
@@ -185,7 +189,7 @@ type Placed struct {
 	Host string  `json:"host"`
 }
 
-// Down is a copy that stays on a lost host, and why.
+// Down describes a copy that would not run, with its host and the reason.
 type Down struct {
 	Copy   CopyKey `json:"copy"`
 	Host   string  `json:"host"`
@@ -221,7 +225,7 @@ func Changes(s *State, put PutIntents) []intent.Change {
 	for _, key := range KeysOf(put.Intents) {
 		named[key] = true
 	}
-	old := s.declared(func(d declaration) bool {
+	old := s.intentsMatching(func(d declaration) bool {
 		if d.kind == intent.ChangeApp {
 			return named[d.name] || put.Prunes(d.set, d.name)
 		}
@@ -236,28 +240,28 @@ func (s *State) Refusals(put PutIntents) (list []Refusal) {
 	for _, spec := range put.Intents.Apps {
 		if why := s.images.Forbidden(spec.Run); why != "" {
 			list = append(list, Refusal{App: spec.Name, Reason: why})
-		} else if refused := s.keyring.unsigned(spec); refused != nil && s.needsAdmission(spec) {
+		} else if refused := s.keyring.refuseUnsigned(spec); refused != nil && s.needsAdmission(spec) {
 			list = append(list, refused...)
 		}
 	}
 	return list
 }
 
-// Failover is how long a singleton may be down when its host is lost, by the
-// settings. Nothing shortens it: until then its host may still run it.
+// Failover gives the longest downtime of a singleton after the loss of its host, as it follows from the lease timers.
+// The wait cannot be shortened, because the lost host may still be running the copy.
 type Failover struct {
 	App string `json:"app"`
-	// WindowMS is the longest from the loss of the host to the grant elsewhere;
-	// LeaderMS is added if the leader is lost at the same time.
+	// WindowMS is the longest time from the loss of the host until another host gets the lease. LeaderMS is added if
+	// the leader is lost at the same time.
 	WindowMS int64 `json:"window_ms"`
 	LeaderMS int64 `json:"leader_ms"`
 	// HoldMS is the longest time that a copy runs while cut off from the leader. It includes
 	// FenceMS, the time between the stop signal and the kill.
 	HoldMS  int64 `json:"hold_ms"`
 	FenceMS int64 `json:"fence_ms"`
-	// WaitsForData is set if the copy waits for the host with its volumes. No window bounds that.
+	// WaitsForData is set if the copy waits for the host that has its volumes. WindowMS does not limit that wait.
 	WaitsForData bool `json:"waits_for_data,omitempty"`
-	// MirrorAfterMS is set if the copy ends that wait after this time, and starts from its mirror.
+	// MirrorAfterMS, if set, is how long the copy waits for its host before it starts from its mirror.
 	MirrorAfterMS int64 `json:"mirror_after_ms,omitempty"`
 }
 

@@ -7,19 +7,20 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // The limits of live programs.
 const (
 	MaxPrograms     = 32
-	MaxDecisions    = 20        // that are kept of one program
-	MaxLiveChanges  = 100       // that one decision lists
+	MaxDecisions    = 20        // decisions kept per program
+	MaxLiveChanges  = 100       // changes listed per decision
 	MaxRecord       = 256 << 10 // bytes of LiveDecision.Record
 	maxRecordsBytes = 1 << 20   // of all records of one program
 )
 
-// Program is a live program as stored. It owns the intents of its set unless it is paused.
+// Program is a stored live program: a user's program that computes the declarations of a set. Unless it is paused, it
+// owns the intents of that set.
 type Program struct {
 	ProgramSpec
 	By       string `json:"by,omitempty"` // who applied it
@@ -31,26 +32,26 @@ type Program struct {
 	Decisions []LiveDecision `json:"decisions,omitempty"` // the oldest first
 }
 
-// ProgramSpec is what `apply --live` declares.
+// ProgramSpec is the declaration of a live program, as `apply --live` sends it.
 type ProgramSpec struct {
 	Set      string            `json:"set"`
 	Binaries map[string]string `json:"binaries"` // for each architecture, the package with the executable
 	Pins     []Pin             `json:"pins,omitempty"`
 	Limits   intent.LiveLimits `json:"limits,omitzero"`
-	// Token is the id of the operator's token whose rights the program has, and Rights are those.
-	// Without a token it has all rights.
+	// Token is the id of the operator's token on whose behalf the program acts, and Rights holds that token's rights. A
+	// program without a token has all rights.
 	Token  string `json:"token,omitempty"`
 	Rights Rights `json:"rights,omitzero"`
 }
 
-// Pin is an image or a package that the output of a program may name.
+// Pin ties an image or package name to a digest, so that the output of a live program may use that name.
 type Pin struct {
 	Source string              `json:"source"` // see intent.Run.Source
 	Digest string              `json:"digest"`
 	Layers map[string][]string `json:"layers,omitempty"` // of an image
 }
 
-// SpentChange is a change that a program has made.
+// SpentChange is a change by a live program that still counts against the program's rate limit.
 type SpentChange struct {
 	Index  uint64 `json:"index"`
 	Result string `json:"result,omitempty"` // a hash of the set's intents after it
@@ -63,7 +64,7 @@ type LiveDecision struct {
 	Changes    []LiveChange `json:"changes,omitempty"`
 	More       int          `json:"more,omitempty"` // further changes
 	ApprovedBy string       `json:"approved_by,omitempty"`
-	// Record holds the view and the output, as package live encodes them. It is empty if they were too large.
+	// Record holds the program's input and output, as package live encodes them. It is empty if they were too large.
 	Record []byte `json:"record,omitempty"`
 }
 
@@ -100,10 +101,10 @@ func (c LiveChange) String() string {
 }
 
 // Programs returns all live programs, by set.
-func (s *State) Programs() []Program { return listed(s.programs) }
+func (s *State) Programs() []Program { return listValues(s.programs) }
 
 // Program returns the live program of a set.
-func (s *State) Program(set string) (Program, bool) { return found(s.programs, set) }
+func (s *State) Program(set string) (Program, bool) { return lookupValue(s.programs, set) }
 
 // SpentChanges returns the indexes of the changes that count against the limits of programs.
 func (s *State) SpentChanges() (list []uint64) {
@@ -115,8 +116,8 @@ func (s *State) SpentChanges() (list []uint64) {
 	return list
 }
 
-// CheckOwner refuses a user's change of a set, or of intents by their keys, that a live program
-// would undo. verb names the change.
+// CheckOwner rejects a user's change of a set, or of the intents with the given keys, if a running live program owns
+// them and would undo the change. verb names the change in the rejection.
 func (s *State) CheckOwner(verb, set string, keys ...string) *Rejected {
 	owned := func(set string) bool {
 		p, ok := s.Program(set)
@@ -124,7 +125,7 @@ func (s *State) CheckOwner(verb, set string, keys ...string) *Rejected {
 	}
 	const advice = "change the program and run ganglion apply --live, or take over with ganglion live pause "
 	for _, key := range keys {
-		if set, _ := s.SetOf(key); owned(set) && !neverLive(key) {
+		if set, _ := s.SetOf(key); owned(set) && !isOffLimitsToPrograms(key) {
 			return reject(RejectConflict, "%s %s: the live program %s owns it; %s%[3]s", verb, key, set, advice)
 		}
 	}

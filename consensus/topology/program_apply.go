@@ -6,17 +6,18 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// PutProgram declares the live program of a set, or replaces it. The program then runs, with no
-// change counted against it. Adopt lists the keys of intents without a set that join this one.
+// PutProgram declares or replaces the live program of a set. The program starts unpaused, with its rate limit reset.
+// Adopt lists the keys of intents that have no set and are to join this one.
 type PutProgram struct {
 	Spec  ProgramSpec `json:"spec"`
 	Adopt []string    `json:"adopt,omitempty"`
 }
 
-// SetProgram changes a live program, but none of its intents.
+// SetProgram applies Op to the live program of a set. The apps and other declarations that the program has made stay as
+// they are.
 type SetProgram struct {
 	Set     string    `json:"set"`
 	Op      ProgramOp `json:"op"`
@@ -34,9 +35,10 @@ const (
 	ProgramExpire ProgramOp = "expire" // the changes up to an index no longer count against the limit
 )
 
-// LiveStep makes a PutIntents the decision of the live program of its set.
+// LiveStep marks a PutIntents as a decision of the live program that owns its set.
 type LiveStep struct {
-	// After is Program.Modified as the decision saw it. The command is rejected if it has changed.
+	// After is the Program.Modified index on which the decision is based. The command is rejected if that index has
+	// changed.
 	After    uint64       `json:"after"`
 	Remove   []string     `json:"remove,omitempty"` // keys of intents, as in Expect
 	Result   string       `json:"result,omitempty"` // for SpentChange
@@ -56,19 +58,21 @@ func (ed *programEditor) put(c PutProgram) *Rejected {
 		return r
 	}
 	for _, arch := range sortedKeys(spec.Binaries) {
-		if r := mayRun(ed.state, "apply live program "+spec.Set, intent.App{Run: intent.Run{Artifact: spec.Binaries[arch]}}); r != nil {
+		if r := checkRunPolicies(ed.state, "apply live program "+spec.Set, intent.App{Run: intent.Run{Artifact: spec.Binaries[arch]}}); r != nil {
 			return r
 		}
 	}
+
 	old, had := ed.state.Program(spec.Set)
 	if !had && ed.state.programs.Len() >= MaxPrograms {
 		return reject(RejectLimit, "apply live program %s: the mesh has %d, the limit; delete one first", spec.Set, MaxPrograms)
 	}
 	for _, key := range c.Adopt {
-		ed.adopt(key, spec.Set)
+		ed.moveIntentIntoSet(key, spec.Set)
 	}
+
 	ed.store(Program{ProgramSpec: spec, By: ed.tx.by, Applied: ed.tx.index, Decisions: old.Decisions})
-	ed.tx.note(Fact{Setting: &SettingChange{Setting: SettingLive, To: spec.Set + " applied"}})
+	ed.tx.addFact(Fact{Setting: &SettingChange{Setting: SettingLive, To: spec.Set + " applied"}})
 	return nil
 }
 
@@ -77,8 +81,8 @@ func (ed *programEditor) store(p Program) {
 	ed.state.programs, ed.tx.changed = insert(ed.state.programs, p.Set, &p), true
 }
 
-func (ed *programEditor) adopt(key, set string) {
-	if now, ok := ed.state.SetOf(key); !ok || now != "" || neverLive(key) {
+func (ed *programEditor) moveIntentIntoSet(key, set string) {
+	if now, ok := ed.state.SetOf(key); !ok || now != "" || isOffLimitsToPrograms(key) {
 		return
 	}
 	if name, ok := strings.CutPrefix(key, ReflexKey("")); ok {
@@ -103,7 +107,7 @@ func (p ProgramSpec) check() *Rejected {
 		return reject(RejectInvalid, "apply live program %s: one of its limits is not positive", p.Set)
 	}
 	badPin := func(pin Pin) bool { return len(pin.Source) > 2*intent.MaxText || !intent.ValidLayers(pin.Layers) }
-	badDigest := func(p Package) bool { return !isDigest(packageOf(p.Run())) }
+	badDigest := func(p Package) bool { return !isDigest(packageDigest(p.Run())) }
 	if n := len(p.Binaries); n == 0 || n > intent.MaxPlatforms || len(p.Pins) > intent.MaxPins || slices.ContainsFunc(p.Pins, badPin) || slices.ContainsFunc(p.Packages(), badDigest) {
 		return reject(RejectInvalid, "apply live program %s: it needs 1 to %d executables and at most %d pins, each with a digest", p.Set, intent.MaxPlatforms, intent.MaxPins)
 	}
@@ -115,7 +119,9 @@ func (ed *programEditor) set(c SetProgram) *Rejected {
 	if !ok {
 		return UnknownProgram(string(c.Op), c.Set)
 	}
-	note := func(to string) { ed.tx.note(Fact{Setting: &SettingChange{Setting: SettingLive, To: c.Set + " " + to}}) }
+	note := func(to string) {
+		ed.tx.addFact(Fact{Setting: &SettingChange{Setting: SettingLive, To: c.Set + " " + to}})
+	}
 	switch c.Op {
 	case ProgramPause, ProgramResume:
 		if paused := c.Op == ProgramPause; paused != p.Paused {
@@ -140,9 +146,9 @@ func UnknownProgram(verb, set string) *Rejected {
 	return reject(RejectUnknown, "%s live program %q: there is none of that name (ganglion live list)", Clip(verb), Clip(set))
 }
 
-// decide applies the PutIntents of a program. Voters enforce the limit on changes themselves, so it
-// holds whoever leads.
-func (ed *programEditor) decide(c PutIntents) *Rejected {
+// applyDecision applies a PutIntents that a live program has produced. Every voter enforces the program's rate limit,
+// so the limit holds under any leader.
+func (ed *programEditor) applyDecision(c PutIntents) *Rejected {
 	step := *c.Live
 	p, ok := ed.state.Program(c.Set)
 	switch {
@@ -155,28 +161,31 @@ func (ed *programEditor) decide(c PutIntents) *Rejected {
 	case len(step.Decision.Record) > MaxRecord || len(step.Decision.Changes) > MaxLiveChanges || len(step.Result) > MaxID:
 		return reject(RejectLimit, "run live program %s: the record of its decision is too large", p.Set)
 	}
+
 	for _, key := range slices.Concat(KeysOf(c.Intents), step.Remove) {
-		if set, exists := ed.state.SetOf(key); exists && set != p.Set || neverLive(key) {
+		if set, exists := ed.state.SetOf(key); exists && set != p.Set || isOffLimitsToPrograms(key) {
 			return reject(RejectConflict, "run live program %s: %s is not in its set", p.Set, Clip(key))
 		}
 	}
-	if r := ed.apps.compare(c.Expect); r != nil {
+	if r := ed.apps.checkUnchanged(c.Expect); r != nil {
 		return r
 	}
-	ed.drop(step.Remove)
+
+	ed.deleteIntents(step.Remove)
 	c.Expect = nil
 	if r := ed.apps.putIntents(c); r != nil {
 		return r
 	}
-	ed.apps.stages.sweep()
+	ed.apps.stages.dropObsoleteStages()
+
 	step.Decision.Index, step.Decision.At = ed.tx.index, ed.tx.at
 	p.Spent = append(slices.Clone(p.Spent[max(0, len(p.Spent)-max(p.Limits.Changes-1, 0)):]), SpentChange{ed.tx.index, step.Result})
-	p.Decisions = withDecision(p.Decisions, step.Decision)
+	p.Decisions = appendDecisionWithinLimits(p.Decisions, step.Decision)
 	ed.store(p)
 	return nil
 }
 
-func (ed *programEditor) drop(keys []string) {
+func (ed *programEditor) deleteIntents(keys []string) {
 	for _, key := range keys {
 		if _, exists := ed.state.SetOf(key); !exists {
 			continue
@@ -186,13 +195,14 @@ func (ed *programEditor) drop(keys []string) {
 		} else if name, ok := strings.CutPrefix(key, SenseKey("")); ok {
 			ed.apps.senses.drop(name)
 		} else {
-			ed.apps.drop(key)
+			ed.apps.dropApp(key)
 		}
 	}
 }
 
-// withDecision returns a copy of list with d appended, without the decisions that no longer fit.
-func withDecision(list []LiveDecision, d LiveDecision) []LiveDecision {
+// appendDecisionWithinLimits returns a copy of list with d appended. It drops the oldest decisions beyond the limits on
+// number and size.
+func appendDecisionWithinLimits(list []LiveDecision, d LiveDecision) []LiveDecision {
 	first, size := len(list), len(d.Record)
 	for first > 0 && len(list)-first+1 < MaxDecisions && size+len(list[first-1].Record) <= maxRecordsBytes {
 		first--
@@ -201,11 +211,13 @@ func withDecision(list []LiveDecision, d LiveDecision) []LiveDecision {
 	return append(slices.Clone(list[first:]), d)
 }
 
-// restore takes the programs back to those of a backup. Their decisions describe the present mesh, and stay.
+// restore replaces the live programs with those of a snapshot. Each program keeps its recorded decisions, because they
+// describe the present mesh.
 func (ed *programEditor) restore(saved []Program) *Rejected {
 	if len(saved) > MaxPrograms {
 		return reject(RejectLimit, "restore: the snapshot has %d live programs, the limit is %d", len(saved), MaxPrograms)
 	}
+
 	before := *ed.state
 	ed.state.programs = New().programs
 	for _, p := range saved {
@@ -229,19 +241,20 @@ func programChanges(s *State, saved []Program) (list []intent.Change) {
 		switch now, ok := s.Program(p.Set); {
 		case !ok:
 			ops[p.Set] = intent.OpAdd
-		case now.Paused != p.Paused || !sameStored(now.ProgramSpec, p.ProgramSpec):
+		case now.Paused != p.Paused || !sameEncoding(now.ProgramSpec, p.ProgramSpec):
 			ops[p.Set] = intent.OpChange
 		default:
 			delete(ops, p.Set)
 		}
 	}
+
 	for _, set := range sortedKeys(ops) {
 		list = append(list, intent.Change{Op: ops[set], Kind: intent.ChangeLive, Name: set, Fields: []intent.FieldChange{}})
 	}
 	return list
 }
 
-// savedPrograms returns the programs as a Restore needs them.
+// savedPrograms returns the live programs for a Restore, without their indexes and decisions.
 func (s *State) savedPrograms() (list []Program) {
 	for p := range radix.Values(s.programs) {
 		list = append(list, Program{ProgramSpec: p.ProgramSpec, By: p.By, Paused: p.Paused})
@@ -249,8 +262,8 @@ func (s *State) savedPrograms() (list []Program) {
 	return list
 }
 
-// reasons returns the descriptions of a decision's changes, by key.
-func (step *LiveStep) reasons() map[string]string {
+// changeDescriptions returns the descriptions of a decision's changes, by key.
+func (step *LiveStep) changeDescriptions() map[string]string {
 	out := map[string]string{}
 	if step != nil {
 		for _, c := range step.Decision.Changes {
@@ -260,5 +273,5 @@ func (step *LiveStep) reasons() map[string]string {
 	return out
 }
 
-// Architectures returns those for which the program has an executable, sorted.
+// Architectures returns the sorted CPU architectures for which the program has an executable.
 func (p ProgramSpec) Architectures() []string { return slices.Sorted(maps.Keys(p.Binaries)) }

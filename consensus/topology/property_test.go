@@ -178,7 +178,7 @@ func drawObservations(t *rapid.T) Observations {
 
 // For any commands in any order: nothing panics, two voters agree, a rejected command changes
 // nothing, a snapshot restores the same state, and the proposals of Decide are accepted.
-func TestAnythingGoes(t *testing.T) {
+func TestRandomCommandsKeepInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s, twin := New(), New()
 		index := uint64(0)

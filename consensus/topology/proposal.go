@@ -16,14 +16,14 @@ import (
 func (s *State) Proposal(c Command) Command {
 	switch {
 	case c.PutIntents != nil:
-		c.PutIntents = new(proposedIntents(s, *c.PutIntents))
+		c.PutIntents = new(withProposerValues(s, *c.PutIntents))
 	case c.Rollback != nil:
 		c.Rollback = new(proposedRollback(s, *c.Rollback))
 	}
 	return c
 }
 
-func proposedIntents(s *State, put PutIntents) PutIntents {
+func withProposerValues(s *State, put PutIntents) PutIntents {
 	put.Versions = make(map[string]string, len(put.Intents.Apps))
 	for _, spec := range put.Intents.Apps {
 		put.Versions[spec.Name] = s.VersionOf(spec)
@@ -34,27 +34,28 @@ func proposedIntents(s *State, put PutIntents) PutIntents {
 		put.Labels = put.Labels || slices.ContainsFunc(slices.Concat(spec.Place.Require, spec.Place.Prefer), expr.IndexesLabels)
 		put.Bodies = put.Bodies || slices.ContainsFunc(spec.Reflexes, intent.Reflex.HasBody)
 		put.Units = put.Units || slices.ContainsFunc(spec.Reflexes, intent.Reflex.NamesUnit)
-		put.Conditions = put.Conditions || slices.ContainsFunc(spec.Reflexes, hasSizeOrRequests)
+		put.Conditions = put.Conditions || slices.ContainsFunc(spec.Reflexes, conditionUsesSizeOrRequests)
+		put.Cordons = put.Cordons || slices.ContainsFunc(spec.Reflexes, intent.Reflex.Cordons)
 	}
 	put.Bodies = put.Bodies || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.HasBody)
 	put.Units = put.Units || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.NamesUnit)
-	put.Conditions = put.Conditions || slices.ContainsFunc(put.Intents.Reflexes, hasSizeOrRequests)
+	put.Conditions = put.Conditions || slices.ContainsFunc(put.Intents.Reflexes, conditionUsesSizeOrRequests)
 	put.Cordons = put.Cordons || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.Cordons)
 	return put
 }
 
-// hasSizeOrRequests reports whether the condition of a reflex has a size, or reads failed requests.
-func hasSizeOrRequests(r intent.Reflex) bool {
+// conditionUsesSizeOrRequests reports whether the condition of a reflex has a size, or reads failed requests.
+func conditionUsesSizeOrRequests(r intent.Reflex) bool {
 	return slices.ContainsFunc([]string{r.When, r.Clear}, func(condition string) bool {
 		return expr.HasSize(condition) || expr.ReadsGroup(condition, "requests")
 	})
 }
 
-// explicitDaysLevel is the level from which voters read the result of cron.Explicit.
+// explicitDaysLevel is the mesh level from which voters can parse the schedules that cron.Explicit writes.
 const explicitDaysLevel = 4
 
-// ExplicitDays returns the intents that a user applies with each schedule as cron.Explicit
-// writes it. While a voter could not read that form, schedules stay as they are.
+// ExplicitDays returns a user's intents with each schedule rewritten by cron.Explicit. It leaves the schedules
+// unchanged while some voter cannot parse that form.
 func (s *State) ExplicitDays(in intent.Intents) intent.Intents {
 	if s.level >= explicitDaysLevel {
 		in.Apps = slices.Clone(in.Apps)
@@ -82,12 +83,12 @@ func (s *State) VersionOf(spec intent.App) string {
 	return name
 }
 
-// CheckRollback returns an error if a kept version is invalid with the fields that a rollback leaves as
-// they are. Only a proposer may ask, because releases disagree on validity. For that reason it also
-// ignores the problems that either specification has by itself.
+// CheckRollback returns an error if a kept version would be invalid in combination with the app's current unversioned
+// fields, which a rollback keeps. Only the proposer may call it, because releases disagree on validity. For the same
+// reason it ignores the problems that either specification already has by itself.
 func (a App) CheckRollback(version string) error {
 	accepted := slices.Concat(problemsOf(a.Spec), problemsOf(a.Versions[version]))
-	for _, p := range problemsOf(a.specAt(version)) {
+	for _, p := range problemsOf(a.specAtVersion(version)) {
 		if !slices.Contains(accepted, p) {
 			return fmt.Errorf("roll back app %s: version %s does not fit the settings applied since (%s); apply the earlier declaration instead", a.Spec.Name, version, p)
 		}

@@ -6,11 +6,10 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// PublishedPorts returns the ports of the hosts that apps publish, and those of the ingress; nil if
-// there is none.
+// PublishedPorts returns the host ports that apps publish or that the ingress uses, or nil if there are none.
 func (s *State) PublishedPorts() (ports map[int]bool) {
 	if len(s.routes) > 0 {
 		spec := IngressOf(s)
@@ -32,11 +31,11 @@ func (s *State) PublishedPorts() (ports map[int]bool) {
 	return ports
 }
 
-// portClaim is a port of the hosts that an app needs.
+// portClaim is a host port, or a range of host ports, that an app needs.
 type portClaim struct {
 	app, set, name string
 	port           intent.Port // Publish holds the claimed port
-	first          int         // its number
+	first          int         // the first port number
 	published      bool        // else a copy on the host's network listens there
 	copy           *Placement  // set if only this copy has the port
 }
@@ -55,12 +54,12 @@ func (c portClaim) String() string {
 	return fmt.Sprintf("app %s%s has the static port %d on the host's network", c.app, set, c.first)
 }
 
-// declaredClaims returns the claims of an app's declaration, and of the version to which a failed
-// update would return.
-func declaredClaims(a *App) (claims []portClaim) {
+// declaredPortClaims returns the host ports that an app's declaration needs. During a trial it includes those of the
+// stable version, to which a failed update would return.
+func declaredPortClaims(a *App) (claims []portClaim) {
 	specs := []intent.App{a.Spec}
 	if a.OnTrial() {
-		specs = append(specs, a.assigned(a.Stable))
+		specs = append(specs, a.specForHost(a.Stable))
 	}
 	for _, spec := range specs {
 		ports := spec.EffectivePorts()
@@ -69,26 +68,27 @@ func declaredClaims(a *App) (claims []portClaim) {
 			case p.Publish != "":
 				claims = append(claims, portClaim{app: spec.Name, set: a.Set, name: name, port: p, first: int(p.Published().Port()), published: true})
 			case p.Static != 0 && spec.Run.HostNetwork():
-				claims = append(claims, listening(a, p, p.Static, nil))
+				claims = append(claims, listenerClaim(a, p, p.Static, nil))
 			}
 		}
 	}
 	return claims
 }
 
-// listening returns the claim of a port that listens at a number on all addresses.
-func listening(a *App, p intent.Port, number int, only *Placement) portClaim {
+// listenerClaim returns the claim of a process that listens on the given port number on all addresses of its host. only
+// is set if just that copy has the port.
+func listenerClaim(a *App, p intent.Port, number int, only *Placement) portClaim {
 	p.Publish = intent.HostPort(fmt.Sprint(number))
 	return portClaim{app: a.Spec.Name, set: a.Set, port: p, first: number, copy: only}
 }
 
-// portClaims returns the claims on the numbers that some app publishes, ordered by their first
-// number. At one number, the published ones come first.
+// portClaims returns all claims on the port numbers that some app publishes, ordered by their first number. For equal
+// numbers, the published claims come first.
 func portClaims(s *State) (claims []portClaim) {
 	var listeners []portClaim
 	published := map[int]bool{}
 	for e := range radix.Values(s.apps) {
-		for _, c := range declaredClaims(&e.App) {
+		for _, c := range declaredPortClaims(&e.App) {
 			if !c.published {
 				listeners = append(listeners, c)
 				continue
@@ -99,15 +99,18 @@ func portClaims(s *State) (claims []portClaim) {
 			}
 		}
 	}
+
 	if len(claims) == 0 {
 		return nil
 	}
+
+	// Add the processes on the host's network that listen on a published number.
 	claims = append(claims, slices.DeleteFunc(listeners, func(c portClaim) bool { return !published[c.first] })...)
 	for p := range radix.Values(s.copies) {
 		e, _ := s.apps.Get([]byte(p.App))
 		for _, name := range sortedKeys(e.HostPorts(*p)) {
 			if published[p.Ports[name]] {
-				claims = append(claims, listening(&e.App, e.Versions[p.Version].Ports[name], p.Ports[name], p))
+				claims = append(claims, listenerClaim(&e.App, e.Versions[p.Version].Ports[name], p.Ports[name], p))
 			}
 		}
 	}
@@ -115,14 +118,15 @@ func portClaims(s *State) (claims []portClaim) {
 	return claims
 }
 
-// checkPublished rejects a user's command that gives a published port to a second app. A published
-// port takes the packets on every host, whoever listens there. An app may publish its own static
-// port, because that is how it changes to its own network.
-func checkPublished(t *txn, before *State, c Command) *Rejected {
+// checkPublishedPorts rejects a user's command after which two apps would use the same published port. A published port
+// captures the packets on every host, even if another process listens there. An app may publish its own static port,
+// because that is how it switches to its own network.
+func checkPublishedPorts(t *txn, before *State, c Command) *Rejected {
 	if c.PutIntents == nil && c.Rollback == nil && c.Restore == nil {
 		return nil
 	}
 	changed := func(c portClaim) bool { return t.state.ModifiedOf(c.app) != before.ModifiedOf(c.app) }
+
 	claims := portClaims(t.state)
 	for i, first := range claims {
 		for _, second := range claims[i+1:] {

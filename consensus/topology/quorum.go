@@ -8,19 +8,20 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 const (
-	// recoveryShift is the number of low bits of an index that count entries. A recovery of the quorum
-	// continues at the next multiple, above every index that the lost voters can reach. Fencing
-	// tokens, generations and the numbers of data are indexes, so they only rise.
+	// recoveryShift is the number of low bits of a log index that count entries; the high bits count quorum recoveries.
+	// A recovery continues the log at the next multiple of 1<<recoveryShift, above every index that the lost voters can
+	// reach. Fencing tokens, generations and data ids are indexes, so they keep rising.
 	recoveryShift = 32
-	// recoveryEras is the step of the era in a recovery. Lost voters that run on may restore
-	// snapshots, which raises their era by one each time.
+	// recoveryEras is how much a quorum recovery raises the era. The gap is large because lost voters that keep running
+	// may restore snapshots, which raises their era by one each time.
 	recoveryEras = 1000
 
-	// unknownHolder holds the leases that the lost voters may have granted. No host can have the name.
+	// unknownHolder is the placeholder host for leases that the lost voters may have granted. It is not a valid host
+	// name.
 	unknownHolder = "a lost host"
 )
 
@@ -31,7 +32,7 @@ func Recoveries(index uint64) uint64 { return index >> recoveryShift }
 type QuorumRecovery struct {
 	Lost      []Host // by Name and ID
 	Survivors []Survivor
-	// Term and Index are those of the last entry of the log that gave the state.
+	// Term and Index identify the last entry of the surviving log, from which the state was built.
 	Term, Index uint64
 	Timers      Timers // of leases, as configured
 	By          string
@@ -52,59 +53,64 @@ type Survivor struct {
 	Network *SurvivingNetwork `json:"network,omitempty"` // of its names table
 }
 
-// Recovered returns the state with which a mesh continues after it has lost its quorum, and the
-// changes that s had missed. The revision of the result is the index at which the log continues.
+// Recovered returns the state with which a mesh continues after it has lost its quorum, and the changes that the
+// survivors have and s lacks. The revision of the result is the index at which the log continues.
 //
-// Every host must be lost or a survivor. A host that nobody asked could store data that the
-// result does not know, and would remove it.
+// Every host must be listed as lost or as a survivor. A host that was not asked could hold data that the result does
+// not know of, and would then delete that data.
 func (s *State) Recovered(c QuorumRecovery) (*State, []Adoption, error) {
-	c, dropped := c.doubtWorkers(s)
+	// Continue above every index and era that a survivor has seen.
+	c, dropped := c.withVerifiedWorkerReports(s)
 	index, era := max(c.Index, s.revision), s.era
 	for _, h := range c.Survivors {
 		index, era = max(index, h.Assignments.Index), max(era, h.Assignments.Era)
 	}
 	t := newTxn(s, (Recoveries(index)+1)<<recoveryShift, Command{By: c.By, At: c.At})
 	t.state.era = era + recoveryEras
-	t.noteSetting(SettingEra, strconv.FormatUint(s.era, 10), strconv.FormatUint(t.state.era, 10))
+	t.addSettingFact(SettingEra, strconv.FormatUint(s.era, 10), strconv.FormatUint(t.state.era, 10))
 	ed := newEditors(t)
+
 	// A server of an earlier release cannot tell the two logs apart.
 	if r := ed.settings.setLevel(SetLevel{Level: RetentionLevel}); r != nil {
 		return nil, nil, r
 	}
-	adopt := &adopter{editors: ed, log: s, newer: c.newerThan(s), dropped: dropped}
-	if r := adopt.all(c); r != nil {
+
+	adopt := &recoveryAdopter{editors: ed, logState: s, newerSurvivors: c.survivorsNewerThan(s), dropped: dropped}
+	if r := adopt.adoptAll(c); r != nil {
 		return nil, nil, r
 	}
-	if r := ed.removeLost(c); r != nil {
+	if r := ed.removeLostHosts(c); r != nil {
 		return nil, nil, r
 	}
-	adopt.counts()
-	ed.leases.presumeGranted(c)
-	t.state.transfers = New().transfers // the hosts' notes of them count only in their era
-	if r := ed.services.follow(s); r != nil {
+	adopt.raiseCountsToAdoptedCopies()
+	ed.leases.presumeLeasesGranted(c)
+
+	t.state.transfers = New().transfers // the hosts' records of transfers are valid only in their era
+	if r := ed.services.updateServices(s); r != nil {
 		return nil, nil, r
 	}
-	if r := ed.network.follow(s); r != nil {
+	if r := ed.network.assignAddressBlocks(s); r != nil {
 		return nil, nil, r
 	}
-	t.touchAll()
+	t.markAllHostsChanged()
 	t.state.outbox.add(t.facts, t.index)
-	t.followGroups(s)
+	t.updateAppGroups(s)
 	next := t.commit(s, "", "")
+
 	var stored bytes.Buffer
 	err := next.Write(&stored)
 	if err == nil {
-		next, err = Read(&stored) // the hosts' answers are unchecked input
+		next, err = Read(&stored) // validates the result, because the hosts' answers are unchecked input
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("merge the hosts' assignments into the log: %w", err)
 	}
-	return next, adopt.found, nil
+	return next, adopt.adoptions, nil
 }
 
-// newerThan returns the survivors whose assignments may be newer than the log, the newest last.
-// The end of the log is uncommitted, so assignments of a later term count at any index.
-func (c QuorumRecovery) newerThan(s *State) (list []Survivor) {
+// survivorsNewerThan returns the survivors whose assignments may be newer than the log, the newest last. The end of the
+// log may be uncommitted, so assignments from a later term count as newer at any index.
+func (c QuorumRecovery) survivorsNewerThan(s *State) (list []Survivor) {
 	for _, h := range c.Survivors {
 		a := h.Assignments
 		if a.MeshID == s.meshID && a.Index > 0 && Recoveries(a.Index) >= Recoveries(s.revision) && (a.Index > s.revision || a.Term > c.Term) {
@@ -117,16 +123,17 @@ func (c QuorumRecovery) newerThan(s *State) (list []Survivor) {
 	return list
 }
 
-// removeLost revokes the lost hosts, and rejects a recovery that leaves a host unaccounted for.
-func (ed *editors) removeLost(c QuorumRecovery) *Rejected {
+// removeLostHosts revokes the lost hosts, and rejects a recovery that leaves a host unaccounted for.
+func (ed *editors) removeLostHosts(c QuorumRecovery) *Rejected {
 	var names, silent []string
 	for _, h := range c.Lost {
 		names = append(names, h.Name)
 		gone := RemoveLost(h)
 		if _, known := ed.state.Revoked(h.ID); !known && ed.hosts.remove(gone) != nil { // it joined in an entry that the log lacks
-			ed.hosts.revoke(Revocation{ID: h.ID, Name: h.Name, Index: ed.tx.index, Left: true, Unproved: gone.Unproved})
+			ed.hosts.revokeIdentity(Revocation{ID: h.ID, Name: h.Name, Index: ed.tx.index, Left: true, Unproved: gone.Unproved})
 		}
 	}
+
 	answered := map[string]bool{}
 	for _, h := range c.Survivors {
 		answered[h.ID] = true
@@ -152,10 +159,10 @@ func RemoveLost(h Host) RemoveHost {
 // its copies and keeps their files.
 func (r Revocation) Lost() bool { return r.Left && len(r.Unproved) > 0 }
 
-// presumeGranted gives every singleton and address a lease that no host holds, because the log may
-// lack a grant. The next grant then waits for the longest grace. A singleton that still runs keeps
-// its lease: its host has renewed in time, so no other host can have got it.
-func (ed *leaseEditor) presumeGranted(c QuorumRecovery) {
+// presumeLeasesGranted gives every singleton and floating address a lease with an unknown holder, because the lost
+// voters may have granted one that the log lacks. The next grant then waits for the longest grace period. A singleton
+// that still runs keeps its lease: its host has renewed in time, so no other host can have received it.
+func (ed *leaseEditor) presumeLeasesGranted(c QuorumRecovery) {
 	timers, leased := c.Timers.OrDefault(), ed.state.ClaimedAddresses()
 	for l := range radix.Values(ed.state.leases) {
 		leased[l.App] = true
@@ -163,11 +170,13 @@ func (ed *leaseEditor) presumeGranted(c QuorumRecovery) {
 			timers = l.Timers
 		}
 	}
+
 	for e := range radix.Values(ed.state.apps) {
 		if e.Spec.Singleton {
 			leased[e.Spec.Name] = true
 		}
 	}
+
 	for _, h := range c.Survivors {
 		for _, held := range h.Assignments.Leases {
 			if slices.ContainsFunc(h.Running, func(k CopyKey) bool { return k.App == held.App }) {
@@ -178,6 +187,7 @@ func (ed *leaseEditor) presumeGranted(c QuorumRecovery) {
 			}
 		}
 	}
+
 	for name := range leased { // order does not matter
 		old, _ := ed.state.Lease(name)
 		ed.state.leases = insert(ed.state.leases, name, &Lease{App: name, Host: unknownHolder, Token: ed.tx.index, Renewed: ed.tx.index, RenewedAt: old.RenewedAt, Timers: timers})

@@ -55,14 +55,14 @@ func ParseRebalance(s string) (Rebalance, error) {
 		return Rebalance{}, fmt.Errorf("set rebalance to %q: %w; %s", Clip(s), err, want)
 	}
 	r := Rebalance{Moves: n, Window: d}
-	if why := r.invalid(); why != "" || n == 0 {
+	if why := r.whyInvalid(); why != "" || n == 0 {
 		return Rebalance{}, fmt.Errorf("set rebalance to %q: %s; %s", Clip(s), cmp.Or(why, "the number of moves must be above 0"), want)
 	}
 	return r, nil
 }
 
-// invalid returns why the setting is out of bounds, or "".
-func (r Rebalance) invalid() string {
+// whyInvalid returns why the setting is out of bounds, or "".
+func (r Rebalance) whyInvalid() string {
 	switch {
 	case r == Rebalance{}:
 		return ""
@@ -74,14 +74,14 @@ func (r Rebalance) invalid() string {
 	return ""
 }
 
-// SetRebalance changes the setting. It does not refill the rebalance budget.
+// SetRebalance changes the mesh setting rebalance. It does not refill the rebalance budget.
 type SetRebalance struct {
 	Rebalance Rebalance `json:"rebalance"`
 }
 
-// Rebalance returns the mesh's setting.
+// Rebalance returns the mesh setting rebalance.
 func (s *State) Rebalance() Rebalance { return s.rebalance }
 
 // Rebalanced returns the spent rebalance budget: the index at which each move began, in order.
 // Expired entries are removed when the next move begins.
-func (s *State) Rebalanced() []uint64 { return s.moved }
+func (s *State) Rebalanced() []uint64 { return s.rebalanceMoves }

@@ -6,19 +6,24 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Source makes a transfer a recovery: the data comes from a mirror, a backup or kept data, not from the home.
-// A recovery may end on the home itself, and needs no placement.
+// Source names the mirror, backup or kept data from which a transfer reads instead of the copy's home. A transfer with
+// a Source is a recovery. Its target may be the home itself, and the copy needs no placement.
 type Source struct {
-	Holder Holder `json:"holder,omitzero"` // has the mirror; without an ID, it has Kept
+	Holder Holder `json:"holder,omitzero"` // the host with the mirror or, if its ID is 0, with the kept data
 	Kept   string `json:"kept,omitempty"`  // KeptData.ID
-	// Auto marks the leader's own recovery, which ends if the home returns in time.
+	// Auto marks a recovery that the leader began by itself. It is cancelled if the home returns in time.
 	Auto bool `json:"auto,omitempty"`
+	// Undoes is set if the recovery returns the copy to its data from before a failed restore. It holds the reason for
+	// that failure.
+	Undoes string `json:"undoes,omitempty"`
+	// Interrupts is set if the copy is still loading the dump of an earlier restore.
+	Interrupts bool `json:"interrupts,omitempty"`
 
 	Target   string `json:"target,omitempty"`   // has the backup
 	Snapshot string `json:"snapshot,omitempty"` // restic's id of it
 	UID      int    `json:"uid,omitempty"`      // owner of the copy's directory in it
 	GID      int    `json:"gid,omitempty"`
-	// Dump is set if the backup is a dump. It names the app whose intent.Dump reads it.
+	// Dump is set if the backup is a database dump. It names the app whose intent.Dump has the command to load it.
 	Dump string `json:"dump,omitempty"`
 
 	Taken   int64   `json:"taken,omitempty"` // the time of the data, in Unix milliseconds
@@ -26,8 +31,9 @@ type Source struct {
 	Bytes   int64   `json:"bytes,omitempty"` // of a backup on a disk; 0: not known
 }
 
-// Recovers reports whether the transfer has a Source.
-func (x Transfer) Recovers() bool { return x.Source != Source{} }
+// Recovers reports whether the transfer is a recovery: it reads from a mirror, a backup or kept data instead of the
+// home.
+func (transfer Transfer) Recovers() bool { return transfer.Source != Source{} }
 
 // String names the data, as in "the mirror on h3 of 2026-12-28T10:00:00Z".
 func (s Source) String() string {
@@ -48,20 +54,22 @@ func (ed *transferEditor) beginRecovery(e *AppEntry, to Host, c MoveCopy) *Rejec
 	switch {
 	case !ok:
 		return reject(RejectUnknown, "recover copy %s: it has no volume, or was never placed (ganglion status %s)", key, c.App)
-	case c.Empty || c.Restore || (from.Holder.ID == 0 && !ValidKeptID(from.Kept)) == (from.Snapshot == "") || len(from.Snapshot) > MaxID || len(from.Dump) > MaxID || from.Target != "" && intent.CheckName(from.Target) != nil:
+	case c.Empty || c.Restore || (from.Holder.ID == 0 && !ValidKeptID(from.Kept)) == (from.Snapshot == "") || len(from.Snapshot) > MaxID || len(from.Dump) > MaxID || len(from.Undoes) > MaxReason || from.Target != "" && intent.CheckName(from.Target) != nil:
 		return reject(RejectInvalid, "recover copy %s: the data must come from one mirror or one backup", key)
-	case !ed.state.hasSource(h, from):
+	case !ed.state.hasRecoverySource(h, from):
 		return reject(RejectConflict, "recover copy %s: host %q no longer holds its mirror; try again", key, Clip(from.Holder.Host))
 	case e.Spec.PerHost && !h.IsOn(to) && (!ed.state.Stranded(h) || e.hasHomeOn(to)):
 		return reject(RejectConflict, "recover copy %s: its app has one copy on each host; name its own host, or remove that host and name one without a copy", key)
 	case to.Drain != DrainNone && !h.IsOn(to):
 		return reject(RejectConflict, "recover copy %s: host %s is being emptied (drain)", key, to.Name)
 	}
-	if x, ok := ed.state.Transfer(key); ok && from.Auto {
-		return reject(RejectConflict, "recover copy %s: it moves to host %s already", key, x.To)
+
+	if transfer, ok := ed.state.Transfer(key); ok && from.Auto {
+		return reject(RejectConflict, "recover copy %s: it moves to host %s already", key, transfer.To)
 	}
+
 	ed.end(key)
-	ed.noteStay(key, "")
+	ed.setStayReason(key, "")
 	ed.put(AppTransfer{c.App, Transfer{ID: ed.tx.index, N: c.N, From: h.Host, To: to.Name, Source: from}})
 	return nil
 }
@@ -75,55 +83,68 @@ func (a App) hasHomeOn(host Host) bool {
 	return false
 }
 
-// arrive applies SetTransfer.Arrived. A Place does the same for a copy that is to run at once.
-func (ed *transferEditor) arrive(key CopyKey, x Transfer) *Rejected {
+// completeWithoutStart completes a recovery or an Unplaced transfer: the target host becomes the copy's home, and the
+// copy does not start. For a copy that is to start at once, a Place does this instead.
+func (ed *transferEditor) completeWithoutStart(key CopyKey, transfer Transfer) *Rejected {
 	p, placed := ed.state.Placement(key)
-	if x.Unplaced && x.Final {
-		ed.homes.record(Placement{App: key.App, N: key.N, Host: x.To}, &Rehomed{Transfer: x.ID})
+	if transfer.Unplaced && transfer.Final {
+		ed.homes.recordHome(Placement{App: key.App, N: key.N, Host: transfer.To}, &Rehomed{Transfer: transfer.ID})
 		ed.end(key)
 		return nil
 	}
-	if !x.Recovers() || placed && p.Host == x.To && !p.Stopped {
-		return reject(RejectConflict, "recover copy %s: it is not stopped on host %s", key, x.To)
+
+	if !transfer.Recovers() || placed && p.Host == transfer.To && !p.Stopped {
+		return reject(RejectConflict, "recover copy %s: it is not stopped on host %s", key, transfer.To)
 	}
-	if placed && p.Host != x.To {
+	if placed && p.Host != transfer.To {
 		ed.tx.unplace(key)
 	}
+
 	e, _ := ed.state.apps.Get([]byte(key.App))
 	old, _ := e.Home(key.N)
-	to, _ := ed.state.Host(x.To)
-	ed.homes.set(e, e.withHome(ed.homes.recovered(old, to, x)))
+	to, _ := ed.state.Host(transfer.To)
+	ed.homes.setHomes(e, e.withHome(ed.homes.homeAfterRecovery(old, to, transfer)))
 	ed.end(key)
 	return nil
 }
 
-// recovered returns the home of a copy after a recovery. The other holders keep their mirrors.
-func (ed *homeEditor) recovered(old Home, to Host, x Transfer) Home {
-	return Home{
-		N: old.N, Host: to.Name, HostID: to.ID, Data: Data{ID: x.ID, Origin: DataMoved},
-		Holders: old.holdersAfter(to.Name, x), Requested: old.Requested, Lineage: x.Source.Lineage.Fork(x.ID),
-		Checkpoint: Checkpoint{Loss: Loss{Nonce: uint32(x.ID), Why: "it started from " + x.Source.String()}}, LossAt: ed.tx.at,
+// homeAfterRecovery returns the home of a copy after a recovery. The other holders keep their mirrors.
+func (ed *homeEditor) homeAfterRecovery(old Home, to Host, transfer Transfer) Home {
+	h := Home{
+		N: old.N, Began: old.Began, Host: to.Name, HostID: to.ID, Data: Data{ID: transfer.ID, Origin: DataMoved},
+		Holders: old.holdersAfterTransfer(to.Name, transfer), Requested: old.Requested, Lineage: transfer.Source.Lineage.Fork(transfer.ID),
+		Checkpoint: Checkpoint{Loss: Loss{Nonce: uint32(transfer.ID), Why: "it started from " + transfer.Source.String()}}, LossAt: ed.tx.at,
 	}
+	if transfer.Source.Dump != "" && ed.state.level >= RepairLevel {
+		if h.Replaced = old.Lineage; transfer.Source.Interrupts { // half-loaded data is of no use, so keep the lineage from before it
+			h.Replaced = old.Replaced
+		}
+	}
+	if transfer.Source.Undoes != "" { // the copy has all the writes that it had before the restore
+		h.Checkpoint.Loss, h.LossAt = Loss{}, 0
+		h.Stayed, h.RestoreFailed = transfer.Source.Undoes, true
+	}
+	return h
 }
 
-// holdersAfter returns the holders that remain when a transfer has ended on a host. The copy there
-// runs on the files of that host's mirror, unless they came from a backup.
-func (h Home) holdersAfter(host string, x Transfer) []Holder {
-	if x.Source.Snapshot != "" {
+// holdersAfterTransfer returns the mirror holders that remain after transfer x has arrived on host. That host stops
+// being a holder, because the copy now runs on its mirror's files, unless the data came from a backup.
+func (h Home) holdersAfterTransfer(host string, transfer Transfer) []Holder {
+	if transfer.Source.Snapshot != "" {
 		return h.Holders
 	}
-	return h.holdersBut(host)
+	return h.holdersExcept(host)
 }
 
-// recoverable reports whether a recovery can still end.
-func (s *State) recoverable(x AppTransfer) bool {
-	app, _ := s.App(x.App)
-	h, ok := app.Home(x.N)
-	return ok && h.Host == x.From && h.Data.ID < x.ID && s.hasSource(h, x.Source)
+// isRecoveryValid reports whether a recovery is still valid: the copy's home is unchanged, and the source still exists.
+func (s *State) isRecoveryValid(transfer AppTransfer) bool {
+	app, _ := s.App(transfer.App)
+	h, ok := app.Home(transfer.N)
+	return ok && h.Host == transfer.From && h.Data.ID < transfer.ID && s.hasRecoverySource(h, transfer.Source)
 }
 
-// hasSource reports whether the mesh still has the holder or the host that a source names.
-func (s *State) hasSource(h Home, from Source) bool {
+// hasRecoverySource reports whether the mesh still has the holder or the host that a source names.
+func (s *State) hasRecoverySource(h Home, from Source) bool {
 	if from.Kept != "" {
 		_, ok := s.Host(from.Holder.Host)
 		return ok

@@ -2,15 +2,14 @@ package topology
 
 import (
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // MaxReflexes is how many reflexes a mesh may have outside of apps: every host
 // holds them all.
 const MaxReflexes = 1000
 
-// Reflex is a declared reflex outside of apps as stored. Those of apps are in
-// their Spec.
+// Reflex is a stored reflex that is declared outside of apps. The reflexes of an app are in the app's Spec.
 type Reflex struct {
 	Spec     intent.Reflex `json:"spec"`
 	Set      string        `json:"set,omitempty"`
@@ -23,15 +22,14 @@ type DeleteReflex struct {
 	Name string `json:"name"`
 }
 
-// ReflexKey is the key of a reflex in PutIntents.Expect, beside the names of
-// apps.
+// ReflexKey returns the key of a reflex in PutIntents.Expect.
 func ReflexKey(name string) string { return "reflex/" + name }
 
 // Reflexes returns all reflexes outside of apps, by name.
-func (s *State) Reflexes() []Reflex { return listed(s.reflexes) }
+func (s *State) Reflexes() []Reflex { return listValues(s.reflexes) }
 
 // Reflex returns a reflex outside of apps by its name.
-func (s *State) Reflex(name string) (Reflex, bool) { return found(s.reflexes, name) }
+func (s *State) Reflex(name string) (Reflex, bool) { return lookupValue(s.reflexes, name) }
 
 // reflexSpecs returns the specifications of the reflexes outside of apps. Every host runs all
 // of them.
@@ -50,7 +48,8 @@ type reflexEditor struct {
 	stages *stageEditor
 }
 
-// store stores the checked reflexes, and prunes the set.
+// store stores the already validated reflexes of an apply. With Prune it also deletes the other reflexes of the apply's
+// set.
 func (ed *reflexEditor) store(c PutIntents) *Rejected {
 	named := map[string]bool{}
 	for _, spec := range c.Intents.Reflexes {
@@ -82,16 +81,16 @@ func (ed *reflexEditor) put(spec intent.Reflex, set string) {
 		if set == "" {
 			next.Set = old.Set
 		}
-		if next.Set == old.Set && sameStored(old.Spec, spec) {
+		if next.Set == old.Set && sameEncoding(old.Spec, spec) {
 			return
 		}
-		if sameStored(old.Spec, spec) { // hosts have it already
+		if sameEncoding(old.Spec, spec) { // only the set changed, so the hosts need no update
 			ed.state.reflexes, ed.tx.changed = insert(ed.state.reflexes, spec.Name, &next), true
 			return
 		}
 	}
 	ed.state.reflexes = insert(ed.state.reflexes, spec.Name, &next)
-	ed.tx.touchAll()
+	ed.tx.markAllHostsChanged()
 }
 
 func (ed *reflexEditor) delete(c DeleteReflex) *Rejected {
@@ -99,16 +98,16 @@ func (ed *reflexEditor) delete(c DeleteReflex) *Rejected {
 		return reject(RejectUnknown, "delete reflex %q: there is no such reflex outside of apps; one of an app goes when the app is applied without it", c.Name)
 	}
 	ed.drop(c.Name)
-	ed.stages.sweep()
+	ed.stages.dropObsoleteStages()
 	return nil
 }
 
 func (ed *reflexEditor) drop(name string) {
 	ed.state.reflexes = remove(ed.state.reflexes, name)
-	ed.tx.touchAll()
+	ed.tx.markAllHostsChanged()
 }
 
-// restore takes the reflexes outside of apps back to those of a backup.
+// restore replaces the reflexes outside of apps with those of a snapshot.
 func (ed *reflexEditor) restore(saved []Reflex) *Rejected {
 	var specs []intent.Reflex
 	named := map[string]bool{}
@@ -118,6 +117,7 @@ func (ed *reflexEditor) restore(saved []Reflex) *Rejected {
 	if r := checkReflexes(specs); r != nil {
 		return r
 	}
+
 	for _, r := range ed.state.Reflexes() {
 		if !named[r.Spec.Name] {
 			ed.drop(r.Spec.Name)

@@ -46,9 +46,9 @@ func TestReflexesReachEveryHost(t *testing.T) {
 	}
 }
 
-// TestReflexesGo: reflexes are removed by name, or by applying their set without them.
+// TestReflexesAreRemovedByNameOrPrune: reflexes are removed by name, or by applying their set without them.
 // Reflexes of other sets stay.
-func TestReflexesGo(t *testing.T) {
+func TestReflexesAreRemovedByNameOrPrune(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	other := shed("x")

@@ -25,20 +25,24 @@ func reloadOf(a App, old, next Placement) Reload {
 		old.Host != next.Host || old.Generation < a.RestartAt || !maps.Equal(old.Ports, next.Ports) {
 		return Reload{}
 	}
+
+	// Apply the changes that need no restart to the old version. The copy can reload only if the result equals the new
+	// version.
 	r := Reload{Since: cmp.Or(old.Reload.Since, old.Generation), Signal: old.Reload.Signal}
-	reloaded := a.assigned(old.Version)
+	reloaded := a.specForHost(old.Version)
 	reloaded.Secrets = maps.Clone(reloaded.Secrets)
 	for name, was := range reloaded.Secrets { // order does not matter
 		use := to.Secrets[name]
 		switch {
 		case use.Version == was.Version || use.OnChange == intent.OnChangeRestart:
 			continue
-		case use.OnChange == intent.OnChangeSignal || signalsFor(to.Files, name):
+		case use.OnChange == intent.OnChangeSignal || anySignalOnChangeFileUses(to.Files, name):
 			r.Signal = next.Generation
 		}
 		was.Version = use.Version
 		reloaded.Secrets[name] = was
 	}
+
 	reloaded.Files = maps.Clone(reloaded.Files)
 	for key, was := range reloaded.Files { // order does not matter
 		f := to.Files[key]
@@ -50,14 +54,15 @@ func reloadOf(a App, old, next Placement) Reload {
 		}
 		reloaded.Files[key] = f
 	}
-	if !sameStored(reloaded, a.assigned(next.Version)) {
+
+	if !sameEncoding(reloaded, a.specForHost(next.Version)) {
 		return Reload{}
 	}
 	return r
 }
 
-// signalsFor reports whether a file with on_change = signal holds the value of a secret.
-func signalsFor(files map[string]intent.File, secret string) bool {
+// anySignalOnChangeFileUses reports whether a file with on_change = signal holds the value of a secret.
+func anySignalOnChangeFileUses(files map[string]intent.File, secret string) bool {
 	for _, f := range files { // order does not matter
 		if f.OnChange == intent.OnChangeSignal && slices.Contains(f.Secrets(), secret) {
 			return true

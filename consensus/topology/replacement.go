@@ -35,8 +35,8 @@ type UnfitHost struct {
 	Host string `json:"host"`
 }
 
-// StillUnfit returns the entries of Unfit that are for the current version and not older than the
-// user's last change.
+// StillUnfit returns the entries of App.Unfit that still apply: those for the current version that were recorded since
+// the user's last change.
 func (a App) StillUnfit() []Unfit {
 	return slices.DeleteFunc(slices.Clone(a.Unfit), func(u Unfit) bool { return u.Version != a.Version || u.Index < a.Modified })
 }

@@ -19,8 +19,8 @@ const MaxRestore = 32 << 20
 // with its versions, and its copies go to their former hosts. Generations are never restored;
 // each is an index of this log and therefore unique.
 //
-// Everything else describes the present mesh and is unchanged: hosts, drains, join tokens,
-// keys, the values of existing secrets, existing certificates, leases, remembered requests, the signing policy, signatures, image_root
+// Everything else describes the present mesh and is unchanged: hosts, drains, join tokens, keys, the values of
+// existing secrets, existing certificates, leases, remembered requests, the signing policy, signatures, image_root
 // and the names of images.
 type Restore struct {
 	MeshID     string      `json:"mesh_id"`
@@ -40,15 +40,16 @@ type Restore struct {
 	Certificates  *Certificates  `json:"certificates,omitempty"`
 	Notifies      []Notify       `json:"notifies,omitempty"`
 	HostBlocks    []HostBlock    `json:"host_blocks,omitempty"`
+	FormerMeshes  []FormerMesh   `json:"former_meshes,omitempty"`
 }
 
 // Restoration returns the command that takes a mesh back to s.
 func (s *State) Restoration() Restore {
-	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress, Certificates: s.certificates.saved(), Notifies: s.notifies, HostBlocks: HostBlocksOf(s)}
+	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress, Certificates: s.certificates.snapshotForm(), Notifies: s.notifies, HostBlocks: HostBlocksOf(s), FormerMeshes: s.FormerMeshes()}
 }
 
-// Trimmed returns c without the placements of apps that exist in present, which Apply would
-// ignore. It also omits a placement whose copy still runs on another host.
+// Trimmed returns c without the placements of apps that exist in present, which Apply would ignore. It also omits a
+// placement whose copy still runs on another host.
 func (c Restore) Trimmed(present *State, obs Observations) Restore {
 	elsewhere := func(p Placement) bool {
 		for name, o := range obs.Hosts { // order does not matter
@@ -67,17 +68,23 @@ func (c Restore) Trimmed(present *State, obs Observations) Restore {
 	c.Placements, c.Apps = kept, slices.Clone(c.Apps)
 	for i := range c.Apps {
 		c.Apps[i].Placed = 0 // the hosts may have changed since
+		c.Apps[i].Proofs, c.Apps[i].Loaded = nil, LoadResult{}
 	}
 	return c
 }
 
-// Into returns c for present, a mesh other than the saved one. The hosts of the saved mesh mean
-// nothing there, so its placements are left out. A copy with data keeps its home, which is then
-// Foreign, and so waits as for a removed host.
+// Into adapts c for a restore into present, if that is a different mesh than the saved one. It omits all placements,
+// because their hosts do not exist there. A copy with data keeps its home, marked as Foreign, and waits as if its host
+// had been removed.
 func (c Restore) Into(present *State) Restore {
 	if c.MeshID == present.meshID {
 		return c
 	}
+	c.FormerMeshes = append(slices.Clone(c.FormerMeshes), FormerMesh{ID: c.MeshID})
+	if present.level < RepairLevel {
+		c.FormerMeshes = nil
+	}
+
 	c.MeshID, c.Era, c.Placements, c.Apps = present.meshID, 0, nil, slices.Clone(c.Apps)
 	for i, a := range c.Apps {
 		c.Apps[i].Homes, c.Apps[i].Created = nil, present.revision
@@ -94,8 +101,8 @@ func (c Restore) Into(present *State) Restore {
 // RestoreChanges returns the differences between c and the declared intents.
 func RestoreChanges(s *State, c Restore) []intent.Change {
 	var saved intent.Intents
-	for _, k := range kinds {
-		for _, d := range k.saved(c) {
+	for _, k := range declarationKinds {
+		for _, d := range k.inRestore(c) {
 			d.addTo(&saved)
 		}
 	}
@@ -127,18 +134,21 @@ func (ed *restorer) restore(c Restore) *Rejected {
 	case c.MeshID != ed.state.meshID:
 		return reject(RejectConflict, "restore: the snapshot is of another mesh (id %s), this is mesh %s (id %s); nothing was changed; --new-mesh declares its apps and secrets here", c.MeshID, ed.state.meshName, ed.state.meshID)
 	}
+
+	// Secrets come first, because the apps are checked against their values.
 	if r := ed.secrets.restore(c.Secrets); r != nil {
 		return r
 	}
+
 	named := map[string]bool{}
 	for _, a := range c.Apps {
-		if r := checkSaved(a); r != nil {
+		if r := checkSavedApp(a); r != nil {
 			return r
 		}
-		if r := ed.state.secrets.checkBound(a.Spec); r != nil {
+		if r := ed.state.secrets.checkVersionsExist(a.Spec); r != nil {
 			return r
 		}
-		if r := ed.state.images.mayRestore(a.Spec.Name, a.Spec.Run); r != nil {
+		if r := ed.state.images.checkRestorable(a.Spec.Name, a.Spec.Run); r != nil {
 			return r
 		}
 		if named[a.Spec.Name] {
@@ -146,12 +156,14 @@ func (ed *restorer) restore(c Restore) *Rejected {
 		}
 		named[a.Spec.Name] = true
 	}
+
 	for _, a := range ed.state.Apps() {
 		if !named[a.Spec.Name] {
-			ed.apps.drop(a.Spec.Name)
+			ed.apps.dropApp(a.Spec.Name)
 		}
 	}
-	back := map[string]bool{}
+
+	recreated := map[string]bool{}
 	for _, a := range c.Apps {
 		if e, ok := ed.state.apps.Get([]byte(a.Spec.Name)); ok {
 			if r := ed.restoreExisting(e, a); r != nil {
@@ -162,9 +174,10 @@ func (ed *restorer) restore(c Restore) *Rejected {
 		if r := ed.restoreDeleted(a); r != nil {
 			return r
 		}
-		back[a.Spec.Name] = true
+		recreated[a.Spec.Name] = true
 	}
-	ed.restorePlacements(c.Placements, back)
+	ed.restorePlacements(c.Placements, recreated)
+
 	if r := ed.reflexes.restore(c.Reflexes); r != nil {
 		return r
 	}
@@ -174,7 +187,7 @@ func (ed *restorer) restore(c Restore) *Rejected {
 	if r := ed.targets.restore(c.BackupTargets); r != nil {
 		return r
 	}
-	if r := (notifyEditor{ed.state, ed.tx}).replace(c.Notifies, everyNotify); r != nil {
+	if r := (notifyEditor{ed.state, ed.tx}).replaceDeclarations(c.Notifies, everyNotify); r != nil {
 		return r
 	}
 	if r := (hostBlockEditor{ed.state, ed.tx}).restore(c.HostBlocks); r != nil {
@@ -186,13 +199,15 @@ func (ed *restorer) restore(c Restore) *Rejected {
 	ed.ingress.restore(c.Ingress)
 	ed.certificates.restore(c.Certificates)
 	ed.stages.restore(c.Stages)
+	ed.addFormerMeshes(c.FormerMeshes)
+
 	ed.state.era = max(ed.state.era, c.Era) + 1
-	ed.tx.touchAll() // assignments name the era
+	ed.tx.markAllHostsChanged() // assignments include the era
 	return nil
 }
 
-// checkSaved checks the invariants of a saved app.
-func checkSaved(a App) *Rejected {
+// checkSavedApp checks the invariants of a saved app.
+func checkSavedApp(a App) *Rejected {
 	if err := intent.CheckName(a.Spec.Name); err != nil {
 		return reject(RejectInvalid, "restore app: %v", err)
 	}
@@ -212,11 +227,12 @@ func checkSaved(a App) *Rejected {
 // held rollout is not retried.
 func (ed *restorer) restoreExisting(e *AppEntry, saved App) *Rejected {
 	name := saved.Spec.Name
-	if !sameStored(e.Spec, saved.Spec) {
-		if r := ed.declare(saved); r != nil {
+	if !sameEncoding(e.Spec, saved.Spec) {
+		if r := ed.declareSavedApp(saved); r != nil {
 			return r
 		}
 	}
+
 	now, _ := ed.state.apps.Get([]byte(name))
 	next := now.App
 	next.Set, next.Stopped, next.StoppedCopies = saved.Set, saved.Stopped, saved.StoppedCopies
@@ -224,9 +240,10 @@ func (ed *restorer) restoreExisting(e *AppEntry, saved App) *Rejected {
 	if next.Set == now.Set && next.Stopped == now.Stopped && slices.Equal(next.StoppedCopies, now.StoppedCopies) {
 		return nil
 	}
+
 	next.Modified = ed.tx.index
 	ed.tx.setApp(next)
-	for _, p := range collect(prefixed(ed.state.copies, name)) {
+	for _, p := range collectPlacements(entriesOfAppOrHost(ed.state.copies, name)) {
 		if next.Stops(p) != p.Stopped {
 			ed.tx.putPlacement(p)
 		}
@@ -236,24 +253,26 @@ func (ed *restorer) restoreExisting(e *AppEntry, saved App) *Rejected {
 
 // restoreDeleted restores a deleted app with its versions.
 func (ed *restorer) restoreDeleted(saved App) *Rejected {
-	if r := ed.state.images.mayRestore(saved.Spec.Name, saved.Versions[saved.Stable].Run); r != nil {
+	if r := ed.state.images.checkRestorable(saved.Spec.Name, saved.Versions[saved.Stable].Run); r != nil {
 		return r // a failed trial would return to that version
 	}
-	if r := ed.declare(saved); r != nil {
+	if r := ed.declareSavedApp(saved); r != nil {
 		return r
 	}
+
 	now, _ := ed.state.apps.Get([]byte(saved.Spec.Name))
 	next := now.App
 	next.Created = saved.Created             // it is the same app: hosts may have its data still
-	next.Homes = withoutHolders(saved.Homes) // they have given their mirrors up
+	next.Homes = withoutHolders(saved.Homes) // the holders have given up their mirrors
 	next.Stopped, next.StoppedCopies = saved.Stopped, saved.StoppedCopies
 	next.Versions = maps.Clone(saved.Versions)
 	if next.Versions == nil {
 		next.Versions = map[string]intent.App{}
 	}
 	next.Versions[next.Version] = saved.Spec
-	next.Stable, next.Signed = saved.Stable, ed.state.keyring.known(saved)
+	next.Stable, next.Signed = saved.Stable, ed.state.keyring.knownSignedVersions(saved)
 	next.Signed = ed.state.keyring.signedVersions(next, next.Version)
+
 	if n := len(saved.History); n > 0 && saved.History[n-1].Version == next.Version && n <= MaxHistory {
 		next.History = slices.DeleteFunc(slices.Clone(saved.History), func(h Applied) bool { return next.Versions[h.Version].Name == "" })
 	}
@@ -265,29 +284,29 @@ func (ed *restorer) restoreDeleted(saved App) *Rejected {
 	return nil
 }
 
-// declare stores a specification like an apply. It requires no signature, because the package
+// declareSavedApp stores a specification like an apply. It requires no signature, because the package
 // was admitted before.
-func (ed *restorer) declare(saved App) *Rejected {
+func (ed *restorer) declareSavedApp(saved App) *Rejected {
 	c := PutIntents{Intents: intent.Intents{Apps: []intent.App{saved.Spec}}, Set: saved.Set, Versions: map[string]string{saved.Spec.Name: saved.Version}}
-	if r := checkPut(c); r != nil {
+	if r := checkPutIntents(c); r != nil {
 		return r
 	}
-	return ed.apps.store(c)
+	return ed.apps.storeApps(c)
 }
 
 // restorePlacements places the copies of restored apps on their former hosts. The next
 // decision places those that no longer fit there.
-func (ed *restorer) restorePlacements(saved []Placement, back map[string]bool) {
+func (ed *restorer) restorePlacements(saved []Placement, recreated map[string]bool) {
 	groups := ed.state.findGroups() // their members may have moved since
 	for _, p := range saved {
-		if !back[p.App] || groups[p.App] != nil || ed.state.orphans.elsewhere(p) || p.Leaving != "" || p.Surge || ed.tx.placed(p.Key()) || ed.placements.checkPlacement(p) != nil || ed.homes.checkPlacement(p, nil) != nil {
+		if !recreated[p.App] || groups[p.App] != nil || ed.state.orphans.hasOrphanElsewhere(p) || p.Leaving != "" || p.Surge || ed.tx.isPlaced(p.Key()) || ed.placements.checkPlacement(p) != nil || ed.homes.checkPlacement(p, nil) != nil {
 			continue
 		}
 		app, _ := ed.state.apps.Get([]byte(p.App))
 		host, _ := ed.state.hosts.Get([]byte(p.Host))
 		kind := app.Spec.Kind()
 		if host.Drain != DrainNone || kind != intent.KindReplicated && kind != intent.KindPerHost {
-			continue // a restore also begins no lease and no run
+			continue // a restore grants no lease and begins no job run
 		}
 		if ed.state.images.Forbidden(app.Versions[p.Version].Run) != "" {
 			continue
@@ -295,13 +314,14 @@ func (ed *restorer) restorePlacements(saved []Placement, back map[string]bool) {
 		if host.Worker && ed.state.boundaries.Workers == BoundaryOptIn {
 			continue // the next decision asks whether the app allows it
 		}
+
 		was := *ed.state
 		before := ed.state.copies
 		ed.tx.putPlacement(Placement{App: p.App, N: p.N, Host: p.Host, Version: p.Version, Ports: p.Ports})
-		if ed.placements.checkPlaced(before, []Placement{p}) != nil {
-			ed.state.copies, ed.state.onHost, ed.state.orphans = was.copies, was.onHost, was.orphans // leftover marks cause only a needless notification
+		if ed.placements.checkCountsAndPorts(before, []Placement{p}) != nil {
+			ed.state.copies, ed.state.copiesByHost, ed.state.orphans = was.copies, was.copiesByHost, was.orphans // undo; leftover marks cause only a needless notification
 			continue
 		}
-		ed.homes.record(p, nil)
+		ed.homes.recordHome(p, nil)
 	}
 }

@@ -1,21 +1,20 @@
 package topology
 
-import "github.com/ganglion-mesh/ganglion/internal/radix"
+import "github.com/ganglion-mesh/ganglion/internal/lib/radix"
 
-// MaxRevoked is how many removed hosts are remembered, the latest ones.
+// MaxRevoked is the number of most recently removed hosts that the state remembers.
 const MaxRevoked = 1000
 
-// Revocation records that a host identity was removed from the mesh. The roster cannot
-// distinguish a removed host from one that joined after a restored backup was saved. Only the
-// removed host must clean up.
+// Revocation records that a host identity was removed from the mesh. The list of hosts alone cannot distinguish a
+// removed host from one that joined after a restored snapshot was saved, and only a removed host must delete its files.
 type Revocation struct {
 	ID    string `json:"id"`    // of the host, made at enrolment; it is never enrolled again
 	Name  string `json:"name"`  // a new host may have reused the name
 	Index uint64 `json:"index"` // at which it was removed
 	Left  bool   `json:"left,omitempty"`
-	// Worker is Host.Worker.
+	// Worker is set if the removed host was a worker.
 	Worker bool `json:"worker,omitempty"`
-	// Unproved lists the items that could not be verified when the host was removed.
+	// Unproved lists the cleanup items, such as "files", that could not be verified when the host was removed.
 	Unproved []string `json:"unproved,omitempty"`
 	// Secrets names the secrets with a value that the host could read, and that was still kept
 	// when the host was removed.

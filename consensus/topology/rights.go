@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// Can is the extent of an operator's rights.
+// Can is an operator's access level: read or write.
 type Can string
 
 // Values of Can. CanWrite includes CanRead.
@@ -24,33 +24,34 @@ type Rights struct {
 	Can  Can      `json:"can"`
 	Apps []string `json:"apps,omitempty"` // sorted, matched by exact name; with neither these nor Set: the whole mesh
 	Set  string   `json:"set,omitempty"`  // RightsOf adds its apps to Apps
-	// Confined leaves out each app with a HostRight, and refuses to declare one.
+	// Confined takes every app with extra access to hosts (a HostRight) out of the token's rights. The token cannot
+	// declare such an app either.
 	Confined bool `json:"confined,omitempty"`
 }
 
-// noApp stands in Rights.Apps if they cover none. A host of an earlier release would take an empty
-// list for the whole mesh.
+// noApp is the placeholder in Rights.Apps when the rights cover no app. A host of an earlier release would read an
+// empty list as the whole mesh.
 const noApp = "none/"
 
 // RightsOf returns the rights of an operator's token with the apps that they cover now.
 func RightsOf(s *State, t PutToken) Rights { return t.terms().Rights.In(s) }
 
-// In returns the rights with the apps that they cover in a state. An entry of Apps with a slash
-// is no app.
+// In returns the rights with Apps set to the apps that they cover in state s. If they cover none, Apps holds a
+// placeholder with a slash, which is not an app name.
 func (r Rights) In(s *State) Rights {
 	if !r.Scoped() {
 		return r
 	}
 	withheld := r.Withheld(s)
-	r.Apps = slices.DeleteFunc(r.named(s), func(app string) bool { return withheld[app] != "" })
+	r.Apps = slices.DeleteFunc(r.listedApps(s), func(app string) bool { return withheld[app] != "" })
 	if len(r.Apps) == 0 {
 		r.Apps = []string{noApp}
 	}
 	return r
 }
 
-// named returns the apps of the rights and of their set.
-func (r Rights) named(s *State) []string {
+// listedApps returns the apps that the rights list, and the apps of their set.
+func (r Rights) listedApps(s *State) []string {
 	apps := slices.Clone(r.Apps)
 	if r.Set != "" {
 		for a := range radix.Values(s.apps) {
@@ -62,14 +63,14 @@ func (r Rights) named(s *State) []string {
 	return apps
 }
 
-// Withheld returns the apps that the rights leave out because they are confined, each with the
-// cause. Whoever deploys such an app or runs a command in it has its rights.
+// Withheld returns the apps that confined rights exclude, each with the field that causes the exclusion. Anyone who
+// deploys such an app, or runs a command in it, would gain the app's access to hosts.
 func (r Rights) Withheld(s *State) (causes map[string]string) {
 	if !r.Confined {
 		return nil
 	}
 	causes = map[string]string{}
-	for _, name := range r.named(s) {
+	for _, name := range r.listedApps(s) {
 		a, _ := s.App(name)
 		for _, version := range runnableVersions(s, a) {
 			if spec, kept := a.Versions[version]; kept {
@@ -91,12 +92,13 @@ func (r Rights) Allows(need Can) bool {
 // Scoped reports whether the rights cover only some apps.
 func (r Rights) Scoped() bool { return len(r.Apps) > 0 || r.Set != "" }
 
-// Covers reports whether the rights apply to an app. For a set, that takes the result of In.
+// Covers reports whether the rights apply to an app. Rights for a set must first be resolved with In.
 func (r Rights) Covers(app string) bool {
 	return r.Can != "" && (!r.Scoped() || app != noApp && slices.Contains(r.Apps, app))
 }
 
-// Includes reports whether the rights reach all that others reach. Both are as a token has them.
+// Includes reports whether r covers every app that other covers. Both must be as stored in a token, not resolved with
+// In.
 func (r Rights) Includes(other Rights) bool {
 	if !r.Scoped() {
 		return true
@@ -105,7 +107,7 @@ func (r Rights) Includes(other Rights) bool {
 	return other.Scoped() && (other.Confined || !r.Confined) && other.Set == r.Set && !slices.ContainsFunc(other.Apps, beyond)
 }
 
-// check returns the first fault in the rights of an operator's token, except in its names.
+// check returns the first error in the rights of an operator's token. It does not validate the names of apps and sets.
 func (r Rights) check() error {
 	switch {
 	case !r.Allows(CanRead):

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // Limits of secrets.
@@ -17,9 +17,9 @@ const (
 	MaxSecrets     = 4096
 	MaxSecretBytes = 256 << 10 // of one value
 
-	maxSealed    = MaxSecretBytes + 1<<10 // with nonces and the wrapped data key
-	maxAllSealed = 16 << 20
-	retiredFor   = 7 * 24 * 60 * 60 // seconds
+	maxCiphertextBytes      = MaxSecretBytes + 1<<10 // with nonces and the wrapped data key
+	maxTotalCiphertextBytes = 16 << 20
+	retiredSeconds          = 7 * 24 * 60 * 60 // seconds
 )
 
 // Secret is a named value that apps use. The state holds only ciphertext.
@@ -27,11 +27,11 @@ type Secret struct {
 	Name    string `json:"name"`
 	Current int    `json:"current"` // the version that an apply binds
 	Last    int    `json:"last"`    // the highest version so far
-	// Values holds the current version, each other one that a copy runs with or could be
-	// rolled back to, and the retired ones. It is ordered by version.
+	// Values holds the current version, every version that a copy runs with or could be rolled back to, and the retired
+	// versions. It is ordered by version.
 	Values []SecretValue `json:"values"`
-	// Set is the set whose apply has brought the secret; see Owner. Until is set while nothing uses
-	// such a secret, as in SecretValue.
+	// Set is the set whose apply supplied the secret; see Owner. While nothing uses such a secret, Until is the time
+	// after which it is deleted, in Unix seconds.
 	Set   string `json:"set,omitempty"`
 	Until int64  `json:"until,omitempty"`
 }
@@ -49,12 +49,12 @@ type SecretValue struct {
 	Generated bool  `json:"generated,omitempty"` // by the mesh, not by a user
 	Declared  bool  `json:"declared,omitempty"`  // it came with an apply
 	At        int64 `json:"at,omitempty"`        // Unix seconds by the proposer's clock; for display
-	// Until is set while the value is retired, that is, neither current nor in use. The first
-	// change of the mesh after that time deletes it. The unit is that of At.
+	// Until is set while the value is retired, that is, neither current nor in use. It is the time, in Unix seconds,
+	// after which the next change of the mesh deletes the value.
 	Until int64 `json:"until,omitempty"`
 }
 
-func (v SecretValue) retired() bool { return v.Until != 0 }
+func (v SecretValue) isRetired() bool { return v.Until != 0 }
 
 // SecretRef names one value of a secret.
 type SecretRef struct {
@@ -70,31 +70,31 @@ func (r SecretRef) compare(o SecretRef) int {
 }
 
 // Value returns a kept version.
-func (x Secret) Value(version int) (SecretValue, bool) {
-	i := slices.IndexFunc(x.Values, func(v SecretValue) bool { return v.Version == version })
+func (secret Secret) Value(version int) (SecretValue, bool) {
+	i := slices.IndexFunc(secret.Values, func(v SecretValue) bool { return v.Version == version })
 	if i < 0 {
 		return SecretValue{}, false
 	}
-	return x.Values[i], true
+	return secret.Values[i], true
 }
 
-// current names the current version for events; empty for the zero Secret.
-func (x Secret) current() string {
-	if x.Name == "" {
+// describeCurrent returns the name and the current version as text for events, or "" for the zero Secret.
+func (secret Secret) describeCurrent() string {
+	if secret.Name == "" {
 		return ""
 	}
-	return SecretRef{Name: x.Name, Version: x.Current}.String()
+	return SecretRef{Name: secret.Name, Version: secret.Current}.String()
 }
 
-// Previous returns the highest other version that is in use, or else the lower one that was
-// retired last, or 0.
-func (x Secret) Previous() int {
+// Previous returns the version to which the secret would be rolled back, or 0. That is the highest other version in
+// use, or else the most recently retired version below the current one.
+func (secret Secret) Previous() int {
 	var last SecretValue
-	for _, v := range slices.Backward(x.Values) {
-		if v.Version != x.Current && !v.retired() {
+	for _, v := range slices.Backward(secret.Values) {
+		if v.Version != secret.Current && !v.isRetired() {
 			return v.Version
 		}
-		if v.Version < x.Current && v.Until > last.Until {
+		if v.Version < secret.Current && v.Until > last.Until {
 			last = v
 		}
 	}
@@ -102,22 +102,22 @@ func (x Secret) Previous() int {
 }
 
 // check verifies the invariants of a secret.
-func (x Secret) check() error {
-	if err := intent.CheckName(x.Name); err != nil && !OwnSecret(x.Name) {
+func (secret Secret) check() error {
+	if err := intent.CheckName(secret.Name); err != nil && !OwnSecret(secret.Name) {
 		return err
 	}
 	last := 0
-	for _, v := range x.Values {
+	for _, v := range secret.Values {
 		switch {
-		case v.Version <= last || v.Version > x.Last || v.ID == "" || len(v.ID) > MaxID || len(v.Key) > MaxID:
+		case v.Version <= last || v.Version > secret.Last || v.ID == "" || len(v.ID) > MaxID || len(v.Key) > MaxID:
 			return fmt.Errorf("its version %d is invalid", v.Version)
-		case len(v.Sealed) > maxSealed:
+		case len(v.Sealed) > maxCiphertextBytes:
 			return fmt.Errorf("its value has more than %d bytes", MaxSecretBytes)
 		}
 		last = v.Version
 	}
-	if _, ok := x.Value(x.Current); !ok {
-		return fmt.Errorf("its version %d is not kept", x.Current)
+	if _, ok := secret.Value(secret.Current); !ok {
+		return fmt.Errorf("its version %d is not kept", secret.Current)
 	}
 	return nil
 }
@@ -131,30 +131,30 @@ type Secrets struct {
 func SecretsOf(s *State) Secrets { return s.secrets }
 
 // Len returns the number of secrets.
-func (x Secrets) Len() int { return x.tree.Len() }
+func (secrets Secrets) Len() int { return secrets.tree.Len() }
 
 // All returns the secrets by name.
-func (x Secrets) All() []Secret { return listed(x.tree) }
+func (secrets Secrets) All() []Secret { return listValues(secrets.tree) }
 
-// OfUsers returns the secrets by name, without each OwnSecret.
-func (x Secrets) OfUsers() []Secret {
-	return slices.DeleteFunc(x.All(), func(secret Secret) bool { return OwnSecret(secret.Name) })
+// OfUsers returns the users' secrets sorted by name, without those that the mesh keeps for itself.
+func (secrets Secrets) OfUsers() []Secret {
+	return slices.DeleteFunc(secrets.All(), func(secret Secret) bool { return OwnSecret(secret.Name) })
 }
 
 // Get returns a secret by name.
-func (x Secrets) Get(name string) (Secret, bool) { return found(x.tree, name) }
+func (secrets Secrets) Get(name string) (Secret, bool) { return lookupValue(secrets.tree, name) }
 
 // Value returns a kept version of a secret.
-func (x Secrets) Value(name string, version int) (SecretValue, bool) {
-	secret, _ := x.Get(name)
+func (secrets Secrets) Value(name string, version int) (SecretValue, bool) {
+	secret, _ := secrets.Get(name)
 	return secret.Value(version)
 }
 
-// Keys returns the ids of the wrapping keys that the live values need, sorted.
-func (x Secrets) Keys() (ids []string) {
-	for secret := range radix.Values(x.tree) {
+// Keys returns the sorted ids of the wrapping keys that are needed to decrypt the values that are not retired.
+func (secrets Secrets) Keys() (ids []string) {
+	for secret := range radix.Values(secrets.tree) {
 		for _, v := range secret.Values {
-			if v.Key != "" && !v.retired() && !slices.Contains(ids, v.Key) {
+			if v.Key != "" && !v.isRetired() && !slices.Contains(ids, v.Key) {
 				ids = append(ids, v.Key)
 			}
 		}
@@ -163,27 +163,27 @@ func (x Secrets) Keys() (ids []string) {
 	return ids
 }
 
-// Bind returns in with each secret of an app at its current version.
-func (x Secrets) Bind(in intent.Intents) intent.Intents {
+// Bind returns the intents with every secret of every app set to its current version.
+func (secrets Secrets) Bind(in intent.Intents) intent.Intents {
 	in.Apps = slices.Clone(in.Apps)
 	for i, spec := range in.Apps {
-		in.Apps[i] = bound(spec, func(name string, _ int) int { return x.toBind(name) })
+		in.Apps[i] = withSecretVersions(spec, func(name string, _ int) int { return secrets.versionToBind(name) })
 	}
 	return in
 }
 
-// toBind returns the current version of a secret. For a pair that is not issued yet it returns the
-// version that will come, so that its arrival changes no app.
-func (x Secrets) toBind(name string) int {
-	secret, ok := x.Get(name)
+// versionToBind returns the version of a secret that an apply binds: the current one. For a certificate that is not
+// issued yet it returns the version that the certificate will have, so that its arrival changes no app.
+func (secrets Secrets) versionToBind(name string) int {
+	secret, ok := secrets.Get(name)
 	if !ok && strings.HasPrefix(name, PairSecrets) {
-		return x.NextVersion(name)
+		return secrets.NextVersion(name)
 	}
 	return secret.Current
 }
 
-// WithCurrentSecrets returns the apps that lack the current version of any named secret, with
-// those versions.
+// WithCurrentSecrets returns the apps that use an old version of any of the named secrets, updated to the current
+// versions.
 func WithCurrentSecrets(s *State, names []string) (in intent.Intents, _ *Rejected) {
 	current := map[string]int{}
 	for _, name := range names {
@@ -194,45 +194,47 @@ func WithCurrentSecrets(s *State, names []string) (in intent.Intents, _ *Rejecte
 		current[name] = x.Current
 	}
 	for e := range radix.Values(s.apps) {
-		if spec := bound(e.Spec, func(name string, version int) int { return cmp.Or(current[name], version) }); !maps.Equal(spec.Secrets, e.Spec.Secrets) {
+		if spec := withSecretVersions(e.Spec, func(name string, version int) int { return cmp.Or(current[name], version) }); !maps.Equal(spec.Secrets, e.Spec.Secrets) {
 			in.Apps = append(in.Apps, spec)
 		}
 	}
 	return in, nil
 }
 
-// bound returns spec with the version of each secret replaced by the result of to, which gets its
-// StoredSecret.
-func bound(spec intent.App, to func(name string, version int) int) intent.App {
+// withSecretVersions returns spec with the version of each secret replaced by the result of versionFor. versionFor
+// receives the secret's stored name (see StoredSecret) and its present version.
+func withSecretVersions(spec intent.App, versionFor func(name string, version int) int) intent.App {
 	spec.Secrets = maps.Clone(spec.Secrets)
 	for name, use := range spec.Secrets { // order does not matter
-		use.Version = to(StoredSecret(name, use), use.Version)
+		use.Version = versionFor(StoredSecret(name, use), use.Version)
 		spec.Secrets[name] = use
 	}
 	return spec
 }
 
-// checkBound rejects an app that names a value which is not kept.
-func (x Secrets) checkBound(spec intent.App) *Rejected {
+// checkVersionsExist rejects an app that uses a secret that does not exist, or a version that is retired or deleted.
+func (secrets Secrets) checkVersionsExist(spec intent.App) *Rejected {
 	for _, name := range sortedKeys(spec.Secrets) {
-		if spec.Secrets[name].Certificate != "" { // NextPairRollout mends its version
+		if spec.Secrets[name].Certificate != "" { // NextPairRollout fixes the version of a certificate
 			continue
 		}
-		secret, ok := x.Get(name)
+		secret, ok := secrets.Get(name)
 		if !ok || OwnSecret(name) {
 			return reject(RejectUnknown, "declare app %s: there is no secret %q; run ganglion secret set %s, or ganglion secret generate %s", spec.Name, name, name, name)
 		}
-		if version := spec.Secrets[name].Version; version != secret.Current && !x.live(name, version) {
+		if version := spec.Secrets[name].Version; version != secret.Current && !secrets.isLive(name, version) {
 			return reject(RejectConflict, "declare app %s: secret %s has changed meanwhile; apply again", spec.Name, name)
 		}
 	}
 	return nil
 }
 
-// seenBy returns the secrets with a live value that a host could read.
-func (x Secrets) seenBy(h Host) (names []string) {
-	for secret := range radix.Values(x.tree) {
-		seen := h.HadSecretKey || slices.ContainsFunc(h.Secrets, func(r SecretRef) bool { return r.Name == secret.Name && x.keeps(r) && x.live(r.Name, r.Version) })
+// namesReadableBy returns the names of the secrets of which a host could read a value that is still current or in use.
+func (secrets Secrets) namesReadableBy(h Host) (names []string) {
+	for secret := range radix.Values(secrets.tree) {
+		seen := h.HadSecretKey || slices.ContainsFunc(h.Secrets, func(r SecretRef) bool {
+			return r.Name == secret.Name && secrets.hasValue(r) && secrets.isLive(r.Name, r.Version)
+		})
 		if strings.HasPrefix(secret.Name, PairSecrets) {
 			if (seen || h.HadPairs) && !slices.Contains(names, PairSecrets) {
 				names = append(names, PairSecrets)
@@ -244,32 +246,33 @@ func (x Secrets) seenBy(h Host) (names []string) {
 	return names
 }
 
-// live reports whether a version is current or in use.
-func (x Secrets) live(name string, version int) bool {
-	v, ok := x.Value(name, version)
-	return ok && !v.retired()
+// isLive reports whether a version is current or in use.
+func (secrets Secrets) isLive(name string, version int) bool {
+	v, ok := secrets.Value(name, version)
+	return ok && !v.isRetired()
 }
 
-func (x Secrets) keeps(r SecretRef) bool {
-	v, ok := x.Value(r.Name, r.Version)
+func (secrets Secrets) hasValue(r SecretRef) bool {
+	v, ok := secrets.Value(r.Name, r.Version)
 	return ok && v.ID == r.ID
 }
 
-// AssignedSecrets returns the values that the copies, the backups and the ingress on a host use, sorted.
+// AssignedSecrets returns the sorted secret values that the copies, the backups and the ingress on a host use.
 func AssignedSecrets(s *State, host string) []SecretRef {
 	var users, own []SecretRef
-	if (hostShare{s, host}).runsIngress() {
-		users, own = s.certificates.pairs()
+	if (assignmentSelector{s, host}).runsIngress() {
+		users, own = s.certificates.servedSecrets()
 	}
-	return assignedSecrets(s, host, append(users, own...))
+	return appendAssignedSecrets(s, host, append(users, own...))
 }
 
-// assignedSecrets adds the values of a host's copies and backups to list.
-func assignedSecrets(s *State, host string, list []SecretRef) []SecretRef {
+// appendAssignedSecrets adds to list the secret values that a host's copies, one-offs and backups use, and sorts the
+// result.
+func appendAssignedSecrets(s *State, host string, list []SecretRef) []SecretRef {
 	if s.secrets.Len() == 0 {
 		return nil
 	}
-	for p := range prefixed(s.onHost, host) {
+	for p := range entriesOfAppOrHost(s.copiesByHost, host) {
 		app, _ := s.apps.Get([]byte(p.App))
 		for name, use := range app.Versions[p.Version].Secrets {
 			name = StoredSecret(name, use)
@@ -279,24 +282,24 @@ func assignedSecrets(s *State, host string, list []SecretRef) []SecretRef {
 		}
 	}
 	list = append(list, s.oneOffSecrets(host)...)
-	for _, o := range (hostShare{s, host}).targets() {
+	for _, o := range (assignmentSelector{s, host}).targetOrders() {
 		list = append(list, o.Secrets...)
 	}
 	slices.SortFunc(list, SecretRef.compare)
 	return slices.Compact(list)
 }
 
-// withSeenSecrets returns h with its assigned values added to Secrets, and without those that
-// are deleted. pairs is certificateSet.pairs.
-func withSeenSecrets(s *State, h Host, pairs func() (users, own []SecretRef)) Host {
+// withAssignedSecretsRecorded returns h with Secrets updated: the values now assigned to the host are added, and
+// deleted values are dropped. servedCertSecrets returns the result of certificateSet.servedSecrets.
+func withAssignedSecretsRecorded(s *State, h Host, servedCertSecrets func() (users, own []SecretRef)) Host {
 	var users, own []SecretRef
-	if (hostShare{s, h.Name}).runsIngress() {
-		users, own = pairs()
+	if (assignmentSelector{s, h.Name}).runsIngress() {
+		users, own = servedCertSecrets()
 	}
 	h.HadPairs = h.HadPairs || len(own) > 0
-	seen := assignedSecrets(s, h.Name, slices.Clone(users))
+	seen := appendAssignedSecrets(s, h.Name, slices.Clone(users))
 	for _, r := range h.Secrets {
-		if s.secrets.keeps(r) {
+		if s.secrets.hasValue(r) {
 			seen = append(seen, r)
 		}
 	}
@@ -311,20 +314,19 @@ type SecretUse struct {
 	Version int
 }
 
-// SecretUses returns the uses of each secret, by app and version. An app needs the values of its
-// declared version, of its stable version, and of the versions that its copies run. It also needs
-// those of its routes.
+// SecretUses maps each secret to its uses, sorted by app and version. An app uses the secret values of its declared
+// version, of its stable version, of the versions that its copies run, and of its routes.
 func SecretUses(s *State) map[string][]SecretUse {
 	uses := map[string][]SecretUse{}
 	for e := range radix.Values(s.apps) {
-		for _, version := range liveVersions(s, e.App) {
+		for _, version := range runnableVersionsIfSecrets(s, e.App) {
 			for name, use := range e.Versions[version].Secrets {
 				name = StoredSecret(name, use)
 				uses[name] = append(uses[name], SecretUse{e.Spec.Name, use.Version})
 			}
 		}
 	}
-	addRouteUses(s, uses)
+	addRouteSecretUses(s, uses)
 	for name, list := range uses { // order does not matter
 		slices.SortFunc(list, func(a, b SecretUse) int { return cmp.Or(cmp.Compare(a.App, b.App), cmp.Compare(a.Version, b.Version)) })
 		uses[name] = slices.Compact(list)
@@ -332,16 +334,16 @@ func SecretUses(s *State) map[string][]SecretUse {
 	return uses
 }
 
-// liveVersions returns the versions of an app that can run without a user's rollback. It returns
+// runnableVersionsIfSecrets returns the versions of an app that can run without a user's rollback. It returns
 // nil for an app that has no version with secrets.
-func liveVersions(s *State, a App) []string {
-	if !useSecrets(a.Versions) {
+func runnableVersionsIfSecrets(s *State, a App) []string {
+	if !anyVersionUsesSecrets(a.Versions) {
 		return nil
 	}
 	return runnableVersions(s, a)
 }
 
-func useSecrets(versions map[string]intent.App) bool {
+func anyVersionUsesSecrets(versions map[string]intent.App) bool {
 	for _, spec := range versions { // order does not matter
 		if len(spec.Secrets) > 0 {
 			return true

@@ -8,13 +8,13 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // PutSecret makes a version of a secret the current one, and begins its rollout in Apps.
 type PutSecret struct {
 	Name string `json:"name"`
-	// Value is the next version. Without an ID it selects a version that is kept.
+	// Value is the new version. If its ID is empty, the command selects the kept version Value.Version instead.
 	Value SecretValue `json:"value"`
 	// Apps maps each app that gets the value to the name of its resulting version. Expect is as
 	// in PutIntents. NewPutSecret fills both.
@@ -27,15 +27,15 @@ func NewPutSecret(s *State, name string, value SecretValue) PutSecret {
 	c := PutSecret{Name: name, Value: value, Apps: map[string]string{}, Expect: map[string]uint64{}}
 	for e := range radix.Values(s.apps) {
 		if version, ok := BoundSecret(e.Spec, name); ok && version != value.Version {
-			c.Apps[e.Spec.Name], c.Expect[e.Spec.Name] = s.VersionOf(c.rebound(e.Spec)), e.Modified
+			c.Apps[e.Spec.Name], c.Expect[e.Spec.Name] = s.VersionOf(c.withNewValue(e.Spec)), e.Modified
 		}
 	}
 	return c
 }
 
-// rebound returns spec with the secret at the version of c.
-func (c PutSecret) rebound(spec intent.App) intent.App {
-	return bound(spec, func(name string, version int) int {
+// withNewValue returns spec with the secret c.Name set to the version c.Value.Version.
+func (c PutSecret) withNewValue(spec intent.App) intent.App {
+	return withSecretVersions(spec, func(name string, version int) int {
 		if name == c.Name {
 			return c.Value.Version
 		}
@@ -48,13 +48,13 @@ func (c PutSecret) Changes(s *State) []intent.Change {
 	var put PutIntents
 	for _, name := range sortedKeys(c.Apps) {
 		a, _ := s.App(name)
-		put.Intents.Apps = append(put.Intents.Apps, c.rebound(a.Spec))
+		put.Intents.Apps = append(put.Intents.Apps, c.withNewValue(a.Spec))
 	}
 	return Changes(s, put)
 }
 
-// differs returns the changed field of each app, for events.
-func (c PutSecret) differs() Differs {
+// changedFields returns the changed field of each app, for events.
+func (c PutSecret) changedFields() Differs {
 	out := Differs{}
 	for app := range c.Apps { // order does not matter
 		out[intent.ChangeApp+"/"+app] = []string{"secrets." + c.Name + ".version"}
@@ -91,28 +91,30 @@ func (ed *secretEditor) put(c PutSecret) *Rejected {
 		}
 		next.Last, next.Values = c.Value.Version, append(slices.Clone(next.Values), c.Value)
 	}
+
 	next.Name, next.Current = c.Name, c.Value.Version
-	if r := cmp.Or(ed.apps.compare(c.Expect), ed.store(next), ed.targets.checkSecret(c.Name)); r != nil {
+	if r := cmp.Or(ed.apps.checkUnchanged(c.Expect), ed.store(next), ed.targets.checkSecret(c.Name)); r != nil {
 		return r
 	}
 	return ed.rollOut(c)
 }
 
-// rollOut gives the apps of c their versions with its value.
+// rollOut gives each app in c.Apps a new version that uses the secret value of c.
 func (ed *secretEditor) rollOut(c PutSecret) *Rejected {
 	for _, name := range sortedKeys(c.Apps) {
 		e, ok := ed.state.apps.Get([]byte(name))
 		if version := c.Apps[name]; !ok || version == "" || len(version) > MaxID {
 			return reject(RejectInvalid, "set secret %s: app %q does not exist, or its version has no valid name", c.Name, name)
 		}
-		ed.apps.put(c.rebound(e.Spec), PutIntents{Versions: c.Apps, At: ed.tx.at / 1000})
-		ed.keepSigned(e.App)
+		ed.apps.putApp(c.withNewValue(e.Spec), PutIntents{Versions: c.Apps, At: ed.tx.at / 1000})
+		ed.inheritSignature(e.App)
 	}
 	return nil
 }
 
-// keepSigned gives an app's new version the admission of the previous one, whose package it has.
-func (ed *secretEditor) keepSigned(before App) {
+// inheritSignature copies the admitting signature key from an app's previous version to its new version, which has the
+// same package.
+func (ed *secretEditor) inheritSignature(before App) {
 	e, _ := ed.state.apps.Get([]byte(before.Spec.Name))
 	if key := before.Signed[before.Version]; key != "" && e.Signed[e.Version] == "" {
 		next := e.App
@@ -122,7 +124,7 @@ func (ed *secretEditor) keepSigned(before App) {
 	}
 }
 
-// store checks a secret and the limits, and stores it.
+// store validates and stores a secret, and updates the backup targets that use it.
 func (ed *secretEditor) store(x Secret) *Rejected {
 	if err := x.check(); err != nil {
 		return reject(RejectInvalid, "set secret %q: %v", Clip(x.Name), err)
@@ -130,21 +132,21 @@ func (ed *secretEditor) store(x Secret) *Rejected {
 	before, _ := ed.state.secrets.Get(x.Name)
 	ed.state.secrets.tree = insert(ed.state.secrets.tree, x.Name, &x)
 	if !OwnSecret(x.Name) {
-		ed.tx.noteSetting(SettingSecret, before.current(), x.current())
+		ed.tx.addSettingFact(SettingSecret, before.describeCurrent(), x.describeCurrent())
 	}
 	ed.tx.changed, ed.tx.secretsChanged = true, true
-	ed.targets.followSecret(x.Name)
+	ed.targets.handleSecretChange(x.Name)
 	return nil
 }
 
-// checkLimits rejects a command that leaves too many secrets. It follows sweep, so that a value
-// can be replaced in a full mesh.
+// checkLimits rejects a command that leaves too many or too large secrets. It runs after retireUnusedValues, so that a
+// value can be replaced in a full mesh.
 func (ed *secretEditor) checkLimits() *Rejected {
 	if !ed.tx.secretsChanged {
 		return nil
 	}
-	if n, size := len(ed.state.secrets.OfUsers()), ed.state.secrets.size(); n > MaxSecrets || size > maxAllSealed {
-		return reject(RejectLimit, "set secret: the mesh would have %d secrets of %d bytes, the limits are %d and %d; delete some", n, size, MaxSecrets, maxAllSealed)
+	if n, size := len(ed.state.secrets.OfUsers()), ed.state.secrets.ciphertextBytes(); n > MaxSecrets || size > maxTotalCiphertextBytes {
+		return reject(RejectLimit, "set secret: the mesh would have %d secrets of %d bytes, the limits are %d and %d; delete some", n, size, MaxSecrets, maxTotalCiphertextBytes)
 	}
 	return nil
 }
@@ -154,6 +156,7 @@ func (ed *secretEditor) delete(c DeleteSecret) *Rejected {
 	if !ok || OwnSecret(c.Name) {
 		return reject(RejectUnknown, "delete secret %q: there is no such secret (ganglion secret list)", Clip(c.Name))
 	}
+
 	var apps []string
 	for _, use := range SecretUses(ed.state)[c.Name] {
 		apps = append(apps, use.App)
@@ -170,13 +173,14 @@ func (ed *secretEditor) delete(c DeleteSecret) *Rejected {
 	if HookUses(ed.state, c.Name) {
 		return reject(RejectConflict, "delete secret %s: it is used by the DNS hook; change the ingress first", c.Name)
 	}
+
 	ed.state.secrets.tree = remove(ed.state.secrets.tree, c.Name)
-	ed.tx.noteSetting(SettingSecret, x.current(), "")
+	ed.tx.addSettingFact(SettingSecret, x.describeCurrent(), "")
 	ed.tx.changed = true
 	return nil
 }
 
-func (ed *secretEditor) share(c ShareSecrets) *Rejected {
+func (ed *secretEditor) markKeyShared(c ShareSecrets) *Rejected {
 	e, ok := ed.state.hosts.Get([]byte(c.Host))
 	if !ok {
 		return UnknownHost("share secrets with", c.Host)
@@ -189,24 +193,27 @@ func (ed *secretEditor) share(c ShareSecrets) *Rejected {
 	return nil
 }
 
-// sweep retires the values that are neither current nor in use, and deletes the expired ones. A
-// full mesh first gives up the retired values that users have set, because they know those.
-func (ed *secretEditor) sweep() {
-	if len(ed.tx.dirty) == 0 && !ed.tx.secretsChanged {
+// retireUnusedValues retires the secret values that are neither current nor in use, and deletes the expired ones. If
+// the size limit is exceeded, it also deletes the retired values that users have set, because users can set those
+// again.
+func (ed *secretEditor) retireUnusedValues() {
+	if len(ed.tx.changedApps) == 0 && !ed.tx.secretsChanged {
 		return
 	}
+
 	uses := sync.OnceValue(func() map[string][]SecretUse { return SecretUses(ed.state) })
-	now, full := ed.tx.at/1000, ed.tx.secretsChanged && ed.state.secrets.size() > maxAllSealed
-	ed.expire(now, uses)
+	now, full := ed.tx.at/1000, ed.tx.secretsChanged && ed.state.secrets.ciphertextBytes() > maxTotalCiphertextBytes
+	ed.deleteUnusedSetSecrets(now, uses)
 	for x := range radix.Values(ed.state.secrets.tree) {
-		due := slices.ContainsFunc(x.Values, func(v SecretValue) bool { return v.Version != x.Current && (!v.retired() || v.Until <= now) })
+		due := slices.ContainsFunc(x.Values, func(v SecretValue) bool { return v.Version != x.Current && (!v.isRetired() || v.Until <= now) })
 		if len(x.Values) == 1 || !due && !ed.tx.secretsChanged {
 			continue
 		}
+
 		next := *x
 		next.Values = nil
 		for _, v := range x.Values {
-			v.Until = cmp.Or(v.Until, now+retiredFor)
+			v.Until = cmp.Or(v.Until, now+retiredSeconds)
 			if v.Version == x.Current || slices.ContainsFunc(uses()[x.Name], func(u SecretUse) bool { return u.Version == v.Version }) {
 				v.Until = 0
 			} else if ed.state.level < RetentionLevel || v.Until <= now || v.Key == "" || full && !v.Generated {
@@ -220,9 +227,9 @@ func (ed *secretEditor) sweep() {
 	}
 }
 
-// size returns the bytes of the ciphertext of users' secrets.
-func (x Secrets) size() (n int) {
-	for secret := range radix.Values(x.tree) {
+// ciphertextBytes returns the bytes of the ciphertext of users' secrets.
+func (secrets Secrets) ciphertextBytes() (n int) {
+	for secret := range radix.Values(secrets.tree) {
 		for _, v := range secret.Values {
 			if !OwnSecret(secret.Name) {
 				n += len(v.Sealed)
@@ -232,51 +239,65 @@ func (x Secrets) size() (n int) {
 	return n
 }
 
-// withKept returns a version of an app with each deleted or retired value replaced, and whether
-// there was one. The services that accept a value do not go back with the app.
-func (x Secrets) withKept(a App, version string) (spec intent.App, replaced bool) {
-	spec = bound(a.Versions[version], func(name string, version int) int {
-		if x.live(name, version) {
+// replaceRetiredValues returns a version of an app in which each deleted or retired secret value is replaced by the
+// value now in use, and reports whether it replaced any. An old value would not work, because the services that check
+// it are not rolled back with the app.
+func (secrets Secrets) replaceRetiredValues(a App, version string) (spec intent.App, replaced bool) {
+	spec = withSecretVersions(a.Versions[version], func(name string, version int) int {
+		if secrets.isLive(name, version) {
 			return version
 		}
 		replaced = true
-		return x.inUse(a, name)
+		return secrets.versionInUse(a, name)
 	})
 	return spec, replaced
 }
 
-// inUse returns the version of a secret that an app has now, or else the current one. The two
-// differ after a value has failed.
-func (x Secrets) inUse(a App, name string) int {
-	version, _ := BoundSecret(a.Spec, name)
-	return cmp.Or(version, x.toBind(name))
+// firstRetired returns the name of a secret whose value in spec is retired or deleted, or "".
+func (secrets Secrets) firstRetired(spec intent.App) string {
+	for _, name := range sortedKeys(spec.Secrets) {
+		if use := spec.Secrets[name]; !secrets.isLive(StoredSecret(name, use), use.Version) {
+			return name
+		}
+	}
+	return ""
 }
 
-// proposedRollback names the version that results if the target has deleted values.
+// versionInUse returns the version of a secret that the app's specification uses, or else the secret's current version.
+// The two differ after the rollout of a new value has failed.
+func (secrets Secrets) versionInUse(a App, name string) int {
+	version, _ := BoundSecret(a.Spec, name)
+	return cmp.Or(version, secrets.versionToBind(name))
+}
+
+// proposedRollback sets Rollback.As if the target version uses secret values that are retired or deleted.
 func proposedRollback(s *State, c Rollback) Rollback {
 	a, _ := s.App(c.App)
-	if spec, replaced := s.secrets.withKept(a, cmp.Or(c.To, a.Earlier())); replaced {
+	if spec, replaced := s.secrets.replaceRetiredValues(a, cmp.Or(c.To, a.Earlier())); replaced {
 		c.As = s.VersionOf(spec)
 	}
 	return c
 }
 
-// revive returns the app and the version for a rollback to version to. If that version has
-// deleted values, the result is the version as, which has those that the app has now.
-func (x Secrets) revive(a App, to, as string) (App, string, *Rejected) {
-	spec, replaced := x.withKept(a, to)
+// resolveRollbackVersion returns the app and the version for a rollback to the version to. If that version uses retired
+// or deleted secret values, revive adds a version named as, which has the app's current values, and returns that
+// instead.
+func (secrets Secrets) resolveRollbackVersion(a App, to, as string) (App, string, *Rejected) {
+	spec, replaced := secrets.replaceRetiredValues(a, to)
 	if !replaced {
 		return a, to, nil
 	}
-	if r := x.checkBound(spec); r != nil {
+	if r := secrets.checkVersionsExist(spec); r != nil {
 		return a, to, r
 	}
 	switch {
 	case as == "" || len(as) > MaxID:
 		return a, to, reject(RejectConflict, "roll back app %s: its secrets have changed meanwhile; try again", a.Spec.Name)
 	case as == a.Version:
-		return a, to, reject(RejectConflict, "roll back app %s: version %s differs only in an old value of a secret; run ganglion secret rollback NAME, set that value again, or name another version (ganglion history %s)", a.Spec.Name, to, a.Spec.Name)
+		return a, to, reject(RejectConflict, "roll back app %s: version %s differs only in an old value of a secret; run ganglion secret rollback %s, set that value again, or name another version (ganglion history %[1]s)",
+			a.Spec.Name, to, secrets.firstRetired(a.Versions[to]))
 	}
+
 	a.Versions = maps.Clone(a.Versions)
 	a.Versions[as] = spec
 	return a, as, nil

@@ -6,15 +6,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Reseal returns a saved value under a wrapping key of the present mesh. It returns the value
-// without Key and Sealed if no known key opens it.
+// Reseal re-encrypts a secret value from a snapshot with a wrapping key of the present mesh. If no known key decrypts
+// the value, it returns the value without Key and Sealed.
 type Reseal func(name string, saved SecretValue) SecretValue
 
-// WithSecrets returns c with only the secrets that present lacks or has lost, and the names of
-// those that stay lost. readable reports whether the mesh has the key of a value.
+// WithSecrets returns c with only the secrets that present lacks or cannot decrypt, and the names of those that cannot
+// be recovered. readable reports whether the mesh has the key of a value.
 //
-// A secret that present can read keeps its value, because the services that accept it do not go
-// back with the snapshot. Saved apps are bound to that value.
+// A secret that present can read keeps its value, because the services that check it are not rolled back with the
+// snapshot. The saved apps are bound to that value.
 func (c Restore) WithSecrets(present *State, readable func(SecretValue) bool, reseal Reseal) (_ Restore, lost []string) {
 	saved, restored := c.Secrets, map[string]bool{}
 	c.Secrets = nil
@@ -37,32 +37,36 @@ func (c Restore) WithSecrets(present *State, readable func(SecretValue) bool, re
 		}
 		c.Secrets, restored[x.Name] = append(c.Secrets, x), true
 	}
+
 	c.Apps = slices.Clone(c.Apps)
 	for i, a := range c.Apps {
-		c.Apps[i] = reboundSaved(present, a, restored)
+		c.Apps[i] = rebindSavedApp(present, a, restored)
 	}
 	return c, lost
 }
 
-// reboundSaved returns a saved app with the values of present, except for restored secrets.
-func reboundSaved(present *State, a App, restored map[string]bool) App {
+// rebindSavedApp returns a saved app that uses the secret versions of the state present, except for the secrets in
+// restored.
+func rebindSavedApp(present *State, a App, restored map[string]bool) App {
 	now, _ := present.App(a.Spec.Name)
 	differs := false
 	rebind := func(name string, version int) int {
 		if restored[name] {
 			return version
 		}
-		to := present.secrets.inUse(now, name)
+		to := present.secrets.versionInUse(now, name)
 		differs = differs || to != version
 		return to
 	}
 	for _, version := range []string{a.Version, a.Stable} {
-		bound(a.Versions[version], rebind)
+		withSecretVersions(a.Versions[version], rebind)
 	}
+
 	if !differs {
 		return a
 	}
-	a.Spec = bound(a.Spec, rebind)
+
+	a.Spec = withSecretVersions(a.Spec, rebind)
 	version := present.VersionOf(a.Spec)
 	if a.Job.Run.Version == a.Version { // a one-shot that has run does not run again
 		a.Job.Run.Version = version

@@ -5,16 +5,16 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// This file holds the secrets that travel with an apply. They belong to its set.
+// This file handles the secrets that are sent as part of an apply. They belong to the apply's set.
 
 // Owner returns the set whose apply may change the secret. It is empty if a user has set the
 // current value by hand.
-func (x Secret) Owner() string {
-	if v, _ := x.Value(x.Current); v.Declared {
-		return x.Set
+func (secret Secret) Owner() string {
+	if v, _ := secret.Value(secret.Current); v.Declared {
+		return secret.Set
 	}
 	return ""
 }
@@ -23,12 +23,12 @@ func (x Secret) Owner() string {
 func (c PutIntents) Bound(s *State) intent.Intents {
 	in := s.secrets.Bind(c.Intents)
 	for i, spec := range in.Apps {
-		in.Apps[i] = bound(spec, func(name string, version int) int { return cmp.Or(c.Secrets[name].Version, version) })
+		in.Apps[i] = withSecretVersions(spec, func(name string, version int) int { return cmp.Or(c.Secrets[name].Version, version) })
 	}
 	return in
 }
 
-// secretChanges returns the secrets to which put gives another value.
+// secretChanges returns a change for each secret that put adds or gives a new value.
 func secretChanges(s *State, put PutIntents) (list []intent.Change) {
 	for _, name := range sortedKeys(put.Secrets) {
 		change := intent.Change{Op: intent.OpAdd, Kind: intent.ChangeSecret, Name: name, Fields: []intent.FieldChange{}}
@@ -43,9 +43,9 @@ func secretChanges(s *State, put PutIntents) (list []intent.Change) {
 	return list
 }
 
-// declare stores the secrets of an apply. A value that a user has set by hand stays. If the apply
-// has the same value, a secret that was the set's before returns to it.
-func (ed *secretEditor) declare(c PutIntents) *Rejected {
+// storeAppliedSecrets stores the secrets that an apply carries. It never replaces a value that a user has set by hand.
+// If the apply carries that same value and the secret belonged to its set before, the set owns the secret again.
+func (ed *secretEditor) storeAppliedSecrets(c PutIntents) *Rejected {
 	for _, name := range sortedKeys(c.Secrets) {
 		x, exists := ed.state.secrets.Get(name)
 		value := c.Secrets[name]
@@ -60,6 +60,7 @@ func (ed *secretEditor) declare(c PutIntents) *Rejected {
 		case exists && !same && x.Owner() == "":
 			return reject(RejectConflict, "apply secret %s: a user has set another value by hand; apply that value, or first run ganglion secret set %s with the new one", name, name)
 		}
+
 		if r := ed.put(PutSecret{Name: name, Value: value}); r != nil {
 			return r
 		}
@@ -76,13 +77,13 @@ func MeshUses(s *State, secret string) bool {
 	return len(TargetsUsing(s, secret))+len(NotifiesUsing(s, secret)) > 0 || HookUses(s, secret)
 }
 
-// expire deletes the secrets of sets that nothing has used for as long as an earlier value is kept.
-// Until then, the data of a deleted app may need them.
-func (ed *secretEditor) expire(now int64, uses func() map[string][]SecretUse) {
+// deleteUnusedSetSecrets deletes the secrets of sets that have been unused for retiredSeconds. They are kept that long
+// because the data of a deleted app may still need them.
+func (ed *secretEditor) deleteUnusedSetSecrets(now int64, uses func() map[string][]SecretUse) {
 	for x := range radix.Values(ed.state.secrets.tree) {
 		next := *x
 		if next.Until = 0; x.Owner() != "" && len(uses()[x.Name]) == 0 && !MeshUses(ed.state, x.Name) {
-			next.Until = cmp.Or(x.Until, now+retiredFor)
+			next.Until = cmp.Or(x.Until, now+retiredSeconds)
 		}
 		switch {
 		case next.Until != 0 && next.Until <= now:

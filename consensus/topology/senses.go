@@ -2,7 +2,7 @@ package topology
 
 import (
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // MaxSenses limits the user-defined senses of a mesh. Every host holds them all.
@@ -21,14 +21,14 @@ type DeleteSense struct {
 	Name string `json:"name"`
 }
 
-// SenseKey is the key of a sense in PutIntents.Expect, beside the names of apps.
+// SenseKey returns the key of a sense in PutIntents.Expect.
 func SenseKey(name string) string { return "sense/" + name }
 
 // Senses returns all senses, by name.
-func (s *State) Senses() []Sense { return listed(s.senses) }
+func (s *State) Senses() []Sense { return listValues(s.senses) }
 
 // Sense returns a sense by its name.
-func (s *State) Sense(name string) (Sense, bool) { return found(s.senses, name) }
+func (s *State) Sense(name string) (Sense, bool) { return lookupValue(s.senses, name) }
 
 // senseSpecs returns the specifications of the senses. Every host gets all of them.
 func senseSpecs(senses radix.Tree[*Sense]) []intent.Sense {
@@ -45,7 +45,8 @@ type senseEditor struct {
 	tx    *txn
 }
 
-// store stores the checked senses, and prunes the set.
+// store stores the already validated senses of an apply. With Prune it also deletes the other senses of the apply's
+// set.
 func (ed *senseEditor) store(c PutIntents) *Rejected {
 	named := map[string]bool{}
 	for _, spec := range c.Intents.Senses {
@@ -83,13 +84,13 @@ func (ed *senseEditor) put(spec intent.Sense, set string) {
 			next.Set = old.Set
 		}
 	}
-	same := ok && sameStored(old.Spec, spec)
+	same := ok && sameEncoding(old.Spec, spec)
 	if same && next.Set == old.Set {
 		return
 	}
 	ed.state.senses, ed.tx.changed = insert(ed.state.senses, spec.Name, &next), true
-	if !same { // else hosts have it already
-		ed.tx.touchAll()
+	if !same { // if only the set changed, the hosts need no update
+		ed.tx.markAllHostsChanged()
 	}
 }
 
@@ -103,10 +104,10 @@ func (ed *senseEditor) delete(c DeleteSense) *Rejected {
 
 func (ed *senseEditor) drop(name string) {
 	ed.state.senses = remove(ed.state.senses, name)
-	ed.tx.touchAll()
+	ed.tx.markAllHostsChanged()
 }
 
-// restore takes the senses back to those of a backup.
+// restore replaces the senses with those of a snapshot.
 func (ed *senseEditor) restore(saved []Sense) *Rejected {
 	var specs []intent.Sense
 	named := map[string]bool{}
@@ -116,6 +117,7 @@ func (ed *senseEditor) restore(saved []Sense) *Rejected {
 	if r := checkSenses(specs); r != nil {
 		return r
 	}
+
 	for _, x := range ed.state.Senses() {
 		if !named[x.Spec.Name] {
 			ed.drop(x.Spec.Name)

@@ -52,9 +52,9 @@ func TestSensesReachEveryHost(t *testing.T) {
 	w.Refuse(RejectUnknown, Command{DeleteSense: &DeleteSense{Name: "cold"}})
 }
 
-// TestSensesGo: senses are removed by name, or by applying their set without them. Senses of
+// TestSensesAreRemoved: senses are removed by name, or by applying their set without them. Senses of
 // other sets stay.
-func TestSensesGo(t *testing.T) {
+func TestSensesAreRemoved(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	w.Must(putSenses("ops", warmth("warm", "/a")))

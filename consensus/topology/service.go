@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // ServiceLevel is the level of the mesh from which apps have service addresses.
@@ -41,27 +41,27 @@ type ServicePort struct {
 	Selected bool `json:"selected,omitempty"` // a check chooses the copies behind it
 }
 
-// Port returns the declaration that p stands for.
+// Port returns the service port in the form of a declaration.
 func (p ServicePort) Port() intent.Port {
 	return intent.Port{Service: p.Number, Protocol: p.Protocol, Publish: intent.HostPortOf(p.Publish), Count: p.Count, Local: p.Local}
 }
 
-func (p ServicePort) collides(o ServicePort) bool {
+func (p ServicePort) collidesWith(o ServicePort) bool {
 	return p.Number == o.Number && p.Port().SharesProtocol(o.Port())
 }
 
 // Services is the part of a State that holds the service addresses.
 type Services struct {
-	byApp  radix.Tree[*Service]
-	ranged string // the setting service_range; empty: DefaultServiceRange
-	meshID string
+	byApp        radix.Tree[*Service]
+	rangeSetting string // the setting service_range; empty: DefaultServiceRange
+	meshID       string
 }
 
 // Services returns the service addresses.
 func (s *State) Services() Services { return Services{s.services, s.serviceRange, s.meshID} }
 
 // Of returns the service of an app, which may have been deleted since.
-func (s Services) Of(app string) (Service, bool) { return found(s.byApp, app) }
+func (s Services) Of(app string) (Service, bool) { return lookupValue(s.byApp, app) }
 
 // Len returns the number of services, those of deleted apps included.
 func (s Services) Len() int { return s.byApp.Len() }
@@ -72,33 +72,35 @@ type serviceEditor struct {
 	tx    *txn
 }
 
-// follow updates the services of the apps that the command has changed, or of all apps if it
-// has raised the mesh to ServiceLevel.
-func (ed *serviceEditor) follow(before *State) *Rejected {
+// updateServices updates the service addresses of the apps that the command has changed. If the command has raised the
+// mesh to ServiceLevel, it updates those of all apps.
+func (ed *serviceEditor) updateServices(before *State) *Rejected {
 	if ed.state.level < ServiceLevel {
 		return nil
 	}
-	names := slices.Sorted(maps.Keys(ed.tx.dirty))
+
+	names := slices.Sorted(maps.Keys(ed.tx.changedApps))
 	if before.level < ServiceLevel {
 		names = nil
 		for e := range radix.Values(ed.state.apps) {
 			names = append(names, e.Spec.Name)
 		}
 	}
+
 	for _, name := range names {
 		if e, ok := ed.state.apps.Get([]byte(name)); ok {
 			if r := ed.update(e.Spec); r != nil {
 				return r
 			}
 		} else {
-			ed.unpublish(name)
+			ed.releasePublishedPorts(name)
 		}
 	}
 	return nil
 }
 
-// unpublish returns the published ports of a deleted app to the hosts.
-func (ed *serviceEditor) unpublish(app string) {
+// releasePublishedPorts releases the host ports that a deleted app published.
+func (ed *serviceEditor) releasePublishedPorts(app string) {
 	x, _ := ed.state.Services().Of(app)
 	if !slices.ContainsFunc(x.Ports, func(p ServicePort) bool { return p.Publish.IsValid() }) {
 		return
@@ -122,17 +124,17 @@ func (ed *serviceEditor) update(spec intent.App) *Rejected {
 	if r := ed.put(spec.Name, Service{App: spec.Name, Ports: servicePorts(spec, old.Ports)}); r != nil {
 		return r
 	}
-	return ed.updatePeers(spec)
+	return ed.updateCopyServices(spec)
 }
 
-// put stores the service of an app or of one of its copies, with its slot.
+// put stores the service of an app or of one of its copies, and allocates a slot if the service is new.
 func (ed *serviceEditor) put(app string, next Service) *Rejected {
 	old, ok := ed.state.Services().Of(next.App)
 	if next.Slot = old.Slot; ok && slices.Equal(next.Ports, old.Ports) {
 		return nil
 	}
 	if !ok {
-		if next.Slot = ed.takeSlot(); next.Slot == 0 {
+		if next.Slot = ed.takeAddressSlot(); next.Slot == 0 {
 			return reject(RejectLimit, "apply app %s: service_range %s has no free address; set a larger one with ganglion mesh set", app, ed.state.Services().Range())
 		}
 	}
@@ -140,10 +142,10 @@ func (ed *serviceEditor) put(app string, next Service) *Rejected {
 	return nil
 }
 
-// takeSlot returns an unused slot. If the range is full, it takes the slot of a deleted app
-// to which no app refers. It returns 0 if there is none.
-func (ed *serviceEditor) takeSlot() int {
-	if n := ed.state.services.Len(); n < slotsIn(ed.state.Services().Range()) {
+// takeAddressSlot returns an unused offset in the service range. If the range is full, it reuses the slot of a deleted
+// app to which no app refers. It returns 0 if there is none.
+func (ed *serviceEditor) takeAddressSlot() int {
+	if n := ed.state.services.Len(); n < serviceAddressCount(ed.state.Services().Range()) {
 		return n + 1 // slots have no gaps
 	}
 	needed := ed.neededServices()
@@ -156,7 +158,8 @@ func (ed *serviceEditor) takeSlot() int {
 	return 0
 }
 
-// neededServices returns the services of the declared apps and of their copies, and those that they refer to.
+// neededServices returns the names of the services that must be kept: those of the declared apps, of their copies, and
+// of the apps that they refer to.
 func (ed *serviceEditor) neededServices() map[string]bool {
 	needed := map[string]bool{}
 	for e := range radix.Values(ed.state.apps) {
@@ -171,25 +174,27 @@ func (ed *serviceEditor) neededServices() map[string]bool {
 	return needed
 }
 
-// setRange changes the range. Services keep their slots if all fit. Otherwise the services of
-// deleted apps are dropped, and the others are numbered anew.
+// setRange changes the setting service_range. Services keep their slots if all fit. Otherwise the services of deleted
+// apps are dropped, and the others are renumbered.
 func (ed *serviceEditor) setRange(c SetServiceRange) *Rejected {
 	prefix, err := ParseServiceRange(c.Range)
 	if err != nil {
 		return reject(RejectInvalid, "%v", err)
 	}
+
 	old := ed.state.Services().Range()
 	if prefix == old {
 		return nil
 	}
-	if users := runningReferrers(ed.state); len(users) > 0 {
+	if users := runningAppsWithReferences(ed.state); len(users) > 0 {
 		return reject(RejectConflict, "set service_range: the copies of %s hold addresses of %s; stop these apps, set the range, and start them again", Clip(strings.Join(users, ", ")), old)
 	}
-	if ed.state.services.Len() > slotsIn(prefix) {
+
+	if ed.state.services.Len() > serviceAddressCount(prefix) {
 		needed := ed.neededServices()
-		kept := slices.DeleteFunc(listed(ed.state.services), func(x Service) bool { return !needed[x.App] })
-		if len(kept) > slotsIn(prefix) {
-			return reject(RejectLimit, "set service_range: %s has %d addresses, and the apps need %d; choose a larger range", prefix, slotsIn(prefix), len(kept))
+		kept := slices.DeleteFunc(listValues(ed.state.services), func(x Service) bool { return !needed[x.App] })
+		if len(kept) > serviceAddressCount(prefix) {
+			return reject(RejectLimit, "set service_range: %s has %d addresses, and the apps need %d; choose a larger range", prefix, serviceAddressCount(prefix), len(kept))
 		}
 		ed.state.services = New().services
 		for i, x := range kept {
@@ -197,7 +202,8 @@ func (ed *serviceEditor) setRange(c SetServiceRange) *Rejected {
 			ed.state.services = insert(ed.state.services, x.App, &x)
 		}
 	}
-	ed.tx.noteSetting(SettingServiceRange, old.String(), prefix.String())
+
+	ed.tx.addSettingFact(SettingServiceRange, old.String(), prefix.String())
 	ed.state.serviceRange, ed.tx.changed = prefix.String(), true
 	return nil
 }
@@ -208,7 +214,7 @@ const (
 	servicePortCount = 10000
 )
 
-// wellKnownPorts is constant.
+// wellKnownPorts maps port names to their default service numbers. It is never modified.
 var wellKnownPorts = map[string]int{"http": 80, "https": 443}
 
 // servicePorts returns the ports of an app's service, given the previous ones. The rules are
@@ -223,23 +229,26 @@ func servicePorts(spec intent.App, previous []ServicePort) []ServicePort {
 		p := ServicePort{Name: name, Number: number, Protocol: d.Protocol, Publish: d.Published(), Count: d.Count, Local: d.Local}
 		p.Selected = slices.Contains(spec.SelectedPorts(), name)
 		taken := func(o ServicePort) bool { // two ports with one static number lead to the same socket
-			return p.collides(o) && (number != d.Static || number != declared[o.Name].Static)
+			return p.collidesWith(o) && (number != d.Static || number != declared[o.Name].Static)
 		}
 		if !placed[name] && number > 0 && number <= 65535 && !slices.ContainsFunc(out, taken) {
 			out, placed[name] = append(out, p), true
 		}
 	}
+
 	names := sortedKeys(spec.Ports)
 	for _, rule := range []func(name string) int{
 		func(name string) int { return spec.Ports[name].Service },
 		func(name string) int { return spec.Ports[name].Static },
 		func(name string) int { return wellKnownPorts[name] },
-		func(name string) int { return numberOf(previous, name) },
+		func(name string) int { return servicePortNumber(previous, name) },
 	} {
 		for _, name := range names {
 			try(name, rule(name))
 		}
 	}
+
+	// The remaining ports get the first free number from a hashed starting point.
 	for _, name := range names {
 		start := PortHash(CopyKey{App: spec.Name}, name, servicePortCount)
 		for i := 0; !placed[name] && i < servicePortCount; i++ {
@@ -247,8 +256,10 @@ func servicePorts(spec intent.App, previous []ServicePort) []ServicePort {
 		}
 	}
 	slices.SortFunc(out, func(a, b ServicePort) int { return cmp.Compare(a.Name, b.Name) })
+
+	// Former names and numbers stay, because running copies of other apps may still use them.
 	for _, p := range previous {
-		if p.Former, p.Publish, p.Count, p.Local = true, (netip.AddrPort{}), 0, false; len(out) < 2*intent.MaxPorts && !slices.ContainsFunc(out, p.collides) {
+		if p.Former, p.Publish, p.Count, p.Local = true, (netip.AddrPort{}), 0, false; len(out) < 2*intent.MaxPorts && !slices.ContainsFunc(out, p.collidesWith) {
 			out = append(out, p)
 		}
 	}
@@ -266,6 +277,7 @@ func OwnPorts(spec intent.App) map[string]int {
 	for name, p := range spec.ListenPorts() {
 		ports[name], taken[p.Static] = p.Static, true
 	}
+
 	for _, name := range sortedKeys(ports) {
 		start := PortHash(CopyKey{App: spec.Name}, name, servicePortCount)
 		for i := 0; ports[name] == 0; i++ {
@@ -277,8 +289,8 @@ func OwnPorts(spec intent.App) map[string]int {
 	return ports
 }
 
-// numberOf returns the latest number of a port, or 0.
-func numberOf(ports []ServicePort, name string) int {
+// servicePortNumber returns the latest service number of the named port, or 0.
+func servicePortNumber(ports []ServicePort, name string) int {
 	if i := slices.IndexFunc(ports, func(p ServicePort) bool { return p.Name == name }); i >= 0 {
 		return ports[i].Number
 	}
@@ -299,8 +311,9 @@ func (s *State) ServiceStatus(spec intent.App) *ServiceStatus {
 		Addr: ServiceAddr(s.Services().Range(), x.Slot).String(), Addr6: ServiceAddr(s.Services().Range6(), x.Slot).String(),
 		Selected: spec.SelectedPorts(), Peers: s.peerStatus(spec),
 	}
+
 	for name, p := range spec.EffectivePorts() {
-		st.Ports[name] = numberOf(x.Ports, name)
+		st.Ports[name] = servicePortNumber(x.Ports, name)
 		if p.Of != "" {
 			if st.Of == nil {
 				st.Of = map[string]string{}
@@ -323,8 +336,8 @@ func (s *State) ServiceStatus(spec intent.App) *ServiceStatus {
 	return st
 }
 
-// PortHash returns the offset of a port's first choice in a range of width ports. Apply uses it
-// too, so it must never change.
+// PortHash returns the preferred offset of a copy's named port within a range of width ports. Apply uses it too, so its
+// result must never change.
 func PortHash(key CopyKey, name string, width int) int {
 	hash := fnv.New32a()
 	_, _ = hash.Write([]byte(key.App + "/" + strconv.Itoa(key.N) + "/" + name)) // never fails

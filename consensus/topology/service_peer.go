@@ -31,7 +31,7 @@ func PeerServices(spec intent.App) (names []string) {
 	return names
 }
 
-// ServiceOf returns the name of the Service that a reference leads to.
+// ServiceOf returns the name of the Service that a reference points to: that of an app, or of one of its copies.
 func ServiceOf(ref intent.Reference) string {
 	if number, _ := ref.Split(); number != "" {
 		return ref.App + "." + number
@@ -39,9 +39,9 @@ func ServiceOf(ref intent.Reference) string {
 	return ref.App
 }
 
-// updatePeers gives each copy of an app a service with the ports that have Peers. A port has the same
-// number at all copies.
-func (ed *serviceEditor) updatePeers(spec intent.App) *Rejected {
+// updateCopyServices gives each copy of an app its own service, with the ports that are declared with peers = true. A
+// port has the same number in all these services.
+func (ed *serviceEditor) updateCopyServices(spec intent.App) *Rejected {
 	names := PeerServices(spec)
 	if len(names) == 0 {
 		return nil
@@ -52,6 +52,7 @@ func (ed *serviceEditor) updatePeers(spec intent.App) *Rejected {
 			peer.Ports[name] = intent.Port{Static: p.Static, Service: p.Service, Protocol: p.Protocol}
 		}
 	}
+
 	first, _ := ed.state.Services().Of(names[0])
 	ports := servicePorts(peer, first.Ports)
 	for _, name := range names {

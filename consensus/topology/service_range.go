@@ -26,7 +26,7 @@ type SetServiceRange struct {
 
 // Range returns the IPv4 network of the service addresses.
 func (s Services) Range() netip.Prefix {
-	prefix, _ := netip.ParsePrefix(cmp.Or(s.ranged, DefaultServiceRange)) // checked when it was stored
+	prefix, _ := netip.ParsePrefix(cmp.Or(s.rangeSetting, DefaultServiceRange)) // checked when it was stored
 	return prefix
 }
 
@@ -48,12 +48,12 @@ func ServiceAddr(in netip.Prefix, slot int) netip.Addr {
 	return addr
 }
 
-// SpareAddr returns the address of an IPv4 service range that no app gets: the last one before
-// the broadcast address.
-func SpareAddr(in netip.Prefix) netip.Addr { return ServiceAddr(in, slotsIn(in)+1) }
+// SpareAddr returns the address of an IPv4 service range that is never given to an app: the last one before the
+// broadcast address.
+func SpareAddr(in netip.Prefix) netip.Addr { return ServiceAddr(in, serviceAddressCount(in)+1) }
 
-// slotsIn returns how many apps an IPv4 range has room for.
-func slotsIn(in netip.Prefix) int { return 1<<(32-in.Bits()) - 3 }
+// serviceAddressCount returns how many service addresses fit into an IPv4 range.
+func serviceAddressCount(in netip.Prefix) int { return 1<<(32-in.Bits()) - 3 }
 
 // ParseServiceRange parses the value of the setting service_range.
 func ParseServiceRange(s string) (netip.Prefix, error) {

@@ -6,24 +6,26 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // CheckDependencies rejects an apply whose apps refer to, or start after, an app or a port that
 // would not be declared, or repeat a service name. The proposer calls it; Apply does not.
 func CheckDependencies(s *State, put PutIntents) *Rejected {
-	if r := checkServices(s, put); r != nil {
+	if r := checkServiceNamesUnique(s, put); r != nil {
 		return r
 	}
 	if len(s.groups) == 0 && !slices.ContainsFunc(put.Intents.Apps, func(spec intent.App) bool { return dependsOnOthers(spec) || spec.Grouped() }) {
 		return nil
 	}
+
 	declared := map[string]intent.App{}
 	for e := range radix.Values(s.apps) {
 		if !put.Prunes(e.Set, e.Spec.Name) {
 			declared[e.Spec.Name] = e.Spec
 		}
 	}
+
 	for _, spec := range put.Intents.Apps {
 		declared[spec.Name] = spec
 	}
@@ -33,11 +35,10 @@ func CheckDependencies(s *State, put PutIntents) *Rejected {
 	return nil
 }
 
-// dependsOnOthers reports whether the copies of an app need a host with a names table.
+// dependsOnOthers reports whether an app refers to other apps or starts after them.
 func dependsOnOthers(spec intent.App) bool { return len(spec.After) > 0 || len(spec.References()) > 0 }
 
-// Dangling returns a sentence for each dependency of an app on an app or a port that has been
-// removed since.
+// Dangling returns a warning for each app or port that spec depends on and that is no longer declared.
 func Dangling(s *State, spec intent.App) (out []string) {
 	for _, ref := range spec.References() {
 		other, _ := s.App(ref.App)
@@ -53,8 +54,8 @@ func Dangling(s *State, spec intent.App) (out []string) {
 	return out
 }
 
-// runningReferrers returns the apps that are not stopped and have a version with references.
-func runningReferrers(s *State) []string {
+// runningAppsWithReferences returns the apps that are not stopped and have a version with references.
+func runningAppsWithReferences(s *State) []string {
 	refers := map[string]bool{}
 	for e := range radix.Values(s.apps) {
 		if !e.Stopped && len(e.Spec.References()) > 0 {

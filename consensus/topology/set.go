@@ -6,16 +6,17 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// Prunes reports whether the command removes an app of a set unless it declares that app.
+// Prunes reports whether the command would delete the given app of the given set, if its intents do not declare the
+// app.
 func (c PutIntents) Prunes(set, app string) bool {
 	return c.Prune && c.Set != "" && set == c.Set && !slices.Contains(c.Keep, app)
 }
 
-// CheckTaking refuses an apply of a set that declares intents of another set. The proposer calls
-// it. Apply does not, because logs of earlier releases have such commands.
+// CheckTaking rejects an apply for one set that declares intents which belong to another set. The proposer calls it.
+// Apply does not, because the logs of earlier releases contain such commands.
 func (s *State) CheckTaking(set string, in intent.Intents) *Rejected {
 	same := RepeatedHostBlocks(s, in)
 	for _, key := range KeysOf(in) {
@@ -26,7 +27,7 @@ func (s *State) CheckTaking(set string, in intent.Intents) *Rejected {
 	return nil
 }
 
-// Taking is the refusal of an apply of set that declares the intent key of the set owner.
+// Taking returns the rejection for an apply of set that declares the intent key, which belongs to the set owner.
 func Taking(set, owner, key string) *Rejected {
 	if name, ok := strings.CutPrefix(key, intent.ChangeHost+"/"); ok {
 		return reject(RejectConflict, "apply set %s: the set %s declares host %q differently; change the block there, or say --take to replace it and move it to %[1]s", Clip(set), owner, name)
@@ -38,8 +39,8 @@ func Taking(set, owner, key string) *Rejected {
 	return reject(RejectConflict, "apply set %s: %s belongs to the set %s; give it another name, or say --take to replace it and move it to %[1]s", Clip(set), what, owner)
 }
 
-// checkServices refuses an apply after which two apps of a set would have the same service name.
-func checkServices(s *State, put PutIntents) *Rejected {
+// checkServiceNamesUnique refuses an apply after which two apps of a set would have the same service name.
+func checkServiceNamesUnique(s *State, put PutIntents) *Rejected {
 	type name struct{ set, service string }
 	declared := map[string]bool{}
 	for _, spec := range put.Intents.Apps {
@@ -51,6 +52,7 @@ func checkServices(s *State, put PutIntents) *Rejected {
 			apps[name{e.Set, cmp.Or(e.Spec.Service, e.Spec.Name)}] = e.Spec.Name
 		}
 	}
+
 	for _, spec := range put.Intents.Apps {
 		set, _ := s.SetOf(spec.Name)
 		key := name{cmp.Or(put.Set, set), cmp.Or(spec.Service, spec.Name)}
@@ -62,14 +64,14 @@ func checkServices(s *State, put PutIntents) *Rejected {
 	return nil
 }
 
-// awaitData stops the apps that wait for their first files. The planner places their copies anew, at
+// stopUntilDataCopied stops the apps that wait for their first files. The planner places their copies anew, at
 // the version that has the volumes.
-func (ed *appEditor) awaitData(apps []string) {
+func (ed *appEditor) stopUntilDataCopied(apps []string) {
 	for _, name := range apps {
 		e, _ := ed.state.apps.Get([]byte(name))
 		next := e.App
 		next.Stopped, next.StoppedCopies, next.AwaitsData, next.Modified = true, nil, true, ed.tx.index
-		next.haltJob()
+		next.recordJobStopped()
 		ed.tx.setApp(next)
 		ed.unplaceAll(name)
 	}
@@ -77,7 +79,7 @@ func (ed *appEditor) awaitData(apps []string) {
 
 // unplaceAll removes the placements of an app. Its homes stay.
 func (ed *appEditor) unplaceAll(app string) {
-	for _, p := range collect(prefixed(ed.state.copies, app)) {
+	for _, p := range collectPlacements(entriesOfAppOrHost(ed.state.copies, app)) {
 		ed.tx.unplace(p.Key())
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // Limits of stored keys and signatures.
@@ -69,7 +69,8 @@ func (p Signing) Name(key string) string {
 	return ""
 }
 
-func (p Signing) names() string {
+// keyNames returns the names of the trusted keys, separated by commas.
+func (p Signing) keyNames() string {
 	var list []string
 	for _, k := range p.Keys {
 		list = append(list, k.Name)
@@ -77,11 +78,10 @@ func (p Signing) names() string {
 	return strings.Join(list, ", ")
 }
 
-// SignedBy returns the names of the keys, of those trusted now, that have signed
-// a package.
+// SignedBy returns the names of the currently trusted keys that have signed a package.
 func (s *State) SignedBy(digest string) []string {
 	var list []string
-	for sig := range prefixed(s.keyring.signatures, digest) {
+	for sig := range entriesOfAppOrHost(s.keyring.signatures, digest) {
 		if name := s.keyring.policy.Name(sig.Key); name != "" {
 			list = append(list, name)
 		}
@@ -92,7 +92,7 @@ func (s *State) SignedBy(digest string) []string {
 
 // SignaturesOf returns the signatures of a package by the keys that are trusted now.
 func SignaturesOf(s *State, digest string) (texts []string) {
-	for sig := range prefixed(s.keyring.signatures, digest) {
+	for sig := range entriesOfAppOrHost(s.keyring.signatures, digest) {
 		if s.keyring.policy.Name(sig.Key) != "" {
 			texts = append(texts, sig.Text)
 		}
@@ -109,39 +109,39 @@ type keyring struct {
 // admittingKey returns the first trusted key, by name, that has signed all of the packages, or "".
 func (kr *keyring) admittingKey(digests ...string) string {
 	for _, k := range kr.policy.Keys {
-		if kr.signedAll(k.Key, digests) {
+		if kr.hasSignedAll(k.Key, digests) {
 			return k.Key
 		}
 	}
 	return ""
 }
 
-func (kr *keyring) signedAll(key string, digests []string) bool {
+func (kr *keyring) hasSignedAll(key string, digests []string) bool {
 	return len(digests) > 0 && !slices.ContainsFunc(digests, func(digest string) bool {
 		_, ok := kr.signatures.Get(signatureKey(digest, key))
 		return !ok
 	})
 }
 
-// packageOf is the digest of the package that run names; empty if it names none.
-func packageOf(run intent.Run) string {
+// packageDigest returns the digest of the package that run names, or "" if it names none.
+func packageDigest(run intent.Run) string {
 	if run.Image != "" || strings.HasPrefix(run.Artifact, "https://") {
 		return run.Digest
 	}
 	return run.Artifact
 }
 
-// unsigned returns a Refusal for each package of a version that the policy does not admit.
-func (kr *keyring) unsigned(spec intent.App) (list []Refusal) {
+// refuseUnsigned returns a Refusal for each package of a version that the policy does not admit.
+func (kr *keyring) refuseUnsigned(spec intent.App) (list []Refusal) {
 	if !kr.policy.Required {
 		return nil
 	}
-	digests := namedPackages(spec)
+	digests := packagesNeedingSignature(spec)
 	for _, digest := range digests {
 		if kr.admittingKey(digest) == "" {
 			list = append(list, Refusal{spec.Name, digest, fmt.Sprintf(
 				"package %s is not signed by a key that this mesh trusts (%s), and signatures are required; sign it and say ganglion artifact sign %s --signature FILE",
-				shortDigest(digest), kr.policy.names(), digest)})
+				shortDigest(digest), kr.policy.keyNames(), digest)})
 		}
 	}
 	if list == nil && len(digests) > 1 && kr.admittingKey(digests...) == "" {
@@ -158,14 +158,15 @@ func shortDigest(digest string) string { return digest[:min(len(digest), len("sh
 // package checked.
 func (s *State) needsAdmission(spec intent.App) bool {
 	e, ok := s.apps.Get([]byte(spec.Name))
-	return !ok || !sameStored(e.Spec, spec) || e.TriesAgain()
+	return !ok || !sameEncoding(e.Spec, spec) || e.TriesAgain()
 }
 
-// signedVersions returns a.Signed after a user has declared version under the current policy.
+// signedVersions returns a.Signed with an entry for the key that admits version. It returns a.Signed unchanged if
+// signatures are optional or no key admits the version.
 func (kr *keyring) signedVersions(a App, version string) map[string]string {
 	key := ""
 	if kr.policy.Required {
-		key = kr.admittingKey(namedPackages(a.Versions[version])...)
+		key = kr.admittingKey(packagesNeedingSignature(a.Versions[version])...)
 	}
 	if key == "" || a.Signed[version] == key {
 		return a.Signed
@@ -178,7 +179,8 @@ func (kr *keyring) signedVersions(a App, version string) map[string]string {
 	return signed
 }
 
-// signatureKey begins with the digest, for use with prefixed.
+// signatureKey returns the tree key of a signature. It begins with the digest, so that entriesOfAppOrHost finds all
+// signatures of a package.
 func signatureKey(digest, key string) []byte { return []byte(digest + "\x00" + key) }
 
 // signaturesFor returns the signatures that admitted the packages.
@@ -188,7 +190,7 @@ func (kr *keyring) signaturesFor(packages []Package) []Signature {
 		if p.Key == "" {
 			continue
 		}
-		if sig, ok := kr.signatures.Get(signatureKey(packageOf(p.Run()), p.Key)); ok && !slices.Contains(list, *sig) {
+		if sig, ok := kr.signatures.Get(signatureKey(packageDigest(p.Run()), p.Key)); ok && !slices.Contains(list, *sig) {
 			list = append(list, *sig)
 		}
 	}
@@ -201,7 +203,7 @@ func (kr *keyring) signaturesFor(packages []Package) []Signature {
 func (s HostAssignments) Admission(digest string) (*Signature, error) {
 	named := false
 	for _, p := range s.Packages {
-		if packageOf(p.Run()) != digest {
+		if packageDigest(p.Run()) != digest {
 			continue
 		}
 		named = true
@@ -221,11 +223,11 @@ func (s HostAssignments) Admission(digest string) (*Signature, error) {
 	return nil, nil
 }
 
-// known returns the entries of a restored app's Signed whose signatures are in the keyring.
-func (kr *keyring) known(a App) map[string]string {
+// knownSignedVersions returns the entries of a restored app's Signed whose signatures are in the keyring.
+func (kr *keyring) knownSignedVersions(a App) map[string]string {
 	var signed map[string]string
 	for _, version := range sortedKeys(a.Signed) {
-		if kr.signedAll(a.Signed[version], namedPackages(a.Versions[version])) {
+		if kr.hasSignedAll(a.Signed[version], packagesNeedingSignature(a.Versions[version])) {
 			if signed == nil {
 				signed = map[string]string{}
 			}

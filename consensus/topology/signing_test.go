@@ -80,9 +80,9 @@ func TestRequiredSignatures(t *testing.T) {
 	w.Put(NewApp("web", 1, packaged(digestOf("2"))))
 }
 
-// TestLetInStaysIn: neither a new policy nor the removal of a key affects apps declared
+// TestAdmittedPackageSurvivesPolicyChange: neither a new policy nor the removal of a key affects apps declared
 // earlier. Changing such an app needs a signature.
-func TestLetInStaysIn(t *testing.T) {
+func TestAdmittedPackageSurvivesPolicyChange(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	old := NewApp("old", 1, packaged(digestOf("1")))
@@ -149,8 +149,8 @@ func TestRollbackAndSignatures(t *testing.T) {
 	}
 }
 
-// TestFailedChangeGoesBack: an automatic rollback needs no signature.
-func TestFailedChangeGoesBack(t *testing.T) {
+// TestAutomaticRollbackNeedsNoSignature: an automatic rollback needs no signature.
+func TestAutomaticRollbackNeedsNoSignature(t *testing.T) {
 	w := signingWorld(t)
 	w.trust("second", "key s")
 	w.sign(digestOf("1"), "key r")
@@ -271,9 +271,9 @@ func TestSigningOutlivesSnapshots(t *testing.T) {
 	}
 }
 
-// TestPolicyThatIsGone: a mesh that once trusted a key has the same snapshot as one that never
+// TestClearedSigningPolicyLeavesNoTraceInSnapshot: a mesh that once trusted a key has the same snapshot as one that never
 // did, and the snapshot survives a round trip.
-func TestPolicyThatIsGone(t *testing.T) {
+func TestClearedSigningPolicyLeavesNoTraceInSnapshot(t *testing.T) {
 	w := newWorld(t)
 	w.trust("a", "key a")
 	w.Must(Command{SetSigning: &SetSigning{Distrust: "a"}})

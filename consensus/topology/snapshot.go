@@ -9,11 +9,11 @@ import (
 	"io"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// A snapshot is magic, format version, length of the body, body, SHA-256 of all
-// that. The body is the image in CBOR.
+// A snapshot consists of the magic string, the format version, the length of the body, the body, and a SHA-256 of all
+// these. The body is the image type, encoded as CBOR.
 const (
 	snapshotMagic   = "GNGLTOPO"
 	snapshotVersion = 1
@@ -21,10 +21,10 @@ const (
 	maxSnapshot     = 1 << 30
 )
 
-// snapshotCodec is constant.
+// snapshotCodec encodes and decodes snapshots. It is never modified.
 var snapshotCodec = newCodec(1 << 27)
 
-// image is a State as plain data.
+// image is the serialized form of a State. The features table refers to this type by its name.
 type image struct {
 	Revision   uint64                `json:"revision"`
 	Era        uint64                `json:"era"`
@@ -71,6 +71,7 @@ type image struct {
 	SettingsTurn  string         `json:"settings_turn,omitempty"`
 	Boundaries    Boundaries     `json:"boundaries,omitzero"`
 	SelfCordonOff bool           `json:"self_cordon_off,omitempty"`
+	FormerMeshes  []FormerMesh   `json:"former_meshes,omitempty"`
 
 	Maintenance Maintenance `json:"maintenance,omitzero"`
 
@@ -85,29 +86,30 @@ type hostImage struct {
 	Slice uint64 `json:"slice"`
 }
 
-// frame identifies a kind of file.
-type frame struct {
-	magic   string // of 8 bytes
-	version uint32
-	what    string // in errors
+// fileFormat identifies a file format with a header and a checksum.
+type fileFormat struct {
+	magic       string // of 8 bytes
+	version     uint32
+	description string // in errors
 }
 
-// stateFrame is constant.
-var stateFrame = frame{snapshotMagic, snapshotVersion, "a snapshot of a topology"}
+// stateFormat is the file format of a State. It is never modified.
+var stateFormat = fileFormat{snapshotMagic, snapshotVersion, "a snapshot of a topology"}
 
 // Write writes the state. Equal states write equal bytes.
 func (s *State) Write(w io.Writer) error {
-	if err := stateFrame.write(w, s.image()); err != nil {
+	if err := stateFormat.write(w, s.toImage()); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
 	return nil
 }
 
-func (f frame) write(w io.Writer, content any) error {
+func (f fileFormat) write(w io.Writer, content any) error {
 	body, err := snapshotCodec.enc.Marshal(content)
 	if err != nil {
 		return err
 	}
+
 	head := binary.BigEndian.AppendUint32([]byte(f.magic), f.version)
 	head = binary.BigEndian.AppendUint64(head, uint64(len(body)))
 	sum := sha256.New()
@@ -121,23 +123,25 @@ func (f frame) write(w io.Writer, content any) error {
 	return err
 }
 
-func (s *State) image() image {
+func (s *State) toImage() image {
 	im := image{
 		Revision: s.revision, Era: s.era, Level: s.level, MeshID: s.meshID, MeshName: s.meshName, Trust: s.trust,
 		Apps: s.Apps(), Placements: s.Placements(), Tokens: s.Tokens(), Leases: s.Leases(), Revoked: slices.Collect(radix.Values(s.revoked)),
 		Reflexes: s.Reflexes(), Senses: s.Senses(),
 		Signing: s.keyring.policy, Signatures: s.keyring.all(),
-		Rebalance: s.rebalance, Moved: s.moved, Untold: s.outbox.all(), Missed: s.outbox.missed, Thawed: s.thawed, Loans: s.loans, Orphans: s.Orphans(), Transfers: s.Transfers(),
-		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listed(s.services),
+		Rebalance: s.rebalance, Moved: s.rebalanceMoves, Untold: s.outbox.all(), Missed: s.outbox.missed, Thawed: s.lastThaw, Loans: s.loans, Orphans: s.Orphans(), Transfers: s.Transfers(),
+		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listValues(s.services),
 		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(), Maintenance: s.maintenance,
-		Network: s.network, LastBlock: s.lastBlock, OneOffs: s.oneOffs, Ingress: s.ingress, Certificates: s.certificates.saved(),
+		Network: s.network, LastBlock: s.lastBlock, OneOffs: s.oneOffs, Ingress: s.ingress, Certificates: s.certificates.snapshotForm(),
 		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), SettingsTurn: s.settingsTurn, Boundaries: s.boundaries, SelfCordonOff: s.selfCordonOff,
-		Requests: make(map[string]remembered, s.requests.Len()),
+		FormerMeshes: s.formerMeshes,
+		Requests:     make(map[string]remembered, s.requests.Len()),
 	}
+
 	for e := range radix.Values(s.hosts) {
 		im.Hosts = append(im.Hosts, hostImage{e.Host, e.assignmentsIndex})
 	}
-	for id := range radix.Values(s.replay) {
+	for id := range radix.Values(s.requestIDsByIndex) {
 		im.Requests[id], _ = s.requests.Get([]byte(id))
 	}
 	return im
@@ -146,7 +150,7 @@ func (s *State) image() image {
 // Read reads the output of Write. It rejects a snapshot that is truncated, altered,
 // inconsistent or of a later format.
 func Read(r io.Reader) (*State, error) {
-	body, err := stateFrame.read(r)
+	body, err := stateFormat.read(r)
 	if err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
@@ -154,29 +158,30 @@ func Read(r io.Reader) (*State, error) {
 	if err := snapshotCodec.dec.Unmarshal(body, &im); err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
-	s, err := im.state()
+	s, err := im.buildState()
 	if err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
 	return s, nil
 }
 
-// short adds an explanation to an unexpected end of file.
-func short(err error, means string) error {
+// explainEOF explains an unexpected end of file as "it is " followed by meaning. It returns other errors unchanged.
+func explainEOF(err error, meaning string) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("it is %s (%w)", means, err)
+		return fmt.Errorf("it is %s (%w)", meaning, err)
 	}
 	return err
 }
 
-func (f frame) read(r io.Reader) ([]byte, error) {
+func (f fileFormat) read(r io.Reader) ([]byte, error) {
 	head := make([]byte, snapshotHeader)
 	if _, err := io.ReadFull(r, head); err != nil {
-		return nil, short(err, "too short to be "+f.what)
+		return nil, explainEOF(err, "too short to be "+f.description)
 	}
 	if string(head[:len(f.magic)]) != f.magic {
-		return nil, fmt.Errorf("this is not %s", f.what)
+		return nil, fmt.Errorf("this is not %s", f.description)
 	}
+
 	rest := head[len(f.magic):]
 	if v := binary.BigEndian.Uint32(rest); v != f.version {
 		return nil, fmt.Errorf("format %d is not known to this release; upgrade ganglion", v)
@@ -185,14 +190,16 @@ func (f frame) read(r io.Reader) ([]byte, error) {
 	if size > maxSnapshot {
 		return nil, fmt.Errorf("%d bytes, the limit is %d", size, maxSnapshot)
 	}
+
 	// The buffer grows with the bytes read, because the size in the header is untrusted.
 	var body bytes.Buffer
 	if _, err := io.CopyN(&body, r, int64(size)); err != nil {
-		return nil, short(err, "cut short: take another, or save it again")
+		return nil, explainEOF(err, "cut short: take another, or save it again")
 	}
+
 	sum := make([]byte, sha256.Size)
 	if _, err := io.ReadFull(r, sum); err != nil {
-		return nil, short(err, "cut short: take another, or save it again")
+		return nil, explainEOF(err, "cut short: take another, or save it again")
 	}
 	want := sha256.New()
 	want.Write(head)
@@ -203,11 +210,12 @@ func (f frame) read(r io.Reader) ([]byte, error) {
 	return body.Bytes(), nil
 }
 
-func (im image) state() (*State, error) {
+func (im image) buildState() (*State, error) {
 	s := New()
 	s.revision, s.era, s.level = im.Revision, im.Era, im.Level
 	s.meshID, s.meshName, s.trust = im.MeshID, im.MeshName, im.Trust
-	s.rebalance, s.moved, s.thawed, s.loans = im.Rebalance, im.Moved, im.Thawed, im.Loans
+	s.rebalance, s.rebalanceMoves, s.lastThaw, s.loans = im.Rebalance, im.Moved, im.Thawed, im.Loans
+
 	for _, h := range im.Hosts {
 		s.hosts = insert(s.hosts, h.Host.Name, &hostEntry{Host: h.Host, assignmentsIndex: h.Slice})
 	}
@@ -216,6 +224,7 @@ func (im image) state() (*State, error) {
 		s.mirrors.replace(nil, a.mirrorOrders())
 	}
 	s.groups, s.routes, s.ingress = s.findGroups(), s.findRoutes(), im.Ingress
+
 	for _, t := range im.Tokens {
 		s.tokens = insert(s.tokens, t.ID, t)
 	}
@@ -231,6 +240,7 @@ func (im image) state() (*State, error) {
 	for _, x := range im.Senses {
 		s.senses = insert(s.senses, x.Spec.Name, &x)
 	}
+
 	s.reflexStage, s.images, s.maintenance, s.oneOffs = im.ReflexStage, im.Images, im.Maintenance, im.OneOffs
 	for _, st := range im.Stages {
 		s.stages = insert(s.stages, st.Rule, &st)
@@ -239,6 +249,7 @@ func (im image) state() (*State, error) {
 	for _, x := range im.Services {
 		s.services = insert(s.services, x.App, &x)
 	}
+
 	for _, x := range im.Secrets {
 		s.secrets.tree = insert(s.secrets.tree, x.Name, &x)
 	}
@@ -251,8 +262,10 @@ func (im image) state() (*State, error) {
 	for _, t := range im.BackupTargets {
 		s.targets = insert(s.targets, t.Spec.Name, &t)
 	}
+
 	s.certificates, s.notifies = loadCertificates(im.Certificates), im.Notifies
 	s.settingsTurn, s.boundaries, s.selfCordonOff = im.SettingsTurn, im.Boundaries, im.SelfCordonOff
+	s.formerMeshes = im.FormerMeshes
 	for _, b := range im.HostBlocks {
 		s.hostBlocks = insert(s.hostBlocks, b.Spec.Name, &b)
 	}
@@ -260,13 +273,15 @@ func (im image) state() (*State, error) {
 	for _, sig := range im.Signatures {
 		s.keyring.signatures = s.keyring.signatures.Insert(signatureKey(sig.Digest, sig.Key), &sig)
 	}
+
 	for id, r := range im.Requests {
 		s.requests = insert(s.requests, id, r)
-		s.replay = s.replay.Insert(indexKey(r.Index), id)
+		s.requestIDsByIndex = s.requestIDsByIndex.Insert(indexKey(r.Index), id)
 	}
+
 	for _, p := range im.Placements {
 		s.copies = s.copies.Insert(copyKey(p.Key()), &p)
-		s.onHost = s.onHost.Insert(hostKey(p.Host, p.Key()), &p)
+		s.copiesByHost = s.copiesByHost.Insert(hostKey(p.Host, p.Key()), &p)
 	}
 	for _, m := range im.Orphans {
 		s.orphans.add(m)
@@ -274,5 +289,6 @@ func (im image) state() (*State, error) {
 	for _, x := range im.Transfers {
 		s.transfers = s.transfers.Insert(copyKey(x.Key()), &x)
 	}
+
 	return s, errors.Join(s.outbox.load(im.Untold, im.Missed, s.revision), im.check(s), s.notifies.check())
 }

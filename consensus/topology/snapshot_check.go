@@ -13,9 +13,10 @@ import (
 // check verifies the invariants of s, which was built from im.
 func (im image) check(s *State) error {
 	if s.hosts.Len() != len(im.Hosts) || s.apps.Len() != len(im.Apps) || s.copies.Len() != len(im.Placements) ||
-		s.tokens.Len() != len(im.Tokens) || s.revoked.Len() != len(im.Revoked) || s.reflexes.Len() != len(im.Reflexes) || s.senses.Len() != len(im.Senses) || s.stages.Len() != len(im.Stages) || s.keyring.signatures.Len() != len(im.Signatures) || s.replay.Len() != len(im.Requests) {
+		s.tokens.Len() != len(im.Tokens) || s.revoked.Len() != len(im.Revoked) || s.reflexes.Len() != len(im.Reflexes) || s.senses.Len() != len(im.Senses) || s.stages.Len() != len(im.Stages) || s.keyring.signatures.Len() != len(im.Signatures) || s.requestIDsByIndex.Len() != len(im.Requests) {
 		return errors.New("two entries have the same name")
 	}
+
 	for _, h := range im.Hosts {
 		if err := intent.CheckName(h.Host.Name); err != nil {
 			return fmt.Errorf("host: %w", err)
@@ -31,6 +32,7 @@ func (im image) check(s *State) error {
 			return fmt.Errorf("sense: %w", err)
 		}
 	}
+
 	for _, a := range im.Apps {
 		if err := intent.CheckName(a.Spec.Name); err != nil {
 			return fmt.Errorf("app: %w", err)
@@ -50,15 +52,17 @@ func (im image) check(s *State) error {
 			return fmt.Errorf("app %s: %w", a.Spec.Name, err)
 		}
 	}
+
 	for _, p := range im.Placements {
-		if err := checkStored(s, p); err != nil {
+		if err := checkStoredPlacement(s, p); err != nil {
 			return fmt.Errorf("copy %s: %w", p.Key(), err)
 		}
 	}
+
 	if p := s.keyring.policy; !slices.IsSortedFunc(p.Keys, func(a, b SigningKey) int { return cmp.Compare(a.Name, b.Name) }) || p.Required && len(p.Keys) == 0 {
 		return errors.New("the policy on signatures is invalid")
 	}
-	if why := s.rebalance.invalid(); why != "" || len(s.moved) > MaxRebalanceMoves || !slices.IsSorted(s.moved) {
+	if why := s.rebalance.whyInvalid(); why != "" || len(s.rebalanceMoves) > MaxRebalanceMoves || !slices.IsSorted(s.rebalanceMoves) {
 		return fmt.Errorf("setting rebalance: %s", cmp.Or(why, "the spent budget is out of bounds"))
 	}
 	for i, l := range s.loans {
@@ -66,10 +70,11 @@ func (im image) check(s *State) error {
 			return fmt.Errorf("loan %d is invalid", l.ID)
 		}
 	}
+
 	return errors.Join(im.checkLeases(s), im.checkOrphans(s), im.checkTransfers(s), checkStages(s), im.checkServices(s), im.checkNetwork(s), im.checkSecrets(s), im.checkTargets(s), im.checkCertificates(s), im.Images.check(), im.Maintenance.check())
 }
 
-func checkStored(s *State, p Placement) error {
+func checkStoredPlacement(s *State, p Placement) error {
 	app, ok := s.apps.Get([]byte(p.App))
 	if !ok {
 		return errors.New("its app is missing")
@@ -131,8 +136,8 @@ func (im image) checkTransfers(s *State) error {
 	}
 	for _, x := range im.Transfers {
 		p, ok := s.copies.Get(copyKey(x.Key()))
-		if ok = ok && p.Host == x.From || s.movable(x); x.Recovers() {
-			ok = s.recoverable(x)
+		if ok = ok && p.Host == x.From || s.isMoveValid(x); x.Recovers() {
+			ok = s.isRecoveryValid(x)
 		}
 		if _, known := s.hosts.Get([]byte(x.To)); !ok || !known || x.ID == 0 || x.ID > s.revision {
 			return fmt.Errorf("transfer of copy %s is invalid", x.Key())
@@ -144,7 +149,7 @@ func (im image) checkTransfers(s *State) error {
 // checkStages verifies the invariants of stages.
 func checkStages(s *State) error {
 	for _, st := range s.Stages() {
-		if _, ok := s.rule(st.Rule); !ok || st.Begun == 0 || st.Step < st.Begun || !slices.IsSorted(st.Hosts) {
+		if _, ok := s.reflexByKey(st.Rule); !ok || st.Begun == 0 || st.Step < st.Begun || !slices.IsSorted(st.Hosts) {
 			return fmt.Errorf("stage of reflex %s is invalid", st.Rule)
 		}
 	}
@@ -154,7 +159,7 @@ func checkStages(s *State) error {
 // checkServices verifies that the slots of the services are 1, 2, … within the range.
 func (im image) checkServices(s *State) error {
 	prefix, err := ParseServiceRange(cmp.Or(im.ServiceRange, DefaultServiceRange))
-	if err != nil || prefix != s.Services().Range() || s.services.Len() != len(im.Services) || len(im.Services) > slotsIn(prefix) {
+	if err != nil || prefix != s.Services().Range() || s.services.Len() != len(im.Services) || len(im.Services) > serviceAddressCount(prefix) {
 		return errors.New("the service range is invalid, or its services are duplicated or too many")
 	}
 	taken := make([]bool, len(im.Services)+1)

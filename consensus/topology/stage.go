@@ -6,14 +6,14 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// Reach is the set of hosts on which a staged rule is in force.
+// Reach says on how many hosts a new reflex is in force during its staged rollout.
 type Reach string
 
-// A staged reflex is in force on no host, then on one, on some, and on all for a last trial. A
-// reverted reflex is in force nowhere.
+// The steps of a staged rollout. A new reflex is in force first on no host, then on one, then on some, and then on all
+// for a final trial. A reverted reflex is in force nowhere.
 const (
 	ReachNone  Reach = ""
 	ReachHost  Reach = "host"
@@ -23,21 +23,21 @@ const (
 	ReachDone  Reach = "done" // only in SetStage: staging ends
 )
 
-// maxStageActions limits the actions that a Stage records. The action budget allows fewer than
-// this in the time for which they matter.
+// maxStageActions limits the actions that a Stage records. The action budget allows fewer actions than this during the
+// time in which they are relevant.
 const maxStageActions = 512
 
-// Stage tracks a new or changed reflex with mesh-wide actions until it is in force everywhere.
-// On the other hosts the new version only reports its actions, and Former is in force.
+// Stage tracks the staged rollout of a new or changed reflex with mesh-wide actions, until it is in force everywhere.
+// On the hosts that it has not reached, the new version only reports its actions, and Former is in force.
 type Stage struct {
 	Rule  string   `json:"rule"`  // as RuleKey names it
 	Begun uint64   `json:"begun"` // the index of the declaration, which identifies the version
-	Step  uint64   `json:"step"`  // the index at which it came to Reach
+	Step  uint64   `json:"step"`  // the index at which the stage got its current Reach
 	Reach Reach    `json:"reach,omitempty"`
 	Hosts []string `json:"hosts,omitempty"` // on which it is in force, of ReachHost and ReachPart; sorted
 	First string   `json:"first,omitempty"` // the host that was chosen first
 	Zone  string   `json:"zone,omitempty"`  // the zone of Hosts; empty: they are a share of all hosts
-	Why   string   `json:"why,omitempty"`   // of ReachTaken
+	Why   string   `json:"why,omitempty"`   // why it was reverted, for ReachTaken
 	// Former is the last version that was in force everywhere, or nil.
 	Former *intent.Reflex `json:"former,omitempty"`
 	Acts   []StageAct     `json:"acts,omitempty"` // its mesh-wide actions, in order
@@ -49,7 +49,7 @@ type StageAct struct {
 	Index uint64 `json:"index"`
 }
 
-// RuleRef names the version of a reflex that acts. Stage is Stage.Begun from the host's
+// RuleRef identifies the version of the reflex that requests an action. Stage is Stage.Begun from the host's
 // assignments, or 0 if the reflex is not staged there.
 type RuleRef struct {
 	Rule  string `json:"rule"`
@@ -87,14 +87,15 @@ func RuleKey(app, reflex string) string {
 }
 
 // Stages returns the reflexes that are staged, by name.
-func (s *State) Stages() []Stage { return listed(s.stages) }
+func (s *State) Stages() []Stage { return listValues(s.stages) }
 
 // Stage returns the stage of a reflex by its RuleKey. It returns false if the reflex is in
 // force everywhere or does not exist.
-func (s *State) Stage(rule string) (Stage, bool) { return found(s.stages, rule) }
+func (s *State) Stage(rule string) (Stage, bool) { return lookupValue(s.stages, rule) }
 
-// StageSteps returns the indexes whose ages decide about staged reflexes: see
-// Observations.Staged.
+// StageSteps returns Raft log indexes for each reflex that is being rolled out in stages: the index at which its current
+// stage began, and the index of each mesh-wide action that it has taken. The planner needs to know how long ago each of
+// these entries was applied; see Observations.Staged.
 func (s *State) StageSteps() (list []uint64) {
 	for st := range radix.Values(s.stages) {
 		list = append(list, st.Step)
@@ -152,10 +153,10 @@ func (s *State) Refuses(ref RuleRef, host string) string {
 	return ""
 }
 
-// rule returns a declared reflex by its RuleKey.
-func (s *State) rule(key string) (intent.Reflex, bool) {
-	app, name, of := strings.Cut(key, "/")
-	if !of {
+// reflexByKey returns a declared reflex by its RuleKey.
+func (s *State) reflexByKey(key string) (intent.Reflex, bool) {
+	app, name, inApp := strings.Cut(key, "/")
+	if !inApp {
 		r, ok := s.Reflex(key)
 		return r.Spec, ok
 	}
@@ -169,8 +170,8 @@ func (s *State) rule(key string) (intent.Reflex, bool) {
 	return intent.Reflex{}, false
 }
 
-// rulesOf are the RuleKeys of the reflexes in intents, in their order.
-func rulesOf(in intent.Intents) (keys []string) {
+// reflexKeys returns the RuleKeys of all reflexes in the intents, in order.
+func reflexKeys(in intent.Intents) (keys []string) {
 	for _, r := range in.Reflexes {
 		keys = append(keys, RuleKey("", r.Name))
 	}
@@ -188,20 +189,21 @@ type stageEditor struct {
 	tx    *txn
 }
 
-// restage begins a stage for each reflex that c adds or changes. before and rules hold the
-// earlier declarations.
-func (ed *stageEditor) restage(before radix.Tree[*AppEntry], rules radix.Tree[*Reflex], c PutIntents) {
-	old := &State{apps: before, reflexes: rules}
-	for _, key := range rulesOf(c.Intents) {
-		spec, ok := ed.state.rule(key)
+// beginStages begins a staged rollout for each reflex with mesh-wide actions that c adds or changes. oldApps and
+// oldReflexes hold the declarations from before c.
+func (ed *stageEditor) beginStages(oldApps radix.Tree[*AppEntry], oldReflexes radix.Tree[*Reflex], c PutIntents) {
+	old := &State{apps: oldApps, reflexes: oldReflexes}
+	for _, key := range reflexKeys(c.Intents) {
+		spec, ok := ed.state.reflexByKey(key)
 		if !ok {
 			continue
 		}
-		former, had := old.rule(key)
+		former, had := old.reflexByKey(key)
 		st, staged := ed.state.stages.Get([]byte(key))
-		if had && sameStored(former, spec) && !(staged && st.Reach == ReachTaken) {
+		if had && sameEncoding(former, spec) && !(staged && st.Reach == ReachTaken) {
 			continue // it keeps its stage
 		}
+
 		next := Stage{Rule: key, Begun: ed.tx.index, Step: ed.tx.index}
 		switch {
 		case staged:
@@ -209,7 +211,8 @@ func (ed *stageEditor) restage(before radix.Tree[*AppEntry], rules radix.Tree[*R
 		case had:
 			next.Former = &former
 		}
-		same := next.Former != nil && sameStored(*next.Former, spec)
+
+		same := next.Former != nil && sameEncoding(*next.Former, spec)
 		if same || !slices.Contains(c.Far, key) || ed.state.hosts.Len() <= 1 || ed.state.reflexStage.Off {
 			if staged {
 				ed.drop(key)
@@ -217,26 +220,26 @@ func (ed *stageEditor) restage(before radix.Tree[*AppEntry], rules radix.Tree[*R
 			continue
 		}
 		ed.state.stages = insert(ed.state.stages, key, &next)
-		ed.tx.touchAll()
+		ed.tx.markAllHostsChanged()
 	}
-	ed.sweep()
+	ed.dropObsoleteStages()
 }
 
 func (ed *stageEditor) drop(rule string) {
 	ed.state.stages = remove(ed.state.stages, rule)
-	ed.tx.touchAll()
+	ed.tx.markAllHostsChanged()
 }
 
-// sweep deletes the stages of removed reflexes.
-func (ed *stageEditor) sweep() {
+// dropObsoleteStages deletes the stages of removed reflexes.
+func (ed *stageEditor) dropObsoleteStages() {
 	for _, st := range ed.state.Stages() {
-		if _, ok := ed.state.rule(st.Rule); !ok {
+		if _, ok := ed.state.reflexByKey(st.Rule); !ok {
 			ed.drop(st.Rule)
 		}
 	}
 }
 
-func (ed *stageEditor) set(c SetStage) *Rejected {
+func (ed *stageEditor) advanceStage(c SetStage) *Rejected {
 	old, ok := ed.state.stages.Get([]byte(c.Rule))
 	switch {
 	case !ok:
@@ -246,6 +249,7 @@ func (ed *stageEditor) set(c SetStage) *Rejected {
 	case len(c.Why) > MaxReason || len(c.Zone) > MaxReason || len(c.Hosts) > MaxHosts || !slices.IsSorted(c.Hosts):
 		return reject(RejectInvalid, "stage reflex %s: out of bounds", c.Rule)
 	}
+
 	next := *old
 	next.Step, next.Reach, next.Hosts, next.First, next.Zone, next.Why = ed.tx.index, c.Reach, c.Hosts, c.First, c.Zone, c.Why
 	switch c.Reach {
@@ -254,13 +258,14 @@ func (ed *stageEditor) set(c SetStage) *Rejected {
 			return reject(RejectConflict, "stage reflex %s: it was taken back; declare it anew", c.Rule)
 		}
 		ed.state.stages = insert(ed.state.stages, c.Rule, &next)
-		ed.tx.touchAll()
+		ed.tx.markAllHostsChanged()
 	case ReachDone:
 		ed.drop(c.Rule)
 	default:
 		return reject(RejectInvalid, "stage reflex %s: there is no stage %q", c.Rule, Clip(string(c.Reach)))
 	}
-	ed.tx.note(Fact{Staged: &StageChange{Rule: c.Rule, Reach: c.Reach, Hosts: c.Hosts, Zone: c.Zone, Why: c.Why, Former: old.Former != nil}})
+
+	ed.tx.addFact(Fact{Staged: &StageChange{Rule: c.Rule, Reach: c.Reach, Hosts: c.Hosts, Zone: c.Zone, Why: c.Why, Former: old.Former != nil}})
 	return nil
 }
 
@@ -284,7 +289,7 @@ func (ed *stageEditor) recordAction(ref RuleRef, host string) *Rejected {
 func (ed *stageEditor) restore(saved []Stage) {
 	ed.state.stages = radix.Tree[*Stage]{}
 	for _, st := range saved {
-		if _, ok := ed.state.rule(st.Rule); !ok {
+		if _, ok := ed.state.reflexByKey(st.Rule); !ok {
 			continue
 		}
 		next := Stage{Rule: st.Rule, Begun: ed.tx.index, Step: ed.tx.index, Former: st.Former}

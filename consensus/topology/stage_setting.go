@@ -23,15 +23,15 @@ type ReflexStage struct {
 	For intent.Duration `json:"for,omitempty"` // 0: the default
 }
 
-// SetReflexStage changes the setting, also for stages under way.
+// SetReflexStage changes the mesh setting reflex_stage. The new value also applies to stages that are under way.
 type SetReflexStage struct {
 	ReflexStage ReflexStage `json:"reflex_stage"`
 }
 
-// ReflexStage returns the mesh's setting.
+// ReflexStage returns the mesh setting reflex_stage.
 func (s *State) ReflexStage() ReflexStage { return s.reflexStage }
 
-// Bake is how long a stage lasts; 0: there are none.
+// Bake returns how long each stage lasts, or 0 if staging is off.
 func (r ReflexStage) Bake() time.Duration {
 	switch {
 	case r.Off:
@@ -64,14 +64,14 @@ func ParseReflexStage(s string) (ReflexStage, error) {
 		return ReflexStage{}, fmt.Errorf("set reflex_stage to %q: %w; %s", Clip(s), err, want)
 	}
 	r := ReflexStage{For: d}
-	if why := r.invalid(); why != "" || d == 0 {
+	if why := r.whyInvalid(); why != "" || d == 0 {
 		return ReflexStage{}, fmt.Errorf("set reflex_stage to %q: %s; %s", Clip(s), cmp.Or(why, "the time must be above 0"), want)
 	}
 	return r, nil
 }
 
-// invalid returns why the setting is out of bounds, or "".
-func (r ReflexStage) invalid() string {
+// whyInvalid returns why the setting is out of bounds, or "".
+func (r ReflexStage) whyInvalid() string {
 	if r.For != 0 && (r.Off || r.For.Std() < MinReflexStage || r.For.Std() > MaxReflexStage) {
 		return fmt.Sprintf("the time is not within %s and %s", MinReflexStage, MaxReflexStage)
 	}

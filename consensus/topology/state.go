@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // State is the replicated topology at one revision. It is immutable: Apply returns a new State
@@ -22,14 +22,14 @@ type State struct {
 	meshName string
 	trust    Trust
 
-	rebalance Rebalance
-	moved     []uint64 // spent rebalance budget; see Rebalanced
-	thawed    Thaw
+	rebalance      Rebalance
+	rebalanceMoves []uint64 // spent rebalance budget; see Rebalanced
+	lastThaw       Thaw
 
 	reflexStage ReflexStage
 	stages      radix.Tree[*Stage] // by RuleKey
 
-	loans ledger
+	loans budgetLedger
 
 	maintenance Maintenance
 	oneOffs     []OneOff // by ID
@@ -40,17 +40,17 @@ type State struct {
 	network   NetworkSettings
 	lastBlock int // the last Host.Block that was given; 0: no app has needed one yet
 
-	apps      radix.Tree[*AppEntry]
-	hosts     radix.Tree[*hostEntry]
-	copies    radix.Tree[*Placement] // by copyKey
-	onHost    radix.Tree[*Placement] // the same, by host and copyKey
-	orphans   orphanSet
-	transfers radix.Tree[*AppTransfer] // by copyKey
-	mirrors   mirrorIndex
-	groups    map[string]*Group // by member; replaced, never changed
-	tokens    radix.Tree[PutToken]
-	leases    radix.Tree[*Lease]     // by app
-	revoked   radix.Tree[Revocation] // by host id
+	apps         radix.Tree[*AppEntry]
+	hosts        radix.Tree[*hostEntry]
+	copies       radix.Tree[*Placement] // by copyKey
+	copiesByHost radix.Tree[*Placement] // the same, by host and copyKey
+	orphans      orphanSet
+	transfers    radix.Tree[*AppTransfer] // by copyKey
+	mirrors      mirrorIndex
+	groups       map[string]*Group // by member; replaced, never changed
+	tokens       radix.Tree[PutToken]
+	leases       radix.Tree[*Lease]     // by app
+	revoked      radix.Tree[Revocation] // by host id
 
 	outbox   outbox
 	reflexes radix.Tree[*Reflex] // outside of apps, by name
@@ -70,20 +70,21 @@ type State struct {
 	boundaries   Boundaries
 
 	selfCordonOff bool
+	formerMeshes  []FormerMesh
 
 	keyring keyring
 	secrets Secrets
 	images  Images
 
-	requests radix.Tree[remembered]
-	replay   radix.Tree[string] // request ids by the index they were accepted at
+	requests          radix.Tree[remembered]
+	requestIDsByIndex radix.Tree[string] // request ids by the index they were accepted at
 }
 
-// AppEntry is an App with its compiled expressions, which entries of one text
-// share.
+// AppEntry is an App with its compiled placement expressions. Successive entries with the same expressions share the
+// compiled form.
 type AppEntry struct {
 	App
-	rules *rules
+	rules *compiledRules
 }
 
 // hostEntry is a Host with the index of its assignments.
@@ -92,7 +93,7 @@ type hostEntry struct {
 	assignmentsIndex uint64
 }
 
-// remembered is the result of an accepted request.
+// remembered is the stored result of an accepted request, by which a repeat of the request is answered.
 type remembered struct {
 	Kind     string `json:"kind"`
 	Index    uint64 `json:"index"`
@@ -106,8 +107,7 @@ func New() *State { return &State{certificates: loadCertificates(nil)} }
 // hosts or settings.
 func (s *State) Revision() uint64 { return s.revision }
 
-// Era rises when a mesh is recovered or restored; it is 0 before the mesh is
-// founded.
+// Era returns a counter that rises when the mesh is recovered or restored. It is 0 before the mesh is founded.
 func (s *State) Era() uint64 { return s.era }
 
 // MeshID returns the mesh's id; empty before the mesh is founded.
@@ -116,8 +116,7 @@ func (s *State) MeshID() string { return s.meshID }
 // MeshName returns the mesh's name; empty before the mesh is founded.
 func (s *State) MeshName() string { return s.meshName }
 
-// Founding reports whether the mesh has yet to enrol its first host. That is the last of the
-// commands that create a mesh.
+// Founding reports whether the creation of the mesh is incomplete. The enrolment of the first host is its last step.
 func (s *State) Founding() bool { return s.hosts.Len()+s.revoked.Len() == 0 }
 
 // Accepted reports whether a command with this request id is remembered.
@@ -147,7 +146,7 @@ func (s *State) App(name string) (App, bool) {
 	return e.App, true
 }
 
-// Hosts returns the roster by name.
+// Hosts returns all enrolled hosts, sorted by name.
 func (s *State) Hosts() []Host {
 	list := make([]Host, 0, s.hosts.Len())
 	for e := range radix.Values(s.hosts) {
@@ -156,7 +155,7 @@ func (s *State) Hosts() []Host {
 	return list
 }
 
-// Host returns a host of the roster by name.
+// Host returns an enrolled host by name.
 func (s *State) Host(name string) (Host, bool) {
 	e, ok := s.hosts.Get([]byte(name))
 	if !ok {
@@ -178,7 +177,7 @@ func (s *State) Tokens() []PutToken {
 }
 
 // Placements returns all placements by app and number.
-func (s *State) Placements() []Placement { return collect(radix.Values(s.copies)) }
+func (s *State) Placements() []Placement { return collectPlacements(radix.Values(s.copies)) }
 
 // Placement returns where a copy is placed.
 func (s *State) Placement(key CopyKey) (Placement, bool) {
@@ -190,12 +189,16 @@ func (s *State) Placement(key CopyKey) (Placement, bool) {
 }
 
 // PlacementsOf returns the placements of an app by number.
-func (s *State) PlacementsOf(app string) []Placement { return collect(prefixed(s.copies, app)) }
+func (s *State) PlacementsOf(app string) []Placement {
+	return collectPlacements(entriesOfAppOrHost(s.copies, app))
+}
 
 // PlacementsOn returns the placements on a host by app and number.
-func (s *State) PlacementsOn(host string) []Placement { return collect(prefixed(s.onHost, host)) }
+func (s *State) PlacementsOn(host string) []Placement {
+	return collectPlacements(entriesOfAppOrHost(s.copiesByHost, host))
+}
 
-// copyKey orders by app, then by number: names hold no NUL.
+// copyKey returns the tree key of a copy. Keys sort by app and then by number, because names contain no NUL byte.
 func copyKey(k CopyKey) []byte {
 	return binary.BigEndian.AppendUint32(append([]byte(k.App), 0), uint32(k.N))
 }
@@ -206,8 +209,8 @@ func hostKey(host string, k CopyKey) []byte {
 
 func indexKey(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
 
-// listed returns copies of a tree's values, in key order.
-func listed[T any](t radix.Tree[*T]) []T {
+// listValues returns copies of a tree's values, in key order.
+func listValues[T any](t radix.Tree[*T]) []T {
 	list := make([]T, 0, t.Len())
 	for v := range radix.Values(t) {
 		list = append(list, *v)
@@ -215,8 +218,8 @@ func listed[T any](t radix.Tree[*T]) []T {
 	return list
 }
 
-// found returns a copy of the value under a key.
-func found[T any](t radix.Tree[*T], key string) (v T, ok bool) {
+// lookupValue returns a copy of the value under a key.
+func lookupValue[T any](t radix.Tree[*T], key string) (v T, ok bool) {
 	p, ok := t.Get([]byte(key))
 	if !ok {
 		return v, false
@@ -224,13 +227,12 @@ func found[T any](t radix.Tree[*T], key string) (v T, ok bool) {
 	return *p, true
 }
 
-// prefixed walks the entries of one app or host, whose keys begin with its name
-// and a NUL.
-func prefixed[T any](t radix.Tree[T], name string) iter.Seq[T] {
+// entriesOfAppOrHost yields the tree entries of one app or host: those whose keys begin with its name and a NUL byte.
+func entriesOfAppOrHost[T any](t radix.Tree[T], name string) iter.Seq[T] {
 	return radix.WithPrefix(t, append([]byte(name), 0))
 }
 
-func collect(seq iter.Seq[*Placement]) []Placement {
+func collectPlacements(seq iter.Seq[*Placement]) []Placement {
 	var list []Placement
 	for p := range seq {
 		list = append(list, *p)

@@ -3,7 +3,7 @@ package topology
 import (
 	"iter"
 
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // The planner reads the whole state for each decision, so these accessors copy nothing. Their
@@ -15,7 +15,7 @@ func (s *State) AppEntries() iter.Seq[*AppEntry] { return radix.Values(s.apps) }
 // AppEntry returns an app by name.
 func (s *State) AppEntry(name string) (*AppEntry, bool) { return s.apps.Get([]byte(name)) }
 
-// EachHost yields the roster by name, each host with the index of its assignments.
+// EachHost yields the enrolled hosts in name order, each with the index of its assignments.
 func (s *State) EachHost() iter.Seq2[*Host, uint64] {
 	return func(yield func(*Host, uint64) bool) {
 		for e := range radix.Values(s.hosts) {
@@ -27,18 +27,24 @@ func (s *State) EachHost() iter.Seq2[*Host, uint64] {
 }
 
 // EachPlacementOf yields the placements of an app by number.
-func (s *State) EachPlacementOf(app string) iter.Seq[*Placement] { return prefixed(s.copies, app) }
+func (s *State) EachPlacementOf(app string) iter.Seq[*Placement] {
+	return entriesOfAppOrHost(s.copies, app)
+}
 
 // EachPlacementOn yields the placements on a host by app and number.
-func (s *State) EachPlacementOn(host string) iter.Seq[*Placement] { return prefixed(s.onHost, host) }
+func (s *State) EachPlacementOn(host string) iter.Seq[*Placement] {
+	return entriesOfAppOrHost(s.copiesByHost, host)
+}
 
 // EachOrphan yields all orphans by copy and host.
 func (s *State) EachOrphan() iter.Seq[*Orphan] { return radix.Values(s.orphans.tree) }
 
 // EachOrphanOf yields the orphans of an app by number and host.
-func (s *State) EachOrphanOf(app string) iter.Seq[*Orphan] { return prefixed(s.orphans.tree, app) }
+func (s *State) EachOrphanOf(app string) iter.Seq[*Orphan] {
+	return entriesOfAppOrHost(s.orphans.tree, app)
+}
 
-// NumHosts returns the size of the roster.
+// NumHosts returns the number of enrolled hosts.
 func (s *State) NumHosts() int { return s.hosts.Len() }
 
 // NumPlacements returns the number of placed copies.

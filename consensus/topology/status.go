@@ -36,7 +36,8 @@ type AppStatus struct {
 	Rollout Rollout      `json:"rollout,omitzero"` // under way, or how the last one ended
 	Frozen  bool         `json:"frozen,omitempty"`
 
-	// Created distinguishes the app from a deleted one of its name. A later one has a higher number.
+	// Created distinguishes the app from a deleted app of the same name. The app that was declared later has the higher
+	// number.
 	Created uint64 `json:"created,omitempty"`
 	// Set is the set of the app, such as a Compose project. ServiceName is its name there, if it
 	// declares one.
@@ -45,22 +46,28 @@ type AppStatus struct {
 	// AwaitsData is set while the app is stopped until apply --copy-data has copied its files.
 	AwaitsData bool `json:"awaits_data,omitempty"`
 
-	// FailedCopy is the copy whose failure is Rollout.Reason. WhyCopy is the copy whose present
-	// reason Why repeats. Each is empty if there is no such copy.
+	// FailedCopy names the copy whose failure Rollout.Reason describes. WhyCopy names the copy whose current problem
+	// Why describes. Each is empty if there is no such copy.
 	FailedCopy string `json:"failed_copy,omitempty"`
 	WhyCopy    string `json:"why_copy,omitempty"`
 
 	// AwaitedJob is the job that must succeed before any copy gets Version.
 	AwaitedJob string `json:"awaited_job,omitempty"`
-	// Migrated is set while the version that a rollback has brought back fails too, on data that
-	// Rollout.Failed may have migrated.
+	// Migrated is set while the version restored by a rollback fails too, possibly because the failed version
+	// (Rollout.Failed) has migrated the data.
 	Migrated bool `json:"migrated,omitempty"`
-	// Ahead lists the apps of its set that keep their versions of the apply from which this app was rolled back.
+	// Ahead is set after this app was rolled back. It lists the other apps of the same apply that keep their new
+	// versions.
 	Ahead []string `json:"ahead,omitempty"`
 	// Needs lists the apps that this one refers to or starts after.
 	Needs []string `json:"needs,omitempty"`
-	// OneHost is the host that runs all of several copies, although rebalancing would spread them.
+	// OneHost names the host that runs all copies of the app, if there are several and rebalancing would spread them.
 	OneHost string `json:"one_host,omitempty"`
+
+	// Quorum is set for an app with peers and update.min_ready.
+	Quorum *QuorumStatus `json:"quorum,omitempty"`
+	// Peers is set for an app with peers.
+	Peers bool `json:"peers,omitempty"`
 
 	// Group is set if the app runs on one host with other apps.
 	Group *GroupStatus `json:"group,omitempty"`
@@ -70,21 +77,21 @@ type AppStatus struct {
 
 	// Service is the app's fixed address; nil for an app on the host's network without ports.
 	Service *ServiceStatus `json:"service,omitempty"`
-	// Routes are the ways in through the ingress.
+	// Routes lists the app's routes through the ingress.
 	Routes []RouteStatus `json:"routes,omitempty"`
 	// Failing is set while most requests to a version fail at an ingress.
 	Failing *Failing `json:"failing,omitempty"`
-	// Served is set if most requests have just succeeded at an ingress. Only the leader knows it.
+	// Served is set if most recent requests through an ingress have succeeded. Only the leader knows it.
 	Served bool `json:"-"`
-	// UnreachableFrom lists the hosts that can connect to no ready copy.
+	// UnreachableFrom lists the hosts that cannot connect to any ready copy.
 	UnreachableFrom []string `json:"unreachable_from,omitempty"`
-	// Notes name the limits on how the app reaches others, or is reached.
+	// Notes describes restrictions on connections from or to the app.
 	Notes []string `json:"notes,omitempty"`
 
 	Next    time.Time  `json:"next,omitzero"`     // when the next run of a schedule is due
 	Last    *RunStatus `json:"last,omitempty"`    // how the last run of a job ended
 	Began   time.Time  `json:"began,omitzero"`    // of the run that is under way
-	Skipped int        `json:"skipped,omitempty"` // due runs that it has kept from beginning; the count ends at 1000
+	Skipped int        `json:"skipped,omitempty"` // scheduled runs skipped because the current run is still going; at most 1000
 	// FailedRuns counts the last runs of a job that have failed in a row.
 	FailedRuns int `json:"failed_runs,omitempty"`
 
@@ -111,7 +118,7 @@ func (st AppStatus) AllDone() bool {
 	return len(st.Copies) > 0 && !slices.ContainsFunc(st.Copies, func(c CopyStatus) bool { return !c.Done })
 }
 
-// Needed names the first copy that update.min_ready keeps running, with the reason, or returns "".
+// Needed returns the first copy that update.min_ready keeps running, followed by the reason, or "" if there is none.
 func (st AppStatus) Needed() string {
 	for _, c := range st.Copies {
 		if c.Needed != "" {
@@ -121,7 +128,7 @@ func (st AppStatus) Needed() string {
 	return ""
 }
 
-// AppLive says what a live program has done with an app.
+// AppLive describes the live program that owns an app: its last change of the app, and the changes that are held back.
 type AppLive struct {
 	Set    string `json:"set"`
 	Paused bool   `json:"paused,omitempty"`
@@ -129,7 +136,7 @@ type AppLive struct {
 	Holds  []Hold `json:"holds,omitempty"` // those of the app, and those of the whole program
 }
 
-// Hold is a reason why the mesh does not have the output of a live program.
+// Hold is a reason why the mesh does not apply the output of a live program, or a part of that output.
 type Hold struct {
 	Kind HoldKind `json:"kind"`
 	App  string   `json:"app,omitempty"` // empty: it holds the whole output
@@ -139,7 +146,7 @@ type Hold struct {
 // HoldKind is the kind of a Hold.
 type HoldKind string
 
-// The holds that end by themselves, or with a trouble of the mesh.
+// The holds that need no attention. They end by themselves, or when a trouble of the mesh ends.
 const (
 	HoldStarting HoldKind = "starting" // the program has not run yet, or its values have yet to be measured
 	HoldPace     HoldKind = "pace"     // its last change was a moment ago
@@ -149,9 +156,9 @@ const (
 	HoldLostHost HoldKind = "lost_host" // an app to be removed has data on a lost host
 )
 
-// The holds that are troubles.
+// The holds that need a person's attention, and are reported as troubles.
 const (
-	HoldFailed     HoldKind = "failed" // the program, or the mesh refuses its output
+	HoldFailed     HoldKind = "failed" // the program has failed, or the mesh rejects its output
 	HoldMissing    HoldKind = "missing"
 	HoldFlips      HoldKind = "flips"
 	HoldLimit      HoldKind = "limit"
@@ -175,7 +182,7 @@ type ServiceStatus struct {
 	Addr  string         `json:"addr"`  // on hosts that advertise an IPv4 address
 	Addr6 string         `json:"addr6"` // on hosts that advertise an IPv6 address
 	Ports map[string]int `json:"ports"`
-	// Published has the address at which every host publishes a port; 0.0.0.0 stands for all of its own.
+	// Published maps each published port to its address on every host. 0.0.0.0 stands for all addresses of the host.
 	Published map[string]netip.AddrPort `json:"published,omitempty"`
 	Counts    map[string]int            `json:"counts,omitempty"` // of the ports that are ranges
 
@@ -186,7 +193,8 @@ type ServiceStatus struct {
 	Peers    []PeerStatus `json:"peers,omitempty"`    // by the number of the copy
 
 	Of map[string]string `json:"of,omitempty"` // intent.Port.Of, by port
-	// UnselectedSince is set while the app has UnselectedPorts. It is not before the last election.
+	// UnselectedSince is the time since which the app has UnselectedPorts. It is never earlier than the last leader
+	// election.
 	UnselectedSince time.Time `json:"unselected_since,omitzero"`
 }
 
@@ -200,8 +208,7 @@ func (st AppStatus) UnselectedPorts() []string {
 	})
 }
 
-// CopyStatus is the status of a copy. Its agent has the most current Addr, Pid, Restarts and
-// Since.
+// CopyStatus is the status of a copy. The agent on the copy's host has the most current Addr, Pid, Restarts and Since.
 type CopyStatus struct {
 	ID       string         `json:"id"`
 	Host     string         `json:"host"`
@@ -218,7 +225,8 @@ type CopyStatus struct {
 	Why      string         `json:"why"`
 	Role     CopyRole       `json:"role,omitempty"`
 	HostNote string         `json:"host_note,omitempty"` // why its host cannot work as it should
-	// Network is run.network of the running version; empty: the host's. HostAddr is set with it.
+	// Network is run.network of the running version, or empty for the host's network. If Network is set, HostAddr holds
+	// the host's address.
 	Network  string `json:"network,omitempty"`
 	HostAddr string `json:"host_addr,omitempty"`
 	// NoPlace is the reason why no host runs the copy; the app continues without it. WaitsFor
@@ -227,7 +235,7 @@ type CopyStatus struct {
 	NoPlace  string `json:"no_place,omitempty"`
 	WaitsFor string `json:"waits_for,omitempty"`
 	HadPlace bool   `json:"had_place,omitempty"`
-	// DataWait is the part of Why that says that the copy waits for the host with its data.
+	// DataWait is the part of Why which explains that the copy waits for the host that has its data.
 	DataWait string `json:"data_wait,omitempty"`
 	// Stays is why the copy cannot leave its host, which is draining.
 	Stays string `json:"stays,omitempty"`
@@ -238,13 +246,15 @@ type CopyStatus struct {
 	// if the host had no memory left.
 	OutOfMemory bool  `json:"out_of_memory,omitempty"`
 	MemoryLimit int64 `json:"memory_limit,omitempty"`
-	// SlowStart is true if the copy is late for its first check, and runs on because it may be migrating data.
+	// SlowStart is true if the copy has not passed its first check in time, but keeps running because it may be
+	// migrating data.
 	SlowStart bool `json:"slow_start,omitempty"`
 	// Selected lists the ports of ServiceStatus.Selected that lead to the copy.
 	Selected []string `json:"selected,omitempty"`
-	// Crashes counts its recent exits and restarts by a check, if there were several.
+	// Crashes counts the copy's recent exits and restarts after failed checks. It is set only if there were several.
 	Crashes int `json:"crashes,omitempty"`
-	// LeftOutBy lists the hosts whose ingress sends it no requests, because it fails and its siblings do not.
+	// LeftOutBy lists the hosts whose ingress has stopped sending requests to this copy, because it fails them while
+	// the app's other copies do not.
 	LeftOutBy []string `json:"left_out_by,omitempty"`
 }
 
@@ -278,7 +288,7 @@ func (s *ServiceStatus) PublishedAt(c CopyStatus, port string) netip.AddrPort {
 	return at
 }
 
-// CopyRole is the purpose of a copy beyond the count.
+// CopyRole is the purpose of an extra copy that an app has during an update.
 type CopyRole string
 
 // The roles of copies beyond the count.
@@ -287,8 +297,8 @@ const (
 	RoleStandby CopyRole = "standby" // in the idle set of a blue-green update
 )
 
-// CopyReason formats a copy's name, host and problem as one line, for rollouts and statuses
-// alike. Its start is a stored format: the state names a failed copy only in Rollout.Reason.
+// CopyReason formats a copy's name, host and problem as one line, for rollouts and statuses alike. The format of the
+// line's beginning must not change: Rollout.Reason stores it, and is the state's only record of which copy failed.
 func CopyReason(id, host, why string) string {
 	if host == "" {
 		return id + ": " + why
@@ -306,20 +316,27 @@ type CopyData struct {
 	Host    string    `json:"host"`
 	Bytes   int64     `json:"bytes,omitempty"`  // by the last report of the host; 0: none, or not known
 	Written time.Time `json:"written,omitzero"` // time of the last write, by the host's clock
-	// OlderHost has the data that the copy had before it began empty, at Emptied.
+	// OlderHost is the host that has the copy's earlier data. Emptied is the time at which the copy started without
+	// that data.
 	OlderHost string    `json:"older_host,omitempty"`
 	Emptied   time.Time `json:"emptied,omitzero"`
 	Moving    *Moving   `json:"moving,omitempty"`
 	Stayed    string    `json:"stayed,omitempty"` // why the last move of the copy did not take place
+	// RestoreFailed is set if that move was the restore of a backup, and no user has dismissed the warning.
+	RestoreFailed bool `json:"restore_failed,omitempty"`
 	// Loss is why the copy may have lost writes in the last 7 days.
 	Loss string `json:"loss,omitempty"`
-	// Number changes when the copy gets other data, or its data another home.
+	// Number is an id that changes when the copy's data is replaced or moves to another host.
 	Number  uint64  `json:"number,omitempty"`
 	Lineage Lineage `json:"lineage,omitempty"`
 	Missing bool    `json:"missing,omitempty"` // a volume is gone from its host
-	// Kept is the best kept data for a copy whose own is missing or out of reach. After a Loss, it is
-	// the kept data that may have the lost writes.
+	// Kept is the best unused data directory for a copy whose own data is missing or unreachable. After a Loss, it is
+	// the directory that may contain the lost writes.
 	Kept *KeptData `json:"kept,omitempty"`
+	// Client is set if the copy only makes dumps of another app's data, and has no data itself.
+	Client bool `json:"client,omitempty"`
+	// Returns is set if the load of a dump has failed, and the copy is about to return to its former data.
+	Returns bool `json:"returns,omitempty"`
 
 	Mirror *MirrorStatus `json:"mirror,omitempty"` // nil: the app declares none
 	Backup *BackupStatus `json:"backup,omitempty"`
@@ -348,7 +365,7 @@ type RunStatus struct {
 	Index   uint64     `json:"index,omitempty"` // of the command that began the run; higher than the index of the request
 }
 
-// AheadReason names the apps of AppStatus.Ahead.
+// AheadReason returns the message that lists the apps in AppStatus.Ahead.
 func AheadReason(apps []string) string {
 	return "these apps of the same apply keep their new versions: " + strings.Join(apps, ", ")
 }

@@ -5,16 +5,16 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // Clip shortens a text that is stored or shown. The result is valid UTF-8.
 func Clip(s string) string { return strings.ToValidUTF8(clip.To(s, 500), "") }
 
-// clipReason shortens a stored reason to maxReason bytes.
+// clipReason shortens a stored reason to MaxReason bytes of valid UTF-8.
 func clipReason(s string) string { return strings.ToValidUTF8(s[:min(len(s), MaxReason)], "") }
 
-// DataSize prints the size of data for people, in the units that disks are sold in.
+// DataSize formats a number of bytes in decimal units, as in "1.5 GB".
 func DataSize(n int64) string {
 	for _, u := range []struct {
 		size float64

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
 // Limits of one token.
@@ -15,23 +15,23 @@ const (
 	MaxTokenApps = 100
 )
 
-// usedUpKept is how long a join token stays after its last use, so that a host can repeat a
-// join whose answer was lost.
-const usedUpKept = time.Hour
+// usedUpRetention is how long a join token is kept after its last use, so that a host can repeat a join whose answer was
+// lost.
+const usedUpRetention = time.Hour
 
-// SettingTokens names the tokens in a SettingChange.
+// SettingTokens is the SettingChange.Setting for a token that was created, used or revoked.
 const SettingTokens = "tokens"
 
-// TokenTerms bound a token and record its use. A token without terms admits any number of
-// hosts for ever. Times are Unix milliseconds by the clock of a leader.
+// TokenTerms holds the limits of a token and records its use. A token without terms admits any number of hosts and
+// never expires. Times are Unix milliseconds by the clock of a leader.
 type TokenTerms struct {
 	Expires int64  `json:"expires,omitempty"` // 0: never
 	Uses    int    `json:"uses,omitempty"`    // how many keys the token admits; 0: any number
 	Host    string `json:"host,omitempty"`    // the only name under which a host may join
 	Worker  bool   `json:"worker,omitempty"`  // its hosts are workers
 
-	// Operator and Rights are set for the token of an operator, which admits no host. The
-	// operator's certificates name the token, and are good only while it is.
+	// Operator and Rights are set for the token of an operator, which admits no host. The operator's certificates name
+	// the token, and are valid only while the token is.
 	Operator string `json:"operator,omitempty"`
 	Rights   Rights `json:"rights,omitzero"`
 
@@ -43,8 +43,8 @@ type TokenTerms struct {
 	LastUsed int64    `json:"last_used,omitempty"`
 }
 
-// UseToken spends one use of an operator's token on a key. A key that the token has admitted
-// before costs nothing.
+// UseToken spends one use of an operator's token to admit a public key. A key that the token has admitted before uses
+// none.
 type UseToken struct {
 	ID  string `json:"id"`
 	Key string `json:"key"` // its id
@@ -58,7 +58,7 @@ func (t PutToken) terms() TokenTerms {
 	return *t.Terms
 }
 
-// Expired reports whether the token has ended at now.
+// Expired reports whether the token has expired at the time now.
 func (t PutToken) Expired(now time.Time) bool {
 	end := t.terms().Expires
 	return end != 0 && now.UnixMilli() >= end
@@ -114,12 +114,12 @@ func (t PutToken) describe() string {
 	return text
 }
 
-// EndedTokens returns the ids for PutToken.Ended: expired tokens, and join tokens that were
-// used up a while ago. In a full mesh every used-up join token counts.
+// EndedTokens returns the ids of the tokens that can be deleted, for PutToken.Ended: expired tokens, and join tokens
+// that were used up a while ago. If the mesh has MaxTokens tokens, it includes every used-up join token.
 func EndedTokens(s *State, now time.Time) (ids []string) {
 	full := s.tokens.Len() >= MaxTokens
 	for t := range radix.Values(s.tokens) {
-		old := now.Sub(time.UnixMilli(t.terms().LastUsed)) >= usedUpKept
+		old := now.Sub(time.UnixMilli(t.terms().LastUsed)) >= usedUpRetention
 		if t.Expired(now) || t.UsedUp() && !t.OfOperator() && (old || full) {
 			ids = append(ids, t.ID)
 		}
@@ -127,7 +127,7 @@ func EndedTokens(s *State, now time.Time) (ids []string) {
 	return ids
 }
 
-// Check returns the first fault in the terms that a user can choose, or nil.
+// Check validates the fields that a user can choose, and returns the first error.
 func (t TokenTerms) Check() error {
 	switch {
 	case t.Uses < 0 || t.Uses > MaxTokenUses:
@@ -167,6 +167,7 @@ func (ed *tokenEditor) put(c PutToken) *Rejected {
 		terms.Created, terms.By, terms.Keys, terms.LastUsed = ed.tx.at, ed.tx.by, nil, 0
 		c.Terms = &terms
 	}
+
 	for _, id := range c.Ended {
 		ed.state.tokens = remove(ed.state.tokens, id)
 	}
@@ -175,7 +176,7 @@ func (ed *tokenEditor) put(c PutToken) *Rejected {
 	}
 	c.Ended = nil
 	ed.state.tokens = insert(ed.state.tokens, c.ID, c)
-	ed.note("", c.describe())
+	ed.recordTokenChange("", c.describe())
 	return nil
 }
 
@@ -185,14 +186,15 @@ func (ed *tokenEditor) drop(c DropToken) *Rejected {
 		return reject(RejectUnknown, "revoke token %s: there is no such token", c.ID)
 	}
 	ed.state.tokens = remove(ed.state.tokens, c.ID)
-	ed.note(t.describe(), "")
+	ed.recordTokenChange(t.describe(), "")
 	return nil
 }
 
-// note marks the state as changed. Voters below AccessLevel record no fact about tokens.
-func (ed *tokenEditor) note(from, to string) {
+// recordTokenChange marks the state as changed, and from AccessLevel on records a fact about the token. The arguments
+// describe the token before and after the change.
+func (ed *tokenEditor) recordTokenChange(oldDescription, newDescription string) {
 	if ed.tx.changed = true; ed.state.level >= AccessLevel {
-		ed.tx.noteSetting(SettingTokens, from, to)
+		ed.tx.addSettingFact(SettingTokens, oldDescription, newDescription)
 	}
 }
 
@@ -200,11 +202,11 @@ func (ed *tokenEditor) use(c UseToken) *Rejected {
 	if c.Key == "" || len(c.Key) > MaxID {
 		return reject(RejectInvalid, "use token %s: key id must have 1 to %d bytes", c.ID, MaxID)
 	}
-	return ed.spend(c.ID, "", c.Key)
+	return ed.spendUse(c.ID, "", c.Key)
 }
 
-// spend counts one use of a token; host is as in PutToken.Refuses.
-func (ed *tokenEditor) spend(id, host, key string) *Rejected {
+// spendUse counts one use of a token by a key. host is the name of the joining host, or "" for an operator.
+func (ed *tokenEditor) spendUse(id, host, key string) *Rejected {
 	was, ok := ed.state.Token(id)
 	if !ok {
 		return reject(RejectConflict, "token %s was revoked; make another with ganglion token create", id)
@@ -212,6 +214,7 @@ func (ed *tokenEditor) spend(id, host, key string) *Rejected {
 	if why := was.Refuses(host, key); why != "" {
 		return reject(RejectConflict, "%s", why)
 	}
+
 	terms := was.terms()
 	if terms.Uses == 0 || slices.Contains(terms.Keys, key) {
 		return nil
@@ -220,12 +223,12 @@ func (ed *tokenEditor) spend(id, host, key string) *Rejected {
 	next := was
 	next.Terms = &terms
 	ed.state.tokens = insert(ed.state.tokens, id, next)
-	ed.note(was.describe(), next.describe())
+	ed.recordTokenChange(was.describe(), next.describe())
 	return nil
 }
 
-// historyBy returns the requester for Applied.By. Voters below AccessLevel do not know the field.
-func (t *txn) historyBy() string {
+// requesterForHistory returns the requester for Applied.By. Voters below AccessLevel do not know the field.
+func (t *txn) requesterForHistory() string {
 	if t.state.level < AccessLevel {
 		return ""
 	}

@@ -79,7 +79,7 @@ func TestFaultyTermsAreRefused(t *testing.T) {
 	}
 }
 
-func TestEndedTokensMakeRoom(t *testing.T) {
+func TestExpiredTokensAreDeletedAtTheLimit(t *testing.T) {
 	w, now := accessWorld(t), time.UnixMilli(1e12)
 	w.Must(Command{PutToken: &PutToken{ID: "earlier"}})
 	w.Must(putToken("expired", TokenTerms{Expires: now.UnixMilli()}))

@@ -12,12 +12,12 @@ type Transfer struct {
 	N     int    `json:"n"`
 	From  string `json:"from"`
 	To    string `json:"to"`
-	Final bool   `json:"final,omitempty"` // the copy has stopped on From, so the next pass is complete
-	// Empty starts the copy on To without its data. Nothing is copied.
+	Final bool   `json:"final,omitempty"` // the copy has stopped on From, so the next copy pass is the last
+	// Empty is set if the copy is to start on To without its data. Nothing is copied.
 	Empty bool `json:"empty,omitempty"`
-	// Paced stops the copy only within the disruption budget, as in a drain.
+	// Paced is set if the copy may be stopped only within the disruption budget, as in a drain.
 	Paced bool `json:"paced,omitempty"`
-	// Unplaced moves the data of a copy that has no placement. A placement ends the transfer.
+	// Unplaced is set if the copy has no placement, so that only its data moves. Placing the copy ends the transfer.
 	Unplaced bool `json:"unplaced,omitempty"`
 
 	Source Source `json:"source,omitzero"`
@@ -30,7 +30,7 @@ type AppTransfer struct {
 }
 
 // Key names the copy.
-func (x AppTransfer) Key() CopyKey { return CopyKey{App: x.App, N: x.N} }
+func (transfer AppTransfer) Key() CopyKey { return CopyKey{App: transfer.App, N: transfer.N} }
 
 // TransferOrder is a Transfer as its two hosts receive it.
 type TransferOrder struct {
@@ -38,10 +38,11 @@ type TransferOrder struct {
 	Transfer
 	Spec    intent.App `json:"spec"`
 	Created uint64     `json:"created"` // see Assignment.Created
-	// Data and Checkpoint are set if the copy need not be assigned: in a group, and with Unplaced.
+	// Data and Checkpoint identify the data to send. They are set if the source host may have no Assignment for the
+	// copy: in a group, and with Unplaced.
 	Data       Data       `json:"data,omitzero"`
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
-	// Load is the intent.Dump.Restore that Source.Dump names.
+	// Load is the command that loads the dump: intent.Dump.Restore of the app that Source.Dump names.
 	Load []string `json:"load,omitempty"`
 }
 
@@ -54,12 +55,12 @@ type TransferObs struct {
 	Why    string // why the transfer is stalled
 }
 
-// Rehomed is a copy that a Place starts away from its home, or on recovered data. Transfer is the transfer that
-// brought the data. If it is 0, the home is lost and the copy starts empty.
+// Rehomed describes a copy that a Place starts away from its home, or on recovered data. Transfer is the id of the
+// transfer that brought the data. If it is 0, the home is lost and the copy starts empty.
 type Rehomed struct {
 	Copy     CopyKey `json:"copy"`
 	Transfer uint64  `json:"transfer,omitempty"`
-	// Host is set for a member of a group that is not in Put. Only its home moves there.
+	// Host is set for a group member that the Place does not start. Only the member's home moves to Host.
 	Host string `json:"host,omitempty"`
 }
 
@@ -72,17 +73,18 @@ type MoveCopy struct {
 	Empty    bool   `json:"empty,omitempty"`
 	Paced    bool   `json:"paced,omitempty"`    // see Transfer.Paced
 	Unplaced bool   `json:"unplaced,omitempty"` // see Transfer.Unplaced
-	// Restore gives a copy whose home was removed a new one, where it waits until a user has put its
-	// files in place.
+	// Restore gives a new home to a copy whose host was removed. The copy waits there until a user has put its files in
+	// place.
 	Restore bool `json:"restore,omitempty"`
-	// With is the Transfer of another member of the copy's group, which the leader lets it follow.
+	// With is the id of the transfer of another member of the copy's group. The leader sets it to make this copy move
+	// along.
 	With uint64 `json:"with,omitempty"`
 
 	Source Source `json:"source,omitzero"`
 }
 
-// SetTransfer records that the copy of a Transfer has stopped where it was, or, with Ended,
-// why the transfer ends without the copy having moved.
+// SetTransfer advances a Transfer. Final records that the copy has stopped on the source host. Ended cancels the
+// transfer, and gives the reason.
 type SetTransfer struct {
 	Copy  CopyKey `json:"copy"`
 	ID    uint64  `json:"id"`
@@ -94,15 +96,15 @@ type SetTransfer struct {
 
 // Transfer returns the transfer of a copy's data, if one is under way.
 func (s *State) Transfer(key CopyKey) (Transfer, bool) {
-	x, ok := s.transfers.Get(copyKey(key))
+	transfer, ok := s.transfers.Get(copyKey(key))
 	if !ok {
 		return Transfer{}, false
 	}
-	return x.Transfer, true
+	return transfer.Transfer, true
 }
 
 // Transfers returns all transfers that are under way, by app and number.
-func (s *State) Transfers() []AppTransfer { return listed(s.transfers) }
+func (s *State) Transfers() []AppTransfer { return listValues(s.transfers) }
 
 // transferEditor applies the moves that users request, and tracks their data transfers.
 type transferEditor struct {
@@ -116,6 +118,7 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 	if !ok {
 		return unknownApp("move", c.App)
 	}
+
 	key := CopyKey{c.App, c.N}
 	host, ok := ed.state.hosts.Get([]byte(c.Host))
 	switch {
@@ -134,16 +137,17 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 	case c.Empty && !e.KeepsData():
 		return reject(RejectInvalid, "move copy %s: its app has no volume, so there is no data to leave behind", key)
 	}
+
 	p, placed := ed.state.copies.Get(copyKey(key))
 	switch {
 	case c.Restore:
-		return ed.awaitRestore(e, host.Host, key)
+		return ed.rehomeForManualRestore(e, host.Host, key)
 	case placed && p.Surge:
 		return unknownCopy("move", key)
 	case placed && p.Host == c.Host:
 		ed.cancelMove(*p)
 		if c.Empty {
-			ed.giveUpMissing(e, key)
+			ed.startEmptyIfDataMissing(e, key)
 		}
 		return nil
 	case host.Drain != DrainNone:
@@ -153,20 +157,21 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 	case !e.KeepsData():
 		next := *p
 		next.Goal = c.Host
-		ed.tx.annotate(next)
+		ed.tx.storeLeaderOnlyFields(next)
 		return nil
 	}
-	if x, ok := ed.state.Transfer(key); ok && x.To == c.Host && x.Empty == c.Empty && !x.Recovers() {
+
+	if transfer, ok := ed.state.Transfer(key); ok && transfer.To == c.Host && transfer.Empty == c.Empty && !transfer.Recovers() {
 		return nil
 	}
 	ed.end(key)
-	ed.noteStay(key, "")
+	ed.setStayReason(key, "")
 	ed.put(AppTransfer{c.App, Transfer{ID: ed.tx.index, N: c.N, From: p.Host, To: c.Host, Empty: c.Empty, Paced: c.Paced}})
 	return nil
 }
 
-// movePerHost gives a per-host copy whose data is stranded, as after a restore into a new mesh, a
-// host. An empty start on a host that has a copy only gives the data up.
+// movePerHost gives a new home to a per-host copy whose data is on a host outside the mesh, as after a restore into a
+// new mesh. With Empty and a target that already has a copy, it only forgets the old data.
 func (ed *transferEditor) movePerHost(e *AppEntry, host Host, c MoveCopy) *Rejected {
 	key := CopyKey{c.App, c.N}
 	old, had := e.Home(c.N)
@@ -174,15 +179,15 @@ func (ed *transferEditor) movePerHost(e *AppEntry, host Host, c MoveCopy) *Rejec
 	switch {
 	case ed.state.level < RetentionLevel: // earlier releases reject each such command
 	case had && old.IsOn(host) && c.Empty:
-		ed.giveUpMissing(e, key)
+		ed.startEmptyIfDataMissing(e, key)
 		return nil
 	case !had || !ed.state.Stranded(old):
 	case c.Restore && own >= 0:
 		return reject(RejectConflict, "move copy %s: host %s has %s, and takes only one copy of the app; choose another host", key, host.Name, CopyKey{c.App, e.Homes[own].N})
 	case c.Restore:
-		return ed.awaitRestore(e, host, key)
+		return ed.rehomeForManualRestore(e, host, key)
 	case c.Empty && own >= 0:
-		ed.homes.set(e, slices.DeleteFunc(slices.Clone(e.Homes), func(h Home) bool { return h.N == c.N }))
+		ed.homes.setHomes(e, slices.DeleteFunc(slices.Clone(e.Homes), func(h Home) bool { return h.N == c.N }))
 		return nil
 	default:
 		return ed.moveUnplaced(e, host, c)
@@ -190,32 +195,33 @@ func (ed *transferEditor) movePerHost(e *AppEntry, host Host, c MoveCopy) *Rejec
 	return reject(RejectInvalid, "move copy %s: its app has a copy on every host", key)
 }
 
-// giveUpMissing lets a copy whose data is missing begin empty at its home. It never discards
-// intact data.
-func (ed *transferEditor) giveUpMissing(e *AppEntry, key CopyKey) {
+// startEmptyIfDataMissing lets a copy whose data is missing start empty on its home. It never discards intact data.
+func (ed *transferEditor) startEmptyIfDataMissing(e *AppEntry, key CopyKey) {
 	h, _ := e.Home(key.N)
 	if h.Checkpoint.Missing == "" {
 		return
 	}
+	h.Began = ed.homes.emptyVolumesCause(e.App, h)
 	h.Data, h.Checkpoint = Data{ID: ed.tx.index, Origin: DataEmpty}, Checkpoint{Loss: h.Checkpoint.Loss}
-	h.Holders = nil // they set their mirrors aside
-	ed.homes.set(e, e.withHome(h))
+	h.Holders = nil // the holders set their mirrors aside
+	ed.homes.setHomes(e, e.withHome(h))
 	if p, ok := ed.state.Placement(key); ok {
 		ed.tx.putPlacement(p)
 	}
-	ed.restartBorrowers(key)
+	ed.restartCopiesMountingData(key)
 }
 
 // cancelMove ends the move of a copy that is to stay where it is.
 func (ed *transferEditor) cancelMove(p Placement) {
 	if ed.end(p.Key()); p.Goal != "" {
 		p.Goal = ""
-		ed.tx.annotate(p)
+		ed.tx.storeLeaderOnlyFields(p)
 	}
 }
 
-// awaitRestore applies MoveCopy.Restore. The new home sees the volumes as missing.
-func (ed *transferEditor) awaitRestore(e *AppEntry, host Host, key CopyKey) *Rejected {
+// rehomeForManualRestore gives a copy whose host was removed a new home, for MoveCopy.Restore. The volumes are recorded
+// as missing, so the copy waits until a user has put files in place.
+func (ed *transferEditor) rehomeForManualRestore(e *AppEntry, host Host, key CopyKey) *Rejected {
 	old, ok := e.Home(key.N)
 	if !ok {
 		return reject(RejectInvalid, "move copy %s: it has no data to restore", key)
@@ -224,7 +230,7 @@ func (ed *transferEditor) awaitRestore(e *AppEntry, host Host, key CopyKey) *Rej
 		return reject(RejectConflict, "move copy %s: its data is on host %s, which is in the mesh; leave --restore out, or remove that host first", key, old.Host)
 	}
 	missing := Checkpoint{Filled: old.Checkpoint.Filled, Missing: old.Checkpoint.Filled}
-	ed.homes.set(e, e.withHome(Home{N: key.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}, Checkpoint: missing, Lineage: old.Lineage}))
+	ed.homes.setHomes(e, e.withHome(Home{N: key.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}, Checkpoint: missing, Lineage: old.Lineage}))
 	return nil
 }
 
@@ -237,88 +243,102 @@ func (ed *transferEditor) moveUnplaced(e *AppEntry, host Host, c MoveCopy) *Reje
 		return unknownCopy("move", key)
 	case c.Unplaced && !ed.state.Stranded(old) && !old.IsOn(host):
 		ed.end(key)
-		ed.noteStay(key, "")
+		ed.setStayReason(key, "")
 		ed.put(AppTransfer{c.App, Transfer{ID: ed.tx.index, N: c.N, From: old.Host, To: host.Name, Unplaced: true}})
 		return nil
 	case !c.Empty:
 		return reject(RejectConflict, "move copy %s: it runs nowhere, and its data is on host %s; bring that host back first, or start the copy without the data (--empty) or, if that host was removed, with a backup of it (--restore)", key, old.Host)
 	}
-	ed.homes.set(e, e.withHome(Home{
-		N: c.N, Host: host.Name, HostID: host.ID, Lineage: old.Lineage,
+	ed.homes.setHomes(e, e.withHome(Home{
+		N: c.N, Host: host.Name, HostID: host.ID, Lineage: old.Lineage, Began: ed.homes.emptyVolumesCause(e.App, old),
 		Data: Data{ID: ed.tx.index, Origin: DataEmpty}, Older: &Older{Host: old.Host, Index: ed.tx.index, At: ed.tx.at},
 	}))
 	return nil
 }
 
-func (ed *transferEditor) set(c SetTransfer) *Rejected {
-	x, ok := ed.state.Transfer(c.Copy)
+func (ed *transferEditor) advanceTransfer(c SetTransfer) *Rejected {
+	transfer, ok := ed.state.Transfer(c.Copy)
 	switch {
-	case c.Ended != "" && (!ok || x.ID != c.ID):
+	case c.Ended != "" && (!ok || transfer.ID != c.ID):
 		return nil // the copy was placed elsewhere in the same decision
-	case !ok || x.ID != c.ID:
+	case !ok || transfer.ID != c.ID:
 		return reject(RejectConflict, "move copy %s: the transfer of index %d is over", c.Copy, c.ID)
 	case len(c.Ended) > MaxReason:
 		return reject(RejectInvalid, "move copy %s: the reason to end the transfer is longer than %d bytes", c.Copy, MaxReason)
 	}
+
 	if g := ed.state.groups[c.Copy.App]; g != nil {
-		if r := ed.setInGroup(g, x, c); r != nil {
+		if r := ed.applyToGroupTransfers(g, transfer, c); r != nil {
 			return r
 		}
 	}
 	switch {
 	case c.Ended != "":
 		ed.end(c.Copy)
-		ed.noteStay(c.Copy, "to "+x.To+": "+c.Ended)
+		ed.setStayReason(c.Copy, "to "+transfer.To+": "+c.Ended)
+		if transfer.Source.Snapshot != "" {
+			ed.recordFailedRestore(c.Copy)
+		}
 		return nil
 	case c.Arrived:
-		return ed.arrive(c.Copy, x)
+		return ed.completeWithoutStart(c.Copy, transfer)
 	}
+
 	if p, ok := ed.state.copies.Get(copyKey(c.Copy)); ok && !p.Stopped {
-		return reject(RejectConflict, "move copy %s: it is not stopped on host %s", c.Copy, x.From)
+		return reject(RejectConflict, "move copy %s: it is not stopped on host %s", c.Copy, transfer.From)
 	}
-	x.Final = true
-	ed.put(AppTransfer{c.Copy.App, x})
+	transfer.Final = true
+	ed.put(AppTransfer{c.Copy.App, transfer})
 	return nil
 }
 
-// noteStay records in a copy's home why its last move did not take place.
-func (ed *transferEditor) noteStay(key CopyKey, why string) {
+// setStayReason records in a copy's home why its last move did not take place.
+func (ed *transferEditor) setStayReason(key CopyKey, why string) {
 	e, _ := ed.state.apps.Get([]byte(key.App))
 	if h, ok := e.Home(key.N); ok && h.Stayed != why {
-		h.Stayed = why
-		ed.homes.set(e, e.withHome(h))
+		h.Stayed, h.RestoreFailed = why, false
+		ed.homes.setHomes(e, e.withHome(h))
 	}
 }
 
-func (ed *transferEditor) put(x AppTransfer) {
-	ed.state.transfers = ed.state.transfers.Insert(copyKey(x.Key()), &x)
-	ed.touch(x.Transfer)
+// recordFailedRestore marks the failed move that setStayReason has recorded as the restore of a backup.
+func (ed *transferEditor) recordFailedRestore(key CopyKey) {
+	e, _ := ed.state.apps.Get([]byte(key.App))
+	if h, ok := e.Home(key.N); ok && ed.state.level >= RepairLevel {
+		h.RestoreFailed = true
+		ed.homes.setHomes(e, e.withHome(h))
+	}
 }
 
-func (ed *transferEditor) touch(x Transfer) {
-	ed.tx.touched[x.From], ed.tx.touched[x.To], ed.tx.touched[x.Source.Holder.Host], ed.tx.changed = true, true, true, true
+func (ed *transferEditor) put(transfer AppTransfer) {
+	ed.state.transfers = ed.state.transfers.Insert(copyKey(transfer.Key()), &transfer)
+	ed.markHostsChanged(transfer.Transfer)
+}
+
+func (ed *transferEditor) markHostsChanged(transfer Transfer) {
+	ed.tx.changedHosts[transfer.From], ed.tx.changedHosts[transfer.To], ed.tx.changedHosts[transfer.Source.Holder.Host], ed.tx.changed = true, true, true, true
 }
 
 func (ed *transferEditor) end(key CopyKey) {
-	if x, ok := ed.state.Transfer(key); ok {
+	if transfer, ok := ed.state.Transfer(key); ok {
 		ed.state.transfers = ed.state.transfers.Delete(copyKey(key))
-		ed.touch(x)
+		ed.markHostsChanged(transfer)
 	}
 }
 
-// sweep ends obsolete transfers, such as those whose copy has left the source host.
-func (ed *transferEditor) sweep() {
+// endObsoleteTransfers ends obsolete transfers, such as those whose copy has left the source host.
+func (ed *transferEditor) endObsoleteTransfers() {
 	if ed.state.transfers.Len() == 0 {
 		return
 	}
-	for _, x := range ed.state.Transfers() {
-		_, to := ed.state.hosts.Get([]byte(x.To))
-		due := ed.state.movable(x)
-		if x.Recovers() {
-			due = ed.state.recoverable(x)
+	for _, transfer := range ed.state.Transfers() {
+		_, targetExists := ed.state.hosts.Get([]byte(transfer.To))
+		valid := ed.state.isMoveValid(transfer)
+		if transfer.Recovers() {
+			valid = ed.state.isRecoveryValid(transfer)
 		}
-		if !due || !to {
-			ed.end(x.Key())
+		if !valid || !targetExists {
+			ed.end(transfer.Key())
 		}
 	}
 }

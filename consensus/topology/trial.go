@@ -11,8 +11,8 @@ type TrialObs struct {
 	Age      time.Duration // since the end of that time
 }
 
-// CountsErrors reports whether the requests to the app's version are held against
-// update.max_error_rate now. A first version and a rollback are exempt.
+// CountsErrors reports whether failed requests to the app's new version currently count against update.max_error_rate.
+// A first version and a rollback are exempt.
 func (a App) CountsErrors() bool {
 	r := a.Rollout
 	return a.LimitsErrors() && a.OnTrial() && r.Outcome == "" && !a.Stopped && (!a.BlueGreen() || r.Phase == PhaseServing)

@@ -6,65 +6,67 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// txn builds the next state and tracks its changes. It has the writes that several editors
-// share. A rejected command discards its txn.
+// txn builds the next state for one command and tracks what has changed. Its methods are the writes that several
+// editors share. A rejected command discards its txn.
 type txn struct {
-	state   *State // the draft of the next state
-	index   uint64
-	by      string // Command.By
-	at      int64  // Command.At
-	changed bool
-	touched map[string]bool  // hosts whose assignments changed
-	dirty   map[string]bool  // apps whose placements changed
-	shifted map[CopyKey]bool // copies whose placements changed
-	rehomed map[string]bool  // apps whose homes changed
-	facts   []Fact           // for the outbox
+	state         *State // the draft of the next state
+	index         uint64
+	by            string // Command.By
+	at            int64  // Command.At
+	changed       bool
+	changedHosts  map[string]bool  // hosts whose assignments changed
+	changedApps   map[string]bool  // apps that changed, or whose placements changed
+	changedCopies map[CopyKey]bool // copies whose placements changed
+	changedHomes  map[string]bool  // apps whose homes changed
+	facts         []Fact           // for the outbox
 
 	secretsChanged bool // a secret was stored
 }
 
 func newTxn(s *State, index uint64, c Command) *txn {
 	draft := *s
-	return &txn{state: &draft, index: index, by: c.By, at: c.At, touched: map[string]bool{}, dirty: map[string]bool{}, shifted: map[CopyKey]bool{}, rehomed: map[string]bool{}}
+	return &txn{state: &draft, index: index, by: c.By, at: c.At, changedHosts: map[string]bool{}, changedApps: map[string]bool{}, changedCopies: map[CopyKey]bool{}, changedHomes: map[string]bool{}}
 }
 
 // commit finishes the new state. It drops unused versions, raises the index of changed
 // assignments, and remembers the request.
 func (t *txn) commit(before *State, kind, requestID string) *State {
-	for name := range t.dirty { // order does not matter
-		t.notePlaced(name)
-		t.forgetVersions(name)
-		t.touchPackages(before, name)
-		t.rehomed[name] = true
+	for name := range t.changedApps { // order does not matter
+		t.updatePlacedCount(name)
+		t.dropUnusedVersions(name)
+		t.markHostsIfPackagesChanged(before, name)
+		t.changedHomes[name] = true
 	}
-	for name := range t.rehomed {
-		t.followMirrors(before, name)
+	for name := range t.changedHomes {
+		t.updateMirrorIndex(before, name)
 	}
-	pairs := sync.OnceValues(t.state.certificates.pairs)
-	for name := range t.touched {
+
+	pairs := sync.OnceValues(t.state.certificates.servedSecrets)
+	for name := range t.changedHosts {
 		if e, ok := t.state.hosts.Get([]byte(name)); ok {
-			t.state.hosts = insert(t.state.hosts, name, &hostEntry{Host: withSeenSecrets(t.state, e.Host, pairs), assignmentsIndex: t.index})
+			t.state.hosts = insert(t.state.hosts, name, &hostEntry{Host: withAssignedSecretsRecorded(t.state, e.Host, pairs), assignmentsIndex: t.index})
 		}
 	}
+
 	if t.changed {
 		t.state.revision = t.index
 	}
-	t.state.orphans.trim()
+	t.state.orphans.trimToLimit()
 	if requestID != "" {
-		t.remember(kind, requestID)
+		t.rememberRequest(kind, requestID)
 	}
 	return t.state
 }
 
-func (t *txn) remember(kind, id string) {
+func (t *txn) rememberRequest(kind, id string) {
 	t.state.requests = insert(t.state.requests, id, remembered{Kind: kind, Index: t.index, Revision: t.state.revision})
-	t.state.replay = t.state.replay.Insert(indexKey(t.index), id)
-	for t.state.replay.Len() > MaxRequests {
-		key, oldest := radix.First(t.state.replay)
-		t.state.replay = t.state.replay.Delete(key)
+	t.state.requestIDsByIndex = t.state.requestIDsByIndex.Insert(indexKey(t.index), id)
+	for t.state.requestIDsByIndex.Len() > MaxRequests {
+		key, oldest := radix.First(t.state.requestIDsByIndex)
+		t.state.requestIDsByIndex = t.state.requestIDsByIndex.Delete(key)
 		t.state.requests = t.state.requests.Delete([]byte(oldest))
 	}
 }
@@ -72,19 +74,20 @@ func (t *txn) remember(kind, id string) {
 func (t *txn) setApp(a App) {
 	old, _ := t.state.apps.Get([]byte(a.Spec.Name))
 	t.state.apps = insert(t.state.apps, a.Spec.Name, newAppEntry(a, old))
-	t.dirty[a.Spec.Name] = true
+	t.changedApps[a.Spec.Name] = true
 	t.changed = true
+
 	if old == nil || t.state.level < LineageLevel || !old.Spec.WritesData() && !a.Spec.WritesData() {
 		return
 	}
-	for p := range prefixed(t.state.copies, a.Spec.Name) {
+	for p := range entriesOfAppOrHost(t.state.copies, a.Spec.Name) {
 		if old.MayMigrate(*p) != a.MayMigrate(*p) {
-			t.touched[p.Host] = true
+			t.changedHosts[p.Host] = true
 		}
 	}
 }
 
-func (t *txn) placed(k CopyKey) bool {
+func (t *txn) isPlaced(k CopyKey) bool {
 	_, ok := t.state.copies.Get(copyKey(k))
 	return ok
 }
@@ -108,27 +111,27 @@ func (t *txn) putPlacement(p Placement) {
 	t.storePlacement(p)
 }
 
-// storePlacement stores p as it is. It must not change the copy's host.
+// storePlacement stores p without assigning a new generation. If the copy is already placed, p must have the same host.
 func (t *txn) storePlacement(p Placement) {
 	t.state.copies = t.state.copies.Insert(copyKey(p.Key()), &p)
-	t.state.onHost = t.state.onHost.Insert(hostKey(p.Host, p.Key()), &p)
-	t.state.orphans.resume(p)
-	t.mark(p)
+	t.state.copiesByHost = t.state.copiesByHost.Insert(hostKey(p.Host, p.Key()), &p)
+	t.state.orphans.dropForReturningCopy(p)
+	t.markPlacementChanged(p)
 }
 
 // toggleSurge turns a regular copy into a surge copy, or the reverse. The copy does not
 // restart, and its host is not notified.
 func (t *txn) toggleSurge(p Placement) {
 	p.Surge, p.Relief = !p.Surge, nil
-	t.annotate(p)
+	t.storeLeaderOnlyFields(p)
 }
 
-// annotate stores fields of a placement that only the leader uses. The copy does not restart,
+// storeLeaderOnlyFields stores fields of a placement that only the leader uses. The copy does not restart,
 // and its host is not notified.
-func (t *txn) annotate(p Placement) {
+func (t *txn) storeLeaderOnlyFields(p Placement) {
 	t.state.copies = t.state.copies.Insert(copyKey(p.Key()), &p)
-	t.state.onHost = t.state.onHost.Insert(hostKey(p.Host, p.Key()), &p)
-	t.dirty[p.App], t.changed = true, true
+	t.state.copiesByHost = t.state.copiesByHost.Insert(hostKey(p.Host, p.Key()), &p)
+	t.changedApps[p.App], t.changed = true, true
 }
 
 func (t *txn) unplace(k CopyKey) {
@@ -137,20 +140,19 @@ func (t *txn) unplace(k CopyKey) {
 		return
 	}
 	t.state.copies = t.state.copies.Delete(copyKey(k))
-	t.state.onHost = t.state.onHost.Delete(hostKey(p.Host, k))
+	t.state.copiesByHost = t.state.copiesByHost.Delete(hostKey(p.Host, k))
 	t.recordOrphan(*p)
-	t.mark(*p)
+	t.markPlacementChanged(*p)
 }
 
-func (t *txn) mark(p Placement) {
-	t.touched[p.Host], t.dirty[p.App], t.shifted[p.Key()], t.changed = true, true, true, true
+func (t *txn) markPlacementChanged(p Placement) {
+	t.changedHosts[p.Host], t.changedApps[p.App], t.changedCopies[p.Key()], t.changed = true, true, true, true
 }
 
-// syncStopped updates Stopped in an app's placements. Placements of a finished run also
-// release their ports. They keep their generation, so that their host continues to report the
-// outcome.
-func (t *txn) syncStopped(a App) {
-	for _, p := range collect(prefixed(t.state.copies, a.Spec.Name)) {
+// syncPlacementsStopped updates Stopped in an app's placements. The placements of a finished job run also release their
+// ports. They keep their generation, so that their host continues to report the outcome.
+func (t *txn) syncPlacementsStopped(a App) {
+	for _, p := range collectPlacements(entriesOfAppOrHost(t.state.copies, a.Spec.Name)) {
 		switch {
 		case a.Spent(p) && (!p.Stopped || len(p.Ports) > 0 || p.Leaving != ""):
 			p.Stopped, p.Ports, p.Leaving = true, nil, ""
@@ -161,8 +163,8 @@ func (t *txn) syncStopped(a App) {
 	}
 }
 
-// recordOrphan records a placement that is removed from its host. A leased singleton needs no
-// record, because its lease serves as one.
+// recordOrphan records that a copy which was removed from its host may still run there. A leased singleton needs no
+// such record, because its lease serves the same purpose.
 func (t *txn) recordOrphan(p Placement) {
 	if app, ok := t.state.apps.Get([]byte(p.App)); ok && app.Spec.Singleton {
 		if _, leased := t.state.leases.Get([]byte(p.App)); leased {
@@ -176,33 +178,35 @@ func (t *txn) recordOrphan(p Placement) {
 	t.state.orphans.add(m)
 }
 
-// touchAll marks the assignments of every host as changed.
-func (t *txn) touchAll() {
+// markAllHostsChanged marks the assignments of every host as changed.
+func (t *txn) markAllHostsChanged() {
 	for e := range radix.Values(t.state.hosts) {
-		t.touched[e.Name] = true
+		t.changedHosts[e.Name] = true
 	}
 	t.changed = true
 }
 
-// note adds a fact.
-func (t *txn) note(f Fact) {
+// addFact adds a fact to the transaction, and fills in its reference and requester.
+func (t *txn) addFact(f Fact) {
 	f.Ref, f.By = Ref{Era: t.state.era, Index: t.index, Nth: len(t.facts), At: t.at}, t.by
 	t.facts = append(t.facts, f)
 }
 
-// noteSetting adds a fact if a setting has changed.
-func (t *txn) noteSetting(setting, from, to string) {
+// addSettingFact adds a fact if a setting has changed.
+func (t *txn) addSettingFact(setting, from, to string) {
 	if from != to {
-		t.note(Fact{Setting: &SettingChange{setting, from, to}})
+		t.addFact(Fact{Setting: &SettingChange{setting, from, to}})
 	}
 }
 
-// forgetVersions drops the versions of an app that nothing names any more.
-func (t *txn) forgetVersions(name string) {
+// dropUnusedVersions drops the versions of an app that no placement, job run or history entry uses. The current and the
+// stable version always stay.
+func (t *txn) dropUnusedVersions(name string) {
 	e, ok := t.state.apps.Get([]byte(name))
 	if !ok {
 		return
 	}
+
 	used := map[string]bool{e.Version: true, e.Stable: true}
 	if e.Job.Active() {
 		used[e.Job.Run.Version] = true
@@ -210,9 +214,10 @@ func (t *txn) forgetVersions(name string) {
 	for _, h := range e.History {
 		used[h.Version] = true
 	}
-	for p := range prefixed(t.state.copies, name) {
+	for p := range entriesOfAppOrHost(t.state.copies, name) {
 		used[p.Version] = true
 	}
+
 	kept := maps.Clone(e.Versions)
 	maps.DeleteFunc(kept, func(v string, _ intent.App) bool { return !used[v] })
 	if len(kept) == len(e.Versions) {
@@ -227,13 +232,13 @@ func (t *txn) forgetVersions(name string) {
 	t.state.apps = insert(t.state.apps, name, newAppEntry(next, e))
 }
 
-// notePlaced updates App.Placed.
-func (t *txn) notePlaced(name string) {
+// updatePlacedCount updates App.Placed, the highest number of an app's copies that were placed at once.
+func (t *txn) updatePlacedCount(name string) {
 	e, ok := t.state.apps.Get([]byte(name))
 	if !ok || t.state.level < 1 || e.Spec.PerHost || e.IsJob() { // voters of level 0 do not know the field
 		return
 	}
-	asked, _ := count(t.state.copies, name)
+	asked, _ := countCopies(t.state.copies, name)
 	if most := min(max(e.Placed, asked), e.Spec.Copies()); most != e.Placed {
 		next := e.App
 		next.Placed = most
@@ -241,16 +246,16 @@ func (t *txn) notePlaced(name string) {
 	}
 }
 
-// touchPackages marks the assignments of an app's hosts as changed if the app's packages have
+// markHostsIfPackagesChanged marks the assignments of an app's hosts as changed if the app's packages have
 // changed.
-func (t *txn) touchPackages(before *State, name string) {
+func (t *txn) markHostsIfPackagesChanged(before *State, name string) {
 	e, ok := t.state.apps.Get([]byte(name))
 	old, was := before.apps.Get([]byte(name))
 	if !ok || !was || sameVersions(old.App, e.App) || slices.Equal(old.Packages(), e.Packages()) {
 		return // hosts of an app that comes or goes are touched by their copies
 	}
-	for p := range prefixed(t.state.copies, name) {
-		t.touched[p.Host] = true
+	for p := range entriesOfAppOrHost(t.state.copies, name) {
+		t.changedHosts[p.Host] = true
 	}
 }
 

@@ -4,31 +4,32 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/internal/radix"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// LabelWorker is "true" in the labels of every worker, whatever the worker reports.
+// LabelWorker is a label that has the value "true" on every worker, regardless of the labels that the worker reports.
 const LabelWorker = "worker"
 
-func kindOfHost(worker bool) string {
+func describeHostKind(worker bool) string {
 	if worker {
 		return "a worker"
 	}
 	return "a host with all rights"
 }
 
-// checkKind rejects a new host whose kind is not that of its token. It also keeps a worker from
-// choosing a name that others trust.
-func checkKind(s *State, c EnrolHost) *Rejected {
+// checkWorkerEnrolment rejects a joining host that is a worker while its token is not for workers, or the reverse. It
+// also rejects a worker that chooses a trusted name, such as that of an ingress host, unless the token is for that
+// name.
+func checkWorkerEnrolment(s *State, c EnrolHost) *Rejected {
 	t, ok := s.Token(c.Token)
 	former, removed := s.RevokedName(c.Name)
 	const remedy = "set another name, or make a token for this one: ganglion token create --role worker --host"
 	switch {
-	case !ok || t.OfOperator(): // spending it fails
+	case !ok || t.OfOperator(): // spendUse rejects such a token later
 	case t.ForWorkers() != c.Worker:
-		return reject(RejectInvalid, "enrol host %s: token %s is for %s", c.Name, t.ID, kindOfHost(t.ForWorkers()))
+		return reject(RejectInvalid, "enrol host %s: token %s is for %s", c.Name, t.ID, describeHostKind(t.ForWorkers()))
 	case !c.Worker || t.terms().Host != "":
-	case s.ingress.names(c.Name):
+	case s.ingress.listsHost(c.Name):
 		return reject(RejectConflict, "enrol worker %s: ingress.hosts has this name; %s %s", c.Name, remedy, c.Name)
 	case removed && !former.Worker:
 		return reject(RejectConflict, "enrol worker %s: a host with all rights had this name; %s %s", c.Name, remedy, c.Name)
@@ -36,20 +37,20 @@ func checkKind(s *State, c EnrolHost) *Rejected {
 	return nil
 }
 
-// ConfineWorkers removes from obs what workers report of copies, addresses and an ingress that are
-// not theirs. It changes no map or list of a HostObs, which reports share.
+// ConfineWorkers removes from obs the workers' reports about copies, addresses and an ingress that are not assigned to
+// them. It modifies no map or slice of a HostObs, because reports share those.
 func ConfineWorkers(s *State, obs Observations) {
 	for e := range radix.Values(s.hosts) {
 		if !e.Worker {
 			continue
 		}
 		if o, ok := obs.Hosts[e.Name]; ok {
-			obs.Hosts[e.Name] = hostShare{s, e.Name}.confine(o)
+			obs.Hosts[e.Name] = assignmentSelector{s, e.Name}.dropUnassignedReports(o)
 		}
 	}
 }
 
-func (h hostShare) confine(o HostObs) HostObs {
+func (h assignmentSelector) dropUnassignedReports(o HostObs) HostObs {
 	labels := make(map[string]string, len(o.Labels)+1)
 	maps.Copy(labels, o.Labels)
 	labels[LabelWorker] = "true"
@@ -71,8 +72,9 @@ func MayRun(s *State, host string, key CopyKey) bool {
 	return orphan
 }
 
-// mayClaim reports whether the host has the ingress or a rule that claims an address.
-func (h hostShare) mayClaim(addr string) bool {
+// mayClaim reports whether the host may take a floating address, because it runs the ingress or a reflex that claims
+// the address.
+func (h assignmentSelector) mayClaim(addr string) bool {
 	return addr == IngressAddress(h.state) && h.runsIngress() || slices.ContainsFunc(ClaimsOf(h.state), func(c Claim) bool {
 		return c.Address == addr && (c.App == "" || h.hasApp(c.App))
 	})
@@ -90,25 +92,27 @@ func (s HostAssignments) NeedsPackage(digest string) bool {
 		s.Maintenance != nil && slices.ContainsFunc(s.Maintenance.Packages, func(p AgentPackage) bool { return p.Digest == digest })
 }
 
-// doubtWorkers returns c with only those claims of workers that the log confirms: anything else
-// could declare apps and reflexes for all hosts. It also returns the placements that workers have
-// lost since the end of the log. Workers come first, so that the leases of other hosts prevail.
-func (c QuorumRecovery) doubtWorkers(s *State) (_ QuorumRecovery, dropped []Placement) {
+// withVerifiedWorkerReports returns c with each worker's report reduced to the parts that the log confirms. Otherwise a
+// worker could declare apps and reflexes for all hosts. It also returns the placements that workers have lost since the
+// end of the log. Workers come first in the result, so that the leases of other hosts override theirs.
+func (c QuorumRecovery) withVerifiedWorkerReports(s *State) (_ QuorumRecovery, dropped []Placement) {
 	var workers, others []Survivor
 	for _, h := range c.Survivors {
 		if !h.Worker {
 			others = append(others, h)
 			continue
 		}
-		said, logged := h.Assignments, s.AssignmentsOf(h.Name)
+
+		reported, logged := h.Assignments, s.AssignmentsOf(h.Name)
 		if known, _ := s.Host(h.Name); known.ID != h.ID {
 			logged = HostAssignments{}
-		} else if said.Index > s.revision {
+		} else if reported.Index > s.revision {
 			dropped = append(dropped, slices.DeleteFunc(s.PlacementsOn(h.Name), func(p Placement) bool {
-				return slices.ContainsFunc(said.Assignments, func(a Assignment) bool { return a.Placement.Key() == p.Key() })
+				return slices.ContainsFunc(reported.Assignments, func(a Assignment) bool { return a.Placement.Key() == p.Key() })
 			})...)
 		}
-		leases := slices.DeleteFunc(logged.Leases, func(l HeldLease) bool { return !slices.Contains(said.Leases, l) })
+
+		leases := slices.DeleteFunc(logged.Leases, func(l HeldLease) bool { return !slices.Contains(reported.Leases, l) })
 		workers = append(workers, Survivor{
 			Name: h.Name, ID: h.ID, Worker: true, Running: h.Running, Arrived: h.Arrived,
 			Assignments: HostAssignments{Leases: leases, Transfers: logged.Transfers},

@@ -6,15 +6,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// The names in this file are released. Package internal/health defines them.
+// The names in this file are part of the released API. Package internal/health defines them.
 
-// Trouble is one thing that is wrong.
+// Trouble is one problem of a mesh, with its cause and remedy.
 type Trouble = health.Trouble
 
-// Action is a change that one POST to the API makes.
+// Action is a change that the user can trigger with one POST to the API.
 type Action = health.Action
 
 // Level says how urgently a person has to act.
@@ -26,13 +26,13 @@ type Fault = health.Fault
 // Failure identifies a failed version of an app.
 type Failure = health.Failure
 
-// Alarm is a trouble that a webhook is to get.
+// Alarm is a trouble that should be sent to a webhook.
 type Alarm = health.Alarm
 
 // Alarms are the troubles for a webhook at one moment.
 type Alarms = health.Alarms
 
-// Verdicts are all that is wrong with a mesh at one moment.
+// Verdicts hold all troubles of a mesh at one moment.
 type Verdicts = health.Verdict
 
 // The levels, from the most urgent.
@@ -43,8 +43,8 @@ const (
 	Well     = health.Well
 )
 
-// Judge returns the verdict on a mesh without the troubles that depend on the time of day.
-func Judge(in Input) Verdicts { return health.Find(in.health(), time.Time{}) }
+// Judge returns the troubles of a mesh, except those that depend on the current time.
+func Judge(in Input) Verdicts { return health.Find(in.healthInput(), time.Time{}) }
 
 // AppLevel returns the level of an app by its own status.
 func AppLevel(st topology.AppStatus) Level {
@@ -52,9 +52,11 @@ func AppLevel(st topology.AppStatus) Level {
 }
 
 // AlarmsOf returns the critical troubles.
-func AlarmsOf(in Input, now time.Time) Alarms { return health.Find(in.health(), now).Alarms(Critical) }
+func AlarmsOf(in Input, now time.Time) Alarms {
+	return health.Find(in.healthInput(), now).Alarms(Critical)
+}
 
-// AddressTroubles returns a trouble for each address that should have a holder and has none.
+// AddressTroubles returns a trouble for each claimed address that some host should hold and none does.
 func AddressTroubles(m api.Mesh) []Trouble {
 	return Judge(Input{Mesh: api.Mesh{Addresses: m.Addresses}}).All
 }
@@ -73,7 +75,7 @@ func FailureOf(st topology.AppStatus) (Failure, bool) { return health.FailureOf(
 // LiveLine says what a live program last did with an app.
 func LiveLine(live *topology.AppLive) string { return health.LiveLine(live) }
 
-// MaintenanceAdvice says what to do after a reboot or an upgrade has ended early.
+// MaintenanceAdvice returns advice on what to do after a reboot or an upgrade of hosts has stopped early.
 func MaintenanceAdvice(m topology.MaintenanceStatus) string { return health.MaintenanceAdvice(m) }
 
 // Printable returns one line of text that cannot control a terminal.

@@ -14,13 +14,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 // App is one app of an Overview.
 type App struct {
 	Name    string `json:"name"`
-	Project string `json:"project,omitempty"` // its set
+	Project string `json:"project,omitempty"` // the set that the app belongs to
 	Kind    string `json:"kind"`
 	Version string `json:"version"`
 	State   string `json:"state"` // as in status, with the phase of a rollout
@@ -50,14 +50,14 @@ type Copy struct {
 	OwnAddr string  `json:"own_addr,omitempty"` // of a copy with a network of its own
 	Mirror  string  `json:"mirror,omitempty"`   // in words; empty: the app declares none
 	Backup  string  `json:"backup,omitempty"`
-	// Restarts counts the restarts in each of the last 60 minutes, the oldest first; nil: none.
+	// Restarts counts the restarts in each of the last 60 minutes, the oldest first. It is nil if there were none.
 	Restarts []int `json:"restarts,omitempty"`
 }
 
-// Mark is the condition of a copy, as its square shows it.
+// Mark is the condition of a copy, which the dashboard shows as a coloured square.
 type Mark string
 
-// The marks.
+// The values of Mark.
 const (
 	MarkReady   Mark = "ready"
 	MarkWaiting Mark = "waiting" // starting, stopping or unhealthy
@@ -65,13 +65,13 @@ const (
 	MarkStopped Mark = "stopped"
 )
 
-// Address is the main port of a copy.
+// Address is the address of a copy's main port, as text and as a link.
 type Address struct {
 	Text string `json:"text"`
 	URL  string `json:"url,omitempty"` // only of a port that is named http or https
 }
 
-func apps(in Input, v health.Verdict, now time.Time) []App {
+func buildApps(in Input, v health.Verdict, now time.Time) []App {
 	out := make([]App, 0, len(in.Apps))
 	for _, st := range in.Apps {
 		a := App{
@@ -81,6 +81,7 @@ func apps(in Input, v health.Verdict, now time.Time) []App {
 		if st.State == topology.AppRolling && st.Rollout.Phase != "" && st.Rollout.Phase != topology.PhaseRolling {
 			a.State += " (" + string(st.Rollout.Phase) + ")"
 		}
+
 		if s := st.Service; s != nil {
 			if a.Service = s.Name; len(s.Ports) > 0 {
 				a.Service = fmt.Sprintf("%s:%d", s.Name, s.Ports[mainPort(s.Ports)])
@@ -92,6 +93,7 @@ func apps(in Input, v health.Verdict, now time.Time) []App {
 			}
 		}
 		a.Traffic, a.Roles = in.Traffic[st.App], statustext.Selected(st)
+
 		for _, cs := range st.Copies {
 			c := newCopy(cs)
 			if cs.Network == intent.NetworkOwn {
@@ -113,7 +115,8 @@ func apps(in Input, v health.Verdict, now time.Time) []App {
 	return out
 }
 
-// sortApps keeps the apps of a project together. Troubles come first, among projects and in each.
+// sortApps sorts apps by project and name. Projects with troubles come first, and so do the troubled apps within each
+// project.
 func sortApps(apps []App) {
 	worst := map[string]Level{}
 	for _, a := range apps {
@@ -154,7 +157,8 @@ func newCopy(cs topology.CopyStatus) Copy {
 	return c
 }
 
-// mainPort returns http or https if there is such a port, and else the first name.
+// mainPort returns the name of the port to show: http or https if there is such a port, and else the first in alphabetical
+// order.
 func mainPort[V any](ports map[string]V) string {
 	for _, name := range []string{"http", "https"} {
 		if _, ok := ports[name]; ok {
@@ -164,19 +168,19 @@ func mainPort[V any](ports map[string]V) string {
 	return slices.Min(slices.Collect(maps.Keys(ports)))
 }
 
-// addressOf returns the copy's address and not the service address, which only the hosts of
-// the mesh can reach.
+// addressOf returns the address of a copy's main port. It avoids the service address, which only the hosts of the mesh can
+// reach.
 func addressOf(cs topology.CopyStatus) Address {
 	ip, err := netip.ParseAddr(cs.Addr)
 	if err != nil || len(cs.Ports) == 0 {
 		return Address{}
 	}
 	port := mainPort(cs.Ports)
-	return linked(port, netip.AddrPortFrom(ip.WithZone(""), uint16(cs.Ports[port])))
+	return addressWithLink(port, netip.AddrPortFrom(ip.WithZone(""), uint16(cs.Ports[port])))
 }
 
-// ownAddressOf returns the address of a copy with a network of its own: a published port if there
-// is one. Only a port that answers outside of the hosts gets a link.
+// ownAddressOf returns the address to show for a copy with a network of its own: a published port if there is one. Only a
+// port that is reachable from outside the hosts gets a link.
 func ownAddressOf(cs topology.CopyStatus, s *topology.ServiceStatus) Address {
 	if s == nil || len(s.Published) == 0 {
 		return Address{Text: addressOf(cs).Text}
@@ -188,12 +192,12 @@ func ownAddressOf(cs topology.CopyStatus, s *topology.ServiceStatus) Address {
 	case at.Addr().IsLoopback():
 		return Address{Text: at.String()}
 	default:
-		return linked(port, at)
+		return addressWithLink(port, at)
 	}
 }
 
-// linked returns an address, with a link if the name of the port is a scheme.
-func linked(port string, at netip.AddrPort) Address {
+// addressWithLink returns an Address for at, with a URL if the port is named http or https.
+func addressWithLink(port string, at netip.AddrPort) Address {
 	a := Address{Text: at.String()}
 	if port == "http" || port == "https" {
 		a.URL = port + "://" + a.Text + "/"
@@ -211,7 +215,7 @@ func Restart(target string) Action {
 	return a
 }
 
-// Rates returns the usage of the copies from two readings, which were taken a time apart.
+// Rates returns the CPU and memory usage of each copy, from two readings that were taken apart from each other.
 func Rates(before, now []api.HostUsage, apart time.Duration) map[Place]Usage {
 	used := map[Place]float64{}
 	for _, h := range before {

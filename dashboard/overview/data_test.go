@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 // dataMesh has the app db on h1, with a mirror on h2, an older one on h3, and a backup.
@@ -28,7 +28,7 @@ func dataMesh() (Input, *topology.CopyData) {
 }
 
 func TestDataLosses(t *testing.T) {
-	const restore = " Its last backup in nas was taken 2 hours ago. To restore it: ganglion backup restore db/0"
+	const restore = " Its last backup in nas was taken 2 hours ago. To restore it, without the later writes: ganglion backup restore db/0"
 	for name, tc := range map[string]struct {
 		lost   string
 		change func(*topology.CopyData, *topology.Preview)
@@ -47,6 +47,12 @@ func TestDataLosses(t *testing.T) {
 			p.Moves = []topology.Move{{Copy: topology.CopyKey{App: "db"}, From: "h1", To: "h4"}}
 			p.Singletons = []topology.Failover{{App: "db", WindowMS: 22_000, WaitsForData: true}}
 		}, "db/0 would lose up to 40 s of writes. It would start by itself on h4, from its mirror, after lost_after."},
+		"a stale mirror": {"h1 h2", func(d *topology.CopyData, _ *topology.Preview) {
+			d.Mirror.Holders[0].Taken = now.Add(-24 * time.Hour)
+		}, "db/0 would wait for h1, and its mirror on h3 is older than its backup." + restore},
+		"a dump that peers would replicate": {"h1", func(d *topology.CopyData, _ *topology.Preview) {
+			d.Mirror, d.Backup.Overwrites = nil, true
+		}, "db/0 has no mirror: its data is only on h1."},
 		"none declared": {"h1", func(d *topology.CopyData, _ *topology.Preview) { d.Mirror, d.Backup = nil, nil }, "db/0 has no mirror: its data is only on h1."},
 		"none made": {"h1", func(d *topology.CopyData, _ *topology.Preview) {
 			d.Mirror, d.Backup.Taken = &topology.MirrorStatus{}, time.Time{}
@@ -81,7 +87,7 @@ func TestLateMirrorAndBackup(t *testing.T) {
 	want := []string{
 		"App db is steady: 1 of 1 copy is ready. The backup of db/0 is late.",
 		"The password is wrong. The last backup of db/0 in nas was taken 2 hours ago.",
-		"Mend the cause, and try again: ganglion backup now db/0",
+		"Fix the cause, and try again: ganglion backup now db/0",
 		"db/0: mirror: on h2, 10 seconds ago",
 		"db/0: backup: in nas, 2 hours ago; late: the password is wrong",
 	}
@@ -95,7 +101,7 @@ func TestLateMirrorAndBackup(t *testing.T) {
 	second.Copy = "db/1"
 	in.Apps[0].Data, in.Apps[0].Copies = append(in.Apps[0].Data, second), append(in.Apps[0].Copies, topology.CopyStatus{ID: "db/1", Ready: true})
 	const mirrors = "\nwarning: The mirrors of db/0 and db/1 are late. h3 has no space left. The newest mirror of db/0 is on h2 and was taken 10 seconds ago. " +
-		"Mend the cause; the mirror then catches up by itself. Its state: ganglion volume list db\nwarning: The backups of db/0 and db/1 are late."
+		"Fix the cause; the mirror then catches up by itself. Its state: ganglion volume list db\nwarning: The backups of db/0 and db/1 are late."
 	if got := words(Build(in, now)); !strings.Contains(got, mirrors) {
 		t.Error(got)
 	}

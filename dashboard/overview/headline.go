@@ -5,7 +5,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 // appCounts counts apps by their condition.
@@ -39,17 +39,18 @@ func headline(in Input, v health.Verdict) string {
 	case all == 0:
 		return "No app is declared."
 	case n.well == all:
-		return everyApp(all) + " well."
+		return everyAppPhrase(all) + " well."
 	case n.unwell == 1 && all == 1:
 		return "The only app is not well."
 	case n.unwell > 0:
-		return someApps(n.unwell, all) + " not well."
+		return someAppsPhrase(n.unwell, all) + " not well."
 	case n.stopped == all:
-		return everyApp(all) + " stopped."
+		return everyAppPhrase(all) + " stopped."
 	case n.changing == all:
-		return everyApp(all) + " being changed."
+		return everyAppPhrase(all) + " being changed."
 	}
-	text := someApps(n.well, all) + " well"
+
+	text := someAppsPhrase(n.well, all) + " well"
 	if n.changing > 0 {
 		text += "; " + phrase.Count(n.changing, "is", "are") + " being changed"
 	}
@@ -59,7 +60,7 @@ func headline(in Input, v health.Verdict) string {
 	return text + "."
 }
 
-func everyApp(n int) string {
+func everyAppPhrase(n int) string {
 	switch n {
 	case 1:
 		return "The only app is"
@@ -69,6 +70,6 @@ func everyApp(n int) string {
 	return fmt.Sprintf("All %d apps are", n)
 }
 
-func someApps(n, of int) string {
+func someAppsPhrase(n, of int) string {
 	return fmt.Sprintf("%d of %d apps %s", n, of, phrase.Plural(n, "is", "are"))
 }

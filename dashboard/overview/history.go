@@ -15,27 +15,27 @@ import (
 const Past = time.Hour
 
 const (
-	minutes = int(Past / time.Minute)
+	historyMinutes = int(Past / time.Minute)
 	// MaxStory bounds the lines of a History.
 	MaxStory = 5000
-	// maxRestarts bounds the restarts that are kept of one copy.
+	// maxRestarts bounds how many restarts are remembered for one copy.
 	maxRestarts = 1000
 )
 
-// History holds the recent events of a mesh: the story, the vitals of hosts and the restarts of
-// copies. Each host's events must arrive in order; the hosts may be interleaved in any way.
+// History holds the recent events of a mesh: their descriptions (the Story), the vitals of hosts and the restarts of copies.
+// Each host's events must arrive in order; the hosts may be interleaved in any way.
 type History struct {
-	lines    []*Line // by time, once tidied
-	untidy   bool
-	seen     map[string]bool // the ids of lines; a new leader may repeat a decision
-	vitals   map[string]*[minutes]sample
+	lines    []*Line // sorted by time, unless unsorted is set
+	unsorted bool
+	seen     map[string]bool // the event ids in lines, because a new leader may repeat an event
+	vitals   map[string]*[historyMinutes]vitalsSample
 	restarts map[string][]health.Restart // by copy
 	exits    map[string]string           // the last exit of each copy, until its restart
 	boots    map[string]health.Boot      // the last one of each host
 }
 
-// sample is the CPU, memory and disk of a host in one minute of Unix time.
-type sample struct {
+// vitalsSample is the CPU, memory and disk usage of a host in one minute of Unix time.
+type vitalsSample struct {
 	minute  int64
 	percent [3]int
 }
@@ -43,7 +43,7 @@ type sample struct {
 // NewHistory returns an empty History.
 func NewHistory() *History {
 	return &History{
-		seen: map[string]bool{}, vitals: map[string]*[minutes]sample{}, restarts: map[string][]health.Restart{}, exits: map[string]string{}, boots: map[string]health.Boot{},
+		seen: map[string]bool{}, vitals: map[string]*[historyMinutes]vitalsSample{}, restarts: map[string][]health.Restart{}, exits: map[string]string{}, boots: map[string]health.Boot{},
 	}
 }
 
@@ -56,11 +56,13 @@ func (h *History) Add(e events.Event) {
 	if h.seen[e.ID] {
 		return
 	}
+
 	line := NewLine(e)
-	h.seen[e.ID], h.lines, h.untidy = true, append(h.lines, &line), true
+	h.seen[e.ID], h.lines, h.unsorted = true, append(h.lines, &line), true
 	if len(h.lines) >= 2*MaxStory {
-		h.tidy()
+		h.sortAndTrim()
 	}
+
 	switch id := strings.TrimPrefix(e.Subject, "app/"); e.Kind() {
 	case "app.exited":
 		h.exits[id] = line.Text
@@ -89,23 +91,23 @@ func (h *History) addVitals(e events.Event) {
 		return
 	}
 	if h.vitals[e.Host()] == nil {
-		h.vitals[e.Host()] = new([minutes]sample)
+		h.vitals[e.Host()] = new([historyMinutes]vitalsSample)
 	}
-	h.vitals[e.Host()][minute%int64(minutes)] = sample{minute, [3]int{percent(v.CPU), percent(v.Memory), percent(v.Disk)}}
+	h.vitals[e.Host()][minute%int64(historyMinutes)] = vitalsSample{minute, [3]int{percent(v.CPU), percent(v.Memory), percent(v.Disk)}}
 }
 
 func minuteOf(t time.Time) int64 { return t.Unix() / 60 }
 
-// tidy sorts the lines and drops the oldest. It makes a new slice, because overviews share the
-// old one.
-func (h *History) tidy() {
+// sortAndTrim sorts the lines and drops the oldest beyond MaxStory. It makes a new slice, because overviews share the old
+// one.
+func (h *History) sortAndTrim() {
 	lines := slices.Clone(h.lines)
 	slices.SortStableFunc(lines, func(a, b *Line) int { return a.Time.Compare(b.Time) })
 	extra := max(0, len(lines)-MaxStory)
 	for _, l := range lines[:extra] {
 		delete(h.seen, l.ID)
 	}
-	h.lines, h.untidy = lines[extra:], false
+	h.lines, h.unsorted = lines[extra:], false
 }
 
 // Forget drops the restarts, boots and vitals that are older than Past.
@@ -117,15 +119,15 @@ func (h *History) Forget(now time.Time) {
 	}
 	maps.DeleteFunc(h.boots, func(_ string, b health.Boot) bool { return now.Sub(b.At) > Past })
 	for host, ring := range h.vitals {
-		if !slices.ContainsFunc(ring[:], func(s sample) bool { return s.minute > minuteOf(now.Add(-Past)) }) {
+		if !slices.ContainsFunc(ring[:], func(s vitalsSample) bool { return s.minute > minuteOf(now.Add(-Past)) }) {
 			delete(h.vitals, host)
 		}
 	}
 }
 
 func (h *History) story() Story {
-	if h.untidy {
-		h.tidy()
+	if h.unsorted {
+		h.sortAndTrim()
 	}
 	return slices.Clip(h.lines)
 }
@@ -141,22 +143,22 @@ func (h *History) restartsSince(id string, since time.Time) []health.Restart {
 func (h *History) restartsByMinute(id string, now time.Time) (counts []int) {
 	for _, r := range h.restartsSince(id, now.Add(-Past)) {
 		if counts == nil {
-			counts = make([]int, minutes)
+			counts = make([]int, historyMinutes)
 		}
 		ago := int(minuteOf(now) - minuteOf(r.At)) // negative if the host's clock is ahead
-		counts[minutes-1-min(max(ago, 0), minutes-1)]++
+		counts[historyMinutes-1-min(max(ago, 0), historyMinutes-1)]++
 	}
 	return counts
 }
 
-// gauges returns the CPU, memory and disk of a host, from its first sample within Past.
+// gauges returns the history of a host's CPU, memory and disk usage, starting at its first sample within Past.
 func (h *History) gauges(host string, now time.Time) (out [3]Gauge) {
 	ring := h.vitals[host]
 	if ring == nil {
 		return out
 	}
-	for minute := max(minuteOf(now)-int64(minutes)+1, 0); minute <= minuteOf(now); minute++ {
-		s := ring[minute%int64(minutes)]
+	for minute := max(minuteOf(now)-int64(historyMinutes)+1, 0); minute <= minuteOf(now); minute++ {
+		s := ring[minute%int64(historyMinutes)]
 		if s.minute != minute && out[0].Hour == nil {
 			continue
 		}

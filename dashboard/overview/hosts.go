@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 // Host is one host of an Overview.
@@ -27,7 +27,7 @@ type Host struct {
 	Copies []HostCopy `json:"copies"`
 }
 
-// Gauge is a share in percent, now and in the last hour.
+// Gauge is a usage in percent, now and over the last hour.
 type Gauge struct {
 	Now  int   `json:"now"`            // or Unknown
 	Hour []int `json:"hour,omitempty"` // one value a minute, the oldest first, up to now; Unknown where none was recorded
@@ -42,15 +42,16 @@ type HostCopy struct {
 	Mark Mark   `json:"mark"`
 }
 
-func hosts(in Input, v health.Verdict, now time.Time) []Host {
+func buildHosts(in Input, v health.Verdict, now time.Time) []Host {
 	copies := map[string][]HostCopy{}
 	for _, st := range in.Apps {
 		for _, cs := range st.Copies {
-			if st.Want > 0 || !health.IsJob(st) { // a finished run is nothing that runs there
+			if st.Want > 0 || !health.IsJob(st) { // leave out the finished runs of jobs
 				copies[cs.Host] = append(copies[cs.Host], HostCopy{cs.ID, newCopy(cs).Mark})
 			}
 		}
 	}
+
 	out := make([]Host, 0, len(in.Hosts))
 	for _, from := range in.Hosts {
 		h := Host{Name: from.Name, Addr: from.Addr, Role: from.Role, Note: from.Note, Labels: []string{}, Copies: append([]HostCopy{}, copies[from.Name]...)}
@@ -59,6 +60,7 @@ func hosts(in Input, v health.Verdict, now time.Time) []Host {
 			h.Labels = append(h.Labels, key+"="+value)
 		}
 		slices.Sort(h.Labels)
+
 		gauges := in.History.gauges(from.Name, now)
 		for i, share := range []float64{from.Vitals.CPU, from.Vitals.Memory, from.Vitals.Disk} {
 			if gauges[i].Now = Unknown; from.Vitals.AgeMS >= 0 && from.Status != hostFailed {

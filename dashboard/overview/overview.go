@@ -1,6 +1,6 @@
-// Package overview turns the answers of the API into what a person on call wants to see: the
-// troubles of a mesh in plain sentences, its apps, its hosts and its events. The page and the
-// terminal view draw an Overview. Package internal/health finds the troubles.
+// Package overview turns the answers of the API into what a person on call wants to see: the troubles of a mesh in plain
+// sentences, its apps, its hosts and its events. The web dashboard and the terminal view draw an Overview. Package
+// internal/health finds the troubles.
 package overview
 
 import (
@@ -27,8 +27,8 @@ type Input struct {
 	History *History
 }
 
-// health returns the part of in that shows troubles.
-func (in Input) health() health.Input {
+// healthInput returns the part of in from which package health finds troubles.
+func (in Input) healthInput() health.Input {
 	out := health.Input{Mesh: in.Mesh, Hosts: in.Hosts, Apps: in.Apps, Fault: in.Fault, Outputs: in.Outputs}
 	if in.History != nil {
 		out.Past = health.Past{Boots: in.History.boots, Restarts: in.History.restarts}
@@ -36,7 +36,7 @@ func (in Input) health() health.Input {
 	return out
 }
 
-// leaderless returns the mark of an Input that the reachable hosts gave, or nil.
+// leaderless returns the details of the missing leader if in was assembled from the reachable hosts, or else nil.
 func (in Input) leaderless() *api.Leaderless {
 	if in.Fault == nil {
 		return nil
@@ -44,7 +44,7 @@ func (in Input) leaderless() *api.Leaderless {
 	return in.Fault.Leaderless
 }
 
-// Place is a copy on a host.
+// Place identifies a copy on a host.
 type Place struct{ Host, Copy string }
 
 // Usage is the consumption of a copy or of an app.
@@ -57,7 +57,7 @@ type Usage struct {
 type Overview struct {
 	Summary
 	Apps  []App  // the unwell ones first, then by name
-	Hosts []Host // likewise
+	Hosts []Host // the unwell ones first, then by name
 	Story Story
 }
 
@@ -78,33 +78,33 @@ func Build(in Input, now time.Time) Overview {
 	if in.History == nil {
 		in.History = NewHistory()
 	}
-	v := health.Find(in.health(), now)
+	v := health.Find(in.healthInput(), now)
 	o := Overview{
 		Summary: Summary{
 			Mesh: in.Agent.Mesh, Agent: in.Agent.Host, Headline: headline(in, v), Level: health.Worst(v.Troubles), Troubles: v.Troubles,
 			Stale: in.Fault != nil, Leaderless: in.leaderless() != nil,
 		},
-		Apps: apps(in, v, now), Hosts: hosts(in, v, now), Story: in.History.story(),
+		Apps: buildApps(in, v, now), Hosts: buildHosts(in, v, now), Story: in.History.story(),
 	}
-	if in.calm(v) && in.Risks.Cover(in) {
+	if in.isCalm(v) && in.Risks.Cover(in) {
 		o.Headline += " " + in.Risks.sentence()
 	}
 	return o
 }
 
-// Answer says how an app, a copy or a host is; see health.Answer.
+// Answer describes the state of an app, a copy or a host in sentences; see health.Answer.
 func Answer(in Input, target string, now time.Time) []string {
-	return health.Answer(in.health(), target, now)
+	return health.Answer(in.healthInput(), target, now)
 }
 
-// Calm reports whether the state is current, and no host or app is unwell or changing. Only
-// then does the headline name the hosts that may be lost.
+// Calm reports whether the state is current, and no host or app is unwell or changing. Only then does the headline say which
+// hosts the mesh could afford to lose.
 func (in Input) Calm() bool {
-	in.History, in.Outputs = nil, nil // they give only notices and details, and another goroutine may change them
-	return in.calm(Judge(in))
+	in.History, in.Outputs = nil, nil // these only add notices and details, and another goroutine may change them
+	return in.isCalm(Judge(in))
 }
 
-func (in Input) calm(v health.Verdict) bool {
+func (in Input) isCalm(v health.Verdict) bool {
 	for _, h := range in.Hosts {
 		if h.Status == hostFailed || h.Status == hostSuspect {
 			return false

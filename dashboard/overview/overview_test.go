@@ -100,15 +100,15 @@ critical: App a0 is down: no copy is ready. a0/0: no host has 9GiB. Join a host 
 			in.Apps[0].FailedCopy = "a0/2"
 			in.Outputs = map[Failure][]string{{App: "a0", Version: "v1", Copy: "a0/2", Reason: reason}: {"its last line"}}
 		}, `1 of 3 apps is not well.
-warning: Version v1 of a0 failed and is held; 2 of 2 copies are ready. a0/2 on h1: no database (exit 1). its last line Mend it and apply it again, or go back: ganglion rollback a0 [Roll a0 back to version v0?]`},
+warning: Version v1 of a0 failed and is held; 2 of 2 copies are ready. a0/2 on h1: no database (exit 1). its last line Fix it and apply it again, or go back: ganglion rollback a0 [Roll a0 back to version v0?]`},
 		"held first version": {func(in *Input) {
 			in.Apps[0].State, in.Apps[0].Ready, in.Apps[0].Rollout = topology.AppHeld, 0, topology.Rollout{Outcome: topology.OutcomeHeld, Reason: reason}
 		}, `1 of 3 apps is not well.
-critical: App a0 is down: no copy is ready. Version v1 of a0 failed and is held; 0 of 2 copies are ready. a0/2 on h1: no database (exit 1). Mend it and apply it again. Its output: ganglion logs a0 --version v1`},
+critical: App a0 is down: no copy is ready. Version v1 of a0 failed and is held; 0 of 2 copies are ready. a0/2 on h1: no database (exit 1). Fix it and apply it again. Its output: ganglion logs a0 --version v1`},
 		"rolled back": {func(in *Input) {
 			in.Apps[0].Rollout = topology.Rollout{Failed: "v2", Outcome: topology.OutcomeRolledBack, Reason: reason}
 		}, `All 3 apps are well. Any one host may be lost.
-notice: Version v2 of a0 failed and was rolled back to v1. a0/2 on h1: no database (exit 1). Mend it and apply it again. Its output: ganglion logs a0 --version v2`},
+notice: Version v2 of a0 failed and was rolled back to v1. a0/2 on h1: no database (exit 1). Fix it and apply it again. Its output: ganglion logs a0 --version v2`},
 		"failed job": {func(in *Input) {
 			in.Apps[0] = topology.AppStatus{App: "a0", Kind: "schedule", State: topology.AppDegraded, Why: "the last run: failed", Copies: []topology.CopyStatus{{ID: "a0/0", Host: "h1", State: topology.CopyFailed}}}
 		}, `1 of 3 apps is not well.
@@ -261,7 +261,7 @@ func TestAddressesOfOwnNetworks(t *testing.T) {
 	}
 }
 
-func TestLose(t *testing.T) {
+func TestLoseDescribesLostHosts(t *testing.T) {
 	in := wellMesh(3, 3) // a0 on h1 and h2, a1 on h2 and h3, a2 on h3 and h1
 	key := func(app string, n int) topology.CopyKey { return topology.CopyKey{App: app, N: n} }
 	w := Lose(in.Apps, []string{"h1", "h2"}, topology.Preview{Rest: topology.Rest{

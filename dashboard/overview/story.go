@@ -8,18 +8,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/front/eventtext"
 )
 
-// Line is an event in words.
+// Line is one event, described in a sentence.
 type Line struct {
 	ID    string    `json:"id"`
 	Time  time.Time `json:"time"`
-	Kind  string    `json:"kind"` // app.exited
+	Kind  string    `json:"kind"` // the event's type, such as app.exited
 	Level Level     `json:"level"`
 	Text  string    `json:"text"`
 	App   string    `json:"app,omitempty"`
 	Hosts []string  `json:"hosts,omitempty"` // the hosts that it is about
 }
 
-// Story is a list of lines, the oldest first. Neither the list nor its lines may be changed.
+// Story is a list of event descriptions, the oldest first. Neither the list nor its lines may be changed.
 type Story []*Line
 
 // Last returns the last n lines about an app and a host, the newest first. An empty name

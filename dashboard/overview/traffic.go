@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// TrafficRates describes the requests to each app with routes, as in "120/s, 0.4% 5xx, p95 35ms".
-// The two readings were taken a time apart. A host counts only if both have its traffic.
+// TrafficRates describes the requests to each app with routes, as in "120/s, 0.4% 5xx, p95 35ms". apart is the time between
+// the two readings. A host counts only if both readings have its traffic.
 func TrafficRates(before, now []api.HostUsage, apart time.Duration) map[string]string {
 	earlier := map[string][]api.Traffic{}
 	for _, h := range before {
@@ -23,24 +23,26 @@ func TrafficRates(before, now []api.HostUsage, apart time.Duration) map[string]s
 			sums[t.App] = sums[t.App].Plus(t)
 		}
 	}
+
 	out := make(map[string]string, len(sums))
 	for app, sum := range sums {
 		n := float64(sum.Requests())
-		if out[app] = figure(n/apart.Seconds()) + "/s"; n > 0 {
-			out[app] += ", " + figure(100*float64(sum.Errors())/n) + "% 5xx"
+		if out[app] = formatNumber(n/apart.Seconds()) + "/s"; n > 0 {
+			out[app] += ", " + formatNumber(100*float64(sum.Errors())/n) + "% 5xx"
 		}
 		if unanswered := float64(sum.Abandoned + sum.Hanging); unanswered > 0 {
-			out[app] += ", " + figure(100*unanswered/(n+float64(sum.Hanging))) + "% unanswered"
+			out[app] += ", " + formatNumber(100*unanswered/(n+float64(sum.Hanging))) + "% unanswered"
 		}
 		if seconds, ok := sum.Quantile(0.95); ok {
-			out[app] += ", p95 " + figure(1000*seconds) + "ms"
+			out[app] += ", p95 " + formatNumber(1000*seconds) + "ms"
 		}
 	}
 	return out
 }
 
-// figure gives a small number two significant digits, so that it never looks like zero.
-func figure(x float64) string {
+// formatNumber formats x without decimals, or below 10 with two significant digits, so that a small number never looks like
+// zero.
+func formatNumber(x float64) string {
 	if x >= 10 {
 		return strconv.FormatFloat(x, 'f', 0, 64)
 	}

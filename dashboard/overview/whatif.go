@@ -9,16 +9,16 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// WhatIf is the result of losing some hosts.
+// WhatIf describes what would happen if some hosts were lost.
 type WhatIf struct {
 	Text  string   `json:"text"`
 	Level Level    `json:"level"`
 	Held  string   `json:"held,omitempty"` // why nothing would move
 	Fates []Fate   `json:"fates"`          // of the copies that would be affected
-	Down  []string `json:"down"`           // the apps that would have no copy left
+	Down  []string `json:"down"`           // the apps that would have no copy left, or no quorum
 
 	Losses []DataLoss `json:"losses,omitempty"`
 }
@@ -31,17 +31,18 @@ type Fate struct {
 	Why  string `json:"why,omitempty"`
 }
 
-// Lose describes the plan for the loss of hosts.
+// Lose describes what would happen without the hosts in lost, according to the leader's preview p.
 func Lose(apps []topology.AppStatus, lost []string, p topology.Preview, now time.Time) WhatIf {
 	planned := plannedFates(p)
 	w := WhatIf{Level: Well, Held: phrase.Sentence(p.Held), Fates: []Fate{}, Down: []string{}}
 	if w.Losses = dataLosses(apps, lost, p, planned, now); len(w.Losses) > 0 {
 		w.Level = Warning
 	}
+
 	moves := 0
 	for _, st := range apps {
 		left := 0
-		for _, c := range live(st) {
+		for _, c := range readyCopies(st) {
 			f, ok := planned[c.ID]
 			if !ok && !slices.Contains(lost, c.Host) {
 				left++
@@ -53,16 +54,17 @@ func Lose(apps []topology.AppStatus, lost []string, p topology.Preview, now time
 			f.Copy, f.From = c.ID, c.Host
 			w.Fates = append(w.Fates, f)
 		}
-		if left == 0 && len(live(st)) > 0 {
+		if left < minReadyCopies(st) && len(readyCopies(st)) > 0 {
 			w.Down = append(w.Down, st.App)
 		}
 	}
+
 	w.Text = "Without " + phrase.List(lost) + ", " + phrase.Count(moves, "copy", "copies") + " would move"
 	if down := len(w.Fates) - moves; down > 0 || p.Held != "" {
 		w.Level, w.Text = Warning, w.Text+fmt.Sprintf(" and %d would be down", down)
 	}
 	if n := len(w.Down); n > 0 {
-		w.Level, w.Text = Critical, w.Text+". "+phrase.Plural(n, "App ", "Apps ")+phrase.List(w.Down)+" would stop."+dependents(apps, w.Down)
+		w.Level, w.Text = Critical, w.Text+". "+phrase.Plural(n, "App ", "Apps ")+phrase.List(w.Down)+" would stop."+dependentsSentence(apps, w.Down)
 	} else {
 		w.Text += ". No app would stop."
 	}
@@ -72,11 +74,12 @@ func Lose(apps []topology.AppStatus, lost []string, p topology.Preview, now time
 	return w
 }
 
-// dependents returns a sentence about the apps that would run on without one that they need, or "".
-func dependents(apps []topology.AppStatus, down []string) string {
+// dependentsSentence returns a sentence about the apps that would keep running although an app that they need is down, or
+// "".
+func dependentsSentence(apps []topology.AppStatus, down []string) string {
 	var names []string
 	for _, st := range apps {
-		if len(live(st)) > 0 && !slices.Contains(down, st.App) && slices.ContainsFunc(st.Needs, func(app string) bool { return slices.Contains(down, app) }) {
+		if len(readyCopies(st)) > 0 && !slices.Contains(down, st.App) && slices.ContainsFunc(st.Needs, func(app string) bool { return slices.Contains(down, app) }) {
 			names = append(names, st.App)
 		}
 	}
@@ -86,12 +89,25 @@ func dependents(apps []topology.AppStatus, down []string) string {
 	return phrase.Plural(len(names), " App ", " Apps ") + phrase.List(names) + phrase.Plural(len(names), " needs ", " need ") + phrase.Plural(len(down), "it.", "them.")
 }
 
-// live returns the ready copies of an app that is no job.
-func live(st topology.AppStatus) []topology.CopyStatus {
+// minReadyCopies returns how many ready copies an app needs to work.
+func minReadyCopies(st topology.AppStatus) int {
+	if st.Quorum != nil {
+		return st.Quorum.MinReady
+	}
+	return 1
+}
+
+// readyWithout counts the ready copies of an app on other hosts.
+func readyWithout(st topology.AppStatus, hosts ...string) int {
+	return len(slices.DeleteFunc(readyCopies(st), func(c topology.CopyStatus) bool { return slices.Contains(hosts, c.Host) }))
+}
+
+// readyCopies returns the ready copies of an app. It returns none for a job.
+func readyCopies(st topology.AppStatus) []topology.CopyStatus {
 	return slices.DeleteFunc(slices.Clone(st.Copies), func(c topology.CopyStatus) bool { return !c.Ready || health.IsJob(st) })
 }
 
-// plannedFates returns the destination, or the reason for being down, by copy.
+// plannedFates returns, for each copy that the preview affects, its new host or the reason why it would be down.
 func plannedFates(p topology.Preview) map[string]Fate {
 	gaps := map[string]string{}
 	for _, s := range p.Singletons {
@@ -112,43 +128,46 @@ func plannedFates(p topology.Preview) map[string]Fate {
 	return out
 }
 
-// Risks names the hosts of which the mesh cannot lose even one.
+// Risks names the hosts that are single points of failure.
 type Risks struct {
 	Stops map[string][]string // the apps that would stop, by host
 	Voter []string            // hosts without which there is no leader
 
-	layout string // for which they hold
+	layout string // layoutKey of the hosts and copies for which the risks were computed
 }
 
-// Cover reports whether the risks were found for the present hosts and copies.
-func (r *Risks) Cover(in Input) bool { return r != nil && r.layout == layout(in) }
+// Cover reports whether the risks were computed for the current hosts and copies, and so are still valid.
+func (r *Risks) Cover(in Input) bool { return r != nil && r.layout == layoutKey(in) }
 
-// Candidates returns the risks that need no plan, and the hosts for which a plan must show
-// whether their loss stops an app. Any other host has no app's only copies.
+// Candidates returns the risks that are known without a plan, and the hosts for which a plan must show whether their loss
+// stops an app. The loss of any other host leaves each app enough copies.
 func Candidates(in Input) (r Risks, hosts []string) {
-	r.Stops, r.layout = map[string][]string{}, layout(in)
+	r.Stops, r.layout = map[string][]string{}, layoutKey(in)
 	if len(in.Mesh.Voters) < 3 {
 		r.Voter = in.Mesh.Voters
 	}
 	hosts = slices.Clone(r.Voter)
 	for _, st := range in.Apps {
-		copies := live(st)
-		if len(copies) > 0 && !slices.ContainsFunc(copies, func(c topology.CopyStatus) bool { return c.Host != copies[0].Host }) {
-			hosts = append(hosts, copies[0].Host)
+		copies := readyCopies(st)
+		onHost := map[string]int{}
+		for _, c := range copies {
+			if onHost[c.Host]++; len(copies)-onHost[c.Host] < minReadyCopies(st) {
+				hosts = append(hosts, c.Host)
+			}
 		}
 	}
 	slices.Sort(hosts)
 	return r, slices.Compact(hosts)
 }
 
-func layout(in Input) string {
+func layoutKey(in Input) string {
 	var b strings.Builder
 	fmt.Fprintln(&b, slices.Sorted(slices.Values(in.Mesh.Voters)))
 	for _, h := range in.Hosts {
 		fmt.Fprintln(&b, h.Name, h.Status, h.Drain, h.Labels, h.Note)
 	}
 	for _, st := range in.Apps {
-		for _, c := range live(st) {
+		for _, c := range readyCopies(st) {
 			fmt.Fprintln(&b, c.ID, c.Host, c.Version)
 		}
 	}
@@ -165,6 +184,7 @@ func (r *Risks) sentence() string {
 			}
 		}
 	}
+
 	switch {
 	case len(hosts) == 1:
 		return "Losing " + hosts[0] + " would stop " + phrase.List(apps) + "."

@@ -7,26 +7,28 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 // DataLoss is what the loss of hosts would do to the data of one copy.
 type DataLoss struct {
 	Copy string `json:"copy"`
 	Home string `json:"home"`
-	// HomeLost is false if the copy would keep its data and lose its last mirror.
+	// HomeLost says that the host with the copy's data would be lost. If false, the copy would keep its data and lose only
+	// its last mirror.
 	HomeLost bool `json:"home_lost"`
-	// Holder has the newest mirror that would be left; empty: none would. MayLoseMS is how much of
-	// the last writes that mirror may lack.
+	// Holder is the host with the newest remaining mirror, or empty if none would remain. MayLoseMS is how many milliseconds
+	// of the latest writes that mirror may lack.
 	Holder    string    `json:"holder,omitempty"`
 	MayLoseMS int64     `json:"may_lose_ms,omitempty"`
 	Backup    time.Time `json:"backup,omitzero"`     // the time of the content of the last backup
 	StartsOn  string    `json:"starts_on,omitempty"` // where the copy would start by itself
 	Text      string    `json:"text"`
-	Command   string    `json:"command,omitempty"` // follows Text, and would start the copy
+	Command   string    `json:"command,omitempty"` // the command that would start the copy; shown after Text
 }
 
-// dataLosses lists the copies that would lose their home, and then those that would lose their
+// dataLosses lists the copies that would lose their home (the host with their data), and then those that would lose their
 // last mirror.
 func dataLosses(apps []topology.AppStatus, lost []string, p topology.Preview, planned map[string]Fate, now time.Time) []DataLoss {
 	off := slices.Clone(lost)
@@ -35,11 +37,14 @@ func dataLosses(apps []topology.AppStatus, lost []string, p topology.Preview, pl
 			off = append(off, h.Host)
 		}
 	}
+
 	var homes, mirrors []DataLoss
 	for _, st := range apps {
 		for _, d := range st.Data {
 			left, gone := mirrorsAfter(d, lost, off)
 			switch {
+			case slices.Contains(lost, d.Host) && (d.Client || st.Quorum != nil && readyWithout(st, lost...) >= st.Quorum.MinReady):
+				homes = append(homes, harmlessLoss(st, d, p))
 			case slices.Contains(lost, d.Host):
 				homes = append(homes, lostHome(d, left, gone, planned[d.Copy].To, p, now))
 			case len(gone) > 0 && left.Host == "":
@@ -51,8 +56,8 @@ func dataLosses(apps []topology.AppStatus, lost []string, p topology.Preview, pl
 	return append(homes, mirrors...)
 }
 
-// mirrorsAfter returns the newest whole mirror of a copy on a host that is not off, and the lost
-// hosts that hold one. A mirror on the home does not count.
+// mirrorsAfter returns the newest complete mirror of a copy on a host that is not in off, and the hosts in lost that hold a
+// mirror. A mirror on the copy's home host does not count.
 func mirrorsAfter(d topology.CopyData, lost, off []string) (newest topology.HolderStatus, gone []string) {
 	if d.Mirror == nil {
 		return newest, nil
@@ -69,7 +74,7 @@ func mirrorsAfter(d topology.CopyData, lost, off []string) (newest topology.Hold
 	return newest, gone
 }
 
-// mirrorCommand returns the command that starts a copy from its mirror at the end of a plan.
+// mirrorCommand returns the command that would start a copy from its mirror, in the state that the preview p ends in.
 func mirrorCommand(p topology.Preview, id, holder string) string {
 	host := cmp.Or(p.RecoverOn[id], holder)
 	move := phrase.Command("move", id, host, "--from-mirror")
@@ -79,12 +84,30 @@ func mirrorCommand(p topology.Preview, id, holder string) string {
 	return move
 }
 
-// lostHome describes a copy without its home. The plan starts it on the host to, unless that is empty.
+// harmlessLoss describes a copy that would lose its home but no data, because its peers or another app have the data too.
+func harmlessLoss(st topology.AppStatus, d topology.CopyData, p topology.Preview) DataLoss {
+	known := health.RemediesOf(st, d)
+	known.Host, known.Rejoins = p.RecoverOn[d.Copy], !d.Client
+	best := known.Ordered()[0]
+	return DataLoss{
+		Copy: d.Copy, Home: d.Host, HomeLost: true, Backup: lastBackup(d), Command: best.Command,
+		Text: d.Copy + " would wait for " + d.Host + ", and no write would be lost. To let it " + best.Effect() + ":",
+	}
+}
+
+// lostHome describes a copy that would lose its home. to is the host on which the plan starts it, or empty if it does not.
 func lostHome(d topology.CopyData, left topology.HolderStatus, gone []string, to string, p topology.Preview, now time.Time) DataLoss {
 	l := DataLoss{Copy: d.Copy, Home: d.Host, HomeLost: true, Holder: left.Host, Backup: lastBackup(d)}
-	if left.Host != "" {
+	known := topology.Remedies{
+		Mirror: left.Host != "", MirrorTaken: left.Taken,
+		Backup: !l.Backup.IsZero() && !d.Backup.Overwrites, BackupTaken: l.Backup,
+	}
+	if known.Mirror {
 		l.MayLoseMS = d.Mirror.MayLoseMS + max(0, d.Mirror.Taken.Sub(left.Taken).Milliseconds())
-		l.Text = d.Copy + " would lose up to " + roundedUp(l.MayLoseMS) + " of writes. "
+	}
+
+	if known.Mirror && (to != "" || known.Ordered()[0].Since.Equal(left.Taken)) {
+		l.Text = d.Copy + " would lose up to " + formatRoundedUp(l.MayLoseMS) + " of writes. "
 		if l.StartsOn = to; to != "" {
 			l.Text += "It would start by itself on " + to + ", from its mirror, after lost_after."
 		} else {
@@ -92,7 +115,10 @@ func lostHome(d topology.CopyData, left topology.HolderStatus, gone []string, to
 		}
 		return l
 	}
+
 	switch {
+	case known.Mirror:
+		l.Text = d.Copy + " would wait for " + d.Host + ", and its mirror on " + left.Host + " is older than its backup."
 	case d.Mirror == nil:
 		l.Text = d.Copy + " has no mirror: its data is only on " + d.Host + "."
 	case len(gone) > 0:
@@ -100,9 +126,11 @@ func lostHome(d topology.CopyData, left topology.HolderStatus, gone []string, to
 	default:
 		l.Text = d.Copy + " has no mirror on another host that answers."
 	}
+
 	switch {
-	case !l.Backup.IsZero():
-		l.Text += " Its last backup in " + d.Backup.Target + " was taken " + topology.Ago(now.Sub(l.Backup)) + ". To restore it:"
+	case d.Backup != nil && d.Backup.Overwrites:
+	case known.Backup:
+		l.Text += " Its last backup in " + d.Backup.Target + " was taken " + topology.Ago(now.Sub(l.Backup)) + ". To restore it, without the later writes:"
 		l.Command = phrase.Command("backup", "restore", d.Copy)
 	case d.Backup != nil:
 		l.Text += " No backup of it in " + d.Backup.Target + " is known."
@@ -117,8 +145,8 @@ func lastBackup(d topology.CopyData) time.Time {
 	return d.Backup.Taken
 }
 
-// roundedUp returns a span in one unit, such as "40 s", and never less than it is.
-func roundedUp(ms int64) string {
+// formatRoundedUp formats milliseconds in one unit, such as "40 s", rounded up.
+func formatRoundedUp(ms int64) string {
 	span, unit, name := time.Duration(ms)*time.Millisecond, time.Second, "s"
 	switch {
 	case span > 2*time.Hour:

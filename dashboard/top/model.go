@@ -9,30 +9,30 @@ import (
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 )
 
-// requests is what the keys can ask of the agent. No method blocks.
-type requests interface {
+// agentRequests are the requests that a key press can make to the agent. No method blocks.
+type agentRequests interface {
 	logs(p *pager, target string)
 	why(p *pager, target string)
 	closePager()
 	act(overview.Action)
 }
 
-// outcome is the answer to an action, in words.
-type outcome string
+// actionResult is the result of an action, as a sentence for the footer.
+type actionResult string
 
 // model is the state of the screen.
 type model struct {
-	agent         requests
+	agent         agentRequests
 	width, height int
 	mesh          *overview.Overview // nil: not read yet
 
 	rows     []row
-	selected string // the key of a row, so that the selection follows a row that moves
+	selected string // key of the selected row, so that the selection follows a row that moves
 	openApp  string // the app whose copies are listed
 
 	pager    *pager           // nil: the overview is shown
-	question *overview.Action // waits for y
-	message  string           // stands in for the keys until the next key
+	question *overview.Action // the action that waits for confirmation with y
+	message  string           // replaces the key help in the footer until the next key press
 }
 
 func (m *model) Init() tea.Cmd { return nil }
@@ -43,21 +43,21 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		m.width, m.height = msg.Width, msg.Height
 	case overview.Overview:
 		m.mesh = &msg
-		m.list()
+		m.rebuildRows()
 	case pagerLines:
 		msg.to.add(msg.lines)
-	case outcome:
+	case actionResult:
 		m.message = string(msg)
 	case tea.KeyPressMsg:
-		if m.press(msg.String()) {
+		if m.handleKey(msg.String()) {
 			return m, tea.Quit
 		}
 	}
 	return m, nil
 }
 
-// list makes the rows anew. If the selected row is gone, its neighbour is selected.
-func (m *model) list() {
+// rebuildRows rebuilds the rows from the overview. If the selected row is gone, its neighbour is selected.
+func (m *model) rebuildRows() {
 	before := m.cursor()
 	m.rows = rowsOf(m.mesh, m.openApp)
 	if !slices.ContainsFunc(m.rows, func(r row) bool { return r.key == m.selected }) {
@@ -75,8 +75,8 @@ func (m *model) moveTo(i int) {
 	}
 }
 
-// press handles a key, and reports whether it ends the program.
-func (m *model) press(key string) (quit bool) {
+// handleKey handles a key press, and reports whether it ends the program.
+func (m *model) handleKey(key string) (quit bool) {
 	m.message = ""
 	switch {
 	case key == "ctrl+c":
@@ -91,28 +91,28 @@ func (m *model) press(key string) (quit bool) {
 		m.agent.closePager()
 		m.pager = nil
 	case m.pager != nil:
-		m.pager.scroll(steps(key, m.height-2), m.width, m.height-2)
+		m.pager.scroll(scrollDistance(key, m.height-2), m.width, m.height-2)
 	case key == "q":
 		return true
 	case key == "?":
 		m.pager = &pager{title: "Keys", lines: help}
 	case len(m.rows) > 0:
-		m.pressOn(m.rows[m.cursor()], key)
+		m.handleKeyOnRow(m.rows[m.cursor()], key)
 	}
 	return false
 }
 
-// far is more rows than any list has.
-const far = 1 << 30
+// toEnd is a scroll distance that is longer than any list.
+const toEnd = 1 << 30
 
-// steps returns by how many rows a key moves down.
-func steps(key string, page int) int {
+// scrollDistance returns by how many rows a key moves down; a negative result moves up.
+func scrollDistance(key string, page int) int {
 	return map[string]int{
-		"down": 1, "j": 1, "up": -1, "k": -1, "pgdown": page, "space": page, "pgup": -page, "end": far, "G": far, "home": -far, "g": -far,
+		"down": 1, "j": 1, "up": -1, "k": -1, "pgdown": page, "space": page, "pgup": -page, "end": toEnd, "G": toEnd, "home": -toEnd, "g": -toEnd,
 	}[key]
 }
 
-func (m *model) pressOn(r row, key string) {
+func (m *model) handleKeyOnRow(r row, key string) {
 	about := cmp.Or(r.target, r.host)
 	switch {
 	case key == "tab": // the first row of the next section, or of the first
@@ -125,7 +125,7 @@ func (m *model) pressOn(r row, key string) {
 		} else {
 			m.openApp = r.app()
 		}
-		m.list()
+		m.rebuildRows()
 	case key == "l" && r.target != "":
 		m.pager = &pager{title: "Output of " + r.target, follows: true}
 		m.agent.logs(m.pager, r.target)
@@ -143,7 +143,7 @@ func (m *model) pressOn(r row, key string) {
 	case key == "l" || key == "w" || key == "r":
 		m.message = "Select an app or a copy first."
 	default:
-		m.moveTo(m.cursor() + steps(key, 10))
+		m.moveTo(m.cursor() + scrollDistance(key, 10))
 	}
 }
 

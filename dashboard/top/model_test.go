@@ -53,7 +53,7 @@ func TestTheViewAlwaysFits(t *testing.T) {
 		resize(t)
 		t.Repeat(map[string]func(*rapid.T){
 			"resize": resize,
-			"key":    func(t *rapid.T) { m.press(keys.Draw(t, "key")) },
+			"key":    func(t *rapid.T) { m.handleKey(keys.Draw(t, "key")) },
 			"mesh": func(t *rapid.T) {
 				apps := rapid.SliceOfDistinct(rapid.StringMatching("a[0-9]{1,2}"), rapid.ID).Draw(t, "apps")
 				m.Update(meshOf(texts.Draw(t, "text"), rapid.IntRange(0, 9).Draw(t, "troubles"), apps...))
@@ -85,11 +85,11 @@ func TestAQuestionKeepsItsSubjectWhileRowsMove(t *testing.T) {
 	agent := &recorder{}
 	m := &model{agent: agent, width: 80, height: 24}
 	m.Update(meshOf("", 0, "db", "web"))
-	m.press("down")
+	m.handleKey("down")
 	m.Update(meshOf("", 2, "web", "db"))
-	m.press("r")
+	m.handleKey("r")
 	m.Update(meshOf("", 0, "db"))
-	if m.press("y"); !slices.Equal(agent.acts, []string{"/v1/apps/web/restart"}) {
+	if m.handleKey("y"); !slices.Equal(agent.acts, []string{"/v1/apps/web/restart"}) {
 		t.Errorf("got %v", agent.acts)
 	}
 }
@@ -100,7 +100,7 @@ func TestThePagerStaysWhereItWasScrolled(t *testing.T) {
 	p.scroll(-1, 80, 2)
 	p.add([]string{"5"})
 	held := p.view(80, 2)
-	p.scroll(far, 80, 2)
+	p.scroll(toEnd, 80, 2)
 	p.add([]string{"6"})
 	if got := fmt.Sprint(held, p.view(80, 2)); got != "[2 3] [5 6]" {
 		t.Error(got)
@@ -114,7 +114,7 @@ func TestProjectsHaveHeadings(t *testing.T) {
 	m.Update(tea.WindowSizeMsg{Width: 80, Height: 30})
 	m.Update(o)
 	var got []string
-	for _, l := range m.table(sectionApps, appColumns).lines {
+	for _, l := range m.tableBlock(sectionApps, appColumns).lines {
 		got = append(got, strings.Fields(strings.TrimPrefix(l.text, ">"))[0])
 	}
 	if want := []string{"[project", "db", "web", "[no", "mail"}; !slices.Equal(got, want) {

@@ -14,11 +14,11 @@ const maxPagerLines = 2000
 type pager struct {
 	title   string
 	lines   []string
-	first   int  // the line at the top, unless follows
-	follows bool // the end is shown
+	first   int  // index of the top line, unless follows is set
+	follows bool // the pager stays at the end as lines are added
 }
 
-// pagerLines brings more lines. It names its pager, because a closed one may still get some.
+// pagerLines is a message with more lines for a pager. It names the pager, because lines may still arrive for a closed one.
 type pagerLines struct {
 	to    *pager
 	lines []string
@@ -30,7 +30,7 @@ func (p *pager) add(lines []string) {
 	p.lines, p.first = p.lines[extra:], max(0, p.first-extra)
 }
 
-// lastPage returns the first line of the page that shows the end.
+// lastPage returns the first line of the dashboard that shows the end.
 func (p *pager) lastPage(width, height int) int {
 	for i := len(p.lines) - 1; i >= 0; i-- {
 		if height -= len(wrap(p.lines[i], width)); height < 0 {

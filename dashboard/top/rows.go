@@ -10,13 +10,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 )
 
-// The sections of the screen, from the top. The story has no rows to select.
+// The sections of the screen, from the top. The events section (story) has no selectable rows.
 const (
 	sectionTroubles = iota
 	sectionApps
 	sectionHosts
 	sectionStory
-	sections
+	sectionCount
 )
 
 // row is a line that can be selected.
@@ -24,14 +24,14 @@ type row struct {
 	section int
 	key     string
 	level   overview.Level
-	cells   []string // of a trouble: its paragraphs
-	heading string   // a line above it, if it begins a project
+	cells   []string // the table cells; for a trouble, its paragraphs
+	heading string   // a line above the row, if the row is the first of a project
 
 	target  string // the app or the copy that it is about
 	host    string
 	action  *overview.Action
-	title   string   // of details
-	details []string // nil: the row is an app
+	title   string   // title of the details page
+	details []string // lines of the details page; nil for an app's row
 }
 
 func (r row) app() string {
@@ -49,6 +49,7 @@ func rowsOf(o *overview.Overview, openApp string) (rows []row) {
 	for _, t := range o.Troubles {
 		rows = append(rows, troubleRow(t))
 	}
+
 	project := ""
 	for _, a := range o.Apps {
 		heading := ""
@@ -59,7 +60,7 @@ func rowsOf(o *overview.Overview, openApp string) (rows []row) {
 		}
 		rows = append(rows, row{
 			section: sectionApps, key: "app " + a.Name, level: a.Level, target: a.Name, heading: heading,
-			cells: []string{a.Name, fmt.Sprintf("%d/%d", a.Ready, a.Want), strings.TrimSpace(marksOf(a.Copies) + " " + a.Roles), a.State, a.Version, cores(a.CPU), size(a.Memory), strings.TrimSpace(a.Address.Text + "  " + a.Traffic), a.Why},
+			cells: []string{a.Name, fmt.Sprintf("%d/%d", a.Ready, a.Want), strings.TrimSpace(marksOf(a.Copies) + " " + a.Roles), a.State, a.Version, formatCPU(a.CPU), formatBytes(a.Memory), strings.TrimSpace(a.Address.Text + "  " + a.Traffic), a.Why},
 		})
 		if a.Name == openApp {
 			for _, c := range a.Copies {
@@ -67,13 +68,14 @@ func rowsOf(o *overview.Overview, openApp string) (rows []row) {
 			}
 		}
 	}
+
 	for _, h := range o.Hosts {
 		rows = append(rows, hostRow(h))
 	}
 	return rows
 }
 
-// maxEffects bounds the effects below a trouble. Its details have all.
+// maxEffects bounds how many effects are listed below a trouble. The trouble's details page lists all.
 const maxEffects = 3
 
 func troubleRow(t overview.Trouble) row {
@@ -89,6 +91,7 @@ func troubleRow(t overview.Trouble) row {
 		}
 		effects = append(effects, text)
 	}
+
 	details := slices.Concat([]string{t.Text, "", t.Why, ""}, t.Output, []string{"", advice, ""}, effects)
 	return row{
 		section: sectionTroubles, key: "trouble " + t.Text, level: t.Level, target: cmp.Or(t.Copy, t.App), action: t.Action,
@@ -100,7 +103,7 @@ func troubleRow(t overview.Trouble) row {
 func copyRow(c overview.Copy) row {
 	r := row{
 		section: sectionApps, key: "copy " + c.ID, level: overview.Well, target: c.ID, title: "Copy " + c.ID,
-		cells: []string{"  " + c.ID, "", strings.TrimSpace(marks[c.Mark] + " " + c.Host), c.State, c.Version, cores(c.CPU), size(c.Memory), c.Address.Text, c.Why},
+		cells: []string{"  " + c.ID, "", strings.TrimSpace(marks[c.Mark] + " " + c.Host), c.State, c.Version, formatCPU(c.CPU), formatBytes(c.Memory), c.Address.Text, c.Why},
 	}
 	restarts := 0
 	for _, n := range c.Restarts {
@@ -124,7 +127,7 @@ func hostRow(h overview.Host) row {
 	}
 	return row{
 		section: sectionHosts, key: "host " + h.Name, level: h.Level, host: h.Name, title: "Host " + h.Name,
-		cells:   []string{h.Name, h.State, h.Role, fmt.Sprint(len(h.Copies)), percent(h.CPU), percent(h.Memory), percent(h.Disk), spark(h.CPU.Hour), h.Addr, labels},
+		cells:   []string{h.Name, h.State, h.Role, fmt.Sprint(len(h.Copies)), formatGauge(h.CPU), formatGauge(h.Memory), formatGauge(h.Disk), sparkline(h.CPU.Hour), h.Addr, labels},
 		details: []string{"State:   " + h.State, "Address: " + h.Addr, "Labels:  " + labels, "Copies:  " + strings.Join(ids, " "), "", h.Note},
 	}
 }
@@ -133,7 +136,7 @@ var marks = map[overview.Mark]string{overview.MarkReady: "#", overview.MarkWaiti
 
 const maxMarks = 12
 
-// marksOf draws one character a copy. Of many copies it counts each mark: "97# 3x".
+// marksOf draws one character for each copy. For more than maxMarks copies it counts each mark instead: "97# 3x".
 func marksOf(copies []overview.Copy) string {
 	var all strings.Builder
 	for _, c := range copies {
@@ -151,14 +154,14 @@ func marksOf(copies []overview.Copy) string {
 	return strings.Join(counts, " ")
 }
 
-func cores(cpu *float64) string {
+func formatCPU(cpu *float64) string {
 	if cpu == nil {
 		return "-"
 	}
 	return fmt.Sprintf("%.1f%%", 100**cpu)
 }
 
-func size(bytes int64) string {
+func formatBytes(bytes int64) string {
 	switch {
 	case bytes == 0:
 		return "-"
@@ -168,15 +171,15 @@ func size(bytes int64) string {
 	return fmt.Sprintf("%.1fGiB", float64(bytes)/(1<<30))
 }
 
-func percent(g overview.Gauge) string {
+func formatGauge(g overview.Gauge) string {
 	if g.Now == overview.Unknown {
 		return "-"
 	}
 	return fmt.Sprint(g.Now, "%")
 }
 
-// spark draws the last 30 values of a gauge.
-func spark(values []int) string {
+// sparkline draws the last 30 values of a gauge as bars.
+func sparkline(values []int) string {
 	bars, out := []rune("▁▂▃▄▅▆▇█"), []rune{}
 	for _, v := range values[max(0, len(values)-30):] {
 		if v == overview.Unknown {

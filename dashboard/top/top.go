@@ -30,8 +30,7 @@ func Run(ctx context.Context, mesh *client.Client, in io.Reader, out io.Writer) 
 	return nil
 }
 
-// agent runs the requests of the model in the background, and sends it their results. Only the
-// model calls its methods.
+// agent runs the model's requests in the background, and sends the results to the model. Only the model calls its methods.
 type agent struct {
 	ctx      context.Context
 	client   *client.Client
@@ -40,8 +39,8 @@ type agent struct {
 	endPager context.CancelFunc
 }
 
-// fill starts a request that sends lines to a pager, until closePager.
-func (a *agent) fill(p *pager, read func(ctx context.Context, send func(...string)) error) {
+// streamToPager starts a request that sends lines to a pager, until closePager is called.
+func (a *agent) streamToPager(p *pager, read func(ctx context.Context, send func(...string)) error) {
 	ctx, cancel := context.WithCancel(a.ctx)
 	a.endPager = cancel
 	a.calls.Go(func() {
@@ -56,7 +55,7 @@ func (a *agent) fill(p *pager, read func(ctx context.Context, send func(...strin
 func (a *agent) closePager() { a.endPager() }
 
 func (a *agent) logs(p *pager, target string) {
-	a.fill(p, func(ctx context.Context, send func(...string)) error {
+	a.streamToPager(p, func(ctx context.Context, send func(...string)) error {
 		return watch.Output(ctx, a.client, target, client.LogOptions{Follow: true, Tail: 200}, func(lines []watch.OutputLine) bool {
 			texts := make([]string, len(lines))
 			for i, l := range lines {
@@ -71,7 +70,7 @@ func (a *agent) logs(p *pager, target string) {
 }
 
 func (a *agent) why(p *pager, target string) {
-	a.fill(p, func(ctx context.Context, send func(...string)) error {
+	a.streamToPager(p, func(ctx context.Context, send func(...string)) error {
 		lines, err := watch.Why(ctx, a.client, target)
 		if err == nil && len(lines) == 0 {
 			send("No event of " + target + " is on record.")
@@ -83,9 +82,9 @@ func (a *agent) why(p *pager, target string) {
 
 func (a *agent) act(action overview.Action) {
 	a.calls.Go(func() {
-		result := outcome(action.Label + ": the mesh has accepted it.")
+		result := actionResult(action.Label + ": the mesh has accepted it.")
 		if err := watch.Act(a.ctx, a.client, action.Path, action.Body, nil); err != nil {
-			result = outcome(action.Label + " failed: " + err.Error())
+			result = actionResult(action.Label + " failed: " + err.Error())
 		}
 		a.program.Send(result)
 	})

@@ -12,10 +12,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 )
 
-// The smallest screen that has room for a line of each section.
+// The smallest screen that fits a line of each section.
 const minWidth, minHeight = 40, 12
 
-// Styles only repeat what the words say. bubbletea drops them for NO_COLOR and plain terminals.
+// ANSI style codes. Styles only repeat what the words say, because bubbletea drops them for NO_COLOR and plain terminals.
 const (
 	bold    = "1"
 	reverse = "7"
@@ -60,6 +60,7 @@ func (m *model) lines() (lines []line) {
 	default:
 		lines = m.overviewLines()
 	}
+
 	if foot = cmp.Or(m.message, foot); m.question != nil {
 		foot = m.question.Question + " [y/N]"
 	}
@@ -72,7 +73,7 @@ func (m *model) lines() (lines []line) {
 	return lines
 }
 
-// block is a section: a head, and more lines than may fit.
+// block is one section of the screen: its heading, and its lines, of which not all may fit.
 type block struct {
 	head  []line
 	lines []line
@@ -84,39 +85,40 @@ func (m *model) overviewLines() []line {
 	for _, text := range wrap(o.Headline, m.width) {
 		lines = append(lines, line{text: text, style: bold})
 	}
-	blocks := [sections]block{m.troubles(), m.table(sectionApps, appColumns), m.table(sectionHosts, hostColumns), {head: []line{{text: "  EVENTS", style: bold}}}}
+
+	blocks := [sectionCount]block{m.troublesBlock(), m.tableBlock(sectionApps, appColumns), m.tableBlock(sectionHosts, hostColumns), {head: []line{{text: "  EVENTS", style: bold}}}}
 	for _, text := range storyTexts(o.Story.Last(m.height, "", "")) {
 		blocks[sectionStory].lines = append(blocks[sectionStory].lines, line{text: "  " + text})
 	}
-	room := m.height - 1 - len(lines)
+
+	freeLines := m.height - 1 - len(lines)
 	for i := range blocks {
 		if m.height >= 36 && len(blocks[i].lines) > 0 {
 			blocks[i].head = slices.Insert(blocks[i].head, 0, line{})
 		}
-		room -= len(blocks[i].head)
+		freeLines -= len(blocks[i].head)
 	}
-	for i, height := range share(room, blocks) {
-		lines = slices.Concat(lines, blocks[i].head, window(blocks[i].lines, height, i != sectionStory))
+	for i, height := range distributeHeight(freeLines, blocks) {
+		lines = slices.Concat(lines, blocks[i].head, visibleLines(blocks[i].lines, height, i != sectionStory))
 	}
 	return lines
 }
 
-// share divides lines among the blocks in turns. Troubles have two turns, and so have apps.
-func share(room int, blocks [sections]block) (heights [sections]int) {
-	for before := 0; before != room; {
-		before = room
+// distributeHeight divides freeLines among the blocks, round-robin. Troubles and apps get two lines per round.
+func distributeHeight(freeLines int, blocks [sectionCount]block) (heights [sectionCount]int) {
+	for before := 0; before != freeLines; {
+		before = freeLines
 		for _, i := range []int{sectionTroubles, sectionApps, sectionHosts, sectionStory, sectionTroubles, sectionApps} {
-			if room > 0 && heights[i] < len(blocks[i].lines) {
-				heights[i], room = heights[i]+1, room-1
+			if freeLines > 0 && heights[i] < len(blocks[i].lines) {
+				heights[i], freeLines = heights[i]+1, freeLines-1
 			}
 		}
 	}
 	return heights
 }
 
-// window returns height lines that include the selected ones. With counted, its last line says
-// how many are left out.
-func window(lines []line, height int, counted bool) []line {
+// visibleLines returns height lines that include the selected ones. With counted, the last line says how many are left out.
+func visibleLines(lines []line, height int, counted bool) []line {
 	if len(lines) <= height {
 		return lines
 	}
@@ -134,7 +136,7 @@ func window(lines []line, height int, counted bool) []line {
 	return slices.Concat(lines[first:first+height], note)
 }
 
-// lineOf marks the selected row with a character, for terminals without styles.
+// lineOf returns the screen line for a row. It marks the selected row with ">" too, for terminals without styles.
 func (m *model) lineOf(r row, text string) line {
 	if r.key == m.selected {
 		return line{text: "> " + text, style: strings.TrimSuffix(bold+";"+levels[r.level].style, ";"), selected: true}
@@ -142,7 +144,7 @@ func (m *model) lineOf(r row, text string) line {
 	return line{text: "  " + text, style: levels[r.level].style}
 }
 
-func (m *model) troubles() (b block) {
+func (m *model) troublesBlock() (b block) {
 	for _, r := range m.rows {
 		if r.section != sectionTroubles {
 			break
@@ -156,10 +158,10 @@ func (m *model) troubles() (b block) {
 	return b
 }
 
-// maxName bounds the first column, so that one long name leaves room for the others.
+// maxName bounds the width of the first column, so that one long name leaves space for the other columns.
 const maxName = 28
 
-func (m *model) table(section int, columns []string) (b block) {
+func (m *model) tableBlock(section int, columns []string) (b block) {
 	rows := slices.DeleteFunc(slices.Clone(m.rows), func(r row) bool { return r.section != section })
 	widths := columnWidths(columns, rows, m.width)
 	b.head = []line{{text: "  " + padCells(columns, widths), style: bold}}
@@ -196,7 +198,7 @@ func columnWidths(columns []string, rows []row, screen int) []int {
 	return widths
 }
 
-// padCells joins the cells that have a width.
+// padCells joins the first len(widths) cells, each padded to its width.
 func padCells(cells []string, widths []int) string {
 	var text strings.Builder
 	for i, width := range widths {

@@ -21,10 +21,10 @@ func WhatIf(ctx context.Context, mesh *client.Client, hosts []string) (overview.
 	if err != nil {
 		return overview.WhatIf{}, err
 	}
-	return plan(ctx, mesh, apps, hosts)
+	return planLoss(ctx, mesh, apps, hosts)
 }
 
-func plan(ctx context.Context, mesh *client.Client, apps []topology.AppStatus, hosts []string) (overview.WhatIf, error) {
+func planLoss(ctx context.Context, mesh *client.Client, apps []topology.AppStatus, hosts []string) (overview.WhatIf, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	p, err := mesh.Plan(ctx, client.Declaration{}, client.WhatIf{Lose: hosts})
@@ -34,28 +34,30 @@ func plan(ctx context.Context, mesh *client.Client, apps []topology.AppStatus, h
 	return overview.Lose(apps, hosts, p, time.Now()), nil
 }
 
-// Answer returns overview.Answer for the present state and the events that led to it. It returns
-// nothing if the state cannot be read.
+// Answer returns overview.Answer for the current state and the given events that led to it. It returns nil if the state
+// cannot be read.
 func Answer(ctx context.Context, mesh *client.Client, target string, causes []events.Event) []string {
 	in := overview.Input{History: overview.NewHistory()}
-	leader, cancel := context.WithTimeout(ctx, patience)
+	leaderCtx, cancel := context.WithTimeout(ctx, slowReadAfter)
 	defer cancel()
 	var err error
+
 	reads := mesh.Stale()
-	if in.Apps, _, err = reads.Apps(leader, ""); reads.Leaderless != nil {
+	if in.Apps, _, err = reads.Apps(leaderCtx, ""); reads.Leaderless != nil {
 		in.Fault = &overview.Fault{NoLeader: true, Leaderless: reads.Leaderless}
 		in.Hosts, err = reads.Hosts(ctx)
 	} else if err == nil {
 		in.Mesh, _ = mesh.Mesh(ctx) // only for the remedy
 		in.Hosts, err = mesh.Hosts(ctx)
-	} else if leader.Err() != nil || api.CodeOf(err) == api.CodeNoLeader {
+	} else if leaderCtx.Err() != nil || api.CodeOf(err) == api.CodeNoLeader {
 		in.Fault = &overview.Fault{NoLeader: true}
 		in.Hosts, err = mesh.Local().Hosts(ctx)
 	}
 	if err != nil {
 		return nil
 	}
-	if id := lastInterrupted(in.Apps, target); id != "" { // the causes of an app leave out its healthy copies
+
+	if id := lastInterrupted(in.Apps, target); id != "" { // the causes of an app leave out its healthy copies, so ask for this one
 		more, _ := mesh.Why(ctx, id)
 		causes = slices.Concat(causes, more.Events)
 	}
@@ -65,7 +67,7 @@ func Answer(ctx context.Context, mesh *client.Client, target string, causes []ev
 	return overview.Answer(in, target, time.Now())
 }
 
-// lastInterrupted returns the copy of a steady app that was restarted last, or else started last.
+// lastInterrupted returns the id of the copy of a steady app that was restarted last, or else started last.
 func lastInterrupted(apps []topology.AppStatus, app string) string {
 	for _, st := range apps {
 		if st.App == app && st.State == topology.AppSteady && len(st.Copies) > 0 {
@@ -91,7 +93,7 @@ func Why(ctx context.Context, mesh *client.Client, target string) ([]overview.Li
 	return lines, nil
 }
 
-// Act sends the write of an overview.Action, and reads the answer into out unless that is nil.
+// Act sends the POST of an overview.Action, and decodes the answer into out unless that is nil.
 func Act(ctx context.Context, mesh *client.Client, path string, body, out any) error {
 	agent, err := mesh.API()
 	if err != nil {
@@ -109,7 +111,7 @@ type OutputLine struct {
 	Text  string `json:"text"`
 	Error bool   `json:"error,omitempty"` // Text is the reason why the output cannot be read
 
-	start int // of the copy, when it wrote the line
+	start int // which start of the copy wrote the line
 }
 
 // Output calls yield with the output of an app or a copy, until that returns false.

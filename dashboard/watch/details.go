@@ -10,15 +10,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// followEvents fills the History. After a break it replays the past, and skips each host's
-// events up to the last one that it has.
+// followEvents adds the mesh's events to the History. After a broken connection it replays the recent events, and skips
+// those that it already has of each host.
 func (w *watcher) followEvents(ctx context.Context) {
 	last := map[string]events.Event{} // by host
-	var retry pause.Backoff
+	var retry sleep.Backoff
 	for {
 		for e, err := range w.client.Events(ctx, client.EventOptions{Follow: true, Since: overview.Past}) {
 			if err != nil { // followState reports an agent that does not answer
@@ -31,7 +31,7 @@ func (w *watcher) followEvents(ctx context.Context) {
 			last[e.Source] = e.Event
 			w.update(func(in *overview.Input) { in.History.Add(e.Event) })
 			if area, _, _ := strings.Cut(e.Kind(), "."); e.Kind() != "host.vitals" && (area == "host" || area == "leader" || area == "freeze") {
-				notify.Send(w.stale) // the cursor of the status does not cover these
+				wakeup.Send(w.stale) // the status long poll does not wake for these
 			}
 		}
 		if !retry.Wait(ctx) {
@@ -40,25 +40,25 @@ func (w *watcher) followEvents(ctx context.Context) {
 	}
 }
 
-// followUsage reads the CPU time and memory of the copies, and the traffic. The second reading
-// comes early, because a rate needs two.
+// followUsage periodically reads the copies' CPU time and memory, and the ingress traffic. The second reading comes early,
+// because a rate needs two.
 func (w *watcher) followUsage(ctx context.Context) {
 	var before []api.HostUsage
 	var then time.Time
-	for wait := time.Second; ; wait = tick(w.input()) {
+	for wait := time.Second; ; wait = pollInterval(w.input()) {
 		reading, cancel := context.WithTimeout(ctx, readTimeout)
 		at := time.Now()
 		now, _ := w.client.Usage(reading) // an agent of an earlier release has no usage
 		cancel()
 		rates, traffic := overview.Rates(before, now, at.Sub(then)), overview.TrafficRates(before, now, at.Sub(then))
 		w.update(func(in *overview.Input) { in.Usage, in.Traffic = rates, traffic })
-		if before, then = now, at; !pause.For(ctx, wait) {
+		if before, then = now, at; !sleep.For(ctx, wait) {
 			return
 		}
 	}
 }
 
-// outputLines is how many lines of a failed version are shown.
+// outputLines is how many lines of a failed version's output are shown.
 const outputLines = 6
 
 // followOutputs reads the last output of each failed version, once.
@@ -79,8 +79,8 @@ func (w *watcher) followOutputs(ctx context.Context) {
 	}
 }
 
-// lastOutput returns nothing if the output is gone with its copy or its host. The reason of the
-// failure still quotes one line of it.
+// lastOutput returns the last lines of a failed version's output, or nothing if the output is gone with its copy or its
+// host. The failure's reason still quotes one line of it.
 func (w *watcher) lastOutput(ctx context.Context, f overview.Failure) (lines []string) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
@@ -88,7 +88,7 @@ func (w *watcher) lastOutput(ctx context.Context, f overview.Failure) (lines []s
 	start := 0
 	_ = Output(ctx, w.client, cmp.Or(f.Copy, f.App), query, func(more []OutputLine) bool {
 		for _, l := range more {
-			if l.start > start { // a copy that keeps failing repeats itself
+			if l.start > start { // keep only the latest start, because a copy that keeps failing repeats itself
 				lines, start = nil, l.start
 			}
 			lines = append(lines, l.Text)

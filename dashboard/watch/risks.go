@@ -4,13 +4,13 @@ import (
 	"context"
 
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// quickPlans is how many plans follow each other without a pause.
+// quickPlans is how many what-if plans are requested without a pause between them.
 const quickPlans = 5
 
-// followRisks finds the hosts that the mesh cannot lose, whenever a calm mesh has a new layout.
+// followRisks recomputes which hosts are single points of failure, whenever a calm mesh's hosts or copies have changed.
 func (w *watcher) followRisks(ctx context.Context) {
 	for awaitSignal(ctx, w.readRisks) {
 		in := w.input()
@@ -20,19 +20,20 @@ func (w *watcher) followRisks(ctx context.Context) {
 		if risks, ok := w.findRisks(ctx, in); ok {
 			w.update(func(in *overview.Input) { in.Risks = &risks })
 		} else {
-			pause.For(ctx, tick(in))
+			sleep.For(ctx, pollInterval(in))
 		}
 	}
 }
 
-// findRisks plans the loss of each host that matters. It gives up when the layout changes.
+// findRisks asks the leader to plan the loss of each host that might stop an app. It gives up when the hosts or copies
+// change.
 func (w *watcher) findRisks(ctx context.Context, in overview.Input) (overview.Risks, bool) {
 	risks, hosts := overview.Candidates(in)
 	for i, host := range hosts {
-		if i >= quickPlans && (!pause.For(ctx, 4*gap(in)) || !risks.Cover(w.input())) {
+		if i >= quickPlans && (!sleep.For(ctx, 4*requestGap(in)) || !risks.Cover(w.input())) {
 			return risks, false
 		}
-		lost, err := plan(ctx, w.client, in.Apps, []string{host})
+		lost, err := planLoss(ctx, w.client, in.Apps, []string{host})
 		if err != nil {
 			return risks, false
 		}

@@ -9,14 +9,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
 const (
-	// patience is how long a read may take before the overview shows that it is late. An agent
+	// slowReadAfter is how long a read may take before the overview shows that the leader does not answer. The agent itself
 	// waits much longer for a leader.
-	patience = 2 * time.Second
+	slowReadAfter = 2 * time.Second
 	// readTimeout ends a request to an agent that hangs.
 	readTimeout = 30 * time.Second
 )
@@ -26,39 +26,39 @@ func (w *watcher) followState(ctx context.Context) {
 	cursor := ""
 	for {
 		cursor = w.readState(ctx, w.awaitStatus(ctx, cursor))
-		notify.Send(w.readRisks)
-		notify.Send(w.readOutputs)
-		wait := gap(w.input())
-		if leaderless(w.input()) { // each read asks all hosts
-			wait = tick(w.input()) / 2
+		wakeup.Send(w.readRisks)
+		wakeup.Send(w.readOutputs)
+		wait := requestGap(w.input())
+		if isLeaderless(w.input()) { // each read asks all hosts
+			wait = pollInterval(w.input()) / 2
 		}
-		if !pause.For(ctx, wait) {
+		if !sleep.For(ctx, wait) {
 			return
 		}
 	}
 }
 
-// status is the status of all apps at one moment.
-type status struct {
+// appsStatus is the status of all apps at one moment, with the cursor for the next long poll.
+type appsStatus struct {
 	apps   []topology.AppStatus
 	cursor string
 }
 
-func (w *watcher) getStatus(ctx context.Context, after string) (*status, error) {
+func (w *watcher) getStatus(ctx context.Context, after string) (*appsStatus, error) {
 	apps, cursor, err := w.client.StatusAfter(ctx, "", after)
 	if err != nil {
 		return nil, err
 	}
-	return &status{apps, cursor}, nil
+	return &appsStatus{apps, cursor}, nil
 }
 
-// awaitStatus returns the next status after cursor. It returns nil after a tick, after an event
-// about a host, and on an error.
-func (w *watcher) awaitStatus(ctx context.Context, cursor string) (next *status) {
+// awaitStatus long-polls for the next status after cursor. It returns nil after pollInterval, after an event about a host,
+// and on an error.
+func (w *watcher) awaitStatus(ctx context.Context, cursor string) (next *appsStatus) {
 	if cursor == "" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, tick(w.input()))
+	ctx, cancel := context.WithTimeout(ctx, pollInterval(w.input()))
 	var asking sync.WaitGroup
 	asking.Go(func() {
 		defer cancel()
@@ -73,23 +73,27 @@ func (w *watcher) awaitStatus(ctx context.Context, cursor string) (next *status)
 	return next
 }
 
-// readState reads the state, and the status unless s has it. It returns the cursor of the status.
-func (w *watcher) readState(ctx context.Context, s *status) (cursor string) {
+// readState reads the agent's version, the hosts and the mesh, and the apps' status unless s has it already. It returns the
+// cursor of the status.
+func (w *watcher) readState(ctx context.Context, s *appsStatus) (cursor string) {
 	reading, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
+
+	// While the leader is slow, show what the agent knows by itself.
 	waiting, answered := context.WithCancel(reading)
 	var late sync.WaitGroup
 	late.Go(func() {
-		for pause.For(waiting, patience) {
+		for sleep.For(waiting, slowReadAfter) {
 			w.readLocal(waiting)
 		}
 	})
+
 	var mesh api.Mesh
 	var hosts []api.Host
 	agent, err := w.client.Version(reading)
 	reads := w.client.Stale()
 	if err == nil && s == nil {
-		s = &status{}
+		s = &appsStatus{}
 		s.apps, s.cursor, err = reads.Apps(reading, "")
 	}
 	if err == nil {
@@ -98,12 +102,14 @@ func (w *watcher) readState(ctx context.Context, s *status) (cursor string) {
 	if err == nil {
 		mesh, err = reads.Mesh(reading)
 	}
+
 	answered()
 	late.Wait()
 	if err != nil {
 		w.readLocal(ctx)
 		return ""
 	}
+
 	w.update(func(in *overview.Input) {
 		var fault *overview.Fault
 		if reads.Leaderless != nil {
@@ -115,18 +121,19 @@ func (w *watcher) readState(ctx context.Context, s *status) (cursor string) {
 	return s.cursor
 }
 
-func leaderless(in overview.Input) bool { return in.Fault != nil && in.Fault.Leaderless != nil }
+func isLeaderless(in overview.Input) bool { return in.Fault != nil && in.Fault.Leaderless != nil }
 
 // readLocal records what the agent knows without a leader, or that it does not answer. The apps
 // stay as they were last read.
 func (w *watcher) readLocal(ctx context.Context) {
-	reading, cancel := context.WithTimeout(ctx, patience)
+	reading, cancel := context.WithTimeout(ctx, slowReadAfter)
 	defer cancel()
 	var hosts []api.Host
 	agent, err := w.client.Version(reading)
 	if err == nil {
 		hosts, err = w.client.Local().Hosts(reading)
 	}
+
 	switch {
 	case ctx.Err() != nil: // the leader has answered after all
 	case err != nil && reading.Err() != nil:
@@ -135,18 +142,19 @@ func (w *watcher) readLocal(ctx context.Context) {
 		w.update(func(in *overview.Input) { in.Fault = &overview.Fault{Error: err.Error()} })
 	default:
 		w.update(func(in *overview.Input) {
-			if !leaderless(*in) { // such an answer says more
+			if !isLeaderless(*in) { // an answer from the reachable hosts has more information
 				in.Agent, in.Hosts, in.Fault = agent, withKnown(hosts, in.Hosts), &overview.Fault{NoLeader: true}
 			}
 		})
 	}
 }
 
-// withKnown adds to gossip's hosts what only a leader knows, from its last answer.
+// withKnown completes the hosts that gossip lists with the facts that only a leader knows, taken from its last answer in
+// known.
 func withKnown(hosts, known []api.Host) []api.Host {
 	for i, h := range hosts {
 		if k := slices.IndexFunc(known, func(k api.Host) bool { return k.Name == h.Name }); k >= 0 {
-			if hosts[i].Labels = known[k].Labels; !h.Stale { // a stale line has the other two
+			if hosts[i].Labels = known[k].Labels; !h.Stale { // a stale entry already has Drain and Role
 				hosts[i].Drain, hosts[i].Role = known[k].Drain, known[k].Role
 			}
 		}

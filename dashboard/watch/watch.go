@@ -1,5 +1,5 @@
-// Package watch keeps an overview of a mesh current, through the API of one agent. It asks only
-// while it runs, and needs nothing of the agent but its public routes.
+// Package watch keeps an overview of a mesh current, through the API of one agent. It sends requests only while Run runs,
+// and uses only the agent's public API.
 package watch
 
 import (
@@ -9,11 +9,11 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// buildEvery is the least time between two overviews.
+// buildEvery is the minimum time between two overviews.
 const buildEvery = 100 * time.Millisecond
 
 // Run calls show with each new overview until ctx ends. The first call follows the first read.
@@ -34,11 +34,11 @@ func Run(ctx context.Context, mesh *client.Client, show func(overview.Overview))
 				parts.Go(func() { part(ctx) })
 			}
 		}
-		pause.For(ctx, buildEvery)
+		sleep.For(ctx, buildEvery)
 	}
 }
 
-// watcher is the state of one Run. Each follow method is a goroutine that owns some fields of in.
+// watcher is the state of one Run. Each follow… method runs as a goroutine that owns some fields of in.
 type watcher struct {
 	client *client.Client
 
@@ -47,15 +47,15 @@ type watcher struct {
 
 	changed     chan struct{} // in has changed
 	stale       chan struct{} // an event has changed the hosts or the mesh
-	readRisks   chan struct{} // the state was read
-	readOutputs chan struct{} // likewise
+	readRisks   chan struct{} // signalled after each read of the state
+	readOutputs chan struct{} // signalled after each read of the state
 }
 
 func (w *watcher) update(change func(in *overview.Input)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	change(&w.in)
-	notify.Send(w.changed)
+	wakeup.Send(w.changed)
 }
 
 // input returns the current input. Only update and build may use its History.
@@ -73,8 +73,8 @@ func (w *watcher) build() overview.Overview {
 	return overview.Build(w.in, now)
 }
 
-// gap is the least time between two requests whose cost grows with the mesh.
-func gap(in overview.Input) time.Duration {
+// requestGap returns the minimum time between two requests whose cost grows with the mesh.
+func requestGap(in overview.Input) time.Duration {
 	n := len(in.Hosts)
 	for _, st := range in.Apps {
 		n += len(st.Copies)
@@ -82,5 +82,5 @@ func gap(in overview.Input) time.Duration {
 	return min(200*time.Millisecond+time.Duration(n)*time.Millisecond, 1500*time.Millisecond)
 }
 
-// tick is how often vitals and usage are read.
-func tick(in overview.Input) time.Duration { return max(5*time.Second, 12*gap(in)) }
+// pollInterval returns how often vitals and usage are read.
+func pollInterval(in overview.Input) time.Duration { return max(5*time.Second, 12*requestGap(in)) }

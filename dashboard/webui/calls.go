@@ -10,10 +10,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/dashboard/watch"
 )
 
-// maxBody bounds the body of a request from the page.
+// maxBody bounds the body of a request from the browser.
 const maxBody = 4 << 10
 
-// agentCalls passes the page's questions and changes on to the agent.
+// agentCalls forwards the dashboard's queries and actions to the agent.
 type agentCalls struct {
 	client *client.Client
 	write  bool
@@ -21,17 +21,17 @@ type agentCalls struct {
 
 func (a *agentCalls) why(w http.ResponseWriter, r *http.Request) {
 	lines, err := watch.Why(r.Context(), a.client, r.FormValue("target"))
-	answer(w, lines, err)
+	writeResult(w, lines, err)
 }
 
 func (a *agentCalls) whatIf(w http.ResponseWriter, r *http.Request) {
 	result, err := watch.WhatIf(r.Context(), a.client, r.URL.Query()["lose"])
-	answer(w, result, err)
+	writeResult(w, result, err)
 }
 
 // output streams the last lines of a copy, and then each new one.
 func (a *agentCalls) output(w http.ResponseWriter, r *http.Request) {
-	out := newStream(w)
+	out := newJSONStream(w)
 	defer out.Close()
 	err := watch.Output(r.Context(), a.client, r.FormValue("target"), client.LogOptions{Follow: true, Tail: 200},
 		func(lines []watch.OutputLine) bool { return out.send(lines) })
@@ -40,10 +40,10 @@ func (a *agentCalls) output(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// change passes a write on under its own path.
-func (a *agentCalls) change(w http.ResponseWriter, r *http.Request) {
+// forwardAction forwards a POST to the same path of the agent's API, unless the dashboard is read-only.
+func (a *agentCalls) forwardAction(w http.ResponseWriter, r *http.Request) {
 	if !a.write {
-		deny(w, "the page is read-only; start it with ganglion ui --write")
+		deny(w, "the dashboard is read-only; start it with ganglion ui --write")
 		return
 	}
 	var in, out json.RawMessage
@@ -52,10 +52,10 @@ func (a *agentCalls) change(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	err := watch.Act(r.Context(), a.client, r.URL.RequestURI(), in, &out)
-	answer(w, out, err)
+	writeResult(w, out, err)
 }
 
-func answer(w http.ResponseWriter, v any, err error) {
+func writeResult(w http.ResponseWriter, v any, err error) {
 	if err != nil {
 		api.WriteError(w, err)
 		return
@@ -63,22 +63,22 @@ func answer(w http.ResponseWriter, v any, err error) {
 	api.WriteJSON(w, http.StatusOK, v)
 }
 
-// stream is an answer of one JSON value a line. It is always compressed, to a tenth: every
-// browser accepts that, and the page's port may be forwarded over a slow link.
-type stream struct {
+// jsonStream is a response with one JSON value per line. It is always compressed, to about a tenth: every browser accepts
+// that, and the dashboard's port may be forwarded over a slow link.
+type jsonStream struct {
 	*gzip.Writer
 	control *http.ResponseController
 }
 
-func newStream(w http.ResponseWriter) stream {
+func newJSONStream(w http.ResponseWriter) jsonStream {
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	w.Header().Set("Content-Encoding", "gzip")
-	s := stream{gzip.NewWriter(w), http.NewResponseController(w)}
+	s := jsonStream{gzip.NewWriter(w), http.NewResponseController(w)}
 	_ = s.control.Flush() // a failure shows in send
 	return s
 }
 
-// send reports whether the browser still reads.
-func (s stream) send(v any) bool {
+// send writes one value and flushes it. It reports whether the browser is still reading.
+func (s jsonStream) send(v any) bool {
 	return json.NewEncoder(s).Encode(v) == nil && s.Flush() == nil && s.control.Flush() == nil
 }

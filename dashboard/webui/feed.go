@@ -9,18 +9,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/dashboard/watch"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// linger is how long the mesh is watched after the last page has closed. A reload, or another
-// filter of the story, then needs no replay of the events.
+// linger is how long the mesh is still watched after the last browser tab has closed. A reload, or another filter of the
+// events, then needs no replay of the events.
 const linger = 2 * time.Second
 
-// feed watches the mesh while a page is open. All pages share one watch.
+// feed watches the mesh while the dashboard is open in a browser. All tabs share one watch.
 type feed struct {
-	client  *client.Client
-	write   bool
-	counted chan struct{} // viewers has changed
+	client         *client.Client
+	write          bool
+	viewersChanged chan struct{} // viewers has changed
 
 	mu      sync.Mutex
 	viewers int
@@ -29,7 +29,7 @@ type feed struct {
 }
 
 func newFeed(mesh *client.Client, write bool) *feed {
-	return &feed{client: mesh, write: write, counted: make(chan struct{}, 1), changed: make(chan struct{})}
+	return &feed{client: mesh, write: write, viewersChanged: make(chan struct{}, 1), changed: make(chan struct{})}
 }
 
 func (f *feed) run(ctx context.Context) {
@@ -40,7 +40,7 @@ func (f *feed) run(ctx context.Context) {
 		for f.awaitViewer(ctx, time.After(linger)) {
 			select {
 			case <-ctx.Done():
-			case <-f.counted:
+			case <-f.viewersChanged:
 			}
 		}
 		stop()
@@ -50,7 +50,7 @@ func (f *feed) run(ctx context.Context) {
 	}
 }
 
-// awaitViewer reports whether a page is open, or opens before the limit and the end of ctx.
+// awaitViewer reports whether a browser tab is open, or opens before limit fires and ctx ends.
 func (f *feed) awaitViewer(ctx context.Context, limit <-chan time.Time) bool {
 	for ctx.Err() == nil {
 		f.mu.Lock()
@@ -61,7 +61,7 @@ func (f *feed) awaitViewer(ctx context.Context, limit <-chan time.Time) bool {
 		}
 		select {
 		case <-ctx.Done():
-		case <-f.counted:
+		case <-f.viewersChanged:
 		case <-limit:
 			return false
 		}
@@ -69,11 +69,11 @@ func (f *feed) awaitViewer(ctx context.Context, limit <-chan time.Time) bool {
 	return false
 }
 
-func (f *feed) count(viewers int) {
+func (f *feed) addViewers(viewers int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.viewers += viewers
-	notify.Send(f.counted)
+	wakeup.Send(f.viewersChanged)
 }
 
 func (f *feed) publish(o *overview.Overview) {
@@ -83,20 +83,20 @@ func (f *feed) publish(o *overview.Overview) {
 	f.current, f.changed = o, make(chan struct{})
 }
 
-// serve streams the overview to one page: all of it first, then what has changed. ?app= and
-// ?host= filter the story.
+// serve streams the overview to one browser tab: all of it first, then the changes. ?app= and ?host= filter the events.
 func (f *feed) serve(w http.ResponseWriter, r *http.Request) {
-	f.count(1)
-	defer f.count(-1)
-	out := newStream(w)
+	f.addViewers(1)
+	defer f.addViewers(-1)
+	out := newJSONStream(w)
 	defer out.Close()
-	has := &pageState{write: f.write, app: r.FormValue("app"), host: r.FormValue("host")}
+
+	sent := &pageState{write: f.write, app: r.FormValue("app"), host: r.FormValue("host")}
 	for {
 		f.mu.Lock()
 		current, changed := f.current, f.changed
 		f.mu.Unlock()
 		if current != nil {
-			if u, news := has.update(current); news && !out.send(u) {
+			if u, differs := sent.diff(current); differs && !out.send(u) {
 				return
 			}
 		}

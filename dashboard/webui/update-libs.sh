@@ -1,5 +1,5 @@
 #!/bin/sh
-# Writes the page's libraries and their licences to assets/lib. It needs npm. Run it after
+# Writes the dashboard's libraries and their licences to assets/lib. It needs npm. Run it after
 # changing a version here; building ganglion does not need it.
 set -eu
 preact=preact@11.3.0 htm=htm@3.1.1

@@ -7,28 +7,28 @@ import (
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 )
 
-// storyLines is how many lines of the story a page gets.
+// storyLines is how many of the latest events the dashboard gets.
 const storyLines = 100
 
-// update is one line of /live. An absent part has not changed.
+// update is one line of the /live stream. A part that is absent has not changed.
 type update struct {
-	Write   bool                  `json:"write"`
-	Summary *overview.Summary     `json:"summary,omitempty"`
-	Apps    *delta[overview.App]  `json:"apps,omitempty"`
-	Hosts   *delta[overview.Host] `json:"hosts,omitempty"`
-	Story   *delta[overview.Line] `json:"story,omitempty"`
+	Write   bool                      `json:"write"`
+	Summary *overview.Summary         `json:"summary,omitempty"`
+	Apps    *listDelta[overview.App]  `json:"apps,omitempty"`
+	Hosts   *listDelta[overview.Host] `json:"hosts,omitempty"`
+	Story   *listDelta[overview.Line] `json:"story,omitempty"`
 }
 
-// delta is the change of a list. The page redraws only the changed items.
-type delta[T any] struct {
+// listDelta is the change of a list. The dashboard redraws only the changed items.
+type listDelta[T any] struct {
 	Order   []string     `json:"order"` // the keys of all items; null: as before
 	Changed map[string]T `json:"changed"`
 }
 
-// pageState is what one page was last sent.
+// pageState is the overview as it was last sent to one browser tab.
 type pageState struct {
 	write     bool
-	app, host string // the filter of the story
+	app, host string // filter of the events
 
 	summary overview.Summary
 	apps    sentList[overview.App]
@@ -36,13 +36,13 @@ type pageState struct {
 	story   sentList[overview.Line]
 }
 
-// update returns the differences of o, and reports whether there are any.
-func (p *pageState) update(o *overview.Overview) (u update, news bool) {
+// diff returns how o differs from what was last sent, and whether it differs at all. It records o as sent.
+func (p *pageState) diff(o *overview.Overview) (u update, changed bool) {
 	u = update{
 		Write: p.write,
-		Apps:  p.apps.update(o.Apps, func(a overview.App) string { return a.Name }),
-		Hosts: p.hosts.update(o.Hosts, func(h overview.Host) string { return h.Name }),
-		Story: p.story.update(o.Story.Last(storyLines, p.app, p.host), func(l overview.Line) string { return l.ID }),
+		Apps:  p.apps.diff(o.Apps, func(a overview.App) string { return a.Name }),
+		Hosts: p.hosts.diff(o.Hosts, func(h overview.Host) string { return h.Name }),
+		Story: p.story.diff(o.Story.Last(storyLines, p.app, p.host), func(l overview.Line) string { return l.ID }),
 	}
 	if !reflect.DeepEqual(p.summary, o.Summary) {
 		p.summary, u.Summary = o.Summary, &o.Summary
@@ -55,8 +55,8 @@ type sentList[T any] struct {
 	items map[string]T // nil: nothing was sent yet
 }
 
-func (s *sentList[T]) update(list []T, keyOf func(T) string) *delta[T] {
-	d := &delta[T]{Changed: map[string]T{}}
+func (s *sentList[T]) diff(list []T, keyOf func(T) string) *listDelta[T] {
+	d := &listDelta[T]{Changed: map[string]T{}}
 	order, items := make([]string, len(list)), make(map[string]T, len(list))
 	for i, item := range list {
 		key := keyOf(item)

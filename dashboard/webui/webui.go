@@ -1,6 +1,5 @@
-// Package webui serves the page of a mesh on loopback. It is a client of one agent and runs in the
-// process of the user, so no agent opens a port for it. The browser reaches only the routes in
-// this file, never the agent's whole API.
+// Package webui serves the web dashboard of a mesh on loopback. It is a client of one agent and runs in the user's own
+// process, so no agent opens a port for it. The browser reaches only the routes in this file, never the agent's whole API.
 package webui
 
 import (
@@ -25,12 +24,12 @@ var assets embed.FS
 type Config struct {
 	Client *client.Client
 	Port   uint16 // 0: any free one
-	Write  bool   // the page may restart, stop, start, roll back and thaw
-	// Used, if set, is called with a new URL when a browser has used the last one.
+	Write  bool   // the dashboard may restart, stop, start, roll back and thaw
+	// Used, if set, is called with a new one-time URL when a browser has used the previous one.
 	Used func(next string)
 }
 
-// Server serves the page.
+// Server serves the dashboard.
 type Server struct {
 	listener net.Listener
 	guard    *guard
@@ -45,6 +44,7 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", addr, errors.Unwrap(err))
 	}
+
 	s := &Server{listener: l, guard: newGuard(l.Addr().(*net.TCPAddr), cfg.Used), feed: newFeed(cfg.Client, cfg.Write), routes: http.NewServeMux()}
 	files, _ := fs.Sub(assets, "assets") // the name is valid
 	s.routes.Handle("GET /", http.FileServerFS(files))
@@ -56,41 +56,43 @@ func New(cfg Config) (*Server, error) {
 		"GET /why":                     to.why,
 		"GET /output":                  to.output,
 		"GET /whatif":                  to.whatIf,
-		"POST /v1/apps/{app}/restart":  to.change,
-		"POST /v1/apps/{app}/stop":     to.change,
-		"POST /v1/apps/{app}/start":    to.change,
-		"POST /v1/apps/{app}/rollback": to.change,
-		"POST /v1/thaw":                to.change,
+		"POST /v1/apps/{app}/restart":  to.forwardAction,
+		"POST /v1/apps/{app}/stop":     to.forwardAction,
+		"POST /v1/apps/{app}/start":    to.forwardAction,
+		"POST /v1/apps/{app}/rollback": to.forwardAction,
+		"POST /v1/thaw":                to.forwardAction,
 	} {
-		s.routes.HandleFunc(pattern, s.guard.inSession(handler))
+		s.routes.HandleFunc(pattern, s.guard.requireSession(handler))
 	}
 	return s, nil
 }
 
-// URL returns the address of the page with the code that opens it once.
+// URL returns the dashboard's address, with the one-time code that logs a browser in.
 func (s *Server) URL() string { return s.guard.url() }
 
 // Run serves until ctx ends, and closes the port.
 func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	srv := &http.Server{
-		Handler: s.guard.fromPage(s.routes), ReadHeaderTimeout: 10 * time.Second,
+		Handler: s.guard.requireOwnOrigin(s.routes), ReadHeaderTimeout: 10 * time.Second,
 		BaseContext: func(net.Listener) context.Context { return ctx }, // ends the streams
 	}
+
 	var parts sync.WaitGroup
 	defer parts.Wait()
 	defer cancel()
 	parts.Go(func() { s.feed.run(ctx) })
 	parts.Go(func() {
 		<-ctx.Done()
-		grace, cancel := context.WithTimeout(context.Background(), time.Second) // the streams end in order
+		grace, cancel := context.WithTimeout(context.Background(), time.Second) // give the streams time to end cleanly
 		defer cancel()
 		if srv.Shutdown(grace) != nil {
 			srv.Close()
 		}
 	})
+
 	if err := srv.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
-		return fmt.Errorf("serve the page: %w", err)
+		return fmt.Errorf("serve the dashboard: %w", err)
 	}
 	return nil
 }

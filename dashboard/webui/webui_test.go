@@ -80,7 +80,7 @@ func (s *session) do(route, body string, other http.Header) *http.Response {
 	return resp
 }
 
-func TestGuard(t *testing.T) {
+func TestGuardRefusesForeignRequests(t *testing.T) {
 	s := newSession(t, true)
 	const restart = "POST /v1/apps/web/restart"
 	for _, tc := range []struct {
@@ -106,7 +106,7 @@ func TestGuard(t *testing.T) {
 		{"POST /v1/apps/web/scale", "{}", nil, 405},
 		{"POST /v1/apps/../exec/restart", "{}", nil, 405},
 	} {
-		if resp := s.do(tc.route, tc.body, tc.header); resp.StatusCode != tc.want || resp.Header.Get("Content-Security-Policy") != policy || s.agent.asked.Load() > 0 {
+		if resp := s.do(tc.route, tc.body, tc.header); resp.StatusCode != tc.want || resp.Header.Get("Content-Security-Policy") != contentSecurityPolicy || s.agent.asked.Load() > 0 {
 			t.Errorf("%s with %v: %s; the agent got %d requests", tc.route, tc.header, resp.Status, s.agent.asked.Load())
 		}
 	}
@@ -175,7 +175,7 @@ func TestDeltasRebuildTheList(t *testing.T) {
 		var order, before []string
 		items := map[string]string{}
 		for i, list := range rapid.SliceOf(lists).Draw(t, "lists") {
-			d := sent.update(list, keyOf)
+			d := sent.diff(list, keyOf)
 			if (d == nil) != (i > 0 && slices.Equal(list, before)) {
 				t.Fatalf("from %v to %v: %v", before, list, d)
 			}

@@ -25,9 +25,20 @@ func (c Config) makeKey(etcd intent.AppRef) string {
 	return fmt.Sprintf(keyScript, intent.SecretPath(c.clusterSecret()), list(func(n int) string { return "IP:" + etcd.Copy(n).Host("client") }))
 }
 
+// joinScript has a copy that takes the place of a lost one join the cluster, and never found another.
+const joinScript = `state=new
+if [ "$GANGLION_EMPTY" = replaced ]; then state=existing; fi
+if [ $state = existing ] && [ ! -d ${state.dir}/etcd/member/wal ]; then
+  member="etcdctl --cacert=cert --cert=cert --key=key --endpoints=%s member"
+  lost=$($member list | grep -F ", https://%s," | cut -d, -f1)
+  [ -z "$lost" ] || $member remove "$lost"
+  $member add m${copy.n} --peer-urls=https://%[2]s
+fi
+`
+
 // etcdScript skips the check of a peer's source address, which is that of its host.
 const etcdScript = `exec etcd --name=m${copy.n} --data-dir=${state.dir}/etcd --auto-compaction-retention=1h \
-  --initial-cluster=%s \
+  --initial-cluster-state=$state --initial-cluster=%s \
   --listen-peer-urls=https://0.0.0.0:${port.peer} --initial-advertise-peer-urls=https://%s \
   --listen-client-urls=https://0.0.0.0:${port.client} --advertise-client-urls=https://%s \
   --listen-metrics-urls=http://0.0.0.0:${port.health} \
@@ -39,7 +50,9 @@ const etcdScript = `exec etcd --name=m${copy.n} --data-dir=${state.dir}/etcd --a
 func (c Config) etcd() intent.App {
 	etcd := intent.AppRef(c.Name + "-etcd")
 	members := list(func(n int) string { return fmt.Sprintf("m%d=https://%s", n, etcd.Copy(n).Addr("peer")) })
-	start := c.makeKey(etcd) + fmt.Sprintf(etcdScript, members, etcd.Self().Addr("peer"), etcd.Self().Addr("client"))
+	clients := list(func(n int) string { return "https://" + etcd.Copy(n).Addr("client") })
+	start := c.makeKey(etcd) + fmt.Sprintf(joinScript, clients, etcd.Self().Addr("peer")) +
+		fmt.Sprintf(etcdScript, members, etcd.Self().Addr("peer"), etcd.Self().Addr("client"))
 	return intent.App{
 		Name:    etcd.Name(),
 		Count:   new(copies),

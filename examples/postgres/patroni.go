@@ -69,7 +69,7 @@ func (c Config) patroni(etcd intent.AppRef) intent.App {
 			"pg":      {Static: c.Port, Service: 5433, Peers: true},
 			"primary": {Of: "pg", Service: 5432},
 		},
-		Volumes: map[string]intent.Volume{"data": {}},
+		Volumes: map[string]intent.Volume{"data": {Backup: c.backup()}},
 		Secrets: map[string]intent.Secret{c.clusterSecret(): {}},
 		Checks: []intent.Check{
 			// A standby is ready while Patroni may promote it. Failures lets it follow a new primary.

@@ -34,9 +34,6 @@ func Declare(m *intent.Mesh, c Config) Ref {
 	c.Port = cmp.Or(c.Port, 5432)
 	db := m.App(c.patroni(m.App(c.etcd())))
 	user := m.App(c.user(db))
-	if c.BackupTo != "" {
-		m.App(c.backup(db, user))
-	}
 	return Ref{
 		URL:     "postgres://app@" + db.Addr("primary") + "/app",
 		Secrets: map[string]intent.Secret{c.password(): {Env: "PGPASSWORD"}},
@@ -64,7 +61,7 @@ func (c Config) user(db intent.AppRef) intent.App {
 		After: []string{db.Name()},
 		Run: intent.Run{
 			Command: []string{"sh", "-c", "until psql -v ON_ERROR_STOP=1 -f ${files.dir}/user.sql; do sleep 1; done"},
-			Env:     superuser(db, "postgres"),
+			Env:     map[string]string{"PGHOST": db.Host("primary"), "PGPORT": db.Port("primary"), "PGUSER": "postgres", "PGDATABASE": "postgres"},
 			Timeout: 5 * intent.Minute,
 		},
 		Secrets: map[string]intent.Secret{c.clusterSecret(): {Env: "PGPASSWORD"}, c.password(): {Env: "PASSWORD"}},
@@ -72,24 +69,31 @@ func (c Config) user(db intent.AppRef) intent.App {
 	}
 }
 
-// restore replaces the user's objects in one transaction. Only a whole dump ends with COMMIT.
-const restore = "pg_restore --single-transaction -f - | psql -q -v ON_ERROR_STOP=1 -c 'BEGIN; DROP OWNED BY app CASCADE' -f -"
+// dump writes the roles, and then the database, as SQL. Only a whole dump has a COMMIT.
+const dump = `# The mesh's secrets have the passwords of these three roles. Any other role may exist already.
+pg_dumpall --roles-only | sed -E '/^(CREATE|ALTER) ROLE (app|postgres|replicator)(;| WITH )/d
+  s/^CREATE ROLE .*/DO $do$ BEGIN & EXCEPTION WHEN duplicate_object THEN END $do$;/'
+pg_dump --format=custom --compress=0 app | pg_restore --single-transaction -f -
+`
 
-// backup is an idle client with an empty volume. As an app of its own it makes one dump in place of
-// three, and its restore is a write that the standbys replicate.
-func (c Config) backup(db, user intent.AppRef) intent.App {
-	return intent.App{
-		Name:    c.Name + "-backup",
-		After:   []string{user.Name()},
-		Run:     intent.Run{Command: []string{"sleep", "infinity"}, Env: superuser(db, "app")},
-		Secrets: map[string]intent.Secret{c.clusterSecret(): {Env: "PGPASSWORD"}},
-		Volumes: map[string]intent.Volume{"dump": {Backup: &intent.Backup{To: c.BackupTo, Dump: &intent.Dump{
-			Command: []string{"pg_dump", "--format=custom", "--compress=0"},
-			Restore: []string{"bash", "-o", "pipefail", "-c", restore},
-		}}}},
+// restore replaces all schemas of the database in one transaction.
+const restore = `empty="BEGIN; DROP OWNED BY app CASCADE;
+  $(psql -XAtc "SELECT format('DROP SCHEMA IF EXISTS %I CASCADE;', nspname) FROM pg_namespace WHERE nspname !~ '^(pg_|information_schema)'" app </dev/null)
+  CREATE SCHEMA public AUTHORIZATION pg_database_owner; GRANT USAGE ON SCHEMA public TO PUBLIC"
+read -rN5 magic # a dump of release 0.4 has the custom format
+{ printf %s "$magic"; cat; } | if [ "$magic" = PGDMP ]; then pg_restore --single-transaction -f -; else cat; fi |
+  awk '{ print } /^-- PostgreSQL database dump complete/ { whole = 1 }
+    END { if (!whole) { print "error: the dump is cut short" >"/dev/stderr"; exit 1 } }' |
+  psql -Xq -v ON_ERROR_STOP=1 -c "$empty" -f - app
+`
+
+// backup returns the backup of the database, or nil. The primary makes the dump and loads it.
+func (c Config) backup() *intent.Backup {
+	if c.BackupTo == "" {
+		return nil
 	}
-}
-
-func superuser(db intent.AppRef, database string) map[string]string {
-	return map[string]string{"PGHOST": db.Host("primary"), "PGPORT": db.Port("primary"), "PGUSER": "postgres", "PGDATABASE": database}
+	return &intent.Backup{To: c.BackupTo, Dump: &intent.Dump{
+		Command: []string{"bash", "-o", "pipefail", "-ec", dump},
+		Restore: []string{"bash", "-o", "pipefail", "-ec", restore},
+	}}
 }

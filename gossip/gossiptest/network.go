@@ -1,5 +1,5 @@
-// Package gossiptest is a network in memory for tests of meshes, made for virtual time:
-// nothing in it blocks for ever, and its randomness comes from a seed.
+// Package gossiptest provides an in-memory network for tests of meshes. It is made for virtual time: no call blocks for
+// ever, and all randomness comes from a seed.
 package gossiptest
 
 import (
@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Network joins the transports made from it. Packets are lost when a receiver is
-// full, gone or cut off, as UDP loses them; streams are pipes.
+// Network connects the transports that are created from it. As with UDP, a packet is lost if its receiver is full, gone
+// or cut off. Streams are in-memory pipes.
 type Network struct {
 	mu     sync.Mutex
 	byAddr map[netip.AddrPort]*Transport
@@ -32,16 +32,15 @@ func NewNetwork(seed uint64) *Network {
 	}
 }
 
-// Cut makes everything from one host to another vanish while the predicate says
-// so; nil heals. Names are those given to Transport. It is asked with the
-// network locked, and must not call it.
+// Cut drops all traffic from one host to another for which f returns true. Cut(nil) restores all links. f receives the
+// names given to Transport. It is called with the network locked, and must not call the network.
 func (n *Network) Cut(f func(from, to string) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cut = f
 }
 
-// Isolate cuts the named hosts off from all others, and leaves them each other.
+// Isolate cuts the named hosts off from all others. They can still reach each other.
 func (n *Network) Isolate(names ...string) {
 	in := make(map[string]bool)
 	for _, name := range names {
@@ -72,9 +71,9 @@ func (n *Network) Transport(name, addr string) memberlist.NodeAwareTransport {
 	return t
 }
 
-// reach returns the transport that listens at addr. lost means that the sender gets no
+// findReceiver returns the transport that listens at addr. lost means that the sender gets no
 // answer at all.
-func (n *Network) reach(from *Transport, addr string, packet bool) (to *Transport, lost bool, err error) {
+func (n *Network) findReceiver(from *Transport, addr string, packet bool) (to *Transport, lost bool, err error) {
 	a, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		return nil, false, err
@@ -117,7 +116,7 @@ func (t *Transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 // WriteTo implements memberlist.Transport. It never blocks.
 func (t *Transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	now := time.Now()
-	to, lost, err := t.net.reach(t, addr, true)
+	to, lost, err := t.net.findReceiver(t, addr, true)
 	if lost {
 		return now, nil
 	}
@@ -143,11 +142,10 @@ func (t *Transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 // StreamCh implements memberlist.Transport.
 func (t *Transport) StreamCh() <-chan net.Conn { return t.streams }
 
-// DialTimeout implements memberlist.Transport. Towards a host that is cut off it
-// takes the whole timeout; where nobody listens, or too many wait, it fails at
-// once.
+// DialTimeout implements memberlist.Transport. A dial to a host that is cut off fails after the whole timeout. It fails
+// at once if no transport listens at addr, or if too many connections are waiting.
 func (t *Transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	to, lost, err := t.net.reach(t, addr, false)
+	to, lost, err := t.net.findReceiver(t, addr, false)
 	if lost {
 		err = os.ErrDeadlineExceeded
 		select {
@@ -158,6 +156,7 @@ func (t *Transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
+
 	ours, theirs := net.Pipe()
 	// A pipe has no buffer, and memberlist writes its label before it sets a deadline.
 	_ = ours.SetWriteDeadline(time.Now().Add(timeout))
@@ -166,7 +165,7 @@ func (t *Transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 	case to.streams <- c:
 		select {
 		case <-to.down: // Shutdown may already have refused the waiting streams
-			to.refuse()
+			to.closeWaitingStreams()
 		default:
 		}
 		return &conn{Conn: ours, from: t, to: to}, nil
@@ -189,13 +188,13 @@ func (t *Transport) Shutdown() error {
 		if t.net.byAddr[t.addr] == t {
 			delete(t.net.byAddr, t.addr)
 		}
-		t.refuse()
+		t.closeWaitingStreams()
 	})
 	return nil
 }
 
-// refuse closes the streams that nobody will accept, so that no writer waits.
-func (t *Transport) refuse() {
+// closeWaitingStreams closes the streams that are waiting to be accepted, so that no writer blocks on them.
+func (t *Transport) closeWaitingStreams() {
 	for {
 		select {
 		case c := <-t.streams:

@@ -20,7 +20,7 @@ func report(b *testing.B, unit string, value, most float64) {
 	}
 }
 
-// BenchmarkPageLatency measures how long the page takes to say what has happened: from the kill of a
+// BenchmarkPageLatency measures how long the dashboard takes to say what has happened: from the kill of a
 // copy, and from the moment at which the API has a held version or a lost host.
 func BenchmarkPageLatency(b *testing.B) {
 	r := newMesh(b, 3)
@@ -47,7 +47,7 @@ func BenchmarkPageLatency(b *testing.B) {
 	b.ReportMetric(time.Since(crashed).Seconds(), "lost-since-crash-s")
 }
 
-// firstPaint opens the page, and returns the seconds from the navigation to the frame that shows the apps.
+// firstPaint opens the dashboard, and returns the seconds from the navigation to the frame that shows the apps.
 func firstPaint(page *browser, url string) float64 {
 	page.open(url)
 	return eval[float64](page, `new Promise(function wait(done) {
@@ -55,7 +55,7 @@ func firstPaint(page *browser, url string) float64 {
 	})`)
 }
 
-// BenchmarkPageOfFiftyHosts measures the first paint and the traffic of the page, and the CPU time that
+// BenchmarkPageOfFiftyHosts measures the first paint and the traffic of the dashboard, and the CPU time that
 // it costs its agent, in a mesh of 50 real agents with 200 apps. That agent is also the leader.
 func BenchmarkPageOfFiftyHosts(b *testing.B) {
 	r := newMesh(b, 50)

@@ -13,7 +13,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // browser is a headless Chromium with one tab and an empty profile.
@@ -31,7 +31,7 @@ func newBrowser(t testing.TB) *browser {
 	options := append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(need(t, "chromium")), chromedp.DisableGPU, chromedp.WindowSize(1280, 900),
 		chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-lcd-text", true),
-		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")) // the page works offline
+		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")) // the dashboard works offline
 	ctx, release := chromedp.NewExecAllocator(context.Background(), options...)
 	ctx, closeTab := chromedp.NewContext(ctx)
 	b := &browser{TB: t, ctx: ctx}
@@ -73,7 +73,7 @@ func run[T any](b *browser, action chromedp.Action[T]) T {
 	v, err := chromedp.Run(ctx, action)
 	if err != nil {
 		page, _ := chromedp.Run(b.ctx, chromedp.Evaluate[string]("document.body.innerText"))
-		b.Fatalf("%v; the page shows:\n%s", err, page)
+		b.Fatalf("%v; the dashboard shows:\n%s", err, page)
 	}
 	return v
 }
@@ -83,7 +83,7 @@ func eval[T any](b *browser, script string) T {
 	return run(b, chromedp.Evaluate[T](script, chromedp.EvalAwaitPromise))
 }
 
-// open leaves the page again before the cleanup of its server. If only the fragment is new, the
+// open leaves the dashboard again before the cleanup of its server. If only the fragment is new, the
 // page reloads itself after the navigation, so open waits for a new document.
 func (b *browser) open(url string) {
 	b.Helper()
@@ -93,7 +93,7 @@ func (b *browser) open(url string) {
 	rig.Await(b, func() error {
 		loaded, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool]("!window.former && document.readyState == 'complete'"))
 		if err == nil && !loaded {
-			return errors.New("the page has not loaded")
+			return errors.New("the dashboard has not loaded")
 		}
 		return err
 	})
@@ -124,7 +124,7 @@ func shows(where, got string, texts []string) error {
 }
 
 // click moves the mouse to the button whose label or text begins so, below the element with an
-// id or a tag name, and clicks. It tries again if the page has moved in between.
+// id or a tag name, and clicks. It tries again if the dashboard has moved in between.
 func (b *browser) click(within, label string) {
 	b.Helper()
 	find := fmt.Sprintf(`[...document.querySelectorAll(%q)].find((e) => (e.ariaLabel ?? e.innerText).startsWith(%q))`, within+" button", label)

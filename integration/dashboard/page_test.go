@@ -70,7 +70,7 @@ func TestPage(t *testing.T) {
 	b.await("#troubles", "All 3 apps are well.", "!is lost")
 
 	if !eval[bool](b, "window.sameDocument === true") {
-		t.Error("the page was reloaded")
+		t.Error("the dashboard was reloaded")
 	}
 }
 

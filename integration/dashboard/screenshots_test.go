@@ -21,7 +21,7 @@ import (
 )
 
 var (
-	screenshots = flag.String("screenshots", "", "draw the pictures of the page into this directory")
+	screenshots = flag.String("screenshots", "", "draw the pictures of the dashboard into this directory")
 	history     = flag.Duration("history", 3*time.Minute, "how long the mesh runs before the pictures, to fill the charts")
 )
 

@@ -40,7 +40,7 @@ func TestPageAtEverySize(t *testing.T) {
 			t.Error("text has become markup")
 		}
 		if n := written(t, u); size.hosts <= 50 && n > 300_000 {
-			t.Errorf("the page of %d hosts has transferred %d bytes", size.hosts, n)
+			t.Errorf("the dashboard of %d hosts has transferred %d bytes", size.hosts, n)
 		}
 		b.leave()
 		u.stop()
@@ -77,7 +77,7 @@ func checkLooks(t *testing.T, b *browser) {
 	}
 	run(b, chromedp.EmulateViewport(360, 740))
 	if width := eval[int](b, "document.documentElement.scrollWidth"); width > 360 {
-		t.Errorf("the page is %d pixels wide on a phone of 360", width)
+		t.Errorf("the dashboard is %d pixels wide on a phone of 360", width)
 	}
 }
 

@@ -17,10 +17,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/certificates/pebbletest"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-// certified is a mesh, and a host outside of it with the authority and the clients.
+// certified is a mesh, and a host outside of it with the CA and the clients.
 type certified struct {
 	*rig.Rig
 	t       *testing.T
@@ -126,7 +126,7 @@ func TestThreeHostsShareOneOrder(t *testing.T) {
 		t.Error("the hosts have other certificates after the election")
 	}
 
-	// One host boots without a leader and without the authority.
+	// One host boots without a leader and without the CA.
 	c.pebble.Kill()
 	others[0].Crash()
 	others[1].Crash()
@@ -165,7 +165,7 @@ func TestCausesAndRenewal(t *testing.T) {
 	c.awaitOutput(h, "certificate_issued name=app.example.com", "events", "--since", "1h")
 }
 
-// The root from before a change of zones shows that clients hold the mesh's authority to its zones.
+// The root from before a change of zones shows that clients hold the mesh's CA to its zones.
 func TestClientsAcceptCertificates(t *testing.T) {
 	t.Parallel()
 	for _, tool := range []string{"curl", "chromium", "certutil"} {

@@ -23,8 +23,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/images"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 
@@ -81,7 +81,7 @@ func steadyPosts(t *testing.T, client func() *http.Client) (stop func()) {
 		transport.DisableKeepAlives, transport.ForceAttemptHTTP2 = n == 0, n == 1
 		running.Go(func() {
 			defer c.CloseIdleConnections()
-			for ok := true; ok; ok = pause.For(ctx, 2*time.Millisecond) {
+			for ok := true; ok; ok = sleep.For(ctx, 2*time.Millisecond) {
 				sent.Add(1)
 				if err := expect(c, http.MethodPost, siteURL, "hello"); err != nil {
 					t.Errorf("a request was lost: %v", err)

@@ -20,7 +20,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // Names are all images.

@@ -33,7 +33,7 @@ func TestAdd(t *testing.T) {
 	one.must("touch", "/run/lock-met")
 
 	logins := o.sshLogins()
-	shown := o.works(add, "two has no restic", "Operator ann", "Well: one, two")
+	shown := o.works(add, "two has no restic", "the install failed: its package is installed, but the program is not in PATH", "Operator ann", "Well: one, two")
 	if asked, n := strings.Count(shown, "Password"), o.sshLogins()-logins; asked != 1 || n != 2 {
 		t.Errorf("%d questions for the password, and %d logins of ssh", asked, n)
 	}

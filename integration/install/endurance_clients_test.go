@@ -21,7 +21,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // startTraffic orders about once a second, on kept and new connections, and scrapes as Prometheus does.
@@ -35,7 +35,7 @@ func (e *endurance) startTraffic() {
 	for n, addr := range []string{shopAddress, e.hosts[0].addr, e.hosts[1].addr, e.hosts[2].addr} {
 		client := e.browser(addr, n%2 == 0)
 		running.Go(func() {
-			for i := 0; pause.For(ctx, 4*time.Second); i++ {
+			for i := 0; sleep.For(ctx, 4*time.Second); i++ {
 				done := visit{method: http.MethodPost, addr: addr, item: fmt.Sprintf("item-%d-%d", n, i)}.send(ctx, client)
 				if e.visits.record(done); done.err != nil {
 					e.Logf("%s order at %s: %.200v", time.Now().Format(time.TimeOnly), addr, done.err)
@@ -45,7 +45,7 @@ func (e *endurance) startTraffic() {
 	}
 	for _, h := range e.hosts {
 		running.Go(func() {
-			for pause.For(ctx, 15*time.Second) {
+			for sleep.For(ctx, 15*time.Second) {
 				e.scrape(h) // it fails during faults; settled checks it after each step
 			}
 		})

@@ -17,7 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/images"
 	"github.com/ganglion-mesh/ganglion/integration/nspawn"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 type enduranceStep struct {
@@ -155,7 +155,7 @@ func (e *endurance) cutOne() error {
 func (e *endurance) cut(h *host, length time.Duration) {
 	e.Logf("%s is cut off for %v", h.Name, length)
 	e.sh("ip -n $0 link set to$1 nomaster", e.lan, h.addr)
-	pause.For(e.Context(), length)
+	sleep.For(e.Context(), length)
 	e.sh("ip -n $0 link set to$1 master br0", e.lan, h.addr)
 }
 

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
@@ -68,7 +68,7 @@ func TestEndurance(t *testing.T) {
 	for end := e.begun.Add(*enduranceTrial); ctx.Err() == nil && time.Now().Before(end); {
 		next := time.Now().Add(shortestRound)
 		e.playRound(ctx)
-		pause.For(ctx, min(time.Until(next), time.Until(end)))
+		sleep.For(ctx, min(time.Until(next), time.Until(end)))
 	}
 	if ctx.Err() != nil {
 		t.Error("the run was interrupted")
@@ -165,7 +165,7 @@ func (e *endurance) eventually(cond func() error) error {
 	ctx, cancel := context.WithTimeout(e.Context(), stepPatience)
 	defer cancel()
 	for {
-		if err := cond(); err == nil || !pause.For(ctx, 2*time.Second) {
+		if err := cond(); err == nil || !sleep.For(ctx, 2*time.Second) {
 			return err
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 var guideTrial = flag.Bool("guide", false, "type docs/guide.md on fresh hosts")
@@ -39,12 +39,17 @@ func TestGuide(t *testing.T) {
 	w.shows(w.typeSection("guide", "A restore drill"), "hello")
 	w.serves(w.hosts...)
 	w.works("ganglion apply compose.yaml --ssh admin@box2", "nothing to change")
-	w.works("ganglion backup init shop-offsite", "is ready")
+	w.works("ganglion backup init offsite", "is ready")
 	w.works("echo through | ganglion exec --ssh root@box3 -i shop/web -- cat", "through")
 	w.typeSection("guide", "A notification")
 	w.notified("test")
+	w.shows(w.typeSection("guide", "Events"), "app.shop-web.0.ready")
 	w.rebootAndUpgrade()
 	alive := w.replaceDeadHost()
+
+	w.works("ganglion logout main")
+	w.shows(w.typeSection("guide", "A lost laptop", "box2", boxName(alive[0])), "operator")
+	w.works("ganglion add root@" + boxName(alive[1]) + " root@" + boxName(alive[2]))
 
 	w.destroy(alive[:2]...)
 	w.works("ganglion recover --lost "+boxName(alive[0])+","+boxName(alive[1]), "is recovered")
@@ -68,9 +73,13 @@ func (w *world) section(page, heading string) (text string, commands []string) {
 	b, err := os.ReadFile(repo + "/docs/" + page + ".md")
 	_, text, _ = strings.Cut(string(b), "\n## "+heading+"\n")
 	text, _, _ = strings.Cut(text, "\n## ")
-	for line := range strings.Lines(regexp.MustCompile("(?s)```.*?```").ReplaceAllString(text, "")) {
-		if strings.HasPrefix(line, "    ") {
-			commands = append(commands, strings.TrimSpace(line))
+	fenced := false
+	for line := range strings.Lines(text) {
+		switch {
+		case strings.HasPrefix(line, "```"):
+			fenced = !fenced
+		case fenced && strings.HasPrefix(line, "$ "), !fenced && strings.HasPrefix(line, "    "):
+			commands = append(commands, strings.TrimSpace(strings.TrimPrefix(line, "$ ")))
 		}
 	}
 	if len(commands) == 0 {
@@ -89,13 +98,19 @@ func (w *world) typeSection(page, heading string, names ...string) (shown string
 }
 
 func (w *world) deploy() {
-	_, commands := w.section("guide", "Three hosts")
-	text, more := w.section("guide", "A project")
-	files := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(text, -1)
-	if commands = append(commands, more...); len(commands) > 4 || len(files) != 1 {
-		w.Fatalf("the guide needs %d commands and %d files", len(commands), len(files))
+	var commands []string
+	files := 0
+	for _, heading := range []string{"Three hosts", "The settings of the mesh", "A project"} {
+		text, more := w.section("guide", heading)
+		commands = append(commands, more...)
+		for _, file := range regexp.MustCompile("(?s)```(?:hcl|yaml)\n# (\\S+)\n(.*?)```").FindAllStringSubmatch(text, -1) {
+			w.laptop.write("/root/"+file[1], strings.Replace(file[2], "your-key-id", w.s3.Env["AWS_ACCESS_KEY_ID"], 1), 0o644)
+			files++
+		}
 	}
-	w.laptop.write("/root/compose.yaml", strings.Replace(files[0][1], "your-key-id", w.s3.Env["AWS_ACCESS_KEY_ID"], 1), 0o644)
+	if len(commands) != 5 || files != 2 {
+		w.Fatalf("the guide needs %d commands and %d files", len(commands), files)
+	}
 	w.answers["Value of restic-password"] = strings.Repeat(backupPassword+"\r", 2)
 	w.answers["Value of s3-key"] = strings.Repeat(w.s3.Env["AWS_SECRET_ACCESS_KEY"]+"\r", 2)
 	for _, line := range commands {
@@ -103,7 +118,7 @@ func (w *world) deploy() {
 	}
 }
 
-// serves waits until each host gives the page of the drill to curl, with the authority's certificate.
+// serves waits until each host gives the page of the drill to curl, with the CA's certificate.
 func (w *world) serves(hosts ...*host) {
 	for _, h := range hosts {
 		w.laptop.await(func() error {
@@ -161,7 +176,7 @@ func (w *world) rebootAndUpgrade() {
 	}
 }
 
-// replaceDeadHost destroys the host with the data, and returns the hosts of the mended mesh.
+// replaceDeadHost destroys the host with the data, and returns the hosts of the fixed mesh.
 func (w *world) replaceDeadHost() (alive []*host) {
 	var st topology.AppStatus
 	w.laptop.await(func() error {

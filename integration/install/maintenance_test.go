@@ -21,8 +21,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/nspawn"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 const (
@@ -191,7 +191,7 @@ func (f *fleet) request(port int) (stop func()) {
 	var running sync.WaitGroup
 	f.Cleanup(running.Wait)
 	running.Go(func() {
-		for n := 0; pause.For(ctx, 50*time.Millisecond); n++ {
+		for n := 0; sleep.For(ctx, 50*time.Millisecond); n++ {
 			h := f.hosts[n%len(f.hosts)]
 			if err := get(h); err == nil {
 				f.served.Add(1)

@@ -19,7 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/nspawn"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // noCredentials checks that etcd, Patroni and PostgreSQL refuse a client without the secrets.
@@ -160,30 +160,100 @@ func (r *replicas) join() *host {
 func (r *replicas) move() {
 	from, to := r.primary(), r.join()
 	r.hosts = r.without(from)
-	for _, app := range []string{"db", "db-etcd"} {
+	for _, app := range []string{"db", "db-etcd", "bus"} {
 		r.ganglion("move", fmt.Sprint(app, "/", r.copyOn(app, from)), to.Name)
 	}
 	r.ganglion("remove", from.Name, "--yes")
 }
 
-// replaceLostHost follows the cookbook. Writes go on before the first command.
+// advice returns the first command that status prints, once it begins with a word.
+func (r *replicas) advice(verb string) (args []string) {
+	r.admin.await(func() error {
+		out, _ := r.admin.try("sh", "-c", "ganglion status --check=warning 2>&1")
+		_, command, _ := strings.Cut(out, ": ganglion ")
+		command, _, _ = strings.Cut(command, "\n")
+		if args = strings.Fields(command); len(args) == 0 || args[0] != verb {
+			return fmt.Errorf("the first command is not %s:\n%s", verb, out)
+		}
+		if strings.Contains(out, "restore") {
+			r.Fatalf("the status advises a restore over a healthy cluster:\n%s", out)
+		}
+		return nil
+	})
+	return args
+}
+
+// replaceLostHost types only what the mesh prints. No cluster may lose a write, or pause for the replacement.
 func (r *replicas) replaceLostHost() {
 	lost := r.without(r.primary())[0]
-	n := r.copyOn("db", lost)
+	survivors := r.without(lost)
+	clusters := []*memberWriter{r.writeToEtcd(survivors[0]), r.writeToBus(survivors[0])}
 	r.destroy(lost)
-	r.hosts = r.without(lost)
-	survivors := r.hosts
+	r.hosts = survivors
 	r.writers.await(survivors)
-	r.ganglion("remove", lost.Name, "--force", "--yes")
-	to := r.join()
-	r.ganglion("stop", "db")
-	r.ganglion("delete", "db-etcd", "--yes")
-	r.ganglion("apply", "--detach", shopDir+"/db.hcl")
-	r.ganglion("start", "db", "--detach")
-	r.writers.await(survivors)
-	for _, id := range []string{"db/" + n, "db-backup"} {
-		r.ganglion("move", id, to.Name, "--empty", "--yes")
+	for _, w := range clusters {
+		w.await()
 	}
+
+	r.advice("add")
+	r.join()
+	remove := r.advice("remove")
+	begun := time.Now()
+	r.ganglion(append(remove, "--yes")...)
+	r.settle()
+
+	for _, app := range []string{"db", "db-etcd", "bus"} {
+		r.admin.ready(app, 3)
+		for _, h := range r.hosts {
+			r.copyOn(app, h)
+		}
+	}
+	gaps := map[string]time.Duration{"db": r.writers.longestGap(begun)}
+	for _, w := range clusters {
+		gaps[w.app] = w.finish(begun)
+	}
+	r.Logf("the longest times without a write, during the replacement: %v", gaps)
+	if longest := slices.Max(slices.Collect(maps.Values(gaps))); longest > noOutage {
+		r.Errorf("the replacement has paused the writes for %v", longest)
+	}
+}
+
+// noOutage is the longest pause of writes that a client takes for a slow answer.
+const noOutage = 10 * time.Second
+
+// crowd puts two members on one host, and follows the advice.
+func (r *replicas) crowd() {
+	from, to := r.hosts[0], r.hosts[1]
+	r.ganglion("move", "bus/"+r.copyOn("bus", from), to.Name)
+	if out, _ := r.admin.try("ganglion", "plan", "--lose", to.Name); !strings.Contains(out, "bus would stop") {
+		r.Errorf("the plan overlooks the quorum:\n%s", out)
+	}
+	r.ganglion(r.advice("move")...)
+	for _, h := range r.hosts {
+		r.copyOn("bus", h)
+	}
+}
+
+// upgradeExample applies today's example over that of release 0.4, and restores a dump of its app db-backup.
+func (r *replicas) upgradeExample() {
+	saved := time.Now()
+	r.ganglion("backup", "now", "db-backup")
+	r.writers.await(r.hosts)
+
+	begun := time.Now()
+	r.declare()
+	r.ganglion("apply", shopDir)
+	r.ganglion("delete", "db-backup", "--yes")
+	r.settle()
+	if gap := r.writers.longestGap(begun); gap > noOutage {
+		r.Errorf("the upgrade has paused the writes for %v", gap)
+	}
+
+	r.writers.paused.Lock()
+	defer r.writers.paused.Unlock()
+	r.onPrimary("DELETE FROM orders")
+	r.ganglion("backup", "restore", "db-backup", "--as", "db", "--yes")
+	r.forgetOrdersSince(saved)
 }
 
 // restore undoes a bad migration.
@@ -196,7 +266,7 @@ func (r *replicas) restore() {
 
 func (r *replicas) restoreAnew() {
 	r.restoreAfter(func() {
-		for _, app := range []string{"db-backup", "db-user", "db", "db-etcd"} {
+		for _, app := range []string{"db-user", "db", "db-etcd"} {
 			r.ganglion("delete", app, "--yes")
 		}
 		r.ganglion("apply", shopDir+"/db.hcl")
@@ -211,16 +281,20 @@ func (r *replicas) restoreAnew() {
 func (r *replicas) restoreAfter(lose func()) {
 	var saved []topology.CopyData
 	begun := time.Now()
-	if err := json.Unmarshal([]byte(r.ganglion("backup", "now", "db-backup", "-o", "json")), &saved); err != nil {
+	if err := json.Unmarshal([]byte(r.ganglion("backup", "now", "db", "-o", "json")), &saved); err != nil {
 		r.Fatal(err)
 	}
 	r.writers.paused.Lock()
 	defer r.writers.paused.Unlock()
 	lose()
-	r.ganglion("backup", "restore", "db-backup", "--yes", "--id", saved[0].Backup.Snapshot)
+	r.ganglion("backup", "restore", "db", "--yes", "--id", saved[0].Backup.Snapshot)
+	r.forgetOrdersSince(begun)
+}
+
+func (r *replicas) forgetOrdersSince(at time.Time) {
 	for _, w := range r.writers.on {
 		w.note(func(o *orders) {
-			o.confirmed = slices.DeleteFunc(slices.Clone(o.confirmed), func(o order) bool { return o.at.After(begun) })
+			o.confirmed = slices.DeleteFunc(slices.Clone(o.confirmed), func(o order) bool { return o.at.After(at) })
 		})
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/examples/postgres"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
@@ -42,12 +42,15 @@ func TestShopOnReplicas(t *testing.T) {
 	if *replicaSteps == "" {
 		t.Skip("takes minutes: make replicas runs it")
 	}
-	chosen, r := regexp.MustCompile(*replicaSteps), openReplicas(t)
+	const firstStep = "upgrade of the example"
+	chosen := regexp.MustCompile(*replicaSteps)
+	r := openReplicas(t, chosen.MatchString(firstStep))
 	for _, step := range []struct {
 		name      string
 		do        func()
 		failovers int
 	}{
+		{firstStep, r.upgradeExample, 0},
 		{"no credentials", r.noCredentials, 0},
 		{"power cut of the primary", r.cutPower, 1},
 		{"cut off: switchover to the leader", r.switchToLeader, anyNumber},
@@ -58,8 +61,10 @@ func TestShopOnReplicas(t *testing.T) {
 		{"cold start", r.coldStart, anyNumber},
 		{"bad version while a host is off", r.badVersion, 0},
 		{"move", r.move, 1},
+		{"two members on one host", r.crowd, 0},
 		{"host lost for good", r.replaceLostHost, anyNumber},
 		{"restore", r.restore, 0},
+		{"restore of all members", r.restoreBus, 0},
 		{"restore into a new cluster", r.restoreAnew, anyNumber},
 	} {
 		if !chosen.MatchString(step.name) {
@@ -79,9 +84,10 @@ func TestShopOnReplicas(t *testing.T) {
 	}
 }
 
-func openReplicas(t *testing.T) *replicas {
+// openReplicas starts the shop and the cookbook's NATS. With released, the database is the example of release 0.4.
+func openReplicas(t *testing.T, released bool) *replicas {
 	opt := shopHost
-	opt.Packages = slices.Concat(opt.Packages, []string{"patroni", "python3-etcd", "etcd-server", "openssl"})
+	opt.Packages = slices.Concat(opt.Packages, []string{"patroni", "python3-etcd", "etcd-server", "etcd-client", "nats-server", "openssl"})
 	opt.Shared = map[string]string{"/mnt/backups": restictest.Quick(t), "/root/examples": t.TempDir()} // any host can be the admin's
 	r := &replicas{shop: &shop{T: t, opt: opt, config: "allow_reboot = true\n"}, writers: writers{on: map[*host]*writer{}}}
 	build(t, oldVersion, "deb")
@@ -90,7 +96,11 @@ func openReplicas(t *testing.T) *replicas {
 	r.admin.write(shopDir+"/target.hcl", shopTarget, 0o644)
 	r.ganglion("secret", "generate", "db-password")
 	r.ganglion("secret", "generate", "db-cluster")
+	r.declareBus()
 	db := r.declare()
+	if released {
+		r.admin.CopyIn(t, "testdata/db-0.4.hcl", shopDir+"/db.hcl", 0o644)
+	}
 	r.edit("shop.hcl", fmt.Sprintf(`/^app "db"/,/^}/d; s|postgres://[^"]*|%s|; s|\["db"|["%s"|`, db.URL, strings.Join(db.After, `", "`)))
 	if found := r.admin.must("sh", "-c", `grep -rhoE '([0-9]+\.){3}[0-9]+' "$0" | sort -u`, shopDir); found != "0.0.0.0" {
 		t.Errorf("the files have the addresses %q", found)
@@ -110,7 +120,9 @@ func (r *replicas) declare(command ...string) postgres.Ref {
 	in := m.Intents()
 	for i, a := range in.Apps {
 		if a.HasPeers() {
-			a.Files["release"] = intent.File{Content: strconv.Itoa(r.release)}
+			if r.release > 0 {
+				a.Files["release"] = intent.File{Content: strconv.Itoa(r.release)}
+			}
 			if command != nil {
 				in.Apps[i].Run.Command = command
 			}
@@ -182,7 +194,7 @@ func (r *replicas) without(h *host) []*host {
 // settle waits until each host takes orders, and the mesh can spare any of them.
 func (r *replicas) settle() {
 	r.writers.await(r.hosts)
-	for _, app := range []string{"db-etcd", "db", "web"} {
+	for _, app := range []string{"db-etcd", "db", "web", "bus"} {
 		r.admin.ready(app, 3)
 	}
 	r.admin.await(func() error {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
@@ -44,7 +44,7 @@ func (ws *writers) start(s *shop, h *host) {
 	var running sync.WaitGroup
 	s.Cleanup(running.Wait)
 	running.Go(func() {
-		for n := 0; pause.For(s.Context(), 300*time.Millisecond); n++ {
+		for n := 0; sleep.For(s.Context(), 300*time.Millisecond); n++ {
 			if ws.paused.TryRLock() {
 				w.order(h, fmt.Sprint(h.Name, "-", n))
 				ws.paused.RUnlock()

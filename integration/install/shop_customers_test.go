@@ -16,7 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // outage is how long all requests may fail while the mesh calls all apps steady.
@@ -62,7 +62,7 @@ func startCustomers(s *shop) *customers {
 	var running sync.WaitGroup
 	s.Cleanup(running.Wait)
 	running.Go(func() {
-		for n := 0; pause.For(s.Context(), 200*time.Millisecond); n++ {
+		for n := 0; sleep.For(s.Context(), 200*time.Millisecond); n++ {
 			c.ordering.Lock()
 			hosts := c.seen().hosts
 			c.order(hosts[n%len(hosts)], fmt.Sprint("item-", n))

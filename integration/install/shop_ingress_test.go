@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 var ingressTrial = flag.Bool("ingress", false, "run TestShopBehindTheIngress")
@@ -163,7 +163,7 @@ func startVisitors(f *fleet) *visitors {
 		}}
 		f.admin.await(func() error { return visit{method: http.MethodGet}.send(ctx, client).err })
 		running.Go(func() {
-			for i, next := 0, first; pause.For(ctx, every); i++ {
+			for i, next := 0, first; sleep.For(ctx, every); i++ {
 				next.item = fmt.Sprintf("item-%d-%d", n, i)
 				if done := next.send(ctx, client); ctx.Err() == nil {
 					v.record(done)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/integration/nspawn"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 var shopHost = nspawn.Options{Debian: nspawn.Debian13, Packages: []string{"nginx-light", "postgresql", "python3-psycopg2", "restic"}, Disk: "/var/lib", FileSystem: "ext4"}

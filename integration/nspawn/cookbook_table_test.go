@@ -48,7 +48,8 @@ var recipes = []recipe{
 	},
 	{
 		app: "mariadb", packages: "mariadb-server", slow: true, dump: "mariadb-dump", answer: `mariadb-admin -h $HOST ping`,
-		write: mariadb + `'create database d; create table d.kept select 42'`, read: mariadb + `'select * from d.kept' | grep -qx 42`,
+		write: mariadb + `'create database d; create table d.kept select 42; create role reports; grant select on d.* to reports; create user anna; grant reports to anna; set default role reports for anna'`,
+		read:  `ganglion exec mariadb -- mariadb -N -u anna -e 'select * from d.kept' | grep -qx 42`,
 	},
 	{app: "redis", packages: "redis-server", answer: redis + `ping | grep -q PONG`, write: redis + `set kept 42 | grep -q OK`, read: redis + `get kept | grep -qx 42`},
 	{app: "memcached", packages: "memcached", answer: `printf 'version\r\nquit\r\n' | curl -sS -m 30 telnet://$HOST:11211 | grep -q VERSION`},

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
@@ -182,6 +182,9 @@ func (d daemon) restoreDump(file string) {
 	}
 	d.ganglion("apply", file)
 	d.ganglion("backup", "now", d.app)
+	if out := d.must("ganglion", "backup", "verify", d.app); !strings.Contains(out, "has passed its checks") {
+		d.t.Errorf("the proof has not started the daemon: %s", out)
+	}
 	d.ganglion("backup", "restore", d.app, "--yes")
 	d.must(d.shell(d.read)...)
 	d.until(d.answer)

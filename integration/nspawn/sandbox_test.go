@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func TestBuildSandbox(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 var driverRun = flag.String("driver.run", "", "run only these tests of the systemd driver")

@@ -51,6 +51,8 @@ type shape struct {
 	kind    kind
 	mirrors int
 	backup  bool
+	files   bool // the home backs its files up
+	keepOne bool // keep covers only the last backup
 	spool   bool
 	image   bool
 }
@@ -64,6 +66,14 @@ func drawShapes(rng *rand.Rand) (list []shape) {
 		list, kinds = append(list, s), slices.DeleteFunc(kinds, func(k kind) bool { return k == s.kind })
 	}
 	return list
+}
+
+// drawSavedShapes returns one app with a mirror and a backup.
+func drawSavedShapes(rng *rand.Rand) []shape {
+	s := shape{kind: pick(rng, []kind{plain, plain, singleton, several, group}), mirrors: 1 + rng.IntN(2), backup: true, keepOne: true}
+	s.files = s.kind != group && rng.IntN(2) == 0
+	s.spool = rng.IntN(3) == 0
+	return []shape{s}
 }
 
 func pick[T any](rng *rand.Rand, list []T) T { return list[rng.IntN(len(list))] }
@@ -111,7 +121,10 @@ func (s shape) apps() []intent.App {
 		data.Mirror = &intent.Mirror{Every: intent.Duration(mirrorEvery), Hosts: s.mirrors, LostAfter: intent.Duration(lostAfter)}
 	}
 	if s.backup {
-		data.Backup = &intent.Backup{To: target}
+		data.Backup = &intent.Backup{To: target, Files: s.files}
+	}
+	if s.keepOne {
+		data.Backup.Keep.Last = 1
 	}
 	apps := []intent.App{{Name: string(s.kind), Singleton: s.kind == singleton}}
 	switch {

@@ -14,6 +14,15 @@ type book struct {
 	mu     sync.Mutex
 	writes []write // by number; 0 stands for an empty ledger
 	runs   []*run
+
+	unsealed []unsealed
+}
+
+// unsealed is a ledger that a copy has found without its seal.
+type unsealed struct {
+	ledgerID
+	host string
+	at   time.Time
 }
 
 type write struct {
@@ -77,6 +86,12 @@ func (p *process) Acknowledge(n int) {
 	if b.writes[n].acked, r.acked = true, append(r.acked, n); len(r.acked) == 1 {
 		b.runs = append(b.runs, r)
 	}
+}
+
+func (p *process) Unsealed(volume string) {
+	p.book.mu.Lock()
+	defer p.book.mu.Unlock()
+	p.book.unsealed = append(p.book.unsealed, unsealed{ledgerID{p.copy, volume}, p.host, time.Now()})
 }
 
 // includes reports whether a ledger that ends with last has write n. The caller holds mu.

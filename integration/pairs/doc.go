@@ -6,6 +6,10 @@
 //   - a copy started on the newest data that could be reached;
 //   - only a fault or a user has deleted the last copy of a write, or made data go missing;
 //   - a singleton had one writer;
+//   - damage in a mirror was repaired, and no planned move made it the data of a copy;
+//   - keep removed no backup with a write that no other backup has, and none of another mesh;
+//   - a check found a repository that had lost its backups, and a restore from damaged files failed;
+//   - a restore after the renaming of a volume brought back its ledger, or failed;
 //   - the mesh came to rest by itself, or by the first remedy that it printed;
 //   - mirrors and backups work again, and nothing is left over.
 //

@@ -198,3 +198,44 @@ func TestReplicasAreBackedUp(t *testing.T) {
 		})
 	}
 }
+
+func TestMoveToAHolderComparesItsMirror(t *testing.T) {
+	scripted(t, shape{kind: plain, mirrors: 1}, func(h *history, copy string) {
+		home, _, _ := h.roles(copy)
+		h.wait(3 * mirrorEvery)
+		must(h.t, h.move(copy, api.MoveRequest{Host: h.damageMirror(subject{copy: copy, rng: h.rng})}))
+		h.awaitAway(copy, home)
+	})
+}
+
+func TestStartFromTheMirrorEndsIfTheHomeReturns(t *testing.T) {
+	scripted(t, shape{kind: plain, mirrors: 1}, func(h *history, copy string) {
+		home, holders, other := h.roles(copy)
+		off, cut := h.powerOff(home), h.cutLink(holders[0], other)
+		h.wait(15 * time.Second)
+		must(h.t, errOf(h.recover(copy, api.RecoverRequest{Host: other})))
+		h.end(off)
+		h.wait(15 * time.Second)
+		h.end(cut)
+		if h.wait(time.Minute); h.dataOf(copy).Host != home || !strings.Contains(h.dataOf(copy).Stayed, "has returned") {
+			h.t.Errorf("%+v", h.dataOf(copy))
+		}
+	})
+}
+
+// The only volume of an app gets its files under any name. Of two volumes, neither may begin empty.
+func TestRestoreOfARenamedVolume(t *testing.T) {
+	for name, twoVolumes := range map[string]bool{"alone": false, "one of two": true} {
+		t.Run(name, func(t *testing.T) {
+			s := shape{kind: plain, mirrors: 1, backup: true, spool: twoVolumes}
+			scripted(t, s, func(h *history, copy string) {
+				if !h.restoreRenamedVolume(subject{shape: s, copy: copy}) {
+					h.t.Fatal("no restore has begun")
+				}
+				if why := h.dataOf(copy).Stayed; (why != "") != twoVolumes {
+					h.t.Errorf("the reason for a failed restore is %q", why)
+				}
+			})
+		})
+	}
+}

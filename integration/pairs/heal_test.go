@@ -24,8 +24,11 @@ func (h *history) finish() {
 	h.awaitRest()
 	h.awaitWrites()
 	h.awaitMirrors()
+	h.await("the mirrors are repaired", h.damagedMirrors)
 	h.checkBackups()
 	h.await("nothing is left over", h.leftOver)
+	h.dismissFailedRestores()
+	h.outlastCrashWarning()
 	h.await("no trouble is left", h.troubles)
 	h.checkKept()
 }
@@ -50,6 +53,26 @@ func (h *history) heal() {
 		for _, app := range s.names() {
 			must(h.t, h.control(client.Start, app))
 		}
+	}
+}
+
+// dismissFailedRestores follows the advice of each warning that a restore has failed.
+func (h *history) dismissFailedRestores() {
+	must(h.t, h.status())
+	for _, st := range h.seen {
+		if slices.ContainsFunc(st.Data, func(d topology.CopyData) bool { return d.RestoreFailed }) {
+			must(h.t, h.dismiss(st.App))
+		}
+	}
+}
+
+// outlastCrashWarning waits for the ten minutes that the warning of repeated crashes lasts, if faults have caused it. A real
+// host of the rig keeps its boot id over a fault, so its agent sees an exit of each copy.
+func (h *history) outlastCrashWarning() {
+	kills := slices.DeleteFunc(slices.Clone(h.faults), func(f *fault) bool { return f.kind != powerLoss && f.kind != diskRollback })
+	crashes := func(c topology.CopyStatus) bool { return c.Crashes > 0 && c.Crashes <= len(kills) }
+	if slices.ContainsFunc(h.seen, func(st topology.AppStatus) bool { return slices.ContainsFunc(st.Copies, crashes) }) {
+		h.wait(10 * time.Minute)
 	}
 }
 
@@ -208,8 +231,12 @@ func (h *history) checkBackups() {
 		if !s.backup {
 			return nil
 		}
-		var content bytes.Buffer
-		err := h.repository.Dump(h.t.Context(), h.dataOf(l.owner()).Backup.Snapshot, l.path(), &content)
+		var content, seal bytes.Buffer
+		id := h.dataOf(l.owner()).Backup.Snapshot
+		if err := h.repository.Dump(h.t.Context(), id, l.path()+ledger.SealSuffix, &seal); seal.String() != ledger.Seal {
+			return fmt.Errorf("the new backup of %s is damaged: %q, %w", l, seal.String(), err)
+		}
+		err := h.repository.Dump(h.t.Context(), id, l.path(), &content)
 		if writes := ledger.Parse(content.Bytes()); err == nil && (len(writes) == 0 || writes[len(writes)-1] < from) {
 			return fmt.Errorf("the new backup of %s lacks the last writes", l)
 		}

@@ -67,11 +67,14 @@ type history struct {
 	stops   []cleanStop
 	mirrors []mirrorSeen
 	erased  map[int]bool // the writes whose last copy a fault or a user has deleted
+
+	damaged time.Time        // when a mirror was first damaged
+	saved   map[string][]int // the last write of each ledger in a backup, by its id
 }
 
 // begin applies the apps, and waits until they write and have their mirrors.
 func begin(t *testing.T, w world, b *book, rng *rand.Rand, shapes []shape) *history {
-	h := &history{t: t, world: w, book: b, rng: rng, begun: time.Now(), shapes: shapes, versions: map[kind]int{}, earlier: map[string]diskCopy{}, erased: map[int]bool{}}
+	h := &history{t: t, world: w, book: b, rng: rng, begun: time.Now(), shapes: shapes, versions: map[kind]int{}, earlier: map[string]diskCopy{}, erased: map[int]bool{}, saved: map[string][]int{}}
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("the history:\n%s\nthe runs:\n%s", strings.Join(h.story, "\n"), h.runsText())
@@ -104,8 +107,9 @@ func (h *history) say(format string, args ...any) {
 const steps = 16
 
 // draw runs random steps. Each history uses only some kinds of them, so that these meet more often.
-func (h *history) draw() {
-	ops, faults := someOf(h.rng, operations), someOf(h.rng, faultKinds)
+func (h *history) draw() { h.drawFrom(someOf(h.rng, operations), someOf(h.rng, faultKinds)) }
+
+func (h *history) drawFrom(ops, faults []step) {
 	gaps := []time.Duration{0, 0, 20 * time.Millisecond, 300 * time.Millisecond, 2 * time.Second, 7 * time.Second, 7 * time.Second, 15 * time.Second, 40 * time.Second, 90 * time.Second}
 	h.saveSnapshot()
 	for range steps {

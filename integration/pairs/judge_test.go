@@ -51,6 +51,7 @@ const slack = 2 * time.Second
 func (h *history) judge() {
 	h.book.mu.Lock()
 	defer h.book.mu.Unlock()
+	h.judgeSeals()
 	for l, runs := range h.book.ledgers() {
 		used := map[int]bool{} // permits
 		for i, next := range runs[1:] {

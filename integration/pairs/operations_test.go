@@ -61,7 +61,7 @@ var operations = append([]step{
 		if on.coin() {
 			h.command("delete backup_target/"+target, func(ctx context.Context, c *client.Client) error { return c.DeleteBackupTarget(ctx, target) })
 		} else {
-			h.command("backup check", func(ctx context.Context, c *client.Client) error { return errOf(c.CheckBackupTarget(ctx, target)) })
+			h.checkTarget()
 		}
 	}},
 	{1, []string{"POST /v1/cp/{app}"}, func(h *history, on subject) {
@@ -273,6 +273,10 @@ func (h *history) reboot(host string) error {
 
 func (h *history) cancelReboot() error {
 	return h.command("reboot --cancel", func(ctx context.Context, c *client.Client) error { return errOf(c.CancelMaintenance(ctx)) })
+}
+
+func (h *history) dismiss(app string) error {
+	return h.command("dismiss "+app, func(ctx context.Context, c *client.Client) error { return c.Dismiss(ctx, app) })
 }
 
 func (h *history) thaw() error {

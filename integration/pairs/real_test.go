@@ -20,7 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
@@ -32,9 +32,13 @@ func TestHistoriesOnRealAgents(t *testing.T) {
 	}
 	eachSeed(t, *onReal, "-real 1 -timeout 0", func(t *testing.T, rng *rand.Rand) {
 		t.Parallel()
+		shapes, steps := drawShapes, (*history).draw
+		if rng.IntN(2) == 0 {
+			shapes, steps = drawSavedShapes, (*history).drawDamage
+		}
 		w := newRealWorld(t, rig.Binary(t))
-		h := begin(t, w, w.book, rng, drawShapes(rng))
-		h.draw()
+		h := begin(t, w, w.book, rng, shapes(rng))
+		steps(h)
 		h.finish()
 	})
 }
@@ -106,9 +110,12 @@ func (w *realWorld) witness(conn net.Conn) {
 		if _, err := fmt.Fscanln(in, &verb, &volume, &n); err != nil {
 			return
 		}
-		if verb == "begin" {
+		switch verb {
+		case "begin":
 			n = p.Begin(volume, n)
-		} else {
+		case "unsealed":
+			p.Unsealed(volume)
+		default:
 			p.Acknowledge(n)
 		}
 		fmt.Fprintln(conn, n)

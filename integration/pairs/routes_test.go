@@ -13,12 +13,14 @@ import (
 var excused = map[string][]string{
 	"they change nothing": {
 		"POST /v1/plan", "POST /v1/live-plan", "POST /v1/measure", "POST /v1/live/{set}/runs/{run}/replay", "POST /v1/notifies/{name}/test", "POST /v1/images/{digest}/check",
+		"POST /v1/backup-files/{app}/{host}", "POST /v1/local/backup-files/{app}",
 	},
 	"a live program changes apps by the command of apply": {
 		"POST /v1/live/{set}", "DELETE /v1/live/{set}", "POST /v1/live/{set}/pause", "POST /v1/live/{set}/resume", "POST /v1/live/{set}/approve",
 	},
 	"virtual hosts run no command of a user": {
 		"POST /v1/exec/{app}", "POST /v1/local/exec/{app}/{n}", "POST /v1/one-offs/{app}", "POST /v1/one-offs/{app}/{host}/{id}", "POST /v1/local/one-offs/{app}/{id}",
+		"POST /v1/apps/{app}/verify",
 	},
 	"a drawn operation, or the start of a history, calls them":                                     {"POST /v1/init", "POST /v1/local/cp/{app}/{n}", "POST /v1/artifacts/{digest}/spread"},
 	"it only restarts agents, as a fault does, and no app of a history asks for a label or a path": {"DELETE /v1/host-blocks/{name}"},

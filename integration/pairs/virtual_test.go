@@ -23,7 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
@@ -38,6 +38,10 @@ func TestMain(m *testing.M) {
 
 func TestHistories(t *testing.T) {
 	eachSeed(t, 6, "", func(t *testing.T, rng *rand.Rand) { inVirtualTime(t, rng, drawShapes(rng), (*history).draw) })
+}
+
+func TestHistoriesWithDamage(t *testing.T) {
+	eachSeed(t, 2, "", func(t *testing.T, rng *rand.Rand) { inVirtualTime(t, rng, drawSavedShapes(rng), (*history).drawDamage) })
 }
 
 // eachSeed runs f for each of tiertest.Seeds, and prints the command that repeats a failure.

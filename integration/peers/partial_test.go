@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // The check that checkedWeb has on each side.

@@ -24,17 +24,17 @@ import (
 var compose = flag.String("compose", "", "compare the life of a project with that under this docker-compose, as make life does")
 
 // differences has the observations in which a project may differ from one under Docker, each with
-// words of docs/compose.md and of the output of apply. A key is "STEP: OBSERVATION".
+// words of docs/reference/compose.md and of the output of apply. A key is "STEP: OBSERVATION".
 var differences = map[string]struct{ page, apply string }{
 	`.*: local (site/cache.css|backups/dump.sql|settings.json)`: {"and no longer to your directory", "writes will not reach ./backups, ./settings.json, ./site"},
 	`restart: file /outside`:                                    {"delete the files outside of volumes", "delete the files outside of volumes"},
 }
 
 func TestDifferencesFromComposeAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/compose.md")
+	page, err := os.ReadFile("../../docs/reference/compose.md")
 	for keys, words := range differences {
 		if !strings.Contains(string(page), words.page) {
-			t.Errorf("%s: docs/compose.md lacks %q (%v)", keys, words.page, err)
+			t.Errorf("%s: docs/reference/compose.md lacks %q (%v)", keys, words.page, err)
 		}
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // TestWireGuardLink runs the tests of the link on a kernel with WireGuard. One of them captures the

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // agentKeys are the keys of the agent's configuration that users were promised.
@@ -87,7 +87,7 @@ var groups = map[string][]string{"mesh": {"", "set"}, "token": {"create", "list"
 	"live":   {"list", "show", "replay", "view", "approve", "pause", "resume", "delete"},
 	"secret": {"set", "generate", "list", "rollout", "rollback", "delete"},
 	"volume": {"list", "restore", "clear"}, "logins": {"", "use"}, "certificate": {"renew"}, "notify": {"test"},
-	"backup": {"mesh", "now", "restore", "list", "check", "init"},
+	"backup": {"mesh", "now", "restore", "list", "check", "init", "verify", "files", "cp"},
 	"reflex": {"list", "show", "vars", "history", "test", "mute", "unmute", "reset"}}
 
 // commands are those that the help lists, and the sub-commands of groups.

@@ -8,21 +8,21 @@ import (
 	"testing"
 )
 
-// TestDocsRehearsals runs the console examples of the page on reflexes against the rules at
-// its top, and compares their output.
+// TestDocsRehearsals runs the rehearsals of the page on reflexes against its rules.hcl, and compares their output exactly.
 func TestDocsRehearsals(t *testing.T) {
 	const page = "docs/reflexes.md"
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "rules.hcl"), []byte(fenced(t, page, "hcl")[0].body), 0o600); err != nil {
+	_, rules, _ := strings.Cut(text(t, page), "# rules.hcl\n")
+	rules, _, _ = strings.Cut(rules, "```")
+	if err := os.WriteFile(filepath.Join(dir, "rules.hcl"), []byte(rules), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	bin, found := build(t), 0
 	for _, f := range fenced(t, page, "console") {
 		command, want, _ := strings.Cut(f.body, "\n")
 		args, ok := strings.CutPrefix(command, "$ ganglion ")
-		if !ok {
-			t.Errorf("%s: %q is no command of ganglion", page, command)
-			continue
+		if !ok || !strings.HasPrefix(args, "reflex test ") {
+			continue // it needs a mesh: TestManualShowsRealOutput types it
 		}
 		found++
 		cmd := exec.Command("sh", "-c", bin.path+" "+args)

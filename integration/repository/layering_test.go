@@ -17,8 +17,8 @@ const module = "github.com/ganglion-mesh/ganglion/"
 // layers lists the packages from the bottom. A package may import those of its own layer and of the
 // layers below. A name with a final slash covers the subtree, and the longest name decides.
 var layers = [][]string{
-	{"internal/"}, // helpers, which know nothing of the product
-	{"intent/"},   // the vocabulary
+	{"internal/lib/"}, // helpers, which know nothing of the product
+	{"intent/"},       // the vocabulary
 	{"consensus/", "events", "gossip/", "reflexes/", "trust", "workload/"},
 	{"agent/api", "agent/names", "agent/reach"}, // what travels between agents and clients
 	{"internal/front/", "internal/health/"},     // what users write and read
@@ -62,8 +62,8 @@ var rules = []rule{
 // pure packages read no clock, start no goroutine and do no I/O, so tests step them in virtual time.
 var pure = []string{
 	"agent/alerts", "agent/leases", "agent/names", "agent/reach", "consensus/live", "consensus/planner", "consensus/topology", "dashboard/overview",
-	"intent/compose", "intent/compose/model", "intent/cron", "intent/expr", "internal/clip", "internal/fields", "internal/front/eventtext",
-	"internal/front/statustext", "internal/health", "internal/linediff", "internal/pathtree", "internal/phrase", "internal/radix", "internal/textfile", "reflexes",
+	"intent/compose", "intent/compose/model", "intent/cron", "intent/expr", "internal/lib/clip", "internal/lib/fields", "internal/front/eventtext",
+	"internal/front/statustext", "internal/health", "internal/lib/lazyregexp", "internal/lib/linediff", "internal/lib/pathtree", "internal/lib/phrase", "internal/lib/radix", "internal/lib/textfile", "reflexes",
 	"workload", "workload/image", "workload/signature", "cmd/ganglion/internal/hostadd/plan",
 }
 
@@ -100,8 +100,8 @@ func TestLayering(t *testing.T) {
 
 func TestRulesRefuse(t *testing.T) {
 	for dir, imported := range map[string]string{
-		"agent/notifier": "dashboard/overview", "internal/pause": "intent", "gossip": "consensus", "agent/leader": "agent/server",
-		"client": "agent/mesh", "workload/process": "workload/systemd", "agent": "internal/waittest",
+		"agent/notifier": "dashboard/overview", "internal/lib/sleep": "intent", "gossip": "consensus", "agent/leader": "agent/server",
+		"client": "agent/mesh", "workload/process": "workload/systemd", "agent": "internal/lib/waittest",
 	} {
 		if refusal(dir, imported) == "" {
 			t.Errorf("%s may import %s", dir, imported)

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // checked holds type-checked packages by their import paths.
@@ -32,7 +32,7 @@ func TestClientCompilesForMacOS(t *testing.T) { checkTypes(t, "darwin") }
 
 func TestAgentCompilesForARM(t *testing.T) {
 	checkTypes(t, "linux")
-	if err := tiertest.Run(".", "env", "GOOS=linux", "GOARCH=arm64", "go", "build", "./internal/spawn"); err != nil {
+	if err := tiertest.Run(".", "env", "GOOS=linux", "GOARCH=arm64", "go", "build", "./internal/lib/spawn"); err != nil {
 		t.Errorf("assemble: %v", err)
 	}
 }

@@ -190,7 +190,7 @@ for last; do :; done
 case $1 in
 build) case $last in *://*) ;; *) ls -d "$last/." ;; esac ;;
 info) echo {} ;;
-save) cp "$0.tar" "${2#--output=}" ;;
+save) cat "$0.tar" ;;
 esac
 `
 	docker := filepath.Join(d.hosts[0].Dir, "bin", "docker")

@@ -18,8 +18,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // New makes n hosts without agents, and one more that stays outside: it is not in Hosts, so
@@ -122,7 +122,7 @@ func (u *User) Start(line string) (output func() string) {
 	}
 }
 
-// Files returns the certificate, the key and the authority of the login.
+// Files returns the certificate, the key and the CA of the login.
 func (u *User) Files() (cert, key, ca string) {
 	dir := filepath.Join(u.home, ".config/ganglion")
 	return filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"), filepath.Join(dir, "ca.pem")

@@ -66,7 +66,7 @@ func openData(t *testing.T, released string) {
 	want := readExpectation(t, released)
 	Run(t, Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *Mesh) {
 		h := m.Hosts[0]
-		h.called, h.program = "solo", App("any", 1).Run.Command
+		h.called, m.cfg.Program = "solo", anyProgram
 		newest := unpackData(t, released, h.dir)
 		Sleep(newest.Add(time.Hour).Sub(time.Now())) // advance the clock until the certificates are valid
 		for app := range want.Versions {
@@ -229,3 +229,6 @@ func unpackFile(dir string, head *tar.Header, content io.Reader) error {
 	}
 	return os.WriteFile(path, b, mode.Perm())
 }
+
+// anyProgram stands in for the real programs of a released data directory.
+func anyProgram([]string) []string { return App("any", 1).Run.Command }

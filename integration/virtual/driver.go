@@ -22,13 +22,14 @@ import (
 type lifeDriver struct {
 	workload.Driver
 	data.Plain
-	kernel  *workloadtest.Host
-	program []string                     // as Host.program
-	fault   func(part string, input any) // as Config.Fault
-	memory  string                       // stands for the tmpfs of files with secrets
-	disk    *disk
-	once    sync.Once
-	gone    chan struct{}
+	kernel     *workloadtest.Host
+	program    func([]string) []string      // as Config.Program
+	entrypoint func(workload.Spec) []string // as Config.Entrypoint
+	fault      func(part string, input any) // as Config.Fault
+	memory     string                       // stands for the tmpfs of files with secrets
+	disk       *disk
+	once       sync.Once
+	gone       chan struct{}
 }
 
 func newLifeDriver(h *workloadtest.Host, apps string) *lifeDriver {
@@ -59,8 +60,11 @@ func (d *lifeDriver) Start(ctx context.Context, spec workload.Spec, n int) (work
 	if d.fault != nil {
 		d.fault("start", spec)
 	}
+	if d.entrypoint != nil && len(spec.Command) == 0 {
+		spec.Command = d.entrypoint(spec)
+	}
 	if d.program != nil {
-		spec.Command = d.program
+		spec.Command = d.program(spec.Command)
 	}
 	dirs := []string{"state"}
 	for _, v := range spec.Volumes {

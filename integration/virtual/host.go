@@ -19,7 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
@@ -46,7 +46,6 @@ type Host struct {
 	labels  map[string]string
 	seeds   []string // configured, from the next start on
 	token   string   // the file with the token for those seeds; empty: none
-	program []string // replaces the command of each copy, for apps that name real programs
 	boot    int
 	disk    disk
 	kernel  *workloadtest.Host // since the last boot; nil while switched off
@@ -117,7 +116,8 @@ func (h *Host) Start() {
 		t.Fatalf("start %s: %v", h.Name, err)
 	}
 	l := &life{driver: newLifeDriver(h.kernel, h.CopyDir("")), done: make(chan struct{})}
-	l.driver.program, l.driver.fault, l.driver.memory = h.program, h.mesh.cfg.Fault, filepath.Join(h.dir, "run")
+	l.driver.program, l.driver.fault, l.driver.memory = h.mesh.cfg.Program, h.mesh.cfg.Fault, filepath.Join(h.dir, "run")
+	l.driver.entrypoint = h.mesh.cfg.Entrypoint
 	l.driver.disk = &h.disk
 	cfg := h.config(l, local)
 	if _, err := os.Stat(filepath.Join(h.dataDir(), "duplicate.json")); err == nil {

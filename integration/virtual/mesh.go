@@ -35,6 +35,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // maxHosts bounds a mesh. Every host holds all members, so memory grows with the square.
@@ -74,6 +75,10 @@ type Config struct {
 	Traffic    func(host string, table proxy.Table) []proxy.Traffic
 	// Maintain gets the orders to reboot or upgrade a host. Without it, no host consents to them.
 	Maintain func(host string, order topology.MaintenanceOrder) error
+	// Program replaces the command of each copy, for apps that name real programs. It may be nil.
+	Program func(command []string) []string
+	// Entrypoint returns the command of a copy that leaves it to its image. It may be nil.
+	Entrypoint func(workload.Spec) []string
 	// Fault is the agent.Seams.Fault of all hosts. It is also called with "start" and the
 	// workload.Spec before a driver starts a copy, and with "check" before it runs a check.
 	Fault func(part string, input any)

@@ -61,7 +61,7 @@ func (d mirrored) await(within time.Duration, what string, ok func(topology.Copy
 			return err
 		}
 		if data = st.Data[0]; !ok(data) {
-			return fmt.Errorf("its data is %+v, with the mirror %+v", data, data.Mirror)
+			return fmt.Errorf("its data is %+v, with the mirror %+v and the backup %+v", data, data.Mirror, data.Backup)
 		}
 		return nil
 	})

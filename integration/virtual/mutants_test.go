@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/mutanttest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/mutanttest"
 )
 
 var mutants = flag.Bool("mutants", false, "build each seeded bug of what reflexes do, and see it caught")
@@ -13,22 +13,22 @@ var mutants = flag.Bool("mutants", false, "build each seeded bug of what reflexe
 // seededBugs are defects in the last checks before a reflex action. Each replaces Old, which
 // occurs once in the file.
 var seededBugs = []mutanttest.Bug{
-	{Name: "freeze checked at enqueue", File: "agent/reflexer/action_copies.go", Old: "return unfrozen(c.freeze, id.App, o.Revives)", New: "return nil"},
+	{Name: "freeze checked at enqueue", File: "agent/reflexer/action_copies.go", Old: "return checkNotFrozen(c.freeze, id.App, o.Revives)", New: "return nil"},
 	{Name: "nobody is listened for", File: "agent/reflexer/disruption.go", Old: "now.Sub(w.since) < budgetListen", New: "false"},
-	{Name: "all come first", File: "agent/reflexer/disruption.go", Old: "return down+before >= most, listening", New: "return down >= most && before >= 0, listening"},
+	{Name: "all come first", File: "agent/reflexer/disruption.go", Old: "return down+before >= limit, listening", New: "return down >= limit && before >= 0, listening"},
 	{Name: "copies that are down elsewhere do not count", File: "agent/reflexer/disruption.go", Old: "		down += there\n", New: "		_ = there\n"},
 	{Name: "copies that are not ready do not come first", File: "agent/reflexer/action_copies.go", Old: "		case ready[a]:\n			return 1\n", New: "		case ready[b]:\n			return 1\n"},
 }
 
 // dataBugs are defects in the transfer of a copy's data.
 var dataBugs = []mutanttest.Bug{
-	{Name: "complete before the copy has stopped", File: "agent/data/pull.go", Old: "	case order.Final && !none:\n", New: "	case !none:\n"},
-	{Name: "the older directory is used", File: "agent/data/settle.go", Old: "	case brought:\n		return stepPlace\n", New: "	case brought:\n		return stepAdopt\n"},
+	{Name: "complete before the copy has stopped", File: "agent/data/pull.go", Old: "	case order.Final && !neverHadData:\n", New: "	case !neverHadData:\n"},
+	{Name: "the older directory is used", File: "agent/data/settle.go", Old: "	case arrived:\n		return stepPlace\n", New: "	case arrived:\n		return stepAdopt\n"},
 }
 
 // leaderBugs are defects in the failure gate and in schedules.
 var leaderBugs = []mutanttest.Bug{
-	{Name: "a shut gate holds no copy", File: "consensus/planner/failure_gate.go", Old: "return g.shut || g.wary }", New: "return g.wary }"},
+	{Name: "a shut gate holds no copy", File: "consensus/planner/failure_gate.go", Old: "return g.shut || g.mayShut }", New: "return g.mayShut }"},
 	{Name: "one host shuts the gate", File: "consensus/planner/failure_gate.go", Old: "unhealthy*10 > max(10, hosts*3)", New: "unhealthy > 0"},
 	{Name: "runs overlap", File: "consensus/planner/job.go", Old: `	return "the one before it still runs on " + c.Host`, New: `	return ""`},
 }

@@ -250,12 +250,12 @@ func (n *Nemesis) drain(h *Host, undo bool) bool {
 	return ok
 }
 
-// Mend ends all faults, repeats the requests whose outcome is unknown, and waits until all
+// Fix ends all faults, repeats the requests whose outcome is unknown, and waits until all
 // hosts are members and the running copies match the intents. It returns how long that took.
-func (n *Nemesis) Mend(within time.Duration) time.Duration {
+func (n *Nemesis) Fix(within time.Duration) time.Duration {
 	m := n.m
 	m.t.Helper()
-	m.log.note("mend")
+	m.log.note("fix")
 	m.Heal()
 	for _, h := range m.Hosts {
 		if !h.Up() {

@@ -6,7 +6,7 @@ import (
 )
 
 func TestNemesis(t *testing.T) {
-	var mended figures
+	var fixed figures
 	total := map[string]int{}
 	seeds(t, 10, func(t *testing.T, seed uint64) {
 		zones := map[string]map[string]string{}
@@ -17,7 +17,7 @@ func TestNemesis(t *testing.T) {
 			m.Form()
 			n := NewNemesis(m, seed)
 			n.Rage(3 * time.Minute)
-			mended.add(n.Mend(120 * time.Second))
+			fixed.add(n.Fix(120 * time.Second))
 			if err := n.Bit(); err != nil {
 				t.Errorf("the run proves nothing: %v", err)
 			}
@@ -27,5 +27,5 @@ func TestNemesis(t *testing.T) {
 		})
 	})
 	t.Logf("done: %v", total)
-	mended.hold(t, "all as it should be after the faults", 120*time.Second)
+	fixed.hold(t, "all as it should be after the faults", 120*time.Second)
 }

@@ -108,7 +108,7 @@ func TestACutDelaysAndLosesNothing(t *testing.T) {
 		begun := time.Now()
 		read(t, far, "late")
 		if time.Since(begun) != time.Second {
-			t.Errorf("arrived %s after the cut was mended", time.Since(begun))
+			t.Errorf("arrived %s after the cut was fixed", time.Since(begun))
 		}
 		if n.Stopped() == 0 {
 			t.Error("the cut was not counted")

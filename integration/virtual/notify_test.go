@@ -9,7 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -47,6 +47,20 @@ func crash(h *Host, app string, d time.Duration) {
 		h.Kernel().Exit(workload.CopyID{App: app}, 1)
 		Sleep(time.Second)
 	}
+}
+
+func TestNotifiesOfProjects(t *testing.T) {
+	withHook(t, 1, func(t *testing.T, m *Mesh, k *hook) {
+		same := intent.Notify{Name: "second", URLSecret: "pw", After: 30 * intent.Second}
+		limited := intent.Notify{Name: "of-blog", URLSecret: "pw", After: 30 * intent.Second, OnlySet: true}
+		m.Post("/v1/apply", api.ApplyRequest{Set: "blog", Intents: intent.Intents{Notifies: []intent.Notify{same, limited}}}, nil)
+		m.Apply(App("web", 1))
+		m.AwaitReady(time.Minute, "web", 1)
+		Sleep(time.Minute)
+
+		crash(m.Leader(), "web", 2*time.Minute)
+		k.expect("App web is down")
+	})
 }
 
 func TestNotifyOnceAcrossElections(t *testing.T) {

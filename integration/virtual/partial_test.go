@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // noticedWithin is how long a host may need to notice a fault of the network. These hosts send no

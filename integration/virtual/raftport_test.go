@@ -26,7 +26,7 @@ func (m *Mesh) dialMesh(to, as *Host, proto string) *tls.Conn {
 	return conn
 }
 
-// The host stays enrolled, and the test has the authority's key, as a former voter may.
+// The host stays enrolled, and the test has the CA's key, as a former voter may.
 func TestReplacedServerLosesItsRaftConnections(t *testing.T) {
 	Run(t, Config{Hosts: 4, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()

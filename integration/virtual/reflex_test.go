@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // restless is an app of one copy whose rule evicts it from every host. The condition holds
@@ -350,14 +350,14 @@ func (b *budgetRun) rage(d time.Duration) {
 		}
 		Sleep(time.Duration(10+b.rng.IntN(50)) * time.Second)
 		if b.rng.IntN(2) == 0 {
-			b.mend()
+			b.fix()
 		}
 	}
-	b.mend()
+	b.fix()
 	b.m.AwaitMembers(2*time.Minute, len(b.m.Hosts))
 }
 
-func (b *budgetRun) mend() {
+func (b *budgetRun) fix() {
 	b.m.Heal()
 	for _, h := range b.m.Hosts {
 		if !h.Up() {
@@ -395,6 +395,6 @@ func (b *budgetRun) held(frozen, shut time.Duration) {
 	awaitFrozen(m, time.Minute, 0, rest...)
 	Sleep(shut)
 	b.never = append(b.never, [2]time.Time{from, time.Now()})
-	b.mend()
+	b.fix()
 	m.AwaitMembers(2*time.Minute, len(m.Hosts))
 }

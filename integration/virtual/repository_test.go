@@ -129,7 +129,7 @@ func TestTargetOfAnEarlierLevelGetsItsID(t *testing.T) {
 	t.Setenv("PATH", restictest.HurriedPath(t))
 	Run(t, Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *Mesh) {
 		h, released := m.Hosts[0], filepath.Join("testdata", "0715f4f")
-		h.called, h.program = "solo", App("any", 1).Run.Command
+		h.called, m.cfg.Program = "solo", anyProgram
 		Sleep(time.Until(unpackData(t, released, h.dir).Add(time.Hour)))
 		for app := range readExpectation(t, released).Versions {
 			m.ledger.want(app, 1)
@@ -180,5 +180,33 @@ func TestHostsNamesAnOldRestic(t *testing.T) {
 		if used := note(); unused != "" || !strings.Contains(used, "restic 0.12.1 is too old") {
 			t.Errorf("the note is %q without a target, and %q with one", unused, used)
 		}
+	})
+}
+
+func TestBackupsAreProvedOnTheirSchedule(t *testing.T) {
+	restictest.Need(t)
+	t.Setenv("PATH", restictest.HurriedPath(t))
+	Run(t, Config{Hosts: 2, Seed: 1}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		n := declareNAS(t, m, restictest.Quick(t))
+		db, verify := App("db", 1), &intent.Verify{Schedule: "*/10 * * * *", FilesOnly: true}
+		db.Volumes = map[string]intent.Volume{"data": {Backup: &intent.Backup{To: "nas", Schedule: "@yearly", Verify: verify}}}
+		m.Apply(db)
+		m.AwaitReady(time.Minute, "db", 1)
+		n.write("first")
+		n.backUp("")
+		first := n.await(11*time.Minute, "the first proof", func(d topology.CopyData) bool { return d.Backup.Proof.Number != 0 }).Backup
+		if first.Proof.Snapshot != first.Snapshot || first.Proof.FilesOnly == "" || first.Proof.Proved.Minute() != 10 {
+			t.Fatalf("%+v", first)
+		}
+
+		mount := n.unmount()
+		failed := n.await(11*time.Minute, "a failed proof", func(d topology.CopyData) bool { return d.Backup.Proof.Why != "" }).Backup.Proof
+		troubles, err := n.c.Troubles(t.Context())
+		if !failed.Proved.Equal(first.Proof.Proved) || !strings.Contains(fmt.Sprint(troubles), "did not pass the proof") {
+			t.Fatalf("%+v; troubles: %+v, %v", failed, troubles, err)
+		}
+		mount()
+		n.await(11*time.Minute, "a proof that passes", func(d topology.CopyData) bool { return d.Backup.Proof.Why == "" })
 	})
 }

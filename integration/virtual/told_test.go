@@ -17,7 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // decided lists the kinds of events that are published from the outbox.
@@ -98,7 +98,7 @@ func TestDecisionsAreToldWhoeverLeads(t *testing.T) {
 				}()
 				r.killLeader()
 				<-done
-				r.mend()
+				r.fix()
 			}
 			r.settle()
 			story := tellings(t, m)
@@ -121,7 +121,7 @@ func (r *toldRun) quiet(before telling) {
 		return err
 	})
 	Sleep(10 * time.Second)
-	r.mend()
+	r.fix()
 	r.m.AwaitMembers(time.Minute, len(r.m.Hosts))
 	after := tellings(r.t, r.m)
 	for _, e := range after.order {
@@ -211,7 +211,7 @@ func (r *toldRun) killLeader() {
 	Sleep(time.Duration(r.rng.IntN(8000)) * time.Millisecond)
 }
 
-func (r *toldRun) mend() {
+func (r *toldRun) fix() {
 	for _, h := range r.m.Hosts {
 		if !h.Up() {
 			h.Start()

@@ -1,45 +1,47 @@
-// Package compose converts a Compose project to apps. It declares what means the same in ganglion,
-// and reports everything else with its line. Package model reads the files.
+// Package compose converts a Compose project to apps. It declares each setting that has an equivalent in ganglion, and
+// reports every other setting with its line. Package model reads the files.
 //
 // The package does no I/O. The caller supplies the local files, and the present state of the mesh.
 package compose
 
 import (
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // AcceptAll in Options.Accept accepts every key that cannot be honoured.
 const AcceptAll = "all"
 
-// Options choose the form of the apps, and describe the surroundings of the project.
+// Options control how a project is converted, and describe the mesh and the local files around it.
 type Options struct {
 	Set string // the set of the apps; default: SetName of the project
-	// Earlier selects the form of a project that an earlier release deployed. Its apps have the names
-	// of the services and the host's network, and no files, secrets or shared volumes.
+	// Earlier selects the legacy conversion, for a project that an earlier release deployed. Its apps have the names of
+	// the services and the host's network, and no files, secrets or shared volumes.
 	Earlier bool
-	// HostNetwork is for a mesh without own networks. References replace the names of services.
+	// HostNetwork puts the apps on the host's network, for a mesh that cannot give copies their own. Names of services
+	// in commands and variables are then replaced by references such as ${app.db.pg}.
 	HostNetwork bool
-	// Dev is for a mesh to play with, where HostNetwork needs no consent.
+	// Dev marks a development mesh, where the user need not accept HostNetwork.
 	Dev bool
-	// BelowLineage is for a mesh with a voter that does not know local ports, update.order, or keep_first,
-	// file, owner and mode of a volume.
+	// BelowLineage is set if an older voter of the mesh does not know local ports, update.order, or the keep_first,
+	// file, owner and mode of a volume. The conversion then avoids these fields.
 	BelowLineage bool
-	// Direct means that the apps are applied, and nobody edits them. Apps then refuses a project with
-	// a key that it cannot honour, and Result has no HCL.
+	// Direct means that the apps are applied at once, so the user cannot edit them first. Apps then refuses a project
+	// with a key that it cannot honour, and Result has no HCL.
 	Direct bool
 	// Secrets writes passwords into the HCL, in place of secrets of the mesh.
 	Secrets bool
-	// CopyData lists the local data directories in Result.Data. Otherwise their files refuse the project.
+	// CopyData lists the local data directories in Result.Data. Without it, the project is refused if such a directory
+	// has files.
 	CopyData bool
 	Accept   []string // keys that may be left out, as Error.Keys names them
-	// AllMounts lets Result.Mounts describe also the mounts that the mesh has in the same form.
+	// Prune means that the apply removes the apps whose services the files no longer have.
+	Prune bool
+	// AllMounts makes Result.Mounts describe all mounts, including those that are already deployed in the same form.
 	AllMounts bool
 
 	Apps       []Declared        // the apps of the mesh
@@ -53,7 +55,7 @@ type Options struct {
 	Examine  func(path string) (Entry, error)
 }
 
-// Declared is an app of the mesh.
+// Declared is an app that the mesh already has, with the name of its set.
 type Declared struct {
 	Set  string
 	Spec intent.App
@@ -66,42 +68,44 @@ type Result struct {
 	Secrets map[string][]byte // the values of the project's own secrets, by name
 	Data    []Data
 	Named   []NamedVolume
-	Notes   []Note // those of the project, then those of each app; by line
-	Mounts  []Note // what the new mounts have become, and what follows from that
+	Notes   []Note // first the notes about the project, then those of each app; sorted by line
+	Mounts  []Note // explains what each new mount was converted to, and the consequences
 }
 
-// Data is a local directory whose files belong into a volume.
+// Data is a local directory whose files must be copied into a volume.
 type Data struct{ App, Volume, Source string }
 
 // project is the state of one conversion.
 type project struct {
 	Options
 	report
-	model     *model.Project
-	services  []*service
-	named     map[string]*service   // by the name in the file
-	hosts     map[string][]*service // by each name that other containers can resolve
-	passwords map[model.Part]bool
-	secrets   map[string][]byte
-	numbered  map[string]bool // the words of the files that end with -1; nil: not searched yet
-	data      []Data
-	declared  intent.Intents // all but the apps
-	searched  int            // bytes of commands and variables that were searched for names
+	model          *model.Project
+	services       []*service
+	serviceByName  map[string]*service   // by the service's name in the Compose file
+	servicesByHost map[string][]*service // the services, by each hostname that other containers can use for them
+	passwords      map[model.Part]bool
+	secrets        map[string][]byte
+	numberedNames  map[string]bool // the words in the files that end with -1, such as shop-db-1; nil until first use
+	data           []Data
+	otherIntents   intent.Intents // the declarations other than apps
+	searchedBytes  int            // bytes of commands and variables that were searched for names of services
 }
 
-// service is a Compose service on its way to an app.
+// service holds the state of converting one Compose service to an app.
 type service struct {
-	project *project
-	source  *model.Node
-	app     intent.App // valid at all times
-	present intent.App // as the mesh has it; zero for a new app
-	mounts  []*mount
-	ports   map[string]model.Pos // on the host's network: where each port is named
-	after   []*service           // those in app.After
-	needed  bool                 // another service starts after this one, or connects to it
-	reached bool                 // another service connects to this one, or waits until it is healthy
-	gated   bool                 // this service waits until another is healthy or has completed
-	awaited bool                 // another service waits until this one has completed
+	project           *project
+	source            *model.Node
+	app               intent.App // the result so far; every change keeps it valid
+	deployed          intent.App // the app as it is now in the mesh; zero for a new app
+	mounts            []*mount
+	portLines         map[string]model.Pos // for an app on the host's network: the line that names each port
+	after             []*service           // the services of the apps in app.After
+	isNeeded          bool                 // another service starts after this one, or connects to it
+	isReached         bool                 // another service connects to this one, or waits until it is healthy
+	waitsForCondition bool                 // this service waits until another is healthy or has completed
+	mustComplete      bool                 // another service waits until this one has completed
+
+	onlyHoldsVolume bool // the files no longer have this service; its app stays only to hold a volume that others mount
 }
 
 // Apps converts a project. The error is an *Error.
@@ -110,7 +114,8 @@ func Apps(m *model.Project, o Options) (Result, error) {
 		o.Set = SetName(m.Name)
 	}
 	o.HostNetwork = o.HostNetwork || o.Earlier
-	p := &project{Options: o, model: m, named: map[string]*service{}, hosts: map[string][]*service{}, secrets: map[string][]byte{}}
+	p := &project{Options: o, model: m, serviceByName: map[string]*service{}, servicesByHost: map[string][]*service{}, secrets: map[string][]byte{}}
+
 	list := m.Root.Get("services").All()
 	switch {
 	case len(list) == 0 && len(m.Inactive) > 0:
@@ -120,42 +125,46 @@ func Apps(m *model.Project, o Options) (Result, error) {
 	case len(list) > intent.MaxApps:
 		return Result{}, refuse(list[0].Pos, "%d services; at most %d are allowed, so split the project", len(list), intent.MaxApps)
 	}
+
 	p.findPasswords(m.Root, "")
-	p.markPasswords(m.Root, 0)
-	p.declare(list)
-	p.readTop()
+	p.markPasswordLines(m.Root, 0)
+	p.createServices(list)
+	p.reportProjectFindings()
+
 	// A step needs the results of the steps before it for all services.
-	p.each(readImage, readNetworkMode, readService, readPortsAndChecks, readDependencies, readRun, finishLife, readVolumesFrom)
+	p.runSteps(readImage, readNetworkMode, readService, readPortsAndChecks, readDependencies, readRun, finishLifecycle, readVolumesFrom)
 	p.declareMounts()
-	p.each(finishNetwork, readRoutes, readSecretBlocks)
+	p.runSteps(finishNetwork, readRoutes, readSecretBlocks)
 	p.readDeclarations()
 	p.declareProtection()
-	p.each(readUpdate, readOrder, readPlace)
-	p.joinOnHostNetwork()
-	if p.searched > intent.MaxSpec {
-		return Result{}, tooLarge()
+	p.runSteps(readUpdate, readOrder, readPlace, readReflexes)
+	p.groupOnHostNetwork()
+
+	if p.searchedBytes > intent.MaxSpec {
+		return Result{}, tooLargeError()
 	}
 	return p.finish()
 }
 
-func (p *project) each(steps ...func(*service)) {
+func (p *project) runSteps(steps ...func(*service)) {
 	for _, step := range steps {
 		for _, s := range p.services {
-			if !p.full() {
+			if !p.hasTooManyFindings() && !s.onlyHoldsVolume {
 				step(s)
 			}
 		}
 	}
 }
 
-// readTop reports the reader's warnings, the unknown keys and the inactive services.
-func (p *project) readTop() {
+// reportProjectFindings records the loader's warnings, the unknown keys and the inactive services as findings.
+func (p *project) reportProjectFindings() {
 	for _, w := range p.model.Warnings {
-		p.add(finding{Note: Note{Pos: w.Pos}}, "%s", w.Text)
+		p.addFinding(finding{Note: Note{Pos: w.Pos}}, "%s", w.Text)
 	}
+
 	for _, u := range p.model.Unknown {
 		f := finding{Note: Note{Pos: u.Pos}, key: u.Path}
-		if s := p.named[u.Service]; s != nil {
+		if s := p.serviceByName[u.Service]; s != nil {
 			f.App = s.app.Name
 		}
 		of := "Compose"
@@ -163,57 +172,57 @@ func (p *project) readTop() {
 			of = "ganglion in this place"
 		}
 		if u.Near != "" {
-			p.add(f, "%s is no key of %s; did you mean %s?", clip.Quoted(u.Path), of, u.Near)
+			p.addFinding(f, "%s is no key of %s; did you mean %s?", clip.Quoted(u.Path), of, u.Near)
 		} else {
-			p.add(f, "%s is no key of %s", clip.Quoted(u.Path), of)
+			p.addFinding(f, "%s is no key of %s", clip.Quoted(u.Path), of)
 		}
 	}
+
 	if n := p.model.Inactive; len(n) > 0 {
 		var names []string
 		for _, s := range n {
 			names = append(names, s.Key)
 		}
-		p.add(finding{Note: Note{Pos: n[0].Pos}}, "these services are left out, because no --profile turns them on: %s", clip.Quoted(strings.Join(names, ", ")))
+		p.addFinding(finding{Note: Note{Pos: n[0].Pos}}, "these services are left out, because no --profile turns them on: %s", clip.Quoted(strings.Join(names, ", ")))
 	}
 }
 
 // finish returns the result, or the findings that refuse the project.
 func (p *project) finish() (Result, error) {
-	if p.full() {
+	if p.hasTooManyFindings() {
 		return Result{}, refuse(model.Pos{}, "more than %d entries have no equivalent; split the project", maxNotes)
 	}
-	p.noteOpenSecrets()
+
+	p.refuseStandIns()
+	p.noteSecrets()
 	p.noteDifferences()
 	if p.HostNetwork {
 		p.noteOpenPorts()
 	}
-	if err := p.refusal(); err != nil {
+	if err := p.refusalError(); err != nil {
 		return Result{}, err
 	}
-	result := Result{Intents: p.declared, Secrets: p.secrets, Data: p.data, Notes: p.notes(), Mounts: p.describeMounts()}
+
+	result := Result{Intents: p.otherIntents, Secrets: p.secrets, Data: p.data, Notes: p.notes(), Mounts: p.describeMounts()}
 	result.Named = p.namedVolumes()
 	for _, s := range p.services {
 		result.Intents.Apps = append(result.Intents.Apps, s.app)
 	}
 	if err := result.Intents.Validate(); err != nil {
-		return Result{}, p.invalid(err)
+		return Result{}, p.locateProblems(err)
 	}
+
 	if p.Direct {
 		return result, nil
 	}
 	var err error
-	result.HCL, err = p.print(result.Notes)
+	result.HCL, err = p.printHCL(result.Notes)
 	return result, err
 }
 
-// accepts reports whether the project may run without a key.
+// accepts reports whether the user has agreed to run the project without this Compose key.
 func (p *project) accepts(key string) bool {
 	return p.Earlier || slices.Contains(p.Accept, key) || slices.Contains(p.Accept, AcceptAll)
-}
-
-// pattern compiles on first use, so that agents and keepers, which share the binary, pay nothing.
-func pattern(expr string) func() *regexp.Regexp {
-	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expr) })
 }
 
 // put sets a key of a map, and makes the map if it is nil.

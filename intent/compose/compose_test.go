@@ -125,8 +125,8 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// TestEarlierForm holds Options.Earlier to the output of the release that had no projects.
-func TestEarlierForm(t *testing.T) {
+// TestLegacyConversion holds Options.Earlier to the output of the release that had no projects.
+func TestLegacyConversion(t *testing.T) {
 	for _, name := range []string{"shop", "photos"} {
 		want, err := hcl.Parse(name, read(t, name+".earlier.hcl"))
 		if err != nil {

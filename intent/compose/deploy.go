@@ -10,20 +10,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 func readDeploy(s *service, n *model.Node) {
-	s.read(n, "deploy.", readers{
+	s.readKeys(n, "deploy.", keyReaders{
 		"mode": readMode, "replicas": readReplicas,
-		"resources": below("deploy.resources.", readers{
-			"limits":       below("deploy.resources.limits.", readers{"cpus": readCPUs, "memory": readMemory}),
-			"reservations": below("deploy.resources.reservations.", nil),
+		"resources": mappingReader("deploy.resources.", keyReaders{
+			"limits":       mappingReader("deploy.resources.limits.", keyReaders{"cpus": readCPUs, "memory": readMemory}),
+			"reservations": mappingReader("deploy.resources.reservations.", nil),
 		}),
-		"placement":      below("deploy.placement.", readers{"constraints": readConstraints, "preferences": readPreferences}),
-		"restart_policy": below("deploy.restart_policy.", readers{"condition": nil}), // finishLife
-		"update_config": below("deploy.update_config.", readers{
+		"placement":      mappingReader("deploy.placement.", keyReaders{"constraints": readConstraints, "preferences": readPreferences}),
+		"restart_policy": mappingReader("deploy.restart_policy.", keyReaders{"condition": nil}), // read by finishLifecycle
+		"update_config": mappingReader("deploy.update_config.", keyReaders{
 			"parallelism": readParallelism, "monitor": readMonitor, "failure_action": readFailureAction,
-			"order": nil, // readOrder
+			"order": nil, // read by readOrder
 		}),
 	})
 }
@@ -32,44 +33,44 @@ func readMode(s *service, n *model.Node) {
 	switch n.Text {
 	case "replicated":
 	case "global":
-		s.try(n.Pos, "deploy.mode", func(a *intent.App) { a.PerHost = true })
+		s.changeOrReport(n.Pos, "deploy.mode", func(a *intent.App) { a.PerHost = true })
 	case "replicated-job":
-		s.awaited = true
+		s.mustComplete = true
 	default:
-		s.differ(n.Pos, "deploy.mode", "mode %s cannot be honoured: write global for a copy on each host, or replicated-job for one run in the mesh", quote(n.Text))
+		s.reportDifference(n.Pos, "deploy.mode", "mode %s cannot be honoured: write global for a copy on each host, or replicated-job for one run in the mesh", quote(n.Text))
 	}
 }
 
 func readReplicas(s *service, n *model.Node) {
-	if count, ok := s.number(n); ok && count != 1 {
-		s.try(n.Pos, n.Key, func(a *intent.App) { a.Count = &count })
+	if count, ok := s.parseNumber(n); ok && count != 1 {
+		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Count = &count })
 	}
 }
 
-// readCPUs and readMemory declare limits. Earlier releases also reserved that much.
+// readCPUs converts a CPU limit. In the legacy conversion (Options.Earlier) it also reserves that much, as does readMemory.
 func readCPUs(s *service, n *model.Node) {
 	cores, err := strconv.ParseFloat(n.Text, 64)
 	switch {
 	case err != nil:
-		s.differ(n.Pos, n.Key, "%s: %s is not a number of cores such as 0.5", n.Key, quote(n.Text))
+		s.reportDifference(n.Pos, n.Key, "%s: %s is not a number of cores such as 0.5", n.Key, quote(n.Text))
 	case s.project.Earlier:
-		s.try(n.Pos, n.Key, func(a *intent.App) { a.Resources.CPU = cores })
+		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Resources.CPU = cores })
 	default:
-		s.try(n.Pos, n.Key, func(a *intent.App) { a.Resources.CPULimit = cores })
+		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Resources.CPULimit = cores })
 	}
 }
 
 func readMemory(s *service, n *model.Node) {
-	switch size, ok := s.size(n.Pos, n.Key, n.Text); {
+	switch size, ok := s.parseSize(n.Pos, n.Key, n.Text); {
 	case !ok:
 	case s.project.Earlier:
-		s.try(n.Pos, n.Key, func(a *intent.App) { a.Resources.Memory = size })
+		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Resources.Memory = size })
 	default:
-		s.try(n.Pos, n.Key, func(a *intent.App) { a.Resources.MemoryLimit = size })
+		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Resources.MemoryLimit = size })
 	}
 }
 
-var constraintForm = pattern(`^\s*([\w.-]+)\s*(==|!=)\s*([\w./:-]+)\s*$`)
+var constraintForm = lazyregexp.New(`^\s*([\w.-]+)\s*(==|!=)\s*([\w./:-]+)\s*$`)
 
 func readConstraints(s *service, list *model.Node) {
 	const key = "deploy.placement.constraints"
@@ -80,13 +81,13 @@ func readConstraints(s *service, list *model.Node) {
 		compiled, err := expr.CompilePlacement(rule)
 		switch {
 		case isLabel && err == nil && slices.Equal(compiled.Labels(), []string{label}):
-			s.try(n.Pos, key, func(a *intent.App) { a.Place.Require = append(a.Place.Require, rule) })
+			s.changeOrReport(n.Pos, key, func(a *intent.App) { a.Place.Require = append(a.Place.Require, rule) })
 		case m[1] == "node.role", m[1] == "node.platform.os":
-			s.ignore(m[1])
+			s.noteIgnored(m[1])
 		case m[1] == "node.hostname" && m[2] == "==" && !s.project.Earlier:
-			s.try(n.Pos, key, func(a *intent.App) { a.Place.Host = m[3] })
+			s.changeOrReport(n.Pos, key, func(a *intent.App) { a.Place.Host = m[3] })
 		default:
-			s.differ(n.Pos, key, "constraint %s cannot be honoured: give the hosts a label in agent.hcl, and write node.labels.NAME == VALUE", quote(n.Text))
+			s.reportDifference(n.Pos, key, "constraint %s cannot be honoured: give the hosts a label in agent.hcl, and write node.labels.NAME == VALUE", quote(n.Text))
 		}
 	}
 }
@@ -94,21 +95,21 @@ func readConstraints(s *service, list *model.Node) {
 func readPreferences(s *service, list *model.Node) {
 	for _, n := range list.All() {
 		label, isLabel := strings.CutPrefix(cmp.Or(n.Get("spread"), n).Text, "node.labels.")
-		if !isLabel || s.app.Place.Spread != "" || s.change(func(a *intent.App) { a.Place.Spread = label }) != nil {
-			s.ignore("deploy.placement.preferences")
+		if !isLabel || s.app.Place.Spread != "" || s.changeIfValid(func(a *intent.App) { a.Place.Spread = label }) != nil {
+			s.noteIgnored("deploy.placement.preferences")
 		}
 	}
 }
 
 func readParallelism(s *service, n *model.Node) {
-	if count, ok := s.number(n); ok {
-		s.try(n.Pos, n.Key, func(a *intent.App) { a.Update.Parallel = cmp.Or(count, intent.MaxCopies) }) // 0: all at once
+	if count, ok := s.parseNumber(n); ok {
+		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Update.Parallel = cmp.Or(count, intent.MaxCopies) }) // 0: all at once
 	}
 }
 
 func readMonitor(s *service, n *model.Node) {
-	if d, ok := s.span(n); ok {
-		s.try(n.Pos, n.Key, func(a *intent.App) {
+	if d, ok := s.parseDuration(n); ok {
+		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) {
 			if a.Update.HealthyFor = d; d > intent.Minute {
 				a.Update.Deadline = d + 2*intent.Minute
 			}
@@ -126,20 +127,29 @@ func readFailureAction(s *service, n *model.Node) {
 	}
 }
 
-// readOrder sets update.order. Docker never has two containers of one name, so a new service with a
-// container_name stops first. One that the mesh updates without a gap keeps that.
+// readOrder sets update.order. Docker never runs two containers of one name, so a new service with a container_name
+// gets stop-first. An app that is already deployed without stop-first keeps its order.
 func readOrder(s *service) {
 	n := s.source.Get("deploy", "update_config", "order")
 	order := n.String()
-	gapless := s.present.Name != "" && s.present.Update.Order != intent.OrderStopFirst
+	gapless := s.deployed.Name != "" && s.deployed.Update.Order != intent.OrderStopFirst
 	if order == "" && !s.source.Get("container_name").Empty() && !gapless {
 		order = intent.OrderStopFirst
 	}
+
+	// An app without volumes of its own starts first, which would run two databases on the same files.
+	if order == "" && s.app.Update.Order == "" && !s.app.KeepsData() && s.writesHandedOverVolume() {
+		order = intent.OrderStopFirst
+		if s.deployed.Update.Order != order {
+			s.note(s.source.Pos, "each update stops the service first, because it has taken over a volume; if two copies may use that at once, set update.order to start-first")
+		}
+	}
+
 	if order == "" || s.app.Update.Order != "" {
 		return
 	}
 	known := !s.project.Earlier && !s.project.BelowLineage
-	if (!known || s.change(func(a *intent.App) { a.Update.Order = order }) != nil) && !n.Empty() {
-		s.ignore("deploy.update_config.order")
+	if (!known || s.changeIfValid(func(a *intent.App) { a.Update.Order = order }) != nil) && !n.Empty() {
+		s.noteIgnored("deploy.update_config.order")
 	}
 }

@@ -5,12 +5,13 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// This file has the habits of Docker that a copy does not share, or shares only on demand.
+// This file handles behaviour of Docker that a copy does not have, or has only on demand.
 
-// readTerminal reports tty and stdin_open, which keep a shell alive under Docker.
+// readTerminal notes that tty and stdin_open are left out. Under Docker they keep a shell alive.
 func readTerminal(s *service, n *model.Node) {
 	if n.True() && (n.Key == "tty" || !s.source.Get("tty").True()) {
 		s.note(n.Pos, "%s is left out: a copy has no terminal and no input, so a shell as its command ends at once. To keep it, write command: sleep infinity, and enter it with ganglion exec -it", n.Key)
@@ -23,18 +24,18 @@ func readDomainName(s *service, n *model.Node) {
 	}
 }
 
-var numberedName = pattern(`[\w.-]+-1\b`)
+var numberedName = lazyregexp.New(`[\w.-]+-1\b`)
 
-// containerName returns the name that Compose gives the container of a service, such as shop-db-1,
-// if the project uses it. Otherwise it would double the names in each hosts file.
+// containerName returns the name that Compose gives the container of a service, such as shop-db-1, if the project
+// refers to that name. Otherwise it returns "", because adding all such names would double each hosts file.
 func (s *service) containerName() string {
 	p := s.project
-	if p.numbered == nil {
-		p.numbered = map[string]bool{}
+	if p.numberedNames == nil {
+		p.numberedNames = map[string]bool{}
 		var search func(*model.Node)
 		search = func(n *model.Node) {
 			for _, name := range numberedName().FindAllString(n.String(), -1) {
-				p.numbered[name] = true
+				p.numberedNames[name] = true
 			}
 			for _, below := range n.All() {
 				search(below)
@@ -42,37 +43,40 @@ func (s *service) containerName() string {
 		}
 		search(p.model.Root)
 	}
+
 	name := p.model.Name + "-" + s.source.Key + "-1"
-	for _, n := range s.present.Networks {
-		if n.External && !slices.Contains(n.Aliases, name) { // a confined token cannot add a name there
+	for _, n := range s.deployed.Networks {
+		if n.External && !slices.Contains(n.Aliases, name) { // an API token that is confined to one set cannot add an alias to an external network
 			return ""
 		}
 	}
-	if !p.numbered[name] || !s.source.Get("container_name").Empty() {
+	if !p.numberedNames[name] || !s.source.Get("container_name").Empty() {
 		return ""
 	}
 	return name
 }
 
-// noteDifferences reports, when a service is first applied, the differences that no key names.
+// noteDifferences notes how new services will behave differently than under Docker, where no Compose key is the cause.
 func (p *project) noteDifferences() {
-	added := slices.DeleteFunc(slices.Clone(p.services), func(s *service) bool { return s.present.Name != "" })
+	added := slices.DeleteFunc(slices.Clone(p.services), func(s *service) bool { return s.deployed.Name != "" })
 	if p.SecretSets == nil || p.Earlier || len(added) == 0 { // without a mesh, every service would be new
 		return
 	}
+
 	resolves := "resolves only if the Compose file uses it"
 	if p.HostNetwork {
 		resolves = "does not resolve"
 	}
-	p.add(finding{}, "unlike under Docker, restart and stop delete the files outside of volumes, and a name such as %s %s",
+	p.addFinding(finding{}, "unlike under Docker, restart and stop delete the files outside of volumes, and a name such as %s %s",
 		clip.Quoted(p.model.Name+"-"+added[0].source.Key+"-1"), resolves)
+
 	var repeated []string
 	for _, s := range added {
-		if policy := restartNode(s).String(); !s.app.Restart.Never && !s.idle() && s.source.Get("profiles").Empty() && (policy == "" || slices.Contains(neverPolicies, policy)) {
+		if policy := restartNode(s).String(); !s.app.Restart.Never && !s.hasNoCopies() && s.source.Get("profiles").Empty() && (policy == "" || slices.Contains(neverPolicies, policy)) {
 			repeated = append(repeated, s.source.Key)
 		}
 	}
 	if len(repeated) > 0 {
-		p.add(finding{}, "unlike under Docker, these services start again if they fail: %s. To run a script only once, give it a profile, and use ganglion run", clip.Quoted(strings.Join(repeated, ", ")))
+		p.addFinding(finding{}, "unlike under Docker, these services start again if they fail: %s. To run a script only once, give it a profile, and use ganglion run", clip.Quoted(strings.Join(repeated, ", ")))
 	}
 }

@@ -4,18 +4,20 @@ import (
 	"errors"
 	"io/fs"
 	"path"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // Entry describes a local file or directory.
 type Entry struct {
 	Dir   bool
-	Files int  // not counting markers such as .gitkeep; a lower bound if Large or Data is set
+	Files int  // the number of files, without markers such as .gitkeep; a lower bound if Large or Data is set
 	Large bool // it is too large to be sent with each version of an app
-	Data  bool // it is or has a file of a database, or a directory that the user cannot read
+	Data  bool // it is or contains a database file, or a directory that the user cannot read
 
 	Mode  fs.FileMode // its permissions
 	Owner string      // UID:GID; empty if that is root, or not known
-	Mixed bool        // it has entries of another owner, or that everybody may write
+	Mixed bool        // it contains entries that have another owner, or that everybody may write
 }
 
 // OwnerFS is a file system that knows the owners of its files.
@@ -24,15 +26,15 @@ type OwnerFS interface {
 	Owner(fs.FileInfo) string // as Entry.Owner
 }
 
-// The most that travels with an app.
+// The limits on local files that are packed and sent with an app.
 const (
-	maxTravelFiles = 50_000
-	maxTravelBytes = 256 << 20
+	maxSentFiles = 50_000
+	maxSentBytes = 256 << 20
 )
 
 var (
-	dataFile   = pattern(`^(PG_VERSION|ibdata1|aria_log_control|WiredTiger|acme\.json|.+\.(db|sqlite3?|rdb|aof|mdb|kdbx))$`)
-	markerFile = pattern(`^\.(gitkeep|keep|gitignore|DS_Store)$`)
+	dataFile   = lazyregexp.New(`^(PG_VERSION|ibdata1|aria_log_control|WiredTiger|acme\.json|.+\.(db|sqlite3?|rdb|aof|mdb|kdbx))$`)
+	markerFile = lazyregexp.New(`^\.(gitkeep|keep|gitignore|DS_Store)$`)
 )
 
 // Examine describes a file or directory of a file system, for Options.Examine.
@@ -41,17 +43,19 @@ func Examine(files fs.FS, name string) (e Entry, err error) {
 	if err != nil {
 		return Entry{}, err
 	}
+
 	owner := func(fs.FileInfo) string { return "" }
 	if f, ok := files.(OwnerFS); ok {
 		owner = f.Owner
 	}
 	switch e.Mode, e.Owner = info.Mode().Perm(), owner(info); {
 	case info.Mode().IsRegular():
-		e.Files, e.Large, e.Data = 1, info.Size() > maxTravelBytes, dataFile().MatchString(path.Base(name))
+		e.Files, e.Large, e.Data = 1, info.Size() > maxSentBytes, dataFile().MatchString(path.Base(name))
 		return e, nil
 	case !info.IsDir():
 		return Entry{}, errors.New("it is neither a regular file nor a directory")
 	}
+
 	var size int64
 	e.Dir = true
 	err = fs.WalkDir(files, name, func(at string, d fs.DirEntry, err error) error {
@@ -63,6 +67,7 @@ func Examine(files fs.FS, name string) (e Entry, err error) {
 		if err == nil && at != name && d.Type() != fs.ModeSymlink {
 			e.Mixed = e.Mixed || owner(info) != e.Owner || info.Mode()&0o002 != 0
 		}
+
 		if d.IsDir() || markerFile().MatchString(d.Name()) {
 			return nil
 		}
@@ -70,7 +75,7 @@ func Examine(files fs.FS, name string) (e Entry, err error) {
 			size += info.Size()
 		}
 		e.Files, e.Data = e.Files+1, e.Data || dataFile().MatchString(d.Name()) && d.Name() != "Thumbs.db"
-		if e.Large = e.Files > maxTravelFiles || size > maxTravelBytes; e.Large {
+		if e.Large = e.Files > maxSentFiles || size > maxSentBytes; e.Large {
 			return fs.SkipAll
 		}
 		return nil

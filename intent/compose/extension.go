@@ -3,49 +3,91 @@ package compose
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// readDeclarations declares the backup targets, notifications and host blocks of the project. The
-// names of the first two begin with the project's, so that one file serves several projects.
+// readDeclarations converts the backup targets, notifications, reflexes, host blocks and the ingress in the project's
+// x-ganglion key. The first three get the project's name as a prefix, so that one file can serve several projects.
 func (p *project) readDeclarations() {
 	own := p.model.Root.Get(model.Extension)
 	for _, n := range own.Get("backup_target").All() {
-		if t := (intent.BackupTarget{}); decode(p, n, &t) {
+		if t := (intent.BackupTarget{}); decodeBlock(p, n, &t) {
 			t.Name = p.declaredName(n.Key)
-			p.declared.BackupTargets = append(p.declared.BackupTargets, t)
+			p.otherIntents.BackupTargets = append(p.otherIntents.BackupTargets, t)
 			p.failIf(n, t.Validate())
 		}
 	}
+
 	for _, n := range own.Get("notify").All() {
-		if hook := (intent.Notify{}); decode(p, n, &hook) {
+		if hook := (intent.Notify{}); decodeBlock(p, n, &hook) {
 			hook.Name = p.declaredName(n.Key)
-			p.declared.Notifies = append(p.declared.Notifies, hook)
+			p.otherIntents.Notifies = append(p.otherIntents.Notifies, hook)
 			p.failIf(n, hook.Validate())
 		}
 	}
+
+	for _, n := range own.Get("reflex").All() {
+		if rule, ok := p.readReflex(n); ok {
+			rule.Name = p.declaredName(n.Key)
+			p.otherIntents.Reflexes = append(p.otherIntents.Reflexes, rule)
+			p.failIf(n, intent.Intents{Reflexes: []intent.Reflex{rule}}.Validate())
+		}
+	}
+
+	if n, ingress := own.Get("ingress"), new(intent.Ingress); n != nil && decodeBlock(p, n, ingress) {
+		p.otherIntents.Ingress = ingress
+		p.failIf(n, intent.Intents{Ingress: ingress}.Validate())
+	}
+
 	for _, n := range own.Get("host").All() {
-		if h := (intent.Host{}); decode(p, n, &h) {
+		if h := (intent.Host{}); decodeBlock(p, n, &h) {
 			h.Name = n.Key
-			p.declared.Hosts = append(p.declared.Hosts, h)
+			p.otherIntents.Hosts = append(p.otherIntents.Hosts, h)
 			p.failIf(n, h.Validate())
 		}
 	}
 }
 
+// actionsOnApps are the actions whose target is an app.
+var actionsOnApps = []string{"restart", "stop", "signal", "throttle", "evict"}
+
+// readReflex reads a reflex. Its scope and its actions may name services in place of apps.
+func (p *project) readReflex(n *model.Node) (rule intent.Reflex, ok bool) {
+	rule.Name, ok = n.Key, decodeBlock(p, n, &rule)
+	if name, isCopy := strings.CutPrefix(rule.Scope, "copy:"); isCopy && p.serviceByName[name] != nil {
+		rule.Scope = "copy:" + p.serviceByName[name].app.Name
+	}
+	for i, action := range rule.Act {
+		if s := p.serviceByName[action.Target]; s != nil && slices.Contains(actionsOnApps, action.Op) {
+			rule.Act[i].Target = s.app.Name
+		}
+	}
+	return rule, ok
+}
+
+// readReflexes declares x-ganglion.reflex of a service.
+func readReflexes(s *service) {
+	for _, n := range s.source.Get(model.Extension, "reflex").All() {
+		if rule, ok := s.project.readReflex(n); ok {
+			s.changeOrRefuse(n, func(a *intent.App) { a.Reflexes = append(slices.Clip(a.Reflexes), rule) })
+		}
+	}
+}
+
 func (p *project) declaredName(key string) string {
-	return p.meshWide(key, func(string) bool { return false })
+	return p.meshWideName(key, func(string) bool { return false })
 }
 
-// fail reports a value below x-ganglion that refuses the project.
+// fail records a fatal finding about a value below x-ganglion, so that the project is refused.
 func (p *project) fail(at model.Pos, format string, args ...any) {
-	p.add(finding{Note: Note{Pos: at}, fatal: true}, model.Extension+": "+format, args...)
+	p.addFinding(finding{Note: Note{Pos: at}, fatal: true}, model.Extension+": "+format, args...)
 }
 
-// failIf reports the problems of the declaration in n, each at the line of its key.
+// failIf records each validation problem in err as a fatal finding, at the line of its key within n.
 func (p *project) failIf(n *model.Node, err error) {
 	invalid, ok := errors.AsType[*intent.ValidationError](err)
 	if !ok {
@@ -60,8 +102,9 @@ func (p *project) failIf(n *model.Node, err error) {
 	}
 }
 
-// inherited returns a block of a service, with the entries of the project's block that it lacks; or nil.
-func (s *service) inherited(key string) *model.Node {
+// effectiveBlock returns the service's x-ganglion block with this key, completed by the entries of the project's block.
+// It returns nil if neither has the block.
+func (s *service) effectiveBlock(key string) *model.Node {
 	own, common := s.source.Get(model.Extension, key), s.project.model.Root.Get(model.Extension, key)
 	switch {
 	case own == nil:
@@ -69,58 +112,63 @@ func (s *service) inherited(key string) *model.Node {
 	case common == nil:
 		return own
 	}
-	return &model.Node{Pos: own.Pos, Key: key, Entries: slices.Concat(own.Entries, common.Entries)} // Get finds the first
+	return &model.Node{Pos: own.Pos, Key: key, Entries: slices.Concat(own.Entries, common.Entries)} // Get returns the first match, so the service's entries win
 }
 
-// readUpdate declares x-ganglion.update over what the keys of Compose have declared.
+// readUpdate applies x-ganglion.update on top of the update settings from the standard Compose keys.
 func readUpdate(s *service) {
-	n, update := s.inherited("update"), s.app.Update
-	if n != nil && decode(s.project, n, &update) {
-		s.extend(n, func(a *intent.App) { a.Update = update })
+	n, update := s.effectiveBlock("update"), s.app.Update
+	if n != nil && decodeBlock(s.project, n, &update) {
+		s.changeOrRefuse(n, func(a *intent.App) { a.Update = update })
 	}
 }
 
-// readPlace adds x-ganglion.place to the constraints of a service. with and avoid name services, or else apps.
+// readPlace adds x-ganglion.place to the placement constraints of a service. A name in with or avoid means the service
+// of that name if there is one, and otherwise an app.
 func readPlace(s *service) {
-	n, place := s.inherited("place"), s.app.Place
+	n, place := s.effectiveBlock("place"), s.app.Place
 	for _, list := range []*[]string{&place.Require, &place.Prefer, &place.Hosts, &place.Avoid, &place.With, &place.Holders} {
 		*list = slices.Clone(*list)
 	}
-	if n == nil || !decode(s.project, n, &place) {
+	if n == nil || !decodeBlock(s.project, n, &place) {
 		return
 	}
+
 	for _, rule := range slices.Concat(place.Require, place.Prefer) {
 		if _, err := expr.CompilePlacement(rule); err != nil {
-			s.lack(n.Pos, "%s: place: %v", model.Extension, err)
+			s.reportFatal(n.Pos, "%s: place: %v", model.Extension, err)
 		}
 	}
+
+	// Translate the names of services to those of their apps.
 	for _, list := range []*[]string{&place.With, &place.Avoid} {
 		var apps []string
 		for _, name := range *list {
-			if other := s.project.named[name]; other != nil {
+			if other := s.project.serviceByName[name]; other != nil {
 				name = other.app.Name
 			}
-			if name != s.app.Name && !slices.Contains(apps, name) { // the project's block names this service too
+			if name != s.app.Name && !slices.Contains(apps, name) { // a project-wide block may name this service itself
 				apps = append(apps, name)
 			}
 		}
 		*list = apps
 	}
-	s.extend(n, func(a *intent.App) { a.Place = place })
+	s.changeOrRefuse(n, func(a *intent.App) { a.Place = place })
 }
 
-// readSecretBlocks declares x-ganglion.secret.
+// readSecretBlocks converts the service's x-ganglion.secret blocks.
 func readSecretBlocks(s *service) {
 	for _, n := range s.source.Get(model.Extension, "secret").All() {
-		if use := s.app.Secrets[n.Key]; decode(s.project, n, &use) {
-			s.extend(n, func(a *intent.App) { put(&a.Secrets, n.Key, use) })
+		if use := s.app.Secrets[n.Key]; decodeBlock(s.project, n, &use) {
+			s.changeOrRefuse(n, func(a *intent.App) { put(&a.Secrets, n.Key, use) })
 		}
 	}
 }
 
-// extend applies the change of a block below x-ganglion, or refuses the project.
-func (s *service) extend(n *model.Node, change func(*intent.App)) {
-	if invalid, ok := errors.AsType[*intent.ValidationError](s.change(change)); ok {
-		s.lack(n.Pos, "%s: %s", model.Extension, invalid.Problems[0].String())
+// changeOrRefuse applies the change that the x-ganglion block n asks for. If the app would be invalid, it refuses the
+// project.
+func (s *service) changeOrRefuse(n *model.Node, change func(*intent.App)) {
+	if invalid, ok := errors.AsType[*intent.ValidationError](s.changeIfValid(change)); ok {
+		s.reportFatal(n.Pos, "%s: %s", model.Extension, invalid.Problems[0].String())
 	}
 }

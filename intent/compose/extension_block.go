@@ -5,38 +5,42 @@ import (
 	"reflect"
 	"strings"
 
+	hclv2 "github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/hashicorp/hcl/v2/hclwrite"
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
-	"github.com/ganglion-mesh/ganglion/internal/fields"
+	"github.com/ganglion-mesh/ganglion/internal/lib/fields"
 )
 
-// This file reads a mapping below x-ganglion as the block of HCL that it stands for, so that both
-// take the same values.
+// This file translates a YAML mapping below x-ganglion to the equivalent HCL block and decodes that, so that YAML and
+// HCL accept the same values.
 
-// blockText is a block of HCL, with the entry from which each line comes.
+// blockText is generated HCL text, with the YAML entry that each line comes from.
 type blockText struct {
-	lines []string
-	from  []*model.Node
+	lines   []string
+	sources []*model.Node
 }
 
-// decode reads a mapping into the struct of a block, and reports whether that has succeeded.
-func decode[T any](p *project, n *model.Node, into *T) bool {
+// decodeBlock decodes a YAML mapping into the struct of an HCL block, and reports whether it succeeded. It records each
+// error as a fatal finding.
+func decodeBlock[T any](p *project, n *model.Node, into *T) bool {
 	var text blockText
-	text.add(n, reflect.TypeFor[T]())
-	for _, e := range text.from {
-		if e.Key != "env" && p.holdsPassword(e) { // the validation of a target knows which variables are credentials
+	text.addEntries(n, reflect.TypeFor[T]())
+	for _, e := range text.sources {
+		if e.Key != "env" && p.holdsPassword(e) { // a backup target's own validation finds credentials in env
 			p.fail(e.Pos, "%s: %s has a password from a variable, which readers of the mesh would see; %s", n.Key, e.Key, passwordAdvice(e.Key))
 			return false
 		}
 	}
+
 	refused, ok := errors.AsType[*hcl.Error](hcl.DecodeBlock([]byte(strings.Join(text.lines, "\n")), into))
 	if ok {
 		for _, problem := range refused.Problems {
-			p.fail(text.from[min(problem.Line, len(text.from))-1].Pos, "%s: %s", n.Key, problem.Why)
+			p.fail(text.sources[min(problem.Line, len(text.sources))-1].Pos, "%s: %s", n.Key, problem.Why)
 		}
 	}
 	return !ok
@@ -61,29 +65,45 @@ func passwordAdvice(key string) string {
 	return "store it with ganglion secret set NAME, and write the name of that secret"
 }
 
-func (b *blockText) line(from *model.Node, text string) {
-	b.lines, b.from = append(b.lines, text), append(b.from, from)
+func (b *blockText) addLine(from *model.Node, text string) {
+	b.lines, b.sources = append(b.lines, text), append(b.sources, from)
 }
 
-// add writes the entries of a mapping. Package model has checked their keys and their forms.
-func (b *blockText) add(n *model.Node, t reflect.Type) {
+// addEntries appends the HCL lines for the entries of the mapping n, whose struct type is t. Package model has already
+// checked their keys and forms.
+func (b *blockText) addEntries(n *model.Node, t reflect.Type) {
 	for _, f := range fields.Of(t) {
 		e := n.Get(f.Key)
 		switch {
 		case e == nil, f.Label:
+		case t == reflect.TypeFor[intent.Reflex]() && f.Key == "act":
+			b.addLine(e, f.Key+" = "+actionList(e))
 		case f.Block != nil:
 			header := &model.Node{Pos: e.Pos, Key: e.Key}
-			b.line(header, f.Key+" {")
-			b.add(e, f.Block)
-			b.line(header, "}")
-		case t == reflect.TypeFor[intent.Notify]() && f.Key == "body": // it has placeholders
-			b.line(e, f.Key+" = "+strings.ReplaceAll(hclString(e.Text), "$${", "${"))
+			b.addLine(header, f.Key+" {")
+			b.addEntries(e, f.Block)
+			b.addLine(header, "}")
+		case t == reflect.TypeFor[intent.Notify]() && f.Key == "body": // the body may have placeholders, which must not be escaped
+			b.addLine(e, f.Key+" = "+strings.ReplaceAll(hclString(e.Text), "$${", "${"))
 		case t.Field(f.Index).Type == reflect.TypeFor[*bool]():
-			b.line(e, f.Key+" = "+hclValue(e, reflect.Bool))
+			b.addLine(e, f.Key+" = "+hclValue(e, reflect.Bool))
 		default:
-			b.line(e, f.Key+" = "+hclValue(e, t.Field(f.Index).Type.Kind()))
+			b.addLine(e, f.Key+" = "+hclValue(e, t.Field(f.Index).Type.Kind()))
 		}
 	}
+}
+
+// actionList returns the actions of a reflex as an HCL list. Each item is a call, as in restart("cache"), and not a string.
+func actionList(n *model.Node) string {
+	var calls []string
+	for _, item := range n.Items {
+		call := item.Text
+		if _, problems := hclsyntax.ParseExpression([]byte(call), "", hclv2.InitialPos); problems.HasErrors() || strings.ContainsAny(call, "\r\n") {
+			call = hclString(call) // quoted, a broken call is refused at its own line, and cannot close the list
+		}
+		calls = append(calls, call)
+	}
+	return "[" + strings.Join(calls, ", ") + "]"
 }
 
 func hclValue(n *model.Node, kind reflect.Kind) string {

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 )
 
-// protection is the mirror or the backup of volumes.
+// protection converts one kind of data protection for volumes: T is intent.Mirror or intent.Backup.
 type protection[T any] struct {
 	key    string
 	field  func(*intent.Volume) **T
@@ -19,41 +19,43 @@ type protection[T any] struct {
 // declareProtection gives the apps their mirrors and backups.
 func (p *project) declareProtection() {
 	protection[intent.Mirror]{key: "mirror", field: func(v *intent.Volume) **intent.Mirror { return &v.Mirror }}.declare(p)
-	protection[intent.Backup]{key: "backup", field: func(v *intent.Volume) **intent.Backup { return &v.Backup }, finish: nameTarget}.declare(p)
-	p.each(noteHostData)
+	protection[intent.Backup]{key: "backup", field: func(v *intent.Volume) **intent.Backup { return &v.Backup }, finish: resolveBackupTarget}.declare(p)
+	p.runSteps(noteHostData)
 }
 
-// nameTarget turns a target of the project into its name in the mesh. Any other name is the mesh's.
-func nameTarget(p *project, b *intent.Backup) {
+// resolveBackupTarget replaces the name of a backup target that the project declares by its name in the mesh. Any other
+// name already refers to a target of the mesh, and stays.
+func resolveBackupTarget(p *project, b *intent.Backup) {
 	if p.model.Root.Get(model.Extension, "backup_target", b.To) != nil {
 		b.To = p.declaredName(b.To)
 	}
 }
 
-// declare takes for each app the nearest block: of its volumes, of its service, or of the project.
-// Without any, the app keeps the one that it has.
+// declare gives each app its mirror or backup from the most specific block: that of its volumes, of its service, or of
+// the project. Without any block, the app keeps the setting that it has in the mesh.
 func (k protection[T]) declare(p *project) {
-	ofVolumes := k.ofVolumes(p)
-	p.each(func(s *service) {
+	ofVolumes := k.blocksByVolume(p)
+	for _, s := range p.services {
 		own, blocks := s.source.Get(model.Extension, k.key), ofVolumes[s]
 		switch n := cmp.Or(own, p.model.Root.Get(model.Extension, k.key)); {
 		case len(blocks) > 0:
 			k.declareOnVolumes(s, blocks)
 		case n == nil:
-			k.keep(s)
+			k.keepDeployed(s)
 		case n.Off():
 		case len(s.dataVolumes()) > 0:
-			k.set(s, n, k.carriers(s)...)
+			k.setOnVolumes(s, n, k.carrierVolumes(s)...)
 		case own != nil:
-			s.lack(n.Pos, "%s: the service has no volume of its own; put %s on the volume that has the data", model.Extension, k.key)
+			s.reportFatal(n.Pos, "%s: the service has no volume of its own; put %s on the volume that has the data", model.Extension, k.key)
 		}
-	})
+	}
 }
 
-// ofVolumes returns the blocks of mounts and of named volumes, by the service and the volume that have the files.
-func (k protection[T]) ofVolumes(p *project) map[*service]map[string]*model.Node {
+// blocksByVolume returns the mirror or backup blocks on mounts and on named volumes, keyed by the service and the
+// volume that own the files.
+func (k protection[T]) blocksByVolume(p *project) map[*service]map[string]*model.Node {
 	found := map[*service]map[string]*model.Node{}
-	p.each(func(s *service) {
+	p.runSteps(func(s *service) {
 		for _, m := range s.source.Get("volumes").All() {
 			n := m.Get(model.Extension, k.key)
 			if n == nil && m.Get("type").String() == kindVolume {
@@ -62,12 +64,13 @@ func (k protection[T]) ofVolumes(p *project) map[*service]map[string]*model.Node
 			if n == nil {
 				continue
 			}
+
 			switch owner, name := s.ownerOf(cleanPath(m.Get("target").String())); {
 			case owner == nil && !n.Off():
-				s.lack(n.Pos, "%s: the mount at %s is no volume of the project, so it can have no %s", model.Extension, quote(m.Get("target").String()), k.key)
+				s.reportFatal(n.Pos, "%s: the mount at %s is no volume of the project, so it can have no %s", model.Extension, quote(m.Get("target").String()), k.key)
 			case owner == nil:
 			case found[owner][name] != nil && found[owner][name].Pos != n.Pos:
-				s.lack(n.Pos, "%s: line %d gives the same files a %s; declare it once", model.Extension, found[owner][name].Line, k.key)
+				s.reportFatal(n.Pos, "%s: line %d gives the same files a %s; declare it once", model.Extension, found[owner][name].Line, k.key)
 			default:
 				blocks := found[owner]
 				put(&blocks, name, n)
@@ -78,7 +81,8 @@ func (k protection[T]) ofVolumes(p *project) map[*service]map[string]*model.Node
 	return found
 }
 
-// ownerOf returns the service and the volume that have the files which s mounts at a path; or nil.
+// ownerOf returns the service and the volume that own the files which s mounts at target. The service is nil if there
+// is none.
 func (s *service) ownerOf(target string) (*service, string) {
 	for name, v := range s.app.Volumes {
 		app, volume, borrows := v.Lender(name)
@@ -99,47 +103,47 @@ func (k protection[T]) declareOnVolumes(s *service, blocks map[string]*model.Nod
 	spared := func(name string) bool { return blocks[name].Off() }
 	for _, name := range slices.Sorted(maps.Keys(blocks)) {
 		if n := blocks[name]; !n.Off() {
-			k.set(s, n, name)
+			k.setOnVolumes(s, n, name)
 		} else if others := slices.DeleteFunc(s.dataVolumes(), spared); len(others) > 0 {
-			s.lack(n.Pos, "%s: one %s covers all volumes of a service, also %s; remove this line, or write it on the service", model.Extension, k.key, others[0])
+			s.reportFatal(n.Pos, "%s: one %s covers all volumes of a service, also %s; remove this line, or write it on the service", model.Extension, k.key, others[0])
 		}
 	}
 }
 
-// dataVolumes returns the volumes of an app's own that it mounts.
+// dataVolumes returns the names of the app's own volumes that have a mount path.
 func (s *service) dataVolumes() []string {
 	return slices.DeleteFunc(s.app.OwnVolumes(), func(name string) bool { return s.app.Volumes[name].Path == "" })
 }
 
-// carriers returns the volumes on which a block for the whole app stands: those that have one in the
-// mesh, or else the first. One that the mesh has comes first, because a rollback removes a new one.
-func (k protection[T]) carriers(s *service) (names []string) {
+// carrierVolumes returns the volumes that carry an app-wide mirror or backup block: those that have one in the mesh, or
+// else the first. A volume that is already deployed is preferred, because a rollback removes a new volume.
+func (k protection[T]) carrierVolumes(s *service) (names []string) {
 	own := s.app.OwnVolumes()
 	for _, name := range own {
-		if v := s.present.Volumes[name]; *k.field(&v) != nil {
+		if v := s.deployed.Volumes[name]; *k.field(&v) != nil {
 			names = append(names, name)
 		}
 	}
 	if len(names) > 0 || len(own) == 0 {
 		return names
 	}
-	known := slices.IndexFunc(own, func(name string) bool { _, ok := s.present.Volumes[name]; return ok })
+	known := slices.IndexFunc(own, func(name string) bool { _, ok := s.deployed.Volumes[name]; return ok })
 	return own[max(known, 0):][:1]
 }
 
-// set declares a block on volumes.
-func (k protection[T]) set(s *service, n *model.Node, volumes ...string) {
+// setOnVolumes decodes the mirror or backup block n, and sets it on the named volumes.
+func (k protection[T]) setOnVolumes(s *service, n *model.Node, volumes ...string) {
 	var value T
-	if !decode(s.project, n, &value) {
+	if !decodeBlock(s.project, n, &value) {
 		return
 	}
 	if k.finish != nil {
 		k.finish(s.project, &value)
 	}
-	s.extend(n, k.assign(&value, volumes))
+	s.changeOrRefuse(n, k.assignFunc(&value, volumes))
 }
 
-func (k protection[T]) assign(value *T, volumes []string) func(*intent.App) {
+func (k protection[T]) assignFunc(value *T, volumes []string) func(*intent.App) {
 	return func(a *intent.App) {
 		for _, name := range volumes {
 			v := a.Volumes[name]
@@ -149,30 +153,32 @@ func (k protection[T]) assign(value *T, volumes []string) func(*intent.App) {
 	}
 }
 
-// keep gives an app the block that it has in the mesh, and the holders of its mirror.
-func (k protection[T]) keep(s *service) {
+// keepDeployed gives an app the mirror or backup that it already has in the mesh, and keeps the holders of its mirror.
+func (k protection[T]) keepDeployed(s *service) {
 	var value *T
-	for _, v := range s.present.Volumes { // all that have one agree
+	for _, v := range s.deployed.Volumes { // all volumes that have one have the same
 		value = cmp.Or(value, *k.field(&v))
 	}
-	volumes := k.carriers(s)
+	volumes := k.carrierVolumes(s)
 	if value == nil || len(volumes) == 0 {
 		return
 	}
-	err := s.change(func(a *intent.App) {
-		k.assign(value, volumes)(a)
-		if _, mirrored := a.Mirror(); mirrored && s.inherited("place").Get("holders") == nil {
-			a.Place.Holders = s.present.Place.Holders
+
+	err := s.changeIfValid(func(a *intent.App) {
+		k.assignFunc(value, volumes)(a)
+		if _, mirrored := a.Mirror(); mirrored && s.effectiveBlock("place").Get("holders") == nil {
+			a.Place.Holders = s.deployed.Place.Holders
 		}
 	})
+
 	if err != nil {
-		s.lack(s.source.Pos, "the app cannot keep its %s: %s; declare another below %s, or end it with %[1]s: false", k.key, reason(err), model.Extension)
+		s.reportFatal(s.source.Pos, "the app cannot keep its %s: %s; declare another below %s, or end it with %[1]s: false", k.key, firstReason(err), model.Extension)
 		return
 	}
 	s.note(s.source.Pos, "the app keeps its %s, which the file does not declare; to end it, write %s: {%[1]s: false}", k.key, model.Extension)
 }
 
-// noteHostData reports the directories of the host that a backup of the service or the project leaves out.
+// noteHostData notes each writable host directory of a service that has a backup, because the backup does not cover it.
 func noteHostData(s *service) {
 	n := cmp.Or(s.source.Get(model.Extension, "backup"), s.project.model.Root.Get(model.Extension, "backup"))
 	if _, saved := s.app.Backup(); !saved && (n == nil || n.Off()) {

@@ -9,37 +9,40 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 )
 
-// readPortsAndChecks declares x-ganglion.port and x-ganglion.check. They are one change, because a
-// port with of and the check that selects it are valid only together.
+// readPortsAndChecks converts x-ganglion.port and x-ganglion.check. It applies both in one change, because a port with
+// "of" and the check that selects it are valid only together.
 func readPortsAndChecks(s *service) {
 	ports, checks := s.source.Get(model.Extension, "port"), s.source.Get(model.Extension, "check")
 	if ports.Empty() && checks.Empty() {
 		return
 	}
+
 	declared, list, ok := maps.Clone(s.app.Ports), slices.Clone(s.app.Checks), true
 	for _, n := range ports.All() {
 		former := s.extendedPort(ports, n)
 		port := declared[former]
-		ok = decode(s.project, n, &port) && ok
+		ok = decodeBlock(s.project, n, &port) && ok
 		delete(declared, former)
 		put(&declared, n.Key, port)
-		if delete(s.ports, former); s.app.Run.HostNetwork() && port.Static != 0 {
-			s.ports[n.Key] = n.Pos
+		if delete(s.portLines, former); s.app.Run.HostNetwork() && port.Static != 0 {
+			s.portLines[n.Key] = n.Pos
 		}
 	}
+
 	for _, n := range checks.All() {
 		var check intent.Check
-		ok = decode(s.project, &model.Node{Pos: n.Pos, Key: checks.Key, Entries: n.Entries}, &check) && ok
+		ok = decodeBlock(s.project, &model.Node{Pos: n.Pos, Key: checks.Key, Entries: n.Entries}, &check) && ok
 		check.Type = intent.CheckType(n.Get("type").String())
 		list = append(list, check)
 	}
+
 	if ok {
-		s.extend(cmp.Or(ports, checks), func(a *intent.App) { a.Ports, a.Checks = declared, list })
+		s.changeOrRefuse(cmp.Or(ports, checks), func(a *intent.App) { a.Ports, a.Checks = declared, list })
 	}
 }
 
-// extendedPort returns the port of ports or expose that the block n adds to: the one with its name,
-// or else the first with its number. Without one it returns the name of the block.
+// extendedPort returns the name of the port, from ports or expose, that the x-ganglion.port block n extends: the port
+// with the block's name, or else the first with its number. If there is none, it returns the name of the block.
 func (s *service) extendedPort(blocks, n *model.Node) string {
 	if _, ok := s.app.Ports[n.Key]; !ok {
 		for _, name := range slices.Sorted(maps.Keys(s.app.Ports)) {

@@ -82,7 +82,7 @@ notify "shop-phone" {
 	}
 }
 
-func TestNearestMirrorAndBackupHold(t *testing.T) {
+func TestMostSpecificMirrorAndBackupWin(t *testing.T) {
 	for _, c := range []struct {
 		at   places
 		want string
@@ -111,7 +111,7 @@ func TestLaterFileTurnsABackupOffAndOn(t *testing.T) {
 	}
 }
 
-func TestSilentFileKeepsMirrorAndBackup(t *testing.T) {
+func TestFileWithoutMirrorOrBackupKeepsTheDeployedOnes(t *testing.T) {
 	first := must(t, shopWith(places{"logs": "{backup: nas, mirror: {every: 5m}}", "db": "{place: {holders: h2}}"}), Options{Direct: true})
 	o := Options{Direct: true, Apps: deployed("shop", first)}
 	again := must(t, shopWith(nil), o)

@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 )
 
-// readHealthcheck declares an exec check with the defaults of Compose, which restarts no
-// unhealthy container.
+// readHealthcheck converts a healthcheck to an exec check with the defaults of Compose. As in Compose, an unhealthy
+// copy is not restarted.
 func readHealthcheck(s *service, n *model.Node) {
 	test := n.Get("test").All()
 	check := intent.Check{Type: intent.CheckExec, Every: 30 * intent.Second, Timeout: 30 * intent.Second, Failures: 3, Live: new(false)}
@@ -25,25 +25,27 @@ func readHealthcheck(s *service, n *model.Node) {
 	case len(test) > 1 && test[0].Text == "CMD-SHELL":
 		check.Command = []string{"/bin/sh", "-c"}
 	default:
-		s.differ(n.Pos, n.Key, `healthcheck cannot be used: write test: ["CMD", PROGRAM, …] or ["CMD-SHELL", SCRIPT]`)
+		s.reportDifference(n.Pos, n.Key, `healthcheck cannot be used: write test: ["CMD", PROGRAM, …] or ["CMD-SHELL", SCRIPT]`)
 		return
 	}
-	check.Command = append(check.Command, s.words(test[1:])...)
-	span := func(into *intent.Duration) reader {
+	check.Command = append(check.Command, s.convertWords(test[1:])...)
+
+	span := func(into *intent.Duration) keyReader {
 		return func(s *service, n *model.Node) {
-			if d, ok := s.span(n); ok && d > intent.Millisecond { // 0s selects the default in Compose too
+			if d, ok := s.parseDuration(n); ok && d > intent.Millisecond { // 0s selects the default in Compose too
 				*into = d
 			}
 		}
 	}
-	s.read(n, "healthcheck.", readers{
+	s.readKeys(n, "healthcheck.", keyReaders{
 		"test": nil, "disable": nil,
 		"interval": span(&check.Every), "timeout": span(&check.Timeout), "start_period": span(&check.Grace),
 		"retries": func(s *service, n *model.Node) {
-			if retries, ok := s.number(n); ok && retries > 0 {
+			if retries, ok := s.parseNumber(n); ok && retries > 0 {
 				check.Failures = retries
 			}
 		},
 	})
-	s.try(n.Pos, n.Key, func(a *intent.App) { a.Checks = []intent.Check{check} })
+
+	s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Checks = []intent.Check{check} })
 }

@@ -8,70 +8,73 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// AcceptHostNetwork in Options.Accept agrees to Options.HostNetwork.
+// AcceptHostNetwork is the entry of Options.Accept by which the user agrees to Options.HostNetwork.
 const AcceptHostNetwork = "host-network"
 
-// noteOpenPorts reports the effect of Options.HostNetwork. It needs consent if it opens the ports of
-// a service that are not open yet.
+// noteOpenPorts notes that Options.HostNetwork opens all ports of the copies on their hosts. The user must accept this
+// if a service would be on the host's network for the first time.
 func (p *project) noteOpenPorts() {
 	const text = "copies use the network of their hosts, so ports that the file does not publish are open there too"
 	for _, s := range p.services {
 		if s.app.Run.HostNetwork() && !s.wantsHostNetwork() && !s.hadHostNetwork() && !p.Dev && !p.Earlier {
-			p.add(finding{Note: Note{Pos: s.source.Pos}, key: AcceptHostNetwork}, text)
+			p.addFinding(finding{Note: Note{Pos: s.source.Pos}, key: AcceptHostNetwork}, text)
 			return
 		}
 	}
-	p.add(finding{}, text)
+	p.addFinding(finding{}, text)
 }
 
 func (s *service) wantsHostNetwork() bool {
 	return s.source.Get("network_mode").String() == intent.NetworkHost
 }
 
-func (s *service) hadHostNetwork() bool { return s.present.Name != "" && s.present.Run.HostNetwork() }
+func (s *service) hadHostNetwork() bool { return s.deployed.Name != "" && s.deployed.Run.HostNetwork() }
 
-func callsHost(a intent.App) bool {
+func usesHostGateway(a intent.App) bool {
 	return slices.Contains(slices.Collect(maps.Values(a.Run.ExtraHosts)), intent.HostGateway)
 }
 
-// metBefore reports whether the app of the mesh already uses the network of its host, or calls it.
-func (s *service) metBefore() bool { return s.hadHostNetwork() || callsHost(s.present) }
+// usedHostBefore reports whether the deployed app already uses the network of its host, or reaches its host at host-gateway.
+func (s *service) usedHostBefore() bool { return s.hadHostNetwork() || usesHostGateway(s.deployed) }
 
-// joinOnHostNetwork makes a group of the services with network_mode: host, which reach each other at
-// 127.0.0.1, and of those that reach them at host-gateway. Apps that run apart stay apart, because a
-// group would move them.
-func (p *project) joinOnHostNetwork() {
+// groupOnHostNetwork places the services with network_mode: host on one host, because they reach each other at
+// 127.0.0.1. Services that reach them at host-gateway join the group. Deployed apps that run apart stay apart, because
+// a group would move them.
+func (p *project) groupOnHostNetwork() {
 	members := slices.DeleteFunc(slices.Clone(p.services), func(s *service) bool {
-		return s.app.PerHost || s.idle() || !callsHost(s.app) && !s.wantsHostNetwork() || s.wantsHostNetwork() && s.app.Copies() > 1
+		return s.app.PerHost || s.hasNoCopies() || !usesHostGateway(s.app) && !s.wantsHostNetwork() || s.wantsHostNetwork() && s.app.Copies() > 1
 	})
 	if p.Earlier || !slices.ContainsFunc(members, (*service).wantsHostNetwork) {
 		return
 	}
-	first := anchorOf(members)
+
+	first := groupAnchor(members)
 	var before []intent.App
 	for _, d := range p.Apps {
 		before = append(before, d.Spec)
 	}
+
 	together, joined := groupOf(first.app.Name, before), []*service{first}
 	for _, s := range members {
-		if s == first || s.metBefore() && !slices.Contains(together, s.app.Name) || slices.ContainsFunc(joined, s.clashes) {
+		if s == first || s.usedHostBefore() && !slices.Contains(together, s.app.Name) || slices.ContainsFunc(joined, s.conflictsWith) {
 			continue
 		}
 		if joined = append(joined, s); !slices.Contains(s.app.Partners(), first.app.Name) && !slices.Contains(first.app.Partners(), s.app.Name) {
-			s.try(s.source.Pos, "network_mode", func(a *intent.App) { a.Place.With = append(slices.Clone(a.Place.With), first.app.Name) })
+			s.changeOrReport(s.source.Pos, "network_mode", func(a *intent.App) { a.Place.With = append(slices.Clone(a.Place.With), first.app.Name) })
 		}
 	}
+
 	for _, s := range joined {
-		leaveImagePorts(s, joined)
+		leaveImagePortsToOne(s, joined)
 	}
 }
 
-// anchorOf returns the member that the others name in place.with. The choice lasts.
-func anchorOf(members []*service) *service {
+// groupAnchor returns the member that the others name in place.with. The choice is the same at each apply.
+func groupAnchor(members []*service) *service {
 	named := func(s *service) bool {
-		return slices.ContainsFunc(members, func(o *service) bool { return slices.Contains(o.present.Place.With, s.app.Name) })
+		return slices.ContainsFunc(members, func(o *service) bool { return slices.Contains(o.deployed.Place.With, s.app.Name) })
 	}
-	for _, fits := range []func(*service) bool{named, (*service).metBefore} {
+	for _, fits := range []func(*service) bool{named, (*service).usedHostBefore} {
 		if i := slices.IndexFunc(members, fits); i >= 0 {
 			return members[i]
 		}
@@ -93,22 +96,23 @@ func groupOf(name string, apps []intent.App) []string {
 	return nil
 }
 
-// clashes reports whether the file keeps two services apart, by their places or by a port of the host.
-func (s *service) clashes(o *service) bool {
+// conflictsWith reports whether two services cannot share a host, because of their placement rules or a common host port.
+func (s *service) conflictsWith(o *service) bool {
 	x, y := s.app.Place, o.app.Place
 	mine, others := slices.Concat(x.Require, x.NamedHosts()), slices.Concat(y.Require, y.NamedHosts())
 	if len(mine) > 0 && len(others) > 0 && !slices.Equal(mine, others) || slices.Contains(x.Avoid, o.app.Name) || slices.Contains(y.Avoid, s.app.Name) {
 		return true
 	}
 	return s.app.Run.HostNetwork() && o.app.Run.HostNetwork() &&
-		slices.ContainsFunc(slices.Collect(maps.Values(s.app.Ports)), func(p intent.Port) bool { return portNamed(o, p.Static) != "" })
+		slices.ContainsFunc(slices.Collect(maps.Values(s.app.Ports)), func(p intent.Port) bool { return portNameOf(o, p.Static) != "" })
 }
 
-// leaveImagePorts leaves the ports that an image exposes to one of the members that run it. Otherwise
-// no host would take the group. That member has ports or routes, or else the command of the image.
-func leaveImagePorts(s *service, members []*service) {
+// leaveImagePortsToOne sets NoExpose on s if another member with the same image should get the image's ports. If both
+// took them, no host could run the group. A member with ports or routes is preferred, then one that has the ports in
+// the mesh, then one that runs the image's command.
+func leaveImagePortsToOne(s *service, members []*service) {
 	rank := func(s *service) int {
-		return slices.Index([]bool{len(s.app.Ports)+len(s.app.Routes) > 0, s.hadHostNetwork() && !s.present.Run.NoExpose, !s.ownCommand(), true}, true)
+		return slices.Index([]bool{len(s.app.Ports)+len(s.app.Routes) > 0, s.hadHostNetwork() && !s.deployed.Run.NoExpose, !s.hasOwnCommand(), true}, true)
 	}
 	twins := slices.DeleteFunc(slices.Clone(members), func(o *service) bool {
 		sameBuild := o.source.Get("build") != nil && o.source.Get("build", "context").String() == s.source.Get("build", "context").String()

@@ -21,7 +21,7 @@ func ties(r Result) (text string) {
 	return strings.ReplaceAll(strings.TrimSpace(text), "p-", "")
 }
 
-func TestServicesMeetOnTheHostsNetwork(t *testing.T) {
+func TestServicesOnTheHostNetworkShareAHost(t *testing.T) {
 	on := func(name, keys string) string {
 		return fmt.Sprintf("  %s: {image: %[1]s, network_mode: host, %s}\n", name, keys)
 	}
@@ -85,7 +85,7 @@ func TestOpenPortsNeedConsent(t *testing.T) {
 	}
 }
 
-func TestModeHost(t *testing.T) {
+func TestPortModeHost(t *testing.T) {
 	const src = "services: {mail: {image: mail, ports: [{target: 25, published: 2525, mode: host}, '80:80']}}"
 	before := must(t, src, Options{Set: "p", BelowLineage: true})
 	now := must(t, src, Options{Set: "p", Apps: deployed("p", before)})

@@ -14,9 +14,9 @@ import (
 // maxHostRange is the longest range of ports that an app on the host's network declares.
 const maxHostRange = 32
 
-// declareHostPorts declares the ports of a copy on the host's network. Those are the ports of the
-// container, because the program listens on them.
-func declareHostPorts(s *service, m mapping) {
+// declareHostPorts declares the ports of a copy on the host's network. It uses the container side of the mapping,
+// because the program listens on those numbers.
+func declareHostPorts(s *service, m portMapping) {
 	if m.count > maxHostRange {
 		s.note(m.at, "the ports from %d on are open, but not reserved: a range has at most %d ports", m.target, maxHostRange)
 		return
@@ -24,6 +24,7 @@ func declareHostPorts(s *service, m mapping) {
 	for number := m.target; number < m.target+m.count; number++ {
 		addHostPort(s, m.at, intent.Port{Static: number, Protocol: m.protocol}, m.label)
 	}
+
 	if !s.project.HostNetwork { // Docker translates no port with network_mode: host either
 		return
 	}
@@ -31,39 +32,39 @@ func declareHostPorts(s *service, m mapping) {
 		s.note(m.at, "host port %s is left out: no port is translated, so clients use %d", quote(m.published), m.target)
 	}
 	if !slices.Contains([]string{"", "0.0.0.0", "::", "[::]"}, m.hostIP) {
-		s.differ(m.at, "ports.host_ip", "the address %s cannot be honoured on the host's network: the port is open on all addresses", quote(m.hostIP))
+		s.reportDifference(m.at, "ports.host_ip", "the address %s cannot be honoured on the host's network: the port is open on all addresses", quote(m.hostIP))
 	}
 }
 
 // addHostPort declares a port, or adds a protocol to it. It returns the name, or "" if the port is
 // left out.
 func addHostPort(s *service, at model.Pos, port intent.Port, label string) string {
-	name := portNamed(s, port.Static)
+	name := portNameOf(s, port.Static)
 	if had, ok := s.app.Ports[name]; !ok {
-		name = portName(s, mapping{label: label, target: port.Static})
+		name = newPortName(s, portMapping{label: label, target: port.Static})
 	} else if had.SharesProtocol(port) {
 		return name
 	} else {
 		port.Protocol = intent.ProtocolBoth
 	}
-	if !s.try(at, "ports", func(a *intent.App) { put(&a.Ports, name, port) }) {
+	if !s.changeOrReport(at, "ports", func(a *intent.App) { put(&a.Ports, name, port) }) {
 		return ""
 	}
-	s.ports[name] = cmp.Or(s.ports[name], at)
+	s.portLines[name] = cmp.Or(s.portLines[name], at)
 	return name
 }
 
-// noteSharedPorts reports the ports that containers had apart, and copies on the host's network do not.
+// noteSharedPorts notes port conflicts that arise on the host's network, where containers with separate networks had none.
 func noteSharedPorts(s *service) {
-	for _, name := range slices.Sorted(maps.Keys(s.ports)) {
+	for _, name := range slices.Sorted(maps.Keys(s.portLines)) {
 		number := s.app.Ports[name].Static
-		rival := slices.IndexFunc(s.project.services, func(o *service) bool { return o != s && !o.idle() && portNamed(o, number) != "" })
+		rival := slices.IndexFunc(s.project.services, func(o *service) bool { return o != s && !o.hasNoCopies() && portNameOf(o, number) != "" })
 		switch {
-		case s.idle():
+		case s.hasNoCopies():
 		case s.app.Copies() > 1:
-			s.note(s.ports[name], "each copy needs a host of its own for port %d", number)
+			s.note(s.portLines[name], "each copy needs a host of its own for port %d", number)
 		case rival >= 0:
-			s.note(s.ports[name], "app %s has port %d too, so the two need different hosts", s.project.services[rival].app.Name, number)
+			s.note(s.portLines[name], "app %s has port %d too, so the two need different hosts", s.project.services[rival].app.Name, number)
 		}
 	}
 }
@@ -82,22 +83,23 @@ func imagePort(s *service) int {
 	return imagePorts[strings.TrimSuffix(name, "@sha256")]
 }
 
-// ownCommand reports whether the service replaces the command of its image.
-func (s *service) ownCommand() bool { return len(s.app.Run.Command)+len(s.app.Run.Args) > 0 }
+// hasOwnCommand reports whether the service replaces the command of its image.
+func (s *service) hasOwnCommand() bool { return len(s.app.Run.Command)+len(s.app.Run.Args) > 0 }
 
-// avoidImagePorts keeps a worker from taking the ports of the server whose image it shares. An app
-// without ports gets those of its image, and the two could then never share a host.
+// avoidImagePorts keeps a worker service from taking the ports of a server with the same image. An app without ports
+// gets those of its image, and the two could then never share a host.
 func avoidImagePorts(s *service) {
-	if len(s.app.Ports) > 0 || s.app.Once || s.idle() || s.app.Run.Image == blankImage {
+	if len(s.app.Ports) > 0 || s.app.Once || s.hasNoCopies() || s.app.Run.Image == blankImage {
 		return
 	}
+
 	var twin *service
 	for _, o := range s.project.services {
-		if o == s || o.app.Run.Image != s.app.Run.Image || o.app.Once || o.idle() {
+		if o == s || o.app.Run.Image != s.app.Run.Image || o.app.Once || o.hasNoCopies() {
 			continue
 		}
 		twin = o
-		if s.ownCommand() && !s.reached && (len(o.ports) > 0 || !o.ownCommand()) {
+		if s.hasOwnCommand() && !s.isReached && (len(o.portLines) > 0 || !o.hasOwnCommand()) {
 			s.app.Run.NoExpose = true
 			s.note(s.source.Pos, "expose = false keeps the image's ports free for app %s. If this service listens too, list its port in expose", o.app.Name)
 			return

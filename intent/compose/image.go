@@ -10,14 +10,15 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // Blank marks a place in the HCL that the user has to fill in. No program has this name, so a copy
 // with an incomplete command fails instead of running something else.
 const Blank = "CHANGE-ME"
 
-// blankImage stands for an unknown image. It is a path, so that apply asks no registry for it.
+// blankImage is the image of an app whose real image is unknown. It is a path, so that apply asks no registry for it.
 const blankImage = "./" + Blank
 
 // readImage converts image and build. The result of a build has the name that Compose gives it.
@@ -28,26 +29,28 @@ func readImage(s *service) {
 	case image.String() != "":
 		name = image.Text
 	case build.Empty():
-		s.lack(at, "the image is not known: add image or build to the service")
+		s.reportFatal(at, "the image is not known: add image or build to the service")
 		return
 	}
+
 	if !intent.IsImageName(name) {
-		s.lack(at, "%s is not the name of an image; write one in lower case, such as postgres:17", quote(name))
+		s.reportFatal(at, "%s is not the name of an image; write one in lower case, such as postgres:17", quote(name))
 		return
 	}
 	s.app.Run.Image = name
-	if !build.Empty() && (image.String() == "" || !pullsInstead(s, build)) {
-		newer(readBuild)(s, build)
+	if !build.Empty() && (image.String() == "" || !shouldPullInstead(s, build)) {
+		unlessLegacy(readBuild)(s, build)
 	}
 }
 
-// pullsInstead reports whether a service with image and build runs the image of a registry. That is
-// so if its sources are not on this machine.
-func pullsInstead(s *service, build *model.Node) bool {
+// shouldPullInstead reports whether a service with both image and build pulls its image and skips the build. It does so
+// if the Dockerfile is not on this machine.
+func shouldPullInstead(s *service, build *model.Node) bool {
 	context := cmp.Or(build.Get("context").String(), ".")
 	if !isLocal(context) && !path.IsAbs(context) || build.Get("dockerfile_inline") != nil {
 		return false
 	}
+
 	file := cmp.Or(build.Get("dockerfile").String(), "Dockerfile")
 	if !path.IsAbs(file) {
 		file = s.project.localPath(context) + "/" + file
@@ -63,16 +66,17 @@ func pullsInstead(s *service, build *model.Node) bool {
 
 func readBuild(s *service, n *model.Node) {
 	b := intent.Build{Context: "."}
-	text := func(into *string) reader { return func(_ *service, n *model.Node) { *into = n.Text } }
-	flag := func(option string) reader {
+	text := func(into *string) keyReader { return func(_ *service, n *model.Node) { *into = n.Text } }
+	flag := func(option string) keyReader {
 		return func(_ *service, n *model.Node) {
 			if n.True() {
 				b.Options = append(b.Options, option)
 			}
 		}
 	}
-	// each passes an option for a value, for each item of a list, or for each pair of a mapping.
-	each := func(option string) reader {
+	// perValue returns a reader that adds the option once for a scalar, for each item of a list, or for each pair of a
+	// mapping.
+	perValue := func(option string) keyReader {
 		return func(_ *service, n *model.Node) {
 			if n.Scalar {
 				b.Options = append(b.Options, option+"="+n.Text)
@@ -82,10 +86,11 @@ func readBuild(s *service, n *model.Node) {
 			}
 		}
 	}
-	s.read(n, "build.", readers{
+
+	s.readKeys(n, "build.", keyReaders{
 		"context": text(&b.Context), "dockerfile": text(&b.Dockerfile), "dockerfile_inline": text(&b.Inline), "target": text(&b.Target),
 		"no_cache": flag("--no-cache"), "pull": flag("--pull"),
-		"network": each("--network"), "shm_size": each("--shm-size"), "labels": each("--label"), "ssh": each("--ssh"),
+		"network": perValue("--network"), "shm_size": perValue("--shm-size"), "labels": perValue("--label"), "ssh": perValue("--ssh"),
 		"args": func(s *service, list *model.Node) {
 			for _, e := range list.Entries {
 				if e.Scalar {
@@ -94,16 +99,17 @@ func readBuild(s *service, n *model.Node) {
 			}
 		},
 	})
+
 	if b.Context = s.project.localPath(b.Context); b.Dockerfile == "Dockerfile" || b.Inline != "" {
 		b.Dockerfile = ""
 	}
-	if err := s.change(func(a *intent.App) { a.Run.Build = &b }); err != nil {
-		s.lack(n.Pos, "build cannot be used: %s", reason(err))
+	if err := s.changeIfValid(func(a *intent.App) { a.Run.Build = &b }); err != nil {
+		s.reportFatal(n.Pos, "build cannot be used: %s", firstReason(err))
 	}
 }
 
-// buildArg returns the value of an argument. A build has no secrets of the mesh, and the mesh never
-// sees its arguments, so only the HCL goes without a password.
+// buildArg returns the value of a build argument. A build cannot use secrets of the mesh, and the mesh never sees the
+// arguments. So a password is blanked only when the result is printed as HCL.
 func buildArg(s *service, n *model.Node) string {
 	if p := s.project; p.hasPassword(n) && !p.Direct && !p.Secrets {
 		s.note(n.Pos, "build argument %s looks like a password; --secrets prints it", clip.Quoted(n.Key))
@@ -112,22 +118,26 @@ func buildArg(s *service, n *model.Node) string {
 	return n.Text
 }
 
-// readPullPolicy converts the policies that need no record of the last pull. The others ask the
-// registry at each apply, as a service without a policy does.
+// readPullPolicy converts the policies always, missing and never. Those that depend on the time of the last pull are
+// ignored, so the registry is asked at each apply, as for a service without a policy.
 func readPullPolicy(s *service, n *model.Node) {
 	switch {
 	case s.app.Run.Build != nil && n.Text == "build":
 	case s.app.Run.Build == nil && slices.Contains([]string{intent.PullAlways, intent.PullMissing, intent.PullNever}, n.Text):
-		s.try(n.Pos, n.Key, func(a *intent.App) { a.Run.Pull = n.Text })
+		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Run.Pull = n.Text })
+	case pullPolicy().MatchString(n.Text):
+		s.noteIgnored(n.Key)
 	default:
-		s.ignore(n.Key)
+		s.reportDifference(n.Pos, n.Key, "pull_policy %s is not a policy; write always, missing, never or build", quote(n.Text))
 	}
 }
 
+var pullPolicy = lazyregexp.New(`^(|always|never|missing|if_not_present|build|refresh|daily|weekly|every_([0-9]+[wdhms])+)$`)
+
 func readPlatform(s *service, n *model.Node) {
 	if system, _, both := strings.Cut(n.Text, "/"); both && system != "linux" {
-		s.leaveOut(n, "")
+		s.reportUnsupported(n, "")
 	} else {
-		s.ignore(n.Key)
+		s.noteIgnored(n.Key)
 	}
 }

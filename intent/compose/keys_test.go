@@ -147,7 +147,7 @@ secrets: {tls: {external: true}}
 `
 }
 
-func TestKeys(t *testing.T) { testKeys(t, cases, Options{}) }
+func TestConversionOfEachKey(t *testing.T) { testKeys(t, cases, Options{}) }
 
 func TestKeysOfEarlierReleases(t *testing.T) { testKeys(t, hostNetworkCases, Options{Earlier: true}) }
 

@@ -9,73 +9,75 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/pathtree"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// The forms that a user can choose for a bind mount.
+// The values of x-ganglion.as, by which a user chooses what a bind mount is converted to.
 const (
 	asData   = "data"   // a volume
-	asSource = "source" // a volume that follows the local files
+	asSource = "source" // a volume that is updated from the local files at each apply
 	asFile   = "file"   // a file of the app
-	asBind   = "bind"   // the path of the host
+	asBind   = "bind"   // a real bind mount of the host's path
 )
 
-// spreadChoices checks the chosen forms. It gives each to the other mounts of the same path, and asBind
-// also to those below it, so that they still show the same files.
-func spreadChoices(all []*mount) {
-	for _, m := range slices.DeleteFunc(slices.Clone(all), func(m *mount) bool { return m.as == "" }) {
+// spreadChosenForms validates the x-ganglion.as of each mount, and copies it to the other mounts of the same path.
+// asBind also spreads to mounts below that path, so that they still show the same files.
+func spreadChosenForms(all []*mount) {
+	for _, m := range slices.DeleteFunc(slices.Clone(all), func(m *mount) bool { return m.chosenForm == "" }) {
 		switch {
-		case !slices.Contains([]string{asData, asSource, asFile, asBind}, m.as):
-			m.service.lack(m.at, "x-ganglion.as: %s is not data, source, file or bind", quote(m.as))
-		case m.kind != kindBind && m.as != asData:
-			m.service.lack(m.at, "x-ganglion.as: only a mount of type bind can be a %s; remove the key", m.as)
+		case !slices.Contains([]string{asData, asSource, asFile, asBind}, m.chosenForm):
+			m.service.reportFatal(m.at, "x-ganglion.as: %s is not data, source, file or bind", quote(m.chosenForm))
+		case m.kind != kindBind && m.chosenForm != asData:
+			m.service.reportFatal(m.at, "x-ganglion.as: only a mount of type bind can be a %s; remove the key", m.chosenForm)
 		case m.service.project.Earlier:
-			m.service.note(m.at, "x-ganglion.as is left out: %s", convertFirst)
+			m.service.note(m.at, "x-ganglion.as is left out: %s", convertFirstHint)
 		}
+
 		for _, o := range all {
-			if o.store == m.store && o.as != "" && o.as != m.as {
-				m.service.lack(m.at, "x-ganglion.as: another mount of %s has another form; choose one", quote(m.source))
-			} else if o.store == m.store || m.as == asBind && pathtree.Within(o.store, m.store) {
-				o.as = cmp.Or(o.as, m.as)
+			if o.store == m.store && o.chosenForm != "" && o.chosenForm != m.chosenForm {
+				m.service.reportFatal(m.at, "x-ganglion.as: another mount of %s has another form; choose one", quote(m.source))
+			} else if o.store == m.store || m.chosenForm == asBind && pathtree.Within(o.store, m.store) {
+				o.chosenForm = cmp.Or(o.chosenForm, m.chosenForm)
 			}
 		}
 	}
 }
 
 // settingsPath matches the files that programs read and do not write.
-var settingsPath = pattern(`/etc/|\.d/|\.(conf|cnf|env)$`)
+var settingsPath = lazyregexp.New(`/etc/|\.d/|\.(conf|cnf|env)$`)
 
-// becomesSingle reports whether a local file without a volume gets one. A file that the app has in the
-// mesh stays a file, unless the user chooses.
-func (m *mount) becomesSingle(all []*mount) bool {
+// becomesSingleFileVolume reports whether a bind-mounted local file is converted to a volume with just that file. One
+// that is already deployed as a file of the app stays so, unless the user chooses another form.
+func (m *mount) becomesSingleFileVolume(all []*mount) bool {
 	s := m.service
 	alone := !s.app.PerHost && s.app.Copies() <= 1 && !slices.ContainsFunc(all, func(o *mount) bool { return o != m && o.store == m.store })
-	switch _, isFile := s.present.Files[m.target]; {
-	case m.local.Dir, m.as == asFile:
-	case m.as == "":
-		return alone && m.writes() && !isFile && !s.project.BelowLineage && len(s.mounts) <= intent.MaxVolumes/2 &&
+	switch _, isFile := s.deployed.Files[m.target]; {
+	case m.local.Dir, m.chosenForm == asFile:
+	case m.chosenForm == "":
+		return alone && m.isWritable() && !isFile && !s.project.BelowLineage && len(s.mounts) <= intent.MaxVolumes/2 &&
 			m.local.Mode&0o111 == 0 && !settingsPath().MatchString(m.target)
 	case !alone:
-		s.lack(m.at, "x-ganglion.as: several copies cannot share the file %s as a volume; mount its directory, or choose as: bind", quote(m.source))
+		s.reportFatal(m.at, "x-ganglion.as: several copies cannot share the file %s as a volume; mount its directory, or choose as: bind", quote(m.source))
 	default:
 		return true
 	}
 	return false
 }
 
-var notInFileNames = pattern(`^\W+|[^\w.-]+`)
+var notInFileNames = lazyregexp.New(`^\W+|[^\w.-]+`)
 
-// singleName returns the name of a volume's only file.
-func singleName(target string) string {
+// singleFileName returns the name of the file in a single-file volume.
+func singleFileName(target string) string {
 	name := notInFileNames().ReplaceAllString(path.Base(target), "_")
 	return name[:min(len(name), 100)]
 }
 
-// formAt describes what an app has at a path, or returns "". cutOff is set if a write there does not
-// reach a local path.
-func formAt(a intent.App, target string, local bool) (form string, cutOff bool) {
+// describeFormAt describes for the user what the app has at the path target, such as a volume or a file, or returns "".
+// losesWrites is set if the app's writes there do not reach the local path that the user mounted.
+func describeFormAt(a intent.App, target string, local bool) (form string, losesWrites bool) {
 	if _, ok := a.Mounts[target]; ok {
 		return "a path of the host", false
 	}
@@ -84,18 +86,19 @@ func formAt(a intent.App, target string, local bool) (form string, cutOff bool) 
 	} else if ok {
 		return "a read-only copy", false
 	}
+
 	for name, v := range a.Volumes {
 		lender, _, borrows := v.Lender(name)
-		switch cutOff = local && !v.ReadOnly; {
+		switch losesWrites = local && !v.ReadOnly; {
 		case v.Path != target:
 		case borrows:
-			return "a volume of " + lender, cutOff
+			return "a volume of " + lender, losesWrites
 		case v.File != "":
-			return "a volume of one file (add :ro if the app only reads it)", cutOff
+			return "a volume of one file (add :ro if the app only reads it)", losesWrites
 		case v.Source != "":
-			return "a volume that gets your edits", cutOff
+			return "a volume that gets your edits", losesWrites
 		case local:
-			return "a volume that gets no edits", cutOff
+			return "a volume that gets no edits", losesWrites
 		default:
 			return "a volume", false
 		}
@@ -103,50 +106,53 @@ func formAt(a intent.App, target string, local bool) (form string, cutOff bool) 
 	return "", false
 }
 
-// describeMounts returns Result.Mounts: a line for each service, and one for the paths that see no writes.
+// describeMounts returns Result.Mounts: a note for each service, and one that lists the local paths which the apps'
+// writes will not reach.
 func (p *project) describeMounts() (notes []Note) {
-	say := func(n Note, format string, args ...any) {
+	addNote := func(n Note, format string, args ...any) {
 		n.Text = textfile.Escaped(fmt.Sprintf(format, args...))
 		notes = append(notes, n)
 	}
-	cut := map[string]bool{}
+
+	unreached := map[string]bool{}
 	for _, s := range p.services {
 		var forms []string
 		for _, m := range s.mounts {
-			form, cutOff := formAt(s.app, m.target, m.kind == kindBind)
-			if was, _ := formAt(s.present, m.target, m.kind == kindBind); p.Earlier || form == "" || form == was && !p.AllMounts {
+			form, losesWrites := describeFormAt(s.app, m.target, m.kind == kindBind)
+			if was, _ := describeFormAt(s.deployed, m.target, m.kind == kindBind); p.Earlier || form == "" || form == was && !p.AllMounts {
 				continue
 			}
-			if forms = append(forms, m.shown()+" is "+form); cutOff {
-				cut[m.shown()] = true
+			if forms = append(forms, m.displayName()+" is "+form); losesWrites {
+				unreached[m.displayName()] = true
 			}
-			if other, ok := p.namedElsewhere(m); ok {
-				say(Note{Pos: m.at, App: s.app.Name}, "%s is not shared with %s; to share files, mount one path of the host in both, with x-ganglion: {as: bind}", m.shown(), other)
+			if other, ok := p.sharedUnderDocker(m); ok {
+				addNote(Note{Pos: m.at, App: s.app.Name}, "%s is not shared with %s; to share files, mount one path of the host in both, with x-ganglion: {as: bind}", m.displayName(), other)
 			}
 		}
 		if len(forms) > 0 {
-			say(Note{App: s.app.Name}, "%s", strings.Join(forms, "; "))
+			addNote(Note{App: s.app.Name}, "%s", strings.Join(forms, "; "))
 		}
 	}
-	if len(cut) > 0 {
-		say(Note{}, "the apps' writes will not reach %s, nor a backup of these paths; x-ganglion: {as: bind} on a mount keeps a real bind mount",
-			strings.Join(slices.Sorted(maps.Keys(cut)), ", "))
+
+	if len(unreached) > 0 {
+		addNote(Note{}, "the apps' writes will not reach %s, nor a backup of these paths; x-ganglion: {as: bind} on a mount keeps a real bind mount",
+			strings.Join(slices.Sorted(maps.Keys(unreached)), ", "))
 	}
 	return notes
 }
 
-// shown returns the mount's name for a note.
-func (m *mount) shown() string {
-	if m.service.project.secret[m.at] {
+// displayName returns the mount's name for a note, or "…" if its line has a secret.
+func (m *mount) displayName() string {
+	if m.service.project.secretLines[m.at] {
 		return "…"
 	}
 	return clip.Quoted(cmp.Or(m.source, m.target))
 }
 
-// namedElsewhere reports whether the mount has a volume whose files Docker would share with other
-// projects. other names one that has a volume of the same name.
-func (p *project) namedElsewhere(m *mount) (other string, ok bool) {
-	if m.kind == kindVolume && !m.named || m.kind == kindBind && pathtree.Within(m.store, "bind:"+p.Dir) {
+// sharedUnderDocker reports whether the mount became a volume whose files Docker would have shared with other projects.
+// other describes those projects for a note, or names an app with a volume of the same name.
+func (p *project) sharedUnderDocker(m *mount) (other string, ok bool) {
+	if m.kind == kindVolume && !m.isGloballyNamed || m.kind == kindBind && pathtree.Within(m.store, "bind:"+p.Dir) {
 		return "", false
 	}
 	for name, v := range m.service.app.Volumes {

@@ -11,11 +11,13 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// maxNotes bounds the work on a project that consists of mistakes, and maxCauses the lines of a refusal.
+// maxNotes limits the findings, and so the work on a project that is full of mistakes. maxCauses limits the lines of an
+// Error.
 const (
 	maxNotes  = 3000
 	maxCauses = 20
@@ -39,7 +41,7 @@ func (n Note) String() string {
 // Error lists the causes for which a project is refused.
 type Error struct {
 	Causes []Note
-	// Keys would remove all causes as Options.Accept. It is empty if a cause cannot be accepted.
+	// Keys lists the entries that Options.Accept needs to remove all causes. It is empty if a cause cannot be accepted.
 	Keys []string
 }
 
@@ -53,7 +55,7 @@ func (e *Error) Error() string {
 	}
 	if len(e.Keys) > 0 {
 		keys := strings.Join(e.Keys, ",")
-		if !plainKeys().MatchString(keys) {
+		if !shellSafeKeys().MatchString(keys) {
 			keys = AcceptAll
 		}
 		lines = append(lines, "to run the project with these differences, add --accept "+keys)
@@ -61,74 +63,75 @@ func (e *Error) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// plainKeys matches a list that a shell passes on as it is.
-var plainKeys = pattern(`^[\w./][\w./,-]{0,200}$`)
+// shellSafeKeys matches a list of keys that needs no quoting in a shell.
+var shellSafeKeys = lazyregexp.New(`^[\w./][\w./,-]{0,200}$`)
 
 func refuse(at model.Pos, format string, args ...any) error {
 	return &Error{Causes: []Note{{Pos: at, Text: textfile.Escaped(fmt.Sprintf(format, args...))}}}
 }
 
-// finding is a note with its consequence.
+// finding is a note, with its effect on whether the project is refused.
 type finding struct {
 	Note
-	key   string // the behaviour differs, so the user has to accept this key
+	key   string // if set, the behaviour differs from Docker's, and the user has to accept this key
 	fatal bool   // the app cannot run
 }
 
 // report collects the findings of a conversion.
 type report struct {
-	findings []finding
-	harmless map[string]bool    // the keys that are left out without a consequence
-	secret   map[model.Pos]bool // the lines with a value that looks like a secret
+	findings    []finding
+	ignoredKeys map[string]bool    // the keys that are left out without a consequence
+	secretLines map[model.Pos]bool // the lines with a value that looks like a secret
 }
 
-func (r *report) full() bool { return len(r.findings) > maxNotes }
+func (r *report) hasTooManyFindings() bool { return len(r.findings) > maxNotes }
 
-var quoted = pattern(`"(?:[^"\\]|\\.)*"`)
+var quotedString = lazyregexp.New(`"(?:[^"\\]|\\.)*"`)
 
-// add records a finding. Callers quote the user's values, so that add can hide those of a line that
-// has a secret.
-func (r *report) add(f finding, format string, args ...any) {
+// addFinding records a finding. Callers quote the user's values, so that addFinding can mask them if their line has a secret.
+func (r *report) addFinding(f finding, format string, args ...any) {
 	for i, arg := range args {
-		if text, ok := arg.(string); ok && r.secret[f.Pos] {
-			args[i] = quoted().ReplaceAllString(text, `"…"`)
+		if text, ok := arg.(string); ok && r.secretLines[f.Pos] {
+			args[i] = quotedString().ReplaceAllString(text, `"…"`)
 		}
 	}
-	if f.Text = textfile.Escaped(fmt.Sprintf(format, args...)); !r.full() {
+	if f.Text = textfile.Escaped(fmt.Sprintf(format, args...)); !r.hasTooManyFindings() {
 		r.findings = append(r.findings, f)
 	}
 }
 
-// note reports something that needs no decision.
+// note records a finding that only informs the user.
 func (s *service) note(at model.Pos, format string, args ...any) {
-	s.project.add(finding{Note: Note{Pos: at, App: s.app.Name}}, format, args...)
+	s.project.addFinding(finding{Note: Note{Pos: at, App: s.app.Name}}, format, args...)
 }
 
-// differ reports a key that changes the behaviour and cannot be honoured.
-func (s *service) differ(at model.Pos, key, format string, args ...any) {
-	s.project.add(finding{Note: Note{Pos: at, App: s.app.Name}, key: key}, format, args...)
+// reportDifference records a key that affects the behaviour and cannot be honoured. The user has to accept it.
+func (s *service) reportDifference(at model.Pos, key, format string, args ...any) {
+	s.project.addFinding(finding{Note: Note{Pos: at, App: s.app.Name}, key: key}, format, args...)
 }
 
-// lack reports a value that the app cannot do without.
-func (s *service) lack(at model.Pos, format string, args ...any) {
-	s.project.add(finding{Note: Note{Pos: at, App: s.app.Name}, fatal: true}, format, args...)
+// reportFatal records a finding that keeps the app from running, such as a missing image. The user cannot accept it.
+func (s *service) reportFatal(at model.Pos, format string, args ...any) {
+	s.project.addFinding(finding{Note: Note{Pos: at, App: s.app.Name}, fatal: true}, format, args...)
 }
 
-// ignore records a key that is left out without a consequence.
-func (s *service) ignore(key string) { put(&s.project.harmless, key, true) }
+// noteIgnored records a key that is left out without a consequence.
+func (s *service) noteIgnored(key string) { put(&s.project.ignoredKeys, key, true) }
 
-// refusal returns the findings that refuse apps which nobody edits, or nil.
-func (p *project) refusal() error {
+// refusalError returns an *Error with the findings that are fatal or not accepted, or nil. Only a project that is
+// applied directly is refused, because the user can still edit printed HCL.
+func (p *project) refusalError() error {
 	var e Error
 	fatal := false
-	for _, f := range p.sorted() {
+	for _, f := range p.sortedFindings() {
 		if p.Direct && (f.fatal || f.key != "" && !p.accepts(f.key)) {
-			if p.secret[f.Pos] {
+			if p.secretLines[f.Pos] {
 				f.key = AcceptAll // the key may be a path with the password
 			}
 			e.Causes, e.Keys, fatal = append(e.Causes, f.Note), append(e.Keys, f.key), fatal || f.fatal
 		}
 	}
+
 	if len(e.Causes) == 0 {
 		return nil
 	}
@@ -139,8 +142,9 @@ func (p *project) refusal() error {
 	return &e
 }
 
-// invalid returns the problems between the apps, each at the line of its service.
-func (p *project) invalid(err error) error {
+// locateProblems converts an error from validating all apps together to an *Error, with each problem at the line of its
+// service.
+func (p *project) locateProblems(err error) error {
 	problems, ok := errors.AsType[*intent.ValidationError](err)
 	if !ok {
 		return refuse(model.Pos{}, "%v", err)
@@ -158,8 +162,8 @@ func (p *project) invalid(err error) error {
 	return &e
 }
 
-// sorted returns the findings of the project, then those of each app; by line, and each once.
-func (p *project) sorted() []finding {
+// sortedFindings returns first the findings of the project, then those of each app, sorted by line and without duplicates.
+func (p *project) sortedFindings() []finding {
 	rank := map[string]int{}
 	for i, s := range p.services {
 		rank[s.app.Name] = i + 1
@@ -172,17 +176,17 @@ func (p *project) sorted() []finding {
 }
 
 func (p *project) notes() (list []Note) {
-	if len(p.harmless) > 0 {
-		list = append(list, Note{Text: "these keys have no effect: " + strings.Join(slices.Sorted(maps.Keys(p.harmless)), ", ")})
+	if len(p.ignoredKeys) > 0 {
+		list = append(list, Note{Text: "these keys have no effect: " + strings.Join(slices.Sorted(maps.Keys(p.ignoredKeys)), ", ")})
 	}
-	for _, f := range p.sorted() {
+	for _, f := range p.sortedFindings() {
 		list = append(list, f.Note)
 	}
 	return list
 }
 
-// reason returns the first problem in a validation error.
-func reason(err error) string {
+// firstReason returns the reason of the first problem in a validation error, or else the text of err.
+func firstReason(err error) string {
 	if invalid, ok := errors.AsType[*intent.ValidationError](err); ok {
 		return invalid.Problems[0].Why
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 )
 
-// mapping is an entry of ports or expose, or a range of them.
-type mapping struct {
+// portMapping is an entry of ports or expose: one port, or a range of them.
+type portMapping struct {
 	at                       model.Pos
 	hostIP, published, label string
 	protocol                 string // empty for TCP
@@ -23,8 +23,8 @@ type mapping struct {
 	local                    bool // mode: host
 }
 
-// continuedBy reports whether next is the following port of the same entry.
-func (m mapping) continuedBy(next mapping) bool {
+// isContinuedBy reports whether next is the following port of the same range entry.
+func (m portMapping) isContinuedBy(next portMapping) bool {
 	first := portNumber(m.published)
 	return m.at == next.at && m.hostIP == next.hostIP && m.protocol == next.protocol && next.target == m.target+m.count &&
 		(m.published == "" && next.published == "" || first > 0 && portNumber(next.published) == first+m.count)
@@ -37,85 +37,89 @@ func protocolOf(text string) string {
 	return text
 }
 
-// readPorts joins the ranges that the reader has expanded, and declares the ports.
+// readPorts converts a service's ports. It first rejoins the ranges that package model has expanded to single ports.
 func readPorts(s *service, list *model.Node) {
-	var all []mapping
+	var all []portMapping
 	for _, n := range list.All() {
-		m := mapping{
+		m := portMapping{
 			at: n.Pos, hostIP: n.Get("host_ip").String(), published: n.Get("published").String(), label: n.Get("name").String(),
 			protocol: protocolOf(n.Get("protocol").String()), target: portNumber(n.Get("target").String()), count: 1,
 			local: n.Get("mode").String() == "host",
 		}
-		if last := len(all) - 1; last >= 0 && all[last].continuedBy(m) {
+		if last := len(all) - 1; last >= 0 && all[last].isContinuedBy(m) {
 			all[last].count++
 		} else {
 			all = append(all, m)
 		}
 	}
+
 	for _, m := range all {
 		switch {
 		case m.target == 0:
-			s.differ(m.at, list.Key, "a port cannot be used: want a number from 1 to 65535")
+			s.reportDifference(m.at, list.Key, "a port cannot be used: want a number from 1 to 65535")
 		case s.app.Run.HostNetwork():
 			declareHostPorts(s, m)
 		case s.app.Run.Network == intent.NetworkNone:
-			s.ignore(list.Key)
+			s.noteIgnored(list.Key)
 		default:
-			publish(s, m)
+			declarePublishedPort(s, m)
 		}
 	}
 }
 
-// readExpose declares the ports that a service names for other services. With a network of its own,
-// they reach all its ports, so a port that cannot be declared is not missed.
+// readExpose converts a service's expose list. If the app has its own network, other services reach all its ports
+// anyway, so a port that cannot be declared is merely ignored.
 func readExpose(s *service, list *model.Node) {
 	for _, n := range list.All() {
 		numbers, protocol, _ := strings.Cut(n.Text, "/")
 		first, last, _ := strings.Cut(numbers, "-")
-		m := mapping{at: n.Pos, protocol: protocolOf(protocol), target: portNumber(first)}
+		m := portMapping{at: n.Pos, protocol: protocolOf(protocol), target: portNumber(first)}
 		m.count = portNumber(cmp.Or(last, first)) - m.target + 1
 		published := slices.ContainsFunc(s.source.Get("ports").All(), func(p *model.Node) bool { return p.Get("target").String() == first })
 		switch {
 		case m.target == 0 || m.count < 1:
-			s.ignore(list.Key)
+			s.noteIgnored(list.Key)
 		case s.app.Run.HostNetwork():
 			declareHostPorts(s, m)
-		case published || portNamed(s, m.target) != "":
-		case m.count > 1 || s.change(func(a *intent.App) {
-			put(&a.Ports, portName(s, m), intent.Port{Static: m.target, Protocol: m.protocol})
+		case published || portNameOf(s, m.target) != "":
+		case m.count > 1 || s.changeIfValid(func(a *intent.App) {
+			put(&a.Ports, newPortName(s, m), intent.Port{Static: m.target, Protocol: m.protocol})
 		}) != nil:
-			s.ignore(list.Key)
+			s.noteIgnored(list.Key)
 		}
 	}
 }
 
-// publish declares a port of a copy with its own network.
-func publish(s *service, m mapping) {
+// declarePublishedPort declares a published port for an app with its own network.
+func declarePublishedPort(s *service, m portMapping) {
 	addr := netip.IPv4Unspecified()
 	if m.hostIP != "" {
 		var err error
 		if addr, err = netip.ParseAddr(strings.Trim(m.hostIP, "[]")); err != nil {
-			s.differ(m.at, "ports", "%s is not an IP address", quote(m.hostIP))
+			s.reportDifference(m.at, "ports", "%s is not an IP address", quote(m.hostIP))
 			return
 		}
 	}
 	if addr.Is6() {
-		s.differ(m.at, "ports.ipv6", "the address %s cannot be honoured: ports are published over IPv4 only", quote(m.hostIP))
+		s.reportDifference(m.at, "ports.ipv6", "the address %s cannot be honoured: ports are published over IPv4 only", quote(m.hostIP))
 		return
 	}
+
 	first, _, _ := strings.Cut(m.published, "-") // Docker takes a free port of the range
-	name, number := portName(s, m), portNumber(first)
+	name, number := newPortName(s, m), portNumber(first)
 	port := intent.Port{Static: m.target, Protocol: m.protocol}
 	if m.count > 1 {
 		port.Count = m.count
 	}
 	if number == 0 {
-		number = anyHostPort(s, name, port)
+		number = chooseHostPort(s, name, port)
 	}
 	port.Publish = intent.HostPortOf(netip.AddrPortFrom(addr, uint16(number)))
 	if port.Local = m.local && !s.project.BelowLineage; m.local && !port.Local {
 		s.note(m.at, "mode: host is left out until all voters are upgraded: every host publishes port %d, and those without a copy hide the client's address", number)
 	}
+
+	// Entries that differ only in their protocol become one port.
 	for other, had := range s.app.Ports {
 		if shared := had.SharesProtocol(port); had.Static == port.Static && had.Publish == port.Publish && had.Count == port.Count {
 			port.Local = port.Local || had.Local
@@ -124,23 +128,25 @@ func publish(s *service, m mapping) {
 			}
 		}
 	}
-	if had := s.present.Ports[name]; port.Local && had.Publish != "" && !had.Local {
+
+	if had := s.deployed.Ports[name]; port.Local && had.Publish != "" && !had.Local {
 		s.note(m.at, "with mode: host, port %d now answers only on the hosts that run a copy", number)
 	}
-	s.try(m.at, "ports", func(a *intent.App) { put(&a.Ports, name, port) })
+	s.changeOrReport(m.at, "ports", func(a *intent.App) { put(&a.Ports, name, port) })
 }
 
-// The range of anyHostPort. It ends below the ports that Linux gives to clients.
+// The range from which chooseHostPort picks. It ends below Linux's ephemeral ports.
 const (
 	firstFreePort = 20000
 	freePorts     = 10000
 )
 
-// anyHostPort chooses the port of the hosts for an entry that names none. The choice lasts.
-func anyHostPort(s *service, name string, port intent.Port) int {
-	if had := s.present.Ports[name].Published(); had.IsValid() {
+// chooseHostPort picks a host port for an entry that names none. A deployed port keeps its number.
+func chooseHostPort(s *service, name string, port intent.Port) int {
+	if had := s.deployed.Ports[name].Published(); had.IsValid() {
 		return int(had.Port())
 	}
+
 	var others []intent.Port
 	for _, d := range s.project.Apps {
 		for _, p := range d.Spec.Ports {
@@ -152,6 +158,8 @@ func anyHostPort(s *service, name string, port intent.Port) int {
 			others = append(others, p)
 		}
 	}
+
+	// The search starts at a hash of the names, so that the choice is repeatable.
 	hash := int(crc32.ChecksumIEEE([]byte(s.app.Name+"/"+name)) % freePorts)
 	for i := range freePorts {
 		number := firstFreePort + (hash+i)%freePorts
@@ -162,15 +170,15 @@ func anyHostPort(s *service, name string, port intent.Port) int {
 			return number
 		}
 	}
-	return firstFreePort // apply names the conflict
+	return firstFreePort // no port is free; apply will report the conflict
 }
 
-// portName returns a name for a new port of the app.
-func portName(s *service, m mapping) string {
+// newPortName returns a name for a new port of the app.
+func newPortName(s *service, m portMapping) string {
 	return freeName(m.label, fmt.Sprintf("port-%d", m.target), func(name string) bool { _, ok := s.app.Ports[name]; return ok })
 }
 
-// portNumber returns 0 for anything but a port.
+// portNumber parses a port from 1 to 65535, and returns 0 for any other text.
 func portNumber(text string) int {
 	if n, err := strconv.Atoi(text); err == nil && n > 0 && n <= math.MaxUint16 {
 		return n
@@ -178,8 +186,8 @@ func portNumber(text string) int {
 	return 0
 }
 
-// portNamed returns the name of the app's port with that number, or "".
-func portNamed(s *service, number int) string {
+// portNameOf returns the name of the app's port with that number, or "".
+func portNameOf(s *service, number int) string {
 	for name, p := range s.app.Ports {
 		if p.Static == number {
 			return name

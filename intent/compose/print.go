@@ -9,16 +9,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-const header = `# Converted from a Compose project. The comments above an app say what is left to do.
+const hclHeader = `# Converted from a Compose project. The comments above an app say what is left to do.
 # Keep this file in the project's directory, and apply it with --set %s.
 `
 
-// print returns the apps as HCL, each below its notes.
-func (p *project) print(notes []Note) ([]byte, error) {
-	out := bytes.NewBufferString(fmt.Sprintf(header, textfile.Escaped(p.Set)))
+// printHCL returns the apps as HCL, each below its notes.
+func (p *project) printHCL(notes []Note) ([]byte, error) {
+	out := bytes.NewBufferString(fmt.Sprintf(hclHeader, textfile.Escaped(p.Set)))
 	comment := func(app string) {
 		for len(notes) > 0 && notes[0].App == app {
 			writeComment(out, notes[0])
@@ -26,6 +26,7 @@ func (p *project) print(notes []Note) ([]byte, error) {
 		}
 	}
 	comment("")
+
 	for _, s := range p.services {
 		text, err := hcl.Print(intent.Intents{Apps: []intent.App{s.app}})
 		if err != nil {
@@ -34,11 +35,12 @@ func (p *project) print(notes []Note) ([]byte, error) {
 		out.WriteByte('\n')
 		comment(s.app.Name)
 		if out.Write(text); out.Len() > intent.MaxSpec {
-			return nil, tooLarge()
+			return nil, tooLargeError()
 		}
 	}
-	if !p.declared.Empty() {
-		text, err := hcl.Print(p.declared)
+
+	if !p.otherIntents.Empty() {
+		text, err := hcl.Print(p.otherIntents)
 		if err != nil {
 			return nil, refuse(p.model.Root.Get(model.Extension).Pos, "%s: %v", model.Extension, err)
 		}
@@ -47,7 +49,7 @@ func (p *project) print(notes []Note) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-func tooLarge() error {
+func tooLargeError() error {
 	return refuse(model.Pos{}, "the apps would have more than %d KiB; split the project", intent.MaxSpec>>10)
 }
 

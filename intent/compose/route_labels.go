@@ -8,29 +8,31 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// The labels of traefik and caddy are offered and never taken: the project may run that proxy, and
-// its other labels may ask for a password.
+// Routes in traefik and caddy labels are only suggested, and never declared: the project may run that proxy itself, and
+// other labels may require a password that the ingress would not ask for.
 
-// maxOffered bounds the routes in one note.
-const maxOffered = 8
+// maxSuggested limits the routes in one note.
+const maxSuggested = 8
 
-// offerRoutes reports the key that declares the routes of a service's labels.
-func offerRoutes(s *service) {
+// suggestRoutes adds a note with the x-ganglion-route value that matches the service's traefik or caddy labels.
+func suggestRoutes(s *service) {
 	labels := map[string]*model.Node{}
 	list := slices.Concat(s.source.Get("labels").All(), s.source.Get("deploy", "labels").All())
 	for _, n := range list {
 		labels[strings.ToLower(n.Key)] = n
 	}
+
 	var first *model.Node
 	var offers []string
-	more := false
+	hasOtherRules := false
 	for _, n := range list {
 		key := strings.ToLower(n.Key)
-		more = more || moreThanRoute().MatchString(key)
+		hasOtherRules = hasOtherRules || otherProxyRule().MatchString(key)
 		for _, r := range append(traefikRoutes(key, labels), caddyRoutes(key, labels)...) {
-			if text := r.text(); len(offers) < maxOffered && !slices.Contains(offers, text) && r.valid() {
+			if text := r.asYAML(); len(offers) < maxSuggested && !slices.Contains(offers, text) && r.isValid() {
 				first, offers = cmp.Or(first, n), append(offers, text)
 			}
 		}
@@ -38,26 +40,27 @@ func offerRoutes(s *service) {
 	if len(offers) == 0 {
 		return
 	}
+
 	value, caveat := strings.Join(offers, ", "), ""
 	if len(offers) > 1 {
 		value = "[" + value + "]"
 	}
-	if more {
+	if hasOtherRules {
 		caveat = " (the ingress has none of their other rules, such as passwords and rewrites)"
 	}
 	s.note(first.Pos, "the labels are for a proxy; to have the ingress serve their names%s, add %s: %s", caveat, routeKey, value)
 }
 
-// valid reports whether the name and the path would be accepted.
-func (r route) valid() bool {
+// isValid reports whether an app could declare the route's name and path.
+func (r route) isValid() bool {
 	return intent.App{Name: "a", Run: intent.Run{Image: "a"}, Routes: []intent.Route{r.Route}}.Validate() == nil
 }
 
-// text returns the route as YAML.
-func (r route) text() string {
+// asYAML returns the route as a YAML mapping on one line.
+func (r route) asYAML() string {
 	text := fmt.Sprintf("{name: '%s'", strings.ReplaceAll(r.String(), "'", "''"))
-	if r.number != 0 {
-		text += fmt.Sprintf(", port: %d", r.number)
+	if r.containerPort != 0 {
+		text += fmt.Sprintf(", port: %d", r.containerPort)
 	}
 	if r.TLS != "" {
 		text += ", tls: '" + r.TLS + "'"
@@ -66,15 +69,15 @@ func (r route) text() string {
 }
 
 var (
-	traefikRule   = pattern(`^traefik\.http\.routers\.([^.]+)\.rule$`)
-	traefikHosts  = pattern("^\\s*Host\\(((?:\\s*[`\"][^`\"]+[`\"]\\s*,?)+)\\)(?:\\s*&&\\s*PathPrefix\\(\\s*[`\"]([^`\"]+)[`\"]\\s*\\))?\\s*$")
-	traefikPort   = pattern(`^traefik\.http\.services\.([^.]+)\.loadbalancer\.server\.port$`)
-	caddySite     = pattern(`^caddy(_[0-9]+)?$`)
-	caddyUpstream = pattern(`^\s*(?:(/\S*?)\*\s+)?\{\{\s*upstreams(?:\s+http)?(?:\s+([0-9]+))?\s*\}\}\s*$`)
-	moreThanRoute = pattern(`^traefik\..*middlewares|^caddy(_[0-9]+)?\.([0-9]+_)?(basic_?auth|forward_auth|import|rewrite|redir|uri|handle|route|header|@)`)
+	traefikRule    = lazyregexp.New(`^traefik\.http\.routers\.([^.]+)\.rule$`)
+	traefikHosts   = lazyregexp.New("^\\s*Host\\(((?:\\s*[`\"][^`\"]+[`\"]\\s*,?)+)\\)(?:\\s*&&\\s*PathPrefix\\(\\s*[`\"]([^`\"]+)[`\"]\\s*\\))?\\s*$")
+	traefikPort    = lazyregexp.New(`^traefik\.http\.services\.([^.]+)\.loadbalancer\.server\.port$`)
+	caddySite      = lazyregexp.New(`^caddy(_[0-9]+)?$`)
+	caddyUpstream  = lazyregexp.New(`^\s*(?:(/\S*?)\*\s+)?\{\{\s*upstreams(?:\s+http)?(?:\s+([0-9]+))?\s*\}\}\s*$`)
+	otherProxyRule = lazyregexp.New(`^traefik\..*middlewares|^caddy(_[0-9]+)?\.([0-9]+_)?(basic_?auth|forward_auth|import|rewrite|redir|uri|handle|route|header|@)`)
 )
 
-// traefikRoutes returns the routes of a label with a router's rule. It takes the alternatives that
+// traefikRoutes returns the routes of a traefik router's rule label. It converts only the alternatives of the rule that
 // consist of Host and at most one PathPrefix.
 func traefikRoutes(key string, labels map[string]*model.Node) (routes []route) {
 	router := traefikRule().FindStringSubmatch(key)
@@ -93,10 +96,11 @@ func traefikRoutes(key string, labels map[string]*model.Node) (routes []route) {
 			}
 		}
 	}
-	return routes[:min(len(routes), maxOffered)]
+	return routes[:min(len(routes), maxSuggested)]
 }
 
-// traefikPortOf returns the port of the named service of traefik, or else that of the only one.
+// traefikPortOf returns the port that the labels give to a Traefik service. If they give it none, but declare exactly one
+// other port, it returns that port.
 func traefikPortOf(service string, labels map[string]*model.Node) (number int) {
 	if n := labels["traefik.http.services."+service+".loadbalancer.server.port"]; n != nil {
 		return portNumber(n.Text)
@@ -113,7 +117,7 @@ func traefikPortOf(service string, labels map[string]*model.Node) (number int) {
 	return number
 }
 
-// caddyRoutes returns the routes of a label with the addresses of a site that is passed to the service.
+// caddyRoutes returns the routes of a caddy site label, if caddy proxies that site to the service.
 func caddyRoutes(key string, labels map[string]*model.Node) (routes []route) {
 	if !caddySite().MatchString(key) {
 		return nil
@@ -129,5 +133,5 @@ func caddyRoutes(key string, labels map[string]*model.Node) (routes []route) {
 		}
 		routes = append(routes, r)
 	}
-	return routes[:min(len(routes), maxOffered)]
+	return routes[:min(len(routes), maxSuggested)]
 }

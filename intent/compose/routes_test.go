@@ -54,8 +54,8 @@ func TestRoutes(t *testing.T) {
 	}
 }
 
-// TestLabelsAreOffered: labels declare nothing, and the offered line works as printed.
-func TestLabelsAreOffered(t *testing.T) {
+// TestRoutesOfProxyLabelsAreSuggested: labels declare nothing, and the offered line works as printed.
+func TestRoutesOfProxyLabelsAreSuggested(t *testing.T) {
 	const router, port = "\n  - traefik.http.routers.web.", "\n  - traefik.http.services.other.loadbalancer.server.port=3000"
 	for labels, want := range map[string]string{
 		router + "rule=Host(`a.example.com`)" + port:                                                "a.example.com:3000 auto",

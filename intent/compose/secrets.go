@@ -10,29 +10,39 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 var (
-	secretName  = pattern(`(?i)PASS|SECRET|TOKEN|CREDENTIAL|PRIVATE|SALT|WEBHOOK|_PWD|(KEYS?|AUTH|PW|DSN)(_|$)`)
-	secretValue = pattern(`(?i)://[^/@\s]*:[^@\s]+@|(password|pwd|token|secret|key)=|PRIVATE KEY`)
+	secretVariable = lazyregexp.New(`(?i)PASS|SECRET|TOKEN|CREDENTIAL|PRIVATE|SALT|WEBHOOK|_PWD|(KEYS?|AUTH|PW|DSN)(_|$)`)
+	secretValue    = lazyregexp.New(`(?i)://[^/@\s]*:[^@\s]+@|(password|pwd|token|secret|key)=|PRIVATE KEY`)
 	// Variables such as DISABLE_PASSWORD_LOGIN=true and NEXTAUTH_URL hold no password.
-	switchValue = pattern(`(?i)^(|true|false|yes|no|on|off|[01])$`)
-	settingName = pattern(`(?i)_(FILE|PATH|DIR|HOST|PORT|TYPE|EXPIRY|TIMEOUT|LENGTH|DOMAIN)$|AUTH_UR[IL]$`)
-	// passwordAt matches the end of a text after which a password follows.
-	passwordAt = pattern(`(?i)(://[^/@\s:]*:|(password|pass|pwd|token|secret|key)[= ]["']?)$`)
+	switchValue = lazyregexp.New(`(?i)^(|true|false|yes|no|on|off|[01])$`)
+	settingName = lazyregexp.New(`(?i)_(FILE|PATH|DIR|HOST|PORT|TYPE|EXPIRY|TIMEOUT|LENGTH|DOMAIN)$|AUTH_UR[IL]$`)
+	// beforePassword matches the end of a text after which a password follows.
+	beforePassword = lazyregexp.New(`(?i)(://[^/@\s:]*:|(password|pass|pwd|token|secret|key)[= ]["']?)$`)
 )
+
+// secretName returns the mesh-wide name for a secret of the project. It skips names that another set owns, and those
+// for which hasOtherValue is true.
+func (p *project) secretName(label string, hasOtherValue func(name string) bool) string {
+	return p.meshWideName(label, func(name string) bool {
+		set, exists := p.SecretSets[name]
+		return exists && set != p.Set || hasOtherValue(name)
+	})
+}
 
 // looksSecret guesses whether the value of a variable is a password.
 func looksSecret(name, value string) bool {
-	return secretName().MatchString(name) && !settingName().MatchString(name) && !switchValue().MatchString(value) || secretValue().MatchString(value)
+	return secretVariable().MatchString(name) && !settingName().MatchString(name) && !switchValue().MatchString(value) || secretValue().MatchString(value)
 }
 
-// findPasswords collects the values from outside of the Compose files that are a password in any
-// place. before is the preceding word of a command.
+// findPasswords adds to p.passwords each value of the environment or of an env file that looks like a password at any
+// place below n. before is the preceding word of a command.
 func (p *project) findPasswords(n *model.Node, before string) {
 	for _, part := range n.Parts {
 		if part.Variable != "" && part.Text != "" && !p.passwords[part] &&
-			(looksSecret(part.Variable, part.Text) || looksSecret(n.Key, part.Text) || passwordAt().MatchString(before[max(0, len(before)-200):])) {
+			(part.Text == KeptValue || looksSecret(part.Variable, part.Text) || looksSecret(n.Key, part.Text) || beforePassword().MatchString(before[max(0, len(before)-200):])) {
 			put(&p.passwords, part, true)
 		}
 		before += part.Text
@@ -50,24 +60,26 @@ func (p *project) hasPassword(n *model.Node) bool {
 	return slices.ContainsFunc(n.Parts, func(part model.Part) bool { return p.passwords[part] })
 }
 
-// markPasswords marks the lines with a password, and those of the keys above them within their service.
-func (p *project) markPasswords(n *model.Node, depth int) (found bool) {
+// markPasswordLines marks the lines with a password, and those of their parent keys within a service, so that notes
+// mask their values. It reports whether n contains a password.
+func (p *project) markPasswordLines(n *model.Node, depth int) (found bool) {
 	found = p.hasPassword(n) || secretValue().MatchString(n.Text)
 	for _, child := range n.All() {
-		found = p.markPasswords(child, depth+1) || found
+		found = p.markPasswordLines(child, depth+1) || found
 	}
 	if found && depth > 2 {
-		put(&p.secret, n.Pos, true)
+		put(&p.secretLines, n.Pos, true)
 	}
 	return found
 }
 
-// inlines reports whether passwords stand in the apps, in place of secrets of the mesh.
-func (p *project) inlines() bool { return p.Earlier && p.Direct || p.Secrets && !p.Direct }
+// inlinesPasswords reports whether passwords are written into the apps, and not stored as secrets of the mesh.
+func (p *project) inlinesPasswords() bool { return p.Earlier && p.Direct || p.Secrets && !p.Direct }
 
-// value returns a text for a command, a variable or a file. Each password in it becomes a secret.
-func (s *service) value(n *model.Node) string {
-	if len(n.Parts) == 0 || s.project.inlines() {
+// textWithSecrets converts the text of a command word, a variable or a file. Each password in it is replaced by the
+// placeholder of a secret.
+func (s *service) textWithSecrets(n *model.Node) string {
+	if len(n.Parts) == 0 || s.project.inlinesPasswords() {
 		return intent.Literal(n.Text)
 	}
 	var out, text strings.Builder // text holds the pieces since the last secret
@@ -76,26 +88,29 @@ func (s *service) value(n *model.Node) string {
 			text.WriteString(part.Text)
 			continue
 		}
-		out.WriteString(intent.Literal(text.String()) + s.ownSecret(n.Pos, part.Variable, []byte(part.Text)))
+		out.WriteString(intent.Literal(text.String()) + s.addProjectSecret(n.Pos, part.Variable, []byte(part.Text)))
 		text.Reset()
 	}
 	return out.String() + intent.Literal(text.String())
 }
 
-// ownSecret gives the app a secret of the project, and returns the placeholder of its value.
-func (s *service) ownSecret(at model.Pos, label string, value []byte) string {
+// addProjectSecret stores value as a secret of the project, declares the secret in the app, and returns the placeholder
+// of its value.
+func (s *service) addProjectSecret(at model.Pos, label string, value []byte) string {
 	p := s.project
-	differs := func(name string) bool {
+	hasOtherValue := func(name string) bool {
 		had, ok := p.secrets[name]
 		return ok && !bytes.Equal(had, value)
 	}
-	taken := func(name string) bool {
-		set, exists := p.SecretSets[name]
-		return exists && set != p.Set || differs(name)
+	deployed := p.secretOfVariable(s.deployed, label)
+	if string(value) == KeptValue {
+		return s.useSecret(at, cmp.Or(deployed, p.secretName(label, func(string) bool { return false })))
 	}
-	name := p.meshWide(label, taken)
-	if differs(plainName(p.Set + "-" + label)) { // the env files of two services may have the same variable
-		name = p.meshWide(s.source.Key+"-"+label, taken)
+
+	// The env files of two services may have the same variable.
+	name := p.secretName(label, hasOtherValue)
+	if hasOtherValue(plainName(p.Set+"-"+label)) || p.isKept(label) && name != deployed {
+		name = p.secretName(s.source.Key+"-"+label, hasOtherValue)
 	}
 	p.secrets[name] = value
 	return s.useSecret(at, name)
@@ -104,25 +119,25 @@ func (s *service) ownSecret(at model.Pos, label string, value []byte) string {
 // useSecret declares a secret of the mesh, and returns the placeholder of its value.
 func (s *service) useSecret(at model.Pos, name string) string {
 	if _, has := s.app.Secrets[name]; !has {
-		if err := s.change(func(a *intent.App) { put(&a.Secrets, name, intent.Secret{}) }); err != nil {
-			s.lack(at, "secret %s: %s", name, reason(err))
+		if err := s.changeIfValid(func(a *intent.App) { put(&a.Secrets, name, intent.Secret{}) }); err != nil {
+			s.reportFatal(at, "secret %s: %s", name, firstReason(err))
 			return Blank
 		}
 	}
 	return intent.SecretValue(name)
 }
 
-// noteOpenSecrets reports the passwords that readers of the apps see, and the secrets that the
-// user of the HCL has to set.
-func (p *project) noteOpenSecrets() {
+// noteSecrets notes that passwords are visible to readers of the apps, or lists the secrets that the user must set
+// before applying the HCL.
+func (p *project) noteSecrets() {
 	switch {
 	case !p.Direct && len(p.secrets) > 0:
-		p.add(finding{}, "before apply, set these secrets with ganglion secret set NAME: %s", strings.Join(slices.Sorted(maps.Keys(p.secrets)), ", "))
-	case !p.inlines() || len(p.passwords) == 0:
+		p.addFinding(finding{}, "before apply, set these secrets with ganglion secret set NAME: %s", strings.Join(slices.Sorted(maps.Keys(p.secrets)), ", "))
+	case !p.inlinesPasswords() || len(p.passwords) == 0:
 	case p.Direct:
-		p.add(finding{}, "passwords are part of the apps, so plan and apply may print them; apply --convert makes them secrets")
+		p.addFinding(finding{}, "passwords are part of the apps, so plan and apply may print them; apply --convert makes them secrets")
 	default:
-		p.add(finding{}, "the HCL holds passwords; remove them before you share it")
+		p.addFinding(finding{}, "the HCL holds passwords; remove them before you share it")
 	}
 }
 
@@ -143,23 +158,24 @@ func secretContent(s *service, at model.Pos, name string) (string, bool) {
 	case declared.Get("external").True():
 		name = plainName(cmp.Or(declared.Get("name").String(), name))
 		if _, exists := p.SecretSets[name]; !exists && p.SecretSets != nil {
-			s.lack(at, "the external secret %s does not exist; run: ganglion secret set %[1]s", name)
+			s.reportFatal(at, "the external secret %s does not exist; run: ganglion secret set %[1]s", name)
 		}
 		return s.useSecret(at, name), true
 	case file != "":
 		var err error
 		if value, err = p.ReadFile(p.localPath(file)); err != nil {
-			s.lack(at, "read the file %s of secret %s: %v", quote(file), quote(name), err)
+			s.reportFatal(at, "read the file %s of secret %s: %v", quote(file), quote(name), err)
 			return "", false
 		}
 	case declared.Get("content") == nil:
-		s.lack(at, "secret %s has no value; give it a file, or set the variable of its environment", quote(name))
+		s.reportFatal(at, "secret %s has no value; give it a file, or set the variable of its environment", quote(name))
 		return "", false
 	}
+
 	if len(value) == 0 {
 		return "", true
 	}
-	return s.ownSecret(at, name, value), true
+	return s.addProjectSecret(at, name, value), true
 }
 
 // readConfigs converts each config of a service to a file.
@@ -170,13 +186,13 @@ func readConfigs(s *service, list *model.Node) {
 		case declared.Get("file") != nil:
 			source := s.project.localPath(declared.Get("file").Text)
 			if _, err := s.project.Examine(source); err != nil {
-				s.lack(n.Pos, "read the file %s of config %s: %v", quote(source), quote(name), err)
+				s.reportFatal(n.Pos, "read the file %s of config %s: %v", quote(source), quote(name), err)
 			}
 			addFile(s, n, "configs", "/", intent.File{Source: source})
 		case declared.Get("content") != nil:
-			addFile(s, n, "configs", "/", intent.File{Content: s.value(declared.Get("content"))})
+			addFile(s, n, "configs", "/", intent.File{Content: s.textWithSecrets(declared.Get("content"))})
 		default:
-			s.differ(n.Pos, "configs", "config %s cannot be honoured: the mesh has no external configs; give it a file or a content", quote(name))
+			s.reportDifference(n.Pos, "configs", "config %s cannot be honoured: the mesh has no external configs; give it a file or a content", quote(name))
 		}
 	}
 }
@@ -191,5 +207,5 @@ func addFile(s *service, n *model.Node, key, dir string, f intent.File) {
 	if gid := n.Get("gid").String(); gid != "" {
 		f.Owner = cmp.Or(f.Owner, "0") + ":" + gid
 	}
-	s.try(n.Pos, key, func(a *intent.App) { put(&a.Files, path.Clean(target), f) })
+	s.changeOrReport(n.Pos, key, func(a *intent.App) { put(&a.Files, path.Clean(target), f) })
 }

@@ -62,6 +62,7 @@ func TestDataStaysThroughEdits(t *testing.T) {
 		{"another order of mounts", `a: ["./x/d:/x", "./y/d:/y"]}`, `a: ["./y/d:/y", "./x/d:/x"]}`, "a:d@/x, a:d-2@/y"},
 		{"a new user", `b: ["up:/b"]}`, `a: ["up:/a"]}, b: ["up:/b"]}`, "a:up@/a from b, b:up@/b shared"},
 		{"another path", `a: ["up:/a"]}, b: ["up:/b"]}`, `b: ["up:/b"]}, a: ["up:/new"]}`, "b:up@/b from a, a:up@/new shared"},
+		{"swapped paths", `a: ["up:/a", "v2:/b"]}, b: ["up:/b"]}`, `a: ["up:/b", "v2:/a"]}, b: ["up:/b"]}`, "a:up@/b shared, a:v2@/a, b:up@/b from a"},
 		{"a new name", `db: ["up:/a"]}`, `pg: ["up:/a"]}`, "db:up@/a"},
 		{"the lender goes", `a: ["up:/a"]}, b: ["up:/b"]}`, `b: ["up:/b"]}`, "b:up@/b from a"},
 		{"a mount of the parent", `a: ["./x/y:/a"]}`, `a: ["./x/y:/a"]}, b: ["./x:/b"]}`, "a:y@/a, b:x@/b"},

@@ -15,10 +15,10 @@ import (
 	_ "time/tzdata" // for hosts that have no zones of their own
 )
 
-// Schedule is when runs are due. It is immutable.
+// Schedule is a parsed schedule, which says when a job's runs are due. It is immutable.
 type Schedule struct {
-	every time.Duration // not 0: whenever it divides the time since 1970
-	wall  *wallSchedule // else
+	every time.Duration // for "@every": a run is due at each multiple of this interval since 1970
+	wall  *wallSchedule // for a cron expression; nil if every is set
 }
 
 // Parse reads a schedule that intent.App.Validate accepts. It refuses one that
@@ -32,20 +32,22 @@ func Parse(s string) (Schedule, error) {
 		}
 		return Schedule{every: d}, nil
 	}
-	wall, err := newWallSchedule(zone, sundays(strings.Replace(rest, " "+both, " ", 1)), strings.Contains(rest, " "+both))
+
+	wall, err := newWallSchedule(zone, rewriteSunday7(strings.Replace(rest, " "+bothDaysMark, " ", 1)), strings.Contains(rest, " "+bothDaysMark))
 	if err != nil {
 		return Schedule{}, fmt.Errorf("parse schedule %q: %w", s, err)
 	}
+
 	sched := Schedule{wall: wall}
 	if sched.Next(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
-		return Schedule{}, fmt.Errorf("parse schedule %q: %w", s, errNever)
+		return Schedule{}, fmt.Errorf("parse schedule %q: %w", s, errNeverDue)
 	}
 	return sched, nil
 }
 
-var errNever = errors.New("it names a day that never comes")
+var errNeverDue = errors.New("it names a day that never comes")
 
-// splitZone takes the zone off a schedule.
+// splitZone splits a schedule into its time zone (UTC by default) and the rest.
 func splitZone(s string) (zone, rest string) {
 	s = strings.Join(strings.Fields(s), " ")
 	for _, prefix := range []string{"CRON_TZ=", "TZ="} {
@@ -57,32 +59,32 @@ func splitZone(s string) (zone, rest string) {
 	return "UTC", s
 }
 
-// sundays writes the seventh day of the week, which the parser does not know,
-// as the days that are meant.
-func sundays(s string) string {
+// rewriteSunday7 rewrites the day-of-week field so that it has no day 7 (Sunday), which the parser does not know.
+func rewriteSunday7(s string) string {
 	fields := strings.Fields(s)
 	if len(fields) != 5 {
 		return s
 	}
 	var days []string
 	for part := range strings.SplitSeq(fields[4], ",") {
-		days = append(days, daysOf(part)...)
+		days = append(days, expandDayRange(part)...)
 	}
 	fields[4] = strings.Join(days, ",")
 	return strings.Join(fields, " ")
 }
 
-// daysOf lists the days of one part that ends with Sunday as day 7, and leaves any other
-// part as it is.
-func daysOf(part string) []string {
+// expandDayRange lists the days of a day-of-week range that ends on Sunday, with Sunday as 0. It returns any other part
+// unchanged.
+func expandDayRange(part string) []string {
 	span, by, stepped := strings.Cut(part, "/")
 	low, high, ranged := strings.Cut(span, "-")
 	if !ranged {
 		high = low
 	}
-	if high != "7" && !wraps(part) {
+	if high != "7" && !wrapsToSunday(part) {
 		return []string{part}
 	}
+
 	from, err := strconv.Atoi(low)
 	if err != nil { // a name
 		from = strings.Index("sunmontuewedthufrisat", strings.ToLower(low)) / 3
@@ -98,10 +100,9 @@ func daysOf(part string) []string {
 	return days
 }
 
-// Next returns the first due time after t, in UTC, zero if there is none within
-// five years. Where a zone changes its clock, due times are those of Debian's
-// cron: see wallSchedule. The due times of @every D are those at which D
-// divides the seconds since 1970, so that they are the same on every host.
+// Next returns the first due time after t, in UTC, or zero if there is none within five years. When a time zone changes
+// its clock, the due times are those of Debian's cron: see wallSchedule. "@every D" is due at each multiple of D since
+// 1970, so that all hosts agree.
 func (s Schedule) Next(t time.Time) time.Time {
 	if s.every > 0 {
 		d := int64(s.every / time.Second)
@@ -113,8 +114,7 @@ func (s Schedule) Next(t time.Time) time.Time {
 	return s.wall.next(t)
 }
 
-// Last returns the last due time after from and not after to; zero if there is
-// none.
+// Last returns the latest due time in the interval (from, to], or zero if there is none.
 func (s Schedule) Last(from, to time.Time) (last time.Time) {
 	if s.every > 0 {
 		d := int64(s.every / time.Second)

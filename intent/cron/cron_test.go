@@ -85,7 +85,7 @@ func TestExplicit(t *testing.T) {
 	}
 }
 
-func TestRefused(t *testing.T) {
+func TestInvalidSchedulesAreRefused(t *testing.T) {
 	for _, s := range []string{"", "CRON_TZ=Europe/Berlin", "CRON_TZ=Nowhere/Atall 0 0 * * *", "0 0 31 2 *", "@every 0s", "@every 1500ms", "@every -2s", "61 * * * *", "@fortnightly"} {
 		if _, err := cron.Parse(s); err == nil {
 			t.Errorf("%q was accepted", s)

@@ -6,31 +6,31 @@ import (
 	"strings"
 )
 
-// both before the day of the week means that a day must match both day fields. Without it, a
-// day must match either field, unless one of them is every day.
-const both = "&"
+// bothDaysMark before the day of the week means that a day must match both day fields. Without it, a day must match
+// either field, unless one of them is every day.
+const bothDaysMark = "&"
 
-// Explicit returns s in the form that runs as Debian's cron runs s. There a day must match both
-// day fields if one of them begins with *, as in "0 0 */2 * MON". Parse does not read that text
-// so, because schedules that earlier releases stored must keep their days.
+// Explicit adds the mark & to a schedule where that is needed to run it as Debian's cron does. There a day must match
+// both day fields if one of them begins with *, as in "0 0 */2 * MON". Parse does not apply that rule by itself,
+// because schedules that earlier releases stored must keep their days.
 func Explicit(s string) string {
 	fields := strings.Fields(s)
 	if len(fields) < 5 {
 		return s
 	}
 	month, week := fields[len(fields)-3], fields[len(fields)-1]
-	if everyDay(month) || everyDay(week) || month[0] != '*' && week[0] != '*' || strings.HasPrefix(week, both) {
+	if isEveryDay(month) || isEveryDay(week) || month[0] != '*' && week[0] != '*' || strings.HasPrefix(week, bothDaysMark) {
 		return s
 	}
-	fields[len(fields)-1] = both + week
+	fields[len(fields)-1] = bothDaysMark + week
 	return strings.Join(fields, " ")
 }
 
-func everyDay(field string) bool {
+func isEveryDay(field string) bool {
 	return slices.ContainsFunc(strings.Split(field, ","), func(part string) bool { return part == "*" || part == "*/1" || part == "?" })
 }
 
-// Extended reports whether s has a form that releases before level 4 of the mesh cannot parse.
+// Extended reports whether the schedule s uses syntax that releases before the mesh's feature level 4 cannot parse.
 func Extended(s string) bool {
 	fields := strings.Fields(s)
 	if len(fields) == 0 {
@@ -39,11 +39,11 @@ func Extended(s string) bool {
 	_, rest := splitZone(s)
 	week := fields[len(fields)-1]
 	tabbed := strings.Contains(fields[0], "TZ=") && !strings.Contains(s, fields[0]+" ") || strings.HasPrefix(rest, "@every ") && !strings.Contains(s, "@every ")
-	return tabbed || strings.HasPrefix(week, both) || slices.ContainsFunc(strings.Split(week, ","), wraps)
+	return tabbed || strings.HasPrefix(week, bothDaysMark) || slices.ContainsFunc(strings.Split(week, ","), wrapsToSunday)
 }
 
-// wraps reports whether a range of days of the week ends on the next Sunday, as SAT-SUN does.
-func wraps(part string) bool {
+// wrapsToSunday reports whether a range of days of the week ends on the next Sunday, as SAT-SUN does.
+func wrapsToSunday(part string) bool {
 	span, _, _ := strings.Cut(part, "/")
 	low, high, ranged := strings.Cut(span, "-")
 	return ranged && isSunday(high) && !isSunday(low)

@@ -10,19 +10,18 @@ import (
 // parser accepts a superset of the schedules that package intent accepts.
 var parser = robfig.NewParser(robfig.Minute | robfig.Hour | robfig.Dom | robfig.Month | robfig.Dow | robfig.Descriptor)
 
-// allHours are the bits of the hour field of a schedule that names no hours.
+// allHours is the bit set of an hour field that matches every hour.
 const allHours = 1<<24 - 1
 
-// wallSchedule is a cron expression and the zone whose wall clock it is meant in.
+// wallSchedule is a cron expression, with the time zone whose wall clock it follows.
 //
 // Where the zone changes its clock, the rules are those of Debian's cron. A schedule
 // that names hours runs once for each of its times: skipped times are due at the change,
 // and repeated times are due the first time. A schedule for every hour follows the
 // clock: a skipped time has no run, and a repeated time has two.
 //
-// The parser's own handling of zones loses whole days (it takes midnight and
-// changes by whole hours for granted), so it computes in UTC only: times of the
-// wall clock are written as if they were UTC.
+// The parser's own handling of time zones loses whole days, because it assumes that midnight exists and that clocks
+// change by whole hours. So it gets UTC only: wall-clock times are passed as if they were UTC.
 type wallSchedule struct {
 	spec   robfig.Schedule
 	zone   *time.Location
@@ -37,11 +36,13 @@ func newWallSchedule(zone, expression string, bothDays bool) (*wallSchedule, err
 	if err != nil {
 		return nil, fmt.Errorf("time zone %q: %w", zone, err)
 	}
+
 	// Without a zone the parser would take that of this host.
 	parsed, err := parser.Parse("CRON_TZ=UTC " + expression)
 	if err != nil {
 		return nil, err
 	}
+
 	spec, ok := parsed.(*robfig.SpecSchedule)
 	if ok && bothDays {
 		spec.Dom |= starBit
@@ -53,9 +54,11 @@ func newWallSchedule(zone, expression string, bothDays bool) (*wallSchedule, err
 func (s *wallSchedule) next(t time.Time) time.Time {
 	t = t.In(s.zone)
 	if s.hourly {
-		return s.nextShown(t)
+		return s.nextWallMatch(t)
 	}
-	due := s.spec.Next(latestShown(t))
+
+	// Walk the zone's periods of constant offset until one contains the due time.
+	due := s.spec.Next(latestWallTime(t))
 	if due.IsZero() {
 		return due
 	}
@@ -63,7 +66,7 @@ func (s *wallSchedule) next(t time.Time) time.Time {
 		start, end := t.ZoneBounds()
 		at := fromWall(due, t)
 		if at.Before(start) {
-			at = start // the change to this period has skipped it
+			at = start // the clock change at start skipped the due time
 		}
 		if end.IsZero() || at.Before(end) {
 			return at.UTC()
@@ -72,9 +75,8 @@ func (s *wallSchedule) next(t time.Time) time.Time {
 	}
 }
 
-// nextShown returns the first time after t at which the wall clock shows a due
-// time.
-func (s *wallSchedule) nextShown(t time.Time) time.Time {
+// nextWallMatch returns the first time after t at which the wall clock shows a due time.
+func (s *wallSchedule) nextWallMatch(t time.Time) time.Time {
 	after := toWall(t)
 	for {
 		due := s.spec.Next(after)
@@ -89,12 +91,12 @@ func (s *wallSchedule) nextShown(t time.Time) time.Time {
 	}
 }
 
-// longestChange is more than any zone has ever changed its clock by.
+// longestChange is longer than the largest clock change of any time zone.
 const longestChange = 25 * time.Hour
 
-// latestShown returns the latest time that the wall clock has shown up to t: more
-// than it shows at t if it was set back since.
-func latestShown(t time.Time) time.Time {
+// latestWallTime returns the latest time that the wall clock has shown up to t. That is later than its time at t if the
+// clock was recently set back.
+func latestWallTime(t time.Time) time.Time {
 	latest := toWall(t)
 	for start, _ := t.ZoneBounds(); !start.IsZero() && t.Sub(start) < longestChange; start, _ = start.Add(-1).ZoneBounds() {
 		if before := toWall(start.Add(-1)); before.After(latest) {
@@ -105,12 +107,12 @@ func latestShown(t time.Time) time.Time {
 }
 
 // toWall returns the wall-clock time at t, written as UTC.
-func toWall(t time.Time) time.Time { return t.UTC().Add(offset(t)) }
+func toWall(t time.Time) time.Time { return t.UTC().Add(zoneOffset(t)) }
 
-// fromWall returns when the wall clock shows due by the offset that holds at t.
-func fromWall(due, t time.Time) time.Time { return due.Add(-offset(t)) }
+// fromWall converts the wall-clock time due to an instant, using the zone offset in effect at t.
+func fromWall(due, t time.Time) time.Time { return due.Add(-zoneOffset(t)) }
 
-func offset(t time.Time) time.Duration {
+func zoneOffset(t time.Time) time.Duration {
 	_, seconds := t.Zone()
 	return time.Duration(seconds) * time.Second
 }

@@ -11,15 +11,14 @@ import (
 	"cel.dev/cel-go/common/operators"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // The bounds of a condition.
 const (
 	maxConditionCost = 1000 // of one evaluation, about 50 µs
-	// MaxText is how long, in bytes, a string may be that a condition reads. The
-	// cost of conditions is estimated with it; Eval takes longer ones for not
-	// known.
+	// MaxText is the most bytes of a string that a condition reads. The cost estimate of a condition assumes this
+	// limit, and Eval treats a longer string as unknown.
 	MaxText = 256
 )
 
@@ -29,7 +28,7 @@ type Var struct {
 	Type Type
 }
 
-// Vars are the variables that conditions are compiled over. It is immutable.
+// Vars is the immutable set of variables that conditions may read.
 type Vars struct {
 	list  []Var
 	index map[string]int
@@ -39,7 +38,7 @@ type Vars struct {
 // NewVars declares variables. Condition.Reads and Source use their indexes in list.
 func NewVars(list []Var) (*Vars, error) {
 	v := &Vars{list: slices.Clone(list), index: make(map[string]int, len(list))}
-	options := append([]cel.EnvOption{cel.StdLib(), cel.CrossTypeNumericComparisons(true), labelFunction()}, limits()...)
+	options := append([]cel.EnvOption{cel.StdLib(), cel.CrossTypeNumericComparisons(true), labelFunction()}, limitOptions()...)
 	for i, x := range list {
 		t, ok := celTypes[x.Type]
 		if _, twice := v.index[x.Name]; !ok || twice {
@@ -58,8 +57,8 @@ func NewVars(list []Var) (*Vars, error) {
 
 var celTypes = map[Type]*cel.Type{BoolType: cel.BoolType, IntType: cel.IntType, FloatType: cel.DoubleType, StringType: cel.StringType}
 
-// functions are those that a condition may call. They are deterministic and have a known cost.
-var functions = []string{
+// allowedFunctions lists the functions that a condition may call. They are deterministic and have a known cost.
+var allowedFunctions = []string{
 	operators.Conditional, operators.LogicalAnd, operators.LogicalOr, operators.LogicalNot, operators.Equals, operators.NotEquals,
 	operators.Less, operators.LessEquals, operators.Greater, operators.GreaterEquals, operators.Add, operators.Subtract,
 	operators.Multiply, operators.Divide, operators.Modulo, operators.Negate, operators.In,
@@ -72,7 +71,7 @@ type Condition struct {
 	src     string
 	vars    *Vars
 	reads   []int
-	direct  *node // the expression in our own form, if it has one
+	direct  *directNode // the expression as a tree for fast evaluation; nil if only cel can evaluate it
 	program cel.Program
 }
 
@@ -84,9 +83,10 @@ func (v *Vars) Compile(src string) (*Condition, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := v.names(src, parsed); err != nil {
+	if err := v.checkNames(src, parsed); err != nil {
 		return nil, err
 	}
+
 	indexesToLookups(parsed)
 	checked, issues := v.env.Check(parsed)
 	if err := asError(src, issues); err != nil {
@@ -95,32 +95,33 @@ func (v *Vars) Compile(src string) (*Condition, error) {
 	if checked.OutputType() != cel.BoolType {
 		return nil, &Error{Source: src, Why: fmt.Sprintf("yields a %s; want true or false, as in host.memory.available_ratio < 0.05", checked.OutputType())}
 	}
-	estimate, err := v.env.EstimateCost(checked, textsOf(MaxText))
+
+	estimate, err := v.env.EstimateCost(checked, maxTextEstimator(MaxText))
 	if err != nil {
 		return nil, &Error{Source: src, Why: err.Error()}
 	}
 	if estimate.Max > maxConditionCost {
 		return nil, &Error{Source: src, Why: fmt.Sprintf("may cost %d steps to evaluate; at most %d are allowed: use == or startsWith instead of matches and contains, or make two reflexes", estimate.Max, maxConditionCost)}
 	}
+
 	program, err := v.env.Program(checked, cel.EvalOptions(cel.OptOptimize), cel.CostLimit(maxConditionCost))
 	if err != nil {
 		return nil, &Error{Source: src, Why: strings.ReplaceAll(err.Error(), "\n", " ")}
 	}
 	c := &Condition{src: src, vars: v, program: program}
-	for _, name := range names(checked) {
+	for _, name := range identifiers(checked) {
 		if i, ok := v.index[name]; ok {
 			c.reads = append(c.reads, i)
 		}
 	}
 	slices.Sort(c.reads)
-	c.direct = v.direct(checked.NativeRep().Expr())
+	c.direct = v.directTree(checked.NativeRep().Expr())
 	return c, nil
 }
 
-// names refuses names that are not declared and functions that conditions do
-// not have. It looks at the text as parsed, because the checker would only say
-// that the first word of a name is unknown.
-func (v *Vars) names(src string, parsed *cel.Ast) error {
+// checkNames refuses undeclared variables, and functions that conditions may not call. It runs before the type checker,
+// which would only say that the first word of a dotted name is unknown.
+func (v *Vars) checkNames(src string, parsed *cel.Ast) error {
 	var bad *Error
 	info := parsed.NativeRep().SourceInfo()
 	refuse := func(e ast.Expr, format string, args ...any) {
@@ -129,21 +130,22 @@ func (v *Vars) names(src string, parsed *cel.Ast) error {
 			bad = &Error{Source: src, Line: at.Line(), Column: at.Column() + 1, Why: fmt.Sprintf(format, args...)}
 		}
 	}
-	inner := map[int64]bool{} // operands of selections that were judged with them
+
+	inner := map[int64]bool{} // the parts of dotted names that were already checked as a whole
 	ast.PreOrderVisit(parsed.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		switch e.Kind() {
 		case ast.IdentKind, ast.SelectKind:
 			if inner[e.ID()] {
 				return
 			}
-			if name, root := path(e, inner); root != nil && !v.known(name) {
-				refuse(root, "there is no variable %s%s", clip.To(name, 60), v.meant(name))
+			if name, root := dottedName(e, inner); root != nil && !v.isKnown(name) {
+				refuse(root, "there is no variable %s%s", clip.To(name, 60), v.suggestName(name))
 			} else if label, ok := strings.CutPrefix(name, HostLabels+"."); ok {
 				refuse(root, "write %s['%s']", HostLabels, clip.To(label, 60))
 			}
 		case ast.CallKind:
-			if f := e.AsCall().FunctionName(); !slices.Contains(functions, f) && !indexesHostLabels(e) {
-				refuse(e, "there is no function %s in conditions; there are %s", clip.To(strings.Trim(f, "_@"), 60), strings.Join(functions[len(functions)-8:], ", "))
+			if f := e.AsCall().FunctionName(); !slices.Contains(allowedFunctions, f) && !indexesHostLabels(e) {
+				refuse(e, "there is no function %s in conditions; there are %s", clip.To(strings.Trim(f, "_@"), 60), strings.Join(allowedFunctions[len(allowedFunctions)-8:], ", "))
 			}
 		case ast.StructKind, ast.MapKind:
 			refuse(e, "conditions have no maps or messages")
@@ -155,9 +157,9 @@ func (v *Vars) names(src string, parsed *cel.Ast) error {
 	return nil
 }
 
-// path returns the dotted name that e spells and its first identifier, and marks its
-// parts in inner. The identifier is nil if e begins with a value.
-func path(e ast.Expr, inner map[int64]bool) (string, ast.Expr) {
+// dottedName returns the dotted name that e spells and its first identifier, and marks the name's parts in inner. The
+// identifier is nil if e begins with a value.
+func dottedName(e ast.Expr, inner map[int64]bool) (string, ast.Expr) {
 	var words []string
 	for e.Kind() == ast.SelectKind {
 		words = append(words, e.AsSelect().FieldName())
@@ -172,9 +174,9 @@ func path(e ast.Expr, inner map[int64]bool) (string, ast.Expr) {
 	return strings.Join(words, "."), e
 }
 
-// known reports whether name is a variable or begins with one. The type checker has a
-// better message for the second case.
-func (v *Vars) known(name string) bool {
+// isKnown reports whether name is a variable, or selects a field of one. The type checker has a better message for the
+// second case.
+func (v *Vars) isKnown(name string) bool {
 	for {
 		if _, ok := v.index[name]; ok {
 			return true
@@ -187,16 +189,18 @@ func (v *Vars) known(name string) bool {
 	}
 }
 
-// meant suggests the variable for a mistyped name, or else lists the choices.
-func (v *Vars) meant(name string) string {
+// suggestName returns a hint for a mistyped variable name: the variable that was probably meant, or else the valid
+// first words.
+func (v *Vars) suggestName(name string) string {
 	if len(name) > MaxText {
 		return ""
 	}
-	if m := labelName.FindStringSubmatch(name); m != nil && v.known(HostLabels) {
+	if m := mistypedLabel().FindStringSubmatch(name); m != nil && v.isKnown(HostLabels) {
 		return "; write " + HostLabels + "['" + m[1] + "']"
 	}
+
 	best, least := "", 3+len(name)/8
-	kin, nearest := "", math.MaxInt // that begins with the same word
+	sameGroup, nearest := "", math.MaxInt // the nearest variable that begins with the same word
 	word, _, _ := strings.Cut(name, ".")
 	var words []string
 	for _, x := range v.list {
@@ -209,17 +213,18 @@ func (v *Vars) meant(name string) string {
 		}
 		first, _, _ := strings.Cut(x.Name, ".")
 		if first == word && d < nearest {
-			kin, nearest = x.Name, d
+			sameGroup, nearest = x.Name, d
 		}
 		if !slices.Contains(words, first) {
 			words = append(words, first)
 		}
 	}
+
 	switch {
 	case best != "":
 		return "; did you mean " + best + "?"
-	case kin != "":
-		return "; the nearest that begins with " + word + " is " + kin
+	case sameGroup != "":
+		return "; the nearest that begins with " + word + " is " + sameGroup
 	case len(words) > 0:
 		return "; names begin with " + strings.Join(words, ", ")
 	}

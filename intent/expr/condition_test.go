@@ -11,7 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 var testVars = []Var{
@@ -83,7 +83,7 @@ func TestCondition(t *testing.T) {
 		if got.Truth != c.want || (cond.direct != nil) != c.direct {
 			t.Errorf("%s: %v (direct %v), want %v (%v)", c.src, got, cond.direct != nil, c.want, c.direct)
 		}
-		if by := cond.interpret(values); by.Truth != got.Truth {
+		if by := cond.evalWithCEL(values); by.Truth != got.Truth {
 			t.Errorf("%s: %v, but %v by cel", c.src, got, by)
 		}
 		if got.Truth == Unknown && got.Err == nil && got.Missing != 4 {
@@ -266,7 +266,7 @@ func TestDirectAgreesWithCEL(t *testing.T) {
 				values[i] = String(rapid.SampledFrom([]string{"", "failed", "SIGKILL", "SIG"}).Draw(t, "s"))
 			}
 		}
-		a, b := c.Eval(values), c.interpret(values)
+		a, b := c.Eval(values), c.evalWithCEL(values)
 		if c.direct != nil {
 			direct++
 		}
@@ -294,7 +294,7 @@ func FuzzCondition(f *testing.F) {
 			return
 		}
 		for _, values := range []given{nil, {Float(fl), Int(i), String(text), Bool(i > 0), Float(fl), Int(-i), String(text), Bool(true)}} {
-			a, b := c.Eval(values), c.interpret(values)
+			a, b := c.Eval(values), c.evalWithCEL(values)
 			if a.Truth != b.Truth || a.Truth != Unknown && (a.Err != nil || a.Missing >= 0) {
 				t.Fatalf("%s over %v: %v, then %v", src, values, a, b)
 			}
@@ -356,7 +356,7 @@ func BenchmarkCondition(b *testing.B) {
 		b.Run(c.name+"/cel", func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				cond.interpret(in)
+				cond.evalWithCEL(in)
 			}
 		})
 	}

@@ -10,31 +10,30 @@ import (
 	"cel.dev/cel-go/common/types"
 )
 
-// Most conditions compare variables with constants, joined by && and ||. This file
-// evaluates them with its own tree, which can be analysed and does not allocate. That
-// matters between an exit and the restart. cel evaluates all other conditions. A fuzz
-// test checks that both agree.
+// Most conditions compare variables with constants, joined by && and ||. This file evaluates them with its own tree,
+// which can be analysed and does not allocate. Speed matters because conditions run between a copy's exit and its
+// restart. cel evaluates all other conditions. A fuzz test checks that both agree.
 
-// node is one node of that tree.
-type node struct {
-	op    string // an operator of cel, or "var", "const", "startsWith", "endsWith"
-	args  []*node
-	index int     // of a var
-	want  Type    // of a var
-	value Value   // of a const
-	set   []Value // of in
+// directNode is one node of the tree with which simple conditions are evaluated without cel.
+type directNode struct {
+	op        string // an operator of cel, or "var", "const", "startsWith", "endsWith"
+	args      []*directNode
+	index     int     // for "var": the index of the variable
+	valueType Type    // for "var" and "const": the type of the value
+	value     Value   // for "const"
+	set       []Value // for the operator in: the constants of the list
 }
 
-// direct returns e in our own form, or nil.
-func (v *Vars) direct(e ast.Expr) *node {
+// directTree converts e to a tree for evaluation without cel. It returns nil if the tree does not support e.
+func (v *Vars) directTree(e ast.Expr) *directNode {
 	switch e.Kind() {
 	case ast.IdentKind:
 		if i, ok := v.index[e.AsIdent()]; ok {
-			return &node{op: "var", index: i, want: v.list[i].Type}
+			return &directNode{op: "var", index: i, valueType: v.list[i].Type}
 		}
 	case ast.LiteralKind:
-		if val, ok := constant(e); ok {
-			return &node{op: "const", value: val, want: val.kind}
+		if val, ok := literalValue(e); ok {
+			return &directNode{op: "const", value: val, valueType: val.kind}
 		}
 	case ast.CallKind:
 		return v.directCall(e.AsCall())
@@ -42,48 +41,50 @@ func (v *Vars) direct(e ast.Expr) *node {
 	return nil
 }
 
-func (v *Vars) directCall(call ast.CallExpr) *node {
+func (v *Vars) directCall(call ast.CallExpr) *directNode {
 	args := call.Args()
 	if call.IsMemberFunction() {
 		args = append([]ast.Expr{call.Target()}, args...)
 	}
-	n := &node{op: call.FunctionName()}
+
+	n := &directNode{op: call.FunctionName()}
 	if n.op == operators.In {
-		n.args = []*node{v.direct(args[0])}
-		n.set = constants(args[1])
-		if n.args[0] == nil || len(n.set) == 0 || slices.ContainsFunc(n.set, func(s Value) bool { return s.kind != n.args[0].want }) {
+		n.args = []*directNode{v.directTree(args[0])}
+		n.set = literalValues(args[1])
+		if n.args[0] == nil || len(n.set) == 0 || slices.ContainsFunc(n.set, func(s Value) bool { return s.kind != n.args[0].valueType }) {
 			return nil
 		}
 		return n
 	}
+
 	for _, a := range args {
-		d := v.direct(a)
+		d := v.directTree(a)
 		if d == nil {
 			return nil
 		}
 		n.args = append(n.args, d)
 	}
-	if !n.takes() {
+	if !n.isSupported() {
 		return nil
 	}
 	return n
 }
 
-// yields returns the result type of n.
-func (n *node) yields() Type {
+// resultType returns the type of n's result.
+func (n *directNode) resultType() Type {
 	if n.op == "var" || n.op == "const" {
-		return n.want
+		return n.valueType
 	}
 	return BoolType
 }
 
-// takes reports whether the tree supports the operator of n with these argument types.
-func (n *node) takes() bool {
+// isSupported reports whether the tree supports the operator of n with these argument types.
+func (n *directNode) isSupported() bool {
 	types := make([]Type, len(n.args))
 	for i, a := range n.args {
-		types[i] = a.yields()
+		types[i] = a.resultType()
 	}
-	leaf := func(a *node) bool { return a.op == "var" || a.op == "const" }
+	leaf := func(a *directNode) bool { return a.op == "var" || a.op == "const" }
 	switch n.op {
 	case operators.LogicalAnd, operators.LogicalOr, operators.LogicalNot:
 		return true
@@ -99,7 +100,7 @@ func (n *node) takes() bool {
 	return false
 }
 
-func constant(e ast.Expr) (Value, bool) {
+func literalValue(e ast.Expr) (Value, bool) {
 	switch lit := e.AsLiteral().(type) {
 	case types.Bool:
 		return Bool(bool(lit)), true
@@ -114,7 +115,7 @@ func constant(e ast.Expr) (Value, bool) {
 	return Value{}, false
 }
 
-func constants(e ast.Expr) []Value {
+func literalValues(e ast.Expr) []Value {
 	if e.Kind() != ast.ListKind {
 		return nil
 	}
@@ -123,7 +124,7 @@ func constants(e ast.Expr) []Value {
 		if x.Kind() != ast.LiteralKind {
 			return nil
 		}
-		v, ok := constant(x)
+		v, ok := literalValue(x)
 		if !ok {
 			return nil
 		}
@@ -132,13 +133,13 @@ func constants(e ast.Expr) []Value {
 	return out
 }
 
-// get returns the value of a leaf or a boolean node.
-func (n *node) get(in Source, missing *int) Value {
+// evalValue returns the value of a leaf or a boolean node. It stores the index of the first unknown variable in missing.
+func (n *directNode) evalValue(in Source, missing *int) Value {
 	switch n.op {
 	case "const":
 		return n.value
 	case "var":
-		v, ok := in.Value(n.index).Convert(n.want)
+		v, ok := in.Value(n.index).Convert(n.valueType)
 		if !ok || !v.Known() || len(v.text) > MaxText {
 			if *missing < 0 {
 				*missing = n.index
@@ -147,7 +148,7 @@ func (n *node) get(in Source, missing *int) Value {
 		}
 		return v
 	}
-	switch n.truth(in, missing) {
+	switch n.evalTruth(in, missing) {
 	case True:
 		return Bool(true)
 	case False:
@@ -156,52 +157,53 @@ func (n *node) get(in Source, missing *int) Value {
 	return Value{}
 }
 
-// truth evaluates a boolean node by three-valued logic.
-func (n *node) truth(in Source, missing *int) Truth {
+// evalTruth evaluates a boolean node by three-valued logic.
+func (n *directNode) evalTruth(in Source, missing *int) Truth {
 	switch n.op {
 	case operators.LogicalNot:
-		return not(n.args[0].truth(in, missing))
+		return not(n.args[0].evalTruth(in, missing))
 	case operators.LogicalAnd, operators.LogicalOr:
 		decides := False
 		if n.op == operators.LogicalOr {
 			decides = True
 		}
-		a := n.args[0].truth(in, missing)
+		a := n.args[0].evalTruth(in, missing)
 		if a == decides {
 			return a
 		}
-		b := n.args[1].truth(in, missing)
+		b := n.args[1].evalTruth(in, missing)
 		if b == decides || a != Unknown {
 			return b
 		}
 		return Unknown
 	case operators.In:
-		return n.in(in, missing)
+		return n.evalIn(in, missing)
 	}
-	a := n.get0(in, missing)
+
+	a := n.evalFirstOperand(in, missing)
 	if n.op == "var" || n.op == "const" {
 		if !a.Known() {
 			return Unknown
 		}
 		return truthOf(a.AsBool())
 	}
-	b := n.args[1].get(in, missing)
+	b := n.args[1].evalValue(in, missing)
 	if !a.Known() || !b.Known() {
 		return Unknown
 	}
-	return truthOf(apply(n.op, a, b))
+	return truthOf(applyOperator(n.op, a, b))
 }
 
-// get0 is the value of a leaf itself, or of the first argument of an operator.
-func (n *node) get0(in Source, missing *int) Value {
+// evalFirstOperand returns the value of an operator's first argument, or of n itself if n is a leaf.
+func (n *directNode) evalFirstOperand(in Source, missing *int) Value {
 	if len(n.args) == 0 {
-		return n.get(in, missing)
+		return n.evalValue(in, missing)
 	}
-	return n.args[0].get(in, missing)
+	return n.args[0].evalValue(in, missing)
 }
 
-func (n *node) in(in Source, missing *int) Truth {
-	v := n.args[0].get(in, missing)
+func (n *directNode) evalIn(in Source, missing *int) Truth {
+	v := n.args[0].evalValue(in, missing)
 	if !v.Known() {
 		return Unknown
 	}
@@ -213,7 +215,7 @@ func (n *node) in(in Source, missing *int) Truth {
 	return False
 }
 
-func apply(op string, a, b Value) bool {
+func applyOperator(op string, a, b Value) bool {
 	switch op {
 	case "startsWith":
 		return strings.HasPrefix(a.text, b.text)
@@ -299,11 +301,11 @@ func (c *Condition) Compared(i int) (consts []Value, all bool) {
 		return nil, !slices.Contains(c.reads, i)
 	}
 	all = true
-	c.direct.compared(i, &consts, &all)
+	c.direct.collectCompared(i, &consts, &all)
 	return consts, all
 }
 
-func (n *node) compared(i int, consts *[]Value, all *bool) {
+func (n *directNode) collectCompared(i int, consts *[]Value, all *bool) {
 	add := func(v Value) {
 		if !slices.Contains(*consts, v) {
 			*consts = append(*consts, v)
@@ -312,7 +314,7 @@ func (n *node) compared(i int, consts *[]Value, all *bool) {
 	mentions := false
 	for _, a := range n.args {
 		mentions = mentions || a.op == "var" && a.index == i
-		a.compared(i, consts, all)
+		a.collectCompared(i, consts, all)
 	}
 	if !mentions {
 		return
@@ -324,7 +326,7 @@ func (n *node) compared(i int, consts *[]Value, all *bool) {
 		switch {
 		case a.op == "const":
 			add(a.value)
-		case len(n.args) == 2 && n.yieldsFromValues() && !(a.op == "var" && a.index == i):
+		case len(n.args) == 2 && n.comparesValues() && !(a.op == "var" && a.index == i):
 			*all = false // compared with another variable
 		}
 	}
@@ -333,7 +335,7 @@ func (n *node) compared(i int, consts *[]Value, all *bool) {
 	}
 }
 
-// yieldsFromValues reports whether n is an operator other than && and ||.
-func (n *node) yieldsFromValues() bool {
+// comparesValues reports whether n is an operator other than && and ||.
+func (n *directNode) comparesValues() bool {
 	return n.op != operators.LogicalAnd && n.op != operators.LogicalOr
 }

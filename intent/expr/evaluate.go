@@ -7,13 +7,13 @@ import (
 	"cel.dev/cel-go/common/types/ref"
 	"cel.dev/cel-go/interpreter"
 
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // Truth is the three-valued result of a condition.
 type Truth uint8
 
-// The truths. Unknown: it depends on a variable that has no value.
+// The values of Truth. Unknown means that the result depends on a variable that has no value.
 const (
 	Unknown Truth = iota
 	False
@@ -50,18 +50,18 @@ type Result struct {
 func (c *Condition) Eval(in Source) Result {
 	if c.direct != nil {
 		missing := -1
-		t := c.direct.truth(in, &missing)
+		t := c.direct.evalTruth(in, &missing)
 		if t != Unknown {
 			missing = -1
 		}
 		return Result{Truth: t, Missing: missing}
 	}
-	return c.interpret(in)
+	return c.evalWithCEL(in)
 }
 
-// interpret evaluates by cel. Variables without a value resolve to its own
-// Unknown, which && and || absorb where the other side decides.
-func (c *Condition) interpret(in Source) Result {
+// evalWithCEL evaluates the condition with cel. A variable without a value resolves to cel's Unknown, which && and ||
+// ignore if their other operand decides the result.
+func (c *Condition) evalWithCEL(in Source) Result {
 	out, _, err := c.program.Eval(&activation{vars: c.vars, in: in})
 	if u, ok := out.(*types.Unknown); ok {
 		return Result{Missing: int(u.IDs()[0])}

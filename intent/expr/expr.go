@@ -2,7 +2,6 @@ package expr
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -10,6 +9,7 @@ import (
 	"cel.dev/cel-go/cel"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // The bounds of an expression. A unit of cost is about 50 ns.
@@ -20,13 +20,13 @@ const (
 	maxNodes  = 1000
 	maxLabel  = 256 // bytes of a label's value
 
-	// maxProgram bounds the steps that a regular expression is compiled to. Its length
-	// says little: (a?){1000} is short.
+	// maxProgram limits the instructions of a compiled regular expression. A limit on its source would not do:
+	// (a?){1000} is short.
 	maxProgram = 200
 )
 
-// Error is an expression that cannot be used. Line and Column, both from 1,
-// count within Source; they are 0 if the fault has no place.
+// Error describes an invalid expression. Line and Column, both from 1, count within Source; they are 0 if the error has
+// no position.
 type Error struct {
 	Source string
 	Line   int
@@ -41,9 +41,8 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("%s (at %d:%d of the expression)", e.Why, e.Line, e.Column)
 }
 
-// Check compiles src and throws the result away: as an expression over labels
-// if placement, else as far as CheckSyntax can. It suits the fields of an
-// intent.Expression. A failure is an *Error.
+// Check validates the Source of an intent.Expression. It compiles a placement expression, and checks only the syntax of
+// a reflex's condition. A failure is an *Error.
 func Check(src string, placement bool) error {
 	if placement {
 		_, err := CompilePlacement(src)
@@ -55,7 +54,7 @@ func Check(src string, placement bool) error {
 // CheckSyntax parses a condition of a reflex, whose variables are not known
 // here. A failure is an *Error.
 func CheckSyntax(src string) error {
-	env, err := cel.NewCustomEnv(limits()...)
+	env, err := cel.NewCustomEnv(limitOptions()...)
 	if err != nil {
 		return fmt.Errorf("make environment: %w", err)
 	}
@@ -63,9 +62,9 @@ func CheckSyntax(src string) error {
 	return err
 }
 
-// limits make parsing cheap whatever the text. Without macros there are no
-// loops, so that the cost of an expression is linear in its length.
-func limits() []cel.EnvOption {
+// limitOptions returns the cel options that keep parsing cheap for any input. Without macros there are no loops, so the
+// cost of an expression is linear in its length.
+func limitOptions() []cel.EnvOption {
 	return []cel.EnvOption{
 		cel.ClearMacros(),
 		cel.ParserRecursionLimit(maxDepth),
@@ -87,7 +86,7 @@ func parse(env *cel.Env, src string) (*cel.Ast, error) {
 		return nil, &Error{Source: src, Why: fmt.Sprintf("%d bytes; an expression has at most %d", len(src), maxSource)}
 	}
 	parsed, issues := env.Parse(src)
-	if m := percent.FindStringSubmatch(src); m != nil && issues.Err() != nil {
+	if m := percentLiteral().FindStringSubmatch(src); m != nil && issues.Err() != nil {
 		share, _ := strconv.ParseFloat(m[1], 64) // the pattern has matched a number
 		return nil, &Error{Source: src, Why: fmt.Sprintf("ratios go from 0 to 1: write %g for %s%%", share/100, m[1])}
 	}
@@ -101,7 +100,7 @@ func asError(src string, issues *cel.Issues) error {
 	}
 	e := &Error{Source: src, Why: issues.Err().Error()}
 	if all := issues.Errors(); len(all) > 0 {
-		e.Why = plain(all[0].Message)
+		e.Why = rewordMessage(all[0].Message)
 		if loc := all[0].Location; loc.Line() > 0 {
 			e.Line, e.Column = loc.Line(), loc.Column()+1
 		}
@@ -114,24 +113,26 @@ func asError(src string, issues *cel.Issues) error {
 }
 
 var (
-	percent   = regexp.MustCompile(`(\d+(?:\.\d+)?) ?% *(?:$|[&|)])`)
-	expecting = regexp.MustCompile(` expecting \{.*`)
-	overload  = regexp.MustCompile(`^found no matching overload for '([^']*)' applied to '(.*)'$`)
-	program   = regexp.MustCompile(`^regex program size (\d+) exceeds limit of (\d+)$`)
+	percentLiteral     = lazyregexp.New(`(\d+(?:\.\d+)?) ?% *(?:$|[&|)])`)
+	expectingMessage   = lazyregexp.New(` expecting \{.*`)
+	overloadMessage    = lazyregexp.New(`^found no matching overload for '([^']*)' applied to '(.*)'$`)
+	programSizeMessage = lazyregexp.New(`^regex program size (\d+) exceeds limit of (\d+)$`)
 )
 
-// plain rewords cel's messages for users who do not know its grammar.
-func plain(message string) string {
+// rewordMessage rewords a message of cel for users who do not know its grammar.
+func rewordMessage(message string) string {
 	message = strings.TrimPrefix(message, "Syntax error: ")
-	message = expecting.ReplaceAllString(message, "")
+	message = expectingMessage().ReplaceAllString(message, "")
 	message = strings.ReplaceAll(message, "'<EOF>'", "the end")
+
 	if strings.HasPrefix(message, "token recognition error at: '= ") {
 		return "unexpected =; compare with =="
 	}
-	if m := program.FindStringSubmatch(message); m != nil {
+	if m := programSizeMessage().FindStringSubmatch(message); m != nil {
 		return fmt.Sprintf("the regular expression takes %s steps; at most %s are allowed: repeat less in it, or use startsWith", m[1], m[2])
 	}
-	if m := overload.FindStringSubmatch(message); m != nil {
+
+	if m := overloadMessage().FindStringSubmatch(message); m != nil {
 		op := strings.Trim(m[1], "_@!") // _==_ is how cel calls ==
 		if op == "" {
 			op = "!"

@@ -98,7 +98,7 @@ func TestCostIsBounded(t *testing.T) {
 	}
 }
 
-func TestMeaninglessLabelDoesNotMatch(t *testing.T) {
+func TestLabelThatFailsEvaluationDoesNotMatch(t *testing.T) {
 	p, err := CompilePlacement("int(rack) > 3")
 	if err != nil {
 		t.Fatal(err)

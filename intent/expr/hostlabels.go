@@ -2,7 +2,6 @@ package expr
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -11,17 +10,19 @@ import (
 	"cel.dev/cel-go/common/operators"
 	"cel.dev/cel-go/common/types"
 	"cel.dev/cel-go/common/types/ref"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // HostLabels is the variable that conditions may index by the name of a label. Its value is the
 // result of JoinLabels.
 const HostLabels = "host.labels"
 
-// lookup is the function that stands for that index. No condition can spell its name.
-const lookup = "@label"
+// labelLookupFunc is the cel function that replaces host.labels[…]. No condition can spell its name.
+const labelLookupFunc = "@label"
 
-// labelName matches the other ways in which people name a label in a condition.
-var labelName = regexp.MustCompile(`^(?:host\.)?labels?\.(.+)`)
+// mistypedLabel matches the wrong ways in which people name a label in a condition, such as labels.zone.
+var mistypedLabel = lazyregexp.New(`^(?:host\.)?labels?\.(.+)`)
 
 // JoinLabels writes labels as one text: role=db,zone=a. A comma in a value is doubled.
 func JoinLabels(labels map[string]string) string {
@@ -44,7 +45,7 @@ func labelIn(joined, name string) string {
 }
 
 func labelFunction() cel.EnvOption {
-	return cel.Function(lookup, cel.Overload("label", []*cel.Type{cel.StringType, cel.StringType}, cel.StringType,
+	return cel.Function(labelLookupFunc, cel.Overload("label", []*cel.Type{cel.StringType, cel.StringType}, cel.StringType,
 		cel.BinaryBinding(func(joined, name ref.Val) ref.Val {
 			return types.String(labelIn(string(joined.(types.String)), string(name.(types.String))))
 		})))
@@ -55,15 +56,15 @@ func indexesHostLabels(call ast.Expr) bool {
 	if call.AsCall().FunctionName() != operators.Index {
 		return false
 	}
-	name, _ := path(call.AsCall().Args()[0], map[int64]bool{})
+	name, _ := dottedName(call.AsCall().Args()[0], map[int64]bool{})
 	return name == HostLabels
 }
 
-// indexesToLookups replaces each host.labels[…] by a call of lookup.
+// indexesToLookups replaces each host.labels[…] by a call of labelLookupFunc.
 func indexesToLookups(parsed *cel.Ast) {
 	ast.PostOrderVisit(parsed.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		if e.Kind() == ast.CallKind && indexesHostLabels(e) {
-			e.SetKindCase(ast.NewExprFactory().NewCall(e.ID(), lookup, e.AsCall().Args()...))
+			e.SetKindCase(ast.NewExprFactory().NewCall(e.ID(), labelLookupFunc, e.AsCall().Args()...))
 		}
 	}))
 }

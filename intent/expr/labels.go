@@ -10,11 +10,11 @@ import (
 	"cel.dev/cel-go/common/operators"
 )
 
-// byName begins the name of the variable that stands for labels['NAME']. No bare name can.
-const byName = "label:"
+// indexedLabelPrefix is the prefix of the variable that replaces labels['NAME']. No identifier can begin with it.
+const indexedLabelPrefix = "label:"
 
-// indexesToNames replaces each labels['NAME'] by a variable. A map would take the bare name
-// from a label that is called labels, and would fail on a host that lacks NAME.
+// indexesToNames replaces each labels['NAME'] by a variable. A real map variable would collide with a label that is
+// called labels, and indexing it would fail on a host that lacks NAME.
 func indexesToNames(parsed *cel.Ast) {
 	ast.PostOrderVisit(parsed.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		if e.Kind() != ast.CallKind || e.AsCall().FunctionName() != operators.Index {
@@ -25,21 +25,21 @@ func indexesToNames(parsed *cel.Ast) {
 			return
 		}
 		if name, ok := args[1].AsLiteral().Value().(string); ok {
-			e.SetKindCase(ast.NewExprFactory().NewIdent(e.ID(), byName+name))
+			e.SetKindCase(ast.NewExprFactory().NewIdent(e.ID(), indexedLabelPrefix+name))
 		}
 	}))
 }
 
-// IndexesLabels reports whether a valid placement expression has the form labels['NAME'].
+// IndexesLabels reports whether src is a valid placement expression that uses the syntax labels['NAME'].
 func IndexesLabels(src string) bool {
 	if !strings.Contains(src, "labels") {
-		return false // without the cost of compiling
+		return false // skip the cost of compiling
 	}
 	p, err := CompilePlacement(src)
-	return err == nil && slices.ContainsFunc(p.labels, func(l string) bool { return strings.HasPrefix(l, byName) })
+	return err == nil && slices.ContainsFunc(p.labels, func(l string) bool { return strings.HasPrefix(l, indexedLabelPrefix) })
 }
 
-// withLabelHint adds the remedy to the errors that a label causes whose name is no identifier.
+// withLabelHint adds the advice to write labels['NAME'] to errors that come from a label whose name is not an identifier.
 func withLabelHint(err error) error {
 	var e *Error
 	if !errors.As(err, &e) {

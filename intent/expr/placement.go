@@ -13,7 +13,7 @@ import (
 // Placement is a compiled boolean expression over the labels of a host.
 type Placement struct {
 	src     string
-	labels  []string // names of the variables, see byName
+	labels  []string // the variables that it reads; see indexedLabelPrefix
 	program cel.Program
 }
 
@@ -21,7 +21,7 @@ type Placement struct {
 // labels. A label is a string, and empty if the host lacks it. It returns an *Error if the
 // expression is not boolean or could cost too much.
 func CompilePlacement(src string) (*Placement, error) {
-	base, err := cel.NewCustomEnv(append([]cel.EnvOption{cel.StdLib()}, limits()...)...)
+	base, err := cel.NewCustomEnv(append([]cel.EnvOption{cel.StdLib()}, limitOptions()...)...)
 	if err != nil {
 		return nil, fmt.Errorf("make environment: %w", err)
 	}
@@ -29,8 +29,10 @@ func CompilePlacement(src string) (*Placement, error) {
 	if err != nil {
 		return nil, withLabelHint(err)
 	}
+
+	// Each name in the expression is a label, and is declared as a string variable.
 	indexesToNames(parsed)
-	labels := names(parsed)
+	labels := identifiers(parsed)
 	vars := make([]cel.EnvOption, len(labels))
 	for i, l := range labels {
 		vars[i] = cel.Variable(l, cel.StringType)
@@ -39,6 +41,7 @@ func CompilePlacement(src string) (*Placement, error) {
 	if err != nil {
 		return nil, &Error{Source: src, Why: err.Error()}
 	}
+
 	checked, issues := env.Check(parsed)
 	if err := asError(src, issues); err != nil {
 		return nil, withLabelHint(err)
@@ -46,16 +49,17 @@ func CompilePlacement(src string) (*Placement, error) {
 	if checked.OutputType() != cel.BoolType {
 		return nil, &Error{Source: src, Why: fmt.Sprintf("yields a %s; want true or false, as in zone != 'c'", checked.OutputType())}
 	}
-	program, err := plan(env, checked)
+
+	program, err := newBoundedProgram(env, checked)
 	if err != nil {
 		return nil, &Error{Source: src, Why: err.Error()}
 	}
 	return &Placement{src: src, labels: labels, program: program}, nil
 }
 
-// plan makes checked executable if its greatest cost is within bounds.
-func plan(env *cel.Env, checked *cel.Ast) (cel.Program, error) {
-	estimate, err := env.EstimateCost(checked, textsOf(maxLabel))
+// newBoundedProgram returns the program for a checked expression, or an error if its worst-case cost is too high.
+func newBoundedProgram(env *cel.Env, checked *cel.Ast) (cel.Program, error) {
+	estimate, err := env.EstimateCost(checked, maxTextEstimator(maxLabel))
 	if err != nil {
 		return nil, err
 	}
@@ -65,11 +69,11 @@ func plan(env *cel.Env, checked *cel.Ast) (cel.Program, error) {
 	return env.Program(checked, cel.CostLimit(maxCost))
 }
 
-// textsOf gives the cost estimator the greatest length of a variable's value. Longer
-// values are not evaluated.
-type textsOf uint64
+// maxTextEstimator is a cel cost estimator that assumes this many bytes for each variable's value. Longer values are
+// never evaluated.
+type maxTextEstimator uint64
 
-func (most textsOf) EstimateSize(node cost.AstNode) *cost.SizeEstimate {
+func (most maxTextEstimator) EstimateSize(node cost.AstNode) *cost.SizeEstimate {
 	if len(node.Path()) != 1 {
 		return nil
 	}
@@ -77,16 +81,16 @@ func (most textsOf) EstimateSize(node cost.AstNode) *cost.SizeEstimate {
 	return &size
 }
 
-func (most textsOf) EstimateCallCost(function, _ string, _ *cost.AstNode, _ []cost.AstNode) *cost.CallEstimate {
-	if function != lookup {
+func (most maxTextEstimator) EstimateCallCost(function, _ string, _ *cost.AstNode, _ []cost.AstNode) *cost.CallEstimate {
+	if function != labelLookupFunc {
 		return nil
 	}
 	size := cost.RangedSizeEstimate(0, uint64(most))
 	return &cost.CallEstimate{CostEstimate: size.MultiplyByCostFactor(0.1), ResultSize: &size}
 }
 
-// names returns the bare names in an expression, each once, in order.
-func names(parsed *cel.Ast) []string {
+// identifiers returns the identifiers in an expression, each once, in order.
+func identifiers(parsed *cel.Ast) []string {
 	var out []string
 	ast.PreOrderVisit(parsed.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		if e.Kind() == ast.IdentKind && !slices.Contains(out, e.AsIdent()) {
@@ -99,7 +103,7 @@ func names(parsed *cel.Ast) []string {
 // Labels returns the labels that the expression mentions.
 func (p *Placement) Labels() (out []string) {
 	for _, l := range p.labels {
-		if l = strings.TrimPrefix(l, byName); !slices.Contains(out, l) {
+		if l = strings.TrimPrefix(l, indexedLabelPrefix); !slices.Contains(out, l) {
 			out = append(out, l)
 		}
 	}
@@ -115,12 +119,13 @@ func (p *Placement) String() string { return p.src }
 func (p *Placement) Matches(labels map[string]string) (bool, error) {
 	vars := make(map[string]any, len(p.labels))
 	for _, name := range p.labels {
-		l := strings.TrimPrefix(name, byName)
+		l := strings.TrimPrefix(name, indexedLabelPrefix)
 		if len(labels[l]) > maxLabel {
 			return false, fmt.Errorf("evaluate %s: label %s is longer than %d bytes", p.src, l, maxLabel)
 		}
 		vars[name] = labels[l]
 	}
+
 	out, _, err := p.program.Eval(vars)
 	if err != nil {
 		return false, fmt.Errorf("evaluate %s: %w", p.src, err)

@@ -2,7 +2,6 @@ package expr
 
 import (
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -11,30 +10,32 @@ import (
 	"cel.dev/cel-go/common/types"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // sizeOrText matches a size such as 2GiB or 1.5 GB as its first group. It also matches strings and
 // names, so that no size is found within them.
-var sizeOrText = regexp.MustCompile(`(?i)"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[a-z_]\w*|((?:\b\d+(?:\.\d+)?|\.\d+) ?[kmgt]i?b)\b`)
+var sizeOrText = lazyregexp.New(`(?i)"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[a-z_]\w*|((?:\b\d+(?:\.\d+)?|\.\d+) ?[kmgt]i?b)\b`)
 
-// HasSize reports whether a condition writes a number as a size.
+// HasSize reports whether a condition contains a size literal such as 2GiB.
 func HasSize(src string) bool {
-	return slices.ContainsFunc(sizeOrText.FindAllStringSubmatch(src, -1), func(match []string) bool { return match[1] != "" })
+	return slices.ContainsFunc(sizeOrText().FindAllStringSubmatch(src, -1), func(match []string) bool { return match[1] != "" })
 }
 
 // ReadsGroup reports whether a condition names a variable of a group, such as requests.
 func ReadsGroup(src, group string) bool {
-	return slices.Contains(sizeOrText.FindAllString(src, -1), group)
+	return slices.Contains(sizeOrText().FindAllString(src, -1), group)
 }
 
-// parseWithSizes parses a condition in which numbers may be written as sizes. CEL has no such literal.
-// So a name of the same length stands in for each during parsing, which keeps the columns of errors.
+// parseWithSizes parses a condition that may contain size literals such as 2GiB, which CEL lacks. For parsing, each
+// size is masked by an identifier of the same length, which keeps the columns of errors correct.
 func parseWithSizes(env *cel.Env, src string) (*cel.Ast, error) {
 	if len(src) > maxSource {
-		return parse(env, src) // refuses it
+		return parse(env, src) // parse refuses a source that is too long
 	}
+
 	masked, sizes := []byte(src), map[int]intent.Bytes{} // by the offset in characters
-	for _, match := range sizeOrText.FindAllStringSubmatchIndex(src, -1) {
+	for _, match := range sizeOrText().FindAllStringSubmatchIndex(src, -1) {
 		from, to := match[2], match[3]
 		var size intent.Bytes
 		if from < 0 || size.UnmarshalText([]byte(src[from:to])) != nil {
@@ -52,6 +53,7 @@ func parseWithSizes(env *cel.Env, src string) (*cel.Ast, error) {
 		return nil, err
 	}
 
+	// Replace each mask by the size's number of bytes.
 	tree := parsed.NativeRep()
 	ast.PostOrderVisit(tree.Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		at, _ := tree.SourceInfo().GetOffsetRange(e.ID())

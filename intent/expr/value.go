@@ -10,7 +10,7 @@ import (
 // Type is the type of a variable or a value.
 type Type uint8
 
-// The types. None is that of the zero Value: nothing is known.
+// The values of Type. None is the type of the zero Value, which means unknown.
 const (
 	None Type = iota
 	BoolType
@@ -42,7 +42,7 @@ type Value struct {
 	kind Type
 }
 
-// Bool returns the value of b.
+// Bool returns b as a Value.
 func Bool(b bool) Value {
 	if b {
 		return Value{kind: BoolType, bits: 1}
@@ -50,10 +50,10 @@ func Bool(b bool) Value {
 	return Value{kind: BoolType}
 }
 
-// Int returns the value of i.
+// Int returns i as a Value.
 func Int(i int64) Value { return Value{kind: IntType, bits: uint64(i)} }
 
-// Float returns the value of f. NaN cannot be compared, and becomes the unknown value.
+// Float returns f as a Value. NaN cannot be compared, and becomes the unknown value.
 func Float(f float64) Value {
 	if math.IsNaN(f) {
 		return Value{}
@@ -61,7 +61,7 @@ func Float(f float64) Value {
 	return Value{kind: FloatType, bits: math.Float64bits(f)}
 }
 
-// String returns the value of s.
+// String returns s as a Value.
 func String(s string) Value { return Value{kind: StringType, text: s} }
 
 // Type returns the type of v, or None if v is unknown.
@@ -70,10 +70,10 @@ func (v Value) Type() Type { return v.kind }
 // Known reports whether v holds a value.
 func (v Value) Known() bool { return v.kind != None }
 
-// AsBool returns the bool that v is, else false.
+// AsBool returns v as a bool, or false if v has another type.
 func (v Value) AsBool() bool { return v.kind == BoolType && v.bits == 1 }
 
-// AsInt returns the int that v is, else 0.
+// AsInt returns v as an int64, or 0 if v has another type.
 func (v Value) AsInt() int64 {
 	if v.kind != IntType {
 		return 0
@@ -81,7 +81,7 @@ func (v Value) AsInt() int64 {
 	return int64(v.bits)
 }
 
-// AsFloat returns the number that v is, an int too, else 0.
+// AsFloat returns a float or an int as a float64, or 0 if v has another type.
 func (v Value) AsFloat() float64 {
 	switch v.kind {
 	case FloatType:
@@ -92,10 +92,10 @@ func (v Value) AsFloat() float64 {
 	return 0
 }
 
-// AsString returns the string that v is, else "".
+// AsString returns v as a string, or "" if v has another type.
 func (v Value) AsString() string { return v.text }
 
-// String prints v as it would stand in an expression; "?" if nothing is known.
+// String formats v as a literal of an expression, or as "?" if v is unknown.
 func (v Value) String() string {
 	switch v.kind {
 	case BoolType:
@@ -147,6 +147,7 @@ func (v *Value) UnmarshalJSON(b []byte) error {
 		*v = Bool(s == "true")
 		return nil
 	}
+
 	if s != "" && s[0] == '"' {
 		var text string
 		if err := json.Unmarshal(b, &text); err != nil {
@@ -155,6 +156,7 @@ func (v *Value) UnmarshalJSON(b []byte) error {
 		*v = String(text)
 		return nil
 	}
+
 	if i, err := strconv.ParseInt(s, 10, 64); err == nil {
 		*v = Int(i)
 		return nil

@@ -12,25 +12,26 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// block is one block that is being decoded into a struct. The blocks within an
-// app or a top-level reflex share places, which maps the path of each field to
-// where it was written; paths are relative to that app or reflex.
+// block is one HCL block that is being decoded into a struct. The blocks within an app or a top-level reflex share
+// fieldRanges, which maps the path of each field to its position in the file. The paths are relative to that app or
+// reflex.
 type block struct {
-	*faults
-	places   map[string]hcl.Range
-	path     string    // of this block within places; "" for the app or reflex itself
-	header   hcl.Range // of the type and labels
-	name     string    // the label
-	label    hcl.Range
-	before   int // problems when decoding of this block began
-	attrs    hcl.Attributes
-	children hcl.Blocks
+	*sourceFile
+	fieldRanges     map[string]hcl.Range
+	path            string    // the key of this block in fieldRanges; "" for the app or reflex itself
+	header          hcl.Range // the position of the block's type and labels
+	name            string    // the label
+	label           hcl.Range
+	problemsAtStart int // how many problems the file had when decoding of this block began
+	attrs           hcl.Attributes
+	children        hcl.Blocks
 }
 
-// read splits body into attributes and blocks. Names that are in neither list
-// are refused, with the near one suggested.
-func (b *block) read(body hcl.Body, attrs, blocks []string, labelled ...string) {
-	b.before = len(b.list)
+// readBody splits body into attributes and child blocks. It refuses names that are in neither list, and suggests a
+// similar one. labelled lists the block types that take a label.
+func (b *block) readBody(body hcl.Body, attrs, blocks []string, labelled ...string) {
+	b.problemsAtStart = len(b.problems)
+
 	schema := &hcl.BodySchema{}
 	for _, a := range attrs {
 		schema.Attributes = append(schema.Attributes, hcl.AttributeSchema{Name: a})
@@ -44,43 +45,45 @@ func (b *block) read(body hcl.Body, attrs, blocks []string, labelled ...string) 
 		}
 		schema.Blocks = append(schema.Blocks, header)
 	}
+
 	content, diags := body.Content(schema)
-	diags = b.explained(body, diags, slices.Contains(blocks, "app"))
+	diags = b.explainForeignNames(body, diags, slices.Contains(blocks, "app"))
 	for _, d := range diags {
 		if strings.HasPrefix(d.Summary, "Unsupported ") && !strings.Contains(d.Detail, "Did you mean") {
 			d.Detail += " This place takes " + strings.Join(slices.Concat(attrs, blocks), ", ") + "."
 		}
 	}
-	b.diagnostics(diags)
+	b.addDiagnostics(diags)
+
 	b.attrs, b.children = content.Attributes, content.Blocks
 	for name, a := range b.attrs {
-		b.places[b.field(name)] = a.Expr.Range()
+		b.fieldRanges[b.fieldPath(name)] = a.Expr.Range()
 	}
 }
 
-// field is the path of an attribute of b.
-func (b *block) field(name string) string {
+// fieldPath returns the path of an attribute of b.
+func (b *block) fieldPath(name string) string {
 	if b.path == "" {
 		return name
 	}
 	return b.path + "." + name
 }
 
-// child prepares the decoding of a block within b.
-func (b *block) child(raw *hcl.Block, path string) *block {
-	c := &block{faults: b.faults, places: b.places, path: path, header: raw.DefRange}
+// newChild returns a block for decoding raw, which is nested in b, and records its position under path.
+func (b *block) newChild(raw *hcl.Block, path string) *block {
+	c := &block{sourceFile: b.sourceFile, fieldRanges: b.fieldRanges, path: path, header: raw.DefRange}
 	c.label = raw.TypeRange
 	if len(raw.Labels) > 0 {
 		c.name, c.label = raw.Labels[0], raw.LabelRanges[0]
 	}
-	if _, taken := b.places[path]; !taken {
-		b.places[path] = c.label
+	if _, taken := b.fieldRanges[path]; !taken {
+		b.fieldRanges[path] = c.label
 	}
 	return c
 }
 
-// one decodes the single block of a type, if it is there.
-func (b *block) one(kind string, decode func(*block, hcl.Body)) {
+// decodeSingle decodes the child block of this type, if there is one, and refuses a second.
+func (b *block) decodeSingle(kind string, decode func(*block, hcl.Body)) {
 	var first *hcl.Block
 	for _, raw := range b.children.OfType(kind) {
 		if first != nil {
@@ -88,65 +91,64 @@ func (b *block) one(kind string, decode func(*block, hcl.Body)) {
 			continue
 		}
 		first = raw
-		decode(b.child(raw, b.field(kind)), raw.Body)
+		decode(b.newChild(raw, b.fieldPath(kind)), raw.Body)
 	}
 }
 
-// keyed decodes the blocks of a type whose label is a key of the field.
-func (b *block) keyed(kind, field string, decode func(*block, hcl.Body)) {
+// decodeKeyed decodes the child blocks of one type whose labels are the keys of field. It refuses a duplicate label.
+func (b *block) decodeKeyed(kind, field string, decode func(*block, hcl.Body)) {
 	seen := make(map[string]hcl.Range)
 	for _, raw := range b.children.OfType(kind) {
-		c := b.child(raw, b.field(field)+"."+intent.FieldKey(raw.Labels[0]))
-		claim(b.faults, seen, kind, c.name, c.label)
+		c := b.newChild(raw, b.fieldPath(field)+"."+intent.FieldKey(raw.Labels[0]))
+		claimName(b.sourceFile, seen, kind, c.name, c.label)
 		decode(c, raw.Body)
 	}
 }
 
-// listed decodes the blocks of a type into the elements of the field.
-func (b *block) listed(kind, field string, decode func(*block, hcl.Body)) {
+// decodeListed decodes the child blocks of one type, which become the elements of the list field.
+func (b *block) decodeListed(kind, field string, decode func(*block, hcl.Body)) {
 	for i, raw := range b.children.OfType(kind) {
-		decode(b.child(raw, b.field(field)+"["+strconv.Itoa(i)+"]"), raw.Body)
+		decode(b.newChild(raw, b.fieldPath(field)+"["+strconv.Itoa(i)+"]"), raw.Body)
 	}
 }
 
-// top is an app or reflex: the root of a set of places.
-type top struct {
+// topBlock is a top-level block, such as an app or a reflex, with its body. It has fieldRanges of its own.
+type topBlock struct {
 	*block
 	body hcl.Body
 }
 
-// named returns the top-level blocks of a type.
-func (b *block) named(kind string) []top {
-	var out []top
+// topBlocks returns the top-level blocks of one type.
+func (b *block) topBlocks(kind string) []topBlock {
+	var out []topBlock
 	for _, raw := range b.children.OfType(kind) {
-		c := b.child(raw, "")
-		c.places = map[string]hcl.Range{"": raw.DefRange, "name": c.label}
-		out = append(out, top{c, raw.Body})
+		c := b.newChild(raw, "")
+		c.fieldRanges = map[string]hcl.Range{"": raw.DefRange, "name": c.label}
+		out = append(out, topBlock{c, raw.Body})
 	}
 	return out
 }
 
-// failed reports whether anything was wrong so far in this block.
-func (b *block) failed() bool { return len(b.list) > b.before }
+// hasFailed reports whether a problem was recorded since decoding of this block began.
+func (b *block) hasFailed() bool { return len(b.problems) > b.problemsAtStart }
 
-// place is where the field with this path was written, or the nearest block
-// around where it should have been.
-func (b *block) place(path string) hcl.Range {
+// rangeOf returns the position of the field with this path. For an omitted field it returns that of the nearest
+// enclosing block.
+func (b *block) rangeOf(path string) hcl.Range {
 	for path != "" {
-		if at, ok := b.places[path]; ok {
+		if at, ok := b.fieldRanges[path]; ok {
 			return at
 		}
 		path = path[:max(strings.LastIndexAny(path, ".["), 0)]
 	}
-	return b.places[""]
+	return b.fieldRanges[""]
 }
 
-// listExamples has the elements of a sample list, by the name of its attribute.
+// listExamples has sample list elements for error messages, by the name of the attribute.
 var listExamples = map[string]string{"act": `restart("web")`, "after": `"db"`}
 
-// elements returns the elements of an attribute that is a list, and registers
-// their places.
-func (b *block) elements(name string) []hclsyntax.Expression {
+// listElements returns the elements of a list attribute, and records their positions.
+func (b *block) listElements(name string) []hclsyntax.Expression {
 	a := b.attrs[name]
 	if a == nil {
 		return nil
@@ -157,7 +159,7 @@ func (b *block) elements(name string) []hclsyntax.Expression {
 		return nil
 	}
 	for i, e := range list.Exprs {
-		b.places[b.field(name)+"["+strconv.Itoa(i)+"]"] = e.Range()
+		b.fieldRanges[b.fieldPath(name)+"["+strconv.Itoa(i)+"]"] = e.Range()
 	}
 	return list.Exprs
 }

@@ -6,12 +6,12 @@ import (
 	"github.com/hashicorp/hcl/v2"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/fields"
+	"github.com/ganglion-mesh/ganglion/internal/lib/fields"
 )
 
-// decode reads the body of b into a struct, as package fields describes it.
+// decode reads the body of b into a struct, whose fields package fields describes.
 func (b *block) decode(body hcl.Body, into reflect.Value) {
-	attrs, blocks := layout(into.Type(), orders[into.Type()].listed)
+	attrs, blocks := splitFields(into.Type(), keyOrders[into.Type()].listed)
 	var attrKeys, blockKeys, labelled []string
 	for _, f := range attrs {
 		attrKeys = append(attrKeys, f.Key)
@@ -21,10 +21,12 @@ func (b *block) decode(body hcl.Body, into reflect.Value) {
 			labelled = append(labelled, f.Key)
 		}
 	}
-	b.read(body, attrKeys, blockKeys, labelled...)
+	b.readBody(body, attrKeys, blockKeys, labelled...)
+
 	if label := labelOf(into); label.IsValid() {
 		label.SetString(b.name)
 	}
+
 	for _, f := range attrs {
 		if h := hooks[hookKey{into.Type(), f.Key}]; b.attrs[f.Key] != nil && h.read != nil {
 			h.read(b, into)
@@ -38,59 +40,59 @@ func (b *block) decode(body hcl.Body, into reflect.Value) {
 }
 
 func (b *block) decodeAttribute(f fields.Field, v reflect.Value) {
-	if v.Kind() == reflect.Pointer { // a written zero differs from none
+	if v.Kind() == reflect.Pointer { // the pointer distinguishes a written zero from an omitted attribute
 		v.Set(reflect.New(v.Type().Elem()))
 		v = v.Elem()
 	}
 	switch into := v.Addr().Interface().(type) {
 	case *intent.Duration:
 		if f.NonZero {
-			b.span(f.Key, into)
+			b.decodeNonZeroDuration(f.Key, into)
 		} else {
-			b.parsed(f.Key, into)
+			b.decodeText(f.Key, into)
 		}
 	case *intent.Bytes:
-		b.parsed(f.Key, into)
+		b.decodeText(f.Key, into)
 	case *int:
-		b.whole(f.Key, into, f.NonZero)
+		b.decodeInt(f.Key, into, f.NonZero)
 	case *float64:
-		b.float(f.Key, into)
+		b.decodeFloat(f.Key, into)
 	case *bool:
-		b.boolean(f.Key, into)
+		b.decodeBool(f.Key, into)
 	case *map[string]string:
-		b.stringMap(f.Key, into)
+		b.decodeStringMap(f.Key, into)
 	case *[]string:
-		if b.strings(f.Key, into); f.Expr {
-			*into = each(*into, unescape)
+		if b.decodeStrings(f.Key, into); f.Expr {
+			*into = mapStrings(*into, unescape)
 		}
 	default: // a kind of string
 		var text string
-		if b.str(f.Key, &text); f.Expr {
+		if b.decodeString(f.Key, &text); f.Expr {
 			text = unescape(text)
 		}
 		v.SetString(text)
 	}
 }
 
-// decodeBlocks reads all blocks of a field: a struct, or a pointer to, a list or a map of them.
+// decodeBlocks decodes all child blocks that belong to one field, which is a struct, or a pointer, list or map of structs.
 func (b *block) decodeBlocks(f fields.Field, into reflect.Value) {
 	each := func(c *block, body hcl.Body) {
 		v := reflect.New(f.Block).Elem()
 		c.decode(body, v)
-		store(into, c.name, v)
+		storeBlock(into, c.name, v)
 	}
 	switch {
 	case into.Kind() == reflect.Map || f.Keyed:
-		b.keyed(f.Key, f.Path, each)
+		b.decodeKeyed(f.Key, f.Path, each)
 	case into.Kind() == reflect.Slice:
-		b.listed(f.Key, f.Path, each)
+		b.decodeListed(f.Key, f.Path, each)
 	default:
-		b.one(f.Key, each)
+		b.decodeSingle(f.Key, each)
 	}
 }
 
-// store adds the struct of a block to the field that holds it.
-func store(into reflect.Value, label string, v reflect.Value) {
+// storeBlock adds the decoded struct v to the field into. label is its key if the field is a map.
+func storeBlock(into reflect.Value, label string, v reflect.Value) {
 	switch into.Kind() {
 	case reflect.Map:
 		if into.IsNil() {

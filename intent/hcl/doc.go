@@ -1,7 +1,7 @@
 // Package hcl reads the file form of declarations: *.hcl files, parsed by
 // hashicorp/hcl into the structs of package intent.
 //
-// The files hold plain values. Variables, loops, conditions and arithmetic are refused;
+// The files hold plain values and var.NAME. Loops, conditions and arithmetic are refused;
 // use the Go form for those. The placeholders ${port.NAME}, ${copy.n}, ${host.name},
 // ${host.addr} and ${state.dir} look like interpolation but are kept as literal text,
 // because only the host that runs a copy can fill them.

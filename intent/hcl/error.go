@@ -18,7 +18,7 @@ type Problem struct {
 	Line    int
 	Column  int
 	Why     string // one line
-	Snippet string // the line of the file with a mark under the fault, or ""
+	Snippet string // the line of the file with a mark under the error, or ""
 }
 
 // Error is everything wrong in the files that were read, in order.
@@ -47,26 +47,27 @@ func (e *Error) Error() string {
 	return out.String()
 }
 
-// faults collects the problems of one file.
-type faults struct {
-	src   []byte
-	list  []Problem
-	judge Judge // nil: reflexes are not compiled
-	// placeholders checks those of a body while one is read; nil: intent.CheckPlaceholder does.
-	placeholders func(name string) error
+// sourceFile is the text of one HCL file, with the problems found in it so far.
+type sourceFile struct {
+	src      []byte
+	problems []Problem
+	judge    Judge // nil: reflexes are not compiled
+	// checkPlaceholder validates placeholders while the body of a webhook or a notify is read. nil means
+	// intent.CheckPlaceholder.
+	checkPlaceholder func(name string) error
 }
 
 // addf reports a problem at a range of the file.
-func (f *faults) addf(at hcl.Range, format string, args ...any) {
-	f.list = append(f.list, Problem{
+func (f *sourceFile) addf(at hcl.Range, format string, args ...any) {
+	f.problems = append(f.problems, Problem{
 		File: at.Filename, Line: at.Start.Line, Column: at.Start.Column,
-		Why:     cut(oneLine(fmt.Sprintf(format, args...)), maxWhy),
+		Why:     truncate(oneLine(fmt.Sprintf(format, args...)), maxWhy),
 		Snippet: snippet(f.src, at),
 	})
 }
 
-// diagnostics adds the diagnostics of hashicorp/hcl.
-func (f *faults) diagnostics(diags hcl.Diagnostics) {
+// addDiagnostics adds the diagnostics of hashicorp/hcl.
+func (f *sourceFile) addDiagnostics(diags hcl.Diagnostics) {
 	for _, d := range diags {
 		at := hcl.Range{Start: hcl.InitialPos}
 		if d.Subject != nil {
@@ -76,25 +77,24 @@ func (f *faults) diagnostics(diags hcl.Diagnostics) {
 	}
 }
 
-// err returns the problems in the order of their places, or nil.
-func (f *faults) err() error {
-	if len(f.list) == 0 {
+// sortedError sorts the problems by position, and returns them as an *Error, or nil if there are none.
+func (f *sourceFile) sortedError() error {
+	if len(f.problems) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(f.list, func(a, b Problem) int {
+	slices.SortStableFunc(f.problems, func(a, b Problem) int {
 		if a.Line != b.Line {
 			return a.Line - b.Line
 		}
 		return a.Column - b.Column
 	})
-	return &Error{Problems: f.list}
+	return &Error{Problems: f.problems}
 }
 
-// maxWhy is how many characters one message may have, of which some may be the
-// user's.
+// maxWhy limits the characters of one message, since it may quote the user's text.
 const maxWhy = 300
 
-func cut(s string, most int) string {
+func truncate(s string, most int) string {
 	if utf8.RuneCountInString(s) <= most {
 		return s
 	}
@@ -110,13 +110,14 @@ func oneLine(s string) string {
 	}, strings.ToValidUTF8(s, "?"))
 }
 
-// snippet shows the line that a range starts in, with a mark under the range.
+// snippet returns the source line in which a range starts, with a mark under the range.
 func snippet(src []byte, at hcl.Range) string {
 	const most = 100
 	start := at.Start.Byte
 	if start > len(src) || len(src) == 0 {
 		return ""
 	}
+
 	from := bytes.LastIndexByte(src[:start], '\n') + 1
 	to := len(src)
 	if n := bytes.IndexByte(src[start:], '\n'); n >= 0 {
@@ -127,9 +128,10 @@ func snippet(src []byte, at hcl.Range) string {
 	if start-from > most/2 {
 		skip = start - from - most/4
 	}
+
 	line, indent := oneLine(string(src[from+skip:to])), oneLine(string(src[from+skip:start]))
 	width := min(max(utf8.RuneCountInString(string(src[start:end])), 1), most)
 	gutter := fmt.Sprintf("%5d | ", at.Start.Line)
 	mark := strings.Repeat(" ", len(gutter)-2) + "| " + strings.Repeat(" ", utf8.RuneCountInString(indent)) + strings.Repeat("^", width)
-	return gutter + strings.TrimRight(cut(line, most), " ") + "\n" + mark
+	return gutter + strings.TrimRight(truncate(line, most), " ") + "\n" + mark
 }

@@ -10,9 +10,9 @@ import (
 // intent. Attributes that src lacks keep their values, and lists grow. The result is not validated.
 // The error is an *Error.
 func DecodeBlock[T any](src []byte, into *T) error {
-	f := &faults{src: src}
+	f := &sourceFile{src: src}
 	if body := parseSyntax(f, ""); body != nil {
-		(&block{faults: f, places: map[string]hcl.Range{}}).decode(body, reflect.ValueOf(into).Elem())
+		(&block{sourceFile: f, fieldRanges: map[string]hcl.Range{}}).decode(body, reflect.ValueOf(into).Elem())
 	}
-	return f.err()
+	return f.sortedError()
 }

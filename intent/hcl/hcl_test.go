@@ -206,9 +206,9 @@ func checkMessage(t *testing.T, err error) {
 	}
 }
 
-// TestMechanicalBreaks damages each line in ways that nobody has thought about:
+// TestMechanicallyBrokenFilesAreReported damages each line in ways that nobody has thought about:
 // either the file is still valid, or the error is well formed.
-func TestMechanicalBreaks(t *testing.T) {
+func TestMechanicallyBrokenFilesAreReported(t *testing.T) {
 	lines := strings.SplitAfter(example(t), "\n")
 	damage := map[string]func(s string) string{
 		"gone":      func(string) string { return "" },
@@ -284,7 +284,7 @@ app "a" {
 	}
 }
 
-func TestManyProblemsAreCut(t *testing.T) {
+func TestLongListOfProblemsIsTruncated(t *testing.T) {
 	_, err := Parse("x.hcl", []byte(strings.Repeat("app \"A\" {}\n", 100)))
 	if err == nil || !strings.Contains(err.Error(), "\n… and ") || strings.Count(err.Error(), "\n") > 70 {
 		t.Errorf("got %v", err)

@@ -13,11 +13,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// hook reads or writes an attribute whose type does not say all about it. Both functions get the struct
-// that has the attribute. read is called only if the attribute is written. Either may be nil.
+// hook is a custom reader and writer for an attribute that needs more than its Go type implies. Both functions get the
+// struct that has the attribute. read is called only if the file has the attribute. Either may be nil.
 type hook struct {
 	read  func(*block, reflect.Value)
-	write func(section, reflect.Value)
+	write func(blockWriter, reflect.Value)
 }
 
 type hookKey struct {
@@ -25,13 +25,13 @@ type hookKey struct {
 	key string
 }
 
-func hookOf[T any](key string, read func(*block, *T), write func(section, T)) func(map[hookKey]hook) {
+func hookOf[T any](key string, read func(*block, *T), write func(blockWriter, T)) func(map[hookKey]hook) {
 	var h hook
 	if read != nil {
 		h.read = func(b *block, v reflect.Value) { read(b, v.Addr().Interface().(*T)) }
 	}
 	if write != nil {
-		h.write = func(s section, v reflect.Value) { write(s, v.Interface().(T)) }
+		h.write = func(s blockWriter, v reflect.Value) { write(s, v.Interface().(T)) }
 	}
 	return func(all map[hookKey]hook) { all[hookKey{reflect.TypeFor[T](), key}] = h }
 }
@@ -46,90 +46,90 @@ func hookTable(list ...func(map[hookKey]hook)) map[hookKey]hook {
 
 var hooks = hookTable(
 	hookOf("schedule", func(b *block, a *intent.App) {
-		b.str("schedule", &a.Schedule)
-		a.Schedule = plainSpanAfter("@every ", a.Schedule)
-		// It would turn a job into an app that is restarted for ever.
+		b.decodeString("schedule", &a.Schedule)
+		a.Schedule = normalizeDurationAfter("@every ", a.Schedule)
+		// An empty schedule would turn a job into an app that is restarted for ever.
 		b.refuseEmpty("schedule", a.Schedule == "", `write when the job runs, as in "0 3 * * *", or leave it out`)
 	}, nil),
 	hookOf("expose", func(b *block, r *intent.Run) {
 		var expose bool
-		r.NoExpose = b.boolean("expose", &expose) && !expose
-	}, func(s section, r intent.Run) {
+		r.NoExpose = b.decodeBool("expose", &expose) && !expose
+	}, func(s blockWriter, r intent.Run) {
 		if r.NoExpose {
 			s.body.SetAttributeValue("expose", cty.False)
 		}
 	}),
-	hookOf("context", nil, func(s section, b intent.Build) { s.text("context", cmp.Or(b.Context, ".")) }),
+	hookOf("context", nil, func(s blockWriter, b intent.Build) { s.writeString("context", cmp.Or(b.Context, ".")) }),
 	hookOf("hosts", func(b *block, p *intent.Place) {
-		b.strings("hosts", &p.Hosts)
+		b.decodeStrings("hosts", &p.Hosts)
 		b.refuseEmpty("hosts", len(p.Hosts) == 0, "name a host, or leave it out to allow every host")
 	}, nil),
-	hookOf("status", func(b *block, c *intent.Check) { b.statusCodes("status", &c.Status) }, func(s section, c intent.Check) { s.statusCodes("status", c.Status) }),
+	hookOf("status", func(b *block, c *intent.Check) { b.decodeStatusCodes("status", &c.Status) }, func(s blockWriter, c intent.Check) { s.writeStatusCodes("status", c.Status) }),
 	hookOf("limit", func(b *block, r *intent.Restart) {
-		b.whole("limit", &r.Limit, false)
+		b.decodeInt("limit", &r.Limit, false)
 		r.Never = r.Limit == 0
-	}, func(s section, r intent.Restart) {
-		if s.whole("limit", r.Limit); r.Never {
+	}, func(s blockWriter, r intent.Restart) {
+		if s.writeInt("limit", r.Limit); r.Never {
 			s.body.SetAttributeValue("limit", cty.Zero)
 		}
 	}),
-	hookOf("max_error_rate", func(b *block, u *intent.Update) { b.share("max_error_rate", &u.MaxErrorRate) }, nil),
+	hookOf("max_error_rate", func(b *block, u *intent.Update) { b.decodeRatio("max_error_rate", &u.MaxErrorRate) }, nil),
 	hookOf("limit", func(b *block, r *intent.Reflex) {
-		b.str("limit", &r.Limit)
-		r.Limit = plainSpanAfter("/", r.Limit)
+		b.decodeString("limit", &r.Limit)
+		r.Limit = normalizeDurationAfter("/", r.Limit)
 	}, nil),
 	hookOf("act", func(b *block, r *intent.Reflex) {
-		for i, e := range b.elements("act") {
-			r.Act = append(r.Act, b.action(e, b.field("act")+"["+strconv.Itoa(i)+"]"))
+		for i, e := range b.listElements("act") {
+			r.Act = append(r.Act, b.decodeAction(e, b.fieldPath("act")+"["+strconv.Itoa(i)+"]"))
 		}
-	}, func(s section, r intent.Reflex) {
+	}, func(s blockWriter, r intent.Reflex) {
 		var acts []hclwrite.Tokens
 		for _, a := range r.Act {
-			acts = append(acts, call(a))
+			acts = append(acts, actionTokens(a))
 		}
 		s.body.SetAttributeRaw("act", hclwrite.TokensForTuple(acts))
 	}),
 	hookOf("hosts", func(b *block, in *intent.Ingress) {
-		b.strings("hosts", &in.Hosts)
+		b.decodeStrings("hosts", &in.Hosts)
 		b.refuseEmpty("hosts", len(in.Hosts) == 0, "name a host, or leave it out for every host")
 	}, nil),
 	hookOf("clients", func(b *block, r *intent.Route) {
 		var list []string
-		b.strings("clients", &list)
+		b.decodeStrings("clients", &list)
 		r.Clients = intent.Clients(strings.Join(list, " "))
 		b.refuseEmpty("clients", r.Clients == "", "name a network, or leave it out to allow all clients")
-	}, func(s section, r intent.Route) { s.list("clients", strings.Fields(string(r.Clients))) }),
+	}, func(s blockWriter, r intent.Route) { s.writeList("clients", strings.Fields(string(r.Clients))) }),
 	hookOf("body", func(b *block, n *intent.Notify) {
-		b.placeholders = intent.CheckNotifyPlaceholder
-		b.str("body", &n.Body)
-		b.placeholders = nil
+		b.checkPlaceholder = intent.CheckNotifyPlaceholder
+		b.decodeString("body", &n.Body)
+		b.checkPlaceholder = nil
 	}, nil),
 )
 
 func (b *block) refuseEmpty(name string, empty bool, advice string) {
-	if empty && !b.failed() {
+	if empty && !b.hasFailed() {
 		b.addf(b.attrs[name].Expr.Range(), "%s is empty; %s", name, advice)
 	}
 }
 
-// share decodes a number such as 0.05, or a percentage such as "5%". It refuses 0, which would
-// turn a limit off.
-func (b *block) share(name string, into *float64) {
+// decodeRatio decodes a number such as 0.05, or a percentage such as "5%". It refuses 0, which would turn a limit off.
+func (b *block) decodeRatio(name string, into *float64) {
 	a := b.attrs[name]
 	if a == nil {
 		return
 	}
-	s, ok := b.scalar(a.Expr.(hclsyntax.Expression))
+	s, ok := b.scalarText(a.Expr.(hclsyntax.Expression))
 	if !ok {
 		return
 	}
+
 	number, percent := strings.CutSuffix(s, "%")
 	if number = strings.TrimSpace(number); percent {
 		number += "e-2" // a division would round
 	}
 	v, err := strconv.ParseFloat(number, 64)
 	if err != nil || v == 0 {
-		b.addf(a.Expr.Range(), "%s: %s is not a share above 0, such as 0.05 or \"5%%\"", name, show(s))
+		b.addf(a.Expr.Range(), "%s: %s is not a share above 0, such as 0.05 or \"5%%\"", name, quoteForMessage(s))
 	}
 	*into = v
 }

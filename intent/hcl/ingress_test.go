@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestRoutesAndShares(t *testing.T) {
+func TestRoutesAndErrorRates(t *testing.T) {
 	const file = `
 variable "domain" { default = "example.com" }
 app "web" {

@@ -6,12 +6,12 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/fields"
+	"github.com/ganglion-mesh/ganglion/internal/lib/fields"
 )
 
-// orders has the keys that come first in messages and in printed files. All others follow in the
-// order of their struct, which decides the version of an app and so cannot change.
-var orders = map[reflect.Type]struct{ listed, printed string }{
+// keyOrders lists, for a struct type, the keys that come first in messages and in printed files. All others follow in
+// the order of the struct. The structs cannot be reordered, because their order affects the version hash of an app.
+var keyOrders = map[reflect.Type]struct{ listed, printed string }{
 	reflect.TypeFor[intent.Intents](): {printed: "app reflex sense backup_target notify"},
 	reflect.TypeFor[intent.App]():     {printed: "run port network route file mount"},
 	reflect.TypeFor[intent.Run]():     {printed: "image command args timeout"},
@@ -20,8 +20,9 @@ var orders = map[reflect.Type]struct{ listed, printed string }{
 	reflect.TypeFor[intent.Check]():   {"path port scheme headers status", "path port command every timeout grace failures live scheme status"},
 }
 
-// layout returns the attributes and the blocks of a struct. The keys in first come first.
-func layout(t reflect.Type, first string) (attrs, blocks []fields.Field) {
+// splitFields returns the fields of a struct that are HCL attributes, and those that are blocks. The space-separated
+// keys in first come first.
+func splitFields(t reflect.Type, first string) (attrs, blocks []fields.Field) {
 	keys := strings.Fields(first)
 	place := func(f fields.Field) int {
 		if i := slices.Index(keys, f.Key); i >= 0 {
@@ -29,6 +30,7 @@ func layout(t reflect.Type, first string) (attrs, blocks []fields.Field) {
 		}
 		return len(keys)
 	}
+
 	for _, f := range slices.SortedStableFunc(slices.Values(fields.Of(t)), func(a, b fields.Field) int { return place(a) - place(b) }) {
 		switch {
 		case f.Label || f.Derived:
@@ -41,7 +43,7 @@ func layout(t reflect.Type, first string) (attrs, blocks []fields.Field) {
 	return attrs, blocks
 }
 
-// labelOf returns the field of a struct that is the label of its block. It is not valid if there is none.
+// labelOf returns the field of the struct v that holds its block's label, or the zero Value if there is none.
 func labelOf(v reflect.Value) reflect.Value {
 	for _, f := range fields.Of(v.Type()) {
 		if f.Label {

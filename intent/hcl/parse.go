@@ -16,14 +16,14 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/expr"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // Bounds on the input.
 const (
 	maxFile  = intent.MaxIntents // bytes of a file
 	maxFiles = 1000              // of a directory
-	maxDepth = 16                // of brackets and blocks; the vocabulary needs 5
+	maxDepth = 16                // nesting of brackets and blocks; valid declarations need 5
 )
 
 // Parse reads one file of declarations. filename is used in messages only. The intents
@@ -33,9 +33,8 @@ func Parse(filename string, src []byte) (intent.Intents, error) {
 	return ParseJudged(filename, src, nil)
 }
 
-// Judge checks a valid reflex against the variables, which this package does not know.
-// app is "" for a top-level reflex. The error is an *intent.ValidationError with paths
-// relative to the reflex.
+// Judge checks a valid reflex against the variables that conditions may read, which this package does not know. app is
+// "" for a top-level reflex. The error is an *intent.ValidationError with paths relative to the reflex.
 type Judge func(r intent.Reflex, app string) error
 
 // ParseJudged is like Parse, and also reports the problems that judge finds.
@@ -51,10 +50,10 @@ type Options struct {
 	Vars map[string]string
 }
 
-// Parse is the function Parse with options.
+// Parse is like the package-level Parse, with these options.
 func (o Options) Parse(filename string, src []byte) (intent.Intents, error) {
-	f := &faults{src: src, judge: o.Judge}
-	return o.decode([]parsedFile{{faults: f, body: parseSyntax(f, filename)}})
+	f := &sourceFile{src: src, judge: o.Judge}
+	return o.decode([]parsedFile{{sourceFile: f, body: parseSyntax(f, filename)}})
 }
 
 // ParsePath reads a file, or all *.hcl of a directory as one declaration. A
@@ -66,25 +65,28 @@ func ParsePathJudged(path string, judge Judge) (intent.Intents, error) {
 	return Options{Judge: judge}.ParsePath(path)
 }
 
-// ParsePath is the function ParsePath with options.
+// ParsePath is like the package-level ParsePath, with these options.
 func (o Options) ParsePath(path string) (intent.Intents, error) {
 	names, err := filesAt(path)
 	if err != nil {
 		return intent.Intents{}, err
 	}
+
 	var files []parsedFile
 	for _, name := range names {
-		src, err := read(name)
+		src, err := readFile(name)
 		if err != nil {
 			return intent.Intents{}, err
 		}
-		f := &faults{src: src, judge: o.Judge}
-		files = append(files, parsedFile{faults: f, body: parseSyntax(f, name)})
+		f := &sourceFile{src: src, judge: o.Judge}
+		files = append(files, parsedFile{sourceFile: f, body: parseSyntax(f, name)})
 	}
+
 	all, err := o.decode(files)
 	if err != nil {
 		return all, err
 	}
+
 	// Each declaration is valid by now; only the overall limits remain.
 	if err := all.Validate(); err != nil {
 		return intent.Intents{}, fmt.Errorf("read %s: %w", path, err)
@@ -94,39 +96,43 @@ func (o Options) ParsePath(path string) (intent.Intents, error) {
 
 // parsedFile is a file of declarations. Its body is nil after a syntax error.
 type parsedFile struct {
-	*faults
+	*sourceFile
 	body *hclsyntax.Body
 }
 
 // decode reads the variables of all files, fills them in, and decodes the declarations.
 func (o Options) decode(files []parsedFile) (all intent.Intents, _ error) {
-	sound := slices.DeleteFunc(slices.Clone(files), func(f parsedFile) bool { return f.body == nil })
-	r := &filler{vars: newVariables(o.Vars), renamed: map[string]map[string]string{}}
-	for _, f := range sound {
+	parsed := slices.DeleteFunc(slices.Clone(files), func(f parsedFile) bool { return f.body == nil })
+	r := &variableFiller{vars: newVariables(o.Vars), renamed: map[string]map[string]string{}}
+	for _, f := range parsed {
 		content, _, _ := f.body.PartialContent(&hcl.BodySchema{Blocks: []hcl.BlockHeaderSchema{{Type: "variable", LabelNames: []string{"name"}}}})
-		for _, b := range (&block{faults: f.faults, places: map[string]hcl.Range{}, children: content.Blocks}).named("variable") {
+		for _, b := range (&block{sourceFile: f.sourceFile, fieldRanges: map[string]hcl.Range{}, children: content.Blocks}).topBlocks("variable") {
 			r.vars.declare(b)
 		}
 	}
-	if err := r.vars.checkGiven(); err != nil && len(sound) == len(files) {
+
+	if err := r.vars.checkGiven(); err != nil && len(parsed) == len(files) {
 		return all, err
 	}
-	for _, f := range sound {
-		r.faults = f.faults
-		r.rename(f.body)
+
+	// All blocks get their names before any value is filled in, because a placeholder may refer to a block of another file.
+	for _, f := range parsed {
+		r.sourceFile = f.sourceFile
+		r.renameBlocks(f.body)
 	}
-	for _, f := range sound {
-		r.faults = f.faults
+	for _, f := range parsed {
+		r.sourceFile = f.sourceFile
 		r.fillBody(f.body)
 	}
+
 	var problems []Problem
 	seen := map[string]map[string]hcl.Range{}
 	for _, f := range files {
-		if f.body != nil && !r.broken { // a missing value would cause misleading problems
+		if f.body != nil && !r.hasUnfilled { // a missing value would cause misleading problems
 			decodeFile(f, &all, seen, r.renamed["app"])
 		}
-		_ = f.err() // sorts
-		problems = append(problems, f.list...)
+		_ = f.sortedError() // only sorts the problems
+		problems = append(problems, f.problems...)
 	}
 	if len(problems) > 0 {
 		return intent.Intents{}, &Error{Problems: problems}
@@ -142,6 +148,7 @@ func filesAt(path string) ([]string, error) {
 	if !info.IsDir() {
 		return []string{path}, nil
 	}
+
 	entries, err := os.ReadDir(path) // sorted by name
 	if err != nil {
 		return nil, fmt.Errorf("read intents: %w", err)
@@ -152,6 +159,7 @@ func filesAt(path string) ([]string, error) {
 			files = append(files, filepath.Join(path, e.Name()))
 		}
 	}
+
 	switch {
 	case len(files) == 0:
 		return nil, fmt.Errorf("read intents: no *.hcl file in %s", path)
@@ -161,8 +169,8 @@ func filesAt(path string) ([]string, error) {
 	return files, nil
 }
 
-// read reads a regular file, up to just over the size limit.
-func read(name string) ([]byte, error) {
+// readFile reads a regular file. It stops one byte after the size limit, so that the parser can refuse a larger file.
+func readFile(name string) ([]byte, error) {
 	info, err := os.Stat(name)
 	if err != nil {
 		return nil, fmt.Errorf("read intents: %w", err)
@@ -182,8 +190,8 @@ func read(name string) ([]byte, error) {
 	return src, nil
 }
 
-// claim reports a second declaration of a name.
-func claim(f *faults, seen map[string]hcl.Range, kind, name string, at hcl.Range) {
+// claimName records where a name is declared, or reports a duplicate if seen already has it.
+func claimName(f *sourceFile, seen map[string]hcl.Range, kind, name string, at hcl.Range) {
 	if first, ok := seen[name]; ok && name != "" {
 		f.addf(at, "%s %q is declared twice, first at %s:%d", kind, name, first.Filename, first.Start.Line)
 		return
@@ -192,17 +200,19 @@ func claim(f *faults, seen map[string]hcl.Range, kind, name string, at hcl.Range
 }
 
 // parseSyntax returns the syntax tree of a file, or nil.
-func parseSyntax(f *faults, filename string) *hclsyntax.Body {
+func parseSyntax(f *sourceFile, filename string) *hclsyntax.Body {
 	start := hcl.Range{Filename: filename, Start: hcl.InitialPos, End: hcl.InitialPos}
 	if len(f.src) > maxFile {
-		f.src, f.list = nil, nil
+		f.src, f.problems = nil, nil
 		f.addf(start, "the file has more than %d bytes; split it", maxFile)
 		return nil
 	}
+
 	f.src = withReadableHeredocs(textfile.Decode(f.src))
-	if !plainTokens(f, filename) {
+	if !checkTokens(f, filename) {
 		return nil
 	}
+
 	file, diags := hclsyntax.ParseConfig(f.src, filename, hcl.InitialPos)
 	if diags.HasErrors() {
 		for _, d := range diags {
@@ -210,31 +220,32 @@ func parseSyntax(f *faults, filename string) *hclsyntax.Body {
 				d.Detail = `a label holds no variable; write name = "web-${var.env}" in the block`
 			}
 		}
-		f.diagnostics(diags)
+		f.addDiagnostics(diags)
 		return nil
 	}
 	return file.Body.(*hclsyntax.Body)
 }
 
-// withReadableHeredocs removes the spaces that keep a <<NAME from beginning a heredoc.
+// withReadableHeredocs removes trailing spaces after <<NAME, which would keep the lexer from recognizing a heredoc.
 func withReadableHeredocs(src []byte) []byte {
 	trimmed := textfile.TrimHeredocs(src)
 	if len(trimmed) == len(src) {
 		return src
 	}
-	tokens, _ := hclsyntax.LexConfig(src, "", hcl.InitialPos) // the parser reports faults
+	tokens, _ := hclsyntax.LexConfig(src, "", hcl.InitialPos) // the parser reports lexer errors later
 	if slices.ContainsFunc(tokens, func(t hclsyntax.Token) bool { return t.Type == hclsyntax.TokenLessThan }) {
 		return trimmed
 	}
 	return src
 }
 
-// decodeFile adds the declarations of a file, whose variables are filled in, to all. seen has the places of
-// those before it by kind and name. renamed holds the names of apps by their labels.
+// decodeFile adds the declarations of a file, whose variables are filled in, to all. seen has the positions of earlier
+// declarations, by kind and name. renamed maps the labels of apps to their names.
 func decodeFile(file parsedFile, all *intent.Intents, seen map[string]map[string]hcl.Range, renamed map[string]string) {
-	f, start := file.faults, hcl.Range{Filename: file.body.SrcRange.Filename, Start: hcl.InitialPos, End: hcl.InitialPos}
-	root, in := &block{faults: f, places: map[string]hcl.Range{}, header: start}, reflect.ValueOf(all).Elem()
-	_, kinds := layout(in.Type(), "")
+	f, start := file.sourceFile, hcl.Range{Filename: file.body.SrcRange.Filename, Start: hcl.InitialPos, End: hcl.InitialPos}
+	root, in := &block{sourceFile: f, fieldRanges: map[string]hcl.Range{}, header: start}, reflect.ValueOf(all).Elem()
+
+	_, kinds := splitFields(in.Type(), "")
 	var named, single []string
 	for _, kind := range kinds {
 		if isLabelled(in.Field(kind.Index)) {
@@ -244,19 +255,20 @@ func decodeFile(file parsedFile, all *intent.Intents, seen map[string]map[string
 		}
 	}
 	named = append(named, "variable")
-	root.read(file.body, nil, slices.Concat(named, single), named...)
+	root.readBody(file.body, nil, slices.Concat(named, single), named...)
+
 	for _, kind := range kinds {
 		if seen[kind.Key] == nil {
 			seen[kind.Key] = map[string]hcl.Range{}
 		}
-		for _, b := range root.named(kind.Key) {
+		for _, b := range root.topBlocks(kind.Key) {
 			v, name := reflect.New(kind.Block).Elem(), b.name
 			if b.decode(b.body, v); !labelOf(v).IsValid() {
 				name = intent.IngressName
 			}
-			claim(f, seen[kind.Key], kind.Key, name, b.label)
+			claimName(f, seen[kind.Key], kind.Key, name, b.label)
 			checkDeclaration(b.block, v.Addr().Interface().(declaration), renamed)
-			store(in.Field(kind.Index), name, v)
+			storeBlock(in.Field(kind.Index), name, v)
 		}
 	}
 }
@@ -267,68 +279,68 @@ type declaration interface{ Validate() error }
 func checkDeclaration(b *block, d declaration, renamed map[string]string) {
 	switch d := d.(type) {
 	case *intent.App:
-		followNames(d, renamed)
-		check(b, d.Validate(), d.Expressions())
+		replaceAppLabels(d, renamed)
+		reportValidation(b, d.Validate(), d.Expressions())
 		for i, r := range d.Reflexes {
 			checkReflex(b, fmt.Sprintf("reflexes[%d].", i), r, d.Name)
 		}
 	case *intent.Reflex:
-		check(b, d.Validate(), d.Expressions())
+		reportValidation(b, d.Validate(), d.Expressions())
 		checkReflex(b, "", *d, "")
 	default:
-		check(b, d.Validate(), nil)
+		reportValidation(b, d.Validate(), nil)
 	}
 }
 
-// check adds the validation problems of the declaration in b, and compiles its
-// expressions. It does nothing after a decoding error, which would cause misleading
-// follow-up problems.
-func check(b *block, err error, expressions []intent.Expression) {
-	if b.failed() {
+// reportValidation records the validation problems in err at their positions in b, and compiles the declaration's
+// expressions. It does nothing after a decoding error, which would cause misleading follow-up problems.
+func reportValidation(b *block, err error, expressions []intent.Expression) {
+	if b.hasFailed() {
 		return
 	}
+
 	bad := make(map[string]bool)
 	var invalid *intent.ValidationError
 	if errors.As(err, &invalid) {
 		for _, p := range invalid.Problems {
 			bad[p.Path] = true
-			b.addf(b.place(p.Path), "%s%s", fieldName(p.Path), p.Why)
+			b.addf(b.rangeOf(p.Path), "%s%s", fieldPrefix(p.Path), p.Why)
 		}
 	}
+
 	for _, e := range expressions {
 		if bad[e.Path] {
 			continue
 		}
 		if err := expr.Check(e.Source, e.Placement); err != nil {
-			b.addf(within(b, b.place(e.Path), err), "%s%s", fieldName(e.Path), reason(err))
+			b.addf(narrowToError(b, b.rangeOf(e.Path), err), "%s%s", fieldPrefix(e.Path), expressionErrorText(err))
 		}
 	}
 }
 
-// checkReflex adds the judge's problems with a reflex whose paths begin with prefix. It
-// does nothing if the block already has a problem.
+// checkReflex records the problems that the Judge finds in a reflex. prefix is the reflex's path within b. It does
+// nothing if the block already has a problem.
 func checkReflex(b *block, prefix string, r intent.Reflex, app string) {
-	if b.judge == nil || b.failed() {
+	if b.judge == nil || b.hasFailed() {
 		return
 	}
 	var invalid *intent.ValidationError
 	if err := b.judge(r, app); errors.As(err, &invalid) {
 		for _, p := range invalid.Problems {
-			b.addf(b.place(prefix+p.Path), "%s%s", fieldName(prefix+p.Path), p.Why)
+			b.addf(b.rangeOf(prefix+p.Path), "%s%s", fieldPrefix(prefix+p.Path), p.Why)
 		}
 	}
 }
 
-// fieldName introduces a problem by the field it is in; the place says which
-// declaration that is.
-func fieldName(path string) string {
+// fieldPrefix returns "PATH: " to begin a message about a field, or "" for an empty path.
+func fieldPrefix(path string) string {
 	if path == "" {
 		return ""
 	}
 	return path + ": "
 }
 
-func reason(err error) string {
+func expressionErrorText(err error) string {
 	var e *expr.Error
 	if errors.As(err, &e) {
 		return e.Why
@@ -336,10 +348,9 @@ func reason(err error) string {
 	return err.Error()
 }
 
-// within narrows the range of a string that holds an expression to the place in
-// the expression that err names. It can do so only where the string stands in
-// the file as it is, on one line without escapes.
-func within(b *block, at hcl.Range, err error) hcl.Range {
+// narrowToError narrows the range of a quoted expression to the character that err points at. That works only if the
+// file has the expression verbatim, on one line and without escapes; otherwise the range is returned unchanged.
+func narrowToError(b *block, at hcl.Range, err error) hcl.Range {
 	var e *expr.Error
 	if !errors.As(err, &e) || e.Line != 1 || at.End.Byte > len(b.src) || at.Start.Byte >= at.End.Byte {
 		return at
@@ -354,10 +365,10 @@ func within(b *block, at hcl.Range, err error) hcl.Range {
 	return at
 }
 
-// plainTokens refuses deep nesting and operators before parsing. Declarations need
+// checkTokens refuses deep nesting and operators before parsing, and reports whether the file passed. Declarations need
 // neither, and both are costly for a recursive parser.
-func plainTokens(f *faults, filename string) bool {
-	// Faults of the lexer are reported again, and better, by the parser.
+func checkTokens(f *sourceFile, filename string) bool {
+	// The parser reports the lexer's errors again, with better messages.
 	tokens, _ := hclsyntax.LexConfig(f.src, filename, hcl.InitialPos)
 	depth := 0
 	var quote hcl.Range
@@ -371,7 +382,7 @@ func plainTokens(f *faults, filename string) bool {
 				return false
 			}
 		case hclsyntax.TokenQuotedNewline:
-			// The parser would continue and blame later text.
+			// The parser would continue, and report the error at later text.
 			f.addf(quote, "the string that begins here does not end on this line")
 			return false
 		case hclsyntax.TokenLessThan:
@@ -387,7 +398,7 @@ func plainTokens(f *faults, filename string) bool {
 				f.addf(t.Range, "nested more than %d levels deep", maxDepth)
 				return false
 			}
-			if t.Type == hclsyntax.TokenTemplateInterp && !f.plainInterpolation(tokens[i:]) {
+			if t.Type == hclsyntax.TokenTemplateInterp && !f.checkInterpolation(tokens[i:]) {
 				return false
 			}
 		case hclsyntax.TokenCBrace, hclsyntax.TokenCBrack, hclsyntax.TokenCParen, hclsyntax.TokenTemplateSeqEnd:

@@ -406,8 +406,10 @@ notify "alive" {
 }
 
 notify "chat" {
-  url_secret = "chat-url"
-  format     = "slack"
+  url_secret     = "chat-url"
+  format         = "slack"
+  headers_secret = "chat-headers"
+  only_set       = true
 }
 
 ingress {

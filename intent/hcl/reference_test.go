@@ -15,8 +15,8 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/docstest"
-	"github.com/ganglion-mesh/ganglion/internal/fields"
+	"github.com/ganglion-mesh/ganglion/internal/lib/docstest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/fields"
 )
 
 var update = flag.Bool("update", false, "write docs/fields.md")
@@ -44,7 +44,7 @@ func TestReferenceIsGenerated(t *testing.T) {
 
 // addBlocks gives a struct one empty block of each kind, at every depth.
 func addBlocks(v reflect.Value) {
-	_, blocks := layout(v.Type(), "")
+	_, blocks := splitFields(v.Type(), "")
 	for _, f := range blocks {
 		one, field := reflect.New(f.Block).Elem(), v.Field(f.Index)
 		addBlocks(one)
@@ -111,7 +111,7 @@ func (r *reference) readSources() {
 
 // blocksOf writes a section for each block in v.
 func (r *reference) blocksOf(prefix string, v reflect.Value) {
-	_, blocks := layout(v.Type(), "")
+	_, blocks := splitFields(v.Type(), "")
 	for _, f := range blocks {
 		r.paths[f.Block] = cmp.Or(r.paths[f.Block], prefix+f.Key)
 	}
@@ -142,7 +142,7 @@ func (r *reference) blocksOf(prefix string, v reflect.Value) {
 }
 
 func (r *reference) attributesOf(v reflect.Value) {
-	attrs, _ := layout(v.Type(), orders[v.Type()].listed)
+	attrs, _ := splitFields(v.Type(), keyOrders[v.Type()].listed)
 	for _, f := range attrs {
 		field, meaning := v.Type().Field(f.Index), r.meaning(v.Type(), f)
 		words := strings.FieldsFunc(meaning, func(c rune) bool { return strings.ContainsRune(" ,;", c) })

@@ -11,9 +11,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// positional names the arguments of an action after its target. Those of the
-// actions that are not here are numbered from 1, as run has them.
-var positional = map[string][]string{
+// positionalArgs names the positional arguments that follow the target of each action. Other actions, such as run,
+// number their arguments from 1.
+var positionalArgs = map[string][]string{
 	"restart":    {},
 	"stop":       {},
 	"signal":     {"signal"},
@@ -26,15 +26,15 @@ var positional = map[string][]string{
 	"claim":      {},
 }
 
-// action reads a call such as signal("web", "SIGHUP") or
-// throttle("web", { cpu = "50%" }): the first string is the target, the next
-// are arguments, and an object at the end names its arguments itself.
-func (b *block) action(e hclsyntax.Expression, path string) intent.Action {
+// decodeAction reads a call such as signal("web", "SIGHUP") or throttle("web", { cpu = "50%" }). The first string is
+// the target, further strings are positional arguments, and a final object holds named arguments.
+func (b *block) decodeAction(e hclsyntax.Expression, path string) intent.Action {
 	call, ok := e.(*hclsyntax.FunctionCallExpr)
 	if !ok {
 		b.addf(e.Range(), "want an action, as in restart(\"web\")")
 		return intent.Action{}
 	}
+
 	act := intent.Action{Op: call.Name}
 	if ops := intent.ActionOps(); !slices.Contains(ops, act.Op) {
 		hint := "want one of " + strings.Join(ops, ", ")
@@ -44,39 +44,41 @@ func (b *block) action(e hclsyntax.Expression, path string) intent.Action {
 		b.addf(call.NameRange, "%s is not an action; %s", act.Op, hint)
 		return act
 	}
-	b.places[path+".op"] = call.NameRange
+	b.fieldRanges[path+".op"] = call.NameRange
+
 	words := 0
 	for i, arg := range call.Args {
 		if object, ok := arg.(*hclsyntax.ObjectConsExpr); ok && i == len(call.Args)-1 {
 			if act.Op == "webhook" {
-				b.placeholders = intent.CheckBodyPlaceholder
+				b.checkPlaceholder = intent.CheckBodyPlaceholder
 			}
-			b.arguments(&act, object, path+".args")
-			b.placeholders = nil
+			b.decodeNamedArgs(&act, object, path+".args")
+			b.checkPlaceholder = nil
 			continue
 		}
-		s, ok := b.scalar(arg)
+		s, ok := b.scalarText(arg)
 		if !ok {
 			return act
 		}
-		b.word(&act, words, s, arg.Range(), path)
+		b.setPositionalArg(&act, words, s, arg.Range(), path)
 		words++
 	}
 	return act
 }
 
-// word puts one positional word of a call where it belongs.
-func (b *block) word(act *intent.Action, n int, s string, at hcl.Range, path string) {
+// setPositionalArg stores positional argument n of an action call. Argument 0 is the target.
+func (b *block) setPositionalArg(act *intent.Action, n int, s string, at hcl.Range, path string) {
 	if n == 0 {
 		act.Target = s
-		b.places[path+".target"] = at
+		b.fieldRanges[path+".target"] = at
 		return
 	}
-	names, known := positional[act.Op]
+
+	names, known := positionalArgs[act.Op]
 	name := strconv.Itoa(n)
 	switch {
 	case act.Op == "webhook":
-		b.addf(at, "webhook takes an address and an object: webhook(\"https://…\", { text = %s })", show(s))
+		b.addf(at, "webhook takes an address and an object: webhook(\"https://…\", { text = %s })", quoteForMessage(s))
 		return
 	case known && n > len(names):
 		b.addf(at, "%s takes no more than %d words", act.Op, len(names)+1)
@@ -84,18 +86,19 @@ func (b *block) word(act *intent.Action, n int, s string, at hcl.Range, path str
 	case known:
 		name = names[n-1]
 	}
+
 	if act.Args == nil {
 		act.Args = make(map[string]string)
 	}
 	act.Args[name] = s
-	b.places[path+".args"] = at
+	b.fieldRanges[path+".args"] = at
 }
 
-func (b *block) arguments(act *intent.Action, object *hclsyntax.ObjectConsExpr, path string) {
-	b.places[path] = object.Range()
-	for k, v := range b.object(object, path) {
+func (b *block) decodeNamedArgs(act *intent.Action, object *hclsyntax.ObjectConsExpr, path string) {
+	b.fieldRanges[path] = object.Range()
+	for k, v := range b.decodeObject(object, path) {
 		if _, twice := act.Args[k]; twice {
-			b.addf(object.Range(), "%s is given twice", show(k))
+			b.addf(object.Range(), "%s is given twice", quoteForMessage(k))
 			continue
 		}
 		if act.Args == nil {

@@ -13,7 +13,7 @@ import (
 
 const heredoc = "app \"a\" {\n  run {\n    command = [\"sh\", \"-c\", <<EOT\ncd /tmp\nexec sleep 1000\nEOT\n    ]\n  }\n}\n"
 
-func TestSavedFormsReadAlike(t *testing.T) {
+func TestEncodingsAndLineEndsReadAlike(t *testing.T) {
 	want, err := Parse("a.hcl", []byte(heredoc))
 	if err != nil {
 		t.Fatal(err)

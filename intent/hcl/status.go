@@ -7,32 +7,32 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// statusCodes decodes one HTTP status code, or a list of them.
-func (b *block) statusCodes(name string, into *[]int) {
+// decodeStatusCodes decodes one HTTP status code, or a list of them.
+func (b *block) decodeStatusCodes(name string, into *[]int) {
 	a := b.attrs[name]
 	if a == nil {
 		return
 	}
 	list := []hclsyntax.Expression{a.Expr.(hclsyntax.Expression)}
 	if _, ok := a.Expr.(*hclsyntax.TupleConsExpr); ok {
-		list = b.elements(name)
+		list = b.listElements(name)
 	}
 	for _, e := range list {
-		s, ok := b.scalar(e)
+		s, ok := b.scalarText(e)
 		if !ok {
 			return
 		}
 		code, err := strconv.Atoi(s)
 		if err != nil {
-			b.addf(e.Range(), "%s: %s is not a status code; list each, as in %s = [200, 401]", name, show(s), name)
+			b.addf(e.Range(), "%s: %s is not a status code; list each, as in %s = [200, 401]", name, quoteForMessage(s), name)
 			return
 		}
 		*into = append(*into, code)
 	}
 }
 
-// statusCodes writes a list of HTTP status codes.
-func (s section) statusCodes(name string, codes []int) {
+// writeStatusCodes writes a list of HTTP status codes.
+func (s blockWriter) writeStatusCodes(name string, codes []int) {
 	if len(codes) == 0 {
 		return
 	}

@@ -14,20 +14,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// scalar returns e as text: a string with its placeholders kept literally, a number or a
-// boolean. Anything else is reported.
-func (f *faults) scalar(e hclsyntax.Expression) (string, bool) {
+// scalarText returns the text of a string (with its placeholders unfilled), a number or a boolean. It records a problem
+// for any other expression.
+func (f *sourceFile) scalarText(e hclsyntax.Expression) (string, bool) {
 	switch e := e.(type) {
 	case *hclsyntax.TemplateExpr:
-		return f.template(e.Parts)
+		return f.joinTemplate(e.Parts)
 	case *hclsyntax.TemplateWrapExpr:
-		return f.template([]hclsyntax.Expression{e.Wrapped})
+		return f.joinTemplate([]hclsyntax.Expression{e.Wrapped})
 	case *hclsyntax.LiteralValueExpr:
-		return f.literal(e)
+		return f.literalValueText(e)
 	case filledText:
 		return intent.Literal(e.text), true
 	case *hclsyntax.UnaryOpExpr:
-		if text, ok := f.scalar(e.Val); ok && e.Op == hclsyntax.OpNegate {
+		if text, ok := f.scalarText(e.Val); ok && e.Op == hclsyntax.OpNegate {
 			return "-" + text, true
 		}
 		return "", false
@@ -39,7 +39,7 @@ func (f *faults) scalar(e hclsyntax.Expression) (string, bool) {
 	return "", false
 }
 
-func (f *faults) literal(e *hclsyntax.LiteralValueExpr) (string, bool) {
+func (f *sourceFile) literalValueText(e *hclsyntax.LiteralValueExpr) (string, bool) {
 	v := e.Val
 	switch {
 	case v.IsNull() || !v.IsKnown():
@@ -49,23 +49,23 @@ func (f *faults) literal(e *hclsyntax.LiteralValueExpr) (string, bool) {
 	case v.Type() == cty.Bool:
 		return strconv.FormatBool(v.True()), true
 	case v.Type() == cty.Number:
-		return f.written(e.Range()), true // keeps "1.10" as written
+		return f.sourceText(e.Range()), true // keeps "1.10" as written
 	default:
 		f.addf(e.Range(), "want a plain value here")
 	}
 	return "", false
 }
 
-// written is the text of the file in a range.
-func (f *faults) written(at hcl.Range) string {
+// sourceText returns the text of the file in a range.
+func (f *sourceFile) sourceText(at hcl.Range) string {
 	if !at.CanSliceBytes(f.src) {
 		return ""
 	}
 	return string(at.SliceBytes(f.src))
 }
 
-// traversalText writes a name as it stands in the file: port.http, host.name.
-func (f *faults) traversalText(t hcl.Traversal) string {
+// traversalText returns a dotted name as the file has it: port.http, host.name.
+func (f *sourceFile) traversalText(t hcl.Traversal) string {
 	var out strings.Builder
 	for _, step := range t {
 		switch step := step.(type) {
@@ -75,7 +75,7 @@ func (f *faults) traversalText(t hcl.Traversal) string {
 			out.WriteString("." + step.Name)
 		case hcl.TraverseIndex:
 			// port.080 is read as an index; so is port["x"], which is no placeholder.
-			if name := f.written(step.SrcRange); strings.HasPrefix(name, ".") {
+			if name := f.sourceText(step.SrcRange); strings.HasPrefix(name, ".") {
 				out.WriteString(name)
 			} else {
 				out.WriteString("[…]")
@@ -87,22 +87,22 @@ func (f *faults) traversalText(t hcl.Traversal) string {
 	return out.String()
 }
 
-// str decodes a string.
-func (b *block) str(name string, into *string) {
+// decodeString decodes the attribute name as a string, if the block has it.
+func (b *block) decodeString(name string, into *string) {
 	if a := b.attrs[name]; a != nil {
-		if s, ok := b.scalar(a.Expr.(hclsyntax.Expression)); ok {
+		if s, ok := b.scalarText(a.Expr.(hclsyntax.Expression)); ok {
 			*into = s
 		}
 	}
 }
 
-// parsed decodes a value that reads itself from text: a duration or a size.
-func (b *block) parsed(name string, into encoding.TextUnmarshaler) {
+// decodeText decodes an attribute whose type parses itself from text: a duration or a size.
+func (b *block) decodeText(name string, into encoding.TextUnmarshaler) {
 	a := b.attrs[name]
 	if a == nil {
 		return
 	}
-	s, ok := b.scalar(a.Expr.(hclsyntax.Expression))
+	s, ok := b.scalarText(a.Expr.(hclsyntax.Expression))
 	if !ok {
 		return
 	}
@@ -111,18 +111,18 @@ func (b *block) parsed(name string, into encoding.TextUnmarshaler) {
 	}
 }
 
-// span decodes a duration whose default is not zero. In the structs zero means omitted,
-// so a written zero is refused instead of becoming the default.
-func (b *block) span(name string, into *intent.Duration) {
-	b.parsed(name, into)
-	if a := b.attrs[name]; a != nil && *into == 0 && !b.failed() {
+// decodeNonZeroDuration decodes a duration whose default is not zero. In the structs zero means omitted, so a written
+// zero is refused instead of becoming the default.
+func (b *block) decodeNonZeroDuration(name string, into *intent.Duration) {
+	b.decodeText(name, into)
+	if a := b.attrs[name]; a != nil && *into == 0 && !b.hasFailed() {
 		b.addf(a.Expr.Range(), "%s: zero means the default; write 1ms for the shortest", name)
 	}
 }
 
-// plainSpanAfter rewrites the duration that follows sep in s, such as 1d, in the units that all
-// releases read there. Other text stays as it is.
-func plainSpanAfter(sep, s string) string {
+// normalizeDurationAfter rewrites the duration that follows sep in s to Go's units, as 1d to 24h, because older
+// releases read only those. Other text stays as it is.
+func normalizeDurationAfter(sep, s string) string {
 	head, span, found := strings.Cut(s, sep)
 	if _, err := time.ParseDuration(span); !found || err == nil {
 		return s
@@ -134,21 +134,20 @@ func plainSpanAfter(sep, s string) string {
 	return head + sep + d.String()
 }
 
-// whole decodes an integer. With positive, a written zero is refused, as by
-// span.
-func (b *block) whole(name string, into *int, positive bool) {
+// decodeInt decodes an integer attribute. If positive is set, it refuses a written zero, which would mean the default.
+func (b *block) decodeInt(name string, into *int, positive bool) {
 	a := b.attrs[name]
 	if a == nil {
 		return
 	}
-	s, ok := b.scalar(a.Expr.(hclsyntax.Expression))
+	s, ok := b.scalarText(a.Expr.(hclsyntax.Expression))
 	if !ok {
 		return
 	}
 	n, err := strconv.Atoi(s)
 	switch {
 	case err != nil:
-		b.addf(a.Expr.Range(), "%s: %s is not a whole number", name, show(s))
+		b.addf(a.Expr.Range(), "%s: %s is not a whole number", name, quoteForMessage(s))
 	case n == 0 && positive:
 		b.addf(a.Expr.Range(), "%s: must be at least 1", name)
 	default:
@@ -156,12 +155,12 @@ func (b *block) whole(name string, into *int, positive bool) {
 	}
 }
 
-func (b *block) float(name string, into *float64) {
+func (b *block) decodeFloat(name string, into *float64) {
 	a := b.attrs[name]
 	if a == nil {
 		return
 	}
-	s, ok := b.scalar(a.Expr.(hclsyntax.Expression))
+	s, ok := b.scalarText(a.Expr.(hclsyntax.Expression))
 	if !ok {
 		return
 	}
@@ -171,14 +170,14 @@ func (b *block) float(name string, into *float64) {
 		if milli, err := strconv.Atoi(strings.TrimSuffix(s, "m")); err == nil { // as Kubernetes writes cores
 			hint = fmt.Sprintf("; write %s = %g", name, float64(milli)/1000)
 		}
-		b.addf(a.Expr.Range(), "%s: %s is not a number%s", name, show(s), hint)
+		b.addf(a.Expr.Range(), "%s: %s is not a number%s", name, quoteForMessage(s), hint)
 		return
 	}
 	*into = v
 }
 
-// boolean decodes true or false and reports whether it was written.
-func (b *block) boolean(name string, into *bool) bool {
+// decodeBool decodes true or false, and reports whether the attribute is present and valid.
+func (b *block) decodeBool(name string, into *bool) bool {
 	a := b.attrs[name]
 	if a == nil {
 		return false
@@ -191,9 +190,9 @@ func (b *block) boolean(name string, into *bool) bool {
 	return false
 }
 
-func (b *block) strings(name string, into *[]string) {
-	for _, e := range b.elements(name) {
-		s, ok := b.scalar(e)
+func (b *block) decodeStrings(name string, into *[]string) {
+	for _, e := range b.listElements(name) {
+		s, ok := b.scalarText(e)
 		if !ok {
 			return
 		}
@@ -201,8 +200,8 @@ func (b *block) strings(name string, into *[]string) {
 	}
 }
 
-// stringMap decodes { KEY = "value" }.
-func (b *block) stringMap(name string, into *map[string]string) {
+// decodeStringMap decodes an attribute of the form { KEY = "value" }.
+func (b *block) decodeStringMap(name string, into *map[string]string) {
 	a := b.attrs[name]
 	if a == nil {
 		return
@@ -212,12 +211,11 @@ func (b *block) stringMap(name string, into *map[string]string) {
 		b.addf(a.Expr.Range(), "%s is a map, as in %s = { KEY = \"value\" }", name, name)
 		return
 	}
-	*into = b.object(object, b.field(name))
+	*into = b.decodeObject(object, b.fieldPath(name))
 }
 
-// object decodes the entries of { KEY = "value" } and registers their places
-// under path.
-func (b *block) object(object *hclsyntax.ObjectConsExpr, path string) map[string]string {
+// decodeObject decodes the entries of { KEY = "value" }, and records their positions under path.
+func (b *block) decodeObject(object *hclsyntax.ObjectConsExpr, path string) map[string]string {
 	out := make(map[string]string, len(object.Items))
 	for _, item := range object.Items {
 		key := hcl.ExprAsKeyword(item.KeyExpr)
@@ -226,21 +224,22 @@ func (b *block) object(object *hclsyntax.ObjectConsExpr, path string) map[string
 			if !ok {
 				continue
 			}
-			if key, ok = b.scalar(wrapped.Wrapped); !ok {
+			if key, ok = b.scalarText(wrapped.Wrapped); !ok {
 				continue
 			}
 		}
+
 		if _, twice := out[key]; twice {
-			b.addf(item.KeyExpr.Range(), "%s is set twice", show(key))
+			b.addf(item.KeyExpr.Range(), "%s is set twice", quoteForMessage(key))
 			continue
 		}
-		b.places[path+"."+intent.FieldKey(key)] = item.KeyExpr.Range()
-		if value, ok := b.scalar(item.ValueExpr); ok {
+		b.fieldRanges[path+"."+intent.FieldKey(key)] = item.KeyExpr.Range()
+		if value, ok := b.scalarText(item.ValueExpr); ok {
 			out[key] = value
 		}
 	}
 	return out
 }
 
-// show quotes a piece of the file for a message.
-func show(s string) string { return `"` + intent.FieldKey(s) + `"` }
+// quoteForMessage quotes and shortens a piece of the file for a message.
+func quoteForMessage(s string) string { return `"` + intent.FieldKey(s) + `"` }

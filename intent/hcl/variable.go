@@ -3,7 +3,6 @@ package hcl
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,9 +12,10 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// valueKind is the kind of a variable, in the words of messages.
+// valueKind is the type of a variable, worded as messages show it.
 type valueKind string
 
 const (
@@ -26,52 +26,54 @@ const (
 	kindMap    valueKind = `a map such as { KEY = "value" }`
 )
 
-// value is the value of a variable.
-type value struct {
+// variableValue is the value of a variable.
+type variableValue struct {
 	kind  valueKind
-	text  string   // of a list or a map: as written
+	text  string   // for a list or a map: its source text
 	keys  []string // of a map
 	items []string // of a list or a map
 }
 
-func (v value) single() bool { return v.kind != kindList && v.kind != kindMap }
+func (v variableValue) isScalar() bool { return v.kind != kindList && v.kind != kindMap }
 
 // variables holds the variables of all files of a declaration.
 type variables struct {
-	given    map[string]string
-	declared map[string]hcl.Range
-	values   map[string]value // a declared variable with a problem has none
-	room     int              // bytes that uses of variables may still add
+	given     map[string]string
+	declared  map[string]hcl.Range
+	values    map[string]variableValue // a declared variable with a problem has none
+	bytesLeft int                      // how many more bytes the uses of variables may add to the files
 }
 
 func newVariables(given map[string]string) *variables {
-	return &variables{given: given, declared: map[string]hcl.Range{}, values: map[string]value{}, room: maxFile}
+	return &variables{given: given, declared: map[string]hcl.Range{}, values: map[string]variableValue{}, bytesLeft: maxFile}
 }
 
 var (
-	variableForm = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_-]{0,62}$`)
-	numberForm   = regexp.MustCompile(`^-?[0-9]+(\.[0-9]+)?$`)
+	variableForm = lazyregexp.New(`^[A-Za-z][A-Za-z0-9_-]{0,62}$`)
+	numberForm   = lazyregexp.New(`^-?[0-9]+(\.[0-9]+)?$`)
 )
 
 // declare reads a variable block.
-func (vs *variables) declare(b top) {
-	b.read(b.body, []string{"default", "description"}, nil)
-	b.str("description", new(string))
-	if claim(b.faults, vs.declared, "variable", b.name, b.label); !variableForm.MatchString(b.name) {
-		b.addf(b.label, "%s is not the name of a variable; begin with a letter, and use letters, digits, '_' and '-'", show(b.name))
+func (vs *variables) declare(b topBlock) {
+	b.readBody(b.body, []string{"default", "description"}, nil)
+	b.decodeString("description", new(string))
+	if claimName(b.sourceFile, vs.declared, "variable", b.name, b.label); !variableForm().MatchString(b.name) {
+		b.addf(b.label, "%s is not the name of a variable; begin with a letter, and use letters, digits, '_' and '-'", quoteForMessage(b.name))
 	}
-	v, fallback := value{kind: kindText}, b.attrs["default"]
+
+	v, fallback := variableValue{kind: kindText}, b.attrs["default"]
 	if fallback != nil {
 		v = b.plainValue(fallback.Expr.(hclsyntax.Expression))
 	}
+
 	text, given := vs.given[b.name]
 	switch {
-	case b.failed():
+	case b.hasFailed():
 	case given:
-		if other, ok := readGiven(v.kind, text); ok {
+		if other, ok := parseGivenValue(v.kind, text); ok {
 			vs.values[b.name] = other
 		} else {
-			b.addf(b.label, "variable %s takes %s, like its default, and has got %s", b.name, v.kind, show(text))
+			b.addf(b.label, "variable %s takes %s, like its default, and has got %s", b.name, v.kind, quoteForMessage(text))
 		}
 	case fallback == nil:
 		b.addf(b.label, "variable %s has no value; pass --var %[1]s=VALUE, or write a default", b.name)
@@ -80,39 +82,40 @@ func (vs *variables) declare(b top) {
 	}
 }
 
-// readGiven reads the text of a --var as a value of a kind. Only a list or a map is read as HCL.
-func readGiven(kind valueKind, text string) (value, bool) {
-	switch v := (value{kind: kind, text: text}); kind {
+// parseGivenValue parses the text of a --var as a value of this kind. Only a list or a map is parsed as HCL.
+func parseGivenValue(kind valueKind, text string) (variableValue, bool) {
+	switch v := (variableValue{kind: kind, text: text}); kind {
 	case kindText:
 		return v, true
 	case kindNumber:
-		return v, numberForm.MatchString(text)
+		return v, numberForm().MatchString(text)
 	case kindBool:
 		return v, text == "true" || text == "false"
 	}
-	f := &faults{src: []byte(text)}
-	if len(text) > maxFile || !plainTokens(f, "") {
-		return value{}, false
+
+	f := &sourceFile{src: []byte(text)}
+	if len(text) > maxFile || !checkTokens(f, "") {
+		return variableValue{}, false
 	}
 	e, diags := hclsyntax.ParseExpression(f.src, "", hcl.InitialPos)
 	if diags.HasErrors() {
-		return value{}, false
+		return variableValue{}, false
 	}
 	v := f.plainValue(e)
-	return v, v.kind == kind && len(f.list) == 0
+	return v, v.kind == kind && len(f.problems) == 0
 }
 
-// plainValue reads a default, or a value in a file of variables.
-func (f *faults) plainValue(e hclsyntax.Expression) value {
+// plainValue reads the default of a variable, or a value in a file of variables. Neither may use placeholders or variables.
+func (f *sourceFile) plainValue(e hclsyntax.Expression) variableValue {
 	switch e := e.(type) {
 	case *hclsyntax.TupleConsExpr:
-		v := value{kind: kindList, text: f.written(e.Range())}
+		v := variableValue{kind: kindList, text: f.sourceText(e.Range())}
 		for _, item := range e.Exprs {
 			v.items = append(v.items, f.plainText(item))
 		}
 		return v
 	case *hclsyntax.ObjectConsExpr:
-		v := value{kind: kindMap, text: f.written(e.Range())}
+		v := variableValue{kind: kindMap, text: f.sourceText(e.Range())}
 		for _, item := range e.Items {
 			key := hcl.ExprAsKeyword(item.KeyExpr)
 			if wrapped, ok := item.KeyExpr.(*hclsyntax.ObjectConsKeyExpr); ok && key == "" {
@@ -122,23 +125,23 @@ func (f *faults) plainValue(e hclsyntax.Expression) value {
 		}
 		return v
 	case *hclsyntax.UnaryOpExpr:
-		return value{kind: kindNumber, text: f.plainText(e)}
+		return variableValue{kind: kindNumber, text: f.plainText(e)}
 	case *hclsyntax.LiteralValueExpr:
 		if e.Val.Type() == cty.Bool {
-			return value{kind: kindBool, text: f.plainText(e)}
+			return variableValue{kind: kindBool, text: f.plainText(e)}
 		}
-		return value{kind: kindNumber, text: f.plainText(e)}
+		return variableValue{kind: kindNumber, text: f.plainText(e)}
 	}
-	return value{kind: kindText, text: f.plainText(e)}
+	return variableValue{kind: kindText, text: f.plainText(e)}
 }
 
-// plainText is scalar for a value without placeholders. It returns the text itself, with no escapes.
-func (f *faults) plainText(e hclsyntax.Expression) string {
+// plainText is like scalarText, but refuses placeholders and variables. It returns the text itself, with no escapes.
+func (f *sourceFile) plainText(e hclsyntax.Expression) string {
 	if len(e.Variables()) > 0 {
 		f.addf(e.Range(), "the value of a variable is plain: a string in quotes, with no placeholder and no other variable")
 		return ""
 	}
-	s, _ := f.scalar(e)
+	s, _ := f.scalarText(e)
 	return unescape(s)
 }
 
@@ -147,23 +150,23 @@ func (vs *variables) checkGiven() error {
 	known := slices.Sorted(maps.Keys(vs.declared))
 	for _, name := range slices.Sorted(maps.Keys(vs.given)) {
 		if !slices.Contains(known, name) {
-			return fmt.Errorf("--var %s: %s", show(name), undeclared(name, known))
+			return fmt.Errorf("--var %s: %s", quoteForMessage(name), undeclaredMessage(name, known))
 		}
 	}
 	return nil
 }
 
-func undeclared(name string, known []string) string {
+func undeclaredMessage(name string, known []string) string {
 	if near := intent.Nearest(name, known); near != "" {
-		return "no such variable is declared; did you mean " + show(near) + "?"
+		return "no such variable is declared; did you mean " + quoteForMessage(near) + "?"
 	}
-	return "no such variable is declared; add variable " + show(name) + " {}"
+	return "no such variable is declared; add variable " + quoteForMessage(name) + " {}"
 }
 
 // ParseVars reads a file with lines such as env = "staging", and returns values for Options.Vars.
 // The error is an *Error.
 func ParseVars(filename string, src []byte) (map[string]string, error) {
-	f, out := &faults{src: src}, map[string]string{}
+	f, out := &sourceFile{src: src}, map[string]string{}
 	if body := parseSyntax(f, filename); body != nil {
 		for _, b := range body.Blocks {
 			f.addf(b.TypeRange, "a file of variables has only lines such as env = \"staging\"")
@@ -172,47 +175,51 @@ func ParseVars(filename string, src []byte) (map[string]string, error) {
 			out[name] = f.plainValue(a.Expr).text
 		}
 	}
-	if err := f.err(); err != nil {
+	if err := f.sortedError(); err != nil {
 		return nil, err
 	}
 	return out, nil
 }
 
-// filledText is the text of a variable in place of its use. Nothing in it is a placeholder.
+// filledText is a syntax node with a variable's text, which replaces a use of the variable. Nothing in it counts as a
+// placeholder.
 type filledText struct {
 	*hclsyntax.LiteralValueExpr
 	text string
 }
 
-// filler replaces the uses of variables in the syntax tree of one file. The replacements keep the
-// range of the use, so that problems are reported there.
-type filler struct {
-	*faults
-	vars    *variables
-	renamed map[string]map[string]string // by the type and the label of a block: its name
-	used    bool                         // a variable was met
-	broken  bool                         // a use has got no value
+// variableFiller replaces the uses of variables in the syntax tree of one file. The replacements keep the range of the
+// use, so that problems are reported there.
+type variableFiller struct {
+	*sourceFile
+	vars         *variables
+	renamed      map[string]map[string]string // the name of each renamed block, by its type and label
+	usedVariable bool                         // a variable was used since this field was last cleared
+	hasUnfilled  bool                         // some use of a variable could not be filled
 }
 
-// renamable are the blocks that take their name from a name attribute with a variable, because HCL
-// allows none in a label.
-var renamable = []string{"app", "reflex", "sense", "backup_target", "notify", "host", "secret", "route"}
+// renamableBlocks lists the block types that may take their name from a name attribute with a variable, because HCL
+// allows no variable in a label.
+var renamableBlocks = []string{"app", "reflex", "sense", "backup_target", "notify", "host", "secret", "route"}
 
-// rename gives the blocks of a body their names, and notes them in renamed.
-func (r *filler) rename(body *hclsyntax.Body) {
+// renameBlocks replaces the label of each block in body by its name attribute, if that uses a variable, and records it
+// in renamed.
+func (r *variableFiller) renameBlocks(body *hclsyntax.Body) {
 	for _, b := range body.Blocks {
 		a := b.Body.Attributes["name"]
-		if a == nil || len(b.Labels) != 1 || !slices.Contains(renamable, b.Type) {
+		if a == nil || len(b.Labels) != 1 || !slices.Contains(renamableBlocks, b.Type) {
 			continue
 		}
-		r.used = false
-		if a.Expr = r.fill(a.Expr); !r.used {
-			continue // decoding refuses it
+
+		r.usedVariable = false
+		if a.Expr = r.fill(a.Expr); !r.usedVariable {
+			continue // decoding refuses a name attribute without a variable
 		}
+
 		delete(b.Body.Attributes, "name")
-		name, ok := r.scalar(a.Expr)
+		name, ok := r.scalarText(a.Expr)
 		if _, twice := r.renamed[b.Type][b.Labels[0]]; twice {
-			r.addf(b.LabelRanges[0], "a second %s block has the label %s; choose another label", b.Type, show(b.Labels[0]))
+			r.addf(b.LabelRanges[0], "a second %s block has the label %s; choose another label", b.Type, quoteForMessage(b.Labels[0]))
 		} else if ok {
 			names := r.renamed[b.Type]
 			put(&names, b.Labels[0], name)
@@ -221,16 +228,16 @@ func (r *filler) rename(body *hclsyntax.Body) {
 	}
 }
 
-// fillBody fills the attributes of a body, and of the blocks in it.
-func (r *filler) fillBody(body *hclsyntax.Body) {
+// fillBody fills the variables into the attributes of a body, and of the blocks in it.
+func (r *variableFiller) fillBody(body *hclsyntax.Body) {
 	for _, name := range slices.Sorted(maps.Keys(body.Attributes)) {
 		body.Attributes[name].Expr = r.fill(body.Attributes[name].Expr)
 	}
 	for _, b := range body.Blocks {
 		if b.Type == "app" {
-			delete(r.renamed, "secret") // of the app before
+			delete(r.renamed, "secret") // forget the renamed blocks of the previous app
 			delete(r.renamed, "route")
-			r.rename(b.Body)
+			r.renameBlocks(b.Body)
 		}
 		if b.Type != "variable" {
 			r.fillBody(b.Body)
@@ -238,7 +245,7 @@ func (r *filler) fillBody(body *hclsyntax.Body) {
 	}
 }
 
-func (r *filler) fill(e hclsyntax.Expression) hclsyntax.Expression {
+func (r *variableFiller) fill(e hclsyntax.Expression) hclsyntax.Expression {
 	switch e := e.(type) {
 	case *hclsyntax.ScopeTraversalExpr:
 		if v, ok := r.lookup(e); ok {
@@ -265,8 +272,8 @@ func (r *filler) fill(e hclsyntax.Expression) hclsyntax.Expression {
 	return e
 }
 
-// fillList puts the items of a list variable in its place.
-func (r *filler) fillList(list []hclsyntax.Expression) (out []hclsyntax.Expression) {
+// fillList fills the variables into a list. A list variable is replaced by its items.
+func (r *variableFiller) fillList(list []hclsyntax.Expression) (out []hclsyntax.Expression) {
 	for _, e := range list {
 		filled := r.fill(e)
 		if items, ok := filled.(*hclsyntax.TupleConsExpr); ok && filled != e {
@@ -278,14 +285,15 @@ func (r *filler) fillList(list []hclsyntax.Expression) (out []hclsyntax.Expressi
 	return out
 }
 
-// fillPart fills a part of a string. A placeholder gets the name of the app or secret whose label it has.
-func (r *filler) fillPart(part hclsyntax.Expression) hclsyntax.Expression {
+// fillPart fills a variable into one part of a quoted string. In a placeholder, it replaces the label of a renamed app
+// or secret by its name.
+func (r *variableFiller) fillPart(part hclsyntax.Expression) hclsyntax.Expression {
 	e, ok := part.(*hclsyntax.ScopeTraversalExpr)
 	if !ok {
 		return part
 	}
 	if v, ok := r.lookup(e); ok {
-		if !v.single() {
+		if !v.isScalar() {
 			r.addf(e.Range(), "%s is %s, and cannot stand in a string", r.traversalText(e.Traversal), v.kind)
 		}
 		return textAt(v.text, e.Range())
@@ -306,32 +314,33 @@ func secondStep(e *hclsyntax.ScopeTraversalExpr) (step hcl.TraverseAttr, ok bool
 }
 
 // lookup returns the value of var.NAME. ok is false for any other name.
-func (r *filler) lookup(e *hclsyntax.ScopeTraversalExpr) (v value, ok bool) {
+func (r *variableFiller) lookup(e *hclsyntax.ScopeTraversalExpr) (v variableValue, ok bool) {
 	step, named := secondStep(e)
 	if !named || e.Traversal.RootName() != "var" {
 		return v, false
 	}
-	r.used = true
+
+	r.usedVariable = true
 	v, has := r.vars.values[step.Name]
 	switch _, declared := r.vars.declared[step.Name]; {
 	case len(e.Traversal) > 2:
 		r.addf(e.Range(), "a variable is used as a whole: var.%s", step.Name)
 	case !declared:
-		r.addf(e.Range(), "var.%s: %s", step.Name, undeclared(step.Name, slices.Sorted(maps.Keys(r.vars.declared))))
-	case !has || r.vars.room < 0: // reported already
+		r.addf(e.Range(), "var.%s: %s", step.Name, undeclaredMessage(step.Name, slices.Sorted(maps.Keys(r.vars.declared))))
+	case !has || r.vars.bytesLeft < 0: // reported already
 	default:
-		const node = 32 // what an item costs beyond its text
-		if r.vars.room -= len(v.text) + node*len(v.items); r.vars.room >= 0 {
+		const node = 32 // the bytes that an item counts for, beyond its text
+		if r.vars.bytesLeft -= len(v.text) + node*len(v.items); r.vars.bytesLeft >= 0 {
 			return v, true
 		}
 		r.addf(e.Range(), "the variables add more than %d bytes; use shorter values, or fewer", maxFile)
 	}
-	r.broken = true
-	return value{kind: kindText}, true
+	r.hasUnfilled = true
+	return variableValue{kind: kindText}, true
 }
 
-// expression returns v as if it were written at a place.
-func (v value) expression(at hcl.Range) hclsyntax.Expression {
+// expression returns v as a syntax node with the source range at.
+func (v variableValue) expression(at hcl.Range) hclsyntax.Expression {
 	switch v.kind {
 	case kindList:
 		list := &hclsyntax.TupleConsExpr{SrcRange: at, OpenRange: at}
@@ -356,8 +365,8 @@ func textAt(text string, at hcl.Range) filledText {
 	return filledText{&hclsyntax.LiteralValueExpr{Val: cty.StringVal(""), SrcRange: at}, text}
 }
 
-// followNames replaces the labels of apps by their names, in the fields that name other apps.
-func followNames(a *intent.App, names map[string]string) {
+// replaceAppLabels replaces the labels of renamed apps by their names, in the fields that refer to other apps.
+func replaceAppLabels(a *intent.App, names map[string]string) {
 	if len(names) == 0 {
 		return
 	}
@@ -368,7 +377,7 @@ func followNames(a *intent.App, names map[string]string) {
 		}
 		return s
 	}
-	a.After, a.Place.With, a.Place.Avoid = each(a.After, follow), each(a.Place.With, follow), each(a.Place.Avoid, follow)
+	a.After, a.Place.With, a.Place.Avoid = mapStrings(a.After, follow), mapStrings(a.Place.With, follow), mapStrings(a.Place.Avoid, follow)
 	if app := a.Run.NetworkApp(); app != "" {
 		a.Run.Network = intent.NetworkOfApp + follow(app)
 	}

@@ -7,58 +7,60 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// Alarm is a trouble that a webhook is to get.
+// Alarm is a trouble that is to be sent to a notify webhook.
 type Alarm struct {
 	Trouble
-	Planned bool // a reboot or an upgrade of a host may be its cause
-	// Under is the key of the alarm of its cause, if it has one.
+	Planned bool // a planned reboot or upgrade of a host may be its cause
+	// Under is the key of the alarm that is this alarm's cause, if there is one.
 	Under string
-	// Witnesses are the hosts whose reports alone show the trouble.
+	// Witnesses are the hosts whose reports are the only evidence of the trouble.
 	Witnesses []string
 }
 
 // Alarms are the troubles for a webhook at one moment.
 type Alarms struct {
 	List []Alarm // each key once
-	// Pending holds the keys that are not in List, although their subjects do not work yet. An
-	// earlier alarm with such a key has not ended.
+	// Pending holds the keys that are not in List, although their subjects do not work yet. An earlier alarm with such
+	// a key must not be resolved.
 	Pending map[string]bool
-	// Unproved holds the keys of subjects of which nothing is known, such as a site without requests. An
-	// earlier alarm ends only once its key has been in none of these sets.
+	// Unproved holds the keys of subjects whose state is unknown, such as a site without requests. An earlier alarm is
+	// resolved only once its key has been absent from List, Pending and Unproved.
 	Unproved map[string]bool
-	// Silent and Starting hold the hosts that would not show a trouble now. The alarms that they have
-	// witnessed do not end. Starting ends by itself.
+	// Silent and Starting hold the hosts that could not report a trouble now, because they do not report or are
+	// starting. The alarms that they have witnessed are not resolved. A host leaves Starting by itself.
 	Silent, Starting map[string]bool
-	// Lost holds those of Silent that gossip has lost too. Their copies and clients have gone with them.
+	// Lost holds the hosts of Silent that gossip has declared failed too. Their copies and clients have gone with them.
 	Lost map[string]bool
 }
 
-// warningKey precedes the key of a warning, so that it is sent again if it becomes critical.
-const warningKey = "warning/"
+// warningKeyPrefix begins the key of a warning's alarm, so that the trouble is sent again if it becomes critical.
+const warningKeyPrefix = "warning/"
 
-// Alarms selects the troubles of at least a level. Each critical one is an alarm, because each ends by
-// itself. A warning that has a cause is only named in the alarm of that cause.
+// Alarms selects the troubles of at least this level for a webhook. Each critical trouble is an alarm of its own,
+// because each is resolved separately. A warning that has a cause is only mentioned in the alarm of that cause.
 func (v Verdict) Alarms(level Level) Alarms {
-	out, listed, planned := Alarms{Pending: v.starting(), Unproved: v.unproved()}, map[string]bool{}, v.planned()
+	out, listed, planned := Alarms{Pending: v.startingKeys(), Unproved: v.unprovedKeys()}, map[string]bool{}, v.appsUnderMaintenance()
 	out.Silent, out.Starting, out.Lost = v.unknownHosts()
+
 	for _, cause := range v.Troubles {
 		under := ""
-		for i, t := range append([]Trouble{v.own(cause)}, cause.Effects...) {
+		for i, t := range append([]Trouble{v.withoutEffects(cause)}, cause.Effects...) {
 			switch key := t.Key; {
-			case young(t, v.now), t.Level == Warning && i > 0:
-				out.Pending[warningKey+key] = true
-				out.Pending[key] = out.Pending[key] || young(t, v.now)
+			case isWithinDelay(t, v.now), t.Level == Warning && i > 0:
+				out.Pending[warningKeyPrefix+key] = true
+				out.Pending[key] = out.Pending[key] || isWithinDelay(t, v.now)
 			case t.Level == Critical && !listed[key]:
-				listed[key], out.Pending[warningKey+key] = true, true
+				listed[key], out.Pending[warningKeyPrefix+key] = true, true
 				out.List = append(out.List, Alarm{t, planned[t.App], under, v.witnesses(t)})
-			case t.Level == Warning && level == Warning && !listed[warningKey+key]:
-				listed[warningKey+key] = true
-				t.Key, t.Why = warningKey+key, withEffects(t.Why, warningsOf(cause))
+			case t.Level == Warning && level == Warning && !listed[warningKeyPrefix+key]:
+				listed[warningKeyPrefix+key] = true
+				t.Key, t.Why = warningKeyPrefix+key, withEffects(t.Why, warningsOf(cause))
 				out.List = append(out.List, Alarm{t, planned[""], under, v.witnesses(t)})
 			}
+
 			if i == 0 && listed[t.Key] {
 				under = t.Key
 			}
@@ -67,15 +69,15 @@ func (v Verdict) Alarms(level Level) Alarms {
 	return out
 }
 
-// own returns a cause without its effects, and so with its own level.
-func (v Verdict) own(t Trouble) Trouble {
-	if t.Level, t.Effects = Table[rank(t.Kind)].Level, nil; young(t, v.now) {
+// withoutEffects returns a trouble without its effects, and with its own level in place of the worst of theirs.
+func (v Verdict) withoutEffects(t Trouble) Trouble {
+	if t.Level, t.Effects = Table[tableIndex(t.Kind)].Level, nil; isWithinDelay(t, v.now) {
 		t.Level = Warning
 	}
 	return t
 }
 
-// warningsOf names the first effects of a trouble that are warnings.
+// warningsOf returns the texts of the first few effects of a trouble that are warnings.
 func warningsOf(cause Trouble) (text string) {
 	warnings := slices.DeleteFunc(slices.Clone(cause.Effects), func(t Trouble) bool { return t.Level != Warning })
 	for _, t := range warnings[:min(len(warnings), phrase.MaxListed)] {
@@ -84,8 +86,8 @@ func warningsOf(cause Trouble) (text string) {
 	return text
 }
 
-// withEffects joins the reason of a trouble and its effects. The note of a host comes last, because it
-// has no full stop and may end with a command.
+// withEffects joins the reason of a trouble and the text of its effects. A reason without a full stop comes last,
+// because it is a host's note and may end with a command.
 func withEffects(why, effects string) string {
 	if strings.HasSuffix(why, ".") {
 		return phrase.Sentences(why, effects)
@@ -93,11 +95,12 @@ func withEffects(why, effects string) string {
 	return phrase.Sentences(effects, why)
 }
 
-// starting returns the keys of the subjects that are on their way without a trouble.
-func (v Verdict) starting() map[string]bool {
+// startingKeys returns the alarm keys of the apps, backups and ingresses that are starting, so that they have no
+// trouble but do not work yet.
+func (v Verdict) startingKeys() map[string]bool {
 	keys := map[string]bool{}
 	for _, st := range v.in.Apps {
-		key := func(kind Kind) string { return finding{kind: kind, app: st.App}.trouble(v.now).Key }
+		key := func(kind Kind) string { return finding{kind: kind, app: st.App}.toTrouble(v.now).Key }
 		if st.Ready == 0 && st.Want > 0 && !IsJob(st) && st.State != topology.AppStopped && st.State != topology.AppSteady {
 			keys[key(AppDown)], keys[key(RequestsFail)] = true, true
 			keys[key(NoneSelected)] = true
@@ -106,19 +109,20 @@ func (v Verdict) starting() map[string]bool {
 			keys[key(BackupLate)] = true
 		}
 	}
+
 	starts := v.hostsWith(func(h api.Host) bool { return h.Ingress != nil && h.Ingress.Starts() })
 	if len(starts) > 0 && len(v.hostsWith(func(h api.Host) bool { return h.Ingress != nil && h.Ingress.Ready })) == 0 {
-		keys[Table[rank(NoIngress)].Key] = true
+		keys[Table[tableIndex(NoIngress)].Key] = true
 	}
 	return keys
 }
 
-// unproved returns Alarms.Unproved.
-func (v Verdict) unproved() map[string]bool {
+// unprovedKeys returns the alarm keys of the routed apps that have served no request; see Alarms.Unproved.
+func (v Verdict) unprovedKeys() map[string]bool {
 	keys := map[string]bool{}
 	for _, st := range v.in.Apps {
 		if isRouted(st) && st.Want > 0 && !st.Served {
-			keys[finding{kind: RequestsFail, app: st.App}.trouble(v.now).Key] = true
+			keys[finding{kind: RequestsFail, app: st.App}.toTrouble(v.now).Key] = true
 		}
 	}
 	return keys
@@ -136,30 +140,40 @@ func (v Verdict) unknownHosts() (silent, starting, lost map[string]bool) {
 	return silent, starting, lost
 }
 
-// witnessed reports whether only the reports of hosts show a kind of trouble. The leader itself sees
-// that a host is lost or silent.
-func witnessed(row Row) bool {
+// needsWitness reports whether only the reports of hosts show this kind of trouble. That a host is lost or silent, the
+// leader sees by itself.
+func needsWitness(row Row) bool {
 	if row.Note {
 		return row.Kind != HostSilent && row.Kind != HostLeaving
 	}
 	return row.Key == reflexKey || slices.Contains([]Kind{HostCordoned, DataDisk, CopyFails, Crashes, AppUnreachable}, row.Kind)
 }
 
-// EndsWithWitnesses reports whether the trouble is over once its witnesses are lost. A broken disk is not.
+// EndsWithWitnesses reports whether the trouble is over once the hosts that reported it are lost. That is not so for a
+// broken disk, for example.
 func (a Alarm) EndsWithWitnesses() bool {
 	return a.Kind == CopyFails || a.Kind == Crashes || a.Kind == AppUnreachable
 }
 
-// HasWitnesses reports whether the alarm of a key has Witnesses.
+// Lingers returns how long the trouble may still be reported after its cause has ended. An ingress keeps a failing copy
+// ejected until it next tries that copy.
+func (a Alarm) Lingers() time.Duration {
+	if a.Kind == CopyFails {
+		return 6 * time.Minute
+	}
+	return 0
+}
+
+// HasWitnesses reports whether an alarm with this key is of a kind that has Witnesses.
 func HasWitnesses(key string) bool {
-	group, _, _ := strings.Cut(strings.TrimPrefix(key, warningKey), "/")
+	group, _, _ := strings.Cut(strings.TrimPrefix(key, warningKeyPrefix), "/")
 	return slices.ContainsFunc(Table, func(row Row) bool {
-		return witnessed(row) && (group == string(row.Kind) || strings.HasPrefix(row.Key, group+"/"))
+		return needsWitness(row) && (group == string(row.Kind) || strings.HasPrefix(row.Key, group+"/"))
 	})
 }
 
 func (v Verdict) witnesses(t Trouble) []string {
-	if !witnessed(Table[rank(t.Kind)]) {
+	if !needsWitness(Table[tableIndex(t.Kind)]) {
 		return nil
 	}
 	if len(t.Hosts) > 0 {
@@ -179,15 +193,15 @@ func witnessesOfApp(st topology.AppStatus, t Trouble) []string {
 	return []string{st.Copies[i].Host}
 }
 
-// planned returns the apps that a reboot or an upgrade may take down, and "" for the mesh.
-func (v Verdict) planned() map[string]bool {
+// appsUnderMaintenance returns the apps that a running reboot or upgrade may take down. The key "" stands for the mesh.
+func (v Verdict) appsUnderMaintenance() map[string]bool {
 	away := v.hostsWith(func(h api.Host) bool { return h.Maintenance != nil && h.Maintenance.Active() })
 	if len(away) == 0 {
 		return nil
 	}
 	apps := map[string]bool{"": true}
 	for _, st := range v.in.Apps {
-		_, cause := v.follow(st)
+		_, cause := v.followDependencies(st)
 		apps[st.App] = slices.ContainsFunc(cause.Copies, func(c topology.CopyStatus) bool { return c.Host == "" || c.Host == away[0] })
 	}
 	return apps
@@ -200,10 +214,10 @@ func LeaderAlarm(l api.Leaderless) Alarm {
 	if t.Text = "Host " + l.Host + " reaches no leader."; l.Gone() {
 		t.Text = "Host " + l.Host + " reaches no leader, and finds that " + l.Cause() + "."
 	}
-	t.Why = "If only " + l.Host + " is cut off, the other hosts work on. Otherwise " + inSentence(withoutLeader)
-	t.Advice = "First run ganglion status on another host. If that finds no leader either, " + inSentence(t.Advice)
+	t.Why = "If only " + l.Host + " is cut off, the other hosts work on. Otherwise " + lowerFirst(noLeaderEffects)
+	t.Advice = "First run ganglion status on another host. If that finds no leader either, " + lowerFirst(t.Advice)
 	return Alarm{Trouble: t}
 }
 
-// inSentence gives a sentence of this package a small first letter.
-func inSentence(s string) string { return strings.ToLower(s[:1]) + s[1:] }
+// lowerFirst lowers the first letter of a sentence of this package, so that it can continue another.
+func lowerFirst(s string) string { return strings.ToLower(s[:1]) + s[1:] }

@@ -10,19 +10,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// Answer says in at most three lines how an app, a copy such as "web/2", or a host is: its state,
-// the cause, and the remedy. Its other troubles follow, and lines about mirrors and backups. It
-// returns nothing for an unknown name.
+// Answer explains in at most three lines the health of an app, a copy such as "web/2", or a host: its state, the cause,
+// and the remedy. Lines about its other troubles and about mirrors and backups follow. It returns nothing for an
+// unknown name.
 func Answer(in Input, target string, now time.Time) (lines []string) {
 	name, _, _ := strings.Cut(target, "/")
 	app := slices.IndexFunc(in.Apps, func(st topology.AppStatus) bool { return st.App == name })
 	if app >= 0 {
 		in.Apps = slices.Clone(in.Apps)
-		in.Apps[app] = copyFirst(in.Apps[app], target)
+		in.Apps[app] = withCopyFirst(in.Apps[app], target)
 	}
+
 	var t Trouble
 	var all []Trouble
 	switch v := Find(in, now); {
@@ -34,13 +35,16 @@ func Answer(in Input, target string, now time.Time) (lines []string) {
 			}
 		}
 	case app >= 0:
-		t, all = withLive(v.appAnswer(in.Apps[app]), in.Apps[app].Live), v.OfApp(in.Apps[app])
+		t, all = withLiveDetails(v.appAnswer(in.Apps[app]), in.Apps[app].Live), v.OfApp(in.Apps[app])
 	default:
 		t, all = v.hostAnswer(target), v.OfHost(target)
 	}
+
+	// The advice to run "ganglion why" on this same target would lead nowhere.
 	if t.Command == phrase.Command("why", cmp.Or(t.App, target)) {
 		t.Advice, t.Command = "", ""
 	}
+
 	texts := []string{t.Text, t.Why, phrase.Sentences(t.Advice, t.Command)}
 	if app >= 0 {
 		if held := in.Apps[app].Needed(); !strings.Contains(t.Why, held) {
@@ -52,6 +56,7 @@ func Answer(in Input, target string, now time.Time) (lines []string) {
 			texts = append(texts, "Also: "+phrase.Sentences(other.Text, other.Why))
 		}
 	}
+
 	for _, line := range append(texts, dataLines(in.Apps, target, now)...) {
 		if line = strings.TrimSpace(phrase.Printable(line)); line != "" {
 			lines = append(lines, line)
@@ -68,19 +73,20 @@ func (v Verdict) hostAnswer(name string) Trouble {
 	if list := v.OfHost(name); len(list) > 0 && list[0].Kind != PowerCut {
 		return list[0]
 	}
+
 	h := v.in.Hosts[i]
 	t := Trouble{Text: "Host " + name + " is " + h.Status + "."}
-	if drained(h) {
+	if isDrainingOrDrained(h) {
 		t = Trouble{Text: "Host " + name + " is " + string(h.Drain) + ".", Advice: "Let it take copies again:", Command: phrase.Command("undrain", name)}
 	}
 	if b, ok := v.in.Past.Boots[name]; ok {
-		t.Why = b.sentence("It booted", v.now)
+		t.Why = b.describe("It booted", v.now)
 	}
 	return t
 }
 
-// copyFirst moves one copy to the front, so that its cause is preferred to that of another.
-func copyFirst(st topology.AppStatus, id string) topology.AppStatus {
+// withCopyFirst returns st with one copy moved to the front, so that its cause is preferred to those of other copies.
+func withCopyFirst(st topology.AppStatus, id string) topology.AppStatus {
 	if i := slices.IndexFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == id }); i > 0 {
 		st.Copies = slices.Concat(st.Copies[i:i+1], st.Copies[:i], st.Copies[i+1:])
 	}
@@ -90,14 +96,15 @@ func copyFirst(st topology.AppStatus, id string) topology.AppStatus {
 	return st
 }
 
-// appAnswer returns the worst trouble of an app that is not well. For any other app it returns the
-// state, with the most urgent thing that a person may be asking about.
+// appAnswer returns the worst trouble of an unhealthy app. For a healthy app it returns a Trouble that describes its
+// state, with the most urgent detail that a user may be asking about.
 func (v Verdict) appAnswer(st topology.AppStatus) Trouble {
 	own := v.OfApp(st)
-	t := Trouble{Text: "App " + st.App + " is " + string(st.State) + ": " + readyOf(st) + ".", Why: phrase.Sentence(st.Why)}
+	t := Trouble{Text: "App " + st.App + " is " + string(st.State) + ": " + readyCountText(st) + ".", Why: phrase.Sentence(st.Why)}
 	if IsJob(st) {
 		t.Text = "Job " + st.App + " is " + string(st.State) + "."
 	}
+
 	stopped := slices.IndexFunc(st.Copies, func(c topology.CopyStatus) bool { return c.State == topology.CopyStopped && c.Role == "" })
 	r := &remedy{}
 	switch {
@@ -108,13 +115,13 @@ func (v Verdict) appAnswer(st topology.AppStatus) Trouble {
 	case Worst(own) == Critical:
 		return own[0]
 	case v.Needs(st) != "":
-		needed := v.explain(st, finding{})
+		needed := v.withDependencyCause(st, finding{})
 		t.Why, r = needed.why, needed.remedy
 	case st.Frozen && st.State == topology.AppRolling:
-		r = advise(endFreeze, "thaw")
+		r = newRemedy(endFreezeAdvice, "thaw")
 	case stopped >= 0 && st.State == topology.AppSteady && !IsJob(st):
 		id := st.Copies[stopped].ID
-		t.Why, r = id+" is stopped.", advise("Start it:", "start", id)
+		t.Why, r = id+" is stopped.", newRemedy("Start it:", "start", id)
 	case len(own) > 0:
 		first := own[0]
 		first.Text = phrase.Sentences(t.Text, first.Text)
@@ -124,29 +131,30 @@ func (v Verdict) appAnswer(st topology.AppStatus) Trouble {
 	case t.Why == "":
 		t.Why = v.lastInterruption(st)
 	}
-	t.Advice, t.Command = r.advice, r.command
+
+	t.Advice, t.Command, t.Harm, t.LosesSince = r.advice, r.command, r.harm, r.since
 	return t
 }
 
-// lastInterruption describes the latest exit or boot after which a copy of an app has started.
+// lastInterruption describes the latest exit or host boot that made a copy of the app start, or returns "".
 func (v Verdict) lastInterruption(st topology.AppStatus) (text string) {
 	var latest time.Time
 	for _, c := range st.Copies {
-		if b, ok := v.in.Past.Boots[c.Host]; ok && b.At.After(latest) && c.Since.After(b.At) && c.Since.Sub(b.At) < recently {
-			latest, text = b.At, b.sentence(c.ID+" started after host "+c.Host+" booted", v.now)
+		if b, ok := v.in.Past.Boots[c.Host]; ok && b.At.After(latest) && c.Since.After(b.At) && c.Since.Sub(b.At) < recentWindow {
+			latest, text = b.At, b.describe(c.ID+" started after host "+c.Host+" booted", v.now)
 		}
-		for _, r := range v.in.Past.ownRestarts(c.ID, latest) {
+		for _, r := range v.in.Past.currentRestarts(c.ID, latest) {
 			latest, text = r.At, phrase.Sentences(c.ID+" was restarted "+topology.Ago(v.now.Sub(r.At))+".", r.Exit)
 		}
 	}
 	return text
 }
 
-// sentence completes a clause about the boot with its time and its kind.
-func (b Boot) sentence(clause string, now time.Time) string {
+// describe completes a clause about the boot with how long ago it was, and adds a warning if no orderly shutdown preceded it.
+func (b Boot) describe(clause string, now time.Time) string {
 	text := clause + " " + topology.Ago(now.Sub(b.At)) + "."
 	if !b.Clean {
-		text += " " + noShutdown
+		text += " " + uncleanBootText
 	}
 	return text
 }

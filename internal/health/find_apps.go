@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 // Failure identifies a failed version of an app.
@@ -21,13 +21,13 @@ type Failure struct {
 	Reason       string
 }
 
-// FailureOf returns the version of an app that is held or was rolled back.
+// FailureOf returns the failed version of an app that is held or was rolled back, and reports whether there is one.
 func FailureOf(st topology.AppStatus) (Failure, bool) {
 	f := Failure{App: st.App, Version: st.Rollout.Failed, Copy: st.FailedCopy, Reason: st.Rollout.Reason}
 	if st.State == topology.AppHeld {
 		f.Version = cmp.Or(f.Version, st.Version)
 	}
-	return f, f.Version != "" && f.Reason != "" && st.State != topology.AppStopped
+	return f, f.Version != "" && f.Reason != "" && st.State != topology.AppStopped && !st.Rollout.Dismissed
 }
 
 // IsJob reports whether an app runs to completion.
@@ -35,8 +35,8 @@ func IsJob(st topology.AppStatus) bool {
 	return st.Kind == intent.KindSchedule || st.Kind == intent.KindOnce
 }
 
-// copiesLevel returns the level of an app by its copies alone. It is Well for an app that is as
-// declared, or on its way there without an obstacle.
+// copiesLevel returns the trouble level of an app, judged only by its copies. It is Well for an app that runs as
+// declared, or is being rolled out without a problem.
 func copiesLevel(st topology.AppStatus) Level {
 	switch st.State {
 	case topology.AppSteady, topology.AppStopped:
@@ -59,43 +59,44 @@ func Stuck(c topology.CopyStatus) bool {
 
 func startsSlowly(c topology.CopyStatus) bool { return c.SlowStart }
 
-// copies finds the failed version and the missing copies of an app.
-func (f finder) copies(st topology.AppStatus) []finding {
-	all := f.faults(st)
+// findCopyTroubles finds the failed version and the missing copies of an app, and names a dependency that is their
+// likely cause.
+func (f finder) findCopyTroubles(st topology.AppStatus) []finding {
+	all := f.findOwnTroubles(st)
 	for i, t := range all {
 		if t.kind != RolledBack {
-			all[i] = f.explain(st, t)
+			all[i] = f.withDependencyCause(st, t)
 		}
 	}
 	return all
 }
 
-// faults is copies without regard to other apps. The worst finding comes last.
-func (f finder) faults(st topology.AppStatus) (out []finding) {
+// findOwnTroubles is findCopyTroubles without looking at the app's dependencies. The worst finding comes last.
+func (f finder) findOwnTroubles(st topology.AppStatus) (out []finding) {
 	failure, failed := FailureOf(st)
 	if failed {
-		out = append(out, f.failedVersion(st, failure))
+		out = append(out, f.describeFailedVersion(st, failure))
 	}
 	level := copiesLevel(st)
 	if level != Well && (!failed || st.State == topology.AppDegraded || out[0].kind == RolledBack) {
-		out = append(out, f.shortApp(st))
+		out = append(out, f.describeShortApp(st))
 	}
 	if last := len(out) - 1; level == Critical && out[last].kind != AppDown {
 		t := &out[last]
-		t.why, t.remedy = phrase.Sentences(t.trouble(f.now).Text, t.why), t.cure()
+		t.why, t.remedy = phrase.Sentences(t.toTrouble(f.now).Text, t.why), t.effectiveRemedy()
 		t.kind = AppDown
 	}
 	return out
 }
 
-// failedVersion describes a version that is held, is being rolled back, or was rolled back.
-func (f finder) failedVersion(st topology.AppStatus, failure Failure) finding {
+// describeFailedVersion describes a version that is held, is being rolled back, or was rolled back.
+func (f finder) describeFailedVersion(st topology.AppStatus, failure Failure) finding {
 	t := finding{kind: RollingBack, app: st.App, copy: failure.Copy, version: failure.Version, why: phrase.Sentence(failure.Reason), output: f.in.Outputs[failure]}
 	switch {
 	case st.State == topology.AppHeld:
-		t.kind, t.detail = VersionHeld, readyOf(st)
+		t.kind, t.detail = VersionHeld, readyCountText(st)
 		if to := st.Rollout.From; to != "" && to != st.Version {
-			t.remedy = advise("Mend it and apply it again, or go back:", "rollback", st.App)
+			t.remedy = newRemedy("Fix it and apply it again, or go back:", "rollback", st.App)
 			t.remedy.action = &Action{
 				Label: "Roll back", Question: "Roll " + st.App + " back to version " + to + "?",
 				Path: AppPath(st.App, "rollback"), Body: api.RollbackRequest{To: to},
@@ -110,26 +111,28 @@ func (f finder) failedVersion(st topology.AppStatus, failure Failure) finding {
 	return t
 }
 
-func readyOf(st topology.AppStatus) string {
+func readyCountText(st topology.AppStatus) string {
 	return fmt.Sprintf("%d of %s %s ready", st.Ready, phrase.Count(st.Want, "copy", "copies"), phrase.Plural(cmp.Or(st.Ready, st.Want), "is", "are"))
 }
 
-// shortApp describes an app that lacks copies, or a job whose run failed.
-func (f finder) shortApp(st topology.AppStatus) finding {
-	t := finding{kind: AppAstray, app: st.App, version: st.Version, detail: readyOf(st), why: phrase.Sentence(st.Why)}
+// describeShortApp describes an app that lacks ready copies, or a job whose run failed.
+func (f finder) describeShortApp(st topology.AppStatus) finding {
+	t := finding{kind: AppAstray, app: st.App, version: st.Version, detail: readyCountText(st), why: phrase.Sentence(st.Why)}
 	if st.AwaitedJob != "" {
 		t.suspects = []subject{{app: st.AwaitedJob}}
 	}
+
 	if i := slices.IndexFunc(st.Copies, startsSlowly); i >= 0 {
 		c := st.Copies[i]
 		t.kind, t.copy, t.why = SlowStart, c.ID, phrase.Sentence(topology.CopyReason(c.ID, c.Host, cmp.Or(c.Why, "not ready yet")))
 		return t
 	}
+
 	switch {
 	case st.State == topology.AppHeld && st.AwaitedJob != "":
 		t.kind, t.names = VersionWaits, []string{st.AwaitedJob}
 		if slices.ContainsFunc(f.in.Apps, func(job topology.AppStatus) bool { return job.App == st.AwaitedJob && job.State == topology.AppStopped }) {
-			t.remedy = advise("Start the job:", "start", st.AwaitedJob)
+			t.remedy = newRemedy("Start the job:", "start", st.AwaitedJob)
 		}
 		return t
 	case st.Skipped > 0:
@@ -142,6 +145,8 @@ func (f finder) shortApp(st topology.AppStatus) finding {
 	case st.Ready < st.Want:
 		t.kind = AppShort
 	}
+
+	// The first stuck copy, or else the first unready one, supplies the reason and the remedy.
 	i := slices.IndexFunc(st.Copies, Stuck)
 	if i < 0 {
 		i = slices.IndexFunc(st.Copies, func(c topology.CopyStatus) bool { return !c.Ready && c.State != topology.CopyStopped })
@@ -149,6 +154,7 @@ func (f finder) shortApp(st topology.AppStatus) finding {
 	if i < 0 {
 		return t
 	}
+
 	c := st.Copies[i]
 	t.copy, t.remedy, t.suspects = c.ID, f.copyRemedy(st, c), append(t.suspects, hostSubjects(c.Host, c.WaitsFor)...)
 	if !IsJob(st) {
@@ -156,7 +162,7 @@ func (f finder) shortApp(st topology.AppStatus) finding {
 	}
 	if st.Migrated {
 		t.why = phrase.Sentences(t.why, phrase.Sentence(st.Why))
-		t.remedy = advise("If it refuses the data of the newer version, go forward to that:", "rollback", st.App, "--to", st.Rollout.Failed)
+		t.remedy = newRemedy("If it refuses the data of the newer version, go forward to that:", "rollback", st.App, "--to", st.Rollout.Failed)
 	}
 	if c.HostNote != "" && c.State != topology.CopyLost {
 		t.why = phrase.Sentences(t.why, phrase.Sentence("Host "+c.Host+": "+c.HostNote))
@@ -164,8 +170,8 @@ func (f finder) shortApp(st topology.AppStatus) finding {
 	return t
 }
 
-// unselected finds the ports of an app that lead to none of its ready copies.
-func (f finder) unselected(st topology.AppStatus) []finding {
+// findUnselectedPorts finds the ports of an app for which no ready copy passes the selecting check.
+func (f finder) findUnselectedPorts(st topology.AppStatus) []finding {
 	ports := st.UnselectedPorts()
 	if len(ports) == 0 {
 		return nil
@@ -179,12 +185,12 @@ func (f finder) unselected(st topology.AppStatus) []finding {
 			t.suspects = append(t.suspects, hostSubjects(c.Host, c.WaitsFor)...)
 		}
 	}
-	return []finding{f.explain(st, t)}
+	return []finding{f.withDependencyCause(st, t)}
 }
 
-// crashes finds the copies of a version in service that crash again and again. A version that fails in an
-// update has a trouble of its own.
-func (f finder) crashes(st topology.AppStatus) []finding {
+// findCrashLoops finds the copies of a rolled-out version that crash repeatedly. A version that fails during an update
+// has a trouble of its own.
+func (f finder) findCrashLoops(st topology.AppStatus) []finding {
 	if IsJob(st) || st.State != topology.AppSteady && st.State != topology.AppDegraded {
 		return nil
 	}
@@ -199,35 +205,53 @@ func (f finder) crashes(st topology.AppStatus) []finding {
 			t.why = fmt.Sprintf("%s on %s was restarted at least %d times within 20 minutes.", c.ID, c.Host, c.Crashes)
 		}
 	}
+
 	if t.copy == "" {
 		return nil
 	}
 	return []finding{t}
 }
 
-// keepsFailingFrom is the number of failed runs in a row from which a job is critical. Each has had its retries.
+// findQuorumOnOneHost finds a host that has so many copies of an app that its failure would break the app's quorum.
+func (f finder) findQuorumOnOneHost(st topology.AppStatus) []finding {
+	q := st.Quorum
+	if q == nil || q.Crowded == "" || st.State != topology.AppSteady {
+		return nil
+	}
+	t := finding{
+		kind: QuorumOnOneHost, app: st.App, copy: q.Crowded, names: []string{q.CrowdedHost}, detail: q.Spare,
+		why: fmt.Sprintf("The other hosts have fewer than min_ready = %d of its copies.", q.MinReady),
+	}
+	if q.Spare == "" {
+		t.remedy = newRemedy("No other host takes a copy. Undrain one, or add one:", "add", "NEW-HOST")
+	}
+	return []finding{t}
+}
+
+// keepsFailingFrom is the number of failed runs in a row from which a job is critical. Each of those runs has already
+// had its retries.
 const keepsFailingFrom = 2
 
-// failingJob finds a scheduled job whose last runs have all failed.
-func (f finder) failingJob(st topology.AppStatus) []finding {
+// findFailingJob finds a scheduled job whose last runs have all failed.
+func (f finder) findFailingJob(st topology.AppStatus) []finding {
 	if st.Kind != intent.KindSchedule || st.FailedRuns < keepsFailingFrom || st.Last == nil {
 		return nil
 	}
 	t := finding{kind: JobKeepsFailing, app: st.App, detail: fmt.Sprint(st.FailedRuns), why: phrase.Sentence(st.Last.Why), suspects: hostSubjects(st.Last.Host)}
-	return []finding{f.explain(st, t)}
+	return []finding{f.withDependencyCause(st, t)}
 }
 
-// notices finds the notices of an app: a stopped dependency, restarts, lost writes, and copies on one host.
-func (f finder) notices(st topology.AppStatus) (out []finding) {
+// findNotices finds the notices of an app: a stopped dependency, recent restarts, lost writes, and all copies on one host.
+func (f finder) findNotices(st topology.AppStatus) (out []finding) {
 	if copiesLevel(st) == Well {
-		if text, last := f.follow(st); text != "" && copiesLevel(last) == Well { // an app that is down has a trouble of its own
-			out = append(out, f.explain(st, finding{kind: NeedsStopped, app: st.App}))
+		if text, last := f.followDependencies(st); text != "" && copiesLevel(last) == Well { // an app that is down has a trouble of its own
+			out = append(out, f.withDependencyCause(st, finding{kind: NeedsStopped, app: st.App}))
 		}
-		out = append(out, f.restarts(st)...)
+		out = append(out, f.findRestarts(st)...)
 	}
 	for _, d := range st.Data {
 		if d.Loss != "" {
-			out = append(out, finding{kind: WritesLost, app: st.App, copy: d.Copy, why: phrase.Sentence(d.Loss)})
+			out = append(out, describeLostWrites(st.App, d))
 		}
 	}
 	if st.OneHost != "" {
@@ -236,12 +260,12 @@ func (f finder) notices(st topology.AppStatus) (out []finding) {
 	return out
 }
 
-// restarts finds the copies of an app that exited a moment ago and run again.
-func (f finder) restarts(st topology.AppStatus) []finding {
+// findRestarts finds the copies of an app that exited recently and run again.
+func (f finder) findRestarts(st topology.AppStatus) []finding {
 	var last Restart
 	times, t := 0, finding{kind: Restarted, app: st.App}
 	for _, c := range st.Copies {
-		recent := f.in.Past.ownRestarts(c.ID, f.now.Add(-recently))
+		recent := f.in.Past.currentRestarts(c.ID, f.now.Add(-recentWindow))
 		if len(recent) == 0 || IsJob(st) {
 			continue
 		}
@@ -250,6 +274,7 @@ func (f finder) restarts(st topology.AppStatus) []finding {
 			last, t.copy, t.why, t.remedy = r, c.ID, r.Exit, exitRemedy(st.App, c)
 		}
 	}
+
 	if times == 0 {
 		return nil
 	}
@@ -259,8 +284,8 @@ func (f finder) restarts(st topology.AppStatus) []finding {
 	return []finding{t}
 }
 
-// connections finds the limits on how apps are reached or reach others, each once.
-func (f finder) connections() (out []finding) {
+// findConnectionLimits finds the apps' notes about connections that may fail, one finding for each distinct note.
+func (f finder) findConnectionLimits() (out []finding) {
 	byNote := map[string][]string{}
 	for _, st := range f.in.Apps {
 		for _, note := range st.Notes {
@@ -273,5 +298,5 @@ func (f finder) connections() (out []finding) {
 	return out
 }
 
-// AppPath returns the route of an action on an app.
+// AppPath returns the API path for an action, such as rollback, on an app.
 func AppPath(app, verb string) string { return "/v1/apps/" + url.PathEscape(app) + "/" + verb }

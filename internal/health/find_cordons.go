@@ -6,11 +6,11 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// cordons finds the hosts that have taken themselves out of service, each with the data that stays there.
-func (f finder) cordons() (out []finding) {
+// findCordons finds the hosts that have cordoned themselves, and names the copies whose data stays on each.
+func (f finder) findCordons() (out []finding) {
 	for _, h := range f.in.Hosts {
 		if h.Cordon == nil || isAway(h) {
 			continue
@@ -35,12 +35,12 @@ func (f finder) cordons() (out []finding) {
 	return out
 }
 
-// addStayingData names the copies with data on a cordoned host, and the way to take them away. A host
-// with a broken disk or network can hand over no data; the troubles of those copies have the remedy.
+// addStayingData adds to t the copies with data on a cordoned host, and the command that moves them away. A host with a
+// broken disk or network cannot hand over data; in that case the troubles of those copies have the remedy.
 func (f finder) addStayingData(t *finding, h api.Host) {
 	var copies []string
 	for _, st := range f.in.Apps {
-		copies = append(copies, dataOn(st, h.Name)...)
+		copies = append(copies, copiesWithDataOn(st, h.Name)...)
 	}
 	if len(copies) == 0 {
 		return
@@ -48,12 +48,13 @@ func (f finder) addStayingData(t *finding, h api.Host) {
 
 	t.why = phrase.Sentences(t.why, phrase.List(copies)+phrase.Plural(len(copies), " stays with its data.", " stay with their data."))
 	if cause := h.Cordon.Cause; cause == topology.CordonRule || cause == topology.CordonDiskFull {
-		t.remedy = advise("It returns by itself once the cause has ended. To move the data away, with a short stop of each copy:", "drain", h.Name, "--move-data")
+		t.remedy = newRemedy("It returns by itself once the cause has ended. To move the data away, with a short stop of each copy:", "drain", h.Name, "--move-data")
+		t.remedy.harm = topology.HarmOutage
 	}
 }
 
-// dataOn lists the copies of an app with volumes that are to run on a host.
-func dataOn(st topology.AppStatus, host string) (ids []string) {
+// copiesWithDataOn returns the ids of the app's copies that have volumes and are assigned to a host.
+func copiesWithDataOn(st topology.AppStatus, host string) (ids []string) {
 	for _, c := range st.Copies {
 		if c.Host == host && len(st.Data) > 0 && st.State != topology.AppStopped {
 			ids = append(ids, c.ID)
@@ -62,36 +63,38 @@ func dataOn(st topology.AppStatus, host string) (ids []string) {
 	return ids
 }
 
-// hasBrokenDisk goes by the cordon, which gossip carries also while the host's reports hang.
+// hasBrokenDisk reports whether the host is cordoned for its disk. Gossip carries the cordon even while the host's
+// reports hang.
 func hasBrokenDisk(h api.Host) bool { return h.Cordon != nil && h.Cordon.Cause == topology.CordonDisk }
 
-// dataDisks finds the copies of an app whose data is on a disk that takes no writes.
-func (f finder) dataDisks(st topology.AppStatus) []finding {
+// findUnwritableData finds the copies of an app whose data is on a disk that refuses writes.
+func (f finder) findUnwritableData(st topology.AppStatus) []finding {
 	t := finding{kind: DataDisk, app: st.App}
 	for i := 0; len(st.Data) > 0 && i < len(f.in.Hosts); i++ {
 		h := &f.in.Hosts[i]
-		if h.Disk == "" && !hasBrokenDisk(*h) || isAway(*h) || len(dataOn(st, h.Name)) == 0 {
+		if h.Disk == "" && !hasBrokenDisk(*h) || isAway(*h) || len(copiesWithDataOn(st, h.Name)) == 0 {
 			continue
 		}
 
-		ids := dataOn(st, h.Name)
+		ids := copiesWithDataOn(st, h.Name)
 		t.names, t.suspects = append(t.names, ids...), append(t.suspects, subject{host: h.Name})
 		if t.copy != "" {
 			continue
 		}
 		t.copy, t.why = ids[0], "Host "+h.Name+": "+cmp.Or(h.Disk, topology.CordonDisk.Describe())+"."
 		if h.DiskFull {
-			t.remedy = advise("Free some space or enlarge the disk. To remove the packages of earlier versions:", "artifact", "prune")
+			t.remedy = newRemedy("Free some space or enlarge the disk. To remove the packages of earlier versions:", "artifact", "prune")
 		}
 	}
+
 	if len(t.names) == 0 {
 		return nil
 	}
 	return []finding{t}
 }
 
-// unreached finds an app of which some hosts can connect to no copy.
-func (f finder) unreached(st topology.AppStatus) []finding {
+// findUnreachable finds an app if some hosts cannot connect to any of its copies.
+func (f finder) findUnreachable(st topology.AppStatus) []finding {
 	if len(st.UnreachableFrom) == 0 {
 		return nil
 	}

@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// lateData finds the late mirrors of an app as one trouble, and likewise its long pauses and its late backups.
-// Each has the cause of its first copy, and the age of its oldest.
-func (f finder) lateData(st topology.AppStatus) (out []finding) {
+// findDataTroubles finds an app's late mirrors, long mirror pauses, late backups, and failed proofs and restores, as
+// one finding for each kind. Each has the cause of the first affected copy, and the age of the oldest.
+func (f finder) findDataTroubles(st topology.AppStatus) (out []finding) {
 	add := func(t finding, d topology.CopyData) {
 		i := slices.IndexFunc(out, func(o finding) bool { return o.kind == t.kind })
 		if i < 0 {
@@ -23,27 +23,34 @@ func (f finder) lateData(st topology.AppStatus) (out []finding) {
 			out[i].since = t.since
 		}
 	}
+
 	for _, d := range st.Data {
-		if d.Mirror != nil && d.Mirror.Late && inUse(st, d) {
-			add(f.lateMirror(d), d)
+		if d.Mirror != nil && d.Mirror.Late && isDataInUse(st, d) {
+			add(f.describeLateMirror(d), d)
 		}
-		if d.Mirror != nil && d.Mirror.LongPauseMS != 0 && inUse(st, d) {
-			add(longPause(d), d)
+		if d.Mirror != nil && d.Mirror.LongPauseMS != 0 && isDataInUse(st, d) {
+			add(describeLongPause(d), d)
 		}
-		if d.Backup != nil && d.Backup.Late && inUse(st, d) {
-			add(f.lateBackup(d), d)
+		if d.Backup != nil && d.Backup.Late && isDataInUse(st, d) {
+			add(f.describeLateBackup(d), d)
+		}
+		if d.Backup != nil && d.Backup.Proof.Why != "" && isDataInUse(st, d) {
+			add(f.describeFailedProof(d), d)
+		}
+		if d.RestoreFailed && isDataInUse(st, d) {
+			add(finding{kind: RestoreFailed, why: phrase.Sentence(d.Copy + " was to go " + d.Stayed)}, d)
 		}
 	}
 	return out
 }
 
-// inUse reports whether data can change. That of a copy which a smaller count has ended cannot. Other
-// apps may borrow that of copy 0.
-func inUse(st topology.AppStatus, d topology.CopyData) bool {
+// isDataInUse reports whether a copy's data can still change. It cannot if the app was scaled down below that copy.
+// Copy 0 always counts, because other apps may mount its volumes.
+func isDataInUse(st topology.AppStatus, d topology.CopyData) bool {
 	return d.Copy == st.App+"/0" || slices.ContainsFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == d.Copy })
 }
 
-func (f finder) lateMirror(d topology.CopyData) finding {
+func (f finder) describeLateMirror(d topology.CopyData) finding {
 	m, last := d.Mirror, "No other host that answers has a mirror of "+d.Copy+"."
 	if !m.Taken.IsZero() {
 		last = "The newest mirror of " + d.Copy + " is on " + m.Host + " and was taken " + topology.Ago(f.now.Sub(m.Taken)) + "."
@@ -58,12 +65,12 @@ func (f finder) lateMirror(d topology.CopyData) finding {
 	return t
 }
 
-func longPause(d topology.CopyData) finding {
+func describeLongPause(d topology.CopyData) finding {
 	need, limit := time.Duration(d.Mirror.LongPauseMS)*time.Millisecond, time.Duration(d.Mirror.MaxPauseMS)*time.Millisecond
 	return finding{kind: MirrorPause, why: fmt.Sprintf("A round of %s needs a pause of %s. Above max_pause = %s, the mirror and its backups stop.", d.Copy, need, limit)}
 }
 
-func (f finder) lateBackup(d topology.CopyData) finding {
+func (f finder) describeLateBackup(d topology.CopyData) finding {
 	b, last := d.Backup, "No backup of "+d.Copy+" in "+d.Backup.Target+" is known."
 	if !b.Taken.IsZero() {
 		last = "The last backup of " + d.Copy + " in " + b.Target + " was taken " + topology.Ago(f.now.Sub(b.Taken)) + "."
@@ -74,8 +81,24 @@ func (f finder) lateBackup(d topology.CopyData) finding {
 	}
 }
 
-// chores finds each failed or late chore of a backup target.
-func (f finder) chores() (out []finding) {
+func (f finder) describeFailedProof(d topology.CopyData) finding {
+	p, last := d.Backup.Proof, "No backup of "+d.Copy+" has passed."
+	if !p.Proved.IsZero() {
+		last = "Backup " + p.Snapshot + " passed " + topology.Ago(f.now.Sub(p.Proved)) + "."
+	}
+	return finding{kind: ProofFailed, since: p.Failed, why: phrase.Sentences(phrase.Sentence(p.Why), last)}
+}
+
+func describeLostWrites(app string, d topology.CopyData) finding {
+	t := finding{kind: WritesLost, app: app, copy: d.Copy, why: phrase.Sentence(d.Loss)}
+	if d.Backup != nil { // retention spares the last backup from before the loss
+		t.why += " An earlier backup may have the writes (" + phrase.Command("backup", "list", app) + ")."
+	}
+	return t
+}
+
+// findLateChores finds each failed or late chore of a backup target: its check, or the backup of the mesh.
+func (f finder) findLateChores() (out []finding) {
 	for _, c := range f.in.Mesh.BackupChores {
 		t := finding{kind: TargetCheck, target: c.Target, names: []string{c.Target}, detail: "is late", since: cmp.Or(c.LateSince, f.now)}
 		if c.Kind != topology.ChoreCheck {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 func (f finder) hostsWith(match func(api.Host) bool) (names []string) {
@@ -18,28 +18,30 @@ func (f finder) hostsWith(match func(api.Host) bool) (names []string) {
 	return names
 }
 
-// isAway reports whether both gossip and the reports of a host have ended.
+// isAway reports whether gossip has declared a host failed and the host has stopped reporting.
 func isAway(h api.Host) bool { return h.Status == hostFailed && !h.Reporting }
 
-// isLost reports whether a host is away, and is not carrying out a reboot or an upgrade.
+// isLost reports whether a host is away for another reason than an ordered reboot or upgrade.
 func isLost(h api.Host) bool {
 	return isAway(h) && (h.Maintenance == nil || !h.Maintenance.Active() || h.Maintenance.Phase != topology.HostOrdered)
 }
 
-// lostHosts finds each lost host with the copies that wait for it. Many lost hosts are one trouble.
-func (f finder) lostHosts() (out []finding) {
+// findLostHosts finds each lost host, with the copies that wait for it. More than phrase.MaxListed lost hosts are one
+// finding.
+func (f finder) findLostHosts() (out []finding) {
 	lost, size := f.hostsWith(isLost), 1
 	if len(lost) > phrase.MaxListed {
 		size = len(lost)
 	}
+
 	for names := range slices.Chunk(lost, size) {
 		t, them := finding{kind: HostLost, hosts: names}, phrase.Plural(len(names), "it.", "them.")
-		if len(names) > 1 {
-			t.remedy = advise("Check their network and power. They are listed by:", "hosts")
+		if t.remedy = f.lostHostRemedy(names[0]); len(names) > 1 {
+			t.remedy = newRemedy("Check their network and power. They are listed by:", "hosts")
 		}
-		switch waiting := waitingFor(f.in.Apps, names); {
+		switch waiting := copiesWaitingFor(f.in.Apps, names); {
 		case f.in.Fault != nil:
-			t.remedy = &remedy{} // the trouble about the leader has it
+			t.remedy = &remedy{} // the no-leader trouble has the remedy
 		case len(waiting) > 0:
 			t.why = phrase.List(waiting) + phrase.Plural(len(waiting), " waits", " wait") + " for " + them
 		default:
@@ -50,8 +52,8 @@ func (f finder) lostHosts() (out []finding) {
 	return out
 }
 
-// waitingFor lists the copies that are down with one of the hosts, or have no other place.
-func waitingFor(apps []topology.AppStatus, hosts []string) (ids []string) {
+// copiesWaitingFor returns the ids of the copies that went down with one of the hosts, or can run on no other.
+func copiesWaitingFor(apps []topology.AppStatus, hosts []string) (ids []string) {
 	for _, st := range apps {
 		for _, c := range st.Copies {
 			if slices.Contains(hosts, c.WaitsFor) || st.Want > 0 && c.State == topology.CopyLost && slices.Contains(hosts, c.Host) {
@@ -62,22 +64,24 @@ func waitingFor(apps []topology.AppStatus, hosts []string) (ids []string) {
 	return ids
 }
 
-// notesOf returns the notes of a host. One of an earlier or a later release gets the general kind.
+// notesOf returns the notes of a host. A note from another release, whose kind is missing or unknown, gets the kind
+// HostFault.
 func notesOf(h api.Host) []api.Note {
 	if len(h.Notes) == 0 && h.Note != "" {
 		return []api.Note{{Kind: HostFault, Text: h.Note}}
 	}
 	notes := slices.Clone(h.Notes)
 	for i, n := range notes {
-		if at := rank(n.Kind); at < 0 || !Table[at].Note {
+		if at := tableIndex(n.Kind); at < 0 || !Table[at].Note {
 			notes[i].Kind = HostFault
 		}
 	}
 	return notes
 }
 
-// hostNotes finds the notes of hosts that are not lost, each note once.
-func (f finder) hostNotes() (out []finding) {
+// findHostNotes finds the problems that hosts report about themselves, one finding for each distinct note. It skips
+// hosts that are away.
+func (f finder) findHostNotes() (out []finding) {
 	var notes []api.Note // in the order of their hosts: a host lists its widest fault first
 	byNote, up := map[api.Note][]string{}, 0
 	for _, h := range f.in.Hosts {
@@ -93,12 +97,15 @@ func (f finder) hostNotes() (out []finding) {
 			}
 		}
 	}
+
+	// A port that no host can publish is a trouble of its app.
 	unbound := map[string]int{}
 	for n, hosts := range byNote {
 		if n.Kind == HostPort && n.App != "" {
 			unbound[n.App] += len(hosts)
 		}
 	}
+
 	for _, n := range notes {
 		t := finding{kind: n.Kind, hosts: byNote[n], app: n.App, why: n.Text, remedy: &remedy{}} // the text may end with a command
 		if n.Kind == HostSilent {
@@ -112,10 +119,10 @@ func (f finder) hostNotes() (out []finding) {
 	return out
 }
 
-// lowDisk is the used share of a disk from which it is a trouble.
+// lowDisk is the used share of a disk from which the disk counts as almost full.
 const lowDisk = 0.95
 
-func (f finder) lowDisks() []finding {
+func (f finder) findLowDisks() []finding {
 	names := f.hostsWith(func(h api.Host) bool { return h.Status != hostFailed && h.Vitals.Disk >= lowDisk })
 	if len(names) == 0 {
 		return nil
@@ -124,16 +131,16 @@ func (f finder) lowDisks() []finding {
 	return []finding{{kind: HostDiskLow, hosts: names, why: why}}
 }
 
-// powerCuts finds the hosts that have just booted without an orderly shutdown.
-func (f finder) powerCuts() []finding {
+// findPowerCuts finds the hosts that have just booted without an orderly shutdown.
+func (f finder) findPowerCuts() []finding {
 	names := f.hostsWith(func(h api.Host) bool {
 		b, ok := f.in.Past.Boots[h.Name]
-		return ok && !b.Clean && f.now.Sub(b.At) < recently
+		return ok && !b.Clean && f.now.Sub(b.At) < recentWindow
 	})
 	if len(names) == 0 {
 		return nil
 	}
-	return []finding{{kind: PowerCut, hosts: names, why: noShutdown}}
+	return []finding{{kind: PowerCut, hosts: names, why: uncleanBootText}}
 }
 
-const noShutdown = "No orderly shutdown came before the boot, so writes that were not flushed may be lost."
+const uncleanBootText = "No orderly shutdown came before the boot, so writes that were not flushed may be lost."

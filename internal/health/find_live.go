@@ -6,18 +6,18 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// livePrograms finds the live programs whose output the mesh does not have, each once.
-func (f finder) livePrograms() (out []finding) {
+// findHeldLivePrograms finds the live programs that are paused or held, so that their output is not applied.
+func (f finder) findHeldLivePrograms() (out []finding) {
 	for _, p := range f.in.Mesh.Live {
-		out = append(out, liveProgram(p.Set, p.Paused, p.Holds)...)
+		out = append(out, findLiveProgramTrouble(p.Set, p.Paused, p.Holds)...)
 	}
 	return out
 }
 
-func liveProgram(set string, paused bool, holds []topology.Hold) []finding {
+func findLiveProgramTrouble(set string, paused bool, holds []topology.Hold) []finding {
 	if paused {
 		return []finding{{kind: LivePaused, names: []string{set}}}
 	}
@@ -27,14 +27,13 @@ func liveProgram(set string, paused bool, holds []topology.Hold) []finding {
 	}
 	t := finding{kind: LiveHeld, names: []string{set}, app: holds[i].App, why: phrase.Sentence(holds[i].Why)}
 	if holds[i].Kind == topology.HoldApproval || holds[i].Kind == topology.HoldLimit {
-		t.remedy = advise("If that is right, approve it:", "live", "approve", set)
+		t.remedy = newRemedy("If that is right, approve it:", "live", "approve", set)
 	}
 	return []finding{t}
 }
 
-// withLive adds what a live program has done with an app, and what it waits for, to the answer
-// about the app.
-func withLive(t Trouble, live *topology.AppLive) Trouble {
+// withLiveDetails adds to the answer about an app what its live program last did, and what that program waits for.
+func withLiveDetails(t Trouble, live *topology.AppLive) Trouble {
 	if live == nil {
 		return t
 	}
@@ -43,8 +42,8 @@ func withLive(t Trouble, live *topology.AppLive) Trouble {
 	} else {
 		t.Why = phrase.Sentences(LiveLine(live), t.Why)
 	}
-	if found := liveProgram(live.Set, live.Paused, live.Holds); len(found) > 0 && t.Command == "" {
-		own := found[0].trouble(time.Time{})
+	if found := findLiveProgramTrouble(live.Set, live.Paused, live.Holds); len(found) > 0 && t.Command == "" {
+		own := found[0].toTrouble(time.Time{})
 		t.Why, t.Advice, t.Command = phrase.Sentences(t.Why, phrase.Sentences(own.Text, own.Why)), own.Advice, own.Command
 	} else if len(live.Holds) > 0 && t.Kind != LiveHeld {
 		t.Why = phrase.Sentences(t.Why, phrase.Sentence(live.Holds[0].Why))

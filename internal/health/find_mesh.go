@@ -8,26 +8,28 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// voters finds missing voters, or the loss of the leader.
-func (f finder) voters() []finding {
+// findVoterTroubles finds missing voters, or the loss of the leader.
+func (f finder) findVoterTroubles() []finding {
 	voters := f.in.Mesh.Voters
 	alive := f.hostsWith(func(h api.Host) bool { return h.Status == hostAlive && !hasBrokenDisk(h) })
 	missing := slices.DeleteFunc(slices.Clone(voters), func(name string) bool { return slices.Contains(alive, name) })
 	slices.SortFunc(missing, phrase.CompareNames)
 	absent := finding{kind: VoterMissing, names: missing, suspects: hostSubjects(missing...)}
+
 	if f.in.Fault != nil {
-		t := finding{kind: NoLeader, detail: " answers", why: withoutLeader}
+		t := finding{kind: NoLeader, detail: " answers", why: noLeaderEffects}
 		if l := f.in.Fault.Leaderless; l != nil && l.Gone() {
 			t.detail, t.remedy = ": "+l.Cause(), &remedy{}
 			t.remedy.advice, t.remedy.command = l.Advice()
 		} else if len(missing) > 0 {
-			t.why = phrase.Sentences(absent.trouble(f.now).Text, t.why)
+			t.why = phrase.Sentences(absent.toTrouble(f.now).Text, t.why)
 		}
 		return []finding{t}
 	}
+
 	if len(missing) == 0 || len(f.in.Hosts) == 0 {
 		return nil
 	}
@@ -39,21 +41,22 @@ func (f finder) voters() []finding {
 	return []finding{absent}
 }
 
-const withoutLeader = "Copies run on and are restarted, but nothing is moved or changed, and singletons stop. A leader needs a majority of the voters."
+const noLeaderEffects = "Copies run on and are restarted, but nothing is moved or changed, and singletons stop. A leader needs a majority of the voters."
 
-// holds finds the failure gate and a freeze.
-func (f finder) holds() (out []finding) {
+// findGateAndFreeze finds the states that hold back automatic moves: a closed failure gate, and a freeze.
+func (f finder) findGateAndFreeze() (out []finding) {
 	m := f.in.Mesh
-	if lost := f.hostsWith(isLost); m.GateShut && len(lost) > 0 { // else it holds nothing back, and opens by itself
+	if lost := f.hostsWith(isLost); m.GateShut && len(lost) > 0 { // without lost hosts the gate holds nothing back, and opens by itself
 		out = append(out, finding{kind: GateShut, why: phrase.Sentence(m.Held), suspects: hostSubjects(lost...)})
 	} else if m.Held != "" {
 		out = append(out, finding{kind: MovesHeld, why: phrase.Sentence(m.Held)})
 	}
+
 	if m.Frozen == nil {
 		return out
 	}
 	t := finding{kind: Frozen, detail: "The mesh is", why: "No copy is moved and no reflex acts; copies that exit are still restarted."}
-	t.remedy = t.cure()
+	t.remedy = t.effectiveRemedy()
 	t.remedy.action = &Action{Label: "Thaw", Question: "End the freeze?", Path: "/v1/thaw", Body: api.ThawRequest{}}
 	if n := len(m.Frozen.Apps); n > 0 {
 		t.detail = phrase.Plural(n, "App ", "Apps ") + phrase.List(m.Frozen.Apps) + phrase.Plural(n, " is", " are")
@@ -64,8 +67,8 @@ func (f finder) holds() (out []finding) {
 	return append(out, t)
 }
 
-// notifies finds each webhook that does not take its messages.
-func (f finder) notifies() (out []finding) {
+// findFailingNotifies finds each notify webhook to which messages cannot be delivered.
+func (f finder) findFailingNotifies() (out []finding) {
 	for _, n := range f.in.Mesh.Notifies {
 		t := finding{kind: NotifyFails, names: []string{n.Name}, detail: phrase.Count(n.Unsent, "trouble", "troubles"), why: phrase.Sentence(n.Failure)}
 		if n.Heartbeat != 0 {
@@ -78,16 +81,16 @@ func (f finder) notifies() (out []finding) {
 	return out
 }
 
-// tokens finds the tokens of operators that expire soon.
-func (f finder) tokens() (out []finding) {
+// findExpiringTokens finds the operators' API tokens that expire soon.
+func (f finder) findExpiringTokens() (out []finding) {
 	for _, t := range f.in.Mesh.ExpiringTokens {
 		out = append(out, finding{kind: TokenExpires, names: []string{t.Operator}, detail: "on " + t.Expires.Format(time.DateOnly), why: "It is in use, and its commands will fail."})
 	}
 	return out
 }
 
-// maintenance finds a reboot or an upgrade of hosts that has failed, or is under way.
-func (f finder) maintenance() []finding {
+// findMaintenance finds a reboot or an upgrade of hosts that has failed, or is under way.
+func (f finder) findMaintenance() []finding {
 	i := slices.IndexFunc(f.in.Hosts, func(h api.Host) bool { return h.Maintenance != nil })
 	if i < 0 {
 		return nil
@@ -98,7 +101,7 @@ func (f finder) maintenance() []finding {
 		return []finding{t}
 	}
 	t.kind = MaintenanceStopped
-	if rest := untouched(m); len(rest) > 0 {
+	if rest := untouchedHosts(m); len(rest) > 0 {
 		t.why = phrase.Sentences(t.why, phrase.Hosts(rest)+phrase.Plural(len(rest), " was", " were")+" not touched.")
 	}
 	return []finding{t}
@@ -107,7 +110,7 @@ func (f finder) maintenance() []finding {
 // MaintenanceAdvice says what to do after a reboot or an upgrade has ended early.
 func MaintenanceAdvice(m topology.MaintenanceStatus) string {
 	advice := "see ganglion why " + m.Host
-	if rest := untouched(m); len(rest) > 0 && m.Step == topology.StepReboot {
+	if rest := untouchedHosts(m); len(rest) > 0 && m.Step == topology.StepReboot {
 		advice += "; to go on with the other hosts: ganglion reboot " + strings.Join(rest, " ")
 	}
 	if m.Outcome == topology.MaintenanceFailed {
@@ -116,6 +119,6 @@ func MaintenanceAdvice(m topology.MaintenanceStatus) string {
 	return advice
 }
 
-func untouched(m topology.MaintenanceStatus) []string {
+func untouchedHosts(m topology.MaintenanceStatus) []string {
 	return slices.DeleteFunc(slices.Clone(m.Pending), func(host string) bool { return host == m.Host })
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -18,18 +18,18 @@ type hostReflex struct {
 	host string
 }
 
-// OfReflexes returns only the troubles of reflexes on some hosts. The worst comes first.
+// OfReflexes returns the troubles of reflexes on the given hosts, the worst first.
 func OfReflexes(hosts []api.Host, now time.Time) (troubles []Trouble) {
-	for _, found := range (finder{in: Input{Hosts: hosts}, now: now}).reflexes() {
-		if found.kind != ReflexUnable { // that depends on all hosts
-			troubles = append(troubles, found.trouble(now))
+	for _, found := range (finder{in: Input{Hosts: hosts}, now: now}).findReflexTroubles() {
+		if found.kind != ReflexUnable { // that kind needs the reports of all hosts
+			troubles = append(troubles, found.toTrouble(now))
 		}
 	}
-	return sorted(troubles)
+	return sortByLevel(troubles)
 }
 
-// reflexes finds the reflexes that need a person, each once for all hosts.
-func (f finder) reflexes() (out []finding) {
+// findReflexTroubles finds the reflexes that need a person's attention, one finding for each rule across all hosts.
+func (f finder) findReflexTroubles() (out []finding) {
 	byRule, up := map[string][]hostReflex{}, 0
 	for _, h := range f.in.Hosts {
 		if isAway(h) {
@@ -44,7 +44,8 @@ func (f finder) reflexes() (out []finding) {
 
 	for _, rule := range slices.Sorted(maps.Keys(byRule)) {
 		list := byRule[rule]
-		// A rule of the mesh is on all hosts, also on those that it is not meant for.
+		// A mesh-wide rule runs on all hosts, even those that it is not meant for. So being unable to work counts only
+		// if all hosts report it.
 		able := slices.DeleteFunc(slices.Clone(list), func(t hostReflex) bool { return t.State == reflexes.TroubleUnable })
 		if list[0].App == "" && (len(able) > 0 || len(list) < up) {
 			list = able
@@ -56,10 +57,11 @@ func (f finder) reflexes() (out []finding) {
 	return out
 }
 
-// reflexFinding gives a rule the kind of its most urgent host, and says what holds on which hosts.
+// reflexFinding combines the troubles of one rule on several hosts. The finding has the most urgent kind, and lists
+// each reason with its hosts.
 func reflexFinding(rule string, list []hostReflex) finding {
 	slices.SortStableFunc(list, func(a, b hostReflex) int {
-		return rank(reflexKind(a.ReflexTrouble)) - rank(reflexKind(b.ReflexTrouble))
+		return tableIndex(reflexKind(a.ReflexTrouble)) - tableIndex(reflexKind(b.ReflexTrouble))
 	})
 	found := finding{kind: reflexKind(list[0].ReflexTrouble), detail: rule, app: appOfReflex(list[0].ReflexTrouble)}
 
@@ -76,13 +78,14 @@ func reflexFinding(rule string, list []hostReflex) finding {
 	for _, text := range texts[:min(len(texts), phrase.MaxListed)] {
 		found.why = phrase.Sentences(found.why, phrase.List(subjects[text])+": "+text+".")
 	}
+
 	slices.Sort(found.hosts)
 	found.hosts = slices.Compact(found.hosts)
 	return found
 }
 
-// reflexKind returns the kind of a trouble. The author of a rule chooses its level by an emit, but a
-// rule that is stuck is at least a warning.
+// reflexKind returns the Kind of a reflex's trouble. The author of a rule chooses the level by the severity of an emit
+// action, but a rule that is stuck is at least a warning.
 func reflexKind(t api.ReflexTrouble) Kind {
 	switch {
 	case t.State == reflexes.TroubleGaveUp && t.Severity != intent.SeverityWarning:
@@ -123,7 +126,7 @@ func reflexSubject(t hostReflex) string {
 
 // appOfReflex returns the app that contains a reflex, or that it is about; "" if there is none.
 func appOfReflex(t api.ReflexTrouble) string {
-	target, _ := reflexes.ParseTarget(t.Target) // an invalid one has no scope
+	target, _ := reflexes.ParseTarget(t.Target) // an invalid target has no scope
 	if t.App != "" || target.Scope != reflexes.ScopeCopy && target.Scope != reflexes.ScopeApp {
 		return t.App
 	}

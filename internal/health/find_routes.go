@@ -8,20 +8,20 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// noIngress finds a mesh with routes in which no ingress is ready. The notes of the hosts have
-// the remedies.
-func (f finder) noIngress() []finding {
+// findNoIngress finds a mesh with routes in which no ingress is ready. The hosts' own notes have the remedies.
+func (f finder) findNoIngress() []finding {
 	hosts := slices.DeleteFunc(slices.Clone(f.in.Hosts), func(h api.Host) bool { return h.Ingress == nil })
 	routed := slices.ContainsFunc(f.in.Apps, func(st topology.AppStatus) bool { return len(st.Routes) > 0 })
 	if len(hosts) == 0 && len(f.in.Hosts) > 0 && routed {
 		return []finding{{
 			kind: NoIngress, detail: "no host is to run the ingress",
-			remedy: advise("Name a host of the mesh in hosts of the ingress block:", "show", topology.IngressKey),
+			remedy: newRemedy("Name a host of the mesh in hosts of the ingress block:", "show", topology.IngressKey),
 		}}
 	}
+
 	if len(hosts) == 0 || slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Ingress.Ready || h.Ingress.Starts() }) {
 		return nil
 	}
@@ -30,8 +30,8 @@ func (f finder) noIngress() []finding {
 	return []finding{{kind: NoIngress, detail: "no host's ingress is ready", why: phrase.Sentence(phrase.Hosts(alike) + ": " + why), suspects: hostSubjects(alike...)}}
 }
 
-// unheldAddresses finds each address that should have a holder and has none.
-func (f finder) unheldAddresses() (out []finding) {
+// findUnheldAddresses finds each floating IP address, of the ingress or of a reflex, that no host holds.
+func (f finder) findUnheldAddresses() (out []finding) {
 	for _, a := range f.in.Mesh.Addresses {
 		t := finding{kind: AddressUnheld, names: []string{a.Address}, detail: "the ingress", why: phrase.Sentence(a.Why)}
 		if a.Rule != "" {
@@ -51,38 +51,40 @@ func (f finder) ingressAddress() string {
 	return ""
 }
 
-// requests finds a version of an app whose requests mostly fail. An app without a ready copy has
-// another trouble.
-func (f finder) requests(st topology.AppStatus) []finding {
-	x := st.Failing
-	if x == nil || st.Ready == 0 {
+// findFailingRequests finds a version of an app whose requests mostly fail. An app without a ready copy has another trouble.
+func (f finder) findFailingRequests(st topology.AppStatus) []finding {
+	failing := st.Failing
+	if failing == nil || st.Ready == 0 {
 		return nil
 	}
-	t := finding{kind: RequestsFail, app: st.App, since: f.now.Add(-time.Duration(x.Seconds) * time.Second)}
-	t.why = fmt.Sprintf("%d of %d requests to version %s ", x.Failed, x.Requests, x.Version)
-	if x.Hung*2 > x.Failed {
+
+	t := finding{kind: RequestsFail, app: st.App, since: f.now.Add(-time.Duration(failing.Seconds) * time.Second)}
+	t.why = fmt.Sprintf("%d of %d requests to version %s ", failing.Failed, failing.Requests, failing.Version)
+	if failing.Hung*2 > failing.Failed {
 		t.why += "got no answer"
 	} else {
 		t.why += "ended with status 5xx"
 	}
-	t.why += " at the ingress of " + phrase.List(x.Hosts) + "."
+	t.why += " at the ingress of " + phrase.List(failing.Hosts) + "."
+
 	serving := 0
 	for _, c := range st.Copies {
-		if c.Ready && c.Version == x.Version {
+		if c.Ready && c.Version == failing.Version {
 			serving++
 		}
 	}
-	if 2*serving < st.Ready { // a canary: most users are served
+	if 2*serving < st.Ready { // a canary: most users are served, so the trouble stays a warning
 		t.since = f.now
 	}
-	if from := st.Rollout.From; from != "" && from != x.Version && st.Rollout.Version == x.Version {
-		t.remedy = advise("Read its output. If the last release is the cause:", "rollback", st.App)
+
+	if from := st.Rollout.From; from != "" && from != failing.Version && st.Rollout.Version == failing.Version {
+		t.remedy = newRemedy("Read its output. If the last release is the cause:", "rollback", f.rollbackName(st))
 	}
-	return []finding{f.explain(st, t)}
+	return []finding{f.withDependencyCause(st, t)}
 }
 
-// outliers finds the copies of an app that an ingress leaves out.
-func (f finder) outliers(st topology.AppStatus) []finding {
+// findEjectedCopies finds the copies of an app that an ingress has ejected because their requests fail.
+func (f finder) findEjectedCopies(st topology.AppStatus) []finding {
 	t := finding{kind: CopyFails, app: st.App}
 	for _, c := range st.Copies {
 		if len(c.LeftOutBy) == 0 {
@@ -100,8 +102,9 @@ func (f finder) outliers(st topology.AppStatus) []finding {
 	return []finding{t}
 }
 
-// oldCertificates finds the certificates that an app has as secrets, and that expire before a renewal has reached it.
-func (f finder) oldCertificates(st topology.AppStatus) []finding {
+// findStaleAppCertificates finds the certificates that an app receives as secrets, and that expire before their renewal
+// has reached the app.
+func (f finder) findStaleAppCertificates(st topology.AppStatus) []finding {
 	t, first := finding{kind: AppCertificate, app: st.App, detail: "expires soon"}, int64(0)
 	for _, r := range st.Routes {
 		if r.AppUntil != 0 && !slices.Contains(t.names, r.Name) {
@@ -119,12 +122,12 @@ func (f finder) oldCertificates(st topology.AppStatus) []finding {
 	return []finding{t}
 }
 
-// endsSoon is the remaining life from which a certificate that is not renewed is critical.
-const endsSoon = 7 * 24 * time.Hour
+// expiresSoon is the remaining validity below which a certificate that cannot be renewed is critical.
+const expiresSoon = 7 * 24 * time.Hour
 
-// certificates finds the names of an app that have no valid certificate as one trouble, and those
-// that get no new one as another. Each has the cause of the name whose certificate ends first.
-func (f finder) certificates(st topology.AppStatus) (out []finding) {
+// findCertificateTroubles returns one finding for the app's names that have no valid certificate, and one for those
+// whose renewal fails. Each has the cause of the name whose certificate expires first.
+func (f finder) findCertificateTroubles(st topology.AppStatus) (out []finding) {
 	for _, valid := range []bool{false, true} {
 		var names []string
 		var first topology.RouteStatus
@@ -139,17 +142,18 @@ func (f finder) certificates(st topology.AppStatus) (out []finding) {
 		if len(names) == 0 {
 			continue
 		}
+
 		t := finding{kind: NoCertificate, app: st.App, names: names, detail: first.Name, why: phrase.Sentence(first.Why)}
 		if until := time.Unix(first.Until, 0).UTC(); valid {
 			t.why = phrase.Sentences(t.why, "The present one of "+first.Name+" serves until "+until.Format(time.DateTime)+" UTC.")
-			if t.kind = CertificateRenewal; until.Sub(f.now) < endsSoon {
+			if t.kind = CertificateRenewal; until.Sub(f.now) < expiresSoon {
 				t.kind = CertificateEnds
 			}
 		} else if first.Until == 0 {
 			t.since = time.Unix(first.Failing, 0).UTC()
 		}
 		if first.Secret() != "" {
-			t.remedy = &remedy{} // its reason has it
+			t.remedy = &remedy{} // the reason already includes the remedy
 		}
 		out = append(out, t)
 	}

@@ -6,24 +6,25 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// finding is a trouble before its row has given it words.
+// finding is the raw data of a trouble, before its row of Table has supplied the level and the texts.
 type finding struct {
 	kind      Kind
 	app, copy string
 	hosts     []string
-	names     []string // empty: hosts
+	names     []string // the values for {name} and {names}; empty: use hosts
 	version   string
 	detail    string
-	since     time.Time // for a row with a delay; zero: the delay has passed
+	since     time.Time // when the trouble began, for a row with a Delay; zero: the delay has passed
 
 	why    string
 	output []string
-	remedy *remedy // nil: that of the row
+	remedy *remedy // nil: use the remedy of the row
 
-	// A cause must be about one of these, or about the whole mesh.
+	// suspects lists the subjects whose troubles may be the cause. Troubles of the whole mesh are always considered.
 	suspects []subject
 	target   string // the backup target that it is about
 }
@@ -32,13 +33,15 @@ type finding struct {
 type remedy struct {
 	advice, command string
 	action          *Action
+	harm            topology.Harm
+	since           time.Time // as in topology.Remedy
 }
 
-func advise(advice string, command ...string) *remedy {
+func newRemedy(advice string, command ...string) *remedy {
 	return &remedy{advice: advice, command: phrase.Command(command...)}
 }
 
-// subject is a host, an app or a backup target. The zero value is the whole mesh.
+// subject is the thing that a trouble is about: a host, an app or a backup target. The zero value is the whole mesh.
 type subject struct{ host, app, target string }
 
 func hostSubjects(names ...string) (list []subject) {
@@ -50,7 +53,7 @@ func hostSubjects(names ...string) (list []subject) {
 	return list
 }
 
-// subjects returns the hosts, the target or the app of f.
+// subjects returns the hosts, the backup target or the app that the finding is about.
 func (f finding) subjects() []subject {
 	switch {
 	case len(f.hosts) > 0:
@@ -61,18 +64,20 @@ func (f finding) subjects() []subject {
 	return []subject{{app: f.app}}
 }
 
-// rank returns the place of a kind in Table, or -1.
-func rank(kind Kind) int { return slices.IndexFunc(Table, func(r Row) bool { return r.Kind == kind }) }
-
-func (f finding) row() *Row { return &Table[rank(f.kind)] }
-
-// young reports whether a trouble has not lasted for the delay of its row.
-func young(t Trouble, now time.Time) bool {
-	return !t.Since.IsZero() && now.Sub(t.Since) < Table[rank(t.Kind)].Delay
+// tableIndex returns the index of a kind in Table, or -1.
+func tableIndex(kind Kind) int {
+	return slices.IndexFunc(Table, func(r Row) bool { return r.Kind == kind })
 }
 
-// trouble gives f the level and the words of its row.
-func (f finding) trouble(now time.Time) Trouble {
+func (f finding) row() *Row { return &Table[tableIndex(f.kind)] }
+
+// isWithinDelay reports whether a trouble has lasted less than the Delay of its row, and so is not critical yet.
+func isWithinDelay(t Trouble, now time.Time) bool {
+	return !t.Since.IsZero() && now.Sub(t.Since) < Table[tableIndex(t.Kind)].Delay
+}
+
+// toTrouble completes the finding with the level and the texts of its row of Table.
+func (f finding) toTrouble(now time.Time) Trouble {
 	row := f.row()
 	t := Trouble{
 		Kind: f.kind, Level: row.Level, Text: f.expand(row.Text), Why: f.why, Since: f.since, Output: f.output,
@@ -81,16 +86,16 @@ func (f finding) trouble(now time.Time) Trouble {
 	if t.Key == "" {
 		t.Key = strings.TrimSuffix(string(f.kind)+"/"+cmp.Or(f.app, f.expand("{name}")), "/")
 	}
-	if young(t, now) {
+	if isWithinDelay(t, now) {
 		t.Level = Warning
 	}
-	r := f.cure()
-	t.Advice, t.Command, t.Action = r.advice, r.command, r.action
+	r := f.effectiveRemedy()
+	t.Advice, t.Command, t.Action, t.Harm, t.LosesSince = r.advice, r.command, r.action, r.harm, r.since
 	return t
 }
 
-// cure returns the remedy of f, or else that of its row.
-func (f finding) cure() *remedy {
+// effectiveRemedy returns the finding's own remedy, or else that of its row.
+func (f finding) effectiveRemedy() *remedy {
 	row := f.row()
 	if f.remedy != nil || row.Command == "" {
 		return cmp.Or(f.remedy, &remedy{advice: row.Advice})
@@ -99,15 +104,18 @@ func (f finding) cure() *remedy {
 	for i := range args {
 		args[i] = f.expand(args[i])
 	}
-	return advise(row.Advice, args...)
+	r := newRemedy(row.Advice, args...)
+	r.harm = row.Harm
+	return r
 }
 
-// expand fills the placeholders of a row's text. It does not search the values.
+// expand fills the placeholders in a row's text with the finding's values. Braces within those values are left alone.
 func (f finding) expand(text string) string {
 	names := f.names
 	if len(names) == 0 {
 		names = f.hosts
 	}
+
 	var out strings.Builder
 	for {
 		before, rest, found := strings.Cut(text, "{")

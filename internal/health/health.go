@@ -1,5 +1,5 @@
-// Package health decides what is wrong with a mesh. Table describes each kind of trouble, and Find finds
-// them all in the answers of the API. Commands, the page, notify and metrics only select and print them.
+// Package health decides what is wrong with a mesh. Table describes each kind of trouble, and Find finds them all in
+// the answers of the API. Commands, the dashboard, notify and metrics only select and print them.
 //
 // It runs in the client too, so that it works without a leader.
 package health
@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Trouble is one thing that is wrong.
+// Trouble is one problem of a mesh, with its cause and its remedy.
 type Trouble = api.Trouble
 
 // Kind is the stable code of a row of Table.
@@ -20,7 +20,7 @@ type Kind = api.TroubleKind
 // Level says how urgently a person has to act.
 type Level = api.TroubleLevel
 
-// Action is a change that one POST to the API makes.
+// Action is a remedy that takes one POST to the API.
 type Action = api.TroubleAction
 
 // The levels, from the most urgent.
@@ -31,7 +31,7 @@ const (
 	Well     = api.TroubleNone
 )
 
-// Input holds the answers of an agent. Any part may be missing.
+// Input holds the API responses from which troubles are derived. Any part may be missing.
 type Input struct {
 	Mesh  api.Mesh
 	Hosts []api.Host
@@ -39,7 +39,7 @@ type Input struct {
 	// Fault is set if the last read failed. The fields above then hold older or local answers.
 	Fault *Fault
 
-	Outputs map[Failure][]string // the last lines of output
+	Outputs map[Failure][]string // the last lines of output of each failed version
 	Past    Past
 }
 
@@ -47,7 +47,7 @@ type Input struct {
 type Fault struct {
 	NoLeader bool   // the agent answers, but no leader does
 	Error    string // why the agent does not answer
-	// Leaderless is set with NoLeader if the Input is what the reachable hosts know now.
+	// Leaderless is set together with NoLeader if the Input was gathered just now from the hosts that can be reached.
 	Leaderless *api.Leaderless
 }
 
@@ -66,15 +66,15 @@ type Boot struct {
 // Restart is a start of a copy after an exit.
 type Restart struct {
 	At     time.Time
-	Exit   string // a sentence
-	Former bool   // the copy has since begun anew: in another place or version, or on request
+	Exit   string // a sentence that describes the exit
+	Former bool   // the copy has since been replaced: on another host, by another version, or on request
 }
 
-// recently is for how long a restart or a boot stays a notice.
-const recently = 5 * time.Minute
+// recentWindow is how long a restart or a boot stays a notice.
+const recentWindow = 5 * time.Minute
 
-// ownRestarts returns the restarts of a copy in its present place and version.
-func (p Past) ownRestarts(id string, since time.Time) (list []Restart) {
+// currentRestarts returns a copy's restarts after since, leaving out those of a former host or version.
+func (p Past) currentRestarts(id string, since time.Time) (list []Restart) {
 	for _, r := range p.Restarts[id] {
 		if r.At.After(since) && !r.Former {
 			list = append(list, r)

@@ -43,7 +43,7 @@ func expect(t *testing.T, got, want string) {
 	}
 }
 
-func TestRowsAreWhole(t *testing.T) {
+func TestTableRowsAreComplete(t *testing.T) {
 	expect(t, outline(healthtest.Well()), "")
 	seen := map[Kind]bool{}
 	healthtest.Each(t, now, func(t *testing.T, _ Input, got Trouble) {
@@ -184,4 +184,15 @@ func TestFirstNoteOfAHostNamesItsTrouble(t *testing.T) {
 	in := healthtest.Well()
 	in.Hosts[2].Notes = []api.Note{{Kind: HostNetwork, Text: "h3 cannot be reached"}, {Kind: HostNetwork, Text: "UDP port 7949 is closed"}}
 	expect(t, Find(in, now).Alarms(Warning).List[0].Why, "h3 cannot be reached")
+}
+
+func TestLostHostAdviceStartsAnAppBeforeItReplacesMembers(t *testing.T) {
+	in := withoutH1()
+	db, web := &in.Apps[1], &in.Apps[2]
+	web.Quorum = &topology.QuorumStatus{MinReady: 1, Spare: "h3"}
+	db.Data = []topology.CopyData{{Copy: "db/0", Host: "h1", Backup: &topology.BackupStatus{Taken: now}}}
+	expect(t, Find(in, now).Troubles[0].Command, "ganglion backup restore db/0")
+
+	db.Data[0].Backup.Overwrites = true
+	expect(t, Find(in, now).Troubles[0].Command, "ganglion remove h1 --force --replace")
 }

@@ -1,8 +1,12 @@
 package health
 
-import "time"
+import (
+	"time"
 
-// The kinds of troubles. Their codes are promised to users.
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// The kinds of troubles. Their codes are a stable interface for users.
 const (
 	AgentSilent        Kind = "agent-silent"
 	NoLeader           Kind = "no-leader"
@@ -52,6 +56,7 @@ const (
 	NeedsStopped    Kind = "needs-stopped"
 	Restarted       Kind = "restarted"
 	OneHost         Kind = "one-host"
+	QuorumOnOneHost Kind = "quorum-on-one-host"
 	Connections     Kind = "connections"
 
 	NoIngress          Kind = "no-ingress"
@@ -68,6 +73,8 @@ const (
 	MirrorShort    Kind = "mirror-short"
 	MirrorPause    Kind = "mirror-pause"
 	BackupLate     Kind = "backup-late"
+	ProofFailed    Kind = "proof-failed"
+	RestoreFailed  Kind = "restore-failed"
 	MeshBackupLate Kind = "mesh-backup-late"
 	TargetCheck    Kind = "target-check"
 	WritesLost     Kind = "writes-lost"
@@ -84,44 +91,47 @@ const (
 
 // Row describes a kind of trouble.
 //
-// Its texts have placeholders for the values of a finding: {app}, {copy}, {version}, {names} and the
-// first {name}. {one|many} follows the number of names. Any other text in braces is an example of the
-// finding's detail, which replaces it.
+// Its texts have placeholders for the values of a finding: {app}, {copy}, {version}, {names}, and {name} for the first
+// name. {one|many} chooses a word by the number of names. Any other text in braces is replaced by the finding's detail,
+// and only shows an example of it.
 type Row struct {
 	Kind  Kind
 	Level Level
 	// Delay is how long a trouble must last to be critical. Until then it is a warning, and is not sent.
 	Delay  time.Duration
 	Causes []Kind // the kinds that can explain it, the likeliest first
-	Key    string // empty: the kind and the subject
+	Key    string // the template of Trouble.Key; empty: the kind and the subject
 	Note   bool   // hosts report it as an api.Note
 
 	Text string
 	// Advice and Command are the remedy, unless the finding has a better one.
 	Advice, Command string
+	Harm            topology.Harm // the harm that Command can do
 }
 
-// keepsFailing is the delay of mirrors and backups. It covers a reboot, and several attempts.
-const keepsFailing = 15 * time.Minute
+// dataTroubleDelay is how long a mirror or a backup must be late to become critical. It covers a reboot, and several
+// attempts.
+const dataTroubleDelay = 15 * time.Minute
 
-// switchover is the time that the copies of an app have to hand a role over.
-const switchover = 30 * time.Second
+// switchoverDelay is the time that the copies of an app get to hand over a role, such as primary, before the trouble is
+// critical.
+const switchoverDelay = 30 * time.Second
 
 const (
-	appKey         = "app/{app}"
-	certificateKey = "certificate/{app}"
-	reflexKey      = "reflex/{RULE}"
-	seeHistory     = "See its actions:"
-	aboutHosts     = "{Host|Hosts} {names} "
-	seeWhy         = "See what led to it:"
-	mendVersion    = "Mend it and apply it again. Its output:"
-	renew          = "Mend the cause. The leader tries again by itself, or at once with:"
+	appKey           = "app/{app}"
+	certificateKey   = "certificate/{app}"
+	reflexKey        = "reflex/{RULE}"
+	seeHistoryAdvice = "See its actions:"
+	hostsSubject     = "{Host|Hosts} {names} "
+	seeWhyAdvice     = "See what led to it:"
+	fixVersionAdvice = "Fix it and apply it again. Its output:"
+	renewAdvice      = "Fix the cause. The leader tries again by itself, or at once with:"
 )
 
 var (
-	hostAway  = []Kind{HostLost, Maintenance}
-	hostFails = []Kind{HostLost, Maintenance, HostSilent, HostDisk, HostCordoned}
-	appFails  = append([]Kind{AppDown, JobFails}, hostFails...)
+	hostAwayCauses    = []Kind{HostLost, Maintenance}
+	hostFailureCauses = []Kind{HostLost, Maintenance, HostSilent, HostDisk, HostCordoned}
+	appFailureCauses  = append([]Kind{AppDown, JobFails}, hostFailureCauses...)
 )
 
 // Table has a row for each kind. Troubles of one level are listed in its order.
@@ -141,14 +151,14 @@ var Table = []Row{
 		Advice: "Check the network, or remove the hosts that are gone for good. They are listed by:", Command: "hosts",
 	},
 	{Kind: MovesHeld, Level: Notice, Text: "No copy is moved for now."},
-	{Kind: Frozen, Level: Warning, Text: "{The mesh is} frozen.", Advice: endFreeze, Command: "thaw"},
+	{Kind: Frozen, Level: Warning, Text: "{The mesh is} frozen.", Advice: endFreezeAdvice, Command: "thaw"},
 	{Kind: Maintenance, Level: Notice, Text: "The {reboot} of host {name} is under way.", Advice: "Follow it:", Command: "{reboot}"},
 	{
 		Kind: MaintenanceStopped, Level: Warning, Text: "The {reboot} stopped at host {name}.",
 		Advice: "Repair the host, and begin again. To dismiss this:", Command: "{reboot} --cancel",
 	},
 	{
-		Kind: HostLost, Level: Warning, Causes: []Kind{NoLeader}, Text: aboutHosts + "{is|are} lost.",
+		Kind: HostLost, Level: Warning, Causes: []Kind{NoLeader}, Text: hostsSubject + "{is|are} lost.",
 		Advice: "Bring it back. If it is gone for good:", Command: "remove {name} --force",
 	},
 	{
@@ -156,71 +166,71 @@ var Table = []Row{
 		Advice: "Bring the host back, or join another. The voters:", Command: "peers",
 	},
 
-	{Kind: HostSilent, Level: Warning, Note: true, Causes: []Kind{Maintenance, HostNetwork, HostDisk, HostCordoned}, Text: aboutHosts + "{does|do} not report.", Advice: seeWhy, Command: "why {name}"},
-	{Kind: HostDisk, Level: Warning, Note: true, Text: aboutHosts + "cannot write to {its disk|their disks}."},
-	{Kind: HostIdentity, Level: Warning, Note: true, Text: aboutHosts + "{shares its|share their} identity with another machine."},
-	{Kind: HostCertificate, Level: Warning, Note: true, Text: aboutHosts + "{has|have} a problem with a certificate or a key."},
-	{Kind: HostClock, Level: Warning, Note: true, Text: aboutHosts + "{has|have} a wrong clock."},
-	{Kind: HostNetwork, Level: Warning, Note: true, Text: aboutHosts + "{has|have} a network problem."},
-	{Kind: HostIngress, Level: Warning, Note: true, Text: aboutHosts + "{has|have} a problem with the ingress."},
-	{Kind: HostPort, Level: Warning, Note: true, Text: aboutHosts + "cannot publish a port."},
-	{Kind: HostEvents, Level: Warning, Note: true, Causes: []Kind{HostDisk, HostNetwork}, Text: aboutHosts + "cannot store or send all events."},
-	{Kind: HostOverloaded, Level: Warning, Note: true, Text: aboutHosts + "{is|are} overloaded."},
-	{Kind: HostLeaving, Level: Notice, Note: true, Text: aboutHosts + "{is|are} being removed."},
-	{Kind: HostFault, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: aboutHosts + "{does|do} not work as {it|they} should."},
-	{Kind: HostDiskLow, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: aboutHosts + "{has|have} almost no disk space left.", Advice: "Free some space. To remove the packages of earlier versions:", Command: "artifact prune"},
+	{Kind: HostSilent, Level: Warning, Note: true, Causes: []Kind{Maintenance, HostNetwork, HostDisk, HostCordoned}, Text: hostsSubject + "{does|do} not report.", Advice: seeWhyAdvice, Command: "why {name}"},
+	{Kind: HostDisk, Level: Warning, Note: true, Text: hostsSubject + "cannot write to {its disk|their disks}."},
+	{Kind: HostIdentity, Level: Warning, Note: true, Text: hostsSubject + "{shares its|share their} identity with another machine."},
+	{Kind: HostCertificate, Level: Warning, Note: true, Text: hostsSubject + "{has|have} a problem with a certificate or a key."},
+	{Kind: HostClock, Level: Warning, Note: true, Text: hostsSubject + "{has|have} a wrong clock."},
+	{Kind: HostNetwork, Level: Warning, Note: true, Text: hostsSubject + "{has|have} a network problem."},
+	{Kind: HostIngress, Level: Warning, Note: true, Text: hostsSubject + "{has|have} a problem with the ingress."},
+	{Kind: HostPort, Level: Warning, Note: true, Text: hostsSubject + "cannot publish a port."},
+	{Kind: HostEvents, Level: Warning, Note: true, Causes: []Kind{HostDisk, HostNetwork}, Text: hostsSubject + "cannot store or send all events."},
+	{Kind: HostOverloaded, Level: Warning, Note: true, Text: hostsSubject + "{is|are} overloaded."},
+	{Kind: HostLeaving, Level: Notice, Note: true, Text: hostsSubject + "{is|are} being removed."},
+	{Kind: HostFault, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: hostsSubject + "{does|do} not work as {it|they} should."},
+	{Kind: HostDiskLow, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: hostsSubject + "{has|have} almost no disk space left.", Advice: "Free some space. To remove the packages of earlier versions:", Command: "artifact prune"},
 	{
 		Kind: HostCordoned, Level: Warning, Causes: []Kind{HostDisk, HostNetwork}, Text: "Host {name} is cordoned: {CAUSE}.",
 		Advice: "It returns by itself once the cause has ended.",
 	},
-	{Kind: PowerCut, Level: Notice, Text: aboutHosts + "booted in the last 5 minutes.", Advice: "See the events:", Command: "why {name}"},
+	{Kind: PowerCut, Level: Notice, Text: hostsSubject + "booted in the last 5 minutes.", Advice: "See the events:", Command: "why {name}"},
 
 	{Kind: LiveHeld, Level: Warning, Text: "Live program {name} is held.", Advice: "The mesh keeps its last good output. See its decisions:", Command: "live show {name}"},
 	{Kind: LivePaused, Level: Notice, Text: "Live program {name} is paused.", Advice: "Its apps no longer follow the mesh. Give them back to it:", Command: "live resume {name}"},
 	{
-		Kind: TargetCheck, Level: Critical, Delay: keepsFailing, Text: "The check of backup target {name} {has failed}.",
+		Kind: TargetCheck, Level: Critical, Delay: dataTroubleDelay, Text: "The check of backup target {name} {has failed}.",
 		Advice: "No old backup is removed until a check succeeds. Run one now:", Command: "backup check {name}",
 	},
 	{
-		Kind: MeshBackupLate, Level: Critical, Delay: keepsFailing, Causes: []Kind{TargetCheck}, Text: "The backup of the mesh to {name} {has failed}.",
+		Kind: MeshBackupLate, Level: Critical, Delay: dataTroubleDelay, Causes: []Kind{TargetCheck}, Text: "The backup of the mesh to {name} {has failed}.",
 		Advice: "The leader tries again by itself. See when:", Command: "backup list --target {name}",
 	},
 	{
 		Kind: NotifyFails, Level: Warning, Text: "Notify {name} cannot send {N troubles}.",
-		Advice: "Mend the cause. The leader tries again by itself. Send a test message:", Command: "notify test {name}",
+		Advice: "Fix the cause. The leader tries again by itself. Send a test message:", Command: "notify test {name}",
 	},
 	{
 		Kind: TokenExpires, Level: Warning, Text: "The token of {name} expires {SOON}.",
 		Advice: "Create another token of that name, and give it to its user. The rights of this one:", Command: "token list",
 	},
 
-	{Kind: AppDown, Level: Critical, Key: appKey, Causes: appFails, Text: "App {app} is down: no copy is ready.", Advice: seeWhy, Command: "why {app}"},
+	{Kind: AppDown, Level: Critical, Key: appKey, Causes: appFailureCauses, Text: "App {app} is down: no copy is ready.", Advice: seeWhyAdvice, Command: "why {app}"},
 	{
 		Kind: AppUnreachable, Level: Critical, Causes: []Kind{HostCordoned, HostNetwork}, Text: "No copy of {app} can be reached from {names}.",
 		Advice: "Repair the network between the hosts, unless the copies are overloaded. The broken paths:", Command: "hosts",
 	},
 	{
-		Kind: NoneSelected, Level: Critical, Delay: switchover, Causes: appFails, Text: "No copy of {app} is selected for {port|ports} {names}.",
+		Kind: NoneSelected, Level: Critical, Delay: switchoverDelay, Causes: appFailureCauses, Text: "No copy of {app} is selected for {port|ports} {names}.",
 		Advice: "See why no copy takes the role:", Command: "logs {app}",
 	},
-	{Kind: VersionHeld, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is held; {N of M copies are ready}.", Advice: mendVersion, Command: "logs {app} --version {version}"},
+	{Kind: VersionHeld, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is held; {N of M copies are ready}.", Advice: fixVersionAdvice, Command: "logs {app} --version {version}"},
 	{
 		Kind: SlowStart, Level: Warning, Key: appKey, Text: "Version {version} of {app} has not passed its checks yet, and may be migrating data.",
-		Advice: "The update ends by itself once they pass. If they cannot, mend the app and apply it again, or roll it back. Its output:", Command: "logs {copy}",
+		Advice: "The update ends by itself once they pass. If they cannot, fix the app and apply it again, or roll it back. Its output:", Command: "logs {copy}",
 	},
-	{Kind: RollingBack, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is being rolled back.", Advice: mendVersion, Command: "logs {app} --version {version}"},
-	{Kind: RolledBack, Level: Notice, Text: "Version {version} of {app} failed and was rolled back to {OLD}.", Advice: mendVersion, Command: "logs {app} --version {version}"},
+	{Kind: RollingBack, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is being rolled back.", Advice: fixVersionAdvice, Command: "logs {app} --version {version}"},
+	{Kind: RolledBack, Level: Notice, Text: "Version {version} of {app} failed and was rolled back to {OLD}.", Advice: fixVersionAdvice, Command: "logs {app} --version {version}"},
 	{
 		Kind: VersionWaits, Level: Warning, Key: appKey, Causes: []Kind{JobFails}, Text: "Version {version} of {app} is held by job {name}; {N of M copies are ready}.",
-		Advice: "Mend the job and apply it again. Its output:", Command: "logs {name}",
+		Advice: "Fix the job and apply it again. Its output:", Command: "logs {name}",
 	},
-	{Kind: AppShort, Level: Warning, Key: appKey, Causes: appFails, Text: "App {app} is below its count: {N of M copies are ready}.", Advice: seeWhy, Command: "why {app}"},
-	{Kind: AppAstray, Level: Warning, Key: appKey, Causes: appFails, Text: "App {app} is not as declared.", Advice: seeWhy, Command: "why {app}"},
-	{Kind: JobKeepsFailing, Level: Critical, Causes: append([]Kind{AppDown}, hostFails...), Text: "Job {app} has failed {N} times in a row.", Advice: "Read its output:", Command: "logs {app}"},
-	{Kind: JobFails, Level: Warning, Key: appKey, Causes: append([]Kind{JobKeepsFailing}, appFails...), Text: "Job {app} failed or cannot run.", Advice: seeWhy, Command: "why {app}"},
+	{Kind: AppShort, Level: Warning, Key: appKey, Causes: appFailureCauses, Text: "App {app} is below its count: {N of M copies are ready}.", Advice: seeWhyAdvice, Command: "why {app}"},
+	{Kind: AppAstray, Level: Warning, Key: appKey, Causes: appFailureCauses, Text: "App {app} is not as declared.", Advice: seeWhyAdvice, Command: "why {app}"},
+	{Kind: JobKeepsFailing, Level: Critical, Causes: append([]Kind{AppDown}, hostFailureCauses...), Text: "Job {app} has failed {N} times in a row.", Advice: "Read its output:", Command: "logs {app}"},
+	{Kind: JobFails, Level: Warning, Key: appKey, Causes: append([]Kind{JobKeepsFailing}, appFailureCauses...), Text: "Job {app} failed or cannot run.", Advice: seeWhyAdvice, Command: "why {app}"},
 	{
 		Kind: JobHangs, Level: Warning, Key: appKey, Text: "Job {app} hangs, or runs longer than its schedule allows.",
-		Advice: "End this run and begin another:", Command: "restart {app} --detach",
+		Advice: "End this run and begin another:", Command: "restart {app} --detach", Harm: topology.HarmOutage,
 	},
 
 	{
@@ -228,22 +238,26 @@ var Table = []Row{
 		Advice: "Read its output:", Command: "logs {app}",
 	},
 	{
-		Kind: CopyFails, Level: Warning, Causes: hostFails, Text: "{names} {fails its|fail their} requests, and the ingress leaves {it|them} out.",
+		Kind: CopyFails, Level: Warning, Causes: hostFailureCauses, Text: "{names} {fails its|fail their} requests, and the ingress leaves {it|them} out.",
 		Advice: "The ingress tries again by itself. Read the output:", Command: "logs {copy}",
+	},
+	{
+		Kind: QuorumOnOneHost, Level: Warning, Text: "App {app} loses its quorum if host {name} fails.",
+		Advice: "Move a copy to a host that has none:", Command: "move {copy} {HOST}",
 	},
 	{Kind: Crashes, Level: Warning, Causes: []Kind{AppDown, AppShort}, Text: "{names} {keeps|keep} crashing.", Advice: "Read its output:", Command: "logs {copy}"},
 	{Kind: PortUnbound, Level: Critical, Text: "No host can publish a port of {app}."},
 	{
 		Kind: NoCertificate, Level: Critical, Delay: time.Minute, Key: certificateKey, Causes: []Kind{NoIngress},
-		Text: "{names} {has|have} no valid certificate.", Advice: renew, Command: "certificate renew {NAME}",
+		Text: "{names} {has|have} no valid certificate.", Advice: renewAdvice, Command: "certificate renew {NAME}",
 	},
 	{
 		Kind: CertificateEnds, Level: Critical, Key: certificateKey, Causes: []Kind{NoIngress},
-		Text: "{names} {needs|need} a new certificate within a week.", Advice: renew, Command: "certificate renew {NAME}",
+		Text: "{names} {needs|need} a new certificate within a week.", Advice: renewAdvice, Command: "certificate renew {NAME}",
 	},
 	{
 		Kind: CertificateRenewal, Level: Warning, Key: certificateKey, Causes: []Kind{NoIngress},
-		Text: "{names} {needs|need} a new certificate.", Advice: renew, Command: "certificate renew {NAME}",
+		Text: "{names} {needs|need} a new certificate.", Advice: renewAdvice, Command: "certificate renew {NAME}",
 	},
 	{
 		Kind: AppCertificate, Level: Critical, Text: "App {app} has an old certificate of {names}, which {has expired}.",
@@ -255,11 +269,11 @@ var Table = []Row{
 		Advice: "Repair the disk. If it is beyond repair, turn the host off; status then names the ways to start from a mirror or a backup.",
 	},
 	{
-		Kind: MirrorLate, Level: Critical, Delay: keepsFailing, Causes: hostFails, Text: "The {mirror|mirrors} of {names} {is|are} late.",
-		Advice: "Mend the cause; the mirror then catches up by itself. Its state:", Command: "volume list {app}",
+		Kind: MirrorLate, Level: Critical, Delay: dataTroubleDelay, Causes: hostFailureCauses, Text: "The {mirror|mirrors} of {names} {is|are} late.",
+		Advice: "Fix the cause; the mirror then catches up by itself. Its state:", Command: "volume list {app}",
 	},
 	{
-		Kind: MirrorShort, Level: Warning, Causes: hostAway, Text: "The {mirror|mirrors} of {names} {has|have} too few holders.",
+		Kind: MirrorShort, Level: Warning, Causes: hostAwayCauses, Text: "The {mirror|mirrors} of {names} {has|have} too few holders.",
 		Advice: "Join a host, or declare fewer holders. Its state:", Command: "volume list {app}",
 	},
 	{
@@ -267,11 +281,19 @@ var Table = []Row{
 		Advice: "Back up a dump instead, keep the data on XFS or Btrfs, or raise max_pause. Its state:", Command: "volume list {app}",
 	},
 	{
-		Kind: BackupLate, Level: Critical, Delay: keepsFailing, Causes: append([]Kind{TargetCheck, MeshBackupLate}, hostFails...),
-		Text: "The {backup|backups} of {names} {is|are} late.", Advice: "Mend the cause, and try again:", Command: "backup now {copy}",
+		Kind: BackupLate, Level: Critical, Delay: dataTroubleDelay, Causes: append([]Kind{TargetCheck, MeshBackupLate}, hostFailureCauses...),
+		Text: "The {backup|backups} of {names} {is|are} late.", Advice: "Fix the cause, and try again:", Command: "backup now {copy}",
+	},
+	{
+		Kind: ProofFailed, Level: Critical, Text: "The last {backup|backups} of {names} did not pass the proof.",
+		Advice: "Fix the cause, make a new backup, and prove it:", Command: "backup verify {copy}",
+	},
+	{
+		Kind: RestoreFailed, Level: Warning, Text: "The last restore of {names} failed.",
+		Advice: "Fix the cause or choose another backup, and restore again. If you no longer need the restore:", Command: "dismiss {app}",
 	},
 
-	{Kind: ReflexCritical, Level: Critical, Key: reflexKey, Text: "Reflex {RULE} reports a critical incident on {names}.", Advice: seeHistory, Command: "reflex history {RULE}"},
+	{Kind: ReflexCritical, Level: Critical, Key: reflexKey, Text: "Reflex {RULE} reports a critical incident on {names}.", Advice: seeHistoryAdvice, Command: "reflex history {RULE}"},
 	{
 		Kind: ReflexGaveUp, Level: Critical, Key: reflexKey, Text: "Reflex {RULE} has given up on {names}.",
 		Advice: "Fix the cause. The rule is on again once all has been well for a minute. See what it has tried:", Command: "reflex history {RULE}",
@@ -280,18 +302,18 @@ var Table = []Row{
 		Kind: ReflexCommonCause, Level: Critical, Key: reflexKey, Text: "Reflex {RULE} holds on {names}, and has stopped: they have a common cause.",
 		Advice: "Look for a fault in something that these hosts share. See what it has tried:", Command: "reflex history {RULE}",
 	},
-	{Kind: ReflexWarning, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} reports a warning on {names}.", Advice: seeHistory, Command: "reflex history {RULE}"},
+	{Kind: ReflexWarning, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} reports a warning on {names}.", Advice: seeHistoryAdvice, Command: "reflex history {RULE}"},
 	{Kind: ReflexBlocked, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} may not act on {names}.", Advice: "See why:", Command: "reflex history {RULE}"},
 	{
 		Kind: ReflexBlind, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} cannot read its sense on {names}.",
 		Advice: "Fix the sense, or keep the rule off these hosts by a label. On one of them, see its values:", Command: "reflex show {RULE}",
 	},
 	{Kind: ReflexUnable, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} cannot work on {names}.", Advice: "On one of them, see its state:", Command: "reflex show {RULE}"},
-	{Kind: ReflexNotice, Level: Notice, Key: reflexKey, Text: "Reflex {RULE} reports a notice on {names}.", Advice: seeHistory, Command: "reflex history {RULE}"},
+	{Kind: ReflexNotice, Level: Notice, Key: reflexKey, Text: "Reflex {RULE} reports a notice on {names}.", Advice: seeHistoryAdvice, Command: "reflex history {RULE}"},
 
 	{Kind: NeedsStopped, Level: Notice, Text: "App {app} may not work.", Advice: "Start it:", Command: "start {name}"},
 	{Kind: Restarted, Level: Notice, Text: "{names} exited and {was|were} restarted{, N times} in the last 5 minutes.", Advice: "Read its output:", Command: "logs {copy}"},
-	{Kind: WritesLost, Level: Notice, Text: "{copy} may have lost writes.", Advice: "Check its data."},
+	{Kind: WritesLost, Level: Notice, Text: "{copy} may have lost writes.", Advice: "Check its data. Then dismiss this notice:", Command: "dismiss {app}"},
 	{Kind: OneHost, Level: Notice, Text: "All copies of {app} run on {name}.", Advice: "Let the mesh spread them:", Command: "mesh set rebalance=on"},
 	{Kind: Connections, Level: Notice, Text: "Some connections to or from {names} may fail."},
 }

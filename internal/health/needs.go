@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 func downApps(apps []topology.AppStatus) map[string]*topology.AppStatus {
@@ -17,18 +17,18 @@ func downApps(apps []topology.AppStatus) map[string]*topology.AppStatus {
 	return down
 }
 
-// Needs returns a phrase such as "needs api, which needs db, which is down", or "" if the app
-// needs none that is down.
+// Needs returns a phrase such as "needs api, which needs db, which is down", or "" if none of the app's dependencies is down.
 func (f finder) Needs(st topology.AppStatus) string {
-	text, _ := f.follow(st)
+	text, _ := f.followDependencies(st)
 	return text
 }
 
-// maxChain bounds the apps that one sentence names.
+// maxChain limits the apps in the dependency chain that one sentence names.
 const maxChain = 4
 
-// follow returns the phrase of Needs, and the last app that it names.
-func (f finder) follow(st topology.AppStatus) (text string, root topology.AppStatus) {
+// followDependencies follows the chain of the app's dependencies that are down. It returns the phrase for Needs, and
+// the last app of the chain.
+func (f finder) followDependencies(st topology.AppStatus) (text string, root topology.AppStatus) {
 	chain := []string{st.App}
 	for len(chain) <= maxChain && !hasOwnCause(st) {
 		i := slices.IndexFunc(st.Needs, func(app string) bool { return f.down[app] != nil && !slices.Contains(chain, app) })
@@ -38,6 +38,7 @@ func (f finder) follow(st topology.AppStatus) (text string, root topology.AppSta
 		st = *f.down[st.Needs[i]]
 		chain, text = append(chain, st.App), text+"needs "+st.App+", which "
 	}
+
 	switch {
 	case len(chain) == 1:
 		return "", st
@@ -47,9 +48,9 @@ func (f finder) follow(st topology.AppStatus) (text string, root topology.AppSta
 	return text + "is down", st
 }
 
-// explain gives a finding of an app the cause and the remedy of the app that is its likely cause.
-func (f finder) explain(st topology.AppStatus, t finding) finding {
-	text, last := f.follow(st)
+// withDependencyCause gives a finding the cause and the remedy of the dependency that is down, if the app has one.
+func (f finder) withDependencyCause(st topology.AppStatus, t finding) finding {
+	text, last := f.followDependencies(st)
 	if text == "" {
 		if len(st.Notes) > 0 && !hasOwnCause(st) {
 			t.why = phrase.Sentences(t.why, st.Notes[0]+".")
@@ -57,9 +58,9 @@ func (f finder) explain(st topology.AppStatus, t finding) finding {
 		return t
 	}
 	t.why, t.remedy, t.suspects = "It "+text+".", startRemedy(last), []subject{{app: last.App}}
-	if own := f.faults(last); len(own) > 0 && copiesLevel(last) != Well {
+	if own := f.findOwnTroubles(last); len(own) > 0 && copiesLevel(last) != Well {
 		root := own[len(own)-1]
-		t.why, t.remedy = phrase.Sentences(t.why, root.why), root.cure()
+		t.why, t.remedy = phrase.Sentences(t.why, root.why), root.effectiveRemedy()
 	}
 	return t
 }

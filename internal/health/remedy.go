@@ -6,91 +6,191 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-const endFreeze = "End the freeze:"
+const endFreezeAdvice = "End the freeze:"
 
 // copyRemedy returns the remedy for a copy that is not ready.
 func (f finder) copyRemedy(st topology.AppStatus, c topology.CopyStatus) *remedy {
-	awaited, fromData := cmp.Or(c.WaitsFor, c.Host), recovery(st, c)
+	awaited, fromData := cmp.Or(c.WaitsFor, c.Host), f.recoveryRemedy(st, c)
 	switch {
-	case c.WaitsFor != "" && slices.ContainsFunc(f.in.Hosts, func(h api.Host) bool { return h.Name == awaited && h.Status == hostAlive && drained(h) }):
-		return advise("Let host "+awaited+" take copies again:", "undrain", awaited)
+	case c.WaitsFor != "" && slices.ContainsFunc(f.in.Hosts, func(h api.Host) bool { return h.Name == awaited && h.Status == hostAlive && isDrainingOrDrained(h) }):
+		return newRemedy("Let host "+awaited+" take copies again:", "undrain", awaited)
 	case st.Frozen && (c.State == topology.CopyLost && len(st.Data) == 0 || f.in.Mesh.Frozen != nil && f.in.Mesh.Frozen.Hard && c.NoPlace == ""):
-		return advise(endFreeze, "thaw")
+		return newRemedy(endFreezeAdvice, "thaw")
 	case fromData != nil:
 		return fromData
 	case c.State == topology.CopyLost || c.WaitsFor != "":
-		return advise("Bring host "+awaited+" back. If it is gone for good:", "remove", awaited, "--force")
+		return newRemedy("Bring host "+awaited+" back. If it is gone for good:", "remove", awaited, "--force")
 	case c.DataWait != "":
-		return advise("If you have a backup, move it with --restore. To begin without the data:", "move", c.ID, f.anyHost(), "--empty")
+		r := newRemedy("If you have a backup, move it with --restore. To begin without the data:", "move", c.ID, f.leastLoadedHost(), "--empty")
+		r.harm = topology.HarmData
+		return r
 	case c.Host == "" && st.AwaitedJob != "":
-		return advise("It starts when job "+st.AwaitedJob+" has succeeded. See how that is:", "why", st.AwaitedJob)
+		return newRemedy("It starts when job "+st.AwaitedJob+" has succeeded. See how that is:", "why", st.AwaitedJob)
 	case c.NoPlace != "" && len(st.Data) > 0:
-		return advise("Declare the app so that its host fits, or move it with its data:", "move", c.ID, f.anyHost())
+		return newRemedy("Declare the app so that its host fits, or move it with its data:", "move", c.ID, f.leastLoadedHost())
 	case c.NoPlace != "":
-		return advise("Join a host that fits, or ask for less. The copies:", "status", st.App)
+		return newRemedy("Join a host that fits, or ask for less. The copies:", "status", st.App)
 	case c.State == topology.CopyFetching:
-		return advise("If no host has the package, apply the app again or push the package. The packages:", "artifact", "list")
+		return newRemedy("If no host has the package, apply the app again or push the package. The packages:", "artifact", "list")
 	case c.State == topology.CopyFailed && !IsJob(st) && !c.OutOfMemory:
-		return advise("Mend the cause; then apply the app again, or run:", "restart", c.ID)
+		return newRemedy("Fix the cause; then apply the app again, or run:", "restart", c.ID)
 	case c.State == topology.CopyPending:
-		return advise(seeWhy, "why", st.App)
+		return newRemedy(seeWhyAdvice, "why", st.App)
 	}
 	return exitRemedy(st.App, c)
 }
 
-// recovery returns the remedy for a copy that waits for its home, or nil if it has no data to start from.
-func recovery(st topology.AppStatus, c topology.CopyStatus) *remedy {
+// recoveryRemedy returns the remedy for a copy that waits for the host with its data (its home). It returns nil if
+// there is no other data to start from.
+func (f finder) recoveryRemedy(st topology.AppStatus, c topology.CopyStatus) *remedy {
 	d := DataOf(st, c.ID)
-	unless := "If host " + d.Host + " does not come back, start it from "
-	if d.Missing {
-		unless = "If you cannot put its files back, start it from "
-	}
 	switch {
 	case d.Moving != nil && d.Moving.From != "":
-		return advise("It gets its data on "+d.Moving.To+". The progress:", "status", st.App)
-	case d.Moving != nil, c.State != topology.CopyLost && c.WaitsFor == "" && c.DataWait == "" && !d.Missing:
-	case d.Mirror != nil && !d.Mirror.Taken.IsZero():
-		return advise(unless+"its mirror, without the later writes:", "move", c.ID, d.Mirror.Host, "--from-mirror")
-	case d.Backup != nil:
-		return advise(unless+"its last backup, without the later writes:", "backup", "restore", c.ID)
-	case d.Kept != nil:
-		return advise(unless+"the data that host "+d.Kept.Host+" keeps:", "volume", "restore", c.ID, d.Kept.ID)
+		return newRemedy("It gets its data on "+d.Moving.To+". The progress:", "status", st.App)
+	case d.Copy == "", d.Moving != nil, c.State != topology.CopyLost && c.WaitsFor == "" && c.DataWait == "" && !d.Missing:
+		return nil
 	}
-	return nil
+
+	known := RemediesOf(st, d)
+	switch {
+	case d.Missing && (known.Rejoins || known.Client):
+		known.Host = d.Host
+	case known.Rejoins && known.Host == "":
+		return addHostRemedy(d.Host, c.ID)
+	case known.Client:
+		known.Host = f.leastLoadedHost()
+	}
+	if known.Home != "" && st.ServiceName != "" && f.movesWithProject(st, known.Home) {
+		known.Project = st.Set
+	}
+
+	list := known.Ordered()
+	if len(list) == 0 {
+		return nil
+	}
+	best := list[0]
+	return &remedy{advice: "If " + best.If + ", let " + c.ID + " " + best.EffectAt(f.now) + ":", command: best.Command, harm: best.Harm, since: best.Since}
+}
+
+// RemediesOf returns the facts from an app's status that decide how a copy can start without the host that has its data.
+func RemediesOf(st topology.AppStatus, d topology.CopyData) topology.Remedies {
+	r := topology.Remedies{Client: d.Client, Rejoins: st.HasQuorum()}
+	_ = r.Copy.UnmarshalText([]byte(d.Copy)) // the leader wrote the text, so it parses
+	if !d.Missing {
+		r.Home = d.Host
+	}
+	if d.Mirror != nil && !d.Mirror.Taken.IsZero() {
+		r.Mirror, r.MirrorTaken, r.Host = true, d.Mirror.Taken, d.Mirror.Host
+	}
+	if d.Backup != nil && !d.Backup.Overwrites {
+		r.Backup, r.BackupTaken = true, d.Backup.Taken
+	}
+	if d.Kept != nil {
+		r.Kept = *d.Kept
+		r.Kept.Copy = r.Copy
+	}
+	if r.Rejoins {
+		r.Host = st.Quorum.Spare
+	}
+	return r
+}
+
+// addHostRemedy returns the advice to add a host, for members of a clustered app whose host is lost and that no other
+// host can take.
+func addHostRemedy(lost string, members ...string) *remedy {
+	return newRemedy("If host "+lost+" does not come back, add a host for "+phrase.List(members)+":", "add", "NEW-HOST")
+}
+
+// lostHostRemedy returns the best remedy for a lost host, or nil to use that of the row. It prefers ways to start
+// an app that is down, because neither a removal of the host nor a replacement of members does that.
+func (f finder) lostHostRemedy(host string) *remedy {
+	for _, st := range f.in.Apps {
+		for _, c := range st.Copies {
+			if r := f.recoveryRemedy(st, c); r != nil && st.Ready == 0 && DataOf(st, c.ID).Host == host {
+				return r
+			}
+		}
+	}
+	return f.replaceRemedy(host)
+}
+
+// replaceRemedy returns the remedy for a lost host that has members of clustered apps, which can get their data from
+// their peers. It returns nil if the host has none.
+func (f finder) replaceRemedy(host string) *remedy {
+	var members, homeless []string
+	for _, st := range f.in.Apps {
+		for _, d := range st.Data {
+			if d.Host != host || !st.HasQuorum() || !slices.ContainsFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == d.Copy }) {
+				continue
+			}
+			if members = append(members, d.Copy); st.Quorum.Spare == "" {
+				homeless = append(homeless, d.Copy)
+			}
+		}
+	}
+
+	switch {
+	case len(members) == 0:
+		return nil
+	case len(homeless) > 0:
+		return addHostRemedy(host, homeless...)
+	}
+	return newRemedy("Bring it back. If it is gone for good, remove it, and let "+phrase.List(members)+" start empty and get the data from "+
+		phrase.Plural(len(members), "its", "their")+" peers:", "remove", host, "--force", "--replace")
+}
+
+// rollbackName returns the argument of ganglion rollback for the app's last release: the app's name, or "PROJECT/" if
+// other apps of its project were updated together with it.
+func (f finder) rollbackName(st topology.AppStatus) string {
+	if st.Set != "" && slices.ContainsFunc(f.in.Apps, func(other topology.AppStatus) bool {
+		return other.App != st.App && other.Set == st.Set && other.Rollout.Started == st.Rollout.Started
+	}) {
+		return st.Set + "/"
+	}
+	return st.App
+}
+
+// movesWithProject reports whether another app of a project, outside the group of st, has mirrored data on a host.
+func (f finder) movesWithProject(st topology.AppStatus, host string) bool {
+	return st.Set != "" && slices.ContainsFunc(f.in.Apps, func(other topology.AppStatus) bool {
+		together := other.App == st.App || st.Group != nil && slices.Contains(st.Group.Apps, other.App)
+		return other.Set == st.Set && !together && slices.ContainsFunc(other.Data, func(d topology.CopyData) bool { return d.Host == host && d.Mirror != nil })
+	})
 }
 
 // exitRemedy returns the remedy for a copy whose program has ended or fails its checks.
 func exitRemedy(app string, c topology.CopyStatus) *remedy {
 	switch {
 	case c.OutOfMemory && c.MemoryLimit > 0:
-		return advise("Raise resources.memory or memory_limit, or let the program use less. Its declaration:", "show", app)
+		return newRemedy("Raise resources.memory or memory_limit, or let the program use less. Its declaration:", "show", app)
 	case c.OutOfMemory:
-		return advise("Host "+c.Host+" had no memory left. Give its apps resources.memory, or join a host. The hosts:", "hosts")
+		return newRemedy("Host "+c.Host+" had no memory left. Give its apps resources.memory, or join a host. The hosts:", "hosts")
 	}
-	return advise("Read its output:", "logs", c.ID)
+	return newRemedy("Read its output:", "logs", c.ID)
 }
 
 // startRemedy returns the remedy for an app of which a user has stopped or removed all copies.
 func startRemedy(st topology.AppStatus) *remedy {
 	if st.State != topology.AppStopped && len(st.Copies) == 0 {
-		return advise("Give it a copy:", "scale", st.App, "1")
+		return newRemedy("Give it a copy:", "scale", st.App, "1")
 	}
-	return advise("Start it:", "start", st.App)
+	return newRemedy("Start it:", "start", st.App)
 }
 
-// anyHost returns the host with the fewest copies among those that take copies.
-func (f finder) anyHost() string {
+// leastLoadedHost returns the host with the fewest copies among those that accept copies, or "HOST" if there is none.
+func (f finder) leastLoadedHost() string {
 	name, fewest := "HOST", -1
 	for _, h := range f.in.Hosts {
-		if h.Status == hostAlive && !drained(h) && h.Note == "" && (fewest < 0 || h.Copies < fewest) {
+		if h.Status == hostAlive && !isDrainingOrDrained(h) && h.Note == "" && (fewest < 0 || h.Copies < fewest) {
 			name, fewest = h.Name, h.Copies
 		}
 	}
 	return name
 }
 
-func drained(h api.Host) bool {
+func isDrainingOrDrained(h api.Host) bool {
 	return h.Drain == topology.DrainDraining || h.Drain == topology.DrainDrained
 }

@@ -6,22 +6,22 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// Verdict is all that is wrong with a mesh at one moment.
+// Verdict holds all troubles of a mesh at one moment.
 type Verdict struct {
-	// Troubles has each cause once, with its effects. The worst comes first.
+	// Troubles lists each root cause once, with its effects nested in it. The worst comes first.
 	Troubles []Trouble
-	// All has causes and effects alike, each with its own level. The worst comes first.
+	// All lists causes and effects alike, each with its own level. The worst comes first.
 	All []Trouble
 
 	finder
-	byApp, byHost map[string][]Trouble
-	unreachable   []Trouble // keep users from every app with a route
+	byApp, byHost   map[string][]Trouble
+	ingressTroubles []Trouble // the ingress troubles, which affect every app with a route
 }
 
-// finder holds the input of the detectors.
+// finder holds the input from which its find methods detect troubles.
 type finder struct {
 	in   Input
 	now  time.Time
@@ -31,13 +31,16 @@ type finder struct {
 // Find returns the verdict on a mesh.
 func Find(in Input, now time.Time) Verdict {
 	v := Verdict{finder: finder{in, now, downApps(in.Apps)}, byApp: map[string][]Trouble{}, byHost: map[string][]Trouble{}}
-	found := v.findings()
-	slices.SortStableFunc(found, func(a, b finding) int { return rank(a.kind) - rank(b.kind) })
+	found := v.findAll()
+	slices.SortStableFunc(found, func(a, b finding) int { return tableIndex(a.kind) - tableIndex(b.kind) })
 	causes := findCauses(found)
+
 	v.All = make([]Trouble, len(found))
 	for i, f := range found {
-		v.All[i] = f.trouble(now)
+		v.All[i] = f.toTrouble(now)
 	}
+
+	// Attach each effect to its root cause.
 	effects := map[int][]Trouble{}
 	for i, cause := range causes {
 		if t := &v.All[i]; cause != i {
@@ -47,10 +50,12 @@ func Find(in Input, now time.Time) Verdict {
 			effects[cause] = append(effects[cause], *t)
 		}
 	}
+
+	// A root cause is as urgent as its worst effect.
 	v.Troubles = []Trouble{}
 	for i, t := range v.All {
 		if causes[i] == i {
-			t.Effects = sorted(effects[i])
+			t.Effects = sortByLevel(effects[i])
 			t.Level = Worst(append([]Trouble{t}, t.Effects...))
 			v.Troubles = append(v.Troubles, t)
 			for _, host := range t.Hosts {
@@ -58,24 +63,26 @@ func Find(in Input, now time.Time) Verdict {
 			}
 		}
 	}
-	v.Troubles, v.All = sorted(v.Troubles), sorted(v.All)
-	v.index()
+
+	v.Troubles, v.All = sortByLevel(v.Troubles), sortByLevel(v.All)
+	v.buildIndexes()
 	return v
 }
 
-// findings runs all detectors. Without a leader, the mesh and its apps are not known.
-func (f finder) findings() []finding {
+// findAll runs all detectors. Without a leader it runs only those for hosts, because the state of the mesh and its apps
+// is unknown.
+func (f finder) findAll() []finding {
 	if fault := f.in.Fault; fault != nil && !fault.NoLeader {
 		return []finding{{kind: AgentSilent, why: phrase.Sentence(fault.Error)}}
 	}
-	all := slices.Concat(f.maintenance(), f.lostHosts(), f.voters(), f.hostNotes(), f.cordons(), f.lowDisks(), f.powerCuts(), f.reflexes())
+	all := slices.Concat(f.findMaintenance(), f.findLostHosts(), f.findVoterTroubles(), f.findHostNotes(), f.findCordons(), f.findLowDisks(), f.findPowerCuts(), f.findReflexTroubles())
 	if f.in.Fault != nil {
 		return all
 	}
-	all = slices.Concat(all, f.noIngress(), f.unheldAddresses(), f.holds(), f.livePrograms(), f.chores(), f.notifies(), f.tokens(), f.connections())
+	all = slices.Concat(all, f.findNoIngress(), f.findUnheldAddresses(), f.findGateAndFreeze(), f.findHeldLivePrograms(), f.findLateChores(), f.findFailingNotifies(), f.findExpiringTokens(), f.findConnectionLimits())
 	for _, st := range f.in.Apps {
-		all = append(all, slices.Concat(f.copies(st), f.unselected(st), f.requests(st), f.certificates(st), f.lateData(st), f.notices(st))...)
-		all = append(all, slices.Concat(f.unreached(st), f.outliers(st), f.crashes(st), f.failingJob(st), f.oldCertificates(st), f.dataDisks(st))...)
+		all = append(all, slices.Concat(f.findCopyTroubles(st), f.findUnselectedPorts(st), f.findFailingRequests(st), f.findCertificateTroubles(st), f.findDataTroubles(st), f.findNotices(st))...)
+		all = append(all, slices.Concat(f.findUnreachable(st), f.findEjectedCopies(st), f.findCrashLoops(st), f.findQuorumOnOneHost(st), f.findFailingJob(st), f.findStaleAppCertificates(st), f.findUnwritableData(st))...)
 	}
 	return all
 }
@@ -93,40 +100,43 @@ func findCauses(found []finding) []int {
 			index[key{f.kind, s}] = i
 		}
 	}
+
 	root := func(i int) int {
 		for causes[i] != i {
 			i = causes[i]
 		}
 		return i
 	}
+
 	for i, f := range found {
 		suspects := slices.Concat(f.suspects, hostSubjects(f.hosts...), []subject{{}})
 		for _, kind := range f.row().Causes {
 			for _, s := range suspects {
-				if cause, ok := index[key{kind, s}]; ok && causes[i] == i && root(cause) != i { // apps may need each other
+				if cause, ok := index[key{kind, s}]; ok && causes[i] == i && root(cause) != i { // the last condition prevents a cycle, since apps may need each other
 					causes[i] = cause
 				}
 			}
 		}
 	}
+
 	for i := range causes {
 		causes[i] = root(i)
 	}
 	return causes
 }
 
-func sorted(list []Trouble) []Trouble {
+func sortByLevel(list []Trouble) []Trouble {
 	slices.SortStableFunc(list, func(a, b Trouble) int { return a.Level.Compare(b.Level) })
 	return list
 }
 
-func (v *Verdict) index() {
+func (v *Verdict) buildIndexes() {
 	for _, t := range v.All {
 		if t.App != "" {
 			v.byApp[t.App] = append(v.byApp[t.App], t)
 		}
 		if t.Kind == NoIngress || t.Kind == AddressUnheld && t.Key == "address/"+v.ingressAddress() {
-			v.unreachable = append(v.unreachable, t)
+			v.ingressTroubles = append(v.ingressTroubles, t)
 		}
 		for _, host := range t.Hosts {
 			if t.Cause != "" {
@@ -157,41 +167,41 @@ func (v Verdict) OfApps(apps []topology.AppStatus) []Trouble {
 		list, routed = append(list, v.byApp[st.App]...), routed || isRouted(st)
 	}
 	if routed {
-		list = append(list, v.unreachable...)
+		list = append(list, v.ingressTroubles...)
 	}
-	return sorted(list)
+	return sortByLevel(list)
 }
 
 func isRouted(st topology.AppStatus) bool {
 	return len(st.Routes) > 0 && st.State != topology.AppStopped
 }
 
-// AppLevel returns how urgently an app needs a person. Notices leave it Well. Without a leader, it is
-// the level of the app's copies.
+// AppLevel returns how urgently an app needs a person's attention. An app with only notices is Well. Without a leader,
+// the level is judged by the app's copies alone.
 func (v Verdict) AppLevel(st topology.AppStatus) Level {
 	if v.in.Fault != nil {
 		return copiesLevel(st)
 	}
-	return urgency(v.OfApp(st))
+	return worstAboveNotice(v.OfApp(st))
 }
 
 // OfHost returns the troubles of a host, with their effects. The worst comes first.
-func (v Verdict) OfHost(name string) []Trouble { return sorted(slices.Clone(v.byHost[name])) }
+func (v Verdict) OfHost(name string) []Trouble { return sortByLevel(slices.Clone(v.byHost[name])) }
 
-// HostLevel is AppLevel for a host.
-func (v Verdict) HostLevel(name string) Level { return urgency(v.byHost[name]) }
+// HostLevel returns how urgently a host needs a person's attention. A host with only notices is Well.
+func (v Verdict) HostLevel(name string) Level { return worstAboveNotice(v.byHost[name]) }
 
-func urgency(list []Trouble) Level {
+func worstAboveNotice(list []Trouble) Level {
 	if level := Worst(list); level.AtLeast(Warning) {
 		return level
 	}
 	return Well
 }
 
-// Reason returns the line that lists of apps show beside the state of an app.
+// Reason returns the explanation that a list of apps shows beside the state of an app.
 func (v Verdict) Reason(st topology.AppStatus) string {
 	needs, own := v.Needs(st), ownReason(st)
-	if list := v.OfApp(st); copiesLevel(st) == Well && urgency(list) != Well && (own == "" || list[0].Level == Critical) {
+	if list := v.OfApp(st); copiesLevel(st) == Well && worstAboveNotice(list) != Well && (own == "" || list[0].Level == Critical) {
 		own = phrase.Sentences(list[0].Text, list[0].Why)
 	}
 	if needs == "" || own == "" {

@@ -10,7 +10,7 @@ groups:
           max by (mesh) (last_over_time(ganglion_failure_gate_closed[2m]))
           unless on (mesh) ganglion_failure_gate_closed
 
-      # The level of each app, as the page shows it. A leader of release 0.2 has no such series,
+      # The level of each app, as the dashboard shows it. A leader of release 0.2 has no such series,
       # so the rule derives the level from the state there.
       - record: mesh_app:ganglion_app_level:max
         expr: |

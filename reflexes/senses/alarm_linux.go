@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// alarm is a timer with the kernel's precision. A runtime timer is exact only to a
-// millisecond, and the agent's timer slack adds another.
+// alarm is a timer with the kernel's precision. A Go runtime timer is precise only to a millisecond, and the agent's
+// timer slack adds another.
 type alarm struct{ f *os.File }
 
 func newAlarm() (*alarm, error) {

@@ -120,7 +120,7 @@ func crossing(b *testing.B, mark float64) time.Time {
 	b.Helper()
 	f := must[*procfs.File](b)(procfs.Open("/proc/pressure/memory", 256))
 	defer f.Close()
-	w := newWindow(time.Second, time.Millisecond)
+	w := newCounterWindow(time.Second, time.Millisecond)
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	first := time.Duration(-1)

@@ -15,38 +15,38 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Probe checks a copy once and returns nil if it works. It ends with ctx, is safe for
-// concurrent use, and leaves nothing behind.
+// Probe checks a copy once, and returns nil if the copy passes. A Probe returns when ctx ends, is safe for concurrent
+// use, and leaves no connection or process behind.
 type Probe func(ctx context.Context) error
 
-// Target is the copy that a probe looks at.
+// Target describes the copy that a probe checks.
 type Target struct {
-	// Addrs are the addresses at which the copy may listen, tried in order: a
-	// copy that is bound to one of them alone is reached.
+	// Addrs are the addresses at which the copy may listen. They are tried in order, so a copy that listens on only
+	// one of them is still reached.
 	Addrs []string
-	// Dial, if set, connects to a port in place of Addrs, whose first then only names the copy.
+	// Dial, if set, is used instead of Addrs to connect to a port. The first of Addrs then only names the copy.
 	Dial func(ctx context.Context, port string) (net.Conn, error)
 	// Ports are the copy's ports by name.
 	Ports map[string]int
-	// Exec runs a command as the copy would and returns its combined output.
+	// Exec runs a command in the copy's environment, and returns its combined output.
 	Exec func(ctx context.Context, argv []string) ([]byte, error)
 }
 
-// NewProbe returns the probe of a check whose placeholders are filled. A check
-// of type process needs none and is refused, as is smoke.
+// NewProbe returns the probe for a check whose placeholders have been filled in. It returns an error for checks of
+// type process and smoke, which have no probe.
 func NewProbe(c intent.Check, t Target) (Probe, error) {
 	switch c.Type {
 	case intent.CheckHTTP:
-		return newHTTP(c, t)
+		return newHTTPProbe(c, t)
 	case intent.CheckTCP:
-		return newTCP(c, t)
+		return newTCPProbe(c, t)
 	case intent.CheckExec:
-		return newExec(c, t)
+		return newExecProbe(c, t)
 	}
 	return nil, fmt.Errorf("probe check of type %q: cannot; want http, tcp or exec", c.Type)
 }
 
-func newTCP(c intent.Check, t Target) (Probe, error) {
+func newTCPProbe(c intent.Check, t Target) (Probe, error) {
 	port, err := t.port(c.Port)
 	if err != nil {
 		return nil, err
@@ -54,13 +54,13 @@ func newTCP(c intent.Check, t Target) (Probe, error) {
 	return func(ctx context.Context) error {
 		conn, err := t.dial(ctx, port)
 		if err != nil {
-			return short(err)
+			return shortenError(err)
 		}
 		return conn.Close()
 	}, nil
 }
 
-func newExec(c intent.Check, t Target) (Probe, error) {
+func newExecProbe(c intent.Check, t Target) (Probe, error) {
 	if len(c.Command) == 0 || t.Exec == nil {
 		return nil, errors.New("probe check of type exec: no command")
 	}
@@ -71,7 +71,7 @@ func newExec(c intent.Check, t Target) (Probe, error) {
 			return nil
 		}
 		if ctx.Err() != nil {
-			return short(ctx.Err())
+			return shortenError(ctx.Err())
 		}
 		if line := firstLine(out); line != "" {
 			return fmt.Errorf("%w: %s", err, line)
@@ -80,7 +80,7 @@ func newExec(c intent.Check, t Target) (Probe, error) {
 	}, nil
 }
 
-// port returns the number of the named port, or of the only one.
+// port returns the number of the named port. An empty name selects the copy's only port.
 func (t Target) port(name string) (string, error) {
 	if len(t.Addrs) == 0 {
 		return "", errors.New("probe port: the copy has no address")
@@ -99,9 +99,8 @@ func (t Target) port(name string) (string, error) {
 	return "", fmt.Errorf("probe port %q: the app has no such port", name)
 }
 
-// dial connects to the first address that accepts, and returns the first error if none
-// does. It binds to the same address, so an address that this host lacks fails at once
-// and never reaches another host.
+// dial connects to the first address that accepts, and returns the first error if none does. It also uses each address
+// as the source address, so an address that this host lacks fails at once and never reaches another host.
 func (t Target) dial(ctx context.Context, port string) (net.Conn, error) {
 	if t.Dial != nil {
 		return t.Dial(ctx, port)
@@ -120,8 +119,8 @@ func (t Target) dial(ctx context.Context, port string) (net.Conn, error) {
 	return nil, first
 }
 
-// short reduces a network error to one readable line that still wraps the cause.
-func short(err error) error {
+// shortenError reduces a network error to one readable line that still wraps the cause.
+func shortenError(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("no answer in time: %w", context.DeadlineExceeded)
 	}

@@ -15,10 +15,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// newHTTP sends GET and judges the status. It does not follow redirects, which may lead away
-// from the copy. A Host header names the virtual host and the TLS server; the connection still
-// goes to the copy.
-func newHTTP(c intent.Check, t Target) (Probe, error) {
+// newHTTPProbe returns a probe that sends a GET request and checks the status. The probe does not follow redirects, which
+// may lead away from the copy. A Host header sets the virtual host and the TLS server name; the connection still goes
+// to the copy.
+func newHTTPProbe(c intent.Check, t Target) (Probe, error) {
 	port, err := t.port(c.Port)
 	if err != nil {
 		return nil, err
@@ -28,6 +28,7 @@ func newHTTP(c intent.Check, t Target) (Probe, error) {
 	if err != nil {
 		return nil, fmt.Errorf("probe path %q: %w", c.Path, err)
 	}
+
 	base := url.URL{Scheme: cmp.Or(c.Scheme, intent.SchemeHTTP), Host: net.JoinHostPort(t.Addrs[0], port), Path: ref.Path, RawPath: ref.RawPath, RawQuery: ref.RawQuery}
 	header := http.Header{"User-Agent": {"ganglion-check"}}
 	for name, value := range c.Headers {
@@ -35,6 +36,7 @@ func newHTTP(c intent.Check, t Target) (Probe, error) {
 	}
 	host := cmp.Or(header.Get("Host"), base.Host)
 	client := t.httpClient(port, host)
+
 	return func(ctx context.Context) error {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, base.String(), http.NoBody)
 		if err != nil {
@@ -46,10 +48,10 @@ func newHTTP(c intent.Check, t Target) (Probe, error) {
 			return errors.New(`the port answers plain HTTP; remove scheme = "https" from the check`)
 		}
 		if err != nil {
-			return short(err)
+			return shortenError(err)
 		}
 		resp.Body.Close()
-		return judgeStatus(c, path, resp.StatusCode)
+		return checkStatusCode(c, path, resp.StatusCode)
 	}, nil
 }
 
@@ -68,9 +70,9 @@ func (t Target) httpClient(port, host string) *http.Client {
 	}
 }
 
-// judgeStatus accepts the status codes of the check, by default 200 to 399. Where a field of the
-// check is a likely cause, the error names it.
-func judgeStatus(c intent.Check, path string, code int) error {
+// checkStatusCode returns an error unless the check accepts the status code, by default 200 to 399. If a field of the
+// check is a likely cause, the error names that field.
+func checkStatusCode(c intent.Check, path string, code int) error {
 	advice := ""
 	switch {
 	case slices.Contains(c.Status, code), len(c.Status) == 0 && code >= 200 && code <= 399:

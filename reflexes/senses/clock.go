@@ -8,25 +8,25 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// ClockConfig configures the sense of clocks.
+// ClockConfig configures a Clocks sense.
 type ClockConfig struct {
 	// Now is the boot clock, which goes on while the host is suspended; required.
 	Now Clock
 	// Wall is the wall clock. Default: time.Now.
 	Wall func() time.Time
-	// Interval between two reads. Default: 500 ms.
+	// Interval is the time between two reads. Default: 500 ms.
 	Interval time.Duration
 }
 
 // Clocks reports pauses of this host or process, and steps of the wall clock.
 type Clocks struct {
 	cfg   ClockConfig
-	watch clockWatch // belongs to the run
+	watch clockWatch // owned by Run
 }
 
-// NewClocks returns the sense of clocks.
+// NewClocks returns a sense that detects pauses of the host and steps of the wall clock.
 func NewClocks(cfg ClockConfig) (*Clocks, error) {
-	cfg.Interval = defaulted(cfg.Interval, 500*time.Millisecond)
+	cfg.Interval = orDefault(cfg.Interval, 500*time.Millisecond)
 	if cfg.Wall == nil {
 		cfg.Wall = time.Now
 	}
@@ -49,49 +49,52 @@ func (c *Clocks) Vars() []reflexes.VarID {
 
 // Run implements Sense.
 func (c *Clocks) Run(ctx context.Context, emit Emit) error {
-	c.watch.began = false // the time between two runs is not a pause
+	c.watch.started = false // the time between two runs is not a pause
 	var facts []reflexes.Fact
-	return every(ctx, c.cfg.Now, c.cfg.Interval, func() error {
-		// The wall clock without Go's monotonic reading, which would hide its steps.
-		facts = c.watch.look(c.cfg.Now(), c.cfg.Wall().Round(0), facts[:0])
+	return pollEvery(ctx, c.cfg.Now, c.cfg.Interval, func() error {
+		// Round(0) strips Go's monotonic reading, which would hide steps of the wall clock.
+		facts = c.watch.appendFacts(c.cfg.Now(), c.cfg.Wall().Round(0), facts[:0])
 		emit(facts)
 		return nil
 	})
 }
 
-// Thresholds for a pause and a step. A slewed wall clock gains or loses up to a tenth,
-// which does not count as a step.
+// Thresholds for detecting a pause of the host and a step of the wall clock. NTP slewing changes the clock's rate by
+// up to a tenth, which does not count as a step.
 const (
-	leastGap  = 2 * time.Second
-	leastStep = 2 * time.Second
-	slew      = 10
+	minPause     = 2 * time.Second
+	minClockStep = 2 * time.Second
+	slewDivisor  = 10
 )
 
-// clockWatch compares successive readings of the clocks. It is pure.
+// clockWatch detects pauses and clock steps by comparing successive readings of the boot and wall clocks. It does no
+// I/O.
 type clockWatch struct {
 	interval time.Duration
-	began    bool
+	started  bool
 	boot     reflexes.Boot
 	wall     time.Time
 	gaps     int64
 	steps    int64
 }
 
-func (c *clockWatch) look(boot reflexes.Boot, wall time.Time, to []reflexes.Fact) []reflexes.Fact {
+func (c *clockWatch) appendFacts(boot reflexes.Boot, wall time.Time, to []reflexes.Fact) []reflexes.Fact {
 	to = append(to, hostFact(reflexes.HostUptime, reflexes.Float(boot.Seconds()), boot))
-	if !c.began {
-		c.began = true
+	if !c.started {
+		c.started = true
 		to = append(to, hostFact(reflexes.ClockGaps, reflexes.Int(c.gaps), boot), hostFact(reflexes.ClockSteps, reflexes.Int(c.steps), boot))
 		c.boot, c.wall = boot, wall
 		return to
 	}
+
 	passed := boot - c.boot
-	if passed >= c.interval+leastGap {
+	if passed >= c.interval+minPause {
 		c.gaps++
 		to = append(to, hostFact(reflexes.ClockGapSeconds, reflexes.Float(passed.Seconds()), boot), hostFact(reflexes.ClockGaps, reflexes.Int(c.gaps), boot))
 	}
+
 	step := wall.Sub(c.wall) - passed
-	if step.Abs() >= leastStep+passed/slew {
+	if step.Abs() >= minClockStep+passed/slewDivisor {
 		c.steps++
 		to = append(to, hostFact(reflexes.ClockStepSeconds, reflexes.Float(step.Seconds()), boot), hostFact(reflexes.ClockSteps, reflexes.Int(c.steps), boot))
 	}

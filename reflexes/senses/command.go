@@ -15,24 +15,23 @@ import (
 
 // CommandConfig configures a Command.
 type CommandConfig struct {
-	// Target is the sense's name, as rules know it: letters, digits and dashes;
-	// required.
+	// Target is the name by which rules refer to the sense: lower-case letters, digits and dashes. Required.
 	Target string
 	// Run runs the command once, until it exits or ctx ends, and returns its output;
 	// required. An *fs.PathError means that it could not be started.
 	Run func(ctx context.Context) ([]byte, error)
-	// Interval from start to start. Default: 10 s; from 100 ms to 1 min.
+	// Interval is the time from one start of the command to the next, from 100 ms to 1 min. Default: 10 s.
 	Interval time.Duration
 	// Now is the boot clock; required.
 	Now Clock
 }
 
 func (c *CommandConfig) validate() error {
-	c.Interval = defaulted(c.Interval, 10*time.Second)
+	c.Interval = orDefault(c.Interval, 10*time.Second)
 	switch {
 	case c.Now == nil:
 		return errNoClock
-	case !isName(c.Target):
+	case !isValidSenseName(c.Target):
 		return errBadName
 	case c.Run == nil:
 		return errors.New("it needs a command to run")
@@ -44,8 +43,8 @@ func (c *CommandConfig) validate() error {
 
 var errBadName = errors.New("its name (Target) is not of 1 to 63 lower-case letters, digits and dashes")
 
-// isName reports whether s is a valid name for a sense.
-func isName(s string) bool {
+// isValidSenseName reports whether s is a valid name for a sense.
+func isValidSenseName(s string) bool {
 	for i, c := range s {
 		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && (c != '-' || i == 0) {
 			return false
@@ -82,13 +81,13 @@ func (c *Command) Vars() []reflexes.VarID {
 
 // Run implements Sense.
 func (c *Command) Run(ctx context.Context, emit Emit) error {
-	return every(ctx, c.cfg.Now, c.cfg.Interval, func() error {
+	return pollEvery(ctx, c.cfg.Now, c.cfg.Interval, func() error {
 		out, err := c.cfg.Run(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
 		if failed, ok := errors.AsType[*fs.PathError](err); ok {
-			return failed // it cannot even be started
+			return failed // the command could not be started
 		}
 		emit(c.facts(out, err))
 		return nil
@@ -98,20 +97,20 @@ func (c *Command) Run(ctx context.Context, emit Emit) error {
 func (c *Command) facts(out []byte, err error) []reflexes.Fact {
 	at := c.cfg.Now()
 	facts := []reflexes.Fact{fact(reflexes.SenseOK, c.target, reflexes.Bool(err == nil), at)}
-	text := firstWords(out)
+	text := firstLineAsValue(out)
 	if err != nil || text == "" {
-		return gone(facts, c.target, at, reflexes.SenseValue, reflexes.SenseText)
+		return appendUnknown(facts, c.target, at, reflexes.SenseValue, reflexes.SenseText)
 	}
 	facts = append(facts, fact(reflexes.SenseText, c.target, reflexes.Text(text), at))
 	v, err := strconv.ParseFloat(text, 64)
 	if err != nil || math.IsInf(v, 0) || math.IsNaN(v) {
-		return gone(facts, c.target, at, reflexes.SenseValue)
+		return appendUnknown(facts, c.target, at, reflexes.SenseValue)
 	}
 	return append(facts, fact(reflexes.SenseValue, c.target, reflexes.Float(v), at))
 }
 
-// firstWords returns the first non-empty line, cut to the size of a text value.
-func firstWords(out []byte) string {
+// firstLineAsValue returns the first non-empty line, cut to the size of a text value.
+func firstLineAsValue(out []byte) string {
 	const most = 256
 	line := firstLine(out)
 	if len(line) > most {

@@ -22,7 +22,7 @@ func script(t testing.TB, text string) (c *Command, dir string) {
 	})), dir
 }
 
-func TestCommandTellsWhatItSays(t *testing.T) {
+func TestCommandReportsItsOutput(t *testing.T) {
 	c, dir := script(t, `if test -e $1/fail; then echo 9; exit 3; elif test -e $1/word; then echo; echo " warm  "; echo 5; else echo 21.5; fi`)
 	e := listen(t, c)
 	e.waitFor(reflexes.SenseValue, "x", is(reflexes.Float(21.5)))

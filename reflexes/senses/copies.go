@@ -7,17 +7,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// Copy is a copy on this host that senses look at.
+// Copy is a copy on this host that senses observe.
 type Copy struct {
 	ID  string // "web/2"
-	PID int    // of its first process; 0 while it does not run
+	PID int    // the ID of the copy's first process; 0 while it does not run
 	// Memory and CPU are the declared resources, in bytes and cores; 0 if not declared.
 	Memory int64
 	CPU    float64
 }
 
-// Copies is the list of copies that senses look at. Its methods may be called
-// from any goroutine.
+// Copies is the list of copies that senses observe. Its methods may be called from any goroutine.
 type Copies struct {
 	mu      sync.Mutex
 	list    []Copy
@@ -57,8 +56,8 @@ func (c *Copies) Killed(id string) (at reflexes.Boot, ok bool) {
 	return at, ok
 }
 
-// killed notes a kill.
-func (c *Copies) killed(id string, at reflexes.Boot) {
+// recordKill records the time of an OOM kill in a copy that is in the list.
+func (c *Copies) recordKill(id string, at reflexes.Boot) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if slices.ContainsFunc(c.list, func(k Copy) bool { return k.ID == id }) {

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/pathtree"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -44,10 +44,10 @@ func TestUsageOfAProcess(t *testing.T) {
 
 // TestUsageOfAGroup: the usage of a copy includes its whole cgroup.
 func TestUsageOfAGroup(t *testing.T) {
-	want := groupDirs{v2: groupV2(t, "memory", "pids")}
+	want := cgroupDirs{v2: groupV2(t, "memory", "pids")}
 	usage := filepath.Join(want.v2, "memory.current")
 	if want.v2 == "" {
-		want = groupDirs{v2: group(t, ""), memory: group(t, "memory"), pids: group(t, "pids")}
+		want = cgroupDirs{v2: group(t, ""), memory: group(t, "memory"), pids: group(t, "pids")}
 		usage = filepath.Join(want.memory, "memory.usage_in_bytes")
 	}
 	in, out, err := os.Pipe()
@@ -81,7 +81,7 @@ func TestUsageOfAGroup(t *testing.T) {
 		return
 	}
 	// Pressure is known only after ten seconds, so check only that the cgroup is found.
-	d, err := must[*groupFinder](t)(newGroupFinder("/proc")).find(held.Process.Pid)
+	d, err := must[*cgroupFinder](t)(newCgroupFinder("/proc")).find(held.Process.Pid)
 	if err != nil || d != want {
 		t.Errorf("groups %+v, want %+v, %v", d, want, err)
 	}
@@ -90,7 +90,7 @@ func TestUsageOfAGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer g.close()
-	if _, err := g.look(); err != nil || len(g.meters) != 3 {
+	if _, err := g.readAll(); err != nil || len(g.meters) != 3 {
 		t.Errorf("%d files of pressure, %v", len(g.meters), err)
 	}
 	p.stop()
@@ -103,13 +103,13 @@ func TestUsageAddsUpAGroupWithoutController(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "cgroup.procs"), []byte(procs), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	memory := func(d groupDirs) int64 {
+	memory := func(d cgroupDirs) int64 {
 		u := must[*usageFiles](t)(openUsage("/proc", c, d))
 		defer u.close()
-		v, _ := last(must[[]reflexes.Fact](t)(u.look(bootNow(), c, nil)), reflexes.AppMemBytes, "web/1")
+		v, _ := last(must[[]reflexes.Fact](t)(u.appendUsage(bootNow(), c, nil)), reflexes.AppMemBytes, "web/1")
 		return v.AsInt()
 	}
-	if first, all := memory(groupDirs{}), memory(groupDirs{v2: dir}); all < first+2<<20 {
+	if first, all := memory(cgroupDirs{}), memory(cgroupDirs{v2: dir}); all < first+2<<20 {
 		t.Errorf("the group uses %d bytes, and its first process %d", all, first)
 	}
 }
@@ -130,14 +130,14 @@ func readNumberFile(t testing.TB, path string) int64 {
 // TestUsageAllocatesNothing in the steady state of one copy.
 func TestUsageAllocatesNothing(t *testing.T) {
 	tiertest.Slow(t, "measures memory, which the race detector changes")
-	u, err := openUsage("/proc", Copy{ID: "web/1", PID: os.Getpid()}, groupDirs{})
+	u, err := openUsage("/proc", Copy{ID: "web/1", PID: os.Getpid()}, cgroupDirs{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer u.close()
 	var facts []reflexes.Fact
 	look := func() {
-		if facts, err = u.look(bootNow(), Copy{ID: "web/1", Memory: 1, CPU: 1}, facts[:0]); err != nil {
+		if facts, err = u.appendUsage(bootNow(), Copy{ID: "web/1", Memory: 1, CPU: 1}, facts[:0]); err != nil {
 			t.Error(err)
 		}
 	}
@@ -147,10 +147,10 @@ func TestUsageAllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestSharedGroupsAreNobodysOwn(t *testing.T) {
-	a, b := groupDirs{v2: "/v2/session", memory: "/m/a", cpuacct: "/x/a", pids: "/x/a"}, groupDirs{v2: "/v2/session", memory: "/m/b"}
-	unshared([]*groupDirs{&a, &b})
-	if (a != groupDirs{memory: "/m/a", cpuacct: "/x/a", pids: "/x/a"}) || (b != groupDirs{memory: "/m/b"}) {
+func TestSharedCgroupsAreIgnored(t *testing.T) {
+	a, b := cgroupDirs{v2: "/v2/session", memory: "/m/a", cpuacct: "/x/a", pids: "/x/a"}, cgroupDirs{v2: "/v2/session", memory: "/m/b"}
+	clearSharedCgroups([]*cgroupDirs{&a, &b})
+	if (a != cgroupDirs{memory: "/m/a", cpuacct: "/x/a", pids: "/x/a"}) || (b != cgroupDirs{memory: "/m/b"}) {
 		t.Errorf("%+v and %+v", a, b)
 	}
 	for _, c := range []struct {
@@ -161,11 +161,11 @@ func TestSharedGroupsAreNobodysOwn(t *testing.T) {
 			t.Errorf("%+v", c)
 		}
 	}
-	self, err := newGroupFinder("/proc")
+	self, err := newCgroupFinder("/proc")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d, err := self.find(os.Getpid()); err != nil || d != (groupDirs{}) {
+	if d, err := self.find(os.Getpid()); err != nil || d != (cgroupDirs{}) {
 		t.Errorf("our own groups are a copy's: %+v, %v", d, err)
 	}
 }

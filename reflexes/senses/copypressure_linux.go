@@ -13,7 +13,7 @@ import (
 // I/O. The copy needs its own control group of version 2, with or without controllers.
 type CopyPressure struct{ cfg CopiesConfig }
 
-// NewCopyPressure returns the sense of the pressure of copies.
+// NewCopyPressure returns a sense that reports the CPU, memory and I/O pressure (PSI) of each copy.
 func NewCopyPressure(cfg CopiesConfig) (*CopyPressure, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of the pressure of copies: %w", err)
@@ -31,19 +31,19 @@ func (p *CopyPressure) Vars() []reflexes.VarID { return copyPressureVars }
 
 // Run implements Sense.
 func (p *CopyPressure) Run(ctx context.Context, emit Emit) error {
-	track, err := newTracker(p.cfg, p.open, copyPressureVars)
+	track, err := newCopyTracker(p.cfg, p.open, copyPressureVars)
 	if err != nil {
 		return err
 	}
 	defer track.close()
-	return every(ctx, p.cfg.Now, p.cfg.Interval, func() error {
+	return pollEvery(ctx, p.cfg.Now, p.cfg.Interval, func() error {
 		track.facts = track.facts[:0]
 		track.refresh()
 		for _, c := range track.copies {
 			if c.files == nil {
 				continue
 			}
-			facts, err := c.files.look()
+			facts, err := c.files.readAll()
 			track.facts = append(track.facts, facts...)
 			if err != nil {
 				track.drop(c)
@@ -54,14 +54,15 @@ func (p *CopyPressure) Run(ctx context.Context, emit Emit) error {
 	})
 }
 
-var errNoGroup = errors.New("no control group of its own")
+var errNoOwnCgroup = errors.New("no control group of its own")
 
-// open opens the pressure of one copy.
-func (p *CopyPressure) open(c Copy, d groupDirs) (*gauge, error) {
+// open opens the pressure files in one copy's control group.
+func (p *CopyPressure) open(c Copy, d cgroupDirs) (*pressureGauge, error) {
 	if d.v2 == "" {
-		return nil, errNoGroup
+		return nil, errNoOwnCgroup
 	}
-	g := &gauge{now: p.cfg.Now, refresh: p.cfg.Interval}
+
+	g := &pressureGauge{now: p.cfg.Now, refresh: p.cfg.Interval}
 	t := reflexes.CopyTarget(c.ID)
 	for _, f := range []struct {
 		name       string

@@ -14,8 +14,8 @@ import (
 func TestWindow(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const span, step = time.Second, 50 * time.Millisecond
-		w := newWindow(span, step)
-		var all []reading
+		w := newCounterWindow(span, step)
+		var all []counterReading
 		var at time.Duration
 		var value int64
 		for range rapid.IntRange(1, 200).Draw(t, "looks") {
@@ -32,7 +32,7 @@ func TestWindow(t *testing.T) {
 				t.Fatalf("at %s: known %t, with %d readings", at, ok, len(all))
 			}
 			if ok {
-				r := reading{at - over, value - grown}
+				r := counterReading{at - over, value - grown}
 				found := false
 				for _, a := range all {
 					found = found || a == r
@@ -41,13 +41,13 @@ func TestWindow(t *testing.T) {
 					t.Fatalf("at %s: grown by %d over %s; the best is %s", at, grown, over, at-all[old].at)
 				}
 			}
-			all = append(all, reading{at, value})
+			all = append(all, counterReading{at, value})
 		}
 	})
 }
 
-func TestRatio(t *testing.T) {
-	w := newWindow(time.Second, 50*time.Millisecond)
+func TestWindowRatio(t *testing.T) {
+	w := newCounterWindow(time.Second, 50*time.Millisecond)
 	var total time.Duration
 	for at := time.Duration(0); at < time.Second; at += 50 * time.Millisecond {
 		if v, ok := w.ratio(at, total); ok {
@@ -72,19 +72,19 @@ func TestRatio(t *testing.T) {
 // TestDiskFullInAfterACleanUp: space is freed while the writer keeps filling the disk.
 func TestDiskFullInAfterACleanUp(t *testing.T) {
 	const mb = 1 << 20
-	d := newDiskFill("/data", "8:1")
+	d := newDiskFillPredictor("/data", "8:1")
 	at, free := time.Duration(0), int64(1000*mb)
 	fill := func(span time.Duration) (in float64) {
 		for range span / (2 * time.Second) {
 			at += 2 * time.Second
 			free -= 2 * mb
-			in, _ = d.fullIn(at, free)
+			in, _ = d.secondsUntilFull(at, free)
 		}
 		return in
 	}
 	fill(4 * time.Minute)
 	free += 600 * mb
-	if in := fill(20 * time.Second); in != never {
+	if in := fill(20 * time.Second); in != notFillingSeconds {
 		t.Errorf("just after the clean-up: %v", in)
 	}
 	if in := fill(20 * time.Second); math.Abs(in-float64(free/mb)) > 1 {
@@ -98,10 +98,10 @@ func TestDiskFullInAfterACleanUp(t *testing.T) {
 	}
 }
 
-// TestRatioAfterARest: tasks begin to wait after a period of rare samples. The wait of the
+// TestWindowRatioAfterSlowPolling: tasks begin to wait after a period of rare samples. The wait of the
 // last second is not spread over the whole time since the previous sample.
-func TestRatioAfterARest(t *testing.T) {
-	w := newWindow(time.Second, 25*time.Millisecond)
+func TestWindowRatioAfterSlowPolling(t *testing.T) {
+	w := newCounterWindow(time.Second, 25*time.Millisecond)
 	at, total := time.Duration(0), time.Duration(0)
 	for ; at <= 5*time.Second; at += 500 * time.Millisecond {
 		w.ratio(at, total)
@@ -118,28 +118,28 @@ func TestRatioAfterARest(t *testing.T) {
 
 func TestDiskFullIn(t *testing.T) {
 	const mb = 1 << 20
-	d := newDiskFill("/data", "8:1")
+	d := newDiskFillPredictor("/data", "8:1")
 	at, free := time.Duration(0), int64(1000*mb)
-	for ; at < paceLeast; at += 2 * time.Second {
-		if in, ok := d.fullIn(at, free); ok {
+	for ; at < fillRateMinSpan; at += 2 * time.Second {
+		if in, ok := d.secondsUntilFull(at, free); ok {
 			t.Fatalf("%v after %s", in, at)
 		}
 		free -= 2 * mb
 	}
-	if in, ok := d.fullIn(at, free); !ok || math.Abs(in-float64(free/mb)) > 1 {
+	if in, ok := d.secondsUntilFull(at, free); !ok || math.Abs(in-float64(free/mb)) > 1 {
 		t.Errorf("1 MB/s and %d MB are left: %v, %t", free/mb, in, ok)
 	}
 	for range 200 { // longer than the span, at rest
 		at += 2 * time.Second
-		d.fullIn(at, free)
+		d.secondsUntilFull(at, free)
 	}
-	if in, ok := d.fullIn(at, free); !ok || in != never {
+	if in, ok := d.secondsUntilFull(at, free); !ok || in != notFillingSeconds {
 		t.Errorf("it does not fill: %v, %t", in, ok)
 	}
-	if in, ok := d.fullIn(at+time.Second, free+mb); !ok || in != never {
+	if in, ok := d.secondsUntilFull(at+time.Second, free+mb); !ok || in != notFillingSeconds {
 		t.Errorf("it empties: %v, %t", in, ok)
 	}
-	if in, ok := newDiskFill("/", "").fullIn(0, 0); !ok || in != 0 {
+	if in, ok := newDiskFillPredictor("/", "").secondsUntilFull(0, 0); !ok || in != 0 {
 		t.Errorf("it is full: %v, %t", in, ok)
 	}
 }
@@ -150,7 +150,7 @@ func TestClockWatch(t *testing.T) {
 	look := func(passed, drift time.Duration) (gap, step float64) {
 		boot += passed
 		wall = wall.Add(passed + drift)
-		facts := c.look(boot, wall, nil)
+		facts := c.appendFacts(boot, wall, nil)
 		for i, f := range facts {
 			switch f.Var {
 			case reflexes.ClockGapSeconds:
@@ -214,15 +214,15 @@ func TestLinkTable(t *testing.T) {
 		t.Errorf("still down: %v", facts)
 	}
 	table.set(2, "eth0", true, 4, nil)
-	facts = table.addressed(map[int]int{2: 3, 9: 1}, 5, nil)
-	facts = table.routed(map[int]bool{2: true}, 5, facts)
+	facts = table.setAddressCounts(map[int]int{2: 3, 9: 1}, 5, nil)
+	facts = table.setDefaultRoutes(map[int]bool{2: true}, 5, facts)
 	if v, _ := last(facts, reflexes.LinkAddresses, "eth0"); v != reflexes.Int(3) || len(facts) != 2 {
 		t.Errorf("addresses and routes: %v", facts)
 	}
 
 	// While the sense did not run, eth0 went down and another link appeared.
-	table.begin()
-	facts = table.only(map[int]bool{2: true, 3: true}, 6, nil)
+	table.markUnreported()
+	facts = table.keepOnly(map[int]bool{2: true, 3: true}, 6, nil)
 	facts = table.set(2, "eth0", false, 6, facts)
 	facts = table.set(3, "wg0", true, 6, facts)
 	if v, _ := last(facts, reflexes.LinkDowns, "eth0"); v != reflexes.Int(2) {
@@ -233,7 +233,7 @@ func TestLinkTable(t *testing.T) {
 	}
 
 	// eth0 is renamed, and wg0 is removed, which counts as going down.
-	facts = table.only(map[int]bool{2: true}, 7, nil)
+	facts = table.keepOnly(map[int]bool{2: true}, 7, nil)
 	facts = table.set(2, "lan0", true, 7, facts)
 	if v, ok := last(facts, reflexes.LinkUp, "eth0"); !ok || v.Known() {
 		t.Errorf("the old name: %v", facts)

@@ -16,18 +16,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// DiskBusy reports for how much of the time the devices of file systems were busy.
+// DiskBusy reports the share of time for which the block device of each local file system was busy.
 type DiskBusy struct {
-	*named
+	*namedTargets
 	cfg DisksConfig
 }
 
-// NewDiskBusy returns the sense of busy disks.
+// NewDiskBusy returns a sense that reports how busy the host's disks are.
 func NewDiskBusy(cfg DisksConfig) (*DiskBusy, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of busy disks: %w", err)
 	}
-	return &DiskBusy{named: newNamed(), cfg: cfg}, nil
+	return &DiskBusy{namedTargets: newNamedTargets(), cfg: cfg}, nil
 }
 
 // Name implements Sense.
@@ -38,9 +38,9 @@ func (d *DiskBusy) Vars() []reflexes.VarID { return []reflexes.VarID{reflexes.Di
 
 // Run implements Sense.
 func (d *DiskBusy) Run(ctx context.Context, emit Emit) error {
-	g := newGrowth(reflexes.DiskBusy)
-	return every(ctx, d.cfg.Now, d.cfg.Interval, func() error {
-		disks, err := localDisks(d.cfg.Proc, d.get())
+	g := newRateTracker(reflexes.DiskBusy)
+	return pollEvery(ctx, d.cfg.Now, d.cfg.Interval, func() error {
+		disks, err := localDisks(d.cfg.Proc, d.currentNames())
 		if err != nil {
 			return err
 		}
@@ -48,44 +48,44 @@ func (d *DiskBusy) Run(ctx context.Context, emit Emit) error {
 		if err != nil {
 			return fmt.Errorf("read counters of disks: %w", err)
 		}
-		g.begin(d.cfg.Now())
+
+		g.beginPass(d.cfg.Now())
 		for _, m := range disks {
 			c, ok := counters[deviceName(m.Device)]
 			if !ok {
-				continue // a file system in memory, or of several devices
+				continue // the file system is in memory, or spans several devices
 			}
 			busy := time.Duration(c.IoTime) * time.Millisecond
 			g.add(reflexes.Target{Scope: reflexes.ScopeDisk, Name: m.path}, int64(busy), func(grown int64, over time.Duration) float64 {
 				return min(1, float64(grown)/float64(over))
 			})
 		}
-		emit(g.end())
+		emit(g.endPass())
 		return nil
 	})
 }
 
-// deviceName is the kernel's name of a block device, given its number; "" if it
-// has none.
+// deviceName returns the kernel's name for the block device with a "major:minor" number, or "" if it has none.
 func deviceName(number string) string {
 	link, err := os.Readlink("/sys/dev/block/" + number)
 	if err != nil {
 		return ""
 	}
-	return strings.ReplaceAll(filepath.Base(link), "!", "/") // as sysfs writes the slash of cciss/c0d0
+	return strings.ReplaceAll(filepath.Base(link), "!", "/") // sysfs writes the slash in a name such as cciss/c0d0 as "!"
 }
 
-// LinkErrorsConfig configures the sense of errors on links.
+// LinkErrorsConfig configures a LinkErrors sense.
 type LinkErrorsConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
-	// Interval between two reads. Default: 2 s.
+	// Interval is the time between two reads. Default: 2 s.
 	Interval time.Duration
 }
 
-// LinkErrors reports how many packets were in error, or lost for lack of buffers.
+// LinkErrors reports, for each network link, the rate of packets that had errors or were lost for lack of buffers.
 type LinkErrors struct{ cfg LinkErrorsConfig }
 
-// NewLinkErrors returns the sense of errors on links.
+// NewLinkErrors returns a sense that reports the packet errors of network links.
 func NewLinkErrors(cfg LinkErrorsConfig) (*LinkErrors, error) {
 	disks := DisksConfig{Now: cfg.Now, Interval: cfg.Interval}
 	if err := disks.validate(); err != nil {
@@ -108,72 +108,74 @@ func (l *LinkErrors) Run(ctx context.Context, emit Emit) error {
 		return fmt.Errorf("read counters of links: %w", err)
 	}
 	defer handle.Close()
-	g := newGrowth(reflexes.LinkErrors)
-	return every(ctx, l.cfg.Now, l.cfg.Interval, func() error {
+
+	g := newRateTracker(reflexes.LinkErrors)
+	return pollEvery(ctx, l.cfg.Now, l.cfg.Interval, func() error {
 		links, err := handle.LinkList()
 		if errors.Is(err, netlink.ErrDumpInterrupted) {
-			return nil // links came or went during the read, so some may be missing
+			return nil // links were added or removed during the read, so some may be missing
 		}
 		if err != nil {
 			return fmt.Errorf("read counters of links: %w", err)
 		}
-		g.begin(l.cfg.Now())
+
+		g.beginPass(l.cfg.Now())
 		for _, link := range links {
-			g.add(reflexes.Target{Scope: reflexes.ScopeLink, Name: link.Attrs().Name}, faultsOf(link.Attrs().Statistics), func(grown int64, over time.Duration) float64 {
+			g.add(reflexes.Target{Scope: reflexes.ScopeLink, Name: link.Attrs().Name}, linkErrorCount(link.Attrs().Statistics), func(grown int64, over time.Duration) float64 {
 				return float64(grown) / over.Seconds()
 			})
 		}
-		emit(g.end())
+		emit(g.endPass())
 		return nil
 	})
 }
 
-// faultsOf leaves out rx_dropped. The kernel counts there the frames of protocols that nobody
-// handles, such as the LLDP and spanning tree of any managed switch.
-func faultsOf(s *netlink.LinkStatistics) int64 {
+// linkErrorCount returns a link's total of packet errors and drops, without rx_dropped. That counter includes frames of
+// protocols that nobody handles, such as the LLDP and spanning tree of any managed switch.
+func linkErrorCount(s *netlink.LinkStatistics) int64 {
 	if s == nil {
 		return 0
 	}
 	return int64(s.RxErrors + s.RxMissedErrors + s.TxErrors + s.TxDropped)
 }
 
-// growth turns counters of many targets into one variable of each.
-type growth struct {
+// rateTracker turns a cumulative counter of each of many targets into a rate, which it reports as one variable.
+type rateTracker struct {
 	id    reflexes.VarID
 	at    reflexes.Boot
-	last  map[reflexes.Target]counted
+	last  map[reflexes.Target]trackedCounter
 	facts []reflexes.Fact
 }
 
-type counted struct {
-	reading
+type trackedCounter struct {
+	counterReading
 	reported bool
 }
 
-func newGrowth(id reflexes.VarID) *growth {
-	return &growth{id: id, last: map[reflexes.Target]counted{}}
+func newRateTracker(id reflexes.VarID) *rateTracker {
+	return &rateTracker{id: id, last: map[reflexes.Target]trackedCounter{}}
 }
 
-func (g *growth) begin(at reflexes.Boot) { g.at, g.facts = at, g.facts[:0] }
+func (g *rateTracker) beginPass(at reflexes.Boot) { g.at, g.facts = at, g.facts[:0] }
 
-// add records a counter and appends the value that meaning computes from its growth.
-func (g *growth) add(t reflexes.Target, value int64, meaning func(grown int64, over time.Duration) float64) {
+// add records a target's counter, and appends a fact with the rate that toRate computes from the counter's growth.
+func (g *rateTracker) add(t reflexes.Target, value int64, toRate func(grown int64, over time.Duration) float64) {
 	last, ok := g.last[t]
 	reported := last.reported
 	if ok && g.at > last.at && value >= last.value {
-		g.facts = append(g.facts, fact(g.id, t, reflexes.Float(meaning(value-last.value, g.at-last.at)), g.at))
+		g.facts = append(g.facts, fact(g.id, t, reflexes.Float(toRate(value-last.value, g.at-last.at)), g.at))
 		reported = true
 	}
-	g.last[t] = counted{reading{g.at, value}, reported}
+	g.last[t] = trackedCounter{counterReading{g.at, value}, reported}
 }
 
-// end returns the facts. Targets that were not added in this round become Unknown.
-func (g *growth) end() []reflexes.Fact {
+// endPass returns the facts of this pass. A target that was not added since begin becomes Unknown.
+func (g *rateTracker) endPass() []reflexes.Fact {
 	for t, last := range g.last {
 		if last.at != g.at {
 			delete(g.last, t)
 			if last.reported {
-				g.facts = gone(g.facts, t, g.at, g.id)
+				g.facts = appendUnknown(g.facts, t, g.at, g.id)
 			}
 		}
 	}

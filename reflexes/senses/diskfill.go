@@ -9,55 +9,54 @@ import (
 // The fill rate of a disk is measured over the last five minutes, and needs at least
 // half a minute of readings.
 const (
-	paceSpan  = 5 * time.Minute
-	paceStep  = 10 * time.Second
-	paceLeast = 30 * time.Second
+	fillRateSpan    = 5 * time.Minute
+	fillRateStep    = 10 * time.Second
+	fillRateMinSpan = 30 * time.Second
 )
 
-// diskFill predicts when a disk will be full. It is pure.
-type diskFill struct {
-	target reflexes.Target
-	device string
-	free   *window
-	last   int64 // free bytes
-	freed  bool  // the window began when space was freed
+// diskFillPredictor predicts when a disk will be full, from readings of its free space. It does no I/O.
+type diskFillPredictor struct {
+	target   reflexes.Target
+	device   string
+	free     *counterWindow
+	lastFree int64 // the free bytes at the last reading
+	freed    bool  // the measurement was restarted because space was freed
 }
 
-func newDiskFill(point, device string) *diskFill {
-	return &diskFill{
+func newDiskFillPredictor(point, device string) *diskFillPredictor {
+	return &diskFillPredictor{
 		target: reflexes.Target{Scope: reflexes.ScopeDisk, Name: point}, device: device,
-		free: newWindow(paceSpan, paceStep),
+		free: newCounterWindow(fillRateSpan, fillRateStep),
 	}
 }
 
-// noteFreed restarts the measurement after space was freed, because the writer may
-// continue at its old rate. Only a gain of more than twice the recent consumption
-// counts; less is noise.
-func (d *diskFill) noteFreed(at reflexes.Boot, free int64) {
-	_, _, known := d.free.since(at, free, paceLeast)
-	if taken := d.free.highest() - d.last; (known || d.freed) && free-d.last > 2*max(0, taken) {
+// restartIfSpaceFreed restarts the measurement after space was freed, because the writer may continue at its old rate.
+// Only a gain of more than twice the recent consumption counts; a smaller one is noise.
+func (d *diskFillPredictor) restartIfSpaceFreed(at reflexes.Boot, free int64) {
+	_, _, known := d.free.growthSinceOldest(at, free, fillRateMinSpan)
+	if taken := d.free.highest() - d.lastFree; (known || d.freed) && free-d.lastFree > 2*max(0, taken) {
 		d.free.reset()
 		d.freed = true
 	}
-	d.last = free
+	d.lastFree = free
 }
 
-// never is the value for a disk that is not filling, in seconds.
-const never = 1e9
+// notFillingSeconds is the time until full, in seconds, that is reported for a disk that is not filling.
+const notFillingSeconds = 1e9
 
-// fullIn records the free bytes and returns the seconds until the disk is full, or false
+// secondsUntilFull records the free bytes and returns the seconds until the disk is full, or false
 // if there are too few readings.
-func (d *diskFill) fullIn(at reflexes.Boot, free int64) (float64, bool) {
-	d.noteFreed(at, free)
+func (d *diskFillPredictor) secondsUntilFull(at reflexes.Boot, free int64) (float64, bool) {
+	d.restartIfSpaceFreed(at, free)
 	d.free.add(at, free)
-	grown, over, ok := d.free.since(at, free, paceLeast)
+	grown, over, ok := d.free.growthSinceOldest(at, free, fillRateMinSpan)
 	switch {
 	case free == 0:
 		return 0, true
 	case !ok:
-		return never, d.freed
+		return notFillingSeconds, d.freed
 	case grown >= 0:
-		return never, true
+		return notFillingSeconds, true
 	}
-	return min(never, float64(free)/float64(-grown)*over.Seconds()), true
+	return min(notFillingSeconds, float64(free)/float64(-grown)*over.Seconds()), true
 }

@@ -15,15 +15,15 @@ import (
 type DisksConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
-	// Interval between two reads. Default: 2 s.
+	// Interval is the time between two reads. Default: 2 s.
 	Interval time.Duration
-	// Proc is where proc is mounted. Default: /proc.
+	// Proc is the mount point of procfs. Default: /proc.
 	Proc string
 }
 
 func (c *DisksConfig) validate() error {
-	c.Interval = defaulted(c.Interval, 2*time.Second)
-	c.Proc = defaulted(c.Proc, "/proc")
+	c.Interval = orDefault(c.Interval, 2*time.Second)
+	c.Proc = orDefault(c.Proc, "/proc")
 	if c.Now == nil {
 		return errNoClock
 	}
@@ -38,16 +38,16 @@ func (c *DisksConfig) validate() error {
 // server cannot block it. If a rule names a path that is not a mount point, Disks
 // reports the file system that holds it.
 type Disks struct {
-	*named
+	*namedTargets
 	cfg DisksConfig
 }
 
-// NewDisks returns the sense of how full file systems are.
+// NewDisks returns a sense that reports how full the local file systems are.
 func NewDisks(cfg DisksConfig) (*Disks, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of disks: %w", err)
 	}
-	return &Disks{named: newNamed(), cfg: cfg}, nil
+	return &Disks{namedTargets: newNamedTargets(), cfg: cfg}, nil
 }
 
 // Name implements Sense.
@@ -62,53 +62,56 @@ func (d *Disks) Vars() []reflexes.VarID { return diskVars }
 
 // Run implements Sense.
 func (d *Disks) Run(ctx context.Context, emit Emit) error {
-	r := disksRun{cfg: d.cfg, disks: map[string]*diskFill{}}
-	return every(ctx, d.cfg.Now, d.cfg.Interval, func() error {
-		disks, err := localDisks(d.cfg.Proc, d.get())
+	r := disksRun{cfg: d.cfg, disks: map[string]*diskFillPredictor{}}
+	return pollEvery(ctx, d.cfg.Now, d.cfg.Interval, func() error {
+		disks, err := localDisks(d.cfg.Proc, d.currentNames())
 		if err != nil {
 			return err
 		}
-		emit(r.look(disks))
+		emit(r.readDisks(disks))
 		return nil
 	})
 }
 
-// disksRun is one run of the sense.
+// disksRun holds the state of one call of Disks.Run.
 type disksRun struct {
 	cfg   DisksConfig
-	disks map[string]*diskFill // by mount point
+	disks map[string]*diskFillPredictor // by mount point
 	facts []reflexes.Fact
 }
 
-func (r *disksRun) look(disks []localDisk) []reflexes.Fact {
+func (r *disksRun) readDisks(disks []localDisk) []reflexes.Fact {
 	r.facts = r.facts[:0]
 	seen := make(map[string]bool, len(disks))
 	for _, m := range disks {
 		var st unix.Statfs_t
 		if err := m.statfs(&st); err != nil || st.Blocks == 0 || st.Bsize <= 0 {
-			continue // it has just been unmounted, or has no limit
+			continue // the file system has just been unmounted, or has no size limit
 		}
 		seen[m.path] = true
-		r.disk(m, &st)
+		r.appendDiskFacts(m, &st)
 	}
+
 	at := r.cfg.Now()
 	for point, d := range r.disks {
 		if !seen[point] {
 			delete(r.disks, point)
-			r.facts = gone(r.facts, d.target, at, diskVars...)
+			r.facts = appendUnknown(r.facts, d.target, at, diskVars...)
 		}
 	}
 	return r.facts
 }
 
-func (r *disksRun) disk(m localDisk, st *unix.Statfs_t) {
+func (r *disksRun) appendDiskFacts(m localDisk, st *unix.Statfs_t) {
 	d := r.disks[m.path]
 	if d == nil || d.device != m.Device { // a different file system is mounted now
-		d = newDiskFill(m.path, m.Device)
+		d = newDiskFillPredictor(m.path, m.Device)
 		r.disks[m.path] = d
 	}
+
 	at := r.cfg.Now()
-	free, used := st.Bavail, st.Blocks-min(st.Blocks, st.Bfree) // as df counts: the reserve of root is neither
+	// Like df, count the blocks reserved for root as neither free nor used.
+	free, used := st.Bavail, st.Blocks-min(st.Blocks, st.Bfree)
 	total := max(1, used+free)
 	inodes := 1.0
 	if st.Files > 0 {
@@ -119,8 +122,8 @@ func (r *disksRun) disk(m localDisk, st *unix.Statfs_t) {
 		fact(reflexes.DiskFree, d.target, reflexes.Float(float64(free)/float64(total)), at),
 		fact(reflexes.DiskFreeBytes, d.target, reflexes.Int(bytes), at),
 		fact(reflexes.DiskInodes, d.target, reflexes.Float(inodes), at),
-		fact(reflexes.DiskReadOnly, d.target, reflexes.Bool(m.readOnly(r.cfg.Proc, st)), at))
-	if in, ok := d.fullIn(at, bytes); ok {
-		r.facts = append(r.facts, fact(reflexes.DiskFullIn, d.target, reflexes.Float(in), at))
+		fact(reflexes.DiskReadOnly, d.target, reflexes.Bool(m.isReadOnly(r.cfg.Proc, st)), at))
+	if seconds, ok := d.secondsUntilFull(at, bytes); ok {
+		r.facts = append(r.facts, fact(reflexes.DiskFullIn, d.target, reflexes.Float(seconds), at))
 	}
 }

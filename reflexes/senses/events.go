@@ -13,30 +13,30 @@ import (
 
 // Message is a received event.
 type Message struct {
-	ID      string        // of the event; a duplicate has the same ID
-	Subject string        // app.web.2.unhealthy
-	Chain   string        // rules whose actions led to it, see reflexes.Cause
-	Age     time.Duration // its age when it was published
+	ID      string        // the event's ID; a duplicate has the same ID
+	Subject string        // as in app.web.2.unhealthy
+	Chain   string        // the rules whose actions led to the event; see reflexes.Cause
+	Age     time.Duration // the event's age when it was published
 }
 
-// EventsConfig configures an Events.
+// EventsConfig configures an Events sense.
 type EventsConfig struct {
-	// Target is the sense's name, as rules know it; required.
+	// Target is the name by which rules refer to the sense. Required.
 	Target string
-	// Listen calls ready and then heard for each message in turn, until ctx ends or it
-	// fails; required.
+	// Listen subscribes to the events, calls ready once, and then calls heard for each message in turn. It returns
+	// when ctx ends or the subscription fails. Required.
 	Listen func(ctx context.Context, ready func(), heard func(Message)) error
 	// Now is the boot clock; required.
 	Now Clock
 }
 
 const (
-	// eventFresh is the greatest age of an event. Events that a disconnected host delivers
-	// later must not trigger actions.
-	eventFresh = time.Minute
-	// heardKept is how many event IDs are remembered. A publisher repeats events after it
-	// reconnects and after a cut; only those younger than eventFresh need to be known.
-	heardKept = 4096
+	// maxEventAge is the greatest age of an event that still counts. Events that a disconnected host delivers later
+	// must not trigger actions.
+	maxEventAge = time.Minute
+	// rememberedEvents is how many event IDs are remembered to detect duplicates. A publisher repeats events after a
+	// reconnect or a network partition; only those younger than maxEventAge need to be remembered.
+	rememberedEvents = 4096
 )
 
 // Events reports the number of received events and the subject of the last.
@@ -44,18 +44,18 @@ type Events struct {
 	cfg    EventsConfig
 	target reflexes.Target
 
-	mu    sync.Mutex
-	count int64            // over all runs
-	last  [heardKept]heard // a ring, written at count%heardKept
-	seen  map[string]bool  // ids in it
+	mu     sync.Mutex
+	count  int64                           // events counted in all runs
+	recent [rememberedEvents]receivedEvent // a ring buffer, written at count%rememberedEvents
+	seen   map[string]bool                 // the IDs in the ring buffer
 }
 
-type heard struct {
+type receivedEvent struct {
 	id string
 	at reflexes.Boot
 }
 
-// NewEvents returns a sense of events.
+// NewEvents returns a sense that counts the events which cfg.Listen delivers.
 func NewEvents(cfg EventsConfig) (*Events, error) {
 	err := errBadName
 	switch {
@@ -63,7 +63,7 @@ func NewEvents(cfg EventsConfig) (*Events, error) {
 		err = errNoClock
 	case cfg.Listen == nil:
 		err = errors.New("there is nothing to listen to")
-	case isName(cfg.Target):
+	case isValidSenseName(cfg.Target):
 		return &Events{cfg: cfg, target: reflexes.Target{Scope: reflexes.ScopeSense, Name: cfg.Target}, seen: map[string]bool{}}, nil
 	}
 	return nil, fmt.Errorf("set up the sense of events %q: %w", cfg.Target, err)
@@ -89,7 +89,7 @@ func (s *Events) Run(ctx context.Context, emit Emit) error {
 	}
 	return s.cfg.Listen(ctx, ready, func(m Message) {
 		at := s.cfg.Now()
-		count, isNew := s.hear(m, at)
+		count, isNew := s.countIfNew(m, at)
 		if !isNew {
 			return
 		}
@@ -103,28 +103,28 @@ func (s *Events) Run(ctx context.Context, emit Emit) error {
 	})
 }
 
-// hear counts a message, unless it is old or was heard before.
-func (s *Events) hear(m Message, at reflexes.Boot) (count int64, isNew bool) {
+// countIfNew counts a message, unless it is too old or a duplicate.
+func (s *Events) countIfNew(m Message, at reflexes.Boot) (count int64, isNew bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if m.Age > eventFresh || s.seen[m.ID] {
+	if m.Age > maxEventAge || s.seen[m.ID] {
 		return s.count, false
 	}
-	slot := &s.last[s.count%heardKept]
+	slot := &s.recent[s.count%rememberedEvents]
 	delete(s.seen, slot.id)
-	*slot = heard{m.ID, at}
+	*slot = receivedEvent{m.ID, at}
 	s.seen[m.ID] = true
 	s.count++
 	return s.count, true
 }
 
-// HeardAt returns the ID of the last event received by at, or of the newest if at is 0.
-// It returns "" if there is none.
+// HeardAt returns the ID of the last event that was received at or before the time at, or of the newest event if at is
+// 0. It returns "" if there is none.
 func (s *Events) HeardAt(at reflexes.Boot) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for n := s.count; n > max(s.count-heardKept, 0); n-- {
-		if h := s.last[(n-1)%heardKept]; at == 0 || h.at <= at {
+	for n := s.count; n > max(s.count-rememberedEvents, 0); n-- {
+		if h := s.recent[(n-1)%rememberedEvents]; at == 0 || h.at <= at {
 			return h.id
 		}
 	}

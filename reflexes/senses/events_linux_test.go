@@ -50,17 +50,17 @@ func TestEventsAreCounted(t *testing.T) {
 		}
 	}
 	hears(Message{ID: "1", Subject: "app.web.0.unhealthy"}, true)
-	hears(Message{ID: "2", Subject: "host.a.failed", Chain: "a,b", Age: eventFresh}, true)
+	hears(Message{ID: "2", Subject: "host.a.failed", Chain: "a,b", Age: maxEventAge}, true)
 	hears(Message{ID: "1", Subject: "app.web.0.unhealthy"}, false)
-	hears(Message{ID: "3", Subject: "host.a.failed", Age: eventFresh + 1}, false)
+	hears(Message{ID: "3", Subject: "host.a.failed", Age: maxEventAge + 1}, false)
 	after := bootNow()
 	if s.HeardAt(0) != "2" || s.HeardAt(after) != "2" || s.HeardAt(1) != "" {
 		t.Errorf("heard %q, %q, %q", s.HeardAt(0), s.HeardAt(after), s.HeardAt(1))
 	}
-	for n := range heardKept {
+	for n := range rememberedEvents {
 		hears(Message{ID: fmt.Sprint("n", n), Subject: "x"}, true)
 	}
-	if s.HeardAt(after) != "" || s.HeardAt(0) != fmt.Sprint("n", heardKept-1) || len(s.seen) != heardKept {
+	if s.HeardAt(after) != "" || s.HeardAt(0) != fmt.Sprint("n", rememberedEvents-1) || len(s.seen) != rememberedEvents {
 		t.Errorf("%q, %q, %d ids", s.HeardAt(after), s.HeardAt(0), len(s.seen))
 	}
 	hears(Message{ID: "n0", Subject: "x"}, false)

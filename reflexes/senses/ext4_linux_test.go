@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // Linux 6.12 to 6.14 treat an error as later kernels treat a shutdown.
@@ -50,7 +50,7 @@ func TestExt4ThatHasFailedIsReadOnly(t *testing.T) {
 				if err := disk.statfs(&st); err != nil {
 					t.Fatal(err)
 				}
-				return disk, disk.readOnly("/proc", &st)
+				return disk, disk.isReadOnly("/proc", &st)
 			}
 			disk, readOnly := look()
 			if readOnly {

@@ -12,35 +12,35 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/inotify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/inotify"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// FilesConfig configures a sense of changed files.
+// FilesConfig configures a Files sense.
 type FilesConfig struct {
-	// Target is the sense's name, as rules know it; required.
+	// Target is the name by which rules refer to the sense. Required.
 	Target string
-	// Paths are the files, and directories of which every entry counts; absolute,
-	// at most 64. They need not exist.
+	// Paths are the files and directories to watch; in a directory, a change of any entry counts. They must be
+	// absolute, at most 64, and need not exist.
 	Paths []string
 	// Now is the boot clock; required.
 	Now Clock
 	// Relook is how often all paths are polled, in addition to inotify. Default: 10 s.
 	Relook time.Duration
-	// Logger; default: discard.
+	// Logger receives warnings. Default: discard.
 	Logger *slog.Logger
 }
 
-// maxPaths bounds the paths of one sense.
+// maxPaths limits the number of paths that one Files sense watches.
 const maxPaths = 64
 
 func (c *FilesConfig) validate() error {
-	c.Relook = defaulted(c.Relook, 10*time.Second)
-	c.Logger = loggerOr(c.Logger)
+	c.Relook = orDefault(c.Relook, 10*time.Second)
+	c.Logger = loggerOrDiscard(c.Logger)
 	switch {
 	case c.Now == nil:
 		return errNoClock
-	case !isName(c.Target):
+	case !isValidSenseName(c.Target):
 		return errBadName
 	case len(c.Paths) == 0 || len(c.Paths) > maxPaths:
 		return fmt.Errorf("%d paths: want 1 to %d", len(c.Paths), maxPaths)
@@ -62,12 +62,12 @@ type Files struct {
 	cfg    FilesConfig
 	target reflexes.Target
 
-	// Kept between runs.
+	// These fields are kept between calls of Run.
 	count int64
-	seen  map[string]fingerprint // of files; absent before the first read
+	seen  map[string]fingerprint // the last fingerprint of each path; absent before the first read
 }
 
-// NewFiles returns a sense of changed files.
+// NewFiles returns a sense that counts changes of files.
 func NewFiles(cfg FilesConfig) (*Files, error) {
 	cfg.Paths = slices.Clone(cfg.Paths)
 	if err := cfg.validate(); err != nil {
@@ -112,40 +112,40 @@ func (f *Files) reset() { clear(f.seen) }
 // Run implements Sense.
 func (f *Files) Run(ctx context.Context, emit Emit) error {
 	ino, err := inotify.New()
-	r := &filesRun{Files: f, emit: emit, ino: ino, dirs: map[int32]string{}, news: make(chan fileNews), done: make(chan struct{})}
+	r := &filesRun{Files: f, emit: emit, ino: ino, dirs: map[int32]string{}, batches: make(chan inotifyBatch), done: make(chan struct{})}
 	if err != nil {
 		f.cfg.Logger.Warn("files cannot be watched, so they are polled", "sense", f.cfg.Target, "every", f.cfg.Relook, "error", err)
-		return r.loop(ctx)
+		return r.watchFiles(ctx)
 	}
 	var wg sync.WaitGroup
-	wg.Go(r.receive)
-	err = r.loop(ctx)
+	wg.Go(r.receiveInotifyEvents)
+	err = r.watchFiles(ctx)
 	close(r.done)
 	ino.Close()
 	wg.Wait()
 	return err
 }
 
-// filesRun is one run of the sense.
+// filesRun holds the state of one call of Files.Run.
 type filesRun struct {
 	*Files
-	emit Emit
-	ino  *inotify.Watcher // nil if the kernel gave none
-	dirs map[int32]string // watched directories
-	news chan fileNews
-	done chan struct{}
+	emit    Emit
+	ino     *inotify.Watcher // nil if inotify is unavailable
+	dirs    map[int32]string // watched directories
+	batches chan inotifyBatch
+	done    chan struct{}
 }
 
-type fileNews struct {
+type inotifyBatch struct {
 	events []inotify.Event
 	err    error
 }
 
-func (r *filesRun) receive() {
+func (r *filesRun) receiveInotifyEvents() {
 	for {
 		events, err := r.ino.Read()
 		select {
-		case r.news <- fileNews{events, err}:
+		case r.batches <- inotifyBatch{events, err}:
 		case <-r.done:
 			return
 		}
@@ -155,35 +155,36 @@ func (r *filesRun) receive() {
 	}
 }
 
-func (r *filesRun) loop(ctx context.Context) error {
-	again := time.NewTicker(r.cfg.Relook)
-	defer again.Stop()
-	r.watch()
-	r.lookAll()
-	// From now on nothing is missed.
+func (r *filesRun) watchFiles(ctx context.Context) error {
+	poll := time.NewTicker(r.cfg.Relook)
+	defer poll.Stop()
+	r.addWatches()
+	r.checkAllPaths()
+	// The first count signals that no change is missed from now on.
 	r.emit([]reflexes.Fact{fact(reflexes.SenseCount, r.target, reflexes.Int(r.count), r.cfg.Now())})
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-again.C:
-			r.watch()
-			r.lookAll()
-		case n := <-r.news:
+		case <-poll.C:
+			r.addWatches()
+			r.checkAllPaths()
+		case n := <-r.batches:
 			if n.err != nil {
 				return fmt.Errorf("watch files: %w", n.err)
 			}
-			r.take(n.events)
+			r.applyEvents(n.events)
 		}
 	}
 }
 
-// Files are watched through their directories, because a watch on a file misses its replacement.
+// fileMask selects the inotify events to watch for. Files are watched through their directories, because a watch on a
+// file misses the file's replacement.
 const fileMask = unix.IN_CLOSE_WRITE | unix.IN_CREATE | unix.IN_DELETE | unix.IN_MOVED_FROM | unix.IN_MOVED_TO | unix.IN_ATTRIB |
 	unix.IN_DELETE_SELF | unix.IN_MOVE_SELF | unix.IN_ONLYDIR
 
-// watch adds the missing watches. A path that cannot be watched is polled and retried later.
-func (r *filesRun) watch() {
+// addWatches adds the missing watches. A path that cannot be watched is polled and retried later.
+func (r *filesRun) addWatches() {
 	if r.ino == nil {
 		return
 	}
@@ -196,32 +197,32 @@ func (r *filesRun) watch() {
 	}
 }
 
-func (r *filesRun) take(events []inotify.Event) {
+func (r *filesRun) applyEvents(events []inotify.Event) {
 	for _, e := range events {
 		dir, ok := r.dirs[e.Watch]
 		switch {
 		case e.Lost():
-			r.watch()
-			r.lookAll()
+			r.addWatches()
+			r.checkAllPaths()
 			for _, p := range r.cfg.Paths {
 				if r.seen[p].dir {
-					r.changed(p) // assume that an entry has changed
+					r.reportChange(p) // assume that an entry has changed
 				}
 			}
 		case !ok:
 		case e.Ended():
 			delete(r.dirs, e.Watch)
-			r.watch()
-			r.lookAll()
-		case e.Name == "", halfWritten(dir, e):
+			r.addWatches()
+			r.checkAllPaths()
+		case e.Name == "", isHalfWritten(dir, e):
 		default:
-			r.entry(dir, e)
+			r.checkEntry(dir, e)
 		}
 	}
 }
 
-// halfWritten reports whether e is the creation of a file that its writer has yet to close.
-func halfWritten(dir string, e inotify.Event) bool {
+// isHalfWritten reports whether e is the creation of a file that its writer has yet to close.
+func isHalfWritten(dir string, e inotify.Event) bool {
 	if e.Mask&unix.IN_CREATE == 0 || e.Mask&unix.IN_ISDIR != 0 {
 		return false
 	}
@@ -229,55 +230,55 @@ func halfWritten(dir string, e inotify.Event) bool {
 	return unix.Lstat(filepath.Join(dir, e.Name), &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFREG && st.Nlink == 1
 }
 
-// entry checks the paths that a changed directory entry may affect: the entry itself
-// and, for a link, the files behind it.
-func (r *filesRun) entry(dir string, e inotify.Event) {
+// checkEntry checks the watched paths that a changed directory entry may affect: the entry itself and, for a symbolic link,
+// the files behind it.
+func (r *filesRun) checkEntry(dir string, e inotify.Event) {
 	const attributesOnly = unix.IN_ATTRIB
 	for _, p := range r.cfg.Paths {
 		switch {
 		case p == dir && e.Mask&attributesOnly == 0:
 			r.seen[p] = fingerprintOf(p)
-			r.changed(filepath.Join(dir, e.Name))
+			r.reportChange(filepath.Join(dir, e.Name))
 		case filepath.Dir(p) == dir:
 			if filepath.Base(p) == e.Name && e.Mask&unix.IN_ISDIR != 0 {
-				r.watch()
+				r.addWatches()
 			}
-			if filepath.Base(p) == e.Name && e.Mask&unix.IN_CLOSE_WRITE != 0 && justWritten(p) {
+			if filepath.Base(p) == e.Name && e.Mask&unix.IN_CLOSE_WRITE != 0 && wasJustWritten(p) {
 				delete(r.seen, p)
-				r.changed(p)
+				r.reportChange(p)
 			}
-			r.look(p)
+			r.checkPath(p)
 		}
 	}
 }
 
-// justWritten reports whether a file's modification time is too recent to rely on.
-// Kernels before 6.13 count it in steps of up to 10 ms, which may hide a second change.
-func justWritten(path string) bool {
+// wasJustWritten reports whether a file's modification time is too recent to rely on. Kernels before 6.13 update that
+// time in steps of up to 10 ms, which may hide a second change.
+func wasJustWritten(path string) bool {
 	var st unix.Stat_t
 	return unix.Stat(path, &st) == nil && time.Since(time.Unix(st.Mtim.Unix())).Abs() < 20*time.Millisecond
 }
 
-func (r *filesRun) lookAll() {
+func (r *filesRun) checkAllPaths() {
 	for _, p := range r.cfg.Paths {
-		r.look(p)
+		r.checkPath(p)
 	}
 }
 
-// look compares a path with its last fingerprint.
-func (r *filesRun) look(path string) {
+// checkPath compares a path with its last fingerprint, and reports a change.
+func (r *filesRun) checkPath(path string) {
 	now := fingerprintOf(path)
 	was, known := r.seen[path]
 	r.seen[path] = now
 	if now.dir && r.ino != nil {
-		was.mtime = now.mtime // inotify reports its entries one by one
+		was.mtime = now.mtime // inotify reports changes of the directory's entries one by one
 	}
 	if known && was != now {
-		r.changed(path)
+		r.reportChange(path)
 	}
 }
 
-func (r *filesRun) changed(path string) {
+func (r *filesRun) reportChange(path string) {
 	r.count++
 	at := r.cfg.Now()
 	r.emit([]reflexes.Fact{

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/inotify"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/inotify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -103,9 +103,9 @@ func TestFileBehindALink(t *testing.T) {
 	w.told("the link", in("a"))
 }
 
-// TestFilesAtRest: a change while no rule read the sense is not counted. A change while
+// TestFileChangesWhileIdleAreNotCounted: a change while no rule read the sense is not counted. A change while
 // the sense had failed is counted.
-func TestFilesAtRest(t *testing.T) {
+func TestFileChangesWhileIdleAreNotCounted(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "app.conf")
 	sense := newFiles(t, file)
 	for i, rests := range []bool{true, false} {
@@ -160,9 +160,9 @@ func TestLostFileChanges(t *testing.T) {
 	do(t, err)
 	defer ino.Close()
 	r := &filesRun{Files: f, emit: func(more []reflexes.Fact) { facts = append(facts, more...) }, ino: ino, dirs: map[int32]string{}}
-	r.watch()
-	r.lookAll()
-	r.take([]inotify.Event{{Watch: -1, Mask: unix.IN_Q_OVERFLOW}})
+	r.addWatches()
+	r.checkAllPaths()
+	r.applyEvents([]inotify.Event{{Watch: -1, Mask: unix.IN_Q_OVERFLOW}})
 	if v, _ := last(facts, reflexes.SenseCount, "x"); v != reflexes.Int(1) {
 		t.Errorf("%v", facts)
 	}

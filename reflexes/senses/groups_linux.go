@@ -8,25 +8,25 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// groupDirs are the directories of the control groups that a copy has for
-// itself; empty where it shares one with others, or cannot be seen.
-type groupDirs struct {
-	v2                    string // of version 2, with or without controllers
-	memory, cpuacct, pids string // of version 1
+// cgroupDirs holds the directories of the control groups that belong to one copy alone. A field is empty if the copy
+// shares that group with others, or the group is not visible.
+type cgroupDirs struct {
+	v2                    string // cgroup v2, with or without controllers
+	memory, cpuacct, pids string // cgroup v1
 }
 
-// groupFinder finds the groups of copies, on any mixture of the two versions.
-type groupFinder struct {
+// cgroupFinder finds the control groups of copies, on any mix of cgroup v1 and v2.
+type cgroupFinder struct {
 	proc        string
 	hierarchies []procfs.Hierarchy
 	self        procfs.Groups
 }
 
-func newGroupFinder(proc string) (*groupFinder, error) {
+func newCgroupFinder(proc string) (*cgroupFinder, error) {
 	mounts, err := os.ReadFile(filepath.Join(proc, "self/mountinfo"))
 	if err != nil {
 		return nil, fmt.Errorf("find control groups: %w", err)
@@ -35,16 +35,17 @@ func newGroupFinder(proc string) (*groupFinder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find control groups: %w", err)
 	}
-	return &groupFinder{proc: proc, hierarchies: procfs.ParseHierarchies(string(mounts)), self: procfs.ParseGroups(string(self))}, nil
+	return &cgroupFinder{proc: proc, hierarchies: procfs.ParseHierarchies(string(mounts)), self: procfs.ParseGroups(string(self))}, nil
 }
 
-// find returns the groups that a process has for itself and its descendants. A group
-// that contains the agent counts as shared.
-func (f *groupFinder) find(pid int) (groupDirs, error) {
+// find returns the control groups that belong only to a process and its descendants. A group that contains the agent
+// counts as shared.
+func (f *cgroupFinder) find(pid int) (cgroupDirs, error) {
 	b, err := procfs.ReadFile(filepath.Join(f.proc, strconv.Itoa(pid), "cgroup"))
 	if err != nil {
-		return groupDirs{}, err
+		return cgroupDirs{}, err
 	}
+
 	g := procfs.ParseGroups(string(b))
 	dir := func(controller string) string {
 		path, own := g.V1(controller), f.self.V1(controller)
@@ -66,12 +67,13 @@ func (f *groupFinder) find(pid int) (groupDirs, error) {
 		}
 		return ""
 	}
-	return groupDirs{v2: dir(""), memory: dir("memory"), cpuacct: dir("cpuacct"), pids: dir("pids")}, nil
+
+	return cgroupDirs{v2: dir(""), memory: dir("memory"), cpuacct: dir("cpuacct"), pids: dir("pids")}, nil
 }
 
-// unshared clears the groups that several copies share, such as the session's group
-// under an unprivileged agent.
-func unshared(all []*groupDirs) {
+// clearSharedCgroups clears the control groups that several copies share, such as the login session's group under an
+// unprivileged agent.
+func clearSharedCgroups(all []*cgroupDirs) {
 	count := map[string]int{}
 	for _, d := range all {
 		own := d.list()
@@ -81,6 +83,7 @@ func unshared(all []*groupDirs) {
 			}
 		}
 	}
+
 	for _, d := range all {
 		for _, dir := range d.list() {
 			if count[*dir] > 1 {
@@ -90,4 +93,4 @@ func unshared(all []*groupDirs) {
 	}
 }
 
-func (d *groupDirs) list() []*string { return []*string{&d.v2, &d.memory, &d.cpuacct, &d.pids} }
+func (d *cgroupDirs) list() []*string { return []*string{&d.v2, &d.memory, &d.cpuacct, &d.pids} }

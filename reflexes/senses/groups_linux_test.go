@@ -21,7 +21,7 @@ func TestPausedSingletonKeepsTheGroupOfItsUnit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	f, err := newGroupFinder(proc)
+	f, err := newCgroupFinder(proc)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,15 +16,15 @@ import (
 type HostConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
-	// Interval between two reads. Default: 200 ms for memory, 1 s for the CPU,
+	// Interval is the time between two reads. Default: 200 ms for memory, 1 s for the CPU,
 	// 5 s for load and limits.
 	Interval time.Duration
-	// Proc is where proc is mounted. Default: /proc.
+	// Proc is the mount point of procfs. Default: /proc.
 	Proc string
 }
 
-// validate fills in defaults and refuses an interval above most, which leaves half a
-// second for a late read.
+// validate fills in defaults, and rejects an interval above most. That limit leaves half a second for a late read
+// before the sense's values expire.
 func (c *HostConfig) validate(interval, most time.Duration) error {
 	if c.Interval == 0 {
 		c.Interval = interval
@@ -41,16 +41,16 @@ func (c *HostConfig) validate(interval, most time.Duration) error {
 	return nil
 }
 
-// fileSense reads a few files of the host at an interval, through descriptors
-// that it keeps. It allocates nothing in doing so.
+// fileSense is a sense that reads a few files of /proc at an interval. It keeps them open, and allocates nothing when
+// it reads them.
 type fileSense struct {
 	cfg   HostConfig
 	name  string
 	vars  []reflexes.VarID
-	paths []string // below Proc
-	size  int      // of the files, roughly
-	// look returns, for one run, the function that turns the files into facts.
-	look func() func(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexes.Fact, error)
+	paths []string // relative to cfg.Proc
+	size  int      // the approximate size of each file, in bytes
+	// newParser returns the function that turns the files' contents into facts. It is called once for each Run.
+	newParser func() func(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexes.Fact, error)
 }
 
 func (s *fileSense) Name() string           { return s.name }
@@ -70,8 +70,9 @@ func (s *fileSense) Run(ctx context.Context, emit Emit) error {
 		}
 		files = append(files, f)
 	}
-	r := fileReader{sense: s, files: files, texts: make([][]byte, len(files)), look: s.look()}
-	return every(ctx, s.cfg.Now, s.cfg.Interval, func() error {
+
+	r := fileReader{sense: s, files: files, texts: make([][]byte, len(files)), parse: s.newParser()}
+	return pollEvery(ctx, s.cfg.Now, s.cfg.Interval, func() error {
 		facts, err := r.read()
 		if err == nil {
 			emit(facts)
@@ -80,13 +81,13 @@ func (s *fileSense) Run(ctx context.Context, emit Emit) error {
 	})
 }
 
-// fileReader is one run of a fileSense.
+// fileReader holds the open files and buffers for one Run of a fileSense.
 type fileReader struct {
 	sense *fileSense
 	files []*procfs.File
 	texts [][]byte
 	facts []reflexes.Fact
-	look  func(reflexes.Boot, [][]byte, []reflexes.Fact) ([]reflexes.Fact, error)
+	parse func(reflexes.Boot, [][]byte, []reflexes.Fact) ([]reflexes.Fact, error)
 }
 
 func (r *fileReader) read() (facts []reflexes.Fact, err error) {
@@ -96,23 +97,23 @@ func (r *fileReader) read() (facts []reflexes.Fact, err error) {
 			return nil, err
 		}
 	}
-	r.facts, err = r.look(at, r.texts, r.facts[:0])
+	r.facts, err = r.parse(at, r.texts, r.facts[:0])
 	return r.facts, err
 }
 
-// NewMemory returns the sense of the host's memory and swap.
+// NewMemory returns a sense that reports the host's available memory and used swap.
 func NewMemory(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(200*time.Millisecond, time.Second*3/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of memory: %w", err)
 	}
 	return &fileSense{
 		cfg: cfg, name: "memory", paths: []string{"meminfo"}, size: 4 << 10,
-		vars: []reflexes.VarID{reflexes.HostMemAvail, reflexes.HostMemAvailBytes, reflexes.HostSwapUsed},
-		look: func() func(reflexes.Boot, [][]byte, []reflexes.Fact) ([]reflexes.Fact, error) { return lookMemory },
+		vars:      []reflexes.VarID{reflexes.HostMemAvail, reflexes.HostMemAvailBytes, reflexes.HostSwapUsed},
+		newParser: func() func(reflexes.Boot, [][]byte, []reflexes.Fact) ([]reflexes.Fact, error) { return memoryFacts },
 	}, nil
 }
 
-func lookMemory(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexes.Fact, error) {
+func memoryFacts(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexes.Fact, error) {
 	m, err := procfs.ParseMeminfo(files[0])
 	if err != nil {
 		return to, err
@@ -127,7 +128,7 @@ func lookMemory(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexe
 		hostFact(reflexes.HostSwapUsed, reflexes.Float(swap), at)), nil
 }
 
-// NewCPU returns the sense of how busy the host's processors are.
+// NewCPU returns a sense that reports how busy the host's processors are.
 func NewCPU(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(time.Second, time.Second*9/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of the CPU: %w", err)
@@ -135,26 +136,26 @@ func NewCPU(cfg HostConfig) (Sense, error) {
 	return &fileSense{
 		cfg: cfg, name: "cpu", paths: []string{"stat"}, size: 8 << 10,
 		vars: []reflexes.VarID{reflexes.HostCPUBusy, reflexes.HostCPUCount},
-		look: func() func(reflexes.Boot, [][]byte, []reflexes.Fact) ([]reflexes.Fact, error) {
+		newParser: func() func(reflexes.Boot, [][]byte, []reflexes.Fact) ([]reflexes.Fact, error) {
 			var busy busyRatio
-			return busy.look
+			return busy.appendFacts
 		},
 	}, nil
 }
 
-// busyRatio reports how busy the processors were since the last read.
+// busyRatio computes how busy the processors were since the last read of /proc/stat.
 type busyRatio struct {
-	last  procfs.CPU
-	began bool
+	last    procfs.CPU
+	started bool
 }
 
-func (b *busyRatio) look(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexes.Fact, error) {
+func (b *busyRatio) appendFacts(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexes.Fact, error) {
 	now, err := procfs.ParseCPU(files[0])
 	if err != nil {
 		return to, err
 	}
-	last, began := b.last, b.began
-	b.last, b.began = now, true
+	last, began := b.last, b.started
+	b.last, b.started = now, true
 	to = append(to, hostFact(reflexes.HostCPUCount, reflexes.Int(int64(countCPUs(files[0]))), at))
 	// Idle counters can go back slightly; the ratio is then skipped.
 	if began && now.Total > last.Total && now.Busy >= last.Busy {
@@ -164,7 +165,7 @@ func (b *busyRatio) look(at reflexes.Boot, files [][]byte, to []reflexes.Fact) (
 	return to, nil
 }
 
-// countCPUs counts the lines of single processors, which stand after the first.
+// countCPUs counts the per-processor lines of /proc/stat, which follow its first line.
 func countCPUs(stat []byte) (n int) {
 	for {
 		i := bytes.IndexByte(stat, '\n')
@@ -179,19 +180,19 @@ func countCPUs(stat []byte) (n int) {
 	}
 }
 
-// NewLoad returns the sense of load and of the number of processes.
+// NewLoad returns a sense that reports the host's load average and its number of processes.
 func NewLoad(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(5*time.Second, time.Second*29/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of load: %w", err)
 	}
 	return &fileSense{
 		cfg: cfg, name: "load", paths: []string{"loadavg", "stat", "sys/kernel/pid_max", "sys/kernel/threads-max"}, size: 8 << 10,
-		vars: []reflexes.VarID{reflexes.HostLoad, reflexes.HostPids},
-		look: func() func(reflexes.Boot, [][]byte, []reflexes.Fact) ([]reflexes.Fact, error) { return lookLoad },
+		vars:      []reflexes.VarID{reflexes.HostLoad, reflexes.HostPids},
+		newParser: func() func(reflexes.Boot, [][]byte, []reflexes.Fact) ([]reflexes.Fact, error) { return loadFacts },
 	}, nil
 }
 
-func lookLoad(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexes.Fact, error) {
+func loadFacts(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexes.Fact, error) {
 	load, err := procfs.ParseLoad(files[0])
 	if err != nil {
 		return to, err
@@ -206,19 +207,19 @@ func lookLoad(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexes.
 		hostFact(reflexes.HostPids, reflexes.Float(float64(load.Tasks)/float64(max(1, min(pids, threads)))), at)), nil
 }
 
-// NewLimits returns the sense of the host's open files.
+// NewLimits returns a sense that reports how much of the host's limit of open files is used.
 func NewLimits(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(5*time.Second, time.Second*29/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of limits: %w", err)
 	}
 	return &fileSense{
 		cfg: cfg, name: "limits", paths: []string{"sys/fs/file-nr"}, size: 128,
-		vars: []reflexes.VarID{reflexes.HostFiles},
-		look: func() func(reflexes.Boot, [][]byte, []reflexes.Fact) ([]reflexes.Fact, error) { return lookFiles },
+		vars:      []reflexes.VarID{reflexes.HostFiles},
+		newParser: func() func(reflexes.Boot, [][]byte, []reflexes.Fact) ([]reflexes.Fact, error) { return openFilesFacts },
 	}, nil
 }
 
-func lookFiles(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexes.Fact, error) {
+func openFilesFacts(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexes.Fact, error) {
 	used, most, err := procfs.ParseFileNr(files[0])
 	if err != nil {
 		return to, err

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
@@ -53,7 +53,7 @@ func TestHostSenses(t *testing.T) {
 func TestBusyRatio(t *testing.T) {
 	var b busyRatio
 	look := func(stat string) (v reflexes.Value, ok bool) {
-		facts, err := b.look(0, [][]byte{[]byte(stat)}, nil)
+		facts, err := b.appendFacts(0, [][]byte{[]byte(stat)}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,7 +72,7 @@ func TestBusyRatio(t *testing.T) {
 	if v, ok := look("cpu 120 0 110 850 10 0 0 0" + cpus); ok {
 		t.Errorf("a counter that went back: %v", v)
 	}
-	if _, err := b.look(0, [][]byte{[]byte("nonsense")}, nil); err == nil {
+	if _, err := b.appendFacts(0, [][]byte{[]byte("nonsense")}, nil); err == nil {
 		t.Error("nonsense was taken")
 	}
 }
@@ -105,7 +105,7 @@ func TestHostSensesAllocateNothing(t *testing.T) {
 
 func reader(t testing.TB, s *fileSense) (*fileReader, func()) {
 	t.Helper()
-	r := &fileReader{sense: s, texts: make([][]byte, len(s.paths)), look: s.look()}
+	r := &fileReader{sense: s, texts: make([][]byte, len(s.paths)), parse: s.newParser()}
 	for _, p := range s.paths {
 		f, err := procfs.Open("/proc/"+p, s.size)
 		if err != nil {
@@ -134,7 +134,7 @@ func TestPressureOfTheCPU(t *testing.T) {
 	tiertest.Slow(t, "keeps all cores busy")
 	needPressure(t)
 	p := must[*Pressure](t)(NewPressure(PressureConfig{Now: bootNow, Window: 2 * time.Second}))
-	wake, stop, err := p.arm()
+	wake, stop, err := p.armTriggers()
 	t.Cleanup(stop)
 	e := listen(t, p)
 	spinners(t)
@@ -185,7 +185,7 @@ func TestGauge(t *testing.T) {
 	dir := t.TempDir()
 	pressureFiles(t, dir, 0)
 	now := time.Hour
-	g := gauge{now: func() reflexes.Boot { return now }, refresh: 500 * time.Millisecond}
+	g := pressureGauge{now: func() reflexes.Boot { return now }, refresh: 500 * time.Millisecond}
 	defer g.close()
 	for _, h := range hostPressure {
 		g.add(must[*procfs.File](t)(procfs.Open(filepath.Join(dir, h.file), 256)), reflexes.Host(), 50*time.Millisecond, h.some1, h.some10, h.full1, h.full10)
@@ -198,7 +198,7 @@ func TestGauge(t *testing.T) {
 			us += 500 // as on any host
 		}
 		pressureFiles(t, dir, us)
-		facts, err := g.look()
+		facts, err := g.readAll()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -210,15 +210,15 @@ func TestGauge(t *testing.T) {
 		if i >= 20 && i < 30 && (v1 != reflexes.Float(0.2) || v10 != reflexes.Float(0.2)) {
 			t.Errorf("look %d: %v, %v", i, v1, v10)
 		}
-		if calm := now-g.grew > quiet; calm != (i >= 34) {
+		if calm := now-g.pressuredAt > slowPollAfter; calm != (i >= 34) {
 			t.Errorf("look %d: calm is %t", i, calm)
 		}
 		now += 500 * time.Millisecond
 	}
 }
 
-// TestGaugeTellsWhatIsNew checks that an unchanged value is not emitted at every sample.
-func TestGaugeTellsWhatIsNew(t *testing.T) {
+// TestGaugeEmitsOnlyChanges checks that an unchanged value is not emitted at every sample.
+func TestGaugeEmitsOnlyChanges(t *testing.T) {
 	r := pressureRatio{known: true, reported: 0.5, reportedAt: time.Hour}
 	for _, c := range []struct {
 		v    float64
@@ -227,11 +227,11 @@ func TestGaugeTellsWhatIsNew(t *testing.T) {
 	}{
 		{0.5, 0, false}, {0.5004, 50 * time.Millisecond, false}, {0.5011, 50 * time.Millisecond, true}, {0.5, 500 * time.Millisecond, true}, {0, 0, true},
 	} {
-		if got := r.worth(c.v, time.Hour+c.age, 500*time.Millisecond); got != c.want {
+		if got := r.shouldReport(c.v, time.Hour+c.age, 500*time.Millisecond); got != c.want {
 			t.Errorf("%+v: %t", c, got)
 		}
 	}
-	if r.reported = 0.0001; !r.worth(0, time.Hour, time.Second) {
+	if r.reported = 0.0001; !r.shouldReport(0, time.Hour, time.Second) {
 		t.Error("none at all is not told")
 	}
 }
@@ -330,16 +330,16 @@ func TestDiskBusyAndLinkErrors(t *testing.T) {
 	t.Log("no file system here is on a device")
 }
 
-func TestGrowthForgetsWhatIsGone(t *testing.T) {
-	g := newGrowth(reflexes.LinkErrors)
+func TestRateTrackerForgetsRemovedTargets(t *testing.T) {
+	g := newRateTracker(reflexes.LinkErrors)
 	per := func(grown int64, over time.Duration) float64 { return float64(grown) / over.Seconds() }
 	eth := reflexes.Target{Scope: reflexes.ScopeLink, Name: "eth0"}
 	look := func(at time.Duration, values ...int64) []reflexes.Fact {
-		g.begin(at)
+		g.beginPass(at)
 		for _, v := range values {
 			g.add(eth, v, per)
 		}
-		return g.end()
+		return g.endPass()
 	}
 	if f := look(time.Second, 10); len(f) != 0 {
 		t.Errorf("a first look: %v", f)

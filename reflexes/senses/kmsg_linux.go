@@ -13,22 +13,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// These bound the cost of a storm of kernel messages. The kernel reports if its ring
-// overflows meanwhile.
+// These limit the rate at which kernel messages are read, to bound the cost of a message storm. The kernel reports if
+// its ring buffer overflows meanwhile.
 const (
-	kmsgBurst = 2000 // messages within kmsgPause
+	kmsgBurst = 2000 // the most messages that are read within kmsgPause
 	kmsgPause = 100 * time.Millisecond
 )
 
-// kmsg reads the kernel's log from where it last was, or from the end.
-type kmsg struct {
-	f    *os.File
-	next uint64 // the first number that was not read yet; 0 if none was
+// kmsgReader reads the kernel's log. It resumes where an earlier reader stopped, or else starts at the end.
+type kmsgReader struct {
+	f       *os.File
+	nextSeq uint64 // the sequence number of the first unread message; 0 if none was read yet
 }
 
-// openKmsg opens the log at its end, or, if next is not 0, at the oldest message,
-// of which those before next are skipped.
-func openKmsg(path string, next uint64) (*kmsg, error) {
+// openKmsg opens the kernel's log. If next is 0, reading starts at the end of the log; otherwise it starts at the
+// message with that sequence number.
+func openKmsg(path string, next uint64) (*kmsgReader, error) {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, &os.PathError{Op: "open", Path: path, Err: err}
@@ -39,12 +39,12 @@ func openKmsg(path string, next uint64) (*kmsg, error) {
 			return nil, fmt.Errorf("seek the end of %s: %w", path, err)
 		}
 	}
-	return &kmsg{f: os.NewFile(uintptr(fd), path), next: next}, nil
+	return &kmsgReader{f: os.NewFile(uintptr(fd), path), nextSeq: next}, nil
 }
 
 // follow calls handle for each kernel message, and lost when messages were overwritten
 // unread. It returns nil when the log is closed or ctx ends.
-func (k *kmsg) follow(ctx context.Context, handle func(text []byte), lost func()) error {
+func (k *kmsgReader) follow(ctx context.Context, handle func(text []byte), lost func()) error {
 	buf := make([]byte, procfs.MaxRecord)
 	began, n := time.Now(), 0
 	for {
@@ -59,7 +59,7 @@ func (k *kmsg) follow(ctx context.Context, handle func(text []byte), lost func()
 		case err != nil:
 			return err
 		default:
-			k.message(buf[:size], handle)
+			k.handleRecord(buf[:size], handle)
 		}
 		if n++; n < kmsgBurst {
 			continue
@@ -75,15 +75,15 @@ func (k *kmsg) follow(ctx context.Context, handle func(text []byte), lost func()
 	}
 }
 
-func (k *kmsg) message(b []byte, handle func(text []byte)) {
+func (k *kmsgReader) handleRecord(b []byte, handle func(text []byte)) {
 	r, err := procfs.ParseRecord(b)
-	if err != nil || r.Seq < k.next {
+	if err != nil || r.Seq < k.nextSeq {
 		return
 	}
-	k.next = r.Seq + 1
+	k.nextSeq = r.Seq + 1
 	if r.FromKernel() {
 		handle(r.Text)
 	}
 }
 
-func (k *kmsg) close() { k.f.Close() }
+func (k *kmsgReader) close() { k.f.Close() }

@@ -6,50 +6,49 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// linkTable holds the state of the host's links and turns updates into facts. It is
-// pure. It outlives a run of the sense, so that changes between runs are found by
-// comparison.
+// linkTable holds the state of the host's network links, and turns updates into facts. It does no I/O. It outlives a
+// run of the sense, so that changes between runs are found by comparison.
 type linkTable struct {
 	links map[int]*linkState
 	named []string // links that rules name
-	// missed are links that have gone and that rules name. They are known to be down.
-	missed map[string]*linkState
+	// missing holds the links that have disappeared although rules name them. They are reported as down.
+	missing map[string]*linkState
 }
 
 type linkState struct {
 	name      string
 	up        bool
 	addresses int
-	gateway   bool // a default route leads through it
+	gateway   bool // a default route leads through the link
 	downs     int64
-	reported  bool // since the run began
+	reported  bool // the link was reported since the run began
 }
 
-// maxLinks bounds the links of which anything is kept.
+// maxLinks limits how many network links are tracked.
 const maxLinks = 4096
 
 func newLinkTable() *linkTable {
-	return &linkTable{links: map[int]*linkState{}, missed: map[string]*linkState{}}
+	return &linkTable{links: map[int]*linkState{}, missing: map[string]*linkState{}}
 }
 
-// begin marks all links to be reported again.
-func (t *linkTable) begin() {
+// markUnreported marks all links to be reported again.
+func (t *linkTable) markUnreported() {
 	for _, l := range t.links {
 		l.reported = false
 	}
-	for _, l := range t.missed {
+	for _, l := range t.missing {
 		l.reported = false
 	}
 }
 
-// reset forgets which links were up, so that a link found down later counts no edge.
+// reset forgets which links were up, so that a link that is later found down does not count as having gone down.
 func (t *linkTable) reset() {
 	for _, l := range t.links {
 		l.up = false
 	}
 }
 
-// set updates one link.
+// set updates the name and state of one link, and appends the facts that changed.
 func (t *linkTable) set(index int, name string, up bool, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
 	l := t.links[index]
 	if l != nil && l.name != name { // to rules, a renamed link is a new one
@@ -64,16 +63,18 @@ func (t *linkTable) set(index int, name string, up bool, at reflexes.Boot, to []
 		}
 		l = t.add(index, name)
 	}
-	fell := l.up && !up
-	if fell {
+
+	wentDown := l.up && !up
+	if wentDown {
 		l.downs++
 	}
+
 	changed := l.up != up || !l.reported
 	l.up = up
 	if changed {
 		to = append(to, fact(reflexes.LinkUp, l.target(), reflexes.Bool(up), at))
 	}
-	if fell || !l.reported {
+	if wentDown || !l.reported {
 		to = append(to, fact(reflexes.LinkDowns, l.target(), reflexes.Int(l.downs), at))
 	}
 	if !l.reported {
@@ -83,11 +84,11 @@ func (t *linkTable) set(index int, name string, up bool, at reflexes.Boot, to []
 	return to
 }
 
-// add adds a link. One that was missing keeps its counter.
+// add adds a link. A link that had disappeared keeps its count of downs.
 func (t *linkTable) add(index int, name string) *linkState {
 	l := &linkState{name: name}
-	if back := t.missed[name]; back != nil {
-		delete(t.missed, name)
+	if back := t.missing[name]; back != nil {
+		delete(t.missing, name)
 		l.downs = back.downs
 	}
 	t.links[index] = l
@@ -102,25 +103,26 @@ func (t *linkTable) remove(index int, at reflexes.Boot, to []reflexes.Fact) []re
 		return to
 	}
 	delete(t.links, index)
-	fell := l.up
-	if fell {
+	wentDown := l.up
+	if wentDown {
 		l.downs++
 	}
+
 	if slices.Contains(t.named, l.name) {
 		l = &linkState{name: l.name, downs: l.downs}
-		t.missed[l.name] = l
-		return t.miss(l, at, to)
+		t.missing[l.name] = l
+		return t.reportMissing(l, at, to)
 	}
-	if fell {
+	if wentDown {
 		to = append(to,
 			fact(reflexes.LinkUp, l.target(), reflexes.Bool(false), at),
 			fact(reflexes.LinkDowns, l.target(), reflexes.Int(l.downs), at))
 	}
-	return append(to, goneLink(l, at)...)
+	return append(to, unknownLinkFacts(l, at)...)
 }
 
-// miss reports a missing link as down.
-func (t *linkTable) miss(l *linkState, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+// reportMissing reports a missing link as down.
+func (t *linkTable) reportMissing(l *linkState, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
 	l.reported = true
 	return append(to,
 		fact(reflexes.LinkUp, l.target(), reflexes.Bool(false), at),
@@ -128,35 +130,35 @@ func (t *linkTable) miss(l *linkState, at reflexes.Boot, to []reflexes.Fact) []r
 		l.addressFact(at), l.gatewayFact(at))
 }
 
-// name replaces the list of links that rules name.
-func (t *linkTable) name(names []string, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+// setLinksNamedByRules replaces the list of links that rules name.
+func (t *linkTable) setLinksNamedByRules(names []string, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
 	t.named = names
-	for name, l := range t.missed {
+	for name, l := range t.missing {
 		if !slices.Contains(names, name) {
-			delete(t.missed, name)
-			to = append(to, goneLink(l, at)...)
+			delete(t.missing, name)
+			to = append(to, unknownLinkFacts(l, at)...)
 		}
 	}
 	return to
 }
 
-// only removes the links that are not in there.
-func (t *linkTable) only(there map[int]bool, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+// keepOnly removes the links whose indexes are not in present, and reports the missing links that rules name.
+func (t *linkTable) keepOnly(present map[int]bool, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
 	for index := range t.links {
-		if !there[index] {
+		if !present[index] {
 			to = t.remove(index, at, to)
 		}
 	}
-	for _, l := range t.missed {
+	for _, l := range t.missing {
 		if !l.reported {
-			to = t.miss(l, at, to)
+			to = t.reportMissing(l, at, to)
 		}
 	}
 	return to
 }
 
-// addressed updates the number of global addresses of each link.
-func (t *linkTable) addressed(count map[int]int, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+// setAddressCounts updates the number of global addresses of each link.
+func (t *linkTable) setAddressCounts(count map[int]int, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
 	for index, l := range t.links {
 		if l.addresses != count[index] {
 			l.addresses = count[index]
@@ -166,8 +168,8 @@ func (t *linkTable) addressed(count map[int]int, at reflexes.Boot, to []reflexes
 	return to
 }
 
-// routed updates which links have a default route.
-func (t *linkTable) routed(through map[int]bool, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+// setDefaultRoutes updates which links have a default route.
+func (t *linkTable) setDefaultRoutes(through map[int]bool, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
 	for index, l := range t.links {
 		if l.gateway != through[index] {
 			l.gateway = through[index]
@@ -191,6 +193,6 @@ func (l *linkState) gatewayFact(at reflexes.Boot) reflexes.Fact {
 
 var linkVars = []reflexes.VarID{reflexes.LinkUp, reflexes.LinkAddresses, reflexes.LinkDefault, reflexes.LinkDowns}
 
-func goneLink(l *linkState, at reflexes.Boot) []reflexes.Fact {
-	return gone(nil, l.target(), at, linkVars...)
+func unknownLinkFacts(l *linkState, at reflexes.Boot) []reflexes.Fact {
+	return appendUnknown(nil, l.target(), at, linkVars...)
 }

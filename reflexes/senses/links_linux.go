@@ -17,13 +17,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// LinksConfig configures the sense of links.
+// LinksConfig configures a Links sense.
 type LinksConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
-	// Relist is how often everything is listed, in addition to notifications. Default: 1 min.
+	// Relist is how often all links, addresses and routes are listed, in addition to notifications. Default: 1 min.
 	Relist time.Duration
-	// Logger; default: discard.
+	// Logger receives warnings. Default: discard.
 	Logger *slog.Logger
 }
 
@@ -31,23 +31,22 @@ type LinksConfig struct {
 // notifies it of each change; after lost notifications it lists and compares everything.
 // A link that a rule names counts as down after it disappears.
 type Links struct {
-	*named
+	*namedTargets
 	cfg   LinksConfig
-	table *linkTable // belongs to the run
+	table *linkTable // owned by Run
 }
 
-// NewLinks returns the sense of links, of the network namespace in which it is
-// run.
+// NewLinks returns a sense that reports the network links of the network namespace in which it runs.
 func NewLinks(cfg LinksConfig) (*Links, error) {
-	cfg.Relist = defaulted(cfg.Relist, time.Minute)
-	cfg.Logger = loggerOr(cfg.Logger)
+	cfg.Relist = orDefault(cfg.Relist, time.Minute)
+	cfg.Logger = loggerOrDiscard(cfg.Logger)
 	if cfg.Now == nil {
 		return nil, fmt.Errorf("set up the sense of links: %w", errNoClock)
 	}
 	if cfg.Relist < time.Second {
 		return nil, fmt.Errorf("set up the sense of links: relist every %s: want at least 1s", cfg.Relist)
 	}
-	return &Links{named: newNamed(), cfg: cfg, table: newLinkTable()}, nil
+	return &Links{namedTargets: newNamedTargets(), cfg: cfg, table: newLinkTable()}, nil
 }
 
 // Name implements Sense.
@@ -57,13 +56,13 @@ func (l *Links) Name() string { return "links" }
 func (l *Links) Vars() []reflexes.VarID { return linkVars }
 
 const (
-	// linkBuffer is room for some thousand changes that nobody has read yet.
-	linkBuffer = 1 << 20
-	// settle is how long addresses and routes are left to change further before
-	// they are listed once more; links themselves are reported at once.
-	settle = 100 * time.Millisecond
-	// answerIn bounds how long the kernel may take to list.
-	answerIn = 10 * time.Second
+	// linkBufferSize is the size of the socket's receive buffer, enough for some thousand unread changes.
+	linkBufferSize = 1 << 20
+	// relistDelay is how long a sense waits for further changes before it lists addresses, routes or units again. Changes
+	// of the links themselves are reported at once.
+	relistDelay = 100 * time.Millisecond
+	// netlinkTimeout limits how long the kernel may take to answer a listing.
+	netlinkTimeout = 10 * time.Second
 )
 
 // reset implements resettable.
@@ -82,50 +81,51 @@ func (l *Links) Run(ctx context.Context, emit Emit) error {
 		return fmt.Errorf("open rtnetlink: %w", err)
 	}
 	defer handle.Close()
-	err = handle.SetSocketTimeout(answerIn)
-	if socket.SetReceiveBufferSize(linkBuffer, true) != nil { // takes CAP_NET_ADMIN
-		_ = socket.SetReceiveBufferSize(linkBuffer, false)
+
+	err = handle.SetSocketTimeout(netlinkTimeout)
+	if socket.SetReceiveBufferSize(linkBufferSize, true) != nil { // forcing the size requires CAP_NET_ADMIN
+		_ = socket.SetReceiveBufferSize(linkBufferSize, false)
 	}
-	r := &linksRun{Links: l, emit: emit, handle: handle, news: make(chan linkNews), done: make(chan struct{})}
+
+	r := &linksRun{Links: l, emit: emit, handle: handle, batches: make(chan netlinkBatch), done: make(chan struct{})}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer socket.Close()
 	defer close(r.done)
-	wg.Go(func() { r.receive(socket) })
+	wg.Go(func() { r.receiveNetlinkMessages(socket) })
 	if err != nil {
 		return err
 	}
-	return r.loop(ctx)
+	return r.watchLinks(ctx)
 }
 
-// linksRun is one run of the sense.
+// linksRun holds the state of one call of Links.Run.
 type linksRun struct {
 	*Links
-	emit   Emit
-	handle *netlink.Handle
-	news   chan linkNews
-	done   chan struct{}
-	facts  []reflexes.Fact
+	emit    Emit
+	handle  *netlink.Handle
+	batches chan netlinkBatch
+	done    chan struct{}
+	facts   []reflexes.Fact
 
-	// The tables that need to be listed again.
-	links, addresses, routes bool
+	// These flags mark the tables that need to be listed again.
+	linksStale, addressesStale, routesStale bool
 }
 
-// linkNews is the result of one read of the socket.
-type linkNews struct {
+// netlinkBatch is the result of one read of the netlink socket.
+type netlinkBatch struct {
 	msgs []syscall.NetlinkMessage
 	lost bool
 	err  error
 }
 
-// receive reads the socket until it is closed or fails. After an overflow the kernel
-// silently drops all messages until the queue is empty, so receive reports the loss only
-// then. An earlier listing would be overwritten by queued messages and miss the dropped
-// ones.
-func (r *linksRun) receive(socket *nl.NetlinkSocket) {
+// receiveNetlinkMessages reads the netlink socket until it is closed or fails. After an overflow the kernel silently
+// drops all messages until the queue is empty, so receive reports the loss only then. A listing made earlier would be
+// overwritten by the queued messages, and would miss the dropped ones.
+func (r *linksRun) receiveNetlinkMessages(socket *nl.NetlinkSocket) {
 	for lost := false; ; {
-		var n linkNews
-		if lost && !waits(socket) {
+		var n netlinkBatch
+		if lost && !isReadable(socket) {
 			n.lost, lost = true, false
 		} else {
 			msgs, from, err := socket.Receive()
@@ -133,13 +133,13 @@ func (r *linksRun) receive(socket *nl.NetlinkSocket) {
 			case errors.Is(err, unix.ENOBUFS):
 				lost = true
 				continue
-			case err == nil && from.Pid != nl.PidKernel: // any process may send to us
+			case err == nil && from.Pid != nl.PidKernel: // any process may send to this socket
 				continue
 			}
-			n = linkNews{msgs: msgs, err: err}
+			n = netlinkBatch{msgs: msgs, err: err}
 		}
 		select {
-		case r.news <- n:
+		case r.batches <- n:
 		case <-r.done:
 			return
 		}
@@ -149,8 +149,8 @@ func (r *linksRun) receive(socket *nl.NetlinkSocket) {
 	}
 }
 
-// waits reports whether there is something to read from a socket.
-func waits(socket *nl.NetlinkSocket) bool {
+// isReadable reports whether there is something to read from a socket.
+func isReadable(socket *nl.NetlinkSocket) bool {
 	for {
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(socket.GetFd()), Events: unix.POLLIN}}, 0)
 		if !errors.Is(err, unix.EINTR) {
@@ -159,75 +159,76 @@ func waits(socket *nl.NetlinkSocket) bool {
 	}
 }
 
-func (r *linksRun) loop(ctx context.Context) error {
-	r.table.begin()
-	r.name()
-	r.links, r.addresses, r.routes = true, true, true
+func (r *linksRun) watchLinks(ctx context.Context) error {
+	r.table.markUnreported()
+	r.updateLinksNamedByRules()
+	r.linksStale, r.addressesStale, r.routesStale = true, true, true
 	relist := time.NewTicker(r.cfg.Relist)
 	defer relist.Stop()
 	list := time.NewTimer(0)
 	defer list.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-r.changed:
-			r.name()
+			r.updateLinksNamedByRules()
 		case <-relist.C:
-			r.links, r.addresses, r.routes = true, true, true
+			r.linksStale, r.addressesStale, r.routesStale = true, true, true
 			list.Reset(0)
 		case <-list.C:
-			if err := r.list(); err != nil {
+			if err := r.relistStaleTables(); err != nil {
 				return err
 			}
-			if r.links || r.addresses || r.routes { // they changed while they were listed
-				list.Reset(settle)
+			if r.linksStale || r.addressesStale || r.routesStale { // a table changed while it was being listed
+				list.Reset(relistDelay)
 			}
-		case n := <-r.news:
+		case n := <-r.batches:
 			if n.err != nil && !errors.Is(n.err, os.ErrClosed) {
 				return fmt.Errorf("receive changes of links: %w", n.err)
 			}
-			quiet := !r.links && !r.addresses && !r.routes
-			r.take(n)
-			if r.links {
+			quiet := !r.linksStale && !r.addressesStale && !r.routesStale
+			r.applyBatch(n)
+			if r.linksStale {
 				list.Reset(0)
-			} else if quiet && (r.addresses || r.routes) {
-				list.Reset(settle)
+			} else if quiet && (r.addressesStale || r.routesStale) {
+				list.Reset(relistDelay)
 			}
 		}
 	}
 }
 
-// name updates the links that rules name.
-func (r *linksRun) name() {
-	r.facts = r.table.name(r.get(), r.cfg.Now(), r.facts[:0])
-	r.report()
+// updateLinksNamedByRules updates the links that rules name.
+func (r *linksRun) updateLinksNamedByRules() {
+	r.facts = r.table.setLinksNamedByRules(r.currentNames(), r.cfg.Now(), r.facts[:0])
+	r.emitFacts()
 }
 
-// take reports the links in the messages, and marks the tables that need listing.
-func (r *linksRun) take(n linkNews) {
+// applyBatch reports the link changes in a batch of messages, and marks the tables that need to be listed again.
+func (r *linksRun) applyBatch(n netlinkBatch) {
 	if n.lost {
 		r.cfg.Logger.Warn("changes of links were lost; listing all")
-		r.links, r.addresses, r.routes = true, true, true
+		r.linksStale, r.addressesStale, r.routesStale = true, true, true
 	}
 	at := r.cfg.Now()
 	r.facts = r.facts[:0]
 	for _, m := range n.msgs {
 		switch m.Header.Type {
 		case unix.RTM_NEWLINK, unix.RTM_DELLINK:
-			r.link(m, at)
+			r.applyLinkMessage(m, at)
 		case unix.RTM_NEWADDR, unix.RTM_DELADDR:
-			r.addresses = true
+			r.addressesStale = true
 		case unix.RTM_NEWROUTE, unix.RTM_DELROUTE:
 			if len(m.Data) >= unix.SizeofRtMsg && nl.DeserializeRtMsg(m.Data).Dst_len == 0 {
-				r.routes = true
+				r.routesStale = true
 			}
 		}
 	}
-	r.report()
+	r.emitFacts()
 }
 
-func (r *linksRun) link(m syscall.NetlinkMessage, at reflexes.Boot) {
+func (r *linksRun) applyLinkMessage(m syscall.NetlinkMessage, at reflexes.Boot) {
 	if len(m.Data) < unix.SizeofIfInfomsg || nl.DeserializeIfInfomsg(m.Data).Family != unix.AF_UNSPEC {
 		return // a bridge's message about its port
 	}
@@ -235,60 +236,63 @@ func (r *linksRun) link(m syscall.NetlinkMessage, at reflexes.Boot) {
 	link, err := netlink.LinkDeserialize(&header, m.Data)
 	if err != nil {
 		r.cfg.Logger.Debug("a change of a link cannot be read; listing all", "error", err)
-		r.links = true
+		r.linksStale = true
 		return
 	}
-	r.routes = true // the kernel does not announce routes that end with their link
+	r.routesStale = true // the kernel does not announce routes that end with their link
 	if m.Header.Type == unix.RTM_DELLINK {
 		r.facts = r.table.remove(link.Attrs().Index, at, r.facts)
 		return
 	}
-	r.set(link, at)
+	r.setLink(link, at)
 }
 
-func (r *linksRun) set(link netlink.Link, at reflexes.Boot) {
+func (r *linksRun) setLink(link netlink.Link, at reflexes.Boot) {
 	const up = unix.IFF_UP | unix.IFF_LOWER_UP
 	a := link.Attrs()
 	r.facts = r.table.set(a.Index, a.Name, a.RawFlags&up == up, at, r.facts)
 }
 
-// list lists the marked tables. A table that changes meanwhile stays marked.
-func (r *linksRun) list() error {
+// relistStaleTables lists the links, addresses and routes that are marked as stale. A table that changes during its
+// listing stays marked.
+func (r *linksRun) relistStaleTables() error {
 	at := r.cfg.Now()
 	r.facts = r.facts[:0]
-	if r.links {
+	if r.linksStale {
 		all, err := r.handle.LinkList()
-		if r.links = errors.Is(err, netlink.ErrDumpInterrupted); err != nil && !r.links {
+		if r.linksStale = errors.Is(err, netlink.ErrDumpInterrupted); err != nil && !r.linksStale {
 			return fmt.Errorf("list links: %w", err)
 		}
-		if !r.links { // else some may be missing
-			there := make(map[int]bool, len(all))
+		if !r.linksStale { // an interrupted listing may lack some links
+			present := make(map[int]bool, len(all))
 			for _, link := range all {
-				there[link.Attrs().Index] = true
+				present[link.Attrs().Index] = true
 			}
-			r.facts = r.table.only(there, at, r.facts)
+			r.facts = r.table.keepOnly(present, at, r.facts)
 		}
 		for _, link := range all {
-			r.set(link, at)
+			r.setLink(link, at)
 		}
 	}
-	if r.addresses {
+
+	if r.addressesStale {
 		if err := r.listAddresses(at); err != nil {
 			return err
 		}
 	}
-	if r.routes {
+	if r.routesStale {
 		if err := r.listRoutes(at); err != nil {
 			return err
 		}
 	}
-	r.report()
+
+	r.emitFacts()
 	return nil
 }
 
 func (r *linksRun) listAddresses(at reflexes.Boot) error {
 	all, err := r.handle.AddrList(nil, netlink.FAMILY_ALL)
-	if r.addresses = errors.Is(err, netlink.ErrDumpInterrupted); err != nil && !r.addresses {
+	if r.addressesStale = errors.Is(err, netlink.ErrDumpInterrupted); err != nil && !r.addressesStale {
 		return fmt.Errorf("list addresses: %w", err)
 	}
 	count := map[int]int{}
@@ -297,14 +301,14 @@ func (r *linksRun) listAddresses(at reflexes.Boot) error {
 			count[a.LinkIndex]++
 		}
 	}
-	r.facts = r.table.addressed(count, at, r.facts)
+	r.facts = r.table.setAddressCounts(count, at, r.facts)
 	return nil
 }
 
 func (r *linksRun) listRoutes(at reflexes.Boot) error {
 	through := map[int]bool{}
 	err := r.handle.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, 0, func(route netlink.Route) bool {
-		if route.Type == unix.RTN_UNICAST && isDefault(route) {
+		if route.Type == unix.RTN_UNICAST && isDefaultRoute(route) {
 			through[route.LinkIndex] = true
 			for _, hop := range route.MultiPath {
 				through[hop.LinkIndex] = true
@@ -312,14 +316,14 @@ func (r *linksRun) listRoutes(at reflexes.Boot) error {
 		}
 		return true
 	})
-	if r.routes = errors.Is(err, netlink.ErrDumpInterrupted); err != nil && !r.routes {
+	if r.routesStale = errors.Is(err, netlink.ErrDumpInterrupted); err != nil && !r.routesStale {
 		return fmt.Errorf("list routes: %w", err)
 	}
-	r.facts = r.table.routed(through, at, r.facts)
+	r.facts = r.table.setDefaultRoutes(through, at, r.facts)
 	return nil
 }
 
-func isDefault(r netlink.Route) bool {
+func isDefaultRoute(r netlink.Route) bool {
 	if r.Dst == nil {
 		return r.MPLSDst == nil
 	}
@@ -327,7 +331,7 @@ func isDefault(r netlink.Route) bool {
 	return ones == 0 && r.Dst.IP.IsUnspecified()
 }
 
-func (r *linksRun) report() {
+func (r *linksRun) emitFacts() {
 	if len(r.facts) > 0 {
 		r.emit(r.facts)
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -199,7 +199,7 @@ func TestLostLinkChangesAreFound(t *testing.T) {
 			t.Error(err)
 			return
 		}
-		r = &linksRun{Links: newLinks(t), handle: handle, news: make(chan linkNews), done: make(chan struct{})}
+		r = &linksRun{Links: newLinks(t), handle: handle, batches: make(chan netlinkBatch), done: make(chan struct{})}
 	}
 	<-made
 	if r == nil {
@@ -209,7 +209,7 @@ func TestLostLinkChangesAreFound(t *testing.T) {
 	r.emit = func(facts []reflexes.Fact) { heard <- append([]reflexes.Fact(nil), facts...) }
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
-	go func() { ended <- r.loop(ctx) }()
+	go func() { ended <- r.watchLinks(ctx) }()
 	hear := func(want reflexes.Fact) {
 		t.Helper()
 		for {
@@ -223,7 +223,7 @@ func TestLostLinkChangesAreFound(t *testing.T) {
 	eth := reflexes.Target{Scope: reflexes.ScopeLink, Name: "a0"}
 	hear(fact(reflexes.LinkUp, eth, reflexes.Bool(true), 0))
 	ns.down(t, a)
-	r.news <- linkNews{lost: true}
+	r.batches <- netlinkBatch{lost: true}
 	hear(fact(reflexes.LinkDowns, eth, reflexes.Int(1), 0))
 	cancel()
 	if err := <-ended; err != nil {
@@ -353,7 +353,7 @@ func TestUnknownProtocolsAreNoLinkErrors(t *testing.T) {
 	}
 	faults := func() (dropped uint64, counted int64) {
 		s := must[netlink.Link](t)(ns.LinkByName("host")).Attrs().Statistics
-		return s.RxDropped, faultsOf(s)
+		return s.RxDropped, linkErrorCount(s)
 	}
 	waittest.Until(t, "a frame of an unknown protocol", func() bool {
 		_ = send(port) // fails until the link has a carrier

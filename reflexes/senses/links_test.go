@@ -6,15 +6,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// TestLinksAtRest: a link that went down while no rule read the sense is reported as down,
+// TestLinkDownWhileIdleIsNotCounted: a link that went down while no rule read the sense is reported as down,
 // without an edge.
-func TestLinksAtRest(t *testing.T) {
+func TestLinkDownWhileIdleIsNotCounted(t *testing.T) {
 	table := newLinkTable()
 	table.set(5, "eth0", true, 1, nil)
 	table.set(6, "eth1", true, 1, nil)
 	table.reset()
-	table.begin()
-	facts := table.set(5, "eth0", false, 2, table.only(map[int]bool{5: true}, 2, nil))
+	table.markUnreported()
+	facts := table.set(5, "eth0", false, 2, table.keepOnly(map[int]bool{5: true}, 2, nil))
 	up, _ := last(facts, reflexes.LinkUp, "eth0")
 	for _, f := range facts {
 		if f.Var == reflexes.LinkDowns && f.Value.AsInt() > 0 || up != reflexes.Bool(false) {
@@ -31,7 +31,7 @@ func TestMissedLinks(t *testing.T) {
 		v, _ := last(facts, reflexes.LinkUp, name)
 		return v
 	}
-	facts := table.name([]string{"never0", "wg0"}, 1, nil)
+	facts := table.setLinksNamedByRules([]string{"never0", "wg0"}, 1, nil)
 	facts = table.set(5, "wg0", true, 1, facts)
 	facts = table.set(6, "eth0", true, 1, facts)
 	if _, ok := last(facts, reflexes.LinkUp, "never0"); ok {
@@ -41,17 +41,17 @@ func TestMissedLinks(t *testing.T) {
 	if n, _ := last(facts, reflexes.LinkDowns, "wg0"); up(facts, "wg0") != reflexes.Bool(false) || n != reflexes.Int(1) || up(facts, "eth0").Known() {
 		t.Errorf("both are gone: %v", facts)
 	}
-	table.begin() // another run
-	facts = table.only(map[int]bool{9: true}, 3, nil)
+	table.markUnreported() // another run
+	facts = table.keepOnly(map[int]bool{9: true}, 3, nil)
 	if facts = table.set(9, "wg0", true, 3, facts); up(facts, "wg0") != reflexes.Bool(true) {
 		t.Errorf("it is back: %v", facts)
 	}
-	facts = table.only(map[int]bool{12: true}, 4, nil) // recreated between two listings
+	facts = table.keepOnly(map[int]bool{12: true}, 4, nil) // recreated between two listings
 	if facts = table.set(12, "wg0", true, 4, facts); up(facts, "wg0") != reflexes.Bool(true) || table.links[12].downs != 2 {
 		t.Errorf("another one of that name: %v", facts)
 	}
 	table.set(12, "wg1", true, 5, nil)
-	if facts = table.name(nil, 5, nil); up(facts, "wg0").Known() || len(facts) != len(linkVars) || len(table.missed) != 0 {
+	if facts = table.setLinksNamedByRules(nil, 5, nil); up(facts, "wg0").Known() || len(facts) != len(linkVars) || len(table.missing) != 0 {
 		t.Errorf("no rule names it any more: %v", facts)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// localDisk is a file system that this host itself stores.
+// localDisk is a file system on this host's own storage, as opposed to a network file system.
 type localDisk struct {
 	procfs.Mount
 	path string // the target's name: the mount point, or a path on it that a rule names
@@ -28,17 +28,17 @@ func isLocal(m procfs.Mount) bool {
 	return slices.Contains(localTypes, m.Type) || m.Type == "overlay" && m.Point == "/"
 }
 
-// maxDisks bounds how many file systems are looked at, besides those that rules name.
+// maxDisks limits how many file systems are reported, not counting those that rules name.
 const maxDisks = 128
 
-// localDisks returns the mounted local file systems: the shortest mount point of each,
-// and the topmost mount of each path. It adds the named paths, which need not be mount
-// points.
+// localDisks returns the mounted local file systems, each under its shortest mount point. Of mounts stacked on one
+// path, only the topmost counts. The paths in names are added, and need not be mount points.
 func localDisks(proc string, names []string) ([]localDisk, error) {
 	top, err := mountsOf(proc, "self")
 	if err != nil {
 		return nil, err
 	}
+
 	best := map[string]procfs.Mount{}
 	for _, m := range top {
 		if !isLocal(m) {
@@ -48,12 +48,14 @@ func localDisks(proc string, names []string) ([]localDisk, error) {
 			best[m.Device] = m
 		}
 	}
+
 	disks := make([]localDisk, 0, len(best)+len(names))
 	for _, m := range best {
 		disks = append(disks, localDisk{m, m.Point})
 	}
 	slices.SortFunc(disks, func(a, b localDisk) int { return strings.Compare(a.path, b.path) })
 	disks = disks[:min(len(disks), maxDisks)]
+
 	for _, name := range names {
 		m, ok := mountOf(name, top)
 		if ok && isLocal(m) && !slices.ContainsFunc(disks, func(d localDisk) bool { return d.path == name }) {
@@ -76,10 +78,10 @@ func mountsOf(proc, pid string) (map[string]procfs.Mount, error) {
 	return top, nil
 }
 
-// readOnly reports whether a file system is read-only for the host. The sandbox of the
-// agent's unit has read-only mounts of its own, such as /boot: where the agent sees one,
-// that of PID 1 counts if it can be seen.
-func (d *localDisk) readOnly(proc string, st *unix.Statfs_t) bool {
+// isReadOnly reports whether a file system is read-only for the host. The sandbox of the agent's systemd unit has its
+// own read-only mounts, such as /boot. So for a mount that the agent sees as read-only, the view of PID 1 decides, if
+// it is accessible.
+func (d *localDisk) isReadOnly(proc string, st *unix.Statfs_t) bool {
 	if d.stoppedAfterError() {
 		return true
 	}
@@ -94,9 +96,9 @@ func (d *localDisk) readOnly(proc string, st *unix.Statfs_t) bool {
 	return !ok || m.Device != d.Device || m.ReadOnly || slices.Contains(strings.Split(m.Options, ","), "ro")
 }
 
-// stoppedAfterError reports whether ext4 refuses writes after an error. Since Linux 6.12 it no longer
-// marks such a file system as read-only. From 6.15 on an option shows the state. Before that it is
-// the same as a shutdown, in which even reading an attribute fails.
+// stoppedAfterError reports whether ext4 refuses writes after an error. Since Linux 6.12, ext4 no longer marks such a
+// file system as read-only. From 6.15 on, a mount option shows the state. In between, the state looks like a shutdown,
+// in which even reading an extended attribute fails.
 func (d *localDisk) stoppedAfterError() bool {
 	if !strings.HasPrefix(d.Type, "ext") {
 		return false
@@ -108,7 +110,7 @@ func (d *localDisk) stoppedAfterError() bool {
 	return errors.Is(err, unix.EIO)
 }
 
-// mountOf finds the mount of a path by its name, without following links.
+// mountOf finds the mount that contains a path, from the path's text alone and without following symbolic links.
 func mountOf(path string, mounts map[string]procfs.Mount) (m procfs.Mount, ok bool) {
 	if !filepath.IsAbs(path) {
 		return m, false
@@ -120,23 +122,25 @@ func mountOf(path string, mounts map[string]procfs.Mount) (m procfs.Mount, ok bo
 	}
 }
 
-// statfs reads the usage of the file system. It refuses a link to another file system,
-// which might hang.
+// statfs reads the usage of the file system. It refuses to follow a symbolic link to another file system, which might
+// hang.
 func (d *localDisk) statfs(st *unix.Statfs_t) error {
 	if d.path == d.Point {
 		return retryEINTR(func() error { return unix.Statfs(d.path, st) })
 	}
+
 	root, err := unix.Open(d.Point, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}
 	defer unix.Close(root)
+
 	rest, err := filepath.Rel(d.Point, d.path)
 	if err != nil {
 		return err
 	}
 	fd, err := unix.Openat2(root, rest, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_XDEV})
-	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) { // Linux before 5.6, or a seccomp filter of that time
+	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) { // Linux before 5.6, or a seccomp filter that predates openat2
 		fd, err = openWithoutLinks(root, rest)
 	}
 	if err != nil {

@@ -7,20 +7,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// mailbox is the engine's inbox behind a lock. It also tracks each sense's known facts,
-// to withdraw them when the sense fails and to bound their number.
+// mailbox is the engine's inbox behind a lock. It also tracks each sense's known facts, to withdraw them when the
+// sense fails and to limit their number.
 //
 // All methods may be called from any goroutine, take by one. In the steady state
 // they allocate nothing.
 type mailbox struct {
-	limit int // known facts of one owner
+	limit int // the most known facts that one sense may have
 	ready chan struct{}
 
-	mu     sync.Mutex
-	inbox  *reflexes.Inbox
-	known  map[factKey]knownFact
-	owners []owner
-	pass   []reflexes.Fact // scratch of put
+	mu      sync.Mutex
+	inbox   *reflexes.Inbox
+	known   map[factKey]knownFact
+	sources []sourceStats
+	scratch []reflexes.Fact // a scratch buffer for the facts to deliver
 }
 
 type factKey struct {
@@ -29,58 +29,58 @@ type factKey struct {
 }
 
 type knownFact struct {
-	fact  reflexes.Fact
-	owner int
+	fact   reflexes.Fact
+	source int
 }
 
-// owner is one sense as the mailbox knows it.
-type owner struct {
-	known    int
-	dropped  int64 // facts beyond the limit
-	last     reflexes.Boot
-	reported bool // it has emitted a fact in this run
+// sourceStats counts the facts from one source. A source is either one sense, or all callers of Set.Offer.
+type sourceStats struct {
+	known      int   // facts that currently have a value
+	dropped    int64 // facts beyond the limit
+	lastFactAt reflexes.Boot
+	reported   bool // the source has emitted a fact in this run
 }
 
-func newMailbox(owners, limit int) *mailbox {
+func newMailbox(sources, limit int) *mailbox {
 	return &mailbox{
 		limit: limit, ready: make(chan struct{}, 1),
-		inbox: reflexes.NewInbox(), known: map[factKey]knownFact{}, owners: make([]owner, owners),
+		inbox: reflexes.NewInbox(), known: map[factKey]knownFact{}, sources: make([]sourceStats, sources),
 	}
 }
 
-// put adds the facts of an owner and wakes the consumer.
-func (m *mailbox) put(by int, facts []reflexes.Fact) {
+// put adds the facts of the source with the given index, and wakes the consumer.
+func (m *mailbox) put(source int, facts []reflexes.Fact) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.pass = m.pass[:0]
+	m.scratch = m.scratch[:0]
 	for i := range facts {
-		if m.note(by, &facts[i]) {
-			m.pass = append(m.pass, facts[i])
+		if m.recordFact(source, &facts[i]) {
+			m.scratch = append(m.scratch, facts[i])
 		}
 	}
-	m.deliver(m.pass)
+	m.deliver(m.scratch)
 }
 
-// note keeps a fact as known and reports whether it is to be passed on.
-func (m *mailbox) note(by int, f *reflexes.Fact) bool {
-	o := &m.owners[by]
-	o.last, o.reported = f.At, true
+// recordFact updates the known facts with f, and reports whether f is to be delivered.
+func (m *mailbox) recordFact(source int, f *reflexes.Fact) bool {
+	o := &m.sources[source]
+	o.lastFactAt, o.reported = f.At, true
 	key := factKey{f.Var, f.Target}
-	_, was := m.known[key]
+	_, wasKnown := m.known[key]
 	switch {
 	case !f.Value.Known():
-		if was {
+		if wasKnown {
 			delete(m.known, key)
 			o.known--
 		}
-		return was || isEdge(f.Var) // otherwise the consumer has no value to drop; see forget
-	case !was && o.known >= m.limit:
+		return wasKnown || isEventVar(f.Var) // otherwise the consumer has no value to drop; see forget
+	case !wasKnown && o.known >= m.limit:
 		o.dropped++
 		return false
-	case !was:
+	case !wasKnown:
 		o.known++
 	}
-	m.known[key] = knownFact{*f, by}
+	m.known[key] = knownFact{*f, source}
 	return true
 }
 
@@ -102,34 +102,34 @@ func (m *mailbox) take(to []reflexes.Fact) []reflexes.Fact {
 	return append(to, m.inbox.Take()...)
 }
 
-// forget withdraws all facts of an owner. Counters of edges keep their values.
-func (m *mailbox) forget(by int, at reflexes.Boot) {
+// forget withdraws all facts of a source. Event counters keep their values in the consumer.
+func (m *mailbox) forget(source int, at reflexes.Boot) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.pass = m.pass[:0]
+	m.scratch = m.scratch[:0]
 	for key, k := range m.known {
-		if k.owner != by {
+		if k.source != source {
 			continue
 		}
 		delete(m.known, key)
-		if !isEdge(key.id) {
-			m.pass = append(m.pass, fact(key.id, key.target, reflexes.Value{}, at))
+		if !isEventVar(key.id) {
+			m.scratch = append(m.scratch, fact(key.id, key.target, reflexes.Value{}, at))
 		}
 	}
-	slices.SortFunc(m.pass, compareFacts)
-	m.owners[by].known, m.owners[by].reported = 0, false
-	m.deliver(m.pass)
+	slices.SortFunc(m.scratch, compareFacts)
+	m.sources[source].known, m.sources[source].reported = 0, false
+	m.deliver(m.scratch)
 }
 
-// isEdge reports whether id is a counter of edges or describes the last edge. These keep
-// their values while their sense is down, so that old edges are not counted again.
-func isEdge(id reflexes.VarID) bool {
+// isEventVar reports whether a variable counts events (edges) or describes the last such event. These variables keep their
+// values while their sense is down, so that old events are not counted again.
+func isEventVar(id reflexes.VarID) bool {
 	info := id.Info()
 	return info.Edge || info.With != 0
 }
 
-// all returns the known facts, sorted.
-func (m *mailbox) all() []reflexes.Fact {
+// knownFacts returns the known facts, sorted.
+func (m *mailbox) knownFacts() []reflexes.Fact {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	out := make([]reflexes.Fact, 0, len(m.known))
@@ -140,9 +140,9 @@ func (m *mailbox) all() []reflexes.Fact {
 	return out
 }
 
-// of returns the statistics of an owner.
-func (m *mailbox) of(by int) owner {
+// statsOf returns the statistics of the source with the given index.
+func (m *mailbox) statsOf(source int) sourceStats {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.owners[by]
+	return m.sources[source]
 }

@@ -11,22 +11,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// Meter measures copies on request. It keeps no file open and does nothing between two
-// requests. The zero value is ready, and may be used from any goroutine.
+// Meter measures the CPU and memory use of copies on request. It keeps no file open and does nothing between requests.
+// The zero value is ready to use, from any goroutine.
 type Meter struct {
 	mu     sync.Mutex
-	finder *groupFinder         // nil: the kernel has no groups, or nothing was requested yet
-	known  map[Instance]metered // the copies of the last request
+	finder *cgroupFinder           // nil if the kernel has no control groups, or nothing was requested yet
+	known  map[Instance]meterState // the copies of the last request
 }
 
-// metered is the state of one Instance between two requests.
-type metered struct {
-	dirs    groupDirs
-	settled bool // dirs was found long after the start, and is not looked up again
-	cpu     cpuCounter
+// meterState is the state that a Meter keeps for one Instance between requests.
+type meterState struct {
+	dirs      cgroupDirs
+	dirsFinal bool // dirs was found long after the start, and is not looked up again
+	cpu       cpuCounter
 }
 
-// cpuCounter turns sums of CPU time into a counter. A sum over processes falls when one of
+// cpuCounter turns sums of CPU time into a counter that never decreases. A sum over processes decreases when one of
 // them ends and its parent is outside of the copy.
 type cpuCounter struct{ last, total time.Duration }
 
@@ -34,13 +34,13 @@ func (c cpuCounter) next(sum time.Duration) cpuCounter {
 	return cpuCounter{last: sum, total: c.total + max(sum-c.last, 0)}
 }
 
-// Read measures the copies that run, in the order of list. The list must hold all copies of
-// the host, so that a group that several of them share is recognized.
+// Read measures the running copies, in the order of list. The list must hold all copies of the host, so that Read can
+// recognize a control group that several of them share.
 func (m *Meter) Read(list []Instance) []Reading {
 	list = slices.DeleteFunc(slices.Clone(list), func(c Instance) bool { return c.PID <= 0 })
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	dirs := m.follow(list)
+	dirs := m.trackCopies(list)
 	table := sync.OnceValue(readProcessTable)
 	out := make([]Reading, 0, len(list))
 	for i, c := range list {
@@ -54,38 +54,39 @@ func (m *Meter) Read(list []Instance) []Reading {
 	return out
 }
 
-// follow makes list the known copies, and returns the groups that each has for itself.
-func (m *Meter) follow(list []Instance) []*groupDirs {
+// trackCopies replaces the known copies with list, and returns the control groups that belong to each copy alone.
+func (m *Meter) trackCopies(list []Instance) []*cgroupDirs {
 	if m.finder == nil {
-		m.finder, _ = newGroupFinder("/proc")
+		m.finder, _ = newCgroupFinder("/proc")
 	}
-	known, dirs := make(map[Instance]metered, len(list)), make([]*groupDirs, len(list))
+	known, dirs := make(map[Instance]meterState, len(list)), make([]*cgroupDirs, len(list))
 	for i, c := range list {
 		k := m.known[c]
-		if !k.settled && m.finder != nil {
+		if !k.dirsFinal && m.finder != nil {
 			var err error
 			k.dirs, err = m.finder.find(c.PID)
-			k.settled = err == nil && time.Since(c.Since) > lookAgain
+			k.dirsFinal = err == nil && time.Since(c.Since) > groupLookupInterval
 		}
 		known[c], dirs[i] = k, &k.dirs
 	}
 	m.known = known
-	unshared(dirs)
+	clearSharedCgroups(dirs)
 	return dirs
 }
 
-// measureCopy takes each figure from the copy's own group, or else from its processes. It
-// reports false if the copy has ended.
-func measureCopy(c Instance, d groupDirs, table func() processTable) (r Reading, ok bool) {
+// measureCopy reads a copy's CPU time and memory from its own control group, or else adds them up over its processes.
+// It returns false if the copy has ended.
+func measureCopy(c Instance, d cgroupDirs, table func() processTable) (r Reading, ok bool) {
 	u := usageFiles{fds: -1}
 	u.openMemory(d)
 	u.openCPU(d)
 	defer u.close()
+
 	r.ID = c.ID
 	if u.memory == nil || u.cpu == nil {
-		members := groupMembers(d.v2)
+		members := cgroupProcesses(d.v2)
 		if len(members) == 0 {
-			members = table().family(c.PID)
+			members = table().processFamily(c.PID)
 		}
 		if len(members) == 0 {
 			return r, false
@@ -93,20 +94,21 @@ func measureCopy(c Instance, d groupDirs, table func() processTable) (r Reading,
 		for _, p := range members {
 			r.CPU += p.CPU + p.Reaped
 		}
-		r.Memory = resident(members)
+		r.Memory = residentBytes(members)
 	}
+
 	var err error
 	if u.memory != nil {
-		r.Memory, err = u.groupMemory()
+		r.Memory, err = u.cgroupMemory()
 	}
 	if u.cpu != nil && err == nil {
-		r.CPU, err = u.groupCPU()
+		r.CPU, err = u.cgroupCPUTime()
 	}
 	return r, err == nil
 }
 
-// groupMembers returns the processes of a group.
-func groupMembers(dir string) (members []procfs.Process) {
+// cgroupProcesses returns the processes in a control group.
+func cgroupProcesses(dir string) (members []procfs.Process) {
 	if dir == "" {
 		return nil
 	}
@@ -135,7 +137,7 @@ func readProcess(pid string) (procfs.Process, error) {
 // processTable holds the processes of the host.
 type processTable struct {
 	byPID map[int]procfs.Process
-	below map[int][]int // by pid: its children, and the members of the session that it leads
+	below map[int][]int // by pid: the process's children, and the members of the session that it leads
 }
 
 func readProcessTable() processTable {
@@ -159,14 +161,14 @@ func (t processTable) add(pid int, p procfs.Process) {
 	t.below[p.Session] = append(t.below[p.Session], pid)
 }
 
-// family returns a running process, its descendants, and the members of the sessions that
-// these lead. The sessions keep processes that have lost their parent.
-func (t processTable) family(first int) (members []procfs.Process) {
-	if p, ok := t.byPID[first]; !ok || !p.Running() {
+// processFamily returns a running process, its descendants, and the members of the sessions that any of them lead. Including
+// the sessions finds processes that have lost their parent.
+func (t processTable) processFamily(rootPID int) (members []procfs.Process) {
+	if p, ok := t.byPID[rootPID]; !ok || !p.Running() {
 		return nil
 	}
 	seen := map[int]bool{}
-	for todo := []int{first}; len(todo) > 0; todo = todo[1:] {
+	for todo := []int{rootPID}; len(todo) > 0; todo = todo[1:] {
 		if pid := todo[0]; !seen[pid] {
 			seen[pid] = true
 			members = append(members, t.byPID[pid])

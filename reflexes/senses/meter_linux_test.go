@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
@@ -69,7 +69,7 @@ func TestFamilyKeepsOrphansOfItsSession(t *testing.T) {
 		table.add(pid, p)
 	}
 	var pages uint64
-	for _, p := range table.family(10) {
+	for _, p := range table.processFamily(10) {
 		pages += p.Resident
 	}
 	if pages != 7 {

@@ -2,7 +2,7 @@
 
 package senses
 
-// Meter measures copies on request.
+// Meter measures the CPU and memory use of copies on request. It works only on Linux.
 type Meter struct{}
 
 // Read returns nothing: only Linux runs copies.

@@ -7,19 +7,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// named holds the targets that rules name explicitly. Senses report these even when they
-// are missing, because a rule may be waiting for that. It is safe for concurrent use.
-type named struct {
+// namedTargets holds the names of the targets that rules name explicitly. Senses report these targets even when they are
+// missing, because a rule may be waiting for just that. It is safe for concurrent use.
+type namedTargets struct {
 	changed chan struct{} // signals a change of names
 
 	mu    sync.Mutex
 	names []string // sorted
 }
 
-func newNamed() *named { return &named{changed: make(chan struct{}, 1)} }
+func newNamedTargets() *namedTargets { return &namedTargets{changed: make(chan struct{}, 1)} }
 
-// attend implements attentive.
-func (n *named) attend(readers []*reflexes.Rule, _ bool) {
+// setReaders implements readerAware.
+func (n *namedTargets) setReaders(readers []*reflexes.Rule, _ bool) {
 	var names []string
 	for _, r := range readers {
 		if t, ok := r.Only(); ok {
@@ -40,8 +40,8 @@ func (n *named) attend(readers []*reflexes.Rule, _ bool) {
 	}
 }
 
-// get returns the names. The caller must not modify them.
-func (n *named) get() []string {
+// currentNames returns the sorted names of the targets that rules name. The caller must not modify them.
+func (n *namedTargets) currentNames() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.names

@@ -12,39 +12,38 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// OOMConfig configures the sense of OOM kills.
+// OOMConfig configures an OOM sense.
 type OOMConfig struct {
 	CopiesConfig
-	// Log is the kernel's. Default: /dev/kmsg.
+	// Log is the path of the kernel's log. Default: /dev/kmsg.
 	Log string
-	// Logger; default: discard.
+	// Logger receives warnings. Default: discard.
 	Logger *slog.Logger
 }
 
-// OOM reports OOM kills. For a copy with its own memory group it reads the group's
-// counter, woken by inotify (version 2) or an eventfd (version 1). For other copies and
-// the host it follows the kernel's log. If the log is unreadable, it polls the host's
-// counter.
+// OOM reports OOM kills. For a copy with its own memory cgroup, it reads the cgroup's counter when inotify (v2) or an
+// eventfd (v1) signals. For other copies and for the host it follows the kernel's log. If the log is unreadable, it
+// polls the host's counter.
 type OOM struct {
 	cfg OOMConfig
 
-	// Kept between runs.
-	next     uint64                // message of the log
-	copies   map[string]*copyKills // by copy
-	host     int64                 // kills since the sense first ran
-	hostLast int64                 // last reading of the kernel's counter; -1 before the first
+	// These fields are kept between calls of Run.
+	nextLogSeq      uint64                // the sequence number of the next message in the kernel's log
+	copies          map[string]*copyKills // by copy
+	hostKills       int64                 // kills since the sense first ran
+	lastHostReading int64                 // last reading of the kernel's counter; -1 before the first
 }
 
-// copyKills counts the kills of one copy, across changes of its group.
+// copyKills counts the OOM kills of one copy, across changes of its control group.
 type copyKills struct {
 	kills int64
-	noted int64  // how many of them Copies has heard of
-	group uint64 // whose counter was read last; 0 if none was
+	noted int64  // how many of the kills were recorded in Copies
+	group uint64 // the inode of the cgroup whose counter was read last; 0 if none was
 	last  int64  // last reading of that counter
 }
 
-// read applies a reading of a group's counter.
-func (k *copyKills) read(group uint64, n int64) (rose bool) {
+// applyReading applies a reading of a cgroup's kill counter, and reports whether the copy's count rose.
+func (k *copyKills) applyReading(group uint64, n int64) (rose bool) {
 	before := k.kills
 	switch {
 	case k.group == group:
@@ -56,14 +55,14 @@ func (k *copyKills) read(group uint64, n int64) (rose bool) {
 	return k.kills > before
 }
 
-// NewOOM returns the sense of OOM kills.
+// NewOOM returns a sense that counts OOM kills, for each copy and for the host.
 func NewOOM(cfg OOMConfig) (*OOM, error) {
-	cfg.Log = defaulted(cfg.Log, "/dev/kmsg")
-	cfg.Logger = loggerOr(cfg.Logger)
+	cfg.Log = orDefault(cfg.Log, "/dev/kmsg")
+	cfg.Logger = loggerOrDiscard(cfg.Logger)
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of OOM kills: %w", err)
 	}
-	return &OOM{cfg: cfg, copies: map[string]*copyKills{}, hostLast: -1}, nil
+	return &OOM{cfg: cfg, copies: map[string]*copyKills{}, lastHostReading: -1}, nil
 }
 
 // Name implements Sense.
@@ -76,7 +75,7 @@ func (o *OOM) Vars() []reflexes.VarID {
 
 // reset implements resettable.
 func (o *OOM) reset() {
-	o.next, o.hostLast = 0, -1
+	o.nextLogSeq, o.lastHostReading = 0, -1
 	for _, k := range o.copies {
 		k.group = 0
 	}
@@ -84,184 +83,194 @@ func (o *OOM) reset() {
 
 // Run implements Sense.
 func (o *OOM) Run(ctx context.Context, emit Emit) error {
-	r := &oomRun{o: o, emit: emit, news: newOOMNews(), victims: map[int]string{}, reported: map[string]bool{}}
+	r := &oomRun{o: o, emit: emit, queue: newOOMQueue(), victims: map[int]string{}, reported: map[string]bool{}}
 	var err error
-	if r.watch, err = newOOMWatch(r.news, o.cfg.Logger); err != nil {
+	if r.watch, err = newOOMWatch(r.queue, o.cfg.Logger); err != nil {
 		return err
 	}
 	defer r.watch.close()
-	if r.track, err = newTracker(o.cfg.CopiesConfig, r.watch.open, nil); err != nil {
+	if r.tracker, err = newCopyTracker(o.cfg.CopiesConfig, r.watch.open, nil); err != nil {
 		return err
 	}
-	defer r.track.close()
-	r.news.where = func(pid int) string {
-		dirs, _ := r.track.finder.find(pid)
+	defer r.tracker.close()
+
+	r.queue.cgroupOf = func(pid int) string {
+		dirs, _ := r.tracker.finder.find(pid)
 		return dirs.v2
 	}
-	log, err := openKmsg(o.cfg.Log, o.next)
+
+	log, err := openKmsg(o.cfg.Log, o.nextLogSeq)
 	if err != nil {
 		o.cfg.Logger.Warn("the kernel's log cannot be read: OOM kills are detected only for copies with their own memory group", "error", err)
-		return r.loop(ctx)
+		return r.watchOOMKills(ctx)
 	}
+
 	var wg sync.WaitGroup
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() {
 		cancel()
 		log.close()
 		wg.Wait()
-		o.next = log.next
+		o.nextLogSeq = log.nextSeq
 	}()
-	wg.Go(func() { r.news.fail(log.follow(ctx, r.news.message, r.news.lost)) })
-	return r.loop(ctx)
+	wg.Go(func() { r.queue.fail(log.follow(ctx, r.queue.handleLogMessage, r.queue.noteLostMessages)) })
+	return r.watchOOMKills(ctx)
 }
 
-// oomRun is one run of the sense: all its state belongs to loop.
+// oomRun holds the state of one call of OOM.Run. Only its loop method uses that state.
 type oomRun struct {
 	o            *OOM
 	emit         Emit
-	news         *oomNews
+	queue        *oomQueue
 	watch        *oomWatch
-	track        *tracker[*oomCounter]
-	victims      map[int]string  // groups of the victims that the log announced, by pid
-	reported     map[string]bool // copies of which a count was reported
+	tracker      *copyTracker[*oomCounter]
+	victims      map[int]string  // by pid: the cgroups of the victims that the kernel's log has announced
+	reported     map[string]bool // the copies whose count was reported
 	reportedHost bool
 }
 
-// The kernel signals a lack of memory just before it counts the kill. These set how long
-// and how often the counter is polled then. Version 1 signals only kills, and counts
-// most of them at once.
+// The kernel signals a lack of memory just before it counts the OOM kill, so the counter is polled after a signal.
+// These constants set how long and how often. Cgroup v1 signals only kills and counts most of them at once, so it is
+// polled faster at first.
 const (
-	lateKill     = 250 * time.Millisecond
-	lateKillStep = 2 * time.Millisecond
-	soonKill     = 10 * time.Millisecond
-	soonKillStep = 250 * time.Microsecond
+	killPollTime         = 250 * time.Millisecond
+	killPollInterval     = 2 * time.Millisecond
+	fastKillPollTime     = 10 * time.Millisecond
+	fastKillPollInterval = 250 * time.Microsecond
 )
 
-func (r *oomRun) loop(ctx context.Context) error {
-	again := time.NewTicker(lookAgain)
-	defer again.Stop()
+func (r *oomRun) watchOOMKills(ctx context.Context) error {
+	poll := time.NewTicker(groupLookupInterval)
+	defer poll.Stop()
 	for all := true; ; {
-		news, err := r.news.take()
+		batch, err := r.queue.take()
 		if err != nil {
 			return fmt.Errorf("read the kernel's log: %w", err)
 		}
-		r.track.facts = r.track.facts[:0]
-		for _, v := range news.victims {
-			r.killed(v)
+
+		r.tracker.facts = r.tracker.facts[:0]
+		for _, v := range batch.victims {
+			r.applyVictimMessage(v)
 		}
-		soon := r.counters(all, news) // before refresh closes any group
-		if len(r.track.facts) > 0 {   // emit kills at once, because the rest is slow
-			r.emit(r.track.facts)
-			r.track.facts = r.track.facts[:0]
+		nextPoll := r.readCounters(all, batch) // must run before refresh closes any cgroup's files
+		if len(r.tracker.facts) > 0 {          // emit kills at once, because the rest is slow
+			r.emit(r.tracker.facts)
+			r.tracker.facts = r.tracker.facts[:0]
 		}
-		r.track.refresh()
-		r.began()
-		if all || len(news.victims) > 0 || news.missed {
-			r.host()
+
+		r.tracker.refresh()
+		r.reportNewCopies()
+		if all || len(batch.victims) > 0 || batch.missed {
+			r.reportHostKills()
 		}
-		r.emit(r.track.facts)
-		if soon > 0 {
-			if err := r.watch.alarm.set(soon); err != nil {
+		r.emit(r.tracker.facts)
+		if nextPoll > 0 {
+			if err := r.watch.alarm.set(nextPoll); err != nil {
 				return err
 			}
 		}
+
 		all = false
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-r.track.changed:
-		case <-r.news.wake:
-		case <-again.C:
+		case <-r.tracker.changed:
+		case <-r.queue.wake:
+		case <-poll.C:
 			all = true
 		}
 	}
 }
 
-// counters reads the counters of the groups that signalled, or of all, and reports
-// increases. If a kill is still expected, it returns when to poll again.
-func (r *oomRun) counters(all bool, news oomBatch) (soon time.Duration) {
+// readCounters reads the kill counters of the cgroups that have signalled, or of all cgroups, and reports increases. If a
+// kill is still expected, it returns the delay until the next poll.
+func (r *oomRun) readCounters(all bool, batch oomBatch) (nextPoll time.Duration) {
 	now := r.o.cfg.Now()
-	for _, c := range r.track.copies {
+	for _, c := range r.tracker.copies {
 		f := c.files
 		if f == nil {
 			continue
 		}
-		if news.rings[f] {
-			f.signalled = now
+		if batch.signalled[f] {
+			f.signalledAt = now
 		}
-		changed := f.watch != 0 && news.watches[f.watch]
-		if !all && !changed && !f.waits(now) {
+		changed := f.watch != 0 && batch.watches[f.watch]
+		if !all && !changed && !f.expectsKill(now) {
 			continue
 		}
-		rose, err := r.read(c)
+
+		rose, err := r.readCounter(c)
 		if err != nil { // the group is gone, perhaps before its last kill was read
-			if r.unread(c) {
-				r.report(c.copy.ID, now)
+			if r.addUnreadKills(c) {
+				r.reportKillCount(c.copy.ID, now)
 			}
-			r.track.drop(c)
+			r.tracker.drop(c)
 			continue
 		}
-		if rose { // the expected kill
-			f.signalled = now - lateKill
-			r.report(c.copy.ID, now)
+		if rose { // the expected kill has been counted
+			f.signalledAt = now - killPollTime
+			r.reportKillCount(c.copy.ID, now)
 		}
-		if f.waits(now) && (soon == 0 || f.step(now) < soon) {
-			soon = f.step(now)
+
+		if f.expectsKill(now) && (nextPoll == 0 || f.pollInterval(now) < nextPoll) {
+			nextPoll = f.pollInterval(now)
 		}
 	}
-	return soon
+	return nextPoll
 }
 
-func (r *oomRun) read(c *trackedCopy[*oomCounter]) (rose bool, err error) {
+func (r *oomRun) readCounter(c *trackedCopy[*oomCounter]) (rose bool, err error) {
 	n, err := c.files.read(r.o.cfg.Now())
 	if err != nil {
 		return false, err
 	}
-	k := r.of(c.copy.ID)
+	k := r.killsOf(c.copy.ID)
 	before := k.kills
-	rose = k.read(c.files.group, n)
+	rose = k.applyReading(c.files.group, n)
 	c.files.counted += k.kills - before
 	return rose, nil
 }
 
-// unread adds the kills that the log showed but the vanished group's counter did not.
-func (r *oomRun) unread(c *trackedCopy[*oomCounter]) (rose bool) {
+// addUnreadKills adds the kills that the kernel's log showed, but that were not read from a cgroup's counter before the cgroup
+// vanished.
+func (r *oomRun) addUnreadKills(c *trackedCopy[*oomCounter]) (rose bool) {
 	rest := max(0, c.files.logged-c.files.counted)
-	r.of(c.copy.ID).kills += rest
+	r.killsOf(c.copy.ID).kills += rest
 	return rest > 0
 }
 
-// began reports the counters of new copies and withdraws those of removed ones. A copy
-// whose process has exited keeps its counter.
-func (r *oomRun) began() {
+// reportNewCopies reports the kill counts of new copies, and withdraws those of removed copies. A copy whose process has exited
+// keeps its count.
+func (r *oomRun) reportNewCopies() {
 	for id := range r.reported {
-		if r.track.copies[id] == nil {
-			r.track.facts = gone(r.track.facts, reflexes.CopyTarget(id), r.o.cfg.Now(), reflexes.OOMCount)
+		if r.tracker.copies[id] == nil {
+			r.tracker.facts = appendUnknown(r.tracker.facts, reflexes.CopyTarget(id), r.o.cfg.Now(), reflexes.OOMCount)
 			delete(r.reported, id)
 			delete(r.o.copies, id)
 		}
 	}
-	for id, c := range r.track.copies {
+
+	for id, c := range r.tracker.copies {
 		if c.copy.PID == 0 {
 			continue
 		}
-		if c.files != nil && !c.files.began {
-			c.files.began = true
-			if rose, err := r.read(c); err == nil && rose {
+		if c.files != nil && !c.files.wasRead {
+			c.files.wasRead = true
+			if rose, err := r.readCounter(c); err == nil && rose {
 				delete(r.reported, id)
 			}
 		}
 		if !r.reported[id] {
-			r.report(id, r.o.cfg.Now())
+			r.reportKillCount(id, r.o.cfg.Now())
 		}
 	}
 }
 
-// of returns the count of a copy.
-func (r *oomRun) of(copyID string) *copyKills {
+// killsOf returns the kill count of a copy, and creates it if needed.
+func (r *oomRun) killsOf(copyID string) *copyKills {
 	k := r.o.copies[copyID]
 	if k == nil {
-		if len(r.o.copies) >= maxFacts { // of copies long gone
+		if len(r.o.copies) >= maxFacts { // drop the entries of copies that are long gone
 			clear(r.o.copies)
 		}
 		k = &copyKills{}
@@ -270,18 +279,18 @@ func (r *oomRun) of(copyID string) *copyKills {
 	return k
 }
 
-func (r *oomRun) report(copyID string, at reflexes.Boot) {
+func (r *oomRun) reportKillCount(copyID string, at reflexes.Boot) {
 	r.reported[copyID] = true
-	if r.of(copyID).kills > r.of(copyID).noted {
-		r.of(copyID).noted = r.of(copyID).kills
-		r.o.cfg.Copies.killed(copyID, at)
+	if r.killsOf(copyID).kills > r.killsOf(copyID).noted {
+		r.killsOf(copyID).noted = r.killsOf(copyID).kills
+		r.o.cfg.Copies.recordKill(copyID, at)
 	}
-	r.track.facts = append(r.track.facts, fact(reflexes.OOMCount, reflexes.CopyTarget(copyID), reflexes.Int(r.of(copyID).kills), at))
+	r.tracker.facts = append(r.tracker.facts, fact(reflexes.OOMCount, reflexes.CopyTarget(copyID), reflexes.Int(r.killsOf(copyID).kills), at))
 }
 
-// killed applies one kill from the log.
-func (r *oomRun) killed(k oomVictim) {
-	if !k.done {
+// applyVictimMessage applies one message of the kernel's log about an OOM victim.
+func (r *oomRun) applyVictimMessage(k oomVictim) {
+	if !k.killed {
 		if len(r.victims) < maxVictims {
 			r.victims[k.pid] = k.v2
 		}
@@ -292,37 +301,38 @@ func (r *oomRun) killed(k oomVictim) {
 	if !chosen {
 		v2 = k.v2
 	}
-	for id, c := range r.track.copies {
+
+	for id, c := range r.tracker.copies {
 		switch {
 		case c.copy.PID != k.pid && (v2 == "" || c.dirs.v2 != v2):
 			continue
-		case c.files != nil: // it has a counter, which is read next
+		case c.files != nil: // the copy has a cgroup counter, which is read next
 			if c.files.logged++; c.files.logged > c.files.counted {
-				c.files.signalled = r.o.cfg.Now()
+				c.files.signalledAt = r.o.cfg.Now()
 			}
 		default:
-			r.of(id).kills++
-			r.report(id, r.o.cfg.Now())
+			r.killsOf(id).kills++
+			r.reportKillCount(id, r.o.cfg.Now())
 		}
 		return
 	}
 }
 
-// host reports the kills on the host since the sense first ran.
-func (r *oomRun) host() {
+// reportHostKills reports the kills on the host since the sense first ran.
+func (r *oomRun) reportHostKills() {
 	text, err := os.ReadFile(r.o.cfg.Proc + "/vmstat")
 	count, ok := procfs.Field(text, "oom_kill")
 	if err != nil || !ok {
-		return // Linux says it since 4.13
+		return // Linux reports oom_kill only since 4.13
 	}
 	n, rose := int64(count), false
-	if r.o.hostLast >= 0 && n > r.o.hostLast {
-		r.o.host += n - r.o.hostLast
+	if r.o.lastHostReading >= 0 && n > r.o.lastHostReading {
+		r.o.hostKills += n - r.o.lastHostReading
 		rose = true
 	}
-	r.o.hostLast = n
+	r.o.lastHostReading = n
 	if rose || !r.reportedHost {
 		r.reportedHost = true
-		r.track.facts = append(r.track.facts, hostFact(reflexes.HostOOMCount, reflexes.Int(r.o.host), r.o.cfg.Now()))
+		r.tracker.facts = append(r.tracker.facts, hostFact(reflexes.HostOOMCount, reflexes.Int(r.o.hostKills), r.o.cfg.Now()))
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
@@ -138,13 +138,13 @@ func TestOOMOfVersion2(t *testing.T) {
 	dir := t.TempDir()
 	write := func(kills int) { writeEvents(t, dir, 9, 1, kills) }
 	write(0)
-	news := newOOMNews()
-	w, err := newOOMWatch(news, loggerOr(nil))
+	news := newOOMQueue()
+	w, err := newOOMWatch(news, loggerOrDiscard(nil))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer w.close()
-	c, err := w.open(Copy{}, groupDirs{v2: dir, memory: "/nowhere"})
+	c, err := w.open(Copy{}, cgroupDirs{v2: dir, memory: "/nowhere"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,18 +167,18 @@ func TestOOMOfVersion2(t *testing.T) {
 	}
 }
 
-// TestAtTheLimit: a version 2 cgroup at its limit notifies constantly. The sense waits for
+// TestOOMSenseAtTheMemoryLimit: a version 2 cgroup at its limit notifies constantly. The sense waits for
 // a kill only when the cgroup is out of memory.
-func TestAtTheLimit(t *testing.T) {
+func TestOOMSenseAtTheMemoryLimit(t *testing.T) {
 	dir := t.TempDir()
 	writeEvents(t, dir, 9, 1, 0)
-	w := must[*oomWatch](t)(newOOMWatch(newOOMNews(), loggerOr(nil)))
+	w := must[*oomWatch](t)(newOOMWatch(newOOMQueue(), loggerOrDiscard(nil)))
 	defer w.close()
 	now := time.Hour
 	sense := must[*OOM](t)(NewOOM(OOMConfig{CopiesConfig: CopiesConfig{Now: func() reflexes.Boot { return now }, Copies: copiesOf(Copy{ID: "web/1"})}}))
-	c := must[*oomCounter](t)(w.open(Copy{}, groupDirs{v2: dir}))
+	c := must[*oomCounter](t)(w.open(Copy{}, cgroupDirs{v2: dir}))
 	defer c.close()
-	r := &oomRun{o: sense, reported: map[string]bool{}, track: &tracker[*oomCounter]{copies: map[string]*trackedCopy[*oomCounter]{"web/1": {copy: Copy{ID: "web/1"}, files: c}}}}
+	r := &oomRun{o: sense, reported: map[string]bool{}, tracker: &copyTracker[*oomCounter]{copies: map[string]*trackedCopy[*oomCounter]{"web/1": {copy: Copy{ID: "web/1"}, files: c}}}}
 	if _, err := c.read(now); err != nil { // the initial reading
 		t.Fatal(err)
 	}
@@ -190,9 +190,9 @@ func TestAtTheLimit(t *testing.T) {
 	} {
 		now += time.Second
 		writeEvents(t, dir, s.atLimit, s.lacked, s.kills)
-		soon := r.counters(false, oomBatch{watches: map[int32]bool{c.watch: true}})
-		if (soon > 0) != (s.waits > 0) || len(r.track.facts) != s.told {
-			t.Errorf("%+v: looked at again in %s; told %v", s, soon, r.track.facts)
+		soon := r.readCounters(false, oomBatch{watches: map[int32]bool{c.watch: true}})
+		if (soon > 0) != (s.waits > 0) || len(r.tracker.facts) != s.told {
+			t.Errorf("%+v: looked at again in %s; told %v", s, soon, r.tracker.facts)
 		}
 	}
 }
@@ -218,19 +218,19 @@ func TestCountsOfGroupsThatComeAndGo(t *testing.T) {
 			(&OOM{copies: map[string]*copyKills{"web/1": &k}}).reset()
 			continue
 		}
-		if k.read(c.group, c.n); k.kills != c.want {
+		if k.applyReading(c.group, c.n); k.kills != c.want {
 			t.Errorf("%+v: %d", c, k.kills)
 		}
 	}
 }
 
 func TestVictimsOfTheLog(t *testing.T) {
-	news := newOOMNews()
-	news.where = func(pid int) string { return map[int]string{50: "/v2/web1"}[pid] }
+	news := newOOMQueue()
+	news.cgroupOf = func(pid int) string { return map[int]string{50: "/v2/web1"}[pid] }
 	r := &oomRun{o: &OOM{cfg: OOMConfig{CopiesConfig: CopiesConfig{Now: bootNow, Copies: NewCopies()}}, copies: map[string]*copyKills{}}, victims: map[int]string{}, reported: map[string]bool{}}
-	counter := &oomCounter{signalled: -lateKill}
-	r.track = &tracker[*oomCounter]{copies: map[string]*trackedCopy[*oomCounter]{
-		"web/1": {copy: Copy{ID: "web/1", PID: 40}, dirs: groupDirs{v2: "/v2/web1"}},
+	counter := &oomCounter{signalledAt: -killPollTime}
+	r.tracker = &copyTracker[*oomCounter]{copies: map[string]*trackedCopy[*oomCounter]{
+		"web/1": {copy: Copy{ID: "web/1", PID: 40}, dirs: cgroupDirs{v2: "/v2/web1"}},
 		"web/2": {copy: Copy{ID: "web/2", PID: 41}},
 		"db/1":  {copy: Copy{ID: "db/1", PID: 42}, files: counter}, // counted otherwise
 	}}
@@ -242,30 +242,30 @@ func TestVictimsOfTheLog(t *testing.T) {
 		"Out of memory: Killed process 77 (z) total-vm:1kB", // belongs to no copy
 		"tail invoked oom-killer: gfp_mask=0x140dca",
 	} {
-		news.message([]byte(line))
+		news.handleLogMessage([]byte(line))
 	}
 	batch, err := news.take()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, v := range batch.victims {
-		r.killed(v)
+		r.applyVictimMessage(v)
 	}
 	if r.o.copies["web/1"].kills != 1 || r.o.copies["web/2"].kills != 1 || r.o.copies["db/1"] != nil {
-		t.Errorf("%v", r.track.facts)
+		t.Errorf("%v", r.tracker.facts)
 	}
-	if counter.logged != 1 || counter.signalled < 0 {
+	if counter.logged != 1 || counter.signalledAt < 0 {
 		t.Errorf("a kill of which the log told before the counter does not have it read: %+v", counter)
 	}
-	if db := r.track.copies["db/1"]; !r.unread(db) || r.o.copies["db/1"].kills != 1 {
+	if db := r.tracker.copies["db/1"]; !r.addUnreadKills(db) || r.o.copies["db/1"].kills != 1 {
 		t.Error("a group that went away before its counter was read has its kill forgotten")
 	}
 	counter.counted = 1
-	if r.unread(r.track.copies["db/1"]) {
+	if r.addUnreadKills(r.tracker.copies["db/1"]) {
 		t.Error("a kill that was read is counted twice")
 	}
 	for range 2 * maxVictims {
-		news.message([]byte("Out of memory: Killed process 1 (z)"))
+		news.handleLogMessage([]byte("Out of memory: Killed process 1 (z)"))
 	}
 	if batch, _ = news.take(); len(batch.victims) != maxVictims || !batch.missed {
 		t.Errorf("%d wait, missed %t", len(batch.victims), batch.missed)
@@ -293,25 +293,25 @@ func TestKernelLog(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
-	if log.next < 2 {
-		t.Errorf("next is %d", log.next)
+	if log.nextSeq < 2 {
+		t.Errorf("next is %d", log.nextSeq)
 	}
-	again, err := openKmsg("/dev/kmsg", log.next)
+	again, err := openKmsg("/dev/kmsg", log.nextSeq)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer again.close()
-	again.message([]byte("6,0,0,-;old"), func([]byte) { t.Error("an old message is told again") })
+	again.handleRecord([]byte("6,0,0,-;old"), func([]byte) { t.Error("an old message is told again") })
 }
 
 func TestKernelMessages(t *testing.T) {
 	var told []string
-	k := &kmsg{next: 10}
+	k := &kmsgReader{nextSeq: 10}
 	tell := func(text []byte) { told = append(told, string(text)) }
 	for _, m := range []string{"6,9,1,-;old", "6,10,1,-;new\n K=V", "14,11,1,-;by a program", "garbage", "", "6,12,1,-;newer", strings.Repeat("6", procfs.MaxRecord+1)} {
-		k.message([]byte(m), tell)
+		k.handleRecord([]byte(m), tell)
 	}
-	if strings.Join(told, "|") != "new|newer" || k.next != 13 {
-		t.Errorf("%q, next %d", told, k.next)
+	if strings.Join(told, "|") != "new|newer" || k.nextSeq != 13 {
+		t.Errorf("%q, next %d", told, k.nextSeq)
 	}
 }

@@ -7,38 +7,38 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// oomVictim is a process that the kernel has chosen or killed.
+// oomVictim is a process that the OOM killer has chosen or killed.
 type oomVictim struct {
-	pid  int
-	v2   string // directory of its control group; "" if it was too late to ask
-	done bool
+	pid    int
+	v2     string // the directory of the process's control group; "" if the process was already gone
+	killed bool
 }
 
 // oomBatch holds the notifications since the last take.
 type oomBatch struct {
-	victims []oomVictim
-	missed  bool                 // some messages, or some victims
-	rings   map[*oomCounter]bool // whose eventfd was step
-	watches map[int32]bool       // which files inotify named
+	victims   []oomVictim
+	missed    bool                 // some log messages or victims were lost
+	signalled map[*oomCounter]bool // the counters whose eventfd has signalled
+	watches   map[int32]bool       // the inotify watches that have fired
 }
 
-// oomNews passes notifications from the waiting goroutines to the loop.
-type oomNews struct {
-	wake  chan struct{}
-	where func(pid int) string // set before anyone waits
+// oomQueue passes OOM notifications from the goroutines that wait for them to oomRun.loop.
+type oomQueue struct {
+	wake     chan struct{}
+	cgroupOf func(pid int) string // returns a process's cgroup directory; set before the log is read
 
 	mu    sync.Mutex
 	batch oomBatch
 	err   error
 }
 
-func newOOMNews() *oomNews {
-	n := &oomNews{wake: make(chan struct{}, 1)}
-	n.batch = oomBatch{rings: map[*oomCounter]bool{}, watches: map[int32]bool{}}
+func newOOMQueue() *oomQueue {
+	n := &oomQueue{wake: make(chan struct{}, 1)}
+	n.batch = oomBatch{signalled: map[*oomCounter]bool{}, watches: map[int32]bool{}}
 	return n
 }
 
-func (n *oomNews) add(do func(b *oomBatch)) {
+func (n *oomQueue) add(do func(b *oomBatch)) {
 	n.mu.Lock()
 	do(&n.batch)
 	n.mu.Unlock()
@@ -48,16 +48,16 @@ func (n *oomNews) add(do func(b *oomBatch)) {
 	}
 }
 
-// maxVictims bounds the queue. The counters of groups and host still include further kills.
+// maxVictims limits the queue of OOM victims. The counters of the cgroups and the host still include further kills.
 const maxVictims = 1024
 
-// message looks at one message of the kernel's log.
-func (n *oomNews) message(text []byte) {
+// handleLogMessage queues the victim if a message of the kernel's log is about an OOM kill.
+func (n *oomQueue) handleLogMessage(text []byte) {
 	k, ok := procfs.ParseKill(text)
 	if !ok {
 		return
 	}
-	v := oomVictim{pid: k.PID, done: k.Done, v2: n.where(k.PID)} // asked now, while it may still be there
+	v := oomVictim{pid: k.PID, killed: k.Done, v2: n.cgroupOf(k.PID)} // look the cgroup up now, while the process may still exist
 	n.add(func(b *oomBatch) {
 		if len(b.victims) >= maxVictims {
 			b.missed = true
@@ -67,17 +67,17 @@ func (n *oomNews) message(text []byte) {
 	})
 }
 
-func (n *oomNews) lost() { n.add(func(b *oomBatch) { b.missed = true }) }
+func (n *oomQueue) noteLostMessages() { n.add(func(b *oomBatch) { b.missed = true }) }
 
-func (n *oomNews) fail(err error) {
+func (n *oomQueue) fail(err error) {
 	n.add(func(*oomBatch) { n.err = errors.Join(n.err, err) })
 }
 
-// take returns the batch, and an error if reading the log has failed.
-func (n *oomNews) take() (oomBatch, error) {
+// take returns and clears the queued notifications. It also returns an error if reading the kernel's log has failed.
+func (n *oomQueue) take() (oomBatch, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	batch := n.batch
-	n.batch = oomBatch{rings: map[*oomCounter]bool{}, watches: map[int32]bool{}}
+	n.batch = oomBatch{signalled: map[*oomCounter]bool{}, watches: map[int32]bool{}}
 	return batch, n.err
 }

@@ -9,59 +9,59 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/inotify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/inotify"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// oomCounter is the kernel's count of kills in one memory group.
+// oomCounter reads the kernel's count of OOM kills in one memory cgroup.
 type oomCounter struct {
-	file      *procfs.File
-	group     uint64        // its number, which no other group gets
-	signalled reflexes.Boot // when the group last signalled a lack of memory
-	lacks     uint64        // of version 2: how often it has lacked memory
-	began     bool          // it was read
+	file        *procfs.File
+	group       uint64        // the inode of the counter's file, which no other cgroup gets
+	signalledAt reflexes.Boot // when the cgroup last signalled a lack of memory
+	oomEvents   uint64        // cgroup v2: how often the cgroup has run out of memory
+	wasRead     bool          // the counter has been read at least once
 
-	// Kills since it was opened, according to the counter and to the log.
+	// Kills since the counter was opened, according to the counter and to the kernel's log.
 	counted, logged int64
 
 	owner   *oomWatch
-	watch   int32    // of version 2: the number of the inotify watch
-	eventfd *os.File // of version 1: an eventfd
+	watch   int32    // cgroup v2: the inotify watch descriptor
+	eventfd *os.File // cgroup v1: signals a lack of memory
 	wg      sync.WaitGroup
 }
 
-// oomWatch waits for signals of memory groups, and for the time of the next poll.
+// oomWatch waits for OOM signals of memory cgroups, and for the time of the next poll.
 type oomWatch struct {
-	news  *oomNews
-	ino   *inotify.Watcher // nil if the kernel gave none
+	queue *oomQueue
+	ino   *inotify.Watcher // nil if inotify is unavailable
 	alarm *alarm
 	wg    sync.WaitGroup
 }
 
-func newOOMWatch(news *oomNews, log *slog.Logger) (*oomWatch, error) {
+func newOOMWatch(queue *oomQueue, log *slog.Logger) (*oomWatch, error) {
 	alarm, err := newAlarm()
 	if err != nil {
 		return nil, err
 	}
-	w := &oomWatch{news: news, alarm: alarm}
+	w := &oomWatch{queue: queue, alarm: alarm}
 	if w.ino, err = inotify.New(); err == nil {
-		w.wg.Go(w.read)
+		w.wg.Go(w.readInotify)
 	} else {
-		log.Warn("memory groups cannot be watched, so their OOM kills are polled", "every", lookAgain, "error", err)
+		log.Warn("memory groups cannot be watched, so their OOM kills are polled", "every", groupLookupInterval, "error", err)
 	}
 	w.wg.Go(func() {
 		for w.alarm.wait() == nil {
-			w.news.add(func(*oomBatch) {})
+			w.queue.add(func(*oomBatch) {})
 		}
 	})
 	return w, nil
 }
 
-func (w *oomWatch) read() {
+func (w *oomWatch) readInotify() {
 	for {
 		events, err := w.ino.Read()
-		w.news.add(func(b *oomBatch) {
+		w.queue.add(func(b *oomBatch) {
 			for _, e := range events {
 				b.watches[e.Watch] = true
 			}
@@ -80,9 +80,9 @@ func (w *oomWatch) close() {
 	w.wg.Wait()
 }
 
-// open watches the memory group of a copy, of version 2 or else 1.
-func (w *oomWatch) open(_ Copy, d groupDirs) (*oomCounter, error) {
-	c := &oomCounter{owner: w, signalled: -lateKill}
+// open starts to watch the memory cgroup of a copy: that of v2 if there is one, or else that of v1.
+func (w *oomWatch) open(_ Copy, d cgroupDirs) (*oomCounter, error) {
+	c := &oomCounter{owner: w, signalledAt: -killPollTime}
 	if d.v2 != "" {
 		if f, err := procfs.Open(d.v2+"/memory.events", 256); err == nil {
 			c.file = f
@@ -97,8 +97,9 @@ func (w *oomWatch) open(_ Copy, d groupDirs) (*oomCounter, error) {
 			return c, nil
 		}
 	}
+
 	if d.memory == "" {
-		return nil, errNoGroup
+		return nil, errNoOwnCgroup
 	}
 	if err := c.openV1(d.memory); err != nil {
 		return nil, err
@@ -106,7 +107,7 @@ func (w *oomWatch) open(_ Copy, d groupDirs) (*oomCounter, error) {
 	return c, nil
 }
 
-// openV1 has the kernel ring an eventfd when the group lacks memory.
+// openV1 opens the counter of a v1 cgroup, and has the kernel signal an eventfd when the cgroup runs out of memory.
 func (c *oomCounter) openV1(dir string) (err error) {
 	if c.file, err = procfs.Open(dir+"/memory.oom_control", 256); err != nil {
 		return err
@@ -116,18 +117,20 @@ func (c *oomCounter) openV1(dir string) (err error) {
 			_ = c.file.Close()
 		}
 	}()
+
 	if _, err := c.read(0); err != nil {
 		return err
 	}
 	if c.group, err = c.file.Inode(); err != nil {
 		return err
 	}
+
 	fd, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
 	if err != nil {
 		return os.NewSyscallError("eventfd", err)
 	}
 	c.eventfd = os.NewFile(uintptr(fd), "eventfd")
-	if err := c.register(dir, fd); err != nil {
+	if err := c.registerEventFD(dir, fd); err != nil {
 		c.eventfd.Close()
 		return err
 	}
@@ -135,13 +138,13 @@ func (c *oomCounter) openV1(dir string) (err error) {
 	return nil
 }
 
-func (c *oomCounter) register(dir string, bell int) error {
+func (c *oomCounter) registerEventFD(dir string, eventFD int) error {
 	control, err := os.Open(dir + "/memory.oom_control")
 	if err != nil {
 		return err
 	}
 	defer control.Close()
-	return os.WriteFile(dir+"/cgroup.event_control", fmt.Appendf(nil, "%d %d", bell, control.Fd()), 0)
+	return os.WriteFile(dir+"/cgroup.event_control", fmt.Appendf(nil, "%d %d", eventFD, control.Fd()), 0)
 }
 
 func (c *oomCounter) listen() {
@@ -150,20 +153,19 @@ func (c *oomCounter) listen() {
 		if _, err := c.eventfd.Read(b[:]); err != nil {
 			return // closed
 		}
-		c.owner.news.add(func(b *oomBatch) { b.rings[c] = true })
+		c.owner.queue.add(func(b *oomBatch) { b.signalled[c] = true })
 	}
 }
 
-// read returns the kills since the group was created. For version 2 it also checks for a
-// lack of memory, because inotify fires whenever the group is at its limit, which may be
-// constantly.
+// read returns the kills since the cgroup was created. For v2 it also checks whether the cgroup has run out of memory,
+// because inotify fires whenever the cgroup is at its limit, which may be constantly.
 func (c *oomCounter) read(now reflexes.Boot) (int64, error) {
 	text, err := c.file.Read()
 	if err != nil {
 		return 0, err
 	}
-	if lacks, _ := procfs.Field(text, "oom"); lacks != c.lacks {
-		c.lacks, c.signalled = lacks, now
+	if events, _ := procfs.Field(text, "oom"); events != c.oomEvents {
+		c.oomEvents, c.signalledAt = events, now
 	}
 	n, ok := procfs.Field(text, "oom_kill")
 	if !ok {
@@ -172,16 +174,15 @@ func (c *oomCounter) read(now reflexes.Boot) (int64, error) {
 	return int64(n), nil
 }
 
-// waits reports whether the group has signalled a lack of memory and the kill may still
-// be counted.
-func (c *oomCounter) waits(now reflexes.Boot) bool { return now-c.signalled < lateKill }
+// expectsKill reports whether the cgroup has just signalled a lack of memory, so that a kill may be about to be counted.
+func (c *oomCounter) expectsKill(now reflexes.Boot) bool { return now-c.signalledAt < killPollTime }
 
-// step returns the polling interval for an expected kill.
-func (c *oomCounter) step(now reflexes.Boot) time.Duration {
-	if c.eventfd != nil && now-c.signalled < soonKill {
-		return soonKillStep
+// pollInterval returns the polling interval for an expected kill.
+func (c *oomCounter) pollInterval(now reflexes.Boot) time.Duration {
+	if c.eventfd != nil && now-c.signalledAt < fastKillPollTime {
+		return fastKillPollInterval
 	}
-	return lateKillStep
+	return killPollInterval
 }
 
 func (c *oomCounter) close() {

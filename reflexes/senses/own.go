@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// Targeted is a sense of one target.
+// Targeted is a sense whose facts are all about one target.
 type Targeted interface {
 	Sense
 	// Target returns the target of the sense's facts.
@@ -21,22 +21,22 @@ type Targeted interface {
 type OwnConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
-	// Logger logs failed senses, like Config.Logger. Default: discard.
+	// Logger logs failures of the senses, like Config.Logger. Default: discard.
 	Logger *slog.Logger
 }
 
-// Own combines the user-declared senses into one, so that they can change while a Set
-// runs. Each fails independently. They share their variables, so one runs only if a rule
-// reads its target or it is requested. All run while something other than a rule reads those variables.
+// Own combines the user-declared senses into one Sense, so that they can change while a Set runs. Each of them fails
+// independently. Because they all share the same variables, a sense runs only if a rule is about its target or Request
+// names it. All of them run while something other than a rule reads those variables.
 type Own struct {
 	cfg OwnConfig
 
-	mu      sync.Mutex
-	list    []Targeted
-	readers []*reflexes.Rule
-	others  bool
-	named   []string      // see Request
-	changed chan struct{} // closed when the wanted senses may have changed
+	mu             sync.Mutex
+	list           []Targeted
+	readers        []*reflexes.Rule
+	otherReaders   bool
+	requestedNames []string      // the senses that run on request; see Request
+	changed        chan struct{} // closed when the wanted senses may have changed
 }
 
 // NewOwn returns an Own without senses.
@@ -44,8 +44,8 @@ func NewOwn(cfg OwnConfig) (*Own, error) {
 	if cfg.Now == nil {
 		return nil, fmt.Errorf("set up the senses of users: %w", errNoClock)
 	}
-	cfg.Logger = loggerOr(cfg.Logger)
-	return &Own{cfg: cfg, others: true, changed: make(chan struct{})}, nil
+	cfg.Logger = loggerOrDiscard(cfg.Logger)
+	return &Own{cfg: cfg, otherReaders: true, changed: make(chan struct{})}, nil
 }
 
 // Set replaces the senses, which must have distinct targets. A sense that is already in
@@ -54,7 +54,7 @@ func (o *Own) Set(list []Targeted) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.list = list
-	o.change()
+	o.notifyChanged()
 }
 
 // Request replaces the names of the senses that run although no rule reads them. Call
@@ -62,36 +62,36 @@ func (o *Own) Set(list []Targeted) {
 func (o *Own) Request(names []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.named = names
-	o.change()
+	o.requestedNames = names
+	o.notifyChanged()
 }
 
-// requested reports whether Request names a sense.
-func (o *Own) requested() bool {
+// hasRequests reports whether the last Request named any sense.
+func (o *Own) hasRequests() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return len(o.named) > 0
+	return len(o.requestedNames) > 0
 }
 
-// attend implements attentive. Until it is called all senses run.
-func (o *Own) attend(readers []*reflexes.Rule, others bool) {
+// setReaders implements readerAware. Until it is called, all senses run.
+func (o *Own) setReaders(readers []*reflexes.Rule, others bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.readers, o.others = readers, others
-	o.change()
+	o.readers, o.otherReaders = readers, others
+	o.notifyChanged()
 }
 
-func (o *Own) change() {
+func (o *Own) notifyChanged() {
 	close(o.changed)
 	o.changed = make(chan struct{})
 }
 
-// wanted returns the senses that should run, and a channel that is closed when they change.
-func (o *Own) wanted() (list []Targeted, changed <-chan struct{}) {
+// wantedSenses returns the senses that should run, and a channel that is closed when they change.
+func (o *Own) wantedSenses() (list []Targeted, changed <-chan struct{}) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, s := range o.list {
-		if o.others || slices.Contains(o.named, s.Target().Name) || slices.ContainsFunc(o.readers, func(r *reflexes.Rule) bool { return r.About(s.Target()) }) {
+		if o.otherReaders || slices.Contains(o.requestedNames, s.Target().Name) || slices.ContainsFunc(o.readers, func(r *reflexes.Rule) bool { return r.About(s.Target()) }) {
 			list = append(list, s)
 		}
 	}
@@ -117,31 +117,34 @@ func (o *Own) Vars() []reflexes.VarID {
 
 // Run implements Sense.
 func (o *Own) Run(ctx context.Context, emit Emit) error {
-	running := map[Targeted]func(){} // stops each sense and waits for it
+	running := map[Targeted]func(){} // by sense: a function that stops it and waits for it
 	defer func() {
 		for _, end := range running {
 			end()
 		}
 	}()
 	for {
-		list, changed := o.wanted()
-		there := map[Targeted]bool{}
+		list, changed := o.wantedSenses()
+		wanted := map[Targeted]bool{}
 		for _, s := range list {
-			there[s] = true
+			wanted[s] = true
 		}
+
 		for s, end := range running {
-			if !there[s] {
+			if !wanted[s] {
 				end()
 				resetSense(s)
 				delete(running, s)
-				emit(gone(nil, s.Target(), o.cfg.Now(), s.Vars()...))
+				emit(appendUnknown(nil, s.Target(), o.cfg.Now(), s.Vars()...))
 			}
 		}
+
 		for _, s := range list {
 			if running[s] == nil {
-				running[s] = o.begin(ctx, s, emit)
+				running[s] = o.startSense(ctx, s, emit)
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -150,13 +153,13 @@ func (o *Own) Run(ctx context.Context, emit Emit) error {
 	}
 }
 
-func (o *Own) begin(ctx context.Context, s Targeted, emit Emit) (end func()) {
+func (o *Own) startSense(ctx context.Context, s Targeted, emit Emit) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	k := runner{
+	k := senseRunner{
 		sense: s, log: o.cfg.Logger, emit: emit,
-		demand: func() (bool, <-chan struct{}) { return true, nil }, // an unwanted sense is cancelled instead
-		mark:   func(State, string) {},
-		forget: func() { emit(gone(nil, s.Target(), o.cfg.Now(), levels(s.Vars())...)) },
+		demand:   func() (bool, <-chan struct{}) { return true, nil }, // an unwanted sense is cancelled instead
+		setState: func(State, string) {},
+		forget:   func() { emit(appendUnknown(nil, s.Target(), o.cfg.Now(), nonEventVars(s.Vars())...)) },
 	}
 	var running sync.WaitGroup
 	running.Go(func() { k.run(ctx) })
@@ -166,7 +169,7 @@ func (o *Own) begin(ctx context.Context, s Targeted, emit Emit) (end func()) {
 	}
 }
 
-// levels returns the variables that become Unknown while their sense is down.
-func levels(ids []reflexes.VarID) []reflexes.VarID {
-	return slices.DeleteFunc(slices.Clone(ids), isEdge)
+// nonEventVars returns the variables that become Unknown while their sense is down.
+func nonEventVars(ids []reflexes.VarID) []reflexes.VarID {
+	return slices.DeleteFunc(slices.Clone(ids), isEventVar)
 }

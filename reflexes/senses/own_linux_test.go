@@ -41,9 +41,9 @@ func (c *probed) Run(ctx context.Context, emit Emit) error {
 	}
 }
 
-// TestOwn: senses are added and removed at run time. A remaining sense is not disturbed,
+// TestOwnSensesChangeAtRunTime: senses are added and removed at run time. A remaining sense is not disturbed,
 // the values of a removed one become unknown, and a failed one runs again.
-func TestOwn(t *testing.T) {
+func TestOwnSensesChangeAtRunTime(t *testing.T) {
 	o := must[*Own](t)(NewOwn(OwnConfig{Now: bootNow}))
 	a, b := &probed{name: "a", end: make(chan error)}, &probed{name: "b", end: make(chan error)}
 	o.Set([]Targeted{a})
@@ -93,12 +93,12 @@ func TestOwnRecovers(t *testing.T) {
 		for range 7 {
 			fail()
 		}
-		if long := fail(); long != slowestRetry {
-			t.Errorf("after eight failures it is run again in %s, want %s", long, slowestRetry)
+		if long := fail(); long != maxRetryDelay {
+			t.Errorf("after eight failures it is run again in %s, want %s", long, maxRetryDelay)
 		}
-		time.Sleep(2 * slowestRetry)
-		if short := fail(); short != firstRetry {
-			t.Errorf("after it was well it is run again in %s, want %s", short, firstRetry)
+		time.Sleep(2 * maxRetryDelay)
+		if short := fail(); short != firstRetryDelay {
+			t.Errorf("after it was well it is run again in %s, want %s", short, firstRetryDelay)
 		}
 		cancel()
 		running.Wait()

@@ -17,32 +17,32 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// PressureConfig configures the sense of the host's pressure.
+// PressureConfig configures a Pressure sense.
 type PressureConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
 	// Dir holds the files cpu, memory and io. Default: /proc/pressure.
 	Dir string
-	// Interval between two reads under pressure, or always if the kernel refuses triggers.
-	// Default: 40 ms. An action is due within 60 ms of a crossed threshold, and this leaves
-	// it 15 ms on a loaded host.
+	// Interval is the time between two reads under pressure, or at all times if the kernel refuses triggers. Default:
+	// 40 ms. An action is due within 60 ms of a crossed threshold, and the default leaves 15 ms for it on a loaded
+	// host.
 	Interval time.Duration
-	// Refresh is how often an unchanged value is reported, and the interval without
+	// Refresh is how often an unchanged value is reported. It is also the time between two reads while there is no
 	// pressure. Default: 500 ms.
 	Refresh time.Duration
-	// Window of the kernel's triggers. Default: 500 ms. Without CAP_SYS_RESOURCE
-	// kernels allow only multiples of 2 s, which is too late to be of use.
+	// Window is the time window of the kernel's PSI triggers. Default: 500 ms. Without CAP_SYS_RESOURCE, kernels allow
+	// only multiples of 2 s, which is too slow to be useful.
 	Window time.Duration
-	// Logger; default: discard.
+	// Logger receives debug messages. Default: discard.
 	Logger *slog.Logger
 }
 
 func (c *PressureConfig) validate() error {
-	c.Dir = defaulted(c.Dir, "/proc/pressure")
-	c.Interval = defaulted(c.Interval, 40*time.Millisecond)
-	c.Refresh = defaulted(c.Refresh, 500*time.Millisecond)
-	c.Window = defaulted(c.Window, 500*time.Millisecond)
-	c.Logger = loggerOr(c.Logger)
+	c.Dir = orDefault(c.Dir, "/proc/pressure")
+	c.Interval = orDefault(c.Interval, 40*time.Millisecond)
+	c.Refresh = orDefault(c.Refresh, 500*time.Millisecond)
+	c.Window = orDefault(c.Window, 500*time.Millisecond)
+	c.Logger = loggerOrDiscard(c.Logger)
 	switch {
 	case c.Now == nil:
 		return errNoClock
@@ -59,12 +59,12 @@ func (c *PressureConfig) validate() error {
 // Pressure reports how much of the time tasks of the host wait for a core, for
 // memory, or for a disk.
 type Pressure struct {
-	cfg     PressureConfig
-	lazy    atomic.Bool   // no rule reads it: Refresh is often enough
-	changed chan struct{} // signals a change of lazy
+	cfg         PressureConfig
+	slowPolling atomic.Bool   // no rule reads the pressure, so a read every Refresh is enough
+	changed     chan struct{} // signals a change of slowPolling
 }
 
-// NewPressure returns the sense of the host's pressure.
+// NewPressure returns a sense that reports the host's CPU, memory and I/O pressure (PSI).
 func NewPressure(cfg PressureConfig) (*Pressure, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of pressure: %w", err)
@@ -72,7 +72,7 @@ func NewPressure(cfg PressureConfig) (*Pressure, error) {
 	return &Pressure{cfg: cfg, changed: make(chan struct{}, 1)}, nil
 }
 
-// hostPressure maps the files to their variables.
+// hostPressure maps the files in /proc/pressure to their variables.
 var hostPressure = []struct {
 	file                         string
 	some1, some10, full1, full10 reflexes.VarID
@@ -97,10 +97,10 @@ func (p *Pressure) Vars() (ids []reflexes.VarID) {
 	return ids
 }
 
-// attend implements attentive.
-func (p *Pressure) attend(readers []*reflexes.Rule, _ bool) {
+// setReaders implements readerAware.
+func (p *Pressure) setReaders(readers []*reflexes.Rule, _ bool) {
 	read := len(readers) > 0
-	if p.lazy.Swap(!read) == read {
+	if p.slowPolling.Swap(!read) == read {
 		select {
 		case p.changed <- struct{}{}:
 		default:
@@ -110,66 +110,67 @@ func (p *Pressure) attend(readers []*reflexes.Rule, _ bool) {
 
 // Run implements Sense.
 func (p *Pressure) Run(ctx context.Context, emit Emit) error {
-	g := gauge{now: p.cfg.Now, refresh: p.cfg.Refresh}
+	g := pressureGauge{now: p.cfg.Now, refresh: p.cfg.Refresh}
 	defer g.close()
 	for _, h := range hostPressure {
 		f, err := procfs.Open(filepath.Join(p.cfg.Dir, h.file), 256)
 		if err != nil {
-			return explainPressure(err)
+			return explainMissingPSI(err)
 		}
 		g.add(f, reflexes.Host(), p.cfg.Interval, h.some1, h.some10, h.full1, h.full10)
 	}
-	wake, stop, err := p.arm()
+	wake, stop, err := p.armTriggers()
 	if err != nil {
 		p.cfg.Logger.Debug("pressure triggers are unavailable; polling instead", "interval", p.cfg.Interval, "because", err)
 	}
 	defer stop()
-	return p.loop(ctx, &g, wake, emit)
+	return p.pollPressure(ctx, &g, wake, emit)
 }
 
 const (
-	// calm is the share of waiting time that is normal on any host.
-	calm = 1.0 / 50
-	// quiet is how long pressure must stay below calm before polling slows down.
-	quiet = 1500 * time.Millisecond
+	// normalPressure is the share of waiting time that is normal on any host.
+	normalPressure = 1.0 / 50
+	// slowPollAfter is how long pressure must stay below normalPressure before polling slows down.
+	slowPollAfter = 1500 * time.Millisecond
 )
 
-// loop reads at each Interval. If wake is not nil, it does so only under pressure, which
-// wake signals.
-func (p *Pressure) loop(ctx context.Context, g *gauge, wake <-chan struct{}, emit Emit) error {
+// pollPressure reads the pressure every Interval. If wake is not nil, it reads that often only under pressure, which wake
+// signals, and otherwise every Refresh.
+func (p *Pressure) pollPressure(ctx context.Context, g *pressureGauge, wake <-chan struct{}, emit Emit) error {
 	tick := time.NewTimer(time.Hour)
 	defer tick.Stop()
 	for {
-		facts, err := g.look()
+		facts, err := g.readAll()
 		if err != nil {
-			return explainPressure(err)
+			return explainMissingPSI(err)
 		}
 		emit(facts)
+
 		now, interval := p.cfg.Now(), p.cfg.Refresh
-		if rests := wake != nil && now-g.grew > quiet; !rests && !p.lazy.Load() {
+		if idle := wake != nil && now-g.pressuredAt > slowPollAfter; !idle && !p.slowPolling.Load() {
 			interval = p.cfg.Interval
 		}
-		tick.Reset(untilNext(now, interval))
+		tick.Reset(untilNextTick(now, interval))
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
 		case <-p.changed:
 		case _, ok := <-wake:
-			if g.grew = p.cfg.Now(); !ok { // the triggers have ended
+			if g.pressuredAt = p.cfg.Now(); !ok { // the triggers have ended
 				wake = nil
 			}
 		}
 	}
 }
 
-// arm sets the kernel's pressure triggers. wake is nil if that fails. The caller must
+// armTriggers sets the kernel's pressure triggers. wake is nil if that fails. The caller must
 // always call stop.
-func (p *Pressure) arm() (wake <-chan struct{}, stop func(), err error) {
-	t := &triggers{stop: -1}
+func (p *Pressure) armTriggers() (wake <-chan struct{}, stop func(), err error) {
+	t := &pressureTriggers{stop: -1}
 	window := p.cfg.Window.Microseconds()
 	for _, h := range hostPressure {
-		if err := t.add(filepath.Join(p.cfg.Dir, h.file), fmt.Sprintf("some %d %d", int64(calm*float64(window)), window)); err != nil {
+		if err := t.add(filepath.Join(p.cfg.Dir, h.file), fmt.Sprintf("some %d %d", int64(normalPressure*float64(window)), window)); err != nil {
 			t.close()
 			return nil, func() {}, err
 		}
@@ -181,44 +182,44 @@ func (p *Pressure) arm() (wake <-chan struct{}, stop func(), err error) {
 	return t.wake, t.close, nil
 }
 
-// explainPressure adds the likely cause to the error for a missing file.
-func explainPressure(err error) error {
+// explainMissingPSI adds the likely cause to the error for a missing file.
+func explainMissingPSI(err error) error {
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.EOPNOTSUPP) {
 		return fmt.Errorf("%w (the kernel has no pressure stall information: it needs CONFIG_PSI, and perhaps psi=1 at boot)", err)
 	}
 	return err
 }
 
-// gauge reads files of pressure and turns their counters into ratios.
-type gauge struct {
-	now     Clock
-	refresh time.Duration
-	meters  []*pressureMeter
-	facts   []reflexes.Fact
-	grew    reflexes.Boot // when more than calm was last seen of any file
+// pressureGauge reads pressure (PSI) files, and turns their counters of waiting time into ratios.
+type pressureGauge struct {
+	now         Clock
+	refresh     time.Duration
+	meters      []*pressureMeter
+	facts       []reflexes.Fact
+	pressuredAt reflexes.Boot // when any file last showed more than normalPressure
 }
 
-// pressureMeter is one file of pressure.
+// pressureMeter is one open pressure file, with the ratios that are computed from it.
 type pressureMeter struct {
-	file   *procfs.File
-	target reflexes.Target
-	began  bool
-	ratios []pressureRatio
+	file    *procfs.File
+	target  reflexes.Target
+	started bool
+	ratios  []pressureRatio
 }
 
-// pressureRatio is one variable of it.
+// pressureRatio computes one variable from a pressure file: the share of waiting time within a window.
 type pressureRatio struct {
 	id         reflexes.VarID
 	full       bool
-	window     *window
+	window     *counterWindow
 	reported   float64
 	reportedAt reflexes.Boot
 	known      bool
 }
 
-// add takes a file over, with the variables for the last second and the last ten
-// seconds; a variable 0 is not reported.
-func (g *gauge) add(f *procfs.File, t reflexes.Target, step time.Duration, some1, some10, full1, full10 reflexes.VarID) {
+// add takes ownership of a pressure file, and reports it as the given variables for the last second and the last ten
+// seconds. A variable that is 0 is not reported.
+func (g *pressureGauge) add(f *procfs.File, t reflexes.Target, step time.Duration, some1, some10, full1, full10 reflexes.VarID) {
 	m := &pressureMeter{file: f, target: t}
 	for _, r := range []struct {
 		id   reflexes.VarID
@@ -226,17 +227,17 @@ func (g *gauge) add(f *procfs.File, t reflexes.Target, step time.Duration, some1
 		span time.Duration
 	}{{some1, false, time.Second}, {some10, false, 10 * time.Second}, {full1, true, time.Second}, {full10, true, 10 * time.Second}} {
 		if r.id != 0 {
-			// Exact to a twentieth. Reads jitter, so with a whole step often only every second one
-			// would be kept.
-			m.ratios = append(m.ratios, pressureRatio{id: r.id, full: r.full, window: newWindow(r.span, max(step, r.span/20)/2)})
+			// The window is precise to a twentieth of its span. Its step is halved because read times jitter: with a
+			// whole step, often only every second reading would be kept.
+			m.ratios = append(m.ratios, pressureRatio{id: r.id, full: r.full, window: newCounterWindow(r.span, max(step, r.span/20)/2)})
 		}
 	}
 	g.meters = append(g.meters, m)
 }
 
-// look reads all files and returns the facts that changed or are due for a refresh. They
+// readAll reads all files and returns the facts that changed or are due for a refresh. They
 // are valid until the next call.
-func (g *gauge) look() ([]reflexes.Fact, error) {
+func (g *pressureGauge) readAll() ([]reflexes.Fact, error) {
 	g.facts = g.facts[:0]
 	for _, m := range g.meters {
 		if err := g.read(m); err != nil {
@@ -246,7 +247,7 @@ func (g *gauge) look() ([]reflexes.Fact, error) {
 	return g.facts, nil
 }
 
-func (g *gauge) read(m *pressureMeter) error {
+func (g *pressureGauge) read(m *pressureMeter) error {
 	text, err := m.file.Read()
 	at := g.now()
 	if err != nil {
@@ -256,9 +257,10 @@ func (g *gauge) read(m *pressureMeter) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", m.file.Path(), err)
 	}
-	if !m.began {
-		m.began, g.grew = true, at
+	if !m.started {
+		m.started, g.pressuredAt = true, at
 	}
+
 	for i := range m.ratios {
 		r := &m.ratios[i]
 		total := p.Some
@@ -269,10 +271,10 @@ func (g *gauge) read(m *pressureMeter) error {
 			total = p.Full
 		}
 		v, ok := r.window.ratio(at, total)
-		if ok && r.window.span == time.Second && v > calm {
-			g.grew = at
+		if ok && r.window.span == time.Second && v > normalPressure {
+			g.pressuredAt = at
 		}
-		if ok && r.worth(v, at, g.refresh) {
+		if ok && r.shouldReport(v, at, g.refresh) {
 			r.reported, r.reportedAt, r.known = v, at, true
 			g.facts = append(g.facts, fact(r.id, m.target, reflexes.Float(v), at))
 		}
@@ -280,18 +282,18 @@ func (g *gauge) read(m *pressureMeter) error {
 	return nil
 }
 
-// resolution is the least change of a ratio that is reported at once. It is finer than
+// ratioResolution is the least change of a ratio that is reported at once. It is finer than
 // any rule needs.
-const resolution = 0.001
+const ratioResolution = 0.001
 
-// worth reports whether a value is to be reported now.
-func (r *pressureRatio) worth(v float64, at reflexes.Boot, refresh time.Duration) bool {
-	// A refresh that is due before the next look but one is done now.
-	return !r.known || math.Abs(v-r.reported) >= resolution || at-r.reportedAt >= refresh-refresh/10 ||
+// shouldReport reports whether a value has changed enough, or is old enough, to be reported now.
+func (r *pressureRatio) shouldReport(v float64, at reflexes.Boot, refresh time.Duration) bool {
+	// A refresh that is almost due is done now, because the next read would be too late.
+	return !r.known || math.Abs(v-r.reported) >= ratioResolution || at-r.reportedAt >= refresh-refresh/10 ||
 		(v == 0) != (r.reported == 0) || (v == 1) != (r.reported == 1)
 }
 
-func (g *gauge) close() {
+func (g *pressureGauge) close() {
 	for _, m := range g.meters {
 		_ = m.file.Close()
 	}

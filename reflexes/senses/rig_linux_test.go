@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
@@ -155,7 +155,7 @@ func start(t testing.TB, argv ...string) *exec.Cmd {
 func group(t testing.TB, controller string) string {
 	t.Helper()
 	needRoot(t)
-	f, err := newGroupFinder("/proc")
+	f, err := newCgroupFinder("/proc")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,7 +190,7 @@ func makeGroup(t testing.TB, base string) string {
 func groupV2(t testing.TB, controllers ...string) string {
 	t.Helper()
 	needRoot(t)
-	f, err := newGroupFinder("/proc")
+	f, err := newCgroupFinder("/proc")
 	if err != nil {
 		t.Fatal(err)
 	}

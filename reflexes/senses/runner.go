@@ -11,62 +11,64 @@ import (
 	"time"
 )
 
-// runner runs one sense while it is wanted, and restarts it after a failure. The delay
+// senseRunner runs one sense while it is wanted, and restarts it after a failure. The delay
 // doubles until the sense has worked for a while.
-type runner struct {
+type senseRunner struct {
 	sense Sense
 	log   *slog.Logger
 	emit  Emit
 	// demand reports whether the sense is wanted, with a channel that is closed when that changes.
 	demand func() (wanted bool, changed <-chan struct{})
-	// mark receives each new state of the sense, with its reason.
-	mark func(state State, reason string)
+	// setState is called with each new state of the sense, and the reason for it.
+	setState func(state State, reason string)
 	// forget is called when the sense's facts become Unknown.
 	forget func()
 }
 
-// run returns when ctx has ended, and the sense too.
-func (k *runner) run(ctx context.Context) {
-	pause := firstRetry
+// run runs and restarts the sense. It returns when ctx has ended and the sense has stopped.
+func (k *senseRunner) run(ctx context.Context) {
+	retryDelay := firstRetryDelay
 	for {
 		wanted, changed := k.demand()
 		if !wanted {
-			k.mark(StateIdle, "")
+			k.setState(StateIdle, "")
 			resetSense(k.sense)
 			select {
 			case <-ctx.Done():
 				return
 			case <-changed:
 			}
-			pause = firstRetry
+			retryDelay = firstRetryDelay
 			continue
 		}
-		k.mark(StateRunning, "")
-		well, err := k.whileWanted(ctx, pause > firstRetry)
+
+		k.setState(StateRunning, "")
+		ranLong, err := k.runWhileWanted(ctx, retryDelay > firstRetryDelay)
 		k.forget()
 		if ctx.Err() != nil {
 			return
 		}
-		if well {
-			pause = firstRetry
+		if ranLong {
+			retryDelay = firstRetryDelay
 		}
 		if err == nil {
 			continue
 		}
-		k.failed(err, pause)
-		wait := time.NewTimer(pause)
+
+		k.recordFailure(err, retryDelay)
+		wait := time.NewTimer(retryDelay)
 		select {
 		case <-ctx.Done():
 		case <-changed:
 		case <-wait.C:
 		}
 		wait.Stop()
-		pause = min(2*pause, slowestRetry)
+		retryDelay = min(2*retryDelay, maxRetryDelay)
 	}
 }
 
-// resettable is a sense that detects changes between its runs by comparison. That is
-// right after a failure, but not after an idle time.
+// resettable is a sense that detects changes between its runs by comparing with the previous state. Such a comparison
+// is correct after a failure, but must be reset after an idle period.
 type resettable interface {
 	// reset drops the baseline of the comparison and keeps the counters. It is not called
 	// while the sense runs.
@@ -80,13 +82,13 @@ func resetSense(s Sense) {
 	}
 }
 
-// whileWanted runs the sense until it fails or becomes unwanted, which is not an error.
-// well reports whether it worked for a while. If again is set, that is logged.
-func (k *runner) whileWanted(ctx context.Context, again bool) (well bool, err error) {
+// runWhileWanted runs the sense until it fails or is no longer wanted; only a failure is an error. ranLong reports
+// whether the sense worked for maxRetryDelay. If isRetry is set, that recovery is logged.
+func (k *senseRunner) runWhileWanted(ctx context.Context, isRetry bool) (ranLong bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watch sync.WaitGroup
 	watch.Go(func() {
-		works := time.NewTimer(slowestRetry)
+		works := time.NewTimer(maxRetryDelay)
 		defer works.Stop()
 		for wanted, changed := k.demand(); wanted; wanted, changed = k.demand() {
 			select {
@@ -94,15 +96,16 @@ func (k *runner) whileWanted(ctx context.Context, again bool) (well bool, err er
 				return
 			case <-changed:
 			case <-works.C:
-				well = true
-				if again {
+				ranLong = true
+				if isRetry {
 					k.log.Info("a sense works again", "sense", k.sense.Name())
 				}
 			}
 		}
 		cancel()
 	})
-	err = k.once(ctx)
+
+	err = k.runOnce(ctx)
 	if ctx.Err() != nil {
 		err = nil
 	} else if err == nil {
@@ -110,11 +113,11 @@ func (k *runner) whileWanted(ctx context.Context, again bool) (well bool, err er
 	}
 	cancel()
 	watch.Wait()
-	return well, err
+	return ranLong, err
 }
 
-// once runs the sense once; a panic is one of its failures.
-func (k *runner) once(ctx context.Context) (err error) {
+// runOnce runs the sense once, and turns a panic into an error.
+func (k *senseRunner) runOnce(ctx context.Context) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			k.log.Error("a sense panicked", "sense", k.sense.Name(), "panic", p, "stack", string(debug.Stack()))
@@ -124,12 +127,12 @@ func (k *runner) once(ctx context.Context) (err error) {
 	return k.sense.Run(ctx, k.emit)
 }
 
-// failed records a failure. The first in a row is logged as a warning.
-func (k *runner) failed(err error, retry time.Duration) {
+// recordFailure marks the sense as unavailable and logs the error. Only the first failure in a row is logged as a warning.
+func (k *senseRunner) recordFailure(err error, retry time.Duration) {
 	reason, _, _ := strings.Cut(err.Error(), "\n")
-	k.mark(StateUnavailable, reason)
+	k.setState(StateUnavailable, reason)
 	level := slog.LevelDebug
-	if retry == firstRetry {
+	if retry == firstRetryDelay {
 		level = slog.LevelWarn
 	}
 	k.log.Log(context.Background(), level, "a sense is unavailable", "sense", k.sense.Name(), "error", err, "retry_in", retry)

@@ -14,16 +14,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// The bounds of a Set.
+// The limits and retry delays of a Set.
 const (
-	maxFacts     = 8192 // that one sense may keep known at once
-	firstRetry   = time.Second
-	slowestRetry = time.Minute
+	maxFacts        = 8192 // the most facts that one sense may have known at once
+	firstRetryDelay = time.Second
+	maxRetryDelay   = time.Minute
 )
 
-// Config of a Set.
+// Config configures a Set.
 type Config struct {
-	// Senses, at least one, with names of their own.
+	// Senses are the senses to run: at least one, each with a unique name.
 	Senses []Sense
 	// Now is the boot clock; required.
 	Now Clock
@@ -52,16 +52,16 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// Set runs senses. All its methods may be called from any goroutine, but only
-// one may fetch facts (Ready, Take), and Run may be called once.
+// A Set runs several senses, and buffers the facts that they report. All its methods may be called from any goroutine,
+// but only one goroutine may fetch facts (Ready, Take), and Run may be called only once.
 type Set struct {
 	cfg  Config
 	box  *mailbox
-	jobs []*job
+	jobs []*senseJob
 }
 
-// job is one sense and whether it is wanted.
-type job struct {
+// senseJob is one sense of a Set, with its state and whether it should run.
+type senseJob struct {
 	sense Sense
 	index int
 
@@ -78,45 +78,45 @@ type State string
 
 // The states of a sense.
 const (
-	StateIdle        State = "idle"        // its variables are not read
-	StateRunning     State = "running"     // it emits facts
-	StateUnavailable State = "unavailable" // it failed and will be tried again
+	StateIdle        State = "idle"        // nobody reads the sense's variables
+	StateRunning     State = "running"     // the sense emits facts
+	StateUnavailable State = "unavailable" // the sense has failed, and will be tried again
 )
 
 // Status describes one sense.
 type Status struct {
 	Name   string        `json:"name"`
 	State  State         `json:"state"`
-	Reason string        `json:"reason,omitempty"` // why it is unavailable
-	Since  reflexes.Boot `json:"since"`            // when it entered the state
-	Age    time.Duration `json:"age"`              // of its last fact; -1 if there is none in this run
-	Facts  int           `json:"facts"`            // that it keeps known
-	// Dropped counts the facts beyond the limit.
+	Reason string        `json:"reason,omitempty"` // why the sense is unavailable
+	Since  reflexes.Boot `json:"since"`            // when the sense entered State
+	Age    time.Duration `json:"age"`              // the age of the sense's last fact; -1 if there is none in this run
+	Facts  int           `json:"facts"`            // the number of the sense's facts that have a value
+	// Dropped counts the facts that were discarded because the sense had too many.
 	Dropped int64 `json:"dropped,omitempty"`
 }
 
-// New checks cfg and returns a Set of which nothing runs yet.
+// New validates cfg and returns a Set. No sense runs before Run is called.
 func New(cfg Config) (*Set, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	s := &Set{cfg: cfg, box: newMailbox(len(cfg.Senses)+1, maxFacts)}
 	for i, sense := range cfg.Senses {
-		s.jobs = append(s.jobs, &job{sense: sense, index: i, state: StateIdle, changed: make(chan struct{})})
+		s.jobs = append(s.jobs, &senseJob{sense: sense, index: i, state: StateIdle, changed: make(chan struct{})})
 	}
 	return s, nil
 }
 
-// NeedFor sets the variables that are needed: those of rules, and vars. Only rules
-// justify expensive fast polling. A sense with no needed variable stops, and its facts
-// become Unknown. A windowed count also needs its counter, and exit.oom needs oom.count.
-// NeedFor may be called before Run.
+// NeedFor declares which variables are needed: those that rules read, and vars. Only rules justify expensive fast
+// polling. A sense with no needed variable stops, and its facts become Unknown. A windowed count also needs its
+// counter, and exit.oom needs oom.count. NeedFor may be called before Run.
 func (s *Set) NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID) {
 	reads := make([]map[reflexes.VarID]bool, len(rules))
 	for i, r := range rules {
-		reads[i] = closure(r.Reads())
+		reads[i] = withDependencies(r.Reads())
 	}
-	leisure := closure(vars)
+	otherVars := withDependencies(vars)
+
 	for _, j := range s.jobs {
 		var readers []*reflexes.Rule
 		for i, r := range rules {
@@ -124,23 +124,23 @@ func (s *Set) NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID) {
 				readers = append(readers, r)
 			}
 		}
-		others := providesAny(j.sense, leisure)
-		if a, ok := j.sense.(attentive); ok {
-			a.attend(readers, others)
+		others := providesAny(j.sense, otherVars)
+		if a, ok := j.sense.(readerAware); ok {
+			a.setReaders(readers, others)
 		}
 		own, isOwn := j.sense.(*Own)
-		j.want(len(readers) > 0 || others || isOwn && own.requested())
+		j.setWanted(len(readers) > 0 || others || isOwn && own.hasRequests())
 	}
 }
 
-// attentive is a sense that adapts to its readers: the rules, and whether there are
-// others. attend may be called at any time.
-type attentive interface {
-	attend(readers []*reflexes.Rule, others bool)
+// readerAware is a sense that adapts to who reads its variables. setReaders receives the rules that do, and whether
+// anything else does. It may be called at any time.
+type readerAware interface {
+	setReaders(readers []*reflexes.Rule, others bool)
 }
 
-// closure returns vars and the variables that they depend on.
-func closure(vars []reflexes.VarID) map[reflexes.VarID]bool {
+// withDependencies returns vars and the variables that they depend on.
+func withDependencies(vars []reflexes.VarID) map[reflexes.VarID]bool {
 	need := map[reflexes.VarID]bool{}
 	for _, id := range vars {
 		need[id] = true
@@ -161,28 +161,28 @@ func providesAny(s Sense, need map[reflexes.VarID]bool) bool {
 // Ready signals that there are facts to take.
 func (s *Set) Ready() <-chan struct{} { return s.box.ready }
 
-// Take appends the facts since the last Take, oldest first and folded as by
-// reflexes.Inbox. A fact without a value makes its variable Unknown.
+// Take appends the facts since the last Take to the slice, oldest first and merged as reflexes.Inbox merges them. A
+// fact without a value makes its variable Unknown.
 func (s *Set) Take(to []reflexes.Fact) []reflexes.Fact { return s.box.take(to) }
 
-// Offer adds facts that others have seen: exits, checks, peers. It never blocks.
-// The Set forgets them only when they come without a value.
+// Offer adds facts that come from outside the senses, such as exits, check results and the states of other hosts. It
+// never blocks. The Set forgets such a fact only when it is offered again without a value.
 func (s *Set) Offer(facts []reflexes.Fact) { s.box.put(len(s.jobs), facts) }
 
 // Known returns the known facts, sorted by variable and target.
-func (s *Set) Known() []reflexes.Fact { return s.box.all() }
+func (s *Set) Known() []reflexes.Fact { return s.box.knownFacts() }
 
 // Status returns the status of each sense, in the order of Config.
 func (s *Set) Status() []Status {
 	now := s.cfg.Now()
 	out := make([]Status, len(s.jobs))
 	for i, j := range s.jobs {
-		o := s.box.of(i)
+		o := s.box.statsOf(i)
 		j.mu.Lock()
 		out[i] = Status{Name: j.sense.Name(), State: j.state, Reason: j.reason, Since: j.since, Age: -1, Facts: o.known, Dropped: o.dropped}
 		j.mu.Unlock()
 		if o.reported {
-			out[i].Age = max(0, now-o.last)
+			out[i].Age = max(0, now-o.lastFactAt)
 		}
 	}
 	return out
@@ -193,18 +193,18 @@ func (s *Set) Status() []Status {
 func (s *Set) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, j := range s.jobs {
-		k := runner{
-			sense: j.sense, log: s.cfg.Logger, demand: j.demand,
-			emit:   func(facts []reflexes.Fact) { s.box.put(j.index, facts) },
-			mark:   func(state State, reason string) { s.mark(j, state, reason) },
-			forget: func() { s.box.forget(j.index, s.cfg.Now()) },
+		k := senseRunner{
+			sense: j.sense, log: s.cfg.Logger, demand: j.isWanted,
+			emit:     func(facts []reflexes.Fact) { s.box.put(j.index, facts) },
+			setState: func(state State, reason string) { s.setState(j, state, reason) },
+			forget:   func() { s.box.forget(j.index, s.cfg.Now()) },
 		}
 		wg.Go(func() { k.run(ctx) })
 	}
 	wg.Wait()
 }
 
-func (s *Set) mark(j *job, state State, reason string) {
+func (s *Set) setState(j *senseJob, state State, reason string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.state != state {
@@ -213,7 +213,7 @@ func (s *Set) mark(j *job, state State, reason string) {
 	j.state, j.reason = state, reason
 }
 
-func (j *job) want(wanted bool) {
+func (j *senseJob) setWanted(wanted bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.wanted != wanted {
@@ -223,8 +223,8 @@ func (j *job) want(wanted bool) {
 	}
 }
 
-// demand reports whether the sense is wanted, with a channel that is closed when that changes.
-func (j *job) demand() (wanted bool, changed <-chan struct{}) {
+// isWanted reports whether the sense is wanted, with a channel that is closed when that changes.
+func (j *senseJob) isWanted() (wanted bool, changed <-chan struct{}) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.wanted, j.changed

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -66,7 +66,7 @@ func steady(id reflexes.VarID, v reflexes.Value) func(context.Context, Emit) err
 	}
 }
 
-func TestOnlyWhatIsReadRuns(t *testing.T) {
+func TestOnlySensesWithReadersRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &scripted{name: "a", vars: []reflexes.VarID{reflexes.HostLoad}, run: steady(reflexes.HostLoad, reflexes.Float(1))}
 		b := &scripted{name: "b", vars: []reflexes.VarID{reflexes.HostOOMCount}, run: steady(reflexes.HostOOMCount, reflexes.Int(0))}
@@ -98,8 +98,8 @@ func TestOnlyWhatIsReadRuns(t *testing.T) {
 	})
 }
 
-// TestTogether: periodic samples are aligned to the same instants.
-func TestTogether(t *testing.T) {
+// TestPeriodicReadsAreAligned: periodic samples are aligned to the same instants.
+func TestPeriodicReadsAreAligned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		at := map[reflexes.Boot]int{}
 		var mu sync.Mutex
@@ -111,7 +111,7 @@ func TestTogether(t *testing.T) {
 			wg.Go(func() {
 				time.Sleep(time.Duration(i) * 270 * time.Millisecond)
 				first, looks := now(), 0
-				_ = every(ctx, now, interval, func() error {
+				_ = pollEvery(ctx, now, interval, func() error {
 					if looks++; looks == 2 && now()-first < interval/2 {
 						t.Errorf("each %s: a second look after %s", interval, now()-first)
 					}
@@ -132,9 +132,9 @@ func TestTogether(t *testing.T) {
 	})
 }
 
-// TestAttention: variables that a rule reads are sampled more often than other requested
+// TestRuleVariablesAreSampledFaster: variables that a rule reads are sampled more often than other requested
 // ones.
-func TestAttention(t *testing.T) {
+func TestRuleVariablesAreSampledFaster(t *testing.T) {
 	rule, err := reflexes.NewCompiler()
 	if err != nil {
 		t.Fatal(err)
@@ -158,13 +158,13 @@ func TestAttention(t *testing.T) {
 	}
 }
 
-// alert is an attentive sense.
+// alert is a readerAware sense.
 type alert struct {
 	*scripted
 	attended *[]bool
 }
 
-func (a alert) attend(readers []*reflexes.Rule, _ bool) {
+func (a alert) setReaders(readers []*reflexes.Rule, _ bool) {
 	*a.attended = append(*a.attended, len(readers) > 0)
 }
 
@@ -268,8 +268,8 @@ type resting struct {
 
 func (r *resting) reset() { r.rests++ }
 
-// TestRest: a sense is reset when it resumes after a pause, but not after a failure.
-func TestRest(t *testing.T) {
+// TestSenseIsResetAfterIdleTime: a sense is reset when it resumes after a pause, but not after a failure.
+func TestSenseIsResetAfterIdleTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fail := make(chan error)
 		r := &resting{scripted: &scripted{name: "r", vars: []reflexes.VarID{reflexes.HostLoad}, run: func(ctx context.Context, _ Emit) error {
@@ -286,7 +286,7 @@ func TestRest(t *testing.T) {
 		synctest.Wait()
 		before := r.rests
 		fail <- errors.New("out of order")
-		time.Sleep(2 * firstRetry)
+		time.Sleep(2 * firstRetryDelay)
 		if r.rests != before || r.runs.Load() != 2 {
 			t.Errorf("it failed, and rests: %d runs", r.runs.Load())
 		}
@@ -298,8 +298,8 @@ func TestRest(t *testing.T) {
 	})
 }
 
-// TestFailureIsSaidOnce: a repeated failure is logged once, and so is the recovery.
-func TestFailureIsSaidOnce(t *testing.T) {
+// TestFailureIsLoggedOnce: a repeated failure is logged once, and so is the recovery.
+func TestFailureIsLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var said strings.Builder
 		var runs int
@@ -343,16 +343,16 @@ func TestRetriesBeginAnewAfterALongRun(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		synctest.Wait()
 		for _, p := range pauses[1:] {
-			if p != firstRetry {
+			if p != firstRetryDelay {
 				t.Errorf("pauses %v", pauses)
 			}
 		}
 	})
 }
 
-// TestStoppingJoins: a sense that takes its time to end is waited for, and is
+// TestStoppingWaitsForTheSense: a sense that takes its time to end is waited for, and is
 // never run twice at once.
-func TestStoppingJoins(t *testing.T) {
+func TestStoppingWaitsForTheSense(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := &scripted{name: "slow", vars: []reflexes.VarID{reflexes.HostLoad}, run: func(ctx context.Context, _ Emit) error {
 			<-ctx.Done()
@@ -426,7 +426,7 @@ func TestMailboxIsBounded(t *testing.T) {
 		m.put(0, []reflexes.Fact{fact(reflexes.LinkUp, reflexes.Target{Scope: reflexes.ScopeLink, Name: fmt.Sprint(i)}, reflexes.Bool(true), 0)})
 	}
 	m.put(1, []reflexes.Fact{hostFact(reflexes.HostLoad, reflexes.Float(1), 0)})
-	if o := m.of(0); o.known != 10 || o.dropped != 90 {
+	if o := m.statsOf(0); o.known != 10 || o.dropped != 90 {
 		t.Errorf("%+v", o)
 	}
 	if n := len(m.take(nil)); n != 11 {
@@ -438,10 +438,10 @@ func TestMailboxIsBounded(t *testing.T) {
 		fact(reflexes.LinkUp, reflexes.Target{Scope: reflexes.ScopeLink, Name: "50"}, reflexes.Value{}, 1), // never known
 		fact(reflexes.LinkUp, reflexes.Target{Scope: reflexes.ScopeLink, Name: "77"}, reflexes.Bool(false), 1),
 	})
-	if facts := m.take(nil); len(facts) != 2 || m.of(0).known != 10 {
+	if facts := m.take(nil); len(facts) != 2 || m.statsOf(0).known != 10 {
 		t.Errorf("%v", facts)
 	}
-	if n := len(m.all()); n != 11 {
+	if n := len(m.knownFacts()); n != 11 {
 		t.Errorf("%d known", n)
 	}
 }

@@ -6,8 +6,8 @@ import "log/slog"
 type StandardConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
-	// Copies that run here; required.
+	// Copies lists the copies that run on this host. Required.
 	Copies *Copies
-	// Logger; default: discard.
+	// Logger is passed to the senses that log. Default: discard.
 	Logger *slog.Logger
 }

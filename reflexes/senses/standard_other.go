@@ -2,6 +2,5 @@
 
 package senses
 
-// Standard returns the senses that every host has: on systems other than Linux
-// none.
+// Standard returns the senses that every host has. On systems other than Linux there are none.
 func Standard(StandardConfig) ([]Sense, error) { return nil, nil }

@@ -6,69 +6,71 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// lookAgain is how often a copy's control groups are looked up, because it may join one
-// after its start.
-const lookAgain = 5 * time.Second
+// groupLookupInterval is how often a copy's control groups are looked up again, because a copy may join a control
+// group after its start.
+const groupLookupInterval = 5 * time.Second
 
-// closer holds a sense's open files for one copy.
-type closer interface {
+// openCopyFiles holds a sense's open files for one copy.
+type openCopyFiles interface {
 	comparable
 	close()
 }
 
-// tracker follows the list of copies for one run of a sense. It opens the files of each
-// copy, and closes them when the copy ends or changes.
-type tracker[F closer] struct {
+// copyTracker follows the list of copies for one run of a sense. It opens the sense's files for each copy, and closes them
+// when the copy ends or changes.
+type copyTracker[F openCopyFiles] struct {
 	cfg    CopiesConfig
-	finder *groupFinder
-	open   func(Copy, groupDirs) (F, error)
+	finder *cgroupFinder
+	open   func(Copy, cgroupDirs) (F, error)
 	vars   []reflexes.VarID
 	copies map[string]*trackedCopy[F]
-	facts  []reflexes.Fact // scratch of the sense
+	facts  []reflexes.Fact // a buffer that the sense reuses for its facts
 
-	changed <-chan struct{}
-	looked  reflexes.Boot
+	changed    <-chan struct{}
+	lookedUpAt reflexes.Boot
 }
 
-type trackedCopy[F closer] struct {
+type trackedCopy[F openCopyFiles] struct {
 	copy  Copy
-	dirs  groupDirs
+	dirs  cgroupDirs
 	files F // the zero value if the copy does not run
 }
 
-func newTracker[F closer](cfg CopiesConfig, open func(Copy, groupDirs) (F, error), vars []reflexes.VarID) (*tracker[F], error) {
-	finder, err := newGroupFinder(cfg.Proc)
+func newCopyTracker[F openCopyFiles](cfg CopiesConfig, open func(Copy, cgroupDirs) (F, error), vars []reflexes.VarID) (*copyTracker[F], error) {
+	finder, err := newCgroupFinder(cfg.Proc)
 	if err != nil {
 		return nil, err
 	}
-	return &tracker[F]{cfg: cfg, finder: finder, open: open, vars: vars, copies: map[string]*trackedCopy[F]{}}, nil
+	return &copyTracker[F]{cfg: cfg, finder: finder, open: open, vars: vars, copies: map[string]*trackedCopy[F]{}}, nil
 }
 
-// refresh updates the tracker if the list has changed or lookAgain has passed. It
-// appends withdrawn variables to facts.
-func (t *tracker[F]) refresh() {
+// refresh updates the tracked copies if their list has changed or groupLookupInterval has passed. It appends a fact
+// without a value to t.facts for each variable that it withdraws.
+func (t *copyTracker[F]) refresh() {
 	now := t.cfg.Now()
 	select {
 	case <-t.changed:
 	default:
-		if t.changed != nil && now-t.looked < lookAgain {
+		if t.changed != nil && now-t.lookedUpAt < groupLookupInterval {
 			return
 		}
 	}
+
 	var list []Copy
 	list, t.changed = t.cfg.Copies.get()
-	t.looked = now
+	t.lookedUpAt = now
 	wanted := make(map[string]bool, len(list))
-	dirs := make([]groupDirs, len(list))
-	all := make([]*groupDirs, len(list))
+	dirs := make([]cgroupDirs, len(list))
+	all := make([]*cgroupDirs, len(list))
 	for i, c := range list {
 		wanted[c.ID] = true
 		all[i] = &dirs[i]
 		if c.PID > 0 {
-			dirs[i], _ = t.finder.find(c.PID) // one that has just ended has none
+			dirs[i], _ = t.finder.find(c.PID) // a process that has just ended has no control group
 		}
 	}
-	unshared(all)
+	clearSharedCgroups(all)
+
 	for id, c := range t.copies {
 		if !wanted[id] {
 			t.drop(c)
@@ -76,26 +78,28 @@ func (t *tracker[F]) refresh() {
 		}
 	}
 	for i, c := range list {
-		t.follow(c, dirs[i])
+		t.trackCopy(c, dirs[i])
 	}
 }
 
-// follow opens the files of one copy, unless they are open.
-func (t *tracker[F]) follow(c Copy, d groupDirs) {
+// trackCopy opens the files of one copy, unless they are already open for the same process and control groups.
+func (t *copyTracker[F]) trackCopy(c Copy, d cgroupDirs) {
 	k := t.copies[c.ID]
 	if k == nil {
 		k = &trackedCopy[F]{}
 		t.copies[c.ID] = k
 	}
+
 	var none F
 	old := k.copy
 	k.copy = c
 	if k.files != none && old.PID == c.PID && k.dirs == d {
-		if old != c { // its resources changed, so a ratio may have no base now
-			t.facts = gone(t.facts, reflexes.CopyTarget(c.ID), t.cfg.Now(), t.vars...)
+		if old != c { // the declared resources changed, so a usage ratio may no longer apply
+			t.facts = appendUnknown(t.facts, reflexes.CopyTarget(c.ID), t.cfg.Now(), t.vars...)
 		}
 		return
 	}
+
 	if k.files != none {
 		t.drop(k)
 	}
@@ -108,17 +112,17 @@ func (t *tracker[F]) follow(c Copy, d groupDirs) {
 }
 
 // drop closes the files of a copy and makes its variables Unknown.
-func (t *tracker[F]) drop(k *trackedCopy[F]) {
+func (t *copyTracker[F]) drop(k *trackedCopy[F]) {
 	var none F
 	if k.files == none {
 		return
 	}
 	k.files.close()
 	k.files = none
-	t.facts = gone(t.facts, reflexes.CopyTarget(k.copy.ID), t.cfg.Now(), t.vars...)
+	t.facts = appendUnknown(t.facts, reflexes.CopyTarget(k.copy.ID), t.cfg.Now(), t.vars...)
 }
 
-func (t *tracker[F]) close() {
+func (t *copyTracker[F]) close() {
 	var none F
 	for _, k := range t.copies {
 		if k.files != none {

@@ -9,18 +9,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// triggers waits for the kernel's pressure triggers. It blocks one thread, because the
-// runtime's poller does not wait for POLLPRI, and another poller in between would
-// consume the event.
-type triggers struct {
+// pressureTriggers waits for the kernel's pressure (PSI) triggers. It blocks one thread, because the Go runtime's poller does
+// not wait for POLLPRI, and another poller in between would consume the event.
+type pressureTriggers struct {
 	files []int
 	stop  int // eventfd that ends the wait; -1 before start
 	wake  chan struct{}
 	wg    sync.WaitGroup
 }
 
-// add sets a trigger such as "some 10000 500000": 10 ms within 500 ms.
-func (t *triggers) add(path, trigger string) error {
+// add sets a trigger on a pressure file. For example, "some 10000 500000" fires at 10 ms of waiting within 500 ms.
+func (t *pressureTriggers) add(path, trigger string) error {
 	fd, err := unix.Open(path, unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return &fs.PathError{Op: "open", Path: path, Err: err}
@@ -32,8 +31,8 @@ func (t *triggers) add(path, trigger string) error {
 	return nil
 }
 
-// start begins to wait. wake signals each event, and is closed when the wait ends.
-func (t *triggers) start() (err error) {
+// start begins to wait for the triggers. t.wake signals each event, and is closed when the wait ends.
+func (t *pressureTriggers) start() (err error) {
 	if t.stop, err = unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK); err != nil {
 		return fmt.Errorf("make eventfd: %w", err)
 	}
@@ -42,7 +41,7 @@ func (t *triggers) start() (err error) {
 	return nil
 }
 
-func (t *triggers) wait() {
+func (t *pressureTriggers) wait() {
 	defer close(t.wake)
 	fds := make([]unix.PollFd, 0, len(t.files)+1)
 	for _, fd := range t.files {
@@ -56,7 +55,7 @@ func (t *triggers) wait() {
 		for i := range fds {
 			switch re := fds[i].Revents; {
 			case re == 0:
-			case i == len(fds)-1, re&unix.POLLPRI == 0: // stopped, or the file is of no use any more
+			case i == len(fds)-1, re&unix.POLLPRI == 0: // close was called, or the file has failed
 				return
 			default:
 				select {
@@ -69,8 +68,8 @@ func (t *triggers) wait() {
 	}
 }
 
-// close ends the wait and the triggers. It may be called at any time, once.
-func (t *triggers) close() {
+// close stops the wait and removes the triggers. It may be called at any time, but only once.
+func (t *pressureTriggers) close() {
 	if t.stop >= 0 {
 		_, _ = unix.Write(t.stop, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // non-zero in either byte order
 		t.wg.Wait()

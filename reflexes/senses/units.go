@@ -6,39 +6,39 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// unitTable holds the state of systemd's units and turns updates into facts. It is pure.
-// It outlives a run of the sense, so that a failure between runs is found by comparison.
+// unitTable holds the state of systemd's units, and turns updates into facts. It does no I/O. It outlives a run of the
+// sense, so that a failure between runs is found by comparison.
 type unitTable struct {
 	units  map[string]*unitState
-	listed bool // the first list is done, so later units are new
+	listed bool // the first listing is complete, so any unit that appears later is new
 }
 
 type unitState struct {
 	active, sub string
 	failures    int64
-	reported    bool // since the run began
-	seen        bool // in the list that is being compared
+	reported    bool // the unit was reported since the run began
+	seen        bool // the unit is in the current listing
 }
 
-// maxUnits bounds the units of which anything is kept.
+// maxUnits limits how many systemd units are tracked.
 const maxUnits = 2048
 
 func newUnitTable() *unitTable { return &unitTable{units: map[string]*unitState{}} }
 
-// begin marks all units to be reported again.
-func (t *unitTable) begin() {
+// markUnreported marks all units to be reported again.
+func (t *unitTable) markUnreported() {
 	for _, u := range t.units {
 		u.reported = false
 	}
 }
 
-// ignoredUnit reports whether a unit is skipped. There are hundreds of devices, and each
-// run of an app's check and each pause of a copy is a new unit.
-func ignoredUnit(name string) bool {
+// isIgnoredUnit reports whether a systemd unit is not tracked: devices, of which there are hundreds, and the short-lived
+// units that are created for each run of a check and each pause of a copy.
+func isIgnoredUnit(name string) bool {
 	return strings.HasSuffix(name, ".device") || strings.HasPrefix(name, "ganglion.check-") || strings.HasPrefix(name, "ganglion.guard-")
 }
 
-// reset forgets the states, so that a unit found failed later counts no edge.
+// reset forgets the units' states, so that a unit that is later found failed does not count as a new failure.
 func (t *unitTable) reset() {
 	t.listed = false
 	for _, u := range t.units {
@@ -46,9 +46,9 @@ func (t *unitTable) reset() {
 	}
 }
 
-// set updates a unit. An empty state keeps its old value.
+// set updates a unit, and appends the facts that changed. An empty active or sub keeps the old value.
 func (t *unitTable) set(name, active, sub string, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
-	if ignoredUnit(name) {
+	if isIgnoredUnit(name) {
 		return to
 	}
 	u := t.units[name]
@@ -59,6 +59,7 @@ func (t *unitTable) set(name, active, sub string, at reflexes.Boot, to []reflexe
 		u = &unitState{}
 		t.units[name] = u
 	}
+
 	u.seen = true
 	if active == "" {
 		active = u.active
@@ -66,11 +67,13 @@ func (t *unitTable) set(name, active, sub string, at reflexes.Boot, to []reflexe
 	if sub == "" {
 		sub = u.sub
 	}
+
 	target := reflexes.Target{Scope: reflexes.ScopeUnit, Name: name}
 	failed := active == "failed" && u.active != "failed" && (u.active != "" || t.listed)
 	if failed {
 		u.failures++
 	}
+
 	if u.active != active || !u.reported {
 		to = append(to, fact(reflexes.UnitState, target, reflexes.Text(strings.Clone(active)), at))
 	}
@@ -84,15 +87,15 @@ func (t *unitTable) set(name, active, sub string, at reflexes.Boot, to []reflexe
 	return to
 }
 
-// compare begins a full list. compared then removes the units that were not set.
-func (t *unitTable) compare() {
+// beginListing begins a full listing of units. endListing then removes the units that were not set in between.
+func (t *unitTable) beginListing() {
 	for _, u := range t.units {
 		u.seen = false
 	}
 }
 
-// lacks reports whether a unit has not been set since compare.
-func (t *unitTable) lacks(name string) bool {
+// isUnlisted reports whether a unit has not been set since beginListing.
+func (t *unitTable) isUnlisted(name string) bool {
 	u := t.units[name]
 	return u == nil || !u.seen
 }
@@ -103,30 +106,31 @@ func (t *unitTable) state(name string) (active, sub string) {
 	return u.active, u.sub
 }
 
-func (t *unitTable) compared(at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+func (t *unitTable) endListing(at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
 	t.listed = true
 	for name, u := range t.units {
 		if u.seen {
 			continue
 		}
 		delete(t.units, name)
-		to = gone(to, reflexes.Target{Scope: reflexes.ScopeUnit, Name: name}, at, unitVars...)
+		to = appendUnknown(to, reflexes.Target{Scope: reflexes.ScopeUnit, Name: name}, at, unitVars...)
 	}
 	return to
 }
 
 var unitVars = []reflexes.VarID{reflexes.UnitState, reflexes.UnitSub, reflexes.UnitFailures}
 
-// unitPath is where PID 1 keeps its units.
+// unitPath is the D-Bus path prefix of systemd's unit objects.
 const unitPath = "/org/freedesktop/systemd1/unit/"
 
-// unitName returns the name of the unit at a path of the bus, in which all but
-// letters and digits is written as _ and two hexadecimal digits.
+// unitName returns the name of the unit at a D-Bus object path. In such a path, each byte other than a letter or digit
+// is escaped as _ and two hexadecimal digits.
 func unitName(path string) (string, bool) {
 	escaped, ok := strings.CutPrefix(path, unitPath)
 	if !ok || escaped == "" || len(escaped) > 1024 {
 		return "", false
 	}
+
 	var b strings.Builder
 	for i := 0; i < len(escaped); i++ {
 		if escaped[i] != '_' {

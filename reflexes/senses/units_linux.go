@@ -10,43 +10,43 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// UnitsConfig configures the sense of systemd's units.
+// UnitsConfig configures a Units sense.
 type UnitsConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
-	// Socket is PID 1's own: no bus daemon stands between, and only root may use
-	// it. Default: /run/systemd/private.
+	// Socket is systemd's private socket, which needs no D-Bus daemon and which only root may use. Default:
+	// /run/systemd/private.
 	Socket string
 	// Relist is how often all units are listed, in addition to signals. Default: 1 min.
 	Relist time.Duration
-	// Logger; default: discard.
+	// Logger is the sense's logger. Default: discard.
 	Logger *slog.Logger
 }
 
 // Units reports the state of systemd's units on each change. An installed unit that a
 // rule names counts as inactive while it is not loaded.
 type Units struct {
-	*named
+	*namedTargets
 	cfg   UnitsConfig
-	table *unitTable // belongs to the run
+	table *unitTable // owned by Run
 }
 
-// NewUnits returns the sense of systemd's units.
+// NewUnits returns a sense that reports the states of systemd's units.
 func NewUnits(cfg UnitsConfig) (*Units, error) {
-	cfg.Socket = defaulted(cfg.Socket, pid1.Socket)
-	cfg.Relist = defaulted(cfg.Relist, time.Minute)
-	cfg.Logger = loggerOr(cfg.Logger)
+	cfg.Socket = orDefault(cfg.Socket, pid1.Socket)
+	cfg.Relist = orDefault(cfg.Relist, time.Minute)
+	cfg.Logger = loggerOrDiscard(cfg.Logger)
 	if cfg.Now == nil {
 		return nil, fmt.Errorf("set up the sense of units: %w", errNoClock)
 	}
 	if cfg.Relist < time.Second {
 		return nil, fmt.Errorf("set up the sense of units: relist every %s: want at least 1s", cfg.Relist)
 	}
-	return &Units{named: newNamed(), cfg: cfg, table: newUnitTable()}, nil
+	return &Units{namedTargets: newNamedTargets(), cfg: cfg, table: newUnitTable()}, nil
 }
 
 // Name implements Sense.
@@ -61,7 +61,7 @@ func (u *Units) reset() { u.table.reset() }
 // Run implements Sense.
 func (u *Units) Run(ctx context.Context, emit Emit) error {
 	err := u.run(ctx, emit)
-	if ctx.Err() != nil { // which ends the connection too
+	if ctx.Err() != nil { // the end of ctx also closes the connection, which is no failure
 		return nil
 	}
 	return err
@@ -74,11 +74,11 @@ func (u *Units) run(ctx context.Context, emit Emit) error {
 	}
 	defer conn.Close()
 	r := &unitsRun{Units: u, conn: conn, emit: emit}
-	u.table.begin()
+	u.table.markUnreported()
 	if err := conn.Greet(ctx); err != nil {
 		return err
 	}
-	return r.loop(ctx)
+	return r.watchUnits(ctx)
 }
 
 func (u *Units) connect(ctx context.Context) (pid1.Conn, error) {
@@ -88,80 +88,80 @@ func (u *Units) connect(ctx context.Context) (pid1.Conn, error) {
 	return pid1.Dial(ctx, u.cfg.Socket)
 }
 
-// unitsRun is one connection.
+// unitsRun holds the state of one connection to systemd.
 type unitsRun struct {
 	*Units
 	conn  pid1.Conn
 	emit  Emit
 	facts []reflexes.Fact
-	// aliases are other names of units, by the name that PID 1 uses: those that rules
-	// name.
-	aliases map[string][]string
-	soon    *time.Timer // all are to be listed
-	asked   bool        // soon is set
+	// aliases maps a unit's primary name in systemd to the other names by which rules refer to it.
+	aliases       map[string][]string
+	listTimer     *time.Timer // fires when all units are to be listed
+	listScheduled bool        // listTimer is running
 }
 
-var errDropped = errors.New("systemd has dropped the connection")
+var errConnectionDropped = errors.New("systemd has dropped the connection")
 
-func (r *unitsRun) loop(ctx context.Context) error {
+func (r *unitsRun) watchUnits(ctx context.Context) error {
 	relist := time.NewTicker(r.cfg.Relist)
 	defer relist.Stop()
-	r.soon, r.asked = time.NewTimer(0), true
-	defer r.soon.Stop()
+	r.listTimer, r.listScheduled = time.NewTimer(0), true
+	defer r.listTimer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-r.conn.Context().Done():
-			return errDropped
+			return errConnectionDropped
 		case s, ok := <-r.conn.Signals:
 			if !ok {
-				return errDropped
+				return errConnectionDropped
 			}
-			r.take(s)
+			r.handleSignal(s)
 		case <-r.changed:
-			r.listSoon()
+			r.scheduleUnitListing()
 		case <-relist.C:
-			if err := r.list(ctx); err != nil {
+			if err := r.listUnits(ctx); err != nil {
 				return err
 			}
-		case <-r.soon.C:
-			r.asked = false
-			if err := r.list(ctx); err != nil {
+		case <-r.listTimer.C:
+			r.listScheduled = false
+			if err := r.listUnits(ctx); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// take handles a signal of PID 1.
-func (r *unitsRun) take(s *dbus.Signal) {
-	if r.signal(s) {
-		r.listSoon()
+// handleSignal handles a D-Bus signal of systemd, and schedules a listing if the signal requires one.
+func (r *unitsRun) handleSignal(s *dbus.Signal) {
+	if r.applySignal(s) {
+		r.scheduleUnitListing()
 	}
 }
 
-func (r *unitsRun) listSoon() {
-	if !r.asked {
-		r.asked = true
-		r.soon.Reset(settle)
+func (r *unitsRun) scheduleUnitListing() {
+	if !r.listScheduled {
+		r.listScheduled = true
+		r.listTimer.Reset(relistDelay)
 	}
 }
 
-// signal emits the change in a signal, and reports whether all units need listing.
-// UnitRemoved needs a list, because PID 1 also sends it during a reload.
-func (r *unitsRun) signal(s *dbus.Signal) (list bool) {
+// applySignal emits the change that a D-Bus signal reports, and returns whether all units must be listed. UnitRemoved
+// requires a listing, because systemd also sends it during a reload.
+func (r *unitsRun) applySignal(s *dbus.Signal) (list bool) {
 	switch s.Name {
 	case pid1.OfManager + "UnitRemoved":
 		return true
 	case pid1.OfManager + "Reloading":
-		reloading, ok := first[bool](s.Body)
+		reloading, ok := firstArg[bool](s.Body)
 		return ok && !reloading
 	case "org.freedesktop.DBus.Properties.PropertiesChanged":
 	default:
 		return false
 	}
-	iface, ok := first[string](s.Body)
+
+	iface, ok := firstArg[string](s.Body)
 	name, isUnit := unitName(string(s.Path))
 	if !ok || iface != pid1.Unit || !isUnit || len(s.Body) < 2 {
 		return false
@@ -172,16 +172,17 @@ func (r *unitsRun) signal(s *dbus.Signal) (list bool) {
 	if active == "" {
 		return false
 	}
+
 	at := r.cfg.Now()
 	r.facts = r.table.set(name, active, sub, at, r.facts[:0])
 	for _, alias := range r.aliases[name] {
 		r.facts = r.table.set(alias, active, sub, at, r.facts)
 	}
-	r.report()
+	r.emitFacts()
 	return false
 }
 
-func first[T any](body []any) (v T, ok bool) {
+func firstArg[T any](body []any) (v T, ok bool) {
 	if len(body) == 0 {
 		return v, false
 	}
@@ -198,9 +199,9 @@ type unitRow struct {
 	JobPath                                         dbus.ObjectPath
 }
 
-// list lists all units and compares them. It first applies the signals from before the
+// listUnits lists all units and compares them with the table. It first applies the signals that were sent before the
 // answer; otherwise a failure among them would count twice.
-func (r *unitsRun) list(ctx context.Context) error {
+func (r *unitsRun) listUnits(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, pid1.Answers)
 	defer cancel()
 	var rows []unitRow
@@ -208,44 +209,49 @@ func (r *unitsRun) list(ctx context.Context) error {
 	if err := call.Store(&rows); err != nil {
 		return fmt.Errorf("list units: %w", err)
 	}
-	since, err := r.takeUntil(call.ResponseSequence)
+
+	since, err := r.applySignalsBefore(call.ResponseSequence)
 	if err != nil {
 		return err
 	}
+
 	at := r.cfg.Now()
-	r.table.compare()
+	r.table.beginListing()
 	r.facts = r.facts[:0]
 	for _, row := range rows {
-		// Units that are only referred to are of no interest to anyone.
+		// Skip units that other units refer to, but that do not exist.
 		if row.Load == "not-found" && row.Active == "inactive" {
 			continue
 		}
 		r.facts = r.table.set(row.Name, row.Active, row.Sub, at, r.facts)
 	}
+
+	// A unit that a rule names may be missing from the listing because it is an alias, or is not loaded.
 	r.aliases = map[string][]string{}
-	for _, name := range r.get() {
-		if !r.table.lacks(name) {
+	for _, name := range r.currentNames() {
+		if !r.table.isUnlisted(name) {
 			continue
 		}
-		if loaded := r.loaded(ctx, name); loaded != name && !r.table.lacks(loaded) {
+		if loaded := r.primaryName(ctx, name); loaded != name && !r.table.isUnlisted(loaded) {
 			r.aliases[loaded] = append(r.aliases[loaded], name)
 			active, sub := r.table.state(loaded)
 			r.facts = r.table.set(name, active, sub, at, r.facts)
-		} else if r.installed(ctx, name) {
+		} else if r.isInstalled(ctx, name) {
 			r.facts = r.table.set(name, "inactive", "dead", at, r.facts)
 		}
 	}
-	r.facts = r.table.compared(at, r.facts)
-	r.report()
+
+	r.facts = r.table.endListing(at, r.facts)
+	r.emitFacts()
 	for _, s := range since {
-		r.take(s)
+		r.handleSignal(s)
 	}
 	return nil
 }
 
-// loaded returns the name under which PID 1 has loaded the unit that is also called
-// name: ListUnits leaves aliases out. It returns name if no such unit is loaded.
-func (r *unitsRun) loaded(ctx context.Context, name string) string {
+// primaryName returns the primary name of the loaded unit that is also called name; ListUnits omits aliases. It returns
+// name if no such unit is loaded.
+func (r *unitsRun) primaryName(ctx context.Context, name string) string {
 	var path dbus.ObjectPath
 	if err := r.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"GetUnit", 0, name).Store(&path); err != nil {
 		return name
@@ -256,14 +262,14 @@ func (r *unitsRun) loaded(ctx context.Context, name string) string {
 	return name
 }
 
-// installed reports whether a unit is installed. It avoids loading the unit, because PID
-// 1 would unload it at once and signal that.
-func (r *unitsRun) installed(ctx context.Context, name string) bool {
+// isInstalled reports whether a unit is installed. It avoids loading the unit, because systemd would unload it again at
+// once and signal that.
+func (r *unitsRun) isInstalled(ctx context.Context, name string) bool {
 	return r.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"GetUnitFileState", 0, name).Err == nil
 }
 
-// takeUntil applies the signals from before an answer, and returns the later ones.
-func (r *unitsRun) takeUntil(answer dbus.Sequence) (since []*dbus.Signal, err error) {
+// applySignalsBefore applies the queued signals that were sent before the given answer, and returns the later ones.
+func (r *unitsRun) applySignalsBefore(answer dbus.Sequence) (since []*dbus.Signal, err error) {
 	end := &dbus.Signal{}
 	r.conn.Line.DeliverSignal("", "", end)
 	for s := range r.conn.Signals {
@@ -271,15 +277,15 @@ func (r *unitsRun) takeUntil(answer dbus.Sequence) (since []*dbus.Signal, err er
 		case s == end:
 			return since, nil
 		case s.Sequence < answer:
-			r.take(s)
+			r.handleSignal(s)
 		default:
 			since = append(since, s)
 		}
 	}
-	return nil, errDropped
+	return nil, errConnectionDropped
 }
 
-func (r *unitsRun) report() {
+func (r *unitsRun) emitFacts() {
 	if len(r.facts) > 0 {
 		r.emit(r.facts)
 	}

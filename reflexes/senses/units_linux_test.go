@@ -17,8 +17,8 @@ import (
 	"github.com/godbus/dbus/v5"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -170,7 +170,7 @@ func TestUnitsFailureIsCountedOnce(t *testing.T) {
 func TestUnitsNotLoaded(t *testing.T) {
 	p := newFakePID1(t)
 	sense := must[*Units](t)(NewUnits(UnitsConfig{Now: bootNow, Socket: p.socket}))
-	sense.attend(rulesAbout(t, "unit.state == 'inactive'", "unit:ghost.service", "unit:web.service", "unit:db*"), false)
+	sense.setReaders(rulesAbout(t, "unit.state == 'inactive'", "unit:ghost.service", "unit:web.service", "unit:db*"), false)
 	e := listen(t, sense)
 	defer e.stop() // before the connection ends
 	p.answer("Ping")
@@ -189,7 +189,7 @@ func TestUnitsNotLoaded(t *testing.T) {
 func TestUnitsAlias(t *testing.T) {
 	p := newFakePID1(t)
 	sense := must[*Units](t)(NewUnits(UnitsConfig{Now: bootNow, Socket: p.socket}))
-	sense.attend(rulesAbout(t, "unit.state == 'inactive'", "unit:mysql.service"), false)
+	sense.setReaders(rulesAbout(t, "unit.state == 'inactive'", "unit:mysql.service"), false)
 	e := listen(t, sense)
 	defer e.stop() // before the connection ends
 	p.answer("Ping")
@@ -220,7 +220,7 @@ func TestUnitsAliasByPID1(t *testing.T) {
 	systemd(t, "systemctl", "daemon-reload")
 	systemd(t, "systemctl", "start", name)
 	sense := newUnits(t)
-	sense.attend(rulesAbout(t, "unit.state == 'inactive'", "unit:"+alias), false)
+	sense.setReaders(rulesAbout(t, "unit.state == 'inactive'", "unit:"+alias), false)
 	e := listen(t, sense)
 	e.waitFor(reflexes.UnitState, alias, is(reflexes.Text("active")))
 	systemd(t, "systemctl", "kill", "-s", "KILL", name)
@@ -238,7 +238,7 @@ func TestUnitsNotLoadedByPID1(t *testing.T) {
 	t.Cleanup(func() { os.Remove(file) })
 	systemd(t, "systemctl", "daemon-reload")
 	sense := newUnits(t)
-	sense.attend(rulesAbout(t, "unit.state == 'inactive'", "unit:"+name), false)
+	sense.setReaders(rulesAbout(t, "unit.state == 'inactive'", "unit:"+name), false)
 	e := listen(t, sense)
 	e.waitFor(reflexes.UnitState, name, is(reflexes.Text("inactive")))
 	systemd(t, "systemctl", "start", name)

@@ -30,10 +30,10 @@ func TestUnitTable(t *testing.T) {
 	table.set("b.service", "active", "running", 4, nil)
 
 	// The connection was lost; meanwhile b failed and web went away.
-	table.begin()
-	table.compare()
+	table.markUnreported()
+	table.beginListing()
 	facts = table.set("b.service", "failed", "failed", 5, nil)
-	facts = table.compared(5, facts)
+	facts = table.endListing(5, facts)
 	if v, _ := last(facts, reflexes.UnitFailures, "b.service"); v != reflexes.Int(1) {
 		t.Errorf("a lost edge: %v", facts)
 	}
@@ -49,17 +49,17 @@ func TestUnitTable(t *testing.T) {
 	}
 }
 
-// TestUnitsAtRest: failures while no rule read the sense are not counted.
-func TestUnitsAtRest(t *testing.T) {
+// TestUnitFailuresWhileIdleAreNotCounted: failures while no rule read the sense are not counted.
+func TestUnitFailuresWhileIdleAreNotCounted(t *testing.T) {
 	table := newUnitTable()
 	list := func(at reflexes.Boot, units ...string) []reflexes.Fact {
-		table.begin()
-		table.compare()
+		table.markUnreported()
+		table.beginListing()
 		var facts []reflexes.Fact
 		for _, name := range units {
 			facts = table.set(name, "failed", "failed", at, facts)
 		}
-		return table.compared(at, facts)
+		return table.endListing(at, facts)
 	}
 	list(1)
 	table.set("web.service", "active", "running", 2, nil)

@@ -19,17 +19,17 @@ import (
 type CopiesConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
-	// Copies says which; required.
+	// Copies lists the copies to observe. Required.
 	Copies *Copies
-	// Interval between two reads. Default: 1 s.
+	// Interval is the time between two reads. Default: 1 s.
 	Interval time.Duration
-	// Proc is where proc is mounted. Default: /proc.
+	// Proc is the mount point of procfs. Default: /proc.
 	Proc string
 }
 
 func (c *CopiesConfig) validate() error {
-	c.Interval = defaulted(c.Interval, time.Second)
-	c.Proc = defaulted(c.Proc, "/proc")
+	c.Interval = orDefault(c.Interval, time.Second)
+	c.Proc = orDefault(c.Proc, "/proc")
 	switch {
 	case c.Now == nil:
 		return errNoClock
@@ -41,11 +41,11 @@ func (c *CopiesConfig) validate() error {
 	return nil
 }
 
-// Usage reports the memory, CPU, processes and files of copies. It reads a copy's own
-// control group, of version 2 or else 1. Without one it reads only the first process.
+// Usage reports the memory, CPU, processes and open files of each copy. It reads the copy's own control group, of v2
+// or else v1. Without one it reads only the copy's first process.
 type Usage struct{ cfg CopiesConfig }
 
-// NewUsage returns the sense of the resource usage of copies.
+// NewUsage returns a sense that reports the resource usage of each copy.
 func NewUsage(cfg CopiesConfig) (*Usage, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of usage: %w", err)
@@ -65,19 +65,19 @@ func (u *Usage) Vars() []reflexes.VarID { return usageVars }
 
 // Run implements Sense.
 func (u *Usage) Run(ctx context.Context, emit Emit) error {
-	track, err := newTracker(u.cfg, func(c Copy, dirs groupDirs) (*usageFiles, error) {
+	track, err := newCopyTracker(u.cfg, func(c Copy, dirs cgroupDirs) (*usageFiles, error) {
 		return openUsage(u.cfg.Proc, c, dirs)
 	}, usageVars)
 	if err != nil {
 		return err
 	}
 	defer track.close()
-	return every(ctx, u.cfg.Now, u.cfg.Interval, func() error {
+	return pollEvery(ctx, u.cfg.Now, u.cfg.Interval, func() error {
 		track.facts = track.facts[:0]
 		track.refresh()
 		for _, t := range track.copies {
 			if t.files != nil {
-				track.facts, err = t.files.look(u.cfg.Now(), t.copy, track.facts)
+				track.facts, err = t.files.appendUsage(u.cfg.Now(), t.copy, track.facts)
 				if err != nil {
 					track.drop(t)
 				}
@@ -88,30 +88,30 @@ func (u *Usage) Run(ctx context.Context, emit Emit) error {
 	})
 }
 
-// usageFiles are the files with one copy's usage. All but stat may be missing.
+// usageFiles holds the open files from which one copy's usage is read. All except stat may be nil.
 type usageFiles struct {
-	target reflexes.Target
-	stat   *procfs.File // of its first process
-	memory *procfs.File // of its group
-	detail *procfs.File // of that memory
-	idle   string       // key of the reclaimable cache in detail
-	cpu    *procfs.File
-	cpuKey string // key of the microseconds in cpu; "" if the file is a number of nanoseconds
-	pids   *procfs.File
-	fds    int    // /proc/PID/fd
-	group  string // its group of version 2, whose processes are added up if there is no memory file
-	window *window
+	target      reflexes.Target
+	stat        *procfs.File // /proc/PID/stat of the copy's first process
+	memory      *procfs.File // the memory use of the copy's cgroup
+	memoryStat  *procfs.File // memory.stat of that cgroup
+	inactiveKey string       // the key of the reclaimable cache in memory.stat
+	cpu         *procfs.File
+	cpuKey      string // the key of the microseconds in cpu; "" if that file is a plain number of nanoseconds
+	pids        *procfs.File
+	fds         int    // /proc/PID/fd
+	group       string // the copy's v2 cgroup, whose processes are added up if there is no memory file
+	window      *counterWindow
 }
 
-func openUsage(proc string, c Copy, d groupDirs) (*usageFiles, error) {
-	u := &usageFiles{target: reflexes.CopyTarget(c.ID), fds: -1, group: d.v2, window: newWindow(time.Second, time.Second/4)}
+func openUsage(proc string, c Copy, d cgroupDirs) (*usageFiles, error) {
+	u := &usageFiles{target: reflexes.CopyTarget(c.ID), fds: -1, group: d.v2, window: newCounterWindow(time.Second, time.Second/4)}
 	pid := proc + "/" + strconv.Itoa(c.PID)
 	var err error
 	if u.stat, err = procfs.Open(pid+"/stat", 512); err != nil {
 		return nil, err
 	}
 	if u.fds, err = unix.Open(pid+"/fd", unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0); err != nil {
-		u.fds = -1 // another user's process, and we are not root
+		u.fds = -1 // the process belongs to another user, and the agent is not root
 	}
 	u.openMemory(d)
 	u.openCPU(d)
@@ -121,23 +121,23 @@ func openUsage(proc string, c Copy, d groupDirs) (*usageFiles, error) {
 	return u, nil
 }
 
-func (u *usageFiles) openCPU(d groupDirs) {
+func (u *usageFiles) openCPU(d cgroupDirs) {
 	if u.cpu, u.cpuKey = openIn(d.v2, "cpu.stat"), "usage_usec"; u.cpu == nil {
 		u.cpu, u.cpuKey = openIn(d.cpuacct, "cpuacct.usage"), ""
 	}
 }
 
-func (u *usageFiles) openMemory(d groupDirs) {
+func (u *usageFiles) openMemory(d cgroupDirs) {
 	if u.memory = openIn(d.v2, "memory.current"); u.memory != nil {
-		u.detail, u.idle = openIn(d.v2, "memory.stat"), "inactive_file"
+		u.memoryStat, u.inactiveKey = openIn(d.v2, "memory.stat"), "inactive_file"
 		return
 	}
 	if u.memory = openIn(d.memory, "memory.usage_in_bytes"); u.memory != nil {
-		u.detail, u.idle = openIn(d.memory, "memory.stat"), "total_inactive_file"
+		u.memoryStat, u.inactiveKey = openIn(d.memory, "memory.stat"), "total_inactive_file"
 	}
 }
 
-// openIn opens a file of a group; nil if there is none.
+// openIn opens a file in a cgroup's directory, or returns nil if there is none.
 func openIn(dir, name string) *procfs.File {
 	if dir == "" {
 		return nil
@@ -150,7 +150,7 @@ func openIn(dir, name string) *procfs.File {
 }
 
 func (u *usageFiles) close() {
-	for _, f := range []*procfs.File{u.stat, u.memory, u.detail, u.cpu, u.pids} {
+	for _, f := range []*procfs.File{u.stat, u.memory, u.memoryStat, u.cpu, u.pids} {
 		_ = f.Close()
 	}
 	if u.fds >= 0 {
@@ -158,8 +158,8 @@ func (u *usageFiles) close() {
 	}
 }
 
-// look appends the copy's usage. An error means that the copy is gone.
-func (u *usageFiles) look(at reflexes.Boot, c Copy, to []reflexes.Fact) ([]reflexes.Fact, error) {
+// appendUsage appends the copy's usage. An error means that the copy is gone.
+func (u *usageFiles) appendUsage(at reflexes.Boot, c Copy, to []reflexes.Fact) ([]reflexes.Fact, error) {
 	text, err := u.stat.Read()
 	if err != nil {
 		return to, err
@@ -171,16 +171,18 @@ func (u *usageFiles) look(at reflexes.Boot, c Copy, to []reflexes.Fact) ([]refle
 	if !p.Running() {
 		return to, os.ErrProcessDone
 	}
+
+	// The first process gives default figures. Those of the cgroup replace them where they exist.
 	memory, cpu, pids := int64(p.Resident)*int64(os.Getpagesize()), p.CPU, int64(p.Threads)
 	if u.memory != nil {
-		if memory, err = u.groupMemory(); err != nil {
+		if memory, err = u.cgroupMemory(); err != nil {
 			return to, err
 		}
 	} else {
-		memory = max(memory, resident(groupMembers(u.group)))
+		memory = max(memory, residentBytes(cgroupProcesses(u.group)))
 	}
 	if u.cpu != nil {
-		if cpu, err = u.groupCPU(); err != nil {
+		if cpu, err = u.cgroupCPUTime(); err != nil {
 			return to, err
 		}
 	}
@@ -191,17 +193,18 @@ func (u *usageFiles) look(at reflexes.Boot, c Copy, to []reflexes.Fact) ([]refle
 		}
 		pids = int64(n)
 	}
+
 	to = append(to, fact(reflexes.AppMemBytes, u.target, reflexes.Int(memory), at), fact(reflexes.AppPids, u.target, reflexes.Int(pids), at))
 	if c.Memory > 0 {
 		to = append(to, fact(reflexes.AppMemRatio, u.target, reflexes.Float(float64(memory)/float64(c.Memory)), at))
 	}
-	if n, ok := u.files(); ok {
+	if n, ok := u.countOpenFiles(); ok {
 		to = append(to, fact(reflexes.AppFiles, u.target, reflexes.Int(n), at))
 	}
-	return u.cores(at, c, cpu, to), nil
+	return u.appendCPUFacts(at, c, cpu, to), nil
 }
 
-func (u *usageFiles) cores(at reflexes.Boot, c Copy, cpu time.Duration, to []reflexes.Fact) []reflexes.Fact {
+func (u *usageFiles) appendCPUFacts(at reflexes.Boot, c Copy, cpu time.Duration, to []reflexes.Fact) []reflexes.Fact {
 	grown, over, ok := u.window.add(at, int64(cpu))
 	if !ok || grown < 0 {
 		return to
@@ -214,30 +217,30 @@ func (u *usageFiles) cores(at reflexes.Boot, c Copy, cpu time.Duration, to []ref
 	return to
 }
 
-// groupMemory returns the group's memory without the inactive file cache, which the
+// cgroupMemory returns the group's memory without the inactive file cache, which the
 // kernel reclaims first.
-func (u *usageFiles) groupMemory() (int64, error) {
+func (u *usageFiles) cgroupMemory() (int64, error) {
 	used, err := readNumber(u.memory)
-	if err != nil || u.detail == nil {
+	if err != nil || u.memoryStat == nil {
 		return int64(used), err
 	}
-	text, err := u.detail.Read()
+	text, err := u.memoryStat.Read()
 	if err != nil {
 		return 0, err
 	}
-	idle, _ := procfs.Field(text, u.idle)
+	idle, _ := procfs.Field(text, u.inactiveKey)
 	return int64(used - min(used, idle)), nil
 }
 
-// resident adds up the resident memory of processes. Pages that they share count for each.
-func resident(members []procfs.Process) (bytes int64) {
+// residentBytes adds up the resident memory of processes. Shared pages count once for each process.
+func residentBytes(members []procfs.Process) (bytes int64) {
 	for _, p := range members {
 		bytes += int64(p.Resident) * int64(os.Getpagesize())
 	}
 	return bytes
 }
 
-func (u *usageFiles) groupCPU() (time.Duration, error) {
+func (u *usageFiles) cgroupCPUTime() (time.Duration, error) {
 	if u.cpuKey == "" {
 		ns, err := readNumber(u.cpu)
 		return time.Duration(ns), err
@@ -250,9 +253,9 @@ func (u *usageFiles) groupCPU() (time.Duration, error) {
 	return time.Duration(us) * time.Microsecond, nil
 }
 
-// files counts the open files of the first process, which kernels say since 6.2
-// as the size of the directory.
-func (u *usageFiles) files() (int64, bool) {
+// countOpenFiles counts the open files of the copy's first process. Kernels since 6.2 report that number as the size of
+// /proc/PID/fd.
+func (u *usageFiles) countOpenFiles() (int64, bool) {
 	var st unix.Stat_t
 	if u.fds < 0 || unix.Fstat(u.fds, &st) != nil {
 		return 0, false

@@ -2,89 +2,88 @@ package senses
 
 import "time"
 
-// window keeps the readings of a counter over the last span, one per step, to compute
-// its growth. It is pure. The times must come from one monotonic clock.
-type window struct {
+// counterWindow keeps the readings of a counter over the last span, at most one per step, to compute the counter's growth. It
+// does no I/O. All times must come from one monotonic clock.
+type counterWindow struct {
 	span, step time.Duration
-	ring       []reading // oldest at head
+	ring       []counterReading // oldest at head
 	head, n    int
 }
 
-type reading struct {
+type counterReading struct {
 	at    time.Duration
 	value int64
 }
 
-// newWindow returns a window that looks back over span, exact to a step.
-func newWindow(span, step time.Duration) *window {
-	return &window{span: span, step: step, ring: make([]reading, int(span/step)+2)}
+// newCounterWindow returns a window that covers the last span, with a precision of one step.
+func newCounterWindow(span, step time.Duration) *counterWindow {
+	return &counterWindow{span: span, step: step, ring: make([]counterReading, int(span/step)+2)}
 }
 
-// add records a reading. It returns the growth since the newest reading that is a whole
-// span old, and that reading's age, or false if there is none. After a pause the growth
-// covers the pause, because the kernel kept counting.
-func (w *window) add(at time.Duration, value int64) (grown int64, over time.Duration, ok bool) {
-	if w.n > 0 && at < w.at(w.n-1).at {
-		w.n = 0 // a different clock
+// add records a reading. It returns the growth since the newest reading that is at least a span old, and that
+// reading's age; ok is false if there is none. After a pause the growth covers the pause, because the kernel kept
+// counting.
+func (w *counterWindow) add(at time.Duration, value int64) (grown int64, over time.Duration, ok bool) {
+	if w.n > 0 && at < w.readingAt(w.n-1).at {
+		w.n = 0 // the time went backwards, so it is from another clock
 	}
-	for w.n > 1 && at-w.at(1).at >= w.span {
+	for w.n > 1 && at-w.readingAt(1).at >= w.span {
 		w.head = (w.head + 1) % len(w.ring)
 		w.n--
 	}
 	if w.n > 0 {
-		if first := w.at(0); at-first.at >= w.span {
+		if first := w.readingAt(0); at-first.at >= w.span {
 			grown, over, ok = value-first.value, at-first.at, true
 		}
 	}
-	w.keep(at, value)
+	w.storeReading(at, value)
 	return grown, over, ok
 }
 
-// since returns by how much the counter has grown since the oldest reading that
-// is kept, which is about a span old at most, and how long ago that was. It is
-// false if that is less than least.
-func (w *window) since(at time.Duration, value int64, least time.Duration) (grown int64, over time.Duration, ok bool) {
+// growthSinceOldest returns how much the counter has grown since the oldest kept reading, and that reading's age, which is at most
+// about a span. ok is false if the age is less than least.
+func (w *counterWindow) growthSinceOldest(at time.Duration, value int64, least time.Duration) (grown int64, over time.Duration, ok bool) {
 	if w.n == 0 {
 		return 0, 0, false
 	}
-	first := w.at(0)
+	first := w.readingAt(0)
 	over = at - first.at
 	return value - first.value, over, over >= least && over > 0
 }
 
-// keep stores a reading, unless one was stored less than a step ago.
-func (w *window) keep(at time.Duration, value int64) {
-	if w.n > 0 && at-w.at(w.n-1).at < w.step {
+// storeReading stores a reading, unless one was stored less than a step ago.
+func (w *counterWindow) storeReading(at time.Duration, value int64) {
+	if w.n > 0 && at-w.readingAt(w.n-1).at < w.step {
 		return
 	}
-	if w.n == len(w.ring) { // cannot be, as long as readings are a step apart
+	if w.n == len(w.ring) { // cannot happen while readings are at least a step apart
 		w.head = (w.head + 1) % len(w.ring)
 		w.n--
 	}
-	w.ring[(w.head+w.n)%len(w.ring)] = reading{at, value}
+	w.ring[(w.head+w.n)%len(w.ring)] = counterReading{at, value}
 	w.n++
 }
 
-// at returns the i-th reading, from the oldest.
-func (w *window) at(i int) reading { return w.ring[(w.head+i)%len(w.ring)] }
+// readingAt returns the i-th kept reading, counting from the oldest.
+func (w *counterWindow) readingAt(i int) counterReading { return w.ring[(w.head+i)%len(w.ring)] }
 
-// highest is the highest value of the readings that are kept; 0 if none is.
-func (w *window) highest() (value int64) {
+// highest returns the highest value among the kept readings, or 0 if there are none.
+func (w *counterWindow) highest() (value int64) {
 	for i := range w.n {
-		value = max(value, w.at(i).value)
+		value = max(value, w.readingAt(i).value)
 	}
 	return value
 }
 
 // reset forgets all readings.
-func (w *window) reset() { w.n = 0 }
+func (w *counterWindow) reset() { w.n = 0 }
 
-// ratio is the share of the last span in which a counter of time grew, from 0 to 1.
-// Where the last reading before it is older, as after a rest, the counter is taken to
-// have grown evenly until the next one.
-func (w *window) ratio(at time.Duration, total time.Duration) (float64, bool) {
+// ratio records a reading of a counter of time, and returns the share of the last span by which it grew, from 0 to 1.
+// If the last reading before the span is older than the span's start, as after slow polling, the counter is assumed to
+// have grown evenly until the next reading.
+func (w *counterWindow) ratio(at time.Duration, total time.Duration) (float64, bool) {
 	grown, over, ok := w.add(at, int64(total))
-	if grown < 0 { // it was not the same counter
+	if grown < 0 { // the counter was reset or replaced
 		w.reset()
 		return 0, false
 	}
@@ -93,7 +92,7 @@ func (w *window) ratio(at time.Duration, total time.Duration) (float64, bool) {
 	}
 	within := float64(grown)
 	if w.n > 1 {
-		first, next := w.at(0), w.at(1)
+		first, next := w.readingAt(0), w.readingAt(1)
 		within -= float64(next.value-first.value) * float64(over-w.span) / float64(next.at-first.at)
 		over = w.span
 	}

@@ -1,8 +1,9 @@
-// Package appfiles packs the sources of an app's files and volumes, and writes them out on a host.
+// Package appfiles packs the local files that an app declares as the source of its files and volumes, and writes them
+// out on a host.
 //
-// The package of a source holds the content of its files below DataName, and their List in
-// ListName. The list carries what the store of packages does not keep: modes, links to any
-// target, and whether the source is a single file.
+// The artifact package of a source holds the content of its files below DataName, and their List in ListName. The list
+// carries the facts that the package store does not keep: modes, symlinks to any target, and whether the source is a
+// single file.
 package appfiles
 
 import (
@@ -29,7 +30,7 @@ const (
 	Dir  Kind = "dir"
 	Link Kind = "link"
 
-	other Kind = "other" // on a disk: a socket, a pipe or a device
+	otherKind Kind = "other" // on a disk: a socket, a pipe or a device
 )
 
 // Entry is one file, directory or symbolic link of a source.
@@ -40,7 +41,7 @@ type Entry struct {
 	Size   int64       `json:"size,omitempty"`
 	Sum    string      `json:"sum,omitempty"`    // SHA-256 of a file, in hex
 	Target string      `json:"target,omitempty"` // of a link
-	// Private marks a file whose lines no plan shows: an env file, or one that not everybody may read.
+	// Private marks a file whose content a plan must not show: an env file, or one that is not world-readable.
 	Private bool `json:"private,omitempty"`
 }
 
@@ -51,7 +52,7 @@ func (e Entry) Data() string { return path.Join(DataName, e.Path) }
 // its content.
 type List []Entry
 
-// ErrNoSource is the error for a package that was not made of a source.
+// ErrNoSource is returned for a package that Pack has not made, and that therefore has no valid list of files.
 var ErrNoSource = errors.New("the package was not made of the source of a file or a volume; name the local path as source, and apply again")
 
 // maxList is the size limit of a list, in bytes.
@@ -75,12 +76,12 @@ func ParseList(data []byte) (List, error) {
 	return list, nil
 }
 
-// staging is the directory in which new files wait for their rename. No source has that name.
-const staging = ".ganglion-new"
+// stagingDir is the directory in which new files wait for their rename. No source may have a file of that name.
+const stagingDir = ".ganglion-new"
 
 func validPath(p string) bool {
 	top, _, _ := strings.Cut(p, "/")
-	return fs.ValidPath(p) && top != staging && !strings.ContainsRune(p, 0)
+	return fs.ValidPath(p) && top != stagingDir && !strings.ContainsRune(p, 0)
 }
 
 // ByPath returns the entries by their paths.

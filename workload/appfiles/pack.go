@@ -17,14 +17,15 @@ import (
 	"unicode/utf8"
 )
 
-// Pack writes a file or a directory as a tar that depends on its content and modes alone. It
-// leaves out what differs between two checkouts: times, owners, write permission for the group and
-// for others, and .git at the top. Sockets, pipes and devices have no content, and are left out too.
+// Pack writes a file or a directory as a tar that depends only on its content and modes. It leaves out everything that
+// differs between two checkouts: times, owners, write permission for the group and for others, and .git at the top.
+// Sockets, pipes and devices have no content, and are left out too.
 func Pack(ctx context.Context, w io.Writer, source string) error {
 	top, err := filepath.EvalSymlinks(source)
 	if err != nil {
 		return err
 	}
+
 	tw := tar.NewWriter(w)
 	var list List
 	err = filepath.WalkDir(top, func(file string, d fs.DirEntry, err error) error {
@@ -32,14 +33,14 @@ func Pack(ctx context.Context, w io.Writer, source string) error {
 			return err
 		}
 		name, _ := filepath.Rel(top, file) // it lies in top
-		if name == ".git" || name == staging {
+		if name == ".git" || name == stagingDir {
 			if d.IsDir() {
 				return fs.SkipDir
 			}
 			return nil
 		}
 		e, err := packEntry(tw, file, filepath.ToSlash(name), d)
-		if e.Kind != other {
+		if e.Kind != otherKind {
 			list = append(list, e)
 		}
 		return err
@@ -47,6 +48,7 @@ func Pack(ctx context.Context, w io.Writer, source string) error {
 	if err != nil {
 		return err
 	}
+
 	if len(list) == 0 {
 		return errors.New("it is neither a file nor a directory; a mount shows a socket or a device of the host")
 	}
@@ -54,7 +56,7 @@ func Pack(ctx context.Context, w io.Writer, source string) error {
 	if len(data) > maxList {
 		return fmt.Errorf("it has %d files, which is too many; put them into an image or a package", len(list))
 	}
-	if err := tw.WriteHeader(header(ListName, int64(len(data)))); err != nil {
+	if err := tw.WriteHeader(newTarHeader(ListName, int64(len(data)))); err != nil {
 		return err
 	}
 	_, err = tw.Write(data)
@@ -87,7 +89,7 @@ func packContent(tw *tar.Writer, file string, e Entry) (sum string, err error) {
 		return "", err
 	}
 	defer f.Close()
-	if err := tw.WriteHeader(header(e.Data(), e.Size)); err != nil {
+	if err := tw.WriteHeader(newTarHeader(e.Data(), e.Size)); err != nil {
 		return "", err
 	}
 	hash := sha256.New()
@@ -97,7 +99,7 @@ func packContent(tw *tar.Writer, file string, e Entry) (sum string, err error) {
 	return hex.EncodeToString(hash.Sum(nil)), err
 }
 
-func header(name string, size int64) *tar.Header {
+func newTarHeader(name string, size int64) *tar.Header {
 	return &tar.Header{Name: name, Typeflag: tar.TypeReg, Mode: 0o644, Size: size, ModTime: time.Unix(0, 0)}
 }
 
@@ -110,10 +112,10 @@ func kindOf(info fs.FileInfo) Kind {
 	case fs.ModeSymlink:
 		return Link
 	}
-	return other
+	return otherKind
 }
 
-// IsEnvFile reports whether a file is named as those with variables and passwords are.
+// IsEnvFile reports whether a file has the name of an env file, such as .env or prod.env. Those often hold passwords.
 func IsEnvFile(name string) bool {
 	return strings.HasPrefix(filepath.Base(name), ".env") || strings.HasSuffix(name, ".env")
 }

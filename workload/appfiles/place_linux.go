@@ -14,10 +14,10 @@ import (
 	"strings"
 )
 
-// Item is one file of an app, with nothing left to fill in.
+// Item is one entry of an app's files, a file or a directory, with all placeholders resolved.
 type Item struct {
 	Key string // as in intent.App.Files
-	// Open items are reached by their path on the host. The others are for a mount.
+	// Open means that the copy reaches the item by its path on the host. Other items are bind-mounted.
 	Open bool
 
 	Source  string // the directory of an unpacked package
@@ -28,29 +28,29 @@ type Item struct {
 	Owner    Owner
 	Writable bool
 	ForAll   bool // every user may read it, whatever the modes of Source are
-	// Covered are the paths in a directory at which the copy may have a mount. To replace or to
-	// remove a mount point would end the mount.
+	// Covered lists the paths in a directory at which the copy may have a mount. Replacing or removing such a path would
+	// end the mount.
 	Covered []string
-	// Epoch makes the item a new one when it changes.
+	// A change of Epoch makes Write rewrite the item.
 	Epoch string
 }
 
-// Place is a directory with the files of one copy. It belongs to the agent.
+// Place is the directory that holds the declared files of one copy. It belongs to the agent.
 type Place string
 
 // The directories in a Place.
 const (
-	openDir    = "files"   // the open items; only the copy's user may enter
-	mountedDir = "mounted" // the others; only the agent may enter
+	openDir    = "files"   // items with Open; only the copy's user may enter
+	mountedDir = "mounted" // items that are bind-mounted; only the agent may enter
 	stampsDir  = "stamps"  // a hash of each item that is complete
 )
 
-// OpenDir returns the directory of the open items.
+// OpenDir returns the directory of the items that the copy reaches by their path on the host; see Item.Open.
 func (p Place) OpenDir() string { return filepath.Join(string(p), openDir) }
 
 // Path returns where an item lies.
 func (p Place) Path(it Item) string {
-	dir, name := it.at()
+	dir, name := it.dirAndName()
 	return filepath.Join(string(p), dir, name)
 }
 
@@ -61,7 +61,7 @@ func (p Place) Changed(it Item) bool {
 	return errFile == nil && errStamp == nil && kindOf(file) == File && file.ModTime().After(stamp.ModTime())
 }
 
-func (it Item) at() (dir, name string) {
+func (it Item) dirAndName() (dir, name string) {
 	if it.Open {
 		return openDir, it.Key
 	}
@@ -83,13 +83,13 @@ func sumOf(data []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Write makes the place hold exactly the items, for a copy that runs as user. It leaves an item
-// that has not changed as it is. With running, an item for a mount keeps its inode, and Write fails
-// where that is impossible.
+// Write makes the directory hold exactly the items, for a copy that runs as user. It leaves unchanged items alone. If
+// the copy is running, a bind-mounted item keeps its inode, and Write fails where that is impossible.
 func (p Place) Write(ctx context.Context, items []Item, user Owner, running bool) error {
 	if len(items) == 0 {
 		return os.RemoveAll(string(p))
 	}
+
 	if err := errors.Join(os.MkdirAll(string(p), 0o711), os.Chmod(string(p), 0o711)); err != nil { //nolint:gosec // the copy passes through
 		return err
 	}
@@ -98,9 +98,10 @@ func (p Place) Write(ctx context.Context, items []Item, user Owner, running bool
 		return err
 	}
 	defer top.Close()
+
 	wanted := map[string][]string{}
 	for _, it := range items {
-		dir, name := it.at()
+		dir, name := it.dirAndName()
 		wanted[dir], wanted[stampsDir] = append(wanted[dir], name), append(wanted[stampsDir], it.stampName())
 	}
 	for _, dir := range []string{stampsDir, mountedDir, openDir} {
@@ -109,9 +110,10 @@ func (p Place) Write(ctx context.Context, items []Item, user Owner, running bool
 			return err
 		}
 	}
-	if err := setDir(top, openDir, 0o700, user); err != nil {
+	if err := setDirOwnerAndMode(top, openDir, 0o700, user); err != nil {
 		return err
 	}
+
 	for _, it := range items {
 		if err := writeItem(ctx, top, it, running); err != nil {
 			return fmt.Errorf("write file %s: %w", it.Key, err)
@@ -120,8 +122,8 @@ func (p Place) Write(ctx context.Context, items []Item, user Owner, running bool
 	return nil
 }
 
-// removeOthers removes the entries of a directory of parent that keep does not report. It descends
-// into the directories above the paths in deep. at is the path of the directory for keep and deep.
+// removeOthers removes the entries of the directory dir in parent for which keep is false. It descends into directories
+// that contain one of the paths in deep, instead of removing them. at is the path of dir as keep and deep know it.
 func removeOthers(parent *os.Root, dir, at string, keep func(string) bool, deep []string) error {
 	root, err := parent.OpenRoot(dir)
 	if err != nil {
@@ -142,17 +144,19 @@ func removeOthers(parent *os.Root, dir, at string, keep func(string) bool, deep 
 }
 
 func writeItem(ctx context.Context, top *os.Root, it Item, running bool) error {
-	dir, name := it.at()
+	dir, name := it.dirAndName()
 	root, err := top.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
+
 	t, stamp := &tree{root: root, flush: it.Writable}, path.Join(stampsDir, it.stampName())
-	now, err := t.look(name)
+	now, err := t.lstat(name)
 	if was, _ := top.ReadFile(stamp); err != nil || now != nil && string(was) == it.stamp() {
 		return err
 	}
+
 	list := List{{Path: ".", Kind: File, Mode: 0o444, Size: int64(len(it.Content)), Sum: sumOf(it.Content)}}
 	t.write = func(to *os.File, _ Entry) error { _, err := to.Write(it.Content); return err }
 	if it.Link != "" {
@@ -171,6 +175,8 @@ func writeItem(ctx context.Context, top *os.Root, it Item, running bool) error {
 	for i, e := range list {
 		list[i].Mode, list[i].Path = it.modeOf(e), path.Join(name, e.Path)
 	}
+
+	// The stamp is missing while the item changes, so that the next call repeats an interrupted write.
 	if err := top.RemoveAll(stamp); err != nil {
 		return err
 	}
@@ -208,15 +214,16 @@ func (it Item) modeOf(e Entry) fs.FileMode {
 		e.Mode |= 0o044
 	}
 	if it.Writable || e.Kind == Dir { // an agent that is not root has to write there again
-		return ownerMayWrite(e)
+		return withOwnerWrite(e)
 	}
 	return e.Mode
 }
 
-// overwrite changes a file in its inode. Only the agent can enter the file's directory.
+// overwrite rewrites a file in place, so that it keeps its inode. That is safe because only the agent can enter the
+// file's directory.
 func (t *tree) overwrite(e Entry, owner Owner) error {
 	if os.Geteuid() != 0 {
-		_ = t.root.Chmod(e.Path, 0o600) // OpenFile reports the consequence
+		_ = t.root.Chmod(e.Path, 0o600) // if this fails, OpenFile reports the error
 	}
 	f, err := t.root.OpenFile(e.Path, os.O_WRONLY, 0)
 	if err != nil {
@@ -226,19 +233,20 @@ func (t *tree) overwrite(e Entry, owner Owner) error {
 	if err := t.write(f, e); err != nil {
 		return err
 	}
-	return errors.Join(f.Truncate(e.Size), owner.give(f.Chown), f.Chmod(e.Mode), f.Sync())
+	return errors.Join(f.Truncate(e.Size), owner.apply(f.Chown), f.Chmod(e.Mode), f.Sync())
 }
 
-// replace makes the path of the list's first entry hold exactly the list, and the covered paths.
-// It writes only what differs.
+// replace makes the path of the list's first entry hold exactly the entries of the list. It leaves the mount points in
+// covered alone, and writes only the entries that differ.
 func (t *tree) replace(ctx context.Context, list List, owner Owner, covered []string) error {
 	name, wanted := list[0].Path, list.ByPath()
 	var todo List
 	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 		list = append(list, Entry{Path: dir, Kind: Dir, Mode: 0o755})
 	}
+
 	for _, e := range list {
-		now, err := t.look(e.Path)
+		now, err := t.lstat(e.Path)
 		if err != nil {
 			return err
 		}
@@ -247,7 +255,7 @@ func (t *tree) replace(ctx context.Context, list List, owner Owner, covered []st
 			todo = append(todo, e)
 			continue
 		case slices.Contains(covered, e.Path) && !now.IsDir():
-		case e.Kind != Link && now.Mode().Perm() != e.Mode, os.Geteuid() == 0 && ownerOf(now) != owner, !t.holds(now, e):
+		case e.Kind != Link && now.Mode().Perm() != e.Mode, os.Geteuid() == 0 && ownerOf(now) != owner, !t.matches(now, e):
 			todo = append(todo, e)
 		}
 		if now.IsDir() && wanted[e.Path].Kind != "" {
@@ -257,7 +265,8 @@ func (t *tree) replace(ctx context.Context, list List, owner Owner, covered []st
 			}
 		}
 	}
-	kept, err := t.change(ctx, todo, func(Entry, fs.FileInfo) (Owner, bool) { return owner, true })
+
+	kept, err := t.applyEntries(ctx, todo, func(Entry, fs.FileInfo) (Owner, bool) { return owner, true })
 	if err == nil && len(kept) > 0 {
 		err = fmt.Errorf("the copy changed %q meanwhile", kept[0])
 	}

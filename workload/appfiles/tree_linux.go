@@ -45,15 +45,15 @@ func OwnerIn(image, name string) (Owner, error) {
 	return Owner{}, nil
 }
 
-// give changes an owner through chown. An agent that is not root keeps its files.
-func (o Owner) give(chown func(uid, gid int) error) error {
+// apply calls chown with this owner. It does nothing if the agent is not root.
+func (o Owner) apply(chown func(uid, gid int) error) error {
 	if os.Geteuid() != 0 {
 		return nil
 	}
 	return chown(o.UID, o.GID)
 }
 
-// source is an unpacked package, which nobody has checked.
+// source is the unpacked package of a file or volume source. Its content is not trusted.
 type source struct {
 	root *os.Root
 	list List
@@ -65,7 +65,7 @@ func openSource(dir string) (*source, error) {
 		return nil, err
 	}
 	s := &source{root: root}
-	data, err := readPlain(root, ListName, maxList)
+	data, err := readRegular(root, ListName, maxList)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = ErrNoSource
 	}
@@ -78,8 +78,8 @@ func openSource(dir string) (*source, error) {
 	return s, nil
 }
 
-// openPlain opens a regular file. It does not wait if a pipe has taken the file's place.
-func openPlain(root *os.Root, name string) (*os.File, error) {
+// openRegular opens a regular file. It does not wait if a pipe has taken the file's place.
+func openRegular(root *os.Root, name string) (*os.File, error) {
 	f, err := root.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
@@ -90,8 +90,8 @@ func openPlain(root *os.Root, name string) (*os.File, error) {
 	return f, nil
 }
 
-func readPlain(root *os.Root, name string, most int64) ([]byte, error) {
-	f, err := openPlain(root, name)
+func readRegular(root *os.Root, name string, most int64) ([]byte, error) {
+	f, err := openRegular(root, name)
 	if err != nil {
 		return nil, err
 	}
@@ -99,25 +99,24 @@ func readPlain(root *os.Root, name string, most int64) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, most))
 }
 
-// tree is a directory that a copy may change at any time. No link in it is followed. If a link
-// appears between a look and a write, os.Root still keeps the write inside.
+// tree is a directory that a copy may change at any time. Its methods follow no symlink. If a symlink appears between a
+// check and a write, os.Root still keeps the write inside.
 type tree struct {
 	root  *os.Root
 	write func(to *os.File, e Entry) error // writes the content of a file
 	flush bool                             // changes have to survive a power cut
 
-	dirs map[string]Owner // the directories that were seen
+	dirs map[string]Owner // owners of the directories that were already checked
 }
 
-// parent returns the owner of the directory that holds name. ok is false unless all elements above
-// name are directories.
-func (t *tree) parent(name string) (_ Owner, ok bool) {
+// parentOwner returns the owner of the directory that holds name. ok is false unless all elements above name are directories.
+func (t *tree) parentOwner(name string) (_ Owner, ok bool) {
 	dir := path.Dir(name)
 	if o, seen := t.dirs[dir]; seen {
 		return o, true
 	}
 	if dir != "." {
-		if _, ok := t.parent(dir); !ok {
+		if _, ok := t.parentOwner(dir); !ok {
 			return Owner{}, false
 		}
 	}
@@ -132,9 +131,9 @@ func (t *tree) parent(name string) (_ Owner, ok bool) {
 	return t.dirs[dir], true
 }
 
-// look returns what lies at name, or nil.
-func (t *tree) look(name string) (fs.FileInfo, error) {
-	if _, ok := t.parent(name); !ok {
+// lstat returns the file info of name, or nil if there is no such file or a parent is not a directory.
+func (t *tree) lstat(name string) (fs.FileInfo, error) {
+	if _, ok := t.parentOwner(name); !ok {
 		return nil, nil
 	}
 	info, err := t.root.Lstat(name)
@@ -144,8 +143,8 @@ func (t *tree) look(name string) (fs.FileInfo, error) {
 	return info, err
 }
 
-// holds reports whether info, a result of look, has the kind and the content of e.
-func (t *tree) holds(info fs.FileInfo, e Entry) bool {
+// matches reports whether the file with info, a result of lstat, has the kind and the content of e.
+func (t *tree) matches(info fs.FileInfo, e Entry) bool {
 	switch {
 	case info == nil || kindOf(info) != e.Kind:
 		return info == nil && e.Kind == ""
@@ -157,7 +156,8 @@ func (t *tree) holds(info fs.FileInfo, e Entry) bool {
 	case info.Size() != e.Size:
 		return false
 	}
-	f, err := openPlain(t.root, e.Path)
+
+	f, err := openRegular(t.root, e.Path)
 	if err != nil {
 		return false
 	}
@@ -167,42 +167,44 @@ func (t *tree) holds(info fs.FileInfo, e Entry) bool {
 	return err == nil && hex.EncodeToString(hash.Sum(nil)) == e.Sum
 }
 
-// judge decides whether e may replace what lies at its path, and who then owns it. now is nil
-// if nothing lies there.
-type judge func(e Entry, now fs.FileInfo) (_ Owner, ok bool)
+// replacePolicy decides whether e may replace the file at its path, and who then owns it. now is nil if there is no such file.
+type replacePolicy func(e Entry, now fs.FileInfo) (_ Owner, ok bool)
 
-// change makes paths hold the entries; an entry without a Kind removes its path. Each file appears
-// whole, by a rename. It returns the paths that stay as they are: those that may refuses, and
-// those that another file is in the way of.
-func (t *tree) change(ctx context.Context, entries List, may judge) (kept []string, err error) {
+// applyEntries writes the entries to their paths; an entry without a Kind removes its path. Each file appears complete,
+// by a rename. It returns the paths that it left unchanged, because mayReplace refused or another file is in the way.
+func (t *tree) applyEntries(ctx context.Context, entries List, mayReplace replacePolicy) (kept []string, err error) {
 	slices.SortFunc(entries, func(a, b Entry) int { return strings.Compare(a.Path, b.Path) })
-	if err := errors.Join(t.root.RemoveAll(staging), t.root.Mkdir(staging, 0o700)); err != nil {
+	if err := errors.Join(t.root.RemoveAll(stagingDir), t.root.Mkdir(stagingDir, 0o700)); err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, t.root.RemoveAll(staging)) }()
-	stage, err := t.root.OpenRoot(staging)
+	defer func() { err = errors.Join(err, t.root.RemoveAll(stagingDir)) }()
+	stage, err := t.root.OpenRoot(stagingDir)
 	if err != nil {
 		return nil, err
 	}
 	defer stage.Close()
+
 	for i, e := range entries {
-		if err := errors.Join(ctx.Err(), t.prepare(stage, strconv.Itoa(i), e)); err != nil {
+		if err := errors.Join(ctx.Err(), t.stageEntry(stage, strconv.Itoa(i), e)); err != nil {
 			return nil, fmt.Errorf("write %q: %w", e.Path, err)
 		}
 	}
 	if err := t.sync(); err != nil {
 		return nil, err
 	}
+
+	// Removals come first, so that they make way for new entries.
 	for _, e := range slices.Backward(entries) { // a directory after its content
 		if e.Kind == "" {
-			if kept, err = t.put(ctx, stage, "", e, may, kept); err != nil {
+			if kept, err = t.installEntry(ctx, stage, "", e, mayReplace, kept); err != nil {
 				return nil, err
 			}
 		}
 	}
+
 	for i, e := range entries {
 		if e.Kind != "" {
-			if kept, err = t.put(ctx, stage, strconv.Itoa(i), e, may, kept); err != nil {
+			if kept, err = t.installEntry(ctx, stage, strconv.Itoa(i), e, mayReplace, kept); err != nil {
 				return nil, err
 			}
 		}
@@ -211,8 +213,8 @@ func (t *tree) change(ctx context.Context, entries List, may judge) (kept []stri
 	return kept, t.sync()
 }
 
-// prepare makes e under another name.
-func (t *tree) prepare(stage *os.Root, name string, e Entry) error {
+// stageEntry creates e in the staging directory, under the given name.
+func (t *tree) stageEntry(stage *os.Root, name string, e Entry) error {
 	switch e.Kind {
 	case Link:
 		return stage.Symlink(e.Target, name)
@@ -228,19 +230,20 @@ func (t *tree) prepare(stage *os.Root, name string, e Entry) error {
 	return nil
 }
 
-// put gives a prepared entry its path, or appends that path to kept.
-func (t *tree) put(ctx context.Context, stage *os.Root, name string, e Entry, may judge, kept []string) ([]string, error) {
-	now, err := t.look(e.Path)
+// installEntry moves a staged entry to its path. If it may not or cannot, it appends that path to kept.
+func (t *tree) installEntry(ctx context.Context, stage *os.Root, name string, e Entry, mayReplace replacePolicy, kept []string) ([]string, error) {
+	now, err := t.lstat(e.Path)
 	if err := errors.Join(err, ctx.Err()); err != nil || now == nil && e.Kind == "" {
 		return kept, err
 	}
-	_, reached := t.parent(e.Path)
-	owner, ok := may(e, now)
+
+	_, reached := t.parentOwner(e.Path)
+	owner, ok := mayReplace(e, now)
 	switch {
 	case !reached || !ok:
 		return append(kept, e.Path), nil
 	case now != nil && now.IsDir() && e.Kind == Dir:
-		return kept, setDir(t.root, e.Path, e.Mode, owner)
+		return kept, setDirOwnerAndMode(t.root, e.Path, e.Mode, owner)
 	case now != nil && (e.Kind == "" || e.Kind == Dir || now.IsDir()):
 		delete(t.dirs, e.Path)
 		err = t.root.Remove(e.Path)
@@ -251,21 +254,22 @@ func (t *tree) put(ctx context.Context, stage *os.Root, name string, e Entry, ma
 	if err != nil || e.Kind == "" {
 		return kept, err
 	}
-	if err := owner.give(func(uid, gid int) error { return stage.Lchown(name, uid, gid) }); err != nil {
+
+	if err := owner.apply(func(uid, gid int) error { return stage.Lchown(name, uid, gid) }); err != nil {
 		return kept, err
 	}
-	return kept, t.root.Rename(path.Join(staging, name), e.Path)
+	return kept, t.root.Rename(path.Join(stagingDir, name), e.Path)
 }
 
-func setDir(root *os.Root, name string, mode fs.FileMode, owner Owner) error {
+func setDirOwnerAndMode(root *os.Root, name string, mode fs.FileMode, owner Owner) error {
 	dir, err := root.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return err
 	}
-	return errors.Join(owner.give(dir.Chown), dir.Chmod(mode), dir.Close())
+	return errors.Join(owner.apply(dir.Chown), dir.Chmod(mode), dir.Close())
 }
 
-// sync flushes the file system. Thousands of calls of fsync would take longer.
+// sync flushes the whole file system if t.flush is set. Thousands of calls of fsync would take longer.
 func (t *tree) sync() error {
 	if !t.flush {
 		return nil
@@ -280,7 +284,7 @@ func (t *tree) sync() error {
 
 // copyTo writes the content of a file of the source.
 func (s *source) copyTo(to *os.File, e Entry) error {
-	f, err := openPlain(s.root, e.Data())
+	f, err := openRegular(s.root, e.Data())
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,8 @@ type agesFile struct {
 	Unused Ages `json:"unused"`
 }
 
-// LoadAges returns the saved ages. They are a hint, so an unreadable file has none.
+// LoadAges returns for how long each package was unused at the last SaveAges. The ages are only a hint, so it returns
+// nil if the file is unreadable.
 func (s *Store) LoadAges() Ages {
 	var f agesFile
 	if readJSON(s.disk.path(fileAges), &f) != nil {

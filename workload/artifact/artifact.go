@@ -1,6 +1,5 @@
-// Package artifact keeps packages by the SHA-256 of their bytes: it packs them,
-// fetches them from other hosts or a URL, stores them, and unpacks them for copies
-// to run from.
+// Package artifact keeps app packages by the SHA-256 of their bytes: it packs them, fetches them from other hosts or a
+// URL, stores them, and unpacks them for copies to run from.
 //
 // A package is an archive (tar, tar.gz, tar.zst, zip) or a plain file. Nothing in
 // one is trusted: a fetched package is not visible before its hash has been
@@ -13,7 +12,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // Digest names a package by its content: "sha256:" and 64 hex digits.
@@ -35,7 +34,7 @@ func ParseDigest(s string) (Digest, error) {
 
 func digestOf(sum []byte) Digest { return Digest(digestPrefix + hex.EncodeToString(sum)) }
 
-// hex is the digest as the name of a file. The digest must be valid.
+// hex returns the digest without its prefix, for use as a file name. The digest must be valid.
 func (d Digest) hex() string { return strings.TrimPrefix(string(d), digestPrefix) }
 
 // Short abbreviates the digest for display.
@@ -64,29 +63,28 @@ func refused(format string, args ...any) error {
 // Limits bound the content of a package. The zero value of a field means its
 // default.
 type Limits struct {
-	Package int64 // bytes of a package as it travels; default 4 GiB
+	Package int64 // bytes of the packed package; default 4 GiB
 	Bytes   int64 // bytes of all files together; default 16 GiB
 	Files   int   // files, directories and links together; default 200,000
-	Ratio   int64 // bytes unpacked for each byte packed, beyond ratioFree; default 200
+	Ratio   int64 // bytes unpacked for each byte packed, beyond ratioExemptBytes; default 200
 	Depth   int   // directories above a file; default 64
 	Name    int   // bytes of a whole path; default 1024
 }
 
-// ratioFree is how many bytes may be unpacked whatever the ratio: small files of
-// zeros are common.
-const ratioFree = 64 << 20
+// ratioExemptBytes is how many bytes may be unpacked regardless of Limits.Ratio, because small files of zeros are common.
+const ratioExemptBytes = 64 << 20
 
 func (l Limits) withDefaults() Limits {
-	orElse(&l.Package, 4<<30)
-	orElse(&l.Bytes, 16<<30)
-	orElse(&l.Files, 200_000)
-	orElse(&l.Ratio, 200)
-	orElse(&l.Depth, 64)
-	orElse(&l.Name, 1024)
+	setDefault(&l.Package, 4<<30)
+	setDefault(&l.Bytes, 16<<30)
+	setDefault(&l.Files, 200_000)
+	setDefault(&l.Ratio, 200)
+	setDefault(&l.Depth, 64)
+	setDefault(&l.Name, 1024)
 	return l
 }
 
-func orElse[T comparable](v *T, otherwise T) {
+func setDefault[T comparable](v *T, otherwise T) {
 	var zero T
 	if *v == zero {
 		*v = otherwise

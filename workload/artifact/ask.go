@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// fromSources fetches from the sources that have the package. Slow sources are
-// asked again if the others send bad data. Silent is how many did not answer.
-func (f *Fetcher) fromSources(ctx context.Context, r Request) (done bool, silent int, errs []error) {
+// fetchFromSources fetches a package from the hosts that have it. Slow hosts are asked again if the others send bad
+// data. silent is the number of hosts that did not answer.
+func (f *Fetcher) fetchFromSources(ctx context.Context, r Request) (done bool, silent int, errs []error) {
 	asked := r.Sources
-	for _, more := range []time.Duration{f.cfg.Ask / 10, f.cfg.Ask} {
-		groups, mute := f.ask(ctx, r.Digest, asked, more)
+	for _, extraWait := range []time.Duration{f.cfg.Ask / 10, f.cfg.Ask} {
+		groups, mute := f.querySources(ctx, r.Digest, asked, extraWait)
 		for _, g := range groups {
-			err := f.fromGroup(ctx, r, g)
+			err := f.fetchFromGroup(ctx, r, g)
 			if err == nil {
 				return true, 0, nil
 			}
@@ -32,20 +32,20 @@ func (f *Fetcher) fromSources(ctx context.Context, r Request) (done bool, silent
 	return false, len(asked), errs
 }
 
-// group is the sources that describe a package alike.
-type group struct {
+// sourceGroup is a set of sources that report the same size and chunk hashes for a package.
+type sourceGroup struct {
 	Described
 	sources []Source
 }
 
-// ask asks all sources at once to describe a package. After the first positive
-// answer it waits at most more. It groups the sources by their answers, the
-// largest group first, because honest sources agree. Silent are those that did not
-// answer.
-func (f *Fetcher) ask(ctx context.Context, digest Digest, sources []Source, more time.Duration) (groups []group, silent []Source) {
+// querySources asks all sources at once to describe a package. After the first positive answer it waits at most
+// extraWait. It groups the sources by their answers, the largest group first, because honest sources agree. silent lists
+// the sources that did not answer.
+func (f *Fetcher) querySources(ctx context.Context, digest Digest, sources []Source, extraWait time.Duration) (groups []sourceGroup, silent []Source) {
 	ctx, cancel := context.WithTimeout(ctx, f.cfg.Ask)
 	defer cancel()
-	enough := sync.OnceFunc(func() { time.AfterFunc(more, cancel) })
+	enough := sync.OnceFunc(func() { time.AfterFunc(extraWait, cancel) })
+
 	found, mute := make([]*Described, len(sources)), make([]bool, len(sources))
 	var asking sync.WaitGroup
 	for i, src := range sources {
@@ -64,6 +64,7 @@ func (f *Fetcher) ask(ctx context.Context, digest Digest, sources []Source, more
 		})
 	}
 	asking.Wait()
+
 	for i, d := range found {
 		if mute[i] {
 			silent = append(silent, sources[i])
@@ -71,12 +72,12 @@ func (f *Fetcher) ask(ctx context.Context, digest Digest, sources []Source, more
 		if d == nil {
 			continue
 		}
-		at := slices.IndexFunc(groups, func(g group) bool { return g.equal(d.Chunks) })
+		at := slices.IndexFunc(groups, func(g sourceGroup) bool { return g.equal(d.Chunks) })
 		if at < 0 {
-			groups, at = append(groups, group{Described: *d}), len(groups)
+			groups, at = append(groups, sourceGroup{Described: *d}), len(groups)
 		}
 		groups[at].sources = append(groups[at].sources, sources[i])
 	}
-	slices.SortStableFunc(groups, func(a, b group) int { return cmp.Compare(len(b.sources), len(a.sources)) })
+	slices.SortStableFunc(groups, func(a, b sourceGroup) int { return cmp.Compare(len(b.sources), len(a.sources)) })
 	return groups, silent
 }

@@ -19,7 +19,7 @@ type Chunks struct {
 	Sums [][]byte `json:"sums"` // SHA-256 of each ChunkSize bytes, the last of the rest
 }
 
-// check refuses chunks that cannot be of one package within the limit.
+// check returns an error if c is inconsistent, or describes a package that is empty or larger than limit.
 func (c Chunks) check(limit int64) error {
 	if c.Size <= 0 || c.Size > limit {
 		return fmt.Errorf("%w: a package of %d bytes; at most %d are allowed", ErrRefused, c.Size, limit)
@@ -39,7 +39,7 @@ func (c Chunks) equal(o Chunks) bool {
 	return c.Size == o.Size && slices.EqualFunc(c.Sums, o.Sums, bytes.Equal)
 }
 
-// span is where chunk i is.
+// span returns the offset and the length of chunk i.
 func (c Chunks) span(i int) (off, n int64) {
 	off = int64(i) * ChunkSize
 	return off, min(ChunkSize, c.Size-off)
@@ -63,13 +63,13 @@ func (c *chunker) Write(p []byte) (int, error) {
 		c.size += take
 		p = p[take:]
 		if c.size%ChunkSize == 0 {
-			c.cut()
+			c.finishChunk()
 		}
 	}
 	return n, nil
 }
 
-func (c *chunker) cut() {
+func (c *chunker) finishChunk() {
 	c.sums = append(c.sums, c.part.Sum(nil))
 	c.part.Reset()
 }
@@ -77,7 +77,7 @@ func (c *chunker) cut() {
 // finish returns the digest and chunks. It is called once.
 func (c *chunker) finish() (Digest, Chunks) {
 	if c.size%ChunkSize != 0 {
-		c.cut()
+		c.finishChunk()
 	}
 	return digestOf(c.whole.Sum(nil)), Chunks{Size: c.size, Sums: c.sums}
 }

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
 )
 
 // Keep says which packages Collect must keep.
@@ -23,14 +23,15 @@ type Keep struct {
 	Bound         int64 // total bytes to keep; pinned packages may exceed it
 }
 
-// Collect removes unneeded packages, least recently used first, until the rest
-// fits the bound, and returns them. A package that a process runs from stays.
+// Collect removes unneeded packages, least recently used first, until the rest fits in k.Bound. It returns the removed
+// packages. A package that a process runs from stays.
 func (s *Store) Collect(k Keep) ([]Info, error) {
 	list := s.List()
 	var total int64
 	for _, i := range list {
 		total += i.Size + i.Unpacked
 	}
+
 	slices.SortFunc(list, func(a, b Info) int { return cmp.Compare(a.Used, b.Used) })
 	var gone []Info
 	var errs []error
@@ -50,10 +51,11 @@ func (s *Store) Collect(k Keep) ([]Info, error) {
 			gone = append(gone, i)
 		}
 	}
+
 	return gone, errors.Join(append(errs, s.saveOrder(k.Pinned), s.parts.dropUnwanted(k.Pinned))...)
 }
 
-// InUseError is a package that cannot be removed because a process runs from it.
+// InUseError reports that a package cannot be removed because a process runs from it.
 type InUseError struct {
 	Digest Digest
 	Pid    int
@@ -76,8 +78,9 @@ func (s *Store) Remove(d Digest) error {
 	if err := s.dropTrees(d, slices.Sorted(maps.Keys(e.trees))); err != nil {
 		return err
 	}
+
 	var err error
-	for _, name := range []string{d.hex(), d.hex() + metaSuffix} { // the package first: a meta file alone is ignored
+	for _, name := range []string{d.hex(), d.hex() + metaSuffix} { // the package goes first: a metadata file without its package is ignored
 		if gone := os.Remove(s.disk.path(dirPackages, name)); !errors.Is(gone, fs.ErrNotExist) {
 			err = errors.Join(err, gone)
 		}
@@ -88,12 +91,13 @@ func (s *Store) Remove(d Digest) error {
 	if err != nil {
 		return fmt.Errorf("remove package %s: %w", d.Short(), err)
 	}
+
 	delete(s.entries, d)
 	return nil
 }
 
-// RemoveTrees removes the unpacked files of a package, and leaves the package. The listing of a
-// layer stays, because it is small and a check may be reading it.
+// RemoveTrees removes the unpacked files of a package, and keeps the package itself. It also keeps the file listing of
+// an image layer, because that is small and a check may be reading it.
 func (s *Store) RemoveTrees(d Digest) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -105,10 +109,11 @@ func (s *Store) RemoveTrees(d Digest) error {
 	return s.dropTrees(d, names)
 }
 
-// dropTrees removes trees of a package, or none if a process runs from one. The caller holds mu.
+// dropTrees removes the named unpacked directories of a package, or none if a process runs from one of them. The caller
+// holds mu.
 func (s *Store) dropTrees(d Digest, names []string) error {
 	for _, name := range names {
-		if pid := runsFrom(s.disk.path(dirTrees, name)); pid != 0 {
+		if pid := findProcessUsing(s.disk.path(dirTrees, name)); pid != 0 {
 			return &InUseError{d, pid}
 		}
 	}
@@ -121,31 +126,32 @@ func (s *Store) dropTrees(d Digest, names []string) error {
 	return nil
 }
 
-// Lacks returns how many bytes have to be freed before need more bytes fit; 0 if they fit or the
-// file system does not say. With flush, it first flushes the file system: Btrfs and XFS count
-// the blocks of removed files as free only later.
+// Lacks returns how many bytes have to be freed before need more bytes fit on the disk. It returns 0 if they fit or the
+// free space is unknown. With flush, it first flushes the file system: Btrfs and XFS count the blocks of removed files
+// as free only later.
 func (s *Store) Lacks(need int64, flush bool) int64 {
 	if flush {
-		_ = syncAll(s.disk.dir) // the figure is then only older
+		_ = syncAll(s.disk.dir) // if this fails, the free space is merely out of date
 	}
 	var short *SpaceError
-	if errors.As(s.disk.fits(need), &short) {
+	if errors.As(s.disk.checkFits(need), &short) {
 		return short.Need - short.Free
 	}
 	return 0
 }
 
-// loadOrder reads in what order packages were used. It is a hint: without it all
-// are equally old.
+// loadOrder reads the order in which packages were last used. The order is only a hint: without the file, all count as
+// equally old.
 func (s *Store) loadOrder() {
 	var order []Digest
 	_ = readJSON(s.disk.path(fileOrder), &order)
 	for _, d := range order {
-		s.use(d)
+		s.markUsed(d)
 	}
 }
 
-// saveOrder counts all pinned packages as just used, so that their use rewrites nothing on an idle host.
+// saveOrder saves the order in which packages were last used, if it has changed. Pinned packages all count as just used,
+// so that using them causes no write on an idle host.
 func (s *Store) saveOrder(pinned map[Digest]bool) error {
 	list := s.List()
 	for i := range list {
@@ -158,6 +164,7 @@ func (s *Store) saveOrder(pinned map[Digest]bool) error {
 	for i, info := range list {
 		order[i] = info.Digest
 	}
+
 	var before []Digest
 	if readJSON(s.disk.path(fileOrder), &before) == nil && slices.Equal(before, order) {
 		return nil
@@ -165,12 +172,12 @@ func (s *Store) saveOrder(pinned map[Digest]bool) error {
 	return s.disk.writeJSON(s.disk.path(fileOrder), order)
 }
 
-// runsFrom returns a process that executes from dir, is in it or has mapped a
-// file of it, or whose root is an overlay of it; 0 if there is none that can be seen.
-func runsFrom(dir string) int {
+// findProcessUsing returns the pid of a process that executes a file from dir, has its working directory or root in dir,
+// has mapped a file from it, or has mounted it as an overlay layer. It returns 0 if no such process is visible.
+func findProcessUsing(dir string) int {
 	procs, _ := filepath.Glob("/proc/[0-9]*")
 	for _, p := range procs {
-		if strings.HasSuffix(dir, suffixImage) && overlays(p, dir) {
+		if strings.HasSuffix(dir, suffixImage) && hasOverlayOf(p, dir) {
 			return pidOf(p)
 		}
 		for _, link := range []string{"exe", "cwd", "root"} {
@@ -185,10 +192,10 @@ func runsFrom(dir string) int {
 	return 0
 }
 
-// overlays reports whether a process has mounted an image.
-func overlays(proc, dir string) bool {
+// hasOverlayOf reports whether the process with the /proc directory proc has mounted the unpacked image in dir.
+func hasOverlayOf(proc, dir string) bool {
 	mounts, _ := os.ReadFile(filepath.Join(proc, "mountinfo"))
-	if strings.ContainsAny(dir, " \t\n\\,:=") { // escaped there; another store's image then counts too
+	if strings.ContainsAny(dir, " \t\n\\,:=") { // mountinfo escapes these, so match the base name; another store's image then counts too
 		dir = filepath.Base(dir)
 	}
 	return strings.Contains(string(mounts), dir+"/")

@@ -17,10 +17,11 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// maxListed is the size of the largest package that Files reads, because somebody waits for it.
+// maxListed is the size of the largest package that Files reads. It is limited because a user waits for the result.
 const maxListed = 256 << 20
 
-// Files maps the files and links of an archive to texts that are equal if hosts unpack them alike.
+// Files returns a fingerprint for each file and link of an archive, by name. Two fingerprints are equal if hosts unpack
+// the entries alike.
 func Files(ctx context.Context, f *os.File) (map[string]string, error) {
 	info, err := f.Stat()
 	if err != nil {
@@ -29,6 +30,7 @@ func Files(ctx context.Context, f *os.File) (map[string]string, error) {
 	if info.Size() > maxListed {
 		return nil, refused("the files of a package above %s are not listed", Bytes(maxListed))
 	}
+
 	t := newTree(nil, Limits{}.withDefaults(), info.Size())
 	t.sums = map[string]string{}
 	if _, err := unpack(ctx, t, io.NewSectionReader(f, 0, info.Size()), ""); err != nil {
@@ -40,14 +42,14 @@ func Files(ctx context.Context, f *os.File) (map[string]string, error) {
 	return t.sums, nil
 }
 
-// Files is the function Files for this package.
+// Files returns a fingerprint for each file and link of the package; see the function Files.
 func (l *Local) Files(ctx context.Context) (map[string]string, error) { return Files(ctx, l.file) }
 
-// maxTexts is how many bytes Texts returns in all.
+// maxTexts is the total number of bytes that Texts may return.
 const maxTexts = 8 << 20
 
-// Texts returns the content of the named files of a tar. It leaves out a file that is not UTF-8
-// without NUL, and one that does not fit into maxTexts.
+// Texts returns the content of the named files of a tar. It leaves out files that are not UTF-8 or contain a NUL byte,
+// and files that would exceed maxTexts.
 func Texts(ctx context.Context, f *os.File, names []string) (map[string]string, error) {
 	info, err := f.Stat()
 	if err != nil {
@@ -55,11 +57,12 @@ func Texts(ctx context.Context, f *os.File, names []string) (map[string]string, 
 	}
 	plain, done, err := Decompress(bufio.NewReader(io.NewSectionReader(f, 0, info.Size())))
 	if err != nil {
-		return nil, damaged(err)
+		return nil, asDamagedArchive(err)
 	}
 	defer done()
+
 	texts, left := map[string]string{}, int64(maxTexts)
-	for tr := tar.NewReader(contextReader{ctx, &capped{plain, 4 * maxListed}}); ; {
+	for tr := tar.NewReader(contextReader{ctx, &cappedReader{plain, 4 * maxListed}}); ; {
 		h, err := tr.Next()
 		if errors.Is(err, io.EOF) {
 			return texts, nil
@@ -71,43 +74,43 @@ func Texts(ctx context.Context, f *os.File, names []string) (map[string]string, 
 			}
 		}
 		if err != nil {
-			return nil, damaged(err)
+			return nil, asDamagedArchive(err)
 		}
 	}
 }
 
-// Texts is the function Texts for this package.
+// Texts returns the content of the named text files of the package; see the function Texts.
 func (l *Local) Texts(ctx context.Context, names []string) (map[string]string, error) {
 	return Texts(ctx, l.file, names)
 }
 
-// CheckProgram returns why no host could execute a path in a package from Prepare, or nil.
+// CheckProgram returns an error if hosts could not execute the file name of this package, which must come from Prepare.
 func (l *Local) CheckProgram(name string) error {
 	found, k := l.tree.find(name)
 	switch {
 	case k == kindNone:
-		return l.lacks(name)
+		return l.notFoundError(name)
 	case k == kindDir:
 		return fmt.Errorf("%q is a directory of package %s; name the program in it", name, l.Name)
-	case l.tree.unfit[found] != "":
-		return fmt.Errorf("%q in package %s %s", name, l.Name, l.tree.unfit[found])
+	case l.tree.notExecutable[found] != "":
+		return fmt.Errorf("%q in package %s %s", name, l.Name, l.tree.notExecutable[found])
 	}
 	return nil
 }
 
-// CheckDir returns why a path in a package from Prepare is no working directory, or nil.
+// CheckDir returns an error if name is not a directory of this package, which must come from Prepare.
 func (l *Local) CheckDir(name string) error {
 	switch _, k := l.tree.find(name); k {
 	case kindNone:
-		return l.lacks(name)
+		return l.notFoundError(name)
 	case kindFile:
 		return fmt.Errorf("%q in package %s is not a directory", name, l.Name)
 	}
 	return nil
 }
 
-// lacks returns the error for a missing name, with the path that was probably meant.
-func (l *Local) lacks(name string) error {
+// notFoundError returns the error for a name that is not in the package, with the path that was probably meant.
+func (l *Local) notFoundError(name string) error {
 	names := slices.Sorted(maps.Keys(l.tree.names))
 	if i := slices.IndexFunc(names, func(n string) bool { return strings.EqualFold(path.Base(n), path.Base(name)) }); i >= 0 {
 		return fmt.Errorf("package %s has no %q, but it has %q; write %q", l.Name, name, names[i], "./"+names[i])
@@ -120,9 +123,9 @@ func (l *Local) lacks(name string) error {
 	return fmt.Errorf("package %s has no %q; at its top it has %q", l.Name, name, top)
 }
 
-// find looks a path up as a host does, in either normal form of Unicode. It stops at a symbolic
-// link, whose target is left to the host.
-func (t *tree) find(name string) (string, kind) {
+// find looks up a path in the package as a host does, in either normal form of Unicode. It stops at a symbolic link, and
+// leaves resolving its target to the host.
+func (t *tree) find(name string) (string, entryKind) {
 	if name = path.Clean(name); name == "." || name == "/" {
 		return name, kindDir
 	}

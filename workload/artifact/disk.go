@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
 // disk is the directory of a store: its paths, durable writes and free space.
@@ -16,7 +16,7 @@ type disk struct {
 	spare  int64 // Config.Spare
 	noSync bool  // for the fuzzer, which would spend all its time on flushes
 
-	makeRoom func(context.Context, int64) // Config.MakeRoom
+	freeUpSpace func(context.Context, int64) // Config.MakeRoom
 }
 
 func (d *disk) path(parts ...string) string {
@@ -81,15 +81,15 @@ func (d *disk) syncDir(dir string) error {
 // checkSpace returns a *SpaceError unless need more bytes fit, if necessary after
 // Config.MakeRoom. The caller does not hold Store.mu.
 func (d *disk) checkSpace(ctx context.Context, need int64) error {
-	err := d.fits(need)
-	if d.makeRoom == nil || !errors.As(err, new(*SpaceError)) {
+	err := d.checkFits(need)
+	if d.freeUpSpace == nil || !errors.As(err, new(*SpaceError)) {
 		return err
 	}
-	d.makeRoom(ctx, need)
-	return d.fits(need)
+	d.freeUpSpace(ctx, need)
+	return d.checkFits(need)
 }
 
-func (d *disk) fits(need int64) error {
+func (d *disk) checkFits(need int64) error {
 	free, err := freeSpace(d.dir)
 	if err != nil {
 		return err
@@ -100,14 +100,14 @@ func (d *disk) fits(need int64) error {
 	return nil
 }
 
-// dropTree moves a tree to the temporary directory, then removes it. The caller
-// holds Store.mu.
+// dropTree removes an unpacked package. It first moves the directory to the temporary directory, so that a crash leaves
+// no partial one. The caller holds Store.mu.
 func (d *disk) dropTree(name string) error {
 	temp, err := os.MkdirTemp(d.path(dirTemp), "gone-")
 	if err != nil {
 		return err
 	}
-	_ = os.Chmod(d.path(dirTrees, name), modeUnfinished) // else its owner, unless root, cannot move it
+	_ = os.Chmod(d.path(dirTrees, name), modeUnfinished) // only root can move a read-only directory
 	err = os.Rename(d.path(dirTrees, name), filepath.Join(temp, "tree"))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // Source is a host that may have packages. Its methods may be called from any
@@ -23,7 +23,7 @@ type Source interface {
 	String() string
 	// Describe returns a package's chunks and name, or ErrAbsent.
 	Describe(ctx context.Context, d Digest) (Described, error)
-	// Read yields n bytes of a package from off on. The caller closes it.
+	// Read returns a reader of n bytes of a package, from offset off on. The caller closes it.
 	Read(ctx context.Context, d Digest, off, n int64) (io.ReadCloser, error)
 }
 
@@ -33,16 +33,16 @@ type Described struct {
 	Name string `json:"name,omitempty"`
 }
 
-// FetcherConfig of a Fetcher.
+// FetcherConfig configures a Fetcher.
 type FetcherConfig struct {
 	Store *Store
-	Rate  int64         // bytes a second, of all fetches together; 0: unbounded
+	Rate  int64         // limit in bytes per second for all fetches together; 0 is unlimited
 	Ask   time.Duration // timeout for sources to describe a package; default 5 s
 	Stall time.Duration // a source that sends nothing for so long has failed; default 15 s
 	// Retry bounds the random pause after a source has failed. Default 1 s.
 	Retry time.Duration
-	// Origin fetches from a Request's URL. Nil: a client without credentials that
-	// follows few redirects, to https alone.
+	// Origin fetches from a Request's URL. If nil, the client has no credentials and follows only a few redirects, all
+	// to https.
 	Origin *http.Client
 	Logger *slog.Logger // default: none
 }
@@ -55,9 +55,9 @@ type Fetcher struct {
 }
 
 const (
-	streams  = 2         // at once from one source
-	failures = 3         // in a row, after which a source is not asked again
-	burst    = 256 << 10 // bytes that may come at once under a rate
+	streamsPerSource  = 2         // concurrent requests to one source
+	maxSourceFailures = 3         // consecutive failures after which a source is not asked again
+	burstBytes        = 256 << 10 // burst size of the rate limit
 )
 
 // NewFetcher returns a Fetcher. It starts nothing.
@@ -65,13 +65,13 @@ func NewFetcher(cfg FetcherConfig) (*Fetcher, error) {
 	if cfg.Store == nil || cfg.Rate < 0 {
 		return nil, errors.New("configure fetcher: Store is missing or Rate is negative")
 	}
-	orElse(&cfg.Ask, 5*time.Second)
-	orElse(&cfg.Stall, 15*time.Second)
-	orElse(&cfg.Retry, time.Second)
+	setDefault(&cfg.Ask, 5*time.Second)
+	setDefault(&cfg.Stall, 15*time.Second)
+	setDefault(&cfg.Retry, time.Second)
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	f := &Fetcher{cfg: cfg, limiter: rate.NewLimiter(rate.Inf, burst)}
+	f := &Fetcher{cfg: cfg, limiter: rate.NewLimiter(rate.Inf, burstBytes)}
 	if cfg.Rate > 0 {
 		f.limiter.SetLimit(rate.Limit(cfg.Rate))
 	}
@@ -82,7 +82,7 @@ func NewFetcher(cfg FetcherConfig) (*Fetcher, error) {
 type Request struct {
 	Digest  Digest
 	Sources []Source
-	URL     string // https://…, where it is had if no source has it; empty: nowhere
+	URL     string // https URL to download from if no source has the package; may be empty
 	// Progress is called with the bytes fetched so far, from many goroutines. May be
 	// nil.
 	Progress func(done, size int64, from string)
@@ -93,8 +93,8 @@ type Request struct {
 // attempt. The URL is the fallback. When Fetch returns nil, the package is
 // verified and durable. A source that sends bad data is not asked again.
 //
-// The error wraps ErrAbsent if no source has the package, ErrCorrupt if the
-// sources send other content, and a *SpaceError if the disk lacks room.
+// The error wraps ErrAbsent if no source has the package, ErrCorrupt if the sources send other content, and a
+// *SpaceError if the disk lacks free space.
 func (f *Fetcher) Fetch(ctx context.Context, r Request) error {
 	s := f.cfg.Store
 	if err := s.parts.claim(ctx, r.Digest); err != nil {
@@ -107,7 +107,8 @@ func (f *Fetcher) Fetch(ctx context.Context, r Request) error {
 	if r.Progress == nil {
 		r.Progress = func(int64, int64, string) {}
 	}
-	done, silent, errs := f.fromSources(ctx, r)
+
+	done, silent, errs := f.fetchFromSources(ctx, r)
 	if done {
 		s.parts.drop(r.Digest)
 		return nil
@@ -115,15 +116,17 @@ func (f *Fetcher) Fetch(ctx context.Context, r Request) error {
 	if n := len(errs); n > 0 && (ctx.Err() != nil || isLocalFault(errs[n-1])) {
 		return fmt.Errorf("fetch package %s: %w", r.Digest.Short(), errs[n-1])
 	}
+
 	if r.URL != "" {
-		err := f.fromURL(ctx, r)
+		err := f.fetchFromURL(ctx, r)
 		if err == nil {
 			s.parts.drop(r.Digest)
 			return nil
 		}
 		errs = append(errs, err)
 	}
-	if silent > 0 { // one of them may have it
+
+	if silent > 0 { // one of the silent hosts may have the package
 		errs = append(errs, fmt.Errorf("%d of %d hosts could not be asked", silent, len(r.Sources)))
 	} else if len(errs) == 0 {
 		errs = append(errs, fmt.Errorf("%w at any of %d hosts; apply the app again, or push the package", ErrAbsent, len(r.Sources)))
@@ -137,48 +140,49 @@ func isLocalFault(err error) bool {
 	return errors.As(err, new(*diskError)) || errors.As(err, new(*SpaceError)) || errors.Is(err, ErrRefused)
 }
 
-// fromGroup fetches from sources that agree on the package's chunks.
-func (f *Fetcher) fromGroup(ctx context.Context, r Request, g group) error {
+// fetchFromGroup fetches a package from sources that agree on its chunks.
+func (f *Fetcher) fetchFromGroup(ctx context.Context, r Request, g sourceGroup) error {
 	p, err := f.cfg.Store.parts.open(ctx, r.Digest, g.Chunks)
 	if err != nil {
 		return err
 	}
 	defer p.close()
-	r.Progress(p.done(), g.Size, "")
-	pl := &pull{Fetcher: f, part: p, req: r, todo: p.missing(), wake: make(chan struct{})}
+	r.Progress(p.fetchedBytes(), g.Size, "")
+	pl := &chunkDownload{Fetcher: f, part: p, req: r, todo: p.missing(), wake: make(chan struct{})}
 	if err := pl.run(ctx, g.sources); err != nil {
 		return err
 	}
 	return p.finish(f.cfg.Store, g.Name)
 }
 
-// pull is the transfer of one part: the sources take chunk after chunk, each as
-// fast as it can.
-type pull struct {
+// chunkDownload is the transfer of one package from several sources. Each source takes chunk after chunk, as fast as it can.
+type chunkDownload struct {
 	*Fetcher
-	part *part
+	part *partialPackage
 	req  Request
 
-	mu      sync.Mutex
-	todo    []int // chunks that nobody has taken
-	taken   int   // chunks under way
-	fatal   error // of this host
-	lastErr error // of a source that was given up
-	wake    chan struct{}
+	mu       sync.Mutex
+	todo     []int // chunks that nobody has taken
+	inFlight int   // number of chunks being fetched
+	fatal    error // a fault of this host, which ends the download
+	lastErr  error // the error of the last source that was given up
+	wake     chan struct{}
 }
 
-func (p *pull) run(ctx context.Context, sources []Source) error {
+func (p *chunkDownload) run(ctx context.Context, sources []Source) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	rand.Shuffle(len(sources), func(i, j int) { sources[i], sources[j] = sources[j], sources[i] })
 	var pulling sync.WaitGroup
 	for _, src := range sources {
-		from := &supplier{Source: src}
-		for range streams {
-			pulling.Go(func() { p.from(ctx, from, cancel) })
+		from := &sourceState{Source: src}
+		for range streamsPerSource {
+			pulling.Go(func() { p.fetchFrom(ctx, from, cancel) })
 		}
 	}
 	pulling.Wait()
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -192,56 +196,58 @@ func (p *pull) run(ctx context.Context, sources []Source) error {
 	return context.Cause(ctx)
 }
 
-// supplier is a source within one pull.
-type supplier struct {
+// sourceState counts the consecutive failures of one source during a download.
+type sourceState struct {
 	Source
 	mu    sync.Mutex
 	fails int
 }
 
-// failed counts a failure and reports whether the source is given up.
-func (s *supplier) failed(err error) bool {
+// recordFailure counts a failure and reports whether the source is now given up.
+func (s *sourceState) recordFailure(err error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.fails++; errors.Is(err, ErrCorrupt) || errors.Is(err, ErrAbsent) {
-		s.fails = failures
+		s.fails = maxSourceFailures
 	}
-	return s.fails >= failures
+	return s.fails >= maxSourceFailures
 }
 
-func (s *supplier) worked() {
+func (s *sourceState) recordSuccess() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.fails < failures {
+	if s.fails < maxSourceFailures {
 		s.fails = 0
 	}
 }
 
-func (s *supplier) givenUp() bool {
+func (s *sourceState) isGivenUp() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.fails >= failures
+	return s.fails >= maxSourceFailures
 }
 
-// from takes chunks from one source until there is none left to take, or the
-// source is given up. A chunk that another source fails on comes back.
-func (p *pull) from(ctx context.Context, src *supplier, stop func()) {
-	var buf []byte // made late: a small package leaves most streams without work
-	for ctx.Err() == nil && !src.givenUp() {
-		i, ok := p.take(ctx)
+// fetchFrom fetches chunks from one source until none is left or the source is given up. If another source fails on a
+// chunk, that chunk is queued again.
+func (p *chunkDownload) fetchFrom(ctx context.Context, src *sourceState, stop func()) {
+	var buf []byte // allocated late, because a small package leaves most goroutines without work
+	for ctx.Err() == nil && !src.isGivenUp() {
+		i, ok := p.nextChunk(ctx)
 		if !ok {
 			return
 		}
+
 		if buf == nil {
 			buf = make([]byte, min(ChunkSize, p.part.chunks.Size))
 		}
-		err := p.chunk(ctx, src, i, buf)
-		p.settle(i, err)
+		err := p.fetchChunk(ctx, src, i, buf)
+		p.finishChunk(i, err)
 		if err == nil {
-			src.worked()
-			p.req.Progress(p.part.done(), p.part.chunks.Size, src.String())
+			src.recordSuccess()
+			p.req.Progress(p.part.fetchedBytes(), p.part.chunks.Size, src.String())
 			continue
 		}
+
 		if ctx.Err() != nil {
 			return
 		}
@@ -252,35 +258,36 @@ func (p *pull) from(ctx context.Context, src *supplier, stop func()) {
 			stop()
 			return
 		}
-		if src.failed(err) {
+		if src.recordFailure(err) {
 			p.mu.Lock()
 			p.lastErr = fmt.Errorf("from %s: %w", src, err)
 			p.mu.Unlock()
 			p.cfg.Logger.Warn("a host is not asked again for a package", "package", p.req.Digest.Short(), "host", src.String(), "error", err)
 			return
 		}
-		pause.For(ctx, jitter(p.cfg.Retry))
+		sleep.For(ctx, jitter(p.cfg.Retry))
 	}
 }
 
-// take takes a chunk that is missing. While others are under way it waits: they
-// may fail.
-func (p *pull) take(ctx context.Context) (int, bool) {
+// nextChunk takes a missing chunk from the queue. If the queue is empty, it waits while other chunks are being fetched,
+// because those may fail.
+func (p *chunkDownload) nextChunk(ctx context.Context) (int, bool) {
 	for {
 		p.mu.Lock()
 		if len(p.todo) > 0 {
 			i := p.todo[0]
 			p.todo = p.todo[1:]
-			p.taken++
+			p.inFlight++
 			p.mu.Unlock()
 			return i, true
 		}
-		if p.taken == 0 {
+		if p.inFlight == 0 {
 			p.mu.Unlock()
 			return 0, false
 		}
 		wake := p.wake
 		p.mu.Unlock()
+
 		select {
 		case <-wake:
 		case <-ctx.Done():
@@ -289,44 +296,46 @@ func (p *pull) take(ctx context.Context) (int, bool) {
 	}
 }
 
-// settle requeues chunk i if it failed, and wakes the goroutines that wait for
-// one.
-func (p *pull) settle(i int, err error) {
+// finishChunk records that the fetch of chunk i has ended. It requeues the chunk if it failed, and wakes the goroutines
+// that wait in nextChunk.
+func (p *chunkDownload) finishChunk(i int, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.taken--
+	p.inFlight--
 	if err != nil {
 		p.todo = append(p.todo, i)
 	}
-	if err != nil || p.taken == 0 {
+	if err != nil || p.inFlight == 0 {
 		close(p.wake)
 		p.wake = make(chan struct{})
 	}
 }
 
-// chunk fetches one chunk.
-func (p *pull) chunk(ctx context.Context, src Source, i int, buf []byte) error {
+// fetchChunk fetches chunk i from src, verifies it and writes it to disk.
+func (p *chunkDownload) fetchChunk(ctx context.Context, src Source, i int, buf []byte) error {
 	off, n := p.part.chunks.span(i)
-	if err := p.cfg.Store.disk.checkSpace(ctx, n); err != nil { // an unpacking may have taken the room
+	if err := p.cfg.Store.disk.checkSpace(ctx, n); err != nil { // unpacking another package may have used the free space
 		return err
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	w := p.watch(cancel)
+	w := p.newWatchdog(cancel)
 	defer w.stop()
+
 	r, err := src.Read(ctx, p.req.Digest, off, n)
 	if err != nil {
-		return cause(ctx, err)
+		return contextCauseOr(ctx, err)
 	}
 	defer r.Close()
-	if _, err := io.ReadFull(p.paced(ctx, w, r), buf[:n]); err != nil {
-		return cause(ctx, err)
+	if _, err := io.ReadFull(p.pace(ctx, w, r), buf[:n]); err != nil {
+		return contextCauseOr(ctx, err)
 	}
 	return p.part.put(i, buf[:n])
 }
 
-// cause returns the cause of ctx's end if it has ended, and otherwise err.
-func cause(ctx context.Context, err error) error {
+// contextCauseOr returns the cause of ctx's end if it has ended, and otherwise err.
+func contextCauseOr(ctx context.Context, err error) error {
 	if c := context.Cause(ctx); c != nil {
 		return c
 	}
@@ -342,35 +351,35 @@ type watchdog struct {
 	after time.Duration
 }
 
-func (f *Fetcher) watch(cancel context.CancelCauseFunc) *watchdog {
+func (f *Fetcher) newWatchdog(cancel context.CancelCauseFunc) *watchdog {
 	return &watchdog{time.AfterFunc(f.cfg.Stall, func() { cancel(errStalled) }), f.cfg.Stall}
 }
 
 func (w *watchdog) stop() { w.timer.Stop() }
 
-// paced reads at the configured rate and resets the watchdog on progress.
-func (f *Fetcher) paced(ctx context.Context, w *watchdog, r io.Reader) io.Reader {
+// pace returns a reader of r that keeps the configured rate and resets the watchdog on progress.
+func (f *Fetcher) pace(ctx context.Context, w *watchdog, r io.Reader) io.Reader {
 	return &pacedReader{ctx, f.limiter, w, r}
 }
 
 type pacedReader struct {
-	ctx     context.Context
-	limiter *rate.Limiter
-	dog     *watchdog
-	r       io.Reader
+	ctx      context.Context
+	limiter  *rate.Limiter
+	watchdog *watchdog
+	r        io.Reader
 }
 
 func (p *pacedReader) Read(b []byte) (int, error) {
-	n, err := p.r.Read(b[:min(len(b), burst)])
+	n, err := p.r.Read(b[:min(len(b), burstBytes)])
 	if n > 0 {
-		p.dog.timer.Stop() // waiting for the rate limit is not a stall
+		p.watchdog.timer.Stop() // waiting for the rate limit is not a stall
 		if wait := p.limiter.WaitN(p.ctx, n); wait != nil {
 			return n, wait
 		}
-		p.dog.timer.Reset(p.dog.after)
+		p.watchdog.timer.Reset(p.watchdog.after)
 	}
 	return n, err
 }
 
-// jitter is a random part of d.
+// jitter returns a random duration below d.
 func jitter(d time.Duration) time.Duration { return rand.N(max(d, 1)) }

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // peer is a host that has packages, with optional faults.
@@ -115,7 +115,7 @@ func TestFetchFromAll(t *testing.T) {
 	data := noise(1, 20*ChunkSize+5)
 	d, ps := peers(3, data)
 	for _, p := range ps {
-		p.slow = func(ctx context.Context) { pause.For(ctx, 2*time.Millisecond) }
+		p.slow = func(ctx context.Context) { sleep.For(ctx, 2*time.Millisecond) }
 	}
 	s := newStore(t)
 	var complete atomic.Bool // progress calls may overtake each other
@@ -147,9 +147,9 @@ func TestFetchFromAll(t *testing.T) {
 	}
 }
 
-// TestIllSources: one honest source is enough to fetch the package intact, whatever the
+// TestFetchNeedsOnlyOneHonestSource: one honest source is enough to fetch the package intact, whatever the
 // others do, and without excess transfer.
-func TestIllSources(t *testing.T) {
+func TestFetchNeedsOnlyOneHonestSource(t *testing.T) {
 	data := noise(2, 9*ChunkSize)
 	flipped := bytes.Clone(data)
 	flipped[5*ChunkSize+77] ^= 4
@@ -194,7 +194,7 @@ func chunksOf(data []byte) *Chunks {
 	return &c
 }
 
-func TestNobodyHonest(t *testing.T) {
+func TestFetchFailsWithoutHonestSource(t *testing.T) {
 	data := noise(4, 3*ChunkSize)
 	d, ps := peers(2, data)
 	ps[0].has[d], ps[1].has[d] = noise(5, len(data)), noise(6, 100)
@@ -216,9 +216,9 @@ func TestNobodyHonest(t *testing.T) {
 	checkFetched(t, s, d, data)
 }
 
-// TestResume: an interrupted fetch resumes, even in the next agent process. Chunks that
+// TestInterruptedFetchResumes: an interrupted fetch resumes, even in the next agent process. Chunks that
 // the crash has damaged are fetched again.
-func TestResume(t *testing.T) {
+func TestInterruptedFetchResumes(t *testing.T) {
 	data := noise(7, 12*ChunkSize+9)
 	d, ps := peers(1, data)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -259,7 +259,7 @@ func TestResume(t *testing.T) {
 	}
 }
 
-func TestRate(t *testing.T) {
+func TestFetchKeepsRateLimit(t *testing.T) {
 	data := noise(8, ChunkSize)
 	d, ps := peers(2, data)
 	f := newFetcher(t, newStore(t), func(c *FetcherConfig) { c.Rate = 8 << 20; c.Stall = 20 * time.Millisecond })
@@ -273,7 +273,7 @@ func TestRate(t *testing.T) {
 }
 
 // The room was there when the fetch began.
-func TestRoomEndsDuringAFetch(t *testing.T) {
+func TestDiskFillsDuringAFetch(t *testing.T) {
 	d, ps := peers(1, noise(1, 3*ChunkSize))
 	s := newStore(t)
 	err := newFetcher(t, s).Fetch(t.Context(), Request{Digest: d, Sources: sources(ps...), Progress: func(_, _ int64, from string) {
@@ -286,7 +286,7 @@ func TestRoomEndsDuringAFetch(t *testing.T) {
 	}
 }
 
-func TestNoRoom(t *testing.T) {
+func TestFetchWithoutFreeSpace(t *testing.T) {
 	data := noise(9, 2*ChunkSize)
 	d, ps := peers(1, data)
 	s := newStore(t)
@@ -441,9 +441,9 @@ func (p *slowPeer) Describe(ctx context.Context, d Digest) (Described, error) {
 	return p.peer.Describe(ctx, d)
 }
 
-// TestSlowSourceBehindLiar: a fast host that sends wrong data does not prevent the fetch
+// TestSlowSourceIsUsedAfterCorruptFastOne: a fast host that sends wrong data does not prevent the fetch
 // from a slow host.
-func TestSlowSourceBehindLiar(t *testing.T) {
+func TestSlowSourceIsUsedAfterCorruptFastOne(t *testing.T) {
 	data := noise(9, ChunkSize)
 	d, ps := peers(2, data)
 	ps[0].has = map[Digest][]byte{d: noise(10, ChunkSize)}

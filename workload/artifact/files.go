@@ -9,10 +9,10 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// Bytes is a number of bytes as people read it.
+// Bytes is a number of bytes that prints in human-readable units.
 type Bytes int64
 
 func (b Bytes) String() string {
@@ -41,8 +41,8 @@ func readJSON[T any](path string, v *T) error {
 	return nil
 }
 
-// RemoveStore removes a store that nobody has open, with all that is in it. The
-// directory itself stays if a file system is mounted there.
+// RemoveStore removes the store in dir with all its content. Nobody may have the store open. The directory itself stays
+// if a file system is mounted there.
 func RemoveStore(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -58,8 +58,7 @@ func RemoveStore(dir string) error {
 	return errors.Join(errs...)
 }
 
-// removeTree removes a directory whose own directories may not be writable, as
-// those of unpacked packages are.
+// removeTree removes dir recursively, even if it has read-only subdirectories, as unpacked packages do.
 func removeTree(dir string) error {
 	err := os.RemoveAll(dir)
 	if !errors.Is(err, fs.ErrPermission) {
@@ -74,8 +73,8 @@ func removeTree(dir string) error {
 	return os.RemoveAll(dir)
 }
 
-// cleanName makes a name fit for display and for a file: its last path element,
-// with plain characters only.
+// cleanName makes a name safe for display and for use as a file name. It keeps the last path element, and replaces
+// unusual characters.
 func cleanName(name string) string {
 	name = name[strings.LastIndexAny(name, `/\`)+1:]
 	out := strings.Map(func(r rune) rune {

@@ -10,28 +10,26 @@ import (
 	"slices"
 )
 
-// gzipWriter compresses to gzip, equal input to equal bytes in every release. The
-// digest of a packed directory is that of these bytes, and no library promises
-// that its next version writes the same ones. So nothing here may change the
-// output: it would make a new version of every app that is declared with a
-// directory.
+// gzipWriter is a gzip compressor whose output for a given input is the same in every release. The digest of a packed
+// directory is the hash of that output, and no library promises that its next version writes the same bytes. So nothing
+// here may change the output: that would make a new version of every app that is declared with a directory.
 type gzipWriter struct {
 	w      *bufio.Writer
 	sum    uint32 // CRC-32 of the input
 	size   uint32 // of the input, modulo 2^32
-	buf    []byte // up to a window of compressed bytes, and the block to compress
+	buf    []byte // up to one window of input that is already compressed, then the block to compress
 	start  int    // of the block in buf
-	find   matches
+	finder matchFinder
 	tokens []token
 
-	bits  uint64 // not yet written, the first in the lowest bit
+	bits  uint64 // output bits that are not yet written, the first in the lowest bit
 	nbits int
 }
 
 const (
-	gzipWindow = 32 << 10
-	gzipBlock  = 256 << 10
-	longest    = 258 // bytes of a match
+	gzipWindow     = 32 << 10
+	gzipBlock      = 256 << 10
+	maxMatchLength = 258 // the longest match that DEFLATE allows, in bytes
 )
 
 func newGzipWriter(w io.Writer) io.WriteCloser {
@@ -40,7 +38,7 @@ func newGzipWriter(w io.Writer) io.WriteCloser {
 	return z
 }
 
-// Write implements io.Writer. Errors of the writer below are returned by Close.
+// Write implements io.Writer. Errors of the underlying writer are returned by Close.
 func (z *gzipWriter) Write(p []byte) (int, error) {
 	z.sum = crc32.Update(z.sum, crc32.IEEETable, p)
 	z.size += uint32(len(p))
@@ -48,18 +46,18 @@ func (z *gzipWriter) Write(p []byte) (int, error) {
 		n := min(len(rest), z.start+gzipBlock-len(z.buf))
 		z.buf, rest = append(z.buf, rest[:n]...), rest[n:]
 		if len(z.buf) == z.start+gzipBlock {
-			z.block()
+			z.compressBlock()
 		}
 	}
 	return len(p), nil
 }
 
-// Close writes the remaining data. It does not close the writer below.
+// Close writes the remaining data. It does not close the underlying writer.
 func (z *gzipWriter) Close() error {
 	if len(z.buf) > z.start {
-		z.block()
+		z.compressBlock()
 	}
-	z.put(1, 3) // the last block: stored, and empty
+	z.putBits(1, 3) // the last block: stored, and empty
 	end := binary.LittleEndian.AppendUint64(nil, z.bits)[:(z.nbits+7)/8]
 	end = append(end, 0, 0, 0xff, 0xff)
 	end = binary.LittleEndian.AppendUint32(end, z.sum)
@@ -67,17 +65,17 @@ func (z *gzipWriter) Close() error {
 	return z.w.Flush()
 }
 
-// block compresses buf from start on, and keeps a window of it.
-func (z *gzipWriter) block() {
-	z.tokens = z.find.tokens(z.tokens[:0], z.buf, z.start)
+// compressBlock compresses buf from start on, and keeps the last window of the input for later matches.
+func (z *gzipWriter) compressBlock() {
+	z.tokens = z.finder.tokens(z.tokens[:0], z.buf, z.start)
 	z.encode()
 	keep := min(len(z.buf), gzipWindow)
 	copy(z.buf, z.buf[len(z.buf)-keep:])
 	z.buf, z.start = z.buf[:keep], keep
 }
 
-// put writes the n lowest bits of v, n being 32 at most.
-func (z *gzipWriter) put(v uint32, n int) {
+// putBits writes the n lowest bits of v. n must be at most 32.
+func (z *gzipWriter) putBits(v uint32, n int) {
 	z.bits |= uint64(v) << z.nbits
 	if z.nbits += n; z.nbits >= 32 {
 		_, _ = z.w.Write(binary.LittleEndian.AppendUint32(z.w.AvailableBuffer(), uint32(z.bits)))
@@ -91,7 +89,7 @@ func (z *gzipWriter) encode() {
 	literals, distances := make([]int, 286), make([]int, 30)
 	literals[256], distances[0], distances[1] = 1, 1, 1 // a code needs two symbols
 	for _, t := range z.tokens {
-		if !t.match() {
+		if !t.isMatch() {
 			literals[t]++
 			continue
 		}
@@ -100,37 +98,40 @@ func (z *gzipWriter) encode() {
 		literals[l]++
 		distances[d]++
 	}
-	z.put(4, 3) // not the last block; own codes
-	z.put(286-257, 5)
-	z.put(30-1, 5)
-	z.put(19-4, 4)
+
+	z.putBits(4, 3) // not the last block; own codes
+	z.putBits(286-257, 5)
+	z.putBits(30-1, 5)
+	z.putBits(19-4, 4)
 	for i := range 19 { // lengths of codes are written as four bits each; runs of them (the first three symbols) are not used
 		if i < 3 {
-			z.put(0, 3)
+			z.putBits(0, 3)
 		} else {
-			z.put(4, 3)
+			z.putBits(4, 3)
 		}
 	}
+
 	lit, dist := newCode(literals), newCode(distances)
 	for _, s := range slices.Concat(lit, dist) {
-		z.put(uint32(bits.Reverse8(uint8(s.n))>>4), 4)
+		z.putBits(uint32(bits.Reverse8(uint8(s.n))>>4), 4)
 	}
+
 	for _, t := range z.tokens {
-		if !t.match() {
-			z.put(lit[t].bits, lit[t].n)
+		if !t.isMatch() {
+			z.putBits(lit[t].bits, lit[t].n)
 			continue
 		}
 		l, extra, n := t.length()
-		z.put(lit[l].bits, lit[l].n)
-		z.put(extra, n)
+		z.putBits(lit[l].bits, lit[l].n)
+		z.putBits(extra, n)
 		d, extra, n := t.distance()
-		z.put(dist[d].bits, dist[d].n)
-		z.put(extra, n)
+		z.putBits(dist[d].bits, dist[d].n)
+		z.putBits(extra, n)
 	}
-	z.put(lit[256].bits, lit[256].n)
+	z.putBits(lit[256].bits, lit[256].n)
 }
 
-// token is a byte, or a match: a repetition of earlier bytes.
+// token is a DEFLATE token: a literal byte, or a match, which repeats earlier bytes.
 type token uint32
 
 const matchBit = 1 << 31
@@ -139,7 +140,7 @@ func matchOf(length, distance int) token {
 	return token(matchBit | (length-3)<<16 | (distance - 1))
 }
 
-func (t token) match() bool { return t&matchBit != 0 }
+func (t token) isMatch() bool { return t&matchBit != 0 }
 
 // length returns the symbol of a match's length, and n extra bits.
 func (t token) length() (symbol int, extra uint32, n int) {
@@ -147,7 +148,7 @@ func (t token) length() (symbol int, extra uint32, n int) {
 	switch {
 	case x < 8:
 		return 257 + int(x), 0, 0
-	case x == longest-3:
+	case x == maxMatchLength-3:
 		return 285, 0, 0
 	}
 	n = bits.Len32(x) - 3
@@ -164,30 +165,31 @@ func (t token) distance() (symbol int, extra uint32, n int) {
 	return 2*(n+1) + int(x>>n&1), x & (1<<n - 1), n
 }
 
-// symbol is the code of one symbol: n bits, 0 if the symbol does not occur.
-type symbol struct {
-	bits uint32 // as put takes them
+// huffmanCode is the code of one symbol. It has n bits; n is 0 if the symbol does not occur.
+type huffmanCode struct {
+	bits uint32 // bit-reversed, as putBits takes them
 	n    int
 }
 
 // newCode makes the canonical Huffman code for the given symbol frequencies, of at
 // most 15 bits.
-func newCode(times []int) []symbol {
-	times = slices.Clone(times)
-	lengths := codeLengths(times)
+func newCode(counts []int) []huffmanCode {
+	counts = slices.Clone(counts)
+	lengths := codeLengths(counts)
 	for slices.Max(lengths) > 15 {
-		for i, n := range times {
-			times[i] = (n + 1) / 2 // flatter, and a symbol that occurs stays one
+		for i, n := range counts {
+			counts[i] = (n + 1) / 2 // flatten the distribution; no count above 0 becomes 0
 		}
-		lengths = codeLengths(times)
+		lengths = codeLengths(counts)
 	}
-	code := make([]symbol, len(times))
+
+	code := make([]huffmanCode, len(counts))
 	next := uint32(0)
 	for n := 1; n <= 15; n++ {
 		next <<= 1
 		for i, l := range lengths {
 			if l == n {
-				code[i] = symbol{bits.Reverse32(next) >> (32 - n), n}
+				code[i] = huffmanCode{bits.Reverse32(next) >> (32 - n), n}
 				next++
 			}
 		}
@@ -195,20 +197,22 @@ func newCode(times []int) []symbol {
 	return code
 }
 
-// codeLengths returns the lengths of an optimal code; two symbols occur at least.
-func codeLengths(times []int) []int {
+// codeLengths returns the code lengths of an optimal Huffman code. At least two symbols must occur.
+func codeLengths(counts []int) []int {
 	var leaves []int
-	for i, n := range times {
+	for i, n := range counts {
 		if n > 0 {
 			leaves = append(leaves, i)
 		}
 	}
-	slices.SortFunc(leaves, func(a, b int) int { return cmp.Or(cmp.Compare(times[a], times[b]), cmp.Compare(a, b)) })
+	slices.SortFunc(leaves, func(a, b int) int { return cmp.Or(cmp.Compare(counts[a], counts[b]), cmp.Compare(a, b)) })
+
 	n := len(leaves)
 	weight, parent := make([]int, 2*n-1), make([]int, 2*n-1)
 	for i, leaf := range leaves {
-		weight[i] = times[leaf]
+		weight[i] = counts[leaf]
 	}
+
 	leaf, inner := 0, n // the lightest of each kind that has no parent yet
 	for node := n; node < 2*n-1; node++ {
 		for range 2 {
@@ -221,7 +225,8 @@ func codeLengths(times []int) []int {
 			*lightest++
 		}
 	}
-	lengths, depth := make([]int, len(times)), make([]int, 2*n-1)
+
+	lengths, depth := make([]int, len(counts)), make([]int, 2*n-1)
 	for node := 2*n - 3; node >= 0; node-- {
 		depth[node] = depth[parent[node]] + 1
 		if node < n {
@@ -231,23 +236,23 @@ func codeLengths(times []int) []int {
 	return lengths
 }
 
-// matches finds repetitions of earlier bytes.
-type matches struct {
-	head [1 << 15]int32                // 1 + the last place of four bytes, by their hash
-	prev [gzipWindow + gzipBlock]int32 // 1 + the place before with the same hash
+// matchFinder finds repetitions of earlier bytes, using hash chains.
+type matchFinder struct {
+	head [1 << 15]int32                // by the hash of four bytes: 1 + their last position
+	prev [gzipWindow + gzipBlock]int32 // by position: 1 + the previous position with the same hash
 }
 
-// tries is how many earlier places are compared.
-const tries = 8
+// maxMatchCandidates is how many earlier positions are compared in the search for a match.
+const maxMatchCandidates = 8
 
 // tokens appends the tokens for buf[start:]. Matches may refer to buf[:start].
-func (m *matches) tokens(out []token, buf []byte, start int) []token {
+func (m *matchFinder) tokens(out []token, buf []byte, start int) []token {
 	clear(m.head[:])
 	for at := range start {
 		m.add(buf, at)
 	}
 	for at := start; at < len(buf); {
-		length, distance := m.best(buf, at)
+		length, distance := m.longestMatch(buf, at)
 		if length < 4 {
 			out = append(out, token(buf[at]))
 			m.add(buf, at)
@@ -266,23 +271,23 @@ func hashAt(buf []byte, at int) uint32 {
 	return binary.LittleEndian.Uint32(buf[at:]) * 0x9e3779b1 >> 17
 }
 
-func (m *matches) add(buf []byte, at int) {
+func (m *matchFinder) add(buf []byte, at int) {
 	if at+4 <= len(buf) {
 		h := hashAt(buf, at)
 		m.prev[at], m.head[h] = m.head[h], int32(at+1)
 	}
 }
 
-// best returns the longest match at a place, the nearest of equals.
-func (m *matches) best(buf []byte, at int) (length, distance int) {
+// longestMatch returns the longest match for the bytes at the position at. Among equally long ones it returns the nearest.
+func (m *matchFinder) longestMatch(buf []byte, at int) (length, distance int) {
 	if at+4 > len(buf) {
 		return 0, 0
 	}
-	most := min(longest, len(buf)-at)
+	most := min(maxMatchLength, len(buf)-at)
 	place := int(m.head[hashAt(buf, at)]) - 1
-	for try := 0; try < tries && place >= 0 && at-place <= gzipWindow && length < most; try++ {
+	for try := 0; try < maxMatchCandidates && place >= 0 && at-place <= gzipWindow && length < most; try++ {
 		if buf[place+length] == buf[at+length] {
-			if n := common(buf[place:place+most], buf[at:at+most]); n > length {
+			if n := commonPrefixLen(buf[place:place+most], buf[at:at+most]); n > length {
 				length, distance = n, at-place
 			}
 		}
@@ -291,8 +296,8 @@ func (m *matches) best(buf []byte, at int) (length, distance int) {
 	return length, distance
 }
 
-// common returns how many bytes at the beginning of a and b, of one length, are equal.
-func common(a, b []byte) (n int) {
+// commonPrefixLen returns how many leading bytes of a and b are equal. Both must have the same length.
+func commonPrefixLen(a, b []byte) (n int) {
 	for ; n+8 <= len(a); n += 8 {
 		if x := binary.LittleEndian.Uint64(a[n:]) ^ binary.LittleEndian.Uint64(b[n:]); x != 0 {
 			return n + bits.TrailingZeros64(x)/8

@@ -16,31 +16,32 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// Dir returns the directory that an image is unpacked to, and whether it is.
+// Dir returns the directory that an image is unpacked to, and whether the image has been unpacked.
 func (s *Images) Dir(d Digest) (dir string, ok bool) { return s.treeDir(d, suffixImage) }
 
-// UnpackedLayer reports whether Unpack has the files of a layer, and does not need its package.
+// UnpackedLayer reports whether a layer is already unpacked, so that Unpack does not need its package.
 func (s *Images) UnpackedLayer(d Digest) bool {
 	_, ok := s.treeDir(d, suffixLayer)
 	return ok
 }
 
-// Unpack unpacks a platform of the image d, once, and returns the directory that
-// image.Unpacked describes. The layers must be here, and the caller must be root.
+// Unpack unpacks a platform of the image d, unless that is already done, and returns the directory that image.Unpacked
+// describes. The layers must be in the store, and the caller must be root.
 //
 // Each layer is unpacked once, to numbered files. The root file system of an image is made of
 // hard links to them, so images share the files of their common layers. No name from a layer
 // reaches the disk before image.Tree has resolved it.
 func (s *Images) Unpack(ctx context.Context, d Digest, p image.Platform) (string, error) {
-	dir, err := s.build(ctx, d, suffixImage, func(temp string) (int64, error) {
+	dir, err := s.ensureTree(ctx, d, suffixImage, func(temp string) (int64, error) {
 		t, layers, err := s.applyLayers(p, func(d Digest) (string, error) { return s.UnpackLayer(ctx, d, func(int64) {}) })
 		if err != nil {
 			return 0, err
 		}
+
 		about, err := json.Marshal(image.Unpacked{Config: p.Config, Accounts: t.Accounts()})
 		if err == nil {
 			err = os.WriteFile(filepath.Join(temp, image.AboutFile), about, 0o600)
@@ -48,9 +49,10 @@ func (s *Images) Unpack(ctx context.Context, d Digest, p image.Platform) (string
 		if err != nil {
 			return 0, err
 		}
+
 		w := rootWriter{root: filepath.Join(temp, image.RootDir), layers: layers, disk: s.store.disk, made: map[*image.File]string{}}
 		err = w.write(ctx, t)
-		if w.lost != nil { // damaged from outside
+		if w.lost != nil { // something else has changed a layer's files, so unpack that layer again next time
 			err = errors.Join(err, s.dropTree(Digest(p.Layers[w.lost.Layer].Digest), layers[w.lost.Layer]))
 		}
 		return w.bytes, err
@@ -61,16 +63,16 @@ func (s *Images) Unpack(ctx context.Context, d Digest, p image.Platform) (string
 	return dir, nil
 }
 
-// UnpackLayer does the work of Unpack for one layer that is here, once, and returns the layer's
-// directory. It calls progress with the bytes of the package that it has read.
+// UnpackLayer unpacks one stored layer, unless that is already done, and returns the layer's directory. It calls
+// progress with the number of bytes of the package that it has read.
 func (s *Images) UnpackLayer(ctx context.Context, d Digest, progress func(done int64)) (string, error) {
-	return s.build(ctx, d, suffixLayer, func(temp string) (size int64, err error) {
-		room, buf := &spaceWriter{ctx: ctx, disk: s.store.disk}, make([]byte, 256<<10)
+	return s.ensureTree(ctx, d, suffixLayer, func(temp string) (size int64, err error) {
+		out, buf := &spaceWriter{ctx: ctx, disk: s.store.disk}, make([]byte, 256<<10)
 		listing, err := s.scanLayer(ctx, d, temp, progress, func(i int, e image.Entry, content io.Reader) error {
 			size += e.Size
 			return createFile(filepath.Join(temp, strconv.Itoa(i)), e, func(f *os.File) error {
-				room.w = holeWriter{f}
-				_, err := io.CopyBuffer(room, content, buf)
+				out.w = holeWriter{f}
+				_, err := io.CopyBuffer(out, content, buf)
 				return err
 			})
 		})
@@ -91,7 +93,8 @@ func createFile(path string, e image.Entry, fill func(*os.File) error) error {
 	return setAttributes(path, e)
 }
 
-// setAttributes sets the owner first, because that clears setuid bits and capabilities.
+// setAttributes gives path the owner, mode, capabilities and time of e. It sets the owner first, because that clears
+// setuid bits and capabilities.
 func setAttributes(path string, e image.Entry) error {
 	err := unix.Lchown(path, int(e.UID), int(e.GID))
 	if err == nil && e.Type != tar.TypeSymlink {
@@ -120,16 +123,16 @@ func setSeconds[T int32 | int64](to *T, seconds int64) { *to = T(seconds) }
 // rootWriter writes the root file system of an image.
 type rootWriter struct {
 	root   string
-	layers []string    // their directories
-	bytes  int64       // that it does not share with them
-	lost   *image.File // a file that its layer's directory lacks, or has with another size
+	layers []string    // the directories of the unpacked layers
+	bytes  int64       // bytes written that are not shared with the layers
+	lost   *image.File // a file that is missing from its layer's directory, or has the wrong size
 
 	disk    *disk
 	checked int64                  // the value of bytes up to which the free space is checked
 	made    map[*image.File]string // the paths of the files that are not shared, for their hard links
 }
 
-// dirBytes is what a directory is counted as.
+// dirBytes is the disk usage that is assumed for each directory.
 const dirBytes = 4 << 10
 
 func (w *rootWriter) write(ctx context.Context, t *image.Tree) error {
@@ -158,7 +161,7 @@ func (w *rootWriter) write(ctx context.Context, t *image.Tree) error {
 func (w *rootWriter) create(ctx context.Context, path, name string, f *image.File) (err error) {
 	switch {
 	case f.Type == tar.TypeDir:
-		if err := w.grow(ctx, dirBytes); err != nil {
+		if err := w.reserve(ctx, dirBytes); err != nil {
 			return err
 		}
 		return os.Mkdir(path, modeUnfinished)
@@ -172,7 +175,7 @@ func (w *rootWriter) create(ctx context.Context, path, name string, f *image.Fil
 		w.made[f] = path
 		return createFile(path, f.Entry, func(*os.File) error { return nil })
 	default:
-		return w.share(ctx, path, name, f)
+		return w.linkOrCopy(ctx, path, name, f)
 	}
 	if err != nil {
 		return err
@@ -180,37 +183,40 @@ func (w *rootWriter) create(ctx context.Context, path, name string, f *image.Fil
 	return setAttributes(path, f.Entry)
 }
 
-// grow counts n more bytes. It returns a *SpaceError if they do not fit.
-func (w *rootWriter) grow(ctx context.Context, n int64) error {
+// reserve counts n more written bytes. It returns a *SpaceError if they do not fit on the disk.
+func (w *rootWriter) reserve(ctx context.Context, n int64) error {
 	if w.bytes += n; w.bytes <= w.checked {
 		return nil
 	}
-	w.checked = w.bytes + checkEvery
+	w.checked = w.bytes + spaceCheckBytes
 	return w.disk.checkSpace(ctx, n)
 }
 
-// needsOneLink reports whether programs refuse a file if it has several links: cron and mail servers
-// their files, and gzip, xz and bzip2 a file that they are to replace. /usr/share has many of those,
-// which nothing unpacks in place.
+// needsOneLink reports whether a file must be copied rather than hard-linked, because programs refuse it if it has
+// several links. Cron and mail servers refuse their own files, and gzip, xz and bzip2 refuse a file that they are to
+// replace. Compressed files in /usr/share are exempt: there are many, and nothing unpacks them in place.
 func needsOneLink(name string) bool {
 	packed := slices.Contains([]string{".gz", ".tgz", ".xz", ".bz2"}, filepath.Ext(name)) && !strings.HasPrefix(name, "usr/share/")
 	return packed || strings.HasPrefix(name, "etc/") || strings.HasPrefix(name, "var/spool/")
 }
 
-// share links a file of a layer, or copies it if it needs one link.
-func (w *rootWriter) share(ctx context.Context, path, name string, f *image.File) error {
+// linkOrCopy hard-links a file of a layer into the image's root. It copies the file if it must have a single link, or if
+// linking fails.
+func (w *rootWriter) linkOrCopy(ctx context.Context, path, name string, f *image.File) error {
 	stored := filepath.Join(w.layers[f.Layer], strconv.Itoa(f.Index))
 	if info, err := os.Lstat(stored); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() != f.Size {
 		w.lost = f
 		return fmt.Errorf("the stored file of %q was removed or changed; the next try unpacks its layer again", clip.Text(name))
 	}
+
 	if !needsOneLink(name) && os.Link(stored, path) == nil {
 		return nil
 	}
-	if err := w.grow(ctx, f.Size); err != nil {
+
+	if err := w.reserve(ctx, f.Size); err != nil {
 		return err
 	}
-	from, err := os.Open(stored) // also where the file has all the links that it can have
+	from, err := os.Open(stored) // linking may have failed because the file has the maximum number of links
 	if err != nil {
 		return err
 	}
@@ -222,8 +228,7 @@ func (w *rootWriter) share(ctx context.Context, path, name string, f *image.File
 	})
 }
 
-// syncAll flushes the file system that holds dir. That is quicker than to flush the thousands of
-// files of an image one by one.
+// syncAll flushes the file system that holds dir. That is quicker than flushing the thousands of files of an image one by one.
 func syncAll(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {

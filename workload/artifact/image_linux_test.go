@@ -20,7 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
@@ -220,7 +220,7 @@ func TestHardLinksAreCopiedOnce(t *testing.T) {
 	}
 }
 
-func TestImageWithoutRoom(t *testing.T) {
+func TestUnpackImageWithoutFreeSpace(t *testing.T) {
 	s := imageStore(t)
 	layer := makeTar(t, member{name: "etc/a", body: "a"})
 	unpackImage(t, s, putImage(t, s, layer))
@@ -239,7 +239,7 @@ func TestCancelledUnpackOfAnImage(t *testing.T) {
 	im := putImage(t, s, gzipped(t, makeTar(t, member{name: "a", body: "a"})))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	done, _ := s.Images.claim(t.Context(), im.digest.hex()+suffixImage)
+	done, _ := s.Images.lockTree(t.Context(), im.digest.hex()+suffixImage)
 	_, waiting := s.Images.Unpack(ctx, im.digest, im.platform)
 	done()
 	if _, err := s.Images.Unpack(ctx, im.digest, im.platform); !errors.Is(err, context.Canceled) || !errors.Is(waiting, context.Canceled) {

@@ -19,11 +19,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// The trees that the packages of an image have, after the package's digest. No plain file can
-// have these names. Only root may enter them, because images hold setuid programs.
+// Suffixes for the unpacked directories of images and layers, appended to the package's digest. No plain file can have
+// these names. Only root may enter the directories, because images hold setuid programs.
 const (
-	suffixList  = ".@list"  // fileListing alone
-	suffixLayer = ".@layer" // fileListing, and each file that is not empty under its position there
+	suffixList  = ".@list"  // contains only fileListing
+	suffixLayer = ".@layer" // contains fileListing, and each non-empty file, named by its index in the listing
 	suffixImage = ".@image" // see image.Unpacked
 
 	fileListing = "listing" // the entries of a layer in CBOR, then the SHA-256 of those bytes
@@ -32,10 +32,10 @@ const (
 // Images lists and unpacks the container images of a store. Its methods may be called from any goroutine.
 type Images struct {
 	store    *Store
-	building sync.Map // by the name of a tree, a channel that is closed when its builder ends
+	building sync.Map // by directory name, a channel that is closed when its builder ends
 }
 
-// Read reads the package of an image that is here.
+// Read reads and decodes the description of the image d from the store.
 func (s *Images) Read(d Digest) (image.Image, error) {
 	f, err := s.store.Open(d)
 	if err != nil {
@@ -47,7 +47,7 @@ func (s *Images) Read(d Digest) (image.Image, error) {
 		return image.Image{}, fmt.Errorf("read image %s: %w", d.Short(), err)
 	}
 	if sum := sha256.Sum256(b); len(b) <= image.MaxEncoded && digestOf(sum[:]) != d {
-		return image.Image{}, fmt.Errorf("read image %s: %w", d.Short(), errors.Join(ErrCorrupt, s.store.forget(d)))
+		return image.Image{}, fmt.Errorf("read image %s: %w", d.Short(), errors.Join(ErrCorrupt, s.store.removeCorrupt(d)))
 	}
 	im, err := image.Decode(b)
 	if err != nil {
@@ -63,19 +63,19 @@ func (s *Images) ListedLayer(d Digest) bool {
 	return unpacked || listed
 }
 
-// List returns the tree of a platform whose layers are here. It unpacks nothing, and reads
+// List returns the file tree of an image's platform, whose layers must be in the store. It unpacks nothing, and reads
 // each layer only the first time.
 func (s *Images) List(ctx context.Context, p image.Platform) (*image.Tree, error) {
 	t, _, err := s.applyLayers(p, func(d Digest) (string, error) {
 		if dir, ok := s.treeDir(d, suffixLayer); ok {
 			return dir, nil
 		}
-		return s.build(ctx, d, suffixList, func(temp string) (int64, error) { return s.scanLayer(ctx, d, temp, func(int64) {}, nil) })
+		return s.ensureTree(ctx, d, suffixList, func(temp string) (int64, error) { return s.scanLayer(ctx, d, temp, func(int64) {}, nil) })
 	})
 	return t, err
 }
 
-// applyLayers applies the listings in the directories that dirOf returns for the layers.
+// applyLayers builds an image's file tree from the listings of its layers. dirOf returns the directory with a layer's listing.
 func (s *Images) applyLayers(p image.Platform, dirOf func(Digest) (string, error)) (t *image.Tree, dirs []string, err error) {
 	t = image.NewTree()
 	for i, l := range p.Layers {
@@ -86,7 +86,7 @@ func (s *Images) applyLayers(p image.Platform, dirOf func(Digest) (string, error
 			entries, err = s.readListing(d, dir)
 		}
 		if err == nil {
-			err = damagedLayer(t.Apply(entries))
+			err = asDamagedLayer(t.Apply(entries))
 		}
 		if err != nil {
 			return nil, nil, fmt.Errorf("layer %d of %d, %s: %w", i+1, len(p.Layers), d.Short(), err)
@@ -96,7 +96,8 @@ func (s *Images) applyLayers(p image.Platform, dirOf func(Digest) (string, error
 	return t, dirs, nil
 }
 
-// readListing drops the tree of a listing that is damaged, so that the next try makes it again.
+// readListing reads the file listing of a layer from dir. If the listing is damaged, it removes dir, so that the next
+// try makes it again.
 func (s *Images) readListing(d Digest, dir string) (entries []image.Entry, err error) {
 	mode, err := cbor.DecOptions{MaxArrayElements: image.MaxFiles, UTF8: cbor.UTF8DecodeInvalid}.DecMode()
 	if err != nil {
@@ -124,15 +125,15 @@ func (s *Images) dropTree(d Digest, dir string) error {
 	return s.store.disk.dropTree(filepath.Base(dir))
 }
 
-// treeDir returns the directory of one of an image's trees, and whether it exists.
+// treeDir returns the path of the unpacked directory of d with the given suffix, and whether it exists.
 func (s *Images) treeDir(d Digest, suffix string) (string, bool) {
 	return s.store.findTree(d, d.hex()+suffix)
 }
 
-// build returns one of an image's trees. If there is none, fill makes it and returns its size.
-// Images share layers, so only one caller fills a tree, and the others wait.
-func (s *Images) build(ctx context.Context, d Digest, suffix string, fill func(temp string) (int64, error)) (string, error) {
-	done, err := s.claim(ctx, d.hex()+suffix)
+// ensureTree returns the unpacked directory of d with the given suffix. If there is none, fill makes it and returns its
+// size. Images share layers, so only one caller fills a directory, and the others wait.
+func (s *Images) ensureTree(ctx context.Context, d Digest, suffix string, fill func(temp string) (int64, error)) (string, error) {
+	done, err := s.lockTree(ctx, d.hex()+suffix)
 	if err != nil {
 		return "", err
 	}
@@ -141,6 +142,7 @@ func (s *Images) build(ctx context.Context, d Digest, suffix string, fill func(t
 	if ok {
 		return dir, nil
 	}
+
 	temp, err := os.MkdirTemp(s.store.disk.path(dirTemp), "tree-")
 	if err != nil {
 		return "", err
@@ -153,8 +155,8 @@ func (s *Images) build(ctx context.Context, d Digest, suffix string, fill func(t
 	return dir, s.store.placeTree(temp, dir, d, treeMeta{Bytes: size}, modeUnfinished)
 }
 
-// claim waits until nobody else builds a tree.
-func (s *Images) claim(ctx context.Context, name string) (done func(), err error) {
+// lockTree waits until no other goroutine builds the named directory, and reserves it until done is called.
+func (s *Images) lockTree(ctx context.Context, name string) (done func(), err error) {
 	for mine := make(chan struct{}); ; {
 		other, busy := s.building.LoadOrStore(name, mine)
 		if !busy {
@@ -168,8 +170,8 @@ func (s *Images) claim(ctx context.Context, name string) (done func(), err error
 	}
 }
 
-// scanLayer writes the listing of a layer into dir, and hands its files to store. It returns
-// the size of the listing.
+// scanLayer reads a stored layer, passes each of its files to store, and writes its listing into dir. It returns the
+// size of the listing.
 func (s *Images) scanLayer(ctx context.Context, d Digest, dir string, progress func(int64), store func(int, image.Entry, io.Reader) error) (int64, error) {
 	f, err := s.store.Open(d)
 	if err != nil {
@@ -180,16 +182,18 @@ func (s *Images) scanLayer(ctx context.Context, d Digest, dir string, progress f
 	if err != nil {
 		return 0, err
 	}
+
 	sum := sha256.New()
 	r := io.TeeReader(contextReader{ctx, &progressReader{r: f, progress: progress}}, sum)
-	data := &dataBound{left: info.Size()*s.store.cfg.Limits.Ratio + ratioFree, next: store}
-	entries, err := scanLayer(r, min(s.store.cfg.Limits.Bytes, data.left+freeZeros), data.store)
-	if err == nil && digestOf(sum.Sum(nil)) != d || errors.Is(err, ErrRefused) && !intact(f, d) {
-		return 0, errors.Join(ErrCorrupt, s.store.forget(d))
+	data := &nonZeroLimit{left: info.Size()*s.store.cfg.Limits.Ratio + ratioExemptBytes, next: store}
+	entries, err := scanLayer(r, min(s.store.cfg.Limits.Bytes, data.left+exemptZeroBytes), data.store)
+	if err == nil && digestOf(sum.Sum(nil)) != d || errors.Is(err, ErrRefused) && !matchesDigest(f, d) {
+		return 0, errors.Join(ErrCorrupt, s.store.removeCorrupt(d))
 	}
 	if err != nil {
 		return 0, err
 	}
+
 	b, err := cbor.Marshal(entries)
 	if err != nil {
 		return 0, err
@@ -213,22 +217,22 @@ func (p *progressReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// scanLayer lists a layer behind its compression. It reads to the end, where the checksums are.
+// scanLayer decompresses a layer and lists its entries. It reads to the end of the stream, where the checksums are.
 func scanLayer(r io.Reader, most int64, store func(int, image.Entry, io.Reader) error) ([]image.Entry, error) {
 	buf := bufio.NewReaderSize(r, 256<<10)
 	plain, closePlain, err := Decompress(buf)
 	if err != nil {
-		return nil, damagedLayer(err)
+		return nil, asDamagedLayer(err)
 	}
 	defer closePlain()
-	bounded := &capped{plain, most + image.MaxFiles*headerRoom}
+	bounded := &cappedReader{plain, most + image.MaxFiles*headerAllowance}
 	entries, err := image.Scan(bounded, most, store)
 	for _, rest := range []io.Reader{bounded, buf} {
 		if err == nil {
 			_, err = io.Copy(io.Discard, rest)
 		}
 	}
-	return entries, damagedLayer(err)
+	return entries, asDamagedLayer(err)
 }
 
 // Decompress returns the content of a stream that is plain, or compressed with gzip or zstd.
@@ -249,12 +253,12 @@ func Decompress(r *bufio.Reader) (plain io.Reader, done func(), err error) {
 	}
 }
 
-func damagedLayer(err error) error {
+func asDamagedLayer(err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, image.ErrRefused):
 		return refused("%v", err)
 	}
-	return damaged(err)
+	return asDamagedArchive(err)
 }

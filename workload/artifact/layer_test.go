@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
@@ -68,7 +68,7 @@ func TestListReadsALayerOnce(t *testing.T) {
 		}
 		return err
 	}
-	if err := errors.Join(list(), s.forget(im.layer(0)), list()); err != nil || !s.Images.ListedLayer(im.layer(0)) {
+	if err := errors.Join(list(), s.removeCorrupt(im.layer(0)), list()); err != nil || !s.Images.ListedLayer(im.layer(0)) {
 		t.Fatalf("without the package: %v", err)
 	}
 	os.Truncate(s.disk.path(dirTrees, im.layer(0).hex()+suffixList, fileListing), 3)

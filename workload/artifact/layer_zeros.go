@@ -8,22 +8,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// freeZeros is how many zeros a layer may hold beyond its ratio. useradd with a high user number
-// leaves hundreds of megabytes of them in lastlog, and tar stores no holes.
-const freeZeros = 1 << 30
+// exemptZeroBytes is how many zero bytes a layer may hold beyond Limits.Ratio. useradd with a high user number leaves
+// hundreds of megabytes of them in lastlog, and tar stores no holes.
+const exemptZeroBytes = 1 << 30
 
-func zeros(p []byte) int { return bytes.Count(p, []byte{0}) }
+func countZeros(p []byte) int { return bytes.Count(p, []byte{0}) }
 
-// dataBound refuses a layer whose files hold too many bytes other than zeros.
-type dataBound struct {
+// nonZeroLimit refuses a layer whose files hold too many bytes other than zeros.
+type nonZeroLimit struct {
 	left int64
 	next func(int, image.Entry, io.Reader) error // stores a file; nil: none is stored
 
-	name    string // of the present file
+	name    string // name of the current file
 	content io.Reader
 }
 
-func (b *dataBound) store(i int, e image.Entry, content io.Reader) error {
+func (b *nonZeroLimit) store(i int, e image.Entry, content io.Reader) error {
 	if b.name, b.content = e.Name, content; b.next != nil {
 		return b.next(i, e, b)
 	}
@@ -31,9 +31,9 @@ func (b *dataBound) store(i int, e image.Entry, content io.Reader) error {
 	return err
 }
 
-func (b *dataBound) Read(p []byte) (int, error) {
+func (b *nonZeroLimit) Read(p []byte) (int, error) {
 	n, err := b.content.Read(p)
-	if b.left -= int64(n - zeros(p[:n])); b.left < 0 {
+	if b.left -= int64(n - countZeros(p[:n])); b.left < 0 {
 		return 0, refused("it unpacks to much more than its size, at %.80q", b.name)
 	}
 	return n, err
@@ -43,7 +43,7 @@ func (b *dataBound) Read(p []byte) (int, error) {
 type holeWriter struct{ file *os.File }
 
 func (w holeWriter) Write(p []byte) (int, error) {
-	if len(p) < os.Getpagesize() || zeros(p) < len(p) {
+	if len(p) < os.Getpagesize() || countZeros(p) < len(p) {
 		return w.file.Write(p)
 	}
 	end, err := w.file.Seek(int64(len(p)), io.SeekCurrent)

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
@@ -20,9 +20,8 @@ const (
 	urlTries     = 3
 )
 
-// originClient speaks to servers outside of the mesh. It has no certificate, no
-// cookies and no credentials, so it can leak none. Every redirect must lead to
-// https.
+// originClient returns the HTTP client for servers outside of the mesh. It has no certificate, no cookies and no
+// credentials, so it can leak none. Every redirect must lead to https.
 func originClient() *http.Client {
 	t := http.DefaultTransport.(*http.Transport).Clone() //nolint:forcetypeassert // the standard library's
 	t.DisableCompression = true                          // the digest is of the bytes as they are served
@@ -54,9 +53,9 @@ func CheckURL(raw string) error {
 	return nil
 }
 
-// fromURL fetches from a server outside the mesh, from the beginning or from where
-// an earlier try ended.
-func (f *Fetcher) fromURL(ctx context.Context, r Request) error {
+// fetchFromURL downloads a package from a server outside the mesh. It resumes an earlier partial download, and retries a
+// few times.
+func (f *Fetcher) fetchFromURL(ctx context.Context, r Request) error {
 	if err := CheckURL(r.URL); err != nil {
 		return err
 	}
@@ -65,11 +64,12 @@ func (f *Fetcher) fromURL(ctx context.Context, r Request) error {
 		client = originClient()
 		defer client.CloseIdleConnections()
 	}
+
 	u, _ := url.Parse(r.URL)
 	var err error
 	for try := range urlTries {
 		if try > 0 {
-			pause.For(ctx, f.cfg.Retry/2+jitter(f.cfg.Retry))
+			sleep.For(ctx, f.cfg.Retry/2+jitter(f.cfg.Retry))
 		}
 		err = f.tryURL(ctx, client, r, u)
 		var final *statusError
@@ -83,7 +83,7 @@ func (f *Fetcher) fromURL(ctx context.Context, r Request) error {
 	return nil
 }
 
-// statusError is an HTTP status that comes without a package.
+// statusError is an HTTP response status other than a successful download.
 type statusError struct{ code int }
 
 func (e *statusError) Error() string {
@@ -100,15 +100,17 @@ func (e *statusError) Unwrap() error {
 
 func (f *Fetcher) tryURL(ctx context.Context, client *http.Client, r Request, u *url.URL) error {
 	s := f.cfg.Store
-	file, have, err := s.parts.openTail(r.Digest)
+	file, have, err := s.parts.openDownload(r.Digest)
 	if err != nil {
 		return &diskError{err}
 	}
 	defer file.Close()
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	w := f.watch(cancel)
+	w := f.newWatchdog(cancel)
 	defer w.stop()
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
 		return err
@@ -122,30 +124,31 @@ func (f *Fetcher) tryURL(ctx context.Context, client *http.Client, r Request, u 
 		if errors.As(err, &inner) {
 			err = inner.Err // without the address, which the caller names
 		}
-		return cause(ctx, err)
+		return contextCauseOr(ctx, err)
 	}
 	defer resp.Body.Close()
+
 	switch {
-	case resp.StatusCode == http.StatusPartialContent && startsAt(resp, have):
+	case resp.StatusCode == http.StatusPartialContent && rangeStartsAt(resp, have):
 	case resp.StatusCode == http.StatusOK:
 		have = 0
 	case resp.StatusCode == http.StatusRequestedRangeNotSatisfiable:
-		return f.finishTail(ctx, file, r)
+		return f.finishDownload(ctx, file, r)
 	default:
 		return &statusError{resp.StatusCode}
 	}
-	if err := f.appendTail(ctx, file, have, resp, w, r); err != nil {
+	if err := f.appendResponse(ctx, file, have, resp, w, r); err != nil {
 		return err
 	}
-	return f.finishTail(ctx, file, r)
+	return f.finishDownload(ctx, file, r)
 }
 
-func startsAt(resp *http.Response, have int64) bool {
+func rangeStartsAt(resp *http.Response, have int64) bool {
 	return strings.HasPrefix(resp.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", have))
 }
 
-// appendTail appends the response to the first have bytes of the file.
-func (f *Fetcher) appendTail(ctx context.Context, file *os.File, have int64, resp *http.Response, w *watchdog, r Request) error {
+// appendResponse appends the response's body to the first have bytes of the file.
+func (f *Fetcher) appendResponse(ctx context.Context, file *os.File, have int64, resp *http.Response, w *watchdog, r Request) error {
 	s := f.cfg.Store
 	if have+max(resp.ContentLength, 0) > s.cfg.Limits.Package {
 		return refused("larger than %s", Bytes(s.cfg.Limits.Package))
@@ -153,29 +156,31 @@ func (f *Fetcher) appendTail(ctx context.Context, file *os.File, have int64, res
 	if err := s.disk.checkSpace(ctx, max(resp.ContentLength, 0)); err != nil {
 		return err
 	}
+
 	if err := file.Truncate(have); err != nil {
 		return &diskError{err}
 	}
 	if _, err := file.Seek(have, io.SeekStart); err != nil {
 		return &diskError{err}
 	}
-	out := &spaceWriter{ctx: ctx, disk: s.disk, w: &tailWriter{file, have, have + resp.ContentLength, r.Progress, resp.Request.URL.Host}}
-	n, err := io.Copy(out, io.LimitReader(f.paced(ctx, w, resp.Body), s.cfg.Limits.Package-have+1))
+
+	out := &spaceWriter{ctx: ctx, disk: s.disk, w: &downloadWriter{file, have, have + resp.ContentLength, r.Progress, resp.Request.URL.Host}}
+	n, err := io.Copy(out, io.LimitReader(f.pace(ctx, w, resp.Body), s.cfg.Limits.Package-have+1))
 	if err == nil && have+n > s.cfg.Limits.Package {
 		return refused("larger than %s", Bytes(s.cfg.Limits.Package))
 	}
-	return cause(ctx, err)
+	return contextCauseOr(ctx, err)
 }
 
-// tailWriter marks write errors as disk errors, and reports progress.
-type tailWriter struct {
+// downloadWriter writes a download to its file and reports progress. It marks write errors as disk errors.
+type downloadWriter struct {
 	f        *os.File
 	at, size int64
 	progress func(done, size int64, from string)
 	host     string
 }
 
-func (t *tailWriter) Write(p []byte) (int, error) {
+func (t *downloadWriter) Write(p []byte) (int, error) {
 	n, err := t.f.Write(p)
 	if err != nil {
 		err = &diskError{err}
@@ -185,9 +190,9 @@ func (t *tailWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// finishTail verifies the file and commits it to the store. It removes a file that
-// does not match, so that the next attempt starts over.
-func (f *Fetcher) finishTail(ctx context.Context, file *os.File, r Request) error {
+// finishDownload verifies a downloaded file and commits it to the store. It removes a file that does not match, so that
+// the next attempt starts over.
+func (f *Fetcher) finishDownload(ctx context.Context, file *os.File, r Request) error {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return &diskError{err}
 	}

@@ -23,20 +23,19 @@ type Local struct {
 
 	file  *os.File
 	temp  bool
-	tree  *tree                                  // the names in it
-	write func(context.Context, io.Writer) error // packs it again; nil for an archive, which is taken as it is
+	tree  *tree                                  // the names of the files in the package
+	write func(context.Context, io.Writer) error // writes the content as a tar; nil for an archive
 }
 
-// Prepare makes a package of a path: an archive is taken as it is, a directory or
-// a plain file is packed, equal content to equal bytes. A package that hosts would
-// refuse is refused here. A jar or its like is a plain file. Close the package
-// when done.
+// Prepare makes a package of a path. An archive is used as it is. A directory or a plain file is packed reproducibly, so
+// equal content gives equal bytes. A jar or a similar executable zip counts as a plain file. A package that hosts would
+// refuse is refused here. Close the package when done.
 func Prepare(ctx context.Context, path string) (*Local, error) {
 	return PrepareFor(ctx, path, isZipProgram(path))
 }
 
-// PrepareFor is like Prepare, but the caller decides about a zip: with whole it is a plain
-// file, unless it holds a file of its own name.
+// PrepareFor is like Prepare, but the caller decides how a zip is treated. With whole, the zip is packed as a plain
+// file, unless it contains a file with its own name.
 func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -46,6 +45,7 @@ func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err err
 	if err != nil {
 		return nil, fmt.Errorf("read package: %w", err)
 	}
+
 	l := &Local{Name: filepath.Base(abs)}
 	defer func() {
 		if err != nil {
@@ -53,9 +53,10 @@ func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err err
 			err = fmt.Errorf("read package %s: %w", path, err)
 		}
 	}()
+
 	switch {
 	case info.Mode().IsRegular():
-		err = l.fromFile(ctx, path, whole)
+		err = l.loadFile(ctx, path, whole)
 	case info.IsDir():
 		l.write = func(ctx context.Context, w io.Writer) error { return packDir(ctx, w, path) }
 		err = l.pack(ctx, newGzipWriter)
@@ -63,7 +64,7 @@ func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err err
 		err = refused("the path is neither a file nor a directory")
 	}
 	if err == nil {
-		err = l.digest(ctx)
+		err = l.computeDigest(ctx)
 	}
 	if err == nil {
 		l.tree, err = checkedTree(ctx, l.file, "", Limits{})
@@ -71,12 +72,12 @@ func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err err
 	return l, err
 }
 
-// PrepareTar makes a package of the tar that write makes. Close the package when done.
+// PrepareTar makes a package of the tar that write produces. Close the package when done.
 func PrepareTar(ctx context.Context, name string, write func(context.Context, io.Writer) error) (*Local, error) {
 	l := &Local{Name: name, write: write}
 	err := l.pack(ctx, newGzipWriter)
-	if l.write = nil; err == nil { // no earlier release has packed it
-		err = l.digest(ctx)
+	if l.write = nil; err == nil { // no earlier release has packed it, so Earlier must return nil
+		err = l.computeDigest(ctx)
 	}
 	if err == nil {
 		err = Check(ctx, l.file, "", Limits{})
@@ -87,7 +88,7 @@ func PrepareTar(ctx context.Context, name string, write func(context.Context, io
 	return l, nil
 }
 
-// Verbatim takes a file as it is, for a package that hosts store and never unpack. Close it when done.
+// Verbatim makes a package of a file's exact bytes, for content that hosts store and never unpack. Close it when done.
 func Verbatim(ctx context.Context, path string) (*Local, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return nil, errors.New("it is not a file")
@@ -97,7 +98,7 @@ func Verbatim(ctx context.Context, path string) (*Local, error) {
 		return nil, err
 	}
 	l := &Local{Name: filepath.Base(path), file: f}
-	if err := l.digest(ctx); err != nil {
+	if err := l.computeDigest(ctx); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
@@ -106,7 +107,7 @@ func Verbatim(ctx context.Context, path string) (*Local, error) {
 // ReadAt implements io.ReaderAt.
 func (l *Local) ReadAt(p []byte, off int64) (int, error) { return l.file.ReadAt(p, off) }
 
-func (l *Local) fromFile(ctx context.Context, path string, whole bool) error {
+func (l *Local) loadFile(ctx context.Context, path string, whole bool) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -116,17 +117,20 @@ func (l *Local) fromFile(ctx context.Context, path string, whole bool) error {
 	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
 		return errors.Join(err, f.Close())
 	}
+
 	form, err := formatOf(head[:n])
 	if err == nil && form == formatPlain {
-		err = plainName(l.Name)
+		err = checkNotNamedAsArchive(l.Name)
 	}
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	if form != formatPlain && (form != formatZip || !whole || zipHolds(path, l.Name)) {
+
+	if form != formatPlain && (form != formatZip || !whole || zipHasEntry(path, l.Name)) {
 		l.file = f
 		return nil
 	}
+
 	if err := f.Close(); err != nil {
 		return err
 	}
@@ -134,9 +138,9 @@ func (l *Local) fromFile(ctx context.Context, path string, whole bool) error {
 	return l.pack(ctx, newGzipWriter)
 }
 
-// Earlier packs the same content as the first release did, so that an app whose
-// directory has not changed since keeps its version. It returns nil for an archive.
-// The digest is the same only as long as the compressor is: see the test.
+// Earlier packs the same content as the first release did, so that an app whose directory has not changed since keeps
+// its version. It returns nil for an archive. The digest stays the same only while the zstd library writes the same
+// bytes, which a test checks.
 func (l *Local) Earlier(ctx context.Context) (*Local, error) {
 	if l.write == nil {
 		return nil, nil
@@ -147,7 +151,7 @@ func (l *Local) Earlier(ctx context.Context) (*Local, error) {
 		return z
 	})
 	if err == nil {
-		err = e.digest(ctx)
+		err = e.computeDigest(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("pack %s as the first release did: %w", l.Name, err), e.Close())
@@ -155,9 +159,9 @@ func (l *Local) Earlier(ctx context.Context) (*Local, error) {
 	return e, nil
 }
 
-// plainName refuses a file that is named like an archive but is not one: packing
-// it as a program would hide a broken download.
-func plainName(name string) error {
+// checkNotNamedAsArchive refuses a file that is named like an archive but is not one, because packing it as a program
+// would hide a broken download.
+func checkNotNamedAsArchive(name string) error {
 	for _, suffix := range []string{".tar", ".tar.gz", ".tgz", ".tar.zst", ".tzst", ".zip"} {
 		if strings.HasSuffix(strings.ToLower(name), suffix) {
 			return refused("the file is called an archive, but has other content")
@@ -177,7 +181,7 @@ func (l *Local) pack(ctx context.Context, compress func(io.Writer) io.WriteClose
 	return errors.Join(l.write(ctx, z), z.Close())
 }
 
-func (l *Local) digest(ctx context.Context) error {
+func (l *Local) computeDigest(ctx context.Context) error {
 	r, err := l.Reader()
 	if err != nil {
 		return err
@@ -210,8 +214,8 @@ func (l *Local) Close() error {
 	return err
 }
 
-// packDir writes a directory as a tar that depends on its content alone: sorted,
-// without times and owners, modes reduced to executable or not.
+// packDir writes a directory as a tar that depends only on its content: the entries are sorted, have no times or owners,
+// and their modes say only whether they are executable.
 func packDir(ctx context.Context, w io.Writer, dir string) error {
 	tw := tar.NewWriter(w)
 	entries := 0
@@ -241,13 +245,13 @@ func packDir(ctx context.Context, w io.Writer, dir string) error {
 func packEntry(ctx context.Context, tw *tar.Writer, path, name string, d fs.DirEntry) error {
 	switch d.Type() {
 	case fs.ModeDir:
-		return tw.WriteHeader(header(name+"/", tar.TypeDir, 0o755))
+		return tw.WriteHeader(newTarHeader(name+"/", tar.TypeDir, 0o755))
 	case fs.ModeSymlink:
 		target, err := os.Readlink(path)
 		if err != nil {
 			return err
 		}
-		h := header(name, tar.TypeSymlink, 0o777)
+		h := newTarHeader(name, tar.TypeSymlink, 0o777)
 		h.Linkname = target
 		return tw.WriteHeader(h)
 	case 0:
@@ -261,7 +265,7 @@ func packEntry(ctx context.Context, tw *tar.Writer, path, name string, d fs.DirE
 	return refused("%s is neither file, directory nor link", name)
 }
 
-// packFile writes a single file as a tar with that file in it, to be executed.
+// packFile writes a tar that contains only the given file, marked as executable.
 func packFile(ctx context.Context, w io.Writer, path, name string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -284,7 +288,7 @@ func packBody(ctx context.Context, tw *tar.Writer, f *os.File, name string, exec
 	if exec || info.Mode()&0o111 != 0 {
 		mode = 0o755
 	}
-	h := header(name, tar.TypeReg, mode)
+	h := newTarHeader(name, tar.TypeReg, mode)
 	h.Size = info.Size()
 	if err := tw.WriteHeader(h); err != nil {
 		return err
@@ -296,6 +300,6 @@ func packBody(ctx context.Context, tw *tar.Writer, f *os.File, name string, exec
 	return err
 }
 
-func header(name string, kind byte, mode int64) *tar.Header {
+func newTarHeader(name string, kind byte, mode int64) *tar.Header {
 	return &tar.Header{Name: name, Typeflag: kind, Mode: mode, ModTime: time.Unix(0, 0)}
 }

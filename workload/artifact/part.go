@@ -16,9 +16,9 @@ import (
 	"sync"
 )
 
-// part is a partly fetched package on disk. A fetch resumes after a crash by
-// checking the hash of each chunk, so nothing needs to be trusted or recorded.
-type part struct {
+// partialPackage is a partly fetched package on disk. A fetch resumes after a crash by checking the hash of each chunk,
+// so nothing needs to be trusted or recorded.
+type partialPackage struct {
 	digest Digest
 	chunks Chunks
 	f      *os.File
@@ -28,7 +28,7 @@ type part struct {
 	left int
 
 	summing sync.Mutex
-	sum     hash.Hash // of the first summed chunks
+	sum     hash.Hash // hash of the leading chunks; summed is their number
 	summed  int
 }
 
@@ -68,19 +68,20 @@ func (s *partStore) release(d Digest) {
 	delete(s.fetching, d)
 }
 
-// open opens the part of d, with the chunks that it already has. The missing
-// chunks must fit on the disk.
-func (s *partStore) open(ctx context.Context, d Digest, c Chunks) (_ *part, err error) {
+// open opens the partly fetched file of d, and finds the chunks that it already has. It fails if the missing chunks do
+// not fit on the disk.
+func (s *partStore) open(ctx context.Context, d Digest, c Chunks) (_ *partialPackage, err error) {
 	f, err := os.OpenFile(s.disk.path(dirParts, d.hex()), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	p := &part{digest: d, chunks: c, f: f, have: make([]bool, len(c.Sums)), left: len(c.Sums), sum: sha256.New()}
+	p := &partialPackage{digest: d, chunks: c, f: f, have: make([]bool, len(c.Sums)), left: len(c.Sums), sum: sha256.New()}
 	defer func() {
 		if err != nil {
 			f.Close()
 		}
 	}()
+
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err
@@ -96,8 +97,8 @@ func (s *partStore) open(ctx context.Context, d Digest, c Chunks) (_ *part, err 
 	return p, s.disk.checkSpace(ctx, int64(p.left)*ChunkSize)
 }
 
-// resume finds the chunks that are whole.
-func (p *part) resume(size int64) error {
+// resume marks the chunks that are already in the file and match their hashes.
+func (p *partialPackage) resume(size int64) error {
 	buf := make([]byte, min(ChunkSize, size))
 	for i := range p.have {
 		off, n := p.chunks.span(i)
@@ -115,8 +116,8 @@ func (p *part) resume(size int64) error {
 	return nil
 }
 
-// put stores chunk i, and may overwrite data. ErrCorrupt means that the data does not match its hash.
-func (p *part) put(i int, data []byte) error {
+// put verifies and stores chunk i. It may overwrite the slice data. ErrCorrupt means that the data does not match its hash.
+func (p *partialPackage) put(i int, data []byte) error {
 	off, n := p.chunks.span(i)
 	sum := sha256.Sum256(data)
 	if int64(len(data)) != n || !bytes.Equal(sum[:], p.chunks.Sums[i]) {
@@ -125,59 +126,61 @@ func (p *part) put(i int, data []byte) error {
 	if _, err := p.f.WriteAt(data, off); err != nil {
 		return &diskError{err}
 	}
+
 	p.mu.Lock()
 	if !p.have[i] {
 		p.have[i] = true
 		p.left--
 	}
 	p.mu.Unlock()
+
 	if !p.summing.TryLock() { // a later call catches up
 		return nil
 	}
 	defer p.summing.Unlock()
 	if i == p.summed {
-		p.add(data)
+		p.hashNextChunk(data)
 	}
 	return p.catchUp(data)
 }
 
-// add hashes the next chunk and starts writing it to the disk, so that finish waits for neither.
-// The caller holds summing.
-func (p *part) add(data []byte) {
+// hashNextChunk adds the next chunk to the package's hash and starts its write-back to the disk, so that finish waits
+// for neither. The caller holds summing.
+func (p *partialPackage) hashNextChunk(data []byte) {
 	off, n := p.chunks.span(p.summed)
 	startWriting(p.f, off, n)
 	p.sum.Write(data)
 	p.summed++
 }
 
-// catchUp adds the chunks that came out of order, up to the first that is missing. It may read into
-// buf. The caller holds summing.
-func (p *part) catchUp(buf []byte) error {
+// catchUp hashes the chunks that came out of order, up to the first that is missing. It may read into buf. The caller
+// holds summing.
+func (p *partialPackage) catchUp(buf []byte) error {
 	for p.has(p.summed) {
 		off, n := p.chunks.span(p.summed)
 		buf = slices.Grow(buf[:0], int(n))[:n]
 		if _, err := p.f.ReadAt(buf, off); err != nil {
 			return &diskError{err}
 		}
-		p.add(buf)
+		p.hashNextChunk(buf)
 	}
 	return nil
 }
 
-func (p *part) has(i int) bool {
+func (p *partialPackage) has(i int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return i < len(p.have) && p.have[i]
 }
 
-// done is how many bytes are here.
-func (p *part) done() int64 {
+// fetchedBytes returns approximately how many bytes of the package have been fetched.
+func (p *partialPackage) fetchedBytes() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return max(0, p.chunks.Size-int64(p.left)*ChunkSize)
 }
 
-func (p *part) missing() (out []int) {
+func (p *partialPackage) missing() (out []int) {
 	for i, have := range p.have {
 		if !have {
 			out = append(out, i)
@@ -186,9 +189,9 @@ func (p *part) missing() (out []int) {
 	return out
 }
 
-// finish verifies the part and commits it to a store. With ErrCorrupt the part is
-// removed: its chunks were not those of the package.
-func (p *part) finish(into *Store, name string) error {
+// finish verifies the digest of the whole package and commits it to a store. With ErrCorrupt the file is removed,
+// because its chunks were not those of the package.
+func (p *partialPackage) finish(into *Store, name string) error {
 	p.summing.Lock()
 	defer p.summing.Unlock()
 	if err := p.catchUp(nil); err != nil {
@@ -200,7 +203,7 @@ func (p *part) finish(into *Store, name string) error {
 	return into.commit(p.f, p.digest, meta{Chunks: p.chunks, Name: cleanName(name)})
 }
 
-func (p *part) close() { p.f.Close() }
+func (p *partialPackage) close() { p.f.Close() }
 
 // diskError is a fault of this host, not of a source.
 type diskError struct{ err error }
@@ -208,8 +211,8 @@ type diskError struct{ err error }
 func (e *diskError) Error() string { return "write package: " + e.err.Error() }
 func (e *diskError) Unwrap() error { return e.err }
 
-// openTail opens the file of a sequential download from a server without chunks.
-func (s *partStore) openTail(d Digest) (f *os.File, have int64, err error) {
+// openDownload opens the file for a download of d from a URL, and returns how many bytes it already has.
+func (s *partStore) openDownload(d Digest) (f *os.File, have int64, err error) {
 	f, err = os.OpenFile(s.disk.path(dirParts, d.hex()+".tail"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, 0, err
@@ -230,7 +233,7 @@ func (s *partStore) drop(d Digest) {
 	}
 }
 
-// dropUnwanted removes the parts that are neither wanted nor being fetched.
+// dropUnwanted removes the partly fetched packages that are neither wanted nor being fetched.
 func (s *partStore) dropUnwanted(wanted map[Digest]bool) error {
 	files, err := os.ReadDir(s.disk.path(dirParts))
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 )
 
@@ -22,9 +22,8 @@ type scanner struct {
 	entries index
 }
 
-// scanPackages finds the packages, each with its meta. A meta without its package
-// is left from an interrupted Put or removal, and a package whose meta is damaged
-// gets a new one.
+// scanPackages adds the stored packages to the index. It rebuilds a damaged metadata file, and removes one without a
+// package, which an interrupted Put or removal has left.
 func (s *scanner) scanPackages() error {
 	files, err := os.ReadDir(s.disk.path(dirPackages))
 	if err != nil {
@@ -41,9 +40,10 @@ func (s *scanner) scanPackages() error {
 			return err
 		}
 		if err == nil {
-			s.entries[d] = &entry{meta: m, whole: true, trees: map[string]int64{}}
+			s.entries[d] = &entry{meta: m, hasPackage: true, trees: map[string]int64{}}
 		}
 	}
+
 	for _, f := range files {
 		hexed, _ := strings.CutSuffix(f.Name(), metaSuffix)
 		if s.entries[Digest(digestPrefix+hexed)] == nil {
@@ -56,8 +56,8 @@ func (s *scanner) scanPackages() error {
 	return nil
 }
 
-// packageMeta reads the meta of a package, or rebuilds it from the package, which
-// may exist on no other host.
+// packageMeta reads the metadata of a package. If that is damaged, it rebuilds it from the package, which may exist on
+// no other host.
 func (s *scanner) packageMeta(d Digest) (m meta, err error) {
 	info, err := os.Stat(s.disk.path(dirPackages, d.hex()))
 	if err != nil {
@@ -68,6 +68,7 @@ func (s *scanner) packageMeta(d Digest) (m meta, err error) {
 	if err == nil && m.Size == info.Size() && m.check(s.limit) == nil || errors.As(err, new(*durable.LaterFormatError)) {
 		return m, err
 	}
+
 	f, err := os.Open(s.disk.path(dirPackages, d.hex()))
 	if err != nil {
 		return m, err
@@ -82,13 +83,13 @@ func (s *scanner) packageMeta(d Digest) (m meta, err error) {
 		return m, ErrCorrupt
 	}
 	m = meta{Chunks: chunks, Name: cleanName(m.Name)}
-	s.renew(path, m)
+	s.replaceMeta(path, m)
 	return m, nil
 }
 
-// renew replaces a damaged meta. If that fails, as on a full disk, the next start
-// tries again. The package or tree stays.
-func (s *scanner) renew(path string, meta any) {
+// replaceMeta replaces a damaged metadata file. If that fails, as on a full disk, the next start tries again; the
+// package or its unpacked directory stays.
+func (s *scanner) replaceMeta(path string, meta any) {
 	if err := s.disk.writeJSON(path, meta); err != nil {
 		s.log.Warn("replace the damaged metadata of a package", "file", path, "error", err)
 		return
@@ -96,8 +97,8 @@ func (s *scanner) renew(path string, meta any) {
 	s.log.Warn("replaced the damaged metadata of a package", "file", path)
 }
 
-// scanTrees finds the unpacked trees. A meta without its tree, a tree without its
-// meta and one that may not have reached the disk before a crash are removed.
+// scanTrees adds the unpacked packages to the index. It removes a metadata file without its directory, a directory
+// without metadata, and a directory that may not have reached the disk before a crash.
 func (s *scanner) scanTrees() error {
 	files, err := os.ReadDir(s.disk.path(dirTrees))
 	if err != nil {
@@ -126,17 +127,18 @@ func (s *scanner) scanTrees() error {
 	return nil
 }
 
-// treeMeta reads the meta of a tree. If it is damaged and a process runs from the
-// tree, the tree was complete in this boot, and gets a new meta.
+// treeMeta reads the metadata of an unpacked package. If that is damaged and a process runs from the directory, the
+// directory was complete in this boot, and gets new metadata.
 func (s *scanner) treeMeta(name string) (m treeMeta, err error) {
 	dir := s.disk.path(dirTrees, name)
 	if _, err := os.Lstat(dir); err != nil {
 		return m, err
 	}
 	err = readJSON(dir+metaSuffix, &m)
-	if err == nil || errors.As(err, new(*durable.LaterFormatError)) || runsFrom(dir) == 0 {
+	if err == nil || errors.As(err, new(*durable.LaterFormatError)) || findProcessUsing(dir) == 0 {
 		return m, err
 	}
+
 	m.Boot, _ = bootclock.Read()
 	err = filepath.WalkDir(dir, func(_ string, f fs.DirEntry, err error) error {
 		if err != nil || f.IsDir() {
@@ -151,6 +153,6 @@ func (s *scanner) treeMeta(name string) (m treeMeta, err error) {
 	if err != nil {
 		return m, err
 	}
-	s.renew(dir+metaSuffix, m)
+	s.replaceMeta(dir+metaSuffix, m)
 	return m, nil
 }

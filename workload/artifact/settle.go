@@ -21,6 +21,7 @@ func (s *Store) Settle(ctx context.Context) error {
 		}
 	}
 	s.mu.Unlock()
+
 	var errs []error
 	for _, name := range names {
 		if err := s.settle(ctx, name); err != nil && !errors.Is(err, fs.ErrNotExist) { // removed meanwhile
@@ -39,6 +40,7 @@ func (s *Store) settle(ctx context.Context, name string) error {
 	if err := flushTree(ctx, s.disk.path(dirTrees, name)); err != nil {
 		return err
 	}
+
 	m.Settled = true
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,8 +16,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 )
 
-// The directories of a store. Copies pass through the store and trees to their
-// package; the rest is private to the agent.
+// The directories and files of a store. Copies may traverse the store and dirTrees to reach their unpacked package; the
+// rest is private to the agent.
 const (
 	dirPackages = "packages" // <hex>: a whole package; <hex>.meta: its Chunks and name
 	dirParts    = "parts"    // packages that are being fetched
@@ -29,12 +29,11 @@ const (
 	metaSuffix = ".meta"
 )
 
-// Config of a Store.
+// Config configures a Store.
 type Config struct {
 	Dir    string // made if absent
 	Limits Limits
-	// Spare is how much of the file system is left free for others: nothing is
-	// written beyond it. Default 64 MiB.
+	// Spare is how many bytes of the file system the store leaves free for other programs. Default 64 MiB.
 	Spare int64
 	// MakeRoom is called before a write of need bytes fails for lack of space. It may remove
 	// packages, and the write goes on if it then fits. May be nil.
@@ -50,7 +49,7 @@ func (c *Config) validate() error {
 		return errors.New("configure artifact store: Spare is negative")
 	}
 	c.Limits = c.Limits.withDefaults()
-	orElse(&c.Spare, 64<<20)
+	setDefault(&c.Spare, 64<<20)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -67,9 +66,9 @@ type Store struct {
 	disk  *disk
 	parts *partStore
 
-	mu      sync.Mutex
-	entries index
-	clock   uint64 // rises with each use; gives an order, not a time
+	mu         sync.Mutex
+	entries    index
+	useCounter uint64 // counts uses of packages, to order them by last use
 }
 
 // index has an entry for each package of a store.
@@ -77,22 +76,21 @@ type index map[Digest]*entry
 
 // entry describes a package that is stored, unpacked or both.
 type entry struct {
-	meta  meta
-	whole bool
-	trees map[string]int64 // bytes by the name of the directory
-	used  uint64
+	meta       meta
+	hasPackage bool
+	trees      map[string]int64 // bytes by the name of the directory
+	used       uint64
 }
 
-// meta is the file beside a package.
+// meta is the content of the metadata file next to a package.
 type meta struct {
 	Chunks
 	Name string `json:"name,omitempty"`
 }
 
-// treeMeta is the file beside an unpacked package. A tree is not flushed when it
-// is made: that would hold up its copies, and everybody else on the disk. Until it
-// is settled it is valid only in the boot that made it, and is unpacked again
-// after a reboot.
+// treeMeta is the content of the metadata file next to an unpacked package. Unpacked files are not flushed at once,
+// because that would delay the copies and everything else on the disk. Until Settle has flushed them, they are valid
+// only in the boot that made them, and are unpacked again after a reboot.
 type treeMeta struct {
 	Bytes   int64  `json:"bytes"`
 	Files   int    `json:"files"`
@@ -100,7 +98,7 @@ type treeMeta struct {
 	Settled bool   `json:"settled,omitempty"`
 }
 
-// valid reports whether the tree is known to be whole.
+// valid reports whether the unpacked files are known to be complete.
 func (m treeMeta) valid() bool {
 	boot, _ := bootclock.Read()
 	return m.Settled || m.Boot != "" && m.Boot == boot
@@ -112,7 +110,7 @@ type Info struct {
 	Name     string // given when it was pushed; for display
 	Size     int64  // bytes of the package; 0 if only unpacked trees are left
 	Unpacked int64  // bytes of its unpacked trees
-	Used     uint64 // a higher one was used later
+	Used     uint64 // orders packages by last use; higher is more recent
 }
 
 // Open opens the store and removes the unfinished work that a crash has left.
@@ -120,7 +118,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	s := &Store{cfg: cfg, disk: &disk{dir: cfg.Dir, spare: cfg.Spare, makeRoom: cfg.MakeRoom}, entries: index{}}
+	s := &Store{cfg: cfg, disk: &disk{dir: cfg.Dir, spare: cfg.Spare, freeUpSpace: cfg.MakeRoom}, entries: index{}}
 	s.Images = &Images{store: s}
 	s.parts = &partStore{disk: s.disk, log: cfg.Logger, fetching: map[Digest]chan struct{}{}}
 	if err := s.disk.makeDirs(); err != nil {
@@ -145,17 +143,17 @@ func (x index) entry(d Digest) *entry {
 	return e
 }
 
-// Has reports whether the whole package is here.
+// Has reports whether the complete package is in the store.
 func (s *Store) Has(d Digest) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.entries[d]
-	return e != nil && e.whole
+	return e != nil && e.hasPackage
 }
 
 // Open opens a package to read. The caller closes the file.
 func (s *Store) Open(d Digest) (*os.File, error) {
-	s.use(d)
+	s.markUsed(d)
 	if !s.Has(d) {
 		return nil, fmt.Errorf("open package %s: %w", d.Short(), ErrAbsent)
 	}
@@ -163,7 +161,7 @@ func (s *Store) Open(d Digest) (*os.File, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = ErrAbsent // the file was removed from outside
 		s.mu.Lock()
-		s.entries.entry(d).whole = false
+		s.entries.entry(d).hasPackage = false
 		s.mu.Unlock()
 	}
 	if err != nil {
@@ -177,7 +175,7 @@ func (s *Store) Chunks(d Digest) (Chunks, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.entries[d]
-	if e == nil || !e.whole {
+	if e == nil || !e.hasPackage {
 		return Chunks{}, fmt.Errorf("read chunks of package %s: %w", d.Short(), ErrAbsent)
 	}
 	return e.meta.Chunks, nil
@@ -208,7 +206,7 @@ func (s *Store) List() []Info {
 
 func (e *entry) info(d Digest) Info {
 	i := Info{Digest: d, Name: e.meta.Name, Used: e.used}
-	if e.whole {
+	if e.hasPackage {
 		i.Size = e.meta.Size
 	}
 	for _, n := range e.trees {
@@ -217,7 +215,7 @@ func (e *entry) info(d Digest) Info {
 	return i
 }
 
-// Size is how many bytes all packages and trees have.
+// Size returns the total bytes of all packages and their unpacked files.
 func (s *Store) Size() (n int64) {
 	for _, i := range s.List() {
 		n += i.Size + i.Unpacked
@@ -225,13 +223,13 @@ func (s *Store) Size() (n int64) {
 	return n
 }
 
-// use notes that a package was used now.
-func (s *Store) use(d Digest) {
+// markUsed makes a package the most recently used one.
+func (s *Store) markUsed(d Digest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e := s.entries[d]; e != nil {
-		s.clock++
-		e.used = s.clock
+		s.useCounter++
+		e.used = s.useCounter
 	}
 }
 
@@ -250,12 +248,14 @@ func (s *Store) Put(ctx context.Context, r io.Reader, opt PutOptions) (Digest, e
 			return "", fmt.Errorf("store package: %w", err)
 		}
 	}
+
 	f, err := os.CreateTemp(s.disk.path(dirTemp), "put-")
 	if err != nil {
 		return "", fmt.Errorf("store package: %w", err)
 	}
 	defer os.Remove(f.Name()) //nolint:errcheck // gone if it was put in place
 	defer f.Close()
+
 	sum := newChunker()
 	n, err := s.receive(ctx, f, sum, io.LimitReader(contextReader{ctx, r}, s.cfg.Limits.Package+1))
 	if err == nil && n > s.cfg.Limits.Package {
@@ -267,6 +267,7 @@ func (s *Store) Put(ctx context.Context, r io.Reader, opt PutOptions) (Digest, e
 	if err != nil {
 		return "", fmt.Errorf("store package: %w", err)
 	}
+
 	d, chunks := sum.finish()
 	if opt.Want != "" && d != opt.Want {
 		return "", fmt.Errorf("store package %s: %w: got %s", opt.Want.Short(), ErrCorrupt, d.Short())
@@ -274,18 +275,18 @@ func (s *Store) Put(ctx context.Context, r io.Reader, opt PutOptions) (Digest, e
 	return d, s.commit(f, d, meta{Chunks: chunks, Name: cleanName(opt.Name)})
 }
 
-// receive copies r to f and sum. It hashes one block while it reads and writes the next, and has
-// the disk write meanwhile, so that the flush at the end is short.
+// receive copies r to f and sum. It hashes one block while it reads and writes the next. It also starts each block's
+// write-back at once, so that the flush at the end is short.
 func (s *Store) receive(ctx context.Context, f *os.File, sum *chunker, r io.Reader) (size int64, err error) {
 	const block = 1 << 20
 	var hashing sync.WaitGroup
 	defer hashing.Wait()
-	room := &spaceWriter{ctx: ctx, disk: s.disk, w: f}
+	out := &spaceWriter{ctx: ctx, disk: s.disk, w: f}
 	for buf, other := new(bytes.Buffer), new(bytes.Buffer); ; buf, other = other, buf {
 		buf.Reset()
 		n, err := buf.ReadFrom(io.LimitReader(r, block))
 		if err == nil && n > 0 {
-			_, err = room.Write(buf.Bytes())
+			_, err = out.Write(buf.Bytes())
 		}
 		if err != nil || n == 0 {
 			return size, err
@@ -297,15 +298,16 @@ func (s *Store) receive(ctx context.Context, f *os.File, sum *chunker, r io.Read
 	}
 }
 
-// commit puts a checked file in place: first durable, then visible.
+// commit moves a verified file into the store as package d. The file is flushed before it becomes visible.
 func (s *Store) commit(f *os.File, d Digest, m meta) error {
 	if err := s.disk.sync(f); err != nil {
 		return fmt.Errorf("store package %s: %w", d.Short(), err)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e := s.entries[d]; e != nil && e.whole {
-		m.Name = keep(m.Name, e.meta.Name)
+	if e := s.entries[d]; e != nil && e.hasPackage {
+		m.Name = firstNonEmpty(m.Name, e.meta.Name)
 	}
 	err := s.disk.writeJSON(s.disk.path(dirPackages, d.hex()+metaSuffix), m)
 	if err == nil {
@@ -317,21 +319,22 @@ func (s *Store) commit(f *os.File, d Digest, m meta) error {
 	if err != nil {
 		return fmt.Errorf("store package %s: %w", d.Short(), err)
 	}
+
 	e := s.entries.entry(d)
-	e.meta, e.whole = m, true
-	s.clock++
-	e.used = s.clock
+	e.meta, e.hasPackage = m, true
+	s.useCounter++
+	e.used = s.useCounter
 	return nil
 }
 
-func keep(now, before string) string {
+func firstNonEmpty(now, before string) string {
 	if now == "" {
 		return before
 	}
 	return now
 }
 
-// spaceWriter stops before the file system is full.
+// spaceWriter is a writer that fails with a *SpaceError before the file system is full.
 type spaceWriter struct {
 	ctx   context.Context
 	disk  *disk
@@ -339,11 +342,11 @@ type spaceWriter struct {
 	since int64 // bytes since the last check
 }
 
-// checkEvery is how many bytes are written between two checks of the free space.
-const checkEvery = 8 << 20
+// spaceCheckBytes is how many bytes are written between two checks of the free space.
+const spaceCheckBytes = 8 << 20
 
 func (r *spaceWriter) Write(p []byte) (int, error) {
-	if r.since == 0 || r.since > checkEvery {
+	if r.since == 0 || r.since > spaceCheckBytes {
 		if err := r.disk.checkSpace(r.ctx, int64(len(p))); err != nil {
 			return 0, err
 		}
@@ -354,7 +357,7 @@ func (r *spaceWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// SpaceError is a file system without the room for a package.
+// SpaceError reports that the file system lacks the free space for a package.
 type SpaceError struct {
 	Dir        string
 	Need, Free int64 // bytes; Free excludes Config.Spare
@@ -364,7 +367,7 @@ func (e *SpaceError) Error() string {
 	return fmt.Sprintf("no space: %s are needed below %s and %s may be used; free some", Bytes(e.Need), e.Dir, Bytes(max(e.Free, 0)))
 }
 
-// contextReader ends a long copy with its context.
+// contextReader is a reader that fails once its context has ended.
 type contextReader struct {
 	ctx context.Context
 	r   io.Reader

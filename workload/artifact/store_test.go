@@ -113,7 +113,7 @@ func TestCollect(t *testing.T) {
 		t.Fatalf("gone: %v, %v", gone, err)
 	}
 	s = openStore(t, s.cfg.Dir) // the order of use outlives the agent
-	s.use(d[2])
+	s.markUsed(d[2])
 	put(t, s, noise(9, 1000))
 	keep = Keep{Pinned: map[Digest]bool{d[0]: true}, Bound: 3000}
 	if gone, err = s.Collect(keep); err != nil || len(gone) != 1 || gone[0].Digest != d[1] {
@@ -167,9 +167,9 @@ func TestWhatRunsIsNotRemoved(t *testing.T) {
 	}
 }
 
-// TestKilledAtAnyTime: a process that puts, unpacks and removes packages is killed
+// TestStoreSurvivesKillAtAnyTime: a process that puts, unpacks and removes packages is killed
 // repeatedly. The next process sees only complete packages and trees.
-func TestKilledAtAnyTime(t *testing.T) {
+func TestStoreSurvivesKillAtAnyTime(t *testing.T) {
 	base := t.TempDir()
 	dir := filepath.Join(base, "store")
 	t.Cleanup(func() { removeTree(dir) })
@@ -256,7 +256,7 @@ func TestUseOfPinnedPackagesKeepsTheSavedOrder(t *testing.T) {
 	a, b := put(t, s, noise(1, 10)), put(t, s, noise(2, 10))
 	var saved [2][2]Digest
 	for i, d := range []Digest{a, b} {
-		s.use(d)
+		s.markUsed(d)
 		_, err := s.Collect(Keep{Pinned: map[Digest]bool{a: true, b: true}})
 		if err := errors.Join(err, readJSON(s.disk.path(fileOrder), &saved[i])); err != nil {
 			t.Fatal(err)

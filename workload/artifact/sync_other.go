@@ -7,11 +7,11 @@ import (
 	"os"
 )
 
-// freeSpace is unknown on this system; a full disk shows as a write error.
+// freeSpace reports unlimited space on this system; a full disk shows as a write error.
 func freeSpace(string) (int64, error) { return math.MaxInt64, nil }
 
 // syncAll is not needed on this system, which unpacks no images.
 func syncAll(string) error { return nil }
 
-// startWriting leaves all writing to the flush on this system.
+// startWriting does nothing on this system; the later flush writes all data.
 func startWriting(*os.File, int64, int64) {}

@@ -11,57 +11,56 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// The modes of unpacked files: read-only to everybody, executable or not. The
-// agent's user owns them, so that copies, which run as other users, cannot change
-// the files they share.
+// The modes of unpacked files: read-only to everybody, executable or not. The agent's user owns the files, so that
+// copies, which run as other users, cannot change the files they share.
 const (
 	modeDir  fs.FileMode = 0o555
 	modeFile fs.FileMode = 0o444
 	modeExec fs.FileMode = 0o555
 
-	modeUnfinished fs.FileMode = 0o700 // of a directory until the tree is whole
+	modeUnfinished fs.FileMode = 0o700 // of a directory while the package is being unpacked
 )
 
-// kind is the type of an entry of a tree.
-type kind int
+// entryKind is the type of an entry of an unpacked package.
+type entryKind int
 
 const (
-	kindNone kind = iota
+	kindNone entryKind = iota
 	kindDir
 	kindFile
 	kindLink
 )
 
-// tree is a package being unpacked. It remembers every name it made and writes to
-// no other, so that no archive can lead a write elsewhere; the os.Root beneath is
-// a second safeguard. Without a root it only checks.
+// tree is a package being unpacked. It remembers every name that it has made and writes to no other, so that no archive
+// can direct a write elsewhere; the os.Root beneath is a second safeguard. Without a root it only checks the archive and
+// writes nothing.
 type tree struct {
-	root   *os.Root     // nil: check alone
-	room   *spaceWriter // set with root
+	root   *os.Root     // nil if the archive is only checked
+	out    *spaceWriter // set with root
 	lim    Limits
 	packed int64 // bytes of the package
 	plain  bool  // the package itself is a file of the tree
 
-	names map[string]kind
+	names map[string]entryKind
 	dirs  []string
-	links map[string]string // symbolic links, made when all else is there
+	links map[string]string // symbolic links, which are made after all other entries
 	bytes int64
 
-	unfit map[string]string // when checking: why the kernel could not execute a file
-	sums  map[string]string // when listing: see Files
+	notExecutable map[string]string // when checking: why the kernel could not execute a file
+	sums          map[string]string // when listing: see Files
 }
 
 func newTree(root *os.Root, lim Limits, packed int64) *tree {
-	return &tree{root: root, lim: lim, packed: packed, names: map[string]kind{}, links: map[string]string{}, unfit: map[string]string{}}
+	return &tree{root: root, lim: lim, packed: packed, names: map[string]entryKind{}, links: map[string]string{}, notExecutable: map[string]string{}}
 }
 
-// clean checks a name of an archive and returns it in canonical form; empty for
-// the package itself.
-func (t *tree) clean(name string) (string, error) {
+// cleanPath validates the path of an archive entry and returns it in canonical form. The result is empty for the
+// archive's top directory.
+func (t *tree) cleanPath(name string) (string, error) {
 	switch {
 	case len(name) > t.lim.Name:
 		return "", refused("%q: the path is longer than %d bytes", clip.Text(name), t.lim.Name)
@@ -88,11 +87,10 @@ func (t *tree) clean(name string) (string, error) {
 	return strings.Join(parts, "/"), nil
 }
 
-// add makes the directories above name and claims it. A directory may come
-// twice, anything else once.
-func (t *tree) add(name string, k kind) error {
+// add makes the parent directories of name, and registers name. It refuses a name that is already registered.
+func (t *tree) add(name string, k entryKind) error {
 	if dir := path.Dir(name); dir != "." {
-		if err := t.dir(dir); err != nil {
+		if err := t.addDir(dir); err != nil {
 			return err
 		}
 	}
@@ -106,8 +104,8 @@ func (t *tree) add(name string, k kind) error {
 	return nil
 }
 
-// dir makes a directory and those above it. The name is clean.
-func (t *tree) dir(name string) error {
+// addDir makes a directory and its parents, unless they exist. name must come from cleanPath.
+func (t *tree) addDir(name string) error {
 	switch t.names[name] {
 	case kindDir:
 		return nil
@@ -128,17 +126,17 @@ func (t *tree) dir(name string) error {
 	return t.root.Mkdir(name, modeUnfinished)
 }
 
-// file makes a regular file with the content of r. The name is clean.
-func (t *tree) file(name string, exec bool, r io.Reader) error {
+// addFile makes a regular file with the content of r. name must come from cleanPath.
+func (t *tree) addFile(name string, exec bool, r io.Reader) error {
 	if name == "" {
 		return refused("a file without a name")
 	}
 	if err := t.add(name, kindFile); err != nil {
 		return err
 	}
-	most := t.most()
+	most := t.maxBytes()
 	r = io.LimitReader(r, most-t.bytes+1)
-	n, err := t.copy(name, exec, r)
+	n, err := t.writeFile(name, exec, r)
 	t.bytes += n
 	switch {
 	case err == nil && t.bytes > t.lim.Bytes:
@@ -151,23 +149,23 @@ func (t *tree) file(name string, exec bool, r io.Reader) error {
 	return nil
 }
 
-// most is how many bytes all files may have.
-func (t *tree) most() int64 { return min(t.lim.Bytes, t.packed*t.lim.Ratio+ratioFree) }
+// maxBytes returns the limit on the total size of the unpacked files.
+func (t *tree) maxBytes() int64 { return min(t.lim.Bytes, t.packed*t.lim.Ratio+ratioExemptBytes) }
 
-// forMacOS reports whether a file begins as a Mach-O executable, or as a bundle of fewer than 16.
-// Java classes begin like such a bundle, with a greater number.
-func forMacOS(head []byte) bool {
+// isMachO reports whether a file begins like a macOS executable, or like a universal binary of fewer than 16
+// architectures. Java classes have the same magic number as a universal binary, followed by a greater number.
+func isMachO(head []byte) bool {
 	return len(head) >= 8 && (string(head[:4]) == "\xcf\xfa\xed\xfe" || string(head[:7]) == "\xca\xfe\xba\xbe\x00\x00\x00" && head[7] < 16)
 }
 
-func (t *tree) copy(name string, exec bool, r io.Reader) (n int64, err error) {
+func (t *tree) writeFile(name string, exec bool, r io.Reader) (n int64, err error) {
 	if t.root == nil {
 		head, body := peek(r)
-		switch t.unfit[name] = textfile.ScriptFault(head); {
-		case forMacOS(head):
-			t.unfit[name] = "is a program for macOS; build it for Linux, as with GOOS=linux"
-		case t.unfit[name] == "" && !exec:
-			t.unfit[name] = "is not executable; chmod +x it before you pack it"
+		switch t.notExecutable[name] = textfile.ScriptFault(head); {
+		case isMachO(head):
+			t.notExecutable[name] = "is a program for macOS; build it for Linux, as with GOOS=linux"
+		case t.notExecutable[name] == "" && !exec:
+			t.notExecutable[name] = "is not executable; chmod +x it before you pack it"
 		}
 		if t.sums == nil {
 			return io.Copy(io.Discard, body)
@@ -177,12 +175,13 @@ func (t *tree) copy(name string, exec bool, r io.Reader) (n int64, err error) {
 		t.sums[name] = fmt.Sprintf("%x %t", sum.Sum(nil)[:12], exec)
 		return n, err
 	}
+
 	f, err := t.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return 0, err
 	}
-	t.room.w = f
-	n, err = io.Copy(t.room, r)
+	t.out.w = f
+	n, err = io.Copy(t.out, r)
 	mode := modeFile
 	if exec {
 		mode = modeExec
@@ -190,9 +189,8 @@ func (t *tree) copy(name string, exec bool, r io.Reader) (n int64, err error) {
 	return n, errors.Join(err, f.Chmod(mode), f.Close())
 }
 
-// symlink notes a symbolic link, to be made at the end. It must be relative and
-// stay inside: it may only begin with "..", not hold one later, so that the
-// element before a ".." is never itself a link.
+// symlink notes a symbolic link, to be made at the end. The target must be relative and stay inside the package. It may
+// have ".." only at its beginning, so that the element before a ".." is never itself a link.
 func (t *tree) symlink(name, target string) error {
 	if name == "" {
 		return refused("a link without a name")
@@ -203,6 +201,7 @@ func (t *tree) symlink(name, target string) error {
 	case strings.HasPrefix(target, "/"):
 		return refused("link %q leads to %q: only relative links inside the package are allowed", clip.Text(name), clip.Text(target))
 	}
+
 	up, down := 0, false
 	for part := range strings.SplitSeq(target, "/") {
 		switch {
@@ -218,6 +217,7 @@ func (t *tree) symlink(name, target string) error {
 	if up > strings.Count(name, "/") {
 		return refused("link %q leads to %q, out of the package", clip.Text(name), clip.Text(target))
 	}
+
 	if err := t.add(name, kindLink); err != nil {
 		return err
 	}
@@ -234,7 +234,7 @@ func (t *tree) hardlink(name, target string) error {
 		return err
 	}
 	if t.root == nil {
-		if t.unfit[name] = t.unfit[target]; t.sums != nil {
+		if t.notExecutable[name] = t.notExecutable[target]; t.sums != nil {
 			t.sums[name] = t.sums[target]
 		}
 		return nil
@@ -252,12 +252,14 @@ func (t *tree) finish() error {
 			return err
 		}
 	}
+
 	for name := range t.links {
 		// A dangling link is harmless; os.Root detects a link that leads out.
 		if _, err := t.root.Stat(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return refused("link %q: %v", clip.Text(name), err)
 		}
 	}
+
 	slices.Reverse(t.dirs) // the deepest first
 	for _, dir := range t.dirs {
 		if err := t.root.Chmod(dir, modeDir); err != nil {

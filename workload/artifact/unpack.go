@@ -14,11 +14,11 @@ import (
 	"os"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 )
 
-// The bounds of a decoder's memory: a window that real archives need.
+// maxWindow limits the window size, and so the memory, of the zstd decoder. Real archives need this much.
 const maxWindow = 128 << 20
 
 // format is how a package is packed.
@@ -53,16 +53,16 @@ func formatOf(head []byte) (format, error) {
 	return formatPlain, nil
 }
 
-// file is the source that a package is unpacked from.
-type file interface {
+// packageFile is the source that a package is unpacked from.
+type packageFile interface {
 	io.Reader
 	io.ReaderAt
 	io.Seeker
 }
 
-// unpack reads a package of the given size into t and returns the digest of all
-// that it read. Plain is the name of the file that a plain package becomes.
-func unpack(ctx context.Context, t *tree, f file, plain string) (Digest, error) {
+// unpack unpacks the package f into t, and returns the digest of all bytes that it read. If the package is not an
+// archive, it becomes a file with the name plain.
+func unpack(ctx context.Context, t *tree, f packageFile, plain string) (Digest, error) {
 	head := make([]byte, headSize)
 	n, err := f.ReadAt(head, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -72,6 +72,7 @@ func unpack(ctx context.Context, t *tree, f file, plain string) (Digest, error) 
 	if err != nil {
 		return "", err
 	}
+
 	sum := sha256.New()
 	r := io.TeeReader(contextReader{ctx, f}, sum)
 	switch form {
@@ -80,14 +81,14 @@ func unpack(ctx context.Context, t *tree, f file, plain string) (Digest, error) 
 			err = unzip(ctx, t, f)
 		}
 		if err == nil {
-			err = keepZip(ctx, t, f, plain)
+			err = keepExecutableZip(ctx, t, f, plain)
 		}
 	case formatPlain:
 		if plain == "" {
 			return "", refused("the package is not an archive and has no file name; pack it with ganglion artifact push")
 		}
 		t.plain = true
-		err = t.file(plain, true, r)
+		err = t.addFile(plain, true, r)
 	default:
 		err = untarCompressed(ctx, t, r)
 	}
@@ -97,20 +98,19 @@ func unpack(ctx context.Context, t *tree, f file, plain string) (Digest, error) 
 	if err != nil {
 		return "", err
 	}
-	return rest(r, sum)
+	return finishDigest(r, sum)
 }
 
-// rest reads the bytes after the end of an archive, so that the digest is of the
-// whole.
-func rest(r io.Reader, sum hash.Hash) (Digest, error) {
+// finishDigest reads the bytes after the end of an archive, and returns the digest of the whole package.
+func finishDigest(r io.Reader, sum hash.Hash) (Digest, error) {
 	if _, err := io.Copy(io.Discard, r); err != nil {
 		return "", err
 	}
 	return digestOf(sum.Sum(nil)), nil
 }
 
-// untarCompressed unpacks a tar behind its compression. Decoders read ahead of the tar,
-// but always through r, so the digest covers those bytes.
+// untarCompressed decompresses and unpacks a tar. Decoders read ahead of the tar, but always through r, so the digest
+// covers those bytes.
 func untarCompressed(ctx context.Context, t *tree, r io.Reader) error {
 	plain, done, err := Decompress(bufio.NewReaderSize(r, 256<<10))
 	if err != nil {
@@ -120,10 +120,10 @@ func untarCompressed(ctx context.Context, t *tree, r io.Reader) error {
 	return untar(ctx, t, plain)
 }
 
-// untar unpacks the entries of a tar. Headers count too: they were decompressed.
+// untar unpacks the entries of a tar. The size limit includes the headers, because they were decompressed too.
 func untar(ctx context.Context, t *tree, r io.Reader) error {
-	most := t.most() + int64(t.lim.Files)*headerRoom
-	tr := tar.NewReader(contextReader{ctx, &capped{r, most}})
+	most := t.maxBytes() + int64(t.lim.Files)*headerAllowance
+	tr := tar.NewReader(contextReader{ctx, &cappedReader{r, most}})
 	entries := 0
 	for {
 		h, err := tr.Next()
@@ -137,27 +137,27 @@ func untar(ctx context.Context, t *tree, r io.Reader) error {
 			return refused("the archive is damaged, or what it compresses is not a tar; decompress a single file first")
 		}
 		if err != nil {
-			return damaged(err)
+			return asDamagedArchive(err)
 		}
 		if entries++; entries > 2*t.lim.Files {
 			return refused("more than %d files", t.lim.Files)
 		}
 		if err := untarEntry(t, h, tr); err != nil {
-			return damaged(err)
+			return asDamagedArchive(err)
 		}
 	}
 }
 
-// headerRoom bounds the average size of a file's headers.
-const headerRoom = 4 << 10
+// headerAllowance is the average number of header bytes that each file of a tar may have.
+const headerAllowance = 4 << 10
 
-// capped refuses to read more than left bytes.
-type capped struct {
+// cappedReader is a reader that fails with ErrRefused after more than left bytes.
+type cappedReader struct {
 	r    io.Reader
 	left int64
 }
 
-func (c *capped) Read(p []byte) (int, error) {
+func (c *cappedReader) Read(p []byte) (int, error) {
 	n, err := c.r.Read(p)
 	if c.left -= int64(n); c.left < 0 {
 		return 0, refused("the package unpacks to much more than its size")
@@ -169,19 +169,19 @@ func untarEntry(t *tree, h *tar.Header, r io.Reader) error {
 	if h.Typeflag == tar.TypeXGlobalHeader {
 		return nil
 	}
-	name, err := t.clean(h.Name)
+	name, err := t.cleanPath(h.Name)
 	if err != nil {
 		return err
 	}
 	switch h.Typeflag {
 	case tar.TypeDir:
-		return t.dir(name)
+		return t.addDir(name)
 	case tar.TypeReg, tar.TypeGNUSparse:
-		return t.file(name, h.Mode&0o111 != 0, r)
+		return t.addFile(name, h.Mode&0o111 != 0, r)
 	case tar.TypeSymlink:
 		return t.symlink(name, h.Linkname)
 	case tar.TypeLink:
-		target, err := t.clean(h.Linkname)
+		target, err := t.cleanPath(h.Linkname)
 		if err != nil {
 			return err
 		}
@@ -190,9 +190,9 @@ func untarEntry(t *tree, h *tar.Header, r io.Reader) error {
 	return refused("%q is neither file, directory nor link: devices and the like are not unpacked", clip.Text(h.Name))
 }
 
-// damaged marks a decoder's error as ErrRefused: the bytes match the digest, so
+// asDamagedArchive marks a decoder's error as ErrRefused: the bytes match the digest, so
 // fetching them again cannot help. Faults of this host are returned unchanged.
-func damaged(err error) error {
+func asDamagedArchive(err error) error {
 	var path *fs.PathError
 	var link *os.LinkError
 	var space *SpaceError
@@ -228,9 +228,8 @@ func checkedTree(ctx context.Context, f *os.File, plain string, lim Limits) (*tr
 	return t, err
 }
 
-// treeNames are the directories that a package may be unpacked to: that of an
-// archive, and that of a plain file, which includes the caller's name for the
-// file.
+// treeNames returns the names of the directories that a package may be unpacked to. An archive uses its digest. A plain
+// file uses its digest and the file name plain.
 func treeNames(d Digest, plain string) []string {
 	names := []string{d.hex()}
 	if plain = cleanName(plain); plain != "" {
@@ -244,8 +243,7 @@ func digestOfTree(name string) (Digest, error) {
 	return ParseDigest(digestPrefix + hexed)
 }
 
-// Tree returns the directory that a package is unpacked to, and whether it is.
-// Plain is as for Unpack.
+// Tree returns the directory that a package is unpacked to, and whether it has been unpacked. Plain is as for Unpack.
 func (s *Store) Tree(d Digest, plain string) (dir string, ok bool) {
 	for _, name := range treeNames(d, plain) {
 		if dir, ok = s.findTree(d, name); ok {
@@ -255,15 +253,16 @@ func (s *Store) Tree(d Digest, plain string) (dir string, ok bool) {
 	return "", false
 }
 
-// findTree returns the directory for a tree of a package, and whether the tree exists.
+// findTree returns the path of a package's unpacked directory with the given name, and whether it exists. It counts as a
+// use of the package.
 func (s *Store) findTree(d Digest, name string) (dir string, ok bool) {
 	if dir = s.disk.path(dirTrees, name); !s.hasTree(d, name) {
 		return dir, false
 	}
-	if _, err := os.Lstat(dir); err != nil { // it was removed from outside
+	if _, err := os.Lstat(dir); err != nil { // something else has removed it
 		return dir, false
 	}
-	s.use(d)
+	s.markUsed(d)
 	return dir, true
 }
 
@@ -278,23 +277,24 @@ func (s *Store) hasTree(d Digest, name string) bool {
 	return ok
 }
 
-// Unpack unpacks a package that is here, once, and returns its directory:
-// read-only, shared by all copies that run from it, and in place only when it is
-// whole. Plain is the name of the file that a package which is not an archive
-// becomes; it is empty where the package is known to be one.
+// Unpack unpacks a stored package, unless that is already done, and returns its directory. The directory is read-only,
+// is shared by all copies that run from it, and appears only when it is complete. If the package is not an archive, it
+// becomes a file with the name plain; plain may be empty if the package is known to be an archive.
 //
-// ErrRefused means that the package is not fit to be unpacked, ErrCorrupt that the
-// stored package was damaged and has been removed.
+// ErrRefused means that the package's content breaks a rule or a limit. ErrCorrupt means that the stored package was
+// damaged and has been removed.
 func (s *Store) Unpack(ctx context.Context, d Digest, plain string) (string, error) {
 	dir, ok := s.Tree(d, plain)
 	if ok {
 		return dir, nil
 	}
+
 	f, err := s.Open(d)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
+
 	temp, err := os.MkdirTemp(s.disk.path(dirTemp), "tree-")
 	if err != nil {
 		return "", fmt.Errorf("unpack package %s: %w", d.Short(), err)
@@ -302,11 +302,12 @@ func (s *Store) Unpack(ctx context.Context, d Digest, plain string) (string, err
 	defer removeTree(temp) //nolint:errcheck // the next start removes any rest
 	t, err := s.unpackTo(ctx, temp, f, d, plain)
 	if errors.Is(err, ErrCorrupt) {
-		err = errors.Join(err, s.forget(d))
+		err = errors.Join(err, s.removeCorrupt(d))
 	}
 	if err != nil {
 		return "", fmt.Errorf("unpack package %s: %w", d.Short(), err)
 	}
+
 	names := treeNames(d, plain)
 	if !t.plain {
 		names = names[:1]
@@ -326,17 +327,18 @@ func (s *Store) unpackTo(ctx context.Context, temp string, f *os.File, d Digest,
 	if err := s.disk.checkSpace(ctx, info.Size()); err != nil {
 		return nil, err
 	}
+
 	root, err := os.OpenRoot(temp)
 	if err != nil {
 		return nil, err
 	}
 	defer root.Close()
 	t := newTree(root, s.cfg.Limits, info.Size())
-	t.room = &spaceWriter{ctx: ctx, disk: s.disk}
+	t.out = &spaceWriter{ctx: ctx, disk: s.disk}
 	got, err := unpack(ctx, t, f, cleanName(plain))
 	if err != nil {
-		// Only this host's file may be damaged.
-		if errors.Is(err, ErrRefused) && !intact(f, d) {
+		// The package may be sound, and only this host's file of it damaged.
+		if errors.Is(err, ErrRefused) && !matchesDigest(f, d) {
 			err = ErrCorrupt
 		}
 		return nil, err
@@ -347,7 +349,7 @@ func (s *Store) unpackTo(ctx context.Context, temp string, f *os.File, d Digest,
 	return t, nil
 }
 
-func intact(f *os.File, d Digest) bool {
+func matchesDigest(f *os.File, d Digest) bool {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return false
 	}
@@ -356,29 +358,29 @@ func intact(f *os.File, d Digest) bool {
 	return err == nil && digestOf(sum.Sum(nil)) == d
 }
 
-// forget removes a package that is corrupt on disk. Trees unpacked earlier stay
-// valid.
-func (s *Store) forget(d Digest) error {
+// removeCorrupt removes a package that is corrupt on disk. Files that were unpacked from it earlier stay valid.
+func (s *Store) removeCorrupt(d Digest) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	err := os.Remove(s.disk.path(dirPackages, d.hex()))
 	if err == nil {
-		s.entries.entry(d).whole = false
+		s.entries.entry(d).hasPackage = false
 	}
 	return err
 }
 
-// placeTree makes an unpacked tree visible.
+// placeTree moves a completely unpacked package from temp to dir, and adds it to the index.
 func (s *Store) placeTree(temp, dir string, d Digest, m treeMeta, mode fs.FileMode) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	name := dir[strings.LastIndex(dir, "/")+1:]
 	e := s.entries.entry(d)
-	if _, ok := e.trees[name]; ok { // the entry of a tree that was removed from outside
+	if _, ok := e.trees[name]; ok { // a stale entry, whose directory something else has removed
 		if err := s.disk.dropTree(name); err != nil {
 			return err
 		}
 	}
+
 	m.Boot, _ = bootclock.Read()
 	err := s.disk.writeJSON(dir+metaSuffix, m)
 	if err == nil {

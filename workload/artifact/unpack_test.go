@@ -217,9 +217,9 @@ func TestHostilePackagesAreRefused(t *testing.T) {
 	}
 }
 
-// TestRottenPackage: a bit that flips on this host's own disk makes the package
+// TestPackageCorruptedOnDiskIsRemoved: a bit that flips on this host's own disk makes the package
 // disappear, so that it is fetched again, and never becomes a tree.
-func TestRottenPackage(t *testing.T) {
+func TestPackageCorruptedOnDiskIsRemoved(t *testing.T) {
 	for name, data := range map[string][]byte{
 		"tar": makeTar(t, good...), "zip": makeZip(t, good...), "zst": zstded(t, makeTar(t, good...)), "plain": []byte("program"),
 	} {
@@ -240,7 +240,7 @@ func TestRottenPackage(t *testing.T) {
 			}
 		}
 		if _, err := s.Unpack(t.Context(), d, "plain"); err != nil {
-			t.Errorf("%s, mended: %v", name, err)
+			t.Errorf("%s, fixed: %v", name, err)
 		}
 	}
 }

@@ -11,25 +11,26 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// maxDirectory is how much of a zip may be its directory, which is read whole.
-const maxDirectory = 32 << 20
+// maxZipDirectoryBytes limits the size of a zip's central directory, which is read into memory.
+const maxZipDirectoryBytes = 32 << 20
 
 // unzip unpacks the entries of a zip.
-func unzip(ctx context.Context, t *tree, f file) error {
+func unzip(ctx context.Context, t *tree, f packageFile) error {
 	size, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
 		return err
 	}
-	at := &cappedReaderAt{r: f, left: maxDirectory}
+	at := &cappedReaderAt{r: f, left: maxZipDirectoryBytes}
 	z, err := zip.NewReader(at, size)
 	if err != nil {
-		return damaged(err)
+		return asDamagedArchive(err)
 	}
 	at.left = -1
+
 	if len(z.File) > 2*t.lim.Files {
 		return refused("more than %d files", t.lim.Files)
 	}
@@ -38,7 +39,7 @@ func unzip(ctx context.Context, t *tree, f file) error {
 	}
 	for _, e := range z.File {
 		if err := unzipEntry(ctx, t, e); err != nil {
-			return damaged(err)
+			return asDamagedArchive(err)
 		}
 	}
 	return nil
@@ -49,19 +50,21 @@ func unzipEntry(ctx context.Context, t *tree, e *zip.File) error {
 	if !hasModes(e) {
 		slashed = strings.ReplaceAll(slashed, `\`, "/") // as Compress-Archive writes paths
 	}
-	name, err := t.clean(slashed)
+	name, err := t.cleanPath(slashed)
 	if err != nil {
 		return err
 	}
+
 	mode := e.Mode()
 	switch {
 	case e.Flags&1 != 0:
 		return refused("%q is encrypted", clip.Text(e.Name))
 	case mode.IsDir() || strings.HasSuffix(slashed, "/"):
-		return t.dir(name)
+		return t.addDir(name)
 	case mode.Type() != 0 && mode.Type() != fs.ModeSymlink:
 		return refused("%q is neither file, directory nor link: devices and the like are not unpacked", clip.Text(e.Name))
 	}
+
 	r, err := e.Open()
 	if err != nil {
 		return err
@@ -75,10 +78,10 @@ func unzipEntry(ctx context.Context, t *tree, e *zip.File) error {
 		return t.symlink(name, string(target))
 	}
 	if hasModes(e) {
-		return t.file(name, mode&0o111 != 0, contextReader{ctx, r})
+		return t.addFile(name, mode&0o111 != 0, contextReader{ctx, r})
 	}
 	head, body := peek(contextReader{ctx, r})
-	return t.file(name, bytes.HasPrefix(head, []byte("#!")) || bytes.HasPrefix(head, []byte("\x7fELF")), body)
+	return t.addFile(name, bytes.HasPrefix(head, []byte("#!")) || bytes.HasPrefix(head, []byte("\x7fELF")), body)
 }
 
 // hasModes reports whether an entry has Unix modes. Windows, Java and many libraries write none.
@@ -90,18 +93,18 @@ func hasModes(e *zip.File) bool {
 
 // peek returns the first bytes of r, and a reader of all of r.
 func peek(r io.Reader) ([]byte, io.Reader) {
-	buf := bufio.NewReaderSize(&sticky{r: r}, textfile.ScriptHead)
+	buf := bufio.NewReaderSize(&stickyErrorReader{r: r}, textfile.ScriptHead)
 	head, _ := buf.Peek(textfile.ScriptHead) // sticky repeats the error to the next Read
 	return head, buf
 }
 
-// sticky is a reader that repeats its first error.
-type sticky struct {
+// stickyErrorReader is a reader that repeats its first error.
+type stickyErrorReader struct {
 	r   io.Reader
 	err error
 }
 
-func (s *sticky) Read(p []byte) (n int, _ error) {
+func (s *stickyErrorReader) Read(p []byte) (n int, _ error) {
 	if s.err == nil {
 		n, s.err = s.r.Read(p)
 	}
@@ -113,8 +116,8 @@ func isZipProgram(name string) bool {
 	return slices.Contains([]string{".jar", ".war", ".ear", ".pyz", ".pex"}, strings.ToLower(path.Ext(name)))
 }
 
-// zipHolds reports whether the zip at file has an entry of that name.
-func zipHolds(file, name string) bool {
+// zipHasEntry reports whether the zip archive at the path file has an entry with the given name.
+func zipHasEntry(file, name string) bool {
 	z, err := zip.OpenReader(file)
 	if err != nil {
 		return true // it is then checked as an archive, which names the damage
@@ -123,14 +126,14 @@ func zipHolds(file, name string) bool {
 	return slices.ContainsFunc(z.File, func(e *zip.File) bool { return path.Clean(e.Name) == name })
 }
 
-// keepZip puts a downloaded jar beside its unpacked content. A host cannot know which of the
-// two the command needs.
-func keepZip(ctx context.Context, t *tree, f file, name string) error {
+// keepExecutableZip also stores a downloaded jar or similar zip as a file, next to its unpacked content. A host cannot
+// know which of the two the command needs.
+func keepExecutableZip(ctx context.Context, t *tree, f packageFile, name string) error {
 	if !isZipProgram(name) || t.names[name] != kindNone {
 		return nil
 	}
 	t.plain = true // the tree depends on the name
-	return t.file(name, true, contextReader{ctx, io.NewSectionReader(f, 0, t.packed)})
+	return t.addFile(name, true, contextReader{ctx, io.NewSectionReader(f, 0, t.packed)})
 }
 
 // cappedReaderAt fails once more than left bytes were read; negative means no bound.
@@ -143,7 +146,7 @@ func (f *cappedReaderAt) ReadAt(p []byte, off int64) (int, error) {
 	if f.left >= 0 {
 		if f.left -= int64(len(p)); f.left < 0 {
 			f.left = 0
-			return 0, refused("its directory is larger than %s", Bytes(maxDirectory))
+			return 0, refused("its directory is larger than %s", Bytes(maxZipDirectoryBytes))
 		}
 	}
 	return f.r.ReadAt(p, off)

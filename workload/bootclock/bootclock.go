@@ -1,6 +1,5 @@
-// Package bootclock reads CLOCK_BOOTTIME, the clock for leases and other times
-// that must include a suspension, and the id of the boot in which its values are
-// valid.
+// Package bootclock reads CLOCK_BOOTTIME, the clock for leases and other durations that must include the time while the
+// host is suspended. It also reads the id of the boot in which that clock's values are valid.
 package bootclock
 
 import (
@@ -10,8 +9,8 @@ import (
 	"time"
 )
 
-// ID names this boot of the host. It is read once: it cannot change while a
-// process lives, and it is asked for with every report.
+// ID returns the kernel's id of the current boot. It is cached, because it cannot change while a process lives, and
+// every report needs it.
 var ID = sync.OnceValues(func() (string, error) {
 	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	return strings.TrimSpace(string(b)), err

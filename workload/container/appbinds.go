@@ -17,12 +17,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// addAppBinds adds the binds of a spec.
+// addAppBinds validates the bind mounts of a spec and adds them to the plan.
 func (p *Plan) addAppBinds(spec workload.Spec) error {
 	for _, b := range spec.Binds {
 		if !filepath.IsAbs(b.Path) || filepath.Clean(b.Path) != b.Path || b.Path == "/" || strings.HasPrefix(b.Path+"/", "/proc/") {
@@ -33,16 +33,16 @@ func (p *Plan) addAppBinds(spec workload.Spec) error {
 	return nil
 }
 
-// inSecrets reports whether a path is the directory runSecrets or lies in it.
-func inSecrets(path string) bool {
+// isInRunSecrets reports whether a path is the directory runSecrets or lies in it.
+func isInRunSecrets(path string) bool {
 	return strings.HasPrefix(strings.TrimPrefix(path, "/var")+"/", runSecrets+"/")
 }
 
-// addOpenSecrets shows the copy's secrets in runSecrets. Binds in there need a directory that can
-// hold their mount points, so the secrets then appear as links to their files in dir.
-func (p *Plan) addOpenSecrets(spec workload.Spec, open, dir string) {
-	switch i := slices.IndexFunc(spec.Binds, func(b workload.Bind) bool { return inSecrets(b.Path) }); {
-	case slices.ContainsFunc(spec.Volumes, func(v workload.Volume) bool { return inSecrets(v.Path) }):
+// addRunSecrets makes the copy's secrets appear in /run/secrets. If the app has a bind in there, that directory must be
+// able to hold its mount point, so the secrets then appear as symlinks to their files in dir.
+func (p *Plan) addRunSecrets(spec workload.Spec, open, dir string) {
+	switch i := slices.IndexFunc(spec.Binds, func(b workload.Bind) bool { return isInRunSecrets(b.Path) }); {
+	case slices.ContainsFunc(spec.Volumes, func(v workload.Volume) bool { return isInRunSecrets(v.Path) }):
 	case i < 0:
 		p.Binds = append(p.Binds, Bind{open, runSecrets, bindHost})
 	default:
@@ -52,7 +52,8 @@ func (p *Plan) addOpenSecrets(spec workload.Spec, open, dir string) {
 	}
 }
 
-// linkSecrets runs inside the copy's root, before the binds cover links of the same name.
+// linkSecrets makes the symlinks to the copy's secrets in /run/secrets. It runs inside the copy's root, before the binds
+// are attached, which may cover links of the same name.
 func (p *Plan) linkSecrets() error {
 	for _, file := range p.SecretLinks {
 		if err := os.MkdirAll(runSecrets, 0o755); err != nil {
@@ -65,29 +66,30 @@ func (p *Plan) linkSecrets() error {
 	return nil
 }
 
-// takeAppBinds takes the binds of the app. It moves the mounts that lie in one of them from others
-// to m. So all of m can be attached last, and the files that a start writes land in no bind.
-func (m *mounts) takeAppBinds(p *Plan, others *mounts) error {
+// cloneAppBinds clones the app's bind mounts into m. It also moves the mounts that lie inside one of them from others to
+// m. So all of m can be attached last, and the files that a start writes land in no bind.
+func (m *detachedMounts) cloneAppBinds(p *Plan, others *detachedMounts) error {
 	for _, b := range p.AppBinds {
 		bind, err := program.TakeBind(b, !p.Rights.Privileged)
 		if err != nil {
 			return err
 		}
-		*m = append(*m, detached{fd: -1, path: b.Path, bind: bind})
+		*m = append(*m, detachedMount{fd: -1, path: b.Path, bind: bind})
 	}
-	*others = slices.DeleteFunc(*others, func(d detached) bool {
+
+	*others = slices.DeleteFunc(*others, func(d detachedMount) bool {
 		inner := !strings.HasPrefix(d.path, namesInside) && slices.ContainsFunc(p.AppBinds, func(b workload.Bind) bool { return b.Covers(d.path) && b.Path != d.path })
 		if inner {
 			*m = append(*m, d)
 		}
 		return inner
 	})
-	slices.SortStableFunc(*m, func(a, b detached) int { return strings.Compare(a.path, b.path) })
+	slices.SortStableFunc(*m, func(a, b detachedMount) int { return strings.Compare(a.path, b.path) })
 	return nil
 }
 
-// seal restricts the binds, once all mount points in them exist.
-func (m *mounts) seal() error {
+// seal applies the final flags, such as read-only, to the app's binds. It must run after all mount points in them exist.
+func (m *detachedMounts) seal() error {
 	for _, d := range *m {
 		if d.bind != nil {
 			if err := d.bind.Seal(); err != nil {
@@ -98,8 +100,8 @@ func (m *mounts) seal() error {
 	return nil
 }
 
-// Sources returns the present files of the app's binds; nil for one that is missing. A namespace
-// shows those of the time when it was mounted.
+// Sources returns the current file info of the source of each of the app's binds, or nil for a missing source. A
+// Namespace keeps showing the files that existed when it was mounted.
 func (p *Plan) Sources() (files []fs.FileInfo) {
 	for _, b := range p.AppBinds {
 		info, _ := os.Stat(b.OnHost()) // the mount reports the error
@@ -108,7 +110,7 @@ func (p *Plan) Sources() (files []fs.FileInfo) {
 	return files
 }
 
-// fillBinds fills the empty directories among the app's binds.
+// fillBinds copies the image's content into the app's empty bind directories that ask for it.
 func (h *Host) fillBinds(p *Plan) error {
 	for _, b := range p.AppBinds {
 		if _, err := os.Lstat(b.OnHost() + workload.SourceRecord); !b.Fill || err == nil {
@@ -124,30 +126,33 @@ func (h *Host) fillBinds(p *Plan) error {
 	return nil
 }
 
-// fillBind gives an empty directory the content, owner and mode of the image's. Otherwise only a
-// directory that no copy has taken gets an owner, so that copies with different users do not take it
-// from each other.
+// fillBind gives an empty bind directory the content, owner and mode of the image's directory at the same path. If there
+// is nothing to copy, it sets the owner only if no copy has claimed the directory yet, so that copies with different
+// users do not take it from each other.
 //
-// Other copies may have mounted the directory. So the files are copied to a stage in Source, which
-// those copies cannot reach, and then moved. The next start completes a move that was interrupted.
+// Other copies may have mounted the directory. So the files are copied to a staging directory in Source, which those
+// copies cannot reach, and then moved. The next start completes a move that was interrupted.
 func (p *Plan) fillBind(b workload.Bind) error {
 	dir, unowned, err := program.OpenToFill(b)
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
+
 	key := sha256.Sum256([]byte(b.Below))
 	stage := filepath.Join(b.Source, fmt.Sprintf(".fill-%x", key[:6]))
 	if _, err := os.Lstat(stage); err == nil {
-		if err := inStage(stage, func(_, whole string) error { return moveInto(dir, whole) }); err != nil {
+		if err := withStagingDir(stage, func(_, whole string) error { return moveInto(dir, whole) }); err != nil {
 			return err
 		}
 	}
+
 	_, err = dir.Readdirnames(1)
-	empty := errors.Is(err, io.EOF) || unowned && onlyDirectories(b.OnHost())
+	empty := errors.Is(err, io.EOF) || unowned && hasOnlyDirectories(b.OnHost())
 	if !empty && !unowned {
 		return err
 	}
+
 	var content []fs.DirEntry
 	source, err := resolveIn(p.Tree, b.Path)
 	if err == nil {
@@ -162,9 +167,10 @@ func (p *Plan) fillBind(b workload.Bind) error {
 	case err != nil:
 		return dir.Chown(int(p.User.UID), int(p.User.GID))
 	default:
-		return takeOwner(dir, source)
+		return copyOwnerAndMode(dir, source)
 	}
-	return inStage(stage, func(half, whole string) error {
+
+	return withStagingDir(stage, func(half, whole string) error {
 		if err := copyTree(source, half, true); err != nil {
 			return err
 		}
@@ -175,9 +181,10 @@ func (p *Plan) fillBind(b workload.Bind) error {
 	})
 }
 
-// inStage calls do with the paths of an incomplete and a complete copy in the directory stage, and
-// then removes it. The paths pass through a descriptor, because a plain program may own the parent.
-func inStage(stage string, do func(half, whole string) error) error {
+// withStagingDir makes the directory stage, calls do with two paths in it, for an incomplete and a complete tree, and
+// then removes it. The paths go through a descriptor, because a copy without an image may own the parent and replace
+// stage.
+func withStagingDir(stage string, do func(half, whole string) error) error {
 	if err := os.Mkdir(stage, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
@@ -196,9 +203,9 @@ func inStage(stage string, do func(half, whole string) error) error {
 	return errors.Join(os.RemoveAll(at+"/whole"), os.Remove(stage))
 }
 
-// onlyDirectories reports whether a small tree has no files. The directories are then the subdirs and
-// mount points of other copies.
-func onlyDirectories(dir string) bool {
+// hasOnlyDirectories reports whether dir contains no files, only a few directories. Those are then subdirectories and
+// mount points that were made for other copies.
+func hasOnlyDirectories(dir string) bool {
 	const most = 64
 	seen := 0
 	return filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
@@ -209,8 +216,8 @@ func onlyDirectories(dir string) bool {
 	}) == nil
 }
 
-// takeOwner gives dir the owner and mode of the directory from.
-func takeOwner(dir *os.File, from string) error {
+// copyOwnerAndMode gives dir the owner and mode of the directory from.
+func copyOwnerAndMode(dir *os.File, from string) error {
 	info, err := os.Lstat(from)
 	if err != nil {
 		return err
@@ -219,8 +226,8 @@ func takeOwner(dir *os.File, from string) error {
 	return errors.Join(dir.Chown(int(owner.Uid), int(owner.Gid)), dir.Chmod(info.Mode()))
 }
 
-// moveInto gives dir the entries, owner and mode of the directory from, if that exists. It replaces no
-// entry, and merges directories.
+// moveInto moves the entries of the directory from, if that exists, into dir, and gives dir its owner and mode. It
+// replaces no entry, and merges directories.
 func moveInto(dir *os.File, from string) error {
 	entries, err := os.ReadDir(from)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -245,5 +252,5 @@ func moveInto(dir *os.File, from string) error {
 			return &fs.PathError{Op: "move in", Path: filepath.Join(dir.Name(), e.Name()), Err: err}
 		}
 	}
-	return errors.Join(takeOwner(dir, from), dir.Sync())
+	return errors.Join(copyOwnerAndMode(dir, from), dir.Sync())
 }

@@ -14,19 +14,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// detached is a mount that was taken from the host and is not attached yet.
-type detached struct {
+// detachedMount is a mount that was cloned from the host and is not attached in the container yet.
+type detachedMount struct {
 	fd    int
 	path  string
 	flags uintptr // to set when it is attached; 0: none
 	tmpfs string  // the options of a new tmpfs, which has no fd
 
-	bind *program.Mount // of the app; it has no fd here
+	bind *program.Mount // set for a bind of the app, which does not use fd
 }
 
-type mounts []detached
+type detachedMounts []detachedMount
 
-func (m *mounts) close() {
+func (m *detachedMounts) close() {
 	for _, d := range *m {
 		if unix.Close(d.fd); d.bind != nil {
 			d.bind.Close()
@@ -34,8 +34,8 @@ func (m *mounts) close() {
 	}
 }
 
-// take clones the mount of a file of the host.
-func (m *mounts) take(dir int, source string, how uint, d detached) (err error) {
+// clone adds a detached clone of the host's mount at source to m.
+func (m *detachedMounts) clone(dir int, source string, how uint, d detachedMount) (err error) {
 	if d.fd, err = unix.OpenTree(dir, source, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|how); err != nil {
 		return &fs.PathError{Op: "bind", Path: d.path, Err: err}
 	}
@@ -45,46 +45,46 @@ func (m *mounts) take(dir int, source string, how uint, d detached) (err error) 
 
 const deviceFlags = unix.MS_RDONLY | unix.MS_NOSUID | unix.MS_NOEXEC
 
-// console is where a command of a user sees its terminal. Other processes see /dev/null there.
+// console is the path at which an interactive command sees its terminal. Other processes see /dev/null there.
 const console = "/dev/console"
 
-// takeSystem takes /sys and the devices that every copy has.
-func (m *mounts) takeSystem(p *Plan) error {
+// cloneSystem clones the host's /sys and the devices that every copy has.
+func (m *detachedMounts) cloneSystem(p *Plan) error {
 	var errs []error
 	switch {
-	case p.OwnNet: // makeSystem mounts a new one
+	case p.OwnNet: // makeSystemDirs mounts a new one
 	case p.Rights.Privileged:
-		errs = append(errs, m.take(unix.AT_FDCWD, "/sys", unix.AT_RECURSIVE, detached{path: "/sys"}))
+		errs = append(errs, m.clone(unix.AT_FDCWD, "/sys", unix.AT_RECURSIVE, detachedMount{path: "/sys"}))
 	default:
-		errs = append(errs, m.takeSys(p))
+		errs = append(errs, m.cloneSys(p))
 	}
 	if p.Rights.Privileged {
-		return errors.Join(append(errs, m.take(unix.AT_FDCWD, "/dev", unix.AT_RECURSIVE, detached{path: "/dev"}))...)
+		return errors.Join(append(errs, m.clone(unix.AT_FDCWD, "/dev", unix.AT_RECURSIVE, detachedMount{path: "/dev"}))...)
 	}
 	for _, path := range []string{"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom", "/dev/tty"} {
-		errs = append(errs, m.take(unix.AT_FDCWD, path, 0, detached{path: path, flags: deviceFlags}))
+		errs = append(errs, m.clone(unix.AT_FDCWD, path, 0, detachedMount{path: path, flags: deviceFlags}))
 	}
-	return errors.Join(append(errs, m.take(unix.AT_FDCWD, "/dev/null", 0, detached{path: console, flags: deviceFlags}))...)
+	return errors.Join(append(errs, m.clone(unix.AT_FDCWD, "/dev/null", 0, detachedMount{path: console, flags: deviceFlags}))...)
 }
 
-// takeSys takes /sys and the control groups, where runtimes read their limits. It leaves out the
-// kernel's other file systems there, such as tracefs. A host that is a container itself has
-// a /sys that cannot be taken apart.
-func (m *mounts) takeSys(p *Plan) error {
+// cloneSys clones /sys and the cgroups, where language runtimes read their limits. It leaves out the kernel's other file
+// systems there, such as tracefs. If the host is itself a container, its /sys cannot be taken apart, and is cloned
+// whole.
+func (m *detachedMounts) cloneSys(p *Plan) error {
 	var sys unix.Statfs_t
-	if unix.Statfs("/sys", &sys) == nil && sys.Type == unix.SYSFS_MAGIC && m.takeInert("/sys", 0) == nil {
+	if unix.Statfs("/sys", &sys) == nil && sys.Type == unix.SYSFS_MAGIC && m.cloneReadOnly("/sys", 0) == nil {
 		if p.OwnCgroup {
 			return nil
 		}
-		return m.takeInert("/sys/fs/cgroup", unix.AT_RECURSIVE)
+		return m.cloneReadOnly("/sys/fs/cgroup", unix.AT_RECURSIVE)
 	}
-	return m.takeInert("/sys", unix.AT_RECURSIVE)
+	return m.cloneReadOnly("/sys", unix.AT_RECURSIVE)
 }
 
-// takeInert takes a read-only mount that no later mount of the host appears in. Before Linux 5.12
-// it takes none of the mounts below it.
-func (m *mounts) takeInert(path string, how uint) error {
-	if err := m.take(unix.AT_FDCWD, path, how, detached{path: path}); err != nil {
+// cloneReadOnly clones a mount as read-only and private, so that no later mount of the host appears in it. Before Linux
+// 5.12 it leaves out the mounts below path.
+func (m *detachedMounts) cloneReadOnly(path string, how uint) error {
+	if err := m.clone(unix.AT_FDCWD, path, how, detachedMount{path: path}); err != nil {
 		return err
 	}
 	last := (*m)[len(*m)-1]
@@ -94,10 +94,10 @@ func (m *mounts) takeInert(path string, how uint) error {
 	}
 	unix.Close(last.fd)
 	*m = (*m)[:len(*m)-1]
-	return m.take(unix.AT_FDCWD, path, 0, detached{path: path, flags: unix.MS_RDONLY | inert})
+	return m.clone(unix.AT_FDCWD, path, 0, detachedMount{path: path, flags: unix.MS_RDONLY | inertMountFlags})
 }
 
-func (m *mounts) takeBinds(p *Plan) error {
+func (m *detachedMounts) cloneBinds(p *Plan) error {
 	own, err := os.OpenRoot(p.Own)
 	if err != nil {
 		return err
@@ -106,15 +106,15 @@ func (m *mounts) takeBinds(p *Plan) error {
 	for _, b := range p.Binds {
 		switch b.Kind {
 		case bindDevice:
-			err = m.take(unix.AT_FDCWD, b.Source, 0, detached{path: b.Path, flags: deviceFlags})
+			err = m.clone(unix.AT_FDCWD, b.Source, 0, detachedMount{path: b.Path, flags: deviceFlags})
 		case bindHost:
-			err = m.take(unix.AT_FDCWD, b.Source, 0, detached{path: b.Path, flags: unix.MS_RDONLY | inert})
+			err = m.clone(unix.AT_FDCWD, b.Source, 0, detachedMount{path: b.Path, flags: unix.MS_RDONLY | inertMountFlags})
 		case bindTmpfs:
-			*m = append(*m, detached{fd: -1, path: b.Path, flags: inert, tmpfs: b.Source})
+			*m = append(*m, detachedMount{fd: -1, path: b.Path, flags: inertMountFlags, tmpfs: b.Source})
 		case bindExecTmpfs:
-			*m = append(*m, detached{fd: -1, path: b.Path, flags: inert &^ unix.MS_NOEXEC, tmpfs: b.Source})
+			*m = append(*m, detachedMount{fd: -1, path: b.Path, flags: inertMountFlags &^ unix.MS_NOEXEC, tmpfs: b.Source})
 		default:
-			err = m.takeOwn(own, b, p.nodev())
+			err = m.cloneOwnDir(own, b, p.nodevFlag())
 		}
 		if err != nil {
 			return err
@@ -123,18 +123,19 @@ func (m *mounts) takeBinds(p *Plan) error {
 	return nil
 }
 
-// takeOwn takes a directory by descriptor, because an earlier version may have put a link in its place.
-func (m *mounts) takeOwn(own *os.Root, b Bind, flags uintptr) error {
+// cloneOwnDir clones the mount of a subdirectory of the copy's own directory. It goes by descriptor, because an earlier
+// version of the app may have put a symlink in its place.
+func (m *detachedMounts) cloneOwnDir(own *os.Root, b Bind, flags uintptr) error {
 	dir, err := own.OpenFile(b.Source, os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	return m.take(int(dir.Fd()), "", unix.AT_EMPTY_PATH, detached{path: b.Path, flags: flags})
+	return m.clone(int(dir.Fd()), "", unix.AT_EMPTY_PATH, detachedMount{path: b.Path, flags: flags})
 }
 
-// attach mounts all that was taken, inside the new root. It adds each tmpfs to v.
-func (m *mounts) attach(v *volatile) error {
+// attach attaches all detached mounts inside the new root. It adds each tmpfs to v.
+func (m *detachedMounts) attach(v *volatileDirs) error {
 	for _, d := range *m {
 		if d.bind != nil {
 			if err := d.bind.Attach(); err != nil {
@@ -148,10 +149,11 @@ func (m *mounts) attach(v *volatile) error {
 			}
 			continue
 		}
+
 		var st unix.Stat_t
 		err := unix.Fstat(d.fd, &st)
 		if err == nil {
-			err = mountPoint(d.path, st.Mode&unix.S_IFMT == unix.S_IFDIR)
+			err = makeMountPoint(d.path, st.Mode&unix.S_IFMT == unix.S_IFDIR)
 		}
 		if err == nil {
 			err = unix.MoveMount(d.fd, "", unix.AT_FDCWD, d.path, unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_SYMLINKS)
@@ -166,8 +168,8 @@ func (m *mounts) attach(v *volatile) error {
 	return nil
 }
 
-// mountPoint makes a directory or a file to mount on, unless there is one.
-func mountPoint(path string, dir bool) error {
+// makeMountPoint makes a directory or a file to mount on, unless there is one.
+func makeMountPoint(path string, dir bool) error {
 	if dir {
 		return program.MakeDir(path)
 	}

@@ -3,6 +3,6 @@
 // DESIGN.md has the mounts and their reasons.
 package container
 
-// Command is the first argument by which a binary of the project is asked to be the launcher of
-// a systemd unit. The second is the file of a Launch.
+// Command is the first command-line argument that makes the ganglion binary run as the container launcher of a systemd
+// unit. The second argument is the file with the Launch.
 const Command = "enter"

@@ -11,23 +11,23 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/procfs"
-	"github.com/ganglion-mesh/ganglion/internal/spawn"
+	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
+	"github.com/ganglion-mesh/ganglion/internal/lib/spawn"
 )
 
 const cgroupDir = "/sys/fs/cgroup"
 
-// hasGroupsV2 reports whether the host has only version 2 of control groups. Each start mounts that,
-// because drivers make a group anew after a kill.
+// hasGroupsV2 reports whether the host has only cgroup v2. Each start then mounts the cgroup file system itself, because
+// drivers recreate a cgroup after a kill.
 func hasGroupsV2() bool {
 	var top unix.Statfs_t
 	return unix.Statfs(cgroupDir, &top) == nil && top.Type == unix.CGROUP2_SUPER_MAGIC
 }
 
-// takeGroups takes the copy's groups of version 1, in the hierarchies from which runtimes read their
-// limits. They are the caller's, except for those in procs; see Process.Groups. A new mount would
-// cost milliseconds, because the kernel then visits every group of version 2.
-func (m *mounts) takeGroups(p *Plan, procs []string) error {
+// cloneCgroupsV1 clones the mounts of the copy's v1 cgroups, in the hierarchies from which language runtimes read their
+// limits. These are the caller's own cgroups, except for those in procs; see Process.Groups. A new mount would cost
+// milliseconds, because the kernel then visits every v2 cgroup.
+func (m *detachedMounts) cloneCgroupsV1(p *Plan, procs []string) error {
 	if !p.OwnCgroup || hasGroupsV2() {
 		return nil
 	}
@@ -38,26 +38,28 @@ func (m *mounts) takeGroups(p *Plan, procs []string) error {
 		if err != nil || !slices.ContainsFunc(names, func(c string) bool { return slices.Contains([]string{"memory", "cpu", "cpuacct", "cpuset", "pids"}, c) }) {
 			continue
 		}
+
 		dir := filepath.Join(top, path)
 		if i := slices.IndexFunc(procs, func(file string) bool { return strings.HasPrefix(file, top+"/") }); i >= 0 {
 			dir = filepath.Dir(procs[i])
 		} else if _, err := os.Stat(dir); err != nil { // a host that is a container has its group at the top
 			dir = top
 		}
-		if err := m.take(unix.AT_FDCWD, dir, 0, detached{path: filepath.Join(cgroupDir, controllers), flags: p.sysFlags()}); err != nil {
+		if err := m.clone(unix.AT_FDCWD, dir, 0, detachedMount{path: filepath.Join(cgroupDir, controllers), flags: p.sysFlags()}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// placeGroups mounts the groups of takeGroups, with a link for each controller that shares a hierarchy.
-// It also covers a version 2 that came with the host's /sys, because the kernel mounts no file system on itself.
-func (m *mounts) placeGroups(p *Plan) error {
+// attachCgroups attaches the mounts from cloneCgroupsV1 on a tmpfs, with a symlink for each controller that shares a
+// hierarchy. The tmpfs also covers a cgroup v2 mount that came with the host's /sys, because the kernel mounts no file
+// system on itself.
+func (m *detachedMounts) attachCgroups(p *Plan) error {
 	if covers := p.OwnCgroup && hasGroupsV2(); len(*m) == 0 && !covers {
 		return nil
 	}
-	if err := mount("tmpfs", cgroupDir, "tmpfs", inert, "mode=755"); err != nil {
+	if err := mount("tmpfs", cgroupDir, "tmpfs", inertMountFlags, "mode=755"); err != nil {
 		return err
 	}
 	errs := []error{m.attach(nil)}
@@ -69,14 +71,15 @@ func (m *mounts) placeGroups(p *Plan) error {
 			}
 		}
 	}
-	return errors.Join(append(errs, mount("", cgroupDir, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|inert, ""))...)
+	return errors.Join(append(errs, mount("", cgroupDir, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|inertMountFlags, ""))...)
 }
 
-// joinGroups adds the calls that put a process into groups of version 1, given as their cgroup.procs
-// files. The caller closes the files after the start. A failure is left to program.AttachV1, which reports it.
+// joinGroups adds the system calls that put a process into v1 cgroups, given as their cgroup.procs files. The caller
+// closes the returned files after the start. A failure is ignored here, because program.AttachV1 tries again and reports
+// it.
 func joinGroups(s *spawn.Script, procs []string) (files []*os.File) {
 	if len(procs) > 0 {
-		resetPriority(s) // a group of cpu refuses a real-time process
+		resetPriority(s) // a cgroup of the cpu controller refuses a real-time process
 	}
 	for _, path := range procs {
 		if f, err := os.OpenFile(filepath.Join(filepath.Dir(path), "tasks"), os.O_WRONLY, 0); err == nil { // moving one thread takes no global lock

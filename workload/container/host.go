@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/program"
@@ -26,33 +26,33 @@ import (
 // Dir is the directory in data_dir with the scratch directories of copies, as <app>.<n>/<key>.
 const Dir = "scratch"
 
-// Host keeps the scratch directories of a driver's copies. One holds what a copy writes outside of
-// its volumes. It lasts as long as the copy's generation and its reloads, within one boot.
+// Host manages the scratch directories of a driver's containers. A scratch directory holds the files that a copy writes
+// outside of its volumes. It lasts as long as the copy's generation and its reloads, within one boot.
 type Host struct {
-	dir, boot string
-	etc       string        // the host's
-	used      chan struct{} // cap 1: there is a copy of an image
-	mu        sync.Mutex    // held while names are copied
-	filling   sync.Mutex    // held while a bind is filled
+	dir, boot     string
+	etc           string        // the host's /etc
+	hasContainers chan struct{} // signalled when a copy of an image exists
+	mu            sync.Mutex    // held while name files, such as resolv.conf, are updated
+	filling       sync.Mutex    // held while a bind is filled
 
-	neighbours atomic.Pointer[Neighbours] // nil: not known yet
-	renamed    chan struct{}              // cap 1: name files may be out of date
+	neighbours   atomic.Pointer[Neighbours] // nil: not known yet
+	namesChanged chan struct{}              // signalled when the name files may be out of date
 }
 
 // NewHost returns the Host of a data directory. It creates nothing.
 func NewHost(dataDir string) *Host {
 	boot, _ := bootclock.Read()
-	return &Host{dir: filepath.Join(dataDir, Dir), boot: boot, etc: "/etc", used: make(chan struct{}, 1), renamed: make(chan struct{}, 1)}
+	return &Host{dir: filepath.Join(dataDir, Dir), boot: boot, etc: "/etc", hasContainers: make(chan struct{}, 1), namesChanged: make(chan struct{}, 1)}
 }
 
 func (h *Host) dirOf(id workload.CopyID) string {
 	return filepath.Join(h.dir, id.App+"."+strconv.Itoa(id.N))
 }
 
-// Written returns the directories with the scratch files of an app's copies, each as a copy's root.
-// It misses those that lie in memory, or in a copy of the image.
+// Written returns, for each copy of an app, the directory with the files that the copy has written outside of its
+// volumes, laid out like its root. It misses files that lie in memory, or in a full copy of the image.
 func (h *Host) Written(app string) []string {
-	dirs, _ := fs.Glob(os.DirFS(h.dir), app+".*/*/"+dirUpper) // a name has no special characters
+	dirs, _ := fs.Glob(os.DirFS(h.dir), app+".*/*/"+dirUpper) // an app's name has no glob characters
 	for i, dir := range dirs {
 		dirs[i] = filepath.Join(h.dir, dir)
 	}
@@ -73,7 +73,7 @@ func (h *Host) RemoveAllBut(running []workload.Handle) error {
 	for _, r := range running {
 		if spec := r.Instance().Spec; spec.Container != nil {
 			keep = append(keep, h.dirOf(spec.ID))
-			notify.Send(h.used)
+			wakeup.Send(h.hasContainers)
 		}
 	}
 	return removeOthers(h.dir, keep...)
@@ -95,7 +95,7 @@ func removeOthers(dir string, keep ...string) error {
 // RemoveEarlier removes the scratch directories of a copy's earlier generations. That can take
 // seconds, so drivers call it after the first start, also if that has failed.
 func (p *Plan) RemoveEarlier() {
-	_ = removeOthers(filepath.Dir(p.Scratch), p.Scratch) // Remove reports what is left
+	_ = removeOthers(filepath.Dir(p.Scratch), p.Scratch) // Remove later reports any files that are left
 }
 
 // Prepare makes the directories of a copy that does not run, and fills its empty volumes from the image.
@@ -103,16 +103,18 @@ func (p *Plan) RemoveEarlier() {
 // The copy's directory belongs to root, whoever the copy runs as. The ids of an image mean other
 // users on the host, and a copy can make setuid programs.
 func (h *Host) Prepare(p *Plan) error {
-	notify.Send(h.used)
+	wakeup.Send(h.hasContainers)
 	if p.clean {
 		if err := os.RemoveAll(p.Scratch); err != nil {
 			return fmt.Errorf("remove the scratch files: %w", err)
 		}
 	}
+
 	err := errors.Join(os.MkdirAll(p.Scratch, 0o700), h.prepareNames(p))
 	if err != nil {
 		return fmt.Errorf("make the scratch directory: %w", err)
 	}
+
 	if err := errors.Join(os.MkdirAll(filepath.Dir(p.Own), 0o711), os.Chmod(filepath.Dir(p.Own), 0o711), os.MkdirAll(p.Own, 0o700)); err != nil {
 		return err
 	}
@@ -124,9 +126,11 @@ func (h *Host) Prepare(p *Plan) error {
 	if err := errors.Join(own.Chown(".", 0, 0), own.Chmod(".", 0o700)); err != nil {
 		return err
 	}
-	if err := p.handOver(own); err != nil {
+
+	if err := p.chownVolumes(own); err != nil {
 		return fmt.Errorf("give the volumes to user %d: %w", p.User.UID, err)
 	}
+
 	for _, b := range p.Binds {
 		if _, err := own.Lstat(b.Source); p.OneOff && err == nil {
 			continue
@@ -144,21 +148,23 @@ func (h *Host) Prepare(p *Plan) error {
 	return h.fillBinds(p)
 }
 
-// handOver gives the volumes to the copy's user if that has changed. The state directory belongs to
-// the former user, so it goes last. Root needs nothing.
-func (p *Plan) handOver(own *os.Root) error {
+// chownVolumes gives the volumes to the copy's user if that user has changed. The owner of the state directory
+// identifies the former user, so that directory is changed last. A copy that runs as root needs no change.
+func (p *Plan) chownVolumes(own *os.Root) error {
 	i := slices.IndexFunc(p.Binds, func(b Bind) bool { return b.Kind == bindState })
 	if i < 0 || p.User.UID == 0 || p.OneOff {
 		return nil
 	}
+
 	state := p.Binds[i].Source
 	former, known := program.OwnerIn(own, state)
 	if former == p.User.UID {
 		return nil
 	}
-	if !known { // restored volumes may come without it; then only the owner of each one counts
+	if !known { // restored volumes may lack the state directory; then only each volume's owner counts
 		former = p.User.UID
 	}
+
 	for _, b := range p.Binds {
 		if b.Kind != bindVolume {
 			continue
@@ -169,6 +175,7 @@ func (p *Plan) handOver(own *os.Root) error {
 			}
 		}
 	}
+
 	for _, b := range p.AppBinds { // its shared volumes and single files; the files of other apps' users stay theirs
 		if b.Source != p.Own || b.ReadOnly {
 			continue
@@ -184,8 +191,8 @@ func (p *Plan) handOver(own *os.Root) error {
 	return program.HandOver(own, state, p.User.UID, p.User.GID, former)
 }
 
-// fillVolume gives an empty volume the content, owner and mode of the image's directory, in one
-// step. If the image has none, the volume belongs to the copy's user.
+// fillVolume atomically gives an empty volume the content, owner and mode of the image's directory at the same path. If
+// the image has no such directory, the volume goes to the copy's user.
 func (p *Plan) fillVolume(own *os.Root, b Bind) error {
 	if err := own.MkdirAll(b.Source, 0o700); err != nil {
 		return err
@@ -193,6 +200,7 @@ func (p *Plan) fillVolume(own *os.Root, b Bind) error {
 	if info, err := own.Lstat(filepath.Dir(b.Source)); err != nil || !info.IsDir() { // a copy without an image could have made a link
 		return errors.Join(err, fmt.Errorf("%s is not a directory; remove it", filepath.Join(p.Own, filepath.Dir(b.Source))))
 	}
+
 	if _, err := own.Lstat(b.Source + workload.SourceRecord); err == nil {
 		return nil
 	}
@@ -204,6 +212,7 @@ func (p *Plan) fillVolume(own *os.Root, b Bind) error {
 	if _, err := dir.Readdirnames(1); !errors.Is(err, io.EOF) {
 		return err
 	}
+
 	source, err := resolveIn(p.Tree, b.Path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return errors.Join(dir.Chown(int(p.User.UID), int(p.User.GID)), dir.Chmod(0o755))
@@ -211,6 +220,7 @@ func (p *Plan) fillVolume(own *os.Root, b Bind) error {
 	if err != nil {
 		return err
 	}
+
 	volume := filepath.Join(p.Own, b.Source)
 	half := volume + ".half" // no volume has a dot in its name
 	if err := errors.Join(os.RemoveAll(half), copyTree(source, half, true)); err != nil {
@@ -219,7 +229,7 @@ func (p *Plan) fillVolume(own *os.Root, b Bind) error {
 	return errors.Join(unix.Rename(half, volume), program.MoveDir("", volume)) // os.Rename replaces no directory
 }
 
-// resolveIn returns the directory that path names if root is the root.
+// resolveIn resolves the directory path as if root were the root directory, and returns its path on the host.
 func resolveIn(root, path string) (string, error) {
 	top, err := os.Open(root)
 	if err != nil {
@@ -235,8 +245,8 @@ func resolveIn(root, path string) (string, error) {
 	return os.Readlink("/proc/thread-self/fd/" + strconv.Itoa(fd))
 }
 
-// copyTree copies a tree of an unpacked image, with owners, modes, times and capabilities. With
-// flush, the copy is durable.
+// copyTree copies a directory tree of an unpacked image, with owners, modes, times and capabilities. With flush, it
+// syncs each file to disk.
 func copyTree(from, to string, flush bool) error {
 	info, err := os.Lstat(from)
 	if err != nil {
@@ -288,7 +298,8 @@ func copyFile(from, to string, flush bool) error {
 	return errors.Join(err, out.Close())
 }
 
-// copyAttributes sets the owner first, because that clears setuid bits and capabilities.
+// copyAttributes copies the owner, mode, capabilities and time of a file. It sets the owner first, because that clears
+// setuid bits and capabilities.
 func copyAttributes(from, to string, info fs.FileInfo) error {
 	st := info.Sys().(*syscall.Stat_t)
 	if err := os.Lchown(to, int(st.Uid), int(st.Gid)); err != nil || info.Mode().Type() == fs.ModeSymlink {

@@ -38,7 +38,7 @@ func TestRestoredFilesKeepTheirOwners(t *testing.T) {
 	for _, f := range files {
 		must(t, own.Mkdir(f.path, 0o755), own.Chown(f.path, f.had.uid, f.had.gid))
 	}
-	must(t, p.handOver(own))
+	must(t, p.chownVolumes(own))
 	for _, f := range files {
 		var st syscall.Stat_t
 		must(t, syscall.Stat(filepath.Join(p.Own, f.path), &st))

@@ -13,15 +13,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The agent and a copy both write to the copy's hosts file, and neither locks it. So the agent
-// marks its lines, and changes no other byte: it overwrites a line with one of the same length, or
-// appends. A line that the copy appends is never lost, and a reader never misses one that stays.
+// The agent and a copy both write to the copy's hosts file, and neither locks it. So the agent ends its own lines with
+// lineMark, and changes no other byte: it overwrites a line with one of the same length, or appends. A line that the
+// copy appends is never lost, and a reader never misses a line that stays.
 const (
 	lineMark = " # ganglion\n"
 	lineUnit = 48 // marked lines are padded to a multiple of it, so that most can replace each other
 
-	// maxForeign bounds how much of the copy's own text the agent reads.
-	maxForeign = 16 << 20
+	// maxForeignBytes limits how much text that the copy has written the agent reads.
+	maxForeignBytes = 16 << 20
 )
 
 // lineEdit replaces the line at an offset. Its text is as long as that line.
@@ -34,12 +34,12 @@ func markedSize(entry string) int {
 	return (len(entry) + len(lineMark) + lineUnit - 1) / lineUnit * lineUnit
 }
 
-func marked(entry string, size int) string {
+func markedLine(entry string, size int) string {
 	return entry + strings.Repeat(" ", size-len(entry)-len(lineMark)) + lineMark
 }
 
-// editHosts returns the edits, and the text to append, after which the marked lines of a hosts file
-// are entries. Entries that share a name keep their order, because a resolver may take the first.
+// editHosts returns the edits, and the text to append, that make the agent's own lines of a hosts file equal to entries.
+// Entries that share a name keep their order, because a resolver may take the first.
 func editHosts(file []byte, entries []string) (edits []lineEdit, tail string) {
 	lines := findMarked(file, entries)
 	var added strings.Builder
@@ -53,32 +53,34 @@ func editHosts(file []byte, entries []string) (edits []lineEdit, tail string) {
 		if ok && at >= floor {
 			delete(lines.wanted, entry)
 		} else if at, ok = lines.takeFree(size, floor); ok {
-			edits = append(edits, lineEdit{at, marked(entry, size)})
+			edits = append(edits, lineEdit{at, markedLine(entry, size)})
 		} else {
 			at = len(file) + added.Len()
-			added.WriteString(marked(entry, size))
+			added.WriteString(markedLine(entry, size))
 		}
 		for _, name := range names {
 			last[name] = at + size
 		}
 	}
+
 	for entry, at := range lines.wanted { // these were out of order
 		lines.stale[at] = markedSize(entry)
 	}
 	for at, size := range lines.stale {
-		edits = append(edits, lineEdit{at, marked("", size)})
+		edits = append(edits, lineEdit{at, markedLine("", size)})
 	}
+
 	if added.Len() > 0 && len(file) > 0 && file[len(file)-1] != '\n' {
 		return edits, "\n" + added.String()
 	}
 	return edits, added.String()
 }
 
-// markedLines holds the offsets of the marked lines of a file.
+// markedLines holds the offsets of the agent's own lines in a hosts file.
 type markedLines struct {
-	wanted map[string]int // by entry
-	free   map[int][]int  // by size: the other lines
-	stale  map[int]int    // the sizes of the free lines that are not blank
+	wanted map[string]int // offsets of the lines that are to stay, by entry
+	free   map[int][]int  // offsets of the lines that may be overwritten, by size
+	stale  map[int]int    // by offset, the sizes of the free lines that are not blank
 }
 
 func findMarked(file []byte, entries []string) markedLines {
@@ -107,7 +109,8 @@ func findMarked(file []byte, entries []string) markedLines {
 	return m
 }
 
-// takeFree takes the first free line of a size, or else the last one, if it begins at floor or later.
+// takeFree reserves a reusable line of the given size that begins at floor or later, and returns its offset. It tries
+// only the first and the last such line.
 func (m markedLines) takeFree(size, floor int) (at int, ok bool) {
 	switch free := m.free[size]; {
 	case len(free) > 0 && free[0] >= floor:
@@ -121,10 +124,10 @@ func (m markedLines) takeFree(size, floor int) (at int, ok bool) {
 	return at, true
 }
 
-// updateHosts gives an existing hosts file the entries. It writes nothing if the file has them.
+// updateHosts updates the agent's lines in an existing hosts file to entries. It writes nothing if they are already correct.
 //
-// The copy sees the file as a mount, so it cannot replace it. It can take a lease on it, which
-// would block an open without O_NONBLOCK.
+// The copy sees the file as a mount, so it cannot replace it. It can take a file lease (F_SETLEASE) on it, which would
+// block an open without O_NONBLOCK.
 func updateHosts(path string, entries []string) error {
 	open := func(how int) (*os.File, error) { return os.OpenFile(path, how|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0) }
 	in, err := open(os.O_RDONLY)
@@ -132,7 +135,8 @@ func updateHosts(path string, entries []string) error {
 		return err
 	}
 	defer in.Close()
-	limit := int64(maxForeign)
+
+	limit := int64(maxForeignBytes)
 	for _, entry := range entries {
 		limit += int64(markedSize(entry))
 	}
@@ -143,10 +147,12 @@ func updateHosts(path string, entries []string) error {
 	if err != nil {
 		return err
 	}
+
 	edits, tail := editHosts(file, entries)
 	if len(edits) == 0 && tail == "" {
 		return nil
 	}
+
 	out, err := open(os.O_WRONLY)
 	if err != nil {
 		return err

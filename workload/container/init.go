@@ -14,11 +14,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/spawn"
+	"github.com/ganglion-mesh/ganglion/internal/lib/spawn"
 )
 
-// Init is process 1 of one start of a copy whose program is process 2. It is a child of the process
-// that has started the copy, and exits by itself after the copy's last process.
+// Init is the init process (PID 1) of one start of a container, whose program then runs as PID 2. It is a child of the
+// process that has started the copy, and exits by itself after the copy's last process.
 type Init struct {
 	pidfd int
 	once  sync.Once
@@ -32,7 +32,7 @@ func (n *Namespace) Init() *Init {
 	return n.init
 }
 
-// endWait bounds End. The kernel needs far less unless many processes are left.
+// endWait limits how long Init.End waits for the init to exit. The kernel needs far less unless many processes are left.
 const endWait = 20 * time.Millisecond
 
 // End kills the init, and thereby the rest of the copy, and reaps it. The program must have been
@@ -58,16 +58,16 @@ func (i *Init) reap() {
 	unix.Close(i.pidfd)
 }
 
-// Release leaves the init running, for the next agent. That one may start in this process, so the
-// init is still reaped at its end. Release may be called on nil, and after End.
+// Release leaves the init running, for the next agent. That agent may start in this same process, so the init is still
+// reaped when it exits. Release may be called on nil, and after End.
 func (i *Init) Release() {
 	if i != nil {
 		i.once.Do(func() { go i.reap() })
 	}
 }
 
-// startWithInit completes the script s, which makes the namespaces, as that of an init. It then starts
-// the program as process 2.
+// startWithInit starts an init as PID 1, by extending the script s, which makes the namespaces. It then starts the
+// program as PID 2.
 func (n *Namespace) startWithInit(s *spawn.Script, proc Process) (pid, pidfd int, err error) {
 	var gate [2]int
 	if err := unix.Pipe2(gate[:], unix.O_CLOEXEC); err != nil {
@@ -75,21 +75,24 @@ func (n *Namespace) startWithInit(s *spawn.Script, proc Process) (pid, pidfd int
 	}
 	defer unix.Close(gate[0])
 	defer unix.Close(gate[1])
+
 	addStreams(s, [3]uintptr{uintptr(gate[0]), proc.Files[1], proc.Files[2]})
 	rest := &spawn.Script{}
-	rest.Append(n.rest)
-	addTie(rest, proc)
+	rest.Append(n.processScript)
+	addParentDeathSignal(rest, proc)
 	// Scripts read the environment of process 1. Without the agent's variables no driver takes it for the program.
 	env := slices.DeleteFunc(slices.Clone(proc.Env), func(kv string) bool { return strings.HasPrefix(kv, "GANGLION_") })
 	if err := s.AddInit(rest, env); err != nil {
 		return 0, -1, fmt.Errorf("%w; allow that with the sysctl vm.memfd_noexec, or leave out run.init", err)
 	}
+
 	first, target, err := s.Start(spawn.Attr{NewPID: true, Cgroup: proc.Cgroup})
 	if err != nil {
 		return 0, -1, err
 	}
+
 	init := &Init{pidfd: target}
-	if pid, pidfd, err = n.plan.join(target, n.rest, proc); err != nil {
+	if pid, pidfd, err = n.plan.join(target, n.processScript, proc); err != nil {
 		if proc.Sibling == nil { // a sibling that has failed must outlive the launcher
 			init.End()
 		}
@@ -100,8 +103,8 @@ func (n *Namespace) startWithInit(s *spawn.Script, proc Process) (pid, pidfd int
 	return pid, pidfd, nil
 }
 
-// inPIDNamespace calls start while the children of the calling thread are in the PID namespace of a
-// process. A thread of its own would be slower, and would kill a tied child by its end.
+// inPIDNamespace calls start while new children of the calling thread go into the PID namespace of the process pidfd. A
+// dedicated thread would be slower, and its end would kill a child that has a parent death signal.
 func inPIDNamespace(pidfd int, start func()) error {
 	own, err := os.Open("/proc/self/ns/pid")
 	if err != nil {
@@ -114,7 +117,7 @@ func inPIDNamespace(pidfd int, start func()) error {
 		return os.NewSyscallError("enter the copy's PID namespace", err)
 	}
 	start()
-	if unix.Setns(int(own.Fd()), unix.CLONE_NEWPID) == nil { // else no other goroutine may get this thread
+	if unix.Setns(int(own.Fd()), unix.CLONE_NEWPID) == nil { // otherwise the thread stays locked, so no other goroutine gets it
 		runtime.UnlockOSThread()
 	}
 	return nil

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/spawn"
+	"github.com/ganglion-mesh/ganglion/internal/lib/spawn"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
@@ -36,11 +36,11 @@ type Isolation struct {
 
 const defaultShmSize = 64 << 20
 
-// isolationOf gives a copy with a network of its own the defaults of Docker.
+// isolationOf decides which namespaces and restrictions a copy gets. A copy with its own network gets the defaults of Docker.
 //
-// On the host's network, a user other than root gets an init: the program expects signals to have
-// their default actions, and must not see other images with the same user number. A copy with a
-// limit sees its own group there, unless it may be meant to watch the host.
+// On the host's network, a copy that does not run as root gets an init: the program expects signals to have their
+// default actions, and must not see other containers with the same uid. A copy with a CPU or memory limit gets a cgroup
+// namespace there, unless it is privileged or shares the host's PIDs, and so may be meant to watch the host.
 func isolationOf(spec workload.Spec, user image.User, program string) (Isolation, error) {
 	c := spec.Container
 	docker := c.OwnNetwork()
@@ -54,6 +54,7 @@ func isolationOf(spec workload.Spec, user image.User, program string) (Isolation
 	if docker {
 		i.ShmSize = cmp.Or(i.ShmSize, defaultShmSize)
 	}
+
 	for name, value := range c.Sysctls {
 		has := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
 		if own := has("kernel.shm") || has("kernel.msg") || has("kernel.sem") || has("fs.mqueue.") || name == "kernel.domainname" && i.OwnUTS || has("net.") && docker; !own || strings.Contains(name, "/") {
@@ -61,6 +62,7 @@ func isolationOf(spec workload.Spec, user image.User, program string) (Isolation
 		}
 		i.Sysctls[name] = value
 	}
+
 	if c.Hostname != "" { // the agent's unit forbids sethostname(2), to protect the host's name
 		i.Sysctls["kernel.hostname"] = c.Hostname
 	}
@@ -79,16 +81,17 @@ func (i Isolation) namespaces() (flags int) {
 	return flags
 }
 
-// lifeScript returns the calls that make the namespaces of one start, and the mounts that show them.
-// They close standard input.
-func (p *Plan) lifeScript() *spawn.Script {
+// namespaceScript returns the system calls that make the namespaces of one start, set its sysctls, and mount /proc and
+// the like. The calls close standard input.
+func (p *Plan) namespaceScript() *spawn.Script {
 	s := &spawn.Script{}
 	s.Add("make the namespaces", unix.SYS_UNSHARE, p.namespaces())
-	s.Add("mount /dev/mqueue", unix.SYS_MOUNT, "mqueue", "/dev/mqueue", "mqueue", inert, 0).Tolerate(unix.ENOENT, unix.ENODEV)
+	s.Add("mount /dev/mqueue", unix.SYS_MOUNT, "mqueue", "/dev/mqueue", "mqueue", inertMountFlags, 0).Tolerate(unix.ENOENT, unix.ENODEV)
 	if p.OwnCgroup && hasGroupsV2() {
 		s.Add("mount "+cgroupDir, unix.SYS_MOUNT, "cgroup", cgroupDir, "cgroup2", p.sysFlags(), 0)
 	}
-	s.Add("mount /proc", unix.SYS_MOUNT, "proc", "/proc", "proc", inert, 0)
+	s.Add("mount /proc", unix.SYS_MOUNT, "proc", "/proc", "proc", inertMountFlags, 0)
+
 	for _, name := range slices.Sorted(maps.Keys(p.Sysctls)) {
 		value := p.Sysctls[name]
 		step := fmt.Sprintf("set the sysctl %s to %q", name, value)
@@ -105,13 +108,13 @@ func (p *Plan) lifeScript() *spawn.Script {
 // sysFlags returns the flags for /sys and the control groups.
 func (p *Plan) sysFlags() uintptr {
 	if p.Rights.Privileged {
-		return inert
+		return inertMountFlags
 	}
-	return inert | unix.MS_RDONLY
+	return inertMountFlags | unix.MS_RDONLY
 }
 
-// protectProc adds the calls that make parts of /proc read-only, and hide others. With a network of
-// its own, a copy gets all of Docker's list.
+// protectProc adds the system calls that make parts of /proc read-only, and hide others. A copy with its own network
+// gets the same protection as under Docker.
 func (p *Plan) protectProc(s *spawn.Script) {
 	readOnly, hidden := []string{"bus", "fs", "irq", "sys", "sysrq-trigger"}, []string{"kcore", "keys", "timer_list"}
 	if hardware := []string{"acpi", "asound", "scsi"}; p.OwnNet {
@@ -125,9 +128,9 @@ func (p *Plan) protectProc(s *spawn.Script) {
 		case errors.Is(err, fs.ErrNotExist):
 		case !slices.Contains(hidden, name):
 			s.Add("protect "+path, unix.SYS_MOUNT, path, path, 0, unix.MS_BIND, 0).Tolerate(unix.ENOENT)
-			s.Add("protect "+path, unix.SYS_MOUNT, 0, path, 0, unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|inert, 0).Tolerate(unix.ENOENT)
+			s.Add("protect "+path, unix.SYS_MOUNT, 0, path, 0, unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|inertMountFlags, 0).Tolerate(unix.ENOENT)
 		case err == nil && info.IsDir():
-			s.Add("hide "+path, unix.SYS_MOUNT, "tmpfs", path, "tmpfs", unix.MS_RDONLY|inert, "mode=555").Tolerate(unix.ENOENT)
+			s.Add("hide "+path, unix.SYS_MOUNT, "tmpfs", path, "tmpfs", unix.MS_RDONLY|inertMountFlags, "mode=555").Tolerate(unix.ENOENT)
 		default:
 			s.Add("hide "+path, unix.SYS_MOUNT, "/dev/null", path, 0, unix.MS_BIND, 0).Tolerate(unix.ENOENT)
 		}

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/spawn"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/spawn"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -21,32 +21,33 @@ import (
 // binary and the old file.
 const launchFormat = 1
 
-// Launch is the task of a launcher: the process of a systemd unit that starts a copy, or a command
-// beside one. It makes the new process a child of systemd and the unit's main process, and exits.
+// Launch is the task of a launcher, the first process of a systemd unit that starts a container or a command in one. The
+// launcher makes the new process a child of systemd and the unit's main process, and then exits.
 type Launch struct {
 	Plan     *Plan    `json:"plan"`
 	Argv     []string `json:"argv"`
 	Env      []string `json:"env"` // all but GANGLION_START, which the unit has
 	Terminal string   `json:"terminal,omitempty"`
-	// Pid and StartTime name the first process of the copy to enter; 0: the launcher starts the copy.
+	// Pid and StartTime identify the main process of the running copy whose container the command enters. If they are 0,
+	// the launcher starts the copy itself.
 	Pid       int    `json:"pid,omitempty"`
 	StartTime uint64 `json:"start_time,omitempty"`
 }
 
-// FaultSuffix follows the name of a Launch's file in the name of the file with its failure.
+// FaultSuffix is appended to the path of a Launch's file to get the file in which a failed launcher leaves its error.
 const FaultSuffix = ".fault"
 
-// fault is why a launch has failed.
-type fault struct {
+// launchError is the error of a failed launch, as the launcher saves it for the agent.
+type launchError struct {
 	Text  string        `json:"text"`
 	Errno syscall.Errno `json:"errno,omitempty"`
 }
 
-func (f *fault) Error() string { return f.Text }
+func (f *launchError) Error() string { return f.Text }
 
-func (f *fault) Unwrap() error { return f.Errno }
+func (f *launchError) Unwrap() error { return f.Errno }
 
-// Write saves l. The file holds secrets, and must lie in memory.
+// Write saves l to path. The file holds secrets, so path must be on a tmpfs.
 func (l Launch) Write(path string) error {
 	b, err := durable.Marshal(launchFormat, l)
 	if err != nil {
@@ -55,22 +56,22 @@ func (l Launch) Write(path string) error {
 	return os.WriteFile(path, b, 0o600)
 }
 
-// Fault returns why the launch in a file has failed, or nil.
+// Fault returns the error of the launch whose task is in the file path, or nil if it has not failed.
 func Fault(path string) error {
-	var f fault
+	var f launchError
 	if b, err := os.ReadFile(path + FaultSuffix); err != nil || json.Unmarshal(b, &f) != nil {
 		return nil //nolint:nilerr // no launch has failed
 	}
 	return &f
 }
 
-// RunLauncher is the whole life of a launcher. It returns the exit status.
+// RunLauncher is the main function of a launcher process; path is the file with its Launch. It returns the exit status.
 func RunLauncher(path string, errs io.Writer) int {
 	err := launch(path)
 	if err == nil {
 		return 0
 	}
-	f := fault{Text: err.Error()}
+	f := launchError{Text: err.Error()}
 	f.Errno, _ = errors.AsType[syscall.Errno](err)
 	b, _ := json.Marshal(f) // a string and a number
 	if os.WriteFile(path+FaultSuffix, b, 0o600) != nil {
@@ -88,12 +89,14 @@ func launch(path string) error {
 	if err := durable.Unmarshal(b, launchFormat, &l); err != nil || l.Plan == nil || len(l.Argv) == 0 {
 		return errors.Join(fmt.Errorf("read %s: it is not a launch", path), err)
 	}
+
 	proc := Process{Argv: l.Argv, Env: append(l.Env, "GANGLION_START="+os.Getenv("GANGLION_START")), Files: [3]uintptr{0, 1, 2}, Terminal: l.Terminal}
 	if l.Pid != 0 { // nobody waits for the exec of a command, and it may end at once
 		proc.Sibling = func(pid int) error { return notifySystemd(fmt.Sprintf("MAINPID=%d\nREADY=1", pid)) }
 		_, _, err = l.Plan.Enter(workload.Instance{Pid: l.Pid, StartTime: l.StartTime}, proc)
 		return err
 	}
+
 	ns, err := l.Plan.Mount()
 	if err != nil {
 		return err
@@ -106,7 +109,7 @@ func launch(path string) error {
 	return notifySystemd("READY=1")
 }
 
-// notifySystemd sends a state to systemd, and waits until systemd has taken it: see sd_notify_barrier(3).
+// notifySystemd sends a state to systemd, and waits until systemd has processed it: see sd_notify_barrier(3).
 func notifySystemd(state string) error {
 	socket, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -118,6 +121,7 @@ func notifySystemd(state string) error {
 		return fmt.Errorf("notify systemd: %w", err)
 	}
 	defer r.Close()
+
 	to := &unix.SockaddrUnix{Name: os.Getenv("NOTIFY_SOCKET")}
 	err = errors.Join(unix.Sendmsg(socket, []byte(state), nil, to, 0), unix.Sendmsg(socket, []byte("BARRIER=1"), unix.UnixRights(int(w.Fd())), to, 0), w.Close())
 	if err == nil {

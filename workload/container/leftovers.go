@@ -11,13 +11,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// listing has the names in a directory. It is nil for a file, and for a mount point.
-type listing map[string]listing
+// dirListing is the recursive listing of a directory, by name. It is nil for a file, and for a mount point.
+type dirListing map[string]dirListing
 
-// maxDepth bounds the descriptors that a deep tree takes.
+// maxDepth limits the recursion into directories, and so the open descriptors.
 const maxDepth = 64
 
-// openBelow opens a directory. It follows no link and enters no mount, so it never leads into a volume.
+// openBelow opens the subdirectory name, or returns nil. It follows no symlink and enters no mount, so it never leads
+// into a volume.
 func openBelow(dir int, name string) *os.File {
 	how := &unix.OpenHow{Flags: unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_XDEV | unix.RESOLVE_NO_SYMLINKS}
 	fd, err := unix.Openat2(dir, name, how)
@@ -27,19 +28,19 @@ func openBelow(dir int, name string) *os.File {
 	return os.NewFile(uintptr(fd), name)
 }
 
-func entries(dir *os.File) []string {
+func readDirNames(dir *os.File) []string {
 	_, _ = dir.Seek(0, 0)
 	names, _ := dir.Readdirnames(0) // the names that could be read
 	return names
 }
 
-func list(dir *os.File, depth int) listing {
-	l := listing{}
-	for _, name := range entries(dir) {
+func listTree(dir *os.File, depth int) dirListing {
+	l := dirListing{}
+	for _, name := range readDirNames(dir) {
 		l[name] = nil
 		if sub := openBelow(int(dir.Fd()), name); sub != nil {
 			if depth < maxDepth {
-				l[name] = list(sub, depth+1)
+				l[name] = listTree(sub, depth+1)
 			}
 			sub.Close()
 		}
@@ -47,9 +48,10 @@ func list(dir *os.File, depth int) listing {
 	return l
 }
 
-// prune removes all from dir that keep does not list. A file that cannot be removed does not prevent a start.
-func prune(dir *os.File, keep listing, depth int) {
-	for _, name := range entries(dir) {
+// removeUnlisted recursively removes the entries of dir that keep does not list. It ignores errors, so that a file that
+// cannot be removed does not prevent a start.
+func removeUnlisted(dir *os.File, keep dirListing, depth int) {
+	for _, name := range readDirNames(dir) {
 		inner, stays := keep[name]
 		if stays && inner == nil {
 			continue
@@ -57,7 +59,7 @@ func prune(dir *os.File, keep listing, depth int) {
 		how := 0
 		if sub := openBelow(int(dir.Fd()), name); sub != nil {
 			if how = unix.AT_REMOVEDIR; depth < maxDepth {
-				prune(sub, inner, depth+1)
+				removeUnlisted(sub, inner, depth+1)
 			}
 			sub.Close()
 		}
@@ -67,49 +69,49 @@ func prune(dir *os.File, keep listing, depth int) {
 	}
 }
 
-// volatile has the directories whose files belong to one start: /run, /dev and each tmpfs. To empty
-// them is quicker than to mount them again, with all that is mounted below them.
-type volatile []volatileDir
+// volatileDirs are the directories whose files must not outlast one start: /run, /dev and each tmpfs. Emptying them is
+// quicker than mounting them again, with all the mounts below them.
+type volatileDirs []volatileDir
 
 type volatileDir struct {
 	dir  *os.File
-	keep listing
+	keep dirListing
 }
 
-// runDirs hold pid files, locks and sockets. The second is a link in most images.
+// runDirs are the directories for pid files, locks and sockets. The second is a symlink in most images.
 var runDirs = []string{"run", "var/run"}
 
-// listRun returns the content of runDirs in the image.
-func (p *Plan) listRun() map[string]listing {
+// listRunDirs returns the content of runDirs in the image.
+func (p *Plan) listRunDirs() map[string]dirListing {
 	tree, err := os.Open(p.Tree)
 	if err != nil {
-		return nil // the mount reports it
+		return nil // mounting the image reports the error
 	}
 	defer tree.Close()
-	all := map[string]listing{}
+	all := map[string]dirListing{}
 	for _, name := range runDirs {
 		if dir := openBelow(int(tree.Fd()), name); dir != nil {
-			all[name] = list(dir, 0)
+			all[name] = listTree(dir, 0)
 			dir.Close()
 		}
 	}
 	return all
 }
 
-// addRun gives runDirs the names that they have in the image. It runs inside the copy's root, before
-// a volume can cover them.
-func (v *volatile) addRun(inImage map[string]listing) {
+// addRunDirs adds /run and /var/run to v, and removes the files in them that the image does not have. It runs inside the
+// copy's root, before a volume can cover them.
+func (v *volatileDirs) addRunDirs(inImage map[string]dirListing) {
 	_ = os.Mkdir("/run", 0o755) // most images have it
 	for _, name := range runDirs {
 		if dir := openBelow(unix.AT_FDCWD, filepath.Join("/", name)); dir != nil {
-			prune(dir, inImage[name], 0)
+			removeUnlisted(dir, inImage[name], 0)
 			*v = append(*v, volatileDir{dir: dir})
 		}
 	}
 }
 
-// mountTmpfs mounts a tmpfs, and adds it.
-func (v *volatile) mountTmpfs(source, path string, flags uintptr, options string) error {
+// mountTmpfs mounts a tmpfs at path, and adds it to v.
+func (v *volatileDirs) mountTmpfs(source, path string, flags uintptr, options string) error {
 	if err := program.MakeDir(path); err != nil {
 		return err
 	}
@@ -123,21 +125,21 @@ func (v *volatile) mountTmpfs(source, path string, flags uintptr, options string
 	return err
 }
 
-// note records the content that each start is to find.
-func (v volatile) note() {
+// recordContent records the current content of the directories, to which reset returns them before each restart.
+func (v volatileDirs) recordContent() {
 	for i := range v {
-		v[i].keep = list(v[i].dir, 0)
+		v[i].keep = listTree(v[i].dir, 0)
 	}
 }
 
 // reset removes the files of the last start.
-func (v volatile) reset() {
+func (v volatileDirs) reset() {
 	for _, d := range v {
-		prune(d.dir, d.keep, 0)
+		removeUnlisted(d.dir, d.keep, 0)
 	}
 }
 
-func (v volatile) close() {
+func (v volatileDirs) close() {
 	for _, d := range v {
 		d.dir.Close()
 	}

@@ -11,28 +11,29 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/spawn"
+	"github.com/ganglion-mesh/ganglion/internal/lib/spawn"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// Namespace is the mount namespace of a copy. It lasts until it is closed and its last process has
-// ended. Nothing of it shows in the host's table of mounts.
+// Namespace is the mount namespace of a copy. It lasts until it is closed and its last process has ended. Its mounts do
+// not show in the host's mount table.
 type Namespace struct {
-	plan   *Plan
-	file   *os.File
-	latest *os.File      // see holdLatest
-	rest   *spawn.Script // see Plan.attributes
-	life   *spawn.Script // see Plan.lifeScript
-	init   *Init         // of the last start
+	plan            *Plan
+	file            *os.File
+	latest          *os.File      // see holdLatest
+	processScript   *spawn.Script // see Plan.processScript
+	namespaceScript *spawn.Script // see Plan.namespaceScript
+	init            *Init         // of the last start
 
-	volatile volatile
+	volatile volatileDirs
 	used     bool // a process may have written to volatile
 }
 
-// Mount makes the namespace of a prepared copy that does not run. groups is Process.Groups of its starts.
+// Mount makes the mount namespace of a stopped copy, after Host.Prepare. groups must equal the Process.Groups of the
+// copy's starts.
 func (p *Plan) Mount(groups ...string) (n *Namespace, err error) {
-	n = &Namespace{plan: p, life: p.lifeScript()}
-	if n.rest, err = p.attributes(); err != nil {
+	n = &Namespace{plan: p, namespaceScript: p.namespaceScript()}
+	if n.processScript, err = p.processScript(); err != nil {
 		return nil, err
 	}
 	done := make(chan error)
@@ -46,7 +47,7 @@ func (p *Plan) Mount(groups ...string) (n *Namespace, err error) {
 
 // Close releases the namespace. It may be called on nil.
 func (n *Namespace) Close() {
-	if n != nil { // a nil file is refused
+	if n != nil { // closing a nil file is harmless
 		n.latest.Close()
 		n.file.Close()
 		n.volatile.close()
@@ -54,9 +55,9 @@ func (n *Namespace) Close() {
 	}
 }
 
-// build runs on a thread that ends with it. It takes all that it needs from the host, and then
-// changes its root. From there on the kernel resolves every link inside the image. It mounts no
-// /proc, whose links lead outside.
+// build makes all mounts of the namespace. It must run on a thread that ends afterwards. It first clones the mounts that
+// it needs from the host, and then changes its root. From there on the kernel resolves every symlink inside the image.
+// It mounts no /proc, whose links lead outside.
 func (n *Namespace) build(procs []string) (err error) {
 	p := n.plan
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
@@ -72,37 +73,43 @@ func (n *Namespace) build(procs []string) (err error) {
 	if err := mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
 		return err
 	}
-	var taken, names, groups, ofApp mounts
+
+	var taken, names, groups, ofApp detachedMounts
 	defer ofApp.close()
 	defer taken.close()
 	defer names.close()
 	defer groups.close()
-	if err := errors.Join(taken.takeSystem(p), taken.takeBinds(p), names.takeNames(p), groups.takeGroups(p, procs), ofApp.takeAppBinds(p, &taken)); err != nil {
+	if err := errors.Join(taken.cloneSystem(p), taken.cloneBinds(p), names.cloneNameFiles(p), groups.cloneCgroupsV1(p, procs), ofApp.cloneAppBinds(p, &taken)); err != nil {
 		return err
 	}
-	run := p.listRun()
+
+	run := p.listRunDirs()
 	if err := p.enterRoot(); err != nil {
 		return err
 	}
-	n.volatile.addRun(run)
-	if err := n.makeSystem(); err != nil {
+
+	n.volatile.addRunDirs(run)
+	if err := n.makeSystemDirs(); err != nil {
 		return err
 	}
 	if err := taken.attach(&n.volatile); err != nil {
 		return err
 	}
-	if err := errors.Join(p.hideSys(), groups.placeGroups(p), names.placeNames(), p.linkSecrets()); err != nil {
+	if err := errors.Join(p.hideSys(), groups.attachCgroups(p), names.attachNameFiles(), p.linkSecrets()); err != nil {
 		return err
 	}
+
+	// The app's binds come last, so that the files written above land in none of them.
 	if err := ofApp.attach(&n.volatile); err != nil {
 		return err
 	}
 	if err := errors.Join(program.MakeDir(p.Dir), ofApp.seal()); err != nil {
 		return err
 	}
-	n.volatile.note()
+
+	n.volatile.recordContent()
 	if p.ReadOnly {
-		return mount("", "/", "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|p.nodev(), "")
+		return mount("", "/", "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|p.nodevFlag(), "")
 	}
 	return nil
 }
@@ -114,19 +121,19 @@ func mount(source, target, kind string, flags uintptr, options string) error {
 	return nil
 }
 
-// nodev returns the flag for a file system that the copy can write to. The default capabilities
-// let it make device nodes, and the flag keeps it from opening them.
-func (p *Plan) nodev() uintptr {
+// nodevFlag returns MS_NODEV for file systems that the copy can write to, or 0 for a privileged copy. The default
+// capabilities let a copy make device nodes, and the flag keeps it from opening them.
+func (p *Plan) nodevFlag() uintptr {
 	if p.Rights.Privileged {
 		return 0
 	}
 	return unix.MS_NODEV
 }
 
-const inert = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
+const inertMountFlags = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
 
-// makeSystem makes the directories that every program expects, and /dev without its devices.
-func (n *Namespace) makeSystem() error {
+// makeSystemDirs makes the directories that every program expects, and /dev without its devices.
+func (n *Namespace) makeSystemDirs() error {
 	p := n.plan
 	for _, dir := range []string{"/dev", "/proc", "/sys"} {
 		if info, err := os.Lstat(dir); err == nil && info.IsDir() {
@@ -136,16 +143,19 @@ func (n *Namespace) makeSystem() error {
 			return err
 		}
 	}
+
 	if err := os.Mkdir("/tmp", fs.ModeSticky|0o777); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	if p.OwnNet {
 		// Programs look for these. An image may have them, and a full disk must not prevent a start.
 		_, _, _ = unix.Mknod("/.dockerenv", unix.S_IFREG|0o755, 0), os.Mkdir("/etc", 0o755), os.Symlink("/proc/mounts", "/etc/mtab")
-		if err := mount("sysfs", "/sys", "sysfs", p.sysFlags(), ""); err != nil { // it shows the links of this thread's network
+		// A sysfs shows the interfaces of this thread's network namespace.
+		if err := mount("sysfs", "/sys", "sysfs", p.sysFlags(), ""); err != nil {
 			return err
 		}
 	}
+
 	if p.Rights.Privileged {
 		return nil
 	}
@@ -154,14 +164,13 @@ func (n *Namespace) makeSystem() error {
 	}
 	return errors.Join(
 		os.Mkdir("/dev/pts", 0o755), mount("devpts", "/dev/pts", "devpts", unix.MS_NOSUID|unix.MS_NOEXEC, "newinstance,ptmxmode=0666,mode=0620,gid=5"),
-		n.volatile.mountTmpfs("shm", "/dev/shm", inert, p.shm().Source), os.Mkdir("/dev/mqueue", 0o755),
+		n.volatile.mountTmpfs("shm", "/dev/shm", inertMountFlags, p.shmBind().Source), os.Mkdir("/dev/mqueue", 0o755),
 		os.Symlink("pts/ptmx", "/dev/ptmx"), os.Symlink("/proc/self/fd", "/dev/fd"),
 		os.Symlink("fd/0", "/dev/stdin"), os.Symlink("fd/1", "/dev/stdout"), os.Symlink("fd/2", "/dev/stderr"),
 	)
 }
 
-// hideSys covers the parts of /sys that hold secrets of the firmware, or measure the power that
-// other programs use.
+// hideSys covers the parts of /sys that hold secrets of the firmware, or that reveal the power use of other programs.
 func (p *Plan) hideSys() error {
 	dirs := []string{"/sys/firmware", "/sys/devices/virtual/powercap"}
 	if p.OwnNet {
@@ -172,7 +181,7 @@ func (p *Plan) hideSys() error {
 		if _, err := os.Lstat(dir); err != nil || p.Rights.Privileged {
 			continue
 		}
-		if err := mount("tmpfs", dir, "tmpfs", unix.MS_RDONLY|inert, "mode=555"); err != nil {
+		if err := mount("tmpfs", dir, "tmpfs", unix.MS_RDONLY|inertMountFlags, "mode=555"); err != nil {
 			return err
 		}
 	}

@@ -16,27 +16,27 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/inotify"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/inotify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// nameFiles are the files of the host's /etc by which a copy resolves names as its host does.
-// Programs replace them by a rename, which a bind of one file would miss. So copies on the host's
-// network see a directory with duplicates, and have links to those.
+// nameFiles are the files of the host's /etc that a copy needs to resolve names as its host does. Programs replace them
+// by a rename, which a bind mount of one file would miss. So copies on the host's network see a directory with
+// duplicates, and have symlinks to those.
 var nameFiles = []string{"hostname", "hosts", "resolv.conf"}
 
 const (
-	namesDir    = ".etc"           // the directory of the duplicates, beside the scratch directories
-	namesInside = "/etc/.ganglion" // where a copy sees it
+	namesDir    = ".etc"           // holds the duplicates of nameFiles, next to the scratch directories
+	namesInside = "/etc/.ganglion" // where a copy sees namesDir
 )
 
 // plainHosts stands in for a missing /etc/hosts.
 const plainHosts = "127.0.0.1 localhost\n::1 localhost\n"
 
-// copyNames brings the duplicates up to date. It is called with mu held.
-func (h *Host) copyNames() error {
+// duplicateNameFiles updates the duplicates of the host's hostname, hosts and resolv.conf. The caller holds mu.
+func (h *Host) duplicateNameFiles() error {
 	dir := filepath.Join(h.dir, namesDir)
 	if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o755)); err != nil {
 		return err
@@ -55,7 +55,8 @@ func (h *Host) copyNames() error {
 	return nil
 }
 
-// replaceFile gives a file that no copy can write to its text, unless it has it.
+// replaceFile atomically replaces the file at path by text, unless it already has that content. No copy may have write
+// access to the file.
 func replaceFile(path string, text []byte) error {
 	if before, err := os.ReadFile(path); err == nil && bytes.Equal(before, text) {
 		return nil
@@ -66,51 +67,54 @@ func replaceFile(path string, text []byte) error {
 	return os.Rename(path+".new", path)
 }
 
-// Bounds of the pause after a failed update of the name files. The pause doubles.
+// The first and the longest delay before a failed update of the name files is retried. The delay doubles.
 const (
 	firstNamesRetry = time.Second
-	lastNamesRetry  = time.Minute
+	maxNamesRetry   = time.Minute
 )
 
-// FollowNames keeps the duplicates and the hosts files of the copies up to date until ctx ends. It
-// watches nothing before the host has a copy of an image.
+// FollowNames keeps the containers' hosts files, and their duplicates of the host's name files such as resolv.conf, up
+// to date until ctx ends. It watches nothing until the host has a copy of an image.
 func (h *Host) FollowNames(ctx context.Context, log *slog.Logger) {
 	select {
-	case <-h.used:
+	case <-h.hasContainers:
 	case <-ctx.Done():
 		return
 	}
+
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	watching.Go(func() { h.watchEtc(ctx, log) })
-	var again <-chan time.Time
+
+	var retry <-chan time.Time
 	for wait := time.Duration(0); ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-h.renamed:
-		case <-again:
+		case <-h.namesChanged:
+		case <-retry:
 		}
+
 		err := h.updateAllNames()
 		if err == nil {
-			wait, again = 0, nil
+			wait, retry = 0, nil
 			continue
 		}
 		if wait == 0 {
 			log.Warn("the hosts file of a copy is out of date", "error", err)
 		}
-		wait = pause.Doubled(wait, firstNamesRetry, lastNamesRetry)
-		again = time.After(wait)
+		wait = sleep.Doubled(wait, firstNamesRetry, maxNamesRetry)
+		retry = time.After(wait)
 	}
 }
 
-// watchEtc signals each change of the host's name files until ctx ends.
+// watchEtc signals namesChanged at each change of the host's hostname, hosts or resolv.conf, until ctx ends.
 func (h *Host) watchEtc(ctx context.Context, log *slog.Logger) {
 	var watched []string
 	err := inotify.Follow(ctx, func(w *inotify.Watcher, events []inotify.Event) error {
 		if events == nil || slices.ContainsFunc(events, func(e inotify.Event) bool { return e.Lost() || slices.Contains(watched, e.Name) }) {
 			watched = h.watchNames(w)
-			notify.Send(h.renamed)
+			wakeup.Send(h.namesChanged)
 		}
 		return nil
 	})
@@ -119,17 +123,17 @@ func (h *Host) watchEtc(ctx context.Context, log *slog.Logger) {
 	}
 }
 
-// maxLinks bounds the chain of links that is followed.
+// maxLinks limits the length of a chain of symlinks that is followed.
 const maxLinks = 8
 
-// watchNames watches /etc, and the directories that its links lead to. It returns the names
-// of the files there.
+// watchNames watches /etc, and the directories that the symlinks among nameFiles lead to. It returns the base names of
+// the files whose changes matter.
 func (h *Host) watchNames(w *inotify.Watcher) (names []string) {
 	for _, name := range nameFiles {
 		path := filepath.Join(h.etc, name)
 		for range maxLinks {
 			names = append(names, filepath.Base(path))
-			_, _ = w.Add(filepath.Dir(path), unix.IN_CLOSE_WRITE|unix.IN_MOVED_TO|unix.IN_CREATE) // without it, the next start copies the file
+			_, _ = w.Add(filepath.Dir(path), unix.IN_CLOSE_WRITE|unix.IN_MOVED_TO|unix.IN_CREATE) // if this fails, the next start copies the file
 			target, err := os.Readlink(path)
 			if err != nil {
 				break

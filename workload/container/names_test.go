@@ -20,7 +20,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // withNames returns the plan of a copy whose name files follow n. It stays on the test's network.
@@ -163,7 +163,7 @@ func TestNameFilesOfAnEarlierRelease(t *testing.T) {
 func TestHostsFileThatCannotBeUpdated(t *testing.T) {
 	dir, entries := t.TempDir(), []string{"198.19.0.1 db"}
 	must(t, os.WriteFile(dir+"/other", nil, 0o600), os.Symlink("other", dir+"/link"), unix.Mkfifo(dir+"/fifo", 0o600))
-	must(t, os.WriteFile(dir+"/huge", nil, 0o600), os.Truncate(dir+"/huge", 2*maxForeign), os.WriteFile(dir+"/leased", nil, 0o600))
+	must(t, os.WriteFile(dir+"/huge", nil, 0o600), os.Truncate(dir+"/huge", 2*maxForeignBytes), os.WriteFile(dir+"/leased", nil, 0o600))
 	leased, err := os.Open(dir + "/leased")
 	must(t, err)
 	defer leased.Close()
@@ -221,7 +221,7 @@ func TestHostsFileReusesItsLines(t *testing.T) {
 		must(t, updateHosts(path, []string{"198.19.0.1 db", fmt.Sprint("198.19.0.2 app", i)}))
 	}
 	text, err := os.ReadFile(path)
-	if want := "192.0.2.1 unended\n" + marked("198.19.0.1 db", lineUnit) + marked("198.19.0.2 app49", lineUnit); string(text) != want {
+	if want := "192.0.2.1 unended\n" + markedLine("198.19.0.1 db", lineUnit) + markedLine("198.19.0.2 app49", lineUnit); string(text) != want {
 		t.Errorf("%v:\n%s", err, text)
 	}
 }

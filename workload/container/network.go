@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/spawn"
+	"github.com/ganglion-mesh/ganglion/internal/lib/spawn"
 )
 
 // openNet opens the network namespace of a copy that has one. It is opened for each use, so that
@@ -25,8 +25,8 @@ func (p *Plan) openNet() (*os.File, error) {
 	return ns, nil
 }
 
-// enterNet moves the calling thread into the copy's network. A sysfs shows the links of the thread
-// that mounts it.
+// enterNet moves the calling thread into the copy's network namespace, if it has one. A sysfs shows the interfaces of
+// the thread that mounts it.
 func (p *Plan) enterNet() error {
 	if !p.OwnNet {
 		return nil
@@ -39,8 +39,8 @@ func (p *Plan) enterNet() error {
 	return os.NewSyscallError("enter the copy's network", unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET))
 }
 
-// joinNet makes the process of s enter the copy's network. The caller closes the file, which may
-// be nil, after the start.
+// joinNet adds the system call to s that enters the copy's network namespace, if it has one. The caller closes the
+// returned file, which may be nil, after the start.
 func (p *Plan) joinNet(s *spawn.Script) (*os.File, error) {
 	if !p.OwnNet {
 		return nil, nil

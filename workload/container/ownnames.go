@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -27,21 +27,22 @@ const (
 	dirNames  = "names"      // in a scratch directory: the name files that the copy does not share
 	fileAbout = "about.json" // in dirNames: the copy's Names, for an agent that adopts it
 
-	// hostsInside is where a copy on the host's network sees its own hosts file. /etc/hosts is a
-	// link to it, which the copy may replace.
+	// hostsInside is where a copy on the host's network sees its own hosts file. /etc/hosts is a symlink to it, which
+	// the copy may replace.
 	hostsInside = namesInside + "-hosts"
 )
 
-// Names determines the name files of a copy.
+// Names has the settings from which a copy's hostname, hosts and resolv.conf files are made.
 type Names struct {
-	App      string     `json:"app"`                // that owns its network
-	Own      bool       `json:"own,omitempty"`      // it does not use the host's network
+	App      string     `json:"app"`                // the app that owns the copy's network
+	Own      bool       `json:"own,omitempty"`      // the copy does not use the host's network
 	Addr     netip.Addr `json:"addr,omitzero"`      // not valid without a network
 	Hostname string     `json:"hostname,omitempty"` // empty: the host's
 	ReadOnly bool       `json:"read_only,omitempty"`
 
 	Extra map[string]string `json:"extra,omitempty"` // as intent.Run.ExtraHosts
-	// Client is set for a one-off in a network of its own. Its app's names lead to the app's copies.
+	// Client is set for a one-off copy with its own network. The names of its app then resolve to the app's copies, not
+	// to itself.
 	Client bool `json:"client,omitempty"`
 }
 
@@ -61,7 +62,7 @@ type Neighbours = func(app string, client bool) map[string]netip.Addr
 // It never blocks.
 func (h *Host) SetNeighbours(of Neighbours) {
 	h.neighbours.Store(&of)
-	notify.Send(h.renamed)
+	wakeup.Send(h.namesChanged)
 }
 
 // ownEntries are the lines with which Docker begins a hosts file.
@@ -70,8 +71,8 @@ var ownEntries = []string{
 	"fe00:: ip6-localnet", "ff00:: ip6-mcastprefix", "ff02::1 ip6-allnodes", "ff02::2 ip6-allrouters",
 }
 
-// entries returns the lines of the copy's hosts file, given those of the host's. The copy's
-// hostname hides an app of the same name, because a program cannot bind a service address.
+// entries returns the lines of the copy's hosts file, given those of the host's. The copy's hostname takes precedence
+// over an app of the same name, because a program cannot bind a service address.
 func (n Names) entries(ofHost []string, of *Neighbours) []string {
 	var self, aliases []string
 	if n.Hostname != "" {
@@ -79,6 +80,7 @@ func (n Names) entries(ofHost []string, of *Neighbours) []string {
 		aliases = slices.Compact([]string{n.Hostname, short})
 		self = []string{cmp.Or(n.Addr, netip.AddrFrom4([4]byte{127, 0, 1, 1})).String() + " " + strings.Join(aliases, " ")}
 	}
+
 	extra, declared := n.extraEntries()
 	if !n.Own {
 		ofHost = withoutNames(ofHost, declared)
@@ -87,6 +89,7 @@ func (n Names) entries(ofHost []string, of *Neighbours) []string {
 		}
 		return slices.Concat(ofHost, extra, self)
 	}
+
 	entries := slices.Concat(ownEntries, extra, self)
 	if n.Addr.IsValid() && of != nil {
 		for _, name := range aliases {
@@ -102,8 +105,8 @@ func (n Names) entries(ofHost []string, of *Neighbours) []string {
 	return entries
 }
 
-// extraEntries returns the lines of the extra hosts, and their names in lower case. They hide the
-// same names of the host and of apps.
+// extraEntries returns the hosts file lines for the app's extra hosts, and their names in lower case. They take
+// precedence over the same names of the host and of apps.
 func (n Names) extraEntries() (entries []string, names map[string]bool) {
 	gateway := netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	if n.Addr.IsValid() {
@@ -145,13 +148,15 @@ func ownResolvConf(ofHost []byte) string {
 	return text
 }
 
-// prepareNames makes the name files of a copy. It keeps those of an earlier start.
+// prepareNames makes a copy's own hosts, hostname and resolv.conf files. If an earlier start has made them, it only
+// updates the hosts file.
 func (h *Host) prepareNames(p *Plan) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := h.copyNames(); err != nil {
+	if err := h.duplicateNameFiles(); err != nil {
 		return err
 	}
+
 	dir := filepath.Join(p.Scratch, dirNames)
 	if _, err := os.Lstat(dir); err != nil {
 		if err = h.createNames(dir, p.Names); err != nil && (p.Names.Own || len(p.Names.Extra) > 0 || durable.Refusal(err) == "") {
@@ -159,17 +164,18 @@ func (h *Host) prepareNames(p *Plan) error {
 		}
 		return nil // on a full disk, a copy on the host's network gets the shared files
 	}
+
 	about, _ := json.Marshal(p.Names) // strings and an address
 	if err := replaceFile(filepath.Join(dir, fileAbout), about); err != nil {
 		return fmt.Errorf("make the name files: %w", err)
 	}
 	if h.updateNames(dir, p.Names) != nil {
-		notify.Send(h.renamed) // FollowNames reports it, and tries again
+		wakeup.Send(h.namesChanged) // FollowNames retries, and logs the error
 	}
 	return nil
 }
 
-// createNames makes the directory with all its files in one step.
+// createNames atomically makes the directory dir with a copy's own hosts, hostname and resolv.conf files.
 func (h *Host) createNames(dir string, n Names) error {
 	about, _ := json.Marshal(n) // strings and an address
 	_, hosts := editHosts(nil, n.entries(h.hostEntries(n), h.neighbours.Load()))
@@ -181,6 +187,7 @@ func (h *Host) createNames(dir string, n Names) error {
 	if n.Hostname != "" {
 		files["hostname"] = n.Hostname + "\n"
 	}
+
 	half := dir + ".half"
 	err := os.MkdirAll(half, 0o700)
 	for name, text := range files {
@@ -193,7 +200,7 @@ func (h *Host) createNames(dir string, n Names) error {
 	return os.Rename(half, dir)
 }
 
-// hostEntries returns the entries of the host that a copy gets.
+// hostEntries returns the lines of the host's /etc/hosts that a copy gets. A copy with its own network gets none.
 func (h *Host) hostEntries(n Names) []string {
 	if n.Own {
 		return nil
@@ -216,7 +223,7 @@ func (h *Host) updateNames(dir string, n Names) error {
 // for one copy at a time, so that a start does not wait for all.
 func (h *Host) updateAllNames() (first error) {
 	h.mu.Lock()
-	_ = h.copyNames() // the next start reports it
+	_ = h.duplicateNameFiles() // the next start reports an error
 	h.mu.Unlock()
 	found, _ := fs.Glob(os.DirFS(h.dir), "*/*/"+dirNames+"/"+fileAbout)
 	for _, path := range found {
@@ -241,17 +248,18 @@ func (h *Host) updateStoredNames(dir string) error {
 	return h.updateNames(dir, n)
 }
 
-// takeNames takes the name files that a copy does not share. A copy of an earlier release has none.
-func (m *mounts) takeNames(p *Plan) error {
+// cloneNameFiles clones mounts for the copy's own hosts, hostname and resolv.conf files. A copy of an earlier release
+// has none.
+func (m *detachedMounts) cloneNameFiles(p *Plan) error {
 	for _, name := range nameFiles {
-		d := detached{path: filepath.Join("/etc", name), flags: inert}
+		d := detachedMount{path: filepath.Join("/etc", name), flags: inertMountFlags}
 		if name == "hosts" && !p.Names.Own {
 			d.path = hostsInside
 		}
 		if p.Names.ReadOnly {
 			d.flags |= unix.MS_RDONLY
 		}
-		err := m.take(unix.AT_FDCWD, filepath.Join(p.Scratch, dirNames, name), unix.AT_SYMLINK_NOFOLLOW, d)
+		err := m.clone(unix.AT_FDCWD, filepath.Join(p.Scratch, dirNames, name), unix.AT_SYMLINK_NOFOLLOW, d)
 		if err != nil && (p.Names.Own && name != "hostname" || !errors.Is(err, fs.ErrNotExist)) {
 			return err
 		}
@@ -259,9 +267,9 @@ func (m *mounts) takeNames(p *Plan) error {
 	return nil
 }
 
-// placeNames mounts the files of takeNames, and makes the other name files links. It runs inside
-// the copy's root.
-func (m *mounts) placeNames() error {
+// attachNameFiles attaches the mounts from cloneNameFiles, and makes the other name files symlinks to the shared
+// duplicates. It runs inside the copy's root.
+func (m *detachedMounts) attachNameFiles() error {
 	taken := map[string]bool{}
 	for _, d := range *m {
 		taken[d.path] = true
@@ -271,6 +279,7 @@ func (m *mounts) placeNames() error {
 			}
 		}
 	}
+
 	for _, name := range nameFiles {
 		path, target := filepath.Join("/etc", name), filepath.Join(namesInside, name)
 		if name == "hosts" && taken[hostsInside] {

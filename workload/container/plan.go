@@ -21,7 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 
-// Plan is a copy of an image with nothing left to look up. Keepers and launchers get it as JSON.
+// Plan describes how to run one copy of an image, with all names and paths resolved. Keepers and launchers get it as JSON.
 type Plan struct {
 	Tree    string `json:"tree"`    // the image's file system
 	Scratch string `json:"scratch"` // holds what the copy writes outside of its volumes
@@ -40,14 +40,14 @@ type Plan struct {
 	Ulimits  map[string]string `json:"ulimits,omitempty"`
 
 	OwnNet bool   `json:"own_net,omitempty"` // the copy does not use the host's network
-	Net    string `json:"net,omitempty"`     // the pin of its network namespace
+	Net    string `json:"net,omitempty"`     // the path at which its network namespace is mounted
 
 	OneOff bool `json:"one_off,omitempty"` // Own belongs to another copy, which may be running
 
 	Isolation
 
 	clean bool              // see workload.Container.Clean
-	env   map[string]string // the image's, with the app's over them
+	env   map[string]string // the image's variables, overridden by the app's
 }
 
 // Bind is a file or directory of the host that a copy sees.
@@ -71,12 +71,12 @@ const (
 // runSecrets is where images look for secrets.
 const runSecrets = "/run/secrets"
 
-// imageUmask is the umask that images expect.
+// imageUmask is the default umask in a container, which images expect.
 const imageUmask = "0022"
 
 // Places are the directories of a copy on its host.
 type Places struct {
-	Own     string // its own
+	Own     string // the copy's own directory
 	State   string // STATE_DIR, in Own
 	Secrets string // empty: none
 }
@@ -98,38 +98,43 @@ func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c := spec.Container
 	key := sha256.Sum256(fmt.Append(nil, h.boot, spec.Package, " ", cmp.Or(c.Since, spec.Generation)))
 	p := &Plan{
 		Tree: filepath.Join(spec.Package, image.RootDir), Scratch: fmt.Sprintf("%s/%x", h.dirOf(spec.ID), key[:6]), Own: at.Own,
 		Argv: about.Config.Argv(spec.Command, c.Args), Dir: about.Config.Dir(spec.Dir), User: user, Settings: spec.Settings,
-		env: map[string]string{"HOME": user.Home}, clean: c.Clean, OneOff: spec.ID.IsOneOff(),
+		env: map[string]string{"HOME": user.Home}, clean: c.Clean, OneOff: spec.ID.IsOneOff() && !spec.ID.IsScratch(),
 	}
 	if c.Hostname != "" {
 		p.env["HOSTNAME"] = c.Hostname
 	}
 	p.OwnNet, p.Net = c.OwnNetwork(), c.Net.Namespace
+
 	if len(p.Argv) == 0 {
 		return nil, image.ErrNoCommand
 	}
 	if workload.HasSecretMark(p.Argv[0]) {
 		return nil, errors.New("the image has no entrypoint, so its first argument is the program, whose name cannot be secret; set run.command")
 	}
+
 	groups, err := about.Accounts.Groups(c.Groups)
 	if err != nil {
 		return nil, err
 	}
 	p.User.Groups, p.Ulimits = append(p.User.Groups, groups...), c.Ulimits
 	maps.Copy(p.env, about.Config.Environ())
-	delete(p.env, "STATE_DIR") // only the app replaces the agent's
+	delete(p.env, "STATE_DIR") // the app may override the agent's STATE_DIR, but the image may not
 	maps.Copy(p.env, spec.Env)
 	p.Settings.Umask = cmp.Or(p.Settings.Umask, imageUmask)
+
 	if p.Isolation, err = isolationOf(spec, user, p.Argv[0]); err != nil {
 		return nil, err
 	}
 	if p.Rights, err = rightsOf(spec, user); err != nil {
 		return nil, err
 	}
+
 	err = errors.Join(p.addDevices(c.Devices), p.addDirectories(spec, at), p.addAppBinds(spec))
 	if p.Names = namesOf(spec); !p.Names.Own || p.Names.Hostname == "" {
 		p.Binds = append(p.Binds, Bind{filepath.Join(h.dir, namesDir), namesInside, bindHost})
@@ -149,7 +154,7 @@ func readImage(spec workload.Spec) (about image.Unpacked, user image.User, err e
 	return about, user, err
 }
 
-// Owner returns the user of a spec with a Container, who is to own its secrets.
+// Owner returns the uid and gid that a spec with a Container runs as. That user owns the copy's secrets.
 func Owner(spec workload.Spec) (uid, gid int, err error) {
 	_, user, err := readImage(spec)
 	if err != nil {
@@ -164,12 +169,12 @@ func (p *Plan) WithEnv(spec workload.Spec) workload.Spec {
 	return spec
 }
 
-// addDirectories adds the volumes and each tmpfs, outer ones first, and then STATE_DIR and the
-// secrets, which keep their paths.
+// addDirectories adds binds for the volumes and each tmpfs, outer ones first. It then adds STATE_DIR and the secrets,
+// which have the same paths as on the host.
 func (p *Plan) addDirectories(spec workload.Spec, at Places) error {
 	var dirs []Bind
-	if p.Rights.Privileged && p.ShmSize > 0 { // else it shares the host's
-		dirs = append(dirs, p.shm())
+	if p.Rights.Privileged && p.ShmSize > 0 { // otherwise a privileged copy shares the host's /dev/shm
+		dirs = append(dirs, p.shmBind())
 	}
 	for _, t := range spec.Container.Tmpfs {
 		dirs = append(dirs, tmpfsBind(t))
@@ -183,13 +188,14 @@ func (p *Plan) addDirectories(spec workload.Spec, at Places) error {
 	}
 	slices.SortStableFunc(dirs, func(a, b Bind) int { return strings.Compare(a.Path, b.Path) })
 	p.Binds = append(append(p.Binds, dirs...), Bind{filepath.Base(at.State), at.State, bindState})
+
 	if at.Secrets == "" {
 		return nil
 	}
 	source := at.Secrets
 	if p.OwnNet {
 		open := secretfiles.OpenDir(at.Secrets)
-		p.addOpenSecrets(spec, open, at.Secrets)
+		p.addRunSecrets(spec, open, at.Secrets)
 		if p.User.UID == 0 { // only root can become another user
 			source = open
 		}
@@ -198,8 +204,8 @@ func (p *Plan) addDirectories(spec workload.Spec, at Places) error {
 	return nil
 }
 
-// shm returns the Bind of /dev/shm.
-func (p *Plan) shm() Bind {
+// shmBind returns the Bind of /dev/shm.
+func (p *Plan) shmBind() Bind {
 	return tmpfsBind(intent.Tmpfs{Path: "/dev/shm", Size: intent.Bytes(p.ShmSize)})
 }
 

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/spawn"
+	"github.com/ganglion-mesh/ganglion/internal/lib/spawn"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container/seccomp"
 	"github.com/ganglion-mesh/ganglion/workload/image"
@@ -28,10 +28,10 @@ const defaultCaps = 1<<unix.CAP_CHOWN | 1<<unix.CAP_DAC_OVERRIDE | 1<<unix.CAP_F
 	1<<unix.CAP_SETGID | 1<<unix.CAP_SETUID | 1<<unix.CAP_SETPCAP | 1<<unix.CAP_NET_BIND_SERVICE | 1<<unix.CAP_NET_RAW |
 	1<<unix.CAP_SYS_CHROOT | 1<<unix.CAP_MKNOD | 1<<unix.CAP_AUDIT_WRITE | 1<<unix.CAP_SETFCAP
 
-// Rights says what a copy may do beyond its user's rights.
+// Rights describes the capabilities and privileges of a container's processes.
 type Rights struct {
-	Declared   uint64 `json:"declared,omitempty"` // capabilities beyond the default; any user has them
-	Dropped    uint64 `json:"dropped,omitempty"`  // of the default; Declared comes after it
+	Declared   uint64 `json:"declared,omitempty"` // capabilities that the app adds; the copy has them under any user
+	Dropped    uint64 `json:"dropped,omitempty"`  // capabilities removed from the default set, before Declared is added
 	Privileged bool   `json:"privileged,omitempty"`
 	NoNewPrivs bool   `json:"no_new_privs,omitempty"`
 }
@@ -84,10 +84,10 @@ func Available() error {
 	return nil
 }
 
-// dropRights returns the calls that turn a child of this process into the copy's user.
+// dropRights returns the system calls that give a child of this process the copy's user, capabilities and seccomp filter.
 //
-// The child keeps its permitted capabilities until the exec, which computes them anew. Until then
-// it shares this process's memory, and they keep the copy's processes from reading that.
+// The child keeps its permitted capabilities until the exec, which computes them anew. Until then it shares this
+// process's memory, and those capabilities keep the copy's processes from reading that memory.
 func (p *Plan) dropRights() (*spawn.Script, error) {
 	own, bounding, ambient := ownCaps(), defaultCaps&^p.Rights.Dropped|p.Rights.Declared, p.Rights.Declared
 	if p.Rights.Privileged {
@@ -100,6 +100,7 @@ func (p *Plan) dropRights() (*spawn.Script, error) {
 	if p.User.UID == 0 {
 		effective, ambient = bounding&own, 0
 	}
+
 	s := &spawn.Script{}
 	for n := range unix.CAP_LAST_CAP + 8 { // later kernels may have more
 		if p.Rights.Declared&^own&(1<<n) != 0 {
@@ -109,17 +110,20 @@ func (p *Plan) dropRights() (*spawn.Script, error) {
 			s.Add("drop a capability", unix.SYS_PRCTL, unix.PR_CAPBSET_DROP, n).Tolerate(unix.EINVAL)
 		}
 	}
+
 	if p.Seccomp { // needs CAP_SYS_ADMIN, because no_new_privs would break setuid programs
-		filter, err := filterFor(bounding)
+		filter, err := seccompFilterFor(bounding)
 		if err != nil {
 			return nil, err
 		}
 		s.Add("load the seccomp filter", unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_SPEC_ALLOW, filter)
 	}
+
 	s.Add("keep the capabilities", unix.SYS_PRCTL, unix.PR_SET_KEEPCAPS, 1)
 	s.Add("set the groups", unix.SYS_SETGROUPS, len(p.User.Groups), p.User.Groups)
 	s.Add(fmt.Sprintf("become group %d", p.User.GID), unix.SYS_SETGID, p.User.GID)
 	s.Add(fmt.Sprintf("become user %d", p.User.UID), unix.SYS_SETUID, p.User.UID)
+
 	var data [2]unix.CapUserData
 	for i := range data {
 		data[i] = unix.CapUserData{Effective: uint32(effective >> (32 * i)), Permitted: uint32(own >> (32 * i)), Inheritable: uint32(ambient >> (32 * i))}
@@ -130,17 +134,18 @@ func (p *Plan) dropRights() (*spawn.Script, error) {
 			s.Add("give the capability "+intent.CapabilityName(n), unix.SYS_PRCTL, unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_RAISE, n)
 		}
 	}
+
 	if p.Rights.NoNewPrivs {
 		s.Add("forbid new privileges", unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1)
 	}
 	return s, nil
 }
 
-// filters caches a *unix.SockFprog for each bounding set, because each check needs one.
-var filters sync.Map
+// seccompFilters caches a *unix.SockFprog for each bounding set, because each check needs one.
+var seccompFilters sync.Map
 
-func filterFor(bounding uint64) (*unix.SockFprog, error) {
-	if filter, ok := filters.Load(bounding); ok {
+func seccompFilterFor(bounding uint64) (*unix.SockFprog, error) {
+	if filter, ok := seccompFilters.Load(bounding); ok {
 		return filter.(*unix.SockFprog), nil
 	}
 	var caps []string
@@ -154,11 +159,11 @@ func filterFor(bounding uint64) (*unix.SockFprog, error) {
 		return nil, err
 	}
 	filter := &unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]}
-	filters.Store(bounding, filter)
+	seccompFilters.Store(bounding, filter)
 	return filter, nil
 }
 
-// deviceGroups returns the groups, other than root's, that own a device or those in a directory.
+// deviceGroups returns the groups, other than root's, that own the device at path, or the devices in the directory at path.
 func deviceGroups(path string) (groups []uint32, err error) {
 	if path, err = filepath.EvalSymlinks(path); err != nil {
 		return nil, err

@@ -15,15 +15,15 @@ import (
 // The directories in a scratch directory.
 const (
 	dirMerged = "root"   // the mount point of the copy's root
-	dirUpper  = "upper"  // of the overlay
-	dirWork   = "work"   // likewise
+	dirUpper  = "upper"  // the overlay's upper layer
+	dirWork   = "work"   // the overlay's work directory
 	dirMemory = "memory" // the mount point of a tmpfs that holds those two instead
-	dirCopy   = "copy"   // the root where there is no overlay
+	dirCopy   = "copy"   // a full copy of the image, used as the root if no overlay works
 )
 
-// tunedOptions make an overlay cheap. volatile never flushes, which a scratch directory of one
-// boot does not need, and without which the end of a copy would flush the whole disk. With
-// metacopy a chown does not copy the content.
+// tunedOptions are mount options that make an overlay cheap. With volatile it never flushes: a scratch directory lasts
+// only one boot, and the end of a copy would otherwise flush the whole disk. With metacopy a chown does not copy the
+// content.
 const tunedOptions = ",index=off,volatile,metacopy=on"
 
 // enterRoot mounts the copy's root file system, and makes it the root of the calling thread.
@@ -44,9 +44,9 @@ func (p *Plan) enterRoot() error {
 	return errors.Join(os.NewSyscallError("unmount the host's root", unix.Unmount(".", unix.MNT_DETACH)), unix.Chdir("/"))
 }
 
-// mountRoot tries an overlay on the disk. If the disk's file system cannot hold its upper layer,
-// as another overlay cannot, that layer lies in memory. Without overlays the copy gets a copy of
-// the image.
+// mountRoot mounts the copy's root file system, as an overlay with its upper layer on disk. If the disk's file system
+// cannot hold an upper layer (another overlay cannot), that layer goes to a tmpfs. If overlays do not work at all, the
+// root is a full duplicate of the image.
 func (p *Plan) mountRoot(root string) error {
 	if _, err := os.Lstat(filepath.Join(p.Scratch, dirCopy)); err == nil {
 		return p.mountCopy(root)
@@ -54,6 +54,7 @@ func (p *Plan) mountRoot(root string) error {
 	if err := p.mountOverlay(p.Scratch, root); !overlayRefused(err) {
 		return err
 	}
+
 	memory := filepath.Join(p.Scratch, dirMemory)
 	if err := errors.Join(os.MkdirAll(memory, 0o700), mount("tmpfs", memory, "tmpfs", 0, "mode=700")); err != nil {
 		return err
@@ -75,22 +76,24 @@ func (p *Plan) mountOverlay(dir, root string) error {
 	if err != nil {
 		return err
 	}
-	if err = os.Mkdir(upper, 0o700); err == nil { // it gives the root its owner and mode
+	if err = os.Mkdir(upper, 0o700); err == nil { // the upper directory determines the owner and mode of the root
 		err = copyAttributes(p.Tree, upper, info)
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
+
 	// A volatile overlay leaves a mark that refuses the next mount.
 	if err := errors.Join(os.RemoveAll(filepath.Join(work, "work")), os.MkdirAll(work, 0o700)); err != nil {
 		return err
 	}
+
 	escape := strings.NewReplacer(`\`, `\\`, ",", `\,`, ":", `\:`).Replace
 	options := "lowerdir=" + escape(p.Tree) + ",upperdir=" + escape(upper) + ",workdir=" + escape(work)
-	if err := mount("overlay", root, "overlay", p.nodev(), options+tunedOptions); !overlayRefused(err) {
+	if err := mount("overlay", root, "overlay", p.nodevFlag(), options+tunedOptions); !overlayRefused(err) {
 		return err
 	}
-	return mount("overlay", root, "overlay", p.nodev(), options)
+	return mount("overlay", root, "overlay", p.nodevFlag(), options)
 }
 
 func (p *Plan) mountCopy(root string) error {
@@ -104,5 +107,5 @@ func (p *Plan) mountCopy(root string) error {
 			return err
 		}
 	}
-	return errors.Join(mount(whole, root, "", unix.MS_BIND, ""), mount("", root, "", unix.MS_BIND|unix.MS_REMOUNT|p.nodev(), ""))
+	return errors.Join(mount(whole, root, "", unix.MS_BIND, ""), mount("", root, "", unix.MS_BIND|unix.MS_REMOUNT|p.nodevFlag(), ""))
 }

@@ -14,25 +14,25 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/spawn"
+	"github.com/ganglion-mesh/ganglion/internal/lib/spawn"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// Process is one process of a copy, or a command beside it.
+// Process describes a process to start in a container: the copy's program, or a command next to it.
 type Process struct {
 	Argv   []string
 	Env    []string
-	Files  [3]uintptr // its standard streams; each is above 2, or in its place
+	Files  [3]uintptr // its standard streams; each descriptor is above 2, or already has the right number
 	Cgroup *os.File   // the directory of the v2 group that it starts in; nil: the caller's
 	Groups []string   // the cgroup.procs files of the v1 groups that it starts in
 	// Terminal is the path of the terminal behind the streams, or empty.
 	Terminal string
 	// Tied kills the process when the calling thread, which must be locked, ends.
 	Tied bool
-	// Sibling, if set, makes it a child of the caller's parent; see spawn.Script.StartSibling. No
-	// pid and no pidfd are returned then.
+	// Sibling, if set, makes the process a child of the caller's parent; see spawn.Script.StartSibling. No pid and no
+	// pidfd are returned then.
 	Sibling func(pid int) error
 }
 
@@ -44,14 +44,16 @@ func (n *Namespace) Start(proc Process) (pid, pidfd int, err error) {
 		return 0, -1, err
 	}
 	defer network.Close()
+
 	n.init.End()
 	if n.used {
 		n.volatile.reset()
 	}
 	if n.used = true; n.plan.OneOff {
-		n.plan.ownPipes(proc)
+		n.plan.chownPipes(proc)
 	}
-	if proc.Files[0] == 0 { // see lifeScript
+
+	if proc.Files[0] == 0 { // namespaceScript closes descriptor 0
 		stdin, err := unix.FcntlInt(0, unix.F_DUPFD_CLOEXEC, 3)
 		if err != nil {
 			return 0, -1, fmt.Errorf("duplicate the standard input: %w", err)
@@ -59,20 +61,21 @@ func (n *Namespace) Start(proc Process) (pid, pidfd int, err error) {
 		defer unix.Close(stdin)
 		proc.Files[0] = uintptr(stdin)
 	}
+
 	defer closeAll(joinGroups(s, proc.Groups))
 	s.Add("enter the mount namespace", unix.SYS_SETNS, n.file.Fd(), unix.CLONE_NEWNS)
-	s.Append(n.life)
+	s.Append(n.namespaceScript)
 	if n.plan.Init {
 		return n.startWithInit(s, proc)
 	}
-	if pid, pidfd, err = n.plan.start(s, n.rest, proc, n.plan.OwnPID); pid != 0 {
+	if pid, pidfd, err = n.plan.start(s, n.processScript, proc, n.plan.OwnPID); pid != 0 {
 		n.holdLatest(pid)
 	}
 	return pid, pidfd, err
 }
 
-// holdLatest keeps the mount namespace of a first process until the next one has started. The
-// kernel would otherwise unmount it before it reports the exit, which delays a restart by a quarter.
+// holdLatest keeps the mount namespace of the process pid open until the next start. The kernel would otherwise unmount
+// it before it reports the exit, which makes a restart a quarter slower.
 func (n *Namespace) holdLatest(pid int) {
 	earlier := n.latest
 	n.latest, _ = os.Open("/proc/" + strconv.Itoa(pid) + "/ns/mnt") // fails if it has ended
@@ -84,7 +87,7 @@ var ErrNotRunning = fmt.Errorf("the copy does not run: %w", unix.ESRCH)
 
 // Enter starts a command in the namespaces of a copy's first process, and returns after its exec.
 func (p *Plan) Enter(first workload.Instance, proc Process) (pid, pidfd int, err error) {
-	rest, err := p.attributes()
+	rest, err := p.processScript()
 	if err != nil {
 		return 0, -1, err
 	}
@@ -96,12 +99,12 @@ func (p *Plan) Enter(first workload.Instance, proc Process) (pid, pidfd int, err
 	if st, err := program.ReadStat(first.Pid); err != nil || st.Start != first.StartTime || !st.Running() {
 		return 0, -1, ErrNotRunning
 	}
-	p.ownPipes(proc)
+	p.chownPipes(proc)
 	return p.join(target, rest, proc)
 }
 
-// ownPipes gives the pipes of a user's command to the user of the copy, who can then open /dev/stdout.
-func (p *Plan) ownPipes(proc Process) {
+// chownPipes gives the pipes among a process's standard streams to the copy's user, who can then open /dev/stdout.
+func (p *Plan) chownPipes(proc Process) {
 	for _, stream := range proc.Files {
 		if st := new(unix.Stat_t); unix.Fstat(int(stream), st) == nil && st.Mode&unix.S_IFMT == unix.S_IFIFO {
 			_ = unix.Fchown(int(stream), int(p.User.UID), -1) // the descriptor works without it
@@ -117,6 +120,7 @@ func (p *Plan) join(target int, rest *spawn.Script, proc Process) (pid, pidfd in
 		s.Add("enter the copy's network", unix.SYS_SETNS, target, unix.CLONE_NEWNET)
 	}
 	s.Add("enter the copy", unix.SYS_SETNS, target, p.namespaces())
+
 	if proc.Terminal != "" && !p.Rights.Privileged { // the copy has terminals of its own, and would find no name for this one
 		terminal, err := unix.OpenTree(unix.AT_FDCWD, proc.Terminal, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 		if err != nil {
@@ -126,13 +130,15 @@ func (p *Plan) join(target int, rest *spawn.Script, proc Process) (pid, pidfd in
 		s.Add("copy the mount namespace", unix.SYS_UNSHARE, unix.CLONE_NEWNS)
 		s.Add("mount the terminal", unix.SYS_MOVE_MOUNT, terminal, "", unix.AT_FDCWD, console, unix.MOVE_MOUNT_F_EMPTY_PATH)
 	}
+
 	if failed := inPIDNamespace(target, func() { pid, pidfd, err = p.start(s, rest, proc, false) }); failed != nil {
 		return 0, -1, failed
 	}
 	return pid, pidfd, err
 }
 
-// start completes the script s, which enters the copy's file system, and starts it.
+// start starts a process from the script s, which enters the copy's file system. It first appends the standard streams,
+// the calls in rest, and the exec.
 func (p *Plan) start(s, rest *spawn.Script, proc Process, newPID bool) (pid, pidfd int, err error) {
 	addStreams(s, proc.Files)
 	if proc.Sibling == nil { // an image could name a directory of the agent as /proc/self/fd/N; a launcher holds none
@@ -142,8 +148,9 @@ func (p *Plan) start(s, rest *spawn.Script, proc Process, newPID bool) (pid, pid
 		s.Add("take the terminal", unix.SYS_IOCTL, 0, unix.TIOCSCTTY, 1)
 		s.Add("give the terminal to the user", unix.SYS_FCHOWN, 0, p.User.UID, -1)
 	}
+
 	s.Append(rest)
-	addTie(s, proc)
+	addParentDeathSignal(s, proc)
 	p.addExec(s, proc)
 	attr := spawn.Attr{NewPID: newPID, Cgroup: proc.Cgroup}
 	if proc.Sibling != nil {
@@ -166,8 +173,9 @@ func addStreams(s *spawn.Script, files [3]uintptr) {
 	}
 }
 
-// addTie must follow the change of user, which clears its effect.
-func addTie(s *spawn.Script, proc Process) {
+// addParentDeathSignal adds the call that kills a Tied process when its parent thread ends. It must follow the change of
+// user, which clears that setting.
+func addParentDeathSignal(s *spawn.Script, proc Process) {
 	if proc.Tied {
 		s.Add("tie the process to its parent", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, unix.SIGKILL)
 	}
@@ -179,16 +187,18 @@ func resetPriority(s *spawn.Script) {
 	}
 }
 
-// defaultTimerSlack is the kernel's default, in nanoseconds. The agent has another.
+// defaultTimerSlack is the kernel's default timer slack, in nanoseconds. The agent runs with another value.
 const defaultTimerSlack = 50_000
 
-// attributes returns the calls that are the same for all processes of a copy.
-func (p *Plan) attributes() (*spawn.Script, error) {
+// processScript returns the system calls that set up every process of a copy: umask, priority, resource limits, user and
+// working directory.
+func (p *Plan) processScript() (*spawn.Script, error) {
 	s := &spawn.Script{}
 	s.Add("set the umask", unix.SYS_UMASK, p.Settings.Mask())
 	s.Add("leave the agent's keyring", unix.SYS_KEYCTL, unix.KEYCTL_JOIN_SESSION_KEYRING, 0).Tolerate(unix.ENOSYS, unix.EPERM)
 	s.Add("reset the timer slack", unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, defaultTimerSlack)
 	resetPriority(s)
+
 	if n := uint64(p.Settings.OpenFiles); n > 0 {
 		s.Add(fmt.Sprintf("allow %d open files (run.open_files)", n), unix.SYS_PRLIMIT64, 0, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: n, Max: n}, 0)
 	}
@@ -199,6 +209,7 @@ func (p *Plan) attributes() (*spawn.Script, error) {
 		limit := &unix.Rlimit{Cur: workload.NoCoreLimit, Max: workload.NoCoreLimit}
 		s.Add("forbid core dumps", unix.SYS_PRLIMIT64, 0, unix.RLIMIT_CORE, limit, 0).Tolerate(unix.EPERM)
 	}
+
 	drop, err := p.dropRights()
 	if err != nil {
 		return nil, err
@@ -248,14 +259,14 @@ func explainExec(err error, proc Process) error {
 	return fmt.Errorf("execute %q in the image: %w%s", name, failed.Errno, hint)
 }
 
-// passing are the errors of a start that a later one need not have.
-var passing = []syscall.Errno{
+// transientErrnos are the errors of a start that may be gone at the next attempt.
+var transientErrnos = []syscall.Errno{
 	unix.EAGAIN, unix.EBUSY, unix.EDQUOT, unix.EINTR, unix.EIO, unix.EMFILE, unix.ENFILE, unix.ENOMEM, unix.ENOSPC, unix.EROFS, unix.ESRCH, unix.ETXTBSY,
 }
 
-// Explain returns an error of this package as a driver does. A permanent one becomes a StartError.
+// Explain converts an error of this package into a driver's error for a failed start. A permanent one becomes a StartError.
 func Explain(id workload.CopyID, err error) error {
-	if errno, ok := errors.AsType[syscall.Errno](err); ok && slices.Contains(passing, errno) {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok && slices.Contains(transientErrnos, errno) {
 		return fmt.Errorf("start %s: %w", id, err)
 	}
 	return &workload.StartError{ID: id, Err: err}

@@ -13,11 +13,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/spawn"
+	"github.com/ganglion-mesh/ganglion/internal/lib/spawn"
 )
 
-// addUlimits adds the calls that set the limits of run.ulimits. A hard limit that this process may
-// not raise so far stays as high as it is.
+// addUlimits adds the system calls that set the limits of run.ulimits. If this process may not raise a hard limit as far
+// as requested, that limit keeps its current value.
 func addUlimits(s *spawn.Script, ulimits map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(ulimits)) {
 		u, err := intent.ParseUlimit(name, ulimits[name])
@@ -28,8 +28,9 @@ func addUlimits(s *spawn.Script, ulimits map[string]string) error {
 		if err != nil {
 			return fmt.Errorf("set the limit %s (run.ulimits): %w", name, err)
 		}
+
 		if u.Resource == unix.RLIMIT_NOFILE {
-			u.Hard = min(u.Hard, mostOpenFiles())
+			u.Hard = min(u.Hard, maxOpenFiles())
 		}
 		set := func(hard uint64) {
 			s.Add("set the limit "+name+" (run.ulimits)", unix.SYS_PRLIMIT64, 0, u.Resource, &unix.Rlimit{Cur: min(u.Soft, hard), Max: hard}, 0)
@@ -42,8 +43,8 @@ func addUlimits(s *spawn.Script, ulimits map[string]string) error {
 	return nil
 }
 
-// mostOpenFiles returns the kernel's bound for RLIMIT_NOFILE.
-func mostOpenFiles() uint64 {
+// maxOpenFiles returns the highest RLIMIT_NOFILE that the kernel allows.
+func maxOpenFiles() uint64 {
 	text, _ := os.ReadFile("/proc/sys/fs/nr_open")
 	if n, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64); err == nil {
 		return n

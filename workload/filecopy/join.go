@@ -11,10 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
 )
 
-// Joiner makes one stream for Options.Whole from archives of directories, as tar and docker cp write them.
+// Joiner combines several archives of directories, as tar and docker cp write them, into one stream for Unpack with
+// Options.Whole.
 type Joiner struct {
 	Skipped int // the pipes and devices that were left out
 
@@ -31,8 +32,8 @@ func NewJoiner(w io.Writer) *Joiner {
 // Close ends the stream.
 func (j *Joiner) Close() error { return j.out.Close() }
 
-// Add puts the directory of an archive at a path, without the paths of it that hidden lists. Only the
-// first directory may have the empty path.
+// Add writes the directory in the archive r to the stream under the path at, leaving out the subpaths in hidden. Only
+// the first directory may have the empty path.
 func (j *Joiner) Add(r io.Reader, at string, hidden []string) error {
 	in := tar.NewReader(r)
 	h, err := in.Next()
@@ -41,9 +42,10 @@ func (j *Joiner) Add(r io.Reader, at string, hidden []string) error {
 	} else if err != nil {
 		return err
 	}
-	if err := j.parents(at); err != nil {
+	if err := j.writeParents(at); err != nil {
 		return err
 	}
+
 	top := path.Join("/", h.Name)
 	inside := func(name string) string {
 		return strings.TrimPrefix(strings.TrimPrefix(path.Join("/", name), top), "/")
@@ -71,14 +73,14 @@ func (j *Joiner) Add(r io.Reader, at string, hidden []string) error {
 	return err
 }
 
-// parents writes the directories above a path. Unpack enters those that exist, and leaves them as they are.
-func (j *Joiner) parents(at string) error {
+// writeParents writes entries for the directories above the path at. Unpack leaves those that already exist as they are.
+func (j *Joiner) writeParents(at string) error {
 	if at == "" {
 		return nil
 	}
 	dir := path.Dir(at)
 	if dir != "." {
-		if err := j.parents(dir); err != nil {
+		if err := j.writeParents(dir); err != nil {
 			return err
 		}
 	} else if j.begun {

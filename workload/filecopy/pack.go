@@ -24,19 +24,19 @@ func NameOf(p string) string {
 	return "."
 }
 
-// Pack writes the file or directory name of root to w, under the name as. It follows name if that
-// is a link, and no link below it. It returns how many sockets, pipes and devices it has left out.
-// After an error the stream has no end marker.
+// Pack writes the file or directory name of root to w, under the name as. It follows name if that is a symlink, but no
+// symlink below it. It returns how many sockets, pipes and devices it has left out. After an error the stream has no end
+// marker.
 func Pack(w io.Writer, root *os.Root, name, as string) (skipped int, err error) {
 	info, err := root.Stat(name)
 	if err != nil {
-		return 0, failed("read", as, err)
+		return 0, entryError("read", as, err)
 	}
 	if !info.IsDir() && !info.Mode().IsRegular() {
-		return 0, failed("read", as, errors.New("it is neither a file nor a directory"))
+		return 0, entryError("read", as, errors.New("it is neither a file nor a directory"))
 	}
 	p := &packer{out: tar.NewWriter(w), buf: make([]byte, bufferSize)}
-	if err := p.entry(root, name, as, info); err != nil {
+	if err := p.packEntry(root, name, as, info); err != nil {
 		return p.skipped, err
 	}
 	return p.skipped, p.out.Close()
@@ -50,24 +50,24 @@ type packer struct {
 	skipped int
 }
 
-func (p *packer) entry(in *os.Root, name, as string, info fs.FileInfo) error {
+func (p *packer) packEntry(in *os.Root, name, as string, info fs.FileInfo) error {
 	switch {
 	case info.IsDir():
-		return p.dir(in, name, as, info)
+		return p.packDir(in, name, as, info)
 	case info.Mode().IsRegular():
-		return failed("read", as, p.file(in, name, as))
+		return entryError("read", as, p.packFile(in, name, as))
 	case info.Mode().Type() == fs.ModeSymlink:
 		target, err := in.Readlink(name)
 		if err != nil {
-			return failed("read", as, err)
+			return entryError("read", as, err)
 		}
-		return p.header(&tar.Header{Typeflag: tar.TypeSymlink, Name: as, Linkname: target}, info)
+		return p.writeHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: as, Linkname: target}, info)
 	}
 	p.skipped++
 	return nil
 }
 
-func (p *packer) header(h *tar.Header, info fs.FileInfo) error {
+func (p *packer) writeHeader(h *tar.Header, info fs.FileInfo) error {
 	h.Mode, h.ModTime, h.Format = int64(info.Mode().Perm()), info.ModTime(), tar.FormatPAX
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		h.Uid, h.Gid, h.Mode = int(st.Uid), int(st.Gid), int64(st.Mode&0o7777)
@@ -75,24 +75,25 @@ func (p *packer) header(h *tar.Header, info fs.FileInfo) error {
 	return p.out.WriteHeader(h)
 }
 
-func (p *packer) dir(in *os.Root, name, as string, info fs.FileInfo) error {
+func (p *packer) packDir(in *os.Root, name, as string, info fs.FileInfo) error {
 	dir, err := openDir(in, name)
 	if err != nil {
-		return failed("read", as, err)
+		return entryError("read", as, err)
 	}
 	defer dir.Close()
 	entries, err := fs.ReadDir(dir.FS(), ".")
 	if err != nil {
-		return failed("read", as, err)
+		return entryError("read", as, err)
 	}
-	if err := p.header(&tar.Header{Typeflag: tar.TypeDir, Name: as + "/"}, info); err != nil {
+
+	if err := p.writeHeader(&tar.Header{Typeflag: tar.TypeDir, Name: as + "/"}, info); err != nil {
 		return err
 	}
 	for _, e := range entries {
 		inner := path.Join(as, e.Name())
 		info, err := dir.Lstat(e.Name())
-		if err = failed("read", inner, err); err == nil {
-			err = p.entry(dir, e.Name(), inner, info)
+		if err = entryError("read", inner, err); err == nil {
+			err = p.packEntry(dir, e.Name(), inner, info)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a running program may delete its files
 			return err
@@ -101,7 +102,7 @@ func (p *packer) dir(in *os.Root, name, as string, info fs.FileInfo) error {
 	return nil
 }
 
-func (p *packer) file(in *os.Root, name, as string) error {
+func (p *packer) packFile(in *os.Root, name, as string) error {
 	f, err := in.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe may have replaced it
 	if err != nil {
 		return err
@@ -114,7 +115,8 @@ func (p *packer) file(in *os.Root, name, as string) error {
 	if !info.Mode().IsRegular() {
 		return errChanged
 	}
-	if err := p.header(&tar.Header{Typeflag: tar.TypeReg, Name: as, Size: info.Size()}, info); err != nil {
+
+	if err := p.writeHeader(&tar.Header{Typeflag: tar.TypeReg, Name: as, Size: info.Size()}, info); err != nil {
 		return err
 	}
 	n, err := io.CopyBuffer(p.out, io.LimitReader(f, info.Size()), p.buf)
@@ -126,12 +128,12 @@ func (p *packer) file(in *os.Root, name, as string) error {
 
 var errChanged = errors.New("it changed while it was read; stop the program that writes it")
 
-// openDir opens a directory. The suffix keeps it from waiting for a pipe of that name.
+// openDir opens a directory. The suffix "/." keeps the call from blocking if name is a pipe.
 func openDir(in *os.Root, name string) (*os.Root, error) { return in.OpenRoot(name + "/.") }
 
-// failed names the entry that err is about, in place of the system call and its path. It returns
-// nil for nil.
-func failed(verb, name string, err error) error {
+// entryError rewrites err to name the operation and the entry, in place of the system call and its path. It returns nil
+// for nil.
+func entryError(verb, name string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -19,19 +19,19 @@ import (
 // TempName returns a new name for a file or directory that is not complete yet.
 func TempName() string { return ".ganglion-cp-" + rand.Text()[:12] }
 
-// Options of Unpack.
+// Options configures Unpack.
 type Options struct {
 	// Name, if set, is the name that the first entry must have. The sender then cannot choose which
 	// entry of the destination it replaces.
 	Name string
-	// Inherit makes a process of root give each entry the owner of the directory that it is put into.
+	// Inherit gives each entry the owner of the directory that it is put into, if this process is root.
 	Inherit bool
-	// Whole makes the destination a replica of the directory "." of the stream. The destination gets
-	// its mode, and directories keep their setgid and sticky bits. Without Inherit, a process of root
-	// keeps the numeric owners too. The stream may have hard links.
+	// Whole makes the destination a replica of the directory "." of the stream. The destination gets its mode, and
+	// directories keep their setgid and sticky bits. Without Inherit, entries also keep their numeric owners if this
+	// process is root. The stream may have hard links.
 	Whole bool
-	// Owners makes a process of root keep the numeric owners. Directories keep their setgid and sticky
-	// bits, and those that exist get the owner and the mode that the stream has.
+	// Owners makes entries keep their numeric owners, if this process is root. Directories keep their setgid and sticky
+	// bits, and those that already exist get the owner and the mode from the stream.
 	Owners bool
 }
 
@@ -41,31 +41,33 @@ type Options struct {
 // Each file and each new directory gets its name only when it is complete and flushed.
 func Unpack(r io.Reader, root *os.Root, dest string, opt Options) error {
 	u := &unpacker{in: tar.NewReader(r), buf: make([]byte, bufferSize), inherit: opt.Inherit && os.Geteuid() == 0}
-	u.renew, u.owners = opt.Owners, opt.Owners && os.Geteuid() == 0
+	u.updateExistingDirs, u.keepOwners = opt.Owners, opt.Owners && os.Geteuid() == 0
 	if u.whole = opt.Whole; u.whole {
-		opt.Name, u.owners = ".", !opt.Inherit && os.Geteuid() == 0
+		opt.Name, u.keepOwners = ".", !opt.Inherit && os.Geteuid() == 0
 	}
 	defer u.abort()
-	h, err := u.next()
+
+	h, err := u.nextHeader()
 	if err != nil {
 		return err
 	}
 	if opt.Name != "" && h.Name != opt.Name {
 		return fmt.Errorf("the stream has %q in place of %q", h.Name, opt.Name)
 	}
-	if err := u.first(root, dest, h); err != nil {
+	if err := u.putFirst(root, dest, h); err != nil {
 		return err
 	}
 	if u.whole {
-		u.last().made, u.last().name = h, "."
+		u.currentDir().made, u.currentDir().name = h, "."
 	}
+
 	for {
-		h, err := u.next()
+		h, err := u.nextHeader()
 		if errors.Is(err, io.EOF) {
-			return u.leave(0)
+			return u.closeDirsBelow(0)
 		}
 		if err == nil {
-			err = u.below(h)
+			err = u.putNext(h)
 		}
 		if err != nil {
 			return err
@@ -74,27 +76,27 @@ func Unpack(r io.Reader, root *os.Root, dest string, opt Options) error {
 }
 
 type unpacker struct {
-	in      *tar.Reader
-	buf     []byte
-	inherit bool
-	whole   bool
-	renew   bool         // Options.Owners
-	owners  bool         // entries keep their owners
-	open    []*directory // the one that takes the first entry, then those down to the last entry
+	in                 *tar.Reader
+	buf                []byte
+	inherit            bool
+	whole              bool
+	updateExistingDirs bool         // Options.Owners
+	keepOwners         bool         // entries keep their owners
+	open               []*directory // the destination's directory, then those down to the latest entry
 }
 
-// directory is a directory that entries are put into.
+// directory is an open directory of the destination, into which entries are unpacked.
 type directory struct {
 	*os.Root
 	uid, gid int
 	entry    string      // its name in the stream
-	made     *tar.Header // nil: it was there before
-	renewed  *tar.Header // the owner and the mode for one that was there before
+	made     *tar.Header // its header if it is new; nil if it already existed
+	renewed  *tar.Header // the owner and the mode to give an existing directory
 	name     string      // its name in its parent
-	temp     string      // the name that it has until it is complete, if that is another
+	temp     string      // its temporary name until it is complete; empty if it has none
 }
 
-func (u *unpacker) next() (*tar.Header, error) {
+func (u *unpacker) nextHeader() (*tar.Header, error) {
 	h, err := u.in.Next()
 	if err != nil {
 		return nil, err
@@ -105,8 +107,8 @@ func (u *unpacker) next() (*tar.Header, error) {
 	return h, nil
 }
 
-// first decides where the first entry goes, and puts it there.
-func (u *unpacker) first(root *os.Root, dest string, h *tar.Header) error {
+// putFirst decides where the first entry of the stream goes, and puts it there.
+func (u *unpacker) putFirst(root *os.Root, dest string, h *tar.Header) error {
 	wantsDir := strings.HasSuffix(dest, "/") || strings.HasSuffix(dest, "/.")
 	dest = path.Clean(dest)
 	parent, name := path.Dir(dest), path.Base(dest)
@@ -114,18 +116,18 @@ func (u *unpacker) first(root *os.Root, dest string, h *tar.Header) error {
 	case err == nil && info.IsDir():
 		parent, name = dest, path.Base(h.Name)
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return failed("write", dest, err)
+		return entryError("write", dest, err)
 	case wantsDir && h.Typeflag != tar.TypeDir:
-		return failed("write into", dest, errors.New("no such directory"))
+		return entryError("write into", dest, errors.New("no such directory"))
 	}
 	if err := u.enter(root, parent, &directory{}); err != nil {
-		return failed("write into", parent, err)
+		return entryError("write into", parent, err)
 	}
-	return failed("write", name, u.put(name, h))
+	return entryError("write", name, u.put(name, h))
 }
 
-// below puts a later entry into its directory, and completes the directories that have ended.
-func (u *unpacker) below(h *tar.Header) error {
+// putNext puts an entry other than the first into its directory, and completes the directories that have ended.
+func (u *unpacker) putNext(h *tar.Header) error {
 	depth := len(u.open)
 	for depth > 1 && u.open[depth-1].entry != path.Dir(h.Name) {
 		depth--
@@ -133,24 +135,24 @@ func (u *unpacker) below(h *tar.Header) error {
 	if depth == 1 || h.Name == "." {
 		return fmt.Errorf("the stream has the entry %q, which does not follow its directory", h.Name)
 	}
-	if err := u.leave(depth); err != nil {
+	if err := u.closeDirsBelow(depth); err != nil {
 		return err
 	}
-	return failed("write", h.Name, u.put(path.Base(h.Name), h))
+	return entryError("write", h.Name, u.put(path.Base(h.Name), h))
 }
 
-func (u *unpacker) last() *directory { return u.open[len(u.open)-1] }
+func (u *unpacker) currentDir() *directory { return u.open[len(u.open)-1] }
 
-// put makes an entry of the last open directory.
+// put creates an entry in the innermost open directory.
 func (u *unpacker) put(name string, h *tar.Header) error {
-	in := u.last()
+	in := u.currentDir()
 	old, err := in.Lstat(name)
 	switch isDir := h.Typeflag == tar.TypeDir; {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return err
 	case isDir && err != nil:
 		return u.mkdir(name, h)
-	case isDir && old.IsDir() && u.renew:
+	case isDir && old.IsDir() && u.updateExistingDirs:
 		return u.enter(in.Root, name, &directory{entry: h.Name, renewed: h, name: name})
 	case isDir && old.IsDir():
 		return u.enter(in.Root, name, &directory{entry: h.Name})
@@ -159,16 +161,18 @@ func (u *unpacker) put(name string, h *tar.Header) error {
 	case err == nil && !old.Mode().IsRegular() && old.Mode().Type() != fs.ModeSymlink:
 		return errors.New("a file cannot replace the directory, socket, pipe or device of that name")
 	}
+
 	if h.Typeflag == tar.TypeLink && u.whole { // no directory has a temporary name then
 		return u.open[0].Link(h.Linkname, h.Name)
 	}
+
 	temp := TempName()
 	switch h.Typeflag {
 	case tar.TypeReg:
-		err = u.write(temp, h)
+		err = u.writeFile(temp, h)
 	case tar.TypeSymlink:
 		err = in.Symlink(h.Linkname, temp)
-		if uid, gid, ok := u.owner(in, h); ok && err == nil {
+		if uid, gid, ok := u.ownerFor(in, h); ok && err == nil {
 			err = in.Lchown(temp, uid, gid)
 		}
 	default:
@@ -183,43 +187,44 @@ func (u *unpacker) put(name string, h *tar.Header) error {
 	return err
 }
 
-func (u *unpacker) write(name string, h *tar.Header) error {
-	in := u.last()
+func (u *unpacker) writeFile(name string, h *tar.Header) error {
+	in := u.currentDir()
 	f, err := in.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
 	if _, err = io.CopyBuffer(struct{ io.Writer }{f}, u.in, u.buf); err == nil { // File.ReadFrom would ignore buf
-		err = u.describe(f, in, name, h)
+		err = u.setAttributes(f, in, name, h)
 	}
 	return cmp.Or(err, f.Close())
 }
 
-// owner returns the owner that a new entry of in gets, if it is not the user of the process.
-func (u *unpacker) owner(in *directory, h *tar.Header) (uid, gid int, ok bool) {
-	if u.owners {
+// ownerFor returns the owner that a new entry of the directory in gets. ok is false if it keeps the user of this process.
+func (u *unpacker) ownerFor(in *directory, h *tar.Header) (uid, gid int, ok bool) {
+	if u.keepOwners {
 		return h.Uid, h.Gid, true
 	}
 	return in.uid, in.gid, u.inherit
 }
 
-// describe gives the new entry name of in its owner, mode and time, and flushes it.
-func (u *unpacker) describe(f *os.File, in *directory, name string, h *tar.Header) error {
-	if uid, gid, ok := u.owner(in, h); ok {
+// setAttributes gives a new entry its owner, mode and time, and flushes it. name is its name in the directory in.
+func (u *unpacker) setAttributes(f *os.File, in *directory, name string, h *tar.Header) error {
+	if uid, gid, ok := u.ownerFor(in, h); ok {
 		if err := f.Chown(uid, gid); err != nil {
 			return err
 		}
 	}
 	kept := fs.ModePerm
-	if (u.whole || u.renew) && h.Typeflag == tar.TypeDir {
+	if (u.whole || u.updateExistingDirs) && h.Typeflag == tar.TypeDir {
 		kept |= fs.ModeSetgid | fs.ModeSticky
 	}
 	return cmp.Or(f.Chmod(h.FileInfo().Mode()&kept), in.Chtimes(name, time.Time{}, h.ModTime), f.Sync())
 }
 
-// mkdir makes a directory. One inside a new directory needs no temporary name of its own.
+// mkdir makes and opens a directory, under a temporary name until it is complete. A directory inside a new directory
+// needs no temporary name of its own.
 func (u *unpacker) mkdir(name string, h *tar.Header) error {
-	in, dir := u.last(), &directory{entry: h.Name, made: h, name: name}
+	in, dir := u.currentDir(), &directory{entry: h.Name, made: h, name: name}
 	if in.made == nil && !u.whole {
 		dir.temp = TempName()
 		name = dir.temp
@@ -235,7 +240,7 @@ func (u *unpacker) mkdir(name string, h *tar.Header) error {
 	return nil
 }
 
-// enter opens a directory and makes it the last open one.
+// enter opens a directory and makes it the innermost open one.
 func (u *unpacker) enter(in *os.Root, name string, dir *directory) (err error) {
 	if dir.Root, err = openDir(in, name); err != nil {
 		return err
@@ -251,12 +256,12 @@ func (u *unpacker) enter(in *os.Root, name string, dir *directory) (err error) {
 	return nil
 }
 
-// leave completes and closes directories until depth of them are open.
-func (u *unpacker) leave(depth int) error {
+// closeDirsBelow completes and closes directories until depth of them are open.
+func (u *unpacker) closeDirsBelow(depth int) error {
 	for len(u.open) > depth {
-		dir := u.last()
-		if err := u.complete(dir); err != nil {
-			return failed("write", cmp.Or(dir.entry, "."), err)
+		dir := u.currentDir()
+		if err := u.completeDir(dir); err != nil {
+			return entryError("write", cmp.Or(dir.entry, "."), err)
 		}
 		dir.Close()
 		u.open = u.open[:len(u.open)-1]
@@ -264,7 +269,7 @@ func (u *unpacker) leave(depth int) error {
 	return nil
 }
 
-func (u *unpacker) complete(dir *directory) error {
+func (u *unpacker) completeDir(dir *directory) error {
 	f, err := dir.Open(".")
 	if err != nil {
 		return err
@@ -275,7 +280,7 @@ func (u *unpacker) complete(dir *directory) error {
 		return f.Sync()
 	}
 	in := u.open[len(u.open)-2]
-	if err := u.describe(f, in, cmp.Or(dir.temp, dir.name), h); err != nil || dir.temp == "" {
+	if err := u.setAttributes(f, in, cmp.Or(dir.temp, dir.name), h); err != nil || dir.temp == "" {
 		return err
 	}
 	return in.Rename(dir.temp, dir.name)

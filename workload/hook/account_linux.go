@@ -8,18 +8,17 @@ import (
 	"syscall"
 )
 
-// privateUID is the user of commands that name none: the number before those that
-// the process driver gives to apps. If an account has this number, such commands
-// are refused.
+// privateUID is the uid of hook commands that name no user. It is the number just below the range firstPrivateUIDs of
+// the process driver. If an account has this uid, such commands are refused.
 const privateUID = 799999
 
-// account is whom a command runs as; nil is this process's own user.
+// account is the user that a command runs as; nil is this process's own user.
 type account struct {
 	uid, gid uint32
-	groups   []uint32 // nil: none, as the thread that starts it has none
+	groups   []uint32 // nil means none, which the process inherits from the thread that starts it
 }
 
-func (a *account) root() bool { return a != nil && a.uid == 0 }
+func (a *account) isRoot() bool { return a != nil && a.uid == 0 }
 
 func (a *account) credential() *syscall.Credential {
 	if a == nil {
@@ -42,12 +41,14 @@ func accountOf(name string) (*account, error) {
 	case !root:
 		return nil, fmt.Errorf("run as user %q: this agent is not root and runs hooks as itself; leave user out", name)
 	}
+
 	u, err := user.Lookup(name)
 	if err != nil {
 		if u, err = user.LookupId(name); err != nil {
 			return nil, fmt.Errorf("run as user %q: no such user; create it on this host or leave user out", name)
 		}
 	}
+
 	a := &account{groups: []uint32{}}
 	ids, err := u.GroupIds()
 	for i, s := range append([]string{u.Uid, u.Gid}, ids...) {

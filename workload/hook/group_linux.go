@@ -11,33 +11,31 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/procfs"
+	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 
 	"golang.org/x/sys/unix"
 )
 
-// prefix begins the names of all groups of commands.
-const prefix = "ganglion-hook-"
+// cgroupPrefix begins the names of all cgroups of hook commands.
+const cgroupPrefix = "ganglion-hook-"
 
-// group is the control group of version 2 that one run of a command has for
-// itself; another run gets another group, as kernels (6.14 and later) kill a process that
-// begins in a group that was killed before. All its methods may be called on
-// nil, which is none.
-type group struct {
+// cgroup is the cgroup v2 of one run of a command. Each run gets a new one, because kernels from 6.14 on kill a process
+// that starts in a cgroup that was killed before. Its methods may be called on nil, which means no cgroup.
+type cgroup struct {
 	dir string
 	fd  *os.File
 }
 
-// runs numbers the groups of this process.
-var runs atomic.Uint64
+// cgroupCounter numbers the cgroups that this process makes.
+var cgroupCounter atomic.Uint64
 
-// makeGroup makes a group below our own; it returns nil if that is impossible.
-func makeGroup(name string) *group {
-	own := ownGroup()
+// makeCgroup makes a cgroup below that of this process. It returns nil if that is impossible.
+func makeCgroup(name string) *cgroup {
+	own := ownCgroupDir()
 	if own == "" {
 		return nil
 	}
-	g := &group{dir: filepath.Join(own, fmt.Sprintf("%s%s-%d-%d", prefix, name, os.Getpid(), runs.Add(1)))}
+	g := &cgroup{dir: filepath.Join(own, fmt.Sprintf("%s%s-%d-%d", cgroupPrefix, name, os.Getpid(), cgroupCounter.Add(1)))}
 	if os.Mkdir(g.dir, 0o755) != nil {
 		return nil
 	}
@@ -52,8 +50,8 @@ func makeGroup(name string) *group {
 	return g
 }
 
-// ownGroup is the directory of our own group of version 2; empty: there is none.
-func ownGroup() (dir string) {
+// ownCgroupDir returns the directory of this process's cgroup v2, or "" if there is none.
+func ownCgroupDir() (dir string) {
 	hierarchies, own := procfs.Own()
 	if i := slices.IndexFunc(hierarchies, procfs.Hierarchy.V2); i >= 0 {
 		dir, _ = hierarchies[i].Dir(cmp.Or(own.V2(), "/"))
@@ -61,29 +59,28 @@ func ownGroup() (dir string) {
 	return dir
 }
 
-// take makes a new process start in the group.
-func (g *group) take(attr *syscall.SysProcAttr) {
+// addTo sets attr so that a new process starts in the cgroup.
+func (g *cgroup) addTo(attr *syscall.SysProcAttr) {
 	if g != nil {
 		attr.UseCgroupFD, attr.CgroupFD = true, int(g.fd.Fd())
 	}
 }
 
-// kill ends all that is in the group.
-func (g *group) kill() {
+// kill kills all processes in the cgroup.
+func (g *cgroup) kill() {
 	if g != nil {
 		_ = os.WriteFile(filepath.Join(g.dir, "cgroup.kill"), []byte("1"), 0)
 	}
 }
 
-// Killed processes take a moment to leave their group.
+// Timeout and poll interval of the wait for killed processes to leave their cgroup.
 const (
-	groupEmpties = time.Second
-	groupLooks   = 5 * time.Millisecond
+	cgroupEmptyTimeout = time.Second
+	cgroupPollInterval = 5 * time.Millisecond
 )
 
-// remove kills the group's processes and removes it. One that cannot be removed
-// stays behind, empty.
-func (g *group) remove() {
+// remove kills the cgroup's processes and removes it. If it cannot be removed in time, it stays behind.
+func (g *cgroup) remove() {
 	if g == nil {
 		return
 	}
@@ -91,9 +88,9 @@ func (g *group) remove() {
 	if g.fd != nil {
 		g.fd.Close()
 	}
-	tick := time.NewTicker(groupLooks)
+	tick := time.NewTicker(cgroupPollInterval)
 	defer tick.Stop()
-	for range groupEmpties / groupLooks {
+	for range cgroupEmptyTimeout / cgroupPollInterval {
 		if err := unix.Rmdir(g.dir); !errors.Is(err, unix.EBUSY) {
 			return
 		}
@@ -101,11 +98,11 @@ func (g *group) remove() {
 	}
 }
 
-// Sweep kills the orphans of commands of that name that an earlier process did not
-// clean up. Nobody else may run commands of that name.
+// Sweep kills the processes and removes the cgroups that an earlier process has left of commands with the given Name. No
+// other process may be running commands of that name.
 func Sweep(name string) {
-	left, _ := filepath.Glob(filepath.Join(ownGroup(), prefix+name+"-*")) // the pattern is good
+	left, _ := filepath.Glob(filepath.Join(ownCgroupDir(), cgroupPrefix+name+"-*")) // the pattern is good
 	for _, dir := range left {
-		(&group{dir: dir}).remove()
+		(&cgroup{dir: dir}).remove()
 	}
 }

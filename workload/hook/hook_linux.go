@@ -37,7 +37,7 @@ type Command struct {
 	// User by name or number; empty: an unprivileged user if this process is root,
 	// else its own.
 	User string
-	// Timeout, after which it is killed with all that it started; required.
+	// Timeout is required. After it, the command is killed with all processes that it has started.
 	Timeout time.Duration
 	// Output is how many bytes of output are kept; required.
 	Output int
@@ -58,11 +58,10 @@ func (c *Command) validate() error {
 	return nil
 }
 
-// Run runs a command and returns its output, also when it has failed. The error is
-// an *fs.PathError or *exec.Error if it could not be started, an *exec.ExitError
-// if it ended otherwise than by status 0, and otherwise says why it was killed.
-// When ctx ends the command is killed. Its remaining processes are killed too: all
-// of them if a v2 cgroup can be made, otherwise those in its process group.
+// Run runs a command and returns its output, even if it has failed. The error is an *fs.PathError or *exec.Error if the
+// command could not be started, and an *exec.ExitError if it did not exit with status 0. Any other error says why it was
+// killed. When ctx ends the command is killed. Its remaining processes are killed too: all of them if a v2 cgroup can be
+// made, otherwise those in its process group.
 func Run(ctx context.Context, c Command) ([]byte, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
@@ -75,44 +74,45 @@ func Run(ctx context.Context, c Command) ([]byte, error) {
 	var out []byte
 	go func() {
 		defer close(ended)
-		out, err = c.onOwnThread(ctx, who)
+		out, err = c.runOnOwnThread(ctx, who)
 	}()
 	<-ended
 	return out, err
 }
 
-// onOwnThread runs the command from a confined thread, whose confinement the
-// command inherits. The thread ends with its goroutine. The command would die with
-// the thread, so the goroutine waits for the command.
-func (c *Command) onOwnThread(ctx context.Context, who *account) (out []byte, err error) {
+// runOnOwnThread runs the command from a confined thread, whose confinement the command inherits. The thread ends with
+// its goroutine. The command would die with the thread, so the goroutine waits for the command.
+func (c *Command) runOnOwnThread(ctx context.Context, who *account) (out []byte, err error) {
 	runtime.LockOSThread() // and never unlocked
 	if unix.Gettid() == unix.Getpid() {
-		// Not on the main thread, which cannot end. While this goroutine holds it,
-		// the next gets another.
+		// The main thread cannot end, so it must not be confined. While this goroutine holds it, the next goroutine gets
+		// another thread.
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
-			out, err = c.onOwnThread(ctx, who)
+			out, err = c.runOnOwnThread(ctx, who)
 		}()
 		<-ended
 		runtime.UnlockOSThread()
 		return out, err
 	}
+
 	root := os.Geteuid() == 0
-	if _, err := program.ConfineThread(program.Confinement{Plain: root && who.root(), Privileged: root}); err != nil {
+	if _, err := program.ConfineThread(program.Confinement{Plain: root && who.isRoot(), Privileged: root}); err != nil {
 		return nil, fmt.Errorf("confine the command: %w", err)
 	}
 	return c.run(ctx, who)
 }
 
 func (c *Command) run(ctx context.Context, who *account) ([]byte, error) {
-	group := makeGroup(c.Name)
+	group := makeCgroup(c.Name)
 	defer func() { group.remove() }()
 	ctx, cancel := context.WithTimeoutCause(ctx, c.Timeout, ErrTooSlow)
 	defer cancel()
-	out := &output{most: c.Output, strict: c.Strict, full: make(chan struct{})}
+
+	out := &outputBuffer{maxBytes: c.Output, strict: c.Strict, full: make(chan struct{})}
 	cmd, err := c.start(out, group, who)
-	if err != nil && group != nil { // perhaps processes may not begin in a group (clone3) here
+	if err != nil && group != nil { // this host may forbid starting a process in a cgroup (clone3)
 		group.remove()
 		group = nil
 		cmd, err = c.start(out, nil, who)
@@ -122,6 +122,7 @@ func (c *Command) run(ctx context.Context, who *account) ([]byte, error) {
 	}
 	pid := cmd.Process.Pid
 	program.ResetOOMScore(pid)
+
 	ended := make(chan struct{})
 	go func() {
 		awaitEnd(pid)
@@ -135,6 +136,7 @@ func (c *Command) run(ctx context.Context, who *account) ([]byte, error) {
 	case <-ctx.Done():
 		why = context.Cause(ctx)
 	}
+
 	// Kill before reaping: until then the group id cannot be reused.
 	_ = unix.Kill(-pid, unix.SIGKILL)
 	<-ended
@@ -143,13 +145,13 @@ func (c *Command) run(ctx context.Context, who *account) ([]byte, error) {
 	switch {
 	case why != nil:
 		err = why
-	case out.over && c.Strict:
+	case out.overflowed && c.Strict:
 		err = ErrTooMuch
 	}
 	return out.b, err
 }
 
-func (c *Command) start(out *output, group *group, who *account) (*exec.Cmd, error) {
+func (c *Command) start(out *outputBuffer, group *cgroup, who *account) (*exec.Cmd, error) {
 	cmd := exec.Command(c.Argv[0], c.Argv[1:]...)
 	cmd.Dir = "/"
 	cmd.Env = append([]string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}, c.Env...)
@@ -158,7 +160,7 @@ func (c *Command) start(out *output, group *group, who *account) (*exec.Cmd, err
 		cmd.Stderr = out
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: who.credential(), Pdeathsig: syscall.SIGKILL}
-	group.take(cmd.SysProcAttr)
+	group.addTo(cmd.SysProcAttr)
 	cmd.WaitDelay = time.Second // for a process that has left the group and holds the pipe
 	return cmd, cmd.Start()
 }
@@ -173,30 +175,30 @@ func awaitEnd(pid int) {
 	}
 }
 
-// output keeps a command's output up to a size. Beyond it, if it is strict, it
-// closes full; else it keeps the end.
-type output struct {
-	b      []byte
-	most   int
-	strict bool
-	over   bool
-	full   chan struct{}
+// outputBuffer keeps up to maxBytes of a command's output. If there is more, a strict buffer closes full; any other
+// keeps the end of the output.
+type outputBuffer struct {
+	b          []byte
+	maxBytes   int
+	strict     bool
+	overflowed bool
+	full       chan struct{}
 }
 
 // Write implements io.Writer.
-func (o *output) Write(p []byte) (int, error) {
+func (o *outputBuffer) Write(p []byte) (int, error) {
 	n := len(p)
-	if o.strict && n > o.most-len(o.b) {
-		room := o.most - len(o.b)
-		o.b = append(o.b, p[:room]...)
-		if !o.over {
-			o.over = true
+	if o.strict && n > o.maxBytes-len(o.b) {
+		free := o.maxBytes - len(o.b)
+		o.b = append(o.b, p[:free]...)
+		if !o.overflowed {
+			o.overflowed = true
 			close(o.full)
 		}
-		return room, ErrTooMuch
+		return free, ErrTooMuch
 	}
-	o.b = append(o.b, p[max(0, n-o.most):]...)
-	if more := len(o.b) - o.most; more > 0 {
+	o.b = append(o.b, p[max(0, n-o.maxBytes):]...)
+	if more := len(o.b) - o.maxBytes; more > 0 {
 		o.b = append(o.b[:0], o.b[more:]...)
 	}
 	return n, nil

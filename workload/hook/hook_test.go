@@ -17,7 +17,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -60,7 +60,7 @@ func alive(pid int) bool {
 // left lists the groups that commands of this process have left.
 func left(t *testing.T) []string {
 	t.Helper()
-	all, err := filepath.Glob(filepath.Join(ownGroup(), prefix+"*-"+strconv.Itoa(os.Getpid())+"-*"))
+	all, err := filepath.Glob(filepath.Join(ownCgroupDir(), cgroupPrefix+"*-"+strconv.Itoa(os.Getpid())+"-*"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,8 +124,8 @@ func TestNamedUser(t *testing.T) {
 	}
 }
 
-// TestStatus: Run returns the exit status and the output.
-func TestStatus(t *testing.T) {
+// TestRunReturnsExitStatusAndOutput: Run returns the exit status and the output.
+func TestRunReturnsExitStatusAndOutput(t *testing.T) {
 	c, _ := shell(t, "echo almost; exit 3")
 	out, err := Run(t.Context(), c)
 	exit, ok := errors.AsType[*exec.ExitError](err)
@@ -149,7 +149,7 @@ func TestStatus(t *testing.T) {
 // includes children that left the session.
 func TestTimeout(t *testing.T) {
 	c, dir := shell(t, `trap "" TERM; sleep 1000 & echo $! >$1/near; setsid sh -c 'echo $$ >'$1'/far; exec sleep 1000' & until test -s $1/far; do sleep 0.01; done; echo waiting; wait`)
-	grouped := makeGroup("try")
+	grouped := makeCgroup("try")
 	grouped.remove()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	watched := make(chan struct{})
@@ -184,14 +184,14 @@ func TestTimeout(t *testing.T) {
 
 // TestSweep checks that Sweep ends the commands that a killed process left, and no others.
 func TestSweep(t *testing.T) {
-	mine, other := makeGroup("swept"), makeGroup("kept")
+	mine, other := makeCgroup("swept"), makeCgroup("kept")
 	if mine == nil {
 		t.Skip("needs a cgroup v2 in which groups can be made")
 	}
 	defer other.remove()
 	cmd := exec.Command("sleep", "1000")
 	cmd.SysProcAttr = &syscall.SysProcAttr{}
-	mine.take(cmd.SysProcAttr)
+	mine.addTo(cmd.SysProcAttr)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -207,7 +207,7 @@ func TestSweep(t *testing.T) {
 	}
 }
 
-func TestTooSlow(t *testing.T) {
+func TestSlowCommandFailsWithErrTooSlow(t *testing.T) {
 	c, _ := shell(t, "exec sleep 1000")
 	c.Timeout = 50 * time.Millisecond
 	if out, err := Run(t.Context(), c); !errors.Is(err, ErrTooSlow) || len(out) > 0 {
@@ -215,9 +215,9 @@ func TestTooSlow(t *testing.T) {
 	}
 }
 
-// TestOutput: on excess output a strict command is killed. Otherwise the end of the output
+// TestOutputLimit: on excess output a strict command is killed. Otherwise the end of the output
 // is kept.
-func TestOutput(t *testing.T) {
+func TestOutputLimit(t *testing.T) {
 	c, _ := shell(t, "exec yes")
 	c.Output, c.Strict = 100, true
 	if out, err := Run(t.Context(), c); !errors.Is(err, ErrTooMuch) || len(out) != 100 {

@@ -17,8 +17,8 @@ import (
 // ErrNoCommand is returned for an app that has no command, and whose image has none either.
 var ErrNoCommand = errors.New("the image has neither ENTRYPOINT nor CMD; set run.command")
 
-// Check returns why no copy of an app could start from an image, or nil. The error begins with
-// the path of the field.
+// Check returns an error if no copy of an app could start from an image. The error begins with the path of the faulty
+// field in the declaration.
 func Check(app intent.App, c Config, t *Tree) error {
 	run := app.Run
 	if _, err := t.Accounts().Lookup(cmp.Or(run.User, c.User)); err != nil {
@@ -27,6 +27,7 @@ func Check(app intent.App, c Config, t *Tree) error {
 	if _, err := t.Accounts().Groups(run.Groups); err != nil {
 		return fmt.Errorf("run.groups: %w", err)
 	}
+
 	argv := c.Argv(run.Command, run.Args)
 	if len(argv) == 0 {
 		return fmt.Errorf("run.command: %w", ErrNoCommand)
@@ -34,6 +35,7 @@ func Check(app intent.App, c Config, t *Tree) error {
 	if run.PID == intent.PIDHost && IsInit(argv[0]) {
 		return fmt.Errorf("run.pid: %.80q must be process 1; remove pid = %q", argv[0], intent.PIDHost)
 	}
+
 	if f := t.Stat(c.Dir(run.Dir)); f != nil && f.Type != tar.TypeDir {
 		return fmt.Errorf("run.dir: %.80q is not a directory in the image", c.Dir(run.Dir))
 	}
@@ -42,6 +44,7 @@ func Check(app intent.App, c Config, t *Tree) error {
 			return fmt.Errorf("volumes.%s.path: %.80q is not a directory in the image", name, app.Volumes[name].Path)
 		}
 	}
+
 	if err := checkProgram(app, c, t, argv[0]); err != nil {
 		return fmt.Errorf("run.command: %w", err)
 	}
@@ -56,8 +59,8 @@ func Check(app intent.App, c Config, t *Tree) error {
 	return nil
 }
 
-// checkProgram looks for a program. It accepts one that only a host can find: behind a
-// placeholder, or in a volume.
+// checkProgram returns an error if the image lacks an executable program. It accepts a program that only a host can
+// find, because its path has a placeholder or lies in a volume.
 func checkProgram(app intent.App, c Config, t *Tree, program string) error {
 	searchPath := cmp.Or(app.Run.Env["PATH"], c.Environ()["PATH"], workload.PlainPath)
 	if strings.Contains(program+searchPath, "${") {

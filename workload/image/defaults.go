@@ -5,18 +5,17 @@ import (
 	"fmt"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// Defaults returns an app with the fields that the leader must know taken from its image: user,
-// stop signal, ports, volumes and check. A job gets the first two only. Hosts read the rest from
-// the image themselves.
+// Defaults fills in the fields of an app that the leader must know from its image: user, stop signal, ports, volumes and
+// check. A job gets only the first two. Hosts read the other settings from the image themselves.
 //
 // The notes are for the user. The error begins with the path of a field.
 func Defaults(app intent.App, c Config) (_ intent.App, notes []string, err error) {
@@ -29,21 +28,24 @@ func Defaults(app intent.App, c Config) (_ intent.App, notes []string, err error
 	if app.Once || app.Schedule != "" {
 		return app, nil, nil
 	}
+
 	if app.Run.NoExpose || app.Run.Network == intent.NetworkNone || app.Run.NetworkApp() != "" {
 		c.ExposedPorts = nil
 	}
-	if err := checkMoved(app, c); err != nil {
+	if err := checkDynamicPorts(app, c); err != nil {
 		return app, nil, err
 	}
 	if len(app.Ports) == 0 {
-		app.Ports = exposed(c)
+		app.Ports = exposedPorts(c)
 	}
-	if len(app.Checks) == len(app.SelectedPorts()) { // none judges health
+
+	if len(app.Checks) == len(app.SelectedPorts()) { // the app has no health check of its own
 		app = withHealthcheck(app, c.Healthcheck)
 	}
+
 	for _, dir := range slices.Sorted(maps.Keys(c.Volumes)) {
 		switch dir = path.Join("/", dir); {
-		case declared(app, dir):
+		case hasVolumeAt(app, dir):
 		case slices.ContainsFunc(app.Run.Tmpfs, func(t intent.Tmpfs) bool { return path.Clean(t.Path) == dir }):
 		case app.Update.Strategy == intent.StrategyBlueGreen:
 			notes = append(notes, fmt.Sprintf("the image's volume %.80q is not kept, because a blue-green app has no volumes", dir))
@@ -64,8 +66,8 @@ func stopSignal(s string) (string, error) {
 	return name, nil
 }
 
-// exposed returns the image's ports. It skips an entry that is not NUMBER[/tcp|/udp].
-func exposed(c Config) map[string]intent.Port {
+// exposedPorts returns the ports that the image exposes. It skips an entry that is not NUMBER[/tcp|/udp].
+func exposedPorts(c Config) map[string]intent.Port {
 	var ports map[string]intent.Port
 	for entry := range c.ExposedPorts {
 		text, protocol, _ := strings.Cut(strings.ToLower(entry), "/")
@@ -85,14 +87,14 @@ func exposed(c Config) map[string]intent.Port {
 	return ports
 }
 
-// checkMoved refuses a free port that the program cannot know of: it would listen on the
-// image's port anyway, where no check and no service address looks for it.
-func checkMoved(app intent.App, c Config) error {
-	listens := slices.Sorted(maps.Keys(exposed(c)))
-	said := strings.Join(slices.Concat(app.Run.Command, app.Run.Args, slices.Collect(maps.Values(app.Run.Env)), c.Argv(app.Run.Command, app.Run.Args)), " ")
+// checkDynamicPorts refuses a dynamically assigned port whose number the app does not pass to the program. The program
+// would listen on the image's port anyway, where no check and no service address looks for it.
+func checkDynamicPorts(app intent.App, c Config) error {
+	listens := slices.Sorted(maps.Keys(exposedPorts(c)))
+	argsAndEnv := strings.Join(slices.Concat(app.Run.Command, app.Run.Args, slices.Collect(maps.Values(app.Run.Env)), c.Argv(app.Run.Command, app.Run.Args)), " ")
 	for _, name := range slices.Sorted(maps.Keys(app.ListenPorts())) {
 		variable := "PORT_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
-		if len(listens) > 0 && app.Ports[name].Static == 0 && !strings.Contains(said, "${port."+name+"}") && !strings.Contains(said, variable) {
+		if len(listens) > 0 && app.Ports[name].Static == 0 && !strings.Contains(argsAndEnv, "${port."+name+"}") && !strings.Contains(argsAndEnv, variable) {
 			fixed := strings.TrimPrefix(listens[0], "port-")
 			if !app.Run.HostNetwork() {
 				return fmt.Errorf("ports.%s: the image listens on %s, and the program is not told another port; write static = %s, which takes no port of the host", name, fixed, fixed)
@@ -103,11 +105,12 @@ func checkMoved(app intent.App, c Config) error {
 	return nil
 }
 
-// withHealthcheck adds the image's check. As under Docker, it restarts nothing.
+// withHealthcheck adds the image's HEALTHCHECK to the app's checks. As under Docker, a failure of it restarts nothing.
 func withHealthcheck(app intent.App, h *Healthcheck) intent.App {
 	if h == nil || len(h.Test) < 2 || h.Test[0] != "CMD" && h.Test[0] != "CMD-SHELL" {
 		return app
 	}
+
 	var command []string
 	if h.Test[0] == "CMD-SHELL" {
 		command = []string{"/bin/sh", "-c"}
@@ -115,7 +118,8 @@ func withHealthcheck(app intent.App, h *Healthcheck) intent.App {
 	for _, word := range h.Test[1:] {
 		command = append(command, intent.Literal(word))
 	}
-	const usual = 30 * time.Second // Docker's default of both
+
+	const usual = 30 * time.Second // Docker's default interval and timeout
 	check := intent.Check{
 		Type: intent.CheckExec, Command: command, Live: new(false), Failures: h.Retries,
 		Every: intent.Duration(cmp.Or(h.Interval, usual)), Timeout: intent.Duration(cmp.Or(h.Timeout, usual)), Grace: intent.Duration(h.StartPeriod),
@@ -127,14 +131,14 @@ func withHealthcheck(app intent.App, h *Healthcheck) intent.App {
 	return app
 }
 
-// declared reports whether the app has a volume at dir or above it.
-func declared(app intent.App, dir string) bool { return inVolume(app, dir+"/") }
+// hasVolumeAt reports whether the app has a volume at dir or above it.
+func hasVolumeAt(app intent.App, dir string) bool { return inVolume(app, dir+"/") }
 
-var notInName = regexp.MustCompile(`[^a-z0-9]+`)
+var notInName = lazyregexp.New(`[^a-z0-9]+`)
 
 // withVolume returns volumes with one at dir, named after that path.
 func withVolume(volumes map[string]intent.Volume, dir string) map[string]intent.Volume {
-	stem := notInName.ReplaceAllString(strings.ToLower(dir), "-")
+	stem := notInName().ReplaceAllString(strings.ToLower(dir), "-")
 	stem = cmp.Or(strings.Trim(stem[max(0, len(stem)-intent.MaxName+3):], "-"), "data")
 	name := stem
 	for n := 2; ; n++ {

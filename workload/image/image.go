@@ -1,6 +1,6 @@
-// Package image describes container images as the mesh stores them: one small package with
-// the settings of each platform, and one package for each layer. It lists layers, applies them
-// to a tree in memory, and decides whether an app can run from that tree. It touches no file.
+// Package image describes container images as the mesh stores them: one small artifact package with the settings of each
+// platform, and one for each layer. It lists layers, applies them to a file tree in memory, and decides whether an app
+// can run from that tree. It does no file I/O.
 package image
 
 import (
@@ -35,7 +35,7 @@ type Platform struct {
 	Layers []Layer `json:"layers"` // the lowest first
 }
 
-// Layer is a package with a tar, which may be compressed with gzip or zstd.
+// Layer identifies the package of one image layer: a tar, which may be compressed with gzip or zstd.
 type Layer struct {
 	Digest string `json:"digest"`
 	Size   int64  `json:"size"`
@@ -93,7 +93,7 @@ func Decode(b []byte) (im Image, err error) {
 	return im, nil
 }
 
-// Layers returns the digests of the layers, as intent.Run has them.
+// Layers returns the digests of the layers by architecture, in the form that intent.Run uses.
 func (im Image) Layers() map[string][]string {
 	out := map[string][]string{}
 	for _, p := range im.Platforms {
@@ -175,7 +175,7 @@ const (
 	AboutFile = "image.json" // an Unpacked
 )
 
-// Unpacked is what a host needs beside the files of an image.
+// Unpacked is the metadata that a host stores next to the files of an unpacked image.
 type Unpacked struct {
 	Config   Config   `json:"config"`
 	Accounts Accounts `json:"accounts"`

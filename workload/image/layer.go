@@ -40,18 +40,18 @@ type Entry struct {
 // ErrRefused is returned for a layer that breaks a rule or a limit.
 var ErrRefused = errors.New("refused")
 
-type refusal string
+type refusedError string
 
-func (r refusal) Error() string { return string(r) }
+func (r refusedError) Error() string { return string(r) }
 
-func (refusal) Is(target error) bool { return target == ErrRefused }
+func (refusedError) Is(target error) bool { return target == ErrRefused }
 
-func refuse(format string, args ...any) error { return refusal(fmt.Sprintf(format, args...)) }
+func refuse(format string, args ...any) error { return refusedError(fmt.Sprintf(format, args...)) }
 
-// Scan lists the entries of a layer's tar. It calls store, unless that is nil, with the position
-// and the content of each file that is not empty. All files together may have most bytes.
-// Device nodes and hard links to them are left out, because a copy gets its own /dev.
-func Scan(r io.Reader, most int64, store func(i int, e Entry, content io.Reader) error) ([]Entry, error) {
+// Scan lists the entries of a layer's tar. It calls store, unless that is nil, with the index and the content of each
+// non-empty file. It refuses a layer whose files together exceed maxBytes. Device nodes and hard links to them are left
+// out, because a copy gets its own /dev.
+func Scan(r io.Reader, maxBytes int64, store func(i int, e Entry, content io.Reader) error) ([]Entry, error) {
 	var entries []Entry
 	metadata, tr, devices := 0, tar.NewReader(r), map[string]bool{}
 	for seen := 0; ; seen++ {
@@ -66,13 +66,15 @@ func Scan(r io.Reader, most int64, store func(i int, e Entry, content io.Reader)
 		case h.Typeflag == tar.TypeXGlobalHeader:
 			continue
 		}
+
 		e, err := entryOf(h)
 		if err != nil {
 			return nil, err
 		}
-		if most -= e.Size; most < 0 {
+		if maxBytes -= e.Size; maxBytes < 0 {
 			return nil, refuse("it unpacks to much more than its size, at %.80q", e.Name)
 		}
+
 		content, err := e.keepText(tr)
 		if err == nil && store != nil && e.Size > 0 {
 			err = store(len(entries), e, content)
@@ -80,7 +82,8 @@ func Scan(r io.Reader, most int64, store func(i int, e Entry, content io.Reader)
 		if err != nil {
 			return nil, err
 		}
-		if metadata += e.metadata(); metadata > maxMetadata {
+
+		if metadata += e.metadataBytes(); metadata > maxMetadata {
 			return nil, refuse("the names of its files have more than %d MiB", maxMetadata>>20)
 		}
 		if e.Type == tar.TypeChar || e.Type == tar.TypeBlock || e.Type == tar.TypeLink && devices[e.Link] {
@@ -92,7 +95,7 @@ func Scan(r io.Reader, most int64, store func(i int, e Entry, content io.Reader)
 	}
 }
 
-func (e *Entry) metadata() int { return len(e.Name) + len(e.Link) + len(e.Caps) + len(e.Text) }
+func (e *Entry) metadataBytes() int { return len(e.Name) + len(e.Link) + len(e.Caps) + len(e.Text) }
 
 func entryOf(h *tar.Header) (e Entry, err error) {
 	if h.Uid < 0 || h.Gid < 0 || int64(max(h.Uid, h.Gid)) >= math.MaxUint32 {
@@ -121,7 +124,7 @@ func entryOf(h *tar.Header) (e Entry, err error) {
 	return e, err
 }
 
-// cleanName makes a name relative to the root. Builders do write absolute names. The result
+// cleanName makes the name of a tar entry relative to the root; image builders do write absolute names. The result
 // shares no memory with the header, which may be large.
 func cleanName(name string) (string, error) {
 	clean := path.Clean(strings.TrimLeft(name, "/"))
@@ -134,8 +137,8 @@ func cleanName(name string) (string, error) {
 	return strings.Clone(clean), nil
 }
 
-// keepText sets Text if the file may list users or groups, and returns a reader of all content.
-// Such a file can have another name, behind a link.
+// keepText stores the content in e.Text if the file may be /etc/passwd or /etc/group, and returns a reader of all
+// content. It matches only the end of the name, because those paths may be links to other files.
 func (e *Entry) keepText(content io.Reader) (io.Reader, error) {
 	if e.Size > maxText || !strings.HasSuffix(e.Name, "passwd") && !strings.HasSuffix(e.Name, "group") {
 		return content, nil

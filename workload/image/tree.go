@@ -17,13 +17,13 @@ const (
 
 const (
 	maxHops  = 40         // links in one path, as in Linux
-	maxSteps = 50_000_000 // bounds the time for layers with long links
+	maxSteps = 50_000_000 // limits the time spent on layers with long symlinks
 )
 
-// File is a file of a tree. Hard links share one.
+// File is a file of an image's Tree. Hard links share one File.
 type File struct {
 	Entry
-	Layer, Index int // where Scan has listed it
+	Layer, Index int // the layer that has it, and its index in the result of Scan
 }
 
 type node struct {
@@ -35,8 +35,8 @@ type node struct {
 	hidden   int // the last layer that removed the files of lower layers from it
 }
 
-// Tree is the file system of an image, in memory. It resolves every link inside itself, so the
-// paths of All pass through no link and can be created anywhere.
+// Tree is the file system of an image, in memory. It resolves every symlink inside itself, so the paths that All yields
+// pass through no symlink and are safe to create on disk.
 type Tree struct {
 	root                          *node
 	layer, nodes, metadata, steps int
@@ -52,7 +52,7 @@ func impliedDir() *File { return &File{Entry: Entry{Type: tar.TypeDir, Mode: 0o7
 func (t *Tree) Apply(layer []Entry) error {
 	t.layer++
 	for i, e := range layer {
-		if t.metadata += e.metadata(); t.metadata > maxMetadata {
+		if t.metadata += e.metadataBytes(); t.metadata > maxMetadata {
 			return refuse("the names of the image's files have more than %d MiB", maxMetadata>>20)
 		}
 		if err := t.apply(&File{e, t.layer, i}); err != nil {
@@ -66,11 +66,12 @@ func (t *Tree) apply(f *File) error {
 	dirName, name := path.Split(f.Name)
 	if name == "." {
 		if f.Type != tar.TypeDir {
-			return refusal("the root is not a directory")
+			return refusedError("the root is not a directory")
 		}
 		t.root.file = f
 		return nil
 	}
+
 	hidden, isWhiteout := strings.CutPrefix(name, whiteoutPrefix)
 	dir, err := t.resolve(dirName, !isWhiteout || name == opaqueName)
 	switch {
@@ -82,14 +83,15 @@ func (t *Tree) apply(f *File) error {
 	case isWhiteout:
 		t.hide(dir, hidden)
 	case f.Type == tar.TypeLink:
-		return t.link(dir, name, f.Link)
+		return t.addHardLink(dir, name, f.Link)
 	default:
 		_, err = t.put(dir, name, f)
 	}
 	return err
 }
 
-// hide removes what lower layers have put at a name.
+// hide applies a whiteout: it removes the files that lower layers have put at name in dir, and keeps those of the
+// current layer.
 func (t *Tree) hide(dir *node, name string) {
 	t.steps++
 	if n := dir.children[name]; n != nil && n.touched == t.layer {
@@ -99,8 +101,8 @@ func (t *Tree) hide(dir *node, name string) {
 	}
 }
 
-// hideLower visits a directory once in a layer, however many whiteouts name it. The lowest layer
-// has nothing to hide.
+// hideLower removes the files of lower layers from dir. It visits a directory only once per layer, however many
+// whiteouts name it, and never in the lowest layer.
 func (t *Tree) hideLower(dir *node) {
 	if dir.hidden == t.layer {
 		return
@@ -111,7 +113,7 @@ func (t *Tree) hideLower(dir *node) {
 	}
 }
 
-func (t *Tree) link(dir *node, name, target string) error {
+func (t *Tree) addHardLink(dir *node, name, target string) error {
 	dirName, base := path.Split(target)
 	from, err := t.resolve(dirName, false)
 	if err != nil {
@@ -130,17 +132,18 @@ func (t *Tree) put(dir *node, name string, f *File) (*node, error) {
 		n.file, n.touched = f, t.layer
 		return n, nil
 	}
+
 	n := &node{file: f, parent: dir, length: dir.length + 1 + len(name), touched: t.layer}
 	t.paths += n.length
 	switch t.nodes++; {
 	case dir.file.Type != tar.TypeDir:
-		return nil, refusal("a part of its path is not a directory")
+		return nil, refusedError("a part of its path is not a directory")
 	case t.nodes > MaxFiles:
 		return nil, refuse("the image has more than %d files", MaxFiles)
 	case t.paths > maxMetadata:
 		return nil, refuse("the paths of the image's files have more than %d MiB", maxMetadata>>20)
 	case len(name) > maxName || n.length > maxPath:
-		return nil, refusal("its name or its path is too long")
+		return nil, refusedError("its name or its path is too long")
 	case dir.children == nil:
 		dir.children = map[string]*node{}
 	}
@@ -156,8 +159,9 @@ func (t *Tree) resolve(name string, write bool) (at *node, err error) {
 		var part string
 		part, name, _ = strings.Cut(name, "/")
 		if t.steps++; t.steps > maxSteps {
-			return nil, refusal("the links and whiteouts of the image take too long to follow")
+			return nil, refusedError("the links and whiteouts of the image take too long to follow")
 		}
+
 		next := at.children[part]
 		switch {
 		case part == "" || part == "." || part == ".." && at == t.root:
@@ -172,7 +176,7 @@ func (t *Tree) resolve(name string, write bool) (at *node, err error) {
 			}
 		case next.file.Type == tar.TypeSymlink:
 			if hops++; hops > maxHops {
-				return nil, refusal("its path has a loop of links")
+				return nil, refusedError("its path has a loop of links")
 			}
 			t.steps += (len(name) + len(next.file.Link)) / 64
 			if name = next.file.Link + "/" + name; path.IsAbs(name) {
@@ -195,8 +199,7 @@ func (t *Tree) Stat(name string) *File {
 	return nil
 }
 
-// All yields the relative path and the file of all that the tree holds, each directory before
-// its content. The first is ".".
+// All yields the relative path and the File of every entry of the tree, each directory before its content. The first is ".".
 func (t *Tree) All() iter.Seq2[string, *File] {
 	return func(yield func(string, *File) bool) { t.root.walk(".", yield) }
 }

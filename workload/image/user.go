@@ -26,18 +26,19 @@ type User struct {
 	Home   string   `json:"home"`
 }
 
-// Lookup finds USER or USER:GROUP, by name or number, as Docker does. Empty is root. A number
-// need not be listed, and has the group 0 then. A user with a GROUP has no other groups.
+// Lookup resolves USER or USER:GROUP, by name or number, as Docker does. An empty spec means root. A numeric user need
+// not be in /etc/passwd, and then has the group 0. With an explicit GROUP, the user has no other groups.
 func (a Accounts) Lookup(spec string) (User, error) {
 	name, group, _ := strings.Cut(spec, ":")
 	if intent.IsRootUser(spec) {
 		name = "0"
 	}
-	uid, numeric := number(name)
+
+	uid, numeric := parseID(name)
 	u := User{UID: uid, Home: "/"}
-	if row := find(a.Passwd, name, 6); row != nil {
-		u.UID, _ = number(row[2])
-		u.GID, _ = number(row[3])
+	if row := findRow(a.Passwd, name, 6); row != nil {
+		u.UID, _ = parseID(row[2])
+		u.GID, _ = parseID(row[3])
 		u.Name, u.Home = row[0], cmp.Or(row[5], "/")
 	} else if !numeric {
 		return u, fmt.Errorf("the image has no user %q in its /etc/passwd; set run.user to one of its users, or to a number", name)
@@ -45,27 +46,28 @@ func (a Accounts) Lookup(spec string) (User, error) {
 	if u.UID == 0 && name != "0" {
 		return u, fmt.Errorf("the user %q of the image has the number 0; write run.user = \"root\"", name)
 	}
+
 	if group == "" {
 		u.Groups = a.groupsOf(u)
 		return u, nil
 	}
-	if row := find(a.Group, group, 3); row != nil {
+	if row := findRow(a.Group, group, 3); row != nil {
 		group = row[2]
 	}
-	if u.GID, numeric = number(group); !numeric && group != "root" {
+	if u.GID, numeric = parseID(group); !numeric && group != "root" {
 		return u, fmt.Errorf("the image has no group %q in its /etc/group; name one of its groups in run.user, or a number", group)
 	}
 	u.Groups = []uint32{u.GID}
 	return u, nil
 }
 
-// Groups finds the groups of run.groups, by name or number. A number need not be listed.
+// Groups resolves the groups of run.groups, by name or number. A numeric group need not be in /etc/group.
 func (a Accounts) Groups(names []string) (ids []uint32, err error) {
 	for _, name := range names {
-		if row := find(a.Group, name, 3); row != nil {
+		if row := findRow(a.Group, name, 3); row != nil {
 			name = row[2]
 		}
-		id, numeric := number(name)
+		id, numeric := parseID(name)
 		if !numeric && name != "root" {
 			return nil, fmt.Errorf("the image has no group %q in its /etc/group; name one of its groups in run.groups, or a number", name)
 		}
@@ -79,8 +81,8 @@ const maxGroups = 1024
 
 func (a Accounts) groupsOf(u User) []uint32 {
 	groups := []uint32{u.GID}
-	for _, row := range rows(a.Group, 4) {
-		gid, _ := number(row[2])
+	for _, row := range parseRows(a.Group, 4) {
+		gid, _ := parseID(row[2])
 		if u.Name != "" && len(groups) < maxGroups && slices.Contains(strings.Split(row[3], ","), u.Name) && !slices.Contains(groups, gid) {
 			groups = append(groups, gid)
 		}
@@ -88,22 +90,22 @@ func (a Accounts) groupsOf(u User) []uint32 {
 	return groups
 }
 
-// find returns the first row whose name or number is key.
-func find(text, key string, fields int) []string {
-	want, numeric := number(key)
-	for _, row := range rows(text, fields) {
-		if id, _ := number(row[2]); numeric && id == want || !numeric && row[0] == key {
+// findRow returns the fields of the first line of a passwd or group file whose name or id is key.
+func findRow(text, key string, fields int) []string {
+	want, numeric := parseID(key)
+	for _, row := range parseRows(text, fields) {
+		if id, _ := parseID(row[2]); numeric && id == want || !numeric && row[0] == key {
 			return row
 		}
 	}
 	return nil
 }
 
-// rows returns the lines that have so many fields, and a number in the third.
-func rows(text string, fields int) (out [][]string) {
+// parseRows splits a passwd or group file into rows. It skips lines with too few fields, or without a number in the third.
+func parseRows(text string, fields int) (out [][]string) {
 	for line := range strings.Lines(text) {
 		if row := strings.Split(strings.TrimSpace(line), ":"); len(row) >= fields {
-			if _, ok := number(row[2]); ok {
+			if _, ok := parseID(row[2]); ok {
 				out = append(out, row)
 			}
 		}
@@ -111,8 +113,8 @@ func rows(text string, fields int) (out [][]string) {
 	return out
 }
 
-// number reads an id. The highest one means "no change" to the kernel, and is refused.
-func number(s string) (uint32, bool) {
+// parseID parses a uid or gid. It refuses the highest value, which means "no change" to the kernel.
+func parseID(s string) (uint32, bool) {
 	n, err := strconv.ParseUint(s, 10, 32)
 	if err != nil || n == math.MaxUint32 {
 		return 0, false

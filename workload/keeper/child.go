@@ -16,22 +16,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// child is the copy: its first process and all that descends from it. The keeper
-// is their subreaper, so a process that loses its parent becomes the keeper's
-// child, and none can escape. It is used by one goroutine.
+// child manages the copy's processes: its main process and all descendants. The keeper is their subreaper, so a process
+// that loses its parent becomes the keeper's child, and none can escape. Only one goroutine uses a child.
 type child struct {
 	program Program
 	null    *os.File
 	cg      *program.Cgroup
-	forks   chan *fork
+	forks   chan *forkRequest
 	image   *container.Namespace // nil: the copy runs no image
 
 	pid       int // of the first process, until it is reaped; 0: none
 	startTime uint64
 }
 
-// fork is one fork and exec, for the launcher thread.
-type fork struct {
+// forkRequest is one fork and exec, for the launcher thread.
+type forkRequest struct {
 	argv []string
 	path string
 	attr *syscall.ProcAttr
@@ -40,7 +39,7 @@ type fork struct {
 	done chan struct{}
 }
 
-// prepare makes all that does not change from start to start.
+// prepare opens the resources that all starts share, and starts the launcher thread.
 func (c *child) prepare(p Program) (err error) {
 	c.program = p
 	if c.null, err = os.Open(os.DevNull); err != nil {
@@ -51,6 +50,7 @@ func (c *child) prepare(p Program) (err error) {
 			return err
 		}
 	}
+
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return err
 	}
@@ -59,15 +59,16 @@ func (c *child) prepare(p Program) (err error) {
 			return err
 		}
 	}
-	c.forks = make(chan *fork)
+
+	c.forks = make(chan *forkRequest)
 	ready := make(chan error)
-	go c.launch(ready)
+	go c.runLauncher(ready)
 	return <-ready
 }
 
-// launch forks on a thread of its own. The thread lives as long as the process: a
-// child gets its parent death signal when the thread that forked it ends.
-func (c *child) launch(ready chan error) {
+// runLauncher serves fork requests on a dedicated thread. The thread lives as long as the process, because a child gets
+// its parent death signal when the thread that forked it ends.
+func (c *child) runLauncher(ready chan error) {
 	runtime.LockOSThread()
 	confine := program.Confinement{
 		Plain: c.program.Plain, Privileged: os.Geteuid() == 0, KeepGroups: c.program.KeepGroups, Settings: c.program.Settings,
@@ -87,7 +88,7 @@ func (c *child) launch(ready chan error) {
 	}
 }
 
-func (c *child) startImage(f *fork) (int, error) {
+func (c *child) startImage(f *forkRequest) (int, error) {
 	proc := container.Process{Argv: f.argv, Env: f.attr.Env, Files: [3]uintptr(f.attr.Files), Groups: c.program.Attach, Tied: true}
 	if c.cg != nil {
 		proc.Cgroup = c.cg.Dir
@@ -99,7 +100,7 @@ func (c *child) startImage(f *fork) (int, error) {
 	return pid, err
 }
 
-// start is the fork and exec of start number n.
+// start forks and execs the copy, with n as its start number.
 func (c *child) start(n int) error {
 	if err := c.renewGroup(); err != nil {
 		return err
@@ -109,7 +110,7 @@ func (c *child) start(n int) error {
 		sys.UseCgroupFD, sys.CgroupFD = true, int(c.cg.Dir.Fd())
 	}
 	env := append(c.program.Env[:len(c.program.Env):len(c.program.Env)], "GANGLION_START="+strconv.Itoa(n))
-	f := &fork{path: c.program.Path, argv: c.program.Argv, done: make(chan struct{}), attr: &syscall.ProcAttr{
+	f := &forkRequest{path: c.program.Path, argv: c.program.Argv, done: make(chan struct{}), attr: &syscall.ProcAttr{
 		Dir: c.program.Dir, Env: env, Sys: sys,
 		Files: []uintptr{c.null.Fd(), uintptr(syscall.Stdout), uintptr(syscall.Stderr)},
 	}}
@@ -118,6 +119,7 @@ func (c *child) start(n int) error {
 	if f.err != nil {
 		return f.err
 	}
+
 	c.pid = f.pid
 	if st, err := program.ReadStat(f.pid); err == nil {
 		c.startTime = st.Start
@@ -126,8 +128,8 @@ func (c *child) start(n int) error {
 	return nil
 }
 
-// renewGroup reopens the group. A killed group must be recreated, and an agent may
-// have recreated it while it was empty.
+// renewGroup reopens the copy's cgroup. A killed cgroup must be recreated, and an agent may have recreated it while it
+// was empty.
 func (c *child) renewGroup() error {
 	if c.cg == nil {
 		return nil
@@ -183,8 +185,8 @@ func (c *child) signalAll(sig syscall.Signal) {
 	}
 }
 
-// kill kills all visible processes of the copy. The next call finds those that are
-// being forked meanwhile; a cgroup kill includes them at once.
+// kill kills all processes of the copy that it can find. A process that is being forked meanwhile is found by the next
+// call, or at once if the copy has a cgroup.
 func (c *child) kill() {
 	if c.pid != 0 {
 		_ = syscall.Kill(-c.pid, syscall.SIGKILL)
@@ -197,9 +199,9 @@ func (c *child) kill() {
 	}
 }
 
-// empty reports whether nothing of the copy is left. Every descendant of the
-// keeper is below one of its children. The caller has just called reap.
-func (c *child) empty() bool {
+// isEmpty reports whether no process of the copy is left. It is enough to look for children, because every descendant of
+// the keeper is below one. The caller must have just called reap.
+func (c *child) isEmpty() bool {
 	err := unix.Waitid(unix.P_ALL, 0, nil, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil)
 	return errors.Is(err, unix.ECHILD) && (c.cg == nil || !c.cg.Populated())
 }
@@ -228,13 +230,13 @@ func (c *child) reap() (e Ended, ok bool) {
 	}
 }
 
-// descendants are all processes below pid that have not ended, with their start
-// times.
+// descendants returns the start times of all running descendants of pid, by pid.
 func descendants(pid int) map[int]uint64 {
 	pids, err := program.Pids()
 	if err != nil {
 		return nil
 	}
+
 	children := map[int][]int{}
 	starts := map[int]uint64{}
 	for _, p := range pids {
@@ -247,6 +249,7 @@ func descendants(pid int) map[int]uint64 {
 			starts[p] = st.Start
 		}
 	}
+
 	below := map[int]uint64{}
 	for todo := children[pid]; len(todo) > 0; {
 		p := todo[0]
@@ -258,12 +261,12 @@ func descendants(pid int) map[int]uint64 {
 	return below
 }
 
-// errnoOf is the number in the error of an exec; 0 if there is none.
+// errnoOf returns the errno of a failed exec, or 0 if err has none.
 func errnoOf(err error) syscall.Errno {
 	var errno syscall.Errno
 	var path *fs.PathError
 	if errors.As(err, &path) {
-		return 0 // not the exec's
+		return 0 // the error is from opening a file, not from the exec
 	}
 	errors.As(err, &errno)
 	return errno

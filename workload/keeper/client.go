@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/helperproc"
+	"github.com/ganglion-mesh/ganglion/internal/lib/helperproc"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -27,9 +27,8 @@ type Client struct {
 // with each request.
 func NewClient(path string) *Client { return &Client{path: path} }
 
-// Listen makes the socket of a keeper that is to be started with it as its
-// standard input. Its directory must be open to nobody else. The caller closes the
-// file when the keeper has been started; the socket lives as long as the keeper.
+// Listen makes the listening socket that a new keeper gets as its standard input. No other user may have access to its
+// directory. The caller closes the file once the keeper has been started; the socket lives as long as the keeper.
 func Listen(path string) (*os.File, error) {
 	l, err := helperproc.Listen(path)
 	if err != nil {
@@ -42,7 +41,7 @@ func Listen(path string) (*os.File, error) {
 	return l.File()
 }
 
-// StartError is an exec that failed, and how.
+// StartError reports that the keeper's exec of the copy has failed.
 type StartError struct {
 	Errno syscall.Errno
 	Msg   string
@@ -55,54 +54,55 @@ func (e *StartError) Unwrap() error { return e.Errno }
 // Start gives a new keeper its program and its lease, and returns once the exec
 // of start number n has succeeded.
 func (c *Client) Start(ctx context.Context, p Program, lease workload.Lease, n int) (Status, error) {
-	return c.ask(ctx, request{Op: opStart, Program: &p, Lease: &lease, Start: n})
+	return c.roundTrip(ctx, request{Op: opStart, Program: &p, Lease: &lease, Start: n})
 }
 
-// Extend moves the deadline. An older one than the present, another token or a
-// deadline after the end is refused.
+// Extend moves the deadline of the keeper's lease. The keeper refuses a deadline before the current one, a wrong fencing
+// token, and a lease that has already expired.
 func (c *Client) Extend(ctx context.Context, token uint64, deadline time.Duration) (Status, error) {
-	return c.ask(ctx, request{Op: opExtend, Token: token, Deadline: deadline})
+	return c.roundTrip(ctx, request{Op: opExtend, Token: token, Deadline: deadline})
 }
 
-// Stop begins to end the copy for good, by a signal and, after the grace, a kill
-// of all of it. It does not wait for the end; the keeper exits with its copy.
+// Stop asks the keeper to stop the copy for good: with a signal, and after the grace period by killing all its
+// processes. Stop does not wait for the end; the keeper exits with its copy.
 func (c *Client) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) (Status, error) {
-	return c.ask(ctx, request{Op: opStop, Signal: sig, Grace: grace})
+	return c.roundTrip(ctx, request{Op: opStop, Signal: sig, Grace: grace})
 }
 
 // Signal signals the copy's first process.
 func (c *Client) Signal(ctx context.Context, sig syscall.Signal) (Status, error) {
-	return c.ask(ctx, request{Op: opSignal, Signal: sig})
+	return c.roundTrip(ctx, request{Op: opSignal, Signal: sig})
 }
 
-// Freeze sets whether the keeper leaves all restarts to the agent, as in a hard
-// freeze.
+// Freeze sets whether the keeper suspends its own restarts and leaves them to the agent, as a hard freeze requires.
 func (c *Client) Freeze(ctx context.Context, hold bool) (Status, error) {
-	return c.ask(ctx, request{Op: opFreeze, Hold: hold})
+	return c.roundTrip(ctx, request{Op: opFreeze, Hold: hold})
 }
 
 // Status returns the keeper's status.
 func (c *Client) Status(ctx context.Context) (Status, error) {
-	return c.ask(ctx, request{Op: opStatus})
+	return c.roundTrip(ctx, request{Op: opStatus})
 }
 
-// ask sends one request and reads its reply.
-func (c *Client) ask(ctx context.Context, req request) (Status, error) {
+// roundTrip sends one request to the keeper and reads the reply.
+func (c *Client) roundTrip(ctx context.Context, req request) (Status, error) {
 	conn, err := helperproc.Dial(ctx, c.path)
 	if err != nil {
 		return Status{}, fmt.Errorf("reach keeper: %w", err)
 	}
 	defer conn.Close()
-	defer interrupt(ctx, conn)()
+	defer interruptOnCancel(ctx, conn)()
+
 	req.Format = wireFormat
-	if err := write(conn, req); err != nil {
+	if err := writeLine(conn, req); err != nil {
 		return Status{}, fmt.Errorf("reach keeper: %w", errors.Join(ctx.Err(), err))
 	}
-	lines := newLines(conn, replyBytes)
+	lines := newLineScanner(conn, maxReplyBytes)
 	r, err := readReply(lines)
 	if err != nil {
 		return Status{}, fmt.Errorf("read keeper's reply: %w", errors.Join(ctx.Err(), err))
 	}
+
 	if r.Errno != 0 {
 		return r.Status, &StartError{Errno: r.Errno, Msg: r.Err}
 	}
@@ -138,12 +138,13 @@ func (c *Client) Watch(ctx context.Context) (*Watch, error) {
 	if err != nil {
 		return nil, fmt.Errorf("watch keeper: %w", err)
 	}
-	w := &Watch{conn: conn, lines: newLines(conn, replyBytes)}
-	inTime := interrupt(ctx, conn)
-	err = write(conn, request{Format: wireFormat, Op: opWatch})
+	w := &Watch{conn: conn, lines: newLineScanner(conn, maxReplyBytes)}
+	inTime := interruptOnCancel(ctx, conn)
+	err = writeLine(conn, request{Format: wireFormat, Op: opWatch})
 	if err == nil {
 		w.first, err = w.next()
 	}
+
 	if !inTime() {
 		err = errors.Join(ctx.Err(), err)
 	}
@@ -155,15 +156,15 @@ func (c *Client) Watch(ctx context.Context) (*Watch, error) {
 	return w, nil
 }
 
-// interrupt makes reads and writes on conn fail when ctx ends. The returned
+// interruptOnCancel makes reads and writes on conn fail when ctx ends. The returned
 // function cancels that, and reports whether it came before ctx ended.
-func interrupt(ctx context.Context, conn net.Conn) (stop func() bool) {
+func interruptOnCancel(ctx context.Context, conn net.Conn) (stop func() bool) {
 	return context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 }
 
-// Begin opens a watch and then calls Start, so that no exit can be missed. It
-// calls lease once the keeper is up: that takes time on a busy host, and the lease
-// is renewed meanwhile. The caller closes the watch, which is nil with an error.
+// Begin opens a watch and then calls Start, so that no exit can be missed. It calls lease only once the keeper is up,
+// because that takes time on a busy host and the lease may be renewed meanwhile. The caller closes the watch; it is nil
+// if Begin fails.
 func (c *Client) Begin(ctx context.Context, p Program, lease func() workload.Lease, n int) (*Watch, Status, error) {
 	w, err := c.Watch(ctx)
 	if err != nil {
@@ -188,10 +189,10 @@ func (w *Watch) Close() { w.conn.Close() }
 // miss intermediate states. If f returns true, the agent takes over the restart
 // that the keeper is delaying.
 func (w *Watch) Follow(ctx context.Context, f func(Status) (take bool)) error {
-	defer interrupt(ctx, w.conn)()
+	defer interruptOnCancel(ctx, w.conn)()
 	for st := w.first; ; {
 		if f(st) {
-			if err := write(w.conn, request{Format: wireFormat, Op: opTake, Start: st.Start}); err != nil {
+			if err := writeLine(w.conn, request{Format: wireFormat, Op: opTake, Start: st.Start}); err != nil {
 				return fmt.Errorf("watch keeper: %w", err)
 			}
 		}

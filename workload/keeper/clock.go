@@ -17,7 +17,7 @@ import (
 
 // MayStart returns why no copy can start under a lease now, or nil if one can. The
 // keeper checks again.
-func MayStart(lease workload.Lease) error { return mayStart(bootclock.Now(), lease) }
+func MayStart(lease workload.Lease) error { return checkLeaseLive(bootclock.Now(), lease) }
 
 // alarm is a timerfd on CLOCK_BOOTTIME. Go's own timers run on a clock that
 // stands still while the host is suspended.
@@ -50,7 +50,7 @@ func (a *alarm) wait() {
 	}
 }
 
-// set arms the alarm for a time since boot; 0 is never.
+// set arms the alarm for a time since boot; 0 disarms it.
 func (a *alarm) set(at time.Duration) error {
 	conn, err := a.f.SyscallConn()
 	if err != nil {
@@ -70,9 +70,8 @@ func (a *alarm) close() {
 	a.done.Wait()
 }
 
-// deadman is a timer of the kernel that kills this process, also one that is
-// stopped by SIGSTOP, gets no CPU or is stuck. The copy's first process goes with
-// it, by its parent death signal.
+// deadman is a kernel timer that kills the keeper, even if the keeper is stopped by SIGSTOP, gets no CPU or is stuck.
+// The copy's main process then dies by its parent death signal.
 type deadman struct {
 	id int32
 	at time.Duration
@@ -97,7 +96,7 @@ func newDeadman() (*deadman, error) {
 	return d, nil
 }
 
-// set moves it to a time since boot; 0 is never.
+// set arms the timer for a time since boot; 0 disarms it.
 func (d *deadman) set(at time.Duration) error {
 	if at == d.at {
 		return nil

@@ -17,8 +17,7 @@ import (
 
 // Process is a driver's view of a keeper's process.
 type Process interface {
-	// Ended is closed when the keeper has ended and nothing that it left runs, or
-	// when the driver releases both.
+	// Ended is closed when the keeper and all processes of its copy have ended, or when the driver stops watching them.
 	Ended() <-chan struct{}
 	// Released reports, once Ended is closed, whether the driver has released the
 	// keeper.
@@ -41,12 +40,12 @@ type HandleConfig struct {
 	Explain func(e workload.Exit, pid int) workload.Exit
 }
 
-// Handle is a copy under a keeper: a workload.Handle that is a workload.Leased
-// as well. It follows the keeper by Run.
+// Handle represents a copy that runs under a keeper. It implements workload.Handle and workload.Leased. Run keeps it up
+// to date.
 type Handle struct {
 	cfg    HandleConfig
 	exited chan workload.Exit
-	ended  chan struct{} // closed when the last exit is in exited, or by the driver's end
+	ended  chan struct{} // closed after the last exit was sent to exited, or when the driver is closed
 
 	mu       sync.Mutex // guards the fields below
 	inst     workload.Instance
@@ -54,7 +53,7 @@ type Handle struct {
 	released bool
 }
 
-// exitBuffer is how many exits wait for a reader; with more the oldest go.
+// exitBuffer is how many exits a Handle buffers for its reader. With more, the oldest are dropped.
 const exitBuffer = 64
 
 // NewHandle returns a handle of a keeper with the status st. Run must be called.
@@ -91,12 +90,12 @@ func (h *Handle) Lease() workload.Lease {
 	return h.last.Lease
 }
 
-// reconnect is how long after a broken connection the next is tried.
-const reconnect = 20 * time.Millisecond
+// reconnectDelay is the wait before a Handle reconnects to its keeper.
+const reconnectDelay = 20 * time.Millisecond
 
-// lastStatusTime is how long after a keeper's end its last status may take to be read.
-// The status is already in the socket, so this matters only for a starved agent.
-const lastStatusTime = 5 * time.Second
+// lastStatusTimeout is how long a Handle waits for a keeper's last status after the keeper has ended. The status is
+// already in the socket, so this matters only for an agent that gets too little CPU.
+const lastStatusTimeout = 5 * time.Second
 
 // Run follows the keeper until it and its copy have ended or the driver releases
 // them. It must be called once.
@@ -110,13 +109,14 @@ func (h *Handle) Run() {
 			return
 		}
 		select { // the last status is in the socket
-		case <-time.After(lastStatusTime):
+		case <-time.After(lastStatusTimeout):
 		case <-ctx.Done():
 		}
 	})
+
 	for watch := h.cfg.Watch; ; {
 		if watch != nil {
-			_ = watch.Follow(ctx, h.see)
+			_ = watch.Follow(ctx, h.handleStatus)
 			watch.Close()
 		}
 		select {
@@ -125,25 +125,26 @@ func (h *Handle) Run() {
 			end.Wait()
 			h.finish()
 			return
-		case <-time.After(reconnect):
+		case <-time.After(reconnectDelay):
 		}
 		watch, _ = h.cfg.Client.Watch(ctx)
 	}
 }
 
-// see processes a status, and reports whether the agent takes over a restart. The
-// agent takes every delayed restart, because it knows the app's restart policy.
-func (h *Handle) see(st Status) (take bool) {
+// handleStatus processes a status from the keeper, and reports whether the agent takes over a restart. The agent takes
+// over every delayed restart, because it knows the app's restart policy.
+func (h *Handle) handleStatus(st Status) (take bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if st.Start < h.last.Start {
 		return false
 	}
 	h.last = st
+
 	if st.Start > h.inst.Start && st.Pid != 0 {
 		e := workload.Exit{At: time.Now()}
 		if st.Last.Start == h.inst.Start {
-			e = h.explain(exitOf(st.Last))
+			e = h.explainExit(exitOf(st.Last))
 		}
 		h.inst = h.instance(st)
 		next := h.inst
@@ -164,16 +165,17 @@ func exitOf(e Ended) workload.Exit {
 	return workload.Exit{Known: true, Code: e.Code, Signal: e.Signal, Ran: e.Ran, Fenced: e.Fenced, At: time.Now()}
 }
 
-// explain completes the exit of the current instance. The caller holds the lock.
-func (h *Handle) explain(e workload.Exit) workload.Exit {
+// explainExit lets the driver add details, such as an OOM kill, to the exit of the current instance. The caller holds
+// the lock.
+func (h *Handle) explainExit(e workload.Exit) workload.Exit {
 	if h.cfg.Explain == nil {
 		return e
 	}
 	return h.cfg.Explain(e, h.inst.Pid)
 }
 
-// finish delivers the last exit. A keeper that has not reported one was killed
-// with its copy, from outside or by its own timer at the deadline.
+// finish delivers the copy's last exit. If the keeper has not reported one, it was killed together with its copy, by
+// another process or by its own timer at the lease's deadline.
 func (h *Handle) finish() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -181,9 +183,9 @@ func (h *Handle) finish() {
 	case h.cfg.Process.Released():
 		h.released = true
 	case h.last.Last.Start >= h.inst.Start:
-		workload.DeliverExit(h.exited, h.explain(exitOf(h.last.Last)))
+		workload.DeliverExit(h.exited, h.explainExit(exitOf(h.last.Last)))
 	default:
-		workload.DeliverExit(h.exited, h.explain(workload.Exit{
+		workload.DeliverExit(h.exited, h.explainExit(workload.Exit{
 			Known: true, Signal: syscall.SIGKILL, Fenced: bootclock.Now() >= h.last.Lease.Deadline,
 			At: time.Now(), Ran: time.Since(h.inst.Since),
 		}))
@@ -192,7 +194,7 @@ func (h *Handle) finish() {
 	close(h.ended)
 }
 
-func (h *Handle) over() bool {
+func (h *Handle) hasEnded() bool {
 	select {
 	case <-h.ended:
 		return true
@@ -201,19 +203,18 @@ func (h *Handle) over() bool {
 	}
 }
 
-// How long a keeper has for an answer, and for its end once a grace is over,
-// before it counts as stuck and is killed with its copy. A starved machine must
-// not cost a copy its grace period, so an answer may use part of that period, up
-// to slowAnswer.
+// Timeouts after which a keeper counts as stuck and is killed with its copy: for an answer, and for its exit after the
+// grace period. An overloaded machine must not cost a copy its grace period, so an answer to a stop may use part of that
+// period, up to slowAnswerTimeout.
 const (
-	answerTime = time.Second
-	slowAnswer = 3 * time.Second
-	endTime    = 2 * time.Second
+	answerTimeout     = time.Second
+	slowAnswerTimeout = 3 * time.Second
+	exitTimeout       = 2 * time.Second
 )
 
 // Extend implements workload.Leased.
 func (h *Handle) Extend(ctx context.Context, token uint64, deadline time.Duration) error {
-	if h.over() {
+	if h.hasEnded() {
 		return fmt.Errorf("extend lease of %s: its keeper has ended", h.cfg.Spec.ID)
 	}
 	st, err := h.cfg.Client.Extend(ctx, token, deadline)
@@ -230,10 +231,10 @@ func (h *Handle) Extend(ctx context.Context, token uint64, deadline time.Duratio
 
 // Freeze implements workload.Freezable.
 func (h *Handle) Freeze(ctx context.Context, hold bool) error {
-	if h.over() {
+	if h.hasEnded() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	if _, err := h.cfg.Client.Freeze(ctx, hold); err != nil {
 		return fmt.Errorf("freeze restarts of %s: %w", h.cfg.Spec.ID, err)
@@ -246,10 +247,10 @@ func (h *Handle) Signal(sig syscall.Signal) error {
 	if sig <= 0 {
 		return fmt.Errorf("signal %s: %d is not a signal", h.cfg.Spec.ID, sig)
 	}
-	if h.over() {
+	if h.hasEnded() {
 		return fmt.Errorf("signal %s: %w", h.cfg.Spec.ID, os.ErrProcessDone)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), slowAnswer)
+	ctx, cancel := context.WithTimeout(context.Background(), slowAnswerTimeout)
 	defer cancel()
 	if _, err := h.cfg.Client.Signal(ctx, sig); err != nil {
 		return fmt.Errorf("signal %s: %w", h.cfg.Spec.ID, err)
@@ -257,8 +258,8 @@ func (h *Handle) Signal(sig syscall.Signal) error {
 	return nil
 }
 
-// Stop implements workload.Handle. The keeper does it, with the whole grace;
-// one that does not answer, or does not end, is killed with all of its copy.
+// Stop implements workload.Handle. The keeper stops the copy, with the full grace period. If the keeper does not answer
+// or does not exit, it is killed with all processes of its copy.
 func (h *Handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
 	if err := h.stop(ctx, sig, grace); err != nil {
 		return fmt.Errorf("stop %s: %w", h.cfg.Spec.ID, err)
@@ -267,23 +268,25 @@ func (h *Handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Durati
 }
 
 func (h *Handle) stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
-	if h.over() {
-		return h.lost()
+	if h.hasEnded() {
+		return h.errIfReleased()
 	}
-	asked, cancel := context.WithTimeout(ctx, max(answerTime, min(grace, slowAnswer)))
+
+	asked, cancel := context.WithTimeout(ctx, max(answerTimeout, min(grace, slowAnswerTimeout)))
 	_, err := h.cfg.Client.Stop(asked, sig, grace)
 	cancel()
 	if err == nil {
-		t := time.NewTimer(grace + endTime)
+		t := time.NewTimer(grace + exitTimeout)
 		defer t.Stop()
 		select {
 		case <-h.ended:
-			return h.lost()
+			return h.errIfReleased()
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-t.C:
 		}
 	}
+
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -292,14 +295,14 @@ func (h *Handle) stop(ctx context.Context, sig syscall.Signal, grace time.Durati
 	}
 	select {
 	case <-h.ended:
-		return h.lost()
+		return h.errIfReleased()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// lost returns an error if the handle ended only because the driver was closed.
-func (h *Handle) lost() error {
+// errIfReleased returns an error if the handle ended only because the driver was closed.
+func (h *Handle) errIfReleased() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.released {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 )
@@ -124,7 +124,7 @@ func TestStopWaitsForASlowKeeper(t *testing.T) {
 	if err := r.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	wake := time.AfterFunc(answerTime+answerTime/2, func() { _ = r.cmd.Process.Signal(syscall.SIGCONT) })
+	wake := time.AfterFunc(answerTimeout+answerTimeout/2, func() { _ = r.cmd.Process.Signal(syscall.SIGCONT) })
 	defer wake.Stop()
 	if err := h.Stop(r.ctx(), syscall.SIGTERM, patience); err != nil {
 		t.Fatal(err)

@@ -20,9 +20,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/helperproc"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/helperproc"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/program"
@@ -48,7 +48,7 @@ func TestMain(m *testing.M) {
 			os.Exit(1)
 		}
 		// The keeper closes before, during or after the write: only its answer counts.
-		_ = write(conn, request{Op: opStatus, Format: wireFormat})
+		_ = writeLine(conn, request{Op: opStatus, Format: wireFormat})
 		_, _ = io.Copy(os.Stdout, conn)
 		os.Exit(0)
 	}
@@ -255,7 +255,7 @@ func TestAllOfTheCopyDiesAtTheDeadline(t *testing.T) {
 	})
 }
 
-func TestFenceIsAsked(t *testing.T) {
+func TestExpiringLeaseSendsStopSignal(t *testing.T) {
 	inTime(t, func(r *rig, in time.Duration) bool {
 		l := lease(in+patience, patience)
 		if _, err := r.tryStart(r.shell(`trap "exit 3" TERM; : >$D/ready; while :; do sleep 0.01; done`), l); err != nil {
@@ -272,7 +272,7 @@ func TestFenceIsAsked(t *testing.T) {
 	})
 }
 
-func TestExtendMovesTheEnd(t *testing.T) {
+func TestExtendMovesTheDeadline(t *testing.T) {
 	inTime(t, func(r *rig, in time.Duration) bool {
 		l := lease(in, 100*time.Millisecond)
 		st, err := r.tryStart(r.shell(`exec sleep 1000`), l)
@@ -434,7 +434,7 @@ func TestStartThatFails(t *testing.T) {
 }
 
 // The keeper keeps working, whatever is written to its socket.
-func TestHostileOrders(t *testing.T) {
+func TestKeeperSurvivesMalformedRequests(t *testing.T) {
 	r := launch(t)
 	pid := r.start(r.shell("exec sleep 1000"), lease(time.Minute, time.Second)).Pid
 	send := func(b []byte) {
@@ -449,7 +449,7 @@ func TestHostileOrders(t *testing.T) {
 	}
 	for _, b := range []string{"", "\n", "{}\n", "null\n", "[]\n", `{"op":"start"}` + "\n", `{"op":"start","program":{},"lease":{}}` + "\n", `{"op":"x"}` + "\n",
 		`{"op":"extend","token":-1}` + "\n", `{"op":"extend","token":7,"deadline":-5}` + "\n", `{"op":"signal","signal":0}` + "\n",
-		`{"op":"take","start":1}` + "\n", strings.Repeat("x", startBytes+10)} {
+		`{"op":"take","start":1}` + "\n", strings.Repeat("x", maxRequestBytes+10)} {
 		send([]byte(b))
 	}
 	var idle []net.Conn
@@ -533,7 +533,7 @@ func TestKeeperIsOutOfItsCopysReach(t *testing.T) {
 	r.gone()
 }
 
-func TestLongPaths(t *testing.T) {
+func TestLongSocketPaths(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), strings.Repeat("x", 120))
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -551,8 +551,8 @@ func TestLongPaths(t *testing.T) {
 		go func() {
 			conn, err := l.Accept()
 			if err == nil {
-				_, _ = readRequest(newLines(conn, startBytes))
-				_ = write(conn, reply{Status: Status{Phase: "running"}})
+				_, _ = readRequest(newLineScanner(conn, maxRequestBytes))
+				_ = writeLine(conn, reply{Status: Status{Phase: "running"}})
 				conn.Close()
 			}
 		}()

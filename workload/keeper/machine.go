@@ -20,69 +20,68 @@ const (
 	phaseOver     phase = "over"     // nothing runs, and nothing will
 )
 
-// action is one thing that the machine asks for.
+// action is a step that the state machine asks the keeper to carry out.
 type action int
 
 const (
 	actionNone   action = iota
-	actionStart         // start the copy; answer with started
+	actionStart         // start the copy, then call machine.started
 	actionSignal        // send machine.signal to the copy
-	actionKill          // kill all that runs of the copy, once; answer with cleared if nothing is left
-	actionCheck         // answer with cleared if nothing is left
+	actionKill          // kill all processes of the copy once; call machine.cleared if none is left
+	actionCheck         // call machine.cleared if no process of the copy is left
 )
 
 const (
-	stable       = time.Minute // a copy that has run this long is restarted at once again
-	longestWait  = time.Minute // between two restarts
-	firstPause   = time.Millisecond
-	longestPause = 20 * time.Millisecond // between two checks of an ending copy
+	stableRunTime   = time.Minute // a copy that has run this long is restarted without back-off
+	maxBackoff      = time.Minute // the longest wait between two restarts
+	firstCheckDelay = time.Millisecond
+	maxCheckDelay   = 20 * time.Millisecond // between two checks of an ending copy
 )
 
-// machine makes a keeper's decisions, and is pure. Each input is a method call
-// with the time on CLOCK_BOOTTIME. After an input, the caller calls next until it
-// returns no action and a time to wake up.
+// machine is the state machine that makes a keeper's decisions. It does no I/O. Each input is a method call with the
+// time on CLOCK_BOOTTIME. After an input, the caller calls next until it returns no action and a time to wake up.
 type machine struct {
 	phase phase
 	lease workload.Lease
 	start int // number of the last start
 
-	began     time.Duration // of the last start
-	alive     bool          // its first process has not ended
-	exit      Ended         // of the start before, or of this one when it has ended
-	fenced    bool          // this start was signalled or killed because of the lease
-	signalled bool          // the signal of the present deadline was sent
-	askedAt   time.Duration // when the last signal because of the lease was sent; 0: none
-	stopping  bool          // a stop was requested
-	killAt    time.Duration // stopping, or left by its first process: when the grace ends
-	killed    bool          // a kill came at the deadline or after
-	signal    syscall.Signal
-	pending   bool // signal is to be sent
+	began         time.Duration // time of the last start
+	alive         bool          // the copy's main process has not ended
+	exit          Ended         // the latest exit of a main process
+	fenced        bool          // this start was signalled or killed because of the lease
+	signalled     bool          // the stop signal for the current lease deadline was sent
+	fenceSignalAt time.Duration // when the last signal because of the lease was sent; 0: none
+	stopping      bool          // a stop was requested
+	killAt        time.Duration // end of the grace period, during a stop or after the main process has exited
+	killed        bool          // the copy was killed at or after the lease's deadline
+	signal        syscall.Signal
+	signalPending bool // signal still has to be sent
 
-	failures int           // ends in a row without a stable time between them
-	retry    time.Duration // waiting: when to start
-	delayed  bool          // waiting: not at once, so the agent may take it over
-	frozen   bool          // a hard freeze: nothing is restarted until the thaw
-	checkAt  time.Duration // when to check the ending copy again
-	pause    time.Duration
+	failures   int           // consecutive exits without a stable run between them
+	restartAt  time.Duration // in phaseWaiting: when to restart
+	delayed    bool          // in phaseWaiting: the restart is not immediate, so the agent may take it over
+	frozen     bool          // a hard freeze: nothing is restarted until the thaw
+	checkAt    time.Duration // when to check the ending copy again
+	checkDelay time.Duration
 }
 
-// begin starts the copy for the first time. An n above 1 is a restart that the
-// agent has delayed, so the next restart is delayed too.
+// begin accepts the lease and schedules the keeper's first start of the copy. An n above 1 is a restart that the agent
+// has delayed, so the next restart is delayed too.
 func (m *machine) begin(now time.Duration, lease workload.Lease, n int) error {
 	if m.phase != phaseIdle {
 		return fmt.Errorf("start: the keeper has a copy already, in phase %s", m.phase)
 	}
-	if err := mayStart(now, lease); err != nil {
+	if err := checkLeaseLive(now, lease); err != nil {
 		return err
 	}
-	m.lease, m.start, m.phase, m.retry = lease, n-1, phaseWaiting, now
+	m.lease, m.start, m.phase, m.restartAt = lease, n-1, phaseWaiting, now
 	if n > 1 {
 		m.failures = 1
 	}
 	return nil
 }
 
-func mayStart(now time.Duration, lease workload.Lease) error {
+func checkLeaseLive(now time.Duration, lease workload.Lease) error {
 	if !lease.Live(now) {
 		return fmt.Errorf("the lease with token %d ends in %s, its copy would be asked to end %s before that; it needs to be renewed first",
 			lease.Token, (lease.Deadline - now).Round(time.Millisecond), lease.Fence)
@@ -90,7 +89,7 @@ func mayStart(now time.Duration, lease workload.Lease) error {
 	return nil
 }
 
-// extend moves the deadline. Past the old one there is nothing to extend.
+// extend moves the lease's deadline. A lease that has already expired cannot be extended.
 func (m *machine) extend(now time.Duration, token uint64, deadline time.Duration) error {
 	switch {
 	case m.phase == phaseIdle || m.phase == phaseOver:
@@ -109,14 +108,14 @@ func (m *machine) extend(now time.Duration, token uint64, deadline time.Duration
 	return nil
 }
 
-// stop ends the copy by its stop rule, for good. A second stop may shorten the
-// grace period, but never extends it.
+// stop begins to stop the copy for good, with sig and a kill after grace. A second stop may shorten the grace period,
+// but never extends it.
 func (m *machine) stop(now time.Duration, sig syscall.Signal, grace time.Duration) {
 	killAt := now + max(0, grace)
 	if m.stopping {
 		killAt = min(killAt, m.killAt)
 	} else if sig > 0 && grace > 0 && m.phase == phaseRunning {
-		m.signal, m.pending = sig, true
+		m.signal, m.signalPending = sig, true
 	}
 	m.stopping, m.killAt = true, killAt
 }
@@ -128,15 +127,15 @@ func (m *machine) started(now time.Duration, ok bool) {
 		return
 	}
 	m.phase, m.began, m.alive = phaseRunning, now, true
-	m.fenced, m.signalled, m.killed, m.pending, m.askedAt = false, false, false, false, 0
+	m.fenced, m.signalled, m.killed, m.signalPending, m.fenceSignalAt = false, false, false, false, 0
 }
 
-// ended records the exit of the first process. The remaining processes get the
-// rest of its grace period; without one they are killed at once.
+// ended records the exit of the copy's main process. If a grace period is under way, the remaining processes get the
+// rest of it; otherwise they are killed at once.
 func (m *machine) ended(now time.Duration, e Ended) {
-	e.Start, e.Ran, e.Fenced = m.start, now-m.began, m.fenced || m.heeds(now)
+	e.Start, e.Ran, e.Fenced = m.start, now-m.began, m.fenced || m.isFenceResponse(now)
 	m.exit, m.alive = e, false
-	m.checkAt, m.pause = now, firstPause
+	m.checkAt, m.checkDelay = now, firstCheckDelay
 	switch {
 	case m.phase != phaseRunning || m.stopping:
 	case m.signalled:
@@ -146,10 +145,10 @@ func (m *machine) ended(now time.Duration, e Ended) {
 	}
 }
 
-// heeds reports whether an exit at now counts as a response to the lease's stop
-// signal, even if a renewal has overtaken that signal.
-func (m *machine) heeds(now time.Duration) bool {
-	return m.askedAt > 0 && now-m.askedAt <= m.lease.Fence
+// isFenceResponse reports whether an exit at now counts as a response to the stop signal of an expiring lease, even if
+// the lease was renewed after that signal.
+func (m *machine) isFenceResponse(now time.Duration) bool {
+	return m.fenceSignalAt > 0 && now-m.fenceSignalAt <= m.lease.Fence
 }
 
 // cleared records that all processes of the copy are gone.
@@ -162,31 +161,31 @@ func (m *machine) cleared(now time.Duration) {
 		return
 	}
 	if m.exit.Fenced { // not a failure of the copy
-		m.await(now, 0)
+		m.scheduleStart(now, 0)
 		return
 	}
 	m.backOff(now, now-m.began)
 }
 
 func (m *machine) backOff(now, ran time.Duration) {
-	if ran >= stable {
+	if ran >= stableRunTime {
 		m.failures = 0
 	}
 	var wait time.Duration
 	if m.failures > 0 {
-		wait = min(time.Second<<min(m.failures-1, 10), longestWait)
+		wait = min(time.Second<<min(m.failures-1, 10), maxBackoff)
 	}
 	m.failures++
-	m.await(now, wait)
+	m.scheduleStart(now, wait)
 }
 
-// await begins the wait for the next start.
-func (m *machine) await(now, wait time.Duration) {
-	m.phase, m.retry, m.delayed = phaseWaiting, now+wait, wait > 0 || m.frozen
+// scheduleStart makes the machine wait for the given time before the next start.
+func (m *machine) scheduleStart(now, wait time.Duration) {
+	m.phase, m.restartAt, m.delayed = phaseWaiting, now+wait, wait > 0 || m.frozen
 }
 
-// freeze freezes or thaws restarts. A watching agent takes over a pending restart
-// and applies its own rules. Without an agent, the wait ends with the lease.
+// freeze suspends or resumes restarts. A connected agent takes over a pending restart and applies its own rules. Without
+// an agent, the keeper waits until the lease runs out, and then exits.
 func (m *machine) freeze(frozen bool) {
 	m.frozen = frozen
 	m.delayed = m.delayed || frozen && m.phase == phaseWaiting
@@ -200,8 +199,7 @@ func (m *machine) handOver(start int) {
 	}
 }
 
-// next returns the action to take now, or actionNone and the time to wake up. A wake
-// of 0 is never.
+// next returns the action to take now, or actionNone and the time to wake up. A wake of 0 means that no timer is needed.
 func (m *machine) next(now time.Duration) (do action, wake time.Duration) {
 	switch m.phase {
 	case phaseIdle:
@@ -225,8 +223,8 @@ func (m *machine) nextStart(now time.Duration) (action, time.Duration) {
 		return actionNone, 0
 	case m.frozen:
 		return actionNone, m.lease.Deadline - m.lease.Fence
-	case now < m.retry:
-		return actionNone, min(m.retry, m.lease.Deadline-m.lease.Fence)
+	case now < m.restartAt:
+		return actionNone, min(m.restartAt, m.lease.Deadline-m.lease.Fence)
 	}
 	m.phase = phaseStarting
 	m.start++
@@ -237,26 +235,30 @@ func (m *machine) nextRunning(now time.Duration) (action, time.Duration) {
 	late := now >= m.lease.Deadline
 	if late || (m.stopping || !m.alive) && now >= m.killAt {
 		if late {
-			m.fence()
+			m.markFenced()
 		}
-		m.phase, m.checkAt, m.pause = phaseEnding, now, firstPause
+		m.phase, m.checkAt, m.checkDelay = phaseEnding, now, firstCheckDelay
 		return m.nextCheck(now, actionKill)
 	}
-	if m.pending {
-		m.pending = false
+
+	if m.signalPending {
+		m.signalPending = false
 		return actionSignal, 0
 	}
+
+	// Signal the copy one fence period before the lease expires, so that it can exit in time.
 	wake := m.lease.Deadline
 	if m.stopping || !m.alive {
 		wake = min(wake, m.killAt)
 	} else if at := m.lease.Deadline - m.lease.Fence; !m.signalled {
 		if now >= at {
-			m.signalled, m.signal, m.askedAt = true, m.lease.Signal, now
-			m.fence()
+			m.signalled, m.signal, m.fenceSignalAt = true, m.lease.Signal, now
+			m.markFenced()
 			return actionSignal, 0
 		}
 		wake = at
 	}
+
 	if m.alive {
 		return actionNone, wake
 	}
@@ -264,15 +266,16 @@ func (m *machine) nextRunning(now time.Duration) (action, time.Duration) {
 	return do, min(again, wake)
 }
 
-// fence notes that it is the lease that ends this start.
-func (m *machine) fence() {
+// markFenced records that this start is being ended because of the lease.
+func (m *machine) markFenced() {
 	m.fenced = true
 	if !m.alive {
 		m.exit.Fenced = true
 	}
 }
 
-// nextCheck repeats do with growing pauses.
+// nextCheck returns the action do each time that a check of the ending copy is due. The delay between checks doubles, up
+// to maxCheckDelay.
 func (m *machine) nextCheck(now time.Duration, do action) (action, time.Duration) {
 	if m.phase == phaseEnding && now >= m.lease.Deadline && !m.killed {
 		m.checkAt = now // once more at the deadline, without a pause
@@ -284,17 +287,18 @@ func (m *machine) nextCheck(now time.Duration, do action) (action, time.Duration
 		}
 		return actionNone, wake
 	}
-	m.checkAt = now + m.pause
-	m.pause = min(2*m.pause, longestPause)
+
+	m.checkAt = now + m.checkDelay
+	m.checkDelay = min(2*m.checkDelay, maxCheckDelay)
 	if do == actionKill && now >= m.lease.Deadline {
 		m.killed = true
 	}
 	return do, m.checkAt
 }
 
-// deadman is when the kernel is to kill the keeper, and by that its copy, because
-// the keeper has not: it is stopped, starved or stuck. 0 is never.
-func (m *machine) deadman() time.Duration {
+// deadmanDeadline returns when the kernel must kill the keeper, and with it the copy, in case the keeper is stopped,
+// starved or stuck and has not killed the copy itself. It returns 0 if no such timer is needed.
+func (m *machine) deadmanDeadline() time.Duration {
 	switch m.phase {
 	case phaseStarting, phaseRunning, phaseEnding:
 		if !m.killed {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -124,10 +124,10 @@ func (w *world) settled() {
 		w.fail("it wakes in the past, at %s", w.wake)
 	case w.runs() && !w.m.killed && w.wake > w.m.lease.Deadline:
 		w.fail("it sleeps over the deadline, until %s", w.wake)
-	case w.runs() && !w.m.killed && w.m.deadman() != w.m.lease.Deadline+Allowance:
-		w.fail("the kernel's timer stands at %s", w.m.deadman())
-	case !w.runs() && w.m.deadman() != 0:
-		w.fail("the kernel's timer stands at %s for nothing", w.m.deadman())
+	case w.runs() && !w.m.killed && w.m.deadmanDeadline() != w.m.lease.Deadline+Allowance:
+		w.fail("the kernel's timer stands at %s", w.m.deadmanDeadline())
+	case !w.runs() && w.m.deadmanDeadline() != 0:
+		w.fail("the kernel's timer stands at %s for nothing", w.m.deadmanDeadline())
 	}
 }
 
@@ -247,7 +247,7 @@ func TestFenceThenKill(t *testing.T) {
 	}
 	expect(t, m, 9*time.Second, actionNone, 10*time.Second)
 	expect(t, m, 10*time.Second, actionKill, 0)
-	if m.deadman() != 0 {
+	if m.deadmanDeadline() != 0 {
 		t.Error("it has killed, and the kernel's timer is not off")
 	}
 	m.ended(10*time.Second, Ended{Signal: syscall.SIGKILL})
@@ -259,7 +259,7 @@ func TestFenceThenKill(t *testing.T) {
 }
 
 // A keeper that wakes after the deadline kills without a stop signal.
-func TestLateKeeperKillsFirst(t *testing.T) {
+func TestKeeperPastDeadlineKillsWithoutSignal(t *testing.T) {
 	m := leased(t, 10*time.Second)
 	if err := m.extend(10*time.Second, 7, time.Hour); err == nil {
 		t.Error("a lease that is over was extended")
@@ -305,7 +305,7 @@ func TestBackOff(t *testing.T) {
 		expect(t, m, now, actionStart, 0)
 		m.started(now, true)
 	}
-	now += stable
+	now += stableRunTime
 	m.ended(now, Ended{})
 	expect(t, m, now, actionKill, 0)
 	m.cleared(now)
@@ -351,7 +351,7 @@ func TestStopGivesTheGroupItsGrace(t *testing.T) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
+func TestMachineRefusesInvalidStartsAndExtensions(t *testing.T) {
 	m := &machine{phase: phaseIdle}
 	if err := m.begin(10*time.Second, workload.Lease{Deadline: 11 * time.Second, Fence: time.Second}, 1); err == nil {
 		t.Error("started with no time to run")
@@ -376,7 +376,7 @@ func TestRefusals(t *testing.T) {
 
 // A frozen keeper restarts nothing, and its agent may take over at once. After a thaw the
 // keeper continues. Without either, it ends with the lease.
-func TestMachineHolds(t *testing.T) {
+func TestFrozenMachineRestartsNothing(t *testing.T) {
 	ended := func(held bool) *machine {
 		m := leased(t, 10*time.Second)
 		m.freeze(held)

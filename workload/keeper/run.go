@@ -17,16 +17,15 @@ import (
 
 const (
 	firstRequestTimeout = 15 * time.Second // for the first request after the keeper's start
-	restAfter           = 2 * time.Second  // after the start, when all that it needs has been touched
+	releaseMemoryAfter  = 2 * time.Second  // time after the start at which startup memory is released
 	closeTimeout        = 2 * time.Second  // for sending the last status
 )
 
-// Run is the whole life of a keeper process, to be called by main before anything
-// else. Standard input is the listening socket for requests, standard output and
-// error are the copy's. It returns when nothing of the copy runs and nothing will;
-// with an error only if it could not initialise.
+// Run is the main function of a keeper process; main must call it before anything else. Standard input is the listening
+// socket for requests; standard output and error are the copy's. Run returns when the copy has ended and will not be
+// restarted. It returns an error only if it could not initialise.
 func Run() error {
-	tune()
+	tuneProcess()
 	k, err := newKeeper()
 	if err != nil {
 		return fmt.Errorf("keeper: %w", err)
@@ -36,30 +35,32 @@ func Run() error {
 	return nil
 }
 
-// keeper is the process. It feeds inputs to the machine and carries out its
-// actions, on one goroutine.
+// keeper is the state of the keeper process. It feeds inputs to the state machine and carries out its actions, on one
+// goroutine.
 type keeper struct {
-	m         machine
-	child     child
-	owner     *Account // the copy's user, if PID 1 started the keeper as that user
-	server    *server
-	alarm     *alarm
-	deadman   *deadman
-	sigchld   chan os.Signal
-	term      chan os.Signal
-	ended     chan struct{} // closed when the loop stops taking calls
-	why       string
-	published Status
+	m          machine
+	child      child
+	owner      *Account // the copy's user, if PID 1 started the keeper as that user
+	server     *server
+	alarm      *alarm
+	deadman    *deadman
+	sigchld    chan os.Signal
+	term       chan os.Signal
+	ended      chan struct{} // closed when the loop stops taking calls
+	startError string
+	published  Status
 }
 
 func newKeeper() (k *keeper, err error) {
 	k = &keeper{m: machine{phase: phaseIdle}, ended: make(chan struct{}),
 		sigchld: make(chan os.Signal, 1), term: make(chan os.Signal, 1)}
+
 	// Signals to the agent's terminal or group are not for the keeper. They are
 	// caught, because the copy would inherit ignored signals.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGPIPE, syscall.SIGTSTP)
 	signal.Notify(k.sigchld, syscall.SIGCHLD)
 	signal.Notify(k.term, syscall.SIGTERM)
+
 	if k.owner, err = becomeRoot(); err != nil {
 		return nil, err
 	}
@@ -69,6 +70,7 @@ func newKeeper() (k *keeper, err error) {
 	if k.alarm, err = newAlarm(); err != nil {
 		return nil, err
 	}
+
 	in := os.NewFile(0, "orders")
 	if k.server, err = newServer(in); err != nil {
 		k.alarm.close()
@@ -99,23 +101,25 @@ func maySetUID() bool {
 	return unix.Capget(&hdr, &data[0]) == nil && data[0].Effective&(1<<unix.CAP_SETUID) != 0
 }
 
-// loop runs until the machine is over.
+// loop handles signals, timers and requests until the state machine reaches phaseOver.
 func (k *keeper) loop() {
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
 		k.server.serve(k.ended)
 	}()
+
 	idle := time.NewTimer(firstRequestTimeout)
 	defer idle.Stop()
-	rest := time.NewTimer(restAfter)
+	rest := time.NewTimer(releaseMemoryAfter)
 	defer rest.Stop()
+
 	for k.step() {
 		select {
 		case <-k.alarm.C:
 		case <-k.sigchld:
 			k.reap()
-		case <-k.term: // PID 1 stops the unit, or the host
+		case <-k.term: // systemd is stopping the unit, or the host shuts down
 			k.m.stop(bootclock.Now(), k.m.lease.Signal, k.child.program.Grace)
 		case c := <-k.server.calls:
 			c.reply <- k.answer(c.req)
@@ -127,6 +131,7 @@ func (k *keeper) loop() {
 			}
 		}
 	}
+
 	close(k.ended)
 	k.closeServer()
 	<-served
@@ -145,15 +150,16 @@ func (k *keeper) closeServer() {
 	}
 }
 
-// step carries out all due actions, publishes a changed status and sets the
-// timers. It returns false at the end.
+// step carries out all due actions, publishes a changed status and sets the timers. It returns false when the keeper
+// must exit.
 func (k *keeper) step() bool {
 	for {
 		do, wake := k.m.next(bootclock.Now())
 		if do != actionNone {
-			k.do(do)
+			k.perform(do)
 			continue
 		}
+
 		if st := k.status(); st != k.published {
 			k.published = st
 			k.server.publish(st)
@@ -161,26 +167,27 @@ func (k *keeper) step() bool {
 		if k.m.phase == phaseOver {
 			return false
 		}
+
 		// Only a bug can make these fail, and the lease cannot be enforced without a
 		// timer.
-		if err := errors.Join(k.deadman.set(k.m.deadman()), k.alarm.set(wake)); err != nil {
+		if err := errors.Join(k.deadman.set(k.m.deadmanDeadline()), k.alarm.set(wake)); err != nil {
 			panic("keeper: set timer: " + err.Error())
 		}
 		return true
 	}
 }
 
-func (k *keeper) do(do action) {
+func (k *keeper) perform(do action) {
 	switch do {
 	case actionStart:
 		// Set the timer before the exec, so that the copy never runs without it.
-		if err := k.deadman.set(k.m.deadman()); err != nil {
+		if err := k.deadman.set(k.m.deadmanDeadline()); err != nil {
 			panic("keeper: set timer: " + err.Error())
 		}
 		err := k.child.start(k.m.start)
-		k.why = ""
+		k.startError = ""
 		if err != nil {
-			k.why = err.Error()
+			k.startError = err.Error()
 		}
 		k.m.started(bootclock.Now(), err == nil)
 	case actionSignal:
@@ -197,10 +204,10 @@ func (k *keeper) do(do action) {
 func (k *keeper) reap() {
 	if e, ok := k.child.reap(); ok {
 		if k.m.ended(bootclock.Now(), e); k.m.phase == phaseEnding {
-			k.child.image.Init().End() // quicker than the search of kill
+			k.child.image.Init().End() // quicker than the search for processes in child.kill
 		}
 	}
-	if !k.m.alive && k.child.empty() {
+	if !k.m.alive && k.child.isEmpty() {
 		k.m.cleared(bootclock.Now())
 	}
 }
@@ -210,15 +217,15 @@ func (k *keeper) answer(req request) (r reply) {
 	var err error
 	switch req.Op {
 	case opStart:
-		err = k.begin(req)
+		err = k.startFirst(req)
 	case opExtend:
 		// Move the timer before the reply. A client that has seen a deadline then
 		// knows that an earlier end of the keeper was not caused by that timer.
-		err = errors.Join(k.m.extend(bootclock.Now(), req.Token, req.Deadline), k.deadman.set(k.m.deadman()))
+		err = errors.Join(k.m.extend(bootclock.Now(), req.Token, req.Deadline), k.deadman.set(k.m.deadmanDeadline()))
 	case opStop:
 		k.m.stop(bootclock.Now(), req.Signal, req.Grace)
 	case opSignal:
-		err = k.send(req.Signal)
+		err = k.signalMainProcess(req.Signal)
 	case opFreeze:
 		k.m.freeze(req.Hold)
 	case opTake:
@@ -234,22 +241,23 @@ func (k *keeper) answer(req request) (r reply) {
 	return r
 }
 
-func (k *keeper) send(sig syscall.Signal) error {
+func (k *keeper) signalMainProcess(sig syscall.Signal) error {
 	if k.child.pid == 0 || sig <= 0 {
 		return syscall.ESRCH
 	}
 	return syscall.Kill(k.child.pid, sig)
 }
 
-// begin is the first start. If it fails, the keeper ends: nothing depends on it
-// yet, and the agent gets the error.
-func (k *keeper) begin(req request) error {
+// startFirst handles the request for the keeper's first start of the copy. If the start fails, the keeper exits: nothing
+// depends on it yet, and the agent gets the error.
+func (k *keeper) startFirst(req request) error {
 	if req.Program == nil || req.Lease == nil || len(req.Program.Argv) == 0 {
 		return errors.New("start: no program or no lease")
 	}
 	if err := k.m.begin(bootclock.Now(), *req.Lease, req.Start); err != nil {
 		return err
 	}
+
 	p := *req.Program
 	if p.User == nil && k.owner != nil {
 		p.User, p.KeepGroups = k.owner, true
@@ -258,9 +266,10 @@ func (k *keeper) begin(req request) error {
 		k.m.stop(bootclock.Now(), 0, 0)
 		return fmt.Errorf("start: %w", err)
 	}
+
 	k.m.phase = phaseStarting
 	k.m.start++
-	if err := k.deadman.set(k.m.deadman()); err != nil {
+	if err := k.deadman.set(k.m.deadmanDeadline()); err != nil {
 		return err
 	}
 	err := k.child.start(k.m.start)
@@ -274,7 +283,7 @@ func (k *keeper) begin(req request) error {
 // status returns the keeper's current status.
 func (k *keeper) status() Status {
 	st := Status{
-		Phase: string(k.m.phase), Start: k.m.start, Lease: k.m.lease, Why: k.why,
+		Phase: string(k.m.phase), Start: k.m.start, Lease: k.m.lease, Why: k.startError,
 		Delayed: k.m.phase == phaseWaiting && k.m.delayed,
 	}
 	if k.child.pid != 0 {

@@ -15,21 +15,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// server speaks to agents. It holds no state of the copy: every request goes to
-// the keeper's loop as a call, and every change comes from there by publish.
+// server serves the connections of agents to a keeper. It holds no state of the copy: it passes every request to the
+// keeper's loop, and gets every status change from there through publish.
 type server struct {
 	l     *net.UnixListener
-	calls chan call
+	calls chan loopCall
 	conns sync.WaitGroup
-	slots chan struct{} // as many as there may be connections
+	slots chan struct{} // semaphore that limits the number of connections
 
 	mu       sync.Mutex
 	last     Status
 	watchers map[chan Status]bool // each holds the newest status not yet written
 }
 
-// call is a request on its way to the loop.
-type call struct {
+// loopCall is a request on its way to the keeper's loop, with a channel for the reply.
+type loopCall struct {
 	req   request
 	reply chan reply // holds one
 }
@@ -47,12 +47,12 @@ func newServer(f *os.File) (*server, error) {
 	}
 	ul.SetUnlinkOnClose(false)
 	return &server{
-		l: ul, calls: make(chan call), slots: make(chan struct{}, maxConns),
+		l: ul, calls: make(chan loopCall), slots: make(chan struct{}, maxConns),
 		watchers: map[chan Status]bool{},
 	}, nil
 }
 
-// serve accepts until close.
+// serve accepts connections until the server is closed.
 func (s *server) serve(end <-chan struct{}) {
 	for {
 		conn, err := s.l.AcceptUnix()
@@ -107,9 +107,8 @@ func (s *server) publish(st Status) {
 	}
 }
 
-// mayControl reports whether the peer is root or has the keeper's user, which is
-// the agent's. The mode of the socket's directory enforces the same; this check
-// covers a mode that was loosened.
+// mayControl reports whether the process at the other end of conn runs as root or as the keeper's user, which is the
+// agent's. The mode of the socket's directory enforces the same; this check covers a mode that was loosened.
 func mayControl(conn *net.UnixConn) bool {
 	raw, err := conn.SyscallConn()
 	if err != nil {
@@ -130,25 +129,25 @@ func (s *server) handle(conn *net.UnixConn, end <-chan struct{}) {
 		return
 	}
 	_ = conn.SetReadDeadline(time.Now().Add(ioTimeout))
-	lines := newLines(conn, startBytes)
+	lines := newLineScanner(conn, maxRequestBytes)
 	req, err := readRequest(lines)
 	if err != nil {
-		_ = write(conn, reply{Err: err.Error()})
+		_ = writeLine(conn, reply{Err: err.Error()})
 		return
 	}
 	if req.Op == opWatch {
 		s.watch(conn, req.Format, lines, end)
 		return
 	}
-	if r, ok := s.call(req, end); ok {
+	if r, ok := s.callLoop(req, end); ok {
 		r.Format = req.Format
-		_ = write(conn, r)
+		_ = writeLine(conn, r)
 	}
 }
 
-// call has the loop answer a request, unless the keeper is at its end.
-func (s *server) call(req request, end <-chan struct{}) (reply, bool) {
-	c := call{req, make(chan reply, 1)}
+// callLoop passes a request to the keeper's loop and returns the reply. If the loop has ended, the reply is an error.
+func (s *server) callLoop(req request, end <-chan struct{}) (reply, bool) {
+	c := loopCall{req, make(chan reply, 1)}
 	select {
 	case s.calls <- c:
 		return <-c.reply, true
@@ -170,6 +169,7 @@ func (s *server) watch(conn *net.UnixConn, format int, lines *bufio.Scanner, end
 		s.watchers[w] = true
 	}
 	s.mu.Unlock()
+
 	_ = conn.SetReadDeadline(time.Time{})
 	gone := make(chan struct{})
 	var reader sync.WaitGroup
@@ -181,10 +181,11 @@ func (s *server) watch(conn *net.UnixConn, format int, lines *bufio.Scanner, end
 				return
 			}
 			if req.Op == opTake {
-				s.call(req, end)
+				s.callLoop(req, end)
 			}
 		}
 	})
+
 	s.sendStatuses(conn, format, w, gone)
 	s.mu.Lock()
 	delete(s.watchers, w)
@@ -197,7 +198,7 @@ func (s *server) sendStatuses(conn *net.UnixConn, format int, w chan Status, gon
 	for {
 		select {
 		case st, ok := <-w:
-			if !ok || write(conn, reply{Format: format, Status: st}) != nil {
+			if !ok || writeLine(conn, reply{Format: format, Status: st}) != nil {
 				return
 			}
 		case <-gone:
@@ -206,7 +207,7 @@ func (s *server) sendStatuses(conn *net.UnixConn, format int, w chan Status, gon
 	}
 }
 
-func newLines(conn net.Conn, limit int) *bufio.Scanner {
+func newLineScanner(conn net.Conn, limit int) *bufio.Scanner {
 	sc := bufio.NewScanner(conn)
 	sc.Buffer(make([]byte, 0, 512), limit)
 	return sc
@@ -230,8 +231,8 @@ func readRequest(lines *bufio.Scanner) (req request, err error) {
 	return req, nil
 }
 
-// write writes one line, with a timeout.
-func write(conn net.Conn, v any) error {
+// writeLine writes v as one line of JSON, with a timeout.
+func writeLine(conn net.Conn, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err

@@ -6,16 +6,15 @@ import (
 	"runtime"
 	"runtime/debug"
 
-	"github.com/ganglion-mesh/ganglion/internal/priority"
-	"github.com/ganglion-mesh/ganglion/internal/resident"
+	"github.com/ganglion-mesh/ganglion/internal/lib/priority"
+	"github.com/ganglion-mesh/ganglion/internal/lib/resident"
 )
 
 const memoryLimit = 8 << 20
 
-// tune lowers the process's memory use and raises its priority. It ignores
-// failures: a healthy host keeps the lease without this, and an unprivileged agent
-// cannot raise priorities.
-func tune() {
+// tuneProcess lowers the keeper's memory use and raises its priority. It ignores failures: on a healthy host the keeper
+// enforces the lease without this, and an unprivileged agent cannot raise priorities.
+func tuneProcess() {
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(50)
 	debug.SetMemoryLimit(memoryLimit)

@@ -9,16 +9,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/container"
 )
 
-// Command is the one argument by which a binary of the project is asked to be a
-// keeper.
+// Command is the command-line argument that makes the ganglion binary run as a keeper.
 const Command = "keeper"
 
-// Allowance is how long after the deadline the kernel kills a keeper that has
-// not killed its copy: the copy's first process dies with it. It is well below
-// any kill allowance (K).
+// Allowance is how long after the lease's deadline the kernel kills a keeper that has not killed its copy. The copy's
+// main process dies with the keeper. Allowance is well below any kill allowance (K) of a lease.
 const Allowance = 150 * time.Millisecond
 
-// Program is the program that a keeper starts, and starts again.
+// Program describes the program that a keeper starts and restarts.
 type Program struct {
 	Path       string   `json:"path"`
 	Argv       []string `json:"argv"`
@@ -27,19 +25,17 @@ type Program struct {
 	User       *Account `json:"user,omitempty"`        // nil: the user that the keeper was started as
 	Plain      bool     `json:"plain,omitempty"`       // keep all privileges: the user is root
 	KeepGroups bool     `json:"keep_groups,omitempty"` // the keeper's supplementary groups are the copy's
-	// Cgroup is the directory of a v2 group of the copy's own; empty: none, and
-	// the copy is all that descends from the keeper.
+	// Cgroup is the directory of the copy's own cgroup v2. If empty, the copy consists of all descendants of the keeper.
 	Cgroup string `json:"cgroup,omitempty"`
-	// Attach are files of v1 groups to write each started process into.
+	// Attach lists the cgroup v1 files to which the pid of each started process is written.
 	Attach []string `json:"attach,omitempty"`
-	// Grace is how long the copy is given, by the lease's signal, when the keeper
-	// itself is stopped (SIGTERM, from PID 1).
+	// Grace is how long the copy may take to exit after the lease's stop signal, when the keeper itself gets SIGTERM
+	// from PID 1.
 	Grace time.Duration `json:"grace,omitempty"`
 	// Settings gives the umask and LowPorts, for which the keeper must have CAP_NET_BIND_SERVICE.
 	// The driver provides the others.
 	Settings workload.Settings `json:"settings,omitzero"`
-	// Image is set for a copy of an image, which the keeper mounts. It then stands for Path, Dir,
-	// User and Settings.
+	// Image is set if the copy runs a container image, which the keeper mounts. It then replaces Path, Dir, User and Settings.
 	Image *container.Plan `json:"image,omitempty"`
 }
 
@@ -57,7 +53,7 @@ type Ended struct {
 	Code   int            `json:"code"`
 	Signal syscall.Signal `json:"signal,omitempty"` // 0: it exited by itself
 	Ran    time.Duration  `json:"ran"`
-	Fenced bool           `json:"fenced,omitempty"` // its lease ended it
+	Fenced bool           `json:"fenced,omitempty"` // the copy was stopped because its lease was expiring
 }
 
 // Status is the current state of a keeper.
@@ -71,11 +67,11 @@ type Status struct {
 	Last      Ended          `json:"last,omitzero"` // the last end; Start 0: none yet
 	// Delayed means that a restart is waiting, which the agent may take over.
 	Delayed bool   `json:"delayed,omitempty"`
-	Why     string `json:"why,omitempty"` // a restart that failed
+	Why     string `json:"why,omitempty"` // the error of the last restart, if it failed
 }
 
-// Keeps reports whether there is a copy that the keeper runs, or will. When the
-// lease is over nobody can extend it, and the keeper ends the remaining processes.
+// Keeps reports whether the keeper runs a copy, or will restart one. It is false once the lease has expired: nobody can
+// extend the lease then, and the keeper kills the remaining processes.
 func (s Status) Keeps() bool {
 	return s.Start > 0 && s.Phase != string(phaseOver) && bootclock.Now() < s.Lease.Deadline
 }
@@ -86,10 +82,10 @@ func (s Status) Keeps() bool {
 // asked in, and refuses later ones.
 const wireFormat = 1
 
-// request is one line to a keeper. A connection carries one, except that opTake
-// requests may follow a watch.
+// request is a message to a keeper, sent as one line of JSON. A connection carries one request, except that opTake
+// requests may follow an opWatch.
 type request struct {
-	Format   int             `json:"format,omitempty"` // 0: 1
+	Format   int             `json:"format,omitempty"` // 0 means format 1
 	Op       string          `json:"op"`
 	Program  *Program        `json:"program,omitempty"`
 	Lease    *workload.Lease `json:"lease,omitempty"`
@@ -101,19 +97,19 @@ type request struct {
 	Hold     bool            `json:"hold,omitempty"`
 }
 
-// The requests.
+// The operations of requests, with the fields that each one uses.
 const (
 	opStart  = "start"  // Program, Lease, Start: the first one
 	opExtend = "extend" // Token, Deadline
 	opStop   = "stop"   // Signal, Grace: for good
 	opSignal = "signal" // Signal, to the first process
 	opStatus = "status"
-	opWatch  = "watch" // a line now and at each change, until the end
-	opTake   = "take"  // Start: the agent restarts it after that start's end
+	opWatch  = "watch" // the keeper sends its status now and at each change
+	opTake   = "take"  // Start: the agent takes over the restart after that start
 	opFreeze = "hold"  // Hold: whether restarts are frozen
 )
 
-// reply is one line from a keeper.
+// reply is a message from a keeper, sent as one line of JSON.
 type reply struct {
 	Format int           `json:"format,omitempty"` // of the request that it answers
 	Status Status        `json:"status"`
@@ -123,8 +119,8 @@ type reply struct {
 
 // Limits of the protocol.
 const (
-	startBytes = 4 << 20 // of a request; the kernel refuses larger environments
-	replyBytes = 16 << 10
-	maxConns   = 32
-	ioTimeout  = 5 * time.Second
+	maxRequestBytes = 4 << 20 // size of a request; the kernel refuses larger environments
+	maxReplyBytes   = 16 << 10
+	maxConns        = 32
+	ioTimeout       = 5 * time.Second
 )

@@ -7,11 +7,10 @@ import (
 	"time"
 )
 
-// quarantine is how long a released address is passed over. Other hosts may still send to it.
+// quarantine is how long a released address is not reused, because other hosts may still send to it.
 const quarantine = 10 * time.Minute
 
-// Place is the part of the mesh's network in which a copy gets its address. The zero Place gives
-// loopback alone.
+// Place is the part of the mesh's network in which a copy gets its address. With the zero Place, a copy gets only loopback.
 type Place struct {
 	Block netip.Prefix // of the host; its first address is the gateway
 	Group uint32       // the device group of the veth
@@ -29,16 +28,15 @@ func (e *FullError) Error() string {
 	return fmt.Sprintf("all %d addresses of this host's block %s are in use; stop other copies with their own network here, or add a host", e.Size, e.Block)
 }
 
-// addresses records the use of addresses, by their last byte, because that names the link.
-type addresses struct {
+// addressPool records which addresses of a host's block are in use, by their last byte, which also names the veth.
+type addressPool struct {
 	used  [256]bool
 	freed [256]time.Time
 }
 
-// take returns a free address of a block. The search begins at a place that depends on key alone,
-// so a copy usually gets its former address after a reboot. If all free addresses are in
-// quarantine, take returns the one that was released first.
-func (a *addresses) take(block netip.Prefix, key string, now time.Time) (netip.Addr, error) {
+// allocate reserves a free address of a block. The search begins at a hash of key, so a copy usually gets its former
+// address after a reboot. If all free addresses are in quarantine, allocate returns the one that was released first.
+func (a *addressPool) allocate(block netip.Prefix, key string, now time.Time) (netip.Addr, error) {
 	size := 1<<min(32-block.Bits(), 8) - 3 // without the first, the gateway and the last
 	hash := fnv.New32a()
 	_, _ = hash.Write([]byte(key)) // never fails
@@ -55,6 +53,7 @@ func (a *addresses) take(block netip.Prefix, key string, now time.Time) (netip.A
 			break
 		}
 	}
+
 	if best < 0 {
 		return netip.Addr{}, &FullError{block, max(size, 0)}
 	}
@@ -62,15 +61,15 @@ func (a *addresses) take(block netip.Prefix, key string, now time.Time) (netip.A
 	return netip.AddrFrom4(addr), nil
 }
 
-// hold marks an address as used. It ignores the zero Addr.
-func (a *addresses) hold(addr netip.Addr) {
+// markUsed marks an address as used. It ignores the zero Addr.
+func (a *addressPool) markUsed(addr netip.Addr) {
 	if addr.Is4() {
 		a.used[addr.As4()[3]] = true
 	}
 }
 
 // free puts an address into quarantine. It ignores the zero Addr.
-func (a *addresses) free(addr netip.Addr, now time.Time) {
+func (a *addressPool) free(addr netip.Addr, now time.Time) {
 	if addr.Is4() {
 		last := addr.As4()[3]
 		a.used[last], a.freed[last] = false, now

@@ -1,8 +1,8 @@
 // Package netns gives a copy a network namespace of its own, with a routed veth to its host.
 package netns
 
-// Names of links on the host. The rules of the host, and those that the agent adds to other
-// firewalls, match them by their prefix.
+// Names of network interfaces on the host. The host's firewall rules, and those that the agent adds to other firewalls,
+// match them by their prefix.
 const (
 	LinkPrefix = "gln"
 	MeshLink   = LinkPrefix + "-mesh" // leads to the copies of other hosts

@@ -12,9 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Dial connects to a TCP port of a copy at its address, as its clients do. If the copy refuses
-// that, or has no address, Dial tries the copy's own loopback. Other errors stand, so that a
-// broken link shows.
+// Dial connects to a TCP port of a copy at its address, as its clients do. If the copy refuses that, or has no address,
+// Dial tries the copy's own loopback. It does not fall back after other errors, so that a broken veth is noticed.
 func Dial(ctx context.Context, n workload.Net, port string) (conn net.Conn, err error) {
 	dial := func(host string) (failed error) {
 		conn, failed = new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(host, port))
@@ -25,6 +24,7 @@ func Dial(ctx context.Context, n workload.Net, port string) (conn net.Conn, err 
 			return conn, err
 		}
 	}
+
 	failed := Inside(n, func() error {
 		if failed := dial("127.0.0.1"); failed != nil && dial("::1") != nil {
 			return failed

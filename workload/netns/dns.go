@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// RedirectDNS makes 127.0.0.11:53 in a new namespace lead to the address before the gateway, which
+// RedirectDNS redirects DNS queries for 127.0.0.11:53 in a new namespace to the address just below the gateway's, which
 // the host translates. ns is a descriptor of the namespace, and addr is the copy's address.
 //
 // The rules keep no state, so the namespace needs no connection tracking. No socket is involved,
@@ -24,6 +24,7 @@ func RedirectDNS(ns int, addr, gateway netip.Addr) error {
 		saddr, daddr = 12, 16 // offsets in the IP header
 		sport, dport = 0, 2   // offsets in the header of TCP or UDP
 	)
+
 	c, err := nftables.New(nftables.WithNetNSFd(ns))
 	if err != nil {
 		return fmt.Errorf("redirect DNS: %w", err)
@@ -33,13 +34,14 @@ func RedirectDNS(ns int, addr, gateway netip.Addr) error {
 		chain := c.AddChain(&nftables.Chain{Name: name, Table: table, Type: kind, Hooknum: hook, Priority: nftables.ChainPriorityRef(priority)})
 		c.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: slices.Concat(parts...)})
 	}
+
 	inside, client, outside := []byte{127, 0, 0, 11}, []byte{127, 0, 0, 1}, gateway.Prev().AsSlice()
 	port := binary.BigEndian.AppendUint16(nil, 53)
 	add("queries", nftables.ChainTypeRoute, nftables.ChainHookOutput,
-		headerHas(expr.PayloadBaseNetworkHeader, daddr, inside), headerHas(expr.PayloadBaseTransportHeader, dport, port),
+		matchHeader(expr.PayloadBaseNetworkHeader, daddr, inside), matchHeader(expr.PayloadBaseTransportHeader, dport, port),
 		rewriteAddr(saddr, addr.AsSlice()), rewriteAddr(daddr, outside))
 	add("answers", nftables.ChainTypeFilter, nftables.ChainHookInput,
-		headerHas(expr.PayloadBaseNetworkHeader, saddr, outside), headerHas(expr.PayloadBaseTransportHeader, sport, port),
+		matchHeader(expr.PayloadBaseNetworkHeader, saddr, outside), matchHeader(expr.PayloadBaseTransportHeader, sport, port),
 		rewriteAddr(saddr, inside), rewriteAddr(daddr, client))
 	if err := c.Flush(); err != nil {
 		return fmt.Errorf("redirect DNS: %w", err)
@@ -47,7 +49,7 @@ func RedirectDNS(ns int, addr, gateway netip.Addr) error {
 	return nil
 }
 
-func headerHas(base expr.PayloadBase, offset uint32, value []byte) []expr.Any {
+func matchHeader(base expr.PayloadBase, offset uint32, value []byte) []expr.Any {
 	return []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: base, Offset: offset, Len: uint32(len(value))},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: value},

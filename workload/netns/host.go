@@ -17,28 +17,28 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
 // Config configures a Host.
 type Config struct {
-	Dir       string       // for the pins; see Dir
+	Dir       string       // holds the pins, the bind mounts that keep namespaces alive; see Dir
 	ForPID1   bool         // PID 1 starts the copies or the agent, and must see the pins
 	Simulated bool         // hand out addresses, and touch no kernel
 	Logger    *slog.Logger // default: none
 }
 
-// Host keeps the networks of one agent's copies. It is safe for concurrent use.
+// Host makes, adopts and deletes the network namespaces of one agent's copies. It is safe for concurrent use.
 type Host struct {
 	cfg  Config
-	wake chan struct{} // cap 1: there is something to delete
+	wake chan struct{} // signalled when there is a network to delete
 
-	deleting sync.Mutex // held while networks are deleted; before mu
+	deleting sync.Mutex // held while networks are deleted; taken before mu
 
 	mu       sync.Mutex
-	addrs    addresses
+	addrs    addressPool
 	released []workload.Net // not deleted yet; their addresses are still in use
 }
 
@@ -67,11 +67,13 @@ func (h *Host) deleteReleased() {
 	list := h.released
 	h.released = nil
 	h.mu.Unlock()
+
 	if !h.cfg.Simulated {
-		if err := destroy(list, h.cfg.ForPID1); err != nil {
+		if err := deleteNetworks(list, h.cfg.ForPID1); err != nil {
 			h.cfg.Logger.Warn("remove the networks of copies", "error", err)
 		}
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, n := range list {
@@ -89,13 +91,15 @@ func (h *Host) Adopt(running []workload.Instance) []workload.Net {
 			h.cfg.Logger.Warn("list the networks of copies", "error", err)
 		}
 	}
+
 	nets := make([]workload.Net, len(running))
 	for i, inst := range running {
 		nets[i] = h.adopt(inst, pins)
 	}
+
 	h.mu.Lock()
 	for _, n := range slices.Concat(nets, pins) {
-		h.addrs.hold(n.Addr)
+		h.addrs.markUsed(n.Addr)
 	}
 	h.mu.Unlock()
 	for _, n := range pins {
@@ -106,8 +110,8 @@ func (h *Host) Adopt(running []workload.Instance) []workload.Net {
 	return nets
 }
 
-// adopt returns the network of one running copy. It renews a pin that went with the mount namespace
-// of an earlier agent.
+// adopt returns the network of one running copy. If the namespace's pin (its bind mount) vanished with the mount
+// namespace of an earlier agent, adopt mounts it again.
 func (h *Host) adopt(inst workload.Instance, pins []workload.Net) workload.Net {
 	ofProcess := "/proc/" + strconv.Itoa(inst.Pid) + "/ns/net"
 	c := inst.Spec.Container
@@ -120,11 +124,12 @@ func (h *Host) adopt(inst workload.Instance, pins []workload.Net) workload.Net {
 	if h.cfg.Simulated || Pinned(c.Net) {
 		return c.Net
 	}
+
 	// A keeper or a launcher runs in the host's network, which must never be pinned.
 	if ns, err := os.Open(ofProcess); err == nil {
 		defer ns.Close()
 		if !program.SameFile("/proc/self/fd/"+strconv.Itoa(int(ns.Fd())), "/proc/self/ns/net") {
-			if err := pin(ns, c.Net, h.cfg.ForPID1); err != nil {
+			if err := pinNamespace(ns, c.Net, h.cfg.ForPID1); err != nil {
 				h.cfg.Logger.Warn("pin the network of a running copy", "copy", inst.Spec.ID.String(), "error", err)
 			}
 		}
@@ -140,7 +145,7 @@ func (h *Host) Make(id workload.CopyID, version string, at Place) (workload.Net,
 			take := func() (err error) {
 				h.mu.Lock()
 				defer h.mu.Unlock()
-				n.Addr, err = h.addrs.take(at.Block, id.String()+" "+version, time.Now())
+				n.Addr, err = h.addrs.allocate(at.Block, id.String()+" "+version, time.Now())
 				return err
 			}
 			if take() != nil {
@@ -150,10 +155,11 @@ func (h *Host) Make(id workload.CopyID, version string, at Place) (workload.Net,
 				}
 			}
 		}
+
 		if n.Namespace = filepath.Join(h.cfg.Dir, pinName(id, n.Addr)); h.cfg.Simulated {
 			return n, nil
 		}
-		err := create(n, at, h.cfg.ForPID1)
+		err := createNetwork(n, at, h.cfg.ForPID1)
 		if err == nil {
 			return n, nil
 		}
@@ -161,7 +167,7 @@ func (h *Host) Make(id workload.CopyID, version string, at Place) (workload.Net,
 			h.Release(n)
 			return workload.Net{}, fmt.Errorf("make the copy's network: %w", err)
 		}
-		if err := unpin(n, h.cfg.ForPID1); err != nil { // the address stays in use
+		if err := unpinNamespace(n, h.cfg.ForPID1); err != nil { // another link has the name: keep the address reserved, and try the next
 			return workload.Net{}, fmt.Errorf("make the copy's network: %w", err)
 		}
 	}
@@ -190,7 +196,7 @@ func (h *Host) Regroup(n workload.Net, group uint32) error {
 	return netlink.LinkSetGroup(link, int(group))
 }
 
-// Release has a network deleted in the background. It does not block, and ignores the zero Net.
+// Release schedules the deletion of a network in the background. It does not block, and ignores the zero Net.
 func (h *Host) Release(n workload.Net) {
 	if n.Namespace == "" {
 		return
@@ -198,16 +204,16 @@ func (h *Host) Release(n workload.Net) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.released = append(h.released, n)
-	notify.Send(h.wake)
+	wakeup.Send(h.wake)
 }
 
-// Remove deletes all networks with a pin in cfg.Dir, and that directory. No Host of it may run.
+// Remove deletes all networks whose namespaces are mounted in cfg.Dir, and that directory. No Host may be using the directory.
 func Remove(cfg Config) error {
 	if cfg.Simulated {
 		return nil
 	}
 	pins, err := listPins(cfg.Dir)
-	if err := errors.Join(err, destroy(pins, cfg.ForPID1)); err != nil {
+	if err := errors.Join(err, deleteNetworks(pins, cfg.ForPID1)); err != nil {
 		return fmt.Errorf("remove the networks of copies: %w", err)
 	}
 	_ = os.Remove(cfg.Dir) // most agents never made it

@@ -28,14 +28,14 @@ var hostMAC = net.HardwareAddr{2, 0, 0, 0, 0, 1}
 // LinkName returns the name of the veth on the host that leads to the copy with an IPv4 address.
 func LinkName(addr netip.Addr) string { return LinkPrefix + strconv.Itoa(int(addr.As4()[3])) }
 
-// errNameTaken is returned by create if a link that is not this Host's has the name for the address.
+// errNameTaken is returned by createNetwork if an interface that this Host has not made already has the veth's name.
 var errNameTaken = errors.New("another link has the name")
 
-// create makes the namespace, the pin and the veth of n. The caller removes n after an error.
-func create(n workload.Net, at Place, forPID1 bool) error {
+// createNetwork makes the namespace of n, mounts it at its path, and adds the veth. After an error, the caller removes n.
+func createNetwork(n workload.Net, at Place, forPID1 bool) error {
 	var ns *os.File
 	defer func() { ns.Close() }()
-	err := onThread(func() (err error) {
+	err := runOnOwnThread(func() (err error) {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			return os.NewSyscallError("make a network namespace", err)
 		}
@@ -47,7 +47,8 @@ func create(n workload.Net, at Place, forPID1 bool) error {
 	if err != nil {
 		return err
 	}
-	if err := pin(ns, n, forPID1); err != nil || !n.Addr.IsValid() {
+
+	if err := pinNamespace(ns, n, forPID1); err != nil || !n.Addr.IsValid() {
 		return err
 	}
 	if err := addVeth(n, ns, at); err != nil {
@@ -59,7 +60,7 @@ func create(n workload.Net, at Place, forPID1 bool) error {
 	return RedirectDNS(int(ns.Fd()), n.Addr, at.gateway())
 }
 
-// setUpLoopback runs in a new namespace.
+// setUpLoopback sets the sysctls of a new network namespace and brings its loopback up. It must run in that namespace.
 func setUpLoopback() error {
 	for _, s := range [][2]string{
 		{"ipv4/ip_unprivileged_port_start", "0"},
@@ -77,8 +78,8 @@ func setUpLoopback() error {
 	return nil
 }
 
-// addVeth links the namespace ns to the host. The alias of the link is the path of the pin, which
-// marks its owner.
+// addVeth connects the namespace ns to the host with a veth pair. The host's end gets the namespace's path as its alias,
+// which identifies its owner.
 func addVeth(n workload.Net, ns *os.File, at Place) error {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.HardwareAddr, attrs.MTU, attrs.Group = LinkName(n.Addr), hostMAC, MaxMTU, at.Group
@@ -93,21 +94,22 @@ func addVeth(n workload.Net, ns *os.File, at Place) error {
 	case err != nil:
 		return fmt.Errorf("add link %s: %w", attrs.Name, err)
 	}
+
 	if err := errors.Join(netlink.LinkSetAlias(link, n.Namespace), SetLinkSysctls(attrs.Name)); err != nil {
 		return fmt.Errorf("set up link %s: %w", attrs.Name, err)
 	}
-	if err := errors.Join(netlink.LinkSetUp(link), netlink.AddrAdd(link, &netlink.Addr{IPNet: single(at.gateway()), Peer: single(n.Addr)})); err != nil {
+	if err := errors.Join(netlink.LinkSetUp(link), netlink.AddrAdd(link, &netlink.Addr{IPNet: hostPrefix(at.gateway()), Peer: hostPrefix(n.Addr)})); err != nil {
 		return fmt.Errorf("set up link %s: %w", attrs.Name, err)
 	}
 	return nil
 }
 
-// setUpInside runs in the namespace of a copy that has a veth.
+// setUpInside gives a copy's end of the veth its address and the default route. It must run in the copy's namespace.
 func setUpInside(addr, gateway netip.Addr) error {
 	link, err := netlink.LinkByName(copyLink)
 	if err == nil {
 		err = errors.Join(
-			netlink.AddrAdd(link, &netlink.Addr{IPNet: single(addr)}),
+			netlink.AddrAdd(link, &netlink.Addr{IPNet: hostPrefix(addr)}),
 			netlink.LinkSetUp(link),
 			netlink.RouteAdd(&netlink.Route{LinkIndex: link.Attrs().Index, Gw: gateway.AsSlice(), Flags: int(netlink.FLAG_ONLINK)}),
 		)
@@ -118,7 +120,7 @@ func setUpInside(addr, gateway netip.Addr) error {
 	return nil
 }
 
-func single(addr netip.Addr) *net.IPNet {
+func hostPrefix(addr netip.Addr) *net.IPNet {
 	return &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(32, 32)}
 }
 
@@ -134,14 +136,14 @@ func linkOf(n workload.Net) (netlink.Link, error) {
 	return link, err
 }
 
-// destroy deletes the links, the connection tracking entries and the pins of networks. The pins go
-// last, so that the next agent finishes what is left.
+// deleteNetworks deletes the veths, the connection tracking entries and the namespace mounts (pins) of networks. The
+// pins go last, so that after a crash the next agent finds them and finishes the work.
 //
-// A link is deleted by name, because an open socket can keep its namespace alive. One that had no
-// alias yet never had a socket, and goes with its pin.
-func destroy(list []workload.Net, forPID1 bool) error {
+// A veth is deleted explicitly, because an open socket can keep its namespace alive. A veth that had no alias yet never
+// had a socket, and goes with its namespace.
+func deleteNetworks(list []workload.Net, forPID1 bool) error {
 	var errs []error
-	var flows flowsOf
+	var flows flowFilter
 	for _, n := range list {
 		link, err := linkOf(n)
 		if link != nil {
@@ -156,22 +158,24 @@ func destroy(list []workload.Net, forPID1 bool) error {
 			flows = append(flows, n.Addr)
 		}
 	}
+
 	if len(flows) > 0 {
 		if _, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, flows); err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 			errs = append(errs, fmt.Errorf("delete the conntrack entries of copies: %w", err))
 		}
 	}
+
 	for _, n := range list {
-		errs = append(errs, unpin(n, forPID1))
+		errs = append(errs, unpinNamespace(n, forPID1))
 	}
 	return errors.Join(errs...)
 }
 
-// flowsOf selects the connection tracking entries that begin or end at one of its addresses.
-type flowsOf []netip.Addr
+// flowFilter selects the connection tracking entries that begin or end at one of its addresses.
+type flowFilter []netip.Addr
 
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
-func (addrs flowsOf) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
+func (addrs flowFilter) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	from, _ := netip.AddrFromSlice(f.Forward.SrcIP)
 	to, _ := netip.AddrFromSlice(f.Reverse.SrcIP)
 	return slices.Contains(addrs, from.Unmap()) || slices.Contains(addrs, to.Unmap())

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// sysctlDirs are two views of the same settings: those of the calling thread's network namespace.
-// The agent's systemd unit makes the first one read-only.
+// sysctlDirs are two paths to the sysctls of the calling thread's network namespace. The agent's systemd unit makes the
+// first one read-only.
 var sysctlDirs = []string{"/proc/sys/net/", "/proc/1/root/proc/sys/net/"}
 
 // SetSysctl writes a setting of the caller's network namespace. path is relative to /proc/sys/net,

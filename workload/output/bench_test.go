@@ -16,7 +16,7 @@ func BenchmarkWrite(b *testing.B) {
 			out, _ := opened(b, s)
 			if !watched {
 				s.ledgers.mu.Lock()
-				s.ledgers.dropWatches(s.ledgers.byCopy[web], len(names))
+				s.ledgers.dropWatches(s.ledgers.byCopy[web], len(streamNames))
 				s.ledgers.mu.Unlock()
 			}
 			const writes = 50_000
@@ -53,7 +53,7 @@ func BenchmarkEnded(b *testing.B) {
 		b.Fatal(err)
 	}
 	filed(b, s, "ready\n")
-	time.Sleep(timeGrain) // until the listing of the directory is kept
+	time.Sleep(mtimeResolution) // until the listing of the directory is kept
 	const times = 10_000
 	begun := time.Now()
 	for range times {

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -24,13 +24,13 @@ import (
 // follows it.
 const Command = "collector"
 
-// quitSignal ends a collector although copies run. The usual signals do not: at a shutdown it
-// must outlast the copies, and it ends by itself after them.
+// quitSignal ends the collector even while copies run. The collector ignores the usual signals: at a shutdown it must
+// outlast the copies, and it exits by itself after them.
 const quitSignal = unix.SIGUSR1
 
-// rest is the pause after a round in which no pipe was half full. It bounds how often a copy that
+// batchDelay is the collector's pause after a pass in which no pipe was half full. It limits how often a copy that
 // writes line by line wakes the collector.
-const rest = 2 * time.Millisecond
+const batchDelay = 2 * time.Millisecond
 
 // revisitEvery is how often the collector looks at unfinished lines and at pipes without writers.
 const revisitEvery = 500 * time.Millisecond
@@ -53,7 +53,7 @@ func Collect(ctx context.Context, cfg Config) error {
 		return err
 	}
 	c := &collector{
-		cfg: cfg, poll: -1, control: -1, buf: make([]byte, chunkBytes),
+		cfg: cfg, epollFD: -1, control: -1, buf: make([]byte, chunkBytes),
 		sources: map[int32]*source{}, pipes: map[uint64]bool{}, waiting: map[*source]bool{},
 	}
 	defer c.close()
@@ -71,38 +71,38 @@ func Collect(ctx context.Context, cfg Config) error {
 type collector struct {
 	cfg     Config
 	root    *os.Root
-	poll    int    // an epoll instance
+	epollFD int    // an epoll instance
 	control int    // the read end of controlPipe
-	line    []byte // its unfinished line
+	line    []byte // the incomplete last line read from controlPipe
 	sources map[int32]*source
 	pipes   map[uint64]bool // the inodes of the sources
 	buf     []byte
 	journal journalQueue
-	waiting map[*source]bool // sources that are vacant, or whose lines have a due time
-	visited time.Time        // when revisit last went through them
+	waiting map[*source]bool // sources without a writer, or with journal messages that become due
+	visited time.Time        // when revisit last checked the waiting sources
 }
 
-// open takes the locks on the control pipe: one against other collectors, and one that gives the
-// store this process's id.
+// open opens the store's directory, the control pipe and the epoll instance. It takes two locks on the control pipe: one
+// excludes other collectors, and the other shows the store this process's pid.
 func (c *collector) open() (err error) {
 	if c.root, err = os.OpenRoot(c.cfg.Dir); err != nil {
 		return err
 	}
-	if c.control, err = readEnd(unix.AT_FDCWD, filepath.Join(c.cfg.Dir, controlPipe)); err != nil {
+	if c.control, err = openReadEnd(unix.AT_FDCWD, filepath.Join(c.cfg.Dir, controlPipe)); err != nil {
 		return fmt.Errorf("open %s: %w", controlPipe, err)
 	}
 	if err := unix.Flock(c.control, unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		return err
 	}
 	_ = unix.FcntlFlock(uintptr(c.control), unix.F_SETLK, &unix.Flock_t{Type: unix.F_RDLCK}) // without it the store cannot replace this collector
-	if c.poll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
+	if c.epollFD, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return err
 	}
-	return c.watch(c.control, unix.EPOLLIN|unix.EPOLLET) // it reports a hang-up for as long as no store runs
+	return c.watch(c.control, unix.EPOLLIN|unix.EPOLLET) // edge-triggered, because the pipe reports a hang-up while no store runs
 }
 
 func (c *collector) watch(fd int, events uint32) error {
-	return unix.EpollCtl(c.poll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: events, Fd: int32(fd)})
+	return unix.EpollCtl(c.epollFD, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: events, Fd: int32(fd)})
 }
 
 func (c *collector) close() {
@@ -110,7 +110,7 @@ func (c *collector) close() {
 		c.remove(src)
 	}
 	c.journal.wait()
-	unix.Close(c.poll)
+	unix.Close(c.epollFD)
 	unix.Close(c.control)
 	if c.root != nil {
 		c.root.Close()
@@ -128,6 +128,7 @@ func (c *collector) run(ctx context.Context) error {
 	if err := c.watch(int(woken.Fd()), unix.EPOLLIN); err != nil {
 		return err
 	}
+
 	apps, err := fs.ReadDir(c.root.FS(), ".")
 	if err != nil {
 		return err
@@ -137,12 +138,14 @@ func (c *collector) run(ctx context.Context) error {
 			c.add(id)
 		}
 	}
+
 	events := make([]unix.EpollEvent, 256)
 	for store := c.readControl(); ctx.Err() == nil && (store || len(c.sources) > 0); {
-		n, err := unix.EpollWait(c.poll, events, c.timeout())
+		n, err := unix.EpollWait(c.epollFD, events, c.timeout())
 		if err != nil && !errors.Is(err, unix.EINTR) {
 			return err
 		}
+
 		most := 0
 		for _, e := range events[:max(n, 0)] {
 			if src := c.sources[e.Fd]; src != nil {
@@ -151,9 +154,10 @@ func (c *collector) run(ctx context.Context) error {
 				store = c.readControl()
 			}
 		}
+
 		c.revisit()
 		if most > 0 && most < chunkBytes/2 {
-			pause.For(ctx, rest)
+			sleep.For(ctx, batchDelay)
 		}
 		if !store && len(c.sources) == 0 {
 			store = c.readControl() // a new store sends no event until it writes
@@ -168,7 +172,7 @@ func (c *collector) readControl() (store bool) {
 		var buf [4096]byte
 		n, err := unix.Read(c.control, buf[:])
 		if n <= 0 {
-			return err != nil // nothing to read, but no end either
+			return err != nil // EAGAIN means that a store has the pipe open; EOF, that none has
 		}
 		lines := bytes.Split(append(c.line, buf[:n]...), []byte("\n"))
 		c.line = lines[len(lines)-1]
@@ -182,11 +186,11 @@ func (c *collector) readControl() (store bool) {
 
 // add opens the pipes of a copy, unless they are open.
 func (c *collector) add(id workload.CopyID) {
-	for _, name := range names {
-		src := &source{files: files{c.root, dirOf(id), name}, id: id, why: io.ErrShortWrite}
+	for _, name := range streamNames {
+		src := &source{streamFiles: streamFiles{c.root, dirOf(id), name}, id: id, lossCause: io.ErrShortWrite}
 		var err error
 		if src.fd, err = src.openPipe(); err != nil {
-			continue // it was purged meanwhile
+			continue // the copy was purged meanwhile
 		}
 		var st unix.Stat_t
 		if unix.Fstat(src.fd, &st) != nil || c.pipes[st.Ino] || c.watch(src.fd, unix.EPOLLIN) != nil {
@@ -203,15 +207,15 @@ func (c *collector) add(id workload.CopyID) {
 
 func (c *collector) remove(src *source) {
 	c.send(src, src.lines.expire(time.Now().Add(journalWindow)))
-	_ = unix.EpollCtl(c.poll, unix.EPOLL_CTL_DEL, src.fd, nil) // a fork may share the descriptor for a moment
+	_ = unix.EpollCtl(c.epollFD, unix.EPOLL_CTL_DEL, src.fd, nil) // a fork may share the descriptor for a moment
 	unix.Close(src.fd)
 	delete(c.sources, int32(src.fd))
 	delete(c.pipes, src.inode)
 	delete(c.waiting, src)
 }
 
-// drain moves one chunk of a source, and returns its size. It closes a pipe without writers, unless
-// PID 1 may restart the copy's unit: PID 1 then opens the pipe, which needs a reader.
+// drain moves one chunk from a source's pipe to its file, and returns the chunk's size. It closes a pipe without
+// writers, unless systemd may restart the copy's unit: systemd then opens the pipe, which needs a reader.
 func (c *collector) drain(src *source) int {
 	n, err := src.drain(c.buf, c.cfg)
 	vacant := err != nil
@@ -219,33 +223,35 @@ func (c *collector) drain(src *source) int {
 		c.remove(src)
 		return 0
 	}
-	if vacant != src.vacant {
-		src.vacant = vacant
+
+	if vacant != src.noWriter {
+		src.noWriter = vacant
 		event := unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(src.fd)}
 		if vacant {
 			event.Events |= unix.EPOLLET // or the hang-up is reported without end
 		}
-		_ = unix.EpollCtl(c.poll, unix.EPOLL_CTL_MOD, src.fd, &event) // it cannot fail for a watched descriptor
+		_ = unix.EpollCtl(c.epollFD, unix.EPOLL_CTL_MOD, src.fd, &event) // it cannot fail for a watched descriptor
 	}
+
 	var messages []string
 	if src.unit != "" {
-		messages = src.lines.take(c.buf[:n], time.Now())
+		messages = src.lines.feed(c.buf[:n], time.Now())
 	}
 	c.send(src, messages)
 	return n
 }
 
-// send queues messages of a source for the journal, and notes whether the source needs a visit.
+// send queues messages of a source for the journal, and notes whether revisit must check the source later.
 func (c *collector) send(src *source, messages []string) {
 	if len(messages) > 0 && !c.journal.add(journalBatch{src.id, src.name, src.unit, messages}) {
 		src.lines.skipped += len(messages)
 	}
-	if delete(c.waiting, src); src.vacant || !src.lines.due().IsZero() {
+	if delete(c.waiting, src); src.noWriter || !src.lines.due().IsZero() {
 		c.waiting[src] = true
 	}
 }
 
-// revisit sends the messages that are due and checks vacant pipes, once in revisitEvery.
+// revisit sends the journal messages that are due, and checks the pipes without writers. It runs at most once in revisitEvery.
 func (c *collector) revisit() {
 	now := time.Now()
 	if now.Sub(c.visited) < revisitEvery {
@@ -256,13 +262,13 @@ func (c *collector) revisit() {
 		if due := src.lines.due(); !due.IsZero() && !now.Before(due) {
 			c.send(src, src.lines.expire(now))
 		}
-		if src.vacant {
+		if src.noWriter {
 			c.drain(src)
 		}
 	}
 }
 
-// timeout returns how many milliseconds the collector may wait for events; -1: without end.
+// timeout returns how many milliseconds the collector may wait for events, or -1 for no limit.
 func (c *collector) timeout() int {
 	if len(c.waiting) == 0 {
 		return -1

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 const patience = 30 * time.Second
@@ -217,7 +217,7 @@ func TestCollectorOfAnotherBinaryIsReplaced(t *testing.T) {
 	collectorOf(t, s, pid)
 	fmt.Fprint(out, "upgraded\n")
 	filed(t, s, "upgraded\n")
-	if s.collector.outdated() {
+	if s.collector.isOutdated() {
 		t.Error("the new collector counts as outdated")
 	}
 }
@@ -244,7 +244,7 @@ func TestCollectorOnAFullDisk(t *testing.T) {
 	out, errs := opened(t, s)
 	fmt.Fprint(errs, "first\n")
 	fmt.Fprint(out, "second\n")
-	waittest.Until(t, "both lines are in the files", func() bool { return unread(int(out.Fd()))+unread(int(errs.Fd())) == 0 })
+	waittest.Until(t, "both lines are in the files", func() bool { return unreadBytes(int(out.Fd()))+unreadBytes(int(errs.Fd())) == 0 })
 	merged(t, s, web, ReadOptions{})
 	filler := filepath.Join(dir, "filler")
 	if err := os.WriteFile(filler, make([]byte, 1<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
@@ -253,7 +253,7 @@ func TestCollectorOnAFullDisk(t *testing.T) {
 	if err := shell(out, errs, "head -c 3000000 /dev/zero").Run(); err != nil {
 		t.Fatal(err)
 	}
-	waittest.Until(t, "the pipe is empty", func() bool { return unread(int(out.Fd())) == 0 })
+	waittest.Until(t, "the pipe is empty", func() bool { return unreadBytes(int(out.Fd())) == 0 })
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
@@ -388,7 +388,7 @@ func TestOutputGoesOnAfterItsDirectoryIsRemoved(t *testing.T) {
 }
 
 func TestPingLeavesTheDiskAlone(t *testing.T) {
-	l := &link{cfg: Config{Dir: t.TempDir()}}
+	l := &collectorLink{cfg: Config{Dir: t.TempDir()}}
 	path, long := filepath.Join(l.cfg.Dir, controlPipe), time.Unix(1e9, 0)
 	if err := errors.Join(l.connect(false), os.Chtimes(path, long, long)); err != nil {
 		t.Fatal(err)

@@ -2,15 +2,15 @@ package output
 
 import "bytes"
 
-// gapLine stands for output that did not reach the disk.
+// gapLine is shown in place of output that did not reach the disk.
 const gapLine = "ganglion: some output is lost here, as after a power cut\n"
 
-// leastGap is the shortest run of zero bytes within a line that counts as a gap. Programs such as
-// find -print0 write shorter ones.
-const leastGap = 4
+// minGapBytes is the shortest run of zero bytes within a line that counts as lost output. Programs such as find -print0
+// write shorter ones.
+const minGapBytes = 4
 
-// Gaps replaces the runs of zero bytes that a loss of power leaves in place of the last writes. It
-// takes the chunks of one copy in their order. The zero value is ready.
+// Gaps finds the runs of zero bytes that a power loss leaves in place of the last writes, and replaces them by a notice.
+// It must get the chunks of one copy in order. The zero value is ready to use.
 type Gaps struct {
 	streams map[string]gapState
 }
@@ -20,14 +20,14 @@ type gapState struct {
 	inGap  bool // the last chunk ended within a gap
 }
 
-// Mark returns the data of a chunk with one line for each gap. It is empty for a chunk that only
-// continues a gap.
+// Mark returns the data of a chunk, with each run of zero bytes replaced by a line that reports lost output. The result
+// is empty for a chunk that only continues such a run.
 func (g *Gaps) Mark(c Chunk) []byte {
 	st := g.streams[c.Stream]
 	var out []byte
 	for rest := c.Data; len(rest) > 0; {
 		zeros := len(rest) - len(bytes.TrimLeft(rest, "\x00"))
-		if zeros >= leastGap || zeros > 0 && !st.inLine {
+		if zeros >= minGapBytes || zeros > 0 && !st.inLine {
 			if st.inLine {
 				out = append(out, '\n')
 			}
@@ -37,12 +37,14 @@ func (g *Gaps) Mark(c Chunk) []byte {
 			rest, st = rest[zeros:], gapState{inGap: true}
 			continue
 		}
+
 		n := len(rest)
 		if i := bytes.IndexByte(rest[zeros:], 0); i >= 0 {
 			n = zeros + i
 		}
 		out, rest, st = append(out, rest[:n]...), rest[n:], gapState{inLine: rest[n-1] != '\n'}
 	}
+
 	if g.streams == nil {
 		g.streams = map[string]gapState{}
 	}

@@ -17,13 +17,13 @@ import (
 // sends the output of a copy that has one to the journal too.
 const unitLink = ".unit"
 
-// The limits of the journal's share. The first three are journald's defaults for a service.
+// Limits on the output that is forwarded to the systemd journal. The first three are journald's defaults for a service.
 const (
-	journalLineBytes = 48 << 10
-	journalBurst     = 10_000 // lines of a stream in journalWindow
-	journalWindow    = 30 * time.Second
-	journalLineWait  = time.Second // for the end of a line
-	journalQueued    = 8 << 20     // bytes that wait for journald
+	journalLineBytes     = 48 << 10
+	journalBurst         = 10_000 // lines of a stream in journalWindow
+	journalWindow        = 30 * time.Second
+	journalLineWait      = time.Second // how long to wait for the end of an unfinished line
+	maxJournalQueueBytes = 8 << 20     // bytes that wait for journald
 )
 
 // SetUnit names the file of the transient unit that runs a copy. The collector sends the copy's
@@ -37,42 +37,42 @@ func (s *Store) SetUnit(id workload.CopyID, unitFile string) error {
 	return s.root.Rename(link+".tmp", link)
 }
 
-// journalLines cuts one stream into messages, at most journalBurst in each journalWindow. It is pure.
+// journalLines splits one output stream into journal messages, at most journalBurst in each journalWindow. It does no I/O.
 type journalLines struct {
-	rest    []byte    // a line without its end
-	since   time.Time // of rest
-	window  time.Time // when the present window ends
-	sent    int       // in this window
-	skipped int
+	partial   []byte    // the unfinished last line
+	since     time.Time // when the unfinished line began
+	windowEnd time.Time // when the current rate-limit window ends
+	sent      int       // in this window
+	skipped   int
 }
 
-// take returns the messages that data completes.
-func (j *journalLines) take(data []byte, now time.Time) (messages []string) {
+// feed adds data to the stream, and returns the messages that are now complete.
+func (j *journalLines) feed(data []byte, now time.Time) (messages []string) {
 	messages = j.nextWindow(now)
 	for len(data) > 0 {
-		if len(j.rest) == 0 {
+		if len(j.partial) == 0 {
 			j.since = now
 		}
-		room := min(len(data), journalLineBytes-len(j.rest))
-		part, _, ends := bytes.Cut(data[:room], []byte("\n"))
-		j.rest, data = append(j.rest, part...), data[len(part):]
+		size := min(len(data), journalLineBytes-len(j.partial))
+		part, _, ends := bytes.Cut(data[:size], []byte("\n"))
+		j.partial, data = append(j.partial, part...), data[len(part):]
 		if ends {
 			data = data[1:]
 		}
-		if ends || len(j.rest) == journalLineBytes {
-			messages = j.finish(messages)
+		if ends || len(j.partial) == journalLineBytes {
+			messages = j.finishLine(messages)
 		}
 	}
-	if len(j.rest) == 0 {
-		j.rest = nil // an idle stream keeps no buffer
+	if len(j.partial) == 0 {
+		j.partial = nil // an idle stream keeps no buffer
 	}
 	return messages
 }
 
-// finish appends the present line to messages. Like journald, it drops blank lines.
-func (j *journalLines) finish(messages []string) []string {
-	line := bytes.TrimRight(j.rest, " \t\r")
-	j.rest = j.rest[:0]
+// finishLine appends the present line to messages. Like journald, it drops blank lines.
+func (j *journalLines) finishLine(messages []string) []string {
+	line := bytes.TrimRight(j.partial, " \t\r")
+	j.partial = j.partial[:0]
 	switch {
 	case len(line) == 0:
 	case j.sent < journalBurst:
@@ -84,37 +84,38 @@ func (j *journalLines) finish(messages []string) []string {
 	return messages
 }
 
-// nextWindow begins a window if the last has ended, and returns the note on its skipped lines.
+// nextWindow begins a new rate-limit window if the last has ended, and returns a message about the lines that were
+// skipped in it.
 func (j *journalLines) nextWindow(now time.Time) (messages []string) {
-	if now.Before(j.window) {
+	if now.Before(j.windowEnd) {
 		return nil
 	}
 	if j.skipped > 0 {
 		messages = []string{fmt.Sprintf("ganglion: %d lines are left out of the journal; ganglion logs prints them", j.skipped)}
 	}
-	j.window, j.sent, j.skipped = now.Add(journalWindow), 0, 0
+	j.windowEnd, j.sent, j.skipped = now.Add(journalWindow), 0, 0
 	return messages
 }
 
-// due returns when expire has something to send; zero: never.
+// due returns the time at which expire will have a message to send, or the zero time if nothing is pending.
 func (j *journalLines) due() time.Time {
 	switch {
-	case len(j.rest) > 0:
+	case len(j.partial) > 0:
 		return j.since.Add(journalLineWait)
 	case j.skipped > 0:
-		return j.window
+		return j.windowEnd
 	}
 	return time.Time{}
 }
 
 // expire returns the unfinished line, and the note on skipped lines if their window has ended.
 func (j *journalLines) expire(now time.Time) []string {
-	messages := j.finish(j.nextWindow(now))
-	j.rest = nil
+	messages := j.finishLine(j.nextWindow(now))
+	j.partial = nil
 	return messages
 }
 
-// journalBatch is some messages of one stream.
+// journalBatch is a list of journal messages from one stream of a copy.
 type journalBatch struct {
 	id           workload.CopyID
 	stream, unit string
@@ -123,7 +124,7 @@ type journalBatch struct {
 
 func (b journalBatch) bytes() (n int) {
 	for _, m := range b.messages {
-		n += len(m) + 64 // with the memory around it
+		n += len(m) + 64 // 64 estimates the overhead of a string in memory
 	}
 	return n
 }
@@ -150,11 +151,11 @@ type journalQueue struct {
 	idle    chan struct{} // closed when the goroutine ends; nil: none runs
 }
 
-// add queues a batch, and reports whether there was room.
+// add queues a batch. It drops the batch and returns false if the queue is full.
 func (q *journalQueue) add(b journalBatch) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.bytes > journalQueued {
+	if q.bytes > maxJournalQueueBytes {
 		return false
 	}
 	q.batches, q.bytes = append(q.batches, b), q.bytes+b.bytes()

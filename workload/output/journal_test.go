@@ -16,19 +16,19 @@ func TestJournalLines(t *testing.T) {
 			t.Errorf("messages %.80q, want %.80q", got, want)
 		}
 	}
-	expect(j.take([]byte("one\r\n\n  two\nthr"), now), "one", "  two")
-	expect(j.take([]byte("ee\nprompt> "), now), "three")
+	expect(j.feed([]byte("one\r\n\n  two\nthr"), now), "one", "  two")
+	expect(j.feed([]byte("ee\nprompt> "), now), "three")
 	if due := j.due(); !due.Equal(now.Add(journalLineWait)) {
 		t.Errorf("an unfinished line is due at %v", due)
 	}
 	expect(j.expire(j.due()), "prompt>")
 	long := strings.Repeat("x", journalLineBytes)
-	expect(j.take([]byte(long+"y\n"), now), long, "y")
-	if sent := j.take([]byte(strings.Repeat("a\n", journalBurst)), now); len(sent) != journalBurst-6 {
+	expect(j.feed([]byte(long+"y\n"), now), long, "y")
+	if sent := j.feed([]byte(strings.Repeat("a\n", journalBurst)), now); len(sent) != journalBurst-6 {
 		t.Errorf("%d more lines were sent after 6", len(sent))
 	}
 	expect(j.expire(j.due()), "ganglion: 6 lines are left out of the journal; ganglion logs prints them")
-	expect(j.take([]byte("calm\n"), now.Add(journalWindow)), "calm")
+	expect(j.feed([]byte("calm\n"), now.Add(journalWindow)), "calm")
 	if !j.due().IsZero() {
 		t.Errorf("nothing waits, but something is due at %v", j.due())
 	}
@@ -44,7 +44,7 @@ func FuzzJournalLines(f *testing.F) {
 		var j journalLines
 		var got, want []string
 		for part := range slices.Chunk([]byte(text), int(size)+1) {
-			got = append(got, j.take(part, time.Unix(1, 0))...)
+			got = append(got, j.feed(part, time.Unix(1, 0))...)
 		}
 		for line := range strings.SplitSeq(text, "\n") {
 			if line = strings.TrimRight(line, " \t\r"); line != "" {

@@ -2,36 +2,36 @@ package output
 
 import "bytes"
 
-// lastLines keeps the last lines of the chunks that it takes, from both streams.
+// lastLines collects chunks of both streams, and keeps only the last lines of them.
 type lastLines struct {
-	most   int
-	chunks []Chunk
-	bytes  int // taken since the last cut
+	maxLines int
+	chunks   []Chunk
+	bytes    int // added since the last trim
 }
 
-func (l *lastLines) take(c Chunk) error {
+func (l *lastLines) add(c Chunk) error {
 	c.Data = bytes.Clone(c.Data)
 	l.chunks = append(l.chunks, c)
-	if l.bytes += len(c.Data); l.bytes > tailBytes {
-		l.cut()
+	if l.bytes += len(c.Data); l.bytes > maxTailBytes {
+		l.trim()
 	}
 	return nil
 }
 
-func (l *lastLines) cut() {
+func (l *lastLines) trim() {
 	l.bytes = 0
 	pieces := make([][]byte, len(l.chunks))
 	for i, c := range l.chunks {
 		pieces[i] = c.Data
 	}
-	if first, skip := LastLines(pieces, l.most); first < len(l.chunks) {
+	if first, skip := LastLines(pieces, l.maxLines); first < len(l.chunks) {
 		l.chunks = l.chunks[first:]
 		l.chunks[0].Data = l.chunks[0].Data[skip:]
 	}
 }
 
-// LastLines returns where the last lines of some pieces of text begin: in which piece,
-// and how many bytes of it lie before.
+// LastLines finds where the last lines of a text begin; most is their number. The text is split into pieces,
+// and the result is the index of a piece and the offset in it.
 func LastLines(pieces [][]byte, most int) (first, skip int) {
 	lines, last := 0, true
 	for n := len(pieces) - 1; n >= 0; n-- {
@@ -56,7 +56,7 @@ func LastLines(pieces [][]byte, most int) (first, skip int) {
 }
 
 func (l *lastLines) each(fn func(Chunk) error) error {
-	l.cut()
+	l.trim()
 	for _, c := range l.chunks {
 		if err := fn(c); err != nil {
 			return err

@@ -11,94 +11,95 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// The files beside the streams of a copy: the order in which it wrote, and its starts.
-// Releases that do not know them leave them alone.
+// The ledger's files in a copy's output directory: the order in which the copy wrote to stdout and stderr, and its
+// starts. Releases that do not know these files leave them alone.
 const (
 	orderFile = "order.log"
 	runsFile  = "starts.log"
 )
 
 const (
-	lumped     = 100 * time.Millisecond // output of one stream within this time is one mark
-	turnBytes  = 64 << 10               // most new output that is read to order its lines
-	heldMarks  = 1 << 14                // that are kept in memory before they are written
-	justEnded  = 5 * time.Second
-	orderBytes = 1 << 20   // of orderFile, before old parts of it become coarser
-	runsBytes  = 256 << 10 // of runsFile, before all but keptRuns starts are dropped
-	keptRuns   = 1000
-	sizeReads  = 4 // most reads of the sizes in one update
+	markMergeWindow   = 100 * time.Millisecond // output of one stream within this time shares one mark
+	maxOrderedBytes   = 64 << 10               // most new output that is read to order its lines
+	maxPendingMarks   = 1 << 14                // marks kept in memory until the next flush
+	recentEndWindow   = 5 * time.Second
+	maxOrderFileBytes = 1 << 20   // size of orderFile above which old marks are thinned out
+	maxRunsFileBytes  = 256 << 10 // size of runsFile above which only keptRuns starts are kept
+	keptRuns          = 1000
+	maxSizeReads      = 4 // most reads of the streams' sizes in one update
 )
 
-// ledger notes in which order the streams of one copy grow, and where its starts
-// lie. The only I/O under mu is reading the sizes of the two files, so that a
-// restart can note where it begins. disk is held while the files of the ledger are
-// used; it is taken before mu.
+// ledger records in which order stdout and stderr of one copy grow, and at which output position each start begins. The
+// only I/O under mu is reading the sizes of the two streams, so that a restart can record its position without waiting.
+// diskMu is held while the ledger's files are used; it is taken before mu.
 type ledger struct {
-	id      workload.CopyID
-	dir     string // absolute
-	streams [len(names)]*stream
-	watches [len(names)]int32 // of inotify; guarded by ledgerSet.mu, like the next two
-	watched bool
-	rush    int // consecutive checks that found much new output
+	id         workload.CopyID
+	dir        string // absolute
+	streams    [len(streamNames)]*stream
+	watches    [len(streamNames)]int32 // inotify watch descriptors; guarded by ledgerSet.mu, like the next two
+	watched    bool
+	busyChecks int // consecutive checks that found much new output
 
-	disk sync.Mutex
-	size int64 // of orderFile
+	diskMu sync.Mutex
+	size   int64 // of orderFile
 
-	mu      sync.Mutex
-	known   bool // last and run are those of the files
-	last    mark
-	grew    int       // the stream that grew in last; -1: both, or last is on disk
-	since   time.Time // when that began
-	marks   []mark    // to be written
-	runs    []run     // to be written
-	run     run       // the last start
-	fence   mark      // where the next start begins, if fenced
-	fenced  bool
-	over    Cursor // end of the last run that has ended
-	overAt  time.Time
-	overRun Cursor // start of that run
+	mu          sync.Mutex
+	loaded      bool // last and run have been loaded from the files
+	last        mark
+	grew        int           // the stream that grew in the last mark; -1 if both did, or the mark is on disk
+	since       time.Time     // when the last mark was added
+	marks       []mark        // not yet written to disk
+	runs        []startRecord // not yet written to disk
+	run         startRecord   // the last start
+	boundary    mark          // where the next start begins, if hasBoundary
+	hasBoundary bool
+	endedUntil  Cursor // end of the last run that has ended
+	endedAt     time.Time
+	endedFrom   Cursor // where that run began
 }
 
 func newLedger(s *Store, id workload.CopyID) *ledger {
 	l := &ledger{id: id, dir: s.Dir(id), grew: -1}
-	for i, name := range names {
+	for i, name := range streamNames {
 		l.streams[i] = s.stream(id, name)
 	}
 	return l
 }
 
-// ends returns how far both streams are now, and when each was last written. A
-// stream that is rotating keeps its position from was.
-func ends(streams [len(names)]*stream, was Cursor) (to Cursor, wrote [len(names)]time.Time) {
+// streamEnds returns the current end of both streams, and when each was last written. A stream that is rotating keeps
+// its position from was.
+func streamEnds(streams [len(streamNames)]*stream, was Cursor) (to Cursor, wrote [len(streamNames)]time.Time) {
 	to = was
 	for i, st := range streams {
-		pos, at, err := st.grown()
+		pos, at, err := st.tryEnd()
 		if err == nil {
-			to.set(i, pos)
+			to.setOffset(i, pos)
 			wrote[i] = at
 		}
 	}
 	return to, wrote
 }
 
-// load reads the ends of the files once.
+// load reads the last mark and the last start from the ledger's files, unless that is already done.
 func (l *ledger) load() {
 	l.mu.Lock()
-	known := l.known
+	known := l.loaded
 	l.mu.Unlock()
 	if known {
 		return
 	}
-	l.disk.Lock()
-	defer l.disk.Unlock()
+
+	l.diskMu.Lock()
+	defer l.diskMu.Unlock()
 	marks, size := readTail(filepath.Join(l.dir, orderFile))
 	runs, _ := readTail(filepath.Join(l.dir, runsFile))
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.known {
+	if l.loaded {
 		return
 	}
-	l.known, l.size = true, size
+
+	l.loaded, l.size = true, size
 	if n := len(marks); n > 0 && len(l.marks) == 0 {
 		l.last = marks[n-1].mark
 	}
@@ -112,40 +113,45 @@ func (l *ledger) update() (grown int64) {
 	return l.updateInTurns(nil, func() []int { return nil })
 }
 
-// updateInTurns is update for streams that were written in the order of turns. The copy may
-// write while the sizes are read, so they are read again if latest returns more turns.
+// updateInTurns records the growth of the streams, and returns it in bytes. turns lists the streams in the order in
+// which they were written. The copy may write while the sizes are read, so they are read again if latest returns more
+// turns.
 func (l *ledger) updateInTurns(turns []int, latest func() []int) (grown int64) {
 	l.load()
 	var from, to Cursor
-	var wrote [len(names)]time.Time
-	for range sizeReads {
+	var wrote [len(streamNames)]time.Time
+	for range maxSizeReads {
 		l.mu.Lock()
 		from = l.last.at
-		to, wrote = ends(l.streams, from)
+		to, wrote = streamEnds(l.streams, from)
 		l.mu.Unlock()
 		before := len(turns)
 		if turns = latest(); len(turns) == before {
 			break
 		}
 	}
+
 	now := time.Now()
-	if to.within(from) != from { // the copy has truncated its own file
-		l.forget(to.within(from))
-		from = from.within(to)
+	if to.atMost(from) != from { // the copy has truncated its own file
+		l.forgetTruncated(to.atMost(from))
+		from = from.atMost(to)
 	}
 	if to == from {
 		return 0
 	}
-	g := growth{from: from, to: to, wrote: wrote, turns: turns}
-	if len(turns) > 2 && to.sum()-from.sum() <= turnBytes {
+
+	// If the streams alternated, their new text is needed to assign lines to turns.
+	g := streamGrowth{from: from, to: to, wrote: wrote, turns: turns}
+	if len(turns) > 2 && to.sum()-from.sum() <= maxOrderedBytes {
 		for i, st := range l.streams {
-			g.text[i] = make([]byte, to.of(i)-from.of(i))
-			if n, at := st.fill(g.text[i], from.of(i)); n < len(g.text[i]) || at != from.of(i) {
-				g.text = [len(names)][]byte{}
+			g.text[i] = make([]byte, to.offset(i)-from.offset(i))
+			if n, at := st.fill(g.text[i], from.offset(i)); n < len(g.text[i]) || at != from.offset(i) {
+				g.text = [len(streamNames)][]byte{}
 				break
 			}
 		}
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.last.at != from {
@@ -157,11 +163,13 @@ func (l *ledger) updateInTurns(turns []int, latest func() []int) (grown int64) {
 	return to.sum() - from.sum()
 }
 
-// add notes one mark. It is called with mu held.
+// add appends a mark to the pending ones, or merges it into the last if the same stream grew again shortly after. The
+// caller holds mu.
 func (l *ledger) add(m mark) {
 	if m.when.Before(l.last.when) {
 		m.when = l.last.when
 	}
+
 	grew := -1
 	switch {
 	case m.at.Stdout == l.last.at.Stdout:
@@ -169,69 +177,70 @@ func (l *ledger) add(m mark) {
 	case m.at.Stderr == l.last.at.Stderr:
 		grew = 0
 	}
-	if n := len(l.marks); n > 0 && grew >= 0 && grew == l.grew && m.when.Sub(l.since) < lumped {
+	if n := len(l.marks); n > 0 && grew >= 0 && grew == l.grew && m.when.Sub(l.since) < markMergeWindow {
 		l.marks[n-1].at, l.last.at = m.at, m.at
 		return
 	}
+
 	l.grew, l.since, l.last = grew, m.when, m
-	if len(l.marks) < heldMarks {
+	if len(l.marks) < maxPendingMarks {
 		l.marks = append(l.marks, m)
 		return
 	}
 	l.marks[len(l.marks)-1] = m // the disk does not keep up
 }
 
-// forget drops the marks of output that is gone because the copy has truncated its
+// forgetTruncated drops the marks of output that is gone because the copy has truncated its
 // file.
-func (l *ledger) forget(to Cursor) {
-	l.disk.Lock()
-	defer l.disk.Unlock()
+func (l *ledger) forgetTruncated(to Cursor) {
+	l.diskMu.Lock()
+	defer l.diskMu.Unlock()
 	_ = os.Remove(filepath.Join(l.dir, orderFile)) // a missing file is fine
-	_ = l.cutRuns(to)                              // at worst output counts as that of an earlier start
+	_ = l.clampRuns(to)                            // at worst output counts as that of an earlier start
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.size, l.marks, l.last.at, l.grew = 0, nil, to, -1
-	l.run.at, l.over, l.overRun = l.run.at.within(to), l.over.within(to), l.overRun.within(to)
-	l.fence.at = l.fence.at.within(to)
+	l.run.at, l.endedUntil, l.endedFrom = l.run.at.atMost(to), l.endedUntil.atMost(to), l.endedFrom.atMost(to)
+	l.boundary.at = l.boundary.at.atMost(to)
 }
 
-// opened notes that a start may follow: later output belongs to that start.
-func (l *ledger) opened() {
+// recordOpen records that a start may follow, so that later output belongs to that start.
+func (l *ledger) recordOpen() {
 	l.load()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.fenced {
-		l.cut()
+	if !l.hasBoundary {
+		l.setBoundary()
 	}
 }
 
-// ended notes that the copy has ended. It is called between an end and a restart.
-func (l *ledger) ended(exit string) {
+// recordEnd records that the copy has ended. It is called between an exit and the restart.
+func (l *ledger) recordEnd(exit string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.cut()
-	l.over, l.overAt, l.overRun = l.fence.at, l.fence.when, l.run.at
+	l.setBoundary()
+	l.endedUntil, l.endedAt, l.endedFrom = l.boundary.at, l.boundary.when, l.run.at
 	if l.run.start > 0 && l.run.Exit == "" {
-		l.run.End = End{Exit: exit, Ended: l.fence.when}
+		l.run.End = End{Exit: exit, Ended: l.boundary.when}
 		l.runs = append(l.runs, l.run)
 	}
 }
 
-// cut is called with mu held.
-func (l *ledger) cut() {
-	to, _ := ends(l.streams, l.last.at)
-	l.fence, l.fenced = mark{to, time.Now()}, true
+// setBoundary makes the current end of the output the place where the next start begins. The caller holds mu.
+func (l *ledger) setBoundary() {
+	to, _ := streamEnds(l.streams, l.last.at)
+	l.boundary, l.hasBoundary = mark{to, time.Now()}, true
 }
 
-// began notes a start of the copy.
-func (l *ledger) began(start int, version string) {
+// recordStart records a start of the copy.
+func (l *ledger) recordStart(start int, version string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.fenced {
-		l.cut()
+	if !l.hasBoundary {
+		l.setBoundary()
 	}
-	r := run{mark: mark{l.fence.at.beyond(l.run.at), time.Now()}, start: start, version: version}
-	l.fenced, l.run, l.runs = false, r, append(l.runs, r)
+	r := startRecord{mark: mark{l.boundary.at.atLeast(l.run.at), time.Now()}, start: start, version: version}
+	l.hasBoundary, l.run, l.runs = false, r, append(l.runs, r)
 }
 
 // lastRun returns the range of the output of the run that has just ended, or else
@@ -240,22 +249,23 @@ func (l *ledger) lastRun() (from, to Cursor) {
 	l.load()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if time.Since(l.overAt) < justEnded {
-		return l.overRun, l.over
+	if time.Since(l.endedAt) < recentEndWindow {
+		return l.endedFrom, l.endedUntil
 	}
-	to, _ = ends(l.streams, l.last.at)
+	to, _ = streamEnds(l.streams, l.last.at)
 	return l.run.at, to
 }
 
-// flush writes the pending marks and starts. A full disk loses the order, not the
+// flush writes the pending marks and starts to disk. If the disk is full, only the order of the output is lost, not the
 // output.
 func (l *ledger) flush() error {
-	l.disk.Lock()
-	defer l.disk.Unlock()
+	l.diskMu.Lock()
+	defer l.diskMu.Unlock()
 	l.mu.Lock()
 	marks, runs := l.marks, l.runs
 	l.marks, l.runs, l.grew = nil, nil, -1
 	l.mu.Unlock()
+
 	var err error
 	if len(runs) > 0 {
 		var b []byte
@@ -263,10 +273,11 @@ func (l *ledger) flush() error {
 			b = r.appendTo(b)
 		}
 		var size int64
-		if size, err = appendLines(filepath.Join(l.dir, runsFile), b); size > runsBytes {
-			err = errors.Join(err, l.dropRuns())
+		if size, err = appendLines(filepath.Join(l.dir, runsFile), b); size > maxRunsFileBytes {
+			err = errors.Join(err, l.dropOldRuns())
 		}
 	}
+
 	if len(marks) == 0 {
 		return err
 	}
@@ -275,8 +286,8 @@ func (l *ledger) flush() error {
 		b = m.appendTo(b)
 	}
 	size, orderErr := appendLines(filepath.Join(l.dir, orderFile), b)
-	if l.size = size; l.size > orderBytes {
-		orderErr = errors.Join(orderErr, l.thin())
+	if l.size = size; l.size > maxOrderFileBytes {
+		orderErr = errors.Join(orderErr, l.thinMarks())
 	}
 	if errors.Is(orderErr, fs.ErrNotExist) { // the copy has just been purged
 		orderErr = nil

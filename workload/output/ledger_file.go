@@ -18,8 +18,8 @@ func openLedger(path string, flag int) (*os.File, error) {
 	return os.OpenFile(path, flag|unix.O_NOFOLLOW, 0o600)
 }
 
-// appendLines adds whole lines to a file, and returns its size. A line that a crash has
-// cut is ended first.
+// appendLines appends whole lines to a file, and returns its new size. If a crash has cut the file's last line, it first
+// adds a newline.
 func appendLines(path string, b []byte) (size int64, err error) {
 	f, err := openLedger(path, os.O_RDWR|os.O_APPEND|os.O_CREATE)
 	if err != nil {
@@ -40,8 +40,8 @@ func appendLines(path string, b []byte) (size int64, err error) {
 	return size + int64(n), err
 }
 
-// readTail reads the last lines of a file, and its size.
-func readTail(path string) (runs []run, size int64) {
+// readTail parses the last 4 KiB of a ledger file, and returns the file's size too.
+func readTail(path string) (runs []startRecord, size int64) {
 	f, err := openLedger(path, os.O_RDONLY)
 	if err != nil {
 		return nil, 0
@@ -52,12 +52,11 @@ func readTail(path string) (runs []run, size int64) {
 		return nil, 0
 	}
 	from := max(0, info.Size()-4096)
-	return parseRuns(blockAt(f, from, 4096)), info.Size()
+	return parseRuns(readLinesAt(f, from, 4096)), info.Size()
 }
 
-// blockAt reads whole lines: those that begin at from or behind it, up to about size
-// bytes.
-func blockAt(f io.ReaderAt, from int64, size int) []byte {
+// readLinesAt reads about size bytes of whole lines, beginning with the first line that starts at or after from.
+func readLinesAt(f io.ReaderAt, from int64, size int) []byte {
 	begin := max(from-1, 0) // a newline before from shows that a line begins there
 	buf := make([]byte, size+1)
 	n, err := f.ReadAt(buf, begin)
@@ -71,8 +70,8 @@ func blockAt(f io.ReaderAt, from int64, size int) []byte {
 	return buf[:bytes.LastIndexByte(buf, '\n')+1]
 }
 
-// marksAfter reads the next marks of a file for which before is false. Before must
-// be true only for a prefix of the marks.
+// marksAfter returns the first block of marks in a ledger file for which before is false. It uses a binary search, so
+// before must be true only for a prefix of the marks.
 func marksAfter(path string, before func(mark) bool) (marks []mark) {
 	f, err := openLedger(path, os.O_RDONLY)
 	if err != nil {
@@ -83,13 +82,14 @@ func marksAfter(path string, before func(mark) bool) (marks []mark) {
 	if err != nil {
 		return nil
 	}
+
 	blocks := int((info.Size() + blockBytes - 1) / blockBytes)
 	block := sort.Search(blocks, func(i int) bool {
-		runs := parseRuns(blockAt(f, int64(i)*blockBytes, 256))
+		runs := parseRuns(readLinesAt(f, int64(i)*blockBytes, 256))
 		return len(runs) == 0 || !before(runs[0].mark)
 	})
 	for block = max(block-1, 0); block < blocks && len(marks) == 0; block++ {
-		for _, r := range parseRuns(blockAt(f, int64(block)*blockBytes, blockBytes+256)) {
+		for _, r := range parseRuns(readLinesAt(f, int64(block)*blockBytes, blockBytes+256)) {
 			if !before(r.mark) {
 				marks = append(marks, r.mark)
 			}
@@ -98,21 +98,23 @@ func marksAfter(path string, before func(mark) bool) (marks []mark) {
 	return marks
 }
 
-// thin shrinks the file of marks. It drops the marks of deleted output, and every
-// other mark of the older half, so that the order of old output becomes coarser.
-func (l *ledger) thin() error {
+// thinMarks shrinks orderFile. It drops the marks of deleted output, and every other mark of the older half, so that the
+// order of old output becomes coarser.
+func (l *ledger) thinMarks() error {
 	path := filepath.Join(l.dir, orderFile)
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
+
 	oldest := l.oldest()
 	var marks []mark
 	for _, r := range parseRuns(b) {
-		if r.at.within(oldest) != r.at { // skip marks that precede the kept output of both streams
+		if r.at.atMost(oldest) != r.at { // skip marks that precede the kept output of both streams
 			marks = append(marks, r.mark)
 		}
 	}
+
 	var out []byte
 	for i, m := range marks {
 		if i >= len(marks)/2 || i%2 == 1 {
@@ -120,11 +122,11 @@ func (l *ledger) thin() error {
 		}
 	}
 	l.size = int64(len(out))
-	return replace(path, out)
+	return replaceFile(path, out)
 }
 
-// dropRuns bounds the file of starts.
-func (l *ledger) dropRuns() error {
+// dropOldRuns shortens runsFile to the last keptRuns starts.
+func (l *ledger) dropOldRuns() error {
 	path := filepath.Join(l.dir, runsFile)
 	b, err := os.ReadFile(path)
 	runs := parseRuns(b)
@@ -135,40 +137,40 @@ func (l *ledger) dropRuns() error {
 	for _, r := range runs[len(runs)-keptRuns:] {
 		out = r.appendTo(out)
 	}
-	return replace(path, out)
+	return replaceFile(path, out)
 }
 
-// cutRuns moves starts that lie after to back to it.
-func (l *ledger) cutRuns(to Cursor) error {
+// clampRuns rewrites runsFile so that no start begins after the position to.
+func (l *ledger) clampRuns(to Cursor) error {
 	path := filepath.Join(l.dir, runsFile)
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
 	runs := parseRuns(b)
-	if n := len(runs); n == 0 || runs[n-1].at.within(to) == runs[n-1].at {
+	if n := len(runs); n == 0 || runs[n-1].at.atMost(to) == runs[n-1].at {
 		return nil
 	}
 	var out []byte
 	for _, r := range runs {
-		r.at = r.at.within(to)
+		r.at = r.at.atMost(to)
 		out = r.appendTo(out)
 	}
-	return replace(path, out)
+	return replaceFile(path, out)
 }
 
-func replace(path string, b []byte) error {
+func replaceFile(path string, b []byte) error {
 	if err := os.WriteFile(path+".tmp", b, 0o600); err != nil {
 		return errors.Join(err, os.Remove(path+".tmp"))
 	}
 	return os.Rename(path+".tmp", path)
 }
 
-// oldest is the place of the first bytes that are kept.
+// oldest returns the position of the oldest output that is still kept.
 func (l *ledger) oldest() (c Cursor) {
 	for i, st := range l.streams {
 		if _, at, err := st.readAt(nil, 0); err == nil {
-			c.set(i, at)
+			c.setOffset(i, at)
 		}
 	}
 	return c

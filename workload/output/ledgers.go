@@ -16,7 +16,7 @@ type ledgerSet struct {
 
 	mu      sync.Mutex
 	byCopy  map[workload.CopyID]*ledger
-	writers map[int32]writer // by watch descriptor
+	writers map[int32]watchedStream // by watch descriptor
 }
 
 func newLedgerSet(log *slog.Logger) *ledgerSet {
@@ -24,7 +24,7 @@ func newLedgerSet(log *slog.Logger) *ledgerSet {
 	if err != nil {
 		log.Info("the order of output is noted once a second only", "error", err)
 	}
-	return &ledgerSet{log: log, watcher: w, byCopy: map[workload.CopyID]*ledger{}, writers: map[int32]writer{}}
+	return &ledgerSet{log: log, watcher: w, byCopy: map[workload.CopyID]*ledger{}, writers: map[int32]watchedStream{}}
 }
 
 // get returns the ledger of a copy, nil if the copy is not tracked.
@@ -33,7 +33,7 @@ func (s *ledgerSet) get(id workload.CopyID) *ledger {
 	return l
 }
 
-// lookup is get that also reports whether the copy's streams are watched.
+// lookup returns the ledger of a copy, or nil, and reports whether inotify watches the copy's streams.
 func (s *ledgerSet) lookup(id workload.CopyID) (l *ledger, watched bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -41,7 +41,7 @@ func (s *ledgerSet) lookup(id workload.CopyID) (l *ledger, watched bool) {
 	return l, l != nil && l.watched
 }
 
-// add adds and returns l. If the copy already has a ledger, add returns that one.
+// add registers l and returns it. If the copy already has a ledger, add returns that one.
 func (s *ledgerSet) add(l *ledger) *ledger {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,7 +57,7 @@ func (s *ledgerSet) remove(l *ledger) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if l.watched {
-		s.dropWatches(l, len(names))
+		s.dropWatches(l, len(streamNames))
 	}
 	delete(s.byCopy, l.id)
 }
@@ -68,16 +68,16 @@ func (s *ledgerSet) rewatch(l *ledger) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if l.watched {
-		s.dropWatches(l, len(names))
+		s.dropWatches(l, len(streamNames))
 	}
 	if s.byCopy[l.id] == l {
 		s.addWatches(l)
 	}
 }
 
-// poll polls the copies that are not watched, and flushes all ledgers. With every it polls all
-// copies, since older kernels report no event for a splice into a pipe.
-func (s *ledgerSet) poll(every bool) {
+// poll updates the ledgers of the copies that inotify does not watch, and flushes all ledgers. With includeWatched it
+// updates all of them, since older kernels report no event for a splice into a pipe.
+func (s *ledgerSet) poll(includeWatched bool) {
 	s.mu.Lock()
 	all := slices.Collect(maps.Values(s.byCopy))
 	unwatched := map[*ledger]bool{}
@@ -85,11 +85,12 @@ func (s *ledgerSet) poll(every bool) {
 		unwatched[l] = !l.watched
 	}
 	s.mu.Unlock()
+
 	for _, l := range all {
-		if every && !unwatched[l] {
+		if includeWatched && !unwatched[l] {
 			s.drainEvents(l)
 		}
-		if unwatched[l] && l.update() < calmBytes {
+		if unwatched[l] && l.update() < rewatchBelowBytes {
 			s.mu.Lock()
 			if s.byCopy[l.id] == l {
 				s.addWatches(l)

@@ -9,30 +9,29 @@ import (
 	"time"
 )
 
-// mark says how far both streams of a copy had got at a moment. The output between
-// two marks is read as stdout, then stderr; marks are placed so that this matches
-// the real order as closely as it is known.
+// mark records the positions that stdout and stderr of a copy had reached at one moment. The output between two marks is
+// read as stdout, then stderr; marks are placed so that this matches the real order as closely as it is known.
 type mark struct {
 	at   Cursor
 	when time.Time // to the millisecond
 }
 
-// run is one start of a copy: its output reaches from at to the next run.
-type run struct {
+// startRecord describes one start of a copy. Its output reaches from its mark to that of the next start.
+type startRecord struct {
 	mark
-	start   int // 1, 2, … within a placement
+	start   int // 1 for the first start after the copy was placed, then counting restarts
 	version string
 	End
 }
 
-func (c Cursor) of(i int) int64 {
+func (c Cursor) offset(i int) int64 {
 	if i == 0 {
 		return c.Stdout
 	}
 	return c.Stderr
 }
 
-func (c *Cursor) set(i int, pos int64) {
+func (c *Cursor) setOffset(i int, pos int64) {
 	if i == 0 {
 		c.Stdout = pos
 	} else {
@@ -40,16 +39,16 @@ func (c *Cursor) set(i int, pos int64) {
 	}
 }
 
-// sum orders the places that a copy's output went through.
+// sum returns the total bytes of both streams. It puts the cursors of one copy in chronological order.
 func (c Cursor) sum() int64 { return c.Stdout + c.Stderr }
 
-// within returns the minimum of both cursors, for each stream.
-func (c Cursor) within(o Cursor) Cursor {
+// atMost returns the minimum of both cursors, for each stream.
+func (c Cursor) atMost(o Cursor) Cursor {
 	return Cursor{min(c.Stdout, o.Stdout), min(c.Stderr, o.Stderr)}
 }
 
-// beyond returns the maximum of both cursors, for each stream.
-func (c Cursor) beyond(o Cursor) Cursor {
+// atLeast returns the maximum of both cursors, for each stream.
+func (c Cursor) atLeast(o Cursor) Cursor {
 	return Cursor{max(c.Stdout, o.Stdout), max(c.Stderr, o.Stderr)}
 }
 
@@ -64,8 +63,8 @@ func (m mark) appendTo(b []byte) []byte {
 	return append(b, '\n')
 }
 
-// appendTo writes a start as one line: its mark, number and version, then the time and kind of its end.
-func (r run) appendTo(b []byte) []byte {
+// appendTo writes a start as one line: its mark, number and version, then the time and kind of its exit.
+func (r startRecord) appendTo(b []byte) []byte {
 	b = r.mark.appendTo(b)
 	b = append(b[:len(b)-1], ' ')
 	b = strconv.AppendInt(b, int64(r.start), 10)
@@ -78,20 +77,21 @@ func (r run) appendTo(b []byte) []byte {
 	return append(b, '\n')
 }
 
-// parseRun reads a line of either kind. It reports false for a damaged line.
-func parseRun(line string) (r run, ok bool) {
+// parseRun parses a line of orderFile or runsFile. It reports false for a damaged line.
+func parseRun(line string) (r startRecord, ok bool) {
 	fields := strings.Fields(line)
 	if len(fields) < 3 {
-		return run{}, false
+		return startRecord{}, false
 	}
 	var n [3]int64
 	for i := range n {
 		v, err := strconv.ParseInt(fields[i], 10, 64)
 		if err != nil || v < 0 || v > 1<<60 {
-			return run{}, false
+			return startRecord{}, false
 		}
 		n[i] = v
 	}
+
 	r.mark = mark{at: Cursor{n[1], n[2]}, when: time.UnixMilli(n[0])}
 	if len(fields) > 3 {
 		if v, err := strconv.ParseInt(fields[3], 10, 32); err == nil && v > 0 {
@@ -109,12 +109,12 @@ func parseRun(line string) (r run, ok bool) {
 	return r, true
 }
 
-// parseRuns reads lines, and leaves out those that are damaged or go back. A line that repeats
-// a start with its end replaces the line before it.
-func parseRuns(b []byte) (runs []run) {
+// parseRuns parses the lines of a ledger file, and leaves out those that are damaged or whose position goes backwards. A
+// line that repeats a start and adds its end replaces the line before it.
+func parseRuns(b []byte) (runs []startRecord) {
 	var last Cursor
 	for line := range strings.Lines(string(b)) {
-		if r, ok := parseRun(line); ok && strings.HasSuffix(line, "\n") && r.at.beyond(last) == r.at {
+		if r, ok := parseRun(line); ok && strings.HasSuffix(line, "\n") && r.at.atLeast(last) == r.at {
 			if n := len(runs) - 1; n >= 0 && r.Exit != "" && runs[n].Exit == "" && runs[n].start == r.start && runs[n].when.Equal(r.when) {
 				runs = runs[:n]
 			}
@@ -124,18 +124,17 @@ func parseRuns(b []byte) (runs []run) {
 	return runs
 }
 
-// growth is the change of both streams between two checks.
-type growth struct {
+// streamGrowth is the change of both streams between two checks.
+type streamGrowth struct {
 	from, to Cursor
 	wrote    [2]time.Time // when each was last written
 	turns    []int        // streams in the order in which they were written, where that is known
 	text     [2][]byte    // the new output, if there are more than two turns
 }
 
-// marks puts the new output in order. Where the streams took turns, each turn is
-// taken for one line, and the last for all that is left; else the stream that was
-// last written earlier comes first.
-func (g growth) marks(now time.Time) []mark {
+// marks returns the marks that put the new output in order. If the streams alternated, each turn is assumed to be one
+// line (see marksByTurns). Otherwise the stream that was written first comes first.
+func (g streamGrowth) marks(now time.Time) []mark {
 	now = now.Truncate(time.Millisecond)
 	at := func(t time.Time) time.Time {
 		if t.IsZero() || t.After(now) {
@@ -143,6 +142,7 @@ func (g growth) marks(now time.Time) []mark {
 		}
 		return t.Truncate(time.Millisecond)
 	}
+
 	both := g.to.Stdout > g.from.Stdout && g.to.Stderr > g.from.Stderr
 	if !both {
 		i := 0
@@ -151,9 +151,11 @@ func (g growth) marks(now time.Time) []mark {
 		}
 		return []mark{{g.to, at(g.wrote[i])}}
 	}
+
 	if len(g.turns) > 2 && g.text[0] != nil && g.text[1] != nil {
-		return g.byTurns(now)
+		return g.marksByTurns(now)
 	}
+
 	first := 0
 	switch {
 	case len(g.turns) > 0:
@@ -167,13 +169,14 @@ func (g growth) marks(now time.Time) []mark {
 	return []mark{{Cursor{g.from.Stdout, g.to.Stderr}, at(g.wrote[1])}, {g.to, at(g.wrote[0])}}
 }
 
-// byTurns gives lines to turns from the last back, so that earlier, unobserved
-// output goes to the first turn.
-func (g growth) byTurns(now time.Time) (out []mark) {
+// marksByTurns assigns one line to each turn, from the last turn backwards. A stream's first turn gets all its remaining
+// lines, since earlier writes may not have been observed.
+func (g streamGrowth) marksByTurns(now time.Time) (out []mark) {
 	left := [2]int{} // turns that each stream still has
 	for _, i := range g.turns {
 		left[i]++
 	}
+
 	place := g.to
 	for _, i := range slices.Backward(g.turns) {
 		left[i]--
@@ -187,7 +190,7 @@ func (g growth) byTurns(now time.Time) (out []mark) {
 		}
 		g.text[i] = text[:from]
 		out = append(out, mark{place, now})
-		place.set(i, place.of(i)-int64(len(text)-from))
+		place.setOffset(i, place.offset(i)-int64(len(text)-from))
 	}
 	slices.Reverse(out)
 	return out

@@ -9,16 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openat opens name in dir and never follows a link. (os.Root would follow one
-// that stays inside.)
+// openat opens name in dir and never follows a symlink. (os.Root would follow one that stays inside the root.)
 func openat(dir *os.File, name string, flag int, perm uint32) (*os.File, error) {
 	path := filepath.Join(dir.Name(), name)
 	fd, err := unix.Openat(int(dir.Fd()), name, flag|unix.O_NOFOLLOW|unix.O_CLOEXEC|unix.O_NONBLOCK, perm)
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
 	}
-	// Without O_NONBLOCK a planted FIFO would hang the open; with it the copy
-	// would write to a descriptor in a mode that it does not expect.
+	// O_NONBLOCK keeps a planted FIFO from hanging the open. Clear it again, because a copy expects a blocking descriptor.
 	if err := unix.SetNonblock(fd, false); err != nil {
 		unix.Close(fd)
 		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
@@ -32,7 +30,7 @@ func openDir(root *os.Root, name string) (*os.File, error) {
 	return root.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NONBLOCK, 0)
 }
 
-// openKind is openat for a file that must be of one kind: regular (0), or a pipe.
+// openKind opens name in dir as openat does, and fails unless the file has the given type: regular (0) or named pipe.
 func openKind(dir *os.File, name string, flag int, kind fs.FileMode) (*os.File, error) {
 	f, err := openat(dir, name, flag, 0o600)
 	if err != nil {

@@ -7,35 +7,34 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// order is a reader's view of the order in which a copy wrote.
-type order struct {
+// writeOrder gives a reader the order in which a copy wrote to stdout and stderr, as a sequence of marks.
+type writeOrder struct {
 	path    string // of the file of marks
 	ledger  *ledger
 	watched bool // inotify events put new output in order
-	streams [len(names)]*stream
-	marks   []mark // the next ones
-	runs    []run  // all
+	streams [len(streamNames)]*stream
+	marks   []mark        // loaded marks that the reader has not passed yet
+	runs    []startRecord // all recorded starts
 }
 
 // orderOf reads the current order of a copy's output.
-func (s *Store) orderOf(id workload.CopyID, streams [len(names)]*stream) *order {
+func (s *Store) orderOf(id workload.CopyID, streams [len(streamNames)]*stream) *writeOrder {
 	dir := s.Dir(id)
-	o := &order{path: filepath.Join(dir, orderFile), streams: streams}
+	o := &writeOrder{path: filepath.Join(dir, orderFile), streams: streams}
 	o.ledger, o.watched = s.ledgers.lookup(id)
 	if l := o.ledger; l != nil {
 		s.ledgers.drainEvents(l)
-		_ = l.flush() // a full disk costs the order, not the output
+		_ = l.flush() // a full disk loses only the order, not the output
 	}
 	o.runs = readStarts(dir)
 	return o
 }
 
-// next returns the next mark that a reader at a place has not reached. If none is
-// recorded, it derives one from the file sizes, unless waits is set and the
-// watcher will record one.
-func (o *order) next(at Cursor, waits bool) (m mark, ok bool) {
+// next returns the first mark after the position at. If none is recorded, it derives one from the file sizes, unless
+// waits is set and the inotify watcher will record one.
+func (o *writeOrder) next(at Cursor, waits bool) (m mark, ok bool) {
 	for read := false; ; read = true {
-		for len(o.marks) > 0 && o.marks[0].at.within(at) == o.marks[0].at {
+		for len(o.marks) > 0 && o.marks[0].at.atMost(at) == o.marks[0].at {
 			o.marks = o.marks[1:]
 		}
 		if len(o.marks) > 0 {
@@ -46,19 +45,20 @@ func (o *order) next(at Cursor, waits bool) (m mark, ok bool) {
 		}
 		o.marks = marksAfter(o.path, func(m mark) bool { return m.at.sum() <= at.sum() })
 	}
+
 	if waits && o.watched {
 		return mark{}, false
 	}
-	to, wrote := ends(o.streams, at)
-	if to = to.beyond(at); to == at {
+	to, wrote := streamEnds(o.streams, at)
+	if to = to.atLeast(at); to == at {
 		return mark{}, false
 	}
-	o.marks = growth{from: at, to: to, wrote: wrote}.marks(time.Now())
+	o.marks = streamGrowth{from: at, to: to, wrote: wrote}.marks(time.Now())
 	return o.marks[0], true
 }
 
-// since is the place at which the output of a time begins.
-func (o *order) since(t time.Time) (at Cursor) {
+// positionAt returns the position of the first output that was written at or after t.
+func (o *writeOrder) positionAt(t time.Time) (at Cursor) {
 	var last mark
 	marksAfter(o.path, func(m mark) bool {
 		before := m.when.Before(t)
@@ -72,6 +72,6 @@ func (o *order) since(t time.Time) (at Cursor) {
 		if !more || !m.when.Before(t) {
 			return at
 		}
-		at = at.beyond(m.at)
+		at = at.atLeast(m.at)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -181,7 +181,7 @@ func TestNoByteIsLostOrDoubled(t *testing.T) {
 		read := func(opt ReadOptions) {
 			opt.From = at
 			err := s.Read(context.Background(), web, opt, func(c Chunk) error {
-				i := slices.Index(names[:], c.Stream)
+				i := slices.Index(streamNames[:], c.Stream)
 				got[i].Write(c.Data)
 				at = c.Next
 				return nil
@@ -212,9 +212,9 @@ func TestNoByteIsLostOrDoubled(t *testing.T) {
 			}
 		}
 		read(ReadOptions{})
-		for i := range names {
+		for i := range streamNames {
 			if got[i].String() != want[i].String() {
-				t.Fatalf("seed %d, %s: read\n%q\nwant\n%q", seed, names[i], got[i].String(), want[i].String())
+				t.Fatalf("seed %d, %s: read\n%q\nwant\n%q", seed, streamNames[i], got[i].String(), want[i].String())
 			}
 		}
 	}
@@ -261,7 +261,7 @@ func TestOldMarksBecomeCoarser(t *testing.T) {
 			}
 		}
 	}
-	if l.size > orderBytes || l.size == 0 {
+	if l.size > maxOrderFileBytes || l.size == 0 {
 		t.Errorf("%d bytes of marks", l.size)
 	}
 	text, _ := merged(t, s, web, ReadOptions{})
@@ -312,7 +312,7 @@ func TestStartsAreBounded(t *testing.T) {
 		}
 	}
 	info, err := os.Stat(filepath.Join(s.Dir(web), runsFile))
-	if runs := s.Runs(web); err != nil || info.Size() > runsBytes || len(runs) != 1 || runs[0].Starts != 10_000 {
+	if runs := s.Runs(web); err != nil || info.Size() > maxRunsFileBytes || len(runs) != 1 || runs[0].Starts != 10_000 {
 		t.Errorf("file %v, %v; runs %+v", info, err, runs)
 	}
 }

@@ -1,10 +1,9 @@
-// Package output keeps the output of copies. A copy writes stdout and stderr to two named pipes,
-// and the collector, one process a host that outlives the agent, moves them into bounded files.
-// Both lie in a directory that no copy can write. The files are read, also while they rotate, by
-// absolute offsets.
+// Package output keeps the output of copies. A copy writes stdout and stderr to two named pipes. The collector, one
+// process per host that outlives the agent, moves the bytes into size-limited files. Pipes and files lie in a directory
+// that no copy can write. Readers use absolute offsets, which stay valid while the files rotate.
 //
-// A store without a collector gives copies the files themselves, opened for appending, and bounds
-// them by copy-and-truncate. So it does for copies that an earlier release has started.
+// A store without a collector gives copies the files themselves, opened for appending, and limits their size by
+// copy-and-truncate. It does the same for copies that an earlier release has started.
 //
 // Beside the files the store notes in which order the two grow, and where each start of the copy
 // begins (see DESIGN.md). Both drivers share it.
@@ -26,7 +25,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -36,16 +35,16 @@ const (
 	Stderr = "stderr"
 )
 
-var names = [...]string{Stdout, Stderr}
+var streamNames = [...]string{Stdout, Stderr}
 
-// calmBytes is the output per second below which a copy is watched again.
-const calmBytes = 1 << 20
+// rewatchBelowBytes is the output per second below which inotify watches a copy again that had written too much.
+const rewatchBelowBytes = 1 << 20
 
 // Config says where output is kept and how much of it.
 type Config struct {
 	Dir      string        // made with mode 0700 if it does not exist
-	MaxBytes int64         // of a file before it rotates; default 10 MiB
-	Keep     int           // files a stream, the one being written included; at least 2, default 3
+	MaxBytes int64         // size at which a file rotates; default 10 MiB
+	Keep     int           // files per stream, including the one being written; at least 2, default 3
 	Interval time.Duration // between checks of the sizes; default 1s
 	Logger   *slog.Logger  // default: none
 	// StartCollector starts a process that outlives the caller and runs Collect with the same Dir,
@@ -82,18 +81,18 @@ type Store struct {
 	root *os.Root
 
 	ledgers   *ledgerSet
-	collector *link
+	collector *collectorLink
 
-	tracking sync.Mutex               // held while a copy becomes tracked or released; taken first
+	tracking sync.Mutex               // held while a copy becomes tracked or released; taken before mu
 	released map[workload.CopyID]bool // tracked until their pipes are empty
 
 	mu      sync.Mutex
-	streams map[key]*stream // those that this agent process has used
+	streams map[streamKey]*stream // those that this agent process has used
 	first   sync.Once
-	used    chan struct{} // closed with the first stream
+	used    chan struct{} // closed when the first stream is created
 }
 
-type key struct {
+type streamKey struct {
 	id   workload.CopyID
 	name string
 }
@@ -111,12 +110,12 @@ func New(cfg Config) (*Store, error) {
 		return nil, fmt.Errorf("open output: %w", err)
 	}
 	return &Store{
-		cfg: cfg, root: root, ledgers: newLedgerSet(cfg.Logger), collector: &link{cfg: cfg},
-		released: map[workload.CopyID]bool{}, streams: map[key]*stream{}, used: make(chan struct{}),
+		cfg: cfg, root: root, ledgers: newLedgerSet(cfg.Logger), collector: &collectorLink{cfg: cfg},
+		released: map[workload.CopyID]bool{}, streams: map[streamKey]*stream{}, used: make(chan struct{}),
 	}, nil
 }
 
-// Close releases the store's own descriptors. Files given out stay open.
+// Close releases the store's own descriptors. The files that Open has returned stay open.
 func (s *Store) Close() error {
 	if s.ledgers.watcher != nil {
 		s.ledgers.watcher.close()
@@ -131,27 +130,29 @@ func (s *Store) Close() error {
 	return s.root.Close()
 }
 
-// slowTicks is the number of intervals between the checks for rare trouble.
+// slowTicks is the number of intervals between the extra checks for rare cases: missed inotify events, and copies that
+// bypass their pipes.
 const slowTicks = 5
 
-// Run keeps a collector running, bounds the files, and notes in which order copies write, until
-// ctx ends.
+// Run keeps a collector running, limits the size of the files, and records in which order copies write, until ctx ends.
 func (s *Store) Run(ctx context.Context) error {
 	select { // nothing grows before the first copy has its files
 	case <-ctx.Done():
 		return nil
 	case <-s.used:
 	}
+
 	var helpers sync.WaitGroup
 	defer helpers.Wait()
 	helpers.Go(func() { s.collector.run(ctx) })
 	if s.ledgers.watcher != nil {
 		helpers.Go(func() { s.ledgers.watch(ctx) })
 	}
+
 	for n := 1; ; n++ {
 		s.ledgers.poll(n%slowTicks == 0)
-		s.release()
-		if !pause.For(ctx, pause.Tick(s.cfg.Interval)) {
+		s.untrackReleased()
+		if !sleep.For(ctx, sleep.Tick(s.cfg.Interval)) {
 			s.ledgers.poll(false)
 			return nil
 		}
@@ -161,25 +162,26 @@ func (s *Store) Run(ctx context.Context) error {
 	}
 }
 
-// Owner is the owner of the files, so that a copy can open /dev/stdout again. The
-// directory stays the agent's.
+// Owner is the user and group that own a copy's output files, so that the copy can reopen /dev/stdout. The directory
+// still belongs to the agent.
 type Owner struct {
 	UID, GID int
 }
 
-// Self leaves the files to the agent's own user.
+// Self is the Owner that leaves the files to the agent's own user.
 var Self = Owner{UID: -1, GID: -1}
 
-// Open returns stdout and stderr for a new start of a copy. The caller closes them. They are
-// pipes that are also open for reading, so that a copy never gets SIGPIPE. Without a collector,
-// or on a file system without pipes, they are the files, which own then owns.
+// Open returns stdout and stderr for a new start of a copy. The caller closes them. They are pipes that are also open
+// for reading, so that a copy never gets SIGPIPE. Without a collector, or on a file system without pipes, they are the
+// log files themselves, with own as their owner.
 func (s *Store) Open(id workload.CopyID, own Owner) (stdout, stderr *os.File, err error) {
 	return s.open(id, own, s.cfg.StartCollector != nil)
 }
 
-// Reopen is Open for a copy that is running. One that writes to the files gets them again.
+// Reopen returns stdout and stderr for a copy that is already running, as Open does. If the copy writes directly to the
+// log files, Reopen returns those and no pipes.
 func (s *Store) Reopen(id workload.CopyID, own Owner) (stdout, stderr *os.File, err error) {
-	_, noFile := s.root.Lstat(filepath.Join(dirOf(id), live(Stdout)))
+	_, noFile := s.root.Lstat(filepath.Join(dirOf(id), liveFileName(Stdout)))
 	_, noPipe := s.root.Lstat(filepath.Join(dirOf(id), pipeName(Stdout)))
 	return s.open(id, own, s.cfg.StartCollector != nil && (noPipe == nil || noFile != nil))
 }
@@ -190,7 +192,8 @@ func (s *Store) open(id workload.CopyID, own Owner, piped bool) (stdout, stderr 
 		return nil, nil, fmt.Errorf("open output of %s: %w", id, err)
 	}
 	defer dir.Close()
-	var both [len(names)]*os.File
+
+	var both [len(streamNames)]*os.File
 	if piped {
 		if both, err = s.collector.openPipes(dir, id); err != nil {
 			s.cfg.Logger.Warn("the copy writes its output to files itself", "copy", id.String(), "error", err)
@@ -201,12 +204,13 @@ func (s *Store) open(id workload.CopyID, own Owner, piped bool) (stdout, stderr 
 			return nil, nil, fmt.Errorf("open output of %s: %w", id, err)
 		}
 	}
-	s.follow(id).opened()
+
+	s.trackAndWatch(id).recordOpen()
 	return both[0], both[1], nil
 }
 
 // openBoth opens both streams, or none.
-func openBoth(open func(name string) (*os.File, error)) (both [len(names)]*os.File, err error) {
+func openBoth(open func(name string) (*os.File, error)) (both [len(streamNames)]*os.File, err error) {
 	if both[0], err = open(Stdout); err != nil {
 		return both, err
 	}
@@ -221,25 +225,24 @@ func openBoth(open func(name string) (*os.File, error)) (both [len(names)]*os.Fi
 // may be called before a restart.
 func (s *Store) Ended(id workload.CopyID, exit string) {
 	if l := s.ledgers.get(id); l != nil {
-		l.ended(exit)
-	} else if _, err := s.root.Lstat(dirOf(id)); err == nil { // it has ended while no agent ran
+		l.recordEnd(exit)
+	} else if _, err := s.root.Lstat(dirOf(id)); err == nil { // the copy ended while no agent ran
 		s.Track(id)
-		s.track(id).ended(exit)
+		s.track(id).recordEnd(exit)
 	}
 }
 
-// Began notes a start of a copy: its output begins where the copy had last ended, or its
-// files were opened.
+// Began records a start of a copy. The start's output begins where the copy last ended, or where its files were opened.
 func (s *Store) Began(id workload.CopyID, start int, version string) {
 	if l := s.ledgers.get(id); l != nil {
-		l.began(start, version)
+		l.recordStart(start, version)
 	}
 }
 
-// Paths returns the absolute paths of the live files, whether they exist or not.
+// Paths returns the absolute paths of a copy's current log files, whether they exist or not.
 func (s *Store) Paths(id workload.CopyID) (stdout, stderr string) {
 	dir := s.Dir(id)
-	return filepath.Join(dir, live(Stdout)), filepath.Join(dir, live(Stderr))
+	return filepath.Join(dir, liveFileName(Stdout)), filepath.Join(dir, liveFileName(Stderr))
 }
 
 // Dir returns the absolute path of the directory with a copy's files and pipes.
@@ -248,13 +251,14 @@ func (s *Store) Dir(id workload.CopyID) string { return filepath.Join(s.cfg.Dir,
 // Purge removes all output of a copy that does not run.
 func (s *Store) Purge(id workload.CopyID) error {
 	l := s.track(id)
-	l.disk.Lock()
-	defer l.disk.Unlock()
-	for _, name := range names {
+	l.diskMu.Lock()
+	defer l.diskMu.Unlock()
+	for _, name := range streamNames {
 		st := s.stream(id, name)
 		st.mu.Lock()
 		defer st.mu.Unlock()
 	}
+
 	err := s.root.RemoveAll(dirOf(id))
 	if errors.Is(err, unix.ENOTEMPTY) { // the collector has just written the last output
 		err = s.root.RemoveAll(dirOf(id))
@@ -287,7 +291,7 @@ func copiesIn(root *os.Root, app string) (ids []workload.CopyID) {
 func (s *Store) stream(id workload.CopyID, name string) *stream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	k := key{id, name}
+	k := streamKey{id, name}
 	st := s.streams[k]
 	if st == nil {
 		s.first.Do(func() { close(s.used) })
@@ -306,12 +310,12 @@ func (s *Store) makeDir(id workload.CopyID) (*os.File, error) {
 
 func dirOf(id workload.CopyID) string { return filepath.Join(id.App, strconv.Itoa(id.N)) }
 
-func live(name string) string { return name + ".log" }
+func liveFileName(name string) string { return name + ".log" }
 
-// openLive opens the live file for a copy that writes to it itself.
+// openLive opens the current log file of a stream, for a copy that writes to it directly.
 func openLive(dir *os.File, name string, own Owner) (*os.File, error) {
-	_ = unix.Unlinkat(int(dir.Fd()), pipeName(name), 0) // a pipe would say that the copy writes there
-	f, err := openKind(dir, live(name), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0)
+	_ = unix.Unlinkat(int(dir.Fd()), pipeName(name), 0) // readers would take a pipe as a sign that the copy writes there
+	f, err := openKind(dir, liveFileName(name), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0)
 	if err != nil || own == Self {
 		return f, err
 	}

@@ -15,7 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -100,7 +100,7 @@ func TestReadAndResume(t *testing.T) {
 
 // The last lines are the same however long lines are, within the last MiB.
 func TestTailOfLongLines(t *testing.T) {
-	for _, long := range []int{1, 100, glanceBytes - 1, glanceBytes, glanceBytes + 1, 70_000, 400_000} {
+	for _, long := range []int{1, 100, firstTailBytes - 1, firstTailBytes, firstTailBytes + 1, 70_000, 400_000} {
 		s := store(t, 64<<20)
 		out, _ := opened(t, s)
 		var want string
@@ -186,7 +186,7 @@ func TestReopen(t *testing.T) {
 
 // A follower misses nothing while the files rotate under it. The writer waits
 // for each rotation's end: what is written in the middle of one may be lost.
-func TestFollow(t *testing.T) {
+func TestFollowAcrossRotations(t *testing.T) {
 	s := store(t, 200)
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
@@ -194,7 +194,7 @@ func TestFollow(t *testing.T) {
 	run := make(chan error, 1)
 	go func() {
 		var err error
-		for err == nil && pause.For(ctx, time.Millisecond) {
+		for err == nil && sleep.For(ctx, time.Millisecond) {
 			writing.Lock()
 			err = s.Rotate()
 			writing.Unlock()
@@ -244,7 +244,7 @@ func TestFollow(t *testing.T) {
 }
 
 // Run bounds the files of copies that go on writing, and loses next to nothing.
-func TestRun(t *testing.T) {
+func TestRunLimitsFileSizes(t *testing.T) {
 	s := store(t, 1000)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -273,7 +273,7 @@ func TestRun(t *testing.T) {
 }
 
 // The copy has its own file open for writing and may do with it what it likes.
-func TestHostileWriter(t *testing.T) {
+func TestCopyThatTampersWithItsLogFile(t *testing.T) {
 	s := store(t, 1000)
 	out, _ := opened(t, s)
 	fmt.Fprint(out, strings.Repeat("x", 500)+"\n")
@@ -365,7 +365,7 @@ func TestRotateWithoutRoom(t *testing.T) {
 	}
 }
 
-func TestConfig(t *testing.T) {
+func TestInvalidConfigIsRefused(t *testing.T) {
 	for _, bad := range []Config{{}, {Dir: "x", Keep: 1}, {Dir: "x", MaxBytes: -1}} {
 		if _, err := New(bad); err == nil {
 			t.Errorf("%+v was accepted", bad)

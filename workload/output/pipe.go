@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pipeName is the named pipe of a stream. It is hidden, because `cat *` would wait for it and
-// take output out of it.
+// pipeName returns the file name of a stream's named pipe. It is a hidden name, because `cat *` would block on the pipe
+// and take output out of it.
 func pipeName(name string) string { return "." + name + ".pipe" }
 
 // openPipe makes a named pipe in dir if it is missing, and opens it. Its mode lets a copy open
@@ -31,19 +31,19 @@ func openPipe(dir *os.File, name string, flag int) (*os.File, error) {
 	return f, nil
 }
 
-// readEnd opens the pipe at a path below dir for reading. Reads from it do not wait.
-func readEnd(dir int, path string) (fd int, err error) {
+// openReadEnd opens the pipe at a path below dir for non-blocking reads.
+func openReadEnd(dir int, path string) (fd int, err error) {
 	return unix.Openat(dir, path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 }
 
-// control calls do with the descriptor of f, and reports whether f is still open.
-func control(f *os.File, do func(fd int)) bool {
+// withFD calls do with the descriptor of f, and reports whether f is still open.
+func withFD(f *os.File, do func(fd int)) bool {
 	raw, err := f.SyscallConn()
 	return err == nil && raw.Control(func(fd uintptr) { do(int(fd)) }) == nil
 }
 
-// unread returns the number of bytes in a pipe.
-func unread(fd int) int64 {
+// unreadBytes returns the number of bytes in a pipe.
+func unreadBytes(fd int) int64 {
 	n, _ := unix.IoctlGetUint32(fd, unix.TIOCINQ) // not a pipe: 0
 	return int64(n)
 }

@@ -8,22 +8,21 @@ import (
 	"io/fs"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Limits of one read: a chunk, and how far back Tail looks, at first and at last.
+// Limits of reads: the size of a chunk, and how far back the search for the last lines looks at first and at most.
 const (
-	chunkBytes  = 64 << 10
-	glanceBytes = 8 << 10
-	tailBytes   = 1 << 20
-	lastBytes   = 32 << 10 // of each stream, to find out why a copy has ended
-	followEvery = 100 * time.Millisecond
+	chunkBytes     = 64 << 10
+	firstTailBytes = 8 << 10
+	maxTailBytes   = 1 << 20
+	lastRunBytes   = 32 << 10 // read from the end of each stream, to find out why a copy has ended
+	followEvery    = 100 * time.Millisecond
 )
 
-// Cursor is a place in a copy's output, in bytes written before it. It stays
-// valid when files rotate; a place that is no longer kept means the oldest byte
-// that is.
+// Cursor is a position in a copy's output: for each stream, the number of bytes written before it. It stays valid when
+// files rotate. If the position is no longer kept, reading begins at the oldest byte that is.
 type Cursor struct {
 	Stdout int64 `json:"stdout"`
 	Stderr int64 `json:"stderr"`
@@ -34,16 +33,16 @@ type Cursor struct {
 type Chunk struct {
 	Stream  string
 	Data    []byte // valid until the callback returns
-	Next    Cursor // to go on after this chunk
+	Next    Cursor // the position after this chunk, at which to continue
 	Time    time.Time
-	Start   int       // 1, 2, … within a placement; 0: not known
+	Start   int       // the copy's start number: 1 when placed, then counting restarts; 0 if unknown
 	Version string    // of the copy at that start; empty: not known
-	Began   time.Time // of that start
-	End               // of that start
+	Began   time.Time // when that start began
+	End               // how that start ended
 }
 
-// ReadOptions says what to read. Without Tail and Since it begins at From; the zero From
-// is the oldest byte kept.
+// ReadOptions selects the output that Read returns. Without Tail and Since, reading begins at From; the zero From is the
+// oldest byte kept.
 type ReadOptions struct {
 	From    Cursor
 	Until   *Cursor   // nil: the end
@@ -53,36 +52,35 @@ type ReadOptions struct {
 	Follow  bool      // go on until ctx ends; wait for a copy that has no output yet
 }
 
-// Read calls fn with the output of a copy in the order in which it was written
-// (see DESIGN.md for the precision). It returns at the end, or with Follow when
-// ctx ends, and with fn's error as soon as there is one. A copy without output
-// here is fs.ErrNotExist.
+// Read calls fn with the output of a copy in the order in which it was written (see DESIGN.md for the precision). It
+// returns at the end of the output, or with Follow when ctx ends. It stops at the first error of fn. If the copy has no
+// output on this host, the error is fs.ErrNotExist.
 func (s *Store) Read(ctx context.Context, id workload.CopyID, opt ReadOptions, fn func(Chunk) error) error {
 	r := s.newReader(id, opt, fn)
 	r.refresh()
-	r.until, _ = ends(r.order.streams, opt.From) // a copy may write faster than fn takes it
+	r.until, _ = streamEnds(r.order.streams, opt.From) // fix the end now: a copy may write faster than fn reads
 	if opt.Until != nil {
-		r.until = r.until.within(*opt.Until)
+		r.until = r.until.atMost(*opt.Until)
 	}
+
 	for err := r.begin(opt); ; err = nil {
 		if opt.Follow && opt.Until == nil {
-			r.until = everything
+			r.until = endOfTime
 		}
 		if err == nil {
-			err = r.pass(ctx)
+			err = r.readAvailable(ctx)
 		}
 		if err != nil && !(opt.Follow && errors.Is(err, fs.ErrNotExist)) {
 			return fmt.Errorf("read output of %s: %w", id, err)
 		}
-		if !opt.Follow || !pause.For(ctx, followEvery) {
+		if !opt.Follow || !sleep.For(ctx, followEvery) {
 			return nil
 		}
 		r.refresh()
 	}
 }
 
-// LastRun returns the end of a copy's output in the run that has just ended, or
-// else in the present one.
+// LastRun returns the last output of a copy: that of the start that has just ended, or else of the current one.
 func (s *Store) LastRun(id workload.CopyID) (string, error) {
 	var last []byte
 	r := s.newReader(id, ReadOptions{}, func(c Chunk) error {
@@ -93,34 +91,36 @@ func (s *Store) LastRun(id workload.CopyID) (string, error) {
 	if l := r.order.ledger; l != nil {
 		r.at, r.until = l.lastRun()
 	}
+
 	for i, st := range r.order.streams {
 		end, err := st.end()
 		if err != nil {
 			return "", fmt.Errorf("read output of %s: %w", id, err)
 		}
-		r.at.set(i, max(r.at.of(i), min(end, r.until.of(i))-lastBytes))
+		r.at.setOffset(i, max(r.at.offset(i), min(end, r.until.offset(i))-lastRunBytes))
 	}
-	if err := r.pass(context.Background()); err != nil {
+	if err := r.readAvailable(context.Background()); err != nil {
 		return "", fmt.Errorf("read output of %s: %w", id, err)
 	}
 	return string(last), nil
 }
 
-// tail is where the last lines before end begin. It looks further back only where
-// lines are long: it runs right after a restart and must be cheap.
-func (s *stream) tail(end int64, lines int) int64 {
-	for look := int64(glanceBytes); ; look = min(8*look, tailBytes) {
+// tailPosition returns where the given number of lines before end begins. It looks further back only if lines are long,
+// because it runs right after a restart and must be cheap.
+func (s *stream) tailPosition(end int64, lines int) int64 {
+	for look := int64(firstTailBytes); ; look = min(8*look, maxTailBytes) {
 		from := max(0, end-look)
 		buf := make([]byte, end-from)
 		fill, at := s.fill(buf, from)
 		start := tailStart(buf[:fill], lines)
-		if start > 0 || from == 0 || at > from || look == tailBytes {
+		if start > 0 || from == 0 || at > from || look == maxTailBytes {
 			return at + int64(start)
 		}
 	}
 }
 
-// fill reads the kept output from a position on, and returns where that begins.
+// fill reads output from pos on into buf. It returns the number of bytes and their real position, which is later if pos
+// was rotated away.
 func (s *stream) fill(buf []byte, pos int64) (fill int, at int64) {
 	at = pos
 	for fill < len(buf) {
@@ -149,12 +149,12 @@ func tailStart(b []byte, lines int) int {
 	return i + 1
 }
 
-// peek returns a stream to read: a tracked one with its lock, else one of its
-// own, so that reading leaves nothing behind.
-func (s *Store) peek(id workload.CopyID, name string) *stream {
+// streamForReading returns the store's stream if the copy is tracked, so that its lock is shared. Otherwise it returns a
+// temporary stream, so that reading leaves no state behind.
+func (s *Store) streamForReading(id workload.CopyID, name string) *stream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if st := s.streams[key{id, name}]; st != nil {
+	if st := s.streams[streamKey{id, name}]; st != nil {
 		return st
 	}
 	return s.newStream(id, name)

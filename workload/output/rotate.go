@@ -9,12 +9,12 @@ import (
 	"path/filepath"
 )
 
-// Rotate bounds the files that copies write to themselves. The collector bounds the others. An
-// error about one stream does not keep the others from being bounded.
+// Rotate rotates the log files that copies write to directly, if they are too large. The collector rotates the others.
+// An error about one stream does not stop the rotation of the others.
 func (s *Store) Rotate() error { return s.rotate(false) }
 
-// rotate is Rotate. With piped it also bounds the files of streams that have a pipe: after a
-// downgrade a copy may have been started without it.
+// rotate implements Rotate. With piped it also checks the files of streams that have a pipe, because after a downgrade a
+// copy may have been started without its pipe.
 func (s *Store) rotate(piped bool) error {
 	s.mu.Lock()
 	all := make([]*stream, 0, len(s.streams))
@@ -22,6 +22,7 @@ func (s *Store) rotate(piped bool) error {
 		all = append(all, st)
 	}
 	s.mu.Unlock()
+
 	var errs []error
 	for _, st := range all {
 		limit := s.cfg.MaxBytes
@@ -38,16 +39,16 @@ func (s *Store) rotate(piped bool) error {
 	return errors.Join(errs...)
 }
 
-// rotate copies the live file to a new piece and truncates it, if it is larger
-// than limit. Output written between the last read and the truncation is lost
-// (microseconds). Output more than twice limit before the end is skipped, so that
-// a copy that makes a file of a terabyte of holes costs no more than any other. If
-// the disk is full the output is dropped rather than left to grow.
+// rotate copies the current log file to a new rotated file and truncates it, if it is larger than limit. Output written
+// between the last read and the truncation is lost (microseconds). Output more than twice limit before the end is
+// skipped, so that a sparse file of a terabyte costs no more than any other. If the disk is full, the output is dropped
+// rather than left to grow.
 func (s *stream) rotate(limit int64, keep int) error {
-	info, err := os.Lstat(s.path(live(s.name)))
+	info, err := os.Lstat(s.path(liveFileName(s.name)))
 	if err != nil || info.Size() <= limit {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.listed.Store(nil)
@@ -56,23 +57,24 @@ func (s *stream) rotate(limit int64, keep int) error {
 		return err
 	}
 	defer dir.Close()
-	src, err := openat(dir, live(s.name), os.O_RDWR, 0)
+	src, err := openat(dir, liveFileName(s.name), os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
 	defer src.Close()
+
 	ps, err := s.pieces()
 	if err != nil {
 		return err
 	}
-	copyErr := s.copyOut(dir, src, base(ps), limit)
+	copyErr := s.copyOut(dir, src, endOfPieces(ps), limit)
 	if err := src.Truncate(0); err != nil {
 		return errors.Join(copyErr, err)
 	}
 	if copyErr != nil {
 		return fmt.Errorf("output is lost: %w", copyErr)
 	}
-	return s.drop(keep)
+	return s.dropOldest(keep)
 }
 
 func (s *stream) copyOut(dir, src *os.File, base, limit int64) error {
@@ -81,6 +83,7 @@ func (s *stream) copyOut(dir, src *os.File, base, limit int64) error {
 		return err
 	}
 	from := max(0, info.Size()-2*limit)
+
 	tmp := filepath.Join(s.dir, "."+s.name+".tmp")
 	if err := s.root.RemoveAll(tmp); err != nil {
 		return err
@@ -90,6 +93,7 @@ func (s *stream) copyOut(dir, src *os.File, base, limit int64) error {
 		return err
 	}
 	defer dst.Close()
+
 	// Read to the current end, with a bound, because the copy may still be writing.
 	rest := io.NewSectionReader(src, from, 3*limit)
 	if _, err := io.Copy(dst, rest); err != nil {
@@ -104,24 +108,24 @@ func (s *stream) copyOut(dir, src *os.File, base, limit int64) error {
 	return err
 }
 
-// retire rotates a live file that no copy has open: it becomes the newest piece.
-func (f files) retire(keep int) error {
+// rotateByRename rotates a log file that no copy has open, by renaming it and creating an empty one.
+func (f streamFiles) rotateByRename(keep int) error {
 	ps, err := f.pieces()
 	if err != nil {
 		return err
 	}
-	if err := f.root.Rename(filepath.Join(f.dir, live(f.name)), filepath.Join(f.dir, pieceName(f.name, base(ps)))); err != nil {
+	if err := f.root.Rename(filepath.Join(f.dir, liveFileName(f.name)), filepath.Join(f.dir, pieceName(f.name, endOfPieces(ps)))); err != nil {
 		return err
 	}
-	next, err := f.open(live(f.name), os.O_WRONLY|os.O_CREATE)
+	next, err := f.open(liveFileName(f.name), os.O_WRONLY|os.O_CREATE)
 	if err == nil {
 		err = next.Close()
 	}
-	return errors.Join(err, f.drop(keep))
+	return errors.Join(err, f.dropOldest(keep))
 }
 
-// drop removes the oldest pieces over keep files, the live one counted.
-func (f files) drop(keep int) error {
+// dropOldest removes the oldest rotated files until keep files remain, including the current one.
+func (f streamFiles) dropOldest(keep int) error {
 	ps, err := f.pieces()
 	if err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Run is one placement of a copy: its first start and the restarts after it. For a job that is one
-// run with its tries.
+// Run describes the output of a copy from its first start through all restarts after it. For a job that is one run with
+// its retries.
 type Run struct {
 	Version     string
 	Starts      int
@@ -18,7 +18,7 @@ type Run struct {
 	From, Until Cursor
 }
 
-// End is how and when a start ended. It is zero while that is not known.
+// End is how and when a start of a copy ended. It is zero while that is not known.
 type End struct {
 	Exit  string // one word: see Store.Ended
 	Ended time.Time
@@ -28,18 +28,19 @@ type End struct {
 func (s *Store) Runs(id workload.CopyID) []Run {
 	r := s.newReader(id, ReadOptions{}, nil)
 	r.refresh()
-	end, _ := ends(r.order.streams, Cursor{})
+	end, _ := streamEnds(r.order.streams, Cursor{})
 	return groupStarts(r.order.runs, end)
 }
 
-// groupStarts puts starts together to runs. A run begins where the start number does not grow.
-func groupStarts(starts []run, end Cursor) (runs []Run) {
+// groupStarts groups consecutive starts into runs. A new run begins where the start number does not grow, or the version
+// changes.
+func groupStarts(starts []startRecord, end Cursor) (runs []Run) {
 	for i, st := range starts {
 		if i == 0 || st.start <= starts[i-1].start || st.version != starts[i-1].version {
 			if i > 0 {
 				runs[len(runs)-1].Until = st.at
 			}
-			runs = append(runs, Run{Version: st.version, Began: st.when, From: st.at, Until: end.beyond(st.at)})
+			runs = append(runs, Run{Version: st.version, Began: st.when, From: st.at, Until: end.atLeast(st.at)})
 		}
 		last := &runs[len(runs)-1]
 		last.Starts, last.End = max(st.start, 1), st.End
@@ -48,7 +49,7 @@ func groupStarts(starts []run, end Cursor) (runs []Run) {
 }
 
 // readStarts reads the file of starts in a copy's directory; nil if there is none.
-func readStarts(dir string) []run {
+func readStarts(dir string) []startRecord {
 	b, _ := os.ReadFile(filepath.Join(dir, runsFile))
 	return parseRuns(b)
 }

@@ -12,8 +12,7 @@ import (
 // maxScan bounds the bytes of one stream that one Scan reads, and so the CPU time that a flood costs.
 const maxScan = 1 << 20
 
-// Scanner reads the new lines of a copy. It costs the collector nothing, because it reads what
-// that has written.
+// Scanner reads the new output lines of a copy. It adds no load to the collector, because it reads the collector's files.
 type Scanner struct {
 	store   *Store
 	id      workload.CopyID
@@ -29,24 +28,24 @@ func (s *Store) NewScanner(id workload.CopyID) *Scanner {
 }
 
 func (s *Scanner) end() Cursor {
-	var streams [len(names)]*stream
-	for i, name := range names {
-		streams[i] = s.store.peek(s.id, name)
+	var streams [len(streamNames)]*stream
+	for i, name := range streamNames {
+		streams[i] = s.store.streamForReading(s.id, name)
 	}
-	end, _ := ends(streams, s.at)
+	end, _ := streamEnds(streams, s.at)
 	return end
 }
 
-// Scan calls visit for each whole line since the last call, without its line ending. ended reports
-// whether the process that wrote the line has exited. Of a flood, Scan reads only the last part.
+// Scan calls visit for each whole line since the last call, without its line ending. ended reports whether the process
+// that wrote the line has exited. If a stream has grown by more than maxScan, Scan reads only the last part.
 func (s *Scanner) Scan(ctx context.Context, visit func(line []byte, ended bool)) error {
 	end := s.end()
 	if end == s.at {
 		return nil
 	}
-	for i, name := range names {
-		if newest := end.of(i) - maxScan; newest > s.at.of(i) || end.of(i) < s.at.of(i) { // a flood, or a purge
-			s.at.set(i, max(newest, 0))
+	for i, name := range streamNames {
+		if newest := end.offset(i) - maxScan; newest > s.at.offset(i) || end.offset(i) < s.at.offset(i) { // a flood, or a purge
+			s.at.setOffset(i, max(newest, 0))
 			delete(s.partial, name)
 		}
 	}

@@ -12,42 +12,44 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// source is the collector's end of one stream. It reaches its files through the open root alone,
-// because data_dir may be renamed while the collector runs.
+// source is one output stream as the collector sees it: a pipe and the files that it is drained into. It reaches the
+// files only through the open root, because data_dir may be renamed while the collector runs.
 type source struct {
-	files
-	id     workload.CopyID
-	fd     int // of the pipe
-	inode  uint64
-	lost   int64  // bytes dropped since the last write
-	why    error  // of the last drop
-	unit   string // empty: the stream is not for the journal
-	vacant bool   // the pipe has no writer
-	lines  journalLines
+	streamFiles
+	id        workload.CopyID
+	fd        int // of the pipe
+	inode     uint64
+	lost      int64  // bytes dropped since the last write
+	lossCause error  // the cause of the last drop
+	unit      string // the copy's systemd unit; empty if the stream does not go to the journal
+	noWriter  bool   // the pipe has no writer
+	lines     journalLines
 }
 
 // drain moves at most len(buf) bytes from the pipe to the live file, and returns their number. If
 // the stream goes to the journal, buf has them. io.EOF means that the pipe has no writers.
 //
-// Splice leaves each byte in the pipe or in the file, whenever the collector is killed. If the
-// file takes nothing, the bytes are dropped, so that a full disk holds up no copy.
+// With splice, each byte is either in the pipe or in the file, whenever the collector is killed. If the file accepts
+// nothing, the bytes are dropped, so that a full disk blocks no copy.
 func (s *source) drain(buf []byte, cfg Config) (n int, err error) {
-	if unread(s.fd) > 0 {
+	if unreadBytes(s.fd) > 0 {
 		_, s.unit = filepath.Split(s.unitFile())
-		n, _ = s.extend(cfg, func(file *os.File, at int64) (int, error) { return s.splice(file, at, buf) })
+		n, _ = s.appendToLog(cfg, func(file *os.File, at int64) (int, error) { return s.splice(file, at, buf) })
 	}
 	if n > 0 {
 		return n, nil
 	}
+
+	// The pipe is empty or closed, or splice has failed. A plain read finds out which, and frees the pipe.
 	if n, err = unix.Read(s.fd, buf); n == 0 {
 		return 0, io.EOF
 	}
 	if err != nil {
 		return 0, nil //nolint:nilerr // the pipe is empty
 	}
-	written, err := s.extend(cfg, func(file *os.File, at int64) (int, error) { return unix.Pwrite(int(file.Fd()), buf[:n], at) })
+	written, err := s.appendToLog(cfg, func(file *os.File, at int64) (int, error) { return unix.Pwrite(int(file.Fd()), buf[:n], at) })
 	if s.lost += int64(n - max(written, 0)); err != nil {
-		s.why = err
+		s.lossCause = err
 	}
 	return n, nil
 }
@@ -58,10 +60,10 @@ func (s *source) openPipe() (fd int, err error) {
 		return -1, err
 	}
 	defer dir.Close()
-	return readEnd(int(dir.Fd()), pipeName(s.name))
+	return openReadEnd(int(dir.Fd()), pipeName(s.name))
 }
 
-// unitFile returns the path of the copy's unit, empty if it has none.
+// unitFile returns the path of the file of the copy's systemd unit, or "" if it has none.
 func (s *source) unitFile() string {
 	file, _ := s.root.Readlink(filepath.Join(s.dir, unitLink))
 	return file
@@ -82,17 +84,18 @@ func (s *source) splice(file *os.File, at int64, buf []byte) (int, error) {
 	return int(n), err
 }
 
-// extend calls write with the live file and its size, and rotates a file that is then too large.
-// It opens the file each time, so that the file or its directory may be deleted meanwhile.
-func (s *source) extend(cfg Config, write func(file *os.File, at int64) (int, error)) (int, error) {
-	file, err := s.open(live(s.name), os.O_RDWR|os.O_CREATE)
+// appendToLog calls write with the current log file and its size, and rotates the file if it is then too large. It opens
+// the file each time, so that the file or its directory may be deleted meanwhile.
+func (s *source) appendToLog(cfg Config, write func(file *os.File, at int64) (int, error)) (int, error) {
+	file, err := s.open(liveFileName(s.name), os.O_RDWR|os.O_CREATE)
 	if errors.Is(err, os.ErrNotExist) && s.hasWriter() && s.root.MkdirAll(s.dir, 0o700) == nil { // a purged copy has no writer
-		file, err = s.open(live(s.name), os.O_RDWR|os.O_CREATE)
+		file, err = s.open(liveFileName(s.name), os.O_RDWR|os.O_CREATE)
 	}
 	if err != nil {
 		return 0, err
 	}
 	defer file.Close()
+
 	size, err := file.Seek(0, io.SeekEnd)
 	if err == nil && s.lost > 0 {
 		size, err = s.noteLoss(file, size)
@@ -100,9 +103,10 @@ func (s *source) extend(cfg Config, write func(file *os.File, at int64) (int, er
 	if err != nil {
 		return 0, err
 	}
+
 	n, err := write(file, size)
 	if size+int64(n) > cfg.MaxBytes {
-		_ = s.retire(cfg.Keep) // tried again with the next output
+		_ = s.rotateByRename(cfg.Keep) // tried again with the next output
 	}
 	return n, err
 }
@@ -112,13 +116,13 @@ func (s *source) hasWriter() bool {
 	return hangups == 0
 }
 
-// noteLoss writes a line about dropped output, and returns the new size. It first makes sure that
-// there is room for more than that line.
+// noteLoss appends a line about dropped output to file, and returns the new size. It first makes sure that there is free
+// space for more than that line.
 func (s *source) noteLoss(file *os.File, size int64) (int64, error) {
 	if err := unix.Fallocate(int(file.Fd()), unix.FALLOC_FL_KEEP_SIZE, size, chunkBytes); err == unix.ENOSPC || err == unix.EDQUOT { //nolint:errorlint // a bare errno
 		return size, err
 	}
-	n, err := file.WriteAt(fmt.Appendf(nil, "\nganglion: %d bytes of output are lost: %v\n", s.lost, s.why), size)
+	n, err := file.WriteAt(fmt.Appendf(nil, "\nganglion: %d bytes of output are lost: %v\n", s.lost, s.lossCause), size)
 	if err == nil {
 		s.lost = 0
 	}

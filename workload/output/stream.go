@@ -20,53 +20,52 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// stream is stdout or stderr of a copy: its rotated pieces, then the live file, then the bytes
-// that wait in its pipe. A position in it is absolute: the number of bytes the copy has written
-// before, so that it stays valid when the file rotates. Each piece carries in its name the
-// position of its first byte (stdout.00000000000000000000.log); the live file begins where the
-// last piece ends.
+// stream is stdout or stderr of a copy. It consists of the rotated files ("pieces"), then the current log file (the
+// "live" file), then the bytes that wait in its pipe. A position in it is the number of bytes that the copy has written
+// before, so it stays valid when the file rotates. The name of each piece has the position of its first byte
+// (stdout.00000000000000000000.log); the live file begins where the last piece ends.
 //
 // The collector appends and rotates in another process, so each read is checked afterwards, and
 // repeated if the files have changed under it. mu is held for reading by each read and for
 // writing by the store's own rotation.
 type stream struct {
-	files
-	dirPath, livePath string // absolute; joined once, because they are measured before each restart
+	streamFiles
+	dirPath, livePath string // absolute; cached because both are stat'ed before each restart
 
 	mu     sync.RWMutex
 	pipe   atomic.Pointer[os.File] // a read end, which keeps unread output alive; nil: not open
-	listed atomic.Pointer[listing]
+	listed atomic.Pointer[cachedBase]
 
 	growth  sync.Mutex // guards the next two
-	written int64      // the end of the live file at the last call of grown
+	written int64      // the end of the live file at the last call of tryEnd
 	reached int64      // the result of that call
 }
 
-// files names the files of a stream.
-type files struct {
+// streamFiles locates the log files of one output stream.
+type streamFiles struct {
 	root *os.Root
 	dir  string // below root
 	name string
 }
 
-func (f files) path(file string) string { return filepath.Join(f.root.Name(), f.dir, file) }
+func (f streamFiles) path(file string) string { return filepath.Join(f.root.Name(), f.dir, file) }
 
 func (s *Store) newStream(id workload.CopyID, name string) *stream {
-	f := files{s.root, dirOf(id), name}
-	return &stream{files: f, dirPath: f.path(""), livePath: f.path(live(name))}
+	f := streamFiles{s.root, dirOf(id), name}
+	return &stream{streamFiles: f, dirPath: f.path(""), livePath: f.path(liveFileName(name))}
 }
 
-// listing is the position of the live file's first byte. It holds until the directory changes.
-type listing struct {
+// cachedBase caches the position of the first byte of the current log file. It is valid until the directory changes.
+type cachedBase struct {
 	base    int64
-	changed time.Time // of the directory
+	changed time.Time // the directory's modification time
 }
 
-// timeGrain is the coarsest precision of a file system's times. A younger time of a directory
-// does not show the next change.
-const timeGrain = 2 * time.Second
+// mtimeResolution is the coarsest precision of a file system's timestamps. If a directory was modified more recently
+// than this, another change may leave its timestamp as it is.
+const mtimeResolution = 2 * time.Second
 
-// extent is a stream at one moment.
+// extent is the size of an output stream at one moment.
 type extent struct {
 	base  int64 // the position of the live file's first byte
 	size  int64 // of the live file
@@ -77,21 +76,21 @@ type extent struct {
 func (e extent) written() int64 { return e.base + e.size }
 func (e extent) end() int64     { return e.written() + e.piped }
 
-// tries bounds the repetitions of a read while the collector moves output.
-const tries = 16
+// maxReadTries limits the repetitions of a read while the collector moves output.
+const maxReadTries = 16
 
-var errRotates = errors.New("the file rotates")
+var errRotating = errors.New("the file rotates")
 
-// grown returns the position after the last byte, and when that was written. It does not wait for
-// a rotation. The position goes back only if the file was truncated, not if the collector had to
-// drop output.
-func (s *stream) grown() (pos int64, wrote time.Time, err error) {
+// tryEnd returns the position after the last byte, and when that was written. During a rotation it fails instead of
+// waiting. The position goes back only if the file was truncated, not if the collector had to drop output.
+func (s *stream) tryEnd() (pos int64, wrote time.Time, err error) {
 	if !s.mu.TryRLock() {
-		return 0, time.Time{}, errRotates
+		return 0, time.Time{}, errRotating
 	}
 	defer s.mu.RUnlock()
 	s.growth.Lock()
 	defer s.growth.Unlock()
+
 	e, err := s.measure()
 	if err != nil {
 		return 0, time.Time{}, err
@@ -111,50 +110,51 @@ func (s *stream) end() (int64, error) {
 	return e.end(), err
 }
 
-// measure returns the extent. The collector moves bytes by splice, which holds the pipe's lock
-// until they are in the file. So the file's size and the pipe's count add up, if the size is the
-// same before and after the count.
+// measure returns the current size of the stream, including the bytes in its pipe. The collector moves bytes by splice,
+// which holds the pipe's lock until they are in the file. So the file's size and the pipe's count add up, if the size is
+// the same before and after the count.
 func (s *stream) measure() (e extent, err error) {
 	var piped int64
 	var pipe unix.Stat_t
-	s.withPipe(func(fd int) { piped, _ = unread(fd), unix.Fstat(fd, &pipe) })
+	s.withPipe(func(fd int) { piped, _ = unreadBytes(fd), unix.Fstat(fd, &pipe) })
 	e, err = s.measureFile()
-	for try := 0; err == nil && piped > 0 && try < tries; try++ {
+	for try := 0; err == nil && piped > 0 && try < maxReadTries; try++ {
 		before := e
-		piped = s.piped()
+		piped = s.pipedBytes()
 		if e, err = s.measureFile(); err == nil && e.written() == before.written() && piped > 0 {
 			e.piped = piped
 			break
 		}
 	}
+
 	if e.piped > 0 {
 		e.wrote = time.Now()
 	}
-	// The pipe has the copy's own time, which orders the streams. On overlayfs it never changes.
-	if own := time.Unix(pipe.Mtim.Unix()); e.wrote.Sub(own) < lumped {
+	// The pipe's mtime is when the copy itself wrote, which orders the streams. On overlayfs it never changes.
+	if own := time.Unix(pipe.Mtim.Unix()); e.wrote.Sub(own) < markMergeWindow {
 		e.wrote = own
 	}
 	return e, err
 }
 
-// piped returns the number of bytes in the pipe.
-func (s *stream) piped() (n int64) {
-	s.withPipe(func(fd int) { n = unread(fd) })
+// pipedBytes returns the number of bytes in the pipe.
+func (s *stream) pipedBytes() (n int64) {
+	s.withPipe(func(fd int) { n = unreadBytes(fd) })
 	return n
 }
 
 // withPipe calls do with a read end of the stream's pipe, if it has one.
 func (s *stream) withPipe(do func(fd int)) {
-	if held := s.pipe.Load(); held != nil && control(held, do) {
+	if held := s.pipe.Load(); held != nil && withFD(held, do) {
 		return
 	}
-	if fd, err := readEnd(unix.AT_FDCWD, s.path(pipeName(s.name))); err == nil {
+	if fd, err := openReadEnd(unix.AT_FDCWD, s.path(pipeName(s.name))); err == nil {
 		do(fd)
 		unix.Close(fd)
 	}
 }
 
-// holdPipe opens the stream's pipe until dropPipe, if it has one.
+// holdPipe keeps a read end of the stream's pipe open until dropPipe, if the stream has a pipe.
 func (s *stream) holdPipe() {
 	var held *os.File
 	if dir, err := s.openDir(); err == nil {
@@ -166,15 +166,15 @@ func (s *stream) holdPipe() {
 
 func (s *stream) dropPipe() { s.pipe.Swap(nil).Close() }
 
-// source is the path that the copy writes to.
-func (s *stream) source() string {
+// writePath returns the path that the copy writes to: the pipe if there is one, or else the log file.
+func (s *stream) writePath() string {
 	if s.pipe.Load() != nil {
 		return s.path(pipeName(s.name))
 	}
 	return s.livePath
 }
 
-// measureFile returns the extent without the pipe.
+// measureFile returns the size of the stream without the bytes in its pipe.
 func (s *stream) measureFile() (extent, error) {
 	if l := s.listed.Load(); l != nil {
 		var file, dir unix.Stat_t
@@ -182,29 +182,30 @@ func (s *stream) measureFile() (extent, error) {
 			return extent{base: l.base, size: file.Size, wrote: time.Unix(file.Mtim.Unix())}, nil
 		}
 	}
+
 	dir, err := os.Lstat(s.dirPath)
 	if err != nil {
 		return extent{}, err
 	}
-	settled := time.Since(dir.ModTime()) > timeGrain
-	e, err := s.list()
+	settled := time.Since(dir.ModTime()) > mtimeResolution
+	e, err := s.measureByListing()
 	if err == nil && settled {
-		s.listed.Store(&listing{e.base, dir.ModTime()})
+		s.listed.Store(&cachedBase{e.base, dir.ModTime()})
 	}
 	return e, err
 }
 
-// list is measureFile by the names in the directory. The size of the live file counts if the
-// pieces end at the same position before and after it is read. A stream begins without pieces.
-func (f files) list() (extent, error) {
+// measureByListing returns the size of the stream's files by listing their directory. It accepts the size of the current
+// log file only if no rotation happened while that was read. The first attempt assumes that there are no rotated files.
+func (f streamFiles) measureByListing() (extent, error) {
 	var before int64
-	for range tries {
-		info, liveErr := os.Lstat(f.path(live(f.name)))
+	for range maxReadTries {
+		info, liveErr := os.Lstat(f.path(liveFileName(f.name)))
 		switch ps, err := f.pieces(); {
 		case err != nil:
 			return extent{}, err
-		case base(ps) != before:
-			before = base(ps)
+		case endOfPieces(ps) != before:
+			before = endOfPieces(ps)
 		case liveErr == nil:
 			return extent{base: before, size: info.Size(), wrote: info.ModTime()}, nil
 		case errors.Is(liveErr, fs.ErrNotExist): // in the middle of a rotation, or removed by a user
@@ -213,15 +214,15 @@ func (f files) list() (extent, error) {
 			return extent{}, liveErr
 		}
 	}
-	return extent{}, errRotates
+	return extent{}, errRotating
 }
 
-// readAt reads at an absolute position and returns where it really read: later, if
-// that is no longer kept; at the end, if the file was truncated.
+// readAt reads at the absolute position pos, and returns the position at which it really read. That is later than pos if
+// pos was rotated away, and the end of the stream if the file was truncated.
 func (s *stream) readAt(buf []byte, pos int64) (n int, at int64, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	for range tries {
+	for range maxReadTries {
 		var e, after extent
 		if e, err = s.measure(); err != nil {
 			return 0, pos, err
@@ -234,16 +235,16 @@ func (s *stream) readAt(buf []byte, pos int64) (n int, at int64, err error) {
 			return n, at, err
 		}
 	}
-	return 0, pos, errRotates
+	return 0, pos, errRotating
 }
 
-// readIn is readAt for a stream that keeps the extent e meanwhile.
+// readIn makes one attempt of readAt, assuming that the stream still has the extent e.
 func (s *stream) readIn(e extent, buf []byte, pos int64) (n int, at int64, err error) {
 	switch {
 	case pos < e.base:
 		return s.readPiece(buf, pos)
 	case pos < e.written():
-		n, err = s.readFile(live(s.name), buf, pos-e.base)
+		n, err = s.readFile(liveFileName(s.name), buf, pos-e.base)
 	case pos < e.end():
 		s.withPipe(func(fd int) {
 			waiting := peekPipe(fd)
@@ -253,20 +254,20 @@ func (s *stream) readIn(e extent, buf []byte, pos int64) (n int, at int64, err e
 	return n, min(pos, e.end()), err
 }
 
-type piece struct {
+type rotatedFile struct {
 	file        string
 	start, size int64
 }
 
 func pieceName(name string, start int64) string { return fmt.Sprintf("%s.%020d.log", name, start) }
 
-// pieces lists the rotated pieces, oldest first.
-func (f files) pieces() ([]piece, error) {
+// pieces lists the rotated log files, oldest first.
+func (f streamFiles) pieces() ([]rotatedFile, error) {
 	entries, err := os.ReadDir(f.path("")) // the same through root would stat every entry
 	if err != nil {
 		return nil, err
 	}
-	var ps []piece
+	var ps []rotatedFile
 	for _, e := range entries {
 		num, ok := strings.CutPrefix(e.Name(), f.name+".")
 		num, ok2 := strings.CutSuffix(num, ".log")
@@ -275,14 +276,14 @@ func (f files) pieces() ([]piece, error) {
 			continue
 		}
 		if info, err := e.Info(); err == nil && info.Mode().IsRegular() {
-			ps = append(ps, piece{e.Name(), start, info.Size()})
+			ps = append(ps, rotatedFile{e.Name(), start, info.Size()})
 		}
 	}
-	slices.SortFunc(ps, func(a, b piece) int { return cmp.Compare(a.start, b.start) })
+	slices.SortFunc(ps, func(a, b rotatedFile) int { return cmp.Compare(a.start, b.start) })
 	return ps, nil
 }
 
-func base(ps []piece) int64 {
+func endOfPieces(ps []rotatedFile) int64 {
 	if len(ps) == 0 {
 		return 0
 	}
@@ -290,8 +291,8 @@ func base(ps []piece) int64 {
 	return last.start + last.size
 }
 
-// readPiece reads from the first piece that ends after pos.
-func (f files) readPiece(buf []byte, pos int64) (n int, at int64, err error) {
+// readPiece reads from the first rotated file that ends after pos.
+func (f streamFiles) readPiece(buf []byte, pos int64) (n int, at int64, err error) {
 	ps, err := f.pieces()
 	for _, p := range ps {
 		if pos >= p.start+p.size {
@@ -305,7 +306,7 @@ func (f files) readPiece(buf []byte, pos int64) (n int, at int64, err error) {
 	return 0, pos, err
 }
 
-func (f files) readFile(file string, buf []byte, off int64) (int, error) {
+func (f streamFiles) readFile(file string, buf []byte, off int64) (int, error) {
 	from, err := f.open(file, os.O_RDONLY)
 	if err != nil {
 		return 0, err
@@ -319,7 +320,7 @@ func (f files) readFile(file string, buf []byte, off int64) (int, error) {
 }
 
 // open opens a regular file in the stream's directory.
-func (f files) open(file string, flag int) (*os.File, error) {
+func (f streamFiles) open(file string, flag int) (*os.File, error) {
 	dir, err := f.openDir()
 	if err != nil {
 		return nil, err
@@ -328,4 +329,4 @@ func (f files) open(file string, flag int) (*os.File, error) {
 	return openKind(dir, file, flag, 0)
 }
 
-func (f files) openDir() (*os.File, error) { return openDir(f.root, f.dir) }
+func (f streamFiles) openDir() (*os.File, error) { return openDir(f.root, f.dir) }

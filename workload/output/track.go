@@ -6,16 +6,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Track makes Run look after a copy's files, for copies whose files an earlier
-// agent process has opened.
-func (s *Store) Track(id workload.CopyID) { s.follow(id).load() }
+// Track makes Run rotate and watch the output of a copy that an earlier agent process has started.
+func (s *Store) Track(id workload.CopyID) { s.trackAndWatch(id).load() }
 
-// follow tracks a copy, and watches the pipes or the files that it has now.
-func (s *Store) follow(id workload.CopyID) *ledger {
+// trackAndWatch tracks a copy, and watches the pipes or the files that it writes to now.
+func (s *Store) trackAndWatch(id workload.CopyID) *ledger {
 	s.tracking.Lock()
 	defer s.tracking.Unlock()
 	delete(s.released, id)
-	for _, name := range names {
+	for _, name := range streamNames {
 		s.stream(id, name).holdPipe()
 	}
 	if l := s.ledgers.get(id); l != nil {
@@ -37,22 +36,22 @@ func (s *Store) Release(id workload.CopyID) {
 	s.tracking.Lock()
 	s.released[id] = true
 	s.tracking.Unlock()
-	s.release()
+	s.untrackReleased()
 }
 
-// release untracks the released copies whose pipes are empty. The others wait for the collector:
+// untrackReleased untracks the released copies whose pipes are empty. The others wait for the collector:
 // a pipe loses its content when the last process closes it.
-func (s *Store) release() {
+func (s *Store) untrackReleased() {
 	s.tracking.Lock()
 	defer s.tracking.Unlock()
 	for id := range s.released {
 		l := s.ledgers.get(id)
-		if l != nil && slices.ContainsFunc(l.streams[:], func(st *stream) bool { return st.piped() > 0 }) {
+		if l != nil && slices.ContainsFunc(l.streams[:], func(st *stream) bool { return st.pipedBytes() > 0 }) {
 			continue
 		}
 		if delete(s.released, id); l != nil {
 			s.ledgers.drainEvents(l)
-			_ = l.flush() // a full disk costs the order, not the output
+			_ = l.flush() // a full disk loses only the order, not the output
 			s.untrack(l)
 		}
 	}
@@ -63,7 +62,7 @@ func (s *Store) untrack(l *ledger) {
 	defer s.mu.Unlock()
 	for _, st := range l.streams {
 		st.dropPipe()
-		delete(s.streams, key{l.id, st.name})
+		delete(s.streams, streamKey{l.id, st.name})
 	}
 	s.ledgers.remove(l)
 }

@@ -9,24 +9,23 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/inotify"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/inotify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// gather is how long events are collected after the first. It bounds how often the
-// agent reads the sizes, not the precision of the order.
-const gather = 5 * time.Millisecond
+// eventBatchDelay is how long inotify events are collected after the first. It limits how often the agent reads the
+// sizes, not the precision of the order.
+const eventBatchDelay = 5 * time.Millisecond
 
-// mostTurns bounds the events that are taken in at once.
-const mostTurns = 1 << 14
+// maxEventsPerBatch limits the inotify events that are processed at once.
+const maxEventsPerBatch = 1 << 14
 
-// A copy is not watched for a while if it writes more than floodBytes between two
-// checks, or more than rushBytes in each of rushLooks consecutive checks: 6 MB/s
-// for a tenth of a second.
+// inotify stops watching a copy for a while if the copy writes more than floodBytes between two checks, or more than
+// busyBytes in each of maxBusyChecks consecutive checks, which is 6 MB/s for a tenth of a second.
 const (
-	floodBytes = 256 << 10
-	rushBytes  = 32 << 10
-	rushLooks  = 20
+	floodBytes    = 256 << 10
+	busyBytes     = 32 << 10
+	maxBusyChecks = 20
 )
 
 // watcher learns from inotify which streams are written, in which order. A watch
@@ -39,8 +38,8 @@ type watcher struct {
 	turns map[*ledger][]int // streams in the order of their writes, not yet in the ledger
 }
 
-// writer is one stream of a copy that is watched.
-type writer struct {
+// watchedStream identifies the stream of a copy that an inotify watch belongs to.
+type watchedStream struct {
 	*ledger
 	stream int
 }
@@ -62,13 +61,13 @@ func (s *ledgerSet) addWatches(l *ledger) {
 		return
 	}
 	for i, st := range l.streams {
-		wd, err := s.watcher.ino.Add(st.source(), unix.IN_MODIFY|unix.IN_DONT_FOLLOW)
+		wd, err := s.watcher.ino.Add(st.writePath(), unix.IN_MODIFY|unix.IN_DONT_FOLLOW)
 		if err != nil {
 			s.dropWatches(l, i)
 			return
 		}
 		l.watches[i] = wd
-		s.writers[wd] = writer{l, i}
+		s.writers[wd] = watchedStream{l, i}
 	}
 	l.watched = true
 }
@@ -79,20 +78,20 @@ func (s *ledgerSet) dropWatches(l *ledger, n int) {
 		s.watcher.ino.Remove(wd)
 		delete(s.writers, wd)
 	}
-	l.watched, l.rush = false, 0
+	l.watched, l.busyChecks = false, 0
 }
 
-// watch notes the order in which copies write until ctx ends.
+// watch records the order in which copies write, until ctx ends.
 func (s *ledgerSet) watch(ctx context.Context) {
 	stop := context.AfterFunc(ctx, s.watcher.close)
 	defer stop()
-	for s.watcher.ino.Wait() == nil && pause.For(ctx, gather) {
+	for s.watcher.ino.Wait() == nil && sleep.For(ctx, eventBatchDelay) {
 		s.drainEvents()
 	}
 }
 
-// drainEvents updates the ledgers of the copies that have written, and those of also. A watched
-// ledger is updated only here, so that no output is noted without the order of its events.
+// drainEvents processes the queued inotify events. It updates the ledgers of the copies that have written, and the
+// ledgers in also. A watched ledger is updated only here, so that no output is recorded without the order of its events.
 func (s *ledgerSet) drainEvents(also ...*ledger) {
 	w := s.watcher
 	if w == nil {
@@ -101,36 +100,38 @@ func (s *ledgerSet) drainEvents(also ...*ledger) {
 		}
 		return
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, l := range also {
 		w.turns[l] = nil
 	}
-	s.collect()
+	s.readEvents()
+
 	for _, l := range slices.Collect(maps.Keys(w.turns)) {
 		late := false // events were read after the last read of the sizes
 		grown := l.updateInTurns(w.turns[l], func() []int {
-			late = s.collect() > 0
+			late = s.readEvents() > 0
 			return w.turns[l]
 		})
 		delete(w.turns, l)
 		if late {
 			grown += l.update()
 		}
-		s.limit(l, grown)
+		s.unwatchIfFlooding(l, grown)
 	}
+
 	// These copies wrote during the loop above.
 	for l, turns := range w.turns {
-		s.limit(l, l.updateInTurns(turns, func() []int { return turns }))
+		s.unwatchIfFlooding(l, l.updateInTurns(turns, func() []int { return turns }))
 	}
 	clear(w.turns)
 }
 
-// collect adds the queued inotify events to the turns and returns their number. It is called
-// with watcher.mu held.
-func (s *ledgerSet) collect() (taken int) {
+// readEvents adds the queued inotify events to watcher.turns and returns their number. The caller holds watcher.mu.
+func (s *ledgerSet) readEvents() (taken int) {
 	turns := s.watcher.turns
-	for taken < mostTurns {
+	for taken < maxEventsPerBatch {
 		events, err := s.watcher.ino.More()
 		if err != nil || len(events) == 0 {
 			break
@@ -155,14 +156,14 @@ func (s *ledgerSet) collect() (taken int) {
 	return taken
 }
 
-// limit stops watching a copy that writes too much.
-func (s *ledgerSet) limit(l *ledger, grown int64) {
+// unwatchIfFlooding stops watching a copy that writes too much.
+func (s *ledgerSet) unwatchIfFlooding(l *ledger, grown int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if l.rush++; grown < rushBytes {
-		l.rush = 0
+	if l.busyChecks++; grown < busyBytes {
+		l.busyChecks = 0
 	}
-	if l.watched && (grown > floodBytes || l.rush >= rushLooks) {
-		s.dropWatches(l, len(names))
+	if l.watched && (grown > floodBytes || l.busyChecks >= maxBusyChecks) {
+		s.dropWatches(l, len(streamNames))
 	}
 }

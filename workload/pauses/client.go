@@ -14,20 +14,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Timeouts for a guard to start, and to answer once its pause is over. They allow for a starved
-// machine.
+// Timeouts for a guard process to start, and to answer once its pause is over. They are long enough for an overloaded machine.
 const (
-	guardStart  = 10 * time.Second
-	guardAnswer = 2 * time.Second
+	guardStartTimeout  = 10 * time.Second
+	guardAnswerTimeout = 2 * time.Second
 )
 
-// StartGuard starts a guard process with socket as its standard input, where it outlives the
-// agent. It need not wait for the exec. kill ends a guard that does not answer.
+// StartGuard starts the guard, the helper process that carries out a pause, with socket as its standard input. The guard
+// must outlive the agent. StartGuard need not wait for the exec. kill ends a guard that does not answer.
 type StartGuard func(ctx context.Context, socket *os.File) (kill func(), err error)
 
-// guarded has a guard carry out a task until ctx ends, and calls begun once all processes have
-// stopped. It returns when they run again: with nil if the pause has held until the end of ctx.
-func guarded(ctx context.Context, start StartGuard, task Task, begun func(workload.Pause)) error {
+// pauseWithGuard has a guard process pause the task's processes until ctx ends, and calls begun once all have stopped.
+// It returns when they run again. The error is nil if the pause has held until the end of ctx.
+func pauseWithGuard(ctx context.Context, start StartGuard, task Task, begun func(workload.Pause)) error {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("make a socket for its guard: %w", err)
@@ -40,14 +39,17 @@ func guarded(ctx context.Context, start StartGuard, task Task, begun func(worklo
 	if err != nil {
 		return fmt.Errorf("start its guard: %w", err)
 	}
+
 	for _, record := range task.Records {
 		_ = os.WriteFile(record, nil, 0o600) // a full disk must not prevent the pause
 		defer os.Remove(record)              //nolint:errcheck // it may not have been written
 	}
-	r, err := follow(ctx, conn, task, begun)
+	r, err := talkToGuard(ctx, conn, task, begun)
 	if err == nil {
 		return r.err()
 	}
+
+	// The guard has failed, so resume the processes from here.
 	resume := func() {
 		for _, part := range task.Parts {
 			part.Resume()
@@ -59,25 +61,28 @@ func guarded(ctx context.Context, start StartGuard, task Task, begun func(worklo
 	return fmt.Errorf("its guard has ended or does not answer: %w", err)
 }
 
-// follow sends the task and returns the guard's last reply.
-func follow(ctx context.Context, conn *os.File, task Task, begun func(workload.Pause)) (r reply, err error) {
+// talkToGuard sends the task to the guard, calls begun when the pause has begun, and returns the guard's last reply.
+func talkToGuard(ctx context.Context, conn *os.File, task Task, begun func(workload.Pause)) (r reply, err error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return r, err
 	}
-	_ = conn.SetDeadline(time.Now().Add(guardStart + task.Limit))
+	_ = conn.SetDeadline(time.Now().Add(guardStartTimeout + task.Limit))
 	if err := json.NewEncoder(conn).Encode(task); err != nil {
 		return r, err
 	}
+
+	// Closing the sending side tells the guard to end the pause.
 	defer context.AfterFunc(ctx, func() {
 		_ = raw.Control(func(fd uintptr) { _ = unix.Shutdown(int(fd), unix.SHUT_WR) })
-		_ = conn.SetDeadline(time.Now().Add(guardAnswer))
+		_ = conn.SetDeadline(time.Now().Add(guardAnswerTimeout))
 	})()
+
 	replies := json.NewDecoder(conn)
 	if err := replies.Decode(&r); err != nil || r.Err != "" {
 		return r, err
 	}
-	late := time.AfterFunc(task.Limit+guardAnswer, func() { _ = conn.SetDeadline(time.Now()) })
+	late := time.AfterFunc(task.Limit+guardAnswerTimeout, func() { _ = conn.SetDeadline(time.Now()) })
 	defer late.Stop()
 	begun(r.pause())
 	err = replies.Decode(&r)

@@ -1,4 +1,4 @@
-// Package pauses pauses the processes of copies for both drivers. A guard process carries out
-// each pause, so that it ends in time whatever becomes of the agent. A Gate orders the pauses of
-// one copy with its starts, stops and commands.
+// Package pauses pauses the processes of copies, for both drivers. A helper process, the guard, carries out each pause,
+// so that the pause ends in time even if the agent dies or hangs. A Gate serializes the pauses of one copy with its
+// starts, stops and commands.
 package pauses

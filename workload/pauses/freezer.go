@@ -16,20 +16,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// subgroup holds the processes of a copy during a pause, if their own group also has the keeper.
-// Package senses knows the name too.
+// subgroup is the child cgroup that holds a copy's processes during a pause, if their own cgroup also contains the
+// keeper. Package senses knows the name too.
 const subgroup = "paused"
 
-// moveRounds bounds the moves out of the subgroup, for a copy that keeps forking.
+// moveRounds limits the rounds of moving processes out of the subgroup, for a copy that keeps forking.
 const moveRounds = 100
 
-// freezer is the brake for a cgroup v2. A group that is gone counts as stopped: its command has ended.
+// freezer pauses processes with the cgroup v2 freezer. A cgroup that is gone counts as paused, because its command has ended.
 type freezer struct {
 	Part
-	frozen bool // by this freezer, and not by an operator before
+	frozen bool // this freezer has frozen the cgroup; false if an operator had already done so
 }
 
-// dir returns the group to freeze.
+// dir returns the directory of the cgroup to freeze.
 func (f *freezer) dir() string {
 	if f.Keeper.Pid != 0 {
 		return filepath.Join(f.Group, subgroup)
@@ -48,55 +48,56 @@ func (f *freezer) prepare() error {
 	if err := os.Mkdir(f.dir(), 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("separate the copy from its keeper: %w", err)
 	}
-	return move(f.outside(), f.dir())
+	return moveToCgroup(f.unmovedPids(), f.dir())
 }
 
-// outside returns the processes of the copy that are still beside the keeper.
-func (f *freezer) outside() []int {
+// unmovedPids returns the processes of the copy that are still in the keeper's cgroup, and not yet in the subgroup.
+func (f *freezer) unmovedPids() []int {
 	if f.Keeper.Pid == 0 {
 		return nil
 	}
-	return slices.DeleteFunc(members(f.Group), func(pid int) bool { return pid == f.Keeper.Pid })
+	return slices.DeleteFunc(cgroupMembers(f.Group), func(pid int) bool { return pid == f.Keeper.Pid })
 }
 
 func (f *freezer) stop() (bool, error) {
 	if !Frozen(f.dir()) {
-		if err := write(f.dir(), "cgroup.freeze", "1"); gone(err) {
+		if err := writeCgroupFile(f.dir(), "cgroup.freeze", "1"); isCgroupGone(err) {
 			return true, nil
 		} else if err != nil {
 			return false, fmt.Errorf("freeze its control group: %w", err)
 		}
 		f.frozen = true
 	}
-	if forked := f.outside(); len(forked) > 0 {
-		return false, move(forked, f.dir())
+	if forked := f.unmovedPids(); len(forked) > 0 {
+		return false, moveToCgroup(forked, f.dir())
 	}
 	return hasEvent(f.dir(), "frozen 1") || !hasEvent(f.dir(), "populated 1"), nil
 }
 
-// pids includes the groups that the copy has made.
+// pids returns the frozen processes, including those in child cgroups that the copy has made.
 func (f *freezer) pids() (pids []int, err error) {
 	err = filepath.WalkDir(f.dir(), func(dir string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() {
-			pids = append(pids, members(dir)...)
+			pids = append(pids, cgroupMembers(dir)...)
 		}
 		return err
 	})
 	return pids, err
 }
 
-// held does not ask for "frozen 1", which is 0 while a killed process exits.
+// held reports whether the processes are still frozen. It does not check the event "frozen 1", which is 0 while a killed
+// process exits.
 func (f *freezer) held() bool {
-	return len(f.outside()) == 0 && (Frozen(f.dir()) || !hasEvent(f.dir(), "populated 1"))
+	return len(f.unmovedPids()) == 0 && (Frozen(f.dir()) || !hasEvent(f.dir(), "populated 1"))
 }
 
 func (f *freezer) release() {
 	if f.frozen {
-		_ = write(f.dir(), "cgroup.freeze", "0") // fails only if the group is gone
+		_ = writeCgroupFile(f.dir(), "cgroup.freeze", "0") // fails only if the group is gone
 	}
 }
 
-// cleanUp moves the processes back, because programs look for their limits in their own group.
+// cleanUp moves the processes from the subgroup back to their own cgroup, because programs look for their limits there.
 func (f *freezer) cleanUp() {
 	if f.Keeper.Pid == 0 {
 		return
@@ -107,11 +108,12 @@ func (f *freezer) cleanUp() {
 			break
 		}
 		moved = true
-		_ = move(members(f.dir()), f.Group) // a process that stays below runs all the same
+		_ = moveToCgroup(cgroupMembers(f.dir()), f.Group) // a process that stays in the subgroup still runs
 	}
+
 	// PID 1 kills the copy of a dead keeper group by group, and can miss a process that moves.
-	if moved && !f.Keeper.runs() {
-		for _, pid := range f.outside() {
+	if moved && !f.Keeper.isRunning() {
+		for _, pid := range f.unmovedPids() {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 	}
@@ -128,18 +130,18 @@ func hasEvent(group, event string) bool {
 	return strings.Contains(string(b), event)
 }
 
-func members(group string) []int { return (&program.Cgroup{Path: group}).Members() }
+func cgroupMembers(group string) []int { return (&program.Cgroup{Path: group}).Members() }
 
-func move(pids []int, group string) error {
+func moveToCgroup(pids []int, group string) error {
 	for _, pid := range pids {
-		if err := write(group, "cgroup.procs", strconv.Itoa(pid)); err != nil && !errors.Is(err, syscall.ESRCH) {
+		if err := writeCgroupFile(group, "cgroup.procs", strconv.Itoa(pid)); err != nil && !errors.Is(err, syscall.ESRCH) {
 			return fmt.Errorf("move process %d: %w", pid, err)
 		}
 	}
 	return nil
 }
 
-func write(group, file, value string) error {
+func writeCgroupFile(group, file, value string) error {
 	f, err := os.OpenFile(filepath.Join(group, file), os.O_WRONLY, 0)
 	if err != nil {
 		return err
@@ -148,5 +150,7 @@ func write(group, file, value string) error {
 	return errors.Join(err, f.Close())
 }
 
-// gone reports whether err means that a group has been removed.
-func gone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENODEV) }
+// isCgroupGone reports whether err means that a group has been removed.
+func isCgroupGone(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENODEV)
+}

@@ -19,23 +19,23 @@ var (
 	ErrReplaced = errors.New("the copy's directory was removed or replaced")
 )
 
-// Gate orders the pauses of one copy with the driver's other work on it. The zero value is ready.
+// Gate serializes the pauses of one copy with its starts, stops and commands. The zero value is ready to use.
 type Gate struct {
 	mu       sync.Mutex
-	busy     int     // starts, stops and launches of commands in progress
-	hold     *hold   // nil: no pause
-	commands []*Part // that run beside the copy
+	busy     int          // starts, stops and launches of commands in progress
+	pause    *activePause // nil: no pause
+	commands []*Part      // processes of the commands that run next to the copy
 	changed  chan struct{}
 }
 
-// hold is one pause. The gates of all its copies share it.
-type hold struct {
+// activePause is one pause in progress. The gates of all its copies share it.
+type activePause struct {
 	end   context.CancelCauseFunc
 	ended chan struct{} // closed when the processes run again
-	err   error         // valid then
+	err   error         // the result of the pause; valid once ended is closed
 }
 
-// lockWhen locks the gate at a moment when ready is true.
+// lockWhen waits until ready returns true, and then returns with the gate locked. If ctx ends first, the gate is not locked.
 func (g *Gate) lockWhen(ctx context.Context, ready func() bool) error {
 	for ctx.Err() == nil {
 		g.mu.Lock()
@@ -65,12 +65,12 @@ func (g *Gate) change(f func()) {
 	}
 }
 
-// Interrupt ends a pause for the reason why, and waits until the processes run. No pause begins
-// before done is called. The caller must hold no lock that the describe function of Pause takes.
+// Interrupt ends a pause of the copy with the cause why, and waits until the processes run again. No pause begins before
+// done is called. The caller must hold no lock that Copy.Describe takes.
 func (g *Gate) Interrupt(why error) (done func()) {
 	g.mu.Lock()
 	g.busy++
-	h := g.hold
+	h := g.pause
 	g.mu.Unlock()
 	if h != nil {
 		h.end(why)
@@ -95,14 +95,16 @@ func (g *Gate) WhileStopped(starts sync.Locker, op string, id workload.CopyID, v
 	return nil
 }
 
-// Admit waits until a command may be launched beside the copy. No pause begins until launched
-// names the command's processes, or done is called. Pauses include them until done is called.
+// Admit waits until no pause is in progress, so that a command may be launched next to the copy. No new pause begins
+// until the caller passes the command's processes to launched, or calls done. Later pauses include those processes until
+// done is called.
 func (g *Gate) Admit(ctx context.Context) (launched func(Part), done func(), err error) {
-	if err := g.lockWhen(ctx, func() bool { return g.hold == nil }); err != nil {
+	if err := g.lockWhen(ctx, func() bool { return g.pause == nil }); err != nil {
 		return nil, nil, err
 	}
 	g.busy++
 	g.mu.Unlock()
+
 	var part *Part
 	launched = func(p Part) {
 		g.change(func() {
@@ -124,16 +126,16 @@ func (g *Gate) Admit(ctx context.Context) (launched func(Part), done func(), err
 	return launched, done, nil
 }
 
-// shut waits until no start, stop or other pause is in progress, and gives the gate to a pause until open
-// is called. It returns the commands beside the copy.
-func (g *Gate) shut(ctx context.Context, h *hold) (commands []Part, open func(), err error) {
-	if err := g.lockWhen(ctx, func() bool { return g.hold == nil && g.busy == 0 }); err != nil {
+// acquireForPause waits until no start, stop or other pause is in progress, and reserves the gate for the pause h until
+// open is called. It returns the commands that run next to the copy.
+func (g *Gate) acquireForPause(ctx context.Context, h *activePause) (commands []Part, open func(), err error) {
+	if err := g.lockWhen(ctx, func() bool { return g.pause == nil && g.busy == 0 }); err != nil {
 		return nil, nil, context.Cause(ctx)
 	}
 	defer g.mu.Unlock()
 	for _, part := range g.commands {
 		commands = append(commands, *part)
 	}
-	g.hold = h
-	return commands, func() { g.change(func() { g.hold = nil }) }, nil
+	g.pause = h
+	return commands, func() { g.change(func() { g.pause = nil }) }, nil
 }

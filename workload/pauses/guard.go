@@ -14,21 +14,21 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/priority"
+	"github.com/ganglion-mesh/ganglion/internal/lib/priority"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// Command is the one argument by which a binary of the project is asked to be a guard.
+// Command is the command-line argument that makes the ganglion binary run as the guard of a pause.
 const Command = "pause-guard"
 
-// Waits between two looks at processes that are stopping. The kernel's own notification of
-// "frozen 1" can come 10 ms late.
+// The first and the longest interval at which the guard polls processes that are stopping. It polls because the kernel's
+// own notification of "frozen 1" can come 10 ms late.
 const (
-	firstLook   = 50 * time.Microsecond
-	longestLook = time.Millisecond
+	firstPollDelay = 50 * time.Microsecond
+	maxPollDelay   = time.Millisecond
 )
 
 var (
@@ -37,50 +37,53 @@ var (
 	errResumed  = errors.New("another program has resumed the copy")
 )
 
-// RunGuard is the whole life of a guard process. Standard input is a socket that brings the Task
-// and takes the replies. The pause ends when the agent closes its side, or dies.
+// RunGuard is the main function of a guard process, which pauses copies and resumes them in time. Standard input is a
+// socket on which it reads the Task and writes the replies. The pause ends when the agent closes its side, or dies.
 func RunGuard() error {
 	// Only SIGKILL may end a guard before it has resumed the copy.
 	signal.Ignore(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGABRT, syscall.SIGPIPE, syscall.SIGTSTP)
-	_ = priority.Raise() // an unprivileged agent cannot
+	_ = priority.Raise() // fails for an unprivileged agent
 	var task Task
 	if err := json.NewDecoder(os.Stdin).Decode(&task); err != nil {
 		return fmt.Errorf("guard a pause: read the task: %w", err)
 	}
 	send := func(r reply) { _ = json.NewEncoder(os.Stdin).Encode(r) } // the agent may be dead
-	g := guard{ends: []unix.PollFd{{Fd: 0, Events: unix.POLLRDHUP}}}
+	g := guard{pollFDs: []unix.PollFd{{Fd: 0, Events: unix.POLLRDHUP}}}
 	send(replyOf(g.run(task, send)))
 	return nil
 }
 
-// guard carries out one Task.
+// guard pauses and resumes the processes of one Task.
 type guard struct {
-	brakes   []brake
-	ends     []unix.PollFd // the agent's socket, and a pidfd of each copy's first process
+	methods  []pauseMethod
+	pollFDs  []unix.PollFd // the agent's socket, and a pidfd of each copy's first process
 	deadline time.Time
 }
 
-// run returns nil if the pause has held until the agent ended it.
+// run pauses the task's processes, waits, and resumes them. It returns nil if the pause has held until the agent ended it.
 func (g *guard) run(task Task, begun func(reply)) error {
 	for _, first := range append(task.Others, task.First) {
-		if err := g.watch(first); err != nil {
+		if err := g.watchExit(first); err != nil {
 			return err
 		}
 	}
+
 	defer g.release()
 	for _, part := range task.Parts {
-		b := part.brake()
-		g.brakes = append(g.brakes, b)
+		b := part.newPauseMethod()
+		g.methods = append(g.methods, b)
 		if err := b.prepare(); err != nil {
 			return err
 		}
 	}
+
 	began := bootclock.Now()
 	g.deadline = time.Now().Add(task.Limit)
-	if err := g.stop(); err != nil {
+	if err := g.stopAll(); err != nil {
 		return err
 	}
 	begun(reply{Began: began, Pids: g.pids()})
+
 	var err error
 	for err == nil {
 		err = g.wait(task.Limit)
@@ -88,7 +91,8 @@ func (g *guard) run(task Task, begun func(reply)) error {
 	if !errors.Is(err, errReleased) {
 		return err
 	}
-	for _, b := range g.brakes {
+
+	for _, b := range g.methods {
 		if !b.held() {
 			return errResumed
 		}
@@ -99,7 +103,7 @@ func (g *guard) run(task Task, begun func(reply)) error {
 // pids returns all stopped processes, or nil if some are not known.
 func (g *guard) pids() []int {
 	all := []int{}
-	for _, b := range g.brakes {
+	for _, b := range g.methods {
 		pids, err := b.pids()
 		if err != nil {
 			return nil
@@ -109,7 +113,7 @@ func (g *guard) pids() []int {
 	return all
 }
 
-func (g *guard) watch(first Process) error {
+func (g *guard) watchExit(first Process) error {
 	if first.Pid == 0 {
 		return nil
 	}
@@ -120,18 +124,18 @@ func (g *guard) watch(first Process) error {
 	if err != nil {
 		return fmt.Errorf("watch process %d: %w", first.Pid, err)
 	}
-	g.ends = append(g.ends, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
+	g.pollFDs = append(g.pollFDs, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
 	return nil
 }
 
-// stop returns when no process runs.
-func (g *guard) stop() error {
-	for look := time.Duration(0); ; look = pause.Doubled(look, firstLook, longestLook) {
-		if err := g.wait(look); err != nil {
+// stopAll stops the processes of all parts, and returns when none runs.
+func (g *guard) stopAll() error {
+	for delay := time.Duration(0); ; delay = sleep.Doubled(delay, firstPollDelay, maxPollDelay) {
+		if err := g.wait(delay); err != nil {
 			return err
 		}
 		all := true
-		for _, b := range g.brakes {
+		for _, b := range g.methods {
 			stopped, err := b.stop()
 			if err != nil {
 				return err
@@ -147,25 +151,25 @@ func (g *guard) stop() error {
 // wait waits for at most d, and returns the reason if the pause must end.
 func (g *guard) wait(d time.Duration) error {
 	timeout := unix.NsecToTimespec(int64(max(0, min(d, time.Until(g.deadline)))))
-	_, err := unix.Ppoll(g.ends, &timeout, nil)
+	_, err := unix.Ppoll(g.pollFDs, &timeout, nil)
 	switch {
 	case err != nil && !errors.Is(err, unix.EINTR):
 		return fmt.Errorf("wait for the end of the pause: %w", err)
-	case slices.ContainsFunc(g.ends[1:], func(fd unix.PollFd) bool { return fd.Revents != 0 }):
+	case slices.ContainsFunc(g.pollFDs[1:], func(fd unix.PollFd) bool { return fd.Revents != 0 }):
 		return errExited
 	case !time.Now().Before(g.deadline):
 		return workload.ErrPauseLimit
-	case g.ends[0].Revents != 0:
+	case g.pollFDs[0].Revents != 0:
 		return errReleased
 	}
 	return nil
 }
 
 func (g *guard) release() {
-	for _, b := range g.brakes {
+	for _, b := range g.methods {
 		b.release()
 	}
-	for _, b := range g.brakes {
+	for _, b := range g.methods {
 		b.cleanUp()
 	}
 }

@@ -13,15 +13,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Copy is one copy of a pause.
+// Copy is a driver's description of one copy that is to be paused.
 type Copy struct {
 	Gate *Gate
-	// Describe gets a task with the commands beside the copy, and adds the copy. It is called while no
-	// start or stop is in progress.
+	// Describe adds the copy's processes to a task that already has those of the commands next to the copy. It is called
+	// while no start or stop is in progress.
 	Describe func(context.Context, *Task) error
 }
 
-// Pause implements workload.Pauser. One guard stops all copies.
+// Pause implements workload.Pauser for both drivers. One guard process pauses all the copies.
 func Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration, start StartGuard, find func(workload.CopyID) (Copy, error)) (workload.Pause, error) {
 	copies, names := make([]Copy, len(ids)), make([]string, len(ids))
 	for i, id := range ids {
@@ -31,8 +31,9 @@ func Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration, star
 		}
 		names[i] = id.String()
 	}
+
 	life, end := context.WithCancelCause(context.Background())
-	h, begun := &hold{end: end, ended: make(chan struct{})}, make(chan workload.Pause, 1)
+	h, begun := &activePause{end: end, ended: make(chan struct{})}, make(chan workload.Pause, 1)
 	go func() {
 		defer close(h.ended)
 		defer end(nil)
@@ -40,6 +41,7 @@ func Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration, star
 			h.err = fmt.Errorf("pause %s: %w", strings.Join(names, ", "), err)
 		}
 	}()
+
 	resume := func() error {
 		end(errReleased)
 		<-h.ended
@@ -57,16 +59,17 @@ func Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration, star
 }
 
 // run pauses the copies until ctx ends.
-func (h *hold) run(ctx context.Context, copies []Copy, limit time.Duration, start StartGuard, begun func(workload.Pause)) error {
+func (h *activePause) run(ctx context.Context, copies []Copy, limit time.Duration, start StartGuard, begun func(workload.Pause)) error {
 	tasks := make([]Task, len(copies))
 	for i, c := range copies {
-		commands, open, err := c.Gate.shut(ctx, h)
+		commands, open, err := c.Gate.acquireForPause(ctx, h)
 		if err != nil {
 			return fmt.Errorf("wait for a start, a stop or another pause: %w", err)
 		}
 		defer open()
 		tasks[i].Parts = commands
 	}
+
 	var err error
 	all := Task{Limit: limit}
 	for i := 0; i < len(copies) && err == nil; i++ {
@@ -74,7 +77,7 @@ func (h *hold) run(ctx context.Context, copies []Copy, limit time.Duration, star
 		all.add(tasks[i])
 	}
 	if err == nil {
-		err = carryOut(ctx, start, all, begun)
+		err = runTask(ctx, start, all, begun)
 	}
 	if why := context.Cause(ctx); why != nil && !errors.Is(why, errReleased) {
 		return why
@@ -82,10 +85,10 @@ func (h *hold) run(ctx context.Context, copies []Copy, limit time.Duration, star
 	return err
 }
 
-// carryOut is guarded, except that copies without processes need no guard.
-func carryOut(ctx context.Context, start StartGuard, task Task, begun func(workload.Pause)) error {
-	if task.First.Pid != 0 || slices.ContainsFunc(task.Parts, func(p Part) bool { return !p.empty() }) {
-		return guarded(ctx, start, task, begun)
+// runTask pauses the task's processes until ctx ends. It starts a guard process only if there is any process to pause.
+func runTask(ctx context.Context, start StartGuard, task Task, begun func(workload.Pause)) error {
+	if task.First.Pid != 0 || slices.ContainsFunc(task.Parts, func(p Part) bool { return !p.isEmpty() }) {
+		return pauseWithGuard(ctx, start, task, begun)
 	}
 	limit := time.NewTimer(task.Limit)
 	defer limit.Stop()

@@ -13,14 +13,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// stopper is the brake for processes without a cgroup v2: SIGSTOP. It stops a child only after its
-// parent, and continues it before. So a shell never sees a stopped job, and a parent in vfork does
-// not wait for a stopped child.
+// stopper pauses processes by SIGSTOP, where there is no cgroup v2. It stops a child only after its parent, and
+// continues it before the parent. So a shell never sees a stopped job, and a parent in vfork does not wait for a stopped
+// child.
 type stopper struct {
 	Part
-	seen      map[int]bool // members, and processes known to be none
+	seen      map[int]bool // pids that were already examined, whether they are members or not
 	members   []member
-	signalled []member // in order
+	signalled []member // the members that got SIGSTOP, in order
 }
 
 type member struct {
@@ -33,8 +33,8 @@ func (s *stopper) prepare() error {
 	return err
 }
 
-// scan adds the members among the processes that it has not seen yet, and reports whether it found
-// any. So only the first scan is slow.
+// scan adds new processes of the copy to members, and reports whether it found any. It skips pids that it has seen
+// before, so only the first scan is slow.
 func (s *stopper) scan() (found bool, err error) {
 	pids, err := program.Pids()
 	if err != nil {
@@ -43,6 +43,7 @@ func (s *stopper) scan() (found bool, err error) {
 	if s.seen == nil {
 		s.seen = map[int]bool{}
 	}
+
 	fresh := map[int]program.Stat{}
 	for _, pid := range pids {
 		if !s.seen[pid] && pid != s.Keeper.Pid {
@@ -52,6 +53,7 @@ func (s *stopper) scan() (found bool, err error) {
 			}
 		}
 	}
+
 	in := map[int]bool{}
 	for _, m := range s.members {
 		in[m.Pid] = true
@@ -62,10 +64,12 @@ func (s *stopper) scan() (found bool, err error) {
 		delete(fresh, pid)
 	}
 	for pid, st := range fresh {
-		if s.Leader == (Process{pid, st.Start}) || s.Keeper.Pid != 0 && st.Parent == s.Keeper.Pid || s.marks(pid) {
+		if s.Leader == (Process{pid, st.Start}) || s.Keeper.Pid != 0 && st.Parent == s.Keeper.Pid || s.hasMark(pid) {
 			add(pid, st)
 		}
 	}
+
+	// Add the descendants and sessions of members, until no more are found.
 	for known := -1; known < len(s.members); {
 		known = len(s.members)
 		for pid, st := range fresh {
@@ -77,16 +81,17 @@ func (s *stopper) scan() (found bool, err error) {
 	return len(s.members) > before, nil
 }
 
-func (s *stopper) marks(pid int) bool {
+func (s *stopper) hasMark(pid int) bool {
 	env, err := program.ReadEnviron(pid)
 	return err == nil && s.Mark != "" && slices.ContainsFunc(bytes.Split(env, []byte{0}), func(kv []byte) bool { return string(kv) == s.Mark })
 }
 
-// stop leaves alone a process that somebody else has stopped.
+// stop sends SIGSTOP to each running member whose parent has stopped, and reports whether all members are stopped. It
+// leaves alone a process that somebody else has stopped.
 func (s *stopper) stop() (bool, error) {
 	running := map[int]bool{}
 	for _, m := range s.members {
-		if !m.stopped() {
+		if !m.isStopped() {
 			running[m.Pid] = true
 		}
 	}
@@ -98,6 +103,7 @@ func (s *stopper) stop() (bool, error) {
 			}
 		}
 	}
+
 	if len(running) > 0 {
 		return false, nil
 	}
@@ -105,8 +111,8 @@ func (s *stopper) stop() (bool, error) {
 	return !found, err
 }
 
-// stopped reports whether every thread of a process has stopped or ended.
-func (p Process) stopped() bool {
+// isStopped reports whether every thread of a process has stopped or ended.
+func (p Process) isStopped() bool {
 	if st, err := program.ReadStat(p.Pid); err != nil || st.Start != p.Start {
 		return true
 	}
@@ -128,7 +134,7 @@ func (s *stopper) pids() (pids []int, _ error) {
 }
 
 func (s *stopper) held() bool {
-	return !slices.ContainsFunc(s.members, func(m member) bool { return !m.stopped() })
+	return !slices.ContainsFunc(s.members, func(m member) bool { return !m.isStopped() })
 }
 
 func (s *stopper) release() {

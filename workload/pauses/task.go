@@ -11,30 +11,31 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// Process identifies a process, also after its end. The zero value is none.
+// Process identifies a process by pid and start time, so a reused pid is not mistaken for it. The zero value means no process.
 type Process struct {
 	Pid   int    `json:"pid"`
 	Start uint64 `json:"start"` // clock ticks since boot
 }
 
-func (p Process) runs() bool {
+func (p Process) isRunning() bool {
 	st, err := program.ReadStat(p.Pid)
 	return err == nil && st.Start == p.Start && st.Running() && !st.Exiting
 }
 
-// Part names the processes of a copy, or of one command beside it.
+// Part identifies the processes of a copy, or of one command that runs next to it.
 type Part struct {
 	// Group is the directory of their cgroup v2.
 	Group string `json:"group,omitempty"`
-	// Without a group they are Leader, the processes that have Mark (NAME=value) in their
-	// environment, and the descendants and sessions of all these.
+	// Without a Group, the processes are Leader, those that have Mark (NAME=value) in their environment, and the
+	// descendants and sessions of all these.
 	Leader Process `json:"leader,omitzero"`
 	Mark   string  `json:"mark,omitempty"`
 	// Keeper is a keeper that is in Group or has Mark. It is not paused.
 	Keeper Process `json:"keeper,omitzero"`
 }
 
-// Task is one pause. After an upgrade the guard is newer than the agent, so fields are only added.
+// Task tells the guard process what to pause, and for how long. After an upgrade the guard is newer than the agent, so
+// fields may only be added.
 type Task struct {
 	Limit time.Duration `json:"limit"`
 	// First is the first process of the copy, if that runs. Its exit ends the pause: a restart
@@ -43,11 +44,11 @@ type Task struct {
 	// Others are the first processes of further copies.
 	Others []Process `json:"others,omitempty"`
 	Parts  []Part    `json:"parts"`
-	// Records name empty files that exist during the pause, for the next agent.
+	// Records are the paths of empty files that exist during the pause, so that the next agent can resume the copies.
 	Records []string `json:"-"`
 }
 
-// add adds the task of one copy.
+// add merges the task of one copy into t.
 func (t *Task) add(one Task) {
 	t.Parts, t.Records = append(t.Parts, one.Parts...), append(t.Records, one.Records...)
 	if t.First.Pid == 0 {
@@ -57,7 +58,7 @@ func (t *Task) add(one Task) {
 	}
 }
 
-// SetFirst names the first process of a copy that is not over.
+// SetFirst sets the main process of a running copy. It fails if the copy is between an exit and its restart.
 func (t *Task) SetFirst(i workload.Instance) error {
 	if i.Pid == 0 {
 		return errors.New("the copy is about to be restarted")
@@ -66,12 +67,12 @@ func (t *Task) SetFirst(i workload.Instance) error {
 	return nil
 }
 
-// reply is a line from the guard. The first says that the pause has begun, the second that it has
-// ended. An error is the last line.
+// reply is a line of JSON from the guard. The first says that the pause has begun, the second that it has ended. A reply
+// with an error is always the last.
 type reply struct {
 	Err   string `json:"err,omitempty"`
 	Limit bool   `json:"limit,omitempty"` // the error is workload.ErrPauseLimit
-	// The first line has the fields of workload.Pause. Began is by bootclock.Now.
+	// The first reply has the fields of workload.Pause. Began is a time of bootclock.Now.
 	Began time.Duration `json:"began,omitempty"`
 	Pids  []int         `json:"pids"`
 }
@@ -101,8 +102,8 @@ func (r reply) err() error {
 	return nil
 }
 
-// brake is a way to stop the processes of a Part.
-type brake interface {
+// pauseMethod is a way to pause the processes of a Part: the cgroup freezer or SIGSTOP.
+type pauseMethod interface {
 	// prepare does the slow work, while the processes still run.
 	prepare() error
 	// stop is called until it reports that no process runs.
@@ -116,14 +117,14 @@ type brake interface {
 	cleanUp()
 }
 
-func (p Part) brake() brake {
+func (p Part) newPauseMethod() pauseMethod {
 	if p.Group != "" {
 		return &freezer{Part: p}
 	}
 	return &stopper{Part: p}
 }
 
-// Resume resumes the processes of a Part whose guard has failed to.
+// Resume resumes the processes of a Part, for when the guard process has failed to do so.
 func (p Part) Resume() {
 	if p.Group != "" {
 		f := freezer{Part: p, frozen: true}
@@ -137,8 +138,8 @@ func (p Part) Resume() {
 	s.release()
 }
 
-// empty reports whether a Part has no process.
-func (p Part) empty() bool {
+// isEmpty reports whether a Part has no process.
+func (p Part) isEmpty() bool {
 	if p.Group != "" {
 		return !hasEvent(p.Group, "populated 1")
 	}

@@ -21,65 +21,69 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// Adopt implements workload.Driver. It adopts a recorded process if boot, pid and
-// start time match. If the process is gone (the agent was killed between two
-// writes), it searches for the mark of the next start. It also adopts by its mark
-// a copy that is newer than its records (lost, damaged or from an old backup), if
-// the copy runs as its app's user. Other marked processes are orphans of ended
-// copies. The copy's next start or EndLeftovers kills them.
+// Adopt implements workload.Driver. It adopts a recorded process if boot, pid and start time match. If the process is
+// gone (the agent was killed between two writes), it searches for a process with the mark (see NonceVar) of the next
+// start. A copy that is newer than its records (lost, damaged or from an old backup) is also adopted by its mark, if it
+// runs as its app's user. Other marked processes are orphans of ended copies; the copy's next start or EndLeftovers
+// kills them.
 func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 	d.cg.endChecks()
-	a := &adoption{d: d, keepers: map[workload.CopyID]*keeper.Watch{}, byID: map[workload.CopyID]*handle{}, runs: map[workload.CopyID]run{}, execDeadline: time.Now().Add(markWait)}
+
+	a := &adoption{d: d, keepers: map[workload.CopyID]*keeper.Watch{}, byID: map[workload.CopyID]*handle{}, runs: map[workload.CopyID]runRecord{}, execDeadline: time.Now().Add(markWait)}
 	defer a.close()
 	var err error
-	if a.found, err = findMarked(d.tag + "-"); err != nil {
+	if a.found, err = findMarkedProcesses(d.tag + "-"); err != nil {
 		return nil, fmt.Errorf("adopt copies: %w", err)
 	}
-	a.found = slices.DeleteFunc(a.found, func(m marked) bool { return !m.inImage(d) && program.Twin(m.pid, d.cfg.Dir) })
+	a.found = slices.DeleteFunc(a.found, func(m markedProcess) bool { return !m.inImage(d) && program.Twin(m.pid, d.cfg.Dir) })
+
 	entries, err := os.ReadDir(filepath.Join(d.cfg.Dir, privateDir, copiesDir))
 	if err != nil {
 		return nil, fmt.Errorf("adopt copies: %w", err)
 	}
 	for _, e := range entries {
 		if id, ok := parseCopyName(e.Name()); ok {
-			if err := a.recorded(ctx, id); err != nil {
+			if err := a.adoptRecorded(ctx, id); err != nil {
 				return nil, fmt.Errorf("adopt %s: %w", id, err)
 			}
 		}
 	}
-	for _, group := range byMark(a.found) {
-		a.unrecorded(group)
+
+	for _, group := range groupByMark(a.found) {
+		a.adoptUnrecorded(group)
 	}
-	handles, err := a.install()
+
+	handles, err := a.installHandles()
 	if err == nil {
-		if err := d.dirs.scratch.RemoveAllBut(handles); err != nil {
+		if err := d.dirs.containers.RemoveAllBut(handles); err != nil {
 			d.log.Warn("clean up after copies of images", "error", err)
 		}
 	}
 	return handles, err
 }
 
+// adoption is the state of one call of Adopt.
 type adoption struct {
 	d            *Driver
-	keepers      map[workload.CopyID]*keeper.Watch // of the adopted copies that have one
-	found        []marked
+	keepers      map[workload.CopyID]*keeper.Watch // connections to the keepers of adopted copies
+	found        []markedProcess
 	byID         map[workload.CopyID]*handle
-	runs         map[workload.CopyID]run
+	runs         map[workload.CopyID]runRecord
 	orphans      map[workload.CopyID][]string
 	execDeadline time.Time // by this time every forked process has done its exec
 }
 
-// close ends the watches that no handle has taken over, where adopting failed.
+// close ends the keeper watches that no handle has taken over, which happens if Adopt fails.
 func (a *adoption) close() {
 	for _, watch := range a.keepers {
 		watch.Close()
 	}
 }
 
-// recorded adopts the copy a record names, if it runs.
-func (a *adoption) recorded(ctx context.Context, id workload.CopyID) error {
+// adoptRecorded adopts the process in a copy's record, if it still runs, or else the restart that followed it.
+func (a *adoption) adoptRecorded(ctx context.Context, id workload.CopyID) error {
 	dir := a.d.dirs.recordDir(id)
-	r, err := readRun(dir)
+	r, err := readRunRecord(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -87,7 +91,8 @@ func (a *adoption) recorded(ctx context.Context, id workload.CopyID) error {
 		a.d.log.Warn("record of a copy is unreadable, its mark is looked for", "copy", id.String(), "error", err)
 		return nil
 	}
-	if r.Boot != a.d.boot || a.take(id, r) {
+
+	if r.Boot != a.d.bootID || a.adoptProcess(id, r) {
 		return nil
 	}
 	if err := a.clearDeadKeeper(ctx, id, r); err != nil {
@@ -96,13 +101,13 @@ func (a *adoption) recorded(ctx context.Context, id workload.CopyID) error {
 	if r.Next.Nonce == "" {
 		return nil
 	}
-	return a.restarted(ctx, id, r.Next)
+	return a.adoptRestartedProcess(ctx, id, r.Next)
 }
 
-// restarted adopts the start that came after the recorded one, if there was one.
-func (a *adoption) restarted(ctx context.Context, id workload.CopyID, n next) error {
+// adoptRestartedProcess adopts the process that was started after the recorded one, if there is such a process.
+func (a *adoption) adoptRestartedProcess(ctx context.Context, id workload.CopyID, n nextStart) error {
 	s, _ := readSpec(a.d.dirs.recordDir(id), n.Spec)
-	m, err := a.awaitMark(ctx, n.Nonce, s.Cgroup)
+	m, err := a.awaitMarkedProcess(ctx, n.Nonce, s.Cgroup)
 	if err != nil || m.pid == 0 {
 		return err
 	}
@@ -110,32 +115,34 @@ func (a *adoption) restarted(ctx context.Context, id workload.CopyID, n next) er
 	if err != nil {
 		return nil // it has just ended
 	}
-	r := run{Boot: a.d.boot, Spec: n.Spec, Nonce: n.Nonce, Pid: m.pid, StartTime: st.Start, Since: sinceOf(st.Start)}
-	r.Start, _ = strconv.Atoi(m.get("GANGLION_START"))
-	if a.take(id, r) {
-		a.complete(id, r)
+	r := runRecord{Boot: a.d.bootID, Spec: n.Spec, Nonce: n.Nonce, Pid: m.pid, StartTime: st.Start, Since: startWallTime(st.Start)}
+	r.Start, _ = strconv.Atoi(m.getenv("GANGLION_START"))
+	if a.adoptProcess(id, r) {
+		a.saveRecord(id, r)
 	}
 	return nil
 }
 
-func sinceOf(start uint64) time.Time { return time.Now().Add(-sinceStart(start)) }
+func startWallTime(start uint64) time.Time { return time.Now().Add(-processAge(start)) }
 
-// complete writes the process into its record.
-func (a *adoption) complete(id workload.CopyID, r run) {
+// saveRecord writes an adopted process to the copy's run record.
+func (a *adoption) saveRecord(id workload.CopyID, r runRecord) {
 	f, err := os.OpenFile(filepath.Join(a.d.dirs.recordDir(id), runFile), os.O_WRONLY|os.O_CREATE, 0o600)
 	if err == nil {
-		err = errors.Join(writeRun(f, r), f.Close())
+		err = errors.Join(writeRunRecord(f, r), f.Close())
 	}
 	if err != nil {
 		a.d.log.Warn("adopted copy is not recorded", "copy", id.String(), "error", err)
 	}
 }
 
-// take adopts the process of a record, and reports whether it matches and runs.
-func (a *adoption) take(id workload.CopyID, r run) bool {
+// adoptProcess adopts the process that r describes, and reports whether it did. The process must still run, with the
+// recorded start time.
+func (a *adoption) adoptProcess(id workload.CopyID, r runRecord) bool {
 	if r.Pid <= 0 {
 		return false
 	}
+
 	fd, err := unix.PidfdOpen(r.Pid, 0)
 	if err != nil {
 		return false
@@ -145,11 +152,13 @@ func (a *adoption) take(id workload.CopyID, r run) bool {
 		unix.Close(fd)
 		return false
 	}
-	if dir := a.d.home(id).OpenedBy(r.Pid); dir != "" && dir != a.d.cfg.Dir && a.d.cfg.InUse(dir) {
+
+	if dir := a.d.expectedPaths(id).OpenedBy(r.Pid); dir != "" && dir != a.d.cfg.Dir && a.d.cfg.InUse(dir) {
 		unix.Close(fd)
 		a.d.log.Error("copy not adopted: data_dir was copied from an agent that is still running", "copy", id.String(), "pid", r.Pid, "data_dir", dir)
 		return false
 	}
+
 	s, err := readSpec(a.d.dirs.recordDir(id), r.Spec)
 	if err != nil {
 		unix.Close(fd)
@@ -161,9 +170,10 @@ func (a *adoption) take(id workload.CopyID, r run) bool {
 		a.d.log.Warn("adopt copy", "copy", id.String(), "error", err)
 		return false
 	}
+
 	h.resumeAdopted(s.Cgroup)
 	if s.Spec.Lease != nil {
-		return a.takeKeeper(id, h, s, r)
+		return a.adoptKeeper(id, h, s, r)
 	}
 	if s.Cgroup != "" {
 		if cg, err := program.OpenCgroup(s.Cgroup); err == nil && cg.Holds(r.Pid) {
@@ -177,12 +187,11 @@ func (a *adoption) take(id workload.CopyID, r run) bool {
 	return true
 }
 
-// markWait is how long Adopt looks for a process that a record says may have
-// been started: between its fork and its exec it does not carry its mark yet.
-// With a cgroup there is nothing to wait for if that is empty.
+// markWait is how long Adopt looks for a process that may have been started according to a record. Between its fork and
+// its exec, a process does not show its mark (see NonceVar) yet. The wait ends early if the copy's cgroup is empty.
 const markWait = 500 * time.Millisecond
 
-func (a *adoption) awaitMark(ctx context.Context, nonce, cgroup string) (m marked, err error) {
+func (a *adoption) awaitMarkedProcess(ctx context.Context, nonce, cgroup string) (m markedProcess, err error) {
 	ctx, cancel := context.WithDeadline(ctx, a.execDeadline)
 	defer cancel()
 	cg, cgErr := program.OpenCgroup(cgroup)
@@ -190,7 +199,7 @@ func (a *adoption) awaitMark(ctx context.Context, nonce, cgroup string) (m marke
 		defer cg.Close()
 	}
 	err = poll(ctx, func() (bool, error) {
-		found, err := findMarked(nonce)
+		found, err := findMarkedProcesses(nonce)
 		if err != nil {
 			return false, err
 		}
@@ -203,9 +212,9 @@ func (a *adoption) awaitMark(ctx context.Context, nonce, cgroup string) (m marke
 	return m, err
 }
 
-// leaderOf returns the first process of a start, the oldest that leads a session,
-// and its start time.
-func leaderOf(found []marked) (leader marked, start uint64) {
+// leaderOf returns the main process of one run of a copy, which is the oldest session leader, and the start time of that
+// process.
+func leaderOf(found []markedProcess) (leader markedProcess, start uint64) {
 	for _, m := range found {
 		st, err := program.ReadStat(m.pid)
 		if err == nil && st.Running() && st.Session == m.pid && (leader.pid == 0 || st.Start < start) {
@@ -215,9 +224,9 @@ func leaderOf(found []marked) (leader marked, start uint64) {
 	return leader, start
 }
 
-// install hands the adopted copies to the driver and prepares their next start, so
+// installHandles hands the adopted copies to the driver and prepares their next start, so
 // that their first restart is fast too.
-func (a *adoption) install() ([]workload.Handle, error) {
+func (a *adoption) installHandles() ([]workload.Handle, error) {
 	for id, marks := range a.orphans {
 		s, err := a.d.slot(id)
 		if err != nil {
@@ -227,6 +236,7 @@ func (a *adoption) install() ([]workload.Handle, error) {
 		s.orphans = append(s.orphans, marks...)
 		s.mu.Unlock()
 	}
+
 	var hs []workload.Handle
 	for _, id := range slices.SortedFunc(maps.Keys(a.byID), workload.CopyID.Compare) {
 		h := a.byID[id]
@@ -234,31 +244,33 @@ func (a *adoption) install() ([]workload.Handle, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		s.mu.Lock()
 		s.live = h
-		s.first.Store(&h.inst)
+		s.latest.Store(&h.inst)
 		if p, err := a.d.prepare(h.inst.Spec, a.d.out.Reopen); err == nil {
 			s.prep = p
 			if h.group.cg != nil && p.cg != nil && h.group.cg.Path == p.cg.Path {
 				h.group.cg.Close()
-				h.group.cg = p.cg // share one object, so that both know of a kill
+				h.group.cg = p.cg // share one object, so that the handle and the next start both know of a kill
 			}
-			if err := a.d.arm(p, a.runs[id]); err != nil {
+			if err := a.d.recordRun(p, a.runs[id]); err != nil {
 				a.d.log.Warn("adopted copy is not recorded", "copy", id.String(), "error", err)
 			}
 		}
 		s.mu.Unlock()
+
 		a.d.out.Track(id)
 		h.watch()
 		watch, kept := a.keepers[id]
 		if pid := h.inst.Pid; !kept {
-			a.d.noteDisplaced(id, pid)
+			a.d.noteIfPathsMoved(id, pid)
 		} else {
-			a.d.noteDisplaced(id, watch.First().Pid)
+			a.d.noteIfPathsMoved(id, watch.First().Pid)
 		}
 		if kept {
 			delete(a.keepers, id) // the handle owns the watch now
-			hs = append(hs, a.d.follow(s, h, watch, watch.First()))
+			hs = append(hs, a.d.followKeeper(s, h, watch, watch.First()))
 			continue
 		}
 		hs = append(hs, h)
@@ -266,11 +278,11 @@ func (a *adoption) install() ([]workload.Handle, error) {
 	return hs, nil
 }
 
-// refuseUnadopted keeps Start from duplicating a copy that an earlier agent
+// refuseIfRunningUnadopted keeps Start from duplicating a copy that an earlier agent
 // process started and that was not adopted.
-func (d *Driver) refuseUnadopted(id workload.CopyID) error {
-	r, err := readRun(d.dirs.recordDir(id))
-	if err != nil || r.Boot != d.boot {
+func (d *Driver) refuseIfRunningUnadopted(id workload.CopyID) error {
+	r, err := readRunRecord(d.dirs.recordDir(id))
+	if err != nil || r.Boot != d.bootID {
 		return nil
 	}
 	pid := r.Pid
@@ -278,7 +290,7 @@ func (d *Driver) refuseUnadopted(id workload.CopyID) error {
 		pid = 0
 	}
 	if pid == 0 && r.Next.Nonce != "" {
-		found, err := findMarked(r.Next.Nonce)
+		found, err := findMarkedProcesses(r.Next.Nonce)
 		if err != nil {
 			return err
 		}

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
@@ -122,10 +122,10 @@ func TestKilledBeforeTheRecord(t *testing.T) {
 }
 
 // rewrite changes the record of a copy.
-func rewrite(t *testing.T, d *Driver, id workload.CopyID, change func(*run)) {
+func rewrite(t *testing.T, d *Driver, id workload.CopyID, change func(*runRecord)) {
 	t.Helper()
 	dir := d.dirs.recordDir(id)
-	r, err := readRun(dir)
+	r, err := readRunRecord(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,13 +135,13 @@ func rewrite(t *testing.T, d *Driver, id workload.CopyID, change func(*run)) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	if err := writeRun(f, r); err != nil {
+	if err := writeRunRecord(f, r); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // A process that reuses the copy's pid is neither adopted nor harmed.
-func TestReusedPid(t *testing.T) {
+func TestReusedPidIsNotAdopted(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		s := shell(1, "exec sleep 1000")
@@ -157,12 +157,12 @@ func TestReusedPid(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for name, change := range map[string]func(*run){
-			"start time": func(r *run) { r.Pid, r.StartTime = stranger.Process.Pid, st.Start-1 },
-			"boot":       func(r *run) { r.Pid, r.StartTime, r.Boot = stranger.Process.Pid, st.Start, "another" },
-			"negative":   func(r *run) { r.Pid = -1 },
+		for name, change := range map[string]func(*runRecord){
+			"start time": func(r *runRecord) { r.Pid, r.StartTime = stranger.Process.Pid, st.Start-1 },
+			"boot":       func(r *runRecord) { r.Pid, r.StartTime, r.Boot = stranger.Process.Pid, st.Start, "another" },
+			"negative":   func(r *runRecord) { r.Pid = -1 },
 		} {
-			rewrite(t, d, s.ID, func(r *run) { r.Boot = d.boot; change(r) })
+			rewrite(t, d, s.ID, func(r *runRecord) { r.Boot = d.bootID; change(r) })
 			d := open(t, cfg)
 			if hs := adopt(t, d); len(hs) != 0 {
 				t.Errorf("%s: adopted %+v", name, hs[0].inst)
@@ -177,7 +177,7 @@ func TestReusedPid(t *testing.T) {
 }
 
 // Records that are torn or lost do not lose the copy: it carries its mark.
-func TestRecordLost(t *testing.T) {
+func TestAdoptionWithLostRecord(t *testing.T) {
 	for name, harm := range map[string]func(dir string) error{
 		"torn":  func(dir string) error { return os.Truncate(filepath.Join(dir, runFile), 40) },
 		"empty": func(dir string) error { return os.Truncate(filepath.Join(dir, runFile), 0) },
@@ -217,7 +217,7 @@ func TestRecordLost(t *testing.T) {
 }
 
 // An app cannot pass a process of its own for a copy of another.
-func TestForgedMark(t *testing.T) {
+func TestProcessWithForgedMarkIsNotAdopted(t *testing.T) {
 	needRoot(t)
 	d := fresh(t, Config{})
 	victim := shell(1, "exec sleep 1000")
@@ -242,7 +242,7 @@ func TestForgedMark(t *testing.T) {
 
 // The orphans of a copy that died without an agent are killed just before its next start,
 // and no earlier.
-func TestRemnants(t *testing.T) {
+func TestOrphansAreKilledBeforeNextStart(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		s := shell(1, twiceForked+"exec sleep 1000")
@@ -295,7 +295,7 @@ func TestExitOnOldKernels(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer unix.Close(fd)
-	waittest.Until(t, "the end", func() bool { return ended(fd) })
+	waittest.Until(t, "the end", func() bool { return hasExited(fd) })
 	if e, child := old.read(fd, pid, st.Start); !e.Known || e.Code != 0 || child {
 		t.Errorf("a zombie's exit: %+v, child %v", e, child)
 	}
@@ -307,7 +307,7 @@ func TestExitOnOldKernels(t *testing.T) {
 	if e, _ := old.read(fd, pid, st.Start); e.Known {
 		t.Errorf("the exit of a reaped process is known: %+v", e)
 	}
-	if e, _ := (exitReader{info: true}).read(fd, pid, st.Start); hasPidfdInfo(t) && (!e.Known || e.Code != 0) {
+	if e, _ := (exitReader{usePidfdInfo: true}).read(fd, pid, st.Start); hasPidfdInfo(t) && (!e.Known || e.Code != 0) {
 		t.Errorf("the exit of a reaped process by its pidfd: %+v", e)
 	}
 }

@@ -14,17 +14,16 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/ganglion-mesh/ganglion/internal/procfs"
+	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// cgroups are the directories under which this driver makes groups; empty where
-// it cannot. v2 serves to start and to kill a group whole, with or without
-// controllers. Limits need the controllers: those of v2 where they can be
-// enabled for the groups, else those of v1.
+// cgroups has the directories under which this driver makes cgroups; a path is empty if the driver cannot use that
+// hierarchy. The driver uses cgroup v2, with or without controllers, to start and kill a copy's processes as a whole.
+// Limits need controllers: those of v2 if they can be enabled, otherwise those of v1.
 type cgroups struct {
 	v2       string // base of the copies' groups
 	v2memory bool
@@ -34,15 +33,15 @@ type cgroups struct {
 	log      *slog.Logger
 }
 
-// findCgroups probes which cgroup features the agent can use. Groups are made
-// below the agent's own, so that a limit on it holds for them.
+// findCgroups probes which cgroup features the agent can use. The copies' cgroups lie below the agent's own, so that a
+// limit on the agent also applies to them.
 func findCgroups(name string, log *slog.Logger) cgroups {
 	c := cgroups{log: log}
 	hierarchies, own := procfs.Own()
 	for _, h := range hierarchies {
-		switch dir := filepath.Join(ownDir(h, own), name); {
+		switch dir := filepath.Join(agentCgroupDir(h, own), name); {
 		case h.V2():
-			c.v2 = tryV2(dir, log)
+			c.v2 = tryMakeV2BaseCgroup(dir, log)
 		case slices.Contains(h.Controllers, "memory"):
 			c.v1memory = dir
 		case slices.Contains(h.Controllers, "cpu"):
@@ -50,21 +49,21 @@ func findCgroups(name string, log *slog.Logger) cgroups {
 		}
 	}
 	if c.v2 != "" {
-		c.enableV2()
+		c.enableV2Controllers()
 	}
 	return c
 }
 
-// ownDir returns the directory of the agent's service in a hierarchy.
-func ownDir(h procfs.Hierarchy, own procfs.Groups) string {
+// agentCgroupDir returns the cgroup directory of the agent's service in a hierarchy.
+func agentCgroupDir(h procfs.Hierarchy, own procfs.Groups) string {
 	if dir, ok := h.Dir(serviceGroup(own.In(h))); ok {
 		return dir
 	}
 	return h.Point // the group is outside of this container's view
 }
 
-// serviceGroup returns the group of the agent's unit if that has DelegateSubgroup=agent, and else
-// own. The unit's group then has no process, and can hand controllers down.
+// serviceGroup returns the cgroup of the agent's systemd unit, given the agent's own cgroup. They differ if the unit has
+// DelegateSubgroup=agent. The unit's cgroup then has no process, and can delegate controllers to its children.
 func serviceGroup(own string) string {
 	if strings.HasSuffix(own, ".service/agent") {
 		return filepath.Dir(own)
@@ -72,13 +71,13 @@ func serviceGroup(own string) string {
 	return own
 }
 
-// tryV2 makes the base and returns it, if processes can be started in groups below it.
-func tryV2(dir string, log *slog.Logger) string {
+// tryMakeV2BaseCgroup makes the base cgroup dir. It returns dir if processes can be started in cgroups below it, and otherwise "".
+func tryMakeV2BaseCgroup(dir string, log *slog.Logger) string {
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		log.Debug("no cgroups", "error", err)
 		return ""
 	}
-	err := probe(dir)
+	err := probeCgroupStart(dir)
 	if err == nil {
 		return dir
 	}
@@ -87,9 +86,10 @@ func tryV2(dir string, log *slog.Logger) string {
 	return ""
 }
 
-// probe starts a nonexistent program in a group of the base. If that fails with ENOENT, groups work.
-// The base itself takes no process once an earlier agent has enabled a controller in it.
-func probe(base string) error {
+// probeCgroupStart checks that a process can be started in a cgroup below base, by starting a nonexistent program and
+// expecting ENOENT. It uses a child cgroup, because base accepts no process once an earlier agent has enabled a
+// controller in it.
+func probeCgroupStart(base string) error {
 	dir := filepath.Join(base, "probe") // the groups of copies have a dot in their names
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
@@ -100,6 +100,7 @@ func probe(base string) error {
 		return err
 	}
 	defer f.Close()
+
 	if _, err := os.Stat(filepath.Join(dir, "cgroup.kill")); err != nil {
 		return err
 	}
@@ -111,16 +112,17 @@ func probe(base string) error {
 	return err
 }
 
-// enableV2 hands the controllers down to the groups, unless processes live in the group above
-// the base, as in the usual group of a service. The kernel refuses memory there. It accepts cpu,
-// but makes the group threaded, and then no process can start in the groups below.
-func (c *cgroups) enableV2() {
+// enableV2Controllers enables the memory and cpu controllers for the copies' cgroups. It does nothing if the parent of the base has
+// processes, as the cgroup of a service usually does. The kernel refuses memory there. It accepts cpu, but makes the
+// cgroup threaded, and then no process can start in the cgroups below.
+func (c *cgroups) enableV2Controllers() {
 	parent := filepath.Dir(c.v2)
 	if _, err := os.Stat(filepath.Join(parent, "cgroup.type")); err == nil { // the root group has none, and may have processes
 		if procs, _ := os.ReadFile(filepath.Join(parent, "cgroup.procs")); len(procs) > 0 {
 			return
 		}
 	}
+
 	for _, ctl := range []struct {
 		name string
 		on   *bool
@@ -134,9 +136,9 @@ func (c *cgroups) enableV2() {
 	}
 }
 
-// removeBase removes the empty groups, such as those that a killed agent has left, and then the empty
-// bases. The kernel refuses to remove a group with a process.
-func (c *cgroups) removeBase() {
+// removeEmptyCgroups removes the copies' empty cgroups, such as those that a killed agent has left, and then their empty
+// parents. The kernel refuses to remove a cgroup with a process.
+func (c *cgroups) removeEmptyCgroups() {
 	for _, base := range []string{c.v2, c.v1memory, c.v1cpu} {
 		if base == "" {
 			continue
@@ -151,32 +153,33 @@ func (c *cgroups) removeBase() {
 	}
 }
 
-// limits sets the limits of a spec and returns the files to which the copy's pid
-// is to be written after its start (version 1 alone: a process of version 2 is
-// started in its group). The error says which limits are not enforced, and why.
-func (c *cgroups) limits(name string, g *program.Cgroup, cpu float64, memory int64) (attach []string, err error) {
+// applyLimits sets the CPU and memory limits of a cgroup. It returns the cgroup v1 files to which the pid must be
+// written after the start; with v2 the process starts in its cgroup. The error says which limits are not enforced, and
+// why.
+func (c *cgroups) applyLimits(name string, g *program.Cgroup, cpu float64, memory int64) (attach []string, err error) {
 	var errs []error
 	if memory > 0 {
 		if g != nil && c.v2memory {
-			errs = append(errs, set(g.Path, "memory.max", strconv.FormatInt(memory, 10)), program.DenySwap(g.Path))
+			errs = append(errs, writeCgroupFile(g.Path, "memory.max", strconv.FormatInt(memory, 10)), program.DenySwap(g.Path))
 		} else {
-			procs, err := v1Limit(c.v1memory, name, "memory", func(dir string) error { return program.LimitMemoryV1(dir, memory) })
+			procs, err := applyV1Limit(c.v1memory, name, "memory", func(dir string) error { return program.LimitMemoryV1(dir, memory) })
 			attach, errs = append(attach, procs...), append(errs, err)
 		}
 	}
+
 	if cpu > 0 {
 		quota := strconv.Itoa(max(1000, int(cpu*100_000))) // microseconds of each 100 ms, the kernel's default period
 		if g != nil && c.v2cpu {
-			errs = append(errs, set(g.Path, "cpu.max", quota+" 100000"))
+			errs = append(errs, writeCgroupFile(g.Path, "cpu.max", quota+" 100000"))
 		} else {
-			procs, err := v1Limit(c.v1cpu, name, "cpu", func(dir string) error { return set(dir, "cpu.cfs_quota_us", quota) })
+			procs, err := applyV1Limit(c.v1cpu, name, "cpu", func(dir string) error { return writeCgroupFile(dir, "cpu.cfs_quota_us", quota) })
 			attach, errs = append(attach, procs...), append(errs, err)
 		}
 	}
 	return attach, errors.Join(errs...)
 }
 
-func v1Limit(base, name, controller string, limit func(dir string) error) ([]string, error) {
+func applyV1Limit(base, name, controller string, limit func(dir string) error) ([]string, error) {
 	if base == "" {
 		return nil, fmt.Errorf("limit %s: this host has no cgroup controller for it that the agent can use", controller)
 	}
@@ -187,12 +190,12 @@ func v1Limit(base, name, controller string, limit func(dir string) error) ([]str
 	return []string{filepath.Join(dir, "cgroup.procs")}, limit(dir)
 }
 
-func set(dir, file, value string) error {
+func writeCgroupFile(dir, file, value string) error {
 	return os.WriteFile(filepath.Join(dir, file), []byte(value), 0)
 }
 
-// removeV1 removes the v1 groups of a copy that does not run.
-func (c *cgroups) removeV1(name string) {
+// removeV1Groups removes the v1 groups of a copy that does not run.
+func (c *cgroups) removeV1Groups(name string) {
 	for _, base := range []string{c.v1memory, c.v1cpu} {
 		if base != "" {
 			_ = unix.Rmdir(filepath.Join(base, name))
@@ -202,7 +205,7 @@ func (c *cgroups) removeV1(name string) {
 
 // prepareGroup makes the copy's cgroups and sets its limits. If the host cannot,
 // the copy runs without them.
-func (c *cgroups) prepareGroup(p *prepared) {
+func (c *cgroups) prepareGroup(p *preparedStart) {
 	name := copyName(p.spec.ID)
 	if c.v2 != "" {
 		cg, err := program.MakeCgroup(filepath.Join(c.v2, name))
@@ -214,15 +217,15 @@ func (c *cgroups) prepareGroup(p *prepared) {
 	c.setLimits(p)
 }
 
-func (c *cgroups) setLimits(p *prepared) {
+func (c *cgroups) setLimits(p *preparedStart) {
 	var err error
-	if p.attach, err = c.limits(copyName(p.spec.ID), p.cg, p.spec.CPU, p.spec.Memory); err != nil {
+	if p.v1ProcsFiles, err = c.applyLimits(copyName(p.spec.ID), p.cg, p.spec.CPU, p.spec.Memory); err != nil {
 		c.log.Warn("limits of a copy are not enforced", "copy", p.spec.ID.String(), "error", err)
 	}
 }
 
-// renewGroup recreates a group in which the rest of the last start was killed.
-func (c *cgroups) renewGroup(p *prepared) error {
+// recreateGroupAfterKill recreates a copy's cgroup after cgroup.kill was used on the remaining processes of the last start.
+func (c *cgroups) recreateGroupAfterKill(p *preparedStart) error {
 	cg, err := p.cg.Renewed()
 	if err != nil {
 		return err
@@ -232,9 +235,9 @@ func (c *cgroups) renewGroup(p *prepared) error {
 	return nil
 }
 
-// remakeGroup recreates the copy's group: the previous keeper may have killed or
+// recreateGroupAfterKeeper recreates the copy's group: the previous keeper may have killed or
 // replaced it.
-func (c *cgroups) remakeGroup(p *prepared) error {
+func (c *cgroups) recreateGroupAfterKeeper(p *preparedStart) error {
 	if p.cg == nil {
 		return nil
 	}

@@ -13,7 +13,7 @@ func TestBaseGoesWithTheEmptyGroupsOfAKilledAgent(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(base, "web.4"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	(&cgroups{v2: base}).removeBase()
+	(&cgroups{v2: base}).removeEmptyCgroups()
 	if _, err := os.Stat(base); err == nil {
 		t.Error("the base is left")
 	}

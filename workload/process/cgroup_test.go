@@ -20,16 +20,16 @@ func TestNextAgentKeepsItsCgroups(t *testing.T) {
 	const control = "cgroup.subtree_control"
 	if parent := filepath.Dir(first.cg.v2); !first.cg.v2memory { // memory belongs to version 1 here
 		before, _ := os.ReadFile(filepath.Join(parent, control))
-		if err := set(parent, control, "+hugetlb"); err != nil {
+		if err := writeCgroupFile(parent, control, "+hugetlb"); err != nil {
 			t.Skipf("needs a controller of cgroup v2: %v", err)
 		}
 		if !strings.Contains(string(before), "hugetlb") {
-			defer set(parent, control, "-hugetlb")
+			defer writeCgroupFile(parent, control, "-hugetlb")
 		}
-		if err := set(first.cg.v2, control, "+hugetlb"); err != nil {
+		if err := writeCgroupFile(first.cg.v2, control, "+hugetlb"); err != nil {
 			t.Fatal(err)
 		}
-		defer set(first.cg.v2, control, "-hugetlb")
+		defer writeCgroupFile(first.cg.v2, control, "-hugetlb")
 	}
 	if next := findCgroups(filepath.Base(first.cg.v2), first.log); next.v2 != first.cg.v2 {
 		t.Errorf("the next driver has the base %q, want %q", next.v2, first.cg.v2)
@@ -47,7 +47,7 @@ func TestNoControllerIsEnabledBesideProcesses(t *testing.T) {
 			os.WriteFile(filepath.Join(unit, "cgroup.subtree_control"), nil, 0o600),
 			os.WriteFile(filepath.Join(unit, "cgroup.type"), []byte("domain\n"), 0o600),
 			os.WriteFile(filepath.Join(unit, "cgroup.procs"), []byte(procs), 0o600))
-		if c.enableV2(); err != nil || c.v2cpu != want {
+		if c.enableV2Controllers(); err != nil || c.v2cpu != want {
 			t.Errorf("processes %q: cpu is enabled: %v, want %v (%v)", procs, c.v2cpu, want, err)
 		}
 	}

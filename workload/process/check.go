@@ -17,78 +17,82 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// Limits of a check.
+// Limits of a health check.
 const (
-	outputBytes = 4 << 10
-	drainFor    = 100 * time.Millisecond // for output that is in the pipe when the command has ended
-	endFor      = 5 * time.Second        // for the kill of a command that is over its time
+	maxOutputBytes   = 4 << 10
+	drainTimeout     = 100 * time.Millisecond // how long to keep reading the output pipe after the command has ended
+	checkKillTimeout = 5 * time.Second        // how long to wait for the end of a command that was killed after its timeout
 )
 
-// Exec implements workload.Driver. The command has a session, a mark and, where
-// there are cgroups, a group of its own, so that it can be killed apart from the
-// copy. The copy's limits do not hold for it.
+// Exec implements workload.Driver. The command gets its own session, mark (see NonceVar) and, if available, cgroup, so
+// that it can be killed without the copy. The copy's limits do not apply to it.
 func (d *Driver) Exec(ctx context.Context, spec workload.Spec, argv []string) ([]byte, error) {
 	p, err := d.prepareCheck(spec, argv)
 	if err != nil {
 		return nil, err
 	}
 	defer p.cg.Remove()
+
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("check %s: %w", spec.ID, err)
 	}
 	defer r.Close()
 	p.out = [2]*os.File{w, w}
-	h, err := d.startCheck(ctx, p, p.attr)
+	h, err := d.startCheck(ctx, p, p.procAttr)
 	w.Close()
 	if err != nil {
 		return nil, err
 	}
+
 	out := make(chan []byte, 1)
-	if !d.spawn(func() { out <- readCapped(r) }) {
+	if !d.goUnlessClosed(func() { out <- readCapped(r) }) {
 		r.Close()
 		out <- nil
 	}
-	err = h.outcome(ctx)
-	_ = r.SetReadDeadline(time.Now().Add(drainFor))
+	err = h.awaitCheckResult(ctx)
+	_ = r.SetReadDeadline(time.Now().Add(drainTimeout))
 	return <-out, err
 }
 
-func (d *Driver) prepareCheck(spec workload.Spec, argv []string) (*prepared, error) {
+func (d *Driver) prepareCheck(spec workload.Spec, argv []string) (*preparedStart, error) {
 	if len(argv) == 0 {
 		return nil, &workload.StartError{ID: spec.ID, Err: errors.New("the check's command is empty")}
 	}
-	p := &prepared{spec: spec}
+
+	p := &preparedStart{spec: spec}
 	var err error
 	if spec.Container != nil {
 		err = prepareImage(d, p)
 		p.argv = spec.RevealAll(argv)
 	} else if p.user, err = d.account(spec); err == nil {
 		p.spec.Command, p.dir, p.env = argv, program.WorkDir(spec, d.dirs.copyDir(spec.ID)), d.environ(spec)
-		err = p.resolve(d.dirs.copyDir(spec.ID))
+		err = p.resolveCommand(d.dirs.copyDir(spec.ID))
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	if d.cg.v2 == "" {
 		return p, nil
 	}
-	if p.cg, err = program.MakeCgroup(filepath.Join(d.cg.v2, d.checkName(spec.ID))); err != nil {
+	if p.cg, err = program.MakeCgroup(filepath.Join(d.cg.v2, d.newCheckCgroupName(spec.ID))); err != nil {
 		return nil, fmt.Errorf("check %s: %w", spec.ID, err)
 	}
 	return p, nil
 }
 
-// checkName returns a unique name for the group of a command beside a copy.
-func (d *Driver) checkName(id workload.CopyID) string {
+// newCheckCgroupName returns a unique cgroup name for a health check or another command that runs next to a copy.
+func (d *Driver) newCheckCgroupName(id workload.CopyID) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.checks++
 	return copyName(id) + checkInfix + strconv.FormatUint(d.checks, 10)
 }
 
-// startCheck starts a command beside a copy, as attr says. The caller must call its end.
-func (d *Driver) startCheck(ctx context.Context, p *prepared, attr func(*os.File, int, string) *syscall.ProcAttr) (*handle, error) {
+// startCheck starts a command next to a copy, with the process attributes from attr. The caller must call awaitCommand
+// on the handle.
+func (d *Driver) startCheck(ctx context.Context, p *preparedStart, attr func(*os.File, int, string) *syscall.ProcAttr) (*handle, error) {
 	s, err := d.slot(p.spec.ID)
 	if err != nil {
 		return nil, err
@@ -97,32 +101,35 @@ func (d *Driver) startCheck(ctx context.Context, p *prepared, attr func(*os.File
 	if err != nil {
 		return nil, err
 	}
-	n, r := 0, run{Nonce: d.newMark(markOfCheck)}
-	if first := s.first.Load(); first != nil {
+
+	n, r := 0, runRecord{Nonce: d.newProcessMark(markOfCheck)}
+	if first := s.latest.Load(); first != nil {
 		n = first.Start
 	}
-	l := p.launch(attr(d.null, n, r.Nonce), d.dirs.copyDir(p.spec.ID))
-	if err := p.forkBeside(d, s, l); err != nil {
+	l := p.newLaunchRequest(attr(d.null, n, r.Nonce), d.dirs.copyDir(p.spec.ID))
+	if err := p.forkBesideCopy(d, s, l); err != nil {
 		leave()
-		return nil, p.explain(err)
+		return nil, p.explainStartError(err)
 	}
+
 	h, err := d.newHandle(p.spec, n, l.pid, l.pidfd, r)
 	if err != nil {
-		abandon(l.pid)
+		killAndReap(l.pid)
 		leave()
 		return nil, fmt.Errorf("check %s: %w", p.spec.ID, err)
 	}
-	h.begun, h.check = time.Now(), true
-	h.group.cg, h.leave = p.cg, leave
-	launched(h.part())
+	h.begun, h.isCheck = time.Now(), true
+	h.group.cg, h.leaveGate = p.cg, leave
+	launched(h.processesToPause())
 	d.resetOOMScore(l.pid)
 	h.watch()
 	return h, nil
 }
 
-// outcome waits for a check to end and ends it when ctx does.
-func (h *handle) outcome(ctx context.Context) error {
-	e, err := h.end(ctx)
+// awaitCheckResult waits for a health check to exit, and returns an error unless it succeeded. It kills the check when
+// ctx ends.
+func (h *handle) awaitCheckResult(ctx context.Context) error {
+	e, err := h.awaitCommand(ctx)
 	switch {
 	case errors.Is(err, ErrClosed):
 		return err
@@ -138,9 +145,10 @@ func (h *handle) outcome(ctx context.Context) error {
 	return nil
 }
 
-// end waits for the end of a command beside a copy, and kills all of it when ctx ends.
-func (h *handle) end(ctx context.Context) (workload.Exit, error) {
-	defer h.leave()
+// awaitCommand waits for the exit of a command that runs next to a copy. It kills all of the command's processes when
+// ctx ends.
+func (h *handle) awaitCommand(ctx context.Context) (workload.Exit, error) {
+	defer h.leaveGate()
 	select {
 	case e, ok := <-h.exited:
 		if !ok {
@@ -148,16 +156,15 @@ func (h *handle) end(ctx context.Context) (workload.Exit, error) {
 		}
 		return e, nil
 	case <-ctx.Done():
-		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), endFor)
+		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkKillTimeout)
 		defer cancel()
 		return workload.Exit{}, errors.Join(context.Cause(ctx), h.Stop(end, syscall.SIGKILL, 0))
 	}
 }
 
-// readCapped reads to the end and keeps the first bytes, so that a command that
-// prints much is cut and not blocked.
+// readCapped reads r to the end and returns the first maxOutputBytes, so that a command with much output is not blocked.
 func readCapped(r io.Reader) []byte {
-	b, _ := io.ReadAll(io.LimitReader(r, outputBytes))
+	b, _ := io.ReadAll(io.LimitReader(r, maxOutputBytes))
 	_, _ = io.Copy(io.Discard, r)
 	return b
 }

@@ -78,7 +78,7 @@ func TestWhatACopySees(t *testing.T) {
 	if l.Status["Groups"] != "" {
 		t.Errorf("groups %q", l.Status["Groups"])
 	}
-	uid, _ := d.users.of("web")
+	uid, _ := d.users.uidOf("web")
 	for _, ids := range []string{l.Status["Uid"], l.Status["Gid"]} {
 		if slices.ContainsFunc(strings.Fields(ids), func(f string) bool { return f != strconv.Itoa(int(uid)) }) {
 			t.Errorf("ids %q, want %d", ids, uid)
@@ -166,7 +166,7 @@ func TestPrivateUsers(t *testing.T) {
 	d.Close()
 	d = open(t, d.cfg)
 	for uid, app := range seen {
-		if again, err := d.users.of(app); err != nil || again != uid {
+		if again, err := d.users.uidOf(app); err != nil || again != uid {
 			t.Errorf("app %s has user %d, and %d after a restart", app, uid, again)
 		}
 	}
@@ -241,7 +241,7 @@ func TestStartErrors(t *testing.T) {
 	}
 }
 
-func TestPackage(t *testing.T) {
+func TestCopyRunsFromItsPackage(t *testing.T) {
 	d := fresh(t, Config{})
 	pkg := dataDir(t)
 	if err := os.Chmod(pkg, 0o755); err != nil {
@@ -268,7 +268,7 @@ func TestOOMScore(t *testing.T) {
 	}
 	defer os.WriteFile(own, before, 0)
 	d := fresh(t, Config{})
-	d.oom = true // as with a negative score, which needs a privilege
+	d.oomProtected = true // as with a negative score, which needs a privilege
 	h := start(t, d, shell(1, "exec sleep 1000"), 1)
 	if b, err := os.ReadFile("/proc/" + strconv.Itoa(h.inst.Pid) + "/oom_score_adj"); err != nil || strings.TrimSpace(string(b)) != "0" {
 		t.Skipf("score of the copy is %q (%v): needs the privilege to lower it", b, err)

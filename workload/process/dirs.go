@@ -26,13 +26,13 @@ const (
 
 // dirs locates, makes and removes the directories of copies and of their records.
 type dirs struct {
-	data    string // data_dir
-	removed *removed.Store
-	scratch *container.Host
+	data       string // data_dir
+	removed    *removed.Store
+	containers *container.Host
 }
 
-// makeDirs makes the directories that belong to the agent. Copies may pass
-// through data_dir and apps to their own and list neither.
+// makeDirs makes the directories that belong to the agent. Copies may traverse data_dir and apps to reach their own
+// directories, but can list neither.
 func makeDirs(dir string) error {
 	if err := os.MkdirAll(dir, 0o711); err != nil {
 		return err
@@ -79,37 +79,40 @@ func (d dirs) makeCopyDir(spec workload.Spec, a *account) error {
 		return err
 	}
 	defer app.Close()
-	if err := app.Chmod(0o711); err != nil { // the umask may have cut it
+	if err := app.Chmod(0o711); err != nil { // the umask may have removed bits
 		return err
 	}
+
 	own := filepath.Join(id.App, strconv.Itoa(id.N))
 	if target, err := filepath.EvalSymlinks(d.copyDir(id)); err == nil && isLink(root, own) {
 		return fmt.Errorf("%s is a link, as the systemd driver makes one; set driver back to systemd, or make sure that the copy does not run, and run: rm %[1]s && mv %s %[1]s", d.copyDir(id), target)
 	}
 	if former, ok := program.OwnerIn(root, own); ok && a != nil && former != a.uid {
-		if err := program.HandOver(root, own, a.uid, a.gid, formerUsers(root, own, former, spec)...); err != nil {
+		if err := program.HandOver(root, own, a.uid, a.gid, formerOwnerUIDs(root, own, former, spec)...); err != nil {
 			return fmt.Errorf("give its files to user %d: %w", a.uid, err)
 		}
 	}
-	dir, err := ownedDir(app, strconv.Itoa(id.N), a)
+
+	dir, err := makeOwnedDir(app, strconv.Itoa(id.N), a)
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	state, err := ownedDir(dir, stateDir, a)
+	state, err := makeOwnedDir(dir, stateDir, a)
 	if err != nil {
 		return err
 	}
 	if err := state.Close(); err != nil || len(spec.Volumes) == 0 {
 		return err
 	}
-	volumes, err := ownedDir(dir, workload.VolumesDir, a)
+
+	volumes, err := makeOwnedDir(dir, workload.VolumesDir, a)
 	if err != nil {
 		return err
 	}
 	defer volumes.Close()
 	for _, v := range spec.Volumes {
-		f, err := ownedDir(volumes, v.Name, a)
+		f, err := makeOwnedDir(volumes, v.Name, a)
 		if err != nil {
 			return err
 		}
@@ -123,9 +126,9 @@ func isLink(root *os.Root, name string) bool {
 	return err == nil
 }
 
-// formerUsers returns the users whose files go to a copy's new user. The directory of an image's
-// copy belongs to root, and its STATE_DIR and volumes to the image's users.
-func formerUsers(root *os.Root, own string, owner uint32, spec workload.Spec) []uint32 {
+// formerOwnerUIDs returns the uids whose files must be given to a copy's new user. If the copy ran an image before, its
+// directory belongs to root, and its STATE_DIR and volumes to the image's users.
+func formerOwnerUIDs(root *os.Root, own string, owner uint32, spec workload.Spec) []uint32 {
 	users, dirs := []uint32{owner}, []string{stateDir}
 	for _, v := range spec.Volumes {
 		dirs = append(dirs, filepath.Join(workload.VolumesDir, v.Name))
@@ -138,10 +141,10 @@ func formerUsers(root *os.Root, own string, owner uint32, spec workload.Spec) []
 	return users
 }
 
-// ownedDir makes a directory in parent, if there is none, and gives it to a. It
-// follows no link, and changes the directory by descriptor, in case the name is
-// replaced meanwhile. A directory cannot have been put there by a hard link.
-func ownedDir(parent *os.File, name string, a *account) (*os.File, error) {
+// makeOwnedDir makes a directory in parent, if it is missing, makes the user a its owner, and returns it open. It
+// follows no symlink, and changes the directory by descriptor, in case the name is replaced meanwhile. Hard links are no
+// risk, because directories cannot have them.
+func makeOwnedDir(parent *os.File, name string, a *account) (*os.File, error) {
 	err := ignoreEINTR(func() error { return unix.Mkdirat(int(parent.Fd()), name, 0o700) })
 	if err != nil && !errors.Is(err, unix.EEXIST) {
 		return nil, &fs.PathError{Op: "mkdir", Path: filepath.Join(parent.Name(), name), Err: err}
@@ -160,8 +163,7 @@ func ownedDir(parent *os.File, name string, a *account) (*os.File, error) {
 	return dir, nil
 }
 
-// openDir opens a directory and nothing else, without following a link in the
-// last element of its name.
+// openDir opens name if it is a directory. It does not follow a symlink in the last element of name.
 func openDir(parent *os.File, name string) (*os.File, error) {
 	at, path := unix.AT_FDCWD, name
 	if parent != nil {
@@ -178,14 +180,14 @@ func openDir(parent *os.File, name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), path), nil
 }
 
-// vacate makes sure that nothing of a copy runs, and drops its prepared start. The
-// caller holds the slot's lock.
-func (d *Driver) vacate(ctx context.Context, s *slot, id workload.CopyID) error {
+// ensureStopped returns an error if the copy is running. Otherwise it kills the copy's orphans and drops its prepared
+// start. The caller holds the slot's lock.
+func (d *Driver) ensureStopped(ctx context.Context, s *copySlot, id workload.CopyID) error {
 	if s.live != nil && !s.live.gone.Load() {
 		return errors.New("the copy is running; stop it first")
 	}
 	if s.live == nil && s.prep == nil {
-		if err := d.refuseUnadopted(id); err != nil {
+		if err := d.refuseIfRunningUnadopted(id); err != nil {
 			return err
 		}
 	}
@@ -197,14 +199,14 @@ func (d *Driver) vacate(ctx context.Context, s *slot, id workload.CopyID) error 
 	return nil
 }
 
-// whileStopped calls do while nothing of a copy runs, and keeps the copy from starting
-// meanwhile. Errors begin with the operation op.
+// whileStopped calls do if the copy is stopped, and keeps the copy from starting meanwhile. Errors begin with the
+// operation op.
 func (d *Driver) whileStopped(ctx context.Context, id workload.CopyID, op string, do func() error) error {
 	s, err := d.slot(id)
 	if err != nil {
 		return err
 	}
-	return s.gate.WhileStopped(&s.mu, op, id, func() error { return d.vacate(ctx, s, id) }, do)
+	return s.gate.WhileStopped(&s.mu, op, id, func() error { return d.ensureStopped(ctx, s, id) }, do)
 }
 
 // CopyDir implements workload.Dirs.
@@ -238,8 +240,8 @@ func (d *Driver) Purge(ctx context.Context, id workload.CopyID) error {
 		if d.cg.v2 != "" {
 			_ = unix.Rmdir(filepath.Join(d.cg.v2, copyName(id)))
 		}
-		d.cg.removeV1(copyName(id))
-		return errors.Join(d.dirs.removeRuntimeDir(id, d.boot), d.dirs.removeCopyDir(id), d.dirs.scratch.Remove(id), d.out.Purge(id), os.RemoveAll(d.dirs.recordDir(id)))
+		d.cg.removeV1Groups(copyName(id))
+		return errors.Join(d.dirs.removeRuntimeDir(id, d.bootID), d.dirs.removeCopyDir(id), d.dirs.containers.Remove(id), d.out.Purge(id), os.RemoveAll(d.dirs.recordDir(id)))
 	})
 }
 
@@ -254,12 +256,12 @@ func (d dirs) removeCopyDir(id workload.CopyID) error {
 	if err := d.removed.Remove(root, filepath.Join(id.App, n), id.App, n); err != nil {
 		return err
 	}
-	_ = root.Remove(id.App) // fails, as it should, while other copies have theirs
+	_ = root.Remove(id.App) // fails, as it should, while other copies of the app have directories
 	return nil
 }
 
 // AppsDir returns the directory with the data of copies, as <app>/<n>.
 func (d *Driver) AppsDir() string { return filepath.Join(d.cfg.Dir, appsDir) }
 
-// Removed is where the data of purged copies goes.
+// Removed returns the store that receives the data of purged copies.
 func (d *Driver) Removed() *removed.Store { return d.dirs.removed }

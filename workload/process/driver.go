@@ -28,19 +28,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 
-// Config of the driver.
+// Config configures the process driver.
 type Config struct {
 	Dir       string        // the agent's data_dir; made with mode 0711
 	Host      string        // GANGLION_HOST
-	UIDs      UIDRange      // for new apps of a root agent; default: see privateUIDs
+	UIDs      UIDRange      // from which a root agent picks the users of new apps; default: see privateUIDs
 	Output    *output.Store // default: one of the driver's own, under Dir/output
-	NoCgroups bool          // make no cgroups: groups are found by session and mark alone
-	Keeper    []string      // command line of a keeper (keeper.Run), for copies under a lease; empty: there can be none
-	Guard     []string      // command line of the guard of a pause (pauses.RunGuard); empty: no running copy can be paused
+	NoCgroups bool          // make no cgroups; find a copy's processes by session and NonceVar
+	// Keeper is the command line of keeper.Run, which supervises a copy under a lease. If empty, no such copy can run.
+	Keeper []string
+	// Guard is the command line of pauses.RunGuard, which pauses and resumes copies. If empty, no running copy can be paused.
+	Guard []string
 	// Collector is the command line of an output collector (output.RunCollector), without the
 	// directory. Empty: copies write to files themselves.
 	Collector []string
-	// InUse reports whether an agent runs with a data_dir. Nil: none does.
+	// InUse reports whether a running agent uses dir as its data_dir. Nil means that none does.
 	InUse  func(dir string) bool
 	Main   bool         // the agent is the host's main one; see secretfiles.Roots
 	Logger *slog.Logger // default: none
@@ -67,26 +69,26 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// Driver implements workload.Driver. It must be the only one of its directory.
+// Driver implements workload.Driver by fork and exec. Only one Driver may use a data directory at a time.
 type Driver struct {
-	cfg    Config
-	log    *slog.Logger
-	boot   string
-	tag    string // names this data directory in marks and cgroups
-	root   bool   // whether copies can get users of their own
-	oom    bool   // whether copies must be freed of the agent's OOM score
-	null   *os.File
-	out    *output.Store
-	ownOut bool
-	dirs   dirs
-	users  *users
-	cg     cgroups
-	exits  exitReader
-	kills  *program.OOMLog
+	cfg          Config
+	log          *slog.Logger
+	bootID       string
+	tag          string // identifies this data directory in marks and cgroup names
+	isRoot       bool   // the agent is root, so copies can get users of their own
+	oomProtected bool   // the agent is protected from the OOM killer, and copies must not inherit that
+	null         *os.File
+	out          *output.Store
+	ownsOutput   bool
+	dirs         dirs
+	users        *privateUsers
+	cg           cgroups
+	exits        exitReader
+	oomLog       *program.OOMLog
 
 	secrets *secretfiles.Store
 
-	// For tests alone.
+	// Only tests set these fields.
 	keepClass  bool   // copies inherit the agent's scheduling class
 	shareTable bool   // force launchers to share the agent's descriptor table
 	afterFork  func() // called between an exec and its record
@@ -94,24 +96,24 @@ type Driver struct {
 	closing chan struct{}
 	wg      sync.WaitGroup // launchers, watchers, sweeps
 
-	mu        sync.Mutex
-	closed    bool
-	copies    map[workload.CopyID]*slot
-	launchers [2]chan *launch // plain, confined; nil until first used
-	checks    uint64
-	over      []string                   // marks of starts that are over, to be swept
-	displaced map[workload.CopyID]string // adopted copies that write elsewhere, and why
+	mu           sync.Mutex
+	closed       bool
+	copies       map[workload.CopyID]*copySlot
+	launchers    [2]chan *launchRequest // plain, confined; nil until first used
+	checks       uint64
+	marksToSweep []string                   // marks (see NonceVar) of ended starts, whose processes are still to be killed
+	displaced    map[workload.CopyID]string // adopted copies that write to outdated paths, with the reason
 }
 
-// slot is the state of one copy between its starts. mu is held for the length of a
+// copySlot is the state of one copy between its starts. mu is held for the length of a
 // Start or Purge, never while waiting for a copy.
-type slot struct {
+type copySlot struct {
 	mu      sync.Mutex
-	prep    *prepared
+	prep    *preparedStart
 	live    *handle
 	orphans []string                          // marks of earlier starts that may have left processes
-	first   atomic.Pointer[workload.Instance] // the last start, for checks; nil: none
-	gate    pauses.Gate                       // has its own lock, and is passed before mu is taken
+	latest  atomic.Pointer[workload.Instance] // the latest instance, which checks read without mu; nil if there is none
+	gate    pauses.Gate                       // has its own lock; a caller passes the gate before it takes mu
 }
 
 // New opens the driver. It starts nothing. As a side effect on the whole
@@ -124,28 +126,28 @@ func New(cfg Config) (*Driver, error) {
 	sum := sha256.Sum256([]byte(cfg.Dir))
 	d := &Driver{
 		cfg: cfg, log: cfg.Logger, out: cfg.Output,
-		tag:       hex.EncodeToString(sum[:6]),
-		root:      os.Geteuid() == 0,
-		oom:       inheritsOOMScore(),
-		closing:   make(chan struct{}),
-		copies:    map[workload.CopyID]*slot{},
-		displaced: map[workload.CopyID]string{},
-		exits:     exitReader{info: true},
-		kills:     program.OpenOOMLog(),
-		dirs:      dirs{data: cfg.Dir, removed: removed.Open(filepath.Join(cfg.Dir, appsDir)), scratch: container.NewHost(cfg.Dir)},
-		cg:        cgroups{log: cfg.Logger},
+		tag:          hex.EncodeToString(sum[:6]),
+		isRoot:       os.Geteuid() == 0,
+		oomProtected: inheritsOOMScore(),
+		closing:      make(chan struct{}),
+		copies:       map[workload.CopyID]*copySlot{},
+		displaced:    map[workload.CopyID]string{},
+		exits:        exitReader{usePidfdInfo: true},
+		oomLog:       program.OpenOOMLog(),
+		dirs:         dirs{data: cfg.Dir, removed: removed.Open(filepath.Join(cfg.Dir, appsDir)), containers: container.NewHost(cfg.Dir)},
+		cg:           cgroups{log: cfg.Logger},
 	}
 	d.secrets = secretfiles.New(secretfiles.Roots(cfg.Dir, cfg.Main), secretOwners{d})
-	if err := d.acquire(); err != nil {
-		return nil, errors.Join(fmt.Errorf("open process driver: %w", err), d.release())
+	if err := d.openResources(); err != nil {
+		return nil, errors.Join(fmt.Errorf("open process driver: %w", err), d.closeResources())
 	}
 	return d, nil
 }
 
-// cgroupName is the name of the group that holds the groups of the copies.
+// cgroupName returns the name of the parent cgroup of all copies.
 func (d *Driver) cgroupName() string { return "ganglion-" + d.tag }
 
-func (d *Driver) acquire() (err error) {
+func (d *Driver) openResources() (err error) {
 	program.CatchIgnored()
 	if err := makeDirs(d.cfg.Dir); err != nil {
 		return err
@@ -155,7 +157,8 @@ func (d *Driver) acquire() (err error) {
 			return err
 		}
 	}
-	if d.boot, err = bootclock.ID(); err != nil {
+
+	if d.bootID, err = bootclock.ID(); err != nil {
 		return err
 	}
 	if d.null, err = os.Open(os.DevNull); err != nil {
@@ -164,8 +167,9 @@ func (d *Driver) acquire() (err error) {
 	if d.users, err = openUsers(filepath.Join(d.cfg.Dir, privateDir, "uids.json"), d.cfg.UIDs, d.AppsDir(), d.log); err != nil {
 		return err
 	}
+
 	if d.out == nil {
-		d.ownOut = true
+		d.ownsOutput = true
 		cfg := output.Config{Dir: filepath.Join(d.cfg.Dir, "output"), Logger: d.log}
 		if len(d.cfg.Collector) > 0 {
 			cfg.StartCollector = output.Spawn(append(slices.Clone(d.cfg.Collector), cfg.Dir))
@@ -174,6 +178,7 @@ func (d *Driver) acquire() (err error) {
 			return err
 		}
 	}
+
 	if !d.cfg.NoCgroups {
 		d.cg = findCgroups(d.cgroupName(), d.log)
 	}
@@ -183,20 +188,19 @@ func (d *Driver) acquire() (err error) {
 // Output returns the store with the output of copies.
 func (d *Driver) Output() *output.Store { return d.out }
 
-// Run bounds the output files until ctx ends and closes the driver then. Copies
-// go on running.
+// Run limits the size of the output files until ctx ends, and then closes the driver. Copies keep running.
 func (d *Driver) Run(ctx context.Context) error {
 	var names sync.WaitGroup
 	defer names.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	names.Go(func() { d.dirs.scratch.FollowNames(ctx, d.log) })
+	names.Go(func() { d.dirs.containers.FollowNames(ctx, d.log) })
 	err := d.out.Run(ctx)
 	return errors.Join(err, d.Close())
 }
 
-// Close ends the driver's goroutines, joins them and releases its resources.
-// Copies keep running; their exit channels are closed without an exit.
+// Close stops the driver's goroutines, waits for them and releases its resources. Copies keep running; their exit
+// channels are closed without an exit.
 func (d *Driver) Close() error {
 	d.mu.Lock()
 	if d.closed {
@@ -205,11 +209,12 @@ func (d *Driver) Close() error {
 	}
 	d.closed = true
 	close(d.closing)
-	slots := make([]*slot, 0, len(d.copies))
+	slots := make([]*copySlot, 0, len(d.copies))
 	for _, s := range d.copies {
 		slots = append(slots, s)
 	}
 	d.mu.Unlock()
+
 	for _, s := range slots {
 		s.gate.Interrupt(ErrClosed)()
 		s.mu.Lock()
@@ -219,23 +224,24 @@ func (d *Driver) Close() error {
 		s.mu.Unlock()
 	}
 	d.wg.Wait()
+
 	for _, s := range slots {
 		s.mu.Lock()
 		s.prep.close()
 		s.prep = nil
 		s.mu.Unlock()
 	}
-	d.cg.removeBase()
-	return d.release()
+	d.cg.removeEmptyCgroups()
+	return d.closeResources()
 }
 
-func (d *Driver) release() error {
-	d.kills.Close()
+func (d *Driver) closeResources() error {
+	d.oomLog.Close()
 	var errs []error
 	if d.null != nil {
 		errs = append(errs, d.null.Close())
 	}
-	if d.ownOut && d.out != nil {
+	if d.ownsOutput && d.out != nil {
 		errs = append(errs, d.out.Close())
 	}
 	return errors.Join(errs...)
@@ -244,7 +250,7 @@ func (d *Driver) release() error {
 // ErrClosed is returned by all methods of a closed driver.
 var ErrClosed = errors.New("process driver is closed")
 
-func (d *Driver) slot(id workload.CopyID) (*slot, error) {
+func (d *Driver) slot(id workload.CopyID) (*copySlot, error) {
 	if !id.Valid() {
 		return nil, fmt.Errorf("copy %q: not a name and a number", id)
 	}
@@ -255,15 +261,14 @@ func (d *Driver) slot(id workload.CopyID) (*slot, error) {
 	}
 	s := d.copies[id]
 	if s == nil {
-		s = &slot{}
+		s = &copySlot{}
 		d.copies[id] = s
 	}
 	return s, nil
 }
 
-// spawn runs f on a goroutine that Close joins. It reports whether it did: a
-// closed driver starts nothing.
-func (d *Driver) spawn(f func()) bool {
+// goUnlessClosed runs f on a goroutine that Close waits for. If the driver is closed, it starts nothing and returns false.
+func (d *Driver) goUnlessClosed(f func()) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.closed {

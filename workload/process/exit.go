@@ -13,14 +13,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// exitReader learns how a process ended. info is false where the kernel has no
-// PIDFD_GET_INFO, or in tests of that case.
+// exitReader finds out how a process ended. usePidfdInfo is false if the kernel has no PIDFD_GET_INFO, or in tests of
+// that case.
 type exitReader struct {
-	info bool
+	usePidfdInfo bool
 }
 
-// ended reports whether the process of a pidfd has ended (a zombie has).
-func ended(pidfd int) bool {
+// hasExited reports whether the process of a pidfd has ended. A zombie counts as ended.
+func hasExited(pidfd int) bool {
 	fds := []unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}}
 	for {
 		n, err := unix.Poll(fds, 0)
@@ -30,27 +30,26 @@ func ended(pidfd int) bool {
 	}
 }
 
-// read returns the exit of a process that has ended. It waits for a child of this
-// process. For an adopted copy it asks the kernel by pidfd, or reads
-// /proc/PID/stat until the new parent has reaped the process. On an old kernel
-// with a quick parent the exit stays unknown. A child is not reaped here, so that
-// a restart need not wait for that.
+// read returns the exit of a process that has ended, and whether it is a child of the agent. For a child it uses waitid,
+// but does not reap, so that a restart need not wait for that. For an adopted copy it asks the kernel by pidfd, or reads
+// /proc/PID/stat if the new parent has not reaped the process yet. On an old kernel with a quick parent the exit stays
+// unknown.
 func (r exitReader) read(pidfd, pid int, start uint64) (e workload.Exit, child bool) {
 	if e, ok := waitExit(pidfd); ok {
 		return e, true
 	}
-	if e, ok := r.byPidfd(pidfd); ok {
+	if e, ok := r.readViaPidfdInfo(pidfd); ok {
 		return e, false
 	}
 	if st, err := program.ReadStat(pid); err == nil && st.Start == start && !st.Running() && st.ExitKnown {
 		return exitOf(st.Exit), false
 	}
-	e, _ = r.byPidfd(pidfd) // reaped between the two reads
+	e, _ = r.readViaPidfdInfo(pidfd) // reaped between the two reads
 	return e, false
 }
 
-// waitExit waits without reaping. It uses the pidfd, because the pid alone could
-// belong to another child by now.
+// waitExit reads the exit of a child without reaping it. It uses the pidfd, because the pid alone could belong to
+// another child by now.
 func waitExit(pidfd int) (workload.Exit, bool) {
 	var info unix.Siginfo
 	err := ignoreEINTR(func() error {
@@ -67,7 +66,7 @@ func waitExit(pidfd int) (workload.Exit, bool) {
 
 const cldExited = 1 // CLD_EXITED; other ends are by a signal
 
-// siStatus reads si_status, which x/sys hides in padding: on 64-bit Linux at 24.
+// siStatus reads the field si_status, which x/sys hides in padding. Its offset is 24 on 64-bit Linux.
 func siStatus(info *unix.Siginfo) int {
 	return int(*(*int32)(unsafe.Add(unsafe.Pointer(info), 24)))
 }
@@ -88,9 +87,9 @@ func ignoreEINTR(f func() error) error {
 	}
 }
 
-func (r exitReader) byPidfd(pidfd int) (workload.Exit, bool) {
+func (r exitReader) readViaPidfdInfo(pidfd int) (workload.Exit, bool) {
 	info := unix.PidfdInfo{Mask: unix.PIDFD_INFO_EXIT}
-	if !r.info || unix.IoctlPidfdInfo(pidfd, &info) != nil || info.Mask&unix.PIDFD_INFO_EXIT == 0 {
+	if !r.usePidfdInfo || unix.IoctlPidfdInfo(pidfd, &info) != nil || info.Mask&unix.PIDFD_INFO_EXIT == 0 {
 		return workload.Exit{}, false
 	}
 	return exitOf(syscall.WaitStatus(info.Exit_code)), true
@@ -103,8 +102,8 @@ func exitOf(ws syscall.WaitStatus) workload.Exit {
 	return workload.Exit{Known: true, Code: ws.ExitStatus()}
 }
 
-// signalGroup sends sig to the process group of a pidfd's process, which is its
-// leader and has not been reaped, as far as we know.
+// signalGroup sends sig to the process group that a pidfd's process leads. The caller assumes that the leader has not
+// been reaped.
 func signalGroup(pidfd, pid int, start uint64, sig syscall.Signal) error {
 	err := unix.PidfdSendSignal(pidfd, sig, nil, unix.PIDFD_SIGNAL_PROCESS_GROUP)
 	if !errors.Is(err, unix.EINVAL) {

@@ -12,22 +12,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// group is all processes of one start. With a cgroup these are its members.
-// Without one they are searched for: the session and process group of the first
-// process while that lives, every process that carries the start's mark, the
-// descendants of all these, and every process once seen as a member. A process
-// that leaves the session, loses its parents and wipes the mark from its
-// environment between two scans escapes: only a cgroup prevents that.
-type group struct {
+// processSet is all processes of one start of a copy. With a cgroup these are its members. Without one they are searched
+// for: the session and process group of the main process while that lives, every process that carries the start's mark
+// (see NonceVar), the descendants of all these, and every process once seen as a member. A process escapes if it leaves
+// the session, loses its parents and wipes the mark from its environment between two scans; only a cgroup prevents that.
+type processSet struct {
 	cg      *program.Cgroup
 	leader  int
-	start   uint64 // of the leader
+	start   uint64 // start time of the leader
 	mark    string
-	tracked map[int]uint64 // pid → start time, of members seen
+	tracked map[int]uint64 // pid → start time of each known member
 }
 
-// alive reports whether any process of the group runs.
-func (g *group) alive() (bool, error) {
+// alive reports whether any process of the set runs.
+func (g *processSet) alive() (bool, error) {
 	if g.cg != nil {
 		return g.cg.Populated(), nil
 	}
@@ -35,9 +33,9 @@ func (g *group) alive() (bool, error) {
 	return len(g.tracked) > 0, err
 }
 
-// kill sends SIGKILL to all of the group. Without a cgroup it has to be repeated
-// until alive is false: members may have forked meanwhile.
-func (g *group) kill() error {
+// kill sends SIGKILL to all processes of the set. Without a cgroup it has to be repeated until alive is false, because
+// members may have forked meanwhile.
+func (g *processSet) kill() error {
 	if g.cg != nil {
 		return g.cg.KillAll()
 	}
@@ -49,7 +47,7 @@ func (g *group) kill() error {
 }
 
 // signalDetached signals the members that have left the process group of the first process.
-func (g *group) signalDetached(sig syscall.Signal) {
+func (g *processSet) signalDetached(sig syscall.Signal) {
 	pids := g.cg.Members()
 	if g.cg == nil {
 		_ = g.scan() // the members that are known are signalled anyway
@@ -65,7 +63,7 @@ func (g *group) signalDetached(sig syscall.Signal) {
 
 // scan scans /proc and updates tracked: it drops ended processes and adds new
 // ones.
-func (g *group) scan() error {
+func (g *processSet) scan() error {
 	pids, err := program.Pids()
 	if err != nil {
 		return err
@@ -76,6 +74,7 @@ func (g *group) scan() error {
 			procs[pid] = st
 		}
 	}
+
 	for pid, start := range g.tracked {
 		if procs[pid].Start != start {
 			delete(g.tracked, pid)
@@ -84,6 +83,7 @@ func (g *group) scan() error {
 	if g.tracked == nil {
 		g.tracked = map[int]uint64{}
 	}
+
 	if st, ok := procs[g.leader]; ok && st.Start == g.start {
 		g.tracked[g.leader] = g.start
 		for pid, st := range procs {
@@ -92,8 +92,9 @@ func (g *group) scan() error {
 			}
 		}
 	}
+
 	for pid, st := range procs {
-		if g.tracked[pid] == 0 && carries(pid, g.mark) {
+		if g.tracked[pid] == 0 && hasEnvMark(pid, g.mark) {
 			g.tracked[pid] = st.Start
 		}
 	}
@@ -101,12 +102,12 @@ func (g *group) scan() error {
 	return nil
 }
 
-func carries(pid int, mark string) bool {
+func hasEnvMark(pid int, mark string) bool {
 	env, err := program.ReadEnviron(pid)
 	return err == nil && environValue(env, NonceVar) == mark
 }
 
-func (g *group) addDescendants(procs map[int]program.Stat) {
+func (g *processSet) addDescendants(procs map[int]program.Stat) {
 	for grown := true; grown; {
 		grown = false
 		for pid, st := range procs {
@@ -117,14 +118,14 @@ func (g *group) addDescendants(procs map[int]program.Stat) {
 	}
 }
 
-// Pauses between two scans of a group.
+// The first and the longest delay between two attempts of poll.
 const (
-	firstPause   = time.Millisecond
-	longestPause = 50 * time.Millisecond
+	firstPollDelay = time.Millisecond
+	maxPollDelay   = 50 * time.Millisecond
 )
 
-// end kills the group until nothing of it is left or ctx ends.
-func (g *group) end(ctx context.Context) error {
+// killAndWait kills the processes of the set until none is left or ctx ends.
+func (g *processSet) killAndWait(ctx context.Context) error {
 	return poll(ctx, func() (bool, error) {
 		if alive, err := g.alive(); err != nil || !alive {
 			return err == nil, err
@@ -135,7 +136,7 @@ func (g *group) end(ctx context.Context) error {
 
 // poll calls done with growing pauses until it returns true or ctx ends.
 func poll(ctx context.Context, done func() (bool, error)) error {
-	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+	for pause := firstPollDelay; ; pause = min(2*pause, maxPollDelay) {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}

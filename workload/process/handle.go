@@ -29,26 +29,26 @@ type handle struct {
 	begun    time.Time // zero if adopted
 	pidfd    *os.File
 	exited   chan workload.Exit
-	gone     atomic.Bool   // set right before the exit is in exited: a next start may come
-	ended    chan struct{} // closed when the exit is in exited, or by release
+	gone     atomic.Bool   // set just before the exit is sent to exited; the next start may then begin
+	ended    chan struct{} // closed after the exit was sent to exited, or after release
 	driver   *Driver
-	check    bool   // not a copy but a check of one
-	isKeeper bool   // not a copy but the keeper of one
-	cgroup   string // kept: the directory of the copy's group, which the keeper may make anew; empty: none
+	isCheck  bool   // the process is a health check or an attached command
+	isKeeper bool   // the process is the copy's keeper (see package keeper)
+	cgroup   string // for a keeper: the path of the copy's cgroup, which the keeper may recreate; or empty
 
-	init  *container.Init // of a copy that this driver has started with one
-	leave func()          // of a check: takes it out of later pauses
+	init      *container.Init // the container's init process, if this driver has started one
+	leaveGate func()          // for a check: removes it from later pauses of the copy
 
 	mu       sync.Mutex
-	group    group // its tracked set is guarded by mu
-	stopping bool  // a Stop is under way: leave the group its grace
-	dead     bool  // the first process has ended
-	retired  bool  // the group belongs to the next start
-	released bool  // the driver is closed and has stopped waiting for the exit
+	group    processSet // its tracked set is guarded by mu
+	stopping bool       // a Stop is under way, so remaining processes get their grace period
+	dead     bool       // the first process has ended
+	retired  bool       // the cgroup now belongs to the next start
+	released bool       // the driver is closed and has stopped waiting for the exit
 }
 
-// newHandle takes over pidfd.
-func (d *Driver) newHandle(spec workload.Spec, n, pid, pidfd int, r run) (*handle, error) {
+// newHandle returns the handle of start n of a copy. It owns pidfd, and closes it on an error.
+func (d *Driver) newHandle(spec workload.Spec, n, pid, pidfd int, r runRecord) (*handle, error) {
 	st, err := program.ReadStat(pid)
 	if err == nil {
 		err = unix.SetNonblock(pidfd, true) // makes os.NewFile use the poller
@@ -66,7 +66,7 @@ func (d *Driver) newHandle(spec workload.Spec, n, pid, pidfd int, r run) (*handl
 		exited: make(chan workload.Exit, 1),
 		ended:  make(chan struct{}),
 		driver: d,
-		group:  group{leader: pid, start: st.Start, mark: r.Nonce},
+		group:  processSet{leader: pid, start: st.Start, mark: r.Nonce},
 	}, nil
 }
 
@@ -76,8 +76,8 @@ func (h *handle) Instance() workload.Instance { return h.inst }
 // Exited implements workload.Handle.
 func (h *handle) Exited() <-chan workload.Exit { return h.exited }
 
-// over reports whether the exit has been delivered.
-func (h *handle) over() bool {
+// hasEnded reports whether the exit has been delivered, or the handle was released.
+func (h *handle) hasEnded() bool {
 	select {
 	case <-h.ended:
 		return true
@@ -94,9 +94,9 @@ func (h *handle) release() {
 	h.pidfd.Close()
 }
 
-// retire hands the group over to the next start. It cuts short the grace period of
-// a Stop in progress.
-func (h *handle) retire(ctx context.Context) error {
+// detachFromCgroup detaches the handle from the copy's cgroup, so that it cannot kill the next start. If a Stop is in progress,
+// it kills the remaining processes without waiting for the grace period.
+func (h *handle) detachFromCgroup(ctx context.Context) error {
 	h.mu.Lock()
 	stopping := h.stopping && !h.retired
 	h.mu.Unlock()
@@ -112,14 +112,14 @@ func (h *handle) retire(ctx context.Context) error {
 	return nil
 }
 
-// watch waits for the exit on a goroutine that Close joins.
+// watch starts a goroutine that waits for the process to exit and delivers the exit. Close waits for that goroutine.
 func (h *handle) watch() {
-	ok := h.driver.spawn(func() {
+	ok := h.driver.goUnlessClosed(func() {
 		defer close(h.ended)
 		defer close(h.exited)
 		defer h.pidfd.Close()
 		if h.wait() {
-			e, child := h.readExitAndClear()
+			e, child := h.readExitAndKillLeftovers()
 			h.gone.Store(true)
 			h.exited <- e
 			runtime.Gosched() // let the receiver of the exit run before the cleanup
@@ -135,85 +135,89 @@ func (h *handle) watch() {
 	}
 }
 
-// wait returns true when the process has ended, false when released.
+// wait blocks until the process has ended and returns true, or until the handle is released and returns false.
 func (h *handle) wait() bool {
 	conn, err := h.pidfd.SyscallConn()
 	if err != nil {
 		return false
 	}
-	return conn.Read(func(fd uintptr) bool { return ended(int(fd)) }) == nil
+	return conn.Read(func(fd uintptr) bool { return hasExited(int(fd)) }) == nil
 }
 
-// readExitAndClear reads the exit. If the first process has ended by itself, it kills
-// the rest of the group, which could obstruct the next start.
-func (h *handle) readExitAndClear() (e workload.Exit, child bool) {
+// readExitAndKillLeftovers reads the exit of the main process. If that process has ended by itself, it also kills the copy's
+// other processes, which could obstruct the next start.
+func (h *handle) readExitAndKillLeftovers() (e workload.Exit, child bool) {
 	at := time.Now()
 	h.mu.Lock()
 	stopping := h.stopping
 	h.dead = true
 	if h.group.cg == nil && !stopping {
 		// The process is not reaped yet, so its group id cannot have been reused.
-		_ = h.control(func(fd int) error { return signalGroup(fd, h.inst.Pid, h.inst.StartTime, syscall.SIGKILL) })
+		_ = h.withPidfd(func(fd int) error { return signalGroup(fd, h.inst.Pid, h.inst.StartTime, syscall.SIGKILL) })
 	}
 	h.mu.Unlock()
-	_ = h.control(func(fd int) error {
+
+	_ = h.withPidfd(func(fd int) error {
 		e, child = h.driver.exits.read(fd, h.inst.Pid, h.inst.StartTime)
 		return nil
 	})
 	e.At, e.Ran = at, at.Sub(h.begun)
 	if h.begun.IsZero() {
-		e.Ran = sinceStart(h.inst.StartTime)
+		e.Ran = processAge(h.inst.StartTime)
 	}
+
 	if !stopping {
-		if adopted := h.begun.IsZero(); child && (h.init != nil || adopted) { // an init ends only after that
+		if adopted := h.begun.IsZero(); child && (h.init != nil || adopted) { // a container's init ends only after this process is reaped
 			reap(h.inst.Pid)
 			child = false
 		}
 		h.init.End()
-		h.clear()
+		h.killRemaining()
 	}
-	if !h.check && !h.isKeeper {
-		e = h.explain(e, h.inst.Pid)
+
+	if !h.isCheck && !h.isKeeper {
+		e = h.explainOOM(e, h.inst.Pid)
 	}
 	return e, child
 }
 
-// explain recognises a kill for memory in the exit of the copy's first process, pid.
-func (h *handle) explain(e workload.Exit, pid int) workload.Exit {
+// explainOOM adds to the exit of the copy's main process, pid, whether the kernel killed it for lack of memory.
+func (h *handle) explainOOM(e workload.Exit, pid int) workload.Exit {
 	d, spec := h.driver, &h.inst.Spec
-	return d.kills.Explain(e, d.cgroupName()+"/"+copyName(spec.ID), spec.Memory, pid)
+	return d.oomLog.Explain(e, d.cgroupName()+"/"+copyName(spec.ID), spec.Memory, pid)
 }
 
-// clearFor bounds how long a restart waits for the rest of the group to be gone.
-const clearFor = 500 * time.Millisecond
+// orphanKillTimeout limits how long a restart waits for the remaining processes of the last start to end.
+const orphanKillTimeout = 500 * time.Millisecond
 
-// clear kills the rest of the group. With a cgroup that is one read in the usual
-// case that nothing is left. Without one the search takes milliseconds, so it
-// comes after the restart; its mark is not the next start's.
-func (h *handle) clear() {
+// killRemaining kills the processes that remain after the main process has exited. With a cgroup that costs one read in
+// the usual case that none remains. Without one the search takes milliseconds, so it is deferred until after the
+// restart, whose processes have another mark.
+func (h *handle) killRemaining() {
 	if h.isKeeper {
-		h.clearAfterKeeper()
+		h.killLeftoversOfKeeper()
 		return
 	}
 	if h.group.cg == nil {
-		if h.check {
+		if h.isCheck {
 			return // checks are frequent, and the process group is gone: not worth a search
 		}
-		h.driver.sweepLater(h.mark)
+		h.driver.scheduleOrphanKill(h.mark)
 		return
 	}
+
 	if !h.group.cg.Populated() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), clearFor)
+	ctx, cancel := context.WithTimeout(context.Background(), orphanKillTimeout)
 	defer cancel()
-	if err := h.group.end(ctx); err != nil {
+	if err := h.group.killAndWait(ctx); err != nil {
 		h.driver.log.Warn("kill the orphans of a copy", "copy", h.inst.Spec.ID.String(), "error", err)
 	}
 }
 
-// control runs f on the pidfd, which stays open meanwhile.
-func (h *handle) control(f func(fd int) error) error {
+// withPidfd runs f on the pidfd, which stays open meanwhile.
+func (h *handle) withPidfd(f func(fd int) error) error {
 	conn, err := h.pidfd.SyscallConn()
 	if err != nil {
 		return err
@@ -230,18 +234,17 @@ func (h *handle) Signal(sig syscall.Signal) error {
 	if sig <= 0 {
 		return fmt.Errorf("signal %s: %d is not a signal", h.inst.Spec.ID, sig)
 	}
-	err := h.control(func(fd int) error { return unix.PidfdSendSignal(fd, sig, nil, 0) })
+	err := h.withPidfd(func(fd int) error { return unix.PidfdSendSignal(fd, sig, nil, 0) })
 	if err != nil {
 		return fmt.Errorf("signal %s: %w", h.inst.Spec.ID, err)
 	}
 	return nil
 }
 
-// Stop implements workload.Handle. The signal goes to the process group of the
-// first process and, once that process has ended, to the members outside of it. All
-// of the group, however it has spread, has the grace to end before it is killed.
+// Stop implements workload.Handle. The signal goes to the process group of the main process and, once that process has
+// ended, to the copy's processes outside of that group. All of them get the grace period before they are killed.
 func (h *handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
-	if !h.check {
+	if !h.isCheck {
 		defer h.driver.interruptPause(h.inst.Spec.ID, pauses.ErrStopped)()
 	}
 	h.mu.Lock()
@@ -250,9 +253,10 @@ func (h *handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Durati
 		_ = h.group.scan() // while the first process lives, its session identifies the members
 	}
 	h.mu.Unlock()
-	if grace > 0 && sig > 0 && !h.over() {
+
+	if grace > 0 && sig > 0 && !h.hasEnded() {
 		h.signalAll(sig)
-		if err := h.await(ctx, sig, grace); err != nil {
+		if err := h.awaitGracefulExit(ctx, sig, grace); err != nil {
 			return h.stopError(err)
 		}
 	}
@@ -264,6 +268,7 @@ func (h *handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Durati
 	case <-ctx.Done():
 		return h.stopError(ctx.Err())
 	}
+
 	h.mu.Lock()
 	lost := h.released && !h.dead
 	h.mu.Unlock()
@@ -271,14 +276,14 @@ func (h *handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Durati
 		return h.stopError(ErrClosed)
 	}
 	h.init.End()
-	h.driver.disarm(h)
+	h.driver.recordStop(h)
 	return nil
 }
 
 // signalAll signals the process group, and wakes it if it is suspended, so that it
 // can handle the signal.
 func (h *handle) signalAll(sig syscall.Signal) {
-	_ = h.control(func(fd int) error {
+	_ = h.withPidfd(func(fd int) error {
 		err := signalGroup(fd, h.inst.Pid, h.inst.StartTime, sig)
 		return errors.Join(err, signalGroup(fd, h.inst.Pid, h.inst.StartTime, syscall.SIGCONT))
 	})
@@ -288,9 +293,9 @@ func (h *handle) stopError(err error) error {
 	return fmt.Errorf("stop %s: %w", h.inst.Spec.ID, err)
 }
 
-// await gives the group up to grace to end by itself. Its error is ctx's. Workers outside of the
-// process group get sig only after the first process, which may stop them in its own order.
-func (h *handle) await(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
+// awaitGracefulExit waits up to grace for the copy's processes to exit. It returns only errors of ctx. Workers outside
+// of the process group get sig only after the main process has ended, which may stop them in its own order.
+func (h *handle) awaitGracefulExit(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
 	inTime, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
 	select {
@@ -298,6 +303,7 @@ func (h *handle) await(ctx context.Context, sig syscall.Signal, grace time.Durat
 	case <-inTime.Done():
 		return ctx.Err()
 	}
+
 	h.mu.Lock()
 	if !h.retired && !h.released {
 		h.group.signalDetached(sig)
@@ -313,23 +319,24 @@ func (h *handle) await(ctx context.Context, sig syscall.Signal, grace time.Durat
 func (h *handle) groupAlive() (bool, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.alive()
+	return h.aliveLocked()
 }
 
-// alive is called with mu held.
-func (h *handle) alive() (bool, error) {
+// aliveLocked reports whether any process of this start runs. It is false for a retired or released handle. The caller
+// holds mu.
+func (h *handle) aliveLocked() (bool, error) {
 	if h.retired || h.released {
 		return false, nil
 	}
 	return h.group.alive()
 }
 
-// killGroup kills until nothing of the group runs.
+// killGroup kills the processes of this start until none runs.
 func (h *handle) killGroup(ctx context.Context) error {
 	return poll(ctx, func() (bool, error) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if alive, err := h.alive(); err != nil || !alive {
+		if alive, err := h.aliveLocked(); err != nil || !alive {
 			return err == nil, err
 		}
 		return false, h.group.kill()

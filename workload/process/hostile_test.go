@@ -12,14 +12,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // marks returns the running processes that carry a mark of the driver.
 func marks(t testing.TB, d *Driver) (pids []int) {
 	t.Helper()
-	found, err := findMarked(d.tag + "-")
+	found, err := findMarkedProcesses(d.tag + "-")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestDaemonOfDeadCopyEnds(t *testing.T) {
 
 // A daemon that wipes its environment is held by a cgroup; without one it is
 // found by its session.
-func TestBareDaemon(t *testing.T) {
+func TestDaemonWithWipedEnvironmentIsFound(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		h := start(t, d, shell(1, `env -i sleep 1000 & echo $!; wait`), 1)
@@ -92,7 +92,7 @@ func TestForkBomb(t *testing.T) {
 }
 
 // A child that needs its grace gets it, though the first process is gone at once.
-func TestGraceIsTheGroups(t *testing.T) {
+func TestChildrenGetTheGracePeriod(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		h := start(t, d, shell(1, `sh -c 'trap "sleep 0.3; echo clean; exit" TERM; echo up; while :; do sleep 0.01; done' & wait`), 1)
@@ -195,7 +195,7 @@ func TestLinksLeadNowhere(t *testing.T) {
 }
 
 // Simulates an intruder with write access to the output directory.
-func TestLinkForOutput(t *testing.T) {
+func TestLinkInOutputDirectory(t *testing.T) {
 	d := fresh(t, Config{})
 	victim := filepath.Join(t.TempDir(), "victim")
 	if err := os.WriteFile(victim, []byte("precious"), 0o600); err != nil {

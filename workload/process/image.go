@@ -16,30 +16,30 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// imageCopy is the part of a prepared start that only a copy of an image has.
+// imageCopy has the extra parts of a prepared start if the copy runs a container image.
 type imageCopy struct {
 	host  *container.Host
 	plan  *container.Plan
 	ready bool                 // its directories are prepared
 	ns    *container.Namespace // kept for restarts; nil before the first start, and under a keeper
 
-	secrets string        // their directory; empty: none
-	bound   fs.FileInfo   // the one that ns shows; it is made anew after the copy was at rest
-	sources []fs.FileInfo // of the binds that ns shows
+	secrets        string        // directory of the copy's secrets; empty if it has none
+	mountedSecrets fs.FileInfo   // the secrets directory that ns has mounted; it is recreated after the copy was stopped
+	sources        []fs.FileInfo // the bind sources that ns has mounted
 }
 
-// prepareImage is the part of prepare for a spec with an image. It mounts nothing, because an
-// adopted copy still uses its own mounts.
-func prepareImage(d *Driver, p *prepared) error {
+// prepareImage fills in a prepared start for a spec with an image. It mounts nothing, because an adopted copy still uses
+// its own mounts.
+func prepareImage(d *Driver, p *preparedStart) error {
 	at := container.Places{Own: d.dirs.copyDir(p.spec.ID), State: d.StateDir(p.spec.ID)}
 	if dir, err := d.secrets.Dir(p.spec.ID); err == nil && len(p.spec.Secrets) > 0 {
 		at.Secrets = dir
 	}
-	plan, err := d.dirs.scratch.NewPlan(p.spec, at)
+	plan, err := d.dirs.containers.NewPlan(p.spec, at)
 	if err != nil {
 		return err
 	}
-	p.image, p.argv, p.user = &imageCopy{host: d.dirs.scratch, plan: plan, secrets: at.Secrets}, p.spec.RevealAll(plan.Argv), &account{uid: plan.User.UID, gid: plan.User.GID}
+	p.image, p.argv, p.user = &imageCopy{host: d.dirs.containers, plan: plan, secrets: at.Secrets}, p.spec.RevealAll(plan.Argv), &account{uid: plan.User.UID, gid: plan.User.GID}
 	p.env = fixedEnviron(p.spec, plan.WithEnv(p.spec).Environ(d.cfg.Host, 0, at.State))
 	return nil
 }
@@ -53,18 +53,20 @@ func (c *imageCopy) prepareDirs() (err error) {
 	return err
 }
 
-// start starts the copy. Only the first start mounts.
-func (c *imageCopy) start(l *launch, proc container.Process) (err error) {
+// start starts the copy's process in its container. It builds the mount namespace at the first start, and again if the
+// secrets directory or a bind source was replaced.
+func (c *imageCopy) start(l *launchRequest, proc container.Process) (err error) {
 	if !c.ready {
 		defer c.plan.RemoveEarlier()
 	}
 	if err := c.prepareDirs(); err != nil {
 		return err
 	}
+
 	if c.secrets != "" {
-		if now, err := os.Stat(c.secrets); err == nil && !os.SameFile(now, c.bound) {
+		if now, err := os.Stat(c.secrets); err == nil && !os.SameFile(now, c.mountedSecrets) {
 			c.ns.Close()
-			c.ns, c.bound = nil, now
+			c.ns, c.mountedSecrets = nil, now
 		}
 	}
 	if now := c.plan.Sources(); !slices.EqualFunc(now, c.sources, os.SameFile) {
@@ -76,15 +78,16 @@ func (c *imageCopy) start(l *launch, proc container.Process) (err error) {
 			return err
 		}
 	}
+
 	l.pid, l.pidfd, l.err = c.ns.Start(proc)
 	l.executed = time.Now()
-	l.giveWay()
+	l.yieldAfterRestart()
 	return l.err
 }
 
-// process converts the attributes of a start.
-func (p *prepared) process(attr *syscall.ProcAttr) container.Process {
-	proc := container.Process{Argv: p.argv, Env: attr.Env, Files: [3]uintptr(attr.Files), Groups: p.attach, Terminal: p.terminal}
+// containerProcess converts the process attributes of a start to the form that package container takes.
+func (p *preparedStart) containerProcess(attr *syscall.ProcAttr) container.Process {
+	proc := container.Process{Argv: p.argv, Env: attr.Env, Files: [3]uintptr(attr.Files), Groups: p.v1ProcsFiles, Terminal: p.terminal}
 	if p.cg != nil {
 		proc.Cgroup = p.cg.Dir
 	}
@@ -92,38 +95,38 @@ func (p *prepared) process(attr *syscall.ProcAttr) container.Process {
 }
 
 // forkCopy starts the first process of a copy.
-func (p *prepared) forkCopy(d *Driver, l *launch) error {
+func (p *preparedStart) forkCopy(d *Driver, l *launchRequest) error {
 	if p.image != nil {
-		return p.image.start(l, p.process(l.attr))
+		return p.image.start(l, p.containerProcess(l.attr))
 	}
-	return d.fork(p.user.kind(), l)
+	return d.fork(p.user.launcherKind(), l)
 }
 
-// forkBeside starts a command beside the copy of a slot.
-func (p *prepared) forkBeside(d *Driver, s *slot, l *launch) (err error) {
+// forkBesideCopy starts a command next to the slot's copy. If the copy runs an image, the command enters its container.
+func (p *preparedStart) forkBesideCopy(d *Driver, s *copySlot, l *launchRequest) (err error) {
 	if p.image == nil {
-		return d.fork(p.user.kind(), l)
+		return d.fork(p.user.launcherKind(), l)
 	}
-	first := s.first.Load()
+	first := s.latest.Load()
 	if first == nil {
 		return container.ErrNotRunning
 	}
-	l.pid, l.pidfd, err = p.image.plan.Enter(*first, p.process(l.attr))
+	l.pid, l.pidfd, err = p.image.plan.Enter(*first, p.containerProcess(l.attr))
 	return err
 }
 
-// explainImage returns the error of a failed start of an image.
-func explainImage(id workload.CopyID, err error) error {
+// explainImageStartError returns the error of a failed start of an image.
+func explainImageStartError(id workload.CopyID, err error) error {
 	if errors.Is(err, ErrClosed) {
 		return err
 	}
 	return container.Explain(id, err)
 }
 
-// inImage reports whether a marked process runs in an image for this driver: it has a root of its
-// own, in which it sees the STATE_DIR of its copy.
-func (m marked) inImage(d *Driver) bool {
-	id, ok := m.copy()
+// inImage reports whether the process runs in a container of this driver: it has its own root directory, in which it
+// sees the STATE_DIR of its copy.
+func (m markedProcess) inImage(d *Driver) bool {
+	id, ok := m.copyID()
 	if !ok {
 		return false
 	}
@@ -132,4 +135,4 @@ func (m marked) inImage(d *Driver) bool {
 }
 
 // SetNeighbours sets the names in the hosts files of copies; see container.Host.SetNeighbours.
-func (d *Driver) SetNeighbours(of container.Neighbours) { d.dirs.scratch.SetNeighbours(of) }
+func (d *Driver) SetNeighbours(of container.Neighbours) { d.dirs.containers.SetNeighbours(of) }

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/image"

@@ -18,19 +18,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// launch is one fork and exec, handed to a launcher thread.
-type launch struct {
+// launchRequest is one fork and exec, handed to a launcher thread.
+type launchRequest struct {
 	path string
 	argv []string
 	attr *syscall.ProcAttr
 
 	volumes []workload.Volume
 	binds   []workload.Bind
-	own     string // the copy's directory, which has them
+	copyDir string // the copy's directory, which contains the volumes
 
-	settings workload.Settings // its umask and LowPorts count here
+	settings workload.Settings // the launcher applies only Umask and LowPorts
 
-	restart bool // see giveWay
+	restart bool // the launch is a restart; see yieldAfterRestart
 
 	pid      int
 	pidfd    int // of pid
@@ -39,25 +39,24 @@ type launch struct {
 	done     chan struct{}
 }
 
-// headStart is about the time from a small program's exec to its first instruction.
+// headStart is how long the agent sleeps after a restart: about the time from a small program's exec to its first instruction.
 const headStart = 500 * time.Microsecond
 
-// giveWay keeps the agent still after the exec of a restart. The agent's threads have a higher
-// priority than the copy, and their work after a start would take its core. On a busy host the copy
-// would then wait for the time slice of another process. The call is raw so that the runtime keeps
-// the processor and wakes no other thread.
-func (l *launch) giveWay() {
+// yieldAfterRestart sleeps briefly after the exec of a restart. The agent's threads have a higher priority than the
+// copy, and their work after a start would take its core. On a busy host the copy would then wait for the time slice of
+// another process. The system call is raw so that the Go runtime keeps the processor and wakes no other thread.
+func (l *launchRequest) yieldAfterRestart() {
 	if l.restart && l.err == nil {
 		wait := unix.NsecToTimespec(headStart.Nanoseconds())
 		_, _, _ = unix.RawSyscall(unix.SYS_NANOSLEEP, uintptr(unsafe.Pointer(&wait)), 0, 0) // a signal may end it early
 	}
 }
 
-// launch returns the launch of a copy with the directory own, or of a command beside it.
-func (p *prepared) launch(attr *syscall.ProcAttr, own string) *launch {
-	return &launch{
+// newLaunchRequest returns the launch of a copy, or of a command next to it. own is the copy's directory.
+func (p *preparedStart) newLaunchRequest(attr *syscall.ProcAttr, copyDir string) *launchRequest {
+	return &launchRequest{
 		path: p.path, argv: p.argv, attr: attr,
-		volumes: p.spec.Volumes, binds: p.spec.Binds, own: own, settings: program.Granted(p.spec.Settings),
+		volumes: p.spec.Volumes, binds: p.spec.Binds, copyDir: copyDir, settings: program.Granted(p.spec.Settings),
 	}
 }
 
@@ -67,38 +66,38 @@ const (
 	confined        // all others: no new privileges, no capability can come back
 )
 
-// fork runs l on the launcher thread of the kind. Go's fork/exec cannot set
-// no_new_privs, the bounding set or the umask of a child; but all three belong
-// to threads and are inherited, so they are set once on a thread that does
-// nothing but fork. It costs a start one switch of threads.
-func (d *Driver) fork(kind int, l *launch) error {
+// fork runs l on the launcher thread of the given kind. Go's fork/exec cannot set no_new_privs, the bounding set or the
+// umask of a child. All three belong to threads and are inherited, so they are set once on a thread that does nothing
+// but fork. That costs each start one thread switch.
+func (d *Driver) fork(kind int, l *launchRequest) error {
 	l.pidfd, l.done = -1, make(chan struct{})
-	if err := d.dispatch(kind, l); err != nil {
+	if err := d.sendToLauncherThread(kind, l); err != nil {
 		return err
 	}
 	<-l.done
 	if l.err != nil || l.pidfd >= 0 {
 		return l.err
 	}
+
 	// A pidfd made by the fork would be in the launcher's table. The pid cannot have
 	// been reused, because only the agent reaps it.
 	var err error
 	if l.pidfd, err = unix.PidfdOpen(l.pid, 0); err != nil {
-		abandon(l.pid)
+		killAndReap(l.pid)
 		return fmt.Errorf("watch process %d (Linux 5.10 or later is needed): %w", l.pid, err)
 	}
 	return nil
 }
 
-// dispatch gives l to a thread that carries it out.
-func (d *Driver) dispatch(kind int, l *launch) error {
+// sendToLauncherThread hands l to a launcher thread. A launch that needs mounts, a umask or low ports gets a new thread.
+func (d *Driver) sendToLauncherThread(kind int, l *launchRequest) error {
 	if len(l.volumes)+len(l.binds) > 0 || l.settings.Umask != "" || l.settings.LowPorts {
-		if !d.spawn(func() { program.OwnThread(func() { d.runAlone(kind, l) }) }) {
+		if !d.goUnlessClosed(func() { program.OwnThread(func() { d.launchOnOwnThread(kind, l) }) }) {
 			return ErrClosed
 		}
 		return nil
 	}
-	reqs, err := d.launcher(kind)
+	reqs, err := d.launcherQueue(kind)
 	if err != nil {
 		return err
 	}
@@ -112,7 +111,7 @@ func (d *Driver) dispatch(kind int, l *launch) error {
 
 // run forks and execs on the launcher thread. own is the thread's descriptor
 // table, or nil if it shares the agent's.
-func (l *launch) run(own *table) {
+func (l *launchRequest) run(own *fdTable) {
 	if own != nil {
 		l.pid, l.err = own.forkExec(l.path, l.argv, l.attr)
 	} else {
@@ -122,7 +121,7 @@ func (l *launch) run(own *table) {
 	l.executed = time.Now()
 }
 
-func (d *Driver) launcher(kind int) (chan *launch, error) {
+func (d *Driver) launcherQueue(kind int) (chan *launchRequest, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.closed {
@@ -131,7 +130,7 @@ func (d *Driver) launcher(kind int) (chan *launch, error) {
 	if d.launchers[kind] != nil {
 		return d.launchers[kind], nil
 	}
-	reqs, ready := make(chan *launch), make(chan error)
+	reqs, ready := make(chan *launchRequest), make(chan error)
 	d.wg.Go(func() { program.OwnThread(func() { d.launcherThread(kind, reqs, ready) }) })
 	if err := <-ready; err != nil {
 		return nil, fmt.Errorf("confine a thread for starting copies: %w", err)
@@ -140,42 +139,44 @@ func (d *Driver) launcher(kind int) (chan *launch, error) {
 	return reqs, nil
 }
 
-// launcherThread runs on a thread of its own, so that no other goroutine ever runs with
-// its confinement.
-func (d *Driver) launcherThread(kind int, reqs chan *launch, ready chan error) {
-	warn, err := program.ConfineThread(program.Confinement{Plain: kind == plain, Privileged: d.root, KeepClass: d.keepClass})
+// launcherThread confines the calling thread and then serves launch requests. It needs a dedicated thread, so that no
+// other goroutine ever runs with that confinement.
+func (d *Driver) launcherThread(kind int, reqs chan *launchRequest, ready chan error) {
+	warn, err := program.ConfineThread(program.Confinement{Plain: kind == plain, Privileged: d.isRoot, KeepClass: d.keepClass})
 	if warn != nil {
 		d.log.Warn("confine copies", "error", warn)
 	}
-	var own *table
+
+	var own *fdTable
 	if err == nil && !d.shareTable {
-		own, err = newTable()
+		own, err = newFDTable()
 	}
 	if errors.Is(err, errShared) {
 		d.log.Info("starts take longer the more descriptors the agent holds", "error", err)
 		err = nil
 	}
+
 	ready <- err
 	for err == nil {
 		select {
 		case l := <-reqs:
-			runAll(l, reqs, own)
+			runLaunches(l, reqs, own)
 		case <-d.closing:
 			return
 		}
 	}
 }
 
-// runAll runs l and the launches that wait behind it. Only the last one gives way, because the
-// others would delay a start.
-func runAll(l *launch, waiting <-chan *launch, own *table) {
+// runLaunches runs l and the launches that are queued behind it. Only the last one yields the CPU afterwards, because
+// that would otherwise delay the next start.
+func runLaunches(l *launchRequest, waiting <-chan *launchRequest, own *fdTable) {
 	for l != nil {
 		l.run(own)
-		var next *launch
+		var next *launchRequest
 		select {
 		case next = <-waiting:
 		default:
-			l.giveWay()
+			l.yieldAfterRestart()
 		}
 		close(l.done)
 		l = next
@@ -191,11 +192,10 @@ func inheritsOOMScore() bool {
 	return err == nil && len(b) > 0 && b[0] == '-'
 }
 
-// resetOOMScore frees a started copy of the agent's protection. It is done after
-// the exec, off the fast path; processes that the copy forked earlier stay
-// protected.
+// resetOOMScore removes the OOM protection that a started copy has inherited from the agent. It runs after the exec, off
+// the fast path; processes that the copy forked earlier stay protected.
 func (d *Driver) resetOOMScore(pid int) {
-	if !d.oom {
+	if !d.oomProtected {
 		return
 	}
 	path := "/proc/" + strconv.Itoa(pid) + "/" + oomScoreFile
@@ -204,7 +204,7 @@ func (d *Driver) resetOOMScore(pid int) {
 	}
 }
 
-// closeOnExecAll is for kernels without close_range.
+// closeOnExecAll marks all descriptors above 2 close-on-exec, on kernels without close_range.
 func closeOnExecAll() error {
 	entries, err := os.ReadDir("/proc/self/fd")
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/program"
@@ -80,13 +80,13 @@ func suspend(t *testing.T, pid int) {
 	})
 }
 
-func startLeased(t *testing.T, d *Driver, s workload.Spec) *leased {
+func startLeased(t *testing.T, d *Driver, s workload.Spec) *leasedHandle {
 	t.Helper()
 	h, err := d.Start(ctxOf(t), s, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return h.(*leased)
+	return h.(*leasedHandle)
 }
 
 // A daemon that the driver cannot find is still a descendant of the keeper. It ends with
@@ -121,7 +121,7 @@ func TestLeaseEndsDaemons(t *testing.T) {
 
 // A copy dies with its killed keeper. The driver kills the orphans that it can find, and
 // then reports the exit.
-func TestKilledKeeper(t *testing.T) {
+func TestCopyDiesWithKilledKeeper(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		script := strings.Replace(family, "env -i ", "", 1)
@@ -162,7 +162,7 @@ func TestKilledKeeperOfALargeDaemon(t *testing.T) {
 
 // The kernel kills a suspended keeper after its deadline. Stop kills a suspended keeper at
 // once.
-func TestStoppedKeeper(t *testing.T) {
+func TestSuspendedKeeperIsKilled(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		inTime(t, func(in time.Duration) bool {
@@ -171,7 +171,7 @@ func TestStoppedKeeper(t *testing.T) {
 			if err != nil {
 				return false
 			}
-			suspend(t, h.(*leased).process.inst.Pid)
+			suspend(t, h.(*leasedHandle).process.inst.Pid)
 			bites := bootclock.Now() < s.Lease.Deadline
 			if e := exitFrom(t, h); !e.Fenced || bootclock.Now() < s.Lease.Deadline || alive(h.Instance().Pid) {
 				t.Errorf("exit %+v, %s after the deadline", e, bootclock.Now()-s.Lease.Deadline)
@@ -193,7 +193,7 @@ func TestStoppedKeeper(t *testing.T) {
 }
 
 // A suspended or killed agent does not delay the end of a lease.
-func TestLeaseOutlivesNoAgent(t *testing.T) {
+func TestLeaseExpiresWithoutAgent(t *testing.T) {
 	for _, sig := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
 		t.Run(sig.String(), func(t *testing.T) {
 			d := fresh(t, Config{})
@@ -221,7 +221,7 @@ func TestLeaseOutlivesNoAgent(t *testing.T) {
 
 // An agent that dies between the keeper's start and its record leaves a keeper without a
 // copy. That keeper starts nothing and blocks no start.
-func TestKeeperWithoutOrders(t *testing.T) {
+func TestKeeperWithoutCopyBlocksNoStart(t *testing.T) {
 	d := fresh(t, Config{})
 	s := leasedShell(1, "exec sleep 1000", time.Hour)
 	p, err := d.prepare(s, d.out.Open)

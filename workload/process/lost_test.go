@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
@@ -33,7 +33,7 @@ func copyTree(t *testing.T, from, to string) {
 
 // Data_dir is restored from a backup. Copies started since are adopted with their true
 // identity, and all running copies count as displaced.
-func TestOldBackup(t *testing.T) {
+func TestAdoptionAfterDataDirIsRestored(t *testing.T) {
 	d := fresh(t, Config{Dir: filepath.Join(dataDir(t), "data")})
 	web, again, later := sleeper("web", 5), sleeper("again", 6), sleeper("later", 9)
 	was := start(t, d, web, 1)
@@ -76,7 +76,7 @@ func TestOldBackup(t *testing.T) {
 }
 
 // The orphans of a copy are killed once the mesh no longer assigns the copy to this host.
-func TestLeftovers(t *testing.T) {
+func TestOrphansOfUnassignedCopyAreKilled(t *testing.T) {
 	d := fresh(t, Config{NoCgroups: true})
 	s := shell(1, twiceForked+"exec sleep 1000")
 	h := start(t, d, s, 1)
@@ -131,20 +131,20 @@ func TestMovedDataDir(t *testing.T) {
 	}
 	stop(t, hs[0], 0)
 	next := start(t, d, s, 2)
-	if why := d.home(s.ID).Displaced(next.inst.Pid); why != "" {
+	if why := d.expectedPaths(s.ID).Displaced(next.inst.Pid); why != "" {
 		t.Errorf("a restarted copy strays: %s", why)
 	}
 }
 
 // A check is never adopted as a copy, even if the records are lost.
-func TestCheckIsNoCopy(t *testing.T) {
+func TestCheckIsNeverAdoptedAsCopy(t *testing.T) {
 	d := fresh(t, Config{NoCgroups: true})
 	s := sleeper("web", 5)
 	p, err := d.prepare(s, d.out.Open)
 	if err != nil {
 		t.Fatal(err)
 	}
-	attr := p.attr(d.null, 1, d.newMark(markOfCheck))
+	attr := p.procAttr(d.null, 1, d.newProcessMark(markOfCheck))
 	p.close()
 	check := exec.Command("sleep", "1000")
 	check.Env, check.SysProcAttr = attr.Env, attr.Sys
@@ -191,7 +191,7 @@ func TestUserIDsLost(t *testing.T) {
 	}
 }
 
-func TestPrivateRange(t *testing.T) {
+func TestDefaultUIDRange(t *testing.T) {
 	for uidMap, want := range map[string]UIDRange{
 		"": privateUIDs, "         0          0 4294967295\n": privateUIDs,
 		"0 100000 65536\n": firstPrivateUIDs, "0 1000000 1000000000\n": firstPrivateUIDs,
@@ -206,19 +206,19 @@ func TestPrivateRange(t *testing.T) {
 }
 
 // Of two starts in one clock tick, the later generation is the newer one.
-func TestStartsInOneTick(t *testing.T) {
+func TestLaterGenerationWinsWithinOneClockTick(t *testing.T) {
 	d := fresh(t, Config{})
 	s := sleeper("web", 5)
 	start(t, d, s, 1)
 	d.Close() // completes the record
 	d = open(t, d.cfg)
 	adopt(t, d)
-	r, err := readRun(d.dirs.recordDir(s.ID))
+	r, err := readRunRecord(d.dirs.recordDir(s.ID))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for generation, want := range map[string]bool{"4": false, "5": false, "6": true} {
-		if got := d.newer(s.ID, d.newMark(generation), r.StartTime); got != want {
+		if got := d.isNewerThanRecord(s.ID, d.newProcessMark(generation), r.StartTime); got != want {
 			t.Errorf("generation %s is newer than 5: %t", generation, got)
 		}
 	}

@@ -10,22 +10,21 @@ import (
 	"strings"
 )
 
-// NonceVar is the variable that marks every process of a start. Its value is the tag of
-// the data directory, a random number and the generation of the copy, with dashes between
-// them; marks of older releases have no generation, and those of checks markOfCheck there.
+// NonceVar is the environment variable that identifies every process of one start of a copy. Its value, the "mark", is
+// <tag of the data directory>-<random number>-<generation of the copy>. The mark of a check has markOfCheck in place of
+// the generation, and marks of older releases end after the random number.
 const NonceVar = "GANGLION_NONCE"
 
 const markOfCheck = "check"
 
-func (d *Driver) newMark(kind string) string {
+func (d *Driver) newProcessMark(kind string) string {
 	var b [12]byte
 	_, _ = rand.Read(b[:]) // never fails
 	return d.tag + "-" + hex.EncodeToString(b[:]) + "-" + kind
 }
 
-// markKind reports whether a mark is a check's, and returns its generation, or 0
-// if it has none.
-func markKind(mark string) (check bool, generation uint64) {
+// parseProcessMark reports whether a mark (see NonceVar) belongs to a check, and returns the generation in it, or 0 if it has none.
+func parseProcessMark(mark string) (check bool, generation uint64) {
 	parts := strings.Split(mark, "-")
 	if len(parts) < 3 {
 		return false, 0
@@ -34,12 +33,12 @@ func markKind(mark string) (check bool, generation uint64) {
 	return parts[2] == markOfCheck, generation
 }
 
-// byMark returns the processes of each start, in the order in which they were found.
-func byMark(found []marked) (groups [][]marked) {
+// groupByMark groups processes by the start that they belong to, in the order in which they were found.
+func groupByMark(found []markedProcess) (groups [][]markedProcess) {
 	for _, m := range found {
-		i := slices.IndexFunc(groups, func(g []marked) bool { return g[0].nonce == m.nonce })
+		i := slices.IndexFunc(groups, func(g []markedProcess) bool { return g[0].nonce == m.nonce })
 		if i < 0 {
-			groups = append(groups, []marked{m})
+			groups = append(groups, []markedProcess{m})
 			continue
 		}
 		groups[i] = append(groups[i], m)

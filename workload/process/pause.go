@@ -9,21 +9,21 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/helperproc"
+	"github.com/ganglion-mesh/ganglion/internal/lib/helperproc"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/pauses"
 )
 
-// pausedFile lies among the records of a copy while it is paused. Without it, the next agent could
-// not distinguish a pause from an operator's SIGSTOP or freeze.
+// pausedFile exists in a copy's record directory while the copy is paused. Without it, the next agent could not
+// distinguish a pause from an operator's SIGSTOP or freeze.
 const pausedFile = "paused"
 
 // Pause implements workload.Pauser.
 func (d *Driver) Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration) (workload.Pause, error) {
-	return pauses.Pause(ctx, ids, limit, d.startGuard, d.toPause)
+	return pauses.Pause(ctx, ids, limit, d.startPauseGuard, d.pauseTarget)
 }
 
-func (d *Driver) toPause(id workload.CopyID) (pauses.Copy, error) {
+func (d *Driver) pauseTarget(id workload.CopyID) (pauses.Copy, error) {
 	s, err := d.slot(id)
 	if err != nil {
 		return pauses.Copy{}, err
@@ -37,8 +37,8 @@ func (d *Driver) toPause(id workload.CopyID) (pauses.Copy, error) {
 		if s.live == nil {
 			return nil
 		}
-		task.Parts = append(task.Parts, s.live.part()) // a copy that has exited may have left processes
-		first := s.first.Load()
+		task.Parts = append(task.Parts, s.live.processesToPause()) // a copy that has exited may have left processes
+		first := s.latest.Load()
 		if first == nil || s.live.gone.Load() {
 			return nil
 		}
@@ -47,8 +47,8 @@ func (d *Driver) toPause(id workload.CopyID) (pauses.Copy, error) {
 	}}, nil
 }
 
-// part names the processes of a copy or a command, for a pause.
-func (h *handle) part() pauses.Part {
+// processesToPause describes the processes of a copy or a command for a pause.
+func (h *handle) processesToPause() pauses.Part {
 	mark := NonceVar + "=" + h.mark
 	switch {
 	case h.cgroup != "":
@@ -65,9 +65,9 @@ func (h *handle) process() pauses.Process {
 	return pauses.Process{Pid: h.inst.Pid, Start: h.inst.StartTime}
 }
 
-// startGuard implements pauses.StartGuard. The guard stays in the agent's cgroup: a kill of that
+// startPauseGuard implements pauses.StartGuard. The guard stays in the agent's cgroup: a kill of that
 // group also ends the copies, which are below it.
-func (d *Driver) startGuard(_ context.Context, socket *os.File) (kill func(), err error) {
+func (d *Driver) startPauseGuard(_ context.Context, socket *os.File) (kill func(), err error) {
 	if len(d.cfg.Guard) == 0 {
 		return nil, workload.ErrNoHelpers
 	}
@@ -77,7 +77,7 @@ func (d *Driver) startGuard(_ context.Context, socket *os.File) (kill func(), er
 		return nil, fmt.Errorf("execute %s: %w", cmd.Path, err)
 	}
 	kill = func() { _ = cmd.Process.Kill() }
-	if reap := func() { _ = cmd.Wait() }; !d.spawn(reap) {
+	if reap := func() { _ = cmd.Wait() }; !d.goUnlessClosed(reap) {
 		kill()
 		reap()
 		return nil, ErrClosed
@@ -94,7 +94,8 @@ func (d *Driver) interruptPause(id workload.CopyID, why error) (done func()) {
 	return s.gate.Interrupt(why)
 }
 
-// resumeAdopted resumes a copy whose guard was killed together with the last agent.
+// resumeAdopted resumes an adopted copy that stayed paused because the pause's guard process was killed together with
+// the last agent.
 func (h *handle) resumeAdopted(cgroup string) {
 	if os.Remove(filepath.Join(h.driver.dirs.recordDir(h.inst.Spec.ID), pausedFile)) == nil {
 		pauses.Part{Group: cgroup, Mark: NonceVar + "=" + h.mark, Leader: h.process()}.Resume()

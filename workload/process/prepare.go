@@ -15,36 +15,36 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/output"
 	"github.com/ganglion-mesh/ganglion/workload/pauses"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// prepared has the parts of a start that are the same for each start of one Spec.
-// Making it is slow; using it is the exec.
-type prepared struct {
-	spec   workload.Spec
-	path   string // of the program that is executed
-	argv   []string
-	dir    string
-	env    []string // without GANGLION_START and the mark
-	user   *account
-	out    [2]*os.File
-	run    *os.File // the record of the last start
-	hash   string   // of the spec file
-	next   string   // the mark of the next start, recorded; empty: none is
-	fresh  bool     // no start of this spec yet: older spec files are still kept
-	cg     *program.Cgroup
-	attach []string // v1 groups to put the copy into after its start
+// preparedStart has the parts of a start that are the same for each start of one Spec. Making it is slow; with it, a
+// restart is little more than the exec.
+type preparedStart struct {
+	spec         workload.Spec
+	path         string // of the program that is executed
+	argv         []string
+	dir          string
+	env          []string // without GANGLION_START and NonceVar
+	user         *account
+	out          [2]*os.File
+	run          *os.File // the record of the last start
+	hash         string   // of the spec file
+	nextMark     string   // the recorded mark of the next start; empty if none is recorded
+	neverStarted bool     // this spec was not started yet, so older spec files are still kept
+	cg           *program.Cgroup
+	v1ProcsFiles []string // v1 groups to put the copy into after its start
 
-	image    *imageCopy // nil: it runs no image
-	terminal string     // of a command beside an image
+	image    *imageCopy // nil if the copy runs no image
+	terminal string     // path of the terminal, for a command in a container
 }
 
-// close may be called on nil.
-func (p *prepared) close() {
+// close releases the files, the namespace and the cgroup of a prepared start. p may be nil.
+func (p *preparedStart) close() {
 	if p == nil {
 		return
 	}
@@ -56,23 +56,24 @@ func (p *prepared) close() {
 	if p.image != nil {
 		p.image.ns.Close()
 	}
-	p.cg.Remove() // not while a copy lives in it: the kernel refuses
+	p.cg.Remove() // the kernel refuses this while the cgroup has processes
 }
 
-// openOutput is Open or Reopen of the output store.
+// openOutput is the type of output.Store's methods Open and Reopen.
 type openOutput func(workload.CopyID, output.Owner) (stdout, stderr *os.File, err error)
 
-// prepare makes everything a spec needs.
-func (d *Driver) prepare(spec workload.Spec, open openOutput) (p *prepared, err error) {
-	p = &prepared{spec: cloneSpec(spec), fresh: true}
+// prepare makes the directories, output files, cgroup and record that all starts of spec share.
+func (d *Driver) prepare(spec workload.Spec, open openOutput) (p *preparedStart, err error) {
+	p = &preparedStart{spec: cloneSpec(spec), neverStarted: true}
 	defer func() {
 		if err != nil {
-			p.cg.Close() // it may be the group of a start before
+			p.cg.Close() // keep the cgroup: an earlier start may still use it
 			p.cg = nil
 			p.close()
 			p = nil
 		}
 	}()
+
 	if spec.Container != nil {
 		err = prepareImage(d, p)
 	} else {
@@ -81,20 +82,22 @@ func (d *Driver) prepare(spec workload.Spec, open openOutput) (p *prepared, err 
 	if err != nil {
 		return p, err
 	}
+
 	if spec.Streams != nil {
-		err = p.takeTerminal(spec.Streams.Terminal)
+		err = p.chownTerminal(spec.Streams.Terminal)
 	} else {
 		p.out[0], p.out[1], err = open(spec.ID, p.user.owner())
 	}
 	if err != nil {
 		return p, err
 	}
+
 	d.cg.prepareGroup(p)
 	return p, d.prepareRecord(p)
 }
 
-// prepareProgram is the part of prepare for a program of the host or of a package.
-func prepareProgram(d *Driver, p *prepared) (err error) {
+// prepareProgram fills in a prepared start for a spec without an image, whose program is on the host or in an app package.
+func prepareProgram(d *Driver, p *preparedStart) (err error) {
 	spec := p.spec
 	if len(spec.Command) == 0 {
 		return &workload.StartError{ID: spec.ID, Err: errors.New("the command is empty")}
@@ -102,7 +105,8 @@ func prepareProgram(d *Driver, p *prepared) (err error) {
 	if p.user, err = d.account(spec); err != nil {
 		return err
 	}
-	if err = program.CheckVolumes(spec, d.cfg.Dir, d.root); err != nil {
+
+	if err = program.CheckVolumes(spec, d.cfg.Dir, d.isRoot); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
 	if err = program.ClaimBinds(spec); err != nil {
@@ -111,18 +115,19 @@ func prepareProgram(d *Driver, p *prepared) (err error) {
 	if err = d.dirs.makeCopyDir(spec, p.user); err != nil {
 		return fmt.Errorf("prepare directory of %s: %w", spec.ID, err)
 	}
+
 	p.dir, p.env = program.WorkDir(spec, d.dirs.copyDir(spec.ID)), d.environ(spec)
 	if err = program.StatDir(spec.OnHost(p.dir)); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
-	return p.resolve(d.dirs.copyDir(spec.ID))
+	return p.resolveCommand(d.dirs.copyDir(spec.ID))
 }
 
-// environ is Spec.Environ with the user's login and the secrets, and without the variables that differ from
-// start to start.
+// environ returns a copy's environment, with the login variables and the secrets, but without the variables that differ
+// from start to start.
 func (d *Driver) environ(spec workload.Spec) []string {
 	name := spec.User
-	if !d.root {
+	if !d.isRoot {
 		name = strconv.Itoa(os.Geteuid())
 	}
 	return fixedEnviron(spec, program.LoginOf(name, spec.ID, d.dirs.copyDir(spec.ID)).AddTo(spec).Environ(d.cfg.Host, 0, d.StateDir(spec.ID)))
@@ -134,12 +139,12 @@ func fixedEnviron(spec workload.Spec, env []string) []string {
 	return slices.DeleteFunc(spec.WithSecretEnviron(env), func(kv string) bool { return strings.HasPrefix(kv, "GANGLION_START=") })
 }
 
-func (d *Driver) prepareRecord(p *prepared) (err error) {
+func (d *Driver) prepareRecord(p *preparedStart) (err error) {
 	dir := d.dirs.recordDir(p.spec.ID)
 	if err = os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("record %s: %w", p.spec.ID, err)
 	}
-	s := started{Spec: p.spec}
+	s := specRecord{Spec: p.spec}
 	if p.cg != nil {
 		s.Cgroup = p.cg.Path
 	}
@@ -159,6 +164,7 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	if err != nil {
 		return nil, err
 	}
+
 	defer s.gate.Interrupt(pauses.ErrStarted)()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -168,48 +174,50 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	if s.live != nil && !s.live.gone.Load() {
 		return nil, fmt.Errorf("start %s: the copy is already running as process %d", spec.ID, s.live.inst.Pid)
 	}
+
 	if err := d.clearSlot(ctx, s); err != nil {
 		return nil, fmt.Errorf("start %s: kill the orphans of an earlier start: %w", spec.ID, err)
 	}
 	if s.prep == nil || !s.prep.spec.Equal(&spec) || spec.Container.Cleans() {
-		if err := d.reprepare(ctx, s, spec); err != nil {
+		if err := d.replacePreparedStart(ctx, s, spec); err != nil {
 			return nil, err
 		}
 	}
 	if spec.Settings.RuntimeDir != "" {
-		if err := d.dirs.makeRuntimeDir(s.prep, d.boot); err != nil {
+		if err := d.dirs.makeRuntimeDir(s.prep, d.bootID); err != nil {
 			return nil, err
 		}
 	}
+
 	if spec.Lease != nil {
 		h, err := d.startLeased(ctx, s, spec, n)
 		if err != nil {
-			return nil, s.unprepare(err)
+			return nil, s.dropPreparedStart(err)
 		}
 		return h, nil
 	}
 	h, err := d.start(s.prep, n)
 	if err != nil {
-		return nil, s.unprepare(err)
+		return nil, s.dropPreparedStart(err)
 	}
 	s.live = h
-	s.first.Store(&h.inst)
+	s.latest.Store(&h.inst)
 	return h, nil
 }
 
-// unprepare drops the prepared start after a failure, so that the next start
+// dropPreparedStart drops the prepared start after a failure, so that the next start
 // prepares again. It returns err.
-func (s *slot) unprepare(err error) error {
+func (s *copySlot) dropPreparedStart(err error) error {
 	s.prep.close()
 	s.prep = nil
 	return err
 }
 
-// clearSlot kills the processes of a copy's earlier starts, and keeps their handle
-// from stopping the next start. On the fast path it does nothing.
-func (d *Driver) clearSlot(ctx context.Context, s *slot) error {
+// clearSlot kills the processes of a copy's earlier starts, and retires their handle so that it cannot kill the next
+// start. After an ordinary exit there is nothing to kill.
+func (d *Driver) clearSlot(ctx context.Context, s *copySlot) error {
 	if s.live != nil {
-		if err := s.live.retire(ctx); err != nil {
+		if err := s.live.detachFromCgroup(ctx); err != nil {
 			return err
 		}
 	}
@@ -220,16 +228,17 @@ func (d *Driver) clearSlot(ctx context.Context, s *slot) error {
 	return nil
 }
 
-// reprepare is the slow path: the first start of a spec, or of this agent process.
-func (d *Driver) reprepare(ctx context.Context, s *slot, spec workload.Spec) error {
+// replacePreparedStart replaces the slot's prepared start. This slow path runs at the first start of a spec in this agent process.
+func (d *Driver) replacePreparedStart(ctx context.Context, s *copySlot, spec workload.Spec) error {
 	if s.prep == nil && s.live == nil {
-		if err := d.refuseUnadopted(spec.ID); err != nil {
+		if err := d.refuseIfRunningUnadopted(spec.ID); err != nil {
 			return err
 		}
 	}
-	if err := d.dirs.removeRuntimeDir(spec.ID, d.boot); err != nil { // of an earlier spec
+	if err := d.dirs.removeRuntimeDir(spec.ID, d.bootID); err != nil { // of an earlier spec
 		return fmt.Errorf("start %s: %w", spec.ID, err)
 	}
+
 	p, err := d.prepare(spec, d.out.Open)
 	if err != nil {
 		return err
@@ -243,118 +252,121 @@ func (d *Driver) reprepare(ctx context.Context, s *slot, spec workload.Spec) err
 		}
 		old.close()
 	}
+
 	if p.cg == nil {
 		return nil
 	}
-	g := group{cg: p.cg}
-	if err := g.end(ctx); err != nil {
+	g := processSet{cg: p.cg}
+	if err := g.killAndWait(ctx); err != nil {
 		return fmt.Errorf("start %s: kill the orphans of an earlier start: %w", spec.ID, err)
 	}
 	return nil
 }
 
-// start is the fast path: the exec, and one plain write of the record after it.
-func (d *Driver) start(p *prepared, n int) (*handle, error) {
-	if err := d.arm(p, run{Boot: d.boot}); err != nil {
+// start starts a prepared copy. This is the fast path: the exec, and one unsynced write of the record after it.
+func (d *Driver) start(p *preparedStart, n int) (*handle, error) {
+	if err := d.recordRun(p, runRecord{Boot: d.bootID}); err != nil {
 		return nil, fmt.Errorf("record start of %s: %w", p.spec.ID, err)
 	}
 	if p.cg != nil && p.cg.Spent() {
-		if err := d.cg.renewGroup(p); err != nil {
+		if err := d.cg.recreateGroupAfterKill(p); err != nil {
 			return nil, fmt.Errorf("start %s: %w", p.spec.ID, err)
 		}
 	}
+
 	begun := time.Now()
-	l := p.launch(p.attr(d.null, n, p.next), d.dirs.copyDir(p.spec.ID))
-	l.restart = !p.fresh
+	l := p.newLaunchRequest(p.procAttr(d.null, n, p.nextMark), d.dirs.copyDir(p.spec.ID))
+	l.restart = !p.neverStarted
 	if err := p.forkCopy(d, l); err != nil {
-		return nil, p.explain(err)
+		return nil, p.explainStartError(err)
 	}
-	r := run{Boot: d.boot, Spec: p.hash, Start: n, Nonce: p.next, Since: l.executed}
+	r := runRecord{Boot: d.bootID, Spec: p.hash, Start: n, Nonce: p.nextMark, Since: l.executed}
 	if d.afterFork != nil {
 		d.afterFork()
 	}
+
 	h, err := d.newHandle(p.spec, n, l.pid, l.pidfd, r)
 	if err != nil {
-		abandon(l.pid)
+		killAndReap(l.pid)
 		return nil, fmt.Errorf("watch %s: %w", p.spec.ID, err)
 	}
 	if h.begun, h.group.cg = begun, p.cg; p.image != nil {
 		h.init = p.image.ns.Init()
 	}
-	p.next = ""
+
+	p.nextMark = ""
 	r.Pid, r.StartTime = l.pid, h.inst.StartTime
-	if err := d.arm(p, r); err != nil {
+	if err := d.recordRun(p, r); err != nil {
 		d.log.Warn("start is not recorded", "copy", p.spec.ID.String(), "error", err)
 	}
+
 	d.afterStart(p, l.pid)
 	h.watch()
 	return h, nil
 }
 
-// arm records r and the mark of the start after it, unless that is done. A disk
-// that refuses writes does not prevent the start: the next agent process finds
-// such a copy by its mark.
-func (d *Driver) arm(p *prepared, r run) error {
-	if p.next != "" {
+// recordRun writes r together with a new mark (see NonceVar) for the next start, unless such a mark is already recorded.
+// A disk that refuses writes does not prevent the start: the next agent process finds such a copy by its mark.
+func (d *Driver) recordRun(p *preparedStart, r runRecord) error {
+	if p.nextMark != "" {
 		return nil
 	}
-	r.Next = next{Spec: p.hash, Nonce: d.newMark(strconv.FormatUint(p.spec.Generation, 10))}
-	err := writeRun(p.run, r)
+	r.Next = nextStart{Spec: p.hash, Nonce: d.newProcessMark(strconv.FormatUint(p.spec.Generation, 10))}
+	err := writeRunRecord(p.run, r)
 	if refusal := durable.Refusal(err); refusal != "" {
 		d.log.Warn("start is not recorded: the next agent has to find the copy by its mark", "copy", p.spec.ID.String(), "why", refusal)
 	} else if err != nil {
 		return err
 	}
-	p.next = r.Next.Nonce
+	p.nextMark = r.Next.Nonce
 	return nil
 }
 
-// disarm records that a copy was stopped and none was started after it, and removes its
-// runtime directory.
-func (d *Driver) disarm(h *handle) {
+// recordStop records that a copy was stopped and none was started after it, and removes its runtime directory.
+func (d *Driver) recordStop(h *handle) {
 	s, err := d.slot(h.inst.Spec.ID)
-	if err != nil || h.check {
+	if err != nil || h.isCheck {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.live == h && h.inst.Spec.Settings.RuntimeDir != "" {
-		if err := d.dirs.removeRuntimeDir(h.inst.Spec.ID, d.boot); err != nil {
+		if err := d.dirs.removeRuntimeDir(h.inst.Spec.ID, d.bootID); err != nil {
 			d.log.Warn("clean up after a stop", "copy", h.inst.Spec.ID.String(), "error", err)
 		}
 	}
-	if s.live != h || s.prep == nil || s.prep.next == "" {
+
+	if s.live != h || s.prep == nil || s.prep.nextMark == "" {
 		return
 	}
-	s.prep.next = ""
-	if err := writeRun(s.prep.run, run{Boot: d.boot, StartTime: h.inst.StartTime}); err != nil {
+	s.prep.nextMark = ""
+	if err := writeRunRecord(s.prep.run, runRecord{Boot: d.bootID, StartTime: h.inst.StartTime}); err != nil {
 		d.log.Warn("stop is not recorded", "copy", h.inst.Spec.ID.String(), "error", err)
 	}
 }
 
-// abandon kills and reaps a child that cannot be watched. Its pid is valid until
-// then.
-func abandon(pid int) {
+// killAndReap kills and reaps a child that cannot be watched. The pid cannot be reused before the child is reaped.
+func killAndReap(pid int) {
 	_ = syscall.Kill(-pid, syscall.SIGKILL)
 	_, _ = syscall.Wait4(pid, nil, 0, nil)
 }
 
 // afterStart does the work that can wait until the copy runs.
-func (d *Driver) afterStart(p *prepared, pid int) {
+func (d *Driver) afterStart(p *preparedStart, pid int) {
 	d.resetOOMScore(pid)
-	if err := program.AttachV1(p.attach, pid, p.cg); err != nil {
+	if err := program.AttachV1(p.v1ProcsFiles, pid, p.cg); err != nil {
 		d.log.Warn("limits of a copy are not enforced", "copy", p.spec.ID.String(), "error", err)
 	}
-	if p.fresh {
-		p.fresh = false
-		dropSpecs(d.dirs.recordDir(p.spec.ID), p.hash)
+	if p.neverStarted {
+		p.neverStarted = false
+		removeSpecsExcept(d.dirs.recordDir(p.spec.ID), p.hash)
 	}
 }
 
-// attr returns the process attributes for start n.
-func (p *prepared) attr(null *os.File, n int, nonce string) *syscall.ProcAttr {
+// procAttr returns the process attributes for start n.
+func (p *preparedStart) procAttr(null *os.File, n int, nonce string) *syscall.ProcAttr {
 	env := make([]string, 0, len(p.env)+2)
-	env = append(env, NonceVar+"="+nonce) // first, where a search finds it soonest
+	env = append(env, NonceVar+"="+nonce) // first, so that a search of the environment finds it soonest
 	env = append(env, p.env...)
 	env = append(env, "GANGLION_START="+strconv.Itoa(n))
 	sys := &syscall.SysProcAttr{Setsid: true, Credential: p.user.credential()}

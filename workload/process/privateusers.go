@@ -16,7 +16,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -27,13 +27,13 @@ type UIDRange struct {
 
 func (r UIDRange) has(uid uint32) bool { return r.First <= uid && uid <= r.Last }
 
-// privateUIDs lies above the ranges that others use: subordinate ids of login.defs
-// end at 600,100,000, ids that SSSD and Samba derive from a domain at
-// 2,000,200,000, and systemd uses some from 2,147,352,576 on.
+// privateUIDs is the default uid range for apps. It lies above the ranges that others use: subordinate ids of login.defs
+// end at 600,100,000, ids that SSSD and Samba derive from a domain at 2,000,200,000, and systemd uses some from
+// 2,147,352,576 on.
 var privateUIDs = UIDRange{First: 2_100_000_000, Last: 2_100_065_535}
 
-// firstPrivateUIDs was used by releases before format numbers, whose apps keep
-// their ids. It is also used where a container has no higher ids.
+// firstPrivateUIDs is the uid range of early releases, whose apps keep their ids. It is also used if the agent runs in a
+// container that has no higher ids.
 var firstPrivateUIDs = UIDRange{First: 800_000, Last: 865_535}
 
 // defaultUIDs returns the range for new apps on a host with this /proc/self/uid_map.
@@ -56,20 +56,20 @@ func defaultUIDs(uidMap string) UIDRange {
 // uidsFormat is the format of uids.json: an object of apps and their user ids.
 const uidsFormat = 1
 
-// users are the private users of apps: numbers of a reserved range, recorded and
-// never given to another app, since files of the first may be anywhere.
-type users struct {
-	path  string
-	span  UIDRange
-	mu    sync.Mutex
-	byApp map[string]uint32
-	taken map[uint32]string // app by user id
+// privateUsers assigns each app a uid from a reserved range. A uid is recorded and never given to another app, because
+// files of the first app may be anywhere.
+type privateUsers struct {
+	path     string
+	uidRange UIDRange
+	mu       sync.Mutex
+	byApp    map[string]uint32
+	taken    map[uint32]string // app by user id
 }
 
 // openUsers reads the recorded ids. If the file is lost, damaged or from an old
 // backup, the missing ids are taken from the owners of the apps' directories.
-func openUsers(path string, span UIDRange, apps string, log *slog.Logger) (*users, error) {
-	u := &users{path: path, span: span, byApp: map[string]uint32{}, taken: map[uint32]string{}}
+func openUsers(path string, span UIDRange, apps string, log *slog.Logger) (*privateUsers, error) {
+	u := &privateUsers{path: path, uidRange: span, byApp: map[string]uint32{}, taken: map[uint32]string{}}
 	recorded := map[string]uint32{}
 	if err := durable.ReadOrSetAside(path, uidsFormat, &recorded, log, "user ids are taken from the directories of copies"); err != nil {
 		return nil, fmt.Errorf("read user ids: %w", err)
@@ -79,10 +79,11 @@ func openUsers(path string, span UIDRange, apps string, log *slog.Logger) (*user
 			u.claimLocked(app, recorded[app])
 		}
 	}
+
 	known := len(u.byApp)
 	dirs, _ := filepath.Glob(filepath.Join(apps, "*", "*"))
 	for _, dir := range dirs {
-		if uid, ok := dirOwner(dir); ok && u.private(uid) {
+		if uid, ok := dirOwner(dir); ok && u.isPrivate(uid) {
 			u.claimLocked(filepath.Base(filepath.Dir(dir)), uid)
 		}
 	}
@@ -94,7 +95,7 @@ func openUsers(path string, span UIDRange, apps string, log *slog.Logger) (*user
 	return u, nil
 }
 
-func (u *users) save() error {
+func (u *privateUsers) save() error {
 	b, err := durable.Marshal(uidsFormat, u.byApp)
 	if err != nil {
 		return err
@@ -111,14 +112,14 @@ func dirOwner(dir string) (uint32, bool) {
 	return st.Uid, ok
 }
 
-// private reports whether uid may be the private user of an app.
-func (u *users) private(uid uint32) bool {
-	return u.span.has(uid) || privateUIDs.has(uid) || firstPrivateUIDs.has(uid)
+// isPrivate reports whether uid may be the private user of an app.
+func (u *privateUsers) isPrivate(uid uint32) bool {
+	return u.uidRange.has(uid) || privateUIDs.has(uid) || firstPrivateUIDs.has(uid)
 }
 
-// claim makes uid the app's user unless the app has another, or the user is another app's.
-// It reports whether uid is the app's user now.
-func (u *users) claim(app string, uid uint32) (bool, error) {
+// claim makes uid the app's user, unless the app already has another uid or another app has this one. It reports whether
+// uid is the app's user afterwards.
+func (u *privateUsers) claim(app string, uid uint32) (bool, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	known := len(u.byApp)
@@ -131,7 +132,7 @@ func (u *users) claim(app string, uid uint32) (bool, error) {
 	return true, u.save()
 }
 
-func (u *users) claimLocked(app string, uid uint32) bool {
+func (u *privateUsers) claimLocked(app string, uid uint32) bool {
 	if got, ok := u.byApp[app]; ok {
 		return got == uid
 	}
@@ -142,20 +143,20 @@ func (u *users) claimLocked(app string, uid uint32) bool {
 	return true
 }
 
-// of returns the app's user id, taking one if it has none. The search begins at
-// a number drawn from the file's place and the app's name, so that agents that
-// share a host (a demonstration) rarely share users.
-func (u *users) of(app string) (uint32, error) {
+// uidOf returns the app's user id, and allocates one if the app has none. The search begins at a hash of the record's
+// path and the app's name, so that agents that share a host (as in the demo) rarely pick the same uid.
+func (u *privateUsers) uidOf(app string) (uint32, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if uid, ok := u.byApp[app]; ok {
 		return uid, nil
 	}
+
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(u.path + "\x00" + app))
-	size := uint64(u.span.Last-u.span.First) + 1
+	size := uint64(u.uidRange.Last-u.uidRange.First) + 1
 	for i := range size {
-		uid := u.span.First + uint32((uint64(h.Sum32())+i)%size)
+		uid := u.uidRange.First + uint32((uint64(h.Sum32())+i)%size)
 		if _, ok := u.taken[uid]; ok {
 			continue
 		}
@@ -164,11 +165,11 @@ func (u *users) of(app string) (uint32, error) {
 		}
 		return uid, u.record(app, uid)
 	}
-	return 0, fmt.Errorf("find a user id for app %s: all of %d–%d are taken; widen the range", app, u.span.First, u.span.Last)
+	return 0, fmt.Errorf("find a user id for app %s: all of %d–%d are taken; widen the range", app, u.uidRange.First, u.uidRange.Last)
 }
 
-// record keeps the choice on disk before it is used.
-func (u *users) record(app string, uid uint32) error {
+// record assigns uid to app, and saves that on disk before the uid is used.
+func (u *privateUsers) record(app string, uid uint32) error {
 	u.byApp[app] = uid
 	if err := u.save(); err != nil {
 		delete(u.byApp, app)

@@ -18,8 +18,8 @@ import (
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/container"
@@ -144,12 +144,12 @@ func endAll(t testing.TB, cfg Config) {
 		dirs, _ := filepath.Glob(filepath.Join(d.cg.v2, "*.*"))
 		for _, dir := range dirs {
 			if g, err := program.OpenCgroup(dir); err == nil {
-				_ = (&group{cg: g}).end(ctx)
+				_ = (&processSet{cg: g}).killAndWait(ctx)
 				g.Remove()
 			}
 		}
 	}
-	left, _ := findMarked(d.tag + "-")
+	left, _ := findMarkedProcesses(d.tag + "-")
 	var marks []string
 	for _, m := range left {
 		marks = append(marks, m.nonce)

@@ -11,46 +11,44 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// ticks a second, as user space sees them on every Linux architecture.
+// userHZ is the number of clock ticks per second, as user space sees them on every Linux architecture.
 const userHZ = 100
 
-// sinceStart returns how long a process has run.
-func sinceStart(start uint64) time.Duration {
-	return max(0, bootclock.Now()-time.Duration(start)*(time.Second/userHZ))
+// processAge returns how long a process has run.
+func processAge(startTicks uint64) time.Duration {
+	return max(0, bootclock.Now()-time.Duration(startTicks)*(time.Second/userHZ))
 }
 
-// marked is a process that carries a nonce of this data directory.
-type marked struct {
+// markedProcess is a process that has NonceVar in its environment, and so belongs to a copy or a check.
+type markedProcess struct {
 	pid   int
 	nonce string
 	env   []byte
 }
 
-func (m marked) get(name string) string { return environValue(m.env, name) }
+func (m markedProcess) getenv(name string) string { return environValue(m.env, name) }
 
-// findMarked looks through all processes for marks that begin with prefix. It
-// reads every environment it may, which takes milliseconds: never on the way
-// from an exit to a start.
-func findMarked(prefix string) ([]marked, error) {
-	found, _, err := search(prefix)
+// findMarkedProcesses returns the processes whose mark (see NonceVar) begins with prefix. It reads every readable environment,
+// which takes milliseconds, so it must not be called between an exit and the restart.
+func findMarkedProcesses(prefix string) ([]markedProcess, error) {
+	found, _, err := scanMarkedProcesses(prefix)
 	return found, err
 }
 
-// search is findMarked that also returns the processes whose environment was
-// unreadable, with their start times. A process that is exiting, or stuck in an
-// exec, shows no mark even if it has one.
-func search(prefix string) (found []marked, silent map[int]uint64, err error) {
+// scanMarkedProcesses returns the processes whose mark begins with prefix, and the start times of processes whose environment was
+// unreadable. A process that is exiting, or stuck in an exec, shows no mark even if it has one.
+func scanMarkedProcesses(prefix string) (found []markedProcess, unreadable map[int]uint64, err error) {
 	pids, err := program.Pids()
 	if err != nil {
 		return nil, nil, err
 	}
-	silent = map[int]uint64{}
+	unreadable = map[int]uint64{}
 	for _, pid := range pids {
 		env, err := program.ReadEnviron(pid)
 		if err != nil || len(env) == 0 {
 			if st, statErr := program.ReadStat(pid); statErr == nil && st.Running() && program.MaySee(pid) &&
 				(st.Exiting || err == nil && program.MidExec(pid)) {
-				silent[pid] = st.Start
+				unreadable[pid] = st.Start
 			}
 			continue
 		}
@@ -58,10 +56,10 @@ func search(prefix string) (found []marked, silent map[int]uint64, err error) {
 			continue
 		}
 		if nonce := environValue(env, NonceVar); strings.HasPrefix(nonce, prefix) {
-			found = append(found, marked{pid, nonce, env})
+			found = append(found, markedProcess{pid, nonce, env})
 		}
 	}
-	return found, silent, nil
+	return found, unreadable, nil
 }
 
 func environValue(env []byte, name string) string {

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -31,19 +31,17 @@ const (
 	specPrefix = "spec-"
 )
 
-// recordFormat is the format of both files.
+// recordFormat is the format version of the run file and the spec files.
 const recordFormat = 1
 
-// runBytes is the fixed size of a run record: within one page, so that a single
-// write of it is whole or not at all when the agent is killed. It need not survive
-// a reboot: no copy runs then, and the boot id shows that.
+// runBytes is the fixed size of a run record. It fits in one page, so that the write is atomic even if the agent is
+// killed. The record need not survive a reboot: no copy runs then, and the boot id shows that.
 const runBytes = 1024
 
-// run is the record of the last start, and of the mark that the next one will
-// carry. So the next start is recorded before its exec without a write between
-// the end of this one and that exec, where a busy disk could hold it up. A record
-// whose process is gone says "may have been started again: look for the mark".
-type run struct {
+// runRecord describes the last start of a copy, and has the mark (see NonceVar) that the next start will carry. So a
+// restart needs no write between the exit and the exec, where a busy disk could delay it. If the recorded process is
+// gone, the copy may have been restarted, and Adopt looks for the next mark.
+type runRecord struct {
 	Boot      string    `json:"boot"`
 	Spec      string    `json:"spec,omitempty"` // hash of the spec file
 	Start     int       `json:"start,omitempty"`
@@ -51,17 +49,17 @@ type run struct {
 	Pid       int       `json:"pid,omitempty"`
 	StartTime uint64    `json:"start_time,omitempty"`
 	Since     time.Time `json:"since,omitzero"`
-	Next      next      `json:"next,omitzero"`
+	Next      nextStart `json:"next,omitzero"`
 }
 
-// next is a start that may come at any moment; zero if the copy was stopped.
-type next struct {
+// nextStart identifies a copy's next start, which may come at any moment. It is zero if the copy was stopped.
+type nextStart struct {
 	Spec  string `json:"spec"`
 	Nonce string `json:"nonce"`
 }
 
-// started is the content of a spec file.
-type started struct {
+// specRecord is the content of a spec file.
+type specRecord struct {
 	Spec   workload.Spec `json:"spec"`
 	Cgroup string        `json:"cgroup,omitempty"`
 }
@@ -79,7 +77,7 @@ func (d dirs) recordDir(id workload.CopyID) string {
 	return filepath.Join(d.data, privateDir, copiesDir, copyName(id))
 }
 
-// Unflushed lists the records below dir that matter for one boot only, and are not flushed.
+// Unflushed lists the record files below dir that are never synced to disk, because they matter only until the next boot.
 func Unflushed(dir string) (paths []string) {
 	entries, _ := os.ReadDir(filepath.Join(dir, privateDir, copiesDir))
 	for _, e := range entries {
@@ -88,8 +86,8 @@ func Unflushed(dir string) (paths []string) {
 	return paths
 }
 
-// writeRun overwrites the record by one write.
-func writeRun(f *os.File, r run) error {
+// writeRunRecord overwrites a copy's run record with a single write.
+func writeRunRecord(f *os.File, r runRecord) error {
 	b, err := durable.Marshal(recordFormat, r)
 	if err != nil {
 		return err
@@ -97,6 +95,7 @@ func writeRun(f *os.File, r run) error {
 	if len(b) >= runBytes {
 		return fmt.Errorf("record start: %d bytes do not fit", len(b))
 	}
+
 	page := make([]byte, runBytes)
 	copy(page, b)
 	for i := len(b); i < len(page)-1; i++ {
@@ -107,19 +106,19 @@ func writeRun(f *os.File, r run) error {
 	return err
 }
 
-func readRun(dir string) (run, error) {
+func readRunRecord(dir string) (runRecord, error) {
 	f, err := os.Open(filepath.Join(dir, runFile))
 	if err != nil {
-		return run{}, err
+		return runRecord{}, err
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, runBytes))
 	if err != nil {
-		return run{}, err
+		return runRecord{}, err
 	}
-	var r run
+	var r runRecord
 	if err := durable.Unmarshal(bytes.TrimSpace(b), recordFormat, &r); err != nil {
-		return run{}, fmt.Errorf("read record %s: %w", f.Name(), err)
+		return runRecord{}, fmt.Errorf("read record %s: %w", f.Name(), err)
 	}
 	return r, nil
 }
@@ -127,7 +126,7 @@ func readRun(dir string) (run, error) {
 // writeSpec stores a spec under its hash and returns the hash. It does not rewrite
 // an identical file, because the disk may be full. It does not flush: a spec is read only
 // for a process of the same boot.
-func writeSpec(dir string, s started) (hash string, err error) {
+func writeSpec(dir string, s specRecord) (hash string, err error) {
 	b, err := durable.Marshal(recordFormat, s)
 	if err != nil {
 		return "", err
@@ -141,8 +140,8 @@ func writeSpec(dir string, s started) (hash string, err error) {
 	return hash, durable.Swap(path, b, 0o600)
 }
 
-func readSpec(dir, hash string) (started, error) {
-	var s started
+func readSpec(dir, hash string) (specRecord, error) {
+	var s specRecord
 	if _, err := hex.DecodeString(hash); err != nil {
 		return s, err
 	}
@@ -153,12 +152,11 @@ func readSpec(dir, hash string) (started, error) {
 	return s, durable.Unmarshal(b, recordFormat, &s)
 }
 
-// findSpec looks for a kept spec of a version, for a copy whose run record is
-// gone.
-func findSpec(dir, version string) (started, error) {
+// findSpec returns a stored spec with the given version, for a copy whose run record is gone.
+func findSpec(dir, version string) (specRecord, error) {
 	names, err := filepath.Glob(filepath.Join(dir, specPrefix+"*"))
 	if err != nil {
-		return started{}, err
+		return specRecord{}, err
 	}
 	for _, name := range names {
 		s, err := readSpec(dir, strings.TrimPrefix(filepath.Base(name), specPrefix))
@@ -166,11 +164,11 @@ func findSpec(dir, version string) (started, error) {
 			return s, nil
 		}
 	}
-	return started{}, fs.ErrNotExist
+	return specRecord{}, fs.ErrNotExist
 }
 
-// dropSpecs removes all spec files except one.
-func dropSpecs(dir, keep string) {
+// removeSpecsExcept removes all spec files except one.
+func removeSpecsExcept(dir, keep string) {
 	names, _ := filepath.Glob(filepath.Join(dir, specPrefix+"*"))
 	for _, name := range names {
 		if filepath.Base(name) != specPrefix+keep {
@@ -179,7 +177,7 @@ func dropSpecs(dir, keep string) {
 	}
 }
 
-func (d dirs) keepSpec(id workload.CopyID, s started) (string, error) {
+func (d dirs) saveSpec(id workload.CopyID, s specRecord) (string, error) {
 	if err := os.MkdirAll(d.recordDir(id), 0o700); err != nil {
 		return "", err
 	}

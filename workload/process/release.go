@@ -10,8 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Release implements workload.Releaser. It closes the files of the prepared start and of the output,
-// and removes the control group and the scratch files. The last handle stays, which spares the next start a search for processes.
+// Release implements workload.Releaser. It closes the files of the prepared start and of the output, and removes the
+// cgroup and the container's scratch files. It keeps the last handle, which spares the next start a search for
+// processes.
 func (d *Driver) Release(ctx context.Context, id workload.CopyID) error {
 	s, err := d.slot(id)
 	if err != nil {
@@ -26,5 +27,5 @@ func (d *Driver) Release(ctx context.Context, id workload.CopyID) error {
 		return fmt.Errorf("release %s: kill orphans: %w", id, err)
 	}
 	d.out.Release(id)
-	return errors.Join(s.unprepare(nil), d.dirs.scratch.Remove(id))
+	return errors.Join(s.dropPreparedStart(nil), d.dirs.containers.Remove(id))
 }

@@ -17,16 +17,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// resolve finds the program of p's command, and sets the command that p executes.
+// resolveCommand finds the program of p's command, and sets p.path and p.argv.
 //
-// Limits belong to a process and not to a thread, and programs read them as they start. So
-// prlimit(1) sets them, and then executes the program in its own place.
-func (p *prepared) resolve(own string) (err error) {
+// Resource limits belong to a process and not to a thread, and programs read them as they start. So if the copy needs
+// limits, prlimit(1) sets them and then execs the program.
+func (p *preparedStart) resolveCommand(own string) (err error) {
 	spec := p.spec
 	if p.path, err = program.Resolve(spec, spec.Command[0], own); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
 	p.argv = spec.RevealAll(spec.Command)
+
 	limits, err := limitFlags(spec.Settings)
 	if err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
@@ -61,12 +62,12 @@ func limitFlags(s workload.Settings) (flags []string, err error) {
 	return flags, err
 }
 
-// claimFile is a link among the records of a copy with a runtime directory. It holds the boot id
-// and the directory's path, so that any later agent of this boot can remove the directory.
+// claimFile is a symlink in the record directory of a copy that has a runtime directory. Its target is the boot id and
+// the runtime directory's path, so that any later agent of this boot can remove that directory.
 const claimFile = "runtime-dir"
 
-// makeRuntimeDir gives a copy that does not run an empty runtime directory.
-func (d dirs) makeRuntimeDir(p *prepared, boot string) error {
+// makeRuntimeDir makes an empty runtime directory for a stopped copy.
+func (d dirs) makeRuntimeDir(p *preparedStart, boot string) error {
 	id, path := p.spec.ID, p.spec.Settings.RuntimePath()
 	if p.user == nil {
 		return &workload.StartError{ID: id, Err: fmt.Errorf(
@@ -78,6 +79,7 @@ func (d dirs) makeRuntimeDir(p *prepared, boot string) error {
 	if err := program.CheckRuntimeDir(p.spec); err != nil {
 		return err
 	}
+
 	// A link is made in one step, so an agent that dies leaves no partial claim.
 	err := os.Symlink(boot+" "+path, filepath.Join(d.recordDir(id), claimFile))
 	if err == nil {

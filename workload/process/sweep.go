@@ -11,37 +11,38 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// sweepAfter keeps the search out of the way of restarts.
-const sweepAfter = 250 * time.Millisecond
+// sweepDelay postpones the search for orphans, so that it does not slow down the restart.
+const sweepDelay = 250 * time.Millisecond
 
-// sweepLater schedules the kill of all processes with the mark of an ended start.
+// scheduleOrphanKill schedules the kill of all processes with the mark of an ended start.
 // One search serves several marks, however fast copies crash. If the driver is
 // closed first, Adopt of the next agent process finds the processes.
-func (d *Driver) sweepLater(mark string) {
+func (d *Driver) scheduleOrphanKill(mark string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.closed {
 		return
 	}
-	d.over = append(d.over, mark)
-	if len(d.over) == 1 {
-		d.wg.Go(d.sweep)
+	d.marksToSweep = append(d.marksToSweep, mark)
+	if len(d.marksToSweep) == 1 {
+		d.wg.Go(d.killOrphansAfterDelay)
 	}
 }
 
-func (d *Driver) sweep() {
-	t := time.NewTimer(sweepAfter)
+func (d *Driver) killOrphansAfterDelay() {
+	t := time.NewTimer(sweepDelay)
 	defer t.Stop()
 	select {
 	case <-t.C:
 	case <-d.closing:
 		return
 	}
+
 	d.mu.Lock()
-	marks := d.over
-	d.over = nil
+	marks := d.marksToSweep
+	d.marksToSweep = nil
 	d.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), clearFor)
+	ctx, cancel := context.WithTimeout(context.Background(), orphanKillTimeout)
 	defer cancel()
 	if err := killOrphans(ctx, marks); err != nil {
 		d.log.Warn("kill the orphans of copies", "marks", marks, "error", err)
@@ -54,54 +55,56 @@ func killOrphans(ctx context.Context, marks []string) error {
 	if len(marks) == 0 {
 		return nil
 	}
-	r := orphanSearch{marks: marks, begun: time.Now(), spread: true, killed: map[int]uint64{}, silent: map[int]uint64{}}
+	r := orphanSearch{marks: marks, begun: time.Now(), mayHaveMore: true, killed: map[int]uint64{}, unreadable: map[int]uint64{}}
 	return poll(ctx, r.kill)
 }
 
-// silentTime bounds how long a search waits for processes whose marks are
-// unreadable. Most are not the copy's, and the disk may hold one up for ever.
-const silentTime = 5 * time.Second
+// unreadableTimeout limits how long a search for orphans waits for processes whose environment is unreadable. Most are
+// not the copy's, and one may hang in disk I/O for ever.
+const unreadableTimeout = 5 * time.Second
 
-// orphanSearch is a search for the orphans of copies. An exiting process shows no
-// mark, but still holds files, locks and ports. So the search waits for the
-// processes that it killed, and for those that were unreadable in the first scan
-// or in a scan after a kill.
+// orphanSearch finds the orphaned processes of copies by a mark in their environment. The environment of an exiting
+// process is unreadable, but the process still holds files, locks and ports. So the search waits for the processes that
+// it killed, and for those that were unreadable in the first scan or in a scan after a kill.
 type orphanSearch struct {
-	marks  []string // of any data_dir: it may have been moved
-	begun  time.Time
-	spread bool           // there may be orphans that no scan has seen
-	killed map[int]uint64 // pid → start time
-	silent map[int]uint64 // processes whose environment was unreadable
+	marks       []string // they may have any tag, because data_dir may have been moved
+	begun       time.Time
+	mayHaveMore bool           // there may be orphans that no scan has seen
+	killed      map[int]uint64 // pid → start time
+	unreadable  map[int]uint64 // processes whose environment was unreadable
 }
 
 // kill kills the orphans that it finds, and reports whether none is left.
 func (r *orphanSearch) kill() (done bool, err error) {
-	found, silent, err := search("")
+	found, silent, err := scanMarkedProcesses("")
 	if err != nil {
 		return false, err
 	}
-	for pid, start := range r.silent {
+
+	for pid, start := range r.unreadable {
 		if silent[pid] != start {
-			delete(r.silent, pid) // it has ended or become readable
+			delete(r.unreadable, pid) // it has ended or become readable
 		}
 	}
-	if r.spread {
-		maps.Copy(r.silent, silent)
+	if r.mayHaveMore {
+		maps.Copy(r.unreadable, silent)
 	}
-	r.spread = false
+	r.mayHaveMore = false
+
 	for _, m := range found {
 		st, err := program.ReadStat(m.pid)
 		if err != nil || !st.Running() || !slices.Contains(r.marks, m.nonce) {
 			continue
 		}
-		r.spread = true // it may have forked since
+		r.mayHaveMore = true // it may have forked since
 		r.killed[m.pid] = st.Start
 		program.KillExact(m.pid, st.Start)
 	}
+
 	for pid, start := range r.killed {
 		if st, err := program.ReadStat(pid); err != nil || st.Start != start || !st.Running() {
 			delete(r.killed, pid)
 		}
 	}
-	return !r.spread && len(r.killed) == 0 && (len(r.silent) == 0 || time.Since(r.begun) > silentTime), nil
+	return !r.mayHaveMore && len(r.killed) == 0 && (len(r.unreadable) == 0 || time.Since(r.begun) > unreadableTimeout), nil
 }

@@ -15,36 +15,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// table is a descriptor table that a launcher thread has to itself. A fork copies
-// the table of its thread and the exec closes the descriptors that the program
-// does not get. With a nearly empty table, that costs the same however many
+// fdTable is a descriptor table that a launcher thread has to itself. A fork copies the table of its thread, and the
+// exec closes the descriptors that the program does not get. With a nearly empty table, that costs the same however many
 // descriptors the agent has.
 //
 // A descriptor number means something else on such a thread than in all the rest
 // of the process. So nothing may run there that uses descriptors opened elsewhere
 // or passes its own to other threads: no os.File, no log.
-type table struct {
-	agent int // pidfd of this process, by which descriptors are fetched
+type fdTable struct {
+	agent int // pidfd of the agent's process, for fetching descriptors with pidfd_getfd
 }
 
 // errShared says that the launcher has to share the agent's table.
 var errShared = errors.New("the launcher shares the agent's descriptors")
 
-// newTable gives the calling thread a table of its own. It must be locked, must
-// not be the main one and must end with its goroutine. After errShared nothing has
-// changed, and the next thread would fail too; after any other error the thread
-// must end, and the next may succeed.
-func newTable() (*table, error) {
+// newFDTable gives the calling thread its own descriptor table. The thread must be locked, must not be the main thread
+// and must end with its goroutine. After errShared nothing has changed, and another thread would fail too. After any
+// other error the thread must end, and another may succeed.
+func newFDTable() (*fdTable, error) {
 	keep, err := pollerDescriptors()
 	if err != nil {
 		return nil, err
 	}
-	if err := mayFetch(); err != nil {
-		return nil, refused(err)
+	if err := checkCanFetchFDs(); err != nil {
+		return nil, wrapIfPermanentError(err)
 	}
+
 	last := keep[len(keep)-1] // higher descriptors are not even copied
 	if err := unix.CloseRange(uint(last+1), math.MaxInt32, unix.CLOSE_RANGE_UNSHARE); err != nil {
-		return nil, refused(err)
+		return nil, wrapIfPermanentError(err)
 	}
 	next := 3
 	for _, fd := range keep {
@@ -56,13 +55,14 @@ func newTable() (*table, error) {
 		unix.CloseOnExec(fd)
 		next = fd + 1
 	}
+
 	agent, err := unix.PidfdOpen(os.Getpid(), 0)
-	return &table{agent: agent}, err
+	return &fdTable{agent: agent}, err
 }
 
-// refused wraps the error of a system call in errShared, unless it is a temporary
+// wrapIfPermanentError wraps the error of a system call in errShared, unless it is a temporary
 // lack of resources.
-func refused(err error) error {
+func wrapIfPermanentError(err error) error {
 	for _, passes := range []error{unix.EMFILE, unix.ENFILE, unix.ENOMEM} {
 		if errors.Is(err, passes) {
 			return err
@@ -88,6 +88,7 @@ func pollerDescriptors() ([]int, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var fds []int
 	found := map[string]bool{"anon_inode:[eventpoll]": false, "anon_inode:[eventfd]": false}
 	for _, e := range entries {
@@ -98,6 +99,7 @@ func pollerDescriptors() ([]int, error) {
 			fds = append(fds, fd)
 		}
 	}
+
 	for kind, ok := range found {
 		if !ok {
 			return nil, fmt.Errorf("%w: the runtime has no %s", errShared, kind)
@@ -107,9 +109,9 @@ func pollerDescriptors() ([]int, error) {
 	return fds, nil
 }
 
-// mayFetch checks that descriptors can be fetched from another table of this
+// checkCanFetchFDs checks that descriptors can be fetched from another table of this
 // process.
-func mayFetch() error {
+func checkCanFetchFDs() error {
 	agent, err := unix.PidfdOpen(os.Getpid(), 0)
 	if err != nil {
 		return err
@@ -122,9 +124,9 @@ func mayFetch() error {
 	return err
 }
 
-// forkExec is syscall.ForkExec, with the descriptors of attr being the agent's.
-// The fetched descriptors are close-on-exec, and closed again.
-func (t *table) forkExec(path string, argv []string, attr *syscall.ProcAttr) (int, error) {
+// forkExec calls syscall.ForkExec on the launcher thread. The descriptors in attr are numbers of the agent's table;
+// forkExec fetches them as close-on-exec duplicates, and closes those afterwards.
+func (t *fdTable) forkExec(path string, argv []string, attr *syscall.ProcAttr) (int, error) {
 	own, sys := *attr, *attr.Sys
 	own.Sys, own.Files = &sys, make([]uintptr, 0, len(attr.Files))
 	fetched := make([]int, 0, len(attr.Files)+1)
@@ -141,6 +143,7 @@ func (t *table) forkExec(path string, argv []string, attr *syscall.ProcAttr) (in
 		fetched = append(fetched, got)
 		return got, nil
 	}
+
 	for _, file := range attr.Files {
 		fd, err := fetch(int(file))
 		if err != nil {

@@ -21,7 +21,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -66,7 +66,7 @@ func ownTables(t *testing.T) [][]string {
 
 // Launchers hold next to nothing, whatever the agent holds and whatever they have
 // started, and are gone after Close.
-func TestLaunchersHoldNothing(t *testing.T) {
+func TestLauncherThreadsHoldFewDescriptors(t *testing.T) {
 	hold(t, 300)
 	d := fresh(t, Config{})
 	s, none := shell(1, "exit 3"), shell(2, "")
@@ -133,7 +133,7 @@ func TestRuntimeOnALauncher(t *testing.T) {
 	echoes, end := echo(t)
 	defer end()
 	onThread(t, func() error {
-		own, err := newTable()
+		own, err := newFDTable()
 		if err != nil {
 			return err
 		}
@@ -217,14 +217,14 @@ func refuse(nr uint32) error {
 	return unix.Prctl(unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, uintptr(unsafe.Pointer(&prog)), 0, 0)
 }
 
-// If the kernel refuses a system call that newTable needs, the thread is unchanged.
-func TestTableRefused(t *testing.T) {
+// If the kernel refuses a system call that newFDTable needs, the thread is unchanged.
+func TestRefusedFDTableLeavesThreadUnchanged(t *testing.T) {
 	for _, nr := range []uint32{unix.SYS_PIDFD_OPEN, unix.SYS_PIDFD_GETFD, unix.SYS_CLOSE_RANGE} {
 		onThread(t, func() error {
 			if err := refuse(nr); err != nil {
 				return err
 			}
-			if own, err := newTable(); own != nil || !errors.Is(err, errShared) {
+			if own, err := newFDTable(); own != nil || !errors.Is(err, errShared) {
 				t.Errorf("without system call %d: %v, %v", nr, own, err)
 			}
 			fd, err := unix.Open(os.DevNull, unix.O_RDONLY|unix.O_CLOEXEC, 0)
@@ -239,7 +239,7 @@ func TestTableRefused(t *testing.T) {
 }
 
 // An agent whose launchers cannot have tables of their own works all the same.
-func TestLaunchersThatShare(t *testing.T) {
+func TestLaunchersWorkWithSharedFDTable(t *testing.T) {
 	onThread(t, func() error {
 		if err := refuse(unix.SYS_PIDFD_GETFD); err != nil {
 			return err

@@ -18,8 +18,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Quotas are microseconds of each 100 ms, the kernel's default period.
-const period = 100_000
+// cpuPeriod is the kernel's default period of CPU quotas, 100 ms, in microseconds.
+const cpuPeriod = 100_000
 
 // CanThrottle implements workload.Throttler.
 func (d *Driver) CanThrottle(t workload.Throttle) error { return d.cg.canThrottle(t) }
@@ -56,72 +56,76 @@ func (d *Driver) Throttle(_ context.Context, id workload.CopyID, t workload.Thro
 	return nil
 }
 
-func (c *cgroups) throttleMemory(p *prepared, most int64) error {
+func (c *cgroups) throttleMemory(p *preparedStart, limit int64) error {
 	switch {
 	case p.cg != nil && c.v2memory:
 		mark := "max"
-		if most > 0 {
-			mark = strconv.FormatInt(most, 10)
+		if limit > 0 {
+			mark = strconv.FormatInt(limit, 10)
 		}
-		return set(p.cg.Path, "memory.high", mark)
-	case most > 0:
-		return c.canThrottle(workload.Throttle{Memory: most})
+		return writeCgroupFile(p.cg.Path, "memory.high", mark)
+	case limit > 0:
+		return c.canThrottle(workload.Throttle{Memory: limit})
 	}
 	return nil
 }
 
-// throttleCPU is called with the slot's lock held.
-func (c *cgroups) throttleCPU(s *slot, most float64) error {
+// throttleCPU limits a copy to the lower of limit and its own CPU limit; 0 ends the throttle. The caller holds the
+// slot's lock.
+func (c *cgroups) throttleCPU(s *copySlot, limit float64) error {
 	own := s.prep.spec.CPU
 	quota := "max"
-	if cpu := least(most, own); cpu > 0 {
-		quota = strconv.Itoa(max(period/100, int(cpu*period)))
+	if cpu := lowerLimit(limit, own); cpu > 0 {
+		quota = strconv.Itoa(max(cpuPeriod/100, int(cpu*cpuPeriod)))
 	}
 	if s.prep.cg != nil && c.v2cpu {
-		return set(s.prep.cg.Path, "cpu.max", quota+" "+strconv.Itoa(period))
+		return writeCgroupFile(s.prep.cg.Path, "cpu.max", quota+" "+strconv.Itoa(cpuPeriod))
 	}
+
 	switch {
-	case most > 0:
+	case limit > 0:
 		return c.throttleV1(s, quota)
 	case own > 0:
-		return set(filepath.Join(c.v1cpu, copyName(s.prep.spec.ID)), "cpu.cfs_quota_us", quota)
+		return writeCgroupFile(filepath.Join(c.v1cpu, copyName(s.prep.spec.ID)), "cpu.cfs_quota_us", quota)
 	}
 	return c.unthrottleV1(copyName(s.prep.spec.ID))
 }
 
-// least returns the lower of two limits, where 0 means no limit.
-func least(a, b float64) float64 {
+// lowerLimit returns the lower of two limits, where 0 means no limit.
+func lowerLimit(a, b float64) float64 {
 	if a == 0 || b == 0 {
 		return max(a, b)
 	}
 	return min(a, b)
 }
 
-// moves bounds the rounds of moving a copy's processes between v1 groups. The copy
-// may be forking.
-const moves = 50
+// maxMoveRounds limits the rounds of moving a copy's processes between v1 cgroups. One round may not suffice, because
+// the copy may be forking.
+const maxMoveRounds = 50
 
-// throttleV1 sets a quota and moves all processes of the copy below it.
-func (c *cgroups) throttleV1(s *slot, quota string) error {
+// throttleV1 sets the CPU quota of the copy's v1 cgroup, and moves all of the copy's processes into that cgroup.
+func (c *cgroups) throttleV1(s *copySlot, quota string) error {
 	if err := c.canThrottle(workload.Throttle{CPU: 1}); err != nil {
 		return err
 	}
 	if s.live.isKeeper && s.prep.cg == nil {
 		return errors.New("the copy's keeper would be throttled too: there is no cgroup version 2 to separate them")
 	}
+
 	dir := filepath.Join(c.v1cpu, copyName(s.prep.spec.ID))
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	if err := set(dir, "cpu.cfs_quota_us", quota); err != nil {
+	if err := writeCgroupFile(dir, "cpu.cfs_quota_us", quota); err != nil {
 		return err
 	}
-	for range moves {
+
+	for range maxMoveRounds {
 		all, err := s.processes()
 		if err != nil {
 			return err
 		}
-		moved, err := moveTo(dir, all)
+		moved, err := moveToCgroup(dir, all)
 		if err != nil || moved == 0 {
 			return err
 		}
@@ -130,7 +134,7 @@ func (c *cgroups) throttleV1(s *slot, quota string) error {
 }
 
 // processes returns the pids of the copy. It is called with the slot's lock held.
-func (s *slot) processes() (map[int]bool, error) {
+func (s *copySlot) processes() (map[int]bool, error) {
 	if s.prep.cg != nil {
 		return procsOf(s.prep.cg.Path)
 	}
@@ -150,8 +154,8 @@ func (s *slot) processes() (map[int]bool, error) {
 	return pids, nil
 }
 
-// moveTo moves processes into a group, and returns how many were not in it before.
-func moveTo(dir string, all map[int]bool) (moved int, err error) {
+// moveToCgroup moves processes into a group, and returns how many were not in it before.
+func moveToCgroup(dir string, all map[int]bool) (moved int, err error) {
 	in, err := procsOf(dir)
 	if err != nil {
 		return 0, err
@@ -160,7 +164,7 @@ func moveTo(dir string, all map[int]bool) (moved int, err error) {
 		if in[pid] {
 			continue
 		}
-		switch err := set(dir, "cgroup.procs", strconv.Itoa(pid)); {
+		switch err := writeCgroupFile(dir, "cgroup.procs", strconv.Itoa(pid)); {
 		case errors.Is(err, syscall.ESRCH): // it has ended
 		case err != nil:
 			return moved, err
@@ -192,14 +196,15 @@ func (c *cgroups) unthrottleV1(name string) error {
 		return nil
 	}
 	dir := filepath.Join(c.v1cpu, name)
-	err := set(dir, "cpu.cfs_quota_us", "-1")
+	err := writeCgroupFile(dir, "cpu.cfs_quota_us", "-1")
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // there was none
 	}
 	if err != nil {
 		return err
 	}
-	for range moves {
+
+	for range maxMoveRounds {
 		all, err := procsOf(dir)
 		if err != nil {
 			return err
@@ -207,10 +212,10 @@ func (c *cgroups) unthrottleV1(name string) error {
 		if len(all) == 0 {
 			break
 		}
-		if _, err := moveTo(filepath.Dir(c.v1cpu), all); err != nil {
+		if _, err := moveToCgroup(filepath.Dir(c.v1cpu), all); err != nil {
 			return err
 		}
 	}
-	_ = unix.Rmdir(dir) // one that is left is empty, and without a quota
+	_ = unix.Rmdir(dir) // if this fails, the remaining cgroup has no quota and does no harm
 	return nil
 }

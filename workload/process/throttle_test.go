@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
@@ -132,9 +132,9 @@ func TestThrottleV2(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	d := &Driver{cg: cgroups{v2: filepath.Dir(group), v2cpu: true, v2memory: true}, copies: map[workload.CopyID]*slot{}}
+	d := &Driver{cg: cgroups{v2: filepath.Dir(group), v2cpu: true, v2memory: true}, copies: map[workload.CopyID]*copySlot{}}
 	id := workload.CopyID{App: "web", N: 1}
-	d.copies[id] = &slot{live: &handle{}, prep: &prepared{cg: &program.Cgroup{Path: group}, spec: workload.Spec{ID: id, CPU: 2}}}
+	d.copies[id] = &copySlot{live: &handle{}, prep: &preparedStart{cg: &program.Cgroup{Path: group}, spec: workload.Spec{ID: id, CPU: 2}}}
 	for _, c := range []struct {
 		th        workload.Throttle
 		cpu, high string

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/procfs"
+	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 
 	"golang.org/x/sys/unix"
 
@@ -31,7 +31,7 @@ broken
 	own := procfs.ParseGroups("4:memory:/docker/1/agent\n3:cpu,cpuacct:/agent.slice\n1:name=systemd:/x\n0::/system.slice/ganglion.service\n")
 	var got []string
 	for _, m := range procfs.ParseHierarchies(hybrid) {
-		got = append(got, ownDir(m, own))
+		got = append(got, agentCgroupDir(m, own))
 	}
 	want := []string{
 		"/sys/fs/cgroup/unified/system.slice/ganglion.service", "/sys/fs/cgroup/cpu,cpuacct/agent.slice",
@@ -40,7 +40,7 @@ broken
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}
-	if outside := ownDir(procfs.Hierarchy{Root: "/docker/1", Point: "/m"}, procfs.ParseGroups("0::/docker/2")); outside != "/m" {
+	if outside := agentCgroupDir(procfs.Hierarchy{Root: "/docker/1", Point: "/m"}, procfs.ParseGroups("0::/docker/2")); outside != "/m" {
 		t.Errorf("outside of the mount: %s", outside)
 	}
 }
@@ -57,7 +57,7 @@ func TestLimitsV2(t *testing.T) {
 		}
 	}
 	c := cgroups{v2: base}
-	c.enableV2()
+	c.enableV2Controllers()
 	if !c.v2memory || !c.v2cpu {
 		t.Fatalf("controllers: %+v", c)
 	}
@@ -67,7 +67,7 @@ func TestLimitsV2(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if attach, err := c.limits("web.1", g, 0.5, 64<<20); err != nil || len(attach) != 0 {
+	if attach, err := c.applyLimits("web.1", g, 0.5, 64<<20); err != nil || len(attach) != 0 {
 		t.Errorf("attach %v, %v", attach, err)
 	}
 	for file, want := range map[string]string{"memory.max": "67108864", "memory.swap.max": "0", "cpu.max": "50000 100000"} {
@@ -75,10 +75,10 @@ func TestLimitsV2(t *testing.T) {
 			t.Errorf("%s is %q, want %q", file, b, want)
 		}
 	}
-	if _, err := (&cgroups{}).limits("web.1", nil, 1, 1); err == nil {
+	if _, err := (&cgroups{}).applyLimits("web.1", nil, 1, 1); err == nil {
 		t.Error("limits without controllers are no error")
 	}
-	if attach, err := (&cgroups{}).limits("web.1", nil, 0, 0); err != nil || attach != nil {
+	if attach, err := (&cgroups{}).applyLimits("web.1", nil, 0, 0); err != nil || attach != nil {
 		t.Errorf("no limits: %v, %v", attach, err)
 	}
 }
@@ -137,7 +137,7 @@ func TestLimitsV1HoldForEarlyChildren(t *testing.T) {
 	}
 }
 
-func TestConfig(t *testing.T) {
+func TestInvalidConfigIsRefused(t *testing.T) {
 	for _, bad := range []Config{
 		{}, {Dir: "relative", Host: "h1"}, {Dir: "/x"}, {Dir: "/x", Host: "h", UIDs: UIDRange{First: 0, Last: 5}},
 		{Dir: "/x", Host: "h", UIDs: UIDRange{First: 9, Last: 5}}, {Dir: "/dev/null/x", Host: "h1"},
@@ -178,14 +178,14 @@ func TestRunRecordFits(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	if err := writeRun(f, run{Nonce: strings.Repeat("x", runBytes)}); err == nil {
+	if err := writeRunRecord(f, runRecord{Nonce: strings.Repeat("x", runBytes)}); err == nil {
 		t.Error("a record larger than its page was written")
 	}
-	for _, r := range []run{{Boot: "b", Nonce: strings.Repeat("long", 50), Pid: 7}, {Boot: "b", Pid: 8}} {
-		if err := writeRun(f, r); err != nil {
+	for _, r := range []runRecord{{Boot: "b", Nonce: strings.Repeat("long", 50), Pid: 7}, {Boot: "b", Pid: 8}} {
+		if err := writeRunRecord(f, r); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := readRun(filepath.Dir(f.Name())); err != nil || got != r {
+		if got, err := readRunRecord(filepath.Dir(f.Name())); err != nil || got != r {
 			t.Errorf("wrote %+v, read %+v, %v", r, got, err)
 		}
 	}

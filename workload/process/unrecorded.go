@@ -17,17 +17,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// unrecorded adopts a copy whose records are lost or older than it is, by the
-// processes of its start. Otherwise it notes these processes as orphans.
-func (a *adoption) unrecorded(group []marked) {
+// adoptUnrecorded adopts a copy whose records are lost or outdated, given the processes of one start. If it cannot, it
+// notes these processes as orphans.
+func (a *adoption) adoptUnrecorded(group []markedProcess) {
 	mark := group[0].nonce
-	i := slices.IndexFunc(group, func(m marked) bool { _, ok := m.copy(); return ok })
-	if i < 0 || a.knows(mark) {
+	i := slices.IndexFunc(group, func(m markedProcess) bool { _, ok := m.copyID(); return ok })
+	if i < 0 || a.isAdopted(mark) {
 		return
 	}
-	id, _ := group[i].copy()
+	id, _ := group[i].copyID()
 	first, start := leaderOf(group)
-	if first.pid != 0 && a.byID[id] == nil && a.d.newer(id, mark, start) && a.adoptMarked(id, first, group[i], start) {
+	if first.pid != 0 && a.byID[id] == nil && a.d.isNewerThanRecord(id, mark, start) && a.adoptMarkedProcess(id, first, group[i], start) {
 		return
 	}
 	if a.orphans == nil {
@@ -36,15 +36,15 @@ func (a *adoption) unrecorded(group []marked) {
 	a.orphans[id] = append(a.orphans[id], mark)
 }
 
-// copy returns the copy that a process belongs to. A keeper names none.
-func (m marked) copy() (workload.CopyID, bool) {
-	n, err := strconv.Atoi(m.get("GANGLION_COPY"))
-	id := workload.CopyID{App: m.get("GANGLION_APP"), N: n}
+// copyID returns the copy that the process's environment names. The environment of a keeper names none.
+func (m markedProcess) copyID() (workload.CopyID, bool) {
+	n, err := strconv.Atoi(m.getenv("GANGLION_COPY"))
+	id := workload.CopyID{App: m.getenv("GANGLION_APP"), N: n}
 	return id, err == nil && id.Valid()
 }
 
-// knows reports whether a mark is that of an adopted copy.
-func (a *adoption) knows(mark string) bool {
+// isAdopted reports whether the start with this mark (see NonceVar) has already been adopted.
+func (a *adoption) isAdopted(mark string) bool {
 	for _, h := range a.byID {
 		if h.mark == mark {
 			return true
@@ -53,17 +53,18 @@ func (a *adoption) knows(mark string) bool {
 	return false
 }
 
-// newer reports whether a start is later than all recorded starts of its copy. A
+// isNewerThanRecord reports whether a start is later than all recorded starts of its copy. A
 // recorded start that was not adopted has ended, and its processes are orphans.
-func (d *Driver) newer(id workload.CopyID, mark string, start uint64) bool {
-	check, generation := markKind(mark)
+func (d *Driver) isNewerThanRecord(id workload.CopyID, mark string, start uint64) bool {
+	check, generation := parseProcessMark(mark)
 	if check {
 		return false
 	}
-	r, err := readRun(d.dirs.recordDir(id))
-	if err != nil || r.Boot != d.boot {
+	r, err := readRunRecord(d.dirs.recordDir(id))
+	if err != nil || r.Boot != d.bootID {
 		return true
 	}
+
 	switch mark {
 	case r.Nonce:
 		_, err := readSpec(d.dirs.recordDir(id), r.Spec)
@@ -73,51 +74,52 @@ func (d *Driver) newer(id workload.CopyID, mark string, start uint64) bool {
 		return err != nil
 	}
 	if generation == 0 {
-		return false // older releases mark checks alike
+		return false // older releases give checks the same kind of mark as copies
 	}
 	// Start times count in ticks of 10 ms, so two starts can share one.
-	_, recorded := markKind(r.Nonce)
+	_, recorded := parseProcessMark(r.Nonce)
 	return start > r.StartTime || start == r.StartTime && generation > recorded
 }
 
-// adoptMarked adopts the copy whose first process is first. The details come from
-// named, a process whose environment names the copy. It differs from first if
-// first is a keeper.
-func (a *adoption) adoptMarked(id workload.CopyID, first, named marked, start uint64) bool {
+// adoptMarkedProcess adopts an unrecorded copy whose main process is first. The details come from named, a process whose
+// environment names the copy. The two differ if first is a keeper.
+func (a *adoption) adoptMarkedProcess(id workload.CopyID, first, named markedProcess, start uint64) bool {
 	s, rebuilt := a.d.specOf(id, named)
-	_, plain := first.copy()
+	_, plain := first.copyID()
 	switch {
 	case plain:
 		s.Spec.Lease = nil
 	case s.Spec.Lease == nil:
-		s.Spec.Lease = &workload.Lease{} // the keeper knows it
+		s.Spec.Lease = &workload.Lease{} // the keeper knows the real lease
 	}
+
 	if named.inImage(a.d) {
-		if s.Spec.Container == nil { // rebuilt; its next start brings the rest
+		if s.Spec.Container == nil { // the spec was rebuilt; the next start brings the full one
 			s.Spec.Container = &workload.Container{}
 		}
-	} else if !a.d.runsAs(&s.Spec, named.pid, rebuilt) {
+	} else if !a.d.runsAsCopyUser(&s.Spec, named.pid, rebuilt) {
 		return false
 	}
-	r := run{Boot: a.d.boot, Nonce: first.nonce, Pid: first.pid, StartTime: start, Since: sinceOf(start)}
-	r.Start, _ = strconv.Atoi(named.get("GANGLION_START"))
+
+	r := runRecord{Boot: a.d.bootID, Nonce: first.nonce, Pid: first.pid, StartTime: start, Since: startWallTime(start)}
+	r.Start, _ = strconv.Atoi(named.getenv("GANGLION_START"))
 	var err error
-	if r.Spec, err = a.d.dirs.keepSpec(id, s); err != nil {
+	if r.Spec, err = a.d.dirs.saveSpec(id, s); err != nil {
 		a.d.log.Warn("a copy without records cannot be recorded", "copy", id.String(), "error", err)
 		return false
 	}
-	if !a.take(id, r) {
+	if !a.adoptProcess(id, r) {
 		return false
 	}
 	a.d.log.Warn("adopted a copy that the records do not know", "copy", id.String(), "pid", first.pid)
-	a.complete(id, r)
+	a.saveRecord(id, r)
 	return true
 }
 
 // specOf finds the spec of a marked process, or rebuilds it from the process.
-func (d *Driver) specOf(id workload.CopyID, m marked) (s started, rebuilt bool) {
-	version := m.get("GANGLION_VERSION")
-	_, generation := markKind(m.nonce)
+func (d *Driver) specOf(id workload.CopyID, m markedProcess) (s specRecord, rebuilt bool) {
+	version := m.getenv("GANGLION_VERSION")
+	_, generation := parseProcessMark(m.nonce)
 	if s, err := findSpec(d.dirs.recordDir(id), version); err == nil && s.Spec.ID == id {
 		if generation > 0 {
 			s.Spec.Generation = generation
@@ -127,35 +129,36 @@ func (d *Driver) specOf(id workload.CopyID, m marked) (s started, rebuilt bool) 
 	spec := workload.Spec{ID: id, Version: version, Generation: generation, Env: workload.DeclaredEnv(m.env)}
 	if b, err := os.ReadFile("/proc/" + strconv.Itoa(m.pid) + "/cmdline"); err == nil {
 		spec.Command = strings.Split(strings.TrimSuffix(string(b), "\x00"), "\x00")
-		if m.get("CREDENTIALS_DIRECTORY") != "" { // its arguments may hold secrets, and the spec is recorded
+		if m.getenv("CREDENTIALS_DIRECTORY") != "" { // its arguments may hold secrets, and the spec is recorded
 			spec.Command = spec.Command[:1]
 		}
 	}
-	s = started{Spec: spec}
+	s = specRecord{Spec: spec}
 	if d.cg.v2 != "" {
 		s.Cgroup = filepath.Join(d.cg.v2, copyName(id))
 	}
 	return s, true
 }
 
-// runsAs reports whether a process runs as the user of its copy, so that no app can pass a
-// process of its own for a copy of another. A rebuilt spec gets the user.
-func (d *Driver) runsAs(spec *workload.Spec, pid int, rebuilt bool) bool {
+// runsAsCopyUser reports whether a process runs as the user of its copy, so that no app can pass off its own process as
+// another app's copy. If the spec was rebuilt, runsAsCopyUser also sets its User.
+func (d *Driver) runsAsCopyUser(spec *workload.Spec, pid int, rebuilt bool) bool {
 	uid, err := program.Owner(pid)
 	if err != nil {
 		return false
 	}
-	if !d.root {
+	if !d.isRoot {
 		return int(uid) == os.Geteuid()
 	}
 	if spec.User != "" {
-		a, err := lookup(spec.User)
+		a, err := lookupAccount(spec.User)
 		return err == nil && a.uid == uid
 	}
+
 	if owner, ok := dirOwner(d.dirs.copyDir(spec.ID)); ok && owner != 0 && owner != uid {
 		return false
 	}
-	if !d.users.private(uid) {
+	if !d.users.isPrivate(uid) {
 		spec.User = strconv.FormatUint(uint64(uid), 10)
 		return rebuilt
 	}
@@ -166,13 +169,13 @@ func (d *Driver) runsAs(spec *workload.Spec, pid int, rebuilt bool) bool {
 	return ok
 }
 
-// home returns the expected paths of a copy's files.
-func (d *Driver) home(id workload.CopyID) program.Home {
+// expectedPaths returns the expected paths of a copy's files.
+func (d *Driver) expectedPaths(id workload.CopyID) program.Home {
 	return program.Home{DataDir: d.cfg.Dir, State: filepath.Join(d.dirs.copyDir(id), stateDir), Output: d.out.Dir(id)}
 }
 
-func (d *Driver) noteDisplaced(id workload.CopyID, pid int) {
-	if why := d.home(id).Displaced(pid); why != "" {
+func (d *Driver) noteIfPathsMoved(id workload.CopyID, pid int) {
+	if why := d.expectedPaths(id).Displaced(pid); why != "" {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.displaced[id] = why

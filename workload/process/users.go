@@ -16,7 +16,7 @@ import (
 // account is the user that a copy runs as; nil is the agent's own user.
 type account struct {
 	uid, gid uint32
-	groups   []uint32 // nil: none, as the thread that starts it has none
+	groups   []uint32 // nil means none, which the process inherits from its launcher thread
 }
 
 func (a *account) credential() *syscall.Credential {
@@ -33,8 +33,8 @@ func (a *account) owner() output.Owner {
 	return output.Owner{UID: int(a.uid), GID: int(a.gid)}
 }
 
-// kind is the launcher a copy of this user needs.
-func (a *account) kind() int {
+// launcherKind returns the kind of launcher thread that starts this user's copies: plain for root, otherwise confined.
+func (a *account) launcherKind() int {
 	if a != nil && a.uid == 0 {
 		return plain
 	}
@@ -43,16 +43,16 @@ func (a *account) kind() int {
 
 func (d *Driver) account(spec workload.Spec) (*account, error) {
 	switch {
-	case spec.User == "" && !d.root:
+	case spec.User == "" && !d.isRoot:
 		return nil, nil
 	case spec.User == "":
-		uid, err := d.users.of(spec.ID.App)
+		uid, err := d.users.uidOf(spec.ID.App)
 		return &account{uid: uid, gid: uid}, err
-	case !d.root:
+	case !d.isRoot:
 		return nil, &workload.StartError{ID: spec.ID, Err: fmt.Errorf(
 			"run as user %q: this agent is not root and runs copies as itself; leave run.user out", spec.User)}
 	}
-	a, err := lookup(spec.User)
+	a, err := lookupAccount(spec.User)
 	if err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: fmt.Errorf(
 			"run as user %q: %w; create it on this host or leave run.user out", spec.User, err)}
@@ -60,7 +60,7 @@ func (d *Driver) account(spec workload.Spec) (*account, error) {
 	return a, nil
 }
 
-func lookup(name string) (*account, error) {
+func lookupAccount(name string) (*account, error) {
 	u, err := program.LookupUser(name)
 	if err != nil {
 		return nil, errors.New("no such user")
@@ -80,10 +80,10 @@ func lookup(name string) (*account, error) {
 	return a, nil
 }
 
-// explain returns a clear error for a failed start.
-func (p *prepared) explain(err error) error {
+// explainStartError returns a clear error for a failed start.
+func (p *preparedStart) explainStartError(err error) error {
 	if p.image != nil {
-		return explainImage(p.spec.ID, err)
+		return explainImageStartError(p.spec.ID, err)
 	}
 	if errors.As(err, new(*volumeError)) {
 		return &workload.StartError{ID: p.spec.ID, Err: err}

@@ -17,11 +17,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// runAlone starts a copy that has volumes, binds, a umask or low ports, from a thread of its own. For
-// the first two the thread gets a mount namespace: children inherit it, and it ends with the last of them.
-func (d *Driver) runAlone(kind int, l *launch) {
+// launchOnOwnThread starts a copy that has volumes, binds, a umask or low ports, from a dedicated thread. For volumes
+// and binds the thread gets a mount namespace, which its children inherit and which ends with the last of them.
+func (d *Driver) launchOnOwnThread(kind int, l *launchRequest) {
 	defer close(l.done)
-	confine := program.Confinement{Plain: kind == plain, Privileged: d.root, KeepClass: d.keepClass, Settings: l.settings}
+	confine := program.Confinement{Plain: kind == plain, Privileged: d.isRoot, KeepClass: d.keepClass, Settings: l.settings}
 	l.attr.Sys.AmbientCaps = confine.AmbientCaps()
 	warn, err := program.ConfineThread(confine)
 	if warn != nil {
@@ -31,18 +31,19 @@ func (d *Driver) runAlone(kind int, l *launch) {
 		l.err = fmt.Errorf("confine a thread for starting copies: %w", err)
 		return
 	}
+
 	if len(l.volumes)+len(l.binds) > 0 {
-		if err := mountAll(l.own, l.volumes, l.binds); err != nil {
+		if err := mountVolumesAndBinds(l.copyDir, l.volumes, l.binds); err != nil {
 			l.err = &volumeError{err}
 		}
 	}
 	if l.err == nil {
 		l.run(nil)
-		l.giveWay()
+		l.yieldAfterRestart()
 	}
 }
 
-// volumeError is a volume or a bind that cannot be mounted for its copy.
+// volumeError reports that a volume or a bind cannot be mounted for its copy.
 type volumeError struct{ err error }
 
 func (e *volumeError) Error() string {
@@ -54,9 +55,9 @@ func (e *volumeError) Error() string {
 
 func (e *volumeError) Unwrap() error { return e.err }
 
-// mountAll gives the calling thread a mount namespace in which the binds, and the volumes of the copy
+// mountVolumesAndBinds gives the calling thread a mount namespace in which the binds, and the volumes of the copy
 // with the directory own, are at their paths.
-func mountAll(own string, volumes []workload.Volume, binds []workload.Bind) error {
+func mountVolumesAndBinds(copyDir string, volumes []workload.Volume, binds []workload.Bind) error {
 	err := unix.Unshare(unix.CLONE_NEWNS)
 	if err == nil {
 		// Later mounts of the host appear in this namespace, but not the other way
@@ -66,12 +67,14 @@ func mountAll(own string, volumes []workload.Volume, binds []workload.Bind) erro
 	if err != nil {
 		return fmt.Errorf("make a mount namespace: %w", err)
 	}
+
 	defer unix.Umask(unix.Umask(0)) // of this thread; every user may pass through a new mount point
-	root, err := os.OpenRoot(own)
+	root, err := os.OpenRoot(copyDir)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
+
 	attach, seal := map[string]func() error{}, []func() error{}
 	for _, b := range binds {
 		m, err := program.TakeBind(b, false)
@@ -89,6 +92,7 @@ func mountAll(own string, volumes []workload.Volume, binds []workload.Bind) erro
 			return nil
 		}
 	}
+
 	for _, path := range slices.Sorted(maps.Keys(attach)) { // outer ones first
 		if err := attach[path](); err != nil {
 			return err
@@ -100,7 +104,8 @@ func mountAll(own string, volumes []workload.Volume, binds []workload.Bind) erro
 	return err
 }
 
-// mountVolume mounts by descriptor: the copy may have put a link anywhere in its directory.
+// mountVolume bind-mounts a volume at its path. It names the source by descriptor, because the copy may have put a
+// symlink anywhere in its directory.
 func mountVolume(root *os.Root, v workload.Volume) error {
 	dir, err := root.OpenFile(filepath.Join(workload.VolumesDir, v.Name), os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// OpenBind opens the source of a bind with O_PATH. It follows no link in Below.
+// OpenBind opens the source of a bind mount with O_PATH. It follows no symlink in b.Below.
 func OpenBind(b workload.Bind) (*os.File, error) {
 	source, err := os.OpenFile(b.Source, unix.O_PATH, 0)
 	if err != nil || b.Below == "" {
@@ -34,8 +34,8 @@ func openNoLinks(dir int, name string) (int, error) {
 	return unix.Openat2(dir, name, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS})
 }
 
-// Mount is the mount of a bind. A thread with a mount namespace of its own takes it, attaches it,
-// attaches the mounts inside it, and then seals it.
+// Mount is a bind mount in the making. A thread with its own mount namespace clones it with TakeBind, attaches it,
+// attaches the mounts inside it, and then calls Seal.
 type Mount struct {
 	workload.Bind
 	fd      int
@@ -52,13 +52,13 @@ func TakeBind(b workload.Bind, nodev bool) (m *Mount, err error) {
 	if nodev {
 		m.pending |= unix.MOUNT_ATTR_NODEV
 	}
-	if err := m.take(); err != nil {
+	if err := m.cloneSource(); err != nil {
 		return nil, fmt.Errorf("mount %s: %w", b.Path, err)
 	}
 	return m, nil
 }
 
-func (m *Mount) take() error {
+func (m *Mount) cloneSource() error {
 	source, err := OpenBind(m.Bind)
 	if err != nil {
 		return err
@@ -69,6 +69,7 @@ func (m *Mount) take() error {
 		return err
 	}
 	m.dir = info.IsDir()
+
 	clone := func(how uint) (err error) {
 		m.fd, err = unix.OpenTree(int(source.Fd()), "", unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_EMPTY_PATH|how)
 		return os.NewSyscallError("open_tree", err)
@@ -76,6 +77,7 @@ func (m *Mount) take() error {
 	if !m.Host {
 		return clone(0)
 	}
+
 	if err := clone(unix.AT_RECURSIVE); err != nil || m.pending == 0 {
 		return err
 	}
@@ -94,7 +96,7 @@ func (m *Mount) take() error {
 // Close releases the descriptor. An attached mount stays.
 func (m *Mount) Close() { unix.Close(m.fd) }
 
-// Attach mounts m at its path, and covers the directories that it hides.
+// Attach mounts m at its path, and covers the directories in m.Hide with empty ones.
 func (m *Mount) Attach() error {
 	err := moveMount(m.fd, func() (int, error) { return OpenMountPoint(m.Path, m.dir) })
 	for i := 0; i < len(m.Hide) && err == nil; i++ {
@@ -133,13 +135,14 @@ func (m *Mount) hide(dir string) error {
 		return os.NewSyscallError("fsmount", err)
 	}
 	defer unix.Close(empty)
+
 	if err := moveMount(empty, func() (int, error) { return openNoLinks(m.fd, dir) }); err != nil && !errors.Is(err, unix.ENOENT) {
 		return fmt.Errorf("hide %s: %w", dir, err)
 	}
 	return nil
 }
 
-// Seal makes an attached mount read-only, and closes its devices, as far as that was asked for.
+// Seal applies the requested restrictions, read-only and nodev, to an attached mount.
 func (m *Mount) Seal() error {
 	if m.pending == 0 {
 		return nil
@@ -157,9 +160,9 @@ func (m *Mount) Seal() error {
 	return nil
 }
 
-// OpenMountPoint opens a directory or a file to mount on, with O_PATH. It makes one that is missing.
-// A link in the place of a file is covered itself, so the file that it leads to stays visible. The
-// links of a mounted /proc are not followed, because they lead to the host.
+// OpenMountPoint opens a directory or a file to mount on, with O_PATH, and makes it if it is missing. For a file, a
+// symlink at path is itself the mount point, so the file that it leads to stays visible. The magic links of a mounted
+// /proc are not followed, because they lead to the host.
 func OpenMountPoint(path string, dir bool) (fd int, err error) {
 	how := &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC | unix.O_NOFOLLOW, Resolve: unix.RESOLVE_NO_MAGICLINKS}
 	if dir {
@@ -174,6 +177,7 @@ func OpenMountPoint(path string, dir bool) (fd int, err error) {
 	if err != nil {
 		return -1, &fs.PathError{Op: "open", Path: path, Err: err}
 	}
+
 	if st := new(unix.Stat_t); !dir && unix.Fstat(fd, st) == nil && st.Mode&unix.S_IFMT == unix.S_IFDIR {
 		unix.Close(fd)
 		return -1, fmt.Errorf("%s is a directory, and a file cannot take its place; name a path in it", path)
@@ -201,7 +205,7 @@ func makeMountPoint(path string, dir bool) error {
 	return nil
 }
 
-// MakeDir makes a directory as OpenMountPoint does.
+// MakeDir makes a directory and its parents, if they are missing. It does not follow the magic links of /proc.
 func MakeDir(path string) error {
 	fd, err := OpenMountPoint(path, true)
 	if err == nil {
@@ -210,8 +214,8 @@ func MakeDir(path string) error {
 	return err
 }
 
-// OpenToFill opens the directory of a bind with Fill. unowned reports whether no copy has given it an
-// owner or a mode.
+// OpenToFill opens the source directory of a bind that has Fill set. unowned reports whether the directory still has
+// root as its owner and mode 0755, so that no copy has claimed it.
 func OpenToFill(b workload.Bind) (dir *os.File, unowned bool, err error) {
 	source, err := OpenBind(b)
 	if err != nil {
@@ -226,8 +230,8 @@ func OpenToFill(b workload.Bind) (dir *os.File, unowned bool, err error) {
 	return os.NewFile(uintptr(fd), b.OnHost()), unix.Fstat(fd, &st) == nil && st.Uid == 0 && st.Mode&0o7777 == 0o755, nil
 }
 
-// ClaimBinds gives the directories that no copy has taken among a plain program's binds to the user
-// that it names.
+// ClaimBinds makes spec.User the owner of the writable bind directories that have Fill set and that no copy has claimed
+// yet. It is for copies without an image.
 func ClaimBinds(spec workload.Spec) error {
 	for _, b := range spec.Binds {
 		if !b.Fill || b.ReadOnly || spec.User == "" {

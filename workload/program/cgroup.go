@@ -13,21 +13,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Cgroup is one v2 group, open to be started into and to be killed.
+// Cgroup is an open cgroup v2, in which processes can be started and killed.
 //
-// A group serves for one kill only: kernels since 6.14 (tried on 6.18) kill at
-// once whatever is started by CLONE_INTO_CGROUP into a group that cgroup.kill was
-// ever written to, since they compare its count of kills with that of the
-// parent's own group. After a kill the directory has to be made anew.
+// A cgroup can be killed only once. Kernels since 6.14 (tried on 6.18) immediately kill any process that
+// CLONE_INTO_CGROUP starts in a cgroup whose cgroup.kill was ever written, because they compare its count of kills with
+// that of the parent's own cgroup. So after a kill the directory has to be recreated.
 type Cgroup struct {
 	Path   string
 	Dir    *os.File // to start processes in it
 	events *os.File
 	kill   *os.File
-	spent  atomic.Bool // killed once
+	spent  atomic.Bool // cgroup.kill has been written
 }
 
-// OpenCgroup opens a group that is there.
+// OpenCgroup opens an existing cgroup.
 func OpenCgroup(path string) (*Cgroup, error) {
 	g := &Cgroup{Path: path}
 	var errs [3]error
@@ -41,8 +40,7 @@ func OpenCgroup(path string) (*Cgroup, error) {
 	return g, nil
 }
 
-// MakeCgroup creates or recreates a group. A group with processes is opened as it
-// is.
+// MakeCgroup creates or recreates a cgroup. A cgroup that has processes is opened as it is.
 func MakeCgroup(path string) (*Cgroup, error) {
 	_ = unix.Rmdir(path)
 	if err := os.MkdirAll(path, 0o755); err != nil {
@@ -51,22 +49,22 @@ func MakeCgroup(path string) (*Cgroup, error) {
 	return OpenCgroup(path)
 }
 
-// Spent reports whether the group was killed and has to be made anew before the
-// next start.
+// Spent reports whether the cgroup was killed and has to be recreated before the next start.
 func (g *Cgroup) Spent() bool { return g.spent.Load() }
 
-// Renewed returns g or, if g is spent, a replacement with the same limits. The
-// group must be empty.
+// Renewed returns g or, if g was killed, a recreated cgroup with the same limits. The cgroup must be empty.
 func (g *Cgroup) Renewed() (*Cgroup, error) {
 	if !g.spent.Load() {
 		return g, nil
 	}
+
 	limits := map[string][]byte{}
 	for _, name := range []string{"memory.max", "memory.swap.max", "cpu.max"} {
 		if b, err := os.ReadFile(filepath.Join(g.Path, name)); err == nil {
 			limits[name] = b
 		}
 	}
+
 	if err := unix.Rmdir(g.Path); err != nil {
 		return g, fmt.Errorf("renew %s: %w", g.Path, err)
 	}
@@ -83,7 +81,7 @@ func (g *Cgroup) Renewed() (*Cgroup, error) {
 	return fresh, nil
 }
 
-// Close closes the group's files and leaves the group. It may be called on nil.
+// Close closes the cgroup's files, without removing the cgroup. It may be called on nil.
 func (g *Cgroup) Close() {
 	if g == nil {
 		return
@@ -104,7 +102,7 @@ func (g *Cgroup) Remove() {
 	}
 }
 
-// Populated reports whether any process lives in the group. It is one read.
+// Populated reports whether the cgroup has any process. It costs one read.
 func (g *Cgroup) Populated() bool {
 	const first = "populated 1" // the file's first line; a full buffer saves a second read
 	var buf [len(first)]byte

@@ -16,15 +16,15 @@ import (
 // Confinement says which privileges the children of a thread lose.
 type Confinement struct {
 	Plain      bool // drop no privileges: for copies that run as root
-	Privileged bool // the thread is root's: there are capabilities to take away
-	KeepGroups bool // supplementary groups are the copy's already
-	KeepClass  bool // leave them the scheduling class of the thread
+	Privileged bool // the thread runs as root, so there are capabilities to drop
+	KeepGroups bool // the thread's supplementary groups are already the copy's
+	KeepClass  bool // children keep the thread's scheduling class
 	// Settings gives the umask. With LowPorts, CAP_NET_BIND_SERVICE stays in the bounding set.
 	Settings workload.Settings
 }
 
-// Granted returns s, without LowPorts if this process has no CAP_NET_BIND_SERVICE to pass on.
-// The copy starts anyway, because the host may let any user bind low ports, as containers do.
+// Granted returns the settings that this process can give a copy: s, without LowPorts if this process cannot pass on
+// CAP_NET_BIND_SERVICE. The copy starts anyway, because the host may let any user bind low ports, as containers do.
 func Granted(s workload.Settings) workload.Settings {
 	if s.LowPorts {
 		bound, err := unix.PrctlRetInt(unix.PR_CAPBSET_READ, unix.CAP_NET_BIND_SERVICE, 0, 0, 0)
@@ -56,6 +56,7 @@ func ConfineThread(c Confinement) (warn, err error) {
 	} else {
 		warn = fmt.Errorf("copies keep the agent's umask: %w", e)
 	}
+
 	// Children of a real-time or favoured agent start at ordinary priority.
 	if attr, e := unix.SchedGetAttr(0, 0); e == nil && !c.KeepClass {
 		attr.Flags |= unix.SCHED_FLAG_RESET_ON_FORK
@@ -63,16 +64,17 @@ func ConfineThread(c Confinement) (warn, err error) {
 	}
 	// Children do not inherit the agent's timer slack either.
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, defaultTimerSlack, 0, 0, 0)
+
 	if c.Plain {
 		return warn, nil
 	}
 	if c.Privileged && !c.KeepGroups {
-		// By the raw call, which is for this thread alone. Private users then
-		// need not do it at each start.
+		// The raw system call affects only this thread. Copies with a private user then need no setgroups at each start.
 		if _, _, errno := unix.RawSyscall(unix.SYS_SETGROUPS, 0, 0, 0); errno != 0 {
 			return warn, errno
 		}
 	}
+
 	if c.Privileged {
 		if e := errors.Join(dropInheritable(), dropBoundingSet(c.AmbientCaps())); e != nil {
 			warn = errors.Join(warn, fmt.Errorf("copies keep the capability bounding set: %w", e))

@@ -29,26 +29,25 @@ const (
 func ReadEnviron(pid int) (env []byte, err error) {
 	begun := time.Now()
 	for pause := time.Millisecond; ; pause = min(2*pause, 20*time.Millisecond) {
-		env, err = environNow(pid)
-		again := time.Duration(0)
+		env, err = readEnvironOnce(pid)
+		retryFor := time.Duration(0)
 		switch {
 		case err == nil && len(env) == 0 && MidExec(pid):
-			again = ExecTime
+			retryFor = ExecTime
 		case errors.Is(err, fs.ErrPermission) && MaySee(pid) && hasProgram(pid):
-			again = hiddenTime
+			retryFor = hiddenTime
 		}
-		if time.Since(begun) >= again {
+		if time.Since(begun) >= retryFor {
 			return env, err
 		}
 		<-time.After(pause)
 	}
 }
 
-// MidExec reports whether a process that showed no environment has one or is about
-// to. That is false for zombies, exiting processes and kernel threads, which have
-// no program, and for an empty environment. An environment that the kernel is
-// still writing also looks empty; only CodeStart, which is set later,
-// distinguishes the two.
+// MidExec reports whether a process whose environment read as empty is in the middle of an exec, and so has an
+// environment now or soon. It is false for zombies, exiting processes and kernel threads, which have no program, and for
+// an environment that really is empty. An environment that the kernel is still writing also looks empty; only CodeStart,
+// which is set later, distinguishes the two.
 func MidExec(pid int) bool {
 	if !hasProgram(pid) {
 		return false
@@ -62,8 +61,8 @@ func hasProgram(pid int) bool {
 	return err == nil || errors.Is(err, fs.ErrPermission)
 }
 
-// MaySee reports whether the agent may read a process's environment, unless the
-// process hides it.
+// MaySee reports whether the agent has the right to read a process's environment: it is root, or runs as the same user.
+// The process may still hide its environment.
 func MaySee(pid int) bool {
 	me := os.Geteuid()
 	uid, err := Owner(pid)
@@ -77,8 +76,8 @@ func Owner(pid int) (uint32, error) {
 	return st.Uid, err
 }
 
-// environNow returns the environment from a single read: an exec between two would cut it short.
-func environNow(pid int) ([]byte, error) {
+// readEnvironOnce returns a process's environment from a single read, because an exec between two reads would cut it short.
+func readEnvironOnce(pid int) ([]byte, error) {
 	for size := 4 << 10; ; size *= 4 {
 		env, err := readOnce("/proc/"+strconv.Itoa(pid)+"/environ", size)
 		if err != nil || len(env) < size || size >= maxEnviron {

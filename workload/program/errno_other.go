@@ -4,5 +4,5 @@ package program
 
 import "syscall"
 
-// errBadLibrary stands for an error that only Linux has.
+// errBadLibrary replaces ELIBBAD, which only Linux has.
 const errBadLibrary = syscall.ENOEXEC

@@ -13,12 +13,12 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// WorkDir is where a copy runs: spec.Dir, in the package if relative; else the
-// package; else own, the copy's own directory.
+// WorkDir returns the working directory of a copy. An absolute spec.Dir is used as it is. Otherwise spec.Dir is relative
+// to the app's package or, without a package, to own, the copy's own directory.
 func WorkDir(spec workload.Spec, own string) string {
 	home := spec.Package
 	if home == "" {
@@ -49,17 +49,16 @@ func OnDisk(path string) string {
 	return path
 }
 
-// Resolve finds the program called name of a copy or of one of its checks:
-// absolute; else, if it has a slash, inside the package or, without one, where
-// the copy runs; else by the plain PATH. Its errors are for users, and will be
-// the same next time.
+// Resolve finds the program called name, for a copy or one of its checks. An absolute name is used as it is. A name with
+// a slash is relative to the app's package or, without one, to the working directory. Any other name is looked up in the
+// default PATH. The errors are permanent, and are written for users.
 func Resolve(spec workload.Spec, name, own string) (string, error) {
 	switch {
 	case name == "":
 		return "", errors.New("the command is empty")
 	case filepath.IsAbs(name):
 		name = OnDisk(name)
-		return name, executableFile(spec.OnHost(name))
+		return name, checkExecutableFile(spec.OnHost(name))
 	case !strings.Contains(name, "/"):
 		return searchPath(spec, name)
 	case !filepath.IsLocal(name):
@@ -70,22 +69,22 @@ func Resolve(spec workload.Spec, name, own string) (string, error) {
 		dir = WorkDir(spec, own)
 	}
 	path := OnDisk(filepath.Join(dir, name))
-	return path, executableFile(spec.OnHost(path))
+	return path, checkExecutableFile(spec.OnHost(path))
 }
 
 func searchPath(spec workload.Spec, name string) (string, error) {
 	for dir := range strings.SplitSeq(workload.PlainPath, ":") {
-		if path := filepath.Join(dir, name); executableFile(spec.OnHost(path)) == nil {
+		if path := filepath.Join(dir, name); checkExecutableFile(spec.OnHost(path)) == nil {
 			return path, nil
 		}
 	}
 	return "", fmt.Errorf("%s is not found in %s; give its path, or ./%s if it is in the package", name, workload.PlainPath, name)
 }
 
-// Executable checks a program for common faults, which an exec would report only
-// as an errno. It reads the program, so it suits a start that has failed.
+// Executable checks a program for common faults, which an exec would report only as an errno. It reads the file, so it
+// is meant for explaining a start that has failed.
 func Executable(path string) error {
-	if err := executableFile(path); err != nil {
+	if err := checkExecutableFile(path); err != nil {
 		return err
 	}
 	head := make([]byte, textfile.ScriptHead)
@@ -100,7 +99,7 @@ func Executable(path string) error {
 	return nil
 }
 
-func executableFile(path string) error {
+func checkExecutableFile(path string) error {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

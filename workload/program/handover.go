@@ -19,8 +19,9 @@ func OwnerIn(root *os.Root, name string) (uid uint32, ok bool) {
 	return info.Sys().(*syscall.Stat_t).Uid, true
 }
 
-// HandOver gives the files of the former users in a tree to a new user and group. It follows no
-// link. A directory follows its content, so the owner of the top shows whether the work is done.
+// HandOver recursively changes the owner of the files at name that belong to one of the former users to uid and gid. It
+// follows no symlink. A directory is changed after its content, so the owner of the top directory shows whether the work
+// is done.
 func HandOver(root *os.Root, name string, uid, gid uint32, former ...uint32) error {
 	info, err := root.Lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -20,9 +20,8 @@ type Home struct {
 	Output  string // the directory with its output files and pipes: DataDir/output/<app>/<n>
 }
 
-// Displaced returns why a process that was started as the copy writes elsewhere: data_dir was
-// moved, or replaced by a backup. It returns nothing if the process does not, or if it has
-// redirected its output itself.
+// Displaced explains why a copy's process writes to other paths than the expected ones, after data_dir was moved or
+// replaced by a backup. It returns "" if the process uses the expected paths, or has redirected its output itself.
 func (h Home) Displaced(pid int) string {
 	proc := "/proc/" + strconv.Itoa(pid)
 	env, _ := ReadEnviron(pid)
@@ -35,8 +34,9 @@ func (h Home) Displaced(pid int) string {
 			return fmt.Sprintf("its STATE_DIR is %s, and no longer %s", dir, h.State)
 		}
 	}
+
 	for _, open := range []string{proc + "/fd/1", proc + "/fd/2"} {
-		link := openedAs(open)
+		link := descriptorPath(open)
 		if path := filepath.Join(h.Output, filepath.Base(link)); h.dataDirOf(link) != "" && !SameFile(open, path) {
 			return fmt.Sprintf("its output goes to %s, and no longer to %s", link, path)
 		}
@@ -47,7 +47,7 @@ func (h Home) Displaced(pid int) string {
 // OpenedBy returns the data_dir of the agent that opened the output of a process, empty if
 // the process has redirected it.
 func (h Home) OpenedBy(pid int) string {
-	return h.dataDirOf(openedAs("/proc/" + strconv.Itoa(pid) + "/fd/1"))
+	return h.dataDirOf(descriptorPath("/proc/" + strconv.Itoa(pid) + "/fd/1"))
 }
 
 // dataDirOf returns the data_dir in which path is an output file or pipe of the copy, empty if
@@ -60,8 +60,8 @@ func (h Home) dataDirOf(path string) string {
 	return dir
 }
 
-// openedAs returns the name by which a descriptor was opened.
-func openedAs(fd string) string {
+// descriptorPath returns the path by which a descriptor was opened, given its link in /proc.
+func descriptorPath(fd string) string {
 	link, _ := os.Readlink(fd)
 	return strings.TrimSuffix(link, " (deleted)")
 }
@@ -76,8 +76,8 @@ func SameFile(a, b string) bool {
 	return err1 == nil && err2 == nil && os.SameFile(x, y)
 }
 
-// Twin reports whether a process with a mark of dir belongs to another agent, in a
-// container on this host, whose data_dir has the same path.
+// Twin reports whether a process that seems to be a copy of the data directory dir really belongs to another agent. That
+// agent runs in a container on this host, and its data_dir has the same path.
 func Twin(pid int, dir string) bool {
 	proc := "/proc/" + strconv.Itoa(pid)
 	own, _ := os.Readlink("/proc/self/ns/pid")

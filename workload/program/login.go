@@ -12,9 +12,8 @@ import (
 // Login is the user of a copy, as HOME, USER and LOGNAME show it.
 type Login struct{ Name, Home string }
 
-// LoginOf returns the login of the host's user with that name or number. A private user, whose
-// name is empty, is at home in own, the copy's own directory. So is a user that the host does
-// not know.
+// LoginOf returns the name and home directory of the host's user with the given name or number. If name is empty or
+// unknown, it returns the app's private user, whose home is own, the copy's own directory.
 func LoginOf(name string, id workload.CopyID, own string) Login {
 	if name != "" {
 		if u, err := LookupUser(name); err == nil {

@@ -20,8 +20,8 @@ func (g *Cgroup) Members() []int {
 	return readPids(filepath.Join(g.Path, "cgroup.procs"))
 }
 
-// children returns the children of a process. A kernel without CONFIG_PROC_CHILDREN lists none.
-func children(pid int) (pids []int) {
+// childPids returns the children of a process. A kernel without CONFIG_PROC_CHILDREN lists none.
+func childPids(pid int) (pids []int) {
 	lists, _ := filepath.Glob("/proc/" + strconv.Itoa(pid) + "/task/*/children")
 	for _, list := range lists {
 		pids = append(pids, readPids(list)...)
@@ -39,12 +39,12 @@ func readPids(path string) (pids []int) {
 	return pids
 }
 
-// attachRounds bounds AttachV1 for a copy that keeps forking.
+// attachRounds limits the rounds of AttachV1, for a copy that keeps forking.
 const attachRounds = 4
 
-// AttachV1 moves a process that has just started into groups of version 1, given as their
-// cgroup.procs files. Version 1 cannot start a process in a group, so AttachV1 also moves the
-// processes forked meanwhile: the members of cg or, if cg is nil, the descendants of pid.
+// AttachV1 moves a process that has just started into v1 cgroups, given as their cgroup.procs files. Cgroup v1 cannot
+// start a process in a cgroup, so AttachV1 also moves the processes forked meanwhile: the members of cg or, if cg is
+// nil, the descendants of pid.
 func AttachV1(files []string, pid int, cg *Cgroup) error {
 	if len(files) == 0 {
 		return nil
@@ -60,7 +60,7 @@ func AttachV1(files []string, pid int, cg *Cgroup) error {
 			}
 			moved[p] = true
 			if cg == nil {
-				fresh = append(fresh, children(p)...)
+				fresh = append(fresh, childPids(p)...)
 			}
 		}
 		found = slices.DeleteFunc(append(fresh, cg.Members()...), func(p int) bool { return moved[p] })

@@ -7,19 +7,18 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// MoveDir renames the directory from to the unused path to, durably. With an empty
-// from, and for the directories in also, it only flushes, so that earlier removals
-// survive a power loss.
+// MoveDir durably renames the directory from to the unused path to. If from is empty, it only flushes the parents of to.
+// It also flushes the directories in also, so that earlier removals survive a power loss.
 func MoveDir(from, to string, also ...string) error {
 	above := filepath.Dir(to)
 	if from != "" {
 		if err := durable.MkdirAll(above, 0o711); err != nil {
 			return err
 		}
-		if err := os.Chmod(above, 0o711); err != nil { // the umask may have cut it
+		if err := os.Chmod(above, 0o711); err != nil { // the umask may have removed bits
 			return err
 		}
 		if err := os.Rename(from, to); err != nil {

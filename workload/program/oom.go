@@ -18,7 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// ResetOOMScore removes the agent's protection from the OOM killer from a child.
+// ResetOOMScore removes the OOM protection that a child has inherited from the agent.
 func ResetOOMScore(pid int) {
 	const file = "/oom_score_adj"
 	if b, err := os.ReadFile("/proc/self" + file); err == nil && len(b) > 0 && b[0] == '-' {
@@ -35,22 +35,22 @@ type OOMLog struct {
 	mu    sync.Mutex
 	fd    int       // -1: the log cannot be read
 	buf   []byte    // for one record
-	next  oomKill   // the part that the log has announced before it names the victim
+	next  oomKill   // the details that the log gives before it names the victim
 	kills []oomKill // not yet matched with an exit
 }
 
 type oomKill struct {
 	pid     int
 	at      time.Duration // since boot, by the log's clock, which drifts from the monotonic one
-	group   string        // of the victim; empty if the kernel has left it out, as after 10 kills in 5 s
-	outside bool          // the host or a group above that of the victim had no memory left
+	group   string        // the victim's cgroup; empty if the kernel has left it out, as after 10 kills in 5 s
+	outside bool          // the host or a parent cgroup ran out of memory, not the victim's own cgroup
 }
 
 const (
-	keptKills   = 256
-	recentKill  = 5 * time.Second            // a kill in an unknown group explains code 137 for so long
-	recordBytes = 8192                       // the most that one read of the log returns
-	killedCode  = 128 + int(syscall.SIGKILL) // of a shell or an init whose child was killed
+	keptKills        = 256
+	recentKillWindow = 5 * time.Second            // how long a kill in an unknown cgroup can explain exit code 137
+	recordBytes      = 8192                       // the most that one read of the log returns
+	killedCode       = 128 + int(syscall.SIGKILL) // exit code of a shell or an init whose child was killed
 )
 
 // OpenOOMLog opens the kernel's log at its end. If this process may not read the log, as in a
@@ -79,23 +79,25 @@ func (l *OOMLog) Close() {
 	}
 }
 
-// Explain returns e with its OOM set. group is the end of the path of the copy's control group,
-// limit is its memory limit, and pids are the processes whose death ends the copy. An exit by
-// SIGKILL counts if one of pids was the victim. Code 137 counts if any process of the group was.
-// Other exits cost no system call.
+// Explain returns e with its OOM field set if the OOM killer has caused the exit. group is the end of the path of the
+// copy's cgroup, limit is its memory limit, and pids are the processes whose death ends the copy. An exit by SIGKILL
+// counts if one of pids was the victim. Code 137 counts if any process of the cgroup was. Other exits cost no system
+// call.
 func (l *OOMLog) Explain(e workload.Exit, group string, limit int64, pids ...int) workload.Exit {
 	byChild := e.OOM.Killed || e.Signal == 0 && e.Code == killedCode
 	if e.Signal != syscall.SIGKILL && !byChild {
 		return e
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.read()
+
 	var now unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // never fails
 	l.kills = slices.DeleteFunc(l.kills, func(k oomKill) bool {
 		first, member := slices.Contains(pids, k.pid), strings.HasSuffix(k.group, "/"+group)
-		likely := k.group == "" && time.Duration(now.Nano())-k.at < recentKill
+		likely := k.group == "" && time.Duration(now.Nano())-k.at < recentKillWindow
 		if first || byChild && (member || likely) {
 			if e.OOM = (workload.OOM{Killed: true}); !k.outside {
 				e.OOM.Limit = limit
@@ -118,13 +120,14 @@ func (l *OOMLog) read() {
 		case n <= 0:
 			return
 		default:
-			l.add(string(l.buf[:n]))
+			l.parseRecord(string(l.buf[:n]))
 		}
 	}
 }
 
-// add takes in a record, "priority,sequence,time,flags;text".
-func (l *OOMLog) add(record string) {
+// parseRecord processes one record of the kernel's log, "priority,sequence,time,flags;text", and stores the OOM kill
+// that it reports.
+func (l *OOMLog) parseRecord(record string) {
 	head, text, _ := strings.Cut(record, ";")
 	if !strings.HasPrefix(text, "oom-kill:") && !strings.Contains(text, ": Killed process ") {
 		return
@@ -133,6 +136,7 @@ func (l *OOMLog) add(record string) {
 	if _, err := fmt.Sscanf(head, "%d,%d,%d", &priority, &sequence, &usec); err != nil || priority > 7 { // programs write with higher facilities
 		return
 	}
+
 	if fields, ok := strings.CutPrefix(text, "oom-kill:"); ok {
 		fields, _, _ = strings.Cut(fields, ",task=") // a process chooses its name
 		value := func(key string) string {
@@ -144,6 +148,7 @@ func (l *OOMLog) add(record string) {
 		l.next = oomKill{group: group, outside: group != "" && value("oom_memcg") != group}
 		return
 	}
+
 	cause, victim, ok := strings.Cut(text, ": Killed process ")
 	victim, _, _ = strings.Cut(victim, " ")
 	pid, err := strconv.Atoi(victim)

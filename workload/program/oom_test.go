@@ -41,7 +41,7 @@ func TestOOMLogExplainsExits(t *testing.T) {
 	} {
 		l := &OOMLog{fd: -1}
 		for _, record := range c.log {
-			l.add(record)
+			l.parseRecord(record)
 		}
 		if got := l.Explain(c.exit, "web.1", limit, 7).OOM; got != c.want {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)

@@ -23,6 +23,7 @@ func CheckRuntimeDir(spec workload.Spec) error {
 	if name == "." || name == ".." || name != filepath.Base(path) {
 		return refuse(errors.New("run.runtime_dir must be a name, not a path"))
 	}
+
 	info, err := os.Lstat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

@@ -12,9 +12,9 @@ import (
 // belong to libraries and real-time programs.
 const lastSignal = syscall.SIGSYS
 
-// CatchIgnored permanently catches and drops the signals that the process was
-// started to ignore, such as SIGHUP under nohup. The process behaves the same, but
-// children inherit ignored signals and get the default action for caught ones.
+// CatchIgnored permanently catches and drops the signals that were ignored when the process started, such as SIGHUP
+// under nohup. The process behaves the same, but its children get the default action for those signals instead of
+// inheriting that they are ignored.
 func CatchIgnored() {
 	drop := make(chan os.Signal, 1)
 	for sig := syscall.Signal(1); sig <= lastSignal; sig++ {

@@ -25,12 +25,11 @@ type Stat struct {
 	// Exiting means that the process runs no code of its own, but may hold its
 	// files, locks and ports until it is gone.
 	Exiting bool
-	// EnvStart and EnvEnd are where in its memory its environment is: 0 in the
-	// middle of an exec, where there is no memory, and where the reader may not
-	// see it.
+	// EnvStart and EnvEnd are the addresses of the process's environment. They are 0 in the middle of an exec, for a
+	// process without memory, and if the reader may not see them.
 	EnvStart, EnvEnd uint64
-	// CodeStart is where in its memory its program is: 0 in the middle of an exec,
-	// until all of its memory is in place.
+	// CodeStart is the address of the process's program code. It is 0 in the middle of an exec, until all of the memory
+	// is in place.
 	CodeStart uint64
 	// Resident is its resident memory in bytes. It is 0 before the first exec, when the memory
 	// may be the parent's.
@@ -51,7 +50,8 @@ func ReadStat(pid int) (Stat, error) {
 	return parseStat(b)
 }
 
-// parseStat takes the name, which may hold anything, by its last parenthesis.
+// parseStat parses the content of /proc/PID/stat. The process name may contain any character, so the fields are counted
+// from the last parenthesis.
 func parseStat(b []byte) (Stat, error) {
 	i := bytes.LastIndexByte(b, ')')
 	if i < 0 {
@@ -61,6 +61,7 @@ func parseStat(b []byte) (Stat, error) {
 	if len(f) < 20 { // from field 3, state, to field 22, start time
 		return Stat{}, fmt.Errorf("read stat: %d fields", len(f))
 	}
+
 	var s Stat
 	var errs [4]error
 	s.State = f[0][0]
@@ -75,6 +76,7 @@ func parseStat(b []byte) (Stat, error) {
 			s.Resident = pages * int64(os.Getpagesize())
 		}
 	}
+
 	if len(f) > 48 { // fields 26, 50 and 51
 		s.CodeStart, _ = strconv.ParseUint(f[23], 10, 64)
 		s.EnvStart, _ = strconv.ParseUint(f[47], 10, 64)
@@ -111,7 +113,7 @@ func Pids() ([]int, error) {
 // KillExact kills one process if it is still the one that started at start.
 func KillExact(pid int, start uint64) { SignalExact(pid, start, unix.SIGKILL) }
 
-// SignalExact is KillExact with any signal.
+// SignalExact sends sig to the process pid, if that is still the process with the given start time.
 func SignalExact(pid int, start uint64, sig syscall.Signal) {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {

@@ -9,17 +9,17 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/ganglion-mesh/ganglion/internal/procfs"
+	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 )
 
 // LimitMemoryV1 limits the memory of a group of cgroup version 1, and with it the
 // group's swap: version 1 has a limit for the sum of both.
 func LimitMemoryV1(dir string, limit int64) error {
 	// The kernel refuses a memory limit above that of the sum.
-	if err := write(dir, "memory.memsw.limit_in_bytes", -1); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := writeControlFile(dir, "memory.memsw.limit_in_bytes", -1); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := write(dir, "memory.limit_in_bytes", limit); err != nil {
+	if err := writeControlFile(dir, "memory.limit_in_bytes", limit); err != nil {
 		return err
 	}
 	return DenySwapV1(dir, limit)
@@ -29,9 +29,9 @@ func LimitMemoryV1(dir string, limit int64) error {
 // swap. Where the kernel does not account swap (swapaccount=0), it sets the
 // group's swappiness to 0.
 func DenySwapV1(dir string, limit int64) error {
-	err := write(dir, "memory.memsw.limit_in_bytes", limit)
+	err := writeControlFile(dir, "memory.memsw.limit_in_bytes", limit)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = write(dir, "memory.swappiness", 0)
+		err = writeControlFile(dir, "memory.swappiness", 0)
 	}
 	return err
 }
@@ -39,7 +39,7 @@ func DenySwapV1(dir string, limit int64) error {
 // DenySwap keeps a group of cgroup version 2 out of swap. A kernel without swap has
 // no such limit.
 func DenySwap(dir string) error {
-	if err := write(dir, "memory.swap.max", 0); !errors.Is(err, fs.ErrNotExist) {
+	if err := writeControlFile(dir, "memory.swap.max", 0); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -55,8 +55,8 @@ func MemoryGroupV1(pid int) string {
 	return procfs.ParseGroups(string(b)).V1("memory")
 }
 
-// write writes a control file, and makes none where the kernel has none.
-func write(dir, file string, value int64) error {
+// writeControlFile writes a number to a cgroup's control file. It fails with fs.ErrNotExist if the kernel has no such file.
+func writeControlFile(dir, file string, value int64) error {
 	f, err := os.OpenFile(filepath.Join(dir, file), os.O_WRONLY|os.O_TRUNC, 0)
 	if err != nil {
 		return err

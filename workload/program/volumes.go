@@ -8,16 +8,16 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// system are directories that no volume may be mounted at or above: programs and
-// drivers need the host's files there.
-var system = []string{"/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/proc", "/run", "/sbin", "/sys", "/usr", "/tmp", "/var/lib", "/var/tmp"}
+// systemDirs are directories that no volume may be mounted at or above, because programs and drivers need the host's
+// files there.
+var systemDirs = []string{"/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/proc", "/run", "/sbin", "/sys", "/usr", "/tmp", "/var/lib", "/var/tmp"}
 
-// inside are those of them that no volume may be mounted in either.
-var inside = []string{"/dev", "/proc", "/sys"}
+// kernelDirs are the system directories that no volume may be mounted inside of, either.
+var kernelDirs = []string{"/dev", "/proc", "/sys"}
 
 // CheckVolumes refuses volumes and binds that cannot be mounted for a copy on this host, and
 // makes the directories on the host that volumes are mounted on.
@@ -32,11 +32,13 @@ func CheckVolumes(spec workload.Spec, dataDir string, root bool) error {
 			}
 		}
 	}
+
 	for _, b := range spec.Binds {
 		if err := checkBind(b, dataDir, root); err != nil {
 			return fmt.Errorf("mount %s: %w", b.Path, err)
 		}
 	}
+
 	for _, v := range spec.Volumes {
 		if spec.OnHost(v.Path) != v.Path { // the mount point lies in a bind
 			continue
@@ -48,8 +50,8 @@ func CheckVolumes(spec workload.Spec, dataDir string, root bool) error {
 	return nil
 }
 
-// MountPoint makes a directory, and those above it, such that any user may pass through: the
-// umask of an agent would keep a copy from its own volume.
+// MountPoint makes a directory and its parents with mode 0755, whatever the umask. The agent's umask would otherwise
+// keep a copy from reaching its own volume.
 func MountPoint(path string) error {
 	err := os.Mkdir(path, 0o755)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -79,7 +81,7 @@ func checkVolume(v workload.Volume, dataDir string, root bool) error {
 	return checkPath(v.Path, dataDir)
 }
 
-// UnitSyntax has the characters of a path that systemd reads in its own way.
+// UnitSyntax lists the characters that have a special meaning in the paths of a systemd unit.
 const UnitSyntax = "\x00\n\t :%\\\"'"
 
 func checkBind(b workload.Bind, dataDir string, root bool) error {
@@ -92,7 +94,7 @@ func checkBind(b workload.Bind, dataDir string, root bool) error {
 	return checkPath(b.Path, dataDir)
 }
 
-// checkPath refuses a path at which a plain program cannot have a mount.
+// checkPath refuses a mount path that is not allowed for a copy without an image.
 func checkPath(path, dataDir string) error {
 	switch {
 	case !filepath.IsAbs(path) || filepath.Clean(path) != path:
@@ -100,12 +102,12 @@ func checkPath(path, dataDir string) error {
 	case pathtree.Within(dataDir, path) || pathtree.Within(path, dataDir):
 		return fmt.Errorf("the agent has its own files in %s; choose another path", dataDir)
 	}
-	for _, dir := range system {
+	for _, dir := range systemDirs {
 		if pathtree.Within(dir, path) {
 			return fmt.Errorf("it would hide %s of the host; choose a directory below", dir)
 		}
 	}
-	for _, dir := range inside {
+	for _, dir := range kernelDirs {
 		if pathtree.Within(path, dir) {
 			return fmt.Errorf("%s belongs to the kernel; choose another path", dir)
 		}

@@ -4,10 +4,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// Label says which data an Entry holds. Entries of earlier releases have none.
+// Label identifies the data that a removed directory holds. Entries of earlier releases have no label.
 type Label struct {
 	ID      string `json:"id,omitempty"`
 	Lineage string `json:"lineage,omitempty"`
@@ -15,7 +15,8 @@ type Label struct {
 
 const labelFormat = 1
 
-// labelPath returns a file beside the directories of the apps, where List does not look.
+// labelPath returns the path of the file with the entry's Label. It lies next to the directories of the apps, where List
+// ignores it.
 func (e Entry) labelPath() string {
 	return filepath.Join(filepath.Dir(filepath.Dir(e.Path)), "."+e.App+"."+filepath.Base(e.Path)+".json")
 }
@@ -28,8 +29,8 @@ func (s *Store) Label(e Entry) (l Label) {
 	return l
 }
 
-// Labelling calls remove, and labels the entries that it makes for a part of an app. An entry whose
-// label cannot be saved is kept without one.
+// Labelling calls remove, and gives the label l to each new entry that it makes for the given app and part. An entry
+// whose label cannot be saved is kept without one.
 func (s *Store) Labelling(app, part string, l Label, remove func() error) error {
 	before := s.List()
 	err := remove()

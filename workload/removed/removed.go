@@ -17,15 +17,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
 const (
-	// Keep is how long a directory is kept.
+	// Keep is how long a removed directory is kept before it is deleted.
 	Keep = 7 * 24 * time.Hour
 
-	dirName = "removed"
-	stamp   = "20060102T150405Z" // in the names of directories, UTC
+	dirName    = "removed"
+	timeLayout = "20060102T150405Z" // in the names of directories, UTC
 )
 
 // Entry is a directory that was moved aside.
@@ -36,8 +36,7 @@ type Entry struct {
 	Until time.Time // when it is deleted
 }
 
-// Store is where the directories of copies go. Its methods may be called from any
-// goroutine.
+// Store keeps the removed directories of copies until they are deleted. Its methods may be called from any goroutine.
 type Store struct {
 	dirs   []string
 	notify atomic.Pointer[func(Entry)]
@@ -50,21 +49,21 @@ func Open(apps ...string) *Store {
 	for _, dir := range apps {
 		s.dirs = append(s.dirs, filepath.Join(filepath.Dir(dir), dirName))
 	}
-	for _, dir := range apps { // where it is the root of a file system
+	for _, dir := range apps { // a fallback, for when dir is the root of its own file system
 		s.dirs = append(s.dirs, filepath.Join(dir, "."+dirName))
 	}
 	return s
 }
 
-// Dir is where the directories of copies go, normally.
+// Dir returns the directory to which removed directories are normally moved.
 func (s *Store) Dir() string { return s.dirs[0] }
 
 // Notify has f called with each directory that is moved aside, on the goroutine
 // that calls Remove.
 func (s *Store) Notify(f func(Entry)) { s.notify.Store(&f) }
 
-// Remove removes a directory of an app below root. If any file is in it, it is moved
-// aside; if that fails, it stays.
+// Remove removes the directory name of an app below root. If it contains any file, it is moved aside and kept; if that
+// move fails, the directory stays where it is.
 func (s *Store) Remove(root *os.Root, name, app, part string) error {
 	info, err := root.Lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -79,8 +78,9 @@ func (s *Store) Remove(root *os.Root, name, app, part string) error {
 		}
 		return nil
 	}
+
 	now := time.Now()
-	path, err := s.move(root, name, filepath.Join(app, part+"-"+now.UTC().Format(stamp)))
+	path, err := s.moveAside(root, name, filepath.Join(app, part+"-"+now.UTC().Format(timeLayout)))
 	if err != nil {
 		return fmt.Errorf("keep the data of %s/%s in %s: %w; move %s away yourself", app, part, s.Dir(), err, filepath.Join(root.Name(), name))
 	}
@@ -90,7 +90,7 @@ func (s *Store) Remove(root *os.Root, name, app, part string) error {
 	return nil
 }
 
-// Clear removes all that is left in the directory of copies' directories.
+// Clear removes everything that is left in apps, the parent of the copies' directories, as Remove does.
 func (s *Store) Clear(apps string) error {
 	root, err := os.OpenRoot(apps)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -110,13 +110,12 @@ func (s *Store) Clear(apps string) error {
 	return errors.Join(errs...)
 }
 
-// maxLook bounds the directories in which holdsFiles looks for a file.
-const maxLook = 1000
+// maxDirsToSearch limits the number of directories in which holdsFiles looks for a file.
+const maxDirsToSearch = 1000
 
-// holdsFiles reports whether a directory has anything but directories in it, or may
-// have.
+// holdsFiles reports whether a directory contains anything but directories. It also returns true if it cannot find out.
 func holdsFiles(root *os.Root, name string, looked *int) bool {
-	if *looked++; *looked > maxLook {
+	if *looked++; *looked > maxDirsToSearch {
 		return true
 	}
 	dir, err := root.Open(name)
@@ -137,8 +136,8 @@ func holdsFiles(root *os.Root, name string, looked *int) bool {
 	}
 }
 
-// move renames a directory into the first of s.dirs that is on its file system.
-func (s *Store) move(root *os.Root, name, to string) (path string, err error) {
+// moveAside renames a directory into the first of s.dirs that is on its file system.
+func (s *Store) moveAside(root *os.Root, name, to string) (path string, err error) {
 	from, err := root.Open(filepath.Dir(name))
 	if err != nil {
 		return "", err
@@ -146,14 +145,14 @@ func (s *Store) move(root *os.Root, name, to string) (path string, err error) {
 	defer from.Close()
 	for _, dir := range s.dirs {
 		path = filepath.Join(dir, to)
-		err = rename(from, filepath.Base(name), path)
+		err = renameAside(from, filepath.Base(name), path)
 		if errors.Is(err, fs.ErrPermission) { // an unprivileged agent, and a copy that closed its own directory
 			_ = root.Chmod(name, 0o700)
-			err = rename(from, filepath.Base(name), path)
+			err = renameAside(from, filepath.Base(name), path)
 		}
 		for i := 2; errors.Is(err, fs.ErrExist); i++ { // several within a second
 			path = filepath.Join(dir, to+"."+strconv.Itoa(i))
-			err = rename(from, filepath.Base(name), path)
+			err = renameAside(from, filepath.Base(name), path)
 		}
 		if !errors.Is(err, unix.EXDEV) {
 			return path, err
@@ -164,9 +163,9 @@ func (s *Store) move(root *os.Root, name, to string) (path string, err error) {
 	return "", err
 }
 
-// rename moves a directory by its parent, following no link.
-func rename(from *os.File, name, to string) error {
-	// For root alone: a user id may belong to another app by now.
+// renameAside moves the entry name of the open directory from to the unused path to, following no symlink.
+func renameAside(from *os.File, name, to string) error {
+	// Only the agent may enter, because the files' uid may belong to another app by now.
 	if err := durable.MkdirAll(filepath.Dir(to), 0o700); err != nil {
 		return err
 	}
@@ -179,7 +178,7 @@ func rename(from *os.File, name, to string) error {
 	return durable.SyncDir(filepath.Dir(to))
 }
 
-// removeAll removes a directory, also if a copy has closed it to an unprivileged agent.
+// removeAll removes a directory recursively, even if a copy has taken away the permissions that an unprivileged agent needs.
 func removeAll(root *os.Root, name string) error {
 	err := root.RemoveAll(name)
 	if !errors.Is(err, fs.ErrPermission) {
@@ -200,7 +199,7 @@ func (s *Store) List() (out []Entry) {
 	for _, dir := range s.dirs {
 		info, err := os.Stat(dir)
 		if err != nil || slices.ContainsFunc(seen, func(other fs.FileInfo) bool { return os.SameFile(info, other) }) {
-			continue // mostly there is none
+			continue // usually the directory does not exist
 		}
 		seen = append(seen, info)
 		apps, _ := os.ReadDir(dir)
@@ -209,7 +208,7 @@ func (s *Store) List() (out []Entry) {
 			for _, e := range list {
 				i := strings.LastIndexByte(e.Name(), '-')
 				when, _, _ := strings.Cut(e.Name()[i+1:], ".")
-				if at, err := time.Parse(stamp, when); err == nil && i > 0 {
+				if at, err := time.Parse(timeLayout, when); err == nil && i > 0 {
 					out = append(out, Entry{App: app.Name(), Part: e.Name()[:i], Path: filepath.Join(dir, app.Name(), e.Name()), Until: at.Add(Keep)})
 				}
 			}
@@ -227,14 +226,15 @@ func (s *Store) Delete(e Entry) error {
 		return err
 	}
 	defer root.Close()
+
 	name := filepath.Base(e.Path)
-	if doomed := name + "-" + time.Unix(0, 0).UTC().Format(stamp); e.Until.After(time.Unix(0, 0).Add(Keep)) && root.Rename(name, doomed) == nil {
-		name = doomed // what a crash leaves is expired, and is no copy's
+	if doomed := name + "-" + time.Unix(0, 0).UTC().Format(timeLayout); e.Until.After(time.Unix(0, 0).Add(Keep)) && root.Rename(name, doomed) == nil {
+		name = doomed // after a crash, the rest then counts as expired, and as no copy's data
 	}
 	_ = os.Remove(e.labelPath()) // it may have none
 	if err := removeAll(root, name); err != nil {
 		return fmt.Errorf("delete %s: %w", e.Path, err)
 	}
-	_ = os.Remove(dir) // fails, as it should, while there is more of the app
+	_ = os.Remove(dir) // fails, as it should, while the app has other entries
 	return nil
 }

@@ -23,9 +23,9 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// TestRemove: a directory with a file at any depth is moved and kept. A directory without
+// TestRemoveKeepsDirectoriesWithFiles: a directory with a file at any depth is moved and kept. A directory without
 // files is deleted at once. So is a link, but not its target.
-func TestRemove(t *testing.T) {
+func TestRemoveKeepsDirectoriesWithFiles(t *testing.T) {
 	dir := t.TempDir()
 	apps := filepath.Join(dir, "apps")
 	write(t, filepath.Join(apps, "db/0/state/a/b/file"))
@@ -75,8 +75,8 @@ func TestRemove(t *testing.T) {
 	}
 }
 
-// TestClear: data that belongs to no known copy is also kept.
-func TestClear(t *testing.T) {
+// TestClearKeepsDataOfUnknownCopies: data that belongs to no known copy is also kept.
+func TestClearKeepsDataOfUnknownCopies(t *testing.T) {
 	dir := t.TempDir()
 	apps := filepath.Join(dir, "apps")
 	write(t, filepath.Join(apps, "db/backup/file"))
@@ -101,7 +101,7 @@ func TestClear(t *testing.T) {
 // The systemd driver names two places, which are one with the default data_dir.
 func TestDirectoryWithSeveralPathsIsListedOnce(t *testing.T) {
 	data, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
-	if err := errors.Join(os.Symlink(data, link), os.MkdirAll(filepath.Join(data, dirName, "db", "0-"+time.Now().UTC().Format(stamp)), 0o700)); err != nil {
+	if err := errors.Join(os.Symlink(data, link), os.MkdirAll(filepath.Join(data, dirName, "db", "0-"+time.Now().UTC().Format(timeLayout)), 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	if got := Open(data+"/apps", data+"/apps", link+"/apps").List(); len(got) != 1 {

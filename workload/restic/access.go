@@ -10,32 +10,34 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 var (
-	inherited = []string{"PATH", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy", "SSL_CERT_FILE", "SSL_CERT_DIR"}
-	envName   = regexp.MustCompile(`^[A-Za-z_]\w*$`)
-	// reserved variables would replace the repository or its password, or choose the code that runs.
-	reserved = regexp.MustCompile(`^(PATH$|LD_|RESTIC_(REPOSITORY|PASSWORD))`)
+	inheritedEnv = []string{"PATH", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy", "SSL_CERT_FILE", "SSL_CERT_DIR"}
+	envName      = lazyregexp.New(`^[A-Za-z_]\w*$`)
+	// reservedEnv matches the variables that users may not set: they would replace the repository or its password, or choose
+	// the code that runs.
+	reservedEnv = lazyregexp.New(`^(PATH$|LD_|RESTIC_(REPOSITORY|PASSWORD))`)
 
-	scheme   = regexp.MustCompile(`^[a-z0-9]+:`)
-	userinfo = regexp.MustCompile(`://[^/\s]*@`)
-	sshName  = regexp.MustCompile(`^\w[\w.:@%-]*$|^::[\da-fA-F:.]*$`)
+	scheme   = lazyregexp.New(`^[a-z0-9]+:`)
+	userinfo = lazyregexp.New(`://[^/\s]*@`)
+	sshName  = lazyregexp.New(`^\w[\w.:@%-]*$|^::[\da-fA-F:.]*$`)
 )
 
-// directory returns the path of a repository in a file system of this host.
-func (r Repository) directory() (path string, ok bool) {
+// localPath returns the repository's path, and reports whether the repository is a directory on this host.
+func (r Repository) localPath() (path string, ok bool) {
 	path, ok = strings.CutPrefix(r.Location, "local:")
-	return path, ok || !scheme.MatchString(path)
+	return path, ok || !scheme().MatchString(path)
 }
 
-// WithLogin returns r with the login of a REST server in its location. Before 0.16.1, restic does
-// not take it from the environment.
+// WithLogin returns r with the credentials of a REST server added to its location. Before 0.16.1, restic does not take them
+// from the environment.
 func (r Repository) WithLogin() Repository {
 	if scheme, rest, ok := strings.Cut(r.Location, "://"); ok && strings.HasPrefix(scheme, "rest:") && r.Env["RESTIC_REST_USERNAME"] != "" {
 		r.Location = scheme + "://" + url.UserPassword(r.Env["RESTIC_REST_USERNAME"], r.Env["RESTIC_REST_PASSWORD"]).String() + "@" + rest
@@ -43,16 +45,17 @@ func (r Repository) WithLogin() Repository {
 	return r
 }
 
-// splitLocation returns the location without its credentials, and those.
+// splitLocation returns the location with its credentials masked, and the credentials that it has removed.
 func (r Repository) splitLocation() (public string, secrets []string) {
 	public = r.Location
-	if _, local := r.directory(); local {
+	if _, local := r.localPath(); local {
 		return public, nil
 	}
 	if head, options, ok := strings.Cut(public, ","); ok && strings.HasPrefix(head, "rclone:") {
 		return head + ",***", strings.FieldsFunc(options, func(c rune) bool { return strings.ContainsRune(`,=:"'`, c) })
 	}
-	start := len(scheme.FindString(public))
+
+	start := len(scheme().FindString(public))
 	if i := strings.Index(public, "://"); i >= 0 {
 		start = i + len("://")
 	}
@@ -63,14 +66,15 @@ func (r Repository) splitLocation() (public string, secrets []string) {
 			public, secrets = public[:start]+"***"+public[at:], []string{info, password, unescaped}
 		}
 	}
+
 	if head, query, ok := strings.Cut(public, "?"); ok {
 		public, secrets = head+"?***", append(secrets, query)
 	}
 	return public, secrets
 }
 
-// redact removes secrets from restic's words. To replace a very short one would garble the text and
-// thereby show the secret.
+// redact removes secrets from restic's output. It leaves very short secrets alone, because replacing one would garble the
+// text and thereby reveal it.
 func (r Repository) redact(text string) string {
 	const shortest = 4
 	_, secrets := r.splitLocation()
@@ -81,23 +85,25 @@ func (r Repository) redact(text string) string {
 			text = strings.ReplaceAll(text, secret, "***")
 		}
 	}
-	return userinfo.ReplaceAllString(text, "://***@")
+	return userinfo().ReplaceAllString(text, "://***@")
 }
 
 func (r Repository) validate() *Error {
 	if r.Password == "" {
 		return &Error{Kind: KindPassword, Cause: "the password is empty", Remedy: "set a password"}
 	}
+
 	for name := range r.Env {
-		if !envName.MatchString(name) || reserved.MatchString(name) {
+		if !envName().MatchString(name) || reservedEnv().MatchString(name) {
 			name, _, _ = strings.Cut(name, "=")
 			return &Error{Cause: fmt.Sprintf("the variable %q cannot be set for restic", name), Remedy: "remove the variable"}
 		}
 	}
-	dir, local := r.directory()
+
+	dir, local := r.localPath()
 	if !local {
 		// restic's own message would quote a part of the password.
-		if address := scheme.ReplaceAllString(r.Location, ""); strings.HasPrefix(address, "http") {
+		if address := scheme().ReplaceAllString(r.Location, ""); strings.HasPrefix(address, "http") {
 			if _, err := url.Parse(address); err != nil {
 				return &Error{Cause: "the location is not a valid URL", Remedy: "percent-encode special characters"}
 			}
@@ -110,9 +116,9 @@ func (r Repository) validate() *Error {
 	return nil
 }
 
-// environ returns restic's environment. Secrets travel there, because all users can read arguments.
+// environ returns restic's environment. Secrets are passed there, because all users can read a process's arguments.
 func (r Repository) environ(password string) (env []string) {
-	for _, name := range inherited {
+	for _, name := range inheritedEnv {
 		if value, ok := os.LookupEnv(name); ok {
 			env = append(env, name+"="+value)
 		}
@@ -123,8 +129,8 @@ func (r Repository) environ(password string) (env []string) {
 	return append(env, "RESTIC_REPOSITORY="+r.Location, "RESTIC_PASSWORD="+password, "RESTIC_PROGRESS_FPS=1", "TZ=UTC")
 }
 
-// sshTarget returns the arguments of ssh that name the server of an sftp location. They have no
-// character that a shell expands.
+// sshTarget returns the ssh arguments that name the server of an sftp location. The arguments contain no character that a
+// shell expands.
 func sshTarget(location string) (string, *Error) {
 	var user, host, port string
 	if u, err := url.Parse(location); err == nil && u.Host != "" {
@@ -135,7 +141,8 @@ func sshTarget(location string) (string, *Error) {
 			user, host = host[:at], host[at+1:]
 		}
 	}
-	if !sshName.MatchString(host) || user != "" && !sshName.MatchString(user) {
+
+	if !sshName().MatchString(host) || user != "" && !sshName().MatchString(user) {
 		return "", &Error{Cause: "the location has no valid user and host", Remedy: "write sftp:USER@HOST:/PATH or sftp://USER@HOST:PORT//PATH"}
 	}
 	args := "-s -- " + host + " sftp"
@@ -148,17 +155,18 @@ func sshTarget(location string) (string, *Error) {
 	return args, nil
 }
 
-// sshOption returns the option that gives restic its ssh command. The key and the known hosts are in
-// files in memory, so that a crash leaves no key on a disk. The caller passes the files to restic, and
-// closes them also after an error. ssh closes inherited files, so it opens those of its parent.
+// sshOption returns the restic option that sets its ssh command. The key and the known hosts are in files in memory, so that
+// a crash leaves no key on a disk. The caller passes the files to restic, and closes them even after an error. ssh closes
+// inherited files, so it opens those of its parent through /proc.
 //
-// With a directory for its socket, one connection serves all runs that follow each other within 30
+// If sockets names a directory for ssh's control socket, one connection serves all runs that follow each other within 30
 // seconds. A chore has many runs, and a firewall such as `ufw limit` refuses the sixth login.
 func (r Repository) sshOption(sockets string) (option string, files []*os.File, failure *Error) {
 	target, failure := sshTarget(r.Location)
 	if failure != nil {
 		return "", nil, failure
 	}
+
 	option = "--option=sftp.command=sh -c 'exec ssh -oBatchMode=yes -oConnectTimeout=20 -oServerAliveInterval=15 -oServerAliveCountMax=3 "
 	for _, file := range []struct{ content, flags string }{
 		{r.SSHKey, "-oIdentitiesOnly=yes -oIdentityFile="},
@@ -179,8 +187,9 @@ func (r Repository) sshOption(sockets string) (option string, files []*os.File, 
 		}
 		option += fmt.Sprintf("%s/proc/$PPID/fd/%d ", file.flags, 2+len(files))
 	}
+
 	if sockets != "" && os.MkdirAll(sockets, 0o700) == nil {
-		if dir, err := os.Open(sockets); err == nil { // its path may be too long for a socket
+		if dir, err := os.Open(sockets); err == nil { // opened, because its path may be too long for a socket
 			files = append(files, dir)
 			login := sha256.Sum256(fmt.Appendf(nil, "%q", []string{target, r.SSHKey, r.KnownHosts}))
 			option += fmt.Sprintf("-oControlMaster=auto -oControlPersist=30 -oControlPath=/proc/$PPID/fd/%d/ssh-%.12x ", 2+len(files), login)

@@ -16,23 +16,25 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// Backup describes a snapshot to make. The files must rest while restic reads them, unless InUse is set.
+// Backup describes a snapshot to make. The files must not change while restic reads them, unless InUse is set.
 type Backup struct {
 	Subject
+	Labels   Labels
 	Dir      string
-	Paths    []string  // relative to Dir, and stored so
+	Paths    []string  // relative to Dir, and stored as relative paths
 	Taken    time.Time // zero: now
 	UID, GID int       // kept in a tag
-	Lineage  string    // likewise, unless it is empty
+	Lineage  string    // kept in a tag, unless it is empty
 	OnDisk   int64     // bytes without holes; kept with Lineage
-	Extra    bool      // it is made apart from a schedule; kept in a tag
-	// InUse is set if a program writes to the files. One that vanishes meanwhile is left out.
+	Extra    bool      // the backup is made outside its schedule; kept in a tag
+	// InUse is set if a program writes to the files. A file that vanishes meanwhile is left out. If a directory vanishes,
+	// the backup starts again, because the directory may have been renamed.
 	InUse bool
-	// Dump replaces Dir and Paths. It writes the content of DumpName, and is called for each run of
-	// restic. No snapshot is made unless it returns nil.
+	// Dump, if set, is backed up instead of Dir and Paths. It writes the content of the file DumpName, and is called for
+	// each run of restic. No snapshot is made unless it returns nil.
 	Dump func(ctx context.Context, w io.Writer) error
 	// Progress may be nil. It is called from another goroutine and must not block.
 	Progress func(done, total int64)
@@ -41,27 +43,35 @@ type Backup struct {
 // Backup makes a snapshot, and initialises a missing repository unless it is Known: see Init. A
 // file that cannot be read fails the backup.
 func (r Repository) Backup(ctx context.Context, b Backup) (Snapshot, error) {
-	s, err := r.backup(ctx, b)
-	return s, r.failed("back up "+escape(b.Name)+" to", err)
+	for run := 1; ; run++ {
+		s, err := r.backupOnce(ctx, b, run < maxRuns)
+		if err == nil || !err.repeat {
+			return s, r.annotateAndRedact("back up "+escapeTag(b.Name)+" to", err)
+		}
+	}
 }
 
-func (r Repository) backup(ctx context.Context, b Backup) (Snapshot, *Error) {
+// backupOnce runs restic's backup once. If mayRepeat is set, it stops at a directory that has vanished, and asks for a
+// repeat in its error.
+func (r Repository) backupOnce(ctx context.Context, b Backup, mayRepeat bool) (Snapshot, *Error) {
 	if err := b.validate(); err != nil {
 		return Snapshot{}, err
 	}
-	before, err := r.open(ctx)
+	before, err := r.openOrInit(ctx)
 	if err != nil {
 		return Snapshot{}, err
 	}
-	s := Snapshot{Subject: b.Subject, Taken: cmp.Or(b.Taken.UTC(), time.Now().UTC()), UID: b.UID, GID: b.GID, Lineage: b.Lineage, OnDisk: b.OnDisk}
+
+	s := Snapshot{Subject: b.Subject, Taken: cmp.Or(b.Taken.UTC(), time.Now().UTC()), UID: b.UID, GID: b.GID, Lineage: b.Lineage, OnDisk: b.OnDisk, Labels: b.Labels}
 	args := append(b.flags(), "--json", fmt.Sprintf("--tag=owner=%d:%d", b.UID, b.GID), "--time="+s.Taken.Format(time.DateTime+".000000000"))
+	args = append(args, b.Labels.flags()...)
 	if b.Lineage != "" {
-		args = append(args, fmt.Sprintf("--tag=lineage=%s,bytes=%d", escape(b.Lineage), b.OnDisk))
+		args = append(args, fmt.Sprintf("--tag=lineage=%s,bytes=%d", escapeTag(b.Lineage), b.OnDisk))
 	}
 	if s.Extra = b.Extra; s.Extra {
 		args = append(args, "--tag=extra")
 	}
-	for _, parent := range slices.Backward(before) { // restic's own choice depends on the absolute paths
+	for _, parent := range slices.Backward(before) { // named explicitly, because restic's own choice depends on the absolute paths
 		if parent.Subject == b.Subject && !parent.Dump && b.Dump == nil {
 			args = append(args, "--parent="+parent.ID)
 			break
@@ -70,29 +80,38 @@ func (r Repository) backup(ctx context.Context, b Backup) (Snapshot, *Error) {
 	if s.Dump = b.Dump != nil; s.Dump {
 		args = append(args, "--stdin", "--stdin-filename="+DumpName, "--tag="+dumpTag)
 	}
+
+	var inUse *vanishedFileTracker
+	if b.InUse {
+		inUse = newVanishedFileTracker(ctx, b.Dir, b.Paths, mayRepeat)
+	}
 	err = r.run(ctx, command{
 		input: b.Dump, urgent: s.Dump, // a slow reader would keep the transaction of a dump open
-		args: slices.Concat([]string{"backup"}, args, []string{"--"}, b.Paths), dir: b.Dir, inUse: b.InUse, progress: b.Progress,
+		args: slices.Concat([]string{"backup"}, args, []string{"--"}, b.Paths), dir: b.Dir, inUse: inUse, progress: b.Progress,
 		line: func(line []byte) {
-			var m message
-			if json.Unmarshal(line, &m) == nil && m.Type == "summary" && snapshotID.MatchString(m.SnapshotID) {
+			var m jsonMessage
+			if json.Unmarshal(line, &m) == nil && m.Type == "summary" && snapshotID().MatchString(m.SnapshotID) {
 				s.ID, s.Bytes = m.SnapshotID[:idDigits], m.Processed
 			}
 		},
 	})
+
 	switch {
 	case err != nil && err.incomplete:
-		r.dropIncomplete(ctx, s, before, err)
+		r.forgetIncompleteSnapshot(ctx, s, before, err)
 		return Snapshot{}, err
 	case err != nil:
 		return Snapshot{}, err
 	case s.ID == "":
 		return Snapshot{}, &Error{Cause: "restic named no snapshot", Remedy: RemedyOld}
+	case inUse != nil:
+		s.Vanished = inUse.vanished
 	}
 	return s, nil
 }
 
-// validate also looks for each path, because restic skips a missing one and reports success.
+// validate checks the description of a backup. It also checks that each path exists, because restic skips a missing path and
+// reports success.
 func (b Backup) validate() *Error {
 	if b.Name == "" || b.Dump == nil && (len(b.Paths) == 0 || !filepath.IsAbs(b.Dir)) {
 		return &Error{Cause: "the backup is not fully described", Remedy: "give a name, an absolute directory and paths"}
@@ -108,10 +127,10 @@ func (b Backup) validate() *Error {
 	return nil
 }
 
-// dropIncomplete forgets the snapshot of a backup that missed a file. restic is interrupted at the
-// first such file, but may have saved the snapshot by then. If one may remain, failure says so.
-func (r Repository) dropIncomplete(ctx context.Context, s Snapshot, before []Snapshot, failure *Error) {
-	after, err := r.list(ctx)
+// forgetIncompleteSnapshot forgets the snapshot of a backup that missed a file. restic is interrupted at the first such file, but may
+// have saved the snapshot by then. If such a snapshot may remain, that is added to the remedy of failure.
+func (r Repository) forgetIncompleteSnapshot(ctx context.Context, s Snapshot, before []Snapshot, failure *Error) {
+	after, err := r.listSnapshots(ctx)
 	for _, found := range after {
 		switch {
 		case found.Subject != s.Subject || !found.Taken.Equal(s.Taken) || slices.Contains(before, found):
@@ -121,7 +140,7 @@ func (r Repository) dropIncomplete(ctx context.Context, s Snapshot, before []Sna
 			err = cmp.Or(r.run(ctx, command{args: []string{"forget", "--quiet", found.ID}}), err)
 		}
 	}
-	if err != nil {
+	if err != nil && !failure.repeat { // after a repeat, the next snapshot is the last one
 		failure.Remedy = fmt.Sprintf("an incomplete snapshot of %s UTC may remain (%s): remove it with `restic forget`, then %s",
 			s.Taken.Format(time.DateTime), r.redact(err.Cause), failure.Remedy)
 	}
@@ -129,24 +148,24 @@ func (r Repository) dropIncomplete(ctx context.Context, s Snapshot, before []Sna
 
 // Init initialises the repository unless it exists or is Known, and checks that the password opens it.
 //
-// In a directory, a file lock orders concurrent calls. Other storage has no lock before the
-// repository exists: two hosts that initialise it within a few seconds each leave a key. Init and
-// Backup then fail with KindDamaged, and store nothing. Let one host call Init first.
+// In a local directory, a file lock orders concurrent calls. Other storage has no lock before the repository exists: two
+// hosts that initialise it within a few seconds each leave a key. Init and Backup then fail with KindDamaged, and store
+// nothing. Let one host call Init first.
 func (r Repository) Init(ctx context.Context) error {
-	_, err := r.open(ctx)
-	return r.failed("initialise", err)
+	_, err := r.openOrInit(ctx)
+	return r.annotateAndRedact("initialise", err)
 }
 
-// open initialises the repository if needed, and returns its snapshots.
-func (r Repository) open(ctx context.Context) (list []Snapshot, err *Error) {
-	if v := InstalledVersion(ctx); v.below(taggingMinor) {
-		return nil, v.blame(&Error{Cause: "restic is too old to label backups"})
+// openOrInit initialises the repository if needed, and returns its snapshots.
+func (r Repository) openOrInit(ctx context.Context) (list []Snapshot, err *Error) {
+	if v := InstalledVersion(ctx); v.isBelow(taggingMinor) {
+		return nil, v.addUpgradeRemedy(&Error{Cause: "restic is too old to label backups"})
 	}
-	switch err = r.verify(ctx); {
+	switch err = r.verifyRepository(ctx); {
 	case err == nil:
-		list, err = r.list(ctx)
-	case err.absent:
-		err = r.create(ctx)
+		list, err = r.listSnapshots(ctx)
+	case err.noRepository:
+		err = r.initRepository(ctx)
 	}
 	if err == nil && len(list) == 0 {
 		err = r.checkKeys(ctx)
@@ -154,12 +173,12 @@ func (r Repository) open(ctx context.Context) (list []Snapshot, err *Error) {
 	return list, err
 }
 
-func (r Repository) create(ctx context.Context) *Error {
-	dir, local := r.directory()
+func (r Repository) initRepository(ctx context.Context) *Error {
+	dir, local := r.localPath()
 	if local {
 		lock, err := lockFile(ctx, filepath.Join(dir, ".ganglion-init"))
 		if err != nil {
-			failure := classify([]string{err.Error()})
+			failure := classifyStderr([]string{err.Error()})
 			failure.err = ctx.Err()
 			return failure
 		}
@@ -170,14 +189,15 @@ func (r Repository) create(ctx context.Context) *Error {
 			}
 		}()
 	}
-	// At normal priority, because the time between restic's look and its write is that of the race.
+
+	// The init runs at normal priority, to keep the window short in which another host's init can race with it.
 	began := time.Now()
 	if err := r.run(ctx, command{args: []string{"init"}, urgent: true}); err != nil {
-		if r.probe(ctx, firstRetries) != nil {
+		if r.probe(ctx, maxProbeRetryWait) != nil {
 			return err
 		}
 	} else if !local {
-		pause.For(ctx, time.Since(began)) // an init that has overlapped this one ends meanwhile
+		sleep.For(ctx, time.Since(began)) // gives an overlapping init of another host time to end
 	}
 	return nil
 }
@@ -189,7 +209,7 @@ func lockFile(ctx context.Context, path string) (*os.File, error) {
 	}
 	// A file system without locks is treated like remote storage: checkKeys finds the damage.
 	for errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK) {
-		if pause.For(ctx, 100*time.Millisecond); ctx.Err() != nil {
+		if sleep.For(ctx, 100*time.Millisecond); ctx.Err() != nil {
 			f.Close()
 			return nil, ctx.Err()
 		}
@@ -197,13 +217,13 @@ func lockFile(ctx context.Context, path string) (*os.File, error) {
 	return f, nil
 }
 
-// checkKeys fails if the password opens a key that does not fit the config. restic takes the first
-// key that opens, so such a repository works only while the storage lists its keys in a lucky order.
+// checkKeys fails if the password opens a key that does not fit the repository's config. restic takes the first key that
+// opens, so such a repository works only while the storage happens to list the right key first.
 func (r Repository) checkKeys(ctx context.Context) *Error {
 	const mostKeys = 20 // restic tries no more
 	var keys []string
 	err := r.run(ctx, command{args: []string{"list", "keys", "--no-lock"}, line: func(line []byte) {
-		if snapshotID.Match(line) && len(keys) < mostKeys {
+		if snapshotID().Match(line) && len(keys) < mostKeys {
 			keys = append(keys, string(line))
 		}
 	}})

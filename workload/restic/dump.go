@@ -14,17 +14,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// DumpName is the only file in the snapshot of a dump.
+// DumpName is the name of the only file in the snapshot of a dump.
 const DumpName = "dump"
 
 const dumpTag = "dump"
 
-// feed has input write the standard input of cmd, which has yet to start. If input fails, feed calls
-// stop. end must follow the end of cmd.
+// feedStdin connects input to the standard input of cmd, which must not have started yet. If input fails, feedStdin calls
+// stop. The caller must call end after cmd has exited.
 //
-// restic saves a snapshot at the end of its input, and a pipe would end when this process dies. So the
-// input is a socket, and restic inherits both ends: only a shutdown ends it.
-func feed(ctx context.Context, cmd *exec.Cmd, input func(context.Context, io.Writer) error, stop func(error)) (end func(), err error) {
+// restic saves a snapshot when its input ends, and a pipe would also end when this process dies. So the input is a socket,
+// of which restic inherits both ends: only an explicit shutdown ends it.
+func feedStdin(ctx context.Context, cmd *exec.Cmd, input func(context.Context, io.Writer) error, stop func(error)) (end func(), err error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
@@ -32,22 +32,29 @@ func feed(ctx context.Context, cmd *exec.Cmd, input func(context.Context, io.Wri
 	_ = unix.SetNonblock(fds[1], true) // so that a deadline ends a write; it cannot fail on an open socket
 	theirs, ours := os.NewFile(uintptr(fds[0]), "dump"), os.NewFile(uintptr(fds[1]), "restic")
 	cmd.Stdin, cmd.ExtraFiles = theirs, append(cmd.ExtraFiles, ours)
+
 	ctx, cancel := context.WithCancel(ctx)
 	var writing sync.WaitGroup
 	writing.Go(func() {
 		defer context.AfterFunc(ctx, func() { _ = ours.SetWriteDeadline(time.Now()) })()
-		w := &counter{w: ours}
+		w := &countingWriter{w: ours}
 		err := input(ctx, w)
+		if ctx.Err() != nil {
+			return // restic has exited or is being stopped, so it needs neither the end of its input nor a signal
+		}
+
 		if err == nil && w.n == 0 {
 			err = errors.New("the command has written nothing")
 		}
-		if err == nil && ctx.Err() == nil {
+		if err == nil {
 			err = unix.Shutdown(fds[1], unix.SHUT_WR)
 		}
 		if err != nil {
+			awaitReader(ours, fds[1])
 			stop(&Error{Cause: "dump: " + err.Error(), Remedy: "try the command with ganglion exec"})
 		}
 	})
+
 	return func() {
 		cancel()
 		writing.Wait()
@@ -56,13 +63,23 @@ func feed(ctx context.Context, cmd *exec.Cmd, input func(context.Context, io.Wri
 	}, nil
 }
 
-// counter counts the bytes that it passes on.
-type counter struct {
+// awaitReader returns once restic reads its input, or when the socket's deadline has passed. restic takes its lock before
+// it reads, and leaves the lock behind if it is interrupted while taking it.
+//
+// The wait is a write of more than the socket can hold. Those bytes reach no snapshot, because the input never ends.
+func awaitReader(socket *os.File, fd int) {
+	if size, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF); err == nil {
+		_, _ = socket.Write(make([]byte, 2*size))
+	}
+}
+
+// countingWriter counts the bytes that it passes on.
+type countingWriter struct {
 	w io.Writer
 	n int64
 }
 
-func (c *counter) Write(p []byte) (int, error) {
+func (c *countingWriter) Write(p []byte) (int, error) {
 	n, err := c.w.Write(p)
 	c.n += int64(n)
 	return n, err

@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -42,7 +44,8 @@ func TestOnlyAWholeDumpIsSaved(t *testing.T) {
 // end closes this process's descriptors, as its death would.
 func TestInputDoesNotEndWithThisProcess(t *testing.T) {
 	cmd := exec.Command("sleep", "1000")
-	end, err := feed(t.Context(), cmd, func(ctx context.Context, _ io.Writer) error { <-ctx.Done(); return nil }, func(error) {})
+	silent := func(ctx context.Context, _ io.Writer) error { <-ctx.Done(); return nil }
+	end, err := feedStdin(t.Context(), cmd, silent, func(err error) { t.Errorf("an input that was cancelled counts as failed: %v", err) })
 	must(t, err)
 	input, err := unix.FcntlInt(cmd.Stdin.(interface{ Fd() uintptr }).Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	must(t, errors.Join(err, cmd.Start()))
@@ -51,4 +54,21 @@ func TestInputDoesNotEndWithThisProcess(t *testing.T) {
 	if n, _, err := unix.Recvfrom(input, make([]byte, 1), unix.MSG_DONTWAIT); !errors.Is(err, unix.EAGAIN) {
 		t.Errorf("the child reads %d bytes, %v", n, err)
 	}
+}
+
+func TestFailedDumpInterruptsOnlyAResticThatHasItsLock(t *testing.T) {
+	lock := filepath.Join(t.TempDir(), "lock")
+	cmd := exec.Command("sh", "-c", `touch "$0"; exec cat`, lock)
+	lockAtStop := make(chan error, 1)
+	stop := func(error) {
+		_, err := os.Stat(lock)
+		lockAtStop <- err
+	}
+
+	end, err := feedStdin(t.Context(), cmd, func(context.Context, io.Writer) error { return errors.New("exit 1") }, stop)
+	must(t, err)
+	defer end()
+	must(t, cmd.Start())
+	defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
+	must(t, <-lockAtStop)
 }

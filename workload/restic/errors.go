@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // Kind is the class of a failure.
@@ -28,7 +30,7 @@ const (
 	KindLost             // a Known repository is missing, or another one is in its place
 )
 
-// Error is a failed operation. Its text is one line and has no secret.
+// Error describes a failed restic operation. Its text is one line and contains no secret.
 type Error struct {
 	Kind       Kind
 	Op         string
@@ -36,29 +38,32 @@ type Error struct {
 	Cause      string
 	Remedy     string
 
-	err        error // of a context that has ended
-	absent     bool  // the storage answers, and has no repository
-	incomplete bool  // a backup could not read a file
-	lockless   bool  // restic could not take its lock
-	expired    bool  // the lock in its way is older than lockExpiry
-	kept       bool  // the storage refuses to remove a file; restic may report success
+	err            error // of a context that has ended
+	noRepository   bool  // the storage answers, and has no repository
+	incomplete     bool  // a backup could not read a file
+	repeat         bool  // the backup is to begin again
+	lockFailed     bool  // restic could not take its lock
+	lockExpired    bool  // the lock that blocks restic is older than lockExpiry
+	removalRefused bool  // the storage refuses to remove a file; restic may report success
 }
 
 func (e *Error) Error() string {
 	return strings.TrimSuffix(fmt.Sprintf("%s %s: %s; %s", e.Op, e.Repository, e.Cause, e.Remedy), "; ")
 }
 
-// Unwrap returns the error of the context, if that has ended the operation.
+// Unwrap returns the context's error if the context has ended the operation, and otherwise nil.
 func (e *Error) Unwrap() error { return e.err }
 
 const (
 	remedyReach   = "check the address, the network and that the server runs"
 	remedySource  = "check the file and its disk, and back up again"
+	remedyDamaged = "run `restic check --read-data`, and follow restic's troubleshooting guide"
 	remedyUnknown = "try the same with restic itself"
 )
 
-// failed completes an error for the caller. Every error leaves the package through it.
-func (r Repository) failed(op string, e *Error) error {
+// annotateAndRedact adds the operation and the repository to e, and removes secrets from it. Every error leaves the package
+// through it. It returns nil for nil.
+func (r Repository) annotateAndRedact(op string, e *Error) error {
 	if e == nil {
 		return nil
 	}
@@ -67,7 +72,8 @@ func (r Repository) failed(op string, e *Error) error {
 	return e
 }
 
-// oneLine removes control characters, and the middle of a long text: causes end with the reason.
+// oneLine removes control characters from s. It shortens a long text in the middle, because a cause has its reason at the
+// end.
 func oneLine(s string) string {
 	const half = 200
 	s = strings.Join(strings.FieldsFunc(s, func(c rune) bool { return !unicode.IsPrint(c) || c == ' ' }), " ")
@@ -77,70 +83,72 @@ func oneLine(s string) string {
 	return strings.ToValidUTF8(s, "")
 }
 
-// signs are the words of restic, ssh and the servers, the most specific first. restic has exit codes
-// for only a few causes, and only since 0.17.
-var signs = []struct {
-	words         *regexp.Regexp
+// errorPatterns maps the messages of restic, ssh and the storage servers to kinds of failures, the most specific first.
+// Matching text is necessary because restic has exit codes for only a few causes, and only since 0.17.
+var errorPatterns = []struct {
+	words         func() *regexp.Regexp
 	kind          Kind
 	cause, remedy string // without a cause, restic's line is the cause
 }{
-	{regexp.MustCompile(`wrong password or no key found`), KindPassword,
+	{lazyregexp.New(`wrong password or no key found`), KindPassword,
 		"the password is wrong", "set the password with which the repository was initialised"},
-	{regexp.MustCompile(`config or key \w+ is damaged|repository already contains keys`), KindDamaged,
+	{lazyregexp.New(`config or key \w+ is damaged|repository already contains keys`), KindDamaged,
 		"a key does not fit the repository's config, as after two hosts have initialised it at once",
 		"if the repository is new, empty it and back up from one host first; otherwise see restic's troubleshooting guide"},
-	{regexp.MustCompile(`(?i)no space left|quota exceeded|insufficient storage|StorageFull|minimum free|response \(507\)`), KindFull,
+	{lazyregexp.New(`(?i)no space left|quota exceeded|insufficient storage|StorageFull|minimum free|response \(507\)`), KindFull,
 		"", "free some space, or keep fewer snapshots and prune"},
-	{regexp.MustCompile(`Host key verification failed`), KindDenied,
-		"the server's host key is unknown or has changed", "set the known hosts to the server's verified key, as ssh-keyscan prints it"},
-	{regexp.MustCompile(`x509: `), KindDenied, "", "check the server's name, and install its authority's certificate on this host"},
-	{regexp.MustCompile(`(?i)permission denied|access ?denied|unauthorized|forbidden|response \(40[13]\)|access key id|signature we calculated|read-only file system|load key|no credentials found`), KindDenied,
+	{lazyregexp.New(`Host key verification failed`), KindDenied,
+		"the server's host key is unknown or has changed", "verify the key that ssh-keyscan prints, and put it into known_hosts of the backup target; for recover, into root's ~/.ssh/known_hosts"},
+	{lazyregexp.New(`x509: `), KindDenied, "", "check the server's name, and install its CA's certificate on this host"},
+	{lazyregexp.New(`(?i)permission denied|access ?denied|unauthorized|forbidden|response \(40[13]\)|access key id|signature we calculated|read-only file system|load key|no credentials found`), KindDenied,
 		"", "check the credentials and their rights"},
-	{regexp.MustCompile(`(?i)dial tcp|connection (refused|reset|lost|closed|timed out)|no such host|no route to host|network is unreachable|could not resolve|i/o timeout|handshake timeout|server unexpectedly closed|service unavailable|bad gateway|": EOF`), KindUnreachable,
+	{lazyregexp.New(`(?i)dial tcp|connection (refused|reset|lost|closed|timed out)|no such host|no route to host|network is unreachable|could not resolve|i/o timeout|handshake timeout|server unexpectedly closed|service unavailable|bad gateway|": EOF`), KindUnreachable,
 		"", remedyReach},
-	{regexp.MustCompile(`unable to start the sftp session`), KindUnreachable, // restic may end before it has passed on ssh's words
+	{lazyregexp.New(`unable to start the sftp session`), KindUnreachable, // restic may exit before it has passed on ssh's message
 		"ssh has ended without a session", "check the address, the SSH key and the known hosts"},
-	{regexp.MustCompile(`(?i)repository contains errors|ciphertext verification failed|does not match|invalid data returned|not found in (index|repository)|Load\(<.*(no such file|not exist)`), KindDamaged,
-		"", "run `restic check --read-data`, and follow restic's troubleshooting guide"},
-	{regexp.MustCompile(`(?i)no matching ID found`), KindOther, "", "take an id from the list of snapshots"},
+	{lazyregexp.New(`(?i)repository contains errors|ciphertext verification failed|does not match|invalid data returned|not found in (index|repository)|Load\(<.*(no such file|not exist)`), KindDamaged,
+		"", remedyDamaged},
+	{lazyregexp.New(`(?i)no matching ID found`), KindOther, "", "take an id from the list of snapshots"},
 }
 
 var (
-	lockHolder = regexp.MustCompile(`already locked (?:exclusively )?by (PID \d+ on \S*)(?s:.*?lock was created at ([\d-]+ [\d:]+)(?: \((\S+) ago\))?)?`)
-	noConfig   = regexp.MustCompile(`(?i)repository does not exist|(unable to open config file: |^Stat\(<config/>\)).*(no such file|(config/>|key|bucket|file|object) does(n't| not) exist|(blob|object )not ?found|: 404\b)`)
+	lockHolder = lazyregexp.New(`already locked (?:exclusively )?by (PID \d+ on \S*)(?s:.*?lock was created at ([\d-]+ [\d:]+)(?: \((\S+) ago\))?)?`)
+	noConfig   = lazyregexp.New(`(?i)repository does not exist|(unable to open config file: |^Stat\(<config/>\)).*(no such file|(config/>|key|bucket|file|object) does(n't| not) exist|(blob|object )not ?found|: 404\b)`)
 )
 
-// classify explains a failure by the lines that restic wrote to its standard error.
-func classify(lines []string) *Error {
+// classifyStderr explains a failure by the lines that restic wrote to its standard error.
+func classifyStderr(lines []string) *Error {
 	all := strings.Join(lines, "\n")
-	if m := lockHolder.FindStringSubmatch(all); m != nil {
+	if m := lockHolder().FindStringSubmatch(all); m != nil {
 		age, _ := time.ParseDuration(m[3])
-		return &Error{Kind: KindLocked, lockless: true, expired: age > lockExpiry,
+		return &Error{Kind: KindLocked, lockFailed: true, lockExpired: age > lockExpiry,
 			Cause:  fmt.Sprintf("%s has held a lock since %s UTC", m[1], cmp.Or(m[2], "an unknown time")),
 			Remedy: "try again later: a dead process's lock expires after 30 minutes; if no restic uses the repository, run `restic unlock --remove-all`"}
 	}
-	e := &Error{Cause: "restic gave no reason", Remedy: remedyUnknown, lockless: strings.Contains(all, "unable to create lock")}
-	for _, sign := range signs {
-		if i := slices.IndexFunc(lines, sign.words.MatchString); i >= 0 {
-			e.Kind, e.Cause, e.Remedy = sign.kind, cmp.Or(sign.cause, plain(lines[i])), sign.remedy
+
+	e := &Error{Cause: "restic gave no reason", Remedy: remedyUnknown, lockFailed: strings.Contains(all, "unable to create lock")}
+	for _, sign := range errorPatterns {
+		if i := slices.IndexFunc(lines, sign.words().MatchString); i >= 0 {
+			e.Kind, e.Cause, e.Remedy = sign.kind, cmp.Or(sign.cause, stripNoise(lines[i])), sign.remedy
 			return e
 		}
 	}
-	if noConfig.MatchString(all) {
-		return &Error{Cause: "there is no repository", Remedy: "check the location", absent: true}
+
+	if noConfig().MatchString(all) {
+		return &Error{Cause: "there is no repository", Remedy: "check the location", noRepository: true}
 	}
 	if len(lines) > 0 {
 		i := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, "Fatal: ") })
 		if i < 0 {
 			i = len(lines) - 1
 		}
-		e.Cause = plain(lines[i])
+		e.Cause = stripNoise(lines[i])
 	}
 	return e
 }
 
-var wrapping = regexp.MustCompile(`Fatal: |^subprocess \w+: |^ignoring error for |unable to open config file: | returned error, retrying after [^:]*`)
+var noisePattern = lazyregexp.New(`Fatal: |^subprocess \w+: |^ignoring error for |unable to open config file: | returned error, retrying after [^:]*`)
 
-func plain(line string) string {
-	return strings.TrimSuffix(strings.TrimSpace(wrapping.ReplaceAllString(line, "")), ".")
+func stripNoise(line string) string {
+	return strings.TrimSuffix(strings.TrimSpace(noisePattern().ReplaceAllString(line, "")), ".")
 }

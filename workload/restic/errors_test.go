@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestMissingProgram(t *testing.T) {
+func TestMissingResticIsReported(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	_, err := Repository{Location: t.TempDir(), Password: "p"}.Snapshots(t.Context())
 	wantError(t, err, KindMissing, "install")
@@ -56,7 +56,7 @@ func TestErrorsHaveNoSecret(t *testing.T) {
 		"s3:ann:hunter2@host/a", "sftp://ann:hunter2@host/a", "rclone::s3,secret_access_key=hunter2:a",
 	} {
 		r := Repository{Location: location, Password: "sesame", Env: map[string]string{"KEY": "swordfish"}}
-		got := r.failed("check", &Error{Cause: location + " hunter2\n\x1bsesame swordfish via http://bob:letmein@proxy"}).Error()
+		got := r.annotateAndRedact("check", &Error{Cause: location + " hunter2\n\x1bsesame swordfish via http://bob:letmein@proxy"}).Error()
 		for _, secret := range []string{"hunt", "sesame", "swordfish", "letmein", "\n", "\x1b"} {
 			if strings.Contains(got, secret) {
 				t.Errorf("%q has %q", got, secret)
@@ -83,7 +83,7 @@ func TestLongRetriesStopRestic(t *testing.T) {
 		"Save(<data/0a>) returned error, retrying after 21s: write /a/data/0a: no space left on device": KindFull,
 		"Load(<data/0a>, 0, 0) returned error, retrying after 21s: The specified key does not exist.":   KindDamaged,
 	} {
-		c := complaints{longestWait: laterRetries}
+		c := stderrLog{longestWait: maxRetryWait}
 		if err := c.add([]byte("Save(<data/0a>) returned error, retrying after 552.3ms: connection reset")); err != nil {
 			t.Errorf("a first retry gives %v", err)
 		}
@@ -94,21 +94,21 @@ func TestLongRetriesStopRestic(t *testing.T) {
 }
 
 func TestMissingBucketIsNoRepository(t *testing.T) {
-	c := complaints{longestWait: firstRetries}
+	c := stderrLog{longestWait: maxProbeRetryWait}
 	err := c.add([]byte("Stat(<config/>) returned error, retrying after 1.2s: Stat: The specified bucket does not exist"))
-	if err == nil || !err.absent {
+	if err == nil || !err.noRepository {
 		t.Errorf("got %#v", err)
 	}
 }
 
-func TestSSHThatEndsWithoutWords(t *testing.T) {
-	err := classify([]string{"Fatal: unable to start the sftp session, error: read |0: file already closed"})
+func TestSSHThatExitsSilentlyIsReported(t *testing.T) {
+	err := classifyStderr([]string{"Fatal: unable to start the sftp session, error: read |0: file already closed"})
 	wantError(t, err, KindUnreachable, "known hosts")
 }
 
 func TestOutputIsBounded(t *testing.T) {
-	var c complaints
-	w := lineWriter{most: 10, each: func(line []byte) { c.add(line) }}
+	var c stderrLog
+	w := lineWriter{maxLen: 10, each: func(line []byte) { c.add(line) }}
 	w.Write([]byte("first\n" + strings.Repeat(strings.Repeat("x", 100)+"\n", 1000) + "la"))
 	w.Write([]byte("st\n"))
 	if len(c.lines) != keptLines || c.lines[0] != "first" || len(c.lines[1]) != 10 || c.lines[keptLines-1] != "last" {

@@ -9,17 +9,18 @@ import (
 	"time"
 )
 
-// Keep says how many snapshots of each period stay. Periods are in UTC. The zero value keeps all.
+// Keep is a retention policy: how many snapshots of each period are kept. Periods are in UTC. The zero value keeps all.
 type Keep struct{ Last, Hourly, Daily, Weekly, Monthly, Yearly int }
 
-// Expired returns the snapshots of a list that k does not cover. Both lists have the oldest first.
+// Expired returns the snapshots in list that the policy k does not keep. Both list and the result have the oldest first.
 //
-// The rules are those of restic's --keep flags. restic cannot apply them itself, because it groups
-// only by whole tags, and each snapshot has another lineage.
+// The rules are those of restic's --keep flags. restic cannot apply them itself, because it groups only by whole tags, and
+// each snapshot has a different lineage tag.
 func (k Keep) Expired(list []Snapshot) (expired []Snapshot) {
 	if k == (Keep{}) {
 		return nil
 	}
+
 	left := [...]int{k.Last, k.Hourly, k.Daily, k.Weekly, k.Monthly, k.Yearly}
 	var later [len(left)]string
 	for i, s := range slices.Backward(list) {
@@ -38,8 +39,8 @@ func (k Keep) Expired(list []Snapshot) (expired []Snapshot) {
 	return expired
 }
 
-// Forget removes snapshots. Their data stays until Prune. Like Prune and Check, it needs the
-// repository for itself: beside a backup it fails with KindLocked.
+// Forget removes snapshots. Their data stays until Prune. Like Prune and Check, it needs an exclusive lock on the
+// repository, so it fails with KindLocked while a backup runs.
 func (r Repository) Forget(ctx context.Context, list []Snapshot) error {
 	const atOnce = 4096 // ids that fit on any command line
 	for part := range slices.Chunk(list, atOnce) {
@@ -47,8 +48,8 @@ func (r Repository) Forget(ctx context.Context, list []Snapshot) error {
 		for _, s := range part {
 			args = append(args, s.ID)
 		}
-		if err := r.probeAndRun(ctx, command{args: args}); err != nil {
-			return r.failed("forget old snapshots in", err)
+		if err := r.verifyAndRun(ctx, command{args: args}); err != nil {
+			return r.annotateAndRedact("forget old snapshots in", err)
 		}
 	}
 	return nil

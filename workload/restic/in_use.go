@@ -3,35 +3,134 @@
 package restic
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"hash/maphash"
+	"io/fs"
+	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// vanished reports whether a line of restic's standard error is about a file that was removed after
-// began. restic 0.14 names no cause, so the file decides: it is gone, or it is a new one.
-func vanished(line []byte, dir string, began time.Time) bool {
-	var m message
-	if json.Unmarshal(line, &m) != nil || m.Type != "error" || m.During != "archival" || m.Item == "" {
-		return false
-	}
-	if !filepath.IsAbs(m.Item) {
-		m.Item = filepath.Join(dir, m.Item)
-	}
-	var st unix.Statx_t
-	if err := unix.Statx(unix.AT_FDCWD, m.Item, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BTIME, &st); err != nil {
-		return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR)
-	}
-	return st.Mask&unix.STATX_BTIME != 0 && time.Unix(st.Btime.Sec, int64(st.Btime.Nsec)).After(began)
+// maxRuns is how often a backup of files in use is started, if a directory vanishes during each run.
+const maxRuns = 5
+
+// Vanished describes the entries that were removed or renamed during a backup, and so are not in it.
+type Vanished struct {
+	Count     int
+	Example   string // relative to Backup.Dir
+	Directory bool   // Example was a directory, and each run has lost one
 }
 
-// followNoLinks gives this thread a view of dir in which no symbolic link can be followed. A program
-// could otherwise replace a directory by a link while restic is in it, and get files of the host into
-// its backup. It needs root and Linux 5.14, and else does nothing.
-func followNoLinks(dir string) {
+// String describes what the backup lacks. It returns "" if nothing has vanished.
+func (v Vanished) String() string {
+	switch {
+	case v.Count == 0:
+		return ""
+	case v.Directory:
+		return fmt.Sprintf("it lacks the directory %s: one was renamed or removed in each of %d runs; back up a mirror instead", v.Example, maxRuns)
+	case v.Count == 1:
+		return "it lacks " + v.Example + ", which was removed meanwhile"
+	}
+	return fmt.Sprintf("it lacks %d files that were removed meanwhile, such as %s", v.Count, v.Example)
+}
+
+// vanishedFileTracker tracks the entries that vanish during one run of restic on files that a program changes.
+type vanishedFileTracker struct {
+	dir       string
+	mayRepeat bool
+	vanished  Vanished
+
+	// restic does not report the type of a vanished entry, so the directories are listed before the run.
+	seed        maphash.Seed
+	directories map[uint64]bool // by the hash of the path
+}
+
+func newVanishedFileTracker(ctx context.Context, dir string, paths []string, mayRepeat bool) *vanishedFileTracker {
+	t := &vanishedFileTracker{dir: dir, mayRepeat: mayRepeat, seed: maphash.MakeSeed(), directories: map[uint64]bool{}}
+	for _, top := range paths {
+		_ = filepath.WalkDir(filepath.Join(dir, top), func(path string, e fs.DirEntry, err error) error { // restic reports errors
+			if err == nil && e.IsDir() {
+				t.directories[maphash.String(t.seed, path)] = true
+			}
+			return ctx.Err()
+		})
+	}
+	return t
+}
+
+// recordVanished records an entry that has vanished after began. It returns an error if the backup has to begin again.
+func (t *vanishedFileTracker) recordVanished(path string, began time.Time) *Error {
+	t.vanished.Count++
+	if t.vanished.Directory {
+		return nil
+	}
+
+	directory, found := t.vanishedDirectory(path, began)
+	if found && t.mayRepeat {
+		return &Error{Cause: "a directory has vanished", incomplete: true, repeat: true}
+	}
+	if found {
+		path = directory
+	}
+	if found || t.vanished.Example == "" {
+		t.vanished.Example, _ = filepath.Rel(t.dir, path)
+		t.vanished.Directory = found
+	}
+	return nil
+}
+
+// vanishedDirectory returns path or its parent, if that was a directory and is gone.
+func (t *vanishedFileTracker) vanishedDirectory(path string, began time.Time) (directory string, found bool) {
+	parent := filepath.Dir(path)
+	if _, err := os.Lstat(parent); err != nil {
+		return parent, true
+	}
+	return path, t.directories[maphash.String(t.seed, path)] || hasRenamedDirectory(parent, began)
+}
+
+// hasRenamedDirectory reports whether a subdirectory of dir was renamed after began. It looks for a changed ctime, because a
+// rename leaves the mtime alone.
+func hasRenamedDirectory(dir string, began time.Time) bool {
+	const mostEntries = 4096 // a spool directory may have millions of entries, and many of them vanish
+	f, err := os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	entries, _ := f.ReadDir(mostEntries) // an empty directory is an error
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		var st unix.Stat_t
+		return e.IsDir() && (unix.Lstat(filepath.Join(dir, e.Name()), &st) != nil || st.Ctim != st.Mtim && time.Unix(st.Ctim.Unix()).After(began))
+	})
+}
+
+// vanishedPath returns the path in a line of restic's standard error, and reports whether that entry was removed after
+// began. restic 0.14 names no cause, so the file system decides: the entry is gone, or was created anew.
+func vanishedPath(line []byte, dir string, began time.Time) (path string, gone bool) {
+	var m jsonMessage
+	if json.Unmarshal(line, &m) != nil || m.Type != "error" || m.During != "archival" || m.Item == "" {
+		return "", false
+	}
+	if path = m.Item; !filepath.IsAbs(path) {
+		path = filepath.Join(dir, path)
+	}
+	var st unix.Statx_t
+	if err := unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BTIME, &st); err != nil {
+		return path, errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR)
+	}
+	return path, st.Mask&unix.STATX_BTIME != 0 && time.Unix(st.Btime.Sec, int64(st.Btime.Nsec)).After(began)
+}
+
+// remountNoSymlinkFollow gives this thread a mount of dir in which no symbolic link can be followed. A program could otherwise
+// replace a directory by a link while restic is in it, and get files of the host into its backup. It needs root and Linux
+// 5.14, and otherwise does nothing.
+func remountNoSymlinkFollow(dir string) {
 	if unix.Unshare(unix.CLONE_NEWNS) == nil && unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, "") == nil &&
 		unix.Mount(dir, dir, "", unix.MS_BIND|unix.MS_REC, "") == nil {
 		_ = unix.MountSetattr(unix.AT_FDCWD, dir, unix.AT_RECURSIVE, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_NOSYMFOLLOW})

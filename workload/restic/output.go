@@ -7,10 +7,13 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"regexp"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 const (
@@ -18,16 +21,16 @@ const (
 	keptLines = 40 // of standard error: half from its beginning, half from its end
 )
 
-// lineWriter calls each with every line that is not empty, cut to most bytes.
+// lineWriter splits its input into lines, and calls each with every non-empty line, cut to maxLen bytes.
 type lineWriter struct {
-	most int
-	each func(line []byte)
-	line []byte
+	maxLen int
+	each   func(line []byte)
+	line   []byte
 }
 
 func (w *lineWriter) Write(p []byte) (int, error) {
 	for part := range bytes.Lines(p) {
-		w.line = append(w.line, part[:min(len(part), w.most-len(w.line))]...)
+		w.line = append(w.line, part[:min(len(part), w.maxLen-len(w.line))]...)
 		if part[len(part)-1] == '\n' {
 			w.flush()
 		}
@@ -42,8 +45,8 @@ func (w *lineWriter) flush() {
 	w.line = w.line[:0]
 }
 
-// message has the fields that this package reads from restic's lines of JSON.
-type message struct {
+// jsonMessage holds the fields that this package reads from restic's JSON output.
+type jsonMessage struct {
 	Type       string `json:"message_type"`
 	Total      int64  `json:"total_bytes"`
 	Done       int64  `json:"bytes_done"`
@@ -56,43 +59,57 @@ type message struct {
 	During, Item string
 }
 
-var retryLine = regexp.MustCompile(`returned error, retrying after ([\w.µ]+):`)
+var retryLine = lazyregexp.New(`returned error, retrying after ([\w.µ]+):`)
 
-// refusedRemoval matches the answer of an append-only storage, which lets restic remove only locks.
-var refusedRemoval = regexp.MustCompile(`(?i)Remove\(<(snapshot|index|data)/.*(forbidden|\(403\)|access ?denied)`)
+// refusedRemoval matches the error of an append-only storage, which lets restic remove only locks.
+var refusedRemoval = lazyregexp.New(`(?i)Remove\(<(snapshot|index|data)/.*(forbidden|\(403\)|access ?denied)`)
 
-// complaints collects restic's standard error.
-type complaints struct {
+// stderrLog collects restic's standard error, and detects the lines at which restic should be stopped.
+type stderrLog struct {
 	longestWait time.Duration
+	dir         string // in which restic runs
 	lines       []string
-	retry       string // the last request that restic has repeated
+	lastRetry   string // the last request that restic has repeated
 }
 
-// add takes a line. It returns an error if restic should be stopped.
-func (c *complaints) add(line []byte) *Error {
+// archivalError explains an item that restic could not save. restic names a file that it cannot read by its path on the host.
+// If it cannot read a directory of the parent snapshot, it names that by its path in the snapshot, which begins at c.dir.
+func (c *stderrLog) archivalError(m jsonMessage) *Error {
+	cause := cmp.Or(m.Error.Message, m.Item)
+	if c.dir != "" && filepath.IsAbs(m.Item) {
+		if info, err := os.Lstat(filepath.Join(c.dir, m.Item)); err == nil && info.IsDir() {
+			return &Error{Kind: KindDamaged, Cause: "restic cannot read the previous backup: " + cause, Remedy: remedyDamaged, incomplete: true}
+		}
+	}
+	return &Error{Cause: "restic cannot read a file: " + cause, Remedy: remedySource, incomplete: true}
+}
+
+// add processes one line of restic's standard error. It returns an error if restic should be stopped.
+func (c *stderrLog) add(line []byte) *Error {
 	text := string(line)
-	var m message
+	var m jsonMessage
 	if json.Unmarshal(line, &m) == nil {
 		if m.Type == "error" && m.During == "archival" {
-			cause := cmp.Or(m.Error.Message, m.Item)
-			return &Error{Cause: "restic cannot read a file: " + cause, Remedy: remedySource, incomplete: true}
+			return c.archivalError(m)
 		}
 		text = cmp.Or(m.Message, m.Error.Message, text)
 	}
-	if refusedRemoval.MatchString(text) {
-		return &Error{Kind: KindDenied, Cause: plain(text), Remedy: "allow the removal of files, or declare the target with append_only = true", kept: true}
+
+	if refusedRemoval().MatchString(text) {
+		return &Error{Kind: KindDenied, Cause: stripNoise(text), Remedy: "allow the removal of files, or declare the target with append_only = true", removalRefused: true}
 	}
-	if found := retryLine.FindStringSubmatch(text); found != nil {
-		if noConfig.MatchString(text) { // restic 0.18 waits for a missing bucket
-			return classify([]string{text})
+	if found := retryLine().FindStringSubmatch(text); found != nil {
+		if noConfig().MatchString(text) { // restic 0.18 waits for a missing bucket
+			return classifyStderr([]string{text})
 		}
 		// The waits grow, so a long one shows that a request has failed many times in a row.
 		if wait, _ := time.ParseDuration(found[1]); wait > c.longestWait {
-			return persistent(text)
+			return retriedRequestError(text)
 		}
-		c.retry = text
+		c.lastRetry = text
 		return nil
 	}
+
 	for part := range strings.SplitSeq(text, "\n") {
 		if c.lines = append(c.lines, part); len(c.lines) > keptLines {
 			c.lines = slices.Delete(c.lines, keptLines/2, keptLines/2+1)
@@ -101,20 +118,20 @@ func (c *complaints) add(line []byte) *Error {
 	return nil
 }
 
-// persistent explains a request that fails again and again.
-func persistent(line string) *Error {
-	e := classify([]string{line})
+// retriedRequestError returns the error for a storage request that restic has retried without success.
+func retriedRequestError(line string) *Error {
+	e := classifyStderr([]string{line})
 	if e.Kind == KindOther {
 		e.Kind, e.Remedy = KindUnreachable, remedyReach
 	}
-	e.lockless = strings.HasPrefix(line, "Save(<lock/")
+	e.lockFailed = strings.HasPrefix(line, "Save(<lock/")
 	return e
 }
 
-// silence explains a storage that has not answered in time.
-func (c *complaints) silence(limit time.Duration) *Error {
-	if c.retry != "" {
-		return persistent(c.retry)
+// timeoutError returns the error for a storage that has not answered within limit.
+func (c *stderrLog) timeoutError(limit time.Duration) *Error {
+	if c.lastRetry != "" {
+		return retriedRequestError(c.lastRetry)
 	}
 	return &Error{Kind: KindUnreachable, Cause: fmt.Sprintf("no answer within %v", limit), Remedy: remedyReach}
 }

@@ -61,15 +61,15 @@ func TestAppendOnlyServer(t *testing.T) {
 	must(t, r.Check(t.Context(), 1, 1))
 	var declared, undeclared Error
 	r.AppendOnly = true
-	r.dropIncomplete(t.Context(), s, nil, &declared)
+	r.forgetIncompleteSnapshot(t.Context(), s, nil, &declared)
 	if !strings.Contains(declared.Remedy, "may remain (the repository is append-only)") || refused.Load() > 0 {
 		t.Errorf("%d removals; %s", refused.Load(), declared.Remedy)
 	}
 	r.AppendOnly = false
-	if r.dropIncomplete(t.Context(), s, nil, &undeclared); !strings.Contains(undeclared.Remedy, "may remain") {
+	if r.forgetIncompleteSnapshot(t.Context(), s, nil, &undeclared); !strings.Contains(undeclared.Remedy, "may remain") {
 		t.Errorf("the refusal is not reported: %q", undeclared.Remedy)
 	}
-	wantError(t, r.failed("forget", r.run(t.Context(), command{args: []string{"forget", s.ID}})), KindDenied, "append_only = true")
+	wantError(t, r.annotateAndRedact("forget", r.run(t.Context(), command{args: []string{"forget", s.ID}})), KindDenied, "append_only = true")
 }
 
 // serveSFTP returns r behind the real sshd, and the count of its connections.

@@ -10,11 +10,13 @@ import (
 	"net/url"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // Installed reports whether restic is in PATH.
@@ -23,13 +25,13 @@ func Installed() bool {
 	return err == nil
 }
 
-// Repository is a restic repository and the means to open it. Its methods may be called from any
-// goroutine. They block until restic has ended, and their errors are of type *Error.
+// Repository is a restic repository with the credentials to open it. Its methods may be called from any goroutine. They
+// block until restic has exited, and their errors are of type *Error.
 type Repository struct {
 	Location string // any restic repository; a directory is absolute and exists
 	Password string
-	// Env has AWS_ACCESS_KEY_ID and the like. Of this process's environment, restic gets only PATH,
-	// proxies and certificates.
+	// Env holds variables for restic, such as AWS_ACCESS_KEY_ID. Of this process's environment, restic gets only PATH and
+	// the variables for proxies and certificates.
 	Env map[string]string
 	// SSHKey and KnownHosts are the contents of those files, for sftp. Without them ssh uses the
 	// files of this process's user. It never prompts.
@@ -38,11 +40,11 @@ type Repository struct {
 	Known              *Known // nil: the repository may not exist yet
 	AppendOnly         bool   // a failed backup does not try to forget its snapshot
 
-	wait func(context.Context, time.Duration) bool // nil: pause.For
+	wait func(context.Context, time.Duration) bool // nil: sleep.For
 }
 
-// Subject is the thing that a series of snapshots is of. Parents and retention follow the subject,
-// whichever host and directory a snapshot came from.
+// Subject identifies what a series of snapshots backs up: a copy, or the mesh itself. Parent snapshots and retention follow
+// the subject, whichever host and directory a snapshot came from.
 type Subject struct {
 	Mesh string
 	Name string // a copy, such as "db/0", or "mesh"
@@ -59,40 +61,58 @@ type Snapshot struct {
 	OnDisk   int64
 	Extra    bool
 	Dump     bool // it has only the file DumpName
+	Labels
+	Vanished Vanished // set only in the result of Backup
+}
+
+// Labels are snapshot tags that earlier releases do not set. A list in a label is separated by spaces.
+type Labels struct {
+	MeshID       string
+	FormerMeshes string // ids of the meshes that this one was recovered from
+	Volumes      string // the directories of a copy's volumes
+}
+
+func (l Labels) flags() (args []string) {
+	for _, tag := range [][2]string{{"mesh_id", l.MeshID}, {"former_meshes", l.FormerMeshes}, {"volumes", l.Volumes}} {
+		if tag[1] != "" {
+			args = append(args, "--tag="+tag[0]+"="+escapeTag(tag[1]))
+		}
+	}
+	return args
 }
 
 const (
 	ourTag   = "ganglion"
 	idDigits = 8
-	maxList  = 64 << 20 // bytes of a list of snapshots, which has about 60,000 then
+	maxList  = 64 << 20 // bytes of a list of snapshots; enough for about 60,000
 	maxParts = 256      // restic's limit for --read-data-subset
 )
 
-var snapshotID = regexp.MustCompile(`^[0-9a-f]{8,64}$`)
+var snapshotID = lazyregexp.New(`^[0-9a-f]{8,64}$`)
 
-// escape removes commas and spaces, at which restic splits and trims tags.
-func escape(s string) string { return strings.ReplaceAll(url.PathEscape(s), "%2F", "/") }
+// escapeTag percent-encodes a tag's value, because restic splits tags at commas and trims spaces.
+func escapeTag(s string) string { return strings.ReplaceAll(url.PathEscape(s), "%2F", "/") }
 
-// flags label the subject's snapshots in a backup.
+// flags returns the restic flags that mark a new snapshot as belonging to this subject.
 func (s Subject) flags() []string {
-	mesh, name := escape(s.Mesh), escape(s.Name)
+	mesh, name := escapeTag(s.Mesh), escapeTag(s.Name)
 	return []string{"--host=" + mesh + "/" + name, "--tag=" + ourTag + ",mesh=" + mesh + ",subject=" + name}
 }
 
-// Snapshots returns the snapshots that Backup has made, of all meshes, oldest first. It takes no
-// lock. A repository that is not Known and not initialised has none.
+// Snapshots returns the snapshots that Backup has made, of all meshes, oldest first. It takes no lock. It returns none,
+// without an error, for a repository that is not Known and not initialised.
 func (r Repository) Snapshots(ctx context.Context) ([]Snapshot, error) {
 	var list []Snapshot
-	err := r.verify(ctx)
+	err := r.verifyRepository(ctx)
 	if err == nil {
-		list, err = r.list(ctx)
-	} else if err.absent {
+		list, err = r.listSnapshots(ctx)
+	} else if err.noRepository {
 		return nil, nil
 	}
-	return list, r.failed("list snapshots in", err)
+	return list, r.annotateAndRedact("list snapshots in", err)
 }
 
-func (r Repository) list(ctx context.Context) ([]Snapshot, *Error) {
+func (r Repository) listSnapshots(ctx context.Context) ([]Snapshot, *Error) {
 	var stored []struct {
 		ID      string
 		Time    time.Time
@@ -112,6 +132,7 @@ func (r Repository) list(ctx context.Context) ([]Snapshot, *Error) {
 	if !parsed {
 		return nil, &Error{Cause: "restic's list is not JSON, or is longer than 64 MiB", Remedy: "look at `restic snapshots`, and forget old snapshots"}
 	}
+
 	var list []Snapshot
 	for _, s := range stored {
 		tags := map[string]string{}
@@ -121,8 +142,9 @@ func (r Repository) list(ctx context.Context) ([]Snapshot, *Error) {
 		}
 		snap := Snapshot{Subject: Subject{tags["mesh"], tags["subject"]}, Taken: s.Time.UTC(), Bytes: s.Summary.Bytes, Lineage: tags["lineage"], Extra: slices.Contains(s.Tags, "extra")}
 		_, snap.Dump = tags[dumpTag]
+		snap.Labels = Labels{MeshID: tags["mesh_id"], FormerMeshes: tags["former_meshes"], Volumes: tags["volumes"]}
 		snap.OnDisk, _ = strconv.ParseInt(tags["bytes"], 10, 64) // earlier releases set no such tag
-		if _, err := fmt.Sscanf(tags["owner"], "%d:%d", &snap.UID, &snap.GID); err == nil && snap.Name != "" && snapshotID.MatchString(s.ID) {
+		if _, err := fmt.Sscanf(tags["owner"], "%d:%d", &snap.UID, &snap.GID); err == nil && snap.Name != "" && snapshotID().MatchString(s.ID) {
 			snap.ID = s.ID[:idDigits]
 			list = append(list, snap)
 		}
@@ -133,58 +155,76 @@ func (r Repository) list(ctx context.Context) ([]Snapshot, *Error) {
 
 // Prune deletes the data that no snapshot uses.
 func (r Repository) Prune(ctx context.Context) error {
-	return r.failed("prune", r.probeAndRun(ctx, command{args: []string{"prune"}})) // only its output shows that it deletes files
+	return r.annotateAndRedact("prune", r.verifyAndRun(ctx, command{args: []string{"prune"}})) // no --quiet: only its output shows progress while it deletes files
 }
 
-// Check checks the structure of the repository, and reads one part of its data. Parts count from 1,
-// and there are at most 256.
+// Check checks the structure of the repository, and reads one part of its data. The data is divided into of parts, at most
+// 256, and part counts from 1.
 func (r Repository) Check(ctx context.Context, part, of int) error {
 	if part < 1 || part > of || of > maxParts {
-		return r.failed("check", &Error{Cause: fmt.Sprintf("there is no part %d of %d", part, of), Remedy: "count from 1, to at most 256"})
+		return r.annotateAndRedact("check", &Error{Cause: fmt.Sprintf("there is no part %d of %d", part, of), Remedy: "count from 1, to at most 256"})
 	}
 	args := []string{"check", "--quiet", fmt.Sprintf("--read-data-subset=%d/%d", part, of)}
-	return r.failed("check", r.probeAndRun(ctx, command{args: args}))
+	return r.annotateAndRedact("check", r.verifyAndRun(ctx, command{args: args}))
 }
 
 // Restore writes a snapshot into dir, at normal priority, and does not flush it. After an error dir
 // may hold a part of the snapshot. restic writes sparse files from 0.15 on, and reports progress from
 // 0.16 on. progress may be nil; it is called from another goroutine and must not block.
 func (r Repository) Restore(ctx context.Context, id, dir string, progress func(done, total int64)) error {
+	return r.restore(ctx, id, dir, command{urgent: true, progress: progress})
+}
+
+// Rehearse restores a snapshot at the lowest priority, to test it. If compare is set, restic then reads the restored files
+// and compares them with the snapshot. Rehearse waits while the repository is locked, because a prune could remove the data
+// that it reads.
+func (r Repository) Rehearse(ctx context.Context, id, dir string, compare bool) error {
+	for {
+		err := r.restore(ctx, id, dir, command{args: []string{fmt.Sprint("--verify=", compare)}})
+		if !Locked(err) || !sleep.For(ctx, 10*lockPoll) {
+			return err
+		}
+	}
+}
+
+func (r Repository) restore(ctx context.Context, id, dir string, c command) error {
 	const op = "restore from"
-	if !snapshotID.MatchString(id) {
-		return r.failed(op, &Error{Cause: fmt.Sprintf("%.70q is not the id of a snapshot", id), Remedy: "take an id from the list of snapshots"})
+	if !snapshotID().MatchString(id) {
+		return r.annotateAndRedact(op, &Error{Cause: fmt.Sprintf("%.70q is not the id of a snapshot", id), Remedy: "take an id from the list of snapshots"})
 	}
 	if !filepath.IsAbs(dir) {
-		return r.failed(op, &Error{Cause: fmt.Sprintf("the destination %q is relative", dir), Remedy: "use an absolute path"})
+		return r.annotateAndRedact(op, &Error{Cause: fmt.Sprintf("the destination %q is relative", dir), Remedy: "use an absolute path"})
 	}
-	c := command{args: []string{"restore", id, "--json", "--target=" + dir}, urgent: true, progress: progress}
-	if r.hasSparse(ctx) {
+
+	c.args = append([]string{"restore", id, "--json", "--target=" + dir}, c.args...)
+	if r.supportsSparse(ctx) {
 		c.args = append(c.args, "--sparse")
 	}
-	err := r.probeAndRun(ctx, c)
-	// The lock only protects the restore from a prune. A dead host's lock, a full disk or read-only
-	// credentials must not keep the data from its owner, and restic checks all that it reads.
-	if err != nil && err.lockless {
+	err := r.verifyAndRun(ctx, c)
+	// The lock only protects the restore from a prune. A dead host's lock, a full disk or read-only credentials must not
+	// prevent a restore, and restic verifies all data that it reads.
+	if err != nil && err.lockFailed && (c.urgent || err.Kind != KindLocked) {
 		c.args = append(c.args, "--no-lock")
 		err = r.run(ctx, c)
 	}
+
 	if err != nil && err.Kind == KindFull {
 		err.Remedy = "free some space on this host"
 	}
-	return r.failed(op, err)
+	return r.annotateAndRedact(op, err)
 }
 
 // Dump writes a file of a snapshot to w, or a directory as a tar stream. It writes to no disk, and
 // takes no lock. It needs no probe, because the id comes from a list.
 func (r Repository) Dump(ctx context.Context, id, path string, w io.Writer) error {
 	op := "read " + path + " from"
-	if !snapshotID.MatchString(id) {
-		return r.failed(op, &Error{Cause: fmt.Sprintf("%.70q is not the id of a snapshot", id), Remedy: "take an id from the list of snapshots"})
+	if !snapshotID().MatchString(id) {
+		return r.annotateAndRedact(op, &Error{Cause: fmt.Sprintf("%.70q is not the id of a snapshot", id), Remedy: "take an id from the list of snapshots"})
 	}
-	return r.failed(op, r.run(ctx, command{args: []string{"dump", "--quiet", "--no-lock", id, "/" + path}, urgent: true, raw: w}))
+	return r.annotateAndRedact(op, r.run(ctx, command{args: []string{"dump", "--quiet", "--no-lock", id, "/" + path}, urgent: true, raw: w}))
 }
 
-func (r Repository) hasSparse(ctx context.Context) (has bool) {
+func (r Repository) supportsSparse(ctx context.Context) (has bool) {
 	_ = r.exec(ctx, command{ // the restore itself reports a restic that does not run
 		args: []string{"restore", "--help"}, urgent: true,
 		line: func(line []byte) { has = has || strings.Contains(string(line), "--sparse") },

@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
@@ -106,7 +106,7 @@ func TestRoundTripInADirectory(t *testing.T) {
 	roundTrip(t, Repository{Location: t.TempDir(), Password: "correct horse"})
 }
 
-func TestCacheIsUsedOnlyWithRoom(t *testing.T) {
+func TestCacheIsUsedOnlyWithFreeSpace(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root to mount a tmpfs")
 	}
@@ -205,6 +205,28 @@ func TestChangeWithTheSameSizeAndTimeIsSaved(t *testing.T) {
 	wantError(t, r.Restore(t.Context(), "00000000", dir, nil), KindOther, "00000000")
 }
 
+func TestBackupsGoOnAfterTheRepositoryIsRepaired(t *testing.T) {
+	r, b := quick(t), source(t, db)
+	_, err := r.Backup(t.Context(), b)
+	must(t, err)
+	packs, _ := filepath.Glob(filepath.Join(r.Location, "data", "*", "*"))
+	sound := map[string][]byte{}
+	for _, pack := range packs {
+		sound[pack], err = os.ReadFile(pack)
+		must(t, errors.Join(err, os.Chmod(pack, 0o600), os.WriteFile(pack, make([]byte, len(sound[pack])), 0o600)))
+	}
+
+	r.CacheDir = t.TempDir() // as on a host that has not seen the first backup
+	_, err = r.Backup(t.Context(), b)
+	wantError(t, err, KindDamaged, "the previous backup")
+
+	for pack, content := range sound {
+		must(t, os.WriteFile(pack, content, 0o600))
+	}
+	_, err = r.Backup(t.Context(), b)
+	must(t, err)
+}
+
 func TestDamageFailsCheckAndRestore(t *testing.T) {
 	r, b := quick(t), source(t, db)
 	s, err := r.Backup(t.Context(), b)
@@ -241,20 +263,20 @@ func TestSnapshotSavedBeforeTheInterruptIsDropped(t *testing.T) {
 	must(t, err)
 	bad, err := r.Backup(t.Context(), source(t, db))
 	must(t, err)
-	r.dropIncomplete(t.Context(), bad, nil, &Error{})
+	r.forgetIncompleteSnapshot(t.Context(), bad, nil, &Error{})
 	if list, err := r.Snapshots(t.Context()); err != nil || len(list) != 1 || list[0].ID != good.ID {
 		t.Errorf("got %v, %v, want only %s", list, err, good.ID)
 	}
 }
 
-func TestWrongPassword(t *testing.T) {
+func TestWrongPasswordIsNamedInTheError(t *testing.T) {
 	r := quick(t)
 	r.Password = "not the password"
 	_, err := r.Backup(t.Context(), source(t, db))
 	wantError(t, err, KindPassword, "back up db/0 to "+r.Location+": the password is wrong; ")
 }
 
-func TestUnreachable(t *testing.T) {
+func TestUnreachableStorageIsReported(t *testing.T) {
 	r := quick(t)
 	address := restictest.Refusing(t)
 	r.Location = "rest:http://ann:hunter2@" + address + "/"

@@ -9,33 +9,35 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
 const (
-	// restic repeats a failed request for 15 minutes, with growing waits. It is stopped when it
-	// announces a wait above these limits: after about 5 s before any work, and 30 s during the work.
-	firstRetries = 3 * time.Second
-	laterRetries = 20 * time.Second
+	// restic repeats a failed request for 15 minutes, with growing waits. It is stopped when it announces a wait above these
+	// limits, which happens after about 5 s during a probe, and 30 s during the real work.
+	maxProbeRetryWait = 3 * time.Second
+	maxRetryWait      = 20 * time.Second
 
-	probeLimit = 40 * time.Second // for an answer to a probe
-	unlockTime = 10 * time.Second // between SIGINT and SIGKILL
+	probeTimeout   = 40 * time.Second // for an answer to a probe
+	interruptGrace = 10 * time.Second // between SIGINT and SIGKILL
 )
 
 // command is one run of restic.
 type command struct {
 	args     []string
 	dir      string
-	inUse    bool                                   // a program writes to the files in dir
+	inUse    *vanishedFileTracker                   // set if a program writes to the files in dir
 	urgent   bool                                   // run at normal priority
 	line     func(line []byte)                      // gets standard output; may be nil
 	raw      io.Writer                              // gets standard output in place of line; may be nil
@@ -43,16 +45,16 @@ type command struct {
 	maxLine  int                                    // 0: the default
 	progress func(done, total int64)
 
-	probe       bool          // run within probeLimit
-	keyless     bool          // run without the password, which saves the time to derive a key
-	unlocks     bool          // run under presumeAlive
-	longestWait time.Duration // 0: laterRetries
-	meter       *meter        // may be nil
+	probe       bool           // run within probeTimeout
+	keyless     bool           // run without the password, which saves the time to derive a key
+	unlocks     bool           // run under makeAllPidsSeemAlive
+	longestWait time.Duration  // 0: maxRetryWait
+	meter       *progressMeter // may be nil
 }
 
 var readConfig = []string{"cat", "config", "--no-lock"}
 
-// noPassword is in the words with which restic ends a keyless run that has found a repository.
+// noPassword is part of the message with which restic ends a run without a password, once it has found a repository.
 const noPassword = "empty password"
 
 // probe returns nil if the storage answers and has a repository.
@@ -64,28 +66,46 @@ func (r Repository) probe(ctx context.Context, longestWait time.Duration) *Error
 	return err
 }
 
-func (r Repository) probeAndRun(ctx context.Context, c command) *Error {
-	if err := r.verify(ctx); err != nil {
+func (r Repository) verifyAndRun(ctx context.Context, c command) *Error {
+	if err := r.verifyRepository(ctx); err != nil {
 		return err
 	}
 	return r.run(ctx, c)
 }
 
-// run runs a command. If it meets an expired lock, it removes all of those and tries once more.
+// run runs a restic command. If an expired lock blocks the command, run removes all expired locks and tries once more.
 func (r Repository) run(ctx context.Context, c command) *Error {
-	err := r.watched(ctx, c)
-	if err == nil || !err.expired {
-		return err
+	err := r.runWithWatchdog(ctx, c)
+	if err != nil && err.lockExpired {
+		_ = r.removeExpiredLocks(ctx, c.urgent) // the second try reports a lock that stays
+		err = r.runWithWatchdog(ctx, c)
 	}
-	_ = r.unlock(ctx, c.urgent) // the second try reports a lock that stays
-	return r.watched(ctx, c)
+	if err != nil && err.Kind == KindDamaged {
+		r.emptyCache()
+	}
+	return err
 }
 
-// exec runs restic once. An *Error as the cause of the context's end becomes the result.
+// emptyCache removes the files that restic has cached. restic caches a damaged file too, and would fail on it even after the
+// repository is repaired. The directories stay, because another restic may be writing to them.
+func (r Repository) emptyCache() {
+	if r.CacheDir == "" {
+		return
+	}
+	for _, pattern := range []string{"*/data/*/[0-9a-f]*", "*/index/[0-9a-f]*", "*/snapshots/[0-9a-f]*"} {
+		files, _ := fs.Glob(os.DirFS(r.CacheDir), pattern) // the pattern is valid
+		for _, file := range files {
+			_ = os.Remove(filepath.Join(r.CacheDir, file)) // the next failure tries again
+		}
+	}
+}
+
+// exec runs restic once. If ctx is cancelled with an *Error as its cause, exec returns that error.
 func (r Repository) exec(ctx context.Context, c command) *Error {
 	if err := r.validate(); err != nil {
 		return err
 	}
+
 	flags, cache := []string{"--no-cache"}, ""
 	if r.CacheDir != "" && durable.Free(r.CacheDir) >= cacheReserve {
 		flags, cache = []string{"--cache-dir=" + r.CacheDir, "--cleanup-cache"}, r.CacheDir
@@ -101,6 +121,7 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 		}
 		flags, inherit = append(flags, option), files
 	}
+
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	cmd := exec.CommandContext(ctx, "restic", append(flags, c.args...)...)
@@ -108,26 +129,31 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 	cmd.Cancel = func() error {
 		err := cmd.Process.Signal(os.Interrupt)
 		if err == nil { // restic needs CPU time to drop its lock, also on a busy host
-			schedule(cmd.Process.Pid, 0, ioprioDefault)
+			setPriority(cmd.Process.Pid, 0, ioprioDefault)
 		}
 		return err
 	}
-	cmd.WaitDelay = unlockTime
+	cmd.WaitDelay = interruptGrace
 	if c.keyless {
 		cmd.Env = r.environ("")
 	}
 	if c.probe {
 		cmd.WaitDelay = time.Second
-		defer time.AfterFunc(probeLimit, func() { stop(errSilent) }).Stop()
+		defer time.AfterFunc(probeTimeout, func() { stop(errNoAnswer) }).Stop()
 	}
-	said := complaints{longestWait: cmp.Or(c.longestWait, laterRetries)}
+
+	errLog := stderrLog{longestWait: cmp.Or(c.longestWait, maxRetryWait), dir: c.dir}
 	var verdict *Error
 	began, skipped := time.Now(), false
-	stdout := &lineWriter{most: cmp.Or(c.maxLine, maxLine), each: c.output}
-	stderr := &lineWriter{most: maxLine, each: func(line []byte) {
-		if c.inUse && vanished(line, c.dir, began) {
-			skipped = true
-		} else if err := said.add(line); err != nil && (verdict == nil || err.incomplete && !verdict.incomplete) {
+	stdout := &lineWriter{maxLen: cmp.Or(c.maxLine, maxLine), each: c.handleOutput}
+	stderr := &lineWriter{maxLen: maxLine, each: func(line []byte) {
+		var err *Error
+		if path, gone := vanishedPath(line, c.dir, began); gone && c.inUse != nil {
+			skipped, err = true, c.inUse.recordVanished(path, began)
+		} else {
+			err = errLog.add(line)
+		}
+		if err != nil && (verdict == nil || err.incomplete && !verdict.incomplete) {
 			verdict = err
 			stop(err)
 		}
@@ -137,46 +163,47 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 		cmd.Stdout = c.raw
 	}
 	if c.input != nil {
-		end, err := feed(ctx, cmd, c.input, stop)
+		end, err := feedStdin(ctx, cmd, c.input, stop)
 		if err != nil {
 			return &Error{Cause: "start restic: " + err.Error(), Remedy: "check the limit of open files"}
 		}
 		defer end()
 	}
+
 	err := runOnOwnThread(cmd, c)
 	stdout.flush()
 	stderr.flush()
 	switch {
-	case verdict != nil && (verdict.incomplete || verdict.kept):
+	case verdict != nil && (verdict.incomplete || verdict.removalRefused):
 		return verdict
 	case cmd.ProcessState != nil && (cmd.ProcessState.Success() || skipped && cmd.ProcessState.ExitCode() == exitIncomplete):
 		return nil
 	}
-	return explain(ctx, err, &said)
+	return explainFailure(ctx, err, &errLog)
 }
 
-// cacheReserve is the free room below which restic runs without its cache. It takes a cache that it
-// cannot write for a failing repository, and retries for a minute.
+// cacheReserve is the free disk space below which restic runs without its cache. restic mistakes a cache that it cannot
+// write for a failing repository, and retries for a minute.
 const cacheReserve = 64 << 20
 
-// exitIncomplete is the exit code of a backup that has left something out.
+// exitIncomplete is restic's exit code for a backup that could not read some files.
 const exitIncomplete = 3
 
-var errSilent = errors.New("no answer")
+var errNoAnswer = errors.New("no answer")
 
-// explain returns the reason for which restic has failed with err.
-func explain(ctx context.Context, err error, said *complaints) *Error {
+// explainFailure returns the reason why restic has failed with err.
+func explainFailure(ctx context.Context, err error, errLog *stderrLog) *Error {
 	var verdict *Error
 	var exit *exec.ExitError
 	switch cause := context.Cause(ctx); {
 	case errors.Is(err, exec.ErrNotFound):
 		return &Error{Kind: KindMissing, Cause: "restic is not installed", Remedy: "install the package restic on this host"}
 	case errors.As(err, &exit) && exit.ExitCode() == exitIncomplete:
-		return &Error{Cause: "restic has left something out: " + classify(said.lines).Cause, Remedy: remedySource, incomplete: true}
-	case errors.Is(cause, errSilent):
-		return said.silence(probeLimit)
+		return &Error{Cause: "restic has left something out: " + classifyStderr(errLog.lines).Cause, Remedy: remedySource, incomplete: true}
+	case errors.Is(cause, errNoAnswer):
+		return errLog.timeoutError(probeTimeout)
 	case errors.As(cause, &verdict):
-		copied := *verdict // a probe beside the command gets the same cause
+		copied := *verdict // a concurrent probe gets the same cause, and may change it
 		return &copied
 	case cause != nil:
 		return &Error{Cause: cause.Error(), err: ctx.Err()}
@@ -185,48 +212,49 @@ func explain(ctx context.Context, err error, said *complaints) *Error {
 	case !exit.Exited():
 		return &Error{Cause: "restic has ended by " + exit.String(), Remedy: "check whether this host has run out of memory"}
 	}
-	failure := classify(said.lines)
+	failure := classifyStderr(errLog.lines)
 	if failure.Remedy == remedyUnknown && !strings.Contains(failure.Cause, noPassword) {
-		return InstalledVersion(ctx).blame(failure)
+		return InstalledVersion(ctx).addUpgradeRemedy(failure)
 	}
 	return failure
 }
 
-// output takes a line of restic's standard output.
-func (c command) output(line []byte) {
+// handleOutput passes a line of restic's standard output to the command's meter, line callback and progress callback.
+func (c command) handleOutput(line []byte) {
 	if c.meter != nil {
-		c.meter.saw(line)
+		c.meter.noteLine(line)
 	}
 	if c.line != nil {
 		c.line(line)
 	}
-	var m message
+	var m jsonMessage
 	if c.progress != nil && line[0] == '{' && json.Unmarshal(line, &m) == nil && (m.Type == "status" || m.Type == "summary") {
 		done := max(m.Done, m.Restored, m.Processed)
 		c.progress(done, max(m.Total, done))
 	}
 }
 
-// runOnOwnThread runs cmd without the priority and the OOM protection of this process. The thread
-// lives as long as the child, because the kernel sends Pdeathsig when the thread ends.
+// runOnOwnThread runs cmd without the priority and the OOM protection of this process. The starting thread lives as long as
+// the child, because the kernel sends Pdeathsig when that thread ends.
 func runOnOwnThread(cmd *exec.Cmd, c command) error {
-	// A session of its own has no terminal to prompt on, and its own share under autogroup scheduling.
+	// A new session has no terminal to prompt on, and gets its own share under autogroup scheduling.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	result := make(chan error, 1)
 	go program.OwnThread(func() {
 		_, err := program.ConfineThread(program.Confinement{Plain: true})
-		if c.inUse {
-			followNoLinks(c.dir)
+		if c.inUse != nil {
+			remountNoSymlinkFollow(c.dir)
 		}
 		if err == nil && c.unlocks {
-			err = presumeAlive()
+			err = makeAllPidsSeemAlive()
 		}
+
 		if err == nil {
 			err = cmd.Start()
 		}
 		if err == nil {
-			demote(cmd.Process.Pid, c.urgent)
-			m := cmp.Or(c.meter, &meter{})
+			setChildOOMScoreAndPriority(cmd.Process.Pid, c.urgent)
+			m := cmp.Or(c.meter, &progressMeter{})
 			m.pid.Store(int64(cmd.Process.Pid))
 			err = cmd.Wait()
 			m.pid.Store(0)
@@ -236,16 +264,17 @@ func runOnOwnThread(cmd *exec.Cmd, c command) error {
 	return <-result
 }
 
-// demote lowers the priorities of a new child. The child is stopped meanwhile, so that no new thread
-// is missed. To lower the starting thread instead would let a busy host stall this process's runtime.
-func demote(pid int, urgent bool) {
+// setChildOOMScoreAndPriority resets the OOM score of a new child and, unless it is urgent, lowers its priorities. The child is stopped
+// meanwhile, so that no new thread is missed. Lowering the starting thread instead would let a busy host stall this
+// process's Go runtime.
+func setChildOOMScoreAndPriority(pid int, urgent bool) {
 	_ = unix.Kill(pid, unix.SIGSTOP)
 	for errors.Is(unix.Waitid(unix.P_PID, pid, new(unix.Siginfo), unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil), unix.EINTR) {
 		continue
 	}
 	program.ResetOOMScore(pid)
 	if !urgent {
-		schedule(pid, lowestNice, ioprioIdle)
+		setPriority(pid, lowestNice, ioprioIdle)
 	}
 	_ = unix.Kill(pid, unix.SIGCONT)
 }
@@ -257,9 +286,9 @@ const (
 	ioprioWhoPgrp = 2
 )
 
-// schedule sets the CPU and I/O priority of a child's process group. A host that refuses one of the
-// calls still gets its backup.
-func schedule(pid, nice int, ioprio uintptr) {
+// setPriority sets the CPU and I/O priority of a child's process group. Errors are ignored, so that a host that refuses one
+// of the calls still gets its backup.
+func setPriority(pid, nice int, ioprio uintptr) {
 	_ = unix.Setpriority(unix.PRIO_PGRP, pid, nice)
 	_, _, _ = unix.Syscall(unix.SYS_IOPRIO_SET, ioprioWhoPgrp, uintptr(pid), ioprio)
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", pid), fmt.Append(nil, nice), 0)

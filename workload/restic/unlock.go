@@ -11,13 +11,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// lockExpiry is the age at which restic takes a lock for dead. It renews its own every 5 minutes.
+// lockExpiry is the age at which restic considers a lock stale. A running restic renews its lock every 5 minutes.
 const lockExpiry = 30 * time.Minute
 
-// AwaitLock tries again every lockPoll, for lockWait.
+// AwaitLock retries every lockPoll, for at most lockWait.
 const (
 	lockPoll = 10 * time.Second
 	lockWait = 2 * time.Minute
@@ -29,28 +29,28 @@ func Locked(err error) bool {
 	return ok && e.Kind == KindLocked
 }
 
-// AwaitLock calls work. For a user's request, it retries while another restic locks the repository.
-// restic has --retry-lock only from 0.16 on.
+// AwaitLock calls work. If a user has requested the work, it retries for a while as long as another restic locks the
+// repository. restic itself has --retry-lock only from 0.16 on.
 func AwaitLock(ctx context.Context, requested bool, work func() error) error {
 	for end := time.Now().Add(lockWait); ; {
-		if err := work(); !requested || !Locked(err) || !time.Now().Before(end) || !pause.For(ctx, lockPoll) {
+		if err := work(); !requested || !Locked(err) || !time.Now().Before(end) || !sleep.For(ctx, lockPoll) {
 			return err
 		}
 	}
 }
 
-// unlock removes the expired locks.
-func (r Repository) unlock(ctx context.Context, urgent bool) *Error {
-	return r.watched(ctx, command{args: []string{"unlock"}, urgent: urgent, unlocks: true})
+// removeExpiredLocks removes the expired locks.
+func (r Repository) removeExpiredLocks(ctx context.Context, urgent bool) *Error {
+	return r.runWithWatchdog(ctx, command{args: []string{"unlock"}, urgent: urgent, unlocks: true})
 }
 
-// presumeAlive makes every process seem alive to the children of the calling thread, which must end
-// with them. So `restic unlock` removes only expired locks.
+// makeAllPidsSeemAlive installs a seccomp filter that makes every process seem alive to the children of the calling thread. That
+// thread must end with them. As a result, `restic unlock` removes only expired locks.
 //
-// restic also removes a lock with this host's name if SIGHUP to the lock's pid fails. Cloned machines
-// have equal names, and after a reboot the pid is a stranger's. A UTS namespace would need root, and
-// the agent's unit forbids sethostname.
-func presumeAlive() error {
+// Without the filter, restic also removes a lock with this host's name if SIGHUP to the lock's pid fails. But cloned
+// machines have equal names, and after a reboot the pid belongs to another process. A UTS namespace would need root, and the
+// agent's unit forbids sethostname.
+func makeAllPidsSeemAlive() error {
 	const (
 		load, equal, above, answer = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ, unix.BPF_JMP | unix.BPF_JGT, unix.BPF_RET
 		number, secondArgument     = 0, 24 // in struct seccomp_data
@@ -65,6 +65,7 @@ func presumeAlive() error {
 		{Code: answer, K: unix.SECCOMP_RET_ERRNO}, // SIGHUP or no signal: succeed, and send nothing
 		{Code: answer, K: unix.SECCOMP_RET_ALLOW},
 	}
+
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("set no_new_privs: %w", err)
 	}

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -43,7 +43,7 @@ func TestUnlockRemovesOnlyExpiredLocks(t *testing.T) {
 	waittest.Until(t, "the stop", func() bool { st, _ := program.ReadStat(stranger.Pid); return st.State == 'T' })
 	living := locks(r)
 	must(t, os.CopyFS(r.Location+"/locks", os.DirFS("testdata/expired")))
-	if err := r.unlock(t.Context(), true); err != nil || !slices.Equal(locks(r), living) {
+	if err := r.removeExpiredLocks(t.Context(), true); err != nil || !slices.Equal(locks(r), living) {
 		t.Errorf("%v; the locks %v are left, want %v", err, locks(r), living)
 	}
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", stranger.Pid))

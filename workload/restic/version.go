@@ -14,15 +14,16 @@ type Version struct{ Major, Minor, Patch int }
 
 const (
 	supportedMinor = 14
-	// taggingMinor is the first release that splits tags. No list would show a backup of an earlier one.
+	// taggingMinor is the first minor release of restic that splits tags at commas. A backup by an earlier release would not
+	// show up in any list.
 	taggingMinor = 12
-	// RemedyOld is the remedy for a Version that is Old.
+	// RemedyOld is the advice for a host whose restic is too old.
 	RemedyOld = "install restic 0.14 or later"
 )
 
 // InstalledVersion asks the restic in PATH for its version.
 func InstalledVersion(ctx context.Context) (v Version) {
-	ctx, cancel := context.WithTimeout(ctx, probeLimit)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "restic", "version")
 	cmd.Dir, cmd.Env, cmd.WaitDelay = "/", Repository{}.environ(""), time.Second
@@ -34,14 +35,14 @@ func InstalledVersion(ctx context.Context) (v Version) {
 }
 
 // Old reports whether v is known to be older than the releases that this package supports.
-func (v Version) Old() bool { return v.below(supportedMinor) }
+func (v Version) Old() bool { return v.isBelow(supportedMinor) }
 
-func (v Version) below(minor int) bool { return v != Version{} && v.Major == 0 && v.Minor < minor }
+func (v Version) isBelow(minor int) bool { return v != Version{} && v.Major == 0 && v.Minor < minor }
 
 func (v Version) String() string { return fmt.Sprintf("%d.%d.%d", v.Major, v.Minor, v.Patch) }
 
-// blame names an old restic in a failure that has no known cause.
-func (v Version) blame(e *Error) *Error {
+// addUpgradeRemedy sets the remedy of e to upgrading restic, if v is too old. It is for failures without a known cause.
+func (v Version) addUpgradeRemedy(e *Error) *Error {
 	if v.Old() {
 		e.Remedy = fmt.Sprintf("this host has restic %v; %s", v, RemedyOld)
 	}

@@ -52,25 +52,25 @@ func TestSlowRunGoesOn(t *testing.T) {
 	must(t, err)
 	must(t, cmd.Start())
 	defer func() { in.Close(); cmd.Wait() }()
-	var m meter
+	var m progressMeter
 	m.pid.Store(int64(cmd.Process.Pid))
-	m.schedule(0, ioprioIdle)
+	m.setPriority(0, ioprioIdle)
 
 	looks, raised := 0, 0
 	var r Repository // its probes fail, but not as unreachable
 	r.wait = func(context.Context, time.Duration) bool {
 		looks++
-		m.saw(fmt.Appendf(nil, `{"message_type":"status","seconds_elapsed":%d,"bytes_done":%d}`, looks, min(looks/(stallLooks-1), 3)))
+		m.noteLine(fmt.Appendf(nil, `{"message_type":"status","seconds_elapsed":%d,"bytes_done":%d}`, looks, min(looks/(stallChecks-1), 3)))
 		if class, _, _ := unix.Syscall(unix.SYS_IOPRIO_GET, 1, uintptr(cmd.Process.Pid), 0); class != ioprioIdle {
 			raised++
 		}
-		if looks == 4*(stallLooks-1) || looks == 5*(stallLooks-1) {
-			fmt.Fprintln(in, leastBytes)
+		if looks == 4*(stallChecks-1) || looks == 5*(stallChecks-1) {
+			fmt.Fprintln(in, minProgressBytes)
 			bufio.NewReader(out).ReadString('\n')
 		}
-		return looks < 10*stallLooks
+		return looks < 10*stallChecks
 	}
-	if err := r.watch(t.Context(), command{meter: &m}); err == nil || looks != 5*(stallLooks-1)+stallLooks {
+	if err := r.watchForStall(t.Context(), command{meter: &m}); err == nil || looks != 5*(stallChecks-1)+stallChecks {
 		t.Errorf("after %d looks: %v", looks, err)
 	}
 	if raised < looks/3 || raised > looks/2 {

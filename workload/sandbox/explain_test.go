@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestExplain(t *testing.T) {
+func TestExplainExit(t *testing.T) {
 	const trace = `panic: runtime error: invalid memory address or nil pointer dereference
 [signal SIGSEGV: segmentation violation code=0x1 addr=0x0 pc=0x47]
 
@@ -31,7 +31,7 @@ main.main()
 		{syscall.WaitStatus(syscall.SIGSEGV), "", "it was ended by signal 11 (segmentation fault)"},
 		{syscall.WaitStatus(syscall.SIGSEGV), "memory allocation of 8 bytes failed\n", "it used more than 1000 bytes of memory"},
 	} {
-		if got := explain(c.status, c.stderr, Limits{Memory: 1000}).Error(); got != c.want {
+		if got := explainExit(c.status, c.stderr, Limits{Memory: 1000}).Error(); got != c.want {
 			t.Errorf("got  %s\nwant %s", got, c.want)
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// harmless are the calls that a program may make with any arguments. None takes a path, makes a
-// socket or changes another process.
-var harmless = []uint32{
+// harmlessCalls are the system calls that a program may make with any arguments. None takes a path, makes a socket or
+// changes another process.
+var harmlessCalls = []uint32{
 	unix.SYS_READ, unix.SYS_READV, unix.SYS_WRITE, unix.SYS_WRITEV, unix.SYS_CLOSE, unix.SYS_LSEEK, unix.SYS_FSTAT,
 	unix.SYS_PIPE2, unix.SYS_EVENTFD2, unix.SYS_EPOLL_CREATE1, unix.SYS_EPOLL_CTL, unix.SYS_EPOLL_PWAIT, unix.SYS_PPOLL,
 	unix.SYS_BRK, unix.SYS_MUNMAP, unix.SYS_MPROTECT, unix.SYS_MADVISE,
@@ -23,21 +23,23 @@ var harmless = []uint32{
 
 // Verdicts of the filter.
 const (
-	allow   = unix.SECCOMP_RET_ALLOW
-	kill    = unix.SECCOMP_RET_KILL_PROCESS // by SIGSYS
-	refuse  = unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM)
-	unknown = unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS) // a C library then tries an older call
+	verdictAllow   = unix.SECCOMP_RET_ALLOW
+	verdictKill    = unix.SECCOMP_RET_KILL_PROCESS // by SIGSYS
+	verdictRefuse  = unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM)
+	verdictUnknown = unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS) // a C library then tries an older call
 )
 
-// condition holds if the masked word at an offset of struct seccomp_data has a value.
-type condition struct{ offset, mask, value uint32 }
+// seccompCondition is a test of the seccomp filter: the word at offset in struct seccomp_data, masked with mask, must equal value.
+type seccompCondition struct{ offset, mask, value uint32 }
 
-// filter returns the seccomp program. The first rule that matches a call decides.
-func filter(key uint64) (code []unix.SockFilter) {
+// seccompFilter returns the sandbox's seccomp program. The first rule that matches a system call decides. The filter
+// allows execveat only if its sixth argument, which the kernel ignores, equals execKey; any other exec kills the process.
+// So the one exec that starts the program passes, and the program, which does not know execKey, cannot execute another.
+func seccompFilter(execKey uint64) (code []unix.SockFilter) {
 	const all, number, arch, args = 1<<32 - 1, 0, 4, 16
-	rule := func(verdict uint32, calls []uint32, conditions ...condition) {
+	rule := func(verdict uint32, calls []uint32, conditions ...seccompCondition) {
 		for _, call := range calls {
-			checks := append([]condition{{arch, all, auditArch}, {number, all, call}}, conditions...)
+			checks := append([]seccompCondition{{arch, all, auditArch}, {number, all, call}}, conditions...)
 			for i, c := range checks {
 				code = append(code,
 					unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: c.offset},
@@ -47,13 +49,14 @@ func filter(key uint64) (code []unix.SockFilter) {
 			code = append(code, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: verdict})
 		}
 	}
+
 	const thread = unix.CLONE_THREAD | unix.CLONE_FILES
-	rule(allow, slices.Concat(harmless, archHarmless))
-	rule(allow, []uint32{unix.SYS_CLONE}, condition{args, thread, thread})
-	rule(allow, []uint32{unix.SYS_MMAP}, condition{args + 3*8, unix.MAP_SHARED | unix.MAP_GROWSDOWN | unix.MAP_HUGETLB, 0}) // RLIMIT_DATA counts none of these
-	rule(allow, []uint32{unix.SYS_FCNTL}, condition{args + 1*8, all &^ 3, 0})                                               // F_DUPFD to F_GETFL
-	rule(allow, []uint32{unix.SYS_EXECVEAT}, condition{args + 5*8, all, uint32(key)}, condition{args + 5*8 + 4, all, uint32(key >> 32)})
-	rule(kill, append([]uint32{unix.SYS_CLONE, unix.SYS_EXECVE, unix.SYS_EXECVEAT}, archForks...))
-	rule(refuse, []uint32{unix.SYS_OPENAT, unix.SYS_SOCKET, unix.SYS_MMAP})
-	return append(code, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unknown})
+	rule(verdictAllow, slices.Concat(harmlessCalls, archHarmless))
+	rule(verdictAllow, []uint32{unix.SYS_CLONE}, seccompCondition{args, thread, thread})
+	rule(verdictAllow, []uint32{unix.SYS_MMAP}, seccompCondition{args + 3*8, unix.MAP_SHARED | unix.MAP_GROWSDOWN | unix.MAP_HUGETLB, 0}) // RLIMIT_DATA counts none of these
+	rule(verdictAllow, []uint32{unix.SYS_FCNTL}, seccompCondition{args + 1*8, all &^ 3, 0})                                               // F_DUPFD to F_GETFL
+	rule(verdictAllow, []uint32{unix.SYS_EXECVEAT}, seccompCondition{args + 5*8, all, uint32(execKey)}, seccompCondition{args + 5*8 + 4, all, uint32(execKey >> 32)})
+	rule(verdictKill, append([]uint32{unix.SYS_CLONE, unix.SYS_EXECVE, unix.SYS_EXECVEAT}, archForks...))
+	rule(verdictRefuse, []uint32{unix.SYS_OPENAT, unix.SYS_SOCKET, unix.SYS_MMAP})
+	return append(code, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: verdictUnknown})
 }

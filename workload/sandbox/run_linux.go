@@ -23,9 +23,9 @@ type executable struct{ file *os.File }
 
 func newExecutable() (*executable, error) {
 	const flags = unix.MFD_CLOEXEC | unix.MFD_ALLOW_SEALING
-	fd, err := unix.MemfdCreate(name, flags|unix.MFD_EXEC)
+	fd, err := unix.MemfdCreate(processName, flags|unix.MFD_EXEC)
 	if errors.Is(err, unix.EINVAL) { // before Linux 6.3
-		fd, err = unix.MemfdCreate(name, flags)
+		fd, err = unix.MemfdCreate(processName, flags)
 	}
 	if errors.Is(err, unix.EACCES) {
 		err = fmt.Errorf("%w; set the sysctl vm.memfd_noexec to 0 or 1", err)
@@ -33,7 +33,7 @@ func newExecutable() (*executable, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make an executable file in memory: %w", err)
 	}
-	return &executable{os.NewFile(uintptr(fd), name)}, nil
+	return &executable{os.NewFile(uintptr(fd), processName)}, nil
 }
 
 func (e *executable) seal() error {
@@ -54,6 +54,7 @@ func (e *executable) run(ctx context.Context, stdin io.Reader, stdout, stderr io
 		}
 	}
 	ours[0], theirs[0] = theirs[0], ours[0]
+
 	done := make(chan struct{})
 	go program.OwnThread(func() {
 		defer close(done)
@@ -64,6 +65,7 @@ func (e *executable) run(ctx context.Context, stdin io.Reader, stdout, stderr io
 		}
 		closeAll(&theirs)
 		defer context.AfterFunc(ctx, func() { closeAll(&ours) })() // without a filter, a child could hold the pipes
+
 		var streams sync.WaitGroup
 		var cut error
 		streams.Go(func() { _, _ = io.Copy(ours[0], stdin); ours[0].Close() }) // a program need not read its input
@@ -80,14 +82,14 @@ func (e *executable) run(ctx context.Context, stdin io.Reader, stdout, stderr io
 
 func closeAll(files *[3]*os.File) {
 	for _, f := range files {
-		f.Close() // a nil or closed file is refused
+		f.Close() // closing a nil or closed file is harmless
 	}
 }
 
 // memoryInterval is the time between two measurements of a program's memory.
 const memoryInterval = 5 * time.Millisecond
 
-// supervise reaps a process. It kills the process first if ctx ends or the process uses too much memory.
+// supervise waits for a process and reaps it. It kills the process if ctx ends or the process uses too much memory.
 func supervise(ctx context.Context, process *os.Process, limits Limits) (syscall.WaitStatus, error) {
 	var state *os.ProcessState
 	ended := make(chan error)
@@ -96,6 +98,7 @@ func supervise(ctx context.Context, process *os.Process, limits Limits) (syscall
 		state, err = process.Wait()
 		ended <- err
 	}()
+
 	tick := time.NewTicker(memoryInterval)
 	defer tick.Stop()
 	var reason error

@@ -28,7 +28,7 @@ type Limits struct {
 	Output int           // in bytes, of standard output and of standard error each; zero: 2 MiB
 }
 
-// The phrases of Unenforced.
+// The phrases by which Unenforced names the parts of the isolation.
 const (
 	ownUser     = "an unprivileged user of its own"
 	emptyRoot   = "an empty root directory"
@@ -37,7 +37,7 @@ const (
 	memoryLimit = "the limit on memory"
 )
 
-// Program is a private copy of an executable.
+// Program is an executable that was loaded for running in the sandbox. It has a private duplicate of the file.
 type Program struct {
 	mu   sync.RWMutex // each run holds it for reading
 	file *executable  // nil after Close
@@ -49,21 +49,22 @@ func Load(r io.Reader) (*Program, error) {
 	if err != nil {
 		return nil, fmt.Errorf("it cannot be loaded: %w", err)
 	}
-	if err := file.fill(r); err != nil {
+	if err := file.load(r); err != nil {
 		_ = file.close()
 		return nil, err
 	}
 	return &Program{file: file}, nil
 }
 
-func (e *executable) fill(r io.Reader) error {
+func (e *executable) load(r io.Reader) error {
 	n, err := io.Copy(e.file, io.LimitReader(r, MaxProgram+1))
 	if err != nil {
 		return fmt.Errorf("it cannot be loaded: %w", err)
 	}
 	if n > MaxProgram {
-		return fmt.Errorf("it is larger than %s; strip it (Go: -ldflags='-s -w')", size(MaxProgram))
+		return fmt.Errorf("it is larger than %s; strip it (Go: -ldflags='-s -w')", formatSize(MaxProgram))
 	}
+
 	arch, err := Arch(e.file)
 	switch {
 	case err != nil && runtime.GOOS == "linux": // other systems have formats of their own
@@ -77,7 +78,7 @@ func (e *executable) fill(r io.Reader) error {
 	return nil
 }
 
-// Close waits for the runs in progress, and frees the copy.
+// Close waits for the runs in progress, and frees the loaded executable.
 func (p *Program) Close() (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,14 +96,16 @@ func (p *Program) Run(ctx context.Context, input []byte, limits Limits) (output 
 	if p.file == nil {
 		return nil, errors.New("it is closed")
 	}
+
 	limits = Limits{cmp.Or(limits.Time, time.Second), cmp.Or(limits.Memory, 256<<20), cmp.Or(limits.Output, 2<<20)}
 	running, kill := context.WithTimeoutCause(ctx, limits.Time, fmt.Errorf("it ran for more than %s", limits.Time))
 	defer kill()
-	stdout, stderr := &capture{limit: limits.Output, kill: kill}, &capture{limit: limits.Output, kill: kill}
+	stdout, stderr := &outputCapture{limit: limits.Output, kill: kill}, &outputCapture{limit: limits.Output, kill: kill}
 	status, err := p.file.run(running, bytes.NewReader(input), stdout, stderr, limits)
+
 	switch {
 	case stdout.full || stderr.full: // perhaps with the trace that follows a fatal error
-		return nil, cmp.Or(exhausted(string(stderr.data), limits), fmt.Errorf("it printed more than %s", size(int64(limits.Output))))
+		return nil, cmp.Or(limitErrorIn(string(stderr.data), limits), fmt.Errorf("it printed more than %s", formatSize(int64(limits.Output))))
 	case err == nil && status.ExitStatus() == 0:
 		return stdout.data, nil
 	case ctx.Err() != nil:
@@ -110,20 +113,21 @@ func (p *Program) Run(ctx context.Context, input []byte, limits Limits) (output 
 	case err != nil:
 		return nil, err
 	}
-	return nil, explain(status, string(stderr.data), limits)
+	return nil, explainExit(status, string(stderr.data), limits)
 }
 
-// environment returns the whole environment of a program. It makes Go collect garbage before the limit.
+// environment returns the whole environment of a sandboxed program. It makes the Go runtime collect garbage before the
+// memory limit is reached.
 func (l Limits) environment() []string {
 	return []string{"GOMAXPROCS=1", "GOMEMLIMIT=" + strconv.FormatInt(l.Memory/4*3, 10)}
 }
 
 func (l Limits) memoryError() error {
-	return fmt.Errorf("it used more than %s of memory", size(l.Memory))
+	return fmt.Errorf("it used more than %s of memory", formatSize(l.Memory))
 }
 
-// capture keeps one stream of a program, and kills the program when the stream exceeds the limit.
-type capture struct {
+// outputCapture collects stdout or stderr of a program, and kills the program when the output exceeds the limit.
+type outputCapture struct {
 	data  []byte
 	limit int
 	full  bool
@@ -131,7 +135,7 @@ type capture struct {
 }
 
 // Write implements io.Writer.
-func (c *capture) Write(p []byte) (int, error) {
+func (c *outputCapture) Write(p []byte) (int, error) {
 	if len(p) > c.limit-len(c.data) {
 		c.full = true
 		c.kill()
@@ -141,7 +145,7 @@ func (c *capture) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func size(n int64) string {
+func formatSize(n int64) string {
 	if n%(1<<20) == 0 {
 		return fmt.Sprintf("%d MiB", n>>20)
 	}

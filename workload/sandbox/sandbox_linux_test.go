@@ -24,9 +24,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/spawn"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/spawn"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -88,7 +88,7 @@ func expect(t *testing.T, p *Program, limits Limits, input, want string) {
 }
 
 func needRoot(t *testing.T) {
-	if _, err := mountEmpty(); err != nil || os.Geteuid() != 0 {
+	if _, err := mountEmptyTmpfs(); err != nil || os.Geteuid() != 0 {
 		t.Skip("needs root that may mount")
 	}
 }
@@ -143,7 +143,7 @@ func TestRun(t *testing.T) {
 	expect(t, p, patient, "echo", "it is closed")
 }
 
-func TestDefaultTime(t *testing.T) {
+func TestDefaultTimeLimit(t *testing.T) {
 	expect(t, load(t, guestPath(t)), Limits{}, "hang", "it ran for more than 1s")
 }
 
@@ -188,7 +188,7 @@ func awaitGuest(t *testing.T, parent int) (guest int) {
 		return slices.ContainsFunc(children(parent), func(pid int) bool {
 			guest = pid
 			args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-			return string(args) == name+"\x00"
+			return string(args) == processName+"\x00"
 		})
 	})
 	return guest
@@ -294,8 +294,8 @@ func withoutCall(number uint32) error {
 	code := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: number, Jf: 1},
-		{Code: unix.BPF_RET | unix.BPF_K, K: unknown},
-		{Code: unix.BPF_RET | unix.BPF_K, K: allow},
+		{Code: unix.BPF_RET | unix.BPF_K, K: verdictUnknown},
+		{Code: unix.BPF_RET | unix.BPF_K, K: verdictAllow},
 	}
 	return new(spawn.Script).Add("filter", unix.SYS_PRCTL, unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, &unix.SockFprog{Len: 4, Filter: &code[0]}).Run()
 }

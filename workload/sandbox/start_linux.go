@@ -15,14 +15,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/spawn"
+	"github.com/ganglion-mesh/ganglion/internal/lib/spawn"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
 const (
-	name = "ganglion-program" // in the list of processes
+	processName = "ganglion-program" // the name in the list of processes
 
-	// Programs run as users below those of hooks and apps.
+	// Sandboxed programs run with uids below those of hooks and apps.
 	firstUID, uids = 790_000, 9000
 	nobody         = 65534
 
@@ -33,21 +33,24 @@ const (
 	dataSlack, addressSlack = 64 << 20, 2 << 30
 )
 
-// isolation has the parts of the isolation that depend on the rights of this process and on its kernel.
+// isolation says which optional parts of the sandbox are used. They depend on the privileges of this process and on its
+// kernel.
 type isolation struct {
-	user, nobody bool // nobody: in a user namespace that lacks the private users
+	user, nobody bool // run as a private user; or as nobody, in a user namespace that lacks those uids
 	pids, filter bool
 	root         *os.File // an empty read-only directory, or nil
 }
 
-// available tries each part once. Only a refusal turns a part off. After any other failure the part
-// stays on, so that a shortage of memory or descriptors never weakens later runs.
-func available() (isolation, error) {
+// probeIsolation finds out which parts of the sandbox work here, and caches the result. Only a refusal by the kernel
+// turns a part off. Any other failure is returned and not cached, so that a shortage of memory or descriptors never
+// weakens later runs.
+func probeIsolation() (isolation, error) {
 	probed.Lock()
 	defer probed.Unlock()
 	if probed.done {
 		return probed.isolation, nil
 	}
+
 	var failure error
 	allowed := func(err error) bool {
 		errno, _ := errors.AsType[syscall.Errno](err)
@@ -56,9 +59,10 @@ func available() (isolation, error) {
 		}
 		return err == nil
 	}
-	i := isolation{user: allowed(isolation{user: true}.try()), pids: allowed(isolation{pids: true}.try()), filter: allowed(isolation{filter: true}.try())}
-	i.nobody = !i.user && allowed(isolation{nobody: true}.try())
-	if root, err := mountEmpty(); allowed(err) && allowed(isolation{root: root}.try()) && failure == nil {
+
+	i := isolation{user: allowed(isolation{user: true}.probe()), pids: allowed(isolation{pids: true}.probe()), filter: allowed(isolation{filter: true}.probe())}
+	i.nobody = !i.user && allowed(isolation{nobody: true}.probe())
+	if root, err := mountEmptyTmpfs(); allowed(err) && allowed(isolation{root: root}.probe()) && failure == nil {
 		i.root = root
 	} else {
 		root.Close()
@@ -75,7 +79,7 @@ var probed struct {
 
 // Unenforced returns the parts of the isolation that this process cannot enforce, as short phrases.
 func Unenforced() (phrases []string) {
-	i, err := available()
+	i, err := probeIsolation()
 	for phrase, enforced := range map[string]bool{ownUser: i.user, emptyRoot: i.root != nil, ownPIDs: i.pids, noAccess: i.filter} {
 		if !enforced && err == nil { // after an error no program starts
 			phrases = append(phrases, phrase)
@@ -85,8 +89,8 @@ func Unenforced() (phrases []string) {
 	return phrases
 }
 
-// mountEmpty returns an empty read-only file system that is in no table of mounts.
-func mountEmpty() (*os.File, error) {
+// mountEmptyTmpfs returns an empty read-only file system that is not attached to any mount table.
+func mountEmptyTmpfs() (*os.File, error) {
 	config, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
 	if err != nil {
 		return nil, err
@@ -102,11 +106,11 @@ func mountEmpty() (*os.File, error) {
 	return os.NewFile(uintptr(fd), "empty root"), nil
 }
 
-// try starts a process that enters the isolation and exits.
-func (i isolation) try() error {
+// probe starts a process that enters the isolation and exits, to check that the kernel allows it.
+func (i isolation) probe() error {
 	var s spawn.Script
-	i.enter(&s)
-	i.restrict(&s, 0)
+	i.addConfinementSyscalls(&s)
+	i.addSeccompFilter(&s, 0)
 	s.Add("exit", unix.SYS_EXIT_GROUP, 0)
 	process, err := i.spawn(&s)
 	if err == nil {
@@ -124,8 +128,8 @@ func (i isolation) spawn(s *spawn.Script) (*os.Process, error) {
 	return os.FindProcess(pid)
 }
 
-// enter adds the calls that need privileges, and then drops all privileges.
-func (i isolation) enter(s *spawn.Script) {
+// addConfinementSyscalls adds the system calls that change the root directory and the user, and then drop all privileges.
+func (i isolation) addConfinementSyscalls(s *spawn.Script) {
 	if i.root != nil {
 		s.Add("enter the empty root", unix.SYS_FCHDIR, i.root.Fd())
 		s.Add("change the root", unix.SYS_CHROOT, ".")
@@ -143,38 +147,42 @@ func (i isolation) enter(s *spawn.Script) {
 	s.Add("forbid new privileges", unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1)
 }
 
-// restrict adds the filter. Only an exec that passes the key follows it.
-func (i isolation) restrict(s *spawn.Script, key uint64) {
+// addSeccompFilter adds the system call that loads the seccomp filter. After it, only an exec that passes execKey succeeds.
+func (i isolation) addSeccompFilter(s *spawn.Script, execKey uint64) {
 	if i.filter {
-		code := filter(key)
+		code := seccompFilter(execKey)
 		s.Add("filter system calls", unix.SYS_PRCTL, unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, &unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]})
 	}
 }
 
-// start starts the program. It confines the calling thread, which must end after the program.
+// start starts the program in the sandbox. It changes attributes of the calling thread, which must outlive the program
+// and then end.
 func (e *executable) start(streams [3]*os.File, limits Limits) (*os.Process, error) {
-	i, err := available()
+	i, err := probeIsolation()
 	if err != nil {
 		return nil, err
 	}
 	if _, err := program.ConfineThread(program.Confinement{Plain: true}); err != nil { // for a normal priority
 		return nil, err
 	}
+
 	var s spawn.Script
 	s.Add("start a session", unix.SYS_SETSID)
 	for to, from := range streams {
 		s.Add("connect a standard stream", unix.SYS_DUP3, from.Fd(), to, 0)
 	}
-	i.enter(&s)
+	i.addConfinementSyscalls(&s)
 	s.Add("tie the process to its parent", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, unix.SIGKILL) // a change of user clears it
+
 	fd, key := e.file.Fd(), rand.Uint64()
 	s.Add("close the agent's files", unix.SYS_CLOSE_RANGE, 3, fd-1, 0).Tolerate(unix.EINVAL) // the range may be empty
 	s.Add("close the agent's files", unix.SYS_CLOSE_RANGE, fd+1, math.MaxInt32, 0)
 	for resource, n := range i.rlimits(limits) { // refused only if the limit is lower already
 		s.Add("set a limit", unix.SYS_PRLIMIT64, 0, resource, &unix.Rlimit{Cur: n, Max: n}, 0).Tolerate(unix.EPERM)
 	}
-	i.restrict(&s, key)
-	s.Add("execute", unix.SYS_EXECVEAT, fd, "", s.Strings("execute", []string{name}), s.Strings("execute", limits.environment()), unix.AT_EMPTY_PATH, key)
+
+	i.addSeccompFilter(&s, key)
+	s.Add("execute", unix.SYS_EXECVEAT, fd, "", s.Strings("execute", []string{processName}), s.Strings("execute", limits.environment()), unix.AT_EMPTY_PATH, key)
 	process, err := i.spawn(&s)
 	if err == nil {
 		program.ResetOOMScore(process.Pid)

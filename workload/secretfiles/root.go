@@ -16,12 +16,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// DefaultRoot is the root for the agent of a host.
+// DefaultRoot is the directory in which a host's main agent keeps the secrets of its copies.
 const DefaultRoot = "/run/ganglion/secrets"
 
-// Roots returns the possible roots for the agent of a data directory, the best first.
-// Only the host's main agent may use DefaultRoot, because other agents can have copies of the same
-// names. /dev/shm is for an agent that is not root, and for containers whose /run is on a disk.
+// Roots returns the directories in which the agent of a data directory may keep secrets, the best first. Only the host's
+// main agent may use DefaultRoot, because other agents can have copies of the same names. /dev/shm is for an agent that
+// is not root, and for containers whose /run is on a disk.
 func Roots(dataDir string, main bool) []string {
 	sum := sha256.Sum256([]byte(filepath.Clean(dataDir)))
 	tag := hex.EncodeToString(sum[:6])
@@ -38,15 +38,15 @@ func Roots(dataDir string, main bool) []string {
 // RemoveAll removes the secrets of an agent other than the main one, after its copies were killed.
 func RemoveAll(dataDir string) (err error) {
 	for _, root := range Roots(dataDir, false) {
-		if checkOwn(root) == nil {
+		if checkAgentDir(root) == nil {
 			err = errors.Join(err, os.RemoveAll(root))
 		}
 	}
 	return err
 }
 
-// choose returns the first of roots that lies in memory.
-func choose(roots []string) (string, error) {
+// chooseRoot returns the first of roots that is on a tmpfs or a ramfs.
+func chooseRoot(roots []string) (string, error) {
 	for _, root := range roots {
 		if inMemory(root) {
 			return root, nil
@@ -70,22 +70,23 @@ func makeRoot(root string) error {
 	if err := program.MountPoint(filepath.Dir(root)); err != nil {
 		return err
 	}
-	return makeOwn(root)
+	return makeAgentDir(root)
 }
 
-// makeOwn makes a directory that copies may pass through but not list.
-func makeOwn(dir string) error {
+// makeAgentDir makes a directory of the agent's user, which copies may traverse but not list.
+func makeAgentDir(dir string) error {
 	if err := ignoreExist(os.Mkdir(dir, 0o711)); err != nil {
 		return err
 	}
-	if err := checkOwn(dir); err != nil {
+	if err := checkAgentDir(dir); err != nil {
 		return err
 	}
 	return os.Chmod(dir, 0o711) //nolint:gosec // the umask may have cut it
 }
 
-// checkOwn refuses a link, and a directory of another user. Anybody can make one in /dev/shm.
-func checkOwn(dir string) error {
+// checkAgentDir returns an error if dir is a symlink or belongs to another user. Anybody could have made it, if it is in
+// /dev/shm.
+func checkAgentDir(dir string) error {
 	info, err := os.Lstat(dir)
 	if err != nil {
 		return err

@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Users provides the owners of the files.
+// Users provides the users who own the secret files of copies.
 type Users interface {
 	// Reserve returns the user that a copy runs as. The ids stay that copy's until Release.
 	Reserve(ctx context.Context, spec workload.Spec) (uid, gid int, err error)
@@ -28,13 +28,13 @@ type Store struct {
 	err   error // why there is no root
 	users Users
 
-	mu sync.Mutex // held while directories above those of copies are made or removed
+	mu sync.Mutex // held while the parents of the copies' directories are made or removed
 }
 
 // New returns a store in the first of roots that lies in memory. It creates nothing.
 func New(roots []string, users Users) *Store {
 	s := &Store{users: users}
-	s.root, s.err = choose(roots)
+	s.root, s.err = chooseRoot(roots)
 	return s
 }
 
@@ -52,13 +52,15 @@ func (s *Store) Write(ctx context.Context, spec workload.Spec) error {
 	if err := s.makeDir(dir); err != nil { // first, so that List finds a reserved user after a crash
 		return fmt.Errorf("write the secrets of %s: %w", spec.ID, err)
 	}
+
 	uid, gid, err := s.users.Reserve(ctx, spec)
 	if err != nil {
 		return err
 	}
-	err = fill(dir, spec.Secrets, uid, gid, 0o400)
+
+	err = writeSecrets(dir, spec.Secrets, uid, gid, 0o400)
 	if err == nil && spec.Container.OwnNetwork() {
-		err = fillOpen(OpenDir(dir), spec.Secrets)
+		err = writeOpenSecrets(OpenDir(dir), spec.Secrets)
 	} else if err == nil {
 		err = os.RemoveAll(dir + openSuffix) // of an earlier version
 	}
@@ -68,7 +70,7 @@ func (s *Store) Write(ctx context.Context, spec workload.Spec) error {
 	return nil
 }
 
-// filesSuffix follows the name of a copy's directory in the name of the directory of ReserveFiles.
+// filesSuffix is appended to a copy's secrets directory to name the directory that ReserveFiles returns.
 const filesSuffix = ".files"
 
 // ReserveFiles implements workload.FilesKeeper.
@@ -83,18 +85,18 @@ func (s *Store) ReserveFiles(ctx context.Context, spec workload.Spec) (dir strin
 	return dir, uid, gid, err
 }
 
-// openSuffix follows the name of a copy's directory in the name of the parent of OpenDir.
+// openSuffix is appended to a copy's secrets directory to name the parent of its OpenDir.
 const openSuffix = ".open"
 
-// OpenDir returns the directory with duplicates of the secrets in dir that any user can read. Only
-// images with a network of their own have it. On the host only root can reach it.
+// OpenDir returns the directory with world-readable duplicates of the secrets in dir. Only containers with their own
+// network have it. On the host only root can reach it.
 func OpenDir(dir string) string { return filepath.Join(dir+openSuffix, "secrets") }
 
-func fillOpen(dir string, secrets []workload.Secret) error {
+func writeOpenSecrets(dir string, secrets []workload.Secret) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	return fill(dir, secrets, os.Geteuid(), os.Getegid(), 0o444)
+	return writeSecrets(dir, secrets, os.Geteuid(), os.Getegid(), 0o444)
 }
 
 func (s *Store) makeDir(dir string) error {
@@ -103,12 +105,12 @@ func (s *Store) makeDir(dir string) error {
 	if err := makeRoot(s.root); err != nil {
 		return err
 	}
-	return errors.Join(makeOwn(filepath.Dir(dir)), ignoreExist(os.Mkdir(dir, 0o700)))
+	return errors.Join(makeAgentDir(filepath.Dir(dir)), ignoreExist(os.Mkdir(dir, 0o700)))
 }
 
-// fill makes dir hold exactly the secrets. The copy's user owns dir and may have put links there,
-// so each file is prepared in the parent, which the agent owns, and then renamed.
-func fill(dir string, secrets []workload.Secret, uid, gid int, mode fs.FileMode) error {
+// writeSecrets makes dir hold exactly the secrets. The copy's user owns dir and may have put symlinks there, so each
+// file is prepared in the parent, which the agent owns, and then renamed.
+func writeSecrets(dir string, secrets []workload.Secret, uid, gid int, mode fs.FileMode) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return err
@@ -117,12 +119,13 @@ func fill(dir string, secrets []workload.Secret, uid, gid int, mode fs.FileMode)
 	for _, e := range entries {
 		stale[e.Name()] = true
 	}
+
 	for _, secret := range secrets {
 		if secret.Name == "" {
 			continue
 		}
 		delete(stale, secret.Name)
-		if err := replace(dir, secret, uid, gid, mode); err != nil {
+		if err := replaceSecret(dir, secret, uid, gid, mode); err != nil {
 			return err
 		}
 	}
@@ -131,6 +134,7 @@ func fill(dir string, secrets []workload.Secret, uid, gid int, mode fs.FileMode)
 			return err
 		}
 	}
+
 	mode |= mode >> 2 // who may read may enter
 	if os.Geteuid() != 0 {
 		mode |= 0o200 // the agent is the same user, and has to write again
@@ -138,10 +142,10 @@ func fill(dir string, secrets []workload.Secret, uid, gid int, mode fs.FileMode)
 	return errors.Join(os.Lchown(dir, uid, gid), os.Chmod(dir, mode))
 }
 
-// newSuffix follows the name of a copy's directory in the names of files that are being written.
+// newSuffix is appended to a copy's secrets directory to name the files that are being written.
 const newSuffix = ".new-"
 
-func replace(dir string, secret workload.Secret, uid, gid int, mode fs.FileMode) error {
+func replaceSecret(dir string, secret workload.Secret, uid, gid int, mode fs.FileMode) error {
 	if !filepath.IsLocal(secret.Name) || filepath.Base(secret.Name) != secret.Name {
 		return fmt.Errorf("%q is not the name of a file", secret.Name)
 	}
@@ -154,7 +158,7 @@ func replace(dir string, secret workload.Secret, uid, gid int, mode fs.FileMode)
 		err = os.Rename(f.Name(), filepath.Join(dir, secret.Name))
 	}
 	if err != nil {
-		_ = os.Remove(f.Name()) // Remove tries again
+		_ = os.Remove(f.Name()) // if this fails, Store.Remove tries again
 	}
 	return err
 }
@@ -162,7 +166,7 @@ func replace(dir string, secret workload.Secret, uid, gid int, mode fs.FileMode)
 // Remove implements workload.SecretFiles.
 func (s *Store) Remove(ctx context.Context, id workload.CopyID) error {
 	dir, err := s.Dir(id)
-	if err != nil || checkOwn(s.root) != nil {
+	if err != nil || checkAgentDir(s.root) != nil {
 		return nil //nolint:nilerr // without a root nothing was written
 	}
 	unfinished, _ := filepath.Glob(dir + newSuffix + "*")
@@ -171,6 +175,7 @@ func (s *Store) Remove(ctx context.Context, id workload.CopyID) error {
 			return fmt.Errorf("remove the secrets of %s: %w", id, err)
 		}
 	}
+
 	s.mu.Lock()
 	if os.Remove(filepath.Dir(dir)) == nil { // fails while other copies have theirs
 		_ = os.Remove(s.root)
@@ -181,7 +186,7 @@ func (s *Store) Remove(ctx context.Context, id workload.CopyID) error {
 
 // List implements workload.SecretFiles.
 func (s *Store) List() (ids []workload.CopyID) {
-	if s.err != nil || checkOwn(s.root) != nil {
+	if s.err != nil || checkAgentDir(s.root) != nil {
 		return nil
 	}
 	paths, _ := fs.Glob(os.DirFS(s.root), "*/*")

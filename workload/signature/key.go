@@ -16,13 +16,13 @@ const (
 	KindSSH      = ssh.KeyAlgoED25519
 )
 
-// maxKey is the largest text of a public key, in bytes.
-const maxKey = 4 << 10
+// maxKeyBytes is the largest text of a public key, in bytes.
+const maxKeyBytes = 4 << 10
 
 // Key is a public key.
 type Key struct {
 	mini minisign.PublicKey
-	ssh  ssh.PublicKey // nil: it is of minisign
+	ssh  ssh.PublicKey // nil for a minisign key
 }
 
 // ParseKey reads a public key: the content of minisign.pub or its second line
@@ -30,8 +30,8 @@ type Key struct {
 func ParseKey(text string) (Key, error) {
 	text = strings.TrimSpace(text)
 	switch {
-	case len(text) > maxKey:
-		return Key{}, fmt.Errorf("read public key: it has more than %d bytes", maxKey)
+	case len(text) > maxKeyBytes:
+		return Key{}, fmt.Errorf("read public key: it has more than %d bytes", maxKeyBytes)
 	case strings.Contains(text, "PRIVATE KEY"), strings.Contains(text, "encrypted secret key"), strings.HasPrefix(text, "RW") && len(text) > 120:
 		return Key{}, errors.New("read public key: this is a secret key; keep it to yourself and give the public one (minisign.pub, id_ed25519.pub)")
 	case strings.HasPrefix(text, "RW"), strings.HasPrefix(text, "untrusted comment:"):
@@ -41,6 +41,7 @@ func ParseKey(text string) (Key, error) {
 		}
 		return k, nil
 	}
+
 	pub, _, options, rest, err := ssh.ParseAuthorizedKey([]byte(text))
 	switch {
 	case err != nil:
@@ -61,8 +62,8 @@ func (k Key) Kind() string {
 	return KindMinisign
 }
 
-// ID is the tools' name for the key: the key id of minisign, which a forger can
-// choose, or the fingerprint that ssh-keygen -l prints.
+// ID returns the name that the signing tools use for the key: the key id of minisign, which a forger can choose, or the
+// fingerprint that ssh-keygen -l prints.
 func (k Key) ID() string {
 	if k.ssh != nil {
 		return ssh.FingerprintSHA256(k.ssh)
@@ -70,7 +71,7 @@ func (k Key) ID() string {
 	return minisignID(k.mini.ID())
 }
 
-// minisignID has no leading zeros, as in the output of minisign 0.11.
+// minisignID formats a key id without leading zeros, as minisign 0.11 prints it.
 func minisignID(id uint64) string { return fmt.Sprintf("%X", id) }
 
 // String is the key as one line, without a comment. Equal keys have equal lines.

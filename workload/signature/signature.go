@@ -1,13 +1,11 @@
-// Package signature checks signatures of packages: those that minisign and
-// ssh-keygen -Y sign make with ed25519 keys.
+// Package signature checks the ed25519 signatures of app packages that minisign and ssh-keygen -Y sign make.
 //
 // A signature covers either the package's bytes or its digest line, as `ganglion
 // artifact push` prints it. The second kind can be checked without the package. It
 // is the only way to sign a directory, which becomes a package only when it is
 // pushed.
 //
-// The package is pure. Callers decide which keys are trusted, and the
-// consequences.
+// This package does no I/O of its own. Callers decide which keys are trusted, and what follows from a check.
 package signature
 
 import (
@@ -30,13 +28,12 @@ const (
 	Namespace = "ganglion"
 	// MaxSize is the largest signature, in bytes. Those in use have 300 to 500.
 	MaxSize = 4 << 10
-	// MaxLegacy is the largest content, in bytes, of which a legacy minisign
-	// signature is checked: that takes the content into memory.
+	// MaxLegacy is the largest content, in bytes, for which a legacy minisign signature is checked, because that reads
+	// the content into memory.
 	MaxLegacy = 64 << 20
 
-	// prehash is the size of the hash that a pre-hashed minisign signature signs.
-	// The hash is not marked as one: see legacy.
-	prehash = 64
+	// prehashSize is the size of the hash that a pre-hashed minisign signature signs. See verifyLegacy for why it matters.
+	prehashSize = 64
 )
 
 var (
@@ -67,6 +64,7 @@ func Parse(b []byte) (Signature, error) {
 	case !utf8.Valid(b):
 		return Signature{}, errors.New("read signature: it is not text; want the output of minisign or ssh-keygen -Y sign")
 	}
+
 	s := Signature{text: string(b)}
 	if strings.HasPrefix(s.text, "-----BEGIN ") {
 		return s.parseSSH(b)
@@ -107,20 +105,19 @@ func (s Signature) KeyID() string {
 	return minisignID(s.mini.KeyID)
 }
 
-// Check verifies that s is k's signature of the package of that digest. Open opens
-// the package; it is called at most once, and its reader is read to the end,
-// unless the line that names the package was signed. It may be nil: then
-// ErrNeedsContent says that the package must be at hand. Errors of reading are
-// returned unchanged.
+// Check verifies that s is k's signature of the package with the given digest. It first tries whether the digest line
+// was signed. Otherwise it calls open, once, and reads the package to the end. If open is nil, it then returns
+// ErrNeedsContent. Read errors are returned unchanged.
 func (s Signature) Check(k Key, digest string, open func() (io.ReadCloser, error)) error {
 	if s.KeyID() != k.ID() || (s.ssh != nil) != (k.ssh != nil) {
 		return ErrOtherKey
 	}
 	for _, line := range []string{digest + "\n", digest} { // editors and echo differ
-		if s.matches(k, strings.NewReader(line)) == nil {
+		if s.verifyContent(k, strings.NewReader(line)) == nil {
 			return nil
 		}
 	}
+
 	if open == nil {
 		return ErrNeedsContent
 	}
@@ -128,13 +125,13 @@ func (s Signature) Check(k Key, digest string, open func() (io.ReadCloser, error
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.matches(k, r), r.Close())
+	return errors.Join(s.verifyContent(k, r), r.Close())
 }
 
-// matches verifies that s is k's signature of the content of r.
-func (s Signature) matches(k Key, r io.Reader) error {
+// verifyContent verifies that s is k's signature of the content of r.
+func (s Signature) verifyContent(k Key, r io.Reader) error {
 	if s.ssh != nil {
-		in := &source{r: r}
+		in := &errorRecordingReader{r: r}
 		err := sshsig.Verify(in, s.ssh, k.ssh, s.ssh.HashAlgorithm, Namespace)
 		switch {
 		case in.err != nil:
@@ -144,8 +141,9 @@ func (s Signature) matches(k Key, r io.Reader) error {
 		}
 		return nil
 	}
+
 	if s.mini.Algorithm == minisign.EdDSA {
-		return s.legacy(k, r)
+		return s.verifyLegacy(k, r)
 	}
 	hashed := minisign.NewReader(r)
 	if _, err := io.Copy(io.Discard, hashed); err != nil {
@@ -157,29 +155,29 @@ func (s Signature) matches(k Key, r io.Reader) error {
 	return nil
 }
 
-// legacy checks a signature of the content itself. minisign does not sign which
-// of its two ways a signature was made in: a pre-hashed one of any file is also a
-// legacy one of the 64 bytes of that file's hash, which nobody has signed.
-func (s Signature) legacy(k Key, r io.Reader) error {
+// verifyLegacy checks a legacy minisign signature, which signs the content itself and not its hash. It refuses content
+// of prehashSize bytes: minisign does not sign which of its two modes was used, so a pre-hashed signature of any file is
+// also a valid legacy signature of that file's hash, which nobody has signed.
+func (s Signature) verifyLegacy(k Key, r io.Reader) error {
 	content, err := io.ReadAll(io.LimitReader(r, MaxLegacy+1))
 	switch {
 	case err != nil:
 		return err
 	case len(content) > MaxLegacy:
 		return fmt.Errorf("a legacy minisign signature is checked of at most %d MiB: sign without -l, with minisign 0.10 or later", MaxLegacy>>20)
-	case len(content) == prehash, !minisign.Verify(k.mini, content, []byte(s.text)):
+	case len(content) == prehashSize, !minisign.Verify(k.mini, content, []byte(s.text)):
 		return ErrBad
 	}
 	return nil
 }
 
-// source remembers why reading ended.
-type source struct {
+// errorRecordingReader remembers a read error, so that it can be told apart from a bad signature.
+type errorRecordingReader struct {
 	r   io.Reader
 	err error
 }
 
-func (s *source) Read(p []byte) (int, error) {
+func (s *errorRecordingReader) Read(p []byte) (int, error) {
 	n, err := s.r.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {
 		s.err = err

@@ -44,7 +44,7 @@ func opens(b []byte) func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(b)), nil }
 }
 
-func TestGood(t *testing.T) {
+func TestValidSignaturesAreAccepted(t *testing.T) {
 	for _, c := range []struct{ sig, key string }{
 		{"hashed.minisig", "minisign.pub"}, {"legacy.minisig", "minisign.pub"},
 		{"ssh.sig", "ssh.pub"}, {"ssh256.sig", "ssh.pub"},
@@ -67,9 +67,9 @@ func TestGood(t *testing.T) {
 	}
 }
 
-// TestGoodOfDigest: a signature of the digest that artifact push prints is verified
+// TestDigestSignatureNeedsNoPackage: a signature of the digest that artifact push prints is verified
 // without the package.
-func TestGoodOfDigest(t *testing.T) {
+func TestDigestSignatureNeedsNoPackage(t *testing.T) {
 	for _, c := range []struct{ sig, key string }{{"digest.minisig", "minisign.pub"}, {"digest.sig", "ssh.pub"}} {
 		s, err := Parse(data(t, c.sig))
 		if err != nil {
@@ -85,8 +85,8 @@ func TestGoodOfDigest(t *testing.T) {
 	}
 }
 
-// TestBad alters everything that a signature is made of, one at a time.
-func TestBad(t *testing.T) {
+// TestMismatchedSignaturesAreRefused alters everything that a signature is made of, one at a time.
+func TestMismatchedSignaturesAreRefused(t *testing.T) {
 	pkg := data(t, "package")
 	tampered := bytes.Clone(pkg)
 	tampered[len(tampered)-2] ^= 1
@@ -116,8 +116,8 @@ func TestBad(t *testing.T) {
 	}
 }
 
-// TestAltered flips parts of the text of good signatures.
-func TestAltered(t *testing.T) {
+// TestAlteredSignatureTextIsRefused flips parts of the text of good signatures.
+func TestAlteredSignatureTextIsRefused(t *testing.T) {
 	alter := func(sig, old, with string) {
 		t.Helper()
 		text := string(data(t, sig))
@@ -148,9 +148,9 @@ func TestAltered(t *testing.T) {
 	}
 }
 
-// TestHashIsNoPackage: minisign does not sign its mode, so a signature of a file is also
+// TestFileHashDoesNotPassAsSignedPackage: minisign does not sign its mode, so a signature of a file is also
 // valid for the file's hash. That hash must not pass as a signed package.
-func TestHashIsNoPackage(t *testing.T) {
+func TestFileHashDoesNotPassAsSignedPackage(t *testing.T) {
 	hash := blake2b.Sum512(data(t, "package"))
 	forged := strings.Replace(string(data(t, "hashed.minisig")), "\nRUT", "\nRWT", 1)
 	s, err := Parse([]byte(forged))
@@ -165,7 +165,7 @@ func TestHashIsNoPackage(t *testing.T) {
 	}
 }
 
-func TestRefused(t *testing.T) {
+func TestParseRefusesInvalidSignatures(t *testing.T) {
 	good := string(data(t, "ssh.sig"))
 	for name, c := range map[string]struct{ text, want string }{
 		"empty":            {"", "neither"},
@@ -240,7 +240,7 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-func TestKeys(t *testing.T) {
+func TestParseKey(t *testing.T) {
 	mini, line := key(t, "minisign.pub"), key(t, "ssh.pub")
 	if mini.Kind() != KindMinisign || line.Kind() != KindSSH || len(mini.ID()) != 16 || !strings.HasPrefix(line.ID(), "SHA256:") {
 		t.Errorf("%s %s, %s %s", mini.Kind(), mini.ID(), line.Kind(), line.ID())

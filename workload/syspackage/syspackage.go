@@ -13,10 +13,10 @@ import (
 	"io"
 	"net/textproto"
 	"path"
-	"regexp"
 	"strconv"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
@@ -40,7 +40,7 @@ type Info struct {
 // packaging/build.sh.
 func (i Info) Release() string {
 	v, _, _ := strings.Cut(i.Version, "-") // the revision of the package
-	if stamp := untagged.FindString(v); stamp != "" {
+	if stamp := untaggedPrefix().FindString(v); stamp != "" {
 		return strings.ReplaceAll(v[len(stamp):], ".", "-")
 	}
 	tag, since, _ := strings.Cut(v, "+")
@@ -51,16 +51,16 @@ func (i Info) Release() string {
 const maxHeader = 4 << 20
 
 var (
-	errShort = errors.New("the file is cut short")
-	word     = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9.+~:^_-]{0,63}$`)
-	untagged = regexp.MustCompile(`^0\.0\.0~[0-9]{14}\.`)
-	goArch   = map[string]string{"x86_64": "amd64", "aarch64": "arm64"}
+	errShort       = errors.New("the file is cut short")
+	validField     = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9.+~:^_-]{0,63}$`)
+	untaggedPrefix = lazyregexp.New(`^0\.0\.0~[0-9]{14}\.`)
+	goArch         = map[string]string{"x86_64": "amd64", "aarch64": "arm64"}
 )
 
 // Read describes the file. It fails unless the file is a whole package of ganglion.
 func Read(r io.ReaderAt, size int64) (Info, error) {
 	file := io.NewSectionReader(r, 0, size)
-	magic, _ := part(file, 0, 8)
+	magic, _ := readRange(file, 0, 8)
 	var read func(*io.SectionReader) (string, Info, error)
 	switch {
 	case string(magic) == "!<arch>\n":
@@ -70,11 +70,12 @@ func Read(r io.ReaderAt, size int64) (Info, error) {
 	default:
 		return Info{}, errors.New("it is neither a deb nor an rpm")
 	}
+
 	name, info, err := read(file)
 	switch {
 	case err != nil:
 		return Info{}, err
-	case !word.MatchString(name) || !word.MatchString(info.Version) || !word.MatchString(info.Arch):
+	case !validField().MatchString(name) || !validField().MatchString(info.Version) || !validField().MatchString(info.Arch):
 		return Info{}, errors.New("it has no valid name, version or architecture")
 	case name != Name:
 		return Info{}, fmt.Errorf("it is the package %s, not %s", name, Name)
@@ -83,7 +84,7 @@ func Read(r io.ReaderAt, size int64) (Info, error) {
 	return info, nil
 }
 
-func part(file *io.SectionReader, at, n int64) ([]byte, error) {
+func readRange(file *io.SectionReader, at, n int64) ([]byte, error) {
 	if n > maxHeader {
 		return nil, errors.New("its header is too large")
 	}
@@ -101,7 +102,7 @@ func part(file *io.SectionReader, at, n int64) ([]byte, error) {
 func readDeb(file *io.SectionReader) (name string, info Info, err error) {
 	var control textproto.MIMEHeader
 	for at := int64(8); ; {
-		head, err := part(file, at, 60)
+		head, err := readRange(file, at, 60)
 		if err != nil {
 			return "", info, err
 		}
@@ -109,6 +110,7 @@ func readDeb(file *io.SectionReader) (name string, info Info, err error) {
 		if err != nil {
 			return "", info, errors.New("the deb is damaged")
 		}
+
 		body := io.NewSectionReader(file, at+60, int64(size))
 		if at += 60 + body.Size(); at > file.Size() {
 			return "", info, errShort
@@ -151,7 +153,8 @@ const (
 	tagArch    = 1022
 )
 
-// readRPM reads the signature, which follows 96 bytes, and the header, which is aligned to 8.
+// readRPM reads the name and version of an rpm. The signature section follows a lead of 96 bytes, and the header follows
+// that at a multiple of 8.
 func readRPM(file *io.SectionReader) (name string, info Info, err error) {
 	signature, end, err := readTags(file, 96)
 	if err != nil {
@@ -169,17 +172,18 @@ func readRPM(file *io.SectionReader) (name string, info Info, err error) {
 	return text(tagName), Info{RPM, text(tagArch), text(tagVersion) + "-" + text(tagRelease)}, err
 }
 
-// readTags returns, for each tag of the header at an offset, the data from its value on.
+// readTags parses the rpm header at an offset. For each tag it returns the header's data from the start of the tag's value on.
 func readTags(file *io.SectionReader, at int64) (tags map[uint32][]byte, end int64, err error) {
-	head, err := part(file, at, 16)
+	head, err := readRange(file, at, 16)
 	if err != nil {
 		return nil, 0, err
 	}
 	if !bytes.HasPrefix(head, []byte("\x8e\xad\xe8")) {
 		return nil, 0, errors.New("the rpm is damaged")
 	}
+
 	index := 16 * int64(binary.BigEndian.Uint32(head[8:]))
-	all, err := part(file, at+16, index+int64(binary.BigEndian.Uint32(head[12:])))
+	all, err := readRange(file, at+16, index+int64(binary.BigEndian.Uint32(head[12:])))
 	if err != nil {
 		return nil, 0, err
 	}

@@ -57,7 +57,7 @@ func FuzzRead(f *testing.F) {
 	f.Add(syspackagetest.File(Deb, Name, "1.2.0", "arm64"))
 	f.Add(syspackagetest.File(RPM, Name, "1.2.0", "x86_64"))
 	f.Fuzz(func(t *testing.T, file []byte) {
-		if info, err := read(file); err == nil && !(word.MatchString(info.Version) && word.MatchString(info.Arch) && info.Release() != "") {
+		if info, err := read(file); err == nil && !(validField().MatchString(info.Version) && validField().MatchString(info.Arch) && info.Release() != "") {
 			t.Errorf("got %+v", info)
 		}
 	})

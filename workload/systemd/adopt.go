@@ -14,7 +14,7 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
@@ -22,24 +22,25 @@ import (
 // Adopt implements workload.Driver. PID 1's list of units is authoritative; a
 // unit's record adds the details.
 func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
-	units, err := d.bus.list(ctx, unitPrefix+"*"+unitSuffix)
+	units, err := d.bus.listUnits(ctx, unitPrefix+"*"+unitSuffix)
 	if err != nil {
 		return nil, fmt.Errorf("adopt: %w", err)
 	}
+
 	known := map[string]bool{}
-	var over []listed
+	var endedUnits []listedUnit
 	var handles []workload.Handle
 	for _, u := range units {
-		id, ok := d.ours(u.Name)
+		id, ok := d.copyOfUnit(u.Name)
 		if !ok {
 			continue
 		}
-		if d.ofOtherAgent(ctx, u.Name, id) {
+		if d.belongsToOtherAgent(ctx, u.Name, id) {
 			known[u.Name] = true
 			continue
 		}
 		if u.ended() {
-			over = append(over, u)
+			endedUnits = append(endedUnits, u)
 			continue
 		}
 		known[u.Name] = true
@@ -48,33 +49,37 @@ func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 		case err != nil:
 			return nil, fmt.Errorf("adopt %s: %w", u.Name, err)
 		case ended:
-			over = append(over, u)
+			endedUnits = append(endedUnits, u)
 		case h != nil:
 			handles = append(handles, h)
 		}
 	}
-	for _, u := range over {
-		kept, err := d.adoptEnd(ctx, u)
+
+	// Ended units come second, because an exit counts only if no unit of the same copy is running.
+	for _, u := range endedUnits {
+		kept, err := d.adoptEndedUnit(ctx, u)
 		if err != nil {
 			return nil, fmt.Errorf("adopt %s: %w", u.Name, err)
 		}
 		known[u.Name] = kept
 	}
+
 	d.endChecks(ctx)
 	slices.SortFunc(handles, func(a, b workload.Handle) int {
 		x, y := a.Instance(), b.Instance()
 		return cmp.Or(cmp.Compare(x.Spec.ID.App, y.Spec.ID.App), x.Spec.ID.N-y.Spec.ID.N, x.Pid-y.Pid)
 	})
-	d.forgetDropIns(known)
-	if err := d.dirs.scratch.RemoveAllBut(handles); err != nil {
+
+	d.removeStaleDropIns(known)
+	if err := d.dirs.containers.RemoveAllBut(handles); err != nil {
 		d.log.Warn("clean up after copies of images", "error", err)
 	}
-	return handles, d.dirs.forgetAllBut(known)
+	return handles, d.dirs.removeUnitFilesExcept(known)
 }
 
 // adoptRunning returns the handle of a unit that PID 1 lists as running, or nil if
 // there is nothing to adopt. It also reports whether the unit has ended since.
-func (d *Driver) adoptRunning(ctx context.Context, u listed, id workload.CopyID) (_ workload.Handle, ended bool, err error) {
+func (d *Driver) adoptRunning(ctx context.Context, u listedUnit, id workload.CopyID) (_ workload.Handle, ended bool, err error) {
 	h, err := d.adopt(ctx, u, id)
 	switch {
 	case err != nil:
@@ -82,26 +87,28 @@ func (d *Driver) adoptRunning(ctx context.Context, u listed, id workload.CopyID)
 	case h == nil:
 		return nil, true, nil
 	case h.spec.Lease == nil:
-		d.noteDisplaced(id, h.Instance().Pid)
+		d.noteIfPathsMoved(id, h.Instance().Pid)
 		return h, false, nil
+
 	}
 	k, err := d.adoptKeeper(ctx, h)
 	if k == nil || err != nil {
 		return nil, false, err
 	}
-	d.noteDisplaced(id, k.Instance().Pid)
+	d.noteIfPathsMoved(id, k.Instance().Pid)
 	return k, false, nil
 }
 
-// settle is how long an adopted unit may be between two processes.
-const settle = 2 * time.Second
+// adoptSettleTimeout is how long adopt waits for a unit that is between an exit and its restart to get a main process.
+const adoptSettleTimeout = 2 * time.Second
 
 // adopt takes over one unit. It returns nil if the unit has ended meanwhile.
-func (d *Driver) adopt(ctx context.Context, u listed, id workload.CopyID) (*handle, error) {
+func (d *Driver) adopt(ctx context.Context, u listedUnit, id workload.CopyID) (*handle, error) {
 	spec, n := d.specOf(ctx, u, id)
 	h := d.newHandle(u.Name, spec, n)
 	d.bus.watch(u.Name, h)
-	for deadline := time.Now().Add(settle); ; {
+
+	for deadline := time.Now().Add(adoptSettleTimeout); ; {
 		if err := d.readUnit(ctx, h); err != nil {
 			h.release()
 			return nil, err
@@ -117,7 +124,7 @@ func (d *Driver) adopt(ctx context.Context, u listed, id workload.CopyID) (*hand
 		if runs || time.Now().After(deadline) {
 			break
 		}
-		// PID 1 is about to start it again.
+		// PID 1 is about to restart the unit.
 		select {
 		case <-ctx.Done():
 			h.release()
@@ -125,21 +132,23 @@ func (d *Driver) adopt(ctx context.Context, u listed, id workload.CopyID) (*hand
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
-	if err := h.begin(ctx); err != nil {
+
+	if err := h.recordFirstProcess(ctx); err != nil {
 		h.release()
 		return nil, err
 	}
+
 	s, err := d.slot(id)
 	if err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.checked = true
+	s.noStaleUnits = true
 	if s.live != nil { // a second one of this copy: the planner will choose
 		d.log.Warn("two units of one copy", "copy", id.String(), "unit", u.Name)
 	}
-	s.setLive(h)
+	s.setCurrentUnit(h)
 	d.out.Track(id)
 	return h, nil
 }
@@ -148,39 +157,39 @@ func (d *Driver) adopt(ctx context.Context, u listed, id workload.CopyID) (*hand
 func (d *Driver) readUnit(ctx context.Context, h *handle) error {
 	var read [2]map[string]dbus.Variant
 	for i, iface := range []string{pid1.Service, pid1.Unit} {
-		props, err := d.bus.getAll(ctx, h.unit, iface)
+		props, err := d.bus.unitProperties(ctx, h.unit, iface)
 		if err != nil {
 			return err
 		}
-		h.properties(iface, props)
+		h.onPropertiesChanged(iface, props)
 		read[i] = props
 	}
 	h.resumeAdopted(read[0], read[1])
 	return nil
 }
 
-// vacate makes sure that nothing of a copy runs, and drops its prepared start. The
-// caller holds the slot's lock.
-func (d *Driver) vacate(ctx context.Context, s *slot, id workload.CopyID) error {
-	if s.live != nil && !s.live.over() {
+// ensureStopped returns an error if the copy is running. Otherwise it ends the copy's stale units and drops its prepared
+// start. The caller holds the slot's lock.
+func (d *Driver) ensureStopped(ctx context.Context, s *copySlot, id workload.CopyID) error {
+	if s.live != nil && !s.live.hasEnded() {
 		return errors.New("the copy is running; stop it first")
 	}
 	if err := d.endStaleUnits(ctx, s, id); err != nil {
 		return err
 	}
 	s.prep = nil
-	s.setLive(nil)
+	s.setCurrentUnit(nil)
 	return nil
 }
 
-// whileStopped calls do while nothing of a copy runs, and keeps the copy from starting
-// meanwhile. Errors begin with the operation op.
+// whileStopped calls do if the copy is stopped, and keeps the copy from starting meanwhile. Errors begin with the
+// operation op.
 func (d *Driver) whileStopped(ctx context.Context, id workload.CopyID, op string, do func() error) error {
 	s, err := d.slot(id)
 	if err != nil {
 		return err
 	}
-	return s.gate.WhileStopped(&s.mu, op, id, func() error { return d.vacate(ctx, s, id) }, do)
+	return s.gate.WhileStopped(&s.mu, op, id, func() error { return d.ensureStopped(ctx, s, id) }, do)
 }
 
 // CopyDir implements workload.Dirs.
@@ -188,18 +197,17 @@ func (d *Driver) CopyDir(id workload.CopyID) string {
 	if _, err := os.Stat(d.dirs.copyDir(id)); err == nil {
 		return d.dirs.copyDir(id)
 	}
-	at, _ := d.dirs.findState(id)
+	at, _ := d.dirs.findCopyDir(id)
 	return at
 }
 
-// FilesOwner implements workload.Dirs: PID 1 gives root's files to the copy's
-// user.
+// FilesOwner implements workload.Dirs. It returns root, because PID 1 changes the owner of the files to the copy's user.
 func (d *Driver) FilesOwner(workload.Spec) (uid, gid int, err error) { return 0, 0, nil }
 
 // ReplaceDir implements workload.Dirs.
 func (d *Driver) ReplaceDir(ctx context.Context, id workload.CopyID, with string) error {
 	return d.whileStopped(ctx, id, "replace the directory of", func() error {
-		if err := d.dirs.removeState(id); err != nil {
+		if err := d.dirs.removeCopyDir(id); err != nil {
 			return err
 		}
 		return program.MoveDir(with, d.dirs.copyDir(id), filepath.Join(varLib, "private", d.dirs.apps, id.App))
@@ -209,9 +217,9 @@ func (d *Driver) ReplaceDir(ctx context.Context, id workload.CopyID, with string
 // Purge implements workload.Driver.
 func (d *Driver) Purge(ctx context.Context, id workload.CopyID) error {
 	return d.whileStopped(ctx, id, "purge", func() error {
-		if err := d.dirs.removeState(id); err != nil {
+		if err := d.dirs.removeCopyDir(id); err != nil {
 			return err
 		}
-		return errors.Join(d.dirs.scratch.Remove(id), d.out.Purge(id))
+		return errors.Join(d.dirs.containers.Remove(id), d.out.Purge(id))
 	})
 }

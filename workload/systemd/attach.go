@@ -14,8 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Attach implements workload.Attacher. The command runs in a unit like a check's,
-// with its own limits, equal to the copy's.
+// Attach implements workload.Attacher. The command runs in a separate unit, as a health check does. That unit has its
+// own resource limits, which equal the copy's.
 func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Command) (workload.Exit, error) {
 	s, err := d.slot(spec.ID)
 	if err != nil {
@@ -24,13 +24,15 @@ func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Comm
 	if len(c.Argv) == 0 {
 		return workload.Exit{}, &workload.StartError{ID: spec.ID, Err: errors.New("the command is empty")}
 	}
-	spec.SelfHeal, spec.Once, spec.MayEnd = false, false, false // of the command's unit
+
+	spec.SelfHeal, spec.Once, spec.MayEnd = false, false, false // the command's unit must not inherit these
 	if c.Term != "" {
 		if spec.Env = maps.Clone(spec.Env); spec.Env == nil {
 			spec.Env = map[string]string{}
 		}
 		spec.Env["TERM"] = c.Term
 	}
+
 	p, err := d.prepareCommand(ctx, spec, c.Argv)
 	if err != nil {
 		return workload.Exit{}, err
@@ -38,12 +40,13 @@ func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Comm
 	if p.image != nil {
 		p.image.terminal = c.Terminal
 	}
-	result, svc, err := d.runBeside(ctx, s, p, append(limits(spec), streams(c)...)...)
+
+	result, svc, err := d.runBesideCopy(ctx, s, p, append(limitProps(spec), streamProps(c)...)...)
 	switch {
 	case err != nil:
 		return workload.Exit{}, err
 	case result != "done" && svc.setupFailed():
-		return workload.Exit{}, explain(p, svc.status)
+		return workload.Exit{}, explainSetupFailure(p, svc.status)
 	case svc.code == 0:
 		return workload.Exit{}, fmt.Errorf("run a command in %s: the command did not run: systemd says %q", spec.ID, result)
 	case svc.code == cldExited:
@@ -52,9 +55,9 @@ func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Comm
 	return workload.Exit{Known: true, Signal: syscall.Signal(svc.status)}, nil
 }
 
-// streams connects the standard streams of a command's unit. PID 1 reopens a
+// streamProps connects the standard streams of a command's unit. PID 1 reopens a
 // terminal by its path, to make it the controlling terminal.
-func streams(c workload.Command) []property {
+func streamProps(c workload.Command) []property {
 	if c.Terminal == "" {
 		return []property{
 			prop("StandardInputFileDescriptor", dbus.UnixFD(c.Stdin.Fd())),

@@ -18,27 +18,27 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// PinsDir has a directory of pins for each unit of a plain program with binds. It lies outside of
+// PinsDir has one directory of pins for each unit that has bind mounts and runs no image. It lies outside of
 // /run/ganglion, so that nobody who removes that directory descends into the files of a bind.
 //
-// PID 1 mounts the binds at each start of a unit, and follows every link. A pin is a mount of a
-// source that was opened without links, so no copy can redirect it later.
+// PID 1 mounts the binds at each start of a unit, and follows every symlink. A pin is a mount of a bind's source that
+// was opened without following symlinks, so no copy can redirect it later.
 const PinsDir = "/run/ganglion-binds"
 
-// pinned is a bind as PID 1 gets it.
-type pinned struct {
+// pinnedBind is a bind mount with the substitute paths that PID 1 gets where the real ones are unsafe.
+type pinnedBind struct {
 	workload.Bind
-	pin  string // the mount of its source; empty: Source is safe
-	link string // a link to Path; empty: PID 1 can read Path from the unit's file
+	pin  string // where the source is pinned (see PinsDir); empty if Source is safe to use
+	link string // a symlink to Path; empty if a unit file can hold Path as it is
 }
 
-func pinsOf(unit string, spec workload.Spec) (pins []pinned) {
+func pinnedBindsOf(unit string, spec workload.Spec) (pins []pinnedBind) {
 	if spec.Container != nil { // the launcher mounts them
 		return nil
 	}
 	for i, b := range spec.Binds {
 		key := sha256.Sum256(fmt.Appendf(nil, "%#v", b))
-		p, name := pinned{Bind: b}, fmt.Sprintf("%s/%s/%03d-%x", PinsDir, unit, i, key[:6]) // PID 1 mounts in the order of the names
+		p, name := pinnedBind{Bind: b}, fmt.Sprintf("%s/%s/%03d-%x", PinsDir, unit, i, key[:6]) // PID 1 mounts in the order of the names
 		if b.Below != "" || b.Host || strings.ContainsAny(b.Source, program.UnitSyntax) {
 			p.pin = name
 		}
@@ -50,23 +50,24 @@ func pinsOf(unit string, spec workload.Spec) (pins []pinned) {
 	return pins
 }
 
-func (p pinned) missing() bool {
+func (p pinnedBind) isMissing() bool {
 	return slices.ContainsFunc([]string{p.pin, p.link}, func(path string) bool {
 		_, err := os.Lstat(path)
 		return path != "" && err != nil
 	})
 }
 
-// bindProps returns the properties for the binds of a new unit. It uses the pins of the unit
-// running, if that has them all. Otherwise it makes pins that last until unpin.
-func bindProps(unit, running string, spec workload.Spec) (props []property, err error) {
-	pins := pinsOf(running, spec)
-	if slices.ContainsFunc(pins, pinned.missing) {
-		pins = pinsOf(unit, spec)
-		if err := pin(filepath.Join(PinsDir, unit), pins); err != nil {
+// bindProps returns the properties for the bind mounts of a new unit. It reuses the pins of runningUnit, if none is
+// missing. Otherwise it makes pins that last until unpinBindSources.
+func bindProps(unit, runningUnit string, spec workload.Spec) (props []property, err error) {
+	pins := pinnedBindsOf(runningUnit, spec)
+	if slices.ContainsFunc(pins, pinnedBind.isMissing) {
+		pins = pinnedBindsOf(unit, spec)
+		if err := pinBindSources(filepath.Join(PinsDir, unit), pins); err != nil {
 			return nil, &workload.StartError{ID: spec.ID, Err: err}
 		}
 	}
+
 	for _, p := range pins {
 		b, name := bindPath{Source: p.Source, Path: p.Path, Flags: unix.MS_REC}, "BindPaths"
 		if p.pin != "" {
@@ -83,10 +84,10 @@ func bindProps(unit, running string, spec workload.Spec) (props []property, err 
 	return props, nil
 }
 
-// pin makes the pins and links in dir. It clones the mounts in a namespace of its own, so that no
-// change of a pin spreads to its source.
-func pin(dir string, pins []pinned) error {
-	return asPID1(func(host int) error {
+// pinBindSources makes the pins (see PinsDir) and symlinks in dir. It clones the mounts in a separate mount namespace, so that
+// no change of a pin propagates to its source.
+func pinBindSources(dir string, pins []pinnedBind) error {
+	return inPID1MountNamespace(func(host int) error {
 		unix.Umask(0)
 		if err := errors.Join(os.MkdirAll(dir, 0o700), unix.Unshare(unix.CLONE_NEWNS)); err != nil {
 			return fmt.Errorf("make %s: %w", dir, err)
@@ -94,6 +95,7 @@ func pin(dir string, pins []pinned) error {
 		if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
 			return os.NewSyscallError("mount", err)
 		}
+
 		var mounts []*program.Mount
 		for _, p := range pins {
 			if p.link != "" {
@@ -111,6 +113,8 @@ func pin(dir string, pins []pinned) error {
 			defer m.Close()
 			m.Path, mounts = p.pin, append(mounts, m)
 		}
+
+		// Attach the clones in PID 1's namespace.
 		err := os.NewSyscallError("setns", unix.Setns(host, unix.CLONE_NEWNS))
 		for i := 0; i < len(mounts) && err == nil; i++ {
 			err = mounts[i].Attach()
@@ -119,14 +123,14 @@ func pin(dir string, pins []pinned) error {
 	})
 }
 
-// unpin removes the pins of a unit. It never descends into one.
-func unpin(unit string) {
+// unpinBindSources unmounts and removes the pinned bind sources of a unit. It never descends into their files.
+func unpinBindSources(unit string) {
 	dir := filepath.Join(PinsDir, unit)
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
-	_ = asPID1(func(int) error { // the pins of a unit that is gone do no harm
+	_ = inPID1MountNamespace(func(int) error { // the pins of a unit that is gone do no harm
 		for _, e := range entries {
 			path := filepath.Join(dir, e.Name())
 			_ = unix.Unmount(path, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
@@ -136,8 +140,8 @@ func unpin(unit string) {
 	})
 }
 
-// asPID1 runs f on a thread of its own, in the mount namespace of PID 1, whose descriptor f gets.
-func asPID1(f func(ns int) error) error {
+// inPID1MountNamespace runs f on a dedicated thread in the mount namespace of PID 1. f gets that namespace's descriptor.
+func inPID1MountNamespace(f func(ns int) error) error {
 	ns, err := os.Open("/proc/1/ns/mnt")
 	if err != nil {
 		return err

@@ -14,38 +14,39 @@ import (
 // unbounded is PID 1's value for a limit that is not set.
 const unbounded = uint64(math.MaxUint64)
 
-// percent is a hundredth of a core in PID 1's unit, microseconds per second. PID 1
-// stores whole percents only, and loses fractions at the next reload.
+// percent is 1 % of a core in PID 1's unit of CPU quotas, microseconds per second. PID 1 stores whole percents only, and
+// loses fractions at the next reload.
 const percent = 10_000
 
-// bound is a unit property that limits a resource.
-type bound struct {
-	property string // on the bus
-	setting  string // in a drop-in
+// limitProperty names a unit property that limits a resource.
+type limitProperty struct {
+	property string // its name on D-Bus
+	setting  string // its name in a drop-in file
 }
 
-// bounds are the properties that a throttle sets.
-var bounds = [...]bound{{"CPUQuotaPerSecUSec", "CPUQuota"}, {"MemoryHigh", "MemoryHigh"}}
+// limitProperties are the unit properties that a throttle sets.
+var limitProperties = [...]limitProperty{{"CPUQuotaPerSecUSec", "CPUQuota"}, {"MemoryHigh", "MemoryHigh"}}
 
-// boundsOf returns the property values for t, in the order of bounds.
-func boundsOf(t workload.Throttle) (most [len(bounds)]uint64) {
-	most = [...]uint64{unbounded, unbounded}
+// limitValuesOf returns the property values for t, in the order of limitProperties.
+func limitValuesOf(t workload.Throttle) (limits [len(limitProperties)]uint64) {
+	limits = [...]uint64{unbounded, unbounded}
 	if t.CPU > 0 {
-		most[0] = max(uint64(math.Round(t.CPU*1e6))/percent, 1) * percent
+		limits[0] = max(uint64(math.Round(t.CPU*1e6))/percent, 1) * percent
 	}
 	if t.Memory > 0 {
-		most[1] = uint64(t.Memory)
+		limits[1] = uint64(t.Memory)
 	}
-	return most
+	return limits
 }
 
-// in reads the bound that a drop-in sets, as PID 1 writes it.
-func (b bound) in(text string) (value uint64, ok bool) {
+// parseDropIn returns the value that a drop-in file, as PID 1 writes it, sets for this property.
+func (b limitProperty) parseDropIn(text string) (value uint64, ok bool) {
 	for line := range strings.Lines(text) {
 		s, is := strings.CutPrefix(strings.TrimSpace(line), b.setting+"=")
 		if !is {
 			continue
 		}
+
 		share, isShare := strings.CutSuffix(s, "%")
 		n, err := strconv.ParseFloat(share, 64)
 		switch {
@@ -67,9 +68,9 @@ func (b bound) in(text string) (value uint64, ok bool) {
 // means that the unit is not throttled.
 type UnitHold map[string]Held
 
-// Held is one setting of a throttled unit.
+// Held records the throttle of one unit setting, such as CPUQuota, and how to undo it.
 type Held struct {
-	File   string   `json:"file"`             // the drop-in that PID 1 writes it to
+	File   string   `json:"file"`             // the drop-in to which PID 1 writes the setting
 	Before *string  `json:"before,omitempty"` // the drop-in's earlier content; nil: there was none
 	Own    uint64   `json:"own"`              // the unit's limit without the throttle, when last seen
 	Told   []uint64 `json:"told"`             // values that may have been sent to PID 1
@@ -77,46 +78,47 @@ type Held struct {
 
 // settingState is the current state of one setting of a unit.
 type settingState struct {
-	file  string  // the drop-in that PID 1 writes it to
-	text  *string // the drop-in's content; nil: there is none
-	shown uint64  // the effective limit
+	file      string  // the drop-in to which PID 1 writes the setting
+	text      *string // the drop-in's content; nil: there is none
+	effective uint64  // the effective limit
 }
 
-// ours reports whether a drop-in has a value that the throttle sent to PID 1.
-func (b bound) ours(was Held, text *string) bool {
+// isSetByThrottle reports whether a drop-in has a value that the throttle sent to PID 1.
+func (b limitProperty) isSetByThrottle(was Held, text *string) bool {
 	if text == nil {
 		return false
 	}
-	v, ok := b.in(*text)
+	v, ok := b.parseDropIn(*text)
 	return ok && slices.Contains(was.Told, v)
 }
 
-// next decides how to limit a setting to most, given its recorded and its current
-// state. Hold is false if no limit is wanted or the unit's own limit is as tight.
-// A value that others have set meanwhile becomes the unit's own, and is restored
-// when the throttle ends. Send reports whether PID 1 needs the new value.
-func (b bound) next(was Held, held bool, is settingState, most uint64) (next Held, hold, send bool) {
-	if most == unbounded {
+// planThrottle decides how to lower a setting to limit, given its recorded and its current state. hold is false if no
+// limit is wanted or the unit's own limit is as tight. A value that others have set meanwhile becomes the unit's own,
+// and is restored when the throttle ends. send reports whether PID 1 needs the new value.
+func (b limitProperty) planThrottle(was Held, held bool, current settingState, limit uint64) (next Held, hold, send bool) {
+	if limit == unbounded {
 		return Held{}, false, false
 	}
-	next = Held{File: is.file, Before: was.Before, Own: was.Own, Told: []uint64{most}}
-	ours := held && was.File == is.file && b.ours(was, is.text)
+
+	next = Held{File: current.file, Before: was.Before, Own: was.Own, Told: []uint64{limit}}
+	ours := held && was.File == current.file && b.isSetByThrottle(was, current.text)
 	if !ours {
-		next.Before = is.text
+		next.Before = current.text
 	}
-	if !held || !slices.Contains(was.Told, is.shown) {
-		next.Own = is.shown
+	if !held || !slices.Contains(was.Told, current.effective) {
+		next.Own = current.effective
 	}
-	if next.Own <= most {
+	if next.Own <= limit {
 		return Held{}, false, false
 	}
-	if send = !ours || is.shown != most; !send {
-		v, _ := b.in(*is.text)
-		send = v != most
+
+	if send = !ours || current.effective != limit; !send {
+		v, _ := b.parseDropIn(*current.text)
+		send = v != limit
 	}
 	if send {
 		for _, v := range was.Told {
-			if v != most {
+			if v != limit {
 				next.Told = append(next.Told, v)
 			}
 		}

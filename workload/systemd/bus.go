@@ -16,15 +16,15 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 )
 
-// watcher receives PID 1's signals about one unit, in order, on the goroutine that
+// unitWatcher receives PID 1's signals about one unit, in order, on the goroutine that
 // reads the connection. It must not block on the bus.
-type watcher interface {
-	properties(iface string, props map[string]dbus.Variant)
-	jobDone(result string)
-	removed()
+type unitWatcher interface {
+	onPropertiesChanged(iface string, props map[string]dbus.Variant)
+	onJobDone(result string)
+	onUnitRemoved()
 }
 
 // bus is the connection to PID 1. It connects on first use, and again when PID 1
@@ -34,20 +34,20 @@ type bus struct {
 	log    *slog.Logger
 	wg     sync.WaitGroup // readers
 
-	reloads reloads
+	reloads reloadState
 
 	mu       sync.Mutex
 	conn     *dbus.Conn
 	closed   chan struct{}
-	watchers map[dbus.ObjectPath]watcher
+	watchers map[dbus.ObjectPath]unitWatcher
 }
 
 func newBus(socket string, log *slog.Logger) *bus {
-	return &bus{socket: socket, log: log, reloads: reloads{turn: make(chan struct{}, 1)}, closed: make(chan struct{}), watchers: map[dbus.ObjectPath]watcher{}}
+	return &bus{socket: socket, log: log, reloads: reloadState{turn: make(chan struct{}, 1)}, closed: make(chan struct{}), watchers: map[dbus.ObjectPath]unitWatcher{}}
 }
 
-// get returns the connection, connecting if there is none.
-func (b *bus) get() (*dbus.Conn, error) {
+// connection returns the connection, connecting if there is none.
+func (b *bus) connection() (*dbus.Conn, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	select {
@@ -63,11 +63,11 @@ func (b *bus) get() (*dbus.Conn, error) {
 		return nil, err
 	}
 	b.conn = conn.Conn
-	b.wg.Go(func() { b.read(conn) })
+	b.wg.Go(func() { b.readSignals(conn) })
 	return b.conn, nil
 }
 
-// close ends the connection and joins its reader.
+// close ends the connection and waits for the goroutine that reads it.
 func (b *bus) close() {
 	b.mu.Lock()
 	select {
@@ -86,16 +86,17 @@ func (b *bus) close() {
 // refreshSignal names the synthetic signal that refresh queues. PID 1 never sends it.
 const refreshSignal = "ganglion.LookedAt"
 
-// read passes signals to the watchers until the connection ends, and then
+// readSignals passes signals to the watchers until the connection ends, and then
 // reconnects. It first reads every watched unit, because signals are lost while
 // there is no connection.
-func (b *bus) read(conn pid1.Conn) {
-	for _, path := range b.watched() {
-		b.refresh(conn, path)
+func (b *bus) readSignals(conn pid1.Conn) {
+	for _, path := range b.watchedPaths() {
+		b.refreshUnitState(conn, path)
 	}
-	b.deliverAll(conn)
+	b.deliverSignals(conn)
+
 	for pause := 5 * time.Millisecond; ; pause = min(2*pause, time.Second) {
-		if _, err := b.get(); err == nil || errors.Is(err, ErrClosed) {
+		if _, err := b.connection(); err == nil || errors.Is(err, ErrClosed) {
 			return
 		}
 		b.log.Warn("PID 1 has dropped the connection", "retry_in", pause)
@@ -107,21 +108,21 @@ func (b *bus) read(conn pid1.Conn) {
 	}
 }
 
-func (b *bus) deliverAll(conn pid1.Conn) {
+func (b *bus) deliverSignals(conn pid1.Conn) {
 	for {
 		select {
 		case s, ok := <-conn.Signals:
 			if !ok {
 				return
 			}
-			b.deliver(conn, s)
+			b.deliverSignal(conn, s)
 		case <-conn.Context().Done(): // also if the connection ended before the channel was registered
 			return
 		}
 	}
 }
 
-func (b *bus) watched() []dbus.ObjectPath {
+func (b *bus) watchedPaths() []dbus.ObjectPath {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	paths := make([]dbus.ObjectPath, 0, len(b.watchers))
@@ -131,17 +132,17 @@ func (b *bus) watched() []dbus.ObjectPath {
 	return paths
 }
 
-// refresh reads a unit's current state for its watcher. This makes up for lost
+// refreshUnitState reads a unit's current state for its watcher. This makes up for lost
 // signals about the end of the start job or of the unit. The result is queued
 // behind earlier signals; otherwise a unit could be gone before its exit is seen.
-func (b *bus) refresh(conn pid1.Conn, path dbus.ObjectPath) {
+func (b *bus) refreshUnitState(conn pid1.Conn, path dbus.ObjectPath) {
 	if b.watcher(path) == nil {
 		return
 	}
 	seen := &dbus.Signal{Name: refreshSignal, Path: path}
 	for _, iface := range []string{pid1.Service, pid1.Unit} {
 		var props map[string]dbus.Variant
-		ctx, cancel := context.WithTimeout(context.Background(), reloadTime) // the next reload may have begun
+		ctx, cancel := context.WithTimeout(context.Background(), reloadTimeout) // the next reload may have begun
 		err := conn.Object(pid1.Name, path).CallWithContext(ctx, pid1.Properties+"GetAll", 0, iface).Store(&props)
 		cancel()
 		if err != nil {
@@ -153,41 +154,41 @@ func (b *bus) refresh(conn pid1.Conn, path dbus.ObjectPath) {
 	conn.Line.DeliverSignal("", "", seen)
 }
 
-// deliverRefresh passes the result of refresh to a watcher.
-func deliverRefresh(w watcher, service, unit any) {
+// deliverRefreshedProps passes the service and unit properties that bus.refreshUnitState has read to a watcher.
+func deliverRefreshedProps(w unitWatcher, service, unit any) {
 	if props, ok := service.(map[string]dbus.Variant); ok {
-		w.properties(pid1.Service, props)
+		w.onPropertiesChanged(pid1.Service, props)
 	}
 	if props, ok := unit.(map[string]dbus.Variant); ok {
-		w.properties(pid1.Unit, props)
-		deliverMissed(w, props)
+		w.onPropertiesChanged(pid1.Unit, props)
+		deliverMissedSignal(w, props)
 	}
 }
 
-func deliverMissed(w watcher, props map[string]dbus.Variant) {
+// deliverMissedSignal derives from a unit's state the signal that w may have missed: the end of the start job, or the removal.
+func deliverMissedSignal(w unitWatcher, props map[string]dbus.Variant) {
 	switch u := unitStateOf(props); {
 	case u.missing:
-		w.removed()
+		w.onUnitRemoved()
 	case u.active == "active":
-		w.jobDone("done")
-	case u.over():
-		w.jobDone("failed")
+		w.onJobDone("done")
+	case u.isStopped():
+		w.onJobDone("failed")
 	}
 }
 
-func (b *bus) watcher(path dbus.ObjectPath) watcher {
+func (b *bus) watcher(path dbus.ObjectPath) unitWatcher {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.watchers[path]
 }
 
-// deliver passes on the signals about watched units. PID 1 sends those of every
-// unit of the host.
-func (b *bus) deliver(conn pid1.Conn, s *dbus.Signal) {
+// deliverSignal passes a signal to the watcher of its unit, if there is one. PID 1 sends the signals of every unit of the host.
+func (b *bus) deliverSignal(conn pid1.Conn, s *dbus.Signal) {
 	switch s.Name {
 	case refreshSignal:
 		if w := b.watcher(s.Path); w != nil && len(s.Body) == 2 {
-			deliverRefresh(w, s.Body[0], s.Body[1])
+			deliverRefreshedProps(w, s.Body[0], s.Body[1])
 		}
 	case pid1.Properties + "PropertiesChanged":
 		if len(s.Body) < 2 || !strings.HasPrefix(string(s.Path), string(pid1.Manager)+"/unit/ganglion") {
@@ -196,7 +197,7 @@ func (b *bus) deliver(conn pid1.Conn, s *dbus.Signal) {
 		iface, ok1 := s.Body[0].(string)
 		props, ok2 := s.Body[1].(map[string]dbus.Variant)
 		if w := b.watcher(s.Path); w != nil && ok1 && ok2 {
-			w.properties(iface, props)
+			w.onPropertiesChanged(iface, props)
 		}
 	case pid1.OfManager + "JobRemoved":
 		if len(s.Body) < 4 {
@@ -205,7 +206,7 @@ func (b *bus) deliver(conn pid1.Conn, s *dbus.Signal) {
 		unit, ok1 := s.Body[2].(string)
 		result, ok2 := s.Body[3].(string)
 		if w := b.watcher(dbus.ObjectPath(objectPath(unit))); w != nil && ok1 && ok2 {
-			w.jobDone(result)
+			w.onJobDone(result)
 		}
 	case pid1.OfManager + "UnitRemoved":
 		if len(s.Body) < 2 {
@@ -214,13 +215,13 @@ func (b *bus) deliver(conn pid1.Conn, s *dbus.Signal) {
 		// PID 1 sends this for every unit on a reload, so ask whether the unit is
 		// gone.
 		if path, ok := s.Body[1].(dbus.ObjectPath); ok {
-			b.refresh(conn, path)
+			b.refreshUnitState(conn, path)
 		}
 	}
 }
 
 // watch registers w for the signals about unit.
-func (b *bus) watch(unit string, w watcher) {
+func (b *bus) watch(unit string, w unitWatcher) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.watchers[dbus.ObjectPath(objectPath(unit))] = w
@@ -232,28 +233,30 @@ func (b *bus) unwatch(unit string) {
 	delete(b.watchers, dbus.ObjectPath(objectPath(unit)))
 }
 
-// send calls a method of an object of PID 1 and stores its answer in out. While PID 1 executes
-// itself anew, send waits for it and repeats a call that could not be written. It also
-// repeats a call whose answer was lost, unless that could start a unit or send a signal twice.
+// send calls a method of an object of PID 1 and stores its answer in out. During a daemon-reexec, send waits for PID 1
+// and repeats a call that could not be written. It also repeats a call whose answer was lost, unless that could start a
+// unit or send a signal twice.
 func (b *bus) send(ctx context.Context, path dbus.ObjectPath, method string, args []any, out ...any) error {
 	return b.sendWithin(ctx, pid1.Answers, path, method, args, out...)
 }
 
-// sendWithin is send with another timeout.
+// sendWithin calls a method of PID 1 as send does, with the given timeout.
 func (b *bus) sendWithin(ctx context.Context, timeout time.Duration, path dbus.ObjectPath, method string, args []any, out ...any) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	repeatable := method != pid1.OfManager+"StartTransientUnit" && method != pid1.OfManager+"KillUnit"
 	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
-		conn, err := b.get()
+		conn, err := b.connection()
 		if err == nil {
 			err = conn.Object(pid1.Name, path).CallWithContext(ctx, method, 0, args...).Store(out...)
-			if again := errors.Is(err, syscall.EPIPE) || repeatable && isLost(err); !again {
+			if again := errors.Is(err, syscall.EPIPE) || repeatable && isConnectionLost(err); !again {
 				return err
 			}
 		} else if errors.Is(err, ErrClosed) || !b.wasConnected() {
 			return err
 		}
+
 		select {
 		case <-ctx.Done():
 			return err
@@ -268,13 +271,13 @@ func (b *bus) wasConnected() bool {
 	return b.conn != nil
 }
 
-// call calls the manager and stores its answer in out.
+// call calls a method of PID 1's Manager object and stores the answer in out.
 func (b *bus) call(ctx context.Context, method string, args []any, out ...any) error {
 	return b.send(ctx, pid1.Manager, pid1.OfManager+method, args, out...)
 }
 
-// getAll reads the properties of a unit: those of one interface, or all if iface is empty.
-func (b *bus) getAll(ctx context.Context, unit, iface string) (props map[string]dbus.Variant, err error) {
+// unitProperties reads the properties of a unit: those of one interface, or all if iface is empty.
+func (b *bus) unitProperties(ctx context.Context, unit, iface string) (props map[string]dbus.Variant, err error) {
 	// The bus answers for any name: a unit that is not there is inactive.
 	err = b.send(ctx, dbus.ObjectPath(objectPath(unit)), pid1.Properties+"GetAll", []any{iface}, &props)
 	return props, err
@@ -299,45 +302,45 @@ func isBusError(err error, name string) bool {
 	return ok && busErr.Name == pid1.Name+"."+name
 }
 
-// isLost reports whether the connection ended before a call had its answer.
-func isLost(err error) bool {
+// isConnectionLost reports whether the connection ended before a call had its answer.
+func isConnectionLost(err error) bool {
 	return errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, net.ErrClosed) || errors.Is(err, dbus.ErrClosed)
 }
 
-func number[T int32 | uint32 | uint64](props map[string]dbus.Variant, name string) T {
+func numberProp[T int32 | uint32 | uint64](props map[string]dbus.Variant, name string) T {
 	n, _ := props[name].Value().(T)
 	return n
 }
 
-func text(props map[string]dbus.Variant, name string) string {
+func stringProp(props map[string]dbus.Variant, name string) string {
 	s, _ := props[name].Value().(string)
 	return s
 }
 
-func flag(props map[string]dbus.Variant, name string) bool {
+func boolProp(props map[string]dbus.Variant, name string) bool {
 	b, _ := props[name].Value().(bool)
 	return b
 }
 
-func serviceOf(props map[string]dbus.Variant) service {
-	return service{
-		mainPID:   number[uint32](props, "MainPID"),
-		lastPID:   number[uint32](props, "ExecMainPID"),
-		code:      number[int32](props, "ExecMainCode"),
-		status:    number[int32](props, "ExecMainStatus"),
-		startUSec: number[uint64](props, "ExecMainStartTimestampMonotonic"),
-		exitUSec:  number[uint64](props, "ExecMainExitTimestampMonotonic"),
-		restarts:  number[uint32](props, "NRestarts"),
-		oom:       text(props, "Result") == "oom-kill",
-		remains:   flag(props, "RemainAfterExit"),
+func serviceStateOf(props map[string]dbus.Variant) serviceState {
+	return serviceState{
+		mainPID:   numberProp[uint32](props, "MainPID"),
+		lastPID:   numberProp[uint32](props, "ExecMainPID"),
+		code:      numberProp[int32](props, "ExecMainCode"),
+		status:    numberProp[int32](props, "ExecMainStatus"),
+		startUSec: numberProp[uint64](props, "ExecMainStartTimestampMonotonic"),
+		exitUSec:  numberProp[uint64](props, "ExecMainExitTimestampMonotonic"),
+		restarts:  numberProp[uint32](props, "NRestarts"),
+		oom:       stringProp(props, "Result") == "oom-kill",
+		remains:   boolProp(props, "RemainAfterExit"),
 	}
 }
 
 func unitStateOf(props map[string]dbus.Variant) unitState {
 	return unitState{
-		active: text(props, "ActiveState"), sub: text(props, "SubState"),
-		changedUSec: number[uint64](props, "StateChangeTimestampMonotonic"),
-		missing:     text(props, "LoadState") == "not-found",
+		active: stringProp(props, "ActiveState"), sub: stringProp(props, "SubState"),
+		changedUSec: numberProp[uint64](props, "StateChangeTimestampMonotonic"),
+		missing:     stringProp(props, "LoadState") == "not-found",
 	}
 }

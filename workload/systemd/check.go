@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	outputBytes = 4 << 10
-	drainFor    = 100 * time.Millisecond // for output that is in the pipe when the command has ended
-	checkLimit  = 10 * time.Minute       // a check whose agent has died ends by itself
+	maxOutputBytes  = 4 << 10
+	drainTimeout    = 100 * time.Millisecond // how long to keep reading the output pipe after the command has ended
+	maxCheckRuntime = 10 * time.Minute       // PID 1 ends a check after this time, in case the agent has died
 )
 
 // Exec implements workload.Driver. The command runs in its own unit, with the
@@ -39,11 +39,13 @@ func (d *Driver) Exec(ctx context.Context, spec workload.Spec, argv []string) ([
 	if len(argv) == 0 {
 		return nil, &workload.StartError{ID: spec.ID, Err: errors.New("the check's command is empty")}
 	}
-	spec.SelfHeal, spec.Once, spec.MayEnd = false, false, false // of the check's unit
+
+	spec.SelfHeal, spec.Once, spec.MayEnd = false, false, false // the check's unit must not inherit these
 	p, err := d.prepareCommand(ctx, spec, argv)
 	if err != nil {
 		return nil, err
 	}
+
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("check %s: %w", spec.ID, err)
@@ -51,16 +53,17 @@ func (d *Driver) Exec(ctx context.Context, spec workload.Spec, argv []string) ([
 	defer r.Close()
 	out := make(chan []byte, 1)
 	go func() { out <- readCapped(r) }()
-	err = d.check(ctx, s, p, w)
-	_ = r.SetReadDeadline(time.Now().Add(drainFor))
+
+	err = d.runCheck(ctx, s, p, w)
+	_ = r.SetReadDeadline(time.Now().Add(drainTimeout))
 	return <-out, err
 }
 
-// check runs the unit and waits for its end. It closes w.
-func (d *Driver) check(ctx context.Context, s *slot, p *prepared, w *os.File) error {
+// runCheck runs a health check in its own unit and waits for its end. It closes w, which receives the check's output.
+func (d *Driver) runCheck(ctx context.Context, s *copySlot, p *preparedStart, w *os.File) error {
 	defer w.Close()
 	fd := dbus.UnixFD(w.Fd())
-	result, svc, err := d.runBeside(ctx, s, p, prop("RuntimeMaxUSec", usec(checkLimit)),
+	result, svc, err := d.runBesideCopy(ctx, s, p, prop("RuntimeMaxUSec", usec(maxCheckRuntime)),
 		prop("StandardOutputFileDescriptor", fd), prop("StandardErrorFileDescriptor", fd))
 	if err != nil {
 		return err
@@ -68,25 +71,28 @@ func (d *Driver) check(ctx context.Context, s *slot, p *prepared, w *os.File) er
 	return checkOutcome(p, result, svc)
 }
 
-// runBeside runs a command beside a copy, in a unit of its own, until it ends or ctx does.
-func (d *Driver) runBeside(ctx context.Context, s *slot, p *prepared, more ...property) (result string, svc service, err error) {
+// runBesideCopy runs a command next to a copy, in a separate unit, until the command exits or ctx ends.
+func (d *Driver) runBesideCopy(ctx context.Context, s *copySlot, p *preparedStart, more ...property) (result string, svc serviceState, err error) {
 	launched, leave, err := s.gate.Admit(ctx)
 	if err != nil {
-		return "", svc, checkEnded(ctx, err)
+		return "", svc, checkAbortedError(ctx, err)
 	}
 	defer leave()
+
 	unit := checkPrefix + d.tag + nonce() + unitSuffix
 	first, props := d.checkProps(s, p)
 	if p.image != nil && first.Pid == 0 {
 		return "", svc, container.Explain(p.spec.ID, container.ErrNotRunning)
 	}
-	defer d.dirs.forget(unit)
+
+	defer d.dirs.removeUnitFiles(unit)
 	files, err := p.writeUnitFiles(d, unit, first.Start, first)
 	if err != nil {
 		return "", svc, fmt.Errorf("check %s: %w", p.spec.ID, err)
 	}
+
 	running := unit
-	if h := s.running(); h != nil {
+	if h := s.runningUnit(); h != nil {
 		running = h.unit
 	}
 	binds, err := bindProps(unit, running, p.spec)
@@ -94,45 +100,45 @@ func (d *Driver) runBeside(ctx context.Context, s *slot, p *prepared, more ...pr
 		return "", svc, err
 	}
 	props = slices.Concat(props, more, files, binds)
-	kept := newKeptUnit(d.bus, unit)
-	kept.started = func() { launched(pauses.Part{Group: unit}) } // see findGroups
+
+	kept := newOneShotUnit(d.bus, unit)
+	kept.started = func() { launched(pauses.Part{Group: unit}) } // see resolveUnitCgroups
 	if result, svc, err = kept.run(ctx, props); err != nil {
-		return "", svc, errors.Join(checkEnded(ctx, err), d.bus.undo(ctx, unit))
+		return "", svc, errors.Join(checkAbortedError(ctx, err), d.bus.endUnitUncancelled(ctx, unit))
 	}
-	if err := d.bus.undo(ctx, unit); err != nil {
+	if err := d.bus.endUnitUncancelled(ctx, unit); err != nil {
 		d.log.Warn("the unit of an ended command stays loaded", "unit", unit, "error", err)
 	}
-	return result, svc, p.fault(unit)
+	return result, svc, p.launcherError(unit)
 }
 
-func checkEnded(ctx context.Context, err error) error {
+func checkAbortedError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
 	return fmt.Errorf("the check was ended: %w", err)
 }
 
-// checkProps returns the instance that a check runs beside, and the properties of its
-// unit other than files.
-func (d *Driver) checkProps(s *slot, p *prepared) (first workload.Instance, props []property) {
+// checkProps returns the copy's running instance, and the properties of a check's unit that name no files.
+func (d *Driver) checkProps(s *copySlot, p *preparedStart) (first workload.Instance, props []property) {
 	first.Start = 1
-	props = append(append(p.props, retention(true)...), prop("Description", "ganglion check of "+p.spec.ID.String()),
+	props = append(append(p.props, retentionProps(true)...), prop("Description", "ganglion check of "+p.spec.ID.String()),
 		prop("Restart", restartNo), prop("TimeoutStopUSec", usec(time.Second)))
-	if h := s.running(); h != nil {
-		first = h.first()
+	if h := s.runningUnit(); h != nil {
+		first = h.copyInstance()
 		props = append(props, prop("JoinsNamespaceOf", []string{h.unit})) // the same private /tmp
-		props = append(props, joinRuntimeDir(p.spec)...)
+		props = append(props, joinRuntimeDirProps(p.spec)...)
 	}
 	return first, props
 }
 
-// running returns the slot's unit without waiting for a Start in progress.
-func (s *slot) running() *handle { return s.current.Load() }
+// runningUnit returns the slot's current unit, or nil, without waiting for a Start in progress.
+func (s *copySlot) runningUnit() *handle { return s.current.Load() }
 
-func checkOutcome(p *prepared, result string, svc service) error {
+func checkOutcome(p *preparedStart, result string, svc serviceState) error {
 	switch {
 	case result != "done" && svc.setupFailed():
-		return explain(p, svc.status)
+		return explainSetupFailure(p, svc.status)
 	case svc.code == cldExited && svc.status == 0:
 		return nil
 	case svc.code == cldExited:
@@ -143,17 +149,16 @@ func checkOutcome(p *prepared, result string, svc service) error {
 	return fmt.Errorf("the check was ended by %s", syscall.Signal(svc.status))
 }
 
-// readCapped reads to the end and keeps the first bytes, so that a command that
-// prints much is cut and not blocked.
+// readCapped reads r to the end and returns the first maxOutputBytes, so that a command with much output is not blocked.
 func readCapped(r io.Reader) []byte {
-	b, _ := io.ReadAll(io.LimitReader(r, outputBytes))
+	b, _ := io.ReadAll(io.LimitReader(r, maxOutputBytes))
 	_, _ = io.Copy(io.Discard, r)
 	return b
 }
 
 // endChecks ends and unloads the checks that an earlier agent process left.
 func (d *Driver) endChecks(ctx context.Context) {
-	units, err := d.bus.list(ctx, checkPrefix+d.tag+"*"+unitSuffix)
+	units, err := d.bus.listUnits(ctx, checkPrefix+d.tag+"*"+unitSuffix)
 	for _, u := range units {
 		ctx, cancel := context.WithTimeout(ctx, time.Second) // a process that hangs in the kernel must not hold up the agent
 		err = errors.Join(err, d.bus.endUnit(ctx, u.Name))

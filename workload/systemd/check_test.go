@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // TestChecksBesideReloads: a check has its exit status also if PID 1 reloads or executes itself
@@ -46,7 +46,7 @@ func TestChecksBesideReloads(t *testing.T) {
 		checks.Wait()
 	}
 	waittest.Until(t, "the units of the checks are gone", func() bool {
-		units, err := d.bus.list(ctxFor(t), checkPrefix+d.tag+"*"+unitSuffix)
+		units, err := d.bus.listUnits(ctxFor(t), checkPrefix+d.tag+"*"+unitSuffix)
 		return err == nil && len(units) == 0
 	})
 }

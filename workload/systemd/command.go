@@ -13,23 +13,22 @@ import (
 // maxArgBytes is the kernel's limit for one argument, with its final zero.
 const maxArgBytes = 128 << 10
 
-// command returns the ExecStart value that runs argv.
+// execStartFor returns the ExecStart value that runs argv.
 //
-// PID 1 expands $NAME in arguments; a doubled $ is one. But PID 1 also writes
-// the command to the unit's file, in a form that it (systemd 252) reads back
-// wrongly where it has a $ or a semicolon: \$ and \; stay as they are. (The
-// newer ExecStartEx, which can turn expansion off, is written in a form that is
-// not read back at all.) A reload may come before any start, also before a unit's
-// first. So a shell unwraps such a command, which is almost always a shell's anyway.
-// Only a command that is too long for that, and starts once, goes unwrapped.
-func command(path string, argv []string, spec workload.Spec) execStart {
+// PID 1 expands $NAME in arguments, and turns $$ into $. It also writes the command to the unit's file, which systemd
+// 252 reads back wrongly if the command has a $ or a semicolon: \$ and \; keep their backslash. (The newer ExecStartEx,
+// which can turn expansion off, is not read back at all.) A reload may come before any start, even a unit's first. So
+// such a command, which is almost always a shell command anyway, is encoded in a shell script. It is passed directly
+// only if it is too long for that and starts only once.
+func execStartFor(path string, argv []string, spec workload.Spec) execStart {
 	marked := slices.ContainsFunc(argv, workload.HasSecretMark)
 	if !marked && !strings.ContainsAny(strings.Join(argv, ""), "$;") {
 		return execStart{Path: path, Argv: argv}
 	}
-	if script := wrap(path, argv, spec); marked || spec.SelfHeal || len(script) < maxArgBytes {
+	if script := wrapInShell(path, argv, spec); marked || spec.SelfHeal || len(script) < maxArgBytes {
 		return execStart{Path: "/bin/sh", Argv: []string{"/bin/sh", "-c", script}}
 	}
+
 	out := make([]string, len(argv))
 	for i, arg := range argv {
 		out[i] = strings.ReplaceAll(arg, "$", "$$")
@@ -37,21 +36,23 @@ func command(path string, argv []string, spec workload.Spec) execStart {
 	return execStart{Path: path, Argv: out}
 }
 
-// wrap encodes a command as a shell script, using only harmless characters:
+// wrapInShell encodes a command as a shell script, using only characters that PID 1 leaves alone:
 //
 //	eval "`printf %b 'exec \0047/bin/x\0047 ...'`"
 //
-// The shell becomes the program; the process stays the same.
-func wrap(path string, argv []string, spec workload.Spec) string {
+// The shell execs the program, so the pid stays the same.
+func wrapInShell(path string, argv []string, spec workload.Spec) string {
 	var script strings.Builder
 	for _, name := range []string{"PWD", "OLDPWD", "SHLVL"} { // added by shells
 		if _, ok := spec.Env[name]; !ok {
 			script.WriteString("unset " + name + "\n")
 		}
 	}
-	words, hidden := quote(path), ""
+
+	// Secrets reach the arguments through variables, which are unset before the exec.
+	words, hidden := shellQuote(path), ""
 	for _, arg := range argv[1:] {
-		words += " " + workload.ReplaceMarks(quote(arg), func(name string) string {
+		words += " " + workload.ReplaceMarks(shellQuote(arg), func(name string) string {
 			hidden += " " + argumentVar(name)
 			return `'"$` + argumentVar(name) + `"'`
 		})
@@ -61,6 +62,7 @@ func wrap(path string, argv []string, spec workload.Spec) string {
 	} else {
 		script.WriteString("set -- " + words + "\nunset" + hidden + "\nexec \"$@\"")
 	}
+
 	var b strings.Builder
 	b.WriteString("eval \"`printf %b '")
 	for _, c := range []byte(script.String()) {
@@ -74,8 +76,8 @@ func wrap(path string, argv []string, spec workload.Spec) string {
 	return b.String()
 }
 
-// secretArguments returns the variables from which wrap's shell takes the secrets in argv. All
-// users of the host can read a unit's command.
+// secretArguments returns the environment variables from which the script of wrapInShell takes the secrets in argv. The
+// secrets must stay out of the unit's command, which all users of the host can read.
 func secretArguments(spec workload.Spec, argv []string) (env []string) {
 	words := strings.Join(argv, " ")
 	for _, s := range spec.Secrets {
@@ -88,5 +90,5 @@ func secretArguments(spec workload.Spec, argv []string) (env []string) {
 
 func argumentVar(secret string) string { return fmt.Sprintf("GANGLION_ARG_%X", secret) }
 
-// quote writes an argument for a shell.
-func quote(arg string) string { return "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'" }
+// shellQuote quotes an argument for a shell.
+func shellQuote(arg string) string { return "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'" }

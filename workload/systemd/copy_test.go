@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -185,7 +185,7 @@ func TestStartFaults(t *testing.T) {
 		if !isStartError(err) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want a StartError with %q", name, err, c.want)
 		}
-		if units, err := d.bus.list(ctxFor(t), unitPrefix+"*"+d.tag+"*"); err != nil || len(units) > 0 {
+		if units, err := d.bus.listUnits(ctxFor(t), unitPrefix+"*"+d.tag+"*"); err != nil || len(units) > 0 {
 			t.Errorf("%s: units left: %v, %v", name, units, err)
 		}
 	}
@@ -265,9 +265,9 @@ func TestSmallQuotas(t *testing.T) {
 	}
 }
 
-// TestAdoptOthers: a lost record is rebuilt from the unit. Another agent's copies are left
+// TestAdoptWithLostRecordsAndForeignUnits: a lost record is rebuilt from the unit. Another agent's copies are left
 // alone. A copy is not started twice before it is adopted.
-func TestAdoptOthers(t *testing.T) {
+func TestAdoptWithLostRecordsAndForeignUnits(t *testing.T) {
 	needSystemd(t)
 	dir, otherDir := dataDir(t), dataDir(t)
 	d, other := fresh(t, dir), fresh(t, otherDir)
@@ -308,9 +308,9 @@ func TestAdoptOthers(t *testing.T) {
 	}
 }
 
-// TestDirectories: state is kept in data_dir, or under its own name if PID 1 cannot keep
+// TestStateDirectoriesAndPurge: state is kept in data_dir, or under its own name if PID 1 cannot keep
 // it there. Purge leaves nothing. Links that a copy creates are harmless.
-func TestDirectories(t *testing.T) {
+func TestStateDirectoriesAndPurge(t *testing.T) {
 	needSystemd(t)
 	far, err := os.MkdirTemp("/opt", "ganglion-test-")
 	if err != nil {
@@ -340,7 +340,7 @@ func TestDirectories(t *testing.T) {
 		if err := d.Purge(ctxFor(t), s.ID); err != nil {
 			t.Fatal(err)
 		}
-		for _, path := range []string{own, filepath.Join(varLib, "private", d.dirs.stateName(s.ID))} {
+		for _, path := range []string{own, filepath.Join(varLib, "private", d.dirs.stateDirectoryName(s.ID))} {
 			if _, err := os.Lstat(path); !os.IsNotExist(err) {
 				t.Errorf("%s is still there (%v)", path, err)
 			}

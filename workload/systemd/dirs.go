@@ -13,7 +13,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
@@ -29,22 +29,22 @@ const (
 
 // dirs locates the driver's files and the directories of copies.
 type dirs struct {
-	units string // records and environments of units, for root alone
-	apps  string // of the copies' own directories, relative to /var/lib
+	units string // holds the records and environment files of units; only root can read it
+	apps  string // parent of the copies' own directories, relative to /var/lib
 
-	removed *removed.Store
-	scratch *container.Host
+	removed    *removed.Store
+	containers *container.Host
 
-	// If data_dir was moved:
-	earlier []string // like apps
-	copied  string   // directories of copies that were moved with data_dir, absolute
-	tags    []string // tags of earlier paths of data_dir that recorded units were started under
+	// These fields are set if data_dir was moved.
+	earlierApps []string // earlier values of apps
+	movedApps   string   // absolute parent of the copies' directories that moved with data_dir
+	earlierTags []string // unit name tags (see dataDirTag) of earlier data_dir paths, from the unit records
 }
 
-// makeDirs makes the directories that belong to the agent. Copies may pass
-// through data_dir to their own directories and list nothing.
+// makeDirs makes the directories that belong to the agent. Copies may traverse data_dir to reach their own directories,
+// but cannot list it.
 func makeDirs(dir string) (dirs, error) {
-	d := dirs{units: filepath.Join(dir, "systemd", "units"), scratch: container.NewHost(dir)}
+	d := dirs{units: filepath.Join(dir, "systemd", "units"), containers: container.NewHost(dir)}
 	if err := os.MkdirAll(dir, 0o711); err != nil {
 		return d, err
 	}
@@ -59,45 +59,47 @@ func makeDirs(dir string) (dirs, error) {
 			return d, err
 		}
 	}
-	if err := d.findTags(tagOf(dir)); err != nil {
+
+	if err := d.findEarlierDataDirTags(dataDirTag(dir)); err != nil {
 		return d, err
 	}
+
 	d.apps = appsBelowVarLib(dir)
 	apps := filepath.Join(varLib, d.apps)
 	d.removed = removed.Open(apps, filepath.Join(dir, appsDir))
 	if err := os.MkdirAll(filepath.Dir(apps), 0o711); err != nil {
 		return d, err
 	}
-	shareLabel(dir, filepath.Dir(apps))
+	copySELinuxLabel(dir, filepath.Dir(apps))
 	if err := os.MkdirAll(apps, 0o711); err != nil {
 		return d, err
 	}
-	return d, errors.Join(os.Chmod(filepath.Dir(apps), 0o711), os.Chmod(apps, 0o711)) // the umask may have cut both
+	return d, errors.Join(os.Chmod(filepath.Dir(apps), 0o711), os.Chmod(apps, 0o711)) // the umask may have removed bits from both modes
 }
 
-// shareLabel gives a directory the SELinux label of data_dir, if that is the label of the package's
+// copySELinuxLabel gives a directory the SELinux label of data_dir, if that is the label of the package's
 // module. A new directory inherits the label of /var/lib, under which PID 1 may not move its content.
-func shareLabel(dataDir, dir string) {
+func copySELinuxLabel(dataDir, dir string) {
 	const name = "security.selinux"
 	label := make([]byte, 256)
 	if n, err := syscall.Getxattr(dataDir, name, label); err == nil && strings.Contains(string(label[:n]), ":ganglion_var_lib_t:") {
-		_ = syscall.Setxattr(dir, name, label[:n], 0) // a start that PID 1 refuses reports the rest
+		_ = syscall.Setxattr(dir, name, label[:n], 0) // if this fails, the start that PID 1 then refuses reports it
 	}
 }
 
-// findTags collects the tags of earlier paths of data_dir from the recorded units.
-func (d *dirs) findTags(own string) error {
+// findEarlierDataDirTags collects the tags of earlier paths of data_dir from the recorded units.
+func (d *dirs) findEarlierDataDirTags(currentTag string) error {
 	entries, err := os.ReadDir(d.units)
 	for _, e := range entries {
-		if tag := tagIn(unitOf(e.Name())); tag != "" && tag != own && !slices.Contains(d.tags, tag) {
-			d.tags = append(d.tags, tag)
+		if tag := tagInUnitName(unitOfFile(e.Name())); tag != "" && tag != currentTag && !slices.Contains(d.earlierTags, tag) {
+			d.earlierTags = append(d.earlierTags, tag)
 		}
 	}
 	return err
 }
 
-// unitOf returns the unit that a file among the records is about.
-func unitOf(file string) string {
+// unitOfFile returns the name of the unit that a file in the directory of unit records belongs to.
+func unitOfFile(file string) string {
 	for _, suffix := range []string{".new", ".json", ".env", ".orders"} {
 		file = strings.TrimSuffix(file, suffix)
 	}
@@ -112,7 +114,7 @@ func appsBelowVarLib(dir string) string {
 	if err == nil && rel != "." && filepath.IsLocal(rel) && !strings.HasPrefix(rel, "private/") && sameFileSystem(varLib, dir) {
 		return filepath.Join(rel, appsDir)
 	}
-	return filepath.Join("ganglion-"+tagOf(dir), appsDir)
+	return filepath.Join("ganglion-"+dataDirTag(dir), appsDir)
 }
 
 func sameFileSystem(a, b string) bool {
@@ -120,23 +122,26 @@ func sameFileSystem(a, b string) bool {
 	return syscall.Stat(a, &sa) == nil && syscall.Stat(b, &sb) == nil && sa.Dev == sb.Dev
 }
 
-// stateName is a copy's directory as PID 1 calls it (StateDirectory=).
-func (d dirs) stateName(id workload.CopyID) string {
+// stateDirectoryName returns the value of StateDirectory= for a copy: its own directory, relative to /var/lib.
+func (d dirs) stateDirectoryName(id workload.CopyID) string {
 	return filepath.Join(d.apps, id.App, strconv.Itoa(id.Owner().N))
 }
 
-// copyDir is a copy's own directory. For private users it is a link to a directory
-// that only the copy and root can reach.
-func (d dirs) copyDir(id workload.CopyID) string { return filepath.Join(varLib, d.stateName(id)) }
+// copyDir returns a copy's own directory. For a private user (DynamicUser=) it is a symlink to a directory that only the
+// copy and root can reach.
+func (d dirs) copyDir(id workload.CopyID) string {
+	return filepath.Join(varLib, d.stateDirectoryName(id))
+}
 
-// prepareState makes a copy's directory, and STATE_DIR and its volumes in it, if
-// there are none. Only PID 1 knows the copy's user, and gives them to that user:
-// it changes the owner of everything in a state directory that has another owner.
-func (d dirs) prepareState(spec workload.Spec) error {
+// makeCopyDir makes a copy's directory, with STATE_DIR and the volumes in it, if they are missing. It sets no owner:
+// only PID 1 knows the copy's user, and PID 1 changes the owner of everything in a state directory that has another
+// owner.
+func (d dirs) makeCopyDir(spec workload.Spec) error {
 	id := spec.ID
-	if err := d.fetchState(id); err != nil {
+	if err := d.relocateCopyDir(id); err != nil {
 		return err
 	}
+
 	root, err := os.OpenRoot(varLib)
 	if err != nil {
 		return err
@@ -146,12 +151,13 @@ func (d dirs) prepareState(spec workload.Spec) error {
 	if err := root.Mkdir(app, 0o711); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if err := root.Chmod(app, 0o711); err != nil { // the umask may have cut it
+	if err := root.Chmod(app, 0o711); err != nil { // the umask may have removed bits
 		return err
 	}
+
 	// This path is either the copy's own directory or PID 1's link to it. The link's
 	// target is below /var/lib/private.
-	own := d.stateName(id)
+	own := d.stateDirectoryName(id)
 	private := filepath.Join("private", own)
 	if _, err := root.Lstat(private); err == nil {
 		own = private
@@ -162,6 +168,7 @@ func (d dirs) prepareState(spec workload.Spec) error {
 	} else if err := root.Mkdir(own, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
+
 	dir, err := root.OpenRoot(own)
 	if err != nil {
 		return err
@@ -175,7 +182,7 @@ func (d dirs) prepareState(spec workload.Spec) error {
 		inside = append(inside, filepath.Join(workload.VolumesDir, v.Name))
 	}
 	for _, name := range inside {
-		if err := ownDir(dir, name); err != nil {
+		if err := makeOwnedDir(dir, name); err != nil {
 			return err
 		}
 	}
@@ -184,19 +191,19 @@ func (d dirs) prepareState(spec workload.Spec) error {
 
 const (
 	nobody = 65534
-	// unusedID is no user's. It must lie outside the range of private users: PID 1 would give the
-	// copy that id, and then leave the owners of the files in the directory as they are.
+	// unusedID is a uid that no user has. It must lie outside the range of private users: PID 1 would give the copy that
+	// id, and then leave the owners of the files in the directory as they are.
 	unusedID = 65533
 )
 
-// preventIDMapping makes PID 1 give the directory of a copy that does not run to its private user.
-// From systemd 257 on, a directory of root or nobody gets an id-mapped mount instead. That mount
-// is noexec, and the bind mounts of volumes lack the mapping, so the copy could not enter them.
+// preventIDMapping changes the owner of a stopped copy's directory, so that PID 1 chowns it to the private user at the
+// next start. From systemd 257 on, a directory of root or nobody gets an id-mapped mount instead. That mount is noexec,
+// and the bind mounts of volumes lack the mapping, so the copy could not enter them.
 func (d dirs) preventIDMapping(spec workload.Spec) error {
 	if spec.User != "" || spec.Container != nil {
 		return nil
 	}
-	dir, _ := d.findState(spec.ID)
+	dir, _ := d.findCopyDir(spec.ID)
 	var st syscall.Stat_t
 	if syscall.Lstat(dir, &st) != nil || st.Uid != 0 && st.Uid != nobody {
 		return nil
@@ -204,10 +211,9 @@ func (d dirs) preventIDMapping(spec workload.Spec) error {
 	return os.Lchown(dir, unusedID, unusedID)
 }
 
-// ownDir makes a directory in a copy's own, if there is none, and gives it the same
-// owner. A link in its place, which a copy may have made, is refused: PID 1 would follow
-// it as root.
-func ownDir(dir *os.Root, name string) error {
+// makeOwnedDir makes the subdirectory name of a copy's directory, if it is missing, with the same owner as dir. It
+// refuses a symlink in place of a volume: a copy may have made it, and PID 1 would follow it as root.
+func makeOwnedDir(dir *os.Root, name string) error {
 	err := dir.Mkdir(name, 0o700)
 	if errors.Is(err, fs.ErrExist) {
 		if name == stateDir {
@@ -222,6 +228,7 @@ func ownDir(dir *os.Root, name string) error {
 	if err != nil {
 		return err
 	}
+
 	info, err := dir.Stat(".")
 	if err != nil {
 		return err
@@ -232,27 +239,29 @@ func ownDir(dir *os.Root, name string) error {
 	return nil
 }
 
-// removeState removes a copy's directory, following no link.
-func (d dirs) removeState(id workload.CopyID) error {
+// removeCopyDir removes a copy's directory, following no link.
+func (d dirs) removeCopyDir(id workload.CopyID) error {
 	root, err := os.OpenRoot(varLib)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
+
 	n := strconv.Itoa(id.N)
 	remove := func(root *os.Root, apps string) error {
 		if err := d.removed.Remove(root, filepath.Join(apps, id.App, n), id.App, n); err != nil {
 			return err
 		}
-		_ = root.Remove(filepath.Join(apps, id.App)) // fails, as it should, while other copies have theirs
+		_ = root.Remove(filepath.Join(apps, id.App)) // fails, as it should, while other copies of the app have directories
 		return nil
 	}
+
 	var errs []error
-	for _, apps := range append([]string{d.apps}, d.earlier...) {
+	for _, apps := range append([]string{d.apps}, d.earlierApps...) {
 		errs = append(errs, remove(root, apps), remove(root, filepath.Join("private", apps)))
 	}
-	if d.copied != "" && isDir(filepath.Join(d.copied, id.App, n)) {
-		copied, err := os.OpenRoot(d.copied)
+	if d.movedApps != "" && isDir(filepath.Join(d.movedApps, id.App, n)) {
+		copied, err := os.OpenRoot(d.movedApps)
 		if err != nil {
 			return errors.Join(append(errs, err)...)
 		}
@@ -265,22 +274,22 @@ func (d dirs) removeState(id workload.CopyID) error {
 // recordFormat is the format of the records of units.
 const recordFormat = 1
 
-// record describes a unit for the next agent process. It need not survive a
+// unitRecord describes a unit for the next agent process. It need not survive a
 // reboot, because units do not.
-type record struct {
+type unitRecord struct {
 	Spec  workload.Spec `json:"spec"`
 	Start int           `json:"start"`
 }
 
 func (d dirs) recordFile(unit string) string { return filepath.Join(d.units, unit+".json") }
 
-// envFile is read by PID 1 at each start of the unit, also when no agent runs.
+// envFile returns the path of a unit's environment file. PID 1 reads it at each start, even while no agent runs.
 func (d dirs) envFile(unit string) string { return filepath.Join(d.units, unit+".env") }
 
-// ordersFile is the socket of the keeper that is the unit's process.
-func (d dirs) ordersFile(unit string) string { return filepath.Join(d.units, unit+".orders") }
+// keeperSocket returns the path of the socket on which a unit's keeper (see package keeper) takes orders.
+func (d dirs) keeperSocket(unit string) string { return filepath.Join(d.units, unit+".orders") }
 
-func (d dirs) writeRecord(unit string, r record) error {
+func (d dirs) writeRecord(unit string, r unitRecord) error {
 	b, err := durable.Marshal(recordFormat, r)
 	if err != nil {
 		return err
@@ -288,7 +297,7 @@ func (d dirs) writeRecord(unit string, r record) error {
 	return durable.Swap(d.recordFile(unit), b, 0o600)
 }
 
-func (d dirs) readRecord(unit string) (r record, err error) {
+func (d dirs) readRecord(unit string) (r unitRecord, err error) {
 	b, err := os.ReadFile(d.recordFile(unit))
 	if err != nil {
 		return r, err
@@ -305,28 +314,28 @@ func (d dirs) writeEnv(unit string, env []string) error {
 	return durable.Swap(d.envFile(unit), b, 0o600)
 }
 
-// forget removes the files of a unit that has ended.
-func (d dirs) forget(unit string) {
-	unpin(unit)
+// removeUnitFiles removes the files of a unit that has ended.
+func (d dirs) removeUnitFiles(unit string) {
+	unpinBindSources(unit)
 	for _, path := range []string{d.recordFile(unit), d.envFile(unit)} {
 		_ = durable.Recycle(path)
 	}
-	for _, path := range []string{d.recordFile(unit) + ".new", d.envFile(unit) + ".new", d.ordersFile(unit), secretEnvFile(unit), launchFile(unit), launchFile(unit) + container.FaultSuffix} {
+	for _, path := range []string{d.recordFile(unit) + ".new", d.envFile(unit) + ".new", d.keeperSocket(unit), secretEnvFile(unit), launchFile(unit), launchFile(unit) + container.FaultSuffix} {
 		_ = os.Remove(path)
 	}
-	_ = os.RemoveAll(filepath.Join(transientUnits, unit+".d")) // of a throttle
-	_ = os.RemoveAll(filepath.Join(runtimeUnits, unit+".d"))   // of a freeze or a stop
+	_ = os.RemoveAll(filepath.Join(transientUnits, unit+".d")) // drop-ins of a throttle
+	_ = os.RemoveAll(filepath.Join(runtimeUnits, unit+".d"))   // drop-ins of a freeze or a stop
 }
 
-// forgetAllBut removes the files of units that are gone.
-func (d dirs) forgetAllBut(running map[string]bool) error {
+// removeUnitFilesExcept removes the files of all units that are not in running.
+func (d dirs) removeUnitFilesExcept(running map[string]bool) error {
 	entries, err := os.ReadDir(d.units)
 	if err != nil {
 		return fmt.Errorf("clean up records: %w", err)
 	}
 	for _, e := range entries {
-		if unit := unitOf(e.Name()); !running[unit] {
-			d.forget(unit)
+		if unit := unitOfFile(e.Name()); !running[unit] {
+			d.removeUnitFiles(unit)
 		}
 	}
 	return nil
@@ -335,5 +344,5 @@ func (d dirs) forgetAllBut(running map[string]bool) error {
 // AppsDir returns the directory with the data of copies, as <app>/<n>.
 func (d *Driver) AppsDir() string { return filepath.Join(varLib, d.dirs.apps) }
 
-// Removed is where the data of purged copies goes.
+// Removed returns the store that receives the data of purged copies.
 func (d *Driver) Removed() *removed.Store { return d.dirs.removed }

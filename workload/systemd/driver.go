@@ -14,7 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/output"
 	"github.com/ganglion-mesh/ganglion/workload/pauses"
@@ -22,19 +22,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 
-// Config of the driver.
+// Config configures the systemd driver.
 type Config struct {
-	Dir    string   // the agent's data_dir
-	Host   string   // GANGLION_HOST
-	Keeper []string // command line of a keeper (keeper.Run), for copies under a lease; empty: there can be none
-	Guard  []string // command line of the guard of a pause (pauses.RunGuard); empty: no running copy can be paused
+	Dir  string // the agent's data_dir
+	Host string // GANGLION_HOST
+	// Keeper is the command line of keeper.Run, which supervises a copy under a lease. If empty, no such copy can run.
+	Keeper []string
+	// Guard is the command line of pauses.RunGuard, which pauses and resumes copies. If empty, no running copy can be paused.
+	Guard []string
 	// Launcher is the command line of container.RunLauncher, without the file. Empty: no copy can run an image.
 	Launcher []string
 	Output   *output.Store // default: one of the driver's own, under Dir/output
 	// Collector is the command line of an output collector (output.RunCollector), without the
 	// directory. Empty: copies write to files themselves.
 	Collector []string
-	// InUse reports whether an agent runs with a data_dir. Nil: none does.
+	// InUse reports whether a running agent uses dir as its data_dir. Nil means that none does.
 	InUse  func(dir string) bool
 	Main   bool         // the agent is the host's main one; see secretfiles.Roots
 	Logger *slog.Logger // default: none
@@ -60,45 +62,45 @@ func (c *Config) validate() error {
 // ErrClosed is returned by all methods of a closed driver.
 var ErrClosed = errors.New("systemd driver is closed")
 
-// Driver implements workload.Driver. It must be the only one of its directory.
+// Driver implements workload.Driver with systemd units. Only one Driver may use a data directory at a time.
 type Driver struct {
 	cfg        Config
 	log        *slog.Logger
-	tag        string // names this data directory in units
+	tag        string // identifies this data directory in unit names
 	dirs       dirs
 	out        *output.Store
-	ownOut     bool
+	ownsOutput bool
 	bus        *bus
-	kills      *program.OOMLog
-	wg         sync.WaitGroup // kills of orphans, followers of keepers
-	collecting sync.WaitGroup // collections of ended units, which need the bus
+	oomLog     *program.OOMLog
+	wg         sync.WaitGroup // goroutines that kill orphans or follow keepers
+	unloading  sync.WaitGroup // goroutines that unload ended units; they need the bus
 
-	freezer *freezer
+	freezer *restartFreezer
 	secrets *secretfiles.Store
 
 	mu        sync.Mutex
 	closed    bool
 	ends      []workload.End
-	displaced map[workload.CopyID]string // adopted copies that write elsewhere, and why
-	copies    map[workload.CopyID]*slot
+	displaced map[workload.CopyID]string // adopted copies that write to outdated paths, with the reason
+	copies    map[workload.CopyID]*copySlot
 }
 
-// slot is the state of one copy between its starts. mu is held for the length of a
+// copySlot is the state of one copy between its starts. mu is held for the length of a
 // Start or Purge, never while waiting for a copy.
-type slot struct {
-	mu      sync.Mutex
-	checked bool // no unit of an earlier agent process runs unadopted
-	prep    *prepared
-	live    *handle
-	unknown []string // units of starts with unknown outcome; ended before the next start
-	piped   bool     // the copy writes to pipes
+type copySlot struct {
+	mu            sync.Mutex
+	noStaleUnits  bool // no unit of an earlier agent process runs unadopted
+	prep          *preparedStart
+	live          *handle
+	unknownStarts []string // units whose start had an unknown outcome; ended before the next start
+	piped         bool     // the copy writes to pipes
 
 	current atomic.Pointer[handle] // same as live, for checks, which must not wait for a Start
-	gate    pauses.Gate            // has its own lock, and is passed before mu is taken
+	gate    pauses.Gate            // has its own lock; a caller passes the gate before it takes mu
 }
 
-// setLive makes h the slot's current unit. The caller holds the lock.
-func (s *slot) setLive(h *handle) {
+// setCurrentUnit makes h the slot's current unit. The caller holds the lock.
+func (s *copySlot) setCurrentUnit(h *handle) {
 	s.live = h
 	s.current.Store(h)
 }
@@ -126,28 +128,31 @@ func New(cfg Config) (*Driver, error) {
 	if err := Available(); err != nil {
 		return nil, fmt.Errorf("open systemd driver: %w; use driver = \"process\"", err)
 	}
+
 	d := &Driver{
-		cfg: cfg, log: cfg.Logger, out: cfg.Output, tag: tagOf(cfg.Dir),
-		bus: newBus(pid1.Socket, cfg.Logger), copies: map[workload.CopyID]*slot{}, displaced: map[workload.CopyID]string{},
+		cfg: cfg, log: cfg.Logger, out: cfg.Output, tag: dataDirTag(cfg.Dir),
+		bus: newBus(pid1.Socket, cfg.Logger), copies: map[workload.CopyID]*copySlot{}, displaced: map[workload.CopyID]string{},
 	}
-	d.freezer = &freezer{bus: d.bus, slots: d.slots}
+	d.freezer = &restartFreezer{bus: d.bus, slots: d.slots}
 	d.secrets = secretfiles.New(secretfiles.Roots(cfg.Dir, cfg.Main), secretOwners{d.bus, d.tag})
+
 	var err error
 	if d.dirs, err = makeDirs(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("open systemd driver: %w", err)
 	}
-	d.findPlaces()
+	d.trackDataLocations()
+
 	if d.out == nil {
-		d.ownOut = true
+		d.ownsOutput = true
 		out := output.Config{Dir: filepath.Join(cfg.Dir, "output"), Logger: d.log}
 		if len(cfg.Collector) > 0 {
-			out.StartCollector = collector{d.bus, cfg.Collector, out.Dir, d.tag}.start
+			out.StartCollector = collectorStarter{d.bus, cfg.Collector, out.Dir, d.tag}.start
 		}
 		if d.out, err = output.New(out); err != nil {
 			return nil, fmt.Errorf("open systemd driver: %w", err)
 		}
 	}
-	d.kills = program.OpenOOMLog()
+	d.oomLog = program.OpenOOMLog()
 	return d, nil
 }
 
@@ -157,20 +162,19 @@ func (d *Driver) Output() *output.Store { return d.out }
 // StateDir implements workload.StateDirs.
 func (d *Driver) StateDir(id workload.CopyID) string { return d.dirs.copyDir(id) + "/" + stateDir }
 
-// Run bounds the output files until ctx ends and closes the driver then. Copies
-// go on running.
+// Run limits the size of the output files until ctx ends, and then closes the driver. Copies keep running.
 func (d *Driver) Run(ctx context.Context) error {
 	var names sync.WaitGroup
 	defer names.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	names.Go(func() { d.dirs.scratch.FollowNames(ctx, d.log) })
+	names.Go(func() { d.dirs.containers.FollowNames(ctx, d.log) })
 	err := d.out.Run(ctx)
 	return errors.Join(err, d.Close())
 }
 
-// Close ends the driver's goroutines, joins them and releases its resources.
-// Copies keep running; their exit channels are closed without an exit.
+// Close stops the driver's goroutines, waits for them and releases its resources. Copies keep running; their exit
+// channels are closed without an exit.
 func (d *Driver) Close() error {
 	d.mu.Lock()
 	if d.closed {
@@ -179,11 +183,13 @@ func (d *Driver) Close() error {
 	}
 	d.closed = true
 	d.mu.Unlock()
+
 	slots := d.slots()
 	for _, s := range slots {
 		s.gate.Interrupt(ErrClosed)()
 	}
-	d.collecting.Wait()
+
+	d.unloading.Wait()
 	d.bus.close()
 	for _, s := range slots {
 		s.mu.Lock()
@@ -192,21 +198,22 @@ func (d *Driver) Close() error {
 		}
 		s.mu.Unlock()
 	}
+
 	d.wg.Wait()
-	d.kills.Close()
-	if d.ownOut {
+	d.oomLog.Close()
+	if d.ownsOutput {
 		return d.out.Close()
 	}
 	return nil
 }
 
-func (d *Driver) slots() []*slot {
+func (d *Driver) slots() []*copySlot {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Collect(maps.Values(d.copies))
 }
 
-func (d *Driver) slot(id workload.CopyID) (*slot, error) {
+func (d *Driver) slot(id workload.CopyID) (*copySlot, error) {
 	if !id.Valid() {
 		return nil, fmt.Errorf("copy %q: not a name and a number", id)
 	}
@@ -217,14 +224,14 @@ func (d *Driver) slot(id workload.CopyID) (*slot, error) {
 	}
 	s := d.copies[id]
 	if s == nil {
-		s = &slot{}
+		s = &copySlot{}
 		d.copies[id] = s
 	}
 	return s, nil
 }
 
-// spawn runs f on a goroutine that Close joins, unless the driver is closed.
-func (d *Driver) spawn(f func()) {
+// goUnlessClosed runs f on a goroutine that Close waits for. It does nothing if the driver is closed.
+func (d *Driver) goUnlessClosed(f func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.closed {

@@ -16,13 +16,13 @@ func encodeEnv(env []string) ([]byte, error) {
 	var b strings.Builder
 	for _, kv := range env {
 		k, v, _ := strings.Cut(kv, "=")
-		if !validEnvName(alias(k)) {
+		if !validEnvName(envAlias(k)) {
 			return nil, fmt.Errorf("environment variable %q: a name has letters, digits, underscores and dots only", k)
 		}
 		if !validEnvValue(v) {
 			return nil, fmt.Errorf("environment variable %s: its value is not plain text, which systemd does not pass on", k)
 		}
-		b.WriteString(alias(k))
+		b.WriteString(envAlias(k))
 		b.WriteString(`="`)
 		for _, c := range []byte(v) {
 			if strings.IndexByte("\"\\`$", c) >= 0 {
@@ -35,8 +35,8 @@ func encodeEnv(env []string) ([]byte, error) {
 	return []byte(b.String()), nil
 }
 
-// alias returns the name under which PID 1 passes a variable on. PID 1 drops names with dots.
-func alias(name string) string {
+// envAlias returns the name under which an environment variable passes through PID 1, which drops names with dots.
+func envAlias(name string) string {
 	if !strings.Contains(name, ".") || !validEnvName(strings.ReplaceAll(name, ".", "_")) {
 		return name
 	}
@@ -46,14 +46,14 @@ func alias(name string) string {
 // envProgram is env(1) of coreutils 8.30 or later, which has -S.
 const envProgram = "/usr/bin/env"
 
-// restoreNames returns the command that executes path and argv with the real names of env's
-// aliases. env(1) reads the values from its environment, so that no command line shows them.
-// The command is unchanged if env needs no alias.
-func restoreNames(env []string, path string, argv []string) (string, []string, error) {
+// wrapToRestoreEnvNames wraps path and argv in an env(1) command that gives aliased variables (see envAlias) their real names
+// back. env(1) reads the values from its environment, so that no command line shows them. The command is unchanged if
+// env needs no alias.
+func wrapToRestoreEnvNames(env []string, path string, argv []string) (string, []string, error) {
 	var unset, set []string
 	for _, kv := range env {
-		if name, _, _ := strings.Cut(kv, "="); alias(name) != name {
-			unset, set = append(unset, "-u", alias(name)), append(set, name+"=${"+alias(name)+"}")
+		if name, _, _ := strings.Cut(kv, "="); envAlias(name) != name {
+			unset, set = append(unset, "-u", envAlias(name)), append(set, name+"=${"+envAlias(name)+"}")
 		}
 	}
 	switch {
@@ -95,9 +95,9 @@ var addedByPID1 = []string{
 	"MEMORY_PRESSURE_WATCH", "MEMORY_PRESSURE_WRITE", "FDSTORE", "SERVICE_RESULT", "EXIT_CODE", "EXIT_STATUS",
 }
 
-// unwanted lists the variables to unset: those that PID 1 adds and those of its
-// own environment (systemctl set-environment), except the ones in env.
-func unwanted(env, manager []string) []string {
+// variablesToUnset lists the variables that PID 1 adds to a unit and those of its own environment (systemctl
+// set-environment), except the ones in env.
+func variablesToUnset(env, manager []string) []string {
 	var out []string
 	add := func(name string) {
 		has := slices.ContainsFunc(env, func(kv string) bool { return strings.HasPrefix(kv, name+"=") })

@@ -11,7 +11,7 @@ import (
 	"github.com/godbus/dbus/v5"
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 )
 
 // RestartUnit restarts a unit that is not a copy, or starts it, even if PID 1 has
@@ -22,7 +22,7 @@ func RestartUnit(ctx context.Context, unit string) error {
 		// Without the reset, PID 1 refuses a unit that it has given up on. An error is
 		// harmless: the next call reports a missing unit.
 		_ = p.call(ctx, "ResetFailedUnit", unit).Err
-		return p.job(ctx, "RestartUnit", unit)
+		return p.runJob(ctx, "RestartUnit", unit)
 	})
 }
 
@@ -30,7 +30,7 @@ func RestartUnit(ctx context.Context, unit string) error {
 // returns once it is down. A stopped unit is left as it is. Others may start the
 // unit again.
 func StopUnit(ctx context.Context, unit string) error {
-	return withUnit(ctx, "stop", unit, func(p unitConn) error { return p.job(ctx, "StopUnit", unit) })
+	return withUnit(ctx, "stop", unit, func(p unitConn) error { return p.runJob(ctx, "StopUnit", unit) })
 }
 
 // SignalUnit sends a signal to the main process of a service that is not a copy.
@@ -64,8 +64,8 @@ func (p unitConn) call(ctx context.Context, method string, args ...any) *dbus.Ca
 	return p.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+method, 0, args...)
 }
 
-// job has PID 1 begin a job of a unit, and waits for its end.
-func (p unitConn) job(ctx context.Context, method, unit string) error {
+// runJob asks PID 1 for a job on a unit, and waits for the job's end.
+func (p unitConn) runJob(ctx context.Context, method, unit string) error {
 	var job dbus.ObjectPath
 	if err := p.call(ctx, method, unit, "replace").Store(&job); err != nil {
 		return err
@@ -89,7 +89,7 @@ func (p unitConn) job(ctx context.Context, method, unit string) error {
 	}
 }
 
-// errDropped means that the result of a job is lost.
+// errDropped means that PID 1 dropped the connection before it reported the result of a job.
 var errDropped = errors.New("PID 1 has dropped the connection: the result of the job is unknown")
 
 // jobResult returns the result of job if s is the signal of its end.

@@ -7,37 +7,40 @@ import (
 	"maps"
 	"path/filepath"
 
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
 // specOf returns a unit's spec and start number from its record. If the record is
 // lost, it rebuilds enough from the unit and its process to keep or stop the copy.
-func (d *Driver) specOf(ctx context.Context, u listed, id workload.CopyID) (workload.Spec, int) {
+func (d *Driver) specOf(ctx context.Context, u listedUnit, id workload.CopyID) (workload.Spec, int) {
 	r, err := d.dirs.readRecord(u.Name)
 	if err == nil && r.Spec.ID == id {
 		return r.Spec, r.Start
 	}
+
 	d.log.Warn("record of a unit is lost", "unit", u.Name, "error", err)
 	spec, n, ok := parseDescription(u.Description)
 	if !ok || spec.ID != id {
 		spec, n = workload.Spec{ID: id}, 1
 	}
-	props, err := d.bus.getAll(ctx, u.Name, pid1.Service)
+
+	props, err := d.bus.unitProperties(ctx, u.Name, pid1.Service)
 	if err != nil {
 		return spec, n
 	}
-	if text(props, "Type") == launcherType { // its launch file has the rest
-		spec.Container, spec.SelfHeal = &workload.Container{}, text(props, "Restart") == restartAlways
+	if stringProp(props, "Type") == launcherType { // a copy of an image; its launch file has the rest of the spec
+		spec.Container, spec.SelfHeal = &workload.Container{}, stringProp(props, "Restart") == restartAlways
 		return spec, n
 	}
-	if text(props, "KillMode") == keeperKillMode {
-		spec.Lease = &workload.Lease{} // the keeper knows it
+	if stringProp(props, "KillMode") == keeperKillMode {
+		spec.Lease = &workload.Lease{} // the keeper knows the real lease
 		return spec, n
 	}
-	spec.Env = userEnv(int(serviceOf(props).mainPID))
-	spec.SelfHeal = text(props, "Restart") == restartAlways && spec.Env != nil // otherwise its next start would have no environment
+
+	spec.Env = userEnv(int(serviceStateOf(props).mainPID))
+	spec.SelfHeal = stringProp(props, "Restart") == restartAlways && spec.Env != nil // otherwise its next start would have no environment
 	return spec, n
 }
 
@@ -51,22 +54,22 @@ func userEnv(pid int) map[string]string {
 	return workload.DeclaredEnv(b)
 }
 
-// home returns the expected paths of a copy's files.
-func (d *Driver) home(id workload.CopyID) program.Home {
+// expectedPaths returns the expected paths of a copy's files.
+func (d *Driver) expectedPaths(id workload.CopyID) program.Home {
 	return program.Home{DataDir: d.cfg.Dir, State: filepath.Join(d.dirs.copyDir(id), stateDir), Output: d.out.Dir(id)}
 }
 
-// ofOtherAgent reports whether a unit belongs to another running agent, whose data_dir
+// belongsToOtherAgent reports whether a unit belongs to another running agent, whose data_dir
 // this one was copied from.
-func (d *Driver) ofOtherAgent(ctx context.Context, unit string, id workload.CopyID) bool {
-	if tagIn(unit) == d.tag {
+func (d *Driver) belongsToOtherAgent(ctx context.Context, unit string, id workload.CopyID) bool {
+	if tagInUnitName(unit) == d.tag {
 		return false
 	}
-	props, err := d.bus.getAll(ctx, unit, pid1.Service)
+	props, err := d.bus.unitProperties(ctx, unit, pid1.Service)
 	if err != nil {
 		return false
 	}
-	dir := d.home(id).OpenedBy(int(serviceOf(props).mainPID))
+	dir := d.expectedPaths(id).OpenedBy(int(serviceStateOf(props).mainPID))
 	if dir == "" || dir == d.cfg.Dir || !d.cfg.InUse(dir) {
 		return false
 	}
@@ -74,8 +77,8 @@ func (d *Driver) ofOtherAgent(ctx context.Context, unit string, id workload.Copy
 	return true
 }
 
-func (d *Driver) noteDisplaced(id workload.CopyID, pid int) {
-	if why := d.home(id).Displaced(pid); why != "" {
+func (d *Driver) noteIfPathsMoved(id workload.CopyID, pid int) {
+	if why := d.expectedPaths(id).Displaced(pid); why != "" {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.displaced[id] = why
@@ -89,5 +92,5 @@ func (d *Driver) Displaced() map[workload.CopyID]string {
 	return maps.Clone(d.displaced)
 }
 
-// EndLeftovers implements workload.Finder. PID 1 leaves nothing of a unit that is over.
+// EndLeftovers implements workload.Finder. It does nothing, because PID 1 kills all processes of an ended unit.
 func (d *Driver) EndLeftovers(context.Context, func(workload.CopyID) bool) error { return nil }

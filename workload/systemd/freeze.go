@@ -15,7 +15,7 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 )
 
 // freezeFile is the drop-in that overrides the Restart= that a unit was made with.
@@ -32,29 +32,30 @@ func (d *Driver) Freeze(ctx context.Context, frozen func(app string) bool) error
 	return d.freezer.set(ctx, frozen)
 }
 
-// freezer keeps PID 1 from restarting the copies of frozen apps. PID 1 has no call
+// restartFreezer keeps PID 1 from restarting the copies of frozen apps. PID 1 has no call
 // that changes Restart= of a running unit, so the freezer writes one drop-in per
 // unit and reloads once for all.
-type freezer struct {
+type restartFreezer struct {
 	bus   *bus
-	slots func() []*slot
+	slots func() []*copySlot
 
-	mu     sync.Mutex // one set at a time
+	mu     sync.Mutex // serializes calls of set
 	frozen atomic.Pointer[func(app string) bool]
 }
 
 // set freezes the apps that the function names, and thaws all others.
-func (f *freezer) set(ctx context.Context, frozen func(app string) bool) error {
+func (f *restartFreezer) set(ctx context.Context, frozen func(app string) bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.frozen.Store(&frozen)
-	if err := f.align(ctx, frozen); err != nil {
+	if err := f.apply(ctx, frozen); err != nil {
 		return fmt.Errorf("freeze restarts by PID 1: %w", err)
 	}
+
 	if !f.awaitStarts() {
 		return nil
 	}
-	if err := f.align(ctx, frozen); err != nil { // these starts may have read the old setting
+	if err := f.apply(ctx, frozen); err != nil { // these starts may have read the old setting
 		return fmt.Errorf("freeze restarts by PID 1: %w", err)
 	}
 	return nil
@@ -62,7 +63,7 @@ func (f *freezer) set(ctx context.Context, frozen func(app string) bool) error {
 
 // awaitStarts waits for the starts that are in progress, and reports whether there
 // were any.
-func (f *freezer) awaitStarts() (any bool) {
+func (f *restartFreezer) awaitStarts() (any bool) {
 	for _, s := range f.slots() {
 		if !s.mu.TryLock() {
 			any = true
@@ -73,30 +74,30 @@ func (f *freezer) awaitStarts() (any bool) {
 	return any
 }
 
-// alignTries bounds the rounds of align. A drop-in that PID 1 never read takes
-// two: it is removed first, and then written again.
-const alignTries = 3
+// maxApplyRounds limits the rounds of restartFreezer.apply. A drop-in that PID 1 never read takes two rounds: it is removed
+// first, and then written again.
+const maxApplyRounds = 3
 
-// align sets Restart= of all self-healing units according to the freeze. It
-// compares with PID 1's state, to make up for a reload that was lost with an
-// agent.
-func (f *freezer) align(ctx context.Context, frozen func(app string) bool) error {
-	for range alignTries {
+// apply sets Restart= of all self-healing units according to the freeze. It compares with PID 1's state, because an
+// earlier agent process may have died between writing a drop-in and the reload.
+func (f *restartFreezer) apply(ctx context.Context, frozen func(app string) bool) error {
+	for range maxApplyRounds {
 		var errs []error
 		changed := false
 		for _, s := range f.slots() {
 			h := s.current.Load()
-			if h == nil || !h.spec.SelfHeal || h.over() {
+			if h == nil || !h.spec.SelfHeal || h.hasEnded() {
 				continue
 			}
 			want := restartAlways
 			if frozen(h.spec.ID.App) {
 				want = restartNo
 			}
-			turned, err := f.setRestart(ctx, h, want)
+			turned, err := f.setRestartPolicy(ctx, h, want)
 			changed = changed || turned
 			errs = append(errs, err)
 		}
+
 		if changed {
 			errs = append(errs, f.bus.reload(ctx))
 		}
@@ -107,16 +108,17 @@ func (f *freezer) align(ctx context.Context, frozen func(app string) bool) error
 	return errors.New("the drop-ins have no effect on Restart= after a reload")
 }
 
-// setRestart adds or removes a unit's drop-in so that Restart= becomes want. It reports
+// setRestartPolicy adds or removes a unit's drop-in so that Restart= becomes want. It reports
 // whether PID 1 must reload.
-func (f *freezer) setRestart(ctx context.Context, h *handle, want string) (changed bool, err error) {
-	is, err := f.bus.restartOf(ctx, h.unit)
+func (f *restartFreezer) setRestartPolicy(ctx context.Context, h *handle, want string) (changed bool, err error) {
+	is, err := f.bus.restartPolicyOf(ctx, h.unit)
 	if err != nil || is == want {
 		return false, err
 	}
-	if props, err := f.bus.getAll(ctx, h.unit, pid1.Unit); err != nil || unitStateOf(props).missing {
+	if props, err := f.bus.unitProperties(ctx, h.unit, pid1.Unit); err != nil || unitStateOf(props).missing {
 		return false, err // the unit has just ended; a missing unit always shows Restart=no
 	}
+
 	dir := filepath.Join(runtimeUnits, h.unit+".d")
 	path := filepath.Join(dir, freezeFile)
 	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
@@ -126,14 +128,14 @@ func (f *freezer) setRestart(ctx context.Context, h *handle, want string) (chang
 		return false, err
 	}
 	err = os.WriteFile(path, []byte("[Service]\nRestart="+want+"\n"), 0o644)
-	if h.over() { // the unit's files are already removed, so nothing else would remove this one
+	if h.hasEnded() { // the unit's files are already removed, so nothing else would remove this one
 		_ = os.RemoveAll(dir)
 	}
 	return true, err
 }
 
-// restartOf asks whether PID 1 restarts a unit.
-func (b *bus) restartOf(ctx context.Context, unit string) (string, error) {
+// restartPolicyOf returns the effective value of Restart= of a unit.
+func (b *bus) restartPolicyOf(ctx context.Context, unit string) (string, error) {
 	var v dbus.Variant
 	if err := b.send(ctx, dbus.ObjectPath(objectPath(unit)), pid1.Properties+"Get", []any{pid1.Service, "Restart"}, &v); err != nil {
 		return "", err
@@ -143,20 +145,20 @@ func (b *bus) restartOf(ctx context.Context, unit string) (string, error) {
 }
 
 // isFrozen reports whether copies of an app must be started with Restart=no.
-func (f *freezer) isFrozen(app string) bool {
+func (f *restartFreezer) isFrozen(app string) bool {
 	frozen := f.frozen.Load()
 	return frozen != nil && (*frozen)(app)
 }
 
-// forgetDropIns removes the drop-ins of this driver's units that are gone.
-func (d *Driver) forgetDropIns(known map[string]bool) {
+// removeStaleDropIns removes the drop-ins of this driver's units that are gone.
+func (d *Driver) removeStaleDropIns(known map[string]bool) {
 	dirs, err := filepath.Glob(filepath.Join(runtimeUnits, unitPrefix+"*"+unitSuffix+".d"))
 	if err != nil {
 		return
 	}
 	for _, dir := range dirs {
 		unit := strings.TrimSuffix(filepath.Base(dir), ".d")
-		if _, ours := d.ours(unit); ours && !known[unit] {
+		if _, ours := d.copyOfUnit(unit); ours && !known[unit] {
 			_ = os.RemoveAll(dir)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -32,7 +32,7 @@ func reload(t testing.TB) {
 
 func dropIns(t testing.TB, dir string) []string {
 	t.Helper()
-	found, err := filepath.Glob(filepath.Join(runtimeUnits, unitPrefix+"*-"+tagOf(dir)+"*"))
+	found, err := filepath.Glob(filepath.Join(runtimeUnits, unitPrefix+"*-"+dataDirTag(dir)+"*"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,10 +52,10 @@ func die(t testing.TB, h workload.Handle) (restarted bool) {
 	return e.Successor != nil
 }
 
-// TestHoldRestarts: PID 1 restarts no copy of a frozen app, across reloads and agent
+// TestFreezeSuspendsRestartsByPID1: PID 1 restarts no copy of a frozen app, across reloads and agent
 // restarts. Copies started meanwhile are also frozen. After the thaw PID 1 restarts all
 // copies again, and no drop-in is left.
-func TestHoldRestarts(t *testing.T) {
+func TestFreezeSuspendsRestartsByPID1(t *testing.T) {
 	needSystemd(t)
 	dir := dataDir(t)
 	d := fresh(t, dir)

@@ -16,7 +16,7 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/pauses"
 )
@@ -27,35 +27,34 @@ const sigkill = int32(syscall.SIGKILL)
 // driver asks whether it has ended.
 const confirmAfter = 100 * time.Millisecond
 
-// exitBuffer is how many exits wait for a reader. With more, the oldest are
-// dropped: the copy's current state matters more.
+// exitBuffer is how many exits a handle buffers for its reader. With more, the oldest are dropped: the copy's current
+// state matters more.
 const exitBuffer = 64
 
-// handle is one unit: one process of a copy and those that PID 1 has started
-// after it.
+// handle implements workload.Handle for one unit: the first process of a copy, and each restart of it by PID 1.
 type handle struct {
 	d       *Driver
 	unit    string
 	spec    workload.Spec
 	exited  chan workload.Exit
-	ended   chan struct{} // closed when the unit is over, or by release
+	ended   chan struct{} // closed when the unit has ended, or by release
 	started chan string   // the result of the start job
 
-	keptCopy atomic.Pointer[workload.Instance] // the last start by the unit's keeper; nil: it has none
+	keeperInstance atomic.Pointer[workload.Instance] // the instance that the unit's keeper started last; nil without a keeper
 
 	mu       sync.Mutex // guards the fields below
-	track    tracker
+	track    exitTracker
 	inst     workload.Instance
-	stopping bool // a Stop is under way: leave the group its grace
+	stopping bool // a Stop is under way, so remaining processes get their grace period
 	finished bool
-	kept     bool // the unit has ended, and PID 1 keeps it until collect
+	kept     bool // the unit has ended, and stays loaded until unloadEndedUnit
 	released bool // finished without a known exit
 }
 
 func (d *Driver) newHandle(unit string, spec workload.Spec, n int) *handle {
 	return &handle{
 		d: d, unit: unit, spec: spec,
-		track:   tracker{first: n, heals: spec.SelfHeal, cleans: spec.Settings.RuntimeDir != ""},
+		track:   exitTracker{firstStart: n, selfHeals: spec.SelfHeal, hasRuntimeDir: spec.Settings.RuntimeDir != ""},
 		inst:    workload.Instance{Spec: spec, Start: n},
 		exited:  make(chan workload.Exit, exitBuffer),
 		ended:   make(chan struct{}),
@@ -73,55 +72,56 @@ func (h *handle) Instance() workload.Instance {
 // Exited implements workload.Handle.
 func (h *handle) Exited() <-chan workload.Exit { return h.exited }
 
-// over reports whether the last exit has been delivered.
-func (h *handle) over() bool {
+// hasEnded reports whether the unit's last exit has been delivered, or the handle was released.
+func (h *handle) hasEnded() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.finished
 }
 
-// begin records the process whose exec has just succeeded. PID 1 normally
+// recordFirstProcess records the process whose exec has just succeeded. PID 1 normally
 // announces the process before the end of the job; otherwise begin asks for it.
-func (h *handle) begin(ctx context.Context) error {
+func (h *handle) recordFirstProcess(ctx context.Context) error {
 	h.mu.Lock()
 	known := h.track.svc.lastPID != 0
 	h.mu.Unlock()
 	if !known {
-		props, err := h.d.bus.getAll(ctx, h.unit, pid1.Service)
+		props, err := h.d.bus.unitProperties(ctx, h.unit, pid1.Service)
 		if err != nil {
 			return err
 		}
-		h.properties(pid1.Service, props)
+		h.onPropertiesChanged(pid1.Service, props)
 	}
-	h.keepQuota()
+
+	h.writeCPUQuotaDropIn()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.track.begin()
-	h.setInstance(h.track.cur, h.track.start())
+	h.setInstance(h.track.cur, h.track.startNumber())
 	// The unit may have ended already.
-	h.seeUnit(h.track.unit, time.Now())
+	h.observeUnitState(h.track.unit, time.Now())
 	return nil
 }
 
-// seeUnit processes a new state of the unit. The caller holds the lock.
-func (h *handle) seeUnit(u unitState, now time.Time) {
-	if r := h.track.seeUnit(u, now); r != nil {
-		h.report(*r)
+// observeUnitState processes a new state of the unit. The caller holds the lock.
+func (h *handle) observeUnitState(u unitState, now time.Time) {
+	if r := h.track.observeUnitState(u, now); r != nil {
+		h.deliverExit(*r)
 	}
 	if u.exited() && !h.stopping {
-		h.d.spawn(h.killOrphans)
+		h.d.goUnlessClosed(h.killOrphans)
 	}
-	if h.track.uncertain() {
-		h.d.spawn(h.confirmEnd)
+	if h.track.mayHaveEnded() {
+		h.d.goUnlessClosed(h.confirmUnitEnded)
 	}
 	if h.track.hasOrphans() && !h.stopping {
-		h.d.spawn(h.killOrphans)
+		h.d.goUnlessClosed(h.killOrphans)
 	}
 }
 
-// confirmEnd asks PID 1 whether the unit has ended. Normally PID 1 unloads an ended
+// confirmUnitEnded asks PID 1 whether the unit has ended. Normally PID 1 unloads an ended
 // unit and signals that, but not while something else refers to the unit.
-func (h *handle) confirmEnd() {
+func (h *handle) confirmUnitEnded() {
 	timer := time.NewTimer(confirmAfter)
 	defer timer.Stop()
 	select {
@@ -131,14 +131,15 @@ func (h *handle) confirmEnd() {
 		return
 	case <-timer.C:
 	}
-	props, err := h.d.bus.getAll(context.Background(), h.unit, pid1.Unit)
+
+	props, err := h.d.bus.unitProperties(context.Background(), h.unit, pid1.Unit)
 	if err != nil {
 		return // the connection has ended; the next one reads every unit
 	}
 	u := unitStateOf(props)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if u.missing || (u.over() && h.track.uncertain() && u.changedUSec == h.track.unit.changedUSec) {
+	if u.missing || (u.isStopped() && h.track.mayHaveEnded() && u.changedUSec == h.track.unit.changedUSec) {
 		h.endLocked()
 	}
 }
@@ -146,13 +147,13 @@ func (h *handle) confirmEnd() {
 // endLocked delivers the unit's last exit. The caller holds the lock.
 func (h *handle) endLocked() {
 	if r := h.track.end(time.Now()); r != nil {
-		h.report(*r)
+		h.deliverExit(*r)
 	}
 }
 
 // setInstance sets the current instance. The caller holds the lock.
-func (h *handle) setInstance(p proc, start int) {
-	h.inst = workload.Instance{Spec: h.spec, Start: start, Pid: int(p.pid), StartTime: startTime(int(p.pid)), Since: sinceUSec(p.startUSec)}
+func (h *handle) setInstance(p processID, start int) {
+	h.inst = workload.Instance{Spec: h.spec, Start: start, Pid: int(p.pid), StartTime: startTime(int(p.pid)), Since: monotonicToWall(p.startUSec)}
 	if err := denySwap(h.unit, int(p.pid), h.spec.Memory); err != nil {
 		h.d.log.Warn("the memory limit of a copy does not hold for swap", "unit", h.unit, "error", err)
 	}
@@ -165,27 +166,29 @@ func (h *handle) setInstance(p proc, start int) {
 	}
 }
 
-// properties implements watcher.
-func (h *handle) properties(iface string, props map[string]dbus.Variant) {
+// onPropertiesChanged implements unitWatcher.
+func (h *handle) onPropertiesChanged(iface string, props map[string]dbus.Variant) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now := time.Now()
 	switch iface {
 	case pid1.Service:
-		h.track.seeService(serviceOf(props), now)
+		h.track.observeServiceState(serviceStateOf(props), now)
 	case pid1.Unit:
-		h.seeUnit(unitStateOf(props), now)
+		h.observeUnitState(unitStateOf(props), now)
 	}
 }
 
-// report passes an exit on. The caller holds the lock.
-func (h *handle) report(r report) {
+// deliverExit sends an exit to the handle's channel, and finishes the handle unless PID 1 has restarted the copy. The
+// caller holds the lock.
+func (h *handle) deliverExit(r exitReport) {
 	if r.exit.OOM.Killed {
-		r.exit.OOM.Limit = h.spec.Memory // unless the kernel's log knows better
+		r.exit.OOM.Limit = h.spec.Memory // a default; the kernel's log may name another limit
 	}
 	if h.spec.Lease == nil { // else the process is a keeper, whose handle reports the exit
-		r.exit = h.d.kills.Explain(r.exit, h.unit, h.spec.Memory, h.inst.Pid)
+		r.exit = h.d.oomLog.Explain(r.exit, h.unit, h.spec.Memory, h.inst.Pid)
 	}
+
 	if r.successor.pid == 0 {
 		h.finishLocked(&r.exit)
 		return
@@ -212,7 +215,7 @@ func (h *handle) finishLocked(last *workload.Exit) {
 	if last != nil {
 		workload.DeliverExit(h.exited, *last)
 		if h.kept = h.spec.Once || h.spec.MayEnd; !h.kept {
-			h.d.dirs.forget(h.unit)
+			h.d.dirs.removeUnitFiles(h.unit)
 		}
 	}
 	h.d.bus.unwatch(h.unit)
@@ -220,39 +223,39 @@ func (h *handle) finishLocked(last *workload.Exit) {
 	close(h.ended)
 }
 
-// jobDone implements watcher. Only the first job is the start job.
-func (h *handle) jobDone(result string) {
+// onJobDone implements unitWatcher. Only the first job is the start job.
+func (h *handle) onJobDone(result string) {
 	select {
 	case h.started <- result:
 	default:
 	}
 }
 
-// removed implements watcher: PID 1 has unloaded the unit. All earlier signals
+// onUnitRemoved implements unitWatcher: PID 1 has unloaded the unit. All earlier signals
 // have been delivered.
-func (h *handle) removed() {
+func (h *handle) onUnitRemoved() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.track.cur.pid == 0 {
-		h.jobDone("removed") // a start that left nothing
+		h.onJobDone("removed") // the start failed before there was a process
 		return
 	}
 	h.endLocked()
 }
 
-// service returns the last known state of the unit's process.
-func (h *handle) service() service {
+// lastServiceState returns the last known state of the unit's process.
+func (h *handle) lastServiceState() serviceState {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.track.svc
 }
 
-// killOrphans ends the rest of a copy whose first process has ended by itself,
-// so that nothing of it stands in the way of the next start.
+// killOrphans kills the remaining processes of a copy whose main process has exited by itself, so that they cannot block
+// the next start.
 func (h *handle) killOrphans() {
 	ctx, cancel := context.WithTimeout(context.Background(), endTimeout)
 	defer cancel()
-	if err := h.d.bus.kill(ctx, h.unit, "all", sigkill); err != nil && !h.over() {
+	if err := h.d.bus.kill(ctx, h.unit, "all", sigkill); err != nil && !h.hasEnded() {
 		h.d.log.Debug("kill the orphans of a copy", "unit", h.unit, "error", err)
 	}
 }
@@ -262,7 +265,7 @@ func (h *handle) Signal(sig syscall.Signal) error {
 	if sig <= 0 {
 		return fmt.Errorf("signal %s: %d is not a signal", h.spec.ID, sig)
 	}
-	if h.over() {
+	if h.hasEnded() {
 		return fmt.Errorf("signal %s: %w", h.spec.ID, os.ErrProcessDone)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), pid1.Answers)
@@ -288,17 +291,19 @@ func (h *handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Durati
 }
 
 func (h *handle) stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
-	if h.over() {
+	if h.hasEnded() {
 		return nil
 	}
+
 	gentle := grace > 0 && sig > 0
 	if gentle && (sig != unitStopSignal || grace >= unitStopTime) {
-		restore, err := h.d.bus.changeStopRule(ctx, h.unit, sig, grace)
+		restore, err := h.d.bus.overrideStopSignalAndTimeout(ctx, h.unit, sig, grace)
 		if err != nil {
 			return err
 		}
 		defer restore()
 	}
+
 	if err := h.d.bus.stopUnit(ctx, h.unit); err != nil {
 		return err
 	}
@@ -317,7 +322,7 @@ func (h *handle) stop(ctx context.Context, sig syscall.Signal, grace time.Durati
 	return h.killAll(ctx)
 }
 
-// killAll kills until the unit is over: a process may be forking.
+// killAll sends SIGKILL repeatedly until the unit has ended, because a process may be forking.
 func (h *handle) killAll(ctx context.Context) error {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
@@ -333,7 +338,7 @@ func (h *handle) killAll(ctx context.Context) error {
 	}
 }
 
-// startTime is field 22 of /proc/PID/stat; 0 if the process is gone.
+// startTime returns the start time of a process (field 22 of /proc/PID/stat), or 0 if the process is gone.
 func startTime(pid int) uint64 {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {

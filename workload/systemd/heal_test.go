@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -190,14 +190,14 @@ func TestStopNeverRacesRestart(t *testing.T) {
 			t.Errorf("copy %d was started again after Stop", i)
 		}
 	}
-	if units, err := d.bus.list(ctxFor(t), unitPrefix+"web-*"+d.tag+"*"); err != nil || len(units) > 0 {
+	if units, err := d.bus.listUnits(ctxFor(t), unitPrefix+"web-*"+d.tag+"*"); err != nil || len(units) > 0 {
 		t.Errorf("units left: %v, %v", units, err)
 	}
 }
 
-// TestOtherStopRule: another signal, and a grace beyond the unit's own time, by a
+// TestStopWithOtherSignalOrLongGrace: another signal, and a grace beyond the unit's own time, by a
 // changed unit; without a restart, and with nothing left behind.
-func TestOtherStopRule(t *testing.T) {
+func TestStopWithOtherSignalOrLongGrace(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
 	for _, c := range []struct {
@@ -230,9 +230,9 @@ func TestOtherStopRule(t *testing.T) {
 	}
 }
 
-// TestDaemonisedAndLeftOver: the descendants of a copy are stopped with it and never delay
+// TestDescendantsStopWithTheCopy: the descendants of a copy are stopped with it and never delay
 // its restart.
-func TestDaemonisedAndLeftOver(t *testing.T) {
+func TestDescendantsStopWithTheCopy(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
 	s := specOf("web", 1, counting(`setsid sh -c 'trap "" TERM HUP; echo $$ >>"$STATE_DIR/daemons"; while :; do sleep 1; done' & `+

@@ -16,31 +16,34 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// launcherType is Type= of units whose first process is a launcher, and of no others.
+// launcherType is the Type= of exactly those units whose first process is a container launcher.
 const launcherType = "notify"
 
-// launchFile is the task of a unit's launcher. It has the environment, secrets included.
+// launchFile returns the path of the file that a unit's container launcher reads its task from. The file has the
+// environment, secrets included.
 func launchFile(unit string) string { return filepath.Join(secretEnvDir, unit+".launch") }
 
-// prepareImage is prepareCommand for a spec with an image. The unit runs as root and has no sandbox,
-// because the launcher or the keeper mounts the image and drops the rights.
-func prepareImage(d *Driver, spec workload.Spec, argv []string) (*prepared, error) {
+// prepareImage prepares a start or a command for a spec with an image. The unit runs as root and has no sandbox, because
+// the launcher or the keeper mounts the image and drops the privileges.
+func prepareImage(d *Driver, spec workload.Spec, argv []string) (*preparedStart, error) {
 	if len(d.cfg.Launcher) == 0 {
 		return nil, &workload.StartError{ID: spec.ID, Err: fmt.Errorf("an image needs a launcher: %w", workload.ErrNoHelpers)}
 	}
+
 	at := container.Places{Own: d.dirs.copyDir(spec.ID), State: d.StateDir(spec.ID)}
 	if dir, err := d.secrets.Dir(spec.ID); err == nil && len(spec.Secrets) > 0 {
 		at.Secrets = dir
 	}
-	plan, err := d.dirs.scratch.NewPlan(spec, at)
+	plan, err := d.dirs.containers.NewPlan(spec, at)
 	if err != nil {
 		return nil, err
 	}
+
 	killMode := "control-group"
 	if plan.OwnPID && !plan.Init { // process 1 stops the others in its own order
 		killMode = "mixed"
 	}
-	return &prepared{spec: spec, image: &imageCommand{plan: plan, argv: argv, launcher: d.cfg.Launcher}, props: []property{
+	return &preparedStart{spec: spec, image: &imageCommand{plan: plan, argv: argv, launcher: d.cfg.Launcher}, props: []property{
 		prop("Slice", copySlice), prop("Type", launcherType), prop("NotifyAccess", "all"), prop("KillMode", killMode),
 		prop("ReadOnlyPaths", d.cfg.Launcher[:1]), // an image can name /proc/self/exe as its interpreter
 		prop("LimitNOFILESoft", uint64(imageOpenFiles)), prop("LimitNOFILE", uint64(imageOpenFiles)),
@@ -51,7 +54,7 @@ func prepareImage(d *Driver, spec workload.Spec, argv []string) (*prepared, erro
 // than systemd's soft limit of 1024.
 const imageOpenFiles = 65536
 
-// imageCommand is the part of a prepared start that only a copy of an image, or a command beside it, has.
+// imageCommand has the extra parts of a prepared start if the copy runs a container image.
 type imageCommand struct {
 	plan     *container.Plan
 	argv     []string
@@ -65,17 +68,19 @@ func (c *imageCommand) environ(d *Driver, spec workload.Spec) []string {
 	return slices.DeleteFunc(env, func(kv string) bool { return strings.HasPrefix(kv, "GANGLION_START=") })
 }
 
-// launcherEnviron is the environment of a launcher. It has nothing of the image, because it is root.
+// launcherEnviron returns the environment of a container launcher. It has no variables of the image, because the
+// launcher runs as root.
 func launcherEnviron(n int) []string { return []string{"GANGLION_START=" + strconv.Itoa(n)} }
 
-// writeUnitFiles writes the files that a new unit reads, and returns the properties that name them.
-// beside is the copy that the unit's command enters; the zero value for the copy's own unit.
-func (p *prepared) writeUnitFiles(d *Driver, unit string, n int, beside workload.Instance) ([]property, error) {
+// writeUnitFiles writes the files that a new unit reads, and returns the properties that name them. beside is the
+// running copy whose container the command enters; it is zero for the copy's own unit.
+func (p *preparedStart) writeUnitFiles(d *Driver, unit string, n int, beside workload.Instance) ([]property, error) {
 	c := p.image
 	if c == nil {
 		env, err := d.dirs.writeEnvFiles(unit, d.environ(p.spec, p.login, n), append(p.spec.SecretEnviron(), p.arguments...))
 		return []property{env}, err
 	}
+
 	env, err := d.dirs.writeEnvFiles(unit, launcherEnviron(n), nil)
 	if err == nil {
 		err = errors.Join(program.MountPoint(filepath.Dir(secretEnvDir)), os.MkdirAll(secretEnvDir, 0o700))
@@ -85,11 +90,11 @@ func (p *prepared) writeUnitFiles(d *Driver, unit string, n int, beside workload
 		err = l.Write(launchFile(unit))
 	}
 	argv := append(slices.Clone(c.launcher), launchFile(unit))
-	return []property{env, prop("ExecStart", []execStart{command(argv[0], argv, workload.Spec{})})}, err
+	return []property{env, prop("ExecStart", []execStart{execStartFor(argv[0], argv, workload.Spec{})})}, err
 }
 
-// fault returns why the launcher of a unit has failed, or nil.
-func (p *prepared) fault(unit string) error {
+// launcherError returns why the container launcher of a unit has failed, or nil.
+func (p *preparedStart) launcherError(unit string) error {
 	if p.image == nil {
 		return nil
 	}
@@ -100,4 +105,4 @@ func (p *prepared) fault(unit string) error {
 }
 
 // SetNeighbours sets the names in the hosts files of copies; see container.Host.SetNeighbours.
-func (d *Driver) SetNeighbours(of container.Neighbours) { d.dirs.scratch.SetNeighbours(of) }
+func (d *Driver) SetNeighbours(of container.Neighbours) { d.dirs.containers.SetNeighbours(of) }

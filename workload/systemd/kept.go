@@ -7,34 +7,37 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 )
 
-// keptUnit is a unit that runs once, and that PID 1 keeps after its end. It is its own watcher.
-type keptUnit struct {
+// oneShotUnit runs a unit once; PID 1 keeps the unit loaded after its end, so that its exit can be read. It
+// implements unitWatcher.
+type oneShotUnit struct {
 	bus     *bus
 	name    string
-	results chan string   // of the start job
-	ended   chan struct{} // the unit may have ended
+	results chan string   // receives the result of the start job
+	ended   chan struct{} // signalled when the unit may have ended
 	started func()        // called at the end of each job; it must not block
 }
 
-func newKeptUnit(b *bus, name string) *keptUnit {
-	return &keptUnit{bus: b, name: name, results: make(chan string, 1), ended: make(chan struct{}, 1), started: func() {}}
+func newOneShotUnit(b *bus, name string) *oneShotUnit {
+	return &oneShotUnit{bus: b, name: name, results: make(chan string, 1), ended: make(chan struct{}, 1), started: func() {}}
 }
 
 // run returns the result of the start job and the exit. It reads the exit from the unit, because
 // a reload of PID 1 can swallow signals.
-func (k *keptUnit) run(ctx context.Context, props []property) (result string, svc service, err error) {
+func (k *oneShotUnit) run(ctx context.Context, props []property) (result string, svc serviceState, err error) {
 	k.bus.watch(k.name, k)
 	defer k.bus.unwatch(k.name)
+
 	// A kept unit cannot run twice, so a request whose answer was lost is repeated.
-	for err = k.bus.submit(ctx, k.name, props); isLost(err) && ctx.Err() == nil; {
-		err = k.bus.submit(ctx, k.name, props)
+	for err = k.bus.submitTransientUnit(ctx, k.name, props); isConnectionLost(err) && ctx.Err() == nil; {
+		err = k.bus.submitTransientUnit(ctx, k.name, props)
 	}
 	if err != nil && !isBusError(err, "UnitExists") {
 		return "", svc, err
 	}
+
 	for {
 		select {
 		case <-k.ended:
@@ -43,7 +46,7 @@ func (k *keptUnit) run(ctx context.Context, props []property) (result string, sv
 		case <-k.bus.closed:
 			return "", svc, ErrClosed
 		}
-		all, err := k.bus.getAll(ctx, k.name, "")
+		all, err := k.bus.unitProperties(ctx, k.name, "")
 		if err != nil {
 			return "", svc, err
 		}
@@ -53,18 +56,18 @@ func (k *keptUnit) run(ctx context.Context, props []property) (result string, sv
 			default:
 				result = "failed"
 			}
-			return result, serviceOf(all), nil
+			return result, serviceStateOf(all), nil
 		}
 	}
 }
 
-func (k *keptUnit) properties(iface string, props map[string]dbus.Variant) {
+func (k *oneShotUnit) onPropertiesChanged(iface string, props map[string]dbus.Variant) {
 	if iface == pid1.Unit && unitStateOf(props).ended() {
-		k.removed()
+		k.onUnitRemoved()
 	}
 }
 
-func (k *keptUnit) jobDone(result string) {
+func (k *oneShotUnit) onJobDone(result string) {
 	k.started()
 	select {
 	case k.results <- result:
@@ -72,7 +75,7 @@ func (k *keptUnit) jobDone(result string) {
 	}
 }
 
-func (k *keptUnit) removed() {
+func (k *oneShotUnit) onUnitRemoved() {
 	select {
 	case k.ended <- struct{}{}:
 	default:

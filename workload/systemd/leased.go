@@ -19,22 +19,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// Timeouts for a new keeper to start its copy, and for an adopted one to answer.
-// They allow for a starved machine, because the copy ends with its keeper.
+// Timeouts for a new keeper to start its copy, and for an adopted keeper to answer. They are long enough for an
+// overloaded machine, because killing a keeper also kills its copy.
 const (
-	keeperStart  = 10 * time.Second
-	keeperAnswer = 5 * time.Second
+	keeperStartTimeout  = 10 * time.Second
+	keeperAnswerTimeout = 5 * time.Second
 )
 
-// keeperGrace is how long a copy gets when PID 1 stops its keeper.
+// keeperGrace is the grace period of a copy when PID 1 stops the copy's keeper.
 const keeperGrace = unitStopTime - 5*time.Second
 
-// keeperCaps let a keeper that PID 1 starts as the copy's user become root, and
-// start and kill the copy as the original user.
+// keeperCaps are the capabilities of a keeper, which PID 1 starts as the copy's user. They let it become root, and start
+// and kill the copy as the original user.
 const keeperCaps = 1<<unix.CAP_SETUID | 1<<unix.CAP_SETGID | 1<<unix.CAP_SETPCAP | 1<<unix.CAP_KILL | 1<<unix.CAP_SYS_NICE
 
-// keeperKillMode is KillMode= of units whose process is a keeper. Of the others, only those
-// of launcherType have it.
+// keeperKillMode is the KillMode= of units whose main process is a keeper. The only other units that may have it are
+// those of launcherType.
 const keeperKillMode = "mixed"
 
 // keeperProps returns the copy's properties with a keeper as the main process. PID 1
@@ -43,7 +43,7 @@ const keeperKillMode = "mixed"
 // signals the copy.
 func keeperProps(props []property, argv []string, spec workload.Spec, orders *os.File) []property {
 	changed := []property{
-		prop("ExecStart", []execStart{command(argv[0], argv, workload.Spec{})}),
+		prop("ExecStart", []execStart{execStartFor(argv[0], argv, workload.Spec{})}),
 		prop("StandardInputFileDescriptor", dbus.UnixFD(orders.Fd())),
 		prop("KillMode", keeperKillMode),
 		prop("Restart", restartNo),
@@ -55,6 +55,7 @@ func keeperProps(props []property, argv []string, spec workload.Spec, orders *os
 		caps := keeperCaps | capabilities(spec.Settings)
 		changed = append(changed, prop("AmbientCapabilities", caps), prop("CapabilityBoundingSet", caps))
 	}
+
 	kept := slices.DeleteFunc(slices.Clone(props), func(p property) bool {
 		return slices.ContainsFunc(changed, func(c property) bool { return c.Name == p.Name })
 	})
@@ -63,40 +64,44 @@ func keeperProps(props []property, argv []string, spec workload.Spec, orders *os
 
 // startLeased starts a unit whose process is a keeper, and has the keeper start
 // the copy. The caller holds the slot's lock.
-func (d *Driver) startLeased(ctx context.Context, s *slot, spec workload.Spec, n int) (workload.Handle, error) {
+func (d *Driver) startLeased(ctx context.Context, s *copySlot, spec workload.Spec, n int) (workload.Handle, error) {
 	if len(d.cfg.Keeper) == 0 {
 		return nil, &workload.StartError{ID: spec.ID, Err: fmt.Errorf("a singleton needs a keeper: %w", workload.ErrNoHelpers)}
 	}
 	if err := keeper.MayStart(*spec.Lease); err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.ID, err)
 	}
+
 	p, unit := s.prep, d.unitName(spec)
-	if err := d.dirs.writeRecord(unit, record{Spec: spec, Start: n}); err != nil {
-		d.dirs.forget(unit)
+	if err := d.dirs.writeRecord(unit, unitRecord{Spec: spec, Start: n}); err != nil {
+		d.dirs.removeUnitFiles(unit)
 		return nil, fmt.Errorf("record start of %s: %w", spec.ID, err)
 	}
-	orders, err := keeper.Listen(d.dirs.ordersFile(unit))
+	orders, err := keeper.Listen(d.dirs.keeperSocket(unit))
 	if err != nil {
-		d.dirs.forget(unit)
+		d.dirs.removeUnitFiles(unit)
 		return nil, fmt.Errorf("start %s: open its keeper's socket: %w", spec.ID, err)
 	}
 	defer orders.Close()
-	props := append(keeperProps(p.props, d.cfg.Keeper, spec, orders), prop("Description", describe(spec, n)))
-	spec.SelfHeal = false // of the unit
+
+	props := append(keeperProps(p.props, d.cfg.Keeper, spec, orders), prop("Description", unitDescription(spec, n)))
+	spec.SelfHeal = false // the keeper restarts the copy, so PID 1 must not
 	h, err := d.startUnit(ctx, s, unit, spec, n, props)
 	if err != nil {
 		return nil, err
 	}
 	orders.Close() // only the keeper has the socket now, so its exit is noticed
-	ctx, cancel := context.WithTimeout(ctx, keeperStart)
+
+	ctx, cancel := context.WithTimeout(ctx, keeperStartTimeout)
 	defer cancel()
-	watch, st, err := d.keeperClient(unit).Begin(ctx, d.program(p, spec), spec.LeaseNow, n)
+	watch, st, err := d.keeperClient(unit).Begin(ctx, d.keeperProgram(p, spec), spec.LeaseNow, n)
 	if err == nil {
-		s.setLive(h)
-		s.ownOutput(d, st.Pid)
-		return d.follow(h, spec, watch, st), nil
+		s.setCurrentUnit(h)
+		s.chownOutput(d, st.Pid)
+		return d.followKeeper(h, spec, watch, st), nil
 	}
-	d.abandon(ctx, s, h)
+
+	d.abandonStart(ctx, s, h)
 	var exec *keeper.StartError
 	if errors.As(err, &exec) && p.image != nil {
 		return nil, container.Explain(spec.ID, exec)
@@ -108,12 +113,11 @@ func (d *Driver) startLeased(ctx context.Context, s *slot, spec workload.Spec, n
 }
 
 func (d *Driver) keeperClient(unit string) *keeper.Client {
-	return keeper.NewClient(d.dirs.ordersFile(unit))
+	return keeper.NewClient(d.dirs.keeperSocket(unit))
 }
 
-// program returns the program for a keeper to run. Its environment bypasses PID 1,
-// so it needs no file.
-func (d *Driver) program(p *prepared, spec workload.Spec) keeper.Program {
+// keeperProgram returns the program for a keeper to run. Its environment bypasses PID 1, so it needs no file.
+func (d *Driver) keeperProgram(p *preparedStart, spec workload.Spec) keeper.Program {
 	if c := p.image; c != nil {
 		return keeper.Program{Image: c.plan, Argv: spec.RevealAll(c.argv), Env: c.environ(d, spec), Plain: true, Grace: keeperGrace}
 	}
@@ -124,16 +128,17 @@ func (d *Driver) program(p *prepared, spec workload.Spec) keeper.Program {
 	}
 }
 
-// follow makes the handle of a copy whose keeper is the process of h's unit.
-func (d *Driver) follow(h *handle, spec workload.Spec, watch *keeper.Watch, st keeper.Status) workload.Handle {
+// followKeeper returns the handle of a copy whose keeper is the main process of h's unit.
+func (d *Driver) followKeeper(h *handle, spec workload.Spec, watch *keeper.Watch, st keeper.Status) workload.Handle {
 	k := keeper.NewHandle(keeper.HandleConfig{
 		Spec: spec, Client: d.keeperClient(h.unit), Watch: watch, Process: keeperUnit{h},
-		Began: func(i workload.Instance) { h.keptCopy.Store(&i) },
+		Began: func(i workload.Instance) { h.keeperInstance.Store(&i) },
 		Explain: func(e workload.Exit, pid int) workload.Exit { // the keeper shares the copy's limit
-			return d.kills.Explain(e, h.unit, spec.Memory, pid, h.Instance().Pid)
+			return d.oomLog.Explain(e, h.unit, spec.Memory, pid, h.Instance().Pid)
 		},
 	}, st)
-	h.keptCopy.Store(new(k.Instance()))
+	h.keeperInstance.Store(new(k.Instance()))
+
 	d.mu.Lock()
 	closed := d.closed
 	if !closed {
@@ -144,12 +149,12 @@ func (d *Driver) follow(h *handle, spec workload.Spec, watch *keeper.Watch, st k
 		h.release()
 		k.Run()
 	}
-	return &leased{Handle: k, unit: h}
+	return &leasedHandle{Handle: k, unit: h}
 }
 
-// first returns the first process of the copy, which is not the unit's if that is a keeper.
-func (h *handle) first() workload.Instance {
-	if i := h.keptCopy.Load(); i != nil {
+// copyInstance returns the instance of the copy itself. It differs from h.Instance if the unit's main process is a keeper.
+func (h *handle) copyInstance() workload.Instance {
+	if i := h.keeperInstance.Load(); i != nil {
 		return *i
 	}
 	return h.Instance()
@@ -172,15 +177,16 @@ func (u keeperUnit) End(ctx context.Context) error { return u.stop(ctx, unix.SIG
 // the keeper has no copy or does not answer, it kills the whole unit and returns
 // nil.
 func (d *Driver) adoptKeeper(ctx context.Context, h *handle) (workload.Handle, error) {
-	ask, cancel := context.WithTimeout(ctx, keeperAnswer)
+	ask, cancel := context.WithTimeout(ctx, keeperAnswerTimeout)
 	defer cancel()
 	watch, err := d.keeperClient(h.unit).Watch(ask)
 	if err == nil && watch.First().Keeps() {
-		return d.follow(h, h.spec, watch, watch.First()), nil
+		return d.followKeeper(h, h.spec, watch, watch.First()), nil
 	}
 	if err == nil {
 		watch.Close()
 	}
+
 	d.log.Warn("killing a keeper that has no copy or does not answer", "unit", h.unit, "error", err)
 	end, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()

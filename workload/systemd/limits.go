@@ -15,27 +15,25 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// quotaStep is the finest share of a core that CPUQuota= in a file can say, a hundredth
-// of a percent, in microseconds a second. minQuota is the least that the kernel takes.
+// quotaStep is the smallest step of CPUQuota= in a unit file, 0.01 % of a core, in microseconds per second. minQuota is
+// the smallest quota that the kernel accepts.
 const (
 	quotaStep = percent / 100
 	minQuota  = 10 * quotaStep
 )
 
-// quotaOf returns the CPU limit of a copy that has one, in microseconds a second.
+// quotaOf returns the CPU limit of spec, which must have one, in microseconds per second.
 func quotaOf(spec workload.Spec) uint64 {
 	return max(uint64(math.Round(spec.CPU*1e6/quotaStep))*quotaStep, minQuota)
 }
 
-// quotaFile is the drop-in with a CPU limit. A throttle, which PID 1 writes to
-// 50-CPUQuota.conf, comes after it.
+// quotaFile is the drop-in with a copy's CPU limit. A throttle overrides it, because PID 1 writes that to
+// 50-CPUQuota.conf, which sorts later.
 const quotaFile = "10-cpu.conf"
 
-// quotaDropIn returns the drop-in that a copy needs to keep its CPU limit over a
-// daemon-reload, empty if it needs none. PID 1 stores whole percents of a quota
-// set over the bus, rounded down, and reads them back at a reload: 0.125 becomes
-// 0.12, and below 0.01 the limit is lost. It reads hundredths of a percent from a
-// file; a systemd that does not ignores the second line.
+// quotaDropIn returns the drop-in that preserves a copy's CPU limit across a daemon-reload, or "" if none is needed. PID
+// 1 rounds a quota set over the bus down to whole percents, and reads that back at a reload: 0.125 becomes 0.12, and
+// below 0.01 the limit is lost. A drop-in may have hundredths of a percent; an older systemd ignores that second line.
 func quotaDropIn(spec workload.Spec) string {
 	if spec.CPU <= 0 || quotaOf(spec)%percent == 0 {
 		return ""
@@ -44,9 +42,9 @@ func quotaDropIn(spec workload.Spec) string {
 	return fmt.Sprintf("[Service]\nCPUQuota=%.0f%%\nCPUQuota=%.2f%%\n", math.Ceil(share), share)
 }
 
-// keepQuota writes the drop-in that preserves a running unit's CPU limit across
+// writeCPUQuotaDropIn writes the drop-in that preserves a running unit's CPU limit across
 // reloads.
-func (h *handle) keepQuota() {
+func (h *handle) writeCPUQuotaDropIn() {
 	text := quotaDropIn(h.spec)
 	if text == "" {
 		return
@@ -59,7 +57,7 @@ func (h *handle) keepQuota() {
 	if err != nil {
 		h.d.log.Warn("the CPU limit of a copy changes at the next daemon-reload", "unit", h.unit, "error", err)
 	}
-	if h.over() { // the unit's files are already removed, so nothing else would remove this one
+	if h.hasEnded() { // the unit's files are already removed, so nothing else would remove this one
 		_ = os.RemoveAll(dir)
 	}
 }
@@ -67,8 +65,8 @@ func (h *handle) keepQuota() {
 // memoryV1 is where systemd mounts the memory hierarchy of cgroup version 1.
 const memoryV1 = "/sys/fs/cgroup/memory"
 
-// denySwap makes the memory limit of a copy hold for swap on hosts with version 1 of
-// control groups: PID 1 has MemorySwapMax= for version 2 alone.
+// denySwap makes the memory limit of a copy include swap on hosts with cgroup v1. PID 1 supports MemorySwapMax= only
+// with cgroup v2.
 func denySwap(unit string, pid int, limit int64) error {
 	if limit <= 0 {
 		return nil

@@ -119,7 +119,7 @@ func fresh(t testing.TB, dir string) *Driver {
 
 // endAll ends all units of a directory, as one would by hand.
 func endAll(t testing.TB, dir string) {
-	pattern := unitPrefix + "*-" + tagOf(dir) + "*" + unitSuffix
+	pattern := unitPrefix + "*-" + dataDirTag(dir) + "*" + unitSuffix
 	_ = exec.Command("systemctl", "kill", "--signal=KILL", pattern).Run()
 	if out, err := exec.Command("systemctl", "stop", pattern).CombinedOutput(); err != nil {
 		t.Logf("stop units: %v: %s", err, out)

@@ -11,21 +11,21 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 )
 
 // This file has the calls to PID 1's manager that list, start and end units.
 
-func (b *bus) list(ctx context.Context, pattern string) (units []listed, err error) {
+func (b *bus) listUnits(ctx context.Context, pattern string) (units []listedUnit, err error) {
 	err = b.call(ctx, "ListUnitsByPatterns", []any{[]string{}, []string{pattern}}, &units)
 	if err != nil {
 		return nil, fmt.Errorf("list units: %w", err)
 	}
-	return slices.DeleteFunc(units, func(u listed) bool { return !strings.HasSuffix(u.Name, unitSuffix) }), nil
+	return slices.DeleteFunc(units, func(u listedUnit) bool { return !strings.HasSuffix(u.Name, unitSuffix) }), nil
 }
 
-// submit asks PID 1 for a transient unit.
-func (b *bus) submit(ctx context.Context, unit string, props []property) error {
+// submitTransientUnit asks PID 1 to start a transient unit, and does not wait for the start.
+func (b *bus) submitTransientUnit(ctx context.Context, unit string, props []property) error {
 	var job dbus.ObjectPath
 	type aux struct {
 		Name  string
@@ -36,7 +36,7 @@ func (b *bus) submit(ctx context.Context, unit string, props []property) error {
 
 // launch submits a unit and waits for the result of its start job on done.
 func (b *bus) launch(ctx context.Context, unit string, props []property, done <-chan string) (string, error) {
-	if err := b.submit(ctx, unit, props); err != nil {
+	if err := b.submitTransientUnit(ctx, unit, props); err != nil {
 		return "", err
 	}
 	select {
@@ -65,7 +65,7 @@ func (b *bus) stopUnit(ctx context.Context, unit string) error {
 	return err
 }
 
-// resetFailed lets PID 1 forget a unit that it keeps because it failed.
+// resetFailed clears a unit's failed state, so that PID 1 can unload it. A missing unit is not an error.
 func (b *bus) resetFailed(ctx context.Context, unit string) error {
 	err := b.call(ctx, "ResetFailedUnit", []any{unit})
 	if isNoUnit(err) {
@@ -76,15 +76,17 @@ func (b *bus) resetFailed(ctx context.Context, unit string) error {
 
 // endUnit kills a unit and waits until PID 1 reports it ended and can unload it.
 func (b *bus) endUnit(ctx context.Context, unit string) error {
-	w := &ending{done: make(chan struct{})}
+	w := &endWatcher{done: make(chan struct{})}
 	b.watch(unit, w)
 	defer b.unwatch(unit)
+
 	if err := b.stopUnit(ctx, unit); err != nil {
 		return err
 	}
 	_ = b.kill(ctx, unit, "all", sigkill) // an empty unit is fine; its state is checked below
-	props, err := b.getAll(ctx, unit, pid1.Unit)
-	if st := unitStateOf(props); err == nil && (st.missing || st.over()) {
+
+	props, err := b.unitProperties(ctx, unit, pid1.Unit)
+	if st := unitStateOf(props); err == nil && (st.missing || st.isStopped()) {
 		return b.resetFailed(ctx, unit)
 	}
 	select {
@@ -97,18 +99,18 @@ func (b *bus) endUnit(ctx context.Context, unit string) error {
 	}
 }
 
-// undo ends the unit of a failed start, even if ctx has ended.
-func (b *bus) undo(ctx context.Context, unit string) error {
+// endUnitUncancelled ends a unit as endUnit does, even if ctx has already ended.
+func (b *bus) endUnitUncancelled(ctx context.Context, unit string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
 	return b.endUnit(ctx, unit)
 }
 
-// endTimeout bounds the cleanup after a caller has given up.
+// endTimeout limits how long the driver waits for a killed unit to end.
 const endTimeout = 10 * time.Second
 
-// listed is an entry of PID 1's list of units.
-type listed struct {
+// listedUnit is an entry of PID 1's list of units.
+type listedUnit struct {
 	Name, Description, Load, Active, Sub, Following string
 	Path                                            dbus.ObjectPath
 	JobID                                           uint32
@@ -116,27 +118,27 @@ type listed struct {
 	JobPath                                         dbus.ObjectPath
 }
 
-func (l listed) state() unitState { return unitState{active: l.Active, sub: l.Sub, changedUSec: 1} }
+func (l listedUnit) state() unitState { return unitState{active: l.Active, sub: l.Sub, changedUSec: 1} }
 
-// ended reports whether no copy runs in the unit. A unit with a job is about to
-// start, at the request of an agent that has died.
-func (l listed) ended() bool { return l.state().exited() || l.state().over() && l.JobID == 0 }
+// ended reports whether the unit's copy has stopped for good. An inactive unit with a job has not: it is about to start,
+// at the request of an agent that has died.
+func (l listedUnit) ended() bool { return l.state().exited() || l.state().isStopped() && l.JobID == 0 }
 
-// ending is a watcher that waits for a unit to be over.
-type ending struct {
+// endWatcher is a watcher that closes done when its unit has stopped.
+type endWatcher struct {
 	done chan struct{}
-	over bool // used by the reader of the bus alone
+	over bool // only the goroutine that reads the bus uses it
 }
 
-func (e *ending) properties(iface string, props map[string]dbus.Variant) {
-	if iface == pid1.Unit && unitStateOf(props).over() {
-		e.removed()
+func (e *endWatcher) onPropertiesChanged(iface string, props map[string]dbus.Variant) {
+	if iface == pid1.Unit && unitStateOf(props).isStopped() {
+		e.onUnitRemoved()
 	}
 }
 
-func (e *ending) jobDone(string) {}
+func (e *endWatcher) onJobDone(string) {}
 
-func (e *ending) removed() {
+func (e *endWatcher) onUnitRemoved() {
 	if !e.over {
 		e.over = true
 		close(e.done)

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -64,11 +64,11 @@ func TestUnitShowsNoSecretOfItsCommand(t *testing.T) {
 
 // PID 1 may skip the state in which the second process ran.
 func TestTrackerReportsTheLastExitOfAUnitThatRemains(t *testing.T) {
-	tr, now := tracker{first: 1, heals: true, svc: service{mainPID: 7, lastPID: 7, startUSec: 1}}, time.Now()
+	tr, now := exitTracker{firstStart: 1, selfHeals: true, svc: serviceState{mainPID: 7, lastPID: 7, startUSec: 1}}, time.Now()
 	tr.begin()
-	tr.seeService(service{lastPID: 7, startUSec: 1, exitUSec: 2, code: cldExited, status: 1}, now)
-	tr.seeService(service{lastPID: 8, startUSec: 3, exitUSec: 4, code: cldExited, restarts: 1}, now)
-	if r := tr.seeUnit(unitState{active: "active", sub: "exited", changedUSec: 4}, now); r == nil || !r.exit.Succeeded() || r.successor.pid != 0 {
+	tr.observeServiceState(serviceState{lastPID: 7, startUSec: 1, exitUSec: 2, code: cldExited, status: 1}, now)
+	tr.observeServiceState(serviceState{lastPID: 8, startUSec: 3, exitUSec: 4, code: cldExited, restarts: 1}, now)
+	if r := tr.observeUnitState(unitState{active: "active", sub: "exited", changedUSec: 4}, now); r == nil || !r.exit.Succeeded() || r.successor.pid != 0 {
 		t.Errorf("report: %+v", r)
 	}
 }
@@ -77,7 +77,7 @@ func TestShellFillsInTheSecretsOfACommand(t *testing.T) {
 	const value = " '\"$x;`\n\\"
 	spec := workload.Spec{Secrets: []workload.Secret{{Name: "db-pw", Value: []byte(value)}}}
 	argv := append(sh(`printf %s "$0"; ! env | grep _ARG_`), "a'"+workload.SecretMark("db-pw")+"z")
-	start := command(argv[0], argv, spec)
+	start := execStartFor(argv[0], argv, spec)
 	cmd := exec.Command(start.Path, start.Argv[1:]...)
 	cmd.Env = append(secretArguments(spec, argv), "PATH="+workload.PlainPath)
 	if out, err := cmd.CombinedOutput(); err != nil || string(out) != "a'"+value+"z" || strings.ContainsAny(start.Argv[2], "$;\x00") {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 )
@@ -72,7 +72,7 @@ func TestMovedDataDir(t *testing.T) {
 		b, _ := os.ReadFile(out)
 		return strings.HasSuffix(string(b), "2\n")
 	})
-	if why := d.home(s.ID).Displaced(next.Instance().Pid); why != "" {
+	if why := d.expectedPaths(s.ID).Displaced(next.Instance().Pid); why != "" {
 		t.Errorf("a restarted copy strays: %s", why)
 	}
 	if err := next.Stop(ctxFor(t), 0, 0); err != nil {
@@ -132,7 +132,7 @@ func TestAllRecordsLost(t *testing.T) {
 func TestRemoveStateLooksInDataDirAlone(t *testing.T) {
 	t.Chdir("/")
 	d := dirs{apps: "ganglion-test-none/apps", removed: removed.Open(t.TempDir())}
-	if err := d.removeState(workload.CopyID{App: "proc", N: 1}); err != nil {
+	if err := d.removeCopyDir(workload.CopyID{App: "proc", N: 1}); err != nil {
 		t.Error(err)
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 const (
 	unitPrefix      = "ganglion-"
-	checkPrefix     = "ganglion.check-" // no app's name has a dot: never taken for a copy
+	checkPrefix     = "ganglion.check-" // no app's name has a dot, so such a unit is never taken for a copy
 	collectorPrefix = "ganglion.collector-"
 	guardPrefix     = "ganglion.guard-"
 	userPrefix      = "ganglion.user-"
@@ -25,9 +25,9 @@ const (
 	nonceLen        = 8
 )
 
-// unitName is ganglion-<app>-<n>-<version8>-<incarnation>.service. The
-// incarnation is the tag of the data directory, so that no agent takes another's
-// copies for its own, and a random number, so that no two starts share a unit.
+// unitName returns a new name of the form ganglion-<app>-<n>-<version8>-<incarnation>.service. The incarnation consists
+// of the tag of the data directory, so that no agent adopts another's copies, and a random number, so that no two starts
+// share a unit.
 func (d *Driver) unitName(spec workload.Spec) string {
 	version := cleanVersion(spec.Version)
 	return unitPrefix + spec.ID.App + "-" + strconv.Itoa(spec.ID.N) + "-" + version + "-" + d.tag + nonce() + unitSuffix
@@ -58,7 +58,8 @@ func parseUnitName(unit, tag string) (id workload.CopyID, ok bool) {
 	if !ok1 || !ok2 || len(parts) < 4 {
 		return id, false
 	}
-	end := len(parts) - 3 // of the app's name, which may have dashes itself
+
+	end := len(parts) - 3 // where the app's name ends; it may have dashes itself
 	n, err := strconv.Atoi(parts[end])
 	id = workload.CopyID{App: strings.Join(parts[:end], "-"), N: n}
 	incarnation := parts[end+2]
@@ -68,10 +69,10 @@ func parseUnitName(unit, tag string) (id workload.CopyID, ok bool) {
 	return id, true
 }
 
-// ours reports which copy of this data directory a unit runs, under any name that the
-// directory has had.
-func (d *Driver) ours(unit string) (id workload.CopyID, ok bool) {
-	for _, tag := range append([]string{d.tag}, d.dirs.tags...) {
+// copyOfUnit returns the copy that a unit runs, if the unit was started from this data directory, under its current path
+// or an earlier one.
+func (d *Driver) copyOfUnit(unit string) (id workload.CopyID, ok bool) {
+	for _, tag := range append([]string{d.tag}, d.dirs.earlierTags...) {
 		if id, ok = parseUnitName(unit, tag); ok {
 			return id, true
 		}
@@ -79,9 +80,9 @@ func (d *Driver) ours(unit string) (id workload.CopyID, ok bool) {
 	return workload.CopyID{}, false
 }
 
-// tagIn returns the tag in the name of a copy's unit, empty if the unit is not a
+// tagInUnitName returns the tag in the name of a copy's unit, empty if the unit is not a
 // copy's.
-func tagIn(unit string) string {
+func tagInUnitName(unit string) string {
 	i := strings.LastIndexByte(unit, '-') + 1
 	if len(unit) < i+tagLen {
 		return ""
@@ -93,8 +94,8 @@ func tagIn(unit string) string {
 	return tag
 }
 
-// tagOf names a data directory.
-func tagOf(dir string) string {
+// dataDirTag returns a short hash of a data directory's path, which identifies the directory in unit names.
+func dataDirTag(dir string) string {
 	sum := sha256.Sum256([]byte(dir))
 	return hex.EncodeToString(sum[:tagLen/2])
 }
@@ -105,12 +106,12 @@ func nonce() string {
 	return hex.EncodeToString(b[:])
 }
 
-// describe is a unit's description: enough to adopt it if its record is lost.
-func describe(spec workload.Spec, n int) string {
+// unitDescription returns the Description= of a copy's unit. It has enough to adopt the unit if its record is lost.
+func unitDescription(spec workload.Spec, n int) string {
 	return fmt.Sprintf("ganglion copy %s version %s generation %d start %d", spec.ID, spec.Version, spec.Generation, n)
 }
 
-// parseDescription is the inverse of describe.
+// parseDescription is the inverse of unitDescription.
 func parseDescription(s string) (spec workload.Spec, n int, ok bool) {
 	var id string
 	_, err := fmt.Sscanf(s, "ganglion copy %s version %s generation %d start %d", &id, &spec.Version, &spec.Generation, &n)

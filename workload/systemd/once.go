@@ -9,9 +9,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// collectTimeout bounds how long Close waits for PID 1 to unload an ended unit. The
-// next agent process finds the remaining units.
-const collectTimeout = 3 * time.Second
+// unloadTimeout limits how long Close waits for PID 1 to unload an ended unit. The next agent process finds the
+// remaining units.
+const unloadTimeout = 3 * time.Second
 
 // Ended implements workload.Ends.
 func (d *Driver) Ended() []workload.End {
@@ -28,85 +28,85 @@ func (d *Driver) Forget(id workload.CopyID) {
 	if err != nil {
 		return // closed: the next agent process asks again
 	}
-	if h := s.current.Load(); h == nil || !h.isKept() {
+	if h := s.current.Load(); h == nil || !h.isKeptForExitStatus() {
 		return
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.closed {
-		d.collecting.Go(func() { d.forgetEnd(s, id) })
+		d.unloading.Go(func() { d.unloadEndedCopy(s, id) })
 	}
 }
 
-func (d *Driver) forgetEnd(s *slot, id workload.CopyID) {
-	ctx, cancel := context.WithTimeout(context.Background(), collectTimeout)
+func (d *Driver) unloadEndedCopy(s *copySlot, id workload.CopyID) {
+	ctx, cancel := context.WithTimeout(context.Background(), unloadTimeout)
 	defer cancel()
 	if !s.mu.TryLock() {
-		return // a Start or a Purge, which does the same first
+		return // a Start or a Purge holds the lock, and unloads the unit itself
 	}
 	defer s.mu.Unlock()
-	if err := d.collect(ctx, s.live); err != nil {
+	if err := d.unloadEndedUnit(ctx, s.live); err != nil {
 		d.log.Warn("unloading the unit of an ended copy is postponed", "copy", id.String(), "error", err)
 	}
 }
 
-// collect unloads the ended unit of a run-once copy, and kills the processes left
-// in it. It does nothing for other units.
-func (d *Driver) collect(ctx context.Context, h *handle) error {
-	if h == nil || !h.isKept() {
+// unloadEndedUnit unloads an ended unit that PID 1 kept for its exit status, and kills the processes left in it. It does
+// nothing for other units.
+func (d *Driver) unloadEndedUnit(ctx context.Context, h *handle) error {
+	if h == nil || !h.isKeptForExitStatus() {
 		return nil
 	}
 	if err := d.bus.endUnit(ctx, h.unit); err != nil {
 		return err
 	}
-	d.dirs.forget(h.unit)
+	d.dirs.removeUnitFiles(h.unit)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.kept = false
 	return nil
 }
 
-func (h *handle) isKept() bool {
+func (h *handle) isKeptForExitStatus() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.kept
 }
 
-// adoptEnd reads the exit of a run-once copy that ended while no agent ran, and
+// adoptEndedUnit reads the exit of a run-once copy that ended while no agent ran, and
 // reports whether its unit is kept. If a copy has several units, the last run
 // counts. If the copy is running, no exit counts.
-func (d *Driver) adoptEnd(ctx context.Context, u listed) (kept bool, err error) {
-	id, _ := d.ours(u.Name)
+func (d *Driver) adoptEndedUnit(ctx context.Context, u listedUnit) (kept bool, err error) {
+	id, _ := d.copyOfUnit(u.Name)
 	spec, n := d.specOf(ctx, u, id)
 	spec.Once = true
 	h := d.newHandle(u.Name, spec, n)
 	if err := d.readUnit(ctx, h); err != nil {
 		return false, err
 	}
-	if !h.sawEnd() {
+	if !h.recordKeptExit() {
 		return false, nil // PID 1 is about to forget it
 	}
+
 	s, err := d.slot(id)
 	if err != nil {
 		return false, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.checked = true
-	if s.live != nil && !h.after(s.live) {
-		return false, d.collect(ctx, h)
+	s.noStaleUnits = true
+	if s.live != nil && !h.ranAfter(s.live) {
+		return false, d.unloadEndedUnit(ctx, h)
 	}
-	if err := d.collect(ctx, s.live); err != nil {
+	if err := d.unloadEndedUnit(ctx, s.live); err != nil {
 		return false, err
 	}
-	s.setLive(h)
-	d.noteEnd(workload.End{Instance: h.Instance(), Exit: <-h.exited})
+	s.setCurrentUnit(h)
+	d.recordEndedCopy(workload.End{Instance: h.Instance(), Exit: <-h.exited})
 	return true, nil
 }
 
-// sawEnd processes the exit of a unit that has ended. It reports whether PID 1 has
-// kept that exit.
-func (h *handle) sawEnd() bool {
+// recordKeptExit delivers the exit of a unit that ended before it was adopted. It reports whether PID 1 still had that exit.
+func (h *handle) recordKeptExit() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	svc := h.track.svc
@@ -115,17 +115,16 @@ func (h *handle) sawEnd() bool {
 	}
 	h.track.begin()
 	if h.track.exit != nil {
-		h.track.exit.At = sinceUSec(svc.exitUSec)
+		h.track.exit.At = monotonicToWall(svc.exitUSec)
 	}
-	h.inst = workload.Instance{Spec: h.spec, Start: h.track.start(), Pid: int(svc.lastPID), Since: sinceUSec(svc.startUSec)}
+	h.inst = workload.Instance{Spec: h.spec, Start: h.track.startNumber(), Pid: int(svc.lastPID), Since: monotonicToWall(svc.startUSec)}
 	h.endLocked()
 	return true
 }
 
-// after reports whether h, which has ended, ran after o. A running unit comes
-// last.
-func (h *handle) after(o *handle) bool {
-	if !o.over() {
+// ranAfter reports whether h, which has ended, ran after o. It is false if o is still running.
+func (h *handle) ranAfter(o *handle) bool {
+	if !o.hasEnded() {
 		return false
 	}
 	a, b := h.Instance(), o.Instance()
@@ -135,8 +134,8 @@ func (h *handle) after(o *handle) bool {
 	return a.Start > b.Start
 }
 
-// noteEnd keeps an end for Ended, in place of an older one of its copy.
-func (d *Driver) noteEnd(e workload.End) {
+// recordEndedCopy stores the end of a copy for Driver.Ended, replacing an older end of the same copy.
+func (d *Driver) recordEndedCopy(e workload.End) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i := range d.ends {

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -20,7 +20,7 @@ import (
 // state.
 func units(t testing.TB, dir string) []string {
 	t.Helper()
-	out, err := exec.Command("systemctl", "list-units", "--all", "--plain", "--no-legend", "--full", unitPrefix+"*-"+tagOf(dir)+"*").Output()
+	out, err := exec.Command("systemctl", "list-units", "--all", "--plain", "--no-legend", "--full", unitPrefix+"*-"+dataDirTag(dir)+"*").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,10 +72,10 @@ func gone(t testing.TB, d *Driver, dir string) {
 	})
 }
 
-// TestEndWithoutAgent: how a copy that runs once has ended is known to the next
+// TestExitWithoutAgentReachesNextAgent: how a copy that runs once has ended is known to the next
 // agent, and to the one after it if that one died; once it is forgotten nothing
 // is left.
-func TestEndWithoutAgent(t *testing.T) {
+func TestExitWithoutAgentReachesNextAgent(t *testing.T) {
 	needSystemd(t)
 	for i, c := range []struct {
 		name, script string
@@ -136,9 +136,9 @@ func TestEndWithoutAgent(t *testing.T) {
 	}
 }
 
-// TestEndWithAgent: the unit stays until its exit is recorded. A start, a stop and a purge
+// TestEndedUnitStaysUntilExitIsRecorded: the unit stays until its exit is recorded. A start, a stop and a purge
 // do not need it.
-func TestEndWithAgent(t *testing.T) {
+func TestEndedUnitStaysUntilExitIsRecorded(t *testing.T) {
 	needSystemd(t)
 	dir := dataDir(t)
 	d := fresh(t, dir)
@@ -186,16 +186,16 @@ func TestEndWithAgent(t *testing.T) {
 	gone(t, d, dir)
 }
 
-// TestLastEndCounts: agents that die between two starts leave several units of a copy. A
+// TestAdoptPicksLastOfSeveralEndedUnits: agents that die between two starts leave several units of a copy. A
 // running unit takes precedence; otherwise the last one counts.
-func TestLastEndCounts(t *testing.T) {
+func TestAdoptPicksLastOfSeveralEndedUnits(t *testing.T) {
 	needSystemd(t)
 	dir := dataDir(t)
 	d := fresh(t, dir)
 	s := job(1, "exit $GANGLION_START")
 	again := func(n int) workload.Handle {
 		d.mu.Lock()
-		d.copies[s.ID] = &slot{checked: true} // otherwise the driver would remove the earlier units
+		d.copies[s.ID] = &copySlot{noStaleUnits: true} // otherwise the driver would remove the earlier units
 		d.mu.Unlock()
 		return start(t, d, s, n)
 	}
@@ -232,8 +232,8 @@ func TestLastEndCounts(t *testing.T) {
 	gone(t, d, dir)
 }
 
-// TestLastOfACopyCounts is about the rule alone: PID 1 is not needed.
-func TestLastOfACopyCounts(t *testing.T) {
+// TestOrderOfUnitsOfOneCopy is about the rule alone: PID 1 is not needed.
+func TestOrderOfUnitsOfOneCopy(t *testing.T) {
 	of := func(generation uint64, n int, over bool) *handle {
 		h := (&Driver{}).newHandle("u", workload.Spec{Generation: generation}, n)
 		h.finished = over
@@ -248,7 +248,7 @@ func TestLastOfACopyCounts(t *testing.T) {
 		{of(8, 1, true), of(7, 9, true), true},
 		{of(8, 1, true), of(7, 1, false), false},
 	} {
-		if got := c.h.after(c.o); got != c.want {
+		if got := c.h.ranAfter(c.o); got != c.want {
 			t.Errorf("%d: %v", i, got)
 		}
 	}
@@ -258,16 +258,16 @@ func TestLastOfACopyCounts(t *testing.T) {
 // processes. A clean exit of the first process then does not count as success.
 func TestKilledForMemoryIsNoSuccess(t *testing.T) {
 	for _, oom := range []bool{false, true} {
-		tr := tracker{first: 1}
+		tr := exitTracker{firstStart: 1}
 		now := time.Now()
-		tr.seeService(service{mainPID: 5, lastPID: 5, startUSec: 10}, now)
+		tr.observeServiceState(serviceState{mainPID: 5, lastPID: 5, startUSec: 10}, now)
 		tr.begin()
-		tr.seeService(service{lastPID: 5, startUSec: 10, exitUSec: 20, code: cldExited, oom: oom}, now)
+		tr.observeServiceState(serviceState{lastPID: 5, startUSec: 10, exitUSec: 20, code: cldExited, oom: oom}, now)
 		state := unitState{active: "active", sub: "exited", changedUSec: 20}
 		if oom {
 			state = unitState{active: "failed", sub: "failed", changedUSec: 20}
 		}
-		r := tr.seeUnit(state, now)
+		r := tr.observeUnitState(state, now)
 		if r == nil || !r.exit.Known || (r.exit.Signal == syscall.SIGKILL) != oom || r.exit.OOM.Killed != oom {
 			t.Errorf("oom %v: %+v", oom, fmt.Sprint(r))
 		}

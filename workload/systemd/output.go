@@ -22,11 +22,12 @@ import (
 // openOutput returns the properties that give a unit the stdout and stderr of the slot's copy, and
 // a function to call after the launch. PID 1 prefers the descriptors of pipes, which are open for
 // reading too. Systemd 252 closes them at the first exit, and opens the paths for each restart.
-func (s *slot) openOutput(d *Driver, unit string) (props []property, done func(), err error) {
+func (s *copySlot) openOutput(d *Driver, unit string) (props []property, done func(), err error) {
 	if c := s.prep.spec.Streams; c != nil {
 		s.piped = true // there is no file to give to the user
-		return streams(*c), func() {}, nil
+		return streamProps(*c), func() {}, nil
 	}
+
 	id := s.prep.spec.ID
 	stdout, stderr, err := d.out.Open(id, output.Self)
 	if err != nil {
@@ -34,6 +35,7 @@ func (s *slot) openOutput(d *Driver, unit string) (props []property, done func()
 	}
 	done = func() { _ = errors.Join(stdout.Close(), stderr.Close()) } // nothing was written
 	props = []property{prop("StandardOutputFileToAppend", stdout.Name()), prop("StandardErrorFileToAppend", stderr.Name())}
+
 	info, err := stdout.Stat()
 	if s.piped = err == nil && info.Mode().Type() == fs.ModeNamedPipe; !s.piped {
 		return props, done, nil
@@ -47,9 +49,9 @@ func (s *slot) openOutput(d *Driver, unit string) (props []property, done func()
 	), done, nil
 }
 
-// ownOutput gives output files to the copy's user, so that it can open /dev/stdout again. A private
-// user is known only once it runs. Pipes need no owner.
-func (s *slot) ownOutput(d *Driver, pid int) {
+// chownOutput gives output files to the copy's user, so that the copy can reopen /dev/stdout. The uid of a private user
+// is known only once the copy runs. Pipes need no owner.
+func (s *copySlot) chownOutput(d *Driver, pid int) {
 	uid, gid, ok := ownerOf(pid)
 	if !ok || s.piped {
 		return
@@ -69,15 +71,15 @@ func (d *Driver) Release(_ context.Context, id workload.CopyID) error {
 	if err != nil {
 		return err
 	}
-	if h := s.current.Load(); h == nil || h.over() { // without the slot's lock, whose holder must collect the unit
+	if h := s.current.Load(); h == nil || h.hasEnded() { // taking the slot's lock would make a concurrent Forget skip its work
 		d.out.Release(id)
-		return d.dirs.scratch.Remove(id)
+		return d.dirs.containers.Remove(id)
 	}
 	return nil
 }
 
-// collector starts the output collector as a unit, so that PID 1 heals it while no agent runs.
-type collector struct {
+// collectorStarter starts the output collector as a unit, so that PID 1 restarts it even while no agent runs.
+type collectorStarter struct {
 	bus      *bus
 	argv     []string
 	dir, tag string
@@ -87,13 +89,13 @@ type collector struct {
 // the last copy.
 const collectorStopTime = 5 * time.Second
 
-func (c collector) start(ctx context.Context) error {
+func (c collectorStarter) start(ctx context.Context) error {
 	argv := append(slices.Clone(c.argv), c.dir)
 	started := make(chan string, 1)
-	started <- "" // the store sees when the collector runs
+	started <- "" // do not wait for the job: the output store detects when the collector runs
 	_, err := c.bus.launch(ctx, collectorPrefix+c.tag+nonce()+unitSuffix, []property{
 		prop("Description", "ganglion output collector"),
-		prop("ExecStart", []execStart{command(argv[0], argv, workload.Spec{})}),
+		prop("ExecStart", []execStart{execStartFor(argv[0], argv, workload.Spec{})}),
 		prop("Restart", "on-failure"),
 		prop("CollectMode", "inactive-or-failed"),
 		prop("Before", []string{copySlice}), // so it stops after all copies

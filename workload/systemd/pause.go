@@ -14,40 +14,40 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
 	"github.com/ganglion-mesh/ganglion/workload/pauses"
 )
 
-// logNotice is the log level below which PID 1 reports each start and end of a unit.
+// logNotice is syslog's notice level. As LogLevelMax= it suppresses PID 1's messages about each start and end of a unit.
 const logNotice = int32(5)
 
 var errNoCgroupV2 = errors.New("this host mounts no control groups of version 2; boot it with systemd.unified_cgroup_hierarchy=1")
 
 // Pause implements workload.Pauser.
 func (d *Driver) Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration) (workload.Pause, error) {
-	return pauses.Pause(ctx, ids, limit, d.startGuard, d.toPause)
+	return pauses.Pause(ctx, ids, limit, d.startPauseGuard, d.pauseTarget)
 }
 
-func (d *Driver) toPause(id workload.CopyID) (pauses.Copy, error) {
+func (d *Driver) pauseTarget(id workload.CopyID) (pauses.Copy, error) {
 	s, err := d.slot(id)
 	if err != nil {
 		return pauses.Copy{}, err
 	}
 	return pauses.Copy{Gate: &s.gate, Describe: func(ctx context.Context, task *pauses.Task) error {
-		if h := s.running(); h != nil && !h.over() {
-			if err := task.SetFirst(h.first()); err != nil {
+		if h := s.runningUnit(); h != nil && !h.hasEnded() {
+			if err := task.SetFirst(h.copyInstance()); err != nil {
 				return err
 			}
-			task.Parts = append(task.Parts, h.part(h.unit, h.Instance().Pid))
+			task.Parts = append(task.Parts, h.processesToPause(h.unit, h.Instance().Pid))
 		}
-		return d.findGroups(ctx, task)
+		return d.resolveUnitCgroups(ctx, task)
 	}}, nil
 }
 
-// part names the processes of the unit, whose main process is main.
-func (h *handle) part(group string, main int) pauses.Part {
+// processesToPause describes the unit's processes for a pause. main is the pid of the unit's main process.
+func (h *handle) processesToPause(group string, main int) pauses.Part {
 	part := pauses.Part{Group: group}
 	if h.spec.Lease != nil {
 		part.Keeper = pauses.Process{Pid: main, Start: startTime(main)}
@@ -55,17 +55,16 @@ func (h *handle) part(group string, main int) pauses.Part {
 	return part
 }
 
-// findGroups replaces the names of units in a task by the directories of their groups. It drops
-// the units that have ended.
-func (d *Driver) findGroups(ctx context.Context, task *pauses.Task) error {
+// resolveUnitCgroups replaces the unit names in a pause task by the units' cgroup directories. It drops the units that have ended.
+func (d *Driver) resolveUnitCgroups(ctx context.Context, task *pauses.Task) error {
 	units := task.Parts
 	task.Parts = nil
 	for _, part := range units {
-		props, err := d.bus.getAll(ctx, part.Group, pid1.Service)
+		props, err := d.bus.unitProperties(ctx, part.Group, pid1.Service)
 		if err != nil {
 			return fmt.Errorf("find the control group of %s: %w", part.Group, err)
 		}
-		if text(props, "ControlGroup") == "" {
+		if stringProp(props, "ControlGroup") == "" {
 			continue
 		}
 		if part.Group = groupDir(props); part.Group == "" {
@@ -78,7 +77,7 @@ func (d *Driver) findGroups(ctx context.Context, task *pauses.Task) error {
 
 // groupDir returns the directory of a service's cgroup v2; empty if it has none.
 func groupDir(service map[string]dbus.Variant) string {
-	group := text(service, "ControlGroup")
+	group := stringProp(service, "ControlGroup")
 	for _, root := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/unified"} {
 		if _, err := os.Stat(filepath.Join(root, "cgroup.controllers")); err == nil && group != "" {
 			return filepath.Join(root, group)
@@ -87,16 +86,16 @@ func groupDir(service map[string]dbus.Variant) string {
 	return ""
 }
 
-// startGuard implements pauses.StartGuard. The guard is a unit, so that no signal to the agent's
+// startPauseGuard implements pauses.StartGuard. The guard is a unit, so that no signal to the agent's
 // unit reaches it.
-func (d *Driver) startGuard(ctx context.Context, socket *os.File) (kill func(), err error) {
+func (d *Driver) startPauseGuard(ctx context.Context, socket *os.File) (kill func(), err error) {
 	if len(d.cfg.Guard) == 0 {
 		return nil, workload.ErrNoHelpers
 	}
 	unit := guardPrefix + d.tag + nonce() + unitSuffix
-	err = d.bus.submit(ctx, unit, []property{
+	err = d.bus.submitTransientUnit(ctx, unit, []property{
 		prop("Description", "ganglion guard of a pause"),
-		prop("ExecStart", []execStart{command(d.cfg.Guard[0], d.cfg.Guard, workload.Spec{})}),
+		prop("ExecStart", []execStart{execStartFor(d.cfg.Guard[0], d.cfg.Guard, workload.Spec{})}),
 		prop("StandardInputFileDescriptor", dbus.UnixFD(socket.Fd())),
 		prop("StandardOutput", "null"), prop("StandardError", "journal"),
 		prop("DefaultDependencies", false),
@@ -120,24 +119,24 @@ func (d *Driver) interruptPause(id workload.CopyID, why error) (done func()) {
 	return s.gate.Interrupt(why)
 }
 
-// resumeAdopted resumes a unit whose guard was killed together with the last agent. It leaves an
-// operator's systemctl freeze alone.
+// resumeAdopted resumes an adopted unit that stayed paused because the pause's guard process was killed together with
+// the last agent. It does not undo an operator's systemctl freeze.
 func (h *handle) resumeAdopted(service, unit map[string]dbus.Variant) {
-	part := h.part(groupDir(service), int(serviceOf(service).mainPID))
-	byOperator := strings.HasPrefix(text(unit, "FreezerState"), "fr") // freezing or frozen, also by a parent
+	part := h.processesToPause(groupDir(service), int(serviceStateOf(service).mainPID))
+	byOperator := strings.HasPrefix(stringProp(unit, "FreezerState"), "fr") // freezing or frozen, also by a parent
 	if part.Group != "" && (part.Keeper.Pid != 0 || !byOperator && pauses.Frozen(part.Group)) {
 		part.Resume()
 	}
 }
 
-// leased is a copy under a keeper.
-type leased struct {
+// leasedHandle is the handle of a copy that runs under a lease, supervised by a keeper.
+type leasedHandle struct {
 	*keeper.Handle
 	unit *handle
 }
 
 // Stop implements workload.Handle.
-func (l *leased) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
+func (l *leasedHandle) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
 	defer l.unit.d.interruptPause(l.unit.spec.ID, pauses.ErrStopped)()
 	return l.Handle.Stop(ctx, sig, grace)
 }

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
 
@@ -18,7 +18,7 @@ func TestAdoptionEndsAPause(t *testing.T) {
 	d := fresh(t, dir)
 	s := specOf("db", 0, workloadtest.Writer("copy"))
 	h := start(t, d, s, 1).(*handle)
-	props, err := d.bus.getAll(ctxFor(t), h.unit, pid1.Service)
+	props, err := d.bus.unitProperties(ctxFor(t), h.unit, pid1.Service)
 	if err != nil {
 		t.Fatal(err)
 	}

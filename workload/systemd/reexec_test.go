@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 )
 
 // relayOnce passes the first connection at a socket on to PID 1, and then removes the socket.

@@ -7,22 +7,22 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 )
 
-// reloadTime is the timeout of a daemon-reload, in which PID 1 runs all generators and answers no call.
-const reloadTime = 90 * time.Second
+// reloadTimeout is the timeout of a daemon-reload, in which PID 1 runs all generators and answers no call.
+const reloadTimeout = 90 * time.Second
 
-// reloads numbers the daemon-reloads of a bus.
-type reloads struct {
+// reloadState serializes and counts the daemon-reloads on a bus, so that callers can share one.
+type reloadState struct {
 	begun     atomic.Uint64
 	turn      chan struct{} // full during a reload; guards succeeded
 	succeeded uint64
 }
 
-// reload returns after a daemon-reload that began after the call. Callers that wait at the same time
-// share one. PID 1 also executes a reload whose caller has given up, so on a slow host one for each
-// caller would queue faster than they end.
+// reload returns after a daemon-reload that began after the call. Callers that wait at the same time share one reload.
+// PID 1 executes a reload even if its caller has given up, so with one reload per caller the queue would keep growing on
+// a slow host.
 func (b *bus) reload(ctx context.Context) error {
 	r := &b.reloads
 	earlier := r.begun.Load()
@@ -32,11 +32,12 @@ func (b *bus) reload(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	if r.succeeded > earlier {
 		return nil
 	}
 	n := r.begun.Add(1)
-	err := b.sendWithin(ctx, reloadTime, pid1.Manager, pid1.OfManager+"Reload", nil)
+	err := b.sendWithin(ctx, reloadTimeout, pid1.Manager, pid1.OfManager+"Reload", nil)
 	if err == nil {
 		r.succeeded = n
 	}

@@ -30,8 +30,9 @@ const (
 	statusUser       = 217
 )
 
-// explain turns a setup status into an error. Permanent faults become StartErrors.
-func explain(p *prepared, status int32) error {
+// explainSetupFailure turns the exit status of a process that PID 1 could not set up into an error. Permanent faults
+// become StartErrors.
+func explainSetupFailure(p *preparedStart, status int32) error {
 	id := p.spec.ID
 	var why error
 	switch status {

@@ -20,9 +20,9 @@ func (d *Driver) SecretFiles() workload.SecretFiles { return d.secrets }
 
 // secretOwners implements secretfiles.Users.
 //
-// PID 1 picks the id of a private user when a unit of that user starts, and frees it when the
-// last one ends. A copy's secrets need the id before its start, and no other service may get the
-// id while the files exist. So a unit without a process holds the user for as long.
+// PID 1 picks the id of a private user when a unit of that user starts, and frees it when the last one ends. A copy's
+// secrets need the id before its start, and no other service may get the id while the files exist. So a unit without a
+// process reserves the user for that time.
 type secretOwners struct {
 	bus *bus
 	tag string
@@ -39,8 +39,9 @@ func (o secretOwners) Reserve(ctx context.Context, spec workload.Spec) (uid, gid
 	if spec.User != "" {
 		return hostUser(spec)
 	}
+
 	name := program.PrivateUser(spec.ID.App)
-	if err := o.hold(ctx, spec, name); err != nil {
+	if err := o.reserveUser(ctx, spec, name); err != nil {
 		return 0, 0, fmt.Errorf("reserve user %s for the secrets of %s: %w", name, spec.ID, err)
 	}
 	var id uint32
@@ -53,10 +54,10 @@ func (o secretOwners) Reserve(ctx context.Context, spec workload.Spec) (uid, gid
 	return int(id), int(id), nil
 }
 
-// hold starts the unit that holds a private user, unless it is active.
-func (o secretOwners) hold(ctx context.Context, spec workload.Spec, user string) error {
+// reserveUser starts the unit that keeps a private user's uid allocated, unless that unit is already active.
+func (o secretOwners) reserveUser(ctx context.Context, spec workload.Spec, user string) error {
 	unit := o.unit(spec.ID)
-	found, err := o.bus.list(ctx, unit)
+	found, err := o.bus.listUnits(ctx, unit)
 	if err != nil || len(found) > 0 && found[0].Active == "active" {
 		return err
 	}
@@ -65,11 +66,12 @@ func (o secretOwners) hold(ctx context.Context, spec workload.Spec, user string)
 			return err
 		}
 	}
+
 	path, err := program.Resolve(workload.Spec{}, "true", "")
 	if err != nil {
 		return err
 	}
-	result, svc, err := newKeptUnit(o.bus, unit).run(ctx, []property{
+	result, svc, err := newOneShotUnit(o.bus, unit).run(ctx, []property{
 		prop("Description", "ganglion user of the secrets of "+spec.ID.String()),
 		prop("Slice", copySlice), prop("Type", "oneshot"), prop("RemainAfterExit", true), prop("CollectMode", "inactive-or-failed"),
 		prop("ExecStart", []execStart{{Path: path, Argv: []string{path}}}), prop("DynamicUser", true), prop("User", user),

@@ -9,8 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// settings returns the properties for the umask and the limits of a copy and its checks.
-func settings(s workload.Settings) []property {
+// settingsProps returns the properties for the umask and the limits of a copy and its checks.
+func settingsProps(s workload.Settings) []property {
 	props := []property{prop("UMask", uint32(s.Mask()))}
 	if s.OpenFiles > 0 {
 		props = append(props, prop("LimitNOFILE", uint64(s.OpenFiles)), prop("LimitNOFILESoft", uint64(s.OpenFiles)))
@@ -32,19 +32,19 @@ func capabilities(s workload.Settings) uint64 {
 	return 0
 }
 
-// runtimeDir returns the properties that give a copy's unit its runtime directory. PID 1 removes
+// runtimeDirProps returns the properties that give a copy's unit its runtime directory. PID 1 removes
 // the directory at each exit. RuntimeDirectoryPreserve= would move that of a private user to
 // /run/private, where no other user reaches its sockets.
-func runtimeDir(s workload.Settings) []property {
+func runtimeDirProps(s workload.Settings) []property {
 	if s.RuntimeDir == "" {
 		return nil
 	}
 	return []property{prop("RuntimeDirectory", []string{s.RuntimeDir}), prop("RuntimeDirectoryMode", uint32(0o755))}
 }
 
-// joinRuntimeDir returns the properties that let a check write to the runtime directory of its
+// joinRuntimeDirProps returns the properties that let a check write to the runtime directory of its
 // copy. With RuntimeDirectory=, PID 1 would remove the directory at the end of the check.
-func joinRuntimeDir(spec workload.Spec) []property {
+func joinRuntimeDirProps(spec workload.Spec) []property {
 	if spec.Settings.RuntimeDir == "" || spec.User != "" { // a user of the host has no sandbox
 		return nil
 	}

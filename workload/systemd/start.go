@@ -22,15 +22,17 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	defer s.gate.Interrupt(pauses.ErrStarted)()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	if s.live != nil && !s.live.over() {
+	if s.live != nil && !s.live.hasEnded() {
 		return nil, fmt.Errorf("start %s: the copy is already running as %s", spec.ID, s.live.unit)
 	}
 	if err := d.endStaleUnits(ctx, s, spec.ID); err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.ID, err)
 	}
+
 	if s.prep == nil || !s.prep.spec.Equal(&spec) || spec.Container.Cleans() {
 		if s.prep, err = d.prepare(ctx, spec); err != nil {
 			return nil, err
@@ -39,12 +41,14 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 			defer s.prep.image.plan.RemoveEarlier()
 		}
 	}
+
 	if err := program.CheckRuntimeDir(spec); err != nil {
 		return nil, err
 	}
 	if err := d.dirs.preventIDMapping(spec); err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.ID, err)
 	}
+
 	if spec.Lease != nil {
 		return d.startLeased(ctx, s, spec, n)
 	}
@@ -52,32 +56,33 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	if err != nil {
 		return nil, err
 	}
-	s.setLive(h)
-	s.ownOutput(d, h.Instance().Pid)
+	s.setCurrentUnit(h)
+	s.chownOutput(d, h.Instance().Pid)
 	return h, nil
 }
 
 // endStaleUnits makes sure that no untracked unit of the copy runs, from an earlier
 // agent process or from a start with unknown outcome.
-func (d *Driver) endStaleUnits(ctx context.Context, s *slot, id workload.CopyID) error {
-	for len(s.unknown) > 0 {
-		if err := d.bus.endUnit(ctx, s.unknown[0]); err != nil {
+func (d *Driver) endStaleUnits(ctx context.Context, s *copySlot, id workload.CopyID) error {
+	for len(s.unknownStarts) > 0 {
+		if err := d.bus.endUnit(ctx, s.unknownStarts[0]); err != nil {
 			return fmt.Errorf("end a start whose outcome is unknown: %w", err)
 		}
-		s.unknown = s.unknown[1:]
+		s.unknownStarts = s.unknownStarts[1:]
 	}
-	if err := d.collect(ctx, s.live); err != nil {
+	if err := d.unloadEndedUnit(ctx, s.live); err != nil {
 		return err
 	}
-	if s.checked {
+
+	if s.noStaleUnits {
 		return nil
 	}
-	units, err := d.bus.list(ctx, unitPrefix+id.App+"-*"+unitSuffix)
+	units, err := d.bus.listUnits(ctx, unitPrefix+id.App+"-*"+unitSuffix)
 	if err != nil {
 		return err
 	}
 	for _, u := range units {
-		if got, ok := d.ours(u.Name); !ok || got != id {
+		if got, ok := d.copyOfUnit(u.Name); !ok || got != id {
 			continue
 		}
 		if !u.ended() {
@@ -87,69 +92,72 @@ func (d *Driver) endStaleUnits(ctx context.Context, s *slot, id workload.CopyID)
 			return err
 		}
 	}
-	s.checked = true
+	s.noStaleUnits = true
 	return nil
 }
 
 // start launches one unit and waits until its exec has succeeded.
-func (d *Driver) start(ctx context.Context, s *slot, n int) (*handle, error) {
+func (d *Driver) start(ctx context.Context, s *copySlot, n int) (*handle, error) {
 	p := s.prep
 	unit := d.unitName(p.spec)
 	files, err := p.writeUnitFiles(d, unit, n, workload.Instance{})
-	if err := errors.Join(err, d.dirs.writeRecord(unit, record{Spec: p.spec, Start: n})); err != nil {
-		d.dirs.forget(unit)
+	if err := errors.Join(err, d.dirs.writeRecord(unit, unitRecord{Spec: p.spec, Start: n})); err != nil {
+		d.dirs.removeUnitFiles(unit)
 		return nil, fmt.Errorf("record start of %s: %w", p.spec.ID, err)
 	}
-	props := append(slices.Concat(p.props, files), prop("Description", describe(p.spec, n)))
+
+	props := append(slices.Concat(p.props, files), prop("Description", unitDescription(p.spec, n)))
 	if p.spec.SelfHeal && d.freezer.isFrozen(p.spec.ID.App) {
 		props = append(props, prop("Restart", restartNo)) // the last value wins
 	}
 	return d.startUnit(ctx, s, unit, p.spec, n, props)
 }
 
-// startUnit launches a unit that is recorded.
-func (d *Driver) startUnit(ctx context.Context, s *slot, unit string, spec workload.Spec, n int, props []property) (*handle, error) {
+// startUnit launches a unit whose record has been written, and returns its handle once the program runs.
+func (d *Driver) startUnit(ctx context.Context, s *copySlot, unit string, spec workload.Spec, n int, props []property) (*handle, error) {
 	p := s.prep
 	binds, err := bindProps(unit, unit, spec)
 	if err != nil {
-		d.dirs.forget(unit)
+		d.dirs.removeUnitFiles(unit)
 		return nil, err
 	}
 	streams, closeStreams, err := s.openOutput(d, unit)
 	if err != nil {
-		d.dirs.forget(unit)
+		d.dirs.removeUnitFiles(unit)
 		return nil, err
 	}
 	defer closeStreams()
+
 	h := d.newHandle(unit, spec, n)
 	d.bus.watch(unit, h)
 	result, err := d.bus.launch(ctx, unit, slices.Concat(props, binds, streams), h.started)
-	fault := p.fault(unit)
-	if err == nil && fault == nil && (result == "done" || h.service().ran()) {
-		if err = h.begin(ctx); err == nil {
+	fault := p.launcherError(unit)
+	if err == nil && fault == nil && (result == "done" || h.lastServiceState().programRan()) {
+		if err = h.recordFirstProcess(ctx); err == nil {
 			return h, nil
 		}
 	}
-	svc := h.service()
-	d.abandon(ctx, s, h)
+
+	svc := h.lastServiceState()
+	d.abandonStart(ctx, s, h)
 	switch {
 	case fault != nil:
 		return nil, fault
 	case err != nil:
 		return nil, fmt.Errorf("start %s: %w", p.spec.ID, err)
 	case svc.setupFailed():
-		return nil, explain(p, svc.status)
+		return nil, explainSetupFailure(p, svc.status)
 	}
 	return nil, fmt.Errorf("start %s: systemd says %q", p.spec.ID, result)
 }
 
-// abandon ends a unit whose start has failed, and stops watching it.
-func (d *Driver) abandon(ctx context.Context, s *slot, h *handle) {
-	if undo := d.bus.undo(ctx, h.unit); undo != nil {
-		s.unknown = append(s.unknown, h.unit)
+// abandonStart ends a unit whose start has failed, and stops watching it.
+func (d *Driver) abandonStart(ctx context.Context, s *copySlot, h *handle) {
+	if undo := d.bus.endUnitUncancelled(ctx, h.unit); undo != nil {
+		s.unknownStarts = append(s.unknownStarts, h.unit)
 		d.log.Warn("outcome of a start is unknown", "unit", h.unit, "error", undo)
 	} else {
-		d.dirs.forget(h.unit)
+		d.dirs.removeUnitFiles(h.unit)
 	}
 	d.bus.unwatch(h.unit)
 	h.release()

@@ -16,12 +16,11 @@ import (
 // runtimeUnits has the unit files and drop-ins that last for this boot.
 const runtimeUnits = "/run/systemd/system"
 
-// changeStopRule makes PID 1 stop a unit by another signal, or with a longer
-// timeout, than the unit was made with. PID 1 has no call for that, so this takes
-// a drop-in and a reload, which is slow (tens of milliseconds) and rare: most apps
-// stop by SIGTERM within half a minute. Anything quicker would race with a
-// restart: PID 1 would restart a process that the agent signalled itself.
-func (b *bus) changeStopRule(ctx context.Context, unit string, sig syscall.Signal, grace time.Duration) (restore func(), err error) {
+// overrideStopSignalAndTimeout makes PID 1 stop a unit by another signal, or with a longer timeout, than the unit was made with. PID 1
+// has no call for that, so this takes a drop-in and a reload, which is slow (tens of milliseconds) and rare: most apps
+// stop by SIGTERM within half a minute. The agent cannot send the signal itself, because PID 1 would then restart the
+// process.
+func (b *bus) overrideStopSignalAndTimeout(ctx context.Context, unit string, sig syscall.Signal, grace time.Duration) (restore func(), err error) {
 	dir := filepath.Join(runtimeUnits, unit+".d")
 	path := filepath.Join(dir, "stop.conf")
 	remove := func() { _, _ = os.Remove(path), os.Remove(dir) } // the directory only if it is empty
@@ -31,6 +30,7 @@ func (b *bus) changeStopRule(ctx context.Context, unit string, sig syscall.Signa
 			err = fmt.Errorf("change the stop rule of %s: %w", unit, err)
 		}
 	}()
+
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
@@ -41,8 +41,8 @@ func (b *bus) changeStopRule(ctx context.Context, unit string, sig syscall.Signa
 	return remove, b.reload(ctx)
 }
 
-// sinceUSec converts a monotonic timestamp to wall time, for display.
-func sinceUSec(usec uint64) time.Time {
+// monotonicToWall converts a monotonic timestamp to wall time, for display.
+func monotonicToWall(usec uint64) time.Time {
 	var now unix.Timespec
 	if unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) != nil || usec == 0 {
 		return time.Now()

@@ -25,7 +25,7 @@ func (d *Driver) CanThrottle(t workload.Throttle) error { return CanThrottle(t) 
 
 // CanThrottle returns why the cgroups of this host cannot enforce t, or nil.
 func CanThrottle(t workload.Throttle) error {
-	b, err := os.ReadFile("/sys/fs/cgroup/cgroup.controllers") // there in version 2 alone
+	b, err := os.ReadFile("/sys/fs/cgroup/cgroup.controllers") // exists only with cgroup v2
 	v2 := strings.Fields(string(b))
 	if t.Memory > 0 && !slices.Contains(v2, "memory") {
 		return errors.New("this host has no memory controller of cgroup version 2, which alone slows down instead of killing")
@@ -53,23 +53,25 @@ func (d *Driver) Throttle(ctx context.Context, id workload.CopyID, t workload.Th
 	}
 	h := s.current.Load()
 	switch {
-	case h == nil || h.over():
+	case h == nil || h.hasEnded():
 		return fmt.Errorf("throttle %s: the copy does not run", id)
 	case h.spec.Lease != nil && t != (workload.Throttle{}):
 		return fmt.Errorf("throttle %s: the copy is a singleton, and its keeper would be throttled too", id)
 	}
-	most := boundsOf(t)
+
+	limits := limitValuesOf(t)
 	if h.spec.CPU > 0 {
-		most[0] = min(most[0], quotaOf(h.spec))
+		limits[0] = min(limits[0], quotaOf(h.spec))
 	}
-	props := []property{prop(bounds[0].property, most[0]), prop(bounds[1].property, most[1])}
+	props := []property{prop(limitProperties[0].property, limits[0]), prop(limitProperties[1].property, limits[1])}
 	if err := d.bus.call(ctx, "SetUnitProperties", []any{h.unit, true, props}); err != nil {
 		return fmt.Errorf("throttle %s: %w", id, err)
 	}
+
 	// After a throttle PID 1 keeps the copy's own limits in drop-ins, but rounds the
 	// CPU limit to whole percents.
-	if quotaDropIn(h.spec) != "" && most[0] == quotaOf(h.spec) {
-		_ = os.Remove(filepath.Join(transientUnits, h.unit+".d", "50-"+bounds[0].setting+".conf"))
+	if quotaDropIn(h.spec) != "" && limits[0] == quotaOf(h.spec) {
+		_ = os.Remove(filepath.Join(transientUnits, h.unit+".d", "50-"+limitProperties[0].setting+".conf"))
 	}
 	return nil
 }

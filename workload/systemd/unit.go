@@ -20,21 +20,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// How PID 1 restarts a copy by itself: at once, five times in ten seconds. After
-// that the unit is over and the agent owns the back-off.
+// PID 1 restarts a copy at once, up to five times in ten seconds. After that the unit ends, and the agent restarts the
+// copy with back-off.
 const (
 	restartBurst    = 5
 	restartInterval = 10 * time.Second
 )
 
-// The default stop rule of a unit. PID 1 uses it when the host shuts down, and a
-// Stop that fits it needs no change of the unit.
+// The default stop signal and timeout of a unit. PID 1 uses them when the host shuts down. A Stop with this signal and a
+// shorter grace period needs no change of the unit.
 const (
 	unitStopSignal = syscall.SIGTERM
 	unitStopTime   = 30 * time.Second
 )
 
-// property is one property of a transient unit, as the bus takes it.
+// property is one property of a transient unit, in the form that D-Bus calls take.
 type property struct {
 	Name  string
 	Value dbus.Variant
@@ -42,7 +42,7 @@ type property struct {
 
 func prop(name string, v any) property { return property{name, dbus.MakeVariant(v)} }
 
-// execStart is a command.
+// execStart is one command of ExecStart=, in the form that D-Bus calls take.
 type execStart struct {
 	Path    string
 	Argv    []string
@@ -54,14 +54,14 @@ type envFile struct {
 	Optional bool
 }
 
-// exitSet is a set of statuses and signals.
-type exitSet struct {
+// exitStatusSet is a set of exit statuses and signals, as in RestartPreventExitStatus=.
+type exitStatusSet struct {
 	Statuses []int32
 	Signals  []int32
 }
 
-// prepared has the parts of a start that are the same for each start of one Spec.
-type prepared struct {
+// preparedStart has the parts of a start that are the same for each start of one Spec.
+type preparedStart struct {
 	spec  workload.Spec
 	path  string // of the program
 	dir   string
@@ -71,11 +71,11 @@ type prepared struct {
 
 	arguments []string // see secretArguments
 
-	image *imageCommand // nil: it runs no image
+	image *imageCommand // nil if the copy runs no image
 }
 
-// prepare makes everything a spec needs.
-func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*prepared, error) {
+// prepare makes the directories and the unit properties that all starts of spec share.
+func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*preparedStart, error) {
 	if len(spec.Command) == 0 && spec.Container == nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: errors.New("the command is empty")}
 	}
@@ -85,26 +85,28 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*prepared, er
 	if err != nil {
 		return nil, err
 	}
+
 	if p.image != nil {
 		if p.image.argv = p.image.plan.Argv; spec.Streams != nil {
 			p.image.terminal = spec.Streams.Terminal
 		}
-		if err := errors.Join(d.dirs.fetchState(spec.ID), d.dirs.scratch.Prepare(p.image.plan)); err != nil {
+		if err := errors.Join(d.dirs.relocateCopyDir(spec.ID), d.dirs.containers.Prepare(p.image.plan)); err != nil {
 			return nil, container.Explain(spec.ID, err)
 		}
-	} else if err := d.dirs.prepareState(spec); err != nil {
+	} else if err := d.dirs.makeCopyDir(spec); err != nil {
 		return nil, fmt.Errorf("prepare directory of %s: %w", spec.ID, err)
 	} else if err := program.ClaimBinds(spec); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
+
 	p.props = append(p.props, prop("KillSignal", int32(unitStopSignal)), prop("TimeoutStopUSec", usec(unitStopTime)))
 	if !spec.Once { // a job that loses a process must not count as a success
 		p.props = append(p.props, prop("OOMPolicy", "continue"))
 	}
-	p.props = append(p.props, limits(spec)...)
-	p.props = append(p.props, runtimeDir(spec.Settings)...)
-	p.props = append(p.props, restart(spec)...)
-	p.props = append(p.props, retention(spec.Once)...)
+	p.props = append(p.props, limitProps(spec)...)
+	p.props = append(p.props, runtimeDirProps(spec.Settings)...)
+	p.props = append(p.props, restartProps(spec)...)
+	p.props = append(p.props, retentionProps(spec.Once)...)
 	if spec.MayEnd { // Restart= then applies only to failures
 		p.props = append(p.props, prop("RemainAfterExit", true))
 	}
@@ -112,15 +114,16 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*prepared, er
 }
 
 // prepareCommand prepares the parts that a copy and its checks have in common.
-func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []string) (*prepared, error) {
+func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []string) (*preparedStart, error) {
 	if spec.Container != nil {
 		return prepareImage(d, spec, argv)
 	}
+
 	own := d.dirs.copyDir(spec.ID)
 	if err := program.CheckVolumes(spec, d.cfg.Dir, true); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
-	p := &prepared{spec: spec, dir: program.WorkDir(spec, own), login: d.dirs.login(spec)}
+	p := &preparedStart{spec: spec, dir: program.WorkDir(spec, own), login: d.dirs.login(spec)}
 	var err error
 	if p.path, err = program.Resolve(spec, argv[0], own); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
@@ -128,11 +131,12 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 	if err := checkUser(spec.User); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
+
 	env := spec.WithSecretEnviron(d.environ(spec, p.login, 0))
 	if _, err := encodeEnv(env); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
-	path, argv, err := restoreNames(env, p.path, argv)
+	path, argv, err := wrapToRestoreEnvNames(env, p.path, argv)
 	if err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
@@ -140,32 +144,33 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.ID, err)
 	}
-	p.unset, p.arguments = unwanted(env, manager), secretArguments(spec, argv)
+	p.unset, p.arguments = variablesToUnset(env, manager), secretArguments(spec, argv)
+
 	p.props = append([]property{
 		prop("Slice", copySlice),
 		prop("Type", "exec"), // the start has succeeded when the exec has
-		prop("ExecStart", []execStart{command(path, argv, spec)}),
+		prop("ExecStart", []execStart{execStartFor(path, argv, spec)}),
 		prop("WorkingDirectory", p.dir),
-		prop("StateDirectory", []string{d.dirs.stateName(spec.ID)}),
+		prop("StateDirectory", []string{d.dirs.stateDirectoryName(spec.ID)}),
 		prop("StateDirectoryMode", uint32(0o700)),
 		prop("UnsetEnvironment", p.unset),
 		prop("KillMode", "control-group"),
-	}, identity(spec)...)
-	p.props = append(p.props, settings(spec.Settings)...)
-	p.props = append(p.props, volumes(spec, own)...)
+	}, userProps(spec)...)
+	p.props = append(p.props, settingsProps(spec.Settings)...)
+	p.props = append(p.props, volumeProps(spec, own)...)
 	return p, nil
 }
 
-// bindPath is a directory that a unit sees at another path.
+// bindPath is one bind mount of BindPaths=, in the form that D-Bus calls take.
 type bindPath struct {
 	Source, Path string
 	Optional     bool
 	Flags        uint64
 }
 
-// volumes returns the bind mounts of a copy's volumes. PID 1 gives the unit a
+// volumeProps returns the bind mounts of a copy's volumes. PID 1 gives the unit a
 // mount namespace for that.
-func volumes(spec workload.Spec, own string) []property {
+func volumeProps(spec workload.Spec, own string) []property {
 	if len(spec.Volumes) == 0 {
 		return nil
 	}
@@ -176,8 +181,8 @@ func volumes(spec workload.Spec, own string) []property {
 	return []property{prop("BindPaths", binds)}
 }
 
-// identity returns the properties that set a copy's user and drop its privileges.
-func identity(spec workload.Spec) []property {
+// userProps returns the properties that set a copy's user and drop its privileges.
+func userProps(spec workload.Spec) []property {
 	caps := capabilities(spec.Settings)
 	confined := []property{prop("NoNewPrivileges", true), prop("CapabilityBoundingSet", caps)}
 	if caps != 0 {
@@ -194,8 +199,9 @@ func identity(spec workload.Spec) []property {
 	return append(confined, prop("User", spec.User))
 }
 
-// limits are enforced where PID 1 has the controllers.
-func limits(spec workload.Spec) (props []property) {
+// limitProps returns the unit properties for a copy's CPU and memory limits. They take effect only if the host has the
+// cgroup controllers.
+func limitProps(spec workload.Spec) (props []property) {
 	if spec.CPU > 0 {
 		props = append(props, prop("CPUQuotaPerSecUSec", quotaOf(spec)))
 	}
@@ -205,11 +211,11 @@ func limits(spec workload.Spec) (props []property) {
 	return props
 }
 
-func restart(spec workload.Spec) []property {
+func restartProps(spec workload.Spec) []property {
 	if !spec.SelfHeal {
 		return []property{prop("Restart", restartNo)}
 	}
-	var setup exitSet // a failed setup would fail again
+	var setup exitStatusSet // a failed setup would fail again
 	for s := int32(firstSetupStatus); s <= lastSetupStatus; s++ {
 		setup.Statuses = append(setup.Statuses, s)
 	}
@@ -222,10 +228,10 @@ func restart(spec workload.Spec) []property {
 	}
 }
 
-// retention returns the properties that decide how long an ended unit stays loaded.
+// retentionProps returns the properties that decide how long an ended unit stays loaded.
 // Normally PID 1 unloads it at once. The unit of a run-once copy or a check stays
 // until the agent has read its exit.
-func retention(keep bool) []property {
+func retentionProps(keep bool) []property {
 	if keep {
 		return []property{prop("CollectMode", "inactive"), prop("RemainAfterExit", true)}
 	}

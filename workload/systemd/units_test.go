@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 func TestUnitNames(t *testing.T) {
-	d := &Driver{tag: tagOf("/var/lib/ganglion")}
+	d := &Driver{tag: dataDirTag("/var/lib/ganglion")}
 	for _, app := range []string{"web", "a", "my-app-7", "x-1-2-3", "check", "0", strings.Repeat("a", 63)} {
 		s := specOf(app, 12, nil)
 		unit := d.unitName(s)
@@ -26,7 +26,7 @@ func TestUnitNames(t *testing.T) {
 		if id, ok := parseUnitName(unit, d.tag); !ok || id != s.ID {
 			t.Errorf("%s is read as %v, %v", unit, id, ok)
 		}
-		if _, ok := parseUnitName(unit, tagOf("/srv/other")); ok {
+		if _, ok := parseUnitName(unit, dataDirTag("/srv/other")); ok {
 			t.Errorf("%s is taken for another data_dir's", unit)
 		}
 		if unit == d.unitName(s) {
@@ -59,7 +59,7 @@ func TestVersionsThatAreNoHex(t *testing.T) {
 func TestDescriptionsRoundTrip(t *testing.T) {
 	want := specOf("my-app", 3, nil)
 	want.Generation = 42
-	got, n, ok := parseDescription(describe(want, 7))
+	got, n, ok := parseDescription(unitDescription(want, 7))
 	if !ok || n != 7 || got.ID != want.ID || got.Version != want.Version || got.Generation != 42 {
 		t.Errorf("read %+v, %d, %v", got, n, ok)
 	}
@@ -108,7 +108,7 @@ func decodeEnv(t *testing.T, s string) (env []string) {
 }
 
 func TestUnwantedVariables(t *testing.T) {
-	got := unwanted([]string{"HOME=/mine", "PATH=/bin"}, []string{"LEAK=1", "PATH=/x", "LANG=C"})
+	got := variablesToUnset([]string{"HOME=/mine", "PATH=/bin"}, []string{"LEAK=1", "PATH=/x", "LANG=C"})
 	has := strings.Join(got, " ") + " "
 	for name, want := range map[string]bool{"HOME": false, "PATH": false, "LEAK": true, "LANG": true, "INVOCATION_ID": true} {
 		if strings.Contains(" "+has, " "+name+" ") != want {
@@ -123,7 +123,7 @@ func TestUnwantedVariables(t *testing.T) {
 // life is one moment in a unit's history as PID 1 reports it: the service and the unit
 // state.
 type life struct {
-	svc  service
+	svc  serviceState
 	unit unitState
 }
 
@@ -133,10 +133,10 @@ func lives(r *rand.Rand) (moments []life, pids []uint32, codes []int) {
 	clock := uint64(1000)
 	tick := func() uint64 { clock += 1 + uint64(r.IntN(50)); return clock }
 	n := 1 + r.IntN(6)
-	var s service
+	var s serviceState
 	for i := range n {
 		pid := uint32(100 + i)
-		s = service{mainPID: pid, lastPID: pid, startUSec: tick(), restarts: uint32(i)}
+		s = serviceState{mainPID: pid, lastPID: pid, startUSec: tick(), restarts: uint32(i)}
 		moments = append(moments,
 			life{s, unitState{active: "activating", sub: "start", changedUSec: tick()}},
 			life{s, unitState{active: "active", sub: "running", changedUSec: tick()}})
@@ -150,16 +150,16 @@ func lives(r *rand.Rand) (moments []life, pids []uint32, codes []int) {
 	return moments, pids, codes
 }
 
-// TestTrackerOnAllLives: whichever states PID 1 omits, repeats or sends late, the reports
+// TestExitTrackerWithOmittedAndLateStates: whichever states PID 1 omits, repeats or sends late, the reports
 // are correct and ordered, and the last one has no successor.
-func TestTrackerOnAllLives(t *testing.T) {
+func TestExitTrackerWithOmittedAndLateStates(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 2000) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		moments, pids, codes := lives(r)
-		tr := tracker{first: 5, heals: true}
+		tr := exitTracker{firstStart: 5, selfHeals: true}
 		now := time.Now()
 		at, finals, known := 0, 0, 0
-		check := func(rep *report) {
+		check := func(rep *exitReport) {
 			if rep == nil {
 				return
 			}
@@ -180,8 +180,8 @@ func TestTrackerOnAllLives(t *testing.T) {
 			at = next
 		}
 		feed := func(m life) {
-			tr.seeService(m.svc, now)
-			check(tr.seeUnit(m.unit, now))
+			tr.observeServiceState(m.svc, now)
+			check(tr.observeUnitState(m.unit, now))
 		}
 		feed(moments[0])
 		feed(moments[1])
@@ -197,7 +197,7 @@ func TestTrackerOnAllLives(t *testing.T) {
 			}
 			feed(m)
 			feed(m) // a duplicate
-			if uncertain := tr.uncertain(); uncertain != (tr.unit.active == "failed") {
+			if uncertain := tr.mayHaveEnded(); uncertain != (tr.unit.active == "failed") {
 				t.Fatalf("seed %d: uncertain %v at %+v", seed, uncertain, tr.unit)
 			}
 		}
@@ -212,30 +212,30 @@ func TestTrackerOnAllLives(t *testing.T) {
 	}
 }
 
-func TestTrackerDetails(t *testing.T) {
+func TestExitTrackerEdgeCases(t *testing.T) {
 	now := time.Now()
-	run := service{mainPID: 7, lastPID: 7, startUSec: 10}
-	tr := tracker{first: 1, heals: true}
-	tr.seeService(run, now)
-	if r := tr.seeUnit(unitState{active: "inactive", sub: "dead"}, now); r != nil || tr.unit.over() {
+	run := serviceState{mainPID: 7, lastPID: 7, startUSec: 10}
+	tr := exitTracker{firstStart: 1, selfHeals: true}
+	tr.observeServiceState(run, now)
+	if r := tr.observeUnitState(unitState{active: "inactive", sub: "dead"}, now); r != nil || tr.unit.isStopped() {
 		t.Error("a unit that is only about to start is taken for one that is over")
 	}
-	tr.seeUnit(unitState{active: "active", sub: "running", changedUSec: 11}, now)
+	tr.observeUnitState(unitState{active: "active", sub: "running", changedUSec: 11}, now)
 	tr.begin()
-	killed := service{lastPID: 7, startUSec: 10, exitUSec: 1010, code: 2, status: 9}
-	tr.seeService(killed, now)
-	tr.seeUnit(unitState{active: "deactivating", sub: "stop-sigterm", changedUSec: 12}, now)
+	killed := serviceState{lastPID: 7, startUSec: 10, exitUSec: 1010, code: 2, status: 9}
+	tr.observeServiceState(killed, now)
+	tr.observeUnitState(unitState{active: "deactivating", sub: "stop-sigterm", changedUSec: 12}, now)
 	if !tr.hasOrphans() {
 		t.Error("the first process has ended and the unit waits: no leftovers seen")
 	}
-	if r := tr.seeUnit(unitState{active: "failed", sub: "failed-before-auto-restart", changedUSec: 13}, now); r != nil {
+	if r := tr.observeUnitState(unitState{active: "failed", sub: "failed-before-auto-restart", changedUSec: 13}, now); r != nil {
 		t.Error("a unit on the way to its next start is told to be over")
 	}
-	tr.seeService(service{mainPID: 8, lastPID: 8, startUSec: 2000, restarts: 1}, now)
-	if r := tr.seeUnit(unitState{active: "activating", sub: "start", changedUSec: 14}, now); r != nil {
+	tr.observeServiceState(serviceState{mainPID: 8, lastPID: 8, startUSec: 2000, restarts: 1}, now)
+	if r := tr.observeUnitState(unitState{active: "activating", sub: "start", changedUSec: 14}, now); r != nil {
 		t.Error("a successor is told before its exec")
 	}
-	r := tr.seeUnit(unitState{active: "active", sub: "running", changedUSec: 15}, now)
+	r := tr.observeUnitState(unitState{active: "active", sub: "running", changedUSec: 15}, now)
 	if r == nil || r.successor.pid != 8 || r.start != 2 || r.exit.Signal != syscall.SIGKILL || r.exit.Ran != time.Millisecond {
 		t.Errorf("report %+v", r)
 	}
@@ -244,11 +244,11 @@ func TestTrackerDetails(t *testing.T) {
 // TestTrackerWithoutHealing: the first end is the last.
 func TestTrackerWithoutHealing(t *testing.T) {
 	now := time.Now()
-	tr := tracker{first: 1}
-	tr.seeService(service{mainPID: 7, lastPID: 7, startUSec: 10}, now)
+	tr := exitTracker{firstStart: 1}
+	tr.observeServiceState(serviceState{mainPID: 7, lastPID: 7, startUSec: 10}, now)
 	tr.begin()
-	tr.seeService(service{lastPID: 7, startUSec: 10, exitUSec: 1010, code: cldExited, status: 4}, now)
-	r := tr.seeUnit(unitState{active: "failed", sub: "failed", changedUSec: 12}, now)
+	tr.observeServiceState(serviceState{lastPID: 7, startUSec: 10, exitUSec: 1010, code: cldExited, status: 4}, now)
+	r := tr.observeUnitState(unitState{active: "failed", sub: "failed", changedUSec: 12}, now)
 	if r == nil || r.exit.Code != 4 || r.successor.pid != 0 || tr.end(now) != nil {
 		t.Errorf("report %+v", r)
 	}
@@ -258,10 +258,10 @@ func TestTrackerWithoutHealing(t *testing.T) {
 func TestTrackerWaitsForTheRuntimeDirectory(t *testing.T) {
 	now := time.Now()
 	tr := new(Driver).newHandle("unit", workload.Spec{Settings: workload.Settings{RuntimeDir: "web"}}, 1).track
-	tr.seeService(service{mainPID: 7, lastPID: 7, startUSec: 10}, now)
+	tr.observeServiceState(serviceState{mainPID: 7, lastPID: 7, startUSec: 10}, now)
 	tr.begin()
-	tr.seeService(service{lastPID: 7, startUSec: 10, exitUSec: 1010, code: cldExited, status: 4}, now)
-	if r := tr.seeUnit(unitState{active: "failed", sub: "failed", changedUSec: 12}, now); r != nil || !tr.uncertain() {
+	tr.observeServiceState(serviceState{lastPID: 7, startUSec: 10, exitUSec: 1010, code: cldExited, status: 4}, now)
+	if r := tr.observeUnitState(unitState{active: "failed", sub: "failed", changedUSec: 12}, now); r != nil || !tr.mayHaveEnded() {
 		t.Fatalf("the exit is reported before PID 1 confirms the end: %+v", r)
 	}
 	if r := tr.end(now); r == nil || r.exit.Code != 4 {
@@ -274,7 +274,7 @@ func TestWrappedCommands(t *testing.T) {
 	args := []string{"$HOME", "a;b", `it's "q" \ back\n`, "two\nlines\n", "", "%s", "ä\x01", "`id`", "-n", "end\n", "$1 ;07"}
 	s := specOf("web", 1, nil)
 	s.SelfHeal = true
-	got := command("/usr/bin/printf", append([]string{"printf", `[%s]\n`}, args...), s)
+	got := execStartFor("/usr/bin/printf", append([]string{"printf", `[%s]\n`}, args...), s)
 	if got.Path != "/bin/sh" || strings.ContainsAny(strings.Join(got.Argv, ""), "$;") {
 		t.Fatalf("wrapped as %+v", got)
 	}
@@ -283,33 +283,33 @@ func TestWrappedCommands(t *testing.T) {
 	if want := "[" + strings.Join(args, "]\n[") + "]\n"; err != nil || string(out) != want {
 		t.Errorf("printed\n%s(%v), want\n%s", out, err, want)
 	}
-	env := command("/usr/bin/env", []string{"env", "A=;"}, s)
+	env := execStartFor("/usr/bin/env", []string{"env", "A=;"}, s)
 	cmd = exec.Command(env.Path, env.Argv[1:]...)
 	cmd.Env = []string{"X=1"}
 	if out, err := cmd.Output(); err != nil || string(out) != "X=1\nA=;\n" {
 		t.Errorf("environment of a wrapped command: %q, %v", out, err)
 	}
-	if plain := command("/bin/x", []string{"x", "a b"}, s); plain.Path != "/bin/x" || plain.Argv[1] != "a b" {
+	if plain := execStartFor("/bin/x", []string{"x", "a b"}, s); plain.Path != "/bin/x" || plain.Argv[1] != "a b" {
 		t.Errorf("a harmless command was changed: %+v", plain)
 	}
 	s.SelfHeal = false
-	if once := command("/bin/x", []string{"x", "$A;"}, s); strings.ContainsAny(strings.Join(once.Argv, ""), "$;") {
+	if once := execStartFor("/bin/x", []string{"x", "$A;"}, s); strings.ContainsAny(strings.Join(once.Argv, ""), "$;") {
 		t.Errorf("a command that runs once: %+v", once)
 	}
 	long := strings.Repeat("$A;", 20_000)
-	if once := command("/bin/x", []string{"x", long}, s); once.Path != "/bin/x" || once.Argv[1] != strings.Repeat("$$A;", 20_000) {
+	if once := execStartFor("/bin/x", []string{"x", long}, s); once.Path != "/bin/x" || once.Argv[1] != strings.Repeat("$$A;", 20_000) {
 		t.Errorf("a command that is too long to wrap runs as %s with %d bytes", once.Path, len(once.Argv[1]))
 	}
 }
 
-func TestExplain(t *testing.T) {
-	p := &prepared{spec: specOf("web", 1, nil), path: "/bin/sh", dir: "/x"}
+func TestExplainSetupFailure(t *testing.T) {
+	p := &preparedStart{spec: specOf("web", 1, nil), path: "/bin/sh", dir: "/x"}
 	for status, want := range map[int32]string{200: "/x", 203: "/bin/sh", 217: "user", 226: "status 226"} {
-		if err := explain(p, status); !strings.Contains(err.Error(), want) {
+		if err := explainSetupFailure(p, status); !strings.Contains(err.Error(), want) {
 			t.Errorf("status %d: %v", status, err)
 		}
 	}
-	if _, ok := explain(p, 226).(*workload.StartError); ok {
+	if _, ok := explainSetupFailure(p, 226).(*workload.StartError); ok {
 		t.Error("a fault of PID 1's is told as one of the app")
 	}
 }
@@ -332,17 +332,17 @@ func TestConfigRefuses(t *testing.T) {
 func TestFailedStartThatRan(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		svc  service
+		svc  serviceState
 		want bool
 	}{
-		{"nothing", service{}, false},
-		{"not ended", service{mainPID: 5, lastPID: 5, startUSec: 1}, false},
-		{"ended at once", service{lastPID: 5, startUSec: 1, exitUSec: 2, code: 2, status: 9}, true},
-		{"not set up", service{lastPID: 5, startUSec: 1, exitUSec: 2, code: cldExited, status: firstSetupStatus}, false},
-		{"started again", service{mainPID: 6, lastPID: 6, startUSec: 3, restarts: 1}, true},
-		{"about to be started again", service{lastPID: 5, startUSec: 1, exitUSec: 2, code: 2, status: 9, restarts: 1}, true},
+		{"nothing", serviceState{}, false},
+		{"not ended", serviceState{mainPID: 5, lastPID: 5, startUSec: 1}, false},
+		{"ended at once", serviceState{lastPID: 5, startUSec: 1, exitUSec: 2, code: 2, status: 9}, true},
+		{"not set up", serviceState{lastPID: 5, startUSec: 1, exitUSec: 2, code: cldExited, status: firstSetupStatus}, false},
+		{"started again", serviceState{mainPID: 6, lastPID: 6, startUSec: 3, restarts: 1}, true},
+		{"about to be started again", serviceState{lastPID: 5, startUSec: 1, exitUSec: 2, code: 2, status: 9, restarts: 1}, true},
 	} {
-		if got := c.svc.ran(); got != c.want {
+		if got := c.svc.programRan(); got != c.want {
 			t.Errorf("%s: ran %v, want %v", c.name, got, c.want)
 		}
 	}

@@ -16,15 +16,15 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-func TestBoundsInDropIns(t *testing.T) {
-	cpu, memory := bounds[0], bounds[1]
+func TestLimitsInDropIns(t *testing.T) {
+	cpu, memory := limitProperties[0], limitProperties[1]
 	for _, c := range []struct {
-		b    bound
+		b    limitProperty
 		text string
 		want uint64
 		ok   bool
@@ -37,12 +37,12 @@ func TestBoundsInDropIns(t *testing.T) {
 		{memory, "[Service]\nMemoryHigh=1048576\n", 1 << 20, true},
 		{memory, "[Service]\nMemoryHigh=infinity", unbounded, true},
 	} {
-		if v, ok := c.b.in(c.text); ok != c.ok || ok && v != c.want {
+		if v, ok := c.b.parseDropIn(c.text); ok != c.ok || ok && v != c.want {
 			t.Errorf("%q: %d, %v", c.text, v, ok)
 		}
 	}
 	for cores, want := range map[float64]uint64{0.57: 570_000, 0.125: 120_000, 0.01: 10_000, 0.001: 10_000, 2: 2_000_000, 0: unbounded} {
-		if got := boundsOf(workload.Throttle{CPU: cores})[0]; got != want {
+		if got := limitValuesOf(workload.Throttle{CPU: cores})[0]; got != want {
 			t.Errorf("%v cores: %d, want %d", cores, got, want)
 		}
 	}
@@ -54,20 +54,20 @@ type fakePID1 struct {
 	t       *testing.T
 	dir     string
 	running bool
-	early   [len(bounds)]uint64 // 0: not set
-	late    [len(bounds)]uint64
-	shown   [len(bounds)]uint64
+	early   [len(limitProperties)]uint64 // 0: not set
+	late    [len(limitProperties)]uint64
+	shown   [len(limitProperties)]uint64
 	crash   func() bool // the agent dies now
 }
 
 var errCrash = errors.New("the agent has died")
 
-func (f *fakePID1) file(b bound) string {
+func (f *fakePID1) file(b limitProperty) string {
 	return filepath.Join(f.dir, "mine.service.d", "50-"+b.setting+".conf")
 }
 
-func (f *fakePID1) bounds(context.Context, string) (unitBounds, error) {
-	u := unitBounds{id: "mine.service", shown: f.shown}
+func (f *fakePID1) readLimits(context.Context, string) (unitLimits, error) {
+	u := unitLimits{id: "mine.service", effective: f.shown}
 	if f.running {
 		u.group = "/mine"
 	}
@@ -83,8 +83,8 @@ func (f *fakePID1) said(i int) uint64 {
 	if f.early[i] != 0 {
 		v = f.early[i]
 	}
-	if data, err := os.ReadFile(f.file(bounds[i])); err == nil {
-		if n, ok := bounds[i].in(string(data)); ok {
+	if data, err := os.ReadFile(f.file(limitProperties[i])); err == nil {
+		if n, ok := limitProperties[i].parseDropIn(string(data)); ok {
 			v = n
 		}
 	}
@@ -98,7 +98,7 @@ func (f *fakePID1) reload(context.Context) error {
 	if f.crash() {
 		return errCrash
 	}
-	for i := range bounds {
+	for i := range limitProperties {
 		f.shown[i] = f.said(i)
 	}
 	if f.crash() {
@@ -107,7 +107,7 @@ func (f *fakePID1) reload(context.Context) error {
 	return nil
 }
 
-func (f *fakePID1) bind(_ context.Context, _ string, props []property) error {
+func (f *fakePID1) setProperties(_ context.Context, _ string, props []property) error {
 	if f.crash() {
 		return errCrash
 	}
@@ -122,7 +122,7 @@ func (f *fakePID1) bind(_ context.Context, _ string, props []property) error {
 
 // set works like `systemctl set-property --runtime`.
 func (f *fakePID1) set(name string, v uint64) {
-	for i, b := range bounds {
+	for i, b := range limitProperties {
 		if b.property != name {
 			continue
 		}
@@ -163,10 +163,10 @@ func (h *holding) throttle(most workload.Throttle) error {
 		was = UnitHold{}
 	}
 	one := unitThrottler{
-		manager: h.fakePID1, unit: "mine.service", dir: h.dir, hold: was, note: note,
-		able: func(workload.Throttle) error { return nil },
-		kernel: func(_ string, b bound, m uint64) bool {
-			for i, x := range bounds {
+		manager: h.fakePID1, unit: "mine.service", dir: h.dir, hold: was, saveHold: note,
+		canThrottle: func(workload.Throttle) error { return nil },
+		kernelEnforces: func(_ string, b limitProperty, m uint64) bool {
+			for i, x := range limitProperties {
 				if x == b && h.shown[i] > m {
 					h.t.Errorf("%s is %d, told %d", b.setting, h.shown[i], m)
 				}
@@ -184,21 +184,21 @@ func (h *holding) throttle(most workload.Throttle) error {
 	return err
 }
 
-// TestUnitHoldHistories: for any operator settings and agent crashes, a throttle that is
+// TestUnitThrottleAcrossCrashesAndOperatorChanges: for any operator settings and agent crashes, a throttle that is
 // reported as set is in force and never exceeds the unit's own observed limit. After the
 // throttle, the operator's files apply again.
-func TestUnitHoldHistories(t *testing.T) {
+func TestUnitThrottleAcrossCrashesAndOperatorChanges(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 150) {
 		r := rand.New(rand.NewPCG(seed, 7))
 		dying := 0
 		f := &fakePID1{t: t, dir: t.TempDir(), running: true, shown: [...]uint64{unbounded, unbounded}}
 		f.crash = func() bool { return r.IntN(100) < dying }
 		h := &holding{fakePID1: f}
-		mine := [len(bounds)]string{} // the operator's runtime drop-ins
+		mine := [len(limitProperties)]string{} // the operator's runtime drop-ins
 		step := uint64(percent)
 		some := func() uint64 { return (1 + r.Uint64N(40)) * step }
 		for range 30 {
-			i := r.IntN(len(bounds))
+			i := r.IntN(len(limitProperties))
 			switch r.IntN(8) {
 			case 0:
 				f.early[i] = some()
@@ -209,11 +209,11 @@ func TestUnitHoldHistories(t *testing.T) {
 			case 3:
 				step++ // values are unique, so that their origin is unambiguous
 				v := some() / percent * percent
-				if held(h, bounds[i], v) {
+				if held(h, limitProperties[i], v) {
 					break
 				}
-				f.set(bounds[i].property, v)
-				data, _ := os.ReadFile(f.file(bounds[i]))
+				f.set(limitProperties[i].property, v)
+				data, _ := os.ReadFile(f.file(limitProperties[i]))
 				mine[i] = string(data)
 				step = percent
 			case 4:
@@ -226,9 +226,9 @@ func TestUnitHoldHistories(t *testing.T) {
 				if err != nil && !errors.Is(err, errCrash) {
 					t.Fatalf("seed %d: %v", seed, err)
 				}
-				for j, m := range boundsOf(most) {
+				for j, m := range limitValuesOf(most) {
 					if err == nil && f.shown[j] > m {
-						t.Fatalf("seed %d: %s is %d, wanted %d", seed, bounds[j].setting, f.shown[j], m)
+						t.Fatalf("seed %d: %s is %d, wanted %d", seed, limitProperties[j].setting, f.shown[j], m)
 					}
 				}
 			}
@@ -241,7 +241,7 @@ func TestUnitHoldHistories(t *testing.T) {
 			t.Fatalf("seed %d: kept %s", seed, h.disk)
 		}
 		_ = f.reload(t.Context())
-		for i, b := range bounds {
+		for i, b := range limitProperties {
 			data, _ := os.ReadFile(f.file(b))
 			if string(data) != mine[i] {
 				t.Fatalf("seed %d: %s: left %q, the operator said %q", seed, b.setting, data, mine[i])
@@ -251,7 +251,7 @@ func TestUnitHoldHistories(t *testing.T) {
 }
 
 // held reports whether a value was set for a throttle.
-func held(h *holding, b bound, v uint64) bool {
+func held(h *holding, b limitProperty, v uint64) bool {
 	var was UnitHold
 	_ = json.Unmarshal(h.disk, &was)
 	for _, x := range was[b.setting].Told {
@@ -346,12 +346,12 @@ func (u *throttledUnit) write(path, text string) {
 // throttle is like ThrottleUnit, but also works if the kernel enforces no quota.
 func (u *throttledUnit) throttle(most workload.Throttle) {
 	u.t.Helper()
-	h := unitThrottler{unit: throttledName, dir: controlUnits, transient: transientUnits, hold: u.disk, note: func(UnitHold) error { return nil }, able: func(workload.Throttle) error { return nil }}
+	h := unitThrottler{unit: throttledName, dir: controlUnits, transient: transientUnits, hold: u.disk, saveHold: func(UnitHold) error { return nil }, canThrottle: func(workload.Throttle) error { return nil }}
 	if h.hold == nil {
 		h.hold = UnitHold{}
 	}
-	h.kernel = func(group string, b bound, most uint64) bool {
-		return !u.able || b != bounds[0] || kernelHas(group, b, most)
+	h.kernelEnforces = func(group string, b limitProperty, most uint64) bool {
+		return !u.able || b != limitProperties[0] || kernelEnforces(group, b, most)
 	}
 	err := withUnit(ctxFor(u.t), "throttle", throttledName, func(p unitConn) error {
 		h.manager = p
@@ -378,7 +378,7 @@ func (u *throttledUnit) is(when, cpu, memory string) {
 	most := uint64(d.Microseconds())
 	waittest.Until(u.t, when+": the kernel's quota of "+cpu, func() bool {
 		group := property1(u.t, throttledName, "ControlGroup")
-		return kernelHas(group, bounds[0], most) && !kernelHas(group, bounds[0], most-percent)
+		return kernelEnforces(group, limitProperties[0], most) && !kernelEnforces(group, limitProperties[0], most-percent)
 	})
 }
 

@@ -13,24 +13,24 @@ import (
 	"time"
 )
 
-// errStalled ends a request whose answer has stopped coming.
+// errStalled cancels a request when the other host has sent nothing for the stall timeout.
 var errStalled = errors.New("no answer for too long")
 
-// answer is the response of the other host.
-type answer struct {
+// response is the other host's streamed reply to one request. A timer cancels the request if the stream stalls.
+type response struct {
 	*decoder
-	body  io.Closer
-	ctx   context.Context //nolint:containedctx // of the one request
-	stop  context.CancelCauseFunc
-	watch *time.Timer
-	stall time.Duration
+	body         io.Closer
+	ctx          context.Context //nolint:containedctx // of the one request
+	cancel       context.CancelCauseFunc
+	stallTimer   *time.Timer
+	stallTimeout time.Duration
 }
 
-// ask sends questions to the other host.
-func ask[T any](ctx context.Context, cfg *Config, what string, questions []T) (*answer, error) {
+// postQueries posts the queries to an endpoint of the other host's Source. The caller must close the response.
+func postQueries[T any](ctx context.Context, cfg *Config, endpoint string, queries []T) (*response, error) {
 	var body bytes.Buffer
 	out := newEncoder(&body)
-	for _, q := range questions {
+	for _, q := range queries {
 		if err := out.send(q); err != nil {
 			return nil, err
 		}
@@ -38,18 +38,20 @@ func ask[T any](ctx context.Context, cfg *Config, what string, questions []T) (*
 	if err := out.w.Flush(); err != nil {
 		return nil, err
 	}
-	a := &answer{stall: cfg.Stall}
-	a.ctx, a.stop = context.WithCancelCause(ctx)
-	a.watch = time.AfterFunc(cfg.Stall, func() { a.stop(errStalled) })
-	req, err := http.NewRequestWithContext(a.ctx, http.MethodPost, cfg.URL+"/"+what, &body)
+
+	a := &response{stallTimeout: cfg.Stall}
+	a.ctx, a.cancel = context.WithCancelCause(ctx)
+	a.stallTimer = time.AfterFunc(cfg.Stall, func() { a.cancel(errStalled) })
+	req, err := http.NewRequestWithContext(a.ctx, http.MethodPost, cfg.URL+"/"+endpoint, &body)
 	if err != nil {
 		a.close()
 		return nil, err
 	}
 	req.Header.Set("Content-Type", "application/octet-stream")
+
 	resp, err := cfg.Client.Do(req) //nolint:bodyclose // answer.close does it
 	if err != nil {
-		err = a.cause(err)
+		err = a.cancelCause(err)
 		a.close()
 		return nil, err
 	}
@@ -57,6 +59,7 @@ func ask[T any](ctx context.Context, cfg *Config, what string, questions []T) (*
 	if resp.StatusCode == http.StatusOK {
 		return a, nil
 	}
+
 	defer a.close()
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<10))
 	switch resp.StatusCode {
@@ -68,43 +71,42 @@ func ask[T any](ctx context.Context, cfg *Config, what string, questions []T) (*
 	return nil, fmt.Errorf("the other host answers %s: %s", resp.Status, strings.TrimSpace(string(text)))
 }
 
-// next reads one message of those that must still come.
-func (a *answer) next(v any) error {
-	a.watch.Reset(a.stall)
+// next reads one message that the response must still contain, so the end of the stream is an error.
+func (a *response) next(v any) error {
+	a.stallTimer.Reset(a.stallTimeout)
 	err := a.decoder.next(v)
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
 	if err != nil {
-		return fmt.Errorf("receive files: %w", a.cause(err))
+		return fmt.Errorf("receive files: %w", a.cancelCause(err))
 	}
 	return nil
 }
 
-// end reads the end of a complete answer, without which the connection cannot be used
-// again.
-func (a *answer) end() error {
+// expectEOF reads the end of a complete response. Without that read, the connection cannot be reused.
+func (a *response) expectEOF() error {
 	switch _, err := a.r.ReadByte(); {
 	case errors.Is(err, io.EOF):
 		return nil
 	case err != nil:
-		return fmt.Errorf("receive files: %w", a.cause(err))
+		return fmt.Errorf("receive files: %w", a.cancelCause(err))
 	}
 	return errors.New("receive files: the other host sends more than was asked for")
 }
 
-// cause returns why the request was cancelled, or err if it was not.
-func (a *answer) cause(err error) error {
+// cancelCause returns why the request was cancelled, or err if it was not.
+func (a *response) cancelCause(err error) error {
 	if c := context.Cause(a.ctx); c != nil {
 		return c
 	}
 	return err
 }
 
-func (a *answer) close() {
-	a.watch.Stop()
+func (a *response) close() {
+	a.stallTimer.Stop()
 	if a.body != nil {
 		a.body.Close()
 	}
-	a.stop(nil)
+	a.cancel(nil)
 }

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // names are few, so that files often meet, replace each other and change their type.
@@ -209,7 +209,7 @@ func (l loud) Read(b []byte) (int, error) {
 }
 
 // A Receiver that is killed at any moment leaves nothing that the next one trusts wrongly.
-func TestKilledAtAnyMoment(t *testing.T) {
+func TestTransferResumesAfterAKillAtAnyMoment(t *testing.T) {
 	r := newRig(t)
 	must(t, r.Close())
 	srv := r.cfg.URL

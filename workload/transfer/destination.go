@@ -13,40 +13,43 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// destination is the tree on the receiving host.
-type destination struct {
+// destinationTree is the tree on the receiving host.
+type destinationTree struct {
 	dir  string   // Config.Dir, for errors
 	root *os.Root // dir/data
 	vol  *os.File // the same, to measure and flush its file system
 	user *Owner   // Config.Owner
 }
 
-func (d *destination) makeDir(name string) error {
+func (d *destinationTree) makeDir(name string) error {
 	err := d.root.Mkdir(name, ownerMayAll)
 	if errors.Is(err, fs.ErrExist) {
-		return nil // tidy has left directories alone
+		return nil // removeStaleEntries has kept the existing directory
 	}
 	return err
 }
 
 // makeAccessible restores this process's access to a directory whose mode an earlier pass
 // has restricted.
-func (d *destination) makeAccessible(dir []byte, a attr) error {
+func (d *destinationTree) makeAccessible(dir []byte, a attr) error {
 	if a.Mode&ownerMayAll == ownerMayAll {
 		return nil
 	}
 	return d.root.Chmod(string(bytes.Clone(dir)), ownerMayAll)
 }
 
-func (d *destination) openFile(e *item) (*incoming, error) {
+// openFile opens or creates the local file of an item for writing. A file that may share its inode with an unrelated path is
+// replaced first.
+func (d *destinationTree) openFile(e *indexItem) (*incomingFile, error) {
 	name := string(e.path)
 	if e.Fresh {
-		if info, err := d.root.Lstat(name); err == nil && links(info) > 1 {
+		if info, err := d.root.Lstat(name); err == nil && linkCount(info) > 1 {
 			if err := d.root.Remove(name); err != nil {
 				return nil, err
 			}
 		}
 	}
+
 	const flags = os.O_RDWR | os.O_CREATE | unix.O_NONBLOCK
 	f, err := d.root.OpenFile(name, flags, 0o600)
 	if errors.Is(err, fs.ErrPermission) { // a file that its owner may not write
@@ -58,6 +61,7 @@ func (d *destination) openFile(e *item) (*incoming, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	info, err := f.Stat()
 	if err == nil && !info.Mode().IsRegular() {
 		err = fmt.Errorf("%q is not a regular file", name)
@@ -66,13 +70,13 @@ func (d *destination) openFile(e *item) (*incoming, error) {
 		f.Close()
 		return nil, err
 	}
-	return &incoming{item: e, file: f, size: info.Size()}, nil
+	return &incomingFile{indexItem: e, file: f, size: info.Size()}, nil
 }
 
-func (d *destination) hardLink(first, name string) error {
+func (d *destinationTree) hardLink(first, name string) error {
 	a, err := d.root.Lstat(first)
-	if missing(err) {
-		return nil // it was removed while this pass went on; the next one sees it
+	if isMissing(err) {
+		return nil // the file was removed during this pass; the next pass notices that
 	}
 	if err != nil {
 		return err
@@ -83,7 +87,7 @@ func (d *destination) hardLink(first, name string) error {
 		return nil
 	case err == nil:
 		err = d.root.Remove(name)
-	case missing(err):
+	case isMissing(err):
 		err = nil
 	}
 	if err != nil {
@@ -92,9 +96,9 @@ func (d *destination) hardLink(first, name string) error {
 	return d.root.Link(first, name)
 }
 
-// owner returns the owner of a file on this host. It reports false in an
+// localOwner returns the owner of a file on this host. It reports false in an
 // unprivileged process, which cannot change owners.
-func (d *destination) owner(a attr) (Owner, bool) {
+func (d *destinationTree) localOwner(a attr) (Owner, bool) {
 	if os.Geteuid() != 0 {
 		return Owner{}, false
 	}
@@ -111,10 +115,10 @@ func (d *destination) owner(a attr) (Owner, bool) {
 	return o, true
 }
 
-// setMetadata sets the metadata of a file or directory. The order matters: a change of
-// the owner clears setuid and capabilities, and each change but the last sets the time.
-func (d *destination) setMetadata(f *os.File, name string, a attr, x []xattr) error {
-	if o, ok := d.owner(a); ok {
+// setMetadata sets the metadata of a file or directory. The order matters: changing the owner clears setuid and
+// capabilities, and the modification time must be set last.
+func (d *destinationTree) setMetadata(f *os.File, name string, a attr, x []xattr) error {
+	if o, ok := d.localOwner(a); ok {
 		if err := f.Chown(o.UID, o.GID); err != nil {
 			return err
 		}
@@ -127,7 +131,7 @@ func (d *destination) setMetadata(f *os.File, name string, a attr, x []xattr) er
 	return d.root.Chtimes(name, mtime, mtime)
 }
 
-func (d *destination) setDirMetadata(e item) error {
+func (d *destinationTree) setDirMetadata(e indexItem) error {
 	dir, err := d.root.OpenFile(string(e.path), os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return err
@@ -136,8 +140,8 @@ func (d *destination) setDirMetadata(e item) error {
 	return d.setMetadata(dir, string(e.path), e.Attr, e.Xattrs)
 }
 
-// explain explains an error of this host's disk.
-func (d *destination) explain(op string, err error) error {
+// wrapDiskError adds the operation and the directory to an error of this host's disk, and a remedy if the disk is full.
+func (d *destinationTree) wrapDiskError(op string, err error) error {
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
 		return fmt.Errorf("%s in %s: %w; free some", op, d.dir, err)
 	}

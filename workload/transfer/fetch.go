@@ -12,13 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hashAhead bounds the bytes that are read here for one request.
+// hashAhead bounds how many bytes of local files are read and hashed to prepare one request.
 const hashAhead = maxSums * blockSize
 
-// fetch makes the directories and symbolic links that are missing, and fetches files.
-func (p *pass) fetch(ctx context.Context) error {
-	return p.index.each(bChanged, false, func(list []item) error {
-		var files []*item
+// fetchChangedEntries makes the directories and symbolic links that are missing, and fetches files.
+func (p *receivePass) fetchChangedEntries(ctx context.Context) error {
+	return p.index.eachBatch(bChanged, false, func(list []indexItem) error {
+		var files []*indexItem
 		for i := range list {
 			e := &list[i]
 			var err error
@@ -31,214 +31,222 @@ func (p *pass) fetch(ctx context.Context) error {
 				files = append(files, e)
 			}
 			if err != nil {
-				return p.dest.explain("write", err)
+				return p.dest.wrapDiskError("write", err)
 			}
 		}
 		return p.fetchFiles(ctx, files)
 	})
 }
 
-// makeLink makes a symbolic link. It is only made, never followed.
-func (p *pass) makeLink(e *item) error {
+// makeLink creates or updates a symbolic link, and records it in the index. The link is never followed.
+func (p *receivePass) makeLink(e *indexItem) error {
 	name := string(e.path)
 	if now, err := p.dest.root.Readlink(name); err != nil || now != string(e.Target) {
-		if err := p.dest.root.Remove(name); err != nil && !missing(err) {
+		if err := p.dest.root.Remove(name); err != nil && !isMissing(err) {
 			return err
 		}
 		if err := p.dest.root.Symlink(string(e.Target), name); err != nil {
 			return err
 		}
 	}
-	if o, ok := p.dest.owner(e.Attr); ok {
+	if o, ok := p.dest.localOwner(e.Attr); ok {
 		if err := p.dest.root.Lchown(name, o.UID, o.GID); err != nil {
 			return err
 		}
 	}
-	e.Have = e.Attr.stamp()
-	return p.index.save([]*item{e})
+	e.Have = e.Attr.changeStamp()
+	return p.index.saveItems([]*indexItem{e})
 }
 
 // fetchFiles fetches the content of files, as many per request as possible.
-func (p *pass) fetchFiles(ctx context.Context, files []*item) (err error) {
+func (p *receivePass) fetchFiles(ctx context.Context, files []*indexItem) (err error) {
 	if len(files) == 0 {
 		return nil
 	}
+
+	// The index must call the content unknown before any file changes, in case the pass is interrupted.
 	for _, e := range files {
-		e.Have = stamp{}
+		e.Have = changeStamp{}
 	}
-	if err := p.index.save(files); err != nil { // before any of them changes
-		return p.dest.explain("write", err)
+	if err := p.index.saveItems(files); err != nil { // invalidates the stamps
+		return p.dest.wrapDiskError("write", err)
 	}
 	defer func() {
-		if e := p.index.save(files); e != nil && err == nil {
-			err = p.dest.explain("write", e)
+		if e := p.index.saveItems(files); e != nil && err == nil {
+			err = p.dest.wrapDiskError("write", e)
 		}
 	}()
-	var open []*incoming
+
+	var open []*incomingFile
 	defer func() {
-		for _, in := range open {
-			in.file.Close()
+		for _, file := range open {
+			file.file.Close()
 		}
 	}()
+
 	ahead := int64(0)
 	for _, e := range files {
-		in, err := p.dest.openFile(e)
+		file, err := p.dest.openFile(e)
 		if err != nil {
-			return p.dest.explain("write", err)
+			return p.dest.wrapDiskError("write", err)
 		}
-		open = append(open, in)
-		if ahead += min(in.size, hashAhead); ahead >= hashAhead {
-			if err := p.fetchOpen(ctx, open); err != nil {
+		open = append(open, file)
+		if ahead += min(file.size, hashAhead); ahead >= hashAhead {
+			if err := p.fetchOpenFiles(ctx, open); err != nil {
 				return err
 			}
 			open, ahead = nil, 0
 		}
 	}
-	err = p.fetchOpen(ctx, open)
+
+	err = p.fetchOpenFiles(ctx, open)
 	open = nil
 	return err
 }
 
-// incoming is a file that is being fetched.
-type incoming struct {
-	*item
-	file  *os.File
-	size  int64 // when it was opened
-	pos   int64 // up to where the other host was asked
-	got   int64 // bytes of it that count as progress
-	head  *attr
-	xattr []xattr
-	racy  bool
-	ended bool
+// incomingFile is a file that is being fetched.
+type incomingFile struct {
+	*indexItem
+	file          *os.File
+	size          int64 // of the local file when it was opened
+	requestedUpTo int64 // offset up to which the other host has been asked
+	countedBytes  int64 // bytes of the file that already count as progress
+	sourceAttr    *attr
+	xattr         []xattr
+	racy          bool
+	done          bool
 }
 
-// fetchOpen fetches open files and closes them.
-func (p *pass) fetchOpen(ctx context.Context, open []*incoming) error {
+// fetchOpenFiles requests ranges of the open files until all are complete, and closes the files.
+func (p *receivePass) fetchOpenFiles(ctx context.Context, open []*incomingFile) error {
 	defer func() {
-		for _, in := range open {
-			in.file.Close()
+		for _, file := range open {
+			file.file.Close()
 		}
 	}()
+
 	for {
-		var wants []want
-		var asked []*incoming
-		for _, in := range open {
-			if in.ended {
+		var wants []rangeRequest
+		var asked []*incomingFile
+		for _, file := range open {
+			if file.done {
 				continue
 			}
-			w, err := in.want(p.buf)
+			w, err := file.nextRequest(p.buf)
 			if err != nil {
-				return p.dest.explain("read", err)
+				return p.dest.wrapDiskError("read", err)
 			}
-			wants, asked = append(wants, w), append(asked, in)
+			wants, asked = append(wants, w), append(asked, file)
 		}
+
 		if len(wants) == 0 {
 			return nil
 		}
-		if err := p.request(ctx, wants, asked); err != nil {
+		if err := p.requestRanges(ctx, wants, asked); err != nil {
 			return err
 		}
 	}
 }
 
-func (p *pass) request(ctx context.Context, wants []want, files []*incoming) error {
-	a, err := ask(ctx, p.cfg, askRead, wants)
+func (p *receivePass) requestRanges(ctx context.Context, wants []rangeRequest, files []*incomingFile) error {
+	a, err := postQueries(ctx, p.cfg, readEndpoint, wants)
 	if err != nil {
 		return err
 	}
 	defer a.close()
-	for i, in := range files {
-		if err := p.receive(a, wants[i], in); err != nil {
-			return fmt.Errorf("fetch %q: %w", in.path, err)
+	for i, file := range files {
+		if err := p.receiveRange(a, wants[i], file); err != nil {
+			return fmt.Errorf("fetch %q: %w", file.path, err)
 		}
 	}
-	return a.end()
+	return a.expectEOF()
 }
 
-// want asks for the next part of a file: one range of zeros and some blocks after it.
-func (in *incoming) want(buf []byte) (want, error) {
-	w := want{Path: in.path, Off: in.pos}
-	if in.pos < in.size {
-		data, _ := nextData(in.file, in.pos, in.size)
-		data = min(data-data%blockSize, in.size-in.size%blockSize)
-		w.Zeros = max(data-in.pos, 0)
+// nextRequest builds the request for the next part of a file: one range of zeros, and the checksums of the blocks after it.
+func (file *incomingFile) nextRequest(buf []byte) (rangeRequest, error) {
+	w := rangeRequest{Path: file.path, Off: file.requestedUpTo}
+	if file.requestedUpTo < file.size {
+		data, _ := nextData(file.file, file.requestedUpTo, file.size)
+		data = min(data-data%blockSize, file.size-file.size%blockSize)
+		w.Zeros = max(data-file.requestedUpTo, 0)
 	}
+
 	pos := w.Off + w.Zeros
-	for ; pos < in.size && len(w.Sums) < maxSums*sumSize; pos += blockSize {
-		n, err := in.file.ReadAt(buf[:blockSize], pos)
+	for ; pos < file.size && len(w.Sums) < maxSums*sumSize; pos += blockSize {
+		n, err := file.file.ReadAt(buf[:blockSize], pos)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return w, err
 		}
 		sum := sumOf(buf[:n])
 		w.Sums = append(w.Sums, sum[:]...)
 	}
-	in.pos, w.Rest = pos, pos >= in.size
+	file.requestedUpTo, w.Rest = pos, pos >= file.size
 	return w, nil
 }
 
-// receive takes the answer to one want.
-func (p *pass) receive(a *answer, w want, in *incoming) error {
+// receiveRange reads the response to one range request, and writes its pieces to the local file.
+func (p *receivePass) receiveRange(a *response, w rangeRequest, file *incomingFile) error {
 	for {
-		var m piece
-		if err := a.next(&m); err != nil {
+		var msg filePiece
+		if err := a.next(&msg); err != nil {
 			return err
 		}
-		switch m.Kind {
+		switch msg.Kind {
 		case pieceWait:
 		case pieceGone:
-			p.Exact, in.ended = false, true
+			p.Exact, file.done = false, true
 			return nil
 		case pieceFail:
-			return fmt.Errorf("read the file at the other host: %s", m.Why)
+			return fmt.Errorf("read the file at the other host: %s", msg.Why)
 		case pieceHead:
-			if m.Attr == nil || m.Attr.Size < 0 {
+			if msg.Attr == nil || msg.Attr.Size < 0 {
 				return errors.New("an answer without the size of the file")
 			}
-			if in.head != nil && in.head.stamp() != m.Attr.stamp() {
-				in.racy, p.Exact = true, false
+			if file.sourceAttr != nil && file.sourceAttr.changeStamp() != msg.Attr.changeStamp() {
+				file.racy, p.Exact = true, false
 			}
-			in.head, in.xattr = m.Attr, m.Xattrs
+			file.sourceAttr, file.xattr = msg.Attr, msg.Xattrs
 		case pieceData, pieceHole:
-			if err := p.write(w, in, m); err != nil {
+			if err := p.writePiece(w, file, msg); err != nil {
 				return err
 			}
 		case pieceTail:
-			in.racy = in.racy || m.Racy
-			p.Exact = p.Exact && !m.Changed
+			file.racy = file.racy || msg.Racy
+			p.Exact = p.Exact && !msg.Changed
 			if w.Rest {
-				return p.complete(in)
+				return p.completeFile(file)
 			}
 			return nil
 		default:
-			return fmt.Errorf("an answer of unknown kind %d", m.Kind)
+			return fmt.Errorf("an answer of unknown kind %d", msg.Kind)
 		}
 	}
 }
 
-// write writes a piece of a file, if it lies in the requested range.
-func (p *pass) write(w want, in *incoming, m piece) error {
-	n := max(m.N, int64(len(m.Data)))
-	if in.head == nil || m.Off < w.Off || n <= 0 || m.Off > in.head.Size || !w.Rest && (m.Off > w.end() || n > w.end()-m.Off) {
+// writePiece writes data or a hole to the local file. It fails if the piece lies outside the requested range.
+func (p *receivePass) writePiece(w rangeRequest, file *incomingFile, msg filePiece) error {
+	n := max(msg.N, int64(len(msg.Data)))
+	if file.sourceAttr == nil || msg.Off < w.Off || n <= 0 || msg.Off > file.sourceAttr.Size || !w.Rest && (msg.Off > w.rangeEnd() || n > w.rangeEnd()-msg.Off) {
 		return errors.New("an answer that was not asked for")
 	}
-	if m.Kind == pieceHole {
-		if err := punch(in.file, m.Off, min(n, in.size-m.Off)); err != nil {
-			return p.dest.explain("write", err)
+	if msg.Kind == pieceHole {
+		if err := punchHole(file.file, msg.Off, min(n, file.size-msg.Off)); err != nil {
+			return p.dest.wrapDiskError("write", err)
 		}
 		return nil
 	}
-	if _, err := in.file.WriteAt(m.Data, m.Off); err != nil {
-		return p.dest.explain("write", err)
+	if _, err := file.file.WriteAt(msg.Data, msg.Off); err != nil {
+		return p.dest.wrapDiskError("write", err)
 	}
 	p.Received += n
-	more := min(n, max(in.Attr.Used-in.got, 0))
-	in.got += more
+	more := min(n, max(file.Attr.Used-file.countedBytes, 0))
+	file.countedBytes += more
 	p.progress.done.Add(more)
 	return nil
 }
 
-// punch makes a range of a file zero.
-func punch(f *os.File, off, n int64) error {
+// punchHole makes a range of a file zero.
+func punchHole(f *os.File, off, n int64) error {
 	if n <= 0 {
 		return nil // beyond the end of the file everything is zero
 	}
@@ -254,22 +262,23 @@ func punch(f *os.File, off, n int64) error {
 	return nil
 }
 
-// complete gives a file the size, owner, mode and times that it has at the source.
-func (p *pass) complete(in *incoming) error {
-	in.ended = true
-	if in.head == nil {
+// completeFile gives a fetched file the size, owner, mode and times that it has at the source.
+func (p *receivePass) completeFile(file *incomingFile) error {
+	file.done = true
+	if file.sourceAttr == nil {
 		return errors.New("an answer without the size of the file")
 	}
-	if err := in.file.Truncate(in.head.Size); err != nil {
-		return p.dest.explain("write", err)
+	if err := file.file.Truncate(file.sourceAttr.Size); err != nil {
+		return p.dest.wrapDiskError("write", err)
 	}
-	if err := p.dest.setMetadata(in.file, string(in.path), *in.head, in.xattr); err != nil {
-		return p.dest.explain("write", err)
+	if err := p.dest.setMetadata(file.file, string(file.path), *file.sourceAttr, file.xattr); err != nil {
+		return p.dest.wrapDiskError("write", err)
 	}
-	p.progress.done.Add(in.Attr.Used - in.got)
-	if in.Fresh = false; !in.racy {
-		in.Have = in.head.stamp()
+
+	p.progress.done.Add(file.Attr.Used - file.countedBytes)
+	if file.Fresh = false; !file.racy {
+		file.Have = file.sourceAttr.changeStamp()
 	}
-	p.Exact = p.Exact && in.head.stamp() == in.Attr.stamp()
+	p.Exact = p.Exact && file.sourceAttr.changeStamp() == file.Attr.changeStamp()
 	return nil
 }

@@ -10,10 +10,10 @@ import (
 	"syscall"
 )
 
-// finish makes hard links and then gives directories their modes and times, the
-// deepest first: making an entry in a directory changes its time.
-func (p *pass) finish(ctx context.Context) error {
-	return p.index.each(bChanged, true, func(list []item) error {
+// finishTree makes the hard links and sets the modes and times of directories. It goes from the deepest path upwards,
+// because making an entry in a directory changes that directory's time.
+func (p *receivePass) finishTree(ctx context.Context) error {
+	return p.index.eachBatch(bChanged, true, func(list []indexItem) error {
 		for _, e := range list {
 			var err error
 			switch {
@@ -23,15 +23,15 @@ func (p *pass) finish(ctx context.Context) error {
 				err = p.dest.setDirMetadata(e)
 			}
 			if err != nil {
-				return p.dest.explain("write", err)
+				return p.dest.wrapDiskError("write", err)
 			}
 		}
 		return context.Cause(ctx)
 	})
 }
 
-// links returns how many names a file has.
-func links(info fs.FileInfo) uint64 {
+// linkCount returns the number of hard links to a file, or 0 if that is unknown.
+func linkCount(info fs.FileInfo) uint64 {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {
 		return 0
@@ -39,13 +39,14 @@ func links(info fs.FileInfo) uint64 {
 	return uint64(st.Nlink) //nolint:unconvert // its type depends on the processor
 }
 
-// Remove removes the directory of a transfer, also where a copied mode keeps an
-// unprivileged process from it.
+// Remove deletes the directory of a transfer. If copied directory modes keep an unprivileged process out, Remove first makes
+// those directories writable.
 func Remove(dir string) error {
 	err := os.RemoveAll(dir)
 	if !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
+
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err

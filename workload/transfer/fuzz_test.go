@@ -28,8 +28,8 @@ func frames(t testing.TB, list ...any) []byte {
 func FuzzRequest(f *testing.F) {
 	f.Add("list", frames(f, []byte("."), []byte("dir")))
 	f.Add("list", frames(f, []byte("../"), []byte("/etc"), []byte("out")))
-	f.Add("read", frames(f, want{Path: []byte("dir/file"), Rest: true}, want{Path: []byte("out/secret"), Rest: true}))
-	f.Add("read", frames(f, want{Path: []byte("dir/file"), Off: 1 << 40, Zeros: blockSize, Sums: make([]byte, sumSize)}))
+	f.Add("read", frames(f, rangeRequest{Path: []byte("dir/file"), Rest: true}, rangeRequest{Path: []byte("out/secret"), Rest: true}))
+	f.Add("read", frames(f, rangeRequest{Path: []byte("dir/file"), Off: 1 << 40, Zeros: blockSize, Sums: make([]byte, sumSize)}))
 	dir := f.TempDir()
 	must(f, os.MkdirAll(filepath.Join(dir, "tree/dir"), 0o755), os.WriteFile(filepath.Join(dir, "tree/dir/file"), []byte("data"), 0o644),
 		os.WriteFile(filepath.Join(dir, "secret"), []byte("not for them"), 0o644), os.Symlink("..", filepath.Join(dir, "tree/out")))
@@ -43,8 +43,8 @@ func FuzzRequest(f *testing.F) {
 				t.Error("a file outside of the tree was read")
 			}
 		}()
-		if what != askList {
-			what = askRead
+		if what != listEndpoint {
+			what = readEndpoint
 		}
 		q := httptest.NewRequest(http.MethodPost, "/"+what, bytes.NewReader(body))
 		Source{Dir: filepath.Join(dir, "tree")}.ServeHTTP(w, q)
@@ -53,10 +53,10 @@ func FuzzRequest(f *testing.F) {
 
 // Whatever another host answers, nothing outside of the tree is written, and the pass ends.
 func FuzzAnswer(f *testing.F) {
-	file := listed{Name: []byte("f"), Attr: attr{Kind: kindFile, Size: 4, Ino: 7, Mode: 0o644}}
-	f.Add(frames(f, file, listed{}), frames(f, piece{Kind: pieceHead, Attr: &file.Attr}, piece{Kind: pieceData, Data: []byte("data")}, piece{Kind: pieceTail}))
-	f.Add(frames(f, listed{Name: []byte("d"), Attr: attr{Kind: kindDir}}, listed{Name: []byte("l"), Attr: attr{Kind: kindLink}, Target: []byte("../..")}, listed{}), frames(f, listed{}))
-	f.Add(frames(f, file, listed{}), frames(f, piece{Kind: pieceHead, Attr: &attr{Size: 1 << 62}}, piece{Kind: pieceHole, Off: 1 << 61, N: 1 << 62}, piece{Kind: pieceTail}))
+	file := listedEntry{Name: []byte("f"), Attr: attr{Kind: kindFile, Size: 4, Ino: 7, Mode: 0o644}}
+	f.Add(frames(f, file, listedEntry{}), frames(f, filePiece{Kind: pieceHead, Attr: &file.Attr}, filePiece{Kind: pieceData, Data: []byte("data")}, filePiece{Kind: pieceTail}))
+	f.Add(frames(f, listedEntry{Name: []byte("d"), Attr: attr{Kind: kindDir}}, listedEntry{Name: []byte("l"), Attr: attr{Kind: kindLink}, Target: []byte("../..")}, listedEntry{}), frames(f, listedEntry{}))
+	f.Add(frames(f, file, listedEntry{}), frames(f, filePiece{Kind: pieceHead, Attr: &attr{Size: 1 << 62}}, filePiece{Kind: pieceHole, Off: 1 << 61, N: 1 << 62}, filePiece{Kind: pieceTail}))
 	f.Fuzz(func(t *testing.T, first, then []byte) {
 		top := t.TempDir()
 		dir := filepath.Join(top, "transfer")

@@ -16,13 +16,12 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// record is the index entry of one path.
-type record struct {
-	Pass uint64 `cbor:"1,keyasint"` // in which it was seen last
-	Attr attr   `cbor:"2,keyasint"` // as it was then
-	// Have is the stamp of the content that is here, zero if that is not known. It is zero
-	// on the disk before the content changes.
-	Have stamp `cbor:"3,keyasint,omitzero"`
+// indexRecord is the entry of one path in the index of a Receiver.
+type indexRecord struct {
+	Pass uint64 `cbor:"1,keyasint"` // number of the last pass that listed the path
+	Attr attr   `cbor:"2,keyasint"` // metadata in that listing
+	// Have is the stamp of the local content, or zero if that is unknown. It is stored as zero before the content changes.
+	Have changeStamp `cbor:"3,keyasint,omitzero"`
 	// Fresh means that the local file may be hard-linked to a file that is separate
 	// at the source.
 	Fresh   bool    `cbor:"4,keyasint,omitempty"`
@@ -31,29 +30,31 @@ type record struct {
 	Xattrs  []xattr `cbor:"7,keyasint,omitempty"`
 }
 
-// current reports whether the content that is here is that of the last listing.
-func (r *record) current() bool { return r.Have != stamp{} && r.Have == r.Attr.stamp() }
+// isCurrent reports whether the local content matches the last listing of the source.
+func (r *indexRecord) isCurrent() bool {
+	return r.Have != changeStamp{} && r.Have == r.Attr.changeStamp()
+}
 
-// index keeps the state of each file on disk, so that memory does not grow with
+// fileIndex keeps the state of each file on disk, so that memory does not grow with
 // the number of files. It is written without syncs, so it is valid for one boot
 // only.
-type index struct{ db *bbolt.DB }
+type fileIndex struct{ db *bbolt.DB }
 
-// Buckets of the index. All but entries are of one pass.
+// Buckets of the index. Every bucket except "entries" is emptied at the start of a pass.
 var (
 	bEntries = []byte("entries") // path → record
 	bChanged = []byte("changed") // paths that need work
-	bTodo    = []byte("todo")    // directories that were not looked at yet, by number
-	bInodes  = []byte("inodes")  // of files with hard links → the path that was seen first
-	bDoomed  = []byte("doomed")  // local paths that the source no longer has
-	buckets  = [][]byte{bEntries, bChanged, bTodo, bInodes, bDoomed}
+	bTodo    = []byte("todo")    // sequence number → directory that is still to be visited
+	bInodes  = []byte("inodes")  // inode of a hard-linked file → the path that was listed first
+	bStale   = []byte("doomed")  // local paths that the source no longer has
+	buckets  = [][]byte{bEntries, bChanged, bTodo, bInodes, bStale}
 )
 
 const indexPrefix = "index-"
 
-// openIndex opens the index for the tree in a directory that was made at this boot, and
-// removes all others.
-func openIndex(dir, boot string, tree uint64) (*index, error) {
+// openFileIndex opens the index file in dir that belongs to this boot and to the tree with this inode number. It removes all
+// other index files.
+func openFileIndex(dir, boot string, tree uint64) (*fileIndex, error) {
 	name := fmt.Sprintf("%s%s-%x", indexPrefix, boot, tree)
 	list, err := os.ReadDir(dir)
 	for _, e := range list {
@@ -64,16 +65,16 @@ func openIndex(dir, boot string, tree uint64) (*index, error) {
 	if err != nil {
 		return nil, err
 	}
-	db, err := openScratch(filepath.Join(dir, name), bbolt.Options{NoFreelistSync: true})
+	db, err := openUnsyncedDB(filepath.Join(dir, name), bbolt.Options{NoFreelistSync: true})
 	if err != nil {
 		return nil, err
 	}
-	return &index{db}, nil
+	return &fileIndex{db}, nil
 }
 
-// openScratch opens a database that is never flushed. It replaces a file whose first four pages a full
+// openUnsyncedDB opens a database that is never flushed. It replaces a file whose first four pages a full
 // disk has cut short, because bbolt would read past its end and crash the process.
-func openScratch(path string, o bbolt.Options) (*bbolt.DB, error) {
+func openUnsyncedDB(path string, o bbolt.Options) (*bbolt.DB, error) {
 	if st, err := os.Stat(path); err == nil && st.Size() < 4*int64(os.Getpagesize()) {
 		if err := os.Remove(path); err != nil {
 			return nil, err
@@ -83,10 +84,10 @@ func openScratch(path string, o bbolt.Options) (*bbolt.DB, error) {
 	return bbolt.Open(path, 0o600, &o)
 }
 
-// begin empties the buckets of the previous pass, and also the records if forget
+// beginPass empties the buckets of the previous pass, and also the records if forget
 // is set. It returns the number of the new pass.
-func (x *index) begin(forget bool) (pass uint64, err error) {
-	return pass, x.db.Update(func(tx *bbolt.Tx) error {
+func (idx *fileIndex) beginPass(forget bool) (pass uint64, err error) {
+	return pass, idx.db.Update(func(tx *bbolt.Tx) error {
 		for i, name := range buckets {
 			if tx.Bucket(name) != nil && (i > 0 || forget) {
 				if err := tx.DeleteBucket(name); err != nil {
@@ -102,19 +103,19 @@ func (x *index) begin(forget bool) (pass uint64, err error) {
 	})
 }
 
-func (x *index) update(f func(t txn) error) error {
-	return x.db.Update(func(tx *bbolt.Tx) error { return f(txn{tx}) })
+func (idx *fileIndex) update(f func(t indexTxn) error) error {
+	return idx.db.Update(func(tx *bbolt.Tx) error { return f(indexTxn{tx}) })
 }
 
-func (x *index) view(f func(t txn) error) error {
-	return x.db.View(func(tx *bbolt.Tx) error { return f(txn{tx}) })
+func (idx *fileIndex) view(f func(t indexTxn) error) error {
+	return idx.db.View(func(tx *bbolt.Tx) error { return f(indexTxn{tx}) })
 }
 
-// txn is a transaction on the index.
-type txn struct{ *bbolt.Tx }
+// indexTxn is a transaction on the index.
+type indexTxn struct{ *bbolt.Tx }
 
 // get returns the record of a path, or the zero record.
-func (t txn) get(path []byte) (r record, err error) {
+func (t indexTxn) get(path []byte) (r indexRecord, err error) {
 	b := t.Bucket(bEntries).Get(path)
 	if b == nil {
 		return r, nil
@@ -122,7 +123,7 @@ func (t txn) get(path []byte) (r record, err error) {
 	return r, cbor.Unmarshal(b, &r)
 }
 
-func (t txn) put(path []byte, r record) error {
+func (t indexTxn) put(path []byte, r indexRecord) error {
 	b, err := cbor.Marshal(r)
 	if err != nil {
 		return err
@@ -130,8 +131,8 @@ func (t txn) put(path []byte, r record) error {
 	return t.Bucket(bEntries).Put(path, b)
 }
 
-// push adds a directory to those that are to be looked at.
-func (t txn) push(dir []byte) error {
+// pushDir adds a directory to the queue of directories to visit.
+func (t indexTxn) pushDir(dir []byte) error {
 	todo := t.Bucket(bTodo)
 	n, err := todo.NextSequence()
 	if err != nil {
@@ -140,9 +141,9 @@ func (t txn) push(dir []byte) error {
 	return todo.Put(binary.BigEndian.AppendUint64(nil, n), dir)
 }
 
-// pop takes up to n directories that are to be looked at.
-func (x *index) pop(n int) (dirs [][]byte, err error) {
-	return dirs, x.update(func(t txn) error {
+// popDirs takes up to n directories from the queue of directories to visit.
+func (idx *fileIndex) popDirs(n int) (dirs [][]byte, err error) {
+	return dirs, idx.update(func(t indexTxn) error {
 		c := t.Bucket(bTodo).Cursor()
 		for k, v := c.First(); k != nil && len(dirs) < n; k, v = c.First() {
 			dirs = append(dirs, bytes.Clone(v))
@@ -154,32 +155,33 @@ func (x *index) pop(n int) (dirs [][]byte, err error) {
 	})
 }
 
-// item is a path with its record.
-type item struct {
+// indexItem is a path with its record.
+type indexItem struct {
 	path []byte
-	record
+	indexRecord
 }
 
-// step is how many paths are looked at in one transaction.
-const step = 256
+// pathsPerTxn is how many paths one transaction handles.
+const pathsPerTxn = 256
 
-// each calls f with the paths of a bucket, some at a time, in their order or
-// backwards. A directory comes before its entries, or after them if backwards.
-func (x *index) each(bucket []byte, backwards bool, f func([]item) error) error {
+// eachBatch calls f with batches of a bucket's paths, in key order or backwards. A directory comes before its entries, or
+// after them if backwards.
+func (idx *fileIndex) eachBatch(bucket []byte, backwards bool, f func([]indexItem) error) error {
 	var last []byte
 	for {
-		var list []item
-		err := x.view(func(t txn) error {
+		var list []indexItem
+		err := idx.view(func(t indexTxn) error {
 			c := t.Bucket(bucket).Cursor()
-			for k := from(c, last, backwards); k != nil && len(list) < step; k = next(c, backwards) {
+			for k := seekAfter(c, last, backwards); k != nil && len(list) < pathsPerTxn; k = stepCursor(c, backwards) {
 				r, err := t.get(k)
 				if err != nil {
 					return err
 				}
-				list = append(list, item{bytes.Clone(k), r})
+				list = append(list, indexItem{bytes.Clone(k), r})
 			}
 			return nil
 		})
+
 		if err != nil || len(list) == 0 {
 			return err
 		}
@@ -190,8 +192,8 @@ func (x *index) each(bucket []byte, backwards bool, f func([]item) error) error 
 	}
 }
 
-// from moves a cursor to the first key after last.
-func from(c *bbolt.Cursor, last []byte, backwards bool) []byte {
+// seekAfter moves a cursor to the key that follows last in the given direction. A nil last selects the first key.
+func seekAfter(c *bbolt.Cursor, last []byte, backwards bool) []byte {
 	if last == nil && backwards {
 		k, _ := c.Last()
 		return k
@@ -204,12 +206,12 @@ func from(c *bbolt.Cursor, last []byte, backwards bool) []byte {
 		k, _ = c.Last()
 		return k
 	case backwards || bytes.Equal(k, last):
-		return next(c, backwards)
+		return stepCursor(c, backwards)
 	}
 	return k
 }
 
-func next(c *bbolt.Cursor, backwards bool) []byte {
+func stepCursor(c *bbolt.Cursor, backwards bool) []byte {
 	if backwards {
 		k, _ := c.Prev()
 		return k
@@ -218,14 +220,15 @@ func next(c *bbolt.Cursor, backwards bool) []byte {
 	return k
 }
 
-// forget invalidates the recorded content of a path and of everything below it.
-func (x *index) forget(path []byte, pass uint64) error {
+// invalidateSubtree invalidates the recorded content of a path and of everything below it.
+func (idx *fileIndex) invalidateSubtree(path []byte, pass uint64) error {
 	below := append(bytes.Clone(path), '/')
 	key := path
+
 	for key != nil {
-		err := x.update(func(t txn) error {
+		err := idx.update(func(t indexTxn) error {
 			c := t.Bucket(bEntries).Cursor()
-			for range step {
+			for range pathsPerTxn {
 				k, _ := c.Seek(key)
 				if bytes.Equal(key, path) && !bytes.Equal(k, path) {
 					k, _ = c.Seek(below)
@@ -234,8 +237,9 @@ func (x *index) forget(path []byte, pass uint64) error {
 					key = nil
 					return nil
 				}
+
 				k = bytes.Clone(k)
-				if err := t.drop(k, pass); err != nil {
+				if err := t.invalidate(k, pass); err != nil {
 					return err
 				}
 				if key = append(k, 0); bytes.Equal(k, path) {
@@ -251,8 +255,8 @@ func (x *index) forget(path []byte, pass uint64) error {
 	return nil
 }
 
-// drop invalidates the recorded content of one path.
-func (t txn) drop(path []byte, pass uint64) error {
+// invalidate invalidates the recorded content of one path.
+func (t indexTxn) invalidate(path []byte, pass uint64) error {
 	r, err := t.get(path)
 	if err != nil {
 		return err
@@ -260,14 +264,14 @@ func (t txn) drop(path []byte, pass uint64) error {
 	if r.Pass != pass {
 		return t.Bucket(bEntries).Delete(path)
 	}
-	r.Have = stamp{}
+	r.Have = changeStamp{}
 	return t.put(path, r)
 }
 
-func (x *index) save(files []*item) error {
-	return x.update(func(t txn) error {
+func (idx *fileIndex) saveItems(files []*indexItem) error {
+	return idx.update(func(t indexTxn) error {
 		for _, e := range files {
-			if err := t.put(e.path, e.record); err != nil {
+			if err := t.put(e.path, e.indexRecord); err != nil {
 				return err
 			}
 		}

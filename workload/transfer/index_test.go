@@ -13,7 +13,7 @@ import (
 func TestScratchFileThatWasCutShortIsReplaced(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "scratch")
 	for pages := range 4 {
-		db, err := openScratch(path, bbolt.Options{})
+		db, err := openUnsyncedDB(path, bbolt.Options{})
 		must(t, err)
 		must(t, db.Close(), os.Truncate(path, int64((3-pages)*os.Getpagesize())))
 	}

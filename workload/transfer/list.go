@@ -12,39 +12,40 @@ import (
 // maxSkipped bounds the names in Result.Skipped.
 const maxSkipped = 10
 
-// list asks for all directories of the tree, many at a time, and records their
+// listTree asks for all directories of the tree, many at a time, and records their
 // entries.
-func (p *pass) list(ctx context.Context) error {
+func (p *receivePass) listTree(ctx context.Context) error {
 	top := [][]byte{[]byte(".")}
 	for dirs := top; len(dirs) > 0; {
 		if err := p.listDirs(ctx, dirs); err != nil {
 			return err
 		}
 		var err error
-		if dirs, err = p.index.pop(maxAsk); err != nil {
-			return p.dest.explain("list", err)
+		if dirs, err = p.index.popDirs(maxQueries); err != nil {
+			return p.dest.wrapDiskError("list", err)
 		}
 	}
-	p.progress.done.Store(p.here)
-	p.progress.total.Store(p.size)
+	p.progress.done.Store(p.currentBytes)
+	p.progress.total.Store(p.totalBytes)
 	return nil
 }
 
-// found is an entry with its path.
-type found struct {
+// listedPath is a listed directory entry with its path in the tree.
+type listedPath struct {
 	path []byte
-	listed
+	listedEntry
 }
 
-func (p *pass) listDirs(ctx context.Context, dirs [][]byte) error {
-	a, err := ask(ctx, p.cfg, askList, dirs)
+func (p *receivePass) listDirs(ctx context.Context, dirs [][]byte) error {
+	a, err := postQueries(ctx, p.cfg, listEndpoint, dirs)
 	if err != nil {
 		return err
 	}
 	defer a.close()
-	var batch []found
+
+	var batch []listedPath
 	for len(dirs) > 0 {
-		var e listed
+		var e listedEntry
 		if err := a.next(&e); err != nil {
 			return err
 		}
@@ -60,21 +61,22 @@ func (p *pass) listDirs(ctx context.Context, dirs [][]byte) error {
 			if err := checkName(e.Name); err != nil {
 				return fmt.Errorf("list %q: %w", dirs[0], err)
 			}
-			batch = append(batch, found{[]byte(path.Join(string(dirs[0]), string(e.Name))), e})
+			batch = append(batch, listedPath{[]byte(path.Join(string(dirs[0]), string(e.Name))), e})
 		}
-		if len(batch) == 4*step || len(dirs) == 0 {
-			if err := p.note(batch); err != nil {
-				return p.dest.explain("list", err)
+
+		if len(batch) == 4*pathsPerTxn || len(dirs) == 0 {
+			if err := p.recordListed(batch); err != nil {
+				return p.dest.wrapDiskError("list", err)
 			}
 			batch = batch[:0]
 		}
 	}
-	return a.end()
+	return a.expectEOF()
 }
 
-// note adds listed entries to the index.
-func (p *pass) note(batch []found) error {
-	return p.index.update(func(t txn) error {
+// recordListed adds listed entries to the index. Sockets, pipes and devices are only counted as skipped.
+func (p *receivePass) recordListed(batch []listedPath) error {
+	return p.index.update(func(t indexTxn) error {
 		for _, e := range batch {
 			if e.Attr.Kind > kindLink {
 				if p.SkippedAll++; len(p.Skipped) < maxSkipped {
@@ -82,7 +84,7 @@ func (p *pass) note(batch []found) error {
 				}
 				continue
 			}
-			if err := p.noteOne(t, e); err != nil {
+			if err := p.recordEntry(t, e); err != nil {
 				return err
 			}
 		}
@@ -90,33 +92,35 @@ func (p *pass) note(batch []found) error {
 	})
 }
 
-func (p *pass) noteOne(t txn, e found) error {
+func (p *receivePass) recordEntry(t indexTxn, e listedPath) error {
 	old, err := t.get(e.path)
 	if err != nil {
 		return err
 	}
-	r := record{
-		Pass: p.n, Attr: e.Attr, Target: e.Target, Xattrs: e.Xattrs, Have: old.Have,
+	r := indexRecord{
+		Pass: p.number, Attr: e.Attr, Target: e.Target, Xattrs: e.Xattrs, Have: old.Have,
 		Fresh: old.Fresh || old.Attr.Kind != e.Attr.Kind || old.Attr.Ino != e.Attr.Ino,
 	}
+
 	if e.Attr.Kind == kindFile && e.Attr.Links > 1 {
-		if r.Primary, err = t.primary(e); err != nil {
+		if r.Primary, err = t.firstPathOfInode(e); err != nil {
 			return err
 		}
 	}
 	if r.Primary != nil || e.Attr.Kind == kindDir {
-		r.Have = stamp{}
+		r.Have = changeStamp{}
 	}
 	if e.Attr.Kind == kindDir {
-		if err := t.push(e.path); err != nil {
+		if err := t.pushDir(e.path); err != nil {
 			return err
 		}
 	}
-	if old.Pass == p.n { // a directory that changes may list an entry twice
-		p.count(&old, -1)
+
+	if old.Pass == p.number { // a directory that changes may list an entry twice
+		p.addToTotals(&old, -1)
 	}
-	p.count(&r, 1)
-	if !r.current() {
+	p.addToTotals(&r, 1)
+	if !r.isCurrent() {
 		if err := t.Bucket(bChanged).Put(e.path, nil); err != nil {
 			return err
 		}
@@ -124,23 +128,22 @@ func (p *pass) noteOne(t txn, e found) error {
 	return t.put(e.path, r)
 }
 
-// count adds a listed file to the sums of the pass, or takes it away.
-func (p *pass) count(r *record, sign int64) {
+// addToTotals adds a listed file to the byte and file totals of the pass. A sign of -1 subtracts the file.
+func (p *receivePass) addToTotals(r *indexRecord, sign int64) {
 	if r.Primary != nil || r.Attr.Kind == kindDir {
 		return
 	}
-	p.size += sign * r.Attr.Used
-	if r.current() {
-		p.whole += int(sign)
-		p.here += sign * r.Attr.Used
+	p.totalBytes += sign * r.Attr.Used
+	if r.isCurrent() {
+		p.currentFiles += int(sign)
+		p.currentBytes += sign * r.Attr.Used
 	} else {
-		p.need += sign * r.Attr.Used
+		p.neededBytes += sign * r.Attr.Used
 	}
 }
 
-// primary returns the path by which a file with several names was seen first in this
-// pass, nil if this is it.
-func (t txn) primary(e found) ([]byte, error) {
+// firstPathOfInode returns the path under which this pass first listed a hard-linked file, or nil if e has that path.
+func (t indexTxn) firstPathOfInode(e listedPath) ([]byte, error) {
 	key := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, e.Attr.Dev), e.Attr.Ino)
 	b := t.Bucket(bInodes)
 	if first := b.Get(key); first != nil && string(first) != string(e.path) {

@@ -88,11 +88,11 @@ func BenchmarkMirrorPause(b *testing.B) {
 	p.pauseAfter(func() {})
 	settle(b)
 	_, err = p.try() // reads the files of the last pause once more
-	read, begun := p.sender.read.Load(), time.Now()
+	read, begun := p.sender.bytesRead.Load(), time.Now()
 	st, quiet := p.try()
 	must(b, err, quiet)
 	b.ReportMetric(time.Since(begun).Seconds(), "s-no-change")
-	if read = p.sender.read.Load() - read; read > 0 && !onTmpfs(b, p.from) || st.Pause > 0 {
+	if read = p.sender.bytesRead.Load() - read; read > 0 && !onTmpfs(b, p.from) || st.Pause > 0 {
 		b.Errorf("a round without a change read %d bytes and paused for %v", read, st.Pause)
 	}
 }

@@ -9,51 +9,54 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readings has, by inode number, how long busy files took to compare, from the page cache and with few changes.
-type readings map[uint64]time.Duration
+// compareTimes records, by inode number, how long busy files took to compare while they were in the page cache and had few
+// changes.
+type compareTimes map[uint64]time.Duration
 
-const maxReadings = 4096
+const maxCompareTimes = 4096
 
-// busy reports whether a large file is being written, so that the last pass has to compare it in any case.
-func (s *scan) busy(p place, a attr) bool {
-	return a.Size >= cloneSize && a.Links == 1 && p.old.Kind == kindFile && p.old.Shared == 0 && s.tree.recent(a, fileClock())
+// isBusyFile reports whether a large file is being written, so that the last pass has to compare it in any case.
+func (s *scanPass) isBusyFile(p scanEntry, a attr) bool {
+	return a.Size >= cloneSize && a.Links == 1 && p.old.Kind == kindFile && p.old.Shared == 0 && s.tree.changedRecently(a, fileClock())
 }
 
-// postpone reports whether a live pass leaves a busy file to the last pass. Reading it now would only send
-// its changes early, fill the page cache, and measure the time.
-func (s *scan) postpone(f *os.File, id uint64, a attr) bool {
-	if room, _, err := freeRoom(f); err != nil || room < a.Size/2 {
+// tryPostponeBusyFile decides whether a live pass leaves a busy file to the last pass, and accounts for the cost if so. Reading the
+// file now would only send its changes early, fill the page cache, and measure the time.
+func (s *scanPass) tryPostponeBusyFile(f *os.File, id uint64, a attr) bool {
+	if free, _, err := freeSpace(f); err != nil || free < a.Size/2 {
 		return false
 	}
+
 	if s.canClone {
 		s.toClone++
 		return s.toClone <= maxClones/2
 	}
-	took, ok := s.readings[a.Ino]
-	if !ok { // a figure of the last round needs a margin
-		took, ok = s.earlier[a.Ino]
-		ok = ok && s.postponed+took <= s.capture.MaxPause/2
+
+	took, ok := s.compareTimes[a.Ino]
+	if !ok { // a time from the previous round needs a safety margin
+		took, ok = s.lastCompareTimes[a.Ino]
+		ok = ok && s.postponedTime+took <= s.capture.MaxPause/2
 	}
-	if !ok || !cached(f, a.Size) || !s.mostlyEqual(f, id, a.Size) {
+	if !ok || !isMostlyCached(f, a.Size) || !s.isMostlyEqual(f, id, a.Size) {
 		return false
 	}
-	s.postponed += took
+	s.postponedTime += took
 	return true
 }
 
-// compareBusy is compare for a busy file.
-func (s *scan) compareBusy(src *source, ino uint64, force bool) error {
-	warm := s.paused || cached(src.File, src.size)
-	begun, spared, ops := time.Now(), s.spared, s.ops
-	err := s.compare(src, force)
-	if few := int64(s.ops-ops) <= 8+src.size/blockSize/8; warm && few && len(s.readings) < maxReadings {
-		s.readings[ino] = time.Since(begun) - (s.spared - spared)
+// compareBusyFile compares a busy file, and records the duration if it can predict the cost during a pause.
+func (s *scanPass) compareBusyFile(src *sourceFile, ino uint64, force bool) error {
+	warm := s.paused || isMostlyCached(src.File, src.size)
+	begun, spared, ops := time.Now(), s.liveOnlyTime, s.opCount
+	err := s.compareFile(src, force)
+	if few := int64(s.opCount-ops) <= 8+src.size/blockSize/8; warm && few && len(s.compareTimes) < maxCompareTimes {
+		s.compareTimes[ino] = time.Since(begun) - (s.liveOnlyTime - spared)
 	}
 	return err
 }
 
-// cached reports whether nearly all of a file is in the page cache, by samples.
-func cached(f *os.File, size int64) bool {
+// isMostlyCached samples a file and reports whether nearly all of it is in the page cache.
+func isMostlyCached(f *os.File, size int64) bool {
 	const samples = 128
 	missing, buf := 0, [][]byte{{0}}
 	for i := range int64(samples) {
@@ -64,14 +67,14 @@ func cached(f *os.File, size int64) bool {
 	return missing <= samples/32
 }
 
-// mostlyEqual reports whether the holder's file id has nearly all blocks of a file, by samples. The
-// pause must not set aside the blocks of a bulk load.
-func (s *scan) mostlyEqual(f *os.File, id uint64, size int64) bool {
+// isMostlyEqual samples f and reports whether the holder's file with this ID already has nearly all of its blocks. The check
+// keeps the blocks of a bulk load from being spooled during the pause.
+func (s *scanPass) isMostlyEqual(f *os.File, id uint64, size int64) bool {
 	blocks := size / blockSize
 	samples, differing := min(max(blocks/32, 1), 64), int64(0)
 	for i := range samples {
 		block := (2*i + 1) * blocks / (2 * samples)
-		_, sum, err := s.hasher.block(0, f, block*blockSize, size)
+		_, sum, err := s.hasher.hashBlock(0, f, block*blockSize, size)
 		if err != nil || sum != sumAt(s.ledger.get(bHeld, sumsKey(id, block/chunkBlocks)), block%chunkBlocks) {
 			differing++
 		}

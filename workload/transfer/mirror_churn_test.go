@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 var errInterrupted = errors.New("interrupted")
@@ -33,7 +33,7 @@ func (p *pair) stir(rng *rand.Rand, n int) {
 
 // interrupt makes the holder fail before its step number n, after calling f.
 func (p *pair) interrupt(n int, f func()) {
-	p.step = func(string) error {
+	p.stepHook = func(string) error {
 		if n--; n == -1 {
 			f()
 		}
@@ -86,7 +86,7 @@ func TestMirrorIsAlwaysWhole(t *testing.T) {
 				t.Fatal(err)
 			}
 			p.idle()
-			if p.step = func(string) error { return nil }; rng.IntN(2) == 0 {
+			if p.stepHook = func(string) error { return nil }; rng.IntN(2) == 0 {
 				p.reopen(t)
 			}
 			st, ok := p.State()

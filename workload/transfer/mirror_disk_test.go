@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -63,8 +63,8 @@ func TestHolderIsKilledAtEachStep(t *testing.T) {
 		p := &pair{holder: MirrorConfig{Dir: dir, Reserve: 1}, ask: RoundConfig{Client: &http.Client{Transport: &http.Transport{}}, URL: url}}
 		p.reopen(t)
 		p.interrupt(n, func() { _ = unix.Kill(os.Getpid(), unix.SIGKILL) })
-		step, late := p.step, 0
-		p.step = func(name string) error {
+		step, late := p.stepHook, 0
+		p.stepHook = func(name string) error {
 			if name == "late" { // most ops have no late part
 				if late++; late%5 != 0 {
 					return nil
@@ -191,7 +191,7 @@ func TestHolderLosesPowerAtEachStep(t *testing.T) {
 		cuts = append(cuts, c)
 	}
 	ops := 0
-	p.step = func(step string) error {
+	p.stepHook = func(step string) error {
 		if step == "early" || step == "late" {
 			if ops++; ops%16 != 0 {
 				return nil
@@ -249,9 +249,9 @@ func TestPauseOnlyClonesWhereItCan(t *testing.T) {
 		c.Pause = func(context.Context, time.Duration) (workload.Pause, error) {
 			p.patch(t, "db", 5<<20, []byte("before the pause"))
 			p.patch(t, "new", 0, noise(2<<20, 2))
-			want, read = describe(t, p.from), p.sender.read.Load()
+			want, read = describe(t, p.from), p.sender.bytesRead.Load()
 			return workload.Pause{Resume: func() error {
-				read = p.sender.read.Load() - read
+				read = p.sender.bytesRead.Load() - read
 				p.patch(t, "db", 2<<20, []byte("after the pause"))
 				return os.Truncate(p.path("new"), 0)
 			}}, nil

@@ -13,89 +13,98 @@ import (
 )
 
 const (
-	// A paused pass clones up to maxClones changed files of cloneSize or more, and reads the others.
+	// While the writers are paused, a pass takes copy-on-write clones of up to maxClones changed files of at least
+	// cloneSize bytes, and compares the clones after the pause. It reads all other changed files during the pause.
 	cloneSize = 1 << 20
 	maxClones = 256
 )
 
-// source is an open file of the home, or its clone, that is compared with the holder's.
-type source struct {
+// sourceFile is an open file at the home, or its clone, that is compared with the holder's version.
+type sourceFile struct {
 	*os.File
-	path  string
-	id    uint64
-	size  int64
-	fresh bool // the holder's file is yet to be made
-	open  bool // opFile was emitted
-	close op
+	path    string
+	id      uint64
+	size    int64
+	fresh   bool // the holder's file must be created anew
+	opened  bool // opFile was emitted
+	closeOp op
 }
 
-// file visits a regular file. It returns the ID of the holder's file, or 0 if it left the file to the last pass.
-func (s *scan) file(p place, a attr) (uint64, error) {
-	defer func(done int64) { s.bytes += a.Used; s.advance(done + a.Used) }(s.bytes)
-	if p.old.current(a) {
-		s.index(p, a)
+// visitFile brings the holder's version of a regular file up to date. It returns the ID of the holder's file, or 0 if the
+// file is left to the last pass.
+func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
+	defer func(done int64) { s.bytes += a.Used; s.advanceProgress(done + a.Used) }(s.bytes)
+	if p.old.isCurrent(a) {
+		s.recordInode(p, a)
 		return p.old.ID, nil
 	}
-	defer func(begun time.Time) { s.inFiles += time.Since(begun) }(time.Now())
+
+	defer func(begun time.Time) { s.fileTime += time.Since(begun) }(time.Now())
 	f, err := openAt(p.dir, p.name, 0)
 	if err != nil {
-		return 0, s.failed(p, err)
+		return 0, s.handleOpenError(p, err)
 	}
 	defer f.Close()
-	before, trusted, err := s.prepare(f)
+	before, trusted, err := s.statForRead(f)
 	if err != nil {
-		return 0, s.failed(p, err)
+		return 0, s.handleOpenError(p, err)
 	}
-	busy := s.busy(p, before)
-	if busy && !s.last && s.postpone(f, p.old.ID, before) {
-		s.leave(p)
+
+	busy := s.isBusyFile(p, before)
+	if busy && !s.isLast && s.tryPostponeBusyFile(f, p.old.ID, before) {
+		s.deferToLastPass(p)
 		return 0, nil
 	}
-	src := source{File: f, path: p.path, id: p.old.ID, size: before.Size, fresh: !s.keeps(p.old)}
+
+	src := sourceFile{File: f, path: p.path, id: p.old.ID, size: before.Size, fresh: !s.claimForInPlaceWrite(p.old)}
 	if src.fresh {
-		if err := s.remove(&p); err != nil {
+		if err := s.removeAtHolder(&p); err != nil {
 			return 0, err
 		}
-		src.id = s.ledger.next(bHeld)
+		src.id = s.ledger.nextSequence(bHeld)
 	}
-	var e held
-	src.close, e = s.meta(opClose, before, readXattrs(int(f.Fd())), nil)
-	begun, spared, clonable := time.Now(), s.spared, s.canClone && src.size >= cloneSize
+
+	// During a pause, a large file is only cloned. Its content is compared after the writers have resumed.
+	var e ledgerRecord
+	src.closeOp, e = s.metadataOp(opClose, before, readXattrs(int(f.Fd())), nil)
+	begun, spared, clonable := time.Now(), s.liveOnlyTime, s.canClone && src.size >= cloneSize
 	switch force := !bytes.Equal(e.Meta, p.old.Meta); {
-	case s.paused && clonable && s.clone(src):
-		err = s.emitAll(op{Kind: opFile, Path: []byte(p.path), N: src.size, Fresh: src.fresh}, src.close)
+	case s.paused && clonable && s.tryClone(src):
+		err = s.emitAll(op{Kind: opFile, Path: []byte(p.path), N: src.size, Fresh: src.fresh}, src.closeOp)
 	case busy:
-		err = s.compareBusy(&src, before.Ino, force)
+		err = s.compareBusyFile(&src, before.Ino, force)
 	default:
-		err = s.compare(&src, force)
+		err = s.compareFile(&src, force)
 	}
 	if err != nil {
 		return 0, err
 	}
 	if clonable {
-		s.spared = spared + time.Since(begun)
+		s.liveOnlyTime = spared + time.Since(begun)
 	}
+
+	// The stamp is recorded only if the file did not change while it was read.
 	after, err := s.tree.stat(f)
-	if err != nil && s.last {
-		return 0, s.failed(p, err)
+	if err != nil && s.isLast {
+		return 0, s.handleOpenError(p, err)
 	}
-	if err := s.undisturbed(p, before, after); err != nil {
+	if err := s.checkUnchanged(p, before, after); err != nil {
 		return 0, err
 	}
-	switch { // the ops are out, so the ledger must get the entry in any case
-	case err != nil || after.stamp() != before.stamp():
-		s.leave(p)
+	switch { // the ops are already sent, so the ledger must get the entry in any case
+	case err != nil || after.changeStamp() != before.changeStamp():
+		s.deferToLastPass(p)
 	case trusted:
-		e.Have = before.stamp()
+		e.Have = before.changeStamp()
 	default:
-		s.watch.leave(p.path)
+		s.watch.revisit(p.path)
 	}
 	e.ID = src.id
 	s.ledger.setInode(p, e, before.Ino)
 	return src.id, nil
 }
 
-func (s *scan) emitAll(list ...op) error {
+func (s *scanPass) emitAll(list ...op) error {
 	for _, o := range list {
 		if err := s.emit(o); err != nil {
 			return err
@@ -104,20 +113,20 @@ func (s *scan) emitAll(list ...op) error {
 	return nil
 }
 
-// prepare returns the attributes of a file that is about to be read, and reports whether each
-// later write will change its stamp.
+// statForRead returns the attributes of a file that is about to be read, and reports whether each later write will change
+// its stamp.
 //
-// A write to mapped memory changes the times only if its page is clean, so the pages are written out
-// first. That is left out in a pause, and for a file that has just changed: the next pass reads those
-// again. FICLONE waits for dirty pages, so they are always written out ahead of it.
-func (s *scan) prepare(f *os.File) (a attr, trusted bool, err error) {
+// A write to mapped memory changes the times only if its page is clean, so dirty pages are written out first. That step is
+// skipped during a pause, and for a file that has just changed: the next pass reads those files again. FICLONE waits for
+// dirty pages, so a file that may be cloned is written out even if it has just changed.
+func (s *scanPass) statForRead(f *os.File) (a attr, trusted bool, err error) {
 	begun, now := time.Now(), fileClock()
 	if a, err = s.tree.stat(f); err != nil {
 		return a, false, err
 	}
-	if !s.paused && !s.tree.volatile && (!s.tree.recent(a, now) || s.canClone && a.Size >= cloneSize) {
-		trusted = writeOut(int(f.Fd()))
-		s.spared += time.Since(begun)
+	if !s.paused && !s.tree.volatile && (!s.tree.changedRecently(a, now) || s.canClone && a.Size >= cloneSize) {
+		trusted = flushDirtyPages(int(f.Fd()))
+		s.liveOnlyTime += time.Since(begun)
 		a, err = s.tree.stat(f)
 	}
 	switch {
@@ -127,12 +136,12 @@ func (s *scan) prepare(f *os.File) (a attr, trusted bool, err error) {
 	case a.Size > maxSize:
 		err = unix.EFBIG
 	}
-	return a, trusted && !s.tree.recent(a, now), err
+	return a, trusted && !s.tree.changedRecently(a, now), err
 }
 
-// writeOut makes the pages of a file clean, and reports whether that worked. On overlayfs,
-// sync_file_range succeeds without reaching them. It is preferred elsewhere, as it waits for no journal.
-func writeOut(fd int) bool {
+// flushDirtyPages writes a file's dirty pages to disk, and reports whether that worked. It prefers sync_file_range, which waits for
+// no journal. On overlayfs that call succeeds without reaching the pages, so fdatasync is used there.
+func flushDirtyPages(fd int) bool {
 	var vol unix.Statfs_t
 	if unix.Fstatfs(fd, &vol) != nil || vol.Type == unix.OVERLAYFS_SUPER_MAGIC {
 		return unix.Fdatasync(fd) == nil
@@ -140,29 +149,31 @@ func writeOut(fd int) bool {
 	return unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER) == nil
 }
 
-// keeps reports whether the holder's entry is a file that may be written in place. Of the names
-// of one listed inode, only the first to ask may.
-func (s *scan) keeps(e held) bool {
+// claimForInPlaceWrite reports whether the holder's entry is a file that may be written in place. If several listed paths share an
+// inode on the holder, only the first caller gets that inode.
+func (s *scanPass) claimForInPlaceWrite(e ledgerRecord) bool {
 	if e.Kind != kindFile || e.Shared == 0 {
 		return e.Kind == kindFile
 	}
-	if s.ledger.get(bHeld, claimKey(e.Shared)) != nil {
+	if s.ledger.get(bHeld, inodeClaimKey(e.Shared)) != nil {
 		return false
 	}
-	s.ledger.set(claimKey(e.Shared), []byte{1})
+	s.ledger.set(inodeClaimKey(e.Shared), []byte{1})
 	return true
 }
 
-// compare emits the blocks of a file that differ, and its metadata if there are any or if force is set.
-func (s *scan) compare(src *source, force bool) error {
+// compareFile emits the blocks of a file that differ from the holder's. It also emits the file's metadata, if a block
+// differs or force is set.
+func (s *scanPass) compareFile(src *sourceFile, force bool) error {
 	if force || src.fresh {
-		if err := s.emitFor(src); err != nil {
+		if err := s.emitFileOps(src); err != nil {
 			return err
 		}
 	}
+
 	for chunk := int64(0); ; chunk++ {
 		stored, old := s.ledger.nextSums(src.id, chunk)
-		if chunk = min(stored, nextChunk(src.File, chunk, src.size)); chunk == noChunk {
+		if chunk = min(stored, nextDataChunk(src.File, chunk, src.size)); chunk == noChunk {
 			break
 		}
 		if chunk != stored {
@@ -172,16 +183,17 @@ func (s *scan) compare(src *source, force bool) error {
 			return err
 		}
 	}
-	if !src.open {
+
+	if !src.opened {
 		return nil
 	}
-	return s.emit(src.close)
+	return s.emit(src.closeOp)
 }
 
-// emitFor emits ops for a file, after its opFile.
-func (s *scan) emitFor(src *source, list ...op) error {
-	if !src.open {
-		src.open = true
+// emitFileOps emits ops for a file, preceded by the file's opFile if that was not emitted yet.
+func (s *scanPass) emitFileOps(src *sourceFile, list ...op) error {
+	if !src.opened {
+		src.opened = true
 		if err := s.emit(op{Kind: opFile, Path: []byte(src.path), N: src.size, Fresh: src.fresh}); err != nil {
 			return err
 		}
@@ -191,48 +203,50 @@ func (s *scan) emitFor(src *source, list ...op) error {
 
 // compareChunk finds the differing blocks on several cores. It reads those again to emit them, and
 // records the sums of exactly the bytes that it emits.
-func (s *scan) compareChunk(src *source, chunk int64, old []byte) (err error) {
-	n := blocksOf(chunk, src.size)
+func (s *scanPass) compareChunk(src *sourceFile, chunk int64, old []byte) (err error) {
+	n := blocksInChunk(chunk, src.size)
 	sums, known := make([]byte, n*sumSize), old != nil && n > runBlocks
 	if known {
-		if sums, err = s.hasher.chunk(s.ctx, src.File, chunk, src.size); err != nil {
+		if sums, err = s.hasher.hashChunk(s.ctx, src.File, chunk, src.size); err != nil {
 			return &fs.PathError{Op: "read", Path: src.path, Err: err}
 		}
 	}
+
 	for i := range n {
 		if known && sumAt(sums, i) == sumAt(old, i) {
 			continue
 		}
 		off := chunk*chunkSize + i*blockSize
-		data, sum, err := s.hasher.block(0, src.File, off, src.size)
+		data, sum, err := s.hasher.hashBlock(0, src.File, off, src.size)
 		if err != nil {
 			return &fs.PathError{Op: "read", Path: src.path, Err: errors.Unwrap(err)}
 		}
 		switch copy(sums[i*sumSize:], sum[:]); sum {
 		case sumAt(old, i):
 		case [sumSize]byte{}:
-			err = s.emitFor(src, op{Kind: opHole, Off: off, N: int64(len(data))})
+			err = s.emitFileOps(src, op{Kind: opHole, Off: off, N: int64(len(data))})
 		default:
-			err = s.emitFor(src, op{Kind: opData, Off: off, N: int64(len(data)), data: data})
+			err = s.emitFileOps(src, op{Kind: opData, Off: off, N: int64(len(data)), data: data})
 		}
 		if err == nil {
-			err = s.check()
+			err = s.checkProgress()
 		}
 		if err != nil {
 			return err
 		}
 	}
+
 	s.ledger.setSums(src.id, chunk, sums)
-	s.advance(s.bytes + min((chunk+1)*chunkSize, src.size))
-	return s.check()
+	s.advanceProgress(s.bytes + min((chunk+1)*chunkSize, src.size))
+	return s.checkProgress()
 }
 
-// clone keeps the present content of a file for compareClones, and reports whether that worked.
-func (s *scan) clone(src source) bool {
+// tryClone snapshots the content of a file with FICLONE for compareClones, and reports whether that worked.
+func (s *scanPass) tryClone(src sourceFile) bool {
 	if len(s.clones) == maxClones {
 		return false
 	}
-	f, err := scratch(s.cfg.Work)
+	f, err := createUnlinked(s.cfg.Work)
 	if err != nil {
 		return false
 	}
@@ -245,17 +259,17 @@ func (s *scan) clone(src source) bool {
 	return true
 }
 
-func (s *scan) compareClones() error {
+func (s *scanPass) compareClones() error {
 	for i := range s.clones {
-		if err := s.compare(&s.clones[i], false); err != nil {
+		if err := s.compareFile(&s.clones[i], false); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// scratch returns a file in dir that has no name.
-func scratch(dir string) (*os.File, error) {
+// createUnlinked creates a temporary file in dir and removes its name.
+func createUnlinked(dir string) (*os.File, error) {
 	f, err := os.CreateTemp(dir, "scratch")
 	if err != nil {
 		return nil, err
@@ -267,14 +281,14 @@ func scratch(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// clones reports whether the file system of dir has FICLONE.
-func clones(dir string) bool {
-	a, err := scratch(dir)
+// supportsClone reports whether the file system of dir supports FICLONE.
+func supportsClone(dir string) bool {
+	a, err := createUnlinked(dir)
 	if err != nil {
 		return false
 	}
 	defer a.Close()
-	b, err := scratch(dir)
+	b, err := createUnlinked(dir)
 	if err != nil {
 		return false
 	}

@@ -32,12 +32,12 @@ func FuzzJournal(f *testing.F) {
 		a, err := newApplier(filepath.Join(dir, Data), Owner{})
 		must(t, err)
 		defer a.close()
-		_ = readOps(bytes.NewReader(journal), a.early)
-		_ = readOps(bytes.NewReader(journal), a.late)
+		_ = readOps(bytes.NewReader(journal), a.applyContentOp)
+		_ = readOps(bytes.NewReader(journal), a.applyLinkOrDirMeta)
 		list, _ := os.ReadDir(top)
 		beside, _ := os.ReadDir(dir)
 		info, err := os.Stat(secret)
-		if b, _ := os.ReadFile(secret); err != nil || len(list) != 2 || len(beside) != 1 || string(b) != "kept" || links(info) != 1 {
+		if b, _ := os.ReadFile(secret); err != nil || len(list) != 2 || len(beside) != 1 || string(b) != "kept" || linkCount(info) != 1 {
 			t.Errorf("%v and %v are beside the tree; the secret is %q", list, beside, b)
 		}
 	})
@@ -56,12 +56,12 @@ func sealed(t testing.TB, b []byte) []byte {
 
 // Whatever a home answers, the holder either commits the round or keeps its tree.
 func FuzzRound(f *testing.F) {
-	result := op{Kind: opResult, Result: &outcome{Token: []byte("t"), Serial: 2}}
+	result := op{Kind: opResult, Result: &roundResult{Token: []byte("t"), Serial: 2}}
 	first := stream(f, op{Kind: opDir, Path: []byte("dir")}, op{Kind: opFile, Path: []byte("dir/db"), N: 4, Fresh: true}, op{Kind: opData, N: 4, data: []byte("rows")},
-		op{Kind: opClose, Attr: attr{Mode: 0o600}}, op{Kind: opResult, Result: &outcome{Token: []byte("s"), Serial: 1}})
+		op{Kind: opClose, Attr: attr{Mode: 0o600}}, op{Kind: opResult, Result: &roundResult{Token: []byte("s"), Serial: 1}})
 	f.Add(first, true)
 	f.Add(stream(f, op{Kind: opProgress, Off: 1, N: 2}, op{Kind: opLink, Path: []byte("l"), Target: []byte("dir/db")}, result), true)
-	f.Add(stream(f, op{Kind: opRemove, Path: []byte("dir")}, op{Kind: opFail, Fail: &failure{Why: "no"}}), true)
+	f.Add(stream(f, op{Kind: opRemove, Path: []byte("dir")}, op{Kind: opFail, Fail: &wireError{Why: "no"}}), true)
 	f.Add(stream(f, op{Kind: opFile, Path: []byte("missing")}, op{Kind: opClose}, result), true)
 	f.Add(first[:len(first)/2], false)
 	f.Fuzz(func(t *testing.T, answer []byte, seal bool) {
@@ -73,9 +73,9 @@ func FuzzRound(f *testing.F) {
 		defer m.Close()
 		_, err = m.Round(t.Context(), answering(http.StatusOK, first))
 		must(t, err)
-		state, old := m.state.Load(), describe(t, m.tree())
+		state, old := m.state.Load(), describe(t, m.treeDir())
 		if _, err := m.Round(t.Context(), answering(http.StatusOK, answer)); m.state.Load() == state {
-			if equal(t, old, describe(t, m.tree())); err == nil {
+			if equal(t, old, describe(t, m.treeDir())); err == nil {
 				t.Error("a round without an error has left the old state")
 			}
 		}
@@ -87,13 +87,13 @@ func FuzzMirrorRequest(f *testing.F) {
 	dir := f.TempDir()
 	must(f, os.MkdirAll(filepath.Join(dir, "tree/dir"), 0o755), os.WriteFile(filepath.Join(dir, "tree/dir/file"), []byte("data"), 0o644),
 		os.WriteFile(filepath.Join(dir, "secret"), []byte("outside of the tree"), 0o644), os.Symlink("..", filepath.Join(dir, "tree/out")))
-	ask := op{Kind: opHello, Hello: &hello{Token: []byte("t"), Key: make([]byte, keySize), Volumes: [][]byte{[]byte("dir"), []byte("out")}}}
-	listed := func(name string, k kind) op {
+	ask := op{Kind: opHello, Hello: &helloMessage{Token: []byte("t"), Key: make([]byte, keySize), Volumes: [][]byte{[]byte("dir"), []byte("out")}}}
+	listed := func(name string, k entryKind) op {
 		return op{Kind: opListed, Path: []byte(name), Attr: attr{Kind: k, Ino: 7}}
 	}
 	f.Add(stream(f, ask, listed("dir", kindDir), listed("dir/file", kindFile), op{Kind: opSums, Off: maxSize / chunkSize, Sums: noise(sumSize, 1)}), true)
 	f.Add(stream(f, ask, listed("out", kindDir), listed("out/secret", kindFile)), true)
-	f.Add(stream(f, op{Kind: opHello, Hello: &hello{Token: []byte("t")}}), true)
+	f.Add(stream(f, op{Kind: opHello, Hello: &helloMessage{Token: []byte("t")}}), true)
 	f.Add(stream(f, ask, ask), false)
 	f.Fuzz(func(t *testing.T, body []byte, seal bool) {
 		if seal {

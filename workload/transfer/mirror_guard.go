@@ -14,18 +14,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// guard keeps a round from emptying a volume that has files in the mirror.
-type guard struct {
-	emptied bool // the latest pass found the volume empty, and left it out
-	changed bool // a pass has sent ops for it
+// volumeGuard tracks a volume that has files in the mirror, so that a round does not empty the volume there.
+type volumeGuard struct {
+	emptied bool // the latest pass found the volume empty, and skipped it
+	changed bool // a pass has sent ops for the volume
 }
 
-// guardVolumes gives each volume with files in the mirror a guard.
+// guardVolumes creates a volumeGuard for each volume with files in the mirror. It fails early if an emptied volume cannot be
+// skipped.
 func (r *round) guardVolumes() error {
-	r.guarded = map[string]*guard{}
+	r.guarded = map[string]*volumeGuard{}
 	for _, v := range r.hello.Volumes {
-		if v := string(v); r.ledger.filled(v) {
-			if r.guarded[v] = new(guard); r.empty(v) && !r.mayLeaveOut() { // no need to pause
+		if v := string(v); r.ledger.hasEntries(v) {
+			if r.guarded[v] = new(volumeGuard); r.isEmptyDir(v) && !r.maySkipEmptiedVolumes() { // no need to pause
 				return &EmptiedError{Volume: v}
 			}
 		}
@@ -33,53 +34,54 @@ func (r *round) guardVolumes() error {
 	return nil
 }
 
-// mayLeaveOut reports whether a round without the emptied volumes is of use to the holder.
-func (r *round) mayLeaveOut() bool {
-	return r.hello.Partial && (r.capture.MayBeEmpty || slices.ContainsFunc(r.hello.Volumes, func(v []byte) bool { return !r.empty(string(v)) }))
+// maySkipEmptiedVolumes reports whether the holder accepts a round that skips the emptied volumes, and whether such a round is
+// useful.
+func (r *round) maySkipEmptiedVolumes() bool {
+	return r.hello.Partial && (r.capture.MayBeEmpty || slices.ContainsFunc(r.hello.Volumes, func(v []byte) bool { return !r.isEmptyDir(string(v)) }))
 }
 
 // visitVolume visits the top of a guarded volume.
-func (s *scan) visitVolume(p place, g *guard) error {
-	if g.emptied = s.empty(p.path); g.emptied {
-		s.watch.leave(p.path)
+func (s *scanPass) visitVolume(p scanEntry, g *volumeGuard) error {
+	if g.emptied = s.isEmptyDir(p.path); g.emptied {
+		s.watch.revisit(p.path)
 		return nil
 	}
-	if !s.last && slices.Contains(s.draining, p.path) { // or a busy spool could fail each round
-		s.leave(p)
+	if !s.isLast && slices.Contains(s.emptiedMidRound, p.path) { // otherwise a busy spool directory could fail each round
+		s.deferToLastPass(p)
 		return nil
 	}
-	ops := s.ops
+	ops := s.opCount
 	err := s.visitEntry(p)
-	g.changed = g.changed || s.ops > ops
+	g.changed = g.changed || s.opCount > ops
 	return err
 }
 
-// emptiedVolumes returns the volumes that the round has left out. It fails if the mirror would get a part of
-// the emptying of one.
+// emptiedVolumes returns the emptied volumes that the round has skipped, separated by spaces. It fails if the round has
+// already sent part of a volume's emptying.
 func (r *round) emptiedVolumes() (string, error) {
 	var list []string
 	for _, v := range slices.Sorted(maps.Keys(r.guarded)) {
 		g := r.guarded[v]
-		switch torn := g.emptied && g.changed || !r.ledger.filled(v) && r.ledger.err == nil; {
+		switch torn := g.emptied && g.changed || !r.ledger.hasEntries(v) && r.ledger.err == nil; {
 		case !torn && !g.emptied:
-		case !r.mayLeaveOut():
+		case !r.maySkipEmptiedVolumes():
 			return "", &EmptiedError{Volume: v}
 		case torn:
-			r.draining = append(r.draining, v)
+			r.emptiedMidRound = append(r.emptiedMidRound, v)
 			return "", fmt.Errorf("the volume %q was emptied during the round", v)
 		default:
 			list = append(list, v)
 		}
 	}
-	r.draining = nil
+	r.emptiedMidRound = nil
 	return strings.Join(list, " "), nil
 }
 
-// empty reports whether a directory of the tree is empty or missing.
-func (r *round) empty(name string) bool {
+// isEmptyDir reports whether a directory of the tree is empty or missing.
+func (r *round) isEmptyDir(name string) bool {
 	dir, err := r.tree.root.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
-		return gone(err)
+		return isGone(err)
 	}
 	defer dir.Close()
 	_, err = dir.Readdirnames(1)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"path"
@@ -18,41 +19,41 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// intake is one request of a round at the holder.
-type intake struct {
+// mirrorRoundReceiver is the holder's side of one round: it sends the request, and stores and commits the ops that come back.
+type mirrorRoundReceiver struct {
 	*Mirror
-	last *stored // nil: there is no whole state to protect
-	next stored
-	list bool // the request lists the tree
+	last        *savedState // nil: there is no whole state to protect
+	next        savedState
+	sendListing bool // the request lists the tree
 
-	dir     *os.File // MirrorConfig.Dir
-	direct  *applier // writes into the tree if last is nil
-	journal *os.File // nil until the first op
+	dir     *os.File   // MirrorConfig.Dir
+	direct  *opApplier // writes into the tree if last is nil
+	journal *os.File   // nil until the first op
 	out     *opWriter
 
-	listed    int64 // bytes of the listed files
-	announced bool  // the first opProgress has come
-	need      int64 // bytes that applying the journal may take
-	entries   int64 // inodes that it may take
-	largest   int64 // size of a file
-	unchecked int64 // bytes written since the last look at the room
+	listedBytes     int64 // bytes of the listed files
+	announced       bool  // the first opProgress has come
+	neededBytes     int64 // bytes that applying the journal may take
+	neededInodes    int64 // inodes that applying the journal may take
+	largestFile     int64 // size of the largest file in the journal
+	untilSpaceCheck int64 // bytes that may still be written before the next check of the free space
 }
 
-// begin finishes earlier work, and finds out what the round starts from.
-func (in *intake) begin(ctx context.Context) error {
+// begin applies queued journals and determines the state from which the round starts. It waits for readers if necessary.
+func (in *mirrorRoundReceiver) begin(ctx context.Context) error {
 	for {
-		if err := in.disk.take(ctx); err != nil {
+		if err := in.diskLock.lock(ctx); err != nil {
 			return err
 		}
 		ready, err := in.prepare(ctx)
-		in.disk.give()
+		in.diskLock.unlock()
 		if ready || err != nil {
 			return err
 		}
-		if awake := in.resting(); awake != nil {
+		if awake := in.readersDone(); awake != nil {
 			select {
 			case <-awake:
 			case <-ctx.Done():
@@ -61,41 +62,44 @@ func (in *intake) begin(ctx context.Context) error {
 	}
 }
 
-// prepare reports false if the tree is to be listed and lags behind the state.
-func (in *intake) prepare(ctx context.Context) (ready bool, err error) {
-	if err := in.settle(ctx); err != nil {
+// prepare sets up the directory and the starting state. It reports false if the round must list the tree, but queued
+// journals cannot be applied yet.
+func (in *mirrorRoundReceiver) prepare(ctx context.Context) (ready bool, err error) {
+	if err := in.applyQueuedJournals(ctx); err != nil {
 		return false, err
 	}
+
 	in.last = in.state.Load()
-	list := in.list || in.last == nil || in.last.Owner != in.next.Owner
-	if list && len(in.queue) > 0 {
+	list := in.sendListing || in.last == nil || in.last.Owner != in.next.Owner
+	if list && len(in.queuedJournals) > 0 {
 		return false, nil
 	}
-	in.list = list
+	in.sendListing = list
+
 	if in.last != nil {
 		in.next.Tree, in.next.Journal = in.last.Tree, in.last.Journal
 	} else if err := in.makeTree(); err != nil {
-		return false, in.explain("make the mirror", err)
+		return false, in.wrapDiskError("make the mirror", err)
 	}
 	if in.dir, err = os.Open(in.cfg.Dir); err == nil {
-		err = in.tidy()
+		err = in.removeUncommitted()
 	}
-	return true, in.explain("open the mirror", err)
+	return true, in.wrapDiskError("open the mirror", err)
 }
 
-func (in *intake) makeTree() (err error) {
-	if in.unsure { // an old state must not come back over the tree
-		if err := in.save(nil); err != nil {
+func (in *mirrorRoundReceiver) makeTree() (err error) {
+	if in.stateFileUncertain { // the state file of an earlier tree must not reappear and describe this one
+		if err := in.saveState(nil); err != nil {
 			return err
 		}
 	}
-	if err := os.MkdirAll(in.tree(), 0o700); err != nil {
+	if err := os.MkdirAll(in.treeDir(), 0o700); err != nil {
 		return err
 	}
-	if in.next.Tree, err = identify(in.tree()); err != nil {
+	if in.next.Tree, err = identifyDir(in.treeDir()); err != nil {
 		return err
 	}
-	a, err := newApplier(in.tree(), in.next.Owner)
+	a, err := newApplier(in.treeDir(), in.next.Owner)
 	if err == nil {
 		in.direct = a
 	}
@@ -103,7 +107,7 @@ func (in *intake) makeTree() (err error) {
 }
 
 // close removes the journal if it was not committed.
-func (in *intake) close() {
+func (in *mirrorRoundReceiver) close() {
 	if in.direct != nil {
 		in.direct.close()
 	}
@@ -112,21 +116,22 @@ func (in *intake) close() {
 	}
 	if in.journal != nil {
 		in.journal.Close()
-		in.disk <- struct{}{}
-		defer in.disk.give()
-		_ = in.tidy() // the next round tries again
+		in.diskLock <- struct{}{}
+		defer in.diskLock.unlock()
+		_ = in.removeUncommitted() // the next round tries again
 	}
 }
 
-// receive asks for a round and takes all of its ops.
-func (in *intake) receive(ctx context.Context, cfg RoundConfig) (err error) {
-	h := &hello{Stall: in.cfg.Stall, Partial: true}
+// receive requests a round from the home and handles all ops of the response.
+func (in *mirrorRoundReceiver) receive(ctx context.Context, cfg RoundConfig) (err error) {
+	h := &helloMessage{Stall: in.cfg.Stall, Partial: true}
 	if in.last != nil {
 		h.Token = in.last.Outcome.Token
 		for _, v := range cfg.Volumes {
 			h.Volumes = append(h.Volumes, []byte(path.Clean(filepath.ToSlash(v))))
 		}
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	watch := time.AfterFunc(in.cfg.Stall, func() { cancel(errStalled) })
 	var listing sync.WaitGroup
@@ -138,16 +143,18 @@ func (in *intake) receive(ctx context.Context, cfg RoundConfig) (err error) {
 		listing.Wait()
 		watch.Stop()
 	}()
+
+	// A listing can be large, so it is streamed while it is being made.
 	var body io.Reader
-	if in.list {
+	if in.sendListing {
 		r, w := io.Pipe()
 		defer r.Close()
 		body = r
-		l := &lister{ctx: ctx, out: newOpWriter(w), tick: func() { watch.Reset(in.cfg.Stall) }}
+		l := &treeLister{ctx: ctx, out: newOpWriter(w), tick: func() { watch.Reset(in.cfg.Stall) }}
 		listing.Go(func() {
-			err := l.run(in.tree(), h)
-			if in.listed = l.bytes; err != nil && !errors.Is(err, io.ErrClosedPipe) {
-				cancel(in.explain("list the mirror", err))
+			err := l.run(in.treeDir(), h)
+			if in.listedBytes = l.bytes; err != nil && !errors.Is(err, io.ErrClosedPipe) {
+				cancel(in.wrapDiskError("list the mirror", err))
 			}
 			w.CloseWithError(err)
 		})
@@ -159,15 +166,17 @@ func (in *intake) receive(ctx context.Context, cfg RoundConfig) (err error) {
 		}
 		body = &b
 	}
-	resp, err := in.post(ctx, cfg, body)
+
+	resp, err := postToSourceHost(ctx, cfg, in.last, http.Header{}, body)
 	if err != nil {
 		return err
 	}
 	defer resp.Close()
 	listing.Wait()
-	answer := &watched{resp, watch, in.cfg.Stall}
+
+	answer := &stallReader{resp, watch, in.cfg.Stall}
 	var failed error
-	err = readOps(answer, func(o op) error { failed = in.take(o); return failed })
+	err = readOps(answer, func(o op) error { failed = in.handleOp(o); return failed })
 	if err == nil && in.next.Outcome.Token == nil {
 		err = errMalformed
 	}
@@ -180,26 +189,31 @@ func (in *intake) receive(ctx context.Context, cfg RoundConfig) (err error) {
 	return err
 }
 
-// post returns the body of a successful answer.
-func (in *intake) post(ctx context.Context, cfg RoundConfig, body io.Reader) (io.ReadCloser, error) {
+// postToSourceHost posts a request to the home and returns the body of a successful response. last is the holder's whole state, or
+// nil.
+func postToSourceHost(ctx context.Context, cfg RoundConfig, last *savedState, header http.Header, body io.Reader) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, cfg.URL, body)
 	if err != nil {
 		return nil, err
 	}
+	req.Header = header
+	maps.Copy(req.Header, cfg.Header)
 	req.Header.Set("Content-Type", "application/octet-stream")
-	if in.last != nil {
-		req.Header.Set(HeaderLabel, in.last.Outcome.Label)
+	if last != nil {
+		req.Header.Set(HeaderLabel, last.Outcome.Label)
 	}
+
 	resp, err := cfg.Client.Do(req)
 	if err != nil {
 		return nil, err
 	}
-	if resp.StatusCode == http.StatusOK && in.last != nil && cfg.Accept != nil {
-		err = cfg.Accept(in.last.public(), resp.Header.Get(HeaderLabel))
+	if resp.StatusCode == http.StatusOK && last != nil && cfg.Accept != nil {
+		err = cfg.Accept(last.toMirrorState(), resp.Header.Get(HeaderLabel))
 	}
 	if resp.StatusCode == http.StatusOK && err == nil {
 		return resp.Body, nil
 	}
+
 	defer resp.Body.Close()
 	switch resp.StatusCode {
 	case http.StatusOK:
@@ -213,23 +227,23 @@ func (in *intake) post(ctx context.Context, cfg RoundConfig, body io.Reader) (io
 	return nil, fmt.Errorf("the other host answers %s: %s", resp.Status, strings.TrimSpace(string(text)))
 }
 
-// watched runs a timer during each read.
-type watched struct {
+// stallReader runs a stall timer while each read is blocked.
+type stallReader struct {
 	r     io.Reader
 	timer *time.Timer
 	limit time.Duration
 }
 
-func (w *watched) Read(p []byte) (int, error) {
+func (w *stallReader) Read(p []byte) (int, error) {
 	w.timer.Reset(w.limit)
 	defer w.timer.Stop()
 	return w.r.Read(p)
 }
 
-// entryRoom is the room on the disk that one op is taken to need beside its data.
-const entryRoom = 4 << 10
+// opOverhead is the disk space that one op is assumed to need in addition to its data.
+const opOverhead = 4 << 10
 
-func (in *intake) take(o op) error {
+func (in *mirrorRoundReceiver) handleOp(o op) error {
 	switch {
 	case o.Kind == opFail:
 		return o.Fail.err()
@@ -241,40 +255,45 @@ func (in *intake) take(o op) error {
 		in.progress.done.Store(o.Off)
 		if first := !in.announced; first && in.direct != nil {
 			in.announced = true
-			return in.room(max(o.N-in.listed, 0))
+			return in.checkFreeSpace(max(o.N-in.listedBytes, 0))
 		}
 		return nil
-	case !o.changes():
+	case !o.changesTree():
 		return fmt.Errorf("receive a round: %w", errMalformed)
 	}
+
 	size := int64(len(o.data))
 	in.next.Received += size
-	if in.unchecked -= size + entryRoom; in.unchecked < 0 {
-		in.unchecked = min(in.cfg.Reserve/4, 4<<20)
-		if err := in.room(size); err != nil {
+	if in.untilSpaceCheck -= size + opOverhead; in.untilSpaceCheck < 0 {
+		in.untilSpaceCheck = min(in.cfg.Reserve/4, 4<<20)
+		if err := in.checkFreeSpace(size); err != nil {
 			return err
 		}
 	}
-	if in.direct != nil && !o.late() {
-		return in.wrote(in.direct.early(o))
+
+	// Without a whole state to protect, content goes straight into the tree.
+	if in.direct != nil && !o.isLinkOrDirMeta() {
+		return in.wrapWriteError(in.direct.applyContentOp(o))
 	}
+
+	// Estimate the bytes and inodes that applying the journal will need.
 	if o.Kind == opFile {
-		in.largest = max(in.largest, o.N)
+		in.largestFile = max(in.largestFile, o.N)
 	}
 	if o.Fresh || o.Kind == opDir || o.Kind == opSymlink {
-		in.entries++
+		in.neededInodes++
 	}
 	if o.Kind != opClose && o.Kind != opDirMeta && o.Kind != opRemove || o.Xattrs != nil {
-		in.need += size + entryRoom
+		in.neededBytes += size + opOverhead
 	}
-	return in.wrote(in.log(o))
+	return in.wrapWriteError(in.appendToJournal(o))
 }
 
-// log appends an op to the journal.
-func (in *intake) log(o op) (err error) {
+// appendToJournal appends an op to the journal.
+func (in *mirrorRoundReceiver) appendToJournal(o op) (err error) {
 	if in.journal == nil {
 		in.next.Journal++
-		if in.journal, err = os.OpenFile(in.file(journalFile, in.next.Journal), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
+		if in.journal, err = os.OpenFile(in.journalPath(journalFile, in.next.Journal), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
 			return err
 		}
 		in.out = newOpWriter(in.journal)
@@ -282,78 +301,84 @@ func (in *intake) log(o op) (err error) {
 	return in.out.send(o)
 }
 
-// room fails unless the disk can take more bytes, the applying of the journal, and the reserve.
-func (in *intake) room(more int64) error {
-	free, inodes, err := freeRoom(in.dir)
-	switch need := more + in.need + in.cfg.Reserve; {
+// checkFreeSpace fails unless the disk can hold more bytes, in addition to the space for applying the journal and the
+// reserve.
+func (in *mirrorRoundReceiver) checkFreeSpace(more int64) error {
+	free, inodes, err := freeSpace(in.dir)
+	switch need := more + in.neededBytes + in.cfg.Reserve; {
 	case err != nil:
-		return in.explain("look for room", err)
+		return in.wrapDiskError("look for room", err)
 	case need > free:
 		return &RoomError{Dir: in.cfg.Dir, Need: need, Free: free}
-	case in.entries > inodes:
-		return fmt.Errorf("no room on the disk of %s: %d inodes are needed and %d are free", in.cfg.Dir, in.entries, inodes)
+	case in.neededInodes > inodes:
+		return fmt.Errorf("no room on the disk of %s: %d inodes are needed and %d are free", in.cfg.Dir, in.neededInodes, inodes)
 	}
 	return nil
 }
 
-// wrote explains the error of a write, if there is one.
-func (in *intake) wrote(err error) error {
+// wrapWriteError turns the error of a write into a RoomError if the disk is full, and otherwise adds context. It returns nil
+// for nil.
+func (in *mirrorRoundReceiver) wrapWriteError(err error) error {
 	if errors.Is(err, unix.ENOSPC) {
-		if full := in.room(2 * blockSize); full != nil {
+		if full := in.checkFreeSpace(2 * blockSize); full != nil {
 			return full
 		}
 	}
-	return in.explain("write", err)
+	return in.wrapDiskError("write", err)
 }
 
-// commit makes the new state durable, and applies its journal unless the tree rests.
-func (in *intake) commit(ctx context.Context) error {
+// commit makes the new state durable, and applies its journal to the files. While a backup reads those files
+// (Mirror.Rest), the journal waits.
+func (in *mirrorRoundReceiver) commit(ctx context.Context) error {
 	if in.journal != nil {
-		if err := in.wrote(in.log(op{Kind: opEnd})); err != nil {
+		if err := in.wrapWriteError(in.appendToJournal(op{Kind: opEnd})); err != nil {
 			return err
 		}
-		if err := in.room(0); err != nil {
+		if err := in.checkFreeSpace(0); err != nil {
 			return err
 		}
-		if err := in.wrote(errors.Join(in.reserve(), in.do("flush journal", in.journal.Sync), durable.SyncDir(in.cfg.Dir))); err != nil {
+		if err := in.wrapWriteError(errors.Join(in.reserveSpace(), in.runStep("flush journal", in.journal.Sync), durable.SyncDir(in.cfg.Dir))); err != nil {
 			return err
 		}
 	}
 	if in.direct != nil {
-		if err := in.wrote(in.do("flush tree", func() error { return unix.Syncfs(int(in.dir.Fd())) })); err != nil {
+		if err := in.wrapWriteError(in.runStep("flush tree", func() error { return unix.Syncfs(int(in.dir.Fd())) })); err != nil {
 			return err
 		}
 	}
-	if err := in.disk.take(ctx); err != nil {
+
+	// Replacing the state file is the commit point.
+	if err := in.diskLock.lock(ctx); err != nil {
 		return err
 	}
-	defer in.disk.give()
+	defer in.diskLock.unlock()
 	if in.state.Load() != in.last {
-		return in.explain("commit a round", errBroken)
+		return in.wrapDiskError("commit a round", errBroken)
 	}
-	if err := in.wrote(in.do("commit", func() error { return in.save(&in.next) })); err != nil {
+	if err := in.wrapWriteError(in.runStep("commit", func() error { return in.saveState(&in.next) })); err != nil {
 		return err
 	}
+
 	if in.journal != nil {
-		in.queue, in.intact = append(in.queue, in.next.Journal), in.next.Journal
+		in.queuedJournals, in.freshJournal = append(in.queuedJournals, in.next.Journal), in.next.Journal
 		in.journal.Close()
 		in.journal = nil
 	}
-	return in.settle(ctx)
+	return in.applyQueuedJournals(ctx)
 }
 
-// reserve makes sure that the journal can be applied: the file system must allow its largest
-// file, and a file takes the room until then.
-func (in *intake) reserve() error {
-	f, err := os.OpenFile(in.file(roomFile, in.next.Journal), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+// reserveSpace makes sure that the journal can be applied. It checks that the file system allows the largest file, and
+// allocates a placeholder file of the size that applying needs.
+func (in *mirrorRoundReceiver) reserveSpace() error {
+	f, err := os.OpenFile(in.journalPath(reserveFile, in.next.Journal), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	if err := errors.Join(f.Truncate(in.largest), f.Truncate(0)); err != nil || in.need == 0 {
+	if err := errors.Join(f.Truncate(in.largestFile), f.Truncate(0)); err != nil || in.neededBytes == 0 {
 		return err
 	}
-	if err := unix.Fallocate(int(f.Fd()), 0, 0, in.need); !errors.Is(err, unix.EOPNOTSUPP) {
+	if err := unix.Fallocate(int(f.Fd()), 0, 0, in.neededBytes); !errors.Is(err, unix.EOPNOTSUPP) {
 		return err
 	}
 	return nil

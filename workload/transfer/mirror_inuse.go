@@ -13,16 +13,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// processCost is the cost of looking at a process, in entries of a tree.
+// processCost is the cost of inspecting one process in /proc, expressed as a number of tree entries to visit.
 const processCost = 20
 
-var errInUse = errors.New("the files in use are not known")
+var errOpenFilesUnknown = errors.New("the files in use are not known")
 
-// inUse calls f with the inode numbers of the files that paused processes have open or share in memory,
-// on any file system. It gives up if that costs more than a look at so many entries of a tree.
-func inUse(pids []int, budget int, f func(ino uint64)) error {
+// eachInodeInUse calls f with the inode numbers of the files that paused processes have open or mapped as shared, on any
+// file system. It gives up if that costs more than visiting budget entries of a tree.
+func eachInodeInUse(pids []int, budget int, f func(ino uint64)) error {
 	if budget -= len(pids) * processCost; pids == nil || budget < 0 {
-		return errInUse
+		return errOpenFilesUnknown
 	}
 	for _, pid := range pids {
 		dir, maps, err := liveThread(pid)
@@ -32,18 +32,18 @@ func inUse(pids []int, budget int, f func(ino uint64)) error {
 		if dir == "" {
 			continue
 		}
-		if err := sharedMaps(maps, f); err != nil {
+		if err := eachSharedMapping(maps, f); err != nil {
 			return err
 		}
-		if err := openFiles(dir+"/fd", &budget, f); err != nil {
+		if err := eachOpenFile(dir+"/fd", &budget, f); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// liveThread returns the directory in /proc and the maps of a thread: the first one may have ended.
-// It returns no directory for a process that has ended, and so has closed its files.
+// liveThread returns the /proc directory and the memory maps of a running thread of a process, whose main thread may have
+// exited. It returns no directory for a process that has exited, and so has closed its files.
 func liveThread(pid int) (dir string, maps []byte, err error) {
 	tasks := "/proc/" + strconv.Itoa(pid) + "/task/"
 	dir = tasks + strconv.Itoa(pid)
@@ -59,15 +59,16 @@ func liveThread(pid int) (dir string, maps []byte, err error) {
 	if st, err := program.ReadStat(pid); err == nil && st.State == 'Z' && len(threads) == 1 || errors.Is(unix.Kill(pid, 0), unix.ESRCH) {
 		return "", nil, nil
 	}
-	return "", nil, errInUse
+	return "", nil, errOpenFilesUnknown
 }
 
-// sharedMaps includes read-only maps, which may have been writable.
-func sharedMaps(maps []byte, f func(ino uint64)) error {
+// eachSharedMapping calls f with the inode of each shared mapping. That includes read-only mappings, which may have been
+// writable.
+func eachSharedMapping(maps []byte, f func(ino uint64)) error {
 	for line := range bytes.Lines(maps) {
 		fields := bytes.Fields(line) // range, rights, offset, device, inode
 		if len(fields) < 5 {
-			return errInUse
+			return errOpenFilesUnknown
 		}
 		if bytes.HasSuffix(fields[1], []byte("s")) {
 			ino, err := strconv.ParseUint(string(fields[4]), 10, 64)
@@ -80,7 +81,7 @@ func sharedMaps(maps []byte, f func(ino uint64)) error {
 	return nil
 }
 
-func openFiles(fds string, budget *int, f func(ino uint64)) error {
+func eachOpenFile(fds string, budget *int, f func(ino uint64)) error {
 	dir, err := os.Open(fds)
 	if err != nil {
 		return err
@@ -88,9 +89,9 @@ func openFiles(fds string, budget *int, f func(ino uint64)) error {
 	defer dir.Close()
 	return eachName(dir, func(name string) error {
 		if *budget--; *budget < 0 {
-			return errInUse
+			return errOpenFilesUnknown
 		}
-		var st unix.Statx_t // which waits for no server
+		var st unix.Statx_t // statx with DONT_SYNC does not wait for a network file server
 		err := unix.Statx(int(dir.Fd()), name, unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE|unix.STATX_INO, &st)
 		if err == nil && st.Mode&unix.S_IFMT == unix.S_IFREG {
 			f(st.Ino)

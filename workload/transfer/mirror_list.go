@@ -15,79 +15,97 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lister writes a request with the listing and the sums of the holder's tree.
-type lister struct {
+// treeLister writes the body of a round's request: a listing of the holder's tree with the checksums of its files.
+type treeLister struct {
 	ctx    context.Context //nolint:containedctx // of the one request
 	out    *opWriter
 	tick   func() // called on each progress
-	hasher *hasher
+	hasher *blockHasher
 	bytes  int64 // of the files, on the disk
 }
 
-func (l *lister) run(dir string, h *hello) error {
+func (l *treeLister) run(dir string, h *helloMessage) error {
 	h.Key = make([]byte, keySize)
 	rand.Read(h.Key)
 	l.hasher = newHasher(h.Key, new(atomic.Int64))
+
 	top, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
 	defer top.Close()
+
 	if err := l.send(op{Kind: opHello, Hello: h}); err != nil {
 		return err
 	}
 	if err := l.out.out.flush(); err != nil { // so that a refusal comes before the work
 		return err
 	}
-	if err := l.directory(top, "."); err != nil {
+	if err := l.listDir(top, "."); err != nil {
 		return err
 	}
 	return l.send(op{Kind: opEnd})
 }
 
-func (l *lister) send(o op) error {
+func (l *treeLister) send(o op) error {
 	if l.tick(); l.ctx.Err() != nil {
 		return context.Cause(l.ctx)
 	}
 	return l.out.send(o)
 }
 
-func (l *lister) directory(dir *os.File, name string) error {
-	return eachName(dir, func(entry string) error { return l.entry(int(dir.Fd()), entry, path.Join(name, entry)) })
+func (l *treeLister) listDir(dir *os.File, name string) error {
+	return eachName(dir, func(entry string) error { return l.listEntry(int(dir.Fd()), entry, path.Join(name, entry)) })
 }
 
-// entry lists all but readable files and directories as kindOther, which the home replaces.
-func (l *lister) entry(dir int, name, full string) error {
+// listEntry lists one directory entry. Anything but a readable file or directory is listed as kindOther, which the home
+// replaces.
+func (l *treeLister) listEntry(dir int, name, full string) error {
 	var st unix.Stat_t
 	if err := unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 		return &fs.PathError{Op: "stat", Path: full, Err: err}
 	}
-	a, o := new(tree).attr(&st), op{Kind: opListed, Path: []byte(full), Attr: attr{Kind: kindOther}}
+	a, o := new(sourceTree).toAttr(&st), op{Kind: opListed, Path: []byte(full), Attr: attr{Kind: kindOther}}
 	if a.Kind != kindFile && a.Kind != kindDir {
 		return l.send(o)
 	}
+
 	f, err := openAt(dir, name, 0)
-	if errors.Is(err, fs.ErrPermission) {
+	if errors.Is(err, fs.ErrPermission) || isDiskDamage(err) {
 		return l.send(o)
 	}
 	if err != nil {
 		return &fs.PathError{Op: "open", Path: full, Err: err}
 	}
 	defer f.Close()
+
 	if o.Attr.Kind = a.Kind; a.Kind == kindFile && a.Links > 1 {
 		o.Attr.Ino = a.Ino
 	}
 	if err := l.send(o); err != nil {
 		return err
 	}
+
 	if a.Kind == kindDir {
-		return l.directory(f, full)
+		return l.listDir(f, full)
 	}
 	l.bytes += a.Used / int64(max(a.Links, 1))
-	for chunk := nextChunk(f, 0, a.Size); chunk != noChunk; chunk = nextChunk(f, chunk+1, a.Size) {
-		sums, err := l.hasher.chunk(l.ctx, f, chunk, a.Size)
+	return l.listChecksums(f, a.Size)
+}
+
+// isDiskDamage reports whether an error comes from a bad disk or a corrupt file system.
+func isDiskDamage(err error) bool {
+	return errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EUCLEAN) || errors.Is(err, syscall.EBADMSG)
+}
+
+// listChecksums lists the sums of a file. A chunk that cannot be read gets sums that match nothing, so that
+// the home sends it again.
+func (l *treeLister) listChecksums(f *os.File, size int64) error {
+	for chunk := nextDataChunk(f, 0, size); chunk != noChunk; chunk = nextDataChunk(f, chunk+1, size) {
+		sums, err := l.hasher.hashChunk(l.ctx, f, chunk, size)
 		if err != nil {
-			return err
+			sums = make([]byte, blocksInChunk(chunk, size)*sumSize)
+			rand.Read(sums)
 		}
 		if err := l.send(op{Kind: opSums, Off: chunk, Sums: sums}); err != nil {
 			return err

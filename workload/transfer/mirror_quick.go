@@ -9,74 +9,76 @@ import (
 	"strings"
 )
 
-// watchFrom is the number of entries from which a tree is watched. A full pass over fewer takes milliseconds.
+// watchFrom is the number of entries at which a round begins to watch a tree with fanotify. A full pass over fewer entries
+// takes milliseconds.
 const watchFrom = 1000
 
-// subset selects the entries of a directory that a quick pass visits, and those below each. Nil selects all.
-type subset map[string]subset
+// pathSubset is a tree of names that selects the entries which a quick pass visits. A nil subset selects everything below it.
+type pathSubset map[string]pathSubset
 
 // add selects a clean path, and all below it if deep is set.
-func (s subset) add(p string, deep bool) {
+func (s pathSubset) add(p string, deep bool) {
 	for name, rest, more := "", p, p != "."; more && s != nil; s = s[name] {
 		name, rest, more = strings.Cut(rest, "/")
 		if _, ok := s[name]; deep && !more {
 			s[name] = nil
 		} else if !ok {
-			s[name] = subset{}
+			s[name] = pathSubset{}
 		}
 	}
 }
 
-// touched returns what the pass before has left or may have missed, or nil in any doubt. The
-// watch then collects for the next pass.
-func (r *round) touched() subset {
-	w, only := r.watch, subset{}
-	if w.drain(); !w.sure() {
+// takeChangedPaths returns the paths that the previous pass has deferred or that have changed since, and resets the watch
+// for the next pass. It returns nil, meaning a full pass, if the watch may have missed a change.
+func (r *round) takeChangedPaths() pathSubset {
+	w, only := r.watch, pathSubset{}
+	if w.drain(); !w.isComplete() {
 		return nil
 	}
-	for _, p := range w.left {
+	for _, p := range w.deferredPaths {
 		only.add(p, true)
 	}
 	for t := range w.touched {
 		r.ledger.eachPath(t.ino, func(p string) { only.add(path.Join(p, t.name), t.name != "") })
 	}
-	w.left, w.touched = nil, map[touch]struct{}{}
+	w.deferredPaths, w.touched = nil, map[changeEvent]struct{}{}
 	return only
 }
 
-// planLive returns the subset of the next live pass. Before a full pass over a large tree it begins a watch.
-func (r *round) planLive() subset {
-	only := r.touched()
+// pathsForLivePass returns the paths that the next live pass visits, or nil for a full pass. Before a full pass over a large tree it
+// starts a watch.
+func (r *round) pathsForLivePass() pathSubset {
+	only := r.takeChangedPaths()
 	if only == nil {
-		r.unwatch()
-		if r.entries >= r.watchFrom {
-			r.watch = newWatch(r.top)
+		r.stopWatch()
+		if r.entryCount >= r.watchFrom {
+			r.watch = newChangeWatch(r.top)
 		}
 	}
 	return only
 }
 
-// planPaused returns the subset of the last pass. A file that a process closes meanwhile has an event,
-// so the events are taken last.
-func (r *round) planPaused(pids []int) subset {
-	if !r.watch.sure() || inUse(pids, max(r.entries, watchFrom), func(ino uint64) { r.watch.add(touch{ino: ino}) }) != nil {
+// pathsForPausedPass returns the paths to scan while the copy is paused, or nil to scan all. It lists the copy's open files
+// before it reads the kernel's change events, because a file that is closed meanwhile shows up only as an event.
+func (r *round) pathsForPausedPass(pids []int) pathSubset {
+	if !r.watch.isComplete() || eachInodeInUse(pids, max(r.entryCount, watchFrom), func(ino uint64) { r.watch.add(changeEvent{ino: ino}) }) != nil {
 		return nil
 	}
-	return r.touched()
+	return r.takeChangedPaths()
 }
 
-func (r *round) unwatch() {
+func (r *round) stopWatch() {
 	r.watch.close()
 	r.watch = nil
 }
 
-// visitSome visits the selected entries of a directory. Those that the holder has come first, so that
-// a new name of a file becomes a link to its content.
-func (s *scan) visitSome(fd int, p place) error {
-	var fresh []place
+// visitSelectedChildren visits the selected entries of a directory. Entries that the holder already has come first, so that a new hard
+// link to a file is linked instead of sent again.
+func (s *scanPass) visitSelectedChildren(fd int, p scanEntry) error {
+	var fresh []scanEntry
 	for _, name := range slices.Sorted(maps.Keys(p.only)) {
 		key := entryKey(p.old.ID, name)
-		c := place{dir: fd, name: name, path: path.Join(p.path, name), key: key, old: s.ledger.entry(key), only: p.only[name]}
+		c := scanEntry{dir: fd, name: name, path: path.Join(p.path, name), key: key, old: s.ledger.entry(key), only: p.only[name]}
 		if c.old.Kind == kindEnd {
 			fresh = append(fresh, c)
 		} else if err := s.visit(c); err != nil {

@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -38,18 +38,18 @@ func newWatchedPair(t *testing.T, fs string) *watchedPair {
 	top, err := os.Open(p.from)
 	must(t, err)
 	defer top.Close()
-	w := newWatch(top)
+	w := newChangeWatch(top)
 	if w.close(); w == nil {
 		t.Skip("needs fanotify")
 	}
 	p.sender.watchFrom = 0
 	p.capture.Pause = func(context.Context, time.Duration) (workload.Pause, error) {
 		p.before()
-		entries := p.sender.entries
-		p.sender.entries = -1 // a full pass counts them
+		entries := p.sender.entryCount
+		p.sender.entryCount = -1 // a full pass counts them
 		return workload.Pause{Pids: []int{os.Getpid()}, Resume: func() error {
-			if p.quick = p.sender.entries < 0; p.quick {
-				p.sender.entries = entries
+			if p.quick = p.sender.entryCount < 0; p.quick {
+				p.sender.entryCount = entries
 			}
 			return nil
 		}}, nil
@@ -183,7 +183,7 @@ func owners(t *testing.T, dir string) (list []string) {
 }
 
 // A full pass gives the home's tree, so a quick one must too.
-func TestQuickRoundsGiveTheTree(t *testing.T) {
+func TestQuickRoundsReproduceTheTree(t *testing.T) {
 	for i, fs := range []string{"ext4", "xfs", "btrfs"} {
 		t.Run(fs, func(t *testing.T) {
 			p := newWatchedPair(t, fs)
@@ -261,7 +261,7 @@ func TestQuickRoundSeesWritesWithoutEvents(t *testing.T) {
 	}
 }
 
-func TestDoubtGivesAFullPass(t *testing.T) {
+func TestIncompleteWatchCausesAFullPass(t *testing.T) {
 	p := newWatchedPair(t, "xfs")
 	p.write(t, "dir/file", nil)
 	queue, err := os.ReadFile("/proc/sys/fs/fanotify/max_queued_events")
@@ -329,20 +329,20 @@ func TestBusyFileIsReadOnce(t *testing.T) {
 	for _, fs := range []string{"ext4", "xfs"} {
 		t.Run(fs, func(t *testing.T) {
 			p := newWatchedPair(t, fs)
-			p.sender.racy = time.Hour // all files are busy
+			p.sender.granularity = time.Hour // all files are busy
 			p.write(t, "db", noise(size, 1))
 			p.round(t, func() {})
 			for i := range 3 {
 				p.patch(t, "db", int64(i)*blockSize, []byte("live"))
-				read := p.sender.read.Load()
+				read := p.sender.bytesRead.Load()
 				p.round(t, func() { p.patch(t, "db", size/2, fmt.Append(nil, i)) })
-				if read = p.sender.read.Load() - read; i > 0 && read > size*9/8 {
+				if read = p.sender.bytesRead.Load() - read; i > 0 && read > size*9/8 {
 					t.Errorf("round %d has read %d bytes of a file of %d", i, read, size)
 				}
 			}
 			p.patch(t, "db", 0, noise(size, 2))
-			read := p.sender.read.Load()
-			if p.round(t, func() { read = p.sender.read.Load() - read }); fs == "ext4" && read < size {
+			read := p.sender.bytesRead.Load()
+			if p.round(t, func() { read = p.sender.bytesRead.Load() - read }); fs == "ext4" && read < size {
 				t.Error("a bulk load was left to the pause")
 			}
 		})
@@ -360,7 +360,7 @@ func TestHopelessPauseIsNotRepeated(t *testing.T) {
 		cost   time.Duration
 		pauses int
 	}{{3 * limit, 0}, {3 * limit / 2, 1}, {3 * limit / 2, 1}, {limit / 2, 2}} {
-		if mayFit(c.cost, limit, p.sender.overran) {
+		if mayFitPause(c.cost, limit, p.sender.exceededLimit) {
 			p.patch(t, "db", 0, fmt.Append(nil, c.cost))
 			p.set(func(to *Capture) {
 				to.Pause = func(context.Context, time.Duration) (workload.Pause, error) {
@@ -377,7 +377,7 @@ func TestHopelessPauseIsNotRepeated(t *testing.T) {
 			t.Errorf("%d pauses after one that needs %v, want %d", pauses, c.cost, c.pauses)
 		}
 	}
-	if !mayFit(3*limit/2, limit, p.sender.overran) {
+	if !mayFitPause(3*limit/2, limit, p.sender.exceededLimit) {
 		t.Error("a failure counts after a success")
 	}
 }
@@ -392,7 +392,7 @@ func TestIdleAgentHashesOnAllCores(t *testing.T) {
 func FuzzEvents(f *testing.F) {
 	f.Add(slices.Concat([]byte{52, 0, 0, 0, 3}, make([]byte, 19), []byte{1, 0, 28, 0}, make([]byte, 8), []byte{8, 0, 0, 0, 1, 0, 0, 0, 7}, make([]byte, 7)))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if named := false; parseEvents(b, func(touch) { named = true }) && named != (len(b) > 0) {
+		if named := false; parseEvents(b, func(changeEvent) { named = true }) && named != (len(b) > 0) {
 			t.Error("an event names nothing")
 		}
 	})

@@ -41,7 +41,7 @@ func newPair(t testing.TB, home, holder string) *pair {
 	var err error
 	p.sender, err = OpenSender(SenderConfig{Dir: p.from, Work: filepath.Join(home, "work")})
 	must(t, err, os.Mkdir(p.from, 0o755))
-	p.sender.racy = tick
+	p.sender.granularity = tick
 	p.capture = Capture{MaxPause: time.Minute, Pause: func(context.Context, time.Duration) (workload.Pause, error) {
 		p.before()
 		p.writers.Lock()

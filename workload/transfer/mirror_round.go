@@ -20,28 +20,29 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// round is one round at the home.
+// round is the home's side of one update of a mirror: the passes that scan the tree and send its changes to the holder.
 type round struct {
 	*Sender
-	capture  Capture
-	hello    *hello
-	tree     *tree
-	top      *os.File
-	ledger   *ledger
-	hasher   *hasher
-	wire     *opWriter
-	canClone bool
-	guarded  map[string]*guard // by path
-	watch    *watch
-	walkCost time.Duration // of the last full pass, without the files that it has read
-	readings readings
+	capture      Capture
+	hello        *helloMessage
+	tree         *sourceTree
+	top          *os.File
+	ledger       *ledger
+	hasher       *blockHasher
+	wire         *opWriter
+	canClone     bool
+	guarded      map[string]*volumeGuard // by path
+	watch        *changeWatch
+	walkCost     time.Duration // of the last full pass, without the files that it has read
+	compareTimes compareTimes
 
-	ticks atomic.Int64 // grows while the round does any work
-	done  atomic.Int64 // bytes of the tree that the furthest pass has looked at
+	waiting   atomic.Bool  // the round waits for other rounds
+	ticks     atomic.Int64 // grows while the round does any work
+	doneBytes atomic.Int64 // bytes of the tree that the furthest pass has looked at
 }
 
 func (r *round) close() {
-	r.unwatch()
+	r.stopWatch()
 	if r.ledger != nil {
 		r.ledger.close()
 	}
@@ -53,10 +54,11 @@ func (r *round) close() {
 	}
 }
 
-func (r *round) advance(done int64) { r.done.Store(max(r.done.Load(), done)) }
+func (r *round) advanceProgress(done int64) { r.doneBytes.Store(max(r.doneBytes.Load(), done)) }
 
-// answer runs the round and sends its result. If the connection fails, the holder misses opEnd.
-func (r *round) answer(ctx context.Context) {
+// serve runs the round and sends its result. If the connection fails, the holder misses opEnd. It reports whether the
+// round has succeeded.
+func (r *round) serve(ctx context.Context) bool {
 	alive, stop := context.WithCancel(ctx)
 	var reporting sync.WaitGroup
 	reporting.Go(func() { r.keepAlive(alive) })
@@ -65,14 +67,13 @@ func (r *round) answer(ctx context.Context) {
 	reporting.Wait()
 	last := op{Kind: opResult, Result: &res}
 	if err != nil {
-		last = op{Kind: opFail, Fail: failureOf(err)}
+		last = op{Kind: opFail, Fail: toWireError(err)}
 	}
-	if r.wire.send(last) == nil {
-		_ = r.wire.send(op{Kind: opEnd})
-	}
+	return r.wire.send(last) == nil && r.wire.send(op{Kind: opEnd}) == nil && err == nil
 }
 
-// keepAlive reports progress while there is any. A home whose disk hangs falls silent.
+// keepAlive sends progress to the holder as long as the round advances, or waits for others. If the home's disk hangs, it sends
+// nothing, and the holder times out.
 func (r *round) keepAlive(ctx context.Context) {
 	t := time.NewTicker(min(max(r.hello.Stall/4, time.Millisecond), time.Second))
 	defer t.Stop()
@@ -82,58 +83,62 @@ func (r *round) keepAlive(ctx context.Context) {
 			return
 		case <-t.C:
 		}
-		if now := r.ticks.Load() + r.read.Load(); now != seen {
+		if now := r.ticks.Load() + r.bytesRead.Load(); now != seen || r.waiting.Load() {
 			seen = now
-			_ = r.report() // the pass gets the same error
+			_ = r.sendProgress() // the pass gets the same error
 		}
 	}
 }
 
-func (r *round) report() error {
-	total := r.total.Load()
-	return r.wire.send(op{Kind: opProgress, Off: min(r.done.Load(), total), N: total})
+func (r *round) sendProgress() error {
+	total := r.totalBytes.Load()
+	return r.wire.send(op{Kind: opProgress, Off: min(r.doneBytes.Load(), total), N: total})
 }
 
-func (r *round) run(ctx context.Context) (res outcome, err error) {
-	x, token := r.ledger, r.hello.Token
-	if r.hello.Key == nil && !x.knows(token) {
+func (r *round) run(ctx context.Context) (res roundResult, err error) {
+	ledger, token := r.ledger, r.hello.Token
+	if r.hello.Key == nil && !ledger.knowsToken(token) {
 		return res, errUnknownToken
 	}
-	if err := x.rewind(ctx, token, func() { r.ticks.Add(1) }); err != nil {
+	if err := ledger.syncToHolderState(ctx, token, func() { r.ticks.Add(1) }); err != nil {
 		return res, err
 	}
-	x.undo, x.changed = len(token) > 0, false
-	r.hasher = newHasher(bytes.Clone(x.get(bRound, kKey)), &r.read)
+	ledger.logUndo, ledger.changed = len(token) > 0, false
+	r.hasher = newHasher(bytes.Clone(ledger.get(bRound, kKey)), &r.bytesRead)
+
 	if err := r.guardVolumes(); err != nil {
 		return res, err
 	}
 	if r.hello.Key != nil {
-		r.total.Store(r.measure(ctx, int(r.top.Fd()), "."))
+		r.totalBytes.Store(r.estimateSize(ctx, int(r.top.Fd()), "."))
 	}
-	if err := r.report(); err != nil {
+	if err := r.sendProgress(); err != nil {
 		return res, err
 	}
-	res, changed, err := r.passes(ctx)
-	if r.earlier = nil; err != nil {
+
+	res, changed, err := r.runPasses(ctx)
+	if r.lastCompareTimes = nil; err != nil {
 		return res, err
 	}
-	r.earlier = r.readings
+	r.lastCompareTimes = r.compareTimes
 	if res.Emptied, err = r.emptiedVolumes(); err != nil {
 		return res, err
 	}
+
+	// The holder gets a new token only if its tree changes.
 	res.Label = cmp.Or(res.Label, r.capture.Label)
-	res.Token, res.Serial, res.Bytes = token, r.capture.Serial, r.total.Load()
+	res.Token, res.Serial, res.Bytes = token, r.capture.Serial, r.totalBytes.Load()
 	if changed {
 		res.Token = []byte(rand.Text())
 	}
-	if changed || x.changed {
-		x.write(bRound, kPending, res.Token)
+	if changed || ledger.changed {
+		ledger.write(bRound, kPending, res.Token)
 	}
-	return res, x.commit()
+	return res, ledger.commit()
 }
 
-// measure estimates the bytes of the files in a directory and below it.
-func (r *round) measure(ctx context.Context, parent int, name string) (n int64) {
+// estimateSize estimates the bytes of the files in a directory and below it.
+func (r *round) estimateSize(ctx context.Context, parent int, name string) (n int64) {
 	dir, err := openAt(parent, name, unix.O_DIRECTORY)
 	if err != nil {
 		return 0 // the pass reports it
@@ -142,9 +147,9 @@ func (r *round) measure(ctx context.Context, parent int, name string) (n int64) 
 	_ = eachName(dir, func(name string) error {
 		var st unix.Stat_t
 		if r.ticks.Add(1); unix.Fstatat(int(dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW) == nil {
-			switch a := r.tree.attr(&st); a.Kind {
+			switch a := r.tree.toAttr(&st); a.Kind {
 			case kindDir:
-				n += r.measure(ctx, int(dir.Fd()), name)
+				n += r.estimateSize(ctx, int(dir.Fd()), name)
 			case kindFile:
 				n += a.Used / int64(max(a.Links, 1))
 			}
@@ -156,78 +161,110 @@ func (r *round) measure(ctx context.Context, parent int, name string) (n int64) 
 
 const maxLivePasses = 3
 
-// again reports whether another live pass should follow pass number n. That pass took so long, and
-// cost is the part of it that a paused pass would have needed. Each pass reads the files that changed
-// during the one before, so passes get shorter.
-func again(n int, took, cost, limit time.Duration) bool {
+// needsAnotherLivePass reports whether another live pass should follow pass number n. took is the duration of pass n, and
+// cost is the part of it that a paused pass would have needed. Each pass reads the files that changed during the one before,
+// so passes get shorter.
+func needsAnotherLivePass(n int, took, cost, limit time.Duration) bool {
 	return n < maxLivePasses && (cost > limit/2 || n == 1 && took > limit)
 }
 
-// mayFit reports whether a pause with a predicted cost is worth trying. A prediction can be too high,
-// because the writers compete with a live pass. So one attempt goes beyond the limit.
-func mayFit(cost, limit, overran time.Duration) bool {
+// mayFitPause reports whether a pause with the predicted cost is worth trying. A prediction can be too high, because the
+// writers compete with a live pass. So up to twice the limit is tried, unless a pause has already exceeded this limit.
+func mayFitPause(cost, limit, overran time.Duration) bool {
 	return cost <= limit || cost <= 2*limit && overran < limit
 }
 
-// passes sends the ops of the round, and reports whether there were any.
-func (r *round) passes(ctx context.Context) (res outcome, changed bool, err error) {
+// runPasses scans the tree until the holder can get a consistent state: live passes first, then one with paused writers. It
+// reports whether any ops were sent.
+func (r *round) runPasses(ctx context.Context) (res roundResult, changed bool, err error) {
 	res.Taken = time.Now().UnixNano()
 	if r.capture.Pause == nil {
-		s := &scan{round: r, ctx: ctx, out: r.wire, last: true}
+		s := &scanPass{round: r, ctx: ctx, out: r.wire, isLast: true}
 		err := s.run()
-		return res, s.ops > 0, err
+		return res, s.opCount > 0, err
 	}
-	r.canClone = clones(r.cfg.Work)
+
+	r.canClone = supportsClone(r.cfg.Work)
 	limit := r.capture.MaxPause
 	for n := 1; ; n++ {
-		s := &scan{round: r, ctx: ctx, out: r.wire, only: r.planLive()}
+		s := &scanPass{round: r, ctx: ctx, out: r.wire, only: r.pathsForLivePass()}
 		begun := time.Now()
-		if err := s.run(); err != nil || n == 1 && s.ops+s.deferred == 0 {
+		if err := s.run(); err != nil {
 			return res, false, err
 		}
+		changed = changed || s.opCount+s.deferred > 0
+
+		// Predict how long the writers would have to pause.
 		took := time.Since(begun)
-		cost := took - s.spared + s.postponed
+		cost := took - s.liveOnlyTime + s.postponedTime
 		if s.only == nil {
-			r.walkCost = took - s.inFiles
-		} else if !r.watch.sure() {
+			r.walkCost = took - s.fileTime
+		} else if !r.watch.isComplete() {
 			cost += r.walkCost
 		}
+
+		if n == 1 {
+			if anyChanged, err := r.awaitOthers(ctx, changed); err != nil || !anyChanged {
+				return res, false, err
+			}
+			took = time.Since(begun) // the writers have also changed files during the wait
+		}
+
 		switch {
-		case s.only == nil && r.watch.sure() && n <= maxLivePasses: // a quick pass predicts the pause
-		case again(n, took, cost, limit):
-		case !mayFit(cost, limit, r.overran):
-			return res, false, &PauseError{Limit: limit, Needed: cost}
-		default:
-			res, err = r.lastPass(ctx, cost)
+		case s.only == nil && r.watch.isComplete() && n <= maxLivePasses: // a quick pass predicts the pause
+		case needsAnotherLivePass(n, took, cost, limit):
+		case mayFitPause(cost, limit, r.exceededLimit):
+			if _, err := r.awaitOthers(ctx, true); err != nil {
+				return res, false, err
+			}
+			res, err = r.runLastPass(ctx, cost)
 			return res, true, err
+		case changed:
+			return res, false, &PauseError{Limit: limit, Needed: cost}
+		default: // only other trees have changed, and this one is too large to be paused with them
+			_, err := r.awaitOthers(ctx, false)
+			return res, false, err
 		}
 	}
 }
 
-// lastPass scans the tree into a spool while the writers are paused, and then sends the spool.
-func (r *round) lastPass(ctx context.Context, predicted time.Duration) (res outcome, err error) {
-	spool, err := scratch(r.cfg.Work)
+// awaitOthers calls Capture.AwaitOthers. A round without others gets its own answer back.
+func (r *round) awaitOthers(ctx context.Context, wantsPause bool) (anyWantsPause bool, err error) {
+	if r.capture.AwaitOthers == nil {
+		return wantsPause, nil
+	}
+	r.waiting.Store(true)
+	defer r.waiting.Store(false)
+	return r.capture.AwaitOthers(ctx, wantsPause)
+}
+
+// runLastPass scans the tree into a spool while the writers are paused, and then sends the spool.
+func (r *round) runLastPass(ctx context.Context, predicted time.Duration) (res roundResult, err error) {
+	spool, err := createUnlinked(r.cfg.Work)
 	if err != nil {
 		return res, err
 	}
 	defer spool.Close()
-	free, _, err := freeRoom(spool)
+	free, _, err := freeSpace(spool)
 	if err != nil {
 		return res, err
 	}
-	if err := errors.Join(r.ledger.commit(), r.report()); err != nil {
+	if err := errors.Join(r.ledger.commit(), r.sendProgress()); err != nil {
 		return res, err
 	}
-	s := &scan{round: r, out: newOpWriter(&bounded{spool, free / 2}), last: true, paused: true}
+
+	s := &scanPass{round: r, out: newOpWriter(&limitedWriter{spool, free / 2}), isLast: true, paused: true}
 	defer func() {
 		for _, c := range s.clones {
 			c.Close()
 		}
 	}()
-	if res, err = r.pause(ctx, s, predicted); err != nil {
+	if res, err = r.scanPaused(ctx, s, predicted); err != nil {
 		return res, err
 	}
-	if r.unwatch(); r.capture.Relabel != nil {
+
+	// The writers run again, so the slow work follows: sending the spool and comparing the clones.
+	if r.stopWatch(); r.capture.Relabel != nil {
 		if res.Label, err = r.capture.Relabel(); err != nil {
 			return res, err
 		}
@@ -242,8 +279,8 @@ func (r *round) lastPass(ctx context.Context, predicted time.Duration) (res outc
 	return res, s.compareClones()
 }
 
-// pause runs a scan while the writers are paused. It resumes them at the limit even if the scan hangs in a read.
-func (r *round) pause(ctx context.Context, s *scan, predicted time.Duration) (res outcome, err error) {
+// scanPaused runs a scan while the writers are paused. It resumes them at the time limit even if the scan hangs in a read.
+func (r *round) scanPaused(ctx context.Context, s *scanPass, predicted time.Duration) (res roundResult, err error) {
 	limit, called := r.capture.MaxPause, time.Now()
 	p, err := r.capture.Pause(ctx, limit)
 	if errors.Is(err, workload.ErrPauseLimit) {
@@ -251,50 +288,58 @@ func (r *round) pause(ctx context.Context, s *scan, predicted time.Duration) (re
 	} else if err != nil {
 		return res, fmt.Errorf("pause the writers: %w", err)
 	}
+
 	begun, resume := cmp.Or(p.Began, called), sync.OnceValue(p.Resume)
 	res.Taken = time.Now().UnixNano()
 	var cancel context.CancelFunc
 	s.ctx, cancel = context.WithDeadline(ctx, begun.Add(limit))
 	defer cancel()
 	stop := onCancel(s.ctx, func() { _ = resume() }) // the call below returns the error
-	quick := r.watch.sure()
-	if s.only = r.planPaused(p.Pids); quick && s.only == nil && !mayFit(predicted+r.walkCost, limit, r.overran) {
+
+	// The prediction assumed a quick pass. Give up at once if a full pass is needed and cannot fit.
+	quick := r.watch.isComplete()
+	if s.only = r.pathsForPausedPass(p.Pids); quick && s.only == nil && !mayFitPause(predicted+r.walkCost, limit, r.exceededLimit) {
 		stop()
 		_ = resume() // the round fails in any case
 		return res, &PauseError{Limit: limit, Needed: predicted + r.walkCost}
 	}
+
 	err = s.run()
 	stop()
-	late, resumed := s.ctx.Err() != nil, resume()
-	res.Pause = time.Since(begun)
+	late, scanned := s.ctx.Err() != nil, time.Since(begun)
+	resumed := resume()
+	if res.Pause = time.Since(begun); r.capture.AwaitOthers != nil { // resume has waited for the scans of other trees
+		res.Pause = scanned
+	}
+
 	switch {
 	case ctx.Err() != nil:
 		return res, context.Cause(ctx)
 	case late || errors.Is(resumed, workload.ErrPauseLimit):
-		r.overran = limit
+		r.exceededLimit = limit
 		return res, &PauseError{Limit: limit, Needed: max(res.Pause, predicted)}
 	case resumed != nil:
 		return res, fmt.Errorf("the pause of the writers did not hold: %w", resumed)
 	}
-	r.overran = 0
+	r.exceededLimit = 0
 	return res, err
 }
 
-// bounded keeps a spool from filling the disk that the writers use.
-type bounded struct {
+// limitedWriter fails with ErrHomeFull after a number of bytes, so that a spool cannot fill the disk that the app writes to.
+type limitedWriter struct {
 	file *os.File
 	left int64
 }
 
-func (b *bounded) Write(p []byte) (int, error) {
+func (b *limitedWriter) Write(p []byte) (int, error) {
 	if b.left -= int64(len(p)); b.left < 0 {
 		return 0, ErrHomeFull
 	}
 	return b.file.Write(p)
 }
 
-// freeRoom returns the free bytes and inodes on the file system of f.
-func freeRoom(f *os.File) (size, inodes int64, err error) {
+// freeSpace returns the free bytes and inodes on the file system of f.
+func freeSpace(f *os.File) (size, inodes int64, err error) {
 	var vol unix.Statfs_t
 	err = unix.Fstatfs(int(f.Fd()), &vol)
 	if inodes = int64(min(vol.Ffree, maxSize)); vol.Files == 0 { // no fixed number

@@ -18,7 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 )
 
-// SenderConfig of a Sender.
+// SenderConfig configures a Sender.
 type SenderConfig struct {
 	// Dir is the tree. It is only read.
 	Dir string
@@ -31,10 +31,14 @@ type SenderConfig struct {
 type Capture struct {
 	// MaxPause bounds the pause. Default: 1 s.
 	MaxPause time.Duration
-	// Pause stops all writers for at most limit. Its Resume is called once, from any goroutine, and
-	// an error of that fails the round. Nil: nothing writes.
+	// Pause stops all writers for at most limit. The returned Resume is called once, from any goroutine, and its error fails
+	// the round. A nil Pause means that no program writes.
 	Pause func(ctx context.Context, limit time.Duration) (workload.Pause, error)
-	// Serial comes back in MirrorState.
+	// AwaitOthers is set if the rounds of several trees capture one instant. Each round calls it after its first pass with
+	// whether that has found changes, and it returns when all have done so. It reports whether any round has said true. In
+	// that case each round calls it once more, with whether it calls Pause next.
+	AwaitOthers func(ctx context.Context, wantsPause bool) (anyWantsPause bool, err error)
+	// Serial is passed to the holder, which returns it as MirrorState.Serial.
 	Serial uint64
 	// Label names the state of the tree before the round. If the round finds changes, Relabel names the
 	// state that it has captured, after the pause. Relabel may be nil.
@@ -46,20 +50,21 @@ type Capture struct {
 
 // Sender serves the rounds of one holder's Mirror. It keeps no file open between rounds.
 type Sender struct {
-	cfg       SenderConfig
-	boot      string
-	racy      time.Duration
-	maxNames  int
-	maxWrites int
-	watchFrom int
-	read      atomic.Int64 // bytes of file content, in all rounds
-	total     atomic.Int64 // bytes of the tree in the last pass
+	cfg         SenderConfig
+	boot        string
+	granularity time.Duration
+	maxNames    int
+	maxWrites   int
+	auditSize   int64
+	watchFrom   int
+	bytesRead   atomic.Int64 // bytes of file content, in all rounds
+	totalBytes  atomic.Int64 // bytes of the tree in the last pass
 
-	serving  sync.Mutex    // held during a round; it guards the fields down to mu
-	draining []string      // the volumes that were emptied in the middle of a failed round
-	overran  time.Duration // the limit that the last pause has exceeded; 0: it has not
-	entries  int           // of the tree, in the last full pass
-	earlier  readings      // of the last round if that has succeeded
+	serving          sync.Mutex    // held during a round; it guards the fields down to mu
+	emptiedMidRound  []string      // the volumes that were emptied in the middle of a failed round
+	exceededLimit    time.Duration // the limit that the last pause has exceeded; 0: it has not
+	entryCount       int           // of the tree, in the last full pass
+	lastCompareTimes compareTimes  // of the previous round, if that succeeded
 
 	mu     sync.Mutex
 	cancel context.CancelCauseFunc // of the newest request
@@ -80,7 +85,7 @@ func OpenSender(cfg SenderConfig) (*Sender, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open mirror: %w", err)
 	}
-	return &Sender{cfg: cfg, boot: boot, racy: racy, maxNames: maxNames, maxWrites: maxWrites, watchFrom: watchFrom, cancel: func(error) {}}, nil
+	return &Sender{cfg: cfg, boot: boot, granularity: stampGranularity, maxNames: maxNames, maxWrites: maxWrites, auditSize: auditSize, watchFrom: watchFrom, cancel: func(error) {}}, nil
 }
 
 // Close ends a running round, and waits for it.
@@ -94,13 +99,15 @@ func (s *Sender) Close() error {
 	return nil
 }
 
-// Serve answers one request of Mirror.Round. The caller must authorize it, and must bound neither
-// the size of its body nor its duration. A request ends the round before it, whose holder has given up.
-func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c Capture) {
+// Serve answers one request of Mirror.Round. The caller must authorize the request, and must bound neither the size of its
+// body nor its duration. A new request cancels a running round, because the holder has given up on that round. Serve
+// reports whether it has sent a whole round.
+func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c Capture) (sent bool) {
 	if r.Method != http.MethodPost {
 		http.Error(w, "a round of a mirror is a POST", http.StatusMethodNotAllowed)
-		return
+		return false
 	}
+
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
 	s.mu.Lock()
@@ -109,12 +116,14 @@ func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c Capture) {
 		cancel(errClosed)
 	}
 	s.mu.Unlock()
+
 	s.serving.Lock()
 	defer s.serving.Unlock()
 	if ctx.Err() != nil {
 		http.Error(w, context.Cause(ctx).Error(), http.StatusServiceUnavailable)
-		return
+		return false
 	}
+
 	control := http.NewResponseController(w)
 	defer onCancel(ctx, func() { // a holder that has vanished must not block the next one
 		_ = control.SetReadDeadline(time.Now())
@@ -125,10 +134,10 @@ func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c Capture) {
 		c.MaxPause = time.Second
 	}
 	w.Header().Set(HeaderLabel, c.Label)
-	rd := &round{Sender: s, capture: c, readings: readings{}, wire: newOpWriter(w)}
-	rd.wire.out.push = func() { _ = control.Flush() } // a writer that cannot flush does not buffer
+	rd := &round{Sender: s, capture: c, compareTimes: compareTimes{}, wire: newOpWriter(w)}
+	rd.wire.out.flushBelow = func() { _ = control.Flush() } // a writer that cannot flush does not buffer
 	defer rd.close()
-	switch err := rd.open(r.Body); {
+	switch err := rd.openRequest(r.Body); {
 	case errors.Is(err, ErrNoSource):
 		http.Error(w, err.Error(), http.StatusGone)
 	case NoRoom(err):
@@ -137,9 +146,12 @@ func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c Capture) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 	case err != nil:
 		http.Error(w, err.Error(), http.StatusInternalServerError)
+	case rd.hello.Audit != nil:
+		rd.serveAudit(ctx)
 	default:
-		rd.answer(ctx)
+		return rd.serve(ctx)
 	}
+	return false
 }
 
 // onCancel calls f when ctx ends. The returned function prevents that, or waits for f.
@@ -153,25 +165,26 @@ func onCancel(ctx context.Context, f func()) (stop func()) {
 	}
 }
 
-// open opens the tree and the ledger, and reads the request. A listing replaces the ledger.
-func (r *round) open(body io.Reader) (err error) {
+// openRequest opens the tree and the ledger, and reads the request. A listing replaces the ledger.
+func (r *round) openRequest(body io.Reader) (err error) {
 	if r.tree, err = openTree(r.cfg.Dir); errors.Is(err, fs.ErrNotExist) {
 		return ErrNoSource
 	} else if err != nil {
 		return err
 	}
-	r.tree.racy = r.racy
+	r.tree.granularity = r.granularity
 	if r.top, err = r.tree.root.Open("."); err != nil {
 		return err
 	}
-	var list listing
+
+	var list listingLoader
 	err = readOps(body, func(o op) (err error) {
 		switch {
 		case o.Kind == opHello && r.hello == nil:
 			r.hello = o.Hello
 			if r.ledger, err = openLedger(r.cfg.Work, r.boot, r.maxWrites, r.hello.Key != nil); err == nil && r.hello.Key != nil {
 				list.ledger = r.ledger
-				r.ledger.setEntry(entryKey(0, "."), held{Kind: kindDir, ID: r.ledger.next(bHeld)})
+				r.ledger.setEntry(entryKey(0, "."), ledgerRecord{Kind: kindDir, ID: r.ledger.nextSequence(bHeld)})
 			}
 			return err
 		case list.ledger != nil:
@@ -179,6 +192,7 @@ func (r *round) open(body io.Reader) (err error) {
 		}
 		return errMalformed
 	})
+
 	switch {
 	case err != nil:
 		return fmt.Errorf("read the request of the holder: %w", err)
@@ -192,16 +206,16 @@ func (r *round) open(body io.Reader) (err error) {
 	return r.ledger.commit()
 }
 
-// listing enters a holder's listing into an empty ledger. The entries have neither stamps nor
-// metadata, so the round reads each file and sends its metadata.
-type listing struct {
+// listingLoader enters a holder's listing into an empty ledger. The entries have neither stamps nor metadata, so the round
+// reads each file and sends its metadata.
+type listingLoader struct {
 	*ledger
 	dirPath string
-	dir     held
+	dir     ledgerRecord
 	file    uint64
 }
 
-func (l *listing) add(o op) error {
+func (l *listingLoader) add(o op) error {
 	switch {
 	case o.Kind == opSums && l.file != 0:
 		l.setSums(l.file, o.Off, o.Sums)
@@ -209,10 +223,11 @@ func (l *listing) add(o op) error {
 	case o.Kind != opListed:
 		return errMalformed
 	}
+
 	if dir := path.Dir(string(o.Path)); dir != l.dirPath {
 		l.dirPath, l.dir = dir, l.lookup(dir)
 	}
-	e := held{Kind: kindOther, ID: l.next(bHeld)}
+	e := ledgerRecord{Kind: kindOther, ID: l.nextSequence(bHeld)}
 	switch l.file = 0; {
 	case l.err != nil:
 		return l.err

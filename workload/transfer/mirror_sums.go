@@ -20,7 +20,7 @@ const (
 	// A chunk is the part of a file whose sums are stored and sent together.
 	chunkBlocks = 256
 	chunkSize   = chunkBlocks * blockSize
-	// noChunk follows all chunks.
+	// noChunk means that there is no further chunk. It is greater than every chunk number.
 	noChunk = math.MaxInt64
 	// runBlocks is how many blocks in a row one core reads.
 	runBlocks = 16
@@ -28,25 +28,26 @@ const (
 	keySize   = highwayhash.Size
 )
 
-// hasher computes the keyed sums of blocks. One goroutine uses it.
-type hasher struct {
+// blockHasher computes the keyed sums of blocks. One goroutine uses it.
+type blockHasher struct {
 	key  []byte
 	bufs [][]byte      // one for each core
 	read *atomic.Int64 // counts the bytes that were read
 }
 
-// newHasher counts cores, because an idle agent has lowered GOMAXPROCS until it gets work.
-func newHasher(key []byte, read *atomic.Int64) *hasher {
-	h := &hasher{key: key, read: read, bufs: make([][]byte, min(runtime.NumCPU(), maxCores))}
+// newHasher returns a hasher with a buffer for each core. It uses NumCPU, because an idle agent lowers GOMAXPROCS until it
+// gets work.
+func newHasher(key []byte, read *atomic.Int64) *blockHasher {
+	h := &blockHasher{key: key, read: read, bufs: make([][]byte, min(runtime.NumCPU(), maxCores))}
 	for i := range h.bufs {
 		h.bufs[i] = make([]byte, blockSize)
 	}
 	return h
 }
 
-// block reads the block at off of a file of that size into the buffer of a core. The sum of
-// zeros is zero. Bytes that were truncated meanwhile count as zeros.
-func (h *hasher) block(core int, f *os.File, off, size int64) (data []byte, sum [sumSize]byte, err error) {
+// hashBlock reads the block at off into the buffer of a core, and returns it with its checksum. size is the size of the
+// file. A block of zeros has a zero checksum, and bytes that were truncated meanwhile count as zeros.
+func (h *blockHasher) hashBlock(core int, f *os.File, off, size int64) (data []byte, sum [sumSize]byte, err error) {
 	data = h.bufs[core][:min(blockSize, size-off)]
 	n, err := f.ReadAt(data, off)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -59,14 +60,14 @@ func (h *hasher) block(core int, f *os.File, off, size int64) (data []byte, sum 
 	return data, sum, nil
 }
 
-// blocksOf returns how many blocks a file of that size has in a chunk.
-func blocksOf(chunk, size int64) int64 {
+// blocksInChunk returns how many blocks a file of that size has in a chunk.
+func blocksInChunk(chunk, size int64) int64 {
 	return min(max(size-chunk*chunkSize+blockSize-1, 0)/blockSize, chunkBlocks)
 }
 
-// chunk returns the sums of the blocks of a chunk. It uses several cores.
-func (h *hasher) chunk(ctx context.Context, f *os.File, chunk, size int64) ([]byte, error) {
-	n := blocksOf(chunk, size)
+// hashChunk returns the sums of the blocks of a chunk. It uses several cores.
+func (h *blockHasher) hashChunk(ctx context.Context, f *os.File, chunk, size int64) ([]byte, error) {
+	n := blocksInChunk(chunk, size)
 	sums := make([]byte, n*sumSize)
 	var next atomic.Int64
 	work := func(core int) error {
@@ -76,7 +77,7 @@ func (h *hasher) chunk(ctx context.Context, f *os.File, chunk, size int64) ([]by
 				return nil
 			}
 			for i := first; i < min(first+runBlocks, n); i++ {
-				_, sum, err := h.block(core, f, chunk*chunkSize+i*blockSize, size)
+				_, sum, err := h.hashBlock(core, f, chunk*chunkSize+i*blockSize, size)
 				if err != nil {
 					return err
 				}
@@ -85,6 +86,7 @@ func (h *hasher) chunk(ctx context.Context, f *os.File, chunk, size int64) ([]by
 		}
 		return context.Cause(ctx)
 	}
+
 	var errs [maxCores]error
 	var others sync.WaitGroup
 	for core := 1; core < len(h.bufs) && int64(core)*runBlocks < n; core++ {
@@ -92,6 +94,7 @@ func (h *hasher) chunk(ctx context.Context, f *os.File, chunk, size int64) ([]by
 	}
 	errs[0] = work(0)
 	others.Wait()
+
 	for _, err := range errs {
 		if err != nil {
 			return nil, err
@@ -100,8 +103,8 @@ func (h *hasher) chunk(ctx context.Context, f *os.File, chunk, size int64) ([]by
 	return sums, nil
 }
 
-// nextChunk returns the first chunk, from one on, in which a file of that size may have data.
-func nextChunk(f *os.File, from, size int64) int64 {
+// nextDataChunk returns the first chunk, at or after from, that is not entirely a hole in a file of that size, or noChunk.
+func nextDataChunk(f *os.File, from, size int64) int64 {
 	if from*chunkSize >= size {
 		return noChunk
 	}

@@ -94,12 +94,12 @@ func TestMirrorRoundWithoutChangeReadsNothing(t *testing.T) {
 	before, err := os.ReadFile(ledger)
 	must(t, err)
 	pauses, _ := p.paused()
-	read := p.sender.read.Load()
+	read := p.sender.bytesRead.Load()
 	st := p.sync(t)
 	if n, _ := p.paused(); n != 2 || pauses != 2 || st.Pause != 0 || first.Received+st.Received != 0 || !st.Taken.After(first.Taken) || st.Bytes != first.Bytes {
 		t.Errorf("%d pauses; %+v after %+v", n, st, first)
 	}
-	if n := p.sender.read.Load() - read; n != 0 && !onTmpfs(t, p.from) {
+	if n := p.sender.bytesRead.Load() - read; n != 0 && !onTmpfs(t, p.from) {
 		t.Errorf("%d bytes were read", n)
 	}
 	if after, _ := os.ReadFile(ledger); !bytes.Equal(before, after) {
@@ -147,7 +147,7 @@ func hiddenChanges(t *testing.T, p *pair, kinds int) {
 			_ = os.Chtimes(f.Name(), time.Time{}, info.ModTime())
 		}},
 		{"truncation and regrowth", func() { _, _ = f.Truncate(size-int64(n)*blockSize-9), f.Truncate(size) }},
-		{"a hole", func() { _ = punch(f, int64(n)*blockSize, blockSize) }},
+		{"a hole", func() { _ = punchHole(f, int64(n)*blockSize, blockSize) }},
 	}[:kinds] {
 		t.Log(c.name)
 		for _, atPause := range []bool{true, false, false} {
@@ -318,7 +318,7 @@ func TestDamagedMirrorIsNoStateAndIsRepaired(t *testing.T) {
 	p.patch(t, "db", 0, []byte("newer"))
 	_, queued := p.try()
 	must(t, err, queued)
-	journal := p.file(journalFile, p.queue[0])
+	journal := p.journalPath(journalFile, p.queuedJournals[0])
 	b, err := os.ReadFile(journal)
 	must(t, err)
 	b[len(b)/2]++
@@ -442,7 +442,7 @@ func TestNewRoundEndsTheOneBefore(t *testing.T) {
 	srv.StartTLS()
 	defer srv.Close()
 	p.ask = RoundConfig{Client: srv.Client(), URL: srv.URL}
-	unread, err := new(intake).post(t.Context(), p.ask, bytes.NewReader(stream(t, op{Kind: opHello, Hello: &hello{Key: make([]byte, keySize)}})))
+	unread, err := postToSourceHost(t.Context(), p.ask, nil, http.Header{}, bytes.NewReader(stream(t, op{Kind: opHello, Hello: &helloMessage{Key: make([]byte, keySize)}})))
 	must(t, err)
 	defer unread.Close()
 	p.sync(t)
@@ -462,7 +462,7 @@ func TestMalformedRoundKeepsTheMirror(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", []byte("rows"))
 	p.sync(t)
-	remove, result := op{Kind: opRemove, Path: []byte("db")}, op{Kind: opResult, Result: &outcome{Token: []byte("t")}}
+	remove, result := op{Kind: opRemove, Path: []byte("db")}, op{Kind: opResult, Result: &roundResult{Token: []byte("t")}}
 	for name, body := range map[string][]byte{
 		"no result":       stream(t, remove),
 		"wrong checksum":  bytes.Replace(stream(t, remove, result), []byte("db"), []byte("dc"), 1),

@@ -12,36 +12,36 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// touch names an inode that may have changed, or an entry of a directory if name is set.
-type touch struct {
+// changeEvent names an inode that may have changed, or an entry of that directory inode if name is set.
+type changeEvent struct {
 	ino  uint64
 	name string
 }
 
-// watch collects the changes on a file system, for a part of one round. One goroutine uses it. A nil
-// watch is one in doubt: it may have missed a change.
+// changeWatch collects the changes on a file system with fanotify, during a part of one round. One goroutine uses it. A nil
+// changeWatch is valid, and counts as having missed a change.
 //
 // The events name inodes, so a write through any hard link shows. Writes to mapped memory and by AIO
-// have no event until the file is closed and unmapped; see inUse.
-type watch struct {
-	fd      int
-	dev     uint64
-	buf     []byte
-	drained time.Time
-	doubt   bool
-	touched map[touch]struct{}
-	left    []string // the paths that a live pass has left to the next one, with all below them
+// have no event until the file is closed and unmapped; see eachInodeInUse.
+type changeWatch struct {
+	fd            int
+	dev           uint64
+	buf           []byte
+	drainedAt     time.Time
+	incomplete    bool
+	touched       map[changeEvent]struct{}
+	deferredPaths []string // the paths that a live pass has left to the next one, with all below them
 }
 
 const (
-	// maxTouched bounds touched and left.
+	// maxTouched bounds the changed inodes and the deferred paths of a changeWatch. Beyond it the watch is incomplete.
 	maxTouched = 1 << 16
 	// drainEvery is long enough for the kernel to merge the events of a busy file.
 	drainEvery = 20 * time.Millisecond
 )
 
-// newWatch returns nil without CAP_SYS_ADMIN, before Linux 5.9, and on a file system of another type.
-func newWatch(top *os.File) *watch {
+// newChangeWatch returns nil without CAP_SYS_ADMIN, before Linux 5.9, and on a file system of another type.
+func newChangeWatch(top *os.File) *changeWatch {
 	var vol unix.Statfs_t
 	var st unix.Stat_t
 	if unix.Fstatfs(int(top.Fd()), &vol) != nil || unix.Fstat(int(top.Fd()), &st) != nil {
@@ -61,68 +61,68 @@ func newWatch(top *os.File) *watch {
 		unix.Close(fd)
 		return nil
 	}
-	return &watch{fd: fd, dev: st.Dev, buf: make([]byte, 64<<10), touched: map[touch]struct{}{}}
+	return &changeWatch{fd: fd, dev: st.Dev, buf: make([]byte, 64<<10), touched: map[changeEvent]struct{}{}}
 }
 
-func (w *watch) close() {
+func (w *changeWatch) close() {
 	if w != nil {
 		unix.Close(w.fd)
 	}
 }
 
-// sure reports whether no change was missed so far.
-func (w *watch) sure() bool { return w != nil && !w.doubt }
+// isComplete reports whether no change was missed so far.
+func (w *changeWatch) isComplete() bool { return w != nil && !w.incomplete }
 
-// meet is called with each entry of the tree. One on another file system is not watched.
-func (w *watch) meet(a attr) {
-	if w.sure() {
-		w.doubt = a.Dev != w.dev
+// checkDevice marks the watch as incomplete if an entry of the tree is on another file system, which is not watched.
+func (w *changeWatch) checkDevice(a attr) {
+	if w.isComplete() {
+		w.incomplete = a.Dev != w.dev
 	}
 }
 
-// leave makes the next pass visit a path.
-func (w *watch) leave(path string) {
-	if w.sure() {
-		w.left = append(w.left, path)
-		w.doubt = len(w.left) > maxTouched || path == "."
+// revisit makes the next pass visit a path and everything below it.
+func (w *changeWatch) revisit(path string) {
+	if w.isComplete() {
+		w.deferredPaths = append(w.deferredPaths, path)
+		w.incomplete = len(w.deferredPaths) > maxTouched || path == "."
 	}
 }
 
-func (w *watch) add(t touch) {
-	if w.sure() {
+func (w *changeWatch) add(t changeEvent) {
+	if w.isComplete() {
 		w.touched[t] = struct{}{}
-		w.doubt = len(w.touched) > maxTouched
+		w.incomplete = len(w.touched) > maxTouched
 	}
 }
 
-// keepUp keeps the kernel's queue from overflowing during a pass.
-func (w *watch) keepUp() {
-	if w.sure() && time.Since(w.drained) >= drainEvery {
+// drainIfDue reads the pending events at intervals, so that the kernel's queue does not overflow during a pass.
+func (w *changeWatch) drainIfDue() {
+	if w.isComplete() && time.Since(w.drainedAt) >= drainEvery {
 		w.drain()
 	}
 }
 
-// drain takes all events from before the call.
-func (w *watch) drain() {
-	for w.sure() {
+// drain reads all events that the kernel has queued before the call.
+func (w *changeWatch) drain() {
+	for w.isComplete() {
 		n, err := unix.Read(w.fd, w.buf)
 		switch {
 		case errors.Is(err, unix.EINTR):
 			continue
 		case errors.Is(err, unix.EAGAIN):
 		case err != nil || !parseEvents(w.buf[:n], w.add):
-			w.doubt = true
+			w.incomplete = true
 		case n > len(w.buf)/2: // less means that the queue was empty
 			continue
 		}
-		w.drained = time.Now()
+		w.drainedAt = time.Now()
 		return
 	}
 }
 
-// parseEvents calls f with all that some events of fanotify name. It reports false if events were
-// lost, or if one is not understood.
-func parseEvents(b []byte, f func(touch)) bool {
+// parseEvents calls f with each inode or entry that the fanotify events in b name. It reports false if events were lost, or
+// if an event is not understood.
+func parseEvents(b []byte, f func(changeEvent)) bool {
 	const header = unix.FAN_EVENT_METADATA_LEN
 	for len(b) >= header {
 		size, mask := int(binary.NativeEndian.Uint32(b)), binary.NativeEndian.Uint64(b[8:])
@@ -130,7 +130,7 @@ func parseEvents(b []byte, f func(touch)) bool {
 			return false
 		}
 		for records := b[header:size]; len(records) > 0; {
-			t, n := parseRecord(records)
+			t, n := parseFanotifyRecord(records)
 			if n == 0 {
 				return false
 			}
@@ -142,9 +142,9 @@ func parseEvents(b []byte, f func(touch)) bool {
 	return len(b) == 0
 }
 
-// parseRecord decodes a fanotify_event_info_fid, and returns its size; 0: it is not understood.
-func parseRecord(b []byte) (t touch, size int) {
-	const header = 20 // its own, the fsid, and that of file_handle
+// parseFanotifyRecord decodes a fanotify_event_info_fid and returns its size, or 0 if the record is not understood.
+func parseFanotifyRecord(b []byte) (t changeEvent, size int) {
+	const header = 20 // the record's header, the fsid, and the header of file_handle
 	if len(b) < header {
 		return t, 0
 	}

@@ -34,19 +34,23 @@ func (e *EmptiedError) Error() string {
 	return fmt.Sprintf("the volume %q is empty or missing, and its mirror is not; the mirror is kept", e.Volume)
 }
 
-// ErrHomeFull means that the home lacks the room for the files of a round.
+// ErrHomeFull means that the home lacks the disk space for the temporary files of a round.
 var ErrHomeFull = errors.New("the home has no room to set changed blocks aside; free some")
 
-// ErrAtHome wraps the other errors of a round that the home has begun to serve.
+// ErrAtHome wraps an error that the home reports during a round, unless the error has a type of its own.
 var ErrAtHome = errors.New("at the home")
 
-// NoRoom reports whether an error of the home comes from its full disk. bbolt wraps no error of the kernel.
+// NoRoom reports whether an error of the home comes from a full disk. It also searches the error's text, because bbolt does
+// not wrap the kernel's errors.
 func NoRoom(err error) bool {
 	return errors.Is(err, ErrHomeFull) || err != nil && (strings.Contains(err.Error(), unix.ENOSPC.Error()) || strings.Contains(err.Error(), unix.EDQUOT.Error()))
 }
 
-// HeaderLabel has the label of a state: that of the holder in a request, and that of the home in the answer.
+// HeaderLabel is the HTTP header with the label of a state: the holder's label in a request, and the home's in the response.
 const HeaderLabel = "Ganglion-Label"
+
+// HeaderAudit is the HTTP header that marks a request as an audit, which only reads a part of the home's ledger.
+const HeaderAudit = "Ganglion-Audit"
 
 // opKind is the type of an op. The numbers are stored in journals.
 type opKind uint8
@@ -70,46 +74,50 @@ const (
 	opProgress // the home has looked at Off of N bytes
 	opResult   // the round is complete
 	opFail     // the round has failed
+	opExpected // the holder should have Path as Entry says; opSums follow for a file
 )
 
-// op is one message of a request, of a round, of a spool or of a journal.
+// op is one message of the mirror protocol. Requests, responses, spools and journals are all streams of ops.
 type op struct {
-	Kind   opKind   `cbor:"1,keyasint"`
-	Path   []byte   `cbor:"2,keyasint,omitempty"`
-	Off    int64    `cbor:"3,keyasint,omitempty"`
-	N      int64    `cbor:"4,keyasint,omitempty"`
-	Fresh  bool     `cbor:"5,keyasint,omitempty"`
-	Attr   attr     `cbor:"6,keyasint,omitzero"`
-	Xattrs []xattr  `cbor:"7,keyasint,omitempty"`
-	Target []byte   `cbor:"8,keyasint,omitempty"`
-	Sums   []byte   `cbor:"9,keyasint,omitempty"`
-	Sum    uint32   `cbor:"10,keyasint,omitempty"`
-	Hello  *hello   `cbor:"11,keyasint,omitempty"`
-	Result *outcome `cbor:"12,keyasint,omitempty"`
-	Fail   *failure `cbor:"13,keyasint,omitempty"`
+	Kind   opKind         `cbor:"1,keyasint"`
+	Path   []byte         `cbor:"2,keyasint,omitempty"`
+	Off    int64          `cbor:"3,keyasint,omitempty"`
+	N      int64          `cbor:"4,keyasint,omitempty"`
+	Fresh  bool           `cbor:"5,keyasint,omitempty"`
+	Attr   attr           `cbor:"6,keyasint,omitzero"`
+	Xattrs []xattr        `cbor:"7,keyasint,omitempty"`
+	Target []byte         `cbor:"8,keyasint,omitempty"`
+	Sums   []byte         `cbor:"9,keyasint,omitempty"`
+	Sum    uint32         `cbor:"10,keyasint,omitempty"`
+	Hello  *helloMessage  `cbor:"11,keyasint,omitempty"`
+	Result *roundResult   `cbor:"12,keyasint,omitempty"`
+	Fail   *wireError     `cbor:"13,keyasint,omitempty"`
+	Entry  *expectedEntry `cbor:"14,keyasint,omitempty"`
 
 	data []byte // of opData; a reader reuses it
 }
 
-// changes reports whether o changes the tree.
-func (o *op) changes() bool { return o.Kind < opEnd }
+// changesTree reports whether o changes the tree.
+func (o *op) changesTree() bool { return o.Kind < opEnd }
 
-// late reports whether o is applied after all content is in place.
-func (o *op) late() bool { return o.Kind == opLink || o.Kind == opDirMeta }
+// isLinkOrDirMeta reports whether o is applied after all content is in place.
+func (o *op) isLinkOrDirMeta() bool { return o.Kind == opLink || o.Kind == opDirMeta }
 
-// hello asks for a round.
-type hello struct {
+// helloMessage is the first message of a holder's request for a round or an audit.
+type helloMessage struct {
 	Token []byte `cbor:"1,keyasint,omitempty"` // of the holder's last whole state
 	// Key is set if a listing of the holder's tree follows. It is the key of the sums.
 	Key     []byte        `cbor:"2,keyasint,omitempty"`
 	Volumes [][]byte      `cbor:"3,keyasint,omitempty"` // directories that must not become empty
 	Stall   time.Duration `cbor:"4,keyasint,omitempty"`
-	// Partial says that the holder reads outcome.Emptied.
+	// Partial means that the holder understands roundResult.Emptied, so a round may skip emptied volumes.
 	Partial bool `cbor:"5,keyasint,omitempty"`
+	// Audit asks for a part of the ledger instead of a round. In the response it is the cursor of the next part.
+	Audit *AuditCursor `cbor:"6,keyasint,omitempty"`
 }
 
-// outcome describes the state to which a round leads.
-type outcome struct {
+// roundResult describes the mirror state that a round produces.
+type roundResult struct {
 	Token   []byte        `cbor:"1,keyasint"`
 	Taken   int64         `cbor:"2,keyasint"` // nanoseconds
 	Serial  uint64        `cbor:"3,keyasint,omitempty"`
@@ -122,8 +130,8 @@ type outcome struct {
 // errUnknownToken makes the holder ask again, with a listing.
 var errUnknownToken = errors.New("the home does not know the state of the mirror")
 
-// failure is an error of the home on the wire.
-type failure struct {
+// wireError carries an error of the home to the holder.
+type wireError struct {
 	Why     string        `cbor:"1,keyasint"`
 	Unknown bool          `cbor:"2,keyasint,omitempty"`
 	Limit   time.Duration `cbor:"3,keyasint,omitempty"`
@@ -132,8 +140,8 @@ type failure struct {
 	Full    bool          `cbor:"6,keyasint,omitempty"`
 }
 
-func failureOf(err error) *failure {
-	f := &failure{Why: string(bytes.ToValidUTF8([]byte(err.Error()), []byte("?"))), Unknown: errors.Is(err, errUnknownToken), Full: NoRoom(err)}
+func toWireError(err error) *wireError {
+	f := &wireError{Why: string(bytes.ToValidUTF8([]byte(err.Error()), []byte("?"))), Unknown: errors.Is(err, errUnknownToken), Full: NoRoom(err)}
 	if e, ok := errors.AsType[*PauseError](err); ok {
 		f.Limit, f.Needed = e.Limit, e.Needed
 	}
@@ -143,7 +151,7 @@ func failureOf(err error) *failure {
 	return f
 }
 
-func (f *failure) err() error {
+func (f *wireError) err() error {
 	switch {
 	case f.Unknown:
 		return errUnknownToken
@@ -174,12 +182,14 @@ func (w *opWriter) send(o op) error {
 	if o.Kind == opEnd {
 		o.Sum = w.sum
 	}
+
 	b, err := cbor.Marshal(&o)
 	if err != nil {
 		return err
 	}
 	w.sum = crc32.Update(crc32.Update(w.sum, castagnoli, b), castagnoli, o.data)
-	if err := w.out.frame(b); err != nil {
+
+	if err := w.out.writeFrame(b); err != nil {
 		return err
 	}
 	if _, err := w.out.w.Write(o.data); err != nil {
@@ -203,11 +213,12 @@ func readOps(r io.Reader, f func(op) error) error {
 	for {
 		var o op
 		if err := in.next(&o); err != nil {
-			return unexpected(err)
+			return eofAsUnexpected(err)
 		}
-		if !o.valid(size) {
+		if !o.isValid(size) {
 			return fmt.Errorf("%w: operation %d on %.300q", errMalformed, o.Kind, o.Path)
 		}
+
 		switch o.Kind {
 		case opEnd:
 			if o.Sum != sum {
@@ -221,9 +232,10 @@ func readOps(r io.Reader, f func(op) error) error {
 		case opData:
 			o.data = data[:o.N]
 			if _, err := io.ReadFull(in.r, o.data); err != nil {
-				return unexpected(err)
+				return eofAsUnexpected(err)
 			}
 		}
+
 		sum = crc32.Update(crc32.Update(sum, castagnoli, in.buf), castagnoli, o.data)
 		if err := f(o); err != nil {
 			return err
@@ -231,7 +243,7 @@ func readOps(r io.Reader, f func(op) error) error {
 	}
 }
 
-func unexpected(err error) error {
+func eofAsUnexpected(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}
@@ -241,8 +253,9 @@ func unexpected(err error) error {
 // maxSize bounds the size of a file, so that offsets do not overflow.
 const maxSize = 1 << 62
 
-// valid reports whether o may come while a file of that size is open; -1: none is.
-func (o *op) valid(size int64) bool {
+// isValid reports whether o is well-formed and allowed at this point of a stream. size is that of the open file, or -1 if
+// none is open.
+func (o *op) isValid(size int64) bool {
 	if o.Attr.UID > math.MaxUint32 || o.Attr.GID > math.MaxUint32 {
 		return false
 	}
@@ -256,39 +269,42 @@ func (o *op) valid(size int64) bool {
 	case opFail:
 		return o.Fail != nil
 	}
+
 	if size >= 0 {
 		return false
 	}
 	switch o.Kind {
 	case opRemove, opDir, opListed:
-		return validPath(o.Path)
+		return isValidPath(o.Path)
 	case opSymlink:
-		return validPath(o.Path) && len(o.Target) > 0 && len(o.Target) < unix.PathMax && bytes.IndexByte(o.Target, 0) < 0
+		return isValidPath(o.Path) && len(o.Target) > 0 && len(o.Target) < unix.PathMax && bytes.IndexByte(o.Target, 0) < 0
 	case opFile:
-		return validPath(o.Path) && o.N >= 0 && o.N <= maxSize
+		return isValidPath(o.Path) && o.N >= 0 && o.N <= maxSize
 	case opLink:
-		return validPath(o.Path) && validPath(o.Target)
+		return isValidPath(o.Path) && isValidPath(o.Target)
 	case opDirMeta:
-		return validPath(o.Path) || string(o.Path) == "."
+		return isValidPath(o.Path) || string(o.Path) == "."
+	case opExpected:
+		return o.Entry != nil && (isValidPath(o.Path) || string(o.Path) == ".")
 	case opSums:
 		return o.Off >= 0 && o.Off <= maxSize/chunkSize && len(o.Sums)%sumSize == 0 && len(o.Sums) <= chunkBlocks*sumSize
 	case opHello:
 		return o.Hello != nil && len(o.Hello.Token) <= maxToken && (o.Hello.Key == nil || len(o.Hello.Key) == keySize)
 	case opResult:
-		return o.Result != nil && len(o.Result.Token) > 0 && len(o.Result.Token) <= maxToken && validLabel(o.Result.Label)
+		return o.Result != nil && len(o.Result.Token) > 0 && len(o.Result.Token) <= maxToken && isValidLabel(o.Result.Label)
 	}
 	return o.Kind == opEnd
 }
 
 const maxToken = 64
 
-// validLabel reports whether a label fits into a header.
-func validLabel(label string) bool {
+// isValidLabel reports whether a label fits into a header.
+func isValidLabel(label string) bool {
 	return len(label) <= 2<<10 && !strings.ContainsFunc(label, func(r rune) bool { return r <= ' ' || r > '~' })
 }
 
-// validPath reports whether p names an entry below the top of a tree.
-func validPath(p []byte) bool {
+// isValidPath reports whether p names an entry below the top of a tree.
+func isValidPath(p []byte) bool {
 	for name := range bytes.SplitSeq(p, []byte("/")) {
 		if checkName(name) != nil {
 			return false

@@ -11,36 +11,38 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// racy is how old the last change of a file must be for its times to show the next one:
+// stampGranularity is how old the last change of a file must be, so that the next change is sure to alter its timestamps:
 // some file systems count whole seconds, some two.
-const racy = 2 * time.Second
+const stampGranularity = 2 * time.Second
 
-// read answers with the blocks that differ.
-func (t *tree) read(in *decoder, out encoder) error {
-	wants, err := questions[want](in)
+// serveRead answers a read request with the blocks that differ from the receiver's.
+func (t *sourceTree) serveRead(in *decoder, out encoder) error {
+	wants, err := readQueries[rangeRequest](in)
 	if err != nil {
 		return err
 	}
 	for _, w := range wants {
-		if err := w.check(); err != nil {
+		if err := w.validate(); err != nil {
 			return badRequest{err}
 		}
 	}
+
 	if err := out.flush(); err != nil { // send the headers, so that the other host sees progress
 		return err
 	}
 	for _, w := range wants {
 		t.startWriteback(w)
 	}
+
 	for _, w := range wants {
 		err := t.readFile(w, out)
 		switch {
 		case errors.As(err, new(sendError)):
 			return err
-		case gone(err):
-			err = out.send(piece{Kind: pieceGone})
+		case isGone(err):
+			err = out.send(filePiece{Kind: pieceGone})
 		case err != nil:
-			err = out.send(piece{Kind: pieceFail, Why: why(err)})
+			err = out.send(filePiece{Kind: pieceFail, Why: causeWithoutPath(err)})
 		}
 		if err != nil {
 			return err
@@ -51,82 +53,87 @@ func (t *tree) read(in *decoder, out encoder) error {
 
 // startWriteback starts the writeback of a file's dirty pages, so that readFile need not
 // wait for one file after the other.
-func (t *tree) startWriteback(w want) {
+func (t *sourceTree) startWriteback(w rangeRequest) {
 	if f, err := t.root.OpenFile(string(w.Path), os.O_RDONLY|unix.O_NONBLOCK, 0); err == nil {
 		_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE)
 		f.Close()
 	}
 }
 
-func (t *tree) readFile(w want, out encoder) error {
+func (t *sourceTree) readFile(w rangeRequest, out encoder) error {
 	// A pipe may have taken the place of the file: do not wait for its writer.
 	f, err := t.root.OpenFile(string(w.Path), os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+
 	begun := time.Now()
-	// A write to mapped memory changes the times only of a page that is clean. So all are
-	// made clean first, or writes after this reading would be overlooked.
+	// A write to mapped memory changes the file's times only if the page is clean. So all pages are written out first, or
+	// writes after this read would be overlooked.
 	clean := unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER) == nil
 	var st unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
 		return err
 	}
-	before := t.attr(&st)
+	before := t.toAttr(&st)
 	if before.Kind != kindFile {
 		return unix.ENOTDIR // it was replaced
 	}
-	if err := out.send(piece{Kind: pieceHead, Attr: &before, Xattrs: readXattrs(int(f.Fd()))}); err != nil {
+
+	if err := out.send(filePiece{Kind: pieceHead, Attr: &before, Xattrs: readXattrs(int(f.Fd()))}); err != nil {
 		return sendError{err}
 	}
-	d := &differ{want: w, file: f, size: before.Size, out: out}
+	d := &blockDiffer{rangeRequest: w, file: f, size: before.Size, out: out}
 	if err := d.run(); err != nil {
 		return err
 	}
+
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
 		return err
 	}
-	tail := piece{Kind: pieceTail, Changed: t.attr(&st).stamp() != before.stamp()}
-	tail.Racy = tail.Changed || t.volatile || !clean || max(before.Mtime, before.Ctime) > begun.Add(-t.racy).UnixNano()
+	tail := filePiece{Kind: pieceTail, Changed: t.toAttr(&st).changeStamp() != before.changeStamp()}
+	tail.Racy = tail.Changed || t.volatile || !clean || max(before.Mtime, before.Ctime) > begun.Add(-t.granularity).UnixNano()
 	if err := out.send(tail); err != nil {
 		return sendError{err}
 	}
 	return nil
 }
 
-// differ sends the blocks of a file that differ from the other host's.
-type differ struct {
-	want
-	file *os.File
-	size int64
-	out  encoder
-	hole piece // not sent yet: it may go on
-	mute int   // blocks that were read since something was sent
+// blockDiffer sends the blocks of a file that differ from the other host's.
+type blockDiffer struct {
+	rangeRequest
+	file         *os.File
+	size         int64
+	out          encoder
+	hole         filePiece // the pending hole, which the next block may extend
+	silentBlocks int       // blocks that were read since something was sent
 }
 
-// maxMute is how many blocks are read without a message to the other host.
-const maxMute = 1024
+// maxSilentBlocks is how many blocks may be read before the other host gets a keepalive.
+const maxSilentBlocks = 1024
 
-func (d *differ) run() error {
+func (d *blockDiffer) run() error {
 	end := d.size
 	if !d.Rest {
-		end = min(end, d.end())
+		end = min(end, d.rangeEnd())
 	}
 	buf := make([]byte, blockSize)
-	var extent int64 // end of the data that is known of
+	var extent int64 // end of the current data extent
+
 	for pos := d.Off; pos < end; {
 		if pos >= extent {
 			var data int64
 			data, extent = nextData(d.file, pos, d.size)
 			if data -= data % blockSize; data > pos {
-				if err := d.zeros(pos, min(data, end)); err != nil {
+				if err := d.sendHoles(pos, min(data, end)); err != nil {
 					return err
 				}
 				pos = data
 				continue
 			}
 		}
+
 		n, err := d.file.ReadAt(buf[:min(blockSize, d.size-pos)], pos)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return err
@@ -134,21 +141,21 @@ func (d *differ) run() error {
 		if n == 0 {
 			break // truncated meanwhile; the file's times show that
 		}
-		if err := d.block(pos, buf[:n]); err != nil {
+		if err := d.sendIfDifferent(pos, buf[:n]); err != nil {
 			return err
 		}
-		if d.mute++; d.mute >= maxMute {
+		if d.silentBlocks++; d.silentBlocks >= maxSilentBlocks {
 			if err := d.keepAlive(); err != nil {
 				return err
 			}
 		}
 		pos += blockSize
 	}
-	return d.flush()
+	return d.flushHole()
 }
 
-// nextData returns where data begins from pos on, and where the next hole begins. Where
-// the file system does not know, all is data.
+// nextData returns the offset of the first data at or after pos, and of the hole that follows it. If the file system cannot
+// report holes, the whole file counts as data.
 func nextData(f *os.File, pos, size int64) (data, hole int64) {
 	data, err := f.Seek(pos, unix.SEEK_DATA)
 	if errors.Is(err, unix.ENXIO) {
@@ -164,61 +171,61 @@ func nextData(f *os.File, pos, size int64) (data, hole int64) {
 	return data, hole
 }
 
-// block sends a block if it differs.
-func (d *differ) block(pos int64, data []byte) error {
+// sendIfDifferent sends a block if it differs.
+func (d *blockDiffer) sendIfDifferent(pos int64, data []byte) error {
 	sum := sumOf(data)
-	if sum == d.sum(pos) {
+	if sum == d.sumAt(pos) {
 		return nil
 	}
 	if sum == [sumSize]byte{} {
-		return d.zero(pos)
+		return d.extendHole(pos)
 	}
-	d.mute = 0
-	if err := d.out.send(piece{Kind: pieceData, Off: pos, Data: data}); err != nil {
+	d.silentBlocks = 0
+	if err := d.out.send(filePiece{Kind: pieceData, Off: pos, Data: data}); err != nil {
 		return sendError{err}
 	}
 	return nil
 }
 
 // keepAlive sends a keepalive to the other host.
-func (d *differ) keepAlive() error {
-	d.mute = 0
-	if err := errors.Join(d.out.send(piece{Kind: pieceWait}), d.out.flush()); err != nil {
+func (d *blockDiffer) keepAlive() error {
+	d.silentBlocks = 0
+	if err := errors.Join(d.out.send(filePiece{Kind: pieceWait}), d.out.flush()); err != nil {
 		return sendError{err}
 	}
 	return nil
 }
 
-// zeros sends holes for the blocks of a range that are not zero at the other host.
-func (d *differ) zeros(from, to int64) error {
-	for pos := max(from, d.Off+d.Zeros); pos < min(to, d.end()); pos += blockSize {
-		if d.sum(pos) == [sumSize]byte{} {
+// sendHoles sends holes for the blocks of a range that are not zero at the other host.
+func (d *blockDiffer) sendHoles(from, to int64) error {
+	for pos := max(from, d.Off+d.Zeros); pos < min(to, d.rangeEnd()); pos += blockSize {
+		if d.sumAt(pos) == [sumSize]byte{} {
 			continue
 		}
-		if err := d.zero(pos); err != nil {
+		if err := d.extendHole(pos); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// zero adds a block to the hole that is sent next.
-func (d *differ) zero(pos int64) error {
+// extendHole adds a block to the hole that is sent next.
+func (d *blockDiffer) extendHole(pos int64) error {
 	if d.hole.N > 0 && d.hole.Off+d.hole.N == pos {
 		d.hole.N += blockSize
 		return nil
 	}
-	err := d.flush()
-	d.hole = piece{Kind: pieceHole, Off: pos, N: blockSize}
+	err := d.flushHole()
+	d.hole = filePiece{Kind: pieceHole, Off: pos, N: blockSize}
 	return err
 }
 
-func (d *differ) flush() error {
+func (d *blockDiffer) flushHole() error {
 	if d.hole.N == 0 {
 		return nil
 	}
 	h := d.hole
-	d.hole = piece{}
+	d.hole = filePiece{}
 	if err := d.out.send(h); err != nil {
 		return sendError{err}
 	}

@@ -34,7 +34,7 @@ const tick = 20 * time.Millisecond
 func newRig(t testing.TB) *rig {
 	t.Helper()
 	from := t.TempDir()
-	srv := httptest.NewServer(Source{Dir: from, racy: tick})
+	srv := httptest.NewServer(Source{Dir: from, granularity: tick})
 	t.Cleanup(srv.Close)
 	r := &rig{from: from, cfg: Config{Dir: t.TempDir(), Client: srv.Client(), URL: srv.URL, Reserve: 1}}
 	r.to = filepath.Join(r.cfg.Dir, Data)

@@ -22,25 +22,26 @@ import (
 type Source struct {
 	Dir string
 
-	racy time.Duration // 0: the package's own
+	granularity time.Duration // 0: the constant stampGranularity
 }
 
-// Names of the two requests, the last element of their path.
+// The two endpoints of a Source, named by the last element of the URL path.
 const (
-	askList = "list"
-	askRead = "read"
+	listEndpoint = "list"
+	readEndpoint = "read"
 )
 
 // ServeHTTP implements http.Handler.
 func (s Source) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if s.racy == 0 {
-		s.racy = racy
+	if s.granularity == 0 {
+		s.granularity = stampGranularity
 	}
-	answer := map[string]func(*tree, *decoder, encoder) error{askList: (*tree).list, askRead: (*tree).read}[path.Base(r.URL.Path)]
+	answer := map[string]func(*sourceTree, *decoder, encoder) error{listEndpoint: (*sourceTree).serveList, readEndpoint: (*sourceTree).serveRead}[path.Base(r.URL.Path)]
 	if answer == nil || r.Method != http.MethodPost {
 		http.NotFound(w, r)
 		return
 	}
+
 	t, err := openTree(s.Dir)
 	if err != nil {
 		status := http.StatusInternalServerError
@@ -51,9 +52,10 @@ func (s Source) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer t.root.Close()
-	t.racy = s.racy
+	t.granularity = s.granularity
+
 	out := newEncoder(w)
-	out.push = func() { _ = http.NewResponseController(w).Flush() } // a writer that cannot flush does not buffer
+	out.flushBelow = func() { _ = http.NewResponseController(w).Flush() } // a writer that cannot flush does not buffer
 	err = answer(t, newDecoder(http.MaxBytesReader(w, r.Body, maxRequest)), out)
 	if err == nil {
 		err = out.flush()
@@ -66,20 +68,20 @@ func (s Source) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// tree is an open directory tree.
-type tree struct {
-	root     *os.Root
-	uid, gid uint32 // of the top directory
-	volatile bool   // writes to mapped memory do not change the times of files
-	racy     time.Duration
+// sourceTree is an open directory tree.
+type sourceTree struct {
+	root        *os.Root
+	uid, gid    uint32 // of the top directory
+	volatile    bool   // writes to mapped memory do not change the times of files
+	granularity time.Duration
 }
 
-func openTree(dir string) (*tree, error) {
+func openTree(dir string) (*sourceTree, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return nil, err
 	}
-	t := &tree{root: root}
+	t := &sourceTree{root: root}
 	var st unix.Stat_t
 	var vol unix.Statfs_t
 	top, err := root.Open(".")
@@ -94,7 +96,7 @@ func openTree(dir string) (*tree, error) {
 	return t, nil
 }
 
-func (t *tree) attr(st *unix.Stat_t) attr {
+func (t *sourceTree) toAttr(st *unix.Stat_t) attr {
 	a := attr{
 		Mode: st.Mode & 0o7777, Size: st.Size, Used: st.Blocks * 512, Mtime: st.Mtim.Nano(), Ctime: st.Ctim.Nano(),
 		Dev: st.Dev, Ino: st.Ino, Links: uint64(st.Nlink), Kind: kindOther, //nolint:unconvert // its type depends on the processor
@@ -116,11 +118,11 @@ func (t *tree) attr(st *unix.Stat_t) attr {
 	return a
 }
 
-// badRequest is an error of the other host.
+// badRequest wraps an error that is caused by the other host's request.
 type badRequest struct{ error }
 
-// questions reads the messages of a request.
-func questions[T any](in *decoder) (out []T, err error) {
+// readQueries reads the messages of a request.
+func readQueries[T any](in *decoder) (out []T, err error) {
 	for {
 		var q T
 		switch err := in.next(&q); {
@@ -128,16 +130,16 @@ func questions[T any](in *decoder) (out []T, err error) {
 			return out, nil
 		case err != nil:
 			return nil, badRequest{err}
-		case len(out) == maxAsk:
-			return nil, badRequest{fmt.Errorf("more than %d questions in one request", maxAsk)}
+		case len(out) == maxQueries:
+			return nil, badRequest{fmt.Errorf("more than %d questions in one request", maxQueries)}
 		}
 		out = append(out, q)
 	}
 }
 
-// list answers with the entries of directories.
-func (t *tree) list(in *decoder, out encoder) error {
-	dirs, err := questions[[]byte](in)
+// serveList answers with the entries of directories.
+func (t *sourceTree) serveList(in *decoder, out encoder) error {
+	dirs, err := readQueries[[]byte](in)
 	if err != nil {
 		return err
 	}
@@ -145,15 +147,15 @@ func (t *tree) list(in *decoder, out encoder) error {
 		return err
 	}
 	for _, dir := range dirs {
-		end := listed{Attr: attr{Kind: kindEnd}}
+		end := listedEntry{Attr: attr{Kind: kindEnd}}
 		err := t.listDir(string(dir), out)
 		switch {
 		case errors.As(err, new(sendError)):
 			return err
-		case gone(err):
+		case isGone(err):
 			end.Attr.Kind = kindGone
 		case err != nil:
-			end.Why = why(err)
+			end.Why = causeWithoutPath(err)
 		}
 		if err := out.send(end); err != nil {
 			return err
@@ -165,7 +167,7 @@ func (t *tree) list(in *decoder, out encoder) error {
 // sendError ends an answer because the connection has failed.
 type sendError struct{ error }
 
-func (t *tree) listDir(name string, out encoder) error {
+func (t *sourceTree) listDir(name string, out encoder) error {
 	dir, err := t.root.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return err
@@ -174,8 +176,8 @@ func (t *tree) listDir(name string, out encoder) error {
 	for {
 		names, err := dir.Readdirnames(256)
 		for _, n := range names {
-			e, err := t.entry(int(dir.Fd()), n)
-			if gone(err) {
+			e, err := t.readEntry(int(dir.Fd()), n)
+			if isGone(err) {
 				continue
 			}
 			if err != nil {
@@ -194,12 +196,12 @@ func (t *tree) listDir(name string, out encoder) error {
 	}
 }
 
-func (t *tree) entry(dir int, name string) (listed, error) {
+func (t *sourceTree) readEntry(dir int, name string) (listedEntry, error) {
 	var st unix.Stat_t
 	if err := unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
-		return listed{}, err
+		return listedEntry{}, err
 	}
-	e := listed{Name: []byte(name), Attr: t.attr(&st)}
+	e := listedEntry{Name: []byte(name), Attr: t.toAttr(&st)}
 	switch e.Attr.Kind {
 	case kindLink:
 		target := make([]byte, unix.PathMax)
@@ -218,13 +220,13 @@ func (t *tree) entry(dir int, name string) (listed, error) {
 	return e, nil
 }
 
-// gone reports whether an error means that a file has been removed or replaced.
-func gone(err error) bool {
+// isGone reports whether an error means that a file has been removed or replaced.
+func isGone(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP) || errors.Is(err, syscall.ENXIO)
 }
 
-// why returns the cause of an error without the path, which the other host knows.
-func why(err error) string {
+// causeWithoutPath returns the cause of an error without the path, which the other host knows.
+func causeWithoutPath(err error) string {
 	if p := new(fs.PathError); errors.As(err, &p) {
 		err = p.Err
 	}

@@ -12,57 +12,57 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ownerMayAll are the permissions that this process needs for a directory to work in it.
+// ownerMayAll is the mode (rwx for the owner) that this process needs on a directory to work in it.
 const ownerMayAll = 0o700
 
-// tidy removes the entries that the other host no longer has, or has with another
-// type, so that no stale file is left. It fails with errDamaged if a fetched file
-// is missing.
-func (p *pass) tidy(ctx context.Context) error {
+// removeStaleEntries removes the entries that the other host no longer has, or has with another type. It fails with errDamaged if a
+// file that was fetched earlier is missing.
+func (p *receivePass) removeStaleEntries(ctx context.Context) error {
 	whole := 0
 	for dirs := [][]byte{[]byte(".")}; len(dirs) > 0; {
 		for _, dir := range dirs {
-			n, err := p.tidyDir(string(dir))
+			n, err := p.findStaleInDir(string(dir))
 			if err != nil {
-				return p.dest.explain("look for files that are removed", err)
+				return p.dest.wrapDiskError("look for files that are removed", err)
 			}
 			whole += n
 		}
 		var err error
-		if dirs, err = p.index.pop(step); err != nil {
-			return p.dest.explain("look for files that are removed", err)
+		if dirs, err = p.index.popDirs(pathsPerTxn); err != nil {
+			return p.dest.wrapDiskError("look for files that are removed", err)
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 	}
-	if whole != p.whole {
+
+	if whole != p.currentFiles {
 		return errDamaged
 	}
-	return p.index.each(bDoomed, false, func(list []item) error {
+	return p.index.eachBatch(bStale, false, func(list []indexItem) error {
 		for _, e := range list {
-			if err := p.index.forget(e.path, p.n); err != nil {
-				return p.dest.explain("remove", err)
+			if err := p.index.invalidateSubtree(e.path, p.number); err != nil {
+				return p.dest.wrapDiskError("remove", err)
 			}
-			if err := p.dest.root.RemoveAll(string(e.path)); err != nil && !missing(err) {
-				return p.dest.explain("remove", err)
+			if err := p.dest.root.RemoveAll(string(e.path)); err != nil && !isMissing(err) {
+				return p.dest.wrapDiskError("remove", err)
 			}
 		}
 		return context.Cause(ctx)
 	})
 }
 
-// tidyDir looks through one directory. It returns how many files in it need no work.
-func (p *pass) tidyDir(name string) (whole int, err error) {
+// findStaleInDir queues the stale entries of one directory for removal. It returns how many of its files are up to date.
+func (p *receivePass) findStaleInDir(name string) (whole int, err error) {
 	dir, err := p.dest.root.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return 0, err
 	}
 	defer dir.Close()
 	for {
-		names, err := dir.Readdirnames(4 * step)
+		names, err := dir.Readdirnames(4 * pathsPerTxn)
 		if len(names) > 0 {
-			n, err := p.compare(int(dir.Fd()), name, names)
+			n, err := p.findStaleEntries(int(dir.Fd()), name, names)
 			if whole += n; err != nil {
 				return whole, err
 			}
@@ -76,46 +76,48 @@ func (p *pass) tidyDir(name string) (whole int, err error) {
 	}
 }
 
-// compare compares entries of a directory with the listing.
-func (p *pass) compare(fd int, dir string, names []string) (whole int, err error) {
+// findStaleEntries compares local entries with the source's listing. It queues subdirectories for a visit and stale entries for
+// removal, and returns how many files are up to date.
+func (p *receivePass) findStaleEntries(fd int, dir string, names []string) (whole int, err error) {
 	var dirs, doomed [][]byte
-	here := tree{}
-	err = p.index.view(func(t txn) error {
+	here := sourceTree{}
+	err = p.index.view(func(t indexTxn) error {
 		for _, name := range names {
 			var st unix.Stat_t
 			if err := unix.Fstatat(fd, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 				return err
 			}
-			a, full := here.attr(&st), []byte(path.Join(dir, name))
+			a, full := here.toAttr(&st), []byte(path.Join(dir, name))
 			r, err := t.get(full)
 			switch {
 			case err != nil:
 				return err
-			case r.Pass != p.n || r.Attr.Kind != a.Kind:
+			case r.Pass != p.number || r.Attr.Kind != a.Kind:
 				doomed = append(doomed, full)
 			case a.Kind == kindDir:
 				dirs = append(dirs, full)
 				if err := p.dest.makeAccessible(full, a); err != nil {
 					return err
 				}
-			case r.current() && r.Primary == nil && a.Size == r.Attr.Size:
+			case r.isCurrent() && r.Primary == nil && a.Size == r.Attr.Size:
 				whole++
 			case r.Primary == nil:
-				p.need -= a.Used
+				p.neededBytes -= a.Used
 			}
 		}
 		return nil
 	})
+
 	if err != nil || len(dirs)+len(doomed) == 0 {
 		return whole, err
 	}
-	return whole, p.index.update(func(t txn) error {
+	return whole, p.index.update(func(t indexTxn) error {
 		var errs []error
 		for _, d := range dirs {
-			errs = append(errs, t.push(d))
+			errs = append(errs, t.pushDir(d))
 		}
 		for _, d := range doomed {
-			errs = append(errs, t.Bucket(bDoomed).Put(d, nil))
+			errs = append(errs, t.Bucket(bStale).Put(d, nil))
 		}
 		return errors.Join(errs...)
 	})

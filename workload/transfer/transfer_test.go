@@ -189,7 +189,7 @@ func TestBrokenConnectionIsResumed(t *testing.T) {
 	}
 }
 
-func TestRoomIsLookedForFirst(t *testing.T) {
+func TestFreeSpaceIsCheckedBeforeFetching(t *testing.T) {
 	r := newRig(t)
 	r.write(t, "file", noise(100_000, 5))
 	var vol unix.Statfs_t
@@ -204,7 +204,7 @@ func TestRoomIsLookedForFirst(t *testing.T) {
 	}
 }
 
-func TestMissingDirectoryIsTold(t *testing.T) {
+func TestMissingDirectoryIsReported(t *testing.T) {
 	r := newRig(t)
 	must(t, os.RemoveAll(r.from))
 	if _, err := r.Pass(context.Background()); !errors.Is(err, ErrNoSource) {
@@ -223,14 +223,14 @@ func TestFilesMissingHereAreFetchedAgain(t *testing.T) {
 }
 
 // An answer that leads out of the tree writes nothing there.
-func TestAnswersStayInTheTree(t *testing.T) {
+func TestResponsesCannotWriteOutsideTheTree(t *testing.T) {
 	outside := t.TempDir()
 	for _, names := range [][]string{{"../x"}, {".."}, {"/x"}, {""}, {"a/b"}, {"x\x00"}} {
 		err := hostile(t, func(w encoder) {
 			for _, n := range names {
-				must(t, w.send(listed{Name: []byte(n), Attr: attr{Kind: kindFile, Ino: 1}}))
+				must(t, w.send(listedEntry{Name: []byte(n), Attr: attr{Kind: kindFile, Ino: 1}}))
 			}
-			must(t, w.send(listed{}))
+			must(t, w.send(listedEntry{}))
 		})
 		if err == nil || !strings.Contains(err.Error(), "not a file name") {
 			t.Errorf("%q: %v", names, err)
@@ -240,12 +240,12 @@ func TestAnswersStayInTheTree(t *testing.T) {
 	asked := 0
 	err := hostile(t, func(w encoder) {
 		if asked++; asked == 1 {
-			must(t, w.send(listed{Name: []byte("l"), Attr: attr{Kind: kindDir, Ino: 1}}))
-			must(t, w.send(listed{Name: []byte("l"), Attr: attr{Kind: kindLink, Ino: 2}, Target: []byte(outside)}))
-			must(t, w.send(listed{}))
+			must(t, w.send(listedEntry{Name: []byte("l"), Attr: attr{Kind: kindDir, Ino: 1}}))
+			must(t, w.send(listedEntry{Name: []byte("l"), Attr: attr{Kind: kindLink, Ino: 2}, Target: []byte(outside)}))
+			must(t, w.send(listedEntry{}))
 			return
 		}
-		must(t, w.send(listed{Name: []byte("f"), Attr: attr{Kind: kindFile, Ino: 3}}), w.send(listed{}))
+		must(t, w.send(listedEntry{Name: []byte("f"), Attr: attr{Kind: kindFile, Ino: 3}}), w.send(listedEntry{}))
 	})
 	if err == nil {
 		t.Error("a file below a link was accepted")

@@ -18,53 +18,51 @@ const (
 	// blockSize is the unit in which files are compared and sent.
 	blockSize = 64 << 10
 	sumSize   = 16
-	// maxSums bounds the blocks that one question is about, and maxAsk the questions of one
-	// request.
-	maxSums = 1024
-	maxAsk  = 512
+	// maxSums bounds the block checksums in one range request, and maxQueries bounds the queries in one HTTP request.
+	maxSums    = 1024
+	maxQueries = 512
 	// maxFrame bounds one message, maxRequest all of a request.
 	maxFrame   = 1 << 20
 	maxRequest = 16 << 20
 )
 
-// kind is the type of a directory entry.
-type kind uint8
+// entryKind is the type of a directory entry.
+type entryKind uint8
 
 const (
-	kindEnd   kind = iota // no entry: the directory is complete
-	kindGone              // no entry: the directory was removed
-	kindFile              // a regular file
-	kindDir               // a directory
-	kindLink              // a symbolic link
-	kindOther             // a socket, pipe or device
+	kindEnd   entryKind = iota // no entry: the directory is complete
+	kindGone                   // no entry: the directory was removed
+	kindFile                   // a regular file
+	kindDir                    // a directory
+	kindLink                   // a symbolic link
+	kindOther                  // a socket, pipe or device
 )
 
 // attr is the metadata of a file.
 type attr struct {
-	Kind  kind   `cbor:"1,keyasint,omitempty"`
-	Mode  uint32 `cbor:"2,keyasint,omitempty"` // permissions, setuid, setgid and sticky bit
-	Size  int64  `cbor:"3,keyasint,omitempty"`
-	Used  int64  `cbor:"4,keyasint,omitempty"` // bytes on the disk
-	Mtime int64  `cbor:"5,keyasint,omitempty"` // nanoseconds, by the clock of the host that has it
-	Ctime int64  `cbor:"6,keyasint,omitempty"`
-	Dev   uint64 `cbor:"7,keyasint,omitempty"`
-	Ino   uint64 `cbor:"8,keyasint,omitempty"`
-	Links uint64 `cbor:"9,keyasint,omitempty"`
-	// UID and GID are 1 + the number of an owner other than the tree's own; 0: it is the
-	// tree's own.
+	Kind  entryKind `cbor:"1,keyasint,omitempty"`
+	Mode  uint32    `cbor:"2,keyasint,omitempty"` // permissions, setuid, setgid and sticky bit
+	Size  int64     `cbor:"3,keyasint,omitempty"`
+	Used  int64     `cbor:"4,keyasint,omitempty"` // bytes on the disk
+	Mtime int64     `cbor:"5,keyasint,omitempty"` // nanoseconds, by the clock of the host that has it
+	Ctime int64     `cbor:"6,keyasint,omitempty"`
+	Dev   uint64    `cbor:"7,keyasint,omitempty"`
+	Ino   uint64    `cbor:"8,keyasint,omitempty"`
+	Links uint64    `cbor:"9,keyasint,omitempty"`
+	// UID and GID are 0 if they equal those of the tree's top directory, and otherwise the numeric ID plus 1.
 	UID uint64 `cbor:"10,keyasint,omitempty"`
 	GID uint64 `cbor:"11,keyasint,omitempty"`
 }
 
-// stamp changes whenever the content of a file does. The zero stamp equals none.
-type stamp struct {
+// changeStamp is the metadata that changes whenever the content of a file does. The zero stamp matches no file.
+type changeStamp struct {
 	Size  int64  `cbor:"1,keyasint,omitempty"`
 	Mtime int64  `cbor:"2,keyasint,omitempty"`
 	Ctime int64  `cbor:"3,keyasint,omitempty"`
 	Ino   uint64 `cbor:"4,keyasint,omitempty"`
 }
 
-func (a attr) stamp() stamp { return stamp{a.Size, a.Mtime, a.Ctime, a.Ino} }
+func (a attr) changeStamp() changeStamp { return changeStamp{a.Size, a.Mtime, a.Ctime, a.Ino} }
 
 // xattr is an extended attribute.
 type xattr struct {
@@ -72,9 +70,9 @@ type xattr struct {
 	Value []byte `cbor:"2,keyasint"`
 }
 
-// listed answers a question about a directory: its entries, then one of kindEnd or
+// listedEntry is one message in the response to a list request. A directory's entries are followed by one of kindEnd or
 // kindGone.
-type listed struct {
+type listedEntry struct {
 	Name   []byte  `cbor:"1,keyasint,omitempty"`
 	Attr   attr    `cbor:"2,keyasint"`
 	Target []byte  `cbor:"3,keyasint,omitempty"` // of a symbolic link
@@ -82,27 +80,27 @@ type listed struct {
 	Why    string  `cbor:"5,keyasint,omitempty"` // why the directory cannot be read
 }
 
-// want asks for the blocks of a file that differ from those that the asking host has.
-type want struct {
+// rangeRequest asks for the blocks of a file that differ from those that the receiving host has.
+type rangeRequest struct {
 	Path  []byte `cbor:"1,keyasint"`
 	Off   int64  `cbor:"2,keyasint,omitempty"` // of the first block
-	Zeros int64  `cbor:"3,keyasint,omitempty"` // bytes from Off on that are zero there
-	Sums  []byte `cbor:"4,keyasint,omitempty"` // of the blocks after them
+	Zeros int64  `cbor:"3,keyasint,omitempty"` // bytes from Off on that are zero at the receiver
+	Sums  []byte `cbor:"4,keyasint,omitempty"` // checksums of the receiver's blocks after the zeros
 	Rest  bool   `cbor:"5,keyasint,omitempty"` // send also all that follows, to the end of the file
 }
 
-// end returns where the range of w ends, without the rest of the file.
-func (w want) end() int64 { return w.Off + w.Zeros + int64(len(w.Sums))/sumSize*blockSize }
+// rangeEnd returns where the range of w ends, without the rest of the file.
+func (w rangeRequest) rangeEnd() int64 { return w.Off + w.Zeros + int64(len(w.Sums))/sumSize*blockSize }
 
-// sum returns the sum of the block at off as the asking host has it.
-func (w want) sum(off int64) (s [sumSize]byte) {
+// sumAt returns the sum of the block at off as the asking host has it.
+func (w rangeRequest) sumAt(off int64) (s [sumSize]byte) {
 	if i := (off - w.Off - w.Zeros) / blockSize * sumSize; off >= w.Off+w.Zeros && i < int64(len(w.Sums)) {
 		copy(s[:], w.Sums[i:])
 	}
 	return s
 }
 
-func (w want) check() error {
+func (w rangeRequest) validate() error {
 	const most = 1 << 60
 	if w.Off < 0 || w.Off > most || w.Off%blockSize != 0 || w.Zeros < 0 || w.Zeros > most || w.Zeros%blockSize != 0 ||
 		len(w.Sums)%sumSize != 0 || len(w.Sums) > maxSums*sumSize {
@@ -124,22 +122,23 @@ const (
 	pieceWait                      // nothing yet: the host goes on reading
 )
 
-// piece answers a want: a head, data and holes, and a tail; or why there is none.
-type piece struct {
+// filePiece is one message in the response to a range request. The response is a head, data and holes, and a tail, or else one
+// piece that says why the file cannot be sent.
+type filePiece struct {
 	Kind   pieceKind `cbor:"1,keyasint"`
 	Off    int64     `cbor:"2,keyasint,omitempty"`
 	N      int64     `cbor:"3,keyasint,omitempty"` // bytes of a hole
 	Data   []byte    `cbor:"4,keyasint,omitempty"`
 	Attr   *attr     `cbor:"5,keyasint,omitempty"`
 	Xattrs []xattr   `cbor:"6,keyasint,omitempty"`
-	// Changed: the file was written while it was read. Racy: it may have been, or a later
-	// write may leave its times as they are.
+	// Changed means that the file was written while it was read. Racy means that it may have been, or that a later write may
+	// leave its timestamps unchanged.
 	Changed bool   `cbor:"7,keyasint,omitempty"`
 	Racy    bool   `cbor:"8,keyasint,omitempty"`
 	Why     string `cbor:"9,keyasint,omitempty"`
 }
 
-// sumOf returns a block's sum: zero if all of the block is.
+// sumOf returns a block's checksum. A block of only zeros has the zero checksum.
 func sumOf(block []byte) (s [sumSize]byte) {
 	if isZero(block) {
 		return s
@@ -163,9 +162,9 @@ func isZero(b []byte) bool {
 	return true
 }
 
-// decoding bounds the content of a message. Fields that a later release adds are
+// decodeMode bounds the content of a message. Fields that a later release adds are
 // ignored.
-var decoding = func() cbor.DecMode {
+var decodeMode = func() cbor.DecMode {
 	m, err := cbor.DecOptions{MaxNestedLevels: 6, MaxArrayElements: 4096, MaxMapPairs: 64, IndefLength: cbor.IndefLengthForbidden}.DecMode()
 	if err != nil {
 		panic(err) // the options are constants
@@ -175,8 +174,8 @@ var decoding = func() cbor.DecMode {
 
 // encoder writes messages: their length in four bytes, then CBOR.
 type encoder struct {
-	w    *bufio.Writer
-	push func() // flushes the writer below w; nil: that one does not buffer
+	w          *bufio.Writer
+	flushBelow func() // flushes the writer below w; nil: that one does not buffer
 }
 
 func newEncoder(w io.Writer) encoder { return encoder{w: bufio.NewWriterSize(w, 2*blockSize)} }
@@ -184,8 +183,8 @@ func newEncoder(w io.Writer) encoder { return encoder{w: bufio.NewWriterSize(w, 
 // flush sends the buffered messages.
 func (s encoder) flush() error {
 	err := s.w.Flush()
-	if s.push != nil {
-		s.push()
+	if s.flushBelow != nil {
+		s.flushBelow()
 	}
 	return err
 }
@@ -195,11 +194,11 @@ func (s encoder) send(v any) error {
 	if err != nil {
 		return err
 	}
-	return s.frame(b)
+	return s.writeFrame(b)
 }
 
-// frame writes an encoded message.
-func (s encoder) frame(b []byte) error {
+// writeFrame writes an encoded message.
+func (s encoder) writeFrame(b []byte) error {
 	if len(b) > maxFrame {
 		return fmt.Errorf("a message of %d bytes; at most %d are allowed", len(b), maxFrame)
 	}
@@ -220,7 +219,7 @@ type decoder struct {
 
 func newDecoder(r io.Reader) *decoder { return &decoder{r: bufio.NewReaderSize(r, 2*blockSize)} }
 
-// next reads one message. It returns io.EOF only where a message may end.
+// next reads one message. It returns io.EOF only if the stream ends between two messages.
 func (r *decoder) next(v any) error {
 	var n [4]byte
 	if _, err := io.ReadFull(r.r, n[:]); err != nil {
@@ -240,7 +239,7 @@ func (r *decoder) next(v any) error {
 		}
 		return err
 	}
-	return decoding.Unmarshal(r.buf, v)
+	return decodeMode.Unmarshal(r.buf, v)
 }
 
 // checkName refuses a name that no directory entry can have.

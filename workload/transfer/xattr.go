@@ -13,25 +13,27 @@ import (
 // maxXattrs bounds the bytes of the names of a file's attributes, and of each value.
 const maxXattrs = 64 << 10
 
-// travels reports whether an attribute belongs to the app's data. Others, such as the labels of
+// isPortableXattr reports whether an attribute belongs to the app's data. Others, such as the labels of
 // SELinux, mean something on one host alone.
-func travels(name string) bool {
+func isPortableXattr(name string) bool {
 	return strings.HasPrefix(name, "user.") || strings.HasPrefix(name, "system.posix_acl_") || name == "security.capability"
 }
 
-// readXattrs returns the attributes of an open file, as far as it has any.
+// readXattrs returns the portable extended attributes of an open file. It skips attributes that it cannot read.
 func readXattrs(fd int) (out []xattr) {
 	if n, err := unix.Flistxattr(fd, nil); n <= 0 || err != nil {
 		return nil
 	}
+
 	buf := make([]byte, maxXattrs)
 	n, err := unix.Flistxattr(fd, buf)
 	if err != nil {
 		return nil
 	}
+
 	value, size := make([]byte, maxXattrs), 0
 	for name := range bytes.SplitSeq(buf[:n], []byte{0}) {
-		if !travels(string(name)) {
+		if !isPortableXattr(string(name)) {
 			continue
 		}
 		n, err := unix.Fgetxattr(fd, string(name), value)
@@ -39,6 +41,7 @@ func readXattrs(fd int) (out []xattr) {
 			out = append(out, xattr{string(name), slices.Clone(value[:n])})
 		}
 	}
+
 	// An ACL may forbid further writes, so user attributes come first.
 	slices.SortFunc(out, func(a, b xattr) int { return strings.Compare(b.Name, a.Name) })
 	return out
@@ -55,7 +58,7 @@ func writeXattrs(fd int, want []xattr) {
 	}
 	for _, x := range want {
 		same := func(h xattr) bool { return h.Name == x.Name && bytes.Equal(h.Value, x.Value) }
-		if travels(x.Name) && !slices.ContainsFunc(have, same) {
+		if isPortableXattr(x.Name) && !slices.ContainsFunc(have, same) {
 			_ = unix.Fsetxattr(fd, x.Name, x.Value, 0)
 		}
 	}

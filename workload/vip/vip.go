@@ -1,6 +1,6 @@
-// Package vip puts addresses on the interfaces of this host, each for a time after
-// which the kernel takes it off by itself, and announces them to the neighbours.
-// It knows no lease and no rule. It needs CAP_NET_ADMIN and CAP_NET_RAW.
+// Package vip manages virtual IP addresses. It adds them to the interfaces of this host, each with a lifetime after
+// which the kernel removes it by itself, and announces them to the neighbours. It knows nothing of leases or placement
+// rules. It needs CAP_NET_ADMIN and CAP_NET_RAW.
 package vip
 
 import (
@@ -9,21 +9,19 @@ import (
 	"time"
 )
 
-// Late is the longest that the kernel was seen to keep an address beyond its
-// lifetime, and a little more: it checks for expired addresses once a second at
-// most, on its own time (measured on 6.18: 0.97 s of 144; check_lifetime of ipv4
-// and addrconf_verify of ipv6 round up by less than their ADDRCONF_TIMER_FUZZ_MAX,
-// 1 s).
+// Late is how long the kernel may keep an address beyond its lifetime, because it checks for expired addresses at most
+// once a second. The longest delay in 144 measurements on Linux 6.18 was 0.97 s. check_lifetime of ipv4 and
+// addrconf_verify of ipv6 round up by less than their ADDRCONF_TIMER_FUZZ_MAX, 1 s.
 const Late = time.Second
 
-// Present is an address that this host has.
+// Present is an IP address that is currently configured on an interface of this host.
 type Present struct {
 	Device  string
 	Address netip.Prefix
 }
 
-// Lifetime is the longest lifetime, in the kernel's whole seconds, by which an
-// address is gone when left has passed; 0: there is none.
+// Lifetime returns the longest address lifetime, in the kernel's whole seconds, that ensures that the address is gone
+// once left has passed. It returns 0 if left is too short for any.
 func Lifetime(left time.Duration) time.Duration {
 	return max((left - Late).Truncate(time.Second), 0)
 }
@@ -33,44 +31,43 @@ const (
 	etherIPv6 = 0x86dd
 )
 
-// announcements returns the frames that announce to a link that an address is at
+// announcementFrames returns the frames that announce to a link that an address is at
 // mac. For IPv4 these are both forms of gratuitous ARP, because some hosts accept
 // only one. For IPv6 it is an unsolicited neighbour advertisement with the
 // override flag.
-func announcements(addr netip.Addr, mac [6]byte) [][]byte {
+func announcementFrames(addr netip.Addr, mac [6]byte) [][]byte {
 	if addr.Is4() {
-		return [][]byte{arp(1, addr, mac), arp(2, addr, mac)}
+		return [][]byte{gratuitousARP(1, addr, mac), gratuitousARP(2, addr, mac)}
 	}
-	return [][]byte{advertisement(addr, mac)}
+	return [][]byte{neighbourAdvertisement(addr, mac)}
 }
 
-// arp is a gratuitous ARP request (1) or reply (2): sender and target address are
-// the same.
-func arp(op uint16, addr netip.Addr, mac [6]byte) []byte {
+// gratuitousARP returns the frame of a gratuitous ARP request (op 1) or reply (op 2), whose sender and target address
+// are the same.
+func gratuitousARP(op uint16, addr netip.Addr, mac [6]byte) []byte {
 	all := [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
 	to := [6]byte{}
 	if op == 2 {
 		to = all
 	}
 	ip := addr.As4()
-	b := header(all, mac, etherARP)
+	b := ethernetHeader(all, mac, etherARP)
 	b = append(b, 0, 1, 8, 0, 6, 4) // of Ethernet, for IPv4
 	b = binary.BigEndian.AppendUint16(b, op)
 	b = append(append(b, mac[:]...), ip[:]...)
 	return append(append(b, to[:]...), ip[:]...)
 }
 
-// advertisement is an unsolicited neighbour advertisement to all nodes (RFC 4861,
-// 7.2.6).
-func advertisement(addr netip.Addr, mac [6]byte) []byte {
+// neighbourAdvertisement returns the frame of an unsolicited neighbour advertisement to all nodes (RFC 4861, 7.2.6).
+func neighbourAdvertisement(addr netip.Addr, mac [6]byte) []byte {
 	const hopLimit, icmp, kind, override, linkAddress = 255, 58, 136, 0x20, 2
 	from, all := addr.As16(), [16]byte{0: 0xff, 1: 0x02, 15: 1}
 	body := []byte{kind, 0, 0, 0, override, 0, 0, 0}
 	body = append(body, from[:]...)
 	body = append(append(body, linkAddress, 1), mac[:]...)
-	binary.BigEndian.PutUint16(body[2:], checksum(from, all, icmp, body))
+	binary.BigEndian.PutUint16(body[2:], ipv6Checksum(from, all, icmp, body))
 
-	b := header([6]byte{0x33, 0x33, 0, 0, 0, 1}, mac, etherIPv6)
+	b := ethernetHeader([6]byte{0x33, 0x33, 0, 0, 0, 1}, mac, etherIPv6)
 	b = append(b, 6<<4, 0, 0, 0)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(body)))
 	b = append(b, icmp, hopLimit)
@@ -78,13 +75,13 @@ func advertisement(addr netip.Addr, mac [6]byte) []byte {
 	return append(b, body...)
 }
 
-func header(to, from [6]byte, kind uint16) []byte {
+func ethernetHeader(to, from [6]byte, kind uint16) []byte {
 	b := append(append(make([]byte, 0, 86), to[:]...), from[:]...)
 	return binary.BigEndian.AppendUint16(b, kind)
 }
 
-// checksum is that of an upper layer over IPv6, with its pseudo-header (RFC 8200, 8.1).
-func checksum(from, to [16]byte, next byte, body []byte) uint16 {
+// ipv6Checksum returns the checksum of an upper-layer packet over IPv6, including its pseudo-header (RFC 8200, 8.1).
+func ipv6Checksum(from, to [16]byte, next byte, body []byte) uint16 {
 	b := append(append([]byte{}, from[:]...), to[:]...)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(body)))
 	b = append(append(b, 0, 0, 0, next), body...)

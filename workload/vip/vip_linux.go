@@ -19,7 +19,7 @@ type Kernel struct{}
 
 // List returns the addresses of all interfaces.
 func (Kernel) List() ([]Present, error) {
-	links, err := whole(netlink.LinkList)
+	links, err := retryInterrupted(netlink.LinkList)
 	if err != nil {
 		return nil, fmt.Errorf("list interfaces: %w", err)
 	}
@@ -27,10 +27,12 @@ func (Kernel) List() ([]Present, error) {
 	for _, l := range links {
 		names[l.Attrs().Index] = l.Attrs().Name
 	}
-	all, err := whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
+
+	all, err := retryInterrupted(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("list addresses: %w", err)
 	}
+
 	var out []Present
 	for _, a := range all {
 		ip, ok := netip.AddrFromSlice(a.IP)
@@ -43,8 +45,8 @@ func (Kernel) List() ([]Present, error) {
 	return out, nil
 }
 
-// Watch calls changed after each change of an address, until ctx ends (nil) or it
-// cannot go on. Several changes may cause one call.
+// Watch calls changed after each change of an address. It returns nil when ctx ends, or an error if it cannot continue.
+// Several changes may cause one call.
 func (Kernel) Watch(ctx context.Context, changed func()) error {
 	socket, err := nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR)
 	if err != nil {
@@ -68,13 +70,13 @@ func (Kernel) Watch(ctx context.Context, changed func()) error {
 	}
 }
 
-// listTries bounds how often a list is repeated that changed while the kernel made it.
-// Where containers start and end all the time, one of 500 does.
+// listTries limits how often a netlink listing is repeated because it changed while the kernel made it. On a host where
+// containers start and end all the time, that happens to one listing in 500.
 const listTries = 10
 
-// whole repeats a request whose answer is incomplete because something changed
-// meanwhile.
-func whole[T any](ask func() (T, error)) (answer T, err error) {
+// retryInterrupted calls the netlink request ask, and repeats it while its answer is incomplete because something
+// changed meanwhile.
+func retryInterrupted[T any](ask func() (T, error)) (answer T, err error) {
 	for range listTries {
 		if answer, err = ask(); !errors.Is(err, netlink.ErrDumpInterrupted) {
 			break
@@ -86,7 +88,7 @@ func whole[T any](ask func() (T, error)) (answer T, err error) {
 // Put puts an address on an interface for a lifetime of whole seconds. If the
 // interface already has the address, Put sets its lifetime.
 func (Kernel) Put(device string, a netip.Prefix, life time.Duration) error {
-	link, err := find(device)
+	link, err := findInterface(device)
 	if err != nil {
 		return err
 	}
@@ -94,6 +96,7 @@ func (Kernel) Put(device string, a netip.Prefix, life time.Duration) error {
 	if secs <= 0 {
 		return fmt.Errorf("put %s on %s: a lifetime of %s is less than a second", a, device, life)
 	}
+
 	addr := &netlink.Addr{IPNet: ipNet(a), ValidLft: secs, PreferedLft: secs}
 	if a.Addr().Is6() {
 		// Skip duplicate detection, because the previous holder has released the
@@ -126,7 +129,7 @@ func (Kernel) Remove(device string, a netip.Prefix) error {
 // Announce announces an address once to the neighbours on an interface. It does
 // nothing on links other than Ethernet.
 func (Kernel) Announce(device string, addr netip.Addr) error {
-	link, err := find(device)
+	link, err := findInterface(device)
 	if err != nil {
 		return err
 	}
@@ -134,12 +137,13 @@ func (Kernel) Announce(device string, addr netip.Addr) error {
 	if len(at.HardwareAddr) != 6 || at.Flags&net.FlagLoopback != 0 || at.RawFlags&unix.IFF_NOARP != 0 {
 		return nil
 	}
+
 	sock, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0) // of no protocol: it receives nothing
 	if err != nil {
 		return fmt.Errorf("announce %s on %s: open a packet socket: %w", addr, device, err)
 	}
 	defer unix.Close(sock)
-	for _, frame := range announcements(addr, [6]byte(at.HardwareAddr)) {
+	for _, frame := range announcementFrames(addr, [6]byte(at.HardwareAddr)) {
 		if err := unix.Sendto(sock, frame, 0, &unix.SockaddrLinklayer{Ifindex: at.Index}); err != nil {
 			return fmt.Errorf("announce %s on %s: %w", addr, device, err)
 		}
@@ -147,8 +151,8 @@ func (Kernel) Announce(device string, addr netip.Addr) error {
 	return nil
 }
 
-// Busy reports whether a TCP connection to addr is in the middle of a request: the client has sent
-// last, or data is on its way. It reports false if the kernel does not list its sockets.
+// Busy reports whether a TCP connection to addr is in the middle of a request: the client was the last to send, or data
+// is queued. It reports false if the kernel does not list its sockets.
 func (Kernel) Busy(addr netip.Addr) bool {
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} { // an IPv6 socket also takes IPv4
 		sockets, _ := netlink.SocketDiagTCPInfo(family)
@@ -166,12 +170,13 @@ func (Kernel) Busy(addr netip.Addr) bool {
 	return false
 }
 
-// linkByName finds an interface. On kernels that cannot look for a name it lists all.
+// linkByName finds an interface by name. It may have to retry, because on old kernels the library lists all interfaces
+// to find one.
 func linkByName(device string) (netlink.Link, error) {
-	return whole(func() (netlink.Link, error) { return netlink.LinkByName(device) })
+	return retryInterrupted(func() (netlink.Link, error) { return netlink.LinkByName(device) })
 }
 
-func find(device string) (netlink.Link, error) {
+func findInterface(device string) (netlink.Link, error) {
 	link, err := linkByName(device)
 	if err != nil {
 		return nil, fmt.Errorf("find interface %s: %w", device, err)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 func TestInterruptedListIsRepeated(t *testing.T) {
@@ -22,7 +22,7 @@ func TestInterruptedListIsRepeated(t *testing.T) {
 		{0, 1, nil}, {3, 4, nil}, {listTries, listTries, netlink.ErrDumpInterrupted},
 	} {
 		asked := 0
-		got, err := whole(func() (int, error) {
+		got, err := retryInterrupted(func() (int, error) {
 			if asked++; asked <= c.interrupted {
 				return 0, netlink.ErrDumpInterrupted
 			}
@@ -33,13 +33,13 @@ func TestInterruptedListIsRepeated(t *testing.T) {
 		}
 	}
 	asked, broken := 0, errors.New("no buffer space available")
-	if _, err := whole(func() (int, error) { asked++; return 0, broken }); !errors.Is(err, broken) || asked != 1 {
+	if _, err := retryInterrupted(func() (int, error) { asked++; return 0, broken }); !errors.Is(err, broken) || asked != 1 {
 		t.Errorf("another error: asked %d times, %v", asked, err)
 	}
 }
 
 // A watch ends with its context, though nothing changes.
-func TestWatchEnds(t *testing.T) {
+func TestWatchEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- (Kernel{}).Watch(ctx, func() {}) }()

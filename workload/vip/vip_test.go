@@ -26,7 +26,7 @@ func sum16(parts ...[]byte) uint16 {
 
 func TestAdvertisement(t *testing.T) {
 	addr := netip.MustParseAddr("fd00::1:7")
-	frames := announcements(addr, mac)
+	frames := announcementFrames(addr, mac)
 	if len(frames) != 1 {
 		t.Fatalf("%d frames", len(frames))
 	}
@@ -52,7 +52,7 @@ func TestAdvertisement(t *testing.T) {
 }
 
 func TestGratuitousARP(t *testing.T) {
-	frames := announcements(netip.MustParseAddr("10.0.0.7"), mac)
+	frames := announcementFrames(netip.MustParseAddr("10.0.0.7"), mac)
 	if len(frames) != 2 {
 		t.Fatalf("%d frames", len(frames))
 	}

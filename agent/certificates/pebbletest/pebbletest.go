@@ -1,5 +1,5 @@
-// Package pebbletest gives tests pebble, the ACME authority of Let's Encrypt for tests. A DNS server
-// of the test stands behind it, and a front that counts and disturbs requests before it.
+// Package pebbletest runs pebble, Let's Encrypt's ACME test CA, for tests. Pebble resolves names at a DNS server of the
+// test, and is reached through a proxy that can count and disturb requests.
 package pebbletest
 
 import (
@@ -29,11 +29,11 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-// The beginnings of the paths of an order's steps.
+// The URL path prefixes of the steps of an ACME order.
 const (
 	NewOrder = "/order-plz"
 	Finalize = "/finalize-order/"
@@ -41,19 +41,19 @@ const (
 
 // Config configures an Authority.
 type Config struct {
-	// IP is an address that no other authority has. The default is a random one of loopback.
+	// IP is the address to listen on, which no other Authority may use. The default is a random loopback address.
 	IP string
-	// In runs a function in the network namespace of the authority; nil: that of the test.
+	// In runs a function in the network namespace of the CA; nil means the test's own namespace.
 	In       func(func() error) error
-	HTTPPort int           // at which it validates; default 80
+	HTTPPort int           // port at which the CA validates HTTP-01 challenges; default 80
 	Life     time.Duration // of certificates; default 90 days
 }
 
-// Authority is a running pebble.
+// Authority is a running pebble CA.
 type Authority struct {
-	URL  string // of its directory
-	Root string // of its TLS, as PEM
-	// TXTDir holds the TXT records: each file FQDN/VALUE is one. All users may write there.
+	URL  string // URL of the ACME directory
+	Root string // root certificate of the CA's own TLS server, as PEM
+	// TXTDir is a directory of TXT records: a file named FQDN/VALUE is one record. All users may write there.
 	TXTDir string
 
 	t       testing.TB
@@ -67,7 +67,7 @@ type Authority struct {
 	records sync.Map // a dns.RR by dns.Question
 }
 
-// Start starts an authority until the test ends. It skips the test where pebble is not installed.
+// Start starts a CA that runs until the test ends. It skips the test if pebble is not installed.
 func Start(t testing.TB, cfg Config) *Authority {
 	t.Helper()
 	tiertest.Slow(t, "runs pebble")
@@ -75,6 +75,7 @@ func Start(t testing.TB, cfg Config) *Authority {
 	if _, err := os.Stat(a.program); err != nil {
 		t.Skip("needs pebble: packaging/test-deps.sh installs it")
 	}
+
 	var random [3]byte
 	_, _ = rand.Read(random[:]) // never fails
 	a.cfg.IP = cmp.Or(cfg.IP, net.IPv4(127, 64|random[0]&63, random[1], 1|random[2]&127).String())
@@ -87,15 +88,16 @@ func Start(t testing.TB, cfg Config) *Authority {
 	t.Cleanup(func() { _ = os.RemoveAll(a.TXTDir) })
 	a.must(os.Chmod(a.TXTDir, 0o777))
 
-	names := &dns.Server{Listener: a.listen(portDNS), Handler: dns.HandlerFunc(a.resolve)}
+	names := &dns.Server{Listener: a.listen(portDNS), Handler: dns.HandlerFunc(a.serveDNS)}
 	go names.ActivateAndServe() //nolint:errcheck // ends with its listener
-	pair := a.makePair()
+	pair := a.makeServerCert()
 	roots := x509.NewCertPool()
 	roots.AddCert(pair.Leaf)
 	a.client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DialContext: a.dial}}
-	front := &http.Server{Handler: a.front(), ErrorLog: log.New(io.Discard, "", 0), ReadHeaderTimeout: waittest.Patience}
+	front := &http.Server{Handler: a.newFrontProxy(), ErrorLog: log.New(io.Discard, "", 0), ReadHeaderTimeout: waittest.Patience}
 	go front.Serve(tls.NewListener(a.listen(portFront), &tls.Config{Certificates: []tls.Certificate{pair}})) //nolint:errcheck // ends with Close
 	a.URL = "https://" + a.addr(portFront) + "/dir"
+
 	t.Cleanup(func() {
 		front.Close()
 		a.Kill()
@@ -140,8 +142,8 @@ func (a *Authority) dial(ctx context.Context, network, addr string) (conn net.Co
 	return conn, err
 }
 
-// makePair makes the certificate of the authority's own TLS.
-func (a *Authority) makePair() tls.Certificate {
+// makeServerCert creates the certificate for the CA's own TLS server.
+func (a *Authority) makeServerCert() tls.Certificate {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	a.must(err)
 	template := &x509.Certificate{IPAddresses: []net.IP{net.ParseIP(a.cfg.IP)}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour)}
@@ -157,7 +159,7 @@ func (a *Authority) makePair() tls.Certificate {
 	return pair
 }
 
-// Boot starts pebble. It has new roots, and knows no account and no order.
+// Boot starts the pebble process. Each start has new roots, and knows no accounts or orders.
 func (a *Authority) Boot() {
 	a.t.Helper()
 	config, err := json.Marshal(map[string]any{"pebble": map[string]any{
@@ -170,6 +172,7 @@ func (a *Authority) Boot() {
 	out, err := os.OpenFile(filepath.Join(a.dir, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	a.must(err)
 	defer out.Close()
+
 	cmd := exec.Command(a.program, "-config", "config.json", "-dnsserver", a.addr(portDNS))
 	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.Env = a.dir, out, out, []string{"PEBBLE_VA_NOSLEEP=1", "PEBBLE_AUTHZREUSE=0"}
 	a.must(a.cfg.In(cmd.Start))
@@ -181,7 +184,7 @@ func (a *Authority) Boot() {
 	})
 }
 
-// Kill kills pebble. Until Boot, the front drops each connection.
+// Kill kills pebble. Until the next Boot, the proxy in front of it drops each connection.
 func (a *Authority) Kill() {
 	if a.cmd != nil {
 		_, _ = a.cmd.Process.Kill(), a.cmd.Wait()
@@ -230,10 +233,11 @@ func (a *Authority) AdviseRenewal(cert *x509.Certificate) {
 // Orders returns how many orders pebble has accepted.
 func (a *Authority) Orders() int { return int(a.orders.Load()) }
 
-// Disturb shows each request to f first. If f reports true, the request does not reach pebble. nil ends that.
+// Disturb passes each request to f first. If f returns true, the request does not reach pebble. A nil f removes the hook.
 func (a *Authority) Disturb(f func(http.ResponseWriter, *http.Request) bool) { a.disturb.Store(&f) }
 
-// Limit refuses each new order for a time, as Let's Encrypt does. It returns the count of refusals.
+// Limit makes the CA refuse each new order as rate-limited, with a Retry-After of d, as Let's Encrypt does. It returns the
+// count of refusals.
 func (a *Authority) Limit(d time.Duration) *atomic.Int64 {
 	refused := new(atomic.Int64)
 	a.Disturb(func(w http.ResponseWriter, r *http.Request) bool {
@@ -250,8 +254,8 @@ func (a *Authority) Limit(d time.Duration) *atomic.Int64 {
 	return refused
 }
 
-// Hold keeps the requests below a path unanswered, until their client leaves or Disturb is called. The
-// channel is closed at the first one.
+// Hold leaves the requests below a path unanswered, until their client leaves or Disturb is called. The returned channel is
+// closed at the first such request.
 func (a *Authority) Hold(path string) <-chan struct{} {
 	held := make(chan struct{})
 	first := sync.OnceFunc(func() { close(held) })
@@ -270,7 +274,7 @@ func (a *Authority) Hold(path string) <-chan struct{} {
 	return held
 }
 
-func (a *Authority) front() http.Handler {
+func (a *Authority) newFrontProxy() http.Handler {
 	proxy := &httputil.ReverseProxy{
 		Transport:    a.client.Transport,
 		Rewrite:      func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "https", a.addr(portACME) },
@@ -297,7 +301,7 @@ func (a *Authority) Record(text string) {
 	a.records.Store(dns.Question{Name: rr.Header().Name, Qtype: rr.Header().Rrtype, Qclass: dns.ClassINET}, rr)
 }
 
-func (a *Authority) resolve(w dns.ResponseWriter, req *dns.Msg) {
+func (a *Authority) serveDNS(w dns.ResponseWriter, req *dns.Msg) {
 	reply := new(dns.Msg).SetReply(req)
 	for _, q := range req.Question {
 		if rr, ok := a.records.Load(q); ok {
@@ -312,8 +316,8 @@ func (a *Authority) resolve(w dns.ResponseWriter, req *dns.Msg) {
 	_ = w.WriteMsg(reply) // pebble reports a lost answer
 }
 
-// Hook returns a DNS hook for this authority. It needs the variable TOKEN to be token, and else
-// prints it and fails.
+// Hook returns the command line of a DNS hook for this CA. The hook prints the variable TOKEN and fails unless it equals
+// token.
 func (a *Authority) Hook(token string) []string {
 	script := `[ "$TOKEN" = "$2" ] || { echo "the token $TOKEN is wrong"; exit 3; }
 case $3 in present) mkdir -p "$1/$4" && : >"$1/$4/$5" ;; cleanup) rm "$1/$4/$5" ;; esac

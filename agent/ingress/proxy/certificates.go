@@ -10,8 +10,8 @@ import (
 	"slices"
 )
 
-// certificates is the result of one call of SetCertificates.
-type certificates struct {
+// certificateSet holds the parsed certificates from one call of SetCertificates.
+type certificateSet struct {
 	names  map[string]*tls.Certificate
 	parsed map[[sha256.Size]byte]parsedPEM
 }
@@ -28,8 +28,9 @@ func (s *Server) SetCertificates(pems map[string][]byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old := s.certificates.Load()
-	next := &certificates{names: map[string]*tls.Certificate{}, parsed: map[[sha256.Size]byte]parsedPEM{}}
+	next := &certificateSet{names: map[string]*tls.Certificate{}, parsed: map[[sha256.Size]byte]parsedPEM{}}
 	var errs []error
+
 	for _, name := range slices.Sorted(maps.Keys(pems)) {
 		digest := sha256.Sum256(pems[name])
 		p, known := old.parsed[digest]
@@ -42,15 +43,16 @@ func (s *Server) SetCertificates(pems map[string][]byte) error {
 			errs = append(errs, fmt.Errorf("read the certificate of %s: %w", name, p.err))
 			continue
 		}
-		next.names[tableName(name)] = p.certificate
+		next.names[normalizeName(name)] = p.certificate
 	}
+
 	s.certificates.Store(next)
 	return errors.Join(errs...)
 }
 
-// certificate returns the default for an unknown name. Without one it returns nil, which
-// crypto/tls reports as unrecognized_name.
-func (s *Server) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+// certificateFor returns the certificate for a TLS handshake, or the default certificate for an unknown name. Without a
+// default it returns nil, which crypto/tls reports as unrecognized_name.
+func (s *Server) certificateFor(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	names := s.certificates.Load().names
-	return cmp.Or(byName(names, hostName(hello.ServerName)), names[s.routing.Load().DefaultCertificate]), nil
+	return cmp.Or(lookupByName(names, hostName(hello.ServerName)), names[s.routing.Load().DefaultCertificate]), nil
 }

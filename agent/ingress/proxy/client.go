@@ -11,53 +11,52 @@ import (
 	"time"
 )
 
-// lingerTime is how long net/http may discard the rest of a body after the answer. To close at
-// once would reset the connection, and the client could lose the answer.
+// lingerTime is how long net/http may keep discarding the rest of a request body after the response. Closing at once would
+// reset the connection, and the client could lose the response.
 const lingerTime = 2 * time.Second
 
 var errSlowBody = errors.New("the body of the request arrived too slowly")
 
-// past is a deadline that interrupts at once.
-var past = time.Unix(1, 0)
+// pastDeadline is a deadline in the past, which interrupts a blocked read or write at once.
+var pastDeadline = time.Unix(1, 0)
 
-// client is the client's side of one request: the ResponseWriter and the body, with the limits
-// that net/http lacks. Timers and the goroutine that sends the body may outlive the handler, and must
-// not use the ResponseWriter then.
+// client wraps the ResponseWriter and the body of one request, and adds the timeouts that net/http lacks. Its timers and
+// the goroutine that sends the body may outlive the handler, and must not use the ResponseWriter then.
 type client struct {
 	http.ResponseWriter
-	request *http.Request
-	ending  *atomic.Bool
-	status  int   // of the answer; 0: none was set
-	written int64 // of its body
+	request      *http.Request
+	shuttingDown *atomic.Bool
+	status       int   // status code of the response; 0 if none was set
+	written      int64 // bytes of the response body so far
 
-	// Only for HTTP/2, where a client can stall one stream while it reads the connection.
-	stalled   *time.Timer
-	unflushed bool
+	// The next two fields are only for HTTP/2, where a client can stall one stream while it still reads the connection.
+	stallTimer *time.Timer
+	unflushed  bool
 
-	reading  sync.Mutex    // held during a read of the body; guards the next two fields
-	slow     *time.Timer   // interrupts that read
-	patience time.Duration // waiting uses it up, and bytes restore it
+	reading       sync.Mutex    // held during a read of the body; guards the next two fields
+	slowBodyTimer *time.Timer   // interrupts that read
+	bodyTimeLeft  time.Duration // remaining time to wait for the body; waiting uses it up, and received bytes restore it
 
 	mu       sync.Mutex
 	ended    bool  // the handler has returned
 	bodyLeft bool  // the body was not read to its end
 	inRead   bool  // a read of the body is waiting
-	bodyErr  error // the client's fault
+	bodyErr  error // error of the request body, which is the client's fault
 }
 
 func (c *client) begin(w http.ResponseWriter, r *http.Request, ending *atomic.Bool) {
-	c.ResponseWriter, c.request, c.ending = w, r, ending
-	c.bodyLeft, c.patience = r.ContentLength != 0, bodyTime
+	c.ResponseWriter, c.request, c.shuttingDown = w, r, ending
+	c.bodyLeft, c.bodyTimeLeft = r.ContentLength != 0, bodyTimeout
 }
 
-func (c *client) control() *http.ResponseController {
+func (c *client) controller() *http.ResponseController {
 	return http.NewResponseController(c.ResponseWriter)
 }
 
-// end runs last in the handler.
+// end finishes the response, and sets a deadline for discarding an unread request body. It must run last in the handler.
 func (c *client) end() {
 	if c.unflushed {
-		_ = c.FlushError() // net/http would flush without a limit; an error means that the client is gone
+		_ = c.FlushError() // net/http would flush without a timeout; an error means that the client is gone
 	}
 	c.mu.Lock()
 	c.ended = true
@@ -65,13 +64,13 @@ func (c *client) end() {
 	c.mu.Unlock()
 	if left && c.request.ProtoMajor == 1 {
 		if conn, ok := c.request.Context().Value(connKey{}).(*conn); ok && !failed && c.Header().Get("Connection") == "close" {
-			conn.sending.Store(true)
+			conn.bodyPending.Store(true)
 		}
 		// If net/http finds a read waiting, it clears the deadline before it discards the rest.
-		_ = c.control().SetReadDeadline(past)
+		_ = c.controller().SetReadDeadline(pastDeadline)
 		c.reading.Lock()
 		defer c.reading.Unlock()
-		_ = c.control().SetReadDeadline(time.Now().Add(lingerTime))
+		_ = c.controller().SetReadDeadline(time.Now().Add(lingerTime))
 	}
 }
 
@@ -82,9 +81,9 @@ func (c *client) WriteHeader(code int) {
 		if _, ok := h["Content-Type"]; !ok {
 			h["Content-Type"] = nil // or net/http guesses one
 		}
-		// On a kept connection net/http would discard a body that the copy is still reading.
-		// In HTTP/2 this header becomes a GOAWAY.
-		if left, _ := c.bodyState(); left && c.request.ProtoMajor == 1 || c.ending.Load() {
+		// On a keep-alive connection net/http would discard a request body that the copy is still reading. In HTTP/2 this
+		// header becomes a GOAWAY.
+		if left, _ := c.bodyState(); left && c.request.ProtoMajor == 1 || c.shuttingDown.Load() {
 			h.Set("Connection", "close")
 		}
 	}
@@ -93,7 +92,7 @@ func (c *client) WriteHeader(code int) {
 
 func (c *client) Write(p []byte) (int, error) {
 	if c.request.ProtoMajor == 2 {
-		defer c.watchWrite().Stop()
+		defer c.startWriteTimer().Stop()
 		c.unflushed = true
 	}
 	n, err := c.ResponseWriter.Write(p)
@@ -103,29 +102,29 @@ func (c *client) Write(p []byte) (int, error) {
 
 func (c *client) FlushError() error {
 	if c.request.ProtoMajor == 2 {
-		defer c.watchWrite().Stop()
+		defer c.startWriteTimer().Stop()
 		c.unflushed = false
 	}
-	return c.control().Flush()
+	return c.controller().Flush()
 }
 
-func (c *client) watchWrite() *time.Timer {
-	if c.stalled != nil {
-		c.stalled.Reset(writeTime)
-		return c.stalled
+func (c *client) startWriteTimer() *time.Timer {
+	if c.stallTimer != nil {
+		c.stallTimer.Reset(writeTimeout)
+		return c.stallTimer
 	}
-	c.stalled = time.AfterFunc(writeTime, func() {
+	c.stallTimer = time.AfterFunc(writeTimeout, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if !c.ended {
-			_ = c.control().SetWriteDeadline(past)
+			_ = c.controller().SetWriteDeadline(pastDeadline)
 		}
 	})
-	return c.stalled
+	return c.stallTimer
 }
 
 func (c *client) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	conn, buffered, err := c.control().Hijack()
+	conn, buffered, err := c.controller().Hijack()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -139,15 +138,15 @@ func (c *client) bodyState() (left bool, err error) {
 	return c.bodyLeft, c.bodyErr
 }
 
-// body is the body of a request for one try at one copy. Closing it leaves the client's body
-// open for the next try.
-type body struct {
+// attemptBody is the request body for one attempt at one copy. Closing it leaves the client's body open for the next
+// attempt.
+type attemptBody struct {
 	*client
-	limited bool // false for gRPC, whose clients may be silent
+	limited bool // whether a slow body times out; false for gRPC, whose clients may be silent
 	closed  bool // guarded by client.mu
 }
 
-func (b *body) Read(p []byte) (int, error) {
+func (b *attemptBody) Read(p []byte) (int, error) {
 	b.reading.Lock()
 	defer b.reading.Unlock()
 	if err := b.beginRead(); err != nil {
@@ -155,7 +154,7 @@ func (b *body) Read(p []byte) (int, error) {
 	}
 	read := b.request.Body.Read
 	if b.limited {
-		read = b.readInTime
+		read = b.readWithTimeout
 	}
 	n, err := read(p)
 
@@ -170,7 +169,7 @@ func (b *body) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (b *body) beginRead() error {
+func (b *attemptBody) beginRead() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
@@ -183,10 +182,11 @@ func (b *body) beginRead() error {
 	return nil
 }
 
-// readInTime counts only the time spent waiting for the client, so a slow copy does no harm.
-func (c *client) readInTime(p []byte) (int, error) {
-	if c.slow == nil {
-		c.slow = time.AfterFunc(c.patience, func() {
+// readWithTimeout reads the request body, and fails if the client sends too slowly. Only time spent waiting for the client
+// counts, so a slow copy does not cause a timeout.
+func (c *client) readWithTimeout(p []byte) (int, error) {
+	if c.slowBodyTimer == nil {
+		c.slowBodyTimer = time.AfterFunc(c.bodyTimeLeft, func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			if c.interruptRead() {
@@ -194,22 +194,22 @@ func (c *client) readInTime(p []byte) (int, error) {
 			}
 		})
 	} else {
-		c.slow.Reset(c.patience)
+		c.slowBodyTimer.Reset(c.bodyTimeLeft)
 	}
-	defer c.slow.Stop()
+	defer c.slowBodyTimer.Stop()
 	begun := time.Now()
 	n, err := c.request.Body.Read(p)
-	c.patience = min(c.patience-time.Since(begun)+time.Duration(n)*time.Second/minBodyRate, bodyTime)
+	c.bodyTimeLeft = min(c.bodyTimeLeft-time.Since(begun)+time.Duration(n)*time.Second/minBodyRate, bodyTimeout)
 	return n, err
 }
 
 // interruptRead ends a read that is waiting, and reports whether there was one. The caller holds c.mu.
 func (c *client) interruptRead() bool {
-	return c.inRead && !c.ended && c.control().SetReadDeadline(past) == nil
+	return c.inRead && !c.ended && c.controller().SetReadDeadline(pastDeadline) == nil
 }
 
-// Close interrupts a read, because the Transport waits for it when a copy ends a gRPC stream.
-func (b *body) Close() error {
+// Close interrupts a pending read, because the Transport waits for that read when a copy ends a gRPC stream.
+func (b *attemptBody) Close() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.closed {

@@ -34,14 +34,14 @@ func TestSlowHandshakeAndHeaderAreCut(t *testing.T) {
 		must(t, err)
 		a := ask(r.client(2), request("GET", "https://web.test/", nil))
 		want(t, "another client meanwhile", fmt.Sprint(a.code, a.took), "200 0s")
-		want(t, "no handshake", untilClosed(c), headerTime)
-		want(t, "no request", untilClosed(r.open("")), headerTime)
+		want(t, "no handshake", untilClosed(c), headerTimeout)
+		want(t, "no request", untilClosed(r.open("")), headerTimeout)
 
 		const head = "GET / HTTP/1.1\r\nHost: web.test\r\nX-Long: "
 		slow := r.open(head)
 		go trickle(slow, 1, 100)
-		want(t, "a slow header", untilClosed(slow), headerTime)
-		want(t, "an idle connection", untilClosed(r.open(head+"x\r\n\r\n")), idleTime)
+		want(t, "a slow header", untilClosed(slow), headerTimeout)
+		want(t, "an idle connection", untilClosed(r.open(head+"x\r\n\r\n")), idleTimeout)
 
 		for size, code := range map[int]int{40 << 10: 200, 100 << 10: 431} {
 			c := r.open("")
@@ -55,8 +55,8 @@ func TestSlowBodyIsCut(t *testing.T) {
 	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
 		r.SetTable(web(r.copy("v1", func(w http.ResponseWriter, req *http.Request) {
 			if req.URL.Path == "/busy" {
-				time.Sleep(3 * bodyTime)
-				defer time.Sleep(3 * writeTime)
+				time.Sleep(3 * bodyTimeout)
+				defer time.Sleep(3 * writeTimeout)
 			}
 			n, _ := io.Copy(io.Discard, req.Body)
 			fmt.Fprint(w, n)
@@ -68,7 +68,7 @@ func TestSlowBodyIsCut(t *testing.T) {
 		}
 		a := upload(1)
 		want(t, "a byte a second", a.code, 408)
-		between(t, "a byte a second", a.took, bodyTime, bodyTime+time.Second)
+		between(t, "a byte a second", a.took, bodyTimeout, bodyTimeout+time.Second)
 		want(t, "a slow line", upload(2*minBodyRate).body, "60000")
 		want(t, "a slow copy", ask(c, request("PUT", "http://web.test/busy", bytes.NewReader(make([]byte, 4e6)))).body, "4000000")
 		want(t, "counts", r.counted(), "web/v1 map[200:2 408:1]")
@@ -125,13 +125,13 @@ func TestClientThatDoesNotReadIsCut(t *testing.T) {
 		must(t, err)
 		defer resp.Body.Close()
 		for range 5 {
-			time.Sleep(writeTime / 2)
+			time.Sleep(writeTimeout / 2)
 			_, err := io.CopyN(io.Discard, resp.Body, 1<<20)
 			must(t, err)
 		}
 		begun := time.Now()
 		<-cut
-		want(t, "the copy is released after", time.Since(begun), writeTime)
+		want(t, "the copy is released after", time.Since(begun), writeTimeout)
 		want(t, "counts", r.counted(), "web/v1 map[200:1]")
 	})
 }
@@ -144,7 +144,7 @@ func TestStreamWithoutWindowIsCut(t *testing.T) {
 		c.Transport.(*http.Transport).HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 10}
 		resp, err := c.Get("http://web.test/")
 		must(t, err)
-		time.Sleep(writeTime + time.Second)
+		time.Sleep(writeTimeout + time.Second)
 		if body, err := io.ReadAll(resp.Body); err == nil {
 			t.Errorf("the stream was kept, with %d bytes", len(body))
 		}

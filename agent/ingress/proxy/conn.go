@@ -13,14 +13,14 @@ import (
 	"time"
 )
 
-// connections are the open connections of clients, including those that net/http has handed over.
-type connections struct {
-	mu   sync.Mutex
-	open map[*conn]struct{}
-	none chan struct{} // closed with the last connection, once allClosed was called
+// connectionSet tracks the open client connections, including hijacked ones such as WebSockets.
+type connectionSet struct {
+	mu      sync.Mutex
+	open    map[*conn]struct{}
+	emptied chan struct{} // closed with the last connection, once allClosed was called
 }
 
-func (cs *connections) add(c *conn) {
+func (cs *connectionSet) add(c *conn) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if cs.open == nil {
@@ -29,30 +29,30 @@ func (cs *connections) add(c *conn) {
 	cs.open[c] = struct{}{}
 }
 
-func (cs *connections) remove(c *conn) {
+func (cs *connectionSet) remove(c *conn) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	delete(cs.open, c)
-	if len(cs.open) == 0 && cs.none != nil {
-		close(cs.none)
-		cs.none = nil
+	if len(cs.open) == 0 && cs.emptied != nil {
+		close(cs.emptied)
+		cs.emptied = nil
 	}
 }
 
-// allClosed returns a channel that is closed when no connection is open. None may be added later.
-func (cs *connections) allClosed() <-chan struct{} {
+// allClosed returns a channel that is closed once no connection is open. No connection may be added after the call.
+func (cs *connectionSet) allClosed() <-chan struct{} {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	none := make(chan struct{})
 	if len(cs.open) == 0 {
 		close(none)
 	} else {
-		cs.none = none
+		cs.emptied = none
 	}
 	return none
 }
 
-func (cs *connections) closeAll() {
+func (cs *connectionSet) closeAll() {
 	cs.mu.Lock()
 	open := slices.Collect(maps.Keys(cs.open))
 	cs.mu.Unlock()
@@ -63,7 +63,7 @@ func (cs *connections) closeAll() {
 
 type listener struct {
 	net.Listener
-	open   *connections
+	open   *connectionSet
 	tls    *tls.Config // nil on the HTTP port
 	server *Server
 }
@@ -73,34 +73,34 @@ func (l listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if t := l.server.routing.Load(); t.ProxyProtocol && within(t.Trusted, parseAddr(accepted.RemoteAddr().String())) {
-		accepted = l.server.newProxied(accepted)
+	if t := l.server.routing.Load(); t.ProxyProtocol && inAnyPrefix(t.Trusted, parseAddr(accepted.RemoteAddr().String())) {
+		accepted = l.server.newProxyProtocolConn(accepted)
 	}
 	c := &conn{Conn: accepted, open: l.open}
-	c.stalled = time.AfterFunc(writeTime, func() { _ = c.abort() })
-	c.stalled.Stop()
+	c.stallTimer = time.AfterFunc(writeTimeout, func() { _ = c.abort() })
+	c.stallTimer.Stop()
 	l.open.add(c)
 	if l.tls == nil {
 		return c, nil
 	}
 	secure := tls.Server(c, l.tls)
-	c.unshaken.Store(secure)
+	c.pendingTLS.Store(secure)
 	return secure, nil
 }
 
-// conn is the connection of a client. It closes itself when a write takes longer than writeTime.
+// conn is the connection of a client. It closes itself when a write takes longer than writeTimeout.
 // It uses a timer for that, because net/http and crypto/tls set and clear the deadlines.
 type conn struct {
 	net.Conn
-	open     *connections
-	stalled  *time.Timer
-	unshaken atomic.Pointer[tls.Conn] // set until the handshake begins
-	sending  atomic.Bool              // the client has its last answer, and may still send the body
+	open        *connectionSet
+	stallTimer  *time.Timer
+	pendingTLS  atomic.Pointer[tls.Conn] // the TLS connection, until its handshake begins
+	bodyPending atomic.Bool              // the client has its last response, but may still be sending the request body
 }
 
 type connKey struct{}
 
-// withConn lets a request find its conn.
+// withConn stores the client's connection in the context, so that a request can find it.
 func withConn(ctx context.Context, c net.Conn) context.Context {
 	if secure, ok := c.(*tls.Conn); ok {
 		c = secure.NetConn()
@@ -108,15 +108,15 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
-// RemoteAddr is the first call in the goroutine that net/http starts for a connection. It runs
-// the TLS handshake in another goroutine. Else the handshake would double the stack that an idle
-// HTTP/2 connection keeps, which is a fifth of its memory.
+// RemoteAddr also runs the TLS handshake, in a separate goroutine. It is the first method that net/http calls in a
+// connection's goroutine. A handshake in that goroutine would double the stack that an idle HTTP/2 connection keeps, which
+// is a fifth of its memory.
 func (c *conn) RemoteAddr() net.Addr {
-	if secure := c.unshaken.Swap(nil); secure != nil {
+	if secure := c.pendingTLS.Swap(nil); secure != nil {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			ctx, cancel := context.WithTimeout(context.Background(), headerTime)
+			ctx, cancel := context.WithTimeout(context.Background(), headerTimeout)
 			defer cancel()
 			_ = secure.HandshakeContext(ctx) // net/http asks again, and gets the same result
 		}()
@@ -126,18 +126,18 @@ func (c *conn) RemoteAddr() net.Addr {
 }
 
 func (c *conn) Write(p []byte) (int, error) {
-	c.stalled.Reset(writeTime)
-	defer c.stalled.Stop()
+	c.stallTimer.Reset(writeTimeout)
+	defer c.stallTimer.Stop()
 	return c.Conn.Write(p)
 }
 
-// Close first discards the rest of a body, of which net/http reads only 256 KiB. Many clients read
-// no answer before they have sent all.
+// Close first discards the rest of an unread request body, of which net/http reads only 256 KiB. Many clients do not read
+// the response until they have sent the whole request.
 func (c *conn) Close() error {
-	if c.sending.Swap(false) && c.CloseWrite() == nil {
-		buffer := buffers{}.Get()
-		defer buffers{}.Put(buffer)
-		for begun := time.Now(); time.Since(begun) < bodyTime && c.SetReadDeadline(time.Now().Add(lingerTime)) == nil; {
+	if c.bodyPending.Swap(false) && c.CloseWrite() == nil {
+		buffer := pooledBuffers{}.Get()
+		defer pooledBuffers{}.Put(buffer)
+		for begun := time.Now(); time.Since(begun) < bodyTimeout && c.SetReadDeadline(time.Now().Add(lingerTime)) == nil; {
 			if _, err := c.Read(buffer); err != nil {
 				break
 			}
@@ -153,7 +153,7 @@ func (c *conn) abort() error {
 
 func (c *conn) CloseWrite() error { return closeWrite(c.Conn) }
 
-// upgraded is a connection after a switch of protocols. It first returns the bytes that arrived
+// upgraded is a connection after a protocol switch, such as to WebSocket. Read first returns the bytes that arrived together
 // with the header, which httputil.ReverseProxy would drop.
 type upgraded struct {
 	net.Conn

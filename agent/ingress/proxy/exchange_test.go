@@ -210,7 +210,7 @@ func TestClientThatLeavesIsNoErrorOfTheCopy(t *testing.T) {
 		for _, req := range []*http.Request{
 			request("GET", "http://web.test/", nil), request("GET", "http://web.test/begun", nil), request("PUT", "http://web.test/", upload),
 		} {
-			ctx, cancel := context.WithTimeout(t.Context(), pieceTime+time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), pieceTimeout+time.Second)
 			if req.Body != nil {
 				context.AfterFunc(ctx, func() { more.CloseWithError(ctx.Err()) })
 			}
@@ -243,16 +243,16 @@ func TestCountsOfVanishedVersionsAreDropped(t *testing.T) {
 		for _, b := range []Backend{v1, v2, v1} {
 			r.SetTable(web(b))
 			get(c)
-			time.Sleep(keepCounts * 2 / 3)
+			time.Sleep(countRetention * 2 / 3)
 			if b == v2 {
 				want(t, "soon after v1 left", r.counted(), "web/v1 map[200:1], web/v2 map[200:1]")
 			}
 		}
 		r.SetTable(web(v1))
-		time.Sleep(keepCounts * 2 / 3)
+		time.Sleep(countRetention * 2 / 3)
 		want(t, "long after v2 left", r.counted(), "web/v1 map[200:2]")
 		r.SetTable(Table{})
-		time.Sleep(2 * keepCounts)
+		time.Sleep(2 * countRetention)
 		r.SetTable(Table{})
 		want(t, "counters and endpoints", len(r.counters)+len(r.endpoints), 0)
 	})

@@ -8,18 +8,18 @@ import (
 	"strings"
 )
 
-// peer is the other end of a client's connection.
-type peer struct {
+// remotePeer is the remote end of an incoming connection: the client itself, or a proxy in front of the ingress.
+type remotePeer struct {
 	addr    netip.Addr
 	trusted bool
 	client  netip.Addr // addr, or the client that a trusted proxy names
 }
 
-func peerOf(r *http.Request, trusted []netip.Prefix) peer {
+func peerOf(r *http.Request, trusted []netip.Prefix) remotePeer {
 	addr := parseAddr(r.RemoteAddr)
-	p := peer{addr, within(trusted, addr), addr}
+	p := remotePeer{addr, inAnyPrefix(trusted, addr), addr}
 	if p.trusted {
-		p.client = p.origin(cmp.Or(strings.Join(r.Header["X-Forwarded-For"], ","), r.Header.Get("X-Real-Ip")), trusted)
+		p.client = p.originalClient(cmp.Or(strings.Join(r.Header["X-Forwarded-For"], ","), r.Header.Get("X-Real-Ip")), trusted)
 	}
 	return p
 }
@@ -34,23 +34,25 @@ func parseAddr(s string) netip.Addr {
 	return addr.Unmap().WithZone("")
 }
 
-func within(prefixes []netip.Prefix, addr netip.Addr) bool {
+func inAnyPrefix(prefixes []netip.Prefix, addr netip.Addr) bool {
 	return slices.ContainsFunc(prefixes, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
-// endedTLS reports whether the peer is a trusted proxy that got the request over HTTPS.
-func (p peer) endedTLS(r *http.Request) bool {
+// terminatedTLS reports whether the remote end is a trusted proxy that received the request over HTTPS.
+func (p remotePeer) terminatedTLS(r *http.Request) bool {
 	return p.trusted && strings.EqualFold(r.Header.Get("X-Forwarded-Proto"), "https")
 }
 
 // setForwarded writes the headers that describe the client into out.
-func (p peer) setForwarded(out http.Header, in *http.Request) {
+func (p remotePeer) setForwarded(out http.Header, in *http.Request) {
 	for key := range out {
-		// A proxy in front does not know the spelling with underscores, which CGI reads alike.
+		// Drop names with underscores even from a trusted proxy: it does not filter that spelling, and CGI treats it like
+		// the one with hyphens.
 		if describesClient(key) && (!p.trusted || strings.Contains(key, "_")) {
 			delete(out, key)
 		}
 	}
+
 	addr, proto := p.addr.String(), "http"
 	if in.TLS != nil {
 		proto = "https"
@@ -59,6 +61,8 @@ func (p peer) setForwarded(out http.Header, in *http.Request) {
 	for i, key := range [...]string{"X-Forwarded-For", "X-Real-Ip", "X-Forwarded-Host", "X-Forwarded-Proto"} {
 		out[key] = values[i : i+1 : i+1]
 	}
+
+	// Only a trusted proxy may supply forwarding headers. They then replace the ones set above.
 	if !p.trusted {
 		return
 	}
@@ -73,13 +77,13 @@ func (p peer) setForwarded(out http.Header, in *http.Request) {
 	out.Set("X-Real-Ip", p.client.String())
 }
 
-// origin returns the last address of a chain that is not a trusted proxy. The client itself may
-// have written the addresses before that one.
-func (p peer) origin(chain string, trusted []netip.Prefix) netip.Addr {
+// originalClient returns the last address in an X-Forwarded-For chain that is not a trusted proxy. Earlier addresses may
+// have been forged by the client.
+func (p remotePeer) originalClient(chain string, trusted []netip.Prefix) netip.Addr {
 	origin := p.addr
 	for _, hop := range slices.Backward(strings.Split(chain, ",")) {
 		addr := parseAddr(strings.TrimSpace(hop))
-		if !addr.IsValid() || !within(trusted, origin) {
+		if !addr.IsValid() || !inAnyPrefix(trusted, origin) {
 			break
 		}
 		origin = addr

@@ -12,7 +12,7 @@ import (
 const (
 	challengePath  = "/.well-known/acme-challenge/"
 	maxTokenLength = 256
-	maxLogged      = 1024 // bytes of each value from a client
+	maxLogged      = 1024 // bytes logged of each value that a client controls
 )
 
 // handle answers a request itself, or forwards it to a copy.
@@ -20,11 +20,11 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	s.handlers.RLock()
 	defer s.handlers.RUnlock()
 	x := &exchange{server: s, in: r, table: s.routing.Load(), begun: time.Now()}
-	x.client.begin(w, r, &s.ending)
+	x.client.begin(w, r, &s.shuttingDown)
 	defer x.client.end()
 	w = &x.client
 
-	r.URL.RawPath = escapeRest(r.URL.RawPath)
+	r.URL.RawPath = escapeInvalidBytes(r.URL.RawPath)
 	name, path := hostName(r.Host), r.URL.EscapedPath()
 	if x.table.HealthPath != "" && path == x.table.HealthPath {
 		fmt.Fprintln(w, "ok")
@@ -33,12 +33,14 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	if x.peer = peerOf(r, x.table.Trusted); x.table.AccessLog {
 		defer x.logAccess()
 	}
-	site := byName(x.table.sites, name)
+
+	site := lookupByName(x.table.sites, name)
 	if site == nil {
 		http.Error(w, "no route has this name", http.StatusMisdirectedRequest)
 		return
 	}
-	// HTTP/2 lets a space into the method and the query, which would split the line of HTTP/1.
+
+	// HTTP/2 allows a space in the method and the query, which would split the HTTP/1 request line sent to the copy.
 	if r.Method == http.MethodConnect || strings.ContainsFunc(r.Method, notBase64URL) || !strings.HasPrefix(path, "/") || strings.Contains(r.URL.RawQuery, " ") {
 		http.Error(w, "the method or the target of the request is invalid", http.StatusBadRequest)
 		return
@@ -47,31 +49,33 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		answerChallenge(w, token, x.table.Thumbprint)
 		return
 	}
+
 	route, ambiguous := site.match(path)
 	switch {
 	case ambiguous:
 		http.Error(w, `the path is ambiguous: send it without "..", "//" and escaped slashes`, http.StatusBadRequest)
 	case route == nil:
 		http.Error(w, "no route has this path", http.StatusNotFound)
-	case route.Guard != nil && !within(route.Guard.Clients, x.peer.client):
+	case route.Guard != nil && !inAnyPrefix(route.Guard.Clients, x.peer.client):
 		http.Error(w, "the route takes no requests from "+x.peer.client.String(), http.StatusForbidden)
-	case route.Redirect != "" || !route.Plain && !x.secure():
-		w.Header().Set("Location", x.origin(cmp.Or(route.Redirect, name), route)+r.URL.RequestURI())
+	case route.Redirect != "" || !route.Plain && !x.isHTTPS():
+		w.Header().Set("Location", x.redirectOrigin(cmp.Or(route.Redirect, name), route)+r.URL.RequestURI())
 		w.WriteHeader(http.StatusPermanentRedirect)
 	default:
 		x.forward(route)
 	}
 }
 
-// secure reports whether the client has sent the request over HTTPS.
-func (x *exchange) secure() bool { return x.in.TLS != nil || x.peer.endedTLS(x.in) }
+// isHTTPS reports whether the client has sent the request over HTTPS.
+func (x *exchange) isHTTPS() bool { return x.in.TLS != nil || x.peer.terminatedTLS(x.in) }
 
-// origin returns the beginning of a URL at name. It keeps the port of the request, unless the scheme changes.
-func (x *exchange) origin(name string, route *Route) string {
+// redirectOrigin returns the scheme, host and port for a redirect to name. It keeps the request's port unless the scheme
+// changes.
+func (x *exchange) redirectOrigin(name string, route *Route) string {
 	scheme := "https://"
 	_, port, _ := strings.Cut(x.in.Host, ":")
 	switch {
-	case x.secure():
+	case x.isHTTPS():
 	case route.Plain:
 		scheme = "http://"
 	case x.table.HTTPSPort == 0 || x.table.HTTPSPort == 443:
@@ -82,15 +86,15 @@ func (x *exchange) origin(name string, route *Route) string {
 	return scheme + strings.TrimSuffix(name+":"+port, ":")
 }
 
-// logAccess leaves out the query, which often holds a token.
+// logAccess writes the request's line in the access log. It leaves out the query, which often holds a token.
 func (x *exchange) logAccess() {
 	clipped := func(s string) string { return s[:min(len(s), maxLogged)] }
 	x.server.log.Info("request", "client", x.peer.client, "method", clipped(x.in.Method), "host", clipped(x.in.Host), "path", clipped(x.in.URL.EscapedPath()),
 		"status", cmp.Or(x.client.status, http.StatusOK), "bytes", x.client.written, "ms", time.Since(x.begun).Milliseconds(), "app", x.target.app)
 }
 
-// answerChallenge answers HTTP-01 without knowing the order: the answer to any token is valid
-// only for the mesh's account (RFC 8555, section 8.3).
+// answerChallenge answers an ACME HTTP-01 challenge for any token, without knowing the order. That is safe because the
+// answer is valid only for the mesh's account (RFC 8555, section 8.3).
 func answerChallenge(w http.ResponseWriter, token, thumbprint string) {
 	if thumbprint == "" || token == "" || len(token) > maxTokenLength || strings.ContainsFunc(token, notBase64URL) {
 		http.Error(w, "no such challenge", http.StatusNotFound)

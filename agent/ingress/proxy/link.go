@@ -19,26 +19,25 @@ import (
 
 const (
 	maxAnswerHeaderBytes = 1 << 20
-	// sentTime is how long a complete answer waits for the end of its request, and how long the
-	// copy then has to close the link.
-	sentTime = 50 * time.Millisecond
+	// requestEndTimeout is how long a complete response waits for its request body to be sent, and how long the copy then
+	// has to close the connection.
+	requestEndTimeout = 50 * time.Millisecond
 )
 
-// link is one HTTP/1 connection to a copy. It stands in for http.Transport, which repeats
-// requests by rules of its own (also a POST with an Idempotency-Key), and whose two goroutines
-// for each connection cost a fifth of a request's CPU time.
-type link struct {
-	conn      net.Conn
-	raw       syscall.RawConn // nil if conn is no socket
-	r         *bufio.Reader
-	w         *bufio.Writer
-	readLimit int64
-	broken    bool // a write has failed
-	idleSince time.Time
+// backendConn is one HTTP/1 connection to a copy. It replaces http.Transport, which repeats requests by rules of its own
+// (even a POST with an Idempotency-Key), and whose two goroutines per connection cost a fifth of a request's CPU time.
+type backendConn struct {
+	conn        net.Conn
+	raw         syscall.RawConn // nil if conn is no socket
+	r           *bufio.Reader
+	w           *bufio.Writer
+	readLimit   int64
+	writeFailed bool // a write has failed
+	idleSince   time.Time
 }
 
-func newLink(conn net.Conn) *link {
-	l := &link{conn: conn}
+func newBackendConn(conn net.Conn) *backendConn {
+	l := &backendConn{conn: conn}
 	l.r, l.w = bufio.NewReader(l), bufio.NewWriter(l)
 	if socket, ok := conn.(syscall.Conn); ok {
 		l.raw, _ = socket.SyscallConn() // fails only for a nil socket
@@ -46,7 +45,7 @@ func newLink(conn net.Conn) *link {
 	return l
 }
 
-func (l *link) Read(p []byte) (int, error) {
+func (l *backendConn) Read(p []byte) (int, error) {
 	if l.readLimit <= 0 {
 		return 0, errors.New("the header of the answer is too large")
 	}
@@ -55,21 +54,21 @@ func (l *link) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (l *link) Write(p []byte) (int, error) {
+func (l *backendConn) Write(p []byte) (int, error) {
 	n, err := l.conn.Write(p)
-	l.broken = err != nil
+	l.writeFailed = err != nil
 	return n, err
 }
 
 // ReadFrom lets bufio.Writer pass on each piece of a body at once.
-func (l *link) ReadFrom(r io.Reader) (int64, error) {
-	buffer := buffers{}.Get()
-	defer buffers{}.Put(buffer)
+func (l *backendConn) ReadFrom(r io.Reader) (int64, error) {
+	buffer := pooledBuffers{}.Get()
+	defer pooledBuffers{}.Put(buffer)
 	return io.CopyBuffer(struct{ io.Writer }{l}, r, buffer)
 }
 
-// silent reports whether the copy has neither closed an idle link nor written to it.
-func (l *link) silent() bool {
+// isQuiet reports whether the copy has neither closed this idle connection nor written to it, so that it can be reused.
+func (l *backendConn) isQuiet() bool {
 	if l.raw == nil {
 		return true
 	}
@@ -77,26 +76,28 @@ func (l *link) silent() bool {
 	return l.raw.Control(func(fd uintptr) { _, err = unix.Read(int(fd), make([]byte, 1)) }) == nil && errors.Is(err, unix.EAGAIN)
 }
 
-// reset closes an idle link without TIME_WAIT, in which 500 requests a second would use up the ports.
-func (l *link) reset() {
-	if s, ok := l.conn.(*socket); ok {
+// reset closes an idle connection with a TCP reset, to avoid TIME_WAIT. At 500 requests a second, TIME_WAIT would use up the
+// ports.
+func (l *backendConn) reset() {
+	if s, ok := l.conn.(*monitoredConn); ok {
 		_ = s.SetLinger(0) // fails only for a closed socket
 	}
 	l.conn.Close()
 }
 
-// roundTrip sends r once. The link is closed when the context of r ends, unless the answer was
-// read to its end before: then keep gets the link, if it can take another request.
-func (l *link) roundTrip(r *http.Request, keep *links) (*http.Response, error) {
-	t := &trip{link: l, keep: keep, unwatch: context.AfterFunc(r.Context(), func() { l.conn.Close() })}
+// roundTrip sends r once. If the response is read to its end and the connection can take another request, the connection
+// goes back to keep. Otherwise it is closed, at the latest when r's context ends.
+func (l *backendConn) roundTrip(r *http.Request, keep *idleConns) (*http.Response, error) {
+	t := &connLease{link: l, keep: keep, unwatch: context.AfterFunc(r.Context(), func() { l.conn.Close() })}
 	if r.Body != nil { // a copy may answer before it has read the body
-		r.Close = true // or a worker may wait for the rest of the body, and then for the next request
+		r.Close = true // otherwise the app's worker may wait for the rest of the body, and then for the next request
 		t.sent = make(chan error, 1)
 		go func() { t.sent <- l.send(r) }()
 	} else if err := l.send(r); err != nil {
 		t.Close()
 		return nil, err
 	}
+
 	resp, err := l.receive(r)
 	switch {
 	case err != nil:
@@ -109,21 +110,21 @@ func (l *link) roundTrip(r *http.Request, keep *links) (*http.Response, error) {
 	return resp, err
 }
 
-func (l *link) send(r *http.Request) error {
+func (l *backendConn) send(r *http.Request) error {
 	err := r.Write(l.w)
 	if err == nil {
 		err = l.w.Flush()
 	}
-	// If the client's body failed, the copy would wait for the rest. After a failed write its
-	// answer may still be there to read.
-	if err != nil && !l.broken {
+	// If reading the client's body failed, close the connection, or the copy would wait for the rest. After a failed write,
+	// keep it open: the copy's response may still be readable.
+	if err != nil && !l.writeFailed {
 		l.conn.Close()
 	}
 	return err
 }
 
-// receive returns the final answer, and passes interim answers to ReverseProxy.
-func (l *link) receive(r *http.Request) (*http.Response, error) {
+// receive returns the copy's final response, and passes interim (1xx) responses to ReverseProxy.
+func (l *backendConn) receive(r *http.Request) (*http.Response, error) {
 	l.readLimit = maxAnswerHeaderBytes
 	for {
 		resp, err := http.ReadResponse(l.r, r)
@@ -136,7 +137,7 @@ func (l *link) receive(r *http.Request) (*http.Response, error) {
 		case code >= http.StatusOK, code == http.StatusSwitchingProtocols:
 			l.readLimit = math.MaxInt64
 			return resp, nil
-		case r.Body == nil && r.ProtoAtLeast(1, 1): // HTTP/1.0 has none; while a body is read, net/http may write "100 Continue" to the client
+		case r.Body == nil && r.ProtoAtLeast(1, 1): // HTTP/1.0 has no 1xx; and with a body, net/http may itself write "100 Continue"
 			if err := httptrace.ContextClientTrace(r.Context()).Got1xxResponse(code, textproto.MIMEHeader(resp.Header)); err != nil {
 				return nil, err
 			}
@@ -144,53 +145,52 @@ func (l *link) receive(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// trip is the use of a link by one request, and the body of its answer. Close may be called
-// during Read.
-type trip struct {
-	link    *link
-	keep    *links
+// connLease is one request's use of a backendConn, and serves as the response body. Close may be called during Read.
+type connLease struct {
+	link    *backendConn
+	keep    *idleConns
 	unwatch func() bool
 	sent    chan error // nil if the request has no body
 	body    io.Reader
-	last    bool // close the link at once after this answer
+	last    bool // close the connection right after this response
 	ended   atomic.Bool
 }
 
-func (t *trip) Read(p []byte) (int, error) {
+func (t *connLease) Read(p []byte) (int, error) {
 	n, err := t.body.Read(p)
 	if err == io.EOF {
 		t.end(!t.last && t.link.r.Buffered() == 0 && t.wasSent())
-		t.body, t.last = http.NoBody, true // another request may have the link now
+		t.body, t.last = http.NoBody, true // another request may be using the connection now
 	}
 	return n, err
 }
 
-func (t *trip) wasSent() bool {
+func (t *connLease) wasSent() bool {
 	if t.sent == nil {
 		return true
 	}
 	select {
 	case err := <-t.sent:
 		return err == nil
-	case <-time.After(sentTime):
+	case <-time.After(requestEndTimeout):
 		return false
 	}
 }
 
-func (t *trip) Close() error {
+func (t *connLease) Close() error {
 	t.end(false)
 	return nil
 }
 
-func (t *trip) end(clean bool) {
+func (t *connLease) end(clean bool) {
 	if t.ended.Swap(true) {
 		return
 	}
 	switch {
 	case !t.unwatch() || !clean:
 		t.link.conn.Close()
-	case t.sent != nil: // the side that closes first has TIME_WAIT, which here would take a port
-		time.AfterFunc(sentTime, func() { t.link.conn.Close() })
+	case t.sent != nil: // let the copy close first: the side that does gets TIME_WAIT, which here would take up a port
+		time.AfterFunc(requestEndTimeout, func() { t.link.conn.Close() })
 	default:
 		t.keep.put(t.link)
 	}

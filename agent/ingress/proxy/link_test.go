@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/net/netutil"
 
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 const hello = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello"
@@ -93,7 +93,7 @@ func TestIdleLinksExpire(t *testing.T) {
 		r.SetTable(web(b))
 		for range 5 {
 			get(c)
-			time.Sleep(keepTime - time.Millisecond)
+			time.Sleep(backendIdleTimeout - time.Millisecond)
 		}
 		want(t, "dials within the time", r.dialsOf(b.Addr), 1)
 		time.Sleep(2 * time.Millisecond)
@@ -113,7 +113,7 @@ func TestPostAvoidsALinkThatTheCopyHasClosed(t *testing.T) {
 		waittest.Until(t, "the end of the connection arrives", func() bool {
 			idle.mu.Lock()
 			defer idle.mu.Unlock()
-			return len(idle.idle) == 0 || !idle.idle[0].silent()
+			return len(idle.idle) == 0 || !idle.idle[0].isQuiet()
 		})
 	}
 }
@@ -129,7 +129,7 @@ func TestNoRequestIsLostToAClosingLink(t *testing.T) {
 }
 
 // A worker of Apache's prefork serves one connection until that is closed.
-func TestKeptLinkMakesRoomForAPost(t *testing.T) {
+func TestIdleConnectionIsClosedForAPost(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		l, s, c := r.listen(), &http.Server{Handler: http.HandlerFunc(echo)}, r.client(1)
 		go s.Serve(netutil.LimitListener(l, 1))

@@ -6,16 +6,16 @@ import (
 	"strings"
 )
 
-// site holds the routes of one name.
+// site holds the routes of one DNS name.
 type site struct {
-	root node
+	root pathNode
 	acme bool
 }
 
-// node is one segment of the paths of a site.
-type node struct {
-	route *Route // nil if only longer paths have a route
-	below map[string]*node
+// pathNode is a node in the tree of a site's route paths. Each level is one path segment.
+type pathNode struct {
+	route    *Route // nil if only longer paths have a route
+	children map[string]*pathNode
 }
 
 func (s *site) add(r Route) {
@@ -25,36 +25,37 @@ func (s *site) add(r Route) {
 			continue
 		}
 		segment = unescape(segment)
-		if n.below == nil {
-			n.below = map[string]*node{}
+		if n.children == nil {
+			n.children = map[string]*pathNode{}
 		}
-		if n.below[segment] == nil {
-			n.below[segment] = &node{}
+		if n.children[segment] == nil {
+			n.children[segment] = &pathNode{}
 		}
-		n = n.below[segment]
+		n = n.children[segment]
 	}
 	n.route = &r
 	s.acme = s.acme || r.ACME
 }
 
-// match returns the route with the longest prefix of an escaped path, or nil. The copy gets the
-// path unchanged, and servers differ in how they read "..", "//", "%2f", "\" and ";". So a path
-// is ambiguous if one of these readings could belong to another route.
+// match returns the route with the longest prefix of an escaped path, or nil. The copy gets the path unchanged, and servers
+// differ in how they interpret "..", "//", "%2f", "\" and ";". match reports the path as ambiguous if one of these
+// interpretations could belong to another route.
 func (s *site) match(path string) (route *Route, ambiguous bool) {
 	n := &s.root
 	route = n.route
-	if n.below == nil {
+	if n.children == nil {
 		return route, false
 	}
-	if climbs(unescape(path)) {
+	if hasDotDot(unescape(path)) {
 		return nil, true
 	}
+
 	skipped := false
-	for rest, more := strings.TrimPrefix(path, "/"), true; more && n.below != nil; {
+	for rest, more := strings.TrimPrefix(path, "/"), true; more && n.children != nil; {
 		var segment string
 		segment, rest, more = strings.Cut(rest, "/")
 		segment = unescape(segment)
-		if next := n.below[segment]; next != nil {
+		if next := n.children[segment]; next != nil {
 			if skipped {
 				return nil, true
 			}
@@ -63,12 +64,14 @@ func (s *site) match(path string) (route *Route, ambiguous bool) {
 			}
 			continue
 		}
+
+		// The segment has no route as it stands, but a server may cut it at a separator, or skip it as empty.
 		head := segment
 		if i := strings.IndexAny(segment, `/\;`); i >= 0 {
 			head = segment[:i]
 		}
 		if head != "" && head != "." {
-			if n.below[head] != nil {
+			if n.children[head] != nil {
 				return nil, true
 			}
 			break
@@ -81,8 +84,8 @@ func (s *site) match(path string) (route *Route, ambiguous bool) {
 	return route, false
 }
 
-// climbs reports whether some server may find the segment ".." in a decoded path.
-func climbs(path string) bool {
+// hasDotDot reports whether a decoded path has something that a server might treat as a ".." segment.
+func hasDotDot(path string) bool {
 	if !strings.Contains(path, "..") {
 		return false
 	}
@@ -94,9 +97,9 @@ func climbs(path string) bool {
 	return false
 }
 
-// escapeRest escapes the bytes that a client should have escaped. With one of them in a path, net/url
-// would escape the decoded path anew, and so turn "%2f" into "/".
-func escapeRest(path string) string {
+// escapeInvalidBytes escapes the bytes in a raw path that the client should have escaped. If one of them remained, net/url
+// would re-escape the decoded path, and so turn "%2f" into "/".
+func escapeInvalidBytes(path string) string {
 	var escaped []byte
 	for _, c := range []byte(path) {
 		if notBase64URL(rune(c)) && !strings.ContainsRune("/%.~!$&'()*+,;=:@[]", rune(c)) {
@@ -130,8 +133,8 @@ func notBase64URL(r rune) bool {
 	return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '-' || r == '_')
 }
 
-// byName returns the entry of a name, or else that of the wildcard which covers the name.
-func byName[T any](entries map[string]*T, name string) *T {
+// lookupByName returns the entry of a name, or else that of the wildcard which covers the name.
+func lookupByName[T any](entries map[string]*T, name string) *T {
 	if e := entries[name]; e != nil {
 		return e
 	}
@@ -141,5 +144,5 @@ func byName[T any](entries map[string]*T, name string) *T {
 	return nil
 }
 
-// tableName is the key of a declared name, which may be a wildcard.
-func tableName(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
+// normalizeName returns a route's DNS name, which may be a wildcard, in lower case and without a final dot.
+func normalizeName(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }

@@ -29,7 +29,7 @@ func matched(s *site, path string) string {
 	}
 }
 
-func TestMatch(t *testing.T) {
+func TestPathMatchesRoute(t *testing.T) {
 	for route, paths := range map[string][]string{
 		"/":      {"/", "/ab", "/c/a", "//", "//c", "/c//a", "/c%2fa", "/;session=1", "/c;v=1", "/..c", "/A"},
 		"/a":     {"/a", "/a/", "/a/b", "/a/b/cd", "/%61", "/a//x", "/a/x%2fy"},

@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// quietTime is the period in which a quiet process allocates less than quietBytes.
+	// The process counts as idle if it allocates less than quietBytes within quietTime.
 	quietTime  = 5 * time.Second
 	quietBytes = 1 << 20
 	// releaseBytes is how much a process must have allocated for a release to be worth its time.
 	releaseBytes = 8 << 20
 )
 
-// ReleaseMemory returns the free memory of the whole process to the kernel each time that load
-// has ended, until ctx ends. By itself the runtime keeps the garbage of handshakes and requests.
+// ReleaseMemory returns the process's free memory to the kernel after each period of load, until ctx ends. Left alone, the
+// Go runtime would keep the garbage of handshakes and requests.
 func ReleaseMemory(ctx context.Context) {
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	allocated := func() uint64 {
@@ -25,7 +25,7 @@ func ReleaseMemory(ctx context.Context) {
 		return sample[0].Value.Uint64()
 	}
 	releaseWhenQuiet(ctx, allocated, func() {
-		runtime.GC() // pools are emptied only by the second collection, and each one halves a stack
+		runtime.GC() // collect twice: only the second collection empties sync.Pools, and each one halves a stack
 		debug.FreeOSMemory()
 	})
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// moody is a copy that answers 500 or nothing while it is told to.
+// moody is a test copy. It answers 500 while fails is set, and does not answer while hangs is set.
 type moody struct {
 	fails, hangs atomic.Bool
 	asked        atomic.Int32
@@ -77,6 +77,19 @@ func TestCopyThatHangsIsLeftOut(t *testing.T) {
 		if n := r.failures(5*time.Minute, get); n != outlierStreak {
 			t.Errorf("%d requests have failed", n)
 		}
+	})
+}
+
+func TestNoClientWaitsForTheTrialOfASlowApp(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, r *rig) {
+		var m moody
+		r.SetTable(web(r.copy("v1", m.serve), r.copy("v1", func(http.ResponseWriter, *http.Request) { time.Sleep(2 * time.Second) })))
+		r.failures(10*time.Second, get)
+		m.hangs.Store(true)
+		if n := r.failures(5*time.Minute, get); n != outlierStreak {
+			t.Errorf("%d requests have failed", n)
+		}
+		time.Sleep(time.Minute) // the last trial ends
 	})
 }
 

@@ -14,35 +14,35 @@ import (
 )
 
 const (
-	dialTime = 2 * time.Second // allows for one lost SYN
-	// avoidTime is how long a copy gets no requests after a failed dial, if others can take them.
-	// It exceeds dialTime, so that only one request at a time waits for a dead host.
+	dialTimeout = 2 * time.Second // allows for one lost SYN
+	// avoidTime is how long a copy gets no requests after a failed dial, if others can take them. It exceeds dialTimeout, so
+	// that only one request at a time waits for a dead host.
 	avoidTime = 3 * time.Second
-	// keepTime is how long an idle connection to a copy is kept. Common servers close theirs after 2 s or more.
-	keepTime = 1500 * time.Millisecond
+	// backendIdleTimeout is how long an idle connection to a copy is kept. Common servers close theirs after 2 s or more.
+	backendIdleTimeout = 1500 * time.Millisecond
 )
 
 // pool holds the ready copies behind one port of an app.
 type pool struct {
-	backends []backend
-	turn     atomic.Uint32
-	unasked  *counter // for requests that reached no copy
-	cookie   string   // for sticky routes
-	selected bool
-	down     bool
-	asleep   bool
-	waking   time.Time // requests wait for the first copy until then
+	backends      []backend
+	turn          atomic.Uint32
+	noCopyCounter *counter // counts the requests that reached no copy
+	cookie        string   // name of the cookie for sticky routes
+	selected      bool
+	down          bool
+	asleep        bool
+	wakeDeadline  time.Time // requests wait for the first copy until then
 }
 
-// followSleep begins the wait for a first copy if the count of the app rises from 0 while a request
-// is open. before may be nil.
-func (p *pool) followSleep(asleep bool, before *pool) {
+// updateWakeDeadline lets requests wait up to wakeTimeout for the app's first copy, if the app scales up from a count of 0
+// while a request is open. before is the pool in the previous table, or nil.
+func (p *pool) updateWakeDeadline(asleep bool, before *pool) {
 	switch p.asleep = asleep; {
 	case asleep || before == nil || len(p.backends) > 0:
-	case before.asleep && p.unasked.open.Load() > 0:
-		p.waking = time.Now().Add(wakeTime)
+	case before.asleep && p.noCopyCounter.open.Load() > 0:
+		p.wakeDeadline = time.Now().Add(wakeTimeout)
 	default:
-		p.waking = before.waking
+		p.wakeDeadline = before.wakeDeadline
 	}
 }
 
@@ -52,10 +52,11 @@ type backend struct {
 	copy    int
 }
 
-// newPool takes over the endpoints of the table before. The caller holds s.mu.
+// newPool returns the pool for a route's backends. It reuses the endpoints of the previous table from before. The caller
+// holds s.mu.
 func (s *Server) newPool(r Route, backends []Backend, before map[netip.AddrPort]*endpoint) *pool {
-	p := &pool{unasked: s.counters.use(r.App, ""), selected: r.Selected, down: r.Down, cookie: "ganglion-" + digest(r.Target())}
-	p.turn.Store(rand.Uint32()) // or frequent tables would favour the first copy
+	p := &pool{noCopyCounter: s.counters.counterFor(r.App, ""), selected: r.Selected, down: r.Down, cookie: "ganglion-" + cookieID(r.Target())}
+	p.turn.Store(rand.Uint32()) // start at random, or frequent table updates would favour the first copy
 	for _, b := range backends {
 		if s.endpoints[b.Addr] == nil {
 			s.endpoints[b.Addr] = before[b.Addr]
@@ -64,7 +65,7 @@ func (s *Server) newPool(r Route, backends []Backend, before map[netip.AddrPort]
 			s.endpoints[b.Addr] = s.newEndpoint(b.Addr)
 		}
 		s.endpoints[b.Addr].sockets.givenUp.Store(r.Down)
-		p.backends = append(p.backends, backend{s.endpoints[b.Addr], s.counters.use(r.App, b.Version), b.Copy})
+		p.backends = append(p.backends, backend{s.endpoints[b.Addr], s.counters.counterFor(r.App, b.Version), b.Copy})
 	}
 	return p
 }
@@ -73,12 +74,13 @@ func (p *pool) has(e *endpoint) bool {
 	return p != nil && slices.ContainsFunc(p.backends, func(b backend) bool { return b.endpoint == e })
 }
 
-// pick returns the next copy in turn that was not tried, or nil. A copy that is being avoided,
-// or is an outlier, comes last. repeatable is that of the request.
+// pick returns the next untried copy in round-robin order, or nil. Copies that are avoided after a failed dial, or are
+// ejected, are chosen last. repeatable says whether the request may be sent twice.
 func (p *pool) pick(tried []*endpoint, repeatable bool) *backend {
 	if p == nil {
 		return nil
 	}
+
 	var avoided, outlier *backend
 	turn, n := p.turn.Add(1), uint32(len(p.backends))
 	for i := range n {
@@ -87,32 +89,33 @@ func (p *pool) pick(tried []*endpoint, repeatable bool) *backend {
 			continue
 		}
 		switch {
-		case !b.record.admit(repeatable):
-			b.counter.divert(b)
+		case !b.health.admit(repeatable):
+			b.counter.countDiverted(b)
 			outlier = cmp.Or(outlier, b)
 		case b.admit():
-			p.turn.Add(i) // or the copy after an avoided one would get both shares
+			p.turn.Add(i) // otherwise the copy after an avoided one would get both shares
 			return b
 		default:
 			avoided = cmp.Or(avoided, b)
 		}
 	}
-	return cmp.Or(outlier, avoided) // an outlier at least takes connections
+	return cmp.Or(outlier, avoided) // an outlier at least accepts connections
 }
 
-// endpoint holds the connections to one address. It lasts as long as tables list the address.
+// endpoint holds the connections to one copy's address, and that copy's health. It lives as long as the routing table lists
+// the address.
 type endpoint struct {
 	server     *Server
 	addr       string
-	id         string // in a cookie
-	idle       links
-	sockets    sockets
-	listed     context.Context // ends with retire
+	id         string // identifies the copy in a sticky cookie
+	idle       idleConns
+	sockets    silenceMonitor
+	listed     context.Context // cancelled by retire
 	unlist     context.CancelFunc
 	grpc       *http.Transport
 	avoidUntil atomic.Pointer[time.Time] // nil unless the last dial failed
 	speaksGRPC atomic.Bool
-	record     record
+	health     copyHealth
 }
 
 // dialError means that no byte of the request was sent.
@@ -121,20 +124,21 @@ type dialError struct{ error }
 func (e dialError) Unwrap() error { return e.error }
 
 func (s *Server) newEndpoint(addr netip.AddrPort) *endpoint {
-	e := &endpoint{server: s, addr: addr.String(), id: digest(addr.String())}
+	e := &endpoint{server: s, addr: addr.String(), id: cookieID(addr.String())}
 	e.listed, e.unlist = context.WithCancel(context.Background())
 	e.grpc = &http.Transport{
 		DialContext:        func(context.Context, string, string) (net.Conn, error) { return e.dial() },
-		DisableCompression: true, IdleConnTimeout: idleTime, MaxResponseHeaderBytes: maxAnswerHeaderBytes,
+		DisableCompression: true, IdleConnTimeout: idleTimeout, MaxResponseHeaderBytes: maxAnswerHeaderBytes,
 		Protocols: new(http.Protocols),
 	}
 	e.grpc.Protocols.SetUnencryptedHTTP2(true)
 	return e
 }
 
-// dial goes on when the client leaves, or impatient clients would never find a host dead.
+// dial connects to the copy. It continues even if the client leaves; otherwise clients with short timeouts would keep a dead
+// host from being detected.
 func (e *endpoint) dial() (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(e.listed, dialTime)
+	ctx, cancel := context.WithTimeout(e.listed, dialTimeout)
 	defer cancel()
 	c, err := e.server.dial(ctx, "tcp", e.addr)
 	if err != nil {
@@ -145,20 +149,20 @@ func (e *endpoint) dial() (net.Conn, error) {
 	return e.sockets.watch(c), nil
 }
 
-// attempt says what may follow if one try of a request fails.
-type attempt struct {
-	repeatable bool // the request may be sent again
-	impatient  bool // see socket
+// attemptOptions say what may follow if one attempt of a request fails.
+type attemptOptions struct {
+	repeatable  bool // the request may be sent again
+	canFailOver bool // another copy could take the request, so a silent host is given up sooner
 }
 
-// send sends r once over HTTP/1. Only a repeatable request takes a kept link: a copy may close one
-// at any moment, and then nobody knows whether the request has run.
-func (e *endpoint) send(r *http.Request, a attempt) (*http.Response, error) {
+// send sends r once over HTTP/1. Only a repeatable request reuses an idle connection: a copy may close one at any moment,
+// and then it is unknown whether the request has run.
+func (e *endpoint) send(r *http.Request, a attemptOptions) (*http.Response, error) {
 	l := e.idle.take()
-	for ; l != nil && !l.silent(); l = e.idle.take() {
+	for ; l != nil && !l.isQuiet(); l = e.idle.take() {
 		l.conn.Close()
 	}
-	if l != nil && !a.repeatable { // the new link replaces it, because it may occupy a worker
+	if l != nil && !a.repeatable { // close the idle connection too, because it may occupy one of the app's workers
 		l.reset()
 		l = nil
 	}
@@ -167,12 +171,13 @@ func (e *endpoint) send(r *http.Request, a attempt) (*http.Response, error) {
 		if err != nil {
 			return nil, err
 		}
-		l = newLink(conn)
+		l = newBackendConn(conn)
 	}
-	s, watched := l.conn.(*socket)
+
+	s, watched := l.conn.(*monitoredConn)
 	if watched {
-		s.impatient.Store(a.impatient)
-		defer s.impatient.Store(false)
+		s.canFailOver.Store(a.canFailOver)
+		defer s.canFailOver.Store(false)
 	}
 	resp, err := l.roundTrip(r, &e.idle)
 	if err != nil && watched && s.cut.Load() {
@@ -194,14 +199,14 @@ func (e *endpoint) sendGRPC(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// admit reports whether the endpoint may get a request. After avoidTime it admits one request as
-// a probe.
+// admit reports whether the endpoint may get a request. After a failed dial it admits none for avoidTime, and then one as a
+// probe.
 func (e *endpoint) admit() bool {
 	until := e.avoidUntil.Load()
 	return until == nil || time.Now().After(*until) && e.avoidUntil.CompareAndSwap(until, new(time.Now().Add(avoidTime)))
 }
 
-// retire ends the dials and the idle connections. Links that are in use are closed after their request.
+// retire cancels the endpoint's dials and closes its idle connections. Connections in use are closed after their request.
 func (e *endpoint) retire() {
 	e.unlist()
 	e.sockets.givenUp.Store(true)
@@ -209,16 +214,16 @@ func (e *endpoint) retire() {
 	e.grpc.CloseIdleConnections()
 }
 
-// links are the idle links to one address.
-type links struct {
+// idleConns is the pool of idle connections to one copy.
+type idleConns struct {
 	mu       sync.Mutex
-	idle     []*link // the oldest first
-	expiring bool    // a timer will call expire
+	idle     []*backendConn // the oldest first
+	expiring bool           // a timer will call expire
 	retired  bool
 }
 
-// take returns the newest link, or nil.
-func (ls *links) take() *link {
+// take removes and returns the most recently used connection, or nil.
+func (ls *idleConns) take() *backendConn {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	n := len(ls.idle)
@@ -230,7 +235,7 @@ func (ls *links) take() *link {
 	return l
 }
 
-func (ls *links) put(l *link) {
+func (ls *idleConns) put(l *backendConn) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if ls.retired {
@@ -241,24 +246,24 @@ func (ls *links) put(l *link) {
 	ls.idle = append(ls.idle, l)
 	if !ls.expiring {
 		ls.expiring = true
-		time.AfterFunc(keepTime, ls.expire)
+		time.AfterFunc(backendIdleTimeout, ls.expire)
 	}
 }
 
-func (ls *links) expire() {
+func (ls *idleConns) expire() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	n := 0
-	for ; n < len(ls.idle) && time.Since(ls.idle[n].idleSince) >= keepTime; n++ {
+	for ; n < len(ls.idle) && time.Since(ls.idle[n].idleSince) >= backendIdleTimeout; n++ {
 		ls.idle[n].conn.Close()
 	}
 	ls.idle = slices.Delete(ls.idle, 0, n)
 	if ls.expiring = len(ls.idle) > 0; ls.expiring {
-		time.AfterFunc(keepTime-time.Since(ls.idle[0].idleSince), ls.expire)
+		time.AfterFunc(backendIdleTimeout-time.Since(ls.idle[0].idleSince), ls.expire)
 	}
 }
 
-func (ls *links) closeAll(retire bool) {
+func (ls *idleConns) closeAll(retire bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for _, l := range ls.idle {

@@ -20,8 +20,8 @@ import (
 
 	"golang.org/x/net/websocket"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 func TestCurl(t *testing.T) {
@@ -179,7 +179,7 @@ func TestServersHandOverASocketWithoutLoss(t *testing.T) {
 	want(t, "runs", runs.Load(), answers.Load())
 }
 
-func TestStreamsEndWithTheRoleOfTheirCopy(t *testing.T) {
+func TestStreamsEndWhenTheirCopyIsDeselected(t *testing.T) {
 	t.Parallel()
 	r := onLoopback(t)
 	backend := r.copy("v1", websocket.Handler(func(c *websocket.Conn) { io.Copy(c, c) }).ServeHTTP)

@@ -1,6 +1,6 @@
-// Package proxy is the HTTP server of the ingress. It ends TLS, finds the route of a request in a
-// Table, and passes the request to a ready copy. It reads no file and knows no agent: its caller
-// provides the sockets, the table and the certificates.
+// Package proxy is the HTTP server of the ingress. It terminates TLS, finds a request's route in a Table, and passes the
+// request to a ready copy. It reads no files and does not depend on the agent: its caller provides the sockets, the table
+// and the certificates.
 package proxy
 
 import (
@@ -23,22 +23,22 @@ import (
 
 // The limits against slow clients.
 const (
-	headerTime     = 10 * time.Second // for the TLS handshake, and again for the header of a request
+	headerTimeout  = 10 * time.Second // for the TLS handshake, and again for the header of a request
 	maxHeaderBytes = 64 << 10
-	idleTime       = 2 * time.Minute
-	bodyTime       = 30 * time.Second // the longest wait for the next bytes of a body
+	idleTimeout    = 2 * time.Minute
+	bodyTimeout    = 30 * time.Second // the longest wait for the next bytes of a body
 	minBodyRate    = 100              // bytes a second
-	writeTime      = time.Minute      // the longest wait for a client to read
+	writeTimeout   = time.Minute      // the longest wait for a client to read
 )
 
-// The times of a soft end, from the end of Serve's context.
+// The timing of a graceful shutdown, measured from the end of Serve's context.
 const (
-	// closingTime is how long kept connections still take a request. To close an idle
-	// connection at once would lose the request that is on its way.
-	closingTime = 2 * time.Second
-	// streamTime is when WebSockets, event streams and gRPC streams are cut.
-	streamTime = 20 * time.Second
-	// EndsWithin is when all other requests are cut and Serve returns.
+	// keepAliveGrace is how long keep-alive connections still accept a request. Closing an idle connection at once would
+	// lose a request that is on its way.
+	keepAliveGrace = 2 * time.Second
+	// streamGrace is how long WebSockets, event streams and gRPC streams may continue before they are cut.
+	streamGrace = 20 * time.Second
+	// EndsWithin is the longest time that a shutdown takes. Then all remaining requests are cut, and Serve returns.
 	EndsWithin = time.Minute
 )
 
@@ -50,18 +50,18 @@ type Server struct {
 	dial     func(ctx context.Context, network, address string) (net.Conn, error)
 
 	routing      atomic.Pointer[routing]
-	certificates atomic.Pointer[certificates]
+	certificates atomic.Pointer[certificateSet]
 
 	mu        sync.Mutex
 	counters  counters
 	endpoints map[netip.AddrPort]*endpoint
 
-	buffered atomic.Int64 // bytes that uploads hold
+	buffered atomic.Int64 // bytes of request bodies that are currently buffered
 
-	ending     atomic.Bool
-	streams    context.Context // ends when streams are to be cut
-	cutStreams context.CancelFunc
-	handlers   sync.RWMutex // each request holds a read lock, so that Serve can wait for all
+	shuttingDown atomic.Bool
+	streams      context.Context // ends when streams are to be cut
+	cutStreams   context.CancelFunc
+	handlers     sync.RWMutex // each request holds a read lock, so that Serve can wait for all
 }
 
 // routing is a Table prepared for lookups. It is not modified once it is in use.
@@ -85,12 +85,12 @@ func New(logger *slog.Logger) *Server {
 	}
 	s.streams, s.cutStreams = context.WithCancel(context.Background())
 	s.routing.Store(&routing{replaced: make(chan struct{})})
-	s.certificates.Store(&certificates{})
+	s.certificates.Store(&certificateSet{})
 	return s
 }
 
-// SetTable replaces the table. Requests that a copy already has go on, and held requests try the
-// new table. The caller must not modify t afterwards.
+// SetTable replaces the routing table. Requests that are in progress continue, and requests that wait for a copy try the new
+// table. The caller must not modify t afterwards.
 func (s *Server) SetTable(t Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -100,18 +100,20 @@ func (s *Server) SetTable(t Table) {
 	}
 	before := s.endpoints
 	s.endpoints = map[netip.AddrPort]*endpoint{}
-	s.counters.release()
+	s.counters.markAllUnused()
+
 	for _, r := range t.Routes {
-		name := tableName(r.Name)
+		name := normalizeName(r.Name)
 		if next.sites[name] == nil {
 			next.sites[name] = &site{}
 		}
 		next.sites[name].add(r)
 		if key := r.target(); next.pools[key] == nil {
 			next.pools[key] = s.newPool(r, t.Backends[r.Target()], before)
-			next.pools[key].followSleep(r.Asleep, s.routing.Load().pools[key])
+			next.pools[key].updateWakeDeadline(r.Asleep, s.routing.Load().pools[key])
 		}
 	}
+
 	close(s.routing.Swap(next).replaced)
 	for addr, e := range before {
 		if s.endpoints[addr] == nil {
@@ -120,29 +122,29 @@ func (s *Server) SetTable(t Table) {
 	}
 }
 
-// Serve answers HTTP on plain and HTTPS on secure until ctx ends or a listener fails. A listener
-// may be nil. Then Serve closes both and ends softly: it returns when the last connection has
-// closed, and after EndsWithin at the latest.
+// Serve answers HTTP on plain and HTTPS on secure until ctx ends or a listener fails. Either listener may be nil. Serve then
+// closes both and shuts down gracefully: it returns when the last connection has closed, and after EndsWithin at the latest.
 func (s *Server) Serve(ctx context.Context, plain, secure net.Listener) error {
-	var open connections
+	var open connectionSet
 	var listeners []net.Listener
 	if plain != nil {
 		listeners = append(listeners, listener{plain, &open, nil, s})
 	}
 	if secure != nil {
-		config := &tls.Config{GetCertificate: s.certificate, NextProtos: []string{"h2", "http/1.1"}}
+		config := &tls.Config{GetCertificate: s.certificateFor, NextProtos: []string{"h2", "http/1.1"}}
 		listeners = append(listeners, listener{secure, &open, config, s})
 	}
+
 	server := &http.Server{
 		Handler:           http.HandlerFunc(s.handle),
 		ConnContext:       withConn,
-		ReadHeaderTimeout: headerTime,
-		IdleTimeout:       idleTime,
+		ReadHeaderTimeout: headerTimeout,
+		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          s.httpLog,
 		Protocols:         new(http.Protocols),
 		HTTP2:             &http.HTTP2Config{MaxReadFrameSize: bufferSize},
-		// Its handler would read a body without a limit of time.
+		// net/http's own handler for "OPTIONS *" would read a body without a timeout.
 		DisableGeneralOptionsHandler: true,
 	}
 	server.Protocols.SetHTTP1(true)
@@ -161,33 +163,38 @@ func (s *Server) Serve(ctx context.Context, plain, secure net.Listener) error {
 			}
 		})
 	}
+
 	<-ctx.Done()
-	s.ending.Store(true)
+	s.shuttingDown.Store(true)
 	for _, l := range listeners {
 		l.Close()
 	}
 	accepting.Wait()
-	s.end(server, &open)
+	s.shutDown(server, &open)
 	return errors.Join(errs...)
 }
 
-// end is the soft end of a server that accepts no more connections.
-func (s *Server) end(server *http.Server, open *connections) {
+// shutDown gracefully ends the open connections of a server that no longer accepts new ones.
+func (s *Server) shutDown(server *http.Server, open *connectionSet) {
 	last, cancel := context.WithTimeout(context.Background(), EndsWithin)
 	defer cancel()
-	defer time.AfterFunc(streamTime, s.cutStreams).Stop()
+	defer time.AfterFunc(streamGrace, s.cutStreams).Stop()
+
 	closed := open.allClosed()
 	select {
 	case <-closed:
-	case <-time.After(closingTime):
+	case <-time.After(keepAliveGrace):
 	}
 	_ = server.Shutdown(last) // the connections that outlast it are closed below
 	select {
 	case <-closed: // Shutdown does not wait for WebSockets
 	case <-last.Done():
 	}
+
 	s.cutStreams()
 	open.closeAll()
+
+	// Wait for all handlers to return.
 	s.handlers.Lock()
 	defer s.handlers.Unlock()
 	s.mu.Lock()
@@ -197,7 +204,7 @@ func (s *Server) end(server *http.Server, open *connections) {
 	}
 }
 
-// httpLog takes the messages of net/http. Any client can cause them, so only a panic is an error.
+// httpLog forwards the log messages of net/http to slog. Any client can cause them, so only a panic is logged as an error.
 type httpLog struct{ log *slog.Logger }
 
 func (l httpLog) Write(p []byte) (int, error) {

@@ -52,7 +52,7 @@ func (r *rig) streams() []io.Reader {
 	return all
 }
 
-func TestStreamsLastUntilASoftEndCutsThem(t *testing.T) {
+func TestStreamsLastUntilShutdownCutsThem(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		r.SetTable(web(r.copy("v1", lasting)))
 		streams := r.streams()
@@ -63,7 +63,7 @@ func TestStreamsLastUntilASoftEndCutsThem(t *testing.T) {
 			go func() { ends <- untilClosed(s) }()
 		}
 		for range streams {
-			want(t, "a stream ends after", <-ends, time.Hour+streamTime)
+			want(t, "a stream ends after", <-ends, time.Hour+streamGrace)
 		}
 		begun := time.Now()
 		<-r.served
@@ -72,7 +72,7 @@ func TestStreamsLastUntilASoftEndCutsThem(t *testing.T) {
 	})
 }
 
-func TestSoftEnd(t *testing.T) {
+func TestGracefulShutdown(t *testing.T) {
 	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
 		r.SetTable(web(r.copy("v1", lasting)))
 		const quick = "GET /0s HTTP/1.1\r\nHost: web.test\r\n\r\n"
@@ -86,7 +86,7 @@ func TestSoftEnd(t *testing.T) {
 		begun := time.Now()
 		r.stop()
 
-		time.Sleep(closingTime / 2)
+		time.Sleep(keepAliveGrace / 2)
 		if _, err := r.connect(t.Context(), "tcp", r.plain); err == nil {
 			t.Error("a new connection was accepted")
 		}
@@ -96,7 +96,7 @@ func TestSoftEnd(t *testing.T) {
 			t.Errorf("the answer on a kept connection: %q", text)
 		}
 		untilClosed(idle)
-		want(t, "an idle connection is closed after", time.Since(begun), closingTime)
+		want(t, "an idle connection is closed after", time.Since(begun), keepAliveGrace)
 		want(t, "a slow request", (<-slow).body, "done")
 		a := <-endless
 		want(t, "an endless request", fmt.Sprint(a.err != nil, a.took), "true 1m0s")

@@ -10,63 +10,65 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The kernel of a live host acknowledges data and probes, however busy the copy is. So only missing
-// acknowledgements end a connection. TCP_USER_TIMEOUT would also end one whose window is full.
+// Timeouts for detecting that a copy's host has gone silent. The kernel of a live host acknowledges data and keep-alive
+// probes however busy the copy is, so only missing acknowledgements end a connection. TCP_USER_TIMEOUT is not used, because
+// it would also end a connection whose window is full.
 const (
-	silenceTime = 30 * time.Second
-	// briefSilence is enough if the mesh has given the copy up, or another can take the request.
-	briefSilence = 2 * time.Second
-	// unanswered is how many retransmissions or probes make a silence. The last may be on its way.
-	unanswered = 3
+	silenceTimeout = 30 * time.Second
+	// shortSilenceTimeout applies if the mesh has given up on the copy, or another copy can take the request.
+	shortSilenceTimeout = 2 * time.Second
+	// minUnackedProbes is how many retransmissions or probes must be unacknowledged before a host counts as silent. The last
+	// one may still be on its way.
+	minUnackedProbes = 3
 
-	watchEvery = 500 * time.Millisecond
-	calmTurns  = 10 // a connection with silenceTime is inspected once in so many turns
+	inspectInterval  = 500 * time.Millisecond
+	slowInspectTicks = 10 // a connection with the long timeout is inspected only at every so many ticks
 )
 
 var errSilent = errors.New("the host of the copy does not answer")
 
-// sockets ends the connections to one copy when its host falls silent.
-type sockets struct {
+// silenceMonitor watches the TCP connections to one copy, and closes them when the copy's host stops acknowledging packets.
+type silenceMonitor struct {
 	givenUp atomic.Bool // the table lacks the copy, or says that its host is down
 
 	mu       sync.Mutex
-	open     map[*socket]struct{}
+	open     map[*monitoredConn]struct{}
 	watching bool // a timer will call inspect
 	turn     int
 }
 
-// socket is a TCP connection to a copy.
-type socket struct {
+// monitoredConn is a TCP connection to a copy.
+type monitoredConn struct {
 	*net.TCPConn
-	of        *sockets
-	impatient atomic.Bool // another copy can take the request that waits
-	cut       atomic.Bool // for its silence
-	probing   bool        // the kernel sends a probe each second; guarded by of.mu
+	monitor     *silenceMonitor
+	canFailOver atomic.Bool // another copy could take the pending request, so the short timeout applies
+	cut         atomic.Bool // the monitor has closed the connection because the host was silent
+	probing     bool        // the kernel sends a probe each second; guarded by of.mu
 }
 
-// watch returns the connection to use in place of c.
-func (ss *sockets) watch(c net.Conn) net.Conn {
+// watch starts to monitor c, and returns the connection to use in its place.
+func (ss *silenceMonitor) watch(c net.Conn) net.Conn {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {
 		return c
 	}
-	s := &socket{TCPConn: tcp, of: ss}
+	s := &monitoredConn{TCPConn: tcp, monitor: ss}
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	if !ss.watching {
-		ss.open, ss.watching = map[*socket]struct{}{}, true
-		time.AfterFunc(watchEvery, ss.inspect)
+		ss.open, ss.watching = map[*monitoredConn]struct{}{}, true
+		time.AfterFunc(inspectInterval, ss.inspect)
 	}
 	ss.open[s] = struct{}{}
 	return s
 }
 
-func (ss *sockets) inspect() {
+func (ss *silenceMonitor) inspect() {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	ss.turn++
 	for s := range ss.open {
-		if brief := ss.givenUp.Load() || s.impatient.Load(); (brief || ss.turn%calmTurns == 0) && s.silent(brief) {
+		if brief := ss.givenUp.Load() || s.canFailOver.Load(); (brief || ss.turn%slowInspectTicks == 0) && s.isHostSilent(brief) {
 			s.cut.Store(true)
 			_ = s.SetLinger(0) // a host that returns must not get the rest of the request
 			s.TCPConn.Close()
@@ -74,33 +76,33 @@ func (ss *sockets) inspect() {
 		}
 	}
 	if ss.watching = len(ss.open) > 0; ss.watching {
-		time.AfterFunc(watchEvery, ss.inspect)
+		time.AfterFunc(inspectInterval, ss.inspect)
 	}
 }
 
-// silent reports whether the host has not answered for briefSilence, or else for silenceTime. With
-// brief it makes the kernel probe a quiet connection.
-func (s *socket) silent(brief bool) bool {
+// isHostSilent reports whether the copy's host has acknowledged nothing for silenceTimeout, or with brief for
+// shortSilenceTimeout. With brief it also makes the kernel probe an idle connection every second.
+func (s *monitoredConn) isHostSilent(brief bool) bool {
 	var info *unix.TCPInfo
 	raw, err := s.SyscallConn()
 	if err != nil || raw.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }) != nil || err != nil {
 		return false
 	}
 	quiet := time.Duration(info.Last_ack_recv) * time.Millisecond
-	limit, probes := silenceTime, net.KeepAliveConfig{Enable: true}
+	limit, probes := silenceTimeout, net.KeepAliveConfig{Enable: true}
 	if brief {
-		limit, probes.Idle, probes.Interval = briefSilence, time.Second, time.Second
+		limit, probes.Idle, probes.Interval = shortSilenceTimeout, time.Second, time.Second
 	}
-	if brief != s.probing && quiet >= watchEvery {
+	if brief != s.probing && quiet >= inspectInterval {
 		s.probing = brief
-		_ = s.SetKeepAliveConfig(probes) // the usual probes find the silence later
+		_ = s.SetKeepAliveConfig(probes) // after an error, the default probes still detect the silence, only later
 	}
-	return quiet >= limit && max(info.Retransmits, info.Probes) >= unanswered
+	return quiet >= limit && max(info.Retransmits, info.Probes) >= minUnackedProbes
 }
 
-func (s *socket) Close() error {
-	s.of.mu.Lock()
-	delete(s.of.open, s)
-	s.of.mu.Unlock()
+func (s *monitoredConn) Close() error {
+	s.monitor.mu.Lock()
+	delete(s.monitor.open, s)
+	s.monitor.mu.Unlock()
 	return s.TCPConn.Close()
 }

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // dying returns a copy whose kernel stops answering a connection once a request has arrived. It
@@ -40,7 +40,7 @@ func TestGetLeavesASilentHost(t *testing.T) {
 	var died atomic.Bool
 	r.SetTable(web(r.dying(func() { died.Store(true) }), r.copy("v1", says("ok"))))
 	for c := r.client(1); !died.Load(); {
-		if a := get(c); a.body != "ok" || a.took >= silenceTime {
+		if a := get(c); a.body != "ok" || a.took >= silenceTimeout {
 			t.Errorf("got %+v", a)
 		}
 	}
@@ -51,7 +51,7 @@ func TestPostEndsWhenTheMeshDropsASilentHost(t *testing.T) {
 	r := onLoopback(t)
 	other := r.copy("v1", says("a second run"))
 	r.SetTable(web(r.dying(func() { r.SetTable(web(other)) })))
-	if a := post(r.client(1)); a.code != http.StatusBadGateway || a.took >= silenceTime {
+	if a := post(r.client(1)); a.code != http.StatusBadGateway || a.took >= silenceTimeout {
 		t.Errorf("got %+v", a)
 	}
 }
@@ -64,7 +64,7 @@ func TestBusyCopyIsNoSilentHost(t *testing.T) {
 	r := onLoopback(t)
 	r.SetTable(web(r.copy("v1", func(w http.ResponseWriter, req *http.Request) {
 		r.SetTable(web())
-		<-time.After(silenceTime + 3*time.Second)
+		<-time.After(silenceTimeout + 3*time.Second)
 		n, _ := io.Copy(io.Discard, req.Body)
 		fmt.Fprint(w, n)
 	})))

@@ -9,40 +9,42 @@ import (
 	"time"
 )
 
-// A crawler at one broken URL is no outage. Its failures are stray: reads of a single path that has never
-// worked, and at most straysPerMinute of them.
+// A crawler that requests one broken URL must not look like an outage. So a failure counts as "stray", and not against the
+// app, if it is a GET or HEAD of one single path that has never worked, up to straysPerMinute times a minute.
 const (
-	straysPerMinute = 20
-	strayPathLasts  = 10 * time.Minute // after its last failure, another path may take its place
+	straysPerMinute    = 20
+	strayPathRetention = 10 * time.Minute // this long after the broken path's last failure, another path may take its place
 )
 
 // knownPaths remembers which paths of an app have worked. It is safe for concurrent use.
 type knownPaths struct {
 	seed maphash.Seed
-	// worked has a bit for the hash of each such path. A large site sets all, and has enough other requests.
+	// worked is a bitmap of the hashes of the paths that have worked. A large site sets all bits, but it has enough other
+	// requests to outweigh a crawler.
 	worked [64]atomic.Uint64
 
 	mu     sync.Mutex
 	stray  uint64    // the hash of the broken path
 	last   time.Time // of its last failure
-	minute time.Time // since when strays counts
+	minute time.Time // start of the minute that strays counts
 	strays int
 }
 
-func (k *knownPaths) bit(hash uint64) (word *atomic.Uint64, mask uint64) {
+func (k *knownPaths) bitFor(hash uint64) (word *atomic.Uint64, mask uint64) {
 	return &k.worked[hash/64%uint64(len(k.worked))], 1 << (hash % 64)
 }
 
 func (k *knownPaths) noteWorks(path string) {
-	if word, mask := k.bit(maphash.String(k.seed, path)); word.Load()&mask == 0 {
+	if word, mask := k.bitFor(maphash.String(k.seed, path)); word.Load()&mask == 0 {
 		word.Or(mask)
 	}
 }
 
-// isStray reports whether a request that a copy has answered with 5xx is stray. The route's own path never is.
+// isStray reports whether a 5xx response to r should not count against the app: r reads the one broken path that has never
+// worked. The route's own path never counts as stray.
 func (k *knownPaths) isStray(r *http.Request, routePath string, now time.Time) bool {
 	hash := maphash.String(k.seed, r.URL.Path)
-	word, mask := k.bit(hash)
+	word, mask := k.bitFor(hash)
 	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
 	if !reads || word.Load()&mask != 0 || strings.Trim(r.URL.Path, "/") == strings.Trim(routePath, "/") {
 		return false
@@ -50,7 +52,7 @@ func (k *knownPaths) isStray(r *http.Request, routePath string, now time.Time) b
 
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if hash != k.stray && now.Sub(k.last) < strayPathLasts {
+	if hash != k.stray && now.Sub(k.last) < strayPathRetention {
 		return false
 	}
 	if k.stray, k.last = hash, now; now.Sub(k.minute) >= time.Minute {

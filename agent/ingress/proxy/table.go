@@ -5,16 +5,16 @@ import "net/netip"
 // Table is all that a Server needs to route requests. It is stored as JSON.
 type Table struct {
 	HTTPPort  int `json:"http_port"`
-	HTTPSPort int `json:"https_port"` // the port that redirects name
+	HTTPSPort int `json:"https_port"` // the port that redirects to HTTPS lead to
 	// Trusted are the proxies in front of the ingress, whose forwarded headers are passed on.
 	Trusted []netip.Prefix `json:"trusted,omitempty"`
-	// Thumbprint is that of the mesh's ACME account. Without it no challenge is answered.
+	// Thumbprint is the key thumbprint of the mesh's ACME account. Without it no challenge is answered.
 	Thumbprint string  `json:"thumbprint,omitempty"`
 	Routes     []Route `json:"routes,omitempty"`
 	// Backends are the ready copies, by Route.Target.
 	Backends map[string][]Backend `json:"backends,omitempty"`
 
-	// These are as in intent.Ingress.
+	// The next four fields are the settings of the same names in intent.Ingress.
 	HealthPath         string `json:"health_path,omitempty"`
 	DefaultCertificate string `json:"default_certificate,omitempty"`
 	ProxyProtocol      bool   `json:"proxy_protocol,omitempty"`
@@ -31,16 +31,16 @@ type Route struct {
 	ACME  bool   `json:"acme,omitempty"`  // HTTP-01 challenges for the name are answered
 
 	Asleep   bool `json:"asleep,omitempty"`   // the app has a count of 0, which a request may raise
-	Selected bool `json:"selected,omitempty"` // a check selects the copies, and the streams of a copy end with its role
-	Down     bool `json:"down,omitempty"`     // the mesh holds the hosts of all its backends for failed
+	Selected bool `json:"selected,omitempty"` // a check selects the copies; a copy's streams are closed when it is deselected
+	Down     bool `json:"down,omitempty"`     // the mesh considers the hosts of all the route's backends failed
 
 	Guard    *Guard `json:"guard,omitempty"`
-	Redirect string `json:"redirect,omitempty"` // these two are as in intent.Route
+	Redirect string `json:"redirect,omitempty"` // Redirect and Sticky are as in intent.Route
 	Sticky   bool   `json:"sticky,omitempty"`
 }
 
-// Guard limits the clients of a route. Its Port stands in place of the route's, so that a process of
-// an earlier release finds no copy.
+// Guard restricts a route to certain client networks. Guard.Port replaces Route.Port, so that an ingress process of an
+// earlier release, which would ignore the restriction, finds no copy.
 type Guard struct {
 	Port    string         `json:"port"`
 	Clients []netip.Prefix `json:"clients"`
@@ -60,5 +60,5 @@ func (r Route) Target() string { return r.App + ":" + r.target().port }
 type Backend struct {
 	Addr    netip.AddrPort `json:"addr"`
 	Version string         `json:"version,omitempty"`
-	Copy    int            `json:"copy,omitempty"` // its number
+	Copy    int            `json:"copy,omitempty"` // the copy's number
 }

@@ -15,8 +15,8 @@ import (
 // answer began. It is the number that nginx uses.
 const StatusClientLeft = 499
 
-// keepCounts is how long the counts of a version or an app outlive its last place in the table.
-const keepCounts = 10 * time.Minute
+// countRetention is how long the request counts of an app or version are kept after it has left the routing table.
+const countRetention = 10 * time.Minute
 
 // Traffic counts the requests to one version of an app since the Server first knew that version.
 type Traffic struct {
@@ -25,8 +25,8 @@ type Traffic struct {
 	Codes     map[int]uint64 `json:"codes"`
 	Durations Histogram      `json:"durations"` // until the header of the answer
 
-	Abandoned uint64 `json:"abandoned,omitempty"` // requests whose client left after abandonedAfter
-	Hanging   uint64 `json:"hanging,omitempty"`   // requests without a body that have waited for hangsAfter, and still do
+	Abandoned uint64 `json:"abandoned,omitempty"` // requests whose client left after waiting at least a second
+	Hanging   uint64 `json:"hanging,omitempty"`   // requests without a body that have been waiting for longer than hangTimeout
 	Open      uint64 `json:"open,omitempty"`      // requests to the app that have begun and are not in Codes yet; only without Version
 
 	Stray uint64 `json:"stray,omitempty"` // answers with status 5xx that say nothing about the app; see knownPaths
@@ -43,8 +43,9 @@ type CopyTraffic struct {
 
 const (
 	abandonedAfter = time.Second
-	// hangsAfter is longer for a version that has answered so late: it serves long polls.
-	hangsAfter = time.Minute
+	// hangTimeout is how long a request must wait to count as hanging. The limit is higher for a version that has
+	// successfully answered that late, because it serves long polls.
+	hangTimeout = time.Minute
 )
 
 // Add adds the counts of other to t.
@@ -85,7 +86,7 @@ func (s *Server) Traffic() []Traffic {
 	outliers := map[*counter][]int{}
 	for _, p := range s.routing.Load().pools {
 		for _, b := range p.backends {
-			if b.record.isOutlier() {
+			if b.health.isOutlier() {
 				outliers[b.counter] = append(outliers[b.counter], b.copy)
 			}
 		}
@@ -94,7 +95,7 @@ func (s *Server) Traffic() []Traffic {
 	var all []Traffic
 	for key, c := range s.counters {
 		c.mu.Lock()
-		c.counts.Hanging, c.counts.Open = c.hanging(), uint64(c.open.Load())
+		c.counts.Hanging, c.counts.Open = c.countHanging(), uint64(c.open.Load())
 		if len(c.counts.Codes) > 0 || c.counts.Hanging+c.counts.Open > 0 {
 			t := Traffic{App: key.app, Version: key.version, Copies: maps.Clone(c.counts.Copies)}
 			t.Add(c.counts)
@@ -117,18 +118,18 @@ func (s *Server) Traffic() []Traffic {
 }
 
 type counter struct {
-	left  time.Time // when the version left the table; guarded by Server.mu
-	open  atomic.Int64
-	paths *knownPaths // only without a version
+	unusedSince time.Time // when the version left the table; guarded by Server.mu
+	open        atomic.Int64
+	paths       *knownPaths // set only in the app's counter that has no version
 
 	mu      sync.Mutex
 	counts  Traffic
-	slowest time.Duration // of the answers below 400
+	slowest time.Duration // longest response time with a status below 400
 	waiting map[*exchange]struct{}
 }
 
-// wait records whether a request waits for the header of its answer.
-func (c *counter) wait(x *exchange, waits bool) {
+// setWaiting records whether a request is waiting for the header of its response.
+func (c *counter) setWaiting(x *exchange, waits bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if waits {
@@ -138,25 +139,26 @@ func (c *counter) wait(x *exchange, waits bool) {
 	}
 }
 
-func (c *counter) hanging() (n uint64) {
+func (c *counter) countHanging() (n uint64) {
 	for x := range c.waiting {
-		if time.Since(x.begun) > max(hangsAfter, 2*c.slowest) {
+		if time.Since(x.begun) > max(hangTimeout, 2*c.slowest) {
 			n++
 		}
 	}
 	return n
 }
 
-// slowAfter returns the time after which an answer of this version is overdue. It is at least least.
-func (c *counter) slowAfter(least time.Duration) time.Duration {
+// overdueAfter returns the time after which a response of this version is overdue: twice its slowest successful response,
+// and at least least.
+func (c *counter) overdueAfter(least time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return max(least, 2*c.slowest)
 }
 
-// divert counts a request as failed for an outlier that has not got it. A reflex on the copy's failed
-// requests then still sees the fault.
-func (c *counter) divert(outlier *backend) {
+// countDiverted counts a request that was kept from an ejected copy as a failure of that copy. A reflex that watches the
+// copy's failed requests then still sees the fault.
+func (c *counter) countDiverted(outlier *backend) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if counts := c.counts.Copies[outlier.copy]; c.counts.Copies != nil {
@@ -171,7 +173,7 @@ func (c *counter) countStray() {
 	c.counts.Stray++
 }
 
-// count counts a request. asked is nil if it reached no copy.
+// count records a finished request. asked is the copy that got it, or nil if it reached none.
 func (c *counter) count(code int, took time.Duration, asked *backend) {
 	bucket, _ := slices.BinarySearch(Bounds[:], took)
 	c.mu.Lock()
@@ -203,18 +205,18 @@ type appVersion struct{ app, version string }
 
 type counters map[appVersion]*counter
 
-// release marks all counters as gone from the table. A new table then claims its own with use.
-func (cs counters) release() {
+// markAllUnused marks all counters as no longer in the table. A new table then reclaims its own with counterFor.
+func (cs counters) markAllUnused() {
 	cs.expire()
 	now := time.Now()
 	for _, c := range cs {
-		if c.left.IsZero() {
-			c.left = now
+		if c.unusedSince.IsZero() {
+			c.unusedSince = now
 		}
 	}
 }
 
-func (cs counters) use(app, version string) *counter {
+func (cs counters) counterFor(app, version string) *counter {
 	key := appVersion{app, version}
 	if cs[key] == nil {
 		cs[key] = &counter{waiting: map[*exchange]struct{}{}}
@@ -222,13 +224,13 @@ func (cs counters) use(app, version string) *counter {
 			cs[key].paths = &knownPaths{seed: maphash.MakeSeed()}
 		}
 	}
-	cs[key].left = time.Time{}
+	cs[key].unusedSince = time.Time{}
 	return cs[key]
 }
 
 func (cs counters) expire() {
 	for key, c := range cs {
-		if !c.left.IsZero() && time.Since(c.left) > keepCounts {
+		if !c.unusedSince.IsZero() && time.Since(c.unusedSince) > countRetention {
 			delete(cs, key)
 		}
 	}

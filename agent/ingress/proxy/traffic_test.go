@@ -9,22 +9,22 @@ import (
 
 func TestRequestsThatHang(t *testing.T) {
 	s := New(slog.New(slog.DiscardHandler))
-	c := s.counters.use("web", "v1")
+	c := s.counters.counterFor("web", "v1")
 	expect := func(abandoned, hanging uint64) {
 		t.Helper()
 		if got := s.Traffic(); len(got) != 1 || got[0].Abandoned != abandoned || got[0].Hanging != hanging {
 			t.Errorf("got %+v, want %d abandoned and %d hanging", got, abandoned, hanging)
 		}
 	}
-	old := &exchange{begun: time.Now().Add(-2 * hangsAfter)}
-	c.wait(old, true)
-	c.wait(&exchange{begun: time.Now()}, true)
+	old := &exchange{begun: time.Now().Add(-2 * hangTimeout)}
+	c.setWaiting(old, true)
+	c.setWaiting(&exchange{begun: time.Now()}, true)
 	expect(0, 1)
-	c.wait(old, false)
+	c.setWaiting(old, false)
 	c.count(StatusClientLeft, time.Millisecond, nil)
 	c.count(StatusClientLeft, abandonedAfter, nil)
 	expect(1, 0)
-	c.wait(old, true)
+	c.setWaiting(old, true)
 	c.count(http.StatusOK, 5*time.Minute, nil) // a long poll
 	expect(1, 0)
 }

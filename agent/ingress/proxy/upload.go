@@ -12,51 +12,52 @@ import (
 )
 
 const (
-	maxBuffered    = 16 << 20 // bytes of one body
-	maxAllBuffered = 64 << 20 // of all bodies, without the first piece of each
-	// A body without a length may be a stream, whose client waits for the answer. Its buffering ends
-	// when one piece takes pieceTime, or all take bufferTime.
-	pieceTime  = 2 * time.Second
-	bufferTime = 30 * time.Second
+	maxBuffered    = 16 << 20 // bytes that are buffered of one body
+	maxAllBuffered = 64 << 20 // bytes of all bodies together, not counting the first piece of each
+	// A body without a length may be a stream, whose client waits for the response. Its buffering ends when one piece takes
+	// pieceTimeout, or all pieces take bufferTimeout.
+	pieceTimeout  = 2 * time.Second
+	bufferTimeout = 30 * time.Second
 )
 
-// pieceTimeOf gives forms and JSON more time, because they are seldom streams. It stays below bodyTime.
-func pieceTimeOf(h http.Header) time.Duration {
+// pieceTimeoutFor returns how long to wait for one piece of a body without a length. Forms and JSON get more time, because
+// they are seldom streams. The result stays below bodyTimeout.
+func pieceTimeoutFor(h http.Header) time.Duration {
 	if hasType(h, "application/json") || hasType(h, "multipart/form-data") || hasType(h, "application/x-www-form-urlencoded") {
-		return 10 * pieceTime
+		return 10 * pieceTimeout
 	}
-	return pieceTime
+	return pieceTimeout
 }
 
-// upload is the body of a request, read before a copy is chosen. Application servers expect that of
-// a proxy: WSGI apps take a body without a length for empty, and a slow one times a worker out.
-// Close may be called during Read.
+// upload is a request body that is buffered before a copy is chosen. Application servers expect a proxy to do that: WSGI
+// apps treat a body without a length as empty, and a slow body makes a worker time out. Close may be called during Read.
 type upload struct {
 	pieces net.Buffers
 	rest   io.Reader
 	pipe   net.Conn // nil if the body has a length
 
-	all   *atomic.Int64 // the bytes that all uploads hold
-	share atomic.Int64  // of those
+	totalBuffered *atomic.Int64 // the bytes that all uploads hold
+	share         atomic.Int64  // this upload's share of totalBuffered
 }
 
-// buffer reads the body of r as far as the limits allow. If that is all, it sets the length of r.
+// buffer reads the body of r as far as the limits allow. If it has read the whole body, it sets r.ContentLength.
 func (u *upload) buffer(r *http.Request) error {
-	size, last := int64(0), time.Now().Add(bufferTime)
-	room := min(r.ContentLength+1, bufferSize) // one more byte, to find the end
+	size, deadline := int64(0), time.Now().Add(bufferTimeout)
+	pieceSize := min(r.ContentLength+1, bufferSize) // one more byte, to find the end
 	switch {
 	case r.ContentLength > maxBuffered:
 		return nil
 	case r.ContentLength < 0:
 		piped := newPipedBody(u.rest)
-		u.rest, u.pipe, room = piped, piped, bufferSize
+		u.rest, u.pipe, pieceSize = piped, piped, bufferSize
 		defer func() { _ = piped.SetReadDeadline(time.Time{}) }() // fails once the body has ended
 	}
-	for size == 0 || size <= maxBuffered && u.reserve(room) {
+
+	for size == 0 || size <= maxBuffered && u.reserve(pieceSize) {
 		if u.pipe != nil {
-			_ = u.pipe.SetReadDeadline(time.Now().Add(min(pieceTimeOf(r.Header), time.Until(last)))) // as above
+			_ = u.pipe.SetReadDeadline(time.Now().Add(min(pieceTimeoutFor(r.Header), time.Until(deadline)))) // fails once the body has ended
 		}
-		piece, err := readPiece(u.rest, room)
+		piece, err := readPiece(u.rest, pieceSize)
 		u.pieces, size = append(u.pieces, piece), size+int64(len(piece))
 		switch {
 		case errors.Is(err, io.EOF):
@@ -73,9 +74,10 @@ func (u *upload) buffer(r *http.Request) error {
 	return nil
 }
 
-// readPiece differs from io.ReadFull, which has one error for a body that ends and one that breaks off.
-func readPiece(r io.Reader, room int64) (piece []byte, err error) {
-	piece = make([]byte, 0, room)
+// readPiece reads up to maxBytes bytes. Unlike io.ReadFull it returns the reader's own error, so a body that ends can be told
+// from one that breaks off.
+func readPiece(r io.Reader, maxBytes int64) (piece []byte, err error) {
+	piece = make([]byte, 0, maxBytes)
 	for n := 0; err == nil && len(piece) < cap(piece); piece = piece[:len(piece)+n] {
 		n, err = r.Read(piece[len(piece):cap(piece)])
 	}
@@ -83,15 +85,15 @@ func readPiece(r io.Reader, room int64) (piece []byte, err error) {
 }
 
 func (u *upload) reserve(n int64) bool {
-	if u.all.Add(n) > maxAllBuffered {
-		u.all.Add(-n)
+	if u.totalBuffered.Add(n) > maxAllBuffered {
+		u.totalBuffered.Add(-n)
 		return false
 	}
 	u.share.Add(n)
 	return true
 }
 
-func (u *upload) release() { u.all.Add(-u.share.Swap(0)) }
+func (u *upload) release() { u.totalBuffered.Add(-u.share.Swap(0)) }
 
 func (u *upload) Read(p []byte) (int, error) {
 	if n, _ := u.pieces.Read(p); n > 0 || len(p) == 0 { // its only error is io.EOF
@@ -108,13 +110,15 @@ func (u *upload) Close() error {
 	return nil
 }
 
-// pipedBody is a body whose reads can time out and go on. A deadline at the client would end the request.
+// pipedBody passes a request body through a pipe, so that a read can time out and be resumed. A deadline on the client's
+// connection would end the request.
 type pipedBody struct {
 	net.Conn
 	err error // of the body; set before the pipe ends
 }
 
-// newPipedBody starts a goroutine, which ends with the body, or after Close and the end of the handler.
+// newPipedBody starts a goroutine that copies body into the pipe. The goroutine ends with the body, or once Close was called
+// and the handler has returned.
 func newPipedBody(body io.Reader) *pipedBody {
 	out, in := net.Pipe()
 	b := &pipedBody{Conn: out}

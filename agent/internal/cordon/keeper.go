@@ -8,20 +8,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
 // Config configures a Keeper. Every field is required.
 type Config struct {
-	// Limits returns the limits, and a channel that is closed when the freeze changes.
+	// Limits returns the users' settings that restrict a cordon, and a channel that is closed when the freeze changes.
 	Limits func() (Limits, <-chan struct{})
-	// Changed announces a new state. It must not block.
+	// Changed is called with each new cordon state. It must not block.
 	Changed func(api.Cordon)
 }
 
-// Keeper runs the State of this host. Its methods are safe for concurrent use, and only Run blocks.
+// Keeper cordons this host while it is unfit, by driving a State. Its methods are safe for concurrent use, and only Run
+// blocks.
 type Keeper struct {
 	cfg  Config
 	wake chan struct{} // cap 1
@@ -30,10 +31,10 @@ type Keeper struct {
 	state State
 }
 
-// New returns the Keeper of a host in service.
+// New returns a Keeper for a host that is not cordoned.
 func New(cfg Config) *Keeper { return &Keeper{cfg: cfg, wake: make(chan struct{}, 1)} }
 
-// Run follows the findings until ctx ends.
+// Run updates the cordon whenever a finding or a limit changes, until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
 	for {
 		limits, thawed := k.cfg.Limits()
@@ -60,7 +61,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 }
 
 // Wake makes the Keeper read its limits again.
-func (k *Keeper) Wake() { notify.Send(k.wake) }
+func (k *Keeper) Wake() { wakeup.Send(k.wake) }
 
 // Current returns the cordon of this host. Its cause is empty while the host is in service.
 func (k *Keeper) Current() api.Cordon {
@@ -69,42 +70,42 @@ func (k *Keeper) Current() api.Cordon {
 	return k.state.current
 }
 
-// DiskChanged takes the reason why the disk takes no writes, as package durable words it, or "".
+// DiskChanged records why the disk refuses writes, in the words of package durable, or "" if it accepts them.
 func (k *Keeper) DiskChanged(why string) {
 	switch {
 	case why == "":
-		k.find(Disk, api.Cordon{})
+		k.setFinding(Disk, api.Cordon{})
 	case durable.LacksSpace(why): // the spare files still let the host store its orders
-		k.find(Disk, api.Cordon{Cause: topology.CordonDiskFull, Why: why})
+		k.setFinding(Disk, api.Cordon{Cause: topology.CordonDiskFull, Why: why})
 	default:
-		k.find(Disk, api.Cordon{Cause: topology.CordonDisk, Why: why})
+		k.setFinding(Disk, api.Cordon{Cause: topology.CordonDisk, Why: why})
 	}
 }
 
-// Judged takes the verdict of other hosts. While they are undecided, the last one stands.
+// Judged records whether other hosts can reach this host. While they are undecided, their last verdict stands.
 func (k *Keeper) Judged(verdict reach.Verdict) {
 	switch verdict {
 	case reach.Reachable, "": // a leader of an earlier release asks nobody
-		k.find(Witnesses, api.Cordon{})
+		k.setFinding(Witnesses, api.Cordon{})
 	case reach.Unreachable:
-		k.find(Witnesses, api.Cordon{Cause: topology.CordonUnreachable})
+		k.setFinding(Witnesses, api.Cordon{Cause: topology.CordonUnreachable})
 	}
 }
 
-// RulesChanged takes the reflexes that cordon this host.
+// RulesChanged records the names of the reflexes that cordon this host.
 func (k *Keeper) RulesChanged(rules []string) {
 	if len(rules) == 0 {
-		k.find(Rules, api.Cordon{})
+		k.setFinding(Rules, api.Cordon{})
 		return
 	}
-	k.find(Rules, api.Cordon{Cause: topology.CordonRule, Why: phrase.List(rules)})
+	k.setFinding(Rules, api.Cordon{Cause: topology.CordonRule, Why: phrase.List(rules)})
 }
 
-func (k *Keeper) find(source Source, finding api.Cordon) {
+func (k *Keeper) setFinding(source Source, finding api.Cordon) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.state.findings[source] != finding {
 		k.state.Find(source, finding)
-		notify.Send(k.wake)
+		wakeup.Send(k.wake)
 	}
 }

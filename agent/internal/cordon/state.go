@@ -1,6 +1,6 @@
-// Package cordon takes this host out of service while it is unfit, and returns it afterwards. Three
-// sources can find it unfit: its disk, other hosts, and its reflexes. The state is in memory alone,
-// so that it works on a broken disk. It reaches the other hosts by gossip, and the leader by report.
+// Package cordon takes this host out of service while it is unfit, and returns it to service afterwards. Three sources can
+// find it unfit: its disk, other hosts, and its reflexes. The state is only in memory, so that it works on a broken disk. It
+// reaches the other hosts by gossip, and the leader in the host's report.
 package cordon
 
 import (
@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Source is a part of the agent that can find its host unfit. Of several, the first names the cause.
+// Source is a part of the agent that can find its host unfit. If several do, the one with the lowest value names the cause.
 type Source int
 
 // The sources.
@@ -18,36 +18,37 @@ const (
 	Disk Source = iota
 	Witnesses
 	Rules
-	sources
+	numSources
 )
 
-// A host that has recovered stays out for firstHold. The time doubles with each cordon that begins
-// within relapseWithin of the last one's end.
+// A host that has recovered stays cordoned for firstHold. That time doubles, up to longestHold, with each cordon that begins
+// within relapseWithin of the end of the last one.
 const (
 	firstHold     = 10 * time.Second
 	longestHold   = 16 * time.Minute
 	relapseWithin = 30 * time.Minute
 )
 
-// Limits are the decisions of users that bound a cordon.
+// Limits are the users' settings that restrict when a host cordons itself.
 type Limits struct {
 	Off    bool // the setting self_cordon
-	Frozen bool // no cordon begins, but one may go on and end
+	Frozen bool // no new cordon begins, but an existing one may continue and end
 }
 
-// State decides whether a host is cordoned. It is pure. The zero value is a host in service.
+// State decides whether a host is cordoned. It does no I/O and reads no clock. The zero value is a host in service.
 type State struct {
-	findings [sources]api.Cordon
+	findings [numSources]api.Cordon
 
-	current  api.Cordon
-	episodes int       // in a row
-	returns  time.Time // when the last hold ends or has ended
+	current   api.Cordon
+	episodes  int       // in a row
+	holdUntil time.Time // when the last hold ends or has ended
 }
 
-// Find records what a source finds. An empty cause means that it finds nothing wrong.
+// Find records the finding of a source. A finding with an empty cause means that the source finds nothing wrong.
 func (s *State) Find(source Source, finding api.Cordon) { s.findings[source] = finding }
 
-// Step returns the cordon at a time, and when to call again without a new finding. That may be the zero time.
+// Step returns the host's cordon at the time now, and when to call Step again even without a new finding. A zero wake means
+// that no such call is needed.
 func (s *State) Step(now time.Time, limits Limits) (current api.Cordon, wake time.Time) {
 	finding := s.worstFinding()
 	wasUnfit := s.current.Cause != "" && s.current.Cause != topology.CordonReturning
@@ -62,13 +63,13 @@ func (s *State) Step(now time.Time, limits Limits) (current api.Cordon, wake tim
 		s.current = finding
 	case wasUnfit:
 		s.current = api.Cordon{Cause: topology.CordonReturning}
-		s.returns = now.Add(min(firstHold<<min(s.episodes-1, 16), longestHold))
-	case !now.Before(s.returns):
+		s.holdUntil = now.Add(min(firstHold<<min(s.episodes-1, 16), longestHold))
+	case !now.Before(s.holdUntil):
 		s.current = api.Cordon{}
 	}
 
 	if s.current.Cause == topology.CordonReturning {
-		wake = s.returns
+		wake = s.holdUntil
 	}
 	return s.current, wake
 }
@@ -83,7 +84,7 @@ func (s *State) worstFinding() api.Cordon {
 }
 
 func (s *State) beginEpisode(now time.Time) {
-	if now.Sub(s.returns) >= relapseWithin {
+	if now.Sub(s.holdUntil) >= relapseWithin {
 		s.episodes = 0
 	}
 	s.episodes++

@@ -57,7 +57,7 @@ func TestCordonLastsWhileAnySourceFindsAFault(t *testing.T) {
 	}
 }
 
-func TestLimits(t *testing.T) {
+func TestFreezeAndSettingRestrictACordon(t *testing.T) {
 	var s State
 	s.Find(Disk, broken)
 	for i, step := range []struct {

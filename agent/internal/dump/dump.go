@@ -1,7 +1,7 @@
 // Package dump keeps a restored dump in the directory of a copy until the copy has loaded it.
 //
-// While the dump is there, the volumes beside it count as incomplete. It goes with them into a move,
-// a mirror and removed/, so no copy of half-loaded data passes for whole.
+// While the dump is there, the volumes next to it count as incomplete. The dump goes with them into a move, a mirror and
+// removed/, so that half-loaded data is never mistaken for complete data.
 package dump
 
 import (
@@ -14,11 +14,11 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// The files in the directory of a copy. The copy can replace them.
+// The names of the dump's files in the directory of a copy. The copy can replace them, so they are not trusted.
 const (
 	dataFile    = ".ganglion-dump"
 	commandFile = ".ganglion-dump.json" // the argv that reads it
@@ -26,7 +26,8 @@ const (
 	maxCommand = 1 << 20
 )
 
-// Stage makes the file name in dir the dump of that directory, and returns its size. It flushes nothing.
+// Stage turns the file name in dir into that directory's pending dump, stores the command that reads it, and returns the
+// dump's size. It flushes nothing.
 func Stage(dir, name string, command []string) (size int64, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -41,7 +42,7 @@ func Stage(dir, name string, command []string) (size int64, err error) {
 	return info.Size(), errors.Join(root.WriteFile(commandFile, text, 0o600), root.Rename(name, dataFile))
 }
 
-// Pending reports whether dir has a dump.
+// Pending reports whether dir has a dump that is yet to be loaded.
 func Pending(dir string) bool {
 	_, err := os.Lstat(filepath.Join(dir, dataFile))
 	return err == nil
@@ -49,7 +50,7 @@ func Pending(dir string) bool {
 
 // Open returns the dump of dir, and the command that Stage has stored.
 func Open(dir string) (data *os.File, command []string, err error) {
-	text, err := openPlain(filepath.Join(dir, commandFile))
+	text, err := openRegular(filepath.Join(dir, commandFile))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -57,11 +58,11 @@ func Open(dir string) (data *os.File, command []string, err error) {
 	if err := json.NewDecoder(io.LimitReader(text, maxCommand)).Decode(&command); err != nil {
 		return nil, nil, fmt.Errorf("read %s: %w", text.Name(), err)
 	}
-	data, err = openPlain(filepath.Join(dir, dataFile))
+	data, err = openRegular(filepath.Join(dir, dataFile))
 	return data, command, err
 }
 
-func openPlain(path string) (*os.File, error) {
+func openRegular(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
@@ -73,7 +74,7 @@ func openPlain(path string) (*os.File, error) {
 	return f, nil
 }
 
-// EmptyVolumes deletes what an earlier start or load has left in the volumes of dir. Their directories
+// EmptyVolumes deletes the files that an earlier start or load has left in the volumes of dir. The volumes' directories
 // stay, or the data would count as missing.
 func EmptyVolumes(dir string, volumes []string) error {
 	root, err := os.OpenRoot(dir)
@@ -96,11 +97,11 @@ func EmptyVolumes(dir string, volumes []string) error {
 	return nil
 }
 
-// Finish removes the dump of dir for good. The volumes must be flushed.
+// Finish durably removes the dump of dir after it has been loaded. The caller must have flushed the volumes.
 func Finish(dir string) error {
 	if err := os.Remove(filepath.Join(dir, dataFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	_ = os.Remove(filepath.Join(dir, commandFile)) // it means nothing alone
+	_ = os.Remove(filepath.Join(dir, commandFile)) // harmless without the dump
 	return durable.SyncDir(dir)
 }

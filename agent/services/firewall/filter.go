@@ -11,42 +11,42 @@ import (
 
 // This file decides the changes of the table "filter" of iptables, which Docker and ufw use too.
 
-// mark begins the comment of each rule of the agent. The comment identifies the rule, because
+// commentPrefix begins the comment of each iptables rule that the agent adds. The comment identifies the rule, because
 // releases of iptables print the same matches differently.
-const mark = "ganglion-agent: "
+const commentPrefix = "ganglion-agent: "
 
 // The built-in chains.
 const (
-	input   = "INPUT"
-	forward = "FORWARD"
-	output  = "OUTPUT"
+	chainInput   = "INPUT"
+	chainForward = "FORWARD"
+	chainOutput  = "OUTPUT"
 )
 
-var builtins = []string{input, forward, output}
+var builtinChains = []string{chainInput, chainForward, chainOutput}
 
-// accept is a rule that a built-in chain needs.
-type accept struct{ match, label string }
+// acceptRule is an ACCEPT rule that the agent adds to a built-in iptables chain.
+type acceptRule struct{ match, label string }
 
-func (a accept) String() string {
-	return fmt.Sprintf(`%s -m comment --comment "%s%s" -j ACCEPT`, a.match, mark, a.label)
+func (a acceptRule) String() string {
+	return fmt.Sprintf(`%s -m comment --comment "%s%s" -j ACCEPT`, a.match, commentPrefix, a.label)
 }
 
-// accepts returns the rules of a built-in chain, with the link's port open from these sources.
-// The table "ganglion" still isolates copies: each table may drop a packet.
-func (n Need) accepts(chain string, sources []netip.Prefix) (out []accept) {
+// acceptRules returns the rules that a built-in chain needs, with the link's port open to the given sources. They do not
+// weaken the isolation of copies, because the table "ganglion" can still drop a packet.
+func (n Need) acceptRules(chain string, sources []netip.Prefix) (out []acceptRule) {
 	const translated = " -m conntrack --ctstate RELATED,ESTABLISHED,DNAT"
 	switch chain {
-	case forward:
-		return []accept{{"-i " + links, "from copies"}, {"-o " + links + translated, "to copies"}}
-	case input:
-		out = []accept{{"-i " + links + translated, "services and DNS"}}
+	case chainForward:
+		return []acceptRule{{"-i " + linkPattern, "from copies"}, {"-o " + linkPattern + translated, "to copies"}}
+	case chainInput:
+		out = []acceptRule{{"-i " + linkPattern + translated, "services and DNS"}}
 		for _, s := range sources {
-			out = append(out, accept{fmt.Sprintf("-s %s -p udp --dport %d", s, n.Port), fmt.Sprintf("link %d from %s", n.Port, s)})
+			out = append(out, acceptRule{fmt.Sprintf("-s %s -p udp --dport %d", s, n.Port), fmt.Sprintf("link %d from %s", n.Port, s)})
 		}
-	case output:
-		out = []accept{{"-o " + links, "to copies"}}
+	case chainOutput:
+		out = []acceptRule{{"-o " + linkPattern, "to copies"}}
 		if n.Port != 0 {
-			out = append(out, accept{fmt.Sprintf("-p udp --dport %d", n.Port), fmt.Sprintf("link %d", n.Port)})
+			out = append(out, acceptRule{fmt.Sprintf("-p udp --dport %d", n.Port), fmt.Sprintf("link %d", n.Port)})
 		}
 	}
 	return out
@@ -60,9 +60,9 @@ type rule struct {
 	general bool // it matches all new connections, or all of one protocol
 }
 
-func (r rule) ours() bool { return strings.HasPrefix(r.comment, mark) }
+func (r rule) isOurs() bool { return strings.HasPrefix(r.comment, commentPrefix) }
 
-// filter is the table "filter".
+// filter is the parsed iptables table "filter".
 type filter struct {
 	policies map[string]string // of all chains; "-" unless the chain is built in
 	rules    map[string][]rule
@@ -85,7 +85,7 @@ func parseFilter(saved string) filter {
 
 func parseRule(text string) rule {
 	r := rule{text: text, general: true}
-	for w := words(text); len(w) >= 2; {
+	for w := splitWords(text); len(w) >= 2; {
 		switch option, value := w[0], w[1]; option {
 		case "-j", "-g":
 			r.target = value
@@ -108,8 +108,8 @@ func parseRule(text string) rule {
 	return r
 }
 
-// words splits a rule at spaces outside of quotes.
-func words(text string) (out []string) {
+// splitWords splits a rule at spaces outside of quotes.
+func splitWords(text string) (out []string) {
 	var word []byte
 	quoted := false
 	for i := 0; i < len(text); i++ {
@@ -128,9 +128,9 @@ func words(text string) (out []string) {
 	return append(out, string(word))
 }
 
-// closes reports whether a rule drops all new connections that reach it. The kernel allows no
-// loops of chains.
-func (f filter) closes(r rule) bool {
+// dropsAll reports whether a rule drops all new connections that reach it, itself or in the chain that it jumps to. The
+// recursion ends because the kernel allows no loops of chains.
+func (f filter) dropsAll(r rule) bool {
 	if !r.general {
 		return false
 	}
@@ -138,22 +138,22 @@ func (f filter) closes(r rule) bool {
 		if inner.target == "RETURN" {
 			return false
 		}
-		if f.closes(inner) {
+		if f.dropsAll(inner) {
 			return true
 		}
 	}
 	return r.target == "DROP" || r.target == "REJECT"
 }
 
-// closed reports whether a built-in chain drops the connections that no rule names.
-func (f filter) closed(chain string) bool {
-	return f.policies[chain] == "DROP" || slices.ContainsFunc(f.rules[chain], f.closes)
+// dropsByDefault reports whether a built-in chain drops the connections that no rule accepts.
+func (f filter) dropsByDefault(chain string) bool {
+	return f.policies[chain] == "DROP" || slices.ContainsFunc(f.rules[chain], f.dropsAll)
 }
 
-// place returns the index among the rules of others at which the agent's rules belong: behind
-// the rules that deny something special, and before those that log or drop all the rest.
-func (f filter) place(others []rule) int {
-	at := slices.IndexFunc(others, func(r rule) bool { return f.closes(r) || strings.HasPrefix(r.target, "ufw-after-") })
+// insertIndex returns where the agent's rules belong among the other rules of a chain: after the rules that deny something
+// specific, and before those that log or drop all the rest.
+func (f filter) insertIndex(others []rule) int {
+	at := slices.IndexFunc(others, func(r rule) bool { return f.dropsAll(r) || strings.HasPrefix(r.target, "ufw-after-") })
 	if at < 0 {
 		at = len(others)
 	}
@@ -163,23 +163,25 @@ func (f filter) place(others []rule) int {
 	return at
 }
 
-// changes returns the lines for iptables-restore that give the table the agent's rules. With a
-// nil need they remove them. A chain that passes everything gets no rules. It keeps those that it
-// has, so that they are there when its firewall is enabled again.
+// changes returns the iptables-restore lines that add the agent's rules to the table, or remove them if need is nil. A chain
+// that accepts everything gets no new rules. It keeps those that it has, so that they are there when its firewall is enabled
+// again.
 func (f filter) changes(need *Need) (lines []string) {
-	for _, chain := range builtins {
+	for _, chain := range builtinChains {
 		all := f.rules[chain]
-		others := slices.DeleteFunc(slices.Clone(all), rule.ours)
-		var want []accept
-		if need != nil && (f.closed(chain) || len(others) < len(all)) {
-			want = need.accepts(chain, need.sources())
+		others := slices.DeleteFunc(slices.Clone(all), rule.isOurs)
+		var want []acceptRule
+		if need != nil && (f.dropsByDefault(chain) || len(others) < len(all)) {
+			want = need.acceptRules(chain, need.sources())
 		}
-		at := f.place(others)
-		if len(all) == len(others)+len(want) && slices.EqualFunc(all[at:at+len(want)], want, func(r rule, a accept) bool { return r.comment == mark+a.label }) {
+
+		at := f.insertIndex(others)
+		if len(all) == len(others)+len(want) && slices.EqualFunc(all[at:at+len(want)], want, func(r rule, a acceptRule) bool { return r.comment == commentPrefix+a.label }) {
 			continue
 		}
+
 		for _, r := range all {
-			if r.ours() {
+			if r.isOurs() {
 				lines = append(lines, "-D "+chain+" "+r.text)
 			}
 		}
@@ -194,35 +196,37 @@ func (f filter) changes(need *Need) (lines []string) {
 	return lines
 }
 
-// marked reports whether the table has a rule of the agent.
-func (f filter) marked() bool {
-	return slices.ContainsFunc(builtins, func(chain string) bool { return slices.ContainsFunc(f.rules[chain], rule.ours) })
+// hasAgentRules reports whether the table has a rule of the agent.
+func (f filter) hasAgentRules() bool {
+	return slices.ContainsFunc(builtinChains, func(chain string) bool { return slices.ContainsFunc(f.rules[chain], rule.isOurs) })
 }
 
-// namesLinks reports whether a rule of the user in or below a chain names the links of copies.
-func (f filter) namesLinks(chain string) bool {
+// hasUserRuleForLinks reports whether a user's rule in a chain, or in a chain that it jumps to, mentions the copies'
+// interfaces.
+func (f filter) hasUserRuleForLinks(chain string) bool {
 	return slices.ContainsFunc(f.rules[chain], func(r rule) bool {
-		return !r.ours() && (strings.Contains(r.text, "-i "+netns.LinkPrefix) || strings.Contains(r.text, "-o "+netns.LinkPrefix) || f.namesLinks(r.target))
+		return !r.isOurs() && (strings.Contains(r.text, "-i "+netns.LinkPrefix) || strings.Contains(r.text, "-o "+netns.LinkPrefix) || f.hasUserRuleForLinks(r.target))
 	})
 }
 
-// advice returns the commands for each closed chain that the user has not opened. Their rules
-// have no mark, so the agent leaves them alone.
+// advice returns the commands with which the user can open each chain that blocks copies. The suggested rules lack the
+// agent's comment, so the agent never removes them.
 func (f filter) advice(need Need, program string) (out []Advice) {
 	_, ufw := f.policies["ufw-user-input"]
 	var sources []netip.Prefix
 	if need.Port != 0 {
 		sources = append(sources, need.allPeers())
 	}
-	for _, chain := range builtins {
-		if !f.closed(chain) || f.namesLinks(chain) {
+
+	for _, chain := range builtinChains {
+		if !f.dropsByDefault(chain) || f.hasUserRuleForLinks(chain) {
 			continue
 		}
 		a := Advice{Firewall: "chain " + chain + " of iptables"}
 		if ufw {
 			a = Advice{Firewall: "ufw", Commands: need.ufwCommands(chain)}
 		} else {
-			for _, r := range need.accepts(chain, sources) {
+			for _, r := range need.acceptRules(chain, sources) {
 				a.Commands = append(a.Commands, fmt.Sprintf("%s -I %s %s -j ACCEPT", program, chain, r.match))
 			}
 		}
@@ -231,17 +235,18 @@ func (f filter) advice(need Need, program string) (out []Advice) {
 	return out
 }
 
-// ufwCommands are wider than the agent's own rules: ufw cannot match translated connections.
+// ufwCommands returns the ufw commands that open a chain. They allow more than the agent's own rules, because ufw cannot
+// match on DNAT state.
 func (n Need) ufwCommands(chain string) []string {
 	switch {
-	case chain == forward:
-		return []string{"ufw route allow in on " + links, "ufw route allow out on " + links}
-	case chain == input && n.Port != 0:
-		return []string{"ufw allow in on " + links, fmt.Sprintf("ufw allow proto udp from %s to any port %d", n.allPeers(), n.Port)}
-	case chain == input:
-		return []string{"ufw allow in on " + links}
+	case chain == chainForward:
+		return []string{"ufw route allow in on " + linkPattern, "ufw route allow out on " + linkPattern}
+	case chain == chainInput && n.Port != 0:
+		return []string{"ufw allow in on " + linkPattern, fmt.Sprintf("ufw allow proto udp from %s to any port %d", n.allPeers(), n.Port)}
+	case chain == chainInput:
+		return []string{"ufw allow in on " + linkPattern}
 	case n.Port != 0:
-		return []string{"ufw allow out on " + links, fmt.Sprintf("ufw allow out %d/udp", n.Port)}
+		return []string{"ufw allow out on " + linkPattern, fmt.Sprintf("ufw allow out %d/udp", n.Port)}
 	}
-	return []string{"ufw allow out on " + links}
+	return []string{"ufw allow out on " + linkPattern}
 }

@@ -24,7 +24,7 @@ func network(link string, hosts int) *names.Network {
 	return n
 }
 
-func TestSourcesOfTheLink(t *testing.T) {
+func TestSourcePrefixesForTheLinkPort(t *testing.T) {
 	for _, c := range []struct {
 		link  string
 		hosts int
@@ -54,7 +54,7 @@ func forwardChain(policy string, rules ...string) filter {
 	for _, r := range rules {
 		switch {
 		case r == "ours":
-			for _, a := range alone.accepts(forward, nil) {
+			for _, a := range alone.acceptRules(chainForward, nil) {
 				saved += "-A FORWARD " + a.String() + "\n"
 			}
 		case strings.HasPrefix(r, "-A"):
@@ -66,7 +66,7 @@ func forwardChain(policy string, rules ...string) filter {
 	return parseFilter(saved + "COMMIT\n")
 }
 
-func TestPlaceOfTheRules(t *testing.T) {
+func TestPositionOfTheAgentsRulesInAChain(t *testing.T) {
 	const deny = "-s 10.0.0.9/32 -j DROP"
 	for name, c := range map[string]struct {
 		filter
@@ -101,7 +101,7 @@ func TestPlaceOfTheRules(t *testing.T) {
 			t.Errorf("%s: %q, want %s", name, c.changes(&alone), c.want)
 		}
 		for _, line := range c.changes(nil) {
-			if !strings.HasPrefix(line, "-D FORWARD -") || !strings.Contains(line, "gln+") || !strings.Contains(line, mark) {
+			if !strings.HasPrefix(line, "-D FORWARD -") || !strings.Contains(line, "gln+") || !strings.Contains(line, commentPrefix) {
 				t.Errorf("%s: the removal has %s", name, line)
 			}
 		}
@@ -110,20 +110,20 @@ func TestPlaceOfTheRules(t *testing.T) {
 
 func TestEntriesOfFirewalld(t *testing.T) {
 	type zone = map[string][]string
-	join := entry{Zone: trusted, Kind: kindInterface, Value: links}
+	join := zoneEntry{Zone: trustedZone, Kind: kindInterface, Value: linkPattern}
 	for name, c := range map[string]struct {
-		zones
-		added []entry
+		zoneAssignments
+		added []zoneEntry
 		want  string // the zone of each entry
 	}{
-		"default zone":      {zones{"public", nil}, nil, "trusted trusted public"},
-		"all is trusted":    {zones{trusted, nil}, nil, ""},
-		"zone of uplink":    {zones{"public", map[string]zone{"work": {"interfaces": {"eth0"}}}}, nil, "trusted trusted work"},
-		"zone of source":    {zones{"public", map[string]zone{"work": {"interfaces": {"eth0"}}, "home": {"sources": {"10.77.0.0/24"}}}}, nil, "trusted trusted home"},
-		"trusted peer":      {zones{"public", map[string]zone{trusted: {"sources": {"10.77.0.2"}}}}, nil, "trusted trusted"},
-		"links of the user": {zones{"public", map[string]zone{trusted: {"interfaces": {links}}}}, nil, "public"},
-		"our links":         {zones{"public", map[string]zone{trusted: {"interfaces": {links}}}}, []entry{join}, "trusted trusted public"},
-		"moved links":       {zones{"public", map[string]zone{"dmz": {"interfaces": {links}}}}, []entry{join}, "public"},
+		"default zone":      {zoneAssignments{"public", nil}, nil, "trusted trusted public"},
+		"all is trusted":    {zoneAssignments{trustedZone, nil}, nil, ""},
+		"zone of uplink":    {zoneAssignments{"public", map[string]zone{"work": {"interfaces": {"eth0"}}}}, nil, "trusted trusted work"},
+		"zone of source":    {zoneAssignments{"public", map[string]zone{"work": {"interfaces": {"eth0"}}, "home": {"sources": {"10.77.0.0/24"}}}}, nil, "trusted trusted home"},
+		"trusted peer":      {zoneAssignments{"public", map[string]zone{trustedZone: {"sources": {"10.77.0.2"}}}}, nil, "trusted trusted"},
+		"links of the user": {zoneAssignments{"public", map[string]zone{trustedZone: {"interfaces": {linkPattern}}}}, nil, "public"},
+		"our links":         {zoneAssignments{"public", map[string]zone{trustedZone: {"interfaces": {linkPattern}}}}, []zoneEntry{join}, "trusted trusted public"},
+		"moved links":       {zoneAssignments{"public", map[string]zone{"dmz": {"interfaces": {linkPattern}}}}, []zoneEntry{join}, "public"},
 	} {
 		entries := c.entries(linked, c.added, func(netip.Addr) string { return "eth0" })
 		var got []string

@@ -16,22 +16,23 @@ import (
 
 	"github.com/google/nftables"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// recordFile exists while a firewall may hold rules of this data directory's agent. Only that
-// agent removes them, so a mesh for play beside it cannot.
+// recordFile exists while a firewall may hold rules of this data directory's agent. Only that agent removes them, so a test
+// mesh on the same machine cannot remove them.
 const recordFile = "firewall.json"
 
-// roundTimeout ends the wait for a program or a firewalld that hangs.
-const roundTimeout = time.Minute
+// syncTimeout bounds one pass over the firewalls, in case iptables or firewalld hangs.
+const syncTimeout = time.Minute
 
-// record is the content of recordFile. Rules of iptables carry a mark instead.
-type record struct {
-	Firewalld []entry `json:"firewalld,omitempty"`
+// addedEntries is the content of recordFile: the firewalld entries that the agent has added. Its iptables rules are
+// recognized by their comment instead.
+type addedEntries struct {
+	Firewalld []zoneEntry `json:"firewalld,omitempty"`
 }
 
-// Host has the firewalls of this network namespace. One call of its methods may run at a time.
+// Host manages the firewalls of this network namespace. Its methods must not be called concurrently.
 type Host struct {
 	Dir       string // the agent's data directory
 	Root      string // a view of the file system in which /etc is writable; empty: the agent's own
@@ -50,10 +51,10 @@ type Result struct {
 	Advice  []Advice
 }
 
-// Open makes the firewalls pass what a host needs, and changes nothing if they do. If that is
-// forbidden, it removes the agent's rules. It may take seconds.
+// Open adds the firewall rules that need requires, and changes nothing if they are in place. With h.Forbidden it removes the
+// agent's rules instead, and returns advice. It may take seconds.
 func (h Host) Open(ctx context.Context, need Need) (Result, error) {
-	r := &round{Host: h, need: &need}
+	r := &syncPass{Host: h, need: &need}
 	if !h.Forbidden {
 		r.allowed = r.need
 	}
@@ -63,30 +64,31 @@ func (h Host) Open(ctx context.Context, need Need) (Result, error) {
 
 // Remove removes the rules that Open has added, also for an earlier agent.
 func (h Host) Remove(ctx context.Context) error {
-	r := &round{Host: h}
-	if !r.recorded() {
+	r := &syncPass{Host: h}
+	if !r.hasRecord() {
 		return nil
 	}
 	return r.run(ctx)
 }
 
-// round is one pass over all firewalls.
-type round struct {
+// syncPass is one pass that adds or removes the agent's rules in all firewalls.
+type syncPass struct {
 	Host
 	need    *Need // nil: no copy has a network of its own
-	allowed *Need // nil: the agent's rules must go
+	allowed *Need // the need for which the agent may add rules; nil removes its rules
 
-	added   record
+	added   addedEntries
 	changed bool
 	advice  []Advice
 }
 
-func (r *round) run(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+func (r *syncPass) run(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
-	if err := durable.Read(r.path(), 1, &r.added); err != nil && !errors.Is(err, durable.ErrDamaged) {
+	if err := durable.Read(r.recordPath(), 1, &r.added); err != nil && !errors.Is(err, durable.ErrDamaged) {
 		return err
 	}
+
 	conn, err := nftables.New()
 	if err != nil {
 		return err
@@ -95,41 +97,46 @@ func (r *round) run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list chains of nftables: %w", err)
 	}
+
 	var errs []error
 	understood := false // iptables can read its table in nftables
-	if slices.ContainsFunc(chains, ofIPTables) {
-		understood, err = r.iptables(ctx, variantNFT)
+	if slices.ContainsFunc(chains, isIPTablesChain) {
+		understood, err = r.syncIPTables(ctx, variantNFT)
 		errs = append(errs, err)
 	}
-	if hasLegacy() {
-		_, err = r.iptables(ctx, variantLegacy)
+	if hasLegacyTable() {
+		_, err = r.syncIPTables(ctx, variantLegacy)
 		errs = append(errs, err)
 	}
-	if err := r.firewalld(ctx, slices.ContainsFunc(chains, ofFirewalld)); err != nil {
+	if err := r.syncFirewalld(ctx, slices.ContainsFunc(chains, isFirewalldChain)); err != nil {
 		errs = append(errs, fmt.Errorf("firewalld: %w", err))
 	}
+
+	// Chains that the agent cannot change only get advice.
 	for _, c := range chains {
 		switch {
 		case r.need == nil:
-		case ofFirewalld(c) && c.Name == "filter_FORWARD_dnat":
+		case isFirewalldChain(c) && c.Name == "filter_FORWARD_dnat":
 			r.advice = append(r.advice, Advice{"StrictForwardPorts of firewalld", []string{
 				"sed -i s/^StrictForwardPorts=.*/StrictForwardPorts=no/ /etc/firewalld/firewalld.conf", "firewall-cmd --reload",
 			}})
-		case hookOf(c) != "" && !(understood && ofIPTables(c)) && blocks(conn, c):
+		case hookOf(c) != "" && !(understood && isIPTablesChain(c)) && blocksCopies(conn, c):
 			r.advice = append(r.advice, r.need.nftAdvice(c))
 		}
 	}
+
+	// Once all rules are removed, the record goes too.
 	if err := errors.Join(errs...); err != nil || r.allowed != nil {
 		return err
 	}
-	if err := os.Remove(r.path()); !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(r.recordPath()); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-// iptables changes one variant, and reports whether its program could read the table.
-func (r *round) iptables(ctx context.Context, variant string) (bool, error) {
+// syncIPTables updates the rules of one iptables variant, and reports whether its program could read the table.
+func (r *syncPass) syncIPTables(ctx context.Context, variant string) (bool, error) {
 	t, err := readIPTables(ctx, variant)
 	if errors.Is(err, exec.ErrNotFound) || err != nil && containsCode(err, "incompatible") { // nft wrote the table
 		return false, nil
@@ -137,23 +144,26 @@ func (r *round) iptables(ctx context.Context, variant string) (bool, error) {
 	if err != nil || len(t.policies) == 0 {
 		return false, err
 	}
+
 	if r.need != nil && r.allowed == nil {
 		r.advice = append(r.advice, t.advice(*r.need, t.program)...)
 	}
 	lines := t.changes(r.allowed)
-	if r.allowed != nil && (len(lines) > 0 || t.marked()) && !r.recorded() {
-		err = r.save()
+	if r.allowed != nil && (len(lines) > 0 || t.hasAgentRules()) && !r.hasRecord() {
+		err = r.saveRecord()
 	}
+
 	if err != nil || len(lines) == 0 {
 		return true, err
 	}
 	r.changed = true
-	return true, t.change(ctx, lines)
+	return true, t.applyLines(ctx, lines)
 }
 
-// firewalld asks the daemon only if its table is in this network namespace, or if it has entries
-// of the agent. With its backend iptables, the rules of iptables open it.
-func (r *round) firewalld(ctx context.Context, hasTable bool) error {
+// syncFirewalld updates firewalld's entries. It contacts the daemon only if the daemon's nftables table is in this network
+// namespace, or if entries of the agent have to be removed. A firewalld with the iptables backend is opened by syncIPTables
+// instead.
+func (r *syncPass) syncFirewalld(ctx context.Context, hasTable bool) error {
 	if !hasTable && (r.allowed != nil || len(r.added.Firewalld) == 0) {
 		return nil
 	}
@@ -165,29 +175,29 @@ func (r *round) firewalld(ctx context.Context, hasTable bool) error {
 	case r.allowed != nil:
 		return errors.New("its rules are loaded, but it does not answer on D-Bus")
 	}
-	return r.closeStopped(ctx)
+	return r.removeFromStoppedFirewalld(ctx)
 }
 
-func (r *round) path() string { return filepath.Join(r.Dir, recordFile) }
+func (r *syncPass) recordPath() string { return filepath.Join(r.Dir, recordFile) }
 
-func (r *round) recorded() bool {
-	_, err := os.Lstat(r.path())
+func (r *syncPass) hasRecord() bool {
+	_, err := os.Lstat(r.recordPath())
 	return err == nil
 }
 
-// record notes an entry before it is added.
-func (r *round) record(e entry) error {
+// recordEntry saves a firewalld entry in recordFile. Call it before adding the entry.
+func (r *syncPass) recordEntry(e zoneEntry) error {
 	if slices.Contains(r.added.Firewalld, e) {
 		return nil
 	}
 	r.added.Firewalld = append(r.added.Firewalld, e)
-	return r.save()
+	return r.saveRecord()
 }
 
-func (r *round) save() error {
+func (r *syncPass) saveRecord() error {
 	data, err := durable.Marshal(1, r.added)
 	if err != nil {
 		return err
 	}
-	return durable.Replace(r.path(), data, 0o600)
+	return durable.Replace(r.recordPath(), data, 0o600)
 }

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // host is a new network namespace, in which the test's thread and its children run.
@@ -78,7 +78,7 @@ func TestIPTables(t *testing.T) {
 		t.Run(program, func(t *testing.T) {
 			h := newHost(t)
 			do := func(script string) string { return h.sh(strings.ReplaceAll(script, "ipt", program)) }
-			if h.open(linked).Changed || hasLegacy() || h.sh("nft list ruleset") != "" {
+			if h.open(linked).Changed || hasLegacyTable() || h.sh("nft list ruleset") != "" {
 				t.Fatal("a host without a firewall has changed")
 			}
 			do("ipt -P FORWARD DROP; ipt -A INPUT -p tcp --dport 7946 -m comment --comment ganglion -j ACCEPT; ipt -A INPUT -j DROP")

@@ -18,11 +18,11 @@ const (
 	busPath = "/org/fedoraproject/FirewallD1"
 )
 
-// firewalld is a connection to the daemon.
-type firewalld struct{ bus *dbus.Conn }
+// firewalldClient is a D-Bus connection to firewalld.
+type firewalldClient struct{ bus *dbus.Conn }
 
-// dialFirewalld returns nil if the daemon does not run. It does not start it.
-func dialFirewalld(ctx context.Context) *firewalld {
+// dialFirewalld connects to firewalld without starting it. It returns nil if the daemon does not run.
+func dialFirewalld(ctx context.Context) *firewalldClient {
 	bus, err := dbus.ConnectSystemBus(dbus.WithContext(ctx))
 	if err != nil {
 		return nil
@@ -32,22 +32,22 @@ func dialFirewalld(ctx context.Context) *firewalld {
 		bus.Close()
 		return nil
 	}
-	return &firewalld{bus}
+	return &firewalldClient{bus}
 }
 
-func (d *firewalld) call(ctx context.Context, path dbus.ObjectPath, method string, args ...any) *dbus.Call {
+func (d *firewalldClient) call(ctx context.Context, path dbus.ObjectPath, method string, args ...any) *dbus.Call {
 	return d.bus.Object(busName, path).CallWithContext(ctx, busName+"."+method, dbus.FlagNoAutoStart, args...)
 }
 
-func (d *firewalld) zones(ctx context.Context) (z zones, err error) {
-	if err = d.call(ctx, busPath, "getDefaultZone").Store(&z.fallback); err == nil {
+func (d *firewalldClient) zones(ctx context.Context) (z zoneAssignments, err error) {
+	if err = d.call(ctx, busPath, "getDefaultZone").Store(&z.defaultZone); err == nil {
 		err = d.call(ctx, busPath, "zone.getActiveZones").Store(&z.active)
 	}
 	return z, err
 }
 
-// do calls the method query, add or remove for an entry.
-func (d *firewalld) do(ctx context.Context, verb string, e entry) *dbus.Call {
+// callForEntry calls firewalld's method for an entry; verb is "query", "add" or "remove".
+func (d *firewalldClient) callForEntry(ctx context.Context, verb string, e zoneEntry) *dbus.Call {
 	if !e.Permanent {
 		args := []any{e.Zone, e.Value}
 		if verb == "add" && e.Kind == kindRule {
@@ -62,9 +62,9 @@ func (d *firewalld) do(ctx context.Context, verb string, e entry) *dbus.Call {
 	return d.call(ctx, zone, "config.zone."+verb+e.Kind, e.Value)
 }
 
-// has reports whether firewalld has an entry. A zone that was deleted has none.
-func (d *firewalld) has(ctx context.Context, e entry) (has bool, err error) {
-	if err = d.do(ctx, "query", e).Store(&has); err != nil && containsCode(err, "INVALID_ZONE") {
+// hasEntry reports whether firewalld has an entry. A zone that was deleted has none.
+func (d *firewalldClient) hasEntry(ctx context.Context, e zoneEntry) (has bool, err error) {
+	if err = d.callForEntry(ctx, "query", e).Store(&has); err != nil && containsCode(err, "INVALID_ZONE") {
 		return false, nil
 	}
 	return has, err
@@ -73,9 +73,9 @@ func (d *firewalld) has(ctx context.Context, e entry) (has bool, err error) {
 // containsCode reports whether an error of firewalld has one of its codes, which come as text.
 func containsCode(err error, code string) bool { return strings.Contains(err.Error(), code) }
 
-// uplinks returns a function that names the interface towards a peer. A large mesh would take
-// long, so the peers beyond maxSources get the answer for the one before.
-func uplinks() func(netip.Addr) string {
+// newUplinkFinder returns a function that names the interface that leads to another host. To stay fast in a large mesh, the
+// function looks up only the first maxSources hosts, and repeats its last answer for the rest.
+func newUplinkFinder() func(netip.Addr) string {
 	asked, name := 0, ""
 	return func(peer netip.Addr) string {
 		if asked++; asked > maxSources {
@@ -90,24 +90,26 @@ func uplinks() func(netip.Addr) string {
 	}
 }
 
-// openFirewalld gives firewalld the entries of a need, and removes those that the agent has added
-// beyond them. An entry that was there before stays the user's.
-func (r *round) openFirewalld(ctx context.Context, d *firewalld) error {
+// openFirewalld adds the entries that firewalld needs, and removes the agent's entries that are no longer needed. An entry
+// that already existed counts as the user's, and is never removed.
+func (r *syncPass) openFirewalld(ctx context.Context, d *firewalldClient) error {
 	z, err := d.zones(ctx)
 	if err != nil {
 		return err
 	}
-	var want []entry
+
+	var want []zoneEntry
 	if r.allowed != nil {
-		want = withPermanent(z.entries(*r.allowed, r.added.Firewalld, uplinks()))
+		want = withPermanent(z.entries(*r.allowed, r.added.Firewalld, newUplinkFinder()))
 	} else if r.need != nil {
-		r.advice = append(r.advice, z.advice(*r.need, r.added.Firewalld, uplinks())...)
+		r.advice = append(r.advice, z.advice(*r.need, r.added.Firewalld, newUplinkFinder())...)
 	}
+
 	for _, e := range want {
-		has, err := d.has(ctx, e)
+		has, err := d.hasEntry(ctx, e)
 		if err == nil && !has {
-			if err = r.record(e); err == nil {
-				err = d.do(ctx, "add", e).Err
+			if err = r.recordEntry(e); err == nil {
+				err = d.callForEntry(ctx, "add", e).Err
 			}
 			r.changed = true
 		}
@@ -115,22 +117,23 @@ func (r *round) openFirewalld(ctx context.Context, d *firewalld) error {
 			return fmt.Errorf("add %s to zone %s: %w", e.Value, e.Zone, err)
 		}
 	}
-	return r.removeEntries(want, func(e entry) error {
-		has, err := d.has(ctx, e)
+
+	return r.removeEntries(want, func(e zoneEntry) error {
+		has, err := d.hasEntry(ctx, e)
 		if err == nil && has {
-			err = d.do(ctx, "remove", e).Err
+			err = d.callForEntry(ctx, "remove", e).Err
 		}
 		return err
 	})
 }
 
-// closeStopped removes the agent's entries from the files of a firewalld that does not run.
-func (r *round) closeStopped(ctx context.Context) error {
-	return r.removeEntries(nil, func(e entry) error {
+// removeFromStoppedFirewalld removes the agent's permanent entries from the files of a firewalld that does not run.
+func (r *syncPass) removeFromStoppedFirewalld(ctx context.Context) error {
+	return r.removeEntries(nil, func(e zoneEntry) error {
 		if !e.Permanent {
 			return nil
 		}
-		_, err := run(ctx, r.Root, "", "firewall-offline-cmd", "--zone="+e.Zone, e.option("remove")+e.Value)
+		_, err := runProgram(ctx, r.Root, "", "firewall-offline-cmd", "--zone="+e.Zone, e.option("remove")+e.Value)
 		if err != nil && (errors.Is(err, exec.ErrNotFound) || containsCode(err, "NOT_ENABLED") || containsCode(err, "INVALID_ZONE")) {
 			return nil
 		}
@@ -139,7 +142,7 @@ func (r *round) closeStopped(ctx context.Context) error {
 }
 
 // removeEntries removes the agent's entries that are not in keep, the newest first.
-func (r *round) removeEntries(keep []entry, remove func(entry) error) error {
+func (r *syncPass) removeEntries(keep []zoneEntry, remove func(zoneEntry) error) error {
 	for i, e := range slices.Backward(slices.Clone(r.added.Firewalld)) {
 		if slices.Contains(keep, e) {
 			continue
@@ -148,7 +151,7 @@ func (r *round) removeEntries(keep []entry, remove func(entry) error) error {
 			return fmt.Errorf("remove %s from zone %s: %w", e.Value, e.Zone, err)
 		}
 		r.added.Firewalld, r.changed = slices.Delete(r.added.Firewalld, i, i+1), true
-		if err := r.save(); err != nil {
+		if err := r.saveRecord(); err != nil {
 			return err
 		}
 	}

@@ -31,25 +31,26 @@ type iptables struct {
 // readIPTables returns exec.ErrNotFound if the host lacks the programs of the variant.
 func readIPTables(ctx context.Context, variant string) (iptables, error) {
 	t := iptables{program: "iptables-" + variant}
-	if _, err := find(t.program + "-save"); err != nil { // some distributions have one variant, under the plain name
+	if _, err := findProgram(t.program + "-save"); err != nil { // some distributions have one variant, under the plain name
 		t.program = "iptables"
-		if version, err := run(ctx, "", "", t.program, "-V"); err != nil || strings.Contains(version, "nf_tables") != (variant == variantNFT) {
+		if version, err := runProgram(ctx, "", "", t.program, "-V"); err != nil || strings.Contains(version, "nf_tables") != (variant == variantNFT) {
 			return t, fmt.Errorf("iptables-%s: %w", variant, exec.ErrNotFound)
 		}
 	}
-	saved, err := run(ctx, "", "", t.program+"-save", "-t", "filter")
+	saved, err := runProgram(ctx, "", "", t.program+"-save", "-t", "filter")
 	t.filter = parseFilter(saved)
 	return t, err
 }
 
-// change applies lines in one transaction.
-func (t iptables) change(ctx context.Context, lines []string) error {
-	_, err := run(ctx, "", "*filter\n"+strings.Join(lines, "\n")+"\nCOMMIT\n", t.program+"-restore", "--noflush", "--wait")
+// applyLines runs lines through iptables-restore, in one transaction.
+func (t iptables) applyLines(ctx context.Context, lines []string) error {
+	_, err := runProgram(ctx, "", "*filter\n"+strings.Join(lines, "\n")+"\nCOMMIT\n", t.program+"-restore", "--noflush", "--wait")
 	return err
 }
 
-// find looks in sbin too, which the PATH of an agent that was started by hand may lack.
-func find(program string) (path string, err error) {
+// findProgram looks for a program in PATH and in the sbin directories, which the PATH of an agent that was started by hand
+// may lack.
+func findProgram(program string) (path string, err error) {
 	for _, dir := range []string{"", "/usr/sbin/", "/sbin/"} {
 		if path, err = exec.LookPath(dir + program); err == nil {
 			return path, nil
@@ -58,9 +59,9 @@ func find(program string) (path string, err error) {
 	return "", fmt.Errorf("%s: %w", program, exec.ErrNotFound)
 }
 
-// run runs a program, below the directory root unless that is empty, and returns its output.
-func run(ctx context.Context, root, stdin, program string, args ...string) (string, error) {
-	path, err := find(program)
+// runProgram runs a program and returns its output. If root is not empty, the program runs in a chroot there.
+func runProgram(ctx context.Context, root, stdin, program string, args ...string) (string, error) {
+	path, err := findProgram(program)
 	if err != nil {
 		return "", err
 	}
@@ -74,8 +75,9 @@ func run(ctx context.Context, root, stdin, program string, args ...string) (stri
 	return string(out), nil
 }
 
-// hasLegacy reports whether the kernel has the legacy table "filter". Reading it would create it.
-func hasLegacy() bool {
+// hasLegacyTable reports whether the kernel has the legacy iptables table "filter". It checks /proc, because reading the
+// table would create it.
+func hasLegacyTable() bool {
 	tables, _ := os.ReadFile("/proc/thread-self/net/ip_tables_names")
 	return slices.Contains(strings.Fields(string(tables)), "filter")
 }
@@ -88,7 +90,8 @@ func LegacyDigest() uint64 {
 		getEntries, sizeInEntries, entriesFrom = 65, 32, 40 // IPT_SO_GET_ENTRIES, struct ipt_get_entries
 		nextInEntry, countersInEntry, entry    = 90, 96, 112
 	)
-	if !hasLegacy() {
+
+	if !hasLegacyTable() {
 		return 0
 	}
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
@@ -102,6 +105,7 @@ func LegacyDigest() uint64 {
 		_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), unix.SOL_IP, option, uintptr(unsafe.Pointer(&buf[0])), uintptr(unsafe.Pointer(&size)), 0)
 		return errno == 0
 	}
+
 	info := make([]byte, infoSize)
 	if !get(getInfo, info) {
 		return 0
@@ -111,10 +115,13 @@ func LegacyDigest() uint64 {
 	if !get(getEntries, table) {
 		return 0
 	}
+
+	// Leave out the packet counters, which change without any change of the rules.
 	for rest := table[entriesFrom:]; len(rest) >= entry; {
 		clear(rest[countersInEntry:entry])
 		rest = rest[min(len(rest), max(entry, int(binary.NativeEndian.Uint16(rest[nextInEntry:])))):]
 	}
+
 	sum := fnv.New64a()
 	sum.Write(table)
 	return sum.Sum64()

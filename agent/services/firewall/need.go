@@ -9,10 +9,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// links matches the links of copies and the link between hosts, for iptables and firewalld.
-const links = netns.LinkPrefix + "+"
+// linkPattern matches the names of the copies' interfaces and of the link between hosts, in the syntax of iptables and
+// firewalld.
+const linkPattern = netns.LinkPrefix + "+"
 
-// maxSources is the number of hosts up to which each gets a rule of its own.
+// maxSources is the largest number of other hosts for which each host gets a firewall rule of its own.
 const maxSources = 16
 
 // Need describes the traffic that the firewalls of a host must pass.
@@ -20,12 +21,12 @@ type Need struct {
 	Range netip.Prefix // of all copies
 	Port  int          // UDP port of the link; 0: there is no link
 	Peers []netip.Addr // the other ends of the link, sorted; not empty with a Port
-	// Signed is set if the link authenticates its packets. Its port is then open to all, because a
-	// host with several addresses may send from any of them.
+	// Signed is set if the link authenticates its packets. Its port is then opened to all sources, because a host with
+	// several addresses may send from any of them.
 	Signed bool
 }
 
-// NeedOf returns the need of a host of the network.
+// NeedOf returns the traffic that the firewalls of the named host must pass for network n.
 func NeedOf(n *names.Network, host string) Need {
 	need := Need{Range: n.Range}
 	if n.Link == "" {
@@ -41,23 +42,23 @@ func NeedOf(n *names.Network, host string) Need {
 	return need
 }
 
-// source returns the network from which the link's port is opened for a peer.
-func (n Need) source(peer netip.Addr) netip.Prefix {
+// sourceFor returns the source prefix of the rule that opens the link's port for the other host at address peer.
+func (n Need) sourceFor(peer netip.Addr) netip.Prefix {
 	if n.Signed || len(n.Peers) > maxSources {
 		return n.allPeers()
 	}
 	return netip.PrefixFrom(peer, peer.BitLen())
 }
 
-// sources returns the source of each peer once.
+// sources returns the distinct source prefixes from which the link's port must be open.
 func (n Need) sources() (out []netip.Prefix) {
 	for _, peer := range n.Peers {
-		out = append(out, n.source(peer))
+		out = append(out, n.sourceFor(peer))
 	}
 	return slices.Compact(out)
 }
 
-// allPeers returns the smallest network that holds all addresses from which peers may send.
+// allPeers returns the smallest prefix that contains all addresses from which the other hosts may send.
 func (n Need) allPeers() netip.Prefix {
 	for bits := n.Peers[0].BitLen(); ; bits-- {
 		if p, _ := n.Peers[0].Prefix(bits); bits == 0 || !n.Signed && p.Contains(n.Peers[len(n.Peers)-1]) {

@@ -15,16 +15,16 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/helperproc"
+	"github.com/ganglion-mesh/ganglion/internal/lib/helperproc"
 )
 
-// patience bounds the start of a forwarder, and its answer.
-const patience = 10 * time.Second
+// responseTimeout bounds how long a forwarder may take to start, and to answer a list of routes.
+const responseTimeout = 10 * time.Second
 
 // ErrNoCommand is returned by Apply if a forwarder is needed and the Client cannot start one.
 var ErrNoCommand = errors.New("no command line is set")
 
-// Client controls the forwarder of one data directory. It is for one goroutine.
+// Client controls the forwarder process of one data directory. It is not safe for concurrent use.
 type Client struct {
 	Dir     string
 	Command []string // command line of a forwarder (Run), without the directory; empty: none can start
@@ -42,7 +42,7 @@ func (c *Client) Running() bool {
 		select {
 		case _, open := <-c.answers:
 			if !open {
-				c.drop(true)
+				c.disconnect(true)
 			}
 		default:
 		}
@@ -50,8 +50,8 @@ func (c *Client) Running() bool {
 	return c.conn != nil || c.dial() == nil
 }
 
-// Apply gives the forwarder its routes, and starts it if need be. It returns once the forwarder
-// listens. Without routes the forwarder ends.
+// Apply sends the forwarder its routes, and starts it if necessary. It returns once the forwarder listens on them. An empty
+// list makes the forwarder exit.
 func (c *Client) Apply(routes []Route) error {
 	if !c.Running() {
 		if len(routes) == 0 {
@@ -61,18 +61,20 @@ func (c *Client) Apply(routes []Route) error {
 			return fmt.Errorf("start forwarder: %w", err)
 		}
 	}
+
 	line, err := json.Marshal(routes)
 	if err != nil || bytes.Equal(line, c.sent) {
 		return err
 	}
+
 	c.sent = nil
-	a, err := c.exchange(append(line, '\n'))
+	a, err := c.sendRoutes(append(line, '\n'))
 	switch {
 	case err != nil:
-		c.drop(true)
+		c.disconnect(true)
 		return fmt.Errorf("send routes to the forwarder: %w", err)
 	case len(routes) == 0:
-		c.drop(true)
+		c.disconnect(true)
 	case a.Error != "":
 		return fmt.Errorf("forwarder: %s", a.Error)
 	default:
@@ -81,8 +83,8 @@ func (c *Client) Apply(routes []Route) error {
 	return nil
 }
 
-func (c *Client) exchange(line []byte) (answer, error) {
-	_ = c.conn.SetWriteDeadline(time.Now().Add(patience))
+func (c *Client) sendRoutes(line []byte) (answer, error) {
+	_ = c.conn.SetWriteDeadline(time.Now().Add(responseTimeout))
 	if _, err := c.conn.Write(line); err != nil {
 		return answer{}, err
 	}
@@ -92,16 +94,16 @@ func (c *Client) exchange(line []byte) (answer, error) {
 			return a, io.ErrUnexpectedEOF
 		}
 		return a, nil
-	case <-time.After(patience):
+	case <-time.After(responseTimeout):
 		return answer{}, os.ErrDeadlineExceeded
 	}
 }
 
 // Close disconnects, and leaves the forwarder running.
-func (c *Client) Close() { c.drop(false) }
+func (c *Client) Close() { c.disconnect(false) }
 
-// drop disconnects. With kill it also ends and reaps a forwarder that this process started.
-func (c *Client) drop(kill bool) {
+// disconnect closes the control connection. With kill it also kills and reaps a forwarder that this process started.
+func (c *Client) disconnect(kill bool) {
 	if c.conn != nil {
 		c.conn.Close()
 		for range c.answers { // until the reader has ended
@@ -132,8 +134,8 @@ func (c *Client) dial() error {
 	return nil
 }
 
-// start runs a forwarder in its own session. The forwarder closes its output when it
-// listens, or writes the reason why it cannot.
+// start runs a forwarder in its own session, and connects to it. The forwarder closes its standard output once it listens,
+// or writes there why it cannot.
 func (c *Client) start() error {
 	if len(c.Command) == 0 {
 		return ErrNoCommand
@@ -143,6 +145,7 @@ func (c *Client) start() error {
 		return err
 	}
 	defer output.Close()
+
 	c.child = helperproc.Command(append(slices.Clone(c.Command), c.Dir))
 	c.child.Stdout = input
 	err = c.child.Start()
@@ -151,12 +154,13 @@ func (c *Client) start() error {
 		c.child = nil
 		return err
 	}
-	_ = output.SetReadDeadline(time.Now().Add(patience))
+
+	_ = output.SetReadDeadline(time.Now().Add(responseTimeout))
 	why, _ := bufio.NewReader(io.LimitReader(output, 512)).ReadBytes('\n')
 	if err = c.dial(); err == nil {
 		return nil
 	}
-	c.drop(true)
+	c.disconnect(true)
 	if len(why) > 0 {
 		return errors.New(string(bytes.TrimSpace(why)))
 	}

@@ -10,10 +10,10 @@ import (
 
 func TestExclusiveRouteEndsConnectionsToFormerBackends(t *testing.T) {
 	s := server{relays: map[netip.AddrPort]*relay{}}
-	defer s.set(nil)
+	defer s.setRoutes(nil)
 	listen, a, b := Addr(t.TempDir(), intent.Reference{App: "db"}), backend(t, "a"), backend(t, "b")
 	lead := func(to ...netip.AddrPort) {
-		if err := s.set([]Route{{Listen: listen, TCP: true, Backends: to, Exclusive: true}}); err != nil {
+		if err := s.setRoutes([]Route{{Listen: listen, TCP: true, Backends: to, Exclusive: true}}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -15,31 +15,31 @@ import (
 const (
 	dialTimeout = time.Second
 	dialTries   = 5 // backends that one connection tries
-	// keepAlive ends a connection to a host that is gone within about 15 seconds.
+	// keepAlive is the TCP keep-alive period. It ends a connection to a vanished host within about 15 seconds.
 	keepAlive   = 5 * time.Second
 	udpIdle     = 30 * time.Second
 	maxUDPFlows = 4096 // of one relay
 	maxDatagram = 64 << 10
 )
 
-// relay serves one route.
+// relay listens on one route's address, and passes its TCP connections and UDP datagrams on to the backends.
 type relay struct {
-	tcp    *net.TCPListener // nil: not wanted
-	udp    *net.UDPConn     // likewise
+	tcp    *net.TCPListener // nil if the route has no TCP
+	udp    *net.UDPConn     // nil if the route has no UDP
 	active *sync.WaitGroup
-	life   context.Context
-	end    context.CancelFunc
+	ctx    context.Context
+	cancel context.CancelFunc
 
 	mu        sync.Mutex
 	backends  []netip.AddrPort
 	exclusive bool
-	conns     map[*net.TCPConn]func()         // to a backend, with the function that aborts each
-	flows     map[netip.AddrPort]*net.UDPConn // to a backend, by client
+	conns     map[*net.TCPConn]func()         // open connections to backends, each with the function that aborts it
+	flows     map[netip.AddrPort]*net.UDPConn // socket to a backend, by client address
 }
 
 func openRelay(route Route, active *sync.WaitGroup) (_ *relay, err error) {
 	r := &relay{active: active, backends: route.Backends, exclusive: route.Exclusive, conns: map[*net.TCPConn]func(){}, flows: map[netip.AddrPort]*net.UDPConn{}}
-	r.life, r.end = context.WithCancel(context.Background())
+	r.ctx, r.cancel = context.WithCancel(context.Background())
 	if route.TCP {
 		if r.tcp, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(route.Listen)); err == nil {
 			active.Go(r.acceptTCP)
@@ -59,18 +59,18 @@ func openRelay(route Route, active *sync.WaitGroup) (_ *relay, err error) {
 
 // close ends the listeners and all connections.
 func (r *relay) close() {
-	r.end()
+	r.cancel()
 	if r.tcp != nil {
 		r.tcp.Close()
 	}
 	if r.udp != nil {
 		r.udp.Close()
 	}
-	r.set(Route{Exclusive: true})
+	r.setBackends(Route{Exclusive: true})
 }
 
-// set takes the backends of a route, and ends the UDP flows to former ones. For TCP see Route.Exclusive.
-func (r *relay) set(route Route) {
+// setBackends switches to the backends of route, and ends the UDP flows to former backends. For TCP see Route.Exclusive.
+func (r *relay) setBackends(route Route) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.backends, r.exclusive = route.Backends, route.Exclusive
@@ -85,14 +85,14 @@ func (r *relay) set(route Route) {
 	}
 }
 
-// abortExcluded is called with mu held.
+// abortExcluded aborts a connection whose backend is no longer part of an exclusive route. The caller holds r.mu.
 func (r *relay) abortExcluded(conn *net.TCPConn) {
 	if r.exclusive && !slices.Contains(r.backends, conn.RemoteAddr().(*net.TCPAddr).AddrPort()) {
 		r.conns[conn]()
 	}
 }
 
-// track keeps a connection in conns until the caller calls the result.
+// track registers a backend connection in r.conns until the returned function is called.
 func (r *relay) track(conn *net.TCPConn, abort func()) (forget func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -105,8 +105,8 @@ func (r *relay) track(conn *net.TCPConn, abort func()) (forget func()) {
 	}
 }
 
-// pick returns a random backend that is not in tried. It is called with mu held.
-func (r *relay) pick(tried []netip.AddrPort) (netip.AddrPort, bool) {
+// pickBackend returns a random backend that is not in tried. It is called with mu held.
+func (r *relay) pickBackend(tried []netip.AddrPort) (netip.AddrPort, bool) {
 	for _, i := range rand.Perm(len(r.backends)) {
 		if !slices.Contains(tried, r.backends[i]) {
 			return r.backends[i], true
@@ -115,7 +115,7 @@ func (r *relay) pick(tried []netip.AddrPort) (netip.AddrPort, bool) {
 	return netip.AddrPort{}, false
 }
 
-// backOff keeps a loop from spinning on an error that lasts.
+// backOff sleeps briefly, so that a loop does not spin on a persistent error.
 func backOff() { <-time.After(50 * time.Millisecond) }
 
 func (r *relay) acceptTCP() {
@@ -134,16 +134,18 @@ func (r *relay) acceptTCP() {
 func (r *relay) serveTCP(client *net.TCPConn) {
 	backend := r.dialTCP()
 	if backend == nil {
-		reset(client)
+		resetConn(client)
 		return
 	}
-	abort := func() { reset(client); reset(backend) }
+
+	abort := func() { resetConn(client); resetConn(backend) }
 	defer r.track(backend, abort)()
 	pipe := func(to, from *net.TCPConn) {
 		if _, err := io.Copy(to, from); err != nil || to.CloseWrite() != nil {
-			abort() // an orderly end would make a broken stream look complete
+			abort() // a clean close would make a broken stream look complete
 		}
 	}
+
 	var up sync.WaitGroup
 	up.Go(func() { pipe(backend, client) })
 	pipe(client, backend)
@@ -152,7 +154,7 @@ func (r *relay) serveTCP(client *net.TCPConn) {
 	backend.Close()
 }
 
-func reset(c *net.TCPConn) {
+func resetConn(c *net.TCPConn) {
 	_ = c.SetLinger(0)
 	c.Close()
 }
@@ -163,12 +165,12 @@ func (r *relay) dialTCP() *net.TCPConn {
 	var tried []netip.AddrPort
 	for range dialTries {
 		r.mu.Lock()
-		backend, ok := r.pick(tried)
+		backend, ok := r.pickBackend(tried)
 		r.mu.Unlock()
 		if !ok {
 			break
 		}
-		if conn, err := dialer.DialTCP(r.life, "tcp", netip.AddrPort{}, backend); err == nil {
+		if conn, err := dialer.DialTCP(r.ctx, "tcp", netip.AddrPort{}, backend); err == nil {
 			return conn
 		}
 		tried = append(tried, backend)
@@ -199,7 +201,7 @@ func (r *relay) flowOf(client netip.AddrPort) *net.UDPConn {
 	if flow, ok := r.flows[client]; ok {
 		return flow
 	}
-	backend, ok := r.pick(nil)
+	backend, ok := r.pickBackend(nil)
 	if !ok || len(r.flows) >= maxUDPFlows {
 		return nil
 	}

@@ -17,19 +17,19 @@ import (
 // Command makes the ganglion binary a forwarder. Its second argument is the data directory.
 const Command = "forwarder"
 
-// port is the port of every route. It needs no privilege, and lies outside of the default range
-// of copies, whose listeners on 0.0.0.0 would collide with it.
-const port = 7948
+// listenPort is the port on which every route listens. It needs no privilege, and lies outside the default port range of
+// copies, whose listeners on 0.0.0.0 would collide with it.
+const listenPort = 7948
 
 const socketName = "forwarder.sock"
 
-// Route is one port of one app.
+// Route maps a loopback address to the backends of one port of one app.
 type Route struct {
 	Listen   netip.AddrPort   `json:"listen"`
 	TCP      bool             `json:"tcp,omitempty"`
 	UDP      bool             `json:"udp,omitempty"`
 	Backends []netip.AddrPort `json:"backends"`
-	// Exclusive ends the TCP connections to all but Backends.
+	// Exclusive aborts open TCP connections to copies that are not in Backends.
 	Exclusive bool `json:"exclusive,omitempty"`
 }
 
@@ -38,9 +38,9 @@ type answer struct {
 	Error string `json:"error,omitempty"`
 }
 
-// Addr returns the loopback address that stands for a reference on the agent with the data
-// directory dir. It never changes, and differs between the agents of one machine.
+// Addr returns the loopback address at which the forwarder of data directory dir serves a reference to an app's port. The
+// address never changes, and differs between the agents of one machine.
 func Addr(dir string, ref intent.Reference) netip.AddrPort {
 	sum := sha256.Sum256([]byte(dir + "\x00" + ref.String()))
-	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 2 + sum[0]%250, sum[1], 1 + sum[2]%254}), port)
+	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 2 + sum[0]%250, sum[1], 1 + sum[2]%254}), listenPort)
 }

@@ -12,11 +12,11 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/ganglion-mesh/ganglion/internal/helperproc"
+	"github.com/ganglion-mesh/ganglion/internal/lib/helperproc"
 )
 
-// Run is the forwarder of the data directory dir. It closes ready when its socket listens, or
-// writes an error to it. It returns when it gets no routes.
+// Run runs the forwarder of the data directory dir. It closes ready once its control socket listens, or writes an error to
+// ready. It returns when the agent sends an empty list of routes.
 func Run(dir string, ready io.WriteCloser) error {
 	control, err := listenIn(dir)
 	if err != nil {
@@ -24,18 +24,20 @@ func Run(dir string, ready io.WriteCloser) error {
 		return err
 	}
 	ready.Close()
+
 	s := server{relays: map[netip.AddrPort]*relay{}}
-	defer s.set(nil) //nolint:errcheck // no route can fail
+	defer s.setRoutes(nil) //nolint:errcheck // no route can fail
 	for {
 		conn, err := control.Accept()
 		if err != nil {
 			backOff() // for example, no descriptor is free
 			continue
 		}
-		if !s.obey(conn) {
+		if !s.serveAgent(conn) {
 			conn.Close()
 			continue
 		}
+
 		// The last answer follows the removal of the socket: the agent may kill this process or
 		// start another as soon as it has the answer.
 		err = errors.Join(os.Remove(filepath.Join(dir, socketName)), control.Close())
@@ -44,7 +46,8 @@ func Run(dir string, ready io.WriteCloser) error {
 	}
 }
 
-// listenIn replaces the socket in dir. Only its owner may connect, and so redirect traffic.
+// listenIn creates the control socket in dir, replacing an old one. Only its owner may connect, because a client can
+// redirect traffic.
 func listenIn(dir string) (net.Listener, error) {
 	defer syscall.Umask(syscall.Umask(0o077))
 	l, err := helperproc.Listen(filepath.Join(dir, socketName))
@@ -60,9 +63,9 @@ type server struct {
 	active sync.WaitGroup // goroutines of all relays
 }
 
-// obey takes routes from one agent until it disconnects or sends none. It reports whether the
-// forwarder must end; the agent then still waits for its answer.
-func (s *server) obey(conn net.Conn) bool {
+// serveAgent applies the routes that an agent sends on conn, until the agent disconnects or sends an empty list. It returns
+// true after an empty list: the forwarder must then exit, and the agent is still waiting for its answer.
+func (s *server) serveAgent(conn net.Conn) bool {
 	lines := json.NewDecoder(conn)
 	for {
 		var routes []Route
@@ -70,7 +73,7 @@ func (s *server) obey(conn net.Conn) bool {
 			return false
 		}
 		var a answer
-		if err := s.set(routes); err != nil {
+		if err := s.setRoutes(routes); err != nil {
 			a.Error = err.Error()
 		}
 		if len(routes) == 0 {
@@ -80,8 +83,8 @@ func (s *server) obey(conn net.Conn) bool {
 	}
 }
 
-// set opens, updates and closes relays. It returns the first error, and goes on with the rest.
-func (s *server) set(routes []Route) (first error) {
+// setRoutes opens, updates and closes relays to match routes. It continues after an error, and returns the first one.
+func (s *server) setRoutes(routes []Route) (first error) {
 	wanted := map[netip.AddrPort]Route{}
 	for _, route := range routes {
 		wanted[route.Listen] = route
@@ -92,15 +95,17 @@ func (s *server) set(routes []Route) (first error) {
 			delete(s.relays, addr)
 		}
 	}
+
 	for _, route := range routes {
 		if r, ok := s.relays[route.Listen]; ok {
-			r.set(route)
+			r.setBackends(route)
 		} else if r, err := openRelay(route, &s.active); err == nil {
 			s.relays[route.Listen] = r
 		} else if first == nil {
 			first = err
 		}
 	}
+
 	if len(routes) == 0 {
 		s.active.Wait()
 	}

@@ -18,32 +18,34 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 )
 
-// socketBuffer lets one transaction hold the table of thousands of apps, and its acknowledgements.
+// socketBuffer is the size of the netlink socket's buffers: enough for one transaction with thousands of apps, and its
+// acknowledgements.
 const socketBuffer = 256 << 20
 
-// lockName is an abstract socket. Like the table, it belongs to a network namespace.
+// lockName is the abstract Unix socket that an agent binds to claim the nftables table. Like the table, it is per network
+// namespace.
 const lockName = "@ganglion-services"
 
-// Balancer owns the table of one network namespace. Watch may run beside the other methods,
-// which are for one goroutine.
+// Balancer owns the nftables table of one network namespace. Watch may run concurrently with the other methods, which must
+// all be called from one goroutine.
 type Balancer struct {
-	lock    io.Closer
-	events  *netlink.Conn // changes of the ruleset by others
-	damaged atomic.Bool   // the table may differ from written
+	lock         io.Closer
+	events       *netlink.Conn // receives other programs' changes of the ruleset
+	needsReplace atomic.Bool   // the kernel's table may differ from the written view
 
 	fallback netip.Addr // see SetFallback
 
 	conn    *nftables.Conn // nil after a failed transaction
-	written names.View     // zero: unknown
+	written names.View     // the view that was last written; zero if unknown
 	self    netip.Addr
 
-	uplinks  []string // see Confine
-	network  layout   // as written
-	elements elements // as written
+	uplinks  []string      // see Confine
+	network  networkLayout // as last written
+	elements setContents   // as last written
 }
 
-// Open fails without nftables or the right to use it, and if another agent owns the table. It
-// changes nothing.
+// Open returns a Balancer, and changes nothing in the kernel. It fails without nftables or the right to use it, and if
+// another agent owns the table.
 func Open() (_ *Balancer, err error) {
 	b := &Balancer{}
 	defer func() {
@@ -51,6 +53,7 @@ func Open() (_ *Balancer, err error) {
 			b.Close()
 		}
 	}()
+
 	if b.events, err = netlink.Dial(unix.NETLINK_NETFILTER, nil); err == nil {
 		err = b.events.JoinGroup(unix.NFNLGRP_NFTABLES)
 	}
@@ -66,6 +69,7 @@ func Open() (_ *Balancer, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("the kernel has no nftables: %w", err)
 	}
+
 	lock, err := net.ListenPacket("unixgram", lockName)
 	if err != nil {
 		return nil, errors.New("another agent in this network namespace has the nftables table")
@@ -94,31 +98,33 @@ func (b *Balancer) Close() {
 	}
 }
 
-// Apply makes the kernel balance view on the host whose address is self, in one transaction.
-// It writes only the chains of changed apps. It replaces the whole table the first time, and
-// after another program has changed it; replaced reports that.
+// Apply writes the load-balancing rules for view in one transaction; self is this host's address. It normally writes only
+// the chains of changed apps. It replaces the whole table the first time and after another program has changed it, and then
+// returns replaced as true.
 func (b *Balancer) Apply(view names.View, self netip.Addr) (replaced bool, err error) {
-	network, want := layoutOf(view, b.uplinks), elementsOf(view)
-	if network.sources, err = listSources(network.copies); err != nil {
+	network, want := layoutOf(view, b.uplinks), setContentsOf(view)
+	if network.sources, err = listSources(network.copyRange); err != nil {
 		return false, err
 	}
-	replaced = b.damaged.Swap(false) || view.Range != b.written.Range || self != b.self || !network.equal(b.network)
+
+	replaced = b.needsReplace.Swap(false) || view.Range != b.written.Range || self != b.self || !network.equal(b.network)
 	before, had := b.written, b.elements
 	err = b.commit(func(c *nftables.Conn) error {
 		r := newRuleset(c, view.Range)
 		if r.network = network; replaced {
 			deleteTables(c)
-			before, had = names.View{}, elements{}
+			before, had = names.View{}, setContents{}
 			r.addBase(self)
 			r.addDNS(view.Self, b.fallback)
 		}
-		r.change(before, view)
+		r.changeServices(before, view)
 		r.changeNetwork(before, view, had, want)
 		return r.err
 	})
 	if err != nil {
 		return replaced, fmt.Errorf("write nftables table %s: %w", tableName, err)
 	}
+
 	if replaced { // only now: with a route and no table, connections would hang
 		if err := errors.Join(replaceRoutes(view.Range, self, view.Range != b.written.Range), replaceRules(view.Range, network)); err != nil {
 			b.written = names.View{}
@@ -129,16 +135,16 @@ func (b *Balancer) Apply(view names.View, self netip.Addr) (replaced bool, err e
 	return replaced, nil
 }
 
-// Confine makes the next Apply drop the packets that arrive at these links and are for neither this
-// host nor a copy. Call it before their forwarding is turned on.
+// Confine makes the next Apply drop packets that arrive on these interfaces and are for neither this host nor a copy. Call
+// it before IP forwarding is turned on for them.
 func (b *Balancer) Confine(uplinks []string) { b.uplinks = uplinks }
 
-// Mend restores the routes and routing rules if another program has removed them.
-func (b *Balancer) Mend() (err error) {
+// Fix restores the routes and routing rules if another program has removed them.
+func (b *Balancer) Fix() (err error) {
 	if !b.written.Range.IsValid() {
 		return nil
 	}
-	if !routed(b.written.Range, b.self) {
+	if !isRouted(b.written.Range, b.self) {
 		err = replaceRoutes(b.written.Range, b.self, false)
 	}
 	return errors.Join(err, replaceRules(b.written.Range, b.network))
@@ -147,7 +153,7 @@ func (b *Balancer) Mend() (err error) {
 // Remove removes the table and the routes, also those of an earlier agent.
 func (b *Balancer) Remove() error {
 	b.written = names.View{}
-	err := errors.Join(removeRoutes(netip.Prefix{}), replaceRules(netip.Prefix{}, layout{}), b.commit(func(c *nftables.Conn) error {
+	err := errors.Join(removeRoutes(netip.Prefix{}), replaceRules(netip.Prefix{}, networkLayout{}), b.commit(func(c *nftables.Conn) error {
 		deleteTables(c)
 		return nil
 	}))
@@ -157,8 +163,8 @@ func (b *Balancer) Remove() error {
 	return nil
 }
 
-// commit runs one transaction. After a failure the outcome is unknown, and the socket may hold
-// stale answers.
+// commit builds and runs one nftables transaction. After a failure it drops the connection and forgets the written view,
+// because the outcome is unknown and the socket may hold stale answers.
 func (b *Balancer) commit(build func(*nftables.Conn) error) (err error) {
 	if b.conn == nil {
 		err = b.dial()
@@ -172,6 +178,7 @@ func (b *Balancer) commit(build func(*nftables.Conn) error) (err error) {
 	if err == nil {
 		return nil
 	}
+
 	if b.conn != nil {
 		_ = b.conn.CloseLasting()
 	}

@@ -18,76 +18,78 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// The queries of copies go to the agent while a set has its one element, and else to the
-// host's name server. The agent's server keeps the element there with datagrams to itself. A
-// transaction for each renewal would wake every program that watches the ruleset.
+// The copies' DNS queries go to the agent while the nftables set "dns-alive" has an element, and otherwise to the host's
+// name server. The agent's DNS server renews that element by sending datagrams to itself, because a transaction for each
+// renewal would wake every program that watches the ruleset.
 const (
 	DNSAlive = ""  // the datagram that renews the element
 	DNSGone  = "x" // the datagram that removes it
 
-	// DNSLapse is how long the element lasts.
+	// DNSLapse is how long after the last DNSAlive datagram the kernel still sends queries to the agent.
 	DNSLapse = 5 * time.Second
 
 	priorityDNS  = priorityTranslate - 1
 	dynsetDelete = 2 // NFT_DYNSET_OP_DELETE
 )
 
-// SetFallback sets the name server that gets the queries of copies while no agent answers. It need
-// not be valid. A change makes the next Apply replace the table.
+// SetFallback sets the name server that gets the copies' queries while no agent answers; the zero Addr means none. A change
+// makes the next Apply replace the table.
 func (b *Balancer) SetFallback(server netip.Addr) {
 	if server != b.fallback {
 		b.fallback = server
-		b.damaged.Store(true)
+		b.needsReplace.Store(true)
 	}
 }
 
-// addDNS adds the chains that translate the resolver address, if the host has a block.
+// addDNS adds the chains that redirect the copies' DNS queries to the agent or to fallback. It does nothing if the host has
+// no block of copy addresses.
 func (r *ruleset) addDNS(self names.Peer, fallback netip.Addr) {
 	if !self.Block.IsValid() {
 		return
 	}
 	alive := &nftables.Set{Table: r.table, Name: "dns-alive", KeyType: nftables.TypeEtherType, Dynamic: true, HasTimeout: true, Timeout: DNSLapse}
 	r.err = cmp.Or(r.err, r.conn.AddSet(alive, nil))
-	element := one(&expr.Meta{Key: expr.MetaKeyPROTOCOL, Register: reg}) // always IPv4; nft cannot print a constant in its place
+	element := exprList(&expr.Meta{Key: expr.MetaKeyPROTOCOL, Register: reg}) // always IPv4; nft cannot print a constant in its place
 	gateway := self.Gateway().AsSlice()
 	field := func(offset uint32, value int) []expr.Any { // of the UDP header
-		return append(one(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: 2}), equals(bigEndian(value))...)
+		return append(exprList(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: 2}), equals(bigEndianUint16(value))...)
 	}
 	to := func(addr []byte, port int) []expr.Any {
 		return []expr.Any{
-			&expr.Immediate{Register: reg, Data: addr}, &expr.Immediate{Register: reg + 1, Data: bigEndian(port)},
+			&expr.Immediate{Register: reg, Data: addr}, &expr.Immediate{Register: reg + 1, Data: bigEndianUint16(port)},
 			&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: reg, RegProtoMin: reg + 1, Specified: true},
 		}
 	}
 	const sourcePort, destinationPort, udpLength, udpHeader = 0, 2, 4, 8
+
 	var rules [][]expr.Any
 	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
-		query := slices.Concat(r.daddr(), equals(self.Resolver().AsSlice()), toPort(proto, 53),
-			ourLink(expr.MetaKeyIIFNAME, expr.CmpOpEq), addrIn(saddrOffset, expr.CmpOpEq, self.Block))
+		query := slices.Concat(r.loadDaddr(), equals(self.Resolver().AsSlice()), matchDestPort(proto, 53),
+			matchOurLink(expr.MetaKeyIIFNAME, expr.CmpOpEq), addrIn(saddrOffset, expr.CmpOpEq, self.Block))
 		if !fallback.IsValid() {
 			rules = append(rules, slices.Concat(query, to(gateway, netns.DNSPort)))
 			continue
 		}
 		rules = append(rules,
 			slices.Concat(query, fromInternal(), to(gateway, netns.DNSPort)),
-			slices.Concat(query, element, one(&expr.Lookup{SourceRegister: reg, SetName: alive.Name, SetID: alive.ID}), to(gateway, netns.DNSPort)),
+			slices.Concat(query, element, exprList(&expr.Lookup{SourceRegister: reg, SetName: alive.Name, SetID: alive.ID}), to(gateway, netns.DNSPort)),
 			slices.Concat(query, to(fallback.AsSlice(), 53)))
 	}
-	r.base("dns-prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, priorityDNS, rules...)
+	r.addBaseChain("dns-prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, priorityDNS, rules...)
 
 	// A NAT chain sees only the first packet of a flow. The drop makes each datagram a first one.
 	signal := func(payload string, operation uint32) []expr.Any {
-		return slices.Concat(r.daddr(), equals(gateway), protocol(unix.IPPROTO_UDP),
+		return slices.Concat(r.loadDaddr(), equals(gateway), matchProtocol(unix.IPPROTO_UDP),
 			field(sourcePort, netns.DNSPort), field(destinationPort, netns.DNSPort), field(udpLength, udpHeader+len(payload)), element,
-			one(&expr.Dynset{SrcRegKey: reg, SetName: alive.Name, SetID: alive.ID, Operation: operation}), drop())
+			exprList(&expr.Dynset{SrcRegKey: reg, SetName: alive.Name, SetID: alive.ID, Operation: operation}), drop())
 	}
-	r.base("dns-output", nftables.ChainTypeNAT, nftables.ChainHookOutput, priorityDNS, signal(DNSAlive, unix.NFT_DYNSET_OP_UPDATE), signal(DNSGone, dynsetDelete))
+	r.addBaseChain("dns-output", nftables.ChainTypeNAT, nftables.ChainHookOutput, priorityDNS, signal(DNSAlive, unix.NFT_DYNSET_OP_UPDATE), signal(DNSGone, dynsetDelete))
 }
 
-func bigEndian(n int) []byte { return binary.BigEndian.AppendUint16(nil, uint16(n)) }
+func bigEndianUint16(n int) []byte { return binary.BigEndian.AppendUint16(nil, uint16(n)) }
 
-// EndDNSFlows deletes the UDP flows of copies' queries that lead to the agent, or all those that do
-// not. nginx keeps its socket, and would stay with the server that it first reached.
+// EndDNSFlows deletes conntrack entries of the copies' UDP DNS queries: those that lead to the agent if toAgent is set, and
+// otherwise all the rest. A client such as nginx keeps its socket, and would stay with the server that it reached first.
 func EndDNSFlows(self names.Peer, toAgent bool) error {
 	_, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, dnsFlows{self, toAgent})
 	if err := rtnl.Uninterrupted(err); err != nil {

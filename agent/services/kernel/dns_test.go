@@ -84,7 +84,7 @@ func (h *host) askerIn(self names.Peer) func(network string) (net.Conn, error) {
 	}
 }
 
-func TestQueriesOfCopies(t *testing.T) {
+func TestDNSQueriesOfCopiesAreRedirected(t *testing.T) {
 	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
 	self := names.Peer{Block: netip.MustParsePrefix("10.198.1.0/24")}
 	view := names.View{Range: h.prefix, Network: &names.Network{Range: netip.MustParsePrefix("10.198.0.0/16")}, Self: self}

@@ -14,7 +14,7 @@ import (
 func AllowCommand(from netip.Prefix) string {
 	var chains []*nftables.Chain
 	if conn, err := nftables.New(); err == nil {
-		chains, _ = conn.ListChains() // without the right to list them, the last case applies
+		chains, _ = conn.ListChains() // without the right to list chains, the plain iptables command is returned
 	}
 	return allowCommand(chains, from)
 }
@@ -32,10 +32,12 @@ func allowCommand(chains []*nftables.Chain, from netip.Prefix) string {
 	case has(func(c *nftables.Chain) bool { return c.Name == "ufw-user-input" }):
 		return fmt.Sprintf("ufw allow from %s", from)
 	}
+
+	// Otherwise advise on an input chain of nftables, preferably one whose policy is to drop.
 	family := familyOf(from.Addr()).table
 	inputs := slices.DeleteFunc(chains, func(c *nftables.Chain) bool {
 		return c.Type != nftables.ChainTypeFilter || c.Hooknum == nil || *c.Hooknum != *nftables.ChainHookInput ||
-			c.Table.Family != family && c.Table.Family != nftables.TableFamilyINet || !plainName(c.Table.Name) || !plainName(c.Name)
+			c.Table.Family != family && c.Table.Family != nftables.TableFamilyINet || !isShellSafe(c.Table.Name) || !isShellSafe(c.Name)
 	})
 	if i := slices.IndexFunc(inputs, func(c *nftables.Chain) bool { return c.Policy != nil && *c.Policy == nftables.ChainPolicyDrop }); i >= 0 {
 		inputs = inputs[i:]
@@ -43,6 +45,7 @@ func allowCommand(chains []*nftables.Chain, from netip.Prefix) string {
 	if len(inputs) == 0 || inputs[0].Table.Name == "filter" && inputs[0].Name == "INPUT" {
 		return fmt.Sprintf("%s -I INPUT -s %s -j ACCEPT", iptables, from)
 	}
+
 	in, kind := inputs[0], match
 	if in.Table.Family == nftables.TableFamilyINet {
 		kind = "inet"
@@ -50,8 +53,8 @@ func allowCommand(chains []*nftables.Chain, from netip.Prefix) string {
 	return fmt.Sprintf("nft insert rule %s %s %s %s saddr %s accept", kind, in.Table.Name, in.Name, match, from)
 }
 
-// plainName reports whether a name can stand in a shell command without quotes.
-func plainName(name string) bool {
+// isShellSafe reports whether a name can stand in a shell command without quotes.
+func isShellSafe(name string) bool {
 	return !slices.ContainsFunc([]byte(name), func(c byte) bool {
 		return !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '_' || c == '-' || c == '.')
 	})

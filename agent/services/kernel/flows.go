@@ -13,13 +13,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 )
 
-// EndFlows deletes the conntrack entries that lead from a service address or a published port to anything
-// but its backends, so that the next packet is balanced anew. That moves UDP flows and unanswered TCP
-// connects. An established TCP connection is ended only if its copy's host is in dead, or
-// if its copy is no longer selected.
-// EndFlows returns the addresses of the hosts whose established connections it has left.
+// EndFlows deletes the conntrack entries that lead from a service address or a published port to anything but its current
+// backends, so that the next packet is balanced again. That moves UDP flows and unanswered TCP connects. An established TCP
+// connection is ended only if its copy's host is in dead, or if its copy is no longer selected.
+//
+// EndFlows returns the addresses of the hosts whose stale established connections it has left open.
 func EndFlows(view names.View, dead []netip.Addr) (left []netip.Addr, err error) {
-	s := &sweep{view: view, published: map[netip.AddrPort][]names.Backend{}, services: make(map[netip.Addr]names.Service, len(view.Services)), dead: dead, ranges: rangesOf(view)}
+	s := &staleFlowFilter{view: view, published: map[netip.AddrPort][]names.Backend{}, services: make(map[netip.Addr]names.Service, len(view.Services)), deadHosts: dead, ranges: rangesOf(view)}
 	for _, service := range view.Services {
 		s.services[service.Addr] = service
 		for _, p := range service.Ports {
@@ -27,39 +27,41 @@ func EndFlows(view names.View, dead []netip.Addr) (left []netip.Addr, err error)
 				s.selected = append(s.selected, selectedPort{service.Addr, p})
 			}
 		}
-		for _, p := range published(service) {
+		for _, p := range publishedPorts(service) {
 			if p.Local {
 				p.Backends = view.Published(p)
 			}
 			s.published[p.Publish] = append(s.published[p.Publish], p.Backends...)
 		}
 	}
+
 	if len(s.published)+len(s.ranges) > 0 {
 		addrs, _ := netlink.AddrList(nil, unix.AF_INET) // without them, older flows end by their timeout
 		for _, a := range addrs {
-			s.local = append(s.local, rtnl.Addr(a.IP))
+			s.localAddrs = append(s.localAddrs, rtnl.Addr(a.IP))
 		}
 	}
+
 	_, err = netlink.ConntrackDeleteFilters(netlink.ConntrackTable, netlink.InetFamily(addressFamily(view.Range.Addr())), s)
 	if err := rtnl.Uninterrupted(err); err != nil {
-		return s.left, fmt.Errorf("delete conntrack entries of service addresses: %w", err)
+		return s.hostsLeftOpen, fmt.Errorf("delete conntrack entries of service addresses: %w", err)
 	}
-	// destroySocket reaches only the clients on the host's network. Without its entry, the ACK of any
-	// other client gets it a reset.
-	return s.left, prompt(s.ended)
+	// destroySocket reaches only clients in the host's network namespace. Prompt the others to send an ACK, which gets a
+	// reset now that the conntrack entry is gone.
+	return s.hostsLeftOpen, sendPrompts(s.ended)
 }
 
-// sweep selects the entries for one call of EndFlows.
-type sweep struct {
-	view      names.View
-	services  map[netip.Addr]names.Service
-	published map[netip.AddrPort][]names.Backend
-	ranges    []portRange
-	local     []netip.Addr
-	dead      []netip.Addr
-	left      []netip.Addr
-	selected  []selectedPort
-	ended     []*netlink.ConntrackFlow // established connections
+// staleFlowFilter selects the conntrack entries that one call of EndFlows deletes.
+type staleFlowFilter struct {
+	view          names.View
+	services      map[netip.Addr]names.Service
+	published     map[netip.AddrPort][]names.Backend
+	ranges        []portRange
+	localAddrs    []netip.Addr
+	deadHosts     []netip.Addr
+	hostsLeftOpen []netip.Addr
+	selected      []selectedPort
+	ended         []*netlink.ConntrackFlow // established connections that were ended
 }
 
 type selectedPort struct {
@@ -67,11 +69,11 @@ type selectedPort struct {
 	names.Port
 }
 
-// selectedAt returns the selected port to which a client has connected, if any.
-func (s *sweep) selectedAt(to netip.AddrPort, proto byte) (names.Port, bool) {
+// selectedPortAt returns the port with a select check that is reached at address to, if there is one.
+func (s *staleFlowFilter) selectedPortAt(to netip.AddrPort, proto byte) (names.Port, bool) {
 	for _, p := range s.selected {
-		published := to == p.Publish || to.Port() == p.Publish.Port() && p.Publish.Addr().IsUnspecified() && slices.Contains(s.local, to.Addr())
-		if (published || to == netip.AddrPortFrom(p.service, uint16(p.Number))) && slices.Contains(protocols(p.Port), proto) {
+		published := to == p.Publish || to.Port() == p.Publish.Port() && p.Publish.Addr().IsUnspecified() && slices.Contains(s.localAddrs, to.Addr())
+		if (published || to == netip.AddrPortFrom(p.service, uint16(p.Number))) && slices.Contains(protocolsOf(p.Port), proto) {
 			return p.Port, true
 		}
 	}
@@ -79,40 +81,43 @@ func (s *sweep) selectedAt(to netip.AddrPort, proto byte) (names.Port, bool) {
 }
 
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
-func (s *sweep) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
+func (s *staleFlowFilter) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	service := netip.AddrPortFrom(rtnl.Addr(f.Forward.DstIP), f.Forward.DstPort)
 	backend := netip.AddrPortFrom(rtnl.Addr(f.Reverse.SrcIP), f.Reverse.SrcPort)
 	tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP)
-	if !s.stale(service, backend, f.Forward.Protocol) {
+	if !s.isStale(service, backend, f.Forward.Protocol) {
 		return false
 	}
-	selected, _ := s.selectedAt(service, f.Forward.Protocol)
+
+	selected, _ := s.selectedPortAt(service, f.Forward.Protocol)
 	switch host := s.hostOf(backend.Addr()); {
 	case !ok || tcp.State < nl.TCP_CONNTRACK_ESTABLISHED:
 		return true
 	case tcp.State >= nl.TCP_CONNTRACK_TIME_WAIT:
 		return false
-	case slices.Contains(s.dead, host), !selected.Keeps(backend):
+	case slices.Contains(s.deadHosts, host), !selected.Keeps(backend):
 		s.ended = append(s.ended, f) // a client that only reads would wait for ever
 		_ = destroySocket(netip.AddrPortFrom(rtnl.Addr(f.Forward.SrcIP), f.Forward.SrcPort), service)
 		return true
-	case !slices.Contains(s.left, host):
-		s.left = append(s.left, host)
+	case !slices.Contains(s.hostsLeftOpen, host):
+		s.hostsLeftOpen = append(s.hostsLeftOpen, host)
 	}
 	return false
 }
 
-// stale reports whether a flow is one of the table's, which would not send it to backend now.
-func (s *sweep) stale(to, backend netip.AddrPort, proto byte) bool {
+// isStale reports whether the table is responsible for a flow to address to, and would no longer send it to backend.
+func (s *staleFlowFilter) isStale(to, backend netip.AddrPort, proto byte) bool {
 	has := func(backends []names.Backend, at netip.AddrPort) bool {
 		return slices.ContainsFunc(backends, func(b names.Backend) bool { return b.Addr == at })
 	}
+
 	if s.view.Range.Contains(to.Addr()) {
 		service := s.services[to.Addr()]
-		_, selected := s.selectedAt(to, proto)
+		_, selected := s.selectedPortAt(to, proto)
 		undeclared := !selected && backend.Port() == to.Port() && has(service.Others, netip.AddrPortFrom(backend.Addr(), 0))
 		return !undeclared && !slices.ContainsFunc(service.Ports, func(p names.Port) bool { return p.Number == int(to.Port()) && has(p.Backends, backend) })
 	}
+
 	if s.view.Network == nil {
 		return false
 	}
@@ -121,18 +126,19 @@ func (s *sweep) stale(to, backend netip.AddrPort, proto byte) bool {
 		backends, published = s.published[netip.AddrPortFrom(netip.IPv4Unspecified(), to.Port())]
 	}
 	for _, r := range s.ranges {
-		if at, ok := r.leads(to, proto); ok {
+		if at, ok := r.backendFor(to, proto); ok {
 			backends, published = []names.Backend{{Addr: at}}, true
 		}
 	}
+
 	if to == backend { // a flow that is older than its published port would never arrive
-		return published && proto != unix.IPPROTO_TCP && slices.Contains(s.local, to.Addr())
+		return published && proto != unix.IPPROTO_TCP && slices.Contains(s.localAddrs, to.Addr())
 	}
 	return s.view.Network.Range.Contains(backend.Addr()) && !has(backends, backend)
 }
 
 // hostOf returns the address of the host of a copy.
-func (s *sweep) hostOf(backend netip.Addr) netip.Addr {
+func (s *staleFlowFilter) hostOf(backend netip.Addr) netip.Addr {
 	if s.view.Network != nil && s.view.Network.Range.Contains(backend) {
 		for _, peer := range s.view.Network.Hosts {
 			if peer.Block.Contains(backend) {

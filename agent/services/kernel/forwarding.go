@@ -12,23 +12,23 @@ import (
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// Forwarding turns on the forwarding of single links, which copies need to reach other networks. It
-// leaves ip_forward alone: dockerd closes the host's FORWARD chain only if it finds that off.
+// Forwarding turns on IP forwarding for individual interfaces, which copies need to reach other networks. It leaves the
+// global ip_forward alone, because dockerd closes the host's FORWARD chain only if it finds that setting off.
 type Forwarding struct {
-	// File lists the links that did not forward before, so that a later agent confines them too.
+	// File is the path of a list of the interfaces that did not forward before, so that a later agent restricts them too.
 	File string
 }
 
-// ForwardingPlan names the links whose forwarding is to be turned on.
+// ForwardingPlan names the network interfaces on which IP forwarding is to be turned on.
 type ForwardingPlan struct {
-	// Uplinks are the links of other programs that forward only for copies, also those that do so
-	// already. A host with ip_forward is a router, and has none.
-	Uplinks []string
-	off     []string
+	// Uplinks are the host's own interfaces that forward only for copies, including those that were turned on earlier. A
+	// host with ip_forward set is a router, and has none.
+	Uplinks  []string
+	toEnable []string
 }
 
 // Plan finds the links that do not forward, and records the uplinks. After an error the plan still
@@ -36,19 +36,21 @@ type ForwardingPlan struct {
 func (f Forwarding) Plan() (ForwardingPlan, error) {
 	before, _ := os.ReadFile(f.File) // missing: none yet
 	uplinks := strings.Fields(string(before))
-	router, off, err := linksOff()
+	router, off, err := listNonForwardingLinks()
 	if err != nil {
 		return ForwardingPlan{Uplinks: uplinks}, err
 	}
+
 	foreign := func(name string) bool { return !strings.HasPrefix(name, netns.LinkPrefix) }
 	if router {
 		uplinks, off = nil, slices.DeleteFunc(off, foreign)
 	}
 	for _, name := range off {
 		if foreign(name) && !slices.Contains(uplinks, name) {
-			uplinks = append(slices.DeleteFunc(uplinks, isGone), name)
+			uplinks = append(slices.DeleteFunc(uplinks, isLinkGone), name)
 		}
 	}
+
 	if text := strings.Join(uplinks, "\n"); text != string(before) {
 		if err := durable.Replace(f.File, []byte(text), 0o600); err != nil && durable.Refusal(err) == "" { // a full disk must not cut copies off
 			return ForwardingPlan{Uplinks: uplinks}, fmt.Errorf("record the links that forward for copies: %w", err)
@@ -57,8 +59,8 @@ func (f Forwarding) Plan() (ForwardingPlan, error) {
 	return ForwardingPlan{uplinks, off}, nil
 }
 
-// TurnOn makes the links forward. Call it once the table confines the uplinks.
-func (p ForwardingPlan) TurnOn() error { return setForwarding(p.off, "1") }
+// TurnOn enables IP forwarding on the planned interfaces. Call it after the table restricts the uplinks (Balancer.Confine).
+func (p ForwardingPlan) TurnOn() error { return setForwarding(p.toEnable, "1") }
 
 // Restore undoes TurnOn.
 func (f Forwarding) Restore() error {
@@ -66,7 +68,7 @@ func (f Forwarding) Restore() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	router, _, failed := linksOff()
+	router, _, failed := listNonForwardingLinks()
 	if err = errors.Join(err, failed); err == nil && !router {
 		err = setForwarding(strings.Fields(string(text)), "0")
 	}
@@ -76,7 +78,7 @@ func (f Forwarding) Restore() error {
 	return os.Remove(f.File)
 }
 
-func isGone(name string) bool {
+func isLinkGone(name string) bool {
 	_, err := net.InterfaceByName(name)
 	return err != nil
 }
@@ -97,8 +99,9 @@ const (
 	allLinks          = -1
 )
 
-// linksOff returns ip_forward, and the names of the links besides lo that do not forward.
-func linksOff() (router bool, off []string, err error) {
+// listNonForwardingLinks returns whether ip_forward is on, and the names of the interfaces other than lo that do not
+// forward.
+func listNonForwardingLinks() (router bool, off []string, err error) {
 	conn, err := netlink.Dial(unix.NETLINK_ROUTE, nil)
 	if err != nil {
 		return false, nil, fmt.Errorf("read the forwarding of links: %w", err)
@@ -110,11 +113,12 @@ func linksOff() (router bool, off []string, err error) {
 	if err != nil {
 		return false, nil, fmt.Errorf("read the forwarding of links: %w", err)
 	}
+
 	for _, m := range messages {
 		switch index, on := parseNetconf(m); {
 		case index == allLinks:
 			router = on
-		case index > loopback && !on:
+		case index > loopbackIndex && !on:
 			if link, err := net.InterfaceByIndex(index); err == nil { // else it is gone
 				off = append(off, link.Name)
 			}

@@ -9,17 +9,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 )
 
-// guards returns the routing rules that keep copies apart while the table is missing: only a
-// packet that the table has marked, or that the host itself sends, finds a route to a copy. The links
-// of copies check the route back to a sender, so copies then reach no other network either, nor the
-// host's loopback.
-func guards(copies netip.Prefix) []netlink.Rule {
+// guardRules returns the routing rules that keep copies isolated while the nftables table is missing: only a packet that the
+// table has marked, or that the host itself sends, finds a route to a copy. The copies' interfaces use reverse-path
+// filtering, so without the table copies also reach no other network, nor the host's loopback.
+func guardRules(copies netip.Prefix) []netlink.Rule {
 	if !copies.IsValid() {
 		return nil
 	}
 	rules := make([]netlink.Rule, 4)
 	for i := range rules {
-		rules[i] = ruleTo(copies, firstGuard+i)
+		rules[i] = ruleTo(copies, firstGuardPriority+i)
 	}
 	rules[0].Mark, rules[0].Mask, rules[0].Table = passMark, new(uint32(passMark)), unix.RT_TABLE_MAIN
 	rules[1].Src, rules[1].Type = rtnl.IPNet(loopbackRange), unix.FR_ACT_PROHIBIT
@@ -28,5 +27,5 @@ func guards(copies netip.Prefix) []netlink.Rule {
 	return rules
 }
 
-// firstGuard is the priority of the first of the guards. The last one comes right before rulePriority.
-const firstGuard = rulePriority - 4
+// firstGuardPriority is the priority of the first of the four guardRules. The last one comes right before rulePriority.
+const firstGuardPriority = rulePriority - 4

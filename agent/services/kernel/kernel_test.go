@@ -25,8 +25,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 const insideVariable = "GANGLION_TEST_OWN_NETWORK"
@@ -257,7 +257,7 @@ func TestEndFlows(t *testing.T) {
 	})
 }
 
-func TestChangesByOthersAreMended(t *testing.T) {
+func TestChangesByOthersAreRepaired(t *testing.T) {
 	bothFamilies(t, func(t *testing.T, h *host) {
 		services := []names.Service{h.service(1, h.copyOf("a"), h.copyOf("a")), h.service(2)}
 		h.apply(services...)
@@ -276,7 +276,7 @@ func TestChangesByOthersAreMended(t *testing.T) {
 			}
 		}
 		h.sh("ip route flush proto 71; ip -6 route flush proto 71")
-		if err := h.Mend(); err != nil || ask(h.dial("tcp", 1)) != "a" {
+		if err := h.Fix(); err != nil || ask(h.dial("tcp", 1)) != "a" {
 			t.Errorf("after the routes were removed: %v", err)
 		}
 	})
@@ -292,8 +292,8 @@ func TestRoutesSurviveTheLossOfTheAddress(t *testing.T) {
 	defer h.sh("ip rule del pref 5270; ip route flush table 52")
 	advertised := h.self
 	h.sh("ip addr del 10.77.0.1/24 dev eth0; ip addr add 10.77.0.2/24 dev eth0")
-	if got := ask(h.dial("tcp", 1)); got != "a" || h.Mend() != nil || LocalAddr(advertised).String() != "10.77.0.2" {
-		t.Errorf("with another address: %s, %v, %s", got, h.Mend(), LocalAddr(advertised))
+	if got := ask(h.dial("tcp", 1)); got != "a" || h.Fix() != nil || LocalAddr(advertised).String() != "10.77.0.2" {
+		t.Errorf("with another address: %s, %v, %s", got, h.Fix(), LocalAddr(advertised))
 	}
 	h.sh("ip addr del 10.77.0.2/24 dev eth0")
 	h.self = LocalAddr(advertised)
@@ -302,7 +302,7 @@ func TestRoutesSurviveTheLossOfTheAddress(t *testing.T) {
 	}
 	h.sh("ip addr add 10.77.0.1/24 dev eth0")
 	h.self = LocalAddr(advertised)
-	if h.apply(h.service(1, a)); !routed(h.prefix, advertised) {
+	if h.apply(h.service(1, a)); !isRouted(h.prefix, advertised) {
 		t.Errorf("with the address again: %s", h.sh("ip route"))
 	}
 }
@@ -386,7 +386,7 @@ func BenchmarkApply(b *testing.B) {
 				services[slot-1].Ports[0].Protocol = ""
 			}
 			h.apply(services...)
-			h.damaged.Store(true)
+			h.needsReplace.Store(true)
 			begun := time.Now()
 			h.apply(services...)
 			whole := time.Since(begun)
@@ -424,7 +424,7 @@ func TestRemovedRoutesAreNoticed(t *testing.T) {
 	go WatchAddrs(ctx, noticed)
 	waittest.Until(t, "a notification", func() bool {
 		h.sh("ip route flush proto 71")
-		return h.Mend() == nil && ctx.Err() != nil
+		return h.Fix() == nil && ctx.Err() != nil
 	})
 }
 
@@ -479,7 +479,7 @@ func TestPromptResetsOnlyBrokenConnections(t *testing.T) {
 			t.Fatalf("a copy that sends while the table is missing gets %v", err)
 		}
 		h.firewall()
-		h.damaged.Store(true)
+		h.needsReplace.Store(true)
 		h.apply(service)
 		if err := Prompt(h.prefix); err != nil {
 			t.Fatal(err)

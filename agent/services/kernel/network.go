@@ -17,9 +17,8 @@ import (
 )
 
 const (
-	// passMark is the bit of a packet's mark without which the routing rules refuse to forward it to
-	// a copy. For the mark of a connection, see markFinal. Tailscale,
-	// Calico, Cilium, kube-proxy and CNI use other bits.
+	// passMark is the packet mark bit that the routing rules require before they forward a packet to a copy. markFinal uses
+	// the same bit in the connection mark. Tailscale, Calico, Cilium, kube-proxy and CNI use other bits.
 	passMark = 0x1000
 
 	priorityGuard   = -310 // before conntrack
@@ -32,189 +31,198 @@ const (
 
 var loopbackRange = netip.MustParsePrefix("127.0.0.0/8")
 
-// layout has all that the base chains need to know of the network of copies.
-type layout struct {
-	copies  netip.Prefix
-	block   netip.Prefix
-	port    int  // of the link between hosts
-	plain   bool // the link does not authenticate its packets
-	uplinks []string
-	final   bool           // chains may use markFinal
-	sources []netip.Prefix // see listSources
+// networkLayout holds the facts about the copies' network on which the base chains depend. A change replaces the whole
+// table.
+type networkLayout struct {
+	copyRange       netip.Prefix
+	block           netip.Prefix
+	port            int  // UDP port of the link between hosts
+	unauthenticated bool // the link does not authenticate its packets
+	uplinks         []string
+	usesFinalMark   bool           // chains may use markFinal
+	sources         []netip.Prefix // see listSources
 }
 
-func layoutOf(view names.View, uplinks []string) layout {
+func layoutOf(view names.View, uplinks []string) networkLayout {
 	if view.Network == nil {
-		return layout{final: slices.ContainsFunc(view.Services, names.Service.IsPeer)}
+		return networkLayout{usesFinalMark: slices.ContainsFunc(view.Services, names.Service.IsPeer)}
 	}
-	return layout{view.Network.Range, view.Self.Block, view.Network.Port, view.Network.Link == topology.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks, true, nil}
+	return networkLayout{view.Network.Range, view.Self.Block, view.Network.Port, view.Network.Link == topology.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks, true, nil}
 }
 
-func (l layout) equal(o layout) bool {
-	return l.copies == o.copies && l.block == o.block && l.port == o.port && l.plain == o.plain && l.final == o.final && slices.Equal(l.uplinks, o.uplinks) && slices.Equal(l.sources, o.sources)
+func (l networkLayout) equal(o networkLayout) bool {
+	return l.copyRange == o.copyRange && l.block == o.block && l.port == o.port && l.unauthenticated == o.unauthenticated && l.usesFinalMark == o.usesFinalMark && slices.Equal(l.uplinks, o.uplinks) && slices.Equal(l.sources, o.sources)
 }
 
-func (l layout) gateway() netip.Addr { return names.Peer{Block: l.block}.Gateway() }
+func (l networkLayout) gateway() netip.Addr { return names.Peer{Block: l.block}.Gateway() }
 
 // addNetwork adds the sets and chains for copies with a network of their own that do not depend on
 // apps. DESIGN.md of package services follows a packet through them.
 func (r *ruleset) addNetwork() {
-	if !r.network.copies.IsValid() {
+	if !r.network.copyRange.IsValid() {
 		return
 	}
 	for _, name := range []string{setSenders, setInternal, setHosts, setRefers, setPublished, setBound} {
-		r.err = cmp.Or(r.err, r.conn.AddSet(r.set(name), nil))
+		r.err = cmp.Or(r.err, r.conn.AddSet(r.setNamed(name), nil))
 	}
+
 	var same []nftables.SetElement
 	for a := r.network.gateway().Next(); r.network.block.Contains(a); a = a.Next() {
 		same = append(same, nftables.SetElement{Key: slices.Concat(a.AsSlice(), a.AsSlice())})
 	}
-	r.err = cmp.Or(r.err, r.conn.AddSet(r.set(setSame), same))
-	r.regular(chainRefuse,
+	r.err = cmp.Or(r.err, r.conn.AddSet(r.setNamed(setSame), same))
+	r.addRegularChain(chainRefuse,
 		markFinal(),
-		slices.Concat(protocol(unix.IPPROTO_TCP), one(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST})),
-		one(&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: r.family.unreachable}))
-	r.addGuard()
+		slices.Concat(matchProtocol(unix.IPPROTO_TCP), exprList(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST})),
+		exprList(&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: r.family.unreachable}))
+
+	r.addSpoofGuard()
 	r.addLinkGuard()
 	r.addIsolation()
 	r.addAdmission()
 	r.addForward()
-	r.regular(chainRanges)
-	r.regular("published",
-		slices.Concat(one(loadAddr(firstWord, daddrOffset)), loadProtoPort(firstWord+1), verdictOf(setBound)),
+
+	r.addRegularChain(chainRanges)
+	r.addRegularChain("published",
+		slices.Concat(exprList(loadAddr(firstWord, daddrOffset)), loadProtoPort(firstWord+1), verdictOf(setBound)),
 		slices.Concat(loadProtoPort(firstWord), verdictOf(setPublished)),
 		goTo(chainRanges))
+
 	toGateway := []expr.Any{
 		&expr.Immediate{Register: reg, Data: r.network.gateway().AsSlice()},
 		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(r.family.table), RegAddrMin: reg},
 	}
-	r.regular("to-copies",
-		slices.Concat(isLocal(&expr.Fib{FlagSADDR: true}), toGateway),
+	r.addRegularChain("to-copies",
+		slices.Concat(matchLocalAddr(&expr.Fib{FlagSADDR: true}), toGateway),
 		slices.Concat([]expr.Any{loadAddr(firstWord, saddrOffset), loadAddr(firstWord+1, daddrOffset)}, memberOf(setSame), toGateway),
-		slices.Concat(link(expr.MetaKeyOIFNAME, expr.CmpOpEq, netns.MeshLink), addrIn(saddrOffset, expr.CmpOpNeq, r.network.copies), toGateway))
+		slices.Concat(matchLinkName(expr.MetaKeyOIFNAME, expr.CmpOpEq, netns.MeshLink), addrIn(saddrOffset, expr.CmpOpNeq, r.network.copyRange), toGateway))
 }
 
-// addGuard drops packets with addresses that cannot come from their link.
-func (r *ruleset) addGuard() {
-	r.regular("from-copies",
-		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, loopbackRange), drop()), // their links have route_localnet
-		slices.Concat(one(&expr.Fib{Register: reg, FlagSADDR: true, FlagIIF: true, ResultOIF: true}), equals(word(0)), drop()))
-	r.base("guard-prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityGuard,
-		slices.Concat(ourLink(expr.MetaKeyIIFNAME, expr.CmpOpEq), goTo("from-copies")),
-		slices.Concat(link(expr.MetaKeyIIFNAME, expr.CmpOpEq, "lo"), accept()),
-		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.network.copies), drop()),
-		slices.Concat(addrIn(saddrOffset, expr.CmpOpEq, r.network.copies), drop()))
+// addSpoofGuard adds the chains that drop packets whose addresses cannot occur on the interface that they came from.
+func (r *ruleset) addSpoofGuard() {
+	r.addRegularChain("from-copies",
+		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, loopbackRange), drop()), // their interfaces have route_localnet set
+		slices.Concat(exprList(&expr.Fib{Register: reg, FlagSADDR: true, FlagIIF: true, ResultOIF: true}), equals(nativeUint32(0)), drop()))
+	r.addBaseChain("guard-prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityGuard,
+		slices.Concat(matchOurLink(expr.MetaKeyIIFNAME, expr.CmpOpEq), goTo("from-copies")),
+		slices.Concat(matchLinkName(expr.MetaKeyIIFNAME, expr.CmpOpEq, "lo"), accept()),
+		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.network.copyRange), drop()),
+		slices.Concat(addrIn(saddrOffset, expr.CmpOpEq, r.network.copyRange), drop()))
 }
 
-// addLinkGuard lets only the hosts of the mesh send into a link that does not authenticate them.
+// addLinkGuard adds a chain that lets only hosts of the mesh send to the link's UDP port, if the link (VXLAN) does not
+// authenticate its packets.
 func (r *ruleset) addLinkGuard() {
-	if r.network.plain {
+	if r.network.unauthenticated {
 		stranger := []expr.Any{loadAddr(firstWord, saddrOffset), &expr.Lookup{SourceRegister: firstWord, SetName: setHosts, Invert: true}}
-		r.base("guard-input", nftables.ChainTypeFilter, nftables.ChainHookInput, priorityGuard,
-			slices.Concat(toPort(unix.IPPROTO_UDP, uint16(r.network.port)), stranger, drop()))
+		r.addBaseChain("guard-input", nftables.ChainTypeFilter, nftables.ChainHookInput, priorityGuard,
+			slices.Concat(matchDestPort(unix.IPPROTO_UDP, uint16(r.network.port)), stranger, drop()))
 	}
 }
 
-// addIsolation refuses the connections of this host's copies to apps of other networks, and those of
-// internal apps to anything else.
+// addIsolation adds the chains that refuse connections from this host's copies to apps in other networks, and from apps with
+// only internal networks to anything outside those.
 func (r *ruleset) addIsolation() {
-	r.regular("isolate",
-		slices.Concat(r.daddr(), equals(r.network.gateway().AsSlice()), fromInternal(), goTo(chainRefuse)),
+	r.addRegularChain("isolate",
+		slices.Concat(r.loadDaddr(), equals(r.network.gateway().AsSlice()), fromInternal(), goTo(chainRefuse)),
 		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, netip.PrefixFrom(r.network.block.Addr(), 31)), accept()), // resolver and gateway
 		slices.Concat([]expr.Any{&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}, loadAddr(firstWord+1, daddrOffset)}, memberOf(setRefers), accept()),
-		slices.Concat(one(&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}), verdictOf(setSenders)),
+		slices.Concat(exprList(&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}), verdictOf(setSenders)),
 		goTo(chainRefuse))
-	r.base("isolate-prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityIsolate,
-		slices.Concat(ctState(expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), accept()),
-		slices.Concat(ourLink(expr.MetaKeyIIFNAME, expr.CmpOpNeq), accept()),
-		slices.Concat(ctState(expr.CtStateBitINVALID), drop()), // it would stay untranslated, and get a reset
+	r.addBaseChain("isolate-prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityIsolate,
+		slices.Concat(matchCtState(expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), accept()),
+		slices.Concat(matchOurLink(expr.MetaKeyIIFNAME, expr.CmpOpNeq), accept()),
+		slices.Concat(matchCtState(expr.CtStateBitINVALID), drop()), // it would stay untranslated, and get a reset
 		r.answerProbes(),
-		slices.Concat(link(expr.MetaKeyIIFNAME, expr.CmpOpEq, netns.MeshLink), accept()),
-		slices.Concat(toPort(unix.IPPROTO_UDP, uint16(r.network.port)), drop()), // a copy must not write into the link
-		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.prefix), goTo("isolate")),
-		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.network.copies), goTo("isolate")),
+		slices.Concat(matchLinkName(expr.MetaKeyIIFNAME, expr.CmpOpEq, netns.MeshLink), accept()),
+		slices.Concat(matchDestPort(unix.IPPROTO_UDP, uint16(r.network.port)), drop()), // a copy must not write into the link
+		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.serviceRange), goTo("isolate")),
+		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.network.copyRange), goTo("isolate")),
 		slices.Concat(fromInternal(), goTo(chainRefuse)))
 }
 
 // fromInternal matches the packets of copies whose networks are all internal.
 func fromInternal() []expr.Any {
-	return append(one(&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}), memberOf(setInternal)...)
+	return append(exprList(&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}), memberOf(setInternal)...)
 }
 
-// addAdmission sets passMark; see guards.
+// addAdmission adds the chains that set passMark on the packets that may be routed to or from copies; see guardRules.
 func (r *ruleset) addAdmission() {
-	r.base("admit-prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityAdmit, append(r.markSources(),
-		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.network.copies), markPacket(), accept()),
-		slices.Concat(ourLink(expr.MetaKeyIIFNAME, expr.CmpOpNeq), accept()),
+	r.addBaseChain("admit-prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityAdmit, append(r.markSources(),
+		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.network.copyRange), markPacket(), accept()),
+		slices.Concat(matchOurLink(expr.MetaKeyIIFNAME, expr.CmpOpNeq), accept()),
 		// An app on the host's loopback could not answer.
-		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, loopbackRange), ctState(expr.CtStateBitNEW), goTo(chainRefuse)),
+		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, loopbackRange), matchCtState(expr.CtStateBitNEW), goTo(chainRefuse)),
 		markPacket())...)
-	r.base("admit-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, priorityIsolate,
-		slices.Concat(addrIn(saddrOffset, expr.CmpOpEq, loopbackRange), translated(expr.CmpOpNeq), markPacket()))
+	r.addBaseChain("admit-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, priorityIsolate,
+		slices.Concat(addrIn(saddrOffset, expr.CmpOpEq, loopbackRange), compareDNATBit(expr.CmpOpNeq), markPacket()))
 }
 
-// addForward lets other networks reach published ports only, and keeps the host from routing for them.
+// addForward adds the forward chain. It lets other networks reach only published ports, and keeps the host from acting as
+// their router.
 func (r *ruleset) addForward() {
 	var leaving [][]expr.Any
 	for _, name := range r.network.uplinks {
-		from := link(expr.MetaKeyIIFNAME, expr.CmpOpEq, name)
+		from := matchLinkName(expr.MetaKeyIIFNAME, expr.CmpOpEq, name)
 		if l, err := netlink.LinkByName(name); err == nil && l.Type() == "bridge" { // br_netfilter shows its frames here
-			from = append(from, link(expr.MetaKeyOIFNAME, expr.CmpOpNeq, name)...)
+			from = append(from, matchLinkName(expr.MetaKeyOIFNAME, expr.CmpOpNeq, name)...)
 		}
-		leaving = append(leaving, slices.Concat(from, translated(expr.CmpOpEq), drop()))
+		leaving = append(leaving, slices.Concat(from, compareDNATBit(expr.CmpOpEq), drop()))
 	}
-	r.regular("leaving", leaving...)
-	r.regular("clamp",
-		slices.Concat(ourLink(expr.MetaKeyIIFNAME, expr.CmpOpNeq), ourLink(expr.MetaKeyOIFNAME, expr.CmpOpNeq), one(&expr.Verdict{Kind: expr.VerdictReturn})),
-		clamp())
-	r.base("filter-forward", nftables.ChainTypeFilter, nftables.ChainHookForward, priorityForward,
-		slices.Concat(protocol(unix.IPPROTO_TCP), one(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: tcpFlagsOffset, Len: 1}),
-			masked([]byte{tcpSYN}, []byte{tcpSYN}), jump("clamp")),
-		slices.Concat(ctState(expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), accept()),
-		slices.Concat(ourLink(expr.MetaKeyIIFNAME, expr.CmpOpEq), accept()), // the sender's host has decided
-		slices.Concat(ourLink(expr.MetaKeyOIFNAME, expr.CmpOpNeq), goTo("leaving")),
+
+	r.addRegularChain("leaving", leaving...)
+	r.addRegularChain("clamp",
+		slices.Concat(matchOurLink(expr.MetaKeyIIFNAME, expr.CmpOpNeq), matchOurLink(expr.MetaKeyOIFNAME, expr.CmpOpNeq), exprList(&expr.Verdict{Kind: expr.VerdictReturn})),
+		clampMSS())
+	r.addBaseChain("filter-forward", nftables.ChainTypeFilter, nftables.ChainHookForward, priorityForward,
+		slices.Concat(matchProtocol(unix.IPPROTO_TCP), exprList(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: tcpFlagsOffset, Len: 1}),
+			maskedEquals([]byte{tcpSYN}, []byte{tcpSYN}), jump("clamp")),
+		slices.Concat(matchCtState(expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), accept()),
+		slices.Concat(matchOurLink(expr.MetaKeyIIFNAME, expr.CmpOpEq), accept()), // the sender's host has already applied the isolation rules
+		slices.Concat(matchOurLink(expr.MetaKeyOIFNAME, expr.CmpOpNeq), goTo("leaving")),
 		slices.Concat(r.wasToService(), goTo(chainRefuse)),
-		slices.Concat(translated(expr.CmpOpEq), goTo(chainRefuse)))
+		slices.Concat(compareDNATBit(expr.CmpOpEq), goTo(chainRefuse)))
 }
 
-// toPublished returns the rules of a translating chain that lead to the published ports.
-func (r *ruleset) toPublished(hook *nftables.ChainHook) [][]expr.Any {
-	if !r.network.copies.IsValid() {
+// publishedPortRules returns the rules of a NAT chain that send packets for local addresses to the chain "published".
+func (r *ruleset) publishedPortRules(hook *nftables.ChainHook) [][]expr.Any {
+	if !r.network.copyRange.IsValid() {
 		return nil
 	}
-	rule := slices.Concat(isLocal(&expr.Fib{FlagDADDR: true}), jump("published"))
-	if hook == nftables.ChainHookPrerouting { // a neighbour could send to 127.0.0.1
+	rule := slices.Concat(matchLocalAddr(&expr.Fib{FlagDADDR: true}), jump("published"))
+	if hook == nftables.ChainHookPrerouting { // another machine on the LAN could send packets to 127.0.0.1
 		rule = slices.Concat(addrIn(daddrOffset, expr.CmpOpNeq, loopbackRange), rule)
 	}
 	return [][]expr.Any{rule}
 }
 
-// sources returns the rules that translate the source of packets to and from copies.
-func (r *ruleset) sources() [][]expr.Any {
-	if !r.network.copies.IsValid() {
+// sourceNATRules returns the rules that translate the source of packets to and from copies.
+func (r *ruleset) sourceNATRules() [][]expr.Any {
+	if !r.network.copyRange.IsValid() {
 		return nil
 	}
 	return [][]expr.Any{
-		slices.Concat(ourLink(expr.MetaKeyOIFNAME, expr.CmpOpEq), goTo("to-copies")),
-		slices.Concat(addrIn(saddrOffset, expr.CmpOpEq, r.network.copies), notLoopback(expr.MetaKeyOIFNAME), one(&expr.Masq{})),
+		slices.Concat(matchOurLink(expr.MetaKeyOIFNAME, expr.CmpOpEq), goTo("to-copies")),
+		slices.Concat(addrIn(saddrOffset, expr.CmpOpEq, r.network.copyRange), notLoopback(expr.MetaKeyOIFNAME), exprList(&expr.Masq{})),
 	}
 }
 
-// markFinal marks a connection whose refusal is final. retryRefused would make it hang.
+// markFinal returns expressions that mark a connection so that a refusal reaches the client. Without the mark, retryRefused
+// drops the refusal and the client hangs.
 func markFinal() []expr.Any {
 	return []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: reg}, setPassMark(), &expr.Ct{Key: expr.CtKeyMARK, Register: reg, SourceRegister: true}}
 }
 
 // notFinal matches the connections that markFinal has not marked.
 func (r *ruleset) notFinal() []expr.Any {
-	if !r.network.final {
+	if !r.network.usesFinalMark {
 		return nil
 	}
-	return append(one(&expr.Ct{Key: expr.CtKeyMARK, Register: reg}), masked(word(passMark), word(0))...)
+	return append(exprList(&expr.Ct{Key: expr.CtKeyMARK, Register: reg}), maskedEquals(nativeUint32(passMark), nativeUint32(0))...)
 }
 
-func (r *ruleset) regular(name string, rules ...[]expr.Any) {
-	r.fill(r.conn.AddChain(&nftables.Chain{Name: name, Table: r.table}), rules...)
+func (r *ruleset) addRegularChain(name string, rules ...[]expr.Any) {
+	r.addRules(r.conn.AddChain(&nftables.Chain{Name: name, Table: r.table}), rules...)
 }
 
 // Offsets in an IPv4 header.
@@ -232,44 +240,45 @@ func loadProtoPort(into uint32) []expr.Any {
 }
 
 func addrIn(offset uint32, op expr.CmpOp, prefix netip.Prefix) []expr.Any {
-	return append(one(loadAddr(reg, offset)), inPrefix(op, prefix)...)
+	return append(exprList(loadAddr(reg, offset)), inPrefix(op, prefix)...)
 }
 
-// inPrefix compares the network of the IPv4 address in reg.
+// inPrefix returns expressions that compare the IPv4 address in reg with a network prefix.
 func inPrefix(op expr.CmpOp, prefix netip.Prefix) []expr.Any {
 	return []expr.Any{
-		&expr.Bitwise{SourceRegister: reg, DestRegister: reg, Len: net.IPv4len, Mask: net.CIDRMask(prefix.Bits(), 32), Xor: word(0)},
+		&expr.Bitwise{SourceRegister: reg, DestRegister: reg, Len: net.IPv4len, Mask: net.CIDRMask(prefix.Bits(), 32), Xor: nativeUint32(0)},
 		&expr.Cmp{Op: op, Register: reg, Data: prefix.Addr().AsSlice()},
 	}
 }
 
-// isLocal matches if the address that fib names belongs to this host.
-func isLocal(fib *expr.Fib) []expr.Any {
+// matchLocalAddr matches packets whose source or destination address, as fib selects, belongs to this host.
+func matchLocalAddr(fib *expr.Fib) []expr.Any {
 	fib.Register, fib.ResultADDRTYPE = reg, true
-	return append(one(fib), equals(word(unix.RTN_LOCAL))...)
+	return append(exprList(fib), equals(nativeUint32(unix.RTN_LOCAL))...)
 }
 
-// ourLink compares the name of a link with the prefix of the links of copies.
-func ourLink(key expr.MetaKey, op expr.CmpOp) []expr.Any {
+// matchOurLink compares a packet's input or output interface name with the prefix of ganglion's interfaces.
+func matchOurLink(key expr.MetaKey, op expr.CmpOp) []expr.Any {
 	return []expr.Any{&expr.Meta{Key: key, Register: reg}, &expr.Cmp{Op: op, Register: reg, Data: []byte(netns.LinkPrefix)}}
 }
 
-func link(key expr.MetaKey, op expr.CmpOp, name string) []expr.Any {
+func matchLinkName(key expr.MetaKey, op expr.CmpOp, name string) []expr.Any {
 	padded := make([]byte, unix.IFNAMSIZ)
 	copy(padded, name)
 	return []expr.Any{&expr.Meta{Key: key, Register: reg}, &expr.Cmp{Op: op, Register: reg, Data: padded}}
 }
 
-func ctState(bits uint32) []expr.Any { return ctBits(expr.CtKeySTATE, bits, expr.CmpOpNeq) }
+func matchCtState(bits uint32) []expr.Any { return compareCtBits(expr.CtKeySTATE, bits, expr.CmpOpNeq) }
 
-// translated compares the DNAT bit of the connection with 0.
-func translated(op expr.CmpOp) []expr.Any { return ctBits(expr.CtKeySTATUS, ctDNAT, op) }
+// compareDNATBit compares the connection's DNAT bit with 0: CmpOpNeq matches translated connections, CmpOpEq untranslated
+// ones.
+func compareDNATBit(op expr.CmpOp) []expr.Any { return compareCtBits(expr.CtKeySTATUS, ctDNAT, op) }
 
-func ctBits(key expr.CtKey, bits uint32, op expr.CmpOp) []expr.Any {
+func compareCtBits(key expr.CtKey, bits uint32, op expr.CmpOp) []expr.Any {
 	return []expr.Any{
 		&expr.Ct{Key: key, Register: reg},
-		&expr.Bitwise{SourceRegister: reg, DestRegister: reg, Len: 4, Mask: word(bits), Xor: word(0)},
-		&expr.Cmp{Op: op, Register: reg, Data: word(0)},
+		&expr.Bitwise{SourceRegister: reg, DestRegister: reg, Len: 4, Mask: nativeUint32(bits), Xor: nativeUint32(0)},
+		&expr.Cmp{Op: op, Register: reg, Data: nativeUint32(0)},
 	}
 }
 
@@ -278,23 +287,27 @@ func markPacket() []expr.Any {
 }
 
 func setPassMark() expr.Any {
-	return &expr.Bitwise{SourceRegister: reg, DestRegister: reg, Len: 4, Mask: word(^uint32(passMark)), Xor: word(passMark)}
+	return &expr.Bitwise{SourceRegister: reg, DestRegister: reg, Len: 4, Mask: nativeUint32(^uint32(passMark)), Xor: nativeUint32(passMark)}
 }
 
-// memberOf matches if a set has the key that begins at firstWord.
+// memberOf matches if the named set contains the key that was loaded into the registers from firstWord on.
 func memberOf(set string) []expr.Any {
-	return one(&expr.Lookup{SourceRegister: firstWord, SetName: set})
+	return exprList(&expr.Lookup{SourceRegister: firstWord, SetName: set})
 }
 
-// verdictOf takes the verdict that a map has for the key that begins at firstWord.
+// verdictOf looks up the key in the registers from firstWord on in the named verdict map, and applies that verdict.
 func verdictOf(set string) []expr.Any {
-	return one(&expr.Lookup{SourceRegister: firstWord, IsDestRegSet: true, SetName: set})
+	return exprList(&expr.Lookup{SourceRegister: firstWord, IsDestRegSet: true, SetName: set})
 }
 
-func accept() []expr.Any { return one(&expr.Verdict{Kind: expr.VerdictAccept}) }
+func accept() []expr.Any { return exprList(&expr.Verdict{Kind: expr.VerdictAccept}) }
 
-func drop() []expr.Any { return one(&expr.Verdict{Kind: expr.VerdictDrop}) }
+func drop() []expr.Any { return exprList(&expr.Verdict{Kind: expr.VerdictDrop}) }
 
-func goTo(chain string) []expr.Any { return one(&expr.Verdict{Kind: expr.VerdictGoto, Chain: chain}) }
+func goTo(chain string) []expr.Any {
+	return exprList(&expr.Verdict{Kind: expr.VerdictGoto, Chain: chain})
+}
 
-func jump(chain string) []expr.Any { return one(&expr.Verdict{Kind: expr.VerdictJump, Chain: chain}) }
+func jump(chain string) []expr.Any {
+	return exprList(&expr.Verdict{Kind: expr.VerdictJump, Chain: chain})
+}

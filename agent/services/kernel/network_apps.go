@@ -15,19 +15,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// The sets and maps for copies with a network of their own. Besides, each network of apps with such
-// copies has a set of its addresses (setOfNetwork), and each such app has a chain (reachChain).
+// Names of the nftables sets and maps for copies with a network of their own. In addition, each app network has a set of its
+// addresses (setOfNetwork), and each app with such copies has a chain (reachChain).
 const (
 	setSenders   = "senders"   // from the device group of an app's links to its reachChain
 	setInternal  = "internal"  // the device groups of the apps that have only internal networks
 	setRefers    = "refers"    // a device group, and a service address that the app refers to
 	setPublished = "published" // from a protocol and port to the chain that publishes it
 	setBound     = "bound"     // the same, for a port at one address
-	setSame      = "same"      // each address of the block, twice
+	setSame      = "same"      // pairs (a, a) for each address of the block, to match hairpin traffic
 	setHosts     = "hosts"     // the addresses of the hosts of the link
 )
 
-// setOfNetwork returns a name that nft can read back. That of a set of apps is any text.
+// setOfNetwork returns the name of the nftables set with the addresses of an app network. Unusual names are hashed, because
+// a set of apps may have any name, and nft must be able to read the name back.
 func setOfNetwork(id names.NetworkID) string {
 	if id.Name == intent.DefaultNetwork && intent.CheckName(id.Set) == nil {
 		return "set-" + id.Set
@@ -35,10 +36,10 @@ func setOfNetwork(id names.NetworkID) string {
 	return fmt.Sprintf("set_%.16x", sha256.Sum256(fmt.Append(nil, id.External, " "+id.Name+" "+id.Set)))
 }
 
-// reachChain returns the chain that admits the connections of an app's copies.
+// reachChain returns the name of the chain that decides where an app's copies may connect to.
 func reachChain(s names.Service) string { return "reach-" + s.App }
 
-func (r *ruleset) set(name string) *nftables.Set {
+func (r *ruleset) setNamed(name string) *nftables.Set {
 	key := []nftables.SetDatatype{nftables.TypeIPAddr}
 	s := &nftables.Set{Table: r.table, Name: name}
 	switch name {
@@ -53,6 +54,7 @@ func (r *ruleset) set(name string) *nftables.Set {
 	case setSame:
 		key = append(key, nftables.TypeIPAddr)
 	}
+
 	if s.KeyType = key[0]; len(key) > 1 {
 		s.KeyType = nftables.MustConcatSetType(key...)
 	}
@@ -62,25 +64,29 @@ func (r *ruleset) set(name string) *nftables.Set {
 	return s
 }
 
-// elements are the contents of the sets that follow the apps.
-type elements struct {
-	sets   map[string]bool    // of networks
-	chains map[element]string // the verdict of each element; empty in a plain set
+// setContents are the nftables sets and set elements that depend on the apps.
+type setContents struct {
+	sets   map[string]bool       // names of the sets of app networks
+	chains map[setElement]string // the chain that each element leads to; empty in a plain set
 }
 
-type element struct{ set, key string }
+type setElement struct{ set, key string }
 
-func elementsOf(view names.View) elements {
+func setContentsOf(view names.View) setContents {
 	if view.Network == nil {
-		return elements{}
+		return setContents{}
 	}
-	e := elements{map[string]bool{}, map[element]string{}}
-	add := func(set, chain string, key ...[]byte) { e.chains[element{set, string(slices.Concat(key...))}] = chain }
+	e := setContents{map[string]bool{}, map[setElement]string{}}
+	add := func(set, chain string, key ...[]byte) {
+		e.chains[setElement{set, string(slices.Concat(key...))}] = chain
+	}
 	for _, p := range view.Network.Hosts {
 		if p.Addr.Is4() {
 			add(setHosts, "", p.Addr.AsSlice())
 		}
 	}
+
+	// Senders are the apps whose copies have a network of their own. Only their networks need a set.
 	for _, s := range view.Services {
 		if s.Sender == 0 {
 			continue
@@ -88,13 +94,14 @@ func elementsOf(view names.View) elements {
 		for _, id := range s.Networks {
 			e.sets[setOfNetwork(id)] = true
 		}
-		if add(setSenders, reachChain(s), word(uint32(s.Sender))); s.Internal {
-			add(setInternal, "", word(uint32(s.Sender)))
+		if add(setSenders, reachChain(s), nativeUint32(uint32(s.Sender))); s.Internal {
+			add(setInternal, "", nativeUint32(uint32(s.Sender)))
 		}
 		for _, addr := range s.Refers {
-			add(setRefers, "", word(uint32(s.Sender)), addr.AsSlice())
+			add(setRefers, "", nativeUint32(uint32(s.Sender)), addr.AsSlice())
 		}
 	}
+
 	for _, s := range view.Services {
 		for _, id := range s.Networks {
 			if set := setOfNetwork(id); e.sets[set] {
@@ -103,8 +110,8 @@ func elementsOf(view names.View) elements {
 				}
 			}
 		}
-		for _, p := range published(s) {
-			for _, proto := range protocols(p) {
+		for _, p := range publishedPorts(s) {
+			for _, proto := range protocolsOf(p) {
 				if key := append([]byte{proto, 0, 0, 0}, portField(p.Publish.Port())...); p.Publish.Addr().IsUnspecified() {
 					add(setPublished, publishChain(s), key)
 				} else {
@@ -116,8 +123,8 @@ func elementsOf(view names.View) elements {
 	return e
 }
 
-// published returns the published ports of a service, without its ranges.
-func published(s names.Service) (ports []names.Port) {
+// publishedPorts returns the published ports of a service, without its ranges.
+func publishedPorts(s names.Service) (ports []names.Port) {
 	for _, p := range s.Ports {
 		if p.Publish.IsValid() && !p.IsRange() {
 			ports = append(ports, p)
@@ -128,40 +135,43 @@ func published(s names.Service) (ports []names.Port) {
 
 func publishChain(s names.Service) string { return "publish-" + s.App }
 
-// changeNetwork takes the networks of apps and the published ports from one view to the next. An
-// element must go before its chain, and come after it.
-func (r *ruleset) changeNetwork(before, next names.View, had, want elements) {
+// changeNetwork queues the changes of app networks and published ports from one view to the next. A map element must be
+// deleted before its chain is deleted, and added after its chain is added.
+func (r *ruleset) changeNetwork(before, next names.View, had, want setContents) {
 	if next.Network == nil {
 		return
 	}
+
 	r.changeElements(had, want, r.conn.SetDeleteElements)
 	for name := range want.sets {
 		if !had.sets[name] {
-			r.err = cmp.Or(r.err, r.conn.AddSet(r.set(name), nil))
+			r.err = cmp.Or(r.err, r.conn.AddSet(r.setNamed(name), nil))
 		}
 	}
 	r.changeReach(before, next)
 	for name := range had.sets {
 		if !want.sets[name] {
-			r.conn.DelSet(r.set(name))
+			r.conn.DelSet(r.setNamed(name))
 		}
 	}
+
 	r.changeRanges(rangesOf(before), rangesOf(next))
 	for _, old := range before.Services {
-		if s, _ := next.Service(old.App); len(published(old)) > 0 && len(published(s)) == 0 {
+		if s, _ := next.Service(old.App); len(publishedPorts(old)) > 0 && len(publishedPorts(s)) == 0 {
 			r.deleteChain(publishChain(old))
 		}
 	}
 	for _, s := range next.Services {
-		if old, _ := before.Service(s.App); len(published(s)) > 0 && !old.Equal(s) {
-			r.publish(next, s)
+		if old, _ := before.Service(s.App); len(publishedPorts(s)) > 0 && !old.Equal(s) {
+			r.writePublishChain(next, s)
 		}
 	}
+
 	r.changeElements(want, had, r.conn.SetAddElements)
 }
 
-// changeReach writes the reachChain of each app whose networks have changed. The chain stays, and
-// so do the sets of the networks that the app keeps, so no connection to those is refused meanwhile.
+// changeReach rewrites the reachChain of each app whose networks have changed. The chain and the sets of unchanged networks
+// are kept, so no connection to those networks is refused meanwhile.
 func (r *ruleset) changeReach(before, next names.View) {
 	for _, old := range before.Services {
 		if s, _ := next.Service(old.App); old.Sender != 0 && s.Sender == 0 {
@@ -175,14 +185,14 @@ func (r *ruleset) changeReach(before, next names.View) {
 		chain := r.conn.AddChain(&nftables.Chain{Name: reachChain(s), Table: r.table})
 		r.conn.FlushChain(chain)
 		for _, id := range s.Networks {
-			r.fill(chain, slices.Concat(one(loadAddr(firstWord, daddrOffset)), memberOf(setOfNetwork(id)), accept()))
+			r.addRules(chain, slices.Concat(exprList(loadAddr(firstWord, daddrOffset)), memberOf(setOfNetwork(id)), accept()))
 		}
-		r.fill(chain, goTo(chainRefuse))
+		r.addRules(chain, goTo(chainRefuse))
 	}
 }
 
-// changeElements passes the elements that only the first argument has to change.
-func (r *ruleset) changeElements(these, others elements, change func(*nftables.Set, []nftables.SetElement) error) {
+// changeElements calls change for the elements that are in these but not in others, in batches per set.
+func (r *ruleset) changeElements(these, others setContents, change func(*nftables.Set, []nftables.SetElement) error) {
 	bySet := map[string][]nftables.SetElement{}
 	for e, chain := range these.chains {
 		if other, ok := others.chains[e]; ok && other == chain {
@@ -196,30 +206,31 @@ func (r *ruleset) changeElements(these, others elements, change func(*nftables.S
 	}
 	for name, list := range bySet {
 		for part := range slices.Chunk(list, elementsPerMessage) {
-			r.err = cmp.Or(r.err, change(r.set(name), part))
+			r.err = cmp.Or(r.err, change(r.setNamed(name), part))
 		}
 	}
 }
 
-// publish writes the chain of an app's published ports.
-func (r *ruleset) publish(view names.View, s names.Service) {
+// writePublishChain writes the chain of an app's published ports.
+func (r *ruleset) writePublishChain(view names.View, s names.Service) {
 	chain := r.conn.AddChain(&nftables.Chain{Name: publishChain(s), Table: r.table})
 	r.conn.FlushChain(chain)
-	r.fill(chain, markPacket()) // the first packet from 127.0.0.1 is routed again right after this chain
-	for _, p := range published(s) {
-		for _, proto := range protocols(p) {
-			r.balance(chain, slices.Concat(r.publishedAt(p.Publish), toPort(proto, p.Publish.Port())), view.Published(p))
+	r.addRules(chain, markPacket()) // the first packet from 127.0.0.1 is routed again right after this chain
+	for _, p := range publishedPorts(s) {
+		for _, proto := range protocolsOf(p) {
+			r.addBalancingRules(chain, slices.Concat(r.matchPublishedAddr(p.Publish), matchDestPort(proto, p.Publish.Port())), view.Published(p))
 		}
 	}
-	r.fill(chain, goTo(chainRefuse))
+	r.addRules(chain, goTo(chainRefuse))
 }
 
-// publishedAt matches the address of a published port.
-func (r *ruleset) publishedAt(at netip.AddrPort) []expr.Any {
+// matchPublishedAddr matches packets to the IP address of a published port. It matches all packets if that address is
+// unspecified.
+func (r *ruleset) matchPublishedAddr(at netip.AddrPort) []expr.Any {
 	if at.Addr().IsUnspecified() {
 		return nil
 	}
-	return append(r.daddr(), equals(at.Addr().AsSlice())...)
+	return append(r.loadDaddr(), equals(at.Addr().AsSlice())...)
 }
 
 func (r *ruleset) deleteChain(name string) {

@@ -84,7 +84,7 @@ func TestChangesOfTheNetworkEqualANewTable(t *testing.T) {
 			t.Error("a change of apps has replaced the whole table")
 		}
 		changed := h.listing()
-		h.damaged.Store(true)
+		h.needsReplace.Store(true)
 		if write(view); h.listing() != changed {
 			t.Fatalf("after a change:\n%s\nwritten anew:\n%s", changed, h.listing())
 		}

@@ -15,27 +15,27 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 )
 
-// Prompt makes the client of each open TCP connection to a service address send an ACK. Call it
-// after the table was missing: meanwhile this host has reset the copy's end of each connection on
-// which a packet arrived, and the client has not noticed. The ACK gets it a reset. A sound
-// connection is not affected.
+// Prompt makes the client of each open TCP connection to a service address send an ACK. Call it after the nftables table was
+// missing: during that time this host has reset the copy's end of each connection on which a packet arrived, and the client
+// has not noticed. The client's ACK is then answered with a reset. An intact connection is not affected.
 //
-// The prompt is a SYN in the name of the service address. TCP never accepts one on an open
-// connection, and answers it with an ACK (RFC 5961).
+// The prompt is a SYN with the service address as its source. TCP never accepts a SYN on an open connection, and answers it
+// with an ACK (RFC 5961).
 func Prompt(prefix netip.Prefix) error {
 	family := addressFamily(prefix.Addr())
 	flows, err := netlink.ConntrackTableList(netlink.ConntrackTable, netlink.InetFamily(family))
 	if err := rtnl.Uninterrupted(err); err != nil {
 		return fmt.Errorf("list conntrack entries: %w", err)
 	}
-	return prompt(slices.DeleteFunc(flows, func(f *netlink.ConntrackFlow) bool {
+	return sendPrompts(slices.DeleteFunc(flows, func(f *netlink.ConntrackFlow) bool {
 		tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP)
 		return !ok || tcp.State < nl.TCP_CONNTRACK_ESTABLISHED || tcp.State >= nl.TCP_CONNTRACK_TIME_WAIT || !prefix.Contains(rtnl.Addr(f.Forward.DstIP))
 	}))
 }
 
-// prompt sends a prompt to the client of each flow. The flows have one address family.
-func prompt(flows []*netlink.ConntrackFlow) error {
+// sendPrompts sends the client of each flow a SYN that makes it answer with an ACK; see Prompt. All flows must have the same
+// address family.
+func sendPrompts(flows []*netlink.ConntrackFlow) error {
 	if len(flows) == 0 {
 		return nil
 	}
@@ -45,7 +45,8 @@ func prompt(flows []*netlink.ConntrackFlow) error {
 		return fmt.Errorf("open raw socket: %w; the agent needs CAP_NET_RAW", err)
 	}
 	defer unix.Close(fd)
-	// Older kernels answer about 1,000 prompts a second. Each call reaches other connections.
+
+	// Older kernels answer only about 1,000 prompts a second. Shuffle, so that repeated calls reach different connections.
 	rand.Shuffle(len(flows), func(i, j int) { flows[i], flows[j] = flows[j], flows[i] })
 	for _, f := range flows {
 		client := netip.AddrPortFrom(rtnl.Addr(f.Forward.SrcIP), f.Forward.SrcPort)

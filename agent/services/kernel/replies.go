@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 )
 
-// A host with several uplinks chooses one by rules such as "from ADDR lookup 7". A reply from a
-// published port misses them, because it gets ADDR only after routing. So the table marks its
-// connection's packets with the number of that source, and a twin of each rule matches the mark.
+// A host with several uplinks chooses one by routing rules such as "from ADDR lookup 7". A reply from a published port
+// misses those rules, because NAT gives it the source ADDR only after routing. So the table marks the connection's packets
+// with the number of that source, and replyRules duplicates each such rule to match on the mark.
 const (
 	sourceMarks = 0xf0
 	sourceShift = 4
@@ -33,8 +33,8 @@ func sourceOf(r netlink.Rule) netip.Prefix {
 	return rtnl.Prefix(r.Src).Masked()
 }
 
-// listSources returns the sources that the host routes apart, the narrowest first. It leaves out those
-// that overlap the range of copies: their rules see the replies already.
+// listSources returns the source prefixes for which the host has routing rules of its own, the narrowest first. It leaves
+// out those that overlap the range of copies, because their rules already match the replies.
 func listSources(copies netip.Prefix) (sources []netip.Prefix, err error) {
 	if !copies.IsValid() {
 		return nil, nil
@@ -49,22 +49,23 @@ func listSources(copies netip.Prefix) (sources []netip.Prefix, err error) {
 	return sources, err
 }
 
-// replyRules returns the twins of the host's rules. A rule before the guards would also send
-// packets for copies to its uplink, so these skip it.
-func replyRules(present []netlink.Rule, network layout) (rules []netlink.Rule) {
+// replyRules returns duplicates of the host's source-based routing rules that match on a packet mark instead. A host rule
+// that comes before guardRules would also send packets for copies to its uplink, so replyRules adds a rule that skips it.
+func replyRules(present []netlink.Rule, network networkLayout) (rules []netlink.Rule) {
 	for _, r := range present {
 		from := sourceOf(r)
 		if !slices.Contains(network.sources, from) {
 			continue
 		}
-		if r.Priority > 0 && r.Priority < firstGuard {
-			skip := ruleTo(network.copies, r.Priority-1)
-			skip.Goto = firstGuard // with the same source, "ip rule del from" would delete it in place of the user's
+		if r.Priority > 0 && r.Priority < firstGuardPriority {
+			skip := ruleTo(network.copyRange, r.Priority-1)
+			skip.Goto = firstGuardPriority // with the same source, "ip rule del from" would delete it in place of the user's
 			rules = append(rules, skip)
 		}
+
 		for i, s := range network.sources {
 			if from.Bits() <= s.Bits() && from.Overlaps(s) {
-				r.Src, r.Mark, r.Mask, r.Protocol = rtnl.IPNet(network.copies), passMark|sourceMark(i), new(uint32(passMark|sourceMarks)), ruleProtocol
+				r.Src, r.Mark, r.Mask, r.Protocol = rtnl.IPNet(network.copyRange), passMark|sourceMark(i), new(uint32(passMark|sourceMarks)), ruleProtocol
 				rules = append(rules, r)
 			}
 		}
@@ -72,27 +73,28 @@ func replyRules(present []netlink.Rule, network layout) (rules []netlink.Rule) {
 	return rules
 }
 
-// markSources adds the chain that marks the connections from outside to published ports, and returns
-// the rules that lead there. It marks both directions, for the sake of a strict rp_filter.
+// markSources adds the chain that marks connections from outside to published ports with the number of their local address,
+// and returns the rules that jump to it. It marks both directions, because a strict rp_filter needs that.
 func (r *ruleset) markSources() [][]expr.Any {
 	if len(r.network.sources) == 0 {
 		return nil
 	}
 	original := func(addr expr.CtKey, op expr.CmpOp, p netip.Prefix) []expr.Any {
-		return append(one(&expr.Ct{Key: addr, Register: reg}), inPrefix(op, p)...)
+		return append(exprList(&expr.Ct{Key: addr, Register: reg}), inPrefix(op, p)...)
 	}
 	var rules [][]expr.Any
 	for i, s := range r.network.sources {
 		rules = append(rules, append(original(expr.CtKeyDST, expr.CmpOpEq, s),
 			&expr.Meta{Key: expr.MetaKeyMARK, Register: reg},
-			&expr.Bitwise{SourceRegister: reg, DestRegister: reg, Len: 4, Mask: word(^uint32(sourceMarks)), Xor: word(sourceMark(i))},
+			&expr.Bitwise{SourceRegister: reg, DestRegister: reg, Len: 4, Mask: nativeUint32(^uint32(sourceMarks)), Xor: nativeUint32(sourceMark(i))},
 			&expr.Meta{Key: expr.MetaKeyMARK, Register: reg, SourceRegister: true},
 			&expr.Verdict{Kind: expr.VerdictReturn}))
 	}
-	r.regular("sources", rules...)
-	fromOutside := append(original(expr.CtKeySRC, expr.CmpOpNeq, r.network.copies), jump("sources")...)
+	r.addRegularChain("sources", rules...)
+
+	fromOutside := append(original(expr.CtKeySRC, expr.CmpOpNeq, r.network.copyRange), jump("sources")...)
 	return [][]expr.Any{
-		append(addrIn(daddrOffset, expr.CmpOpEq, r.network.copies), fromOutside...),
-		append(addrIn(saddrOffset, expr.CmpOpEq, r.network.copies), fromOutside...),
+		append(addrIn(daddrOffset, expr.CmpOpEq, r.network.copyRange), fromOutside...),
+		append(addrIn(saddrOffset, expr.CmpOpEq, r.network.copyRange), fromOutside...),
 	}
 }

@@ -15,18 +15,17 @@ import (
 const (
 	// routeProtocol marks the routes of this package. No routing daemon uses it.
 	routeProtocol = 71
-	loopback      = 1 // index of lo
+	loopbackIndex = 1 // index of lo
 
 	metricWithSource = 100
 	metricFallback   = 1000
 )
 
-// replaceRoutes routes the range to lo, so that a connection gets a source address and reaches
-// the table. The route with the source self vanishes with that address, as when a DHCP lease
-// ends; the second one stays. A route of type local would make every program that listens on
-// 0.0.0.0 answer at the service addresses.
+// replaceRoutes routes the service range to lo, so that a connection gets a source address and reaches the nftables table.
+// It adds two routes: the one with source self vanishes with that address, as when a DHCP lease ends, and the fallback
+// stays. A route of type local would make every program that listens on 0.0.0.0 answer at the service addresses.
 func replaceRoutes(prefix netip.Prefix, self netip.Addr, removeOthers bool) error {
-	route := netlink.Route{LinkIndex: loopback, Dst: rtnl.IPNet(prefix), Protocol: routeProtocol, Priority: metricFallback}
+	route := netlink.Route{LinkIndex: loopbackIndex, Dst: rtnl.IPNet(prefix), Protocol: routeProtocol, Priority: metricFallback}
 	if err := netlink.RouteReplace(&route); err != nil {
 		return fmt.Errorf("add route %s: %w", prefix, err)
 	}
@@ -40,15 +39,15 @@ func replaceRoutes(prefix netip.Prefix, self netip.Addr, removeOthers bool) erro
 	return nil
 }
 
-// routed reports whether connections to the range take the route with the source self.
-func routed(prefix netip.Prefix, self netip.Addr) bool {
+// isRouted reports whether connections to the range take the route with the source self.
+func isRouted(prefix netip.Prefix, self netip.Addr) bool {
 	found, err := netlink.RouteGet(prefix.Addr().Next().AsSlice())
-	return err == nil && len(found) == 1 && found[0].LinkIndex == loopback && rtnl.Addr(found[0].Src) == self
+	return err == nil && len(found) == 1 && found[0].LinkIndex == loopbackIndex && rtnl.Addr(found[0].Src) == self
 }
 
 // removeRoutes removes the routes of this package, except those of keep.
 func removeRoutes(keep netip.Prefix) error {
-	routes, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: routeProtocol, LinkIndex: loopback}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_OIF)
+	routes, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: routeProtocol, LinkIndex: loopbackIndex}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_OIF)
 	errs := []error{rtnl.Uninterrupted(err)}
 	for _, r := range routes {
 		if rtnl.Prefix(r.Dst) != keep {
@@ -58,8 +57,8 @@ func removeRoutes(keep netip.Prefix) error {
 	return errors.Join(errs...)
 }
 
-// CheckFree returns an error if the host uses a part of the range, which the table would cut
-// off. spare is an address of the range that the agent itself may have taken.
+// CheckFree returns an error if one of the host's networks overlaps the service range, because the table would cut that
+// network off. spare is an address in the range that the agent itself may have assigned.
 func CheckFree(prefix netip.Prefix, spare netip.Addr) error {
 	routes, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
 	if err := rtnl.Uninterrupted(err); err != nil {
@@ -77,9 +76,8 @@ func CheckFree(prefix netip.Prefix, spare netip.Addr) error {
 	return nil
 }
 
-// LocalAddr returns the address of this host that stands for its advertised one. They differ if
-// that belongs to a NAT gateway, or if its DHCP lease has ended. A host without a network has
-// only loopback.
+// LocalAddr returns the local address to use in place of the host's advertised address. They differ if the advertised one
+// belongs to a NAT gateway, or if its DHCP lease has ended. For a host without a network it returns loopback.
 func LocalAddr(advertised netip.Addr) netip.Addr {
 	if found, err := netlink.RouteGet(advertised.AsSlice()); err == nil && len(found) == 1 {
 		if found[0].Type == unix.RTN_LOCAL {

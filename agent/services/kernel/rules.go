@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// rulePriority comes before the rules by which a VPN sends everything to its own table.
+	// rulePriority is the priority of the routing rule for the service range. It comes before the rules by which a VPN sends
+	// everything to its own table.
 	rulePriority = 5000
 	// ruleProtocol is the only protocol whose rules systemd-networkd keeps when it configures a link.
 	// The rules of earlier releases have routeProtocol.
@@ -27,45 +28,47 @@ func ruleTo(prefix netip.Prefix, priority int) netlink.Rule {
 	return *r
 }
 
-// isOurs reports whether this package has added a routing rule.
-func isOurs(r netlink.Rule) bool {
+// isOurRule reports whether this package has added a routing rule.
+func isOurRule(r netlink.Rule) bool {
 	return (r.Protocol == ruleProtocol || r.Protocol == routeProtocol) &&
-		(r.Dst != nil && r.Priority >= firstGuard && r.Priority <= rulePriority || r.Goto == firstGuard || r.Mask != nil && *r.Mask == passMark|sourceMarks)
+		(r.Dst != nil && r.Priority >= firstGuardPriority && r.Priority <= rulePriority || r.Goto == firstGuardPriority || r.Mask != nil && *r.Mask == passMark|sourceMarks)
 }
 
 // listRules returns the routing rules of the host. A kernel without policy routing has none.
 func listRules() ([]netlink.Rule, error) {
 	rules, err := netlink.RuleList(netlink.FAMILY_ALL)
-	if err := rtnl.Uninterrupted(err); err != nil && !withoutRules(err) {
+	if err := rtnl.Uninterrupted(err); err != nil && !lacksPolicyRouting(err) {
 		return nil, fmt.Errorf("list routing rules: %w", err)
 	}
 	return rules, nil
 }
 
-// withoutRules reports whether err means that the kernel has no policy routing.
-func withoutRules(err error) bool {
+// lacksPolicyRouting reports whether err means that the kernel has no policy routing.
+func lacksPolicyRouting(err error) bool {
 	return errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EAFNOSUPPORT)
 }
 
 // InUse reports whether an agent has set up this range of services or copies since the host booted.
 func InUse(prefix netip.Prefix) bool {
 	rules, _ := listRules()
-	return slices.ContainsFunc(rules, func(r netlink.Rule) bool { return isOurs(r) && rtnl.Prefix(r.Dst) == prefix })
+	return slices.ContainsFunc(rules, func(r netlink.Rule) bool { return isOurRule(r) && rtnl.Prefix(r.Dst) == prefix })
 }
 
-// replaceRules adds the missing routing rules of both ranges, and then removes the other rules of
-// this package. A zero range has none.
-func replaceRules(services netip.Prefix, network layout) error {
+// replaceRules adds the missing routing rules for the service range and the range of copies, and then removes this package's
+// other rules. A zero range gets no rules.
+func replaceRules(services netip.Prefix, network networkLayout) error {
 	present, err := listRules()
 	if err != nil {
 		return err
 	}
-	want := append(guards(network.copies), replyRules(present, network)...)
+
+	want := append(guardRules(network.copyRange), replyRules(present, network)...)
 	if services.IsValid() {
 		r := ruleTo(services, rulePriority)
 		r.Table = unix.RT_TABLE_MAIN
 		want = append(want, r)
 	}
+
 	for _, r := range want {
 		if !hasRule(present, r) {
 			if failed := netlink.RuleAdd(&r); !errors.Is(failed, unix.EEXIST) {
@@ -73,18 +76,19 @@ func replaceRules(services netip.Prefix, network layout) error {
 			}
 		}
 	}
+
 	for _, r := range present {
-		if err == nil && isOurs(r) && !hasRule(want, r) {
+		if err == nil && isOurRule(r) && !hasRule(want, r) {
 			err = netlink.RuleDel(&r)
 		}
 	}
-	if err != nil && (network.copies.IsValid() || !withoutRules(err)) { // only the isolation of copies needs rules
+	if err != nil && (network.copyRange.IsValid() || !lacksPolicyRouting(err)) { // only the isolation of copies needs rules
 		return fmt.Errorf("write routing rules: %w", err)
 	}
 	return nil
 }
 
-// hasRule compares the fields in which the rules of this package differ.
+// hasRule reports whether rules contains r. It compares only the fields in which this package's rules differ.
 func hasRule(rules []netlink.Rule, r netlink.Rule) bool {
 	return slices.ContainsFunc(rules, func(o netlink.Rule) bool {
 		return o.Priority == r.Priority && o.Protocol == r.Protocol && o.Table == r.Table && o.Mark == r.Mark && o.SuppressPrefixlen == r.SuppressPrefixlen &&

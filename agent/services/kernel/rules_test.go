@@ -21,7 +21,7 @@ func TestRoutingRules(t *testing.T) {
 	if _, err := h.Apply(table.View(names.Observer{Name: "h1", Reported: names.NewReported(h.self, nil)}), h.self); err != nil {
 		t.Fatal(err)
 	}
-	if err := h.Mend(); err != nil {
+	if err := h.Fix(); err != nil {
 		t.Fatal(err)
 	}
 	const want = `0: from all lookup local proto kernel

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The sock_diag requests of vishvananda/netlink list the sockets of all states, which is slow on
+// This file sends its own sock_diag requests. Those of vishvananda/netlink list the sockets of all states, which is slow on
 // a busy host, and destroy only IPv4 sockets.
 
 // socketID is struct inet_diag_sockid. Ports are big-endian.
@@ -60,13 +60,14 @@ func destroySocket(local, remote netip.AddrPort) error {
 	return err
 }
 
-// Listeners returns the addresses at which programs of this host listen for TCP, or else for
-// UDP, by port. It needs no privilege.
+// Listeners returns the addresses on which this host's programs listen, by port: for TCP if tcp is set, and otherwise for
+// UDP. It needs no privilege.
 func Listeners(tcp bool) (map[int][]netip.Addr, error) {
 	r := socketRequest{Protocol: unix.IPPROTO_UDP, States: 1 << unix.BPF_TCP_CLOSE} // not connected
 	if tcp {
 		r = socketRequest{Protocol: unix.IPPROTO_TCP, States: 1 << unix.BPF_TCP_LISTEN}
 	}
+
 	out := map[int][]netip.Addr{}
 	for _, r.Family = range []uint8{unix.AF_INET, unix.AF_INET6} {
 		messages, err := r.execute(unix.SOCK_DIAG_BY_FAMILY, netlink.Dump)

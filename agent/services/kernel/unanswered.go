@@ -14,10 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The table notes the destination of each SYN that this host sends or forwards a second time. So the
-// traffic itself shows which copies do not answer, and an idle host probes none.
+// The nftables table records in a set the destination of each retransmitted SYN that this host sends or forwards. So real
+// traffic shows which copies do not answer, and an idle host sends no probes.
 const (
-	// UnansweredFor is how long a destination stays in the set.
+	// UnansweredFor is how long the destination of a retransmitted SYN stays in the nftables set.
 	UnansweredFor = 3 * time.Second
 	// ProbePort is the port of a host's gateway address at which its table refuses each connection,
 	// ahead of any other firewall. That refusal proves that the link carries packets both ways.
@@ -37,14 +37,15 @@ func (r *ruleset) unansweredSet() *nftables.Set {
 	}
 }
 
-// noteUnanswered adds the set, and returns the rule that fills it. The rule belongs after the translation.
-func (r *ruleset) noteUnanswered() []expr.Any {
+// recordUnanswered adds the set of unanswered destinations, and returns the rule that fills it. The rule must come after
+// destination NAT.
+func (r *ruleset) recordUnanswered() []expr.Any {
 	set := r.unansweredSet()
 	r.err = cmp.Or(r.err, r.conn.AddSet(set, nil))
 	size := r.family.addrType.Bytes
 	return slices.Concat(
-		tcpFlags(tcpSYN),
-		one(&expr.Ct{Key: expr.CtKeySTATUS, Register: reg}), masked(word(ctConfirmed|ctSeenReply), word(ctConfirmed)),
+		matchTCPFlags(tcpSYN),
+		exprList(&expr.Ct{Key: expr.CtKeySTATUS, Register: reg}), maskedEquals(nativeUint32(ctConfirmed|ctSeenReply), nativeUint32(ctConfirmed)),
 		[]expr.Any{
 			&expr.Payload{DestRegister: firstWord, Base: expr.PayloadBaseNetworkHeader, Offset: r.family.daddrOffset, Len: size},
 			loadPort(firstWord + size/4),
@@ -55,7 +56,7 @@ func (r *ruleset) noteUnanswered() []expr.Any {
 // answerProbes returns the rule that refuses connections to ProbePort.
 func (r *ruleset) answerProbes() []expr.Any {
 	return slices.Concat(
-		r.daddr(), equals(r.network.gateway().AsSlice()), toPort(unix.IPPROTO_TCP, ProbePort), one(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}))
+		r.loadDaddr(), equals(r.network.gateway().AsSlice()), matchDestPort(unix.IPPROTO_TCP, ProbePort), exprList(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}))
 }
 
 // Unanswered reads the destinations of repeated SYNs. It has a connection of its own, so that it may
@@ -64,8 +65,8 @@ type Unanswered struct {
 	conn *nftables.Conn
 }
 
-// Read returns the destinations of the last UnansweredFor, in the table that balances a range. It
-// returns none while that table is missing.
+// Read returns the destinations of the SYNs that were retransmitted within UnansweredFor. services is the service range,
+// which selects the table's address family. Read returns nothing while that table is missing.
 func (u *Unanswered) Read(services netip.Prefix) (list []netip.AddrPort, err error) {
 	if u.conn == nil {
 		if u.conn, err = nftables.New(nftables.AsLasting()); err != nil {

@@ -18,16 +18,16 @@ import (
 //
 // It reads the netlink group itself, because the library's Monitor ends when its buffer overflows.
 func (b *Balancer) Watch(ctx context.Context, changed func()) error {
-	return receive(ctx, b.events, func(messages []netlink.Message, lost bool) {
+	return receiveNotifications(ctx, b.events, func(messages []netlink.Message, lost bool) {
 		if lost {
-			b.damaged.Store(true)
+			b.needsReplace.Store(true)
 			changed()
 		}
 		for _, m := range messages {
 			if m.Header.Type&0xff == unix.NFT_MSG_NEWGEN { // ends each transaction
 				changed()
 			} else if tableOf(m) == tableName {
-				b.damaged.Store(true)
+				b.needsReplace.Store(true)
 			}
 		}
 	})
@@ -43,7 +43,7 @@ func WatchAddrs(ctx context.Context, changed func()) error {
 		return fmt.Errorf("watch addresses: %w", err)
 	}
 	defer conn.Close()
-	return receive(ctx, conn, func(messages []netlink.Message, lost bool) {
+	return receiveNotifications(ctx, conn, func(messages []netlink.Message, lost bool) {
 		if lost || slices.ContainsFunc(messages, concernsServices) {
 			changed()
 		}
@@ -58,9 +58,9 @@ func concernsServices(m netlink.Message) bool {
 	return m.Header.Type != unix.RTM_NEWROUTE
 }
 
-// receive passes the notifications of conn to handle until ctx ends. lost means that the socket
+// receiveNotifications passes the notifications of conn to handle until ctx ends. lost means that the socket
 // has overflowed.
-func receive(ctx context.Context, conn *netlink.Conn, handle func(messages []netlink.Message, lost bool)) error {
+func receiveNotifications(ctx context.Context, conn *netlink.Conn, handle func(messages []netlink.Message, lost bool)) error {
 	defer context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })()
 	for {
 		messages, err := conn.Receive()
@@ -86,13 +86,13 @@ func tableOf(m netlink.Message) string {
 	return ""
 }
 
-// ignoreChangesBy makes the kernel withhold the changes that writer makes from events. A large
-// table would otherwise overflow the socket, and look damaged.
+// ignoreChangesBy sets a socket filter, so that events gets no notifications of writer's own changes. Writing a large table
+// would otherwise overflow the socket, and the table would count as damaged.
 func ignoreChangesBy(writer, events *netlink.Conn) error {
 	const pidOffset = 12 // in a netlink header; the filter loads big-endian
 	filter, err := bpf.Assemble([]bpf.Instruction{
 		bpf.LoadAbsolute{Off: pidOffset, Size: 4},
-		bpf.JumpIf{Cond: bpf.JumpEqual, Val: binary.BigEndian.Uint32(word(writer.PID())), SkipFalse: 1},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: binary.BigEndian.Uint32(nativeUint32(writer.PID())), SkipFalse: 1},
 		bpf.RetConstant{Val: 0},
 		bpf.RetConstant{Val: ^uint32(0)},
 	})

@@ -23,13 +23,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// overhead is the size of WireGuard's headers over IPv6. Those of VXLAN are smaller.
-const overhead = 80
+// encapOverhead is the size of WireGuard's headers over IPv6, in bytes. VXLAN's headers are smaller.
+const encapOverhead = 80
 
 // ErrNoDriver means that the kernel lacks the kind of link that the mesh uses.
 var ErrNoDriver = errors.New("the kernel lacks the driver")
 
-// Config is a host's part of the network.
+// Config describes one host's part of the overlay network.
 type Config struct {
 	Network *names.Network
 	Host    string     // the name of this host, which Network lists
@@ -55,8 +55,10 @@ func Apply(c Config) error {
 	if err := setGateway(c.self().Gateway()); err != nil {
 		return err
 	}
+
+	// Addresses of the range that no peer's block covers are unreachable.
 	routes := []netlink.Route{{Dst: rtnl.IPNet(c.Network.Range), Type: unix.RTN_UNREACHABLE, Priority: metricRange}}
-	dev, err := setLink(c)
+	dev, err := ensureLink(c)
 	if err != nil {
 		err = fmt.Errorf("set up the %s link %s: %w", c.Network.Link, netns.MeshLink, err)
 	}
@@ -90,12 +92,14 @@ func findLink() (netlink.Link, error) {
 	return dev, err
 }
 
-// setLink returns gln-mesh if it is up. That may be so despite an error.
-func setLink(c Config) (netlink.Link, error) {
+// ensureLink creates, reconfigures or deletes the device gln-mesh to match c. It returns the device if it is up, even
+// together with an error.
+func ensureLink(c Config) (netlink.Link, error) {
 	dev, err := findLink()
 	if err != nil {
 		return nil, err
 	}
+
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MTU = netns.MeshLink, wantedMTU(c)
 	var want netlink.Link
@@ -106,7 +110,8 @@ func setLink(c Config) (netlink.Link, error) {
 	case c.Network.Link == topology.LinkVXLAN:
 		want = newVXLAN(attrs, c)
 	}
-	if dev != nil && (want == nil || !sameKind(dev, want)) {
+
+	if dev != nil && (want == nil || !isReusable(dev, want)) {
 		if err := netlink.LinkDel(dev); err != nil {
 			return nil, err
 		}
@@ -122,7 +127,8 @@ func setLink(c Config) (netlink.Link, error) {
 			return nil, err
 		}
 	}
-	if err := setUp(dev, attrs.MTU, c); err != nil {
+
+	if err := configureLink(dev, attrs.MTU, c); err != nil {
 		return nil, err
 	}
 	if c.Network.Link == topology.LinkVXLAN {
@@ -131,11 +137,11 @@ func setLink(c Config) (netlink.Link, error) {
 	return dev, nil
 }
 
-func setUp(dev netlink.Link, mtu int, c Config) (err error) {
+func configureLink(dev netlink.Link, mtu int, c Config) (err error) {
 	if dev.Attrs().MTU != mtu {
 		err = netlink.LinkSetMTU(dev, mtu)
 	}
-	if err == nil { // each time: a write to ip_forward resets forwarding on all links
+	if err == nil { // set every time, because a write to ip_forward resets forwarding on all links
 		err = netns.SetLinkSysctls(netns.MeshLink)
 	}
 	if err == nil && c.Network.Link == topology.LinkWireGuard {
@@ -150,7 +156,7 @@ func setUp(dev netlink.Link, mtu int, c Config) (err error) {
 	return err
 }
 
-// wantedMTU returns the MTU of the smallest uplink less the overhead, within the setting of the mesh.
+// wantedMTU returns the MTU for the link: that of the smallest uplink minus encapOverhead, and at most the mesh's setting.
 func wantedMTU(c Config) int {
 	mtu, seen := c.Network.MTU, map[int]bool{}
 	for _, p := range c.peers() {
@@ -160,13 +166,13 @@ func wantedMTU(c Config) int {
 		}
 		seen[routes[0].LinkIndex] = true
 		if uplink, err := netlink.LinkByIndex(routes[0].LinkIndex); err == nil {
-			mtu = min(mtu, uplink.Attrs().MTU-overhead)
+			mtu = min(mtu, uplink.Attrs().MTU-encapOverhead)
 		}
 	}
 	return max(mtu, topology.MinLinkMTU)
 }
 
-// CheckFree returns an error if this host, or the address of another, uses a part of the range.
+// CheckFree returns an error if the range of copies overlaps a network of this host, or contains the address of any host.
 func CheckFree(n *names.Network) error {
 	const remedy = "choose another with ganglion mesh set copy_range=NET"
 	for _, name := range slices.Sorted(maps.Keys(n.Hosts)) {
@@ -174,6 +180,7 @@ func CheckFree(n *names.Network) error {
 			return fmt.Errorf("the address %s of host %s is in copy_range %s; %s", addr, name, n.Range, remedy)
 		}
 	}
+
 	gateways, err := listGateways()
 	if err != nil {
 		return err
@@ -182,6 +189,7 @@ func CheckFree(n *names.Network) error {
 	if err := rtnl.Uninterrupted(err); err != nil {
 		return fmt.Errorf("list routes: %w", err)
 	}
+
 	for _, r := range routes {
 		to := rtnl.Prefix(r.Dst)
 		inside := to.Bits() >= n.Range.Bits() && n.Range.Contains(to.Addr())

@@ -20,8 +20,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // space is a network namespace without a name. One thread lives in it.
@@ -148,7 +148,7 @@ func (h *host) reaches(to *host) {
 
 const dump = "ip -o link | cut -d: -f2; ip -4 -o addr; ip -4 route show table all; ip rule"
 
-func TestLinkCarriesAndMends(t *testing.T) {
+func TestLinkCarriesTrafficAndIsRepaired(t *testing.T) {
 	eachLink(t, func(t *testing.T, kind string) {
 		_, hosts := newLAN(t, kind, 3)
 		h1, h2, h3 := hosts[0], hosts[1], hosts[2]

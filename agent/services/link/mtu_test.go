@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // A host that has learnt the MTU of a path splits the datagrams of a probe. None gets lost.
@@ -22,7 +22,7 @@ func TestProbeCountsSplitDatagrams(t *testing.T) {
 	from.do(func() error { return second(Send(from.Local, to.self(), 7949, l.Nonce, false)) })
 	ctx, cancel := context.WithTimeout(t.Context(), waittest.Patience)
 	defer cancel()
-	if got := l.Await(ctx, smallest+1); got.Largest != 1420 {
+	if got := l.Await(ctx, minProbeSize+1); got.Largest != 1420 {
 		t.Errorf("got %+v, want the full size", got)
 	}
 }

@@ -18,42 +18,41 @@ import (
 )
 
 const (
-	ipHeader    = 20
-	headers     = ipHeader + 8 // of IPv4 and UDP; the nonce follows them
-	smallest    = headers + 4
-	discardPort = 9
-	sizeStep    = 10
-	repeats     = 3 // packets get lost
+	ipHeader     = 20
+	ipUDPHeaders = ipHeader + 8 // of IPv4 and UDP; the nonce follows them
+	minProbeSize = ipUDPHeaders + 4
+	discardPort  = 9
+	sizeStep     = 10
+	probeRepeats = 3 // each datagram is repeated, because packets may be lost
 )
 
-// Send sends datagrams that begin with nonce to another host: some to the link's port, and small and
-// full ones through the link. With ladder it sends the sizes in between too. It returns the size of
-// the full ones.
+// Send sends probe datagrams that begin with nonce to another host: some directly to the link's UDP port, and small and
+// MTU-sized ones through the link. With ladder it also sends the sizes in between. It returns the link's MTU.
 func Send(from netip.Addr, peer names.Peer, port int, nonce uint32, ladder bool) (mtu int, err error) {
 	dev, err := findLink()
 	if dev == nil {
 		return 0, errors.Join(errors.New("this host has no link"), err)
 	}
 	mtu = dev.Attrs().MTU
-	sizes := []int{smallest, mtu}
+	sizes := []int{minProbeSize, mtu}
 	for size := (mtu - 1) / sizeStep * sizeStep; ladder && size >= topology.MinLinkMTU; size -= sizeStep {
 		sizes = append(sizes, size)
 	}
 	return mtu, errors.Join(
-		send(from, netip.AddrPortFrom(peer.Addr, uint16(port)), nonce, smallest),
-		send(netip.IPv4Unspecified(), netip.AddrPortFrom(peer.Gateway(), discardPort), nonce, sizes...))
+		sendDatagrams(from, netip.AddrPortFrom(peer.Addr, uint16(port)), nonce, minProbeSize),
+		sendDatagrams(netip.IPv4Unspecified(), netip.AddrPortFrom(peer.Gateway(), discardPort), nonce, sizes...))
 }
 
-func send(from netip.Addr, to netip.AddrPort, nonce uint32, sizes ...int) error {
+func sendDatagrams(from netip.Addr, to netip.AddrPort, nonce uint32, sizes ...int) error {
 	conn, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(netip.AddrPortFrom(from, 0)))
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	payload := binary.BigEndian.AppendUint32(make([]byte, 0, topology.MaxLinkMTU), nonce)
-	for range repeats {
+	for range probeRepeats {
 		for _, size := range sizes {
-			if _, err := conn.WriteToUDPAddrPort(payload[:min(size-headers, cap(payload))], to); err != nil {
+			if _, err := conn.WriteToUDPAddrPort(payload[:min(size-ipUDPHeaders, cap(payload))], to); err != nil {
 				return err
 			}
 		}
@@ -61,17 +60,18 @@ func send(from netip.Addr, to netip.AddrPort, nonce uint32, sizes ...int) error 
 	return nil
 }
 
-// Listener sees the datagrams of Send. It sees those to the port after the host's firewall, although
-// the kernel has that port. It sees those of the link before the firewall, which may well drop them.
+// Listener receives the probe datagrams of Send. It sees those to the link's UDP port after the host's firewall, by a raw
+// socket, because the kernel owns that port. It sees those that come through the link before the firewall, which may drop
+// them.
 type Listener struct {
 	Nonce   uint32
-	fds     []unix.PollFd // of the port, and of the link
+	fds     []unix.PollFd // sockets for the link's port and for the link itself
 	arrived Arrived
 }
 
 // Arrived describes the datagrams that a Listener has seen.
 type Arrived struct {
-	Port    bool // one to the link's port
+	Port    bool // a datagram has arrived at the link's UDP port
 	Largest int  // the size of the largest one through the link; 0: none
 }
 
@@ -81,9 +81,10 @@ func Listen() (_ *Listener, err error) {
 	if dev == nil {
 		return nil, errors.Join(errors.New("this host has no link"), err)
 	}
+
 	l := &Listener{Nonce: rand.Uint32()}
-	if err = l.open(unix.AF_INET, unix.SOCK_RAW, unix.IPPROTO_UDP); err == nil {
-		err = l.open(unix.AF_PACKET, unix.SOCK_DGRAM, 0)
+	if err = l.openSocket(unix.AF_INET, unix.SOCK_RAW, unix.IPPROTO_UDP); err == nil {
+		err = l.openSocket(unix.AF_PACKET, unix.SOCK_DGRAM, 0)
 	}
 	if err == nil {
 		ip := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, unix.ETH_P_IP))
@@ -93,38 +94,39 @@ func Listen() (_ *Listener, err error) {
 		l.Close()
 		return nil, fmt.Errorf("listen for a probe of %s: %w", netns.MeshLink, err)
 	}
-	l.read() // the packets that came before the filter
+	l.drainSockets() // discard packets that arrived before the filter was attached
 	return l, nil
 }
 
-// open adds a socket that gets only packets with the nonce.
-func (l *Listener) open(domain, kind, protocol int) error {
+// openSocket adds a socket that gets only packets with the nonce.
+func (l *Listener) openSocket(domain, kind, protocol int) error {
 	fd, err := unix.Socket(domain, kind|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, protocol)
 	if err != nil {
 		return err
 	}
 	l.fds = append(l.fds, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
-	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 1<<20) // room for a whole ladder
+	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 1<<20) // enough buffer for all sizes of a probe
 	filter := []unix.SockFilter{
-		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: headers},
+		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: ipUDPHeaders},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: l.Nonce, Jf: 1},
-		{Code: unix.BPF_RET | unix.BPF_K, K: smallest},
+		{Code: unix.BPF_RET | unix.BPF_K, K: minProbeSize},
 		{Code: unix.BPF_RET | unix.BPF_K},
 	}
 	return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]})
 }
 
-// Await returns as soon as a datagram of size full and one to the port have come, or when ctx ends.
+// Await waits until a datagram of size full has come through the link and one has reached the link's port, or until ctx
+// ends. It returns what has arrived.
 func (l *Listener) Await(ctx context.Context, full int) Arrived {
-	const recheck = 100 * time.Millisecond // of ctx
-	for l.read(); ctx.Err() == nil && (!l.arrived.Port || l.arrived.Largest < full); l.read() {
+	const recheck = 100 * time.Millisecond // how often ctx is checked
+	for l.drainSockets(); ctx.Err() == nil && (!l.arrived.Port || l.arrived.Largest < full); l.drainSockets() {
 		_, _ = unix.Poll(l.fds, int(recheck.Milliseconds()))
 	}
 	return l.arrived
 }
 
-func (l *Listener) read() {
-	var packet [smallest]byte
+func (l *Listener) drainSockets() {
+	var packet [minProbeSize]byte
 	for i, p := range l.fds {
 		for {
 			n, err := unix.Read(int(p.Fd), packet[:])
@@ -132,12 +134,12 @@ func (l *Listener) read() {
 				break
 			}
 			switch {
-			case n < smallest || binary.BigEndian.Uint32(packet[headers:]) != l.Nonce:
+			case n < minProbeSize || binary.BigEndian.Uint32(packet[ipUDPHeaders:]) != l.Nonce:
 			case i == 0:
 				// The link's own datagrams reach this socket too, if the firewall passes them.
 				l.arrived.Port = l.arrived.Port || binary.BigEndian.Uint16(packet[22:]) != discardPort
 			default:
-				// The length of UDP, not of IP: a sender that knows the MTU of the path splits the datagram.
+				// Use the UDP length, not the IP length: a sender that knows the path MTU fragments the datagram.
 				l.arrived.Largest = max(l.arrived.Largest, ipHeader+int(binary.BigEndian.Uint16(packet[ipHeader+4:])))
 			}
 		}

@@ -12,16 +12,17 @@ import (
 )
 
 const (
-	// routeProtocol marks the routes, as those of service addresses. Only those lead to lo.
+	// routeProtocol marks this package's routes. The routes of service addresses have the same mark, but only they lead to
+	// lo.
 	routeProtocol = 71
-	metricRange   = 1000 // the range may be as small as a block
-	loopback      = 1    // index of lo
+	metricRange   = 1000 // ranks the range's route behind a block's, which may have the same prefix
+	loopbackIndex = 1    // index of lo
 	gatewayLabel  = "lo:gln"
 )
 
 // listGateways returns the addresses that setGateway has added.
 func listGateways() (list []netlink.Addr, err error) {
-	all, err := netlink.AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopback}}, netlink.FAMILY_V4)
+	all, err := netlink.AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopbackIndex}}, netlink.FAMILY_V4)
 	if err := rtnl.Uninterrupted(err); err != nil {
 		return nil, fmt.Errorf("list addresses: %w", err)
 	}
@@ -33,7 +34,8 @@ func listGateways() (list []netlink.Addr, err error) {
 	return list, nil
 }
 
-// Gateways returns the gateway addresses of this host. Other hosts cannot count on them.
+// Gateways returns the gateway addresses that this host has for its copies. They are no use to other hosts as an address of
+// this host.
 func Gateways() (addrs []netip.Addr, err error) {
 	list, err := listGateways()
 	for _, a := range list {
@@ -42,11 +44,11 @@ func Gateways() (addrs []netip.Addr, err error) {
 	return addrs, err
 }
 
-// setGateway puts the gateway address on lo, which exists without a link or a copy, and removes
-// earlier ones. Its scope keeps the kernel from choosing it as a source for other networks.
+// setGateway puts the gateway address on lo, which exists even without a link or a copy, and removes earlier gateway
+// addresses. The address has host scope, so the kernel does not choose it as a source for other networks.
 func setGateway(addr netip.Addr) error {
 	have, err := listGateways()
-	lo, missing := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopback, Name: "lo"}}, addr.IsValid()
+	lo, missing := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopbackIndex, Name: "lo"}}, addr.IsValid()
 	for _, a := range have {
 		if rtnl.Addr(a.IP) == addr {
 			missing = false
@@ -69,16 +71,18 @@ func setRoutes(want []netlink.Route) error {
 	if err := rtnl.Uninterrupted(err); err != nil {
 		return fmt.Errorf("list routes: %w", err)
 	}
+
 	type key struct {
 		to     netip.Prefix
 		metric int
 	}
 	others := map[key]netlink.Route{}
 	for _, r := range have {
-		if r.LinkIndex != loopback {
+		if r.LinkIndex != loopbackIndex {
 			others[key{rtnl.Prefix(r.Dst), r.Priority}] = r
 		}
 	}
+
 	for _, r := range want {
 		k := key{rtnl.Prefix(r.Dst), r.Priority}
 		old, ok := others[k]
@@ -91,6 +95,7 @@ func setRoutes(want []netlink.Route) error {
 			return fmt.Errorf("add route %s: %w", r.Dst, err)
 		}
 	}
+
 	for _, r := range others {
 		if err := netlink.RouteDel(&r); err != nil && !errors.Is(err, unix.ESRCH) {
 			return fmt.Errorf("delete route %s: %w", r.Dst, err)

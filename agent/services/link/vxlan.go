@@ -24,13 +24,13 @@ func newVXLAN(attrs netlink.LinkAttrs, c Config) *netlink.Vxlan {
 	return v
 }
 
-// hardwareAddr follows from the block, so that hosts need not exchange or learn it.
+// hardwareAddr derives a host's VXLAN MAC address from its block, so that hosts need not exchange or learn it.
 func hardwareAddr(p names.Peer) net.HardwareAddr {
 	return append(net.HardwareAddr{2, 0}, p.Gateway().AsSlice()...)
 }
 
-// sameKind reports whether have can become want without being made anew.
-func sameKind(have, want netlink.Link) bool {
+// isReusable reports whether the existing device have can be reconfigured into want, without being recreated.
+func isReusable(have, want netlink.Link) bool {
 	h, ok := have.(*netlink.Vxlan)
 	if w, wanted := want.(*netlink.Vxlan); ok && wanted {
 		return h.VxlanId == w.VxlanId && h.Port == w.Port && h.SrcAddr.Equal(w.SrcAddr) && !h.Learning && bytes.Equal(h.HardwareAddr, w.HardwareAddr)
@@ -38,7 +38,8 @@ func sameKind(have, want netlink.Link) bool {
 	return have.Type() == want.Type()
 }
 
-// setVXLANPeers maps the gateway of each peer to its hardware address, and that to its host.
+// setVXLANPeers writes the neighbour entries (gateway IP to MAC) and forwarding entries (MAC to host address) of the other
+// hosts.
 func setVXLANPeers(dev netlink.Link, peers []names.Peer) error {
 	var neighbours, remotes []netlink.Neigh
 	for _, p := range peers {
@@ -50,12 +51,13 @@ func setVXLANPeers(dev netlink.Link, peers []names.Peer) error {
 	return errors.Join(setNeighbours(dev, unix.AF_BRIDGE, remotes), setNeighbours(dev, unix.AF_INET, neighbours))
 }
 
-// setNeighbours makes want the only permanent entries of a family.
+// setNeighbours makes want the device's only permanent neighbour entries of an address family.
 func setNeighbours(dev netlink.Link, family int, want []netlink.Neigh) error {
 	have, err := netlink.NeighList(dev.Attrs().Index, family)
 	if err := rtnl.Uninterrupted(err); err != nil {
 		return fmt.Errorf("list peers: %w", err)
 	}
+
 	key := func(n netlink.Neigh) string { return n.IP.String() + " " + n.HardwareAddr.String() }
 	missing := map[string]netlink.Neigh{}
 	for _, n := range want {
@@ -71,6 +73,7 @@ func setNeighbours(dev netlink.Link, family int, want []netlink.Neigh) error {
 			return fmt.Errorf("delete peer %s: %w", n.IP, err)
 		}
 	}
+
 	for _, n := range missing {
 		if err := netlink.NeighSet(&n); err != nil {
 			return fmt.Errorf("add peer %s: %w", n.IP, err)

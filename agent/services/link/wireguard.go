@@ -19,8 +19,7 @@ type Key [wgtypes.KeyLen]byte
 // Public returns the public key in base64.
 func (k Key) Public() string { return wgtypes.Key(k).PublicKey().String() }
 
-// HasWireGuard reports whether the kernel has WireGuard. The question makes the kernel load the
-// module, for which the caller needs no right of its own.
+// HasWireGuard reports whether the kernel has WireGuard. The check makes the kernel load the module, and needs no privilege.
 func HasWireGuard() bool {
 	_, err := netlink.GenlFamilyGet("wireguard")
 	return err == nil
@@ -44,15 +43,16 @@ func setWireGuard(c Config) error {
 	return client.ConfigureDevice(netns.MeshLink, change)
 }
 
-// wireGuardChange returns the difference between dev and c. Peers that stay keep their sessions.
+// wireGuardChange returns the changes that make dev match c. Unchanged peers are left out, so they keep their sessions.
 func wireGuardChange(dev *wgtypes.Device, c Config) (change wgtypes.Config) {
-	// The key that the other hosts know stays until they learn the new one.
+	// Keep the old key, which the other hosts know, until the names table has the new one.
 	if have := dev.PublicKey.String(); have != c.Key.Public() && have != c.self().Key {
 		change.PrivateKey = new(wgtypes.Key(c.Key))
 	}
 	if dev.ListenPort != c.Network.Port {
 		change.ListenPort = &c.Network.Port
 	}
+
 	others := map[wgtypes.Key]wgtypes.Peer{}
 	for _, p := range dev.Peers {
 		others[p.PublicKey] = p
@@ -69,6 +69,7 @@ func wireGuardChange(dev *wgtypes.Device, c Config) (change wgtypes.Config) {
 			change.Peers = append(change.Peers, wgtypes.PeerConfig{PublicKey: key, Endpoint: endpoint, ReplaceAllowedIPs: true, AllowedIPs: []net.IPNet{*rtnl.IPNet(p.Block)}})
 		}
 	}
+
 	for key := range others {
 		change.Peers = append(change.Peers, wgtypes.PeerConfig{PublicKey: key, Remove: true})
 	}

@@ -20,17 +20,18 @@ import (
 )
 
 const (
-	// ttlBare is long, so that nginx keeps a bare name while no agent runs.
-	ttlBare = 600
+	// ttlShortName is the TTL, in seconds, of short names such as "db". It is long, so that nginx keeps such a name while no
+	// agent runs.
+	ttlShortName = 600
 
-	// Bounds of the queries that wait, and likewise of the TCP connections.
+	// Limits on pending queries, per copy and in total. The same limits apply to TCP connections.
 	maxPerCopy = 128
-	maxInAll   = 1024
+	maxTotal   = 1024
 )
 
 // CopyConfig configures a CopyServer. Every field is required.
 type CopyConfig struct {
-	Addr  netip.AddrPort // the host need not have it yet
+	Addr  netip.AddrPort // address to listen on; the host need not have it yet
 	Block netip.Prefix   // holds the addresses of this host's copies
 	// AppAt returns the app of the copy that has an address, and whether that is a one-off command. It
 	// may wait until ctx ends.
@@ -40,16 +41,15 @@ type CopyConfig struct {
 	Upstream *Upstream
 }
 
-// CopyServer is the DNS server of this host's copies with a network of their own. It answers bare
-// names and the mesh's zone, and passes other queries to the host's resolver. It is safe for
-// concurrent use.
+// CopyServer is the DNS server for this host's copies with a network of their own. It answers short names such as "db" and
+// names in the mesh's zone, and forwards other queries to the host's resolver. It is safe for concurrent use.
 type CopyServer struct {
 	cfg     CopyConfig
 	names   atomic.Pointer[copyNames]
 	udp     net.PacketConn
-	queries quota
+	queries copyQuota
 	stop    context.CancelFunc
-	sockets sockets
+	sockets dnsServers
 }
 
 type copyNames struct {
@@ -59,18 +59,19 @@ type copyNames struct {
 
 // ListenForCopies starts a server. The caller must call Close.
 func ListenForCopies(ctx context.Context, cfg CopyConfig, zone Zone, sets Sets) (*CopyServer, error) {
-	free := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (err error) {
+	freeBind := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (err error) {
 		failed := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_FREEBIND, 1) })
 		return errors.Join(failed, err)
 	}}
-	tcp, err := free.Listen(ctx, "tcp4", cfg.Addr.String())
+	tcp, err := freeBind.Listen(ctx, "tcp4", cfg.Addr.String())
 	if err != nil {
 		return nil, fmt.Errorf("serve DNS: %w", err)
 	}
-	udp, err := free.ListenPacket(ctx, "udp4", cfg.Addr.String())
+	udp, err := freeBind.ListenPacket(ctx, "udp4", cfg.Addr.String())
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("serve DNS: %w", err), tcp.Close())
 	}
+
 	s := &CopyServer{cfg: cfg, udp: udp}
 	s.Set(zone, sets)
 	ctx, s.stop = context.WithCancel(context.WithoutCancel(ctx))
@@ -83,7 +84,8 @@ func ListenForCopies(ctx context.Context, cfg CopyConfig, zone Zone, sets Sets) 
 // Set replaces the names.
 func (s *CopyServer) Set(zone Zone, sets Sets) { s.names.Store(&copyNames{zone, sets}) }
 
-// Signal sends a datagram from the server's UDP socket to itself, for a rule of the kernel to see.
+// Signal sends a datagram from the server's UDP socket to itself. An nftables rule takes it as a heartbeat; see
+// kernel.DNSAlive.
 func (s *CopyServer) Signal(payload []byte) {
 	_, _ = s.udp.WriteTo(payload, s.udp.LocalAddr()) // fails when the rule drops it
 }
@@ -96,7 +98,7 @@ func (s *CopyServer) Close() {
 
 func (s *CopyServer) serve(ctx context.Context, w dns.ResponseWriter, query *dns.Msg) {
 	from := sourceOf(w.RemoteAddr())
-	if !s.cfg.Block.Contains(from) || !s.queries.take(from) {
+	if !s.cfg.Block.Contains(from) || !s.queries.tryAcquire(from) {
 		reply(w, query, new(dns.Msg).SetRcode(query, dns.RcodeRefused))
 		return
 	}
@@ -106,10 +108,11 @@ func (s *CopyServer) serve(ctx context.Context, w dns.ResponseWriter, query *dns
 		reply(w, query, new(dns.Msg).SetRcode(query, dns.RcodeRefused))
 		return
 	}
+
 	known := s.names.Load()
 	m := known.answerCopy(app, client, from, query)
 	if m.Rcode == dns.RcodeRefused { // a name of another zone
-		if m = s.passOn(ctx, known.sets.apps[app], from, w.RemoteAddr().Network(), query); m == nil {
+		if m = s.forwardQuery(ctx, known.sets.apps[app], from, w.RemoteAddr().Network(), query); m == nil {
 			m = new(dns.Msg).SetRcode(query, dns.RcodeServerFailure)
 		}
 	}
@@ -117,30 +120,31 @@ func (s *CopyServer) serve(ctx context.Context, w dns.ResponseWriter, query *dns
 	reply(w, query, m)
 }
 
-// passOn asks the name servers of a copy. The result is nil if none has answered.
-func (s *CopyServer) passOn(ctx context.Context, asker member, from netip.Addr, network string, query *dns.Msg) *dns.Msg {
-	if servers := asker.servers(); len(servers) > 0 {
-		return ask(ctx, servers, query, func(ctx context.Context, to string) (net.Conn, error) { return s.cfg.DialFrom(ctx, from, network, to) })
+// forwardQuery sends a query to the name servers that the asking app has declared, or else to the host's. It returns nil if
+// none has answered.
+func (s *CopyServer) forwardQuery(ctx context.Context, asker appEntry, from netip.Addr, network string, query *dns.Msg) *dns.Msg {
+	if servers := asker.declaredServers(); len(servers) > 0 {
+		return queryServers(ctx, servers, query, func(ctx context.Context, to string) (net.Conn, error) { return s.cfg.DialFrom(ctx, from, network, to) })
 	}
 	if intent.Internal(asker.Networks) { // after a failure, musl would not try the name without its search domain
 		return new(dns.Msg).SetRcode(query, dns.RcodeNameError)
 	}
 	servers, _ := s.cfg.Upstream.current()
-	return ask(ctx, servers, query, func(ctx context.Context, to string) (net.Conn, error) {
+	return queryServers(ctx, servers, query, func(ctx context.Context, to string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, network, to)
 	})
 }
 
-// answerCopy is Zone.Answer with the bare names of an app's networks, and the reverse names of copies.
+// answerCopy is like Zone.Answer, but also resolves the short names in an app's networks, and the reverse names of copies.
 func (n *copyNames) answerCopy(app string, client bool, from netip.Addr, query *dns.Msg) *dns.Msg {
 	return n.answer(query, func(name string) (apex string, records []dns.RR, exists bool) {
-		if b, ok := n.sets.find(app, strings.TrimSuffix(name, ".")); ok {
-			return name, []dns.RR{address(cmp.Or(n.sets.addrOf(app, client, b), from), ttlBare)}, true
+		if b, ok := n.sets.resolveShortName(app, strings.TrimSuffix(name, ".")); ok {
+			return name, []dns.RR{addressRecord(cmp.Or(n.sets.addrOf(app, client, b), from), ttlShortName)}, true
 		}
 		if addr, ok := n.sets.findPeer(app, strings.TrimSuffix(name, ".")); ok {
-			return name, []dns.RR{address(addr, ttlBare)}, true
+			return name, []dns.RR{addressRecord(addr, ttlShortName)}, true
 		}
-		if addr := reversed(name); n.ofCopy(addr) { // databases look up their clients, and no other server knows these
+		if addr := parseReverseName(name); n.isCopyAddr(addr) { // databases look up their clients, and no other server knows these
 			records = n.reverseOfCopy(addr)
 			return name[strings.Index(name, ".")+1:], records, records != nil
 		}
@@ -148,8 +152,8 @@ func (n *copyNames) answerCopy(app string, client bool, from netip.Addr, query *
 	})
 }
 
-// reversed returns the IPv4 address of a reverse name. It is not valid for another name.
-func reversed(name string) netip.Addr {
+// parseReverseName returns the IPv4 address of an in-addr.arpa name, or the zero Addr for any other name.
+func parseReverseName(name string) netip.Addr {
 	text, ok := strings.CutSuffix(name, ".in-addr.arpa.")
 	addr, err := netip.ParseAddr(text)
 	if !ok || err != nil || !addr.Is4() {
@@ -165,7 +169,7 @@ func (z Zone) reverseOfCopy(addr netip.Addr) []dns.RR {
 		for _, p := range s.Ports {
 			for _, b := range p.Backends {
 				if b.Addr.Addr() == addr {
-					return []dns.RR{&dns.PTR{Hdr: header(dns.TypePTR, ttlMoving), Ptr: z.target(s.App, b)}}
+					return []dns.RR{&dns.PTR{Hdr: recordHeader(dns.TypePTR, ttlVolatile), Ptr: z.targetName(s.App, b)}}
 				}
 			}
 		}
@@ -180,39 +184,40 @@ func sourceOf(addr net.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// quota counts what each copy holds, so that one cannot keep the others from the server.
-type quota struct {
-	mu   sync.Mutex
-	held map[netip.Addr]int
-	all  int
+// copyQuota limits the queries or connections that each copy has open, so that one copy cannot lock the others out of the
+// DNS server.
+type copyQuota struct {
+	mu    sync.Mutex
+	held  map[netip.Addr]int
+	total int
 }
 
-func (q *quota) take(by netip.Addr) bool {
+func (q *copyQuota) tryAcquire(by netip.Addr) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.held[by] >= maxPerCopy || q.all >= maxInAll && q.held[by] > 0 {
+	if q.held[by] >= maxPerCopy || q.total >= maxTotal && q.held[by] > 0 {
 		return false
 	}
 	if q.held == nil {
 		q.held = map[netip.Addr]int{}
 	}
 	q.held[by]++
-	q.all++
+	q.total++
 	return true
 }
 
-func (q *quota) release(by netip.Addr) {
+func (q *copyQuota) release(by netip.Addr) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.held[by]--
-	q.all--
+	q.total--
 }
 
-// copyListener accepts only connections from the block, within the quota.
+// copyListener accepts only TCP connections from this host's copies, within their quota.
 type copyListener struct {
 	net.Listener
 	block netip.Prefix
-	conns quota
+	conns copyQuota
 }
 
 func (l *copyListener) Accept() (net.Conn, error) {
@@ -221,7 +226,7 @@ func (l *copyListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if from := sourceOf(conn.RemoteAddr()); l.block.Contains(from) && l.conns.take(from) {
+		if from := sourceOf(conn.RemoteAddr()); l.block.Contains(from) && l.conns.tryAcquire(from) {
 			return &countedConn{conn, sync.OnceFunc(func() { l.conns.release(from) })}, nil
 		}
 		conn.Close()

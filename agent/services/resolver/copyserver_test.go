@@ -95,21 +95,21 @@ func mockServer(t *testing.T, network string, h dns.HandlerFunc) netip.AddrPort 
 	if udpErr != nil || tcpErr != nil {
 		t.Fatal(udpErr, tcpErr)
 	}
-	s := &sockets{}
+	s := &dnsServers{}
 	s.serve(udp, tcp, h)
 	t.Cleanup(s.Close)
 	return netip.MustParseAddrPort(map[string]net.Addr{"udp": udp.LocalAddr(), "tcp": tcp.Addr()}[network].String())
 }
 
-func TestPassesOtherNamesOn(t *testing.T) {
+func TestForeignNamesAreForwarded(t *testing.T) {
 	for _, network := range []string{"udp", "tcp"} {
-		upstream := &Upstream{read: time.Now().Add(time.Hour), servers: []netip.AddrPort{
+		upstream := &Upstream{readAt: time.Now().Add(time.Hour), servers: []netip.AddrPort{
 			mockServer(t, network, func(dns.ResponseWriter, *dns.Msg) {}),
 			mockServer(t, network, func(w dns.ResponseWriter, q *dns.Msg) { reply(w, q, new(dns.Msg).SetRcode(q, dns.RcodeServerFailure)) }),
 			mockServer(t, network, func(w dns.ResponseWriter, q *dns.Msg) {
 				m := new(dns.Msg).SetReply(q)
 				for i := range 100 {
-					rr := address(netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}), 1)
+					rr := addressRecord(netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}), 1)
 					rr.Header().Name = q.Question[0].Name
 					m.Answer = append(m.Answer, rr)
 				}
@@ -152,21 +152,21 @@ func TestPassesOtherNamesOn(t *testing.T) {
 }
 
 func TestOneCopyCannotTakeAllQueries(t *testing.T) {
-	var q quota
+	var q copyQuota
 	by := netip.MustParseAddr("10.198.1.2")
-	for range maxInAll / maxPerCopy {
+	for range maxTotal / maxPerCopy {
 		for range maxPerCopy {
-			q.take(by)
+			q.tryAcquire(by)
 		}
-		if q.take(by) {
+		if q.tryAcquire(by) {
 			t.Fatal("a copy exceeds its quota")
 		}
 		by = by.Next()
 	}
-	if !q.take(by) || q.take(by) {
+	if !q.tryAcquire(by) || q.tryAcquire(by) {
 		t.Error("on a full server, a further copy must get exactly one query")
 	}
-	if q.release(by); !q.take(by) {
+	if q.release(by); !q.tryAcquire(by) {
 		t.Error("a released query still counts")
 	}
 }
@@ -183,7 +183,7 @@ func TestFallbackLiesBehindAStub(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if got := (&Upstream{path: dir + "/etc", behind: []string{dir + "/none", dir + "/run"}}).Fallback(); got.String() != want {
+		if got := (&Upstream{path: dir + "/etc", stubUpstreamFiles: []string{dir + "/none", dir + "/run"}}).Fallback(); got.String() != want {
 			t.Errorf("%q: got %s, want %s", text, got, want)
 		}
 	}

@@ -13,10 +13,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// The lines around the block in a hosts file.
+// The marker lines around the agent's block in a hosts file.
 const (
 	blockBegin = "# BEGIN ganglion"
 	blockEnd   = "# END ganglion"
@@ -35,9 +35,9 @@ func (z Zone) HostsBlock() []byte {
 	return append(block, blockEnd+"\n"...)
 }
 
-// withBlock returns a hosts file with block in place of its former block, or at its end. All
-// other lines stay byte for byte. That includes lines that a person has put into the block, and
-// those after a block whose end was deleted.
+// withBlock returns the hosts file with block in place of the agent's former block, or appended at the end. All other lines
+// stay byte for byte, including lines that a person has put into the block, and lines after a block whose end marker was
+// deleted.
 func withBlock(file, block []byte) []byte {
 	out := make([]byte, 0, len(file)+len(block))
 	inside := false
@@ -47,7 +47,7 @@ func withBlock(file, block []byte) []byte {
 			out, block, inside = append(out, block...), nil, true
 		case string(text) == blockEnd:
 			inside = false
-		case !inside || !isEntry(text):
+		case !inside || !isGeneratedEntry(text):
 			out = append(out, line...)
 		}
 	}
@@ -57,8 +57,8 @@ func withBlock(file, block []byte) []byte {
 	return append(out, block...)
 }
 
-// isEntry reports whether a line has the form of the lines in a block.
-func isEntry(line []byte) bool {
+// isGeneratedEntry reports whether a hosts file line looks like one that HostsBlock writes.
+func isGeneratedEntry(line []byte) bool {
 	fields := bytes.Fields(line)
 	if len(fields) != 2 || !bytes.HasSuffix(fields[1], []byte(".internal")) {
 		return false
@@ -67,12 +67,12 @@ func isEntry(line []byte) bool {
 	return len(labels) == 3 || len(labels) == 5 && string(labels[1]) == labelCopies
 }
 
-// HostsFile keeps the block in one hosts file. It is for one goroutine.
+// HostsFile maintains the agent's block of entries in one hosts file. It is not safe for concurrent use.
 type HostsFile struct {
 	Path string
 
 	block []byte      // as last written
-	seen  fs.FileInfo // of the file that had it; nil: unknown
+	seen  fs.FileInfo // the file's state when it was last seen to hold block; nil if unknown
 }
 
 // Set makes the file hold block; an empty block removes it. It reads the file only if the block
@@ -83,6 +83,7 @@ func (h *HostsFile) Set(block []byte) error {
 		os.SameFile(info, h.seen) && info.ModTime().Equal(h.seen.ModTime()) && info.Size() == h.seen.Size() {
 		return nil
 	}
+
 	h.seen = nil
 	old, err := os.ReadFile(h.Path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -93,8 +94,9 @@ func (h *HostsFile) Set(block []byte) error {
 			err = os.Chmod(h.Path, 0o644) // in spite of the agent's umask
 		}
 	}
+
 	if next := withBlock(old, block); err == nil && !bytes.Equal(next, old) {
-		info, err = nil, rewrite(h.Path, old, next)
+		info, err = nil, rewriteFile(h.Path, old, next)
 	}
 	if err != nil {
 		return fmt.Errorf("write names to /etc/hosts: %w", err)
@@ -103,20 +105,20 @@ func (h *HostsFile) Set(block []byte) error {
 	return nil
 }
 
-// rewrite replaces a file atomically. A link, or a file that is mounted as in a container, can
-// only be changed in place.
-func rewrite(path string, old, next []byte) error {
+// rewriteFile replaces a file's content, atomically if possible. A symlink, or a bind-mounted file as in a container, is
+// changed in place.
+func rewriteFile(path string, old, next []byte) error {
 	info, err := os.Lstat(path)
 	if err != nil {
 		return err
 	}
-	if info.Mode().IsRegular() && replace(path, info, old, next) == nil {
+	if info.Mode().IsRegular() && replaceByRename(path, info, old, next) == nil {
 		return nil
 	}
 	if err := checkUntouched(path, old); err != nil {
 		return err
 	}
-	return overwrite(path, old, next)
+	return overwriteInPlace(path, old, next)
 }
 
 var errBeingWritten = errors.New("another program is writing the file")
@@ -129,7 +131,7 @@ func checkUntouched(path string, old []byte) error {
 		return err
 	}
 	defer f.Close()
-	if _, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK); errors.Is(err, unix.EAGAIN) && recentlyWritten(f) {
+	if _, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK); errors.Is(err, unix.EAGAIN) && wasRecentlyWritten(f) {
 		return errBeingWritten
 	}
 	defer unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK) //nolint:errcheck // a fork may share the descriptor, so closing is not enough
@@ -140,15 +142,16 @@ func checkUntouched(path string, old []byte) error {
 	return err
 }
 
-// recentlyWritten bounds the wait for a writer. NFS refuses all leases.
-func recentlyWritten(f *os.File) bool {
+// wasRecentlyWritten reports whether f was modified within the last 10 s. Only then does a refused lease mean that a writer
+// is active, because NFS refuses all leases.
+func wasRecentlyWritten(f *os.File) bool {
 	info, err := f.Stat()
 	return err == nil && time.Since(info.ModTime()).Abs() < 10*time.Second
 }
 
-// replace renames a new file over path. The new file has the owner, mode and SELinux label of
+// replaceByRename renames a new file over path. The new file has the owner, mode and SELinux label of
 // the old one.
-func replace(path string, info fs.FileInfo, old, content []byte) error {
+func replaceByRename(path string, info fs.FileInfo, old, content []byte) error {
 	temp := filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".ganglion")
 	_ = os.Remove(temp)
 	f, err := os.OpenFile(temp, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
@@ -156,6 +159,7 @@ func replace(path string, info fs.FileInfo, old, content []byte) error {
 		return err
 	}
 	defer os.Remove(temp) //nolint:errcheck // gone after the rename
+
 	label := make([]byte, 256)
 	if n, err := unix.Getxattr(path, "security.selinux", label); err == nil {
 		_ = unix.Setxattr(temp, "security.selinux", label[:n], 0)
@@ -165,16 +169,17 @@ func replace(path string, info fs.FileInfo, old, content []byte) error {
 	if err := errors.Join(err, f.Chown(int(owner.Uid), int(owner.Gid)), f.Chmod(info.Mode().Perm()), f.Sync(), f.Close(), checkUntouched(path, old)); err != nil {
 		return err
 	}
+
 	if err := os.Rename(temp, path); err != nil {
 		return err
 	}
-	_ = durable.SyncDir(filepath.Dir(path)) // either content is whole
+	_ = durable.SyncDir(filepath.Dir(path)) // after a crash the file has the old or the new content, both complete
 	return nil
 }
 
-// overwrite changes a file in place, from the first byte that differs. It first takes the room
-// that it needs, so a full disk leaves the file as it was.
-func overwrite(path string, old, next []byte) error {
+// overwriteInPlace changes a file in place, from the first byte that differs. It first extends the file to its new size, so
+// a full disk leaves the file as it was.
+func overwriteInPlace(path string, old, next []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err

@@ -8,19 +8,19 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/inotify"
+	"github.com/ganglion-mesh/ganglion/internal/lib/inotify"
 )
 
-// writerRest lets a script finish that writes a hosts file line by line. A rewrite between two of
-// its writes could lose a line.
-const writerRest = 200 * time.Millisecond
+// writeSettleDelay is the wait after a change of the hosts file, so that a script that writes it line by line can finish. A
+// rewrite between two of its writes could lose a line.
+const writeSettleDelay = 200 * time.Millisecond
 
-// WatchFile calls changed once it watches, and then whenever a file has been written, replaced or
+// WatchFile calls changed once the watch is set up, and then whenever the file at path has been written, replaced or
 // removed, until ctx ends.
 func WatchFile(ctx context.Context, path string, changed func()) error {
-	rest := time.AfterFunc(time.Hour, changed)
-	rest.Stop()
-	defer rest.Stop()
+	settle := time.AfterFunc(time.Hour, changed)
+	settle.Stop()
+	defer settle.Stop()
 	var dir int32
 	return inotify.Follow(ctx, func(w *inotify.Watcher, events []inotify.Event) (err error) {
 		if events == nil {
@@ -29,9 +29,9 @@ func WatchFile(ctx context.Context, path string, changed func()) error {
 			}
 		}
 		if events == nil || slices.ContainsFunc(events, func(e inotify.Event) bool { return e.Watch != dir || e.Name == filepath.Base(path) }) {
-			rest.Reset(writerRest)
+			settle.Reset(writeSettleDelay)
 		}
-		_, _ = w.Add(path, unix.IN_CLOSE_WRITE) // it may be a link or a mount; the directory reports a missing file's return
+		_, _ = w.Add(path, unix.IN_CLOSE_WRITE) // watch the file too, as it may be a symlink or a mount; if it is missing, the directory reports its return
 		return nil
 	})
 }

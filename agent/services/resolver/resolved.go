@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// LinkName is the interface to which systemd-resolved ties the zone. It carries no traffic. A
-// global DNS server would get every query of the host, and resolved accepts none for lo.
+// LinkName is the dummy interface to which systemd-resolved ties the mesh's zone. It carries no traffic. It is needed
+// because a global DNS server would get every query of the host, and resolved accepts no server for lo.
 const LinkName = "ganglion0"
 
 const (
@@ -28,13 +28,13 @@ const (
 	maxDomains      = 32 // of one link, in older releases of resolved
 )
 
-// Resolved makes systemd-resolved send the queries for a zone to Addr, and no others. It is for
-// one goroutine.
+// Resolved configures systemd-resolved to send the queries for the mesh's zone, and no others, to Addr. It is not safe for
+// concurrent use.
 type Resolved struct {
 	domains []string   // as last set
 	addr    netip.Addr // of the link
-	started time.Time  // of the resolved that was last seen
-	link    int        // index; 0: resolved serves another network namespace
+	started time.Time  // start time of the resolved process that was last configured
+	link    int        // interface index; 0 if resolved serves another network namespace
 }
 
 // Set routes the zone and its reverse zones to Addr, and reports whether resolved runs. The
@@ -45,14 +45,16 @@ func (r *Resolved) Set(ctx context.Context, zone Zone, spare netip.Addr) (runs b
 	if err != nil {
 		return false, nil //nolint:nilerr // the host has no resolved
 	}
+
 	domains := append([]string{zone.Name}, zone.ReverseZones()...)
 	domains = domains[:min(len(domains), maxDomains)]
 	if socket.ModTime().Equal(r.started) && spare == r.addr && slices.Equal(domains, r.domains) && (r.link == 0 || r.link == linkIndex()) {
 		return r.link != 0, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, resolvedTimeout)
 	defer cancel()
-	link, err := configure(ctx, domains, spare)
+	link, err := configureResolved(ctx, domains, spare)
 	if errors.Is(err, errNoResolved) {
 		return false, nil
 	}
@@ -84,8 +86,9 @@ func linkIndex() int {
 // errNoResolved means that resolved has stopped, or is still starting.
 var errNoResolved = errors.New("systemd-resolved does not run")
 
-// configure returns the index of the link, or 0 if resolved serves another network namespace.
-func configure(ctx context.Context, domains []string, addr netip.Addr) (int, error) {
+// configureResolved tells systemd-resolved over D-Bus to route domains to Addr. It returns the index of the interface
+// LinkName, or 0 if resolved serves another network namespace.
+func configureResolved(ctx context.Context, domains []string, addr netip.Addr) (int, error) {
 	bus, err := dbus.ConnectSystemBus(dbus.WithContext(ctx))
 	if err != nil {
 		return 0, err
@@ -95,9 +98,10 @@ func configure(ctx context.Context, domains []string, addr netip.Addr) (int, err
 	if bus.BusObject().CallWithContext(ctx, "org.freedesktop.DBus.GetConnectionUnixProcessID", 0, resolvedName).Store(&pid) != nil {
 		return 0, errNoResolved
 	}
-	if !sharesNetwork(pid) { // the index of the link would name another interface there
+	if !isInOwnNetNamespace(pid) { // the index of the link would name another interface there
 		return 0, nil
 	}
+
 	link, err := addLink(addr)
 	if err != nil {
 		return 0, fmt.Errorf("add interface %s: %w", LinkName, err)
@@ -116,6 +120,7 @@ func configure(ctx context.Context, domains []string, addr netip.Addr) (int, err
 	for _, name := range domains {
 		routed = append(routed, domain{name, true})
 	}
+
 	at := netip.MustParseAddrPort(Addr)
 	for _, call := range []struct {
 		method string
@@ -131,15 +136,15 @@ func configure(ctx context.Context, domains []string, addr netip.Addr) (int, err
 	return link, nil
 }
 
-// sharesNetwork reports whether a process runs in this network namespace.
-func sharesNetwork(pid uint32) bool {
+// isInOwnNetNamespace reports whether a process runs in this network namespace.
+func isInOwnNetNamespace(pid uint32) bool {
 	own, ownErr := os.Stat("/proc/self/ns/net")
 	other, otherErr := os.Stat(fmt.Sprintf("/proc/%d/ns/net", pid))
 	return ownErr == nil && otherErr == nil && os.SameFile(own, other)
 }
 
-// addLink makes the link with addr as its only IPv4 address. A kernel without dummy links may
-// have ifb, which serves as well.
+// addLink creates the interface LinkName with addr as its only IPv4 address. If the kernel has no dummy interfaces, it uses
+// an ifb interface instead.
 func addLink(addr netip.Addr) (int, error) {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name = LinkName
@@ -152,6 +157,7 @@ func addLink(addr netip.Addr) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	wanted := &netlink.Addr{IPNet: &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(32, 32)}}
 	old, _ := netlink.AddrList(link, netlink.FAMILY_V4)
 	errs := []error{netlink.LinkSetUp(link), netlink.AddrReplace(link, wanted)}

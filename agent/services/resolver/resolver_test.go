@@ -47,7 +47,7 @@ func summary(m *dns.Msg) string {
 	return out
 }
 
-func TestAnswers(t *testing.T) {
+func TestZoneAnswersQueries(t *testing.T) {
 	for question, want := range map[string]string{
 		"A web.main.internal.":                  "NOERROR 198.19.0.1",
 		"A wEb.MAIN.internal.":                  "NOERROR 198.19.0.1",

@@ -10,18 +10,18 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Addr is where the DNS server of an agent listens. On port 53 it would keep dnsmasq, or an app
-// with that static port, from listening on all addresses.
+// Addr is where the agent's DNS server listens. It avoids port 53, where it would keep dnsmasq, or an app with that static
+// port, from listening on all addresses.
 const Addr = "127.0.0.77:7953"
 
 // Server answers for one zone over UDP and TCP. It is safe for concurrent use.
 type Server struct {
 	zone atomic.Pointer[Zone]
-	sockets
+	dnsServers
 }
 
-// sockets serves DNS over UDP and TCP.
-type sockets struct {
+// dnsServers serves DNS over UDP and TCP.
+type dnsServers struct {
 	servers []*dns.Server
 	serving sync.WaitGroup
 }
@@ -42,7 +42,7 @@ func Listen(addr string, zone Zone) (*Server, error) {
 	return s, nil
 }
 
-func (s *sockets) serve(udp net.PacketConn, tcp net.Listener, h dns.Handler) {
+func (s *dnsServers) serve(udp net.PacketConn, tcp net.Listener, h dns.Handler) {
 	s.servers = []*dns.Server{{PacketConn: udp, Handler: h, UDPSize: udpSize}, {Listener: tcp, Handler: h}}
 	for _, server := range s.servers {
 		started := make(chan struct{})
@@ -59,7 +59,7 @@ func (s *sockets) serve(udp net.PacketConn, tcp net.Listener, h dns.Handler) {
 func (s *Server) Set(zone Zone) { s.zone.Store(&zone) }
 
 // Close stops the server and waits for it.
-func (s *sockets) Close() {
+func (s *dnsServers) Close() {
 	for _, server := range s.servers {
 		_ = server.Shutdown()
 	}
@@ -71,7 +71,7 @@ func (s *Server) ServeDNS(w dns.ResponseWriter, query *dns.Msg) {
 	reply(w, query, s.zone.Load().Answer(query))
 }
 
-// reply sends m, cut to the size that the asker takes.
+// reply sends m, truncated to the size that the client accepts.
 func reply(w dns.ResponseWriter, query, m *dns.Msg) {
 	size := dns.MaxMsgSize
 	if _, udp := w.RemoteAddr().(*net.UDPAddr); udp {

@@ -11,51 +11,50 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Sets holds the names by which the apps of each network find each other. It is not modified once it
-// is made. The zero Sets is empty.
+// Sets holds the DNS names by which the apps in each app network find each other. It is immutable. The zero Sets is empty.
 type Sets struct {
 	zone    string
 	gateway netip.Addr
-	apps    map[string]member
-	bare    map[names.NetworkID]map[string][]bearer // by the name in lower case
+	apps    map[string]appEntry
+	owners  map[names.NetworkID]map[string][]nameOwner // candidates for each lower-case short name, per network
 }
 
-type member struct {
+type appEntry struct {
 	names.Reach
-	addr  netip.Addr         // not valid: the app has no service address
-	peers map[int]netip.Addr // of its copies, by number
+	addr  netip.Addr         // service address; invalid if the app has none
+	peers map[int]netip.Addr // fixed addresses of its copies (peers = true), by copy number
 }
 
-// bearer is an app that has a bare name.
-type bearer struct {
+// nameOwner is an app that answers to a short name such as "db".
+type nameOwner struct {
 	app, name string // name is spelled as it was declared
-	rank      int    // of the kind of name; the lowest wins
+	rank      int    // 0 for a Compose service name, 1 for an app name, 2 for an alias; the lowest wins
 }
 
-// bareNames returns the names of an app in one of its networks, the strongest first.
-func bareNames(app string, r names.Reach, network string) []bearer {
-	list := []bearer{{app, cmp.Or(r.Service, app), 0}, {app, app, 1}}
+// shortNames returns the short names of an app in one of its networks, in the order of precedence.
+func shortNames(app string, r names.Reach, network string) []nameOwner {
+	list := []nameOwner{{app, cmp.Or(r.Service, app), 0}, {app, app, 1}}
 	for _, alias := range r.Networks[network].Aliases {
-		list = append(list, bearer{app, alias, 2})
+		list = append(list, nameOwner{app, alias, 2})
 	}
 	return list
 }
 
-// NewSets returns the names of a table, with the addresses of its view.
+// NewSets builds the names from a names table, with the addresses from the table's view v.
 func NewSets(zone string, t names.Table, v names.View) Sets {
-	s := Sets{zone: zone, gateway: v.Self.Gateway(), apps: make(map[string]member, len(t.Apps)), bare: map[names.NetworkID]map[string][]bearer{}}
+	s := Sets{zone: zone, gateway: v.Self.Gateway(), apps: make(map[string]appEntry, len(t.Apps)), owners: map[names.NetworkID]map[string][]nameOwner{}}
 	for app, a := range t.Apps {
 		service, served := v.Service(app)
-		if s.apps[app] = (member{a.Reach, service.Addr, maps.Collect(v.Peers(app))}); !served || service.IsPeer() {
+		if s.apps[app] = (appEntry{a.Reach, service.Addr, maps.Collect(v.Peers(app))}); !served || service.IsPeer() {
 			continue
 		}
 		for _, id := range a.Joined() {
-			if s.bare[id] == nil {
-				s.bare[id] = map[string][]bearer{}
+			if s.owners[id] == nil {
+				s.owners[id] = map[string][]nameOwner{}
 			}
-			for _, b := range bareNames(app, a.Reach, id.Name) {
+			for _, b := range shortNames(app, a.Reach, id.Name) {
 				if name := strings.ToLower(b.name); name != "localhost" && !strings.HasSuffix("."+name, "."+zone) {
-					s.bare[id][name] = append(s.bare[id][name], b)
+					s.owners[id][name] = append(s.owners[id][name], b)
 				}
 			}
 		}
@@ -65,23 +64,24 @@ func NewSets(zone string, t names.Table, v names.View) Sets {
 
 // Equal reports whether s and o give the same names.
 func (s Sets) Equal(o Sets) bool {
-	return s.gateway == o.gateway && maps.EqualFunc(s.apps, o.apps, func(a, b member) bool {
+	return s.gateway == o.gateway && maps.EqualFunc(s.apps, o.apps, func(a, b appEntry) bool {
 		return a.addr == b.addr && maps.Equal(a.peers, b.peers) && a.Equal(b.Reach)
 	})
 }
 
-// find returns the app that a bare name in lower case stands for in the copies of an app. Among
-// several, an app of the asker's set wins, then the stronger kind of name, and then the asker.
-func (s Sets) find(app, name string) (bearer, bool) {
+// resolveShortName returns the app that a lower-case short name means for the copies of app. If several apps have the name,
+// one in the asking app's set wins, then the one with the lower rank, and then the asking app itself.
+func (s Sets) resolveShortName(app, name string) (nameOwner, bool) {
 	asker, known := s.apps[app]
-	var found []bearer
+	var found []nameOwner
 	for _, id := range asker.Joined() {
-		found = append(found, s.bare[id][name]...)
+		found = append(found, s.owners[id][name]...)
 	}
 	if !known || len(found) == 0 {
-		return bearer{}, false
+		return nameOwner{}, false
 	}
-	rank := func(b bearer) int {
+
+	rank := func(b nameOwner) int {
 		n := 2 * b.rank
 		if b.app != app {
 			n++
@@ -91,23 +91,23 @@ func (s Sets) find(app, name string) (bearer, bool) {
 		}
 		return n
 	}
-	return slices.MinFunc(found, func(a, b bearer) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.app, b.app)) }), true
+	return slices.MinFunc(found, func(a, b nameOwner) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.app, b.app)) }), true
 }
 
-// addrOf returns the address of a bare name in the copies of an app. It is the zero Addr for the
-// copy's own address: as under Docker, a service may bind to its name, and reach it before it is ready.
-// A client is a one-off command, which finds the copies of its app by that name.
-func (s Sets) addrOf(app string, client bool, b bearer) netip.Addr {
+// addrOf returns the address to which b's short name resolves for the copies of app. The zero Addr means the asking copy's
+// own address: as under Docker, a Compose service may bind to its own name, and reach it before it is ready. client is set
+// for a one-off command, for which that name leads to the app's copies instead.
+func (s Sets) addrOf(app string, client bool, b nameOwner) netip.Addr {
 	if b.app == app && !client && s.apps[app].Service != "" {
 		return netip.Addr{}
 	}
 	return s.apps[b.app].addr
 }
 
-// findPeer returns the address of N.copies.NAME, with a bare name in lower case.
+// findPeer resolves a lower-case name of the form N.copies.SHORTNAME to the fixed address of that copy, as seen by app.
 func (s Sets) findPeer(app, name string) (netip.Addr, bool) {
 	if _, bare, ok := strings.Cut(name, "."+labelCopies+"."); ok {
-		b, _ := s.find(app, bare)
+		b, _ := s.resolveShortName(app, bare)
 		for n, addr := range s.apps[b.app].peers {
 			if topology.PeerName(n, bare) == name {
 				return addr, true
@@ -125,6 +125,7 @@ func (s Sets) Neighbours(app string, client bool) map[string]netip.Addr {
 	if !known {
 		return nil
 	}
+
 	addrs := map[string]netip.Addr{}
 	add := func(name, of string, addr netip.Addr) {
 		addrs[name] = addr
@@ -133,21 +134,24 @@ func (s Sets) Neighbours(app string, client bool) map[string]netip.Addr {
 		}
 	}
 	for _, id := range asker.Joined() {
-		for name, bearers := range s.bare[id] {
-			b, _ := s.find(app, name)
+		for name, bearers := range s.owners[id] {
+			b, _ := s.resolveShortName(app, name)
 			add(b.name, b.app, s.addrOf(app, client, b))
 			for _, other := range bearers {
 				add(other.app+"."+s.zone, other.app, s.apps[other.app].addr)
 			}
 		}
 	}
+
 	for _, other := range asker.Refers {
 		if addr := s.apps[other].addr; addr.IsValid() {
 			add(other+"."+s.zone, other, addr)
 		}
 	}
+
+	// Hosts entries that the app declares override the short names.
 	for name, to := range asker.Hosts {
-		if b, ok := s.find(app, strings.ToLower(name)); ok {
+		if b, ok := s.resolveShortName(app, strings.ToLower(name)); ok {
 			delete(addrs, b.name)
 		}
 		addr, _ := netip.ParseAddr(to) // fails for intent.HostGateway alone
@@ -156,8 +160,8 @@ func (s Sets) Neighbours(app string, client bool) map[string]netip.Addr {
 	return addrs
 }
 
-// servers returns the name servers that an app has declared.
-func (m member) servers() (list []netip.AddrPort) {
+// declaredServers returns the name servers that an app has declared.
+func (m appEntry) declaredServers() (list []netip.AddrPort) {
 	for _, text := range m.DNS {
 		if addr, err := netip.ParseAddr(text); err == nil {
 			list = append(list, netip.AddrPortFrom(addr.Unmap(), 53))

@@ -31,7 +31,7 @@ func TestNamesInNetworks(t *testing.T) {
 		"b-web b-web.main.internal": "", "b-web localhost": "",
 	} {
 		app, name, _ := strings.Cut(question, " ")
-		if got, _ := sets.find(app, name); got.app != want {
+		if got, _ := sets.resolveShortName(app, name); got.app != want {
 			t.Errorf("%s: %q, want %q", question, got.app, want)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// serverTimeout is the time for one name server. glibc asks again after 5 s.
+	// serverTimeout bounds a forwarded query. It is below the 5 s after which glibc asks again.
 	serverTimeout = 4 * time.Second
 	// nextServerAfter is how long a query waits for one name server before it also asks the next.
 	nextServerAfter = 500 * time.Millisecond
@@ -23,13 +23,13 @@ const (
 	rereadAfter     = time.Second
 )
 
-// Upstream is the resolver of the host. It is safe for concurrent use.
+// Upstream finds the host's own name servers in its resolv.conf. It is safe for concurrent use.
 type Upstream struct {
-	path   string   // of the host's resolv.conf
-	behind []string // the files in which local resolvers name the servers that they ask
+	path              string   // of the host's resolv.conf
+	stubUpstreamFiles []string // files in which local stub resolvers list their upstream servers
 
 	mu       sync.Mutex
-	read     time.Time
+	readAt   time.Time
 	servers  []netip.AddrPort
 	fallback netip.Addr
 }
@@ -38,7 +38,7 @@ type Upstream struct {
 func NewUpstream(root string) *Upstream {
 	u := &Upstream{path: filepath.Join(root, "etc/resolv.conf")}
 	for _, path := range []string{"systemd/resolve/resolv.conf", "NetworkManager/no-stub-resolv.conf", "dnsmasq/resolv.conf"} {
-		u.behind = append(u.behind, filepath.Join(root, "run", path))
+		u.stubUpstreamFiles = append(u.stubUpstreamFiles, filepath.Join(root, "run", path))
 	}
 	return u
 }
@@ -53,11 +53,12 @@ func (u *Upstream) Fallback() netip.Addr {
 func (u *Upstream) current() ([]netip.AddrPort, netip.Addr) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if time.Since(u.read) < rereadAfter {
+	if time.Since(u.readAt) < rereadAfter {
 		return u.servers, u.fallback
 	}
-	u.read, u.servers, u.fallback = time.Now(), nil, netip.Addr{}
-	addrs := nameServers(u.path)
+
+	u.readAt, u.servers, u.fallback = time.Now(), nil, netip.Addr{}
+	addrs := readNameServers(u.path)
 	for _, addr := range addrs[:min(len(addrs), maxServers)] {
 		u.servers = append(u.servers, netip.AddrPortFrom(addr, 53))
 	}
@@ -65,8 +66,10 @@ func (u *Upstream) current() ([]netip.AddrPort, netip.Addr) {
 		u.servers = []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:53")} // the default of resolv.conf
 		return u.servers, u.fallback
 	}
-	for _, path := range u.behind {
-		addrs = append(addrs, nameServers(path)...)
+
+	// The kernel cannot send a copy's query to a stub resolver on loopback, so also look at the servers behind it.
+	for _, path := range u.stubUpstreamFiles {
+		addrs = append(addrs, readNameServers(path)...)
 	}
 	if i := slices.IndexFunc(addrs, func(a netip.Addr) bool { return a.Is4() && !a.IsLoopback() && !a.IsUnspecified() }); i >= 0 {
 		u.fallback = addrs[i]
@@ -74,7 +77,7 @@ func (u *Upstream) current() ([]netip.AddrPort, netip.Addr) {
 	return u.servers, u.fallback
 }
 
-func nameServers(path string) (addrs []netip.Addr) {
+func readNameServers(path string) (addrs []netip.Addr) {
 	text, _ := os.ReadFile(path)
 	for line := range strings.Lines(string(text)) {
 		if fields := strings.Fields(line); len(fields) > 1 && fields[0] == "nameserver" {
@@ -86,16 +89,17 @@ func nameServers(path string) (addrs []netip.Addr) {
 	return addrs
 }
 
-// dialer connects to a name server.
-type dialer func(ctx context.Context, server string) (net.Conn, error)
+// dialFunc connects to a name server.
+type dialFunc func(ctx context.Context, server string) (net.Conn, error)
 
-// ask returns the first useful answer of some name servers, or else their last one. It asks
-// the next server when one fails or is slow. The result is nil if none has answered.
-func ask(ctx context.Context, servers []netip.AddrPort, query *dns.Msg, dial dialer) (last *dns.Msg) {
+// queryServers returns the first answer from servers that is neither SERVFAIL nor REFUSED, or else the last answer. It asks
+// the next server when one fails or is slow. It returns nil if none has answered.
+func queryServers(ctx context.Context, servers []netip.AddrPort, query *dns.Msg, dial dialFunc) (last *dns.Msg) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
 	defer cancel()
+
 	answers := make(chan *dns.Msg, len(servers))
 	for asked, ended := 0, 0; ended < len(servers); {
 		var slow <-chan time.Time
@@ -122,7 +126,7 @@ func ask(ctx context.Context, servers []netip.AddrPort, query *dns.Msg, dial dia
 }
 
 // exchange asks one server, from a new port and with an id that the copy does not know.
-func exchange(ctx context.Context, dial dialer, server netip.AddrPort, query *dns.Msg) (*dns.Msg, error) {
+func exchange(ctx context.Context, dial dialFunc, server netip.AddrPort, query *dns.Msg) (*dns.Msg, error) {
 	conn, err := dial(ctx, server.String())
 	if err != nil {
 		return nil, err

@@ -15,16 +15,16 @@ import (
 )
 
 const (
-	ttlFixed  = 60 // seconds, of service addresses
-	ttlMoving = 2  // of copies, hosts and absent names
-	udpSize   = 1232
+	ttlFixed    = 60 // TTL in seconds of service addresses
+	ttlVolatile = 2  // TTL in seconds of copies, hosts and negative answers
+	udpSize     = 1232
 
 	labelCopies = "copies" // copies.web.main.internal
 	labelPeers  = "peers"  // peers.db.main.internal
 	labelHost   = "host"   // h1.host.main.internal
 )
 
-// Zone holds the names of a mesh at one moment. It is not modified once it is made.
+// Zone holds the DNS names of a mesh at one moment. It is immutable.
 type Zone struct {
 	Name  string // main.internal
 	View  names.View
@@ -57,7 +57,7 @@ func (z Zone) ReverseZones() (zones []string) {
 // Answer returns the reply to a query. It is never truncated.
 func (z Zone) Answer(query *dns.Msg) *dns.Msg { return z.answer(query, z.lookup) }
 
-// answer is Answer with another function in place of lookup.
+// answer builds the reply to a query from the records that lookup returns.
 func (z Zone) answer(query *dns.Msg, lookup func(name string) (apex string, records []dns.RR, exists bool)) *dns.Msg {
 	m := new(dns.Msg)
 	if len(query.Question) != 1 || query.Opcode != dns.OpcodeQuery {
@@ -70,12 +70,14 @@ func (z Zone) answer(query *dns.Msg, lookup func(name string) (apex string, reco
 			return m
 		}
 	}
+
 	q := query.Question[0]
 	apex, records, exists := lookup(strings.ToLower(q.Name))
 	if apex == "" || q.Qclass != dns.ClassINET {
 		m.Rcode = dns.RcodeRefused
 		return m
 	}
+
 	m.Authoritative = true
 	for _, rr := range records {
 		if h := rr.Header(); h.Rrtype == q.Qtype || q.Qtype == dns.TypeANY {
@@ -88,7 +90,7 @@ func (z Zone) answer(query *dns.Msg, lookup func(name string) (apex string, reco
 		m.Rcode = dns.RcodeNameError
 	}
 	if len(m.Answer) == 0 {
-		m.Ns = []dns.RR{z.soa(apex)}
+		m.Ns = []dns.RR{z.soaRecord(apex)}
 	}
 	return m
 }
@@ -99,101 +101,104 @@ func (z Zone) lookup(name string) (apex string, records []dns.RR, exists bool) {
 	if apex = z.Name + "."; dns.IsSubDomain(apex, name) {
 		labels := dns.SplitDomainName(name)
 		if labels = labels[:len(labels)-dns.CountLabel(apex)]; len(labels) == 0 {
-			return apex, []dns.RR{z.soa(apex)}, true
+			return apex, []dns.RR{z.soaRecord(apex)}, true
 		}
-		records, exists = z.forward(labels)
+		records, exists = z.lookupForward(labels)
 		return apex, records, exists
 	}
+
 	if !strings.HasSuffix(name, ".arpa.") {
 		return "", nil, false
 	}
 	for _, zone := range z.ReverseZones() {
 		if apex = zone + "."; name == apex {
-			return apex, []dns.RR{z.soa(apex)}, true
+			return apex, []dns.RR{z.soaRecord(apex)}, true
 		} else if dns.IsSubDomain(apex, name) {
-			records = z.reverse(name)
+			records = z.lookupReverse(name)
 			return apex, records, records != nil
 		}
 	}
 	return "", nil, false
 }
 
-// forward returns the records of a name, given its labels within the zone.
-func (z Zone) forward(labels []string) (records []dns.RR, exists bool) {
+// lookupForward returns the address or SRV records of a name, given its labels within the zone.
+func (z Zone) lookupForward(labels []string) (records []dns.RR, exists bool) {
 	last := labels[len(labels)-1]
 	if addr, ok := z.Hosts[labels[0]]; ok && len(labels) == 2 && last == labelHost {
-		return []dns.RR{address(addr, ttlMoving)}, true
+		return []dns.RR{addressRecord(addr, ttlVolatile)}, true
 	}
+
 	s, ok := z.View.Service(last)
 	switch {
 	case !ok:
 		return nil, len(labels) == 1 && last == labelHost
 	case len(labels) == 1:
-		return []dns.RR{address(s.Addr, ttlFixed)}, true
+		return []dns.RR{addressRecord(s.Addr, ttlFixed)}, true
 	case len(labels) == 2 && labels[0] == labelCopies:
-		return copies(s), true
+		return copyRecords(s), true
 	case len(labels) == 2 && labels[0] == labelPeers:
 		for _, addr := range z.View.Peers(s.App) {
-			records = append(records, address(addr, ttlMoving))
+			records = append(records, addressRecord(addr, ttlVolatile))
 		}
 		return records, records != nil
 	case len(labels) == 2:
 		return nil, labels[0] == "_tcp" || labels[0] == "_udp"
 	case len(labels) == 3 && labels[1] == labelCopies:
-		records = z.oneCopy(s, labels[0])
+		records = z.oneCopyRecords(s, labels[0])
 		return records, records != nil
 	case len(labels) == 3:
-		return z.srv(s, labels[0], labels[1])
+		return z.srvRecords(s, labels[0], labels[1])
 	}
 	return nil, false
 }
 
-// copies returns the addresses of the ready copies: their own, or those of their hosts.
-func copies(s names.Service) (records []dns.RR) {
+// copyRecords returns the addresses of the ready copies: their own, or those of their hosts.
+func copyRecords(s names.Service) (records []dns.RR) {
 	seen := map[netip.Addr]bool{}
 	for _, p := range s.Ports {
 		for _, b := range p.Backends {
 			if addr := b.Addr.Addr(); !seen[addr] {
 				seen[addr] = true
-				records = append(records, address(addr, ttlMoving))
+				records = append(records, addressRecord(addr, ttlVolatile))
 			}
 		}
 	}
 	return records
 }
 
-// oneCopy returns the address of a peer, or else of a ready copy with a network of its own, for N.copies.APP.
-func (z Zone) oneCopy(s names.Service, n string) []dns.RR {
+// oneCopyRecords returns the address record for N.copies.APP: the copy's fixed address if the app has peers, or else the
+// address of a ready copy with a network of its own.
+func (z Zone) oneCopyRecords(s names.Service, n string) []dns.RR {
 	for peer, addr := range z.View.Peers(s.App) {
 		if strconv.Itoa(peer) == n {
-			return []dns.RR{address(addr, ttlFixed)}
+			return []dns.RR{addressRecord(addr, ttlFixed)}
 		}
 	}
 	for _, p := range s.Ports {
 		for _, b := range p.Backends {
-			if z.ofCopy(b.Addr.Addr()) && strconv.Itoa(b.N) == n {
-				return []dns.RR{address(b.Addr.Addr(), ttlMoving)}
+			if z.isCopyAddr(b.Addr.Addr()) && strconv.Itoa(b.N) == n {
+				return []dns.RR{addressRecord(b.Addr.Addr(), ttlVolatile)}
 			}
 		}
 	}
 	return nil
 }
 
-// ofCopy reports whether addr lies in the range of copies with a network of their own.
-func (z Zone) ofCopy(addr netip.Addr) bool {
+// isCopyAddr reports whether addr lies in the range of copies with a network of their own.
+func (z Zone) isCopyAddr(addr netip.Addr) bool {
 	return z.View.Network != nil && z.View.Network.Range.Contains(addr)
 }
 
-// target returns the name that leads to a backend.
-func (z Zone) target(service string, b names.Backend) string {
-	if key, _ := topology.ParsePeerService(service); z.ofCopy(b.Addr.Addr()) {
+// targetName returns the DNS name of a backend, for SRV and PTR records.
+func (z Zone) targetName(service string, b names.Backend) string {
+	if key, _ := topology.ParsePeerService(service); z.isCopyAddr(b.Addr.Addr()) {
 		return topology.PeerName(b.N, key.App+"."+z.Name+".")
 	}
 	return b.Host + "." + labelHost + "." + z.Name + "."
 }
 
-// srv returns the real ports of the ready copies, for _PORT._PROTOCOL.APP.
-func (z Zone) srv(s names.Service, port, protocol string) (records []dns.RR, exists bool) {
+// srvRecords returns the SRV records for _PORT._PROTOCOL.APP, with the actual ports of the ready copies.
+func (z Zone) srvRecords(s names.Service, port, protocol string) (records []dns.RR, exists bool) {
 	name, marked := strings.CutPrefix(port, "_")
 	p, ok := s.Port(name)
 	if !marked || !ok || !(protocol == "_tcp" && p.Port().TCP() || protocol == "_udp" && p.Port().UDP()) {
@@ -202,38 +207,38 @@ func (z Zone) srv(s names.Service, port, protocol string) (records []dns.RR, exi
 	for _, b := range p.Backends {
 		if z.Hosts[b.Host] == b.Addr.Addr() || !b.Addr.Addr().IsLoopback() { // else it does not listen at the host's name
 			records = append(records, &dns.SRV{
-				Hdr: header(dns.TypeSRV, ttlMoving), Weight: 1, Port: b.Addr.Port(), Target: z.target(s.App, b),
+				Hdr: recordHeader(dns.TypeSRV, ttlVolatile), Weight: 1, Port: b.Addr.Port(), Target: z.targetName(s.App, b),
 			})
 		}
 	}
 	return records, true
 }
 
-func (z Zone) reverse(name string) []dns.RR {
+func (z Zone) lookupReverse(name string) []dns.RR {
 	for _, s := range z.View.Services {
 		if reverse, _ := dns.ReverseAddr(s.Addr.String()); reverse == name {
-			return []dns.RR{&dns.PTR{Hdr: header(dns.TypePTR, ttlFixed), Ptr: z.nameOf(s) + "."}}
+			return []dns.RR{&dns.PTR{Hdr: recordHeader(dns.TypePTR, ttlFixed), Ptr: z.nameOf(s) + "."}}
 		}
 	}
 	return nil
 }
 
-func (z Zone) soa(apex string) dns.RR {
+func (z Zone) soaRecord(apex string) dns.RR {
 	soa := &dns.SOA{
-		Hdr: header(dns.TypeSOA, ttlMoving), Ns: z.Name + ".", Mbox: "root." + z.Name + ".",
-		Serial: 1, Refresh: ttlFixed, Retry: ttlFixed, Expire: ttlFixed, Minttl: ttlMoving,
+		Hdr: recordHeader(dns.TypeSOA, ttlVolatile), Ns: z.Name + ".", Mbox: "root." + z.Name + ".",
+		Serial: 1, Refresh: ttlFixed, Retry: ttlFixed, Expire: ttlFixed, Minttl: ttlVolatile,
 	}
 	soa.Hdr.Name = apex
 	return soa
 }
 
-func address(addr netip.Addr, ttl uint32) dns.RR {
+func addressRecord(addr netip.Addr, ttl uint32) dns.RR {
 	if addr.Is4() {
-		return &dns.A{Hdr: header(dns.TypeA, ttl), A: addr.AsSlice()}
+		return &dns.A{Hdr: recordHeader(dns.TypeA, ttl), A: addr.AsSlice()}
 	}
-	return &dns.AAAA{Hdr: header(dns.TypeAAAA, ttl), AAAA: addr.AsSlice()}
+	return &dns.AAAA{Hdr: recordHeader(dns.TypeAAAA, ttl), AAAA: addr.AsSlice()}
 }
 
-func header(kind uint16, ttl uint32) dns.RR_Header {
+func recordHeader(kind uint16, ttl uint32) dns.RR_Header {
 	return dns.RR_Header{Rrtype: kind, Class: dns.ClassINET, Ttl: ttl}
 }

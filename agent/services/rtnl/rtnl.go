@@ -9,7 +9,8 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Uninterrupted ignores that a list changed while it was read: the entries are still valid.
+// Uninterrupted returns err, except for netlink.ErrDumpInterrupted. That error only says that a list changed while it was
+// read, and the returned entries are still valid.
 func Uninterrupted(err error) error {
 	if errors.Is(err, netlink.ErrDumpInterrupted) {
 		return nil
@@ -17,12 +18,12 @@ func Uninterrupted(err error) error {
 	return err
 }
 
-// IPNet converts a prefix.
+// IPNet converts a netip.Prefix to a net.IPNet.
 func IPNet(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
 }
 
-// Prefix converts a network. It returns the zero Prefix for nil.
+// Prefix converts a net.IPNet to a netip.Prefix. It returns the zero Prefix for nil.
 func Prefix(n *net.IPNet) netip.Prefix {
 	if n == nil {
 		return netip.Prefix{}
@@ -31,7 +32,7 @@ func Prefix(n *net.IPNet) netip.Prefix {
 	return netip.PrefixFrom(Addr(n.IP), bits)
 }
 
-// Addr converts an IP address. An IPv4 address in 16 bytes becomes one of 4.
+// Addr converts a net.IP to a netip.Addr. An IPv4-mapped address becomes a plain IPv4 address.
 func Addr(ip net.IP) netip.Addr {
 	addr, _ := netip.AddrFromSlice(ip)
 	return addr.Unmap()

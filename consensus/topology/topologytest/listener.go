@@ -16,7 +16,7 @@ type Listener struct {
 	flaw    string // a cause that was never published
 }
 
-// Read applies facts.
+// Read updates the reconstructed state from facts.
 func (st *Listener) Read(facts []topology.Fact) {
 	if st.copies == nil {
 		st.copies, st.intents, st.hosts, st.Facts = map[topology.CopyKey]string{}, map[string]bool{}, map[string]bool{}, map[topology.Ref]topology.Fact{}
@@ -48,6 +48,7 @@ func (st *Listener) Differs(s *topology.State) string {
 	if st.flaw != "" {
 		return st.flaw
 	}
+
 	if len(st.hosts) != len(s.Hosts()) {
 		return fmt.Sprintf("hosts %v, there are %d", st.hosts, len(s.Hosts()))
 	}
@@ -58,6 +59,7 @@ func (st *Listener) Differs(s *topology.State) string {
 	if len(st.intents) != n {
 		return fmt.Sprintf("intents %v, there are %d", st.intents, n)
 	}
+
 	for _, p := range s.Placements() {
 		if host, ok := st.copies[p.Key()]; (!ok || host != p.Host) && !s.Spent(p) {
 			return fmt.Sprintf("copy %s on %q, it is on %s", p.Key(), host, p.Host)

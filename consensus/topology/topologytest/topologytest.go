@@ -11,11 +11,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// UpToDate is the assignments index of a host that has accepted and reported on all its
+// UpToDate is an assignments index above any real one. A report with this index is based on the host's latest
 // assignments.
 const UpToDate = 1 << 40
 
-// NewApp returns an app with its defaults, after the changes.
+// NewApp returns an app with count copies. It calls each change function, and then fills in the defaults.
 func NewApp(name string, count int, change ...func(*intent.App)) intent.App {
 	a := intent.App{Name: name, Count: &count, Run: intent.Run{Command: []string{"/bin/" + name}}}
 	for _, f := range change {
@@ -64,19 +64,19 @@ func PutReflexes(set string, list ...intent.Reflex) topology.Command {
 	return topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{Reflexes: list}, Set: set}}
 }
 
-// Declaring gives an app ports.
+// Declaring returns an option for NewApp that sets the app's ports.
 func Declaring(ports map[string]intent.Port) func(*intent.App) {
 	return func(a *intent.App) { a.Ports = ports }
 }
 
-// OwnNetwork makes an app run an image with a network of its own.
+// OwnNetwork is an option for NewApp that makes the app run an image with its own network.
 func OwnNetwork(a *intent.App) {
 	digest := "sha256:" + strings.Repeat("ab", 32)
 	a.Run.Image, a.Run.Digest, a.Run.Layers = a.Name, digest, map[string][]string{"amd64": {digest}}
 	a.Run.Network = intent.NetworkOwn
 }
 
-// Referring makes an app refer to a service.
+// Referring returns an option for NewApp that puts a reference to another app into the environment.
 func Referring(ref string) func(*intent.App) {
 	return func(a *intent.App) { a.Run.Env = map[string]string{"TO": ref} }
 }

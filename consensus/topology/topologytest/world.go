@@ -7,12 +7,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// World applies commands with rising indexes.
+// World is a test fixture that applies commands to a State at rising log indexes.
 type World struct {
 	T     testing.TB
 	State *topology.State
 	Index uint64
-	Heard Listener // in every history, the facts must explain the state
+	Heard Listener // rebuilds the state from facts, to check that they describe every change
 }
 
 // NewWorld returns a founded mesh without hosts.
@@ -33,11 +33,13 @@ func (w *World) Apply(c topology.Command) topology.Result {
 	if err != nil {
 		w.T.Fatalf("decode %+v: %v", c, err)
 	}
+
 	w.Index++
 	next, result := w.State.Apply(w.Index, decoded)
 	if result.Err != nil && next != w.State {
 		w.T.Fatalf("rejected %+v, and yet the state changed", c)
 	}
+
 	if w.State = next; result.Changed {
 		w.Heard.Read(next.Outbox(w.Index))
 	}
@@ -91,12 +93,12 @@ func (w *World) App(name string) topology.App {
 	return a
 }
 
-// Borrow lends a host tokens of the action budget.
+// Borrow grants a host tokens of the action budget.
 func (w *World) Borrow(host string, tokens int, returned ...uint64) topology.Result {
 	return w.Apply(topology.Command{Lend: &topology.Lend{Host: host, Boot: "b", Tokens: tokens, Time: topology.LoanTime, Returned: returned}})
 }
 
-// Evict grants a host a token and has it evict an app with that token.
+// Evict grants a host a budget token, and spends it on evicting an app from that host.
 func (w *World) Evict(host, app string, n *int) topology.Result {
 	w.T.Helper()
 	loan := w.Borrow(host, 1)
@@ -106,7 +108,7 @@ func (w *World) Evict(host, app string, n *int) topology.Result {
 	return w.Apply(topology.Command{Evict: &topology.Evict{App: app, N: n, Host: host, Why: "evicted by reflex flee", Loan: loan.Loan}})
 }
 
-// FreeBudget returns all tokens of the action budget, as if their windows had passed.
+// FreeBudget frees all tokens of the action budget, as if their windows had passed.
 func (w *World) FreeBudget() {
 	w.T.Helper()
 	var all []uint64

@@ -97,7 +97,7 @@ export function CopyPanel({ id, apps, write, close }) {
         ${copy ? html`
           <${Facts} app=${app} copy=${copy} />
           <div class="advice">${write ? actions(app, copy).map((action, i) => html`<${Action} key=${i} action=${action} />`)
-    : html`<span class="quiet">To restart, stop or roll back here, start the page with <code>ganglion ui --write</code></span>`}</div>
+    : html`<span class="quiet">To restart, stop or roll back here, start the dashboard with <code>ganglion ui --write</code></span>`}</div>
           <h3>Output</h3><${Output} id=${id} />
           <h3>Restarts</h3><${Restarts} minutes=${copy.restarts} />` : html`<p>This copy does not exist any longer.</p>`}
         <h3>Why</h3><${Why} id=${id} again=${copy && [copy.state, copy.host, copy.since].join()} />

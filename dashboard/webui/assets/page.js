@@ -1,4 +1,4 @@
-// The page: it follows /live and draws its four sections.
+// The dashboard: it follows /live and draws its four sections.
 import { render } from './lib/preact.js';
 import { useEffect, useMemo, useState } from './lib/hooks.js';
 import { Denied, follow, openSession } from './server.js';

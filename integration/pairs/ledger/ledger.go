@@ -20,6 +20,11 @@ const (
 	// Spool names a volume without a ledger. It has one file in the first seconds of each run.
 	Spool = "spool"
 
+	// Seal is the content of a file beside each ledger. It is written once, so no round of a mirror sends it again.
+	Seal = "written before the ledger\n"
+	// SealSuffix follows the name of the ledger in the name of that file.
+	SealSuffix = ".seal"
+
 	spooled = 12 * time.Second
 	width   = 8 // of a line; it divides a block, so a full disk tears no line
 )
@@ -30,6 +35,8 @@ type Witness interface {
 	Begin(volume string, last int) int
 	// Acknowledge records that a write is on disk.
 	Acknowledge(write int)
+	// Unsealed records that a volume has a ledger, and that its seal is missing or wrong.
+	Unsealed(volume string)
 }
 
 // Run is one run of a copy.
@@ -69,6 +76,15 @@ func (r *Run) append(volume, path string) {
 	if err != nil {
 		return
 	}
+	if !Sealed(path) {
+		if info.Size() > 0 {
+			r.Witness.Unsealed(volume)
+		}
+		if seal(path) != nil {
+			return
+		}
+	}
+
 	last, line := 0, make([]byte, width)
 	if info.Size() > 0 {
 		if _, err := f.ReadAt(line, info.Size()-width); err != nil {
@@ -81,6 +97,25 @@ func (r *Run) append(volume, path string) {
 		os.Chtimes(path, time.Time{}, time.Now()) // the kernel knows no virtual time
 		r.Witness.Acknowledge(write)
 	}
+}
+
+// Sealed reports whether the ledger at path has its seal.
+func Sealed(path string) bool {
+	content, _ := os.ReadFile(path + SealSuffix)
+	return string(content) == Seal
+}
+
+func seal(path string) error {
+	f, err := os.Create(path + SealSuffix)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if _, err := f.WriteString(Seal); err != nil {
+		return err
+	}
+	defer os.Chtimes(f.Name(), time.Time{}, time.Now())
+	return f.Sync()
 }
 
 // Parse returns the writes in the content of a ledger. A damaged line counts as 0.

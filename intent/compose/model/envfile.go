@@ -5,22 +5,24 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // assignment is an entry of an env file.
 type assignment struct {
 	Pos
 	name, text string
-	inherited  bool // the line has only a name
+	inherited  bool // the line has only a name, so the value comes from the environment
 	literal    bool // text is not interpolated
 }
 
 var (
 	// envEntry matches a blank line, a comment, or a name with an optional value. The groups are the
 	// name, the separator, and the value in single quotes, in double quotes or bare.
-	envEntry = pattern(`^[\s\p{Z}]*(?:#.*|$|(?:export[ \t]+)?([\pL\pN_.\[\]-]+)[ \t\xa0]*(?:\n|$|([=:])[ \t\xa0]*` +
+	envEntry = lazyregexp.New(`^[\s\p{Z}]*(?:#.*|$|(?:export[ \t]+)?([\pL\pN_.\[\]-]+)[ \t\xa0]*(?:\n|$|([=:])[ \t\xa0]*` +
 		`(?:('(?:\\(?s:.)|[^'\\])*')|("(?:\\(?s:.)|[^"\\])*")|([^'"\n \t\xa0].*)|\n|$)))`)
-	envEscape = pattern(`\\(?:0[0-7]{3}|(?s:.))`)
+	envEscape = lazyregexp.New(`\\(?:0[0-7]{3}|(?s:.))`)
 )
 
 // parseEnv reads the format of Compose's env files. A message never quotes the file, which may hold secrets.
@@ -34,6 +36,7 @@ func (r *report) parseEnv(file, text string) []assignment {
 			r.fail(a.Pos, "the line is invalid; write NAME=VALUE, and close every quote")
 			return nil
 		}
+
 		text, line = text[len(m[0]):], line+strings.Count(m[0], "\n")
 		a.name, a.inherited = m[1], m[2] == ""
 		switch single, double, bare := m[3], m[4], m[5]; {
@@ -87,47 +90,50 @@ type envFile struct {
 	optional, raw bool
 }
 
-// assign evaluates env files in order, and returns their variables as entries. outer overrides the
-// earlier lines where a line uses a variable.
-func (l *loader) assign(files []envFile, outer lookup) []*Node {
+// evalEnvFiles evaluates env files in order, and returns their variables as entries. Where a line refers to a variable,
+// its value in outer takes precedence over one from an earlier line.
+func (l *loader) evalEnvFiles(files []envFile, outer lookup) []*Node {
 	var entries []*Node
 	earlier := map[string]*Node{}
-	vars := outer.or(among(earlier))
+	vars := outer.orElse(lookupIn(earlier))
 	for _, f := range files {
-		for _, a := range l.assignments(f) {
-			if !l.spend(a.Pos, 1, len(a.name)+len(a.text)) {
+		for _, a := range l.parseEnvFile(f) {
+			if !l.chargeSize(a.Pos, 1, len(a.name)+len(a.text)) {
 				return nil
 			}
+
 			value, set := []Part{{Text: a.text}}, true
 			if a.inherited {
 				value, set = outer(a.name)
 			} else if !a.literal {
-				value = expansion{report: &l.report, at: a.Pos, vars: vars, private: true}.expand(a.text, 0)
+				value = interpolator{report: &l.report, at: a.Pos, vars: vars, inEnvFile: true}.expand(a.text, 0)
 			}
 			if !set {
 				continue
 			}
+
+			// Attribute the literal pieces to this variable, so that messages can mask them.
 			value = slices.DeleteFunc(slices.Clone(value), func(p Part) bool { return p.Text == "" })
 			for i, p := range value {
 				if p.Variable == "" {
 					value[i] = Part{Text: p.Text, Variable: a.name, File: a.File, Piece: len(value) > 1}
 				}
 			}
-			n := joined(a.Pos, value)
-			l.spend(a.Pos, len(value)/2, len(n.Text))
+			n := joinParts(a.Pos, value)
+			l.chargeSize(a.Pos, len(value)/2, len(n.Text))
 			n.Key, earlier[a.name], entries = a.name, n, append(entries, n)
 		}
 	}
-	return unique(entries, keyOf)
+	return deduplicate(entries, keyOf)
 }
 
-// assignments parses an env file once.
-func (l *loader) assignments(f envFile) []assignment {
+// parseEnvFile returns the assignments of an env file, and caches them.
+func (l *loader) parseEnvFile(f envFile) []assignment {
 	key := f
 	key.at = Pos{}
 	list, known := l.envFiles[key]
 	if !known {
-		if text, _ := l.read(f.at, f.path, f.optional); f.raw {
+		if text, _ := l.readFile(f.at, f.path, f.optional); f.raw {
 			list = l.parseRawEnv(f.path, text)
 		} else {
 			list = l.parseEnv(f.path, text)

@@ -7,86 +7,95 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	described "github.com/ganglion-mesh/ganglion/internal/fields"
+	described "github.com/ganglion-mesh/ganglion/internal/lib/fields"
 )
 
-// Extension is the key below which a project, a service, a volume and a mount have blocks of HCL.
-// Its mirror and backup are mappings. Off tells those that the file has as false.
+// Extension is the Compose key that holds ganglion's own settings in a project, a service, a volume or a mount. Its
+// entries correspond to blocks of HCL. A mirror or a backup in it is always loaded as a mapping; Node.Off reports
+// whether the file has false for it.
 const Extension = "x-ganglion"
 
-// offKey is an entry of each mirror and backup, so that a later file can turn one off or on.
+// offKey is an entry that the loader adds to each mirror and backup, so that a later file can turn the block off or on.
 const offKey = "x-off"
 
-// Off reports whether the file has false for a mirror or a backup.
+// Off reports whether n is a mirror or backup block that the file turns off with false.
 func (n *Node) Off() bool { return n.Get(offKey).True() }
 
-// extensions holds the shapes of Extension.
-type extensions struct{ project, service, volume, mount *shape }
+// extensionShapes holds the schema of x-ganglion for each place where the key may appear.
+type extensionShapes struct{ project, service, volume, mount *shape }
 
-func newExtensions() extensions {
+func newExtensionShapes() extensionShapes {
 	data := func() fields {
 		return fields{
-			"mirror": blockOf(reflect.TypeFor[intent.Mirror]()).short(switched("")),
-			"backup": blockOf(reflect.TypeFor[intent.Backup]()).short(switched("to")),
+			"mirror": shapeOfBlock(reflect.TypeFor[intent.Mirror]()).withShortSyntax(onOffSyntax("")),
+			"backup": shapeOfBlock(reflect.TypeFor[intent.Backup]()).withShortSyntax(onOffSyntax("to")),
 		}
 	}
 	app := func() fields {
 		f := data()
-		f["update"], f["place"] = blockOf(reflect.TypeFor[intent.Update]()), blockOf(reflect.TypeFor[intent.Place]())
+		f["update"], f["place"] = shapeOfBlock(reflect.TypeFor[intent.Update]()), shapeOfBlock(reflect.TypeFor[intent.Place]())
 		return f
 	}
+
 	project, service := app(), app()
-	project["backup_target"] = namedOf(blockOf(reflect.TypeFor[intent.BackupTarget]()))
-	project["notify"] = namedOf(blockOf(reflect.TypeFor[intent.Notify]()))
-	project["host"] = namedOf(blockOf(reflect.TypeFor[intent.Host]()))
+	project["backup_target"] = namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.BackupTarget]()))
+	project["notify"] = namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.Notify]()))
+	project["host"] = namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.Host]()))
+	project["ingress"] = shapeOfBlock(reflect.TypeFor[intent.Ingress]())
+	project["reflex"], service["reflex"] = namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.Reflex]())), namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.Reflex]()))
+
+	service["schedule"] = &shape{}
 	service["route"] = &shape{kind: anything}
-	service["secret"] = namedOf(blockOf(reflect.TypeFor[intent.Secret]()))
-	check := blockOf(reflect.TypeFor[intent.Check]())
+	service["secret"] = namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.Secret]()))
+	check := shapeOfBlock(reflect.TypeFor[intent.Check]())
 	check.fields["type"] = &shape{}
-	service["port"], service["check"] = namedOf(blockOf(reflect.TypeFor[intent.Port]())), listOf(check).whole()
+	service["port"], service["check"] = namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.Port]())), listOf(check).replacedWhole()
+
 	mount := data()
 	mount["as"] = &shape{}
-	return extensions{project: blocks(project), service: blocks(service), volume: blocks(data()), mount: blocks(mount)}
+	return extensionShapes{project: recordOfBlocks(project), service: recordOfBlocks(service), volume: recordOfBlocks(data()), mount: recordOfBlocks(mount)}
 }
 
-// blockOf returns the shape of a block of HCL.
-func blockOf(t reflect.Type) *shape {
+// shapeOfBlock returns the YAML shape that corresponds to the HCL block with the struct type t.
+func shapeOfBlock(t reflect.Type) *shape {
 	all, text := fields{}, &shape{}
 	for _, f := range described.Of(t) {
 		switch kind := t.Field(f.Index).Type.Kind(); {
 		case f.Label || f.Derived:
+		case t == reflect.TypeFor[intent.Reflex]() && f.Key == "act":
+			all[f.Key] = listOf(text).replacedWhole()
 		case f.Block != nil:
-			all[f.Key] = blockOf(f.Block)
-		case t == reflect.TypeFor[intent.Dump](), t == reflect.TypeFor[intent.Check]() && f.Key == "command":
-			all[f.Key] = listOf(text).short((*document).words).whole()
+			all[f.Key] = shapeOfBlock(f.Block)
+		case t == reflect.TypeFor[intent.Dump](), f.Key == "command" && (t == reflect.TypeFor[intent.Check]() || t == reflect.TypeFor[intent.Verify]()):
+			all[f.Key] = listOf(text).withShortSyntax((*document).splitCommand).replacedWhole()
 		case kind == reflect.Slice:
-			all[f.Key] = listOf(text).whole()
+			all[f.Key] = listOf(text).replacedWhole()
 		case kind == reflect.Map:
-			all[f.Key] = namedOf(text).short((*document).pairs)
+			all[f.Key] = namedMappingOf(text).withShortSyntax((*document).expandPairs)
 		case kind == reflect.Bool, t.Field(f.Index).Type == reflect.TypeFor[*bool]():
-			all[f.Key] = text.then((*document).boolean)
+			all[f.Key] = text.withAfter((*document).normalizeBool)
 		default:
 			all[f.Key] = text
 		}
 	}
-	return blocks(all)
+	return recordOfBlocks(all)
 }
 
-// blocks returns a record in which a block without a value is an empty one, as "mirror:" is.
-func blocks(f fields) *shape {
-	return recordOf("", f).then(func(d *document, n *Node) {
+// recordOfBlocks returns a record shape in which a key without a value, such as "mirror:", means an empty block.
+func recordOfBlocks(f fields) *shape {
+	return recordOf("", f).withAfter(func(d *document, n *Node) {
 		for _, e := range n.Entries {
 			if inner := f[e.Key]; e.Null && inner != nil && inner.kind == record {
 				e.Null = false
-				d.lengthen(e, inner, e.Key)
+				d.toLongSyntax(e, inner, e.Key)
 			}
 		}
 	})
 }
 
-// switched returns a short syntax in which a boolean turns a block on or off. Any other scalar is
-// the value of key, if there is one.
-func switched(key string) func(*document, *Node) {
+// onOffSyntax returns a short syntax in which a boolean turns a block on or off. Any other scalar becomes the value of
+// key, or is refused if key is empty.
+func onOffSyntax(key string) func(*document, *Node) {
 	return func(d *document, n *Node) {
 		word := strings.ToLower(n.Text)
 		off := slices.Contains([]string{"false", "no", "off"}, word)
@@ -94,25 +103,25 @@ func switched(key string) func(*document, *Node) {
 		case off, slices.Contains([]string{"true", "yes", "on"}, word):
 			n.detach()
 		case n.Scalar && key != "":
-			under(key)(d, n)
+			scalarAsKey(key)(d, n)
 		case n.Scalar:
-			d.invalid(n, "is %s; write true, false, or a mapping such as {every: 5m}", n.quoted())
+			d.failValue(n, "is %s; write true, false, or a mapping such as {every: 5m}", n.quoted())
 			return
 		}
 		if len(n.Items) == 0 {
-			n.assume(offKey, strconv.FormatBool(off))
+			n.setDefault(offKey, strconv.FormatBool(off))
 		}
 	}
 }
 
-// meansExtension reports whether a key that begins with x- is addressed to ganglion.
+// meansExtension reports whether an x- key is meant for ganglion: it begins with x-ganglion, or looks like a typo of that.
 func meansExtension(key string) bool {
 	key = strings.ToLower(key)
 	return strings.HasPrefix(key, Extension) || intent.Nearest(key, []string{Extension}) != ""
 }
 
-// nearExtension returns the place below Extension for a key of s such as backup or x-ganglion-backup, or "".
-func (s *shape) nearExtension(key string) string {
+// suggestExtension returns the correct form, below x-ganglion, of a misplaced key such as backup or x-ganglion-backup, or "".
+func (s *shape) suggestExtension(key string) string {
 	key = strings.TrimPrefix(key, Extension+"-")
 	if own := s.fields[Extension]; own != nil && own.fields[key] != nil {
 		return Extension + ": {" + key + ": …}"

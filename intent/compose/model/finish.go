@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // finish applies the profiles and the defaults to the merged files, and checks their references.
@@ -18,10 +18,11 @@ func (l *loader) finish(p *Project, vars lookup) {
 	p.prune(p.Root, schema(), "", nil)
 	services := p.Root.Get("services")
 	if services.Empty() {
-		l.noServices(p)
+		l.failNoServices(p)
 		return
 	}
-	profiles := l.in.Profiles
+
+	profiles := l.input.Profiles
 	if len(profiles) == 0 {
 		profiles = textfile.SplitList(vars.text("COMPOSE_PROFILES"))
 	}
@@ -30,12 +31,15 @@ func (l *loader) finish(p *Project, vars lookup) {
 	for _, name := range profiles {
 		on[name] = true
 	}
-	c := checker{loader: l, project: p, all: services.index(), declared: map[string]map[string]*Node{}}
-	for _, section := range sections() {
-		c.declared[section] = p.Root.Get(section).index()
+
+	c := referenceChecker{loader: l, project: p, all: services.entriesByKey(), declared: map[string]map[string]*Node{}}
+	for _, section := range resourceSections() {
+		c.declared[section] = p.Root.Get(section).entriesByKey()
 	}
+
+	// Complete each service, and move those that no active profile enables to Inactive.
 	services.Entries = slices.DeleteFunc(services.Entries, func(s *Node) bool {
-		if complete(s); s.Get("networks", "default") != nil {
+		if completeService(s); s.Get("networks", "default") != nil {
 			c.declare("networks", "default", s.Pos)
 		}
 		wanted := s.Get("profiles").All()
@@ -45,28 +49,32 @@ func (l *loader) finish(p *Project, vars lookup) {
 		p.Inactive = append(p.Inactive, s)
 		return true
 	})
-	c.active = services.index()
+
+	c.active = services.entriesByKey()
 	for _, s := range services.Entries {
-		l.readFiles(s, vars)
-		c.service(s)
+		l.mergeEnvAndLabelFiles(s, vars)
+		c.checkService(s)
 	}
+
 	done := map[*Node]bool{}
 	for _, s := range services.Entries {
-		c.acyclic(s, done)
+		c.checkAcyclic(s, done)
 	}
-	for _, section := range sections() {
+
+	// Networks, volumes, secrets and configs get their default names.
+	for _, section := range resourceSections() {
 		for _, r := range p.Root.Get(section).All() {
 			if r.Get("external").True() {
-				r.assume("name", r.Key)
+				r.setDefault("name", r.Key)
 			}
-			r.assume("name", p.Name+"_"+r.Key)
+			r.setDefault("name", p.Name+"_"+r.Key)
 		}
 	}
 }
 
-func sections() []string { return []string{"networks", "volumes", "secrets", "configs"} }
+func resourceSections() []string { return []string{"networks", "volumes", "secrets", "configs"} }
 
-func (l *loader) noServices(p *Project) {
+func (l *loader) failNoServices(p *Project) {
 	for _, u := range p.Unknown {
 		if u.Near == "services" {
 			l.fail(u.Pos, "the file has no services; did you mean services for %s?", u.Path)
@@ -75,38 +83,41 @@ func (l *loader) noServices(p *Project) {
 	l.fail(Pos{File: path.Clean(p.Files[0])}, "the file has no services; put them below the key services")
 }
 
-// complete adds the defaults of a service, and the dependencies that other keys imply.
-func complete(s *Node) {
+// completeService adds the defaults of a service, and the dependencies that other keys imply.
+func completeService(s *Node) {
 	if build := s.Get("build"); build != nil {
 		if build.Get("dockerfile_inline") == nil {
-			build.assume("dockerfile", "Dockerfile")
+			build.setDefault("dockerfile", "Dockerfile")
 		}
 		if args := build.Get("args"); args != nil {
 			args.Entries = slices.DeleteFunc(args.Entries, func(e *Node) bool { return e.Null })
 		}
 	}
 	if s.Get("network_mode") == nil && s.Get("provider") == nil && s.Get("networks").Empty() {
-		s.ensure("networks").add("default", &Node{Pos: s.Pos, Null: true})
+		s.ensureEntry("networks").add("default", &Node{Pos: s.Pos, Null: true})
 	}
 	if policy := s.Get("pull_policy"); policy.String() == "if_not_present" {
-		policy.rewrite("missing")
+		policy.setText("missing")
 	}
+
 	for _, section := range []string{"secrets", "configs"} {
 		for _, item := range s.Get(section).All() {
-			at := target(item, section)
+			at := fileTarget(item, section)
 			item.remove("target")
-			item.assume("target", at)
+			item.setDefault("target", at)
 		}
 	}
 	for _, e := range slices.Concat(s.Get("labels").All(), s.Get("deploy", "labels").All(), s.Get("sysctls").All()) {
 		e.Scalar, e.Null = true, false
 	}
-	known := s.Get("depends_on").index()
+
+	// links, volumes_from and namespaces shared with "service:NAME" imply depends_on.
+	known := s.Get("depends_on").entriesByKey()
 	imply := func(name *Node, restart bool) {
 		if known[name.Text] == nil {
-			known[name.Text] = s.ensure("depends_on").add(name.Text, &Node{Pos: name.Pos, origin: name.masked()})
+			known[name.Text] = s.ensureEntry("depends_on").add(name.Text, &Node{Pos: name.Pos, maskedKey: name.masked()})
 			if restart {
-				known[name.Text].assume("restart", "true")
+				known[name.Text].setDefault("restart", "true")
 			}
 		}
 	}
@@ -125,13 +136,14 @@ func complete(s *Node) {
 			imply(name, false)
 		}
 	}
+
 	for _, dependency := range known {
 		completeDependency(dependency)
 	}
 }
 
-// readFiles merges env_file into environment, and label_file into labels.
-func (l *loader) readFiles(s *Node, vars lookup) {
+// mergeEnvAndLabelFiles merges a service's env_file into environment, and its label_file into labels.
+func (l *loader) mergeEnvAndLabelFiles(s *Node, vars lookup) {
 	var env, labels []envFile
 	for _, f := range s.remove("env_file").All() {
 		format := f.Get("format")
@@ -143,43 +155,45 @@ func (l *loader) readFiles(s *Node, vars lookup) {
 	for _, f := range s.remove("label_file").All() {
 		labels = append(labels, envFile{at: f.Pos, path: path.Clean(f.Text)})
 	}
+
 	underlay := func(key string, entries []*Node) {
 		if len(entries) > 0 {
-			n := s.ensure(key)
-			n.Entries = unique(append(entries, n.Entries...), keyOf)
+			n := s.ensureEntry(key)
+			n.Entries = deduplicate(append(entries, n.Entries...), keyOf)
 		}
 	}
-	underlay("environment", l.assign(env, vars.or(among(s.Get("environment").index()))))
-	underlay("labels", l.assign(labels, among(nil)))
+	underlay("environment", l.evalEnvFiles(env, vars.orElse(lookupIn(s.Get("environment").entriesByKey()))))
+	underlay("labels", l.evalEnvFiles(labels, lookupIn(nil)))
 }
 
-// checker checks what the active services refer to.
-type checker struct {
+// referenceChecker checks the networks, volumes, secrets, configs and services that the active services refer to.
+type referenceChecker struct {
 	*loader
 	project     *Project
 	all, active map[string]*Node
 	declared    map[string]map[string]*Node // by section and name
 }
 
-func (c *checker) declare(section, name string, at Pos) {
+func (c *referenceChecker) declare(section, name string, at Pos) {
 	if c.declared[section][name] == nil {
-		c.declared[section][name] = c.project.Root.ensure(section).add(name, &Node{Pos: at})
+		c.declared[section][name] = c.project.Root.ensureEntry(section).add(name, &Node{Pos: at})
 	}
 }
 
-func (c *checker) service(s *Node) {
+func (c *referenceChecker) checkService(s *Node) {
 	if s.Get("image").String() == "" && s.Get("build") == nil && s.Get("provider") == nil {
-		c.noImage(s)
+		c.failNoImage(s)
 	}
 	if mode := s.Get("network_mode"); mode.String() != "" && !s.Get("networks").Empty() {
-		c.fail(mode.Pos, "service %s has both network_mode and networks; remove one", s.name())
+		c.fail(mode.Pos, "service %s has both network_mode and networks; remove one", s.displayKey())
 	}
 	if test := s.Get("healthcheck", "test"); !test.Empty() && !slices.Contains([]string{"CMD", "CMD-SHELL", "NONE"}, test.Items[0].Text) {
-		c.fail(test.Pos, "healthcheck.test of service %s is a list; begin it with CMD, CMD-SHELL or NONE", s.name())
+		c.fail(test.Pos, "healthcheck.test of service %s is a list; begin it with CMD, CMD-SHELL or NONE", s.displayKey())
 	}
+
 	for _, network := range s.Get("networks").All() {
 		if c.declared["networks"][network.Key] == nil {
-			c.fail(network.Pos, "service %s uses the network %s, which is not declared; add it to the top-level networks", s.name(), network.name())
+			c.fail(network.Pos, "service %s uses the network %s, which is not declared; add it to the top-level networks", s.displayKey(), network.displayKey())
 		}
 	}
 	for _, v := range s.Get("volumes").All() {
@@ -188,43 +202,44 @@ func (c *checker) service(s *Node) {
 			c.declare("volumes", name.Text, v.Pos)
 		}
 	}
+
 	for _, section := range []string{"secrets", "configs"} {
 		for _, item := range s.Get(section).All() {
-			c.file(s, item.ensure("source"), section)
+			c.checkFileReference(s, item.ensureEntry("source"), section)
 		}
 	}
 	if dependencies := s.Get("depends_on"); dependencies != nil {
-		dependencies.Entries = slices.DeleteFunc(dependencies.Entries, func(e *Node) bool { return !c.dependency(s, e) })
+		dependencies.Entries = slices.DeleteFunc(dependencies.Entries, func(e *Node) bool { return !c.checkDependency(s, e) })
 	}
 }
 
-func (c *checker) noImage(s *Node) {
+func (c *referenceChecker) failNoImage(s *Node) {
 	for _, u := range c.project.Unknown {
 		if u.Service == s.Key && (u.Near == "image" || u.Near == "build" || u.Near == "extends") {
-			c.fail(u.Pos, "service %s has no image; did you mean %s for %s?", s.name(), u.Near, u.Path)
+			c.fail(u.Pos, "service %s has no image; did you mean %s for %s?", s.displayKey(), u.Near, u.Path)
 		}
 	}
-	c.fail(s.Pos, "service %s has no image; add image or build, and set each variable in them", s.name())
+	c.fail(s.Pos, "service %s has no image; add image or build, and set each variable in them", s.displayKey())
 }
 
-// file checks the secret or config that a service names.
-func (c *checker) file(s, name *Node, section string) {
+// checkFileReference checks the secret or config that a service names.
+func (c *referenceChecker) checkFileReference(s, name *Node, section string) {
 	switch r := c.declared[section][name.Text]; {
 	case r == nil:
-		c.fail(name.Pos, "service %s uses %s, which is not declared; add it to the top-level %s", s.name(), name.quoted(), section)
+		c.fail(name.Pos, "service %s uses %s, which is not declared; add it to the top-level %s", s.displayKey(), name.quoted(), section)
 	case r.Get("external").True(), r.Get("driver") != nil:
 	case r.Get("file") != nil && r.Get("content") != nil:
-		c.fail(r.Pos, "%s.%s has more than one source; keep one of file, environment and content", section, r.name())
+		c.fail(r.Pos, "%s.%s has more than one source; keep one of file, environment and content", section, r.displayKey())
 	case r.Get("file") != nil, r.Get("content") != nil:
 	case r.Get("environment") != nil:
-		c.fail(r.Pos, "%s.%s needs the variable %s; set it in .env or in the environment", section, r.name(), r.Get("environment").masked())
+		c.fail(r.Pos, "%s.%s needs the variable %s; set it in .env or in the environment", section, r.displayKey(), r.Get("environment").masked())
 	default:
-		c.fail(r.Pos, "%s.%s has no source; add file or environment", section, r.name())
+		c.fail(r.Pos, "%s.%s has no source; add file or environment", section, r.displayKey())
 	}
 }
 
-// dependency checks an entry of depends_on, and reports whether its service is active.
-func (c *checker) dependency(s, e *Node) bool {
+// checkDependency checks an entry of depends_on, and reports whether the service that it names is active.
+func (c *referenceChecker) checkDependency(s, e *Node) bool {
 	conditions := []string{"service_started", "service_healthy", "service_completed_successfully"}
 	switch condition := e.Get("condition"); {
 	case c.err != nil:
@@ -237,25 +252,26 @@ func (c *checker) dependency(s, e *Node) bool {
 		if near := intent.Nearest(e.Key, slices.Sorted(maps.Keys(c.all))); near != "" {
 			remedy = "did you mean " + clip.Quoted(near) + "?"
 		}
-		c.fail(e.Pos, "service %s depends on %s, which the project does not have; %s", s.name(), e.name(), remedy)
+		c.fail(e.Pos, "service %s depends on %s, which the project does not have; %s", s.displayKey(), e.displayKey(), remedy)
 	case e.Get("required").True():
 		c.fail(e.Pos, "service %s depends on %s, which no active profile turns on; turn on the profile %s with COMPOSE_PROFILES, or add required: false",
-			s.name(), e.name(), c.all[e.Key].Get("profiles").Items[0].quoted())
+			s.displayKey(), e.displayKey(), c.all[e.Key].Get("profiles").Items[0].quoted())
 	}
 	return false
 }
 
-// acyclic fails if s depends on itself. done is false for the services on the way to s.
-func (c *checker) acyclic(s *Node, done map[*Node]bool) {
+// checkAcyclic fails if s depends on itself. done holds true for the services that are checked, and false for those on
+// the current path.
+func (c *referenceChecker) checkAcyclic(s *Node, done map[*Node]bool) {
 	if finished, seen := done[s]; seen {
 		if !finished {
-			c.fail(s.Get("depends_on").Pos, "service %s depends on itself, directly or through others; remove one dependency", s.name())
+			c.fail(s.Get("depends_on").Pos, "service %s depends on itself, directly or through others; remove one dependency", s.displayKey())
 		}
 		return
 	}
 	done[s] = false
 	for _, e := range s.Get("depends_on").All() {
-		c.acyclic(c.active[e.Key], done)
+		c.checkAcyclic(c.active[e.Key], done)
 	}
 	done[s] = true
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"io/fs"
+	"maps"
 	"path"
 	"slices"
 	"strconv"
@@ -11,8 +12,9 @@ import (
 	"syscall"
 	"unicode/utf8"
 
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 const projectVariable = "COMPOSE_PROJECT_NAME"
@@ -20,55 +22,58 @@ const projectVariable = "COMPOSE_PROJECT_NAME"
 // loader is the state of one Load.
 type loader struct {
 	report
-	in       Input
-	texts    map[string]string // of the files that were read, by path
+	input    Input
+	texts    map[string]string // the contents of the files that were read, by path
 	envFiles map[envFile][]assignment
 	reads    int
 }
 
 // Load reads a project. Its error is a *Problem.
 func Load(in Input) (*Project, error) {
-	l := &loader{report: report{warned: map[string]bool{}}, in: in, texts: map[string]string{}, envFiles: map[envFile][]assignment{}}
-	vars := l.variables(".", l.environment)
+	l := &loader{report: report{warned: map[string]bool{}, unset: map[string]bool{}}, input: in, texts: map[string]string{}, envFiles: map[envFile][]assignment{}}
+	vars := l.projectVariables(".", l.lookupEnv)
 	p, dir := &Project{Files: slices.Clone(in.Files)}, "."
 	if len(p.Files) == 0 {
 		// The first file of COMPOSE_FILE decides where the project is.
 		if p.Files = l.defaultFiles(vars); len(p.Files) > 0 && path.Dir(p.Files[0]) != "." {
 			dir = l.directoryOf(p.Files[0])
-			vars = l.variables(dir, vars)
+			vars = l.projectVariables(dir, vars)
 		}
 	}
+
 	var docs []*Node
 	for _, file := range p.Files {
-		docs = append(docs, l.documents(Pos{}, file)...)
+		docs = append(docs, l.parseFile(Pos{}, file)...)
 	}
+
 	p.Name = l.projectName(docs, dir, vars)
-	vars = among(map[string]*Node{projectVariable: {Scalar: true, Text: p.Name}}).or(vars)
-	p.Root = l.project(docs, scope{dir: dir, vars: vars, including: p.Files})
+	vars = lookupIn(map[string]*Node{projectVariable: {Scalar: true, Text: p.Name}}).orElse(vars)
+	p.Root = l.mergeDocuments(docs, scope{dir: dir, vars: vars, including: p.Files})
 	if l.err == nil {
 		l.finish(p, vars)
 	}
 	if l.err != nil {
 		return nil, l.err
 	}
-	p.Warnings = l.warnings
+
+	p.Warnings, p.Unset = l.warnings, slices.Sorted(maps.Keys(l.unset))
 	return p, nil
 }
 
-func (l *loader) environment(name string) ([]Part, bool) {
-	if l.in.LookupEnv == nil {
+func (l *loader) lookupEnv(name string) ([]Part, bool) {
+	if l.input.LookupEnv == nil {
 		return nil, false
 	}
-	text, ok := l.in.LookupEnv(name)
+	text, ok := l.input.LookupEnv(name)
 	if !ok {
 		return nil, false
 	}
 	return []Part{{Text: text, Variable: name}}, true
 }
 
-// variables adds the env files of the project in dir to outer.
-func (l *loader) variables(dir string, outer lookup) lookup {
-	env, names := lookup(l.environment), l.in.EnvFiles
+// projectVariables returns outer, extended by the env files of the project in dir.
+func (l *loader) projectVariables(dir string, outer lookup) lookup {
+	env, names := lookup(l.lookupEnv), l.input.EnvFiles
 	if len(names) == 0 {
 		names = textfile.SplitList(env.text("COMPOSE_ENV_FILES"))
 	}
@@ -79,11 +84,11 @@ func (l *loader) variables(dir string, outer lookup) lookup {
 	if disabled, _ := strconv.ParseBool(env.text("COMPOSE_DISABLE_ENV_FILE")); len(files) == 0 && !disabled {
 		files = []envFile{{path: path.Join(dir, ".env"), optional: true}}
 	}
-	return l.withFiles(outer, files)
+	return l.withEnvFiles(outer, files)
 }
 
-func (l *loader) withFiles(outer lookup, files []envFile) lookup {
-	return outer.or(among((&Node{Entries: l.assign(files, outer)}).index()))
+func (l *loader) withEnvFiles(outer lookup, files []envFile) lookup {
+	return outer.orElse(lookupIn((&Node{Entries: l.evalEnvFiles(files, outer)}).entriesByKey()))
 }
 
 func (l *loader) defaultFiles(vars lookup) []string {
@@ -95,7 +100,7 @@ func (l *loader) defaultFiles(vars lookup) []string {
 		{"compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"},
 		{"compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"},
 	} {
-		i := slices.IndexFunc(names, func(name string) bool { _, found := l.read(Pos{}, name, true); return found })
+		i := slices.IndexFunc(names, func(name string) bool { _, found := l.readFile(Pos{}, name, true); return found })
 		if i >= 0 {
 			files = append(files, names[i])
 		} else if files == nil {
@@ -108,7 +113,7 @@ func (l *loader) defaultFiles(vars lookup) []string {
 // directoryOf returns the directory of a file, relative to the project if it is inside.
 func (l *loader) directoryOf(file string) string {
 	dir := path.Dir(file)
-	if rest, ok := strings.CutPrefix(dir+"/", l.in.Dir+"/"); ok && l.in.Dir != "" {
+	if rest, ok := strings.CutPrefix(dir+"/", l.input.Dir+"/"); ok && l.input.Dir != "" {
 		dir = path.Clean(rest)
 	}
 	if strings.HasPrefix(file, "./") {
@@ -117,28 +122,32 @@ func (l *loader) directoryOf(file string) string {
 	return dir
 }
 
-// read returns the text of a file that the line at refers to, and reports whether the file exists.
-func (l *loader) read(at Pos, name string, optional bool) (string, bool) {
-	if rest, ok := strings.CutPrefix(name, "~/"); ok && lookup(l.environment).text("HOME") != "" {
-		name = path.Join(lookup(l.environment).text("HOME"), rest)
+// readFile returns the text of a file, and reports whether it was read. at is the line that refers to the file. A
+// missing file is an error unless it is optional.
+func (l *loader) readFile(at Pos, name string, optional bool) (string, bool) {
+	if rest, ok := strings.CutPrefix(name, "~/"); ok && lookup(l.lookupEnv).text("HOME") != "" {
+		name = path.Join(lookup(l.lookupEnv).text("HOME"), rest)
 	}
 	name = path.Clean(name)
+
 	if l.reads++; l.reads > maxFiles {
 		l.fail(at, "the project refers to more than %d files; use fewer", maxFiles)
 	}
 	if text, known := l.texts[name]; known || l.err != nil {
 		return text, known
 	}
+
 	src, err := []byte(nil), fs.ErrNotExist
-	if l.in.ReadFile != nil {
-		src, err = l.in.ReadFile(name)
+	if l.input.ReadFile != nil {
+		src, err = l.input.ReadFile(name)
 	}
 	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		err = pathErr.Err
 	}
+
 	text := string(textfile.Decode(src))
 	switch missing := errors.Is(err, fs.ErrNotExist); {
-	case optional && (missing || errors.Is(err, syscall.EISDIR)): // Python users have a directory .env
+	case optional && (missing || errors.Is(err, syscall.EISDIR)): // a Python virtual environment is often a directory named .env
 	case missing:
 		l.fail(at, "the file %s does not exist; create it, or correct the path", strconv.Quote(clip.Quoted(name)))
 	case err != nil:
@@ -155,28 +164,29 @@ func (l *loader) read(at Pos, name string, optional bool) (string, bool) {
 	return "", false
 }
 
-// documents parses a Compose file. Each call returns trees of its own.
-func (l *loader) documents(at Pos, file string) []*Node {
-	text, _ := l.read(at, file, false)
-	l.spend(at, 0, len(text))
-	return l.parse(path.Clean(file), text)
+// parseFile reads and parses a Compose file. Each call returns new trees, which the caller may modify.
+func (l *loader) parseFile(at Pos, file string) []*Node {
+	text, _ := l.readFile(at, file, false)
+	l.chargeSize(at, 0, len(text))
+	return l.parseYAML(path.Clean(file), text)
 }
 
-var notInProjectNames = pattern(`[^a-z0-9_-]+`)
+var notInProjectNames = lazyregexp.New(`[^a-z0-9_-]+`)
 
-func projectSpelling(name string) string {
+func normalizeProjectName(name string) string {
 	return strings.TrimLeft(notInProjectNames().ReplaceAllString(strings.ToLower(name), ""), "_-")
 }
 
 func (l *loader) projectName(docs []*Node, dir string, vars lookup) string {
-	if given := cmp.Or(l.in.Name, vars.text(projectVariable)); given != "" {
-		if projectSpelling(given) != given {
+	if given := cmp.Or(l.input.Name, vars.text(projectVariable)); given != "" {
+		if normalizeProjectName(given) != given {
 			l.fail(Pos{}, "the project name of the flag or of %s is invalid; use lower-case letters, digits, - and _, and begin with a letter or a digit", projectVariable)
 		}
 		return given
 	}
+
 	if !path.IsAbs(dir) {
-		dir = path.Join(l.in.Dir, dir)
+		dir = path.Join(l.input.Dir, dir)
 	}
 	name := &Node{Text: path.Base(dir)}
 	for _, doc := range slices.Backward(docs) {
@@ -186,8 +196,9 @@ func (l *loader) projectName(docs []*Node, dir string, vars lookup) string {
 			break
 		}
 	}
-	if projectSpelling(name.Text) == "" && (l.in.Dir != "" || name.Line > 0) {
+
+	if normalizeProjectName(name.Text) == "" && (l.input.Dir != "" || name.Line > 0) {
 		l.fail(name.Pos, "the project has no name with a letter a-z or a digit; write name: NAME at the top of the Compose file")
 	}
-	return projectSpelling(name.Text)
+	return normalizeProjectName(name.Text)
 }

@@ -34,13 +34,14 @@ type Project struct {
 	// Root has the keys services, networks, volumes, secrets and configs, in the form that docker
 	// compose config prints. Keys that begin with x- are kept. Services are in the order of the files.
 	Root  *Node
-	Files []string // that were merged, without those of include and extends
+	Files []string // the files that were merged, without those of include and extends
 	// Inactive holds the services that no active profile turns on. Root does not have them.
 	Inactive []*Node
-	Profiles []string // that are on
+	Profiles []string // the active profiles
 	// Unknown holds the keys that the Compose specification does not have. Root does not have them.
 	Unknown  []Unknown
 	Warnings []Problem // such as a variable that is not set
+	Unset    []string  // the variables that the files use, and that nothing sets; sorted
 }
 
 // Unknown is a key that the Compose specification does not have.
@@ -74,10 +75,10 @@ func (p *Problem) Error() string {
 	return fmt.Sprintf("%s:%d: %s", p.File, p.Line, p.Text)
 }
 
-// Node is a value of a project. Its methods take a nil Node as an absent value.
+// Node is a YAML value of a project: a scalar, a sequence or a mapping. Its methods treat a nil Node as an absent value.
 type Node struct {
-	Pos            // of the key, if the node has one
-	Key     string // in its mapping
+	Pos            // the position of the key, if the node has one
+	Key     string // the node's key in its parent mapping
 	Scalar  bool   // false for null
 	Null    bool
 	Text    string  // of a scalar
@@ -85,16 +86,16 @@ type Node struct {
 	Items   []*Node // of a sequence
 	Entries []*Node // of a mapping, in the order of the files
 
-	tag    string // of YAML
-	number string // Text as Compose prints a YAML number or boolean: 1.1 for 1.10
-	origin string // Key for messages, if a variable has supplied it
+	tag       string // the YAML tag
+	number    string // Text as Compose prints a YAML number or boolean: 1.1 for 1.10
+	maskedKey string // the form of Key for messages, with ${NAME} in place of a variable's value
 }
 
-// Part is a piece of a text.
+// Part is a piece of a scalar's text, with the variable that it comes from, if any.
 type Part struct {
 	Text string
-	// Variable is the variable of the environment or of an env file that Text is the value of. It is
-	// empty for text of a Compose file.
+	// Variable names the variable that supplied Text, from the environment or from an env file. It is empty for literal text
+	// of a Compose file.
 	Variable string
 	// File is the env file that sets Variable, or "" for the environment. Two env files may give one
 	// variable different values.

@@ -13,7 +13,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
-	"github.com/ganglion-mesh/ganglion/internal/composetest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/composetest"
 )
 
 type files = map[string]string

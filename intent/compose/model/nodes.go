@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// joined returns the scalar that consists of parts.
-func joined(at Pos, parts []Part) *Node {
+// joinParts returns the scalar that consists of parts.
+func joinParts(at Pos, parts []Part) *Node {
 	n := &Node{Pos: at, Scalar: true}
 	var text strings.Builder
 	for _, p := range parts {
@@ -23,7 +23,7 @@ func joined(at Pos, parts []Part) *Node {
 	return n
 }
 
-// parts returns the text of n in pieces, also if it has no variable.
+// parts returns the pieces of n's text. A text without variables is one piece.
 func (n *Node) parts() []Part {
 	if n.Parts == nil {
 		return []Part{{Text: n.Text}}
@@ -42,7 +42,7 @@ func (n *Node) slice(from, to int) *Node {
 		}
 		from, to = from-size, to-size
 	}
-	return joined(n.Pos, parts)
+	return joinParts(n.Pos, parts)
 }
 
 // cut is strings.Cut for a scalar. after is nil if the text does not contain sep.
@@ -54,8 +54,8 @@ func (n *Node) cut(sep string) (before, after *Node) {
 	return n.slice(0, i), n.slice(i+len(sep), len(n.Text))
 }
 
-// rewrite changes the text of a scalar. The variables stay if the new text only adds a prefix.
-func (n *Node) rewrite(text string) {
+// setText changes the text of a scalar. Parts is kept if the new text only adds a prefix, and dropped otherwise.
+func (n *Node) setText(text string) {
 	prefix, ok := strings.CutSuffix(text, n.Text)
 	if n.Text = text; !ok || n.Parts == nil {
 		n.Parts = nil
@@ -64,43 +64,43 @@ func (n *Node) rewrite(text string) {
 	}
 }
 
-// become gives n the value of v. n keeps its key and its place.
-func (n *Node) become(v *Node) {
-	at, key, origin := n.Pos, n.Key, n.origin
+// setValue gives n the value of v. n keeps its key and its position.
+func (n *Node) setValue(v *Node) {
+	at, key, origin := n.Pos, n.Key, n.maskedKey
 	*n = *v
-	n.Pos, n.Key, n.origin = at, key, origin
+	n.Pos, n.Key, n.maskedKey = at, key, origin
 }
 
 // detach returns the value of n as a node without a key, and leaves n empty.
 func (n *Node) detach() *Node {
 	v := &Node{Pos: n.Pos}
-	v.become(n)
-	n.become(&Node{})
+	v.setValue(n)
+	n.setValue(&Node{})
 	return v
 }
 
-// add appends the entry key, which n must not have, and returns it.
+// add appends value to the mapping n under key, which n must not have yet, and returns value.
 func (n *Node) add(key string, value *Node) *Node {
 	value.Key, n.Null, n.Entries = key, false, append(n.Entries, value)
 	return value
 }
 
-// ensure returns the entry key. It adds an empty one if n has none.
-func (n *Node) ensure(key string) *Node {
+// ensureEntry returns the entry of n with this key. It adds an empty one if n has none.
+func (n *Node) ensureEntry(key string) *Node {
 	if e := n.Get(key); e != nil {
 		return e
 	}
 	return n.add(key, &Node{Pos: n.Pos})
 }
 
-// assume sets the entry key to text, unless it has a value.
-func (n *Node) assume(key, text string) {
-	if e := n.ensure(key); !e.Scalar {
-		e.become(&Node{Scalar: true, Text: text})
+// setDefault sets the entry with this key to text, unless it already has a scalar value.
+func (n *Node) setDefault(key, text string) {
+	if e := n.ensureEntry(key); !e.Scalar {
+		e.setValue(&Node{Scalar: true, Text: text})
 	}
 }
 
-// remove deletes the entry key and returns it, or nil.
+// remove deletes the entry with this key from n and returns it, or nil.
 func (n *Node) remove(key string) *Node {
 	e := n.Get(key)
 	if e != nil {
@@ -109,8 +109,8 @@ func (n *Node) remove(key string) *Node {
 	return e
 }
 
-// index returns the entries of n by key.
-func (n *Node) index() map[string]*Node {
+// entriesByKey returns the entries of n by key.
+func (n *Node) entriesByKey() map[string]*Node {
 	byKey := map[string]*Node{}
 	for _, e := range n.All() {
 		byKey[e.Key] = e
@@ -130,11 +130,11 @@ func (n *Node) fingerprint() string {
 	return strconv.Quote(n.Text) + "(" + strings.Join(inner, "") + ")"
 }
 
-// clone copies a tree within the bounds.
+// clone returns a deep copy of n, and counts it against the size limits of the project.
 func (r *report) clone(n *Node) *Node {
 	c := *n
 	c.Items, c.Entries = nil, nil
-	if r.spend(n.Pos, 1, len(n.Key)+len(n.Text)) {
+	if r.chargeSize(n.Pos, 1, len(n.Key)+len(n.Text)) {
 		for _, item := range n.Items {
 			c.Items = append(c.Items, r.clone(item))
 		}
@@ -145,8 +145,8 @@ func (r *report) clone(n *Node) *Node {
 	return &c
 }
 
-// unique keeps one node of each identity: the last one, in the place of the first.
-func unique(nodes []*Node, identity func(*Node) string) []*Node {
+// deduplicate keeps one node for each identity: the last one, at the position of the first.
+func deduplicate(nodes []*Node, identity func(*Node) string) []*Node {
 	var out []*Node
 	place := map[string]int{}
 	for _, n := range nodes {

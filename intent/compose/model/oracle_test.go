@@ -18,7 +18,7 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
-	"github.com/ganglion-mesh/ganglion/internal/composetest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/composetest"
 )
 
 var projectsDir = flag.String("projects", "", "a directory of Compose projects to compare with compose-go")

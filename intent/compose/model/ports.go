@@ -6,20 +6,22 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// shortPort matches [[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL].
-var shortPort = pattern(`^(?:(?:(\[.*\]|[^:]*):)?([^:]*):)?([^:/]+)(?:/((?i:tcp|udp|sctp)?))?$`)
+// shortPortForm matches [[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL].
+var shortPortForm = lazyregexp.New(`^(?:(?:(\[.*\]|[^:]*):)?([^:]*):)?([^:/]+)(?:/((?i:tcp|udp|sctp)?))?$`)
 
-// ports replaces each short item by one mapping for each port of its range.
-func (d *document) ports(n *Node) {
+// expandPorts replaces each short item of a ports list by one mapping for each port of its range.
+func (d *document) expandPorts(n *Node) {
 	if n.Scalar {
 		n.Items = []*Node{n.detach()}
 	}
 	var long []*Node
 	for _, item := range n.Items {
 		if item.Scalar {
-			long = append(long, d.shortPort(item)...)
+			long = append(long, d.expandShortPort(item)...)
 		} else {
 			long = append(long, item)
 		}
@@ -27,35 +29,36 @@ func (d *document) ports(n *Node) {
 	n.Items = long
 }
 
-func (d *document) shortPort(n *Node) []*Node {
-	m := shortPort().FindStringSubmatch(cmp.Or(n.number, n.Text))
+func (d *document) expandShortPort(n *Node) []*Node {
+	m := shortPortForm().FindStringSubmatch(cmp.Or(n.number, n.Text))
 	if m == nil {
 		m = make([]string, 5)
 	}
-	first, last, ok := portRange(m[3])
-	from, to, valid := portRange(m[2])
+	first, last, ok := parsePortRange(m[3])
+	from, to, valid := parsePortRange(m[2])
 	if !ok || m[2] != "" && (!valid || first != last && to-from != last-first) {
-		d.invalid(n, "has %s; write PORT, PUBLISHED:PORT or ADDRESS:PUBLISHED:PORT, with ports up to 65535 and ranges of equal length", n.quoted())
+		d.failValue(n, "has %s; write PORT, PUBLISHED:PORT or ADDRESS:PUBLISHED:PORT, with ports up to 65535 and ranges of equal length", n.quoted())
 	}
+
 	var ports []*Node
-	for i := 0; i <= last-first && d.spend(n.Pos, 1, 0); i++ {
+	for i := 0; i <= last-first && d.chargeSize(n.Pos, 1, 0); i++ {
 		port := &Node{Pos: n.Pos}
 		if m[1] != "" {
-			port.assume("host_ip", unbracketed(m[1]))
+			port.setDefault("host_ip", unbracketed(m[1]))
 		}
-		port.assume("target", strconv.Itoa(first+i))
+		port.setDefault("target", strconv.Itoa(first+i))
 		if first == last && from != to {
-			port.assume("published", strconv.Itoa(from)+"-"+strconv.Itoa(to))
+			port.setDefault("published", strconv.Itoa(from)+"-"+strconv.Itoa(to))
 		} else if m[2] != "" {
-			port.assume("published", strconv.Itoa(from+i))
+			port.setDefault("published", strconv.Itoa(from+i))
 		}
-		port.assume("protocol", cmp.Or(strings.ToLower(m[4]), "tcp"))
+		port.setDefault("protocol", cmp.Or(strings.ToLower(m[4]), "tcp"))
 		ports = append(ports, port)
 	}
 	return ports
 }
 
-func portRange(s string) (first, last int, ok bool) {
+func parsePortRange(s string) (first, last int, ok bool) {
 	low, high, isRange := strings.Cut(s, "-")
 	if !isRange {
 		high = low
@@ -65,23 +68,23 @@ func portRange(s string) (first, last int, ok bool) {
 	return int(a), int(b), errA == nil && errB == nil && a <= b
 }
 
-func (d *document) port(n *Node) {
+func (d *document) completePort(n *Node) {
 	n.Entries = slices.DeleteFunc(n.Entries, func(e *Node) bool { return e.Key == "published" && e.Text == "" })
-	if _, _, ok := portRange(n.Get("target").String()); !ok {
-		d.invalid(n, "has an item without a valid target; add the port in the container, up to 65535")
+	if _, _, ok := parsePortRange(n.Get("target").String()); !ok {
+		d.failValue(n, "has an item without a valid target; add the port in the container, up to 65535")
 	}
 	if published := n.Get("published"); published != nil {
-		if _, _, ok := portRange(published.Text); !ok {
-			d.invalid(published, "has published: %s; write a port up to 65535, or a range", published.quoted())
+		if _, _, ok := parsePortRange(published.Text); !ok {
+			d.failValue(published, "has published: %s; write a port up to 65535, or a range", published.quoted())
 		}
 	}
 	if address := n.Get("host_ip"); !address.Empty() {
 		if _, err := netip.ParseAddr(address.Text); err != nil {
-			d.invalid(n, "has an item whose address is not an IP address; write one such as 127.0.0.1")
+			d.failValue(n, "has an item whose address is not an IP address; write one such as 127.0.0.1")
 		}
 	}
-	n.assume("protocol", "tcp")
-	n.assume("mode", "ingress")
+	n.setDefault("protocol", "tcp")
+	n.setDefault("mode", "ingress")
 }
 
 func portIdentity(n *Node) string {

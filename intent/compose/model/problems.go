@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // MaxFile is the size limit of a Compose file and of an env file, in bytes.
@@ -23,12 +23,14 @@ const (
 	maxWarnings = 200
 )
 
-// report collects the outcome of a Load. The first failure stays, and each later step does nothing.
+// report collects the error, the warnings and the size of one Load. Only the first error is kept, and the later steps
+// then do nothing.
 type report struct {
 	err          *Problem
 	warnings     []Problem
 	warned       map[string]bool
 	nodes, bytes int
+	unset        map[string]bool // the variables that the files use, and nothing sets
 }
 
 func (r *report) fail(at Pos, format string, args ...any) {
@@ -46,8 +48,8 @@ func (r *report) warn(at Pos, format string, args ...any) {
 	}
 }
 
-// spend counts values and bytes against the bounds, and reports whether the work may go on.
-func (r *report) spend(at Pos, nodes, bytes int) bool {
+// chargeSize counts nodes and bytes against the size limits of the project, and reports whether loading may go on.
+func (r *report) chargeSize(at Pos, nodes, bytes int) bool {
 	r.nodes, r.bytes = r.nodes+nodes, r.bytes+bytes
 	if r.nodes > maxNodes || r.bytes > maxExpanded {
 		r.fail(at, "the project is too large with its aliases, variables and port ranges expanded; use fewer of them, or split it")
@@ -70,5 +72,5 @@ func (n *Node) masked() string {
 
 func (n *Node) quoted() string { return strconv.Quote(n.masked()) }
 
-// name returns the key of n for a message.
-func (n *Node) name() string { return clip.Quoted(cmp.Or(n.origin, n.Key)) }
+// displayKey returns the key of n for a message, with the values of variables masked.
+func (n *Node) displayKey() string { return clip.Quoted(cmp.Or(n.maskedKey, n.Key)) }

@@ -9,61 +9,61 @@ import (
 	"strings"
 )
 
-// invalid fails with a sentence about the value that lengthen is at.
-func (d *document) invalid(n *Node, format string, args ...any) {
-	d.fail(n.Pos, "%s %s", d.where, fmt.Sprintf(format, args...))
+// failValue fails with a message that begins with the path of the value being processed.
+func (d *document) failValue(n *Node, format string, args ...any) {
+	d.fail(n.Pos, "%s %s", d.currentPath, fmt.Sprintf(format, args...))
 }
 
-func (d *document) boolean(n *Node) {
+func (d *document) normalizeBool(n *Node) {
 	switch strings.ToLower(n.Text) {
 	case "true", "y", "yes", "on":
-		n.rewrite("true")
+		n.setText("true")
 	case "false", "n", "no", "off":
-		n.rewrite("false")
+		n.setText("false")
 	default:
-		d.invalid(n, "is %s; write true or false", n.quoted())
+		d.failValue(n, "is %s; write true or false", n.quoted())
 	}
 }
 
-func (d *document) integer(n *Node) {
+func (d *document) normalizeInt(n *Node) {
 	number, err := strconv.ParseInt(cmp.Or(n.number, n.Text), 10, 64)
 	if err != nil {
-		d.invalid(n, "is %s; write a whole number", n.quoted())
+		d.failValue(n, "is %s; write a whole number", n.quoted())
 	}
-	n.rewrite(strconv.FormatInt(number, 10))
+	n.setText(strconv.FormatInt(number, 10))
 }
 
-// fileMode spells a mode in octal. Compose reads a YAML number by its value, and a text as octal.
-func (d *document) fileMode(n *Node) {
+// normalizeFileMode rewrites a mode in octal. Compose reads a YAML number by its value, and a string as octal.
+func (d *document) normalizeFileMode(n *Node) {
 	mode, err := strconv.ParseUint(strings.TrimPrefix(n.Text, "0o"), 8, 32)
 	if n.number != "" {
 		mode, err = strconv.ParseUint(n.number, 10, 32)
 	}
 	if err != nil {
-		d.invalid(n, "is %s; write an octal mode such as 0440", n.quoted())
+		d.failValue(n, "is %s; write an octal mode such as 0440", n.quoted())
 	}
-	n.rewrite(fmt.Sprintf("0%o", mode))
+	n.setText(fmt.Sprintf("0%o", mode))
 }
 
-// typed gives a YAML number or boolean the spelling that it has in a container.
-func (d *document) typed(n *Node) {
+// normalizeScalar rewrites a YAML number or boolean as Compose passes it to a container: 1.10 becomes 1.1.
+func (d *document) normalizeScalar(n *Node) {
 	if n.number == "" {
 		return
 	}
 	if !strings.EqualFold(n.number, n.Text) {
-		d.warn(n.Pos, "%s is a number in YAML, and Compose spells it differently; quote the value to keep it as it is", d.where)
+		d.warn(n.Pos, "%s is a number in YAML, and Compose spells it differently; quote the value to keep it as it is", d.currentPath)
 	}
-	n.rewrite(n.number)
+	n.setText(n.number)
 }
 
-// keyed turns the items of a list into entries. split returns the key and the value for an item.
-func (d *document) keyed(n *Node, split func(item *Node) (key, value *Node)) {
+// itemsToEntries turns the items of a list into the entries of a mapping. split returns the key and the value for an item.
+func (d *document) itemsToEntries(n *Node, split func(item *Node) (key, value *Node)) {
 	if n.Scalar {
 		n.Items = []*Node{n.detach()}
 	}
 	for _, item := range n.Items {
 		if !item.Scalar {
-			d.invalid(item, "has an item that is not a text; quote an item that has a colon and a space")
+			d.failValue(item, "has an item that is not a text; quote an item that has a colon and a space")
 			return
 		}
 		key, value := split(item)
@@ -71,33 +71,33 @@ func (d *document) keyed(n *Node, split func(item *Node) (key, value *Node)) {
 			value = &Node{Pos: item.Pos, Null: true}
 		}
 		if key.Parts != nil {
-			value.origin = key.masked()
+			value.maskedKey = key.masked()
 		}
 		n.add(key.Text, value)
 	}
 	n.Items = nil
 }
 
-// pairs reads a list of NAME=VALUE.
-func (d *document) pairs(n *Node) {
-	d.keyed(n, func(item *Node) (key, value *Node) {
+// expandPairs turns a list of NAME=VALUE into a mapping.
+func (d *document) expandPairs(n *Node) {
+	d.itemsToEntries(n, func(item *Node) (key, value *Node) {
 		if key, value = item.cut("="); strings.HasSuffix(key.Text, " ") {
-			d.invalid(item, "has a space after the name %s; write NAME=VALUE", key.quoted())
+			d.failValue(item, "has a space after the name %s; write NAME=VALUE", key.quoted())
 		}
 		return key, value
 	})
-	n.Entries = slices.DeleteFunc(unique(n.Entries, keyOf), func(e *Node) bool { return e.Key == "" && e.Null })
+	n.Entries = slices.DeleteFunc(deduplicate(n.Entries, keyOf), func(e *Node) bool { return e.Key == "" && e.Null })
 }
 
-// names reads a list of names.
-func (d *document) names(n *Node) {
-	d.keyed(n, func(item *Node) (key, value *Node) { return item, nil })
-	n.Entries = unique(n.Entries, keyOf)
+// expandNames turns a list of names into a mapping with null values.
+func (d *document) expandNames(n *Node) {
+	d.itemsToEntries(n, func(item *Node) (key, value *Node) { return item, nil })
+	n.Entries = deduplicate(n.Entries, keyOf)
 }
 
-func (d *document) dependencies(n *Node) {
+func (d *document) expandDependencies(n *Node) {
 	if len(n.Entries) == 0 {
-		d.names(n)
+		d.expandNames(n)
 		for _, e := range n.Entries {
 			completeDependency(e)
 		}
@@ -105,13 +105,13 @@ func (d *document) dependencies(n *Node) {
 }
 
 func completeDependency(n *Node) {
-	n.assume("condition", "service_started")
-	n.assume("required", "true")
+	n.setDefault("condition", "service_started")
+	n.setDefault("required", "true")
 }
 
-// hosts reads a list of NAME=ADDRESS or NAME:ADDRESS.
-func (d *document) hosts(n *Node) {
-	d.keyed(n, func(item *Node) (key, value *Node) {
+// expandHosts turns a list of NAME=ADDRESS or NAME:ADDRESS into a mapping from each name to its addresses.
+func (d *document) expandHosts(n *Node) {
+	d.itemsToEntries(n, func(item *Node) (key, value *Node) {
 		if key, value = item.cut("="); value == nil {
 			key, value = item.cut(":")
 		}
@@ -120,15 +120,17 @@ func (d *document) hosts(n *Node) {
 			addresses.Items = append(addresses.Items, &Node{Pos: item.Pos, Scalar: true, Text: address})
 		}
 		if value == nil || key.Text == "" || strings.Contains(key.Text, ":") {
-			d.invalid(item, "has %s; write NAME=ADDRESS", item.quoted())
+			d.failValue(item, "has %s; write NAME=ADDRESS", item.quoted())
 		}
-		d.spend(item.Pos, len(addresses.Items), 0)
+		d.chargeSize(item.Pos, len(addresses.Items), 0)
 		return key, addresses
 	})
+
+	// Merge the entries of a name that is listed more than once.
 	first := map[string]*Node{}
 	n.Entries = slices.DeleteFunc(n.Entries, func(e *Node) bool {
 		for _, address := range append([]*Node{e}, e.Items...) {
-			address.rewrite(unbracketed(address.Text))
+			address.setText(unbracketed(address.Text))
 		}
 		if host := first[e.Key]; host != nil {
 			host.Items = append(host.Items, e.Items...)
@@ -146,7 +148,7 @@ func unbracketed(address string) string {
 	return address
 }
 
-func ulimit(_ *document, n *Node) {
+func expandUlimit(_ *document, n *Node) {
 	if n.Scalar {
 		both := n.detach()
 		n.add("soft", new(*both))
@@ -154,18 +156,18 @@ func ulimit(_ *document, n *Node) {
 	}
 }
 
-func shellTest(_ *document, n *Node) {
+func expandShellTest(_ *document, n *Node) {
 	if n.Scalar {
 		n.Items = []*Node{{Pos: n.Pos, Scalar: true, Text: "CMD-SHELL"}, n.detach()}
 	}
 }
 
-func withoutEmpty(_ *document, n *Node) {
+func removeEmptyItems(_ *document, n *Node) {
 	n.Items = slices.DeleteFunc(n.Items, func(item *Node) bool { return item.Text == "" })
 }
 
-// external reads the old syntax external: {name: NAME}.
-func (d *document) external(n *Node) {
+// expandExternal rewrites the old syntax external: {name: NAME} to external: true and name: NAME.
+func (d *document) expandExternal(n *Node) {
 	external := n.Get("external")
 	if external == nil || external.tag != "!!map" {
 		return
@@ -173,24 +175,24 @@ func (d *document) external(n *Node) {
 	if name := external.Get("name"); name != nil && n.Get("name") == nil {
 		n.add("name", name)
 	}
-	external.become(&Node{Scalar: true, Text: "true"})
+	external.setValue(&Node{Scalar: true, Text: "true"})
 }
 
-func (d *document) device(n *Node) {
+func (d *document) expandDevice(n *Node) {
 	if !n.Scalar {
 		return
 	}
 	if strings.Count(n.Text, ":") > 2 {
-		d.invalid(n, "has %s; write SOURCE:TARGET:PERMISSIONS", n.quoted())
+		d.failValue(n, "has %s; write SOURCE:TARGET:PERMISSIONS", n.quoted())
 	}
 	f := append(strings.Split(n.detach().Text, ":"), "", "")
-	n.assume("source", f[0])
-	n.assume("target", cmp.Or(f[1], f[0]))
-	n.assume("permissions", cmp.Or(f[2], "rwm"))
+	n.setDefault("source", f[0])
+	n.setDefault("target", cmp.Or(f[1], f[0]))
+	n.setDefault("permissions", cmp.Or(f[2], "rwm"))
 }
 
-// target returns the path in the container of an item of secrets or configs.
-func target(n *Node, section string) string {
+// fileTarget returns the path in the container of an item of secrets or configs.
+func fileTarget(n *Node, section string) string {
 	name := cmp.Or(n.Get("target").String(), n.Get("source").String())
 	switch {
 	case path.IsAbs(name):

@@ -3,14 +3,15 @@ package model
 import (
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
 // lookup returns the value of a variable, and reports whether it is set.
 type lookup func(name string) ([]Part, bool)
 
-// or returns a lookup that tries l and then next.
-func (l lookup) or(next lookup) lookup {
+// orElse returns a lookup that tries l and then next.
+func (l lookup) orElse(next lookup) lookup {
 	return func(name string) ([]Part, bool) {
 		if value, ok := l(name); ok {
 			return value, true
@@ -19,8 +20,8 @@ func (l lookup) or(next lookup) lookup {
 	}
 }
 
-// among looks variables up in nodes. A null node is not set.
-func among(nodes map[string]*Node) lookup {
+// lookupIn returns a lookup that finds variables in nodes. A null node counts as not set.
+func lookupIn(nodes map[string]*Node) lookup {
 	return func(name string) ([]Part, bool) {
 		if n := nodes[name]; n != nil && n.Scalar {
 			return n.parts(), true
@@ -32,13 +33,13 @@ func among(nodes map[string]*Node) lookup {
 // text returns the value of a variable, or "".
 func (l lookup) text(name string) string {
 	value, _ := l(name)
-	return joined(Pos{}, value).Text
+	return joinParts(Pos{}, value).Text
 }
 
 // interpolate fills the variables into the values of a tree. Keys stay as they are.
 func (r *report) interpolate(n *Node, vars lookup) {
 	if strings.Contains(n.Text, "$") {
-		filled := joined(n.Pos, expansion{report: r, at: n.Pos, vars: vars}.expand(n.Text, 0))
+		filled := joinParts(n.Pos, interpolator{report: r, at: n.Pos, vars: vars}.expand(n.Text, 0))
 		n.Text, n.Parts = filled.Text, filled.Parts
 	}
 	for _, e := range n.All() {
@@ -46,16 +47,16 @@ func (r *report) interpolate(n *Node, vars lookup) {
 	}
 }
 
-// expansion interpolates one value.
-type expansion struct {
+// interpolator fills the variables into one value.
+type interpolator struct {
 	*report
-	at      Pos
-	vars    lookup
-	private bool // the value is in an env file, so no message may quote it
+	at        Pos
+	vars      lookup
+	inEnvFile bool // the value is in an env file, so no message may quote it
 }
 
 // expand replaces $NAME, ${NAME} with its modifiers, and $$.
-func (x expansion) expand(s string, depth int) []Part {
+func (x interpolator) expand(s string, depth int) []Part {
 	var out []Part
 	var plain strings.Builder
 	for s != "" && x.err == nil {
@@ -67,9 +68,9 @@ func (x expansion) expand(s string, depth int) []Part {
 		plain.WriteString(head)
 		for _, p := range value {
 			if p.Variable == "" {
-				x.spend(x.at, 0, len(p.Text))
+				x.chargeSize(x.at, 0, len(p.Text))
 				plain.WriteString(p.Text)
-			} else if p.Text != "" && x.spend(x.at, 1, len(p.Text)) {
+			} else if p.Text != "" && x.chargeSize(x.at, 1, len(p.Text)) {
 				out = append(out, Part{Text: plain.String()}, p)
 				plain.Reset()
 			}
@@ -79,12 +80,12 @@ func (x expansion) expand(s string, depth int) []Part {
 }
 
 var (
-	variableName = pattern(`^[A-Za-z_][A-Za-z0-9_]*`)
-	modified     = pattern(`^([A-Za-z_][A-Za-z0-9_]*)(?:$|(:?)([-+?]))`)
+	variableName    = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]*`)
+	nameAndModifier = lazyregexp.New(`^([A-Za-z_][A-Za-z0-9_]*)(?:$|(:?)([-+?]))`)
 )
 
 // substitute reads the expression that follows a $, and returns its value and the rest of s.
-func (x expansion) substitute(s string, depth int) (value []Part, rest string) {
+func (x interpolator) substitute(s string, depth int) (value []Part, rest string) {
 	expression := variableName().FindString(s)
 	switch {
 	case expression != "":
@@ -96,24 +97,30 @@ func (x expansion) substitute(s string, depth int) (value []Part, rest string) {
 			expression, rest = s[1:end], s[end+1:]
 		}
 	}
-	m := modified().FindStringSubmatch(expression)
+
+	m := nameAndModifier().FindStringSubmatch(expression)
 	if m == nil || depth > maxDepth {
 		x.fail(x.at, "a ${…} is invalid; write ${NAME} or ${NAME:-DEFAULT}, or $$ for a dollar sign")
 		return nil, ""
 	}
+
 	name, colon, modifier, word := m[1], m[2], m[3], expression[len(m[0]):]
 	value, set := x.vars(name)
-	set = set && (colon == "" || joined(x.at, value).Text != "")
+	if !set && modifier != "+" {
+		x.unset[name] = true
+	}
+	set = set && (colon == "" || joinParts(x.at, value).Text != "")
+
 	switch {
 	case modifier == "+" && set, modifier == "-" && !set:
 		return x.expand(word, depth+1), rest
 	case set, modifier == "+":
-	case modifier == "" && x.private:
+	case modifier == "" && x.inEnvFile:
 		// The name may be the end of a password that has a dollar sign.
 		x.warn(x.at, "a variable in line %d is not set and counts as empty; set it, or put a value with a dollar sign in single quotes", x.at.Line)
 	case modifier == "":
 		x.warn(x.at, "%s is not set and counts as empty; set it in .env or in the environment", clip.Quoted(name))
-	case word == "" || x.private:
+	case word == "" || x.inEnvFile:
 		x.fail(x.at, "%s is required; set it in .env or in the environment", clip.Quoted(name))
 	default:
 		x.fail(x.at, "%s is required (%s); set it in .env or in the environment", clip.Quoted(name), clip.Quoted(word))
@@ -121,8 +128,8 @@ func (x expansion) substitute(s string, depth int) (value []Part, rest string) {
 	return value, rest
 }
 
-// closingBrace returns the index of the brace that closes s[0]. If the braces do not pair up, that is
-// the last one, or -1.
+// closingBrace returns the index of the brace that closes s[0]. If the braces do not pair up, it returns the index of
+// the last closing brace, or -1.
 func closingBrace(s string) int {
 	open := 0
 	for i := range len(s) {

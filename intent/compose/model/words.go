@@ -2,53 +2,54 @@ package model
 
 import "strings"
 
-// words splits a command as Compose does: at white space, with the quotes and backslashes of a
-// shell, up to the first operator of a shell.
-func (d *document) words(n *Node) {
+// splitCommand splits a command string into words as Compose does. It splits at white space, honours shell quotes and
+// backslashes, and stops at the first shell operator.
+func (d *document) splitCommand(n *Node) {
 	if !n.Scalar {
 		return
 	}
 	line := n.detach()
-	s := splitter{at: n.Pos}
+	s := wordSplitter{at: n.Pos}
 scan:
 	for _, part := range line.parts() {
-		s.begin(part)
+		s.beginPart(part)
 		for i := range len(part.Text) {
-			if !s.read(part.Text[i]) {
+			if !s.readByte(part.Text[i]) {
 				break scan
 			}
 		}
 	}
 	s.endWord()
+
 	switch {
 	case s.operator == '(':
-		d.invalid(n, "has a parenthesis outside of quotes; quote it, or write the command as a list")
+		d.failValue(n, "has a parenthesis outside of quotes; quote it, or write the command as a list")
 	case s.escaped || s.quote != 0:
-		d.invalid(n, "has a quote that is not closed; close it, or write the command as a list")
+		d.failValue(n, "has a quote that is not closed; close it, or write the command as a list")
 	case s.operator != 0:
-		d.warn(n.Pos, `%s ends at its first ; & | < or >, as in Compose, which starts no shell; write sh -c "…" to run all of it`, d.where)
+		d.warn(n.Pos, `%s ends at its first ; & | < or >, as in Compose, which starts no shell; write sh -c "…" to run all of it`, d.currentPath)
 	}
-	d.spend(n.Pos, len(s.words), 0)
+	d.chargeSize(n.Pos, len(s.words), 0)
 	n.Items = s.words
 }
 
-// splitter reads a command byte by byte, and keeps the part that each byte comes from.
-type splitter struct {
+// wordSplitter splits a command byte by byte, and remembers which Part each byte comes from.
+type wordSplitter struct {
 	at       Pos
 	words    []*Node
-	parts    []Part // of the current word
-	source   Part   // that is being read
-	text     []byte // of the current word, from source
-	begun    bool   // there is a current word, perhaps an empty one
-	first    byte   // of the current word
+	parts    []Part // the finished parts of the current word
+	source   Part   // the part that is being read
+	text     []byte // the bytes of the current word that come from source
+	inWord   bool   // there is a current word, perhaps an empty one
+	first    byte   // the first byte of the current word
 	last     byte
-	quote    byte // that ends the current quotation
+	quote    byte // the byte that ends the current quotation; 0 outside of quotes
 	escaped  bool
-	operator byte // that has ended the command
+	operator byte // the shell operator that ended the command, or 0
 }
 
-// begin goes on to the next part.
-func (s *splitter) begin(next Part) {
+// beginPart finishes the current part of the word, and starts reading next.
+func (s *wordSplitter) beginPart(next Part) {
 	if p := s.source; len(s.text) > 0 {
 		p.Text, p.Piece = string(s.text), p.Piece || p.Variable != "" && len(s.text) < len(p.Text)
 		s.parts = append(s.parts, p)
@@ -56,15 +57,15 @@ func (s *splitter) begin(next Part) {
 	s.source, s.text = next, s.text[:0]
 }
 
-func (s *splitter) endWord() {
-	if s.begin(s.source); s.begun {
-		s.words = append(s.words, joined(s.at, s.parts))
+func (s *wordSplitter) endWord() {
+	if s.beginPart(s.source); s.inWord {
+		s.words = append(s.words, joinParts(s.at, s.parts))
 	}
-	s.parts, s.begun, s.first, s.last = nil, false, 0, 0
+	s.parts, s.inWord, s.first, s.last = nil, false, 0, 0
 }
 
-// read takes one byte, and reports whether the command goes on.
-func (s *splitter) read(c byte) bool {
+// readByte consumes one byte, and reports whether the command goes on.
+func (s *wordSplitter) readByte(c byte) bool {
 	switch {
 	case s.escaped:
 		s.escaped = false
@@ -72,7 +73,7 @@ func (s *splitter) read(c byte) bool {
 		s.escaped = true
 		return true
 	case (c == '"' || c == '\'') && (s.quote == 0 || s.quote == c):
-		s.quote, s.begun = s.quote^c, true
+		s.quote, s.inWord = s.quote^c, true
 		return true
 	case s.quote != 0:
 		if c == s.quote {
@@ -89,12 +90,13 @@ func (s *splitter) read(c byte) bool {
 		if s.operator = c; c == ')' {
 			s.operator = '('
 		}
-		s.begun = s.begun && (c != '>' || s.first < '0' || s.first > '9') // 2> is one operator
+		s.inWord = s.inWord && (c != '>' || s.first < '0' || s.first > '9') // 2> is one operator
 		return false
 	}
+
 	if s.first == 0 {
 		s.first = c
 	}
-	s.text, s.last, s.begun = append(s.text, c), c, true
+	s.text, s.last, s.inWord = append(s.text, c), c, true
 	return true
 }

@@ -4,33 +4,27 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"strconv"
 	"strings"
-	"sync"
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// pattern compiles on first use, so that agents and keepers, which share the binary, pay nothing.
-func pattern(expr string) func() *regexp.Regexp {
-	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expr) })
-}
-
-// parse returns the documents of a file that are not empty, with their aliases and merge keys resolved.
-func (r *report) parse(file, text string) []*Node {
+// parseYAML returns the documents of a file that are not empty, with their aliases and merge keys resolved.
+func (r *report) parseYAML(file, text string) []*Node {
 	var docs []*Node
 	for dec := yaml.NewDecoder(strings.NewReader(text)); r.err == nil; {
 		var doc yaml.Node
 		if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
 			return docs
 		} else if err != nil {
-			r.syntaxError(file, text, err)
+			r.failSyntax(file, text, err)
 			break
 		}
-		switch root := r.resolve(file, doc.Content[0], 0); {
+		switch root := r.resolveNode(file, doc.Content[0], 0); {
 		case len(root.Entries) > 0:
 			docs = append(docs, root)
 		case !root.Empty():
@@ -41,20 +35,20 @@ func (r *report) parse(file, text string) []*Node {
 }
 
 var (
-	yamlLine = pattern(`^yaml: (?:line (\d+): )?`)
-	// pasted matches what a web page leaves in a copied file: a code fence, or a non-breaking space
-	// where YAML needs a plain one.
-	pasted = pattern("(?m)^```|^[ -]*(?:[\\w.-]+:)?\u00a0")
+	yamlLine = lazyregexp.New(`^yaml: (?:line (\d+): )?`)
+	// pasteArtifact matches what copying from a web page leaves in a file: a code fence, or a non-breaking space where
+	// YAML needs a plain one.
+	pasteArtifact = lazyregexp.New("(?m)^```|^[ -]*(?:[\\w.-]+:)?\u00a0")
 )
 
-func (r *report) syntaxError(file, src string, err error) {
+func (r *report) failSyntax(file, src string, err error) {
 	text, at := err.Error(), Pos{File: file}
 	if m := yamlLine().FindStringSubmatch(text); m != nil {
 		at.Line, _ = strconv.Atoi(m[1]) // 0 without a line
 		text = text[len(m[0]):]
 	}
 	text = clip.Quoted(text)
-	if m := pasted().FindStringIndex(src); m != nil {
+	if m := pasteArtifact().FindStringIndex(src); m != nil {
 		at.Line, text = 1+strings.Count(src[:m[0]], "\n"), "the line has a non-breaking space; write a plain space"
 		if src[m[0]] == '`' {
 			text = "the line is a code fence of Markdown; remove it"
@@ -65,20 +59,21 @@ func (r *report) syntaxError(file, src string, err error) {
 	r.fail(at, "invalid YAML: %s", text)
 }
 
-func (r *report) resolve(file string, y *yaml.Node, depth int) *Node {
+func (r *report) resolveNode(file string, y *yaml.Node, depth int) *Node {
 	n := &Node{Pos: Pos{file, y.Line}, tag: y.Tag}
 	if depth > maxDepth {
 		r.fail(n.Pos, "values are nested more than %d deep, or an alias contains itself", maxDepth)
 	}
+
 	switch {
-	case !r.spend(n.Pos, 1, len(y.Value)):
+	case !r.chargeSize(n.Pos, 1, len(y.Value)):
 	case y.Kind == yaml.AliasNode:
-		return r.resolve(file, y.Alias, depth+1)
+		return r.resolveNode(file, y.Alias, depth+1)
 	case y.Kind == yaml.MappingNode:
-		r.mapping(n, y, depth+1)
+		r.resolveMapping(n, y, depth+1)
 	case y.Kind == yaml.SequenceNode:
 		for _, item := range y.Content {
-			if child := r.resolve(file, item, depth+1); child.tag != "!reset" {
+			if child := r.resolveNode(file, item, depth+1); child.tag != "!reset" {
 				n.Items = append(n.Items, child)
 			}
 		}
@@ -94,13 +89,13 @@ func (r *report) resolve(file string, y *yaml.Node, depth int) *Node {
 	return n
 }
 
-// mapping fills the entries of n. Its own keys override merged ones, and an earlier merge
-// overrides a later one.
-func (r *report) mapping(n *Node, y *yaml.Node, depth int) {
+// resolveMapping fills n with the entries of the YAML mapping y. The mapping's own keys override those merged with <<,
+// and an earlier merge overrides a later one.
+func (r *report) resolveMapping(n *Node, y *yaml.Node, depth int) {
 	seen := map[string]int{}
 	var merged []*Node
 	for i := 0; i+1 < len(y.Content); i += 2 {
-		key, value := r.resolve(n.File, y.Content[i], depth), r.resolve(n.File, y.Content[i+1], depth)
+		key, value := r.resolveNode(n.File, y.Content[i], depth), r.resolveNode(n.File, y.Content[i+1], depth)
 		switch first, twice := seen[key.Text]; {
 		case key.tag == "!!merge" && value.tag == "!!seq":
 			merged = append(merged, value.Items...)
@@ -113,6 +108,7 @@ func (r *report) mapping(n *Node, y *yaml.Node, depth int) {
 			n.add(key.Text, value)
 		}
 	}
+
 	for _, m := range merged {
 		if m.Scalar || len(m.Items) > 0 {
 			r.fail(m.Pos, "<< merges only mappings; write <<: *NAME with the anchor of a mapping")

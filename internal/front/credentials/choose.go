@@ -9,41 +9,41 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// The variables that choose an agent.
+// The environment variables that choose the agent which a command calls.
 const (
 	AddrVar  = "GANGLION_ADDR"
 	LoginVar = "GANGLION_LOGIN"
 )
 
-// Local stands for the agent of this machine, wherever a login can be named.
+// Local is the pseudo login name that selects the agent of this machine.
 const Local = "local"
 
-// Target is the agent, or the choice of agents, that a command calls.
+// Target describes the agent that a command calls: its address or login, and the credentials to use.
 type Target struct {
 	// Addr is an address or a list of addresses, as the user gave it. If it is empty, the command calls
 	// the hosts of Login, or without one the default socket.
 	Addr  string
-	Login *Login    // whose credentials are in Files; nil: none
-	Files [3]string // the paths for Vars; empty where there is none
+	Login *Login    // the login whose credentials are in Files; nil if there is none
+	Files [3]string // the paths of the certificate, the key and the CA; empty if there are none
 }
 
-// Remote reports whether the command calls mesh ports.
+// Remote reports whether the target is reached over https rather than through a unix socket.
 func (t Target) Remote() bool { return t.Login != nil || isRemote(t.Addr) }
 
-// IsHost reports whether an agent runs on this machine or has run there. The socket alone is no
-// sign: a command must not go to another mesh while the agent restarts.
-func IsHost() bool { return exists("/run/ganglion/agent.sock") || exists("/var/lib/ganglion") }
+// IsHost reports whether an agent runs on this machine or has run there. It also checks the data directory, because the
+// socket is missing while the agent restarts, and a command must not go to another mesh then.
+func IsHost() bool { return pathExists("/run/ganglion/agent.sock") || pathExists("/var/lib/ganglion") }
 
-func exists(path string) bool {
+func pathExists(path string) bool {
 	_, err := os.Lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// Choose returns the target for an address and the name of a login, which both may be empty. Either
-// takes precedence over the variables, and those over the default login. isHost is IsHost.
+// Choose returns the target for an address and the name of a login, which both may be empty. These take precedence over
+// the environment variables, and those over the default login. isHost is the result of IsHost.
 func Choose(getenv func(string) string, addr, name string, isHost bool) (Target, error) {
 	vars := [3]string{getenv(Vars[0]), getenv(Vars[1]), getenv(Vars[2])}
 	switch {
@@ -54,6 +54,7 @@ func Choose(getenv func(string) string, addr, name string, isHost bool) (Target,
 	case isRemote(addr):
 		name = getenv(LoginVar)
 	}
+
 	t, hasVars := Target{Addr: addr}, vars != [3]string{}
 	switch {
 	case name == Local && isRemote(addr), name != Local && name != "" && addr != "" && !isRemote(addr):
@@ -62,13 +63,14 @@ func Choose(getenv func(string) string, addr, name string, isHost bool) (Target,
 		return t, nil
 	case name != "" && hasVars:
 		return t, fmt.Errorf("choose agent: %s and %s both name credentials; unset one", LoginVar, strings.Join(Vars[:], ", "))
-	case hasVars: // two sets of credentials never mix
+	case hasVars: // never mix the credentials of the environment with those of a login
 		if addr != "" {
 			t.Files = vars
 		}
 		return t, nil
 	}
-	l, err := Open(getenv).choose(addr, name, isHost)
+
+	l, err := Open(getenv).chooseLogin(addr, name, isHost)
 	if l != nil {
 		t.Login, t.Files = l, l.Files()
 	}
@@ -77,12 +79,13 @@ func Choose(getenv func(string) string, addr, name string, isHost bool) (Target,
 
 func isRemote(addr string) bool { return strings.HasPrefix(strings.TrimSpace(addr), "https:") }
 
-// choose returns the login for a command, or nil.
-func (s Store) choose(addr, name string, isHost bool) (*Login, error) {
+// chooseLogin returns the login that a command uses, or nil if it uses none.
+func (s Store) chooseLogin(addr, name string, isHost bool) (*Login, error) {
 	all := s.List()
 	if addr != "" && name == "" {
-		return forAddress(all, addr, s.Default()), nil
+		return loginForAddress(all, addr, s.Default()), nil
 	}
+
 	name = cmp.Or(name, s.Default())
 	switch usable := slices.DeleteFunc(slices.Clone(all), func(l Login) bool { return l.Addr == "" && l.Damage == nil }); {
 	case name == Local, name == "" && (isHost || len(usable) == 0):
@@ -92,6 +95,7 @@ func (s Store) choose(addr, name string, isHost bool) (*Login, error) {
 	case name == "":
 		name = usable[0].Name
 	}
+
 	l, err := s.Find(name)
 	switch {
 	case err != nil:
@@ -105,15 +109,15 @@ func (s Store) choose(addr, name string, isHost bool) (*Login, error) {
 	return &l, nil
 }
 
-// forAddress returns a login that knows the first of a list of addresses, or else the default one,
-// or else the first one.
-func forAddress(all []Login, addrs, standard string) *Login {
+// loginForAddress returns a login that knows the first of the comma-separated addresses. Failing that, it returns the
+// default login, or else the first one.
+func loginForAddress(all []Login, addrs, defaultName string) *Login {
 	first, _, _ := strings.Cut(addrs, ",")
 	first = strings.TrimSuffix(strings.TrimPrefix(strings.TrimSpace(first), "https://"), "/")
 	knows := func(l Login) bool {
 		return l.Addr == first || slices.ContainsFunc(l.Hosts, func(h Host) bool { return h.Addr == first })
 	}
-	isDefault := func(l Login) bool { return l.Name == standard }
+	isDefault := func(l Login) bool { return l.Name == defaultName }
 	for _, fits := range []func(Login) bool{func(l Login) bool { return knows(l) && isDefault(l) }, knows, isDefault, func(Login) bool { return true }} {
 		if i := slices.IndexFunc(all, fits); i >= 0 {
 			return &all[i]

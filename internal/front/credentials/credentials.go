@@ -1,5 +1,4 @@
-// Package credentials keeps the logins of an operator, and chooses the agent and the certificate
-// for a command.
+// Package credentials keeps the logins of an operator, and chooses the agent and the certificate for a command.
 package credentials
 
 import (
@@ -10,12 +9,12 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// The variables that name the certificate, the key and the authority, and the files in which
-// ganglion login stores them.
+// Vars are the environment variables that name the certificate, the key and the CA. Files are the names under which
+// ganglion login stores them, in the same order.
 var (
 	Vars  = [3]string{"GANGLION_CERT", "GANGLION_KEY", "GANGLION_CA"}
 	Files = [3]string{"cert.pem", "key.pem", "ca.pem"}
@@ -32,8 +31,8 @@ func Dir(getenv func(string) string) string {
 	return ""
 }
 
-// Identity reads the credentials for calling a remote mesh port. Its ClientTLS verifies peers by
-// the mesh's own authority and their role, not by host names.
+// Identity reads the credentials for calling a remote agent. Its ClientTLS verifies hosts by the mesh's own CA and their
+// role, not by host names.
 func (t Target) Identity() (*trust.Identity, error) {
 	addr := t.Addr
 	var pems [3][]byte
@@ -48,10 +47,12 @@ func (t Target) Identity() (*trust.Identity, error) {
 		}
 		pems[i] = textfile.Decode(b)
 	}
-	peer, err := peerOfPEM(pems[0])
+
+	peer, err := certificateHolder(pems[0])
 	if err != nil {
 		return nil, fmt.Errorf("connect agent %s: GANGLION_CERT: %w", addr, err)
 	}
+
 	id, err := trust.NewIdentity(trust.Credentials{
 		MeshID: peer.MeshID, Role: peer.Role, Host: peer.Host,
 		CertPEM: pems[0], KeyPEM: pems[1], CAPEM: pems[2],
@@ -62,7 +63,7 @@ func (t Target) Identity() (*trust.Identity, error) {
 	return id, nil
 }
 
-// TLS is Identity as the configuration of an HTTP/2 client.
+// TLS returns the target's credentials as the TLS configuration of an HTTP/2 client.
 func (t Target) TLS() (*tls.Config, error) {
 	id, err := t.Identity()
 	if err != nil {
@@ -71,8 +72,8 @@ func (t Target) TLS() (*tls.Config, error) {
 	return id.ClientTLS(trust.ALPNH2), nil
 }
 
-// peerOfPEM returns the holder of a certificate.
-func peerOfPEM(b []byte) (trust.Peer, error) {
+// certificateHolder returns the mesh, role and name that a PEM certificate was issued to.
+func certificateHolder(b []byte) (trust.Peer, error) {
 	block, _ := pem.Decode(b)
 	if block == nil || block.Type != "CERTIFICATE" {
 		return trust.Peer{}, fmt.Errorf("the file holds no certificate in PEM form")

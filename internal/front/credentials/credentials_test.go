@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -43,7 +43,7 @@ func (h home) logIn(t *testing.T, as, mesh, addr string) (l Login, ca string) {
 	return l, ca
 }
 
-func TestChoose(t *testing.T) {
+func TestChooseAgentAndCredentials(t *testing.T) {
 	for _, c := range []struct {
 		name            string
 		vars            home
@@ -136,7 +136,7 @@ func TestMeshesOfOneNameAreKeptApart(t *testing.T) {
 	}
 }
 
-func TestRemember(t *testing.T) {
+func TestRememberUpdatesTheLogin(t *testing.T) {
 	h := newHome(t)
 	l, _ := h.logIn(t, "", "main", "a:1")
 	path := filepath.Join(l.Dir, loginFile)
@@ -144,7 +144,7 @@ func TestRemember(t *testing.T) {
 	must(t, l.Remember("b:1", []Host{{"b", "b:1"}}))
 	must(t, l.Remember("c:1", nil))
 	info, err := os.Stat(path)
-	if got := read(l.Dir); err != nil || info.Mode().Perm() != 0o600 || got.Last != "c:1" || len(got.Hosts) != 1 || got.ListIsOld() {
+	if got := readLogin(l.Dir); err != nil || info.Mode().Perm() != 0o600 || got.Last != "c:1" || len(got.Hosts) != 1 || got.ListIsOld() {
 		t.Errorf("%+v, %v, %v", got, info, err)
 	}
 	must(t, os.WriteFile(path, []byte("{"), 0o600))
@@ -152,7 +152,7 @@ func TestRemember(t *testing.T) {
 		t.Errorf("a damaged login: %v", err)
 	}
 	must(t, Open(h.get).Forget(l))
-	if l.Remember("b:1", nil); exists(path) {
+	if l.Remember("b:1", nil); pathExists(path) {
 		t.Error("a command that still ran has brought a login back")
 	}
 }
@@ -161,7 +161,7 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte(`{"name": "main", "addr": "[::1]:7947", "hosts": [{"name": "h1", "addr": "10.0.0.1:7947"}]}`))
 	f.Add([]byte(`{"name": "../x", "addr": "a/b:1"}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		l, _ := parse(b)
+		l, _ := parseLogin(b)
 		text := l.Name + l.Addr
 		for _, h := range l.Hosts {
 			text += h.Addr

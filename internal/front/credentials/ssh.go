@@ -5,36 +5,36 @@ import (
 	"os"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // SSHHost is a host that ganglion add has reached through ssh.
 type SSHHost struct {
 	Name        string `json:"name"`
 	Destination string `json:"destination"`
-	// Addr is the mesh port at the address that ssh uses. Behind NAT, the advertised one does not work.
+	// Addr is the host's mesh port at the address that ssh connects to. Behind NAT, the advertised address does not work.
 	Addr string `json:"addr,omitempty"`
 }
 
-// MeshID returns the id of the login's mesh, also if its certificate has ended.
+// MeshID returns the id of the login's mesh, even if its certificate has expired.
 func (l Login) MeshID() (string, error) {
 	b, err := os.ReadFile(l.Files()[0])
 	if err != nil {
 		return "", fmt.Errorf("read login %s: %w", l.Name, err)
 	}
-	peer, err := peerOfPEM(textfile.Decode(b))
+	peer, err := certificateHolder(textfile.Decode(b))
 	if err != nil {
 		return "", fmt.Errorf("read login %s: %w", l.Name, err)
 	}
 	return peer.MeshID, nil
 }
 
-// Destinations returns the destinations of ssh that are stored now, without those of some hosts. The
-// host that has worked last comes first, and the others follow in the order of Hosts.
+// Destinations returns the ssh destinations that are stored for the login now, except those of the hosts in without. The
+// host that worked last comes first, and the others follow in the order of Hosts.
 func (l Login) Destinations(without ...string) (dests []string) {
-	l = read(l.Dir)
+	l = readLogin(l.Dir)
 	rank := func(s SSHHost) int {
-		switch i := l.indexOf(s.Name); {
+		switch i := l.hostIndex(s.Name); {
 		case i < 0:
 			return MaxHosts
 		case s.Addr == l.Last, l.Hosts[i].Addr == l.Last:
@@ -52,26 +52,26 @@ func (l Login) Destinations(without ...string) (dests []string) {
 	return dests
 }
 
-// LearnSSH stores the destinations of hosts. It keeps the latest MaxHosts.
+// LearnSSH stores the ssh destinations of hosts in the login. It keeps the latest MaxHosts of them.
 func (l Login) LearnSSH(hosts []SSHHost) error {
-	now := read(l.Dir)
-	all := slices.Clone(now.SSH)
+	stored := readLogin(l.Dir)
+	all := slices.Clone(stored.SSH)
 	for _, h := range hosts {
 		if !slices.Contains(all, h) {
 			all = append(slices.DeleteFunc(all, func(s SSHHost) bool { return s.Name == h.Name || s.Destination == h.Destination }), h)
 		}
 	}
-	if now.Damage != nil || slices.Equal(all, now.SSH) {
-		return now.Damage
+	if stored.Damage != nil || slices.Equal(all, stored.SSH) {
+		return stored.Damage
 	}
-	now.SSH = all[max(0, len(all)-MaxHosts):]
-	return now.Save()
+	stored.SSH = all[max(0, len(all)-MaxHosts):]
+	return stored.Save()
 }
 
-// forgetRemoved drops the destinations of hosts that have left the mesh.
-func (l *Login) forgetRemoved() {
+// dropRemovedSSHHosts drops the ssh destinations of hosts that have left the mesh.
+func (l *Login) dropRemovedSSHHosts() {
 	l.SSH = slices.DeleteFunc(l.SSH, func(s SSHHost) bool {
-		gone := len(l.Hosts) < MaxHosts && l.indexOf(s.Name) < 0
+		gone := len(l.Hosts) < MaxHosts && l.hostIndex(s.Name) < 0
 		if gone && s.Addr == l.Addr {
 			l.Addr = l.Last
 		}
@@ -79,6 +79,6 @@ func (l *Login) forgetRemoved() {
 	})
 }
 
-func (l Login) indexOf(host string) int {
+func (l Login) hostIndex(host string) int {
 	return slices.IndexFunc(l.Hosts, func(h Host) bool { return h.Name == host })
 }

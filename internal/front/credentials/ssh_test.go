@@ -14,7 +14,7 @@ func TestDestinationsFollowTheMesh(t *testing.T) {
 		t.Errorf("got %s, %v", got, err)
 	}
 	err = l.Remember("b:1", hosts[1:])
-	if got := fmt.Sprint(l.Destinations(), read(l.Dir).Addr); err != nil || got != "[u@b u@c]b:1" {
+	if got := fmt.Sprint(l.Destinations(), readLogin(l.Dir).Addr); err != nil || got != "[u@b u@c]b:1" {
 		t.Errorf("after the removal of a: %s, %v", got, err)
 	}
 }

@@ -9,38 +9,37 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// The first login is in Dir itself, where earlier releases look for it. Each further one has a
-// directory in furtherDir.
+// The layout of the login store. The first login is in Dir itself, where earlier releases look for it. Each further login
+// has a directory in extraLoginsDir.
 const (
-	furtherDir  = "logins"
-	loginFile   = "login.json"
-	defaultFile = "default" // holds a name
-	unnamed     = "first"   // the name of a first login without loginFile
+	extraLoginsDir = "logins"
+	loginFile      = "login.json"
+	defaultFile    = "default" // holds the name of the default login
+	firstLoginName = "first"   // the name of a first login without loginFile
 )
 
-// MaxHosts bounds the hosts that a login remembers.
+// MaxHosts is the most hosts that a login remembers.
 const MaxHosts = 16
 
-// Host is a host that serves operators.
+// Host is a host of the mesh that accepts the requests of operators.
 type Host struct {
 	Name string `json:"name"`
-	Addr string `json:"addr"` // of its mesh port
+	Addr string `json:"addr"` // the address of its mesh port
 }
 
-// Login is what an operator's machine remembers of a mesh.
+// Login is the record that an operator's machine keeps about a mesh: its name, addresses and credentials.
 type Login struct {
 	Name     string    `json:"name"`
 	Mesh     string    `json:"mesh"`
@@ -55,7 +54,7 @@ type Login struct {
 	Damage error  `json:"-"` // why loginFile cannot be read
 }
 
-// Files returns the paths for Vars.
+// Files returns the paths of the login's certificate, key and CA, in the order of Vars.
 func (l Login) Files() (paths [3]string) {
 	for i, name := range Files {
 		paths[i] = filepath.Join(l.Dir, name)
@@ -66,7 +65,7 @@ func (l Login) Files() (paths [3]string) {
 // Store holds the logins of a user.
 type Store struct{ dir string }
 
-// Open returns the store in Dir. That of a user without a home is empty.
+// Open returns the login store in Dir. For a user without a home directory the store is empty.
 func Open(getenv func(string) string) Store { return Store{Dir(getenv)} }
 
 // List returns all logins, beginning with the one in Dir.
@@ -75,15 +74,16 @@ func (s Store) List() (all []Login) {
 		return nil
 	}
 	dirs := []string{s.dir}
-	further, _ := os.ReadDir(filepath.Join(s.dir, furtherDir)) // most users have none
+	further, _ := os.ReadDir(filepath.Join(s.dir, extraLoginsDir)) // most users have none
 	for _, e := range further {
-		dirs = append(dirs, filepath.Join(s.dir, furtherDir, e.Name()))
+		dirs = append(dirs, filepath.Join(s.dir, extraLoginsDir, e.Name()))
 	}
+
 	for _, dir := range dirs {
 		if _, err := os.Stat(filepath.Join(dir, Files[0])); err == nil {
-			l := read(dir)
+			l := readLogin(dir)
 			if dir == s.dir {
-				l.Name = cmp.Or(l.Name, unnamed)
+				l.Name = cmp.Or(l.Name, firstLoginName)
 			}
 			l.Name = cmp.Or(l.Name, filepath.Base(dir))
 			all = append(all, l)
@@ -92,7 +92,7 @@ func (s Store) List() (all []Login) {
 	return all
 }
 
-func read(dir string) Login {
+func readLogin(dir string) Login {
 	path := filepath.Join(dir, loginFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -100,7 +100,7 @@ func read(dir string) Login {
 	}
 	var l Login
 	if err == nil {
-		if l, err = parse(b); err != nil {
+		if l, err = parseLogin(b); err != nil {
 			err = fmt.Errorf("%s: %w", path, err)
 		}
 	}
@@ -108,7 +108,7 @@ func read(dir string) Login {
 	return l
 }
 
-func parse(b []byte) (l Login, err error) {
+func parseLogin(b []byte) (l Login, err error) {
 	if err := json.Unmarshal(textfile.Decode(b), &l); err != nil {
 		return Login{}, err
 	}
@@ -123,8 +123,8 @@ func parse(b []byte) (l Login, err error) {
 }
 
 var (
-	validName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-z0-9][a-z0-9_.-]{0,79}$`) })
-	validHost = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[\pL\pN_.:%-]{1,255}$`) })
+	validName = lazyregexp.New(`^[a-z0-9][a-z0-9_.-]{0,79}$`)
+	validHost = lazyregexp.New(`^[\pL\pN_.:%-]{1,255}$`)
 )
 
 // CheckName refuses a name that no login can have.
@@ -182,12 +182,13 @@ func (s Store) SetDefault(name string) error {
 	return durable.ReplacePrivate(filepath.Join(s.dir, defaultFile), []byte(name+"\n"))
 }
 
-// Place returns the login that a token of the authority ca creates or replaces. name may be empty;
-// the result then has a name only if it exists.
+// Place returns the login that logging in creates or replaces. ca is the hash of the mesh's CA, from the token. name may
+// be empty; the result then has a name only if the login exists already.
 func (s Store) Place(name, ca string) (Login, error) {
 	if s.dir == "" {
 		return Login{}, errors.New("HOME is not set; name a directory for the credentials with --dir")
 	}
+
 	all := s.List()
 	if name == "" {
 		switch same := slices.DeleteFunc(all, func(l Login) bool { return !OfAuthority(l.Dir, ca) }); {
@@ -203,14 +204,15 @@ func (s Store) Place(name, ca string) (Login, error) {
 	} else if err == nil {
 		return Login{}, fmt.Errorf("%s is the login of another mesh; choose another name, or run ganglion logout %[1]s", name)
 	}
-	// Dir serves only while there is no other login, so that a later login never becomes the default.
+
+	// Use Dir itself only while there is no other login, so that a later login never becomes the default.
 	if len(s.List()) == 0 && (Occupant(s.dir) == "" || OfAuthority(s.dir, ca)) {
 		return Login{Name: name, Dir: s.dir}, nil
 	}
-	return Login{Name: name, Dir: filepath.Join(s.dir, furtherDir, cmp.Or(name, "id-"+ca[:min(len(ca), 12)]))}, nil
+	return Login{Name: name, Dir: filepath.Join(s.dir, extraLoginsDir, cmp.Or(name, "id-"+ca[:min(len(ca), 12)]))}, nil
 }
 
-// FreeName returns the name of a mesh, with a number if a login has that name.
+// FreeName returns an unused login name: the name of the mesh, with a number appended if that is taken.
 func (s Store) FreeName(mesh string) string {
 	if !validName().MatchString(mesh + "-100") {
 		mesh = "mesh"
@@ -224,14 +226,14 @@ func (s Store) FreeName(mesh string) string {
 	}
 }
 
-// OfAuthority reports whether dir holds the authority whose hash is ca.
+// OfAuthority reports whether dir holds the CA certificate whose hash is ca.
 func OfAuthority(dir, ca string) bool {
 	b, _ := os.ReadFile(filepath.Join(dir, Files[2])) // an unreadable file has no hash
 	hash, err := trust.CAHash(textfile.Decode(b))
 	return err == nil && hash == ca
 }
 
-// Occupant returns the first of Files that dir holds, or "".
+// Occupant returns the name of the first credential file (see Files) that exists in dir, or "".
 func Occupant(dir string) string {
 	for _, name := range Files {
 		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
@@ -241,7 +243,7 @@ func Occupant(dir string) string {
 	return ""
 }
 
-// Save stores all of a login but its credentials.
+// Save stores the login's record. It does not write the certificate, the key or the CA.
 func (l Login) Save() error {
 	b, err := json.MarshalIndent(l, "", "  ")
 	if err != nil {
@@ -250,27 +252,28 @@ func (l Login) Save() error {
 	return durable.ReplacePrivate(filepath.Join(l.Dir, loginFile), append(b, '\n'))
 }
 
-// Remember stores the address that works, and the hosts unless they are nil. It leaves a login
-// alone that was replaced or removed meanwhile, or that belongs to another user, as under sudo.
+// Remember stores the address that last worked, and the hosts unless they are nil. It does not touch a login that was
+// replaced or removed meanwhile, or that belongs to another user, as under sudo.
 func (l Login) Remember(last string, hosts []Host) error {
-	now := read(l.Dir)
+	stored := readLogin(l.Dir)
 	info, err := os.Stat(filepath.Join(l.Dir, loginFile))
-	if err != nil || now.Name != l.Name || now.Addr != l.Addr {
+	if err != nil || stored.Name != l.Name || stored.Addr != l.Addr {
 		return err
 	}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && int(st.Uid) != os.Geteuid() {
 		return nil
 	}
-	listed := hosts != nil && (!slices.Equal(hosts, now.Hosts) || now.ListIsOld())
+
+	listed := hosts != nil && (!slices.Equal(hosts, stored.Hosts) || stored.ListIsOld())
 	if listed {
-		now.Hosts, now.Listed = hosts, time.Now().UTC().Truncate(time.Second)
-	} else if now.Last == last {
+		stored.Hosts, stored.Listed = hosts, time.Now().UTC().Truncate(time.Second)
+	} else if stored.Last == last {
 		return nil
 	}
-	if now.Last = last; listed {
-		now.forgetRemoved()
+	if stored.Last = last; listed {
+		stored.dropRemovedSSHHosts()
 	}
-	return now.Save()
+	return stored.Save()
 }
 
 // ListIsOld reports whether Hosts was stored more than an hour ago.
@@ -279,10 +282,12 @@ func (l Login) ListIsOld() bool { return time.Since(l.Listed).Abs() > time.Hour 
 // Forget removes the files of a login. Other files in its directory stay.
 func (s Store) Forget(l Login) error {
 	paths := l.Files()
-	remove := []string{paths[1], paths[2], filepath.Join(l.Dir, loginFile), paths[0]} // List finds it until the last is gone
+	// the certificate goes last, so that List finds a partly removed login
+	remove := []string{paths[1], paths[2], filepath.Join(l.Dir, loginFile), paths[0]}
 	if s.Default() == l.Name {
 		remove = append(remove, filepath.Join(s.dir, defaultFile))
 	}
+
 	for _, path := range remove {
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

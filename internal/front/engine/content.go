@@ -11,20 +11,22 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/pathtree"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/filecopy"
 )
 
-// Content is the first content of a volume. Each part comes after those that it lies in.
+// Content lists the sources that together make up the initial content of a volume. A part that is nested in another comes
+// after it.
 type Content []Part
 
-// Part is a volume of an engine, or a local directory.
+// Part is one source of a volume's content: a Docker or podman volume, or a local directory. Engine is nil for a directory
+// that no engine has used.
 type Part struct {
 	Engine          *Engine
 	Volume, Subpath string
 	Dir             string
-	At              string // where it lies in the content; empty: at the top
+	At              string // its path within the content; empty: the root
 }
 
 func (p Part) String() string {
@@ -32,7 +34,7 @@ func (p Part) String() string {
 		return textfile.AsTyped(p.Dir)
 	}
 	name := p.Volume
-	if (mount{Type: "volume", Name: name}).anonymous() {
+	if (mount{Type: "volume", Name: name}).isAnonymous() {
 		name = name[:12]
 	}
 	return fmt.Sprintf("%s's volume %s", p.Engine.Name, textfile.AsTyped(path.Join(name, p.Subpath)))
@@ -49,25 +51,25 @@ func (c Content) String() string {
 // Check fails if a part cannot be read.
 func (c Content) Check(ctx context.Context) error {
 	for _, p := range c {
-		if _, err := p.open(ctx); err != nil {
+		if _, err := p.openReader(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Pack writes the content as filecopy.Pack writes that of a directory. The stream gets its end only
-// if all parts were read in full, and valid then returns nil.
+// Pack writes the content as one stream in the format of filecopy.Pack. It completes the stream only if all parts were
+// read in full, and valid then returns nil.
 func (c Content) Pack(ctx context.Context, w io.Writer, valid func() error) (skipped int, err error) {
 	all := filecopy.NewJoiner(w)
 	for i, p := range c {
-		from, err := p.open(ctx)
+		from, err := p.openReader(ctx)
 		if err != nil {
 			return 0, err
 		}
 		for _, inner := range c[i+1:] {
 			if rest, ok := strings.CutPrefix(inner.At, p.At); ok && (p.At == "" || strings.HasPrefix(rest, "/")) {
-				from.hidden = append(from.hidden, strings.TrimPrefix(rest, "/"))
+				from.skipPaths = append(from.skipPaths, strings.TrimPrefix(rest, "/"))
 			}
 		}
 		n, err := from.addTo(ctx, all, p.At)
@@ -81,13 +83,13 @@ func (c Content) Pack(ctx context.Context, w io.Writer, valid func() error) (ski
 	return skipped + all.Skipped, all.Close()
 }
 
-// reader is a way to get the tar stream of a part.
-type reader struct {
-	write  func(context.Context, io.Writer) (skipped int, err error)
-	hidden []string // the paths at which the stream has the files of other mounts
+// partReader produces the tar stream of one part.
+type partReader struct {
+	write     func(context.Context, io.Writer) (skipped int, err error)
+	skipPaths []string // the paths to skip, because the stream has the files of other mounts there
 }
 
-func (r reader) addTo(ctx context.Context, all *filecopy.Joiner, at string) (skipped int, err error) {
+func (r partReader) addTo(ctx context.Context, all *filecopy.Joiner, at string) (skipped int, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, w := io.Pipe()
@@ -98,7 +100,8 @@ func (r reader) addTo(ctx context.Context, all *filecopy.Joiner, at string) (ski
 		skipped, err = r.write(ctx, w)
 		w.CloseWithError(err)
 	}()
-	if err = all.Add(stream, at, r.hidden); err == nil {
+
+	if err = all.Add(stream, at, r.skipPaths); err == nil {
 		_, err = io.Copy(io.Discard, stream) // a command may fail after the end of its archive
 	}
 	cancel()
@@ -107,45 +110,61 @@ func (r reader) addTo(ctx context.Context, all *filecopy.Joiner, at string) (ski
 	return skipped, err
 }
 
-// open chooses how to read a part. It prefers the volume's directory, which needs no container.
-func (p Part) open(ctx context.Context) (reader, error) {
+// directory returns the directory of a part. plain reports whether the files are there even while no container runs.
+func (p Part) directory(ctx context.Context) (dir string, plain bool, _ error) {
 	if p.Dir != "" {
-		return readDir(p.Dir, ".")
+		return realPath(p.Dir), true, nil
 	}
-	e := p.Engine
 	var list []struct {
 		Driver, Mountpoint string
 		Options            map[string]string
 	}
-	if err := e.decode(ctx, &list, "volume", "inspect", "--", p.Volume); err != nil || len(list) == 0 {
-		return reader{}, cmp.Or(err, fmt.Errorf("%s is gone", p))
+	if err := p.Engine.queryJSON(ctx, &list, "volume", "inspect", "--", p.Volume); err != nil || len(list) == 0 {
+		return "", false, cmp.Or(err, fmt.Errorf("%s is gone", p))
 	}
-	v := list[0]
-	plain := v.Driver == "local" && v.Options["device"] == "" // any other is mounted only for a container
+	return list[0].Mountpoint, list[0].Driver == "local" && list[0].Options["device"] == "", nil
+}
+
+// openReader chooses how to read a part so that its files have the owners that containers see. It prefers reading the
+// directory, which needs no container.
+func (p Part) openReader(ctx context.Context) (partReader, error) {
+	e := p.Engine
+	if p.Dir != "" && (e == nil || !e.local || !e.rootless && !e.remapped) {
+		return dirReader(p.Dir, ".")
+	}
+	dir, plain, err := p.directory(ctx)
+	if err != nil {
+		return partReader{}, err
+	}
+
 	why := errors.New("it is no directory of this machine")
+	if e.local && e.rootless {
+		why = errors.New("it has other owners outside of a rootless engine")
+	}
 	switch {
 	case e.remapped:
-		return reader{}, fmt.Errorf("%s has the owners of userns-remap, which the app would not have; bring its files with ganglion cp", p)
+		return partReader{}, fmt.Errorf("%s has the owners of userns-remap, which the app would not have; bring its files with ganglion cp", p)
 	case plain && e.local && !e.rootless:
-		r, err := readDir(v.Mountpoint, cmp.Or(p.Subpath, "."))
+		r, err := dirReader(dir, cmp.Or(p.Subpath, "."))
 		if why = err; err == nil {
 			return r, nil
 		}
 	case plain && e.local && e.podman:
-		return e.command("unshare", "tar", "--create", "--numeric-owner", "--file=-", "--directory="+path.Join(v.Mountpoint, p.Subpath), "."), nil
+		return e.commandReader("unshare", "tar", "--create", "--numeric-owner", "--file=-", "--directory="+path.Join(dir, p.Subpath), "."), nil
 	}
-	if e.podman { // its cp drops the owners
-		return reader{}, fmt.Errorf("read %s: %w; run the command where podman runs", p, why)
+
+	if e.podman { // podman cp drops the owners
+		return partReader{}, fmt.Errorf("read %s: %w; run the command where podman runs", p, why)
 	}
-	if r, ok := p.throughContainer(); ok {
+	if r, ok := p.readThroughContainer(); ok {
 		return r, nil
 	}
-	return reader{}, fmt.Errorf("read %s: %s, and no container mounts it; run docker compose create first", p, textfile.Escaped(why.Error()))
+	return partReader{}, fmt.Errorf("read %s: %s, and no container mounts it; run docker compose create first", p, textfile.Escaped(why.Error()))
 }
 
-func readDir(top, name string) (reader, error) {
+func dirReader(top, name string) (partReader, error) {
 	_, err := os.ReadDir(path.Join(top, name))
-	return reader{write: func(_ context.Context, w io.Writer) (int, error) {
+	return partReader{write: func(_ context.Context, w io.Writer) (int, error) {
 		root, err := os.OpenRoot(top)
 		if err != nil {
 			return 0, err
@@ -155,12 +174,13 @@ func readDir(top, name string) (reader, error) {
 	}}, err
 }
 
-func (e *Engine) command(args ...string) reader {
-	return reader{write: func(ctx context.Context, w io.Writer) (int, error) { return 0, e.run(ctx, w, args...) }}
+func (e *Engine) commandReader(args ...string) partReader {
+	return partReader{write: func(ctx context.Context, w io.Writer) (int, error) { return 0, e.run(ctx, w, args...) }}
 }
 
-// throughContainer reads a volume from the container that has the fewest other mounts in it.
-func (p Part) throughContainer() (best reader, found bool) {
+// readThroughContainer returns a reader that copies the part out of a container that mounts it. It chooses the container
+// with the fewest other mounts inside the part.
+func (p Part) readThroughContainer() (best partReader, found bool) {
 	for _, c := range p.Engine.containers {
 		for _, m := range c.Mounts {
 			mounted := "/"
@@ -169,18 +189,23 @@ func (p Part) throughContainer() (best reader, found bool) {
 					mounted = path.Join("/", declared.VolumeOptions.Subpath)
 				}
 			}
-			wanted := path.Join("/", p.Subpath)
-			if m.Name != p.Volume || !pathtree.Within(wanted, mounted) {
+
+			wanted, same := path.Join("/", p.Subpath), m.Name == p.Volume
+			if p.Dir != "" {
+				wanted, mounted, same = realPath(p.Dir), realPath(m.Source), m.Type == "bind"
+			}
+			if !same || !pathtree.Within(wanted, mounted) {
 				continue
 			}
+
 			dir := path.Join(m.Destination, wanted[len(mounted):])
-			r := p.Engine.command("cp", c.ID+":"+dir+"/.", "-")
+			r := p.Engine.commandReader("cp", c.ID+":"+dir+"/.", "-")
 			for _, other := range c.Mounts {
-				if rest, inside := strings.CutPrefix(path.Clean(other.Destination), dir+"/"); inside && !slices.Contains(r.hidden, rest) {
-					r.hidden = append(r.hidden, rest)
+				if rest, inside := strings.CutPrefix(path.Clean(other.Destination), dir+"/"); inside && !slices.Contains(r.skipPaths, rest) {
+					r.skipPaths = append(r.skipPaths, rest)
 				}
 			}
-			if !found || len(r.hidden) < len(best.hidden) {
+			if !found || len(r.skipPaths) < len(best.skipPaths) {
 				best, found = r, true
 			}
 		}

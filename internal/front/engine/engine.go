@@ -1,6 +1,6 @@
-// Package engine reads what a Compose project has left in Docker or podman: its containers, images
-// and volumes. It runs the engine's own command, so contexts, remote and rootless engines work. It
-// changes nothing there.
+// Package engine reads the containers, images and volumes that a Compose project has left in a container engine: Docker or
+// podman. It runs the engine's own command, so contexts, remote and rootless engines work. It changes nothing in the
+// engine.
 package engine
 
 import (
@@ -16,30 +16,30 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// Names are the commands of the engines, in the order in which they are asked.
+// Names returns the commands of the supported container engines, in the order in which they are queried.
 func Names() []string { return []string{"docker", "podman"} }
 
-// answerTime bounds each question to an engine.
-const answerTime = 20 * time.Second
+// queryTimeout limits each query to a container engine.
+const queryTimeout = 20 * time.Second
 
-// Engine is an engine with the containers and volumes that it had when it was opened.
+// Engine is a container engine (Docker or podman), with the containers and volumes that it had when it was opened.
 type Engine struct {
 	Name string // one of Names
-	Path string // of its command
+	Path string // the path of its executable
 
-	podman   bool // also under the name docker
+	podman   bool // it is podman, even if installed under the name docker
 	local    bool // it runs on this machine
 	rootless bool // its files have other owners outside of its user namespace
-	remapped bool // docker's userns-remap
+	remapped bool // it uses Docker's userns-remap
 
 	containers []container
 	volumes    []string
 }
 
-// container has the fields of container inspect that both engines share.
+// container holds the fields of "container inspect" that Docker and podman share.
 type container struct {
 	ID, Name, Image string
 	State           struct {
@@ -52,7 +52,8 @@ type container struct {
 	}
 	Mounts     []mount
 	HostConfig struct {
-		Mounts []struct {
+		RestartPolicy struct{ Name string }
+		Mounts        []struct {
 			Target        string
 			VolumeOptions struct{ Subpath string }
 		}
@@ -64,7 +65,7 @@ type mount struct {
 	RW                              bool
 }
 
-// Open asks the engine whose command is at path.
+// Open queries the container engine whose executable is at path for its setup, volumes and containers.
 func Open(ctx context.Context, name, path string) (*Engine, error) {
 	e := &Engine{Name: name, Path: path}
 	var info struct {
@@ -75,12 +76,14 @@ func Open(ctx context.Context, name, path string) (*Engine, error) {
 			Security        struct{ Rootless bool }
 		}
 	}
-	if err := e.decode(ctx, &info, "info", "--format", "{{json .}}"); err != nil {
+
+	if err := e.queryJSON(ctx, &info, "info", "--format", "{{json .}}"); err != nil {
 		return nil, err
 	}
 	if len(info.ServerErrors) > 0 { // docker exits with 0 then
 		return nil, fmt.Errorf("%s info: %s", name, lastLine(info.ServerErrors[0]))
 	}
+
 	if e.podman = info.Host != nil; e.podman {
 		e.local, e.rootless = !info.Host.ServiceIsRemote, info.Host.Security.Rootless
 	} else {
@@ -88,22 +91,23 @@ func Open(ctx context.Context, name, path string) (*Engine, error) {
 		e.local = host != "" && info.Name == host
 		e.rootless, e.remapped = slices.Contains(info.SecurityOptions, "name=rootless"), slices.Contains(info.SecurityOptions, "name=userns")
 	}
-	names, err := e.ask(ctx, "volume", "ls", "--quiet")
+
+	names, err := e.query(ctx, "volume", "ls", "--quiet")
 	if e.volumes = strings.Fields(string(names)); err == nil {
-		e.containers, err = e.list(ctx)
+		e.containers, err = e.listContainers(ctx)
 	}
 	return e, err
 }
 
-// list returns all containers, in the order of their numbers in a service. It tries again, because
-// one may be removed between its two questions.
-func (e *Engine) list(ctx context.Context) (all []container, err error) {
+// listContainers returns all containers, sorted by their number within a service. It retries, because a container may be
+// removed between listing and inspecting.
+func (e *Engine) listContainers(ctx context.Context) (all []container, err error) {
 	for range 3 {
 		var ids []byte
-		if ids, err = e.ask(ctx, "ps", "--all", "--quiet"); err != nil || len(bytes.TrimSpace(ids)) == 0 {
+		if ids, err = e.query(ctx, "ps", "--all", "--quiet"); err != nil || len(bytes.TrimSpace(ids)) == 0 {
 			return nil, err
 		}
-		if err = e.decode(ctx, &all, append([]string{"container", "inspect"}, strings.Fields(string(ids))...)...); err == nil {
+		if err = e.queryJSON(ctx, &all, append([]string{"container", "inspect"}, strings.Fields(string(ids))...)...); err == nil {
 			slices.SortStableFunc(all, func(a, b container) int { return a.number() - b.number() })
 			return all, nil
 		}
@@ -111,8 +115,8 @@ func (e *Engine) list(ctx context.Context) (all []container, err error) {
 	return nil, err
 }
 
-func (e *Engine) decode(ctx context.Context, into any, args ...string) error {
-	out, err := e.ask(ctx, args...)
+func (e *Engine) queryJSON(ctx context.Context, into any, args ...string) error {
+	out, err := e.query(ctx, args...)
 	if err != nil {
 		return err
 	}
@@ -122,15 +126,15 @@ func (e *Engine) decode(ctx context.Context, into any, args ...string) error {
 	return nil
 }
 
-func (e *Engine) ask(ctx context.Context, args ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, answerTime, fmt.Errorf("no answer in %v", answerTime))
+func (e *Engine) query(ctx context.Context, args ...string) ([]byte, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, queryTimeout, fmt.Errorf("no answer in %v", queryTimeout))
 	defer cancel()
 	var out bytes.Buffer
 	err := e.run(ctx, &out, args...)
 	return out.Bytes(), err
 }
 
-// run runs the engine's command. The error has its last line.
+// run runs the engine's executable with args. An error includes the last line of its stderr.
 func (e *Engine) run(ctx context.Context, out io.Writer, args ...string) error {
 	var errs strings.Builder
 	cmd := exec.CommandContext(ctx, e.Path, args...)
@@ -163,19 +167,21 @@ func (im Image) Pulled() bool {
 	return slices.ContainsFunc(im.RepoDigests, func(d string) bool { return !strings.HasPrefix(d, "localhost/") })
 }
 
-// ImageOf returns the image that a service has run under a name, or else the one that the engine
-// would run now. built says that Compose has chosen the name, which differs between its releases.
+// ImageOf returns the image that a service's container ran under a name. Without such a container it returns the image
+// that the engine has under that name now. built says that Compose chose the name, which differs between its releases.
 func (e *Engine) ImageOf(ctx context.Context, p Project, service, name string, built bool) (im Image, found bool, err error) {
 	var list []Image
 	for _, c := range e.containersOf(p, service) {
-		if built || sameName(c.Config.Image, name) {
-			if err := e.decode(ctx, &list, "image", "inspect", "--", c.Image); err != nil || len(list) == 0 {
-				return im, false, err
-			}
-			return list[0], true, nil
+		if !built && !isSameImageName(c.Config.Image, name) {
+			continue
 		}
+		// The containerd store drops the image of a container when its tag is built again.
+		if e.queryJSON(ctx, &list, "image", "inspect", "--", c.Image) != nil || len(list) == 0 {
+			return im, false, ctx.Err()
+		}
+		return list[0], true, nil
 	}
-	if e.decode(ctx, &list, "image", "inspect", "--", name) != nil || len(list) == 0 { // it has no such image
+	if e.queryJSON(ctx, &list, "image", "inspect", "--", name) != nil || len(list) == 0 { // it has no such image
 		return im, false, ctx.Err()
 	}
 	return list[0], true, nil

@@ -81,29 +81,33 @@ var phrases = map[string]string{
 	"mesh.certificate_failed":  "${name} got no new certificate",
 }
 
-// Max bounds the bytes of a sentence before its ellipsis. A reason may hold output of a copy.
+// Max is the most bytes of a sentence before it is cut off with an ellipsis. An event's reason may hold long output of a
+// copy.
 const Max = 600
 
-// Text is an event in words, and what it is about.
+// Text is an event as a sentence, with the app and the hosts that it concerns.
 type Text struct {
 	Sentence string // one line without a full stop; it may hold control characters of users
 	App      string
 	Hosts    []string
 }
 
-// Of puts an event into words. A kind of a later release is named as it is.
+// Of describes an event in a sentence. An unknown kind of event, from a later release, is shown by its raw name.
 func Of(e events.Event) Text {
-	f, phrase := fieldsOf(e), cmp.Or(phrases[e.Kind()], "${it}: ${type}")
-	if strings.HasPrefix(f["reason"], "its run ") { // the leader emits the end of a run, wherever that was
+	f, phrase := placeholderValues(e), cmp.Or(phrases[e.Kind()], "${it}: ${type}")
+	if strings.HasPrefix(f["reason"], "its run ") { // the leader emits the end of a run, so ${here} would name the wrong host
 		phrase = "${it}"
 	}
-	text := fill(phrase, f)
-	if why := cmp.Or(f["reason"], f["error"]); why != "" && !strings.HasPrefix(why, "stopped; ") { // that one only repeats the phrase
+
+	text := fillPlaceholders(phrase, f)
+	// such a reason only repeats the phrase
+	if why := cmp.Or(f["reason"], f["error"]); why != "" && !strings.HasPrefix(why, "stopped; ") {
 		text += ": " + why
 	}
 	if text = strings.Join(strings.Fields(text), " "); len(text) > Max {
 		text = strings.ToValidUTF8(text[:Max], "") + "…"
 	}
+
 	t := Text{Sentence: strings.TrimSuffix(text, "."), App: f["app"]}
 	switch area, _, _ := strings.Cut(e.Subject, "/"); area {
 	case "app":
@@ -120,7 +124,7 @@ func Of(e events.Event) Text {
 	return t
 }
 
-func fill(phrase string, fields map[string]string) string {
+func fillPlaceholders(phrase string, fields map[string]string) string {
 	parts := strings.Split(phrase, "${")
 	for i := 1; i < len(parts); i++ {
 		key, rest, _ := strings.Cut(parts[i], "}")
@@ -129,16 +133,18 @@ func fill(phrase string, fields map[string]string) string {
 	return strings.Join(parts, "")
 }
 
-// fieldsOf returns the values that a phrase may name.
-func fieldsOf(e events.Event) map[string]string {
+// placeholderValues returns the values for the placeholders in an event's phrase.
+func placeholderValues(e events.Event) map[string]string {
 	var data map[string]any
 	decoder := json.NewDecoder(bytes.NewReader(e.Data))
 	decoder.UseNumber()
 	_ = decoder.Decode(&data) // invalid data has no fields
+
 	f := make(map[string]string, len(data)+4)
 	for key, value := range data {
 		f[key] = fieldText(key, value)
 	}
+
 	_, f["it"], _ = strings.Cut(e.Subject, "/")
 	f["here"], f["type"], f["how"] = e.Host(), e.Kind(), "exited"
 	if data["out_of_memory"] == true {

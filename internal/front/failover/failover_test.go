@@ -18,7 +18,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // fakeHost is a mesh port. It counts the requests that are no checks.
@@ -39,7 +39,7 @@ func (h *fakeHost) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(api.HeaderHost, h.Name)
 	switch refusal := h.refuse.Load(); {
 	case r.URL.Path == "/v1/version":
-	case refusal != nil && !follows(r):
+	case refusal != nil && !isFollowStream(r):
 		api.WriteError(w, refusal)
 	case r.URL.Path != leaderPath:
 		h.got.Add(1)
@@ -111,7 +111,7 @@ func newMesh(t *testing.T, names ...string) *fakeMesh {
 		m.hosts, cfg.Hosts = append(m.hosts, h), append(cfg.Hosts, h.Host)
 	}
 	const never = time.Hour
-	m.transport = newPaced(cfg, pace{stagger: never, dial: never, grace: never, check: never, ping: never})
+	m.transport = newWithTimings(cfg, timings{stagger: never, dial: never, grace: never, check: never, ping: never})
 	m.Client = api.New("https://mesh", m.transport, "mesh")
 	t.Cleanup(m.CloseIdle)
 	return m
@@ -145,22 +145,22 @@ func (h *fakeHost) dies() {
 
 func TestASilentHostDelaysNoRequest(t *testing.T) {
 	m := newMesh(t, "h1", "h2")
-	m.transport.pace.stagger = 10 * time.Millisecond
+	m.transport.timings.stagger = 10 * time.Millisecond
 	m.hosts[0].off.Store(true)
 	m.answers("h2")
 	if !m.noticed(m.hosts[0].String() + ": no answer; going on with h2") {
 		t.Errorf("notices: %q", m.notices)
 	}
 	m.CloseIdle()
-	m.transport.pace.stagger = time.Hour
+	m.transport.timings.stagger = time.Hour
 	m.answers("h2") // it is tried first now
 }
 
 func TestPingsFindADeadConnection(t *testing.T) {
 	m := newMesh(t, "h1", "h2")
-	m.transport.pace.ping = 500 * time.Millisecond
+	m.transport.timings.ping = 500 * time.Millisecond
 	m.answers("h1")
-	m.transport.pace.stagger, m.transport.pace.ping = 10*time.Millisecond, time.Hour
+	m.transport.timings.stagger, m.transport.timings.ping = 10*time.Millisecond, time.Hour
 	m.hosts[0].off.Store(true)
 	m.answers("h2")
 }
@@ -236,7 +236,7 @@ func TestAWriteLeavesAHostWithoutALeader(t *testing.T) {
 
 func TestAStreamEndsWhenItsHostIsCutOff(t *testing.T) {
 	m := newMesh(t, "h1", "h2")
-	m.transport.pace.check = 20 * time.Millisecond
+	m.transport.timings.check = 20 * time.Millisecond
 	m.hosts[0].does(func(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, "line\n")
 		http.NewResponseController(w).Flush()
@@ -249,7 +249,7 @@ func TestAStreamEndsWhenItsHostIsCutOff(t *testing.T) {
 		return true
 	})
 	// On a loaded machine a check is late, and the request goes to h2 before it has begun.
-	if err != nil && !errors.Is(err, errLeft) || !m.noticed("going on with h2") {
+	if err != nil && !errors.Is(err, errConnAbandoned) || !m.noticed("going on with h2") {
 		t.Errorf("the stream has ended with %v; notices: %q", err, m.notices)
 	}
 }
@@ -280,7 +280,7 @@ func TestRecoveryGoesToAHostThatIsLeft(t *testing.T) {
 
 func TestErrorsNameTheHosts(t *testing.T) {
 	m := newMesh(t, "h1", "h2")
-	m.transport.pace.dial = 10 * time.Millisecond
+	m.transport.timings.dial = 10 * time.Millisecond
 	for _, h := range m.hosts {
 		h.off.Store(true)
 	}
@@ -292,7 +292,7 @@ func TestErrorsNameTheHosts(t *testing.T) {
 
 func TestARevokedTokenWaitsForNoSilentHost(t *testing.T) {
 	m := newMesh(t, "h1", "h2", "h3")
-	m.transport.pace.grace = 10 * time.Millisecond
+	m.transport.timings.grace = 10 * time.Millisecond
 	m.hosts[0].refuse.Store(noLeader)
 	m.hosts[1].refuse.Store(api.Errorf(api.CodeDenied, "the token was revoked"))
 	m.hosts[2].off.Store(true)
@@ -309,7 +309,7 @@ func TestAForeignMeshIsDenied(t *testing.T) {
 	}
 }
 
-func TestWorth(t *testing.T) {
+func TestWorthSelectsTheHostsToRemember(t *testing.T) {
 	listed := []api.Host{
 		{Name: "a-off", Status: "failed"},
 		{Name: "b", Status: "alive", Addr: "10.0.0.2", MeshAddr: "10.0.0.2:1"},

@@ -9,8 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
 )
 
-// Worth returns the hosts of a list that a login is to remember: the voters first, then the other
-// hosts that are alive. known are the hosts so far, and via is the address that gave the list.
+// Worth selects the hosts that a login should remember for failover: the voters first, then the other hosts that are
+// alive, then the rest. known are the hosts that it remembers so far, and via is the address that returned the list.
 func Worth(listed []api.Host, known []credentials.Host, via string) []credentials.Host {
 	rank := func(h api.Host) int {
 		switch {
@@ -22,13 +22,14 @@ func Worth(listed []api.Host, known []credentials.Host, via string) []credential
 		return 2
 	}
 	listed = slices.SortedFunc(slices.Values(listed), func(a, b api.Host) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Name, b.Name)) })
+
 	_, port, _ := net.SplitHostPort(via)
 	hosts := []credentials.Host{}
 	for _, h := range listed {
 		addr := h.MeshAddr
 		if i := slices.IndexFunc(known, func(k credentials.Host) bool { return k.Name == h.Name }); addr == "" && i >= 0 && h.Addr == "" {
 			addr = known[i].Addr // gossip forgets a host that is off
-		} else if addr == "" { // a leader of an earlier release gives only the address of gossip
+		} else if addr == "" { // a leader of an earlier release gives only the gossip address
 			addr = net.JoinHostPort(h.Addr, port)
 		}
 		taken := slices.ContainsFunc(hosts, func(k credentials.Host) bool { return k.Addr == addr })

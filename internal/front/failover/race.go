@@ -11,47 +11,48 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// leaderPath is a small read that only the leader answers.
+// leaderPath is a cheap API read that only the leader answers. It tests whether a host reaches the leader.
 const leaderPath = "/v1/peers"
 
 const refusedHint = "choose the login of this mesh (ganglion logins), or run ganglion login"
 
-// fitness is how well a host has answered. A greater one is better.
+// fitness ranks how usable a host has proved to be. A greater value is better.
 type fitness int
 
 const (
-	silent    fitness = iota // so far, or for good
-	connected                // the handshake has succeeded
-	reads                    // it serves the operator, as a voter does without a leader
-	led                      // it reaches the leader
+	fitnessSilent        fitness = iota // the host has not answered, at least so far
+	fitnessConnected                    // the handshake has succeeded
+	fitnessServesReads                  // the host answers requests, as a voter does even without a leader
+	fitnessReachesLeader                // the host reaches the leader
 )
 
-// candidate is a host in a race.
+// candidate is one of the hosts that are tried in parallel for a new connection.
 type candidate struct {
 	Host
 	fitness fitness
-	err     error // why it is out of the race
+	err     error // why the host has failed
 	conn    *http.ClientConn
 	listed  []api.Host
 }
 
-// result is news of a candidate, from the goroutine that tries it.
-type result struct {
-	of      *candidate
-	fitness fitness
-	err     error
+// probeResult is an update about a candidate, sent by the goroutine that probes it.
+type probeResult struct {
+	candidate *candidate
+	fitness   fitness
+	err       error
 }
 
-// race tries hosts in turn, without waiting for those before. It returns the first that reaches the
-// leader, or else the best that is at least as fit as least, or nil. It closes all other connections.
-func (t *Transport) race(ctx context.Context, all []*candidate, least fitness) (winner *candidate) {
+// raceHosts probes the hosts in parallel, with staggered starts. It returns the first that reaches the leader, or else the best
+// one with at least the fitness least, or nil. It closes all other connections.
+func (t *Transport) raceHosts(ctx context.Context, all []*candidate, least fitness) (winner *candidate) {
 	ctx, cancel := context.WithCancel(ctx)
 	var trying sync.WaitGroup
 	defer func() {
@@ -63,80 +64,84 @@ func (t *Transport) race(ctx context.Context, all []*candidate, least fitness) (
 			}
 		}
 	}()
-	results := make(chan result, 4*len(all)) // try never blocks
+
+	results := make(chan probeResult, 4*len(all)) // large enough that probe never blocks
 	next := time.NewTimer(0)
 	defer next.Stop()
-	var late <-chan time.Time
-	started, out, answered := 0, 0, false
-	for out < len(all) {
-		if answered && started == len(all) && late == nil {
-			late = time.After(t.pace.grace)
+	var graceOver <-chan time.Time
+	started, failed, answered := 0, 0, false
+	for failed < len(all) {
+		// Once all probes have started and some host has answered, wait only a grace period for a better one.
+		if answered && started == len(all) && graceOver == nil {
+			graceOver = time.After(t.timings.grace)
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-late:
-			return fittest(all, least)
+		case <-graceOver:
+			return bestCandidate(all, least)
 		case <-next.C:
 			if started < len(all) {
 				c := all[started]
-				trying.Go(func() { t.try(ctx, c, results) })
+				trying.Go(func() { t.probe(ctx, c, results) })
 				started++
-				next.Reset(t.pace.stagger)
+				next.Reset(t.timings.stagger)
 			}
 		case r := <-results:
 			switch {
-			case r.fitness == led:
-				return r.of
+			case r.fitness == fitnessReachesLeader:
+				return r.candidate
 			case r.err != nil:
-				r.of.err = r.err
-				out++
+				r.candidate.err = r.err
+				failed++
 				next.Reset(0)
 			}
-			r.of.fitness = max(r.of.fitness, r.fitness)
-			answered = answered || r.fitness > silent
+			r.candidate.fitness = max(r.candidate.fitness, r.fitness)
+			answered = answered || r.fitness > fitnessSilent
 		}
 	}
-	return fittest(all, least)
+	return bestCandidate(all, least)
 }
 
-// fittest returns the first of the best candidates that may still serve a request. After a denial it
-// returns nil: a host without a leader may not know that the token was revoked.
-func fittest(all []*candidate, least fitness) (best *candidate) {
+// bestCandidate returns the first of the best candidates that may still serve a request. If any host has denied access it
+// returns nil, because a host without a leader may not know that the token was revoked.
+func bestCandidate(all []*candidate, least fitness) (best *candidate) {
 	for _, c := range all {
 		if api.CodeOf(c.err) == api.CodeDenied {
 			return nil
 		}
-		if c.fitness >= least && !isDenial(c.err) && !refusesUs(c.err) && c.conn.Err() == nil && (best == nil || c.fitness > best.fitness) {
+		if c.fitness >= least && !isDenial(c.err) && !isCertificateFailure(c.err) && c.conn.Err() == nil && (best == nil || c.fitness > best.fitness) {
 			best = c
 		}
 	}
 	return best
 }
 
-// try connects to a host and finds its fitness. Its last result is led or has an error. It sets
-// c.conn before its first result, and c.listed before its last.
-func (t *Transport) try(ctx context.Context, c *candidate, results chan<- result) {
+// probe connects to a host, and sends updates of its fitness to results. The last update has fitnessReachesLeader or an
+// error. It sets c.conn before the first update, and c.listed before the last.
+func (t *Transport) probe(ctx context.Context, c *candidate, results chan<- probeResult) {
 	var err error
 	if c.conn, err = t.dial(ctx, c.Addr); err != nil {
-		results <- result{c, silent, err}
+		results <- probeResult{c, fitnessSilent, err}
 		return
 	}
-	if t.first == nil { // there is nothing to choose or to learn
-		results <- result{c, led, nil}
+	if t.firstHost == nil { // with a single host there is nothing to choose or to learn
+		results <- probeResult{c, fitnessReachesLeader, nil}
 		return
 	}
-	results <- result{c, connected, nil}
-	agent := clientOn(c.conn, c.Host)
+
+	results <- probeResult{c, fitnessConnected, nil}
+	agent := apiClientOn(c.conn, c.Host)
 	ctx, cancel := context.WithCancel(ctx)
 	var reading sync.WaitGroup
 	defer reading.Wait()
 	defer cancel()
 	reading.Go(func() {
-		if pause.For(ctx, t.pace.stagger) && agent.Get(ctx, "/v1/version", nil, nil) == nil {
-			results <- result{c, reads, nil}
+		if sleep.For(ctx, t.timings.stagger) && agent.Get(ctx, "/v1/version", nil, nil) == nil {
+			results <- probeResult{c, fitnessServesReads, nil}
 		}
 	})
+
 	if t.cfg.List {
 		err = agent.Get(ctx, "/v1/hosts", nil, &c.listed)
 	} else {
@@ -144,90 +149,98 @@ func (t *Transport) try(ctx context.Context, c *candidate, results chan<- result
 	}
 	if err != nil {
 		c.listed = nil
-		results <- result{c, connected, err}
+		results <- probeResult{c, fitnessConnected, err}
 		return
 	}
-	results <- result{c, led, nil}
+	results <- probeResult{c, fitnessReachesLeader, nil}
 }
 
-// foreignError is a host's certificate that the operator's authority does not vouch for.
-type foreignError struct{ error }
+// untrustedCertError says that a host's certificate fails verification against the operator's CA.
+type untrustedCertError struct{ error }
 
 func (t *Transport) dial(ctx context.Context, addr string) (*http.ClientConn, error) {
 	identity := t.cfg.TLS.Clone()
 	if verify := identity.VerifyConnection; verify != nil {
 		identity.VerifyConnection = func(cs tls.ConnectionState) error {
 			if err := verify(cs); err != nil {
-				return foreignError{err}
+				return untrustedCertError{err}
 			}
 			return nil
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, t.pace.dial)
+
+	ctx, cancel := context.WithTimeout(ctx, t.timings.dial)
 	defer cancel()
 	dialer := &http.Transport{
 		TLSClientConfig: identity, ForceAttemptHTTP2: true, IdleConnTimeout: 90 * time.Second,
-		HTTP2: &http.HTTP2Config{SendPingTimeout: t.pace.ping, PingTimeout: t.pace.ping},
+		HTTP2: &http.HTTP2Config{SendPingTimeout: t.timings.ping, PingTimeout: t.timings.ping},
 	}
 	return dialer.NewClientConn(ctx, "https", addr)
 }
 
-func clientOn(conn *http.ClientConn, h Host) *api.Client {
+func apiClientOn(conn *http.ClientConn, h Host) *api.Client {
 	return api.New("https://"+h.Addr, conn, h.Addr)
 }
 
-// refusesUs reports whether a handshake has failed for a certificate, which no retry mends.
-func refusesUs(err error) bool {
-	_, foreign := errors.AsType[foreignError](err)
+// isCertificateFailure reports whether a TLS handshake failed because either side refused a certificate. A retry cannot
+// fix that.
+func isCertificateFailure(err error) bool {
+	_, foreign := errors.AsType[untrustedCertError](err)
 	op, ok := errors.AsType[*net.OpError](err)
-	return foreign || ok && op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate") // crypto/tls has no type for an alert received
+	// crypto/tls has no error type for a received alert
+	return foreign || ok && op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate")
 }
 
 func isDenial(err error) bool {
 	return api.CodeOf(err) == api.CodeDenied || api.CodeOf(err) == api.CodeRemoved
 }
 
-// refusalIn returns the error in an answer, and closes its body.
-func refusalIn(resp *http.Response) error {
+// readAPIError returns the API error in a response, and closes its body.
+func readAPIError(resp *http.Response) error {
 	defer resp.Body.Close()
 	refusal := api.Errorf(api.CodeInternal, "%s", resp.Status)
-	_ = json.NewDecoder(io.LimitReader(resp.Body, api.MaxBody)).Decode(refusal) // else the status stands
+	_ = json.NewDecoder(io.LimitReader(resp.Body, api.MaxBody)).Decode(refusal) // if this fails, the HTTP status is the message
 	return refusal
 }
 
-// trouble says why a host has not won a race.
-func (c *candidate) trouble() string {
+// failureText says why a candidate was not chosen.
+func (c *candidate) failureText() string {
 	op, isNet := errors.AsType[*net.OpError](c.err)
 	switch {
-	case c.err == nil && c.fitness > silent:
+	case c.err == nil && c.fitness > fitnessSilent:
 		return "it is slow, or reaches no leader"
 	case c.err == nil, errors.Is(c.err, context.DeadlineExceeded), isNet && op.Timeout():
 		return "no answer"
+	case errors.Is(c.err, syscall.EPIPE), errors.Is(c.err, syscall.ECONNRESET):
+		return "it has closed the connection, as an agent does when it restarts"
 	case isNet:
 		return op.Err.Error()
 	}
 	return textfile.Escaped(c.err.Error())
 }
 
-// noHost returns the error of a race without a winner. It names each host, and each trouble once.
-func noHost(all []*candidate, hint string) error {
-	var troubles []string
+// noHostError returns the error for a race in which no host was usable. It names each host, and groups hosts that failed
+// for the same reason.
+func noHostError(all []*candidate, hint string) error {
+	var failures []string
 	hosts := map[string][]string{}
 	for _, c := range all {
-		why := c.trouble()
+		why := c.failureText()
 		if hosts[why] == nil {
-			troubles = append(troubles, why)
+			failures = append(failures, why)
 		}
 		hosts[why] = append(hosts[why], c.String())
 	}
-	for i, why := range troubles {
-		troubles[i] = strings.Join(hosts[why], ", ") + ": " + why
+
+	for i, why := range failures {
+		failures[i] = strings.Join(hosts[why], ", ") + ": " + why
 	}
-	text := "connect agent " + strings.Join(troubles, "; ")
+	text := "connect agent " + strings.Join(failures, "; ")
+
 	switch {
 	case slices.ContainsFunc(all, func(c *candidate) bool { return isDenial(c.err) }): // the agent names the remedy
 		return api.Errorf(api.CodeDenied, "%s", text)
-	case !slices.ContainsFunc(all, func(c *candidate) bool { return !refusesUs(c.err) }):
+	case !slices.ContainsFunc(all, func(c *candidate) bool { return !isCertificateFailure(c.err) }):
 		return api.Errorf(api.CodeDenied, "%s; %s", text, refusedHint)
 	}
 	return api.Errorf(api.CodeInternal, "%s; %s", text, hint)

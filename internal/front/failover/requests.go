@@ -9,8 +9,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// aboutOneHost reports whether another host would give another answer, or change itself.
-func aboutOneHost(req *http.Request) bool {
+// isHostSpecific reports whether a request reads or changes the very host that receives it, so that it must not fail over
+// to another.
+func isHostSpecific(req *http.Request) bool {
 	switch req.URL.Path {
 	case "/v1/local/hosts", "/v1/local/freeze": // views of the whole mesh
 		return false
@@ -20,7 +21,7 @@ func aboutOneHost(req *http.Request) bool {
 	return strings.HasPrefix(req.URL.Path, "/v1/local/")
 }
 
-// Harmless reports whether a request declares nothing, so that it may be sent any number of times.
+// Harmless reports whether a request changes no declaration or data, so that it may be sent any number of times.
 func Harmless(req *http.Request) bool {
 	if req.Method != http.MethodPost {
 		return req.Method == http.MethodGet || req.Method == http.MethodHead
@@ -32,10 +33,10 @@ func Harmless(req *http.Request) bool {
 	})
 }
 
-// repeatable reports whether a request that a host may have carried out can be sent again. The log
-// of the leader drops a write whose key it knows; some routes act outside of that log, or drop the key.
-func repeatable(req *http.Request) bool {
-	ignoresKey := aboutOneHost(req) || strings.HasPrefix(req.URL.Path, "/v1/one-offs/") ||
+// isRepeatable reports whether a request can be sent again although a host may have carried it out. The leader's log drops
+// a write whose idempotency key it has seen, but some routes act outside of that log, or ignore the key.
+func isRepeatable(req *http.Request) bool {
+	ignoresKey := isHostSpecific(req) || strings.HasPrefix(req.URL.Path, "/v1/one-offs/") ||
 		slices.Contains([]string{"/v1/freeze", "/v1/thaw", "/v1/tokens", "/v1/mesh", "/v1/recover"}, req.URL.Path)
 	return Harmless(req) || req.Header.Get(api.HeaderRequest) != "" && !ignoresKey
 }
@@ -45,5 +46,5 @@ func streamsBody(req *http.Request) bool {
 	return req.Body != nil && req.Body != http.NoBody && req.GetBody == nil
 }
 
-// follows reports whether the answer is a stream without an end, which the caller resumes.
-func follows(req *http.Request) bool { return req.URL.Query().Get("follow") == "true" }
+// isFollowStream reports whether the response to a request is an endless stream, which the caller resumes itself.
+func isFollowStream(req *http.Request) bool { return req.URL.Query().Get("follow") == "true" }

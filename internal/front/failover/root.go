@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// OrRoot sends each request as an operator. If the answer is that no token allows the request, which
-// then has had no effect, it sends the request to the socket of a host.
+// OrRoot sends each request with the operator's credentials. If the agent refuses because no token allows that request,
+// OrRoot sends it again through Root, to the local socket of a host. The refused request has had no effect.
 type OrRoot struct {
 	*Transport
 	Root http.RoundTripper
@@ -18,20 +18,22 @@ type OrRoot struct {
 // RoundTrip implements http.RoundTripper.
 func (t OrRoot) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := t.Transport.RoundTrip(req)
-	if err != nil || resp.StatusCode != http.StatusForbidden || aboutOneHost(req) || streamsBody(req) {
+	if err != nil || resp.StatusCode != http.StatusForbidden || isHostSpecific(req) || streamsBody(req) {
 		return resp, err
 	}
-	refusal, _ := io.ReadAll(io.LimitReader(resp.Body, api.MaxBody)) // else the status stands
+
+	refusal, _ := io.ReadAll(io.LimitReader(resp.Body, api.MaxBody)) // after an error the 403 response is returned
 	resp.Body.Close()
 	if !bytes.Contains(refusal, []byte(api.NoTokenAllows)) {
 		resp.Body = io.NopCloser(bytes.NewReader(refusal))
 		return resp, nil
 	}
-	again := req.Clone(req.Context())
-	if again.URL.Scheme = "http"; req.GetBody != nil {
-		if again.Body, err = req.GetBody(); err != nil {
+
+	rootReq := req.Clone(req.Context())
+	if rootReq.URL.Scheme = "http"; req.GetBody != nil {
+		if rootReq.Body, err = req.GetBody(); err != nil {
 			return nil, err
 		}
 	}
-	return t.Root.RoundTrip(again)
+	return t.Root.RoundTrip(rootReq)
 }

@@ -5,11 +5,11 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// NameCharacter replaces the diagnostics of src by one that names the invalid character, if
-// such a character is the first fault. HCL's own message points at nothing visible.
+// NameCharacter replaces the HCL diagnostics of src by one that names the invalid character, if such a character is the
+// first error. HCL's own message does not help when the character is invisible.
 func NameCharacter(src []byte, diags hcl.Diagnostics) hcl.Diagnostics {
 	if d := diags[0]; d.Subject != nil && strings.HasPrefix(d.Summary, "Invalid character") {
 		if why := textfile.Unexpected(d.Subject.SliceBytes(src)); why != "" {

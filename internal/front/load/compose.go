@@ -10,7 +10,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -20,17 +19,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // stdinName stands for standard input among the files of a project.
 const stdinName = "standard input"
 
-// maxLocalFile is the most that is read of one file of a project. Each reader has a lower limit.
+// maxLocalFile is the most bytes that are read of one file of a Compose project. The parsers of those files have lower
+// limits.
 const maxLocalFile = 1 << 20
 
-// Compose writes a Compose project to out as HCL. path is a file, its directory, or - for standard
-// input. Passwords become secrets of the mesh, unless secrets is set.
+// Compose writes a Compose project to out as HCL. path is a file, its directory, or - for standard input. Values that look
+// like passwords are replaced by references to secrets of the mesh, unless secrets is set.
 func (l Loader) Compose(out io.Writer, path string, secrets bool) error {
 	var stdin []byte
 	var err error
@@ -39,15 +40,17 @@ func (l Loader) Compose(out io.Writer, path string, secrets bool) error {
 			return fmt.Errorf("compose: read standard input: %w", err)
 		}
 	}
+
 	var result compose.Result
-	src, err := l.open(path, stdin)
+	src, err := l.openProject(path, stdin)
 	if err == nil {
 		result, err = src.convert(compose.Options{Set: src.set, Secrets: secrets, Accept: l.Project.Accept, Earlier: l.Project.Form == FormEarlier})
 	}
 	if err != nil {
 		return api.Invalidf("compose %s: %w", textfile.AsTyped(path), err)
 	}
-	src.note(l.Note, result.Notes)
+
+	src.emitNotes(l.Note, result.Notes)
 	if _, err := out.Write(result.HCL); err != nil {
 		return fmt.Errorf("compose %s: %w", textfile.AsTyped(path), err)
 	}
@@ -56,28 +59,28 @@ func (l Loader) Compose(out io.Writer, path string, secrets bool) error {
 
 // readProject returns the apps of a Compose project for apply, plan and validate.
 func (l Loader) readProject(ctx context.Context, path string, stdin []byte) (intent.Intents, *Project, error) {
-	src, err := l.open(path, stdin)
+	src, err := l.openProject(path, stdin)
 	if err = cmp.Or(l.refuseVars(), err); err != nil {
 		return intent.Intents{}, nil, api.Invalid(err)
 	}
-	return l.convertFor(ctx, src)
+	return l.convertForMesh(ctx, src)
 }
 
-// source is a Compose project that has been read.
-type source struct {
+// composeSource is a Compose project that has been read from its files.
+type composeSource struct {
 	dir   projectDir
 	input model.Input
 	model *model.Project
 	set   string
-	name  string // the project's name as the user has given it, other than by its set
+	name  string // the project name that the user gave explicitly, not through --set
 }
 
-// open reads the files of a project.
-func (l Loader) open(path string, stdin []byte) (*source, error) {
+// openProject reads the files of a Compose project.
+func (l Loader) openProject(path string, stdin []byte) (*composeSource, error) {
 	o := l.Project
-	src := &source{dir: projectDir(filepath.Dir(path)), name: o.Name}
+	src := &composeSource{dir: projectDir(filepath.Dir(path)), name: o.Name}
 	in := model.Input{Files: []string{filepath.Base(path)}, Name: cmp.Or(o.Name, l.Set), Profiles: o.Profiles, LookupEnv: l.LookupEnv}
-	switch override := overrideOf(path); {
+	switch override := overrideFileOf(path); {
 	case path == "-":
 		in.Files = []string{stdinName}
 	case IsDir(path) && len(o.Files) > 0:
@@ -87,6 +90,7 @@ func (l Loader) open(path string, stdin []byte) (*source, error) {
 	case override != "" && !o.Explicit && len(o.Files) == 0:
 		in.Files = append(in.Files, filepath.Base(override))
 	}
+
 	in.Dir, _ = filepath.Abs(string(src.dir)) // without it, the project gets a default name
 	for _, name := range o.Files {
 		in.Files = append(in.Files, relativeTo(in.Dir, name))
@@ -94,17 +98,19 @@ func (l Loader) open(path string, stdin []byte) (*source, error) {
 	for _, name := range o.EnvFiles {
 		in.EnvFiles = append(in.EnvFiles, relativeTo(in.Dir, name))
 	}
+
 	in.ReadFile = func(name string) ([]byte, error) {
 		if name == stdinName {
 			return stdin, nil
 		}
-		return src.dir.read(name)
+		return src.dir.readFile(name)
 	}
+
 	var err error
 	src.input = in
 	if src.model, err = model.Load(in); err != nil {
 		if problem, ok := errors.AsType[*model.Problem](err); ok {
-			problem.Pos = src.dir.shown(problem.Pos)
+			problem.Pos = src.dir.displayPos(problem.Pos)
 		}
 		return nil, err
 	}
@@ -112,7 +118,8 @@ func (l Loader) open(path string, stdin []byte) (*source, error) {
 	return src, nil
 }
 
-// relativeTo returns a path of the working directory as one of dir. An absolute path stays.
+// relativeTo converts a path that is relative to the working directory into one relative to dir. An absolute path is
+// unchanged.
 func relativeTo(dir, path string) string {
 	abs, err := filepath.Abs(path)
 	if err != nil || filepath.IsAbs(path) {
@@ -124,48 +131,54 @@ func relativeTo(dir, path string) string {
 	return abs
 }
 
-// convert converts the project with its local files.
-func (s *source) convert(o compose.Options) (compose.Result, error) {
+// convert converts the Compose project into apps, reading the local files that it refers to.
+func (s *composeSource) convert(o compose.Options) (compose.Result, error) {
 	project := s.model
-	if in := s.input; o.Earlier && in.Name != s.name { // the set did not name the project, and so its images
+	if in := s.input; o.Earlier && in.Name != s.name { // in earlier releases the set did not name the project, nor its images
 		in.Name = s.name
 		if earlier, err := model.Load(in); err == nil {
 			project = earlier
 		}
 	}
-	o.Dir, o.ReadFile, o.Examine = s.input.Dir, s.dir.read, s.dir.examine
-	o.Home, _ = os.UserHomeDir() // without it, a path that begins with ~ is not found
-	result, err := compose.Apps(project, o)
+
+	result, err := compose.Apps(project, s.withLocalFiles(o))
 	if refused, ok := errors.AsType[*compose.Error](err); ok {
 		for i, n := range refused.Causes {
-			refused.Causes[i].Pos = s.dir.shown(n.Pos)
+			refused.Causes[i].Pos = s.dir.displayPos(n.Pos)
 		}
 	}
 	return result, err
 }
 
-// earlierApps returns the apps in the form of earlier releases. If the project has no such form, it
-// returns their names and images.
-func (s *source) earlierApps() (apps []intent.App) {
+// withLocalFiles returns o with access to the project's directory.
+func (s *composeSource) withLocalFiles(o compose.Options) compose.Options {
+	o.Dir, o.ReadFile, o.Examine = s.input.Dir, s.dir.readFile, s.dir.examine
+	o.Home, _ = os.UserHomeDir() // without it, a path that begins with ~ is not found
+	return o
+}
+
+// earlierApps returns the project's apps as earlier releases would have converted them. If that conversion fails, it
+// returns apps with only their names and images.
+func (s *composeSource) earlierApps() (apps []intent.App) {
 	if result, err := s.convert(compose.Options{Set: s.set, Earlier: true, Direct: true}); err == nil {
 		return result.Intents.Apps
 	}
 	for _, n := range s.model.Root.Get("services").All() {
-		apps = append(apps, intent.App{Name: nameOf(n.Key), Run: intent.Run{Image: n.Get("image").String()}})
+		apps = append(apps, intent.App{Name: toValidName(n.Key), Run: intent.Run{Image: n.Get("image").String()}})
 	}
 	return apps
 }
 
-// inactive reports whether an app is that of a service whose profiles are off.
-func (s *source) inactive(a intent.App) bool {
+// isInactive reports whether an app belongs to a Compose service whose profiles are turned off.
+func (s *composeSource) isInactive(a intent.App) bool {
 	return slices.ContainsFunc(s.model.Inactive, func(n *model.Node) bool {
-		return a.Service == n.Key || a.Service == "" && a.Name == nameOf(n.Key)
+		return a.Service == n.Key || a.Service == "" && a.Name == toValidName(n.Key)
 	})
 }
 
-func (s *source) note(note func(string), notes []compose.Note) {
+func (s *composeSource) emitNotes(note func(string), notes []compose.Note) {
 	for _, n := range notes {
-		n.Pos = s.dir.shown(n.Pos)
+		n.Pos = s.dir.displayPos(n.Pos)
 		note(n.String())
 	}
 }
@@ -180,16 +193,16 @@ func (d projectDir) path(name string) string {
 	return filepath.Join(string(d), name)
 }
 
-// shown returns a place with a path that is relative to the working directory.
-func (d projectDir) shown(at model.Pos) model.Pos {
+// displayPos returns a source position with its file path relative to the working directory, for messages.
+func (d projectDir) displayPos(at model.Pos) model.Pos {
 	if at.File != "" && at.File != stdinName {
 		at.File = d.path(at.File)
 	}
 	return at
 }
 
-// read refuses pipes and devices, because opening them could block.
-func (d projectDir) read(name string) ([]byte, error) {
+// readFile reads a file of the project. It refuses pipes and devices, because opening them could block.
+func (d projectDir) readFile(name string) ([]byte, error) {
 	if info, err := os.Stat(d.path(name)); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
 		return nil, errors.New("it is not a regular file")
 	}
@@ -214,7 +227,8 @@ func (d projectDir) examine(name string) (compose.Entry, error) {
 // ownerFS implements compose.OwnerFS.
 type ownerFS struct{ fs.StatFS }
 
-// Owner knows the owners only on Linux. Elsewhere Docker does not pass them on either.
+// Owner returns a file's owner as UID:GID, or "" for root. It does so only on Linux, because elsewhere Docker does not
+// pass owners on either.
 func (ownerFS) Owner(info fs.FileInfo) string {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && runtime.GOOS == "linux" && st.Uid+st.Gid != 0 && max(st.Uid, st.Gid) <= math.MaxInt32 {
 		return fmt.Sprintf("%d:%d", st.Uid, st.Gid)
@@ -222,7 +236,7 @@ func (ownerFS) Owner(info fs.FileInfo) string {
 	return ""
 }
 
-// withoutPath strips the operation and the path from the error of a file that the message names.
+// withoutPath strips the operation and the path from a file error, for a message that already names the file.
 func withoutPath(err error) error {
 	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		return pathErr.Err
@@ -232,20 +246,20 @@ func withoutPath(err error) error {
 
 // ComposeFileIn returns the file that Compose reads in dir, or "".
 func ComposeFileIn(dir string) string {
-	return firstFile(filepath.Join(dir, "compose"), filepath.Join(dir, "docker-compose"))
+	return firstYAMLFile(filepath.Join(dir, "compose"), filepath.Join(dir, "docker-compose"))
 }
 
-// overrideOf returns the file that Compose merges into path by default, or "".
-func overrideOf(path string) string {
+// overrideFileOf returns the file that Compose merges into path by default, or "".
+func overrideFileOf(path string) string {
 	dir, stem := filepath.Dir(path), strings.TrimSuffix(path, filepath.Ext(path))
 	if name := filepath.Base(stem); name == "compose" || name == "docker-compose" {
-		return firstFile(filepath.Join(dir, "compose.override"), filepath.Join(dir, "docker-compose.override"))
+		return firstYAMLFile(filepath.Join(dir, "compose.override"), filepath.Join(dir, "docker-compose.override"))
 	}
 	return ""
 }
 
-// firstFile returns the first YAML file that exists with one of the stems, or "".
-func firstFile(stems ...string) string {
+// firstYAMLFile returns the first YAML file that exists with one of the stems, or "".
+func firstYAMLFile(stems ...string) string {
 	for _, stem := range stems {
 		for _, path := range []string{stem + ".yaml", stem + ".yml"} {
 			if _, err := os.Stat(path); err == nil {
@@ -257,12 +271,12 @@ func firstFile(stems ...string) string {
 }
 
 var (
-	composeName = regexp.MustCompile(`compose[^/]*\.ya?ml$`)
-	servicesKey = regexp.MustCompile(`(?m)^["']?(services|include)["']? *:`)
+	composeName = lazyregexp.New(`compose[^/]*\.ya?ml$`)
+	servicesKey = lazyregexp.New(`(?m)^["']?(services|include)["']? *:`)
 )
 
 // isCompose reports whether src looks like a Compose file.
-func isCompose(src []byte) bool { return servicesKey.Match(textfile.Decode(src)) }
+func isCompose(src []byte) bool { return servicesKey().Match(textfile.Decode(src)) }
 
-// NamedCompose reports whether path is named as Compose files are.
-func NamedCompose(path string) bool { return composeName.MatchString(path) }
+// NamedCompose reports whether path has the name of a Compose file, such as docker-compose.prod.yml.
+func NamedCompose(path string) bool { return composeName().MatchString(path) }

@@ -8,57 +8,57 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Earlier releases gave the apps of a Compose project the plain names of its services, and recorded
-// no project. This file decides whether apps of the mesh are those of a project.
+// Earlier releases gave the apps of a Compose project the plain names of its services, and recorded no project. This file
+// decides whether such apps in the mesh belong to a given project.
 
-// likeness is the result of recognize.
-type likeness int
+// projectMatch says whether deployed apps belong to a Compose project. It is the result of matchProject.
+type projectMatch int
 
 const (
-	otherProject likeness = iota
+	otherProject projectMatch = iota
 	undecided
 	sameProject
 )
 
-// edit is how much a declared app differs from the present app of the same name.
-type edit int
+// appDifference rates how much a declared app differs from the deployed app of the same name.
+type appDifference int
 
 const (
-	editNone  edit = iota // at most the tag of the image, and a few more variables
-	editSmall             // most variables agree
-	editLarge
-	editImage // another program
+	diffNone  appDifference = iota // at most the image tag differs, and a few variables are added
+	diffSmall                      // most environment variables agree
+	diffLarge
+	diffImage // the image is another program
 )
 
-// recognize compares a project in the form of earlier releases with the apps that such a release
-// may have deployed for it. A wrong sameProject would run one project on the data of another, so
-// doubt gives undecided.
-func recognize(project, present []intent.App) likeness {
-	var count [editImage + 1]int
-	var keptData, editedData, otherData bool // of apps with volumes
+// matchProject decides whether the apps that an earlier release deployed belong to a project, which is given in that
+// release's form. A wrong sameProject would run one project on the data of another, so any doubt gives undecided.
+func matchProject(project, present []intent.App) projectMatch {
+	var count [diffImage + 1]int
+	var keptData, editedData, otherData bool // which differences were seen among apps with volumes
 	for _, a := range project {
 		i := slices.IndexFunc(present, func(p intent.App) bool { return p.Name == a.Name })
 		if i < 0 {
 			continue
 		}
-		e := editOf(present[i], a)
+		e := rateDifference(present[i], a)
 		if count[e]++; len(present[i].Volumes) > 0 {
-			keptData, editedData, otherData = keptData || e == editNone, editedData || e == editSmall, otherData || e == editLarge
+			keptData, editedData, otherData = keptData || e == diffNone, editedData || e == diffSmall, otherData || e == diffLarge
 		}
 	}
-	matched := count[editNone] + count[editSmall] + count[editLarge]
-	added := len(project) - matched - count[editImage]
-	linked, missing := leftOut(project, present)
+
+	matched := count[diffNone] + count[diffSmall] + count[diffLarge]
+	added := len(project) - matched - count[diffImage]
+	linked, missing := countMissingApps(project, present)
 	switch {
 	case matched == 0:
 		return otherProject
-	case !keptData && (2*matched < len(project) || count[editImage] >= matched):
+	case !keptData && (2*matched < len(project) || count[diffImage] >= matched):
 		return otherProject
-	case count[editNone] == 0 && added > 0 && linked > 0:
+	case count[diffNone] == 0 && added > 0 && linked > 0:
 		return otherProject // both have an app of their own around a service of the same name
-	case 2*matched < len(project), count[editImage] > 0, otherData, editedData && count[editNone] == 0:
+	case 2*matched < len(project), count[diffImage] > 0, otherData, editedData && count[diffNone] == 0:
 		return undecided
-	case count[editLarge] > count[editNone]+count[editSmall]:
+	case count[diffLarge] > count[diffNone]+count[diffSmall]:
 		return undecided
 	case added > 0 && (linked > 0 && matched < added+linked || matched == 1 && missing > 0):
 		return undecided
@@ -66,30 +66,32 @@ func recognize(project, present []intent.App) likeness {
 	return sameProject
 }
 
-// leftOut counts the present apps with an image that the project lacks, and those of them that
-// depend on an app of the project or the reverse.
-func leftOut(project, present []intent.App) (linked, all int) {
+// countMissingApps counts the deployed apps that have an image and are not in the project (all), and those of them that
+// depend on an app of the project or the reverse (linked).
+func countMissingApps(project, present []intent.App) (linked, all int) {
 	inProject := func(name string) bool {
 		return slices.ContainsFunc(project, func(a intent.App) bool { return a.Name == name })
 	}
+
 	needed := map[string]bool{}
 	for _, p := range present {
-		for _, name := range needs(p) {
+		for _, name := range dependenciesOf(p) {
 			needed[name] = needed[name] || inProject(p.Name)
 		}
 	}
+
 	for _, p := range present {
 		if p.Run.Image == "" || inProject(p.Name) {
 			continue
 		}
-		if all++; needed[p.Name] || slices.ContainsFunc(needs(p), inProject) {
+		if all++; needed[p.Name] || slices.ContainsFunc(dependenciesOf(p), inProject) {
 			linked++
 		}
 	}
 	return linked, all
 }
 
-func needs(a intent.App) []string {
+func dependenciesOf(a intent.App) []string {
 	names := slices.Clone(a.After)
 	for _, ref := range a.References() {
 		names = append(names, ref.App)
@@ -97,19 +99,22 @@ func needs(a intent.App) []string {
 	return names
 }
 
-// editOf compares two apps. The present one also has the volumes that its image declares.
-func editOf(present, next intent.App) edit {
-	was, is := repository(present.Run.Image), repository(next.Run.Image)
+// rateDifference rates how much the next declaration of an app differs from the present one. The present one also has the
+// volumes that its image declares.
+func rateDifference(present, next intent.App) appDifference {
+	was, is := imageRepository(present.Run.Image), imageRepository(next.Run.Image)
 	if was == "" || was[strings.LastIndex(was, "/")+1:] != is[strings.LastIndex(is, "/")+1:] {
-		return editImage
+		return diffImage
 	}
+
 	for name, v := range next.Volumes {
 		for other, p := range present.Volumes {
 			if v.Path == p.Path && name != other {
-				return editLarge
+				return diffLarge
 			}
 		}
 	}
+
 	var agree, added, changed int
 	all := map[string]string{}
 	maps.Copy(all, present.Run.Env)
@@ -119,39 +124,41 @@ func editOf(present, next intent.App) edit {
 		switch after, has := next.Run.Env[name]; {
 		case had && has && before == after:
 			agree++
-		case len(present.Volumes) > 0 && namesData(name):
-			return editLarge
+		case len(present.Volumes) > 0 && identifiesData(name):
+			return diffLarge
 		case had:
 			changed++
 		default:
 			added++
 		}
 	}
+
 	if was != is {
 		changed++
 	}
 	if !slices.Equal(slices.Concat(present.Run.Command, present.Run.Args), slices.Concat(next.Run.Command, next.Run.Args)) {
 		changed++
 	}
+
 	switch {
 	case changed == 0 && added <= agree:
-		return editNone
+		return diffNone
 	case changed <= agree:
-		return editSmall
+		return diffSmall
 	}
-	return editLarge
+	return diffLarge
 }
 
-// namesData reports whether a variable is likely to differ between two instances of a program with
-// data, and to stay the same in one.
-func namesData(variable string) bool {
+// identifiesData reports whether the name of an environment variable suggests a database name, user or password. Such a
+// value tends to differ between two installations of a program, and to stay the same in one.
+func identifiesData(variable string) bool {
 	return slices.ContainsFunc(strings.Split(strings.ToUpper(variable), "_"), func(word string) bool {
 		return slices.Contains([]string{"DB", "DATABASE", "USER", "USERNAME", "NAME", "KEY", "SECRET"}, word) || strings.Contains(word, "PASS")
 	})
 }
 
-// repository returns the name of an image without its tag, its digest and the default registry.
-func repository(image string) string {
+// imageRepository returns the name of an image without its tag, its digest and the default registry.
+func imageRepository(image string) string {
 	name, _, _ := strings.Cut(image, "@")
 	if i := strings.LastIndex(name, ":"); i > strings.LastIndex(name, "/") {
 		name = name[:i]

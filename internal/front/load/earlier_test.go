@@ -27,12 +27,12 @@ func apps(text string) (list []intent.App) {
 	return list
 }
 
-func TestRecognize(t *testing.T) {
+func TestMatchProjectOfAnEarlierRelease(t *testing.T) {
 	const db = "db postgres:17 WHO=shop +data"
 	const shop = db + "; web reg:5000/shop:1 MODE=a >db"
 	for _, c := range []struct {
 		name, present, project string
-		want                   likeness
+		want                   projectMatch
 	}{
 		{"unchanged", shop, shop, sameProject},
 		{"one service", db, db, sameProject},
@@ -63,26 +63,26 @@ func TestRecognize(t *testing.T) {
 		{"another program around db", shop, "db postgres:17 WHO=wiki +data; wiki wikijs >db", otherProject},
 		{"only a cache in common", shop + "; redis redis", "redis redis; server immich; ml immich-ml; database pg", otherProject},
 	} {
-		if got := recognize(apps(c.project), apps(c.present)); got != c.want {
+		if got := matchProject(apps(c.project), apps(c.present)); got != c.want {
 			t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}
-	if plain := []intent.App{{Name: "db"}}; recognize(apps(db), plain) != otherProject {
+	if plain := []intent.App{{Name: "db"}}; matchProject(apps(db), plain) != otherProject {
 		t.Error("an app without an image belongs to a project")
 	}
 }
 
 // A mesh with a voter of an earlier release runs only the earlier form, which must not take the
 // apps of another project.
-func TestChooseForAnEarlierMesh(t *testing.T) {
+func TestChooseFormForAnEarlierMesh(t *testing.T) {
 	shop, wiki := apps("db postgres +data"), apps("db mariadb +data")
-	if p, err := choose("shop", "", shop, map[string][]intent.App{"": shop}, true); err != nil || !p.earlier || len(p.adopted) != 1 {
+	if p, err := chooseForm("shop", "", shop, map[string][]intent.App{"": shop}, true); err != nil || !p.earlier || len(p.adopted) != 1 {
 		t.Errorf("the same project: %+v, %v", p, err)
 	}
-	if p, err := choose("wiki", "", wiki, map[string][]intent.App{"": shop}, true); err == nil || !strings.Contains(err.Error(), "upgrade") {
+	if p, err := chooseForm("wiki", "", wiki, map[string][]intent.App{"": shop}, true); err == nil || !strings.Contains(err.Error(), "upgrade") {
 		t.Errorf("another project: %+v, %v", p, err)
 	}
-	if p, err := choose("wiki", "", wiki, nil, true); err != nil || !p.earlier || p.note == "" {
+	if p, err := chooseForm("wiki", "", wiki, nil, true); err != nil || !p.earlier || p.note == "" {
 		t.Errorf("a new project: %+v, %v", p, err)
 	}
 }

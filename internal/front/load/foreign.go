@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -16,28 +15,29 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// maxSketch is how many lines of HCL a message may hold.
-const maxSketch = 60
+// maxSuggestionLines is the most lines of suggested HCL in an error message.
+const maxSuggestionLines = 60
 
-// foreignFile is the error for YAML other than a Compose file. It suggests equivalent HCL for a
-// Kubernetes manifest.
-func foreignFile(name string, src []byte) error {
+// foreignYAMLError returns the error for a YAML file that is not a Compose file. For a Kubernetes manifest it suggests
+// equivalent HCL.
+func foreignYAMLError(name string, src []byte) error {
 	line := fmt.Sprintf("read intents %s: it is YAML but no Compose file, and intents are written in HCL or Go", name)
-	apps := fromYAML(src)
+	apps := appsFromKubernetes(src)
 	if len(apps) == 0 {
 		return api.Invalidf("%s: see ganglion apply --help", line)
 	}
 	text, err := hcl.Print(intent.Intents{Apps: apps})
-	if err != nil || bytes.Count(text, []byte("\n")) > maxSketch {
+	if err != nil || bytes.Count(text, []byte("\n")) > maxSuggestionLines {
 		return api.Invalidf("%s. Write an app for each workload: app \"NAME\" { run { image = \"IMAGE\" } }", line)
 	}
 	return api.Invalidf("%s. Begin with this, which has the first container of each workload and no volumes:\n\n%s", line, text)
 }
 
-// readSome reads a file up to just over the size limit of declarations.
-func readSome(name string) ([]byte, error) {
+// readLimited reads a file up to one byte over the size limit of declarations, so that the caller can detect excess.
+func readLimited(name string) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, err
@@ -46,8 +46,8 @@ func readSome(name string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, intent.MaxSpec+1))
 }
 
-// fromYAML sketches apps from Kubernetes manifests. Other files yield no apps.
-func fromYAML(src []byte) (apps []intent.App) {
+// appsFromKubernetes drafts apps from the Kubernetes manifests in src. Other YAML yields no apps.
+func appsFromKubernetes(src []byte) (apps []intent.App) {
 	dec := yaml.NewDecoder(bytes.NewReader(src))
 	for {
 		var doc manifest
@@ -57,7 +57,7 @@ func fromYAML(src []byte) (apps []intent.App) {
 			break
 		}
 		if c := doc.Spec.containers(); len(c) > 0 && doc.Kind != "" {
-			apps = append(apps, doc.app(c[0]))
+			apps = append(apps, doc.toApp(c[0]))
 		}
 	}
 	return slices.DeleteFunc(apps, func(a intent.App) bool { return a.Validate() != nil })
@@ -88,7 +88,7 @@ type podContainer struct {
 	Image   string          `yaml:"image"`
 	Command []string        `yaml:"command"`
 	Args    []string        `yaml:"args"`
-	Env     []variable      `yaml:"env"`
+	Env     []envVar        `yaml:"env"`
 	Ports   []containerPort `yaml:"ports"`
 }
 
@@ -102,8 +102,8 @@ func (s podSpec) containers() []podContainer {
 	return s.Containers
 }
 
-func (m manifest) app(c podContainer) intent.App {
-	a := sketch(m.Metadata.Name, c)
+func (m manifest) toApp(c podContainer) intent.App {
+	a := appFromContainer(m.Metadata.Name, c)
 	switch {
 	case m.Kind == "CronJob":
 		a.Schedule = m.Spec.Schedule
@@ -117,16 +117,17 @@ func (m manifest) app(c podContainer) intent.App {
 	return a
 }
 
-var notInNames = regexp.MustCompile(`[^a-z0-9]+`)
+var invalidNameChars = lazyregexp.New(`[^a-z0-9]+`)
 
-// nameOf converts a name from another tool to a valid name.
-func nameOf(s string) string {
-	return strings.Trim(notInNames.ReplaceAllString(strings.ToLower(s), "-"), "-")
+// toValidName converts a name from another tool to a valid app name.
+func toValidName(s string) string {
+	return strings.Trim(invalidNameChars().ReplaceAllString(strings.ToLower(s), "-"), "-")
 }
 
-// sketch builds an app from a container. No port is translated, so the app has the container's ports.
-func sketch(name string, c podContainer) intent.App {
-	a := intent.App{Name: nameOf(name), Run: intent.Run{Image: c.Image, Command: c.Command, Args: c.Args, Env: map[string]string{}}}
+// appFromContainer drafts an app from a Kubernetes container. Ports are not mapped, so the container's ports become static
+// ports.
+func appFromContainer(name string, c podContainer) intent.App {
+	a := intent.App{Name: toValidName(name), Run: intent.Run{Image: c.Image, Command: c.Command, Args: c.Args, Env: map[string]string{}}}
 	for _, v := range c.Env {
 		a.Run.Env[v.Name] = v.Value
 	}
@@ -147,10 +148,10 @@ func sketch(name string, c podContainer) intent.App {
 	return a
 }
 
-// variable is an entry of env.
-type variable struct{ Name, Value string }
+// envVar is an entry in the env list of a Kubernetes container.
+type envVar struct{ Name, Value string }
 
-// containerPort is an entry of ports.
+// containerPort is an entry in the ports list of a Kubernetes container.
 type containerPort struct {
 	Host      int `yaml:"hostPort"`
 	Container int `yaml:"containerPort"`

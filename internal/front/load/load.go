@@ -18,20 +18,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// Loader reads intents.
+// Loader reads intents from files, directories or standard input.
 type Loader struct {
 	Stdin     io.Reader                   // the content of the path "-"
-	LookupEnv func(string) (string, bool) // the variables of Compose files
+	LookupEnv func(string) (string, bool) // looks up the variables of Compose files
 	Note      func(string)                // gets a line for each part of a Compose file that is left out
-	Vars      map[string]string           // of --var
+	Vars      map[string]string           // the values of --var
 
-	Set     string // of the intents; empty: none, or that of a Compose project
+	Set     string // the set of the intents; empty: none, or the name of a Compose project
 	Take    bool   // a Compose project may replace apps that are not its own
 	Project ProjectOptions
-	// Mesh is called for a Compose project. If it is nil or returns nil, the project counts as new.
+	// Mesh returns the state of the mesh, which the conversion of a Compose project needs. If Mesh is nil or returns nil,
+	// the project counts as new.
 	Mesh func(context.Context) (*Mesh, error)
 }
 
@@ -45,11 +46,11 @@ func (l Loader) Intents(ctx context.Context, path string) (intent.Intents, error
 // package, a Compose file or its directory, or "-" for HCL, Compose or the JSON that the Go form
 // prints. The Project is nil unless path is a Compose project.
 func (l Loader) Read(ctx context.Context, path string) (intent.Intents, *Project, error) {
-	in, err := l.read(ctx, path)
-	if found, ok := errors.AsType[*composeFile](err); ok {
+	in, err := l.readNonCompose(ctx, path)
+	if found, ok := errors.AsType[*composeDetected](err); ok {
 		return l.readProject(ctx, path, found.stdin)
 	}
-	switch flag := l.Project.used(); {
+	switch flag := l.Project.firstSetFlag(); {
 	case err == nil && len(l.Project.Files) > 0:
 		err = api.Invalidf("read intents %s: only Compose files are merged; name one file, or a directory to read all its *.hcl", textfile.AsTyped(path))
 	case err == nil && flag != "":
@@ -58,13 +59,14 @@ func (l Loader) Read(ctx context.Context, path string) (intent.Intents, *Project
 	return in, nil, err
 }
 
-// composeFile is the error of read for a Compose project.
-type composeFile struct{ stdin []byte }
+// composeDetected is the error by which readNonCompose signals that the input is a Compose project. It carries any input
+// that was already read from stdin.
+type composeDetected struct{ stdin []byte }
 
-func (*composeFile) Error() string { return "it is a Compose file" }
+func (*composeDetected) Error() string { return "it is a Compose file" }
 
-// read reads intents of any form but Compose.
-func (l Loader) read(ctx context.Context, path string) (intent.Intents, error) {
+// readNonCompose reads intents in any form but Compose. For a Compose project it returns a *composeDetected.
+func (l Loader) readNonCompose(ctx context.Context, path string) (intent.Intents, error) {
 	if path == "-" {
 		b, err := io.ReadAll(io.LimitReader(l.Stdin, intent.MaxIntents+1))
 		if err != nil {
@@ -73,47 +75,49 @@ func (l Loader) read(ctx context.Context, path string) (intent.Intents, error) {
 		if len(b) > intent.MaxIntents {
 			return intent.Intents{}, api.Invalidf("read intents from standard input: it has more than %d bytes; split it", intent.MaxIntents)
 		}
+
 		b = textfile.Decode(b)
 		if text := bytes.TrimSpace(b); len(text) == 0 || text[0] == '{' {
-			in, err := parseIntents("standard input", b)
+			in, err := parseJSONIntents("standard input", b)
 			return in, cmp.Or(err, l.refuseVars())
 		}
-		in, err := l.judged(func(o hcl.Options) (intent.Intents, error) { return o.Parse("standard input", b) })
+		in, err := l.parseHCL(func(o hcl.Options) (intent.Intents, error) { return o.Parse("standard input", b) })
 		if err != nil && isCompose(b) {
-			return intent.Intents{}, &composeFile{b}
+			return intent.Intents{}, &composeDetected{b}
 		}
 		return in, err
 	}
-	kind, err := kindOf(path)
+
+	kind, err := detectSourceKind(path)
 	if err != nil {
 		return intent.Intents{}, api.Invalid(err)
 	}
 	if kind == sourceGo {
-		return runGo(ctx, path, l.Vars)
+		return runGoProgram(ctx, path, l.Vars)
 	}
 	if kind == sourceYAML {
 		return l.readYAML(path)
 	}
-	return l.judged(func(o hcl.Options) (intent.Intents, error) { return o.ParsePath(path) })
+	return l.parseHCL(func(o hcl.Options) (intent.Intents, error) { return o.ParsePath(path) })
 }
 
-// readYAML reads a Compose file or the one in a directory, and explains other YAML.
+// readYAML returns a *composeDetected for a Compose file or its directory, and an explanatory error for other YAML.
 func (l Loader) readYAML(path string) (intent.Intents, error) {
 	if IsDir(path) {
-		return intent.Intents{}, &composeFile{}
+		return intent.Intents{}, &composeDetected{}
 	}
-	src, err := readSome(path)
+	src, err := readLimited(path)
 	if err != nil {
 		return intent.Intents{}, api.Invalidf("read intents: %w", err)
 	}
-	if isCompose(src) || len(l.Project.Files) > 0 || NamedCompose(path) && len(fromYAML(src)) == 0 {
-		return intent.Intents{}, &composeFile{}
+	if isCompose(src) || len(l.Project.Files) > 0 || NamedCompose(path) && len(appsFromKubernetes(src)) == 0 {
+		return intent.Intents{}, &composeDetected{}
 	}
-	return intent.Intents{}, foreignFile(path, src)
+	return intent.Intents{}, foreignYAMLError(path, src)
 }
 
-// judged reads HCL with a judge that validates reflexes.
-func (l Loader) judged(read func(hcl.Options) (intent.Intents, error)) (intent.Intents, error) {
+// parseHCL calls read with HCL options that hold the variables and a validator for reflexes.
+func (l Loader) parseHCL(read func(hcl.Options) (intent.Intents, error)) (intent.Intents, error) {
 	judge, err := api.NewJudge()
 	if err != nil {
 		return intent.Intents{}, err
@@ -122,15 +126,15 @@ func (l Loader) judged(read func(hcl.Options) (intent.Intents, error)) (intent.I
 	return in, api.Invalid(err)
 }
 
-// The kinds of PATH.
+// The forms in which the declarations at a path can be written.
 const (
 	sourceHCL  = "hcl"
 	sourceGo   = "go"
 	sourceYAML = "yaml"
 )
 
-// kindOf returns the form that PATH is written in.
-func kindOf(path string) (string, error) {
+// detectSourceKind returns the form in which the declarations at path are written: HCL, Go or YAML.
+func detectSourceKind(path string) (string, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		if _, other := os.Stat(path + ".hcl"); other == nil {
@@ -149,6 +153,7 @@ func kindOf(path string) (string, error) {
 		}
 		return sourceHCL, nil
 	}
+
 	entries, err := os.ReadDir(path)
 	if err != nil {
 		return "", fmt.Errorf("read intents: %w", err)
@@ -160,8 +165,9 @@ func kindOf(path string) (string, error) {
 			continue
 		}
 		inHCL = inHCL || textfile.IsHCL(e)
-		inGo = inGo || isGo(e)
+		inGo = inGo || isGoFile(e)
 	}
+
 	switch {
 	case inHCL && inGo:
 		return "", fmt.Errorf("read intents %s: it holds both *.hcl and *.go files; keep one form in a directory", path)
@@ -175,17 +181,19 @@ func kindOf(path string) (string, error) {
 	return "", fmt.Errorf("read intents %s: no *.hcl and no *.go file in it, and no compose.yaml", path)
 }
 
-// runGo runs the Go program in dir, which prints its intents as JSON.
-func runGo(ctx context.Context, dir string, vars map[string]string) (intent.Intents, error) {
+// runGoProgram runs the Go program in dir, which prints its intents as JSON.
+func runGoProgram(ctx context.Context, dir string, vars map[string]string) (intent.Intents, error) {
 	if _, err := exec.LookPath("go"); err != nil {
 		return intent.Intents{}, fmt.Errorf("read intents %s: it is a Go program and there is no go command here; install Go, or write HCL, or run the program elsewhere and pipe its output to ganglion apply -", dir)
 	}
+
 	var out, errs bytes.Buffer
 	cmd := exec.CommandContext(ctx, "go", "run", ".")
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &out, &errs
 	values, _ := json.Marshal(vars) // strings always marshal
 	cmd.Env = append(cmd.Environ(), intent.VarsEnv+"="+string(values))
 	err := cmd.Run()
+
 	var exit *exec.ExitError
 	switch {
 	case ctx.Err() != nil:
@@ -195,7 +203,7 @@ func runGo(ctx context.Context, dir string, vars map[string]string) (intent.Inte
 	case err != nil:
 		return intent.Intents{}, fmt.Errorf("read intents %s: %w", dir, err)
 	}
-	return parseIntents(dir, out.Bytes())
+	return parseJSONIntents(dir, out.Bytes())
 }
 
 // programErrors returns the error output of go run without the go command's own notes.
@@ -214,7 +222,7 @@ func programErrors(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-func parseIntents(from string, b []byte) (intent.Intents, error) {
+func parseJSONIntents(from string, b []byte) (intent.Intents, error) {
 	in, err := intent.ParseJSON(b)
 	if err == nil {
 		err = in.Validate()

@@ -10,15 +10,15 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/sandbox"
 )
 
 // Program is the source of a live program: Go code, or static executables.
 type Program struct {
-	path  string
-	built string            // the temporary directory of a Go program; empty for executables
-	files map[string]string // by GOOS/GOARCH
+	path     string
+	buildDir string            // the temporary directory for the builds of a Go program; empty for executables
+	files    map[string]string // the paths of the executables, by GOOS/GOARCH
 }
 
 // OpenProgram finds a live program in path: a directory with a Go main package, a static
@@ -30,41 +30,43 @@ func OpenProgram(path string) (*Program, error) {
 	}
 	if !IsDir(path) {
 		if filepath.Ext(path) == ".go" {
-			return nil, p.invalid("name the directory of the Go program, not a file of it: %s", filepath.Dir(path))
+			return nil, p.invalidf("name the directory of the Go program, not a file of it: %s", filepath.Dir(path))
 		}
-		return p, p.add(path)
+		return p, p.addExecutable(path)
 	}
+
 	entries, err := os.ReadDir(path)
 	if err != nil {
 		return nil, api.Invalidf("read live program: %w", err)
 	}
 	for _, e := range entries {
-		if isGo(e) {
-			p.built, err = os.MkdirTemp("", "ganglion-live-")
+		if isGoFile(e) {
+			p.buildDir, err = os.MkdirTemp("", "ganglion-live-")
 			return p, err
 		}
 	}
+
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil && info.Mode().IsRegular() && info.Mode()&0o100 != 0 && !textfile.Hidden(e.Name()) {
-			if err := p.add(filepath.Join(path, e.Name())); err != nil {
+			if err := p.addExecutable(filepath.Join(path, e.Name())); err != nil {
 				return nil, err
 			}
 		}
 	}
 	if len(p.files) == 0 {
-		return nil, p.invalid("it has no *.go file and no executable; HCL and Compose files are applied without --live")
+		return nil, p.invalidf("it has no *.go file and no executable; HCL and Compose files are applied without --live")
 	}
 	return p, nil
 }
 
-func (p *Program) invalid(format string, args ...any) error {
+func (p *Program) invalidf(format string, args ...any) error {
 	return api.Invalidf("read live program %s: %w", textfile.AsTyped(p.path), fmt.Errorf(format, args...))
 }
 
-func (p *Program) add(path string) error {
+func (p *Program) addExecutable(path string) error {
 	file, err := os.Open(path)
 	if err != nil {
-		return p.invalid("%w", err)
+		return p.invalidf("%w", err)
 	}
 	defer file.Close()
 	arch, err := sandbox.Arch(file)
@@ -72,49 +74,50 @@ func (p *Program) add(path string) error {
 		return api.Invalidf("read live program %s: %w", textfile.AsTyped(path), err)
 	}
 	if p.files["linux/"+arch] != "" {
-		return p.invalid("it has two executables for %s; name one of them", arch)
+		return p.invalidf("it has two executables for %s; name one of them", arch)
 	}
 	p.files["linux/"+arch] = path
 	return nil
 }
 
-// Close removes what was built.
+// Close removes the executables that were built from Go source.
 func (p *Program) Close() {
-	if p.built != "" {
-		os.RemoveAll(p.built) //nolint:errcheck // temporary files
+	if p.buildDir != "" {
+		os.RemoveAll(p.buildDir) //nolint:errcheck // temporary files
 	}
 }
 
 // Local returns the path of the executable for this machine.
 func (p *Program) Local(ctx context.Context) (string, error) {
-	return p.file(ctx, runtime.GOOS, runtime.GOARCH)
+	return p.executableFor(ctx, runtime.GOOS, runtime.GOARCH)
 }
 
-// For returns the paths of the executables for Linux on some architectures.
+// For returns the paths of the Linux executables for the given architectures, and builds them if needed.
 func (p *Program) For(ctx context.Context, archs []string) (files map[string]string, err error) {
 	files = map[string]string{}
 	for _, arch := range archs {
-		if files[arch], err = p.file(ctx, "linux", arch); err != nil {
+		if files[arch], err = p.executableFor(ctx, "linux", arch); err != nil {
 			return nil, err
 		}
 	}
 	return files, nil
 }
 
-// file builds a Go program so that the same source gives the same bytes. It includes the time
-// zones, because a live program can read no file.
-func (p *Program) file(ctx context.Context, goos, arch string) (string, error) {
+// executableFor returns the path of the executable for a platform, and builds it from Go source if needed. The build is
+// reproducible. It embeds the time zones, because a live program cannot read files.
+func (p *Program) executableFor(ctx context.Context, goos, arch string) (string, error) {
 	platform := goos + "/" + arch
 	if path := p.files[platform]; path != "" {
 		return path, nil
 	}
-	if p.built == "" {
-		return "", p.invalid("it has no executable for %s; it needs one for this machine and one for each architecture of the hosts, in one directory", platform)
+	if p.buildDir == "" {
+		return "", p.invalidf("it has no executable for %s; it needs one for this machine and one for each architecture of the hosts, in one directory", platform)
 	}
 	if _, err := exec.LookPath("go"); err != nil {
 		return "", fmt.Errorf("build live program %s: there is no go command here; install Go, or apply a static executable", textfile.AsTyped(p.path))
 	}
-	path := filepath.Join(p.built, "live-"+goos+"-"+arch)
+
+	path := filepath.Join(p.buildDir, "live-"+goos+"-"+arch)
 	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-tags=timetzdata", "-ldflags=-s -w", "-o", path, ".")
 	cmd.Dir, cmd.Env = p.path, append(os.Environ(), "CGO_ENABLED=0", "GOOS="+goos, "GOARCH="+arch)
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -127,6 +130,6 @@ func (p *Program) file(ctx context.Context, goos, arch string) (string, error) {
 	return path, nil
 }
 
-func isGo(e os.DirEntry) bool {
+func isGoFile(e os.DirEntry) bool {
 	return !e.IsDir() && !textfile.Hidden(e.Name()) && strings.HasSuffix(e.Name(), ".go") && !strings.HasSuffix(e.Name(), "_test.go")
 }

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"text/scanner"
 
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // ClockWarnings returns a line for each place where the main package of a Go program reads the
@@ -16,7 +16,7 @@ import (
 func (p *Program) ClockWarnings() (lines []string) {
 	entries, _ := os.ReadDir(p.path) // an executable has no source
 	for _, e := range entries {
-		if !isGo(e) {
+		if !isGoFile(e) {
 			continue
 		}
 		path := filepath.Join(p.path, e.Name())

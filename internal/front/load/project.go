@@ -11,38 +11,41 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // ProjectOptions say how a Compose project is read. Most are options of docker compose.
 type ProjectOptions struct {
-	// Files are merged into the first file, in this order. Explicit is set if the first file was
-	// named as by -f. Either keeps the default override file from being read.
+	// Files are merged into the first file, in this order. Explicit is set if the first file was named with -f. Either
+	// keeps the default override file from being read.
 	Files    []string
 	Explicit bool
 	Name     string // default: the set, or else as Compose chooses it
 	Profiles []string
 	EnvFiles []string
-	Accept   []string // keys that may be left out, or "all"
-	CopyData bool     // new volumes get the files of local data directories, and of an engine's volumes
+	Accept   []string // the unsupported Compose keys that may be ignored, or "all"
+	CopyData bool     // new volumes get the files of local data directories, and of Docker or podman volumes
 	Form     Form
-	// AllMounts notes what each mount becomes. By default only new and changed ones have a note.
+	// Prune says that the apply removes the services that the files no longer have. Their named volumes
+	// can then pass to other services.
+	Prune bool
+	// AllMounts emits a note on how each mount is converted. By default only new and changed mounts get one.
 	AllMounts bool
 }
 
-// Form says what becomes of apps that an earlier release has deployed under the names of a
-// project's services.
+// Form says how to treat apps that an earlier release deployed under the names of a Compose project's services.
 type Form string
 
-// The forms. By default the apps are compared with the project, and doubt is an error.
+// The values of Form. By default the apps are compared with the project, and it is an error if the result is unclear.
 const (
-	FormEarlier Form = "earlier" // they are the project's, and keep their form
-	FormNew     Form = "new"     // they belong to something else
-	FormConvert Form = "convert" // they are the project's, and get the present form
+	FormEarlier Form = "earlier" // the apps belong to the project, and keep the earlier release's form
+	FormNew     Form = "new"     // the apps do not belong to the project
+	FormConvert Form = "convert" // the apps belong to the project, and are converted to the current form
 )
 
-// used names an option that is set, or returns "".
-func (o ProjectOptions) used() string {
+// firstSetFlag returns the flag of the first Compose-only option that is set, or "".
+func (o ProjectOptions) firstSetFlag() string {
 	switch {
 	case o.Name != "":
 		return "--project-name"
@@ -63,8 +66,8 @@ func (o ProjectOptions) used() string {
 // Mesh is the state of the mesh that the conversion of a project needs.
 type Mesh struct {
 	Apps       []compose.Declared
-	SecretSets map[string]string // nil: not known
-	Earlier    bool              // a voter is of a release that knows no projects
+	SecretSets map[string]string // the set that owns each secret; nil: not known
+	Earlier    bool              // a voter runs an earlier release that has no projects
 	NoNetworks bool              // no host can give a copy its own network
 
 	Dev, BelowLineage bool // see compose.Options
@@ -75,27 +78,32 @@ func (m *Mesh) Add(set string, spec intent.App) {
 	m.Apps = append(m.Apps, compose.Declared{Set: set, Spec: spec})
 }
 
-// Project is the part of a converted project that is not its intents.
+// Project holds the results of converting a Compose project, apart from its intents.
 type Project struct {
 	Set     string
 	Secrets map[string][]byte
 	Data    []compose.Data // Source is relative to the working directory
-	// Name and Named are what Docker calls the project and its volumes. The form of an earlier release has neither.
+	// Name and Named are Docker's names for the project and its volumes. Both are empty if the project keeps an earlier
+	// release's form.
 	Name  string
 	Named []compose.NamedVolume
-	// The apps of Set that the intents lack are Inactive if only a profile is off, and else Dropped.
+	// Inactive and Dropped list the apps of Set that the intents lack: Inactive if only their profile is off, and else
+	// Dropped.
 	Inactive, Dropped []string
+	// Stays counts the apps of the intents that are already deployed, and Added counts the new ones.
+	Stays, Added int
 }
 
-// plan is how a project is converted for a mesh.
-type plan struct {
+// conversionPlan says how a Compose project is converted for a mesh: in which form, and with which existing apps.
+type conversionPlan struct {
 	earlier bool
 	adopted []string // apps that the project takes as its own
 	note    string
 }
 
-// convertFor converts a project for the mesh, and makes sure that it takes no app of another.
-func (l Loader) convertFor(ctx context.Context, src *source) (intent.Intents, *Project, error) {
+// convertForMesh converts a Compose project for the current state of the mesh, and makes sure that it takes over no app of
+// another set.
+func (l Loader) convertForMesh(ctx context.Context, src *composeSource) (intent.Intents, *Project, error) {
 	var mesh *Mesh
 	if l.Mesh != nil {
 		var err error
@@ -103,11 +111,12 @@ func (l Loader) convertFor(ctx context.Context, src *source) (intent.Intents, *P
 			return intent.Intents{}, nil, err
 		}
 	}
-	o := compose.Options{Set: src.set, Direct: true, Accept: l.Project.Accept, CopyData: l.Project.CopyData}
-	p := plan{earlier: l.Project.Form == FormEarlier}
+
+	o := compose.Options{Set: src.set, Direct: true, Accept: l.Project.Accept, CopyData: l.Project.CopyData, Prune: l.Project.Prune}
+	p := conversionPlan{earlier: l.Project.Form == FormEarlier}
 	if mesh != nil {
 		var err error
-		if p, err = l.plan(src, mesh); err != nil {
+		if p, err = l.planConversion(src, mesh); err != nil {
 			return intent.Intents{}, nil, api.Errorf(api.CodeRejected, "project %s: %v", src.set, err)
 		}
 		o.Apps, o.SecretSets = slices.Clone(mesh.Apps), mesh.SecretSets
@@ -117,11 +126,13 @@ func (l Loader) convertFor(ctx context.Context, src *source) (intent.Intents, *P
 				o.Apps[i].Set = src.set
 			}
 		}
-		// Hosts that are off must not open the private ports of a project, not even with --accept all.
+		// A project that already has private networks keeps them, even with --accept all, while the hosts that provide
+		// them are off.
 		isolated := slices.ContainsFunc(o.Apps, func(d compose.Declared) bool { return d.Set == src.set && d.Spec.Run.OwnNetwork() })
 		o.HostNetwork = mesh.NoNetworks && (!isolated || slices.Contains(o.Accept, compose.AcceptHostNetwork))
 		o.Dev, o.BelowLineage = mesh.Dev, mesh.BelowLineage
 	}
+
 	if o.Earlier = p.earlier; o.Earlier && o.CopyData {
 		return intent.Intents{}, nil, api.Invalidf("project %s: --copy-data does not work in the form of an earlier release; add --convert, or use ganglion cp", src.set)
 	}
@@ -131,45 +142,81 @@ func (l Loader) convertFor(ctx context.Context, src *source) (intent.Intents, *P
 	if o.HostNetwork && !o.Earlier {
 		l.Note("no host of the mesh can give a copy a network of its own (ganglion services), so two projects cannot use the same port on one host")
 	}
+
+	if err := l.keepUnsetSecrets(src, o); err != nil {
+		return intent.Intents{}, nil, api.Invalid(err)
+	}
 	result, err := src.convert(o)
 	if err != nil {
 		return intent.Intents{}, nil, api.Invalid(err)
 	}
-	project, err := l.project(src, o, result)
+
+	project, err := l.compareWithMesh(src, o, result)
 	if err == nil {
-		src.note(l.Note, result.Notes)
+		src.emitNotes(l.Note, result.Notes)
 	}
 	if err == nil && mesh != nil {
-		src.note(l.Note, result.Mounts)
+		src.emitNotes(l.Note, result.Mounts)
 	}
 	return result.Intents, project, err
 }
 
-// project compares a converted project with the apps of the mesh.
-func (l Loader) project(src *source, o compose.Options, result compose.Result) (*Project, error) {
+// keepUnsetSecrets reloads the project if some unset variables correspond to secrets that the mesh has, so that the apps
+// keep those values.
+func (l Loader) keepUnsetSecrets(src *composeSource, o compose.Options) (err error) {
+	kept := compose.KeptVariables(src.model, src.withLocalFiles(o))
+	if len(kept) == 0 || o.Earlier {
+		return nil
+	}
+	for _, name := range kept {
+		l.Note(name + " is not set, so the apps keep the value that the mesh has; to empty it, write " + name + "=")
+	}
+
+	outer := src.input.LookupEnv
+	src.input.LookupEnv = func(name string) (string, bool) {
+		if slices.Contains(kept, name) {
+			return compose.KeptValue, true
+		}
+		if outer == nil {
+			return "", false
+		}
+		return outer(name)
+	}
+	src.model, err = model.Load(src.input)
+	return err
+}
+
+// compareWithMesh builds the Project for a conversion result by comparing its apps with those of the mesh. It refuses to
+// replace an app of another set without Take.
+func (l Loader) compareWithMesh(src *composeSource, o compose.Options, result compose.Result) (*Project, error) {
 	p := &Project{Set: src.set, Secrets: result.Secrets}
 	if !o.Earlier {
 		p.Name, p.Named = src.model.Name, result.Named
 	}
+
 	for _, d := range result.Data {
 		d.Source = src.dir.path(d.Source)
 		p.Data = append(p.Data, d)
 	}
+
 	for _, d := range o.Apps {
 		switch declared := hasApp(result.Intents.Apps, d.Spec.Name); {
 		case declared && d.Set != src.set && !l.Take:
-			return nil, api.Errorf(api.CodeRejected, "project %s: app %s belongs to %s; rename its service, or say --take to replace the app and move it to %[1]s", src.set, d.Spec.Name, setText(d.Set))
-		case declared || d.Set != src.set:
-		case src.inactive(d.Spec):
+			return nil, api.Errorf(api.CodeRejected, "project %s: app %s belongs to %s; rename its service, or say --take to replace the app and move it to %[1]s", src.set, d.Spec.Name, describeSet(d.Set))
+		case declared:
+			p.Stays++
+		case d.Set != src.set:
+		case src.isInactive(d.Spec):
 			p.Inactive = append(p.Inactive, d.Spec.Name)
 		default:
 			p.Dropped = append(p.Dropped, d.Spec.Name)
 		}
 	}
+	p.Added = len(result.Intents.Apps) - p.Stays
 	return p, nil
 }
 
-func setText(set string) string {
+func describeSet(set string) string {
 	if set == "" {
 		return "no set"
 	}
@@ -180,8 +227,8 @@ func hasApp(apps []intent.App, name string) bool {
 	return slices.ContainsFunc(apps, func(a intent.App) bool { return a.Name == name })
 }
 
-// plan chooses the form of a project.
-func (l Loader) plan(src *source, mesh *Mesh) (plan, error) {
+// planConversion decides whether a project is converted in the current form or in that of earlier releases.
+func (l Loader) planConversion(src *composeSource, mesh *Mesh) (conversionPlan, error) {
 	form, present := l.Project.Form, false
 	plain := map[string][]intent.App{} // the apps without a service name, by set
 	for _, d := range mesh.Apps {
@@ -191,24 +238,26 @@ func (l Loader) plan(src *source, mesh *Mesh) (plan, error) {
 			present = true
 		}
 	}
+
 	switch {
 	case present && form == FormEarlier:
-		return plan{}, errors.New("it has the present form, and cannot go back; leave out --earlier")
+		return conversionPlan{}, errors.New("it has the present form, and cannot go back; leave out --earlier")
 	case present:
-		return plan{}, nil
+		return conversionPlan{}, nil
 	case mesh.Earlier && (form == FormNew || form == FormConvert):
-		return plan{}, fmt.Errorf("--%s needs a later release than some voters run; upgrade their agents first (ganglion peers lists them)", form)
+		return conversionPlan{}, fmt.Errorf("--%s needs a later release than some voters run; upgrade their agents first (ganglion peers lists them)", form)
 	}
+
 	var apps []intent.App
 	if len(plain) > 0 {
 		apps = src.earlierApps()
 	}
-	return choose(src.set, form, apps, plain, mesh.Earlier)
+	return chooseForm(src.set, form, apps, plain, mesh.Earlier)
 }
 
-// choose decides on a project whose apps in the form of earlier releases are apps. plain holds the
-// apps of the mesh that such a release may have deployed, by set.
-func choose(set string, form Form, apps []intent.App, plain map[string][]intent.App, earlierMesh bool) (plan, error) {
+// chooseForm decides the form of a project that is not yet deployed in the current form. apps are its apps as earlier
+// releases would convert them. plain holds the apps of the mesh that such a release may have deployed, by set.
+func chooseForm(set string, form Form, apps []intent.App, plain map[string][]intent.App, earlierMesh bool) (conversionPlan, error) {
 	overlap := func(set string) (names []string) {
 		for _, a := range apps {
 			if hasApp(plain[set], a.Name) {
@@ -217,60 +266,63 @@ func choose(set string, form Form, apps []intent.App, plain map[string][]intent.
 		}
 		return names
 	}
+
 	own, free := overlap(set), overlap("")
 	const kept = "keeps the names, volumes and ports of an earlier release; apply --convert gives it its own network, files and secrets"
 	switch {
 	case len(own) > 0 && form == FormNew:
-		return plan{}, fmt.Errorf("it has the apps of an earlier release already (%s); name a new project with --project-name", listOf(own))
+		return conversionPlan{}, fmt.Errorf("it has the apps of an earlier release already (%s); name a new project with --project-name", limitedNameList(own))
 	case len(own) > 0 && form == FormEarlier:
-		return plan{earlier: true, adopted: free}, nil
+		return conversionPlan{earlier: true, adopted: free}, nil
 	case len(own) > 0 && form == FormConvert:
-		return plan{}, nil
+		return conversionPlan{}, nil
 	case len(own) > 0 && earlierMesh:
-		return plan{earlier: true, note: earlierMeshNote}, nil
+		return conversionPlan{earlier: true, note: earlierMeshNote}, nil
 	case len(own) > 0:
-		return plan{earlier: true, note: "project " + set + " " + kept}, nil
+		return conversionPlan{earlier: true, note: "project " + set + " " + kept}, nil
 	case form == FormNew:
-		return plan{}, nil
+		return conversionPlan{}, nil
 	case form == FormEarlier:
-		return plan{earlier: true, adopted: free}, nil
+		return conversionPlan{earlier: true, adopted: free}, nil
 	}
-	switch like := recognize(apps, plain[""]); {
+
+	switch like := matchProject(apps, plain[""]); {
 	case like == sameProject:
-		p := plan{earlier: form != FormConvert, adopted: free, note: "these apps agree with the file, and now belong to project " + set + ": " + listOf(free)}
+		p := conversionPlan{earlier: form != FormConvert, adopted: free, note: "these apps agree with the file, and now belong to project " + set + ": " + limitedNameList(free)}
 		if p.earlier && !earlierMesh {
 			p.note += ". It " + kept
 		}
 		return p, nil
 	case len(free) > 0 && earlierMesh:
-		return plan{}, fmt.Errorf("the mesh has apps with the names of its services, which may be another project's: %s. If they are this project's, add --earlier. "+
-			"To run it beside them, first upgrade the agents of all voters (ganglion peers lists them)", listOf(free))
+		return conversionPlan{}, fmt.Errorf("the mesh has apps with the names of its services, which may be another project's: %s. If they are this project's, add --earlier. "+
+			"To run it beside them, first upgrade the agents of all voters (ganglion peers lists them)", limitedNameList(free))
 	case len(free) > 0 && form == FormConvert:
-		return plan{}, fmt.Errorf("the apps with the names of its services differ from the file: %s. If they are this project's, apply once with --earlier, and then with --convert", listOf(free))
+		return conversionPlan{}, fmt.Errorf("the apps with the names of its services differ from the file: %s. If they are this project's, apply once with --earlier, and then with --convert", limitedNameList(free))
 	case like == undecided:
-		return plan{}, fmt.Errorf("the mesh has similar apps with the names of its services, and no record of their project: %s. "+
-			"If they are this project's, add --earlier: it replaces them and runs on their data. If not, add --new: it makes a project beside them", listOf(free))
+		return conversionPlan{}, fmt.Errorf("the mesh has similar apps with the names of its services, and no record of their project: %s. "+
+			"If they are this project's, add --earlier: it replaces them and runs on their data. If not, add --new: it makes a project beside them", limitedNameList(free))
 	case earlierMesh:
-		return plan{earlier: true, note: earlierMeshNote}, nil
+		return conversionPlan{earlier: true, note: earlierMeshNote}, nil
 	}
+
 	for _, other := range slices.Sorted(maps.Keys(plain)) { // an earlier apply may have had --set
-		if other != "" && recognize(apps, plain[other]) == sameProject {
-			return plan{}, fmt.Errorf("the set %s has apps that agree with the file: %s. To update them, add --set %[1]s. To make a project beside them, add --new", textfile.AsTyped(other), listOf(overlap(other)))
+		if other != "" && matchProject(apps, plain[other]) == sameProject {
+			return conversionPlan{}, fmt.Errorf("the set %s has apps that agree with the file: %s. To update them, add --set %[1]s. To make a project beside them, add --new", textfile.AsTyped(other), limitedNameList(overlap(other)))
 		}
 	}
 	if form == FormConvert {
-		return plan{}, errors.New("no app of an earlier release has the name of one of its services; leave out --convert, or add the --set of those apps")
+		return conversionPlan{}, errors.New("no app of an earlier release has the name of one of its services; leave out --convert, or add the --set of those apps")
 	}
 	if len(free) > 0 {
-		return plan{note: "project " + set + " is new, and leaves these apps as they are: " + listOf(free)}, nil
+		return conversionPlan{note: "project " + set + " is new, and leaves these apps as they are: " + limitedNameList(free)}, nil
 	}
-	return plan{}, nil
+	return conversionPlan{}, nil
 }
 
 const earlierMeshNote = "a voter is of an earlier release, so the apps have the names of their services, and no files or secrets; after the upgrade, apply --convert changes that"
 
-// listOf joins the first names of a list.
-func listOf(names []string) string {
+// limitedNameList joins at most ten names with commas, and counts the rest.
+func limitedNameList(names []string) string {
 	const most = 10
 	if len(names) > most {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)

@@ -10,23 +10,25 @@ import (
 // Service is a service of a Compose project.
 type Service struct {
 	Set, Name string
-	// Profiles are those of the loader, and those that turn the service on. Empty: it has none.
+	// Profiles are the active profiles plus those that turn the service on. It is empty if the service has no profiles.
 	Profiles []string
 }
 
-// Service returns the service of the project in path that SERVICE or PROJECT/SERVICE names. Its Name
-// is empty if there is none. It asks no mesh.
+// Service looks up SERVICE or PROJECT/SERVICE in the Compose project at path. The result has an empty Name if there is no
+// such service. It does not contact the mesh.
 func (l Loader) Service(path, typed string) (Service, error) {
-	src, err := l.open(path, nil)
+	src, err := l.openProject(path, nil)
 	if err != nil {
 		return Service{}, err
 	}
 	s := Service{Set: src.set}
+
 	all := slices.Concat(src.model.Root.Get("services").All(), src.model.Inactive)
 	i := slices.IndexFunc(all, func(n *model.Node) bool { return n.Key == strings.TrimPrefix(typed, s.Set+"/") })
 	if i < 0 {
 		return s, nil
 	}
+
 	s.Name = all[i].Key
 	for _, n := range all[i].Get("profiles").All() {
 		s.Profiles = append(s.Profiles, n.Text)

@@ -5,7 +5,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
 

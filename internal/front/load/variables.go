@@ -7,15 +7,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// Vars returns the values in files of variables, and then in words of the form NAME=VALUE. A later
-// value replaces an earlier one.
+// Vars returns the variables in the given files, and then those in words of the form NAME=VALUE. A later value replaces an
+// earlier one.
 func Vars(files, words []string) (map[string]string, error) {
 	vars := map[string]string{}
 	for _, file := range files {
-		src, err := readSome(file)
+		src, err := readLimited(file)
 		if err != nil {
 			return nil, api.Invalidf("--var-file: %w", err)
 		}
@@ -28,6 +28,7 @@ func Vars(files, words []string) (map[string]string, error) {
 		}
 		maps.Copy(vars, values)
 	}
+
 	for _, word := range words {
 		name, value, ok := strings.Cut(word, "=")
 		if !ok || name == "" {
@@ -38,7 +39,7 @@ func Vars(files, words []string) (map[string]string, error) {
 	return vars, nil
 }
 
-// refuseVars refuses values for input that has no variables of this kind.
+// refuseVars returns an error if --var values were given. It is called for input that has no such variables.
 func (l Loader) refuseVars() error {
 	if len(l.Vars) == 0 {
 		return nil

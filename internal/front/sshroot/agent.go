@@ -19,12 +19,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// agentPatience bounds the first answer of an agent.
-const agentPatience = 30 * time.Second
+// firstAnswerTimeout is how long an agent may take to answer the first request on a connection.
+const firstAnswerTimeout = 30 * time.Second
 
-// Transport returns a way to the socket of an agent. Each connection goes to the first of dests whose
-// agent answers, and those that have failed come last. Unless meshID is empty, the agent must be in
-// that mesh: a destination may have become a host of another.
+// Transport returns an HTTP transport that reaches the socket of an agent through ssh. Each connection goes to the first
+// of dests whose agent answers; root logins are tried first, and destinations that have failed last. Unless meshID is empty, the agent must be in
+// that mesh, because a destination may have joined another one.
 func (p *Pool) Transport(meshID string, dests func() []string) *http.Transport {
 	d := &dialer{pool: p, meshID: meshID, dests: dests, failures: map[string]int{}}
 	return &http.Transport{DialContext: d.dial, DisableCompression: true}
@@ -41,7 +41,7 @@ func (p *Pool) Find(ctx context.Context, meshID string, dests func() []string) (
 	if err != nil {
 		return "", err
 	}
-	return conn.(*process).dest, conn.Close()
+	return conn.(*sshProcess).dest, conn.Close()
 }
 
 type dialer struct {
@@ -56,10 +56,13 @@ type dialer struct {
 func (d *dialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	var faults []string
-	dests := slices.SortedStableFunc(slices.Values(d.dests()), func(a, b string) int { return d.failures[a] - d.failures[b] })
+	dests := slices.SortedStableFunc(slices.Values(d.dests()), func(a, b string) int {
+		return cmp.Or(d.failures[a]-d.failures[b], sudoRank(a)-sudoRank(b))
+	})
 	for _, dest := range dests {
-		conn, err := d.open(ctx, dest)
+		conn, err := d.openRelay(ctx, dest)
 		switch {
 		case err == nil && len(faults) > 0:
 			d.pool.Notify(strings.Join(faults, "; ") + "; going on with " + dest)
@@ -75,11 +78,20 @@ func (d *dialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return nil, api.Errorf(api.CodeInternal, "connect agent at %s", cmp.Or(strings.Join(faults, "; "), "a host: no destination of ssh is known; name one with --ssh"))
 }
 
-func (d *dialer) open(ctx context.Context, dest string) (net.Conn, error) {
-	proc, err := d.pool.start(ctx, dest, Script{Text: "exec ganglion relay"})
+// sudoRank puts destinations that log in as root before the others, at which sudo may ask for a password.
+func sudoRank(dest string) int {
+	if strings.HasPrefix(strings.TrimPrefix(dest, "ssh://"), "root@") {
+		return 0
+	}
+	return 1
+}
+
+func (d *dialer) openRelay(ctx context.Context, dest string) (net.Conn, error) {
+	proc, err := d.pool.startScript(ctx, dest, Script{Text: "exec ganglion relay"})
 	if err != nil {
 		return nil, err
 	}
+
 	v, err := askVersion(proc)
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
@@ -87,7 +99,7 @@ func (d *dialer) open(ctx context.Context, dest string) (net.Conn, error) {
 	case err != nil:
 		_ = proc.CloseWrite() // ends the relay if it still runs
 		err = cmp.Or(proc.wait(), err)
-		if exit, ok := errors.AsType[*ExitError](err); ok && exit.Code == notFound {
+		if exit, ok := errors.AsType[*ExitError](err); ok && exit.Code == exitNotFound {
 			err = fmt.Errorf("ganglion is not installed; run ganglion add %s", dest)
 		}
 	case d.meshID != "" && v.MeshID != d.meshID:
@@ -99,9 +111,9 @@ func (d *dialer) open(ctx context.Context, dest string) (net.Conn, error) {
 	return nil, err
 }
 
-// askVersion makes one request, and leaves the connection ready for the next.
+// askVersion requests the agent's version on a raw connection, and leaves the connection ready for the next request.
 func askVersion(conn net.Conn) (v api.Version, err error) {
-	_ = conn.SetDeadline(time.Now().Add(agentPatience)) // errors of the connection show at the read
+	_ = conn.SetDeadline(time.Now().Add(firstAnswerTimeout)) // errors of the connection show at the read
 	_, _ = io.WriteString(conn, "GET /v1/version HTTP/1.1\r\nHost: agent\r\n\r\n")
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {

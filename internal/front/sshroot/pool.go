@@ -25,20 +25,20 @@ import (
 type Pool struct {
 	// Ask asks the user for a password. Nil: there is no terminal.
 	Ask func(ctx context.Context, prompt string) (string, error)
-	// Notify gets what ssh prints while a login takes long, and the change to another host.
+	// Notify receives ssh's output while a login is slow, and a message when another host is tried.
 	Notify func(text string)
 
 	mu    sync.Mutex
-	dir   string   // of the control sockets
-	dests []string // the index names the socket
+	dir   string   // the directory of the control sockets
+	dests []string // the index of a destination is the name of its socket
 
-	starting  sync.Mutex        // one login at a time may use the terminal; guards the passwords
-	passwords map[string]string // by destination
-	latest    string
+	loginMu        sync.Mutex        // one login at a time may use the terminal; guards the passwords
+	passwords      map[string]string // the sudo passwords, by destination
+	latestPassword string
 }
 
-// CheckDestination refuses text that ssh would take for an option, or that a ProxyCommand would
-// hand to a shell as more than a word.
+// CheckDestination refuses text that ssh would take for an option, or that a ProxyCommand would pass to a shell as more
+// than one word.
 func CheckDestination(dest string) error {
 	odd := func(r rune) bool {
 		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("@._-:/[]%+", r)
@@ -49,12 +49,13 @@ func CheckDestination(dest string) error {
 	return nil
 }
 
-// command returns the ssh that runs remoteCommand. It overrides the options of a user's
-// configuration that would disturb the streams. ControlPersist ends a connection that Close has missed.
-func (p *Pool) command(ctx context.Context, dest string) (*exec.Cmd, error) {
+// sshCommand returns the ssh command that runs remoteCommand at dest. It overrides the options of a user's configuration
+// that would disturb the streams. ControlPersist ends a connection that Close has missed.
+func (p *Pool) sshCommand(ctx context.Context, dest string) (*exec.Cmd, error) {
 	if err := CheckDestination(dest); err != nil {
 		return nil, err
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.dir == "" {
@@ -64,17 +65,18 @@ func (p *Pool) command(ctx context.Context, dest string) (*exec.Cmd, error) {
 		}
 		p.dir = dir
 	}
+
 	if !slices.Contains(p.dests, dest) {
 		p.dests = append(p.dests, dest)
 	}
-	cmd := exec.CommandContext(ctx, "ssh", "-T", "-a", "-x", "-S", p.socket(dest), "-o", "ControlMaster=auto", "-o", "ControlPersist=15m",
+	cmd := exec.CommandContext(ctx, "ssh", "-T", "-a", "-x", "-S", p.controlSocket(dest), "-o", "ControlMaster=auto", "-o", "ControlPersist=15m",
 		"-o", "RemoteCommand=none", "-o", "ClearAllForwardings=yes", "-o", "ConnectTimeout=15", "-o", "ServerAliveInterval=5", "--", dest, remoteCommand)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // ssh then restores the terminal
 	cmd.WaitDelay = time.Second
 	return cmd, nil
 }
 
-func (p *Pool) socket(dest string) string {
+func (p *Pool) controlSocket(dest string) string {
 	return filepath.Join(p.dir, strconv.Itoa(slices.Index(p.dests, dest)))
 }
 
@@ -83,13 +85,13 @@ func (p *Pool) Close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, dest := range p.dests {
-		_ = exec.Command("ssh", "-F", os.DevNull, "-S", p.socket(dest), "-O", "exit", "--", dest).Run() // fails if the connection has ended
+		_ = exec.Command("ssh", "-F", os.DevNull, "-S", p.controlSocket(dest), "-O", "exit", "--", dest).Run() // fails if the connection has ended
 	}
 	_ = os.RemoveAll(p.dir) // it holds only sockets
 	p.dir, p.dests = "", nil
 }
 
-// Hostname returns the name or address that the user's configuration gives a destination, or "".
+// Hostname returns the host name or address to which the user's ssh configuration resolves a destination, or "".
 func Hostname(ctx context.Context, dest string) string {
 	out, _ := exec.CommandContext(ctx, "ssh", "-G", "--", dest).Output()
 	for line := range strings.Lines(string(out)) {

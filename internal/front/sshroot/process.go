@@ -14,24 +14,24 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 const (
-	// readyMark ends the output of the login shell. From then on the script owns both streams.
+	// readyMark is printed on stdout and stderr once the remote shell is root. All later output belongs to the script.
 	readyMark = "ganglion-is-root"
 	// promptMark is sudo's prompt. The password is sent only after it, so it never reaches a script.
 	promptMark = "ganglion-needs-password"
-	// remoteCommand means the same to sh, bash, zsh, fish and csh. It does not spell promptMark,
-	// because a login shell may print its commands.
+	// remoteCommand becomes root, and then runs the script that it reads from stdin. It works the same in sh, bash, zsh,
+	// fish and csh. It does not contain promptMark literally, because a login shell may echo its commands.
 	remoteCommand = `sh -c '[ "$(id -u)" = 0 ] && exec "$@"; exec sudo -S -p "$0-needs-password" "$@"' ganglion ` +
 		`sh -c 'echo ` + readyMark + ` >&2; echo ` + readyMark + `; IFS= read -r s && eval "$(printf %b "$s")"'`
 
-	// sshFailed is the exit code of ssh's own errors.
-	sshFailed = 255
-	// notFound is the exit code of a shell that lacks a program.
-	notFound = 127
-	// maxPrompts is how often sudo asks by default.
+	// exitSSHFailed is the exit code of ssh's own errors.
+	exitSSHFailed = 255
+	// exitNotFound is the exit code of a shell that cannot find a program.
+	exitNotFound = 127
+	// maxPrompts is how often sudo asks for a password by default.
 	maxPrompts = 3
 )
 
@@ -42,11 +42,11 @@ type Script struct {
 	// Stdin may be nil. Run does not wait for a read of it to return.
 	Stdin  io.Reader
 	Stdout io.Writer // nil: dropped
-	Stderr io.Writer // nil: its end goes into the error
+	Stderr io.Writer // nil: the last lines go into the error
 }
 
-// line encodes the script for remoteCommand.
-func (s Script) line() string {
+// encode returns the script and its arguments as the single line that remoteCommand reads.
+func (s Script) encode() string {
 	words := []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:$PATH; export LC_ALL=C; set --"}
 	for _, arg := range s.Args {
 		words = append(words, "'"+strings.ReplaceAll(arg, "'", `'\''`)+"'")
@@ -54,7 +54,7 @@ func (s Script) line() string {
 	return strings.NewReplacer(`\`, `\\`, "\n", `\n`).Replace(strings.Join(words, " ")+"\n"+s.Text) + "\n"
 }
 
-// ExitError is the failure of a script itself.
+// ExitError reports that a script ran and exited with a code other than 0.
 type ExitError struct {
 	Code int
 	Said string // the end of its standard error, as one line
@@ -62,14 +62,16 @@ type ExitError struct {
 
 func (e *ExitError) Error() string { return cmp.Or(e.Said, fmt.Sprint("exit status ", e.Code)) }
 
-// Run runs a script as root. If ctx ends, the script goes on until it reads or writes.
+// Run runs a script as root at dest. If ctx ends, Run returns, but the remote script continues until it next reads or
+// writes.
 func (p *Pool) Run(ctx context.Context, dest string, s Script) error {
-	proc, err := p.start(ctx, dest, s)
+	proc, err := p.startScript(ctx, dest, s)
 	if err != nil {
 		return err
 	}
 	defer proc.Close()
 	defer context.AfterFunc(ctx, func() { proc.Close() })()
+
 	go func() { // errors show in the script's exit code
 		if s.Stdin != nil {
 			_, _ = io.Copy(proc, s.Stdin)
@@ -81,23 +83,24 @@ func (p *Pool) Run(ctx context.Context, dest string, s Script) error {
 	return cmp.Or(ctx.Err(), err)
 }
 
-// process is a running ssh. The connection is its standard input and output.
-type process struct {
+// sshProcess is a running ssh. It is also a net.Conn to the standard input and output of that process.
+type sshProcess struct {
 	*net.UnixConn
 	dest   string
 	stop   context.CancelFunc
-	stderr *stderr
+	stderr *stderrWatcher
 	ended  chan struct{}
 	code   int // set when ended is closed
 }
 
-// start returns when the script has been sent. ctx bounds only that.
-func (p *Pool) start(ctx context.Context, dest string, s Script) (*process, error) {
-	p.starting.Lock()
-	defer p.starting.Unlock()
+// startScript starts ssh, becomes root and sends the script. ctx limits only these steps, not the script's run.
+func (p *Pool) startScript(ctx context.Context, dest string, s Script) (*sshProcess, error) {
+	p.loginMu.Lock()
+	defer p.loginMu.Unlock()
+
 	life, stop := context.WithCancel(context.WithoutCancel(ctx))
-	proc := &process{dest: dest, stop: stop, stderr: &stderr{prompts: make(chan struct{}, 1), next: s.Stderr}, ended: make(chan struct{})}
-	cmd, err := p.command(life, dest)
+	proc := &sshProcess{dest: dest, stop: stop, stderr: &stderrWatcher{prompts: make(chan struct{}, 1), scriptErr: s.Stderr}, ended: make(chan struct{})}
+	cmd, err := p.sshCommand(life, dest)
 	if err == nil {
 		err = proc.launch(cmd)
 	}
@@ -105,8 +108,9 @@ func (p *Pool) start(ctx context.Context, dest string, s Script) (*process, erro
 		stop()
 		return nil, fmt.Errorf("run ssh: %w", err)
 	}
+
 	if err = p.becomeRoot(ctx, dest, proc); err == nil {
-		_, err = io.WriteString(proc, s.line())
+		_, err = io.WriteString(proc, s.encode())
 	}
 	if err != nil {
 		proc.Close()
@@ -115,7 +119,7 @@ func (p *Pool) start(ctx context.Context, dest string, s Script) (*process, erro
 	return proc, nil
 }
 
-func (proc *process) launch(cmd *exec.Cmd) error {
+func (proc *sshProcess) launch(cmd *exec.Cmd) error {
 	syscall.ForkLock.RLock() // macOS has no SOCK_CLOEXEC
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err == nil {
@@ -126,6 +130,7 @@ func (proc *process) launch(cmd *exec.Cmd) error {
 	if err != nil {
 		return err
 	}
+
 	ours, theirs := os.NewFile(uintptr(pair[0]), "ssh"), os.NewFile(uintptr(pair[1]), "ssh")
 	defer ours.Close()
 	defer theirs.Close()
@@ -134,54 +139,71 @@ func (proc *process) launch(cmd *exec.Cmd) error {
 		return err
 	}
 	proc.UnixConn = conn.(*net.UnixConn)
+
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = theirs, theirs, proc.stderr
 	if err := cmd.Start(); err != nil {
 		conn.Close()
 		return err
 	}
 	go func() {
-		_ = cmd.Wait() // the code says it all
+		_ = cmd.Wait() // the exit code is read below
 		proc.code = cmd.ProcessState.ExitCode()
 		close(proc.ended)
 	}()
 	return nil
 }
 
-// becomeRoot answers sudo until the remote shell is ready. It has no limit, because ssh may be asking the user.
-func (p *Pool) becomeRoot(ctx context.Context, dest string, proc *process) error {
+// becomeRoot answers sudo's password prompts until the remote shell is ready. It has no timeout, because ssh may be
+// prompting the user.
+func (p *Pool) becomeRoot(ctx context.Context, dest string, proc *sshProcess) error {
 	ready := make(chan bool, 1)
-	go func() { ready <- skipTo(proc, readyMark+"\n") }() // ends with the connection
+	var printed string // what the login wrote to stdout instead of readyMark; set before ready receives
+	go func() {        // ends with the connection
+		var found bool
+		printed, found = skipPast(proc, readyMark+"\n")
+		ready <- found
+	}()
 	slow := time.After(5 * time.Second)
 	for prompts := 0; ; {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-slow: // such as the address of a second factor
-			if said := proc.stderr.last(3); said != "" && prompts == 0 {
+		case <-slow: // show ssh's output, which may be the URL for a second factor
+			if said := proc.stderr.lastLines(3); said != "" && prompts == 0 {
 				p.Notify(dest + ": " + said)
 			}
 		case <-proc.stderr.prompts:
 			prompts++
-			password, err := p.password(ctx, dest, prompts)
+			password, err := p.sudoPassword(ctx, dest, prompts)
 			if err != nil {
 				return err
 			}
-			_, _ = io.WriteString(proc, password+"\n") // a broken connection ends skipTo
+			_, _ = io.WriteString(proc, password+"\n") // a broken connection ends skipPast
 		case ok := <-ready:
 			if ok {
 				return nil
 			}
-			if <-proc.ended; proc.code == sshFailed {
-				return fmt.Errorf("%s; see that ssh %s works", proc.stderr.last(1), dest)
+			if <-proc.ended; proc.code == exitSSHFailed {
+				return fmt.Errorf("%s; see that ssh %s works", proc.stderr.lastLines(1), dest)
 			}
-			return fmt.Errorf("become root: %s; log in as root, or as a user who may run sh with sudo", cmp.Or(proc.stderr.last(1), "the login runs no commands"))
+			return loginRefusal(dest, lastLines(printed, 1), proc.stderr.lastLines(1))
 		}
 	}
 }
 
-// password returns the answer to the nth prompt of one sudo. It tries the latest password first.
-func (p *Pool) password(ctx context.Context, dest string, nth int) (password string, err error) {
-	password = cmp.Or(p.passwords[dest], p.latest)
+// loginRefusal explains a login that ended before it became root, from the last lines of its stdout and stderr.
+func loginRefusal(dest, stdout, stderr string) error {
+	// Cloud images give root's key a forced command, which names the right user on stdout.
+	if sudoRank(dest) == 0 && stdout != "" {
+		return fmt.Errorf("become root: the host runs no commands for root, and says: %s; log in as a user who may run sh with sudo", stdout)
+	}
+	return fmt.Errorf("become root: %s; log in as root, or as a user who may run sh with sudo", cmp.Or(stderr, stdout, "the login runs no commands"))
+}
+
+// sudoPassword returns the answer to the nth prompt of one sudo call. For the first prompt it tries a password that was
+// entered before.
+func (p *Pool) sudoPassword(ctx context.Context, dest string, nth int) (password string, err error) {
+	password = cmp.Or(p.passwords[dest], p.latestPassword)
 	switch {
 	case p.Ask == nil:
 		return "", errors.New("sudo wants a password, and there is no terminal to ask on; run this at a terminal, log in as root, or give the user NOPASSWD")
@@ -192,40 +214,41 @@ func (p *Pool) password(ctx context.Context, dest string, nth int) (password str
 	case password == "":
 		password, err = p.Ask(ctx, "Password for sudo at "+dest+": ")
 	}
+
 	if p.passwords == nil {
 		p.passwords = map[string]string{}
 	}
-	p.passwords[dest], p.latest = password, password
+	p.passwords[dest], p.latestPassword = password, password
 	return password, err
 }
 
-// skipTo reads up to the end of mark, and reports whether it came. Nothing follows the mark before
-// the script is sent.
-func skipTo(r io.Reader, mark string) bool {
+// skipPast discards input up to the end of mark. If the input ends without mark, it returns the end of that input. It
+// cannot read too much, because nothing follows the mark before the script is sent.
+func skipPast(r io.Reader, mark string) (tail string, found bool) {
 	var seen []byte
 	for buf := make([]byte, 4096); !bytes.Contains(seen, []byte(mark)); {
 		n, err := r.Read(buf)
 		if err != nil {
-			return false
+			return string(seen), false
 		}
-		seen = append(seen[max(0, len(seen)-len(mark)):], buf[:n]...)
+		seen = append(seen[max(0, len(seen)-maxStderrTail):], buf[:n]...)
 	}
-	return true
+	return "", true
 }
 
-// wait returns the outcome of the script.
-func (proc *process) wait() error {
+// wait waits until ssh exits, and returns the outcome of the script.
+func (proc *sshProcess) wait() error {
 	switch <-proc.ended; proc.code {
 	case 0:
 		return nil
-	case sshFailed, -1:
-		return errors.New(textfile.OneLine("the connection of ssh has ended " + proc.stderr.last(1)))
+	case exitSSHFailed, -1:
+		return errors.New(textfile.OneLine("the connection of ssh has ended " + proc.stderr.lastLines(1)))
 	}
-	return &ExitError{proc.code, proc.stderr.last(4)}
+	return &ExitError{proc.code, proc.stderr.lastLines(4)}
 }
 
-// Close ends ssh, and waits for that.
-func (proc *process) Close() error {
+// Close stops ssh, and waits until it has exited.
+func (proc *sshProcess) Close() error {
 	err := proc.UnixConn.Close()
 	proc.stop()
 	<-proc.ended

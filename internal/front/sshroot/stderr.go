@@ -5,46 +5,52 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// maxSaid bounds the output that is kept for an error.
-const maxSaid = 2048
+// maxStderrTail is how many bytes of stderr are kept for an error message.
+const maxStderrTail = 2048
 
-// stderr takes the standard error of ssh, the login shell, sudo and the script.
-type stderr struct {
-	prompts chan struct{} // cap 1: sudo waits for a password
-	next    io.Writer     // gets the script's part; may be nil
+// stderrWatcher receives the standard error of ssh, the login shell, sudo and the script. It detects sudo's prompts, and
+// keeps the last output for error messages.
+type stderrWatcher struct {
+	prompts   chan struct{} // signals that sudo waits for a password; capacity 1
+	scriptErr io.Writer     // receives the script's own stderr; may be nil
 
 	mu    sync.Mutex
-	said  string // since the last mark
+	tail  string // the output since the last mark
 	ready bool
 }
 
-func (e *stderr) Write(b []byte) (int, error) {
+func (e *stderrWatcher) Write(b []byte) (int, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.said += string(b)
-	if _, rest, ok := strings.Cut(e.said, readyMark+"\n"); ok && !e.ready {
-		e.said, e.ready = rest, true
+	e.tail += string(b)
+	if _, rest, ok := strings.Cut(e.tail, readyMark+"\n"); ok && !e.ready {
+		e.tail, e.ready = rest, true
 	}
-	if _, rest, ok := strings.Cut(e.said, promptMark); ok && !e.ready {
-		e.said = rest
-		notify.Send(e.prompts)
+	if _, rest, ok := strings.Cut(e.tail, promptMark); ok && !e.ready {
+		e.tail = rest
+		wakeup.Send(e.prompts)
 	}
-	if e.ready && e.next != nil {
-		_, _ = io.WriteString(e.next, e.said) // the script must not fail for the user's terminal
-		e.said = ""
+
+	if e.ready && e.scriptErr != nil {
+		_, _ = io.WriteString(e.scriptErr, e.tail) // a failing terminal must not fail the script
+		e.tail = ""
 	}
-	e.said = e.said[max(0, len(e.said)-maxSaid):]
+	e.tail = e.tail[max(0, len(e.tail)-maxStderrTail):]
 	return len(b), nil
 }
 
-// last returns the last n lines as one, fit for a terminal.
-func (e *stderr) last(n int) string {
+// lastLines returns the last n lines of stderr joined into one, escaped for a terminal.
+func (e *stderrWatcher) lastLines(n int) string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	lines := strings.Split(strings.TrimSpace(e.said), "\n")
+	return lastLines(e.tail, n)
+}
+
+func lastLines(output string, n int) string {
+	lines := strings.Split(strings.TrimSpace(output), "\n")
 	return strings.TrimSuffix(textfile.Escaped(textfile.OneLine(strings.Join(lines[max(0, len(lines)-n):], " "))), ".")
 }

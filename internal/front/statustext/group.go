@@ -2,10 +2,10 @@ package statustext
 
 import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// Group says where a group runs or moves, as in "group php, web: on h1".
+// Group describes where a group of co-located apps runs or moves to, as in "group php, web: on h1".
 func Group(g *topology.GroupStatus) string {
 	line := (&topology.Group{Apps: g.Apps}).String() + ": "
 	switch {
@@ -18,6 +18,7 @@ func Group(g *topology.GroupStatus) string {
 	default:
 		line += "moves from " + g.Host + " to " + g.To
 	}
+
 	if g.Total > 0 {
 		line += "; " + Progress(g.Bytes, g.Total) + " copied"
 	}

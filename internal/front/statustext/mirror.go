@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // Progress describes how many bytes of some work are done.
@@ -26,7 +26,7 @@ func Mirror(m topology.MirrorStatus, now time.Time) string {
 	if m.Emptied != "" {
 		text += "; it has the last files of the emptied " + textfile.OneLine(string(m.Emptied))
 	}
-	return text + trouble(m.Late, m.Why)
+	return text + problemSuffix(m.Late, m.Why)
 }
 
 // Backup describes the last backup of a copy, as in "in offsite, 2 hours ago".
@@ -38,16 +38,20 @@ func Backup(b topology.BackupStatus, now time.Time) string {
 	if !b.Taken.IsZero() {
 		text = "in " + b.Target + ", " + topology.Ago(now.Sub(b.Taken))
 	}
+
 	if b.Running && b.Total > 0 {
 		text += "; the next has " + Progress(b.Done, b.Total)
 	}
 	if b.Database != "" {
 		text += "; it may not open, because " + textfile.OneLine(b.Database) + " looks like a database in use"
 	}
-	return text + trouble(b.Late, b.Why)
+	if b.Vanished != "" {
+		text += "; " + textfile.OneLine(b.Vanished)
+	}
+	return text + problemSuffix(b.Late, b.Why)
 }
 
-func trouble(late bool, why string) string {
+func problemSuffix(late bool, why string) string {
 	switch {
 	case late:
 		return "; late: " + textfile.OneLine(why)
@@ -55,4 +59,27 @@ func trouble(late bool, why string) string {
 		return "; " + textfile.OneLine(why)
 	}
 	return ""
+}
+
+// Proof describes the test restores (proofs) of a copy's backups, as in "2 days ago, restored in 1m20s".
+func Proof(p topology.ProofStatus, now time.Time) string {
+	text := "never"
+	if !p.Proved.IsZero() {
+		text = topology.Ago(now.Sub(p.Proved)) + ", restored in " + RestoreTime(p)
+	}
+	if p.FilesOnly != "" {
+		text += ", only the files"
+	}
+	if p.Why != "" {
+		text += "; failed " + topology.Ago(now.Sub(p.Failed)) + ": " + textfile.OneLine(p.Why)
+	}
+	if p.RunsOn != "" {
+		text += "; a proof runs on " + p.RunsOn
+	}
+	return text
+}
+
+// RestoreTime returns how long the last successful test restore took, rounded up to seconds.
+func RestoreTime(p topology.ProofStatus) string {
+	return (time.Duration(p.RestoreMS/1000+1) * time.Second).String()
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // NotSteady describes an app that is not steady: its ready count, and the state of its
@@ -70,7 +70,8 @@ func Roles(cp topology.CopyStatus) string {
 	return " (" + textfile.OneLine(strings.Join(roles, ", ")) + ")"
 }
 
-// Selected lists the selected copies of an app, such as "primary: db/1, replica: 2 copies", or returns "".
+// Selected lists the copies that serve each port with a selecting check, as in "primary: db/1, replica: 2 copies", or
+// returns "".
 func Selected(st topology.AppStatus) string {
 	if st.Service == nil {
 		return ""
@@ -98,7 +99,7 @@ func Held(st topology.AppStatus) string {
 	return NotSteady(st)
 }
 
-// Steady describes an app of a kind that has reached its declared state.
+// Steady returns the phrase for an app of this kind that has reached its declared state, such as "is done" for a job.
 func Steady(kind string) string {
 	switch kind {
 	case intent.KindOnce:
@@ -116,12 +117,14 @@ func Moving(d topology.CopyData) string {
 	if m.Bytes+m.Total == 0 {
 		line = fmt.Sprintf("%s: moves with its data to %s", d.Copy, m.To)
 	}
+
 	if m.From != "" {
 		line = fmt.Sprintf("%s: starts on %s from %s", d.Copy, m.To, textfile.OneLine(m.From))
 		if m.Total > 0 {
 			line += "; " + Progress(m.Bytes, m.Total) + " copied"
 		}
 	}
+
 	if m.Stopped {
 		line += "; it has stopped on " + d.Host + ", and what it wrote last is copied"
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // Unplaced returns the copies of an app that the leader reports as unplaced. Agents of
@@ -37,6 +37,7 @@ func Placement(st topology.AppStatus, hosts []api.Host) string {
 			ready++
 		}
 	}
+
 	line := fmt.Sprintf("%s: %d of %d updated and ready", st.App, ready, max(st.Want, ready+len(without)))
 	const most = 3
 	for i, cp := range without {
@@ -64,7 +65,7 @@ func Waits(cp topology.CopyStatus, hosts []api.Host) string {
 	return cp.ID + " waits for " + cp.WaitsFor
 }
 
-// awayText says why a host runs nothing.
+// awayText says why a host runs no copies: it is joining, off, drained or silent.
 func awayText(h api.Host) string {
 	switch {
 	case h.Status == "joining":
@@ -73,15 +74,15 @@ func awayText(h api.Host) string {
 		if h.Vitals.AgeMS <= 0 {
 			return "off"
 		}
-		return "off for " + offText(time.Duration(h.Vitals.AgeMS)*time.Millisecond)
+		return "off for " + coarseDurationText(time.Duration(h.Vitals.AgeMS)*time.Millisecond)
 	case h.Drain == topology.DrainDrained || h.Drain == topology.DrainDraining:
 		return string(h.Drain)
 	}
 	return "does not report"
 }
 
-// offText formats a duration in its largest unit.
-func offText(d time.Duration) string {
+// coarseDurationText formats a duration in its largest unit.
+func coarseDurationText(d time.Duration) string {
 	switch {
 	case d < time.Minute:
 		return fmt.Sprintf("%ds", int(d.Seconds()))

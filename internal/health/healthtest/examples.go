@@ -1,4 +1,4 @@
-// Package healthtest has a mesh for each kind of trouble, for the tests of all outputs.
+// Package healthtest provides an example mesh for each kind of trouble, for the tests of everything that prints troubles.
 package healthtest
 
 import (
@@ -170,6 +170,8 @@ func breakApp(in *health.Input, web *topology.AppStatus, kind health.Kind, now t
 		in.Apps = append(in.Apps, topology.AppStatus{App: "db", State: topology.AppStopped})
 	case health.Restarted:
 		in.Past.Restarts = map[string][]health.Restart{"web/0": {{At: now}}}
+	case health.QuorumOnOneHost:
+		web.Quorum = &topology.QuorumStatus{MinReady: 2, Crowded: "web/0", CrowdedHost: "h1", Spare: "h2"}
 	case health.OneHost:
 		web.OneHost = "h1"
 	case health.Connections:
@@ -188,6 +190,10 @@ func breakApp(in *health.Input, web *topology.AppStatus, kind health.Kind, now t
 		data.Mirror.LongPauseMS, data.Mirror.MaxPauseMS = 1300, 2000
 	case health.BackupLate:
 		data.Backup.Late, data.Backup.LateSince, data.Backup.Why = true, since, "wrong password"
+	case health.ProofFailed:
+		data.Backup.Proof = topology.ProofStatus{Failed: since, Why: "its check fails"}
+	case health.RestoreFailed:
+		data.Stayed, data.RestoreFailed = "to h1: a pack is damaged", true
 	case health.WritesLost:
 		data.Loss = "it started from its mirror"
 	}

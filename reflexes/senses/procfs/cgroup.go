@@ -1,10 +1,10 @@
 package procfs
 
-import "github.com/ganglion-mesh/ganglion/internal/procfs"
+import "github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 
-// The names in this file are released. Package internal/procfs defines them, for the drivers too.
+// The names in this file are public API. They are defined in internal/lib/procfs, which the drivers use too.
 
-// Hierarchy is one hierarchy of control groups as it is mounted here.
+// Hierarchy is one mounted hierarchy of control groups.
 type Hierarchy = procfs.Hierarchy
 
 // Mount is one line of mountinfo.
@@ -13,7 +13,7 @@ type Mount = procfs.Mount
 // Groups are the control groups that a process is in.
 type Groups = procfs.Groups
 
-// ParseHierarchies reads the hierarchies of control groups in /proc/PID/mountinfo.
+// ParseHierarchies returns the control group hierarchies in the text of /proc/PID/mountinfo.
 func ParseHierarchies(mountinfo string) []Hierarchy { return procfs.ParseHierarchies(mountinfo) }
 
 // ParseMounts reads /proc/PID/mountinfo.

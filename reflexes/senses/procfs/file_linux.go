@@ -9,24 +9,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxFile bounds the size of a read.
-const maxFile = 1 << 20
+// maxFileSize is the size limit, in bytes, for a file that File reads.
+const maxFileSize = 1 << 20
 
-// File reads one kernel file repeatedly with one descriptor and one buffer. A read costs
-// one system call, and no allocation once the buffer has grown. It is not safe for
-// concurrent use.
+// File reads one kernel file repeatedly with one descriptor and one buffer. A read costs one system call, and no
+// allocation once the buffer has grown. It is not safe for concurrent use.
 //
-// A file of a process or of a cgroup stays that of the same process or group,
-// also when another has got its number or name: it then fails with ESRCH or
-// ENODEV.
+// A File of a process or a cgroup stays bound to that process or cgroup. If another one takes over its PID or name,
+// reads fail with ESRCH or ENODEV.
 type File struct {
 	path string
 	fd   int
 	buf  []byte
 }
 
-// Open opens a file of about size bytes. The kernel must return the whole file in one
-// read. It does for small files, but not for mountinfo and vmstat.
+// Open opens a file of about size bytes. The kernel must return the whole file in one read, which it does for small
+// files, but not for mountinfo and vmstat.
 func Open(path string, size int) (*File, error) {
 	fd, err := open(path)
 	if err != nil {
@@ -58,10 +56,10 @@ func (f *File) Read() ([]byte, error) {
 			return nil, &fs.PathError{Op: "read", Path: f.path, Err: err}
 		case n < len(f.buf):
 			return f.buf[:n], nil
-		case len(f.buf) >= maxFile:
-			return nil, fmt.Errorf("read %s: more than %d bytes", f.path, maxFile)
+		case len(f.buf) >= maxFileSize:
+			return nil, fmt.Errorf("read %s: more than %d bytes", f.path, maxFileSize)
 		default:
-			f.buf = make([]byte, min(2*len(f.buf), maxFile))
+			f.buf = make([]byte, min(2*len(f.buf), maxFileSize))
 		}
 	}
 }
@@ -86,8 +84,8 @@ func (f *File) Close() error {
 	return unix.Close(f.fd)
 }
 
-// ReadFile reads a file of any length once. It needs half the system calls of os.ReadFile,
-// which offers each file to the poller.
+// ReadFile reads a file of any length once. It needs half as many system calls as os.ReadFile, which tries to register
+// each file with the Go runtime's poller.
 func ReadFile(path string) ([]byte, error) {
 	fd, err := open(path)
 	if err != nil {

@@ -7,12 +7,11 @@ import (
 	"time"
 )
 
-// Pressure is a file of pressure stall information. Some is the time in which at
-// least one task waited for the resource, Full that in which all did, since the
-// kernel began to count.
+// Pressure holds the totals of a pressure stall information (PSI) file. Some is the total time in which at least one
+// task waited for the resource, and Full the total time in which all tasks did.
 type Pressure struct {
 	Some, Full time.Duration
-	HasFull    bool // old kernels say none for the CPU
+	HasFull    bool // old kernels report no Full for the CPU
 }
 
 // ParsePressure reads /proc/pressure/* or a cgroup's *.pressure.
@@ -27,7 +26,7 @@ func ParsePressure(b []byte) (Pressure, error) {
 		if i < 0 {
 			continue
 		}
-		us, err := number(line[i+len(" total="):])
+		us, err := parseUint(line[i+len(" total="):])
 		if err != nil || us > 1<<63/1000 {
 			return Pressure{}, fmt.Errorf("parse pressure %.80q: %w", line, errNumber)
 		}
@@ -54,19 +53,19 @@ type Meminfo struct {
 func ParseMeminfo(b []byte) (Meminfo, error) {
 	var m Meminfo
 	var ok [2]bool
-	m.Total, ok[0] = kilobytes(b, "MemTotal")
-	m.Available, ok[1] = kilobytes(b, "MemAvailable")
+	m.Total, ok[0] = kilobyteField(b, "MemTotal")
+	m.Available, ok[1] = kilobyteField(b, "MemAvailable")
 	if !ok[0] || !ok[1] || m.Total == 0 {
 		return Meminfo{}, errors.New("parse meminfo: no MemTotal or MemAvailable")
 	}
-	m.SwapTotal, _ = kilobytes(b, "SwapTotal")
-	m.SwapFree, _ = kilobytes(b, "SwapFree")
+	m.SwapTotal, _ = kilobyteField(b, "SwapTotal")
+	m.SwapFree, _ = kilobyteField(b, "SwapFree")
 	m.Available = min(m.Available, m.Total)
 	m.SwapFree = min(m.SwapFree, m.SwapTotal)
 	return m, nil
 }
 
-func kilobytes(b []byte, key string) (uint64, bool) {
+func kilobyteField(b []byte, key string) (uint64, bool) {
 	n, ok := Field(b, key)
 	if !ok || n > 1<<54 {
 		return 0, false
@@ -74,20 +73,21 @@ func kilobytes(b []byte, key string) (uint64, bool) {
 	return n << 10, true
 }
 
-// CPU is the time that the host's processors have spent, in ticks of which there
-// are 100 a second and processor. IOWait counts as idle.
+// CPU holds the cumulative time of the host's processors, in ticks of 10 ms, summed over all processors. IOWait counts
+// as idle.
 type CPU struct {
 	Busy, IOWait, Steal, Total uint64
 }
 
-// ParseCPU reads the first line of /proc/stat. Bytes beyond it may be missing.
+// ParseCPU parses the first line of /proc/stat. The input may be cut off after that line.
 func ParseCPU(b []byte) (CPU, error) {
 	line, _ := cutLine(b)
 	word, rest := cutWord(line)
 	if string(word) != "cpu" {
 		return CPU{}, errors.New("parse stat: it does not begin with cpu")
 	}
-	// user nice system idle iowait irq softirq steal; guest time is in user already
+
+	// The fields are user, nice, system, idle, iowait, irq, softirq and steal. Guest time is already included in user.
 	var f [8]uint64
 	n := 0
 	for ; n < len(f); n++ {
@@ -95,7 +95,7 @@ func ParseCPU(b []byte) (CPU, error) {
 		if len(word) == 0 {
 			break
 		}
-		v, err := number(word)
+		v, err := parseUint(word)
 		if err != nil || v > 1<<56 {
 			return CPU{}, fmt.Errorf("parse stat %.80q: %w", line, errNumber)
 		}
@@ -104,6 +104,7 @@ func ParseCPU(b []byte) (CPU, error) {
 	if n < 5 {
 		return CPU{}, fmt.Errorf("parse stat: %d fields of cpu", n)
 	}
+
 	var c CPU
 	for _, v := range f {
 		c.Total += v
@@ -113,10 +114,10 @@ func ParseCPU(b []byte) (CPU, error) {
 	return c, nil
 }
 
-// Load is the number of tasks that ran or waited, averaged over minutes.
+// Load holds /proc/loadavg: the number of running or waiting tasks, averaged over 1, 5 and 15 minutes.
 type Load struct {
 	One, Five, Fifteen float64
-	Running, Tasks     uint64 // now
+	Running, Tasks     uint64 // the current numbers, not averages
 }
 
 // ParseLoad reads /proc/loadavg.
@@ -128,34 +129,34 @@ func ParseLoad(b []byte) (Load, error) {
 	for _, to := range []*float64{&l.One, &l.Five, &l.Fifteen} {
 		var err error
 		word, rest = cutWord(rest)
-		if *to, err = decimal(word); err != nil {
+		if *to, err = parseDecimal(word); err != nil {
 			return Load{}, fmt.Errorf("parse loadavg %.80q: %w", line, err)
 		}
 	}
+
 	word, _ = cutWord(rest)
 	i := bytes.IndexByte(word, '/')
 	if i < 0 {
 		return Load{}, fmt.Errorf("parse loadavg %.80q: no tasks", line)
 	}
 	var err1, err2 error
-	l.Running, err1 = number(word[:i])
-	l.Tasks, err2 = number(word[i+1:])
+	l.Running, err1 = parseUint(word[:i])
+	l.Tasks, err2 = parseUint(word[i+1:])
 	if err := errors.Join(err1, err2); err != nil {
 		return Load{}, fmt.Errorf("parse loadavg %.80q: %w", line, err)
 	}
 	return l, nil
 }
 
-// ParseFileNr reads /proc/sys/fs/file-nr: how many files are open on the host,
-// and how many may be.
+// ParseFileNr parses /proc/sys/fs/file-nr, and returns the number of open files on the host and their limit.
 func ParseFileNr(b []byte) (used, most uint64, err error) {
 	line, _ := cutLine(b)
-	var f [3]uint64 // open, free (always 0 by now), most
+	var f [3]uint64 // allocated, free (always 0 on current kernels), limit
 	rest := line
 	for i := range f {
 		var word []byte
 		word, rest = cutWord(rest)
-		if f[i], err = number(word); err != nil {
+		if f[i], err = parseUint(word); err != nil {
 			return 0, 0, fmt.Errorf("parse file-nr %.80q: %w", line, err)
 		}
 	}

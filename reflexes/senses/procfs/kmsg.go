@@ -8,7 +8,7 @@ import (
 
 // Record is one message of the kernel log.
 type Record struct {
-	Priority uint64 // severity, and facility times 8
+	Priority uint64 // the severity plus 8 times the facility
 	Seq      uint64 // rises by one from message to message
 	Text     []byte // first line; aliases the input
 }
@@ -16,11 +16,11 @@ type Record struct {
 // FromKernel reports whether the kernel wrote the message, and not a program.
 func (r Record) FromKernel() bool { return r.Priority < 8 }
 
-// MaxRecord is more than the kernel ever says in one read of /dev/kmsg.
+// MaxRecord is larger than any record that one read of /dev/kmsg returns.
 const MaxRecord = 8 << 10
 
-// ParseRecord reads what one read of /dev/kmsg returns:
-// "priority,seq,time,flags[,…];text", then lines about the device.
+// ParseRecord parses the result of one read of /dev/kmsg: "priority,seq,time,flags[,…];text", followed by lines about
+// the device.
 func ParseRecord(b []byte) (Record, error) {
 	head, text, ok := bytes.Cut(b, []byte{';'})
 	if !ok || len(b) > MaxRecord {
@@ -30,8 +30,8 @@ func ParseRecord(b []byte) (Record, error) {
 	var err1, err2 error
 	prio, rest, _ := bytes.Cut(head, []byte{','})
 	seq, _, _ := bytes.Cut(rest, []byte{','})
-	r.Priority, err1 = number(prio)
-	r.Seq, err2 = number(seq)
+	r.Priority, err1 = parseUint(prio)
+	r.Seq, err2 = parseUint(seq)
 	if err := errors.Join(err1, err2); err != nil {
 		return Record{}, fmt.Errorf("parse kernel message %.40q: %w", head, err)
 	}
@@ -42,29 +42,30 @@ func ParseRecord(b []byte) (Record, error) {
 // Kill is a process that the OOM killer has chosen or killed.
 type Kill struct {
 	PID   int
-	Name  []byte // of the program; aliases the input, and may be empty
-	Group []byte // its control group, likewise
-	Memcg bool   // the limit of a group was reached, not that of the host
-	Done  bool   // it was killed, rather than chosen
+	Name  []byte // the program's name; aliases the input, and may be empty
+	Group []byte // the control group's path; aliases the input, and may be empty
+	Memcg bool   // a cgroup ran out of memory, not the host
+	Done  bool   // the process was killed, and not only chosen
 }
 
-// ParseKill parses a kernel message about an OOM kill. Kernels since 5.0 write two for
-// each: the choice of the victim, with its group, and then the kill. Older ones write
-// only the second.
+// ParseKill parses a kernel message about an OOM kill. Kernels since 5.0 write two messages for each kill: the choice
+// of the victim, with its cgroup, and then the kill itself. Older kernels write only the second.
 func ParseKill(text []byte) (Kill, bool) {
 	if rest, ok := bytes.CutPrefix(text, []byte("oom-kill:")); ok {
-		return parseChoice(rest)
+		return parseVictimChoice(rest)
 	}
-	const killed = "illed process " // also "Killed" at the beginning of the text
+
+	const killed = "illed process " // the leading K is checked below
 	i := bytes.Index(text, []byte(killed))
 	if i < 1 || i > 64 || text[i-1] != 'K' {
 		return Kill{}, false
 	}
 	word, rest := cutWord(text[i+len(killed):])
-	pid, err := number(bytes.TrimRight(word, ","))
+	pid, err := parseUint(bytes.TrimRight(word, ","))
 	if err != nil || pid == 0 || pid > 1<<31-1 {
 		return Kill{}, false
 	}
+
 	k := Kill{PID: int(pid), Memcg: bytes.HasPrefix(text, []byte("Memory cgroup")), Done: true}
 	if len(rest) > 1 && rest[0] == ' ' && rest[1] == '(' {
 		if end := bytes.LastIndexByte(rest, ')'); end > 1 {
@@ -74,21 +75,21 @@ func ParseKill(text []byte) (Kill, bool) {
 	return k, true
 }
 
-// parseChoice reads "constraint=…,nodemask=…,oom_memcg=/a,task_memcg=/a/b,task=name,pid=1,uid=0".
-// Names may hold commas and equals signs: the pid is taken from the end, and the
-// group from between its key and that of the name.
-func parseChoice(b []byte) (Kill, bool) {
+// parseVictimChoice parses "constraint=…,nodemask=…,oom_memcg=/a,task_memcg=/a/b,task=name,pid=1,uid=0". Names may contain
+// commas and equals signs, so the pid is searched from the end, and the group is the text between task_memcg and task.
+func parseVictimChoice(b []byte) (Kill, bool) {
 	k := Kill{Memcg: bytes.HasPrefix(b, []byte("constraint=CONSTRAINT_MEMCG"))}
 	i := bytes.LastIndex(b, []byte(",pid="))
 	if i < 0 {
 		return Kill{}, false
 	}
 	word, _, _ := bytes.Cut(b[i+len(",pid="):], []byte{','})
-	pid, err := number(word)
+	pid, err := parseUint(word)
 	if err != nil || pid == 0 || pid > 1<<31-1 {
 		return Kill{}, false
 	}
 	k.PID = int(pid)
+
 	b = b[:i]
 	_, after, ok := bytes.Cut(b, []byte(",task_memcg="))
 	if !ok {

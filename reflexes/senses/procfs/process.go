@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Tick is the unit of times in /proc, the same on every Linux.
+// Tick is the unit of the times in /proc. It is the same on every Linux system.
 const Tick = 10 * time.Millisecond
 
 // Process holds fields of /proc/PID/stat.
@@ -15,8 +15,8 @@ type Process struct {
 	State    byte
 	Parent   int
 	Session  int
-	CPU      time.Duration // in user space and kernel, of the process itself
-	Reaped   time.Duration // the same, of the children that it has waited for
+	CPU      time.Duration // user and system time of the process itself
+	Reaped   time.Duration // user and system time of the children that the process has waited for
 	Threads  int
 	Start    uint64 // in ticks since boot
 	Resident uint64 // pages
@@ -25,13 +25,14 @@ type Process struct {
 // Running reports whether the process is neither dead nor a zombie.
 func (p Process) Running() bool { return p.State != 'Z' && p.State != 'X' }
 
-// ParseProcess reads /proc/PID/stat. The name in it may hold anything, so it is
-// taken by its last parenthesis.
+// ParseProcess parses /proc/PID/stat. The program's name in that file may contain any character, so the fields are
+// counted from the last closing parenthesis.
 func ParseProcess(b []byte) (Process, error) {
 	i := bytes.LastIndexByte(b, ')')
 	if i < 0 {
 		return Process{}, fmt.Errorf("parse stat of process %.40q: no name", b)
 	}
+
 	line, _ := cutLine(b[i+1:])
 	var p Process
 	var ticks [4]uint64 // user and system time of the process, then of its children
@@ -42,6 +43,7 @@ func ParseProcess(b []byte) (Process, error) {
 		if len(word) == 0 {
 			return Process{}, fmt.Errorf("parse stat of process: %d fields", field-1)
 		}
+
 		to := (*uint64)(nil)
 		var small uint64
 		switch field {
@@ -59,7 +61,8 @@ func ParseProcess(b []byte) (Process, error) {
 		default:
 			continue
 		}
-		n, err := number(word)
+
+		n, err := parseUint(word)
 		if err != nil {
 			return Process{}, fmt.Errorf("parse stat of process, field %d, %.40q: %w", field, word, err)
 		}
@@ -76,6 +79,7 @@ func ParseProcess(b []byte) (Process, error) {
 			p.Threads = int(small)
 		}
 	}
+
 	if slices.Max(ticks[:]) > 1<<48 {
 		return Process{}, fmt.Errorf("parse stat of process: %w", errNumber)
 	}

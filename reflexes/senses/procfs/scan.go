@@ -17,8 +17,7 @@ func cutLine(b []byte) (line, rest []byte) {
 	return b, nil
 }
 
-// cutWord splits off the first word of b, skipping blanks before it. It is empty
-// at the end.
+// cutWord splits off the first word of b, skipping blanks before it. The word is empty at the end of the line.
 func cutWord(b []byte) (word, rest []byte) {
 	for len(b) > 0 && (b[0] == ' ' || b[0] == '\t') {
 		b = b[1:]
@@ -31,8 +30,8 @@ func cutWord(b []byte) (word, rest []byte) {
 	return b, nil
 }
 
-// number reads a decimal number that fills b.
-func number(b []byte) (uint64, error) {
+// parseUint parses all of b as an unsigned decimal integer.
+func parseUint(b []byte) (uint64, error) {
 	if len(b) == 0 || len(b) > 20 {
 		return 0, errNumber
 	}
@@ -50,10 +49,10 @@ func number(b []byte) (uint64, error) {
 	return n, nil
 }
 
-// decimal reads a number with at most a few decimals, such as 0.42, that fills b.
-func decimal(b []byte) (float64, error) {
+// parseDecimal parses all of b as a number with a few decimals at most, such as 0.42.
+func parseDecimal(b []byte) (float64, error) {
 	whole, frac, _ := bytes.Cut(b, []byte{'.'})
-	n, err := number(whole)
+	n, err := parseUint(whole)
 	if err != nil {
 		return 0, err
 	}
@@ -67,23 +66,22 @@ func decimal(b []byte) (float64, error) {
 	return v, nil
 }
 
-// Number reads a file that holds one decimal number and perhaps a newline.
-// "max", which cgroups say for no limit, is the greatest number.
+// Number parses a file that holds one decimal number, optionally followed by a newline. For "max", which cgroups use
+// for no limit, it returns the largest uint64.
 func Number(b []byte) (uint64, error) {
 	b = bytes.TrimRight(b, "\n")
 	if string(b) == "max" {
 		return 1<<64 - 1, nil
 	}
-	n, err := number(b)
+	n, err := parseUint(b)
 	if err != nil {
 		return 0, fmt.Errorf("parse %.40q: %w", b, err)
 	}
 	return n, nil
 }
 
-// Field returns the number behind key in a file of lines "key number", as
-// memory.stat, memory.events, cpu.stat and vmstat are, or "key: number kB". It
-// is false where the key is absent or no number follows.
+// Field returns the number that follows key in a file with lines of the form "key number" (memory.stat, cpu.stat,
+// vmstat) or "key: number kB" (meminfo). It returns false if the key is absent or no number follows.
 func Field(b []byte, key string) (uint64, bool) {
 	for len(b) > 0 {
 		var line []byte
@@ -98,7 +96,7 @@ func Field(b []byte, key string) (uint64, bool) {
 			continue
 		}
 		word, _ := cutWord(rest)
-		n, err := number(word)
+		n, err := parseUint(word)
 		return n, err == nil
 	}
 	return 0, false

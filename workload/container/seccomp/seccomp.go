@@ -17,16 +17,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// numbers has a line for each system call: its name, and its number or "-" in each column.
-// TestNumbersAreCurrent writes it.
+// syscallTable has a line for each system call: its name, and its number or "-" for each calling convention.
+// TestNumbersAreCurrent generates the file.
 //
 //go:embed numbers.txt
-var numbers string
+var syscallTable string
 
-// convention is one way to call the kernel. A 64-bit kernel also runs 32-bit programs.
+// convention is a calling convention for system calls. There are two per architecture, because a 64-bit kernel also runs
+// 32-bit programs.
 type convention struct {
-	audit  uint32 // its name in struct seccomp_data
-	column int    // of numbers
+	audit  uint32 // its AUDIT_ARCH value in struct seccomp_data
+	column int    // its column in syscallTable
 }
 
 func conventions(arch string) []convention {
@@ -39,9 +40,9 @@ func conventions(arch string) []convention {
 	return nil
 }
 
-func (c convention) calls() map[string]uint32 {
+func (c convention) callNumbers() map[string]uint32 {
 	calls := make(map[string]uint32, 512)
-	for line := range strings.Lines(numbers) {
+	for line := range strings.Lines(syscallTable) {
 		fields := strings.Fields(line)
 		if n, err := strconv.ParseUint(fields[1+c.column], 10, 32); err == nil {
 			calls[fields[0]] = uint32(n)
@@ -53,8 +54,8 @@ func (c convention) calls() map[string]uint32 {
 // The offsets in struct seccomp_data.
 const offsetNumber, offsetArch, offsetArgs = 0, 4, 16
 
-// Filter returns the filter for a machine of a GOARCH, and for a process that may have the
-// capabilities caps, which are named as CAP_SYS_ADMIN is.
+// Filter returns Docker's default seccomp filter for the GOARCH arch, and for a process that may have the capabilities
+// caps. Their names have the form CAP_SYS_ADMIN.
 func Filter(arch string, caps []string) ([]unix.SockFilter, error) {
 	code, err := compile(arch, caps)
 	var raw []bpf.RawInstruction
@@ -75,21 +76,22 @@ func compile(arch string, caps []string) ([]bpf.Instruction, error) {
 	if conventions(arch) == nil {
 		return nil, fmt.Errorf("%s is not supported", arch)
 	}
-	rules := slices.DeleteFunc(profiles.DefaultProfile().Syscalls, func(r *profiles.Syscall) bool { return !applies(r, arch, caps) })
+	rules := slices.DeleteFunc(profiles.DefaultProfile().Syscalls, func(r *profiles.Syscall) bool { return !ruleApplies(r, arch, caps) })
 	code := []bpf.Instruction{bpf.LoadAbsolute{Off: offsetArch, Size: 4}}
 	for _, c := range conventions(arch) {
-		spans, err := spansOf(rules, c.calls())
+		spans, err := callRangesOf(rules, c.callNumbers())
 		if err != nil {
 			return nil, err
 		}
-		body := append([]bpf.Instruction{bpf.LoadAbsolute{Off: offsetNumber, Size: 4}}, search(spans)...)
+		body := append([]bpf.Instruction{bpf.LoadAbsolute{Off: offsetNumber, Size: 4}}, binarySearch(spans)...)
 		code = append(code, skipIf(bpf.JumpNotEqual, c.audit, body)...)
 	}
-	return append(code, refuse(unix.ENOSYS)), nil
+	return append(code, failWith(unix.ENOSYS)), nil
 }
 
-// applies reports whether a rule counts. Each kernel that runs images has the version that a rule may ask for.
-func applies(r *profiles.Syscall, arch string, caps []string) bool {
+// ruleApplies reports whether a rule of the profile applies to the architecture and capabilities. It ignores a rule's
+// minimum kernel version, which every kernel that runs images meets.
+func ruleApplies(r *profiles.Syscall, arch string, caps []string) bool {
 	has := func(name string) bool { return slices.Contains(caps, name) }
 	if f := r.Excludes; f != nil && (slices.Contains(f.Arches, arch) || slices.ContainsFunc(f.Caps, has)) {
 		return false
@@ -98,12 +100,12 @@ func applies(r *profiles.Syscall, arch string, caps []string) bool {
 	return f == nil || (len(f.Arches) == 0 || slices.Contains(f.Arches, arch)) && !slices.ContainsFunc(f.Caps, func(name string) bool { return !has(name) })
 }
 
-func refuse(errno unix.Errno) bpf.Instruction {
+func failWith(errno unix.Errno) bpf.Instruction {
 	return bpf.RetConstant{Val: unix.SECCOMP_RET_ERRNO | uint32(errno)}
 }
 
-// span is the code for the calls from a number up to that of the next span.
-type span struct {
+// callRange is the filter code for the system call numbers from its own up to that of the next range.
+type callRange struct {
 	from uint32
 	code []bpf.Instruction
 }
@@ -111,9 +113,9 @@ type span struct {
 // privateCalls is the first number of the calls that 32-bit ARM has outside of its table.
 const privateCalls = 0xf0000
 
-// spansOf returns the code for all numbers. Calls that are newer than the profile fail with ENOSYS,
-// because only then does a C library try an older one. So do those of x32.
-func spansOf(rules []*profiles.Syscall, calls map[string]uint32) (spans []span, err error) {
+// callRangesOf returns the filter code for all system call numbers, in ascending ranges. Calls that are newer than the
+// profile fail with ENOSYS, because only then does a C library try an older one. Calls of the x32 ABI fail the same way.
+func callRangesOf(rules []*profiles.Syscall, calls map[string]uint32) (spans []callRange, err error) {
 	tests, verdicts, last := map[uint32][]bpf.Instruction{}, map[uint32]bpf.Instruction{}, uint32(0)
 	for _, r := range rules {
 		verdict, test, err := compileRule(r)
@@ -138,42 +140,46 @@ func spansOf(rules []*profiles.Syscall, calls map[string]uint32) (spans []span, 
 			}
 		}
 	}
+
 	add := func(n uint32, code ...bpf.Instruction) {
 		if len(spans) > 0 && spans[len(spans)-1].from == n {
 			spans = spans[:len(spans)-1]
 		}
 		if len(spans) == 0 || !slices.Equal(code, spans[len(spans)-1].code) {
-			spans = append(spans, span{n, code})
+			spans = append(spans, callRange{n, code})
 		}
 	}
-	add(0, refuse(unix.EPERM))
+
+	add(0, failWith(unix.EPERM))
 	for n := range tests {
 		if verdicts[n] == nil {
-			verdicts[n] = refuse(unix.EPERM)
+			verdicts[n] = failWith(unix.EPERM)
 		}
 	}
 	for _, n := range slices.Sorted(maps.Keys(verdicts)) {
 		add(n, append(tests[n], verdicts[n])...)
 		if n < last {
-			add(n+1, refuse(unix.EPERM))
+			add(n+1, failWith(unix.EPERM))
 		} else {
-			add(n+1, refuse(unix.ENOSYS))
+			add(n+1, failWith(unix.ENOSYS))
 		}
 	}
 	return spans, nil
 }
 
-// compileRule returns the verdict of a rule and, if it has a condition, a load and a jump that skips
-// the verdict. A condition tests the low half of an argument, which is all that the kernel reads of these.
+// compileRule returns the verdict of a rule and, if it has a condition, a load and a jump that skips the verdict. A
+// condition tests only the low 32 bits of an argument, because the kernel reads no more of the arguments that the
+// profile tests.
 func compileRule(r *profiles.Syscall) (verdict bpf.Instruction, test []bpf.Instruction, err error) {
 	switch {
 	case r.Action == specs.ActAllow:
 		verdict = bpf.RetConstant{Val: unix.SECCOMP_RET_ALLOW}
 	case r.Action == specs.ActErrno && r.ErrnoRet != nil:
-		verdict = refuse(unix.Errno(*r.ErrnoRet))
+		verdict = failWith(unix.Errno(*r.ErrnoRet))
 	default:
 		return nil, nil, fmt.Errorf("the action %s for %s is not supported", r.Action, r.Names)
 	}
+
 	if len(r.Args) == 0 {
 		return verdict, nil, nil
 	}
@@ -189,16 +195,17 @@ func compileRule(r *profiles.Syscall) (verdict bpf.Instruction, test []bpf.Instr
 	}, nil
 }
 
-// search returns a binary search for the span of the loaded number.
-func search(spans []span) []bpf.Instruction {
+// binarySearch returns BPF code that finds the range of the loaded system call number and runs its code.
+func binarySearch(spans []callRange) []bpf.Instruction {
 	if len(spans) == 1 {
 		return spans[0].code
 	}
 	mid := len(spans) / 2
-	return append(skipIf(bpf.JumpGreaterOrEqual, spans[mid].from, search(spans[:mid])), search(spans[mid:])...)
+	return append(skipIf(bpf.JumpGreaterOrEqual, spans[mid].from, binarySearch(spans[:mid])), binarySearch(spans[mid:])...)
 }
 
-// skipIf returns code behind a test that skips it. A conditional jump spans at most 255 instructions.
+// skipIf returns code preceded by a test that skips it. A conditional jump spans at most 255 instructions, so longer
+// code needs a second jump.
 func skipIf(cond bpf.JumpTest, value uint32, code []bpf.Instruction) []bpf.Instruction {
 	if len(code) <= 255 {
 		return append([]bpf.Instruction{bpf.JumpIf{Cond: cond, Val: value, SkipTrue: uint8(len(code))}}, code...)

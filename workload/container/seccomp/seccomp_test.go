@@ -67,7 +67,7 @@ func TestNumbersAreCurrent(t *testing.T) {
 		if err := os.WriteFile("numbers.txt", []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
-	} else if numbers != want {
+	} else if syscallTable != want {
 		t.Error("numbers.txt is out of date: run this test with -update")
 	}
 }
@@ -133,7 +133,7 @@ func TestFilterFollowsTheProfile(t *testing.T) {
 		for _, arch := range []string{"amd64", "arm64"} {
 			var rules []specs.LinuxSyscall
 			for _, r := range profiles.DefaultProfile().Syscalls {
-				if applies(r, arch, caps) {
+				if ruleApplies(r, arch, caps) {
 					rules = append(rules, r.LinuxSyscall)
 				}
 			}
@@ -146,7 +146,7 @@ func TestFilterFollowsTheProfile(t *testing.T) {
 			}
 			run := machine(t, arch, caps)
 			for _, c := range conventions(arch) {
-				calls, byNumber, newest := c.calls(), map[uint32][]specs.LinuxSyscall{}, uint32(0)
+				calls, byNumber, newest := c.callNumbers(), map[uint32][]specs.LinuxSyscall{}, uint32(0)
 				for _, r := range rules {
 					for _, name := range r.Names {
 						if n, ok := calls[name]; ok {

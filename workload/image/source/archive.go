@@ -19,7 +19,7 @@ import (
 // errNotSaved is returned for a platform that an archive names but does not hold.
 var errNotSaved = errors.New("the archive lacks it")
 
-// File reads an archive or the directory of an OCI layout. PATH:NAME picks one of several images.
+// File reads an image from an archive, or from the directory of an OCI layout. The form PATH:NAME picks one of several images.
 func File(ctx context.Context, file string, archs []string) (*Source, error) {
 	pick := ""
 	for i := len(file); i > 0; i = strings.LastIndexByte(file[:i], ':') {
@@ -28,6 +28,7 @@ func File(ctx context.Context, file string, archs []string) (*Source, error) {
 			break
 		}
 	}
+
 	f, err := os.Open(file)
 	if err != nil {
 		return nil, err
@@ -38,20 +39,20 @@ func File(ctx context.Context, file string, archs []string) (*Source, error) {
 			a.closers = append(a.closers, a.dir)
 		}
 	} else {
-		err = a.index(ctx, f)
+		err = a.indexTar(ctx, f)
 	}
-	return a.read(ctx, err, pick, pick != "", archs)
+	return a.newSource(ctx, err, pick, pick != "", archs)
 }
 
 // Stream reads an archive. If it holds several images, it picks the one with that name.
 func Stream(ctx context.Context, r io.Reader, name string, archs []string) (*Source, error) {
 	a := &archive{}
-	return a.read(ctx, a.index(ctx, r), name, false, archs)
+	return a.newSource(ctx, a.indexTar(ctx, r), name, false, archs)
 }
 
-// read returns the source of an archive, unless opening it has failed. With strict, the image must
-// have the name even if it is the only one.
-func (a *archive) read(ctx context.Context, err error, name string, strict bool, archs []string) (src *Source, _ error) {
+// newSource returns the Source of the named image in the archive, or closes the archive on an error. err is the result
+// of opening the archive. With strict, the image must have the name even if it is the only one.
+func (a *archive) newSource(ctx context.Context, err error, name string, strict bool, archs []string) (src *Source, _ error) {
 	c := newCollector(archs)
 	if err == nil {
 		err = a.collect(ctx, c, name, strict)
@@ -66,17 +67,17 @@ func (a *archive) read(ctx context.Context, err error, name string, strict bool,
 	return src, nil
 }
 
-// saved is an image in the manifest.json of docker save.
-type saved struct {
+// savedImage is an entry of the manifest.json that docker save writes.
+type savedImage struct {
 	Config   string
 	RepoTags []string
 	Layers   []string
 }
 
-// collect prefers Docker's manifest, whose configuration has the HEALTHCHECK. Docker lists only one
-// platform of an image there, and the others in index.json.
-func (a *archive) collect(ctx context.Context, c *collector, name string, strict bool) error {
-	var list []saved
+// collect adds the wanted platforms of the named image to c. It prefers Docker's manifest.json, whose configuration has
+// the HEALTHCHECK. Docker lists only one platform of an image there, and the others in index.json.
+func (a *archive) collect(ctx context.Context, c *platformCollector, name string, strict bool) error {
+	var list []savedImage
 	if err := a.readJSON("manifest.json", &list); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -86,10 +87,11 @@ func (a *archive) collect(ctx context.Context, c *collector, name string, strict
 			return err
 		}
 	}
+
 	var index manifest
 	err := a.readJSON("index.json", &index)
 	if err == nil {
-		index.Manifests, err = pick(index.Manifests, name, strict || len(list) > 1, namesOf)
+		index.Manifests, err = selectImage(index.Manifests, name, strict || len(list) > 1, namesOf)
 	}
 	switch {
 	case err != nil && docker:
@@ -99,6 +101,7 @@ func (a *archive) collect(ctx context.Context, c *collector, name string, strict
 	case err != nil:
 		return err
 	}
+
 	b, err := json.Marshal(index)
 	if err != nil {
 		return err
@@ -110,8 +113,8 @@ func namesOf(d descriptor) []string {
 	return slices.DeleteFunc([]string{d.Annotations["io.containerd.image.name"], d.Annotations["org.opencontainers.image.ref.name"]}, func(s string) bool { return s == "" })
 }
 
-// pick returns the entries of one image. Entries with equal names are its platforms.
-func pick[T any](all []T, name string, strict bool, namesOf func(T) []string) ([]T, error) {
+// selectImage returns the entries of an archive's index that belong to the image with the given name, one for each platform.
+func selectImage[T any](all []T, name string, strict bool, namesOf func(T) []string) ([]T, error) {
 	want, _ := Name(name)
 	var named []T
 	var offered []string
@@ -119,7 +122,7 @@ func pick[T any](all []T, name string, strict bool, namesOf func(T) []string) ([
 		names := namesOf(entry)
 		if slices.ContainsFunc(names, func(n string) bool {
 			full, _ := Name(n)
-			short, _ := Name(strings.TrimPrefix(n, "localhost/")) // as podman names what it builds
+			short, _ := Name(strings.TrimPrefix(n, "localhost/")) // podman puts localhost/ before the names of images that it builds
 			return n == name || want != "" && (full == want || short == want)
 		}) {
 			named = append(named, entry)
@@ -128,6 +131,7 @@ func pick[T any](all []T, name string, strict bool, namesOf func(T) []string) ([
 			offered = append(offered, first)
 		}
 	}
+
 	switch {
 	case len(named) > 0:
 		return named, nil
@@ -139,8 +143,8 @@ func pick[T any](all []T, name string, strict bool, namesOf func(T) []string) ([
 	return nil, fmt.Errorf("it holds no image %.80q, but %.300q", name, offered)
 }
 
-func (a *archive) addList(c *collector, list []saved, name string, strict bool) error {
-	list, err := pick(list, name, strict, func(s saved) []string { return s.RepoTags })
+func (a *archive) addList(c *platformCollector, list []savedImage, name string, strict bool) error {
+	list, err := selectImage(list, name, strict, func(s savedImage) []string { return s.RepoTags })
 	for _, s := range list {
 		if err := a.addSaved(c, s); err != nil {
 			return err
@@ -149,7 +153,7 @@ func (a *archive) addList(c *collector, list []saved, name string, strict bool) 
 	return err
 }
 
-func (a *archive) addSaved(c *collector, s saved) error {
+func (a *archive) addSaved(c *platformCollector, s savedImage) error {
 	b, err := readDocument(a.reader(s.Config))
 	if err != nil {
 		return err
@@ -158,15 +162,17 @@ func (a *archive) addSaved(c *collector, s saved) error {
 	if err != nil {
 		return err
 	}
+
 	if p, found := c.src.Image.For(config.Architecture); found && len(s.RepoTags) == 0 && config.OS == "linux" && p.ID != config.id {
 		return fmt.Errorf("it holds several images for linux/%s without names; save one, or save them by name", p.Arch)
 	}
-	if !c.takes(config.platform()) {
+	if !c.needsPlatform(config.platform()) {
 		return nil
 	}
 	if len(s.Layers) != len(config.RootFS.DiffIDs) {
 		return fmt.Errorf("its manifest names %d layers and its configuration %d; save the image again", len(s.Layers), len(config.RootFS.DiffIDs))
 	}
+
 	var layers []image.Layer
 	for i, file := range s.Layers {
 		l, err := a.savedLayer(file, config.RootFS.DiffIDs[i])
@@ -180,8 +186,8 @@ func (a *archive) addSaved(c *collector, s saved) error {
 	return nil
 }
 
-// savedLayer names a layer by the digest that its bytes must have. That of a plain tar is in the
-// configuration. A compressed one has it in its name, or else has only its own checksum.
+// savedLayer returns the size of a layer file and the digest that its bytes must have. For a plain tar that is
+// plainDigest, from the configuration. For a compressed one it is taken from the file's name, or else computed.
 func (a *archive) savedLayer(file, plainDigest string) (image.Layer, error) {
 	r, err := a.open(file)
 	if err != nil {

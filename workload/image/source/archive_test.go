@@ -23,7 +23,7 @@ type archiveCase struct {
 func archives() []archiveCase {
 	config, layer := configOf("a", amd), layerOf("a")
 	one := func(configName, layerName, layer string) files {
-		return files{}.savedAs(saved{configName, []string{"localhost/shop:latest"}, []string{layerName}}, config, layer)
+		return files{}.savedAs(savedImage{configName, []string{"localhost/shop:latest"}, []string{layerName}}, config, layer)
 	}
 	legacy := files{}.saved("a", amd, "shop:1", "shop:latest")
 	two := legacy.saved("b", amd, "docker.io/library/db:2")
@@ -37,13 +37,13 @@ func archives() []archiveCase {
 		return "blobs/sha256/" + files{}.image(label, platform)["digest"].(string)[len("sha256:"):]
 	}
 	armManifest := manifestOf("arm", arm)
-	containerd := multi.savedAs(saved{blobName(configOf("amd", amd)), []string{"shop:1"}, []string{blobName(gzipped(layerOf("amd")))}}, configOf("amd", amd), gzipped(layerOf("amd")))
+	containerd := multi.savedAs(savedImage{blobName(configOf("amd", amd)), []string{"shop:1"}, []string{blobName(gzipped(layerOf("amd")))}}, configOf("amd", amd), gzipped(layerOf("amd")))
 	raw := func(manifest object) files {
 		return layout(func(f files) []object { f.blob(config); f.blob("{}"); return []object{f.blob(encode(manifest))} })
 	}
 	return []archiveCase{
 		{"docker", legacy, "", onlyA},
-		{"docker 25", oci.savedAs(saved{blobName(config), nil, []string{blobName(layer)}}, config, layer), "", onlyA},
+		{"docker 25", oci.savedAs(savedImage{blobName(config), nil, []string{blobName(layer)}}, config, layer), "", onlyA},
 		{"docker with containerd", containerd, "", "amd64=amd arm64=arm"},
 		{"docker with containerd, by name", containerd, "shop:1", "amd64=amd arm64=arm"},
 		{"docker with containerd, one platform pulled", containerd.without(armManifest), "", "amd64=amd -arm64"},
@@ -75,7 +75,7 @@ func archives() []archiveCase {
 		{"changed manifest", multi.with(armManifest, multi[armManifest]+" "), "", "!manifest does not match"},
 		{"no layer", legacy.without("a/layer.tar"), "", "!layer.tar"},
 		{"a loop of links", legacy.with("a/layer.tar", "->layer.tar"), "", "!layer.tar"},
-		{"too few layers", legacy.with("manifest.json", encode([]saved{{Config: hexOf(config) + ".json"}})), "", "!names 0 layers"},
+		{"too few layers", legacy.with("manifest.json", encode([]savedImage{{Config: hexOf(config) + ".json"}})), "", "!names 0 layers"},
 		{"a name outside", legacy.with("manifest.json", `[{"Config":"../c"}]`), "", "!outside of it"},
 		{"a digest outside", raw(object{"config": object{"digest": "sha256:../../../c"}}), "", "!outside of it"},
 		{"a layer that is no digest", raw(object{"config": object{"digest": digest(config)}, "layers": []object{{"digest": "sha256:../x"}}}), "", "!named by SHA-256"},

@@ -18,22 +18,22 @@ import (
 
 // Limits of an archive.
 const (
-	maxArchive = 64 << 30 // bytes, where it has to be copied to a temporary file
+	maxArchive = 64 << 30 // bytes of an archive that has to be copied to a temporary file
 	maxEntries = 20_000
 	maxName    = 512
-	maxLinks   = 8 // in a row
+	maxLinks   = 8 // length of a chain of links
 )
 
 // archive gives access to the files of a tar or of a directory.
 type archive struct {
 	dir     *os.Root // nil: it is a tar
 	tar     io.ReaderAt
-	entries map[string]entry
+	entries map[string]tarEntry
 	closers []io.Closer
 }
 
-// entry is where a file lies in the tar, or the name that it is a link to.
-type entry struct {
+// tarEntry is the position of a file in the tar, or the name that it is a link to.
+type tarEntry struct {
 	offset, size int64
 	link         string
 }
@@ -46,16 +46,17 @@ func (a *archive) Close() (err error) {
 	return err
 }
 
-// index notes where the files of a tar are. A tar that is compressed, or comes through a pipe, is
-// copied to a temporary file first.
-func (a *archive) index(ctx context.Context, r io.Reader) (err error) {
+// indexTar records where the files of a tar are. A tar that is compressed, or comes through a pipe, is copied to a
+// temporary file first.
+func (a *archive) indexTar(ctx context.Context, r io.Reader) (err error) {
 	f, ok := r.(*os.File)
 	if info, err := f.Stat(); !ok || err != nil || !info.Mode().IsRegular() || isCompressed(f) {
-		if f, err = a.spool(ctx, r); err != nil {
+		if f, err = a.copyToTempFile(ctx, r); err != nil {
 			return err
 		}
 	}
-	a.tar, a.entries = f, map[string]entry{}
+
+	a.tar, a.entries = f, map[string]tarEntry{}
 	for tr, seen := tar.NewReader(f), 0; ; seen++ {
 		h, err := tr.Next()
 		switch {
@@ -68,7 +69,8 @@ func (a *archive) index(ctx context.Context, r io.Reader) (err error) {
 		case seen == maxEntries || len(h.Name)+len(h.Linkname) > maxName:
 			return errors.New("it has too many files, or too long names; write it with docker save or podman save, not with export")
 		}
-		e := entry{size: h.Size}
+
+		e := tarEntry{size: h.Size}
 		if e.offset, err = f.Seek(0, io.SeekCurrent); err != nil {
 			return err
 		}
@@ -82,16 +84,17 @@ func (a *archive) index(ctx context.Context, r io.Reader) (err error) {
 	}
 }
 
-func (a *archive) spool(ctx context.Context, r io.Reader) (*os.File, error) {
+func (a *archive) copyToTempFile(ctx context.Context, r io.Reader) (*os.File, error) {
 	f, err := os.CreateTemp("", "ganglion-image-")
 	if err != nil {
 		return nil, err
 	}
 	a.closers = append(a.closers, f)
 	if os.Remove(f.Name()) != nil { // Windows removes no open file
-		a.closers = append(a.closers, remover(f.Name()))
+		a.closers = append(a.closers, removeOnClose(f.Name()))
 	}
 	defer context.AfterFunc(ctx, func() { f.Close() })()
+
 	plain, done, err := artifact.Decompress(bufio.NewReaderSize(r, 256<<10))
 	if err != nil {
 		return nil, fmt.Errorf("decompress it: %w", err)
@@ -112,9 +115,9 @@ func (a *archive) spool(ctx context.Context, r io.Reader) (*os.File, error) {
 	return f, err
 }
 
-type remover string
+type removeOnClose string
 
-func (r remover) Close() error { return os.Remove(string(r)) }
+func (r removeOnClose) Close() error { return os.Remove(string(r)) }
 
 // isCompressed reports whether r begins as gzip or zstd does.
 func isCompressed(r io.ReaderAt) bool {
@@ -140,7 +143,8 @@ func (a *archive) open(name string) (*io.SectionReader, error) {
 	return io.NewSectionReader(a.tar, e.offset, e.size), nil
 }
 
-// openInDir follows no link out of the directory: apply would send that file to the mesh.
+// openInDir opens a file of an OCI layout directory. It follows no symlink out of the directory, because apply would
+// send that file to the mesh.
 func (a *archive) openInDir(file string) (*io.SectionReader, error) {
 	info, err := a.dir.Stat(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {

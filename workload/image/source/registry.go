@@ -22,6 +22,9 @@ import (
 // refusal, or for a fault of the client's set-up.
 var ErrUnreachable = errors.New("the registry cannot be reached")
 
+// RefusedError means that a registry refuses to serve an image: it has none of that name, or the login is not valid.
+type RefusedError struct{ error }
+
 // resolveTimeout bounds the reading of an image's manifests and configurations.
 const resolveTimeout = time.Minute
 
@@ -40,23 +43,25 @@ func Name(s string) (string, error) {
 	return ref.Name(), nil
 }
 
-// registry is a repository of a registry.
+// registry is a client for one repository of a container registry.
 type registry struct {
 	repo   name.Repository
 	puller *remote.Puller
 	blobs  *http.Client // the puller cannot resume a download
 }
 
-// Registry resolves a name for some architectures, with the logins and authorities of docker and podman.
+// Registry resolves an image name in its registry, for the given architectures. It uses the logins and CA certificates
+// of docker and podman.
 func Registry(ctx context.Context, image string, archs []string) (*Source, error) {
 	ref, err := name.ParseReference(image)
 	if err != nil {
 		return nil, fmt.Errorf("%.80q is not the name of an image, such as postgres:17", image)
 	}
-	link, err := newLink(ref.Context().RegistryStr())
+	link, err := newRegistryTransport(ref.Context().RegistryStr())
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	r, err := connect(ctx, ref.Context(), link)
@@ -67,6 +72,7 @@ func Registry(ctx context.Context, image string, archs []string) (*Source, error
 	if err != nil {
 		return nil, err
 	}
+
 	c := newCollector(archs)
 	if err := c.walk(ctx, r, top); err != nil {
 		return nil, err
@@ -77,35 +83,36 @@ func Registry(ctx context.Context, image string, archs []string) (*Source, error
 	return c.finish()
 }
 
-func connect(ctx context.Context, repo name.Repository, link *link) (r registry, err error) {
+func connect(ctx context.Context, repo name.Repository, link *registryTransport) (r registry, err error) {
 	r.repo = repo
 	if link.plain {
 		if r.repo.Registry, err = name.NewRegistry(link.host, name.Insecure); err != nil {
 			return r, err
 		}
 	}
-	auth, err := login(ctx, repo)
+
+	auth, err := findLogin(ctx, repo)
 	if err != nil {
 		return r, fmt.Errorf("read the login for %s: %w; repair the file or its credential helper, or set DOCKER_CONFIG to another directory", link.host, err)
 	}
 	loggedIn, err := transport.NewWithContext(ctx, r.repo.Registry, auth, transport.NewUserAgent(link, "ganglion"), []string{repo.Scope(transport.PullScope)})
 	if err != nil {
-		return r, r.explain(err)
+		return r, r.explainError(err)
 	}
 	r.blobs = &http.Client{Transport: loggedIn, CheckRedirect: link.checkRedirect}
 	r.puller, err = remote.NewPuller(remote.WithTransport(loggedIn))
 	return r, err
 }
 
-// topManifest returns the manifest of a name. It asks for the digest first, because registries
-// limit only the downloads of manifests.
+// topManifest returns the manifest or index that an image name refers to. It asks for the digest first, so that it can
+// use the cache, because registries rate-limit only the downloads of manifests.
 func (r registry) topManifest(ctx context.Context, ref name.Reference) ([]byte, error) {
 	if head, err := r.puller.Head(ctx, ref); err == nil {
 		return r.manifest(ctx, head.Digest.String())
 	}
 	d, err := r.puller.Get(ctx, ref) // not all registries answer HEAD
 	if err != nil {
-		return nil, r.explain(err)
+		return nil, r.explainError(err)
 	}
 	return d.Manifest, nil
 }
@@ -119,7 +126,7 @@ func (r registry) manifest(ctx context.Context, digest string) ([]byte, error) {
 	}
 	d, err := r.puller.Get(ctx, r.repo.Digest(digest))
 	if err != nil {
-		return nil, r.explain(err)
+		return nil, r.explainError(err)
 	}
 	if noCache == nil && os.MkdirAll(filepath.Dir(cached), 0o700) == nil {
 		_ = os.WriteFile(cached, d.Manifest, 0o600) // a missing or cut file is downloaded again
@@ -127,8 +134,8 @@ func (r registry) manifest(ctx context.Context, digest string) ([]byte, error) {
 	return d.Manifest, nil
 }
 
-// explain returns the error of a request with its remedy.
-func (r registry) explain(err error) error {
+// explainError converts the error of a registry request into a message with a remedy.
+func (r registry) explainError(err error) error {
 	host, status := r.repo.RegistryStr(), 0
 	if answer, ok := errors.AsType[*transport.Error](err); ok {
 		status = answer.StatusCode
@@ -138,16 +145,16 @@ func (r registry) explain(err error) error {
 	case errors.Is(err, context.Canceled):
 		return err
 	case untrusted:
-		return fmt.Errorf("the certificate of registry %s is not trusted: %.300q; put a private authority into /etc/docker/certs.d/%[1]s/ca.crt, or name it in SSL_CERT_FILE", host, certificate.Err.Error())
+		return fmt.Errorf("the certificate of registry %s is not trusted: %.300q; put a private CA into /etc/docker/certs.d/%[1]s/ca.crt, or name it in SSL_CERT_FILE", host, certificate.Err.Error())
 	case errors.Is(err, errPrivateAddress):
 		return fmt.Errorf("registry %s: %w; if you trust the registry, set %s=%[1]s", host, errPrivateAddress, privateVariable)
 	case status == http.StatusTooManyRequests:
 		return fmt.Errorf("registry %s limits requests (status 429); try later, run docker login %[1]s, or pin the image with run.digest", host)
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
-		return fmt.Errorf("registry %s refuses access, or has no such repository; check the name, and run docker login %[1]s as the user who runs ganglion", host)
+		return RefusedError{fmt.Errorf("registry %s refuses access, or has no such repository; check the name, and run docker login %[1]s as the user who runs ganglion", host)}
 	case status == http.StatusNotFound:
-		return fmt.Errorf("registry %s has no such image; check the name and the tag", host)
-	case status >= http.StatusInternalServerError, status == 0 && noAnswer(err):
+		return RefusedError{fmt.Errorf("registry %s has no such image; check the name and the tag", host)}
+	case status >= http.StatusInternalServerError, status == 0 && isConnectionFailure(err):
 		return fmt.Errorf("%w: %.300q; without one, use docker save NAME | ganglion image push NAME", ErrUnreachable, err.Error())
 	case status == 0 && errors.Is(err, http.ErrSchemeMismatch):
 		return fmt.Errorf("registry %s speaks plain HTTP; to allow that, set %s=http://%[1]s", host, privateVariable)
@@ -155,8 +162,8 @@ func (r registry) explain(err error) error {
 	return fmt.Errorf("registry %s: %.300q", host, err.Error())
 }
 
-// noAnswer reports whether a connection could not be made, broke, or timed out.
-func noAnswer(err error) bool {
+// isConnectionFailure reports whether a connection could not be made, broke, or timed out.
+func isConnectionFailure(err error) bool {
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Op != "remote error" && op.Op != "local error" // alerts of TLS
 	}

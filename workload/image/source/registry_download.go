@@ -13,12 +13,12 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 )
 
-// stallTimeout is how long a download may bring nothing. All tries together must end before the
-// agent gives up on the upload, after a minute.
+// stallTimeout is how long a download may receive no data. All tries together must end before the agent gives up on the
+// upload, after a minute.
 const stallTimeout = 15 * time.Second
 
-// download reads a blob, and resumes when the connection breaks or stalls.
-type download struct {
+// blobDownload reads a blob, and resumes when the connection breaks or stalls.
+type blobDownload struct {
 	from     registry
 	request  *http.Request
 	offset   int64
@@ -36,14 +36,14 @@ func (r registry) blob(ctx context.Context, digest string) (io.ReadCloser, error
 		return nil, err
 	}
 	req.Header.Set("Accept-Encoding", "identity")
-	d := &download{from: r, request: req}
+	d := &blobDownload{from: r, request: req}
 	if err := d.open(resolveTimeout); err != nil { // a mirror may fetch the blob first
-		return nil, r.explain(err)
+		return nil, r.explainError(err)
 	}
 	return d, nil
 }
 
-func (d *download) open(timeout time.Duration) error {
+func (d *blobDownload) open(timeout time.Duration) error {
 	ctx, cancel := context.WithCancelCause(d.request.Context())
 	d.cancel = cancel
 	defer d.cancelAfter(timeout).Stop()
@@ -51,6 +51,7 @@ func (d *download) open(timeout time.Duration) error {
 	if d.offset > 0 {
 		req.Header.Set("Range", fmt.Sprintf("bytes=%d-", d.offset))
 	}
+
 	resp, err := d.from.blobs.Do(req) //nolint:bodyclose // Close does
 	if err != nil {
 		d.Close()
@@ -66,12 +67,12 @@ func (d *download) open(timeout time.Duration) error {
 	return err
 }
 
-func (d *download) cancelAfter(timeout time.Duration) *time.Timer {
+func (d *blobDownload) cancelAfter(timeout time.Duration) *time.Timer {
 	cancel := d.cancel
 	return time.AfterFunc(timeout, func() { cancel(os.ErrDeadlineExceeded) })
 }
 
-func (d *download) Read(p []byte) (int, error) {
+func (d *blobDownload) Read(p []byte) (int, error) {
 	for {
 		n, err := d.readOnce(p)
 		d.offset += int64(n)
@@ -84,14 +85,15 @@ func (d *download) Read(p []byte) (int, error) {
 		case err == io.EOF && d.body != nil: //nolint:errorlint // as io.Reader defines it
 			return 0, err
 		}
+
 		d.Close()
-		if d.failures++; d.failures == tries || d.request.Context().Err() != nil {
+		if d.failures++; d.failures == maxTries || d.request.Context().Err() != nil {
 			return 0, fmt.Errorf("the download from registry %s broke off after %d bytes: %w", d.from.repo.RegistryStr(), d.offset, err)
 		}
 	}
 }
 
-func (d *download) readOnce(p []byte) (int, error) {
+func (d *blobDownload) readOnce(p []byte) (int, error) {
 	if d.body == nil {
 		if err := d.open(stallTimeout); err != nil {
 			return 0, err
@@ -104,7 +106,7 @@ func (d *download) readOnce(p []byte) (int, error) {
 	return copy(p, p[skipped:n]), err
 }
 
-func (d *download) Close() error {
+func (d *blobDownload) Close() error {
 	if d.body != nil {
 		d.body.Close()
 	}

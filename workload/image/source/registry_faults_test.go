@@ -68,7 +68,7 @@ func pull(t *testing.T, host, refusal string) {
 	}
 }
 
-func TestPrivateAuthority(t *testing.T) {
+func TestRegistryWithPrivateCA(t *testing.T) {
 	s := httptest.NewUnstartedServer(http.HandlerFunc(shop))
 	s.Config.ErrorLog = log.New(io.Discard, "", 0)
 	s.StartTLS()
@@ -122,7 +122,7 @@ func TestRateLimit(t *testing.T) {
 		}
 		shop(w, r)
 	})
-	refusals.Store(tries + 1)
+	refusals.Store(maxTries + 1)
 	pull(t, host, "status 429")
 	pull(t, host, "")
 	refusals.Store(100)
@@ -187,7 +187,7 @@ func TestStalledLayerResumes(t *testing.T) {
 
 func TestLoginInClearIsNoticed(t *testing.T) {
 	for _, allowed := range []bool{false, true} {
-		l := link{plain: allowed, next: roundTripper(func(*http.Request) (*http.Response, error) { return nil, io.ErrClosedPipe })}
+		l := registryTransport{plain: allowed, next: roundTripper(func(*http.Request) (*http.Response, error) { return nil, io.ErrClosedPipe })}
 		req := httptest.NewRequest(http.MethodGet, "http://10.0.0.1/v2/", nil)
 		req.SetBasicAuth("me", "secret")
 		if _, err := l.RoundTrip(req); l.exposedLogin.Load() == allowed { //nolint:bodyclose // there is no answer
@@ -199,7 +199,7 @@ func TestLoginInClearIsNoticed(t *testing.T) {
 func TestPodmanLoginForTheDefaultRegistry(t *testing.T) {
 	key := strings.TrimPrefix(name.DefaultRegistry, "index.")
 	setHome(t, files{"containers/auth.json": encode(object{"auths": object{key: object{"username": "me", "password": "secret"}}})})
-	auth, err := login(t.Context(), name.MustParseReference("me/shop").Context())
+	auth, err := findLogin(t.Context(), name.MustParseReference("me/shop").Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,39 +18,40 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// privateVariable lists the registries that may refer to private addresses. With http:// before
-// its name, a registry may also speak plain HTTP.
+// privateVariable is the environment variable that lists the registries that may redirect to private addresses. With
+// http:// before its name, a registry may also speak plain HTTP.
 const privateVariable = "GANGLION_PRIVATE_REGISTRIES"
 
 const (
-	tries         = 3
+	maxTries      = 3
 	maxRetryAfter = 10 * time.Second
 )
 
 var errPrivateAddress = errors.New("it refers to another server at a private address")
 
-// link is the transport to one registry and to the servers that it refers to.
-type link struct {
+// registryTransport is the HTTP transport to one registry and to the servers that it refers to, such as its token service.
+type registryTransport struct {
 	host           string
-	private, plain bool // by privateVariable
+	private, plain bool // whether privateVariable allows private addresses, and plain HTTP
 	next           http.RoundTripper
 
 	tokenHost    atomic.Pointer[string] // the address for which tokenAlias stands
-	exposedLogin atomic.Bool            // a password has left this machine in clear, without the user's consent
+	exposedLogin atomic.Bool            // a password was sent unencrypted, without the user's consent
 }
 
-func newLink(host string) (*link, error) {
-	l := &link{host: host}
+func newRegistryTransport(host string) (*registryTransport, error) {
+	l := &registryTransport{host: host}
 	for entry := range strings.FieldsFuncSeq(strings.ToLower(os.Getenv(privateVariable)), func(r rune) bool { return strings.ContainsRune(", \t\r\n\"'", r) }) {
 		entry, plain := strings.CutPrefix(strings.TrimPrefix(entry, "https://"), "http://")
 		if strings.EqualFold(strings.TrimSuffix(entry, "/"), host) {
 			l.private, l.plain = true, l.plain || plain
 		}
 	}
-	roots, err := authorities(host)
+	roots, err := trustedCAs(host)
 	l.next = &http.Transport{
 		Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true,
 		TLSHandshakeTimeout: 10 * time.Second, IdleConnTimeout: 30 * time.Second,
@@ -60,8 +60,8 @@ func newLink(host string) (*link, error) {
 	return l, err
 }
 
-// authorities returns those of the system, and those that docker and podman trust for host.
-func authorities(host string) (*x509.CertPool, error) {
+// trustedCAs returns the system's CA certificates, and those that docker and podman trust for host.
+func trustedCAs(host string) (*x509.CertPool, error) {
 	pool, err := x509.SystemCertPool()
 	if err != nil {
 		pool = x509.NewCertPool()
@@ -87,26 +87,28 @@ func authorities(host string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// tokenAlias stands for a token service at a private address that the user has allowed. The library
-// refuses all such addresses, and has no option.
+// tokenAlias is a placeholder host name for a token service at a private address that the user has allowed. The registry
+// library refuses all such addresses, and has no option to allow them.
 const tokenAlias = "token-service.invalid"
 
-var realmHost = regexp.MustCompile(`(?i)^Bearer\s.*\brealm="https?://([^/"?#@]+)[/"?]`)
+var realmHost = lazyregexp.New(`(?i)^Bearer\s.*\brealm="https?://([^/"?#@]+)[/"?]`)
 
-func (l *link) RoundTrip(req *http.Request) (*http.Response, error) {
+func (l *registryTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	if host := l.tokenHost.Load(); host != nil && req.URL.Host == tokenAlias {
 		req = req.Clone(req.Context())
 		req.URL.Host, req.Host = *host, *host
 	}
-	if _, _, password := req.BasicAuth(); password && req.URL.Scheme == "http" && !l.plain && address(req.URL).IsPrivate() {
+	if _, _, password := req.BasicAuth(); password && req.URL.Scheme == "http" && !l.plain && ipOfURL(req.URL).IsPrivate() {
 		l.exposedLogin.Store(true)
 	}
-	resp, err := l.send(req)
+
+	resp, err := l.sendWithRetry(req)
 	if err != nil || req.URL.Host != l.host {
 		return resp, err
 	}
+
 	challenge := resp.Header.Get("WWW-Authenticate")
-	if m := realmHost.FindStringSubmatch(challenge); m != nil && m[1] != l.host && isPrivate(address(&url.URL{Host: m[1]})) {
+	if m := realmHost().FindStringSubmatch(challenge); m != nil && m[1] != l.host && isPrivate(ipOfURL(&url.URL{Host: m[1]})) {
 		if !l.private {
 			resp.Body.Close()
 			return nil, errPrivateAddress
@@ -117,8 +119,8 @@ func (l *link) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// send repeats a GET after a broken connection, or while the server is busy.
-func (l *link) send(req *http.Request) (*http.Response, error) {
+// sendWithRetry sends a request. It repeats a GET after a broken connection, or while the server is busy.
+func (l *registryTransport) sendWithRetry(req *http.Request) (*http.Response, error) {
 	busy := []int{http.StatusRequestTimeout, http.StatusTooManyRequests, http.StatusInternalServerError, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout}
 	for try := 1; ; try++ {
 		resp, err := l.next.RoundTrip(req)
@@ -130,22 +132,22 @@ func (l *link) send(req *http.Request) (*http.Response, error) {
 			}
 			again = slices.Contains(busy, resp.StatusCode) && wait <= maxRetryAfter
 		}
-		if end, bounded := req.Context().Deadline(); !again || try == tries || req.Method != http.MethodGet || bounded && time.Until(end) < 2*wait {
+		if end, bounded := req.Context().Deadline(); !again || try == maxTries || req.Method != http.MethodGet || bounded && time.Until(end) < 2*wait {
 			return resp, err
 		}
 		if err == nil {
 			resp.Body.Close()
 		}
-		pause.For(req.Context(), wait)
+		sleep.For(req.Context(), wait)
 	}
 }
 
-// checkRedirect keeps a registry from sending the client to other servers of its own network.
-func (l *link) checkRedirect(req *http.Request, via []*http.Request) error {
-	switch ip := address(req.URL); {
+// checkRedirect keeps a registry from redirecting the client to other servers in the client's private network.
+func (l *registryTransport) checkRedirect(req *http.Request, via []*http.Request) error {
+	switch ip := ipOfURL(req.URL); {
 	case len(via) >= 10:
 		return errors.New("too many redirects")
-	case !ip.IsValid() || ip == address(via[0].URL):
+	case !ip.IsValid() || ip == ipOfURL(via[0].URL):
 	case isPrivate(ip) && !l.private:
 		return errPrivateAddress
 	case !isPrivate(ip) && !ip.IsGlobalUnicast():
@@ -154,8 +156,8 @@ func (l *link) checkRedirect(req *http.Request, via []*http.Request) error {
 	return nil
 }
 
-// address returns the IP address in u, or the zero value for a name.
-func address(u *url.URL) netip.Addr {
+// ipOfURL returns the IP address in u, or the zero value for a name.
+func ipOfURL(u *url.URL) netip.Addr {
 	ip, _ := netip.ParseAddr(u.Hostname())
 	return ip.Unmap()
 }

@@ -13,12 +13,13 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 )
 
-// login returns docker's login for a repository, or else podman's. The library reads only the
-// first file that exists, and does not know podman's keys.
-func login(ctx context.Context, repo name.Repository) (authn.Authenticator, error) {
+// findLogin returns docker's login for a repository, or else podman's. It reads podman's files itself, because the
+// library reads only the first file that exists, and does not know podman's keys.
+func findLogin(ctx context.Context, repo name.Repository) (authn.Authenticator, error) {
 	if auth, err := authn.Resolve(ctx, authn.DefaultKeychain, repo); err != nil || auth != authn.Anonymous {
 		return auth, err
 	}
+
 	longest := repo.Name()
 	if repo.RegistryStr() == name.DefaultRegistry {
 		longest = strings.TrimPrefix(longest, "index.")
@@ -44,7 +45,7 @@ func login(ctx context.Context, repo name.Repository) (authn.Authenticator, erro
 	return authn.Anonymous, nil
 }
 
-// podmanFiles returns the files of containers-auth.json(5), in their order.
+// podmanFiles returns the paths of podman's login files, in the search order of containers-auth.json(5).
 func podmanFiles() []string {
 	files := []string{os.Getenv("REGISTRY_AUTH_FILE"), fmt.Sprintf("/run/containers/%d/auth.json", os.Getuid())}
 	if dir := os.Getenv("XDG_RUNTIME_DIR"); dir != "" {

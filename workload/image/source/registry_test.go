@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestName(t *testing.T) {
+func TestImageNameIsNormalized(t *testing.T) {
 	pinned := "@" + digest("")
 	for typed, want := range map[string]string{
 		"postgres": "postgres:latest", "docker.io/library/postgres:17": "postgres:17", "index.docker.io/me/shop:1": "me/shop:1",

@@ -57,11 +57,11 @@ func configOf(label, platform string) string {
 // saved adds an image to manifest.json, with the names of docker save before version 25.
 func (f files) saved(label, platform string, tags ...string) files {
 	config := configOf(label, platform)
-	return f.savedAs(saved{hexOf(config) + ".json", tags, []string{label + "/layer.tar"}}, config, layerOf(label))
+	return f.savedAs(savedImage{hexOf(config) + ".json", tags, []string{label + "/layer.tar"}}, config, layerOf(label))
 }
 
-func (f files) savedAs(s saved, config, layer string) files {
-	var list []saved
+func (f files) savedAs(s savedImage, config, layer string) files {
+	var list []savedImage
 	json.Unmarshal([]byte(f["manifest.json"]), &list)
 	return f.with("manifest.json", encode(append(list, s))).with(s.Config, config).with(s.Layers[0], layer)
 }

@@ -24,14 +24,14 @@ type Source struct {
 	Image image.Image
 	// Lacks lists the wanted architectures that the image does not have.
 	Lacks []string
-	// Warning is for the user, if it is not empty.
+	// Warning is a message to show to the user, or empty.
 	Warning string
 
-	layers map[string]opener // by digest
+	layers map[string]layerOpener // by digest
 	files  []io.Closer
 }
 
-type opener func(context.Context) (io.ReadCloser, error)
+type layerOpener func(context.Context) (io.ReadCloser, error)
 
 // Open opens a layer. The caller checks its digest.
 func (s *Source) Open(ctx context.Context, digest string) (io.ReadCloser, error) {
@@ -45,8 +45,8 @@ func (s *Source) Close() {
 	}
 }
 
-// configuration is the document that describes an image for one platform.
-type configuration struct {
+// imageConfig is the document that describes an image for one platform.
+type imageConfig struct {
 	OS           string       `json:"os"`
 	Architecture string       `json:"architecture"`
 	Config       image.Config `json:"config"`
@@ -57,10 +57,10 @@ type configuration struct {
 	id string
 }
 
-func (c configuration) platform() string { return c.OS + "/" + c.Architecture }
+func (c imageConfig) platform() string { return c.OS + "/" + c.Architecture }
 
 // readConfiguration parses a configuration. want is its digest, or empty if that is not known.
-func readConfiguration(b []byte, want string) (c configuration, err error) {
+func readConfiguration(b []byte, want string) (c imageConfig, err error) {
 	if c.id = digestOf(b); want != "" && c.id != want {
 		return c, fmt.Errorf("its configuration does not match the digest %.19s; save or pull the image again", want)
 	}
@@ -91,14 +91,14 @@ type manifest struct {
 	Layers    []descriptor `json:"layers"`
 }
 
-// store has the documents and layers of images, by digest.
-type store interface {
+// blobStore provides the manifests and layers of images, by digest. It is a registry or an archive.
+type blobStore interface {
 	manifest(ctx context.Context, digest string) ([]byte, error)
 	blob(ctx context.Context, digest string) (io.ReadCloser, error)
 }
 
-// collector gathers the platforms of one image.
-type collector struct {
+// platformCollector gathers the platforms of one image.
+type platformCollector struct {
 	src     *Source
 	wanted  []string // architectures
 	offered []string // all platforms that were seen, for errors
@@ -106,12 +106,12 @@ type collector struct {
 	reads   int
 }
 
-func newCollector(archs []string) *collector {
-	return &collector{src: &Source{layers: map[string]opener{}}, wanted: archs}
+func newCollector(archs []string) *platformCollector {
+	return &platformCollector{src: &Source{layers: map[string]layerOpener{}}, wanted: archs}
 }
 
-// takes reports whether a platform is wanted and was not found yet.
-func (c *collector) takes(platform string) bool {
+// needsPlatform reports whether a platform is wanted and was not found yet. It also notes the platform as offered.
+func (c *platformCollector) needsPlatform(platform string) bool {
 	if !slices.Contains(c.offered, platform) && platform != "unknown/unknown" && platform != "/" { // an attestation, or another kind of artifact
 		c.offered = append(c.offered, platform)
 	}
@@ -120,7 +120,7 @@ func (c *collector) takes(platform string) bool {
 	return linux && !found && slices.Contains(c.wanted, arch)
 }
 
-func (c *collector) add(config configuration, layers []image.Layer) {
+func (c *platformCollector) add(config imageConfig, layers []image.Layer) {
 	c.src.Image.Platforms = append(c.src.Image.Platforms, image.Platform{Arch: config.Architecture, ID: config.id, Config: config.Config, Layers: layers})
 }
 
@@ -129,7 +129,7 @@ const maxReads = 64
 
 // walk adds the wanted platforms of an index or a manifest. Of several variants of an
 // architecture it takes the lowest, which every processor runs.
-func (c *collector) walk(ctx context.Context, from store, document []byte) error {
+func (c *platformCollector) walk(ctx context.Context, from blobStore, document []byte) error {
 	var m manifest
 	if err := json.Unmarshal(document, &m); err != nil {
 		return fmt.Errorf("read its manifest: %w", err)
@@ -137,14 +137,16 @@ func (c *collector) walk(ctx context.Context, from store, document []byte) error
 	if m.Config.Digest != "" {
 		return c.addManifest(ctx, from, m)
 	}
-	slices.SortStableFunc(m.Manifests, func(a, b descriptor) int { return strings.Compare(variant(a), variant(b)) })
+
+	slices.SortStableFunc(m.Manifests, func(a, b descriptor) int { return strings.Compare(platformVariant(a), platformVariant(b)) })
 	for _, d := range m.Manifests {
-		if p := d.Platform; p != nil && !c.takes(p.OS+"/"+p.Architecture) {
+		if p := d.Platform; p != nil && !c.needsPlatform(p.OS+"/"+p.Architecture) {
 			continue
 		}
 		if c.reads++; c.reads > maxReads {
 			return fmt.Errorf("it has more than %d manifests", maxReads)
 		}
+
 		b, err := from.manifest(ctx, d.Digest)
 		if errors.Is(err, errNotSaved) {
 			if d.Platform != nil {
@@ -165,20 +167,20 @@ func (c *collector) walk(ctx context.Context, from store, document []byte) error
 	return nil
 }
 
-func variant(d descriptor) string {
+func platformVariant(d descriptor) string {
 	if d.Platform == nil {
 		return ""
 	}
 	return d.Platform.Variant
 }
 
-func (c *collector) addManifest(ctx context.Context, from store, m manifest) error {
+func (c *platformCollector) addManifest(ctx context.Context, from blobStore, m manifest) error {
 	b, err := readDocument(from.blob(ctx, m.Config.Digest))
 	if err != nil {
 		return err
 	}
 	config, err := readConfiguration(b, m.Config.Digest)
-	if err != nil || !c.takes(config.platform()) {
+	if err != nil || !c.needsPlatform(config.platform()) {
 		return err
 	}
 	var layers []image.Layer
@@ -190,8 +192,8 @@ func (c *collector) addManifest(ctx context.Context, from store, m manifest) err
 	return nil
 }
 
-// finish returns the source, if it has any wanted platform.
-func (c *collector) finish() (*Source, error) {
+// finish returns the collected Source, or an error if the image has none of the wanted platforms.
+func (c *platformCollector) finish() (*Source, error) {
 	if len(c.offered) == 0 {
 		return nil, errors.New("it holds no container image")
 	}
@@ -201,6 +203,7 @@ func (c *collector) finish() (*Source, error) {
 	if len(c.src.Image.Platforms) == 0 {
 		return nil, fmt.Errorf("it is for %.200q, and the hosts need linux/%s; build or pull it for that platform", strings.Join(c.offered, ", "), strings.Join(c.wanted, " or linux/"))
 	}
+
 	for _, arch := range c.wanted {
 		if _, ok := c.src.Image.For(arch); !ok {
 			c.src.Lacks = append(c.src.Lacks, arch)
@@ -210,7 +213,7 @@ func (c *collector) finish() (*Source, error) {
 	return c.src, err
 }
 
-// readDocument reads and closes a document of bounded size.
+// readDocument reads and closes a manifest or configuration of at most maxDocument bytes. err is the result of opening r.
 func readDocument(r io.ReadCloser, err error) ([]byte, error) {
 	if err != nil {
 		return nil, err

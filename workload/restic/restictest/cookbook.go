@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // CookbookDump returns the dump block of docs/cookbook.md that has a word.

@@ -1,5 +1,4 @@
-// Package syspackagetest makes files that describe themselves as a deb or an rpm. They hold
-// nothing to install.
+// Package syspackagetest makes minimal deb and rpm files for tests. They have valid metadata, but nothing to install.
 package syspackagetest
 
 import (
@@ -12,11 +11,12 @@ import (
 // File returns a package in the format "deb" or "rpm". An rpm has the release 1.
 func File(format, name, version, arch string) []byte {
 	if format == "rpm" {
-		rest := append(header(map[uint32]string{1000: name, 1001: version, 1002: "1", 1022: arch}), "payload"...)
+		rest := append(rpmHeader(map[uint32]string{1000: name, 1001: version, 1002: "1", 1022: arch}), "payload"...)
 		file := append([]byte("\xed\xab\xee\xdb"), make([]byte, 92)...)
-		file = append(file, header(map[uint32]string{1000: string(binary.BigEndian.AppendUint32(nil, uint32(len(rest))))})...)
+		file = append(file, rpmHeader(map[uint32]string{1000: string(binary.BigEndian.AppendUint32(nil, uint32(len(rest))))})...)
 		return append(append(file, make([]byte, -len(file)&7)...), rest...)
 	}
+
 	text := fmt.Sprintf("Package: %s\nVersion: %s\nArchitecture: %s\nDescription: one\n two\n", name, version, arch)
 	var control bytes.Buffer
 	w := tar.NewWriter(&control) // a buffer takes every write
@@ -30,7 +30,7 @@ func File(format, name, version, arch string) []byte {
 	return file
 }
 
-func header(tags map[uint32]string) []byte {
+func rpmHeader(tags map[uint32]string) []byte {
 	var index, data []byte
 	for tag, value := range tags {
 		index, _ = binary.Append(index, binary.BigEndian, []uint32{tag, 6, uint32(len(data)), 1})

@@ -25,13 +25,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/idle"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/priority"
-	"github.com/ganglion-mesh/ganglion/internal/resident"
+	"github.com/ganglion-mesh/ganglion/internal/lib/idle"
+	"github.com/ganglion-mesh/ganglion/internal/lib/priority"
+	"github.com/ganglion-mesh/ganglion/internal/lib/resident"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// Process is the surroundings of the agent's commands.
+// Process holds the environment, the log output and the version that the agent's commands use.
 type Process struct {
 	Getenv  func(string) string
 	Log     io.Writer
@@ -49,7 +49,7 @@ Every setting is a key of the configuration file (data_dir), a flag
 (--data-dir) and an environment variable (GANGLION_DATA_DIR). A flag overrides
 the environment, which overrides the file.`,
 	}
-	settingFlags(cmd, &file)
+	addSettingFlags(cmd, &file)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, err := agentConfig(p, cmd, file)
 		if err != nil {
@@ -60,25 +60,25 @@ the environment, which overrides the file.`,
 	return cmd
 }
 
-// settingFlags adds the flags by which an agent is configured.
-func settingFlags(cmd *cobra.Command, file *string) {
+// addSettingFlags adds --config and a flag for each setting of the agent.
+func addSettingFlags(cmd *cobra.Command, file *string) {
 	cmd.Flags().StringVar(file, "config", defaultConfig, "configuration file; the default one may be absent")
-	for _, s := range settings {
-		cmd.Flags().String(s.flag(), "", s.usage)
+	for _, s := range knownSettings {
+		cmd.Flags().String(s.flagName(), "", s.usage)
 		if s.kind == kindBool {
-			cmd.Flags().Lookup(s.flag()).NoOptDefVal = "true"
+			cmd.Flags().Lookup(s.flagName()).NoOptDefVal = "true"
 		}
 	}
 }
 
-// Release returns the command that the removal script of the system package runs, after the
-// agent has ended.
+// Release returns the hidden command release-units, which ends the throttles of systemd units and removes service
+// addresses. The removal script of the deb or rpm runs it after the agent has stopped.
 func Release(p Process) *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use: "release-units", Hidden: true, Short: "End the throttles of systemd's units, and remove service addresses",
 	}
-	settingFlags(cmd, &file)
+	addSettingFlags(cmd, &file)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, err := agentConfig(p, cmd, file)
 		if err != nil {
@@ -89,45 +89,48 @@ func Release(p Process) *cobra.Command {
 	return cmd
 }
 
-// agentConfig merges the file, the environment and the flags.
+// agentConfig builds the agent's configuration from the file, the environment and the flags. Each overrides those before
+// it.
 func agentConfig(p Process, cmd *cobra.Command, file string) (agent.Config, error) {
-	inFile, err := fromFile(file, cmd.Flags().Changed("config"))
+	inFile, err := readConfigFile(file, cmd.Flags().Changed("config"))
 	if err != nil {
 		return agent.Config{}, err
 	}
-	inEnv, err := fromEnv(p.Getenv)
+	inEnv, err := readEnvSettings(p.Getenv)
 	if err != nil {
 		return agent.Config{}, err
 	}
-	flags := values{}
-	for _, s := range settings {
-		f := cmd.Flags().Lookup(s.flag())
+
+	flags := settingValues{}
+	for _, s := range knownSettings {
+		f := cmd.Flags().Lookup(s.flagName())
 		if !f.Changed {
 			continue
 		}
-		if flags[s.key], err = s.parseValue(f.Value.String(), "--"+s.flag()); err != nil {
+		if flags[s.key], err = s.parseValue(f.Value.String(), "--"+s.flagName()); err != nil {
 			return agent.Config{}, err
 		}
 	}
-	all := inFile.over(inEnv).over(flags)
-	cfg, err := all.config()
+
+	all := inFile.overriddenBy(inEnv).overriddenBy(flags)
+	cfg, err := all.toAgentConfig()
 	if err == nil {
-		cfg.Lease, err = testLease(p.Getenv("GANGLION_TEST_LEASE"))
+		cfg.Lease, err = parseTestLease(p.Getenv("GANGLION_TEST_LEASE"))
 	}
-	cfg.HostRoot = p.Getenv("GANGLION_HOST_ROOT") // set by the unit, in whose own view /etc is read-only
+	cfg.HostRoot = p.Getenv("GANGLION_HOST_ROOT") // set by the systemd unit, because /etc is read-only in the unit's own view
 	cfg.Version, cfg.Built = p.Version, builtAt(debug.ReadBuildInfo())
 	cfg.Logger = slog.New(logHandler(p))
 	return cfg, err
 }
 
-// testLease reads the lease timers of singletons that a test asks for: hold, kill and
-// grace, "1s,300ms,2s". They are not a setting: all hosts must agree on them, and short
-// ones end singletons needlessly on a busy host.
-func testLease(text string) (topology.Timers, error) {
+// parseTestLease parses the lease timers of singletons that a test asks for: hold, kill and grace, as in "1s,300ms,2s".
+// They are not a setting, because all hosts must agree on them, and short ones stop singletons needlessly on a busy host.
+func parseTestLease(text string) (topology.Timers, error) {
 	var t topology.Timers
 	if text == "" {
 		return t, nil
 	}
+
 	parts := strings.Split(text, ",")
 	if len(parts) != 3 {
 		return t, fmt.Errorf("GANGLION_TEST_LEASE = %q: want three durations", text)
@@ -141,8 +144,8 @@ func testLease(text string) (topology.Timers, error) {
 	return t, nil
 }
 
-// config converts settings to an agent.Config. Absent settings keep the agent's defaults.
-func (v values) config() (agent.Config, error) {
+// toAgentConfig converts settings to an agent.Config. Absent settings keep the agent's defaults.
+func (v settingValues) toAgentConfig() (agent.Config, error) {
 	cfg := agent.Config{
 		Name: v["name"].text, DataDir: v["data_dir"].text, Socket: v["socket"].text,
 		Bind: v["bind"].text, Advertise: v["advertise"].text,
@@ -154,12 +157,14 @@ func (v values) config() (agent.Config, error) {
 		ReflexAddresses: v["reflex_addresses"].pairs,
 		NATSCA:          v["nats_ca"].text, NATSCreds: v["nats_creds"].text, NATSStream: v["nats_stream"].on,
 	}
+
 	if cfg.AllowHostBlocks = v["allow_host_blocks"].on; cfg.AllowHostBlocks {
 		cfg.OwnKeys = slices.Sorted(maps.Keys(v))
 	}
 	if addr := v["http"].text; addr != "off" {
 		cfg.HTTP = addr
 	}
+
 	var err error
 	if cfg.Ports, err = parsePorts(v["ports"]); err != nil {
 		return cfg, err
@@ -169,6 +174,7 @@ func (v values) config() (agent.Config, error) {
 			return cfg, err
 		}
 	}
+
 	if cfg.ArtifactCache, err = parseSize(v["artifact_cache"]); err != nil {
 		return cfg, err
 	}
@@ -187,11 +193,12 @@ func (v values) config() (agent.Config, error) {
 	return cfg, err
 }
 
-// leastBareSize is the least size without a unit. A smaller number was not meant as bytes.
-const leastBareSize = 64 << 10
+// minUnitlessSize is the smallest size that may be written without a unit. A smaller number was probably not meant as
+// bytes.
+const minUnitlessSize = 64 << 10
 
-// parseSize reads a size; 0 if there is none.
-func parseSize(v value) (int64, error) {
+// parseSize parses a size setting such as 10GiB. It returns 0 if the setting is absent.
+func parseSize(v settingValue) (int64, error) {
 	if v.text == "" {
 		return 0, nil
 	}
@@ -199,13 +206,13 @@ func parseSize(v value) (int64, error) {
 	if err := b.UnmarshalText([]byte(v.text)); err != nil || b == 0 {
 		return 0, fmt.Errorf("%s: %q: want a size such as 500MiB or 10GiB", v.from, v.text)
 	}
-	if n, err := strconv.ParseFloat(strings.TrimSpace(v.text), 64); err == nil && n < leastBareSize {
+	if n, err := strconv.ParseFloat(strings.TrimSpace(v.text), 64); err == nil && n < minUnitlessSize {
 		return 0, fmt.Errorf("%s: %s is a number of bytes; write a unit, as in \"%[2]sMiB\"", v.from, v.text)
 	}
 	return int64(b), nil
 }
 
-func parsePorts(v value) (agent.Ports, error) {
+func parsePorts(v settingValue) (agent.Ports, error) {
 	p := agent.DefaultPorts()
 	field := map[string]*int{"gossip": &p.Gossip, "mesh": &p.Mesh, "nats": &p.NATS, "nats_cluster": &p.NATSCluster}
 	for _, name := range slices.Sorted(maps.Keys(v.pairs)) {
@@ -222,7 +229,7 @@ func parsePorts(v value) (agent.Ports, error) {
 	return p, nil
 }
 
-func parsePortRange(v value) ([2]int, error) {
+func parsePortRange(v settingValue) ([2]int, error) {
 	first, last, _ := strings.Cut(v.text, "-")
 	lo, err1 := strconv.ParseUint(strings.TrimSpace(first), 10, 16)
 	hi, err2 := strconv.ParseUint(strings.TrimSpace(last), 10, 16)
@@ -232,7 +239,7 @@ func parsePortRange(v value) ([2]int, error) {
 	return [2]int{int(lo), int(hi)}, nil
 }
 
-func parseNATS(v value) ([]string, error) {
+func parseNATS(v settingValue) ([]string, error) {
 	if len(v.list) == 1 && v.list[0] == "embedded" {
 		return nil, nil
 	}
@@ -244,31 +251,33 @@ func parseNATS(v value) ([]string, error) {
 	return v.list, nil
 }
 
-// runAgent runs agents on one configuration until ctx ends or one cannot go on. A host
-// that left its mesh waits for another one: this process does not create or join a mesh by
-// itself again.
+// runAgent runs the agent until ctx ends or the agent fails. It restarts the agent in this process after a change of
+// identity or settings, and after the host has left its mesh. After leaving, the agent waits for init or join: it does not
+// create or join a mesh by itself again.
 func runAgent(ctx context.Context, cfg agent.Config) error {
 	if err := errors.Join(priority.Raise(), priority.RelaxTimers()); err != nil {
 		cfg.Logger.Debug("the agent runs at ordinary priority", "error", err)
 	}
-	defer time.AfterFunc(startedAfter, resident.UnmapProgram).Stop()
-	var beside sync.WaitGroup
-	defer beside.Wait() // or the process could exit before systemd is notified
+	defer time.AfterFunc(typicalStartupTime, resident.UnmapProgram).Stop()
+
+	var background sync.WaitGroup
+	defer background.Wait() // or the process could exit before systemd is notified
 	ending, stop := context.WithCancel(ctx)
 	defer stop()
-	beside.Go(func() {
+	background.Go(func() {
 		<-ending.Done()
-		notify(cfg.Logger, daemon.SdNotifyStopping)
+		sdNotify(cfg.Logger, daemon.SdNotifyStopping)
 	})
-	beside.Go(func() {
+	background.Go(func() {
 		if err := idle.LimitProcessors(ending); err != nil {
 			cfg.Logger.Debug("an idle agent keeps all processors", "error", err)
 		}
 	})
+
 	for {
-		err := runOnce(ctx, cfg)
+		err := runAgentOnce(ctx, cfg)
 		if (errors.Is(err, agent.ErrIdentity) || errors.Is(err, agent.ErrSettings)) && ctx.Err() == nil {
-			notify(cfg.Logger, daemon.SdNotifyWatchdog) // the next agent may end before it feeds the watchdog
+			sdNotify(cfg.Logger, daemon.SdNotifyWatchdog) // the next agent may end before it feeds the watchdog
 			continue
 		}
 		if !errors.Is(err, agent.ErrLeft) || ctx.Err() != nil {
@@ -279,10 +288,10 @@ func runAgent(ctx context.Context, cfg agent.Config) error {
 	}
 }
 
-// startedAfter is how long an agent takes to start and join, as a rule.
-const startedAfter = 10 * time.Second
+// typicalStartupTime is how long an agent usually takes to start and join.
+const typicalStartupTime = 10 * time.Second
 
-// openAgent waits for the disk of data_dir, if it is not mounted yet.
+// openAgent creates the agent. If the disk of data_dir is not mounted yet, it waits, and extends systemd's start timeout.
 func openAgent(ctx context.Context, cfg agent.Config) (*agent.Agent, error) {
 	for logged := false; ; logged = true {
 		a, err := agent.New(cfg)
@@ -292,14 +301,14 @@ func openAgent(ctx context.Context, cfg agent.Config) (*agent.Agent, error) {
 		if !logged {
 			cfg.Logger.Warn("waiting for the disk", "error", err)
 		}
-		notify(cfg.Logger, "EXTEND_TIMEOUT_USEC=10000000")
-		if !pause.For(ctx, time.Second) {
+		sdNotify(cfg.Logger, "EXTEND_TIMEOUT_USEC=10000000")
+		if !sleep.For(ctx, time.Second) {
 			return nil, err
 		}
 	}
 }
 
-func runOnce(ctx context.Context, cfg agent.Config) error {
+func runAgentOnce(ctx context.Context, cfg agent.Config) error {
 	a, err := openAgent(ctx, cfg)
 	if err != nil {
 		if errors.Is(err, agent.ErrConfig) {
@@ -307,9 +316,11 @@ func runOnce(ctx context.Context, cfg agent.Config) error {
 		}
 		return err
 	}
+
 	if err := a.RecordCrashes(); err != nil {
 		cfg.Logger.Debug("a crash will only be in the log", "error", err)
 	}
+
 	var notifying sync.WaitGroup
 	defer notifying.Wait()
 	notifyCtx, stop := context.WithCancel(ctx)

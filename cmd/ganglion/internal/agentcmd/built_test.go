@@ -18,8 +18,8 @@ func TestBuiltAt(t *testing.T) {
 		ok   bool
 		want time.Time
 	}{
-		{nil, false, notBefore}, {&debug.BuildInfo{}, true, notBefore},
-		{with(at.Format(time.RFC3339)), true, at}, {with("yesterday"), true, notBefore}, {with("1970-01-01T00:00:00Z"), true, notBefore},
+		{nil, false, minBuildTime}, {&debug.BuildInfo{}, true, minBuildTime},
+		{with(at.Format(time.RFC3339)), true, at}, {with("yesterday"), true, minBuildTime}, {with("1970-01-01T00:00:00Z"), true, minBuildTime},
 	} {
 		if got := builtAt(c.info, c.ok); !got.Equal(c.want) {
 			t.Errorf("%+v: built at %s, want %s", c.info, got, c.want)

@@ -14,24 +14,26 @@ func logHandler(p Process) slog.Handler {
 	if p.Getenv("JOURNAL_STREAM") == "" {
 		return slog.NewTextHandler(p.Log, nil)
 	}
+
 	opts := &slog.HandlerOptions{ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
 		if len(groups) == 0 && (a.Key == slog.TimeKey || a.Key == slog.LevelKey) {
 			return slog.Attr{}
 		}
 		return a
 	}}
+
 	h := journalHandler{}
 	for i, prefix := range []string{"<7>", "<6>", "<4>", "<3>"} {
-		h[i] = slog.NewTextHandler(prefixed{p.Log, prefix}, opts)
+		h[i] = slog.NewTextHandler(prefixWriter{p.Log, prefix}, opts)
 	}
 	return h
 }
 
-// journalHandler holds a handler for each of debug, info, warning and error,
-// which differ in the prefix that the journal reads the priority from.
+// journalHandler is a slog.Handler for the systemd journal. It holds one handler each for debug, info, warning and error,
+// which differ in the priority prefix that they write.
 type journalHandler [4]slog.Handler
 
-func (h journalHandler) of(l slog.Level) slog.Handler {
+func (h journalHandler) forLevel(l slog.Level) slog.Handler {
 	switch {
 	case l >= slog.LevelError:
 		return h[3]
@@ -45,12 +47,12 @@ func (h journalHandler) of(l slog.Level) slog.Handler {
 
 // Enabled implements slog.Handler.
 func (h journalHandler) Enabled(ctx context.Context, l slog.Level) bool {
-	return h.of(l).Enabled(ctx, l)
+	return h.forLevel(l).Enabled(ctx, l)
 }
 
 // Handle implements slog.Handler.
 func (h journalHandler) Handle(ctx context.Context, r slog.Record) error {
-	return h.of(r.Level).Handle(ctx, r)
+	return h.forLevel(r.Level).Handle(ctx, r)
 }
 
 // WithAttrs implements slog.Handler.
@@ -69,14 +71,14 @@ func (h journalHandler) WithGroup(name string) slog.Handler {
 	return h
 }
 
-// prefixed writes each record, which slog hands over in one write, in one write
-// with its prefix.
-type prefixed struct {
+// prefixWriter puts a prefix before each write. slog writes a record at once, so each record and its prefix stay in one
+// write.
+type prefixWriter struct {
 	w      io.Writer
 	prefix string
 }
 
-func (p prefixed) Write(b []byte) (int, error) {
+func (p prefixWriter) Write(b []byte) (int, error) {
 	if _, err := p.w.Write(append([]byte(p.prefix), b...)); err != nil {
 		return 0, err
 	}

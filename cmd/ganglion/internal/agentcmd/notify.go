@@ -17,7 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // notifySystemd notifies systemd, if it started this process, when the agent is ready. It
@@ -30,25 +30,27 @@ func notifySystemd(ctx context.Context, cfg agent.Config, ready <-chan struct{})
 		return
 	case <-ready:
 	}
-	notify(cfg.Logger, daemon.SdNotifyReady)
+
+	sdNotify(cfg.Logger, daemon.SdNotifyReady)
 	interval, err := daemon.SdWatchdogEnabled(false)
 	if err != nil || interval == 0 {
 		return
 	}
+
 	w := watchdog{
 		socket: cmp.Or(cfg.Socket, client.DefaultSocket), threads: os.DirFS("/proc/self/task"),
 		timeout: interval / 2,
 	}
-	for pause.For(ctx, interval/3) {
+	for sleep.For(ctx, interval/3) {
 		if err := w.probe(ctx); err != nil {
 			cfg.Logger.Warn("no progress: the watchdog is not fed", "error", err)
 			continue
 		}
-		notify(cfg.Logger, daemon.SdNotifyWatchdog)
+		sdNotify(cfg.Logger, daemon.SdNotifyWatchdog)
 	}
 }
 
-func notify(log *slog.Logger, state string) {
+func sdNotify(log *slog.Logger, state string) {
 	if _, err := daemon.SdNotify(false, state); err != nil {
 		log.Warn("notify systemd", "state", state, "error", err)
 	}
@@ -72,7 +74,8 @@ func (w *watchdog) probe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if v.Mesh == "" { // there are no copies to ask for
+
+	if v.Mesh == "" { // without a mesh there are no copies to ask for
 		return nil
 	}
 	if _, err := own.Local().Apps(ctx, ""); err != nil && !waitsForDisk(w.threads) {

@@ -19,14 +19,16 @@ func Relay(Process) *cobra.Command {
 	return &cobra.Command{
 		Use: "relay", Hidden: true, Short: "Connect standard input and output to the socket of the agent",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			inFile, _ := fromFile(defaultConfig, false) // the agent may run although its file was damaged since
+			// ignore errors: the agent may be running although its file was damaged later
+			inFile, _ := readConfigFile(defaultConfig, false)
 			conn, err := net.Dial("unix", cmp.Or(inFile["socket"].text, client.DefaultSocket))
 			if err != nil {
 				return fmt.Errorf("its agent does not run (%w); see systemctl status ganglion", err)
 			}
 			defer conn.Close()
+
 			ended := make(chan error, 2)
-			pass := func(to io.Writer, from io.Reader) { // not joined: the process ends with the first
+			pass := func(to io.Writer, from io.Reader) { // not waited for: the process exits when the first direction ends
 				_, err := io.Copy(to, from)
 				ended <- err
 			}

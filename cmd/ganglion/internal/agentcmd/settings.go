@@ -8,14 +8,14 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// kind is the form of a setting's value.
-type kind int
+// settingKind is the type of a setting's value: text, boolean, list or map.
+type settingKind int
 
 const (
-	kindText kind = iota
+	kindText settingKind = iota
 	kindBool
 	kindList
 	kindMap
@@ -25,14 +25,14 @@ const (
 // (data_dir), as a flag (--data-dir) and in the environment (GANGLION_DATA_DIR).
 type setting struct {
 	key   string
-	kind  kind
+	kind  settingKind
 	usage string
 }
 
-func (s setting) flag() string { return strings.ReplaceAll(s.key, "_", "-") }
-func (s setting) env() string  { return "GANGLION_" + strings.ToUpper(s.key) }
+func (s setting) flagName() string { return strings.ReplaceAll(s.key, "_", "-") }
+func (s setting) envName() string  { return "GANGLION_" + strings.ToUpper(s.key) }
 
-var settings = []setting{
+var knownSettings = []setting{
 	{"name", kindText, "name of this host, unique in the mesh (default: first label of the hostname)"},
 	{"data_dir", kindText, "where the agent keeps its state (default /var/lib/ganglion)"},
 	{"socket", kindText, "path of the local API (default /run/ganglion/agent.sock)"},
@@ -69,15 +69,15 @@ var settings = []setting{
 }
 
 func findSetting(key string) (setting, bool) {
-	i := slices.IndexFunc(settings, func(s setting) bool { return s.key == key })
+	i := slices.IndexFunc(knownSettings, func(s setting) bool { return s.key == key })
 	if i < 0 {
 		return setting{}, false
 	}
-	return settings[i], true
+	return knownSettings[i], true
 }
 
-// value is one value of a setting, and where it came from, for messages.
-type value struct {
+// settingValue is the value of one setting. The field from says where it was set, for error messages.
+type settingValue struct {
 	text  string
 	on    bool
 	list  []string
@@ -85,14 +85,15 @@ type value struct {
 	from  string
 }
 
-// parseValue reads the form that flags and the environment use. A list or a map may also be
-// written as the file writes it.
-func (s setting) parseValue(text, from string) (value, error) {
-	text = unquoted(strings.TrimSuffix(text, "\r")) // some readers of environment files leave both
+// parseValue parses a setting as flags and environment variables write it. A list or a map may also be written in HCL, as
+// in the file.
+func (s setting) parseValue(text, from string) (settingValue, error) {
+	text = unquoted(strings.TrimSuffix(text, "\r")) // some readers of environment files keep the quotes and the carriage return
 	if s.kind == kindMap && strings.HasPrefix(text, "{") || s.kind == kindList && strings.HasPrefix(text, "[") && strings.Contains(text, `"`) {
 		return s.parseHCL(text, from)
 	}
-	v := value{from: from}
+
+	v := settingValue{from: from}
 	switch s.kind {
 	case kindBool:
 		on, err := strconv.ParseBool(text)
@@ -130,13 +131,13 @@ func unquoted(s string) string {
 	return s
 }
 
-// values are settings by key.
-type values map[string]value
+// settingValues maps the keys of settings to their values.
+type settingValues map[string]settingValue
 
-// over returns v with everything that stronger sets put over it.
-func (v values) over(stronger values) values {
-	out := values{}
-	for _, m := range []values{v, stronger} {
+// overriddenBy returns the values of v, with those in stronger added or replacing them.
+func (v settingValues) overriddenBy(stronger settingValues) settingValues {
+	out := settingValues{}
+	for _, m := range []settingValues{v, stronger} {
 		for key, val := range m {
 			out[key] = val
 		}
@@ -144,16 +145,16 @@ func (v values) over(stronger values) values {
 	return out
 }
 
-// fromEnv reads the settings that the environment has. An empty variable counts
+// readEnvSettings reads the settings that the environment has. An empty variable counts
 // as absent.
-func fromEnv(getenv func(string) string) (values, error) {
-	out := values{}
-	for _, s := range settings {
-		text := getenv(s.env())
+func readEnvSettings(getenv func(string) string) (settingValues, error) {
+	out := settingValues{}
+	for _, s := range knownSettings {
+		text := getenv(s.envName())
 		if text == "" {
 			continue
 		}
-		v, err := s.parseValue(text, s.env())
+		v, err := s.parseValue(text, s.envName())
 		if err != nil {
 			return nil, err
 		}

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// configFault is one thing wrong in a configuration file.
+// configFault is one error in a configuration file, with its position.
 type configFault struct {
 	line, column int
 	text         string

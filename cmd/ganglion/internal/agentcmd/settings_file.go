@@ -17,21 +17,21 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/load"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// defaultConfig is read if it is there.
+// defaultConfig is the configuration file that the agent reads by default, if it exists.
 const defaultConfig = "/etc/ganglion/agent.hcl"
 
 // maxConfig bounds the size of a configuration file.
 const maxConfig = 1 << 20
 
-// fromFile reads a configuration file. One that was not asked for by name may
-// be absent.
-func fromFile(path string, named bool) (values, error) {
+// readConfigFile reads the settings in a configuration file. The file may be absent unless named is set, which means that
+// the user named it.
+func readConfigFile(path string, named bool) (settingValues, error) {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) && !named {
-		return values{}, nil
+		return settingValues{}, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read configuration: %w", err)
@@ -48,22 +48,23 @@ func fromFile(path string, named bool) (values, error) {
 
 // parseConfig reads a configuration file's text. Every fault is reported with its
 // position.
-func parseConfig(path string, src []byte) (values, error) {
+func parseConfig(path string, src []byte) (settingValues, error) {
 	src = textfile.Decode(src)
 	file, diags := hclparse.NewParser().ParseHCL(src, path)
 	if diags.HasErrors() {
-		return nil, diagnosed(load.NameCharacter(src, diags))
+		return nil, diagnosticsError(load.NameCharacter(src, diags))
 	}
 	attrs, diags := file.Body.JustAttributes()
 	if diags.HasErrors() {
-		return nil, diagnosed(diags)
+		return nil, diagnosticsError(diags)
 	}
-	out := values{}
+
+	out := settingValues{}
 	var faults hcl.Diagnostics
 	for name, attr := range attrs {
 		s, ok := findSetting(name)
 		if !ok {
-			faults = append(faults, at(attr.NameRange, unknownKey(name)))
+			faults = append(faults, diagnosticAt(attr.NameRange, unknownKeyText(name)))
 			continue
 		}
 		raw, diags := attr.Expr.Value(nil)
@@ -73,21 +74,22 @@ func parseConfig(path string, src []byte) (values, error) {
 		}
 		v, err := s.fromCty(raw)
 		if err != nil {
-			faults = append(faults, at(attr.Expr.Range(), name+": "+err.Error()))
+			faults = append(faults, diagnosticAt(attr.Expr.Range(), name+": "+err.Error()))
 			continue
 		}
 		v.from = fmt.Sprintf("%s:%d:%d", path, attr.NameRange.Start.Line, attr.NameRange.Start.Column)
 		out[name] = v
 	}
+
 	if len(faults) > 0 {
-		return nil, diagnosed(faults)
+		return nil, diagnosticsError(faults)
 	}
 	return out, nil
 }
 
-func unknownKey(name string) string {
+func unknownKeyText(name string) string {
 	var keys []string
-	for _, s := range settings {
+	for _, s := range knownSettings {
 		keys = append(keys, s.key)
 	}
 	if near := intent.Nearest(name, keys); near != "" {
@@ -96,13 +98,12 @@ func unknownKey(name string) string {
 	return fmt.Sprintf("unknown key %q; known are %s", name, strings.Join(keys, ", "))
 }
 
-func at(r hcl.Range, why string) *hcl.Diagnostic {
+func diagnosticAt(r hcl.Range, why string) *hcl.Diagnostic {
 	return &hcl.Diagnostic{Severity: hcl.DiagError, Summary: why, Subject: &r}
 }
 
-// diagnosed makes one error of diagnostics, a line each, in the order of their
-// places.
-func diagnosed(diags hcl.Diagnostics) error {
+// diagnosticsError joins HCL diagnostics into one error, with a line for each, sorted by position.
+func diagnosticsError(diags hcl.Diagnostics) error {
 	var errs configFaults
 	for _, d := range diags {
 		line := strings.TrimSuffix(d.Summary, ".")
@@ -118,8 +119,8 @@ func diagnosed(diags hcl.Diagnostics) error {
 	return errs.sorted()
 }
 
-// parseHCL reads a list or a map that a flag or a variable gives in the form of the file.
-func (s setting) parseHCL(text, from string) (value, error) {
+// parseHCL parses a list or a map that a flag or an environment variable gives in HCL syntax.
+func (s setting) parseHCL(text, from string) (settingValue, error) {
 	e, diags := hclsyntax.ParseExpression([]byte(text), from, hcl.InitialPos)
 	if !diags.HasErrors() {
 		if raw, diags := e.Value(nil); !diags.HasErrors() {
@@ -129,26 +130,27 @@ func (s setting) parseHCL(text, from string) (value, error) {
 			}
 		}
 	}
-	// The text is not quoted: the addresses in nats may hold passwords.
-	return value{}, fmt.Errorf("%s: want %s or the form of the file with its strings in quotes", from, map[kind]string{kindList: "a,b,…", kindMap: "key=value,…"}[s.kind])
+	// The error does not quote the text, because the URLs in nats may hold passwords.
+	return settingValue{}, fmt.Errorf("%s: want %s or the form of the file with its strings in quotes", from, map[settingKind]string{kindList: "a,b,…", kindMap: "key=value,…"}[s.kind])
 }
 
-// fromCty reads the form that the file uses. A list or a map may also be
-// written as a flag writes it.
-func (s setting) fromCty(raw cty.Value) (value, error) {
-	want := map[kind]cty.Type{kindText: cty.String, kindBool: cty.Bool, kindList: cty.List(cty.String), kindMap: cty.Map(cty.String)}[s.kind]
+// fromCty converts an HCL value to the setting's type. A list or a map may also be a string in the syntax of flags.
+func (s setting) fromCty(raw cty.Value) (settingValue, error) {
+	want := map[settingKind]cty.Type{kindText: cty.String, kindBool: cty.Bool, kindList: cty.List(cty.String), kindMap: cty.Map(cty.String)}[s.kind]
 	if raw.IsNull() {
-		return value{}, errors.New("want a value, not null")
+		return settingValue{}, errors.New("want a value, not null")
 	}
 	if raw.Type() == cty.String && s.kind != kindText {
 		v, err := s.parseValue(raw.AsString(), "value")
 		return v, err
 	}
+
 	got, err := convert.Convert(raw, want)
 	if err != nil || !got.IsWhollyKnown() {
-		return value{}, fmt.Errorf("want %s", map[kind]string{kindText: "a string", kindBool: "true or false", kindList: "a list of strings", kindMap: "a map such as { zone = \"a\" }"}[s.kind])
+		return settingValue{}, fmt.Errorf("want %s", map[settingKind]string{kindText: "a string", kindBool: "true or false", kindList: "a list of strings", kindMap: "a map such as { zone = \"a\" }"}[s.kind])
 	}
-	var v value
+
+	var v settingValue
 	switch s.kind {
 	case kindText:
 		v.text = got.AsString()
@@ -158,7 +160,7 @@ func (s setting) fromCty(raw cty.Value) (value, error) {
 		for it := got.ElementIterator(); it.Next(); {
 			_, e := it.Element()
 			if e.IsNull() {
-				return value{}, errors.New("want a list of strings, none of them null")
+				return settingValue{}, errors.New("want a list of strings, none of them null")
 			}
 			v.list = append(v.list, e.AsString())
 		}
@@ -167,7 +169,7 @@ func (s setting) fromCty(raw cty.Value) (value, error) {
 		for it := got.ElementIterator(); it.Next(); {
 			k, e := it.Element()
 			if e.IsNull() {
-				return value{}, fmt.Errorf("%s: want a string, not null", k.AsString())
+				return settingValue{}, fmt.Errorf("%s: want a string, not null", k.AsString())
 			}
 			v.pairs[k.AsString()] = e.AsString()
 		}

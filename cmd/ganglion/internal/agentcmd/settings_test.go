@@ -95,10 +95,10 @@ func TestEveryKeyParses(t *testing.T) {
 		ArtifactCache:   2 << 30, ArtifactRate: 20 << 20, HTTP: "[::1]:7980", NATSStream: true,
 	}
 	wanted.NATSStreamBounds.Age, wanted.NATSStreamBounds.Bytes = 48*time.Hour, 1<<30
-	if wanted.AllowHostBlocks, wanted.OwnKeys = true, cfg.OwnKeys; len(cfg.OwnKeys) != len(settings) || !reflect.DeepEqual(cfg, wanted) {
+	if wanted.AllowHostBlocks, wanted.OwnKeys = true, cfg.OwnKeys; len(cfg.OwnKeys) != len(knownSettings) || !reflect.DeepEqual(cfg, wanted) {
 		t.Errorf("got  %+v\nwant %+v", cfg, wanted)
 	}
-	for _, s := range settings {
+	for _, s := range knownSettings {
 		if !strings.Contains(fullConfig, "\n"+s.key+" ") {
 			t.Errorf("key %s is not in this test", s.key)
 		}
@@ -176,7 +176,7 @@ func TestWrongConfiguration(t *testing.T) {
 	}
 }
 
-func TestEveryFaultOfAFileIsTold(t *testing.T) {
+func TestAllConfigFileErrorsAreReported(t *testing.T) {
 	_, err := configOf(t, "bogus = 1\nseeds = 7\nalso_bogus = 2\n", nil)
 	if err == nil {
 		t.Fatal("no error")
@@ -194,7 +194,7 @@ func TestNamedConfigurationMustExist(t *testing.T) {
 	if err := cmd.Execute(); api.CodeOf(err) != api.CodeInvalid || !strings.Contains(err.Error(), "/nosuch/agent.hcl: no such file") {
 		t.Errorf("a named file: %v", err)
 	}
-	if _, err := fromFile("/nosuch/agent.hcl", false); err != nil {
+	if _, err := readConfigFile("/nosuch/agent.hcl", false); err != nil {
 		t.Errorf("the default file may be absent: %v", err)
 	}
 }
@@ -236,7 +236,7 @@ func TestSettingsAsPeopleTypeThem(t *testing.T) {
 	for text, refused := range map[string]bool{"artifact_rate = 20": true, "artifact_cache = 10": true, "artifact_rate = 500000": false, `artifact_rate = "20K"`: false} {
 		v, err := parseConfig("agent.hcl", []byte(text))
 		if err == nil {
-			_, err = v.config()
+			_, err = v.toAgentConfig()
 		}
 		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "write a unit") {
 			t.Errorf("%s: %v", text, err)
@@ -248,7 +248,7 @@ func FuzzSettingValue(f *testing.F) {
 	f.Add(`{ zone = "a" }`)
 	f.Add(`["a", 'b']`)
 	f.Fuzz(func(t *testing.T, text string) {
-		for _, k := range []kind{kindList, kindMap} {
+		for _, k := range []settingKind{kindList, kindMap} {
 			if _, err := (setting{kind: k}).parseValue(text, "X"); err != nil && !strings.HasPrefix(err.Error(), "X: ") {
 				t.Errorf("%q: %v", text, err)
 			}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/hostadd"
 	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 const addLong = `Makes machines hosts of the mesh, through your own ssh, as root or with sudo. It checks
@@ -24,11 +24,11 @@ commands that need root on a host.
 On a host of the mesh it only allows host blocks, remembers the destination, and renews
 a login that has ended. If it is interrupted, run it again.`
 
-// addCmd is one add command.
+// addCmd holds the flags and state of one run of ganglion add.
 type addCmd struct {
 	hostadd.Config
 	cli   *cli
-	login *credentials.Login // of the mesh; nil: none yet, or none is wanted
+	login *credentials.Login // the login for the mesh; nil if there is none yet, or none is needed
 }
 
 func addCommand(c *cli) *cobra.Command {
@@ -37,7 +37,7 @@ func addCommand(c *cli) *cobra.Command {
 		Use: "add [NAME=][USER@]HOST…", Short: "Install ganglion on machines through ssh, and make them hosts of the mesh", Long: addLong,
 		Example: `  ganglion add root@box1 root@box2 root@box3
   ganglion add box4=admin@192.0.2.4 --package ganglion_0.5.0_arm64.deb`,
-		Args: args(cobra.MinimumNArgs(1)),
+		Args: checkArgs(cobra.MinimumNArgs(1)),
 	}
 	cmd.Flags().StringArrayVar(&a.Packages, "package", nil, "a deb or rpm of ganglion; may be repeated (default: those in dist/)")
 	cmd.Flags().StringVar(&a.MeshName, "mesh", "", "add to the mesh of this login; if there is none, make both under this name")
@@ -55,16 +55,17 @@ func addCommand(c *cli) *cobra.Command {
 
 func (a *addCmd) run(ctx context.Context, hosts []string) error {
 	c := a.cli
-	a.Hosts, a.SSH, a.Joined = hosts, c.ssh(), a.logIn
-	a.Progress = func(text string) { c.progress(textfile.Escaped(text)) }
+	a.Hosts, a.SSH, a.Joined = hosts, c.ssh(), a.ensureLogin
+	a.Progress = func(text string) { c.showProgress(textfile.Escaped(text)) }
 	a.Done = func(text string) {
-		c.progress("")
+		c.showProgress("")
 		fmt.Fprintln(c.out, textfile.Escaped(text))
 	}
 	a.Warn = func(text string) {
-		c.progress("")
+		c.showProgress("")
 		printWarnings(c, textfile.Escaped(text))
 	}
+
 	err := a.chooseMesh(ctx)
 	if err == nil {
 		err = hostadd.Run(ctx, a.Config)
@@ -75,7 +76,7 @@ func (a *addCmd) run(ctx context.Context, hosts []string) error {
 	return err
 }
 
-// chooseMesh finds the mesh that commands use now, if there is one.
+// chooseMesh finds the mesh to add the hosts to, if one exists already, and stores its client and id in a.
 func (a *addCmd) chooseMesh(ctx context.Context) error {
 	c := a.cli
 	if a.MeshName != "" {
@@ -83,11 +84,12 @@ func (a *addCmd) chooseMesh(ctx context.Context) error {
 			return usagef("add: --mesh goes with neither --login nor --ssh")
 		}
 		if _, err := credentials.Open(c.getenv).Find(a.MeshName); err != nil {
-			return usage(credentials.CheckName(a.MeshName))
+			return usageError(credentials.CheckName(a.MeshName))
 		}
 		c.login = a.MeshName
 	}
-	t, err := c.target()
+
+	t, err := c.agentTarget()
 	switch named := c.agent != nil || t.Addr != ""; {
 	case err != nil:
 		return err
@@ -98,6 +100,7 @@ func (a *addCmd) chooseMesh(ctx context.Context) error {
 	case !named && !credentials.IsHost():
 		return nil
 	}
+
 	v, err := c.mesh().Version(ctx)
 	switch {
 	case err != nil:

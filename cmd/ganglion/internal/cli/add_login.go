@@ -16,8 +16,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// logIn leaves this machine with a login that works and knows the hosts.
-func (a *addCmd) logIn(ctx context.Context, admin *client.Client, hosts []credentials.SSHHost) error {
+// ensureLogin makes sure that this machine has a working login for the mesh, and that the login knows the ssh destinations
+// of the hosts. If needed, it creates an operator token through admin and logs in with it.
+func (a *addCmd) ensureLogin(ctx context.Context, admin *client.Client, hosts []credentials.SSHHost) error {
 	if a.login == nil && a.Mesh != nil { // a socket or an address is in use
 		return nil
 	}
@@ -28,12 +29,14 @@ func (a *addCmd) logIn(ctx context.Context, admin *client.Client, hosts []creden
 		}
 		name = a.login.Name
 	}
+
 	a.Progress("logging in")
-	addr, err := openMeshPort(ctx, admin, hosts)
+	addr, err := reachableMeshAddr(ctx, admin, hosts)
 	if err != nil {
 		return err
 	}
-	l := &login{addr: addr, store: credentials.Open(a.cli.getenv)}
+	l := &loginCmd{addr: addr, store: credentials.Open(a.cli.getenv)}
+
 	operator := strings.ToLower(a.cli.getenv("USER"))
 	if intent.CheckName(operator) != nil {
 		operator = ""
@@ -42,15 +45,18 @@ func (a *addCmd) logIn(ctx context.Context, admin *client.Client, hosts []creden
 	if err != nil {
 		return err
 	}
+
 	var res loginResult
-	if err = l.prepare(token.Token, name, "", credentials.Dir(a.cli.getenv)); err == nil {
-		res, err = l.trade(ctx)
+	if err = l.prepareLogin(token.Token, name, "", credentials.Dir(a.cli.getenv)); err == nil {
+		res, err = l.exchangeToken(ctx)
 	}
 	if err != nil {
-		_, _ = admin.RevokeToken(ctx, token.ID) // nobody else has it
+		_, _ = admin.RevokeToken(ctx, token.ID) // the token is of no use to anybody else
 		return err
 	}
-	if err = l.entry.LearnSSH(hosts); err == nil && name == "" && credentials.IsHost() { // whose agent has no mesh
+
+	// else commands would go to this machine's agent, which has no mesh
+	if err = l.entry.LearnSSH(hosts); err == nil && name == "" && credentials.IsHost() {
 		err = l.store.SetDefault(res.Login)
 	}
 	a.Progress("")
@@ -58,12 +64,13 @@ func (a *addCmd) logIn(ctx context.Context, admin *client.Client, hosts []creden
 	return err
 }
 
-// openMeshPort returns an address at which this machine reaches the mesh port of one of the hosts.
-func openMeshPort(ctx context.Context, admin *client.Client, hosts []credentials.SSHHost) (string, error) {
+// reachableMeshAddr returns an address at which this machine can connect to the mesh port of one of the hosts.
+func reachableMeshAddr(ctx context.Context, admin *client.Client, hosts []credentials.SSHHost) (string, error) {
 	listed, err := admin.Hosts(ctx)
 	if err != nil {
 		return "", err
 	}
+
 	var addrs []string
 	for _, h := range hosts[:min(len(hosts), 3)] {
 		addrs = append(addrs, h.Addr)
@@ -72,6 +79,7 @@ func openMeshPort(ctx context.Context, admin *client.Client, hosts []credentials
 		}
 	}
 	addrs = slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return addr == "" })
+
 	for _, addr := range addrs {
 		if conn, err := (&net.Dialer{Timeout: 3 * time.Second}).DialContext(ctx, "tcp", addr); err == nil {
 			return addr, conn.Close()

@@ -17,11 +17,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-// applyCmd is one apply command.
+// applyCmd holds the flags of one run of ganglion apply.
 type applyCmd struct {
 	cli     *cli
 	source  sourceFlags
@@ -30,8 +30,9 @@ type applyCmd struct {
 	yes     bool
 	start   bool
 	detach  bool
+	verbose bool
 	timeout time.Duration
-	format  *format
+	format  *outputFormat
 
 	requireRegistry bool
 }
@@ -61,42 +62,48 @@ upgrades an app with data, unless run.pull, pull_policy or --pull decides.
 
 A Compose project is a set, named as Compose names it, and --prune needs no --set.
 Several Compose files are merged. No apply takes an app of another set without --take.
-With --file, no override file is read by itself. --prune keeps the services of inactive
-profiles. If --copy-data is interrupted, the apps stay stopped: repeat the command.
+With --file, no override file is read by itself. --prune waits until new services are
+ready, and keeps those of inactive profiles. If --copy-data is interrupted, the apps stay stopped: repeat the command.
 
 With --live, PATH is a Go program that calls intent.Live, or a static executable. The
 mesh stores it, and the leader applies its output whenever what it reads changes.`,
-		Args: a.source.arguments,
+		Args: a.source.requirePath,
 	}
+
 	a.source.addForApply(cmd)
 	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --set or a Compose project: remove the declarations that the set no longer has")
 	cmd.Flags().BoolVar(&a.live, "live", false, "declare PATH as the live program of the set; the default of --set is the name of PATH")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "agree to remove a volume with files, and with --prune or --live an app with volumes")
 	cmd.Flags().BoolVar(&a.start, "start", false, "also start the apps that are stopped, as docker compose up does")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
+	cmd.Flags().BoolVar(&a.verbose, "verbose", false, "at a terminal, print every field of new declarations, as a script gets them")
 	cmd.Flags().BoolVar(&a.requireRegistry, "require-registry", false, "fail if a registry cannot be reached, instead of keeping the present image")
 	durationFlag(cmd, &a.timeout, "timeout", 0, "how long to wait (default: the longest update.deadline without progress, and until its outcome is known)")
 	a.format = formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return a.run(cmd.Context(), args) }
 	return cmd
 }
 
 func (a *applyCmd) run(ctx context.Context, paths []string) error {
-	path, err := a.source.path("apply", paths)
+	path, err := a.source.firstPath("apply", paths)
 	if err != nil {
 		return err
 	}
 	if a.live {
 		return a.runLive(ctx, path)
 	}
-	a.cli.pushed, a.cli.showsLayers = a.cli.outUnlessJSON(a.format), !a.format.json()
+
+	a.cli.pushLog, a.cli.showsLayers = a.cli.outUnlessJSON(a.format), !a.format.isJSON()
+	a.source.Project.Prune = a.prune
 	d, err := a.cli.mesh().LoadWith(ctx, path, a.source.LoadOptions)
 	d.Prune, d.PartVolumes, d.RequireRegistry = a.prune, a.yes, a.requireRegistry
 	if err = cmp.Or(err, checkPrune("apply", d)); err != nil {
 		return err
 	}
-	noteDropped(a.cli, d)
-	if a.cli.asks && !a.yes {
+
+	noteDroppedApps(a.cli, d)
+	if a.cli.interactive && !a.yes {
 		d.ConfirmUpgrade = a.confirmUpgrade
 	}
 	dep, err := a.cli.mesh().Prepare(ctx, d)
@@ -104,22 +111,28 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 		return err
 	}
 	defer dep.Close()
-	if err := a.cli.confirm(a.yes || !a.cli.asks || !dep.LeavesData(), "apply", "Start without that data?"); err != nil {
+	if err := a.cli.confirm(a.yes || !a.cli.interactive || !dep.LeavesData(), "apply", "Start without that data?"); err != nil {
 		return err
 	}
-	if err := dep.Push(ctx); err != nil { // first, so that no plan is refused for a signature that apply brings
+
+	if err := dep.Push(ctx); err != nil { // push first, so that no plan is refused for a signature that this apply submits
 		return err
 	}
-	if err := a.confirmData(ctx, dep); err != nil {
+	if err := a.confirmSecretChanges(ctx, dep); err != nil {
 		return err
 	}
-	change, err := a.commit(ctx, dep)
+	if err := a.confirmPruneOfData(ctx, dep); err != nil {
+		return err
+	}
+
+	change, err := a.commitInSteps(ctx, dep)
 	if err != nil {
 		return err
 	}
 	if err := a.printCommitted(ctx, dep.Intents(), change.Response); err != nil {
 		return err
 	}
+
 	if !a.detach && client.ChangesHosts(change.Response.Changes) {
 		if err := a.cli.mesh().AwaitHostBlocks(ctx, a.timeout); err != nil {
 			return fmt.Errorf("apply: %w", err)
@@ -128,22 +141,27 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 	if err := a.startStopped(ctx, change.Response.Versions); err != nil || a.detach || len(change.Response.Versions) == 0 {
 		return err
 	}
-	defer a.warnOfChosenLink(ctx, change.Response)
-	return a.settle(ctx, change, d.Intents)
+	defer a.warnOfUnencryptedLink(ctx, change.Response)
+	return a.awaitRollout(ctx, change, d.Intents)
 }
 
-// commit applies the host blocks first, unless the command must not wait.
-func (a *applyCmd) commit(ctx context.Context, dep *client.Deployment) (*client.Change[api.ApplyResponse], error) {
+// commitInSteps applies the deployment in three steps: the host blocks, the new apps of a pruned project, and then everything.
+// With --detach it does only the last step, because the others wait.
+func (a *applyCmd) commitInSteps(ctx context.Context, dep *client.Deployment) (*client.Change[api.ApplyResponse], error) {
 	if !a.detach {
 		if err := dep.ApplyHosts(ctx, a.timeout); err != nil {
 			return nil, err
+		}
+		if err := dep.StartSuccessors(ctx, a.timeout); err != nil {
+			return nil, fmt.Errorf("apply: %w", err)
 		}
 	}
 	return dep.Apply(ctx)
 }
 
-// warnOfChosenLink says so if this apply has made the mesh choose a link without encryption.
-func (a *applyCmd) warnOfChosenLink(ctx context.Context, resp api.ApplyResponse) {
+// warnOfUnencryptedLink prints a warning if this apply made the mesh choose VXLAN, which does not encrypt traffic between
+// hosts.
+func (a *applyCmd) warnOfUnencryptedLink(ctx context.Context, resp api.ApplyResponse) {
 	if !slices.Contains(resp.LinkWarnings, api.LinkNote("")) {
 		return
 	}
@@ -153,9 +171,10 @@ func (a *applyCmd) warnOfChosenLink(ctx context.Context, resp api.ApplyResponse)
 }
 
 func (a *applyCmd) printCommitted(ctx context.Context, in intent.Intents, resp api.ApplyResponse) error {
-	if a.format.json() {
+	if a.format.isJSON() {
 		return a.cli.printJSON(resp)
 	}
+
 	for _, p := range in.Warnings() {
 		printWarnings(a.cli, fmt.Sprint(p))
 	}
@@ -168,17 +187,33 @@ func (a *applyCmd) printCommitted(ctx context.Context, in intent.Intents, resp a
 	printWarnings(a.cli, resp.BackupWarnings...)
 	printWarnings(a.cli, resp.LinkWarnings...)
 	printWarnings(a.cli, resp.WorkerWarnings...)
-	printChanges(a.cli, resp.Changes, markKept(in, a.cli.mesh().CompareSources(ctx, resp.Changes))...)
-	printReady(a.cli, resp.Ready)
-	printData(a.cli.out, resp.Data)
-	printNotes(a.cli, append(publishedNotes(resp.Changes), resp.Dangling...))
-	printStaged(a.cli, resp.Staged, "is", resp.Stage)
+	printWarnings(a.cli, resp.UpdateWarnings...)
+	printWarnings(a.cli, resp.Unguarded...)
+
+	changes := resp.Changes
+	if a.cli.outIsTerminal && !a.verbose {
+		changes = printAdditions(a.cli, in, changes)
+	}
+	if len(changes) > 0 || len(resp.Changes) == 0 {
+		printChanges(a.cli, changes, markKeptFiles(in, a.cli.mesh().CompareSources(ctx, resp.Changes))...)
+	}
+	printReadyCounts(a.cli, resp.Ready)
+	printRetainedData(a.cli.out, resp.Data)
+	printNotes(a.cli, append(publishedPortNotes(resp.Changes), resp.Dangling...))
+	printStagedReflexes(a.cli, resp.Staged, "is", resp.Stage)
 	return nil
 }
 
-// confirmData asks before apps with data are pruned. Without a terminal only apps with
-// volumes need --yes: scripts written for the first release prune the others without it.
-func (a *applyCmd) confirmData(ctx context.Context, dep *client.Deployment) error {
+// confirmSecretChanges asks at a terminal before a secret of an app with data is changed. A script only gets a warning.
+func (a *applyCmd) confirmSecretChanges(ctx context.Context, dep *client.Deployment) error {
+	lines, _ := dep.SecretsOfData(ctx) // the apply itself reports a refusal
+	printWarnings(a.cli, lines...)
+	return a.cli.confirm(a.yes || !a.cli.interactive || len(lines) == 0, "apply", "Change it?")
+}
+
+// confirmPruneOfData asks before apps with data are pruned. Without a terminal only apps with volumes need --yes, because
+// scripts written for the first release prune the other apps without it.
+func (a *applyCmd) confirmPruneOfData(ctx context.Context, dep *client.Deployment) error {
 	if !a.prune || a.yes {
 		return nil
 	}
@@ -186,10 +221,10 @@ func (a *applyCmd) confirmData(ctx context.Context, dep *client.Deployment) erro
 	if err != nil || len(preview.Data) == 0 {
 		return err
 	}
-	if !a.cli.asks && !slices.ContainsFunc(preview.Data, func(d topology.AppData) bool { return d.Volume }) {
+	if !a.cli.interactive && !slices.ContainsFunc(preview.Data, func(d topology.AppData) bool { return d.Volume }) {
 		return nil
 	}
-	printData(a.cli.errs, preview.Data)
+	printRetainedData(a.cli.errs, preview.Data)
 	return a.cli.confirm(false, "apply", "Remove these apps?")
 }
 
@@ -199,45 +234,48 @@ func (a *applyCmd) confirmUpgrade(m client.MovedTag) bool {
 	return a.cli.confirm(false, "apply", "Upgrade? If not, the present image stays and the rest is applied.") == nil
 }
 
-// settle waits until every applied app is steady at its committed version.
-func (a *applyCmd) settle(ctx context.Context, change *client.Change[api.ApplyResponse], in intent.Intents) error {
+// awaitRollout waits until every applied app is steady at its committed version, and prints the outcome.
+func (a *applyCmd) awaitRollout(ctx context.Context, change *client.Change[api.ApplyResponse], in intent.Intents) error {
 	begun := time.Now()
 	result, err := change.Wait(ctx, a.timeout)
 	if err != nil {
 		return fmt.Errorf("apply: %w", err)
 	}
-	waiting := a.cli.waitingLines(ctx, result.Apps)
+
+	waiting := a.cli.unplacedLines(ctx, result.Apps)
 	out := a.cli.out
-	if a.format.json() {
+	if a.format.isJSON() {
 		out = a.cli.errs
 	}
 	for _, line := range waiting {
 		fmt.Fprintln(out, line)
 	}
-	if len(waiting) == 0 && !a.format.json() {
+	if len(waiting) == 0 && !a.format.isJSON() {
 		fmt.Fprintf(a.cli.out, "%s, after %s\n", applySummary(change.Response.Versions, in, result.Apps...), time.Since(begun).Round(10*time.Millisecond))
 	}
-	a.printVerdict(ctx, result.Apps)
+	a.printAddressesAndTroubles(ctx, result.Apps)
 	return nil
 }
 
-// printVerdict prints where the applied apps answer, and their troubles.
-func (a *applyCmd) printVerdict(ctx context.Context, apps []topology.AppStatus) {
+// printAddressesAndTroubles prints the addresses and URLs at which the applied apps answer, and their troubles.
+func (a *applyCmd) printAddressesAndTroubles(ctx context.Context, apps []topology.AppStatus) {
 	var routed []topology.AppStatus
 	var fault error
-	if !a.format.json() {
+	if !a.format.isJSON() {
 		routed, fault = a.cli.mesh().AwaitRoutes(ctx, apps)
 	}
+
 	apps = slices.Clone(apps)
-	for _, st := range routed { // it is newer
+	for _, st := range routed { // AwaitRoutes has returned newer statuses
 		apps[slices.IndexFunc(apps, func(old topology.AppStatus) bool { return old.App == st.App })] = st
 	}
-	verdict, _ := a.cli.judge(ctx, apps)
-	if !a.format.json() {
-		printPublished(a.cli, apps, verdict)
+
+	verdict, _ := a.cli.assessHealth(ctx, apps)
+	if !a.format.isJSON() {
+		printPublishedPorts(a.cli, apps, verdict)
 		printURLs(a.cli, routed, fault)
 	}
-	a.cli.printTroubles(a.cli.errs, a.cli.errTerm, verdict.OfApps(apps), health.Warning)
+	a.cli.printTroubles(a.cli.errs, a.cli.errIsTerminal, verdict.OfApps(apps), health.Warning)
 }
 
 // applySummary returns the summary line of a successful apply.
@@ -250,6 +288,7 @@ func applySummary(versions map[string]string, in intent.Intents, apps ...topolog
 			jobs++
 		}
 	}
+
 	for _, app := range in.Apps {
 		if app.Kind() == intent.KindOnce || app.Kind() == intent.KindSchedule {
 			jobs++
@@ -264,7 +303,8 @@ func applySummary(versions map[string]string, in intent.Intents, apps ...topolog
 	return fmt.Sprintf("all %d apps run and are ready", len(versions))
 }
 
-// printChanges shows a diff for people. The files of packages replace their long digests.
+// printChanges prints changes of declarations as a readable diff. For a changed package it lists the differing files, and
+// shortens the digests.
 func printChanges(c *cli, changes []intent.Change, packages ...topology.PackageChange) {
 	if len(changes) == 0 {
 		fmt.Fprintln(c.out, "nothing to change")
@@ -277,42 +317,44 @@ func printChanges(c *cli, changes []intent.Change, packages ...topology.PackageC
 		if ch.Kind == intent.ChangeSecret {
 			verb = map[string]string{intent.OpAdd: " is new", intent.OpChange: " changes"}[ch.Op]
 		}
-		fmt.Fprintf(c.out, "%s %s %s%s\n", c.colour(c.outTerm, s.colour, s.mark), ch.Kind, c.colour(c.outTerm, bold, ch.Name), verb)
+		fmt.Fprintf(c.out, "%s %s %s%s\n", c.colour(c.outIsTerminal, s.colour, s.mark), ch.Kind, c.colour(c.outIsTerminal, bold, ch.Name), verb)
+
 		width := 0
 		for _, f := range ch.Fields {
-			if _, ok := secretChange(f); !ok && !strings.HasPrefix(f.Path, "files.") {
+			if _, ok := secretChangeText(f); !ok && !strings.HasPrefix(f.Path, "files.") {
 				width = max(width, len(f.Path))
 			}
 		}
+
 		for _, f := range ch.Fields {
 			if heading, p, ok := fileChange(ch.Name, f, packages); ok {
 				printFileChange(c, heading, p)
 				continue
 			}
 			f.Path = textfile.Escaped(f.Path)
-			if line, ok := secretChange(f); ok {
+			if line, ok := secretChangeText(f); ok {
 				fmt.Fprintf(c.out, "    %-*s  %s\n", width, "secret", line)
 				continue
 			}
 			if i := slices.IndexFunc(packages, func(p topology.PackageChange) bool { return p.App == ch.Name && p.Field == "" }); i >= 0 && f.Path == "run.artifact" {
 				fmt.Fprintf(c.out, "    %-*s  %s -> %s\n", width, f.Path, artifact.Digest(fmt.Sprint(f.From)).Short(), artifact.Digest(fmt.Sprint(f.To)).Short())
-				printFiles(c, packages[i])
+				printFileDiffs(c, packages[i])
 				continue
 			}
 			if f.From == nil {
-				fmt.Fprintf(c.out, "    %-*s  %s\n", width, f.Path, valueText(f.To))
+				fmt.Fprintf(c.out, "    %-*s  %s\n", width, f.Path, fieldValueText(f.To))
 				continue
 			}
-			fmt.Fprintf(c.out, "    %-*s  %s -> %s\n", width, f.Path, valueText(f.From), valueText(f.To))
+			fmt.Fprintf(c.out, "    %-*s  %s -> %s\n", width, f.Path, fieldValueText(f.From), fieldValueText(f.To))
 		}
 	}
 }
 
-// printFiles lists the files in which two packages differ.
-func printFiles(c *cli, p topology.PackageChange) {
+// printFileDiffs lists the files in which two packages differ.
+func printFileDiffs(c *cli, p topology.PackageChange) {
 	word := map[string]string{intent.OpAdd: "added", intent.OpChange: "changed", intent.OpRemove: "removed"}
 	for _, f := range p.Files {
-		fmt.Fprintf(c.out, "      %-7s  %s%s\n", word[f.Op], textfile.AsTyped(f.Path), noteText(f.Note))
+		fmt.Fprintf(c.out, "      %-7s  %s%s\n", word[f.Op], textfile.AsTyped(f.Path), noteSuffix(f.Note))
 		printDiffLines(c, "        ", f.Lines)
 	}
 	switch {
@@ -323,8 +365,9 @@ func printFiles(c *cli, p topology.PackageChange) {
 	}
 }
 
-// printStaged lists the reflexes that come into force in stages.
-func printStaged(c *cli, rules []string, verb, calm string) {
+// printStagedReflexes lists the reflexes that are rolled out in stages: to one host, to its zone, and then to all hosts.
+// calm is the time without trouble that each stage needs, or "".
+func printStagedReflexes(c *cli, rules []string, verb, calm string) {
 	for _, rule := range rules {
 		after := ""
 		if calm != "" {
@@ -334,7 +377,7 @@ func printStaged(c *cli, rules []string, verb, calm string) {
 	}
 }
 
-func valueText(v any) string {
+func fieldValueText(v any) string {
 	if v == nil {
 		return "(none)"
 	}
@@ -344,5 +387,5 @@ func valueText(v any) string {
 	if err := enc.Encode(v); err != nil {
 		return fmt.Sprint(v)
 	}
-	return textfile.Escaped(strings.TrimSuffix(out.String(), "\n")) // JSON escapes only the controls of ASCII
+	return textfile.Escaped(strings.TrimSuffix(out.String(), "\n")) // JSON escapes only ASCII control characters
 }

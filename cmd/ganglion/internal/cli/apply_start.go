@@ -9,23 +9,25 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// startStopped starts the applied apps that a user has stopped. That takes --start or an answer,
-// because a pipeline must not start a database that somebody repairs.
+// startStopped starts the applied apps that a user has stopped. It needs --start or a confirmation, because a pipeline
+// must not start a database that somebody is repairing.
 func (a *applyCmd) startStopped(ctx context.Context, versions map[string]string) error {
 	c := a.cli
-	if !a.start && (!c.asks || a.detach) {
+	if !a.start && (!c.interactive || a.detach) {
 		return nil
 	}
 	list, err := c.mesh().Apps(ctx)
 	if err != nil && a.start {
 		return fmt.Errorf("apply: find the stopped apps: %w; repeat the command", err)
 	}
+
 	var stopped []string
 	for _, st := range list {
 		if versions[st.App] != "" && st.State == topology.AppStopped && !st.AwaitsData {
 			stopped = append(stopped, st.App)
 		}
 	}
+
 	if len(stopped) == 0 || c.confirm(a.start, "apply", "Start the stopped apps ("+strings.Join(stopped, ", ")+")?") != nil {
 		return nil //nolint:nilerr // the wait reports them
 	}
@@ -33,7 +35,7 @@ func (a *applyCmd) startStopped(ctx context.Context, versions map[string]string)
 		if _, err := c.mesh().Control(ctx, client.Start, app); err != nil {
 			return fmt.Errorf("apply: start %s: %w; repeat the command", app, err)
 		}
-		if !a.format.json() {
+		if !a.format.isJSON() {
 			fmt.Fprintf(c.out, "%s: starts\n", app)
 		}
 	}

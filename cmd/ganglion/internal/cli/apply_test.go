@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // committed is an agent's response to an apply of web.
@@ -32,7 +32,7 @@ func web(state topology.AppState, version string, copies ...topology.CopyStatus)
 	return st
 }
 
-func TestApplyFollowsToTheTruth(t *testing.T) {
+func TestApplyReportsTheRolloutOutcome(t *testing.T) {
 	starting := web(topology.AppRolling, "v2", topology.CopyStatus{ID: "web/1", Host: "h2", Version: "v2", State: topology.CopyStarting, Why: "http: refused"})
 	held := web(topology.AppHeld, "v2")
 	held.Why = "web/1 failed on h2: exit 3"

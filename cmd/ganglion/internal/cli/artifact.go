@@ -36,10 +36,11 @@ tar.gz, tar.zst, zip) is pushed as it is; a directory, jar or plain file is pack
 It exits with 0 when two voters have the package, or all hosts if there are fewer.
 
 Signatures beside it, PATH.minisig and PATH.sig, go with it.`,
-		Args: args(cobra.ExactArgs(1)),
+		Args: checkArgs(cobra.ExactArgs(1)),
 	}
 	cmd.Flags().StringArrayVar(&files, "signature", nil, "file with a signature that must be valid (repeatable)")
 	f := formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx := cmd.Context()
 		texts, err := readSignatures("push", files)
@@ -50,7 +51,8 @@ Signatures beside it, PATH.minisig and PATH.sig, go with it.`,
 		if err != nil {
 			return err
 		}
-		if f.json() {
+
+		if f.isJSON() {
 			return c.printJSON(pushed)
 		}
 		fmt.Fprintln(c.out, pushed.Digest)
@@ -60,24 +62,25 @@ Signatures beside it, PATH.minisig and PATH.sig, go with it.`,
 }
 
 func artifactListCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List the packages of the mesh, with their hosts and apps", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "list", Short: "List the packages of the mesh, with their hosts and apps", Args: checkArgs(cobra.NoArgs)}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		list, err := c.mesh().Packages(cmd.Context())
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(list)
 		}
+
 		t := newTable("DIGEST", "NAME", "SIZE", "HOSTS", "SIGNED BY", "APPS")
-		t.whole = f.wide()
+		t.noTruncate = f.isWide()
 		for _, a := range list {
 			digest, hosts := artifact.Digest(a.Digest).Short(), fmt.Sprint(len(a.Hosts))
-			if f.wide() {
+			if f.isWide() {
 				digest, hosts = a.Digest, orDash(strings.Join(a.Hosts, ","))
 			}
-			t.row(digest, orDash(a.Name), artifact.Bytes(a.Size).String(), hosts, signedBy(a), orDash(strings.Join(a.Apps, ",")))
+			t.addRow(digest, orDash(a.Name), artifact.Bytes(a.Size).String(), hosts, signersText(a), orDash(strings.Join(a.Apps, ",")))
 		}
 		c.printTable(t)
 		return nil
@@ -87,11 +90,11 @@ func artifactListCommand(c *cli) *cobra.Command {
 
 func artifactRemoveCommand(c *cli) *cobra.Command {
 	var yes bool
-	cmd := &cobra.Command{Use: "remove DIGEST", Short: "Remove a package that no app names from all hosts", Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: "remove DIGEST", Short: "Remove a package that no app names from all hosts", Args: checkArgs(cobra.ExactArgs(1))}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx := cmd.Context()
-		digest, err := wholeDigest(ctx, c, "remove", args[0])
+		digest, err := resolveDigest(ctx, c, "remove", args[0])
 		if err != nil {
 			return err
 		}
@@ -118,11 +121,12 @@ is refused until you apply its files again.
 
 These stay: versions that run or that a rollout needs, images pushed under a name, and,
 without --all, the version that ganglion rollback goes to by default.`,
-		Args: args(cobra.NoArgs),
+		Args: checkArgs(cobra.NoArgs),
 	}
 	cmd.Flags().BoolVar(&req.All, "all", false, "also remove the version that rollback goes to by default")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	f := formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := c.confirm(yes, "prune packages", "Remove unused packages and those of earlier versions from all hosts?"); err != nil {
 			return err
@@ -131,15 +135,17 @@ without --all, the version that ganglion rollback goes to by default.`,
 		if err != nil {
 			return err
 		}
+
 		var failed []error
 		for _, h := range hosts {
 			if h.Error != "" {
 				failed = append(failed, fmt.Errorf("prune packages on %s: %s", h.Host, h.Error))
-			} else if !f.json() {
+			} else if !f.isJSON() {
 				fmt.Fprintf(c.out, "%s: %s freed\n", h.Host, artifact.Bytes(h.Freed))
 			}
 		}
-		if f.json() {
+
+		if f.isJSON() {
 			failed = append(failed, c.printJSON(hosts))
 		}
 		return errors.Join(failed...)
@@ -147,8 +153,8 @@ without --all, the version that ganglion rollback goes to by default.`,
 	return cmd
 }
 
-// wholeDigest parses a digest, and expands one that artifact list has shortened.
-func wholeDigest(ctx context.Context, c *cli, verb, s string) (artifact.Digest, error) {
+// resolveDigest parses a package digest, or expands a shortened one as artifact list prints it.
+func resolveDigest(ctx context.Context, c *cli, verb, s string) (artifact.Digest, error) {
 	d, err := artifact.ParseDigest(s)
 	if err == nil {
 		return d, nil
@@ -156,10 +162,12 @@ func wholeDigest(ctx context.Context, c *cli, verb, s string) (artifact.Digest, 
 	if !strings.HasPrefix(s, "sha256:") || len(s) < len("sha256:")+8 {
 		return "", usagef("%s: %w, or the first 8 of them", verb, err)
 	}
+
 	list, err := c.mesh().Packages(ctx)
 	if err != nil {
 		return "", err
 	}
+
 	found := ""
 	for _, a := range list {
 		if strings.HasPrefix(a.Digest, s) {

@@ -72,7 +72,7 @@ func TestApplyPushesFirst(t *testing.T) {
 	}
 }
 
-func TestApplyCommitsNothingThatNobodyHas(t *testing.T) {
+func TestApplyRefusesAPackageThatNoHostHas(t *testing.T) {
 	dir, digest := site(t)
 	f := newFakeAgent(t)
 	f.mux.HandleFunc("HEAD /v1/artifacts/{digest}", func(http.ResponseWriter, *http.Request) {})

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,11 +15,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// selectSaved resolves the argument of backup now or backup restore. A project of one app stands for that app.
-func (c *cli) selectSaved(ctx context.Context, what, typed string) (selection, error) {
+// selectAppOrProject resolves the argument of backup now, backup restore or move. A project with one app also selects that
+// app.
+func (c *cli) selectAppOrProject(ctx context.Context, what, typed string) (selection, error) {
 	s, err := c.selectApps(ctx, what, typed)
 	if len(s.apps) == 1 {
 		s.app = s.apps[0]
@@ -34,11 +37,11 @@ func backUpProject(ctx context.Context, c *cli, project string, w waitFlags) err
 	if len(saved) == 0 {
 		return err
 	}
-	return cmp.Or(printSaved(c, saved, w.format), saveMeshToo(ctx, c, w.format), err)
+	return cmp.Or(printBackedUp(c, saved, w.format), backUpMeshIfAllowed(ctx, c, w.format), err)
 }
 
-func printSaved(c *cli, saved []topology.CopyData, f *format) error {
-	if f.json() {
+func printBackedUp(c *cli, saved []topology.CopyData, f *outputFormat) error {
+	if f.isJSON() {
 		return c.printJSON(saved)
 	}
 	for _, d := range saved {
@@ -47,11 +50,12 @@ func printSaved(c *cli, saved []topology.CopyData, f *format) error {
 	return nil
 }
 
-// saveMeshToo backs up the mesh if the caller may, and the leader's release has that request.
-func saveMeshToo(ctx context.Context, c *cli, f *format) error {
-	names, err := meshTargets(ctx, c)
+// backUpMeshIfAllowed backs up the mesh's own state. It does nothing if the caller lacks the right, or the leader's
+// release is too old.
+func backUpMeshIfAllowed(ctx context.Context, c *cli, f *outputFormat) error {
+	names, err := meshBackupTargets(ctx, c)
 	if err == nil {
-		_, err = saveMesh(ctx, c, names, f)
+		_, err = backUpMesh(ctx, c, names, f)
 	}
 	if isCode(err, api.CodeDenied) || isCode(err, api.CodeNotFound) {
 		return nil
@@ -59,7 +63,7 @@ func saveMeshToo(ctx context.Context, c *cli, f *format) error {
 	return err
 }
 
-func meshTargets(ctx context.Context, c *cli) (names []string, err error) {
+func meshBackupTargets(ctx context.Context, c *cli) (names []string, err error) {
 	in, err := c.mesh().Declared(ctx, client.Selection{})
 	for _, t := range in.BackupTargets {
 		if t.Mesh != nil {
@@ -69,19 +73,19 @@ func meshTargets(ctx context.Context, c *cli) (names []string, err error) {
 	return names, err
 }
 
-// saveMesh backs up the mesh to each target, and prints each success unless the output is JSON.
-func saveMesh(ctx context.Context, c *cli, targets []string, f *format) (outcomes []api.BackupChore, _ error) {
+// backUpMesh backs up the mesh's own state to each target, and prints each success unless the output is JSON.
+func backUpMesh(ctx context.Context, c *cli, targets []string, f *outputFormat) (outcomes []api.BackupChore, _ error) {
 	var failures []string
 	for _, name := range targets {
-		c.progress("backing up the mesh to " + name)
+		c.showProgress("backing up the mesh to " + name)
 		chore, err := c.mesh().BackUpMesh(ctx, name)
-		c.progress("")
+		c.showProgress("")
 		if err != nil {
 			return outcomes, err
 		}
 		if outcomes = append(outcomes, chore); chore.Why != "" {
 			failures = append(failures, "backup target "+name+": "+chore.Why)
-		} else if !f.json() {
+		} else if !f.isJSON() {
 			fmt.Fprintf(c.out, "the mesh: backed up to %s\n", name)
 		}
 	}
@@ -90,7 +94,7 @@ func saveMesh(ctx context.Context, c *cli, targets []string, f *format) (outcome
 
 func backUpMeshCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "mesh [TARGET]", Short: "Back up the declarations, secrets and packages at once", Args: args(cobra.MaximumNArgs(1)),
+		Use: "mesh [TARGET]", Short: "Back up the declarations, secrets and packages at once", Args: checkArgs(cobra.MaximumNArgs(1)),
 		Long: `Has the leader back up the mesh to each target with a mesh block, or to the named one,
 and waits for the outcome. The leader also does this by itself soon after a change.`,
 	}
@@ -98,14 +102,15 @@ and waits for the outcome. The leader also does this by itself soon after a chan
 	cmd.RunE = func(cmd *cobra.Command, names []string) (err error) {
 		if len(names) > 0 {
 			err = checkName("backup mesh", names[0])
-		} else if names, err = meshTargets(cmd.Context(), c); err == nil && len(names) == 0 {
+		} else if names, err = meshBackupTargets(cmd.Context(), c); err == nil && len(names) == 0 {
 			err = errors.New("backup mesh: no backup target takes the mesh; add mesh {} to one")
 		}
 		if err != nil {
 			return err
 		}
-		outcomes, err := saveMesh(cmd.Context(), c, names, f)
-		if f.json() && len(outcomes) > 0 {
+
+		outcomes, err := backUpMesh(cmd.Context(), c, names, f)
+		if f.isJSON() && len(outcomes) > 0 {
 			return cmp.Or(c.printJSON(outcomes), err)
 		}
 		return err
@@ -113,7 +118,8 @@ and waits for the outcome. The leader also does this by itself soon after a chan
 	return cmd
 }
 
-// restoreProject restores all copies of a project, after it has named the backups and asked.
+// restoreProject restores all copies of a project or a clustered app. It first prints the chosen backups and asks for
+// confirmation.
 func restoreProject(ctx context.Context, c *cli, req client.SetRestoreRequest, yes bool, w waitFlags) error {
 	req.Choose = func(last api.Backup, doubt api.BackupDoubt) (api.Backup, error) {
 		return chooseSeries(c, last, doubt, yes)
@@ -122,33 +128,58 @@ func restoreProject(ctx context.Context, c *cli, req client.SetRestoreRequest, y
 	if err != nil {
 		return err
 	}
+
 	printWarnings(c, plan.Warnings...)
 	if !yes {
 		for _, r := range plan.Copies {
-			fmt.Fprintf(c.errs, "%s starts on host %s from %s\n", r.Copy, r.To, recoveredData(r, time.Now()))
+			fmt.Fprintf(c.errs, "%s starts on host %s from %s\n", r.Copy, r.To, recoverySourceText(r, time.Now()))
 		}
 	}
-	if err := c.confirm(yes, "restore project "+req.Set, "Restore these copies? Their present data is set aside."); err != nil {
+
+	question := "Restore these copies? Their present data is set aside."
+	if len(plan.Stops) > 0 {
+		question += " " + strings.Join(plan.Stops, ", ") + " is down until all its copies have their data."
+	}
+	if err := c.confirm(yes, "restore "+cmp.Or(req.App, "project "+req.Set), question); err != nil {
 		return err
 	}
+
+	for _, r := range plan.Copies {
+		if app, _, _ := strings.Cut(r.Copy, "/"); r.Live {
+			if err := backUpBeforeLoad(ctx, c, app, r.Backup.ID, yes, w.timeout); err != nil {
+				return err
+			}
+		}
+	}
+
 	done, err := plan.Run(ctx, w.timeout)
 	for _, r := range done {
-		fmt.Fprintf(cmp.Or(c.outUnlessJSON(w.format), io.Discard), "%s: has its data on %s from %s\n", r.Copy, r.To, recoveredData(r, time.Now()))
+		fmt.Fprintf(cmp.Or(c.outUnlessJSON(w.format), io.Discard), "%s: has its data on %s from %s\n", r.Copy, r.To, recoverySourceText(r, time.Now()))
 	}
 	switch {
 	case err != nil && len(done) < len(plan.Copies):
-		return fmt.Errorf("%w; %d of %d copies are restored; mend the cause, and run the command again", err, len(done), len(plan.Copies))
-	case err == nil && w.format.json():
+		return fmt.Errorf("%w; %d of %d copies are restored; fix the cause, and %s", err, len(done), len(plan.Copies), repeatRestoreAdvice(plan.Copies))
+	case err == nil && w.format.isJSON():
 		return c.printJSON(done)
 	}
 	return err
 }
 
-// chooseSeries returns the last backup of the series to restore. At a terminal it asks. A script gets
-// the default, unless that may be empty.
+// repeatRestoreAdvice says how to restore the same backups again. After backUpBeforeLoad, the newest backup has the data
+// that the restore was meant to replace.
+func repeatRestoreAdvice(copies []api.RecoverResponse) string {
+	if !slices.ContainsFunc(copies, func(r api.RecoverResponse) bool { return r.Live }) {
+		return "run the command again"
+	}
+	newest := slices.MaxFunc(copies, func(a, b api.RecoverResponse) int { return a.Taken.Compare(b.Taken) })
+	return "run the command again with --at " + newest.Taken.UTC().Format(time.RFC3339)
+}
+
+// chooseSeries picks one of several backup series of a copy, and returns its last backup. At a terminal it asks the user.
+// Otherwise it takes the default series, and fails if that may hold no data.
 func chooseSeries(c *cli, last api.Backup, doubt api.BackupDoubt, yes bool) (api.Backup, error) {
 	name := textfile.Escaped(last.Copy)
-	if !c.asks || yes {
+	if !c.interactive || yes {
 		if doubt.MayBeEmpty {
 			return last, usagef("restore %s: its only backup since it began anew may be empty; say which data you want with --at, or restore the copy with --id %s (before) or --id %s (since)",
 				name, doubt.Others[len(doubt.Others)-1].ID, last.ID)
@@ -156,6 +187,7 @@ func chooseSeries(c *cli, last api.Backup, doubt api.BackupDoubt, yes bool) (api
 		printWarnings(c, doubt.Warnings()...)
 		return last, nil
 	}
+
 	choices := append([]api.Backup{last}, doubt.Others...)
 	fmt.Fprintf(c.errs, "%s has backups of different data under one name. The last of each:\n", name)
 	for i, b := range choices {
@@ -163,13 +195,19 @@ func chooseSeries(c *cli, last api.Backup, doubt api.BackupDoubt, yes bool) (api
 		if b.OnDisk > 0 {
 			line += ", " + topology.DataSize(b.OnDisk)
 		}
-		if b.Lineage == "" {
+		switch {
+		case b.Foreign:
+			line += ", by another mesh with the same name"
+		case b.Lineage == "":
 			line += ", by an earlier release"
-		} else if i == 0 && doubt.MayBeEmpty {
+		case slices.Contains(doubt.Forks, b.ID):
+			line += ", a fork with writes that 1 lacks"
+		case i == 0 && doubt.MayBeEmpty:
 			line += ", the only one since the copy began anew"
 		}
 		fmt.Fprintln(c.errs, line)
 	}
+
 	fmt.Fprintf(c.errs, "Which one (1-%d)? ", len(choices))
 	var n int
 	if _, err := fmt.Fscanln(c.in, &n); err != nil || n < 1 || n > len(choices) {

@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
@@ -48,7 +48,7 @@ func (r *buildRig) install(name, script string) {
 func (r *buildRig) mock(name string) {
 	r.install(name, fmt.Sprintf(`cd %q; case $1 in
 build) { printf '[%%s]' %s "$@"; cat; echo; } >>calls; printf 'step \033[2J1\n' >&2; [ ! -e fail ] || { echo no such stage; exit 3; };;
-save) cp image.tar "${2#--output=}";;
+save) cat image.tar;;
 esac`, r.dir, name))
 }
 

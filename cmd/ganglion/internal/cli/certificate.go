@@ -8,21 +8,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-const caLong = `Print the root certificate of the mesh's authority, as PEM. A client that imports it
+const caLong = `Print the root certificate of the mesh's CA, as PEM. A client that imports it
 accepts the routes with tls = "mesh". It vouches for no name outside of ingress.zones.
 
   ganglion ca > mesh.crt
   curl --cacert mesh.crt https://web.main.internal`
 
 func caCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "ca", Short: "Print the root certificate of the mesh's authority", Long: caLong, Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "ca", Short: "Print the root certificate of the mesh's CA", Long: caLong, Args: checkArgs(cobra.NoArgs)}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ca, err := c.mesh().CA(cmd.Context())
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(ca)
 		}
 		fmt.Fprint(c.out, ca.Root)
@@ -32,7 +32,7 @@ func caCommand(c *cli) *cobra.Command {
 }
 
 const renewLong = `Make the leader get new certificates now, with new keys. The mesh renews by itself; use
-this after you have mended the cause of a failure, or if a key may be known to others.
+this after you have fixed the cause of a failure, or if a key may be known to others.
 The present certificates serve until the new ones have come, and are not revoked.`
 
 func certificateCommand(c *cli) *cobra.Command {
@@ -40,7 +40,7 @@ func certificateCommand(c *cli) *cobra.Command {
 	var req api.RenewRequest
 	renew := &cobra.Command{Use: "renew [NAME...]", Short: "Get new certificates for routes now", Long: renewLong}
 	renew.Flags().BoolVar(&all, "all", false, "renew the certificates of all routes")
-	renew.Flags().BoolVar(&req.Keys, "keys", false, "with --all: also replace the ACME account and the mesh's authority, whose root clients must import again")
+	renew.Flags().BoolVar(&req.Keys, "keys", false, "with --all: also replace the ACME account and the mesh's CA, whose root clients must import again")
 	renew.RunE = func(cmd *cobra.Command, names []string) error {
 		if all == (len(names) > 0) || req.Keys && !all {
 			return usagef("certificate renew: give the names of routes, or --all; --keys needs --all")
@@ -58,14 +58,4 @@ func certificateCommand(c *cli) *cobra.Command {
 	}
 	cmd.AddCommand(renew)
 	return cmd
-}
-
-// printSeenCertificates names the remedy for the keys of certificates that a removed host could read.
-func printSeenCertificates(c *cli, r api.Removal) {
-	switch {
-	case r.CertificateKeys:
-		fmt.Fprintf(c.out, "host %s could read the keys of certificates and of their issuers; replace them if you do not trust its disk:\n  ganglion certificate renew --all --keys\n", r.Host)
-	case r.Certificates:
-		fmt.Fprintf(c.out, "host %s could read the keys of certificates; replace them if you do not trust its disk:\n  ganglion certificate renew --all\n", r.Host)
-	}
 }

@@ -1,5 +1,5 @@
-// Package cli has the commands of ganglion: their flags, prompts and tables. Package client makes
-// their requests and judges their outcomes.
+// Package cli implements the commands of ganglion: their flags, prompts and tables. Package client makes their requests
+// and judges their outcomes.
 package cli
 
 import (
@@ -23,8 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/front/sshroot"
 )
 
-// The exit codes. `plan` and `diff` differ: 1 is any error and 2 says that there are
-// changes.
+// The exit codes of the commands. plan and diff use them differently: 1 is any error, and 2 means that there are changes.
 const (
 	exitFailed  = 1
 	exitUsage   = 2 // bad arguments or input files
@@ -32,39 +31,38 @@ const (
 	exitChanges = 2 // plan and diff alone
 )
 
-// cli is given to every command: the streams, the environment and the terminal of one
-// invocation, and the client of its agent.
+// cli holds the state that all commands of one invocation share: the streams, the environment, the terminal and the client
+// of the agent.
 type cli struct {
-	in        io.Reader
-	out, errs io.Writer
-	env       func(string) (string, bool)
-	outTerm   bool       // out is a terminal that takes colour
-	errTerm   bool       // errs is one: progress may be shown
-	asks      bool       // a user can answer prompts
-	columns   func() int // width of the terminal; nil or 0: there is none
-	typed     []string   // the command line
-	version   string     // of this binary
+	in            io.Reader
+	out, errs     io.Writer
+	env           func(string) (string, bool)
+	outIsTerminal bool       // out is a terminal that supports colour
+	errIsTerminal bool       // errs is such a terminal, so progress can be shown
+	interactive   bool       // a user can answer prompts
+	columns       func() int // returns the terminal's width; nil or 0: there is no terminal
+	cmdLine       []string   // the arguments of the command line
+	version       string     // of this binary
 
 	client        *client.Client // nil until mesh is called
-	pushed        io.Writer      // gets a line for each pushed package and image; nil: nobody
-	progressLines int            // how many lines at the end of errs are progress
+	pushLog       io.Writer      // receives a line for each pushed package and image; nil: no such lines are printed
+	progressLines int            // how many lines at the end of errs show progress
 	showsLayers   bool           // print a line for each layer of a pushed image
 
-	stderr sync.Mutex       // guards progressLines and held
-	held   *strings.Builder // gets the notices about hosts; nil: errs does
+	stderrMu    sync.Mutex       // guards progressLines and heldNotices
+	heldNotices *strings.Builder // buffers failover notices while a full-screen view runs; nil: they go to errs
 
-	vars  map[string]string // of --var and --var-file
-	login string            // of --login
+	vars  map[string]string // the values of --var and --var-file
+	login string            // the value of --login
 
-	sshDest string        // of --ssh
+	sshDest string        // the value of --ssh
 	sshPool *sshroot.Pool // nil until ssh is called
 
-	agent    *api.Client   // of --ssh and of tests; nil: GANGLION_ADDR picks the agent
-	patience time.Duration // of tests; 0: a completion waits for completionWait
+	agent             *api.Client   // set by --ssh and by tests; nil: GANGLION_ADDR or a login picks the agent
+	completionTimeout time.Duration // overrides defaultCompletionTimeout in tests, unless it is 0
 }
 
-// exitError ends the invocation with a code of its own. A nil err prints
-// nothing.
+// exitError is an error that sets the exit code of the process. If err is nil, nothing is printed.
 type exitError struct {
 	code int
 	err  error
@@ -79,24 +77,25 @@ func (e *exitError) Error() string {
 
 func (e *exitError) Unwrap() error { return e.err }
 
-// usage marks err as a mistake in the arguments or input files.
-func usage(err error) error {
+// usageError marks err as a mistake in the arguments or input files.
+func usageError(err error) error {
 	if err == nil {
 		return nil
 	}
 	return &exitError{exitUsage, err}
 }
 
-func usagef(format string, args ...any) error { return usage(fmt.Errorf(format, args...)) }
+func usagef(format string, args ...any) error { return usageError(fmt.Errorf(format, args...)) }
 
 // Run executes a command line on the process's own streams and environment, and returns its exit
 // code.
 func Run(ctx context.Context, version string, args []string) int {
 	terminal := func(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
 	c := &cli{in: os.Stdin, out: os.Stdout, errs: os.Stderr, env: os.LookupEnv, version: version}
-	c.asks = terminal(os.Stdin) && terminal(os.Stderr)
+	c.interactive = terminal(os.Stdin) && terminal(os.Stderr)
+
 	if t, _ := c.env("TERM"); t != "dumb" {
-		c.outTerm, c.errTerm = terminal(os.Stdout), terminal(os.Stderr)
+		c.outIsTerminal, c.errIsTerminal = terminal(os.Stdout), terminal(os.Stderr)
 		c.columns = func() int {
 			for _, f := range []*os.File{os.Stdout, os.Stderr} {
 				if width, _, err := term.GetSize(int(f.Fd())); err == nil {
@@ -111,31 +110,33 @@ func Run(ctx context.Context, version string, args []string) int {
 
 // run executes one command line and returns its exit code.
 func (c *cli) run(ctx context.Context, args []string) int {
-	c.typed = args
+	c.cmdLine = args
 	root := rootCommand(c)
 	root.SetArgs(args)
 	root.SetIn(c.in)
 	root.SetOut(c.out)
 	root.SetErr(c.errs)
 	cmd, err := root.ExecuteContextC(ctx)
+
 	if c.client != nil {
 		c.client.Close()
 	}
 	if c.sshPool != nil {
 		c.sshPool.Close()
 	}
+
 	if err == nil {
 		return 0
 	}
-	if text := plainError(err); text != "" {
+	if text := userErrorText(err); text != "" {
 		fmt.Fprintln(c.errs, strings.TrimRight(text, "\n"))
 	}
 	return exitCode(cmd, err)
 }
 
-// plainError returns the text of err for users. It explains the refusal of an older agent
-// that does not know a field, and says where to look up an unknown name.
-func plainError(err error) string {
+// userErrorText returns the text of err for users. It explains the refusal of an older agent that does not know a field,
+// and says which command lists the valid names when an app or host is unknown.
+func userErrorText(err error) string {
 	text := err.Error()
 	if _, field, ok := strings.Cut(text, `read request: json: unknown field "`); ok && isCode(err, api.CodeInvalid) {
 		field, _, _ = strings.Cut(field, `"`)
@@ -144,13 +145,14 @@ func plainError(err error) string {
 	if strings.Contains(text, api.NoTokenAllows) {
 		return text + ", or from here with --ssh USER@HOST"
 	}
+
 	missing := ""
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		missing = e.Missing
-	} else if r, ok := errors.AsType[*topology.Rejected](err); ok { // of plan --from
+	} else if r, ok := errors.AsType[*topology.Rejected](err); ok { // from plan --from
 		missing = r.Missing
 	}
-	switch missing { // the leader's state machine knows no commands
+	switch missing { // the hint is added here because the leader's state machine knows no CLI commands
 	case "host":
 		return text + " (ganglion hosts)"
 	case "app":
@@ -179,7 +181,7 @@ func exitCode(cmd *cobra.Command, err error) int {
 
 func isCode(err error, code api.Code) bool { return err != nil && api.CodeOf(err) == code }
 
-// outcomeOf returns how a change has ended that did not succeed, or "" for other errors.
+// outcomeOf returns the outcome of a client.ChangeError, or "" for other errors.
 func outcomeOf(err error) client.Outcome {
 	if failed, ok := errors.AsType[*client.ChangeError](err); ok {
 		return failed.Outcome
@@ -188,28 +190,28 @@ func outcomeOf(err error) client.Outcome {
 }
 
 // confirm asks before something is destroyed. Without a terminal it requires --yes.
-func (c *cli) confirm(yes bool, what, question string) error {
+func (c *cli) confirm(yes bool, operation, question string) error {
 	if yes {
 		return nil
 	}
-	if !c.asks {
-		return usagef("%s: this cannot be undone and there is no terminal to ask on; say --yes", what)
+	if !c.interactive {
+		return usagef("%s: this cannot be undone and there is no terminal to ask on; say --yes", operation)
 	}
+
 	fmt.Fprintf(c.errs, "%s [y/N] ", question)
 	line, err := bufio.NewReader(c.in).ReadString('\n')
 	if err != nil && line == "" {
-		return fmt.Errorf("%s: no answer; nothing was done", what)
+		return fmt.Errorf("%s: no answer; nothing was done", operation)
 	}
 	switch strings.ToLower(strings.TrimSpace(line)) {
 	case "y", "yes":
 		return nil
 	}
-	return fmt.Errorf("%s: not confirmed; nothing was done", what)
+	return fmt.Errorf("%s: not confirmed; nothing was done", operation)
 }
 
-// args wraps an argument check so that it fails with a usage error that shows the usage
-// line.
-func args(check cobra.PositionalArgs) cobra.PositionalArgs {
+// checkArgs wraps a cobra argument check so that it fails with a usage error that shows the usage line.
+func checkArgs(check cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := check(cmd, args); err != nil {
 			if hint := argsHint(cmd, args); hint != "" {
@@ -222,12 +224,12 @@ func args(check cobra.PositionalArgs) cobra.PositionalArgs {
 }
 
 // checkName refuses a name that no app or host can have, before it is sent.
-func checkName(what, name string) error {
+func checkName(operation, name string) error {
 	if err := intent.CheckName(name); err != nil {
 		if hint := nameHint(name); hint != "" {
-			return usagef("%s: %.80q is not a name; %s", what, name, hint)
+			return usagef("%s: %.80q is not a name; %s", operation, name, hint)
 		}
-		return usagef("%s: %w", what, err)
+		return usagef("%s: %w", operation, err)
 	}
 	return nil
 }

@@ -129,8 +129,8 @@ func TestWrongInput(t *testing.T) {
 	}
 }
 
-// TestCodes checks how the errors of an agent map to exit codes.
-func TestCodes(t *testing.T) {
+// TestErrorsMapToExitCodes checks how the errors of an agent map to exit codes.
+func TestErrorsMapToExitCodes(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		answer any
@@ -161,7 +161,7 @@ func TestCodes(t *testing.T) {
 	}
 }
 
-func TestPlanCodes(t *testing.T) {
+func TestPlanExitCodes(t *testing.T) {
 	change := `{"changes":[{"op":"add","kind":"app","name":"web","fields":[]}],"moves":[],"unplaced":[]}`
 	move := `{"changes":[],"moves":[{"copy":"web/0","from":"h1","to":"h2","reason":"lost"}],"unplaced":[]}`
 	stuck := `{"changes":[],"moves":[],"unplaced":[{"copy":"web/0","reason":"no room"}]}`
@@ -226,9 +226,9 @@ func TestPlanJSONHasEveryList(t *testing.T) {
 `))
 }
 
-// TestDataThatGoesIsNamed: a command that removes apps names their data. On a terminal it
+// TestRemovingAppsListsTheirData: a command that removes apps names their data. On a terminal it
 // asks first; elsewhere apply goes on, as scripts expect.
-func TestDataThatGoesIsNamed(t *testing.T) {
+func TestRemovingAppsListsTheirData(t *testing.T) {
 	until := time.Date(2026, 12, 29, 0, 0, 0, 0, time.UTC)
 	data := []topology.AppData{
 		{App: "old", Host: "box2", Bytes: 120e6, Kept: "/var/lib/ganglion/removed/old", Until: until}, {App: "old", Host: "box3", Bytes: -1},
@@ -282,7 +282,7 @@ func TestDataThatGoesIsNamed(t *testing.T) {
 	}
 }
 
-func TestDestroyingAsks(t *testing.T) {
+func TestDestructiveCommandsAskForConfirmation(t *testing.T) {
 	for _, tc := range []struct {
 		answer string
 		code   int

@@ -12,10 +12,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 )
 
-// completionWait bounds each request of a completion, during which the user's shell hangs.
-const completionWait = 400 * time.Millisecond
+// defaultCompletionTimeout limits each request for shell completion, because the user's shell hangs meanwhile.
+const defaultCompletionTimeout = 400 * time.Millisecond
 
-// nameKinds is a set of the kinds of name that an argument takes.
+// nameKinds is a bit set of the kinds of names (apps, copies, hosts, projects) that the shell completes for an argument.
 type nameKinds int
 
 const (
@@ -28,7 +28,7 @@ const (
 // completedArgs lists the kinds of name that each command takes, by position.
 var completedArgs = map[string][]nameKinds{
 	"status": {appNames | projectNames}, "delete": {appNames | projectNames}, "endpoints": {appNames}, "services": {appNames}, "scale": {appNames},
-	"history": {appNames}, "show": {appNames | projectNames}, "diff": {appNames}, "rollback": {appNames},
+	"history": {appNames}, "show": {appNames | projectNames}, "diff": {appNames}, "rollback": {appNames}, "dismiss": {appNames | projectNames},
 	"logs": {appNames | copyNames | projectNames}, "exec": {appNames | copyNames}, "run": {appNames},
 	"stop": {appNames | copyNames | projectNames}, "start": {appNames | copyNames | projectNames}, "restart": {appNames | copyNames | projectNames},
 	"move":  {appNames | copyNames, hostNames},
@@ -36,7 +36,7 @@ var completedArgs = map[string][]nameKinds{
 	"drain": {hostNames}, "undrain": {hostNames}, "remove": {hostNames},
 }
 
-// completedFlags is like completedArgs, for flags.
+// completedFlags lists the kinds of names that the shell completes for the flags of each command.
 var completedFlags = map[string]map[string]nameKinds{
 	"plan":   {"drain": hostNames, "lose": hostNames},
 	"freeze": {"app": appNames},
@@ -66,13 +66,13 @@ func addCompletions(c *cli, root *cobra.Command) {
 	}
 }
 
-// completeNames returns the names that begin with typed. Without an agent it returns none, and
+// completeNames returns the names that begin with typed, for shell completion. Without an agent it returns none, and
 // without a leader only the apps of this host. Copies and PROJECT/SERVICE are offered once the slash is typed.
 func completeNames(ctx context.Context, c *cli, kinds nameKinds, typed string) []string {
 	var found []string
 	if kinds&appNames != 0 {
 		localApps := func(ctx context.Context) ([]client.AppStatus, error) { return c.mesh().Local().Apps(ctx, "") }
-		apps := firstAnswer(ctx, c, c.mesh().Apps, localApps)
+		apps := firstSuccessfulRead(ctx, c, c.mesh().Apps, localApps)
 		services := map[string]int{}
 		for _, a := range apps {
 			services[a.ServiceName]++
@@ -95,23 +95,26 @@ func completeNames(ctx context.Context, c *cli, kinds nameKinds, typed string) [
 			}
 		}
 	}
-	// Gossip forgets a host that has been off for long, and such a host is the one to remove.
+
+	// Ask the leader first: gossip forgets a host that has been off for long, and that is the host that a user wants to
+	// remove.
 	if kinds&hostNames != 0 {
-		for _, h := range firstAnswer(ctx, c, c.mesh().Hosts, c.mesh().Local().Hosts) {
+		for _, h := range firstSuccessfulRead(ctx, c, c.mesh().Hosts, c.mesh().Local().Hosts) {
 			found = append(found, h.Name)
 		}
 	}
+
 	slices.Sort(found)
 	return slices.DeleteFunc(slices.Compact(found), func(name string) bool {
 		// Shells evaluate completions, so only names may reach them.
-		return !strings.HasPrefix(name, typed) || !resolvable().MatchString(name)
+		return !strings.HasPrefix(name, typed) || !resolvableNamePattern().MatchString(name)
 	})
 }
 
-// firstAnswer returns the list of the first read that succeeds in time.
-func firstAnswer[T any](ctx context.Context, c *cli, reads ...func(context.Context) ([]T, error)) []T {
+// firstSuccessfulRead tries the reads in order, each with the completion timeout, and returns the first list that it gets.
+func firstSuccessfulRead[T any](ctx context.Context, c *cli, reads ...func(context.Context) ([]T, error)) []T {
 	for _, read := range reads {
-		ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.patience, completionWait))
+		ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.completionTimeout, defaultCompletionTimeout))
 		list, err := read(ctx)
 		cancel()
 		if err == nil {

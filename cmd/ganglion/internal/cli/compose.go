@@ -21,7 +21,7 @@ Compose cannot say, such as reflexes.
 Variables come from the environment, .env and env_file. Values from there that look
 like passwords become secrets that you have to set, unless you give --secrets.`
 
-// composeVerbs are the commands of docker compose that people type here.
+// composeVerbs are the subcommands of docker compose that users may type after ganglion compose by habit.
 var composeVerbs = []string{"up", "down", "ps", "logs", "build", "pull", "run", "exec", "start", "stop", "restart", "config", "convert"}
 
 func composeCommand(c *cli) *cobra.Command {
@@ -31,17 +31,20 @@ func composeCommand(c *cli) *cobra.Command {
 		Use: "compose [FILE…]", Short: "Print a Compose file as HCL, and list what is left out", Long: composeLong,
 		Example: "  ganglion compose compose.yaml > apps.hcl",
 	}
+
 	cmd.Args = func(cmd *cobra.Command, words []string) error {
 		if len(words) > 0 && slices.Contains(composeVerbs, words[0]) && load.ComposeFileIn(words[0]) == "" {
-			return usagef("ganglion compose has no command %q: %s", words[0], composeSteps)
+			return usagef("ganglion compose has no command %q: %s", words[0], composeHint)
 		}
 		return nil
 	}
+
 	source.addTo(cmd)
 	cmd.Flags().BoolVar(&secrets, "secrets", false, "also print values of the environment and of env files that look like secrets")
 	cmd.Flags().BoolVar(&source.earlier, "earlier", false, "print the apps as earlier releases did: named after the services, on the host's network")
+
 	cmd.RunE = func(_ *cobra.Command, words []string) error {
-		path, err := source.path("compose", words)
+		path, err := source.firstPath("compose", words)
 		if err != nil {
 			return err
 		}
@@ -52,4 +55,4 @@ func composeCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-const composeSteps = "ganglion apply FILE runs a Compose file, and ganglion compose FILE > apps.hcl converts it"
+const composeHint = "ganglion apply FILE runs a Compose file, and ganglion compose FILE > apps.hcl converts it"

@@ -31,7 +31,7 @@ func readSource(t *testing.T, path, stdin string) result {
 	if err != nil {
 		t.Errorf("read %s: %v", path, err)
 	}
-	return result{out: countOf(d.Intents), errs: errs.String()}
+	return result{out: declarationCounts(d.Intents), errs: errs.String()}
 }
 
 func TestCompose(t *testing.T) {

@@ -10,71 +10,70 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
 )
 
-// mesh returns the client of the agent that target returns. It connects at the first call
-// that needs an agent.
+// mesh returns the client through which this command talks to the mesh. The client connects at its first request.
 func (c *cli) mesh() *client.Client {
 	if c.client == nil {
-		c.client = client.New(client.Config{Agent: c.agent, Root: c.asRoot(), Login: c.login, LookupEnv: c.env, Stdin: c.in, Vars: c.vars, Notify: c.printNotice, NotifyHost: c.printHostNotice})
+		c.client = client.New(client.Config{Agent: c.agent, Root: c.rootTransport(), Login: c.login, LookupEnv: c.env, Stdin: c.in, Vars: c.vars, Notify: c.printNotice, NotifyHost: c.printHostNotice})
 	}
 	return c.client
 }
 
-// target returns the agent of this command. Its Files are the certificate, the key and the
-// authority in use; they are empty at a socket.
-func (c *cli) target() (credentials.Target, error) {
+// agentTarget returns the address or login of the agent that this command calls. Its Files are the certificate, the key
+// and the CA in use; they are empty for a unix socket.
+func (c *cli) agentTarget() (credentials.Target, error) {
 	if c.sshDest != "" {
 		return credentials.Target{}, nil
 	}
 	t, err := credentials.Choose(c.getenv, "", c.login, credentials.IsHost())
-	return t, usage(err)
+	return t, usageError(err)
 }
 
-// printNotice prints what a call of the client reports.
+// printNotice prints a progress line, warning or note that the client library has emitted.
 func (c *cli) printNotice(n client.Notice) {
 	if n.Kind == client.NoticeProgress {
-		c.progress(n.Text)
+		c.showProgress(n.Text)
 		return
 	}
-	c.progress("")
+	c.showProgress("")
 	switch {
 	case n.Kind == client.NoticeWarning:
 		printWarnings(c, n.Text)
 	case n.Kind == client.NoticeLayer && !c.showsLayers:
 	case n.Kind != client.NoticePushed:
 		fmt.Fprintln(c.errs, n.Text)
-	case c.pushed != nil:
-		fmt.Fprintln(c.pushed, n.Text)
+	case c.pushLog != nil:
+		fmt.Fprintln(c.pushLog, n.Text)
 	}
 }
 
-// printHostNotice prints that a command goes on at another host. Any goroutine may call it.
+// printHostNotice prints a message about the connection, such as a failover to another host. Any goroutine may call it.
 func (c *cli) printHostNotice(text string) {
-	c.progress("")
-	c.stderr.Lock()
-	defer c.stderr.Unlock()
-	if c.held != nil {
-		fmt.Fprintln(c.held, time.Now().Format(time.DateTime), text)
+	c.showProgress("")
+	c.stderrMu.Lock()
+	defer c.stderrMu.Unlock()
+	if c.heldNotices != nil {
+		fmt.Fprintln(c.heldNotices, time.Now().Format(time.DateTime), text)
 	} else {
-		fmt.Fprintln(c.errs, c.colour(c.errTerm, yellow, text))
+		fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, yellow, text))
 	}
 }
 
-// holdHostNotices keeps notices off a full screen, until the returned function prints them.
+// holdHostNotices buffers connection notices while a full-screen view runs. The returned function prints them.
 func (c *cli) holdHostNotices() (release func()) {
-	c.stderr.Lock()
-	defer c.stderr.Unlock()
-	c.held = &strings.Builder{}
+	c.stderrMu.Lock()
+	defer c.stderrMu.Unlock()
+	c.heldNotices = &strings.Builder{}
 	return func() {
-		c.stderr.Lock()
-		defer c.stderr.Unlock()
-		fmt.Fprint(c.errs, c.held)
-		c.held = nil
+		c.stderrMu.Lock()
+		defer c.stderrMu.Unlock()
+		fmt.Fprint(c.errs, c.heldNotices)
+		c.heldNotices = nil
 	}
 }
 
-// outUnlessJSON returns the standard output, or nil if it is to hold only JSON.
-func (c *cli) outUnlessJSON(f *format) io.Writer {
-	if f.json() {
+// outUnlessJSON returns standard output, or nil if the format is JSON, so that no other text is mixed into it.
+func (c *cli) outUnlessJSON(f *outputFormat) io.Writer {
+	if f.isJSON() {
 		return nil
 	}
 	return c.out

@@ -16,24 +16,24 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// target is APP or APP/COPY, as typed.
+// target is a parsed argument of the form APP or APP/COPY.
 type target struct {
 	app  string
-	copy string // its number, empty: all copies
+	copy string // the number of the copy; empty: all copies
 }
 
-func parseTarget(what, s string) (target, error) {
+func parseAppOrCopy(operation, s string) (target, error) {
 	app, n, one := strings.Cut(s, "/")
 	t := target{app: app, copy: n}
-	if err := checkName(what, app); err != nil {
+	if err := checkName(operation, app); err != nil {
 		return t, err
 	}
 	if one {
 		if v, err := strconv.ParseUint(n, 10, 31); err != nil || strconv.FormatUint(v, 10) != n {
-			return t, usagef("%s: copy %q: want a number, as in %s/0", what, n, app)
+			return t, usagef("%s: copy %q: want a number, as in %s/0", operation, n, app)
 		}
 	}
 	return t, nil
@@ -46,7 +46,7 @@ func (t target) String() string {
 	return t.app + "/" + t.copy
 }
 
-// controlCmd is one stop, start or restart command.
+// controlCmd holds the flags of one run of ganglion stop, start or restart.
 type controlCmd struct {
 	cli     *cli
 	verb    string
@@ -60,7 +60,7 @@ func controlCommand(c *cli, verb string) *cobra.Command {
 	short := map[string]string{
 		"stop": "Stop an app, a copy or a project; it stays declared", "start": "Start a stopped app, copy or project", "restart": "Restart an app by its update rule, a copy or a project",
 	}[verb]
-	cmd := &cobra.Command{Use: verb + " APP[/COPY] | PROJECT", Short: short, Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: verb + " APP[/COPY] | PROJECT", Short: short, Args: checkArgs(cobra.ExactArgs(1))}
 	cmd.Long = short + `.
 
 In a project, stop takes each app before those that it needs. restart goes the other
@@ -69,16 +69,18 @@ with 1 if the run fails.
 
 With --local, start and restart fail if no copy starts, and a stop holds until the
 mesh decides something new about the copy.`
+
 	cmd.Flags().BoolVar(&a.local, "local", false, "only the copies on this host, through its own agent, with no leader")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
 	durationFlag(cmd, &a.timeout, "timeout", 2*time.Minute, "how long to wait; by default, the time that a copy takes to stop or a restarted job runs does not count")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		s, err := c.selectHere(cmd.Context(), verb, args[0], a.local)
+		s, err := c.selectAppsMaybeLocal(cmd.Context(), verb, args[0], a.local)
 		if err != nil {
 			return err
 		}
 		if !cmd.Flags().Changed("timeout") {
-			a.timeout = 0 // the same time, with its pauses
+			a.timeout = 0 // 0 selects the client's default, which is as long but pauses while a copy stops
 		}
 		if s.project == "" {
 			return a.run(cmd.Context(), s.target)
@@ -94,25 +96,26 @@ func (a *controlCmd) run(ctx context.Context, t target) error {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(a.cli.out, "%s: %s on host %s\n", t, a.done(), host)
+		fmt.Fprintf(a.cli.out, "%s: %s on host %s\n", t, a.pastTense(), host)
 		return nil
 	}
+
 	change, err := a.cli.mesh().Control(ctx, client.Verb(a.verb), t.String())
 	if err != nil {
 		return err
 	}
-	return a.await(ctx, t, change)
+	return a.awaitAndPrint(ctx, t, change)
 }
 
-// await waits for a committed change, and prints its outcome.
-func (a *controlCmd) await(ctx context.Context, t target, change *client.Change[api.ApplyResponse]) error {
-	line := a.done()
+// awaitAndPrint waits for a committed change, and prints its outcome.
+func (a *controlCmd) awaitAndPrint(ctx context.Context, t target, change *client.Change[api.ApplyResponse]) error {
+	line := a.pastTense()
 	if !a.detach {
 		result, err := change.Wait(ctx, a.timeout)
 		if err != nil {
 			return fmt.Errorf("%s %s: %w", a.verb, t, err)
 		}
-		a.printUnreachable(ctx, t, result.Apps[0])
+		a.printAffectedCopies(ctx, t, result.Apps[0])
 		switch {
 		case result.Run != nil:
 			line += "; its run is done: " + orDash(textfile.OneLine(result.Run.Why))
@@ -124,15 +127,16 @@ func (a *controlCmd) await(ctx context.Context, t target, change *client.Change[
 	return nil
 }
 
-// printUnreachable prints the copies that could not be reached because their hosts are missing.
-func (a *controlCmd) printUnreachable(ctx context.Context, t target, st topology.AppStatus) {
+// printAffectedCopies prints the copies that a stop, start or restart could not fully act on: unplaced copies, copies on
+// lost hosts, and stopped copies whose mirror is behind.
+func (a *controlCmd) printAffectedCopies(ctx context.Context, t target, st topology.AppStatus) {
 	if a.verb != "stop" {
-		for _, line := range a.cli.waitingLines(ctx, []topology.AppStatus{st}) {
+		for _, line := range a.cli.unplacedLines(ctx, []topology.AppStatus{st}) {
 			fmt.Fprintln(a.cli.errs, line)
 		}
 		return
 	}
-	printBehind(a.cli, st, func(d topology.CopyData) bool { return t.copy == "" || d.Copy == t.String() })
+	warnOfLaggingMirrors(a.cli, st, func(d topology.CopyData) bool { return t.copy == "" || d.Copy == t.String() })
 	for _, cp := range st.Copies {
 		if cp.State == topology.CopyLost && (t.copy == "" || cp.ID == t.String()) {
 			fmt.Fprintf(a.cli.errs, "%s is on %s, which is off: it stays stopped when the host is back\n", cp.ID, cp.Host)
@@ -140,31 +144,33 @@ func (a *controlCmd) printUnreachable(ctx context.Context, t target, st topology
 	}
 }
 
-func (a *controlCmd) done() string {
+func (a *controlCmd) pastTense() string {
 	return map[string]string{"stop": "stopped", "start": "started", "restart": "restarted"}[a.verb]
 }
 
 func deleteCommand(c *cli) *cobra.Command {
 	var yes, detach, onlyApp bool
 	var timeout time.Duration
-	cmd := &cobra.Command{Use: "delete APP | PROJECT | reflex/NAME | sense/NAME | backup_target/NAME | notify/NAME | host/NAME | ingress/default", Short: "Remove an app, a project or another declaration", Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: "delete APP | PROJECT | reflex/NAME | sense/NAME | backup_target/NAME | notify/NAME | host/NAME | ingress/default", Short: "Remove an app, a project or another declaration", Args: checkArgs(cobra.ExactArgs(1))}
+
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&onlyApp, "app", false, "the name is that of an app, and of no project or service")
 	cmd.Flags().BoolVar(&detach, "detach", false, "return when the change is committed")
 	durationFlag(cmd, &timeout, "timeout", 5*time.Minute, "how long to wait until the copies are gone")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		app := args[0]
 		if name, ok := strings.CutPrefix(app, "reflex/"); ok {
-			return deleteRule(cmd.Context(), c, "reflex", c.mesh().DeleteReflex, name, yes)
+			return deleteDeclaration(cmd.Context(), c, "reflex", c.mesh().DeleteReflex, name, yes)
 		}
 		if name, ok := strings.CutPrefix(app, "sense/"); ok {
-			return deleteRule(cmd.Context(), c, "sense", c.mesh().DeleteSense, name, yes)
+			return deleteDeclaration(cmd.Context(), c, "sense", c.mesh().DeleteSense, name, yes)
 		}
 		if name, ok := strings.CutPrefix(app, "backup_target/"); ok {
-			return deleteRule(cmd.Context(), c, "backup_target", c.mesh().DeleteBackupTarget, name, yes)
+			return deleteDeclaration(cmd.Context(), c, "backup_target", c.mesh().DeleteBackupTarget, name, yes)
 		}
 		if name, ok := strings.CutPrefix(app, "notify/"); ok {
-			return deleteRule(cmd.Context(), c, "notify", c.mesh().DeleteNotify, name, yes)
+			return deleteDeclaration(cmd.Context(), c, "notify", c.mesh().DeleteNotify, name, yes)
 		}
 		if name, ok := strings.CutPrefix(app, "host/"); ok {
 			return deleteHostBlock(cmd.Context(), c, name, yes, detach, timeout)
@@ -172,15 +178,17 @@ func deleteCommand(c *cli) *cobra.Command {
 		if name, ok := strings.CutPrefix(app, "ingress/"); ok {
 			return deleteIngress(cmd.Context(), c, name, yes)
 		}
-		s, err := findDeleted(cmd.Context(), c, app, onlyApp)
+
+		s, err := resolveDeleteArg(cmd.Context(), c, app, onlyApp)
 		if err != nil {
 			return err
 		}
 		if app = s.app; s.project != "" {
 			return deleteProject(cmd.Context(), c, s.project, yes, detach, timeout)
 		}
+
 		if !yes {
-			printData(c.errs, findData(cmd.Context(), c, func(d topology.AppData) bool { return d.App == app }))
+			printRetainedData(c.errs, findData(cmd.Context(), c, func(d topology.AppData) bool { return d.App == app }))
 		}
 		if err := c.confirm(yes, "delete "+app, fmt.Sprintf("Stop all copies of %s and remove it and its state?", app)); err != nil {
 			return err
@@ -190,18 +198,18 @@ func deleteCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// findDeleted resolves the argument of delete. It refuses a name that is a project and an app
-// outside of it, because either guess would remove something that the user did not mean.
-func findDeleted(ctx context.Context, c *cli, typed string, onlyApp bool) (selection, error) {
+// resolveDeleteArg resolves the argument of delete. It refuses a name that is both a project and an app outside of that
+// project, because a wrong guess would remove something that the user did not mean.
+func resolveDeleteArg(ctx context.Context, c *cli, typed string, onlyApp bool) (selection, error) {
 	if onlyApp {
 		return selection{target: target{app: typed}}, checkName("delete", typed)
 	}
-	s, err := c.resolve(ctx, "delete", typed, true)
-	if s.namesake && s.set != typed {
+	s, err := c.resolveName(ctx, "delete", typed, true)
+	if s.alsoProject && s.set != typed {
 		return s, usagef("delete: %s is a project, and also an app outside of it; name one: ganglion delete %[1]s/, or ganglion delete --app %[1]s", typed)
 	}
-	s.noteNamesake(c)
-	return s, s.checkWhole("delete", typed, err)
+	s.noteIfAlsoProject(c)
+	return s, s.rejectCopy("delete", typed, err)
 }
 
 func deleteApp(ctx context.Context, c *cli, app string, detach bool, timeout time.Duration) error {
@@ -212,21 +220,22 @@ func deleteApp(ctx context.Context, c *cli, app string, detach bool, timeout tim
 	return awaitDeleted(ctx, c, app, change, []string{app}, detach, timeout)
 }
 
-// awaitDeleted waits until the copies of what are gone, and prints the removed intents.
-func awaitDeleted(ctx context.Context, c *cli, what string, change *client.Change[api.ApplyResponse], removed []string, detach bool, timeout time.Duration) error {
+// awaitDeleted waits until the copies of a deleted app or project are gone, and prints the removed declarations.
+func awaitDeleted(ctx context.Context, c *cli, label string, change *client.Change[api.ApplyResponse], removed []string, detach bool, timeout time.Duration) error {
 	if !detach {
 		result, err := change.Wait(ctx, timeout)
 		if err != nil {
-			return fmt.Errorf("delete %s: %w", what, err)
+			return fmt.Errorf("delete %s: %w", label, err)
 		}
 		for _, cp := range result.Lost {
 			fmt.Fprintf(c.errs, "%s was on %s, which is lost: it ends there if the host comes back\n", cp.ID, cp.Host)
 		}
 	}
+
 	for _, name := range removed {
 		fmt.Fprintf(c.out, "%s: deleted\n", name)
 	}
-	printData(c.out, change.Response.Data)
+	printRetainedData(c.out, change.Response.Data)
 	printNotes(c, change.Response.Dangling)
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 func cpCommand(c *cli) *cobra.Command {
@@ -24,7 +24,7 @@ content. A file gets its name only when it is complete and on disk. In a volume 
 to the owner of its directory, unless you say --archive. Only those who may use exec may
 use cp.`,
 		Example: "  ganglion cp db:data/dump.sql .\n  ganglion cp ./seed db/0:data/\n  ganglion cp ./backup/. db:/var/lib/redis",
-		Args:    args(cobra.ExactArgs(2)),
+		Args:    checkArgs(cobra.ExactArgs(2)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return copyFiles(cmd.Context(), c, args[0], args[1], o)
 		},
@@ -33,18 +33,18 @@ use cp.`,
 	return cmd
 }
 
-// inCopy splits an argument of the form APP[/COPY]:PATH. A local path with a colon begins with a
-// slash or a dot.
-func inCopy(arg string) (target, path string, ok bool) {
+// splitCopyPath splits an argument of the form APP[/COPY]:PATH. ok is false for a local path; one that contains a colon
+// must begin with a slash or a dot.
+func splitCopyPath(arg string) (target, path string, ok bool) {
 	target, path, ok = strings.Cut(arg, ":")
 	return target, path, ok && !strings.HasPrefix(arg, "/") && !strings.HasPrefix(arg, ".")
 }
 
 func copyFiles(ctx context.Context, c *cli, source, dest string, o client.CopyOptions) error {
 	what := "cp " + textfile.AsTyped(source) + " " + textfile.AsTyped(dest)
-	name, path, out := inCopy(source)
+	name, path, out := splitCopyPath(source)
 	local := dest
-	switch to, at, into := inCopy(dest); {
+	switch to, at, into := splitCopyPath(dest); {
 	case out && into:
 		return usagef("%s: both paths are in copies; copy to this machine first, and write ./ before a local name with a colon", what)
 	case !out && !into:
@@ -55,6 +55,7 @@ func copyFiles(ctx context.Context, c *cli, source, dest string, o client.CopyOp
 	if local == "" || local == "-" {
 		return usagef("%s: name a local file or directory; ganglion exec -i passes streams", what)
 	}
+
 	t, err := c.findTarget(ctx, what, name)
 	if err != nil {
 		return err
@@ -64,6 +65,7 @@ func copyFiles(ctx context.Context, c *cli, source, dest string, o client.CopyOp
 	} else {
 		err = c.mesh().CopyToWith(ctx, local, t.String(), path, o)
 	}
+
 	switch {
 	case err == nil:
 		return nil

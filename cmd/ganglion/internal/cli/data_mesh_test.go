@@ -44,7 +44,7 @@ func fillVolumes(t *testing.T, m *virtual.Mesh) (snapshot string) {
 	snapshot = filepath.Join(t.TempDir(), "mesh.snap")
 	m.Await(time.Minute, "checkpoints with files", func(context.Context) error {
 		expect(t, m, 0, "", "", "snapshot save "+snapshot)
-		b, err := readBackup(&cli{}, snapshot)
+		b, err := readSnapshot(&cli{}, snapshot)
 		if err != nil {
 			return err
 		}
@@ -78,7 +78,7 @@ func awaitOutput(t *testing.T, m *virtual.Mesh, text, line string) {
 	})
 }
 
-func TestGoingBackNamesPartedFiles(t *testing.T) {
+func TestRollbackNamesVolumeFilesLeftBehind(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 2, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		status := func() topology.AppStatus {

@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// shownGaps is how many missing parts of an archive the command prints.
-const shownGaps = 10
+// maxShownGaps is how many missing parts of a debug archive the command lists.
+const maxShownGaps = 10
 
 func debugCommand(c *cli) *cobra.Command {
 	var file string
@@ -30,10 +30,12 @@ The archive has names and addresses. It has no secrets, keys or tokens, no value
 of env, no commands or URLs, and no output of programs.`,
 		Args: cobra.ArbitraryArgs,
 	}
+
 	cmd.Flags().StringVar(&file, "file", "", "where to write it (default ganglion-debug-TIME.tar.gz)")
 	durationFlag(cmd, &opts.CPU, "cpu", 2*time.Second, "length of each host's CPU profile; 0: none")
 	durationFlag(cmd, &opts.Timeout, "timeout", 3*time.Minute, "leave out the hosts that have not answered by then")
 	f := formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, hosts []string) error {
 		if file == "" {
 			file = "ganglion-debug-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
@@ -41,17 +43,19 @@ of env, no commands or URLs, and no output of programs.`,
 		if err := checkDebugArgs(file, hosts); err != nil {
 			return err
 		}
+
 		opts.Hosts = hosts
 		var archive bytes.Buffer
 		index, err := c.mesh().Debug(cmd.Context(), &archive, opts)
-		c.progress("")
+		c.showProgress("")
 		if err != nil {
 			return err
 		}
+
 		if err := durable.ReplacePrivate(file, archive.Bytes()); err != nil {
 			return fmt.Errorf("debug: write %s: %w", file, err)
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(debugResult{file, index})
 		}
 		printDebugResult(c, debugResult{file, index})
@@ -65,7 +69,7 @@ type debugResult struct {
 	client.DebugIndex
 }
 
-// checkDebugArgs finds mistakes before the hosts are asked.
+// checkDebugArgs validates the arguments of debug, so that a mistake is found before the hosts are asked.
 func checkDebugArgs(file string, hosts []string) error {
 	for _, host := range hosts {
 		if strings.ContainsAny(host, "./") {
@@ -83,7 +87,7 @@ func checkDebugArgs(file string, hosts []string) error {
 
 func printDebugResult(c *cli, r debugResult) {
 	for i, gap := range r.Missing {
-		if i == shownGaps {
+		if i == maxShownGaps {
 			printWarnings(c, fmt.Sprintf("%d more parts are missing; index.json in the archive lists them", len(r.Missing)-i))
 			break
 		}

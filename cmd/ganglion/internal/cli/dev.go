@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/dashboard/webui"
 )
 
-// maxDevHosts bounds a mesh to play with.
+// maxDevHosts is the most hosts that ganglion dev starts.
 const maxDevHosts = 20
 
 func devCommand(c *cli) *cobra.Command {
@@ -26,10 +26,12 @@ func devCommand(c *cli) *cobra.Command {
 		Long: `Starts a mesh of N hosts on loopback, each its own process, prints the address
 of its page and how to talk to it, and runs until it is interrupted. Then it ends
 every copy and agent and removes every file.`,
-		Args: args(cobra.NoArgs),
+		Args: checkArgs(cobra.NoArgs),
 	}
+
 	cmd.Flags().IntVar(&hosts, "hosts", 3, "number of hosts, 1 to 20")
 	cmd.Flags().BoolVar(&stream, "stream", false, "keep events in a JetStream stream")
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if hosts < 1 || hosts > maxDevHosts {
 			return usagef("dev: --hosts %d: want 1 to %d", hosts, maxDevHosts)
@@ -51,6 +53,7 @@ func runDev(ctx context.Context, c *cli, n int, stream bool) (err error) {
 			fmt.Fprintln(c.out, "\nEnded; nothing is left.")
 		}
 	}()
+
 	starting, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	if err := m.Start(starting); err != nil {
@@ -60,13 +63,15 @@ func runDev(ctx context.Context, c *cli, n int, stream bool) (err error) {
 		m.PrintLogTail(c.errs, err)
 		return fmt.Errorf("dev: %w", err)
 	}
+
 	hosts := m.Hosts()
 	t := newTable("HOST", "MESH PORT", "NATS", "SOCKET")
 	for _, h := range hosts {
-		t.row(h.Name, hostPort("127.0.0.1", h.MeshPort), hostPort("127.0.0.1", h.NATS), h.Socket)
+		t.addRow(h.Name, hostPort("127.0.0.1", h.MeshPort), hostPort("127.0.0.1", h.NATS), h.Socket)
 	}
 	c.printTable(t)
-	page, err := c.newPage(webui.Config{Client: hosts[0].Client, Write: true})
+
+	page, err := c.newDashboard(webui.Config{Client: hosts[0].Client, Write: true})
 	if err != nil {
 		return fmt.Errorf("dev: %w", err)
 	}

@@ -13,8 +13,8 @@ import (
 type longDuration time.Duration
 
 // durationFlag gives a command a longDuration flag.
-func durationFlag(cmd *cobra.Command, into *time.Duration, name string, usual time.Duration, help string) {
-	*into = usual
+func durationFlag(cmd *cobra.Command, into *time.Duration, name string, defaultValue time.Duration, help string) {
+	*into = defaultValue
 	cmd.Flags().Var((*longDuration)(into), name, help)
 }
 

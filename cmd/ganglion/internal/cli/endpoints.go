@@ -8,18 +8,19 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 func endpointsCommand(c *cli) *cobra.Command {
 	var follow bool
 	cmd := &cobra.Command{
-		Use: "endpoints APP [-f]", Short: "List the addresses of ready copies, and test them", Args: args(cobra.ExactArgs(1)),
+		Use: "endpoints APP [-f]", Short: "List the addresses of ready copies, and test them", Args: checkArgs(cobra.ExactArgs(1)),
 		Long: `Lists the address and the ports of each ready copy. Another host connects to each
 TCP port once, and the column ANSWERS gives the result. With -f no port is tried.`,
 	}
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing each change")
 	f := formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		app, err := c.findApp(cmd.Context(), "endpoints", args[0])
 		if err != nil {
@@ -28,11 +29,12 @@ TCP port once, and the column ANSWERS gives the result. With -f no port is tried
 		if follow {
 			return followEndpoints(cmd.Context(), c, app, f)
 		}
+
 		list, err := c.mesh().Endpoints(cmd.Context(), app, true)
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(list)
 		}
 		printEndpoints(c, list)
@@ -49,8 +51,9 @@ func printEndpoints(c *cli, list []api.Endpoint) {
 	}
 	tried := slices.ContainsFunc(list, func(e api.Endpoint) bool { return e.Reach != nil })
 	if tried {
-		t.head, t.whole = append(t.head, "ANSWERS", "WHY"), true // a remedy must not be cut
+		t.head, t.noTruncate = append(t.head, "ANSWERS", "WHY"), true // a remedy must not be cut
 	}
+
 	for _, e := range list {
 		for _, name := range sortedKeys(e.Ports) {
 			cells := []string{e.Copy, e.Host, name, hostPort(e.Addr, e.Ports[name])}
@@ -58,19 +61,19 @@ func printEndpoints(c *cli, list []api.Endpoint) {
 				cells = append(cells, orDash(e.Published[name]))
 			}
 			if tried {
-				cells = append(cells, reachWord(e.Reach[name]), textfile.OneLine(e.Reach[name].Why))
+				cells = append(cells, reachableText(e.Reach[name]), textfile.OneLine(e.Reach[name].Why))
 			}
-			t.row(cells...)
+			t.addRow(cells...)
 		}
 		if len(e.Ports) == 0 {
-			t.row(e.Copy, e.Host, "-", orDash(e.Addr))
+			t.addRow(e.Copy, e.Host, "-", orDash(e.Addr))
 		}
 	}
 	c.printTable(t)
 }
 
-// reachWord says whether a port answers other hosts.
-func reachWord(r api.PortReach) string {
+// reachableText returns "yes", "no" or "-" (unknown) for whether other hosts can connect to a port.
+func reachableText(r api.PortReach) string {
 	switch r.Outcome {
 	case api.ReachOpen:
 		return "yes"
@@ -80,9 +83,9 @@ func reachWord(r api.PortReach) string {
 	return "no"
 }
 
-// followEndpoints prints the endpoints again whenever they differ.
-func followEndpoints(ctx context.Context, c *cli, app string, f *format) error {
-	seen := changed{}
+// followEndpoints prints the endpoints of an app, and prints them again whenever they change.
+func followEndpoints(ctx context.Context, c *cli, app string, f *outputFormat) error {
+	seen := changeTracker{}
 	for _, err := range c.mesh().Watch(ctx, app) {
 		var list []api.Endpoint
 		if err == nil {
@@ -96,11 +99,12 @@ func followEndpoints(ctx context.Context, c *cli, app string, f *format) error {
 		case err != nil:
 			continue
 		}
-		if !seen.note(app, list) {
+
+		if !seen.recordIfChanged(app, list) {
 			continue
 		}
-		if f.json() {
-			if err := c.printLine(list); err != nil {
+		if f.isJSON() {
+			if err := c.printJSONLine(list); err != nil {
 				return err
 			}
 			continue

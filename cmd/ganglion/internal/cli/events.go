@@ -26,26 +26,29 @@ func eventsCommand(c *cli) *cobra.Command {
 subject pattern as on NATS, without ganglion.<mesh>.: app.web.> or host.*.failed.
 An app or a project selects the events of its copies, rollouts and reflexes.
 With -f it keeps printing new events, and prints past ones only with --since.`,
-		Args: args(cobra.MaximumNArgs(1)),
+		Args: checkArgs(cobra.MaximumNArgs(1)),
 	}
+
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new events")
 	cmd.Flags().Var((*longDuration)(&since), "since", "how far back, such as 10m (default: everything, with -f nothing)")
 	f := formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var apps []string
 		if len(args) == 1 && !strings.Contains(args[0], ".") {
-			sets, _ := c.mesh().Local().Sets(cmd.Context()) // without them it is a filter
-			s, err := lookUp(sets.Apps, "events", args[0], true)
+			sets, _ := c.mesh().Local().Sets(cmd.Context()) // if this fails, the argument is treated as a filter
+			s, err := lookUpName(sets.Apps, "events", args[0], true)
 			if err != nil {
 				return err
 			}
 			if apps = s.apps; s.app != "" && s.copy == "" {
 				apps = []string{s.app}
 			}
-			if s.noteNamesake(c); apps != nil {
+			if s.noteIfAlsoProject(c); apps != nil {
 				args = nil
 			}
 		}
+
 		query, err := eventQuery(follow, since, args)
 		if err != nil {
 			return err
@@ -69,37 +72,40 @@ func eventQuery(follow bool, since time.Duration, args []string) (client.EventOp
 	return query, nil
 }
 
-// streamEvents prints the events that shows selects.
-func streamEvents(ctx context.Context, c *cli, query client.EventOptions, f *format, shows func(client.Event) bool) error {
+// streamEvents prints the events of a query for which include returns true.
+func streamEvents(ctx context.Context, c *cli, query client.EventOptions, f *outputFormat, include func(client.Event) bool) error {
 	var missing []string
-	heard := map[string]bool{}
+	hasEvents := map[string]bool{}
 	query.Missing = func(hosts []string) { missing = append(missing, hosts...) }
-	defer func() { printMissing(c, missing, heard) }()
-	shown := newRepeats()
+	defer func() { printMissingHosts(c, missing, hasEvents) }()
+
+	shown := newEventDeduper()
 	for e, err := range c.mesh().Events(ctx, query) {
 		if ctx.Err() != nil {
 			break // the user interrupted
 		}
-		if err == nil && shows(e) {
-			heard[e.Host()] = true
+		if err == nil && include(e) {
+			hasEvents[e.Host()] = true
 			err = printEvent(c, e, f, shown)
 		}
 		if err != nil {
 			return err
 		}
 	}
+
 	if query.Follow && ctx.Err() == nil {
 		return errors.New("follow events: the agent ended the stream; run it again with --since to go on")
 	}
 	return nil
 }
 
-// printMissing names the hosts that could not be asked. The stream may have had events of some.
-func printMissing(c *cli, hosts []string, heard map[string]bool) {
-	if none := slices.DeleteFunc(slices.Clone(hosts), func(h string) bool { return heard[h] }); len(none) > 0 {
+// printMissingHosts names the hosts that could not be asked for their events. hasEvents has the hosts of which some events
+// were printed nevertheless.
+func printMissingHosts(c *cli, hosts []string, hasEvents map[string]bool) {
+	if none := slices.DeleteFunc(slices.Clone(hosts), func(h string) bool { return hasEvents[h] }); len(none) > 0 {
 		fmt.Fprintf(c.errs, "events of %s are missing: they could not be asked\n", strings.Join(none, ", "))
 	}
-	if some := slices.DeleteFunc(slices.Clone(hosts), func(h string) bool { return !heard[h] }); len(some) > 0 {
+	if some := slices.DeleteFunc(slices.Clone(hosts), func(h string) bool { return !hasEvents[h] }); len(some) > 0 {
 		fmt.Fprintf(c.errs, "the latest events of %s may be missing: they could not be asked\n", strings.Join(some, ", "))
 	}
 }
@@ -110,23 +116,23 @@ func appOfEvent(e client.Event) string {
 	if name, _, _ := strings.Cut(rest, "/"); area == "app" || area == "rollout" || area == "intent" {
 		return name
 	}
-	return appOfRule(e)
+	return appOfReflexEvent(e)
 }
 
-// appOfRule is the app that the reflex of an event is in, if it is in one.
-func appOfRule(e client.Event) string {
+// appOfReflexEvent returns the app that declares the reflex of an event, or "" if there is none.
+func appOfReflexEvent(e client.Event) string {
 	var data struct{ App string }
 	_ = json.Unmarshal(e.Data, &data) // invalid data has no app
 	return data.App
 }
 
-// printEvent prints one event: for people once, for scripts as often as it was
-// recorded, so that no seq is missing.
-func printEvent(c *cli, e client.Event, f *format, shown *repeats) (err error) {
-	if f.json() {
+// printEvent prints one event. Text output skips duplicates. JSON output keeps them, so that no sequence number is
+// missing.
+func printEvent(c *cli, e client.Event, f *outputFormat, shown *eventDeduper) (err error) {
+	if f.isJSON() {
 		_, err = fmt.Fprintf(c.out, "%s\n", e.JSON)
-	} else if shown.first(e.Event) {
-		_, err = fmt.Fprintln(c.out, eventLine(c, e.Event, f.wide()))
+	} else if shown.markSeen(e.Event) {
+		_, err = fmt.Fprintln(c.out, eventLine(c, e.Event, f.isWide()))
 	}
 	return err
 }
@@ -135,9 +141,9 @@ func printEvent(c *cli, e client.Event, f *format, shown *repeats) (err error) {
 func eventLine(c *cli, e events.Event, wide bool) string {
 	_, what, _ := strings.Cut(e.Kind(), ".")
 	subject := strings.ReplaceAll(e.Subject, "/", ".") + "." + what
-	line := fmt.Sprintf("%s  %-28s  %s", c.colour(c.outTerm, dim, e.Time.Local().Format("2006-01-02 15:04:05.000")), subject, dataText(e.Data))
+	line := fmt.Sprintf("%s  %-28s  %s", c.colour(c.outIsTerminal, dim, e.Time.Local().Format("2006-01-02 15:04:05.000")), subject, eventDataText(e.Data))
 	if host := "host." + e.Host() + "."; !strings.HasPrefix(subject, host) {
-		line += c.colour(c.outTerm, dim, "  @"+e.Host())
+		line += c.colour(c.outIsTerminal, dim, "  @"+e.Host())
 	}
 	if wide {
 		line += fmt.Sprintf("  id=%s seq=%d revision=%d", e.ID, e.Seq, e.Revision)
@@ -151,12 +157,13 @@ func eventLine(c *cli, e events.Event, wide bool) string {
 	return strings.TrimRight(line, " ")
 }
 
-// dataText is an event's data as key=value in the order it was written.
-func dataText(data json.RawMessage) string {
+// eventDataText formats an event's JSON data as key=value pairs, in their original order.
+func eventDataText(data json.RawMessage) string {
 	dec := json.NewDecoder(bytes.NewReader(data))
 	if t, err := dec.Token(); err != nil || t != json.Delim('{') {
 		return string(data)
 	}
+
 	var out []string
 	for dec.More() {
 		key, err := dec.Token()

@@ -17,14 +17,13 @@ import (
 	"golang.org/x/term"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// exitNotRun is the exit code of exec if the command did not run or its exit code is
-// unknown.
+// exitNotRun is the exit code of ganglion exec and run if the remote command did not start, or its exit code is unknown.
 const exitNotRun = 125
 
-// execCmd is one exec or run command.
+// execCmd holds the flags of one run of ganglion exec or ganglion run.
 type execCmd struct {
 	cli        *cli
 	verb       string
@@ -55,17 +54,20 @@ The command ends when ganglion exec or the copy ends. The exit code is the comma
 128 plus the signal number after a signal, or 125 if it did not run. Only local root
 and operators may use exec. The event app.exec records the user and the command.`,
 		Example: "  ganglion exec web/0 -- ls -l\n  ganglion exec -it db -- sh\n  ganglion exec -T db -- restore <dump\n  ganglion exec -u www-data shop/web -- php occ status",
-		Args:    args(cobra.MinimumNArgs(2)),
+		Args:    checkArgs(cobra.MinimumNArgs(2)),
 	}
+
 	e.addFlags(cmd)
 	cmd.Flags().BoolVarP(&e.stdin, "stdin", "i", false, "pass standard input on")
 	cmd.Flags().BoolVarP(&e.terminal, "tty", "t", false, "give the command a terminal")
 	cmd.Flags().BoolVarP(&e.noTerminal, "no-tty", "T", false, "give the command no terminal, and pass standard input on")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t, err := c.findTarget(cmd.Context(), "exec", args[0])
 		if err != nil {
 			return err
 		}
+
 		command := args[1:]
 		if command[0] == "--" {
 			command = command[1:]
@@ -76,6 +78,7 @@ and operators may use exec. The event app.exec records the user and the command.
 		if err := e.readEnv(); err != nil {
 			return err
 		}
+
 		chosen := cmd.Flags().Changed("stdin")
 		e.stdin, e.terminal = e.stdin || e.noTerminal && !chosen, e.terminal && !e.noTerminal
 		err = e.run(cmd.Context(), t, command)
@@ -87,7 +90,7 @@ and operators may use exec. The event app.exec records the user and the command.
 	return cmd
 }
 
-// hasInput reports whether in is a file with content, or a pipe in which some waits.
+// hasInput reports whether the reader is a non-empty file, or a pipe with unread data.
 func hasInput(in io.Reader) bool {
 	f, ok := in.(*os.File)
 	if !ok {
@@ -98,7 +101,7 @@ func hasInput(in io.Reader) bool {
 		return err == nil && info.Size() > 0
 	}
 	fds := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLIN}}
-	_, _ = unix.Poll(fds, 0) // no event, no warning
+	_, _ = unix.Poll(fds, 0) // an error only suppresses the caller's warning
 	return runtime.GOOS == "linux" && fds[0].Revents&unix.POLLIN != 0
 }
 
@@ -118,8 +121,9 @@ func (e *execCmd) readEnv() error {
 	return nil
 }
 
-// firstFrame returns the kind of the frame that has the command.
-func (e *execCmd) firstFrame() byte {
+// startFrameKind returns the kind of the first frame, which carries the command. exec needs a newer kind for --user and
+// --env.
+func (e *execCmd) startFrameKind() byte {
 	if e.verb == "exec" && (e.start.User != "" || len(e.start.Env) > 0) {
 		return api.FrameStartAs
 	}
@@ -127,35 +131,38 @@ func (e *execCmd) firstFrame() byte {
 }
 
 func (e *execCmd) run(ctx context.Context, t target, command []string) error {
-	if _, err := e.cli.mesh().API(); err != nil { // a wrong address is an error of usage
+	if _, err := e.cli.mesh().API(); err != nil { // a wrong address is a usage error
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r, w := io.Pipe()
 	defer w.Close()
 	start := api.ExecStart{Command: command, Terminal: e.terminal}
 	if e.terminal {
-		restore, err := e.rawTerminal(&start)
+		restore, err := e.enterRawMode(&start)
 		if err != nil {
 			return usagef("%s %s: %w", e.verb, t, err)
 		}
 		defer restore()
 	}
-	go e.send(ctx, w, start) // ends with the pipe or the process: a terminal read cannot be cancelled
+
+	go e.sendInput(ctx, w, start) // ends with the pipe or the process: a terminal read cannot be cancelled
 	begin := e.cli.mesh().Exec
 	if e.verb == "run" {
 		begin = e.cli.mesh().Run
 	}
 	out, err := begin(ctx, t.String(), r)
-	if e.firstFrame() == api.FrameStartAs && isCode(err, api.CodeInvalid) && strings.Contains(err.Error(), "does not say what to run") {
+	if e.startFrameKind() == api.FrameStartAs && isCode(err, api.CodeInvalid) && strings.Contains(err.Error(), "does not say what to run") {
 		err = errors.New("the host of the copy runs an earlier release, which knows neither --user nor --env; upgrade it, or use ganglion run")
 	}
 	if err != nil {
 		return &exitError{exitNotRun, fmt.Errorf("%s %s: %w", e.verb, t, err)}
 	}
 	defer out.Close()
-	end, err := e.receive(out)
+
+	end, err := e.receiveOutput(out)
 	switch {
 	case ctx.Err() != nil:
 		return &exitError{exitNotRun, fmt.Errorf("%s %s: interrupted, and the command with it", e.verb, t)}
@@ -173,9 +180,9 @@ func (e *execCmd) run(ctx context.Context, t target, command []string) error {
 	return nil
 }
 
-// rawTerminal puts the local terminal into raw mode, and returns a function that restores
+// enterRawMode puts the local terminal into raw mode, and returns a function that restores
 // it.
-func (e *execCmd) rawTerminal(start *api.ExecStart) (restore func(), err error) {
+func (e *execCmd) enterRawMode(start *api.ExecStart) (restore func(), err error) {
 	fd := int(os.Stdin.Fd())
 	if e.cli.in != io.Reader(os.Stdin) || !term.IsTerminal(fd) {
 		return nil, errors.New("-t needs a terminal here; leave it out")
@@ -194,13 +201,14 @@ func terminalSize() api.ExecSize {
 	return api.ExecSize{Rows: uint16(rows), Cols: uint16(cols)}
 }
 
-// send sends the command, the input, and each new size of the terminal.
-func (e *execCmd) send(ctx context.Context, w *io.PipeWriter, start api.ExecStart) {
+// sendInput sends the command to run, then standard input and each new size of the terminal, until ctx ends.
+func (e *execCmd) sendInput(ctx context.Context, w *io.PipeWriter, start api.ExecStart) {
 	first := e.start
 	first.ExecStart = start
-	if api.WriteJSONFrame(w, e.firstFrame(), first) != nil {
+	if api.WriteJSONFrame(w, e.startFrameKind(), first) != nil {
 		return
 	}
+
 	if start.Terminal {
 		resized := make(chan os.Signal, 1)
 		signal.Notify(resized, syscall.SIGWINCH)
@@ -216,6 +224,7 @@ func (e *execCmd) send(ctx context.Context, w *io.PipeWriter, start api.ExecStar
 			}
 		}()
 	}
+
 	buf := make([]byte, 32<<10)
 	for e.stdin {
 		n, err := e.cli.in.Read(buf)
@@ -230,8 +239,8 @@ func (e *execCmd) send(ctx context.Context, w *io.PipeWriter, start api.ExecStar
 	<-ctx.Done()
 }
 
-// receive prints output until the command's end.
-func (e *execCmd) receive(out io.Reader) (end api.ExecEnd, err error) {
+// receiveOutput prints the remote command's output until its end frame arrives, and returns that frame.
+func (e *execCmd) receiveOutput(out io.Reader) (end api.ExecEnd, err error) {
 	for {
 		kind, data, err := api.ReadFrame(out)
 		if err != nil {

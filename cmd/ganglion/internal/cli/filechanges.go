@@ -7,12 +7,12 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/linediff"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/linediff"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// fileChange returns the files and lines that stand for a change of a content or a source, and a
-// heading for them. ok is false for any other field.
+// fileChange turns a changed field that holds a file's content, or the source of a file or volume, into a heading and the
+// differing files and lines. ok is false for any other field.
 func fileChange(app string, f intent.FieldChange, packages []topology.PackageChange) (heading string, p topology.PackageChange, ok bool) {
 	if key, isFile := strings.CutPrefix(f.Path, "files."); isFile {
 		if key, ok := strings.CutSuffix(key, ".content"); ok {
@@ -30,8 +30,9 @@ func fileChange(app string, f intent.FieldChange, packages []topology.PackageCha
 	return "", p, false
 }
 
-// markKept marks the files that the source of a volume with keep_first no longer has. It returns packages.
-func markKept(in intent.Intents, packages []topology.PackageChange) []topology.PackageChange {
+// markKeptFiles adds a note to the files that were removed from the source of a keep_first volume, because they stay in
+// the volume. It modifies packages and returns it.
+func markKeptFiles(in intent.Intents, packages []topology.PackageChange) []topology.PackageChange {
 	for _, p := range packages {
 		name := strings.TrimSuffix(strings.TrimPrefix(p.Field, "volumes."), ".source")
 		keeps := slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Name == p.App && a.Volumes[name].KeepFirst })
@@ -44,24 +45,24 @@ func markKept(in intent.Intents, packages []topology.PackageChange) []topology.P
 	return packages
 }
 
-// contentText returns a value of a file's content as HCL has it.
+// contentText returns the content of a declared file as it is written in HCL.
 func contentText(v any) string {
 	text, _ := v.(string)
 	return strings.ReplaceAll(text, intent.LiteralOpen, "$${")
 }
 
-// printFileChange prints the result of fileChange.
+// printFileChange prints the heading and the differences of one changed file or source.
 func printFileChange(c *cli, heading string, p topology.PackageChange) {
 	if len(p.Files) != 1 || p.Files[0].Path != "." {
 		fmt.Fprintf(c.out, "    %s\n", textfile.Escaped(heading))
-		printFiles(c, p)
+		printFileDiffs(c, p)
 		return
 	}
-	fmt.Fprintf(c.out, "    %s%s\n", textfile.Escaped(heading), noteText(p.Files[0].Note))
+	fmt.Fprintf(c.out, "    %s%s\n", textfile.Escaped(heading), noteSuffix(p.Files[0].Note))
 	printDiffLines(c, "      ", p.Files[0].Lines)
 }
 
-func noteText(note string) string {
+func noteSuffix(note string) string {
 	if note == "" {
 		return ""
 	}
@@ -72,9 +73,9 @@ func printDiffLines(c *cli, indent string, lines []string) {
 	for _, line := range lines {
 		line = textfile.Escaped(strings.ReplaceAll(line, "\t", "    "))
 		if strings.HasPrefix(line, "+") {
-			line = c.colour(c.outTerm, green, line)
+			line = c.colour(c.outIsTerminal, green, line)
 		} else if strings.HasPrefix(line, "-") {
-			line = c.colour(c.outTerm, red, line)
+			line = c.colour(c.outIsTerminal, red, line)
 		}
 		fmt.Fprintln(c.out, indent+line)
 	}

@@ -14,9 +14,9 @@ import (
 	"github.com/hashicorp/hcl/v2/hclwrite"
 	"github.com/spf13/cobra"
 
-	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/front/load"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 func fmtCommand(c *cli) *cobra.Command {
@@ -26,9 +26,10 @@ func fmtCommand(c *cli) *cobra.Command {
 		Long: `Rewrites HCL files in the usual form and prints the names of those that changed. A
 directory stands for its *.hcl, and - formats standard input to standard output.
 Nothing but spaces changes.`,
-		Args: args(cobra.MinimumNArgs(1)),
+		Args: checkArgs(cobra.MinimumNArgs(1)),
 	}
 	cmd.Flags().BoolVar(&check, "check", false, "change nothing; exit 1 if a file would change")
+
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		changed := 0
 		for _, path := range args {
@@ -46,19 +47,21 @@ Nothing but spaces changes.`,
 				}
 			}
 		}
+
 		if check && changed > 0 {
-			return fmt.Errorf("fmt --check: %d not in the usual form; run %s", changed, use("fmt", "", args))
+			return fmt.Errorf("fmt --check: %d not in the usual form; run %s", changed, suggestCommand("fmt", "", args))
 		}
 		return nil
 	}
 	return cmd
 }
 
-// hclFiles are the files that PATH stands for.
+// hclFiles returns the HCL files in a directory. Any other path is returned as it is.
 func hclFiles(path string) ([]string, error) {
 	if path == "-" || !load.IsDir(path) {
 		return []string{path}, nil
 	}
+
 	entries, err := os.ReadDir(path)
 	if err != nil {
 		return nil, err
@@ -86,6 +89,7 @@ func formatFile(c *cli, name string, check bool) (differs bool, err error) {
 	if err != nil {
 		return false, usagef("format: %w", err)
 	}
+
 	text := src
 	if _, diags := hclsyntax.ParseConfig(text, name, hcl.InitialPos); diags.HasErrors() {
 		text = textfile.TrimHeredocs(src)
@@ -93,6 +97,7 @@ func formatFile(c *cli, name string, check bool) (differs bool, err error) {
 			return false, usagef("format: %s", strings.TrimSpace(load.NameCharacter(text, diags)[0].Error()))
 		}
 	}
+
 	text = hclwrite.Format(text)
 	differs = !bytes.Equal(src, text)
 	switch {
@@ -100,14 +105,14 @@ func formatFile(c *cli, name string, check bool) (differs bool, err error) {
 		_, err = c.out.Write(text)
 	case differs && name != "-":
 		if fmt.Fprintln(c.out, name); !check {
-			err = rewrite(name, text)
+			err = rewriteFile(name, text)
 		}
 	}
 	return differs, err
 }
 
-// rewrite replaces a file, whose mode and owner stay as they are.
-func rewrite(name string, text []byte) error {
+// rewriteFile replaces the content of a file, and keeps its mode and owner.
+func rewriteFile(name string, text []byte) error {
 	path, err := filepath.EvalSymlinks(name)
 	if err != nil {
 		return fmt.Errorf("format: %w", err)

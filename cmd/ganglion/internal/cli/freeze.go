@@ -14,7 +14,7 @@ import (
 func freezeCommand(c *cli) *cobra.Command {
 	var req api.FreezeRequest
 	cmd := &cobra.Command{
-		Use: "freeze [--app A] [--hard] [--for D]", Short: "Stop all automatic action, of the mesh or of apps", Args: args(cobra.NoArgs),
+		Use: "freeze [--app A] [--hard] [--for D]", Short: "Stop all automatic action, of the mesh or of apps", Args: checkArgs(cobra.NoArgs),
 		Long: `Stop all automatic action: rollouts, drains and balancing pause between steps,
 the copies of lost hosts stay where they are, schedules begin no run, a copy that
 is unhealthy is left alone. A copy that has ended is restarted where it is, unless
@@ -26,15 +26,17 @@ and on every host it can reach within a second or two. ganglion thaw ends it,
 or the leader after --for; both need a quorum. Where nothing else works: touch freeze in the data_dir
 of any host; each line of it may be --hard or the name of an app.`,
 	}
+
 	cmd.Flags().StringSliceVar(&req.Apps, "app", nil, "freeze only this app; may be repeated")
 	cmd.Flags().BoolVar(&req.Hard, "hard", false, "do not restart copies that have ended either")
 	cmd.Flags().Var((*longDuration)(&req.For), "for", "thaw after this time, such as 2h (default: never)")
 	f := formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var apps []string
 		for _, name := range req.Apps {
 			s, err := c.selectApps(cmd.Context(), "freeze", name)
-			if err = s.checkWhole("freeze", name, err); err != nil {
+			if err = s.rejectCopy("freeze", name, err); err != nil {
 				return err
 			}
 			if apps = append(apps, s.apps...); s.app != "" {
@@ -42,11 +44,12 @@ of any host; each line of it may be --hard or the name of an app.`,
 			}
 		}
 		req.Apps = apps
+
 		st, err := c.mesh().Freeze(cmd.Context(), req)
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(st.Frozen)
 		}
 		fmt.Fprintf(c.out, "Host %s is frozen, and notifies the other hosts: %s.\n", st.Host, frozenText(st.Frozen))
@@ -59,13 +62,14 @@ of any host; each line of it may be --hard or the name of an app.`,
 }
 
 func thawCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "thaw", Short: "End all freezes; needs a leader and its quorum", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "thaw", Short: "End all freezes; needs a leader and its quorum", Args: checkArgs(cobra.NoArgs)}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		here, err := c.mesh().Local().Freeze(cmd.Context())
 		if err != nil {
 			return err
 		}
+
 		st, err := c.mesh().Thaw(cmd.Context(), api.ThawRequest{Records: here.Records})
 		if err != nil {
 			return err
@@ -76,8 +80,9 @@ func thawCommand(c *cli) *cobra.Command {
 		if err := awaitThaw(cmd.Context(), c, st.Thawed); err != nil {
 			return err
 		}
+
 		switch {
-		case f.json():
+		case f.isJSON():
 			return c.printJSON(st)
 		case here.Frozen == nil && st.Thawed == here.Thawed:
 			fmt.Fprintln(c.out, "Nothing was frozen.")
@@ -89,11 +94,11 @@ func thawCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// thawTimeout is how long a host may take to hear of a thaw.
+// thawTimeout is how long the connected host may take to learn that a freeze has ended.
 const thawTimeout = 15 * time.Second
 
-// awaitThaw waits until the host that was asked has learned of the thaw, so that the next
-// command finds it thawed.
+// awaitThaw waits until the connected host has learned that the freeze has ended, so that the next command does not see
+// it.
 func awaitThaw(ctx context.Context, c *cli, epoch uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, thawTimeout)
 	defer cancel()

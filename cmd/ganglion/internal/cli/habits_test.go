@@ -23,6 +23,7 @@ import (
 func TestEveryCommandTakesAService(t *testing.T) {
 	lines := []string{
 		"backup list @", "backup now @", "backup restore @ --yes", "backup restore @ --as @/0 --yes", "cp @:data " + t.TempDir(), "delete @ --yes", "diff @",
+		"backup cp @:data " + t.TempDir(), "backup files @", "backup verify @", "dismiss @",
 		"endpoints @", "events @", "exec -t @/0 true", "freeze --app @", "history @", "logs @/0", "logs --local @", "move @ h2 --yes",
 		"reflex history @/slow", "reflex mute @/slow --for 1m", "reflex mute --on app:@ --for 1m", "reflex reset @/slow --on copy:@/0", "reflex show @/slow",
 		"reflex test @/slow --recorded 1h", "reflex unmute @/slow", "restart @", "rollback @", "run -t @", "scale @ 2", "services @", "show @", "start @", "status @", "status --local @",

@@ -7,18 +7,19 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// keepOrder makes the help list commands in the order in which they are added. cobra has only a
-// global switch for that.
-var keepOrder = sync.OnceFunc(func() { cobra.EnableCommandSorting = false })
+// disableCommandSorting makes the help list commands in the order in which they are added. cobra has only a global switch
+// for that.
+var disableCommandSorting = sync.OnceFunc(func() { cobra.EnableCommandSorting = false })
 
-// examples has the arguments of each example, by command. A command with an example that is more
-// than its name and arguments sets Example itself.
+// examples maps a command to the arguments of the examples in its help. A command whose example needs more than its name
+// and arguments sets Example itself.
 var examples = map[string][]string{
 	"dev":      {"--hosts 5"},
 	"apply":    {"compose.yaml", "web.hcl", "shop.hcl --set shop --prune --var env=production"},
 	"plan":     {"compose.yaml", "--lose box2"},
 	"validate": {"compose.yaml"},
 	"rollback": {"shop", "web --to 1f0e9a7c52d3"},
+	"dismiss":  {"shop"},
 	"delete":   {"shop", "notify/ops"},
 	"status":   {"shop", "--check"},
 	"why":      {"shop/web", "box2"},
@@ -49,11 +50,12 @@ var examples = map[string][]string{
 	"mesh set":        {"rebalance=on"},
 }
 
-// synonyms are the aliases of subcommands. At the top, delete is for declarations and remove for hosts.
+// synonyms makes delete and remove aliases of each other, in subcommands only. At the top level they differ: delete is for
+// declarations, and remove is for hosts.
 var synonyms = map[string]string{"delete": "remove", "remove": "delete"}
 
-// addHelp gives the commands below parent their examples and synonyms.
-func addHelp(parent *cobra.Command) {
+// addExamplesAndAliases gives all commands below parent their examples and synonyms.
+func addExamplesAndAliases(parent *cobra.Command) {
 	for _, cmd := range parent.Commands() {
 		path := cmd.CommandPath()
 		if list := examples[strings.TrimPrefix(path, "ganglion ")]; list != nil {
@@ -62,6 +64,6 @@ func addHelp(parent *cobra.Command) {
 		if other, ok := synonyms[cmd.Name()]; ok && parent.HasParent() {
 			cmd.Aliases = append(cmd.Aliases, other)
 		}
-		addHelp(cmd)
+		addExamplesAndAliases(cmd)
 	}
 }

@@ -6,12 +6,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 func historyCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "history APP", Short: "Show the last 10 versions of an app and their outcomes", Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: "history APP", Short: "Show the last 10 versions of an app and their outcomes", Args: checkArgs(cobra.ExactArgs(1))}
 	f := formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		app, err := c.findApp(cmd.Context(), "history", args[0])
 		if err != nil {
@@ -21,10 +22,10 @@ func historyCommand(c *cli) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(list)
 		}
-		printHistory(c, list, f.wide())
+		printHistory(c, list, f.isWide())
 		return nil
 	}
 	return cmd
@@ -32,7 +33,7 @@ func historyCommand(c *cli) *cobra.Command {
 
 func printHistory(c *cli, list []api.AppVersion, whole bool) {
 	t := newTable("VERSION", "APPLIED", "OUTCOME", "BY", "WHY")
-	t.whole = whole
+	t.noTruncate = whole
 	for _, v := range list {
 		applied, why := "-", textfile.OneLine(v.Why)
 		if v.Applied != nil {
@@ -45,7 +46,7 @@ func printHistory(c *cli, list []api.AppVersion, whole bool) {
 		if v.Current {
 			version += " *"
 		}
-		t.row(version, applied, v.Outcome, orDash(textfile.OneLine(v.By)), why)
+		t.addRow(version, applied, v.Outcome, orDash(textfile.OneLine(v.By)), why)
 	}
 	c.printTable(t)
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 func deleteHostBlock(ctx context.Context, c *cli, name string, yes, detach bool, timeout time.Duration) error {
@@ -28,8 +28,9 @@ func deleteHostBlock(ctx context.Context, c *cli, name string, yes, detach bool,
 	return err
 }
 
-// printSettings says if a host has yet to take its blocks, and if wide, where its keys come from.
-func printSettings(c *cli, h api.Host, wide bool) {
+// printHostBlockStatus prints a line if a host has not applied its host blocks yet. With wide it also prints which
+// settings come from host blocks and which from agent.hcl.
+func printHostBlockStatus(c *cli, h api.Host, wide bool) {
 	s := h.Settings
 	if s != nil && s.Waits != "" {
 		fmt.Fprintf(c.out, "%s has yet to take its host blocks: %s.\n", h.Name, textfile.OneLine(s.Waits))

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
@@ -36,19 +36,21 @@ that the mesh lacks, and prints the digest of the image. The mesh keeps the imag
 under NAME, and apply takes it for run.image = "NAME" without asking a registry.
 Apps get a pushed image at their next apply.`,
 		Example: "  docker save shop:1.2 | ganglion image push shop:1.2",
-		Args:    args(cobra.ExactArgs(1)),
+		Args:    checkArgs(cobra.ExactArgs(1)),
 	}
+
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if in, ok := c.in.(*os.File); ok && term.IsTerminal(int(in.Fd())) && intent.IsImageName(args[0]) {
 			return usagef("image push: the image comes through standard input: docker save %[1]s | ganglion image push %[1]s", args[0])
 		}
-		c.pushed, c.showsLayers = c.errs, !f.json()
+
+		c.pushLog, c.showsLayers = c.errs, !f.isJSON()
 		pushed, err := c.mesh().PushImage(cmd.Context(), args[0])
 		if err != nil {
 			return fmt.Errorf("image push: %w", err)
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(pushed)
 		}
 		fmt.Fprintln(c.out, pushed.Digest)
@@ -58,21 +60,23 @@ Apps get a pushed image at their next apply.`,
 }
 
 func imageListCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List the pushed images, and those of apps", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "list", Short: "List the pushed images, and those of apps", Args: checkArgs(cobra.NoArgs)}
+
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		mesh, err := c.mesh().Images(cmd.Context())
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(mesh.Images)
 		}
+
 		t := newTable("NAME", "DIGEST", "ARCHITECTURES", "KEPT FOR")
-		t.whole = f.wide()
+		t.noTruncate = f.isWide()
 		for _, im := range mesh.Images {
 			digest, kept := artifact.Digest(im.Digest).Short(), "its name"
-			if f.wide() {
+			if f.isWide() {
 				digest = im.Digest
 			}
 			if im.App != "" {
@@ -80,7 +84,7 @@ func imageListCommand(c *cli) *cobra.Command {
 			} else if apps, limited := mesh.For[im.Name]; limited {
 				kept = "its name, in " + cmp.Or(strings.Join(apps, ", "), "no app yet")
 			}
-			t.row(textfile.AsTyped(im.Name), digest, strings.Join(im.Architectures, ","), kept)
+			t.addRow(textfile.AsTyped(im.Name), digest, strings.Join(im.Architectures, ","), kept)
 		}
 		c.printTable(t)
 		return nil
@@ -90,7 +94,7 @@ func imageListCommand(c *cli) *cobra.Command {
 
 func imageRemoveCommand(c *cli) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove NAME", Short: "Remove the name of a pushed image; apps that run it keep it", Args: args(cobra.ExactArgs(1)),
+		Use: "remove NAME", Short: "Remove the name of a pushed image; apps that run it keep it", Args: checkArgs(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name, err := c.mesh().RemoveImage(cmd.Context(), args[0])
 			if err != nil {

@@ -255,7 +255,7 @@ func TestImageDefaultsIgnoreTheOrderOfPlatforms(t *testing.T) {
 	want(t, "user", imageAgent(t, api.Images{Architectures: []string{"amd64", "arm64"}}).applied(imageApp("a", file, "")).Intents.Apps[0].Run.User, "1")
 }
 
-func TestTextOfAnImageStaysText(t *testing.T) {
+func TestTextFromAnImageIsEscaped(t *testing.T) {
 	const odd = "x\x1b[2J\u009b2J\u202e"
 	dir := t.TempDir()
 	layout := filepath.Join(dir, "oci")

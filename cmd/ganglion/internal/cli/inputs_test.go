@@ -31,7 +31,7 @@ func TestFilesFromWindows(t *testing.T) {
 		}
 	}
 	for _, text := range fromWindows("RWkey\n") {
-		if got, err := keyText([]string{writeFile(t, file, text)}); err != nil || got != "RWkey\n" {
+		if got, err := readKeyArg([]string{writeFile(t, file, text)}); err != nil || got != "RWkey\n" {
 			t.Errorf("key %q: %q, %v", text, got, err)
 		}
 	}
@@ -63,7 +63,7 @@ func TestHiddenFilesDoNotCount(t *testing.T) {
 	}
 }
 
-func TestUnseenCharacterIsNamed(t *testing.T) {
+func TestInvisibleCharacterIsNamed(t *testing.T) {
 	const text, named = "name =\u00a0\"h1\"\n", "U+00A0, a non-breaking space"
 	if r := (invocation{stdin: text}).run(t, "fmt", "-"); !strings.Contains(r.firstLine(), named) {
 		t.Errorf("fmt: %+v", r)

@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const rotateLong = `Replace the key that encrypts gossip. Do it after removing a host that you do not
@@ -29,7 +29,7 @@ func keysCommand(c *cli) *cobra.Command {
 	status := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return usagef("%s", unknownCommand(cmd, args[0]))
+			return usagef("%s", unknownCommandText(cmd, args[0]))
 		}
 		return status(cmd, args)
 	}
@@ -38,24 +38,26 @@ func keysCommand(c *cli) *cobra.Command {
 }
 
 func keysStatusCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "status", Short: "Show which hosts have the gossip key, and when their certificates end", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "status", Short: "Show which hosts have the gossip key, and when their certificates end", Args: checkArgs(cobra.NoArgs)}
+
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		st, err := c.mesh().Keys(cmd.Context())
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(st)
 		}
-		fmt.Fprintln(c.out, phaseLine(st))
+
+		fmt.Fprintln(c.out, gossipPhaseLine(st))
 		t := newTable("HOST", "GOSSIP KEY", "CERTIFICATE ENDS")
 		for _, h := range st.Hosts {
 			ends := ""
 			if !h.CertificateEnds.IsZero() {
 				ends = h.CertificateEnds.Format(time.DateOnly)
 			}
-			t.row(h.Host, hostKeyWords(h), orDash(ends))
+			t.addRow(h.Host, hostKeyStateText(h), orDash(ends))
 		}
 		c.printTable(t)
 		return nil
@@ -63,8 +65,8 @@ func keysStatusCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// phaseLine describes the phase of the gossip key.
-func phaseLine(st api.KeyStatus) string {
+// gossipPhaseLine describes the state of the gossip key, and of its rotation if one is under way.
+func gossipPhaseLine(st api.KeyStatus) string {
 	line := fmt.Sprintf("Gossip key %d is in use", st.Generation)
 	switch st.Phase {
 	case topology.GossipInstall:
@@ -79,7 +81,7 @@ func phaseLine(st api.KeyStatus) string {
 	return line
 }
 
-func hostKeyWords(h api.HostKeys) string {
+func hostKeyStateText(h api.HostKeys) string {
 	words := "behind"
 	switch {
 	case h.Current:
@@ -99,9 +101,10 @@ func hostKeyWords(h api.HostKeys) string {
 func keysRotateCommand(c *cli) *cobra.Command {
 	var detach bool
 	var timeout time.Duration
-	cmd := &cobra.Command{Use: "rotate", Short: "Replace the gossip key on all hosts", Long: rotateLong, Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "rotate", Short: "Replace the gossip key on all hosts", Long: rotateLong, Args: checkArgs(cobra.NoArgs)}
 	cmd.Flags().BoolVar(&detach, "detach", false, "return when the rotation has begun")
 	durationFlag(cmd, &timeout, "timeout", 10*time.Minute, "how long to wait until it is done")
+
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
@@ -110,20 +113,20 @@ func keysRotateCommand(c *cli) *cobra.Command {
 		switch {
 		case err != nil:
 			return err
-		case f.json():
+		case f.isJSON():
 			return c.printJSON(st)
 		case detach:
 			fmt.Fprintf(c.out, "the rotation to gossip key %d has begun (ganglion keys status)\n", st.Generation)
 		default:
-			fmt.Fprint(c.out, rotatedText(st))
+			fmt.Fprint(c.out, rotationSummary(st))
 		}
 		return nil
 	}
 	return cmd
 }
 
-// rotateKey always begins a rotation of its own: a host that was removed during an earlier one knows
-// the key of that.
+// rotateKey rotates the gossip key. It never just joins a rotation that is under way, because a host that was removed
+// during that rotation knows its new key.
 func rotateKey(ctx context.Context, c *cli, detach bool) (api.KeyStatus, error) {
 	st, err := c.mesh().Keys(ctx)
 	if err == nil && st.Phase != topology.GossipSteady && !detach {
@@ -133,6 +136,7 @@ func rotateKey(ctx context.Context, c *cli, detach bool) (api.KeyStatus, error) 
 	if err != nil {
 		return st, err
 	}
+
 	begun, err := c.mesh().RotateKey(ctx)
 	if err != nil || detach {
 		return begun, err
@@ -140,13 +144,14 @@ func rotateKey(ctx context.Context, c *cli, detach bool) (api.KeyStatus, error) 
 	return awaitRotation(ctx, c, begun, "the rotation goes on (ganglion keys status)")
 }
 
-// awaitRotation waits until the reachable hosts have retired the key before that of last.
-func awaitRotation(ctx context.Context, c *cli, last api.KeyStatus, then string) (api.KeyStatus, error) {
-	defer c.progress("")
+// awaitRotation waits until the rotation to the key in last is complete on all reachable hosts. advice ends the error
+// message after a timeout.
+func awaitRotation(ctx context.Context, c *cli, last api.KeyStatus, advice string) (api.KeyStatus, error) {
+	defer c.showProgress("")
 	for generation := last.Generation; last.Generation == generation && (last.Phase != topology.GossipSteady || last.Waiting != ""); {
-		c.progress(phaseLine(last))
-		if !pause.For(ctx, 200*time.Millisecond) {
-			return last, fmt.Errorf("rotate gossip key: not done yet: %s; %s", phaseLine(last), then)
+		c.showProgress(gossipPhaseLine(last))
+		if !sleep.For(ctx, 200*time.Millisecond) {
+			return last, fmt.Errorf("rotate gossip key: not done yet: %s; %s", gossipPhaseLine(last), advice)
 		}
 		st, err := c.mesh().Keys(ctx)
 		if err == nil {
@@ -158,8 +163,8 @@ func awaitRotation(ctx context.Context, c *cli, last api.KeyStatus, then string)
 	return last, nil
 }
 
-// rotatedText describes a complete rotation.
-func rotatedText(st api.KeyStatus) string {
+// rotationSummary describes a completed rotation of the gossip key, and names the hosts that still lack the key.
+func rotationSummary(st api.KeyStatus) string {
 	var away, old []string
 	for _, h := range st.Hosts {
 		switch {
@@ -170,6 +175,7 @@ func rotatedText(st api.KeyStatus) string {
 			away = append(away, h.Host)
 		}
 	}
+
 	text := fmt.Sprintf("gossip key %d is in use on %d of %d hosts, and key %d is refused\n", st.Generation, len(st.Hosts)-len(away)-len(old), len(st.Hosts), st.Generation-1)
 	if len(away) > 0 {
 		text += "these hosts fetch it when they are back: " + strings.Join(away, ", ") + "\n"

@@ -11,26 +11,26 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// printLeaderless marks an answer that no leader gave. It prints nothing for nil.
+// printLeaderless warns that an answer came without a leader, and says where it came from. It prints nothing if l is nil.
 func (c *cli) printLeaderless(l *api.Leaderless) {
 	if l != nil {
-		fmt.Fprintln(c.errs, c.colour(c.errTerm, yellow, textfile.OneLine(l.Trouble())))
-		fmt.Fprintln(c.errs, c.colour(c.errTerm, yellow, textfile.OneLine(l.Source())))
+		fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, yellow, textfile.OneLine(l.Trouble())))
+		fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, yellow, textfile.OneLine(l.Source())))
 	}
 }
 
-// printOwnReflexes prints the troubles of this host's reflexes, which no leader can report.
-func (c *cli) printOwnReflexes(ctx context.Context) {
-	hosts, _ := c.mesh().Stale().Hosts(ctx) // the status stands without them
-	c.printTroubles(c.errs, c.errTerm, health.OfReflexes(hosts, time.Now()), health.Warning)
+// printLocalReflexTroubles prints the troubles of this host's reflexes. It is used when there is no leader to report them.
+func (c *cli) printLocalReflexTroubles(ctx context.Context) {
+	hosts, _ := c.mesh().Stale().Hosts(ctx) // the status is useful without the hosts
+	c.printTroubles(c.errs, c.errIsTerminal, health.OfReflexes(hosts, time.Now()), health.Warning)
 }
 
-// readStale runs a command that prints what it reads. If no leader has answered, it marks the
-// output and fails, because scripts take success to mean that the mesh works.
-func (c *cli) readStale(run func(*client.Stale) error) error {
+// runWithStaleReads runs a read-only command whose reads also work without a leader. If no leader answered, it prints a
+// warning and fails, because scripts take success to mean that the mesh works.
+func (c *cli) runWithStaleReads(run func(*client.Stale) error) error {
 	reads := c.mesh().Stale()
 	if err := run(reads); err != nil || reads.Leaderless == nil {
 		return err
@@ -39,18 +39,20 @@ func (c *cli) readStale(run func(*client.Stale) error) error {
 	return &exitError{code: exitFailed}
 }
 
-// staleCommand is readStale as the body of a command without arguments.
-func (c *cli) staleCommand(run func(context.Context, *client.Stale) error) func(*cobra.Command, []string) error {
+// staleReadsRunE wraps runWithStaleReads as the cobra RunE function of a command without arguments.
+func (c *cli) staleReadsRunE(run func(context.Context, *client.Stale) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) error {
-		return c.readStale(func(reads *client.Stale) error { return run(cmd.Context(), reads) })
+		return c.runWithStaleReads(func(reads *client.Stale) error { return run(cmd.Context(), reads) })
 	}
 }
 
-// leaveAlone takes this host out of a mesh that has no leader, after it has said what that means.
-func leaveAlone(ctx context.Context, c *cli, v api.Version, l *api.Leaderless, force, yes bool) error {
+// leaveWithoutLeader takes this host out of a mesh that has no leader. It needs --force, and first explains the
+// consequences.
+func leaveWithoutLeader(ctx context.Context, c *cli, v api.Version, l *api.Leaderless, force, yes bool) error {
 	if !force {
 		return errors.New("leave: " + textfile.OneLine(l.Trouble()) + "\nTo give the mesh up on this host instead: ganglion leave --force")
 	}
+
 	fmt.Fprintf(c.errs, "%s\n"+
 		"Leaving stops all copies on %s, and no other host takes them.\n"+
 		"It deletes this host's identity, Raft log, secrets, packages, images and events, which may be the last ones of the mesh.\n"+
@@ -58,10 +60,11 @@ func leaveAlone(ctx context.Context, c *cli, v api.Version, l *api.Leaderless, f
 	if err := c.confirm(yes, "leave", fmt.Sprintf("Stop the copies on host %s, leave mesh %s without a leader and forget its identity?", v.Host, v.Mesh)); err != nil {
 		return err
 	}
+
 	if err := c.mesh().ForceLeave(ctx); err != nil {
 		return err
 	}
-	awaitForgotten(ctx, c)
+	awaitMeshForgotten(ctx, c)
 	fmt.Fprintf(c.out, "Host %[1]s has left mesh %[2]s. The data of its apps stays in apps/ of its data_dir.\n"+
 		"The rest of the mesh still counts %[1]s. Once it has a leader, run there: ganglion remove %[1]s --force\n"+
 		"If it needs ganglion recover for that, name %[1]s in --lost too.\n", v.Host, v.Mesh)

@@ -9,13 +9,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
 )
 
-func agentCommand(c *cli) *cobra.Command   { return c.agentProcess(agentcmd.Agent) }
-func releaseCommand(c *cli) *cobra.Command { return c.agentProcess(agentcmd.Release) }
-func relayCommand(c *cli) *cobra.Command   { return c.agentProcess(agentcmd.Relay) }
+func agentCommand(c *cli) *cobra.Command   { return c.agentProcessCommand(agentcmd.Agent) }
+func releaseCommand(c *cli) *cobra.Command { return c.agentProcessCommand(agentcmd.Release) }
+func relayCommand(c *cli) *cobra.Command   { return c.agentProcessCommand(agentcmd.Relay) }
 
-func (c *cli) agentProcess(command func(agentcmd.Process) *cobra.Command) *cobra.Command {
+func (c *cli) agentProcessCommand(command func(agentcmd.Process) *cobra.Command) *cobra.Command {
 	cmd := command(agentcmd.Process{Getenv: c.getenv, Log: c.errs, Version: c.version})
-	cmd.Args = args(cobra.NoArgs)
+	cmd.Args = checkArgs(cobra.NoArgs)
 	return cmd
 }
 
@@ -29,10 +29,10 @@ only if every step passed, and leaves nothing behind.
 
 In the last step a live program makes workers follow a queue. That needs a static,
 stripped binary, as in the packages, or Go and the source in the working directory.`,
-		Args: args(cobra.NoArgs),
+		Args: checkArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			paint := func(code string) func(string) string {
-				return func(s string) string { return c.colour(c.outTerm, code, s) }
+				return func(s string) string { return c.colour(c.outIsTerminal, code, s) }
 			}
 			return demo.Run(cmd.Context(), demo.Output{Out: c.out, Errs: c.errs, Bold: paint(bold), Dim: paint(dim), Good: paint(green), Bad: paint(red)})
 		},

@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 func liveCommand(c *cli) *cobra.Command {
@@ -31,7 +31,7 @@ func liveCommand(c *cli) *cobra.Command {
 }
 
 func liveVerbCommand(c *cli, verb, short string, do func(client.Live, context.Context, string) error, done string) *cobra.Command {
-	return &cobra.Command{Use: verb + " SET", Short: short, Args: args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, args []string) error {
+	return &cobra.Command{Use: verb + " SET", Short: short, Args: checkArgs(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, args []string) error {
 		if err := checkName("live "+verb, args[0]); err != nil {
 			return err
 		}
@@ -44,28 +44,29 @@ func liveVerbCommand(c *cli, verb, short string, do func(client.Live, context.Co
 }
 
 func liveListCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the live programs", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the live programs", Args: checkArgs(cobra.NoArgs)}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		list, err := c.mesh().Live().List(cmd.Context())
 		switch {
 		case err != nil:
 			return err
-		case f.json():
+		case f.isJSON():
 			return c.printJSON(list)
 		case len(list) == 0:
 			fmt.Fprintln(c.errs, "No live program is declared; try ganglion apply --live.")
 			return nil
 		}
+
 		t := newTable("SET", "STATE", "APPS", "CHANGED", "WHY")
-		t.whole = f.wide()
+		t.noTruncate = f.isWide()
 		for _, st := range list {
 			state, why := liveState(st)
 			var changed time.Time
 			if n := len(st.Decisions); n > 0 {
 				changed = st.Decisions[n-1].Time
 			}
-			t.row(st.Set, state, strconv.Itoa(len(st.Versions)), ago(changed, time.Now()), textfile.OneLine(why))
+			t.addRow(st.Set, state, strconv.Itoa(len(st.Versions)), ageText(changed, time.Now()), textfile.OneLine(why))
 		}
 		c.printTable(t)
 		return nil
@@ -73,7 +74,7 @@ func liveListCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// liveState returns the state of a program in one word, and its most urgent hold.
+// liveState returns the state of a live program in one word, and the most urgent reason why its output is held back.
 func liveState(st api.LiveStatus) (state, why string) {
 	switch i := slices.IndexFunc(st.Holds, topology.Hold.Trouble); {
 	case st.Paused:
@@ -92,8 +93,9 @@ func liveShowCommand(c *cli) *cobra.Command {
 		Long: `Shows what a live program reads, what holds it, and its last decisions.
 With the number of a decision it prints the view and the output of that decision, as
 JSON. "last" is the latest run, even if it has changed nothing.`,
-		Args: args(cobra.RangeArgs(1, 2)),
+		Args: checkArgs(cobra.RangeArgs(1, 2)),
 	}
+
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkName("live show", args[0]); err != nil {
@@ -106,25 +108,27 @@ JSON. "last" is the latest run, even if it has changed nothing.`,
 			}
 			return c.printJSON(run)
 		}
+
 		st, err := c.mesh().Live().Status(cmd.Context(), args[0])
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(st)
 		}
-		printLive(c, st, f.wide())
+		printLiveStatus(c, st, f.isWide())
 		return nil
 	}
 	return cmd
 }
 
-// maxReadsShown bounds the reads in the summary of a program.
+// maxReadsShown is how many of the values that a live program reads are listed in its summary.
 const maxReadsShown = 8
 
-func printLive(c *cli, st api.LiveStatus, wide bool) {
+func printLiveStatus(c *cli, st api.LiveStatus, wide bool) {
 	state, _ := liveState(st)
-	fmt.Fprintf(c.out, "%s  %s  applied by %s  for %s\n", c.colour(c.outTerm, bold, st.Set), c.painter(c.outTerm)(state), orDash(textfile.OneLine(st.By)), textfile.OneLine(strings.Join(st.Architectures, ", ")))
+	fmt.Fprintf(c.out, "%s  %s  applied by %s  for %s\n", c.colour(c.outIsTerminal, bold, st.Set), c.stateColourer(c.outIsTerminal)(state), orDash(textfile.OneLine(st.By)), textfile.OneLine(strings.Join(st.Architectures, ", ")))
+
 	var reads []string
 	for i, r := range st.Reads {
 		if i == maxReadsShown && !wide {
@@ -138,20 +142,22 @@ func printLive(c *cli, st api.LiveStatus, wide bool) {
 	if st.Limits.LowerWithVolumes {
 		fmt.Fprintln(c.out, "the count of an app with volumes goes down without an approval")
 	}
-	printHolds(c, st.Holds)
-	printLiveNotes(c, st)
+
+	printLiveHolds(c, st.Holds)
+	printLiveWarnings(c, st)
+
 	t := newTable("DECISION", "TIME", "INTENT", "WHY")
-	t.whole = wide
+	t.noTruncate = wide
 	for _, d := range st.Decisions {
 		for _, change := range d.Changes {
 			why := change.String()
 			if d.ApprovedBy != "" {
 				why += " (approved by " + d.ApprovedBy + ")"
 			}
-			t.row(strconv.FormatUint(d.Index, 10), d.Time.Local().Format(time.DateTime), topology.KeyOf(change.Kind, change.Name), textfile.OneLine(why))
+			t.addRow(strconv.FormatUint(d.Index, 10), d.Time.Local().Format(time.DateTime), topology.KeyOf(change.Kind, change.Name), textfile.OneLine(why))
 		}
 		if d.More > 0 {
-			t.row(strconv.FormatUint(d.Index, 10), "", "", fmt.Sprintf("and %d more", d.More))
+			t.addRow(strconv.FormatUint(d.Index, 10), "", "", fmt.Sprintf("and %d more", d.More))
 		}
 	}
 	if len(t.rows) > 0 {
@@ -159,7 +165,7 @@ func printLive(c *cli, st api.LiveStatus, wide bool) {
 	}
 }
 
-func printHolds(c *cli, holds []topology.Hold) {
+func printLiveHolds(c *cli, holds []topology.Hold) {
 	for _, h := range holds {
 		word := "waiting"
 		if h.Trouble() {
@@ -169,8 +175,9 @@ func printHolds(c *cli, holds []topology.Hold) {
 	}
 }
 
-// printLiveNotes names the gaps in the isolation of a program, and the end of its rights.
-func printLiveNotes(c *cli, st api.LiveStatus) {
+// printLiveWarnings warns about gaps in the sandbox of a live program, and about the expiry of the token whose rights it
+// has.
+func printLiveWarnings(c *cli, st api.LiveStatus) {
 	if len(st.Unenforced) > 0 {
 		printWarnings(c, "the isolation of "+st.Set+" on the leader lacks: "+textfile.OneLine(strings.Join(st.Unenforced, "; "))+". An agent that runs as root on amd64 or arm64 gives it all")
 	}
@@ -179,12 +186,12 @@ func printLiveNotes(c *cli, st api.LiveStatus) {
 	}
 }
 
-// printDecisions prints the changes of a program after an index.
+// printDecisions prints the changes that a live program made in decisions with an index greater than after.
 func printDecisions(c *cli, st api.LiveStatus, after uint64) {
 	for _, d := range st.Decisions {
 		for _, change := range d.Changes {
 			if d.Index > after {
-				fmt.Fprintf(c.out, "%s %s: %s %s\n", change.Kind, c.colour(c.outTerm, bold, change.Name), st.Set, textfile.OneLine(change.String()))
+				fmt.Fprintf(c.out, "%s %s: %s %s\n", change.Kind, c.colour(c.outIsTerminal, bold, change.Name), st.Set, textfile.OneLine(change.String()))
 			}
 		}
 	}
@@ -196,21 +203,24 @@ func liveApproveCommand(c *cli) *cobra.Command {
 		Use: "approve SET", Short: "Apply the output of a live program that waits",
 		Long: `Shows the changes that wait for an approval, for a limit or for a count to go down,
 asks, and applies them at once. Data of removed apps is kept for 7 days.`,
-		Args: args(cobra.ExactArgs(1)),
+		Args: checkArgs(cobra.ExactArgs(1)),
 	}
+
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkName("live approve", args[0]); err != nil {
 			return err
 		}
+
 		st, err := c.mesh().Live().Status(cmd.Context(), args[0])
 		if err != nil {
 			return err
 		}
-		if printHolds(c, st.Holds); st.Pending == "" {
+		if printLiveHolds(c, st.Holds); st.Pending == "" {
 			fmt.Fprintf(c.out, "nothing of %s waits for an approval\n", st.Set)
 			return nil
 		}
+
 		if err := c.confirm(yes, "live approve", "Apply this now?"); err != nil {
 			return err
 		}
@@ -230,20 +240,22 @@ func liveReplayCommand(c *cli) *cobra.Command {
 its output differs from that of the decision. Nothing is changed.
 
 Exit code: 0 the output is the same, 2 it differs, 1 error.`,
-		Args: args(cobra.RangeArgs(2, 3)),
+		Args: checkArgs(cobra.RangeArgs(2, 3)),
 	}
+
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkName("live replay", args[0]); err != nil {
 			return err
 		}
-		was, now, err := replay(cmd.Context(), c.mesh().Live(), args)
+		was, now, err := replayLiveRun(cmd.Context(), c.mesh().Live(), args)
 		if err != nil {
 			return err
 		}
+
 		changes := intent.Diff(was.Output.Intents, now.Output.Intents)
 		switch {
-		case f.json():
+		case f.isJSON():
 			err = c.printJSON(now)
 		case len(now.Output.Missing) > len(was.Output.Missing):
 			return fmt.Errorf("live replay: the program reads the %s, which the view of this decision lacks", now.Output.Missing[0])
@@ -260,8 +272,9 @@ Exit code: 0 the output is the same, 2 it differs, 1 error.`,
 	return cmd
 }
 
-// replay returns a run as it was, and as it is now. args are those of live replay.
-func replay(ctx context.Context, live client.Live, args []string) (was, now api.LiveRun, err error) {
+// replayLiveRun returns a recorded run of a live program, and the result of running the current program, or the one at a
+// given path, on the same input. args are the arguments of live replay.
+func replayLiveRun(ctx context.Context, live client.Live, args []string) (was, now api.LiveRun, err error) {
 	if was, err = live.Run(ctx, args[0], args[1]); err != nil {
 		return was, now, err
 	}
@@ -269,6 +282,7 @@ func replay(ctx context.Context, live client.Live, args []string) (was, now api.
 		now, err = live.Replay(ctx, args[0], args[1])
 		return was, now, err
 	}
+
 	program, err := live.Prepare(ctx, client.LiveDeclaration{Path: args[2], Set: args[0]})
 	if err != nil {
 		return was, now, err
@@ -284,7 +298,7 @@ func liveViewCommand(c *cli) *cobra.Command {
 		Use: "view [PATH]", Short: "Print the present view, as a fixture for tests",
 		Long: `Prints the view that a live program would get now, as JSON for intent.ParseView. It has
 the measured values that the program in PATH reads, or else those that the declared programs read.`,
-		Args: args(cobra.MaximumNArgs(1)),
+		Args: checkArgs(cobra.MaximumNArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			read := c.mesh().Live().View
 			if len(args) == 1 {

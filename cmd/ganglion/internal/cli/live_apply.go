@@ -11,11 +11,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// liveSet returns the set of a live program: that of --set, or else the name of its path.
-func liveSet(what, set, path string, prune bool) (string, error) {
+// liveSetName returns the set of a live program: the value of --set, or else the last element of its path.
+func liveSetName(what, set, path string, prune bool) (string, error) {
 	if prune {
 		return "", usagef("%s: --live needs no --prune: a live program always declares its whole set", what)
 	}
@@ -29,22 +29,24 @@ func liveSet(what, set, path string, prune bool) (string, error) {
 	return set, nil
 }
 
-// runLive is apply --live.
+// runLive carries out apply --live: it builds and declares a live program, and waits for its apps.
 func (a *applyCmd) runLive(ctx context.Context, path string) error {
 	c := a.cli
-	set, err := liveSet("apply", a.source.Set, path, a.prune)
+	set, err := liveSetName("apply", a.source.Set, path, a.prune)
 	if err = cmp.Or(err, a.source.checkLive("apply")); err != nil {
 		return err
 	}
 	if a.yes && a.detach {
 		return usagef("apply: --yes approves the first output of a live program, and --detach does not wait for it; leave one out")
 	}
-	c.pushed, c.showsLayers = c.outUnlessJSON(a.format), !a.format.json()
+
+	c.pushLog, c.showsLayers = c.outUnlessJSON(a.format), !a.format.isJSON()
 	program, err := c.mesh().Live().Prepare(ctx, client.LiveDeclaration{Path: path, Set: set, Approve: a.yes, RequireRegistry: a.requireRegistry})
 	if err != nil {
 		return err
 	}
 	defer program.Close()
+
 	change, err := program.Apply(ctx)
 	if err != nil {
 		return err
@@ -53,12 +55,13 @@ func (a *applyCmd) runLive(ctx context.Context, path string) error {
 	if !a.detach {
 		st, err = change.Wait(ctx, a.timeout)
 	}
-	if a.format.json() && err == nil {
+
+	if a.format.isJSON() && err == nil {
 		return c.printJSON(st)
 	}
-	if !a.format.json() {
+	if !a.format.isJSON() {
 		printDecisions(c, st, change.Applied)
-		printLiveNotes(c, st)
+		printLiveWarnings(c, st)
 	}
 	switch {
 	case err != nil:
@@ -66,14 +69,14 @@ func (a *applyCmd) runLive(ctx context.Context, path string) error {
 	case a.detach:
 		fmt.Fprintf(c.out, "live program %s is declared (ganglion live show %[1]s)\n", set)
 	default:
-		printHolds(c, st.Holds)
+		printLiveHolds(c, st.Holds)
 		fmt.Fprintf(c.out, "live program %s follows the mesh, and its apps are ready, after %s\n", set, time.Since(begun).Round(10*time.Millisecond))
 	}
 	return nil
 }
 
-// planTime reads plan --at. A time of day means its next occurrence, and "" gives the zero time.
-func planTime(at string, now time.Time) (time.Time, error) {
+// parsePlanTime parses plan --at. A time of day means its next occurrence, and "" gives the zero time.
+func parsePlanTime(at string, now time.Time) (time.Time, error) {
 	if t, ok := parseDateTime(at, now.Location()); ok || at == "" {
 		return t, nil
 	}
@@ -87,23 +90,25 @@ func planTime(at string, now time.Time) (time.Time, error) {
 	return t, nil
 }
 
-// showLivePlan is plan --live.
-func showLivePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, from, at string, f *format) error {
+// showLivePlan carries out plan --live: it dry-runs a live program, and prints the changes.
+func showLivePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, from, at string, f *outputFormat) error {
 	switch {
 	case len(args) == 0:
 		return usagef("plan: --live needs the PATH of a live program")
 	case from != "":
 		return usagef("plan: --live needs a running mesh, because a snapshot has no measured values; leave out --from")
 	}
-	set, err := liveSet("plan", req.Set, args[0], req.Prune)
+
+	set, err := liveSetName("plan", req.Set, args[0], req.Prune)
 	if err != nil {
 		return err
 	}
-	when, err := planTime(at, time.Now())
+	when, err := parsePlanTime(at, time.Now())
 	if err != nil {
 		return err
 	}
-	c.pushed = c.outUnlessJSON(f)
+
+	c.pushLog = c.outUnlessJSON(f)
 	program, err := c.mesh().Live().Prepare(ctx, client.LiveDeclaration{Path: args[0], Set: set})
 	if err != nil {
 		return err
@@ -113,21 +118,23 @@ func showLivePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []stri
 	if err != nil {
 		return err
 	}
-	if f.json() {
+
+	if f.isJSON() {
 		err = c.printJSON(plan)
 	} else {
 		if at != "" {
 			fmt.Fprintln(c.out, "rehearsed for", when.Format("Mon 2006-01-02 15:04 MST"))
 		}
-		printLivePlan(c, plan, len(req.Lose)+len(req.Drain) > 0, f.wide())
+		printLivePlan(c, plan, len(req.Lose)+len(req.Drain) > 0, f.isWide())
 	}
+
 	switch {
 	case err != nil:
 	case plan.Check() != nil:
 		err = &exitError{exitFailed, fmt.Errorf("plan: %w", plan.Check())}
 	case len(plan.Refused) > 0:
 		err = refusedError(plan.Refused)
-	case changes(plan.Preview, req) || plan.Waits():
+	case wouldChange(plan.Preview, req) || plan.Waits():
 		err = &exitError{exitChanges, errChanges}
 	}
 	return err
@@ -139,7 +146,7 @@ func printLivePlan(c *cli, plan client.LivePreview, hosts, wide bool) {
 		printChanges(c, plan.Flips)
 		return
 	}
-	if len(plan.Changes) > 0 || differs(plan.Rest) || plan.Held != "" || !plan.Waits() {
+	if len(plan.Changes) > 0 || hasPlacementChanges(plan.Rest) || plan.Held != "" || !plan.Waits() {
 		printPreview(c, plan.Preview, hosts, wide)
 	}
 	for _, change := range plan.Changes {
@@ -147,6 +154,6 @@ func printLivePlan(c *cli, plan client.LivePreview, hosts, wide bool) {
 			fmt.Fprintf(c.out, "%s: %s\n", change.Name, textfile.OneLine(why))
 		}
 	}
-	printHolds(c, plan.Holds)
+	printLiveHolds(c, plan.Holds)
 	fmt.Fprintf(c.out, "the program rests after %d runs\n", plan.Runs)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // liveExample returns the flags that name an example as the program infra.

@@ -18,17 +18,17 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
 	"github.com/ganglion-mesh/ganglion/internal/front/failover"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 const (
-	// pendingFile holds the key of a login that is not complete. A repeated login uses the same
-	// key, and so spends no second use of the token.
-	pendingFile = "pending.json"
+	// pendingKeyFile is the file that holds the private key of an unfinished login. A repeated login reuses the key, and
+	// so does not spend another use of the token.
+	pendingKeyFile = "pending.json"
 
 	defaultMeshPort = "7947"
 )
@@ -48,38 +48,41 @@ type loginResult struct {
 	Mesh  string             `json:"mesh"`
 	Addr  string             `json:"addr"`
 	Dir   string             `json:"dir"`
-	Login string             `json:"login,omitempty"` // its name; empty with --dir
+	Login string             `json:"login,omitempty"` // the name of the login; empty with --dir
 	Hosts []credentials.Host `json:"hosts"`
 	api.Operator
 }
 
 func loginCommand(c *cli) *cobra.Command {
 	var token, tokenFile, dir, name string
-	cmd := &cobra.Command{Use: "login HOST[:PORT] --token T", Short: "Get an operator's certificate for this machine", Long: loginLong, Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: "login HOST[:PORT] --token T", Short: "Get an operator's certificate for this machine", Long: loginLong, Args: checkArgs(cobra.ExactArgs(1))}
+
 	cmd.Flags().StringVar(&token, "token", "", "token that ganglion token create --role operator printed")
 	cmd.Flags().StringVar(&tokenFile, "token-file", "", "file to read the token from")
 	cmd.Flags().StringVar(&dir, "dir", "", "directory for the credentials (default ~/.config/ganglion)")
 	cmd.Flags().StringVar(&name, "as", "", "name of the login (default: that of the mesh)")
 	f := formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		l := &login{store: credentials.Open(c.getenv)}
-		run := l.trade
+		l := &loginCmd{store: credentials.Open(c.getenv)}
+		run := l.exchangeToken
 		name = cmp.Or(name, c.login)
-		if l.addr, err = loginAddr(args[0]); err != nil {
+		if l.addr, err = parseLoginAddr(args[0]); err != nil {
 			return usagef("login: %w", err)
 		}
 		if l.entry, err = l.store.Find(name); err == nil && token+tokenFile+dir == "" {
-			run = l.readdress
-		} else if token, err = tokenOf("login", token, tokenFile); err != nil {
+			run = l.changeAddress
+		} else if token, err = readTokenFlags("login", token, tokenFile); err != nil {
 			return err
-		} else if err = l.prepare(token, name, dir, credentials.Dir(c.getenv)); err != nil {
+		} else if err = l.prepareLogin(token, name, dir, credentials.Dir(c.getenv)); err != nil {
 			return usagef("login: %w", err)
 		}
+
 		res, err := run(cmd.Context())
 		if err != nil {
 			return fmt.Errorf("login: %w", err)
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(res)
 		}
 		printLogin(c, res)
@@ -91,9 +94,10 @@ func loginCommand(c *cli) *cobra.Command {
 func printLogin(c *cli, res loginResult) {
 	until := "until the token is revoked"
 	if res.Expires != nil {
-		until = "until " + clockText(*res.Expires)
+		until = "until " + localTimeText(*res.Expires)
 	}
 	fmt.Fprintf(c.out, "Operator %s of mesh %s may %s %s. The credentials are in %s.", res.Name, res.Mesh, res.Rights, until, textfile.OneLine(res.Dir))
+
 	if res.Login == "" {
 		addrs := []string{res.Addr}
 		for _, h := range res.Hosts {
@@ -101,28 +105,29 @@ func printLogin(c *cli, res loginResult) {
 				addrs = append(addrs, addr)
 			}
 		}
-		fmt.Fprintf(c.out, " To use them:\n\n  export GANGLION_ADDR=%s\n", shellWord(strings.Join(addrs, ",")))
+		fmt.Fprintf(c.out, " To use them:\n\n  export GANGLION_ADDR=%s\n", shellQuote(strings.Join(addrs, ",")))
 		for i, name := range credentials.Vars {
-			fmt.Fprintf(c.out, "  export %s=%s\n", name, shellWord(filepath.Join(res.Dir, credentials.Files[i])))
+			fmt.Fprintf(c.out, "  export %s=%s\n", name, shellQuote(filepath.Join(res.Dir, credentials.Files[i])))
 		}
 		return
 	}
-	fmt.Fprintf(c.out, "\n%s\n", c.targetText())
+
+	fmt.Fprintf(c.out, "\n%s\n", c.defaultAgentText())
 	if t, _ := credentials.Choose(c.getenv, "", "", credentials.IsHost()); t.Addr != "" || t.Login == nil || t.Login.Name != res.Login {
 		fmt.Fprintf(c.out, "For this login, say --login %s, or make it the default: ganglion logins use %[1]s\n", res.Login)
 	}
 }
 
-// login is one run of the command.
-type login struct {
-	addr  string // of a mesh port
-	token trust.Token
-	store credentials.Store
-	entry credentials.Login // that is made or replaced
-	bare  bool              // entry.Dir gets only the credentials
+// loginCmd holds the state of one run of ganglion login.
+type loginCmd struct {
+	addr            string // the address of a host's mesh port
+	token           trust.Token
+	store           credentials.Store
+	entry           credentials.Login // the login that is created or replaced
+	credentialsOnly bool              // write only the credentials to entry.Dir, and record no login
 }
 
-func loginAddr(host string) (string, error) {
+func parseLoginAddr(host string) (string, error) {
 	addr := strings.TrimSuffix(strings.TrimPrefix(host, "https://"), "/")
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		addr = net.JoinHostPort(strings.Trim(addr, "[]"), defaultMeshPort)
@@ -133,9 +138,9 @@ func loginAddr(host string) (string, error) {
 	return addr, nil
 }
 
-// prepare checks the arguments and chooses the directory, before a use of the token is spent. own is
-// the directory of the store.
-func (l *login) prepare(token, name, dir, own string) (err error) {
+// prepareLogin checks the arguments and chooses the directory for the credentials, before a use of the token is spent. storeDir
+// is the directory of the login store.
+func (l *loginCmd) prepareLogin(token, name, dir, storeDir string) (err error) {
 	if l.token, err = trust.ParseToken(token); err != nil {
 		return err
 	}
@@ -148,8 +153,8 @@ func (l *login) prepare(token, name, dir, own string) (err error) {
 		return errors.New("--dir and --as exclude each other")
 	default:
 		l.entry.Dir, err = filepath.Abs(dir)
-		if l.bare = l.entry.Dir != own; !l.bare {
-			if all := l.store.List(); len(all) > 0 && all[0].Dir == own {
+		if l.credentialsOnly = l.entry.Dir != storeDir; !l.credentialsOnly {
+			if all := l.store.List(); len(all) > 0 && all[0].Dir == storeDir {
 				l.entry = all[0]
 			}
 		}
@@ -157,24 +162,26 @@ func (l *login) prepare(token, name, dir, own string) (err error) {
 	if err != nil {
 		return err
 	}
+
 	if file := credentials.Occupant(l.entry.Dir); file != "" && !credentials.OfAuthority(l.entry.Dir, l.token.CAHash) {
 		return fmt.Errorf("%s holds %s of another mesh or program; choose another directory with --dir", l.entry.Dir, file)
 	}
 	return nil
 }
 
-// loginKey is the content of pendingFile.
+// loginKey is the private key and the certificate request of an unfinished login, as stored in pendingKeyFile.
 type loginKey struct {
 	Key []byte `json:"key"` // PEM
 	CSR []byte `json:"csr"` // PEM
 }
 
-// key returns the key of an earlier attempt, or stores a new one.
-func (l *login) key() (k loginKey, err error) {
-	path := filepath.Join(l.entry.Dir, pendingFile)
+// loadOrCreateKey returns the private key of an earlier login attempt, or creates and stores a new one.
+func (l *loginCmd) loadOrCreateKey() (k loginKey, err error) {
+	path := filepath.Join(l.entry.Dir, pendingKeyFile)
 	if b, err := os.ReadFile(path); err == nil && json.Unmarshal(b, &k) == nil && len(k.Key) > 0 && len(k.CSR) > 0 {
 		return k, nil
 	}
+
 	if k.CSR, k.Key, err = trust.NewCSR(l.token.ID); err != nil {
 		return k, err
 	}
@@ -188,31 +195,34 @@ func (l *login) key() (k loginKey, err error) {
 	return k, err
 }
 
-// trade gets credentials for the token, and stores them.
-func (l *login) trade(ctx context.Context) (res loginResult, err error) {
-	k, err := l.key()
+// exchangeToken exchanges the token for a certificate, tries the certificate, and stores the credentials.
+func (l *loginCmd) exchangeToken(ctx context.Context) (res loginResult, err error) {
+	k, err := l.loadOrCreateKey()
 	if err != nil {
 		return res, fmt.Errorf("store key: %w; choose another directory with --dir", err)
 	}
+
 	resp, err := trust.Login(ctx, l.addr, l.token, k.CSR)
 	if refused, ok := errors.AsType[*trust.JoinRefused](err); ok {
 		return res, errors.New(textfile.OneLine(refused.Why))
 	} else if err != nil {
 		return res, fmt.Errorf("%w; check the host and its mesh port", err)
 	}
+
 	id, err := trust.NewIdentity(trust.Credentials{MeshID: resp.MeshID, Role: resp.Role, Host: l.token.ID, CertPEM: resp.Cert, KeyPEM: k.Key, CAPEM: resp.CA})
 	if err != nil {
 		return res, err
 	}
-	if res, err = l.describe(ctx, id.ClientTLS(trust.ALPNH2), l.token.ID); err != nil {
+	if res, err = l.fetchLoginDetails(ctx, id.ClientTLS(trust.ALPNH2), l.token.ID); err != nil {
 		return res, fmt.Errorf("try the new certificate: %w; run the command again, with a host of this release", err)
 	}
-	// The certificate comes last, because it makes the directory a login. The authority comes first, so
-	// that prepare accepts a second attempt.
+
+	// Write the certificate last, because it marks the directory as a login. Write the CA first, so that prepareLogin accepts
+	// the directory in a second attempt.
 	paths := l.entry.Files()
 	err = durable.ReplacePrivate(paths[2], resp.CA)
 	if err == nil {
-		err = l.remember(&res)
+		err = l.saveLogin(&res)
 	}
 	if err == nil {
 		err = durable.ReplacePrivate(paths[1], k.Key)
@@ -223,26 +233,27 @@ func (l *login) trade(ctx context.Context) (res loginResult, err error) {
 	if err != nil {
 		return res, fmt.Errorf("store credentials: %w; run the command again", err)
 	}
-	return res, os.Remove(filepath.Join(l.entry.Dir, pendingFile))
+	return res, os.Remove(filepath.Join(l.entry.Dir, pendingKeyFile))
 }
 
-// readdress gives an existing login a new address, and the hosts that it finds there.
-func (l *login) readdress(ctx context.Context) (res loginResult, err error) {
+// changeAddress gives an existing login a new address, and updates its list of hosts from there.
+func (l *loginCmd) changeAddress(ctx context.Context) (res loginResult, err error) {
 	id, err := credentials.Target{Addr: l.addr, Files: l.entry.Files()}.Identity()
 	if err == nil {
-		res, err = l.describe(ctx, id.ClientTLS(trust.ALPNH2), id.Credentials().Host)
+		res, err = l.fetchLoginDetails(ctx, id.ClientTLS(trust.ALPNH2), id.Credentials().Host)
 	}
 	if err == nil {
-		err = l.remember(&res)
+		err = l.saveLogin(&res)
 	}
 	return res, err
 }
 
-// describe asks the host for the operator of a token, and for the mesh.
-func (l *login) describe(ctx context.Context, identity *tls.Config, token string) (res loginResult, err error) {
+// fetchLoginDetails connects with the credentials, and asks for the operator of the token, the mesh's name and its hosts.
+func (l *loginCmd) fetchLoginDetails(ctx context.Context, identity *tls.Config, token string) (res loginResult, err error) {
 	res = loginResult{Addr: "https://" + l.addr, Dir: l.entry.Dir}
 	mesh := client.New(client.Config{Agent: api.New(res.Addr, failover.New(failover.Config{Hosts: []failover.Host{{Addr: l.addr}}, TLS: identity}), res.Addr)})
 	defer mesh.Close()
+
 	if res.Operator, err = mesh.Operator(ctx, token); err != nil {
 		return res, err
 	}
@@ -255,17 +266,18 @@ func (l *login) describe(ctx context.Context, identity *tls.Config, token string
 	return res, err
 }
 
-// remember stores the mesh and its hosts, and gives res the name of the login.
-func (l *login) remember(res *loginResult) error {
-	if l.bare {
+// saveLogin records the login with its mesh and hosts, and sets res.Login to its name. It does nothing if only the
+// credentials are wanted.
+func (l *loginCmd) saveLogin(res *loginResult) error {
+	if l.credentialsOnly {
 		return nil
 	}
 	res.Login = cmp.Or(l.entry.Name, l.store.FreeName(res.Mesh))
 	return credentials.Login{Name: res.Login, Mesh: res.Mesh, Operator: res.Name, Addr: l.addr, Last: l.addr, Hosts: res.Hosts, SSH: l.entry.SSH, Listed: time.Now().UTC().Truncate(time.Second), Dir: res.Dir}.Save()
 }
 
-// shellWord quotes s for a shell, unless that is not needed.
-func shellWord(s string) string {
+// shellQuote quotes s for a shell, unless that is not needed.
+func shellQuote(s string) string {
 	plain := func(r rune) bool {
 		return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("/:._-,", r)
 	}

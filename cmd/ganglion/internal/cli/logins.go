@@ -7,11 +7,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// loginLine is one element of the JSON output of logins.
-type loginLine struct {
+// loginListEntry is one element of the JSON output of logins.
+type loginListEntry struct {
 	credentials.Login
 	InUse  bool   `json:"in_use"`
 	Dir    string `json:"dir"`
@@ -23,39 +23,42 @@ func loginsCommand(c *cli) *cobra.Command {
 		Use: "logins", Short: "List the meshes that this machine is logged in to; choose one",
 		Long: `Lists the logins and the hosts that each remembers. A star marks the one that
 commands use now. It asks no agent.`,
-		Args: args(cobra.NoArgs),
+		Args: checkArgs(cobra.NoArgs),
 	}
+
 	cmd.AddCommand(useLoginCommand(c))
 	f := formatFlag(cmd)
+
 	cmd.RunE = func(*cobra.Command, []string) error {
-		now, _ := c.target() // a choice that fails marks none
-		lines := []loginLine{}
+		now, _ := c.agentTarget() // after an error, no login is marked as in use
+		lines := []loginListEntry{}
 		for _, l := range credentials.Open(c.getenv).List() {
-			line := loginLine{Login: l, InUse: now.Login != nil && now.Login.Dir == l.Dir, Dir: l.Dir}
+			line := loginListEntry{Login: l, InUse: now.Login != nil && now.Login.Dir == l.Dir, Dir: l.Dir}
 			if line.Hosts = append([]credentials.Host{}, l.Hosts...); l.Damage != nil {
 				line.Damage = l.Damage.Error()
 			}
 			lines = append(lines, line)
 		}
-		if f.json() {
+
+		if f.isJSON() {
 			return c.printJSON(lines)
 		}
 		if len(lines) == 0 {
 			fmt.Fprintln(c.errs, "There is no login; try ganglion login HOST --token T.")
 			return nil
 		}
-		c.printTable(loginTable(lines, f.wide()))
+		c.printTable(loginTable(lines, f.isWide()))
 		if now.Login == nil || now.Addr != "" {
-			fmt.Fprintln(c.errs, c.targetText())
+			fmt.Fprintln(c.errs, c.defaultAgentText())
 		}
 		return nil
 	}
 	return cmd
 }
 
-func loginTable(lines []loginLine, wide bool) *table {
+func loginTable(lines []loginListEntry, wide bool) *table {
 	t := newTable("LOGIN", "MESH", "OPERATOR", "ADDRESS", "HOSTS")
-	t.whole = wide
+	t.noTruncate = wide
 	for _, l := range lines {
 		var hosts []string
 		for _, h := range l.Hosts {
@@ -71,13 +74,13 @@ func loginTable(lines []loginLine, wide bool) *table {
 		for i := range cells {
 			cells[i] = orDash(textfile.Escaped(cells[i]))
 		}
-		t.row(cells...)
+		t.addRow(cells...)
 	}
 	return t
 }
 
-// targetText says which agent a command without --login calls.
-func (c *cli) targetText() string {
+// defaultAgentText returns a sentence that says which agent commands call when they have no --login.
+func (c *cli) defaultAgentText() string {
 	switch t, err := credentials.Choose(c.getenv, "", "", credentials.IsHost()); {
 	case err != nil:
 		return "Commands fail now: " + err.Error() + "."
@@ -92,16 +95,16 @@ func (c *cli) targetText() string {
 func useLoginCommand(c *cli) *cobra.Command {
 	return &cobra.Command{
 		Use: "use NAME", Short: "Choose the login for commands that name none; local is the agent of this machine",
-		Args: args(cobra.ExactArgs(1)), ValidArgsFunction: c.completeLogins,
+		Args: checkArgs(cobra.ExactArgs(1)), ValidArgsFunction: c.completeLogins,
 		RunE: func(_ *cobra.Command, args []string) error {
 			store := credentials.Open(c.getenv)
 			if _, err := store.Find(args[0]); err != nil && args[0] != credentials.Local {
-				return usage(err)
+				return usageError(err)
 			}
 			if err := store.SetDefault(args[0]); err != nil {
 				return fmt.Errorf("logins use: %w", err)
 			}
-			fmt.Fprintln(c.out, c.targetText())
+			fmt.Fprintln(c.out, c.defaultAgentText())
 			return nil
 		},
 	}
@@ -113,23 +116,26 @@ func logoutCommand(c *cli) *cobra.Command {
 		Use: "logout NAME", Short: "Forget a login, and delete its key from this machine",
 		Long: `Deletes the key, the certificate and the hosts of a login. It asks no agent, and
 the token stays valid: ganglion token revoke ends it.`,
-		Args: args(cobra.ExactArgs(1)), ValidArgsFunction: c.completeLogins,
+		Args: checkArgs(cobra.ExactArgs(1)), ValidArgsFunction: c.completeLogins,
 	}
+
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		store := credentials.Open(c.getenv)
 		l, err := store.Find(args[0])
 		if err != nil {
-			return usage(err)
+			return usageError(err)
 		}
+
 		name := textfile.AsTyped(l.Name)
 		if err := c.confirm(yes, "logout", fmt.Sprintf("Delete the key of login %s? A new login may need a new token.", name)); err != nil {
 			return err
 		}
+
 		if err := store.Forget(l); err != nil {
 			return fmt.Errorf("logout: %w", err)
 		}
-		fmt.Fprintf(c.out, "The login %s is forgotten. %s\n", name, c.targetText())
+		fmt.Fprintf(c.out, "The login %s is forgotten. %s\n", name, c.defaultAgentText())
 		return nil
 	}
 	return cmd
@@ -150,15 +156,16 @@ func addLoginFlag(c *cli, root *cobra.Command) {
 	_ = root.RegisterFlagCompletionFunc("login", c.completeLogins) // the error is for an unknown flag
 	root.PersistentFlags().StringVar(&c.sshDest, "ssh", "", "use the agent of this [USER@]HOST as root, through ssh and sudo")
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		if cmd.Flags().Changed("login") && c.login == "" { // as from a variable that is not set
+		if cmd.Flags().Changed("login") && c.login == "" { // such as from an unset shell variable
 			return usagef("--login: the name is empty; ganglion logins lists the names")
 		}
 		return c.useSSHFlag(cmd)
 	}
 }
 
-// onThisHost keeps a command that changes this machine from using the default login.
-func onThisHost(c *cli, cmd *cobra.Command) *cobra.Command {
+// preferLocalAgent makes a command that changes this machine (init, join, leave) call the local agent instead of the
+// default login. An explicit address or login still wins.
+func preferLocalAgent(c *cli, cmd *cobra.Command) *cobra.Command {
 	cmd.PreRun = func(*cobra.Command, []string) {
 		if c.login+c.getenv(credentials.AddrVar)+c.getenv(credentials.LoginVar) == "" {
 			c.login = credentials.Local

@@ -15,34 +15,34 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// maxPart bounds how much of a line without an end is held back.
-const maxPart = 64 << 10
+// maxPartialLine is how many bytes of an unterminated log line are buffered before they are printed anyway.
+const maxPartialLine = 64 << 10
 
-// mostRuns is how far back --run reaches.
-const mostRuns = 1000
+// maxRunNumber is the highest number that logs --run accepts.
+const maxRunNumber = 1000
 
-// logsCmd is one logs command.
+// logsCmd holds the flags and the output state of one run of ganglion logs.
 type logsCmd struct {
-	cli    *cli
-	target selection
-	follow bool
-	local  bool
-	tail   int
-	since  time.Duration
-	times  bool
-	only   string // a version
-	runs   bool   // list the runs
-	nth    int    // only this run, 1 is the latest; 0: all
-	format *format
-	prefix bool                    // lines begin with the name of their copy
-	first  string                  // copy of the first chunk
-	part   map[string][]byte       // of each copy and stream: a line that has not ended
-	begun  map[string]api.LogChunk // the last chunk of each copy
-	failed error
+	cli          *cli
+	target       selection
+	follow       bool
+	local        bool
+	tail         int
+	since        time.Duration
+	showTimes    bool
+	version      string // print only the output of this app version
+	runs         bool   // list the runs
+	runNumber    int    // print only this run, where 1 is the latest; 0: all runs
+	format       *outputFormat
+	showCopyName bool                    // lines begin with the name of their copy
+	firstCopy    string                  // the copy that sent the first chunk
+	partialLines map[string][]byte       // the unterminated line of each copy and stream
+	lastChunks   map[string]api.LogChunk // the last chunk of each copy
+	readErr      error
 }
 
 func logsCommand(c *cli) *cobra.Command {
-	v := &logsCmd{cli: c, part: map[string][]byte{}, begun: map[string]api.LogChunk{}}
+	v := &logsCmd{cli: c, partialLines: map[string][]byte{}, lastChunks: map[string]api.LogChunk{}}
 	cmd := &cobra.Command{
 		Use: "logs APP[/COPY] | PROJECT [-f]", Short: "Print the output of copies, wherever they run",
 		Long: `Prints the stdout and stderr of an app's copies, in the order of writing, also from
@@ -52,20 +52,22 @@ One line stands for a run of NUL bytes.
 
 --runs lists the runs of a job, or the placements of another app's copies, with
 time, host and exit code. --run N prints the output of one of them.`,
-		Args: args(cobra.ExactArgs(1)),
+		Args: checkArgs(cobra.ExactArgs(1)),
 	}
+
 	cmd.Flags().BoolVarP(&v.follow, "follow", "f", false, "keep printing new output")
 	cmd.Flags().IntVarP(&v.tail, "tail", "n", 0, "only the last N lines (0: all)")
 	cmd.Flags().Var((*longDuration)(&v.since), "since", "how far back, such as 10m (default: everything)")
-	cmd.Flags().BoolVar(&v.times, "time", false, "print before each line when it was written")
-	cmd.Flags().StringVar(&v.only, "version", "", "only the output of this version (ganglion history APP)")
+	cmd.Flags().BoolVar(&v.showTimes, "time", false, "print before each line when it was written")
+	cmd.Flags().StringVar(&v.version, "version", "", "only the output of this version (ganglion history APP)")
 	cmd.Flags().BoolVar(&v.local, "local", false, "only the copies on this host, with no leader")
 	cmd.Flags().BoolVar(&v.runs, "runs", false, "list the last 20 runs, or as many as --tail says")
-	cmd.Flags().IntVar(&v.nth, "run", 0, "only the output of this run; 1 is the latest")
+	cmd.Flags().IntVar(&v.runNumber, "run", 0, "only the output of this run; 1 is the latest")
 	v.format = formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var err error
-		if v.target, err = c.selectHere(cmd.Context(), "logs", args[0], v.local); err != nil {
+		if v.target, err = c.selectAppsMaybeLocal(cmd.Context(), "logs", args[0], v.local); err != nil {
 			return err
 		}
 		if err := v.checkFlags(cmd.Flags().Changed("run")); err != nil {
@@ -82,11 +84,11 @@ func (v *logsCmd) checkFlags(oneRun bool) error {
 		return usagef("logs: --tail %d: want a number of lines", v.tail)
 	case v.since < 0:
 		return usagef("logs: --since %s: want how far back, such as 10m", v.since)
-	case oneRun && (v.nth < 1 || v.nth > mostRuns):
-		return usagef("logs: --run %d: want a number of the list that --runs prints; 1 is the latest", v.nth)
-	case v.runs && (oneRun || v.follow || v.since > 0 || v.only != ""):
+	case oneRun && (v.runNumber < 1 || v.runNumber > maxRunNumber):
+		return usagef("logs: --run %d: want a number of the list that --runs prints; 1 is the latest", v.runNumber)
+	case v.runs && (oneRun || v.follow || v.since > 0 || v.version != ""):
 		return usagef("logs: --runs prints a list, and takes no --run, --follow, --since or --version; leave out --runs to get output")
-	case v.target.project != "" && (v.runs || oneRun || v.only != ""):
+	case v.target.project != "" && (v.runs || oneRun || v.version != ""):
 		return usagef("logs: --runs, --run and --version take one app of the project, as in %s/SERVICE", v.target.project)
 	case oneRun && v.follow:
 		return usagef("logs: --run prints past output; leave it out to follow")
@@ -95,33 +97,36 @@ func (v *logsCmd) checkFlags(oneRun bool) error {
 }
 
 func (v *logsCmd) run(ctx context.Context) error {
-	list, err := v.copies(ctx)
+	list, err := v.listCopies(ctx)
 	if err != nil {
 		return err
 	}
-	v.prefix = len(list) > 1 && v.target.copy == "" || v.target.project != ""
-	query := client.LogOptions{Follow: v.follow, Tail: v.tail, Since: v.since, Version: v.only}
+
+	v.showCopyName = len(list) > 1 && v.target.copy == "" || v.target.project != ""
+	query := client.LogOptions{Follow: v.follow, Tail: v.tail, Since: v.since, Version: v.version}
 	switch {
 	case v.runs:
 		return v.printRuns(ctx)
-	case v.nth > 0:
+	case v.runNumber > 0:
 		err = v.printRun(ctx, query)
 	case v.target.project != "":
-		err = v.print(logsOfApps(ctx, v.cli.mesh(), v.target.apps, query))
+		err = v.printChunks(logsOfApps(ctx, v.cli.mesh(), v.target.apps, query))
 	case v.local:
 		err = v.streamLocal(ctx, list, query)
 	default:
-		err = v.print(v.cli.mesh().Logs(ctx, v.target.String(), query))
+		err = v.printChunks(v.cli.mesh().Logs(ctx, v.target.String(), query))
 	}
-	v.flush()
+
+	v.flushPartialLines()
 	if ctx.Err() != nil {
 		return nil
 	}
-	for _, id := range sortedKeys(v.begun) {
-		v.markEnd(v.begun[id])
+	for _, id := range sortedKeys(v.lastChunks) {
+		v.markEnd(v.lastChunks[id])
 	}
+
 	if err == nil {
-		err = v.failed
+		err = v.readErr
 	}
 	if err == nil && v.follow {
 		err = fmt.Errorf("follow logs: the agent ended the stream; run it again with --tail to go on")
@@ -129,8 +134,8 @@ func (v *logsCmd) run(ctx context.Context) error {
 	return err
 }
 
-// copies lists the copies that the command is about.
-func (v *logsCmd) copies(ctx context.Context) ([]topology.CopyStatus, error) {
+// listCopies returns the copies whose logs are requested. It returns none for a project.
+func (v *logsCmd) listCopies(ctx context.Context) ([]topology.CopyStatus, error) {
 	if v.target.project != "" {
 		return nil, nil
 	}
@@ -140,6 +145,7 @@ func (v *logsCmd) copies(ctx context.Context) ([]topology.CopyStatus, error) {
 		return nil, err
 	}
 	v.cli.printLeaderless(reads.Leaderless)
+
 	if v.target.copy == "" {
 		return list[0].Copies, nil
 	}
@@ -154,105 +160,108 @@ func (v *logsCmd) copies(ctx context.Context) ([]topology.CopyStatus, error) {
 	return nil, api.Errorf(api.CodeNotFound, "find copy %s: app %s has no such copy (ganglion status %s)", v.target, v.target.app, v.target.app)
 }
 
-// streamLocal reads the copies of this host; only one can be followed.
+// streamLocal prints the logs of this host's copies. --follow works for only one copy.
 func (v *logsCmd) streamLocal(ctx context.Context, list []topology.CopyStatus, query client.LogOptions) error {
 	if v.follow && len(list) > 1 {
 		return usagef("logs: --local -f follows one copy; name it: %s", list[0].ID)
 	}
 	if len(list) > 1 {
-		err := v.print(v.cli.mesh().Local().Logs(ctx, v.target.app, query))
+		err := v.printChunks(v.cli.mesh().Local().Logs(ctx, v.target.app, query))
 		if !isCode(err, api.CodeNotFound) { // an agent of an earlier release reads single copies
 			return err
 		}
 	}
 	for _, cp := range list {
-		if err := v.print(v.cli.mesh().Local().Logs(ctx, cp.ID, query)); err != nil {
+		if err := v.printChunks(v.cli.mesh().Local().Logs(ctx, cp.ID, query)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// print prints a stream of output until it ends, or until the output takes no more.
-func (v *logsCmd) print(chunks iter.Seq2[api.LogChunk, error]) error {
+// printChunks prints a stream of log chunks until it ends, or until writing fails.
+func (v *logsCmd) printChunks(chunks iter.Seq2[api.LogChunk, error]) error {
 	for chunk, err := range chunks {
-		if err != nil || !v.take(chunk) {
+		if err != nil || !v.printChunk(chunk) {
 			return err
 		}
 	}
 	return nil
 }
 
-// take prints one chunk. The pieces of a line are put together before it gets
-// the name of its copy.
-func (v *logsCmd) take(chunk api.LogChunk) bool {
-	if v.format.json() {
-		return v.cli.printLine(chunk) == nil
+// printChunk prints one log chunk, and reports whether the write succeeded. If lines get a prefix, it buffers their pieces
+// until they are complete.
+func (v *logsCmd) printChunk(chunk api.LogChunk) bool {
+	if v.format.isJSON() {
+		return v.cli.printJSONLine(chunk) == nil
 	}
 	if chunk.Error != "" {
-		v.miss(fmt.Errorf("read logs of %s on host %s: %s", chunk.Copy, chunk.Host, chunk.Error))
+		v.noteUnavailable(fmt.Errorf("read logs of %s on host %s: %s", chunk.Copy, chunk.Host, chunk.Error))
 		return true
 	}
-	if v.first == "" {
-		v.first = chunk.Copy
+
+	if v.firstCopy == "" {
+		v.firstCopy = chunk.Copy
 	}
-	v.prefix = v.prefix || v.target.copy == "" && chunk.Copy != v.first // a second copy has appeared
+	v.showCopyName = v.showCopyName || v.target.copy == "" && chunk.Copy != v.firstCopy // a second copy has appeared
 	v.markStart(chunk)
-	if !v.prefix && !v.times {
+	if !v.showCopyName && !v.showTimes {
 		_, err := fmt.Fprint(v.cli.out, chunk.Data)
 		return err == nil
 	}
+
 	key := chunk.Copy + " " + chunk.Stream
-	text := append(v.part[key], chunk.Data...)
+	text := append(v.partialLines[key], chunk.Data...)
 	for {
 		i := bytes.IndexByte(text, '\n')
 		if i < 0 {
 			break
 		}
-		if _, err := fmt.Fprintf(v.cli.out, "%s%s\n", v.before(chunk), text[:i]); err != nil {
+		if _, err := fmt.Fprintf(v.cli.out, "%s%s\n", v.linePrefix(chunk), text[:i]); err != nil {
 			return false
 		}
 		text = text[i+1:]
 	}
-	if len(text) > maxPart {
-		fmt.Fprintf(v.cli.out, "%s%s\n", v.before(chunk), text)
+
+	if len(text) > maxPartialLine {
+		fmt.Fprintf(v.cli.out, "%s%s\n", v.linePrefix(chunk), text)
 		text = nil
 	}
-	v.part[key] = append([]byte(nil), text...)
+	v.partialLines[key] = append([]byte(nil), text...)
 	return true
 }
 
-// before returns the prefix of a line: its time and its copy.
-func (v *logsCmd) before(c api.LogChunk) string {
+// linePrefix returns the prefix of a log line: its time and its copy, as far as they are wanted.
+func (v *logsCmd) linePrefix(c api.LogChunk) string {
 	text := ""
-	if v.times {
+	if v.showTimes {
 		text = "-                        "
 		if !c.Time.IsZero() {
 			text = c.Time.Local().Format("2006-01-02 15:04:05.000") + "  "
 		}
 	}
-	if v.prefix {
+	if v.showCopyName {
 		text += c.Copy + "  "
 	}
-	return v.cli.colour(v.cli.outTerm, dim, text)
+	return v.cli.colour(v.cli.outIsTerminal, dim, text)
 }
 
-// miss records that a copy's output is unavailable. With --follow the output arrives
+// noteUnavailable records that a copy's logs cannot be read. With --follow it only prints a note, because they arrive
 // later.
-func (v *logsCmd) miss(err error) {
+func (v *logsCmd) noteUnavailable(err error) {
 	if v.follow {
 		fmt.Fprintf(v.cli.errs, "%v; trying again\n", err)
 		return
 	}
-	v.failed = err
+	v.readErr = err
 }
 
-// flush prints the lines that never ended.
-func (v *logsCmd) flush() {
-	for _, key := range sortedKeys(v.part) {
-		if id, _, _ := strings.Cut(key, " "); len(v.part[key]) > 0 {
-			fmt.Fprintf(v.cli.out, "%s%s\n", v.before(v.begun[id]), v.part[key])
+// flushPartialLines prints the buffered log lines that have no line end.
+func (v *logsCmd) flushPartialLines() {
+	for _, key := range sortedKeys(v.partialLines) {
+		if id, _, _ := strings.Cut(key, " "); len(v.partialLines[key]) > 0 {
+			fmt.Fprintf(v.cli.out, "%s%s\n", v.linePrefix(v.lastChunks[id]), v.partialLines[key])
 		}
-		delete(v.part, key)
+		delete(v.partialLines, key)
 	}
 }

@@ -21,6 +21,7 @@ func logsOfApps(ctx context.Context, mesh *client.Client, apps []string, query c
 		var reading sync.WaitGroup
 		defer reading.Wait()
 		defer cancel()
+
 		streams := make([]chan *item, len(apps)) // nil ends a stream
 		for i, app := range apps {
 			if streams[i] = streams[0]; i == 0 || !query.Follow {
@@ -43,6 +44,7 @@ func logsOfApps(ctx context.Context, mesh *client.Client, apps []string, query c
 				send(nil)
 			})
 		}
+
 		next := func(i int) *item {
 			select {
 			case it := <-streams[i]:
@@ -51,6 +53,8 @@ func logsOfApps(ctx context.Context, mesh *client.Client, apps []string, query c
 				return nil
 			}
 		}
+
+		// Merge by time: always yield the oldest of the next chunks of all streams. Followed apps share one stream.
 		heads := []*item{next(0)}
 		for i := 1; i < len(apps) && !query.Follow; i++ {
 			heads = append(heads, next(i))

@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 )
 
-// listRuns asks for the last runs of the target, the newest first; 0: the usual number.
+// listRuns returns the latest runs of the target, the newest first. last limits their number; 0 means the default.
 func (v *logsCmd) listRuns(ctx context.Context, last int) ([]api.Run, error) {
 	runs := v.cli.mesh().Runs
 	if v.local {
@@ -24,18 +24,19 @@ func (v *logsCmd) listRuns(ctx context.Context, last int) ([]api.Run, error) {
 	return list, err
 }
 
-// printRuns carries out --runs.
+// printRuns prints the table of runs for logs --runs.
 func (v *logsCmd) printRuns(ctx context.Context) error {
 	list, err := v.listRuns(ctx, v.tail)
 	switch {
 	case err != nil:
 		return err
-	case v.format.json():
+	case v.format.isJSON():
 		return v.cli.printJSON(list)
 	case len(list) == 0:
 		fmt.Fprintf(v.cli.errs, "%s has not run yet\n", v.target)
 		return nil
 	}
+
 	t := newTable("RUN", "BEGAN", "COPY", "HOST", "VERSION", "STARTS", "TOOK", "OUTPUT", "END")
 	for i, r := range list {
 		took := "-"
@@ -46,42 +47,45 @@ func (v *logsCmd) printRuns(ctx context.Context) error {
 		if r.Starts == 0 {
 			starts, size = "-", "-"
 		}
-		t.row(strconv.Itoa(i+1), r.Began.Local().Format(time.DateTime), r.Copy, r.Host, r.Version, starts, took, size, exitText(r.Exit))
+		t.addRow(strconv.Itoa(i+1), r.Began.Local().Format(time.DateTime), r.Copy, r.Host, r.Version, starts, took, size, exitText(r.Exit))
 	}
 	v.cli.printTable(t)
 	return nil
 }
 
-// printRun carries out --run.
+// printRun prints the output of the one run that logs --run selects.
 func (v *logsCmd) printRun(ctx context.Context, query client.LogOptions) error {
-	list, err := v.listRuns(ctx, v.nth)
+	list, err := v.listRuns(ctx, v.runNumber)
 	if err != nil {
 		return err
 	}
-	if len(list) < v.nth {
-		return api.Errorf(api.CodeNotFound, "find run %d of %s: the hosts know %d (ganglion logs %s --runs)", v.nth, v.target, len(list), v.target)
+	if len(list) < v.runNumber {
+		return api.Errorf(api.CodeNotFound, "find run %d of %s: the hosts know %d (ganglion logs %s --runs)", v.runNumber, v.target, len(list), v.target)
 	}
-	r := list[v.nth-1]
+
+	r := list[v.runNumber-1]
 	if r.Starts == 0 {
-		return api.Errorf(api.CodeNotFound, "find the output of run %d of %s: host %s does not answer or has no record of the run, as after a power cut; ganglion logs %[2]s prints all output that is left", v.nth, v.target, r.Host)
+		return api.Errorf(api.CodeNotFound, "find the output of run %d of %s: host %s does not answer or has no record of the run, as after a power cut; ganglion logs %[2]s prints all output that is left", v.runNumber, v.target, r.Host)
 	}
+
 	query.Run = &r
 	logs := v.cli.mesh().Logs
 	if v.local {
 		logs = v.cli.mesh().Local().Logs
 	}
-	v.prefix = false
-	v.mark(r.Copy, r.Host, fmt.Sprintf("run %d of version %s begins", v.nth, r.Version), r.Began)
-	err = v.print(logs(ctx, r.Copy, query))
-	v.flush()
-	if err == nil && v.first == "" && r.Bytes > 0 && v.failed == nil && v.since == 0 && v.only == "" && !v.format.json() {
-		v.mark(r.Copy, r.Host, "newer output has replaced that of this run", time.Time{})
+
+	v.showCopyName = false
+	v.printSeparator(r.Copy, r.Host, fmt.Sprintf("run %d of version %s begins", v.runNumber, r.Version), r.Began)
+	err = v.printChunks(logs(ctx, r.Copy, query))
+	v.flushPartialLines()
+	if err == nil && v.firstCopy == "" && r.Bytes > 0 && v.readErr == nil && v.since == 0 && v.version == "" && !v.format.isJSON() {
+		v.printSeparator(r.Copy, r.Host, "newer output has replaced that of this run", time.Time{})
 	}
-	v.begun = map[string]api.LogChunk{r.Copy: {Copy: r.Copy, Host: r.Host, Exit: r.Exit, Ended: r.Ended}} // its last start may have written nothing
+	v.lastChunks = map[string]api.LogChunk{r.Copy: {Copy: r.Copy, Host: r.Host, Exit: r.Exit, Ended: r.Ended}} // its last start may have written nothing
 	return err
 }
 
-// exitText describes how a start ended.
+// exitText describes how a copy's process ended, for example with its exit code.
 func exitText(exit string) string {
 	switch {
 	case exit == "":
@@ -92,36 +96,37 @@ func exitText(exit string) string {
 	return exit
 }
 
-// markStart marks where the output of a new start of a copy begins, and how the start before it ended.
+// markStart prints separator lines when a chunk comes from a new process of its copy: one for the end of the previous
+// process, and one for the new start.
 func (v *logsCmd) markStart(c api.LogChunk) {
-	was, known := v.begun[c.Copy]
+	was, known := v.lastChunks[c.Copy]
 	c.Data = ""
 	if known && c.Start != 0 && (was.Start != c.Start || was.Version != c.Version || was.Host != c.Host || !was.Began.Equal(c.Began)) {
-		v.flush() // end the unfinished line of the previous start
+		v.flushPartialLines() // end the unfinished line of the previous start
 		v.markEnd(was)
 		what := fmt.Sprintf("start %d", c.Start)
 		if was.Version != c.Version && c.Version != "" {
 			what = "version " + c.Version
 		}
-		v.mark(c.Copy, c.Host, what+" begins", cmp.Or(c.Began, c.Time))
+		v.printSeparator(c.Copy, c.Host, what+" begins", cmp.Or(c.Began, c.Time))
 	}
-	v.begun[c.Copy] = c
+	v.lastChunks[c.Copy] = c
 }
 
-// markEnd marks the end of the start that has written c, if it is known.
+// markEnd prints a separator line with the exit status of the process that wrote the chunk, if that status is known.
 func (v *logsCmd) markEnd(c api.LogChunk) {
 	if c.Exit != "" {
-		v.mark(c.Copy, c.Host, exitText(c.Exit), c.Ended)
+		v.printSeparator(c.Copy, c.Host, exitText(c.Exit), c.Ended)
 	}
 }
 
-// mark writes a line about a copy to stderr, so that stdout holds only the output of copies.
-func (v *logsCmd) mark(id, host, what string, at time.Time) {
-	if v.format.json() {
+// printSeparator writes a line about a copy to stderr, so that stdout holds only the output of copies.
+func (v *logsCmd) printSeparator(id, host, what string, at time.Time) {
+	if v.format.isJSON() {
 		return
 	}
 	if !at.IsZero() {
 		what += ", " + at.Local().Format(time.DateTime)
 	}
-	fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, dim, fmt.Sprintf("--- %s on %s: %s", id, host, what)))
+	fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errIsTerminal, dim, fmt.Sprintf("--- %s on %s: %s", id, host, what)))
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // maintenanceCmd plans, begins, follows and cancels a reboot or an upgrade of hosts.
@@ -26,7 +26,7 @@ type maintenanceCmd struct {
 	prepare                     func(context.Context) error // runs after the user has agreed; may be nil
 }
 
-// newMaintenanceCmd adds the flags that both commands have.
+// newMaintenanceCmd adds the flags that reboot and upgrade share to cmd, and returns the struct that holds their values.
 func newMaintenanceCmd(c *cli, cmd *cobra.Command, step topology.MaintenanceStep) *maintenanceCmd {
 	m := &maintenanceCmd{cli: c, req: api.MaintenanceRequest{Step: step}}
 	cmd.Flags().BoolVar(&m.yes, "yes", false, "do not ask")
@@ -37,16 +37,18 @@ func newMaintenanceCmd(c *cli, cmd *cobra.Command, step topology.MaintenanceStep
 	return m
 }
 
-// begin shows the plan, asks, begins and follows. If the same request is under way, it follows that.
-func (m *maintenanceCmd) begin(ctx context.Context) error {
+// planAndStart shows the plan of a reboot or upgrade, asks for confirmation, starts it and follows it. If the same request
+// is already under way, it follows that instead.
+func (m *maintenanceCmd) planAndStart(ctx context.Context) error {
 	step := string(m.req.Step)
 	if m.cancel {
 		return usagef("%s: --cancel takes no arguments", step)
 	}
-	if st, err := m.cli.mesh().Maintenance(ctx); err == nil && m.repeats(ctx, st) && !m.dryRun {
+	if st, err := m.cli.mesh().Maintenance(ctx); err == nil && m.isAlreadyRunning(ctx, st) && !m.dryRun {
 		fmt.Fprintf(m.cli.errs, "This %s is under way already.\n", step)
-		return m.follow(ctx, st.ID)
+		return m.followProgress(ctx, st.ID)
 	}
+
 	m.req.Timeout, m.req.DryRun = intent.Duration(m.timeout), true
 	plan, err := m.cli.mesh().Maintain(ctx, m.req)
 	if err != nil {
@@ -55,6 +57,7 @@ func (m *maintenanceCmd) begin(ctx context.Context) error {
 	if m.printPlan(plan); m.dryRun {
 		return nil
 	}
+
 	m.req.All, m.req.Hosts, m.req.DryRun = false, nil, false // a host that joins meanwhile was not in the plan
 	for _, h := range plan.Hosts {
 		m.req.Hosts = append(m.req.Hosts, h.Host)
@@ -62,6 +65,7 @@ func (m *maintenanceCmd) begin(ctx context.Context) error {
 	if err := m.cli.confirm(m.yes, step, fmt.Sprintf("Begin the %s of %s?", step, strings.Join(m.req.Hosts, ", "))); err != nil {
 		return err
 	}
+
 	if m.prepare != nil {
 		if err := m.prepare(ctx); err != nil {
 			return err
@@ -70,11 +74,11 @@ func (m *maintenanceCmd) begin(ctx context.Context) error {
 	if plan, err = m.cli.mesh().Maintain(ctx, m.req); err != nil {
 		return err
 	}
-	return m.follow(ctx, plan.ID)
+	return m.followProgress(ctx, plan.ID)
 }
 
-// repeats reports whether the maintenance under way does all that the request asks for.
-func (m *maintenanceCmd) repeats(ctx context.Context, st topology.MaintenanceStatus) bool {
+// isAlreadyRunning reports whether the maintenance under way covers everything that the request asks for.
+func (m *maintenanceCmd) isAlreadyRunning(ctx context.Context, st topology.MaintenanceStatus) bool {
 	if !st.Active() || st.Step != m.req.Step || st.Version != m.req.Version {
 		return false
 	}
@@ -86,8 +90,8 @@ func (m *maintenanceCmd) repeats(ctx context.Context, st topology.MaintenanceSta
 	return err == nil && !slices.ContainsFunc(hosts, func(h api.Host) bool { return missing(h.Name) })
 }
 
-// resume follows or cancels the last maintenance. usage says how to begin one.
-func (m *maintenanceCmd) resume(ctx context.Context, usage string) error {
+// followOrCancel follows the last reboot or upgrade, or cancels it with --cancel. usage is the hint on how to start one.
+func (m *maintenanceCmd) followOrCancel(ctx context.Context, usage string) error {
 	st, err := m.cli.mesh().Maintenance(ctx)
 	switch {
 	case err != nil:
@@ -102,7 +106,7 @@ func (m *maintenanceCmd) resume(ctx context.Context, usage string) error {
 	case st.Step != m.req.Step || m.yes || m.dryRun:
 		return usagef("%s: %s", m.req.Step, usage)
 	}
-	return m.follow(ctx, st.ID)
+	return m.followProgress(ctx, st.ID)
 }
 
 func (m *maintenanceCmd) printPlan(plan topology.MaintenancePlan) {
@@ -110,15 +114,16 @@ func (m *maintenanceCmd) printPlan(plan topology.MaintenancePlan) {
 	if m.req.Step == topology.StepUpgrade {
 		t = newTable("HOST", "FROM", "TO")
 	}
-	t.whole = true
+	t.noTruncate = true
 	for _, h := range plan.Hosts {
 		if m.req.Step == topology.StepUpgrade {
-			t.row(h.Host, textfile.AsTyped(orDash(h.Version)), textfile.AsTyped(m.req.Version))
+			t.addRow(h.Host, textfile.AsTyped(orDash(h.Version)), textfile.AsTyped(m.req.Version))
 		} else {
-			t.row(h.Host, copyList(h.Moves), copyList(h.Stops))
+			t.addRow(h.Host, copyKeysText(h.Moves), copyKeysText(h.Stops))
 		}
 	}
 	m.cli.printTable(t)
+
 	for _, h := range plan.Hosts {
 		if h.OnlyVoter {
 			fmt.Fprintf(m.cli.out, "%s is the only voter: while it is away, nothing can be changed, and singletons stop on all hosts.\n", h.Host)
@@ -126,9 +131,11 @@ func (m *maintenanceCmd) printPlan(plan topology.MaintenancePlan) {
 	}
 }
 
-func copyList(keys []topology.CopyKey) string { return orDash(strings.Join(keyStrings(keys), " ")) }
+func copyKeysText(keys []topology.CopyKey) string {
+	return orDash(strings.Join(copyKeyStrings(keys), " "))
+}
 
-func keyStrings(keys []topology.CopyKey) []string {
+func copyKeyStrings(keys []topology.CopyKey) []string {
 	names := make([]string, len(keys))
 	for i, key := range keys {
 		names[i] = key.String()
@@ -136,21 +143,23 @@ func keyStrings(keys []topology.CopyKey) []string {
 	return names
 }
 
-// follow prints a line for each phase of a host until the maintenance ends.
-func (m *maintenanceCmd) follow(ctx context.Context, id uint64) error {
+// followProgress prints a line for each phase of a host until the maintenance ends.
+func (m *maintenanceCmd) followProgress(ctx context.Context, id uint64) error {
 	step := m.req.Step
 	if m.detach {
 		fmt.Fprintf(m.cli.out, "The %s is under way; ganglion %[1]s follows it.\n", step)
 		return nil
 	}
+
 	said := map[string]bool{}
 	say := func(host string, phase topology.HostPhase) {
-		if line := host + ": " + phaseWords(step, phase); phase != "" && !said[line] {
+		if line := host + ": " + hostPhaseText(step, phase); phase != "" && !said[line] {
 			said[line] = true
-			m.cli.progress("")
+			m.cli.showProgress("")
 			fmt.Fprintln(m.cli.out, line)
 		}
 	}
+
 	st, err := m.cli.mesh().FollowMaintenance(ctx, id, m.timeout, func(st topology.MaintenanceStatus) {
 		for _, host := range st.Done {
 			say(host, topology.HostFinished)
@@ -159,6 +168,7 @@ func (m *maintenanceCmd) follow(ctx context.Context, id uint64) error {
 			say(st.Host, st.Phase)
 		}
 	})
+
 	switch {
 	case err != nil:
 		return fmt.Errorf("follow the %s: %w; the leader goes on with it: ganglion %[1]s follows it again, and ganglion %[1]s --cancel ends it", step, err)
@@ -169,7 +179,7 @@ func (m *maintenanceCmd) follow(ctx context.Context, id uint64) error {
 	return errors.New(textfile.OneLine(st.String() + "; " + health.MaintenanceAdvice(st)))
 }
 
-func phaseWords(step topology.MaintenanceStep, phase topology.HostPhase) string {
+func hostPhaseText(step topology.MaintenanceStep, phase topology.HostPhase) string {
 	switch {
 	case phase == topology.HostMoving:
 		return "moving copies away"
@@ -194,5 +204,5 @@ func printMaintenance(c *cli, st topology.MaintenanceStatus) {
 	if !st.Active() {
 		line += "; " + health.MaintenanceAdvice(st)
 	}
-	fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, textfile.OneLine(line)))
+	fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, dim, textfile.OneLine(line)))
 }

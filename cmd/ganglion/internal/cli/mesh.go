@@ -12,57 +12,62 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 func initCommand(c *cli) *cobra.Command {
 	var req api.InitRequest
-	cmd := &cobra.Command{Use: "init [--name MESH]", Short: "Create a mesh with this host as its first voter", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "init [--name MESH]", Short: "Create a mesh with this host as its first voter", Args: checkArgs(cobra.NoArgs)}
 	cmd.Flags().StringVar(&req.Name, "name", "", "name of the mesh (default main)")
 	f := formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if req.Name != "" {
 			if err := checkName("create mesh", req.Name); err != nil {
 				return err
 			}
 		}
+
 		resp, err := c.mesh().Init(cmd.Context(), req)
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(resp)
 		}
-		printCreated(c, resp)
+		printJoinCommand(c, resp)
 		return nil
 	}
 	return cmd
 }
 
-// printCreated prints the command by which hosts join a new mesh.
-func printCreated(c *cli, resp api.InitResponse) {
+// printJoinCommand prints the command with which hosts join a new mesh.
+func printJoinCommand(c *cli, resp api.InitResponse) {
 	seeds := strings.Join(append([]string{resp.Seed}, resp.OtherSeeds...), ",")
 	fmt.Fprintf(c.out, "Mesh %s is there, and this host is its first voter. On every other host, run:\n\n  ganglion join %s --token %s\n", resp.Name, seeds, resp.Token)
 	if resp.Expires != nil {
-		fmt.Fprintf(c.errs, "\nThe token expires at %s. ganglion token create prints another.\n", clockText(*resp.Expires))
+		fmt.Fprintf(c.errs, "\nThe token expires at %s. ganglion token create prints another.\n", localTimeText(*resp.Expires))
 	}
 }
 
 func joinCommand(c *cli) *cobra.Command {
 	var token, tokenFile, name string
-	cmd := &cobra.Command{Use: "join SEED[,SEED…] --token T", Short: "Enrol this host through any member of a mesh", Long: joinLong, Args: args(cobra.MaximumNArgs(1))}
+	cmd := &cobra.Command{Use: "join SEED[,SEED…] --token T", Short: "Enrol this host through any member of a mesh", Long: joinLong, Args: checkArgs(cobra.MaximumNArgs(1))}
+
 	cmd.Flags().StringVar(&name, "name", "", "give a copy of another machine an identity of its own, under this name")
 	cmd.Flags().StringVar(&token, "token", "", "token that ganglion init or token create printed")
 	cmd.Flags().StringVar(&tokenFile, "token-file", "", "file to read the token from")
 	f := formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if name != "" && len(args)+len(token)+len(tokenFile) == 0 {
-			return joinAs(cmd.Context(), c, name, f)
+			return joinAsClone(cmd.Context(), c, name, f)
 		}
 		if name != "" || len(args) == 0 {
 			return usagef("join: want ganglion join SEED --token T, or ganglion join --name NAME on a copy of another machine")
 		}
-		token, err := tokenOf("join", token, tokenFile)
+
+		token, err := readTokenFlags("join", token, tokenFile)
 		if err != nil {
 			return err
 		}
@@ -70,11 +75,12 @@ func joinCommand(c *cli) *cobra.Command {
 		if len(seeds) == 0 {
 			return usagef("join: no seed; name a member as HOST or HOST:PORT")
 		}
+
 		resp, err := c.mesh().Join(cmd.Context(), api.JoinRequest{Seeds: seeds, Token: token})
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(resp)
 		}
 		fmt.Fprintf(c.out, "Host %s is in mesh %s.\n", resp.Host, resp.Name)
@@ -90,8 +96,8 @@ runs nothing and says so. There, ganglion join --name NEW-NAME makes it a host o
 its own in the same mesh, and needs neither seed nor token. With its old name, it takes
 the old identity back, if no other machine still uses that.`
 
-// joinAs gives a copy of another machine an identity of its own.
-func joinAs(ctx context.Context, c *cli, name string, f *format) error {
+// joinAsClone gives a cloned machine, which has the identity of its original, an identity of its own under a new name.
+func joinAsClone(ctx context.Context, c *cli, name string, f *outputFormat) error {
 	if err := checkName("join", name); err != nil {
 		return err
 	}
@@ -99,7 +105,7 @@ func joinAs(ctx context.Context, c *cli, name string, f *format) error {
 	if err != nil {
 		return err
 	}
-	if f.json() {
+	if f.isJSON() {
 		return c.printJSON(resp)
 	}
 	fmt.Fprintf(c.out, "This machine is host %s of mesh %s.\n", resp.Host, resp.Name)
@@ -108,9 +114,10 @@ func joinAs(ctx context.Context, c *cli, name string, f *format) error {
 
 func leaveCommand(c *cli) *cobra.Command {
 	var yes, force bool
-	cmd := &cobra.Command{Use: "leave", Short: "Drain this host, leave the mesh and forget its identity", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "leave", Short: "Drain this host, leave the mesh and forget its identity", Args: checkArgs(cobra.NoArgs)}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&force, "force", false, "if the mesh has no leader, stop the copies and leave without one")
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		v, err := c.mesh().Version(cmd.Context())
 		if err != nil {
@@ -119,40 +126,42 @@ func leaveCommand(c *cli) *cobra.Command {
 		if v.Mesh == "" {
 			return fmt.Errorf("leave: host %s is in no mesh", v.Host)
 		}
+
 		reads := c.mesh().Stale()
 		if _, err := reads.Peers(cmd.Context()); isCode(err, api.CodeDenied) { // on a worker
 			_, _ = reads.Hosts(cmd.Context())
 		}
-		if reads.Leaderless != nil { // Leave reports errors
-			return leaveAlone(cmd.Context(), c, v, reads.Leaderless, force, yes)
+		if reads.Leaderless != nil { // other errors are left to Leave, which reports them
+			return leaveWithoutLeader(cmd.Context(), c, v, reads.Leaderless, force, yes)
 		}
+
 		data := findData(cmd.Context(), c, func(d topology.AppData) bool { return d.Host == v.Host && d.Kept != "" })
 		if !yes {
-			printStays(c.errs, data)
+			printDataStayingOnHost(c.errs, data)
 		}
-		stops, _ := drainStops(cmd.Context(), c, v.Host)
-		fmt.Fprint(c.errs, stopsText(stops, "from then on"), quorumWarning(cmd.Context(), c, v.Host))
+		stops, _ := copiesStoppedByDrain(cmd.Context(), c, v.Host)
+		fmt.Fprint(c.errs, stoppedCopiesText(stops, "from then on"), quorumWarning(cmd.Context(), c, v.Host))
 		if err := c.confirm(yes, "leave", fmt.Sprintf("Move the copies off host %s, leave mesh %s and forget its identity?", v.Host, v.Mesh)); err != nil {
 			return err
 		}
-		c.progress("leaving: copies move to other hosts first")
-		defer c.progress("")
+
+		c.showProgress("leaving: copies move to other hosts first")
+		defer c.showProgress("")
 		if err := c.mesh().Leave(cmd.Context()); err != nil {
 			return err
 		}
-		awaitForgotten(cmd.Context(), c)
-		c.progress("")
+		awaitMeshForgotten(cmd.Context(), c)
+		c.showProgress("")
 		fmt.Fprintf(c.out, "Host %s has left mesh %s.\n", v.Host, v.Mesh)
-		printStays(c.out, data)
+		printDataStayingOnHost(c.out, data)
 		return nil
 	}
 	return cmd
 }
 
-// awaitForgotten waits until the agent waits for a mesh again, so that a join that follows
-// finds it ready. It gives up after a while, because a program that embeds an agent might
-// not start another.
-func awaitForgotten(ctx context.Context, c *cli) {
+// awaitMeshForgotten waits until the agent has dropped its mesh and is ready to join another. It gives up after a while,
+// because a program that embeds an agent might not start a new one.
+func awaitMeshForgotten(ctx context.Context, c *cli) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	for ctx.Err() == nil {
@@ -167,25 +176,27 @@ func awaitForgotten(ctx context.Context, c *cli) {
 }
 
 func meshCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "mesh", Short: "Show the mesh's leader, voters and settings", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "mesh", Short: "Show the mesh's leader, voters and settings", Args: checkArgs(cobra.NoArgs)}
 	cmd.AddCommand(meshSetCommand(c))
 	f := formatFlag(cmd)
-	cmd.RunE = c.staleCommand(func(ctx context.Context, reads *client.Stale) error {
+	cmd.RunE = c.staleReadsRunE(func(ctx context.Context, reads *client.Stale) error {
 		m, err := reads.Mesh(ctx)
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(m)
 		}
+
 		t := newTable("MESH", "ID", "REVISION", "LEADER", "VOTERS", "FROZEN")
-		t.whole = f.wide()
+		t.noTruncate = f.isWide()
 		frozen := "no"
 		if m.Frozen != nil {
 			frozen = fmt.Sprintf("epoch %d", m.Frozen.Epoch)
 		}
-		t.row(m.Name, m.ID, fmt.Sprint(m.Revision), orDash(m.Leader), orDash(strings.Join(m.Voters, ",")), frozen)
+		t.addRow(m.Name, m.ID, fmt.Sprint(m.Revision), orDash(m.Leader), orDash(strings.Join(m.Voters, ",")), frozen)
 		c.printTable(t)
+
 		if m.Signing != nil && m.Signing.Required {
 			fmt.Fprintln(c.out, "Packages must be signed by "+strings.Join(m.Signing.Keys, " or ")+".")
 		}
@@ -228,25 +239,26 @@ func meshCommand(c *cli) *cobra.Command {
 }
 
 func hostsCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "hosts", Aliases: []string{"nodes"}, Short: "List the hosts: role, health, vitals, copies", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "hosts", Aliases: []string{"nodes"}, Short: "List the hosts: role, health, vitals, copies", Args: checkArgs(cobra.NoArgs)}
 	f := formatFlag(cmd)
-	cmd.RunE = c.staleCommand(func(ctx context.Context, reads *client.Stale) error {
+	cmd.RunE = c.staleReadsRunE(func(ctx context.Context, reads *client.Stale) error {
 		hosts, err := reads.Hosts(ctx)
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(hosts)
 		}
-		c.printTable(hostTable(hosts, f.wide()))
+
+		c.printTable(hostTable(hosts, f.isWide()))
 		for _, h := range hosts {
 			if h.Maintenance != nil {
 				printMaintenance(c, *h.Maintenance)
 			}
-			printSettings(c, h, f.wide())
+			printHostBlockStatus(c, h, f.isWide())
 		}
-		if hint := fewVoters(hosts); hint != "" && reads.Leaderless == nil {
-			fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, hint))
+		if hint := singleVoterWarning(hosts); hint != "" && reads.Leaderless == nil {
+			fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, dim, hint))
 		}
 		return nil
 	})
@@ -256,9 +268,10 @@ func hostsCommand(c *cli) *cobra.Command {
 func hostTable(hosts []api.Host, wide bool) *table {
 	t := newTable("HOST", "STATUS", "ROLE", "DRAIN", "COPIES", "CPU", "MEMORY", "DISK", "VERSION", "NOTE")
 	if wide {
-		t.whole = true
+		t.noTruncate = true
 		t.head = append(slices.Clone(t.head[:8]), "PRESSURE", "AGE", "ADDR", "ADDRESSES", "LABELS", "VERSION", "NOTE")
 	}
+
 	for _, h := range hosts {
 		v := h.Vitals
 		ratio := func(r float64) string {
@@ -267,20 +280,20 @@ func hostTable(hosts []api.Host, wide bool) *table {
 			}
 			return fmt.Sprintf("%.0f%%", r*100)
 		}
-		cells := []string{h.Name, h.Status, h.Role, drainWord(h), fmt.Sprint(h.Copies), ratio(v.CPU), ratio(v.Memory), ratio(v.Disk)}
+		cells := []string{h.Name, h.Status, h.Role, drainStateText(h), fmt.Sprint(h.Copies), ratio(v.CPU), ratio(v.Memory), ratio(v.Disk)}
 		if wide {
 			age := "-"
 			if v.AgeMS >= 0 {
 				age = (time.Duration(v.AgeMS) * time.Millisecond).Round(100 * time.Millisecond).String()
 			}
-			cells = append(cells, ratio(v.Pressure), age, orDash(h.Addr), addressText(h.Addresses), labelText(h.Labels))
+			cells = append(cells, ratio(v.Pressure), age, orDash(h.Addr), claimedAddressesText(h.Addresses), labelText(h.Labels))
 		}
-		t.row(append(cells, textfile.AsTyped(orDash(h.Version)), h.Note)...)
+		t.addRow(append(cells, textfile.AsTyped(orDash(h.Version)), h.Note)...)
 	}
 	return t
 }
 
-func drainWord(h api.Host) string {
+func drainStateText(h api.Host) string {
 	if h.Cordon != nil && (h.Drain == "" || h.Drain == topology.DrainNone) {
 		return "cordoned"
 	}
@@ -290,8 +303,8 @@ func drainWord(h api.Host) string {
 	return string(h.Drain)
 }
 
-// addressText lists the addresses that a host has taken over.
-func addressText(list []api.HostAddress) string {
+// claimedAddressesText lists the floating addresses that a host currently holds.
+func claimedAddressesText(list []api.HostAddress) string {
 	var out []string
 	for _, a := range list {
 		out = append(out, a.Address)
@@ -308,8 +321,8 @@ func labelText(labels map[string]string) string {
 	return orDash(strings.Join(out, ","))
 }
 
-// fewVoters returns a warning if the mesh has only one voter.
-func fewVoters(hosts []api.Host) string {
+// singleVoterWarning returns a warning if the mesh has only one voter, or else "".
+func singleVoterWarning(hosts []api.Host) string {
 	var voters []string
 	aside := ""
 	for _, h := range hosts {
@@ -320,6 +333,7 @@ func fewVoters(hosts []api.Host) string {
 			voters = append(voters, h.Name)
 		}
 	}
+
 	if len(voters) != 1 {
 		return ""
 	}
@@ -327,20 +341,20 @@ func fewVoters(hosts []api.Host) string {
 }
 
 func peersCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "peers", Short: "List the voters as Raft sees them", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "peers", Short: "List the voters as Raft sees them", Args: checkArgs(cobra.NoArgs)}
 	f := formatFlag(cmd)
-	cmd.RunE = c.staleCommand(func(ctx context.Context, reads *client.Stale) error {
+	cmd.RunE = c.staleReadsRunE(func(ctx context.Context, reads *client.Stale) error {
 		peers, err := reads.Peers(ctx)
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(peers)
 		}
 		yes := map[bool]string{true: "yes", false: "no"}
 		t := newTable("HOST", "ADDR", "VOTER", "LEADER", "HEALTHY")
 		for _, p := range peers {
-			t.row(p.Name, p.Addr, yes[p.Voter], yes[p.Leader], yes[p.Healthy])
+			t.addRow(p.Name, p.Addr, yes[p.Voter], yes[p.Leader], yes[p.Healthy])
 		}
 		c.printTable(t)
 		return nil

@@ -10,12 +10,12 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 func meshSetCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "set KEY=VALUE", Short: "Change a setting of the mesh", Args: args(cobra.ExactArgs(1)),
+		Use: "set KEY=VALUE", Short: "Change a setting of the mesh", Args: checkArgs(cobra.ExactArgs(1)),
 		Long: `Change a setting of the mesh.
 
 rebalance=10/10m   after a host has joined or come back, move healthy copies
@@ -58,9 +58,10 @@ link_mtu=1420      the highest MTU of the link, from 576. A host takes at most t
                    MTU of its smallest link to other hosts, less 80. Lower it if
                    ganglion hosts says so.`,
 	}
+
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		req, err := meshSetting(args[0])
+		req, err := parseMeshSetting(args[0])
 		if err != nil {
 			return err
 		}
@@ -68,7 +69,8 @@ link_mtu=1420      the highest MTU of the link, from 576. A host takes at most t
 		if err != nil {
 			return err
 		}
-		if f.json() {
+
+		if f.isJSON() {
 			return c.printJSON(set)
 		}
 		if set.Rebalance != "" {
@@ -94,13 +96,13 @@ link_mtu=1420      the highest MTU of the link, from 576. A host takes at most t
 	return cmd
 }
 
-// meshSetting parses KEY=VALUE, so that a typing error is found before the agent is
-// called.
-func meshSetting(arg string) (req api.MeshSettings, err error) {
+// parseMeshSetting parses KEY=VALUE, so that a typing error is found before the agent is called.
+func parseMeshSetting(arg string) (req api.MeshSettings, err error) {
 	key, value, ok := strings.Cut(arg, "=")
 	if !ok {
 		return req, usagef("mesh set %s: want KEY=VALUE, such as rebalance=%s", arg, topology.DefaultRebalance())
 	}
+
 	switch key {
 	case "rebalance":
 		_, err = topology.ParseRebalance(value)
@@ -132,6 +134,7 @@ func meshSetting(arg string) (req api.MeshSettings, err error) {
 	default:
 		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, reflex_stage, service_range, image_root, self_cordon, workers, confined_reach, copy_range, link, link_port and link_mtu", arg, key)
 	}
+
 	if err = cmp.Or(err, req.Network().Check(), topology.CheckBoundaries(req.Boundaries)); err == nil && req == (api.MeshSettings{}) {
 		err = fmt.Errorf("set %s to %q: it takes no such value; see ganglion mesh set --help", key, value)
 	}

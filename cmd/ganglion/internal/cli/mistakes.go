@@ -17,22 +17,23 @@ func argsHint(cmd *cobra.Command, words []string) string {
 	command := strings.TrimPrefix(cmd.CommandPath(), "ganglion ")
 	takesCopy := slices.Contains([]string{"logs", "stop", "start", "restart", "why"}, command)
 	takesApp := takesCopy || slices.Contains([]string{"status", "delete", "history", "show", "endpoints"}, command)
+
 	switch {
 	case command == "hosts":
 		return "ganglion hosts lists all hosts, and ganglion why HOST explains one"
 	case command == "scale" && len(words) == 1 && strings.Contains(words[0], "="):
-		return "use " + use(command, "", strings.SplitN(words[0], "=", 2))
+		return "use " + suggestCommand(command, "", strings.SplitN(words[0], "=", 2))
 	case command == "freeze" && len(words) == 1:
 		return "use ganglion freeze --for 2h for a time, or --app APP for one app"
 	case len(words) < 2:
 	case command == "logs" && cmd.Flags().Changed("runs"):
 		return "--runs takes no value: --tail N lists N runs, and --run N prints one"
 	case command == "rollback" && len(words) == 2:
-		return "use " + use(command, "", words[:1]) + " --to VERSION; " + use("history", "", words[:1]) + " lists the versions"
-	case takesApp && len(words) == 2 && slices.Contains(kinds, words[0]):
-		return "use " + use(command, "", words)
+		return "use " + suggestCommand(command, "", words[:1]) + " --to VERSION; " + suggestCommand("history", "", words[:1]) + " lists the versions"
+	case takesApp && len(words) == 2 && slices.Contains(kubernetesKinds, words[0]):
+		return "use " + suggestCommand(command, "", words)
 	case takesCopy && len(words) == 2 && isNumber(words[1]):
-		return "use " + use(command, "", []string{words[0] + "/" + words[1]})
+		return "use " + suggestCommand(command, "", []string{words[0] + "/" + words[1]})
 	case takesApp:
 		return "run the command once for each app"
 	}
@@ -44,7 +45,8 @@ func isNumber(s string) bool {
 	return err == nil
 }
 
-// nameHint returns the remedy for an invalid name that is a file, a copy or in capitals, or "".
+// nameHint returns advice for an invalid app name that looks like a file, names a copy, or has capitals. Otherwise it
+// returns "".
 func nameHint(name string) string {
 	owner, number, _ := strings.Cut(name, "/")
 	switch {
@@ -58,15 +60,15 @@ func nameHint(name string) string {
 	return ""
 }
 
-// ownFlagHint is like flagHint, for flags that one of our commands takes in another form. words
-// are the arguments that are no flags.
+// ownFlagHint returns advice for an unknown flag whose purpose the command serves in another way, or "". words are the
+// arguments that are not flags.
 func ownFlagHint(cmd *cobra.Command, flag string, words []string) string {
 	command := cmd.Name()
 	switch {
 	case command == "compose" && slices.ContainsFunc(words, func(w string) bool { return slices.Contains(composeVerbs, w) }):
-		return composeSteps
+		return composeHint
 	case slices.Contains([]string{"f", "file", "filename"}, flag) && slices.Contains([]string{"apply", "plan", "validate", "diff", "compose"}, command):
-		return "use " + use(command, "PATH", words)
+		return "use " + suggestCommand(command, "PATH", words)
 	case slices.Contains([]string{"f", "y", "force"}, flag) && cmd.Flags().Lookup("yes") != nil:
 		if slices.ContainsFunc(words, func(w string) bool { return filepath.Ext(w) == ".hcl" }) && command == "delete" {
 			return "name the app, not its file: ganglion delete APP"

@@ -59,6 +59,6 @@ func TestMistakesNameTheRemedy(t *testing.T) {
 
 func TestUnknownNameSaysWhereToLook(t *testing.T) {
 	for missing, list := range map[string]string{"host": " (ganglion hosts)", "app": " (ganglion status)", "": ""} {
-		want(t, "error", plainError(&api.Error{Code: api.CodeNotFound, Message: "any words", Missing: missing}), "any words"+list)
+		want(t, "error", userErrorText(&api.Error{Code: api.CodeNotFound, Message: "any words", Missing: missing}), "any words"+list)
 	}
 }

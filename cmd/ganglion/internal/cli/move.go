@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 const moveLong = `Moves one copy of an app to another host. An app with one copy needs no number.
@@ -19,12 +19,13 @@ The data of an app with volumes goes with the copy: it is copied while the copy
 runs, then the copy stops, its last writes are copied, and it starts on HOST. If
 anything fails before that, the copy starts again where it was. To end a move that is
 under way, move the copy back to its host. An app in a group takes the whole group along.
+A project moves all its copies that have data, except those with peers.
 
 With --from-mirror a copy whose host is off starts on HOST from its newest mirror.
 With --empty the copy starts on HOST without its data, which stays where it is.
 With --restore, a copy whose host was removed waits on HOST for files from a backup.`
 
-// moveCmd is one move command.
+// moveCmd holds the flags of one run of ganglion move.
 type moveCmd struct {
 	cli             *cli
 	empty, restore  bool
@@ -34,21 +35,26 @@ type moveCmd struct {
 
 func moveCommand(c *cli) *cobra.Command {
 	m := &moveCmd{cli: c}
-	cmd := &cobra.Command{Use: "move APP[/COPY] HOST", Short: "Move a copy to another host, with its data", Long: moveLong, Args: args(cobra.ExactArgs(2))}
+	cmd := &cobra.Command{Use: "move APP[/COPY]|PROJECT HOST", Short: "Move a copy to another host, with its data", Long: moveLong, Args: checkArgs(cobra.ExactArgs(2))}
+
 	cmd.Flags().BoolVar(&m.empty, "empty", false, "start it there without its data, which stays where it is")
 	cmd.Flags().BoolVar(&m.restore, "restore", false, "its host was removed: wait there until ganglion cp has put its files back")
 	cmd.Flags().BoolVar(&m.fromMirror, "from-mirror", false, "its host is off: start it from its newest mirror, without the later writes")
 	cmd.Flags().BoolVar(&m.yes, "yes", false, "do not ask")
 	m.addTo(cmd, "move")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		t, err := c.findTarget(cmd.Context(), "move", args[0])
+		s, err := c.selectAppOrProject(cmd.Context(), "move", args[0])
 		if err != nil {
 			return err
 		}
 		if err := checkName("move", args[1]); err != nil {
 			return err
 		}
-		return m.run(cmd.Context(), t, args[1])
+		if s.app == "" {
+			return m.runProject(cmd.Context(), s.project, args[1])
+		}
+		return m.run(cmd.Context(), s.target, args[1])
 	}
 	return cmd
 }
@@ -63,6 +69,7 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 		}
 		return recoverCopy(ctx, m.cli, t, api.RecoverRequest{Host: host}, m.yes, m.waitFlags)
 	}
+
 	if m.empty {
 		question := fmt.Sprintf("Start %s on host %s without its data?", t, host)
 		if !m.yes {
@@ -74,12 +81,17 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 			return err
 		}
 	}
+
 	change, err := m.cli.mesh().Move(ctx, t.String(), api.MoveRequest{Host: host, Empty: m.empty, Restore: m.restore})
 	if err != nil {
 		return err
 	}
 	begun := change.Response
-	printLeft(m.cli, begun.Left)
+	warnOfUndeclaredData(m.cli, begun.Left)
+	if begun.Warning != "" {
+		printWarnings(m.cli, begun.Warning)
+	}
+
 	as := begun.Copy
 	if !m.detach && !m.restore {
 		result, err := change.Wait(ctx, m.timeout)
@@ -88,8 +100,9 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 		}
 		as = result.Moved
 	}
+
 	switch {
-	case m.format.json():
+	case m.format.isJSON():
 		return m.cli.printJSON(begun)
 	case m.restore:
 		fmt.Fprintf(m.cli.out, "%s: waits on %s for its files; ganglion status %s names the directory\n", begun.Copy, host, t.app)
@@ -122,18 +135,22 @@ func copyDataLine(d topology.CopyData, now time.Time) string {
 		}
 		line += ")"
 	}
+
 	if d.OlderHost != "" {
 		line += fmt.Sprintf("; it began empty at %s, and its older data is on %s", d.Emptied.Format(time.RFC3339), d.OlderHost)
 	}
 	if d.Loss != "" {
 		line += "; it may have lost writes: " + textfile.OneLine(d.Loss)
 	}
-	if d.Stayed != "" {
+	if d.RestoreFailed {
+		line += "; its last restore failed, " + textfile.OneLine(d.Stayed)
+	} else if d.Stayed != "" {
 		line += "; its last move failed, " + textfile.OneLine(d.Stayed)
 	}
 	if k := d.Kept; k != nil && k.Relation == topology.RelationForked {
 		line += fmt.Sprintf("\n%s: %s keeps other data of it (ganglion volume list %s)", d.Copy, k.Host, k.Copy.App)
 	}
+
 	if d.Mirror != nil {
 		line += "\n" + d.Copy + ": mirror: " + statustext.Mirror(*d.Mirror, now)
 	}

@@ -106,7 +106,7 @@ func TestApplySaysWhoHasTheData(t *testing.T) {
 	want(t, "line", statustext.Waits(cp, nil), "redis/0 waits for box2, which has its data (120 MB, written 3 minutes ago)")
 }
 
-func TestStatusTellsOfData(t *testing.T) {
+func TestStatusShowsWhereDataIs(t *testing.T) {
 	now := time.Now()
 	f := newFakeAgent(t)
 	st := redis("box2", true, topology.CopyData{Host: "box2", Bytes: 12e7, Written: now.Add(-3*time.Minute - time.Second), OlderHost: "box1", Emptied: now.Add(-time.Hour)})

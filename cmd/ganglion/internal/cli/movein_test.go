@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -22,6 +23,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/internal/front/engine"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
@@ -42,7 +44,7 @@ info*) cat info ;;
 ps*) echo db web other ;;
 'container inspect') cat containers ;;
 'image inspect') [ -e "image-$4" ] && printf '[{"Id": "%%s", "Architecture": "%s", "RepoDigests": [%%s]}]' "$4" "$(cat pulled)" ;;
-save*) cp "image-$3" "${2#--output=}" ;;
+save*) cat "image-$2" ;;
 cp*) cd "volumes/$(cat "mount-$(echo "$2" | tr -cd a-z)")"; tar -cf - .; [ ! -e "$OLDPWD/then-${2%%%%:*}" ] || . "$OLDPWD/then-${2%%%%:*}" ;;
 *) exit 9 ;;
 esac`
@@ -113,7 +115,7 @@ func (e standIn) containers(running string) string {
 func (e standIn) atTerminal(code int, line string, texts ...string) {
 	e.t.Helper()
 	var out bytes.Buffer
-	c := &cli{in: strings.NewReader("n\n"), out: &out, errs: &out, asks: true, errTerm: true, agent: e.m.Up()[0].Client, env: func(key string) (string, bool) { return e.env[key], key == "PATH" }}
+	c := &cli{in: strings.NewReader("n\n"), out: &out, errs: &out, interactive: true, errIsTerminal: true, agent: e.m.Up()[0].Client, env: func(key string) (string, bool) { return e.env[key], key == "PATH" }}
 	got := c.run(e.t.Context(), append(strings.Fields(line), e.dir))
 	for _, text := range texts {
 		if got != code || !strings.Contains(out.String(), text) {
@@ -284,6 +286,49 @@ func TestFirstApplyNamesTheVolumesOfAnEngine(t *testing.T) {
 		delete(e.env, "GANGLION_ENGINE")
 		os.Remove(filepath.Join(e.store, "denied"))
 		e.expect(0, "apply", left, "runs and is ready") // a script goes on
+	})
+}
+
+func TestMoveInTreatsDirectoriesAsVolumes(t *testing.T) {
+	movingShop(t, func(e standIn) {
+		e.write("compose.yaml", "name: shop\nservices:\n"+service("web", `volumes: ["./uploads:/uploads"]`))
+		pushed(e.t, e.m, savedImage(e.t, native(image.Config{}), "bin/sleep"), "site", "")
+		e.put("denied", "")
+		e.expect(exitFailed, "apply --copy-data", "copy data: docker info: permission denied")
+		os.Remove(filepath.Join(e.store, "denied"))
+
+		host, _ := os.Hostname()
+		e.put("info", fmt.Sprintf(`{"Name": %q, "SecurityOptions": ["name=userns"]}`, host))
+		e.expect(exitUsage, "apply --copy-data", "has the owners of userns-remap")
+		wantApps(e.t, e.m, "")
+
+		// The engine is rootless, and has dropped the image that ran.
+		e.put("info", fmt.Sprintf(`{"Name": %q, "SecurityOptions": ["name=rootless"]}`, host))
+		e.put("containers", strings.NewReplacer("shop_web", "site", `"built"`, `"dropped"`).Replace(e.containers("")))
+		e.put("mount-webuploads", "inside")
+		e.put("volumes/inside/1.jpg", "as the container sees it")
+		e.expect(0, "apply --copy-data", "another version", "runs and is ready")
+		want(e.t, "the upload", e.holds("shop-web", "uploads/1.jpg"), "as the container sees it")
+	})
+}
+
+func TestPlanDoesNotStartAStoppedDocker(t *testing.T) {
+	socket := filepath.Join(t.TempDir(), "sock")
+	listener, err := net.Listen("unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+
+	movingShop(t, func(e standIn) {
+		e.env["DOCKER_HOST"] = "unix://" + socket
+		if !engine.DockerSleeps(func(key string) (string, bool) { return e.env[key], true }) {
+			e.t.Skip("needs a Linux on which no dockerd runs")
+		}
+		e.expect(exitFailed, "plan --copy-data", "docker is stopped, and a question would start it")
+		if calls, err := os.ReadFile(filepath.Join(e.store, "calls")); err == nil {
+			e.t.Errorf("docker was asked:\n%s", calls)
+		}
 	})
 }
 

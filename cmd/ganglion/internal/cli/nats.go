@@ -15,17 +15,18 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// natsProbe is how long a NATS server may take to accept a connection from this machine.
-const natsProbe = 2 * time.Second
+// natsProbeTimeout is how long a NATS server may take to accept a connection from this machine.
+const natsProbeTimeout = 2 * time.Second
 
 func natsCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "nats", Short: "Print the NATS URLs of the events, and a command that subscribes", Args: args(cobra.NoArgs),
+		Use: "nats", Short: "Print the NATS URLs of the events, and a command that subscribes", Args: checkArgs(cobra.NoArgs),
 		Example: `  eval "$(ganglion nats --command)"`,
 	}
+
 	f := formatFlag(cmd)
 	only := cmd.Flags().Bool("command", false, "print the command for the nats tool in place of the URLs")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -33,6 +34,7 @@ func natsCommand(c *cli) *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		seen := map[string]bool{}
 		for i, u := range n.URLs {
 			n.URLs[i] = api.PublicURL(u) // agents of the first release include passwords
@@ -42,8 +44,9 @@ func natsCommand(c *cli) *cobra.Command {
 			seen[u] = true
 			return again
 		})
-		line, advice, noLine := natsLine(cmd.Context(), c, n)
-		if f.json() {
+
+		line, advice, noLine := natsSubscribeCommand(cmd.Context(), c, n)
+		if f.isJSON() {
 			return c.printJSON(struct {
 				api.NATS
 				Command string `json:"command,omitempty"`
@@ -57,31 +60,33 @@ func natsCommand(c *cli) *cobra.Command {
 			printNotes(c, advice)
 			return nil
 		}
+
 		fmt.Fprintln(c.out, strings.Join(n.URLs, "\n"))
 		notes := append([]string{n.Note}, advice...)
 		if noLine != nil {
 			notes = append(notes, noLine.Error(), "subscribe to "+n.Subjects)
 		}
 		for _, note := range slices.DeleteFunc(notes, func(note string) bool { return note == "" }) {
-			fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, textfile.OneLine(note)))
+			fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, dim, textfile.OneLine(note)))
 		}
 		if noLine == nil {
-			fmt.Fprintf(c.errs, "%s\n\n  %s\n", c.colour(c.errTerm, dim, "subscribe with the nats tool:"), line)
+			fmt.Fprintf(c.errs, "%s\n\n  %s\n", c.colour(c.errIsTerminal, dim, "subscribe with the nats tool:"), line)
 		}
 		return nil
 	}
 	return cmd
 }
 
-// natsLine returns a shell command with which the stock nats tool subscribes to all that the
-// caller may read, and what the user must do first.
-func natsLine(ctx context.Context, c *cli, n api.NATS) (line string, advice []string, err error) {
+// natsSubscribeCommand returns a shell command that subscribes to all events that the caller may read, using the standard
+// nats tool. advice lists the steps that the user must take first.
+func natsSubscribeCommand(ctx context.Context, c *cli, n api.NATS) (line string, advice []string, err error) {
 	var flags []string
 	file := func(flag, path string) {
 		if abs, err := filepath.Abs(path); err == nil && path != "" {
 			flags = append(flags, flag, abs)
 		}
 	}
+
 	urls := n.URLs
 	switch {
 	case len(urls) == 0:
@@ -91,13 +96,13 @@ func natsLine(ctx context.Context, c *cli, n api.NATS) (line string, advice []st
 	case len(n.Patterns) == 0:
 		return "", nil, errors.New("make a command for the nats tool: the token covers no app yet; apply one first")
 	case !n.Embedded:
-		urls, advice = withoutUsers(urls), []string{"the servers are your own: if they ask for a password or a token, set NATS_USER and NATS_PASSWORD, or NATS_TOKEN"}
+		urls, advice = withoutUserInfo(urls), []string{"the servers are your own: if they ask for a password or a token, set NATS_USER and NATS_PASSWORD, or NATS_TOKEN"}
 		file("--tlsca", n.CAFile)
 		file("--creds", n.CredsFile)
 	case n.Access == api.NATSOpen:
 		urls, flags = urls[:1], []string{"--no-context"}
 	case n.Access == api.NATSByCertificate:
-		target, err := c.target()
+		target, err := c.agentTarget()
 		if err != nil {
 			return "", nil, err
 		}
@@ -105,7 +110,7 @@ func natsLine(ctx context.Context, c *cli, n api.NATS) (line string, advice []st
 		for i, flag := range []string{"--tlscert", "--tlskey", "--tlsca"} {
 			file(flag, target.Files[i])
 		}
-		if open := answering(ctx, urls); len(open) > 0 {
+		if open := reachableURLs(ctx, urls); len(open) > 0 {
 			urls = open
 		} else {
 			advice = []string{"no NATS server answers from here: open the port of these URLs in the voters' firewalls; behind a NAT, forward it and log in at a voter"}
@@ -113,15 +118,16 @@ func natsLine(ctx context.Context, c *cli, n api.NATS) (line string, advice []st
 	default:
 		return "", nil, errors.New("make a command for the nats tool: this host has no NATS port for its programs; run ganglion login, or use another host")
 	}
+
 	words := slices.Concat([]string{"nats", "sub", "-s", strings.Join(urls, ",")}, flags, n.Patterns)
 	for i, w := range words {
-		words[i] = shellWord(w)
+		words[i] = shellQuote(w)
 	}
 	return strings.Join(words, " "), advice, nil
 }
 
-// withoutUsers removes the user names, which the nats tool would send as tokens.
-func withoutUsers(urls []string) []string {
+// withoutUserInfo removes the user names from NATS URLs, because the nats tool would send them as tokens.
+func withoutUserInfo(urls []string) []string {
 	urls = slices.Clone(urls)
 	for i, text := range urls {
 		if u, err := url.Parse(text); err == nil {
@@ -132,9 +138,9 @@ func withoutUsers(urls []string) []string {
 	return urls
 }
 
-// answering returns the URLs that accept a connection from this machine. The nats tool would
-// wait for each of the others in turn.
-func answering(ctx context.Context, urls []string) []string {
+// reachableURLs returns the NATS URLs that accept a connection from this machine. The nats tool would wait for each of the
+// others in turn.
+func reachableURLs(ctx context.Context, urls []string) []string {
 	open := make([]string, len(urls))
 	var probes sync.WaitGroup
 	for i, text := range urls {
@@ -143,7 +149,7 @@ func answering(ctx context.Context, urls []string) []string {
 			if err != nil {
 				return
 			}
-			if conn, err := (&net.Dialer{Timeout: natsProbe}).DialContext(ctx, "tcp", u.Host); err == nil {
+			if conn, err := (&net.Dialer{Timeout: natsProbeTimeout}).DialContext(ctx, "tcp", u.Host); err == nil {
 				open[i] = text
 				conn.Close()
 			}

@@ -10,13 +10,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 func notifyCommand(c *cli) *cobra.Command {
 	test := &cobra.Command{
-		Use: "test [NAME]", Short: "Send a test message to the webhook of a notify declaration", Args: args(cobra.MaximumNArgs(1)),
+		Use: "test [NAME]", Short: "Send a test message to the webhook of a notify declaration", Args: checkArgs(cobra.MaximumNArgs(1)),
 		Long: "Has the leader send a test message, and prints why it was not delivered.\nWithout a name, it tests all declarations.",
 	}
 	test.RunE = func(cmd *cobra.Command, args []string) error {
@@ -24,6 +24,7 @@ func notifyCommand(c *cli) *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		var failures []string
 		for _, name := range names {
 			switch err := c.mesh().TestNotify(cmd.Context(), name); {
@@ -37,6 +38,7 @@ func notifyCommand(c *cli) *cobra.Command {
 		}
 		return failWithAll(c, failures)
 	}
+
 	cmd := &cobra.Command{Use: "notify", Short: "Test the webhooks that get troubles", Args: cobra.ArbitraryArgs}
 	cmd.RunE = func(*cobra.Command, []string) error {
 		return usagef("notify: say what to do: ganglion notify test; ganglion status lists the declarations")
@@ -45,7 +47,7 @@ func notifyCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// notifyNames returns the named declaration, or all.
+// notifyNames returns the notify declaration that the arguments name, or all of them if the arguments name none.
 func notifyNames(ctx context.Context, c *cli, named []string) (names []string, err error) {
 	if len(named) > 0 {
 		return named, checkName("notify test", named[0])
@@ -71,9 +73,9 @@ func printNotifies(c *cli, about api.Mesh) {
 			what += " and warnings"
 		}
 		switch name := textfile.OneLine(n.Name); {
-		case n.Failure != "": // it is a trouble
+		case n.Failure != "": // a failure is printed with the troubles
 		case n.Heartbeat != 0 && n.Open > 0:
-			fmt.Fprintf(c.errs, "Notify %s gets no heartbeat: %s.\n", name, phrase.Count(n.Open, "trouble lasts", "troubles last"))
+			fmt.Fprintf(c.errs, "Notify %s gets no heartbeat, because it was sent %s and no \"resolved\" yet.\n", name, phrase.Count(n.Open, "trouble", "troubles"))
 		case n.Heartbeat != 0:
 			fmt.Fprintf(c.errs, "Notify %s gets a heartbeat every %v.\n", name, n.Heartbeat)
 		default:

@@ -26,7 +26,7 @@ func devCommand(c *cli) *cobra.Command {
 	return onLinux("dev", "A mesh on this machine to play with")
 }
 
-// onLinux stands for a command that needs Linux; the client commands do not.
+// onLinux returns a placeholder for a command that needs Linux. The placeholder fails with an explanation.
 func onLinux(name, short string) *cobra.Command {
 	return &cobra.Command{
 		Use: name, Short: short + " (Linux only)", DisableFlagParsing: true,

@@ -12,88 +12,88 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/ganglion-mesh/ganglion/internal/front/load"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// otherWords maps commands of other tools to their equivalents here. A read-only command
-// with the same meaning is an alias of our command instead.
-var otherWords = map[string]func(words []string) string{
+// foreignCommandHints maps commands of other tools (Docker, Kubernetes, Nomad) to hints at their ganglion equivalents. A
+// read-only command with the same meaning is an alias of the ganglion command instead.
+var foreignCommandHints = map[string]func(words []string) string{
 	"up":     func(w []string) string { return applyHint(w) + " --start" },
 	"deploy": applyHint,
 	"create": applyHint,
 	"down": func(w []string) string {
-		return use("stop", "PROJECT", w) + ", or to remove it with its volumes " + use("delete", "PROJECT", w)
+		return suggestCommand("stop", "PROJECT", w) + ", or to remove it with its volumes " + suggestCommand("delete", "PROJECT", w)
 	},
-	"kill":      func(w []string) string { return use("stop", "APP", w) },
+	"kill":      func(w []string) string { return suggestCommand("stop", "APP", w) },
 	"rm":        removeHint,
 	"destroy":   removeHint,
 	"uninstall": removeHint,
 	"inspect":   inspectHint,
 	"describe":  inspectHint,
 	"get":       listHint,
-	"undo":      func(w []string) string { return use("rollback", "APP", w) },
-	"cordon":    func(w []string) string { return use("drain", "HOST", w) + ", which also moves its copies" },
-	"uncordon":  func(w []string) string { return use("undrain", "HOST", w) },
-	"runs":      func(w []string) string { return use("logs", "APP", w) + " --runs" },
+	"undo":      func(w []string) string { return suggestCommand("rollback", "APP", w) },
+	"cordon":    func(w []string) string { return suggestCommand("drain", "HOST", w) + ", which also moves its copies" },
+	"uncordon":  func(w []string) string { return suggestCommand("undrain", "HOST", w) },
+	"runs":      func(w []string) string { return suggestCommand("logs", "APP", w) + " --runs" },
 	"members":   func([]string) string { return "ganglion hosts" },
-	"job":       inGroup(jobWords),
-	"rollout":   inGroup(jobWords),
-	"node":      inGroup(nodeWords),
-	"host":      inGroup(nodeWords),
-	"app":       inGroup(jobWords),
-	"service":   inGroup(jobWords),
-	"stack":     inGroup(jobWords),
+	"job":       hintBySubcommand(jobCommandHints),
+	"rollout":   hintBySubcommand(jobCommandHints),
+	"node":      hintBySubcommand(nodeCommandHints),
+	"host":      hintBySubcommand(nodeCommandHints),
+	"app":       hintBySubcommand(jobCommandHints),
+	"service":   hintBySubcommand(jobCommandHints),
+	"stack":     hintBySubcommand(jobCommandHints),
 	"apps":      statusHint,
 
-	"swarm":  always("ganglion init on the first host, and the ganglion join that it prints on the others"),
-	"info":   always("ganglion mesh or ganglion hosts"),
-	"images": always("ganglion image list"),
-	"build":  always("ganglion apply PATH with a build block in run, or docker save NAME | ganglion image push NAME"),
-	"pull":   always("ganglion apply PATH, which fetches the image that run.image names"),
-	"update": always("ganglion apply PATH with the changed file"),
+	"swarm":  fixedHint("ganglion init on the first host, and the ganglion join that it prints on the others"),
+	"info":   fixedHint("ganglion mesh or ganglion hosts"),
+	"images": fixedHint("ganglion image list"),
+	"build":  fixedHint("ganglion apply PATH with a build block in run, or docker save NAME | ganglion image push NAME"),
+	"pull":   fixedHint("ganglion apply PATH, which fetches the image that run.image names"),
+	"update": fixedHint("ganglion apply PATH with the changed file"),
 	"edit": func(w []string) string {
-		return use("show", "APP", w) + " > app.hcl, edit the file, then ganglion apply app.hcl"
+		return suggestCommand("show", "APP", w) + " > app.hcl, edit the file, then ganglion apply app.hcl"
 	},
 	"check":  validateHint,
 	"lint":   validateHint,
 	"ssh":    shellHint,
 	"attach": shellHint,
 	"port-forward": func(w []string) string {
-		return use("endpoints", "APP", w[:min(1, len(w))]) + ", and connect there: copies use the network of their hosts"
+		return suggestCommand("endpoints", "APP", w[:min(1, len(w))]) + ", and connect there: copies use the network of their hosts"
 	},
 }
 
-// jobWords are the subcommands of "job" in Nomad and of "rollout" in Kubernetes.
-var jobWords = map[string]func([]string) string{
+// jobCommandHints maps the subcommands of "job" in Nomad and of "rollout" in Kubernetes to their ganglion equivalents.
+var jobCommandHints = map[string]func([]string) string{
 	"":         func([]string) string { return "ganglion apply PATH, or ganglion status" },
 	"run":      applyHint,
-	"plan":     func(w []string) string { return use("plan", "PATH", w) },
+	"plan":     func(w []string) string { return suggestCommand("plan", "PATH", w) },
 	"deploy":   applyHint,
 	"validate": validateHint,
 	"status":   statusHint,
 	"list":     statusHint,
 	"ls":       statusHint,
 	"ps":       statusHint,
-	"logs":     func(w []string) string { return use("logs", "APP", w) },
+	"logs":     func(w []string) string { return suggestCommand("logs", "APP", w) },
 	"inspect":  inspectHint,
-	"history":  func(w []string) string { return use("history", "APP", w) },
-	"stop":     func(w []string) string { return use("stop", "APP", w) },
-	"restart":  func(w []string) string { return use("restart", "APP", w) },
-	"scale":    func(w []string) string { return use("scale", "APP N", w) },
-	"revert":   func(w []string) string { return use("rollback", "APP", w[:min(1, len(w))]) },
-	"undo":     func(w []string) string { return use("rollback", "APP", w) },
+	"history":  func(w []string) string { return suggestCommand("history", "APP", w) },
+	"stop":     func(w []string) string { return suggestCommand("stop", "APP", w) },
+	"restart":  func(w []string) string { return suggestCommand("restart", "APP", w) },
+	"scale":    func(w []string) string { return suggestCommand("scale", "APP N", w) },
+	"revert":   func(w []string) string { return suggestCommand("rollback", "APP", w[:min(1, len(w))]) },
+	"undo":     func(w []string) string { return suggestCommand("rollback", "APP", w) },
 }
 
-// nodeWords are the subcommands of "node" in Nomad and Docker.
-var nodeWords = map[string]func([]string) string{
+// nodeCommandHints maps the subcommands of "node" in Nomad and Docker to their ganglion equivalents.
+var nodeCommandHints = map[string]func([]string) string{
 	"":       func([]string) string { return "ganglion hosts" },
 	"status": func([]string) string { return "ganglion hosts" },
 	"ls":     func([]string) string { return "ganglion hosts" },
-	"drain":  func(w []string) string { return use("drain", "HOST", w) },
-	"rm":     func(w []string) string { return use("remove", "HOST", w) },
+	"drain":  func(w []string) string { return suggestCommand("drain", "HOST", w) },
+	"rm":     func(w []string) string { return suggestCommand("remove", "HOST", w) },
 }
 
-func inGroup(words map[string]func([]string) string) func([]string) string {
+func hintBySubcommand(words map[string]func([]string) string) func([]string) string {
 	return func(w []string) string {
 		if len(w) > 0 && words[w[0]] != nil {
 			return words[w[0]](w[1:])
@@ -104,82 +104,82 @@ func inGroup(words map[string]func([]string) string) func([]string) string {
 
 func applyHint(words []string) string {
 	if i := slices.IndexFunc(words, load.NamedCompose); i >= 0 {
-		return use("apply", "", words[i:i+1])
+		return suggestCommand("apply", "", words[i:i+1])
 	}
-	return use("apply", "PATH", words)
+	return suggestCommand("apply", "PATH", words)
 }
 
-func always(hint string) func([]string) string { return func([]string) string { return hint } }
+func fixedHint(hint string) func([]string) string { return func([]string) string { return hint } }
 
-func statusHint(words []string) string { return use("status", "", words) }
+func statusHint(words []string) string { return suggestCommand("status", "", words) }
 
-func validateHint(words []string) string { return use("validate", "PATH", words) }
+func validateHint(words []string) string { return suggestCommand("validate", "PATH", words) }
 
 func shellHint(words []string) string {
-	return use("exec -it", "APP", words[:min(1, len(words))]) + " -- sh"
+	return suggestCommand("exec -it", "APP", words[:min(1, len(words))]) + " -- sh"
 }
 
 func removeHint(words []string) string {
-	return use("delete", "APP", words) + ", or for a host " + use("remove", "HOST", words)
+	return suggestCommand("delete", "APP", words) + ", or for a host " + suggestCommand("remove", "HOST", words)
 }
 
 func inspectHint(words []string) string {
 	return fmt.Sprintf("%s (its copies), %s (its declaration) or %s (what led to it)",
-		use("status", "APP", words), use("show", "APP", words), use("why", "APP", words))
+		suggestCommand("status", "APP", words), suggestCommand("show", "APP", words), suggestCommand("why", "APP", words))
 }
 
 func listHint(words []string) string {
 	if len(words) > 0 && slices.Contains([]string{"node", "nodes", "no", "host", "hosts"}, words[0]) {
 		return "ganglion hosts"
 	}
-	return use("status", "", words)
+	return suggestCommand("status", "", words)
 }
 
-// kinds are words that Kubernetes wants before a name, or in front of its slash.
-var kinds = []string{"app", "apps", "pod", "pods", "po", "deployment", "deployments", "deploy", "service", "services", "svc", "job", "jobs", "node", "all"}
+// kubernetesKinds are the resource kinds that users of kubectl type before a name, as in "pod web" or "pod/web".
+var kubernetesKinds = []string{"app", "apps", "pod", "pods", "po", "deployment", "deployments", "deploy", "service", "services", "svc", "job", "jobs", "node", "all"}
 
-// use returns a ganglion command line with the arguments that the user typed. Without
-// arguments it shows the placeholder wanted.
-func use(command, wanted string, words []string) string {
+// suggestCommand returns a ganglion command line with the arguments that the user typed, for use in a hint. If the user
+// typed none, it shows placeholder.
+func suggestCommand(command, placeholder string, words []string) string {
 	var typed []string
 	for i, w := range words {
-		if kind, name, ok := strings.Cut(w, "/"); ok && slices.Contains(kinds, kind) {
+		if kind, name, ok := strings.Cut(w, "/"); ok && slices.Contains(kubernetesKinds, kind) {
 			w = name
-		} else if i == 0 && slices.Contains(kinds, w) {
+		} else if i == 0 && slices.Contains(kubernetesKinds, w) {
 			continue
 		}
 		typed = append(typed, textfile.AsTyped(w))
 	}
-	if len(typed) == 0 && wanted != "" {
-		typed = []string{wanted}
+	if len(typed) == 0 && placeholder != "" {
+		typed = []string{placeholder}
 	}
 	return strings.Join(append([]string{"ganglion", command}, typed...), " ")
 }
 
-// names returns the arguments that are not flags.
-func names(args []string) []string {
+// nonFlagArgs returns the arguments that are not flags.
+func nonFlagArgs(args []string) []string {
 	return slices.DeleteFunc(slices.Clone(args), func(a string) bool { return strings.HasPrefix(a, "-") && a != "-" })
 }
 
-// addOtherTools registers the commands of other tools, hidden from the help.
-func addOtherTools(root *cobra.Command) {
-	for _, word := range sortedKeys(otherWords) {
+// addForeignCommands registers hidden commands with the names that other tools use. Each fails with a hint at the ganglion
+// equivalent.
+func addForeignCommands(root *cobra.Command) {
+	for _, word := range sortedKeys(foreignCommandHints) {
 		root.AddCommand(&cobra.Command{
 			Use: word, Hidden: true, DisableFlagParsing: true,
 			RunE: func(_ *cobra.Command, args []string) error {
-				return usagef("ganglion has no command %q: use %s", word, otherWords[word](names(args)))
+				return usagef("ganglion has no command %q: use %s", word, foreignCommandHints[word](nonFlagArgs(args)))
 			},
 		})
 	}
 }
 
-// flagError explains an unknown flag. For a flag of another tool it names the equivalent
-// here.
+// flagError explains an unknown flag. For a flag of another tool it names the ganglion equivalent.
 func (c *cli) flagError(cmd *cobra.Command, err error) error {
 	var unknown *pflag.NotExistError
 	if errors.As(err, &unknown) {
-		flag, words := unknown.GetSpecifiedName(), names(c.typed)
-		if hint := cmp.Or(flagHint(cmd.Name(), flag, c.typed), ownFlagHint(cmd, flag, words[min(1, len(words)):])); hint != "" {
+		flag, words := unknown.GetSpecifiedName(), nonFlagArgs(c.cmdLine)
+		if hint := cmp.Or(foreignFlagHint(cmd.Name(), flag, c.cmdLine), ownFlagHint(cmd, flag, words[min(1, len(words)):])); hint != "" {
 			return usagef("%s: %w: %s", cmd.CommandPath(), err, hint)
 		}
 	}
@@ -191,22 +191,21 @@ func (c *cli) flagError(cmd *cobra.Command, err error) error {
 
 const tailHint = "only ganglion logs takes a number of lines; pipe the output to tail, or limit events with --since 10m"
 
-// flagHint returns the replacement for a flag of another tool; typed is the whole
-// command line.
-func flagHint(command, flag string, typed []string) string {
-	words := names(typed)
+// foreignFlagHint returns the ganglion equivalent of a flag of another tool, or "". typed is the whole command line.
+func foreignFlagHint(command, flag string, typed []string) string {
+	words := nonFlagArgs(typed)
 	words = words[min(1, len(words)):]
 	switch flag {
 	case "dry-run":
 		switch command {
 		case "apply":
-			return "use " + use("plan", "PATH", words)
+			return "use " + suggestCommand("plan", "PATH", words)
 		case "drain":
-			return "use " + use("plan --drain", "HOST", words)
+			return "use " + suggestCommand("plan --drain", "HOST", words)
 		case "remove":
-			return "use " + use("plan --lose", "HOST", words)
+			return "use " + suggestCommand("plan --lose", "HOST", words)
 		case "rollback":
-			return "use " + use("diff", "APP", words) + ", which shows what the last change was"
+			return "use " + suggestCommand("diff", "APP", words) + ", which shows what the last change was"
 		}
 		return "ganglion plan shows what apply, or the loss or drain of a host, would change"
 	case "tail":
@@ -223,7 +222,7 @@ func flagHint(command, flag string, typed []string) string {
 			return "ganglion status lists all apps"
 		}
 	case "w", "watch":
-		if cmd := use(command, "", words); command == "status" {
+		if cmd := suggestCommand(command, "", words); command == "status" {
 			return "use " + cmd + " -f"
 		}
 	}

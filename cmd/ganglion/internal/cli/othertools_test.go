@@ -11,9 +11,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
 )
 
-// TestWordsOfOtherTools: a command of another tool gets a hint with the matching ganglion
+// TestCommandsOfOtherToolsGetHints: a command of another tool gets a hint with the matching ganglion
 // command and the user's arguments.
-func TestWordsOfOtherTools(t *testing.T) {
+func TestCommandsOfOtherToolsGetHints(t *testing.T) {
 	for typed, want := range map[string]string{
 		"up":                                "use ganglion apply PATH",
 		"up -d web.hcl":                     "use ganglion apply web.hcl",
@@ -65,8 +65,8 @@ func TestWordsOfOtherTools(t *testing.T) {
 	}
 }
 
-// TestHintsNameWhatThereIs: every command in a hint exists.
-func TestHintsNameWhatThereIs(t *testing.T) {
+// TestHintsNameExistingCommands: every command in a hint exists.
+func TestHintsNameExistingCommands(t *testing.T) {
 	root := rootCommand(&cli{})
 	exists := map[string]bool{}
 	for _, cmd := range root.Commands() {
@@ -79,21 +79,21 @@ func TestHintsNameWhatThereIs(t *testing.T) {
 			}
 		}
 	}
-	for word, says := range otherWords {
+	for word, says := range foreignCommandHints {
 		if exists[word] {
 			t.Errorf("%s is a command of its own", word)
 		}
 		check(word, says([]string{"x"}))
 	}
-	for _, group := range []map[string]func([]string) string{jobWords, nodeWords} {
+	for _, group := range []map[string]func([]string) string{jobCommandHints, nodeCommandHints} {
 		for word, says := range group {
 			check(word, says([]string{"x"}))
 		}
 	}
 }
 
-// TestAliases: synonyms of read-only commands work.
-func TestAliases(t *testing.T) {
+// TestReadOnlyCommandsHaveAliases: synonyms of read-only commands work.
+func TestReadOnlyCommandsHaveAliases(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("GET /v1/status", []topology.AppStatus{})
 	f.answer("GET /v1/hosts", []api.Host{})
@@ -107,9 +107,9 @@ func TestAliases(t *testing.T) {
 	}
 }
 
-// TestForeignFiles: a manifest gets one message, with equivalent apps that
+// TestNonComposeYAMLIsExplained: a manifest gets one message, with equivalent apps that
 // can be applied.
-func TestForeignFiles(t *testing.T) {
+func TestNonComposeYAMLIsExplained(t *testing.T) {
 	for name, tc := range map[string]struct{ src, line, hcl string }{
 		"web.yml": {`
 apiVersion: apps/v1
@@ -177,8 +177,8 @@ app "night-job" {
 	}
 }
 
-// TestFormat: fmt rewrites unformatted HCL, and refuses other files.
-func TestFormat(t *testing.T) {
+// TestFmtRewritesHCL: fmt rewrites unformatted HCL, and refuses other files.
+func TestFmtRewritesHCL(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "web.hcl")
 	const ugly, fine = "app \"a\" {\n run {\ncommand=[\"a\"]\n  user   =  \"x\" # who\n }\n}\n", "app \"a\" {\n  run {\n    command = [\"a\"]\n    user    = \"x\" # who\n  }\n}\n"

@@ -12,17 +12,17 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// format is the value of -o.
-type format string
+// outputFormat is the value of the -o flag.
+type outputFormat string
 
 const (
-	formatTable format = "table"
-	formatWide  format = "wide"
-	formatJSON  format = "json"
+	formatTable outputFormat = "table"
+	formatWide  outputFormat = "wide"
+	formatJSON  outputFormat = "json"
 )
 
-// formatFlag gives a command its -o.
-func formatFlag(cmd *cobra.Command) *format {
+// formatFlag adds the -o flag to a command, and returns its value.
+func formatFlag(cmd *cobra.Command) *outputFormat {
 	f := formatTable
 	cmd.Flags().VarP(&f, "output", "o", "table, wide or json")
 	// Many tools spell -o json as --json.
@@ -32,22 +32,22 @@ func formatFlag(cmd *cobra.Command) *format {
 }
 
 // Set implements pflag.Value.
-func (f *format) Set(s string) error {
-	switch format(s) {
+func (f *outputFormat) Set(s string) error {
+	switch outputFormat(s) {
 	case formatTable, formatWide, formatJSON:
-		*f = format(s)
+		*f = outputFormat(s)
 		return nil
 	}
 	return fmt.Errorf("want table, wide or json")
 }
 
-func (f *format) String() string { return string(*f) }
+func (f *outputFormat) String() string { return string(*f) }
 
 // Type implements pflag.Value.
-func (f *format) Type() string { return "format" }
+func (f *outputFormat) Type() string { return "format" }
 
-func (f *format) json() bool { return *f == formatJSON }
-func (f *format) wide() bool { return *f == formatWide }
+func (f *outputFormat) isJSON() bool { return *f == formatJSON }
+func (f *outputFormat) isWide() bool { return *f == formatWide }
 
 // printJSON prints v for scripts: indented, with nothing escaped for HTML.
 func (c *cli) printJSON(v any) error {
@@ -57,8 +57,8 @@ func (c *cli) printJSON(v any) error {
 	return enc.Encode(v)
 }
 
-// printLine prints v as one line of JSON.
-func (c *cli) printLine(v any) error {
+// printJSONLine prints v as one line of JSON.
+func (c *cli) printJSONLine(v any) error {
 	enc := json.NewEncoder(c.out)
 	enc.SetEscapeHTML(false)
 	return enc.Encode(v)
@@ -67,27 +67,28 @@ func (c *cli) printLine(v any) error {
 // table is an aligned listing. text/tabwriter counts colour codes as width, so
 // the columns are measured here.
 type table struct {
-	head  []string
-	rows  [][]string
-	whole bool // nothing is cut to the width of the terminal
+	head       []string
+	rows       [][]string
+	noTruncate bool // do not truncate cells to the width of the terminal
 }
 
 func newTable(head ...string) *table { return &table{head: head} }
 
-func (t *table) row(cells ...string) { t.rows = append(t.rows, cells) }
+func (t *table) addRow(cells ...string) { t.rows = append(t.rows, cells) }
 
-// write prints the table. paint colours a cell by its content; nil paints nothing. Reasons
-// and lists are cut to columns, unless that is 0.
+// write prints the table. paint, unless nil, colours a cell by its content. Free text and lists are truncated to fit a
+// terminal of the given width in columns; 0 means no limit.
 func (t *table) write(w io.Writer, paint func(string) string, columns int) {
-	lines := append([][]string{t.head}, t.fitted(columns)...)
+	lines := append([][]string{t.head}, t.truncatedRows(columns)...)
 	width := make([]int, len(t.head))
 	for _, line := range lines {
 		for i, cell := range line {
 			width[i] = max(width[i], utf8.RuneCountInString(cell))
 		}
 	}
+
 	for n, line := range lines {
-		line, below := t.fold(n, line, width, columns)
+		line, below := t.fitLastColumn(n, line, width, columns)
 		var out strings.Builder
 		for i, cell := range line {
 			shown := cell
@@ -106,43 +107,45 @@ func (t *table) write(w io.Writer, paint func(string) string, columns int) {
 	}
 }
 
-// roomForReason is how much of a reason must fit beside the other cells; else it has a
-// line of its own.
-const roomForReason = 60
+// minReasonWidth is the least width that the last column (WHY or NOTE) needs beside the other cells. With less, its text
+// gets a line of its own.
+const minReasonWidth = 60
 
-// fold cuts the reason at the end of a line to the terminal, and moves it to a line
-// below where there is too little room beside the other cells.
-func (t *table) fold(n int, line []string, width []int, columns int) (cells []string, below string) {
+// fitLastColumn truncates the WHY or NOTE cell of row n to the terminal's width. If too little space is left beside the
+// other cells, it returns that text in below, for a line of its own.
+func (t *table) fitLastColumn(n int, line []string, width []int, columns int) (cells []string, below string) {
 	last := len(t.head) - 1
-	if n == 0 || columns <= 0 || t.whole || len(line) <= last || t.head[last] != "WHY" && t.head[last] != "NOTE" {
+	if n == 0 || columns <= 0 || t.noTruncate || len(line) <= last || t.head[last] != "WHY" && t.head[last] != "NOTE" {
 		return line, ""
 	}
-	room := columns
+
+	freeWidth := columns
 	for _, w := range width[:last] {
-		room -= w + 2
+		freeWidth -= w + 2
 	}
-	if utf8.RuneCountInString(line[last]) <= room {
+	if utf8.RuneCountInString(line[last]) <= freeWidth {
 		return line, ""
 	}
+
 	cells = slices.Clone(line)
-	if room >= roomForReason {
-		cells[last] = shortTo(line[last], room)
+	if freeWidth >= minReasonWidth {
+		cells[last] = truncate(line[last], freeWidth)
 		return cells, ""
 	}
 	cells[last] = ""
-	return cells, "  " + shortTo(line[last], columns-2)
+	return cells, "  " + truncate(line[last], columns-2)
 }
 
-// shortTo cuts s to a number of characters.
-func shortTo(s string, most int) string {
+// truncate shortens s to at most the given number of characters, ending in an ellipsis.
+func truncate(s string, most int) string {
 	if r := []rune(s); len(r) > most {
 		return string(r[:max(most-1, 0)]) + "…"
 	}
 	return s
 }
 
-// width returns the width of the terminal, or 0 without one.
-func (c *cli) width() int {
+// terminalWidth returns the width of the terminal, or 0 without one.
+func (c *cli) terminalWidth() int {
 	if c.columns == nil {
 		return 0
 	}
@@ -152,13 +155,13 @@ func (c *cli) width() int {
 // printTable prints t on the standard output, in colour where that is wanted.
 func (c *cli) printTable(t *table) {
 	columns := 0
-	if c.outTerm {
-		columns = c.width()
+	if c.outIsTerminal {
+		columns = c.terminalWidth()
 	}
-	t.write(c.out, c.painter(c.outTerm), columns)
+	t.write(c.out, c.stateColourer(c.outIsTerminal), columns)
 }
 
-// The colours.
+// The ANSI codes of the colours and text styles.
 const (
 	red    = "31"
 	green  = "32"
@@ -167,8 +170,7 @@ const (
 	dim    = "2"
 )
 
-// colour wraps s in an escape sequence if on says so and NO_COLOR does not
-// forbid it.
+// colour wraps s in an ANSI escape sequence, if on is true and NO_COLOR is not set.
 func (c *cli) colour(on bool, code, s string) string {
 	if no, _ := c.env("NO_COLOR"); !on || no != "" || s == "" {
 		return s
@@ -176,8 +178,8 @@ func (c *cli) colour(on bool, code, s string) string {
 	return "\x1b[" + code + "m" + s + "\x1b[0m"
 }
 
-// painter returns a function that colours state words.
-func (c *cli) painter(on bool) func(string) string {
+// stateColourer returns a function that colours state words such as "running" or "failed".
+func (c *cli) stateColourer(on bool) func(string) string {
 	return func(cell string) string {
 		switch cell {
 		case "steady", "running", "alive", "drained":
@@ -193,18 +195,20 @@ func (c *cli) painter(on bool) func(string) string {
 	}
 }
 
-// progress writes over the last progress on a terminal, and clears it for "". It shows the first line
-// of text and the indented ones. Elsewhere it prints nothing.
-func (c *cli) progress(text string) {
-	c.stderr.Lock()
-	defer c.stderr.Unlock()
-	if !c.errTerm || text == "" && c.progressLines == 0 {
+// showProgress replaces the progress text on a terminal; "" clears it. It shows the first line of text and the indented
+// lines. Without a terminal it prints nothing.
+func (c *cli) showProgress(text string) {
+	c.stderrMu.Lock()
+	defer c.stderrMu.Unlock()
+	if !c.errIsTerminal || text == "" && c.progressLines == 0 {
 		return
 	}
-	width := c.width() - 1 // a line that is full may wrap
+
+	width := c.terminalWidth() - 1 // a line that is full may wrap
 	if width < 0 {
 		width = 110
 	}
+
 	var lines []string
 	for i, line := range strings.Split(text, "\n") {
 		if i > 0 && !strings.HasPrefix(line, "  ") {
@@ -216,6 +220,7 @@ func (c *cli) progress(text string) {
 		}
 		lines = append(lines, c.colour(true, dim, line))
 	}
+
 	const clearLine, up = "\r\x1b[K", "\x1b[A"
 	fmt.Fprint(c.errs, strings.Repeat(clearLine+up, max(c.progressLines-1, 0))+clearLine+strings.Join(lines, "\n"))
 	if c.progressLines = len(lines); text == "" {
@@ -223,8 +228,8 @@ func (c *cli) progress(text string) {
 	}
 }
 
-// ago prints an age in its two largest units.
-func ago(since time.Time, now time.Time) string {
+// ageText formats the time from since to now in its two largest units, or as "-" if since is zero.
+func ageText(since time.Time, now time.Time) string {
 	if since.IsZero() {
 		return "-"
 	}

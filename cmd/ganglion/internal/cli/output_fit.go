@@ -5,19 +5,20 @@ import (
 	"unicode/utf8"
 )
 
-// elastic are the columns that hold lists or free text. Other columns hold names and addresses,
-// which are of no use when cut.
-var elastic = []string{"APPS", "SIGNED BY", "VOTERS", "COPIES", "PORTS", "WHEN", "ACT", "STAGE", "VALUE"}
+// truncatableColumns are the table columns that hold lists or free text. Other columns hold names and addresses, which are
+// useless when truncated.
+var truncatableColumns = []string{"APPS", "SIGNED BY", "VOTERS", "COPIES", "PORTS", "WHEN", "ACT", "STAGE", "VALUE"}
 
-// narrowest is the width below which no column is cut.
-const narrowest = 12
+// minColumnWidth is the width below which no column is truncated.
+const minColumnWidth = 12
 
-// fitted returns the rows with their widest elastic columns cut until the table fits the terminal,
-// or nothing is left to cut. It ignores a reason in the last column, which fold handles.
-func (t *table) fitted(columns int) [][]string {
-	if columns <= 0 || t.whole {
+// truncatedRows returns the rows with their widest truncatable columns shortened until the table fits the terminal, or no
+// column can shrink further. It ignores the WHY or NOTE column, which fitLastColumn handles.
+func (t *table) truncatedRows(columns int) [][]string {
+	if columns <= 0 || t.noTruncate {
 		return t.rows
 	}
+
 	width, total := make([]int, len(t.head)), -2
 	for i, name := range t.head {
 		width[i] = len(name)
@@ -28,10 +29,12 @@ func (t *table) fitted(columns int) [][]string {
 		}
 		total += width[i] + 2
 	}
+
+	// Take one character at a time from the widest column that may shrink.
 	for ; total > columns; total-- {
-		widest, most := -1, narrowest
+		widest, most := -1, minColumnWidth
 		for i, name := range t.head {
-			if width[i] > most && slices.Contains(elastic, name) {
+			if width[i] > most && slices.Contains(truncatableColumns, name) {
 				widest, most = i, width[i]
 			}
 		}
@@ -40,12 +43,13 @@ func (t *table) fitted(columns int) [][]string {
 		}
 		width[widest]--
 	}
+
 	rows := make([][]string, len(t.rows))
 	for n, row := range t.rows {
 		rows[n] = slices.Clone(row)
 		for i, cell := range row {
-			if slices.Contains(elastic, t.head[i]) {
-				rows[n][i] = shortTo(cell, width[i])
+			if slices.Contains(truncatableColumns, t.head[i]) {
+				rows[n][i] = truncate(cell, width[i])
 			}
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 func TestTableFitsItsTerminal(t *testing.T) {
 	tab := newTable("NAME", "WHEN", "ACT", "WHY")
-	tab.row("a-name-that-stays-whole", "disk.free_ratio < 0.1 && host.cpu > 0.9", "restart, emit", "off")
+	tab.addRow("a-name-that-stays-whole", "disk.free_ratio < 0.1 && host.cpu > 0.9", "restart, emit", "off")
 	print := func(columns int) string {
 		var out strings.Builder
 		tab.write(&out, nil, columns)
@@ -22,6 +22,6 @@ a-name-that-stays-whole  disk.free_rati…  restart, emit  off
 	}
 	whole := print(0)
 	want(t, "room for all", print(200), whole)
-	tab.whole = true
+	tab.noTruncate = true
 	want(t, "-o wide", print(60), whole)
 }

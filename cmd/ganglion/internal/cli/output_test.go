@@ -30,8 +30,8 @@ func webStatus() topology.AppStatus {
 	return st
 }
 
-// TestTables checks the exact output for people.
-func TestTables(t *testing.T) {
+// TestTableOutputIsExact checks the exact output for people.
+func TestTableOutputIsExact(t *testing.T) {
 	mesh := api.Mesh{ID: "abc", Name: "main", Revision: 12, Leader: "h1", Voters: []string{"h1", "h2", "h3"}}
 	for _, tc := range []struct {
 		args   string
@@ -100,8 +100,8 @@ Mesh lab is there, and this host is its first voter. On every other host, run:
 	}
 }
 
-// TestJSON checks the fields that scripts rely on, as the reference names them.
-func TestJSON(t *testing.T) {
+// TestJSONOutputHasItsDocumentedFields checks the fields that scripts rely on, as the reference names them.
+func TestJSONOutputHasItsDocumentedFields(t *testing.T) {
 	for _, tc := range []struct {
 		args, path string
 		answer     any
@@ -126,7 +126,7 @@ func TestJSON(t *testing.T) {
 	}
 }
 
-func TestOneVoterIsTold(t *testing.T) {
+func TestSingleVoterGetsAWarning(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("/v1/hosts", twoHosts())
 	if got := f.run("hosts"); !strings.Contains(got.errs, "while h1 is away nothing can be changed") {
@@ -141,10 +141,10 @@ func TestColourOnlyWhereItIsWanted(t *testing.T) {
 		want bool
 	}{{false, nil, false}, {true, nil, true}, {true, map[string]string{"NO_COLOR": "1"}, false}} {
 		var out bytes.Buffer
-		c := &cli{out: &out, outTerm: tc.term, env: func(k string) (string, bool) { v, ok := tc.env[k]; return v, ok }}
+		c := &cli{out: &out, outIsTerminal: tc.term, env: func(k string) (string, bool) { v, ok := tc.env[k]; return v, ok }}
 		tab := newTable("A", "B")
-		tab.row("steady", "x")
-		tab.row("ok", "y")
+		tab.addRow("steady", "x")
+		tab.addRow("ok", "y")
 		c.printTable(tab)
 		if got := strings.Contains(out.String(), "\x1b["); got != tc.want {
 			t.Errorf("%+v: %q", tc, out.String())
@@ -164,12 +164,12 @@ func TestStatusFollows(t *testing.T) {
 	if got.code != 1 || strings.Count(got.out, "\n") != 2 {
 		t.Errorf("want one line a change, then that it is gone: %+v", got)
 	}
-	want(t, "first line", strings.Split(got.out, "\n")[0], mustJSON(t, complete(first)))
+	want(t, "first line", strings.Split(got.out, "\n")[0], mustJSON(t, withEmptyLists(first)))
 	f = newFakeAgent(t)
 	f.answers("/v1/status", []topology.AppStatus{first}, []topology.AppStatus{}, api.Errorf(api.CodeDenied, "enough"))
-	ended := complete(first)
+	ended := withEmptyLists(first)
 	ended.State, ended.Want, ended.Ready, ended.Why, ended.Copies = topology.AppStopped, 0, 0, "", []topology.CopyStatus{}
-	want(t, "an app is deleted", f.run("status", "-f", "-o", "json").out, mustJSON(t, complete(first))+"\n"+mustJSON(t, ended)+"\n")
+	want(t, "an app is deleted", f.run("status", "-f", "-o", "json").out, mustJSON(t, withEmptyLists(first))+"\n"+mustJSON(t, ended)+"\n")
 }
 
 func TestFollowEndsQuietlyWhenInterrupted(t *testing.T) {
@@ -236,7 +236,7 @@ func TestLogs(t *testing.T) {
 
 // Lines have timestamps on request, and each further start of a copy is noted on standard
 // error.
-func TestLogsTellTimesAndStarts(t *testing.T) {
+func TestLogsShowTimesAndRestarts(t *testing.T) {
 	chunk := func(start int, version, data string) string {
 		return fmt.Sprintf(`{"copy":"web/0","host":"h1","stream":"stdout","data":%q,"time":"2026-12-22T18:00:0%dZ","start":%d,"version":%q}`, data, start, start, version)
 	}
@@ -259,7 +259,7 @@ func TestLogsTellTimesAndStarts(t *testing.T) {
 // On a terminal a reason is cut to its width, and has a line of its own where little is left.
 func TestReasonsFitTheTerminal(t *testing.T) {
 	tab := newTable("COPY", "HOST", "WHY")
-	tab.row("web/0", "box1", "No module named http.sever (exit 1, 5 restarts)")
+	tab.addRow("web/0", "box1", "No module named http.sever (exit 1, 5 restarts)")
 	for columns, want := range map[int]string{
 		0:   "COPY   HOST  WHY\nweb/0  box1  No module named http.sever (exit 1, 5 restarts)\n",
 		200: "COPY   HOST  WHY\nweb/0  box1  No module named http.sever (exit 1, 5 restarts)\n",
@@ -280,7 +280,7 @@ func TestReasonsFitTheTerminal(t *testing.T) {
 }
 
 // A restart of a schedule waits for the run that it began, not for another.
-func TestRestartOfAScheduleTellsHowItsRunEnded(t *testing.T) {
+func TestRestartOfAScheduleReportsItsRunOutcome(t *testing.T) {
 	status := func(index uint64, outcome topology.RunOutcome, why string) topology.AppStatus {
 		st := web(topology.AppSteady, "v")
 		st.Kind, st.Last = "schedule", &topology.RunStatus{Outcome: outcome, Index: index, Why: why}
@@ -304,7 +304,7 @@ func TestRestartOfAScheduleTellsHowItsRunEnded(t *testing.T) {
 	}
 }
 
-func TestActing(t *testing.T) {
+func TestControlCommandsWaitForTheirEffect(t *testing.T) {
 	stopped := web(topology.AppStopped, "v", topology.CopyStatus{ID: "web/0", State: topology.CopyStopped})
 	stopping := web(topology.AppStopped, "v", topology.CopyStatus{ID: "web/0", Host: "h1", State: topology.CopyStopping, Pid: 5})
 	rolling := web(topology.AppRolling, "v", topology.CopyStatus{ID: "web/0", Ready: true})
@@ -390,7 +390,8 @@ func TestRemoveSaysWhatIsProved(t *testing.T) {
 	if got := f.run("remove", "h3"); got.code != 2 || f.count("/v1/hosts/h3/remove") != 0 || !strings.Contains(got.errs, "--yes") {
 		t.Errorf("without --yes: %+v", got)
 	}
-	want := "h3: removed; gone for certain: its part in the quorum, its identity; not proved: its copies, their directories\n"
+	want := "h3: removed from the mesh. Confirmed as gone: its Raft membership, its identity. " +
+		"The host did not confirm the rest, so it may still have its copies, their directories.\n"
 	if got := f.run("remove", "h3", "--force", "--yes"); got.code != 0 || got.out != want || !strings.Contains(got.errs, "ganglion keys rotate") {
 		t.Errorf("%+v", got)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 )
 
-// errChanges ends a plan that found changes. It prints nothing.
+// errChanges signals that a plan or diff found changes. Its text is empty, so that only the exit code shows it.
 var errChanges = errors.New("")
 
 func planCommand(c *cli) *cobra.Command {
@@ -48,6 +48,7 @@ bring, and says which packages would be refused.
 Exit code: 0 nothing would change, 2 something would, 1 error, or apply would be
 refused.`,
 	}
+
 	cmd.Flags().StringArrayVar(&req.Lose, "lose", nil, "as if this host were lost (repeatable)")
 	cmd.Flags().StringArrayVar(&req.Drain, "drain", nil, "as if this host were drained (repeatable)")
 	source.addForApply(cmd)
@@ -56,14 +57,16 @@ refused.`,
 	cmd.Flags().StringVar(&from, "from", "", "plan for the mesh in this file of snapshot save, with no agent")
 	cmd.Flags().StringVar(&at, "at", "", "with --live: as if it were this time, such as 22:00 or '2026-03-01 12:00'")
 	f := formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		path, err := source.path("plan", args)
+		path, err := source.firstPath("plan", args)
 		if err != nil {
 			return err
 		}
 		if req.Set, args = source.Set, nil; path != "" {
 			args = []string{path}
 		}
+
 		if !live && at != "" {
 			return usagef("plan: --at needs --live, because only a live program reads the time")
 		}
@@ -79,33 +82,36 @@ refused.`,
 }
 
 // showPlan prints a preview, and ends with an exitError if something would change.
-func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOptions, args []string, from string, f *format) error {
+func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOptions, args []string, from string, f *outputFormat) error {
 	preview, err := makePlan(ctx, c, req, o, args, from, f)
 	if err != nil {
 		return err
 	}
+
 	var loss overview.WhatIf
 	if len(req.Lose) > 0 && from == "" {
-		if apps, err := c.mesh().Apps(ctx); err == nil { // the plan stands without it
+		if apps, err := c.mesh().Apps(ctx); err == nil { // the plan is useful without the data losses
 			loss = overview.Lose(apps, req.Lose, preview, time.Now())
 		}
 	}
-	if f.json() {
+
+	if f.isJSON() {
 		err = c.printJSON(planJSON{preview, loss.Losses})
 	} else {
-		printPreview(c, preview, len(req.Lose)+len(req.Drain) > 0, f.wide())
+		printPreview(c, preview, len(req.Lose)+len(req.Drain) > 0, f.isWide())
 		for _, l := range loss.Losses {
 			fmt.Fprintln(c.out, overview.Printable(strings.TrimSpace(l.Text+" "+l.Command)))
 		}
 		if loss.Text != "" && len(args)+len(req.Drain) == 0 {
-			fmt.Fprintln(c.out, loss.Text) // the verdict that the page gives
+			fmt.Fprintln(c.out, loss.Text) // the same summary as the dashboard shows
 		}
 	}
+
 	switch {
 	case err != nil:
 	case len(preview.Refused) > 0:
 		err = refusedError(preview.Refused)
-	case changes(preview, req):
+	case wouldChange(preview, req):
 		err = &exitError{exitChanges, errChanges}
 	}
 	return err
@@ -117,8 +123,8 @@ type planJSON struct {
 	Losses []overview.DataLoss `json:"losses,omitempty"`
 }
 
-// changes reports whether the request would change anything.
-func changes(p topology.Preview, req api.ApplyRequest) bool {
+// wouldChange reports whether a previewed request would change anything.
+func wouldChange(p topology.Preview, req api.ApplyRequest) bool {
 	if len(p.Changes)+len(p.Moves) > 0 {
 		return true
 	}
@@ -126,8 +132,8 @@ func changes(p topology.Preview, req api.ApplyRequest) bool {
 	return hosts && (len(p.Unplaced)+len(p.Placed)+len(p.Ended)+len(p.Stops)+len(p.Down) > 0 || p.IfRemoved != nil || p.Held != "")
 }
 
-// makePlan asks the leader for a preview, or finds it itself in a snapshot.
-func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOptions, args []string, from string, f *format) (topology.Preview, error) {
+// makePlan asks the leader for a preview, or with --from computes one locally from a snapshot.
+func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOptions, args []string, from string, f *outputFormat) (topology.Preview, error) {
 	preview := topology.Preview{}
 	if len(args) == 0 && len(req.Lose)+len(req.Drain) == 0 {
 		return preview, usagef("plan: name what to plan: PATH, --lose HOST or --drain HOST")
@@ -137,35 +143,39 @@ func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOp
 			return preview, err
 		}
 	}
+
 	var b topology.Backup
 	var err error
 	if from != "" {
-		if b, err = readBackup(c, from); err != nil {
+		if b, err = readSnapshot(c, from); err != nil {
 			return preview, err
 		}
 		o.From = &b
 	}
+
 	d := client.Declaration{Set: o.Set}
 	if len(args) == 1 {
 		o.Project.AllMounts = true
+		o.Project.Prune = req.Prune
 		d, err = c.mesh().LoadWith(ctx, args[0], o)
 	}
 	d.Prune = req.Prune
 	if err = cmp.Or(err, checkPrune("plan", d)); err != nil {
 		return preview, err
 	}
-	noteDropped(c, d)
-	c.pushed = c.outUnlessJSON(f)
+	noteDroppedApps(c, d)
+
+	c.pushLog = c.outUnlessJSON(f)
 	what := client.WhatIf{Lose: req.Lose, Drain: req.Drain}
 	if from == "" {
 		preview, err = c.mesh().Plan(ctx, d, what)
-		markKept(d.Intents, preview.Packages)
+		markKeptFiles(d.Intents, preview.Packages)
 		return preview, err
 	}
 	if preview, err = c.mesh().PlanFromBackup(ctx, b, d, what); preview.Err != nil {
 		return preview, fmt.Errorf("plan from %s: %w", from, err)
 	} else if err == nil {
-		fmt.Fprintf(c.errs, "as of %s\n", describeBackup(from, b))
+		fmt.Fprintf(c.errs, "as of %s\n", summariseSnapshot(from, b))
 	}
 	return preview, err
 }

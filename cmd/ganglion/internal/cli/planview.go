@@ -7,52 +7,55 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// printPreview prints a plan. With hosts it adds the free capacity of the affected hosts,
-// and with all that of every host.
+// printPreview prints a plan. If hosts is set, it adds the free capacity of the affected hosts; if all is set, that of
+// every host.
 func printPreview(c *cli, p topology.Preview, hosts, all bool) {
 	printWarnings(c, p.Warnings...)
-	if len(p.Changes) > 0 || !differs(p.Rest) && p.Held == "" {
+	if len(p.Changes) > 0 || !hasPlacementChanges(p.Rest) && p.Held == "" {
 		printChanges(c, p.Changes, p.Packages...)
 	}
-	printReady(c, p.Ready)
-	printNotes(c, publishedNotes(p.Changes))
+	printReadyCounts(c, p.Ready)
+	printNotes(c, publishedPortNotes(p.Changes))
 	for _, apps := range p.Groups {
 		fmt.Fprintln(c.out, groupText(apps)+": runs on one host")
 	}
-	printData(c.out, p.Data)
+	printRetainedData(c.out, p.Data)
 	for _, v := range p.Parted {
 		fmt.Fprintln(c.out, textfile.Escaped(v.String())+"; otherwise apply needs --yes")
 	}
-	printLeft(c, p.Left)
-	printStaged(c, p.Staged, "would be", "")
+	warnOfUndeclaredData(c, p.Left)
+	printStagedReflexes(c, p.Staged, "would be", "")
+
 	if len(p.Refused) > 0 {
 		t := newTable("REFUSED", "WHY")
 		for _, r := range p.Refused {
-			t.row(r.App, textfile.OneLine(r.Reason))
+			t.addRow(r.App, textfile.OneLine(r.Reason))
 		}
 		c.printTable(t)
 	}
-	printOutcome(c, p.Rest, hosts, all)
+
+	printPlacementChanges(c, p.Rest, hosts, all)
 	if t := singletonTable(p.Singletons); (hosts || all) && len(t.rows) > 0 {
 		c.printTable(t)
 	}
 	if p.Held != "" {
 		fmt.Fprintln(c.out, "held: "+textfile.OneLine(p.Held))
 	}
+
 	if p.IfRemoved == nil {
 		return
 	}
 	fmt.Fprintln(c.out, "nothing would move by itself; if those hosts were removed from the mesh:")
-	if !differs(*p.IfRemoved) {
+	if !hasPlacementChanges(*p.IfRemoved) {
 		fmt.Fprintln(c.out, "nothing would move")
 	}
-	printOutcome(c, *p.IfRemoved, hosts, all)
+	printPlacementChanges(c, *p.IfRemoved, hosts, all)
 }
 
-func printReady(c *cli, list []topology.ReadyLeft) {
+func printReadyCounts(c *cli, list []topology.ReadyLeft) {
 	for _, r := range list {
 		fmt.Fprintln(c.out, r)
 	}
@@ -64,7 +67,7 @@ func printWarnings(c *cli, lines ...string) {
 	}
 }
 
-// singletonTable lists how long singletons may be down.
+// singletonTable lists how long each singleton app would be down if its host were lost.
 func singletonTable(list []topology.Failover) *table {
 	t := newTable("SINGLETON", "DOWN IF ITS HOST IS LOST", "AND THE LEADER WITH IT")
 	for _, f := range list {
@@ -76,42 +79,43 @@ func singletonTable(list []topology.Failover) *table {
 		} else if f.WaitsForData {
 			at = func(int64) string { return "until the host is back" }
 		}
-		t.row(f.App, at(f.WindowMS), at(f.WindowMS+f.LeaderMS))
+		t.addRow(f.App, at(f.WindowMS), at(f.WindowMS+f.LeaderMS))
 	}
 	return t
 }
 
-// differs reports whether a plan differs from the present state.
-func differs(o topology.Rest) bool {
+// hasPlacementChanges reports whether the simulated end state of a plan moves, places, ends or takes down any copy.
+func hasPlacementChanges(o topology.Rest) bool {
 	return len(o.Moves)+len(o.Unplaced)+len(o.Placed)+len(o.Ended)+len(o.Stops)+len(o.Down) > 0
 }
 
-func printOutcome(c *cli, o topology.Rest, hosts, all bool) {
+func printPlacementChanges(c *cli, o topology.Rest, hosts, all bool) {
 	moves, stops, stopped := movesTable(o.Moves), newTable("DOWN IN THE DRAIN", "ON", "WHY"), map[topology.CopyKey]bool{}
 	for _, d := range o.Stops {
-		stops.row(d.Copy.String(), d.Host, textfile.OneLine(d.Reason))
+		stops.addRow(d.Copy.String(), d.Host, textfile.OneLine(d.Reason))
 		stopped[d.Copy] = true
 	}
 	placed := newTable("NEW", "ON")
 	for _, x := range o.Placed {
-		placed.row(x.Copy.String(), x.Host)
+		placed.addRow(x.Copy.String(), x.Host)
 	}
 	ended := newTable("ENDS", "ON")
 	for _, x := range o.Ended {
 		if !stopped[x.Copy] {
-			ended.row(x.Copy.String(), x.Host)
+			ended.addRow(x.Copy.String(), x.Host)
 		}
 	}
 	unplaced := newTable("NO PLACE FOR", "WHY")
 	for _, u := range o.Unplaced {
 		if !stopped[u.Copy] {
-			unplaced.row(u.Copy.String(), textfile.OneLine(u.Reason))
+			unplaced.addRow(u.Copy.String(), textfile.OneLine(u.Reason))
 		}
 	}
 	down := newTable("DOWN", "ON", "WHY")
 	for _, d := range o.Down {
-		down.row(d.Copy.String(), d.Host, textfile.OneLine(d.Reason))
+		down.addRow(d.Copy.String(), d.Host, textfile.OneLine(d.Reason))
 	}
+
 	tables := []*table{moves, placed, ended, unplaced, stops, down}
 	if hosts || all {
 		tables = append(tables, capacityTable(o.Capacity, all))
@@ -121,6 +125,7 @@ func printOutcome(c *cli, o topology.Rest, hosts, all bool) {
 			c.printTable(t)
 		}
 	}
+
 	if o.Steps > 0 && !o.Converged {
 		fmt.Fprintf(c.out, "the mesh did not come to rest within %d decisions: the plan is incomplete\n", o.Steps)
 	} else if o.Steps > 0 && !o.Paced {
@@ -128,13 +133,13 @@ func printOutcome(c *cli, o topology.Rest, hosts, all bool) {
 	}
 }
 
-// movesTable lists the moves. A replacement that starts before the old copy ends has
-// another name, which gets its own column.
+// movesTable lists the moves of copies in a plan. A replacement that starts before the old copy ends has another name,
+// which gets its own column.
 func movesTable(list []topology.Move) *table {
 	if !slices.ContainsFunc(list, func(m topology.Move) bool { return m.As != nil }) {
 		t := newTable("MOVES", "FROM", "TO", "WHY")
 		for _, m := range list {
-			t.row(m.Copy.String(), m.From, m.To, textfile.OneLine(m.Reason))
+			t.addRow(m.Copy.String(), m.From, m.To, textfile.OneLine(m.Reason))
 		}
 		return t
 	}
@@ -144,7 +149,7 @@ func movesTable(list []topology.Move) *table {
 		if m.As != nil {
 			as = *m.As
 		}
-		t.row(m.Copy.String(), m.From, m.To, as.String(), textfile.OneLine(m.Reason))
+		t.addRow(m.Copy.String(), m.From, m.To, as.String(), textfile.OneLine(m.Reason))
 	}
 	return t
 }
@@ -160,12 +165,12 @@ func capacityTable(list []topology.Capacity, all bool) *table {
 		if x.Copies != x.Before {
 			copies = fmt.Sprintf("%d → %d", x.Before, x.Copies)
 		}
-		t.row(x.Host, x.State, copies,
-			fmt.Sprintf("%.4g of %.4g", x.CPUFree, x.CPU), fmt.Sprintf("%s of %s", gib(x.MemoryFree), gib(x.Memory)),
+		t.addRow(x.Host, x.State, copies,
+			fmt.Sprintf("%.4g of %.4g", x.CPUFree, x.CPU), fmt.Sprintf("%s of %s", gibText(x.MemoryFree), gibText(x.Memory)),
 			fmt.Sprintf("%d of %d", x.PortsFree, x.Ports))
 	}
 	return t
 }
 
-// gib formats bytes as GiB.
-func gib(n int64) string { return fmt.Sprintf("%.1fGiB", float64(n)/(1<<30)) }
+// gibText formats bytes as GiB.
+func gibText(n int64) string { return fmt.Sprintf("%.1fGiB", float64(n)/(1<<30)) }

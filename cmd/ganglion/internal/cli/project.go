@@ -12,19 +12,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// This file has the commands on all apps of a project.
+// This file implements the commands that act on all apps of a project.
 
-// inProject returns the statuses of a project's apps.
-func inProject(list []topology.AppStatus, project string) []topology.AppStatus {
+// appsInProject returns the statuses of a project's apps.
+func appsInProject(list []topology.AppStatus, project string) []topology.AppStatus {
 	return slices.DeleteFunc(slices.Clone(list), func(st topology.AppStatus) bool { return st.Set != project })
 }
 
-// waves groups apps so that each one comes before those that it needs. Apps that need each other
-// share the last wave.
-func waves(apps []intent.App) (list [][]string) {
+// dependencyWaves groups apps into batches so that each app comes before the apps that it depends on. Apps with circular
+// dependencies share the last batch.
+func dependencyWaves(apps []intent.App) (list [][]string) {
 	for apps = slices.Clone(apps); len(apps) > 0; {
 		needed := map[string]bool{}
 		for _, a := range apps {
@@ -36,6 +36,8 @@ func waves(apps []intent.App) (list [][]string) {
 				needed[name] = needed[name] || name != a.Name
 			}
 		}
+
+		// In a cycle every app is needed by another, so take them all.
 		if !slices.ContainsFunc(apps, func(a intent.App) bool { return !needed[a.Name] }) {
 			clear(needed)
 		}
@@ -50,8 +52,9 @@ func waves(apps []intent.App) (list [][]string) {
 	return list
 }
 
-// runProject stops the apps of a project before those that they need, and restarts them after
-// those. It starts all at once, because after orders that. A restart runs no job again.
+// runProject stops, starts or restarts all apps of a project. It stops each app before the apps that it depends on, and
+// restarts in the reverse order. It starts all at once, because their "after" fields order the start. A restart skips
+// jobs.
 func (a *controlCmd) runProject(ctx context.Context, project string) error {
 	in, err := a.cli.mesh().Declared(ctx, client.Selection{Set: project})
 	if err != nil {
@@ -63,13 +66,15 @@ func (a *controlCmd) runProject(ctx context.Context, project string) error {
 			return usagef("restart %s: the project has only jobs; name the one to run again", project)
 		}
 	}
-	order := waves(in.Apps)
+
+	order := dependencyWaves(in.Apps)
 	if a.verb != "stop" {
 		slices.Reverse(order)
 	}
 	if a.verb == "start" {
 		order = [][]string{slices.Concat(order...)}
 	}
+
 	var failures []string
 	for _, wave := range order {
 		changes := make([]*client.Change[api.ApplyResponse], len(wave))
@@ -79,7 +84,7 @@ func (a *controlCmd) runProject(ctx context.Context, project string) error {
 			}
 		}
 		for i, app := range wave {
-			if err := a.await(ctx, target{app: app}, changes[i]); ctx.Err() != nil {
+			if err := a.awaitAndPrint(ctx, target{app: app}, changes[i]); ctx.Err() != nil {
 				return err
 			} else if err != nil {
 				failures = append(failures, err.Error())
@@ -95,17 +100,19 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 	if err != nil {
 		return err
 	}
+
 	keys := topology.KeysOf(in)
 	if !yes {
 		fmt.Fprintf(c.errs, "project %s has %s\n", project, strings.Join(keys, ", "))
-		printData(c.errs, findData(ctx, c, func(d topology.AppData) bool { return slices.Contains(keys, d.App) }))
+		printRetainedData(c.errs, findData(ctx, c, func(d topology.AppData) bool { return slices.Contains(keys, d.App) }))
 	}
-	if err := c.confirm(yes, "delete "+project, fmt.Sprintf("Stop all copies of project %s and remove its %s with their state?", project, countOf(in))); err != nil {
+	if err := c.confirm(yes, "delete "+project, fmt.Sprintf("Stop all copies of project %s and remove its %s with their state?", project, declarationCounts(in))); err != nil {
 		return err
 	}
+
 	change, err := c.mesh().DeleteSet(ctx, project)
-	if isCode(err, api.CodeDenied) { // an operator of named apps deletes those
-		for _, app := range slices.Concat(waves(in.Apps)...) {
+	if isCode(err, api.CodeDenied) { // an operator limited to named apps must delete them one by one
+		for _, app := range slices.Concat(dependencyWaves(in.Apps)...) {
 			if err := deleteApp(ctx, c, app, detach, timeout); err != nil {
 				return err
 			}
@@ -114,6 +121,7 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 	} else if err != nil {
 		return err
 	}
+
 	var removed []string
 	for _, ch := range change.Response.Changes {
 		removed = append(removed, topology.KeyOf(ch.Kind, ch.Name))
@@ -121,8 +129,8 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 	return awaitDeleted(ctx, c, project, change, removed, detach, timeout)
 }
 
-// printPublished prints where the published ports of apps answer.
-func printPublished(c *cli, list []topology.AppStatus, v health.Verdict) {
+// printPublishedPorts prints the addresses at which the published ports of apps answer.
+func printPublishedPorts(c *cli, list []topology.AppStatus, v health.Verdict) {
 	for _, st := range list {
 		i := slices.IndexFunc(st.Copies, func(cp topology.CopyStatus) bool {
 			return cp.Ready && !slices.ContainsFunc(v.OfHost(cp.Host), func(t health.Trouble) bool { return t.App == st.App })
@@ -139,17 +147,18 @@ func printPublished(c *cli, list []topology.AppStatus, v health.Verdict) {
 }
 
 // whyProject explains the apps of a project that are not steady.
-func whyProject(ctx context.Context, c *cli, project string, f *format) error {
-	if f.json() {
+func whyProject(ctx context.Context, c *cli, project string, f *outputFormat) error {
+	if f.isJSON() {
 		return usagef("why %s -o json: name one app of the project, as in %[1]s/SERVICE", project)
 	}
 	all, _, err := c.mesh().Stale().Apps(ctx, "")
 	if err != nil {
 		return err
 	}
+
 	var steady []string
-	verdict, _ := c.judge(ctx, all)
-	for _, st := range inProject(all, project) {
+	verdict, _ := c.assessHealth(ctx, all)
+	for _, st := range appsInProject(all, project) {
 		if st.State == topology.AppSteady && verdict.AppLevel(st) == health.Well {
 			steady = append(steady, st.App)
 			continue
@@ -159,6 +168,7 @@ func whyProject(ctx context.Context, c *cli, project string, f *format) error {
 		}
 		fmt.Fprintln(c.out)
 	}
+
 	if len(steady) > 0 {
 		fmt.Fprintf(c.out, "As declared: %s (ganglion why APP)\n", strings.Join(steady, ", "))
 	}

@@ -31,9 +31,9 @@ func rebootCommand(c *cli) *cobra.Command {
 		case m.req.All && len(hosts) > 0:
 			return usagef("reboot: name hosts or say --all, not both")
 		case !m.req.All && len(hosts) == 0:
-			return m.resume(cmd.Context(), "name hosts, or say --all")
+			return m.followOrCancel(cmd.Context(), "name hosts, or say --all")
 		}
-		return m.begin(cmd.Context())
+		return m.planAndStart(cmd.Context())
 	}
 	return cmd
 }

@@ -12,14 +12,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// waitFlags are the options of a command that waits for the transfer of data.
+// waitFlags are the flags of a command that waits for a data transfer: --detach, --timeout and -o.
 type waitFlags struct {
 	detach  bool
 	timeout time.Duration
-	format  *format
+	format  *outputFormat
 }
 
 func (w *waitFlags) addTo(cmd *cobra.Command, what string) {
@@ -28,43 +28,56 @@ func (w *waitFlags) addTo(cmd *cobra.Command, what string) {
 	w.format = formatFlag(cmd)
 }
 
-// recoverCopy starts a copy from a mirror, a backup or kept data, after it has named the data and asked.
+// recoverCopy starts a copy from a mirror, a backup or kept data. It first describes that data and asks for confirmation.
 func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, yes bool, w waitFlags) error {
 	var warned []string
-	if !yes || req.Backup != nil && req.Backup.ID == "" {
+
+	if !yes || req.Backup != nil {
 		r, err := planRecovery(ctx, c, t, req, yes)
 		if err != nil {
 			return err
 		}
 		warned = r.Warnings
-		question := fmt.Sprintf("Start %s on host %s from %s? Its present data on %s is set aside.", r.Copy, r.To, recoveredData(r, time.Now()), r.From)
+		question := fmt.Sprintf("Start %s on host %s from %s? Its present data on %s is set aside.", r.Copy, r.To, recoverySourceText(r, time.Now()), r.From)
 		switch {
+		case r.Live:
+			question = fmt.Sprintf("Load %s into the running copy %s? All its peers follow, and lack the later writes.", recoverySourceText(r, time.Now()), r.Copy)
+		case r.Backup != nil && r.Backup.Dump:
+			question += " Files that the dump does not write stay with that data."
 		case len(r.Group) > 1 && r.To == r.From:
 			question += " Its " + groupText(r.Group) + " restarts with it."
 		case len(r.Group) > 1:
 			question += " Its " + groupText(r.Group) + " goes along, from its mirrors if " + r.From + " is off."
 		}
-		if err := c.confirm(yes, "start "+r.Copy+" from "+recoveredData(r, time.Now()), question); err != nil {
+		if err := c.confirm(yes, "start "+r.Copy+" from "+recoverySourceText(r, time.Now()), question); err != nil {
 			return err
 		}
 		if req.Host = r.To; r.Backup != nil {
 			req.Backup.ID = r.Backup.ID
 		}
+		if r.Live {
+			if err := backUpBeforeLoad(ctx, c, t.app, r.Backup.ID, yes, w.timeout); err != nil {
+				return err
+			}
+		}
 	}
+
 	change, err := c.mesh().Recover(ctx, t.String(), req)
 	if err != nil {
 		return err
 	}
 	r, verb := change.Response, "starts"
 	printWarnings(c, slices.DeleteFunc(slices.Clone(r.Warnings), func(line string) bool { return slices.Contains(warned, line) })...)
-	from := recoveredData(r, time.Now())
+	from := recoverySourceText(r, time.Now())
+
 	if !w.detach && r.Waits == "" {
 		if _, err := change.Wait(ctx, w.timeout); err != nil {
 			return fmt.Errorf("start %s from %s: %w", r.Copy, from, err)
 		}
 		verb = "has its data"
 	}
-	if w.format.json() {
+
+	if w.format.isJSON() {
 		return c.printJSON(r)
 	}
 	fmt.Fprintf(c.out, "%s: %s on %s from %s\n", r.Copy, verb, r.To, from)
@@ -76,7 +89,25 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 	return nil
 }
 
-// planRecovery makes a dry run, and prints its warnings. If backups of different data match, it has one chosen.
+// backUpBeforeLoad backs up the data that loading a dump is about to overwrite. After a failure the user may go on,
+// because a broken database is the usual reason for a restore.
+func backUpBeforeLoad(ctx context.Context, c *cli, app, restored string, yes bool, timeout time.Duration) error {
+	var result client.Result
+	change, err := c.mesh().BackUp(ctx, app)
+	if err == nil {
+		result, err = change.Wait(ctx, timeout)
+	}
+	if err != nil {
+		printWarnings(c, "the present data of "+app+" is not saved: "+err.Error())
+		return c.confirm(yes, "restore "+app, "Overwrite the present data of "+app+" anyway? Nothing keeps it.")
+	}
+	fmt.Fprintf(c.errs, "%s: its present data is saved as backup %s, which is now the newest; to repeat this restore, say --id %s\n",
+		app, textfile.Escaped(result.Apps[0].Data[0].Backup.Snapshot), textfile.Escaped(restored))
+	return nil
+}
+
+// planRecovery dry-runs the recovery of a copy, and prints its warnings. If several backup series match, it has one chosen
+// and repeats the dry run.
 func planRecovery(ctx context.Context, c *cli, t target, req api.RecoverRequest, yes bool) (api.RecoverResponse, error) {
 	req.DryRun = true
 	planned, err := c.mesh().Recover(ctx, t.String(), req)
@@ -88,6 +119,7 @@ func planRecovery(ctx context.Context, c *cli, t target, req api.RecoverRequest,
 		printWarnings(c, r.Warnings...)
 		return r, nil
 	}
+
 	b, err := chooseSeries(c, *r.Backup, r.Doubt, yes)
 	if err != nil {
 		return r, err
@@ -96,8 +128,8 @@ func planRecovery(ctx context.Context, c *cli, t target, req api.RecoverRequest,
 	return planRecovery(ctx, c, t, req, yes)
 }
 
-// recoveredData names the data of a recovery and its age.
-func recoveredData(r api.RecoverResponse, now time.Time) string {
+// recoverySourceText describes the mirror, backup or kept data that a recovery uses, with its age.
+func recoverySourceText(r api.RecoverResponse, now time.Time) string {
 	what := "the mirror on " + r.Holder
 	if k := r.Kept; k != nil {
 		what = fmt.Sprintf("the data of %s that %s keeps", k.Copy, k.Host)
@@ -112,6 +144,10 @@ const restoreLong = `Replaces the data of a copy with its newest backup. The cop
 writes the backup to the disk; then it restarts on that data. The data that it had
 goes to removed/ on its host. If anything fails before that, the copy keeps its data.
 For a dump it restarts on empty volumes, and is ready once it has loaded the dump.
+If the load fails, the copy returns to the data that it had.
+
+An app with peers stops, gets a backup for each copy, and starts. If it has one dump,
+it runs on: its present data is dumped, and its selected copy loads the backup.
 
 A project gets backups that fit together: none is newer than that of an app which
 needs it, so that no row of a database names a file that is not there.
@@ -120,49 +156,55 @@ With --as the backup goes to another app, which must be declared and have a volu
 
 func restoreBackupCommand(c *cli) *cobra.Command {
 	var (
-		want         api.BackupChoice
-		at, as, host string
-		yes          bool
-		w            waitFlags
+		want     backupFlags
+		as, host string
+		yes      bool
+		w        waitFlags
 	)
-	cmd := &cobra.Command{Use: "restore APP[/COPY]|PROJECT", Short: "Replace the data of a copy with a backup", Long: restoreLong, Args: args(cobra.ExactArgs(1))}
-	cmd.Flags().StringVar(&at, "at", "", "take the last backup up to this time, such as 2026-03-01T12:00:00Z, '2026-03-01 12:00' or 2h (ago)")
-	cmd.Flags().StringVar(&want.ID, "id", "", "take the backup with this id")
+	cmd := &cobra.Command{Use: "restore APP[/COPY]|PROJECT", Short: "Replace the data of a copy with a backup", Long: restoreLong, Args: checkArgs(cobra.ExactArgs(1))}
+
+	want.addTo(cmd)
 	cmd.Flags().StringVar(&as, "as", "", "give the data to this APP[/COPY] instead")
 	cmd.Flags().StringVar(&host, "host", "", "start the copy on this host (default: its home, if that answers)")
-	cmd.Flags().StringVar(&want.Target, "target", "", "read this backup target (default: the one that APP declares)")
-	cmd.Flags().StringVar(&want.Mesh, "mesh", "", "take a backup that the mesh of this name made")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	w.addTo(cmd, "restore")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		if at != "" {
-			if want.At, err = parseInstant(at, time.Now()); err != nil {
-				return err
-			}
+		if err := want.parseAt(); err != nil {
+			return err
 		}
+
 		var to selection
 		if as == "" {
-			to, err = c.selectSaved(cmd.Context(), "backup restore", args[0])
-		} else if to.target, err = c.findAsTyped(cmd.Context(), "backup restore", args[0]); err == nil {
+			to, err = c.selectAppOrProject(cmd.Context(), "backup restore", args[0])
+		} else if to.target, err = c.parseOrFindTarget(cmd.Context(), "backup restore", args[0]); err == nil {
 			want.Of = to.String()
 			to.target, err = c.findTarget(cmd.Context(), "backup restore", as)
 		}
+
+		whole := client.SetRestoreRequest{Set: to.project, Target: want.Target, Mesh: want.Mesh, At: want.At, Host: host}
 		switch {
 		case err != nil:
 			return err
+		case to.app != "" && to.copy == "" && as == "" && want.ID == "" && host == "" && !w.detach && isClusterWithBackups(cmd.Context(), c, to.app):
+			whole.Set, whole.App = "", to.app
 		case to.app != "":
-			return recoverCopy(cmd.Context(), c, to.target, api.RecoverRequest{Host: host, Backup: &want}, yes, w)
+			return recoverCopy(cmd.Context(), c, to.target, api.RecoverRequest{Host: host, Backup: &want.BackupChoice}, yes, w)
 		case want.ID != "" || w.detach:
 			return usagef("backup restore: --id and --detach are for one app, and %s is a project; name the app", to.project)
 		}
-		return restoreProject(cmd.Context(), c, client.SetRestoreRequest{Set: to.project, Target: want.Target, Mesh: want.Mesh, At: want.At, Host: host}, yes, w)
+		return restoreProject(cmd.Context(), c, whole, yes, w)
 	}
 	return cmd
 }
 
-// parseInstant reads a time or an age. A time without a zone is in that of now, and a day alone
-// means its end.
-func parseInstant(s string, now time.Time) (time.Time, error) {
+func isClusterWithBackups(ctx context.Context, c *cli, app string) bool {
+	st, err := c.mesh().Status(ctx, app)
+	return err == nil && client.HasMembers(st) // the restore itself reports an error
+}
+
+// parseTimeOrAge parses a point in time, or an age such as "2h" that counts back from now. A time without a zone is in the
+// zone of now, and a date alone means the end of that day.
+func parseTimeOrAge(s string, now time.Time) (time.Time, error) {
 	s = strings.TrimSpace(s)
 	var age longDuration
 	if age.Set(strings.TrimSuffix(s, " ago")) == nil && age >= 0 {
@@ -177,7 +219,7 @@ func parseInstant(s string, now time.Time) (time.Time, error) {
 	return time.Time{}, usagef("--at %q: want a time such as 2026-03-01T12:00:00Z or '2026-03-01 12:00', or an age such as 2h", s)
 }
 
-// parseDateTime reads a day with a time, which is in zone unless it names another.
+// parseDateTime parses a date with a time of day. zone applies unless the text names its own.
 func parseDateTime(s string, zone *time.Location) (time.Time, bool) {
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04"} {
 		if t, err := time.ParseInLocation(layout, strings.ToUpper(strings.Replace(s, " ", "T", 1)), zone); err == nil {
@@ -189,20 +231,23 @@ func parseDateTime(s string, zone *time.Location) (time.Time, bool) {
 
 func backUpNowCommand(c *cli) *cobra.Command {
 	var w waitFlags
-	cmd := &cobra.Command{Use: "now APP[/COPY]|PROJECT", Short: "Back up the volumes of an app or a project at once", Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: "now APP[/COPY]|PROJECT", Short: "Back up the volumes of an app or a project at once", Args: checkArgs(cobra.ExactArgs(1))}
 	w.addTo(cmd, "backup")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		t, err := c.selectSaved(cmd.Context(), "backup now", args[0])
+		t, err := c.selectAppOrProject(cmd.Context(), "backup now", args[0])
 		if err != nil {
 			return err
 		}
 		if t.app == "" || t.project != "" && !w.detach {
 			return backUpProject(cmd.Context(), c, t.project, w)
 		}
+
 		change, err := c.mesh().BackUp(cmd.Context(), t.String())
 		if err != nil {
 			return err
 		}
+
 		saved := []topology.CopyData{}
 		if !w.detach {
 			result, err := change.Wait(cmd.Context(), w.timeout)
@@ -210,15 +255,16 @@ func backUpNowCommand(c *cli) *cobra.Command {
 				return err
 			}
 			for _, d := range result.Apps[0].Data {
-				if d.Backup != nil && (t.copy == "" || d.Copy == t.String()) {
+				if d.Backup != nil && (t.copy == "" || d.Copy == t.String() || d.Backup.Series != "") {
 					saved = append(saved, d)
 				}
 			}
 		}
-		if w.detach && !w.format.json() {
+
+		if w.detach && !w.format.isJSON() {
 			fmt.Fprintf(c.out, "%s: a backup is requested (ganglion volume list %s)\n", t, t.app)
 		}
-		return printSaved(c, saved, w.format)
+		return printBackedUp(c, saved, w.format)
 	}
 	return cmd
 }

@@ -15,36 +15,38 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// recoverFrom is recover --from.
-type recoverFrom struct {
+// recoverFromCmd holds the flags of recover --from, which rebuilds a mesh from a backup repository.
+type recoverFromCmd struct {
 	client.RebuildRequest
 	passwordFile, at string
 	timeout          time.Duration
 }
 
-func (f *recoverFrom) addTo(cmd *cobra.Command) {
+func (f *recoverFromCmd) addTo(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.Repository, "from", "", "all hosts are gone: the restic repository that has the backups of the mesh")
 	cmd.Flags().StringVar(&f.passwordFile, "password-file", "", "with --from: read the repository's password from this file")
-	cmd.Flags().StringVar(&f.Mesh, "mesh", "", "with --from: the name of the mesh, if the repository has several")
+	cmd.Flags().StringVar(&f.Mesh, "mesh", "", "with --from: the mesh, as NAME or NAME@ID, if the repository has several")
 	cmd.Flags().StringVar(&f.at, "at", "", "with --from: take the last backups up to this time, such as '2026-03-01 12:00' or 2h (ago)")
 	durationFlag(cmd, &f.timeout, "timeout", 10*time.Minute, "how long to wait without progress")
 }
 
-func (f *recoverFrom) run(ctx context.Context, c *cli, yes bool) error {
-	plan, err := f.plan(ctx, c)
+func (f *recoverFromCmd) run(ctx context.Context, c *cli, yes bool) error {
+	plan, err := f.planRebuild(ctx, c)
 	if err != nil {
 		return err
 	}
 	printRebuild(c, plan, time.Now())
 	if plan.Resumes && len(plan.Copies) == 0 {
-		return missingApps(plan)
+		return missingAppsError(plan)
 	}
+
 	if err := c.confirm(yes, "recover mesh "+plan.Mesh, "Recover mesh "+plan.Mesh+"?"); err != nil {
 		return err
 	}
+
 	done, err := plan.Run(ctx, f.timeout)
 	for _, d := range done.Restored {
 		fmt.Fprintf(c.out, "%s: has its data on %s; %s\n", d.Copy, d.Host, textfile.OneLine(d.Loss))
@@ -52,16 +54,20 @@ func (f *recoverFrom) run(ctx context.Context, c *cli, yes bool) error {
 	for _, w := range done.Waiting {
 		fmt.Fprintf(c.errs, "%s waits: %s\n", w.Copy, textfile.OneLine(w.Why.Error()))
 	}
-	if done.Created != nil {
-		printCreated(c, *done.Created)
+	if len(done.Waiting) > 0 {
+		fmt.Fprintln(c.errs, "Volumes are read from the targets as they were declared. If a repository has moved, apply its backup_target with the new address.")
 	}
+	if done.Created != nil {
+		printJoinCommand(c, *done.Created)
+	}
+
 	switch {
 	case err != nil:
 		return fmt.Errorf("recover mesh %s: %w; run the command again to go on", plan.Mesh, err)
 	case len(done.Waiting) > 0:
-		return fmt.Errorf("recover mesh %s: the data of %d of %d copies is not back, and they wait; mend the cause or join more hosts, and run the command again", plan.Mesh, len(done.Waiting), len(plan.Copies))
+		return fmt.Errorf("recover mesh %s: the data of %d of %d copies is not back, and they wait; fix the cause or join more hosts, and run the command again", plan.Mesh, len(done.Waiting), len(plan.Copies))
 	case len(plan.Missing) > 0:
-		return missingApps(plan)
+		return missingAppsError(plan)
 	case len(plan.Undeclared) > 0:
 		printWarnings(c, textfile.Escaped(strings.Join(plan.Undeclared, ", "))+" did not return, because the mesh was backed up without the apps; if they were deleted by mistake, apply them and run ganglion backup restore")
 	}
@@ -69,8 +75,9 @@ func (f *recoverFrom) run(ctx context.Context, c *cli, yes bool) error {
 	return nil
 }
 
-// missingApps returns an error if apps with backups were declared after the backup of the mesh.
-func missingApps(plan *client.Rebuild) error {
+// missingAppsError returns an error if apps with backups could not be restored because they were declared after the backup
+// of the mesh.
+func missingAppsError(plan *client.Rebuild) error {
 	if len(plan.Missing) == 0 {
 		return nil
 	}
@@ -78,29 +85,31 @@ func missingApps(plan *client.Rebuild) error {
 		plan.Mesh, textfile.Escaped(strings.Join(plan.Missing, ", ")))
 }
 
-// complete gives the request its time and its password.
-func (f *recoverFrom) complete(ctx context.Context, c *cli) (err error) {
+// readTimeAndPassword fills in the request's time from --at, and the repository's password.
+func (f *recoverFromCmd) readTimeAndPassword(ctx context.Context, c *cli) (err error) {
 	if f.at != "" {
-		if f.At, err = parseInstant(f.at, time.Now()); err != nil {
+		if f.At, err = parseTimeOrAge(f.at, time.Now()); err != nil {
 			return err
 		}
 	}
-	f.Password, err = f.password(ctx, c)
+	f.Password, err = f.readPassword(ctx, c)
 	return err
 }
 
-// plan asks for what the flags leave open, and reads the repository.
-func (f *recoverFrom) plan(ctx context.Context, c *cli) (plan *client.Rebuild, err error) {
-	if err := f.complete(ctx, c); err != nil {
+// planRebuild reads the repository and returns the plan. It prompts for the password and the mesh if the flags do not give
+// them.
+func (f *recoverFromCmd) planRebuild(ctx context.Context, c *cli) (plan *client.Rebuild, err error) {
+	if err := f.readTimeAndPassword(ctx, c); err != nil {
 		return nil, err
 	}
 	f.Environ = os.Environ()
 	plan, err = c.mesh().PlanRebuild(ctx, f.RebuildRequest)
+
 	choice, several := errors.AsType[*client.MeshChoiceError](err)
 	if !several {
 		return plan, err
 	}
-	if c.asks {
+	if c.interactive {
 		fmt.Fprintf(c.errs, "Which mesh (%s)? ", textfile.Escaped(strings.Join(choice.Meshes, ", ")))
 		if _, err := fmt.Fscanln(c.in, &f.Mesh); err == nil {
 			return c.mesh().PlanRebuild(ctx, f.RebuildRequest)
@@ -109,21 +118,23 @@ func (f *recoverFrom) plan(ctx context.Context, c *cli) (plan *client.Rebuild, e
 	return nil, usagef("recover: %w", choice)
 }
 
-// password returns the repository's password, from restic's sources in restic's order.
-func (f *recoverFrom) password(ctx context.Context, c *cli) (string, error) {
+// readPassword returns the repository's password from a file, the environment or a prompt, in the same order as restic.
+func (f *recoverFromCmd) readPassword(ctx context.Context, c *cli) (string, error) {
 	named, _ := c.env("RESTIC_PASSWORD_FILE")
 	if file := cmp.Or(f.passwordFile, named); file != "" {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			return "", usagef("read the repository's password: %w", err)
 		}
-		return string(cleanSecret(text)), nil // as secret set has read it
+		return string(normalizeSecret(text)), nil // normalized as ganglion secret set did when it stored the password
 	}
+
 	if password, _ := c.env("RESTIC_PASSWORD"); password != "" {
 		return password, nil
 	}
+
 	tty, ok := c.in.(*os.File)
-	if !ok || !c.asks {
+	if !ok || !c.interactive {
 		return "", usagef("recover: there is no terminal to ask for the repository's password; give --password-file FILE, or set RESTIC_PASSWORD")
 	}
 	typed, err := askHidden(ctx, c, tty, func(t *term.Terminal) ([]byte, error) {
@@ -148,6 +159,7 @@ func printRebuild(c *cli, plan *client.Rebuild, now time.Time) {
 			fmt.Fprintf(c.out, "+ %s %s\n", ch.Kind, textfile.Escaped(ch.Name))
 		}
 	}
+
 	for _, cp := range plan.Copies {
 		switch {
 		case cp.Target == "":
@@ -158,6 +170,7 @@ func printRebuild(c *cli, plan *client.Rebuild, now time.Time) {
 			fmt.Fprintf(c.out, "%s gets its backup in %s, %s\n", cp.Copy, cp.Target, when(cp.Taken))
 		}
 	}
+
 	if len(plan.Undeclared) > 0 {
 		fmt.Fprintf(c.out, "These have backups but no declaration, and do not return: %s\n", textfile.Escaped(strings.Join(plan.Undeclared, ", ")))
 	}

@@ -12,22 +12,26 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// recoverLost is recover --lost.
+// recoverLost carries out recover --lost: it restores the quorum without the hosts that are gone for good.
 func recoverLost(ctx context.Context, c *cli, lost []string, yes bool) error {
-	// A hint names a voter by its address if the host does not know its name. The refusal then has the name.
+	// Drop addresses: a suggested command names a voter by its address if the host does not know its name. The refusal
+	// that follows then gives the name.
 	lost = slices.DeleteFunc(strings.Fields(strings.Join(lost, " ")), func(name string) bool { return strings.Contains(name, ":") })
 	for _, name := range lost {
 		if err := checkName("recover", name); err != nil {
 			return err
 		}
 	}
-	if root := c.asRoot(lost...); root != nil { // without a leader, no host can confirm a token
+
+	if root := c.rootTransport(lost...); root != nil { // without a leader, no host can confirm a token
 		c.agent = api.New("http://agent", root, "through ssh")
 	}
+
 	plan, err := c.mesh().RecoverQuorum(ctx, api.QuorumRequest{Lost: lost, Plan: true})
 	if err != nil {
 		return err
 	}
+
 	var shown, done strings.Builder
 	if !plan.Earlier {
 		printQuorumPlan(io.MultiWriter(c.out, &shown), plan)
@@ -41,6 +45,7 @@ func recoverLost(ctx context.Context, c *cli, lost []string, yes bool) error {
 			fmt.Fprint(c.out, "The hosts have changed since the plan. This was done:\n", done.String())
 		}
 	}
+
 	if _, err := c.mesh().Mesh(ctx); err != nil { // waits until this host knows the leader
 		return fmt.Errorf("mesh %s is recovered on host %s, but: %w", plan.Mesh, plan.Host, err)
 	}
@@ -48,26 +53,34 @@ func recoverLost(ctx context.Context, c *cli, lost []string, yes bool) error {
 	return nil
 }
 
+// strandedCopyAdvice says how a copy whose data is on a lost host can start after the recovery.
+func strandedCopyAdvice(x api.StrandedCopy) string {
+	if x.Elsewhere {
+		return "other copies may have the current data, so follow the advice of: ganglion why " + x.Copy.App
+	}
+	list := topology.Remedies{Copy: x.Copy, Host: x.Mirror, Mirror: x.Mirror != "", Backup: x.Backup}.Ordered()
+	if len(list) == 0 {
+		return "it has no mirror and no backup"
+	}
+	return "to let it " + list[0].Effect() + ", run afterwards: " + list[0].Command
+}
+
 func printQuorumPlan(w io.Writer, p api.QuorumPlan) {
-	fmt.Fprintf(w, "Mesh %s goes on with %s. Host %s has the best log, and leads.\n", p.Mesh, fewNames(p.Survivors), p.Host)
+	fmt.Fprintf(w, "Mesh %s goes on with %s. Host %s has the best log, and leads.\n", p.Mesh, limitedNameList(p.Survivors), p.Host)
 	if len(p.Lost) > 0 {
-		fmt.Fprintf(w, "Removed for good: %s\n", fewNames(p.Lost))
+		fmt.Fprintf(w, "Removed for good: %s\n", limitedNameList(p.Lost))
 	}
 	if len(p.Replaced) > 0 {
-		fmt.Fprintf(w, "Start on the other hosts, if there is room: %s\n", fewNames(keyStrings(p.Replaced)))
+		fmt.Fprintf(w, "Start on the other hosts, if there is room: %s\n", limitedNameList(copyKeyStrings(p.Replaced)))
 	}
 	if len(p.Leases) > 0 {
-		fmt.Fprintf(w, "Return after %s, when any earlier lease has ended: %s\n", time.Duration(p.LeaseWaitMS)*time.Millisecond, fewNames(p.Leases))
+		fmt.Fprintf(w, "Return after %s, when any earlier lease has ended: %s\n", time.Duration(p.LeaseWaitMS)*time.Millisecond, limitedNameList(p.Leases))
 	}
+
 	for _, x := range p.Stranded {
-		left := "it has no mirror and no backup"
-		if x.Mirror != "" {
-			left = "then run: ganglion move " + x.Copy.String() + " " + x.Mirror + " --from-mirror"
-		} else if x.Backup {
-			left = "then run: ganglion backup restore " + x.Copy.String()
-		}
-		fmt.Fprintf(w, "%s waits, because its data is on %s; %s\n", x.Copy, x.Host, left)
+		fmt.Fprintf(w, "%s waits, because its data is on %s; %s\n", x.Copy, x.Host, strandedCopyAdvice(x))
 	}
+
 	if len(p.Adopted) > 0 {
 		fmt.Fprintln(w, "The log has missed changes. These are adopted from the hosts; others are lost, so apply your files again, and revoke tokens again:")
 	}
@@ -108,8 +121,8 @@ func adoptionText(a topology.Adoption) string {
 	return string(a.Kind) + " " + a.Name + " was declared or changed"
 }
 
-// fewNames lists at most twenty names.
-func fewNames(names []string) string {
+// limitedNameList joins at most twenty names with commas, and counts the rest.
+func limitedNameList(names []string) string {
 	const most = 20
 	if len(names) <= most {
 		return strings.Join(names, ", ")

@@ -19,16 +19,18 @@ is not back waits; join more hosts if it needs them, and run the command again.`
 
 func recoverCommand(c *cli) *cobra.Command {
 	var (
-		from recoverFrom
+		from recoverFromCmd
 		lost []string
 		yes  bool
 	)
-	cmd := &cobra.Command{Use: "recover", Short: "Bring the mesh back after the loss of its hosts", Long: recoverLong, Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "recover", Short: "Bring the mesh back after the loss of its hosts", Long: recoverLong, Args: checkArgs(cobra.NoArgs)}
+
 	cmd.Flags().StringSliceVar(&lost, "lost", nil, "the hosts that are gone for good, such as h2,h3")
 	from.addTo(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
-	cmd.Flags().BoolVar(&c.asks, "ask", c.asks, "standard input comes from a terminal, through ssh")
+	cmd.Flags().BoolVar(&c.interactive, "ask", c.interactive, "standard input comes from a terminal, through ssh")
 	cmd.Flags().Lookup("ask").Hidden = true
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch named := cmd.Flags().Changed("lost"); {
 		case named == (from.Repository != ""):
@@ -39,7 +41,7 @@ func recoverCommand(c *cli) *cobra.Command {
 		if dest, err := recoveryHost(cmd.Context(), c); err != nil {
 			return err
 		} else if dest != "" {
-			return from.runAt(cmd.Context(), c, dest, yes)
+			return from.runOverSSH(cmd.Context(), c, dest, yes)
 		}
 		return from.run(cmd.Context(), c, yes)
 	}

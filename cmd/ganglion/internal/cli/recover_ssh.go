@@ -12,10 +12,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// withVariables exports its arguments up to --, and runs the rest.
-const withVariables = `while [ "$1" != -- ]; do export "$1"; shift; done; shift; exec "$@"`
+// exportAndExecScript is a shell script that exports its arguments up to "--" as variables, and runs the rest as a
+// command.
+const exportAndExecScript = `while [ "$1" != -- ]; do export "$1"; shift; done; shift; exec "$@"`
 
-// recoveryHost returns the destination of ssh at which recover --from runs, or "" for this machine.
+// recoveryHost returns the ssh destination on which recover --from runs, or "" for this machine.
 func recoveryHost(ctx context.Context, c *cli) (string, error) {
 	meshID, dests := c.sshHosts()
 	if dests == nil {
@@ -28,27 +29,30 @@ func recoveryHost(ctx context.Context, c *cli) (string, error) {
 	return dest, nil
 }
 
-// runAt runs the command on a host. This machine then needs no restic, and never holds the keys of the
-// lost mesh. The password and the variables of the storage come from here.
-func (f *recoverFrom) runAt(ctx context.Context, c *cli, dest string, yes bool) error {
-	if err := f.complete(ctx, c); err != nil {
+// runOverSSH runs recover --from on the host dest. This machine then needs no restic, and never holds the keys of the lost
+// mesh. The password and the storage's environment variables are passed from this machine.
+func (f *recoverFromCmd) runOverSSH(ctx context.Context, c *cli, dest string, yes bool) error {
+	if err := f.readTimeAndPassword(ctx, c); err != nil {
 		return err
 	}
-	s := sshroot.Script{Text: withVariables, Args: []string{"RESTIC_PASSWORD_FILE=", "RESTIC_PASSWORD=" + f.Password}, Stdout: c.out, Stderr: c.errs}
+
+	s := sshroot.Script{Text: exportAndExecScript, Args: []string{"RESTIC_PASSWORD_FILE=", "RESTIC_PASSWORD=" + f.Password}, Stdout: c.out, Stderr: c.errs}
 	for _, variable := range os.Environ() {
 		if name, _, _ := strings.Cut(variable, "="); restic.IsStorageVariable(name) && strings.Contains(f.Repository, ":") {
 			s.Args = append(s.Args, variable)
 		}
 	}
+
 	s.Args = append(s.Args, "--", "ganglion", "recover", "--login=local", "--from="+f.Repository, "--mesh="+f.Mesh, "--timeout="+f.timeout.String(), fmt.Sprint("--yes=", yes))
 	if !f.At.IsZero() {
 		s.Args = append(s.Args, "--at="+f.At.Format(time.RFC3339))
 	}
-	if c.asks {
+	if c.interactive {
 		s.Args, s.Stdin = append(s.Args, "--ask"), c.in
 	}
+
 	err := c.ssh().Run(ctx, dest, s)
-	if exit, ok := errors.AsType[*sshroot.ExitError](err); ok { // it has printed why
+	if exit, ok := errors.AsType[*sshroot.ExitError](err); ok { // the remote command has printed the cause
 		return &exitError{code: exit.Code}
 	} else if err != nil {
 		return fmt.Errorf("recover at %s: %w; run the command again to go on", dest, err)

@@ -14,14 +14,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestParseInstant(t *testing.T) {
+func TestParseTimeOrAge(t *testing.T) {
 	now := time.Date(2026, 3, 2, 12, 0, 0, 0, time.FixedZone("", 3600))
 	for text, want := range map[string]string{
 		"2026-03-01T12:00:00Z": "03-01 12:00:00", "2026-03-01t12:00z": "03-01 12:00:00", " 2026-03-01 12:00 ": "03-01 11:00:00",
 		"2026-03-01 12:00:30": "03-01 11:00:30", "2026-03-01": "03-01 22:59:59", "2h": "03-02 09:00:00", "1d ago": "03-01 11:00:00",
 		"yesterday": "", "-2h": "", "01.03.2026": "", "": "",
 	} {
-		got, err := parseInstant(text, now)
+		got, err := parseTimeOrAge(text, now)
 		if (err != nil) != (want == "") || err == nil && got.UTC().Format("01-02 15:04:05") != want {
 			t.Errorf("%q is %v, %v; want %q", text, got.UTC(), err, want)
 		}

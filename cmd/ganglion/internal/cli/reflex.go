@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 func reflexCommand(c *cli) *cobra.Command {
@@ -32,8 +32,9 @@ func reflexListCommand(c *cli) *cobra.Command {
 		Use: "list", Short: "List the declared reflexes",
 		Long: `Lists the reflexes of the mesh, including those of apps. With --local it lists
 the reflexes on this host and their state, and needs no leader.`,
-		Args: args(cobra.NoArgs),
+		Args: checkArgs(cobra.NoArgs),
 	}
+
 	var local bool
 	cmd.Flags().BoolVar(&local, "local", false, "only the reflexes on this host, with no leader")
 	f := formatFlag(cmd)
@@ -41,17 +42,19 @@ the reflexes on this host and their state, and needs no leader.`,
 		if local {
 			return listLocalReflexes(cmd.Context(), c, f)
 		}
+
 		list, err := c.mesh().Reflexes(cmd.Context())
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(list)
 		}
+
 		t := newTable("NAME", "APP", "MODE", "SCOPE", "WHEN", "ACT", "LIMIT", "STAGE")
-		t.whole = f.wide()
+		t.noTruncate = f.isWide()
 		for _, r := range list {
-			t.row(r.Name, orDash(r.App), r.Mode, r.Scope, cutTo(r.When, 60, f.wide()), cutTo(strings.Join(r.Act, ", "), 40, f.wide()), orDash(r.Limit), cutTo(orDash(textfile.OneLine(r.Stage)), 50, f.wide()))
+			t.addRow(r.Name, orDash(r.App), r.Mode, r.Scope, truncateUnlessWide(r.When, 60, f.isWide()), truncateUnlessWide(strings.Join(r.Act, ", "), 40, f.isWide()), orDash(r.Limit), truncateUnlessWide(orDash(textfile.OneLine(r.Stage)), 50, f.isWide()))
 		}
 		c.printTable(t)
 		return nil
@@ -59,21 +62,21 @@ the reflexes on this host and their state, and needs no leader.`,
 	return cmd
 }
 
-func listLocalReflexes(ctx context.Context, c *cli, f *format) error {
+func listLocalReflexes(ctx context.Context, c *cli, f *outputFormat) error {
 	list, err := c.mesh().Local().Reflexes(ctx, "")
 	if err != nil {
 		return err
 	}
-	if f.json() {
+	if f.isJSON() {
 		return c.printJSON(list)
 	}
 	t := newTable("NAME", "APP", "MODE", "TARGET", "STATE", "CONDITION", "NEXT", "WHY")
 	for _, r := range list {
 		if len(r.Targets) == 0 {
-			t.row(r.Name, orDash(r.App), r.Mode, "-", "-", "-", "-", orElse(textfile.OneLine(r.Error), "nothing of "+r.Scope+" is here"))
+			t.addRow(r.Name, orDash(r.App), r.Mode, "-", "-", "-", "-", orElse(textfile.OneLine(r.Error), "nothing of "+r.Scope+" is here"))
 		}
 		for _, x := range r.Targets {
-			t.row(r.Name, orDash(r.App), r.Mode, orDash(x.Target), x.State, x.Truth, x.Next, cutTo(textfile.OneLine(x.Why), 60, f.wide()))
+			t.addRow(r.Name, orDash(r.App), r.Mode, orDash(x.Target), x.State, x.Truth, x.Next, truncateUnlessWide(textfile.OneLine(x.Why), 60, f.isWide()))
 		}
 	}
 	c.printTable(t)
@@ -87,8 +90,8 @@ func orElse(s, otherwise string) string {
 	return s
 }
 
-// cutTo cuts a cell that is too long, unless everything is to be shown.
-func cutTo(s string, most int, whole bool) string {
+// truncateUnlessWide shortens a cell to at most the given number of characters, unless whole is set.
+func truncateUnlessWide(s string, most int, whole bool) string {
 	if r := []rune(s); !whole && len(r) > most {
 		return string(r[:most-1]) + "…"
 	}
@@ -101,11 +104,12 @@ func reflexShowCommand(c *cli) *cobra.Command {
 		Long: `Shows the declaration, and for each target on this host the state of the
 rule, the values that it reads and why it does not act. NAME is that of a reflex
 or APP/NAME. No leader is needed.`,
-		Args: args(cobra.ExactArgs(1)),
+		Args: checkArgs(cobra.ExactArgs(1)),
 	}
+
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		name, err := c.expandRule(cmd.Context(), args[0])
+		name, err := c.expandReflexName(cmd.Context(), args[0])
 		if err != nil {
 			return err
 		}
@@ -113,7 +117,8 @@ or APP/NAME. No leader is needed.`,
 		if err != nil {
 			return err
 		}
-		if f.json() {
+
+		if f.isJSON() {
 			return c.printJSON(list)
 		}
 		for i, r := range list {
@@ -129,30 +134,31 @@ or APP/NAME. No leader is needed.`,
 
 func showReflex(c *cli, r api.LocalReflex) {
 	d := r.Declared
-	fmt.Fprintln(c.out, c.colour(c.outTerm, bold, api.RuleName(r.Name, r.App)))
+	fmt.Fprintln(c.out, c.colour(c.outIsTerminal, bold, api.RuleName(r.Name, r.App)))
 	for _, line := range [][2]string{
-		{"when", d.When}, {"for", spanText(d.For)}, {"clear", d.Clear}, {"clear_for", spanText(d.ClearFor)}, {"max_age", spanText(d.MaxAge)},
-		{"act", strings.Join(r.Act, ", ")}, {"cooldown", spanText(d.Cooldown)}, {"limit", r.Limit}, {"scope", r.Scope}, {"mode", r.Mode}, {"class", r.Class},
+		{"when", d.When}, {"for", durationOrEmpty(d.For)}, {"clear", d.Clear}, {"clear_for", durationOrEmpty(d.ClearFor)}, {"max_age", durationOrEmpty(d.MaxAge)},
+		{"act", strings.Join(r.Act, ", ")}, {"cooldown", durationOrEmpty(d.Cooldown)}, {"limit", r.Limit}, {"scope", r.Scope}, {"mode", r.Mode}, {"class", r.Class},
 		{"stage", textfile.OneLine(r.Stage)}, {"error", textfile.OneLine(r.Error)},
 	} {
 		if line[1] != "" {
 			fmt.Fprintf(c.out, "  %-9s  %s\n", line[0], line[1])
 		}
 	}
+
 	for _, x := range r.Targets {
-		fmt.Fprintf(c.out, "  %s: %s for %s; the condition is %s", x.Target, x.State, millis(x.ForMS), x.Truth)
+		fmt.Fprintf(c.out, "  %s: %s for %s; the condition is %s", x.Target, x.State, millisText(x.ForMS), x.Truth)
 		if x.Why != "" {
 			fmt.Fprintf(c.out, "; %s", textfile.OneLine(x.Why))
 		}
 		if x.RetryMS > 0 {
-			fmt.Fprintf(c.out, "; tried again in %s", millis(x.RetryMS))
+			fmt.Fprintf(c.out, "; tried again in %s", millisText(x.RetryMS))
 		}
 		fmt.Fprintln(c.out)
 		for _, line := range x.Holds {
 			fmt.Fprintf(c.out, "    %s\n", line)
 		}
 		for _, v := range x.Facts {
-			fmt.Fprintf(c.out, "    %s = %s, %s ago\n", v.Var, v.Value, millis(v.AgeMS))
+			fmt.Fprintf(c.out, "    %s = %s, %s ago\n", v.Var, v.Value, millisText(v.AgeMS))
 		}
 	}
 	if len(r.Targets) == 0 && r.Error == "" {
@@ -160,14 +166,14 @@ func showReflex(c *cli, r api.LocalReflex) {
 	}
 }
 
-func spanText(d intent.Duration) string {
+func durationOrEmpty(d intent.Duration) string {
 	if d == 0 {
 		return ""
 	}
 	return d.String()
 }
 
-func millis(ms int64) string { return (time.Duration(ms) * time.Millisecond).String() }
+func millisText(ms int64) string { return (time.Duration(ms) * time.Millisecond).String() }
 
 func reflexVarsCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
@@ -175,8 +181,9 @@ func reflexVarsCommand(c *cli) *cobra.Command {
 		Long: `Lists the variables that conditions can read, with their values on this host.
 PATTERN is a name in which * matches anything: host.memory.*. No leader is needed.
 Variables that no rule reads are measured on demand, which takes a second.`,
-		Args: args(cobra.MaximumNArgs(1)),
+		Args: checkArgs(cobra.MaximumNArgs(1)),
 	}
+
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		pattern := "*"
@@ -186,6 +193,7 @@ Variables that no rule reads are measured on demand, which takes a second.`,
 		if _, err := path.Match(pattern, ""); err != nil {
 			return usagef("reflex vars %s: want a name in which * stands for anything", pattern)
 		}
+
 		var shown []api.ReflexVar
 		list, err := c.mesh().Local().ReflexVars(cmd.Context())
 		if err != nil {
@@ -199,22 +207,24 @@ Variables that no rule reads are measured on demand, which takes a second.`,
 		if len(shown) == 0 {
 			return fmt.Errorf("reflex vars %s: no variable has such a name; see ganglion reflex vars", pattern)
 		}
-		if f.json() {
+
+		if f.isJSON() {
 			return c.printJSON(shown)
 		}
-		printVars(c, shown, f.wide())
+		printReflexVars(c, shown, f.isWide())
 		return nil
 	}
 	return cmd
 }
 
-func printVars(c *cli, list []api.ReflexVar, wide bool) {
+func printReflexVars(c *cli, list []api.ReflexVar, wide bool) {
 	head := []string{"VARIABLE", "TYPE", "KIND", "TARGET", "VALUE", "AGE"}
 	if wide {
 		head = append(head, "FROM", "MEANING")
 	}
 	t := newTable(head...)
-	t.whole = wide
+	t.noTruncate = wide
+
 	for _, v := range list {
 		values := v.Values
 		if len(values) == 0 {
@@ -223,13 +233,13 @@ func printVars(c *cli, list []api.ReflexVar, wide bool) {
 		for _, x := range values {
 			value, age := "-", "-"
 			if x.AgeMS >= 0 {
-				value, age = x.Value.String(), millis(x.AgeMS)
+				value, age = x.Value.String(), millisText(x.AgeMS)
 			}
 			row := []string{v.Name, v.Type, v.Kind, x.Target, value, age}
 			if wide {
 				row = append(row, v.Source, v.Doc)
 			}
-			t.row(row...)
+			t.addRow(row...)
 		}
 	}
 	c.printTable(t)
@@ -243,15 +253,16 @@ func reflexHistoryCommand(c *cli) *cobra.Command {
 		Long: `Prints the events of a reflex, or of all, from the recorders of the hosts:
 actions and their outcomes, actions that a rule in observe mode would have taken,
 suppressed actions with their reasons, and incidents that have ended.`,
-		Args: args(cobra.MaximumNArgs(1)),
+		Args: checkArgs(cobra.MaximumNArgs(1)),
 	}
+
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new events")
 	cmd.Flags().Var((*longDuration)(&since), "since", "how far back, such as 10m (default: everything, with -f nothing)")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		filter, app := "reflex.>", ""
 		if len(args) == 1 {
-			name, err := c.expandRule(cmd.Context(), args[0])
+			name, err := c.expandReflexName(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
@@ -264,17 +275,19 @@ suppressed actions with their reasons, and incidents that have ended.`,
 		if _, err := events.CompileFilter(filter); err != nil {
 			return usagef("reflex history: %w", err)
 		}
+
 		query, err := eventQuery(follow, since, []string{filter})
 		if err != nil {
 			return err
 		}
-		return streamEvents(cmd.Context(), c, query, f, func(e client.Event) bool { return app == "" || appOfRule(e) == app })
+		return streamEvents(cmd.Context(), c, query, f, func(e client.Event) bool { return app == "" || appOfReflexEvent(e) == app })
 	}
 	return cmd
 }
 
-// deleteRule removes a reflex that is declared outside of apps, a sense or a backup target.
-func deleteRule(ctx context.Context, c *cli, kind string, remove func(context.Context, string) error, name string, yes bool) error {
+// deleteDeclaration asks for confirmation, and then calls remove to delete a reflex, a sense, a backup target or a notify
+// declaration.
+func deleteDeclaration(ctx context.Context, c *cli, kind string, remove func(context.Context, string) error, name string, yes bool) error {
 	if err := checkName("delete "+kind, name); err != nil {
 		return err
 	}

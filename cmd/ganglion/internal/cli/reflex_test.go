@@ -29,8 +29,8 @@ func TestReflexTestPrintsTheTimeline(t *testing.T) {
 	}
 }
 
-// TestRecordedStory: the recorded events of a copy can be replayed against rules.
-func TestRecordedStory(t *testing.T) {
+// TestStoryFromRecordedEvents: the recorded events of a copy can be replayed against rules.
+func TestStoryFromRecordedEvents(t *testing.T) {
 	begun := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	var list []events.Event
 	for i, e := range [][2]string{
@@ -39,7 +39,7 @@ func TestRecordedStory(t *testing.T) {
 	} {
 		list = append(list, events.Event{Type: "dev.ganglion.app." + e[0], Subject: "app/web/0", Time: begun.Add(time.Duration(i) * 10 * time.Second), Data: []byte(e[1])})
 	}
-	story, err := recordedStory(list)
+	story, err := storyFromEvents(list)
 	if err != nil {
 		t.Fatal(err)
 	}

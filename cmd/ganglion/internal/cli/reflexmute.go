@@ -19,10 +19,10 @@ func reflexMuteCommand(c *cli) *cobra.Command {
 mutes all reflexes for one target; with neither, all reflexes. Their actions are recorded
 as suppressed. A mute survives a restart of the agent, and ends after D or by reflex unmute.
 For the whole mesh, use ganglion freeze.`,
-		Args: args(cobra.MaximumNArgs(1)),
+		Args: checkArgs(cobra.MaximumNArgs(1)),
 	}
 	cmd.Flags().Var((*longDuration)(&d), "for", "how long, such as 30m")
-	on := targetFlag(cmd)
+	on := reflexTargetFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if d <= 0 {
 			return usagef("reflex mute: say for how long, as in --for 30m")
@@ -40,9 +40,9 @@ func reflexUnmuteCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "unmute [NAME | --on TARGET]", Short: "Let reflexes of this host act again",
 		Long: `Ends the mute with the same name and target.`,
-		Args: args(cobra.MaximumNArgs(1)),
+		Args: checkArgs(cobra.MaximumNArgs(1)),
 	}
-	on := targetFlag(cmd)
+	on := reflexTargetFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return muteReflexes(cmd.Context(), c, args, *on, 0) }
 	return cmd
 }
@@ -52,11 +52,11 @@ func reflexResetCommand(c *cli) *cobra.Command {
 		Use: "reset NAME", Short: "Reset the back-off of a reflex on this host",
 		Long: `Resets a reflex (NAME or APP/NAME) that has turned itself off or is backing off on this
 host, for all its targets or for one. Its limit still applies.`,
-		Args: args(cobra.ExactArgs(1)),
+		Args: checkArgs(cobra.ExactArgs(1)),
 	}
-	on := targetFlag(cmd)
+	on := reflexTargetFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		about, err := aboutReflex(cmd.Context(), c, args, *on)
+		about, err := parseReflexSelector(cmd.Context(), c, args, *on)
 		if err != nil {
 			return err
 		}
@@ -65,12 +65,12 @@ host, for all its targets or for one. Its limit still applies.`,
 	return cmd
 }
 
-func targetFlag(cmd *cobra.Command) *string {
+func reflexTargetFlag(cmd *cobra.Command) *string {
 	return cmd.Flags().String("on", "", "a target, such as copy:web/2 or link:eth0")
 }
 
 func muteReflexes(ctx context.Context, c *cli, args []string, on string, d time.Duration) error {
-	about, err := aboutReflex(ctx, c, args, on)
+	about, err := parseReflexSelector(ctx, c, args, on)
 	if err != nil {
 		return err
 	}
@@ -80,19 +80,20 @@ func muteReflexes(ctx context.Context, c *cli, args []string, on string, d time.
 	return c.mesh().Local().MuteReflex(ctx, api.ReflexMute{ReflexAbout: about, ForMS: d.Milliseconds()})
 }
 
-func aboutReflex(ctx context.Context, c *cli, args []string, on string) (about api.ReflexAbout, err error) {
+func parseReflexSelector(ctx context.Context, c *cli, args []string, on string) (about api.ReflexAbout, err error) {
 	if len(args) == 1 {
-		about.Name, err = c.expandRule(ctx, args[0])
+		about.Name, err = c.expandReflexName(ctx, args[0])
 	}
 	if err != nil || on == "" {
 		return about, err
 	}
+
 	t, err := reflexes.ParseTarget(on)
 	if err != nil {
 		return about, usagef("reflex: --on: %w", err)
 	}
 	if t.Scope == reflexes.ScopeApp || t.Scope == reflexes.ScopeCopy {
-		t.Name, err = c.expand(ctx, "reflex", t.Name)
+		t.Name, err = c.expandServiceName(ctx, "reflex", t.Name)
 	}
 	about.On = t.String()
 	return about, err

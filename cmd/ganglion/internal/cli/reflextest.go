@@ -15,14 +15,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// maxStory bounds the size of the --story input.
-const maxStory = 16 << 20
+// maxStoryBytes is the size limit of the --story input.
+const maxStoryBytes = 16 << 20
 
-// reflexTestCmd is one reflex test command.
+// reflexTestCmd holds the flags of one run of ganglion reflex test.
 type reflexTestCmd struct {
 	cli      *cli
 	story    string
@@ -49,8 +49,9 @@ each moment:
 
 A value of --fact holds until another --fact changes it; one of a story is as old as
 its line. docs/reflexes/stories.md lists all that a line can say.`,
-		Args: args(cobra.ExactArgs(1)),
+		Args: checkArgs(cobra.ExactArgs(1)),
 	}
+
 	cmd.Flags().StringVar(&r.story, "story", "", "file with the story; - is standard input")
 	cmd.Flags().StringArrayVar(&r.facts, "fact", nil, "a line of a story; may be repeated")
 	cmd.Flags().Var((*longDuration)(&r.recorded), "recorded", "replay this host's events of copies from this far back, such as 1h")
@@ -69,28 +70,32 @@ func (r *reflexTestCmd) run(ctx context.Context, what string) error {
 	if given != 1 {
 		return usagef("reflex test: want one of --story FILE, --fact LINE and --recorded 1h")
 	}
-	rules, err := r.rules(ctx, what)
+
+	rules, err := r.compileRules(ctx, what)
 	if err != nil {
 		return err
 	}
-	story, err := r.moments(ctx)
+	story, err := r.readStory(ctx)
 	if err != nil {
 		return err
 	}
+
 	if len(r.facts) > 0 {
 		story = reflexes.Hold(story, r.tail)
 	}
 	text, err := reflexes.Replay(rules, story, reflexes.ReplayOptions{Tail: r.tail})
 	fmt.Fprint(r.cli.out, text)
-	return usage(err)
+	return usageError(err)
 }
 
-// rules compiles the reflexes declared in PATH, or those called NAME.
-func (r *reflexTestCmd) rules(ctx context.Context, what string) (out []*reflexes.Rule, err error) {
+// compileRules compiles the reflexes that a path declares, or else those of the mesh with that name. It also sets the
+// default of --tail.
+func (r *reflexTestCmd) compileRules(ctx context.Context, what string) (out []*reflexes.Rule, err error) {
 	judge, err := api.NewJudge()
 	if err != nil {
 		return nil, err
 	}
+
 	var list []api.Reflex
 	if _, err := os.Stat(what); err == nil || what == "-" {
 		d, err := r.cli.mesh().LoadWith(ctx, what, client.LoadOptions{Offline: true})
@@ -109,11 +114,12 @@ func (r *reflexTestCmd) rules(ctx context.Context, what string) (out []*reflexes
 		if len(list) == 0 {
 			return nil, usagef("reflex test %s: it declares no reflex", what)
 		}
-	} else if what, err = r.cli.expandRule(ctx, what); err != nil {
+	} else if what, err = r.cli.expandReflexName(ctx, what); err != nil {
 		return nil, err
-	} else if list, err = r.declared(ctx, what); err != nil {
+	} else if list, err = r.fetchDeclared(ctx, what); err != nil {
 		return nil, err
 	}
+
 	longest := time.Duration(0)
 	for _, x := range list {
 		longest = max(longest, x.Declared.For.Std())
@@ -129,8 +135,8 @@ func (r *reflexTestCmd) rules(ctx context.Context, what string) (out []*reflexes
 	return out, nil
 }
 
-// declared asks the mesh for the reflexes of a name.
-func (r *reflexTestCmd) declared(ctx context.Context, name string) (out []api.Reflex, err error) {
+// fetchDeclared returns the reflexes of the mesh that have a name, given as NAME or APP/NAME.
+func (r *reflexTestCmd) fetchDeclared(ctx context.Context, name string) (out []api.Reflex, err error) {
 	list, err := r.cli.mesh().Reflexes(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("reflex test %s: there is no such file, and the mesh cannot be asked: %w", name, err)
@@ -146,11 +152,12 @@ func (r *reflexTestCmd) declared(ctx context.Context, name string) (out []api.Re
 	return out, nil
 }
 
-// moments reads the story.
-func (r *reflexTestCmd) moments(ctx context.Context) ([]reflexes.Moment, error) {
+// readStory returns the timeline of facts (story) to replay, from --story, --fact or --recorded.
+func (r *reflexTestCmd) readStory(ctx context.Context) ([]reflexes.Moment, error) {
 	if r.recorded > 0 {
-		return r.replayed(ctx)
+		return r.readRecordedStory(ctx)
 	}
+
 	text := strings.Join(r.facts, "\n")
 	if r.story != "" {
 		in := r.cli.in
@@ -162,21 +169,22 @@ func (r *reflexTestCmd) moments(ctx context.Context) ([]reflexes.Moment, error) 
 			defer file.Close()
 			in = file
 		}
-		b, err := io.ReadAll(io.LimitReader(in, maxStory+1))
+		b, err := io.ReadAll(io.LimitReader(in, maxStoryBytes+1))
 		switch {
 		case err != nil:
 			return nil, fmt.Errorf("reflex test: read the story: %w", err)
-		case len(b) > maxStory:
-			return nil, usagef("reflex test: the story has more than %d bytes", maxStory)
+		case len(b) > maxStoryBytes:
+			return nil, usagef("reflex test: the story has more than %d bytes", maxStoryBytes)
 		}
 		text = string(textfile.Decode(b))
 	}
+
 	story, err := reflexes.ParseStory(text)
-	return story, usage(err)
+	return story, usageError(err)
 }
 
-// replayed builds a story from this host's recorded events.
-func (r *reflexTestCmd) replayed(ctx context.Context) ([]reflexes.Moment, error) {
+// readRecordedStory builds a timeline of facts (story) from this host's recorded events.
+func (r *reflexTestCmd) readRecordedStory(ctx context.Context) ([]reflexes.Moment, error) {
 	var list []events.Event
 	for e, err := range r.cli.mesh().Local().Events(ctx, client.EventOptions{Filter: "app.>", Since: r.recorded}) {
 		if err != nil {
@@ -184,22 +192,24 @@ func (r *reflexTestCmd) replayed(ctx context.Context) ([]reflexes.Moment, error)
 		}
 		list = append(list, e.Event)
 	}
-	story, err := recordedStory(list)
+
+	story, err := storyFromEvents(list)
 	if err == nil && len(story) == 0 {
 		err = fmt.Errorf("reflex test: this host recorded nothing of copies in the last %s", r.recorded)
 	}
 	return story, err
 }
 
-// recordedStory converts events of copies to the facts that their host's rules saw. Time
-// starts at the first event.
-func recordedStory(list []events.Event) ([]reflexes.Moment, error) {
+// storyFromEvents converts the events of copies into the timeline of facts that their host's reflexes saw. Time starts at
+// the first event.
+func storyFromEvents(list []events.Event) ([]reflexes.Moment, error) {
 	var text strings.Builder
 	for _, e := range list {
 		words := strings.Split(e.Subject, "/")
 		if len(words) != 3 {
 			continue
 		}
+
 		copy := words[1] + "/" + words[2]
 		at := e.Time.Sub(list[0].Time)
 		add := func(format string, args ...any) {

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,7 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 const removeLong = `Decommission a host: its copies move to other hosts with their volumes, the files on it
@@ -25,24 +27,35 @@ A host that does not answer cannot be checked: --force removes it without that
 proof. If it comes back, it learns of its removal, stops its copies and cleans up.
 With --force, a worker is removed at once, also if it answers.
 
+With --force, the command offers to replace the host's copies of apps with peers and
+update.min_ready. One at a time, each starts empty on a host without a copy, while
+enough of its peers are ready. --replace does that without the question.
+
 The tokens that were made on the host stay valid. They are named at the end.`
 
 func removeCommand(c *cli) *cobra.Command {
-	var yes, force bool
+	var yes, force, replace bool
 	var timeout time.Duration
-	cmd := &cobra.Command{Use: "remove HOST", Short: "Decommission a host, with proof that nothing of it is left", Long: removeLong, Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: "remove HOST", Short: "Decommission a host, with proof that nothing of it is left", Long: removeLong, Args: checkArgs(cobra.ExactArgs(1))}
+
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&force, "force", false, "remove a host that does not answer, without proof that it is empty, or one whose data cannot move")
+	cmd.Flags().BoolVar(&replace, "replace", false, "with --force: start its copies of apps with peers empty on other hosts")
 	durationFlag(cmd, &timeout, "timeout", 10*time.Minute, "how long to wait until it is done")
 	f := formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		host := args[0]
 		if err := checkName("remove", host); err != nil {
 			return err
 		}
+		if replace && !force {
+			return usagef("remove: --replace goes with --force; without it, the copies move with their data")
+		}
+
 		data := findData(cmd.Context(), c, func(d topology.AppData) bool { return d.Host == host })
 		if !yes {
-			printData(c.errs, data)
+			printRetainedData(c.errs, data)
 		}
 		var moving []string
 		if !force {
@@ -51,60 +64,89 @@ func removeCommand(c *cli) *cobra.Command {
 		if len(moving) > 0 {
 			fmt.Fprintf(c.errs, "the data of %s moves to other hosts first\n", strings.Join(moving, ", "))
 		}
-		stops, _ := drainStops(cmd.Context(), c, host)
+		stops, _ := copiesStoppedByDrain(cmd.Context(), c, host)
 		stops = slices.DeleteFunc(stops, func(s topology.Down) bool { return slices.Contains(moving, s.Copy.String()) })
-		fmt.Fprint(c.errs, stopsText(stops, "from then on"), quorumWarning(cmd.Context(), c, host))
-		question := fmt.Sprintf("Move the copies off host %s, remove all that they keep there, and refuse it from then on?", host)
+		fmt.Fprint(c.errs, stoppedCopiesText(stops, "from then on"), quorumWarning(cmd.Context(), c, host))
+
+		question := fmt.Sprintf("Move the copies off host %s, and remove it from the mesh? It cannot return by itself.", host)
 		if err := c.confirm(yes, "remove "+host, question); err != nil {
 			return err
 		}
+
 		done, err := c.mesh().RemoveHost(cmd.Context(), host, api.RemoveRequest{Force: force}, timeout)
 		if err != nil {
 			return err
 		}
-		if done.Data = data; f.json() {
-			return c.printJSON(done)
+		if done.Data = data; f.isJSON() {
+			err = c.printJSON(done)
+		} else {
+			printRemoval(c, done)
 		}
-		fmt.Fprintln(c.out, removalLine(done))
-		printData(c.out, data)
-		printSeenSecrets(c, done)
-		printSeenCertificates(c, done)
-		fmt.Fprint(c.errs, tokensText(done))
-		if len(done.Unproved) > 0 {
-			fmt.Fprintf(c.errs, "host %s still knows the gossip key; change it if you do not trust the host:\n  ganglion keys rotate\n", host)
+
+		if err != nil || !force {
+			return err
 		}
-		return nil
+		return replaceMembers(cmd.Context(), c, host, replace, !yes, timeout)
 	}
 	return cmd
 }
 
-// tokensText names the valid tokens that were made on a removed host, each with the command that ends it.
-func tokensText(r api.Removal) string {
-	if len(r.Tokens) == 0 {
-		return ""
-	}
-	text := fmt.Sprintf("tokens that were made on host %s are still valid; revoke them if you do not trust the host:\n", r.Host)
-	for _, t := range r.Tokens {
-		holder := "admits hosts"
-		if t.Role == trust.RoleWorker {
-			holder = "admits workers"
-		} else if t.Name != "" {
-			holder = "operator " + t.Name
-		}
-		text += fmt.Sprintf("  ganglion token revoke %s   # %s\n", t.ID, holder)
-	}
-	return text
+func printRemoval(c *cli, done api.Removal) {
+	fmt.Fprintln(c.out, removalLine(done))
+	printRetainedData(c.out, done.Data)
+	printExposure(c, done)
 }
 
-// removalWords maps each proof to its description.
-func removalWords() map[string]string {
+// replaceMembers replaces the cluster members (copies of apps with peers) that a removed host had by empty copies on other
+// hosts, if the user agrees.
+func replaceMembers(ctx context.Context, c *cli, removed string, agreed, mayAsk bool, timeout time.Duration) error {
+	members, err := c.mesh().MembersOn(ctx, removed)
+	if agreed && err != nil {
+		return fmt.Errorf("find the copies that host %s had: %w", removed, err)
+	}
+	if len(members) == 0 {
+		if agreed {
+			printWarnings(c, "nothing is replaced: the mesh knows of no copy with peers, a volume and update.min_ready on host "+removed)
+		}
+		return nil
+	}
+
+	names := phrase.List(members)
+	if !agreed && mayAsk {
+		agreed = c.confirm(false, "replace", "Start "+names+" empty on other hosts, one at a time? Each gets the data from its peers.") == nil
+	}
+	if !agreed {
+		printWarnings(c, names+" stays down; ganglion status names the command that replaces it")
+		return nil
+	}
+
+	// After a failure, a cluster gets no second empty member. Other clusters are still repaired.
+	var failures []error
+	failedMember := map[string]string{} // by app
+	for _, member := range members {
+		app, _, _ := strings.Cut(member, "/")
+		if first := failedMember[app]; first != "" {
+			printWarnings(c, member+" stays down, because the replacement of "+first+" has failed")
+		} else if host, err := c.mesh().ReplaceMember(ctx, member, timeout); err != nil {
+			failedMember[app] = member
+			failures = append(failures, err)
+		} else {
+			fmt.Fprintf(c.errs, "%s: runs on %s and is ready\n", member, host)
+		}
+	}
+	return errors.Join(failures...)
+}
+
+// removalPartNames returns the words that users see for each thing that must be gone after a host is removed from the
+// mesh. The keys are the names in api.Removal.Proved and Unproved, which list what was and was not confirmed as gone.
+func removalPartNames() map[string]string {
 	return map[string]string{
-		"copies": "its copies", "files": "their directories", "peer": "its part in the quorum", "identity": "its identity",
+		"copies": "its copies", "files": "their directories", "peer": "its Raft membership", "identity": "its identity",
 	}
 }
 
 func removalLine(r api.Removal) string {
-	words := removalWords()
+	words := removalPartNames()
 	list := func(of []string) string {
 		var out []string
 		for _, p := range of {
@@ -112,9 +154,9 @@ func removalLine(r api.Removal) string {
 		}
 		return strings.Join(out, ", ")
 	}
-	line := fmt.Sprintf("%s: removed; gone for certain: %s", r.Host, list(r.Proved))
+	line := fmt.Sprintf("%s: removed from the mesh. Confirmed as gone: %s.", r.Host, list(r.Proved))
 	if len(r.Unproved) > 0 {
-		line += "; not proved: " + list(r.Unproved)
+		line += " The host did not confirm the rest, so it may still have " + list(r.Unproved) + "."
 	}
 	return line
 }

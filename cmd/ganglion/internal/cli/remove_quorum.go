@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// quorumWarning returns quorumText for a host that is about to go. It is empty if the mesh does not
-// answer; the command then reports that itself.
+// quorumWarning returns a warning if removing a host weakens the quorum. It is empty if the mesh does not answer; the
+// command then reports that itself.
 func quorumWarning(ctx context.Context, c *cli, host string) string {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -21,7 +21,8 @@ func quorumWarning(ctx context.Context, c *cli, host string) string {
 	if err != nil {
 		return ""
 	}
-	apps, _ := c.mesh().Apps(ctx) // they only add names
+
+	apps, _ := c.mesh().Apps(ctx) // the apps only add the names of singletons to the text
 	var singletons []string
 	for _, a := range apps {
 		if a.Kind == intent.KindSingleton {
@@ -31,12 +32,13 @@ func quorumWarning(ctx context.Context, c *cli, host string) string {
 	return quorumText(hosts, host, singletons)
 }
 
-// quorumText says what the mesh survives without a host, and the remedy. It is empty if the mesh
-// keeps its number of voters and can still lose one.
+// quorumText says how many host failures the mesh survives without the host gone, and how to improve that. It is empty if
+// the mesh keeps its number of voters and can still lose one.
 func quorumText(hosts []api.Host, gone string, singletons []string) string {
 	if len(hosts) < 2 || !slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == gone }) {
 		return ""
 	}
+
 	var before, left int // hosts that may vote
 	var failed []string
 	for _, h := range hosts {
@@ -50,6 +52,7 @@ func quorumText(hosts []api.Host, gone string, singletons []string) string {
 			failed = append(failed, h.Name)
 		}
 	}
+
 	voters := topology.TargetVoters(left)
 	spare := min(voters, left-len(failed)) - (voters/2 + 1)
 	const join = "ganglion add USER@HOST, or ganglion token create, then ganglion join there.\n"
@@ -59,6 +62,7 @@ func quorumText(hosts []api.Host, gone string, singletons []string) string {
 	case spare > 0:
 		return fmt.Sprintf("Without %s, the mesh has %d voters and survives the loss of only %d. For more voters, add a host: %s", gone, voters, spare, join)
 	}
+
 	outage := "nothing is changed or moved"
 	if len(singletons) > 0 {
 		outage += ", and singletons stop on all hosts (" + strings.Join(singletons, ", ") + ")"

@@ -2,30 +2,30 @@ package cli
 
 import "github.com/ganglion-mesh/ganglion/events"
 
-// repeats remembers the ids of the events shown last. If a leader dies after emitting a
-// decision and before recording that, the next leader emits it again with the same id. The
-// two are at most minutes apart, unless the whole mesh was down.
-type repeats struct {
-	had  map[string]bool
-	ring []string // ids of had, the oldest at next once it is full
+// eventDeduper remembers the ids of recently shown events, to skip duplicates. If a leader dies after emitting a decision
+// and before recording that, the next leader emits it again with the same id. The two are at most minutes apart, unless
+// the whole mesh was down.
+type eventDeduper struct {
+	seen map[string]bool
+	ring []string // the ids in seen, as a ring buffer; once it is full, next indexes the oldest
 	next int
 }
 
-const maxRepeats = 16_384
+const maxRememberedEvents = 16_384
 
-func newRepeats() *repeats { return &repeats{had: map[string]bool{}} }
+func newEventDeduper() *eventDeduper { return &eventDeduper{seen: map[string]bool{}} }
 
-// first reports whether the event comes for the first time.
-func (r *repeats) first(e events.Event) bool {
+// markSeen records an event, and reports whether it is new.
+func (r *eventDeduper) markSeen(e events.Event) bool {
 	switch {
-	case r.had[e.ID]:
+	case r.seen[e.ID]:
 		return false
-	case len(r.ring) < maxRepeats:
+	case len(r.ring) < maxRememberedEvents:
 		r.ring = append(r.ring, e.ID)
 	default:
-		delete(r.had, r.ring[r.next])
-		r.ring[r.next], r.next = e.ID, (r.next+1)%maxRepeats
+		delete(r.seen, r.ring[r.next])
+		r.ring[r.next], r.next = e.ID, (r.next+1)%maxRememberedEvents
 	}
-	r.had[e.ID] = true
+	r.seen[e.ID] = true
 	return true
 }

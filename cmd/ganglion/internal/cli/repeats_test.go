@@ -8,18 +8,18 @@ import (
 )
 
 // A reader gets each event once, however many have come since, up to a bound.
-func TestRepeatsAreLeftOut(t *testing.T) {
-	r := newRepeats()
+func TestDuplicateEventsAreSkipped(t *testing.T) {
+	r := newEventDeduper()
 	id := func(n int) events.Event { return events.Event{ID: strconv.Itoa(n)} }
-	for n := range maxRepeats + 10 {
-		if !r.first(id(n)) {
+	for n := range maxRememberedEvents + 10 {
+		if !r.markSeen(id(n)) {
 			t.Fatalf("event %d is new", n)
 		}
 	}
-	if r.first(id(10)) || r.first(id(maxRepeats+9)) || len(r.had) != maxRepeats {
-		t.Errorf("repeats come through, or %d are remembered", len(r.had))
+	if r.markSeen(id(10)) || r.markSeen(id(maxRememberedEvents+9)) || len(r.seen) != maxRememberedEvents {
+		t.Errorf("repeats come through, or %d are remembered", len(r.seen))
 	}
-	if !r.first(id(9)) {
+	if !r.markSeen(id(9)) {
 		t.Error("what is that old is forgotten")
 	}
 }

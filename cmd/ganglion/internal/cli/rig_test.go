@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // fakeAgent is an HTTP server on a unix socket that answers as a test says.
@@ -173,7 +173,7 @@ func (i invocation) run(t *testing.T, args ...string) result {
 	}
 	var out, errs bytes.Buffer
 	c := &cli{
-		in: strings.NewReader(i.stdin), out: &out, errs: &errs, asks: i.asks, patience: i.limit, agent: i.agent,
+		in: strings.NewReader(i.stdin), out: &out, errs: &errs, interactive: i.asks, completionTimeout: i.limit, agent: i.agent,
 		env: func(k string) (string, bool) { v, ok := i.env[k]; return v, ok },
 	}
 	code := c.run(ctx, args)

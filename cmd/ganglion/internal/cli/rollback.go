@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -14,11 +16,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/compose"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// rollbackCmd is one rollback command.
+// rollbackCmd holds the flags of one run of ganglion rollback.
 type rollbackCmd struct {
 	cli     *cli
 	req     api.RollbackRequest
@@ -38,23 +43,29 @@ A version that failed and was rolled back by the mesh is gone already: then noth
 is changed, unless --to names an earlier one.
 
 For a project, it takes back each app that got its version from the last apply that
-changed any. One-shot jobs and new apps stay, and are named.`,
-		Args: args(cobra.ExactArgs(1)),
+changed any, and the secrets whose values came with that apply. One-shot jobs and new
+apps stay, and are named. It exits with 1 if an app of the project is down afterwards,
+if a service was pruned since, or if that apply only added or replaced services.`,
+		Args: checkArgs(cobra.ExactArgs(1)),
 	}
+
 	cmd.Flags().StringVar(&b.req.To, "to", "", "a version of ganglion history APP")
 	cmd.Flags().BoolVar(&b.req.PartVolumes, "yes", false, "agree to a version that lacks a volume with files, or has it at another path")
 	cmd.Flags().BoolVar(&b.detach, "detach", false, "return when the change is committed")
 	durationFlag(cmd, &b.timeout, "timeout", 2*time.Minute, "how long to wait without progress")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s, err := c.selectApps(cmd.Context(), "rollback", args[0])
-		if err = s.checkWhole("rollback", args[0], err); err != nil {
+		if err = s.rejectCopy("rollback", args[0], err); err != nil {
 			return err
 		}
 		switch {
 		case s.project == "":
 			return b.run(cmd.Context(), s.app)
-		case len(s.apps) == 1:
+		case len(s.apps) == 1 && b.req.To != "":
 			return b.run(cmd.Context(), s.apps[0])
+		case len(s.apps) == 1:
+			return b.runProjectOfOneApp(cmd.Context(), s.project, s.apps[0])
 		case b.req.To != "":
 			return usagef("rollback %s: --to takes a version of one app; name it, as in %[1]s/SERVICE", s.project)
 		}
@@ -64,23 +75,24 @@ changed any. One-shot jobs and new apps stay, and are named.`,
 }
 
 func (b *rollbackCmd) run(ctx context.Context, app string) error {
-	change, err := b.commit(ctx, app)
+	change, err := b.requestRollback(ctx, app)
 	if err != nil {
 		return err
 	}
-	list, _ := b.cli.mesh().Apps(ctx) // the rollback stands without the note
+	list, _ := b.cli.mesh().Apps(ctx) // the apps are only needed for the note
 	if i := slices.IndexFunc(list, func(st topology.AppStatus) bool { return st.App == app }); i >= 0 && len(list[i].Ahead) > 0 {
 		printNotes(b.cli, []string{topology.AheadReason(list[i].Ahead) + "; ganglion rollback APP takes one back"})
 	}
-	return b.await(ctx, app, change)
+	return b.awaitAndPrint(ctx, app, change)
 }
 
-// commit asks for the rollback of an app, and prints what it changes.
-func (b *rollbackCmd) commit(ctx context.Context, app string) (*client.Change[api.RollbackResponse], error) {
+// requestRollback requests the rollback of an app, and prints the resulting changes.
+func (b *rollbackCmd) requestRollback(ctx context.Context, app string) (*client.Change[api.RollbackResponse], error) {
 	change, err := b.cli.mesh().RollbackWith(ctx, app, b.req)
 	if err != nil {
 		return nil, err
 	}
+
 	resp := change.Response
 	version := resp.Versions[app]
 	printWarnings(b.cli, resp.BackupWarnings...)
@@ -90,7 +102,7 @@ func (b *rollbackCmd) commit(ctx context.Context, app string) (*client.Change[ap
 		if resp.Earlier != "" {
 			fmt.Fprintf(b.cli.out, "an earlier version: ganglion rollback %s --to %s\n", app, resp.Earlier)
 		}
-	case resp.From == "" || resp.From == version: // an agent of an earlier release; or it was on its way there
+	case resp.From == "" || resp.From == version: // the agent is of an earlier release, or the app was already rolling back to it
 		fmt.Fprintf(b.cli.out, "%s goes back to version %s\n", app, version)
 	default:
 		fmt.Fprintf(b.cli.out, "%s goes back from version %s to version %s\n", app, resp.From, version)
@@ -99,8 +111,8 @@ func (b *rollbackCmd) commit(ctx context.Context, app string) (*client.Change[ap
 	return change, nil
 }
 
-// await waits for a committed rollback, and prints its outcome.
-func (b *rollbackCmd) await(ctx context.Context, app string, change *client.Change[api.RollbackResponse]) error {
+// awaitAndPrint waits for a committed rollback, and prints its outcome.
+func (b *rollbackCmd) awaitAndPrint(ctx context.Context, app string, change *client.Change[api.RollbackResponse]) error {
 	if b.detach || change.Response.GivenUp != "" {
 		return nil
 	}
@@ -108,7 +120,7 @@ func (b *rollbackCmd) await(ctx context.Context, app string, change *client.Chan
 	if err != nil {
 		return fmt.Errorf("rollback %s: %w", app, err)
 	}
-	if waiting := b.cli.waitingLines(ctx, result.Apps); len(waiting) > 0 {
+	if waiting := b.cli.unplacedLines(ctx, result.Apps); len(waiting) > 0 {
 		fmt.Fprintln(b.cli.out, waiting[0])
 		return nil
 	}
@@ -116,30 +128,55 @@ func (b *rollbackCmd) await(ctx context.Context, app string, change *client.Chan
 	return nil
 }
 
-// runProject takes back the last apply of a project, each app before those that it needs. An app that
-// cannot go back does not keep the others from it.
-func (b *rollbackCmd) runProject(ctx context.Context, project string) error {
-	apps, err := b.lastApplied(ctx, project)
+func (b *rollbackCmd) runProjectOfOneApp(ctx context.Context, project, app string) error {
+	last, err := b.findLastApply(ctx, project)
 	if err != nil {
 		return err
 	}
-	if len(apps) == 0 {
-		fmt.Fprintf(b.cli.out, "nothing to roll back: no app of %s has a version of its last apply and an earlier one (ganglion history APP)\n", project)
-		return nil
+	if _, err := b.rollBackSecrets(ctx, project, []string{app}); err != nil {
+		return err
 	}
+	if err := b.run(ctx, app); err != nil {
+		return err
+	}
+	return last.checkNoneIsPruned(project)
+}
+
+// runProject rolls back the last apply of a project, each app before the apps that it depends on. An app that cannot be
+// rolled back does not stop the others.
+func (b *rollbackCmd) runProject(ctx context.Context, project string) error {
+	last, err := b.findLastApply(ctx, project)
+	if err != nil {
+		return err
+	}
+	printNotes(b.cli, last.notes)
+	if err := last.checkReversible(project); err != nil {
+		return err
+	}
+
+	// The mesh takes back a failed version by itself, but not the values that came with it.
 	var failures, ahead []string
-	order := slices.Concat(waves(apps)...)
+	order := slices.Concat(dependencyWaves(last.updated)...)
+	secrets, err := b.rollBackSecrets(ctx, project, slices.Concat(order, last.goneBack))
+	if err != nil {
+		failures = append(failures, err.Error())
+	}
+	if len(order)+secrets == 0 {
+		fmt.Fprintf(b.cli.out, "nothing to roll back: no app of %s has a version of its last apply and an earlier one (ganglion history APP)\n", project)
+	}
+
 	changes := make([]*client.Change[api.RollbackResponse], len(order))
 	for i, app := range order {
-		if changes[i], err = b.commit(ctx, app); err != nil {
+		if changes[i], err = b.requestRollback(ctx, app); err != nil {
 			failures, ahead = append(failures, err.Error()), append(ahead, app)
 		}
 	}
+
 	for i, app := range order {
 		if changes[i] == nil {
 			continue
 		}
-		if err := b.await(ctx, app, changes[i]); ctx.Err() != nil {
+		if err := b.awaitAndPrint(ctx, app, changes[i]); ctx.Err() != nil {
 			return err
 		} else if err != nil {
 			failures = append(failures, err.Error())
@@ -148,46 +185,176 @@ func (b *rollbackCmd) runProject(ctx context.Context, project string) error {
 			}
 		}
 	}
+
 	if len(ahead) > 0 {
 		failures = append(failures, "rollback "+project+": these apps keep their new versions: "+strings.Join(ahead, ", "))
 	}
-	return failWithAll(b.cli, failures)
+	if err := last.checkNoneIsPruned(project); err != nil {
+		failures = append(failures, err.Error())
+	}
+	if len(failures) > 0 {
+		return failWithAll(b.cli, failures)
+	}
+	return b.checkProjectIsUp(ctx, project)
 }
 
-// lastApplied returns the apps that have their versions from the last apply of a project that changed
-// any. It prints and leaves out those that cannot go back.
-func (b *rollbackCmd) lastApplied(ctx context.Context, project string) (apps []intent.App, err error) {
+// rollBackSecrets restores the secret values that the apps had before the last apply of their project, without a rollout.
+// The rollback of each app then picks them up. It returns how many secrets had such a value.
+func (b *rollbackCmd) rollBackSecrets(ctx context.Context, project string, apps []string) (int, error) {
+	values, err := b.cli.mesh().EarlierValues(ctx, project, apps)
+	if err != nil {
+		return 0, fmt.Errorf("rollback %s: find the values of its last apply: %w", project, err)
+	}
+
+	var failures []error
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if _, err := b.cli.mesh().SetSecret(ctx, name, api.SetSecretRequest{Rollback: true, To: values[name], NoRollout: true}); err != nil {
+			failures = append(failures, fmt.Errorf("rollback %s: secret %s keeps the value of the last apply: %w", project, name, err))
+		} else {
+			fmt.Fprintf(b.cli.out, "secret %s goes back to its value v%d\n", name, values[name])
+		}
+	}
+	return len(values), errors.Join(failures...)
+}
+
+// checkProjectIsUp fails if an app of a project has no ready copy, although it should run. It first waits for the
+// rollbacks that the mesh has begun by itself.
+func (b *rollbackCmd) checkProjectIsUp(ctx context.Context, project string) error {
+	if b.detach {
+		return nil
+	}
+	b.awaitAutomaticRollbacks(ctx, project)
+
+	list, err := b.cli.mesh().Apps(ctx)
+	var down []string
+	for _, st := range list {
+		if st.Set == project && st.Ready == 0 && st.Want > 0 && st.State != topology.AppStopped && st.State != topology.AppSteady && !health.IsJob(st) {
+			down = append(down, st.App)
+		}
+	}
+	if len(down) > 0 {
+		return fmt.Errorf("rollback %s: %s has no ready copy, and no version to go back to; apply the earlier files", project, strings.Join(down, ", "))
+	}
+	return err
+}
+
+// awaitAutomaticRollbacks returns when no app of a project is going back from a failed version, or after the timeout.
+func (b *rollbackCmd) awaitAutomaticRollbacks(ctx context.Context, project string) {
+	ctx, cancel := context.WithTimeout(ctx, b.timeout)
+	defer cancel()
+	isGoingBack := func(st topology.AppStatus) bool {
+		return st.Set == project && st.Rollout.Failed != "" && st.Rollout.Outcome == "" && st.State != topology.AppStopped
+	}
+	for list, err := range b.cli.mesh().Watch(ctx, "") {
+		if err != nil || !slices.ContainsFunc(list, isGoingBack) { // the caller's own read reports an error
+			return
+		}
+	}
+}
+
+// lastApply sorts the apps that got their versions from the last apply that changed a project.
+type lastApply struct {
+	index    uint64
+	isFirst  bool         // no app has a version of an earlier apply
+	updated  []intent.App // these can go back
+	goneBack []string
+	added    []string // services of a Compose project without an earlier version
+	retired  []string // see compose.IsRetired
+	pruned   []string // services that were removed with that apply or later, and have not been declared again
+	notes    []string // one for each app that keeps its version
+}
+
+// checkReversible fails if only the earlier files can undo the apply, because a rollback neither adds nor removes a service.
+func (a lastApply) checkReversible(project string) error {
+	switch {
+	case len(a.retired) > 0:
+		return fmt.Errorf("rollback %s: all apps stay as they are, because the last apply removed the service of %s; apply the earlier files", project, strings.Join(a.retired, ", "))
+	case len(a.added) > 0 && len(a.updated)+len(a.goneBack) == 0 && !a.isFirst:
+		return fmt.Errorf("rollback %s: all apps stay as they are, because the last apply added %s and updated no other service; apply the earlier files with --prune", project, strings.Join(a.added, ", "))
+	}
+	return nil
+}
+
+// checkNoneIsPruned fails if the project lacks a service that it had before the apply.
+func (a lastApply) checkNoneIsPruned(project string) error {
+	if len(a.pruned) == 0 {
+		return nil
+	}
+	return fmt.Errorf("rollback %s: a rollback cannot bring back the pruned %s; apply the earlier files", project, phrase.List(a.pruned))
+}
+
+func (b *rollbackCmd) findLastApply(ctx context.Context, project string) (last lastApply, _ error) {
 	in, err := b.cli.mesh().Declared(ctx, client.Selection{Set: project})
 	if err != nil {
-		return nil, err
+		return last, err
 	}
-	var last uint64
-	var notes []string
+
+	oldest := uint64(math.MaxUint64)
 	for _, app := range in.Apps {
 		list, err := b.cli.mesh().History(ctx, app.Name) // the newest first
 		if err != nil {
-			return nil, err
+			return last, err
 		}
 		i := slices.IndexFunc(list, func(v api.AppVersion) bool { return !v.Back })
-		if i < 0 || list[i].Index < last {
+		if i < 0 {
 			continue
 		}
-		applied := list[i]
-		if applied.Index > last {
-			last, apps, notes = applied.Index, nil, nil
+
+		oldest = min(oldest, list[len(list)-1].Index)
+		if list[i].Index > last.index {
+			last = lastApply{index: list[i].Index}
 		}
-		switch {
-		case !slices.ContainsFunc(list, func(v api.AppVersion) bool { return v.Current && v.Version == applied.Version }): // it has gone back already
-		case app.Once:
-			notes = append(notes, fmt.Sprintf("job %s keeps its new version; to run the earlier one, use ganglion rollback %[1]s", app.Name))
-		case !slices.ContainsFunc(list, func(v api.AppVersion) bool {
-			return v.Outcome == string(topology.OutcomeDone) && v.Version != applied.Version
-		}):
-			notes = append(notes, app.Name+" keeps its version: it has no earlier one that was proved")
-		default:
-			apps = append(apps, app)
+		if list[i].Index == last.index {
+			earlier, err := b.earlierSpec(ctx, app.Name, list[i].Version, list)
+			if err != nil {
+				return last, err
+			}
+			last.add(app, list[i].Version, list, earlier)
+			last.pruned = append(last.pruned, list[i].Pruned...)
 		}
 	}
-	printNotes(b.cli, notes)
-	return apps, nil
+
+	slices.Sort(last.pruned)
+	last.pruned = slices.DeleteFunc(slices.Compact(last.pruned), func(name string) bool {
+		return slices.ContainsFunc(in.Apps, func(app intent.App) bool { return app.Name == name })
+	})
+	last.isFirst = oldest == last.index
+	return last, nil
+}
+
+// earlierSpec returns the last proved version of an app other than the applied one, or nil.
+func (b *rollbackCmd) earlierSpec(ctx context.Context, app, applied string, history []api.AppVersion) (*intent.App, error) {
+	i := slices.IndexFunc(history, func(v api.AppVersion) bool { return v.Outcome == string(topology.OutcomeDone) && v.Version != applied })
+	if i < 0 {
+		return nil, nil
+	}
+	in, err := b.cli.mesh().Declared(ctx, client.Selection{Name: app, Version: history[i].Version})
+	if err != nil || len(in.Apps) == 0 {
+		return nil, err
+	}
+	return &in.Apps[0], nil
+}
+
+// add records an app that got the version applied. earlier is the result of earlierSpec.
+func (a *lastApply) add(app intent.App, applied string, history []api.AppVersion, earlier *intent.App) {
+	isCurrent := func(v api.AppVersion) bool { return v.Current && v.Version == applied }
+
+	switch {
+	case compose.IsRetired(app):
+		a.retired = append(a.retired, app.Name)
+	case !slices.ContainsFunc(history, isCurrent):
+		a.goneBack = append(a.goneBack, app.Name)
+	case app.Once:
+		a.notes = append(a.notes, fmt.Sprintf("job %s keeps its new version; to run the earlier one, use ganglion rollback %[1]s", app.Name))
+	case earlier != nil && compose.IsRetired(*earlier): // that version must not get a copy
+		a.notes = append(a.notes, app.Name+" keeps its version: before, it only kept a volume for other services")
+		a.added = append(a.added, app.Name)
+	case earlier == nil:
+		a.notes = append(a.notes, app.Name+" keeps its version: it has no earlier one that was proved")
+		if app.Service != "" {
+			a.added = append(a.added, app.Name)
+		}
+	default:
+		a.updated = append(a.updated, app)
+	}
 }

@@ -33,6 +33,7 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 	// Not cobra's flag: its text needs a template, which enlarges the binary by 8 MB.
 	root.Flags().BoolVarP(&showVersion, "version", "v", false, "print the version of this binary")
 	root.SetFlagErrorFunc(c.flagError)
+
 	add := func(group string, commands ...*cobra.Command) {
 		root.AddGroup(&cobra.Group{ID: group, Title: group + ":"})
 		for _, cmd := range commands {
@@ -41,37 +42,40 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 		}
 	}
 	root.SuggestionsMinimumDistance = 2
-	keepOrder()
+	disableCommandSorting()
+
 	add("Try it", demoCommand(c), devCommand(c))
-	add("Deploy", withVars(c, applyCommand(c)), withVars(c, planCommand(c)), secretCommand(c), rollbackCommand(c), deleteCommand(c),
-		withVars(c, validateCommand(c)), fmtCommand(c), composeCommand(c), imageCommand(c), artifactCommand(c))
+	add("Deploy", withVarFlags(c, applyCommand(c)), withVarFlags(c, planCommand(c)), secretCommand(c), rollbackCommand(c), deleteCommand(c),
+		withVarFlags(c, validateCommand(c)), fmtCommand(c), composeCommand(c), imageCommand(c), artifactCommand(c))
 	add("Inspect", statusCommand(c), whyCommand(c), logsCommand(c), uiCommand(c), topCommand(c), eventsCommand(c),
-		routesCommand(c), servicesCommand(c), endpointsCommand(c), showCommand(c), historyCommand(c), diffCommand(c))
+		routesCommand(c), servicesCommand(c), endpointsCommand(c), showCommand(c), historyCommand(c), diffCommand(c), dismissCommand(c))
 	add("Apps", controlCommand(c, "restart"), controlCommand(c, "stop"), controlCommand(c, "start"), scaleCommand(c), execCommand(c), runCommand(c))
 	add("Data", backupCommand(c), volumeCommand(c), cpCommand(c), moveCommand(c), snapshotCommand(c), recoverCommand(c))
 	add("Hosts", addCommand(c), hostsCommand(c), rebootCommand(c), upgradeCommand(c), drainCommand(c), undrainCommand(c), removeCommand(c))
-	add("This host", onThisHost(c, initCommand(c)), onThisHost(c, joinCommand(c)), onThisHost(c, leaveCommand(c)), agentCommand(c))
+	add("This host", preferLocalAgent(c, initCommand(c)), preferLocalAgent(c, joinCommand(c)), preferLocalAgent(c, leaveCommand(c)), agentCommand(c))
 	add("Access", tokenCommand(c), loginCommand(c), loginsCommand(c), logoutCommand(c), keysCommand(c), certificateCommand(c), caCommand(c))
 	add("Automation", notifyCommand(c), reflexCommand(c), liveCommand(c), freezeCommand(c), thawCommand(c))
 	add("The mesh", meshCommand(c), peersCommand(c), natsCommand(c), debugCommand(c), versionCommand(c))
 	root.AddCommand(releaseCommand(c), relayCommand(c))
-	addHelp(root)
+
+	addExamplesAndAliases(root)
 	addLoginFlag(c, root)
-	addOtherTools(root)
+	addForeignCommands(root)
 	addCompletions(c, root)
 	return root
 }
 
-// helpOrUnknown runs a command that only has sub-commands.
+// helpOrUnknown is the RunE function of a command that only groups subcommands: it prints the help, or reports an unknown
+// subcommand.
 func helpOrUnknown(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return cmd.Help()
 	}
-	return usagef("%s", unknownCommand(cmd, args[0]))
+	return usagef("%s", unknownCommandText(cmd, args[0]))
 }
 
-// unknownCommand is the line for a command that does not exist.
-func unknownCommand(cmd *cobra.Command, name string) string {
+// unknownCommandText returns the error message for an unknown command, with suggestions of similar ones.
+func unknownCommandText(cmd *cobra.Command, name string) string {
 	line := fmt.Sprintf("%s: unknown command %q; see %s --help", cmd.CommandPath(), name, cmd.CommandPath())
 	if near := cmd.SuggestionsFor(name); len(near) > 0 {
 		slices.SortStableFunc(near, func(a, b string) int { return intent.Distance(name, a) - intent.Distance(name, b) })
@@ -81,7 +85,7 @@ func unknownCommand(cmd *cobra.Command, name string) string {
 }
 
 func versionCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "version", Short: "Print the version of this binary", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "version", Short: "Print the version of this binary", Args: checkArgs(cobra.NoArgs)}
 	f := formatFlag(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		v := struct {
@@ -90,7 +94,7 @@ func versionCommand(c *cli) *cobra.Command {
 			OS      string `json:"os"`
 			Arch    string `json:"arch"`
 		}{c.version, runtime.Version(), runtime.GOOS, runtime.GOARCH}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(v)
 		}
 		fmt.Fprintln(c.out, c.versionText())

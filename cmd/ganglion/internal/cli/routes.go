@@ -11,23 +11,24 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// appRoute is a line of ganglion routes.
+// appRoute is one row of the output of ganglion routes.
 type appRoute struct {
 	App string `json:"app"`
 	topology.RouteStatus
 }
 
 func routesCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "routes", Short: "List the URLs of apps, with their certificates", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "routes", Short: "List the URLs of apps, with their certificates", Args: checkArgs(cobra.NoArgs)}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		apps, _, err := c.mesh().Stale().Apps(cmd.Context(), "")
 		if err != nil {
 			return err
 		}
+
 		list := []appRoute{}
 		for _, st := range apps {
 			for _, r := range st.Routes {
@@ -36,16 +37,17 @@ func routesCommand(c *cli) *cobra.Command {
 		}
 		slices.SortFunc(list, func(a, b appRoute) int { return a.Compare(b.Route) })
 		switch {
-		case f.json():
+		case f.isJSON():
 			return c.printJSON(list)
 		case len(list) == 0:
 			fmt.Fprintln(c.errs, `No app has a route; add route "app.example.com" {} to one.`)
 			return nil
 		}
+
 		t := newTable("URL", "APP", "PORT", "TLS", "UNTIL", "WHY")
-		t.whole = f.wide()
+		t.noTruncate = f.isWide()
 		for _, r := range list {
-			t.row(r.URL, r.App, r.Port, r.TLS, orDash(certificateEnd(r.RouteStatus)), textfile.OneLine(r.Why))
+			t.addRow(r.URL, r.App, r.Port, r.TLS, orDash(certificateExpiry(r.RouteStatus)), textfile.OneLine(r.Why))
 		}
 		c.printTable(t)
 		return nil
@@ -53,15 +55,15 @@ func routesCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// certificateEnd returns the last day of a route's certificate, or "" if it has none.
-func certificateEnd(r topology.RouteStatus) string {
+// certificateExpiry returns the date on which a route's certificate expires, or "" if it has none.
+func certificateExpiry(r topology.RouteStatus) string {
 	if r.Until == 0 {
 		return ""
 	}
 	return time.Unix(r.Until, 0).UTC().Format(time.DateOnly)
 }
 
-// printRoutes prints the routes of an app for status.
+// printRoutes prints the routes of an app in the output of ganglion status.
 func printRoutes(out io.Writer, st topology.AppStatus) {
 	for _, r := range st.Routes {
 		line := fmt.Sprintf("Route: %s to port %s", r.URL, r.Port)
@@ -72,7 +74,7 @@ func printRoutes(out io.Writer, st topology.AppStatus) {
 			line += ", only for " + string(r.Clients)
 		}
 		if r.Until != 0 {
-			line += "; certificate until " + certificateEnd(r)
+			line += "; certificate until " + certificateExpiry(r)
 		} else if r.TLS != intent.TLSOff {
 			line += "; no certificate yet"
 		}
@@ -83,7 +85,8 @@ func printRoutes(out io.Writer, st topology.AppStatus) {
 	}
 }
 
-// printURLs prints the routes of ready apps. A route that cannot answer yet gets the cause.
+// printURLs prints the URLs at which ready apps answer. For a route that cannot answer yet it prints the cause. fault is
+// the reason why no ingress runs, or nil.
 func printURLs(c *cli, apps []topology.AppStatus, fault error) {
 	for _, st := range apps {
 		for _, r := range st.Routes {

@@ -8,12 +8,12 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 func runCommand(c *cli) *cobra.Command {
 	e := &execCmd{cli: c, verb: "run"}
-	service := &runService{cli: c}
+	service := &runAppResolver{cli: c}
 	var entrypoint string
 	cmd := &cobra.Command{
 		Use: "run [flags] APP[/COPY] [-- COMMAND…]", Short: "Run a one-off command in the setting of an app",
@@ -30,8 +30,9 @@ The command gets standard input, and a terminal if you use one. It ends when
 ganglion run ends, and leaves only what it has written to volumes. Exit codes, rights
 and the event app.exec are those of exec.`,
 		Example: "  ganglion run web -- ./manage.py migrate\n  ganglion run -e DEBUG=1 web -- sh\n  ganglion run --entrypoint sh db",
-		Args:    args(cobra.MinimumNArgs(1)),
+		Args:    checkArgs(cobra.MinimumNArgs(1)),
 	}
+
 	flags := cmd.Flags()
 	e.addFlags(cmd)
 	service.addFlags(cmd)
@@ -40,11 +41,13 @@ and the event app.exec are those of exec.`,
 	flags.BoolVarP(&e.noTerminal, "no-tty", "T", false, "give the command no terminal")
 	flags.StringVar(&entrypoint, "entrypoint", "", "run this `PROGRAM` in place of the image's entrypoint; \"\" for none")
 	flags.Bool("rm", true, "")
-	_ = flags.MarkHidden("rm") // people type it for Docker; the flag exists
+	_ = flags.MarkHidden("rm") // accepted because users of Docker type it; MarkHidden fails only for an unknown flag
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if strings.ContainsAny(args[0], ".:") {
 			return usagef("run takes a declared app; to start one, use %s", applyHint(args[:1]))
 		}
+
 		command := args[1:]
 		if len(command) > 0 && command[0] == "--" {
 			command = command[1:]
@@ -54,13 +57,15 @@ and the event app.exec are those of exec.`,
 		if err := e.readEnv(); err != nil {
 			return err
 		}
-		t, err := service.find(cmd.Context(), args[0])
+
+		t, err := service.resolveApp(cmd.Context(), args[0])
 		if err != nil {
 			return err
 		}
 		if flags.Changed("entrypoint") {
 			e.start.Entrypoint = &entrypoint
 		}
+
 		if !flags.Changed("tty") {
 			e.terminal = e.stdin && c.in == io.Reader(os.Stdin) && term.IsTerminal(int(os.Stdin.Fd())) && term.IsTerminal(int(os.Stdout.Fd()))
 		}

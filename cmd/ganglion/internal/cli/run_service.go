@@ -14,95 +14,105 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/load"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// runService finds the app of a run command. It declares a service of a Compose file that the mesh lacks.
-type runService struct {
+// runAppResolver finds the app for ganglion run. If the argument is a Compose service that the mesh lacks, it declares
+// that service first.
+type runAppResolver struct {
 	cli    *cli
 	source sourceFlags
 	yes    bool
 }
 
-func (r *runService) addFlags(cmd *cobra.Command) {
+func (r *runAppResolver) addFlags(cmd *cobra.Command) {
 	r.source.addTo(cmd)
 	cmd.Flags().BoolVar(&r.yes, "yes", false, "agree to restart apps that begin to share a volume, and to start without the data that Docker has")
 }
 
-// find resolves the argument of run. Without a flag of Compose projects, the mesh comes first, and
-// the working directory only supplies what it lacks, or the present form of a service with profiles.
-func (r *runService) find(ctx context.Context, typed string) (target, error) {
+// resolveApp resolves the argument of ganglion run. Unless a flag names a Compose project, the mesh takes precedence: the
+// Compose file in the working directory is used only for a service that the mesh lacks, or to update a service with
+// profiles.
+func (r *runAppResolver) resolveApp(ctx context.Context, typed string) (target, error) {
 	c, p := r.cli, &r.source.Project
-	path, err := r.source.path("run", nil)
+	path, err := r.source.firstPath("run", nil)
 	if err != nil || path == "-" {
 		return target{}, cmp.Or(err, usagef("run: --file - would take the standard input of the command; name a file"))
 	}
+
 	named := path != "" || p.Name != "" || len(p.Profiles)+len(p.EnvFiles)+len(p.Accept) > 0
-	found, unknown := c.resolve(ctx, "run", typed, false)
+	found, unknown := c.resolveName(ctx, "run", typed, false)
 	if path = cmp.Or(path, load.ComposeFileIn(".")); path == "" && named {
 		return target{}, usagef("run: this directory has no Compose file; name one with --file")
 	} else if path == "" || found.copy != "" && !named {
 		return found.target, unknown
 	}
+
 	s, err := load.Loader{LookupEnv: c.env, Project: *p}.Service(path, typed)
 	switch {
 	case !named && found.set != "" && (found.set != s.Set || len(s.Profiles) == 0), !named && s.Name == "" && err == nil:
 		return found.target, unknown
-	case !named && found.set == "" && unknown == nil && c.hasApp(ctx, found.app):
+	case !named && found.set == "" && unknown == nil && c.mayHaveApp(ctx, found.app):
 		return found.target, nil
 	case err != nil:
 		return target{}, usagef("run %s: %w", textfile.AsTyped(typed), err)
 	case s.Name == "":
 		return target{}, usagef("run: project %s has no service %s in %s", s.Set, textfile.AsTyped(typed), textfile.AsTyped(path))
 	}
+
 	in, err := c.mesh().Declared(ctx, client.Selection{})
 	if err != nil {
 		return target{}, err
 	}
-	if i := slices.IndexFunc(in.Apps, func(a intent.App) bool { return a.Name == found.app }); i >= 0 && found.set == s.Set && !isIdle(in.Apps[i]) {
+	if i := slices.IndexFunc(in.Apps, func(a intent.App) bool { return a.Name == found.app }); i >= 0 && found.set == s.Set && !hasZeroCount(in.Apps[i]) {
 		return found.target, nil
 	}
+
 	if len(s.Profiles) > 0 {
 		p.Profiles = s.Profiles
 	}
-	app, err := r.declare(ctx, path, s.Name, in)
+	app, err := r.declareService(ctx, path, s.Name, in)
 	return target{app: app}, err
 }
 
-// hasApp reports whether the mesh has an app of that name, or cannot say.
-func (c *cli) hasApp(ctx context.Context, name string) bool {
+// mayHaveApp reports whether the mesh has an app of that name. It also returns true if the agent does not answer.
+func (c *cli) mayHaveApp(ctx context.Context, name string) bool {
 	sets, err := c.mesh().Local().Sets(ctx)
 	return err != nil || slices.ContainsFunc(sets.Apps, func(a api.SetApp) bool { return a.App == name })
 }
 
-// declare applies the part of a project that a service needs, and returns the name of its app.
-func (r *runService) declare(ctx context.Context, path, service string, present intent.Intents) (string, error) {
+// declareService applies the part of a Compose project that a service needs, and returns the name of the service's app.
+func (r *runAppResolver) declareService(ctx context.Context, path, service string, present intent.Intents) (string, error) {
 	c := r.cli
-	c.pushed = c.errs
+	c.pushLog = c.errs
 	d, err := c.mesh().LoadWith(ctx, path, r.source.LoadOptions)
 	if err != nil {
 		return "", err
 	}
+
 	i := slices.IndexFunc(d.Intents.Apps, func(a intent.App) bool { return cmp.Or(a.Service, a.Name) == service })
 	if i < 0 {
 		return "", usagef("run: the project has no app for the service %s; see ganglion plan", textfile.AsTyped(service))
 	}
 	app := d.Intents.Apps[i].Name
-	restarted := narrow(&d, app, present)
+
+	restarted := narrowToOneOff(&d, app, present)
 	if len(d.Intents.Apps) == 0 {
 		return app, nil
 	}
-	if err := r.agree(len(restarted) > 0, app, strings.Join(restarted, ", ")+" must restart once to share a volume with it"); err != nil {
+	if err := r.confirmSideEffect(len(restarted) > 0, app, strings.Join(restarted, ", ")+" must restart once to share a volume with it"); err != nil {
 		return "", err
 	}
+
 	dep, err := c.mesh().Prepare(ctx, d)
 	if err != nil {
 		return "", err
 	}
 	defer dep.Close()
-	if err := r.agree(dep.LeavesData(), app, "a later apply --copy-data would not fill the volumes that it makes"); err != nil {
+	if err := r.confirmSideEffect(dep.LeavesData(), app, "a later apply --copy-data would not fill the volumes that it makes"); err != nil {
 		return "", err
 	}
+
 	change, err := dep.Apply(ctx)
 	if err != nil {
 		return "", err
@@ -111,38 +121,40 @@ func (r *runService) declare(ctx context.Context, path, service string, present 
 	for _, ch := range change.Response.Changes {
 		if i := slices.IndexFunc(d.Intents.Apps, func(a intent.App) bool { return a.Name == ch.Name }); ch.Kind != intent.ChangeApp || i < 0 {
 			continue
-		} else if isIdle(d.Intents.Apps[i]) {
+		} else if hasZeroCount(d.Intents.Apps[i]) {
 			fmt.Fprintf(c.errs, "%s: declared from %s, without copies\n", ch.Name, textfile.AsTyped(path))
 		} else {
 			fmt.Fprintf(c.errs, "%s: starts\n", ch.Name)
 		}
 	}
+
 	if _, err := change.Wait(ctx, 0); err != nil {
 		return "", &exitError{exitNotRun, fmt.Errorf("run %s: %w", app, err)}
 	}
 	return app, nil
 }
 
-// agree asks for consent to a side effect, if there is one.
-func (r *runService) agree(needed bool, app, effect string) error {
-	if needed && !r.yes && !r.cli.asks {
+// confirmSideEffect asks the user to agree to a side effect of ganglion run, if needed is set.
+func (r *runAppResolver) confirmSideEffect(needed bool, app, effect string) error {
+	if needed && !r.yes && !r.cli.interactive {
 		return usagef("run %s: %s; to go on, say --yes", app, effect)
 	}
 	return r.cli.confirm(r.yes || !needed, "run "+app, "For "+app+", "+effect+". Go on?")
 }
 
-// narrow cuts the declaration of a project down to what a one-off of an app needs: that app without
-// copies, the apps that it starts after, and without copies those that it otherwise names. Apps that
-// have copies stay as they are, with their secrets, except that they share the volumes that are
-// borrowed. It returns those that restart for that.
-func narrow(d *client.Declaration, app string, present intent.Intents) (restarted []string) {
+// narrowToOneOff reduces the declaration of a project to the part that a one-off command of app needs: app itself without
+// copies, the apps that it starts after, and, without copies, the other apps that it refers to. Apps that already have
+// copies stay as they are, with their secrets, except that volumes which the chosen apps mount from them become shared. It
+// returns the apps that must restart for that.
+func narrowToOneOff(d *client.Declaration, app string, present intent.Intents) (restarted []string) {
 	file, mesh := appsByName(d.Intents.Apps), appsByName(present.Apps)
 	chosen, started := map[string]intent.App{}, map[string]bool{}
+
 	var add func(name string, start bool)
 	add = func(name string, start bool) {
 		a, inFile := file[name]
 		_, seen := chosen[name]
-		if old, declared := mesh[name]; !inFile || declared && !isIdle(old) || seen && (started[name] || !start) {
+		if old, declared := mesh[name]; !inFile || declared && !hasZeroCount(old) || seen && (started[name] || !start) {
 			return
 		}
 		if chosen[name], started[name] = a, start; !start {
@@ -159,22 +171,27 @@ func narrow(d *client.Declaration, app string, present intent.Intents) (restarte
 		}
 	}
 	add(app, false)
+
+	// Do not change the secrets of apps that stay as they are.
 	for name, a := range mesh {
 		if _, replaced := chosen[name]; !replaced {
 			maps.DeleteFunc(d.Secrets, func(secret string, _ []byte) bool { _, used := a.Secrets[secret]; return used })
 		}
 	}
+
+	// Mark the volumes that the chosen apps mount from running apps as shared.
 	for _, a := range slices.Collect(maps.Values(chosen)) {
 		for name, v := range a.Volumes {
-			lender, volume, _ := v.Lender(name)
-			if _, has := chosen[lender]; !has && !mesh[lender].Volumes[volume].Shared && mesh[lender].Volumes[volume].Path != "" {
-				chosen[lender] = sharing(mesh[lender], file[lender])
-				if chosen[lender].Version() != mesh[lender].Version() {
-					restarted = append(restarted, lender)
+			volumeOwner, volume, _ := v.Lender(name)
+			if _, has := chosen[volumeOwner]; !has && !mesh[volumeOwner].Volumes[volume].Shared && mesh[volumeOwner].Volumes[volume].Path != "" {
+				chosen[volumeOwner] = withSharedVolumes(mesh[volumeOwner], file[volumeOwner])
+				if chosen[volumeOwner].Version() != mesh[volumeOwner].Version() {
+					restarted = append(restarted, volumeOwner)
 				}
 			}
 		}
 	}
+
 	targets := slices.DeleteFunc(d.Intents.BackupTargets, func(t intent.BackupTarget) bool {
 		return slices.ContainsFunc(present.BackupTargets, func(old intent.BackupTarget) bool { return old.Name == t.Name })
 	})
@@ -194,9 +211,9 @@ func appsByName(apps []intent.App) map[string]intent.App {
 	return named
 }
 
-func isIdle(a intent.App) bool { return a.Count != nil && *a.Count == 0 }
+func hasZeroCount(a intent.App) bool { return a.Count != nil && *a.Count == 0 }
 
-// withoutCopies returns an app that starts nothing, and takes no port and no name from others.
+// withoutCopies returns a version of the app that starts no copy, and claims no route, certificate or published port.
 func withoutCopies(a intent.App) intent.App {
 	a.Count, a.Once, a.PerHost, a.Restart.Never, a.Routes = new(0), false, false, false, nil
 	a.Ports, a.Secrets = maps.Clone(a.Ports), maps.Clone(a.Secrets)
@@ -208,8 +225,8 @@ func withoutCopies(a intent.App) intent.App {
 	return a
 }
 
-// sharing returns a, with those of its volumes shared that like shares.
-func sharing(a, like intent.App) intent.App {
+// withSharedVolumes returns a copy of app a in which each volume is shared if it is shared in a or in like.
+func withSharedVolumes(a, like intent.App) intent.App {
 	a.Volumes = maps.Clone(a.Volumes)
 	for name, v := range a.Volumes {
 		v.Shared = v.Shared || like.Volumes[name].Shared

@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// scaleCmd is one scale command.
+// scaleCmd holds the flags of one run of ganglion scale.
 type scaleCmd struct {
 	cli     *cli
 	detach  bool
@@ -25,10 +25,12 @@ func scaleCommand(c *cli) *cobra.Command {
 		Long: `Changes count, and nothing else, of an app that is declared with one. The file that
 declared the app does not change: its next apply shows that it changes count back.
 An app of a live program cannot be scaled.`,
-		Args: args(cobra.ExactArgs(2)),
+		Args: checkArgs(cobra.ExactArgs(2)),
 	}
+
 	cmd.Flags().BoolVar(&s.detach, "detach", false, "return when the change is committed")
 	durationFlag(cmd, &s.timeout, "timeout", 2*time.Minute, "how long to wait without progress")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		app, err := c.findApp(cmd.Context(), "scale", args[0])
 		if err != nil {
@@ -48,16 +50,19 @@ func (s *scaleCmd) run(ctx context.Context, app string, n int) error {
 	if err != nil {
 		return err
 	}
+
+	printWarnings(s.cli, change.Response.UpdateWarnings...)
 	printChanges(s.cli, change.Response.Changes)
 	if s.detach {
 		return nil
 	}
+
 	result, err := change.Wait(ctx, s.timeout)
 	if err != nil {
 		return fmt.Errorf("scale %s: %w", app, err)
 	}
 	line := fmt.Sprintf("%s: %d of %d ready", app, n, n)
-	if waiting := s.cli.waitingLines(ctx, result.Apps); len(waiting) > 0 {
+	if waiting := s.cli.unplacedLines(ctx, result.Apps); len(waiting) > 0 {
 		line = waiting[0]
 	}
 	fmt.Fprintln(s.cli.out, line)

@@ -29,33 +29,37 @@ declare it. No command prints a value.`,
 		case slices.Contains([]string{"get", "show", "cat", "read", "inspect"}, args[0]):
 			return usagef("secret %s: no command prints a value; only the copies of an app that declares the secret can read it", args[0])
 		}
-		return usagef("%s", unknownCommand(cmd, args[0]))
+		return usagef("%s", unknownCommandText(cmd, args[0]))
 	}
 	cmd.AddCommand(setSecretCommand(c), generateSecretCommand(c), listSecretsCommand(c), rolloutSecretsCommand(c), rollbackSecretCommand(c), deleteSecretCommand(c))
 	return cmd
 }
 
-// secretCmd is one command that changes the value of a secret.
+// secretCmd holds the flags of one run of a command that changes the value of a secret: set, generate or rollback.
 type secretCmd struct {
 	cli     *cli
 	req     api.SetSecretRequest
 	detach  bool
 	yes     bool
 	timeout time.Duration
-	format  *format
+	format  *outputFormat
 }
 
-// command adds the flags that these commands share. prepare completes the request.
-func (s *secretCmd) command(cmd *cobra.Command, prepare func(ctx context.Context, name string) error) *cobra.Command {
+// finishCommand adds the flags, argument check and RunE function that the secret commands share. prepare fills in the
+// request before it is sent.
+func (s *secretCmd) finishCommand(cmd *cobra.Command, prepare func(ctx context.Context, name string) error) *cobra.Command {
 	cmd.Flags().BoolVar(&s.detach, "detach", false, "return when the change is committed")
 	durationFlag(cmd, &s.timeout, "timeout", 10*time.Minute, "how long to wait for the rollout without progress")
 	s.format = formatFlag(cmd)
+
 	cmd.Args = func(cmd *cobra.Command, words []string) error {
-		if len(words) > 1 || len(words) == 1 && strings.Contains(words[0], "=") { // never quote them
+		// the error must not repeat the words, which may be a secret
+		if len(words) > 1 || len(words) == 1 && strings.Contains(words[0], "=") {
 			return usagef("%s: want only the name; a value in the command line would stay in the shell's history, so ganglion secret set reads it from standard input", cmd.CommandPath())
 		}
-		return args(cobra.ExactArgs(1))(cmd, words)
+		return checkArgs(cobra.ExactArgs(1))(cmd, words)
 	}
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkName("secret "+cmd.Name(), args[0]); err != nil {
 			return err
@@ -68,8 +72,8 @@ func (s *secretCmd) command(cmd *cobra.Command, prepare func(ctx context.Context
 	return cmd
 }
 
-// newValueFlags adds the flags of set and generate.
-func (s *secretCmd) newValueFlags(cmd *cobra.Command) {
+// addNewValueFlags adds the flags that secret set and secret generate share.
+func (s *secretCmd) addNewValueFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&s.yes, "yes", false, "do not ask before a generated value is replaced")
 	cmd.Flags().BoolVar(&s.req.IfMissing, "if-missing", false, "keep the value if the secret exists")
 	cmd.Flags().BoolVar(&s.req.NoRollout, "no-rollout", false, "only store the value; each app gets it with its next apply")
@@ -86,8 +90,8 @@ Each app that declares the secret gets a new version, which rolls out by the app
 update rules. If it fails, the app goes back to the old value.`,
 	}
 	cmd.Flags().BoolVar(&raw, "raw", false, "store standard input byte for byte")
-	s.newValueFlags(cmd)
-	return s.command(cmd, func(ctx context.Context, name string) (err error) {
+	s.addNewValueFlags(cmd)
+	return s.finishCommand(cmd, func(ctx context.Context, name string) (err error) {
 		if err = s.confirmReplacement(ctx, name); err == nil {
 			s.req.Value, err = readSecret(ctx, c, name, raw)
 		}
@@ -102,13 +106,14 @@ func generateSecretCommand(c *cli) *cobra.Command {
 		Long: `The leader makes 32 random letters and digits. They are never shown. A secret that
 exists gets a new value, unless you give --if-missing.`,
 	}
-	s.newValueFlags(cmd)
-	return s.command(cmd, s.confirmReplacement)
+	s.addNewValueFlags(cmd)
+	return s.finishCommand(cmd, s.confirmReplacement)
 }
 
-// confirmReplacement asks on a terminal before a value in use is replaced that nobody has seen.
+// confirmReplacement asks on a terminal before replacing a generated value that is in use, because nobody has seen that
+// value and could set it again.
 func (s *secretCmd) confirmReplacement(ctx context.Context, name string) error {
-	if !s.cli.asks || s.yes || s.req.IfMissing {
+	if !s.cli.interactive || s.yes || s.req.IfMissing {
 		return nil
 	}
 	list, err := s.cli.mesh().Secrets(ctx)
@@ -116,12 +121,12 @@ func (s *secretCmd) confirmReplacement(ctx context.Context, name string) error {
 	if i < 0 {
 		return err
 	}
-	return s.cli.confirm(false, "replace secret "+name, fmt.Sprintf("%s was generated and is used by %s. A database keeps its old password, and encrypted data needs its old key. Replace it?", name, usersOf(list[i])))
+	return s.cli.confirm(false, "replace secret "+name, fmt.Sprintf("%s was generated and is used by %s. A database keeps its old password, and encrypted data needs its old key. Replace it?", name, secretUsersText(list[i])))
 }
 
 func rolloutSecretsCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "rollout NAME...", Short: "Roll out several secrets together", Args: args(cobra.MinimumNArgs(1)),
+		Use: "rollout NAME...", Short: "Roll out several secrets together", Args: checkArgs(cobra.MinimumNArgs(1)),
 		Long: `Gives each app the current values of these secrets in one version. Store a
 certificate and its key with secret set --no-rollout, and then name both here.`,
 	}
@@ -149,7 +154,7 @@ func rollbackSecretCommand(c *cli) *cobra.Command {
 value for 7 days after its last use.`,
 	}
 	to := cmd.Flags().String("to", "", "a version that ganglion secret list shows, such as v2")
-	return s.command(cmd, func(context.Context, string) (err error) {
+	return s.finishCommand(cmd, func(context.Context, string) (err error) {
 		if s.req.To, err = strconv.Atoi(strings.TrimLeft(*to, "vV")); *to != "" && (err != nil || s.req.To < 1) {
 			return usagef("secret rollback: --to %q: want a version such as v2", *to)
 		}
@@ -162,15 +167,17 @@ func (s *secretCmd) run(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+
 	resp := change.Response
-	if s.format.json() {
+	if s.format.isJSON() {
 		err = s.cli.printJSON(resp)
 	} else {
-		s.print(name, resp)
+		s.printResult(name, resp)
 	}
 	if err != nil || s.detach || len(resp.Versions) == 0 {
 		return err
 	}
+
 	_, err = change.Wait(ctx, s.timeout)
 	failed := err != nil && outcomeOf(err) != client.OutcomeTimedOut && outcomeOf(err) != client.OutcomeUnknown
 	switch {
@@ -178,13 +185,13 @@ func (s *secretCmd) run(ctx context.Context, name string) error {
 		return fmt.Errorf("roll out secret %s v%d: %w; the next apply tries v%d again: set another value, or run ganglion secret rollback %s", name, resp.Version, err, resp.Version, name)
 	case err != nil:
 		return fmt.Errorf("roll out secret %s v%d: %w", name, resp.Version, err)
-	case !s.format.json():
+	case !s.format.isJSON():
 		fmt.Fprintf(s.cli.out, "%s v%d is rolled out to %s\n", name, resp.Version, strings.Join(sortedKeys(resp.Versions), ", "))
 	}
 	return nil
 }
 
-func (s *secretCmd) print(name string, resp api.SetSecretResponse) {
+func (s *secretCmd) printResult(name string, resp api.SetSecretResponse) {
 	switch {
 	case resp.Kept:
 		fmt.Fprintf(s.cli.out, "%s exists and stays at v%d\n", name, resp.Version)
@@ -202,20 +209,22 @@ func (s *secretCmd) print(name string, resp api.SetSecretResponse) {
 }
 
 func listSecretsCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the secrets and the apps that use them", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the secrets and the apps that use them", Args: checkArgs(cobra.NoArgs)}
 	f := formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		list, err := c.mesh().Secrets(cmd.Context())
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(list)
 		}
 		if len(list) == 0 {
 			fmt.Fprintln(c.errs, "no secrets; ganglion secret set NAME makes one")
 			return nil
 		}
+
 		t := newTable("NAME", "VERSION", "AGE", "USED BY", "EARLIER", "SET")
 		for _, x := range list {
 			version := fmt.Sprintf("v%d", x.Version)
@@ -230,7 +239,7 @@ func listSecretsCommand(c *cli) *cobra.Command {
 			if !x.Until.IsZero() {
 				set += " (kept until " + x.Until.Local().Format(time.DateOnly) + ")"
 			}
-			t.row(x.Name, version, ago(x.Set, time.Now()), orDash(usersOf(x)), strings.Join(earlier, " "), set)
+			t.addRow(x.Name, version, ageText(x.Set, time.Now()), orDash(secretUsersText(x)), strings.Join(earlier, " "), set)
 		}
 		c.printTable(t)
 		return nil
@@ -238,19 +247,22 @@ func listSecretsCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// usersOf lists the apps and backup targets of a secret, with the version of each app that does not have only the current one.
-func usersOf(x api.Secret) string {
+// secretUsersText lists the apps and other declarations that use a secret. An app that has another version than the
+// current one is listed with its versions.
+func secretUsersText(x api.Secret) string {
 	versions := map[string][]string{}
 	for _, use := range x.UsedBy {
 		versions[use.App] = append(versions[use.App], fmt.Sprintf("v%d", use.Version))
 	}
 	var users []string
+
 	for _, app := range sortedKeys(versions) {
 		if has := strings.Join(versions[app], ", "); has != fmt.Sprintf("v%d", x.Version) {
 			app += " (" + has + ")"
 		}
 		users = append(users, app)
 	}
+
 	for _, name := range x.BackupTargets {
 		users = append(users, topology.BackupTargetKey(name))
 	}
@@ -265,13 +277,15 @@ func usersOf(x api.Secret) string {
 
 func deleteSecretCommand(c *cli) *cobra.Command {
 	var yes bool
-	cmd := &cobra.Command{Use: "delete NAME", Aliases: []string{"rm"}, Short: "Delete a secret that no app uses", Args: args(cobra.ExactArgs(1))}
+
+	cmd := &cobra.Command{Use: "delete NAME", Aliases: []string{"rm"}, Short: "Delete a secret that no app uses", Args: checkArgs(cobra.ExactArgs(1))}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := args[0]
 		if err := checkName("secret delete", name); err != nil {
 			return err
 		}
+
 		if err := c.confirm(yes, "delete secret "+name, "Delete secret "+name+"? Only a snapshot can bring its value back."); err != nil {
 			return err
 		}
@@ -284,8 +298,9 @@ func deleteSecretCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// secretChange describes a change of the version of a secret: "db-password v3 → v4".
-func secretChange(f intent.FieldChange) (line string, ok bool) {
+// secretChangeText describes a change of the version of a secret, as in "db-password v3 → v4". ok is false for other
+// fields.
+func secretChangeText(f intent.FieldChange) (line string, ok bool) {
 	name, isSecret := strings.CutPrefix(f.Path, "secrets.")
 	name, isVersion := strings.CutSuffix(name, ".version")
 	switch {
@@ -297,27 +312,4 @@ func secretChange(f intent.FieldChange) (line string, ok bool) {
 		return fmt.Sprintf("%s v%v → (none)", name, f.From), true
 	}
 	return fmt.Sprintf("%s v%v → v%v", name, f.From, f.To), true
-}
-
-// printSeenSecrets lists the secrets that a removed host could read, with the commands that renew them.
-func printSeenSecrets(c *cli, r api.Removal) {
-	if len(r.Secrets) == 0 {
-		return
-	}
-	fmt.Fprintf(c.out, "host %s could read these secrets; renew them if you do not trust its disk:\n", r.Host)
-	for _, x := range r.Secrets {
-		if targets := r.Passwords[x.Name]; len(targets) > 0 {
-			fmt.Fprintf(c.out, "  %s: it opens backup target %s; run restic key add there first, then give the same value to: ganglion secret set %[1]s\n", x.Name, strings.Join(targets, ", "))
-			continue
-		}
-		if apps := r.WithData[x.Name]; len(apps) > 0 {
-			fmt.Fprintf(c.out, "  %s: the data of %s may depend on it; change it there first, then give the same value to: ganglion secret set %[1]s\n", x.Name, strings.Join(apps, ", "))
-			continue
-		}
-		verb := "set"
-		if x.Generated {
-			verb = "generate"
-		}
-		fmt.Fprintf(c.out, "  ganglion secret %s %s\n", verb, x.Name)
-	}
 }

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // errInterrupted ends a command that received a signal.
@@ -23,7 +23,7 @@ func readSecret(ctx context.Context, c *cli, name string, raw bool) (value []byt
 	if f, ok := c.in.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		value, err = askHidden(ctx, c, f, func(t *term.Terminal) ([]byte, error) { return askTwice(t, name) })
 	} else if value, err = io.ReadAll(io.LimitReader(c.in, topology.MaxSecretBytes+1)); !raw && len(value) <= topology.MaxSecretBytes {
-		value = cleanSecret(value)
+		value = normalizeSecret(value)
 	}
 	switch {
 	case err != nil:
@@ -36,12 +36,12 @@ func readSecret(ctx context.Context, c *cli, name string, raw bool) (value []byt
 	return value, nil
 }
 
-// cleanSecret removes what editors and shells add to text: a byte-order mark, carriage returns,
-// and the line end of a single line. Binary data stays as it is.
-func cleanSecret(value []byte) []byte {
+// normalizeSecret removes the bytes that editors and shells add to text: a byte-order mark, carriage returns, and the line
+// end of a single line. Binary data stays as it is.
+func normalizeSecret(value []byte) []byte {
 	text := textfile.Decode(value)
 	binary := func(r rune) bool { return r < ' ' && r != '\t' && r != '\n' }
-	// A key of 16 or 32 random bytes can pass for UTF-16, but not for a line of it.
+	// A key of 16 or 32 random bytes can look like UTF-16, so accept UTF-16 only if it ends in a newline.
 	utf16 := !utf8.Valid(value) && !bytes.HasSuffix(text, []byte("\n"))
 	if !utf8.Valid(text) || bytes.ContainsFunc(text, binary) || utf16 {
 		return value
@@ -52,13 +52,14 @@ func cleanSecret(value []byte) []byte {
 	return text
 }
 
-// askHidden runs ask on a terminal without echo.
+// askHidden calls ask with the terminal in raw mode, so that the typed text is not echoed. It returns early when ctx ends.
 func askHidden(ctx context.Context, c *cli, tty *os.File, ask func(*term.Terminal) ([]byte, error)) ([]byte, error) {
 	before, err := term.MakeRaw(int(tty.Fd()))
 	if err != nil {
 		return nil, err
 	}
 	defer term.Restore(int(tty.Fd()), before) //nolint:errcheck // the terminal is gone
+
 	var value []byte
 	done := make(chan error, 1)
 	go func() { // not joined after a signal, which ends the process
@@ -77,8 +78,8 @@ func askHidden(ctx context.Context, c *cli, tty *os.File, ask func(*term.Termina
 	}
 }
 
-// askTwice reads a value twice. The second reading catches a typing error, and the second line of a
-// pasted file.
+// askTwice prompts for a secret's value twice. The second prompt catches a typing error, and the second line of a pasted
+// file.
 func askTwice(t *term.Terminal, name string) ([]byte, error) {
 	var typed [2]string
 	for i, prompt := range []string{"Value of " + name + ": ", "The same again: "} {
@@ -90,11 +91,11 @@ func askTwice(t *term.Terminal, name string) ([]byte, error) {
 			return nil, err
 		}
 	}
-	if typed[0] != typed[1] || len(typed[0]) >= maxTyped {
+	if typed[0] != typed[1] || len(typed[0]) >= maxTerminalLine {
 		return nil, fmt.Errorf("the two values differ, or are too long for a terminal; for a file, use ganglion secret set %s < FILE", name)
 	}
 	return []byte(typed[0]), nil
 }
 
-// maxTyped is the length at which a terminal cuts a line.
-const maxTyped = 4096
+// maxTerminalLine is the length at which a terminal truncates an input line.
+const maxTerminalLine = 4096

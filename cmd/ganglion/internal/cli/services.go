@@ -14,15 +14,16 @@ import (
 	nametable "github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 func servicesCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "services [APP]", Short: "List the service addresses, with their copies", Args: args(cobra.MaximumNArgs(1)),
+		Use: "services [APP]", Short: "List the service addresses, with their copies", Args: checkArgs(cobra.MaximumNArgs(1)),
 		Long: `Lists the fixed address of each app as this host has it now, and the copies that
 get its new connections. It needs no leader.`,
 	}
+
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 1 {
@@ -31,41 +32,44 @@ get its new connections. It needs no leader.`,
 				return err
 			}
 		}
-		have, err := c.mesh().Local().Services(cmd.Context())
+
+		services, err := c.mesh().Local().Services(cmd.Context())
 		if err != nil {
 			return err
 		}
 		if len(args) == 1 {
-			have.Services = slices.DeleteFunc(have.Services, func(s nametable.Service) bool {
+			services.Services = slices.DeleteFunc(services.Services, func(s nametable.Service) bool {
 				key, _ := topology.ParsePeerService(s.App)
 				return key.App != args[0]
 			})
-			if len(have.Services) == 0 {
-				return api.Errorf(api.CodeNotFound, "find service %s on host %s: no such app is declared, or it has no port (ganglion status)", args[0], have.Host)
+			if len(services.Services) == 0 {
+				return api.Errorf(api.CodeNotFound, "find service %s on host %s: no such app is declared, or it has no port (ganglion status)", args[0], services.Host)
 			}
 		}
-		if f.json() {
-			return c.printJSON(have)
+
+		if f.isJSON() {
+			return c.printJSON(services)
 		}
-		if len(have.Services) > 0 {
-			c.printTable(servicesTable(have, f.wide()))
+		if len(services.Services) > 0 {
+			c.printTable(servicesTable(services, f.isWide()))
 		}
-		for _, line := range servicesNotes(have) {
-			fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, textfile.OneLine(line)))
+		for _, line := range servicesNotes(services) {
+			fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, dim, textfile.OneLine(line)))
 		}
 		return nil
 	}
 	return cmd
 }
 
-// shownBackends is how many copies of a port a narrow table names.
-const shownBackends = 4
+// maxShownBackends is how many backends of a port the services table lists without -o wide.
+const maxShownBackends = 4
 
-func servicesTable(have api.Services, wide bool) *table {
-	published := slices.ContainsFunc(have.Services, func(s nametable.Service) bool {
+func servicesTable(services api.Services, wide bool) *table {
+	published := slices.ContainsFunc(services.Services, func(s nametable.Service) bool {
 		return slices.ContainsFunc(s.Ports, func(p nametable.Port) bool { return p.Publish.IsValid() })
 	})
-	joined := slices.ContainsFunc(have.Services, func(s nametable.Service) bool { return networksOf(s) != intent.DefaultNetwork })
+	joined := slices.ContainsFunc(services.Services, func(s nametable.Service) bool { return serviceNetworksText(s) != intent.DefaultNetwork })
+
 	cells := func(all ...string) []string {
 		if !joined {
 			all = slices.Delete(all, 5, 6)
@@ -75,9 +79,10 @@ func servicesTable(have api.Services, wide bool) *table {
 		}
 		return all
 	}
+
 	t := newTable(cells("APP", "PORT", "PROTOCOL", "ADDRESS", "PUBLISHED", "NETWORKS", "COPIES")...)
-	t.whole = wide
-	for _, s := range have.Services {
+	t.noTruncate = wide
+	for _, s := range services.Services {
 		if key, ok := topology.ParsePeerService(s.App); ok {
 			s.App = key.String()
 		}
@@ -91,19 +96,19 @@ func servicesTable(have api.Services, wide bool) *table {
 			}
 			at := "-"
 			if p.Publish.IsValid() {
-				at = rangeText(p.Publish, p.Count)
+				at = portRangeText(p.Publish, p.Count)
 			}
-			t.row(cells(s.App, p.Name, cmp.Or(p.Protocol, intent.ProtocolTCP), hostPort(s.Addr.String(), p.Number), at, networksOf(s), backendText(p.Backends, wide)+unready)...)
+			t.addRow(cells(s.App, p.Name, cmp.Or(p.Protocol, intent.ProtocolTCP), hostPort(s.Addr.String(), p.Number), at, serviceNetworksText(s), backendText(p.Backends, wide)+unready)...)
 		}
 		if len(s.Others) > 0 && (wide || !declared) || len(s.Ports) == 0 {
-			t.row(cells(s.App, "any", intent.ProtocolBoth, s.Addr.String(), "-", networksOf(s), backendText(s.Others, wide)+unready)...)
+			t.addRow(cells(s.App, "any", intent.ProtocolBoth, s.Addr.String(), "-", serviceNetworksText(s), backendText(s.Others, wide)+unready)...)
 		}
 	}
 	return t
 }
 
-// networksOf lists the networks of a service.
-func networksOf(s nametable.Service) string {
+// serviceNetworksText lists the networks of a service.
+func serviceNetworksText(s nametable.Service) string {
 	var list []string
 	for _, id := range s.Networks {
 		list = append(list, networkText(id.Name, intent.Network{External: id.External, Internal: s.Internal}))
@@ -111,7 +116,7 @@ func networksOf(s nametable.Service) string {
 	return cmp.Or(strings.Join(list, ", "), intent.DefaultNetwork)
 }
 
-// networkText returns the name of a network with its kind, and the app's aliases in it.
+// networkText returns the name of a network, with its kind and the app's aliases in that network.
 func networkText(name string, n intent.Network) string {
 	var notes []string
 	if n.External {
@@ -129,48 +134,49 @@ func networkText(name string, n intent.Network) string {
 	return textfile.OneLine(name)
 }
 
-// rangeText returns the address of a published port, with the last number if it is a range.
-func rangeText(at netip.AddrPort, count int) string {
+// portRangeText formats the address of a published port, with the last port number if count makes it a range.
+func portRangeText(at netip.AddrPort, count int) string {
 	if count > 1 {
 		return fmt.Sprintf("%s-%d", at, int(at.Port())+count-1)
 	}
 	return at.String()
 }
 
-// backendText lists the addresses of copies.
+// backendText lists the addresses of a service's backends. Unless wide is set, it shortens a long list.
 func backendText(backends []nametable.Backend, wide bool) string {
 	var list []string
 	for _, b := range backends {
 		list = append(list, strings.TrimSuffix(b.Addr.String(), ":0"))
 	}
-	if more := len(list) - shownBackends; more > 0 && !wide {
-		list = append(list[:shownBackends], fmt.Sprintf("and %d more", more))
+	if more := len(list) - maxShownBackends; more > 0 && !wide {
+		list = append(list[:maxShownBackends], fmt.Sprintf("and %d more", more))
 	}
 	return orDash(strings.Join(list, " "))
 }
 
-// servicesNotes says how the addresses and their names work on a host.
-func servicesNotes(have api.Services) (notes []string) {
-	if !have.Current {
+// servicesNotes returns notes on whether and how service addresses and their names work on a host.
+func servicesNotes(services api.Services) (notes []string) {
+	if !services.Current {
 		notes = append(notes, "No leader has sent the names table since this agent started; this is the stored one.")
 	}
 	switch {
-	case have.Mode == api.ServicesOff:
-		return append(notes, `These addresses do not work on `+have.Host+`, which has services = "off".`)
-	case len(have.Services) == 0:
+	case services.Mode == api.ServicesOff:
+		return append(notes, `These addresses do not work on `+services.Host+`, which has services = "off".`)
+	case len(services.Services) == 0:
 		return append(notes, "No app has a service address. Each app with a port gets one.")
-	case have.Mode == api.ServicesForward:
-		return append(notes, "These addresses and their names do not work on "+have.Host+", because "+have.Why+". References lead to a forwarder on loopback.")
-	case slices.Contains(have.Names, api.NamesResolved):
-		return append(notes, "Names such as APP."+have.Zone+" are in /etc/hosts, and systemd-resolved answers for the whole zone.")
-	case slices.Contains(have.Names, api.NamesHosts):
-		return append(notes, "Names such as APP."+have.Zone+" are in /etc/hosts. For SRV and copies.APP, see /usr/share/doc/ganglion/services.md.")
+	case services.Mode == api.ServicesForward:
+		return append(notes, "These addresses and their names do not work on "+services.Host+", because "+services.Why+". References lead to a forwarder on loopback.")
+	case slices.Contains(services.Names, api.NamesResolved):
+		return append(notes, "Names such as APP."+services.Zone+" are in /etc/hosts, and systemd-resolved answers for the whole zone.")
+	case slices.Contains(services.Names, api.NamesHosts):
+		return append(notes, "Names such as APP."+services.Zone+" are in /etc/hosts. For SRV and copies.APP, see /usr/share/doc/ganglion/services.md.")
 	}
-	return append(notes, "The addresses have no names on "+have.Host+".")
+	return append(notes, "The addresses have no names on "+services.Host+".")
 }
 
-// serviceLine describes the service addresses of an app and its copies, in the family of their hosts.
-func serviceLine(st topology.AppStatus) string {
+// serviceAddressText describes the service addresses of an app and of its copies. It uses IPv6 if the copies have IPv6
+// addresses.
+func serviceAddressText(st topology.AppStatus) string {
 	addr, six := st.Service.Addr, slices.ContainsFunc(st.Copies, func(cp topology.CopyStatus) bool { return strings.Contains(cp.Addr, ":") })
 	if six {
 		addr = st.Service.Addr6
@@ -179,19 +185,22 @@ func serviceLine(st topology.AppStatus) string {
 	if len(st.Service.Ports) > 0 {
 		line += "  " + portText(st.Service.Ports)
 	}
+
 	for n, peer := range st.Service.Peers {
 		if six {
 			peer.Addr = peer.Addr6
 		}
 		line += fmt.Sprintf("\nAddress of %s/%d: %s (%s)  %s", st.App, n, peer.Addr, peer.Name, portText(peer.Ports))
 	}
+
 	var published []string
 	for _, name := range sortedKeys(st.Service.Published) {
-		published = append(published, name+"="+rangeText(st.Service.Published[name], st.Service.Counts[name]))
+		published = append(published, name+"="+portRangeText(st.Service.Published[name], st.Service.Counts[name]))
 	}
 	if len(published) > 0 {
 		line += "\nPublished on every host: " + strings.Join(published, ",")
 	}
+
 	var networks []string
 	for _, name := range sortedKeys(st.Service.Networks) {
 		networks = append(networks, networkText(name, st.Service.Networks[name]))
@@ -215,8 +224,8 @@ func joinsInternalOnly(ch intent.Change) bool {
 	return len(internal) > 0 && !slices.Contains(slices.Collect(maps.Values(internal)), false)
 }
 
-// publishedNotes says who reaches the ports that changes publish.
-func publishedNotes(changes []intent.Change) (notes []string) {
+// publishedPortNotes returns a note for each port that the changes publish, saying who can reach it.
+func publishedPortNotes(changes []intent.Change) (notes []string) {
 	for _, ch := range changes {
 		if joinsInternalOnly(ch) {
 			continue
@@ -227,6 +236,7 @@ func publishedNotes(changes []intent.Change) (notes []string) {
 			if !at.IsValid() || !strings.HasPrefix(f.Path, "ports.") || !strings.HasSuffix(f.Path, ".publish") {
 				continue
 			}
+
 			const open = "over IPv4 only. It passes the default deny of ufw and firewalld"
 			hosts, local := "every host", strings.TrimSuffix(f.Path, "publish")+"local"
 			if slices.ContainsFunc(ch.Fields, func(f intent.FieldChange) bool { return f.Path == local && f.To == true }) {
@@ -245,9 +255,9 @@ func publishedNotes(changes []intent.Change) (notes []string) {
 	return notes
 }
 
-// printNotes prints sentences about apps beside a command's result.
+// printNotes prints each note to stderr, dimmed and prefixed with "Note:".
 func printNotes(c *cli, notes []string) {
 	for _, note := range notes {
-		fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, "Note: "+textfile.OneLine(note)))
+		fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, dim, "Note: "+textfile.OneLine(note)))
 	}
 }

@@ -15,12 +15,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
 )
 
-// showCmd is one show command.
+// showCmd holds the flags of one run of ganglion show.
 type showCmd struct {
 	cli     *cli
 	version string
 	set     string
-	format  *format
+	format  *outputFormat
 }
 
 func showCommand(c *cli) *cobra.Command {
@@ -34,13 +34,14 @@ are left out.
 
 The values of run.env are printed as they were declared; those of secrets never are.`,
 		Example: "  ganglion show web >web.hcl\n  ganglion show web --version 1f0e9a7c52d3",
-		Args:    args(cobra.MaximumNArgs(1)),
+		Args:    checkArgs(cobra.MaximumNArgs(1)),
 	}
+
 	cmd.Flags().StringVar(&s.version, "version", "", "a version of ganglion history APP")
 	cmd.Flags().StringVar(&s.set, "set", "", "only the declarations applied with this --set")
 	s.format = formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return c.readStale(func(reads *client.Stale) error { return s.run(cmd.Context(), reads, strings.Join(args, "")) })
+		return c.runWithStaleReads(func(reads *client.Stale) error { return s.run(cmd.Context(), reads, strings.Join(args, "")) })
 	}
 	return cmd
 }
@@ -53,7 +54,7 @@ func (s *showCmd) run(ctx context.Context, reads *client.Stale, name string) err
 		return usagef("show %s --set %s: name one or the other", name, s.set)
 	case name != "":
 		var err error
-		if name, err = s.find(ctx, name); err != nil {
+		if name, err = s.resolveArg(ctx, name); err != nil {
 			return err
 		}
 	case s.set != "":
@@ -61,17 +62,20 @@ func (s *showCmd) run(ctx context.Context, reads *client.Stale, name string) err
 			return err
 		}
 	}
+
 	in, err := reads.Declared(ctx, client.Selection{Name: name, Version: s.version, Set: s.set})
 	if err != nil {
 		return err
 	}
-	if s.format.json() {
+
+	if s.format.isJSON() {
 		return s.cli.printJSON(in.WithoutDefaults())
 	}
 	if in.Empty() {
 		fmt.Fprintln(s.cli.errs, "nothing is declared")
 		return nil
 	}
+
 	text, err := hcl.Print(in)
 	if err != nil {
 		return fmt.Errorf("show: %w (ganglion show -o json)", err)
@@ -80,9 +84,9 @@ func (s *showCmd) run(ctx context.Context, reads *client.Stale, name string) err
 	return err
 }
 
-// find resolves an app, and checks the name of another intent, such as reflex/NAME. For a project it
-// selects the set, and returns no name.
-func (s *showCmd) find(ctx context.Context, name string) (string, error) {
+// resolveArg resolves the argument of show to the name of an app or of another declaration, such as reflex/NAME. For a
+// project it sets s.set and returns "".
+func (s *showCmd) resolveArg(ctx context.Context, name string) (string, error) {
 	if name == "host/"+intent.AllHosts {
 		return name, nil
 	}
@@ -91,9 +95,9 @@ func (s *showCmd) find(ctx context.Context, name string) (string, error) {
 			return name, checkName("show", rest)
 		}
 	}
-	found, err := s.cli.resolve(ctx, "show", name, s.version == "")
+	found, err := s.cli.resolveName(ctx, "show", name, s.version == "")
 	s.set = found.project
-	return found.app, found.checkWhole("show", name, err)
+	return found.app, found.rejectCopy("show", name, err)
 }
 
 func diffCommand(c *cli) *cobra.Command {
@@ -108,8 +112,9 @@ A PATH, recognised by a dot or a slash in it, is compared with the mesh: the sam
 ganglion plan PATH.
 
 Exit code: 0 they are the same, 2 they differ, 1 error.`,
-		Args: args(cobra.RangeArgs(1, 3)),
+		Args: checkArgs(cobra.RangeArgs(1, 3)),
 	}
+
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if _, err := os.Stat(args[0]); err != nil && strings.Count(args[0], "/") == 1 && !strings.Contains(args[0], ".") {
@@ -123,6 +128,7 @@ Exit code: 0 they are the same, 2 they differ, 1 error.`,
 			}
 			return showPlan(cmd.Context(), c, api.ApplyRequest{}, client.LoadOptions{}, args, "", f)
 		}
+
 		app, err := c.findApp(cmd.Context(), "diff", args[0])
 		if err != nil {
 			return err
@@ -131,7 +137,8 @@ Exit code: 0 they are the same, 2 they differ, 1 error.`,
 		if err != nil {
 			return err
 		}
-		if f.json() {
+
+		if f.isJSON() {
 			err = c.printJSON(changes)
 		} else {
 			printDifference(c, changes, c.mesh().CompareSources(cmd.Context(), changes)...)
@@ -165,6 +172,7 @@ func diffVersions(ctx context.Context, c *cli, app string, versions []string) ([
 	if len(versions) == 1 {
 		versions = append(versions, "")
 	}
+
 	var sides [2]intent.Intents
 	for i, v := range versions {
 		var err error
@@ -175,12 +183,13 @@ func diffVersions(ctx context.Context, c *cli, app string, versions []string) ([
 	return intent.Diff(sides[0], sides[1]), nil
 }
 
-// versionBefore is the version that was declared last before the present one.
+// versionBefore returns the last version of an app before the current one.
 func versionBefore(ctx context.Context, c *cli, app string) (string, error) {
 	list, err := c.mesh().History(ctx, app)
 	if err != nil {
 		return "", err
 	}
+
 	passed := ""
 	for _, v := range list {
 		if passed != "" && v.Version != passed {

@@ -52,9 +52,9 @@ func TestShow(t *testing.T) {
 	}
 }
 
-// TestEarlierAgent: if the agent does not know a request, the error names the remedy instead
+// TestUnknownRouteAdvisesAnUpgrade: if the agent does not know a request, the error names the remedy instead
 // of 404.
-func TestEarlierAgent(t *testing.T) {
+func TestUnknownRouteAdvisesAnUpgrade(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("POST /v1/apps/web/scale", api.Errorf(api.CodeNotFound, `act on app web: no such action "scale"`))
 	for _, args := range [][]string{{"show", "web"}, {"scale", "web", "3"}} {
@@ -89,8 +89,8 @@ func TestDiff(t *testing.T) {
 	}
 }
 
-// TestRollbackSaysWhat names both versions, or says that there is nothing to do.
-func TestRollbackSaysWhat(t *testing.T) {
+// TestRollbackNamesBothVersions names both versions, or says that there is nothing to do.
+func TestRollbackNamesBothVersions(t *testing.T) {
 	steady := topology.AppStatus{App: "web", Version: "a", State: topology.AppSteady}
 	changes := intent.Diff(declares("two"), declares("one"))
 	for name, tc := range map[string]struct {

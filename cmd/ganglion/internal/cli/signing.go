@@ -12,11 +12,11 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/front/load"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
 
-// The arguments of artifact policy.
+// The values that the command artifact policy accepts.
 const (
 	policyRequired = "required"
 	policyOptional = "optional"
@@ -35,8 +35,9 @@ The digest line works for every package, even one that no host has yet:
   ganglion artifact sign $(cat site.digest) --signature site.digest.minisig
 
 The leader accepts the signature if it is valid and the mesh trusts its key.`,
-		Args: args(cobra.ExactArgs(1)),
+		Args: checkArgs(cobra.ExactArgs(1)),
 	}
+
 	cmd.Flags().StringArrayVar(&files, "signature", nil, "file with the signature (repeatable)")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -48,17 +49,19 @@ The leader accepts the signature if it is valid and the mesh trusts its key.`,
 		if len(texts) == 0 {
 			return usagef("sign: no signature; say --signature FILE (minisign -S, or ssh-keygen -Y sign -n %s, makes one)", signature.Namespace)
 		}
-		digest, err := wholeDigest(ctx, c, "sign", args[0])
+
+		digest, err := resolveDigest(ctx, c, "sign", args[0])
 		if err != nil {
 			return err
 		}
+
 		var out api.SignatureResponse
 		for _, text := range texts {
 			if out, err = c.mesh().SignPackage(ctx, string(digest), text); err != nil {
 				return err
 			}
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(out)
 		}
 		fmt.Fprintf(c.out, "%s: signed by %s\n", digest.Short(), strings.Join(out.SignedBy, ", "))
@@ -82,25 +85,27 @@ func readSignatures(verb string, files []string) (texts []string, _ error) {
 func artifactTrustCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "trust NAME KEY", Short: "Trust a signing key: a minisign or ssh-ed25519 public key, or its file",
-		Args: args(cobra.RangeArgs(2, 4)), // a line of ssh-keygen has three words
+		Args: checkArgs(cobra.RangeArgs(2, 4)), // a line of ssh-keygen has three words
 	}
+
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkName("trust", args[0]); err != nil {
 			return err
 		}
-		text, err := keyText(args[1:])
+		text, err := readKeyArg(args[1:])
 		if err != nil {
 			return usagef("trust %s: %w", args[0], err)
 		}
 		if _, err := signature.ParseKey(text); err != nil {
 			return usagef("trust %s: %w", args[0], err)
 		}
+
 		key, err := c.mesh().Trust(cmd.Context(), api.TrustRequest{Name: args[0], Key: text})
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(key)
 		}
 		fmt.Fprintf(c.out, "%s: %s key %s is trusted\n", key.Name, key.Kind, key.ID)
@@ -109,8 +114,8 @@ func artifactTrustCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// keyText returns the key given in words, literally or as a file name.
-func keyText(words []string) (string, error) {
+// readKeyArg returns the public key that the arguments give, either literally or as the name of a file.
+func readKeyArg(words []string) (string, error) {
 	if len(words) > 1 {
 		return strings.Join(words, " "), nil
 	}
@@ -127,7 +132,7 @@ func keyText(words []string) (string, error) {
 }
 
 func artifactDistrustCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "distrust NAME", Short: "Stop trusting a signing key; packages already accepted keep running", Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: "distrust NAME", Short: "Stop trusting a signing key; packages already accepted keep running", Args: checkArgs(cobra.ExactArgs(1))}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkName("distrust", args[0]); err != nil {
 			return err
@@ -148,8 +153,9 @@ func artifactDistrustCommand(c *cli) *cobra.Command {
 func artifactPolicyCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "policy [required|optional]", Short: "Show the trusted keys, or set whether packages must be signed",
-		Args: args(cobra.MaximumNArgs(1)),
+		Args: checkArgs(cobra.MaximumNArgs(1)),
 	}
+
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 1 {
@@ -160,14 +166,15 @@ func artifactPolicyCommand(c *cli) *cobra.Command {
 				return err
 			}
 		}
+
 		p, err := c.mesh().Signing(cmd.Context())
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(p)
 		}
-		printPolicy(c, p, f.wide())
+		printPolicy(c, p, f.isWide())
 		return nil
 	}
 	return cmd
@@ -183,6 +190,7 @@ func printPolicy(c *cli, p api.Signing, wide bool) {
 	default:
 		fmt.Fprintln(c.out, "Packages need no signature; those of these keys are kept.")
 	}
+
 	head := []string{"NAME", "KIND", "ID"}
 	if wide {
 		head = append(head, "KEY")
@@ -193,10 +201,10 @@ func printPolicy(c *cli, p api.Signing, wide bool) {
 		if wide {
 			row = append(row, k.Key)
 		}
-		t.row(row...)
+		t.addRow(row...)
 	}
 	c.printTable(t)
 }
 
-// signedBy formats the signers of a package for a table.
-func signedBy(a api.Artifact) string { return orDash(strings.Join(a.SignedBy, ",")) }
+// signersText formats the signers of a package for a table.
+func signersText(a api.Artifact) string { return orDash(strings.Join(a.SignedBy, ",")) }

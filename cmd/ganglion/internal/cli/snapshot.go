@@ -16,9 +16,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 func snapshotCommand(c *cli) *cobra.Command {
@@ -27,14 +27,14 @@ func snapshotCommand(c *cli) *cobra.Command {
 		if len(args) == 0 {
 			return usagef("snapshot: say what to do: ganglion snapshot save FILE, restore FILE or inspect FILE")
 		}
-		return usagef("%s", unknownCommand(cmd, args[0]))
+		return usagef("%s", unknownCommandText(cmd, args[0]))
 	}
-	cmd.AddCommand(saveCommand(c), restoreCommand(c), inspectCommand(c))
+	cmd.AddCommand(snapshotSaveCommand(c), snapshotRestoreCommand(c), snapshotInspectCommand(c))
 	return cmd
 }
 
-// snapshotLine summarises a snapshot file.
-type snapshotLine struct {
+// snapshotSummary summarises a snapshot file, for text and JSON output.
+type snapshotSummary struct {
 	File     string    `json:"file"`
 	Mesh     string    `json:"mesh"`
 	MeshID   string    `json:"mesh_id"`
@@ -47,18 +47,18 @@ type snapshotLine struct {
 	Hosts    int       `json:"hosts"`
 	Secrets  int       `json:"secrets,omitempty"`
 	Keys     bool      `json:"keys"`            // whether it holds the mesh's keys
-	Stale    bool      `json:"stale,omitempty"` // of save alone: no leader gave the state
+	Stale    bool      `json:"stale,omitempty"` // set only by save: no leader confirmed the state
 }
 
-func describeBackup(file string, b topology.Backup) snapshotLine {
+func summariseSnapshot(file string, b topology.Backup) snapshotSummary {
 	s := b.State
-	return snapshotLine{
+	return snapshotSummary{
 		File: file, Mesh: s.MeshName(), MeshID: s.MeshID(), Era: s.Era(), Revision: s.Revision(), Saved: b.Saved, By: b.By,
 		Apps: len(s.Apps()), Copies: len(s.Placements()), Hosts: len(s.Hosts()), Secrets: len(topology.SecretsOf(s).OfUsers()), Keys: len(s.Trust().CAKey) > 0,
 	}
 }
 
-func (l snapshotLine) String() string {
+func (l snapshotSummary) String() string {
 	keys := "without the mesh's keys"
 	if l.Keys {
 		keys = "with the mesh's keys"
@@ -71,54 +71,57 @@ func (l snapshotLine) String() string {
 		phrase.Count(l.Apps, "app", "apps"), phrase.Count(l.Copies, "copy", "copies"), phrase.Count(l.Hosts, "host", "hosts"), keys)
 }
 
-func saveCommand(c *cli) *cobra.Command {
-	var bare bool
+func snapshotSaveCommand(c *cli) *cobra.Command {
+	var withoutKeys bool
 	cmd := &cobra.Command{
 		Use: "save FILE", Short: "Write declarations, placements and keys to a file, without the data of apps",
 		Long: `Writes the state of the mesh to FILE (mode 0600, replaced as a whole; - is
 standard output, never a terminal), with the leader's observations, so that
 plan --from FILE works with no agent.
 
-On a voter the file also holds the key of the mesh's authority, the gossip key
+On a voter the file also holds the key of the mesh's CA, the gossip key
 and the key of the secrets. Anyone who reads it can add hosts to the mesh and read
 all secrets: keep it like a root password. Join tokens are not in it.
 
 Without a leader, a voter saves the state that it has, and says so.
 
 If the mesh has secrets, a file without keys needs --without-keys.`,
-		Args: args(cobra.ExactArgs(1)),
+		Args: checkArgs(cobra.ExactArgs(1)),
 	}
-	cmd.Flags().BoolVar(&bare, "without-keys", false, "leave out the mesh's keys")
+	cmd.Flags().BoolVar(&withoutKeys, "without-keys", false, "leave out the mesh's keys")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return saveSnapshot(cmd.Context(), c, args[0], bare, f.json())
+		return saveSnapshot(cmd.Context(), c, args[0], withoutKeys, f.isJSON())
 	}
 	return cmd
 }
 
-func saveSnapshot(ctx context.Context, c *cli, path string, bare, asJSON bool) error {
+func saveSnapshot(ctx context.Context, c *cli, path string, withoutKeys, asJSON bool) error {
 	if err := checkSnapshotTarget(c, path); err != nil {
 		return err
 	}
+
 	reads := c.mesh().Stale()
-	b, err := fetchBackup(ctx, reads)
+	b, err := fetchSnapshot(ctx, reads)
 	if err != nil {
 		return err
 	}
-	if !bare {
-		if err := addKeys(ctx, c, &b); err != nil {
+	if !withoutKeys {
+		if err := addMeshKeys(ctx, c, &b); err != nil {
 			return err
 		}
 	}
+
 	var file bytes.Buffer
 	if err := b.Write(&file); err != nil {
 		return err
 	}
-	line := describeBackup(path, b)
+	line := summariseSnapshot(path, b)
 	if line.Stale = reads.Leaderless != nil; line.Stale {
 		c.printLeaderless(reads.Leaderless)
 		fmt.Fprintln(c.errs, "The snapshot is saved without a leader. It can be restored, but lacks the observations for plan --from.")
 	}
+
 	if path == "-" {
 		_, err := c.out.Write(file.Bytes())
 		return err
@@ -126,6 +129,7 @@ func saveSnapshot(ctx context.Context, c *cli, path string, bare, asJSON bool) e
 	if err := durable.ReplacePrivate(path, file.Bytes()); err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
+
 	if line.Keys {
 		can := "add hosts to the mesh"
 		if line.Secrets > 0 {
@@ -140,7 +144,7 @@ func saveSnapshot(ctx context.Context, c *cli, path string, bare, asJSON bool) e
 	return nil
 }
 
-// checkSnapshotTarget refuses terminals and irregular files as targets of a snapshot.
+// checkSnapshotTarget refuses to write a snapshot to a terminal, or to a path that is not a regular file.
 func checkSnapshotTarget(c *cli, path string) error {
 	if path == "-" {
 		if f, ok := c.out.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
@@ -158,8 +162,8 @@ func checkSnapshotTarget(c *cli, path string) error {
 	return nil
 }
 
-// fetchBackup asks the mesh for a snapshot, and reads it as a restore would.
-func fetchBackup(ctx context.Context, reads *client.Stale) (topology.Backup, error) {
+// fetchSnapshot asks the mesh for a snapshot, and parses it as a restore would.
+func fetchSnapshot(ctx context.Context, reads *client.Stale) (topology.Backup, error) {
 	snap, err := reads.Snapshot(ctx)
 	if err != nil {
 		return topology.Backup{}, err
@@ -167,8 +171,9 @@ func fetchBackup(ctx context.Context, reads *client.Stale) (topology.Backup, err
 	return topology.ReadBackup(bytes.NewReader(snap.Data))
 }
 
-// addKeys adds the mesh's keys where this agent has them and may give them out.
-func addKeys(ctx context.Context, c *cli, b *topology.Backup) error {
+// addMeshKeys adds the mesh's keys to a snapshot, if the agent has them and the caller may read them. Missing keys are an
+// error only if the mesh has secrets.
+func addMeshKeys(ctx context.Context, c *cli, b *topology.Backup) error {
 	keys, err := c.mesh().SnapshotKeys(ctx)
 	hasSecrets := topology.SecretsOf(b.State).Len() > 0
 	if isCode(err, api.CodeRejected) || isCode(err, api.CodeDenied) {
@@ -181,6 +186,7 @@ func addKeys(ctx context.Context, c *cli, b *topology.Backup) error {
 	if err != nil {
 		return err
 	}
+
 	if !hasSecrets {
 		keys.Keys.SecretKeys = nil // an earlier release can read a file without them
 	}
@@ -188,8 +194,8 @@ func addKeys(ctx context.Context, c *cli, b *topology.Backup) error {
 	return err
 }
 
-// readBackup reads a file of snapshot save; - is the standard input.
-func readBackup(c *cli, path string) (topology.Backup, error) {
+// readSnapshot reads a file that snapshot save wrote. The path "-" is standard input.
+func readSnapshot(c *cli, path string) (topology.Backup, error) {
 	in := c.in
 	if path != "-" {
 		f, err := os.Open(path)
@@ -206,7 +212,7 @@ func readBackup(c *cli, path string) (topology.Backup, error) {
 	return b, nil
 }
 
-func restoreCommand(c *cli) *cobra.Command {
+func snapshotRestoreCommand(c *cli) *cobra.Command {
 	var yes, newMesh bool
 	var packages string
 	cmd := &cobra.Command{
@@ -222,25 +228,27 @@ secrets are declared here, without their data and packages. Copies that had data
 
 Restore shows the changes and asks first; without a terminal it needs --yes. It
 returns when the change is committed, and ganglion status shows the progress.`,
-		Args: args(cobra.ExactArgs(1)),
+		Args: checkArgs(cobra.ExactArgs(1)),
 	}
+
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&newMesh, "new-mesh", false, "allow a snapshot of another mesh")
 	cmd.Flags().StringVar(&packages, "packages", "", "push the packages in this directory, from a backup of the mesh")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return restoreSnapshot(cmd.Context(), c, args[0], packages, api.RestoreRequest{NewMesh: newMesh}, yes, f.json())
+		return restoreSnapshot(cmd.Context(), c, args[0], packages, api.RestoreRequest{NewMesh: newMesh}, yes, f.isJSON())
 	}
 	return cmd
 }
 
 func restoreSnapshot(ctx context.Context, c *cli, path, packages string, req api.RestoreRequest, yes, asJSON bool) error {
 	what := "restore " + path
-	if !yes && (!c.asks || path == "-") {
-		c.asks = false // standard input is the snapshot, or is not a terminal
+	if !yes && (!c.interactive || path == "-") {
+		c.interactive = false // standard input is the snapshot, or is not a terminal
 		return c.confirm(yes, what, "")
 	}
-	b, err := readBackup(c, path)
+
+	b, err := readSnapshot(c, path)
 	if err != nil {
 		return err
 	}
@@ -249,21 +257,23 @@ func restoreSnapshot(ctx context.Context, c *cli, path, packages string, req api
 	if err != nil {
 		return err
 	}
-	line := describeBackup(path, b)
+
+	line := summariseSnapshot(path, b)
 	if !asJSON {
 		fmt.Fprintln(c.out, line)
 		printChanges(c, resp.Changes)
-		printData(c.out, resp.Data)
+		printRetainedData(c.out, resp.Data)
 	}
 	for _, v := range resp.Parted {
 		fmt.Fprintln(c.errs, textfile.Escaped(v.Loss())+"; the files stay on their hosts")
 	}
 	if req.NewMesh {
-		printNotSaved(c, req.Restore.Apps, packages != "")
+		printNotInSnapshot(c, req.Restore.Apps, packages != "")
 	}
 	for _, name := range resp.LostSecrets {
 		fmt.Fprintf(c.errs, "secret %s is lost: neither %s nor this mesh has its key; its apps wait for ganglion secret set %s\n", name, path, name)
 	}
+
 	if err := c.confirm(yes, what, fmt.Sprintf("Take mesh %s back to that?", line.Mesh)); err != nil {
 		return err
 	}
@@ -274,6 +284,7 @@ func restoreSnapshot(ctx context.Context, c *cli, path, packages string, req api
 		}
 		fmt.Fprintf(c.errs, "packages pushed from %s: %d\n", packages, n)
 	}
+
 	req.Check = false
 	if resp, err = c.mesh().Restore(ctx, req); err != nil {
 		return err
@@ -285,13 +296,16 @@ func restoreSnapshot(ctx context.Context, c *cli, path, packages string, req api
 	return nil
 }
 
-// printNotSaved names the data and the packages of apps, which no snapshot holds.
-func printNotSaved(c *cli, apps []topology.App, hasPackages bool) {
+// printNotInSnapshot lists the app data and the packages that a restore into a new mesh lacks, because snapshots do not
+// contain them.
+func printNotInSnapshot(c *cli, apps []topology.App, hasPackages bool) {
 	for _, a := range apps {
 		for _, h := range a.Homes {
 			id := topology.CopyKey{App: a.Spec.Name, N: h.N}
 			next := fmt.Sprintf("it waits for ganglion move %s HOST --restore, or --empty", id)
-			if _, saved := a.Spec.Backup(); saved {
+			if a.Spec.DumpPort() != "" {
+				next = fmt.Sprintf("it waits for ganglion move %s HOST --empty; once all copies run: ganglion backup restore %s", id, id.App)
+			} else if _, saved := a.Spec.Backup(); saved {
 				next = "it waits for ganglion backup restore " + id.String()
 			} else if a.Spec.BeginsEmpty() {
 				next = "it begins empty"
@@ -306,16 +320,18 @@ func printNotSaved(c *cli, apps []topology.App, hasPackages bool) {
 	}
 }
 
-func inspectCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "inspect FILE", Short: "Check a snapshot and list its content", Args: args(cobra.ExactArgs(1))}
+func snapshotInspectCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{Use: "inspect FILE", Short: "Check a snapshot and list its content", Args: checkArgs(cobra.ExactArgs(1))}
+
 	f := formatFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		b, err := readBackup(c, args[0])
+		b, err := readSnapshot(c, args[0])
 		if err != nil {
 			return err
 		}
-		line := describeBackup(args[0], b)
-		if f.json() {
+
+		line := summariseSnapshot(args[0], b)
+		if f.isJSON() {
 			return c.printJSON(line)
 		}
 		fmt.Fprintf(c.out, "%s: %s\n", args[0], line)

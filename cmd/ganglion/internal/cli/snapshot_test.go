@@ -219,15 +219,15 @@ func TestRestoreNamesThePackagesThatItLacks(t *testing.T) {
 		{intent.Run{Artifact: "https://example.org/shop.tgz", Digest: "sha256:1"}, false},
 	} {
 		var errs bytes.Buffer
-		printNotSaved(&cli{errs: &errs}, []topology.App{{Spec: intent.App{Name: "web", Run: tc.run}}}, false)
+		printNotInSnapshot(&cli{errs: &errs}, []topology.App{{Spec: intent.App{Name: "web", Run: tc.run}}}, false)
 		if strings.Contains(errs.String(), "image of web is not in the snapshot") != tc.named {
 			t.Errorf("%+v: %q", tc.run, &errs)
 		}
 	}
 }
 
-func TestSnapshotLineCountsOne(t *testing.T) {
-	if got := (snapshotLine{Apps: 1, Copies: 1, Hosts: 1, Secrets: 1}).String(); !strings.Contains(got, "1 app, 1 copy, 1 host, 1 secret,") {
+func TestSnapshotSummaryUsesSingulars(t *testing.T) {
+	if got := (snapshotSummary{Apps: 1, Copies: 1, Hosts: 1, Secrets: 1}).String(); !strings.Contains(got, "1 app, 1 copy, 1 host, 1 secret,") {
 		t.Error(got)
 	}
 }

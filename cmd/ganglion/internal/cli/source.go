@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// sourceFlags are the flags that say how PATH is read.
+// sourceFlags are the flags that control how the declarations in a command's PATH argument are read.
 type sourceFlags struct {
 	client.LoadOptions
 	files                  []string
@@ -46,19 +46,20 @@ func (s *sourceFlags) addCopyData(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&s.Project.CopyData, "copy-data", false, "move a Compose project in: copy its data directories, and its volumes and images from Docker or podman")
 }
 
-// arguments returns a check for a command that needs a PATH or -f.
-func (s *sourceFlags) arguments(cmd *cobra.Command, words []string) error {
+// requirePath is the cobra argument check for a command that needs a PATH or --file.
+func (s *sourceFlags) requirePath(cmd *cobra.Command, words []string) error {
 	if len(s.files) > 0 {
 		return nil
 	}
-	return args(cobra.MinimumNArgs(1))(cmd, words)
+	return checkArgs(cobra.MinimumNArgs(1))(cmd, words)
 }
 
-// path checks the flags, and returns the first of the paths, or "". The options get the others.
-func (s *sourceFlags) path(what string, words []string) (string, error) {
+// firstPath checks the flags, and returns the first of the given paths, or "" if there is none. It stores the other paths
+// in the load options.
+func (s *sourceFlags) firstPath(operation string, words []string) (string, error) {
 	switch {
 	case s.earlier && s.anew, s.convert && (s.earlier || s.anew):
-		return "", usagef("%s: give only one of --earlier, --new and --convert", what)
+		return "", usagef("%s: give only one of --earlier, --new and --convert", operation)
 	case s.earlier:
 		s.Project.Form = client.FormEarlier
 	case s.anew:
@@ -66,50 +67,56 @@ func (s *sourceFlags) path(what string, words []string) (string, error) {
 	case s.convert:
 		s.Project.Form = client.FormConvert
 	}
+
 	if s.Set != "" {
-		if err := checkSetName(what+": set", s.Set); err != nil {
+		if err := checkSetName(operation+": set", s.Set); err != nil {
 			return "", err
 		}
 	}
+
 	paths := slices.Concat(words, s.files)
 	if len(paths) == 0 {
 		return "", nil
 	}
 	if slices.Contains(paths[1:], "-") {
-		return "", usagef("%s: only the first file can be standard input", what)
+		return "", usagef("%s: only the first file can be standard input", operation)
 	}
 	s.Project.Files, s.Project.Explicit = paths[1:], len(s.files) > 0
 	return paths[0], nil
 }
 
 // checkLive refuses the flags that a live program does not take.
-func (s *sourceFlags) checkLive(what string) error {
+func (s *sourceFlags) checkLive(operation string) error {
 	p := s.Project
 	if s.Take || p.CopyData || p.Name != "" || p.Form != "" || len(p.Files)+len(p.Profiles)+len(p.EnvFiles)+len(p.Accept)+len(s.Pull) > 0 {
-		return usagef("%s: --live takes one PATH, and neither --take, --pull nor the flags of Compose projects", what)
+		return usagef("%s: --live takes one PATH, and neither --take, --pull nor the flags of Compose projects", operation)
 	}
 	return nil
 }
 
-// checkSetName is checkName, but allows the underscores of a Compose project.
-func checkSetName(what, set string) error {
+// checkSetName validates the name of a set like checkName, but also allows the underscores of a Compose project.
+func checkSetName(operation, set string) error {
 	if len(set) <= topology.MaxID && strings.Contains(set, "_") && regexp.MustCompile(`^[a-z0-9][a-z0-9_-]*$`).MatchString(set) {
 		return nil
 	}
-	return checkName(what, set)
+	return checkName(operation, set)
 }
 
 // checkPrune refuses --prune without a set.
-func checkPrune(what string, d client.Declaration) error {
+func checkPrune(operation string, d client.Declaration) error {
 	if d.Prune && d.Set == "" {
-		return usagef("%s: --prune needs --set NAME: it removes what an earlier apply of that set declared", what)
+		return usagef("%s: --prune needs --set NAME: it removes what an earlier apply of that set declared", operation)
 	}
 	return nil
 }
 
-// noteDropped names the apps of a project that its files no longer have.
-func noteDropped(c *cli, d client.Declaration) {
-	if d.Project != nil && len(d.Project.Dropped) > 0 && !d.Prune {
+// noteDroppedApps names the deployed apps of a project that its files no longer have. It warns if the files seem to be a
+// different project with the same name.
+func noteDroppedApps(c *cli, d client.Declaration) {
+	if d.Project != nil && d.Project.Stranger {
+		printWarnings(c, fmt.Sprintf("the mesh has a project %s with other services (%s); if these files are another project, stop here and give it its own name with --project-name, or it takes that project's apps and data",
+			d.Set, strings.Join(d.Project.Dropped, ", ")))
+	} else if d.Project != nil && len(d.Project.Dropped) > 0 && !d.Prune {
 		fmt.Fprintf(c.errs, "project %s has apps that its files no longer have; apply --prune removes them: %s\n", d.Set, strings.Join(d.Project.Dropped, ", "))
 	}
 }

@@ -13,15 +13,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/front/sshroot"
 )
 
-// ssh returns the connections of this command. None is made before its first use.
+// ssh returns the pool of ssh connections of this command. A connection is opened only at its first use.
 func (c *cli) ssh() *sshroot.Pool {
 	if c.sshPool != nil {
 		return c.sshPool
 	}
 	c.sshPool = &sshroot.Pool{Notify: c.printHostNotice}
-	if tty, ok := c.in.(*os.File); ok && c.asks {
+	if tty, ok := c.in.(*os.File); ok && c.interactive {
 		c.sshPool.Ask = func(ctx context.Context, prompt string) (string, error) {
-			c.progress("")
+			c.showProgress("")
 			typed, err := askHidden(ctx, c, tty, func(t *term.Terminal) ([]byte, error) {
 				line, err := t.ReadPassword(prompt)
 				return []byte(line), err
@@ -35,7 +35,7 @@ func (c *cli) ssh() *sshroot.Pool {
 	return c.sshPool
 }
 
-// useSSHFlag makes the agent at --ssh the one of this command.
+// useSSHFlag makes this command call the agent of the host in --ssh, if that flag is given.
 func (c *cli) useSSHFlag(cmd *cobra.Command) error {
 	if !cmd.Flags().Changed("ssh") {
 		return nil
@@ -50,10 +50,10 @@ func (c *cli) useSSHFlag(cmd *cobra.Command) error {
 	return nil
 }
 
-// sshHosts returns the mesh of the login in use, and a function that lists its destinations without
-// those of some hosts. The function is nil unless ganglion add has given the login a destination.
+// sshHosts returns the mesh id of the login in use, and a function that lists the login's ssh destinations, except those
+// of the hosts in without. The function is nil unless ganglion add has recorded a destination in the login.
 func (c *cli) sshHosts(without ...string) (meshID string, dests func() []string) {
-	t, err := c.target()
+	t, err := c.agentTarget()
 	if err != nil || c.agent != nil || t.Addr != "" || t.Login == nil || len(t.Login.SSH) == 0 {
 		return "", nil
 	}
@@ -63,8 +63,9 @@ func (c *cli) sshHosts(without ...string) (meshID string, dests func() []string)
 	return meshID, func() []string { return t.Login.Destinations(without...) }
 }
 
-// asRoot returns the way to the socket of any of sshHosts, or nil.
-func (c *cli) asRoot(without ...string) http.RoundTripper {
+// rootTransport returns a transport that reaches the agent's socket as root, through ssh to any host that the login knows.
+// It returns nil if the login has no ssh destinations.
+func (c *cli) rootTransport(without ...string) http.RoundTripper {
 	meshID, dests := c.sshHosts(without...)
 	if dests == nil {
 		return nil

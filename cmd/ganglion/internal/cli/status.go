@@ -16,67 +16,71 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// statusCmd is one status command.
+// statusCmd holds the flags of one run of ganglion status.
 type statusCmd struct {
 	cli     *cli
 	app     string
 	project string
 	follow  bool
 	local   bool
-	level   string // of --check
-	format  *format
+	level   string // the value of --check
+	format  *outputFormat
 }
 
 func statusCommand(c *cli) *cobra.Command {
 	v := &statusCmd{cli: c}
-	cmd := &cobra.Command{Use: "status [APP | PROJECT] [-f]", Aliases: []string{"ps", "ls", "list"}, Short: "Show apps, their copies and their troubles", Args: args(cobra.MaximumNArgs(1))}
+	cmd := &cobra.Command{Use: "status [APP | PROJECT] [-f]", Aliases: []string{"ps", "ls", "list"}, Short: "Show apps, their copies and their troubles", Args: checkArgs(cobra.MaximumNArgs(1))}
+
 	cmd.Flags().BoolVarP(&v.follow, "follow", "f", false, "keep printing each change")
 	cmd.Flags().BoolVar(&v.local, "local", false, "only the copies on this host, with no leader")
 	cmd.Flags().StringVar(&v.level, "check", "", "print only troubles, and exit with 1 if one has this level or a worse one: critical or warning")
 	cmd.Flags().Lookup("check").NoOptDefVal = string(health.Critical)
 	v.format = formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 1 {
-			s, err := c.selectHere(cmd.Context(), "status", args[0], v.local)
-			if err = s.checkWhole("status", args[0], err); err != nil {
+			s, err := c.selectAppsMaybeLocal(cmd.Context(), "status", args[0], v.local)
+			if err = s.rejectCopy("status", args[0], err); err != nil {
 				return err
 			}
 			v.app, v.project = s.app, s.project
 		}
+
 		if cmd.Flags().Changed("check") {
-			return v.check(cmd.Context())
+			return v.checkTroubles(cmd.Context())
 		}
 		if v.follow {
-			return v.run(cmd.Context())
+			return v.followStatus(cmd.Context())
 		}
-		return c.readStale(func(reads *client.Stale) error { return v.once(cmd.Context(), reads) })
+		return c.runWithStaleReads(func(reads *client.Stale) error { return v.printOnce(cmd.Context(), reads) })
 	}
 	return cmd
 }
 
-// once prints the present status.
-func (v *statusCmd) once(ctx context.Context, reads *client.Stale) error {
+// printOnce prints the current status.
+func (v *statusCmd) printOnce(ctx context.Context, reads *client.Stale) error {
 	list, err := v.cli.readStatus(ctx, reads, v.app, v.local)
-	if err != nil || len(list) == 0 && reads.Leaderless != nil && !v.format.json() { // apps may be declared
+	// without a leader, an empty list does not mean that no app is declared
+	if err != nil || len(list) == 0 && reads.Leaderless != nil && !v.format.isJSON() {
 		return err
 	}
-	return v.show(ctx, v.selected(list))
+	return v.printStatus(ctx, v.filterByProject(list))
 }
 
-// selected returns the apps of the project, if the command names one.
-func (v *statusCmd) selected(list []topology.AppStatus) []topology.AppStatus {
+// filterByProject returns only the apps of the project if the command names one, and else the whole list.
+func (v *statusCmd) filterByProject(list []topology.AppStatus) []topology.AppStatus {
 	if v.project == "" {
 		return list
 	}
-	return inProject(list, v.project)
+	return appsInProject(list, v.project)
 }
 
-// readStatus reads the status of an app as a list of one, or of all apps for "". With local it
-// asks this host alone.
+// readStatus returns the status of an app as a list of one, or of all apps for "". If local is set, it asks only this
+// host.
 func (c *cli) readStatus(ctx context.Context, reads *client.Stale, app string, local bool) ([]topology.AppStatus, error) {
 	if !local {
 		list, _, err := reads.Apps(ctx, app)
@@ -89,44 +93,45 @@ func (c *cli) readStatus(ctx context.Context, reads *client.Stale, app string, l
 	return list, err
 }
 
-// judgedApp is an app in the JSON of status.
-type judgedApp struct {
+// appWithHealth is one app in the JSON output of status: its status, health level and troubles.
+type appWithHealth struct {
 	topology.AppStatus
 	Level    health.Level     `json:"level"`
 	Troubles []health.Trouble `json:"troubles,omitempty"`
 }
 
-// led reports whether a leader has given the status.
-func (v *statusCmd) led(list []topology.AppStatus) bool {
+// isFromLeader reports whether the leader gave this status.
+func (v *statusCmd) isFromLeader(list []topology.AppStatus) bool {
 	return !v.local && (len(list) == 0 || !list[0].Stale)
 }
 
-// judge returns the verdict on the apps of an answer. Without a leader it has only the levels of their copies.
-func (v *statusCmd) judge(ctx context.Context, list []topology.AppStatus) (health.Verdict, api.Mesh) {
-	if !v.led(list) {
+// assessHealth finds the troubles of the listed apps. Without a leader it can only rate them by their copies.
+func (v *statusCmd) assessHealth(ctx context.Context, list []topology.AppStatus) (health.Verdict, api.Mesh) {
+	if !v.isFromLeader(list) {
 		return health.Find(health.Input{Apps: list, Fault: &health.Fault{NoLeader: true}}, time.Now()), api.Mesh{}
 	}
 	if v.app+v.project != "" && slices.ContainsFunc(list, func(st topology.AppStatus) bool { return len(st.Needs) > 0 }) {
-		all, _ := v.cli.mesh().Apps(ctx) // the status stands without the other apps
+		all, _ := v.cli.mesh().Apps(ctx) // the status is useful without the other apps
 		list = append(slices.DeleteFunc(all, func(other topology.AppStatus) bool {
 			return slices.ContainsFunc(list, func(st topology.AppStatus) bool { return st.App == other.App })
 		}), list...)
 	}
-	return v.cli.judge(ctx, list)
+	return v.cli.assessHealth(ctx, list)
 }
 
-// show prints one answer.
-func (v *statusCmd) show(ctx context.Context, list []topology.AppStatus) error {
-	verdict, about := v.judge(ctx, list)
-	judged := make([]judgedApp, len(list))
+// printStatus prints the status of the listed apps, followed by their troubles.
+func (v *statusCmd) printStatus(ctx context.Context, list []topology.AppStatus) error {
+	verdict, about := v.assessHealth(ctx, list)
+	judged := make([]appWithHealth, len(list))
 	for i, st := range list {
-		list[i] = complete(st)
-		judged[i] = judgedApp{list[i], verdict.AppLevel(st), verdict.OfApp(st)}
+		list[i] = withEmptyLists(st)
+		judged[i] = appWithHealth{list[i], verdict.AppLevel(st), verdict.OfApp(st)}
 	}
+
 	switch {
-	case v.format.json() && v.app != "":
+	case v.format.isJSON() && v.app != "":
 		return v.cli.printJSON(judged[0])
-	case v.format.json():
+	case v.format.isJSON():
 		return v.cli.printJSON(judged)
 	case v.app != "":
 		v.printApp(list[0], verdict)
@@ -135,43 +140,47 @@ func (v *statusCmd) show(ctx context.Context, list []topology.AppStatus) error {
 	default:
 		v.printApps(list, verdict)
 	}
+
 	if v.project != "" {
-		printPublished(v.cli, list, verdict)
+		printPublishedPorts(v.cli, list, verdict)
 		for _, st := range list {
 			printRoutes(v.cli.out, st)
 		}
 	}
-	if !v.led(list) {
+
+	if !v.isFromLeader(list) {
 		for _, note := range hostNotes(list) {
-			fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, dim, note))
+			fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errIsTerminal, dim, note))
 		}
 		if !v.local && v.app+v.project == "" {
-			v.cli.printOwnReflexes(ctx)
+			v.cli.printLocalReflexTroubles(ctx)
 		}
 		return nil
 	}
+
 	troubles := verdict.Troubles
 	if v.app == "" {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		if st, _ := v.cli.mesh().Maintenance(ctx); st.Open() { // the status stands without it
+		if st, _ := v.cli.mesh().Maintenance(ctx); st.Open() { // the status is useful without the maintenance
 			printMaintenance(v.cli, st)
 			troubles = slices.DeleteFunc(troubles, func(t health.Trouble) bool { return t.Kind == health.MaintenanceStopped })
 		}
 		printNotifies(v.cli, about)
 	}
+
 	if v.app+v.project != "" {
 		troubles = verdict.OfApps(list)
-		for _, host := range hostsOf(list) {
+		for _, host := range hostsOfCopies(list) {
 			troubles = append(troubles, slices.DeleteFunc(verdict.OfHost(host), func(t health.Trouble) bool { return t.App != "" || len(t.Effects) > 0 })...)
 		}
 	}
-	v.cli.printTroubles(v.cli.errs, v.cli.errTerm, troubles, health.Warning)
+	v.cli.printTroubles(v.cli.errs, v.cli.errIsTerminal, troubles, health.Warning)
 	return nil
 }
 
-// hostsOf returns the hosts of the copies of some apps.
-func hostsOf(list []topology.AppStatus) []string {
+// hostsOfCopies returns the hosts of the copies of some apps.
+func hostsOfCopies(list []topology.AppStatus) []string {
 	hosts := map[string]bool{}
 	for _, st := range list {
 		for _, cp := range st.Copies {
@@ -181,8 +190,9 @@ func hostsOf(list []topology.AppStatus) []string {
 	return sortedKeys(hosts)
 }
 
-// complete makes absent lists empty ones, as scripts rely on.
-func complete(st topology.AppStatus) topology.AppStatus {
+// withEmptyLists replaces the nil list of copies and nil port maps of a status by empty ones, because scripts rely on them
+// in JSON.
+func withEmptyLists(st topology.AppStatus) topology.AppStatus {
 	st.Copies = slices.Clone(st.Copies)
 	if st.Copies == nil {
 		st.Copies = []topology.CopyStatus{}
@@ -197,6 +207,7 @@ func complete(st topology.AppStatus) topology.AppStatus {
 
 func (v *statusCmd) printApps(list []topology.AppStatus, verdicts health.Verdict) {
 	t := newTable("APP", "KIND", "VERSION", "STATE", "READY", "WHY")
+
 	grouped := v.project == "" && slices.ContainsFunc(list, func(st topology.AppStatus) bool { return st.Set != "" })
 	if grouped {
 		t.head = slices.Insert(t.head, len(t.head)-1, "PROJECT")
@@ -207,7 +218,8 @@ func (v *statusCmd) printApps(list []topology.AppStatus, verdicts health.Verdict
 	if selects {
 		t.head = slices.Insert(t.head, len(t.head)-1, "ROLES")
 	}
-	t.whole = v.format.wide()
+	t.noTruncate = v.format.isWide()
+
 	for _, st := range list {
 		cells := []string{st.App, st.Kind, st.Version, string(st.State), fmt.Sprintf("%d/%d", st.Ready, st.Want)}
 		if grouped {
@@ -216,17 +228,19 @@ func (v *statusCmd) printApps(list []topology.AppStatus, verdicts health.Verdict
 		if selects {
 			cells = append(cells, orDash(statustext.Selected(st)))
 		}
-		t.row(append(cells, textfile.OneLine(verdicts.Reason(st)))...)
+		t.addRow(append(cells, textfile.OneLine(verdicts.Reason(st)))...)
 	}
 	v.cli.printTable(t)
-	if frozen := frozenApps(list); frozen != "" && (v.project != "" || !v.led(list)) { // else it is among the troubles
-		fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, dim, frozen))
+
+	// else the freeze is printed with the troubles
+	if frozen := frozenAppsNote(list); frozen != "" && (v.project != "" || !v.isFromLeader(list)) {
+		fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errIsTerminal, dim, frozen))
 	}
 	for _, st := range list {
 		printNotes(v.cli, st.Notes)
-		printLeft(v.cli, st.Undeclared)
+		warnOfUndeclaredData(v.cli, st.Undeclared)
 	}
-	if v.format.wide() {
+	if v.format.isWide() {
 		for _, st := range list {
 			fmt.Fprintln(v.cli.out)
 			v.cli.printTable(copyTable(st, true))
@@ -247,8 +261,8 @@ func hostNotes(list []topology.AppStatus) (notes []string) {
 	return slices.Compact(notes)
 }
 
-// frozenApps returns a note about frozen apps, or "" if there are none.
-func frozenApps(list []topology.AppStatus) string {
+// frozenAppsNote returns a note about frozen apps, or "" if there are none.
+func frozenAppsNote(list []topology.AppStatus) string {
 	var apps []string
 	for _, st := range list {
 		if st.Frozen {
@@ -265,28 +279,29 @@ func frozenApps(list []topology.AppStatus) string {
 }
 
 func (v *statusCmd) printApp(st topology.AppStatus, verdict health.Verdict) {
-	paint := v.cli.painter(v.cli.outTerm)
-	line := fmt.Sprintf("%s  %s  version %s  %s  %d/%d ready", v.cli.colour(v.cli.outTerm, bold, st.App), st.Kind, orDash(st.Version), paint(string(st.State)), st.Ready, st.Want)
+	paint := v.cli.stateColourer(v.cli.outIsTerminal)
+	line := fmt.Sprintf("%s  %s  version %s  %s  %d/%d ready", v.cli.colour(v.cli.outIsTerminal, bold, st.App), st.Kind, orDash(st.Version), paint(string(st.State)), st.Ready, st.Want)
 	if st.Frozen {
 		line += "  frozen"
 	}
-	if st.Why != "" && st.WhyCopy == "" { // the reason of a copy stands beside that copy
+	if st.Why != "" && st.WhyCopy == "" { // a copy's reason is printed in that copy's row
 		line += "  " + textfile.OneLine(st.Why)
 	}
 	fmt.Fprintln(v.cli.out, line)
+
 	if needs := verdict.Needs(st); needs != "" {
 		fmt.Fprintf(v.cli.out, "it %s (ganglion why %s)\n", needs, st.App)
 	}
 	if len(st.Copies) > 0 {
-		v.cli.printTable(copyTable(st, v.format.wide()))
+		v.cli.printTable(copyTable(st, v.format.isWide()))
 	}
 	if st.Service != nil {
-		fmt.Fprintln(v.cli.out, serviceLine(st))
+		fmt.Fprintln(v.cli.out, serviceAddressText(st))
 	}
 	printRoutes(v.cli.out, st)
 	if st.Live != nil {
 		fmt.Fprintln(v.cli.out, textfile.OneLine(health.LiveLine(st.Live)))
-		printHolds(v.cli, st.Live.Holds)
+		printLiveHolds(v.cli, st.Live.Holds)
 	}
 	if st.Group != nil {
 		fmt.Fprintln(v.cli.out, statustext.Group(st.Group))
@@ -295,7 +310,7 @@ func (v *statusCmd) printApp(st topology.AppStatus, verdict health.Verdict) {
 		fmt.Fprintln(v.cli.out, copyDataLine(d, time.Now()))
 	}
 	printNotes(v.cli, st.Notes)
-	printLeft(v.cli, st.Undeclared)
+	warnOfUndeclaredData(v.cli, st.Undeclared)
 }
 
 func copyTable(st topology.AppStatus, wide bool) *table {
@@ -303,11 +318,12 @@ func copyTable(st topology.AppStatus, wide bool) *table {
 	own := slices.ContainsFunc(st.Copies, func(cp topology.CopyStatus) bool { return cp.Network == intent.NetworkOwn })
 	switch {
 	case wide:
-		t.whole = true
+		t.noTruncate = true
 		t.head = append(slices.Clone(t.head[:8]), "ADDR", "VERSION", "WHY")
 	case own:
 		t.head = append(slices.Clone(t.head[:8]), "ADDR", "WHY")
 	}
+
 	now := time.Now()
 	for _, cp := range st.Copies {
 		ready, pid := "no", "-"
@@ -322,14 +338,14 @@ func copyTable(st topology.AppStatus, wide bool) *table {
 			state = "done"
 		}
 		state += statustext.Roles(cp)
-		cells := []string{cp.ID, orDash(cp.Host), state, ready, ago(cp.Since, now), pid, fmt.Sprint(cp.Restarts), portText(cp.Ports)}
+		cells := []string{cp.ID, orDash(cp.Host), state, ready, ageText(cp.Since, now), pid, fmt.Sprint(cp.Restarts), portText(cp.Ports)}
 		if wide || own {
 			cells = append(cells, orDash(cp.Addr))
 		}
 		if wide {
 			cells = append(cells, orDash(cp.Version))
 		}
-		t.row(append(cells, textfile.OneLine(cp.Why))...)
+		t.addRow(append(cells, textfile.OneLine(cp.Why))...)
 	}
 	return t
 }
@@ -343,23 +359,25 @@ func portText(ports map[string]int) string {
 	return orDash(strings.Join(out, ","))
 }
 
-// run follows until it is interrupted: on a terminal the screen is redrawn, elsewhere each
-// app that changed is printed again.
-func (v *statusCmd) run(ctx context.Context) error {
+// followStatus prints the status until it is interrupted. On a terminal it redraws the screen; elsewhere it prints each
+// app again when it changes.
+func (v *statusCmd) followStatus(ctx context.Context) error {
 	answers := v.cli.mesh().Watch(ctx, v.app)
 	if v.local {
 		answers = func(yield func([]topology.AppStatus, error) bool) {
-			for yield(v.cli.readStatus(ctx, nil, v.app, true)) && pause.For(ctx, time.Second) {
+			for yield(v.cli.readStatus(ctx, nil, v.app, true)) && sleep.For(ctx, time.Second) {
 			}
 		}
 	}
-	seen := changed{}
-	if err := v.beginStale(ctx, seen); err != nil {
+
+	seen := changeTracker{}
+	if err := v.printIfLeaderless(ctx, seen); err != nil {
 		return err
 	}
+
 	for list, err := range answers {
 		if err == nil {
-			err = v.step(ctx, list, seen)
+			err = v.printUpdate(ctx, list, seen)
 		}
 		if err != nil && ctx.Err() == nil {
 			return err
@@ -368,8 +386,9 @@ func (v *statusCmd) run(ctx context.Context) error {
 	return nil
 }
 
-// beginStale prints what the reachable hosts know if there is no leader to follow yet.
-func (v *statusCmd) beginStale(ctx context.Context, seen changed) error {
+// printIfLeaderless prints the status that the reachable hosts know if the mesh has no leader, because the watch that
+// follows needs one.
+func (v *statusCmd) printIfLeaderless(ctx context.Context, seen changeTracker) error {
 	if v.local {
 		return nil
 	}
@@ -377,43 +396,46 @@ func (v *statusCmd) beginStale(ctx context.Context, seen changed) error {
 	if _, _ = reads.Peers(ctx); reads.Leaderless == nil { // the watch reports errors
 		return nil
 	}
+
 	list, _, err := reads.Apps(ctx, v.app)
 	if err == nil {
-		err = v.step(ctx, list, seen)
+		err = v.printUpdate(ctx, list, seen)
 		v.cli.printLeaderless(reads.Leaderless)
 	}
 	return err
 }
 
-func (v *statusCmd) step(ctx context.Context, list []topology.AppStatus, seen changed) error {
-	list = v.selected(list)
-	var news []topology.AppStatus
+func (v *statusCmd) printUpdate(ctx context.Context, list []topology.AppStatus, seen changeTracker) error {
+	list = v.filterByProject(list)
+	var updated []topology.AppStatus
+
 	gone := map[string]bool{}
 	for app := range seen {
 		gone[app] = true
 	}
 	for _, st := range list {
 		delete(gone, st.App)
-		if st = complete(st); seen.note(st.App, st) {
-			news = append(news, st)
+		if st = withEmptyLists(st); seen.recordIfChanged(st.App, st) {
+			updated = append(updated, st)
 		}
 	}
-	ended := seen.forget(gone)
+	ended := seen.forgetDeleted(gone)
+
 	switch {
-	case v.format.json():
-		for _, st := range append(news, ended...) {
-			if err := v.cli.printLine(st); err != nil {
+	case v.format.isJSON():
+		for _, st := range append(updated, ended...) {
+			if err := v.cli.printJSONLine(st); err != nil {
 				return err
 			}
 		}
-	case v.cli.outTerm && (len(news) > 0 || len(gone) > 0):
+	case v.cli.outIsTerminal && (len(updated) > 0 || len(gone) > 0):
 		fmt.Fprint(v.cli.out, "\x1b[H\x1b[2J")
-		return v.show(ctx, list)
-	case len(news) > 0 && v.app != "":
-		return v.show(ctx, news)
+		return v.printStatus(ctx, list)
+	case len(updated) > 0 && v.app != "":
+		return v.printStatus(ctx, updated)
 	default:
 		verdicts := health.Find(health.Input{Apps: list}, time.Now())
-		for _, st := range news {
+		for _, st := range updated {
 			fmt.Fprintln(v.cli.out, strings.TrimSpace(fmt.Sprintf("%s  %s  %d/%d ready  %s", st.App, st.State, st.Ready, st.Want, textfile.OneLine(verdicts.Reason(st)))))
 		}
 		for _, st := range ended {
@@ -423,9 +445,8 @@ func (v *statusCmd) step(ctx context.Context, list []topology.AppStatus, seen ch
 	return nil
 }
 
-// forget drops deleted apps, and returns the last status of each as stopped and without
-// copies.
-func (seen changed) forget(gone map[string]bool) (ended []topology.AppStatus) {
+// forgetDeleted removes deleted apps from the tracker. It returns the last status of each, marked as stopped and without copies.
+func (seen changeTracker) forgetDeleted(gone map[string]bool) (ended []topology.AppStatus) {
 	for _, app := range sortedKeys(gone) {
 		var st topology.AppStatus
 		if json.Unmarshal([]byte(seen[app]), &st) == nil {
@@ -437,10 +458,10 @@ func (seen changed) forget(gone map[string]bool) (ended []topology.AppStatus) {
 	return ended
 }
 
-// changed holds the last status seen under each key, to detect changes.
-type changed map[string]string
+// changeTracker holds the JSON of the last value seen under each key, to detect changes.
+type changeTracker map[string]string
 
-func (seen changed) note(key string, v any) bool {
+func (seen changeTracker) recordIfChanged(key string, v any) bool {
 	b, err := json.Marshal(v)
 	if err != nil || seen[key] == string(b) {
 		return false

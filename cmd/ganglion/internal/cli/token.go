@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -22,7 +22,7 @@ func tokenCommand(c *cli) *cobra.Command {
 		if len(args) == 0 {
 			return usagef("token: say what to do: ganglion token create, list or revoke")
 		}
-		return usagef("%s", unknownCommand(cmd, args[0]))
+		return usagef("%s", unknownCommandText(cmd, args[0]))
 	}
 	token.AddCommand(tokenCreateCommand(c), tokenListCommand(c), tokenRevokeCommand(c))
 	return token
@@ -44,7 +44,8 @@ rights on a host. Give such a token to a pipeline.`
 
 func tokenCreateCommand(c *cli) *cobra.Command {
 	var req api.TokenRequest
-	cmd := &cobra.Command{Use: "create", Short: "Print a new token", Long: tokenCreateLong, Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "create", Short: "Print a new token", Long: tokenCreateLong, Args: checkArgs(cobra.NoArgs)}
+
 	cmd.Flags().StringVar(&req.Role, "role", trust.RoleAgent, "role that the token grants: agent, worker or operator")
 	cmd.Flags().StringVar(&req.TTL, "ttl", "", "how long the token is valid, or never (default 1d, for an operator 90d)")
 	cmd.Flags().IntVar(&req.Uses, "uses", 0, "how many joins or logins it allows (default any number of joins, one login)")
@@ -55,38 +56,41 @@ func tokenCreateCommand(c *cli) *cobra.Command {
 	cmd.Flags().BoolVar(&req.Confined, "confined", false, "allow only declarations that give no rights on a host; needs --app or --set")
 	cmd.Flags().StringVar(&req.Name, "name", "", "the operator's name in history and events (default the token's id)")
 	f := formatFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := checkTokenFlags(cmd, req); err != nil {
 			return err
 		}
 		for i, typed := range req.Apps {
 			var err error
-			if req.Apps[i], err = c.expand(cmd.Context(), "create token", typed); err != nil {
+			if req.Apps[i], err = c.expandServiceName(cmd.Context(), "create token", typed); err != nil {
 				return err
 			}
 		}
+
 		t, err := c.mesh().CreateToken(cmd.Context(), req)
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(t)
 		}
 		fmt.Fprintln(c.out, t.Token)
-		fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, tokenNote(req, t)))
+		fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, dim, tokenNote(req, t)))
 		return nil
 	}
 	return cmd
 }
 
-// checkTokenFlags refuses flags that do not fit the role. It also refuses empty values: an unset
-// variable of a script must not make a token wider.
+// checkTokenFlags refuses flags that do not fit the token's role. It also refuses empty values, because an unset variable
+// in a script must not give a token more rights.
 func checkTokenFlags(cmd *cobra.Command, req api.TokenRequest) error {
 	for _, name := range []string{"ttl", "host", "name", "set"} {
 		if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {
 			return usagef("create token: --%s is empty; give a value, or leave the flag out", name)
 		}
 	}
+
 	switch operator := req.Role == trust.RoleOperator; {
 	case cmd.Flags().Changed("uses") && req.Uses < 1:
 		return usagef("create token: --uses %d: want 1 to %d", req.Uses, topology.MaxTokenUses)
@@ -102,12 +106,12 @@ func checkTokenFlags(cmd *cobra.Command, req api.TokenRequest) error {
 	return nil
 }
 
-// tokenNote says when a new token ends and how it is used.
+// tokenNote says when a new token expires and how to use it.
 func tokenNote(req api.TokenRequest, t api.Token) string {
 	note := "The token never expires."
 	switch {
 	case t.Expires != nil:
-		note = "The token expires at " + clockText(*t.Expires) + "."
+		note = "The token expires at " + localTimeText(*t.Expires) + "."
 	case req.TTL == "":
 		note = "The token never expires, because the mesh still allows voters of an earlier release. Once all voters are upgraded, --ttl sets an end."
 	}
@@ -117,32 +121,34 @@ func tokenNote(req api.TokenRequest, t api.Token) string {
 	return note
 }
 
-// clockText formats a time in the user's zone.
-func clockText(t time.Time) string { return t.Local().Format(time.DateTime + " MST") }
+// localTimeText formats a time in the user's time zone.
+func localTimeText(t time.Time) string { return t.Local().Format(time.DateTime + " MST") }
 
 func tokenListCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the tokens, without their secrets", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the tokens, without their secrets", Args: checkArgs(cobra.NoArgs)}
+
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		list, err := c.mesh().Tokens(cmd.Context())
 		if err != nil {
 			return err
 		}
-		if f.json() {
+		if f.isJSON() {
 			return c.printJSON(list)
 		}
+
 		t := newTable("ID", "ROLE", "FOR", "CAN", "USED", "EXPIRES", "STATE", "BY")
-		t.whole = f.wide()
+		t.noTruncate = f.isWide()
 		endless := 0
 		for _, x := range list {
-			t.row(tokenRow(x)...)
+			t.addRow(tokenRow(x)...)
 			if x.Expires == nil && x.State == api.TokenValid {
 				endless++
 			}
 		}
 		c.printTable(t)
 		if endless > 0 {
-			fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, fmt.Sprintf("Tokens that never expire: %d. ganglion token revoke ID ends one.", endless)))
+			fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, dim, fmt.Sprintf("Tokens that never expire: %d. ganglion token revoke ID ends one.", endless)))
 		}
 		return nil
 	}
@@ -173,7 +179,7 @@ func tokenRevokeCommand(c *cli) *cobra.Command {
 
 Hosts that have joined with the token stay in the mesh. An operator loses all
 rights, and their running events -f, logs -f and exec end.`,
-		Args: args(cobra.ExactArgs(1)),
+		Args: checkArgs(cobra.ExactArgs(1)),
 	}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -181,7 +187,7 @@ rights, and their running events -f, logs -f and exec end.`,
 		switch {
 		case err != nil:
 			return err
-		case f.json():
+		case f.isJSON():
 			return c.printJSON(t)
 		case t.Name != "":
 			fmt.Fprintf(c.out, "Token %s is revoked. Operator %s has lost its rights.\n", t.ID, t.Name)
@@ -197,14 +203,14 @@ func revokeToken(ctx context.Context, c *cli, id string) (t api.TokenInfo, err e
 	if whole, err := trust.ParseToken(id); err == nil {
 		id = whole.ID
 	}
-	if intent.CheckName(id) != nil { // the error must not repeat a damaged token
+	if intent.CheckName(id) != nil { // the error must not print the argument, which may be a damaged token
 		return t, usagef("revoke token: the argument is neither a token nor the id of one; ganglion token list shows the ids")
 	}
 	return c.mesh().RevokeToken(ctx, id)
 }
 
-// tokenOf returns the token that a command got by --token or --token-file.
-func tokenOf(command, token, file string) (string, error) {
+// readTokenFlags returns the token that a command got through --token or --token-file.
+func readTokenFlags(command, token, file string) (string, error) {
 	if token != "" && file != "" {
 		return "", usagef("%s: --token and --token-file exclude each other", command)
 	}

@@ -12,12 +12,12 @@ func topCommand(c *cli) *cobra.Command {
 		Long: `Shows the troubles of the mesh, its apps, its hosts and its events, until q.
 Select a row with the arrow keys; l follows its output, w shows why it is so,
 and r restarts it after a question. ? lists all keys.`,
-		Args: args(cobra.NoArgs),
+		Args: checkArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if !c.asks || !c.outTerm {
+			if !c.interactive || !c.outIsTerminal {
 				return usagef("top: it needs a terminal; over ssh say ssh -t, and in scripts use ganglion status -f")
 			}
-			if err := checkMember(cmd.Context(), c.mesh()); err != nil {
+			if err := checkAgentInMesh(cmd.Context(), c.mesh()); err != nil {
 				return err
 			}
 			defer c.holdHostNotices()()

@@ -10,12 +10,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// judge returns the verdict on some apps, the hosts and the mesh. It leaves out the hosts or the mesh
-// if the leader does not return them in time.
-func (c *cli) judge(ctx context.Context, apps []topology.AppStatus) (health.Verdict, api.Mesh) {
+// assessHealth finds the troubles of the given apps, of the hosts and of the mesh. It leaves out the hosts or the mesh if
+// the leader does not return them in time.
+func (c *cli) assessHealth(ctx context.Context, apps []topology.AppStatus) (health.Verdict, api.Mesh) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	in := health.Input{Apps: apps}
@@ -24,7 +24,7 @@ func (c *cli) judge(ctx context.Context, apps []topology.AppStatus) (health.Verd
 	return health.Find(in, time.Now()), in.Mesh
 }
 
-// printTroubles prints the troubles of at least a level, each with its effects below it.
+// printTroubles prints the troubles that have at least the given level, each with its effects below it.
 func (c *cli) printTroubles(w io.Writer, terminal bool, list []health.Trouble, level health.Level) {
 	line := func(indent string, t health.Trouble, remedy bool) {
 		text := t.Text
@@ -37,6 +37,7 @@ func (c *cli) printTroubles(w io.Writer, terminal bool, list []health.Trouble, l
 		text = indent + strings.ToUpper(string(t.Level)) + ": " + phrase.Printable(text)
 		fmt.Fprintln(w, c.colour(terminal && t.Level == health.Critical, red, text))
 	}
+
 	for _, t := range list {
 		if t.Level.AtLeast(level) {
 			line("", t, true)
@@ -47,8 +48,9 @@ func (c *cli) printTroubles(w io.Writer, terminal bool, list []health.Trouble, l
 	}
 }
 
-// check prints the troubles of the selected apps or of the mesh, and fails if one has at least the level.
-func (v *statusCmd) check(ctx context.Context) error {
+// checkTroubles carries out status --check: it prints the troubles of the selected apps or of the mesh, and fails if one
+// has at least the requested level.
+func (v *statusCmd) checkTroubles(ctx context.Context) error {
 	level := health.Level(v.level)
 	switch {
 	case level != health.Critical && level != health.Warning:
@@ -56,6 +58,7 @@ func (v *statusCmd) check(ctx context.Context) error {
 	case v.follow || v.local:
 		return usagef("status --check: it takes neither --follow nor --local")
 	}
+
 	var apps []string
 	if v.app != "" {
 		apps = []string{v.app}
@@ -64,18 +67,20 @@ func (v *statusCmd) check(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for _, st := range v.selected(all) {
+		for _, st := range v.filterByProject(all) {
 			apps = append(apps, st.App)
 		}
 	}
+
 	list, err := v.cli.mesh().Troubles(ctx, apps...)
 	if err != nil {
 		return err
 	}
-	if v.format.json() {
+
+	if v.format.isJSON() {
 		err = v.cli.printJSON(list)
 	} else {
-		v.cli.printTroubles(v.cli.out, v.cli.outTerm, list, level)
+		v.cli.printTroubles(v.cli.out, v.cli.outIsTerminal, list, level)
 	}
 	if err == nil && health.Worst(list).AtLeast(level) {
 		return &exitError{code: exitFailed}

@@ -66,18 +66,10 @@ func TestEachTroubleInEachCommand(t *testing.T) {
 		if want.App != "" || want.Kind == health.NoIngress || want.Kind == health.AddressUnheld {
 			shows("status", "web", "--check=warning")
 			var out bytes.Buffer
-			apply := applyCmd{cli: &cli{out: &out, errs: &out, agent: f.inProcess(), env: func(string) (string, bool) { return "", false }}, format: new(format("json"))}
-			if apply.printVerdict(t.Context(), in.Apps); !strings.Contains(out.String(), want.Text) {
+			apply := applyCmd{cli: &cli{out: &out, errs: &out, agent: f.inProcess(), env: func(string) (string, bool) { return "", false }}, format: new(outputFormat("json"))}
+			if apply.printAddressesAndTroubles(t.Context(), in.Apps); !strings.Contains(out.String(), want.Text) {
 				t.Errorf("apply ends with %q", &out)
 			}
 		}
 	})
-}
-
-func TestRemovalWarnsOfABackupPassword(t *testing.T) {
-	var out bytes.Buffer
-	printSeenSecrets(&cli{out: &out}, api.Removal{Secrets: []api.SeenSecret{{Name: "restic"}}, Passwords: map[string][]string{"restic": {"far"}}})
-	if !strings.Contains(out.String(), "run restic key add there first") {
-		t.Error(out.String())
-	}
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/dashboard/webui"
 )
 
-// uiCmd is one ui command.
+// uiCmd holds the flags of one run of ganglion ui.
 type uiCmd struct {
 	cli       *cli
-	page      webui.Config
+	dashboard webui.Config
 	tunnel    sshTunnel
 	noBrowser bool
 }
@@ -27,57 +27,60 @@ func uiCommand(c *cli) *cobra.Command {
 	u := &uiCmd{cli: c}
 	cmd := &cobra.Command{
 		Use: "ui [--host HOST] [--write]", Aliases: []string{"dashboard"}, Short: "Show the mesh in a browser: troubles, apps, hosts, events",
-		Long: `Serves the page of the mesh on 127.0.0.1 and opens it, until it is interrupted.
-The page has the rights that you have at the agent's socket. Its address holds a
+		Long: `Serves the dashboard of the mesh on 127.0.0.1 and opens it, until it is interrupted.
+The dashboard has the rights that you have at the agent's socket. Its address holds a
 code that opens it once; the next address is printed when that one is used.`,
-		Args: args(cobra.NoArgs),
+		Args: checkArgs(cobra.NoArgs),
 	}
+
 	cmd.Flags().StringVar(&u.tunnel.host, "host", "", "reach the agent of this host through ssh: h1, root@h1")
 	cmd.Flags().StringVar(&u.tunnel.socket, "socket", client.DefaultSocket, "with --host: the agent's socket there")
-	cmd.Flags().BoolVar(&u.page.Write, "write", false, "let the page restart, stop, start, roll back and thaw")
-	cmd.Flags().Uint16Var(&u.page.Port, "port", 0, "the port of the page (default: any free one)")
+	cmd.Flags().BoolVar(&u.dashboard.Write, "write", false, "let the dashboard restart, stop, start, roll back and thaw")
+	cmd.Flags().Uint16Var(&u.dashboard.Port, "port", 0, "the port of the dashboard (default: any free one)")
 	cmd.Flags().BoolVar(&u.noBrowser, "no-browser", false, "only print the address")
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if cmd.Flags().Changed("host") {
-			return u.tunnel.run(cmd.Context(), c, u.serve)
+			return u.tunnel.run(cmd.Context(), c, u.serveDashboard)
 		}
 		if cmd.Flags().Changed("socket") {
 			return usagef("ui: --socket needs --host; GANGLION_ADDR picks an agent on this machine")
 		}
-		if err := checkMember(cmd.Context(), c.mesh()); err != nil {
+		if err := checkAgentInMesh(cmd.Context(), c.mesh()); err != nil {
 			return err
 		}
-		return u.serve(cmd.Context(), c.mesh())
+		return u.serveDashboard(cmd.Context(), c.mesh())
 	}
 	return cmd
 }
 
-// memberTimeout is how long an agent may take to answer at all.
-const memberTimeout = 20 * time.Second
+// agentCheckTimeout is how long checkAgentInMesh waits for the agent's answer.
+const agentCheckTimeout = 20 * time.Second
 
-// checkMember checks that an agent answers and has a mesh.
-func checkMember(ctx context.Context, mesh *client.Client) error {
+// checkAgentInMesh checks that the agent answers and belongs to a mesh.
+func checkAgentInMesh(ctx context.Context, mesh *client.Client) error {
 	defer mesh.Close()
-	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	ctx, cancel := context.WithTimeout(ctx, agentCheckTimeout)
 	defer cancel()
 	_, err := mesh.Local().Freeze(ctx) // a small answer that needs a mesh and no leader
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("ask the agent: no answer within %s; it hangs, or its host is overloaded", memberTimeout)
+		return fmt.Errorf("ask the agent: no answer within %s; it hangs, or its host is overloaded", agentCheckTimeout)
 	}
 	return err
 }
 
-func (u *uiCmd) serve(ctx context.Context, mesh *client.Client) error {
-	u.page.Client = mesh
-	page, err := u.cli.newPage(u.page)
+func (u *uiCmd) serveDashboard(ctx context.Context, mesh *client.Client) error {
+	u.dashboard.Client = mesh
+	page, err := u.cli.newDashboard(u.dashboard)
 	if err != nil {
 		return fmt.Errorf("ui: %w; choose another --port", err)
 	}
+
 	fmt.Fprintln(u.cli.out, page.URL())
-	if u.page.Write {
-		fmt.Fprintln(u.cli.errs, "The address opens the page once. The page may change the mesh. ^C ends it.")
+	if u.dashboard.Write {
+		fmt.Fprintln(u.cli.errs, "The address opens the dashboard once. The dashboard may change the mesh. ^C ends it.")
 	} else {
-		fmt.Fprintln(u.cli.errs, "The address opens the page once. The page is read-only; --write allows changes. ^C ends it.")
+		fmt.Fprintln(u.cli.errs, "The address opens the dashboard once. The dashboard is read-only; --write allows changes. ^C ends it.")
 	}
 	if !u.noBrowser {
 		u.cli.openBrowser(page.URL())
@@ -85,14 +88,14 @@ func (u *uiCmd) serve(ctx context.Context, mesh *client.Client) error {
 	return page.Run(ctx)
 }
 
-// newPage returns the server of a page that prints each further address.
-func (c *cli) newPage(cfg webui.Config) (*webui.Server, error) {
-	cfg.Used = func(next string) { fmt.Fprintln(c.errs, "A browser has opened the page. For another one:", next) }
+// newDashboard returns a dashboard server. Each of its URLs works once, so it prints the next URL whenever one is used.
+func (c *cli) newDashboard(cfg webui.Config) (*webui.Server, error) {
+	cfg.Used = func(next string) { fmt.Fprintln(c.errs, "A browser has opened the dashboard. For another one:", next) }
 	return webui.New(cfg)
 }
 
-// openBrowser starts the user's browser, where there is a desktop. The address is already
-// printed, so a failure needs no message.
+// openBrowser opens a URL in the user's browser, if this machine has a desktop. The URL is already printed, so a failure
+// needs no message.
 func (c *cli) openBrowser(url string) {
 	program := c.getenv("BROWSER")
 	switch {
@@ -104,6 +107,7 @@ func (c *cli) openBrowser(url string) {
 	default:
 		return
 	}
+
 	cmd := exec.Command(program, url)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // ^C must not end the browser
 	if cmd.Start() == nil {

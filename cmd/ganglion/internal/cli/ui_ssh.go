@@ -15,7 +15,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // sshTunnel reaches the socket of another host's agent through the user's own ssh, with the
@@ -25,7 +25,7 @@ type sshTunnel struct {
 	socket string
 }
 
-// run calls use with a client of the agent. It ends the context of use when ssh ends.
+// run opens the tunnel, and calls use with a client of the remote agent. The context of use is cancelled when ssh exits.
 func (t sshTunnel) run(ctx context.Context, c *cli, use func(context.Context, *client.Client) error) error {
 	if t.host == "" || strings.HasPrefix(t.host, "-") {
 		return usagef("ui: --host %q: want a destination of ssh, such as h1 or root@h1", t.host)
@@ -33,6 +33,7 @@ func (t sshTunnel) run(ctx context.Context, c *cli, use func(context.Context, *c
 	if !filepath.IsAbs(t.socket) || strings.Contains(t.socket, ":") {
 		return usagef("ui: --socket %q: want an absolute path without a colon", t.socket)
 	}
+
 	dir, err := os.MkdirTemp("/tmp", "ganglion-ui-") // only this user may enter; TMPDIR may be too long for a socket
 	if err != nil {
 		return fmt.Errorf("ui: %w", err)
@@ -41,7 +42,7 @@ func (t sshTunnel) run(ctx context.Context, c *cli, use func(context.Context, *c
 	local := filepath.Join(dir, "agent.sock")
 
 	tunnel, end := context.WithCancel(ctx)
-	ssh := t.command(tunnel, local)
+	ssh := t.sshCommand(tunnel, local)
 	ssh.Stderr = c.errs
 	if err := ssh.Start(); err != nil {
 		end()
@@ -53,6 +54,7 @@ func (t sshTunnel) run(ctx context.Context, c *cli, use func(context.Context, *c
 		end()
 		exit <- err
 	}()
+
 	err = t.useWhenOpen(tunnel, local, use)
 	broke := tunnel.Err() != nil
 	end()
@@ -65,9 +67,9 @@ func (t sshTunnel) run(ctx context.Context, c *cli, use func(context.Context, *c
 	return err
 }
 
-// command overrides the options of a user's configuration that would hand the forwarding to
-// another process, or drop it.
-func (t sshTunnel) command(ctx context.Context, local string) *exec.Cmd {
+// sshCommand returns the ssh command that forwards the local socket. It overrides the options of a user's configuration
+// that would hand the forwarding to another process, or drop it.
+func (t sshTunnel) sshCommand(ctx context.Context, local string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "ssh", "-N", "-o", "ControlPath=none", "-o", "ClearAllForwardings=no", "-o", "ServerAliveInterval=10",
 		"-L", local+":"+t.socket, "--", t.host)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // ssh then restores the terminal
@@ -75,15 +77,16 @@ func (t sshTunnel) command(ctx context.Context, local string) *exec.Cmd {
 	return cmd
 }
 
-// useWhenOpen waits without a limit for ssh to listen, because ssh may be asking for a password.
+// useWhenOpen waits until ssh listens on the local socket, checks the agent, and calls use. The wait has no timeout,
+// because ssh may be asking for a password.
 func (t sshTunnel) useWhenOpen(ctx context.Context, local string, use func(context.Context, *client.Client) error) error {
-	for !listens(local) {
-		if !pause.For(ctx, 20*time.Millisecond) {
+	for !isListening(local) {
+		if !sleep.For(ctx, 20*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
 	mesh := client.New(client.Config{Addr: "unix:" + local})
-	if err := checkMember(ctx, mesh); isCode(err, api.CodeNoMesh) {
+	if err := checkAgentInMesh(ctx, mesh); isCode(err, api.CodeNoMesh) {
 		return err
 	} else if err != nil {
 		return fmt.Errorf("ui: ssh reaches %s, but not its agent at %s: the agent must run, your user there must be root or in the group ganglion, and sshd must allow forwarding", t.host, t.socket)
@@ -91,7 +94,7 @@ func (t sshTunnel) useWhenOpen(ctx context.Context, local string, use func(conte
 	return use(ctx, mesh)
 }
 
-func listens(socket string) bool {
+func isListening(socket string) bool {
 	conn, err := net.Dial("unix", socket)
 	if err == nil {
 		conn.Close()

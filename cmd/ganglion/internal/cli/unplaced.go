@@ -10,11 +10,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// waitingLines returns one status line for each app that has unplaced copies.
-func (c *cli) waitingLines(ctx context.Context, list []topology.AppStatus) (lines []string) {
+// unplacedLines returns one status line for each app that has unplaced copies.
+func (c *cli) unplacedLines(ctx context.Context, list []topology.AppStatus) (lines []string) {
 	var hosts []api.Host
 	for _, st := range list {
 		if len(statustext.Unplaced(st)) == 0 {
@@ -28,30 +28,31 @@ func (c *cli) waitingLines(ctx context.Context, list []topology.AppStatus) (line
 	return lines
 }
 
-// drainStops returns the copies that the drain of a host takes down, because no other host
-// takes them, and whether one of them stops only if users agree. It is best effort and
-// ignores errors.
-func drainStops(ctx context.Context, c *cli, host string) (stops []topology.Down, asked bool) {
+// copiesStoppedByDrain returns the copies that the drain of a host would take down because they fit on no other host.
+// needsConsent reports whether one of them stops only if the user agrees. It is best effort and ignores errors.
+func copiesStoppedByDrain(ctx context.Context, c *cli, host string) (stops []topology.Down, needsConsent bool) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	preview, err := c.mesh().Plan(ctx, client.Declaration{}, client.WhatIf{Drain: []string{host}})
 	if err != nil {
 		return nil, false
 	}
+
 	held := map[topology.CopyKey]bool{}
 	for _, u := range preview.Unplaced {
 		held[u.Copy] = true
 	}
 	for _, d := range preview.Stops {
 		if d.Host == host {
-			stops, asked = append(stops, d), asked || held[d.Copy]
+			stops, needsConsent = append(stops, d), needsConsent || held[d.Copy]
 		}
 	}
-	return stops, asked
+	return stops, needsConsent
 }
 
-// stopsText lists copies that a drain takes down, and when; empty: they stay.
-func stopsText(stops []topology.Down, when string) string {
+// stoppedCopiesText lists the copies that have no other host in a drain. when says for how long they are down; it is empty
+// if they keep running.
+func stoppedCopiesText(stops []topology.Down, when string) string {
 	if when != "" {
 		when = " and is down " + when
 	}

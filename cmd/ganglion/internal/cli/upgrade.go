@@ -23,22 +23,24 @@ func upgradeCommand(c *cli) *cobra.Command {
 		const usage = "name the deb or rpm of the release"
 		switch m.req.All = len(m.req.Hosts) == 0; {
 		case len(paths) == 0 && m.req.All:
-			return m.resume(cmd.Context(), usage)
+			return m.followOrCancel(cmd.Context(), usage)
 		case len(paths) == 0:
 			return usagef("upgrade: %s", usage)
 		}
+
 		for _, host := range m.req.Hosts {
 			if err := checkName("upgrade", host); err != nil {
 				return err
 			}
 		}
+
 		release, err := c.mesh().OpenRelease(cmd.Context(), paths...)
 		if err != nil {
 			return err
 		}
 		defer release.Close()
 		m.req.Version, m.req.Packages, m.prepare = release.Version, release.Packages, release.Push
-		return m.begin(cmd.Context())
+		return m.planAndStart(cmd.Context())
 	}
 	return cmd
 }

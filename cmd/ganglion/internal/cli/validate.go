@@ -17,19 +17,20 @@ func validateCommand(c *cli) *cobra.Command {
 		Long: `Checks the declarations in PATH as apply does before it asks the mesh: syntax, names,
 values, conditions, schedules, and whether local packages and images are there. No
 agent and no registry is asked. Use ganglion plan to check whether hosts have room.`,
-		Args: source.arguments,
-		RunE: func(cmd *cobra.Command, args []string) error { return validate(cmd.Context(), c, &source, args) },
+		Args: source.requirePath,
+		RunE: func(cmd *cobra.Command, args []string) error { return runValidate(cmd.Context(), c, &source, args) },
 	}
 	source.addTo(cmd)
 	source.addCopyData(cmd)
 	return cmd
 }
 
-func validate(ctx context.Context, c *cli, source *sourceFlags, paths []string) error {
-	path, err := source.path("validate", paths)
+func runValidate(ctx context.Context, c *cli, source *sourceFlags, paths []string) error {
+	path, err := source.firstPath("validate", paths)
 	if err != nil {
 		return err
 	}
+
 	source.Offline = true
 	d, err := c.mesh().LoadWith(ctx, path, source.LoadOptions)
 	if err == nil {
@@ -38,12 +39,12 @@ func validate(ctx context.Context, c *cli, source *sourceFlags, paths []string) 
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(c.out, "%s is valid: it declares %s\n", path, countOf(d.Intents))
+	fmt.Fprintf(c.out, "%s is valid: it declares %s\n", path, declarationCounts(d.Intents))
 	return nil
 }
 
-// countOf says how much is declared.
-func countOf(in intent.Intents) string {
+// declarationCounts summarises intents by their numbers, as in "2 apps, 1 reflex".
+func declarationCounts(in intent.Intents) string {
 	var parts []string
 	add := func(n int, one, many string) {
 		switch {
@@ -53,6 +54,7 @@ func countOf(in intent.Intents) string {
 			parts = append(parts, fmt.Sprintf("%d %s", n, many))
 		}
 	}
+
 	add(len(in.Apps), "app", "apps")
 	add(len(in.Reflexes), "reflex", "reflexes")
 	add(len(in.Senses), "sense", "senses")

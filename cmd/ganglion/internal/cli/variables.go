@@ -6,8 +6,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/front/load"
 )
 
-// withVars adds --var and --var-file to a command that reads PATH.
-func withVars(c *cli, cmd *cobra.Command) *cobra.Command {
+// withVarFlags adds --var and --var-file to a command that reads PATH.
+func withVarFlags(c *cli, cmd *cobra.Command) *cobra.Command {
 	var files, words []string
 	cmd.Flags().StringArrayVar(&words, "var", nil, "set a variable of HCL or of a Go program: `NAME=VALUE`; may be repeated")
 	cmd.Flags().StringArrayVar(&files, "var-file", nil, "read variables from `FILE`, with lines such as env = \"staging\"; may be repeated")

@@ -140,9 +140,9 @@ func atOneVersion(ctx context.Context, m *virtual.Mesh) error {
 	return nil
 }
 
-// TestDrainWithoutLeave: in a script without --yes a drain ends at once where a copy has
+// TestDrainWithoutConsentEndsAtAnUnplaceableCopy: in a script without --yes a drain ends at once where a copy has
 // no other host, and names it; remove --yes stops it.
-func TestDrainWithoutLeave(t *testing.T) {
+func TestDrainWithoutConsentEndsAtAnUnplaceableCopy(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 8, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		app := missingHosts()[0].app
@@ -173,9 +173,9 @@ func TestDrainWithoutLeave(t *testing.T) {
 	})
 }
 
-// TestApplyTellsARollbackAtOnce: apply reports a rollback and its reason at once, even if a
+// TestApplyReportsARollbackAtOnce: apply reports a rollback and its reason at once, even if a
 // missing host keeps the earlier version from running all copies.
-func TestApplyTellsARollbackAtOnce(t *testing.T) {
+func TestApplyReportsARollbackAtOnce(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 9, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		app := missingHosts()[0].app
@@ -246,5 +246,24 @@ func TestWhyFollowsThePresentTrouble(t *testing.T) {
 		expect(t, m, 0, "2 of 2 ready", "", "scale web 2")
 		awaitWhy(`fields=["count"]`, true)
 		awaitWhy("rollout.web.rolledback", true)
+	})
+}
+
+// A dismissed notice goes, and the next failed version gives a new one.
+func TestDismissEndsTheNoticeOfARollback(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 12, Surge: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		app := virtual.App("web", 1)
+		expect(t, m, 0, "is ready", declared(t, app, "1"), "apply -")
+		app.Run.Command = []string{"exit", "1"}
+		for _, version := range []string{"2", "3"} {
+			expect(t, m, 1, "was rolled back", declared(t, app, version), "apply -")
+			m.AwaitReady(time.Minute, "web", 1)
+			expect(t, m, 0, "was rolled back", "", "status web")
+			expect(t, m, 0, "dismissed", "", "dismiss web")
+			if got, _ := onMesh(t, m, "", "status", "web"); strings.Contains(got.out+got.errs, "rolled back") {
+				t.Errorf("the notice stays: %+v", got)
+			}
+		}
 	})
 }

@@ -24,16 +24,17 @@ func volumeCommand(c *cli) *cobra.Command {
 func listVolumesCommand(c *cli) *cobra.Command {
 	var onlyKept bool
 	cmd := &cobra.Command{
-		Use: "list [APP]", Aliases: []string{"ls"}, Args: args(cobra.MaximumNArgs(1)),
+		Use: "list [APP]", Aliases: []string{"ls"}, Args: checkArgs(cobra.MaximumNArgs(1)),
 		Short: "List volumes with their mirrors and backups, and kept data",
 	}
+
 	cmd.Flags().BoolVar(&onlyKept, "kept", false, "list only the kept data; JSON has it only with this flag")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := strings.Join(args, "")
-		apps, err := appsNamed(cmd.Context(), c, name)
+		apps, err := statusOfSelection(cmd.Context(), c, name)
 		kept := []topology.KeptData{}
-		if (onlyKept || !f.json()) && (err == nil || isCode(err, api.CodeNotFound)) {
+		if (onlyKept || !f.isJSON()) && (err == nil || isCode(err, api.CodeNotFound)) {
 			all, keptErr := c.mesh().Kept(cmd.Context())
 			for _, k := range all {
 				if name == "" || k.Copy.App == name || slices.ContainsFunc(apps, func(st topology.AppStatus) bool { return st.App == k.Copy.App }) {
@@ -46,16 +47,18 @@ func listVolumesCommand(c *cli) *cobra.Command {
 				printWarnings(c, "list kept data: "+keptErr.Error())
 			}
 		}
+
 		list := []topology.CopyData{}
 		for _, st := range apps {
 			list = append(list, st.Data...)
 		}
+
 		switch {
 		case err != nil:
 			return err
-		case f.json() && onlyKept:
+		case f.isJSON() && onlyKept:
 			return c.printJSON(kept)
-		case f.json():
+		case f.isJSON():
 			return c.printJSON(list)
 		case !onlyKept:
 			if printVolumes(c, list, time.Now()); len(kept) == 0 {
@@ -63,23 +66,23 @@ func listVolumesCommand(c *cli) *cobra.Command {
 			}
 			fmt.Fprintln(c.out)
 		}
-		printKept(c, kept, time.Now())
+		printKeptData(c, kept, time.Now())
 		return nil
 	}
 	return cmd
 }
 
-// appsNamed returns the status of an app or a project, or of all apps for "".
-func appsNamed(ctx context.Context, c *cli, name string) (apps []topology.AppStatus, err error) {
+// statusOfSelection returns the status of the app or project with that name, or of all apps for "".
+func statusOfSelection(ctx context.Context, c *cli, name string) (apps []topology.AppStatus, err error) {
 	var s selection
 	if name != "" {
 		s, err = c.selectApps(ctx, "volume list", name)
-		if err = s.checkWhole("volume list", name, err); err != nil {
+		if err = s.rejectCopy("volume list", name, err); err != nil {
 			return nil, err
 		}
 	}
 	if apps, _, err = c.mesh().StatusAfter(ctx, s.app, ""); s.project != "" {
-		apps = inProject(apps, s.project)
+		apps = appsInProject(apps, s.project)
 	}
 	return apps, err
 }
@@ -89,9 +92,10 @@ func printVolumes(c *cli, list []topology.CopyData, now time.Time) {
 		fmt.Fprintln(c.errs, "no copy has a volume")
 		return
 	}
-	t := newTable("COPY", "HOME", "SIZE", "MIRROR", "BACKUP")
+
+	t := newTable("COPY", "HOME", "SIZE", "MIRROR", "BACKUP", "PROVED")
 	for _, d := range list {
-		size, mirror, backup := "-", "-", "-"
+		size, mirror, backup, proved := "-", "-", "-", "-"
 		if d.Bytes > 0 {
 			size = topology.DataSize(d.Bytes)
 		}
@@ -99,9 +103,9 @@ func printVolumes(c *cli, list []topology.CopyData, now time.Time) {
 			mirror = statustext.Mirror(*d.Mirror, now)
 		}
 		if d.Backup != nil {
-			backup = statustext.Backup(*d.Backup, now)
+			backup, proved = statustext.Backup(*d.Backup, now), statustext.Proof(d.Backup.Proof, now)
 		}
-		t.row(d.Copy, d.Host, size, mirror, backup)
+		t.addRow(d.Copy, d.Host, size, mirror, backup, proved)
 	}
 	c.printTable(t)
 }

@@ -13,11 +13,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func printKept(c *cli, list []topology.KeptData, now time.Time) {
+func printKeptData(c *cli, list []topology.KeptData, now time.Time) {
 	if len(list) == 0 {
 		fmt.Fprintln(c.errs, "no data is kept")
 		return
 	}
+
 	t := newTable("KEPT", "OF", "HOST", "SIZE", "WRITTEN", "RELATION", "UNTIL")
 	for _, k := range list {
 		of, written, until := k.Copy.String(), "-", "-"
@@ -30,13 +31,13 @@ func printKept(c *cli, list []topology.KeptData, now time.Time) {
 		if !k.Until.IsZero() {
 			until = k.Until.Format(time.DateOnly)
 		}
-		t.row(k.ID, of, k.Host, keptSize(k), written, orDash(string(k.Relation)), until)
+		t.addRow(k.ID, of, k.Host, keptSize(k), written, orDash(string(k.Relation)), until)
 	}
 	c.printTable(t)
 }
 
 func keptSize(k topology.KeptData) string {
-	return dataSize(topology.AppData{Bytes: k.Bytes, More: k.More})
+	return appDataSizeText(topology.AppData{Bytes: k.Bytes, More: k.More})
 }
 
 const restoreKeptLong = `Replaces the data of a copy with kept data, which ganglion volume list shows. That may
@@ -49,7 +50,8 @@ func restoreKeptCommand(c *cli) *cobra.Command {
 		yes  bool
 		w    waitFlags
 	)
-	cmd := &cobra.Command{Use: "restore APP[/COPY] KEPT", Short: "Replace the data of a copy with kept data", Long: restoreKeptLong, Args: args(cobra.ExactArgs(2))}
+	cmd := &cobra.Command{Use: "restore APP[/COPY] KEPT", Short: "Replace the data of a copy with kept data", Long: restoreKeptLong, Args: checkArgs(cobra.ExactArgs(2))}
+
 	cmd.Flags().StringVar(&host, "host", "", "start the copy on this host (default: the one that keeps the data, if it takes the copy)")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	w.addTo(cmd, "restore")
@@ -69,13 +71,15 @@ func restoreKeptCommand(c *cli) *cobra.Command {
 
 func clearKeptCommand(c *cli) *cobra.Command {
 	var yes bool
-	cmd := &cobra.Command{Use: "clear APP[/COPY] [KEPT]", Short: "Delete the kept data of an app for good, or one entry of it", Args: args(cobra.RangeArgs(1, 2))}
+	cmd := &cobra.Command{Use: "clear APP[/COPY] [KEPT]", Short: "Delete the kept data of an app for good, or one entry of it", Args: checkArgs(cobra.RangeArgs(1, 2))}
+
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		t, err := c.findAsTyped(cmd.Context(), "volume clear", args[0])
+		t, err := c.parseOrFindTarget(cmd.Context(), "volume clear", args[0])
 		if err != nil {
 			return err
 		}
+
 		list, err := c.mesh().Kept(cmd.Context())
 		if err != nil {
 			return err
@@ -86,12 +90,14 @@ func clearKeptCommand(c *cli) *cobra.Command {
 		if len(list) == 0 {
 			return fmt.Errorf("volume clear %s: no host keeps such data (ganglion volume list)", t)
 		}
+
 		if !yes {
-			printKept(c, list, time.Now())
+			printKeptData(c, list, time.Now())
 		}
 		if err := c.confirm(yes, "volume clear "+t.String(), "Delete this data for good?"); err != nil {
 			return err
 		}
+
 		for _, k := range list {
 			if failed := c.mesh().DeleteKept(cmd.Context(), k.ID); failed != nil {
 				err = errors.Join(err, failed)

@@ -46,6 +46,7 @@ func TestKeptDataComesBack(t *testing.T) {
 
 		db.Place.Host = "h2"
 		restore := "volume restore db/0 " + id
+		expect(t, m, 2, "from a deleted app; only if you want that app back, to replace all data of db/0 after the apply", declared(t, db, "1"), "plan -")
 		expect(t, m, 2, "ganglion "+restore, declared(t, db, "1"), "plan -")
 		expect(t, m, 0, "ganglion "+restore, declared(t, db, "1"), "apply -")
 		write("h2", "second")
@@ -53,6 +54,7 @@ func TestKeptDataComesBack(t *testing.T) {
 		expect(t, m, exitUsage, "is not the id of kept data", "", "volume restore db yesterday")
 		expect(t, m, 1, "no host reports it", "", "volume restore db 0123456789 --yes")
 		expect(t, m, exitUsage, "the data of db/0 that h1 keeps", "", restore)
+		expect(t, m, exitUsage, "may be that of a deleted app", "", restore)
 		expect(t, m, 0, "db/0: has its data on h2", "", restore+" --yes")
 
 		awaitKept(2)

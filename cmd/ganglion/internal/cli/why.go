@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/dashboard/watch"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 func whyCommand(c *cli) *cobra.Command {
@@ -28,12 +28,13 @@ state of the app, the copy or the host, each cause before its effect, from the
 recorders of all hosts. It needs no leader.
 For a whole app it covers the last change and the copies: unhealthy ones first,
 and among those the most recent first.`,
-		Args: args(cobra.ExactArgs(1)),
+		Args: checkArgs(cobra.ExactArgs(1)),
 	}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s, err := c.selectApps(cmd.Context(), "why", args[0])
-		if (s.String() != args[0] || err != nil) && isHost(cmd.Context(), c, args[0]) { // a host comes before projects and services
+		// a host's name takes precedence over projects and services
+		if (s.String() != args[0] || err != nil) && isHost(cmd.Context(), c, args[0]) {
 			s, err = selection{target: target{app: args[0]}}, nil
 		}
 		if err != nil {
@@ -51,57 +52,61 @@ func isHost(ctx context.Context, c *cli, name string) bool {
 	if intent.CheckName(name) != nil {
 		return false
 	}
-	hosts, _ := c.mesh().Stale().Hosts(ctx) // without them it is no host
+	hosts, _ := c.mesh().Stale().Hosts(ctx) // if this fails, the name is not taken for a host
 	return slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == name })
 }
 
-func printWhy(ctx context.Context, c *cli, t target, f *format) error {
+func printWhy(ctx context.Context, c *cli, t target, f *outputFormat) error {
 	answer, err := c.mesh().Why(ctx, t.String())
 	if err != nil {
 		return err
 	}
+
 	var verdict []string
-	if !f.json() {
+	if !f.isJSON() {
 		verdict = watch.Answer(ctx, c.mesh(), t.String(), answer.Events)
 	}
 	if len(verdict) > 0 {
 		fmt.Fprint(c.out, strings.Join(verdict, "\n"), "\n\n")
 	}
-	heard := map[string]bool{}
+
+	hasEvents := map[string]bool{}
 	for _, e := range answer.Events {
-		heard[e.Host()] = true
+		hasEvents[e.Host()] = true
 	}
-	printMissing(c, answer.Missing, heard)
+	printMissingHosts(c, answer.Missing, hasEvents)
 	if len(answer.Events)+len(verdict) == 0 {
 		return api.Errorf(api.CodeNotFound, "why %s: no event of an app, a copy or a host of this name is on record (ganglion status, ganglion hosts)", t)
 	}
-	if f.json() {
+
+	if f.isJSON() {
 		return c.printJSON(answer.Events)
 	}
 	for i, e := range answer.Events {
 		if i > 0 && t.copy == "" && e.Time.Before(answer.Events[i-1].Time) {
 			fmt.Fprintln(c.out) // another chain of causes, which began earlier
 		}
-		if _, err := fmt.Fprintln(c.out, whyLine(c, e, f.wide())); err != nil {
+		if _, err := fmt.Fprintln(c.out, whyLine(c, e, f.isWide())); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// whyLine formats an event to fit the terminal. If it is too long, a second line has its
-// reason, or else its data, cut to the width.
+// whyLine formats an event to fit the terminal. If the event is too long for one line, its reason, or else its data, goes
+// on a second line, truncated to the width.
 func whyLine(c *cli, e events.Event, wide bool) string {
-	plain := cli{env: c.env} // without a terminal: colour codes have no width
-	if wide || !c.outTerm || c.width() <= 0 || utf8.RuneCountInString(eventLine(&plain, e, false)) <= c.width() {
+	plain := cli{env: c.env} // has no terminal, so that no colour codes count toward the width
+	if wide || !c.outIsTerminal || c.terminalWidth() <= 0 || utf8.RuneCountInString(eventLine(&plain, e, false)) <= c.terminalWidth() {
 		return eventLine(c, e, wide)
 	}
+
 	var cause struct{ Reason, Error string }
 	_ = json.Unmarshal(e.Data, &cause) // invalid data has no reason
-	text := dataText(e.Data)
+	text := eventDataText(e.Data)
 	if reason := cmp.Or(cause.Reason, cause.Error); reason != "" {
 		text = strconv.Quote(textfile.OneLine(reason)) // it may hold output of the copy
 	}
 	e.Data = nil
-	return shortTo(eventLine(&plain, e, false), c.width()) + "\n  " + shortTo(text, c.width()-2)
+	return truncate(eventLine(&plain, e, false), c.terminalWidth()) + "\n  " + truncate(text, c.terminalWidth()-2)
 }

@@ -13,7 +13,7 @@ func TestWhyFitsTheTerminal(t *testing.T) {
 		Source: "/hosts/h1", Type: events.TypePrefix + "rollout.rolledback", Subject: "rollout/web",
 		Data: []byte(mustJSON(t, events.RolloutRolledback{Version: "2fc8e9f390e4", To: "815e3757ac0c", Reason: reason})),
 	}
-	c := &cli{outTerm: true, columns: func() int { return 80 }, env: func(string) (string, bool) { return "", false }}
+	c := &cli{outIsTerminal: true, columns: func() int { return 80 }, env: func(string) (string, bool) { return "", false }}
 	head, below, _ := strings.Cut(whyLine(c, e, false), "\n")
 	if len(head) > 80 || len([]rune(below)) > 80 || !strings.Contains(head, "rollout.web.rolledback") || !strings.Contains(below, "http.sever") {
 		t.Errorf("on a terminal:\n%s\n%s", head, below)
@@ -21,7 +21,7 @@ func TestWhyFitsTheTerminal(t *testing.T) {
 	if got := whyLine(c, e, true); !strings.Contains(got, reason) {
 		t.Errorf("-o wide: %s", got)
 	}
-	c.outTerm = false
+	c.outIsTerminal = false
 	if got := whyLine(c, e, false); !strings.Contains(got, reason) {
 		t.Errorf("in a pipe: %s", got)
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
@@ -103,8 +103,8 @@ type trouble struct {
 	cause  func(s *shop)
 	target string // of why; default web
 	answer string
-	// mend does what the advice asks of a person, besides the printed command.
-	mend func(s *shop)
+	// fix does what the advice asks of a person, besides the printed command.
+	fix func(s *shop)
 }
 
 func typed(lines ...string) func(*shop) {
@@ -117,14 +117,14 @@ func typed(lines ...string) func(*shop) {
 
 var ownTroubles = []trouble{
 	{name: "stopped", cause: typed("stop web"), answer: "^App web is stopped.*start web$"},
-	{name: "scaled to 0", cause: typed("scale web 0"), answer: "^App web is stopped.*scale web 1$", mend: typed("scale web 2")},
+	{name: "scaled to 0", cause: typed("scale web 0"), answer: "^App web is stopped.*scale web 1$", fix: typed("scale web 2")},
 	{name: "one copy stopped", cause: typed("stop web/1"), answer: "\nweb/1 is stopped.*start web/1$"},
 	{name: "held version", cause: func(s *shop) { s.Apply(failing(s.web)) }, answer: "failed and is held.*exit 1.*rollback web$"},
 	{name: "no host fits", target: "cache", answer: "without enough memory.*ask for less", cause: func(s *shop) {
 		cache := virtual.App("cache", 1)
 		cache.Resources.Memory = 1 << 50
 		s.Apply(cache)
-	}, mend: func(s *shop) {
+	}, fix: func(s *shop) {
 		s.Apply(virtual.App("cache", 1))
 		s.why("cache", "^App cache is steady")
 	}},
@@ -135,7 +135,7 @@ var ownTroubles = []trouble{
 		h, id := s.hostOf("web")
 		h.Kernel().KillForMemory(id, 64<<20)
 	}},
-	{name: "no host has the package", answer: "no such package.*push the package", mend: (*shop).restore, cause: func(s *shop) {
+	{name: "no host has the package", answer: "no such package.*push the package", fix: (*shop).restore, cause: func(s *shop) {
 		web := s.web
 		web.Run.Artifact = "sha256:" + strings.Repeat("0", 64)
 		s.Apply(web)
@@ -154,7 +154,7 @@ var ownTroubles = []trouble{
 	{name: "copy was killed", answer: "exited and was restarted in the last 5 minutes.*SIGSEGV.*logs web/", cause: func(s *shop) {
 		h, id := s.hostOf("web")
 		h.Kernel().Kill(id, syscall.SIGSEGV)
-	}, mend: func(s *shop) {
+	}, fix: func(s *shop) {
 		virtual.Sleep(6 * time.Minute)
 		s.why("web", webIsWell+"\nweb/. was restarted 6 minutes ago.*SIGSEGV")
 	}},
@@ -163,7 +163,7 @@ var ownTroubles = []trouble{
 		virtual.Sleep(time.Minute)
 	}},
 	{name: "all copies on one host", answer: "All copies of web run on h3.*rebalance=on$",
-		cause: typed("drain --yes h1", "drain --yes h2", "undrain h1"), mend: func(s *shop) { s.why("web", webIsWell+"$") }},
+		cause: typed("drain --yes h1", "drain --yes h2", "undrain h1"), fix: func(s *shop) { s.why("web", webIsWell+"$") }},
 }
 
 var troublesElsewhere = []trouble{
@@ -189,8 +189,8 @@ var troublesElsewhere = []trouble{
 	{name: "db is out of memory", answer: "\nIt needs db, which is down.*out of memory.*h3 had no memory left.*ganglion hosts$", cause: func(s *shop) {
 		s.crash("db", func(h *workloadtest.Host, id workload.CopyID) bool { return h.KillForMemory(id, 0) })
 	}},
-	{name: "api deleted", cause: typed("delete api --yes"), answer: "starts after api, which is no longer declared", mend: (*shop).restore},
-	{name: "migration failed", target: "api", answer: "is held by job migrate.*has failed.*logs migrate$", mend: (*shop).restore, cause: func(s *shop) {
+	{name: "api deleted", cause: typed("delete api --yes"), answer: "starts after api, which is no longer declared", fix: (*shop).restore},
+	{name: "migration failed", target: "api", answer: "is held by job migrate.*has failed.*logs migrate$", fix: (*shop).restore, cause: func(s *shop) {
 		migrate := s.migrate
 		migrate.Run.Command, migrate.Restart.Never = []string{"exit", "1"}, true
 		s.api.Run.Env = map[string]string{"V": "2"}
@@ -208,7 +208,7 @@ var troublesElsewhere = []trouble{
 		expect(s.t, s.Mesh, 2, "App db would stop. Apps api and web need it.", "", "plan --lose h3")
 		s.Host("h3").Crash()
 		s.why("h3", "is lost.\n.*db/0.* waits? for it")
-	}, mend: func(s *shop) {
+	}, fix: func(s *shop) {
 		s.db.Place.Require = nil
 		s.restore()
 		s.run(s.why("web", "\nIt needs db, which is down.*was removed.*move db/0 h[12] --empty$") + " --yes")
@@ -220,7 +220,7 @@ var troublesElsewhere = []trouble{
 	{name: "quorum lost", answer: "^No leader: 2 of 3 voters are lost .h2, h3.. Host h2 is lost. Host h3 is lost.*Bring them back", cause: func(s *shop) {
 		s.Host("h2").Crash()
 		s.Host("h3").Crash()
-	}, mend: func(s *shop) {
+	}, fix: func(s *shop) {
 		s.Host("h2").Start()
 		s.Host("h3").Start()
 	}},
@@ -243,8 +243,8 @@ func TestWhyBeginsWithTheAnswer(t *testing.T) {
 				case !strings.Contains(remedy, "\n") && !strings.HasSuffix(remedy, "."):
 					s.run(remedy)
 				}
-				if tc.mend != nil {
-					tc.mend(s)
+				if tc.fix != nil {
+					tc.fix(s)
 				}
 				s.why("db", "^App db is steady: 1 of 1")
 				s.why("api", "^App api is steady: 1 of 1")

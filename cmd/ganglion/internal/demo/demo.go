@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package demo runs a mesh on this machine, and puts it to the test through package client.
+// Package demo runs a mesh on this machine, injects failures, and checks the recovery through package client.
 package demo
 
 import (
@@ -15,10 +15,10 @@ import (
 	"time"
 )
 
-// Time limits of the whole demo and of one step.
+// The time limits of the whole demo and of one step.
 const (
-	demoLimit = 70 * time.Second
-	stepLimit = 25 * time.Second
+	demoTimeout = 70 * time.Second
+	stepTimeout = 25 * time.Second
 )
 
 var errInterrupted = errors.New("interrupted")
@@ -29,7 +29,7 @@ type Output struct {
 	Bold, Dim, Good, Bad func(string) string
 }
 
-// Run runs the demo. It returns nil only if every step has held.
+// Run runs the demo. It returns nil only if every step has passed.
 func Run(ctx context.Context, out Output) error {
 	return (&demo{narrator: &narrator{Output: out}}).run(ctx)
 }
@@ -40,9 +40,9 @@ type demo struct {
 	narrator *narrator
 	mesh     *Mesh
 
-	used   map[int]bool    // ports that copies were given
-	groups map[string]bool // cgroups that copies ran in
-	live   bool            // the live program is declared
+	usedPorts map[int]bool    // ports that copies were given
+	cgroups   map[string]bool // cgroups that copies ran in
+	live      bool            // the live program is declared
 }
 
 // run runs the steps in order, and always cleans up.
@@ -52,36 +52,39 @@ func (d *demo) run(ctx context.Context) error {
 	if d.mesh, err = NewMesh("demo", 3); err != nil {
 		return fmt.Errorf("demo: %w", err)
 	}
-	d.used, d.groups = map[int]bool{}, map[string]bool{}
-	d.welcome()
-	err = d.steps(ctx)
+	d.usedPorts, d.cgroups = map[int]bool{}, map[string]bool{}
+
+	d.printWelcome()
+	err = d.runSteps(ctx)
 	switch {
 	case ctx.Err() != nil:
 		err = errInterrupted
-		d.narrator.wrong(err)
+		d.narrator.printFailure(err)
 	case err != nil:
-		d.narrator.wrong(err)
+		d.narrator.printFailure(err)
 		d.mesh.PrintLogTail(d.narrator.Errs, err)
 	}
+
 	// Cleaning up must happen also after ^C.
 	after, cancel := context.WithTimeout(context.WithoutCancel(ctx), 20*time.Second)
 	defer cancel()
-	swept := d.cleanUp(after, err == nil)
-	if swept != nil {
-		d.narrator.wrong(swept)
+	cleanupErr := d.cleanUp(after, err == nil)
+	if cleanupErr != nil {
+		d.narrator.printFailure(cleanupErr)
 	}
-	if errors.Is(err, errInterrupted) && swept == nil {
+
+	if errors.Is(err, errInterrupted) && cleanupErr == nil {
 		return fmt.Errorf("demo: %w", err)
 	}
-	if err = errors.Join(err, swept); err != nil {
+	if err = errors.Join(err, cleanupErr); err != nil {
 		first, _, _ := strings.Cut(err.Error(), "\n")
 		return fmt.Errorf("demo: a step did not hold: %s", first)
 	}
-	fmt.Fprintf(d.narrator.Out, "\nEvery step held. The whole demo took %s.\n", strings.TrimSpace(span(time.Since(begun))))
+	fmt.Fprintf(d.narrator.Out, "\nEvery step held. The whole demo took %s.\n", strings.TrimSpace(durationText(time.Since(begun))))
 	return nil
 }
 
-func (d *demo) welcome() {
+func (d *demo) printWelcome() {
 	who := fmt.Sprintf("user %d", os.Getuid())
 	if u, err := user.Current(); err == nil {
 		who = u.Username
@@ -91,10 +94,10 @@ func (d *demo) welcome() {
 	fmt.Fprintln(d.narrator.Out, d.narrator.Dim("Files are in "+d.mesh.dir+" until the end."))
 }
 
-// steps runs the steps until one fails.
-func (d *demo) steps(ctx context.Context) error {
-	livePath, noLive := d.findLive(ctx)
-	ctx, cancel := context.WithTimeout(ctx, demoLimit)
+// runSteps runs the steps until one fails.
+func (d *demo) runSteps(ctx context.Context) error {
+	livePath, noLive := d.findLiveProgram(ctx)
+	ctx, cancel := context.WithTimeout(ctx, demoTimeout)
 	defer cancel()
 	for _, s := range []struct {
 		title string
@@ -102,16 +105,16 @@ func (d *demo) steps(ctx context.Context) error {
 	}{
 		{"Three hosts become a mesh", d.joinStep},
 		{"Two apps are declared: web and store, with three copies each", d.applyStep},
-		{"web finds store", demoStore{d}.step},
-		{"A copy is killed", d.reflexStep},
-		{"The leader's agent is killed", d.leaderStep},
-		{"A whole host is lost: its agent and all its copies", d.hostStep},
-		{"A bad version is shipped", d.badStep},
+		{"web finds store", demoStore{d}.serviceStep},
+		{"A copy is killed", d.killCopyStep},
+		{"The leader's agent is killed", d.killLeaderStep},
+		{"A whole host is lost: its agent and all its copies", d.killHostStep},
+		{"A bad version is shipped", d.badVersionStep},
 		{"A live program makes workers follow a queue", func(ctx context.Context) error { return d.liveStep(ctx, livePath, noLive) }},
-		{"A rule heals a copy on a host that has no leader", d.ruleStep},
+		{"A rule heals a copy on a host that has no leader", d.leaderlessReflexStep},
 	} {
-		d.narrator.title(s.title)
-		step, cancel := context.WithTimeout(ctx, stepLimit)
+		d.narrator.beginStep(s.title)
+		step, cancel := context.WithTimeout(ctx, stepTimeout)
 		err := s.run(step)
 		cancel()
 		if err != nil {
@@ -123,29 +126,29 @@ func (d *demo) steps(ctx context.Context) error {
 
 // cleanUp removes the mesh and checks that nothing is left. If all steps passed, it first
 // deletes the app in the ordinary way.
-func (d *demo) cleanUp(ctx context.Context, well bool) error {
-	d.narrator.title("Everything is removed")
+func (d *demo) cleanUp(ctx context.Context, passed bool) error {
+	d.narrator.beginStep("Everything is removed")
 	begun := time.Now()
 	var errs []error
-	if well {
+	if passed {
 		errs = append(errs, d.deleteStep(ctx))
 	}
 	errs = append(errs, d.mesh.Close())
-	errs = append(errs, d.leftovers())
+	errs = append(errs, d.checkLeftovers())
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	d.narrator.seen(time.Since(begun), "no process, no file and none of %d ports is left", len(d.used))
+	d.narrator.printObservation(time.Since(begun), "no process, no file and none of %d ports is left", len(d.usedPorts))
 	return nil
 }
 
-// leftovers returns an error for each process, cgroup, file or port that is left.
-func (d *demo) leftovers() error {
+// checkLeftovers returns an error for each process, cgroup, file or port that is left after the cleanup.
+func (d *demo) checkLeftovers() error {
 	var errs []error
 	if left := ProcessesBelow(d.mesh.dir); len(left) > 0 {
 		errs = append(errs, fmt.Errorf("processes are left: %v", left))
 	}
-	for path := range d.groups {
+	for path := range d.cgroups {
 		if _, err := os.Lstat(path); err == nil {
 			errs = append(errs, fmt.Errorf("cgroup %s is left", path))
 		}
@@ -153,24 +156,24 @@ func (d *demo) leftovers() error {
 	if _, err := os.Lstat(d.mesh.dir); !errors.Is(err, os.ErrNotExist) {
 		errs = append(errs, fmt.Errorf("files are left in %s", d.mesh.dir))
 	}
+
 	for _, h := range d.mesh.hosts {
-		for _, port := range h.ports.agents() {
-			d.used[port] = true
+		for _, port := range h.ports.agentPorts() {
+			d.usedPorts[port] = true
 		}
 	}
-	for port := range d.used {
-		if !portFree(port) {
+	for port := range d.usedPorts {
+		if !isPortFree(port) {
 			errs = append(errs, fmt.Errorf("port %d is still in use", port))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// logTail is how much of an agent's log is shown after a failure.
-const logTail = 20
+// logTailLines is how many lines of an agent's log are shown after a failure.
+const logTailLines = 20
 
-// PrintLogTail shows the end of the log of the host that a failure blames, or
-// of all hosts.
+// PrintLogTail prints the end of the agent log of the host that err names, or of all hosts if it names none.
 func (m *Mesh) PrintLogTail(w io.Writer, err error) {
 	hosts := m.hosts
 	var blamed *hostError
@@ -183,7 +186,7 @@ func (m *Mesh) PrintLogTail(w io.Writer, err error) {
 			continue
 		}
 		lines := bytes.Split(bytes.TrimSpace(b), []byte("\n"))
-		lines = lines[max(len(lines)-logTail, 0):]
+		lines = lines[max(len(lines)-logTailLines, 0):]
 		fmt.Fprintf(w, "--- the end of the log of %s\n%s\n", h.name, bytes.Join(lines, []byte("\n")))
 	}
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
 // TestKillProcessesFindsEscapees: the children of a copy belong to the mesh, even in another
@@ -56,14 +56,14 @@ func TestKillProcessesFindsEscapees(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, cmd := range []*exec.Cmd{other, reader} {
-		if _, err := startTime(cmd.Process.Pid); err != nil {
+		if _, err := processStartTime(cmd.Process.Pid); err != nil {
 			t.Errorf("a stranger was killed: %v", err)
 		}
 	}
 	// A killed process loses its environment a moment before it has ended.
 	for _, pid := range found {
 		waittest.Until(t, "pid "+strconv.Itoa(pid)+" ends", func() bool {
-			_, err := startTime(pid)
+			_, err := processStartTime(pid)
 			return err != nil
 		})
 	}
@@ -76,8 +76,8 @@ func TestChoosePortsAreDistinctAndFree(t *testing.T) {
 	}
 	seen := map[int]bool{}
 	for i, p := range ports {
-		for _, port := range p.agents() {
-			if seen[port] || port < agentPortMin || port > agentPortMax || !portFree(port) {
+		for _, port := range p.agentPorts() {
+			if seen[port] || port < agentPortMin || port > agentPortMax || !isPortFree(port) {
 				t.Errorf("host %d: port %d", i, port)
 			}
 			seen[port] = true
@@ -88,13 +88,13 @@ func TestChoosePortsAreDistinctAndFree(t *testing.T) {
 	}
 }
 
-func TestHomeIsWhereProgramsRun(t *testing.T) {
+func TestMeshDirAllowsRunningPrograms(t *testing.T) {
 	tiertest.Slow(t, "copies and runs its own binary")
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), strings.Repeat("long", 30)))
 	if err := os.MkdirAll(os.TempDir(), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	dir, bin, err := makeHome("test")
+	dir, bin, err := makeMeshDir("test")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,48 +112,48 @@ func TestHomeIsWhereProgramsRun(t *testing.T) {
 	if err := os.Chmod(private, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := openToAll(filepath.Join(private)); err == nil {
+	if err := checkTraversable(filepath.Join(private)); err == nil {
 		t.Errorf("other users cannot pass through %s, and it was taken", private)
 	}
 }
 
-// TestDemoChecksBite: the demo's checks must fail when their condition is false.
-func TestDemoChecksBite(t *testing.T) {
+// TestDemoChecksFailOnFalseConditions: the demo's checks must fail when their condition is false.
+func TestDemoChecksFailOnFalseConditions(t *testing.T) {
 	me := topology.CopyStatus{ID: "web/0", Host: "h1", Pid: os.Getpid(), Ready: true, Ports: map[string]int{"http": 1}}
 	st := topology.AppStatus{Copies: []topology.CopyStatus{me}}
 	p, err := processesOn(st, "h1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.in(st); err != nil {
+	if err := p.checkReadyIn(st); err != nil {
 		t.Errorf("unchanged: %v", err)
 	}
 	other := me
 	other.Pid++
-	if p.in(topology.AppStatus{Copies: []topology.CopyStatus{other}}) == nil {
+	if p.checkReadyIn(topology.AppStatus{Copies: []topology.CopyStatus{other}}) == nil {
 		t.Error("another pid was taken for the same")
 	}
 	moved := me
 	moved.Host = "h2"
-	if p.in(topology.AppStatus{Copies: []topology.CopyStatus{moved}}) == nil {
+	if p.checkReadyIn(topology.AppStatus{Copies: []topology.CopyStatus{moved}}) == nil {
 		t.Error("another host was taken for the same")
 	}
-	if err := p.same(t.Context()); err == nil || !strings.Contains(err.Error(), "does not answer") {
+	if err := p.checkStillRunning(t.Context()); err == nil || !strings.Contains(err.Error(), "does not answer") {
 		t.Errorf("nobody listens at its port: %v", err)
 	}
 	p[0].start = "1"
-	if err := p.same(t.Context()); err == nil || !strings.Contains(err.Error(), "another process") {
+	if err := p.checkStillRunning(t.Context()); err == nil || !strings.Contains(err.Error(), "another process") {
 		t.Errorf("a re-used pid: %v", err)
 	}
 	if _, err := processesOn(st, "h2"); err == nil {
 		t.Error("nothing to see, and no error")
 	}
-	if elsewhere(t.Context(), st, "h1", 1) == nil || elsewhere(t.Context(), st, "h2", 2) == nil {
+	if checkReadyElsewhere(t.Context(), st, "h1", 1) == nil || checkReadyElsewhere(t.Context(), st, "h2", 2) == nil {
 		t.Error("a copy on the lost host, or one too few, passed")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := successor(ctx, me); err == nil {
+	if _, err := awaitNewProcess(ctx, me); err == nil {
 		t.Error("a successor where nobody answers")
 	}
 }

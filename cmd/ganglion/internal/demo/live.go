@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
@@ -24,15 +24,15 @@ const (
 	liveSource = "github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo/infra/program"
 
 	// A call of enqueuePath adds a batch of jobs to the metric jobs_waiting of a copy.
-	enqueuePath = "/enqueue"
-	metricsPath = "/metrics"
-	batch       = 500
+	enqueuePath  = "/enqueue"
+	metricsPath  = "/metrics"
+	jobsPerBatch = 500
 )
 
-// findLive returns the path of the live program: this binary, or else its source in the working
-// directory. go run links dynamically, and a binary with debug information is too large. findLive
-// builds the source once, so that no step waits for the compiler.
-func (d *demo) findLive(ctx context.Context) (string, error) {
+// findLiveProgram returns the path of the demo's live program: this binary if it qualifies, or else the program's source
+// in the working directory. A binary does not qualify if go run linked it dynamically, or debug information makes it too
+// large. The source is built once here, so that no step waits for the compiler.
+func (d *demo) findLiveProgram(ctx context.Context) (string, error) {
 	try := func(path string) (string, error) {
 		program, err := client.New(client.Config{}).Live().Prepare(ctx, client.LiveDeclaration{Path: path})
 		if err == nil {
@@ -40,6 +40,7 @@ func (d *demo) findLive(ctx context.Context) (string, error) {
 		}
 		return path, err
 	}
+
 	path, err := try(d.mesh.bin)
 	if err == nil {
 		return path, nil
@@ -55,48 +56,51 @@ func (d *demo) findLive(ctx context.Context) (string, error) {
 // liveStep applies infra.Declare, fills the queue, and counts the processes of the workers.
 func (d *demo) liveStep(ctx context.Context, path string, missing error) error {
 	if missing != nil {
-		d.narrator.say("This step is left out: %v", missing)
+		d.narrator.printAction("This step is left out: %v", missing)
 		return nil
 	}
-	h := d.mesh.hosts[slices.IndexFunc(d.mesh.hosts, (*localHost).alive)]
+	h := d.mesh.hosts[slices.IndexFunc(d.mesh.hosts, (*localHost).isAlive)]
 	program, err := h.client.Live().Prepare(ctx, client.LiveDeclaration{Path: path, Set: liveSet})
 	if err != nil {
 		return err
 	}
 	defer program.Close()
+
 	app := d.demoApp(1)
 	app.Name, app.After, app.Ports = "queue", nil, map[string]intent.Port{"http": {Scrape: metricsPath}}
-	change, _, err := d.declare(ctx, h, app)
+	change, _, err := d.applyApps(ctx, h, app)
 	if err != nil {
 		return err
 	}
-	if _, err := change.Wait(ctx, stepLimit); err != nil {
-		return h.blame(err)
+	if _, err := change.Wait(ctx, stepTimeout); err != nil {
+		return h.wrapError(err)
 	}
 	queue, err := h.client.Status(ctx, app.Name)
 	if err != nil {
-		return h.blame(err)
+		return h.wrapError(err)
 	}
-	d.remember(queue)
-	d.narrator.say("The Go function %s declares a worker for each 100 jobs that wait in the app queue.", liveSet)
+	d.trackResources(queue)
+
+	d.narrator.printAction("The Go function %s declares a worker for each 100 jobs that wait in the app queue.", liveSet)
 	begun := time.Now()
 	if _, err := program.Apply(ctx); err != nil {
-		return h.blame(err)
+		return h.wrapError(err)
 	}
 	d.live = true
 	if err := d.awaitWorkers(ctx, h, 1); err != nil {
 		return err
 	}
-	d.narrator.seen(time.Since(begun), "the leader runs the function; the queue is empty, and one worker runs")
+	d.narrator.printObservation(time.Since(begun), "the leader runs the function; the queue is empty, and one worker runs")
+
 	begun = time.Now()
-	if _, err := askAt(ctx, queue.Copies[0], enqueuePath); err != nil {
+	if _, err := callCopy(ctx, queue.Copies[0], enqueuePath); err != nil {
 		return fmt.Errorf("add jobs to the queue: %w", err)
 	}
-	if err := d.awaitWorkers(ctx, h, batch/100); err != nil {
+	if err := d.awaitWorkers(ctx, h, jobsPerBatch/100); err != nil {
 		return err
 	}
-	d.narrator.seen(time.Since(begun), "%d jobs were added, and %d workers run", batch, batch/100)
-	return d.whyWorker(ctx, h)
+	d.narrator.printObservation(time.Since(begun), "%d jobs were added, and %d workers run", jobsPerBatch, jobsPerBatch/100)
+	return d.showWorkerReason(ctx, h)
 }
 
 // awaitWorkers waits until the app worker has n copies, and the process of each exists.
@@ -105,32 +109,32 @@ func (d *demo) awaitWorkers(ctx context.Context, h *localHost, n int) error {
 		st, err := h.client.Status(ctx, "worker")
 		running := 0
 		for _, cp := range st.Copies {
-			if _, err := startTime(cp.Pid); err == nil {
+			if _, err := processStartTime(cp.Pid); err == nil {
 				running++
 			}
 		}
-		if d.remember(st); running == n {
+		if d.trackResources(st); running == n {
 			return nil
 		}
-		if !pause.For(ctx, 20*time.Millisecond) {
-			return h.blame(fmt.Errorf("%d workers run instead of %d (%w)", running, n, err))
+		if !sleep.For(ctx, 20*time.Millisecond) {
+			return h.wrapError(fmt.Errorf("%d workers run instead of %d (%w)", running, n, err))
 		}
 	}
 }
 
-// whyWorker prints the reason for the last change of the app worker, from the answer of ganglion why.
-func (d *demo) whyWorker(ctx context.Context, h *localHost) error {
+// showWorkerReason prints the reason for the last change of the app worker, as ganglion why reports it.
+func (d *demo) showWorkerReason(ctx context.Context, h *localHost) error {
 	for {
 		why, err := h.client.Why(ctx, "worker")
 		for _, e := range why.Events {
-			p, _ := e.Payload() // nil beside an error
+			p, _ := e.Payload() // p is nil after an error
 			if a, ok := p.(*events.IntentApplied); ok && a.Op == string(intent.OpChange) && a.Reason != "" {
-				d.narrator.seen(0, "ganglion why worker: %s %s", liveSet, a.Reason)
+				d.narrator.printObservation(0, "ganglion why worker: %s %s", liveSet, a.Reason)
 				return nil
 			}
 		}
-		if !pause.For(ctx, 20*time.Millisecond) {
-			return h.blame(fmt.Errorf("why worker names no reason for its count (%w)", err))
+		if !sleep.For(ctx, 20*time.Millisecond) {
+			return h.wrapError(fmt.Errorf("why worker names no reason for its count (%w)", err))
 		}
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
@@ -52,11 +52,12 @@ type localHost struct {
 // NewMesh makes the directory and chooses the ports of n hosts. It starts
 // nothing.
 func NewMesh(name string, n int) (*Mesh, error) {
-	dir, bin, err := makeHome(name)
+	dir, bin, err := makeMeshDir(name)
 	if err != nil {
 		return nil, err
 	}
 	m := &Mesh{name: name, dir: dir, bin: bin}
+
 	ports, err := choosePorts(n)
 	for i := range n {
 		if err != nil {
@@ -74,10 +75,9 @@ func NewMesh(name string, n int) (*Mesh, error) {
 	return m, nil
 }
 
-// makeHome makes the directory of a mesh where the copies' users can reach and
-// execute things, and puts this binary there: go run's own is in a private
-// place.
-func makeHome(name string) (dir, bin string, err error) {
+// makeMeshDir creates the directory of a mesh in a place where the copies' users may run programs, and copies this binary
+// there. The binary that go run builds is in a private directory.
+func makeMeshDir(name string) (dir, bin string, err error) {
 	var why []error
 	for _, base := range []string{os.TempDir(), "/var/tmp", "/dev/shm"} {
 		dir, err := os.MkdirTemp(base, "ganglion-"+name+"-")
@@ -92,22 +92,23 @@ func makeHome(name string) (dir, bin string, err error) {
 	return "", "", fmt.Errorf("make a directory for the mesh: %w; set TMPDIR to one that programs can be run from", errors.Join(why...))
 }
 
-// maxHome keeps the paths of the sockets within the kernel's limit.
-const maxHome = 90
+// maxMeshDirLen is the longest path of a mesh's directory that keeps its socket paths within the kernel's limit.
+const maxMeshDirLen = 90
 
 // installBinary puts this binary into dir and proves that it runs there.
 func installBinary(dir string) (bin string, err error) {
-	if len(dir) > maxHome {
+	if len(dir) > maxMeshDirLen {
 		return "", errors.New("its path is too long for a socket")
 	}
 	if err := os.Chmod(dir, 0o711); err != nil { //nolint:gosec // copies of other users reach the binary through it
 		return "", err
 	}
 	if os.Getuid() == 0 {
-		if err := openToAll(filepath.Dir(dir)); err != nil {
+		if err := checkTraversable(filepath.Dir(dir)); err != nil {
 			return "", err
 		}
 	}
+
 	bin = filepath.Join(dir, "ganglion")
 	if err := copyFile(bin, "/proc/self/exe"); err != nil {
 		return "", err
@@ -118,9 +119,9 @@ func installBinary(dir string) (bin string, err error) {
 	return bin, nil
 }
 
-// openToAll checks that every user can pass through a directory: copies run as
-// users of their own where the agent is root.
-func openToAll(dir string) error {
+// checkTraversable checks that every user can traverse dir and its parents. If the agent is root, copies run as users of
+// their own.
+func checkTraversable(dir string) error {
 	for ; ; dir = filepath.Dir(dir) {
 		info, err := os.Stat(dir)
 		if err != nil {
@@ -150,9 +151,8 @@ func copyFile(to, from string) (err error) {
 	return errors.Join(err, out.Chmod(0o755), out.Close())
 }
 
-// form makes one mesh of all hosts: agents first, then init on the first, then
-// the others join.
-func (m *Mesh) form(ctx context.Context) error {
+// formMesh starts all agents, creates the mesh on the first host, and joins the others to it.
+func (m *Mesh) formMesh(ctx context.Context) error {
 	for _, h := range m.hosts {
 		if err := h.startAgent(); err != nil {
 			return err
@@ -163,14 +163,15 @@ func (m *Mesh) form(ctx context.Context) error {
 			return err
 		}
 	}
+
 	made, err := m.hosts[0].client.Init(ctx, api.InitRequest{Name: m.name})
 	if err != nil {
-		return m.hosts[0].blame(fmt.Errorf("init: %w", err))
+		return m.hosts[0].wrapError(fmt.Errorf("init: %w", err))
 	}
 	for _, h := range m.hosts[1:] {
 		req := api.JoinRequest{Seeds: []string{made.Seed}, Token: made.Token}
 		if _, err := h.client.Join(ctx, req); err != nil {
-			return h.blame(fmt.Errorf("join: %w", err))
+			return h.wrapError(fmt.Errorf("join: %w", err))
 		}
 	}
 	return nil
@@ -179,7 +180,7 @@ func (m *Mesh) form(ctx context.Context) error {
 // Dir returns the directory that holds all files of the mesh.
 func (m *Mesh) Dir() string { return m.dir }
 
-// Host is how users reach one host of a Mesh.
+// Host holds the addresses and the client of one host of a Mesh.
 type Host struct {
 	Name, Socket   string
 	MeshPort, NATS int // on 127.0.0.1
@@ -198,14 +199,14 @@ func (h *localHost) socket() string  { return filepath.Join(h.dir, "agent.sock")
 func (h *localHost) dataDir() string { return filepath.Join(h.dir, "data") }
 func (h *localHost) logPath() string { return filepath.Join(h.dir, "agent.log") }
 
-// startAgent starts the host's agent as a process of its own, which ends with
-// ours at the latest.
+// startAgent starts the host's agent as a child process, which is killed at the latest when this process exits.
 func (h *localHost) startAgent() error {
 	log, err := os.OpenFile(h.logPath(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("start agent of %s: %w", h.name, err)
 	}
 	defer log.Close()
+
 	p := h.ports
 	cmd := exec.Command(h.mesh.bin, "agent", "--config", os.DevNull,
 		"--name", h.name, "--data-dir", h.dataDir(), "--socket", h.socket(),
@@ -217,9 +218,10 @@ func (h *localHost) startAgent() error {
 	cmd.Stdout, cmd.Stderr = log, log
 	// A separate process group keeps ^C from the agents, so that Close ends them in order.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+
 	started, exited := make(chan error), make(chan struct{})
 	h.reaped.Go(func() {
-		// The death signal is tied to the thread that forks, and a run of a live program can end a free thread.
+		// Pdeathsig fires when the forking thread exits, and running a live program can end an unlocked thread.
 		runtime.LockOSThread()
 		err := cmd.Start()
 		if started <- err; err == nil {
@@ -253,17 +255,17 @@ func (h *localHost) awaitAgent(ctx context.Context) error {
 		}
 		select {
 		case <-h.exited:
-			return h.blame(errors.New("the agent ended by itself"))
+			return h.wrapError(errors.New("the agent ended by itself"))
 		default:
 		}
-		if !pause.For(ctx, 10*time.Millisecond) {
-			return h.blame(errors.New("the agent does not answer"))
+		if !sleep.For(ctx, 10*time.Millisecond) {
+			return h.wrapError(errors.New("the agent does not answer"))
 		}
 	}
 }
 
-// alive reports whether the host's agent runs.
-func (h *localHost) alive() bool {
+// isAlive reports whether the host's agent runs.
+func (h *localHost) isAlive() bool {
 	if h.cmd == nil {
 		return false
 	}
@@ -278,7 +280,7 @@ func (h *localHost) alive() bool {
 // kill ends the agent with SIGKILL, as a crash would; its copies live on.
 func (h *localHost) kill() error {
 	if err := h.cmd.Process.Kill(); err != nil {
-		return h.blame(err)
+		return h.wrapError(err)
 	}
 	<-h.exited
 	return nil
@@ -286,7 +288,7 @@ func (h *localHost) kill() error {
 
 // stop ends the agent as systemd does, with force if it takes too long.
 func (h *localHost) stop() error {
-	if !h.alive() {
+	if !h.isAlive() {
 		return nil
 	}
 	h.cmd.Process.Signal(syscall.SIGTERM) //nolint:errcheck // it may just have ended
@@ -295,10 +297,10 @@ func (h *localHost) stop() error {
 		return nil
 	case <-time.After(10 * time.Second):
 	}
-	return errors.Join(h.blame(errors.New("the agent did not end 10s after SIGTERM")), h.kill())
+	return errors.Join(h.wrapError(errors.New("the agent did not end 10s after SIGTERM")), h.kill())
 }
 
-// hostError is a failure that the log of a host may explain.
+// hostError is an error attributed to one host, whose agent log may explain it.
 type hostError struct {
 	host *localHost
 	err  error
@@ -307,7 +309,7 @@ type hostError struct {
 func (e *hostError) Error() string { return e.host.name + ": " + e.err.Error() }
 func (e *hostError) Unwrap() error { return e.err }
 
-func (h *localHost) blame(err error) error { return &hostError{h, err} }
+func (h *localHost) wrapError(err error) error { return &hostError{h, err} }
 
 // Close ends every agent and every process of the mesh, and removes its files.
 func (m *Mesh) Close() error {
@@ -319,12 +321,14 @@ func (m *Mesh) Close() error {
 	}
 	ending.Wait()
 	errs = append(errs, failed...)
+
 	var sessions []int
 	for _, h := range m.hosts {
 		found, err := copySessions(h.dataDir())
 		sessions, errs = append(sessions, found...), append(errs, err)
 	}
 	errs = append(errs, killProcesses(m.dir, sessions...))
+
 	for _, h := range m.hosts {
 		h.client.Close()
 		h.reaped.Wait()

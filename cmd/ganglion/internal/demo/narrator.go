@@ -16,32 +16,32 @@ type narrator struct {
 	n int
 }
 
-// textWidth is the width of the text before a time.
+// textWidth is the width of the column of text that precedes a measured time.
 const textWidth = 68
 
-// title begins a step.
-func (t *narrator) title(text string) {
+// beginStep prints the number and the title of the next step.
+func (t *narrator) beginStep(text string) {
 	t.n++
 	fmt.Fprintf(t.Out, "\n%s  %s\n", t.Bold(fmt.Sprint(t.n)), t.Bold(text))
 }
 
-// say prints an action that was not measured.
-func (t *narrator) say(format string, args ...any) {
+// printAction prints a step of the demo, without a duration.
+func (t *narrator) printAction(format string, args ...any) {
 	fmt.Fprintf(t.Out, "   %s\n", fmt.Sprintf(format, args...))
 }
 
-// seen prints an observation and how long it took; 0 is not printed.
-func (t *narrator) seen(took time.Duration, format string, args ...any) {
+// printObservation prints a verified observation and how long it took. A duration of 0 is left out.
+func (t *narrator) printObservation(took time.Duration, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	line := "   " + t.Good("✓") + " " + text
 	if took > 0 {
-		line += strings.Repeat(" ", max(textWidth-utf8.RuneCountInString(text), 2)) + t.Bold(span(took))
+		line += strings.Repeat(" ", max(textWidth-utf8.RuneCountInString(text), 2)) + t.Bold(durationText(took))
 	}
 	fmt.Fprintln(t.Out, line)
 }
 
-// detail prints details of the last observation, wrapped between items.
-func (t *narrator) detail(items []string) {
+// printDetails prints details of the last observation, wrapped between items.
+func (t *narrator) printDetails(items []string) {
 	line := ""
 	for i, item := range items {
 		if line != "" && utf8.RuneCountInString(line+item) > textWidth {
@@ -56,13 +56,13 @@ func (t *narrator) detail(items []string) {
 	fmt.Fprintln(t.Out, "     "+t.Dim(strings.TrimRight(line, " ")))
 }
 
-// wrong prints a failure.
-func (t *narrator) wrong(err error) {
+// printFailure prints a failure.
+func (t *narrator) printFailure(err error) {
 	fmt.Fprintf(t.Out, "   %s %s\n", t.Bad("✗"), strings.ReplaceAll(err.Error(), "\n", "\n     "))
 }
 
-// span formats a duration with about three significant digits, right-aligned.
-func span(d time.Duration) string {
+// durationText formats a duration with about three significant digits, right-aligned.
+func durationText(d time.Duration) string {
 	text := ""
 	switch {
 	case d < time.Millisecond:

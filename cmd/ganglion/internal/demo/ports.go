@@ -9,14 +9,13 @@ import (
 	"net"
 )
 
-// hostPorts are the ports of one host of a Mesh. first to last are its
-// copies'.
+// hostPorts are the ports of one host of a Mesh. The range from first to last is for its copies.
 type hostPorts struct {
 	gossip, mesh, nats, cluster int
 	first, last                 int
 }
 
-func (p hostPorts) agents() []int { return []int{p.gossip, p.mesh, p.nats, p.cluster} }
+func (p hostPorts) agentPorts() []int { return []int{p.gossip, p.mesh, p.nats, p.cluster} }
 
 // The ports of a Mesh lie below the kernel's ephemeral range. An outgoing connection
 // could otherwise take the port of an agent that is being restarted.
@@ -34,7 +33,7 @@ func choosePorts(n int) ([]hostPorts, error) {
 	first := copyPortMin + rand.IntN(copyPortMax-copyPortMin-n*copyPortsEach)
 	for i := range out {
 		for _, p := range []*int{&out[i].gossip, &out[i].mesh, &out[i].nats, &out[i].cluster} {
-			for !portFree(next) {
+			for !isPortFree(next) {
 				if next++; next > agentPortMax {
 					return nil, errors.New("find free ports: there are none")
 				}
@@ -48,9 +47,9 @@ func choosePorts(n int) ([]hostPorts, error) {
 	return out, nil
 }
 
-// portFree reports whether a port of the loopback can be listened on, by TCP and
+// isPortFree reports whether a port of the loopback can be listened on, by TCP and
 // UDP.
-func portFree(port int) bool {
+func isPortFree(port int) bool {
 	addr := fmt.Sprintf("127.0.0.1:%d", port)
 	l, err := net.Listen("tcp", addr)
 	if err != nil {

@@ -15,19 +15,19 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// ask asks the process at a copy's port to identify itself.
-func ask(ctx context.Context, cp topology.CopyStatus) (copyReply, error) {
-	return askAt(ctx, cp, "/healthz")
+// probeCopy asks the process at a copy's port to identify itself.
+func probeCopy(ctx context.Context, cp topology.CopyStatus) (copyReply, error) {
+	return callCopy(ctx, cp, "/healthz")
 }
 
-func askAt(ctx context.Context, cp topology.CopyStatus, path string) (copyReply, error) {
-	return askURL(ctx, fmt.Sprintf("http://127.0.0.1:%d%s", cp.Ports["http"], path))
+func callCopy(ctx context.Context, cp topology.CopyStatus, path string) (copyReply, error) {
+	return fetchReply(ctx, fmt.Sprintf("http://127.0.0.1:%d%s", cp.Ports["http"], path))
 }
 
-func askURL(ctx context.Context, url string) (copyReply, error) {
+func fetchReply(ctx context.Context, url string) (copyReply, error) {
 	var r copyReply
 	// Each request has its own connection, so that it reaches the current listener.
 	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
@@ -47,22 +47,20 @@ func askURL(ctx context.Context, url string) (copyReply, error) {
 	return r, json.NewDecoder(resp.Body).Decode(&r)
 }
 
-// answers checks that the copy itself answers at its port, as the process that
-// the mesh says it is.
-func answers(ctx context.Context, cp topology.CopyStatus) error {
-	r, err := ask(ctx, cp)
+// checkCopyAnswers checks that the process at a copy's port has the copy name, host and pid that the mesh reports.
+func checkCopyAnswers(ctx context.Context, cp topology.CopyStatus) error {
+	r, err := probeCopy(ctx, cp)
 	if err != nil {
 		return fmt.Errorf("%s on %s does not answer: %w", cp.ID, cp.Host, err)
 	}
-	if cp.ID != r.name(cp) || r.Host != cp.Host || r.Pid != cp.Pid {
+	if cp.ID != r.copyID(cp) || r.Host != cp.Host || r.Pid != cp.Pid {
 		return fmt.Errorf("%s on %s is said to be pid %d, but %s on %s, pid %d, answers", cp.ID, cp.Host, cp.Pid, r.Copy, r.Host, r.Pid)
 	}
 	return nil
 }
 
-// name is the copy's name as the mesh writes it: the environment gives either
-// the whole or the number.
-func (r copyReply) name(cp topology.CopyStatus) string {
+// copyID returns the replying copy's name as APP/N. The copy's environment gives either that or only the number.
+func (r copyReply) copyID(cp topology.CopyStatus) string {
 	if strings.Contains(r.Copy, "/") {
 		return r.Copy
 	}
@@ -70,15 +68,14 @@ func (r copyReply) name(cp topology.CopyStatus) string {
 	return app + "/" + r.Copy
 }
 
-// successor asks at the port of a copy that was killed until another process
-// answers, and returns its pid.
-func successor(ctx context.Context, victim topology.CopyStatus) (int, error) {
+// awaitNewProcess probes the port of a killed copy until another process answers, and returns its pid.
+func awaitNewProcess(ctx context.Context, victim topology.CopyStatus) (int, error) {
 	for {
-		r, err := ask(ctx, victim)
-		if err == nil && r.Pid != victim.Pid && r.name(victim) == victim.ID {
+		r, err := probeCopy(ctx, victim)
+		if err == nil && r.Pid != victim.Pid && r.copyID(victim) == victim.ID {
 			return r.Pid, nil
 		}
-		if !pause.For(ctx, 200*time.Microsecond) {
+		if !sleep.For(ctx, 200*time.Microsecond) {
 			return 0, fmt.Errorf("no other process answers for %s in time (%w)", victim.ID, err)
 		}
 	}
@@ -93,14 +90,14 @@ type process struct {
 
 type processes []process
 
-// processesOn notes the processes of an app's copies on a host.
+// processesOn returns the processes of an app's copies on a host. It fails if there is none.
 func processesOn(st topology.AppStatus, host string) (processes, error) {
 	var out processes
 	for _, cp := range st.Copies {
 		if cp.Host != host {
 			continue
 		}
-		start, err := startTime(cp.Pid)
+		start, err := processStartTime(cp.Pid)
 		if err != nil {
 			return nil, fmt.Errorf("%s on %s is said to be pid %d: %w", cp.ID, host, cp.Pid, err)
 		}
@@ -112,16 +109,16 @@ func processesOn(st topology.AppStatus, host string) (processes, error) {
 	return out, nil
 }
 
-// same checks that the very same processes run still, and answer.
-func (p processes) same(ctx context.Context) error {
+// checkStillRunning checks that the very same processes still run and answer.
+func (p processes) checkStillRunning(ctx context.Context) error {
 	var errs []error
 	for _, one := range p {
-		start, err := startTime(one.copy.Pid)
+		start, err := processStartTime(one.copy.Pid)
 		if err == nil && start != one.start {
 			err = errors.New("it is another process now")
 		}
 		if err == nil {
-			err = answers(ctx, one.copy)
+			err = checkCopyAnswers(ctx, one.copy)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s was pid %d: %w", one.copy.ID, one.copy.Pid, err))
@@ -130,8 +127,8 @@ func (p processes) same(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// in checks that a status has the same copies with the same pids.
-func (p processes) in(st topology.AppStatus) error {
+// checkReadyIn checks that an app's status lists each of the processes as a ready copy with the same host and pid.
+func (p processes) checkReadyIn(st topology.AppStatus) error {
 	for _, one := range p {
 		found := false
 		for _, cp := range st.Copies {
@@ -144,8 +141,8 @@ func (p processes) in(st topology.AppStatus) error {
 	return nil
 }
 
-// lines lists each copy with its pid.
-func (p processes) lines() []string {
+// pidLines lists each copy with its pid.
+func (p processes) pidLines() []string {
 	var out []string
 	for _, one := range p {
 		out = append(out, fmt.Sprintf("%s on %s is still pid %d", one.copy.ID, one.copy.Host, one.copy.Pid))
@@ -153,9 +150,8 @@ func (p processes) lines() []string {
 	return out
 }
 
-// startTime reads when a process was started, in ticks since boot. A zombie has
-// ended.
-func startTime(pid int) (string, error) {
+// processStartTime returns when a process was started, in ticks since boot. It fails for a zombie.
+func processStartTime(pid int) (string, error) {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return "", errors.New("there is no such process")

@@ -61,8 +61,8 @@ func belongsTo(pid int, dir string) bool {
 	return len(argv) > 1 && argv[1] == "agent" && i > 0 && i+1 < len(argv) && strings.HasPrefix(argv[i+1], dir+"/")
 }
 
-// copySessions returns the sessions of the copies that a stopped agent has recorded. A program such
-// as nginx overwrites its environment, so ProcessesBelow misses it.
+// copySessions returns the process session ids of the copies that a stopped agent has recorded. They are needed because a
+// program such as nginx overwrites its environment, so that ProcessesBelow misses it.
 func copySessions(dataDir string) (sessions []int, err error) {
 	if info, _ := os.Stat(dataDir); info == nil || !info.IsDir() { // the agent has not started
 		return nil, nil
@@ -78,8 +78,8 @@ func copySessions(dataDir string) (sessions []int, err error) {
 	return sessions, errors.Join(err, d.Close())
 }
 
-// inSessions reports whether a process runs in one of the sessions. Each copy has its own.
-func inSessions(pid int, sessions []int) bool {
+// isInSessions reports whether a process runs in one of the process sessions. Each copy has its own session.
+func isInSessions(pid int, sessions []int) bool {
 	if len(sessions) == 0 {
 		return false
 	}
@@ -92,10 +92,11 @@ func inSessions(pid int, sessions []int) bool {
 func killProcesses(dir string, sessions ...int) error {
 	groups := map[string]bool{}
 	deadline := time.Now().Add(5 * time.Second)
+
 	for {
-		pids := processesWhere(func(pid int) bool { return belongsTo(pid, dir) || inSessions(pid, sessions) })
+		pids := processesWhere(func(pid int) bool { return belongsTo(pid, dir) || isInSessions(pid, sessions) })
 		for _, pid := range pids {
-			if g := ownCgroup(pid); g != "" {
+			if g := copyCgroupDir(pid); g != "" {
 				groups[g] = true
 			}
 			syscall.Kill(pid, syscall.SIGKILL) //nolint:errcheck // it may just have ended
@@ -108,9 +109,10 @@ func killProcesses(dir string, sessions ...int) error {
 		}
 		<-time.After(5 * time.Millisecond)
 	}
+
 	deadline = time.Now().Add(5 * time.Second)
 	for g := range groups {
-		for busy(os.Remove(g)) && time.Now().Before(deadline) {
+		for isCgroupBusy(os.Remove(g)) && time.Now().Before(deadline) {
 			<-time.After(5 * time.Millisecond)
 		}
 		os.Remove(filepath.Dir(g)) //nolint:errcheck // others may still be in it
@@ -118,14 +120,12 @@ func killProcesses(dir string, sessions ...int) error {
 	return nil
 }
 
-// busy reports whether a cgroup could not be removed because a process is still in it. On
-// a busy machine a killed process leaves its cgroup long after it has released everything
-// else.
-func busy(err error) bool { return errors.Is(err, syscall.EBUSY) }
+// isCgroupBusy reports whether a cgroup could not be removed because a process is still in it. On a loaded machine a
+// killed process leaves its cgroup long after it has released everything else.
+func isCgroupBusy(err error) bool { return errors.Is(err, syscall.EBUSY) }
 
-// ownCgroup is the directory of the cgroup that a driver made for a copy; empty
-// if it made none.
-func ownCgroup(pid int) string {
+// copyCgroupDir returns the directory of the cgroup that a driver made for the copy with this pid, or "" if it made none.
+func copyCgroupDir(pid int) string {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cgroup")
 	if err != nil {
 		return ""

@@ -18,24 +18,24 @@ import (
 )
 
 const (
-	// A call of jamPath makes a copy fail each request but its check, and log jamLine.
+	// A request to jamPath makes a copy log jamLine and fail all requests except its health check.
 	jamPath = "/jam"
 	jamLine = "too many open files"
 
 	jamRuleName = "jammed"
 )
 
-// jamRule restarts a copy of web that logs jamLine.
+// jamRule returns the reflex that restarts a copy of web when it logs jamLine.
 func jamRule() intent.Reflex {
 	return intent.Reflex{Name: jamRuleName, Output: jamLine, When: "output.matches_1m > 0", Act: []intent.Action{{Op: "restart"}}}
 }
 
-// ruleStep leaves one host without a leader, and jams a copy there. A rule has to restart it, and a
-// NATS subscriber has to get the event.
-func (d *demo) ruleStep(ctx context.Context) error {
-	alive := slices.DeleteFunc(slices.Clone(d.mesh.hosts), func(h *localHost) bool { return !h.alive() })
+// leaderlessReflexStep leaves one host without a leader, and makes a copy there fail its requests. A reflex has to restart
+// the copy, and a NATS subscriber has to get the event.
+func (d *demo) leaderlessReflexStep(ctx context.Context) error {
+	alive := slices.DeleteFunc(slices.Clone(d.mesh.hosts), func(h *localHost) bool { return !h.isAlive() })
 	alone, other := alive[0], alive[1]
-	st, err := d.status(ctx, alone)
+	st, err := d.webStatus(ctx, alone)
 	if err != nil {
 		return err
 	}
@@ -51,9 +51,9 @@ func (d *demo) ruleStep(ctx context.Context) error {
 	if err := alone.awaitNoLeader(ctx); err != nil {
 		return err
 	}
-	d.narrator.seen(time.Since(begun), "the agent of %s is killed too: %s is alone, and has no leader", other.name, alone.name)
+	d.narrator.printObservation(time.Since(begun), "the agent of %s is killed too: %s is alone, and has no leader", other.name, alone.name)
 	if err := d.jamAndWatch(ctx, alone, copies[0].copy); err != nil {
-		return alone.blame(err)
+		return alone.wrapError(err)
 	}
 
 	// Deleting the apps needs a leader.
@@ -80,15 +80,15 @@ func (d *demo) jamAndWatch(ctx context.Context, h *localHost, victim topology.Co
 	}
 
 	begun := time.Now()
-	if _, err := askAt(ctx, victim, jamPath); err == nil {
+	if _, err := callCopy(ctx, victim, jamPath); err == nil {
 		return fmt.Errorf("%s still serves after %s", victim.ID, jamPath)
 	}
-	d.narrator.say("%s now fails its requests and logs %q, but passes its check.", victim.ID, jamLine)
-	pid, err := successor(ctx, victim)
+	d.narrator.printAction("%s now fails its requests and logs %q, but passes its check.", victim.ID, jamLine)
+	pid, err := awaitNewProcess(ctx, victim)
 	if err != nil {
 		return err
 	}
-	d.narrator.seen(time.Since(begun), "the rule %s restarted it: pid %d answers", jamRuleName, pid)
+	d.narrator.printObservation(time.Since(begun), "the rule %s restarted it: pid %d answers", jamRuleName, pid)
 
 	message, err := fired.NextMsgWithContext(ctx)
 	if err != nil {
@@ -98,7 +98,7 @@ func (d *demo) jamAndWatch(ctx context.Context, h *localHost, victim topology.Co
 	if err := json.Unmarshal(message.Data, &event); err != nil {
 		return fmt.Errorf("read the event on %s: %w", message.Subject, err)
 	}
-	d.narrator.seen(time.Since(begun), "a NATS subscriber got %s", message.Subject)
-	d.narrator.detail([]string{fmt.Sprintf("%s on %s: %s", event.Data.Action, event.Data.Target, event.Data.Result)})
+	d.narrator.printObservation(time.Since(begun), "a NATS subscriber got %s", message.Subject)
+	d.narrator.printDetails([]string{fmt.Sprintf("%s on %s: %s", event.Data.Action, event.Data.Target, event.Data.Result)})
 	return nil
 }

@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// Start starts the mesh. It waits until every host sees all others, the leader hears from all,
-// and as many vote as a mesh of this size should have.
+// Start starts the mesh. It waits until every host sees all others, the leader hears from all, and the mesh has as many
+// voters as its size calls for.
 func (m *Mesh) Start(ctx context.Context) error {
-	if err := m.form(ctx); err != nil {
+	if err := m.formMesh(ctx); err != nil {
 		return err
 	}
 	for _, h := range m.hosts {
@@ -23,6 +23,7 @@ func (m *Mesh) Start(ctx context.Context) error {
 			return err
 		}
 	}
+
 	voters := 1
 	switch n := len(m.hosts); {
 	case n >= 7:
@@ -43,8 +44,8 @@ func (h *localHost) awaitHosts(ctx context.Context, n int) error {
 			if err == nil && alive == n {
 				break
 			}
-			if !pause.For(ctx, 20*time.Millisecond) {
-				return h.blame(fmt.Errorf("timed out with %d of %d hosts alive (%w)", alive, n, err))
+			if !sleep.For(ctx, 20*time.Millisecond) {
+				return h.wrapError(fmt.Errorf("timed out with %d of %d hosts alive (%w)", alive, n, err))
 			}
 		}
 	}
@@ -59,8 +60,8 @@ func (h *localHost) awaitNoLeader(ctx context.Context) error {
 		if err == nil && reads.Leaderless != nil {
 			return nil
 		}
-		if !pause.For(ctx, 20*time.Millisecond) {
-			return h.blame(fmt.Errorf("the host still has a leader (%w)", cmp.Or(err, ctx.Err())))
+		if !sleep.For(ctx, 20*time.Millisecond) {
+			return h.wrapError(fmt.Errorf("the host still has a leader (%w)", cmp.Or(err, ctx.Err())))
 		}
 	}
 }
@@ -72,8 +73,8 @@ func awaitMesh(ctx context.Context, h *localHost, ok func(api.Mesh) bool) (api.M
 		if err == nil && ok(m) {
 			return m, nil
 		}
-		if !pause.For(ctx, 20*time.Millisecond) {
-			return m, h.blame(fmt.Errorf("the mesh is not as expected in time: leader %q, voters %v (%w)", m.Leader, m.Voters, err))
+		if !sleep.For(ctx, 20*time.Millisecond) {
+			return m, h.wrapError(fmt.Errorf("the mesh is not as expected in time: leader %q, voters %v (%w)", m.Leader, m.Voters, err))
 		}
 	}
 }

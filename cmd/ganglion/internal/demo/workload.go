@@ -17,8 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// workloadCommand makes this binary a copy of the demo's app. It is not a
-// command that users see.
+// workloadCommand is the hidden argument that makes this binary run as a copy of the demo's app.
 const workloadCommand = "demo-copy"
 
 // copyReply is the answer by which a copy of the demo's app identifies itself.
@@ -28,10 +27,11 @@ type copyReply struct {
 	Pid  int    `json:"pid"`
 }
 
-// storePath makes a copy of web pass on the answer of the app store.
+// storePath is the HTTP path at which a copy of web calls the app store and relays its answer.
 const storePath = "/store"
 
-// RunCopy does not return if this process was started as a copy of the demo's app, or as its live program.
+// RunCopy runs the demo's app or its live program if this process was started as one of them, and then never returns.
+// Otherwise it returns at once.
 func RunCopy() {
 	if len(os.Args) == 1 && os.Args[0] == liveName {
 		intent.Live(infra.Declare)
@@ -49,6 +49,7 @@ func runWorkload() error {
 	if why := os.Getenv(breakVariable); why != "" {
 		return errors.New(why)
 	}
+
 	reply, err := json.Marshal(copyReply{os.Getenv("GANGLION_COPY"), os.Getenv("GANGLION_HOST"), os.Getpid()})
 	if err != nil {
 		return err
@@ -58,12 +59,14 @@ func runWorkload() error {
 	if err != nil {
 		return fmt.Errorf("listen on PORT_HTTP=%s: %w", port, err)
 	}
+
 	end := make(chan os.Signal, 1)
 	signal.Notify(end, syscall.SIGTERM, syscall.SIGINT)
 	go func() {
 		<-end
 		os.Exit(0)
 	}()
+
 	var jobs atomic.Int64
 	var jammed atomic.Bool
 	return http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -84,7 +87,7 @@ func runWorkload() error {
 			fmt.Fprintln(w, "jobs_waiting", jobs.Load())
 			return
 		case enqueuePath:
-			jobs.Add(batch)
+			jobs.Add(jobsPerBatch)
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.Write(reply) //nolint:errcheck // the caller has gone
@@ -92,7 +95,7 @@ func runWorkload() error {
 }
 
 func relayStore(w http.ResponseWriter, r *http.Request) {
-	reply, err := askURL(r.Context(), "http://"+os.Getenv(storeVariable)+"/healthz")
+	reply, err := fetchReply(r.Context(), "http://"+os.Getenv(storeVariable)+"/healthz")
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)
 		return

@@ -2,7 +2,7 @@
 echo "hostname=$(uname -n)"
 echo "boot=$(cat /proc/sys/kernel/random/boot_id)"
 [ ! -d /run/systemd/system ] || echo systemd=yes
-! command -v restic >/dev/null || echo restic=yes
+! command -v restic >/dev/null || restic version | grep -Eq '^restic 0\.([0-9]|1[0-3])\.' || echo restic=yes
 # Either program may be installed beside the one that manages the system.
 if dpkg-query --status dpkg >/dev/null 2>&1; then
 	echo format=deb

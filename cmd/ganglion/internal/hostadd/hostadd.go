@@ -1,6 +1,5 @@
-// Package hostadd makes machines hosts of a mesh, through ssh. It checks all machines, lets package
-// plan decide, and then completes one machine after the other. It keeps no state: a second run finds
-// the remaining steps.
+// Package hostadd turns machines into hosts of a mesh, through ssh. It inspects all machines, lets package plan decide the
+// steps, and then completes one machine after the other. It keeps no state: a second run finds the remaining steps.
 package hostadd
 
 import (
@@ -16,31 +15,31 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
 	"github.com/ganglion-mesh/ganglion/internal/front/sshroot"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// Config describes one run.
+// Config describes one run of ganglion add.
 type Config struct {
 	Hosts    []string      // each [NAME=]DESTINATION
-	Packages []string      // paths; none: those in dist/
-	Timeout  time.Duration // of each wait
+	Packages []string      // the paths of deb or rpm files; none: those in dist/
+	Timeout  time.Duration // the timeout of each wait
 	SSH      *sshroot.Pool
 
-	// MeshID and Mesh are the mesh in use. Without them the first machine decides: the others join its
+	// MeshID and Mesh identify the existing mesh to add to. Without them the first machine decides: the others join its
 	// mesh, which it creates under MeshName if it has none.
 	MeshID   string
 	Mesh     *client.Client
 	MeshName string
 
-	// Joined is called once if any of the machines is a host that serves operators, also after another
-	// has failed. admin has the rights of root.
+	// Joined is called once with the added hosts that accept operators, if there are any, even after another machine has
+	// failed. admin is a client with the rights of root.
 	Joined func(ctx context.Context, admin *client.Client, hosts []credentials.SSHHost) error
 
-	// Progress replaces the line of progress, from any goroutine. Done and Warn add a line.
+	// Progress replaces the progress line, and may be called from any goroutine. Done and Warn each print a line.
 	Progress, Done, Warn func(text string)
 }
 
-// adder is the state of one run.
+// adder holds the state of one run of ganglion add.
 type adder struct {
 	Config
 	agents map[string]*client.Client // by destination
@@ -50,7 +49,7 @@ type adder struct {
 	watch  plan.Watch
 }
 
-// Run adds the machines, and returns when they are well.
+// Run adds the machines to the mesh, and returns when they are healthy.
 func Run(ctx context.Context, cfg Config) error {
 	a := &adder{Config: cfg, agents: map[string]*client.Client{}}
 	defer func() {
@@ -59,21 +58,23 @@ func Run(ctx context.Context, cfg Config) error {
 			agent.Close()
 		}
 	}()
-	steps, err := a.check(ctx)
+
+	steps, err := a.makePlan(ctx)
 	if err != nil {
 		return err
 	}
+
 	for i, s := range steps {
-		if err := a.add(ctx, s); err != nil {
+		if err := a.runStep(ctx, s); err != nil {
 			why := textfile.Escaped(strings.ReplaceAll(err.Error(), "\n", "; ")) // a join has a line for each seed
-			return errors.Join(fmt.Errorf("add %s: %s; the same command goes on from here", s.Destination, why), a.announce(ctx, steps[:i]))
+			return errors.Join(fmt.Errorf("add %s: %s; the same command goes on from here", s.Destination, why), a.reportJoined(ctx, steps[:i]))
 		}
 	}
-	return errors.Join(a.announce(ctx, steps), a.awaitWell(ctx))
+	return errors.Join(a.reportJoined(ctx, steps), a.awaitHealthy(ctx))
 }
 
-// check returns the plan, and changes nothing.
-func (a *adder) check(ctx context.Context) ([]plan.Step, error) {
+// makePlan inspects all machines, and returns a step for each. It changes nothing.
+func (a *adder) makePlan(ctx context.Context) ([]plan.Step, error) {
 	machines, err := parseHosts(a.Hosts)
 	if err != nil {
 		return nil, api.Invalidf("add: %w", err)
@@ -82,8 +83,9 @@ func (a *adder) check(ctx context.Context) ([]plan.Step, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var faults []error
-	for i, m := range machines { // with no line of progress, which would run into the questions of ssh
+	for i, m := range machines { // show no progress line here, because it would mix with the prompts of ssh
 		if err := a.inspect(ctx, &machines[i]); errors.Is(err, context.Canceled) {
 			return nil, err
 		} else if err != nil {
@@ -93,6 +95,7 @@ func (a *adder) check(ctx context.Context) ([]plan.Step, error) {
 	if len(faults) > 0 {
 		return nil, errors.Join(faults...)
 	}
+
 	if err := a.findMesh(ctx, machines); err != nil {
 		return nil, fmt.Errorf("add: %w", err)
 	}
@@ -116,18 +119,18 @@ func parseHosts(words []string) (machines []plan.Machine, err error) {
 	return machines, nil
 }
 
-// add carries out one step.
-func (a *adder) add(ctx context.Context, s plan.Step) error {
-	if err := a.prepare(ctx, s); err != nil {
+// runStep installs and configures one machine, and then creates or joins the mesh if needed.
+func (a *adder) runStep(ctx context.Context, s plan.Step) error {
+	if err := a.setUpAgent(ctx, s); err != nil {
 		return err
 	}
 	a.watch.Names = append(a.watch.Names, s.Name)
 	switch {
 	case a.admin == nil:
-		return a.create(ctx, s)
+		return a.createMesh(ctx, s)
 	case s.Join:
-		return a.join(ctx, s)
-	case s.Restart: // the next restart must not cost the quorum
+		return a.joinMesh(ctx, s)
+	case s.Restart: // wait for this host, so that the next restart cannot break the quorum
 		a.Done(s.Name + ": takes host blocks now")
 		return a.awaitLeader(ctx, s)
 	}

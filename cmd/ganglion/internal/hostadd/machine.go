@@ -11,7 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/hostadd/plan"
 	"github.com/ganglion-mesh/ganglion/internal/front/sshroot"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 var (
@@ -25,12 +25,13 @@ var (
 	configureScript string
 )
 
-// inspect fills in the facts of a machine, and changes nothing.
+// inspect fills in the facts of a machine by running a script there. It changes nothing.
 func (a *adder) inspect(ctx context.Context, m *plan.Machine) (err error) {
 	var out bytes.Buffer
 	if err := a.SSH.Run(ctx, m.Destination, sshroot.Script{Text: checkScript, Args: []string{plan.ConfigFile}, Stdout: &out}); err != nil {
 		return err
 	}
+
 	head, config, _ := strings.Cut(out.String(), "\n\n")
 	facts := map[string]string{}
 	for line := range strings.SplitSeq(head, "\n") {
@@ -42,6 +43,7 @@ func (a *adder) inspect(ctx context.Context, m *plan.Machine) (err error) {
 	if m.Config, err = plan.ParseConfig([]byte(config)); err != nil {
 		return err
 	}
+
 	out.Reset()
 	err = a.SSH.Run(ctx, m.Destination, sshroot.Script{Text: `[ ! -e "$1/identity/identity.json" ] || echo yes`, Args: []string{m.Config.DataDir}, Stdout: &out})
 	if m.Enrolled = out.Len() > 0; err == nil && m.Current {
@@ -50,10 +52,21 @@ func (a *adder) inspect(ctx context.Context, m *plan.Machine) (err error) {
 	return err
 }
 
-// prepare leaves a machine with a configured agent that runs.
-func (a *adder) prepare(ctx context.Context, s plan.Step) error {
+// installRestic installs restic from the machine's package sources. A failure is only a warning, because only backups need it.
+func (a *adder) installRestic(ctx context.Context, s plan.Step) {
+	a.Progress(s.Name + ": installing restic")
+	switch err := a.SSH.Run(ctx, s.Destination, sshroot.Script{Text: resticScript, Args: []string{s.Format}}); {
+	case err == nil:
+		a.Done(s.Name + ": installed restic")
+	case ctx.Err() == nil:
+		a.Warn(fmt.Sprintf("%s has no restic 0.14 or later, which backups need, and the install failed: %v; install it there, or fix that and run add again", s.Name, err))
+	}
+}
+
+// setUpAgent installs ganglion and restic on a machine if needed, configures the agent, and starts it.
+func (a *adder) setUpAgent(ctx context.Context, s plan.Step) error {
 	if p := s.Install; p != nil {
-		if err := a.install(ctx, s); err != nil {
+		if err := a.installPackage(ctx, s); err != nil {
 			return fmt.Errorf("install %s: %w", textfile.AsTyped(p.Path), err)
 		}
 		a.Done(s.Name + ": installed ganglion " + p.Release)
@@ -61,18 +74,14 @@ func (a *adder) prepare(ctx context.Context, s plan.Step) error {
 			a.Warn(fmt.Sprintf("%s has %s, and the leader has %s; ganglion upgrade brings all hosts to one release", s.Name, p.Release, release))
 		}
 	}
-	if s.Join && !s.Restic {
-		a.Progress(s.Name + ": installing restic")
-		if s.Restic = a.SSH.Run(ctx, s.Destination, sshroot.Script{Text: resticScript, Args: []string{s.Format}}) == nil; s.Restic {
-			a.Done(s.Name + ": installed restic")
-		}
-	}
-	if !s.Restic && ctx.Err() == nil {
-		a.Warn(s.Name + " has no restic, which backups need; install restic 0.14 or later there")
+
+	if !s.Restic {
+		a.installRestic(ctx, s)
 	}
 	if s.Config.HostBlocks == "false" {
 		a.Warn(s.Name + " takes no host blocks, because its " + plan.ConfigFile + " says so")
 	}
+
 	if !s.Restart {
 		return nil
 	}
@@ -84,14 +93,14 @@ func (a *adder) prepare(ctx context.Context, s plan.Step) error {
 	return nil
 }
 
-func (a *adder) install(ctx context.Context, s plan.Step) error {
+func (a *adder) installPackage(ctx context.Context, s plan.Step) error {
 	file, err := os.Open(s.Install.Path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
 	var sent, shown int64
-	sending := observer(func(b []byte) {
+	sending := writerFunc(func(b []byte) {
 		if sent += int64(len(b)); sent*100/s.Install.Size > shown {
 			shown = sent * 100 / s.Install.Size
 			a.Progress(fmt.Sprintf("%s: sending the package, %d%%", s.Name, shown))
@@ -100,14 +109,14 @@ func (a *adder) install(ctx context.Context, s plan.Step) error {
 	return a.SSH.Run(ctx, s.Destination, sshroot.Script{
 		Text: installScript, Args: []string{s.Format, fmt.Sprint(s.Install.Size), fmt.Sprint(int(a.Timeout.Seconds()))},
 		Stdin:  io.TeeReader(file, sending),
-		Stdout: observer(func(b []byte) { a.Progress(s.Name + ": " + textfile.OneLine(string(b))) }),
+		Stdout: writerFunc(func(b []byte) { a.Progress(s.Name + ": " + textfile.OneLine(string(b))) }),
 	})
 }
 
-// observer is a writer that only looks.
-type observer func([]byte)
+// writerFunc adapts a function that observes bytes to an io.Writer.
+type writerFunc func([]byte)
 
-func (see observer) Write(b []byte) (int, error) {
+func (see writerFunc) Write(b []byte) (int, error) {
 	see(b)
 	return len(b), nil
 }

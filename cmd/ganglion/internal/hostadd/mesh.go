@@ -15,31 +15,33 @@ import (
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/hostadd/plan"
 	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
 	"github.com/ganglion-mesh/ganglion/internal/front/sshroot"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 const (
-	maxSeeds = 3
-	poll     = 500 * time.Millisecond
+	maxSeeds     = 3
+	pollInterval = 500 * time.Millisecond
 )
 
-// findMesh reads the mesh, if there is one, and finds a way to it that may create tokens.
+// findMesh reads the hosts of the existing mesh, if there is one, and finds a client for it that may create tokens.
 func (a *adder) findMesh(ctx context.Context, machines []plan.Machine) (err error) {
 	if a.mesh.ID = cmp.Or(a.MeshID, machines[0].Agent.MeshID); a.mesh.ID == "" {
 		return nil
 	}
-	var ways []*client.Client
+
+	var clients []*client.Client
 	for _, m := range machines {
 		if m.Agent.MeshID == a.mesh.ID {
-			ways = append(ways, a.agent(m.Destination))
+			clients = append(clients, a.agent(m.Destination))
 		}
 	}
 	if a.Mesh != nil {
-		ways = append(ways, a.Mesh)
+		clients = append(clients, a.Mesh)
 	}
-	for _, a.admin = range ways {
+
+	for _, a.admin = range clients {
 		if _, err = a.admin.Tokens(ctx); err == nil {
 			break
 		}
@@ -50,6 +52,7 @@ func (a *adder) findMesh(ctx context.Context, machines []plan.Machine) (err erro
 	case err != nil:
 		return fmt.Errorf("ask the mesh: %w; or name one of its hosts too, or begin another mesh with --mesh NAME", err)
 	}
+
 	a.mesh.Hosts, err = a.admin.Hosts(ctx)
 	for _, h := range a.mesh.Hosts {
 		if h.Status == "alive" && !h.Worker && h.MeshAddr != "" && len(a.seeds) < maxSeeds {
@@ -59,14 +62,15 @@ func (a *adder) findMesh(ctx context.Context, machines []plan.Machine) (err erro
 	return err
 }
 
-func (a *adder) create(ctx context.Context, s plan.Step) error {
+func (a *adder) createMesh(ctx context.Context, s plan.Step) error {
 	a.Progress(s.Name + ": creating the mesh")
 	made, err := a.agent(s.Destination).Init(ctx, api.InitRequest{Name: a.MeshName})
 	if err != nil {
 		return err
 	}
 	a.admin, a.seeds = a.agent(s.Destination), append([]string{made.Seed}, made.OtherSeeds...)
-	unused, err := trust.ParseToken(made.Token) // it would admit any host for a day
+
+	unused, err := trust.ParseToken(made.Token) // revoke this token, which would admit any host for a day
 	if err == nil {
 		_, err = a.admin.RevokeToken(ctx, unused.ID)
 	}
@@ -74,27 +78,29 @@ func (a *adder) create(ctx context.Context, s plan.Step) error {
 	return err
 }
 
-func (a *adder) join(ctx context.Context, s plan.Step) error {
+func (a *adder) joinMesh(ctx context.Context, s plan.Step) error {
 	a.Progress(s.Name + ": joining")
 	token, err := a.admin.CreateToken(ctx, api.TokenRequest{Role: trust.RoleAgent, TTL: "10m", Uses: 1, Host: s.Name})
 	if err != nil {
 		return err
 	}
+
 	joined, err := a.agent(s.Destination).Join(ctx, api.JoinRequest{Seeds: a.seeds, Token: token.Token})
 	if err != nil {
-		_, _ = a.admin.RevokeToken(ctx, token.ID)      // or else it expires
+		_, _ = a.admin.RevokeToken(ctx, token.ID)      // if this fails, the token expires soon
 		if strings.Contains(err.Error(), "dial tcp") { // the agent's answer has no code for that
 			err = fmt.Errorf("%w; open that TCP port to %s", err, s.Name)
 		}
 		return err
 	}
+
 	a.watch.Changed = time.Now()
 	a.Done(s.Name + ": joined mesh " + joined.Name)
 	return nil
 }
 
-// announce calls Joined for the steps that are done.
-func (a *adder) announce(ctx context.Context, done []plan.Step) error {
+// reportJoined calls Config.Joined with the hosts of the completed steps.
+func (a *adder) reportJoined(ctx context.Context, done []plan.Step) error {
 	if len(done) == 0 {
 		return nil
 	}
@@ -112,6 +118,7 @@ func (a *adder) announce(ctx context.Context, done []plan.Step) error {
 		}
 		hosts = append(hosts, h)
 	}
+
 	if len(hosts) > 0 {
 		err = a.Joined(ctx, a.admin, hosts)
 	}
@@ -123,7 +130,7 @@ func (a *adder) announce(ctx context.Context, done []plan.Step) error {
 
 // awaitLeader waits until a host whose agent has restarted reaches the leader again.
 func (a *adder) awaitLeader(ctx context.Context, s plan.Step) error {
-	return a.await(ctx, a.agent(s.Destination), func(hosts []api.Host) string {
+	return a.pollHosts(ctx, a.agent(s.Destination), func(hosts []api.Host) string {
 		if slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == s.Name && h.Status == "alive" && !h.Stale }) {
 			return ""
 		}
@@ -131,12 +138,13 @@ func (a *adder) awaitLeader(ctx context.Context, s plan.Step) error {
 	})
 }
 
-func (a *adder) awaitWell(ctx context.Context) error {
+func (a *adder) awaitHealthy(ctx context.Context) error {
 	var v plan.Verdict
-	err := a.await(ctx, a.admin, func(hosts []api.Host) string {
+	err := a.pollHosts(ctx, a.admin, func(hosts []api.Host) string {
 		v = a.watch.Look(hosts, time.Now())
 		return v.Waits
 	})
+
 	for _, line := range v.Warnings {
 		a.Warn(line)
 	}
@@ -150,20 +158,20 @@ func (a *adder) awaitWell(ctx context.Context) error {
 	return nil
 }
 
-// await reads the hosts until waits returns no reason.
-func (a *adder) await(ctx context.Context, from *client.Client, waits func([]api.Host) string) error {
+// pollHosts reads the list of hosts until waitReason returns "", or the timeout has passed.
+func (a *adder) pollHosts(ctx context.Context, from *client.Client, waitReason func([]api.Host) string) error {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	for why := "the mesh does not answer"; ; {
 		if hosts, err := from.Hosts(ctx); err == nil {
-			why = waits(hosts)
+			why = waitReason(hosts)
 		} else if ctx.Err() == nil {
 			why = err.Error()
 		}
 		if why == "" {
 			return nil
 		}
-		if a.Progress("waiting: " + why); !pause.For(ctx, poll) {
+		if a.Progress("waiting: " + why); !sleep.For(ctx, pollInterval) {
 			return fmt.Errorf("the wait has ended after %s: %s", a.Timeout, textfile.Escaped(why))
 		}
 	}

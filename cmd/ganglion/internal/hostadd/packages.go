@@ -6,12 +6,12 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/hostadd/plan"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/syspackage"
 )
 
-// findPackages reads the named files, or without any those in dist/: here, and in the checkout whose
-// bin/ or dist/ has this program.
+// findPackages reads the named deb and rpm files. If none are named, it reads those in dist/ of the working directory, and
+// in dist/ of the checkout that this program runs from.
 func findPackages(named []string) (all []plan.Package, err error) {
 	for _, path := range named {
 		p, err := readPackage(path)
@@ -23,6 +23,7 @@ func findPackages(named []string) (all []plan.Package, err error) {
 	if len(named) > 0 {
 		return all, nil
 	}
+
 	dirs := []string{"dist"}
 	if self, err := os.Executable(); err == nil {
 		dirs = append(dirs, filepath.Join(self, "..", "..", "dist"))

@@ -29,6 +29,7 @@ func (w witness) ask(verb, text string, number int) (answer int) {
 
 func (w witness) Begin(volume string, last int) int { return w.ask("begin", volume, last) }
 func (w witness) Acknowledge(write int)             { w.ask("acknowledge", "-", write) }
+func (w witness) Unsealed(volume string)            { w.ask("unsealed", volume, 0) }
 
 func main() {
 	conn, err := net.Dial("unix", os.Args[1])

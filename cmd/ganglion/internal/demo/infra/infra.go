@@ -1,4 +1,4 @@
-// Package infra is the function of the demo's live program.
+// Package infra holds the function that the demo's live program runs.
 package infra
 
 import "github.com/ganglion-mesh/ganglion/intent"

@@ -10,10 +10,10 @@ import (
 	"github.com/zclconf/go-cty/cty"
 	"github.com/zclconf/go-cty/cty/convert"
 
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// ConfigFile is the configuration of an agent that a package has installed.
+// ConfigFile is the path of the agent's configuration on a host that has the deb or rpm installed.
 const ConfigFile = "/etc/ganglion/agent.hcl"
 
 // Config holds the keys of ConfigFile that concern ganglion add.
@@ -24,7 +24,8 @@ type Config struct {
 	JoinsItself bool
 }
 
-// ParseConfig reads ConfigFile. It refuses a file to which no line can be added.
+// ParseConfig parses the content of ConfigFile. It refuses a file that is not valid HCL in UTF-8, because no line can be
+// appended to it.
 func ParseConfig(src []byte) (Config, error) {
 	if bytes.IndexByte(src, 0) >= 0 {
 		return Config{}, fmt.Errorf("its %s is not in UTF-8; convert it", ConfigFile)
@@ -32,8 +33,9 @@ func ParseConfig(src []byte) (Config, error) {
 	file, faults := hclsyntax.ParseConfig(textfile.Decode(src), ConfigFile, hcl.InitialPos)
 	keys, more := file.Body.JustAttributes()
 	if faults = append(faults, more...); faults.HasErrors() {
-		return Config{}, fmt.Errorf("%s: %s; mend that file", faults[0].Subject, textfile.Escaped(faults[0].Summary))
+		return Config{}, fmt.Errorf("%s: %s; fix that file", faults[0].Subject, textfile.Escaped(faults[0].Summary))
 	}
+
 	text := func(key string) string {
 		if keys[key] == nil {
 			return ""
@@ -42,7 +44,7 @@ func ParseConfig(src []byte) (Config, error) {
 		if value, err := convert.Convert(value, cty.String); err == nil && value.IsKnown() && !value.IsNull() {
 			return value.AsString()
 		}
-		return "?" // the agent names the fault
+		return "?" // the agent will report the invalid value
 	}
 	return Config{
 		Name: text("name"), DataDir: cmp.Or(text("data_dir"), "/var/lib/ganglion"), HostBlocks: text("allow_host_blocks"),

@@ -14,8 +14,8 @@ type Package struct {
 	Built                       time.Time
 }
 
-// choose returns the package of a release that fits a machine, or else the newest that fits.
-func choose(all []Package, m Machine, release string) (*Package, error) {
+// choosePackage returns the package of the given release that fits a machine, or else the newest one that fits.
+func choosePackage(all []Package, m Machine, release string) (*Package, error) {
 	fit := slices.DeleteFunc(slices.Clone(all), func(p Package) bool { return p.Format != m.Format || p.Arch != m.Arch })
 	switch {
 	case m.Format == "":

@@ -1,4 +1,4 @@
-// Package plan decides what ganglion add does to each machine, and when a host is well.
+// Package plan decides which steps ganglion add takes on each machine, and when a host counts as healthy.
 package plan
 
 import (
@@ -10,10 +10,10 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// Machine is what a check has found at a destination of ssh.
+// Machine holds the facts that an inspection has found at an ssh destination.
 type Machine struct {
 	Destination string
 	Wanted      string // the name that the user gave; may be empty
@@ -21,30 +21,30 @@ type Machine struct {
 	BootID   string
 	Hostname string
 	Systemd  bool
-	Format   string // of packages; empty: neither deb nor rpm
+	Format   string // the package format: deb, rpm, or empty for neither
 	Arch     string // as Go names it
 	Restic   bool
-	// Current is set if a release with the command relay is wholly installed.
+	// Current is set if a release that has the command "ganglion relay" is completely installed.
 	Current  bool
 	Enrolled bool // its data_dir has an identity
 	Config   Config
 	Agent    api.Version // zero if no current agent answers
 }
 
-// Mesh is the mesh that the machines are to be in. The zero value is one that the first machine creates.
+// Mesh is the mesh that the machines are to join. The zero value means that the first machine creates one.
 type Mesh struct {
 	ID    string
 	Hosts []api.Host
 }
 
-// Step is the work on one machine, in the order of its fields.
+// Step is the work to do on one machine. It is done in the order of the fields.
 type Step struct {
 	Machine
 	Name    string
 	Install *Package // nil: the installed release stays
 	Append  string   // lines for agent.hcl
 	Restart bool
-	Join    bool // or create the mesh
+	Join    bool // join the mesh, or create it
 }
 
 // Decide returns a step for each machine, or an error with one line for each that cannot be added.
@@ -56,7 +56,7 @@ func Decide(machines []Machine, mesh Mesh, packages []Package) ([]Step, error) {
 		s := stepFor(m)
 		err := cmp.Or(s.checkMachine(mesh), s.checkName(mesh, steps))
 		if err == nil && !m.Current {
-			s.Install, err = choose(packages, m, release)
+			s.Install, err = choosePackage(packages, m, release)
 		}
 		if err != nil {
 			refusals = append(refusals, fmt.Errorf("add %s: %s", m.Destination, textfile.Escaped(err.Error())))
@@ -84,6 +84,7 @@ func stepFor(m Machine) Step {
 	if s.Join {
 		s.Name = cmp.Or(m.Config.Name, m.Wanted, label)
 	}
+
 	if s.Join && m.Config.Name == "" && m.Wanted != "" {
 		s.Append = fmt.Sprintf("name = %q\n", s.Name)
 	}
@@ -121,6 +122,7 @@ func (s Step) checkName(mesh Mesh, earlier []Step) error {
 	} else if s.Config.Name != "" {
 		rename = "change name in its " + ConfigFile
 	}
+
 	for _, other := range earlier {
 		if other.BootID == s.BootID && s.BootID != "" {
 			return fmt.Errorf("it is the same machine as %s; name it once", other.Destination)
@@ -129,7 +131,8 @@ func (s Step) checkName(mesh Mesh, earlier []Step) error {
 			return fmt.Errorf("it is named %s, as %s is; %s", s.Name, other.Destination, rename)
 		}
 	}
-	// A host that is joining may be this one, after an interruption. The leader compares the keys.
+
+	// A host that is still joining may be this machine, after an interrupted run. The leader compares the keys.
 	taken := slices.ContainsFunc(mesh.Hosts, func(h api.Host) bool { return h.Name == s.Name && h.Status != "joining" })
 	switch {
 	case s.Wanted != "" && s.Wanted != s.Name:

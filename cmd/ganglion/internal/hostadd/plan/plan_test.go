@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
-func TestDecide(t *testing.T) {
+func TestDecideStepsForMachines(t *testing.T) {
 	mesh := Mesh{ID: "m", Hosts: []api.Host{{Name: "old", Role: "leader", Version: "v1"}, {Name: "half", Status: "joining"}}}
 	packages := []Package{
 		{Path: "2.deb", Format: "deb", Arch: "amd64", Release: "v2", Built: time.Unix(2, 0)},
@@ -78,7 +78,7 @@ func TestParseConfig(t *testing.T) {
 	}
 }
 
-func TestWatch(t *testing.T) {
+func TestWatchWaitsUntilHostsAreHealthy(t *testing.T) {
 	now := time.Unix(1000, 0)
 	w := Watch{Names: []string{"b", "c"}, Changed: now}
 	hosts := []api.Host{{Name: "a", Role: "leader", Status: "alive"}, {Name: "b", Status: "alive"}, {Name: "c", Status: "joining"}}

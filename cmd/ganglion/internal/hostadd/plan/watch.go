@@ -11,45 +11,47 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
-// probeTime is how long hosts need to find that a port is closed, or open again; see package reach.
+// probeTime is how long hosts need to detect that a port is closed, or open again; see package reach.
 const probeTime = 15 * time.Second
 
-// Watch follows hosts until they are well.
+// Watch tracks the added hosts until they are healthy.
 type Watch struct {
 	Names []string
-	// Changed is when the last of them has joined or become a voter, and so has opened ports. Zero: long ago.
+	// Changed is when one of the hosts last joined or became a voter, and so opened ports. Zero means long ago.
 	Changed time.Time
 
-	voters  int
-	faulted time.Time // since when a fault of the network is seen
+	voters     int
+	faultSince time.Time // when the current network fault was first seen
 }
 
-// Verdict is the result of one look at the hosts. All are well if Waits and Faults are empty.
+// Verdict is the result of one health check of the added hosts. All are healthy if Waits and Faults are empty.
 type Verdict struct {
-	Waits    string   // why to look again
-	Faults   []string // that will not pass by themselves, such as closed ports
+	Waits    string   // the reason to check again
+	Faults   []string // problems that will not resolve themselves, such as closed ports
 	Warnings []string
 }
 
-// Look judges the list of all hosts.
+// Look checks the health of the added hosts, given the list of all hosts.
 func (w *Watch) Look(hosts []api.Host, now time.Time) (v Verdict) {
-	voters, able := 0, 0
+	voters, eligible := 0, 0
 	for _, h := range hosts {
 		if h.Role == "leader" || h.Role == "voter" {
 			voters++
 		}
 		if !h.NeverVoter && h.Status == "alive" && cmp.Or(h.Drain, topology.DrainNone) == topology.DrainNone {
-			able++
+			eligible++
 		}
 	}
+
 	if voters > w.voters && !w.Changed.IsZero() {
 		w.voters, w.Changed = voters, now
 	}
-	if able >= 3 && voters < 3 {
+	if eligible >= 3 && voters < 3 {
 		v.Waits = "the mesh chooses its voters"
 	} else if now.Sub(w.Changed) < probeTime && len(hosts) > 1 {
 		v.Waits = "the hosts try each other's ports"
 	}
+
 	for _, name := range w.Names {
 		if i := slices.IndexFunc(hosts, func(h api.Host) bool { return h.Name == name && h.Status == "alive" }); i < 0 {
 			v.Waits = name + " is not alive yet"
@@ -57,6 +59,7 @@ func (w *Watch) Look(hosts []api.Host, now time.Time) (v Verdict) {
 			v.Waits = name + " has yet to take its host blocks: " + s.Waits
 		}
 	}
+
 	for _, h := range hosts {
 		for _, n := range h.Notes {
 			switch line, added := h.Name+": "+strings.TrimPrefix(n.Text, h.Name+" "), slices.Contains(w.Names, h.Name); {
@@ -64,19 +67,21 @@ func (w *Watch) Look(hosts []api.Host, now time.Time) (v Verdict) {
 				v.Faults = append(v.Faults, line)
 			case added && n.Kind == health.HostSilent:
 				v.Waits = line
-			case added, n.Kind == health.HostNetwork: // an older host may be closed to a new one
+			case added, n.Kind == health.HostNetwork: // an existing host's firewall may block a new one
 				v.Warnings = append(v.Warnings, line)
 			}
 		}
 	}
+
+	// Report a network fault only once it has lasted long enough for the hosts to probe again.
 	if len(v.Faults) == 0 {
-		w.faulted = time.Time{}
+		w.faultSince = time.Time{}
 		return v
 	}
-	if w.faulted.IsZero() {
-		w.faulted = now
+	if w.faultSince.IsZero() {
+		w.faultSince = now
 	}
-	if now.Sub(w.faulted) < probeTime {
+	if now.Sub(w.faultSince) < probeTime {
 		return Verdict{Waits: strings.Join(v.Faults, "; ")}
 	}
 	v.Waits = ""

@@ -1,4 +1,5 @@
-// Command program is the demo's live program, for a ganglion binary that cannot be it.
+// Command program is the demo's live program as a separate binary. It is used when the ganglion binary cannot serve as
+// one.
 package main
 
 import (

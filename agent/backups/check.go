@@ -1,0 +1,102 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+)
+
+// checkParts is the number of checks that together read all data of a repository.
+const checkParts = 30
+
+// Checked returns the report of the last check of a target since this host became the leader.
+func (k *Keeper) Checked(target string) api.CheckReport {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if w := k.workers[target]; w != nil {
+		return w.lastReport
+	}
+	return api.CheckReport{}
+}
+
+// check checks the repository and one part of its data, and then removes old backups. It removes them only after a good
+// check, because in a damaged repository the old backups may be the only good ones.
+func (w *targetWorker) check(ctx context.Context, repo restic.Repository, part, parts int) error {
+	select {
+	case w.k.checks <- struct{}{}:
+		defer func() { <-w.k.checks }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+
+	report := api.CheckReport{Parts: parts}
+	defer func() {
+		w.k.mu.Lock()
+		defer w.k.mu.Unlock()
+		w.lastReport = report
+	}()
+	if err := repo.Check(ctx, part, parts); err != nil {
+		return err
+	}
+
+	// The reports are read before the list, so each backup that they name must be in it.
+	state := w.node.State()
+	reported := planner.LastBackups(state, w.k.cfg.Observe(state), w.target)
+	list, err := repo.Snapshots(ctx)
+	if err != nil {
+		return err
+	}
+	if err := checkLastBackups(state, w.target, reported, list, time.Now()); err != nil {
+		return err
+	}
+	if report.Copies = len(reported); repo.AppendOnly {
+		return nil
+	}
+
+	if state, err = w.k.cfg.Raft.Settled(ctx); err != nil { // a deposed leader must not follow an old keep
+		return err
+	}
+	old := expiredSnapshots(state, w.target, list, time.Now())
+	if err := repo.Forget(ctx, old); err != nil {
+		return err
+	}
+	report.Removed = backupsOf(state, w.target, old)
+	return repo.Prune(ctx)
+}
+
+// checkLastBackups fails if list has neither the reported backup of a copy nor a later one, or if the mesh was backed up to
+// the target and list has no such backup. A snapshot that is dated in the future does not count as a later one.
+func checkLastBackups(state *topology.State, target string, reported map[topology.CopyKey]time.Time, list []restic.Snapshot, now time.Time) error {
+	saved := map[string][]time.Time{}
+	for _, s := range list {
+		if s.Mesh == state.MeshName() && !isForeign(state, s) {
+			saved[s.Name] = append(saved[s.Name], s.Taken.Truncate(time.Millisecond)) // as hosts report it
+		}
+	}
+
+	var lost []string
+	horizon := now.Add(api.BackupSkew)
+	for key, last := range reported {
+		sameOrLater := func(taken time.Time) bool { return taken.Equal(last) || taken.After(last) && !taken.After(horizon) }
+		if !slices.ContainsFunc(saved[key.String()], sameOrLater) {
+			lost = append(lost, key.String())
+		}
+	}
+	if len(lost) > 0 {
+		slices.Sort(lost)
+		return fmt.Errorf("the repository lacks the last backup of %s; find out what has removed it, and run ganglion backup now %s", phrase.List(lost), lost[0])
+	}
+
+	if t, _ := state.BackupTarget(target); t.Spec.Mesh != nil && t.Mesh.Done != 0 && len(saved[restic.MeshSubject]) == 0 {
+		return errors.New("the repository lacks the backups of the mesh; find out what has removed them, and run ganglion backup mesh")
+	}
+	return nil
+}

@@ -1,0 +1,174 @@
+package backups
+
+import (
+	"archive/tar"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"path"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/filecopy"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+)
+
+// ListFiles writes one JSON line with an api.BackupFile for each entry at and below a path of a backup. typed is the path as
+// the user gave it.
+func (k *Keeper) ListFiles(ctx context.Context, state *topology.State, b api.Backup, typed string, w io.Writer) error {
+	lines := json.NewEncoder(w)
+	return k.readFiles(ctx, state, b, typed, func(repo restic.Repository, stored string) (found bool, err error) {
+		err = repo.Files(ctx, b.ID, stored, true, func(f restic.File) error {
+			name, shown := shownPath(f.Path)
+			if found = true; !shown {
+				return nil
+			}
+			return lines.Encode(api.BackupFile{Path: name, Mode: f.Mode, Bytes: f.Size, Modified: f.Modified})
+		})
+		return found, err
+	})
+}
+
+// PackFiles writes the file or directory at a path of a backup to w, in the format of filecopy.Pack. typed is the path as
+// the user gave it.
+func (k *Keeper) PackFiles(ctx context.Context, state *topology.State, b api.Backup, typed string, w io.Writer) error {
+	return k.readFiles(ctx, state, b, typed, func(repo restic.Repository, stored string) (found bool, err error) {
+		var top restic.File
+		err = repo.Files(ctx, b.ID, stored, false, func(f restic.File) error {
+			if f.Path == stored {
+				top = f
+			}
+			return nil
+		})
+		if err != nil || top.Path == "" {
+			return false, err
+		}
+		return true, writeTar(top, filecopy.NameOf(typed), w, func(w io.Writer) error { return repo.Dump(ctx, b.ID, stored, w) })
+	})
+}
+
+func (k *Keeper) readFiles(ctx context.Context, state *topology.State, b api.Backup, typed string, read func(repo restic.Repository, stored string) (found bool, err error)) error {
+	select {
+	case k.reads <- struct{}{}:
+		defer func() { <-k.reads }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	target, _ := state.BackupTarget(b.Target)
+	repo, err := k.openRepository(ctx, state, target)
+	if err != nil {
+		return err
+	}
+
+	name, _, _ := strings.Cut(b.Copy, "/")
+	app, _ := state.App(name)
+	stored, found := storedPath(app.Spec, b, typed)
+	if found {
+		found, err = read(repo, stored)
+	}
+	if err == nil && !found {
+		return api.Errorf(api.CodeNotFound, "backup %s has no %s (ganglion backup files %s --id %[1]s)", b.ID, clip.Text(typed), clip.Text(b.Copy))
+	}
+	return err
+}
+
+// storedPath converts a path as ganglion cp takes it to the path inside a backup. app is the zero value if the app was
+// deleted.
+func storedPath(app intent.App, b api.Backup, typed string) (stored string, ok bool) {
+	if typed == "" {
+		return "", true
+	}
+	if typed = path.Clean(typed); path.IsAbs(typed) {
+		mount := ""
+		for name, v := range app.Volumes { // the innermost one wins
+			if below, in := strings.CutPrefix(typed+"/", v.Path+"/"); in && len(v.Path) > len(mount) {
+				mount, stored = v.Path, path.Join(app.VolumeDir(name), v.File, below)
+			}
+		}
+		return stored, stored != ""
+	}
+
+	volume, below, _ := strings.Cut(typed, "/")
+	dir := path.Join(workload.VolumesDir, volume)
+	if b.Dump || volume == "state" && app.Volumes[volume].Path == "" {
+		dir = volume
+	} else if _, declared := app.Volumes[volume]; declared {
+		dir = app.VolumeDir(volume)
+	}
+	return path.Join(dir, below), volume != "." && volume != ".."
+}
+
+// shownPath converts a path inside a backup to the path that users see; it is the inverse of storedPath. The source records
+// that ganglion keeps next to volumes are not shown.
+func shownPath(stored string) (name string, shown bool) {
+	name = strings.TrimPrefix(stored, workload.VolumesDir+"/")
+	record := !strings.Contains(name, "/") && strings.HasSuffix(name, workload.SourceRecord)
+	return name, stored != workload.VolumesDir && !record
+}
+
+// writeTar writes the entry top of a backup to w as a tar stream, under the given name. dump writes the content of a file,
+// or the entries below a directory as a tar stream.
+func writeTar(top restic.File, name string, w io.Writer, dump func(io.Writer) error) error {
+	out := tar.NewWriter(w)
+	first := &tar.Header{Name: name, Typeflag: tar.TypeReg, Size: top.Size, Mode: int64(top.Mode.Perm()), ModTime: top.Modified}
+	switch {
+	case top.Mode.IsDir():
+		first.Typeflag, first.Size = tar.TypeDir, 0
+	case !top.Mode.IsRegular():
+		return api.Errorf(api.CodeRejected, "%s is neither a file nor a directory; copy the directory that has it", clip.Text(name))
+	}
+	if err := out.WriteHeader(first); err != nil {
+		return err
+	}
+	if !top.Mode.IsDir() {
+		if err := dump(out); err != nil {
+			return err
+		}
+		return out.Close()
+	}
+
+	entries, feed := io.Pipe()
+	dumped := make(chan struct{})
+	go func() {
+		defer close(dumped)
+		feed.CloseWithError(dump(feed))
+	}()
+	err := copyRenamed(tar.NewReader(entries), out, top.Path, name)
+	if err == nil {
+		_, err = io.Copy(io.Discard, entries) // restic ends the archive even after an error, so wait for its result
+	}
+	entries.Close()
+	if <-dumped; err != nil { // an error of dump has come through the pipe
+		return err
+	}
+	return out.Close()
+}
+
+// copyRenamed copies the tar entries below the directory from to out, with the prefix from replaced by to.
+func copyRenamed(in *tar.Reader, out *tar.Writer, from, to string) error {
+	for {
+		h, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		below, ok := strings.CutPrefix(path.Clean("/"+h.Name), "/"+from+"/")
+		if !ok {
+			continue
+		}
+		renamed := &tar.Header{Name: path.Join(to, below), Typeflag: h.Typeflag, Linkname: h.Linkname, Size: h.Size, Mode: h.Mode, ModTime: h.ModTime}
+		if err := out.WriteHeader(renamed); err != nil {
+			return err
+		}
+		if _, err := io.Copy(out, in); err != nil { //nolint:gosec // the user has asked for these files, and they are not kept here
+			return err
+		}
+	}
+}

@@ -1,0 +1,257 @@
+// Package duplicate detects that two machines have the identity of one host, and makes one of them yield.
+//
+// A machine that is cloned with its data_dir has the identity of the original: its name, key and Raft server. The
+// machine that the mesh knows keeps running. The other cannot join gossip because its name is taken, and so asks the
+// owner of the name. An answer with the same key from another run of an agent proves the duplicate. The asking host then
+// stops its copies and ends its membership. A host that is only cut off, or has changed its address, gets no such
+// answer.
+//
+// Gossip can admit both machines, each through a host that has not heard of the other. Then the leader decides: it
+// accepts the machine that reported first, and sends that machine's address to the other.
+package duplicate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/hostaddr"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
+	"github.com/ganglion-mesh/ganglion/trust"
+)
+
+const (
+	// retryEvery is how often a host whose name is taken looks for the machine that uses the name.
+	retryEvery = 2 * time.Second
+	// Heartbeat is how often a stopped clone reports to the original, and RecordNoteTTL is how long the
+	// original shows a note after such a report.
+	Heartbeat = 30 * time.Second
+	noteTTL   = 3 * Heartbeat
+	// maxWitnesses limits how many other hosts are asked which machine has this host's name.
+	maxWitnesses = 8
+)
+
+// ErrGaveWay ends the services of a member that has found another machine using its identity.
+var ErrGaveWay = errors.New("another machine works with this host's identity")
+
+// Record is the record that a host stores when it yields its identity to another machine.
+type Record struct {
+	HostID string   `json:"host_id"` // of the identity that it gave up
+	Addr   string   `json:"addr"`    // of this machine
+	Other  string   `json:"other"`   // of the machine that has the identity
+	Peers  []string `json:"peers"`   // mesh addresses of other hosts
+}
+
+// Config configures a Guard. Every field is required.
+type Config struct {
+	Self      *mesh.Self
+	Pool      *gossip.Pool
+	Links     *mesh.Links
+	Notes     *mesh.Notes
+	Emit      func(events.Draft)
+	EndCopies func(context.Context) error // stops all copies of this host, and waits for them
+	Save      func(Record) error          // stores the record for the next run of the agent
+}
+
+// Guard detects another machine with this host's identity. Its methods are safe for concurrent use.
+type Guard struct {
+	cfg Config
+
+	twin            cloneSighting
+	acceptedMachine atomic.Value  // string: see SetAcceptedMachine
+	outranked       chan struct{} // cap 1: the leader accepts another machine's reports for this identity
+	givesWay        atomic.Bool
+}
+
+// NewGuard returns a Guard. It looks for no other machine until Run is called.
+func NewGuard(cfg Config) *Guard { return &Guard{cfg: cfg, outranked: make(chan struct{}, 1)} }
+
+// GivesWay reports whether this host has begun to yield its identity.
+func (g *Guard) GivesWay() bool { return g.givesWay.Load() }
+
+// SetAcceptedMachine records the IP address of the machine whose reports the leader accepts for this identity. ip is
+// empty if that is this machine.
+func (g *Guard) SetAcceptedMachine(ip string) {
+	if g.acceptedMachine.Store(ip); ip != "" {
+		wakeup.Send(g.outranked)
+	}
+}
+
+// hostsToAsk returns the hosts to ask for another machine with this identity, none if there is no
+// sign of one.
+func (g *Guard) hostsToAsk() []string {
+	if _, err := g.cfg.Pool.JoinState(); IsNameRefused(err) {
+		return witnessAddrs(g.cfg.Self.Name, g.cfg.Pool.Listed())
+	}
+	ip, _ := g.acceptedMachine.Load().(string)
+	if ip == "" {
+		return nil
+	}
+	others := slices.DeleteFunc(witnessAddrs(g.cfg.Self.Name, g.cfg.Pool.Members()), func(addr string) bool { return addr == g.cfg.Self.Addr() })
+	return slices.Insert(others, 0, hostaddr.WithPort(ip, g.cfg.Self.Port))
+}
+
+// Run watches for another machine with the same identity until ctx ends, and yields the identity to it.
+func (g *Guard) Run(ctx context.Context) error {
+	for {
+		changed := g.cfg.Pool.Changed()
+		var retry <-chan time.Time
+		if peers := g.hostsToAsk(); len(peers) > 0 {
+			d := Record{HostID: g.cfg.Self.ID(), Addr: g.cfg.Self.Addr(), Peers: peers}
+			d.Other = FindOwner(ctx, g.cfg.Links, g.cfg.Self.Life, g.cfg.Self.Name, d, false)
+			if d.Other != "" && len(g.hostsToAsk()) > 0 { // asking takes seconds, in which this machine may have become the holder
+				return g.yieldIdentity(ctx, d)
+			}
+			retry = time.After(retryEvery)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-g.outranked:
+		case <-retry:
+		}
+		if !sleep.For(ctx, 100*time.Millisecond) { // changes come in bursts
+			return nil
+		}
+	}
+}
+
+// IsNameRefused reports whether err means that gossip refuses this host because its name is in use.
+func IsNameRefused(err error) bool {
+	c, ok := errors.AsType[*gossip.ConflictError](err)
+	return ok && c.Refused
+}
+
+// witnessAddrs returns the mesh addresses of some of the listed hosts, beginning with the host called name.
+func witnessAddrs(name string, listed []gossip.Member) (out []string) {
+	for _, h := range listed {
+		addr := h.Tags[mesh.TagMesh]
+		switch {
+		case addr == "" || h.Status == gossip.StatusLeft:
+		case h.Name == name:
+			out = slices.Insert(out, 0, addr)
+		case len(out) < maxWitnesses:
+			out = append(out, addr)
+		}
+	}
+	return out
+}
+
+// FindOwner returns the address of another machine that uses the identity in d, or "" if none is known. It asks
+// that machine directly or through another host. The request also notifies that machine of the conflict, or of its end
+// if over is set.
+func FindOwner(ctx context.Context, l *mesh.Links, life, name string, d Record, over bool) string {
+	for _, addr := range d.Peers {
+		actx, cancel := context.WithTimeout(ctx, 3*time.Second)
+		var a api.Duplicate
+		err := l.Client(addr).Post(actx, "/v1/duplicate", nil, api.Duplicate{Host: name, ID: d.HostID, Life: life, Addr: d.Addr, Over: over}, &a)
+		cancel()
+		if err == nil && a.ID == d.HostID && a.Life != life {
+			return a.Addr
+		}
+		if api.CodeOf(err) == api.CodeNotFound && !isThisMachine(addr, d.Addr) && l.IDAt(ctx, addr) == d.HostID {
+			return addr // its agent predates this route
+		}
+	}
+	return ""
+}
+
+// isThisMachine reports whether addr is the mesh port of this machine, whose advertised address is self. If in doubt,
+// it reports true.
+func isThisMachine(addr, self string) bool {
+	at, err := netip.ParseAddrPort(addr)
+	me, selfErr := netip.ParseAddrPort(self)
+	own, listErr := net.InterfaceAddrs()
+	if err != nil || selfErr != nil || listErr != nil {
+		return true // not known to be another
+	}
+	return at.Port() == me.Port() && slices.ContainsFunc(own, func(a net.Addr) bool {
+		n, ok := a.(*net.IPNet)
+		return ok && n.IP.Equal(at.Addr().AsSlice())
+	})
+}
+
+// NoteDuplicate sets the host note that another machine has this identity, or clears it if over
+// is set. The note expires.
+func (g *Guard) NoteDuplicate(at string, over bool) {
+	if over {
+		g.twin.record("")
+		g.cfg.Notes.Set(health.HostIdentity, "identity", "")
+		return
+	}
+	text := fmt.Sprintf("two machines have the identity of host %s: this one at %s and a copy of it at %s, which runs nothing; give the copy an identity of its own there: ganglion join --name NEW-NAME",
+		g.cfg.Self.Name, g.cfg.Self.Addr(), at)
+	if g.twin.record(text) {
+		g.cfg.Emit(events.New(events.HostSubject(g.cfg.Self.Name), events.HostSuspect{Reason: text}))
+	}
+	g.cfg.Notes.Set(health.HostIdentity, "identity", text)
+}
+
+// ExpireNote clears the host note about a clone that has stopped reporting. The agent calls it periodically.
+func (g *Guard) ExpireNote() {
+	if g.twin.takeExpired() {
+		g.cfg.Notes.Set(health.HostIdentity, "identity", "")
+	}
+}
+
+// cloneSighting records when a clone of this host last reported.
+type cloneSighting struct {
+	mu   sync.Mutex
+	text string
+	at   time.Time
+}
+
+// record records a report of the clone, and reports whether its text has changed.
+func (t *cloneSighting) record(text string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	changed := t.text != text
+	t.text, t.at = text, time.Now()
+	return changed
+}
+
+// takeExpired reports whether the clone has been silent for noteTTL. It returns true only once for each silence.
+func (t *cloneSighting) takeExpired() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.text == "" || time.Since(t.at) < noteTTL {
+		return false
+	}
+	t.text = ""
+	return true
+}
+
+// yieldIdentity records the conflict, stops all copies and ends this host's membership.
+func (g *Guard) yieldIdentity(ctx context.Context, d Record) error {
+	g.givesWay.Store(true)
+	text := d.Explain(g.cfg.Self.Identity)
+	g.cfg.Notes.Set(health.HostIdentity, "identity", text)
+	g.cfg.Emit(events.New(events.HostSubject(g.cfg.Self.Name), events.HostSuspect{Reason: text}))
+	if err := g.cfg.EndCopies(ctx); err != nil {
+		return nil // the agent is stopping; the next one finds the same conflict
+	}
+	if err := g.cfg.Save(d); err != nil {
+		return err
+	}
+	return ErrGaveWay
+}
+
+// Explain says which machines share the identity, and what to do.
+func (d Record) Explain(id *trust.Identity) string {
+	name := id.Peer().Host
+	return fmt.Sprintf("two machines have the identity of host %s of mesh %s: the one at %s works with it, and this one at %s is a copy and runs nothing; give this one an identity of its own: ganglion join --name NEW-NAME (or, once the other one is off, take the identity back: ganglion join --name %s)",
+		name, id.Credentials().MeshName, d.Other, d.Addr, name)
+}

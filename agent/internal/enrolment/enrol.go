@@ -1,0 +1,103 @@
+// Package enrolment gives a host its identity in a mesh. NewMesh creates the identity of the first host. Every other
+// host calls Enrol with a join token, and the Port of a member answers it. The agent stores the identity.
+package enrolment
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/hostaddr"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/trust"
+)
+
+// Key is the key that a host enrols with, and the request to sign it.
+type Key struct {
+	Key []byte `json:"key"` // PEM
+	CSR []byte `json:"csr"` // PEM
+}
+
+// NewKey creates a key for the host called host.
+func NewKey(host string) (Key, error) {
+	csr, key, err := trust.NewCSR(host)
+	return Key{Key: key, CSR: csr}, err
+}
+
+// Config describes a host that joins a mesh.
+type Config struct {
+	Host        string // the name to enrol under
+	Key         Key
+	Dialer      mesh.Dialer
+	DefaultPort int // of a seed that names no port
+
+	// Addrs and Advertise let the seed detect an address that both hosts have; see trust.JoinRequest. They may be zero.
+	Addrs     []netip.Addr
+	Advertise netip.Addr
+}
+
+// Enrol exchanges a join token for an identity, through the first seed that answers. It skips unreachable seeds, and
+// stops at a refusal that a retry would not change. It also returns the gossip addresses of members.
+func Enrol(ctx context.Context, cfg Config, seeds []string, token string) (*trust.Identity, []string, error) {
+	t, err := trust.ParseToken(token)
+	if err != nil {
+		return nil, nil, api.Errorf(api.CodeInvalid, "%v", err)
+	}
+	if t.Role != trust.RoleAgent && t.Role != trust.RoleWorker {
+		return nil, nil, api.Errorf(api.CodeInvalid, "join mesh: token %s is for an operator and admits no host; use it with ganglion login", t.ID)
+	}
+
+	hostID, err := mesh.CSRID(cfg.Key.CSR)
+	if err != nil {
+		return nil, nil, err
+	}
+	req := trust.JoinRequest{TokenID: t.ID, Secret: t.Secret, Host: cfg.Host, HostID: hostID, CSR: cfg.Key.CSR, Renews: true}
+	req.Addrs, req.Advertise = cfg.Addrs, cfg.Advertise
+
+	var failures []error
+	for _, seed := range seeds {
+		resp, err := trust.JoinVia(ctx, cfg.Dialer.Dial, hostaddr.WithPort(seed, cfg.DefaultPort), t, req)
+		if errors.Is(err, context.DeadlineExceeded) { // unwrapped, because mesh.APIError would report a timeout as a lost quorum
+			err = errors.New(err.Error())
+		}
+		if err != nil {
+			failures = append(failures, fmt.Errorf("%s: %w%s", seed, err, ownSeedHint(seed, req.Addrs, err)))
+			var refused *trust.JoinRefused
+			if errors.As(err, &refused) && !refused.Retry || errors.Is(err, trust.ErrOtherMesh) {
+				break
+			}
+			continue
+		}
+		id, err := trust.NewIdentity(trust.Credentials{
+			MeshID: resp.MeshID, MeshName: resp.MeshName, Host: cfg.Host, HostID: req.HostID, Role: resp.Role,
+			CertPEM: resp.Cert, KeyPEM: cfg.Key.Key, CAPEM: resp.CA, GossipKey: resp.GossipKey,
+		})
+		return id, resp.Seeds, err
+	}
+	return nil, nil, fmt.Errorf("join mesh as %s: %w", cfg.Host, errors.Join(failures...))
+}
+
+// ownSeedHint explains a refused connection to a seed that has one of this host's addresses.
+func ownSeedHint(seed string, own []netip.Addr, err error) string {
+	at, bad := netip.ParseAddrPort(hostaddr.WithPort(seed, 0))
+	if bad != nil || !errors.Is(err, syscall.ECONNREFUSED) || !slices.Contains(own, at.Addr()) {
+		return ""
+	}
+	return fmt.Sprintf(" (%s is an address of this host too; name the seed by its address in a network that the two share)", at.Addr())
+}
+
+// ReadToken reads a token file.
+func ReadToken(path string) (string, error) {
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return "", fmt.Errorf("read token_file: %w", err)
+	}
+	return strings.TrimSpace(string(textfile.Decode(b))), nil
+}

@@ -1,0 +1,34 @@
+package enrolment
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/trust"
+)
+
+// A seed behind a firewall is no lost quorum.
+func TestJoinNamesASilentSeed(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 0) // so nothing is sent
+	defer cancel()
+	csr, key, _ := trust.NewCSR("h2")
+	token := "mesh1." + strings.Repeat("a", 64) + ".agent.aaaaaaaa." + strings.Repeat("a", 32)
+	_, _, err := Enrol(ctx, Config{Host: "h2", Key: Key{CSR: csr, Key: key}, Dialer: mesh.TCP{}}, []string{"127.0.0.1:0"}, token)
+	if err = mesh.APIError(err); err == nil || !strings.Contains(err.Error(), "dial tcp 127.0.0.1:0") {
+		t.Errorf("join: %v", err)
+	}
+}
+
+func TestTokenFileFromWindows(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(path, []byte("\ufeffsecret\r\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := ReadToken(path); err != nil || got != "secret" {
+		t.Errorf("%q, %v", got, err)
+	}
+}

@@ -1,0 +1,81 @@
+package enrolment
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/trust"
+)
+
+// PortConfig configures a Port. Every field is required.
+type PortConfig struct {
+	Listener   net.Listener // yields the TLS connections of joining hosts
+	Self       *mesh.Self
+	Links      *mesh.Links
+	Raft       *mesh.RaftSlot
+	GossipPort int
+	Logger     *slog.Logger
+
+	// AddressMayChange is true if the agent, and not the user, has chosen the advertised address.
+	AddressMayChange bool
+	// SwitchAddress makes this host advertise addr, and prefer network from then on. It returns once addr is advertised.
+	SwitchAddress func(ctx context.Context, addr netip.Addr, network netip.Prefix) error
+}
+
+// Port accepts hosts that join, and forwards their requests to the leader.
+type Port struct {
+	cfg    PortConfig
+	joins  sync.WaitGroup // the joins in progress
+	moving sync.Mutex     // held by a join that may change this host's address
+}
+
+// NewPort returns a Port. It accepts no host until Run is called.
+func NewPort(cfg PortConfig) *Port { return &Port{cfg: cfg} }
+
+// Run serves joins, the only protocol without a client certificate, until ctx ends.
+func (p *Port) Run(ctx context.Context) error {
+	l := p.cfg.Listener
+	stop := context.AfterFunc(ctx, func() { l.Close() })
+	defer stop()
+	for {
+		conn, err := l.Accept()
+		if err != nil {
+			if ctx.Err() != nil {
+				return nil
+			}
+			return fmt.Errorf("accept join: %w", err)
+		}
+		p.joins.Go(func() {
+			err := trust.ServeJoin(conn.(*tls.Conn), func(req trust.JoinRequest) (trust.JoinResponse, error) {
+				return p.admit(ctx, conn, req)
+			})
+			if err != nil {
+				p.cfg.Logger.Warn("a host did not join", "from", conn.RemoteAddr(), "error", err)
+			}
+		})
+	}
+}
+
+// Wait waits for the joins in progress. Call it after Run has returned.
+func (p *Port) Wait() { p.joins.Wait() }
+
+// forward sends a join request to the leader, through this host's own API.
+func (p *Port) forward(ctx context.Context, req trust.JoinRequest) (trust.JoinResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	var resp trust.JoinResponse
+	err := p.cfg.Links.Client(p.cfg.Self.Addr()).Post(ctx, "/v1/enrol", nil, req, &resp)
+	if err != nil {
+		code := api.CodeOf(err)
+		return resp, &trust.JoinRefused{Why: err.Error(), Retry: code == api.CodeNoLeader || code == api.CodeUnknown || code == api.CodeInternal}
+	}
+	return resp, nil
+}

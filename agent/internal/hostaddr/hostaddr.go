@@ -1,0 +1,199 @@
+// Package hostaddr lists and ranks this host's IP addresses, and chooses the one to advertise to other hosts.
+package hostaddr
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/services/link"
+	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
+)
+
+// Choose picks the address by which other hosts reach this one. That is the bind address if it is specific.
+// Otherwise it is the best-ranked address, if possible within network.
+func Choose(bind string, network netip.Prefix) (string, error) {
+	if ip := net.ParseIP(bind); ip != nil && !ip.IsUnspecified() {
+		return bind, nil
+	}
+	found, err := Interfaces()
+	if err != nil {
+		return "", fmt.Errorf("list addresses: %w; set advertise", err)
+	}
+	ip, _ := Best(RestrictToNetwork(found, network))
+	if ip == nil {
+		return "", errors.New("find an address to advertise: this host has none but loopback; set advertise")
+	}
+	return ip.String(), nil
+}
+
+// Interface is a network interface that is up.
+type Interface struct {
+	Name            string
+	Addrs           []net.IP
+	Nets            []netip.Prefix // the addresses with their prefix lengths
+	HasDefaultRoute bool           // the default route uses this interface
+	Bridge          bool           // a bridge to local containers or virtual machines, unless it has the default route
+}
+
+// The ranks of this host's addresses as the address to advertise; higher is better. An address of RankBridge is used
+// only while there is no better one.
+const (
+	RankNone   = iota // unreachable, or not an address of this host
+	RankBridge        // the address of a local bridge, which every host may have too
+	RankPublic
+	RankPublicOutward
+	RankPrivate
+	RankPrivateOutward
+)
+
+// Rank returns the rank of ip, which is an address of this interface.
+func (i Interface) Rank(ip net.IP) int {
+	private := ip.IsPrivate() && ip.To4() != nil
+	switch {
+	case ip.IsLoopback() || ip.IsLinkLocalUnicast():
+		return RankNone
+	case private && i.HasDefaultRoute:
+		return RankPrivateOutward
+	case private && !i.Bridge:
+		return RankPrivate
+	case i.HasDefaultRoute:
+		return RankPublicOutward
+	case !i.Bridge:
+		return RankPublic
+	}
+	return RankBridge
+}
+
+// Best returns the highest-ranked address and its rank, or nil if no address is usable. Private addresses come
+// first, and those of bridges last.
+func Best(found []Interface) (best net.IP, bestRank int) {
+	for _, i := range found {
+		for _, ip := range i.Addrs {
+			if rank := i.Rank(ip); rank > bestRank {
+				best, bestRank = ip, rank
+			}
+		}
+	}
+	return best, bestRank
+}
+
+// Interfaces lists the interfaces that are up, without the agent's own links and gateway addresses.
+func Interfaces() ([]Interface, error) {
+	all, err := net.Interfaces()
+	if err != nil {
+		return nil, err
+	}
+	gateways, err := link.Gateways()
+	if err != nil {
+		return nil, err
+	}
+
+	outward := RouteSource(netip.AddrFrom4([4]byte{192, 0, 2, 1})) // TEST-NET-1
+	var out []Interface
+	for _, dev := range all {
+		if dev.Flags&net.FlagUp == 0 || dev.Name == resolver.LinkName || strings.HasPrefix(dev.Name, netns.LinkPrefix) { // links of the agent itself
+			continue
+		}
+		addrs, err := dev.Addrs()
+		if err != nil {
+			return nil, err
+		}
+		i := Interface{Name: dev.Name}
+		for _, a := range addrs {
+			if ipnet, ok := a.(*net.IPNet); ok && !slices.Contains(gateways, FromIP(ipnet.IP)) {
+				bits, _ := ipnet.Mask.Size()
+				i.Addrs, i.Nets = append(i.Addrs, ipnet.IP), append(i.Nets, netip.PrefixFrom(FromIP(ipnet.IP), bits))
+			}
+		}
+		_, err = os.Stat("/sys/class/net/" + dev.Name + "/bridge")
+		i.Bridge, i.HasDefaultRoute = err == nil, slices.ContainsFunc(i.Addrs, outward.Equal)
+		out = append(out, i)
+	}
+	return out, nil
+}
+
+// RouteSource returns the source address of the route to an address, nil if there is none. It sends
+// nothing: connecting a UDP socket only looks up the route.
+func RouteSource(to netip.Addr) net.IP {
+	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(to, 9)))
+	if err != nil {
+		return nil
+	}
+	defer conn.Close()
+	return conn.LocalAddr().(*net.UDPAddr).IP
+}
+
+// FromIP converts ip to an unmapped netip.Addr. It returns zero if ip is invalid.
+func FromIP(ip net.IP) netip.Addr {
+	addr, _ := netip.AddrFromSlice(ip)
+	return addr.Unmap()
+}
+
+// RestrictToNetwork keeps only the addresses within network. If the host has none there, it returns found unchanged.
+func RestrictToNetwork(found []Interface, network netip.Prefix) []Interface {
+	var out []Interface
+	for _, i := range found {
+		i.Addrs = slices.DeleteFunc(slices.Clone(i.Addrs), func(ip net.IP) bool { return !network.Contains(FromIP(ip)) })
+		if len(i.Addrs) > 0 {
+			out = append(out, i)
+		}
+	}
+	if out == nil {
+		return found
+	}
+	return out
+}
+
+// NetworkOf returns the network of one of this host's addresses, and its interface.
+func NetworkOf(found []Interface, addr netip.Addr) (netip.Prefix, Interface) {
+	for _, i := range found {
+		for _, n := range i.Nets {
+			if n.Addr() == addr {
+				return n.Masked(), i
+			}
+		}
+	}
+	return netip.Prefix{}, Interface{}
+}
+
+// WithMinRank lists the addresses whose rank is at least rank.
+func WithMinRank(found []Interface, rank int) (out []netip.Addr) {
+	for _, i := range found {
+		for _, ip := range i.Addrs {
+			if i.Rank(ip) >= rank {
+				out = append(out, FromIP(ip))
+			}
+		}
+	}
+	return out
+}
+
+// MeshNetwork returns the network in which to advertise an address, given the source addresses of the routes to the
+// members. It returns zero if the best-ranked address is one of them, or if only the default route or a bridge leads to
+// the members.
+func MeshNetwork(found []Interface, sources []net.IP) netip.Prefix {
+	if best, _ := Best(found); slices.ContainsFunc(sources, best.Equal) {
+		return netip.Prefix{}
+	}
+	for _, ip := range sources {
+		if network, i := NetworkOf(found, FromIP(ip)); network.IsValid() && !i.HasDefaultRoute && i.Rank(ip) > RankBridge {
+			return network
+		}
+	}
+	return netip.Prefix{}
+}
+
+// WithPort adds the port to an address that names none.
+func WithPort(addr string, port int) string {
+	if _, _, err := net.SplitHostPort(addr); err == nil {
+		return addr
+	}
+	return net.JoinHostPort(strings.Trim(addr, "[]"), strconv.Itoa(port))
+}

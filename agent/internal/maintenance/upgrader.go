@@ -1,0 +1,109 @@
+package maintenance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/packages"
+	"github.com/ganglion-mesh/ganglion/agent/upgrade"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
+)
+
+// upgradePoll is how often an agent checks whether the release package has arrived, or its upgrade has an outcome.
+const upgradePoll = 250 * time.Millisecond
+
+// UpgraderConfig configures an Upgrader.
+type UpgraderConfig struct {
+	Host        upgrade.Host
+	Format      string // deb or rpm, as ganglion was installed; empty if neither
+	Version     string // of the running agent
+	Socket      string // the agent's local socket
+	Assignments mesh.Assignments
+	Packages    *packages.Keeper // fetches the release package
+	Artifacts   *artifact.Store  // holds the fetched package
+}
+
+// Upgrader carries out an order to upgrade ganglion on this host, through package upgrade. One upgrade spans up to three
+// runs of the agent: the old release, the new one, and after a rollback the old one again. Each run gets the order, and
+// waits for the outcome in the same record.
+type Upgrader struct {
+	cfg UpgraderConfig
+}
+
+// NewUpgrader returns an Upgrader.
+func NewUpgrader(cfg UpgraderConfig) *Upgrader { return &Upgrader{cfg: cfg} }
+
+// recordOf returns the record of an order, if its upgrade has begun here.
+func (u *Upgrader) recordOf(order *topology.MaintenanceOrder) (upgrade.Record, bool) {
+	if order == nil || order.Step != topology.StepUpgrade {
+		return upgrade.Record{}, false
+	}
+	r, err := u.cfg.Host.Last()
+	return r, err == nil && r.ID == order.ID && r.To == order.Version
+}
+
+// reportedVersion returns the version that this host reports during a maintenance. The new version counts only once the upgrade
+// guard has accepted the new agent, so that the leader does not proceed while the host may still roll back.
+func (u *Upgrader) reportedVersion(order *topology.MaintenanceOrder) string {
+	switch r, ok := u.recordOf(order); {
+	case !ok:
+		return u.cfg.Version
+	case r.Phase == upgrade.Done:
+		return r.To
+	default:
+		return r.From
+	}
+}
+
+// Upgrade begins or resumes the upgrade, and waits for its outcome. The upgrade may end this agent first.
+func (u *Upgrader) Upgrade(ctx context.Context, order topology.MaintenanceOrder) (err error) {
+	switch r, ok := u.recordOf(&order); {
+	case !ok:
+		err = u.begin(ctx, order)
+	case r.Phase == upgrade.Prepared:
+		err = u.cfg.Host.Resume(ctx)
+	}
+	for ; err == nil && ctx.Err() == nil; sleep.For(ctx, upgradePoll) {
+		switch r, ok := u.recordOf(&order); {
+		case !ok:
+			return errors.New("the record of the upgrade cannot be read: see journalctl -u ganglion.upgrade")
+		case r.Phase == upgrade.Failed:
+			return errors.New(r.Reason)
+		case r.Phase == upgrade.Done:
+			return nil
+		}
+	}
+	return err
+}
+
+func (u *Upgrader) begin(ctx context.Context, order topology.MaintenanceOrder) error {
+	p, ok := topology.PackageFor(order.Packages, u.cfg.Format, runtime.GOARCH)
+	if !ok {
+		return fmt.Errorf("no package is the %s for %s", u.cfg.Format, runtime.GOARCH)
+	}
+	digest, err := artifact.ParseDigest(p.Digest)
+	if err != nil {
+		return err
+	}
+
+	for st := u.cfg.Packages.Fetch(digest, ""); !st.Ready; st = u.cfg.Packages.Fetch(digest, "") {
+		if now := u.cfg.Assignments.Current().Maintenance; st.Failed || now == nil || now.ID != order.ID || !sleep.For(ctx, upgradePoll) {
+			return errors.New("fetch the package: " + st.Why)
+		}
+	}
+
+	file, err := u.cfg.Artifacts.Open(digest)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	return u.cfg.Host.Begin(ctx, upgrade.Request{
+		ID: order.ID, From: u.cfg.Version, To: order.Version, Format: u.cfg.Format, Package: file, Digest: p.Digest, Self: "/proc/self/exe", Socket: u.cfg.Socket,
+	})
+}

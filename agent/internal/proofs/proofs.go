@@ -1,0 +1,138 @@
+//go:build linux
+
+// Package proofs runs the proofs (restore tests) of backups that the leader assigns to a host. A proof restores the last
+// backup of a copy into the directory of a temporary scratch copy, has package copies test the app on it, and removes the
+// files.
+package proofs
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/copies"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+	"github.com/ganglion-mesh/ganglion/workload/transfer"
+)
+
+// reportRetry is the wait before a result is reported to the leader again.
+const reportRetry = 3 * time.Second
+
+// Config configures a Prover. Every field is required.
+type Config struct {
+	Mesh, MeshID string
+	// AppDirs contain the directories of copies, as <app>/<n>. CopyDir returns the directory of one copy.
+	AppDirs []string
+	CopyDir func(workload.CopyID) string
+	// ImageDir is the Prover's own directory, for the host image of a scratch copy. It is created when it is needed.
+	ImageDir string
+
+	Repository func(context.Context, topology.TargetOrder) (restic.Repository, error)
+	HostPath   func(intent.Mount) (b workload.Bind, ok bool, err error)
+	// Hidden returns the directories below a resolved path that no copy may see, as for workload.Bind.Hide.
+	Hidden         func(dir string) ([]string, error)
+	RunScratch     func(context.Context, copies.Scratch) error
+	AwaitNoScratch func(context.Context, workload.CopyID) error
+	// Report sends the result of a proof to the leader.
+	Report func(ctx context.Context, id uint64, result topology.ProofResult) error
+	Logger *slog.Logger
+}
+
+// Prover runs the proofs (restore tests of backups) that are assigned to a host, one at a time.
+type Prover struct {
+	cfg  Config
+	wake chan struct{} // cap 1: the assignments have changed
+
+	mu       sync.Mutex
+	assigned topology.HostAssignments
+	running  uint64 // the id of a proof
+	cancel   context.CancelFunc
+}
+
+// New returns a Prover. It does nothing before Run.
+func New(cfg Config) *Prover {
+	return &Prover{cfg: cfg, wake: make(chan struct{}, 1), cancel: func() {}}
+}
+
+// Set replaces this host's assignments, which list the proofs (restore tests of backups) that it must run. If a proof is
+// running and s no longer lists it, Set cancels that proof.
+func (p *Prover) Set(s topology.HostAssignments) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.assigned = s; !slices.ContainsFunc(s.Proofs, func(o topology.ProofOrder) bool { return o.ID == p.running }) {
+		p.cancel()
+	}
+	wakeup.Send(p.wake)
+}
+
+// Run runs the assigned proofs (restore tests of backups) until ctx ends. An interrupted proof is started again when the
+// agent next runs.
+func (p *Prover) Run(ctx context.Context) error {
+	p.removeLeftovers()
+	for ctx.Err() == nil {
+		if proofCtx, s, found := p.nextProof(ctx); found {
+			p.proveAndReport(proofCtx, s)
+			continue
+		}
+		select {
+		case <-ctx.Done():
+		case <-p.wake:
+		}
+	}
+	return nil
+}
+
+// nextProof returns the assignments if they list a proof (a restore test of a backup), and a context that is cancelled
+// when they no longer list it.
+func (p *Prover) nextProof(ctx context.Context) (proofCtx context.Context, s topology.HostAssignments, found bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.assigned.Proofs) == 0 {
+		return nil, s, false
+	}
+	proofCtx, p.cancel = context.WithCancel(ctx)
+	p.running = p.assigned.Proofs[0].ID
+	return proofCtx, p.assigned, true
+}
+
+// proveAndReport runs the first proof of s, and then reports its result repeatedly until the assignments drop the proof.
+func (p *Prover) proveAndReport(ctx context.Context, s topology.HostAssignments) {
+	o := s.Proofs[0]
+	result, err := p.prove(ctx, s, o)
+	if p.removeLeftovers(); err != nil {
+		result.Why = err.Error()
+	}
+
+	for ctx.Err() == nil {
+		if err := p.cfg.Report(ctx, o.ID, result); err != nil {
+			p.cfg.Logger.Debug("report the proof of a backup", "error", err)
+		}
+		sleep.For(ctx, reportRetry)
+	}
+}
+
+// removeLeftovers deletes the files of all scratch copies. They are not kept, because the backup has them.
+func (p *Prover) removeLeftovers() {
+	err := transfer.Remove(p.cfg.ImageDir)
+	for _, apps := range p.cfg.AppDirs {
+		dirs, _ := filepath.Glob(filepath.Join(apps, "*", "[0-9]*")) // the pattern is valid
+		for _, dir := range dirs {
+			if n, _ := strconv.Atoi(filepath.Base(dir)); (workload.CopyID{N: n}).IsScratch() {
+				err = errors.Join(err, transfer.Remove(dir))
+			}
+		}
+	}
+	if err != nil {
+		p.cfg.Logger.Warn("remove the files of a scratch copy", "error", err)
+	}
+}

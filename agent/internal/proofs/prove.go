@@ -1,0 +1,172 @@
+//go:build linux
+
+package proofs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/backups"
+	"github.com/ganglion-mesh/ganglion/agent/copies"
+	"github.com/ganglion-mesh/ganglion/agent/internal/dump"
+	"github.com/ganglion-mesh/ganglion/agent/mirrors"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/container"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+)
+
+const (
+	// spaceReserve is the free disk space that a proof leaves to the running copies.
+	spaceReserve    = 256 << 20
+	spaceCheckEvery = 100 * time.Millisecond
+	// proofTimeout bounds a whole proof, so that a load of a dump that hangs is ended.
+	proofTimeout = 24 * time.Hour
+)
+
+// prove restores a backup and tests the app on it. It leaves the files for the caller to remove.
+func (p *Prover) prove(ctx context.Context, s topology.HostAssignments, o topology.ProofOrder) (result topology.ProofResult, err error) {
+	key := o.Assignment.Placement.Key()
+	repo, backup, err := p.findBackup(ctx, s, o)
+	if err != nil {
+		return result, err
+	}
+	result.Snapshot = backup.ID
+
+	id := workload.CopyID(key).Scratch()
+	if err := p.cfg.AwaitNoScratch(ctx, id); err != nil {
+		return result, err
+	}
+	p.removeLeftovers() // an earlier scratch copy may have written after the last removal
+	dir := p.cfg.CopyDir(id)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(dir), 0o711), os.Mkdir(dir, 0o700)); err != nil {
+		return result, err
+	}
+	ctx, stop := guardDiskSpace(ctx, s.Host, dir, backup.OnDisk)
+	defer func() {
+		if cause := stop(); err != nil {
+			err = fmt.Errorf("backup %s: %w", backup.ID, cmp.Or(cause, err))
+		}
+	}()
+
+	begun := time.Now()
+	restored := func() { result.RestoreMS = time.Since(begun).Milliseconds() }
+	if result.FilesOnly, err = p.restore(ctx, repo, backup.ID, dir, o); err != nil {
+		return result, err
+	}
+	if err := prepareRestoredFiles(dir, backup, o); err != nil || result.FilesOnly != "" {
+		restored()
+		return result, err
+	}
+
+	req := copies.Scratch{Assignment: o.Assignment, NoRoot: s.ImageRootOff, Restored: restored, HostImage: p.cfg.ImageDir}
+	if v := o.Backup.Verify; v != nil {
+		req.Command = v.Command
+	}
+	if o.Assignment.Spec.Run.Image == "" {
+		if req.HostBinds, err = container.WriteHostImage(req.HostImage, p.cfg.Hidden); err != nil {
+			return result, err
+		}
+	}
+	err = p.cfg.RunScratch(ctx, req)
+	return result, err
+}
+
+// restore restores a backup into dir. If the app must not be started, it compares the restored files with the backup
+// instead, and returns the reason.
+func (p *Prover) restore(ctx context.Context, repo restic.Repository, backup, dir string, o topology.ProofOrder) (filesOnly string, err error) {
+	if filesOnly = p.whyAppCannotBeTested(o); filesOnly == "" {
+		if err := repo.Rehearse(ctx, backup, dir, false); err != nil {
+			return "", err
+		}
+		if filesOnly = p.whyAppCannotBeTested(o); filesOnly == "" { // a socket may have appeared during the restore
+			return "", nil
+		}
+	}
+	return filesOnly, repo.Rehearse(ctx, backup, dir, true)
+}
+
+func (p *Prover) findBackup(ctx context.Context, s topology.HostAssignments, o topology.ProofOrder) (restic.Repository, restic.Snapshot, error) {
+	target, _ := s.Target(o.Backup.To)
+	repo, err := p.cfg.Repository(ctx, target)
+	if err != nil {
+		return repo, restic.Snapshot{}, err
+	}
+	list, err := repo.Snapshots(ctx)
+	if err != nil {
+		return repo, restic.Snapshot{}, err
+	}
+	key := o.Assignment.Placement.Key()
+	backup, found := backups.Last(list, backups.Subject(p.cfg.Mesh, key), p.cfg.MeshID, o.Lineage)
+	if !found {
+		return repo, backup, fmt.Errorf("%s has no backup of the present data; run ganglion backup now %s", o.Backup.To, key)
+	}
+	return repo, backup, nil
+}
+
+// guardDiskSpace returns a context that is cancelled if the disk of dir lacks space for need bytes, if its free space later
+// falls below the reserve, or after proofTimeout. stop ends the watch and returns the cause of such a cancellation, if any.
+func guardDiskSpace(parent context.Context, host, dir string, need int64) (_ context.Context, stop func() error) {
+	ctx, cancel := context.WithCancelCause(parent)
+	full := fmt.Errorf("host %s has too little free space for a scratch copy: %s", host, topology.DataSize(durable.Free(dir)))
+	if durable.Free(dir) < need+spaceReserve {
+		cancel(full)
+	}
+
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for begun := time.Now(); sleep.For(ctx, spaceCheckEvery); {
+			if durable.Free(dir) < spaceReserve {
+				cancel(full)
+			} else if time.Since(begun) > proofTimeout {
+				cancel(fmt.Errorf("the proof has not ended within %v", proofTimeout))
+			}
+		}
+	})
+	return ctx, func() error {
+		cause := context.Cause(ctx)
+		cancel(nil)
+		watching.Wait()
+		return cause
+	}
+}
+
+// prepareRestoredFiles prepares restored files for the app as a real restore does, and fails if there are no files.
+func prepareRestoredFiles(dir string, backup restic.Snapshot, o topology.ProofOrder) error {
+	if backup.Dump {
+		if o.Backup.Dump == nil {
+			return errors.New("it is a dump, and the app no longer declares a command that reads it")
+		}
+		_, err := dump.Stage(dir, restic.DumpName, o.Backup.Dump.Restore)
+		return err
+	}
+
+	if err := mirrors.MatchBackupVolumes(dir, o.Assignment.Spec.VolumeDirs()); err != nil {
+		return err
+	}
+	for _, volume := range o.Assignment.Spec.VolumeDirs() {
+		if hasFile(filepath.Join(dir, volume)) {
+			return nil
+		}
+	}
+	return errors.New("it has no file")
+}
+
+func hasFile(dir string) (found bool) {
+	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error { // a missing volume has none
+		if found = err == nil && !e.IsDir(); found {
+			return fs.SkipAll
+		}
+		return nil
+	})
+	return found
+}

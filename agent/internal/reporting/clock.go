@@ -1,0 +1,45 @@
+package reporting
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/health"
+)
+
+// checkClock sets a host note if this host's clock differs from the mesh's. A leader of the
+// first release sends 0, which sets no note.
+func (r *Reporter) checkClock(meshMS int64) {
+	behind := time.Duration(0)
+	if meshMS != 0 {
+		behind = time.Until(time.UnixMilli(meshMS))
+	}
+	if (behind - r.clockLag).Abs() <= r.cfg.ClockTolerance/2 {
+		return // the current note, if any, still holds
+	}
+	r.clockLag = behind
+	r.cfg.Notes.Set(health.HostClock, "clock", clockNote(behind, r.cfg.ClockTolerance))
+}
+
+// clockNote describes the error of a host's clock. It is empty within the tolerance.
+func clockNote(behind, tolerance time.Duration) string {
+	which := "behind"
+	if behind < 0 {
+		which = "ahead of"
+	}
+	by := behind.Abs()
+	if by <= tolerance {
+		return ""
+	}
+
+	unit, name := time.Minute, "minutes"
+	for _, u := range []struct {
+		unit time.Duration
+		name string
+	}{{time.Hour, "hours"}, {24 * time.Hour, "days"}, {365 * 24 * time.Hour, "years"}} {
+		if by >= 2*u.unit {
+			unit, name = u.unit, u.name
+		}
+	}
+	return fmt.Sprintf("the clock of this host is about %d %s %s the clocks of the others: set it (timedatectl set-ntp true)", by.Round(unit)/unit, name, which)
+}

@@ -1,0 +1,92 @@
+package server
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+)
+
+// admittedRequest is the result of the checks that plan and apply share, for a request that passed them.
+type admittedRequest struct {
+	in intent.Intents // the checked intents, without the host blocks of others that the caller only repeats
+	// awaitData lists the apps into which the caller is about to copy data.
+	awaitData []string
+	// withBlocks is the state with its host blocks as they would be after the request.
+	withBlocks *topology.State
+	// waited is set if hosts had to be asked, so that earlier observations are stale.
+	waited bool
+	// forAdmins is set if the request has a part that only an administrator may apply. A read-only caller, who applies
+	// nothing, gets it as a warning.
+	forAdmins error
+}
+
+// admit runs all checks of a declaration that the Raft state machine does not make itself. Both plan and apply call it.
+func (s *appsAPI) admit(r *http.Request, state *topology.State, req api.ApplyRequest) (a admittedRequest, err error) {
+	if a.in, err = api.CheckIntents(req.Intents); err != nil {
+		return a, err
+	}
+	if err := cmp.Or(checkDeclarationAccess(r, state, req, a.in), checkTakeFromOtherSet(state, req), CheckPublished(state, s.view.pool.Members, a.in)); err != nil {
+		return a, err
+	}
+
+	if !isAdmin(r) {
+		a.in.Hosts = topology.WithoutForeignBlocks(state, req.Set, a.in.Hosts)
+	}
+	blocks := topology.PutIntents{Intents: intent.Intents{Hosts: a.in.Hosts}, Set: req.Set, Prune: req.Prune}
+	a.forAdmins = cmp.Or(checkMeshBackupAccess(r, state, a.in.BackupTargets), checkHostBlocks(r, topology.Changes(state, blocks)))
+	if a.forAdmins != nil && rightsOf(r).Allows(topology.CanWrite) {
+		return a, a.forAdmins
+	}
+
+	if name, foreign := forbiddenSecretValue(r, state, req.Secrets); foreign && rightsOf(r).Allows(topology.CanWrite) {
+		return a, outOfScopeError(r, "apply the value of secret "+clip.Text(name))
+	}
+
+	a.awaitData, a.withBlocks = req.AwaitData, withHostBlocks(state, req, a.in)
+	a.waited, err = s.view.checkMounts(r.Context(), state, a.withBlocks, a.in)
+	return a, err
+}
+
+// warnings returns a response that has only the warnings about the request. The planner adds those about worker hosts.
+func (a admittedRequest) warnings(r *http.Request, state *topology.State, obs topology.Observations) (w api.ApplyResponse, err error) {
+	obs = topology.SupposeSettings(a.withBlocks, obs)
+	w.HostWarnings = hostWarnings(r, a.in, a.withBlocks, obs)
+	if a.forAdmins != nil {
+		w.HostWarnings = append(w.HostWarnings, a.forAdmins.Error())
+	}
+
+	empty := slices.DeleteFunc(slices.Clone(a.in.Apps), func(app intent.App) bool { return slices.Contains(a.awaitData, app.Name) })
+	w.EarlierData = planner.EarlierData(state, obs, intent.Intents{Apps: empty})
+	w.BackupWarnings = api.BackupWarnings(a.in, state, obs)
+	w.LinkWarnings = api.LinkWarnings(a.in, state)
+	w.UpdateWarnings = append(planner.MemberWarnings(state, a.in), planner.GapWarnings(state, a.in)...)
+
+	if obs.Settled { // else some labels are not known yet
+		w.UnknownLabels = api.UnknownLabels(a.in, obs)
+	}
+	w.UnknownLabels = append(w.UnknownLabels, api.UnknownPlaces(a.in, state)...)
+	w.Warnings, err = api.Warnings(a.in, state.Declared(""))
+	return w, err
+}
+
+// warningLines returns the result of admission.warnings as the lines of a plan.
+func warningLines(w api.ApplyResponse) []string {
+	lines := slices.Concat(w.HostWarnings, w.EarlierData, w.UnknownLabels, w.BackupWarnings, w.LinkWarnings, w.UpdateWarnings)
+	for _, finding := range w.Warnings {
+		lines = append(lines, api.WarningText(finding))
+	}
+	return lines
+}
+
+// isAdmin reports whether the caller is an operator without a token, or the root of a host.
+func isAdmin(r *http.Request) bool {
+	c, err := callerOf(r)
+	_, token := operatorOf(r)
+	return err == nil && !token && c.isAdmin()
+}

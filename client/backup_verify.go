@@ -1,0 +1,51 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+// VerifyBackup test-restores the last backup of each copy of an app, or of one copy such as "db/0". The change fails if
+// one of these test restores (proofs) fails.
+func (c *Client) VerifyBackup(ctx context.Context, target string) (*Change[api.VerifyResponse], error) {
+	app, query := splitTarget(target)
+	resp, err := post[api.VerifyResponse](ctx, c, appPath(app, "verify"), query, struct{}{})
+	judge := func(_ context.Context, list []AppStatus) verdict { return judgeProofs(target, resp, list, time.Now()) }
+	return newChange(c, resp, explainUnknownRoute(err), waitGoal{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
+}
+
+// judgeProofs checks whether the requested test restores (proofs) have ended. A running proof always counts as progress,
+// because its host limits the time of each step.
+func judgeProofs(target string, asked api.VerifyResponse, list []AppStatus, now time.Time) verdict {
+	if len(list) == 0 {
+		return deletedVerdict(target)
+	}
+
+	var waits, failures []string
+	for _, d := range list[0].Data {
+		revision, ok := asked.Revisions[d.Copy]
+		switch {
+		case !ok:
+		case d.Backup == nil:
+			return failedVerdict(OutcomeSuperseded, list[0], "%s no longer declares a backup", list[0].App)
+		case d.Backup.Proof.Number < revision && d.Backup.Proof.RunsOn != "":
+			waits = append(waits, d.Copy+": its proof runs on "+d.Backup.Proof.RunsOn)
+		case d.Backup.Proof.Number < revision:
+			failures = append(failures, "verify "+d.Copy+": the host of the proof was lost or drained; try again")
+		case d.Backup.Proof.Why != "":
+			failures = append(failures, "verify "+d.Copy+": "+d.Backup.Proof.Why)
+		}
+	}
+
+	switch {
+	case len(waits) > 0:
+		return verdict{waitReason: strings.Join(waits, "; "), progressMark: fmt.Sprint(now.UnixNano())}
+	case len(failures) > 0:
+		return failedVerdict(OutcomeFailed, list[0], "%s", strings.Join(failures, "; "))
+	}
+	return verdict{done: true}
+}

@@ -1,0 +1,69 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// HasMembers reports whether an app is a cluster of peers that each have their own backups. They are
+// restored together, by PlanSetRestore.
+func HasMembers(st AppStatus) bool {
+	return st.Peers && len(st.Data) > 1 && st.Data[1].Backup != nil
+}
+
+// MembersOn returns the cluster members whose data is on a host: copies of apps that set peers and update.min_ready. The
+// members of an app come after those of the apps that it depends on.
+func (c *Client) MembersOn(ctx context.Context, host string) (members []string, err error) {
+	apps, err := c.Apps(ctx)
+	seen := map[string]bool{}
+	var add func(AppStatus)
+	add = func(st AppStatus) {
+		if seen[st.App] {
+			return
+		}
+		seen[st.App] = true
+		for _, other := range apps {
+			if slices.Contains(st.Needs, other.App) {
+				add(other)
+			}
+		}
+		for _, d := range st.Data {
+			if st.Quorum != nil && d.Host == host && slices.ContainsFunc(st.Copies, func(cp topology.CopyStatus) bool { return cp.ID == d.Copy }) {
+				members = append(members, d.Copy)
+			}
+		}
+	}
+	for _, st := range apps {
+		add(st)
+	}
+	return members, err
+}
+
+// ReplaceMember starts a copy whose host is lost on another host, without its data, and waits until it is
+// ready. It refuses unless update.min_ready of its peers are ready. timeout is as in Wait.
+func (c *Client) ReplaceMember(ctx context.Context, member string, timeout time.Duration) (host string, err error) {
+	app, _ := splitTarget(member)
+	st, err := c.Status(ctx, app)
+	switch {
+	case err != nil:
+		return "", err
+	case !st.HasQuorum():
+		return "", api.Errorf(api.CodeRejected, "replace %s: too few of its peers are ready to give it the data (ganglion why %s)", member, app)
+	case st.Quorum.Spare == "":
+		return "", api.Errorf(api.CodeRejected, "replace %s: no host without a copy takes it; add a host, and run ganglion move %[1]s HOST --empty", member)
+	}
+
+	change, err := c.Move(ctx, member, api.MoveRequest{Host: st.Quorum.Spare, Empty: true})
+	if err == nil {
+		_, err = change.Wait(ctx, timeout)
+	}
+	if err != nil {
+		return "", fmt.Errorf("replace %s on host %s: %w", member, st.Quorum.Spare, err)
+	}
+	return st.Quorum.Spare, nil
+}

@@ -1,0 +1,206 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/compose"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+)
+
+// SecretsOfData returns a warning for each secret of an app with data that the deployment changes or empties.
+// Such a change is risky, because a database reads its password from a variable only at its first start.
+func (dep *Deployment) SecretsOfData(ctx context.Context) (lines []string, err error) {
+	if lines, err = dep.emptiedSecretsOfData(ctx); err != nil {
+		return nil, err
+	}
+
+	users := map[string][]string{} // the apps with data, by secret
+	for _, app := range dep.decl.Intents.Apps {
+		for name := range app.Secrets {
+			if _, brought := dep.decl.Secrets[name]; brought && app.WritesData() {
+				users[name] = append(users[name], app.Name)
+			}
+		}
+	}
+	if len(users) == 0 {
+		return lines, nil
+	}
+
+	preview, err := post[struct{ Changes []intent.Change }](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(WhatIf{}))
+	for _, change := range preview.Changes {
+		apps := slices.DeleteFunc(slices.Clone(users[change.Name]), func(app string) bool {
+			return slices.ContainsFunc(preview.Changes, func(c intent.Change) bool { return c.Kind == intent.ChangeApp && c.Name == app && c.Op == intent.OpAdd })
+		})
+		if change.Kind == intent.ChangeSecret && change.Op == intent.OpChange && len(apps) > 0 {
+			lines = append(lines, fmt.Sprintf("secret %s gets another value, and the data of %s may depend on the present one; to keep that, leave its variable unset", change.Name, phrase.List(apps)))
+		}
+	}
+	return lines, err
+}
+
+// emptiedSecretsOfData returns a warning for each secret that an app with data has in a variable, if the deployment of
+// a Compose project empties it. An empty value is no secret, so a plan shows no changed secret for it.
+func (dep *Deployment) emptiedSecretsOfData(ctx context.Context) (lines []string, _ error) {
+	if dep.decl.Project == nil || !slices.ContainsFunc(dep.decl.Intents.Apps, intent.App.WritesData) {
+		return nil, nil
+	}
+	mesh, err := dep.client.presentApps(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, app := range dep.decl.Intents.Apps {
+		before := mesh.specs[app.Name]
+		for _, secret := range slices.Sorted(maps.Keys(before.Secrets)) {
+			if app.WritesData() && emptiesSecret(before, app, secret) {
+				lines = append(lines, fmt.Sprintf("secret %s is emptied, and the data of %s may depend on its present value; to keep that, leave its variable unset", secret, app.Name))
+			}
+		}
+	}
+	return lines, nil
+}
+
+// emptiesSecret reports whether a variable of an app stays as it is, except that it loses the value of a secret.
+func emptiesSecret(before, after intent.App, secret string) bool {
+	for name, value := range after.Run.Env {
+		if was := before.Run.Env[name]; was != value && strings.ReplaceAll(was, intent.SecretValue(secret), "") == value {
+			return true
+		}
+	}
+	return false
+}
+
+// StartSuccessors is the first half of pruning a Compose project: it applies the deployment without removing any app, and
+// waits until the apps are ready. The apps to be removed keep their routes and published ports until Apply. It does
+// nothing if every app has worked before, or if the new apps cannot run beside the old ones.
+func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duration) error {
+	d := dep.decl
+	if !d.Prune || d.Project == nil || d.CopyData {
+		return nil
+	}
+	mesh, err := dep.client.presentApps(ctx)
+	if err != nil {
+		return err
+	}
+	leaving := append(retiringApps(d.Intents.Apps, mesh), d.Project.Dropped...)
+	if !slices.ContainsFunc(leaving, func(app string) bool { return !mesh.stopped[app] }) {
+		return nil
+	}
+	if found, err := dep.hasUnprovedApp(ctx, mesh); err != nil || !found {
+		return err
+	}
+
+	first := *dep
+	first.committedChanges, first.decl.Prune, first.decl.Intents.Apps = nil, false, slices.Clone(d.Intents.Apps)
+	first.decl.Intents.Apps = slices.DeleteFunc(first.decl.Intents.Apps, func(a intent.App) bool { return slices.Contains(leaving, a.Name) })
+	for _, name := range leaving {
+		for i, app := range first.decl.Intents.Apps {
+			if sharesHostPort(app, mesh.specs[name]) {
+				return nil
+			}
+			first.decl.Intents.Apps[i] = withoutConflicts(app, mesh.specs[name])
+		}
+	}
+
+	// No half of a refused change is applied. If the user's consent is missing, Apply gives that refusal.
+	whole, err := post[struct{ Parted []topology.PartedVolume }](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(WhatIf{}))
+	if err != nil || len(whole.Parted) > 0 && !d.PartVolumes {
+		return err
+	}
+
+	change, err := first.Apply(ctx)
+	if err != nil && slices.Contains([]api.Code{api.CodeRejected, api.CodeInvalid}, api.CodeOf(err)) {
+		return nil // Apply does it in one step, or gives the same refusal
+	} else if err != nil {
+		return err
+	}
+	dep.committedChanges = append(dep.committedChanges, change.Response.Changes...)
+	// Apply finds these updates done, and gets no warning about them.
+	for _, warning := range slices.Concat(change.Response.UpdateWarnings, change.Response.EarlierData) {
+		dep.client.notifyf(NoticeWarning, "%s", warning)
+	}
+
+	versions := maps.Clone(change.Response.Versions)
+	maps.DeleteFunc(versions, func(app, _ string) bool { return mesh.stopped[app] }) // a caller starts those after Apply
+	if change, err = newChange(dep.client, change.Response, nil, applyGoal(versions, longestDeadline(d.Intents))); err == nil {
+		_, err = change.Wait(ctx, timeout)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; nothing was pruned, and %s runs on", err, phrase.List(leaving))
+	}
+	return nil
+}
+
+// retiringApps returns the apps that lose their services but keep lending volumes, and that can run on until the prune.
+// An app cannot if another one is to take over a volume that it writes, as a new database would.
+func retiringApps(apps []intent.App, mesh presentApps) (names []string) {
+	replaced := map[string]bool{}
+	for _, app := range apps {
+		for name, v := range app.Volumes { // order does not matter
+			lender, lent, borrows := v.Lender(name)
+			isNew := mesh.specs[app.Name].Volumes[name].From != v.From
+			if before := mesh.specs[lender].Volumes[lent]; borrows && isNew && (!before.ReadOnly || !before.Shared) {
+				replaced[lender] = true
+			}
+		}
+	}
+
+	for _, app := range apps {
+		if compose.IsRetired(app) && !compose.IsRetired(mesh.specs[app.Name]) && !replaced[app.Name] {
+			names = append(names, app.Name)
+		}
+	}
+	return names
+}
+
+// hasUnprovedApp reports whether an app of the deployment is new, or has not worked since an earlier apply added it.
+func (dep *Deployment) hasUnprovedApp(ctx context.Context, mesh presentApps) (bool, error) {
+	for _, app := range dep.decl.Intents.Apps {
+		if mesh.isArriving(app.Name) {
+			return true, nil
+		}
+		history, err := dep.client.History(ctx, app.Name)
+		if err != nil {
+			return false, err
+		}
+		if !mesh.stopped[app.Name] && !slices.ContainsFunc(history, func(v api.AppVersion) bool { return v.Outcome == string(topology.OutcomeDone) }) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// sharesHostPort reports whether two apps listen on the same port of their hosts.
+func sharesHostPort(a, b intent.App) bool {
+	for _, p := range a.Ports {
+		for _, q := range b.Ports {
+			if p.Static != 0 && p.Static == q.Static && a.Run.HostNetwork() && b.Run.HostNetwork() {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// withoutConflicts returns app without the routes and the published ports that other also has.
+func withoutConflicts(app, other intent.App) intent.App {
+	app.Routes = slices.DeleteFunc(slices.Clone(app.Routes), func(r intent.Route) bool {
+		return slices.ContainsFunc(other.Routes, func(o intent.Route) bool { return o.String() == r.String() })
+	})
+	app.Ports = maps.Clone(app.Ports)
+	for name, p := range app.Ports {
+		if p.Publish != "" && slices.ContainsFunc(slices.Collect(maps.Values(other.Ports)), func(o intent.Port) bool { return o.Publish == p.Publish }) {
+			p.Publish, p.Count, p.Local = "", 0, false
+			app.Ports[name] = p
+		}
+	}
+	return app
+}

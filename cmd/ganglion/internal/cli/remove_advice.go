@@ -1,0 +1,94 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/trust"
+)
+
+// printExposure lists the secrets, keys and tokens that a removed host knows, with the commands that replace them.
+func printExposure(c *cli, r api.Removal) {
+	host := "host " + r.Host
+	printRemedies(c.out, host+" could read these secrets; renew them if you do not trust its disk:", secretRemedies(r))
+
+	switch {
+	case r.CertificateKeys:
+		printRemedies(c.out, host+" could read the keys of certificates and of their issuers; replace them if you do not trust its disk. "+
+			"Clients of routes with tls = \"mesh\" then need the new root:",
+			[]topology.Remedy{{Command: "ganglion certificate renew --all --keys"}})
+	case r.Certificates:
+		printRemedies(c.out, host+" could read the keys of certificates; replace them if you do not trust its disk:",
+			[]topology.Remedy{{Command: "ganglion certificate renew --all"}})
+	}
+
+	printRemedies(c.errs, "tokens that were made on "+host+" are still valid; revoke them if you do not trust the host:", tokenRemedies(r))
+	if len(r.Unproved) > 0 {
+		printRemedies(c.errs, host+" still knows the gossip key; change it if you do not trust the host:",
+			[]topology.Remedy{{Command: "ganglion keys rotate"}})
+	}
+}
+
+// printRemedies prints a heading and the remedies, the least harmful first. It prints nothing for an empty list. The line of
+// a remedy with a precondition begins with that, so that nobody pastes its command together with the others.
+func printRemedies(w io.Writer, heading string, list []topology.Remedy) {
+	if len(list) == 0 {
+		return
+	}
+
+	fmt.Fprintln(w, heading)
+	topology.SortRemedies(list)
+	for _, r := range list {
+		switch {
+		case r.If != "":
+			fmt.Fprintln(w, "  "+r.WithPrecondition())
+		case r.Does != "":
+			fmt.Fprintln(w, "  "+r.Command+"   # "+r.Effect())
+		default:
+			fmt.Fprintln(w, "  "+r.Command)
+		}
+	}
+}
+
+// secretRemedies returns the command that renews each secret. If a repository, its storage or the data of an app checks the
+// value, it must get the new value first.
+func secretRemedies(r api.Removal) (list []topology.Remedy) {
+	for _, secret := range r.Secrets {
+		renew := topology.Remedy{Does: "store the same value", Command: "ganglion secret set " + secret.Name}
+		switch {
+		case len(r.Passwords[secret.Name]) > 0:
+			renew.If = "you have run restic key add in backup target " + strings.Join(r.Passwords[secret.Name], ", ")
+		case len(r.Credentials[secret.Name]) > 0:
+			renew.If = "you have a new value from the storage of backup target " + strings.Join(r.Credentials[secret.Name], ", ")
+		case len(r.WithData[secret.Name]) > 0:
+			renew.If = "you have changed " + secret.Name + " in the data of " + strings.Join(r.WithData[secret.Name], ", ")
+			renew.Harm = topology.HarmOutage // the apps restart
+		case secret.Generated:
+			renew = topology.Remedy{Command: "ganglion secret generate " + secret.Name}
+		default:
+			renew.Does = ""
+		}
+		list = append(list, renew)
+	}
+	return list
+}
+
+// tokenRemedies returns the command that revokes each token that was made on the host.
+func tokenRemedies(r api.Removal) (list []topology.Remedy) {
+	for _, token := range r.Tokens {
+		revoke := topology.Remedy{Does: "admits hosts", Command: "ganglion token revoke " + token.ID}
+		switch {
+		case token.ID == r.OwnToken:
+			revoke.If, revoke.Does = "you have logged in with another token", "end your own login"
+		case token.Role == trust.RoleWorker:
+			revoke.Does = "admits workers"
+		case token.Name != "":
+			revoke.Does = "operator " + token.Name
+		}
+		list = append(list, revoke)
+	}
+	return list
+}

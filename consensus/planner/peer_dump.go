@@ -1,0 +1,75 @@
+package planner
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// copiesSelectedForDump returns the copies that make the single dump of an app with peers, or an error if there is none.
+// Software with several primaries has more than one.
+func (a *appPlan) copiesSelectedForDump() ([]*copyPlan, error) {
+	selected := a.selectedCopies(a.Spec.DumpPort())
+	if len(selected) == 0 {
+		return nil, fmt.Errorf("no copy of %s is selected for port %s", a.Spec.Name, a.Spec.DumpPort())
+	}
+	return selected, nil
+}
+
+// dumpHomeAndReport returns the home that makes the single dump of an app with peers, and that home's backup report.
+// The report names the newest dump that any host has made.
+func (v *meshView) dumpHomeAndReport(a *appPlan) (home topology.Home, o topology.BackupObs) {
+	if selected, err := a.copiesSelectedForDump(); err != nil {
+		o = topology.BackupObs{Served: math.MaxUint64, Why: err.Error()}
+	} else {
+		c := selected[0]
+		home, _ = a.Home(c.N)
+		o = c.host.homeBackup(c.Key())
+	}
+	for _, h := range a.Homes {
+		if host := v.homeHost(&h); host != nil && host.obs.Backups[a.copyKey(h)].Taken > o.Taken {
+			last := host.obs.Backups[a.copyKey(h)]
+			o.Snapshot, o.Taken = last.Snapshot, last.Taken
+		}
+	}
+	return home, o
+}
+
+func (v *meshView) dumpLoadStatus(a *appPlan) topology.LoadStatus {
+	st := topology.LoadStatus{LoadResult: a.Loaded}
+	if o, runs := v.state.RunningLoad(a.Spec.Name); runs {
+		st.RunsIn = topology.CopyKey{App: o.App, N: o.N}.String()
+	}
+	return st
+}
+
+// LoadOf returns the one-off that restores a dump into the selected copy of an app with peers. If several are
+// selected, host must name the host of one.
+func LoadOf(s *topology.State, obs topology.Observations, app, host string, dump topology.Load) (topology.OneOff, error) {
+	selected, err := newMeshView(s, obs).app(app).copiesSelectedForDump()
+	if err != nil {
+		return topology.OneOff{}, fmt.Errorf("%w, and a dump is loaded into the running cluster (ganglion status %s)", err, app)
+	}
+
+	c := selected[0]
+	if i := slices.IndexFunc(selected, func(c *copyPlan) bool { return c.Host == host }); i >= 0 {
+		c = selected[i]
+	} else if len(selected) > 1 {
+		return topology.OneOff{}, fmt.Errorf("several copies of %s are selected; name the host of one that takes writes with --host (ganglion status %[1]s)", app)
+	}
+	if !c.host.supportsLevel(topology.RepairLevel) {
+		return topology.OneOff{}, fmt.Errorf("the agent of host %s is of an earlier release; upgrade it", c.Host)
+	}
+	return topology.OneOff{App: app, N: c.N, Host: c.Host, Load: dump}, nil
+}
+
+// endDumpLoadsOnDeadHosts ends the one-offs that load a dump on a host that has failed.
+func (p *testRestorePlanner) endDumpLoadsOnDeadHosts() {
+	for _, a := range p.view.apps {
+		if o, runs := p.view.state.RunningLoad(a.Spec.Name); runs && !p.view.byName[o.Host].obs.Alive {
+			p.draft.mirrors = append(p.draft.mirrors, topology.Command{EndOneOff: &topology.EndOneOff{ID: o.ID, Host: o.Host}})
+		}
+	}
+}

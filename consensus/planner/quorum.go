@@ -1,0 +1,137 @@
+package planner
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// maxCopiesPerHost returns how many copies an app can lose at once and keep its quorum.
+func (a *appPlan) maxCopiesPerHost() int {
+	if !a.hasPeers || a.minReady == 0 {
+		return math.MaxInt
+	}
+	return max(a.want-a.minReady, 1)
+}
+
+// risksQuorumOn reports whether placing copy n on a host would give that host more copies than the app's quorum can lose.
+func (a *appPlan) risksQuorumOn(n int, h *hostPlan) bool {
+	most := a.maxCopiesPerHost()
+	if most == math.MaxInt {
+		return false
+	}
+	others := h.copiesByApp[a.Spec.Name]
+	if c := a.copyByNumber(n); c != nil && c.host == h {
+		others--
+	}
+	for moving, to := range a.memberTargets {
+		if c := a.copyByNumber(moving); to == h && moving != n && (c == nil || c.host != h) {
+			others++
+		}
+	}
+	return others >= most
+}
+
+// findMemberTargets returns the hosts to which copies of an app with a quorum are moving with their data, by copy number.
+func (v *meshView) findMemberTargets(a *appPlan) map[int]*hostPlan {
+	if a.maxCopiesPerHost() == math.MaxInt {
+		return nil
+	}
+	targets := map[int]*hostPlan{}
+	for _, h := range a.Homes {
+		if x, moves := v.state.Transfer(a.copyKey(h)); moves {
+			targets[h.N] = v.byName[x.To]
+		}
+	}
+	return targets
+}
+
+func (a *appPlan) quorumRiskText(host string) string {
+	return fmt.Sprintf("host %s would have more copies of %s than it can lose, with min_ready = %d of %d", host, a.Spec.Name, a.minReady, a.want)
+}
+
+// Crowding returns a warning if a user's move would put so many copies on one host that its loss breaks the app's
+// quorum, or "".
+func Crowding(s *topology.State, obs topology.Observations, key topology.CopyKey, host string) string {
+	view := newMeshView(s, obs)
+	a, to := view.app(key.App), view.byName[host]
+	if a == nil || to == nil || a.copyByNumber(key.N) != nil && a.copyByNumber(key.N).host == to || !a.risksQuorumOn(key.N, to) {
+		return ""
+	}
+	return a.quorumRiskText(host)
+}
+
+// quorumSafeHost returns a host that could take copy n without getting more copies than the app's quorum can lose, or "".
+func (sc *scheduler) quorumSafeHost(a *appPlan, n int) string {
+	need := a.needFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
+	need.home, need.goal, need.moving = nil, "", true
+	if to := sc.choose(need); to != nil && !a.risksQuorumOn(n, to) {
+		return to.Name
+	}
+	return ""
+}
+
+// hasQuorumWithout reports whether an app with peers has its quorum of ready copies apart from copy n.
+func (a *appPlan) hasQuorumWithout(n int) bool {
+	ready := 0
+	for _, c := range a.copies {
+		ready += countIf(c.ready && c.N != n)
+	}
+	return a.Spec.Quorum() > 0 && ready >= a.Spec.Quorum()
+}
+
+func (sb *statusBuilder) quorumStatus(a *appPlan) *topology.QuorumStatus {
+	if a.Spec.Quorum() == 0 {
+		return nil
+	}
+	st := &topology.QuorumStatus{MinReady: a.minReady}
+	for _, c := range slices.Backward(a.sortSelectedLast(a.copies)) { // the last match is the cheapest to move
+		if a.risksQuorumOn(c.N, c.host) {
+			st.Crowded, st.CrowdedHost, st.Spare = c.Key().String(), c.Host, sb.scheduler.quorumSafeHost(a, c.N)
+		}
+	}
+	for _, h := range a.Homes {
+		if h.N < a.want && !sb.view.isDataAvailable(h) {
+			st.Spare = sb.scheduler.quorumSafeHost(a, h.N)
+			break
+		}
+	}
+	return st
+}
+
+// MemberWarnings returns a line for each app with peers whose count a declaration changes.
+func MemberWarnings(s *topology.State, in intent.Intents) (warnings []string) {
+	for _, spec := range in.Apps {
+		app, _ := s.App(spec.Name)
+		was, now := app.Spec.Copies(), spec.Copies()
+		switch {
+		case !app.Spec.HasPeers() || !spec.HasPeers() || was == 0 || now == 0:
+		case now > was:
+			warnings = append(warnings, fmt.Sprintf("%s grows from %d to %d copies, and the mesh does not add them to its cluster; its start script or you must (GANGLION_EMPTY=added)", spec.Name, was, now))
+		case now < was:
+			warnings = append(warnings, fmt.Sprintf("%s shrinks from %d to %d copies, and its cluster goes on counting %[2]d; remove the highest numbers with its own commands, or it may lose its quorum", spec.Name, was, now))
+		}
+	}
+	return warnings
+}
+
+// losesNothingIfEmptied reports whether a copy only dumps another app, and can start empty by itself. In a group, that
+// would also leave the data of the other members behind.
+func (a *appPlan) losesNothingIfEmptied(h topology.Home) bool {
+	return a.DumpsAnotherApp(h) && (a.group == nil || len(a.group.homes) == 1)
+}
+
+// hasReadyPeer reports whether an app with peers has a ready copy other than copy n.
+func (a *appPlan) hasReadyPeer(n int) bool {
+	return a.Spec.HasPeers() && slices.ContainsFunc(a.copies, func(peer *copyPlan) bool { return peer.N != n && peer.ready })
+}
+
+// restoreOverwritesOthers reports whether a restore of a copy's backup would replace more than the copy's own data. Peers
+// replicate the load of a dump like any other write.
+func (a *appPlan) restoreOverwritesOthers(h topology.Home) bool {
+	b, _ := a.Spec.Backup()
+	return b.Dump != nil && (a.Spec.DumpPort() != "" || a.hasReadyPeer(h.N) || a.DumpsAnotherApp(h))
+}

@@ -1,0 +1,30 @@
+package topology
+
+import "slices"
+
+// maxFormerMeshes bounds State.FormerMeshes. The backups of a forgotten mesh stay in their repository.
+const maxFormerMeshes = 16
+
+// FormerMesh identifies an earlier mesh whose snapshot was restored into this mesh or into one of its predecessors.
+type FormerMesh struct {
+	ID    string `json:"id"`
+	Until int64  `json:"until,omitempty"` // the time of the recovery in Unix milliseconds; Apply sets it
+}
+
+// FormerMeshes returns the meshes whose backups this mesh has taken over, the oldest first.
+func (s *State) FormerMeshes() []FormerMesh { return slices.Clone(s.formerMeshes) }
+
+// addFormerMeshes adds the meshes that a Restore names to State.FormerMeshes, and drops the oldest beyond the limit.
+func (ed *restorer) addFormerMeshes(list []FormerMesh) {
+	all := ed.state.FormerMeshes()
+	for _, m := range list {
+		if m.ID == ed.state.meshID || len(m.ID) > MaxID || slices.ContainsFunc(all, func(known FormerMesh) bool { return known.ID == m.ID }) {
+			continue
+		}
+		if m.Until == 0 {
+			m.Until = ed.tx.at
+		}
+		all = append(all, m)
+	}
+	ed.state.formerMeshes = all[max(len(all)-maxFormerMeshes, 0):]
+}

@@ -1,0 +1,141 @@
+package topology
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// Harm is the worst consequence of a Remedy's command, provided that the remedy's precondition holds.
+type Harm string
+
+// The values of Harm, from the mildest to the worst.
+const (
+	HarmNone   Harm = ""
+	HarmOutage Harm = "outage" // the app does not serve for a while
+	HarmWrites Harm = "writes" // the app lacks the writes since a time
+	HarmData   Harm = "data"   // the copy lacks all its data
+)
+
+var harms = []Harm{HarmNone, HarmOutage, HarmWrites, HarmData}
+
+// Remedy is a command that the mesh advises, such as one that starts a copy whose data is missing or out of reach.
+type Remedy struct {
+	If      string // the precondition, such as "host h1 does not come back"; empty: none
+	Does    string // such as "start from its mirror"
+	Command string
+	Harm    Harm
+	Since   time.Time // of HarmWrites; zero: not known
+}
+
+// SortRemedies puts the least harmful remedies first, and for equal harm those with the newest data. All advice uses this
+// order.
+func SortRemedies(list []Remedy) {
+	slices.SortStableFunc(list, func(a, b Remedy) int {
+		return cmp.Or(slices.Index(harms, a.Harm)-slices.Index(harms, b.Harm), b.Since.Compare(a.Since))
+	})
+}
+
+// String returns the effect and the command, for a text that has stated the precondition.
+func (r Remedy) String() string { return "to " + r.Effect() + ": " + r.Command }
+
+// WithPrecondition returns the precondition, the effect and the command.
+func (r Remedy) WithPrecondition() string { return "only if " + r.If + ", " + r.String() }
+
+// Effect describes the remedy, and the outage or the loss of writes that it causes. The text does not change as time passes.
+func (r Remedy) Effect() string {
+	switch {
+	case r.Harm == HarmOutage:
+		return r.Does + ", with an outage"
+	case r.Harm != HarmWrites:
+		return r.Does
+	case r.Since.IsZero():
+		return r.Does + ", without the later writes"
+	}
+	return r.Does + ", without the writes since " + r.Since.UTC().Format(time.DateTime) + " UTC"
+}
+
+// EffectAt returns the text of Effect, followed by the age of the data at now.
+func (r Remedy) EffectAt(now time.Time) string {
+	if r.Since.IsZero() {
+		return r.Effect()
+	}
+	return r.Effect() + " (" + Ago(now.Sub(r.Since)) + ")"
+}
+
+// Remedies holds the facts that decide how a copy with missing or unreachable data can be started.
+type Remedies struct {
+	Copy CopyKey
+	Host string // where the copy would start
+	Home string // the host that is off or removed; empty: it answers
+
+	// Project names the Compose project if all its apps should start from their mirrors together, so that their data is
+	// consistent.
+	Project string
+
+	// Rejoins is set if enough peers are ready to give an empty copy all the data.
+	Rejoins bool
+	// Client is set if the copy only makes dumps of another app's data, and has no data itself.
+	Client bool
+
+	Mirror      bool
+	MirrorTaken time.Time // zero: not known
+	Backup      bool
+	BackupTaken time.Time // likewise
+	Kept        KeptData  // zero: there is none
+	// Volume names a missing volume into which a user can copy files. If Stranded is set, the copy first needs a new
+	// home for that.
+	Volume   string
+	Stranded bool
+	Empty    bool
+}
+
+// Ordered returns the applicable remedies in the order of SortRemedies.
+func (r Remedies) Ordered() (list []Remedy) {
+	id := r.Copy.String()
+	move, precondition := "ganglion move "+id+" "+cmp.Or(r.Host, "HOST"), "you cannot put its files back"
+	if r.Home != "" {
+		precondition = "host " + r.Home + " does not come back"
+	}
+	offer := func(applies bool, does, command string, harm Harm, since time.Time) {
+		if applies {
+			list = append(list, Remedy{If: precondition, Does: does, Command: command, Harm: harm, Since: since})
+		}
+	}
+
+	// These copies get no offer of older data: the peers would refuse it, or it would overwrite a healthy app.
+	var unknown time.Time
+	offer(r.Rejoins, "start empty and get the data from its peers", move+" --empty", HarmNone, unknown)
+	offer(r.Client && !r.Rejoins, "start empty, as it has no data of its own", move+" --empty", HarmNone, unknown)
+	if len(list) > 0 {
+		return list
+	}
+
+	kept, fromKept := r.Kept.Written, "start from data that "+r.Kept.Host+" keeps"
+	if !r.Kept.Relation.OneLine() && !kept.IsZero() { // a fork also lacks writes from before its own last one
+		fromKept += " (" + DataSize(r.Kept.Bytes) + ", of a fork that ended " + kept.UTC().Format(time.DateTime) + " UTC)"
+		kept = unknown
+	}
+	offer(r.Mirror && r.Project == "", "start from its mirror", move+" --from-mirror", HarmWrites, r.MirrorTaken)
+	offer(r.Mirror && r.Project != "", "and its project start from their mirrors", "ganglion move "+r.Project+"/ "+r.Host+" --from-mirror", HarmWrites, r.MirrorTaken)
+	offer(r.Backup, "start from its backup", "ganglion backup restore "+id, HarmWrites, r.BackupTaken)
+	offer(r.Kept.ID != "" && r.Kept.Relation != RelationUnrelated, fromKept, r.Kept.RestoreCommand(), HarmWrites, kept)
+	offer(r.Volume != "", "put files back", "ganglion cp BACKUP/. "+id+":"+r.Volume+", then ganglion restart "+id, HarmData, unknown)
+	offer(r.Stranded, "put files back", move+" --restore", HarmData, unknown)
+	offer(r.Empty, "begin without the data", move+" --empty", HarmData, unknown)
+
+	// If the backup's time is unknown because the home is lost, keep the order above. The backup is then probably newer
+	// than data that a move has left behind.
+	if !r.Backup || !r.BackupTaken.IsZero() {
+		SortRemedies(list)
+	}
+	return list
+}
+
+// String lists the remedies in their order, each after a semicolon.
+func (r Remedies) String() (text string) {
+	for _, remedy := range r.Ordered() {
+		text += "; " + remedy.String()
+	}
+	return text
+}

@@ -1,0 +1,30 @@
+package overview
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+func TestAppBelowItsQuorumWouldStop(t *testing.T) {
+	st := topology.AppStatus{App: "kv", Ready: 3, Want: 3, Quorum: &topology.QuorumStatus{MinReady: 2}}
+	for id, host := range map[string]string{"kv/0": "h1", "kv/1": "h1", "kv/2": "h2"} {
+		st.Copies = append(st.Copies, topology.CopyStatus{ID: id, Host: host, Ready: true})
+		st.Data = append(st.Data, topology.CopyData{Copy: id, Host: host, Backup: &topology.BackupStatus{Taken: time.Now()}})
+	}
+	apps := []topology.AppStatus{st}
+
+	if w := Lose(apps, []string{"h1"}, topology.Preview{}, time.Now()); !slices.Equal(w.Down, []string{"kv"}) {
+		t.Errorf("without two members: %s", w.Text)
+	}
+	if w := Lose(apps, []string{"h2"}, topology.Preview{}, time.Now()); len(w.Down) > 0 || w.Losses[0].Command != "ganglion move kv/2 HOST --empty" {
+		t.Errorf("without one member: %+v", w)
+	}
+	in := Input{Apps: apps}
+	in.Mesh.Voters = []string{"h1", "h2", "h3"}
+	if _, hosts := Candidates(in); !slices.Equal(hosts, []string{"h1"}) {
+		t.Errorf("the hosts that may stop an app are %q", hosts)
+	}
+}

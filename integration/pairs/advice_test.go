@@ -1,0 +1,237 @@
+package pairs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/health/healthtest"
+)
+
+// firstTrouble waits until the first trouble with a command is of a kind.
+func (h *history) firstTrouble(kind health.Kind) (first health.Trouble) {
+	h.await("the mesh advises on "+string(kind), func() error {
+		return h.at(h.entry(), 2*time.Second, func(ctx context.Context, c *client.Client) error {
+			list, err := c.Troubles(ctx)
+			list = slices.DeleteFunc(list, func(t health.Trouble) bool { return t.Command == "" })
+			if err != nil || len(list) == 0 || list[0].Kind != kind {
+				return errors.Join(err, fmt.Errorf("the troubles are %+v", list))
+			}
+			first = list[0]
+			return nil
+		})
+	})
+	return first
+}
+
+// followAdvice runs the command of the first trouble. It must succeed, and take no older data than it has said.
+func (h *history) followAdvice(kind health.Kind) {
+	trouble := h.firstTrouble(kind)
+	h.say("advice: %s %s", trouble.Advice, trouble.Command)
+	var got api.RecoverResponse
+	var err error
+	switch w := strings.Fields(trouble.Command)[1:]; {
+	case w[0] == "thaw":
+		err = h.thaw()
+	case w[0] == "dismiss":
+		err = h.dismiss(w[1])
+	case w[0] == "undrain":
+		err = h.undrain(w[1])
+	case w[0] == "drain" && slices.Contains(w, "--move-data"):
+		if trouble.Harm != topology.HarmOutage {
+			h.t.Errorf("%s stops copies, and has announced the harm %q", trouble.Command, trouble.Harm)
+		}
+		err = h.drain(w[1], api.DrainRequest{MoveData: true}, time.Minute)
+	case w[0] == "rollback" && len(w) == 2:
+		err = h.command(trouble.Command, func(ctx context.Context, c *client.Client) error {
+			change, err := c.Rollback(ctx, w[1], "")
+			return waited(ctx, change, err)
+		})
+	case w[0] == "start" || w[0] == "restart":
+		err = h.control(client.Verb(w[0]), w[1])
+	case w[0] == "remove":
+		err = h.remove(w[1], slices.Contains(w, "--force"), time.Minute)
+	case w[0] == "move" && slices.Contains(w, "--from-mirror"):
+		got, err = h.recover(w[1], api.RecoverRequest{Host: w[2]})
+	case w[0] == "backup" && w[1] == "restore":
+		got, err = h.recover(w[2], api.RecoverRequest{Backup: &api.BackupChoice{}})
+	case w[0] == "volume" && w[1] == "restore":
+		got, err = h.recover(w[2], api.RecoverRequest{Kept: w[3]})
+	default:
+		err = errors.New("no history can run that")
+	}
+	if err != nil {
+		h.t.Fatalf("%s: %v", trouble.Command, err)
+	}
+
+	if got.Copy != "" && (trouble.Harm != topology.HarmWrites || got.Taken.Before(trouble.LosesSince.Truncate(time.Millisecond))) {
+		h.t.Errorf("%s has taken data of %s, and has promised %+v", trouble.Command, got.Taken, trouble)
+	}
+}
+
+// applyChanged applies a variant of the history's first app.
+func (h *history) applyChanged(change func(*intent.Intents)) {
+	d := h.declaration(h.shapes[0])
+	change(&d.Intents)
+	must(h.t, h.command("apply a variant", func(ctx context.Context, c *client.Client) error { return errOf(c.Apply(ctx, d)) }))
+}
+
+// adviceCases bring a mesh into a trouble whose first command must make all apps write again.
+var adviceCases = map[string]struct {
+	shape shape
+	kind  health.Kind
+	cause func(h *history, copy, home string)
+}{
+	"home with a mirror": {shape{kind: plain, mirrors: 1, backup: true}, health.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
+	"home of a group":    {shape{kind: group, mirrors: 1}, health.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
+	"home with a backup": {shape{kind: plain, backup: true, files: true}, health.HostLost, func(h *history, copy, home string) {
+		must(h.t, h.backUp(appOf(copy), patience))
+		h.powerOff(home)
+	}},
+	"home after a move": {shape{kind: plain}, health.HostLost, func(h *history, copy, home string) {
+		_, _, other := h.roles(copy)
+		must(h.t, h.move(copy, api.MoveRequest{Host: other}))
+		h.awaitAway(copy, home)
+		h.wait(time.Minute)
+		h.powerOff(other)
+	}},
+	"host without data": {shape{kind: plain}, health.HostLost, func(h *history, copy, _ string) {
+		_, _, other := h.roles(copy)
+		h.powerOff(other)
+	}},
+	"lost directory": {shape{kind: plain, mirrors: 1}, health.AppDown, func(h *history, copy, home string) {
+		h.wait(time.Minute)
+		h.loseDirectory(home, copy)
+	}},
+	"lost writes": {shape{kind: plain, mirrors: 1}, health.WritesLost, func(h *history, copy, home string) {
+		h.wait(time.Minute)
+		h.loseDirectory(home, copy)
+		h.wait(30 * time.Second)
+		h.followAdvice(health.AppDown)
+	}},
+	"damaged backup": {shape{kind: plain, backup: true, files: true}, health.RestoreFailed, func(h *history, copy, _ string) {
+		must(h.t, h.backUp(appOf(copy), patience))
+		h.restoreFromDamagedPacks(subject{copy: copy})
+	}},
+	"drained home": {shape{kind: plain}, health.AppDown, func(h *history, _, home string) {
+		must(h.t, h.drain(home, api.DrainRequest{Stop: true}, time.Minute))
+	}},
+	"held version": {shape{kind: plain}, health.AppDown, func(h *history, _, _ string) {
+		h.wait(time.Minute)
+		h.applyChanged(func(in *intent.Intents) {
+			in.Apps[0].Run.Command, in.Apps[0].Update.OnFailure = []string{"exit", "2"}, intent.OnFailureHold
+		})
+		h.wait(time.Minute)
+	}},
+	"freeze": {shape{kind: plain}, health.Frozen, func(h *history, _, _ string) {
+		must(h.t, h.command("freeze", func(ctx context.Context, c *client.Client) error { return errOf(c.Freeze(ctx, api.FreezeRequest{})) }))
+	}},
+}
+
+func TestFirstAdviceRestoresService(t *testing.T) {
+	for name, c := range adviceCases {
+		t.Run(name, func(t *testing.T) {
+			scripted(t, c.shape, func(h *history, copy string) {
+				c.cause(h, copy, h.dataOf(copy).Host)
+				h.wait(30 * time.Second)
+				h.followAdvice(c.kind)
+				h.wait(30 * time.Second)
+				h.awaitWrites()
+			})
+		})
+	}
+}
+
+func TestFirstAdviceMovesDataOffACordonedHost(t *testing.T) {
+	scripted(t, shape{kind: plain}, func(h *history, copy string) {
+		cordon := func(host string) {
+			rule := intent.Reflex{Name: "unfit", When: fmt.Sprintf("host.name == %q", host), Act: []intent.Action{{Op: "cordon"}}}
+			h.applyChanged(func(in *intent.Intents) { in.Reflexes = []intent.Reflex{rule} })
+		}
+		home := h.dataOf(copy).Host
+		cordon(home)
+		h.followAdvice(health.HostCordoned)
+		h.awaitAway(copy, home)
+		cordon("none")
+	})
+}
+
+// readingCommands change nothing, so a trouble that names one needs no test of its remedy.
+var readingCommands = []string{"why", "show", "logs", "hosts", "peers", "status", "live show", "backup list", "token list", "reflex history", "reflex show", "volume list"}
+
+// excusedAdvice lists the kinds whose command no case follows, by the reason.
+var excusedAdvice = map[string][]health.Kind{
+	"make replicas and the tests of cli follow it":   {health.QuorumOnOneHost},
+	"it repeats what the mesh does by itself":        {health.TargetCheck, health.BackupLate, health.ProofFailed, health.NotifyFails, health.NoCertificate, health.CertificateEnds, health.CertificateRenewal},
+	"it undoes a command of the user":                {health.LivePaused, health.NeedsStopped, health.MaintenanceStopped},
+	"it only follows the maintenance that runs":      {health.Maintenance},
+	"it touches no data, and has tests of its own":   {health.HostDiskLow, health.DataDisk, health.OneHost},
+	"it ends a run of a job, and no history has one": {health.JobHangs},
+}
+
+func TestEachAdviceIsFollowedOrExcused(t *testing.T) {
+	covered := slices.Concat(slices.Collect(maps.Values(excusedAdvice))...)
+	covered = append(covered, health.HostCordoned) // TestFirstAdviceMovesDataOffACordonedHost
+	for _, c := range adviceCases {
+		covered = append(covered, c.kind)
+	}
+
+	// A detector may name another command than its row, so the example of each kind counts too.
+	healthtest.Each(t, time.Now(), func(t *testing.T, _ health.Input, example health.Trouble) {
+		row := health.Table[slices.IndexFunc(health.Table, func(row health.Row) bool { return row.Kind == example.Kind })]
+		for _, advised := range []string{row.Command, strings.TrimPrefix(example.Command, "ganglion ")} {
+			reads := slices.ContainsFunc(readingCommands, func(command string) bool { return strings.HasPrefix(advised+" ", command+" ") })
+			if advised != "" && !reads && !slices.Contains(covered, row.Kind) {
+				t.Errorf("no test follows the advice of %s (%s); add it to adviceCases, or to excusedAdvice with a reason", row.Kind, advised)
+			}
+		}
+	})
+}
+
+// detectorAdvice lists the commands that detectors advise in place of their rows, by how each is tested or excused.
+var detectorAdvice = map[string][]string{
+	"a test in this file follows it":               {"thaw", "undrain", "drain", "remove", "rollback"},
+	"make replicas follows it":                     {"add"},
+	"the random histories run it":                  {"move", "start", "restart", "scale"},
+	"it touches no data, and has tests of its own": {"artifact"},
+	"it approves a change that the trouble lists":  {"live"},
+}
+
+// The examples reach only one remedy of each kind, so this test reads the others from the source.
+func TestEachAdviceOfADetectorIsFollowedOrExcused(t *testing.T) {
+	known := append(slices.Concat(slices.Collect(maps.Values(detectorAdvice))...), readingCommands...)
+	paths, _ := filepath.Glob("../../internal/health/*.go")
+	found := 0
+	for _, path := range paths {
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
+		must(t, err)
+		for node := range ast.Preorder(file) {
+			call, ok := node.(*ast.CallExpr)
+			if !ok || types.ExprString(call.Fun) != "newRemedy" || call.Ellipsis.IsValid() {
+				continue
+			}
+			found++
+			if command := strings.Trim(types.ExprString(call.Args[1]), `"`); !slices.Contains(known, command) {
+				t.Errorf("no test follows the advice to %s in %s; follow or excuse it, and add it to detectorAdvice", command, filepath.Base(path))
+			}
+		}
+	}
+	if found == 0 {
+		t.Error("no remedy was found")
+	}
+}

@@ -1,0 +1,87 @@
+package compose
+
+import (
+	"bytes"
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+)
+
+// KeptValue is a stand-in value for the variables that KeptVariables returns. It makes the apps keep the secret that
+// the mesh already has.
+const KeptValue = "kept-by-the-mesh-5d41402abc4b2a76"
+
+// KeptVariables returns the unset variables whose secrets the project's deployed apps use. Those secrets must be kept:
+// a checkout without a .env file does not mean that the user wants them emptied.
+func KeptVariables(m *model.Project, o Options) (names []string) {
+	p := &project{Options: o}
+	var converted *Result // with the variables unset
+	for _, variable := range m.Unset {
+		for _, d := range o.Apps {
+			if d.Set != o.Set || p.secretOfVariable(d.Spec, variable) == "" {
+				continue
+			}
+			if converted == nil {
+				result, _ := Apps(m, o) // a refused project has no secrets, so each one counts as lost
+				converted = &result
+			}
+			if p.losesSecret(d.Spec, variable, *converted) {
+				names = append(names, variable)
+				break
+			}
+		}
+	}
+	return names
+}
+
+// losesSecret reports whether a deployed app would lose the secret of a variable. It would not if the secret only has
+// the variable's name, and comes from an env_file or from the key secrets.
+func (p *project) losesSecret(deployed intent.App, variable string, next Result) bool {
+	secret := p.secretOfVariable(deployed, variable)
+	i := slices.IndexFunc(next.Intents.Apps, func(a intent.App) bool { return a.Name == deployed.Name })
+	if i < 0 {
+		return next.Secrets[secret] == nil
+	}
+	placeholder := intent.SecretValue(secret)
+	return countText(next.Intents.Apps[i], placeholder) < countText(deployed, placeholder)
+}
+
+// secretOfVariable returns the secret in which a deployed app has the value of a variable, or "".
+func (p *project) secretOfVariable(app intent.App, variable string) string {
+	for _, label := range []string{app.Service + "-" + variable, variable} {
+		name := p.secretName(label, func(string) bool { return false })
+		if _, uses := app.Secrets[name]; uses {
+			return name
+		}
+	}
+	return ""
+}
+
+func (p *project) isKept(variable string) bool {
+	return p.passwords[model.Part{Text: KeptValue, Variable: variable}]
+}
+
+// refuseStandIns refuses each service that has KeptValue in a key that takes no secret, such as a build argument.
+func (p *project) refuseStandIns() {
+	const text = "a password is not set, and stands in a key that cannot take the mesh's secret; set it in .env or in the environment"
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(p.passwords)), func(part model.Part) bool { return part.Text == KeptValue }) {
+		return
+	}
+	for _, s := range p.services {
+		if countText(s.app, KeptValue) > 0 {
+			s.reportFatal(s.source.Pos, text)
+		}
+	}
+	if countText(p.otherIntents, KeptValue) > 0 {
+		p.fail(p.model.Root.Get(model.Extension).Pos, text)
+	}
+}
+
+// countText counts a text in all fields of a declaration.
+func countText(declaration any, text string) int {
+	encoded, _ := json.Marshal(declaration) // a declaration always marshals
+	return bytes.Count(encoded, []byte(text))
+}

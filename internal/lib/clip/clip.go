@@ -1,0 +1,23 @@
+// Package clip shortens text from outside before it goes into a message.
+package clip
+
+import "strings"
+
+// Text returns s, cut to 80 bytes.
+func Text(s string) string {
+	if len(s) > 80 {
+		return s[:77] + "..."
+	}
+	return s
+}
+
+// To returns the first most bytes of s as valid UTF-8, with an ellipsis. A shorter s stays as it is.
+func To(s string, most int) string {
+	if len(s) > most {
+		return strings.ToValidUTF8(s[:most], "") + "…"
+	}
+	return s
+}
+
+// Quoted shortens a user's text to 100 bytes, for quoting in a message about a file. It adds no quotes.
+func Quoted(s string) string { return To(s, 100) }

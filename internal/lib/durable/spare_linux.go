@@ -1,0 +1,263 @@
+package durable
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// spareClasses lists how many spare files of each size a directory has: 5.25 MiB in all.
+var spareClasses = []spareFileClass{{64, 4 << 10}, {16, 64 << 10}, {4, 1 << 20}}
+
+type spareFileClass struct {
+	count int
+	size  int64
+}
+
+// Provide creates the spare files of dir, or restores those that were used. Spare files reserve blocks and inodes. When
+// the file system has none left, Replace and Swap write a file below dir into a spare file, and exchange it with the
+// old file, whose blocks then become spare. So a full disk still allows any number of changes to small files. Only new
+// files use spare files up.
+func Provide(dir string) error {
+	dir = filepath.Join(dir, SpareDir)
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("make spare files: %w", err)
+	}
+
+	for _, s := range spareClasses {
+		for n := range s.count {
+			err := createSpareFile(filepath.Join(dir, spareFileName(s.size, n)), s.size)
+			if errors.Is(err, unix.EOPNOTSUPP) {
+				return os.RemoveAll(dir) // this file system cannot reserve blocks for a file
+			}
+			if err != nil {
+				return fmt.Errorf("make spare files: %w", err)
+			}
+		}
+	}
+	return nil
+}
+
+func spareFileName(size int64, n int) string {
+	return strconv.FormatInt(size, 10) + "-" + strconv.Itoa(n)
+}
+
+// readSpareDir returns the spare files in dir. ok is false unless Provide made the directory, since an unrelated one may
+// have the same name.
+func readSpareDir(dir string) (entries []fs.DirEntry, ok bool) {
+	entries, err := os.ReadDir(dir)
+	foreign := slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		size, n, _ := strings.Cut(e.Name(), "-")
+		i, err := strconv.Atoi(n)
+		return err != nil || !slices.ContainsFunc(spareClasses, func(s spareFileClass) bool {
+			return size == strconv.FormatInt(s.size, 10) && 0 <= i && i < s.count
+		})
+	})
+	return entries, err == nil && !foreign
+}
+
+// createSpareFile makes one spare file. A used one is removed first, because it holds another file's content.
+func createSpareFile(path string, size int64) error {
+	if info, err := os.Lstat(path); err == nil && info.Size() == size && allocatedBytes(info) >= size {
+		return nil
+	} else if err == nil {
+		if removed, err := removeSpareFile(path); !removed {
+			return err
+		}
+	}
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return unix.Fallocate(int(f.Fd()), 0, 0, size)
+}
+
+// removeSpareFile removes a spare file, unless it is being used.
+func removeSpareFile(path string) (removed bool, err error) {
+	f, err := os.OpenFile(path, os.O_WRONLY|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return false, err
+	}
+	defer f.Close()
+	if !lockSpareFile(f, path) {
+		return false, nil
+	}
+	err = os.Remove(path)
+	return err == nil, err
+}
+
+// allocatedBytes returns how many bytes a file can hold without needing another block.
+func allocatedBytes(info fs.FileInfo) int64 {
+	if st, ok := info.Sys().(*syscall.Stat_t); ok {
+		return st.Blocks * 512
+	}
+	return 0
+}
+
+// lockSpareFile locks the spare file f, which was opened at path. It returns false if another writer has locked the file,
+// or has just moved it away.
+func lockSpareFile(f *os.File, path string) bool {
+	if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) != nil {
+		return false
+	}
+	mine, err := f.Stat()
+	named, err2 := os.Lstat(path)
+	return err == nil && err2 == nil && os.SameFile(mine, named)
+}
+
+var errNoSpare = errors.New("no spare file is left")
+
+// replaceViaSpareFile replaces the file at path by writing data to a spare file of a parent directory, and moving that into place.
+func replaceViaSpareFile(path string, data []byte, mode fs.FileMode, flush bool) error {
+	for dir := filepath.Dir(path); ; dir = filepath.Dir(dir) {
+		for _, spare := range spareFilesThatFit(filepath.Join(dir, SpareDir), int64(len(data))) {
+			done, err := writeViaSpareFile(spare, path, data, mode, flush)
+			if done || err != nil {
+				return err
+			}
+		}
+		if dir == filepath.Dir(dir) {
+			return errNoSpare
+		}
+	}
+}
+
+// spareFilesThatFit returns the spare files in dir that can hold size bytes, the smallest first.
+func spareFilesThatFit(dir string, size int64) (paths []string) {
+	entries, ok := readSpareDir(dir)
+	if !ok {
+		return nil
+	}
+	capacities := map[string]int64{}
+	for _, e := range entries {
+		info, err := e.Info()
+		if err != nil || !info.Mode().IsRegular() || allocatedBytes(info) < size {
+			continue
+		}
+		path := filepath.Join(dir, e.Name())
+		paths, capacities[path] = append(paths, path), allocatedBytes(info)
+	}
+	slices.SortFunc(paths, func(a, b string) int { return cmp.Or(cmp.Compare(capacities[a], capacities[b]), cmp.Compare(a, b)) })
+	return paths
+}
+
+// writeViaSpareFile writes data to a spare file, and exchanges that with the file at path. done is false if another writer
+// uses the spare file.
+func writeViaSpareFile(spare, path string, data []byte, mode fs.FileMode, flush bool) (done bool, err error) {
+	f, err := os.OpenFile(spare, os.O_WRONLY|unix.O_NOFOLLOW, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	defer f.Close()
+	if !lockSpareFile(f, spare) {
+		return false, nil
+	}
+
+	_, err = f.WriteAt(data, 0)
+	if err = errors.Join(err, f.Truncate(int64(len(data))), f.Chmod(mode)); err == nil && flush {
+		err = f.Sync()
+	}
+	if err != nil {
+		return false, err
+	}
+
+	err = unix.Renameat2(unix.AT_FDCWD, spare, unix.AT_FDCWD, path, unix.RENAME_EXCHANGE)
+	if err != nil { // there is nothing at path yet, or the file system cannot exchange
+		err = os.Rename(spare, path)
+	}
+	if err == nil && flush {
+		err = SyncDir(filepath.Dir(path))
+	}
+	return err == nil, err
+}
+
+// Recycle removes a file. If a spare file was used up, the removed file replaces it, so that a full disk can take a new
+// file afterwards.
+func Recycle(path string) error {
+	for dir := filepath.Dir(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		entries, ok := readSpareDir(filepath.Join(dir, SpareDir))
+		if !ok {
+			continue
+		}
+		for n := 0; n < spareClasses[0].count && len(entries) < spareFileCount(); n++ {
+			spare := filepath.Join(dir, SpareDir, spareFileName(spareClasses[0].size, n))
+			if unix.Renameat2(unix.AT_FDCWD, path, unix.AT_FDCWD, spare, unix.RENAME_NOREPLACE) == nil {
+				return nil
+			}
+		}
+		break
+	}
+	return os.Remove(path)
+}
+
+// MkdirAll is like os.MkdirAll, but on a full disk it removes spare files to free space for the directories.
+func MkdirAll(dir string, mode fs.FileMode) error {
+	for {
+		if err := os.MkdirAll(dir, mode); !isOutOfSpace(err) || !removeSmallestSpareFile(dir) {
+			return err
+		}
+	}
+}
+
+// removeSmallestSpareFile removes the smallest spare file that belongs to a directory above path. It
+// reports false if there is none.
+func removeSmallestSpareFile(path string) bool {
+	for dir := filepath.Dir(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		for _, spare := range spareFilesThatFit(filepath.Join(dir, SpareDir), 0) {
+			if removed, _ := removeSpareFile(spare); removed {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func spareFileCount() (n int) {
+	for _, s := range spareClasses {
+		n += s.count
+	}
+	return n
+}
+
+// Reserve allocates disk blocks for the file at path and for more bytes of growth, without changing the file's size. It
+// does nothing if there is no such file, or if the file system cannot do it.
+func Reserve(path string, more int64) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("reserve room: %w", err)
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err == nil && allocatedBytes(info) < info.Size()+more {
+		err = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, info.Size()+more)
+	}
+	if err != nil && !errors.Is(err, unix.EOPNOTSUPP) {
+		return fmt.Errorf("reserve room for %s: %w", path, err)
+	}
+	return nil
+}
+
+// Free returns the free bytes on the file system of dir, which need not exist yet.
+func Free(dir string) int64 {
+	var st unix.Statfs_t
+	for unix.Statfs(dir, &st) != nil && dir != filepath.Dir(dir) {
+		dir = filepath.Dir(dir)
+	}
+	return int64(st.Bavail) * int64(st.Bsize) //nolint:unconvert // its type depends on the processor
+}

@@ -1,0 +1,129 @@
+package durable
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"log/slog"
+	"os"
+	"strconv"
+	"syscall"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+)
+
+// DamagedSuffix is appended to the name of a damaged file that was moved aside.
+const DamagedSuffix = ".damaged"
+
+// ErrDamaged is returned for a file whose content has changed since it was written.
+var ErrDamaged = errors.New("damaged")
+
+// LaterFormatError is returned for a file that a later release wrote in a format
+// that this one cannot read. Such a file must not be overwritten.
+type LaterFormatError struct{ Format, Known int }
+
+func (e *LaterFormatError) Error() string {
+	return fmt.Sprintf("format %d was written by a later release, this release reads up to format %d; install the later release again", e.Format, e.Known)
+}
+
+// headerForm matches the header, which is the first member of an encoded JSON object. Its name ends in the format
+// number, and its value is the checksum of that number and of all that follows. Code that ignores unknown members can
+// still read such an object, and so can code that expects a map from names or copies to numbers.
+var headerForm = lazyregexp.New(`^\{"_format/([0-9]{1,9})":([0-9]{1,10})([,}])`)
+
+// Marshal encodes v as JSON with a format number. An object gets a header with the format number and a checksum. A list
+// cannot have a header: it is always of format 1, and its entries have to be checked in another way if a wrong one
+// would do harm.
+func Marshal(format int, v any) ([]byte, error) {
+	body, err := json.Marshal(v)
+	if err != nil {
+		return nil, err
+	}
+
+	if body[0] != '{' {
+		if format != 1 {
+			return nil, fmt.Errorf("encode format %d: only objects have a format number", format)
+		}
+		return body, nil
+	}
+
+	rest := body[1:]
+	if rest[0] != '}' {
+		rest = append([]byte{','}, rest...)
+	}
+	number := strconv.Itoa(format)
+	return fmt.Appendf(nil, `{"_format/%s":%d%s`, number, checksum(number, rest), rest), nil
+}
+
+// checksum returns the CRC-32C of the format number and the rest of an object. It is never 0, which some maps do not
+// accept as a value.
+func checksum(formatNumber string, rest []byte) uint32 {
+	sum := crc32.Update(0, crc32.MakeTable(crc32.Castagnoli), []byte(formatNumber))
+	return max(1, crc32.Update(sum, crc32.MakeTable(crc32.Castagnoli), rest))
+}
+
+// Unmarshal decodes the output of Marshal into v, in any format up to known. JSON without
+// a header is of format 1. On an error, which is ErrDamaged or a LaterFormatError, v is
+// unchanged.
+func Unmarshal[T any](data []byte, known int, v *T) error {
+	if m := headerForm().FindSubmatchIndex(data); m != nil {
+		number, rest := string(data[m[2]:m[3]]), data[m[6]:]
+		if want := string(data[m[4]:m[5]]); want != strconv.FormatUint(uint64(checksum(number, rest)), 10) {
+			return fmt.Errorf("%w: the checksum does not match", ErrDamaged)
+		}
+		if format, _ := strconv.Atoi(number); format > known {
+			return &LaterFormatError{Format: format, Known: known}
+		}
+		data = append([]byte{'{'}, bytes.TrimPrefix(rest, []byte{','})...)
+	}
+
+	var decoded T
+	if err := json.Unmarshal(data, &decoded); err != nil {
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	if !bytes.Equal(data, []byte("null")) {
+		*v = decoded
+	}
+	return nil
+}
+
+// Read decodes the file at path into v, in any format up to known. If there is no
+// such file v is unchanged.
+func Read[T any](path string, known int, v *T) error {
+	data, err := os.ReadFile(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case errors.Is(err, syscall.EIO), errors.Is(err, syscall.EBADMSG):
+		err = fmt.Errorf("%w: %w", ErrDamaged, err)
+	case err == nil:
+		err = Unmarshal(data, known, v)
+	}
+	if err != nil {
+		return fmt.Errorf("read %s: %w", path, err)
+	}
+	return nil
+}
+
+// ReadOrSetAside is like Read, for a file that can be lost. It moves a damaged file aside, leaves v unchanged, and logs
+// one line. That line ends with the text in `then`, which states the consequence of losing the file.
+func ReadOrSetAside[T any](path string, known int, v *T, log *slog.Logger, then string) error {
+	err := Read(path, known, v)
+	if !errors.Is(err, ErrDamaged) {
+		return err
+	}
+	return SetAside(path, err, log, then)
+}
+
+// SetAside renames a damaged file by appending DamagedSuffix, replacing an earlier such file. It logs one line with
+// cause, which ends with then, the consequence of losing the file.
+func SetAside(path string, cause error, log *slog.Logger, then string) error {
+	if err := os.Rename(path, path+DamagedSuffix); err != nil {
+		return fmt.Errorf("%w; move it aside: %w", cause, err)
+	}
+	log.Error("a damaged file was moved aside: "+then, "file", path, "moved_to", path+DamagedSuffix, "error", cause)
+	return nil
+}

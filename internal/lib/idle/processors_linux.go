@@ -1,0 +1,101 @@
+package idle
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/signal"
+	"runtime"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+)
+
+// LimitProcessors sets GOMAXPROCS to 1 while the process is idle, until ctx ends. With more, the
+// runtime wakes a second thread at each wake-up, to look for work that is not there. A burst of
+// work gets all processors back within 20 ms of CPU time. GOMAXPROCS in the environment turns this off.
+func LimitProcessors(ctx context.Context) error {
+	if os.Getenv("GOMAXPROCS") != "" || runtime.GOMAXPROCS(0) == 1 {
+		return nil
+	}
+	return limitProcessors(ctx, isHostBusy)
+}
+
+func limitProcessors(ctx context.Context, hostBusy func() bool) error {
+	timer, err := newCPUTimer()
+	if err != nil {
+		return err
+	}
+	defer timer.close()
+	defer runtime.SetDefaultGOMAXPROCS()
+
+	g := governor{last: sample{at: time.Now(), cpu: cpuTime()}}
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-timer.fired:
+		case <-time.After(sleep.Tick(sampleEvery)):
+		}
+
+		was := g.oneProcessor
+		g.step(sample{at: time.Now(), cpu: cpuTime(), hostBusy: hostBusy()})
+		switch {
+		case g.oneProcessor && !was:
+			runtime.GOMAXPROCS(1)
+		case was && !g.oneProcessor:
+			runtime.SetDefaultGOMAXPROCS()
+		}
+
+		if g.oneProcessor {
+			if err := timer.set(burst); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func cpuTime() time.Duration {
+	var t unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &t) // fails only for an unknown clock
+	return time.Duration(t.Nano())
+}
+
+// isHostBusy reports whether the host's load average has reached the number of its cores.
+func isHostBusy() bool {
+	var info unix.Sysinfo_t
+	return unix.Sysinfo(&info) != nil || int(info.Loads[0]>>unix.SI_LOAD_SHIFT) >= runtime.NumCPU()
+}
+
+// cpuTimer runs on the CPU time of this process, and so never wakes an idle one. Children do not
+// inherit it.
+type cpuTimer struct {
+	id    int32
+	fired chan os.Signal
+}
+
+func newCPUTimer() (*cpuTimer, error) {
+	t := &cpuTimer{fired: make(chan os.Signal, 1)}
+	if _, _, errno := unix.Syscall(unix.SYS_TIMER_CREATE, unix.CLOCK_PROCESS_CPUTIME_ID, 0, uintptr(unsafe.Pointer(&t.id))); errno != 0 {
+		return nil, fmt.Errorf("create a timer of CPU time: %w", errno)
+	}
+	signal.Notify(t.fired, unix.SIGALRM) // the default signal of such a timer
+	return t, nil
+}
+
+// set makes the timer fire once, after d.
+func (t *cpuTimer) set(d time.Duration) error {
+	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(d.Nanoseconds())}
+	if _, _, errno := unix.Syscall6(unix.SYS_TIMER_SETTIME, uintptr(t.id), 0, uintptr(unsafe.Pointer(&spec)), 0, 0, 0); errno != 0 {
+		return fmt.Errorf("set a timer of CPU time: %w", errno)
+	}
+	return nil
+}
+
+func (t *cpuTimer) close() {
+	_, _, _ = unix.Syscall(unix.SYS_TIMER_DELETE, uintptr(t.id), 0, 0)
+	signal.Stop(t.fired)
+}

@@ -1,0 +1,128 @@
+// Package panics turns a panic into an error. The agent uses it where it works on stored or
+// repeated input: a crash there would come again after each restart, often on all hosts (S14).
+package panics
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"path"
+	"runtime"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+)
+
+// Error describes a recovered panic. It omits the panic's value, which may quote a declaration, unless the value is a
+// runtime.Error.
+type Error struct {
+	What  string // the runtime's message, or "panic"
+	Where string // file and line
+	stack string
+}
+
+func (e *Error) Error() string { return "a bug in ganglion (" + e.What + " at " + e.Where + ")" }
+
+// Stack returns the calls that led to the panic in err, without their arguments.
+func Stack(err error) string {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.stack
+	}
+	return ""
+}
+
+// Catch calls f and returns its panic as an *Error, or nil. f must release its locks by defer.
+func Catch(f func()) (err error) {
+	defer func() {
+		if value := recover(); value != nil {
+			err = newError(value)
+		}
+	}()
+	f()
+	return nil
+}
+
+// newError builds the Error for a recovered value, with the current stack. The deferred function that recovered must
+// call it directly.
+func newError(value any) *Error {
+	e := &Error{What: "panic"}
+	if own, ok := value.(runtime.Error); ok {
+		e.What = own.Error()
+	}
+
+	var calls [32]uintptr
+	frames := runtime.CallersFrames(calls[:runtime.Callers(3, calls[:])])
+	var stack []string
+	for more := true; more; {
+		var f runtime.Frame
+		f, more = frames.Next()
+		where := fmt.Sprintf("%s/%s:%d", path.Base(path.Dir(f.File)), path.Base(f.File), f.Line)
+		if e.Where == "" && !strings.HasPrefix(f.Function, "runtime.") && !strings.HasPrefix(f.Function, "internal/") {
+			e.Where = where
+		}
+		stack = append(stack, path.Base(f.Function)+" "+where)
+	}
+	e.stack = strings.Join(stack, ", ")
+	return e
+}
+
+// Guard catches the panics of an agent's components ("parts"), and reports them. It is safe for concurrent use. A nil
+// Guard catches panics without reporting them.
+type Guard struct {
+	Logger *slog.Logger
+	// Note shows text among the host's status notes, under key. An empty text clears that key's note.
+	Note func(key, text string)
+	// Inject lets a test cause a panic. If set, it is called before each guarded function, with the name of the guarded
+	// component and the function's input.
+	Inject func(part string, input any)
+
+	mu    sync.Mutex
+	noted map[string]string // by part
+}
+
+// Do runs f like Catch, as one unit of work of the named part on input, and passes the result to Report.
+func (g *Guard) Do(part string, input any, f func()) error {
+	err := Catch(func() {
+		if g != nil && g.Inject != nil {
+			g.Inject(part, input)
+		}
+		f()
+	})
+	g.Report(part, err)
+	return err
+}
+
+// Report records a result of Catch for a part. A new panic is logged, and stays in the host's notes until Report gets
+// nil for the same part.
+func (g *Guard) Report(part string, err error) {
+	if g == nil {
+		return
+	}
+	note := ""
+	if err != nil {
+		note = part + ": " + err.Error() + "; undo the last change, and report it with ganglion debug"
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.noted[part] == note {
+		return
+	}
+	if g.noted == nil {
+		g.noted = map[string]string{}
+	}
+	if g.noted[part] = note; err != nil {
+		g.Logger.Error("a part of the agent has panicked; the others go on", "part", part, "error", err, "stack", Stack(err))
+	}
+	g.Note("panic in "+part, note)
+}
+
+// The pause before work that has panicked is tried again doubles from FirstRetry to LastRetry.
+const (
+	FirstRetry = time.Second
+	LastRetry  = time.Minute
+)
+
+// NextRetry returns the retry pause that follows a pause of d.
+func NextRetry(d time.Duration) time.Duration { return sleep.Doubled(d, FirstRetry, LastRetry) }

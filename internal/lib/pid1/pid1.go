@@ -1,0 +1,127 @@
+// Package pid1 connects to systemd as PID 1.
+package pid1
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+)
+
+// Socket is systemd's private socket. It needs no bus daemon, exists for as long as PID 1
+// does, and admits only root.
+const Socket = "/run/systemd/private"
+
+// D-Bus names of systemd. OfManager and Properties end with a dot, so that a method name can be appended.
+const (
+	Name       = "org.freedesktop.systemd1"
+	Manager    = dbus.ObjectPath("/org/freedesktop/systemd1")
+	OfManager  = Name + ".Manager."
+	Unit       = Name + ".Unit"
+	Service    = Name + ".Service"
+	Properties = "org.freedesktop.DBus.Properties."
+)
+
+// Answers is the default timeout of a call. A healthy PID 1 answers within milliseconds.
+const Answers = 10 * time.Second
+
+// pingInterval is how long Greet waits for an answer from PID 1 before it pings again.
+const pingInterval = 50 * time.Millisecond
+
+// Conn is a connection to PID 1.
+type Conn struct {
+	*dbus.Conn
+	// Signals delivers the signals of PID 1 in order. The caller must receive them, or they
+	// pile up in memory.
+	Signals <-chan *dbus.Signal
+	// Line is the handler that feeds Signals. A signal that is delivered to it is queued behind all earlier ones.
+	Line dbus.SignalHandler
+}
+
+// Dial connects to PID 1 at a socket, until ctx ends or the connection is closed.
+func Dial(ctx context.Context, socket string) (Conn, error) {
+	line := dbus.NewSequentialSignalHandler()
+	conn, err := dbus.Dial("unix:path="+socket, dbus.WithSignalHandler(line), dbus.WithContext(ctx))
+	if err != nil {
+		return Conn{}, fmt.Errorf("connect to PID 1: %w", err)
+	}
+	if err := conn.Auth([]dbus.Auth{dbus.AuthExternal(strconv.Itoa(os.Getuid()))}); err != nil {
+		return Conn{}, errors.Join(fmt.Errorf("connect to PID 1: %w", err), conn.Close())
+	}
+	signals := make(chan *dbus.Signal, 64)
+	conn.Signal(signals)
+	return Conn{conn, signals, line}, nil
+}
+
+// Greet pings PID 1 until it answers. One ping is not enough: if a short message arrives together with the end of the
+// authentication, PID 1 handles it only when the next message comes.
+func (c Conn) Greet(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, Answers)
+	defer cancel()
+	answers := make(chan *dbus.Call, Answers/pingInterval+2)
+	retry := time.NewTicker(pingInterval)
+	defer retry.Stop()
+	for {
+		c.Object(Name, Manager).GoWithContext(ctx, "org.freedesktop.DBus.Peer.Ping", 0, answers)
+		select {
+		case call := <-answers:
+			if call.Err != nil {
+				return fmt.Errorf("greet PID 1: %w", call.Err)
+			}
+			return nil
+		case <-retry.C:
+		}
+	}
+}
+
+// Stopping reports whether the host is on its way to a reboot or a power-off.
+func Stopping(ctx context.Context) (bool, error) {
+	c, err := Dial(ctx, Socket)
+	if err != nil {
+		return false, err
+	}
+	defer c.Close()
+	if err := c.Greet(ctx); err != nil {
+		return false, err
+	}
+	var state string
+	if err := c.Object(Name, Manager).CallWithContext(ctx, Properties+"Get", 0, Name+".Manager", "SystemState").Store(&state); err != nil {
+		return false, fmt.Errorf("read the state of PID 1: %w", err)
+	}
+	return state == "stopping", nil
+}
+
+// UnitStops reports whether the unit of this process is being stopped, as opposed to restarted.
+func UnitStops(ctx context.Context) (bool, error) {
+	c, err := Dial(ctx, Socket)
+	if err != nil {
+		return false, err
+	}
+	defer c.Close()
+	if err := c.Greet(ctx); err != nil {
+		return false, err
+	}
+
+	var unit dbus.ObjectPath
+	var job struct {
+		ID   uint32 // 0: the unit has no job
+		Path dbus.ObjectPath
+	}
+	var kind string
+
+	err = c.Object(Name, Manager).CallWithContext(ctx, OfManager+"GetUnitByPID", 0, uint32(os.Getpid())).Store(&unit)
+	if err == nil {
+		err = c.Object(Name, unit).CallWithContext(ctx, Properties+"Get", 0, Unit, "Job").Store(&job)
+	}
+	if err == nil && job.ID != 0 {
+		err = c.Object(Name, job.Path).CallWithContext(ctx, Properties+"Get", 0, Name+".Job", "JobType").Store(&kind)
+	}
+	if err != nil {
+		return false, fmt.Errorf("read the job of this unit: %w", err)
+	}
+	return kind == "stop", nil
+}

@@ -1,0 +1,27 @@
+// Package sleep provides a sleep that a context can cancel.
+package sleep
+
+import (
+	"context"
+	"os"
+	"time"
+)
+
+// For waits for d. It returns false if ctx ends first.
+func For(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-t.C:
+		return true
+	}
+}
+
+// Tick returns the time until the next multiple of every. Periodic tasks that wait for it wake up together, which
+// matters because wake-ups are most of an idle agent's cost. Each process has a different phase.
+func Tick(every time.Duration) time.Duration {
+	phase := time.Duration(os.Getpid()) * 618 * time.Millisecond
+	return every - time.Duration(uint64(time.Now().Add(phase).UnixNano())%uint64(every))
+}

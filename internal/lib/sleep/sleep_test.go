@@ -1,0 +1,32 @@
+package sleep
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		if !For(t.Context(), time.Minute) || time.Since(began) != time.Minute {
+			t.Errorf("waited %s", time.Since(began))
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		began = time.Now()
+		if For(ctx, time.Minute) || time.Since(began) != time.Second {
+			t.Errorf("waited %s after ctx ended", time.Since(began)-time.Second)
+		}
+	})
+}
+
+func TestTicksCoincide(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		For(t.Context(), Tick(10*time.Second))
+		if two, five := Tick(2*time.Second), Tick(5*time.Second); two != 2*time.Second || five != 5*time.Second {
+			t.Errorf("after a common tick, the next ones are in %s and %s", two, five)
+		}
+	})
+}

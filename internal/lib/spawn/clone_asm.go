@@ -1,0 +1,10 @@
+//go:build linux && (amd64 || arm64)
+
+package spawn
+
+// Supported reports whether this architecture can start scripts.
+const Supported = true
+
+// clone calls clone3(2) or clone(2), and returns the child's pid or the negative errno. The child runs the system calls
+// from first on. When one fails, the child records that in f and continues at onFailure.
+func clone(trap, a0, a1, a2 uintptr, first, onFailure *call, f *failure) int

@@ -1,0 +1,125 @@
+//go:build linux
+
+package spawn
+
+import (
+	"cmp"
+	"fmt"
+	"reflect"
+	"runtime"
+	"syscall"
+	"unsafe"
+)
+
+// call is one system call. The assembly knows its layout.
+type call struct {
+	trap      uintptr
+	args      [6]uintptr
+	tolerated uint64 // bit n: the script goes on after errno n
+}
+
+// Script is a list of system calls. The zero value is empty. It can be run and started any number
+// of times, but not changed meanwhile.
+type Script struct {
+	calls []call
+	steps []string // what each call does, for errors
+	keep  []any    // the memory that the calls point to
+	err   error    // the first error in converting an argument
+}
+
+// Error describes a failed system call of a Script.
+type Error struct {
+	Step  string
+	Errno syscall.Errno
+}
+
+func (e *Error) Error() string { return e.Step + ": " + e.Errno.Error() }
+
+func (e *Error) Unwrap() error { return e.Errno }
+
+// Strings is a list of C strings that ends with a null pointer, as execve(2) takes it.
+type Strings []*byte
+
+// Add appends a system call. An argument is an integer, a string, Strings, a pointer or a slice. step describes the
+// call in errors.
+func (s *Script) Add(step string, trap uintptr, args ...any) *Script {
+	c := call{trap: trap}
+	for i, arg := range args {
+		c.args[i] = s.toSyscallArg(step, arg)
+	}
+	s.calls, s.steps = append(s.calls, c), append(s.steps, step)
+	return s
+}
+
+// Tolerate lets the script go on if the last call fails with one of errnos, which must be below 64.
+func (s *Script) Tolerate(errnos ...syscall.Errno) {
+	for _, errno := range errnos {
+		s.calls[len(s.calls)-1].tolerated |= 1 << errno
+	}
+}
+
+// Append appends the calls of another script.
+func (s *Script) Append(other *Script) {
+	s.calls, s.steps = append(s.calls, other.calls...), append(s.steps, other.steps...)
+	s.keep, s.err = append(s.keep, other), cmp.Or(s.err, other.err)
+}
+
+// Strings converts list to C strings that Add takes as one argument, such as the argv of execve(2). If a string contains a
+// zero byte, running or starting the script fails with an error that names step.
+func (s *Script) Strings(step string, list []string) Strings {
+	out, err := syscall.SlicePtrFromStrings(list)
+	s.recordArgError(step, err)
+	return out
+}
+
+func (s *Script) recordArgError(step string, err error) {
+	if err != nil && s.err == nil {
+		s.err = fmt.Errorf("%s: a text has a zero byte: %w", step, err)
+	}
+}
+
+// toSyscallArg converts an argument to a machine word. Storing a pointer in keep also moves its target to the heap,
+// where the address never changes.
+func (s *Script) toSyscallArg(step string, arg any) uintptr {
+	if text, ok := arg.(string); ok {
+		p, err := syscall.BytePtrFromString(text)
+		s.recordArgError(step, err)
+		arg = p
+	}
+	switch v := reflect.ValueOf(arg); {
+	case v.CanInt():
+		return uintptr(v.Int())
+	case v.CanUint():
+		return uintptr(v.Uint())
+	default:
+		s.keep = append(s.keep, arg)
+		return uintptr(v.UnsafePointer())
+	}
+}
+
+// Run runs the script on the calling thread.
+func (s *Script) Run() error {
+	defer runtime.KeepAlive(s)
+	for i := 0; i < len(s.calls) && s.err == nil; i++ {
+		c := s.calls[i]
+		_, _, errno := syscall.Syscall6(c.trap, c.args[0], c.args[1], c.args[2], c.args[3], c.args[4], c.args[5])
+		if errno != 0 && c.tolerated&(1<<errno) == 0 {
+			return &Error{s.steps[i], errno}
+		}
+	}
+	return s.err
+}
+
+// failure is the memory in which a child records its failed system call. The assembly knows its layout.
+type failure struct {
+	call  uintptr // its address; 0: none
+	errno uintptr
+}
+
+func (s *Script) errorOf(f *failure) error {
+	if f.call == 0 {
+		return nil
+	}
+	i := (f.call - uintptr(unsafe.Pointer(&s.calls[0]))) / unsafe.Sizeof(call{})
+	return &Error{s.steps[min(i, uintptr(len(s.steps)-1))], syscall.Errno(f.errno)}
+}

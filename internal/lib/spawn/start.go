@@ -1,0 +1,169 @@
+//go:build linux
+
+package spawn
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"syscall"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// FailedStatus is the exit status of a child whose script has failed. systemd gives the same to a
+// failed exec.
+const FailedStatus = 203
+
+// cloneArgs is struct clone_args of clone3(2).
+type cloneArgs struct {
+	flags, pidfd uint64
+	_            [2]uint64 // child_tid, parent_tid
+	exitSignal   uint64
+	_            [5]uint64 // stack, stack_size, tls, set_tid, set_tid_size
+	cgroup       uint64
+}
+
+// Attr has the attributes of a child that no system call of its own can set.
+type Attr struct {
+	NewPID bool     // the child is process 1 of a new PID namespace
+	Cgroup *os.File // the directory of the cgroup (v2) that the child starts in; nil: the caller's
+}
+
+// child holds the script of a child process, and the memory that the kernel and the child write to while it starts.
+type child struct {
+	script        Script
+	failure       failure
+	pidfd         int32
+	withoutClone3 bool // use clone(2), not clone3(2)
+}
+
+// newChild returns a child that runs the script first and then s. If a call fails, it continues at the index onFailure,
+// runs last, and exits.
+func newChild(first, s, last *Script) (c *child, onFailure int) {
+	c = &child{pidfd: -1}
+	c.script.Append(first)
+	c.script.Add("unblock signals", unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, new(uint64), 0, 8)
+	c.script.Append(s)
+	c.script.Add("end without an exec", unix.SYS_CLOSE, -1) // always fails, so that a script without an exec takes the failure path
+	onFailure = len(c.script.calls)
+	c.script.Append(last)
+	c.script.Add("exit", unix.SYS_EXIT_GROUP, FailedStatus)
+	return c, onFailure
+}
+
+// clone starts the child. CLONE_CLEAR_SIGHAND removes Go's signal handlers, which would run on the parent's stack.
+func (c *child) clone(onFailure int, attr Attr, flags, exitSignal uint64) (int, error) {
+	if c.script.err != nil {
+		return 0, c.script.err
+	}
+
+	args := &cloneArgs{flags: flags | unix.CLONE_VM | unix.CLONE_CLEAR_SIGHAND, exitSignal: exitSignal}
+	args.pidfd = uint64(c.script.toSyscallArg("", &c.pidfd))
+	if attr.NewPID {
+		args.flags |= unix.CLONE_NEWPID
+	}
+	if attr.Cgroup != nil {
+		args.flags, args.cgroup = args.flags|unix.CLONE_INTO_CGROUP, uint64(attr.Cgroup.Fd())
+	}
+
+	trap, a0, a1 := uintptr(unix.SYS_CLONE3), c.script.toSyscallArg("", args), unsafe.Sizeof(*args)
+	if c.withoutClone3 {
+		trap, a0, a1 = unix.SYS_CLONE, uintptr(args.flags&^unix.CLONE_CLEAR_SIGHAND|exitSignal), 0
+	}
+	result := clone(trap, a0, a1, uintptr(args.pidfd), &c.script.calls[0], &c.script.calls[onFailure], &c.failure)
+	runtime.KeepAlive(attr.Cgroup)
+	if result < 0 {
+		return 0, &Error{"make a process", syscall.Errno(-result)}
+	}
+	return result, nil
+}
+
+const startFlags = unix.CLONE_VFORK | unix.CLONE_PIDFD
+
+// cloneWithoutClone3 starts a child with clone(2), because the seccomp filters of containers refuse clone3. clone(2)
+// cannot remove Go's signal handlers, so all signals are blocked until the child has removed them.
+func (s *Script) cloneWithoutClone3(attr Attr) (c *child, pid int, err error) {
+	var first, block, restore Script
+	for signal := 1; signal <= 64; signal++ {
+		first.Add("remove a signal handler", unix.SYS_RT_SIGACTION, signal, new([4]uint64), 0, 8).Tolerate(unix.EINVAL)
+	}
+	c, onFailure := newChild(&first, s, &Script{})
+	c.withoutClone3 = true
+
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	mask := new(uint64)
+	if err := block.Add("block signals", unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, new(^uint64(0)), mask, 8).Run(); err != nil {
+		return nil, 0, err
+	}
+	pid, err = c.clone(onFailure, attr, startFlags, uint64(unix.SIGCHLD))
+	_ = restore.Add("unblock signals", unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, mask, 0, 8).Run() // fails only if the first call does
+	return c, pid, err
+}
+
+// Start runs a script, which must end with an exec, in a child. It returns after that exec. The
+// caller reaps the child, unless there is an error.
+func (s *Script) Start(attr Attr) (pid, pidfd int, err error) {
+	c, onFailure := newChild(&Script{}, s, &Script{})
+	pid, err = c.clone(onFailure, attr, startFlags, uint64(unix.SIGCHLD))
+	if errors.Is(err, unix.ENOSYS) && attr.Cgroup == nil {
+		c, pid, err = s.cloneWithoutClone3(attr)
+	}
+	if err != nil {
+		return 0, -1, err
+	}
+
+	if err := c.script.errorOf(&c.failure); err != nil {
+		for reaped := error(unix.EINTR); errors.Is(reaped, unix.EINTR); {
+			reaped = unix.Waitid(unix.P_PIDFD, int(c.pidfd), nil, unix.WEXITED, nil)
+		}
+		unix.Close(int(c.pidfd))
+		return 0, -1, err
+	}
+	return pid, int(c.pidfd), nil
+}
+
+// StartSibling is like Start, but the new process is a child of the caller's parent. It waits until announce has
+// returned, so that its parent can learn of it before it exits. If the script fails, it exits only after the caller's
+// process, which can thus report the reason first.
+func (s *Script) StartSibling(attr Attr, announce func(pid int) error) error {
+	var gate, done [2]int
+	if err := errors.Join(unix.Pipe2(gate[:], unix.O_CLOEXEC), unix.Pipe2(done[:], unix.O_CLOEXEC)); err != nil {
+		return fmt.Errorf("make a pipe: %w", err)
+	}
+
+	var first, last Script
+	first.Add("close the gate", unix.SYS_CLOSE, gate[1])
+	first.Add("wait for the parent", unix.SYS_READ, gate[0], new(byte), 1)
+	last.Add("report the failure", unix.SYS_CLOSE, done[1])
+	last.Add("wait for the caller's end", unix.SYS_READ, gate[0], new(byte), 1)
+
+	c, onFailure := newChild(&first, s, &last)
+	siblingMemory = append(siblingMemory, c)
+	pid, err := c.clone(onFailure, attr, unix.CLONE_PARENT, 0)
+	if err != nil {
+		return err
+	}
+	unix.Close(done[1])
+
+	if err := announce(pid); err != nil {
+		return errors.Join(err, unix.Kill(pid, unix.SIGKILL))
+	}
+	if _, err := unix.Write(gate[1], []byte{0}); err != nil {
+		return fmt.Errorf("let the process go on: %w", err)
+	}
+
+	ended := os.NewFile(uintptr(done[0]), "pipe") // the exec closes the other end
+	defer ended.Close()
+	if _, err := io.Copy(io.Discard, ended); err != nil {
+		return fmt.Errorf("wait for the exec: %w", err)
+	}
+	return c.script.errorOf(&c.failure)
+}
+
+// siblingMemory keeps the memory of processes from StartSibling alive, since they may read it until this process has ended.
+var siblingMemory []*child

@@ -1,0 +1,147 @@
+// Package textfile reads text as editors and other systems save it, and names the bytes in it
+// that a person cannot see.
+package textfile
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+const bom = "\ufeff"
+
+// Decode returns b without a byte-order mark and with LF line ends. UTF-16 with a mark, which
+// PowerShell writes, becomes UTF-8. Bytes of any other encoding stay, for the parser to refuse.
+func Decode(b []byte) []byte {
+	switch {
+	case bytes.HasPrefix(b, []byte("\xff\xfe")):
+		b = fromUTF16(b, binary.LittleEndian)
+	case bytes.HasPrefix(b, []byte("\xfe\xff")):
+		b = fromUTF16(b, binary.BigEndian)
+	}
+	b = bytes.TrimPrefix(b, []byte(bom))
+	if !bytes.Contains(b, []byte("\n")) {
+		return bytes.ReplaceAll(b, []byte("\r"), []byte("\n"))
+	}
+	return bytes.ReplaceAll(b, []byte("\r\n"), []byte("\n"))
+}
+
+// fromUTF16 converts UTF-16 to UTF-8. It returns b unchanged if it is not valid UTF-16.
+func fromUTF16(b []byte, order binary.ByteOrder) []byte {
+	units := make([]uint16, len(b)/2)
+	for i := range units {
+		units[i] = order.Uint16(b[2*i:])
+	}
+	runes := utf16.Decode(units)
+	if len(b)%2 != 0 || !slices.Equal(utf16.Encode(runes), units) {
+		return b
+	}
+	return []byte(string(runes))
+}
+
+// Hidden reports whether a file name begins with a dot. Such files are skipped, because macOS and Emacs leave ._web.hcl
+// and .#web.hcl beside web.hcl.
+func Hidden(name string) bool { return strings.HasPrefix(name, ".") }
+
+// IsHCL reports whether a directory entry is a *.hcl file that is not hidden.
+func IsHCL(e fs.DirEntry) bool {
+	return strings.EqualFold(filepath.Ext(e.Name()), ".hcl") && !e.IsDir() && !Hidden(e.Name())
+}
+
+// Unexpected returns an error message, with a remedy, for the character at the start of b, which a parser has refused.
+// It returns "" for visible ASCII.
+func Unexpected(b []byte) string {
+	r, size := utf8.DecodeRune(b)
+	what, remedy := "an invisible character", "remove it"
+	switch {
+	case size == 0, r > ' ' && r < unicode.MaxASCII:
+		return ""
+	case r == utf8.RuneError && size == 1:
+		return fmt.Sprintf("the byte 0x%02X is not UTF-8; save the file as UTF-8", b[0])
+	case r == 0:
+		what, remedy = "a zero byte", "save the file as UTF-8"
+	case r == '\r':
+		what = "a carriage return"
+	case r == '\ufeff':
+		what = "a byte-order mark"
+	case r == '\u00a0', r == '\u202f':
+		what, remedy = "a non-breaking space", "write a plain space"
+	case unicode.Is(unicode.Zs, r):
+		what, remedy = "a typographic space", "write a plain space"
+	case unicode.Is(unicode.Quotation_Mark, r):
+		what, remedy = "a typographic quote", "write a straight quote"
+	case unicode.Is(unicode.Dash, r):
+		what, remedy = "a typographic dash", "write -"
+	case unicode.IsPrint(r):
+		what, remedy = "the character "+string(r), "remove it, or put it in quotes"
+	}
+	return fmt.Sprintf("unexpected %U, %s; %s", r, what, remedy)
+}
+
+// Escaped returns s with Go escapes in place of the characters that a terminal would not print.
+func Escaped(s string) string {
+	var out strings.Builder
+	for _, r := range s {
+		if unicode.IsPrint(r) {
+			out.WriteRune(r)
+		} else {
+			out.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
+		}
+	}
+	return out.String()
+}
+
+// ScriptHead is how many bytes of a script the kernel reads to find its #! line.
+const ScriptHead = 256
+
+// ScriptFault returns why the kernel cannot start a script that begins with head, as the rest
+// of a sentence about the script. It returns "" for a sound script and for any other file.
+func ScriptFault(head []byte) string {
+	if bytes.HasPrefix(head, []byte(bom+"#!")) {
+		return "has a byte-order mark before #!; save it as UTF-8 without one"
+	}
+
+	line, _, _ := bytes.Cut(head, []byte("\n"))
+	if !bytes.HasPrefix(line, []byte("#!")) || !bytes.HasSuffix(line, []byte("\r")) {
+		return ""
+	}
+	// Some interpreters ignore a CR after their options: #!/usr/bin/perl -w.
+	words := strings.FieldsFunc(string(line[2:]), func(r rune) bool { return r == ' ' || r == '\t' })
+	if len(words) == 1 || len(words) == 2 && (strings.HasSuffix(words[0], "/env") || strings.HasSuffix(words[0], "sh")) {
+		return "has Windows line ends (CRLF); save it with LF, or run dos2unix on it"
+	}
+	return ""
+}
+
+// OneLine returns s with one space in place of each run of white space.
+func OneLine(s string) string { return strings.Join(strings.Fields(s), " ") }
+
+// AsTyped shortens and quotes an argument for a one-line message.
+func AsTyped(w string) string {
+	if r := []rune(w); len(r) > 80 {
+		w = string(r[:80]) + "…"
+	}
+	if w == "" || strings.ContainsFunc(w, func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsPrint(r) || strings.ContainsRune(`"'\$`, r) }) {
+		return strconv.Quote(w)
+	}
+	return w
+}
+
+// SplitList splits at commas and drops empty parts.
+func SplitList(s string) []string {
+	var out []string
+	for part := range strings.SplitSeq(s, ",") {
+		if part = strings.TrimSpace(part); part != "" {
+			out = append(out, part)
+		}
+	}
+	return out
+}

@@ -1,0 +1,69 @@
+//go:build linux
+
+package container
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/image"
+)
+
+// systemDirs are the directories of the host that a program sees in the image of WriteHostImage. /run,
+// /tmp and /var are not among them, because they have the sockets and the data of running programs.
+var systemDirs = []string{"/bin", "/etc", "/lib", "/lib32", "/lib64", "/opt", "/sbin", "/usr"}
+
+// InHostImage reports whether the image of WriteHostImage shows an absolute path of the host.
+func InHostImage(path string) bool {
+	return slices.ContainsFunc(systemDirs, func(dir string) bool { return strings.HasPrefix(filepath.Clean(path)+"/", dir+"/") })
+}
+
+// SocketInHostImage returns a socket of a running program that the image of WriteHostImage would show, or "".
+// A read-only mount does not prevent a connection to it.
+func SocketInHostImage() string {
+	table, _ := os.ReadFile("/proc/net/unix") // without /proc no container starts
+	for line := range strings.Lines(string(table)) {
+		if _, path, ok := strings.Cut(strings.TrimSpace(line), " /"); ok && InHostImage("/"+path) {
+			return "/" + path
+		}
+	}
+	return ""
+}
+
+// WriteHostImage makes dir an unpacked image in which a program of the host can run as a container. The image is almost
+// empty. The returned binds add the host's programs and settings, read-only and without the directories that the
+// function hidden returns.
+func WriteHostImage(dir string, hidden func(path string) ([]string, error)) (binds []workload.Bind, err error) {
+	root := filepath.Join(dir, image.RootDir)
+	err = errors.Join(os.MkdirAll(root, 0o755), os.Chmod(root, 0o755))
+	const open = fs.ModeSticky | 0o777
+	for _, name := range []string{"tmp", "var", "var/tmp", "var/log", "var/lib", "var/cache"} {
+		err = errors.Join(err, os.Mkdir(filepath.Join(root, name), 0o700), os.Chmod(filepath.Join(root, name), open))
+	}
+	err = errors.Join(err, os.Symlink("../run", filepath.Join(root, "var/run")))
+
+	for _, path := range systemDirs {
+		if target, notLink := os.Readlink(path); notLink == nil {
+			err = errors.Join(err, os.Symlink(target, filepath.Join(root, path)))
+		} else if _, missing := os.Stat(path); missing == nil {
+			hide, hideErr := hidden(path)
+			err = errors.Join(err, hideErr)
+			binds = append(binds, workload.Bind{Source: path, Path: path, ReadOnly: true, Host: true, Hide: hide})
+		}
+	}
+
+	passwd, _ := os.ReadFile("/etc/passwd") // the start names a user that is not found
+	group, _ := os.ReadFile("/etc/group")
+	about, _ := json.Marshal(image.Unpacked{Accounts: image.Accounts{Passwd: string(passwd), Group: string(group)}}) // it has only strings
+	if err = errors.Join(err, os.WriteFile(filepath.Join(dir, image.AboutFile), about, 0o644)); err != nil {
+		return nil, fmt.Errorf("make an image of the host: %w", err)
+	}
+	return binds, nil
+}
