@@ -19,7 +19,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/images"
+	"github.com/ganglion-mesh/ganglion/integration/paths"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/lib/linediff"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
@@ -86,12 +88,9 @@ func TestNetworksLeaveNothingBehind(t *testing.T) {
 		return nil
 	})
 	traces := func() string { // a namespace that has had a veth is in list-id until the kernel frees it
-		out, err := h.Run("sh", "-ec", `ip -o link | cut -d: -f2; ip -4 route show table all; ip rule; ip netns list-id; ls "$0"; grep -c "$0" /proc/self/mountinfo
-			nft -s list ruleset | sed '/set dns-alive/,/^\t}/d' | tr -s ' \t,{}' '\n' | sort`, netns.Dir(h.DataDir(), false))
-		if err != nil {
-			t.Fatal(out, err)
-		}
-		return out
+		return paths.Sh(t, paths.Place{Name: h.Name, Netns: h.Netns()}, "pins="+netns.Dir(h.DataDir(), false)+`
+			ip -o link | cut -d: -f2; ip -4 route show table all; ip rule; ip netns list-id; ls "$pins"; grep -c "$pins" /proc/self/mountinfo
+			nft -s list ruleset | sed '/set dns-alive/,/^\t}/d' | tr -s ' \t,{}' '\n' | sort`)
 	}
 	before := traces()
 	for round := range total / atOnce {
@@ -119,7 +118,7 @@ func TestNetworksLeaveNothingBehind(t *testing.T) {
 		h.Must("delete", "--yes", "web")
 		rig.Await(t, func() error {
 			if after := traces(); after != before {
-				return fmt.Errorf("before:\n%s\nafter round %d:\n%s", before, round, after)
+				return fmt.Errorf("round %d has changed the host:\n%s", round, strings.Join(linediff.Lines(before, after), "\n"))
 			}
 			return nil
 		})

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // The outcomes of a connection that gets no answer.
@@ -96,9 +97,9 @@ func ask(from Place, network, to string, limit time.Duration) string {
 // Sh runs a script of the test's machine in the network of p, and returns its output.
 func Sh(t testing.TB, p Place, script string) string {
 	t.Helper()
-	out, err := exec.Command("nsenter", "--net="+p.Netns, "sh", "-ec", script).CombinedOutput()
+	out, err := tiertest.Stdout(exec.Command("nsenter", "--net="+p.Netns, "sh", "-ec", script))
 	if err != nil {
 		t.Fatalf("in %s: %s: %v\n%s", p.Name, script, err, out)
 	}
-	return string(out)
+	return out
 }

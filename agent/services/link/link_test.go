@@ -68,11 +68,11 @@ func (s *space) do(f func() error) {
 
 func (s *space) sh(script string) string {
 	s.t.Helper()
-	var out []byte
-	if err := s.try(func() (err error) { out, err = exec.Command("sh", "-ec", script).CombinedOutput(); return err }); err != nil {
+	var out string
+	if err := s.try(func() (err error) { out, err = tiertest.Stdout(exec.Command("sh", "-ec", script)); return err }); err != nil {
 		s.t.Fatalf("%s: %v\n%s", script, err, out)
 	}
-	return string(out)
+	return out
 }
 
 // host is a namespace on a LAN, with its part of the network.
