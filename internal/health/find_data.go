@@ -38,7 +38,7 @@ func (f finder) findDataTroubles(st topology.AppStatus) (out []finding) {
 			add(f.describeFailedProof(d), d)
 		}
 		if d.RestoreFailed && isDataInUse(st, d) {
-			add(finding{kind: RestoreFailed, why: phrase.Sentence(d.Copy + " was to go " + d.Stayed)}, d)
+			add(finding{kind: RestoreFailed, why: phrase.Sentence("The mesh could not restore " + d.Copy + " " + d.Stayed)}, d)
 		}
 	}
 	return out
