@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/intent/compose"
+	"github.com/ganglion-mesh/ganglion/internal/lending"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
@@ -154,7 +154,7 @@ func retiringApps(apps []intent.App, mesh presentApps) (names []string) {
 	}
 
 	for _, app := range apps {
-		if compose.IsRetired(app) && !compose.IsRetired(mesh.specs[app.Name]) && !replaced[app.Name] {
+		if lending.IsRetired(app) && !lending.IsRetired(mesh.specs[app.Name]) && !replaced[app.Name] {
 			names = append(names, app.Name)
 		}
 	}

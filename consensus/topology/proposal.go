@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/cron"
 	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/lending"
 )
 
 // Proposal returns c with the values that only the proposer may compute. Releases may compute
@@ -87,6 +88,11 @@ func (s *State) VersionOf(spec intent.App) string {
 // fields, which a rollback keeps. Only the proposer may call it, because releases disagree on validity. For the same
 // reason it ignores the problems that either specification already has by itself.
 func (a App) CheckRollback(version string) error {
+	// A rollback keeps count, so it would start a version that has neither the arguments nor the network of the service.
+	if lending.IsRetired(a.Versions[version]) && a.Spec.Copies() > 0 {
+		return fmt.Errorf("roll back app %s: version %s only lent its volumes to other services; apply the earlier files with --prune instead", a.Spec.Name, version)
+	}
+
 	accepted := slices.Concat(problemsOf(a.Spec), problemsOf(a.Versions[version]))
 	for _, p := range problemsOf(a.specAtVersion(version)) {
 		if !slices.Contains(accepted, p) {

@@ -9,32 +9,23 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/lending"
 )
 
 // A named volume belongs to the project, but its files lie in the directory of one app. If that app's service no longer
 // mounts the volume while another service does, the app keeps the files and shares ("lends") them. So no file is
 // copied, and the mirror and the backups stay as they are.
 
-// lentDir is where an app mounts, read-only, the volumes that it keeps only for other apps.
-const lentDir = "/.ganglion/volumes"
-
-func isOnlyLent(v intent.Volume) bool { return path.Dir(v.Path) == lentDir }
-
-// IsRetired reports whether an app has lost its service, and stays without copies only to lend its volumes.
-func IsRetired(a intent.App) bool {
-	return a.Copies() == 0 && a.Run.Network == intent.NetworkNone && slices.ContainsFunc(slices.Collect(maps.Values(a.Volumes)), isOnlyLent)
-}
-
 // wasHandedOver reports whether a deployed volume shows files that their own app only lends.
 func (p *project) wasHandedOver(name string, v intent.Volume) bool {
 	app, lent, borrows := v.Lender(name)
-	return borrows && slices.ContainsFunc(p.Apps, func(d Declared) bool { return d.Spec.Name == app && isOnlyLent(d.Spec.Volumes[lent]) })
+	return borrows && slices.ContainsFunc(p.Apps, func(d Declared) bool { return d.Spec.Name == app && lending.IsOnlyLent(d.Spec.Volumes[lent]) })
 }
 
 // writesHandedOverVolume reports whether a service writes to a volume that its owner only lends.
 func (s *service) writesHandedOverVolume() bool {
 	for _, v := range s.app.Volumes { // order does not matter
-		if owner, name := s.ownerOf(v.Path); owner != nil && !v.ReadOnly && isOnlyLent(owner.app.Volumes[name]) {
+		if owner, name := s.ownerOf(v.Path); owner != nil && !v.ReadOnly && lending.IsOnlyLent(owner.app.Volumes[name]) {
 			return true
 		}
 	}
@@ -49,7 +40,7 @@ type ownedVolume struct {
 
 // lendingMounts returns an extra mount for each deployed app that holds the files of a named volume which now only
 // other services mount.
-func (p *project) lendingMounts(mounts []*mount) (lending []*mount) {
+func (p *project) lendingMounts(mounts []*mount) (extra []*mount) {
 	users := map[string][]*mount{} // by the name of the volume
 	for _, m := range mounts {
 		if name, _, _ := strings.Cut(m.source, "/"); m.kind == kindVolume && name != "" {
@@ -67,11 +58,11 @@ func (p *project) lendingMounts(mounts []*mount) (lending []*mount) {
 		}
 		if s := p.lenderFor(owned, users[name][0]); s != nil {
 			m := &mount{service: s, at: users[name][0].at, kind: kindVolume, source: name, store: "volume:" + name, readOnly: true}
-			m.lentVolume, m.target = owned.name, path.Join(lentDir, owned.name)
-			lending = append(lending, m)
+			m.lentVolume, m.target = owned.name, path.Join(lending.Dir, owned.name)
+			extra = append(extra, m)
 		}
 	}
-	return lending
+	return extra
 }
 
 // findOwnedVolume finds the deployed volume that holds the files of a named volume. That is the volume that one of
@@ -110,13 +101,13 @@ func (p *project) isInactive(a intent.App) bool {
 func (p *project) lenderFor(owned ownedVolume, user *mount) *service {
 	app, volume := owned.app, owned.app.Volumes[owned.name]
 	if i := slices.IndexFunc(p.services, func(s *service) bool { return s.deployed.Name == app.Name }); i >= 0 {
-		if !isOnlyLent(volume) {
+		if !lending.IsOnlyLent(volume) {
 			user.service.note(user.at, "%s keeps its files, mirror and backups, which stay with app %s", quote(user.source), app.Name)
 		}
 		return p.services[i]
 	}
 
-	switch retired := app.Copies() == 0 && isOnlyLent(volume); {
+	switch retired := app.Copies() == 0 && lending.IsOnlyLent(volume); {
 	case retired:
 	case p.Prune && !p.isInactive(app):
 		user.service.note(user.at, "app %s stays without copies, because it has the files of %s", app.Name, quote(user.source))

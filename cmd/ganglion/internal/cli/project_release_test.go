@@ -182,6 +182,32 @@ func TestRollbackWaitsForThatOfTheMesh(t *testing.T) {
 	})
 }
 
+func TestRollbackOfOneAppFailsWhileThatAppIsDown(t *testing.T) {
+	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
+		db := service("db", "volumes: [data:/data]")
+		expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", db+dataVolume))
+		expect(t, m, 1, "", "", "apply "+composeDir(t, "shop", strings.Replace(db, "[sleep]", `[exit, "1"]`, 1)+dataVolume))
+		expect(t, m, 0, "nothing to roll back", "", "rollback shop/")
+
+		expect(t, m, 0, "", "", "drain h1 --yes")
+		expect(t, m, 1, "shop-db has no ready copy", "", "rollback shop/")
+	})
+}
+
+// The version that only lends a volume has neither the arguments nor the network of the service.
+func TestReturningServiceIsNotRolledBackToLending(t *testing.T) {
+	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
+		web, api := service("web", "volumes: [data:/data]"), service("api", "volumes: [data:/files]")
+		expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", web+dataVolume))
+		expect(t, m, 0, "stays without copies", "", "apply --prune --yes "+composeDir(t, "shop", api+dataVolume))
+
+		crashing := strings.Replace(web, "[sleep]", `[exit, "1"]`, 1)
+		expect(t, m, 1, "only lent its volumes", "", "apply --yes "+composeDir(t, "shop", crashing+api+dataVolume))
+		expect(t, m, 1, "only lent its volumes", "", "rollback shop-web --yes")
+		expect(t, m, 0, "", "", "apply --yes "+composeDir(t, "shop", web+api+dataVolume))
+	})
+}
+
 func TestMirrorFollowsAVolume(t *testing.T) {
 	projectMesh(t, virtual.Config{Hosts: 3, Seed: 7, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		const volumes = "volumes: {uploads: {x-ganglion: {mirror: {every: 5s}}}}\n"

@@ -16,9 +16,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/intent/compose"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
 	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/lending"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
@@ -139,7 +139,10 @@ func (b *rollbackCmd) runProjectOfOneApp(ctx context.Context, project, app strin
 	if err := b.run(ctx, app); err != nil {
 		return err
 	}
-	return last.checkNoneIsPruned(project)
+	if err := last.checkNoneIsPruned(project); err != nil {
+		return err
+	}
+	return b.checkProjectIsUp(ctx, project)
 }
 
 // runProject rolls back the last apply of a project, each app before the apps that it depends on. An app that cannot be
@@ -259,7 +262,7 @@ type lastApply struct {
 	updated  []intent.App // these can go back
 	goneBack []string
 	added    []string // services of a Compose project without an earlier version
-	retired  []string // see compose.IsRetired
+	retired  []string // see lending.IsRetired
 	pruned   []string // services that were removed with that apply or later, and have not been declared again
 	notes    []string // one for each app that keeps its version
 }
@@ -340,13 +343,13 @@ func (a *lastApply) add(app intent.App, applied string, history []api.AppVersion
 	isCurrent := func(v api.AppVersion) bool { return v.Current && v.Version == applied }
 
 	switch {
-	case compose.IsRetired(app):
+	case lending.IsRetired(app):
 		a.retired = append(a.retired, app.Name)
 	case !slices.ContainsFunc(history, isCurrent):
 		a.goneBack = append(a.goneBack, app.Name)
 	case app.Once:
 		a.notes = append(a.notes, fmt.Sprintf("job %s keeps its new version; to run the earlier one, use ganglion rollback %[1]s", app.Name))
-	case earlier != nil && compose.IsRetired(*earlier): // that version must not get a copy
+	case earlier != nil && lending.IsRetired(*earlier): // that version must not get a copy
 		a.notes = append(a.notes, app.Name+" keeps its version: before, it only kept a volume for other services")
 		a.added = append(a.added, app.Name)
 	case earlier == nil:
