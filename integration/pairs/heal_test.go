@@ -21,6 +21,7 @@ import (
 func (h *history) finish() {
 	defer h.judge() // also if the mesh does not come to rest
 	h.heal()
+	h.removeLocksOfKilledRestics()
 	h.awaitRest()
 	h.awaitWrites()
 	h.awaitMirrors()
