@@ -26,14 +26,14 @@ const (
 	replacedAfter = time.Second
 	// pollInterval is how often the interfaces are read without a notification from the kernel.
 	pollInterval = time.Minute
-	// coalesceDelay batches changes that arrive together.
+	// coalesceDelay is how long to wait after an address change, so that a burst of changes is handled once.
 	coalesceDelay = 100 * time.Millisecond
 )
 
 // addressWatch chooses the advertised address from this host's interfaces. It does no I/O.
 type addressWatch struct {
 	ip            net.IP
-	mayChange     bool      // another address may replace ip
+	mayChange     bool      // whether the agent may advertise another address in place of ip
 	everPresent   bool      // the host has had ip at some time since the agent started; never true behind NAT
 	lastInterface string    // the interface that last had ip
 	missingSince  time.Time // when ip went missing; zero while it is present
@@ -50,8 +50,8 @@ func (w *addressWatch) observeInterfaces(found []hostaddr.Interface, now time.Ti
 		}
 	}
 
-	// Keep the address if it is present, unless it is only a bridge's and a better one exists. Also keep an address that
-	// the host never had, as behind NAT.
+	// Keep the advertised address while an interface has it. The exception is an address on a bridge, which may be replaced
+	// by a better one. Also keep an address that no interface ever had, as behind NAT.
 	best, bestRank := hostaddr.Best(found)
 	if has && (!w.mayChange || rank > hostaddr.RankBridge || bestRank <= hostaddr.RankBridge) || !has && !w.everPresent {
 		w.everPresent, w.missingSince, w.gone = w.everPresent || has, time.Time{}, false
@@ -62,7 +62,7 @@ func (w *addressWatch) observeInterfaces(found []hostaddr.Interface, now time.Ti
 		w.missingSince = now
 	}
 	grace := goneAfter
-	if !has && w.mayChange && w.sameInterfaceHas(found, best) {
+	if !has && w.mayChange && w.isOnLastUsedInterface(found, best) {
 		grace = replacedAfter
 	}
 	if left := grace - now.Sub(w.missingSince); left > 0 {
@@ -77,15 +77,15 @@ func (w *addressWatch) observeInterfaces(found []hostaddr.Interface, now time.Ti
 	return best, pollInterval
 }
 
-// sameInterfaceHas reports whether ip is on the interface that last had the advertised address.
-func (w *addressWatch) sameInterfaceHas(found []hostaddr.Interface, ip net.IP) bool {
+// isOnLastUsedInterface reports whether ip is on the interface that last had the advertised address.
+func (w *addressWatch) isOnLastUsedInterface(found []hostaddr.Interface, ip net.IP) bool {
 	return slices.ContainsFunc(found, func(i hostaddr.Interface) bool {
 		return i.Name == w.lastInterface && slices.ContainsFunc(i.Addrs, ip.Equal)
 	})
 }
 
-// addressFollower follows the host to a new IP address.
-type addressFollower struct {
+// advertisedAddressUpdater updates the advertised address when the host's IP address changes.
+type advertisedAddressUpdater struct {
 	self     *mesh.Self
 	cfg      *Config
 	notes    *mesh.Notes
@@ -94,20 +94,20 @@ type addressFollower struct {
 
 	moveTo func(ip string)
 
-	network  netip.Prefix // the network in which to choose the address, see fileNetwork; only run uses it
-	requests chan *addressRequest
+	network  netip.Prefix // preferred network for the advertised address (see fileNetwork); used only by run
+	requests chan *addressSwitchRequest
 }
 
-// addressRequest asks an addressFollower to advertise addr, and from then on to prefer addresses in network.
-type addressRequest struct {
+// addressSwitchRequest asks an advertisedAddressUpdater to advertise addr, and from then on to prefer addresses in network.
+type addressSwitchRequest struct {
 	addr    netip.Addr
 	network netip.Prefix
 	done    chan struct{}
 }
 
 // switchTo makes the follower advertise addr and prefer network. It returns when addr is advertised or ctx has ended.
-func (f *addressFollower) switchTo(ctx context.Context, addr netip.Addr, network netip.Prefix) error {
-	s := &addressRequest{addr: addr, network: network, done: make(chan struct{})}
+func (f *advertisedAddressUpdater) switchTo(ctx context.Context, addr netip.Addr, network netip.Prefix) error {
+	s := &addressSwitchRequest{addr: addr, network: network, done: make(chan struct{})}
 	select {
 	case f.requests <- s:
 		<-s.done
@@ -118,7 +118,7 @@ func (f *addressFollower) switchTo(ctx context.Context, addr netip.Addr, network
 }
 
 // run advertises another address when the current one leaves this host's interfaces, until ctx ends.
-func (f *addressFollower) run(ctx context.Context) error {
+func (f *advertisedAddressUpdater) run(ctx context.Context) error {
 	if f.cfg.Seams.Network != nil {
 		return waitForContextEnd(ctx) // the addresses of a simulated network are on no interface
 	}
@@ -165,7 +165,7 @@ func (f *addressFollower) run(ctx context.Context) error {
 }
 
 // updateLostAddressNote sets or clears the host note about a lost address.
-func (f *addressFollower) updateLostAddressNote(w *addressWatch) {
+func (f *advertisedAddressUpdater) updateLostAddressNote(w *addressWatch) {
 	switch {
 	case !w.gone:
 		f.notes.Set(health.HostNetwork, "address", "")
@@ -178,7 +178,7 @@ func (f *addressFollower) updateLostAddressNote(w *addressWatch) {
 
 // withoutFloatingAddresses removes from found the floating addresses that reflexes have claimed. Such an address belongs to
 // whichever host has its lease.
-func (f *addressFollower) withoutFloatingAddresses(found []hostaddr.Interface) []hostaddr.Interface {
+func (f *advertisedAddressUpdater) withoutFloatingAddresses(found []hostaddr.Interface) []hostaddr.Interface {
 	for i := range found {
 		found[i].Addrs = slices.DeleteFunc(found[i].Addrs, func(ip net.IP) bool {
 			a, ok := netip.AddrFromSlice(ip)
@@ -188,7 +188,8 @@ func (f *addressFollower) withoutFloatingAddresses(found []hostaddr.Interface) [
 	return found
 }
 
-// findAdvertiseIP finds the address to advertise anew: it may have changed since the agent was configured.
+// findAdvertiseIP returns the IP address to advertise. Unless the address is fixed, it chooses one again, because the host's
+// addresses may have changed since the agent was configured.
 func (c *Config) findAdvertiseIP(network netip.Prefix) string {
 	if c.addressMayChange {
 		if ip, err := hostaddr.Choose(c.Bind, network); err == nil {

@@ -42,7 +42,7 @@ type Agent struct {
 	store           *store
 	driver          hostDriver
 	local           net.Listener
-	monitor         *monitor          // nil: http is off
+	monitor         *monitor          // serves metrics and health; nil if the setting http is off
 	storedAdmission *admittedIdentity // the identity that New found on disk; nil if there was none
 	clone           *clonedHost       // set if another machine uses the identity on this host's disk
 
@@ -132,7 +132,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		{"mesh", a.runMember},
 	}
 	if a.monitor != nil {
-		// last, so that it stops first and no scrape sees a half-stopped member
+		// Add the HTTP port last, so that it stops first and no metrics scrape sees a half-stopped agent.
 		parts = append(parts, service{"http port", a.monitor.run})
 	}
 
@@ -144,7 +144,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		if err := netns.Remove(a.cfg.copyNetworksConfig(nil)); err != nil {
 			a.cfg.Logger.Warn("leave the mesh", "error", err)
 		}
-		if err := services.Remove(a.cfg.servicesHost()); err != nil {
+		if err := services.Remove(a.cfg.serviceAddressSettings()); err != nil {
 			a.cfg.Logger.Warn("remove service addresses", "error", err)
 		}
 		err = errors.Join(ErrLeft, a.store.leaveMesh())

@@ -37,9 +37,9 @@ func (s *assignmentStore) restore() error {
 		return err
 	}
 	if held.MeshID != s.self.MeshID() {
-		return nil // none, or of another mesh
+		return nil // no assignments are stored, or they belong to another mesh
 	}
-	held.Kept = held.Kept.withAssignedCopies(held.Assignments) // an older agent did not record it
+	held.Kept = held.Kept.withAssignedCopies(held.Assignments) // older agents did not store the list of copy directories
 	s.setCurrent(held)
 	return nil
 }

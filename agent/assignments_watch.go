@@ -57,7 +57,7 @@ func (w *assignmentWatch) run(ctx context.Context) error {
 	var retry sleep.Backoff
 	for ctx.Err() == nil {
 		if w.assignments.Current().Gone != nil {
-			<-ctx.Done() // no further assignments follow
+			<-ctx.Done() // the host was removed from the mesh, so it gets no further assignments
 			return nil
 		}
 
@@ -118,8 +118,9 @@ func (w *assignmentWatch) isNameInUse() bool {
 	return duplicate.IsNameRefused(err)
 }
 
-// startUnconfirmedAfterTimeout calls alone after confirmTimeout, unless a confirmation of the stored assignments cancels
-// ctx first. The timeout restarts while gossip refuses the host, so that the leader has the full time afterwards.
+// startUnconfirmedAfterTimeout calls startCopies after confirmTimeout, unless the leader confirms the stored assignments
+// first, which cancels ctx. The timeout restarts while gossip refuses the host, so that the leader has the full time
+// afterwards.
 func startUnconfirmedAfterTimeout(ctx context.Context, gossipRefuses func() bool, startCopies func()) {
 	since := time.Now()
 	for wait := confirmTimeout; sleep.For(ctx, wait); wait = time.Second {
@@ -195,7 +196,7 @@ func (w *assignmentWatch) accept(assigned topology.HostAssignments) error {
 
 	dirs := w.assignments.stored().Kept
 	if topology.Recoveries(assigned.Index) > topology.Recoveries(cur.Index) {
-		dirs = nil // the recovered log may lack their apps, which then look deleted
+		dirs = nil // never purge these directories: an app missing from a recovered log would look deleted
 	}
 	if err := w.assignments.save(storedAssignments{HostAssignments: assigned, Kept: dirs}); err != nil {
 		return err

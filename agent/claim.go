@@ -13,8 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// errClaimed answers a second request to make this host a member. The first one
-// has an identity on disk, which nothing may replace.
+// errClaimed is the error for a second init or join on this host. The first request has saved an identity on disk, which
+// must not be replaced.
 var errClaimed = api.Errorf(api.CodeRejected, "this host is being made a member of a mesh already; look with ganglion mesh")
 
 // membershipClaim ensures that a host becomes a member only once per run of the agent, even if init and join race.
@@ -23,7 +23,8 @@ type membershipClaim struct {
 	taken bool
 }
 
-// take calls keep, which saves the identity, unless the claim is already taken. If keep fails, the claim stays free.
+// take calls saveIdentity and marks the claim as taken. It returns errClaimed if the claim is already taken. If saveIdentity
+// fails, the claim stays free.
 func (c *membershipClaim) take(saveIdentity func() error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,7 +88,7 @@ func (a *Agent) saveAndActivateIdentity(adm admittedIdentity) error {
 		return err
 	}
 	a.admit <- adm
-	return a.store.remove(fileJoinKey) // it is part of the identity now
+	return a.store.remove(fileJoinKey) // the saved identity now contains the join key
 }
 
 // joinKey returns the key with which this host joins, and creates it on first use.
@@ -123,7 +124,7 @@ func (a *Agent) createMeshWhenClockIsSet(ctx context.Context) error {
 	}
 
 	_, err := a.createMesh(a.cfg.MeshName, nil)
-	if errors.Is(err, errClaimed) { // a request through the socket was first
+	if errors.Is(err, errClaimed) { // an init or join through the local socket won the race
 		return nil
 	}
 	return err

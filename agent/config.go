@@ -33,21 +33,21 @@ import (
 
 // Config is the agent's configuration: the keys of agent.hcl, and the parts that tests replace.
 type Config struct {
-	Name      string   // unique in the mesh; default: first label of the hostname
-	DataDir   string   // default /var/lib/ganglion
+	Name      string   // host name, unique in the mesh; default: first label of the hostname
+	DataDir   string   // directory of the agent's state; default /var/lib/ganglion
 	Socket    string   // local API; default /run/ganglion/agent.sock
-	Bind      string   // default 0.0.0.0
+	Bind      string   // IP address to listen on; default 0.0.0.0
 	Advertise string   // IP by which others reach this host; default: first private address
 	Init      bool     // create a mesh if DataDir has none
 	MeshName  string   // the name of the mesh that Init creates; default main
 	Seeds     []string // mesh addresses to join through, with TokenFile
 	TokenFile string
 	Labels    map[string]string
-	Voter     string // auto or never
+	Voter     string // whether this host may become a Raft voter: auto or never
 	Ports     Ports
 	HTTP      string   // IP:PORT for metrics and health; empty: off
 	PortRange [2]int   // first and last dynamic port of copies; default 20000-29999
-	NATS      []string // empty: embedded; else URLs of an existing NATS
+	NATS      []string // URLs of external NATS servers; empty to use the embedded server
 	NATSCA    string   // PEM file with the CAs of an existing NATS; empty: the system's CAs
 	NATSCreds string   // file with credentials for an existing NATS
 	Driver    string   // auto, process or systemd
@@ -58,8 +58,9 @@ type Config struct {
 	AllowRun  bool     // whether hooks and user-defined senses may run commands on this host
 	// AllowReboot and AllowUpgrade permit ganglion reboot and ganglion upgrade on this host.
 	AllowReboot, AllowUpgrade bool
-	// AllowHostBlocks lets the mesh's host blocks set the keys that this Config leaves zero. OwnKeys lists the keys,
-	// named as in agent.hcl, that no block may set. With AllowHostBlocks, Run may return ErrSettings.
+	// AllowHostBlocks lets host blocks, the host settings that are declared in the mesh, fill in the fields that this Config
+	// leaves zero. Run then returns ErrSettings when those settings change. OwnKeys lists the keys, named as in agent.hcl,
+	// that no host block may set.
 	AllowHostBlocks bool
 	OwnKeys         []string
 	// HostPaths are the paths at and below which copies may mount: /srv/music, or /mnt/media:ro for
@@ -74,7 +75,8 @@ type Config struct {
 	ReflexAddresses map[string]string
 	Lease           topology.Timers // the lease timers of singletons; default topology.DefaultTimers
 
-	// NATSStream keeps events in a JetStream stream, on the voters or on the servers in NATS.
+	// NATSStream keeps events in a JetStream stream. The stream is on the voters, or on the external servers if the NATS
+	// field lists any.
 	NATSStream       bool
 	NATSStreamBounds events.StreamBounds
 
@@ -91,8 +93,8 @@ type Config struct {
 	Seams     Seams
 
 	addressMayChange bool           // Advertise was found by the agent, and may change while it runs
-	natsTLS          *tls.Config    // from NATSCA
-	recentLog        *debuginfo.Log // the last lines of Logger
+	natsTLS          *tls.Config    // TLS configuration that trusts the CAs in the file NATSCA
+	recentLog        *debuginfo.Log // the most recent lines written to Logger
 	helpers          helperProgram
 
 	hostBlocks hostBlockState
@@ -108,26 +110,26 @@ type Ports struct {
 
 // Seams are the parts that tests of whole meshes replace. All are unset in production.
 type Seams struct {
-	Network Network         // the mesh port
-	Gossip  GossipTransport // the gossip port
+	Network Network         // replaces TCP for listening on and dialling mesh ports
+	Gossip  GossipTransport // replaces the network transport of gossip
 	Driver  workload.Driver
-	Local   net.Listener         // in place of the socket; the agent closes it
+	Local   net.Listener         // replaces the Unix socket of the local API; the agent closes it
 	Accept  func(topology.Slice) // called with all accepted assignments, in order, before they are applied
-	// Serve simulates a voter that lies: if it returns true, this voter answers at once with these
-	// assignments.
+	// Serve simulates a voter that serves wrong assignments. If it returns true, the voter at once sends the returned
+	// assignments to host.
 	Serve func(host string) (topology.Slice, bool)
 	Lead  func(leads bool) // called when this host gains or loses leadership
 	// BootClock returns the kernel's boot id and the uptime, including suspension.
 	BootClock func() (boot string, up time.Duration)
 	// Interfaces replaces the kernel as the place where claimed addresses are added and removed.
 	Interfaces addresses.Kernel
-	// HostStops replaces the question to PID 1 whether the host is shutting down.
+	// HostStops reports whether the host is shutting down. If it is nil, the agent asks PID 1.
 	HostStops func() bool
-	// AgentStops replaces the question to PID 1 whether the agent is being stopped rather than restarted.
+	// AgentStops reports whether the agent is being stopped rather than restarted. If it is nil, the agent asks PID 1.
 	AgentStops func() bool
 	NoNATS     bool // no embedded server and no publisher
-	// NoWatch polls files instead of watching them, and turns the disk watch off. Virtual time
-	// stands still while a goroutine waits for the kernel.
+	// NoWatch polls files instead of watching them, and turns the disk watch off. Tests in virtual time need this, because
+	// their clock stands still while a goroutine waits for the kernel.
 	NoWatch bool
 	// WatchDisk keeps the disk watch on in spite of NoWatch.
 	WatchDisk bool
@@ -144,8 +146,8 @@ type Seams struct {
 	Fault func(part string, input any)
 	// Sample replaces the measuring of metrics, CPU, memory and senses for live programs.
 	Sample func(api.SampleRequest) api.Samples
-	// Traffic replaces the ingress's request counts on a host with Network or Driver, where no ingress process runs. It
-	// gets the host's routing table.
+	// Traffic returns simulated request counts of the ingress for the host's routing table. It is for tests that set Network
+	// or Driver, in which no ingress process runs.
 	Traffic func(proxy.Table) []proxy.Traffic
 	// Reboot and Upgrade replace systemd and the package manager in a maintenance.
 	Reboot, Upgrade MaintenanceFunc
@@ -224,7 +226,7 @@ func (c *Config) validate() error {
 			return err
 		}
 	}
-	if err := cmp.Or(c.checkNATS(), new(*c).checkEventStreamLimits()); err != nil { // a host block may yet set the bounds
+	if err := cmp.Or(c.checkNATS(), new(*c).checkEventStreamLimits()); err != nil { // check a copy, since a host block may still set the stream's limits
 		return err
 	}
 
@@ -297,8 +299,8 @@ func (c *Config) fillDefaults() error {
 	return err
 }
 
-// gossipSeeds returns the gossip addresses of Seeds, assuming this host's gossip port. Members
-// use them too: the names still resolve when all known addresses are stale.
+// gossipSeeds returns the gossip addresses of the hosts in Seeds, assuming that they use this host's gossip port. A host
+// needs them even after it has joined: DNS names still resolve when all known IP addresses are stale.
 func (c *Config) gossipSeeds() []string {
 	port := c.Ports.Gossip
 	if port == 0 {

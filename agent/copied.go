@@ -30,9 +30,9 @@ type clonedHost struct {
 	links   *mesh.Links
 	runID   string
 	mu      sync.Mutex // held while the host gets a new identity or leaves
-	ended   bool       // guarded by mu: the result was sent on changed
+	ended   bool       // whether run's result was sent on the channel changed; guarded by mu
 	changed chan error // cap 1: receives the error that run returns
-	keyName string     // the name that key is for; both guarded by mu
+	keyName string     // the host name for which the field key was generated; mu guards both
 	key     enrolment.Key
 }
 
@@ -45,7 +45,8 @@ func (a *Agent) loadCloneRecord(id *trust.Identity) (*clonedHost, error) {
 	return &clonedHost{Record: d, agent: a, id: id, links: mesh.NewLinks(id, a.cfg.network()), runID: mesh.NewID(), changed: make(chan error, 1)}, nil
 }
 
-// handleRequest handles requests that are meant for a member. It refuses all but leave.
+// handleRequest handles the API requests that need a mesh member. On a cloned host it serves only the request to leave, and
+// refuses all others.
 func (c *clonedHost) handleRequest(r *http.Request) (any, error) {
 	if r.Method == http.MethodPost && r.URL.Path == "/v1/leave" {
 		c.mu.Lock()
@@ -69,7 +70,8 @@ func (c *clonedHost) conflictError() error {
 	return api.Errorf(api.CodeNoMesh, "%s", c.Explain(c.id))
 }
 
-// run keeps reporting this machine to the original, until ctx ends or the identity changes.
+// run periodically announces this clone to the original machine that has the same identity, until ctx ends or the identity
+// changes.
 func (c *clonedHost) run(ctx context.Context) error {
 	defer c.links.Close()
 	c.agent.cfg.Logger.Warn(c.Explain(c.id))
@@ -140,7 +142,7 @@ func (c *clonedHost) enrolAs(ctx context.Context, name string) error {
 		return err
 	}
 	st := c.agent.store
-	if err := st.save(fileJoinKey, key); err != nil { // a join that is cut short can be repeated by hand
+	if err := st.save(fileJoinKey, key); err != nil { // saved first, so that a user can repeat an interrupted join
 		return err
 	}
 
@@ -152,8 +154,8 @@ func (c *clonedHost) enrolAs(ctx context.Context, name string) error {
 	}
 	duplicate.FindOwner(ctx, c.links, c.runID, c.id.Peer().Host, c.Record, true)
 
-	// Until the identity is saved, a crash leaves a host without a mesh, never the state of one
-	// host with the identity of another.
+	// Save the new identity last. A crash in between then leaves a host without a mesh, and never the old host's state under
+	// the new identity.
 	if err := st.save(fileRenamed, hostRenameRecord{From: c.agent.configuredName, To: name}); err != nil {
 		return err
 	}
@@ -202,14 +204,15 @@ func (c *clonedHost) createJoinToken(ctx context.Context) (string, error) {
 	return "", err
 }
 
-// hostRenameRecord records the name that a machine got from ganglion join --name. To replaces the configured name for as long as
-// that is From.
+// hostRenameRecord records the name that a machine got from ganglion join --name. While the configured name equals From, the
+// host uses the name in To instead.
 type hostRenameRecord struct {
 	From string `json:"from"`
 	To   string `json:"to"`
 }
 
-// effectiveName returns the host's name: the one from ganglion join --name if it replaces name, or else name itself.
+// effectiveName returns the name under which the host runs. That is the configured name, unless ganglion join --name has
+// replaced it.
 func (s *store) effectiveName(name string, log *slog.Logger) (string, error) {
 	var n hostRenameRecord
 	if err := durable.ReadOrSetAside(s.path(fileRenamed), fileFormat, &n, log, "the name in the configuration holds"); err != nil || n.From != name || !nameRE().MatchString(n.To) {

@@ -14,10 +14,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// copyEvents records the events of copies with their causes, and passes them to the reflexes.
-type copyEvents struct {
+// copyEventRecorder records the events of copies with their causes, and passes them to the reflexes.
+type copyEventRecorder struct {
 	assignments *assignmentStore
-	boot        *bootWatch
+	boot        *rebootDetector
 	reflexes    *reflexer.Runtime
 	driver      hostDriver
 	redact      func(app, text string) string // masks secrets
@@ -25,9 +25,9 @@ type copyEvents struct {
 	log         *slog.Logger
 }
 
-// exitOutputLine returns the line of a copy's output that explains its exit. It is empty if there
+// outputLineExplainingExit returns the line of a copy's output that explains its exit. It is empty if there
 // is no output, or the driver keeps none.
-func (c *copyEvents) exitOutputLine(id workload.CopyID) string {
+func (c *copyEventRecorder) outputLineExplainingExit(id workload.CopyID) string {
 	if c.driver.outputs == nil {
 		return ""
 	}
@@ -39,7 +39,7 @@ func (c *copyEvents) exitOutputLine(id workload.CopyID) string {
 }
 
 // writeRunMarker writes a marker for the start or the end of a run into the output of a copy.
-func (c *copyEvents) writeRunMarker(e copies.Event) {
+func (c *copyEventRecorder) writeRunMarker(e copies.Event) {
 	if c.driver.outputs == nil {
 		return
 	}
@@ -61,13 +61,13 @@ func (c *copyEvents) writeRunMarker(e copies.Event) {
 	}
 }
 
-// recordCopyEvent records an event of a copy with one plain write, and notifies nobody yet. The returned function spread
-// notifies the publishers and the reflexes.
-func (c *copyEvents) recordCopyEvent(e copies.Event) (id string, spread func()) {
+// recordCopyEvent appends an event of a copy to the event log with one plain write, without notifying anyone. The caller
+// then calls the returned function to notify the publishers and the reflexes.
+func (c *copyEventRecorder) recordCopyEvent(e copies.Event) (id string, spread func()) {
 	c.writeRunMarker(e)
 	d := events.New(events.AppSubject(e.Copy.App, strconv.Itoa(e.Copy.N)), e.Data)
 	chain, act := c.reflexes.Cause(e.Copy)
-	d = d.With(cmp.Or(e.Cause, act, c.placementCause(e)), c.assignments.Current().Index).Along(chain)
+	d = d.With(cmp.Or(e.Cause, act, c.causingEventID(e)), c.assignments.Current().Index).Along(chain)
 	recorded, err := c.events.recorder.AppendQuietly(d)
 	c.events.logRecordError(d, err)
 	return recorded.ID, func() {
@@ -76,12 +76,12 @@ func (c *copyEvents) recordCopyEvent(e copies.Event) (id string, spread func()) 
 	}
 }
 
-// placementCause returns the id of the event that caused the start, reload or stop of a copy: the host's boot, or an
+// causingEventID returns the id of the event that caused the start, reload or stop of a copy: the host's boot, or an
 // event of the leader. It returns "" if there is none.
-func (c *copyEvents) placementCause(e copies.Event) string {
+func (c *copyEventRecorder) causingEventID(e copies.Event) string {
 	stopped := e.Type == string(workload.NoteStopped)
 	if !stopped && e.Type != string(workload.NoteStarted) && e.Type != string(workload.NoteReloaded) {
-		return "" // no lookup between an exit and its restart
+		return "" // skip the lookup, so that it does not delay the restart after an exit
 	}
 	assigned := c.assignments.Current()
 	i := slices.IndexFunc(assigned.Assignments, func(a topology.Assignment) bool { return a.Placement.Key() == topology.CopyKey(e.Copy) })
@@ -90,7 +90,7 @@ func (c *copyEvents) placementCause(e copies.Event) string {
 	}
 	p := assigned.Assignments[i].Placement
 	if stopped && !p.Stopped && p.Generation == e.Generation {
-		return "" // this host has stopped it by itself
+		return "" // this host stopped the copy on its own, without an order from the leader
 	}
 	return cmp.Or(c.boot.takeBootEventID(p), leader.CauseID(p.Cause, assigned.MeshID))
 }

@@ -22,15 +22,16 @@ type dataLocator struct {
 
 // transferEndpoint returns the client and URL that fetch a transfer from another host.
 func (l *dataLocator) transferEndpoint(host string, id uint64) (*http.Client, string, error) {
-	return l.bulkClient(host, "/v1/local/data/"+strconv.FormatUint(id, 10))
+	return l.bulkTransferEndpoint(host, "/v1/local/data/"+strconv.FormatUint(id, 10))
 }
 
-// mirrorSyncEndpoint returns the client and URL with which a mirror's holder fetches a sync round from the copy's home.
+// mirrorSyncEndpoint returns the client and URL with which a mirror's host fetches an update from the host that has the
+// copy's data.
 func (l *dataLocator) mirrorSyncEndpoint(o topology.MirrorOrder) (*http.Client, string, error) {
-	return l.bulkClient(o.Home, fmt.Sprintf("/v1/local/mirrors/%s/%d?copy=%d", o.Copy.App, o.Holder.ID, o.Copy.N))
+	return l.bulkTransferEndpoint(o.Home, fmt.Sprintf("/v1/local/mirrors/%s/%d?copy=%d", o.Copy.App, o.Holder.ID, o.Copy.N))
 }
 
-func (l *dataLocator) bulkClient(host, path string) (*http.Client, string, error) {
+func (l *dataLocator) bulkTransferEndpoint(host, path string) (*http.Client, string, error) {
 	for _, h := range l.pool.Members() {
 		if addr := h.Tags[mesh.TagMesh]; h.Name == host && h.Status == gossip.StatusAlive && addr != "" {
 			return &http.Client{Transport: l.links.BulkTo(h)}, "https://" + addr + path, nil

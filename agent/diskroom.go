@@ -31,7 +31,7 @@ func (m *member) newDiskWatch() *room.Watch {
 // diskStateChanged emits one event when the disk begins to refuse writes, and one when it recovers. On recovery it saves
 // the state that could not be written.
 func (m *member) diskStateChanged(c room.Change) {
-	m.cordon.DiskChanged(c.Why) // first: an event waits for a disk that hangs
+	m.cordon.DiskChanged(c.Why) // cordon first, because recording an event blocks on a hung disk
 	subject := events.HostSubject(m.self.Name)
 	if c.Why != "" {
 		m.notes.Set(health.HostDisk, diskNote, describeDiskFault(c.Why, m.store.dir)+"; until then it gets no new copies")

@@ -28,7 +28,7 @@ type hostDriver struct {
 	outputs   *output.Store // nil: the driver keeps no output files
 	canUser   bool          // whether copies can run as other users
 	imageArch string        // the architecture of the images that the host can run; empty if it runs none
-	apps      string        // holds the directories of copies, as <app>/<n>; empty: data_dir/apps
+	apps      string        // parent of the copies' directories (<app>/<n>); empty means data_dir/apps
 	removed   *removed.Store
 	dirs      workload.Dirs
 	run       func(ctx context.Context) error

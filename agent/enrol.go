@@ -18,12 +18,12 @@ const maxJoinAddrs = 64
 // enrol exchanges a join token for an identity of the host that cfg describes.
 func enrol(ctx context.Context, cfg *Config, key enrolment.Key, seeds []string, token string) (*trust.Identity, []string, error) {
 	host := enrolment.Config{Host: cfg.Name, Key: key, Dialer: cfg.network(), DefaultPort: DefaultPorts().Mesh}
-	host.Addrs, host.Advertise = cfg.joinAddrs()
+	host.Addrs, host.Advertise = cfg.addrsForJoinRequest()
 	return enrolment.Enrol(ctx, host, seeds, token)
 }
 
 // newJoinPort builds the port at which other hosts join. A join may make follower advertise another address.
-func (m *member) newJoinPort(follower *addressFollower) *enrolment.Port {
+func (m *member) newJoinPort(follower *advertisedAddressUpdater) *enrolment.Port {
 	return enrolment.NewPort(enrolment.PortConfig{
 		Listener: m.mux.Listener(trust.ALPNJoin), Self: m.self, Links: m.links, Raft: m.raft, GossipPort: m.ports.Gossip, Logger: m.log,
 		AddressMayChange: m.cfg.addressMayChange,
@@ -36,16 +36,16 @@ func (m *member) newJoinPort(follower *addressFollower) *enrolment.Port {
 	})
 }
 
-// joinAddrs returns the IP addresses that this host names when it asks to join: those of its interfaces, and the
-// advertised one if that is fixed. They are trust.JoinRequest.Addrs and Advertise.
-func (c *Config) joinAddrs() (addrs []netip.Addr, advertise netip.Addr) {
+// addrsForJoinRequest returns the IP addresses that this host sends in the fields Addrs and Advertise of its trust.JoinRequest. addrs
+// are the addresses of its interfaces. advertise is set only if the advertised address is fixed.
+func (c *Config) addrsForJoinRequest() (addrs []netip.Addr, advertise netip.Addr) {
 	if c.Seams.Network != nil {
 		return nil, advertise
 	}
 	if !c.addressMayChange {
 		advertise = hostaddr.FromIP(net.ParseIP(c.Advertise))
 	}
-	found, _ := hostaddr.Interfaces() // without addresses the seed checks nothing
+	found, _ := hostaddr.Interfaces() // on an error, no addresses are sent and the seed host skips its address check
 	addrs = hostaddr.WithMinRank(found, hostaddr.RankBridge)
 	return addrs[:min(len(addrs), maxJoinAddrs)], advertise
 }
@@ -56,7 +56,7 @@ func (c *Config) alternativeSeedAddrs(self *mesh.Self) (seeds []string) {
 	if !c.addressMayChange {
 		return nil
 	}
-	found, _ := hostaddr.Interfaces() // the advertised address is the usual seed
+	found, _ := hostaddr.Interfaces() // an error is harmless: hosts usually join through the advertised address
 	for _, addr := range hostaddr.WithMinRank(found, hostaddr.RankPrivate) {
 		if addr.String() != self.IP() {
 			seeds = append(seeds, hostaddr.WithPort(addr.String(), self.Port))
@@ -65,8 +65,8 @@ func (c *Config) alternativeSeedAddrs(self *mesh.Self) (seeds []string) {
 	return seeds
 }
 
-// saveMeshNetwork stores the network through which a joining host reaches the members at the addresses peers. It does so
-// only if the host would otherwise advertise an address in another network.
+// saveMeshNetwork saves the IP network through which this joining host reaches peers, the addresses of existing members. It
+// does so only if the host would otherwise advertise an address in another network.
 func (c *Config) saveMeshNetwork(st *store, peers []string) error {
 	if !c.addressMayChange {
 		return nil

@@ -16,7 +16,7 @@ import (
 func (a *Agent) loadAdmittedIdentity() (*admittedIdentity, error) {
 	id, err := a.storedIdentity()
 	if errors.Is(err, os.ErrNotExist) && !a.store.hasOrphanedMeshData() {
-		return nil, a.store.forgetMesh()
+		return nil, a.store.removeMeshFiles()
 	}
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, durable.ErrDamaged) {
 		return nil, fmt.Errorf("%w; restore it from a backup, or enrol this host anew: run `ganglion remove %s --force` on another host, `rm -r %s %s %s` here, start the agent, and run `ganglion join`",
@@ -24,7 +24,7 @@ func (a *Agent) loadAdmittedIdentity() (*admittedIdentity, error) {
 	}
 
 	if err == nil {
-		if id.Peer().Host == a.configuredName { // a crash interrupted its renaming
+		if id.Peer().Host == a.configuredName { // a crash interrupted a rename of this host, so the old name still applies
 			a.cfg.Name = a.configuredName
 		}
 		err = a.checkIdentityName(id)
@@ -46,10 +46,10 @@ func (a *Agent) storedIdentity() (*trust.Identity, error) {
 	dir := a.store.path(dirIdentity)
 	id, err := trust.LoadIdentity(dir)
 	if err == nil {
-		if copyErr := trust.CopyIdentity(dir, id); copyErr != nil { // such as on a full disk
+		if copyErr := trust.CopyIdentity(dir, id); copyErr != nil { // writing the backup of the identity can fail, as on a full disk
 			a.cfg.Logger.Warn("the identity of this host has no copy", "error", copyErr)
 		}
-		return id, os.RemoveAll(a.store.path(dirLeft)) // of an earlier mesh
+		return id, os.RemoveAll(a.store.path(dirLeft)) // delete any identity left over from an earlier mesh
 	}
 
 	if !errors.Is(err, os.ErrNotExist) && !errors.Is(err, durable.ErrDamaged) {

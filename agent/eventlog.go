@@ -21,7 +21,7 @@ func (l *eventLog) emit(d events.Draft) { l.record(d) }
 
 // record is like emit, and returns the recorded event.
 func (l *eventLog) record(d events.Draft) events.Event {
-	e, _ := l.Append(d) // it is logged, and the recorder counts it
+	e, _ := l.Append(d) // Append logs the error, and the recorder counts it
 	return e
 }
 
@@ -34,7 +34,7 @@ func (l *eventLog) Append(d events.Draft) (events.Event, error) {
 
 // logRecordError logs why the event d could not be recorded. It does nothing if err is nil.
 func (l *eventLog) logRecordError(d events.Draft, err error) {
-	if durable.Refusal(err) != "" { // diskStateChanged reports a refusing disk once
+	if durable.Refusal(err) != "" { // no warning here: diskStateChanged reports once that the disk refuses writes
 		l.diskWatch.Refused(err)
 		l.log.Debug("record event", "type", d.Type, "subject", d.Subject, "error", err)
 	} else if err != nil {

@@ -12,13 +12,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// logFrom writes the events from sequence number from onwards to the agent's log, until ctx ends. It reads them from the
+// copyEventsToAgentLog copies events to the agent's log, starting at the given sequence number, until ctx ends. It reads them from the
 // recorder, so that a slow log never delays a restart or the leader.
-func (l *eventLog) logFrom(ctx context.Context, from uint64) error {
+func (l *eventLog) copyEventsToAgentLog(ctx context.Context, from uint64) error {
 	for {
 		err := l.recorder.Follow(ctx, from, func(e events.Event) bool {
 			if level, logged := logLevel(e); logged && l.log.Enabled(ctx, level) {
-				l.log.Log(debuginfo.Unkept(ctx), level, eventtext.Of(e).Sentence) // it may quote the output of a copy
+				l.log.Log(debuginfo.Unkept(ctx), level, eventtext.Of(e).Sentence) // left out of debug reports, because the text may quote a copy's output
 			}
 			return true
 		})

@@ -30,7 +30,7 @@ func TestEventsAreLoggedInPlainWords(t *testing.T) {
 	l.emit(events.New(web, events.AppStopped{Reason: "before this agent started"}))
 	ctx, cancel := context.WithCancel(t.Context())
 	done, from := make(chan error), recorder.Last()+1
-	go func() { done <- l.logFrom(ctx, from) }()
+	go func() { done <- l.copyEventsToAgentLog(ctx, from) }()
 
 	var want []string
 	for _, tc := range []struct {

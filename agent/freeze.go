@@ -12,10 +12,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
 
-// loadFreezeState loads the freeze state, before any part can act.
+// loadFreezeState loads whether an operator has frozen automatic actions. It runs before any part of the agent can take such
+// an action.
 func (m *member) loadFreezeState() (err error) {
 	watch, ask := m.watchFreezeRequest, m.store.path(fileFreezeRequest)
-	if m.self.Worker() { // other hosts ignore a worker's freeze, so no thaw would end it
+	if m.self.Worker() { // no freeze requests on a worker: other hosts ignore them, so no thaw would follow
 		ask = ""
 	}
 	if m.cfg.Seams.NoWatch {
@@ -43,7 +44,7 @@ func (m *member) loadFreezeState() (err error) {
 	return err
 }
 
-// watchFreezeRequest calls there whenever the file that requests a freeze may have appeared.
+// watchFreezeRequest calls onRequest whenever the file that requests a freeze may have appeared.
 func (m *member) watchFreezeRequest(ctx context.Context, onRequest func()) error {
 	path, err := filepath.Abs(m.store.path(fileFreezeRequest))
 	if err != nil {
@@ -70,7 +71,7 @@ func (m *member) freezeChanged(before, after *freeze.View) {
 	if m.copies != nil {
 		m.copies.Look()
 	}
-	if m.reflexes != nil { // a thaw ends the effects that only the freeze kept in place
+	if m.reflexes != nil { // on a thaw, reflexes end the effects that the freeze had kept in place
 		m.reflexes.FreezeChanged()
 	}
 }

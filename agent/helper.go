@@ -33,8 +33,8 @@ var runsHelpers atomic.Bool
 //	PROGRAM collector DIR   collects the output of copies
 //	PROGRAM upgrade-guard DIR   installs another release of the package ganglion
 //
-// An agent never starts a program that has not called RunHelper. In such a program, a copy that needs one of the first
-// five helpers does not start or is not paused, and the reported reason names this function. For the collector, see
+// If the program has not called RunHelper, the agent starts no helper process from it. A copy that needs one of the first
+// five helpers then does not start or is not paused, with a reason that mentions RunHelper. For the collector, see
 // Config.Collector.
 func RunHelper() {
 	var err error

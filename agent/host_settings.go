@@ -22,8 +22,8 @@ import (
 // with the same Config applies the new settings.
 var ErrSettings = errors.New("the host blocks of this host have changed")
 
-// settingsDelay is how long an agent runs in its mesh before it acts on changed host blocks, and so before the next host
-// gets its turn. The agent renews its leases meanwhile.
+// settingsDelay is the minimum time that an agent runs in its mesh before it acts on changed host blocks. Hosts restart for
+// new settings in turn, so it also delays the next host. The agent renews its leases meanwhile.
 const settingsDelay = 2 * time.Second
 
 // hostBlockState records what host blocks have added to a Config.
@@ -31,7 +31,7 @@ type hostBlockState struct {
 	ownConfig *Config // the Config without host blocks; nil if the host accepts none
 	source    hostconfig.Source
 	atStart   intent.Host // the result of Config.asHostBlock when the agent started
-	fault     string      // why a key has no effect
+	fault     string      // why a setting from a host block could not be applied; empty if all were
 }
 
 // settingsReport returns the host's settings for its report, or nil if the host accepts no host blocks.
@@ -109,7 +109,7 @@ func (a *Agent) applyHostBlocks() {
 		var held storedAssignments
 		err := durable.Read(a.store.path(fileAssignments), fileFormat, &held)
 		if err != nil || a.storedAdmission == nil || held.MeshID != a.storedAdmission.id.Credentials().MeshID {
-			held.Settings = nil // the member reports a damaged file
+			held.Settings = nil // use no host blocks; a damaged file is reported later, when the member loads it
 		}
 		a.cfg = a.cfg.withHostBlock(held.Settings.Get().Spec)
 		a.cfg.hostBlocks.atStart = a.cfg.asHostBlock()
@@ -146,7 +146,7 @@ type settingsWatch struct {
 	reportNow   chan<- struct{}
 	log         *slog.Logger
 
-	confirmed chan struct{} // cap 1: the mesh has confirmed the assignments
+	confirmed chan struct{} // signalled when the mesh has confirmed the assignments; capacity 1
 	given     atomic.Uint64
 }
 

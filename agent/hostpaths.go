@@ -11,9 +11,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/systemd"
 )
 
-// newPathGuard returns the guard of host_paths. The guard forbids mounts of the directories that hold keys, secrets and
+// newHostPathsGuard returns the guard of host_paths. The guard forbids mounts of the directories that hold keys, secrets and
 // the data of copies.
-func (m *member) newPathGuard() *hostpaths.Guard {
+func (m *member) newHostPathsGuard() *hostpaths.Guard {
 	closed := map[string]fs.FileMode{m.cfg.DataDir: 0, "/etc/ganglion": 0, filepath.Dir(defaultSocket): 0}
 	if m.driver.apps != "" {
 		closed[m.driver.apps] = 0
@@ -23,11 +23,11 @@ func (m *member) newPathGuard() *hostpaths.Guard {
 	}
 	if d, ok := m.driver.driver.(workload.SecretsDriver); ok && m.cfg.Seams.Driver == nil {
 		if dir, err := d.SecretFiles().Dir(workload.CopyID{App: "app"}); err == nil {
-			closed[filepath.Join(dir, "../../..")] = 0o755 // the root of all secrets comes and goes
+			closed[filepath.Join(dir, "../../..")] = 0o755 // the root directory of all secret files, which does not always exist
 		}
 	}
 
-	socket, _ := filepath.Abs(m.cfg.Socket) // the agent has opened it
+	socket, _ := filepath.Abs(m.cfg.Socket) // the path is valid: the agent has already opened the socket
 	return hostpaths.New(hostpaths.Config{
 		Host: m.self.Name, Allowed: m.cfg.HostPaths, Settings: m.cfg.hostBlocks.settingsReport(0), Closed: closed, Socket: socket, Changed: func() { wakeup.Send(m.reportNow) },
 	})

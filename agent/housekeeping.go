@@ -75,7 +75,7 @@ func (h *housekeeper) purgeDeletedApps(ctx context.Context) {
 	ended, purged := map[string]uint64{}, copyDirs{}
 	for key, created := range h.unusedDirs() {
 		if _, asked := ended[key.App]; !asked {
-			ended[key.App] = h.appDeletionIndex(ctx, key.App)
+			ended[key.App] = h.fetchAppCreationIndex(ctx, key.App)
 		}
 		if before := ended[key.App]; before != math.MaxUint64 && (created == 0 || created >= before) {
 			continue
@@ -92,7 +92,7 @@ func (h *housekeeper) purgeDeletedApps(ctx context.Context) {
 	if len(purged) == 0 {
 		return
 	}
-	if err := h.assignments.forgetCopyDirs(purged); err != nil { // a repeated removal is harmless
+	if err := h.assignments.forgetCopyDirs(purged); err != nil { // harmless: the directories are just removed again later
 		h.log.Warn("save the list of copy directories", "error", err)
 	}
 }
@@ -101,7 +101,7 @@ func (h *housekeeper) purgeDeletedApps(ctx context.Context) {
 func (h *housekeeper) unusedDirs() copyDirs {
 	held := h.assignments.stored()
 	left := maps.Clone(held.Kept)
-	here := map[string]uint64{} // when each app was declared; 0: not known
+	here := map[string]uint64{} // Raft index at which each app on this host was declared; 0 if unknown
 	for _, c := range h.copies.Reports() {
 		here[c.ID.App] = 0
 	}
@@ -117,9 +117,10 @@ func (h *housekeeper) unusedDirs() copyDirs {
 	return left
 }
 
-// appDeletionIndex asks the leader for the Raft index below which every app of this name counts as deleted. That is the
-// index at which the current app was declared, or MaxUint64 if there is none. It returns 0 without an answer.
-func (h *housekeeper) appDeletionIndex(ctx context.Context, app string) uint64 {
+// fetchAppCreationIndex asks the leader for the Raft index at which the current app of this name was declared. Any app of that
+// name with a lower index has been deleted. The result is MaxUint64 if the app does not exist, and 0 if the leader does not
+// answer.
+func (h *housekeeper) fetchAppCreationIndex(ctx context.Context, app string) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, mesh.LeaderTimeout)
 	defer cancel()
 	var st topology.AppStatus

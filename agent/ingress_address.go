@@ -7,7 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
-// watchIngressReadiness tells the address keeper whether this host's ingress is ready for the ingress's address, until ctx ends.
+// watchIngressReadiness notifies the keeper of floating addresses whether this host is ready to hold the ingress's floating
+// address, until ctx ends.
 func (m *member) watchIngressReadiness(ctx context.Context) error {
 	for {
 		changed := m.ingress.Changed()
@@ -22,7 +23,7 @@ func (m *member) watchIngressReadiness(ctx context.Context) error {
 }
 
 // addIngressAddressProblem adds to a report why this host cannot hold the address of the ingress.
-func (r *hostSurvey) addIngressAddressProblem(rep *api.Report) {
+func (r *hostReportBuilder) addIngressAddressProblem(rep *api.Report) {
 	if why, own := r.reflexes.Addresses().IngressObstacle(); why != "" {
 		rep.Address = &api.AddressReport{Why: why, Own: own}
 		rep.KindedNotes = append(rep.KindedNotes, api.Note{Kind: health.HostIngress, Text: "cannot hold the address of the ingress: " + why})

@@ -13,9 +13,9 @@ import (
 // no list, are never removed.
 type copyDirs map[topology.CopyKey]uint64
 
-// withAssignedCopies returns k plus the placed copies, and the copies whose volumes they borrow. A copy adopts an existing
-// directory, unless that belongs to an earlier app of the same name. The entry of the earlier app stays until its
-// directory is removed.
+// withAssignedCopies returns k plus entries for the placed copies, and for the copies whose volumes they borrow. An existing
+// entry keeps its Raft index, if it has one. A directory of a deleted app of the same name thus stays listed as that app's
+// until it is removed.
 func (k copyDirs) withAssignedCopies(placed []topology.Assignment) copyDirs {
 	next := maps.Clone(k)
 	if next == nil {
@@ -29,8 +29,9 @@ func (k copyDirs) withAssignedCopies(placed []topology.Assignment) copyDirs {
 	return next
 }
 
-// isFromDeletedApp reports whether a copy's directory was left by an earlier, deleted app of the same name. An app that a restore
-// brings back is older than the directory, which therefore is not stale.
+// isFromDeletedApp reports whether a copy's directory was left by an earlier, deleted app of the same name. created is the
+// Raft index at which the current app was declared. The result is false if the current app is older than the directory, as
+// after a restore.
 func (k copyDirs) isFromDeletedApp(key topology.CopyKey, created uint64) bool {
 	return k[key] != 0 && k[key] < created
 }

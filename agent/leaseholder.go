@@ -28,7 +28,7 @@ type leaseHolder struct {
 	copies   *copies.Manager
 	log      *slog.Logger
 
-	changed chan struct{} // cap 1: the leases may have changed
+	changed chan struct{} // signalled when this host's leases may have changed; capacity 1
 
 	mu       sync.Mutex // guards holder: answers arrive concurrently
 	holder   leases.Holder
@@ -49,7 +49,7 @@ func (t *leaseHolder) run(ctx context.Context) error {
 		case <-t.changed:
 		case <-timer.C:
 		}
-		again, after := t.renewDue(ctx)
+		again, after := t.sendDueRenewals(ctx)
 		if timer.Stop(); again {
 			timer.Reset(after)
 		}
@@ -61,10 +61,11 @@ func (t *leaseHolder) wake() {
 	wakeup.Send(t.changed)
 }
 
-// renewDue sends the renewals that are due, and returns whether and when to run again without a change.
-func (t *leaseHolder) renewDue(ctx context.Context) (again bool, after time.Duration) {
+// sendDueRenewals sends the lease renewals that are due. It returns whether it must be called again even if no lease changes, and
+// after what delay.
+func (t *leaseHolder) sendDueRenewals(ctx context.Context) (again bool, after time.Duration) {
 	held := append(t.copies.Leases(), t.reflexes.Addresses().Leases()...)
-	boot, now := t.self.Clock() // before anything is sent
+	boot, now := t.self.Clock() // read the clock before sending, because lease deadlines count from this time
 	tick := t.tick(now, held)
 	if tick.Paused {
 		t.log.Warn("this host or its agent stood still: singletons are killed, and addresses taken off, before their leases are asked for again")
@@ -84,7 +85,7 @@ func (t *leaseHolder) renewDue(ctx context.Context) (again bool, after time.Dura
 		longest = max(longest, l.Hold)
 	}
 	t.requests.Go(func() {
-		ctx, cancel := context.WithTimeout(ctx, longest) // a later answer is useless
+		ctx, cancel := context.WithTimeout(ctx, longest) // an answer after the longest lease duration could extend no lease
 		defer cancel()
 		t.renew(ctx, api.LeaseRequest{Host: t.self.Name, Boot: boot, Leases: tick.Ask}, tick.Sent, holds)
 	})

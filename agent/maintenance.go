@@ -12,14 +12,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 )
 
-// MaintenanceFunc carries out the step of ganglion reboot or ganglion upgrade on this host. It returns nil once the step
-// is under way. An error fails the whole maintenance, with that reason. Each run of the agent calls it at most once for
-// an order. A later run calls it again if the order is still due, and an upgrade that was rolled back then returns the
-// reason.
+// MaintenanceFunc carries out this host's step of ganglion reboot or ganglion upgrade. It returns nil once the step is under
+// way. An error fails the whole maintenance, with that reason. The agent calls it at most once for an order, but calls it
+// again after a restart if the order is still due. If an upgrade was rolled back, that second call returns the reason.
 type MaintenanceFunc func(context.Context, topology.MaintenanceOrder) error
 
-// newMaintainer builds the runner of maintenance orders. The package cache must be open.
-func (m *member) newMaintainer() *maintenance.Runner {
+// newMaintenanceRunner builds the runner of maintenance orders. The package cache must be open.
+func (m *member) newMaintenanceRunner() *maintenance.Runner {
 	format := installedPackageFormat(m.cfg)
 	upgrader := maintenance.NewUpgrader(maintenance.UpgraderConfig{
 		Host: upgrade.Host{Dir: m.store.path(dirUpgrade), Root: m.cfg.HostRoot}, Format: format, Version: m.cfg.Version, Socket: m.cfg.Socket,
@@ -48,7 +47,7 @@ func hostBootID(cfg *Config) string {
 	if boot == "" || cfg.Seams.BootClock != nil {
 		return boot
 	}
-	const startTime = 19 // among the fields after the name
+	const startTime = 19 // index of starttime in /proc/PID/stat, counted after the command name
 	stat, _ := os.ReadFile("/proc/1/stat")
 	if fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]); len(fields) > startTime {
 		return boot + "/" + string(fields[startTime])

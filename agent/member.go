@@ -64,8 +64,8 @@ const (
 	dirUpgrade    = "upgrade"
 	dirRestic     = "restic"      // the cache of restic
 	dirMeshBackup = "mesh-backup" // a backup of the mesh, while restic reads it
-	dirLoads      = "loads"       // the dumps that running copies read
-	dirProofImage = "proof-image" // the image in which a program of the host verifies a backup
+	dirLoads      = "loads"       // backup dumps that restored copies load while they run
+	dirProofImage = "proof-image" // container image for verifying a backup with a program installed on the host
 )
 
 // member is this host as part of one mesh. It builds the parts of the agent, wires them together, and runs them until
@@ -74,18 +74,18 @@ type member struct {
 	cfg      *Config
 	store    *store
 	driver   hostDriver
-	monitor  *monitor           // nil: http is off
+	monitor  *monitor           // serves metrics and health; nil if the setting http is off
 	founding []topology.Command // the commands that a new mesh must still commit
 	log      *slog.Logger
 
 	// Connections to the other hosts.
 	self      *mesh.Self
 	ports     Ports
-	network   netip.Prefix // see fileNetwork; as it was at the start
+	network   netip.Prefix // preferred network for the advertised address, as read from fileNetwork at startup
 	mux       *trust.Mux
 	links     *mesh.Links
 	pool      *gossip.Pool
-	invite    chan netip.AddrPort // cap 1; see gossip.Config.Invitations
+	invite    chan netip.AddrPort // gossip addresses to join through (gossip.Config.Invitations); capacity 1
 	ring      *gossip.Keyring
 	keys      *keys.Keeper // set by run
 	tags      *mesh.Tags
@@ -98,14 +98,14 @@ type member struct {
 	load      overload.Meter
 	notes     *mesh.Notes
 	panics    *panics.Guard
-	reportNow chan struct{} // cap 1: triggers a report to the leader
+	reportNow chan struct{} // triggers a report to the leader; capacity 1
 
-	// The work of this host.
+	// The parts that run this host's copies and manage their data and networking.
 	assignments  *assignmentStore
 	freeze       *freeze.Keeper
 	cache        *packageCache
 	secrets      hostSecrets
-	boot         *bootWatch
+	boot         *rebootDetector
 	data         *data.Keeper
 	mirrors      *mirrors.Keeper
 	prover       *proofs.Prover
@@ -126,14 +126,14 @@ type member struct {
 	guard        *duplicate.Guard
 
 	cordon        *cordon.Keeper
-	yieldsAddress atomic.Bool   // see api.ReportAck
-	yieldChanged  chan struct{} // cap 1
+	yieldsAddress atomic.Bool   // whether the leader asks this host to give up the ingress's address; see api.ReportAck
+	yieldChanged  chan struct{} // signalled when yieldsAddress changes; capacity 1
 
 	// The events of this host.
 	events    *eventLog
 	publisher *events.Publisher
 	nats      *natsserver.Slot
-	stream    *events.Stream // nil: nats_stream is off
+	stream    *events.Stream // JetStream stream of events; nil if nats_stream is off
 
 	// The roles of this host in the mesh.
 	leader   *leader.Leader
@@ -154,7 +154,7 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 	}
 
 	boot, _ := m.self.Clock()
-	m.boot = newBootWatch(st, boot)
+	m.boot = newRebootDetector(st, boot)
 	m.notes = mesh.NewNotes(m.log, m.reportNow)
 	m.panics = &panics.Guard{Logger: m.log, Note: func(part, text string) { m.notes.Set(health.HostFault, part, text) }, Inject: cfg.Seams.Fault}
 	m.assignments = &assignmentStore{self: m.self, store: m.store, log: m.log}
@@ -178,7 +178,8 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 	}
 	m.buildMeshClients()
 
-	// Load the freeze before the assignments, so that it stays in force even if the host that froze was removed since.
+	// Load the freeze state before the assignments, which list the removed hosts. A freeze thus stays in force even if the
+	// host that issued it has since been removed.
 	for _, open := range []func() error{m.cache.open, m.loadFreezeState, m.assignments.restore, m.openEventStream, m.openWorkloadParts} {
 		if err := open(); err != nil {
 			return nil, err
@@ -212,8 +213,8 @@ func (m *member) run(ctx context.Context) error {
 		ErrorLog:          slog.NewLogLogger(m.log.Handler(), slog.LevelDebug),
 	}
 
-	address := &addressFollower{
-		self: m.self, cfg: m.cfg, notes: m.notes, reflexes: m.reflexes, log: m.log, moveTo: m.advertiseIP, network: m.network, requests: make(chan *addressRequest),
+	address := &advertisedAddressUpdater{
+		self: m.self, cfg: m.cfg, notes: m.notes, reflexes: m.reflexes, log: m.log, moveTo: m.advertiseIP, network: m.network, requests: make(chan *addressSwitchRequest),
 	}
 	joins := m.newJoinPort(address)
 
@@ -242,7 +243,7 @@ func (m *member) run(ctx context.Context) error {
 	// The services start in this order, and stop in reverse.
 	parts := []service{
 		{"recorder", m.events.recorder.Run},
-		{"log of events", func(ctx context.Context) error { return m.events.logFrom(ctx, unlogged) }},
+		{"log of events", func(ctx context.Context) error { return m.events.copyEventsToAgentLog(ctx, unlogged) }},
 		{"packages", m.cache.packages.Run},
 		{"secrets", m.secrets.cache.Run},
 		{"keys of secrets", m.secrets.vault.Run},
@@ -287,7 +288,7 @@ func (m *member) run(ctx context.Context) error {
 		{"housekeeping", m.housekeeper().run},
 		{"stored data", m.dataMeter.Run},
 		{"host paths", m.paths.Run},
-		{"version of restic", m.watchRestic},
+		{"version of restic", m.watchResticVersion},
 		{"identity", m.guard.Run},
 		{"leave", m.decommission.AwaitLeft},
 	}
@@ -324,7 +325,7 @@ func (m *member) commitMeshCreation(ctx context.Context) error {
 		for {
 			var res topology.Result
 			err := consensus.ErrStopped
-			node := m.raft.Node() // replaced after a failure
+			node := m.raft.Node() // fetched on each attempt, because the Raft node is replaced after a failure
 			if node != nil {
 				res, err = node.Apply(ctx, cmd)
 			}
@@ -353,7 +354,7 @@ const partAssignments = "assignments"
 // applyAssignments passes new assignments to every part of the agent. It pins packages and mutes reflexes before any
 // copy starts or stops.
 func (m *member) applyAssignments(now, before topology.HostAssignments) {
-	_ = m.panics.Do(partAssignments, now, func() { // the guard reports it, and the next assignments are tried again
+	_ = m.panics.Do(partAssignments, now, func() { // the guard reports a panic, and the next assignments are still applied
 		m.cache.updateWantedPackages()
 		m.secrets.cache.Want(now)
 		m.reflexes.Deploying(now)
@@ -374,7 +375,7 @@ func (m *member) applyAssignments(now, before topology.HostAssignments) {
 		m.log.Info("this host is being emptied: it gets no copies until ganglion undrain", "drain", now.Drain, "removing", now.Removing)
 	}
 	m.leaseHolder.wake()
-	wakeup.Send(m.reportNow) // the leader waits for the new index
+	wakeup.Send(m.reportNow) // the leader waits for a report with the index of these assignments
 
 	if !slices.Equal(now.Revoked, before.Revoked) {
 		m.nats.HostsRemoved()
@@ -387,7 +388,7 @@ func (m *member) applyAssignments(now, before topology.HostAssignments) {
 // advertiseIP advertises another IP address. Copies keep running.
 func (m *member) advertiseIP(ip string) {
 	m.log.Info("this host has another address; advertising it", "from", m.self.IP(), "to", ip)
-	m.self.SetIP(ip) // NATS follows by itself
+	m.self.SetIP(ip) // NATS picks up the new address on its own
 	m.tags.Set(mesh.TagMesh, m.self.Addr())
 	m.router.Close() // connections from the old address hang
 	m.raft.Readdress()

@@ -62,7 +62,7 @@ func (o *monitor) InMesh() bool { return o.member.Load() != nil }
 
 // Targets implements metrics.Host.
 func (o *monitor) Targets() []api.TargetGroup {
-	if m := o.member.Load(); m != nil && len(m.pool.Members()) > 0 { // gossip has started
+	if m := o.member.Load(); m != nil && len(m.pool.Members()) > 0 { // the member list is empty until gossip has started
 		return m.prometheusTargets()
 	}
 	return nil
@@ -94,8 +94,8 @@ func (o *monitor) Snapshot() *metrics.Snapshot {
 		}
 	}
 
-	s.Traffic, _ = m.readIngressTraffic(context.Background()) // the series pause while the ingress does not answer
-	// read last, because the exporter drops the counts of reflexes that are not listed
+	s.Traffic, _ = m.readIngressTraffic(context.Background()) // if the ingress does not answer, the traffic metrics are left out
+	// Read the list of reflexes last, because the exporter drops the counters of any reflex that is not in it.
 	s.Reflexes = reflexesOf(m.assignments.Current())
 	return s
 }
@@ -146,14 +146,14 @@ func measureCopies(m *member) []metrics.Copy {
 	return out
 }
 
-// prometheusTargets returns the list for Prometheus, from gossip and this host's names table. A failed
-// host stays in it, so that Prometheus shows it as down.
+// prometheusTargets returns the scrape targets for Prometheus, built from gossip and this host's table of service addresses.
+// A failed host stays in the list, so that Prometheus shows it as down.
 func (m *member) prometheusTargets() []api.TargetGroup {
 	var agents []metrics.Agent
 	for _, h := range m.pool.Members() {
 		bound, err := netip.ParseAddrPort(h.Tags[mesh.TagHTTP])
 		if err != nil {
-			continue // its http is off
+			continue // the host has no HTTP port for metrics
 		}
 		addr, err := netip.ParseAddr(h.Addr)
 		if err == nil && h.Status != gossip.StatusLeft && !m.roster.Revoked(h.Tags[mesh.TagHostID]) {

@@ -26,7 +26,7 @@ func checkMounted(dir, fstab string) error {
 
 	declared, err := os.ReadFile(fstab)
 	if err != nil {
-		return nil // nothing is declared
+		return nil // without a readable fstab, there is no mount to wait for
 	}
 	mounted, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {

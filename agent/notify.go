@@ -9,7 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// fileAlerts holds the alerts that this host has sent about a lost leader. It exists until their resolution is sent.
+// fileAlerts is the file of the alerts that this host has sent about a lost leader. It is deleted once they have been
+// reported as resolved.
 const fileAlerts = "alerts.json"
 
 func (m *member) newNotifier() *notifier.Notifier {

@@ -14,8 +14,8 @@ import (
 const overloadNote = "its agent lacks CPU time, so it reports and probes less often and waits longer for others; " +
 	"move work off the host or raise its CPU limit"
 
-// overloadWatch runs the overload meter, and passes each new slowdown to the parts that do not read
-// it by themselves.
+// overloadWatch runs the overload meter. When the slowdown factor changes, it notifies the parts of the agent that do not
+// read the factor themselves.
 type overloadWatch struct {
 	meter *overload.Meter
 	raft  *mesh.RaftSlot
@@ -38,28 +38,28 @@ func (w *overloadWatch) run(ctx context.Context) error {
 	return nil
 }
 
-// congestionWatch passes signs of overloaded voters to the overload meter. It ignores them in a small mesh, whose hosts
+// voterOverloadWatch passes signs of overloaded voters to the overload meter. It ignores them in a small mesh, whose hosts
 // are too few to overload the voters.
-type congestionWatch struct {
+type voterOverloadWatch struct {
 	meter     *overload.Meter
 	hosts     func() int
 	hasLeader func() bool // whether a leader answers this host
 	log       *slog.Logger
 }
 
-func newCongestionWatch(m *member) congestionWatch {
-	return congestionWatch{meter: &m.load, hosts: m.pool.Size, hasLeader: m.router.Contact.Holds, log: m.log}
+func newVoterOverloadWatch(m *member) voterOverloadWatch {
+	return voterOverloadWatch{meter: &m.load, hosts: m.pool.Size, hasLeader: m.router.Contact.Holds, log: m.log}
 }
 
 // observeHandshake passes the duration of a TLS handshake to the meter. It does so only while no leader answers, so that
 // one hung host does not slow down a working mesh.
-func (w congestionWatch) observeHandshake(took time.Duration) {
+func (w voterOverloadWatch) observeHandshake(took time.Duration) {
 	if w.hosts() > gossip.SmallMesh && !w.hasLeader() && w.meter.Handshake(took) {
 		w.log.Info("pace changed by how late other hosts answer", "slowdown", w.meter.Slowdown())
 	}
 }
 
-func (w congestionWatch) observeElection() {
+func (w voterOverloadWatch) observeElection() {
 	if w.hosts() > gossip.SmallMesh && w.meter.Election() {
 		w.log.Info("pace changed because the leader has changed again", "slowdown", w.meter.Slowdown())
 	}

@@ -16,7 +16,7 @@ func TestCongestionSlowsOnlyALargeMesh(t *testing.T) {
 		afterHandshake, afterElections int
 	}{{200, false, 8, 8}, {200, true, 1, 8}, {32, false, 1, 1}} {
 		var meter overload.Meter
-		w := congestionWatch{meter: &meter, hosts: func() int { return c.hosts }, hasLeader: func() bool { return c.led }, log: slog.New(slog.DiscardHandler)}
+		w := voterOverloadWatch{meter: &meter, hosts: func() int { return c.hosts }, hasLeader: func() bool { return c.led }, log: slog.New(slog.DiscardHandler)}
 		if w.observeHandshake(5 * time.Second); meter.Slowdown() != c.afterHandshake {
 			t.Errorf("%+v: slowdown %d after a late handshake", c, meter.Slowdown())
 		}

@@ -40,8 +40,8 @@ type packageCache struct {
 
 	artifacts   *artifact.Store
 	packages    *packages.Keeper
-	raftChanged chan struct{} // cap 1: this host's Raft server has started or stopped
-	updating    sync.Mutex    // held for the whole of update
+	raftChanged chan struct{} // signalled when this host's Raft server starts or stops; capacity 1
+	updating    sync.Mutex    // serialises calls of updateWantedPackages
 
 }
 
@@ -107,7 +107,7 @@ func (k *packageCache) addAssignedPackages(w *packages.Wanted, assigned topology
 	add := func(run intent.Run, unpack bool) {
 		ref, ok, err := packages.RefOf(run)
 		if !ok || err != nil {
-			return // Get reports the error
+			return // the package keeper's Get reports an invalid reference
 		}
 		w.Pinned[ref.Digest] = true
 		if unpack {
@@ -128,8 +128,9 @@ func (k *packageCache) addAssignedPackages(w *packages.Wanted, assigned topology
 	}
 }
 
-// addVoterShareOfPackages adds the packages that this voter must store: its share of all packages of apps, named images and live
-// programs. It pins the packages outside its share, so that they are kept if present.
+// addVoterShareOfPackages adds the packages that this voter must store. The packages of apps, named images and live programs
+// are spread over the voters. Packages that fall to other voters are only pinned, so that they stay if they are already
+// here.
 func (k *packageCache) addVoterShareOfPackages(w *packages.Wanted) {
 	node := k.raft.Node()
 	if node == nil || !mesh.InQuorum(node.Status()) {
@@ -139,14 +140,14 @@ func (k *packageCache) addVoterShareOfPackages(w *packages.Wanted) {
 	var voters []string
 	peers := node.Status().Peers
 	for _, p := range peers {
-		if p.Voter || len(peers) <= packages.Holders { // the second host of two may have to recover the mesh
+		if p.Voter || len(peers) <= packages.Holders { // count non-voters in a tiny mesh: the second of two hosts may have to recover it
 			voters = append(voters, p.ID)
 		}
 	}
 
 	var all []topology.Package
 	state := node.State()
-	mirrored := map[topology.Package]bool{} // these go to every voter, since any may be the last survivor
+	mirrored := map[topology.Package]bool{} // packages of mirrored apps; every voter stores them, as any may be the last survivor
 	for _, app := range state.Apps() {
 		list := app.Packages()
 		if all = append(all, list...); hasMirror(state, app) {
@@ -157,12 +158,12 @@ func (k *packageCache) addVoterShareOfPackages(w *packages.Wanted) {
 	}
 	all = append(all, state.StandingPackages()...)
 
-	for _, p := range state.Programs() { // every voter, so that a new leader fetches nothing
+	for _, p := range state.Programs() { // every voter stores live programs, so that a new leader need not fetch them
 		if d, ok := p.Binaries[runtime.GOARCH]; ok {
 			w.Stored = append(w.Stored, packages.Ref{Digest: artifact.Digest(d)})
 		}
 	}
-	if m := state.Maintenance(); m.Active() { // every voter, since the maintenance takes one down at a time
+	if m := state.Maintenance(); m.Active() { // every voter stores the upgrade packages, since voters go down one at a time
 		for _, p := range m.Packages {
 			if d, err := artifact.ParseDigest(p.Digest); err == nil {
 				w.Stored = append(w.Stored, packages.Ref{Digest: d})
@@ -208,7 +209,7 @@ func hasMirror(state *topology.State, app topology.App) bool {
 
 // run keeps the wanted packages up to date until ctx ends.
 func (k *packageCache) run(ctx context.Context) error {
-	const look = 30 * time.Second // a change of voters sends no signal
+	const look = 30 * time.Second // polling interval, needed because a change of voters sends no signal
 	for {
 		var moved <-chan struct{}
 		if node := k.raft.Node(); node != nil {
@@ -230,8 +231,9 @@ func (k *packageCache) run(ctx context.Context) error {
 	}
 }
 
-// packageSources lists the hosts to ask for a package, in order: the host from, which is known to have it; the hosts
-// with a Raft server, which together hold all packages of apps; and some others at random.
+// packageSources lists the hosts to ask for a package. First comes the host named in the argument, which is known to have
+// the package. Then come the hosts with a Raft server, which together hold all packages of apps, and then some others at
+// random.
 func (k *packageCache) packageSources(from string) []artifact.Source {
 	var first, voters, others []artifact.Source
 	for _, h := range k.pool.Members() {
@@ -264,16 +266,16 @@ func (s *meshPackageSource) String() string { return s.name }
 func (s *meshPackageSource) Describe(ctx context.Context, d artifact.Digest) (artifact.Described, error) {
 	var out artifact.Described
 	err := s.client.Get(ctx, "/v1/local/artifacts/"+string(d), nil, &out)
-	return out, packageError(err)
+	return out, mapNotFoundToAbsent(err)
 }
 
 func (s *meshPackageSource) Read(ctx context.Context, d artifact.Digest, off, n int64) (io.ReadCloser, error) {
 	r, err := s.client.ReadArtifact(ctx, string(d), fmt.Sprintf("bytes=%d-%d", off, off+n-1))
-	return r, packageError(err)
+	return r, mapNotFoundToAbsent(err)
 }
 
-// packageError maps "not found" to artifact.ErrAbsent.
-func packageError(err error) error {
+// mapNotFoundToAbsent maps "not found" to artifact.ErrAbsent.
+func mapNotFoundToAbsent(err error) error {
 	if err != nil && api.CodeOf(err) == api.CodeNotFound {
 		return fmt.Errorf("%w: %w", artifact.ErrAbsent, err)
 	}

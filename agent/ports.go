@@ -51,7 +51,7 @@ func (m *member) openPorts(opened *closers) error {
 
 	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(topology.Level)}
 	if m.cfg.Version != "" {
-		tags[mesh.TagVersion] = strings.ToValidUTF8(m.cfg.Version[:min(len(m.cfg.Version), 48)], "") // all tags share 512 bytes
+		tags[mesh.TagVersion] = strings.ToValidUTF8(m.cfg.Version[:min(len(m.cfg.Version), 48)], "") // truncated, because all gossip tags together must fit in 512 bytes
 	}
 	if m.self.Worker() {
 		tags[mesh.TagWorker] = "1"
@@ -85,13 +85,13 @@ func (m *member) openPorts(opened *closers) error {
 	_, m.ports.Gossip = m.pool.LocalAddr()
 
 	if m.ports.NATS == 0 || m.ports.NATSCluster == 0 {
-		if err := m.ports.pickNATS(m.cfg.Bind); err != nil {
+		if err := m.ports.pickFreeNATSPorts(m.cfg.Bind); err != nil {
 			return err
 		}
 	}
 
 	if m.ports == kept {
-		return nil // nothing is written, so that it works on a full disk
+		return nil // skip the write, so that the agent also starts on a full disk
 	}
 	return m.store.save(filePorts, m.ports)
 }
@@ -107,8 +107,8 @@ func (p *Ports) fillFromSaved(kept Ports) {
 	}
 }
 
-// pickNATS chooses free ports for the embedded NATS server, which starts later.
-func (p *Ports) pickNATS(bind string) error {
+// pickFreeNATSPorts chooses free ports for the embedded NATS server, which starts later.
+func (p *Ports) pickFreeNATSPorts(bind string) error {
 	for _, port := range []*int{&p.NATS, &p.NATSCluster} {
 		if *port != 0 {
 			continue
@@ -118,7 +118,7 @@ func (p *Ports) pickNATS(bind string) error {
 			return fmt.Errorf("find a free port for NATS: %w", err)
 		}
 		*port = l.Addr().(*net.TCPAddr).Port
-		defer l.Close() // open until both are chosen
+		defer l.Close() // keep listening until both ports are chosen, so that they differ
 	}
 	return nil
 }

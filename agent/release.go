@@ -25,5 +25,5 @@ func ReleaseUnits(ctx context.Context, cfg Config) error {
 		return err
 	}
 	boot, _ := cfg.bootClock()()
-	return errors.Join(reflexer.ReleaseUnits(ctx, cfg.DataDir, boot), netns.Remove(cfg.copyNetworksConfig(nil)), services.Remove(cfg.servicesHost()), st.close())
+	return errors.Join(reflexer.ReleaseUnits(ctx, cfg.DataDir, boot), netns.Remove(cfg.copyNetworksConfig(nil)), services.Remove(cfg.serviceAddressSettings()), st.close())
 }

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// expireEvery is how often a host looks for expired removed data.
+	// expireEvery is how often a host looks for data of removed copies whose retention time has passed.
 	expireEvery = time.Minute
 	// expireNext is the pause after a deletion, because a file system may take that long to show the freed space.
 	expireNext = 5 * time.Second

@@ -9,9 +9,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// newReporter connects the reports to the parts that supply their content, and to those that act on the answers.
+// newReporter builds the sender of this host's reports to the leader. It connects the parts of the agent that supply a
+// report's content, and those that act on the leader's answer.
 func (m *member) newReporter(down *shutdownHandler, settings *settingsWatch) *reporting.Reporter {
-	survey := &hostSurvey{
+	survey := &hostReportBuilder{
 		self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
 		reflexes: m.reflexes, copies: m.copies, services: m.services, ingress: m.ingress, trials: m.trials, failing: m.failing,
 		data: m.data, mirrors: m.mirrors, dataMeter: m.dataMeter, paths: m.paths, driver: m.driver,
@@ -21,9 +22,9 @@ func (m *member) newReporter(down *shutdownHandler, settings *settingsWatch) *re
 	return reporting.New(reporting.Config{
 		Mesh: m.membership(), Leader: m.leader, Copies: m.copies, Freeze: m.freeze, Keys: m.keys, Notes: m.notes, Prober: m.prober,
 		ReportNow: m.reportNow, Logger: m.log, ClockTolerance: leader.ClockTolerance,
-		OnAck: m.applyReportAck, OnNewLeader: newCongestionWatch(m).observeElection,
+		OnAck: m.applyReportAck, OnNewLeader: newVoterOverloadWatch(m).observeElection,
 		Survey: func() (api.Report, func()) {
-			leaving := down.leaving.Load() // before the survey
+			leaving := down.leaving.Load() // read first, so that only a report built after leaving was set counts
 			return survey.report(), func() { down.reported.Store(leaving) }
 		},
 	})

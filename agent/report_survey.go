@@ -26,9 +26,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// hostSurvey collects the state of this host and its copies from the parts of the agent. It
+// hostReportBuilder collects the state of this host and its copies from the parts of the agent. It
 // belongs to the reporter's goroutine.
-type hostSurvey struct {
+type hostReportBuilder struct {
 	self         *mesh.Self
 	pool         *gossip.Pool
 	cfg          *Config
@@ -76,8 +76,8 @@ func totalMemory() int64 {
 }
 
 // report returns the current state of the host. The reporter adds the protocol's own fields, such as Seq.
-func (r *hostSurvey) report() api.Report {
-	ended := r.copies.Ended() // read first, so that it excludes leases that end after the survey
+func (r *hostReportBuilder) report() api.Report {
+	ended := r.copies.Ended() // read first, so that no lease is listed as ended while the survey shows its copy running
 	all, index := r.copies.Survey()
 	done, left := r.decommission.CleanupState(index)
 	rep := api.Report{
@@ -96,12 +96,12 @@ func (r *hostSurvey) report() api.Report {
 	rep.Data, rep.Mirrors, rep.Backups = r.data.Checkpoints(), r.mirrors.Reports(), r.mirrors.Backups()
 	inv := r.data.Inventory()
 	rep.Lineages, rep.Kept, rep.Free = inv.Lineages, inv.Kept, inv.Free
-	if index != 0 { // the running copies are adopted
+	if index != 0 { // a nonzero index means that the agent has adopted the running copies
 		rep.Rests = r.mirrors.Rests(func(id workload.CopyID) (uint64, bool) { return r.copies.WritersStopped(all, id) })
 	}
 
 	rep.HostPaths, rep.Paths = r.cfg.HostPaths, r.paths.Report()
-	if own := r.cfg.hostBlocks.ownConfig; own != nil { // the leader adds the declared labels
+	if own := r.cfg.hostBlocks.ownConfig; own != nil { // report only local labels; the leader adds those from host blocks
 		rep.Labels, rep.Settings = own.Labels, r.cfg.hostBlocks.settingsReport(r.settings.given.Load())
 	}
 	rep.Maintenance = r.maintainer.Report()
@@ -115,7 +115,7 @@ func (r *hostSurvey) report() api.Report {
 	rep.Reach = new(r.prober.Result())
 	rep.Clock = r.cfg.Seams.now().UnixMilli()
 	rep.Ended, rep.Wants = append(ended, r.reflexes.Addresses().Ended()...), r.reflexes.Addresses().Wants()
-	if !r.shutdown.begun.Load() { // a leader grants no lease to a host without a boot id
+	if !r.shutdown.begun.Load() { // omit the boot id during shutdown, so that the leader grants this host no lease
 		rep.Kernel, _ = r.self.Clock()
 	}
 
@@ -145,7 +145,7 @@ func (r *hostSurvey) report() api.Report {
 }
 
 // withDataSize adds the size of a copy's data to its report, if the app has volumes.
-func (r *hostSurvey) withDataSize(rep api.CopyReport, id workload.CopyID) api.CopyReport {
+func (r *hostReportBuilder) withDataSize(rep api.CopyReport, id workload.CopyID) api.CopyReport {
 	if !r.assignments.appHasVolumes(id.App) {
 		return rep
 	}

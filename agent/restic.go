@@ -15,7 +15,8 @@ import (
 // resticEvery is how long the result of checking for restic is cached.
 const resticEvery = 30 * time.Second
 
-// resticProbe notices whether restic is installed. The zero value is ready for one goroutine.
+// resticProbe checks whether restic is installed, and caches the result. The zero value is ready to use. It is not safe for
+// concurrent use.
 type resticProbe struct {
 	found     bool
 	checkedAt time.Time
@@ -28,15 +29,15 @@ func (p *resticProbe) isInstalled(now time.Time) bool {
 	return p.found
 }
 
-// watchRestic sets a host note while this host needs restic and the installed version is too old. It asks for the
+// watchResticVersion sets a host note while this host needs restic and the installed version is too old. It asks for the
 // version again only when the executable has changed.
-func (m *member) watchRestic(ctx context.Context) error {
+func (m *member) watchResticVersion(ctx context.Context) error {
 	var asked os.FileInfo
 	var version restic.Version
 	for sleep.For(ctx, sleep.Tick(resticEvery)) {
 		var file os.FileInfo
 		if node := m.raft.Node(); len(m.assignments.Current().Targets) > 0 || node != nil && len(node.State().BackupTargets()) > 0 {
-			path, _ := exec.LookPath("restic") // apply and each backup name a missing restic
+			path, _ := exec.LookPath("restic") // a missing restic is reported elsewhere: by ganglion apply and by each backup
 			file, _ = os.Stat(path)
 		}
 		if file == nil {

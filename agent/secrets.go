@@ -9,8 +9,8 @@ import (
 
 // hostSecrets are the two parts that handle secrets on a host.
 type hostSecrets struct {
-	vault *secrets.Vault // the keys, while the host has a Raft server
-	cache *secrets.Cache // the values that its copies use
+	vault *secrets.Vault // holds the keys that encrypt secrets, while the host runs a Raft server
+	cache *secrets.Cache // holds the secret values that this host's copies use
 }
 
 func openSecrets(st *store, m mesh.Membership, tags *mesh.Tags, driver hostDriver, log *slog.Logger) (s hostSecrets, err error) {

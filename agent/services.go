@@ -16,8 +16,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// servicesHost returns the settings for this host's service addresses.
-func (c *Config) servicesHost() services.Host {
+// serviceAddressSettings returns the settings for this host's service addresses.
+func (c *Config) serviceAddressSettings() services.Host {
 	h := services.Host{
 		Dir: c.DataDir, Mode: c.Services, Loopback: net.ParseIP(c.Bind).IsLoopback(),
 		DNS: c.DNS != "off", HostsFile: filepath.Join("/", c.HostRoot, "etc/hosts"), Forwarder: c.helpers.command(forward.Command),
@@ -39,7 +39,7 @@ func (c *Config) copyNetworksConfig(log *slog.Logger) netns.Config {
 // openServices builds the part that provides the service addresses on this host.
 func (m *member) openServices(replica *services.Replica, directory *services.Directory) {
 	m.services = services.New(services.Config{
-		Host: m.cfg.servicesHost(), Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies,
+		Host: m.cfg.serviceAddressSettings(), Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies,
 		Replica: replica, Fetch: m.fetchNamesTableUpdate, Directory: directory, Dialer: m.cfg.network(), SetNeighbours: m.driver.setNeighbours,
 		Notes: m.notes, SparePort: m.cfg.PortRange[1], ReportNow: m.reportNow, Logger: m.log,
 	})

@@ -20,11 +20,11 @@ import (
 
 // The timeouts of an agent whose host shuts down. Together they stay below TimeoutStopSec of the agent's unit.
 const (
-	shutdownAsk    = 2 * time.Second  // for PID 1 to say whether the host shuts down
-	shutdownStop   = 20 * time.Second // for the singletons to end
-	shutdownReport = 3 * time.Second  // for a leader to take the leases back
-	shutdownRound  = 10 * time.Second // for the last sync rounds of the singletons' mirrors, within shutdownStop
-	shutdownMove   = time.Second      // for addresses to reach their next holders
+	shutdownAsk    = 2 * time.Second  // how long to wait for PID 1 to say whether the host is shutting down
+	shutdownStop   = 20 * time.Second // how long to wait for singleton copies to stop
+	shutdownReport = 3 * time.Second  // how long to wait for the leader to take the leases back
+	shutdownRound  = 10 * time.Second // how long to wait for a last sync of the singletons' mirrors; counts towards shutdownStop
+	shutdownMove   = time.Second      // how long to wait for floating addresses to move to other hosts
 	shutdownPoll   = 20 * time.Millisecond
 )
 
@@ -42,8 +42,8 @@ type shutdownHandler struct {
 	reportNow   chan struct{}
 	log         *slog.Logger
 
-	begun    atomic.Bool // the host takes no new lease
-	leaving  atomic.Bool // the host wants no address
+	begun    atomic.Bool // the host's shutdown has begun, so it accepts no new lease
+	leaving  atomic.Bool // the host is giving up its floating addresses, and requests no more
 	reported atomic.Bool // a leader has received a report made after leaving was set
 }
 
@@ -60,7 +60,7 @@ func (s *shutdownHandler) run(ctx context.Context) error {
 	case s.askSystemd(ctx, s.cfg.Seams.HostStops, pid1.Stopping):
 		begun := time.Now()
 		s.begun.Store(true)
-		s.haltAddresses()
+		s.giveUpFloatingAddresses()
 		s.copies.HaltSingletons()
 		inUse := func() []topology.HeldLease { return append(s.copies.Leases(), s.addresses.Leases()...) }
 		if s.awaitNoLeases(ctx, shutdownStop, inUse) && s.awaitNoLeases(ctx, shutdownReport, assigned) {
@@ -72,7 +72,7 @@ func (s *shutdownHandler) run(ctx context.Context) error {
 			s.log.Warn("this host shuts down, and could not give all leases back: other hosts wait until they expire")
 		}
 	case s.addresses.Any() && !s.isAnyFreezeActive() && s.askSystemd(ctx, s.cfg.Seams.AgentStops, pid1.UnitStops):
-		s.haltAddresses()
+		s.giveUpFloatingAddresses()
 		s.awaitNoLeases(ctx, shutdownReport, func() []topology.HeldLease {
 			return slices.DeleteFunc(slices.Clone(assigned()), func(l topology.HeldLease) bool { return !topology.IsAddress(l.App) })
 		})
@@ -80,7 +80,8 @@ func (s *shutdownHandler) run(ctx context.Context) error {
 		return nil
 	}
 
-	// Stay up briefly, until the leader knows and the addresses have reached their next hosts.
+	// Keep running briefly, until the leader has learned that this host gives up its floating addresses, and they have moved
+	// to other hosts.
 	ctx, cancel := context.WithTimeout(ctx, shutdownMove)
 	defer cancel()
 	for !s.reported.Load() || s.isAddressMoving() {
@@ -98,14 +99,14 @@ func (s *shutdownHandler) isAnyFreezeActive() bool {
 	})
 }
 
-func (s *shutdownHandler) haltAddresses() {
+func (s *shutdownHandler) giveUpFloatingAddresses() {
 	s.addresses.Halt()
 	s.leaving.Store(true)
 	wakeup.Send(s.reportNow)
 }
 
-// isAddressMoving reports whether this host leads and an address has a new lease that has not been renewed yet. The next
-// holder cannot use the address before that renewal, which a change of leader would delay.
+// isAddressMoving reports whether this host is the leader and a floating address has a new lease that has not been renewed
+// yet. The address's new host cannot use it before that first renewal, which a change of leader would delay.
 func (s *shutdownHandler) isAddressMoving() bool {
 	node := s.raft.Node()
 	return node != nil && node.Status().Leader && slices.ContainsFunc(node.State().Leases(), func(l topology.Lease) bool {
@@ -126,7 +127,7 @@ func (s *shutdownHandler) awaitNoLeases(ctx context.Context, longest time.Durati
 	return true
 }
 
-// askSystemd asks systemd a question about why the agent ends, or calls seam if a test has set it. Without systemd, the
+// askSystemd asks systemd a question about why the agent is ending, or calls testOverride if it is set. Without systemd, the
 // answer is false.
 func (s *shutdownHandler) askSystemd(ctx context.Context, testOverride func() bool, question func(context.Context) (bool, error)) bool {
 	if testOverride != nil {

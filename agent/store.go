@@ -51,7 +51,7 @@ func openStore(dir string) (*store, error) {
 const lockTimeout = 2 * time.Second
 
 func lockFile(f *os.File) error {
-	tick := time.NewTicker(20 * time.Millisecond) // a blocking flock cannot be cancelled
+	tick := time.NewTicker(20 * time.Millisecond) // poll, because a blocking flock cannot be cancelled
 	defer tick.Stop()
 	for begun := time.Now(); ; <-tick.C {
 		err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
@@ -97,8 +97,8 @@ const (
 	// fileFormat is the latest format of these files. Each file records its format.
 	fileFormat = 1
 
-	fileDuplicate = "duplicate.json" // another machine works with this host's identity
-	fileRenamed   = "renamed.json"   // the name of a host that was given an identity of its own
+	fileDuplicate = "duplicate.json" // records that another machine uses this host's identity
+	fileRenamed   = "renamed.json"   // the new name of a cloned host that has received its own identity
 )
 
 // leaveMesh removes all files that tie this host to its mesh. It first renames the identity away: after a crash the host
@@ -117,7 +117,7 @@ func (s *store) leaveMesh() error {
 	if err != nil {
 		return fmt.Errorf("remove identity: %w", err)
 	}
-	return s.forgetMesh()
+	return s.removeMeshFiles()
 }
 
 // hasOrphanedMeshData reports whether a host without an identity has the data of a mesh that it never left.
@@ -129,8 +129,8 @@ func (s *store) hasOrphanedMeshData() bool {
 	return !there(dirLeft) && (there(fileAssignments) || there(dirRaft))
 }
 
-// forgetMesh removes the remaining mesh state of a host without an identity.
-func (s *store) forgetMesh() error {
+// removeMeshFiles removes the remaining mesh state of a host without an identity.
+func (s *store) removeMeshFiles() error {
 	var errs []error
 	for _, name := range []string{
 		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, fileMasks, fileBoot, filePeers, fileNetwork, fileFreeze, fileAlerts, dirEvents, dirStream, dirRestic, dirMeshBackup, dirProofImage, dirLoads, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
@@ -141,7 +141,7 @@ func (s *store) forgetMesh() error {
 	if err := errors.Join(append(errs, durable.SyncDir(s.dir))...); err != nil {
 		return err
 	}
-	return os.RemoveAll(s.path(dirLeft)) // last: it marks the rest for removal
+	return os.RemoveAll(s.path(dirLeft)) // removed last: after a crash, it shows that the other files must still be removed
 }
 
 // remove durably removes a file, and a damaged version that was set aside. A missing file is

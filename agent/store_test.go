@@ -42,7 +42,7 @@ func TestForgetMeshRemovesMeshStateAndKeepsData(t *testing.T) {
 	for _, name := range append(gone, stay...) {
 		write(t, s.path(name))
 	}
-	if err := s.forgetMesh(); err != nil {
+	if err := s.removeMeshFiles(); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range append(gone, stay...) {

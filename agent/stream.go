@@ -32,7 +32,7 @@ func (m *member) eventStreamReplicaConfig() *natsserver.ReplicaConfig {
 // openEventStream builds the client of the event stream if nats_stream is on. It deletes a replica that is no longer used.
 func (m *member) openEventStream() (err error) {
 	external := len(m.cfg.NATS) > 0
-	// the assignments are lost, and their host block may have enabled the stream
+	// Keep the replica if no assignments are stored: a host block in the lost assignments may have enabled the stream.
 	unknown := m.cfg.AllowHostBlocks && m.assignments.Current().MeshID == ""
 	if !m.cfg.NATSStream && !unknown || external {
 		if err := os.RemoveAll(m.store.path(dirStream)); err != nil {

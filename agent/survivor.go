@@ -9,7 +9,7 @@ import (
 // stateForQuorumRecovery returns this host's assignments, copies and transfers, for a recovery of the quorum.
 func (m *member) stateForQuorumRecovery() topology.Survivor {
 	s := topology.Survivor{Assignments: m.assignments.Current()}
-	s.Assignments.OneOffs = nil // they were never placed, so the recovery must not adopt them
+	s.Assignments.OneOffs = nil // one-off commands have no placement, so the recovery must not adopt them
 	s.Assignments.Assignments = slices.DeleteFunc(slices.Clone(s.Assignments.Assignments), func(a topology.Assignment) bool { return a.Standby })
 
 	table, _ := m.names.Latest()

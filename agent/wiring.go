@@ -52,7 +52,7 @@ func (m *member) buildMeshClients() {
 	})
 
 	m.router = mesh.NewRouter(m.membership())
-	m.links.Handshake = newCongestionWatch(m).observeHandshake
+	m.links.Handshake = newVoterOverloadWatch(m).observeHandshake
 	m.waits = mesh.NewAssignmentWaits(m.raft, m.membership().Pace)
 
 	m.roster = mesh.NewRoster(m.self, m.pool, m.raft, m.assignments, m.log)
@@ -65,7 +65,8 @@ func (m *member) buildMeshClients() {
 	m.nats = m.newNATS()
 }
 
-// permitLiveProgramOutput refuses the output of a live program where an apply would be refused.
+// permitLiveProgramOutput checks the declarations that a live program has produced. It returns an error if an apply of the
+// same declarations would be refused.
 func (m *member) permitLiveProgramOutput(op api.Operator, state *topology.State, in intent.Intents) error {
 	return cmp.Or(server.Permit(op, state, in), server.CheckPublished(state, m.pool.Members, in))
 }
@@ -114,18 +115,18 @@ func (m *member) openWorkloadParts() error {
 		CacheDir: m.store.path(dirRestic), StagingDir: m.store.path(dirMeshBackup), Logger: m.log,
 	})
 	m.notifier = m.newNotifier()
-	m.maintainer = m.newMaintainer()
+	m.maintainer = m.newMaintenanceRunner()
 
 	m.driver.removed.Notify(m.emitCopyDataRemoved)
 	m.dataMeter = data.NewMeter(appDirs(m.store, m.driver), m.assignments.appHasVolumes, container.NewHost(m.cfg.DataDir).Written)
 	if err := m.openDataAndMirrors(); err != nil {
 		return err
 	}
-	m.paths, m.ingress = m.newPathGuard(), m.newIngress(directory)
+	m.paths, m.ingress = m.newHostPathsGuard(), m.newIngress(directory)
 	m.prover, m.loader = m.newBackupProver(), m.newDumpLoader()
 	m.trials, m.failing = m.newTrialRequestCounter(directory.Changed), m.newFailingAppWatch()
 
-	recorded := &copyEvents{boot: m.boot, assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
+	recorded := &copyEventRecorder{boot: m.boot, assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
 	if m.copies, err = copies.New(m.copiesConfig(recorded, directory)); err != nil {
 		return err
 	}
@@ -154,7 +155,7 @@ func (m *member) openWorkloadParts() error {
 	}
 
 	if stored := m.assignments.Current(); stored.MeshID != "" {
-		_ = m.panics.Do(partAssignments, stored, func() { // the guard reports it, and the copies run on
+		_ = m.panics.Do(partAssignments, stored, func() { // the guard reports a panic, and the copies keep running
 			m.cache.updateWantedPackages()
 			m.secrets.cache.Want(stored)
 			m.mirrors.Set(stored)
@@ -226,11 +227,11 @@ func (m *member) natsUpstream() events.Upstream {
 // share of time in which tasks of this host wait for CPU, memory or I/O.
 const starvedAbove = 0.6
 
-func (m *member) copiesConfig(recorded *copyEvents, directory *services.Directory) copies.Config {
+func (m *member) copiesConfig(recorded *copyEventRecorder, directory *services.Directory) copies.Config {
 	d := m.driver.driver
 	return copies.Config{
 		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock, HostBoot: m.maintainer.BootID(),
-		Emit: recorded.recordCopyEvent, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: recorded.exitOutputLine, Frozen: m.freezeOf,
+		Emit: recorded.recordCopyEvent, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: recorded.outputLineExplainingExit, Frozen: m.freezeOf,
 		Networks: netns.New(m.cfg.copyNetworksConfig(m.log)), Clear: m.data.Claim, Data: m.data.Settle, Flush: m.data.Flush,
 		Volumes: sharedVolumes{m.driver.dirs, m.data}, HostPath: m.paths.Bind, Ingress: m.ingress.Adopt,
 		EndOneOff: func(ctx context.Context, id uint64) error {
@@ -249,8 +250,9 @@ func (m *member) freezeOf(app string) workload.Freeze {
 	return workload.Freeze{Frozen: frozen, Hard: hard}
 }
 
-// dataConfig puts incoming data beside the copies' directories, so that a rename moves it into
-// place. The path includes the mesh id, because transfer ids are unique only within a mesh.
+// dataConfig returns the configuration of the part that manages the copies' data. Incoming data is stored beside the copies'
+// directories, so that a rename moves it into place. Its path includes the mesh id, because transfer ids are unique only
+// within a mesh.
 func (m *member) dataConfig(locator *dataLocator) data.Config {
 	apps := m.driver.apps
 	if apps == "" {
