@@ -22,16 +22,16 @@ func (k *Keeper) Claim(o Owner, a netip.Prefix) (said string, err error) {
 
 func (k *Keeper) claim(o Owner, a netip.Prefix) (said string, err error) {
 	h, err := k.acquire(o, a)
-	k.dropPending(o, a.Addr()) // after a failure too, so that another host can get the lease
-	trySignal(k.changed)       // after a success too: an earlier failure may have stopped the renewals
+	k.dropPendingClaim(o, a.Addr()) // drop the request even if the claim failed, so that another host can get the lease
+	trySignal(k.changed)            // signal even on success: an earlier failure may have stopped the lease renewals
 	if err != nil {
 		return "", err
 	}
 	return Held{h.Address, h.Device, h.Token, true}.String(), nil
 }
 
-// dropPending drops an owner's pending claim of an address.
-func (k *Keeper) dropPending(o Owner, addr netip.Addr) {
+// dropPendingClaim drops an owner's pending claim of an address.
+func (k *Keeper) dropPendingClaim(o Owner, addr netip.Addr) {
 	k.state.mu.Lock()
 	defer k.state.mu.Unlock()
 	if k.state.pending[addr][o] != nil {
@@ -62,7 +62,7 @@ func (k *Keeper) checkClaimable(o Owner, a netip.Prefix) error {
 	if denied != nil || held {
 		return denied
 	}
-	return k.network.checkFree(device, a, k.state.has)
+	return k.network.checkAddressAssignable(device, a, k.state.has)
 }
 
 func (k *Keeper) acquire(o Owner, a netip.Prefix) (*heldAddress, error) {
@@ -84,7 +84,7 @@ func (k *Keeper) acquire(o Owner, a netip.Prefix) (*heldAddress, error) {
 
 	device, err := k.deviceFor(o, a)
 	if err == nil {
-		err = k.network.checkFree(device, a, k.state.has)
+		err = k.network.checkAddressAssignable(device, a, k.state.has)
 	}
 	if err != nil {
 		return nil, err
@@ -102,8 +102,8 @@ func (k *Keeper) acquire(o Owner, a netip.Prefix) (*heldAddress, error) {
 		return nil, err
 	}
 
-	if err := k.refresh(h); err != nil {
-		if errors.Is(err, fs.ErrPermission) { // permanent: leave the lease to another host
+	if err := k.refreshAddressLifetime(h); err != nil {
+		if errors.Is(err, fs.ErrPermission) { // a permission error is permanent, so leave the lease to another host
 			k.state.mu.Lock()
 			k.state.denied = err
 			k.state.mu.Unlock()
@@ -127,16 +127,16 @@ func (k *Keeper) addOwner(h *heldAddress, o Owner, a netip.Prefix) error {
 		}
 	}
 	if !h.on {
-		return k.refresh(h)
+		return k.refreshAddressLifetime(h)
 	}
 	return nil
 }
 
-// refresh sets the address's lifetime in the kernel to end just before its lease does, and announces the address if it is
+// refreshAddressLifetime sets the address's lifetime in the kernel to end just before its lease does, and announces the address if it is
 // new on the interface. The caller holds k.work.
-func (k *Keeper) refresh(h *heldAddress) error {
+func (k *Keeper) refreshAddressLifetime(h *heldAddress) error {
 	addr := h.Address.Addr()
-	there := h.on // unless the kernel says otherwise
+	there := h.on // fall back on the last known state if the kernel's addresses cannot be listed
 	if all, err := k.network.listAddrs(); err == nil {
 		there = slices.Contains(all, vip.Present{Device: h.Device, Address: h.Address})
 	}
@@ -144,7 +144,7 @@ func (k *Keeper) refresh(h *heldAddress) error {
 	k.state.mu.Lock()
 	until := k.state.expiry[addr]
 	k.state.mu.Unlock()
-	ok, err := k.network.putWithLifetime(h, until)
+	ok, err := k.network.addAddressWithLifetime(h, until)
 	if err != nil {
 		if !there {
 			h.missing = err
@@ -153,7 +153,7 @@ func (k *Keeper) refresh(h *heldAddress) error {
 		return err
 	}
 	if h.missing = nil; !ok {
-		k.suspend(h)
+		k.takeOffInterface(h)
 		return fmt.Errorf("%s on %s: the remaining lease is too short", h.Address, h.Device)
 	}
 
@@ -170,8 +170,8 @@ func (k *Keeper) refresh(h *heldAddress) error {
 	return nil
 }
 
-// suspend removes an address from its interface but keeps the claim, so that the address returns when its lease is renewed.
-func (k *Keeper) suspend(h *heldAddress) {
+// takeOffInterface removes an address from its interface but keeps the claim, so that the address returns when its lease is renewed.
+func (k *Keeper) takeOffInterface(h *heldAddress) {
 	if err := k.cfg.Kernel.Remove(h.Device, h.Address); err != nil {
 		k.log.Error("cannot remove an address; the kernel will expire it", "address", h.Address, "error", err)
 	}
@@ -211,7 +211,7 @@ func (k *Keeper) Extend(address string, token uint64, until time.Duration) error
 	l, ok := k.state.usableLease(addr)
 	if !ok || l.Token != token || until <= k.state.expiry[addr] {
 		k.state.mu.Unlock()
-		return nil // a late renewal, or one of another lease
+		return nil // ignore an outdated renewal, or a renewal of another lease
 	}
 	k.state.expiry[addr] = until
 	h := k.state.held[addr]
@@ -225,7 +225,7 @@ func (k *Keeper) Extend(address string, token uint64, until time.Duration) error
 		if h.ending {
 			return nil
 		}
-		return k.refresh(h)
+		return k.refreshAddressLifetime(h)
 	}
 	for _, o := range waiting {
 		if o == ingressOwner {
@@ -246,19 +246,19 @@ func (k *Keeper) Fence() {
 	clear(k.state.expiry)
 	k.state.mu.Unlock()
 	for _, h := range k.state.allHeld() {
-		k.suspend(h)
+		k.takeOffInterface(h)
 	}
 }
 
-// Retain drops the rules for which has returns false, with their pending claims, and
-// removes the addresses that have no owner left. has must not block.
+// Retain keeps only the rules for which the callback has returns true. It drops the claims of all other rules, including
+// pending ones, and removes the addresses that have no owner left. The callback must not block.
 func (k *Keeper) Retain(has func(Owner) bool) {
 	k.work.Lock()
 	defer k.work.Unlock()
-	k.retain(func(o Owner, _ netip.Prefix) bool { return o == ingressOwner || has(o) })
+	k.retainMatchingClaims(func(o Owner, _ netip.Prefix) bool { return o == ingressOwner || has(o) })
 }
 
-func (k *Keeper) retain(has func(Owner, netip.Prefix) bool) {
+func (k *Keeper) retainMatchingClaims(has func(Owner, netip.Prefix) bool) {
 	k.state.mu.Lock()
 	for _, of := range k.state.pending {
 		maps.DeleteFunc(of, func(o Owner, w *pendingClaim) bool { return !has(o, w.address) })

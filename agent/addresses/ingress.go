@@ -30,16 +30,16 @@ type ingressClaim struct {
 	ready   bool
 	since   time.Duration // when ready last changed, or the agent started
 
-	notBefore time.Duration // no claim begins earlier
+	notBefore time.Duration // earliest time at which this host may claim the address
 	obstacle  error         // why this host cannot hold the address
-	recheck   time.Duration // when obstacle is tested again
+	recheck   time.Duration // when to check again whether this host can hold the address
 }
 
 // setAddress takes the ingress address from the host's assignments. The caller holds state.mu.
 func (c *ingressClaim) setAddress(order *topology.IngressOrder, now time.Duration) {
 	var a netip.Prefix
 	if order != nil {
-		a, _ = netip.ParsePrefix(order.Spec.Address) // the state holds a valid one, or none
+		a, _ = netip.ParsePrefix(order.Spec.Address) // the declared address is either valid or empty
 	}
 	if a != c.address {
 		c.address, c.notBefore, c.obstacle, c.recheck = a, now+firstClaimDelay, nil, 0
@@ -57,9 +57,9 @@ func (k *Keeper) IngressReady(ready bool) {
 	}
 }
 
-// IngressObstacle returns why this host cannot hold the ingress address although its ingress answers, or "". own reports
-// that the host already has the address outside of ganglion, which is reported even without a ready ingress. It does not
-// block.
+// IngressObstacle returns why this host cannot hold the ingress's address, or "". own is true if the reason is that the host
+// already has the address outside of ganglion. Any other reason is returned only while the host's ingress is ready. It does
+// not block.
 func (k *Keeper) IngressObstacle() (why string, own bool) {
 	k.state.mu.Lock()
 	defer k.state.mu.Unlock()
@@ -79,7 +79,7 @@ func (k *Keeper) reconcileIngress() time.Duration {
 	k.state.mu.Unlock()
 	frozen := k.cfg.Frozen != nil && k.cfg.Frozen()
 	graceLeft := c.since + unreadyGrace - now
-	k.retain(func(o Owner, a netip.Prefix) bool { // on a host that is away, reconcileAddress releases the address
+	k.retainMatchingClaims(func(o Owner, a netip.Prefix) bool { // on a draining or stopping host, reconcileAddress releases the address instead
 		return o != ingressOwner || away || a == c.address && (c.ready || frozen || graceLeft > 0)
 	})
 
@@ -92,24 +92,24 @@ func (k *Keeper) reconcileIngress() time.Duration {
 
 	if now >= c.recheck {
 		c.obstacle = k.checkClaimable(ingressOwner, c.address)
-		k.recordObstacle(c.address, c.obstacle, now+time.Second)
+		k.recordIngressClaimResult(c.address, c.obstacle, now+time.Second)
 	}
 	if !c.ready || away || frozen || c.obstacle != nil || now < c.notBefore {
-		k.dropPending(ingressOwner, c.address.Addr())
+		k.dropPendingClaim(ingressOwner, c.address.Addr())
 		return time.Second
 	}
 
-	k.wantChecked(ingressOwner, c.address)
+	k.addCheckedPendingClaim(ingressOwner, c.address)
 	if leased, _, _ := k.May(ingressOwner, c.address.Addr()); leased {
 		if _, err := k.claim(ingressOwner, c.address); err != nil {
-			k.recordObstacle(c.address, err, now+retryAfter)
+			k.recordIngressClaimResult(c.address, err, now+retryAfter)
 		}
 	}
 	return time.Second
 }
 
-// recordObstacle records the result of checking or claiming the ingress address, unless the address has changed meanwhile.
-func (k *Keeper) recordObstacle(a netip.Prefix, err error, recheck time.Duration) {
+// recordIngressClaimResult records the result of checking or claiming the ingress address, unless the address has changed meanwhile.
+func (k *Keeper) recordIngressClaimResult(a netip.Prefix, err error, recheck time.Duration) {
 	k.state.mu.Lock()
 	defer k.state.mu.Unlock()
 	c := &k.state.ingress

@@ -46,7 +46,8 @@ type Config struct {
 	Kernel Kernel
 	// Device returns the interface on which this host may have an address.
 	Device func(netip.Addr) (string, error)
-	// Frozen reports whether the whole mesh is frozen. It concerns only the ingress.
+	// Frozen reports whether an operator has frozen automatic actions in the whole mesh. It affects only the address of the
+	// ingress.
 	Frozen func() bool
 	// Leased notifies a waiting owner that the lease is valid, and Lost notifies an owner that its address is gone. They
 	// must not block or call the Keeper.
@@ -65,8 +66,8 @@ type Owner struct {
 type Keeper struct {
 	cfg     Config
 	log     *slog.Logger
-	stepDue chan struct{} // cap 1: Step has something to do
-	changed chan struct{} // cap 1: the host's report may have changed
+	stepDue chan struct{} // signalled when Step should be called; capacity 1
+	changed chan struct{} // signalled when the host's report may have changed; capacity 1
 
 	recheck atomic.Bool // the addresses of the host have changed since the last Step
 
@@ -232,8 +233,8 @@ func (k *Keeper) Leases() (list []topology.HeldLease) {
 	return list
 }
 
-// Ended lists the leases that this host does not use and never will, so that the leader may grant them to other hosts at
-// once. It saves that promise to disk before it returns.
+// Ended lists the leases that this host gives back, so that the leader may grant them to other hosts at once. It first
+// records on disk that the host will never use them again.
 func (k *Keeper) Ended() (list []topology.LeaseRef) {
 	boot, now := k.cfg.Clock()
 	if boot == "" {

@@ -11,12 +11,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/vip"
 )
 
-// announceAfter lists when a new address is announced to the neighbours. It is repeated
-// because a frame may be lost, and a switch may have to learn first.
+// announceAfter lists the delays after which a new address is announced on the local network. The announcement is repeated
+// because a frame may be lost, and a switch may need time to learn.
 var announceAfter = [...]time.Duration{0, 100 * time.Millisecond, 300 * time.Millisecond, 700 * time.Millisecond, 1200 * time.Millisecond}
 
-// putMargin is how long setting a lifetime in the kernel may take. It is subtracted from
-// each lifetime.
+// putMargin is the time allowed for the system call that sets an address's lifetime. It is subtracted from each lifetime.
 const putMargin = 250 * time.Millisecond
 
 // errList means that listing the host's addresses failed. It implies nothing about any address.
@@ -44,10 +43,10 @@ func (n *network) listAddrs() (all []vip.Present, err error) {
 	return nil, fmt.Errorf("%w: %w", errList, err)
 }
 
-// checkFree refuses an address that the host already has. It also refuses one that would become the primary address of its
+// checkAddressAssignable refuses an address that the host already has. It also refuses one that would become the primary address of its
 // network on an interface, because the kernel would remove later addresses together with it. claimed reports whether an
 // address is one of ganglion's claims.
-func (n *network) checkFree(device string, a netip.Prefix, claimed func(netip.Addr) bool) error {
+func (n *network) checkAddressAssignable(device string, a netip.Prefix, claimed func(netip.Addr) bool) error {
 	all, err := n.listAddrs()
 	if err != nil {
 		return fmt.Errorf("claim %s: %w", a, err)
@@ -93,9 +92,10 @@ func (n *network) isAbsent(h *heldAddress) bool {
 	return err == nil && !slices.ContainsFunc(all, func(p vip.Present) bool { return p.Address.Addr() == h.Address.Addr() })
 }
 
-// putWithLifetime adds an address with a lifetime that ends before until, and reports whether the lease was long enough. If
-// the agent pauses between reading the clock and the system call, the lifetime is too long, so it sets the lifetime again.
-func (n *network) putWithLifetime(h *heldAddress, until time.Duration) (bool, error) {
+// addAddressWithLifetime adds an address to its interface, with a lifetime that ends before the lease expiry until. It reports
+// whether enough of the lease was left. A stall between reading the clock and the system call makes the lifetime too long,
+// so after a stall it sets the lifetime again.
+func (n *network) addAddressWithLifetime(h *heldAddress, until time.Duration) (bool, error) {
 	for range 3 {
 		_, now := n.clock()
 		life := vip.Lifetime(until - now - putMargin)
@@ -112,8 +112,8 @@ func (n *network) putWithLifetime(h *heldAddress, until time.Duration) (bool, er
 	return false, nil
 }
 
-// announce sends the announcements of a new address to the neighbours that are due. It returns the time until the next one,
-// or 0 after the last.
+// announce sends those announcements of a new address on the local network that are now due. It returns the time until the
+// next announcement, or 0 after the last.
 func (n *network) announce(h *heldAddress, now time.Duration) time.Duration {
 	for ; h.announced < len(announceAfter); h.announced++ {
 		if at := h.since + announceAfter[h.announced]; at > now {

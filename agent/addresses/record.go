@@ -43,7 +43,7 @@ func (s *state) load(read func() ([]byte, error), damaged func(error) error) err
 	return nil
 }
 
-// save stores the record. It is called with Keeper.work held.
+// save writes the held addresses and the returned lease tokens to disk. The caller holds Keeper.work.
 func (s *state) save() error {
 	s.mu.Lock()
 	r := savedState{Ended: map[netip.Addr]uint64{}}
@@ -51,7 +51,7 @@ func (s *state) save() error {
 		r.Held = append(r.Held, h)
 	}
 	for a, token := range s.returnedTokens {
-		if l, ok := s.leases[a]; ok && l.Token <= token { // other tokens are never granted again, so they need no record
+		if l, ok := s.leases[a]; ok && l.Token <= token { // save a returned token only while its lease is assigned; tokens are never granted twice
 			r.Ended[a] = token
 		}
 	}

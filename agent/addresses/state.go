@@ -13,7 +13,7 @@ import (
 // kernel. The Keeper locks mu to read or change several fields at once.
 type state struct {
 	clock func() (boot string, up time.Duration)
-	write func([]byte) error // stores the record
+	write func([]byte) error // writes the encoded savedState to disk
 
 	mu             sync.Mutex
 	away           bool  // the host is draining, has left or shuts down
@@ -30,10 +30,10 @@ type state struct {
 // pendingClaim is a rule's request for an address whose lease is missing.
 type pendingClaim struct {
 	address netip.Prefix
-	since   time.Duration // first request
-	at      time.Duration // latest request
-	checked bool          // checkPending has tested whether this host can have the address
-	blocked string        // why it cannot
+	since   time.Duration // when the rule first requested the address
+	at      time.Duration // when the rule last repeated its request
+	checked bool          // checkPendingClaims has tested whether this host can have the address
+	blocked string        // why this host cannot have the address; empty if it can
 }
 
 // heldAddress is an address that this host has claimed, even if it is temporarily off the interface. Its exported fields are
@@ -45,13 +45,13 @@ type heldAddress struct {
 	Boot    string       `json:"boot"`
 	Owners  []Owner      `json:"owners"`
 
-	on        bool          // on the interface, as far as is known
-	off       time.Duration // since when it is off or in an unknown state; 0 while it is on
+	on        bool          // whether the address is on the interface, as far as is known
+	off       time.Duration // when the address was taken off or its state became unknown; 0 while it is known to be on
 	since     time.Duration // when it was put on the interface
-	announced int           // announcements since then
+	announced int           // number of announcements sent since the address was put on the interface
 	ending    bool          // removal failed: it is retried, and the lease is left to expire
-	missing   error         // why it is gone from the interface and could not be put back
-	leaving   time.Duration // since when it has stayed only for open requests; 0 if it is not leaving
+	missing   error         // error from putting the address back after it vanished from the interface
+	leaving   time.Duration // when the address began to wait for open requests before its removal; 0 if it stays
 }
 
 // usableLease returns the lease of an address, and whether this host may use it. The caller holds s.mu.

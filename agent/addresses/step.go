@@ -22,7 +22,7 @@ const (
 func (k *Keeper) Step() time.Duration {
 	k.work.Lock()
 	defer k.work.Unlock()
-	wake, recheck := min(k.reconcileIngress(), k.checkPending()), k.recheck.Swap(false)
+	wake, recheck := min(k.reconcileIngress(), k.checkPendingClaims()), k.recheck.Swap(false)
 	for _, h := range k.state.allHeld() {
 		if !k.reconcileAddress(h) || recheck && !k.restore(h) {
 			continue
@@ -57,7 +57,7 @@ func (k *Keeper) reconcileAddress(h *heldAddress) bool {
 	until, away, halted := k.state.expiry[addr], k.state.away, k.state.halted
 	k.state.mu.Unlock()
 
-	lingers, why := k.shouldLinger(h, away, halted, now), ""
+	lingers, why := k.shouldWaitForOpenRequests(h, away, halted, now), ""
 	switch {
 	case h.ending:
 		why = "it could not be removed before"
@@ -77,7 +77,7 @@ func (k *Keeper) reconcileAddress(h *heldAddress) bool {
 		why = "its lease was not renewed in time"
 	case h.on && h.off == 0 && now >= until:
 		k.log.Warn("an address is taken off: its lease was not renewed in time", "address", h.Address, "device", h.Device)
-		k.suspend(h)
+		k.takeOffInterface(h)
 		return false
 	default:
 		return h.on
@@ -87,7 +87,7 @@ func (k *Keeper) reconcileAddress(h *heldAddress) bool {
 	k.releaseAndLogError(h)
 	for _, o := range h.Owners {
 		if !h.ending && !away && err == nil {
-			k.wantChecked(o, h.Address) // a new lease may already have arrived
+			k.addCheckedPendingClaim(o, h.Address) // request the address again: a new lease may already have arrived
 		}
 		if o != ingressOwner {
 			k.cfg.Lost(o)
@@ -96,22 +96,22 @@ func (k *Keeper) reconcileAddress(h *heldAddress) bool {
 	return false
 }
 
-// restore puts an address that another program has removed back for the rest of its lease, and returns false if that fails.
-// It does nothing until the interface has its own address again, which must stay the primary one.
+// restore adds an address again after another program has removed it, for the rest of its lease. It returns false if that
+// fails. It does nothing until the interface has its regular address again, which must stay the primary one.
 func (k *Keeper) restore(h *heldAddress) bool {
-	if h.off != 0 || k.network.checkFree(h.Device, h.Address, k.state.has) != nil {
+	if h.off != 0 || k.network.checkAddressAssignable(h.Device, h.Address, k.state.has) != nil {
 		return true
 	}
-	err := k.refresh(h)
+	err := k.refreshAddressLifetime(h)
 	if err != nil {
 		k.log.Warn("cannot put a removed address back", "address", h.Address, "error", err)
 	}
 	return err == nil
 }
 
-// shouldLinger reports whether an address should stay a moment longer on a host that is draining or shutting down. Removing
+// shouldWaitForOpenRequests reports whether an address should stay a moment longer on a host that is draining or shutting down. Removing
 // it breaks all connections, so it waits for an instant at which no request is open.
-func (k *Keeper) shouldLinger(h *heldAddress, away, halted bool, now time.Duration) bool {
+func (k *Keeper) shouldWaitForOpenRequests(h *heldAddress, away, halted bool, now time.Duration) bool {
 	if !away {
 		h.leaving = 0
 		return false
@@ -126,8 +126,8 @@ func (k *Keeper) shouldLinger(h *heldAddress, away, halted bool, now time.Durati
 	return h.on && now-h.leaving < longest && k.cfg.Kernel.Busy(h.Address.Addr())
 }
 
-// wantChecked is like Want, for an address that has already been checked to be claimable on this host.
-func (k *Keeper) wantChecked(o Owner, a netip.Prefix) {
+// addCheckedPendingClaim is like Want, for an address that has already been checked to be claimable on this host.
+func (k *Keeper) addCheckedPendingClaim(o Owner, a netip.Prefix) {
 	k.Want(o, a)
 	k.state.mu.Lock()
 	defer k.state.mu.Unlock()
@@ -137,9 +137,9 @@ func (k *Keeper) wantChecked(o Owner, a netip.Prefix) {
 	}
 }
 
-// checkPending tests whether this host can have the pending addresses, and drops expired requests. It returns the time until
+// checkPendingClaims tests whether this host can have the pending addresses, and drops expired requests. It returns the time until
 // the next check.
-func (k *Keeper) checkPending() time.Duration {
+func (k *Keeper) checkPendingClaims() time.Duration {
 	_, now := k.cfg.Clock()
 	wake := LongestStep
 	type asked struct {
