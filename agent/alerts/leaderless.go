@@ -12,14 +12,14 @@ import (
 const (
 	// electionHold is the minimum time that a leader must be missing before an alert is sent. An election takes less.
 	electionHold = 15 * time.Second
-	// senderTurn is how long each Raft server waits for the one ranked before it to notice the missing leader, post the
-	// alert and gossip that it has.
+	// senderTurn is the delay between the turns of the Raft servers at sending the no-leader alert. It gives the previous
+	// server time to notice the missing leader, post the alert, and announce that by gossip.
 	senderTurn = 30 * time.Second
 )
 
 // Sighting is what a host with a Raft server currently knows about the leader.
 type Sighting struct {
-	Leaderless *api.Leaderless // nil: the host knows of a leader
+	Leaderless *api.Leaderless // details about the missing leader; nil if the host knows of a leader
 	Planned    bool            // a reboot or an upgrade is under way
 	Rank       int             // number of live Raft servers that should send the alert before this one
 	Covered    bool            // another live host has already sent the alert
@@ -29,7 +29,7 @@ type Sighting struct {
 // turns, and the first whose message is delivered also sends the resolution.
 type Watch struct {
 	Tracker
-	rank int // Sighting.Rank when the leader was last seen missing
+	rank int // this host's place in the order of senders when it last saw no leader
 }
 
 // Step is like Tracker.Step, for the no-leader alert that this host keeps in list.

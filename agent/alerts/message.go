@@ -15,8 +15,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/webhook"
 )
 
-// Size limits of a message's text: causes and remedies are included up to detailBytes, and headlines up to textBytes.
-// Discord accepts 2,000 characters, and ntfy turns more than 4,096 bytes into an attachment.
+// Size limits of a message's text. Causes and remedies are included until the text reaches detailBytes, and after that only
+// headlines, up to textBytes. Discord accepts 2,000 characters, and ntfy turns more than 4,096 bytes into an attachment.
 const (
 	detailBytes = 1400
 	textBytes   = 1850
@@ -48,7 +48,7 @@ func Message(mesh string, spec intent.Notify, due []topology.Alert) webhook.Mess
 	slices.SortStableFunc(due, func(a, b topology.Alert) int {
 		return slices.Index(order, stateOf(a)) - slices.Index(order, stateOf(b))
 	})
-	m := encode(mesh, spec, stateOf(due[0]), textOf(mesh, due), due)
+	m := encodeWebhookMessage(mesh, spec, stateOf(due[0]), formatMessageText(mesh, due), due)
 	m.ID = fmt.Sprintf("%.12x", sha256.Sum256(fmt.Append(nil, mesh, due)))
 	return m
 }
@@ -59,7 +59,7 @@ func Test(mesh string, spec intent.Notify, now time.Time) webhook.Message {
 	if spec.Level == intent.NotifyWarning {
 		what += " and warnings"
 	}
-	m := encode(mesh, spec, stateTest, "TEST in "+mesh+": Notify "+spec.Name+" sends "+what+" here.", nil)
+	m := encodeWebhookMessage(mesh, spec, stateTest, "TEST in "+mesh+": Notify "+spec.Name+" sends "+what+" here.", nil)
 	m.ID = fmt.Sprint("test-", now.UnixNano())
 	return m
 }
@@ -67,7 +67,7 @@ func Test(mesh string, spec intent.Notify, now time.Time) webhook.Message {
 // Heartbeat returns the request for a heartbeat URL: a GET, unless spec has a body.
 func Heartbeat(mesh string, spec intent.Notify, now time.Time) (m webhook.Message) {
 	if m.Get = spec.Body == ""; !m.Get {
-		m = encode(mesh, spec, stateAlive, "Mesh "+mesh+" is alive.", nil)
+		m = encodeWebhookMessage(mesh, spec, stateAlive, "Mesh "+mesh+" is alive.", nil)
 	}
 	m.ID = fmt.Sprint("beat-", now.UnixNano())
 	return m
@@ -98,7 +98,7 @@ func alertTexts(mesh string, due []topology.Alert) (list []alertText) {
 		other := func(a topology.Alert) bool { return cause(a) != cause(first) }
 		group := slices.DeleteFunc(slices.Clone(due), other)
 		due = slices.DeleteFunc(slices.Clone(due), func(a topology.Alert) bool { return !other(a) })
-		slices.SortStableFunc(group, func(a, b topology.Alert) int { return cmp.Compare(a.Cause, b.Cause) }) // the cause itself first
+		slices.SortStableFunc(group, func(a, b topology.Alert) int { return cmp.Compare(a.Cause, b.Cause) }) // sort the cause before its effects
 
 		head := strings.ToUpper(stateOf(first)) + " in " + mesh + ": "
 		if first.Until != 0 {
@@ -123,21 +123,21 @@ func detailOf(a topology.Alert) (detail string) {
 	return detail
 }
 
-func textOf(mesh string, due []topology.Alert) string {
+func formatMessageText(mesh string, due []topology.Alert) string {
 	text, detailed, list := "", true, alertTexts(mesh, due)
 	for i, e := range list {
 		if detailed = detailed && len(text)+len(e.head)+len(e.detail) <= detailBytes; detailed && e.detail != "" {
 			e.head += e.detail + "\n"
 		}
 		if len(text)+len(e.head) > textBytes {
-			return text + omittedSummary(list[i:])
+			return text + summarizeOmittedAlerts(list[i:])
 		}
 		text += e.head
 	}
 	return strings.TrimSpace(text)
 }
 
-func omittedSummary(rest []alertText) string {
+func summarizeOmittedAlerts(rest []alertText) string {
 	n := map[string]int{}
 	for _, e := range rest {
 		n[stateOf(e.alert)]++
@@ -162,8 +162,8 @@ type jsonTrouble struct {
 	Until   time.Time `json:"until,omitzero"`
 }
 
-// encode wraps text in the webhook format of spec, so that no part of it becomes a link, a mention or other markup.
-func encode(mesh string, spec intent.Notify, state, text string, due []topology.Alert) webhook.Message {
+// encodeWebhookMessage wraps text in the webhook format of spec, so that no part of it becomes a link, a mention or other markup.
+func encodeWebhookMessage(mesh string, spec intent.Notify, state, text string, due []topology.Alert) webhook.Message {
 	if spec.Body != "" {
 		return fillBodyTemplate(mesh, spec, state, text)
 	}
@@ -196,7 +196,7 @@ func encode(mesh string, spec intent.Notify, state, text string, due []topology.
 		}
 		return webhook.Message{Type: plainText, Header: header, Body: []byte(text)}
 	}
-	encoded, _ := json.Marshal(body) // strings and times only
+	encoded, _ := json.Marshal(body) // cannot fail: the body has only strings and times
 	return webhook.Message{Type: "application/json", Body: encoded}
 }
 
@@ -207,7 +207,7 @@ const plainText = "text/plain; charset=utf-8"
 func fillBodyTemplate(mesh string, spec intent.Notify, state, text string) webhook.Message {
 	text = strings.NewReplacer("@", "@\u2060", "<", "<\u2060", "](", "]\u2060(").Replace(text)
 	title, _, _ := strings.Cut(text, "\n")
-	body, _ := spec.FilledBody(map[string]string{ // apply has checked the placeholders
+	body, _ := spec.FilledBody(map[string]string{ // the placeholders were validated when the declaration was applied
 		intent.PlaceholderNotifyText: text, intent.PlaceholderNotifyTitle: title, intent.PlaceholderNotifyState: state, intent.PlaceholderNotifyMesh: mesh,
 	})
 	if spec.JSONBody() {

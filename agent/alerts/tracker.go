@@ -1,8 +1,9 @@
 // Package alerts decides which troubles a webhook gets and when, and writes the messages.
 //
 // A sender checks the mesh periodically. It stores the alerts that Tracker.Step returns, then posts those that are due, then
-// stores the result of Delivered. Only the time for which a trouble has lasted is kept in memory, so a new sender loses no
-// message. It repeats one only if the old sender stopped between its post and the second store.
+// stores the result of Delivered. Everything is stored except how long each trouble has lasted, so no message is lost when
+// another host takes over as sender. A message is sent twice only if the old sender stopped between posting it and storing
+// the result.
 package alerts
 
 import (
@@ -31,7 +32,7 @@ const (
 	moreKey = "more"
 )
 
-// Every returns how often to check the mesh, if troubles are sent once they have lasted for after.
+// Every returns the interval between checks of the mesh. The argument is how long a trouble must last before it is sent.
 func Every(after time.Duration) time.Duration {
 	return min(max(after/6, time.Second), 10*time.Second).Truncate(time.Second)
 }
@@ -39,46 +40,47 @@ func Every(after time.Duration) time.Duration {
 // Tracker debounces the troubles for one webhook, and paces its messages. The zero value is ready.
 type Tracker struct {
 	lastCheck time.Time
-	histories map[string]*troubleHistory // by key
-	pending   map[string]time.Time       // since when each key of Alarms.Pending has been there
+	histories map[string]*troubleHistory // recent history of each trouble, by the trouble's key
+	pending   map[string]time.Time       // when each trouble in Alarms.Pending became pending, by key
 
 	nextPost      time.Time     // nothing is posted before this time
 	retry         time.Duration // the last pause after a failure; 0 after a success
-	lastHeartbeat time.Time     // the last call of a heartbeat
+	lastHeartbeat time.Time     // when the heartbeat URL was last called
 }
 
-// condition is the state of a trouble's subject at one check.
-type condition int
+// troubleCondition is what one check of the mesh found about a trouble: present, absent or undecided.
+type troubleCondition int
 
 const (
-	pending condition = iota // neither critical nor well
+	pending troubleCondition = iota // undecided: the trouble is neither present nor known to be gone
 	critical
 	well
 )
 
 // troubleHistory is the recent history of one trouble.
 type troubleHistory struct {
-	last  condition
+	last  troubleCondition
 	since time.Time
-	// held is the time for which the trouble was present, minus the time for which it was absent. So a crash loop with
-	// moments of readiness adds up, and short faults do not.
+	// held is the time for which the trouble was present, minus the time for which it was absent. It keeps growing in a
+	// crash loop despite moments of readiness, but falls back to zero after a short fault.
 	held  time.Duration
 	quiet time.Duration // for how long the trouble has been absent without a break
-	// notBefore is the earliest time for an alert, if the trouble has outlasted its cause.
+	// notBefore is the earliest time to raise an alert. It delays the alert for a trouble that remains after its cause has
+	// gone.
 	notBefore time.Time
 
-	proved            bool     // the subject has been seen well since the trouble was last present or pending
+	proved            bool     // the last check found the trouble gone, and not merely undecided
 	witnesses         []string // hosts whose reports showed the last alarm
-	endsWithWitnesses bool     // see health.Alarm.EndsWithWitnesses
-	inherited         bool     // only an earlier sender has seen the alarm, so any host may be a witness
+	endsWithWitnesses bool     // losing the reporting hosts ends the trouble; see health.Alarm.EndsWithWitnesses
+	inherited         bool     // a previous sender raised the alert, so the hosts that reported the trouble are unknown
 }
 
-// Step returns the alerts after one check of the mesh. A trouble becomes an alert when it has lasted for after, and is
-// resolved when it has been gone for half of that. Step does not change list.
+// Step returns the updated alerts after one check of the mesh. The parameter after is how long a trouble must last to become
+// an alert. The alert is resolved once the trouble has been gone for half that time. Step does not change list.
 func (t *Tracker) Step(now time.Time, after time.Duration, seen health.Alarms, list []topology.Alert) []topology.Alert {
 	list = slices.Clone(list)
-	alarms := withOverflow(seen.List, list)
-	t.advance(now, alarms, seen, list)
+	alarms := withOverflowAlarm(seen.List, list)
+	t.updateTroubleHistories(now, alarms, seen, list)
 
 	// Resolve the alerts whose troubles have been gone for long enough.
 	for i, a := range list {
@@ -94,7 +96,7 @@ func (t *Tracker) Step(now time.Time, after time.Duration, seen health.Alarms, l
 		if alarm.Planned {
 			hold = max(after, plannedHold)
 		}
-		if first, ok := t.pending[alarm.Key]; ok && !alarm.Since.IsZero() { // count the delay that this sender has already watched pass
+		if first, ok := t.pending[alarm.Key]; ok && !alarm.Since.IsZero() { // also count the time for which this sender saw the trouble as pending
 			tr.held += min(now.Sub(first), now.Sub(alarm.Since))
 		}
 		if _, wasEffect := t.pending[alarm.Key]; wasEffect {
@@ -124,10 +126,10 @@ func (t *Tracker) Step(now time.Time, after time.Duration, seen health.Alarms, l
 }
 
 // alarmsToRaise returns the alarms that should have an alert now. A cause and its effects begin some seconds apart, but
-// belong in one message. So a cause is raised together with its first effect, and a cause that is only a warning waits for
-// that.
+// belong in one message. A cause is therefore raised as soon as one of its effects is due. A cause that is only a warning is
+// not raised any earlier.
 func alarmsToRaise(alarms []health.Alarm, ripe map[string]bool) []health.Alarm {
-	ripeEffect := map[string]bool{} // has the key of each alarm with effects
+	ripeEffect := map[string]bool{} // by the key of a cause, whether any of its effects is due to be sent
 	for _, a := range alarms {
 		ripeEffect[a.Under] = ripeEffect[a.Under] || ripe[a.Key]
 	}
@@ -137,9 +139,9 @@ func alarmsToRaise(alarms []health.Alarm, ripe map[string]bool) []health.Alarm {
 	})
 }
 
-// advance adds the time since the last check to each trouble according to its condition then, and records the new
-// conditions.
-func (t *Tracker) advance(now time.Time, alarms []health.Alarm, seen health.Alarms, list []topology.Alert) {
+// updateTroubleHistories updates the history of each trouble. It counts the time since the last check as present or absent, according to
+// what that check found, and then records the new conditions.
+func (t *Tracker) updateTroubleHistories(now time.Time, alarms []health.Alarm, seen health.Alarms, list []topology.Alert) {
 	tracks, passed := map[string]*troubleHistory{}, now.Sub(t.lastCheck)
 	for key, tr := range t.histories {
 		switch tr.last {
@@ -160,9 +162,9 @@ func (t *Tracker) advance(now time.Time, alarms []health.Alarm, seen health.Alar
 	}
 
 	for key, tr := range tracks {
-		// An open alert stays open until there is evidence that the trouble is gone. An unsent trouble fades without
-		// evidence.
-		unknown := isOpen(list, key) && !tr.proved && (seen.Unproved[key] || tr.isUnobserved(key, seen))
+		// An open alert stays open until there is evidence that the trouble is gone. A trouble without an alert needs no
+		// such evidence: it counts as gone when it is no longer seen.
+		unknown := isOpen(list, key) && !tr.proved && (seen.Unproved[key] || tr.hasUnavailableReporter(key, seen))
 		if tr.last, tr.proved = well, true; seen.Pending[key] || unknown {
 			tr.last, tr.quiet, tr.proved = pending, 0, false
 		}
@@ -179,8 +181,8 @@ func (t *Tracker) advance(now time.Time, alarms []health.Alarm, seen health.Alar
 	t.histories, t.lastCheck = tracks, now
 }
 
-// isUnobserved reports whether a host whose reports would show the trouble is currently silent or starting.
-func (tr *troubleHistory) isUnobserved(key string, seen health.Alarms) bool {
+// hasUnavailableReporter reports whether a host whose reports would show the trouble is currently silent or starting.
+func (tr *troubleHistory) hasUnavailableReporter(key string, seen health.Alarms) bool {
 	if tr.inherited {
 		return len(seen.Starting) > 0 && health.HasWitnesses(key)
 	}
@@ -206,8 +208,8 @@ func freeSlots(list []topology.Alert) int {
 	return topology.MaxAlerts - len(list) - 1
 }
 
-// withOverflow adds one summary alarm if some troubles do not fit into list.
-func withOverflow(alarms []health.Alarm, list []topology.Alert) []health.Alarm {
+// withOverflowAlarm adds one summary alarm if some troubles do not fit into list.
+func withOverflowAlarm(alarms []health.Alarm, list []topology.Alert) []health.Alarm {
 	over := -freeSlots(list)
 	for _, alarm := range alarms {
 		if indexOf(list, alarm.Key) < 0 {
@@ -261,7 +263,7 @@ func (t *Tracker) Posted(now time.Time, after time.Duration, delivered bool) {
 // Beats reports whether a heartbeat is due now: its interval has passed, and list has no open alert. If so, it records the
 // heartbeat as sent.
 func (t *Tracker) Beats(now time.Time, every time.Duration, list []topology.Alert) bool {
-	if t.retry > 0 { // the last call has failed
+	if t.retry > 0 { // the last heartbeat failed, so retry sooner
 		every = min(every, t.retry)
 	}
 	if now.Sub(t.lastHeartbeat) < every-every/10 || slices.ContainsFunc(list, func(a topology.Alert) bool { return a.Until == 0 }) {
