@@ -12,9 +12,9 @@ import (
 type Artifact struct {
 	Digest string   `json:"digest"`
 	Name   string   `json:"name"`  // the package's name when it was pushed; empty if not known
-	Size   int64    `json:"size"`  // bytes
+	Size   int64    `json:"size"`  // size of the package in bytes
 	Hosts  []string `json:"hosts"` // hosts that have the whole package
-	Apps   []string `json:"apps"`  // apps with a kept version that uses it
+	Apps   []string `json:"apps"`  // apps that use the package in any version that the mesh still keeps
 
 	SignedBy []string `json:"signed_by"` // names of the currently trusted keys that signed it
 }
@@ -52,8 +52,8 @@ type ArtifactPrune struct {
 // ArtifactPruned is one host's answer to an ArtifactPrune.
 type ArtifactPruned struct {
 	Host  string `json:"host"`
-	Freed int64  `json:"freed"`           // bytes
-	Error string `json:"error,omitempty"` // why the host did not remove all that it could
+	Freed int64  `json:"freed"`           // disk space freed, in bytes
+	Error string `json:"error,omitempty"` // error that kept the host from removing some of the unused packages
 }
 
 // HasArtifact asks whether the agent has a package.
@@ -131,7 +131,7 @@ func (c *Client) sendRaw(ctx context.Context, method, path string, query url.Val
 
 	resp, err := c.http.Do(req)
 	if err != nil {
-		err = c.transportError(http.MethodGet, path, err) // an interrupted transfer changes nothing
+		err = c.transportError(http.MethodGet, path, err) // reported like a failed GET, because an interrupted transfer changes nothing
 		var known *Error
 		if !errors.As(err, &known) && ctx.Err() != nil {
 			err = ctx.Err()

@@ -19,19 +19,20 @@ type BackupDoubt struct {
 	Others []Backup `json:"others,omitempty"` // the last backup of each series or fork that is not chosen, oldest first
 	// Forks has the ids of the backups in Others that belong to the chosen series, but to another fork of it.
 	Forks []string `json:"forks,omitempty"`
-	// MayBeEmpty is set if the chosen backup is the only one of its series, and an older series exists. It may then hold
-	// no data, because a copy is backed up right after its first start.
+	// MayBeEmpty warns that the chosen backup may hold no data, because a copy is backed up right after its first start. It
+	// is set if that backup is the only one of its series, and an older series exists.
 	MayBeEmpty bool `json:"may_be_empty,omitempty"`
 }
 
-// ChooseSeries chooses the backup to restore, and returns it last, after the backups that precede it. list has the
-// backups of a copy, oldest first.
+// ChooseSeries chooses which of a copy's backups to restore. list has the backups, oldest first. The chosen backup is the
+// last element of the result, after the backups from which it descends.
 //
-// The candidates are the last backups of all series and forks, up to the time at unless that is zero. If at is zero, the
-// lineage of the copy's present data decides among them. Otherwise, and among equals, the newest wins.
+// The candidates are the last backups of all series and forks. If the time at is set, later backups are ignored. If it is
+// zero, candidates that match present, the lineage of the copy's current data, are preferred. Among equally good candidates,
+// the newest wins.
 func ChooseSeries(list []Backup, present topology.Lineage, at time.Time) (chosen []Backup, doubt BackupDoubt) {
 	list = slices.DeleteFunc(slices.Clone(list), func(b Backup) bool {
-		return !at.IsZero() && b.Taken.Truncate(time.Second).After(at) // lists show whole seconds
+		return !at.IsZero() && b.Taken.Truncate(time.Second).After(at) // compare whole seconds, as listings of backups show them to the user
 	})
 	if len(list) == 0 {
 		return nil, doubt
@@ -60,7 +61,7 @@ func ChooseSeries(list []Backup, present topology.Lineage, at time.Time) (chosen
 			doubt.Forks = append(doubt.Forks, b.ID)
 			continue
 		}
-		// A backup without a lineage is usually of the same data, made before an upgrade.
+		// An older backup without a lineage raises no doubt: it is usually of the same data, made by an earlier release.
 		if at.IsZero() && len(chosen) == 1 && best.Lineage.Young() && origin != 0 && !b.Foreign && b.Taken.Before(best.Taken) {
 			doubt.MayBeEmpty = true
 		}
@@ -68,8 +69,8 @@ func ChooseSeries(list []Backup, present topology.Lineage, at time.Time) (chosen
 	return chosen, doubt
 }
 
-// restoreCandidates returns the last backup of each fork, in the order of list. Another mesh's backup never hides one of
-// this mesh, although it descends from it after a recovery drill.
+// restoreCandidates returns the last backup of each fork, in the order of list. This mesh's last backup stays a candidate
+// even if another mesh's backup descends from it, as after a recovery drill.
 func restoreCandidates(list []Backup, horizon time.Time) []Backup {
 	own := slices.DeleteFunc(slices.Clone(list), func(b Backup) bool { return b.Foreign })
 	last := slices.Concat(LastOfEachFork(own, horizon), LastOfEachFork(list, horizon))
@@ -127,12 +128,13 @@ func LeadingUpTo(list []Backup, last Backup) (line []Backup) {
 	return append(line, last)
 }
 
-// SeriesOf returns the backups of a list that are in the series of a lineage.
+// SeriesOf returns the backups in list that belong to the same series as the lineage l, that is, whose data has the same
+// origin.
 func SeriesOf(list []Backup, l topology.Lineage) []Backup {
 	return slices.DeleteFunc(slices.Clone(list), func(b Backup) bool { return b.Lineage.Origin() != l.Origin() })
 }
 
-// Warnings returns one line for each other series or fork.
+// Warnings returns one warning for each series or fork of backups that was not chosen.
 func (d BackupDoubt) Warnings() (out []string) {
 	for _, b := range d.Others {
 		what := "of other data under the same name"

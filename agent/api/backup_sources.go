@@ -16,8 +16,8 @@ import (
 var databaseWord = lazyregexp.New(`(?i)(?:^|[^a-z])(postgres(?:ql)?|postgis|pgvector|timescaledb|mysqld?|mariadbd?|mongo(?:d|db)?|redis|valkey|sqlite|etcd|` +
 	`influx(?:d|db)|clickhouse|elasticsearch|opensearch|couchdb|cassandra|cockroach(?:db)?|neo4j|prometheus|rabbitmq)(?:$|[^a-z])`)
 
-// sourceWarnings returns a warning for each app whose backup may be unable to restore its data.
-func sourceWarnings(in intent.Intents, state *topology.State, obs topology.Observations) (out []string) {
+// unreliableBackupWarnings returns a warning for each app whose backup may be unable to restore its data.
+func unreliableBackupWarnings(in intent.Intents, state *topology.State, obs topology.Observations) (out []string) {
 	for _, a := range in.Apps {
 		b, _ := a.Backup()
 		if own := a.OwnVolumes(); b.Dump != nil && len(own) > 1 {
@@ -26,7 +26,7 @@ func sourceWarnings(in intent.Intents, state *topology.State, obs topology.Obser
 		if !b.Files {
 			continue
 		}
-		if sign := databaseSign(a, state, obs); sign != "" {
+		if sign := evidenceOfDatabase(a, state, obs); sign != "" {
 			out = append(out, fmt.Sprintf("app %s looks like a database (%s), and backup.files reads its files while they change: such a backup may be wrong without any error; "+
 				"declare a dump, or remove files to back up its mirror", a.Name, sign))
 		}
@@ -34,9 +34,9 @@ func sourceWarnings(in intent.Intents, state *topology.State, obs topology.Obser
 	return out
 }
 
-// databaseSign returns evidence that an app is a database, or "": a file that the host of its data has seen, or a word
-// in its declaration.
-func databaseSign(a intent.App, state *topology.State, obs topology.Observations) string {
+// evidenceOfDatabase returns evidence that an app is a database, or "" if there is none. The evidence is a database file that a
+// host has found in the app's data, or a product name in the app's declaration.
+func evidenceOfDatabase(a intent.App, state *topology.State, obs topology.Observations) string {
 	stored, _ := state.App(a.Name)
 	for _, h := range stored.Homes {
 		if file := obs.Hosts[h.Host].Backups[topology.CopyKey{App: a.Name, N: h.N}].Database; file != "" {
@@ -49,7 +49,7 @@ func databaseSign(a intent.App, state *topology.State, obs topology.Observations
 		words = append(words, a.Volumes[name].Path)
 	}
 	for _, word := range strings.Fields(strings.Join(words, " ")) {
-		// A database in a URL, a flag or a reference is only one that the app connects to.
+		// Ignore a database name in a URL, a flag or a ${app...} reference: the app only connects to that database.
 		if found := databaseWord().FindStringSubmatch(word); found != nil && !strings.Contains(word, "://") && word[0] != '-' && !strings.Contains(word, "${app.") {
 			return "it names " + found[1]
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// BackupWarnings returns the warnings about the backups and backup targets that in declares, one line each.
+// BackupWarnings returns warnings about the backups and backup targets in the given declarations, one line each.
 func BackupWarnings(in intent.Intents, state *topology.State, obs topology.Observations) (out []string) {
 	for _, app := range in.Apps {
 		old, _ := state.App(app.Name)
@@ -22,14 +22,14 @@ func BackupWarnings(in intent.Intents, state *topology.State, obs topology.Obser
 		case t.Mesh == nil:
 			out = append(out, "backup target "+t.Name+" loses its mesh block: declarations and secrets are no longer backed up there")
 		case !t.Mesh.Keep.Covers(was.Keep):
-			out = append(out, shorterKeepWarning("the mesh", t.Name))
+			out = append(out, shorterRetentionWarning("the mesh", t.Name))
 		}
 
 		moved := !had || old.Spec.Repository != t.Repository
 		if moved {
-			out = append(out, keepPasswordWarning(t))
+			out = append(out, savePasswordElsewhereWarning(t))
 		} else if old.Spec.Password != t.Password {
-			out = append(out, keepPasswordWarning(t), oldPasswordWarning(t))
+			out = append(out, savePasswordElsewhereWarning(t), oldPasswordWarning(t))
 		}
 		if moved && t.Local() && len(state.Hosts()) > 1 {
 			out = append(out, fmt.Sprintf("backup target %s is a directory: mount the same file system at %s on every host, or else only the hosts that see the leader's directory can make backups", t.Name, t.Repository))
@@ -39,7 +39,7 @@ func BackupWarnings(in intent.Intents, state *topology.State, obs topology.Obser
 	if len(in.BackupTargets) == 0 && !slices.ContainsFunc(in.Apps, func(a intent.App) bool { _, ok := a.Backup(); return ok }) {
 		return out
 	}
-	out = append(out, sourceWarnings(in, state, obs)...)
+	out = append(out, unreliableBackupWarnings(in, state, obs)...)
 
 	var lacking []string
 	for _, h := range state.Hosts() {
@@ -65,12 +65,12 @@ func ProtectionWarnings(was, next intent.App) (out []string) {
 	case !has:
 		out = append(out, fmt.Sprintf("%s loses its backup: its data is no longer saved to %s; the backups that are there stay", was.Name, before.To))
 	case b.To == before.To && !b.Keep.Covers(before.Keep):
-		out = append(out, shorterKeepWarning(was.Name, b.To))
+		out = append(out, shorterRetentionWarning(was.Name, b.To))
 	}
 	return out
 }
 
-func shorterKeepWarning(of, target string) string {
+func shorterRetentionWarning(of, target string) string {
 	return fmt.Sprintf("%s gets a shorter keep: the next check of %s removes the backups that it does not cover, for good", of, target)
 }
 
@@ -78,13 +78,13 @@ func shorterKeepWarning(of, target string) string {
 func PasswordWarnings(state *topology.State, secret string) (out []string) {
 	for _, t := range state.BackupTargets() {
 		if t.Spec.Password == secret {
-			out = append(out, keepPasswordWarning(t.Spec), oldPasswordWarning(t.Spec))
+			out = append(out, savePasswordElsewhereWarning(t.Spec), oldPasswordWarning(t.Spec))
 		}
 	}
 	return out
 }
 
-func keepPasswordWarning(t intent.BackupTarget) string {
+func savePasswordElsewhereWarning(t intent.BackupTarget) string {
 	return fmt.Sprintf("keep the value of secret %s outside the mesh too: if the mesh is lost, nobody can read the backups in %s without this password", t.Password, t.Name)
 }
 

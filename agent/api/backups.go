@@ -6,11 +6,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// BackupQuery selects backups. An empty field selects all, except Mesh.
+// BackupQuery selects backups. An empty Target or Of matches all backups; an empty Mesh means this mesh.
 type BackupQuery struct {
 	Target string
 	Of     string // an app, or a copy as in db/0
-	Mesh   string // the name of the mesh that made them; empty: this mesh
+	Mesh   string // name of the mesh that made the backups; empty for this mesh
 }
 
 // Backups is the answer of GET /v1/backups.
@@ -23,15 +23,15 @@ type Backups struct {
 type Backup struct {
 	Target string    `json:"target"`
 	ID     string    `json:"id"`
-	Copy   string    `json:"copy,omitempty"`  // empty: the mesh's own snapshot
-	Taken  time.Time `json:"taken"`           // the time of the data
-	Bytes  int64     `json:"bytes,omitempty"` // unknown with restic before 0.17
+	Copy   string    `json:"copy,omitempty"`  // the copy that was backed up; empty for a backup of the mesh's own state
+	Taken  time.Time `json:"taken"`           // the point in time that the backed-up data reflects
+	Bytes  int64     `json:"bytes,omitempty"` // size of the backup; unknown with restic before 0.17
 	UID    int       `json:"uid"`             // owner of the copy's directory
 	GID    int       `json:"gid"`
 
 	// Backups made by earlier releases lack Lineage and OnDisk.
 	Lineage topology.Lineage `json:"lineage,omitempty"`
-	OnDisk  int64            `json:"on_disk,omitempty"` // bytes without holes
+	OnDisk  int64            `json:"on_disk,omitempty"` // disk usage of the data in bytes, without the holes of sparse files
 
 	Dump bool `json:"dump,omitempty"` // the backup holds the output of a dump command instead of files
 
@@ -59,14 +59,14 @@ type BackupChore struct {
 	Target    string             `json:"target"`
 	Kind      topology.ChoreKind `json:"kind"`
 	Running   bool               `json:"running,omitempty"`
-	Done      time.Time          `json:"done,omitzero"`  // the end of the last success
+	Done      time.Time          `json:"done,omitzero"`  // when the last successful run ended
 	Tried     time.Time          `json:"tried,omitzero"` // the end of the last attempt
 	Next      time.Time          `json:"next"`
 	Successes int                `json:"successes"`
-	Failures  int                `json:"failures"`            // since the last success, or the last change of the target
+	Failures  int                `json:"failures"`            // failed runs since the last success or the last change of the target
 	Why       string             `json:"why,omitempty"`       // why the last attempt failed
 	Late      bool               `json:"late,omitempty"`      // its scheduled time passed hours ago without a success
-	LateSince time.Time          `json:"late_since,omitzero"` // about when it began to fail, or became late
+	LateSince time.Time          `json:"late_since,omitzero"` // approximate time at which the chore began to fail or became late
 }
 
 // Trouble reports whether the chore has failed or is late.
@@ -74,13 +74,13 @@ func (c BackupChore) Trouble() bool { return c.Why != "" || c.Late }
 
 // CheckRequest is the body of POST /v1/backup-targets/{name}/check.
 type CheckRequest struct {
-	ReadAll bool `json:"read_all,omitempty"` // read all data, and not one part
+	ReadAll bool `json:"read_all,omitempty"` // verify all data in the repository, instead of only a part
 }
 
 // CheckReport is the answer of GET /v1/backup-targets/{name}/check: the result of the current leader's last check of the
 // target. It is zero if that leader has run no check.
 type CheckReport struct {
-	Parts   int      `json:"parts,omitempty"`   // the check read one of this many parts of the data
+	Parts   int      `json:"parts,omitempty"`   // the check read the fraction 1/Parts of the repository's data
 	Copies  int      `json:"copies,omitempty"`  // the number of copies whose last backup the check found
-	Removed []Backup `json:"removed,omitempty"` // oldest first
+	Removed []Backup `json:"removed,omitempty"` // the backups that the check removed, oldest first
 }

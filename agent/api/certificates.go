@@ -2,7 +2,7 @@ package api
 
 // CA is the answer of GET /v1/ca: the root certificate of the mesh's CA for routes.
 type CA struct {
-	Root  string   `json:"root"`  // PEM
+	Root  string   `json:"root"`  // the root certificate, PEM-encoded
 	Zones []string `json:"zones"` // the DNS zones for which the root is valid
 }
 

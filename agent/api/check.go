@@ -72,7 +72,7 @@ func checkTargetSchedules(in intent.Intents) error {
 	return nil
 }
 
-// WhatIf returns the scenario of a plan request. in must come from CheckIntents.
+// WhatIf returns the hypothetical changes that a plan request asks to preview. The intents must come from CheckIntents.
 func (r ApplyRequest) WhatIf(in intent.Intents, voters []string) (topology.WhatIf, error) {
 	what := topology.WhatIf{Lose: r.Lose, Drain: r.Drain, Voters: voters}
 	if in.Empty() && !r.Prune {

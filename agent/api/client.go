@@ -51,7 +51,8 @@ func New(base string, rt http.RoundTripper, addr string) *Client {
 	return &Client{base: base, http: &http.Client{Transport: rt}, addr: addr, hint: "that host is off or cannot be reached (ganglion hosts)"}
 }
 
-// newUserClient is like New, for an agent that a user has chosen rather than another agent. Its errors give the user's remedy.
+// newUserClient is like New, for a client that a user runs rather than an agent. Its connection errors advise the user to
+// check that the agent is running.
 func newUserClient(base string, rt http.RoundTripper, addr string) *Client {
 	c := New(base, rt, addr)
 	c.hint = "is the agent running? (systemctl status ganglion, or set GANGLION_ADDR)"
@@ -132,7 +133,7 @@ func (c *Client) StreamWithHeader(ctx context.Context, path string, query url.Va
 	if err := sc.Err(); err != nil && ctx.Err() == nil {
 		return c.transportError(http.MethodGet, path, err)
 	}
-	if err := deniedInTrailer(resp); err != nil {
+	if err := accessErrorFromTrailer(resp); err != nil {
 		return err
 	}
 	if len(resp.Trailer) > 0 {
@@ -141,9 +142,9 @@ func (c *Client) StreamWithHeader(ctx context.Context, path string, query url.Va
 	return ctx.Err()
 }
 
-// deniedInTrailer returns an error if the agent cut an answer short because the caller lost its rights. The body must
+// accessErrorFromTrailer returns an error if the agent cut an answer short because the caller lost its rights. The body must
 // have been read to its end.
-func deniedInTrailer(resp *http.Response) error {
+func accessErrorFromTrailer(resp *http.Response) error {
 	if why := resp.Trailer.Get(HeaderDenied); why != "" {
 		return Errorf(CodeDenied, "%s", why)
 	}
@@ -189,7 +190,7 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 // transportError explains a request that got no complete answer. A write that never reached the agent changed nothing; a
 // write that was cut off may have taken effect.
 func (c *Client) transportError(method, path string, err error) error {
-	if known, ok := errors.AsType[*Error](err); ok { // the transport knows the outcome
+	if known, ok := errors.AsType[*Error](err); ok { // the transport has already classified the failure as an API error
 		return known
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {

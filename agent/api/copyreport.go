@@ -15,8 +15,8 @@ type CopyReport struct {
 	State      topology.CopyState `json:"state"`
 	Ready      bool               `json:"ready"`
 	ReadyMS    int64              `json:"ready_ms"`
-	UnreadyMS  int64              `json:"unready_ms,omitempty"` // since it was last ready
-	BestMS     int64              `json:"best_ms,omitempty"`    // the longest continuous time of being ready
+	UnreadyMS  int64              `json:"unready_ms,omitempty"` // milliseconds since the copy was last ready
+	BestMS     int64              `json:"best_ms,omitempty"`    // longest time for which the copy was ready without a break
 	AgeMS      int64              `json:"age_ms"`
 	Failed     bool               `json:"failed,omitempty"`
 	Done       uint64             `json:"done,omitempty"` // the last generation that ran to completion
@@ -24,28 +24,28 @@ type CopyReport struct {
 	Pid        int                `json:"pid,omitempty"`
 	Restarts   int                `json:"restarts,omitempty"`
 	Since      *time.Time         `json:"since,omitempty"`
-	Addr       netip.Addr         `json:"addr,omitzero"` // set for a copy with a network of its own
+	Addr       netip.Addr         `json:"addr,omitzero"` // the copy's IP address, if it has a network of its own
 
-	LapsedMS  int64  `json:"lapsed_ms,omitempty"` // the longest time of being ready that ended in an exit or a failed check
+	LapsedMS  int64  `json:"lapsed_ms,omitempty"` // longest time for which the copy was ready before it exited or failed a check
 	LapsedWhy string `json:"lapsed_why,omitempty"`
 
 	SlowStart bool `json:"slow_start,omitempty"` // the copy keeps running although its first checks fail
 
-	Crashes int `json:"crashes,omitempty"` // see topology.CopyStatus
+	Crashes int `json:"crashes,omitempty"` // recent exits and restarts after failed checks; set only if there were several
 
-	Loading    bool `json:"loading,omitempty"` // its dump has not been loaded yet
+	Loading    bool `json:"loading,omitempty"` // the restored copy has not yet loaded the dump from its backup
 	LoadFailed bool `json:"load_failed,omitempty"`
 
 	Selected topology.Selection `json:"selected,omitempty"`
 
 	OutOfMemory bool  `json:"out_of_memory,omitempty"` // the last run that ended was killed for memory
-	MemoryLimit int64 `json:"memory_limit,omitempty"`  // the limit that it reached
+	MemoryLimit int64 `json:"memory_limit,omitempty"`  // the memory limit at which the copy was killed
 
 	DataBytes   int64      `json:"data_bytes,omitempty"`   // size of the copy's data, if its app has volumes
 	DataWritten *time.Time `json:"data_written,omitempty"` // time of the last write to that data
 
 	Smoke    uint64              `json:"smoke,omitempty"`     // the latest requested run of smoke checks
-	SmokeEnd topology.SmokeState `json:"smoke_end,omitempty"` // empty: still running
+	SmokeEnd topology.SmokeState `json:"smoke_end,omitempty"` // result of the smoke checks; empty while they are running
 	SmokeWhy string              `json:"smoke_why,omitempty"`
 }
 

@@ -16,7 +16,7 @@ type CpStart struct {
 	// Fill names a volume to create from the files, which keep their owners. The volume is created atomically, and only if
 	// it does not exist yet. Fill needs Into, and replaces Path.
 	Fill string `json:"fill,omitempty"`
-	// Owners, with Into and Path, keeps the numeric owners of the files. The copy must have an image.
+	// Owners keeps the numeric owners of the files when they are copied into Path. The copy must run from a container image.
 	Owners bool `json:"owners,omitempty"`
 }
 
@@ -25,7 +25,7 @@ type CpEnd struct {
 	Error   string `json:"error,omitempty"`
 	Skipped int    `json:"skipped,omitempty"` // sockets, pipes and devices that were not sent
 	Exists  bool   `json:"exists,omitempty"`  // the error is that the volume in CpStart.Fill already exists
-	Owners  bool   `json:"owners,omitempty"`  // repeats CpStart.Owners, which earlier releases ignore
+	Owners  bool   `json:"owners,omitempty"`  // confirms that CpStart.Owners was honoured; earlier releases ignore that option
 }
 
 // Cp is like Exec, but copies files into or out of copy n, or the app's only copy if n is "". The first frame of in is a

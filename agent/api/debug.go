@@ -4,15 +4,15 @@ import "time"
 
 // Bounds of GET /v1/debug/{host}.
 const (
-	MaxDebugCPU    = 30 * time.Second // of ?cpu=
-	MaxDebugEvents = 1000             // of ?events=
+	MaxDebugCPU    = 30 * time.Second // longest CPU profile that the parameter cpu may request
+	MaxDebugEvents = 1000             // most events that the parameter events may request
 )
 
 // DebugHost is an element of GET /v1/debug. That route lists the hosts most useful for a bug report first: the answering
 // host, those with a Raft server, the other live hosts, and the rest.
 type DebugHost struct {
 	Name    string `json:"name"`
-	Status  string `json:"status"` // by gossip
+	Status  string `json:"status"` // the host's status according to gossip
 	Version string `json:"version,omitempty"`
 }
 

@@ -16,11 +16,11 @@ type Code string
 // The codes of errors.
 const (
 	CodeInvalid  Code = "invalid"   // the request is invalid; sending it again fails again
-	CodeNotYet   Code = "not_yet"   // understood, but this version does not execute it
+	CodeNotYet   Code = "not_yet"   // the request is valid, but this release does not implement it yet
 	CodeRejected Code = "rejected"  // well-formed, but the state does not allow it
 	CodeNotFound Code = "not_found" // no such app, copy or host
 	CodeNoLeader Code = "no_leader" // nothing was changed; try again later
-	CodeUnknown  Code = "unknown"   // it may or may not have happened: read before retrying
+	CodeUnknown  Code = "unknown"   // the change may or may not have happened; check the state before retrying
 	CodeNoMesh   Code = "no_mesh"   // this agent has no mesh yet
 	CodeRemoved  Code = "removed"   // the caller's host was removed from the mesh
 	CodeDenied   Code = "denied"    // the credential does not allow it
@@ -40,11 +40,11 @@ var httpStatusOf = map[Code]int{
 type Error struct {
 	Code    Code   `json:"code"`
 	Message string `json:"message"`
-	// Missing is "app" or "host" if a change names one that does not exist, and Message does not say how to list the
-	// existing ones.
+	// Missing is the kind of object, "app" or "host", that a change names but that does not exist. It is set only if Message
+	// does not already say how to list the existing ones.
 	Missing string `json:"missing,omitempty"`
-	// Parted lists the volumes whose files a change would hide from their app. It is set if the change is rejected only
-	// because the request does not set part_volumes.
+	// Parted lists the volumes whose existing files the app would no longer see after the change. It is set if the change
+	// was rejected only because the request does not allow this with part_volumes.
 	Parted []topology.PartedVolume `json:"parted,omitempty"`
 	// Quorum is set with CodeNoLeader if too many voters are lost for an election.
 	Quorum *Quorum `json:"quorum,omitempty"`
@@ -52,7 +52,8 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Message }
 
-// NoTokenAllows is part of the message of each denial that local root would not get. Clients search for it.
+// NoTokenAllows appears in the error message when a request is denied that only local root may make. Clients search messages
+// for this text.
 const NoTokenAllows = "no token allows this request"
 
 // Errorf makes an Error.
@@ -111,5 +112,5 @@ type invalidError struct{ error }
 
 func (e invalidError) Unwrap() []error { return []error{Errorf(CodeInvalid, "%s", e.error), e.error} }
 
-// Invalidf is Invalid of fmt.Errorf.
+// Invalidf formats an error like fmt.Errorf, and gives it the code CodeInvalid.
 func Invalidf(format string, args ...any) error { return Invalid(fmt.Errorf(format, args...)) }

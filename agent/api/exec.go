@@ -28,23 +28,23 @@ type ExecSize struct {
 	Cols uint16 `json:"cols,omitempty"`
 }
 
-// ExecEnd is the last frame of the answer: the command's exit, or why it did not run or
-// was ended.
+// ExecEnd is the last frame of the answer to an exec. It has the command's exit status, or the reason why the command did
+// not run or was aborted.
 type ExecEnd struct {
 	Code   int    `json:"code"`             // exit code, or 128 plus the number of the signal
 	Signal string `json:"signal,omitempty"` // name of the signal
 	Error  string `json:"error,omitempty"`
 }
 
-// The kinds of frames in both streams. A frame is one byte for the kind, a four-byte
-// big-endian length, and the payload.
+// The kinds of frames in the request and response streams. A frame is one byte for the kind, a four-byte big-endian length,
+// and the payload.
 const (
-	FrameStart  byte = 's' // ExecStart as JSON; first of all, once
-	FrameStdin  byte = 'i' // empty: the input ends
+	FrameStart  byte = 's' // the first frame, sent once: an ExecStart as JSON
+	FrameStdin  byte = 'i' // data for standard input; an empty frame ends the input
 	FrameSize   byte = 'w' // ExecSize as JSON
 	FrameStdout byte = 'o'
 	FrameStderr byte = 'e'
-	FrameEnd    byte = 'x' // ExecEnd as JSON; last of all, once
+	FrameEnd    byte = 'x' // the last frame, sent once: an ExecEnd as JSON
 
 	// FrameStartAs replaces FrameStart for an exec with Env or User, and holds a RunStart as JSON. A host of an earlier
 	// release refuses it, whereas it would silently ignore those fields in FrameStart.
@@ -89,15 +89,16 @@ func ReadFrame(r io.Reader) (kind byte, data []byte, err error) {
 	return head[0], data, nil
 }
 
-// Exec runs a command beside copy n, or beside the first running copy if n is "". It sends
-// the frames from in, and closes in when ctx ends. The caller closes the returned stream.
+// Exec runs a command beside copy n of an app, or beside the first running copy if n is "". It sends the frames from the
+// input stream, and closes that stream when ctx ends. The caller closes the returned stream.
 func (c *Client) Exec(ctx context.Context, app, n string, in io.ReadCloser) (io.ReadCloser, error) {
 	return c.exchangeFrames(ctx, "/v1/exec/", app, n, in)
 }
 
-// exchangeFrames sends the frames of in to a route of an app, and returns the stream of the answer's frames.
+// exchangeFrames posts the frames from the input stream to an API route of an app, and returns the stream of response
+// frames.
 func (c *Client) exchangeFrames(ctx context.Context, route, app, n string, in io.ReadCloser) (io.ReadCloser, error) {
-	// The transport waits for a read of the body even when the request is cancelled.
+	// Close the input on cancellation: the HTTP transport would otherwise stay blocked in reading the request body.
 	context.AfterFunc(ctx, func() { in.Close() })
 	target := c.base + route + url.PathEscape(app)
 	if n != "" {
@@ -107,7 +108,7 @@ func (c *Client) exchangeFrames(ctx context.Context, route, app, n string, in io
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Set("Expect", "100-continue") // an agent that refuses it does not wait for the end of in
+	req.Header.Set("Expect", "100-continue") // lets the agent refuse the request without waiting for the end of the body
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return nil, c.transportError(http.MethodGet, route+app, err)
@@ -126,7 +127,7 @@ type execOutput struct{ resp *http.Response }
 func (o execOutput) Read(p []byte) (int, error) {
 	n, err := o.resp.Body.Read(p)
 	if errors.Is(err, io.EOF) {
-		err = cmp.Or(deniedInTrailer(o.resp), err)
+		err = cmp.Or(accessErrorFromTrailer(o.resp), err)
 	}
 	return n, err
 }

@@ -11,11 +11,11 @@ import (
 
 // Images is the answer of GET /v1/images: the data that a client needs to resolve the name of an image.
 type Images struct {
-	Architectures []string `json:"architectures"` // of the hosts that can run images
+	Architectures []string `json:"architectures"` // CPU architectures of the hosts that can run images
 	Hosts         int      `json:"hosts"`         // the number of hosts in the mesh
-	Images        []Image  `json:"images"`        // the pushed ones by name, then those of apps by app
-	// For maps each image name that was pushed by an operator of only some apps to those apps. The name resolves to that
-	// image in no other app.
+	Images        []Image  `json:"images"`        // pushed images sorted by name, then the images of apps sorted by app
+	// For maps an image name to the only apps in which that name resolves to the image. It has an entry for each image that
+	// was pushed by an operator whose rights are limited to some apps.
 	For map[string][]string `json:"for,omitempty"`
 }
 
@@ -24,7 +24,7 @@ type Image struct {
 	Name          string   `json:"name"`
 	Digest        string   `json:"digest"`
 	Architectures []string `json:"architectures"`
-	App           string   `json:"app,omitempty"` // empty for an image that was pushed under Name
+	App           string   `json:"app,omitempty"` // the app that runs the image; empty for an image that was pushed under Name
 }
 
 // ImagesOf lists the images of a mesh.
@@ -70,5 +70,5 @@ type ImageCheck struct {
 // ImageChecked is the answer of POST /v1/images/{digest}/check, unless the check has failed.
 type ImageChecked struct {
 	Waiting string `json:"waiting,omitempty"` // the host is still fetching layers; ask again
-	Stuck   bool   `json:"stuck,omitempty"`   // the last try to fetch one has failed
+	Stuck   bool   `json:"stuck,omitempty"`   // the last attempt to fetch a layer failed
 }

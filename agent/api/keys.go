@@ -10,8 +10,8 @@ import (
 type KeyStatus struct {
 	Generation uint64               `json:"generation"` // number of the newest gossip key; the first is 1
 	Phase      topology.GossipPhase `json:"phase"`
-	Waiting    string               `json:"waiting,omitempty"` // why the phase is not complete
-	Hosts      []HostKeys           `json:"hosts"`             // by name
+	Waiting    string               `json:"waiting,omitempty"` // why the current phase of the key rotation is not complete
+	Hosts      []HostKeys           `json:"hosts"`             // key state of each host, sorted by host name
 }
 
 // HostKeys describes the gossip keys and the certificate of one host.
@@ -19,12 +19,12 @@ type HostKeys struct {
 	Host            string    `json:"host"`
 	Current         bool      `json:"current"`                   // the host has confirmed the current phase of the rotation
 	Away            bool      `json:"away,omitempty"`            // a rotation does not wait for this host
-	EarlierRelease  bool      `json:"earlier_release,omitempty"` // it neither changes its gossip key nor renews its certificate
-	CertificateEnds time.Time `json:"certificate_ends,omitzero"` // unknown until the host reports it to the present leader
+	EarlierRelease  bool      `json:"earlier_release,omitempty"` // the host's release is too old to rotate gossip keys or renew its certificate
+	CertificateEnds time.Time `json:"certificate_ends,omitzero"` // expiry of the host's certificate; zero until the host reports to the current leader
 }
 
 // KeysReport is the part of a Report about the host's keys.
 type KeysReport struct {
-	GossipStep      uint64 `json:"gossip_step,omitempty"` // see topology.GossipRotation
-	CertificateEnds int64  `json:"certificate_ends"`      // in Unix seconds
+	GossipStep      uint64 `json:"gossip_step,omitempty"` // the host's step in the rotation of the gossip key; see topology.GossipRotation
+	CertificateEnds int64  `json:"certificate_ends"`      // expiry of the host's certificate, in Unix seconds
 }

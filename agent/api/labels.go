@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// UnknownLabels returns a warning for each label that an app of in refers to, and that no host has. Such a label counts
-// as empty, so a misspelt label in zone != 'c' allows every host.
+// UnknownLabels returns a warning for each label that the given apps refer to, but that no host has. Such a label counts as
+// empty, so a misspelt label in zone != 'c' allows every host.
 func UnknownLabels(in intent.Intents, obs topology.Observations) (out []string) {
 	has := map[string]bool{}
 	for _, h := range obs.Hosts {

@@ -12,13 +12,13 @@ const HeaderLeaderless = "Ganglion-Leaderless"
 
 // The values of ?stale=, with which a read accepts an answer that was given without a leader.
 const (
-	StaleAllowed = "true" // if no quorum can form, or no leader is elected in time
-	StaleNow     = "now"  // without looking for a leader
+	StaleAllowed = "true" // answer without a leader if there is no quorum, or no leader is elected in time
+	StaleNow     = "now"  // answer at once, without looking for a leader
 )
 
 // Quorum is one host's view of the voters.
 type Quorum struct {
-	Voters int      `json:"voters"` // 0: the host knows none
+	Voters int      `json:"voters"` // number of voters; 0 if the host knows none
 	Lost   []string `json:"lost"`   // the hosts of the voters that gossip does not see alive
 }
 
@@ -51,7 +51,7 @@ func (q Quorum) Advice() (text, command string) {
 	return "Bring them back. If they are" + where, recoverLost + strings.Join(q.Lost, ",")
 }
 
-// Refusal returns the error of a request that needs a leader, for a quorum that is Gone.
+// Refusal returns the error for a request that needs a leader while the quorum is lost.
 func (q Quorum) Refusal() *Error {
 	advice, command := q.Advice()
 	return &Error{Code: CodeNoLeader, Quorum: &q, Message: "no leader: " + q.Cause() + "; nothing was changed. " + advice + " " + command}
@@ -61,9 +61,9 @@ func (q Quorum) Refusal() *Error {
 // for people, and no automatic decision may rely on it.
 type Leaderless struct {
 	Quorum
-	Why      string `json:"why,omitempty"`    // why no leader answers, if the quorum is not Gone
+	Why      string `json:"why,omitempty"`    // why no leader answers although enough voters are alive
 	Host     string `json:"host"`             // the host that gave the answer
-	Revision uint64 `json:"revision"`         // of that host's state of the mesh; 0: it has none
+	Revision uint64 `json:"revision"`         // revision of the answering host's mesh state; 0 if it has no state
 	Behind   bool   `json:"behind,omitempty"` // the host knows that its state lacks later changes
 }
 
@@ -89,7 +89,7 @@ func (l Leaderless) Source() string {
 
 // Mark sets HeaderLeaderless in h to l.
 func (l Leaderless) Mark(h http.Header) {
-	text, _ := json.Marshal(l) // it has only strings and numbers
+	text, _ := json.Marshal(l) // cannot fail: the struct holds only plain values
 	h.Set(HeaderLeaderless, string(text))
 }
 

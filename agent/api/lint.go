@@ -23,8 +23,8 @@ func checkLintErrors(rule *reflexes.Rule) error {
 	return bad
 }
 
-// Warnings returns the lint findings that do not reject the reflexes of in. It checks each
-// reflex alone and together with the mesh's other reflexes.
+// Warnings returns the non-fatal lint findings for the reflexes that are being applied. It checks each reflex alone and
+// together with the mesh's other reflexes.
 func Warnings(in, mesh intent.Intents) ([]reflexes.Finding, error) {
 	if !hasReflexes(in) {
 		return nil, nil
@@ -74,7 +74,7 @@ func declaredNames(all ...intent.Intents) (d reflexes.Declared) {
 	return d
 }
 
-// compileAll compiles the reflexes of in. It skips those that this release does not understand.
+// compileAll compiles all reflexes in the given declarations. It skips those that this release does not understand.
 func (j *Judge) compileAll(in intent.Intents) (out []*reflexes.Rule) {
 	add := func(list []intent.Reflex, app string) {
 		for _, r := range list {

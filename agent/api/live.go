@@ -13,7 +13,8 @@ type LiveRequest struct {
 	Binaries map[string]string `json:"binaries"` // for each architecture, the digest of a tar.gz with one static executable
 	Pins     []topology.Pin    `json:"pins,omitempty"`
 	Limits   intent.LiveLimits `json:"limits,omitzero"`
-	// Adopt lists intents without a set that join this one: apps, reflex/NAME and sense/NAME.
+	// Adopt lists existing declarations that belong to no set, and that the program's set takes over. Each entry is an app's
+	// name, reflex/NAME or sense/NAME.
 	Adopt []string `json:"adopt,omitempty"`
 }
 
@@ -21,20 +22,21 @@ type LiveRequest struct {
 type LiveStatus struct {
 	Set           string            `json:"set"`
 	Paused        bool              `json:"paused,omitempty"`
-	By            string            `json:"by,omitempty"`      // who applied it
-	Expires       *time.Time        `json:"expires,omitempty"` // when the token expires whose rights the program uses
-	Applied       uint64            `json:"applied"`           // the index at which it was applied
+	By            string            `json:"by,omitempty"`      // who applied the live program
+	Expires       *time.Time        `json:"expires,omitempty"` // expiry of the operator token with whose rights the program runs
+	Applied       uint64            `json:"applied"`           // Raft index at which the program was applied
 	Architectures []string          `json:"architectures"`
 	Limits        intent.LiveLimits `json:"limits"`
-	Versions      map[string]string `json:"versions"` // of the apps of its set
+	Versions      map[string]string `json:"versions"` // version of each app in the program's set
 
-	Holds []topology.Hold `json:"holds"` // the safeguards that hold its output back; empty if all is applied
-	// Pending identifies the held changes, for a LiveApproval. It is empty if there are none.
+	Holds []topology.Hold `json:"holds"` // safeguards that block the program's output; empty if all output is applied
+	// Pending identifies the changes that safeguards are holding back. A LiveApproval names this value to approve them. It
+	// is empty if no change is held back.
 	Pending    string         `json:"pending,omitempty"`
 	Reads      []intent.Read  `json:"reads,omitempty"`
 	Runs       int            `json:"runs"`                 // how often the program has run on the current leader
 	Unenforced []string       `json:"unenforced,omitempty"` // the parts of the sandbox that the leader's host cannot enforce
-	Decisions  []LiveDecision `json:"decisions,omitempty"`  // the oldest first
+	Decisions  []LiveDecision `json:"decisions,omitempty"`  // changes that the program has made, oldest first
 }
 
 // LiveDecision is one change that a live program has made to its set.
@@ -42,7 +44,7 @@ type LiveDecision struct {
 	Index      uint64                `json:"index"`
 	Time       time.Time             `json:"time"`
 	Changes    []topology.LiveChange `json:"changes"`
-	More       int                   `json:"more,omitempty"` // further changes
+	More       int                   `json:"more,omitempty"` // number of further changes that Changes leaves out
 	ApprovedBy string                `json:"approved_by,omitempty"`
 }
 
@@ -72,8 +74,8 @@ type LivePlanRequest struct {
 type LivePlan struct {
 	Preview       topology.Preview `json:"preview"`
 	Holds         []topology.Hold  `json:"holds,omitempty"`
-	View          intent.ViewData  `json:"view"`          // without the values that hosts measure
-	Architectures []string         `json:"architectures"` // of the hosts that may lead
+	View          intent.ViewData  `json:"view"`          // the state that the program would read, without the values that hosts measure
+	Architectures []string         `json:"architectures"` // CPU architectures of the hosts that may become leader
 }
 
 // Measure is one element of the answer of POST /v1/measure, whose body is a list of intent.Read.

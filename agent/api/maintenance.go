@@ -10,10 +10,10 @@ import (
 type MaintenanceRequest struct {
 	Step  topology.MaintenanceStep `json:"step"`
 	Hosts []string                 `json:"hosts,omitempty"`
-	All   bool                     `json:"all,omitempty"` // in place of Hosts
+	All   bool                     `json:"all,omitempty"` // select all hosts, instead of those in Hosts
 	// Timeout is how long each phase of a host may take; default 15m.
 	Timeout  intent.Duration         `json:"timeout,omitempty"`
-	Version  string                  `json:"version,omitempty"`  // of an upgrade
-	Packages []topology.AgentPackage `json:"packages,omitempty"` // of an upgrade
+	Version  string                  `json:"version,omitempty"`  // the version to upgrade to
+	Packages []topology.AgentPackage `json:"packages,omitempty"` // the ganglion packages that an upgrade installs
 	DryRun   bool                    `json:"dry_run,omitempty"`  // only check and plan
 }

@@ -6,9 +6,9 @@ import "github.com/ganglion-mesh/ganglion/intent"
 type NotifyStatus struct {
 	Name    string `json:"name"`
 	Open    int    `json:"open"`              // critical troubles that were sent, and are not resolved yet
-	Unsent  int    `json:"unsent"`            // troubles whose beginning or end waits to be sent
+	Unsent  int    `json:"unsent"`            // number of troubles whose alert or resolution has not been sent yet
 	Failure string `json:"failure,omitempty"` // why the last message was not delivered
 
-	Level     string          `json:"level,omitempty"` // Level and Heartbeat are as declared
+	Level     string          `json:"level,omitempty"` // Level and Heartbeat are copied from the notify declaration
 	Heartbeat intent.Duration `json:"heartbeat,omitempty"`
 }

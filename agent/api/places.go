@@ -8,10 +8,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// UnknownPlaces returns a warning for each host or app that a place block of in names, and that exists neither in the
-// mesh nor in in.
+// UnknownPlaces returns a warning for each unknown host or app that a place block names. A name is unknown if it exists
+// neither in the mesh nor in the given declarations.
 func UnknownPlaces(in intent.Intents, s *topology.State) (out []string) {
-	const most = 20 // warnings; the search for a similar name reads all hosts
+	const most = 20 // limit on warnings, because each one searches all hosts for a similar name
 	hosts := func(path string, names []string) {
 		for _, name := range names {
 			if _, ok := s.Host(name); ok || len(out) == most {

@@ -5,7 +5,7 @@ import "github.com/ganglion-mesh/ganglion/consensus/topology"
 // QuorumRequest asks for the recovery of a mesh that has lost its quorum.
 type QuorumRequest struct {
 	Lost []string `json:"lost,omitempty"` // the hosts that are gone for good
-	Plan bool     `json:"plan,omitempty"` // change nothing
+	Plan bool     `json:"plan,omitempty"` // only return the plan, and change nothing
 }
 
 // QuorumPlan describes a recovery of the quorum.
@@ -35,7 +35,8 @@ type StrandedCopy struct {
 	Host   string           `json:"host"`
 	Mirror string           `json:"mirror,omitempty"` // a surviving host that holds a mirror of the data
 	Backup bool             `json:"backup,omitempty"` // the app declares backups
-	// Elsewhere is set if peers or another app may have the current data, which a restore could overwrite.
+	// Elsewhere is set if the app's other copies (its peers) or another app may have the current data, which a restore could
+	// overwrite.
 	Elsewhere bool `json:"elsewhere,omitempty"`
 }
 

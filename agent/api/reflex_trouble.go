@@ -18,10 +18,10 @@ const (
 // ReflexTrouble describes a reflex on one host that needs an operator's attention.
 type ReflexTrouble struct {
 	Reflex string                `json:"reflex"`
-	App    string                `json:"app,omitempty"`    // the app that contains it
-	Target string                `json:"target,omitempty"` // the most urgent one, such as copy:web/2
+	App    string                `json:"app,omitempty"`    // the app that declares the reflex; empty for a top-level reflex
+	Target string                `json:"target,omitempty"` // the affected target that is most urgent, such as copy:web/2
 	State  reflexes.TroubleState `json:"state"`            // gave-up, common-cause, blocked, emitted, blind or unable
-	Why    string                `json:"why"`              // for emitted: the condition
+	Why    string                `json:"why"`              // reason for the trouble; in the state "emitted", the reflex's condition
 	// Emit and Severity come from the most urgent emit action that the reflex has reached in this incident.
 	Emit     string          `json:"emit,omitempty"`
 	Severity intent.Severity `json:"severity,omitempty"`

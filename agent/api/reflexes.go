@@ -147,13 +147,13 @@ func invalidDeclarationError(path string, err error) error {
 // Reflex is one line of GET /v1/reflexes: a reflex as declared.
 type Reflex struct {
 	Name  string   `json:"name"`
-	App   string   `json:"app,omitempty"` // the app that contains it
+	App   string   `json:"app,omitempty"` // the app that declares the reflex; empty for a top-level reflex
 	Mode  string   `json:"mode"`
 	Scope string   `json:"scope"`
 	When  string   `json:"when"`
 	Act   []string `json:"act"`
 	Class string   `json:"class,omitempty"` // "tell" (only emits), "A" (local actions) or "B" (mesh-wide actions)
-	Limit string   `json:"limit,omitempty"` // on one host
+	Limit string   `json:"limit,omitempty"` // rate limit of the reflex's actions on each host
 	Stage string   `json:"stage,omitempty"` // where the reflex is in force during a staged rollout
 	// Declared is the full declaration, with defaults.
 	Declared intent.Reflex `json:"declared"`
@@ -162,12 +162,12 @@ type Reflex struct {
 // LocalReflex is one line of GET /v1/local/reflexes: a reflex and its state on one host.
 type LocalReflex struct {
 	Reflex
-	Error   string         `json:"error,omitempty"` // why this host does not understand it
+	Error   string         `json:"error,omitempty"` // why this host cannot compile the reflex
 	Targets []ReflexTarget `json:"targets"`
 }
 
-// ReflexAbout selects reflexes of a host by Name, and their targets by On, such as
-// copy:web/2. An empty field selects all.
+// ReflexAbout selects reflexes on a host. Name is the name of a reflex, and On is a target such as copy:web/2. An empty
+// field selects all.
 type ReflexAbout struct {
 	Name string `json:"name,omitempty"`
 	On   string `json:"on,omitempty"`
@@ -184,14 +184,14 @@ type ReflexTarget struct {
 	Target    string       `json:"target"`
 	State     string       `json:"state"` // inactive, pending, firing, acting, cooling, exhausted, off or disabled
 	ForMS     int64        `json:"for_ms"`
-	Truth     string       `json:"truth"`              // of the condition: true, false or unknown
+	Truth     string       `json:"truth"`              // value of the reflex's condition: true, false or unknown
 	Why       string       `json:"why,omitempty"`      // why the action is blocked
-	RetryMS   int64        `json:"retry_ms,omitempty"` // until it is tried again
+	RetryMS   int64        `json:"retry_ms,omitempty"` // milliseconds until the blocked action is tried again
 	Next      string       `json:"next"`               // the next action
-	Rung      int          `json:"rung"`               // the current step, from 0
-	Tries     int          `json:"tries"`              // actions at that step without improvement
+	Rung      int          `json:"rung"`               // index of the current step in the reflex's list of actions, from 0
+	Tries     int          `json:"tries"`              // number of actions at the current step that did not help
 	BackoffMS int64        `json:"backoff_ms,omitempty"`
-	Left      int          `json:"left,omitempty"` // actions left within the limit
+	Left      int          `json:"left,omitempty"` // number of actions that the reflex's rate limit still allows
 	Facts     []ReflexFact `json:"facts"`
 	// Holds describes the copies that the reflex currently throttles.
 	Holds []string `json:"holds,omitempty"`

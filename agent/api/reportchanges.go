@@ -19,8 +19,8 @@ const ageToleranceMS = 100
 type ReportChanges struct {
 	Host      string `json:"host"`
 	Boot      string `json:"boot"`
-	Base      uint64 `json:"base"`       // Seq of the accepted report
-	ElapsedMS int64  `json:"elapsed_ms"` // since that report was made
+	Base      uint64 `json:"base"`       // sequence number of the accepted report to which the changes apply
+	ElapsedMS int64  `json:"elapsed_ms"` // milliseconds since the base report was made
 
 	// The following four fields replace those of the same names in the Report.
 	Seq     uint64 `json:"seq"`
@@ -30,9 +30,9 @@ type ReportChanges struct {
 
 	// Rest holds all other fields of the Report except Copies and Services.Ready. It is nil if none of them has changed.
 	Rest    *Report            `json:"rest,omitempty"`
-	Copies  []CopyReport       `json:"copies,omitempty"` // new or changed
-	Gone    []string           `json:"gone,omitempty"`   // ids of copies
-	Ready   []names.Ready      `json:"ready,omitempty"`  // new or changed
+	Copies  []CopyReport       `json:"copies,omitempty"` // reports of the copies that are new or have changed
+	Gone    []string           `json:"gone,omitempty"`   // ids of the copies that are no longer in the report
+	Ready   []names.Ready      `json:"ready,omitempty"`  // entries of Services.Ready that are new or have changed
 	Unready []topology.CopyKey `json:"unready,omitempty"`
 }
 
@@ -45,8 +45,8 @@ func (r Report) ChangesSince(base Report, elapsed time.Duration) ReportChanges {
 	if rest := r.withoutDiffedFields(); !reflect.DeepEqual(rest, base.withoutDiffedFields()) {
 		c.Rest = &rest
 	}
-	c.Copies, c.Gone = difference(base.Copies, r.Copies, copyID, func(old, now CopyReport) bool { return old.agedBy(c.ElapsedMS).nearlyEqual(now) })
-	c.Ready, c.Unready = difference(base.readyCopies(), r.readyCopies(), readyKey, names.Ready.Equal)
+	c.Copies, c.Gone = diffByKey(base.Copies, r.Copies, copyID, func(old, now CopyReport) bool { return old.agedBy(c.ElapsedMS).nearlyEqual(now) })
+	c.Ready, c.Unready = diffByKey(base.readyCopies(), r.readyCopies(), readyKey, names.Ready.Equal)
 	return c
 }
 
@@ -121,8 +121,8 @@ func (c CopyReport) nearlyEqual(o CopyReport) bool {
 
 func sameTime(a, b *time.Time) bool { return a == b || a != nil && b != nil && a.Equal(*b) }
 
-// difference returns the elements of now that are new or changed, and the keys of those that are gone.
-func difference[T any, K comparable](before, now []T, key func(T) K, same func(old, now T) bool) (changed []T, gone []K) {
+// diffByKey returns the elements of now that are new or changed, and the keys of those that are gone.
+func diffByKey[T any, K comparable](before, now []T, key func(T) K, same func(old, now T) bool) (changed []T, gone []K) {
 	left := make(map[K]int, len(before))
 	for i, old := range before {
 		left[key(old)] = i
@@ -141,7 +141,8 @@ func difference[T any, K comparable](before, now []T, key func(T) K, same func(o
 	return changed, gone
 }
 
-// applyDifference returns before with the result of difference applied, sorted by key. It does not modify before.
+// applyDifference applies a result of diffByKey to an earlier list, and returns the new list sorted by key. It does not
+// modify the earlier list.
 func applyDifference[T any, K comparable](before, changed []T, gone []K, key func(T) K, compare func(a, b K) int) []T {
 	replaced := make(map[K]bool, len(changed)+len(gone))
 	for _, one := range changed {

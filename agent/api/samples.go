@@ -8,7 +8,8 @@ import (
 
 // SampleRequest is the body of POST /v1/local/samples.
 type SampleRequest struct {
-	// Reads have the topics sense, cpu, memory, metric and requests. The host ignores others.
+	// Reads lists the values to measure. The host handles the topics sense, cpu, memory, metric and requests, and ignores
+	// all others.
 	Reads []intent.Read `json:"reads"`
 	// KeepMS is how long the named senses keep running after this request.
 	KeepMS int64 `json:"keep_ms,omitempty"`
@@ -18,17 +19,17 @@ type SampleRequest struct {
 type Samples struct {
 	Host   string                 `json:"host,omitempty"`
 	Copies map[string]CopySamples `json:"copies,omitempty"` // the ready copies of the named apps, by id, as in "queue/0"
-	Senses map[string]SenseSample `json:"senses,omitempty"` // by name; a sense that awaits its first reading is left out
+	Senses map[string]SenseSample `json:"senses,omitempty"` // readings by sense name; a sense without a first reading is left out
 
-	Traffic       []Traffic `json:"traffic,omitempty"`        // of the named apps
+	Traffic       []Traffic `json:"traffic,omitempty"`        // the ingress's request counts for the requested apps
 	TrafficFailed string    `json:"traffic_failed,omitempty"` // why the ingress could not be read
 }
 
 // CopySamples holds the values that a host has measured for one copy.
 type CopySamples struct {
 	Since   time.Time                  `json:"since,omitzero"`    // when its process started
-	Usage   *CopyUsage                 `json:"usage,omitempty"`   // nil: not asked for, or not measurable
-	Metrics map[string][]intent.Sample `json:"metrics,omitempty"` // by name; a name that the copy does not export is left out
+	Usage   *CopyUsage                 `json:"usage,omitempty"`   // CPU and memory use; nil if not requested or not measurable
+	Metrics map[string][]intent.Sample `json:"metrics,omitempty"` // samples by metric name; a metric that the copy does not export is left out
 	Failed  map[string]string          `json:"failed,omitempty"`  // why a metric could not be read, by name
 }
 
@@ -36,5 +37,5 @@ type CopySamples struct {
 type SenseSample struct {
 	Value  float64 `json:"value,omitempty"`
 	Text   string  `json:"text,omitempty"`   // output that is not a number
-	Failed string  `json:"failed,omitempty"` // why there is neither
+	Failed string  `json:"failed,omitempty"` // why the sense has no reading
 }

@@ -6,22 +6,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Secret is one element of GET /v1/secrets. No route returns a value to a user.
+// Secret is one element of GET /v1/secrets. It lacks the secret's value, which the API never returns to a user.
 type Secret struct {
 	Name      string         `json:"name"`
 	Version   int            `json:"version"`   // the current version, which an apply gives to apps
-	Set       time.Time      `json:"set"`       // when that version was set, by the leader's clock
-	Generated bool           `json:"generated"` // by the mesh
-	Lost      bool           `json:"lost"`      // the leader has no key for it
+	Set       time.Time      `json:"set"`       // when the current version was set, by the leader's clock
+	Generated bool           `json:"generated"` // whether the mesh generated the value
+	Lost      bool           `json:"lost"`      // the leader lacks the key to decrypt the value
 	UsedBy    []SecretUse    `json:"used_by"`
 	Earlier   []EarlierValue `json:"earlier,omitempty"`
 
-	BackupTargets []string `json:"backup_targets,omitempty"` // those that use its current value
+	BackupTargets []string `json:"backup_targets,omitempty"` // the backup targets that use the secret's current value
 	Notifies      []string `json:"notifies,omitempty"`       // the notify declarations that use it
 	DNSHook       bool     `json:"dns_hook,omitempty"`       // the DNS hook of the ingress uses it
 
-	OfSet string    `json:"of_set,omitempty"` // the set whose apply has brought its current value
-	Until time.Time `json:"until,omitzero"`   // when a secret of a set is deleted, if nothing uses it
+	OfSet string    `json:"of_set,omitempty"` // the set of declarations with which the current value was applied
+	Until time.Time `json:"until,omitzero"`   // when the secret will be deleted, if it belongs to a set and is unused
 }
 
 // EarlierValue is a previous value of a secret that no app uses. A rollback of the secret can bring it back.
@@ -48,17 +48,17 @@ type SetSecretRequest struct {
 	Value    []byte `json:"value,omitempty"`
 	Generate bool   `json:"generate,omitempty"` // the leader makes a random value
 	Rollback bool   `json:"rollback,omitempty"` // the previous value becomes current again
-	To       int    `json:"to,omitempty"`       // with Rollback: this version instead
+	To       int    `json:"to,omitempty"`       // the version to roll back to, instead of the previous one; needs Rollback
 
 	IfMissing bool `json:"if_missing,omitempty"` // an existing secret keeps its value
-	NoRollout bool `json:"no_rollout,omitempty"` // each app gets the value with its next apply
+	NoRollout bool `json:"no_rollout,omitempty"` // start no rollout; each app gets the new value when it is next applied
 }
 
 // SetSecretResponse is the answer to a SetSecretRequest. Its Versions field has the apps that roll out the new value.
 type SetSecretResponse struct {
 	ApplyResponse
-	Version int  `json:"version"`        // the current one
-	Kept    bool `json:"kept,omitempty"` // the secret had this value, or it existed and IfMissing was set
+	Version int  `json:"version"`        // the secret's current version
+	Kept    bool `json:"kept,omitempty"` // the value is unchanged: it was the same, or the secret existed and IfMissing was set
 }
 
 // SecretRolloutRequest is the body of POST /v1/secret-rollout. Each app that declares any of the secrets gets one new
@@ -76,9 +76,9 @@ type SecretValuesRequest struct {
 
 // SecretValue is a decrypted value on its way to an agent.
 type SecretValue struct {
-	topology.SecretRef        // its String keeps the value out of formatted output
+	topology.SecretRef        // the promoted String method keeps Value out of formatted output
 	Value              []byte `json:"value,omitempty"`
-	Lost               bool   `json:"lost,omitempty"` // no voter has its key
+	Lost               bool   `json:"lost,omitempty"` // no voter has the key to decrypt the value
 }
 
 // SecretKeysRequest is the body of POST /v1/secret-keys, by which a Raft server asks another for the keys that encrypt secrets.

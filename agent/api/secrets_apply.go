@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// UsedSecrets returns the entries of values that an app of in declares as secrets, or nil. It refuses a value that is
-// empty or too large.
+// UsedSecrets filters values down to the secrets that the given apps declare, and returns nil if there are none. It refuses
+// a value that is empty or too large.
 func UsedSecrets(in intent.Intents, values map[string][]byte) (used map[string][]byte, _ error) {
 	for _, app := range in.Apps {
 		for _, name := range slices.Sorted(maps.Keys(app.Secrets)) {
@@ -33,8 +33,9 @@ func UsedSecrets(in intent.Intents, values map[string][]byte) (used map[string][
 // EqualSecret reports whether the stored, encrypted value of the named secret equals value.
 type EqualSecret func(name string, stored topology.SecretValue, value []byte) bool
 
-// PlannedSecrets returns PutIntents.Secrets for the request, with new values not encrypted yet. in holds the request's
-// checked intents. If equal is nil, each existing secret counts as unchanged, and gets a warning.
+// PlannedSecrets returns the secret versions that the request would store, for PutIntents.Secrets. New values are not
+// encrypted yet. The intents must be those of the request, already checked. If the function equal is nil, each existing
+// secret counts as unchanged, and gets a warning.
 func (r ApplyRequest) PlannedSecrets(state *topology.State, in intent.Intents, equal EqualSecret) (planned map[string]topology.SecretValue, warnings []string, _ error) {
 	used, err := UsedSecrets(in, r.Secrets)
 	if len(used) == 0 {
@@ -49,7 +50,7 @@ func (r ApplyRequest) PlannedSecrets(state *topology.State, in intent.Intents, e
 			continue
 		}
 		planned[name] = topology.SecretValue{Version: x.Last + 1, ID: "planned"}
-		for _, v := range x.Values { // an earlier value keeps its version, so that the copies which have it keep running
+		for _, v := range x.Values { // reuse the version of an equal stored value, so that copies which have it keep running
 			if planned[name].Version != x.Current && equal(name, v, used[name]) {
 				planned[name] = topology.SecretValue{Version: v.Version}
 			}

@@ -12,28 +12,29 @@ import (
 
 // The ways in which a host provides service addresses.
 const (
-	ServicesKernel  = "kernel"  // nftables balances the addresses
-	ServicesForward = "forward" // references lead to a forwarding process on loopback
-	ServicesOff     = "off"     // the host gets no copies that depend on other apps
+	ServicesKernel  = "kernel"  // nftables balances connections to the service addresses
+	ServicesForward = "forward" // copies reach services through a forwarding process on loopback
+	ServicesOff     = "off"     // no service addresses, so the host gets no copies that depend on other apps
 )
 
 // ServicesReport is the part of a Report that concerns service addresses.
 type ServicesReport struct {
 	Mode  string        `json:"mode"`
-	Why   string        `json:"why,omitempty"` // why the kernel is not used
+	Why   string        `json:"why,omitempty"` // why the host does not use nftables for service addresses
 	Ready []names.Ready `json:"ready,omitempty"`
 	Link  LinkReport    `json:"link,omitzero"`
 
 	Paths     []reach.PathReport `json:"paths,omitempty"`     // the network paths to other hosts; empty if all work
-	Unreached []string           `json:"unreached,omitempty"` // apps of which the host can connect to no ready copy
+	Unreached []string           `json:"unreached,omitempty"` // apps whose ready copies are all unreachable from this host
 }
 
 // LinkReport describes a host's part of the overlay network between copies. It is zero for a host whose service
 // addresses do not use the kernel.
 type LinkReport struct {
-	// Idle is set until the names table has a network. Until then, Why covers only some of the possible causes.
+	// Idle is set until the leader's names table defines an overlay network. While it is set, the field Why reports only
+	// some of the possible obstacles.
 	Idle      bool   `json:"idle,omitempty"`
-	Kernel    bool   `json:"kernel,omitempty"`    // the host has set up its part, or has tried to
+	Kernel    bool   `json:"kernel,omitempty"`    // the host has set up the overlay network in its kernel, or has tried to
 	WireGuard bool   `json:"wireguard,omitempty"` // its kernel has WireGuard
 	Key       string `json:"key,omitempty"`       // its public WireGuard key
 	Why       string `json:"why,omitempty"`       // why it cannot give copies a network of their own
@@ -43,9 +44,9 @@ type LinkReport struct {
 type Services struct {
 	Host string `json:"host"`
 	Mode string `json:"mode"`
-	Why  string `json:"why,omitempty"` // why the kernel is not used
-	Zone string `json:"zone"`          // main.internal
-	// Names lists the places that hold the names of the zone: hosts, dns and resolved.
+	Why  string `json:"why,omitempty"` // why the host does not use nftables for service addresses
+	Zone string `json:"zone"`          // DNS zone of the service names, such as main.internal
+	// Names lists where the host publishes the DNS names of services: NamesHosts, NamesDNS or NamesResolved.
 	Names []string `json:"names"`
 	// Current is false until this run of the agent has received the names table from a leader.
 	Current bool `json:"current"`
@@ -56,7 +57,7 @@ type Services struct {
 const (
 	NamesHosts    = "hosts"    // a block in /etc/hosts
 	NamesDNS      = "dns"      // the agent's DNS server
-	NamesResolved = "resolved" // systemd-resolved asks that server
+	NamesResolved = "resolved" // systemd-resolved forwards queries to the agent's DNS server
 )
 
 // MaxTried bounds the ports of one TryRequest.
@@ -71,7 +72,7 @@ type TryRequest struct {
 // TryLinkRequest is the body of POST /v1/try/link. A host asks another to send it test datagrams, both to the UDP port
 // of the overlay link and through the link.
 type TryLinkRequest struct {
-	Nonce  uint32 `json:"nonce"`            // begins each datagram
+	Nonce  uint32 `json:"nonce"`            // identifying value at the start of each test datagram
 	Ladder bool   `json:"ladder,omitempty"` // send datagrams of many sizes, not only a small and a full one
 }
 
@@ -93,7 +94,7 @@ func LinkNote(link string) string {
 	return traffic + "is encrypted only if the kernels of all hosts have WireGuard; to require that, run: ganglion mesh set link=wireguard"
 }
 
-// LinkWarnings returns the LinkNote if apps of in may send unencrypted traffic between hosts.
+// LinkWarnings returns the text of LinkNote as a warning if the given apps may send unencrypted traffic between hosts.
 func LinkWarnings(in intent.Intents, state *topology.State) []string {
 	own := slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Run.OwnNetwork() })
 	if link := state.Network().Link; own && link != topology.LinkWireGuard && len(state.Hosts()) > 1 {

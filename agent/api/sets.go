@@ -2,17 +2,17 @@ package api
 
 import "github.com/ganglion-mesh/ganglion/consensus/topology"
 
-// DevMesh is the name of the mesh of ganglion dev.
+// DevMesh is the name of the mesh that the command ganglion dev creates.
 const DevMesh = "dev"
 
 // Sets is the answer of GET /v1/sets.
 type Sets struct {
-	Apps []SetApp `json:"apps"` // by name
+	Apps []SetApp `json:"apps"` // the apps with their sets, sorted by app name
 
 	// The following fields decide how a Compose project can run. Only a leader sets them, and only for ?able=true.
 	Level       uint `json:"level,omitempty"`        // the highest feature level that all voters support
-	OwnNetworks bool `json:"own_networks,omitempty"` // false: no host can give a copy its own network
-	Dev         bool `json:"dev,omitempty"`          // the mesh is that of ganglion dev
+	OwnNetworks bool `json:"own_networks,omitempty"` // whether any host can give a copy its own network
+	Dev         bool `json:"dev,omitempty"`          // whether the mesh was created by ganglion dev
 }
 
 // SetApp is an app with the name of its set, and its service name within that set.

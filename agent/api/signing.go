@@ -4,7 +4,7 @@ package api
 // must be signed.
 type Signing struct {
 	Required bool         `json:"required"`
-	Keys     []SigningKey `json:"keys"` // by name
+	Keys     []SigningKey `json:"keys"` // the trusted keys, sorted by name
 }
 
 // SigningKey is a public key that the mesh trusts.
@@ -12,7 +12,7 @@ type SigningKey struct {
 	Name string `json:"name"`
 	Kind string `json:"kind"` // minisign or ssh-ed25519
 	ID   string `json:"id"`   // the id that the signing tool shows
-	Key  string `json:"key"`  // one line
+	Key  string `json:"key"`  // the public key, as one line of text
 }
 
 // SigningRequest changes whether packages must be signed.
@@ -50,5 +50,5 @@ type SignatureResponse struct {
 // MeshSigning is the signing policy in GET /v1/mesh; nil if no key is trusted.
 type MeshSigning struct {
 	Required bool     `json:"required"`
-	Keys     []string `json:"keys"` // names
+	Keys     []string `json:"keys"` // names of the trusted keys
 }

@@ -8,7 +8,7 @@ const MaxRestore = 64 << 20
 // Snapshot is the answer of GET /v1/snapshot: the mesh at one instant, without
 // its keys and tokens.
 type Snapshot struct {
-	Data []byte `json:"data"` // as topology.ReadBackup reads it
+	Data []byte `json:"data"` // the encoded snapshot, which topology.ReadBackup decodes
 }
 
 // Keys is the answer of GET /v1/snapshot/keys. Only voters have the keys, and they give

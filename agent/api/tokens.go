@@ -19,14 +19,14 @@ const (
 type TokenRequest struct {
 	Role string `json:"role"`           // agent (the default), worker or operator
 	TTL  string `json:"ttl,omitempty"`  // a duration, or TTLNever
-	Uses int    `json:"uses,omitempty"` // 0: any number of hosts, or one login
+	Uses int    `json:"uses,omitempty"` // maximum number of uses; 0 means unlimited for a join token, and one for an operator
 	Host string `json:"host,omitempty"` // the only name under which a host may join
 
 	// The following fields are for operators.
 
-	Name string       `json:"name,omitempty"` // in history and events; empty: the token's id
+	Name string       `json:"name,omitempty"` // the operator's name in history and events; default: the token's id
 	Can  topology.Can `json:"can,omitempty"`
-	Apps []string     `json:"apps,omitempty"` // with neither these nor Set: the whole mesh
+	Apps []string     `json:"apps,omitempty"` // apps that the token is limited to; without Apps and Set, it covers the whole mesh
 	Set  string       `json:"set,omitempty"`
 	// Confined allows only declarations that give an app no privileges on a host.
 	Confined bool `json:"confined,omitempty"`
@@ -36,8 +36,8 @@ type TokenRequest struct {
 type Token struct {
 	Token   string     `json:"token"`
 	Role    string     `json:"role"`
-	Expires *time.Time `json:"expires"`      // null: never
-	ID      string     `json:"id,omitempty"` // empty if the leader is of an earlier release
+	Expires *time.Time `json:"expires"`      // when the token expires; null if never
+	ID      string     `json:"id,omitempty"` // the token's id; empty if the leader runs an earlier release
 }
 
 // The values of TokenInfo.State.
@@ -52,9 +52,9 @@ type TokenInfo struct {
 	ID      string     `json:"id"`
 	Role    string     `json:"role"`
 	State   string     `json:"state"`
-	Expires *time.Time `json:"expires"` // null: never
-	Uses    int        `json:"uses"`    // 0: any number
-	Used    int        `json:"used"`    // counted only with Uses
+	Expires *time.Time `json:"expires"` // when the token expires; null if never
+	Uses    int        `json:"uses"`    // maximum number of uses; 0 means unlimited
+	Used    int        `json:"used"`    // number of uses so far; counted only if Uses sets a limit
 	Host    string     `json:"host,omitempty"`
 
 	Name     string       `json:"name,omitempty"`
@@ -63,17 +63,17 @@ type TokenInfo struct {
 	Set      string       `json:"set,omitempty"`
 	Confined bool         `json:"confined,omitempty"`
 
-	Created time.Time `json:"created,omitzero"` // unknown for tokens of earlier releases, as is By
+	Created time.Time `json:"created,omitzero"` // creation time; tokens of earlier releases lack both Created and By
 	By      string    `json:"by,omitempty"`
 }
 
 // Operator is the answer of GET /v1/operators/{id}: the holder of a valid token.
 type Operator struct {
-	ID      string     `json:"id"` // of the token
+	ID      string     `json:"id"` // id of the operator's token
 	Name    string     `json:"name"`
-	Expires *time.Time `json:"expires"` // null: never
+	Expires *time.Time `json:"expires"` // when the operator's token expires; null if never
 	topology.Rights
-	// Withheld maps each app that a confined token names, but does not cover, to the reason.
+	// Withheld lists the apps that a confined token names but grants no rights on. It maps each such app to the reason.
 	Withheld map[string]string `json:"withheld,omitempty"`
 }
 

@@ -12,29 +12,30 @@ import (
 // The counts may begin again at 0 when the ingress restarts.
 type Traffic struct {
 	App     string         `json:"app"`
-	Version string         `json:"version,omitempty"` // empty: no copy was asked
-	Codes   map[int]uint64 `json:"codes"`             // requests by status
+	Version string         `json:"version,omitempty"` // the app's version; empty for requests that were sent to no copy
+	Codes   map[int]uint64 `json:"codes"`             // number of requests by HTTP status code
 	// Durations is a histogram without its last, unbounded bucket.
 	Durations []Bucket `json:"durations,omitempty"`
-	Timed     uint64   `json:"timed"`   // the requests in the histogram
-	Seconds   float64  `json:"seconds"` // the sum of their durations
+	Timed     uint64   `json:"timed"`   // total number of requests in the Durations histogram
+	Seconds   float64  `json:"seconds"` // sum of the durations of the requests in the histogram
 
 	Abandoned uint64 `json:"abandoned,omitempty"` // requests whose client left after a second or more without an answer
-	Hanging   uint64 `json:"hanging,omitempty"`   // requests that wait now, and have done so for a minute
-	Open      uint64 `json:"open,omitempty"`      // requests to the app that have begun and are not in Codes yet; only without Version
+	Hanging   uint64 `json:"hanging,omitempty"`   // open requests that have been waiting for at least a minute
+	Open      uint64 `json:"open,omitempty"`      // requests in progress, not yet in Codes; set only in the entry without a Version
 
 	// Stray counts the 5xx answers for a single URL that has never worked, such as one that a crawler found.
 	Stray uint64 `json:"stray,omitempty"`
 
-	// Copies has the requests to each copy, by its number. Plus and TrafficSince do not compute it.
+	// Copies counts the requests to each copy, by copy number. The functions Plus and TrafficSince pass it through
+	// unchanged.
 	Copies map[int]CopyTraffic `json:"copies,omitempty"`
 }
 
 // CopyTraffic counts the requests that an ingress has sent to one copy.
 type CopyTraffic struct {
 	Requests uint64 `json:"requests"`
-	Failed   uint64 `json:"failed"`            // with status 5xx, abandoned, or kept from the copy because it is an outlier
-	Outlier  bool   `json:"outlier,omitempty"` // the ingress sends the copy no requests
+	Failed   uint64 `json:"failed"`            // requests that got a 5xx, were abandoned, or bypassed the copy as an outlier
+	Outlier  bool   `json:"outlier,omitempty"` // the ingress has ejected the copy for its failures, and sends it no requests
 }
 
 // TrafficOfCopy returns the requests to copy n of an app, summed over all versions in one reading of an ingress. routed
@@ -139,7 +140,8 @@ func (t Traffic) since(before Traffic) Traffic {
 	return d
 }
 
-// TrafficSince returns the requests between two readings of one host, for each entry of now.
+// TrafficSince returns the requests that one host counted between two readings. The result has one entry for each entry of
+// the later reading.
 func TrafficSince(before, now []Traffic) []Traffic {
 	earlier := make(map[[2]string]Traffic, len(before))
 	for _, t := range before {
@@ -162,7 +164,7 @@ type TrialReport struct {
 	AgeMS     int64  `json:"age_ms"`
 }
 
-// Obs returns the observation, given the time since the report arrived.
+// Obs converts the report to a topology.TrialObs. age is the time since the report arrived.
 func (r TrialReport) Obs(age time.Duration) topology.TrialObs {
 	return topology.TrialObs{
 		Started: r.Started, Requests: r.Requests, Errors: r.Errors,

@@ -13,15 +13,16 @@ type Trouble struct {
 	// Level is the most urgent level among the trouble and its Effects.
 	Level TroubleLevel `json:"level"`
 	Key   string       `json:"key,omitempty"` // identifies the trouble, even if its text changes
-	Text  string       `json:"text"`          // one sentence
+	Text  string       `json:"text"`          // description of the trouble in one sentence
 	Why   string       `json:"why,omitempty"`
-	Since time.Time    `json:"since,omitzero"` // set only for a kind that is reported after a delay
+	Since time.Time    `json:"since,omitzero"` // when the trouble began; set only for kinds that are reported after a delay
 
-	Output  []string       `json:"output,omitempty"` // the last lines of the copy that failed
+	Output  []string       `json:"output,omitempty"` // the last lines of output of the copy that failed
 	Advice  string         `json:"advice,omitempty"`
-	Command string         `json:"command,omitempty"` // follows Advice
-	Action  *TroubleAction `json:"action,omitempty"`  // does what Command does
-	// Harm is the worst damage that Command can do. LosesSince, if known, is the time of the last write that Command keeps.
+	Command string         `json:"command,omitempty"` // command line to run, shown after Advice
+	Action  *TroubleAction `json:"action,omitempty"`  // API request that has the same effect as Command
+	// Harm is the worst damage that running Command can do. LosesSince, if known, is the time after which writes would be
+	// lost.
 	Harm       topology.Harm `json:"harm,omitempty"`
 	LosesSince time.Time     `json:"loses_since,omitzero"`
 
@@ -42,9 +43,9 @@ type TroubleLevel string
 
 // The levels, from the most urgent.
 const (
-	TroubleCritical TroubleLevel = "critical" // users suffer, or data is without its protection
-	TroubleWarning  TroubleLevel = "warning"  // it works, with less than was declared
-	TroubleNotice   TroubleLevel = "notice"   // it works as declared
+	TroubleCritical TroubleLevel = "critical" // users are affected, or data is no longer protected
+	TroubleWarning  TroubleLevel = "warning"  // the service works, but falls short of its declaration
+	TroubleNotice   TroubleLevel = "notice"   // for information: the service works as declared
 	TroubleNone     TroubleLevel = "well"
 )
 

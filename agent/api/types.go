@@ -31,7 +31,7 @@ const (
 	HeaderHost    = "Ganglion-Host"    // the host that answered
 	HeaderRequest = "Ganglion-Request" // idempotency key of a write
 	HeaderMissing = "Ganglion-Missing" // a host whose part of the answer is missing; may repeat
-	HeaderSeq     = "Ganglion-Seq"     // the seq after which a stream of one host's events begins
+	HeaderSeq     = "Ganglion-Seq"     // sequence number after which a stream of one host's events begins
 	HeaderCursor  = "Ganglion-Cursor"  // the cursor of a status answer, for ?after= of the next request
 )
 
@@ -43,39 +43,40 @@ type Mesh struct {
 	Leader   string   `json:"leader"`
 	Voters   []string `json:"voters"`
 	Frozen   *Frozen  `json:"frozen"`
-	Held     string   `json:"held,omitempty"`      // why the copies of lost hosts stay where they are
-	GateShut bool     `json:"gate_shut,omitempty"` // the failure gate is a reason for Held
+	Held     string   `json:"held,omitempty"`      // why the copies of lost hosts are not being moved to other hosts
+	GateShut bool     `json:"gate_shut,omitempty"` // the failure gate blocks automatic moves, as too many hosts look unhealthy
 
 	Signing   *MeshSigning `json:"signing,omitempty"`
-	Rebalance string       `json:"rebalance"`         // the setting: "off", or "10/10m"
+	Rebalance string       `json:"rebalance"`         // limit on copies moved for rebalancing, such as "10/10m", or "off"
 	Balance   string       `json:"balance,omitempty"` // the current activity of rebalancing, or why it waits
 
-	ReflexStage  string `json:"reflex_stage"`          // the setting: "off", or "2m"
-	ServiceRange string `json:"service_range"`         // the setting: "198.19.0.0/17"
-	ImageRoot    string `json:"image_root,omitempty"`  // the setting: "on" or "off"
-	SelfCordon   string `json:"self_cordon,omitempty"` // the setting: "on" or "off"
+	ReflexStage  string `json:"reflex_stage"`          // trouble-free time for each stage of a reflex's rollout, such as "2m", or "off"
+	ServiceRange string `json:"service_range"`         // IP range of service addresses, such as "198.19.0.0/17"
+	ImageRoot    string `json:"image_root,omitempty"`  // whether containers may run as root: "on" or "off"
+	SelfCordon   string `json:"self_cordon,omitempty"` // whether unfit hosts may cordon themselves: "on" or "off"
 
-	CopyRange string `json:"copy_range,omitempty"` // the setting: "10.198.0.0/16"
-	Link      string `json:"link,omitempty"`       // the setting: "wireguard" or "vxlan"; empty until the mesh needs a link
-	LinkPort  int    `json:"link_port,omitempty"`  // the setting: 7949
-	LinkMTU   int    `json:"link_mtu,omitempty"`   // the setting: 1420
+	CopyRange string `json:"copy_range,omitempty"` // IP range for copies with their own network, such as "10.198.0.0/16"
+	Link      string `json:"link,omitempty"`       // tunnel between hosts: "wireguard" or "vxlan"; empty until the mesh needs one
+	LinkPort  int    `json:"link_port,omitempty"`  // UDP port of the tunnel between hosts, such as 7949
+	LinkMTU   int    `json:"link_mtu,omitempty"`   // MTU of the tunnel between hosts, such as 1420
 
 	topology.Boundaries
 
 	Live []LiveStatus `json:"live,omitempty"` // the live programs, without their reads and decisions
 
-	BackupChores []BackupChore `json:"backup_chores,omitempty"` // omitted for an operator who is limited to some apps
+	BackupChores []BackupChore `json:"backup_chores,omitempty"` // periodic work on backup targets; omitted for an operator limited to some apps
 
-	Notifies []NotifyStatus `json:"notifies,omitempty"` // omitted for an operator who is limited to some apps
+	Notifies []NotifyStatus `json:"notifies,omitempty"` // state of the notify webhooks; omitted for an operator limited to some apps
 
 	// ExpiringTokens are the operators' tokens that expire soon and need a replacement. They are omitted for an operator
 	// who is limited to some apps.
 	ExpiringTokens []ExpiringToken `json:"expiring_tokens,omitempty"`
 
-	// an operator who is limited to some apps gets only the address of the ingress
+	// Addresses are the floating IP addresses of the mesh. An operator who is limited to some apps gets only the address of
+	// the ingress.
 	Addresses []MeshAddress `json:"addresses,omitempty"`
 
-	Stale bool `json:"stale,omitempty"` // no leader gave this answer; see Leaderless
+	Stale bool `json:"stale,omitempty"` // the answer was given without a leader and may be outdated; see Leaderless
 }
 
 // ExpiringToken is a token that is in use and expires soon.
@@ -86,17 +87,17 @@ type ExpiringToken struct {
 
 // MeshSettings is the body of POST /v1/mesh. Empty fields leave their settings unchanged.
 type MeshSettings struct {
-	Rebalance string `json:"rebalance,omitempty"` // "off", "on", or how many copies within how long: "10/10m"
+	Rebalance string `json:"rebalance,omitempty"` // rebalancing: "off", "on", or a limit on copies moved per period, such as "10/10m"
 
-	ReflexStage  string `json:"reflex_stage,omitempty"`  // "off", "on", or how long each stage has to be calm: "2m"
-	ServiceRange string `json:"service_range,omitempty"` // an IPv4 network: "198.19.0.0/17"
-	ImageRoot    string `json:"image_root,omitempty"`    // "on" or "off"
-	SelfCordon   string `json:"self_cordon,omitempty"`   // "on" or "off"
+	ReflexStage  string `json:"reflex_stage,omitempty"`  // staged reflex rollouts: "off", "on", or the trouble-free time per stage, as in "2m"
+	ServiceRange string `json:"service_range,omitempty"` // IPv4 range of service addresses, such as "198.19.0.0/17"
+	ImageRoot    string `json:"image_root,omitempty"`    // whether containers may run as root: "on" or "off"
+	SelfCordon   string `json:"self_cordon,omitempty"`   // whether unfit hosts may cordon themselves: "on" or "off"
 
-	CopyRange string `json:"copy_range,omitempty"` // an IPv4 network: "10.198.0.0/16"
-	Link      string `json:"link,omitempty"`       // "wireguard" or "vxlan"
-	LinkPort  int    `json:"link_port,omitempty"`  // a UDP port
-	LinkMTU   int    `json:"link_mtu,omitempty"`   // 576 to 1420
+	CopyRange string `json:"copy_range,omitempty"` // IPv4 range for copies with their own network, such as "10.198.0.0/16"
+	Link      string `json:"link,omitempty"`       // tunnel between hosts: "wireguard" or "vxlan"
+	LinkPort  int    `json:"link_port,omitempty"`  // UDP port of the tunnel between hosts
+	LinkMTU   int    `json:"link_mtu,omitempty"`   // MTU of the tunnel between hosts, from 576 to 1420
 
 	topology.Boundaries
 }
@@ -117,7 +118,7 @@ type Frozen struct {
 	Epoch uint64    `json:"epoch"`
 	Hard  bool      `json:"hard"`
 	Apps  []string  `json:"apps"`
-	Until time.Time `json:"until,omitzero"` // when the leader thaws; zero: only on request
+	Until time.Time `json:"until,omitzero"` // when the leader ends the freeze; zero if it lasts until a thaw is requested
 }
 
 // FreezeRequest is the body of POST /v1/freeze. Without Apps it freezes everything. Hard
@@ -125,7 +126,7 @@ type Frozen struct {
 type FreezeRequest struct {
 	Apps []string        `json:"apps,omitempty"`
 	Hard bool            `json:"hard,omitempty"`
-	For  intent.Duration `json:"for,omitempty"` // the leader thaws after this time; 0: never
+	For  intent.Duration `json:"for,omitempty"` // how long until the leader ends the freeze; 0 means no time limit
 }
 
 // ThawRequest is the body of POST /v1/thaw. It carries the asking host's freeze records,
@@ -139,9 +140,9 @@ type ThawRequest struct {
 type FreezeState struct {
 	Host    string   `json:"host"`
 	Frozen  *Frozen  `json:"frozen"`
-	By      string   `json:"by,omitempty"`      // who froze, or thawed, last
+	By      string   `json:"by,omitempty"`      // who requested the last freeze or thaw
 	Thawed  uint64   `json:"thawed,omitempty"`  // epoch of the last thaw
-	Records [][]byte `json:"records,omitempty"` // signed, for a ThawRequest
+	Records [][]byte `json:"records,omitempty"` // the host's signed freeze records, to be sent in a ThawRequest
 }
 
 // Host is one line of GET /v1/hosts.
@@ -165,7 +166,7 @@ type Host struct {
 	// Addresses are the floating addresses that the host holds, sorted by address.
 	Addresses []HostAddress `json:"addresses,omitempty"`
 	Note      string        `json:"note,omitempty"` // why the host cannot work as it should; several reasons are separated by "; "
-	// Notes has the reasons in Note one by one. An agent of an earlier release omits it.
+	// Notes lists the same reasons as the field Note, one entry for each. An agent of an earlier release omits it.
 	Notes []Note `json:"notes,omitempty"`
 	// Maintenance is set while this host is being rebooted or upgraded, or after that has failed.
 	Maintenance *topology.MaintenanceStatus `json:"maintenance,omitempty"`
@@ -176,7 +177,7 @@ type Host struct {
 	// Data lists the data of apps on the host; only with ?data=true.
 	Data []topology.AppData `json:"data,omitempty"`
 
-	Stale bool `json:"stale,omitempty"` // no leader gave this answer; see Leaderless
+	Stale bool `json:"stale,omitempty"` // the answer was given without a leader and may be outdated; see Leaderless
 
 	// Reflexes lists the reflexes on this host that need an operator's attention.
 	Reflexes []ReflexTrouble `json:"reflexes,omitempty"`
@@ -195,21 +196,21 @@ type Host struct {
 // Cordon says why a host has taken itself out of service.
 type Cordon struct {
 	Cause topology.Cordon `json:"cause"`
-	Why   string          `json:"why,omitempty"` // the fault of the disk, or the names of the reflexes
+	Why   string          `json:"why,omitempty"` // the disk fault, or the names of the reflexes, that caused the cordon
 	// Ignored says why the mesh does not act on the cordon. Only the leader sets it.
 	Ignored string `json:"ignored,omitempty"`
 }
 
 // HostSettings says where a host's settings come from. It covers the keys that a host block can set.
 type HostSettings struct {
-	Declared []string `json:"declared,omitempty"` // from host blocks
-	Own      []string `json:"own,omitempty"`      // from agent.hcl, a flag or a variable
+	Declared []string `json:"declared,omitempty"` // keys whose values come from the mesh's host blocks
+	Own      []string `json:"own,omitempty"`      // keys that are set locally: in agent.hcl, by a flag or by an environment variable
 	// Waits says why the host has not applied a change of its host blocks yet. Turn is set while it is applying one.
 	Waits string `json:"waits,omitempty"`
 	Turn  bool   `json:"turn,omitempty"`
 }
 
-// Alive counts the hosts that are alive and have no Note.
+// Alive counts the hosts that are alive and report no problem in their Note field.
 func Alive(hosts []Host) (n int) {
 	for _, h := range hosts {
 		if h.Status == "alive" && h.Note == "" {
@@ -241,7 +242,7 @@ type Peer struct {
 	Voter   bool   `json:"voter"`
 	Leader  bool   `json:"leader"`
 	Healthy bool   `json:"healthy"`
-	Stale   bool   `json:"stale,omitempty"` // no leader gave this answer; see Leaderless
+	Stale   bool   `json:"stale,omitempty"` // the answer was given without a leader and may be outdated; see Leaderless
 }
 
 // ApplyRequest is the body of POST /v1/apply and POST /v1/plan.
@@ -249,12 +250,12 @@ type ApplyRequest struct {
 	Intents     intent.Intents `json:"intents"`
 	Set         string         `json:"set,omitempty"`
 	Prune       bool           `json:"prune,omitempty"`
-	PartVolumes bool           `json:"part_volumes,omitempty"` // accept the volumes in Preview.Parted
-	Take        bool           `json:"take,omitempty"`         // allow moving intents out of other sets
+	PartVolumes bool           `json:"part_volumes,omitempty"` // accept that apps no longer see the files of the volumes in Preview.Parted
+	Take        bool           `json:"take,omitempty"`         // allow taking over declarations that belong to another set
 	Keep        []string       `json:"keep,omitempty"`         // apps that Prune does not remove
-	AwaitData   []string       `json:"await_data,omitempty"`   // apps that are placed, and stay stopped until they are started
-	Lose        []string       `json:"lose,omitempty"`         // plan only
-	Drain       []string       `json:"drain,omitempty"`        // plan only
+	AwaitData   []string       `json:"await_data,omitempty"`   // apps to place but keep stopped until they are explicitly started
+	Lose        []string       `json:"lose,omitempty"`         // hosts whose loss to simulate; only for a plan
+	Drain       []string       `json:"drain,omitempty"`        // hosts whose drain to simulate; only for a plan
 
 	// Secrets holds values that are stored together with the apps that declare them. They belong to Set.
 	Secrets map[string][]byte `json:"secrets,omitempty"`
@@ -264,7 +265,7 @@ type ApplyRequest struct {
 type ApplyResponse struct {
 	Revision uint64            `json:"revision"`
 	Changes  []intent.Change   `json:"changes"`
-	Versions map[string]string `json:"versions"` // version each named app now rolls to
+	Versions map[string]string `json:"versions"` // the version that each app in the request is now rolling out
 	// Warnings are lint findings about the declared reflexes.
 	Warnings []reflexes.Finding `json:"warnings,omitempty"`
 	// Staged lists, by RuleName, the reflexes whose rollout starts on a single host. Stage is how long each stage of
@@ -292,7 +293,7 @@ type ApplyResponse struct {
 	UpdateWarnings []string `json:"update_warnings,omitempty"`
 	// Unguarded has a warning if the mesh loses its last notify declaration, or its last backup.
 	Unguarded []string `json:"unguarded,omitempty"`
-	// Ready is as in topology.Preview.
+	// Ready gives the number of copies that stay ready during the update, for each app that may need a quorum.
 	Ready []topology.ReadyLeft `json:"ready,omitempty"`
 	// LostSecrets names the secrets of a restored snapshot that no known key can decrypt.
 	LostSecrets []string `json:"lost_secrets,omitempty"`
@@ -318,17 +319,18 @@ type AppVersion struct {
 	Why     string     `json:"why,omitempty"`
 	Current bool       `json:"current,omitempty"` // this is the app's desired version
 	Back    bool       `json:"back,omitempty"`    // a rollback created this entry
-	Index   uint64     `json:"index"`             // of the change
+	Index   uint64     `json:"index"`             // Raft index of the change that created this entry
 
-	Digest  string         `json:"digest,omitempty"`  // of its image
-	Secrets map[string]int `json:"secrets,omitempty"` // the version of each value that it uses
-	Pruned  []string       `json:"pruned,omitempty"`  // the apps of its Compose project that were pruned before the next entry
+	Digest  string         `json:"digest,omitempty"`  // digest of the version's container image
+	Secrets map[string]int `json:"secrets,omitempty"` // version of each secret that this app version uses, by secret name
+	Pruned  []string       `json:"pruned,omitempty"`  // apps of the same Compose project that were pruned between this entry and the next
 }
 
 // RollbackRequest is the body of POST /v1/apps/{app}/rollback.
 type RollbackRequest struct {
 	To string `json:"to,omitempty"` // a version in the history; empty means the last one that proved good
-	// PartVolumes accepts a version that no longer shows the files of a volume at the volume's path.
+	// PartVolumes allows the rollback even if the app would then no longer see a volume's existing files at the volume's
+	// path.
 	PartVolumes bool `json:"part_volumes,omitempty"`
 }
 
@@ -337,9 +339,8 @@ type RollbackRequest struct {
 type RollbackResponse struct {
 	ApplyResponse
 	From string `json:"from"` // the version that the app had
-	// GivenUp is set if nothing changed, because the mesh or an earlier rollback had
-	// already abandoned this version. Why is the reason. Earlier is the version that a
-	// further rollback could return to.
+	// GivenUp names a version that the mesh or an earlier rollback had already abandoned, in which case this rollback
+	// changed nothing. Why gives the reason. Earlier is the version that a further rollback could return to.
 	GivenUp string `json:"given_up,omitempty"`
 	Why     string `json:"why,omitempty"`
 	Earlier string `json:"earlier,omitempty"`
@@ -373,7 +374,7 @@ type InitResponse struct {
 	Name    string     `json:"name"`
 	Seed    string     `json:"seed"`
 	Token   string     `json:"token"`
-	Expires *time.Time `json:"expires,omitempty"` // of the token
+	Expires *time.Time `json:"expires,omitempty"` // when the join token expires
 	// OtherSeeds are the host's addresses in other private networks, for hosts that do not reach Seed.
 	OtherSeeds []string `json:"other_seeds,omitempty"`
 }
@@ -403,17 +404,18 @@ type RemoveRequest struct {
 // is set.
 type Removal struct {
 	Host     string   `json:"host"`
-	ID       string   `json:"id"` // of the identity that is revoked
+	ID       string   `json:"id"` // id of the host identity that the removal revokes
 	Done     bool     `json:"done"`
 	Waiting  string   `json:"waiting,omitempty"`
-	Revision uint64   `json:"revision,omitempty"` // at which the host was taken off the roster
+	Revision uint64   `json:"revision,omitempty"` // mesh revision at which the host was removed from the list of members
 	Proved   []string `json:"proved"`             // parts verified to be gone: copies, files, peer, identity
 	Unproved []string `json:"unproved"`           // parts that could not be verified
 	// Data lists the data that apps had on the host before the removal.
 	Data []topology.AppData `json:"data,omitempty"`
 	// Secrets lists the secrets that the host could read.
 	Secrets []SeenSecret `json:"secrets,omitempty"`
-	// WithData maps a secret in Secrets to the apps with volumes that use it. Their data may depend on its value.
+	// WithData maps each secret that the host could read to the apps that use it and have volumes. The data in those volumes
+	// may depend on the secret's value.
 	WithData map[string][]string `json:"with_data,omitempty"`
 	// OwnToken is the id of the token with which the caller is logged in, if any.
 	OwnToken string `json:"own_token,omitempty"`
@@ -438,12 +440,12 @@ type Why struct {
 // NATS describes how a NATS client connects.
 type NATS struct {
 	URLs     []string `json:"urls"`
-	Subjects string   `json:"subjects"` // the first of Patterns
+	Subjects string   `json:"subjects"` // the first subject pattern in Patterns
 	Embedded bool     `json:"embedded"`
 	Note     string   `json:"note,omitempty"`
 
 	Patterns []string   `json:"patterns,omitempty"` // all subject patterns that the caller's rights cover
-	Access   NATSAccess `json:"access,omitempty"`   // to the mesh's own servers
+	Access   NATSAccess `json:"access,omitempty"`   // how to authenticate to the mesh's embedded NATS servers
 	// The agent's CA and credentials files for external NATS servers. They are set only for a caller on the agent's host.
 	CAFile    string `json:"ca_file,omitempty"`
 	CredsFile string `json:"creds_file,omitempty"`
@@ -454,8 +456,8 @@ type NATSAccess string
 
 // The kinds of access.
 const (
-	NATSOpen          NATSAccess = "open"        // at the first URL, without credentials
-	NATSByCertificate NATSAccess = "certificate" // at each URL, with the client certificate of this request
+	NATSOpen          NATSAccess = "open"        // connect to the first URL, without credentials
+	NATSByCertificate NATSAccess = "certificate" // connect to any URL, with the client certificate used for this API request
 )
 
 // Version is the answer of GET /v1/version.
@@ -476,36 +478,36 @@ type Report struct {
 	HostID     string              `json:"host_id"`
 	Seq        uint64              `json:"seq"`         // rises with each report since the agent started
 	Boot       string              `json:"boot"`        // a random id of this run of the agent
-	SliceIndex uint64              `json:"slice_index"` // of the assignments that Copies refers to; 0: running copies are not adopted yet
-	Addr       string              `json:"addr"`        // where others reach the copies
+	SliceIndex uint64              `json:"slice_index"` // Raft index of the assignments that Copies reflects; 0 until running copies are adopted
+	Addr       string              `json:"addr"`        // IP address at which other hosts reach this host's copies
 	Labels     map[string]string   `json:"labels,omitempty"`
-	CPU        float64             `json:"cpu"`    // cores
-	Memory     int64               `json:"memory"` // bytes
+	CPU        float64             `json:"cpu"`    // number of CPU cores
+	Memory     int64               `json:"memory"` // total memory in bytes
 	PortMin    int                 `json:"port_min"`
 	PortMax    int                 `json:"port_max"`
 	PortsTaken []int               `json:"ports_taken,omitempty"`
 	CanUser    bool                `json:"can_user"`
 	Cleared    bool                `json:"cleared,omitempty"` // decommission is done: nothing of any copy is left here
 	Left       string              `json:"left,omitempty"`    // why decommission is not done
-	Voter      string              `json:"voter"`             // auto or never
-	Kernel     string              `json:"kernel,omitempty"`  // boot id of the host's kernel; leases belong to it
-	Ended      []topology.LeaseRef `json:"ended,omitempty"`   // the host's leases under which nothing runs, or ever will
+	Voter      string              `json:"voter"`             // whether the host may become a Raft voter: auto or never
+	Kernel     string              `json:"kernel,omitempty"`  // boot id of the host's kernel; a lease is valid only within one boot
+	Ended      []topology.LeaseRef `json:"ended,omitempty"`   // leases that the host gives back: nothing runs under them, or ever will
 	Wants      []string            `json:"wants,omitempty"`   // the floating addresses that the host holds, or would take over
 	Copies     []CopyReport        `json:"copies,omitempty"`
 	Freeze     string              `json:"freeze,omitempty"`     // digest of the host's freeze records
-	Freezes    [][]byte            `json:"freezes,omitempty"`    // the records, if the leader's digest differs
-	Stages     []topology.StageObs `json:"stages,omitempty"`     // of staged reflexes that the host has
+	Freezes    [][]byte            `json:"freezes,omitempty"`    // the host's freeze records, sent only if the leader's digest differs
+	Stages     []topology.StageObs `json:"stages,omitempty"`     // state of the reflexes on this host that are in a staged rollout
 	Disk       string              `json:"disk,omitempty"`       // why the disk of the host takes no writes
 	Notes      []string            `json:"notes,omitempty"`      // why the host cannot work as it should
 	Stored     []Stored            `json:"stored,omitempty"`     // the size of each app's files on this host
 	Volumes    bool                `json:"volumes,omitempty"`    // the agent supports volumes, unlike those of the first release
-	ImageArch  string              `json:"image_arch,omitempty"` // of the images that the host can run; empty: none
+	ImageArch  string              `json:"image_arch,omitempty"` // CPU architecture of the images that the host can run; empty if it runs none
 	Restic     bool                `json:"restic,omitempty"`     // restic is installed
-	Transfers  []TransferReport    `json:"transfers,omitempty"`  // of data that is on its way to this host
+	Transfers  []TransferReport    `json:"transfers,omitempty"`  // progress of the data transfers to this host
 
 	Data []topology.CopyCheckpoint `json:"data,omitempty"` // checkpoints that the mesh has yet to record
 
-	Mirrors []topology.MirrorObs  `json:"mirrors,omitempty"` // that the host holds
+	Mirrors []topology.MirrorObs  `json:"mirrors,omitempty"` // state of the mirrors that the host stores
 	Backups []topology.HomeBackup `json:"backups,omitempty"`
 
 	// The following four fields are described at topology.HostObs.
@@ -514,7 +516,7 @@ type Report struct {
 	Kept     []topology.KeptData    `json:"kept,omitempty"`
 	Free     int64                  `json:"free,omitempty"`
 
-	Address *AddressReport `json:"address,omitempty"` // null: nothing keeps the host from holding the address of the ingress
+	Address *AddressReport `json:"address,omitempty"` // why the host cannot hold the ingress's address; null if it can
 
 	Trials []TrialReport `json:"trials,omitempty"` // requests to versions on trial, by app
 	// Failing lists the versions whose requests mostly fail at the ingress of the host.
@@ -526,39 +528,40 @@ type Report struct {
 	Outliers []string `json:"outliers,omitempty"`
 
 	Cordon   Cordon `json:"cordon,omitzero"`
-	Starting bool   `json:"starting,omitempty"` // see Host
+	Starting bool   `json:"starting,omitempty"` // the agent has not run long enough to detect all troubles
 
-	KindedNotes []Note `json:"kinded_notes,omitempty"` // Notes with their kinds
+	KindedNotes []Note `json:"kinded_notes,omitempty"` // the same reasons as in Notes, each with its kind of trouble
 
 	Reflexes []ReflexTrouble `json:"reflexes,omitempty"` // the reflexes that need an operator's attention
 
-	HostPaths topology.HostPaths  `json:"host_paths,omitempty"` // of its configuration
-	Paths     []topology.HostPath `json:"paths,omitempty"`      // those of the last ReportAck.Paths
+	HostPaths topology.HostPaths  `json:"host_paths,omitempty"` // host paths that the host's configuration allows copies to mount
+	Paths     []topology.HostPath `json:"paths,omitempty"`      // state of the file system paths that the leader last asked about in ReportAck.Paths
 
-	Services *ServicesReport `json:"services,omitempty"` // null: the agent knows no service addresses
+	Services *ServicesReport `json:"services,omitempty"` // state of the host's service addresses; null if the agent does not support them
 
-	Ingress *IngressReport `json:"ingress,omitempty"` // null: it is no ingress host
+	Ingress *IngressReport `json:"ingress,omitempty"` // state of the host's ingress; null if it runs none
 
 	Removed string        `json:"removed,omitempty"` // where data of removed apps is kept for some days
-	Reach   *reach.Result `json:"reach,omitempty"`   // ports of other hosts that it cannot reach; null: the agent does not test them
+	Reach   *reach.Result `json:"reach,omitempty"`   // other hosts' ports that this host cannot reach; null if the agent does not test them
 	Clock   int64         `json:"clock,omitempty"`   // the host's wall clock, in Unix milliseconds
 
-	// the interval that the host needs between reports; 0 means two seconds, whatever the leader asks
+	// EveryMS is the interval that the host needs between reports. 0 means that it reports every two seconds, whatever the
+	// leader asks.
 	EveryMS int64  `json:"every_ms,omitempty"`
-	Vitals  Vitals `json:"vitals,omitzero"` // set only in a large mesh, where gossip rarely carries them
+	Vitals  Vitals `json:"vitals,omitzero"` // resource gauges; set only in a large mesh, where gossip rarely carries them
 
-	Maintenance *topology.MaintenanceReport `json:"maintenance,omitempty"` // null: the agent can neither reboot nor upgrade its host
+	Maintenance *topology.MaintenanceReport `json:"maintenance,omitempty"` // state of reboots and upgrades; null if the agent can do neither
 
-	Settings *topology.SettingsReport `json:"settings,omitempty"` // null: the host takes no host blocks
+	Settings *topology.SettingsReport `json:"settings,omitempty"` // state of the settings from host blocks; null if the host accepts no host blocks
 
-	Keys *KeysReport `json:"keys,omitempty"` // null: the agent neither renews its certificate nor changes its gossip key
+	Keys *KeysReport `json:"keys,omitempty"` // state of the host's certificate and gossip key; null if the agent rotates neither
 }
 
 // Stored is the size of one app's data on the host of a Report.
 type Stored struct {
 	App   string `json:"app"`
 	Bytes int64  `json:"bytes"`
-	More  bool   `json:"more,omitempty"` // not all was measured
+	More  bool   `json:"more,omitempty"` // the measurement is incomplete, so Bytes is a lower bound
 	// Scratch is the size of the files that an image's copies wrote outside volumes, if that is large. ScratchDir is the
 	// directory with most of them.
 	Scratch    int64  `json:"scratch,omitempty"`
@@ -568,18 +571,18 @@ type Stored struct {
 
 // TransferReport is the progress of moving a copy's data to the host of a Report.
 type TransferReport struct {
-	ID     uint64 `json:"id"`            // of the topology.Transfer
-	Synced bool   `json:"synced"`        // one whole pass is done: the copy may be stopped
-	Done   bool   `json:"done"`          // a whole pass that began after Final was seen is done, and durable
-	Bytes  int64  `json:"bytes"`         // copied so far
-	Total  int64  `json:"total"`         // to be copied
+	ID     uint64 `json:"id"`            // id of the topology.Transfer that this report is about
+	Synced bool   `json:"synced"`        // the data has been copied in full once, so the copy may be stopped for the final pass
+	Done   bool   `json:"done"`          // the final pass, begun after the host saw Transfer.Final, is complete and on disk
+	Bytes  int64  `json:"bytes"`         // bytes copied so far
+	Total  int64  `json:"total"`         // total bytes to copy
 	Why    string `json:"why,omitempty"` // why the transfer is stalled
 }
 
 // MoveRequest is the body of POST /v1/apps/{app}/move.
 type MoveRequest struct {
 	Host  string `json:"host"`
-	Empty bool   `json:"empty,omitempty"` // begin without the data, which stays where it is
+	Empty bool   `json:"empty,omitempty"` // start the copy without its data, which stays on the old host
 	// Restore is for a copy whose host was removed. The copy waits on Host until its files have been put there.
 	Restore bool `json:"restore,omitempty"`
 }
@@ -588,13 +591,14 @@ type MoveRequest struct {
 type MoveResponse struct {
 	Revision uint64 `json:"revision"`
 	Copy     string `json:"copy"`
-	From     string `json:"from,omitempty"` // empty: it ran nowhere
+	From     string `json:"from,omitempty"` // the copy's previous host; empty if it ran nowhere
 	To       string `json:"to"`
-	// Left lists large data of an app without volumes, which stays on From.
+	// Left lists large data that stays behind on the old host, because the app has no volumes.
 	Left []topology.AppData `json:"left,omitempty"`
 	// Group lists the apps that move together, if the app is in a group.
 	Group []string `json:"group,omitempty"`
-	// Warning is set if the host gets more copies of an app with peers than that app can afford to lose at once.
+	// Warning is set if the move puts too many copies of a clustered app (one with peers) on one host: more than the app can
+	// afford to lose at once.
 	Warning string `json:"warning,omitempty"`
 }
 
@@ -607,7 +611,7 @@ type DrainRequest struct {
 // LeaseRequest is the body of POST /v1/lease: a host renews leases of singletons.
 type LeaseRequest struct {
 	Host   string              `json:"host"`
-	Boot   string              `json:"boot"` // of its kernel
+	Boot   string              `json:"boot"` // boot id of the host's kernel
 	Leases []topology.LeaseRef `json:"leases"`
 }
 
@@ -628,7 +632,7 @@ const (
 // how many of its earlier tokens it has spent. With Tokens 0 it asks only for the leader's permit.
 type LoanRequest struct {
 	Host   string `json:"host"`
-	Boot   string `json:"boot"` // of its kernel
+	Boot   string `json:"boot"` // boot id of the host's kernel
 	Tokens int    `json:"tokens"`
 	Key    string `json:"key,omitempty"` // idempotency key: at most one loan is made for it
 	// For lists the reflexes that want to act. The leader lends no tokens unless one of them is in force on the host.
@@ -648,24 +652,24 @@ type LoanResponse struct {
 	Tokens int    `json:"tokens,omitempty"`
 	TimeMS int64  `json:"time_ms,omitempty"`
 	Why    string `json:"why,omitempty"`
-	Hosts  int    `json:"hosts"` // of the roster
+	Hosts  int    `json:"hosts"` // number of hosts in the mesh, whether up or down
 }
 
 // ActNote is the Op of an action that the host performs itself, after the Raft log has recorded it.
 const ActNote = "note"
 
-// ActTake is the Op by which a host asks for permission to stop or restart its ready copy App/N. It is needed for an app
-// with update.min_ready.
+// ActTake is the ActRequest.Op by which a host asks for permission to stop or restart one of its ready copies. The request's
+// fields App and N name the copy. The permission is needed for an app with update.min_ready.
 const ActTake = "take"
 
-// ActRequest is the body of POST /v1/act. A reflex asks the leader for a mesh-wide action, and spends a budget token of
-// the loan with the id Loan.
+// ActRequest is the body of POST /v1/act, by which a reflex asks the leader for a mesh-wide action. The action spends one
+// budget token that the host has borrowed; Loan is the id of that loan.
 type ActRequest struct {
 	Host string `json:"host"`
 	Loan uint64 `json:"loan"`
 	Op   string `json:"op"` // drain_self, evict, note or take
 	App  string `json:"app,omitempty"`
-	N    *int   `json:"n,omitempty"` // of evict: this copy alone
+	N    *int   `json:"n,omitempty"` // for the action evict, the number of the only copy to evict
 	Rule string `json:"rule"`
 	// Stage identifies the version of a staged reflex, as in topology.RuleRef.
 	Stage uint64 `json:"stage,omitempty"`
@@ -681,8 +685,8 @@ type ActRequest struct {
 type ReportAck struct {
 	SliceIndex uint64 `json:"slice_index"`
 	Relayed    bool   `json:"relayed,omitempty"`   // the answering host forwarded the report to the leader
-	Clock      int64  `json:"clock,omitempty"`     // the time on most hosts, or else on the leader, in Unix milliseconds
-	TryAgain   bool   `json:"try_again,omitempty"` // other hosts cannot reach a port that this host has reached
+	Clock      int64  `json:"clock,omitempty"`     // wall-clock time of most hosts, or else of the leader, in Unix milliseconds
+	TryAgain   bool   `json:"try_again,omitempty"` // retest the ports: other hosts cannot reach one that this host has reached
 	// EveryMS is the time within which the leader expects the next report. If it is set, the leader also accepts ReportChanges.
 	EveryMS int64 `json:"every_ms,omitempty"`
 	// Holder is the IP address of another machine that reports with the same identity, and did so
@@ -690,7 +694,7 @@ type ReportAck struct {
 	Holder string `json:"holder,omitempty"`
 
 	Freeze  string   `json:"freeze,omitempty"`  // digest of the leader's freeze records
-	Freezes [][]byte `json:"freezes,omitempty"` // the records, if the host's digest differs
+	Freezes [][]byte `json:"freezes,omitempty"` // the leader's freeze records, sent only if the host's digest differs
 
 	// Rounds asks the host to fetch a final sync round for some of the mirrors that it holds.
 	Rounds []topology.CopyRest `json:"rounds,omitempty"`
@@ -705,7 +709,7 @@ type ReportAck struct {
 	// YieldAddress is set while the host is cordoned, and another host could take over the address of the ingress.
 	YieldAddress bool `json:"yield_address,omitempty"`
 
-	GossipStep uint64 `json:"gossip_step,omitempty"` // see topology.GossipRotation
+	GossipStep uint64 `json:"gossip_step,omitempty"` // current step in the rotation of the gossip key; see topology.GossipRotation
 	MeshTime   int64  `json:"mesh_time,omitempty"`   // the time by which the leader checks certificates, in Unix milliseconds
 }
 
@@ -713,9 +717,9 @@ type ReportAck struct {
 // another machine with its identity. Each side describes itself.
 type Duplicate struct {
 	Host string `json:"host"`
-	ID   string `json:"id"`             // of its identity
+	ID   string `json:"id"`             // host id in the sender's identity
 	Life string `json:"life"`           // a random id of this run of the agent
-	Addr string `json:"addr"`           // of its mesh port
+	Addr string `json:"addr"`           // address of the sender's mesh port
 	Over bool   `json:"over,omitempty"` // the asking host now has an identity of its own
 }
 
@@ -723,7 +727,7 @@ type Duplicate struct {
 // to the quorum, or to stop a server that is no longer in the quorum.
 type VoterRequest struct {
 	Run    bool   `json:"run"`
-	Term   uint64 `json:"term"`             // in which the leader leads
+	Term   uint64 `json:"term"`             // Raft term of the leader that sends the request
 	Server string `json:"server,omitempty"` // id of the Raft server to end
 	Seal   []byte `json:"seal"`             // the mesh's signature over these fields and the host's name
 }
@@ -734,15 +738,15 @@ type LogChunk struct {
 	Host   string `json:"host"`
 	Stream string `json:"stream,omitempty"` // stdout or stderr
 	Data   string `json:"data,omitempty"`
-	Next   string `json:"next,omitempty"` // ?after= of GET /v1/local/logs, to continue after this line
+	Next   string `json:"next,omitempty"` // cursor to resume after this line, for ?after= of GET /v1/local/logs
 	Error  string `json:"error,omitempty"`
 
-	Time    time.Time `json:"time,omitzero"`     // when it was written, to a tenth of a second
-	Start   int       `json:"start,omitempty"`   // which start of the copy wrote it: 1, 2, … within a placement
-	Version string    `json:"version,omitempty"` // of the copy at that start
-	Began   time.Time `json:"began,omitzero"`    // of that start
-	Ended   time.Time `json:"ended,omitzero"`    // of that start, if it had ended when the line was read
-	Exit    string    `json:"exit,omitempty"`    // of that start, as in Run
+	Time    time.Time `json:"time,omitzero"`     // when the output was written, to a tenth of a second
+	Start   int       `json:"start,omitempty"`   // which start of the copy wrote the output, counted from 1 within a placement
+	Version string    `json:"version,omitempty"` // app version of the process that wrote the output
+	Began   time.Time `json:"began,omitzero"`    // when the process that wrote the output started
+	Ended   time.Time `json:"ended,omitzero"`    // when that process ended; zero if it had not when the line was read
+	Exit    string    `json:"exit,omitempty"`    // how the process that wrote the output ended; see Run.Exit
 }
 
 // Run is an element of GET /v1/runs: one placement of a copy, whose output a host has. For a job, it is one run
@@ -751,13 +755,13 @@ type Run struct {
 	Copy    string    `json:"copy"`
 	Host    string    `json:"host"`
 	Version string    `json:"version"`
-	Starts  int       `json:"starts"` // 0: only the mesh knows of the run, and its output cannot be selected
+	Starts  int       `json:"starts"` // number of starts; 0 if only the mesh knows of the run, so its output cannot be selected
 	Began   time.Time `json:"began"`
 	Ended   time.Time `json:"ended,omitzero"`
 	// Exit is how the last start ended: the exit code, the name of a signal, or stopped, fenced or
 	// unknown. It is empty while the copy runs, and if no agent saw the end.
 	Exit  string `json:"exit,omitempty"`
 	Bytes int64  `json:"bytes"` // the size of its output
-	From  string `json:"from"`  // ?from= and ?until= of GET /v1/logs, for its output
+	From  string `json:"from"`  // From and Until select the run's output, as ?from= and ?until= of GET /v1/logs
 	Until string `json:"until"`
 }
