@@ -19,25 +19,25 @@ import (
 const (
 	// settleTime is the wait between a change and its backup, so that one backup covers all commands of a deployment.
 	settleTime = 10 * time.Second
-	// After a backup, the next one for a change waits at least minBackupGap, and backupGapFactor times as long as the backup
-	// took.
+	// A backup that a change triggers waits at least minBackupGap after the previous backup, and at least backupGapFactor
+	// times that backup's duration.
 	minBackupGap    = time.Minute
 	backupGapFactor = 10
 )
 
-// meshChanges tracks whether the mesh's state has changed since its last backup to one target.
-type meshChanges struct {
+// meshChangeTracker tracks whether the mesh's state has changed since its last backup to one target.
+type meshChangeTracker struct {
 	comparedRevision uint64    // the last revision that needed no backup
-	noticedAt        time.Time // when a later one was first seen; zero: there is none
+	noticedAt        time.Time // when a revision after comparedRevision was first seen; zero if there is none
 	took             time.Duration
 	savedDigest      string // the digest of the last backup by this worker
 }
 
-// dueAt returns when a target needs a backup of the mesh because of a change, or zero. A time in the future is only the time
-// of the next comparison: comparing digests at each revision would cost too much.
-func (c *meshChanges) dueAt(state *topology.State, t topology.BackupTarget, now time.Time) time.Time {
-	// A chore that has never succeeded, or is failing, follows its own retry rules. A mesh below LineageLevel cannot record
-	// the digest.
+// nextBackupDueAt returns when the mesh must be backed up to a target because its state has changed, or zero if it has not. A future
+// time is provisional: the state's digest is compared only then, because comparing it at each revision would cost too much.
+func (c *meshChangeTracker) nextBackupDueAt(state *topology.State, t topology.BackupTarget, now time.Time) time.Time {
+	// Changes trigger no backup if the backup has never succeeded or is failing, since its retry rules apply then. Nor do
+	// they below feature level LineageLevel, where the mesh cannot record the digest.
 	if t.Mesh.Done == 0 || t.Mesh.Why != "" || state.Level() < topology.LineageLevel || state.Revision() == c.comparedRevision {
 		return time.Time{}
 	}
@@ -61,7 +61,7 @@ func (c *meshChanges) dueAt(state *topology.State, t topology.BackupTarget, now 
 // which they produce again, except for the apps whose data has to be restored.
 func stateDigest(state *topology.State) string {
 	sum := sha256.New()
-	add := func(values ...any) { _ = json.NewEncoder(sum).Encode(values) } // plain data
+	add := func(values ...any) { _ = json.NewEncoder(sum).Encode(values) } // encoding plain data cannot fail
 	live := map[string]bool{}
 	for _, p := range state.Programs() {
 		live[p.Set] = !p.Paused
@@ -75,7 +75,7 @@ func stateDigest(state *topology.State) string {
 	}
 	for app := range state.AppEntries() {
 		if app.Spec.Once && !live[app.Set] {
-			add(app.Spec.Name, app.Job.Run.Outcome) // a recovery repeats a job that has no outcome
+			add(app.Spec.Name, app.Job.Run.Outcome) // the outcome matters: a recovery runs a job again if it has none
 		}
 		for _, h := range app.Homes {
 			if app.BacksUp(h) {
@@ -113,10 +113,10 @@ func (k *Keeper) SaveMesh(state *topology.State, target string) (api.BackupChore
 	return before, nil
 }
 
-// nextDue returns the target's next chore like nextChore, but includes the backups of the mesh that a change or a request
-// asks for.
-func (w *targetWorker) nextDue(state *topology.State, t topology.BackupTarget, now time.Time) api.BackupChore {
-	next, at := nextChore(t, w.locked, now), w.locked.delay(topology.ChoreMesh, w.changes.dueAt(state, t, now))
+// nextDueChore returns the target's next chore. Unlike nextChore, it also considers unscheduled backups of the mesh, which a
+// state change or a user's request triggers.
+func (w *targetWorker) nextDueChore(state *topology.State, t topology.BackupTarget, now time.Time) api.BackupChore {
+	next, at := nextChore(t, w.locked, now), w.locked.delayUntilLockRetry(topology.ChoreMesh, w.changes.nextBackupDueAt(state, t, now))
 	w.k.mu.Lock()
 	defer w.k.mu.Unlock()
 	if t.Spec.Mesh == nil {
@@ -130,13 +130,13 @@ func (w *targetWorker) nextDue(state *topology.State, t topology.BackupTarget, n
 	return next
 }
 
-// saveMesh backs up the mesh's state. A backup ahead of the schedule is tagged as extra, and does not count towards the
-// declared keep.
+// saveMesh backs up the mesh's state. An unscheduled backup is tagged as extra, and does not count towards the declared
+// retention policy.
 func (w *targetWorker) saveMesh(ctx context.Context, t topology.BackupTarget, repo restic.Repository) error {
-	began, state := time.Now(), w.node.State() // read first, so that it is not newer than the snapshot
+	began, state := time.Now(), w.node.State() // read the state first, so that its digest is not newer than the snapshot
 	extra := t.Mesh.Done != 0 && nextScheduled(t.Spec.Mesh.Schedule, fromUnix(t.Mesh.Done)).After(began)
 	err := w.k.backUpMesh(ctx, repo, extra)
-	w.changes = meshChanges{took: time.Since(began)}
+	w.changes = meshChangeTracker{took: time.Since(began)}
 	if state.Level() >= topology.LineageLevel {
 		w.changes.savedDigest = stateDigest(state)
 	}

@@ -13,11 +13,11 @@ import (
 func TestWhenAChangeIsSaved(t *testing.T) {
 	w, done := targetWorld(t), time.Unix(1e9, 0)
 	w.Must(topology.Command{RecordChore: &topology.RecordChore{Target: "a", Repository: "/a", Kind: topology.ChoreMesh, At: done.Unix(), Saved: stateDigest(w.State)}})
-	var c meshChanges
+	var c meshChangeTracker
 	due := func(what string, now, want time.Duration) { // after the last backup; 0: never
 		t.Helper()
 		target, _ := w.State.BackupTarget("a")
-		if got := c.dueAt(w.State, target, done.Add(now)); got.IsZero() != (want == 0) || want != 0 && !got.Equal(done.Add(want)) {
+		if got := c.nextBackupDueAt(w.State, target, done.Add(now)); got.IsZero() != (want == 0) || want != 0 && !got.Equal(done.Add(want)) {
 			t.Errorf("%s: due after %v, want %v", what, got.Sub(done), want)
 		}
 	}
@@ -31,7 +31,7 @@ func TestWhenAChangeIsSaved(t *testing.T) {
 	due("a new app", 2*h, 2*h+settleTime)
 	w.Put(topologytest.NewApp("web", 2))
 	due("a further change delays nothing", 2*h+settleTime, 2*h+settleTime)
-	c = meshChanges{took: h}
+	c = meshChangeTracker{took: h}
 	due("after a slow backup", 3*h, backupGapFactor*h)
 }
 

@@ -27,9 +27,9 @@ func (k *Keeper) Checked(target string) api.CheckReport {
 	return api.CheckReport{}
 }
 
-// check checks the repository and one part of its data, and then removes old backups. It removes them only after a good
+// checkAndPruneRepository checks the repository and one part of its data, and then removes old backups. It removes them only after a good
 // check, because in a damaged repository the old backups may be the only good ones.
-func (w *targetWorker) check(ctx context.Context, repo restic.Repository, part, parts int) error {
+func (w *targetWorker) checkAndPruneRepository(ctx context.Context, repo restic.Repository, part, parts int) error {
 	select {
 	case w.k.checks <- struct{}{}:
 		defer func() { <-w.k.checks }()
@@ -47,7 +47,7 @@ func (w *targetWorker) check(ctx context.Context, repo restic.Repository, part, 
 		return err
 	}
 
-	// The reports are read before the list, so each backup that they name must be in it.
+	// Read the hosts' reports before listing the repository, so that every reported backup must be in the listing.
 	state := w.node.State()
 	reported := planner.LastBackups(state, w.k.cfg.Observe(state), w.target)
 	list, err := repo.Snapshots(ctx)
@@ -61,24 +61,25 @@ func (w *targetWorker) check(ctx context.Context, repo restic.Repository, part, 
 		return nil
 	}
 
-	if state, err = w.k.cfg.Raft.Settled(ctx); err != nil { // a deposed leader must not follow an old keep
+	if state, err = w.k.cfg.Raft.Settled(ctx); err != nil { // confirm leadership: a deposed leader must not apply an outdated retention policy
 		return err
 	}
 	old := expiredSnapshots(state, w.target, list, time.Now())
 	if err := repo.Forget(ctx, old); err != nil {
 		return err
 	}
-	report.Removed = backupsOf(state, w.target, old)
+	report.Removed = snapshotsToBackups(state, w.target, old)
 	return repo.Prune(ctx)
 }
 
-// checkLastBackups fails if list has neither the reported backup of a copy nor a later one, or if the mesh was backed up to
-// the target and list has no such backup. A snapshot that is dated in the future does not count as a later one.
+// checkLastBackups returns an error if a recent backup is missing from list. Each copy must have its last reported backup,
+// or a later one that is not dated in the future. If the mesh's state was backed up to the target, list must have such a
+// backup too.
 func checkLastBackups(state *topology.State, target string, reported map[topology.CopyKey]time.Time, list []restic.Snapshot, now time.Time) error {
 	saved := map[string][]time.Time{}
 	for _, s := range list {
-		if s.Mesh == state.MeshName() && !isForeign(state, s) {
-			saved[s.Name] = append(saved[s.Name], s.Taken.Truncate(time.Millisecond)) // as hosts report it
+		if s.Mesh == state.MeshName() && !isFromUnrelatedMesh(state, s) {
+			saved[s.Name] = append(saved[s.Name], s.Taken.Truncate(time.Millisecond)) // hosts report times in whole milliseconds
 		}
 	}
 

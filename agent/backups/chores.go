@@ -57,7 +57,7 @@ func (k *Keeper) syncWorkers(ctx context.Context, node *consensus.Node, state *t
 	for _, t := range state.BackupTargets() {
 		if k.workers[t.Spec.Name] == nil {
 			ctx, cancel := context.WithCancel(ctx)
-			w := &targetWorker{k: k, node: node, target: t.Spec.Name, repository: t.Spec.Repository, cancel: cancel, wake: make(chan struct{}, 1), locked: lockWaits{}}
+			w := &targetWorker{k: k, node: node, target: t.Spec.Name, repository: t.Spec.Repository, cancel: cancel, wake: make(chan struct{}, 1), locked: repositoryLockWaits{}}
 			k.workers[w.target] = w
 			running.Go(func() { w.run(ctx) })
 		}
@@ -66,7 +66,7 @@ func (k *Keeper) syncWorkers(ctx context.Context, node *consensus.Node, state *t
 
 // Chores returns the state of the chores of all targets.
 func (k *Keeper) Chores() (list []api.BackupChore) {
-	k.mu.Lock() // before the state is read, so that a chore that has just ended has its record in that state
+	k.mu.Lock() // lock before reading the state, so that it has the record of a chore that just ended
 	defer k.mu.Unlock()
 	node := k.cfg.Raft.Node()
 	if node == nil {
@@ -89,7 +89,7 @@ const (
 	unrequested choreRequest = iota
 	runNow
 	readAll
-	renew // accept the repository that is there, or initialise one
+	renew // accept whichever repository is at the target's location, or initialise one
 )
 
 // Check requests a check of a target, and returns the state of that chore from before the request. The chore is Running
@@ -131,9 +131,9 @@ type targetWorker struct {
 	node               *consensus.Node
 	target, repository string
 	cancel             context.CancelFunc
-	wake               chan struct{} // cap 1: a chore was requested
-	changes            meshChanges
-	locked             lockWaits
+	wake               chan struct{} // signalled when a chore is requested; capacity 1
+	changes            meshChangeTracker
+	locked             repositoryLockWaits
 
 	// Guarded by k.mu:
 	running    topology.ChoreKind
@@ -144,15 +144,15 @@ func (w *targetWorker) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		state := w.node.State()
 		t, _ := state.BackupTarget(w.target)
-		if t.Spec.Repository != w.repository { // syncWorkers stops this worker, unless the target is back by then
+		if t.Spec.Repository != w.repository { // the target was changed or removed; syncWorkers stops this worker unless that is undone
 			w.wait(ctx, w.node.Changed(state.Revision()), clockCheck)
 			continue
 		}
 
 		now := time.Now()
-		next := w.nextDue(state, t, now)
+		next := w.nextDueChore(state, t, now)
 		kind, requested := w.beginChore(next, now)
-		if kind == "" && lacksID(state, t) {
+		if kind == "" && needsRepositoryID(state, t) {
 			if err := w.runChore(ctx, t, kind, requested); err != nil {
 				w.recordOutcome(ctx, topology.ChoreCheck, err)
 			}
@@ -208,7 +208,7 @@ func (w *targetWorker) wait(ctx context.Context, changed <-chan struct{}, limit 
 func (w *targetWorker) runChore(ctx context.Context, t topology.BackupTarget, kind topology.ChoreKind, requested choreRequest) error {
 	repo, err := w.k.openRepository(ctx, w.node.State(), t)
 	if err == nil {
-		repo, err = w.identify(ctx, t, repo, requested == renew)
+		repo, err = w.ensureRepositoryID(ctx, t, repo, requested == renew)
 	}
 	switch {
 	case err != nil || kind == "":
@@ -216,13 +216,13 @@ func (w *targetWorker) runChore(ctx context.Context, t topology.BackupTarget, ki
 	case kind == topology.ChoreMesh:
 		return w.saveMesh(ctx, t, repo)
 	case requested == unrequested && t.Check.Done == 0, requested == renew && repo.Known.ID != t.RepositoryID:
-		_, err := repo.Snapshots(ctx) // only a list, which takes no lock, because the first backups or restores begin now
+		_, err := repo.Snapshots(ctx) // just list the snapshots: a check's lock would block the first backups or restores
 		return err
 	}
 	if requested == readAll {
-		return w.check(ctx, repo, 1, 1)
+		return w.checkAndPruneRepository(ctx, repo, 1, 1)
 	}
-	return w.check(ctx, repo, t.Check.Count%checkParts+1, checkParts)
+	return w.checkAndPruneRepository(ctx, repo, t.Check.Count%checkParts+1, checkParts)
 }
 
 // recordOutcome commits the outcome of a chore to the mesh's state, unless the worker has been stopped meanwhile.
@@ -241,13 +241,13 @@ func (w *targetWorker) recordOutcome(ctx context.Context, kind topology.ChoreKin
 	if err == nil && res.Err != nil {
 		err = res.Err
 	}
-	if err != nil && ctx.Err() == nil { // the chore is still due
+	if err != nil && ctx.Err() == nil { // the chore stays due, so pause before it runs again
 		w.k.cfg.Logger.Warn("record a chore of a backup target", "target", w.target, "chore", kind, "error", err)
 		sleep.For(ctx, firstRetry)
 	}
 }
 
-// choresIn returns the chores in all that belong to a target.
-func choresIn(all []api.BackupChore, target string) []api.BackupChore {
+// filterChoresByTarget returns the chores in all that belong to a target.
+func filterChoresByTarget(all []api.BackupChore, target string) []api.BackupChore {
 	return slices.DeleteFunc(slices.Clone(all), func(c api.BackupChore) bool { return c.Target != target })
 }

@@ -24,7 +24,7 @@ func (k *Keeper) ListFiles(ctx context.Context, state *topology.State, b api.Bac
 	lines := json.NewEncoder(w)
 	return k.readFiles(ctx, state, b, typed, func(repo restic.Repository, stored string) (found bool, err error) {
 		err = repo.Files(ctx, b.ID, stored, true, func(f restic.File) error {
-			name, shown := shownPath(f.Path)
+			name, shown := userVisiblePath(f.Path)
 			if found = true; !shown {
 				return nil
 			}
@@ -67,7 +67,7 @@ func (k *Keeper) readFiles(ctx context.Context, state *topology.State, b api.Bac
 
 	name, _, _ := strings.Cut(b.Copy, "/")
 	app, _ := state.App(name)
-	stored, found := storedPath(app.Spec, b, typed)
+	stored, found := pathInsideBackup(app.Spec, b, typed)
 	if found {
 		found, err = read(repo, stored)
 	}
@@ -77,15 +77,15 @@ func (k *Keeper) readFiles(ctx context.Context, state *topology.State, b api.Bac
 	return err
 }
 
-// storedPath converts a path as ganglion cp takes it to the path inside a backup. app is the zero value if the app was
+// pathInsideBackup converts a path as ganglion cp takes it to the path inside a backup. app is the zero value if the app was
 // deleted.
-func storedPath(app intent.App, b api.Backup, typed string) (stored string, ok bool) {
+func pathInsideBackup(app intent.App, b api.Backup, typed string) (stored string, ok bool) {
 	if typed == "" {
 		return "", true
 	}
 	if typed = path.Clean(typed); path.IsAbs(typed) {
 		mount := ""
-		for name, v := range app.Volumes { // the innermost one wins
+		for name, v := range app.Volumes { // choose the innermost volume that contains the path
 			if below, in := strings.CutPrefix(typed+"/", v.Path+"/"); in && len(v.Path) > len(mount) {
 				mount, stored = v.Path, path.Join(app.VolumeDir(name), v.File, below)
 			}
@@ -103,16 +103,16 @@ func storedPath(app intent.App, b api.Backup, typed string) (stored string, ok b
 	return path.Join(dir, below), volume != "." && volume != ".."
 }
 
-// shownPath converts a path inside a backup to the path that users see; it is the inverse of storedPath. The source records
+// userVisiblePath converts a path inside a backup to the path that users see; it is the inverse of pathInsideBackup. The source records
 // that ganglion keeps next to volumes are not shown.
-func shownPath(stored string) (name string, shown bool) {
+func userVisiblePath(stored string) (name string, shown bool) {
 	name = strings.TrimPrefix(stored, workload.VolumesDir+"/")
 	record := !strings.Contains(name, "/") && strings.HasSuffix(name, workload.SourceRecord)
 	return name, stored != workload.VolumesDir && !record
 }
 
-// writeTar writes the entry top of a backup to w as a tar stream, under the given name. dump writes the content of a file,
-// or the entries below a directory as a tar stream.
+// writeTar writes a backup's file or directory, given as top, to w as a tar stream under the given name. The callback dump
+// supplies the content of a file, or the entries of a directory as a tar stream.
 func writeTar(top restic.File, name string, w io.Writer, dump func(io.Writer) error) error {
 	out := tar.NewWriter(w)
 	first := &tar.Header{Name: name, Typeflag: tar.TypeReg, Size: top.Size, Mode: int64(top.Mode.Perm()), ModTime: top.Modified}
@@ -138,19 +138,19 @@ func writeTar(top restic.File, name string, w io.Writer, dump func(io.Writer) er
 		defer close(dumped)
 		feed.CloseWithError(dump(feed))
 	}()
-	err := copyRenamed(tar.NewReader(entries), out, top.Path, name)
+	err := copyTarEntriesRenamed(tar.NewReader(entries), out, top.Path, name)
 	if err == nil {
 		_, err = io.Copy(io.Discard, entries) // restic ends the archive even after an error, so wait for its result
 	}
 	entries.Close()
-	if <-dumped; err != nil { // an error of dump has come through the pipe
+	if <-dumped; err != nil { // any error of the dump callback has reached err through the pipe
 		return err
 	}
 	return out.Close()
 }
 
-// copyRenamed copies the tar entries below the directory from to out, with the prefix from replaced by to.
-func copyRenamed(in *tar.Reader, out *tar.Writer, from, to string) error {
+// copyTarEntriesRenamed copies the tar entries below one directory (from) to out, and renames them to lie below another (to).
+func copyTarEntriesRenamed(in *tar.Reader, out *tar.Writer, from, to string) error {
 	for {
 		h, err := in.Next()
 		if errors.Is(err, io.EOF) {

@@ -8,20 +8,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// knownRepository describes the repository that restic must find at a target's location.
-func knownRepository(target, id string) *restic.Known {
+// expectedRepository describes the repository that restic must find at a target's location.
+func expectedRepository(target, id string) *restic.Known {
 	return &restic.Known{ID: id, Renew: "ganglion backup init " + target}
 }
 
-// lacksID reports whether a target has a healthy repository whose id is not recorded, and could be recorded now. That
+// needsRepositoryID reports whether a target has a healthy repository whose id is not recorded, and could be recorded now. That
 // happens if an earlier release has opened the repository.
-func lacksID(state *topology.State, t topology.BackupTarget) bool {
+func needsRepositoryID(state *topology.State, t topology.BackupTarget) bool {
 	return t.RepositoryID == "" && t.Check.Done != 0 && t.Check.Why == "" && state.Level() >= topology.LineageLevel
 }
 
-// identify records the id of the repository at a target's location, unless the target has one already. A missing repository
+// ensureRepositoryID records the id of the repository at a target's location, unless the target has one already. A missing repository
 // is initialised only for a new target, or if renew is set; at any other time it counts as lost.
-func (w *targetWorker) identify(ctx context.Context, t topology.BackupTarget, repo restic.Repository, renew bool) (restic.Repository, error) {
+func (w *targetWorker) ensureRepositoryID(ctx context.Context, t topology.BackupTarget, repo restic.Repository, renew bool) (restic.Repository, error) {
 	if t.RepositoryID != "" && !renew {
 		return repo, nil
 	}
@@ -33,7 +33,7 @@ func (w *targetWorker) identify(ctx context.Context, t topology.BackupTarget, re
 	}
 
 	id, err := repo.Identify(ctx)
-	repo.Known = knownRepository(w.target, id)
+	repo.Known = expectedRepository(w.target, id)
 	if err != nil || id == t.RepositoryID || w.node.State().Level() < topology.LineageLevel {
 		return repo, err
 	}

@@ -44,14 +44,14 @@ type Config struct {
 // safe for concurrent use.
 type Keeper struct {
 	cfg    Config
-	lists  chan struct{} // one for each list that is being read
-	reads  chan struct{} // one for each backup whose files are being read
-	checks chan struct{} // one for each check that runs; no backup waits for it
+	lists  chan struct{} // semaphore that limits concurrent listings of repositories
+	reads  chan struct{} // semaphore that limits concurrent reads of files from backups
+	checks chan struct{} // semaphore that limits concurrent checks; backups do not wait for it
 
 	mu           sync.Mutex
-	workers      map[string]*targetWorker // by target; only while this host leads
-	requests     map[string]choreRequest  // by target, until the check begins
-	meshRequests map[string]bool          // by target: a backup of the mesh is requested, until it begins
+	workers      map[string]*targetWorker // the worker of each backup target; empty unless this host is the leader
+	requests     map[string]choreRequest  // requested checks that have not begun yet, by target name
+	meshRequests map[string]bool          // targets with a requested backup of the mesh that has not begun yet
 }
 
 // New returns a Keeper, which runs no chore before Lead. It empties StagingDir, where a crash may have left the mesh's keys.

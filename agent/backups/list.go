@@ -32,7 +32,7 @@ func (k *Keeper) List(ctx context.Context, state *topology.State, q api.BackupQu
 	chores := k.Chores()
 	for _, t := range state.BackupTargets() {
 		if q.Target == "" || q.Target == t.Spec.Name {
-			out.Targets = append(out.Targets, api.BackupTarget{Name: t.Spec.Name, Chores: choresIn(chores, t.Spec.Name)})
+			out.Targets = append(out.Targets, api.BackupTarget{Name: t.Spec.Name, Chores: filterChoresByTarget(chores, t.Spec.Name)})
 		}
 	}
 
@@ -81,11 +81,11 @@ func selectBackups(state *topology.State, target string, list []restic.Snapshot,
 		}
 	}
 
-	for i, b := range backupsOf(state, target, list) {
+	for i, b := range snapshotsToBackups(state, target, list) {
 		switch {
 		case q.Of != "" && b.Copy != q.Of && !strings.HasPrefix(b.Copy, q.Of+"/"):
 		case list[i].Mesh == q.Mesh:
-			b.Expired, b.Foreign = removes[b.ID], b.Foreign && q.Mesh == state.MeshName() // another mesh's name already shows that
+			b.Expired, b.Foreign = removes[b.ID], b.Foreign && q.Mesh == state.MeshName() // Foreign is redundant if the query names another mesh
 			backups = append(backups, b)
 		default:
 			others = append(others, list[i].Mesh)
@@ -95,11 +95,11 @@ func selectBackups(state *topology.State, target string, list []restic.Snapshot,
 	return backups, slices.Compact(others)
 }
 
-func backupsOf(state *topology.State, target string, list []restic.Snapshot) (backups []api.Backup) {
+func snapshotsToBackups(state *topology.State, target string, list []restic.Snapshot) (backups []api.Backup) {
 	for _, s := range list {
 		b := api.Backup{
 			Target: target, ID: s.ID, Copy: s.Name, Taken: s.Taken, Bytes: s.Bytes, UID: s.UID, GID: s.GID, OnDisk: s.OnDisk, Dump: s.Dump,
-			Lineage: topology.ParseLineage(s.Lineage), MeshID: s.MeshID, Volumes: topology.DirSet(s.Volumes), Foreign: isForeign(state, s),
+			Lineage: topology.ParseLineage(s.Lineage), MeshID: s.MeshID, Volumes: topology.DirSet(s.Volumes), Foreign: isFromUnrelatedMesh(state, s),
 		}
 		if s.Name == restic.MeshSubject {
 			b.Copy = ""
@@ -109,9 +109,9 @@ func backupsOf(state *topology.State, target string, list []restic.Snapshot) (ba
 	return backups
 }
 
-// Last returns the snapshot that a restore of a copy would use. It considers only snapshots whose lineage has the same
-// origin as the copy's present data, or is unknown. A snapshot of a mesh other than meshID counts only if the present data
-// has come from it.
+// Last returns the snapshot that a restore of a copy would use. present is the lineage of the copy's current data. Snapshots
+// that are known to be of unrelated data are skipped. So are those made by a mesh other than meshID, unless the current data
+// descends from them.
 func Last(list []restic.Snapshot, of restic.Subject, meshID string, present topology.Lineage) (restic.Snapshot, bool) {
 	own := slices.DeleteFunc(slices.Clone(list), func(s restic.Snapshot) bool {
 		saved := topology.Lineage(s.Lineage)

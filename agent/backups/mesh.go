@@ -120,7 +120,7 @@ func (k *Keeper) stagePackage(ctx context.Context, p topology.Package, d artifac
 	if os.Link(from.Name(), path) == nil {
 		return nil
 	}
-	to, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600) // the link fails if the packages are on another file system
+	to, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600) // fall back to copying: a hard link fails across file systems
 	if err != nil {
 		return err
 	}

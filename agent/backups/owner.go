@@ -9,10 +9,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// ownMeshes returns the mesh ids whose backups this mesh may remove: its own, and those of the meshes that it was recovered
+// prunableMeshIDs returns the mesh ids whose backups this mesh may remove: its own, and those of the meshes that it was recovered
 // from. A former mesh is excluded if it has made a backup since, because it is then still running, as during a recovery
 // drill.
-func ownMeshes(state *topology.State, list []restic.Snapshot) map[string]bool {
+func prunableMeshIDs(state *topology.State, list []restic.Snapshot) map[string]bool {
 	own := map[string]bool{state.MeshID(): true}
 	for _, former := range state.FormerMeshes() {
 		own[former.ID] = !slices.ContainsFunc(list, func(s restic.Snapshot) bool {
@@ -22,21 +22,21 @@ func ownMeshes(state *topology.State, list []restic.Snapshot) map[string]bool {
 	return own
 }
 
-// isForeign reports whether a snapshot certainly belongs to a mesh that is neither this one nor one that it was recovered
+// isFromUnrelatedMesh reports whether a snapshot certainly belongs to a mesh that is neither this one nor one that it was recovered
 // from.
-func isForeign(state *topology.State, s restic.Snapshot) bool {
+func isFromUnrelatedMesh(state *topology.State, s restic.Snapshot) bool {
 	former := slices.ContainsFunc(state.FormerMeshes(), func(m topology.FormerMesh) bool { return m.ID == s.MeshID })
 	return s.MeshID != "" && s.MeshID != state.MeshID() && !former
 }
 
 // ownSnapshots returns the snapshots of one series that certainly belong to this mesh.
 //
-// Earlier releases set no mesh id. Their snapshots count only if this mesh's data descends from each of them, and no other
-// mesh has backed up that data.
+// Snapshots made by earlier releases have no mesh id. They count as this mesh's only if its data descends from all of them,
+// and no other mesh has a snapshot in the series.
 func ownSnapshots(state *topology.State, own map[string]bool, series []restic.Snapshot) []restic.Snapshot {
 	tagged := slices.DeleteFunc(slices.Clone(series), func(s restic.Snapshot) bool { return s.MeshID == "" || !own[s.MeshID] })
-	lines := []topology.Lineage{presentLineage(state, series[0].Name).Whole()}
-	for _, b := range api.LastOfEachFork(backupsOf(state, "", tagged), time.Time{}) {
+	lines := []topology.Lineage{currentDataLineage(state, series[0].Name).Whole()}
+	for _, b := range api.LastOfEachFork(snapshotsToBackups(state, "", tagged), time.Time{}) {
 		lines = append(lines, b.Lineage)
 	}
 
@@ -52,8 +52,9 @@ func ownSnapshots(state *topology.State, own map[string]bool, series []restic.Sn
 	return series
 }
 
-// presentLineage returns the lineage of a subject's data, if it is a copy of this mesh.
-func presentLineage(state *topology.State, subject string) topology.Lineage {
+// currentDataLineage returns the lineage of the current data of the copy that subject names, or "" if this mesh has no such
+// copy.
+func currentDataLineage(state *topology.State, subject string) topology.Lineage {
 	var key topology.CopyKey
 	if key.UnmarshalText([]byte(subject)) != nil {
 		return ""

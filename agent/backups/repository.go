@@ -27,7 +27,7 @@ func Repository(o topology.TargetOrder, secret func(name string, version int) ([
 		SSHKey: values[o.Spec.SSHKey], KnownHosts: o.Spec.KnownHosts, CacheDir: cacheDir, AppendOnly: o.Spec.AppendOnly,
 	}
 	if o.Opened {
-		r.Known = knownRepository(o.Spec.Name, o.RepositoryID)
+		r.Known = expectedRepository(o.Spec.Name, o.RepositoryID)
 	}
 	maps.Copy(r.Env, o.Spec.Env)
 	for variable, name := range o.Spec.Secrets {
@@ -36,7 +36,7 @@ func Repository(o topology.TargetOrder, secret func(name string, version int) ([
 	return r.WithLogin(), nil
 }
 
-// Subject returns the subject of the backups of a copy. mesh is the name of its mesh.
+// Subject returns the restic.Subject that identifies the backups of a copy. mesh is the name of the copy's mesh.
 func Subject(mesh string, key topology.CopyKey) restic.Subject {
 	return restic.Subject{Mesh: mesh, Name: key.String()}
 }

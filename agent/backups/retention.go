@@ -12,12 +12,12 @@ import (
 // seriesKey identifies a group of snapshots to which one retention policy applies.
 type seriesKey struct {
 	restic.Subject
-	origin uint64 // of the lineage
+	origin uint64 // origin of the lineage, which identifies the data that was backed up
 	extra  bool
 }
 
-// expiredSnapshots returns the snapshots of a target that this mesh removes, oldest first. All snapshots of a subject stay
-// if no declaration backs that subject up to the target.
+// expiredSnapshots returns the snapshots in a target that this mesh's retention policies no longer keep, oldest first. The
+// snapshots of a copy or mesh that is not declared to be backed up to the target never expire.
 func expiredSnapshots(state *topology.State, target string, list []restic.Snapshot, now time.Time) (out []restic.Snapshot) {
 	all := map[seriesKey][]restic.Snapshot{}
 	for _, s := range list {
@@ -25,9 +25,9 @@ func expiredSnapshots(state *topology.State, target string, list []restic.Snapsh
 		all[key] = append(all[key], s)
 	}
 
-	own := ownMeshes(state, list)
+	own := prunableMeshIDs(state, list)
 	for key, snapshots := range all {
-		keep := keepOf(state, target, key.Subject)
+		keep := retentionPolicyOf(state, target, key.Subject)
 		if key.extra && keep != (restic.Keep{}) {
 			keep = restic.Keep{Last: 10, Hourly: 24}
 		}
@@ -41,15 +41,15 @@ func expiredSnapshots(state *topology.State, target string, list []restic.Snapsh
 // of the lineage stays, whatever its time. A snapshot that is dated in the future stays too, and displaces no other.
 func expiredInSeries(state *topology.State, keep restic.Keep, series []restic.Snapshot, now time.Time) []restic.Snapshot {
 	horizon, stays := now.Add(api.BackupSkew), map[string]bool{}
-	for _, b := range api.LastOfEachFork(backupsOf(state, "", series), horizon) {
+	for _, b := range api.LastOfEachFork(snapshotsToBackups(state, "", series), horizon) {
 		stays[b.ID] = true
 	}
 	dated := slices.DeleteFunc(slices.Clone(series), func(s restic.Snapshot) bool { return s.Taken.After(horizon) })
 	return slices.DeleteFunc(keep.Expired(dated), func(s restic.Snapshot) bool { return stays[s.ID] })
 }
 
-// keepOf returns the retention policy that is declared for a subject in a target, or the zero Keep, which keeps all.
-func keepOf(state *topology.State, target string, s restic.Subject) restic.Keep {
+// retentionPolicyOf returns the retention policy that is declared for a subject in a target, or the zero Keep, which keeps all.
+func retentionPolicyOf(state *topology.State, target string, s restic.Subject) restic.Keep {
 	t, _ := state.BackupTarget(target)
 	var key topology.CopyKey
 	switch {

@@ -37,7 +37,7 @@ func choresOf(t topology.BackupTarget, now time.Time) (list []api.BackupChore) {
 		switch last := &list[len(list)-1]; {
 		case last.Late:
 			last.LateSince = planned.Add(lateAfter)
-		case last.Why != "": // estimate the first failure: the waits between the attempts have doubled
+		case last.Why != "": // estimate the time of the first failure from the doubling delays between retries
 			last.LateSince = last.Tried.Add(firstRetry - firstRetry<<min(max(c.Failures-1, 0), 10))
 		}
 	}
@@ -48,7 +48,7 @@ func choresOf(t topology.BackupTarget, now time.Time) (list []api.BackupChore) {
 func nextRunTime(c topology.Chore, schedule string, now time.Time) time.Time {
 	tried := fromUnix(c.Tried)
 	switch {
-	case c.Tried == 0, tried.After(now): // the clock was set back
+	case c.Tried == 0, tried.After(now): // never tried, or the clock was set back since
 		return now
 	case c.Why == "":
 		return nextScheduled(schedule, tried)
@@ -59,15 +59,15 @@ func nextRunTime(c topology.Chore, schedule string, now time.Time) time.Time {
 	return slices.MinFunc([]time.Time{retry, nextScheduled(schedule, tried)}, time.Time.Compare)
 }
 
-// lockWaits records the chores that have found the repository locked. Each kind waits separately: a running backup's lock
+// repositoryLockWaits records the chores that have found the repository locked. Each kind waits separately: a running backup's lock
 // blocks a check, but not a backup of the mesh.
-type lockWaits map[topology.ChoreKind]struct{ since, retry time.Time }
+type repositoryLockWaits map[topology.ChoreKind]struct{ since, retry time.Time }
 
 // postpone schedules another try of a chore that found the repository locked. It reports false once the chore has waited for
 // lockTimeout.
-func (l lockWaits) postpone(kind topology.ChoreKind, now time.Time) bool {
+func (l repositoryLockWaits) postpone(kind topology.ChoreKind, now time.Time) bool {
 	wait := l[kind]
-	if now.Sub(wait.retry) > lockTimeout { // not the same lock
+	if now.Sub(wait.retry) > lockTimeout { // the last retry was long ago, so this is another lock: restart the wait
 		wait.since = now
 	}
 	wait.retry = now.Add(lockRetry)
@@ -75,8 +75,9 @@ func (l lockWaits) postpone(kind topology.ChoreKind, now time.Time) bool {
 	return now.Sub(wait.since) < lockTimeout
 }
 
-// delay returns at, or the chore's next try if that is later. Zero stays zero.
-func (l lockWaits) delay(kind topology.ChoreKind, at time.Time) time.Time {
+// delayUntilLockRetry postpones the time at until the chore's next retry, if the chore is waiting for a locked repository. A zero time is
+// returned unchanged.
+func (l repositoryLockWaits) delayUntilLockRetry(kind topology.ChoreKind, at time.Time) time.Time {
 	if retry := l[kind].retry; !at.IsZero() && retry.After(at) {
 		return retry
 	}
@@ -84,10 +85,10 @@ func (l lockWaits) delay(kind topology.ChoreKind, at time.Time) time.Time {
 }
 
 // nextChore returns the chore of a target that is due first.
-func nextChore(t topology.BackupTarget, locked lockWaits, now time.Time) api.BackupChore {
+func nextChore(t topology.BackupTarget, locked repositoryLockWaits, now time.Time) api.BackupChore {
 	list := choresOf(t, now)
 	for i, c := range list {
-		list[i].Next = locked.delay(c.Kind, c.Next)
+		list[i].Next = locked.delayUntilLockRetry(c.Kind, c.Next)
 	}
 	return slices.MinFunc(list, func(a, b api.BackupChore) int { return a.Next.Compare(b.Next) })
 }

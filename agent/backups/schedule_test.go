@@ -48,15 +48,15 @@ func TestNewTargetIsOpenedBeforeTheMeshIsBackedUp(t *testing.T) {
 }
 
 func TestChoreWaitsAnHourForEachLock(t *testing.T) {
-	locked, now := lockWaits{}, time.Now()
+	locked, now := repositoryLockWaits{}, time.Now()
 	for range 2 {
 		now = now.Add(24 * time.Hour)
 		begun := now
 		for locked.postpone(topology.ChoreCheck, now) {
-			if at := locked.delay(topology.ChoreMesh, begun); !at.Equal(begun) {
+			if at := locked.delayUntilLockRetry(topology.ChoreMesh, begun); !at.Equal(begun) {
 				t.Fatal("the backup of the mesh waits too")
 			}
-			now = locked.delay(topology.ChoreCheck, begun)
+			now = locked.delayUntilLockRetry(topology.ChoreCheck, begun)
 		}
 		if waited := now.Sub(begun); waited != time.Hour {
 			t.Errorf("it gave up after %v", waited)
