@@ -24,9 +24,9 @@ import (
 )
 
 const (
-	requestTimeout   = 15 * time.Second // of one request to the CA
-	orderTimeout     = 5 * time.Minute  // of one order, apart from the wait of the DNS hook
-	maxResponseBytes = 1 << 20          // bytes of one response of the CA
+	requestTimeout   = 15 * time.Second // timeout of one request to the CA
+	orderTimeout     = 5 * time.Minute  // timeout of one certificate order, not counting the DNS hook's wait
+	maxResponseBytes = 1 << 20          // size limit of one response from the CA
 )
 
 // acmeCA is a client of an ACME certificate authority (CA), for one set of ingress settings. It is safe for concurrent use.
@@ -39,9 +39,9 @@ type acmeCA struct {
 	// recheckAccount makes the next order look up the account again, because the CA may be down or may have lost it.
 	recheckAccount atomic.Bool
 
-	accountLock chan struct{} // cap 1: a lock that guards the fields below
-	account     acme.Account  // zero if the account must be looked up
-	refusal     failure       // failure of the last account lookup
+	accountLock chan struct{}  // channel of capacity 1, used as a lock for the fields below
+	account     acme.Account   // zero if the account must be looked up
+	refusal     attemptFailure // failure of the last account lookup
 	refusedAt   time.Time
 }
 
@@ -63,8 +63,8 @@ func (cfg Config) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	return cfg.Dialer.Dial(ctx, addr)
 }
 
-// limitedTransport limits the size of the CA's responses. It also stores the Retry-After of a refusal, which acmez drops, in
-// the *time.Time that the request's context has under retryAfterKey{}.
+// limitedTransport limits the size of the CA's responses. It also captures the Retry-After header of a refusal, which the
+// acmez library drops. The time is written to the *time.Time that the request's context holds under retryAfterKey{}.
 type limitedTransport struct{ *http.Transport }
 
 type retryAfterKey struct{}
@@ -88,28 +88,28 @@ func (b limitedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // login returns the mesh's ACME account, and creates it if the CA lacks it. Orders that were waiting for a failed login get
 // the same failure, without another request.
-func (a *acmeCA) login(ctx context.Context, state *topology.State) (acme.Account, failure) {
+func (a *acmeCA) login(ctx context.Context, state *topology.State) (acme.Account, attemptFailure) {
 	asked := time.Now()
 	select {
 	case a.accountLock <- struct{}{}:
 		defer func() { <-a.accountLock }()
 	case <-ctx.Done():
-		return acme.Account{}, failure{why: ctx.Err().Error()}
+		return acme.Account{}, attemptFailure{why: ctx.Err().Error()}
 	}
 
 	if a.recheckAccount.Swap(false) {
 		a.account = acme.Account{}
 	}
 	if a.account.Location != "" {
-		return a.account, failure{}
+		return a.account, attemptFailure{}
 	}
 	if asked.Before(a.refusedAt.Add(time.Second)) || asked.Before(a.refusal.notBefore) {
 		return acme.Account{}, a.refusal
 	}
 
-	key, err := a.cfg.openKey(ctx, state, a.key)
+	key, err := a.cfg.decryptPrivateKey(ctx, state, a.key)
 	if err != nil {
-		return acme.Account{}, failure{why: err.Error()}
+		return acme.Account{}, attemptFailure{why: err.Error()}
 	}
 	var limit time.Time
 	ctx = context.WithValue(ctx, retryAfterKey{}, &limit)
@@ -129,15 +129,15 @@ func (a *acmeCA) login(ctx context.Context, state *topology.State) (acme.Account
 		a.refusal, a.refusedAt = explainOrderError(err, "", a.spec, limit), time.Now()
 		return acme.Account{}, a.refusal
 	default:
-		return acme.Account{}, failure{why: err.Error()}
+		return acme.Account{}, attemptFailure{why: err.Error()}
 	}
-	return account, failure{}
+	return account, attemptFailure{}
 }
 
-// order gets a certificate for a name; since is when the name became due. A wildcard is validated by the DNS hook. Any other
-// name is validated over HTTP, and by the DNS hook, if there is one, after that has failed.
-func (a *acmeCA) order(ctx context.Context, state *topology.State, n need, c topology.Certificate, since time.Time) outcome {
-	o := outcome{need: n}
+// order gets a certificate for a DNS name; since is when the order became due. A wildcard is validated by the DNS hook. Any
+// other name is validated over HTTP first, with the DNS hook, if there is one, as a fallback.
+func (a *acmeCA) order(ctx context.Context, state *topology.State, n neededCertificate, c topology.Certificate, since time.Time) certificateJobResult {
+	o := certificateJobResult{neededCertificate: n}
 	if !n.isWildcard() {
 		if o.failure.why = a.awaitIngresses(ctx, state, n.name, since); o.failure.why != "" {
 			return o
@@ -157,10 +157,10 @@ func (a *acmeCA) order(ctx context.Context, state *topology.State, n need, c top
 }
 
 // obtain places one ACME order, and solves its challenge of the given type with solver.
-func (a *acmeCA) obtain(ctx context.Context, state *topology.State, n need, c topology.Certificate, challenge string, solver acmez.Solver) outcome {
+func (a *acmeCA) obtain(ctx context.Context, state *topology.State, n neededCertificate, c topology.Certificate, challenge string, solver acmez.Solver) certificateJobResult {
 	account, refusal := a.login(ctx, state)
 	if refusal.why != "" {
-		return outcome{need: n, failure: refusal}
+		return certificateJobResult{neededCertificate: n, failure: refusal}
 	}
 
 	timeout := orderTimeout
@@ -170,7 +170,7 @@ func (a *acmeCA) obtain(ctx context.Context, state *topology.State, n need, c to
 	var limit time.Time
 	ctx, cancel := context.WithTimeout(context.WithValue(ctx, retryAfterKey{}, &limit), timeout)
 	defer cancel()
-	fail := func(err error) outcome {
+	fail := func(err error) certificateJobResult {
 		f := explainOrderError(err, n.name, a.spec, limit)
 		if f.link != "" {
 			a.cfg.Logger.Warn("the CA has paused the orders; open the link to unpause them", "name", n.name, "link", f.link)
@@ -178,7 +178,7 @@ func (a *acmeCA) obtain(ctx context.Context, state *topology.State, n need, c to
 		if f.validations == 0 && f.notBefore.IsZero() {
 			a.recheckAccount.Store(true)
 		}
-		return outcome{need: n, failure: f}
+		return certificateJobResult{neededCertificate: n, failure: f}
 	}
 
 	key, keyPEM, err := newKey()
@@ -190,8 +190,8 @@ func (a *acmeCA) obtain(ctx context.Context, state *topology.State, n need, c to
 		return fail(err)
 	}
 	params := acmez.OrderParameters{Account: account, Identifiers: []acme.Identifier{{Type: "dns", Value: n.name}}, CSR: acmez.StaticCSR(csr)}
-	// An order that names the certificate that it replaces is exempt from rate limits, but fails if another account has that
-	// certificate. So only every second attempt names it.
+	// An order may name the certificate that it replaces. That exempts it from rate limits, but makes it fail if the old
+	// certificate belongs to another account. To cover both cases, name the old certificate only in every second attempt.
 	if dir, _ := a.client.GetDirectory(ctx); dir.RenewalInfo != "" && n.isMetBy(c) && c.Renew != 0 && c.Failure.Count%2 == 0 {
 		params.Replaces, _ = a.loadLeaf(ctx, state, c)
 	}
@@ -205,7 +205,7 @@ func (a *acmeCA) obtain(ctx context.Context, state *topology.State, n need, c to
 		return fail(err)
 	}
 
-	o := issuedOutcome(n, slices.Concat(chains[0].ChainPEM, []byte("\n"), keyPEM), time.Now())
+	o := checkIssuedCertificate(n, slices.Concat(chains[0].ChainPEM, []byte("\n"), keyPEM), time.Now())
 	if info := chains[0].RenewalInfo; o.pair != nil && info != nil && info.HasWindow() {
 		o.renew = advisedRenewalTime(info.SuggestedWindow.Start, info.SuggestedWindow.End, o.from, o.until)
 	}
@@ -221,8 +221,8 @@ func (a *acmeCA) loadLeaf(ctx context.Context, state *topology.State, c topology
 }
 
 // fetchRenewalInfo asks the CA when to renew a certificate (ARI). Without an answer, the recorded renewal time stays.
-func (a *acmeCA) fetchRenewalInfo(ctx context.Context, state *topology.State, n need, c topology.Certificate) outcome {
-	o := outcome{need: n, advice: c.Pair}
+func (a *acmeCA) fetchRenewalInfo(ctx context.Context, state *topology.State, n neededCertificate, c topology.Certificate) certificateJobResult {
+	o := certificateJobResult{neededCertificate: n, advice: c.Pair}
 	leaf, err := a.loadLeaf(ctx, state, c)
 	if _, refusal := a.login(ctx, state); err != nil || refusal.why != "" {
 		return o
@@ -249,7 +249,7 @@ const (
 	ingressWaitTimeout = 15 * time.Second
 	probeEvery         = 200 * time.Millisecond
 	probeTimeout       = time.Second
-	maxProbedHosts     = 16 // hosts
+	maxProbedHosts     = 16 // most ingress hosts that are probed before an order
 	probeToken         = "ganglion-probe"
 )
 

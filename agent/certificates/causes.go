@@ -29,14 +29,14 @@ var unpauseLink = lazyregexp.New(`https://[\w./-]+/unpause\?[\w.=&%-]+`)
 
 // explainOrderError turns the error of an order for a name into a cause with a remedy. limit is the CA's Retry-After time,
 // or zero.
-func explainOrderError(err error, name string, spec intent.Ingress, limit time.Time) failure {
-	f, authority := failure{notBefore: limit}, spec.Authority
+func explainOrderError(err error, name string, spec intent.Ingress, limit time.Time) attemptFailure {
+	f, authority := attemptFailure{notBefore: limit}, spec.Authority
 	if u, err := url.Parse(authority); err == nil {
 		authority = u.Host
 	}
 
 	problem, refused := errors.AsType[acme.Problem](err)
-	if p, ok := errors.AsType[*acme.Problem](err); ok { // of an order that became invalid; it may be nil
+	if p, ok := errors.AsType[*acme.Problem](err); ok { // an order that became invalid gives a *Problem, which may be nil
 		problem, refused = *cmp.Or(p, &acme.Problem{Detail: "it gave no reason"}), true
 	}
 	if problem.Type == acme.ProblemTypeCompound && len(problem.Subproblems) > 0 {
@@ -48,12 +48,12 @@ func explainOrderError(err error, name string, spec intent.Ingress, limit time.T
 	}
 	byDNS := slices.ContainsFunc(authz.Challenges, func(c acme.Challenge) bool { return c.Error != nil && c.Type == acme.ChallengeTypeDNS01 })
 
-	say := func(quote, format string, args ...any) failure {
+	say := func(quote, format string, args ...any) attemptFailure {
 		f.why = fmt.Sprintf(format, args...) + " (" + sanitizeLine(challengePath().ReplaceAllString(quote, "/…")) + ")"
 		return f
 	}
 	if h, ok := errors.AsType[hookError](err); ok {
-		return failure{why: h.Error()}
+		return attemptFailure{why: h.Error()}
 	}
 	switch _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); {
 	case untrusted:
@@ -110,7 +110,7 @@ func innermostMessage(err error) string {
 // sanitizeLine turns text from a CA or a hook into one short line without control characters.
 func sanitizeLine(text string) string {
 	text = strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }), " ")
-	if len(text) > maxQuote { // the end of an error has its cause
+	if len(text) > maxQuote { // cut out the middle, because the end of an error names its cause
 		text = text[:maxQuote/2] + "…" + text[len(text)-maxQuote/2:]
 	}
 	return strings.ToValidUTF8(text, "")

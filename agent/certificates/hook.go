@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	hookTimeout = time.Minute // of one run
+	hookTimeout = time.Minute // timeout of one run of the DNS hook
 	// cancelledCleanupTimeout bounds the DNS hook's cleanup after a cancelled order, because that delays the end of a
 	// leader's term.
 	cancelledCleanupTimeout = 2 * time.Second

@@ -57,7 +57,7 @@ type Vault interface {
 // Ingress is an ingress host that reports to the leader.
 type Ingress struct {
 	IP    string
-	Ready bool // according to the host's last report
+	Ready bool // whether the ingress was ready in the host's last report
 }
 
 // Config configures Lead. Every field is required.
@@ -68,7 +68,7 @@ type Config struct {
 	Dialer    mesh.Dialer // used for all connections, including those to the CA
 	Ingresses func(*topology.State) []Ingress
 	AllowRun  bool   // whether the DNS hook may run on this host
-	HookTag   string // see hook.Command.Name
+	HookTag   string // name that marks the DNS hook's processes; see hook.Command.Name
 	Logger    *slog.Logger
 }
 
@@ -77,14 +77,14 @@ type manager struct {
 	cfg      Config
 	log      Log
 	began    time.Time
-	commitAt time.Time // outcomes are collected until then, and committed together
+	commitAt time.Time // earliest time of the next commit; outcomes are batched until then
 
-	ca             *acmeCA              // nil until a name needs it
-	jobs           map[string]job       // by name, until the job's outcome is collected
-	done           chan outcome         // buffered for all jobs
-	outcomes       map[string]outcome   // by name, until they are committed
-	dueSince       map[string]time.Time // since when each name has been waiting for a free job
-	renewalAskedAt map[string]time.Time // when the CA was last asked when to renew each name
+	ca             *acmeCA                         // the ACME client; nil until it is first needed
+	jobs           map[string]job                  // jobs whose outcome has not been collected yet, by DNS name
+	done           chan certificateJobResult       // receives the jobs' outcomes; buffered, so that no job blocks
+	outcomes       map[string]certificateJobResult // outcomes that are not committed to the Raft log yet, by DNS name
+	dueSince       map[string]time.Time            // when each DNS name began to wait for a free job slot
+	renewalAskedAt map[string]time.Time            // time of the last request for renewal information, by DNS name
 	running        sync.WaitGroup
 }
 
@@ -97,12 +97,12 @@ type job struct {
 // Lead issues and renews the certificates during one term as leader, which ends with ctx.
 func Lead(ctx context.Context, cfg Config, log Log) {
 	m := &manager{
-		cfg: cfg, log: log, began: time.Now(), jobs: map[string]job{}, done: make(chan outcome, maxConcurrentJobs),
-		outcomes: map[string]outcome{}, dueSince: map[string]time.Time{}, renewalAskedAt: map[string]time.Time{},
+		cfg: cfg, log: log, began: time.Now(), jobs: map[string]job{}, done: make(chan certificateJobResult, maxConcurrentJobs),
+		outcomes: map[string]certificateJobResult{}, dueSince: map[string]time.Time{}, renewalAskedAt: map[string]time.Time{},
 	}
 	defer m.running.Wait()
 	if cfg.AllowRun {
-		hook.Sweep(cfg.HookTag) // the hooks of an agent that was killed
+		hook.Sweep(cfg.HookTag) // end any DNS hooks that a killed agent left running
 	}
 
 	var retry sleep.Backoff
@@ -119,8 +119,8 @@ func Lead(ctx context.Context, cfg Config, log Log) {
 	}
 }
 
-// wait blocks until the state changes, a job ends, or the time next comes, unless that is zero. It collects the outcomes of
-// finished jobs.
+// wait blocks until the state changes, a job ends, or the given time is reached. A zero time sets no deadline. It collects
+// the outcomes of finished jobs.
 func (m *manager) wait(ctx context.Context, state *topology.State, next time.Time) {
 	var timeout <-chan time.Time
 	if !next.IsZero() {
@@ -138,10 +138,10 @@ func (m *manager) wait(ctx context.Context, state *topology.State, next time.Tim
 	}
 }
 
-func (m *manager) collectOutcome(o outcome) {
+func (m *manager) collectOutcome(o certificateJobResult) {
 	m.jobs[o.name].cancel()
 	delete(m.jobs, o.name)
-	if !o.at.IsZero() { // else the job was cancelled
+	if !o.at.IsZero() { // a zero time means that the job was cancelled
 		m.outcomes[o.name] = o
 	}
 }
@@ -149,8 +149,8 @@ func (m *manager) collectOutcome(o outcome) {
 // step commits pending outcomes or new keys if there are any, and otherwise starts the attempts and rollouts that are due.
 // It returns the time of the next step.
 func (m *manager) step(ctx context.Context, state *topology.State) (next time.Time, _ error) {
-	needs, now := needsOf(state), time.Now()
-	m.forgetObsolete(needs)
+	needs, now := neededCertificates(state), time.Now()
+	m.dropObsoleteJobs(needs)
 	if len(m.outcomes) > 0 {
 		if next = m.commitAt; len(m.dueSince) == 0 || !now.Before(m.commitAt) {
 			m.commitAt = now.Add(commitInterval)
@@ -158,8 +158,8 @@ func (m *manager) step(ctx context.Context, state *topology.State) (next time.Ti
 		}
 	}
 
-	lost := m.lostChecker(ctx, state)
-	if put, err := m.newKeys(ctx, state, needs, lost); err != nil {
+	lost := m.newLostSecretChecker(ctx, state)
+	if put, err := m.newAccountOrCAKeyCommand(ctx, state, needs, lost); err != nil {
 		return now, err
 	} else if put.Account != nil || put.Authority != nil {
 		return now, m.apply(ctx, put)
@@ -175,8 +175,8 @@ func (m *manager) step(ctx context.Context, state *topology.State) (next time.Ti
 		c, _ := topology.CertificateOf(state, n.name)
 		at := nextAttempt(n, c, lost(c.Pair), now)
 		switch good := n.source == fromACME && n.isMetBy(c) && !lost(c.Pair) && c.Renew > now.Unix(); {
-		case good && c.Failure.Why != "": // the failed attempts were for another issuer
-			m.outcomes[n.name], at = outcome{need: n, at: now}, now
+		case good && c.Failure.Why != "": // the certificate is good: clear the failure, which concerned another issuer
+			m.outcomes[n.name], at = certificateJobResult{neededCertificate: n, at: now}, now
 		case good:
 			if ask := m.pollRenewalInfo(ctx, state, n, c, now); ask.Before(at) {
 				at = ask
@@ -184,9 +184,9 @@ func (m *manager) step(ctx context.Context, state *topology.State) (next time.Ti
 		case at.After(now):
 		case n.source == fromACME:
 			m.startOrder(ctx, state, n, c, cmp.Or(waited[n.name], now))
-			continue // the end of a job brings the next step
+			continue // no timer is needed: the next step runs when a job ends
 		case len(m.outcomes) < maxLocalBatch:
-			m.outcomes[n.name] = m.resolveLocally(ctx, state, n, now)
+			m.outcomes[n.name] = m.obtainWithoutACME(ctx, state, n, now)
 			fallthrough
 		default:
 			at, m.commitAt = now, now
@@ -202,8 +202,8 @@ func (m *manager) step(ctx context.Context, state *topology.State) (next time.Ti
 	return next, nil
 }
 
-// forgetObsolete cancels the jobs and drops the pending state of names that are gone or now have another issuer.
-func (m *manager) forgetObsolete(needs []need) {
+// dropObsoleteJobs cancels the jobs and drops the pending state of names that are gone or now have another issuer.
+func (m *manager) dropObsoleteJobs(needs []neededCertificate) {
 	issuers := make(map[string]string, len(needs))
 	for _, n := range needs {
 		issuers[n.name] = n.issuer
@@ -214,12 +214,12 @@ func (m *manager) forgetObsolete(needs []need) {
 		}
 	}
 	maps.DeleteFunc(m.renewalAskedAt, func(name string, _ time.Time) bool { return issuers[name] == "" })
-	maps.DeleteFunc(m.outcomes, func(name string, o outcome) bool { return o.pair == nil && o.issuer != issuers[name] })
+	maps.DeleteFunc(m.outcomes, func(name string, o certificateJobResult) bool { return o.pair == nil && o.issuer != issuers[name] })
 }
 
-// lostChecker returns a function that reports whether a secret's value is lost, so that no voter can decrypt it. The
+// newLostSecretChecker returns a function that reports whether a secret's value is lost, so that no voter can decrypt it. The
 // function asks the vault once for each key.
-func (m *manager) lostChecker(ctx context.Context, state *topology.State) func(topology.SecretRef) bool {
+func (m *manager) newLostSecretChecker(ctx context.Context, state *topology.State) func(topology.SecretRef) bool {
 	known := map[string]bool{}
 	return func(ref topology.SecretRef) bool {
 		v, kept := topology.SecretsOf(state).Value(ref.Name, ref.Version)
@@ -230,10 +230,12 @@ func (m *manager) lostChecker(ctx context.Context, state *topology.State) func(t
 	}
 }
 
-// newKeys returns the command that creates the ACME account key or the mesh CA's key and root, if the routes need one that
+// newAccountOrCAKeyCommand returns the command that creates the ACME account key or the mesh CA's key and root, if the routes need one that
 // is missing or outdated.
-func (m *manager) newKeys(ctx context.Context, state *topology.State, needs []need, lost func(topology.SecretRef) bool) (put topology.PutCertificates, err error) {
-	needed := func(s certSource) bool { return slices.ContainsFunc(needs, func(n need) bool { return n.source == s }) }
+func (m *manager) newAccountOrCAKeyCommand(ctx context.Context, state *topology.State, needs []neededCertificate, lost func(topology.SecretRef) bool) (put topology.PutCertificates, err error) {
+	needed := func(s certSource) bool {
+		return slices.ContainsFunc(needs, func(n neededCertificate) bool { return n.source == s })
+	}
 	account, authority := topology.CertificateKeys(state)
 	var key *ecdsa.PrivateKey
 	if needed(fromACME) && lost(account.Secret) {
@@ -255,13 +257,13 @@ func (m *manager) newKeys(ctx context.Context, state *topology.State, needs []ne
 	case isRootCurrent(authority.Public, zones, time.Now()):
 		return put, nil
 	default:
-		key, err = m.cfg.openKey(ctx, state, authority)
+		key, err = m.cfg.decryptPrivateKey(ctx, state, authority)
 	}
 	if err != nil {
 		return put, err
 	}
 
-	root, err := makeRoot(key, zones, time.Now())
+	root, err := makeRootCertificate(key, zones, time.Now())
 	change.Public, put.Authority = string(root), &change
 	return put, err
 }
@@ -280,48 +282,48 @@ func (m *manager) newSealedKey(ctx context.Context, state *topology.State, secre
 	return key, &value, err
 }
 
-func (cfg Config) openKey(ctx context.Context, state *topology.State, key topology.CertificateKey) (*ecdsa.PrivateKey, error) {
+func (cfg Config) decryptPrivateKey(ctx context.Context, state *topology.State, key topology.CertificateKey) (*ecdsa.PrivateKey, error) {
 	text, err := cfg.Vault.Open(ctx, state, key.Secret.Name, key.Secret.Version)
 	if err != nil {
 		return nil, err
 	}
-	return x509.ParseECPrivateKey(firstBlock(text))
+	return x509.ParseECPrivateKey(firstPEMBlock(text))
 }
 
-// resolveLocally returns the outcome for a name whose certificate comes from a user's secret or from the mesh's own CA.
-func (m *manager) resolveLocally(ctx context.Context, state *topology.State, n need, now time.Time) (o outcome) {
+// obtainWithoutACME returns the outcome for a name whose certificate comes from a user's secret or from the mesh's own CA.
+func (m *manager) obtainWithoutACME(ctx context.Context, state *topology.State, n neededCertificate, now time.Time) (o certificateJobResult) {
 	var pair []byte
 	var err error
 	if n.source == fromSecret {
 		if pair, err = m.cfg.Vault.Open(ctx, state, n.secret.Name, n.secret.Version); err == nil {
-			o = userSecretOutcome(n, pair, now)
+			o = checkUserCertificate(n, pair, now)
 		}
 	} else {
 		var signer *ecdsa.PrivateKey
 		_, authority := topology.CertificateKeys(state)
-		if signer, err = m.cfg.openKey(ctx, state, authority); err == nil {
+		if signer, err = m.cfg.decryptPrivateKey(ctx, state, authority); err == nil {
 			pair, err = issueFromMeshCA(n.name, authority.Public, signer, now)
-			o = issuedOutcome(n, pair, now)
+			o = checkIssuedCertificate(n, pair, now)
 		}
 	}
 
 	if err != nil {
-		o = outcome{need: n, failure: failure{why: err.Error()}}
+		o = certificateJobResult{neededCertificate: n, failure: attemptFailure{why: err.Error()}}
 	}
 	o.at = now
 	return o
 }
 
-// startOrder starts the ACME order for a name that became due at since. If too many jobs run, it records that the name is
-// waiting.
-func (m *manager) startOrder(ctx context.Context, state *topology.State, n need, c topology.Certificate, since time.Time) {
-	if !m.startJob(ctx, state, n, func(ctx context.Context, a *acmeCA) outcome { return a.order(ctx, state, n, c, since) }) {
+// startOrder starts the ACME order for a DNS name; since is when the order became due. If too many jobs are running, it
+// records that the name is waiting.
+func (m *manager) startOrder(ctx context.Context, state *topology.State, n neededCertificate, c topology.Certificate, since time.Time) {
+	if !m.startJob(ctx, state, n, func(ctx context.Context, a *acmeCA) certificateJobResult { return a.order(ctx, state, n, c, since) }) {
 		m.dueSince[n.name] = since
 	}
 }
 
 // pollRenewalInfo asks the CA when to renew a certificate, if that request is due. It returns the time of the next request.
-func (m *manager) pollRenewalInfo(ctx context.Context, state *topology.State, n need, c topology.Certificate, now time.Time) time.Time {
+func (m *manager) pollRenewalInfo(ctx context.Context, state *topology.State, n neededCertificate, c topology.Certificate, now time.Time) time.Time {
 	last, asked := m.renewalAskedAt[n.name]
 	if !asked {
 		last = m.began
@@ -329,14 +331,15 @@ func (m *manager) pollRenewalInfo(ctx context.Context, state *topology.State, n 
 	if at := nextRenewalInfoTime(c, last); at.After(now) {
 		return at
 	}
-	if m.startJob(ctx, state, n, func(ctx context.Context, a *acmeCA) outcome { return a.fetchRenewalInfo(ctx, state, n, c) }) {
+	if m.startJob(ctx, state, n, func(ctx context.Context, a *acmeCA) certificateJobResult { return a.fetchRenewalInfo(ctx, state, n, c) }) {
 		m.renewalAskedAt[n.name] = now
 	}
 	return nextRenewalInfoTime(c, now)
 }
 
-// startJob runs do in the background. It returns false without doing so if maxConcurrentJobs are already running.
-func (m *manager) startJob(ctx context.Context, state *topology.State, n need, do func(context.Context, *acmeCA) outcome) bool {
+// startJob runs the given function in the background, and returns true. If maxConcurrentJobs are already running, it starts
+// nothing and returns false.
+func (m *manager) startJob(ctx context.Context, state *topology.State, n neededCertificate, do func(context.Context, *acmeCA) certificateJobResult) bool {
 	if len(m.jobs) == maxConcurrentJobs {
 		return false
 	}

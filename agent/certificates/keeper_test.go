@@ -148,7 +148,7 @@ func TestRetryDelaysSurviveElections(t *testing.T) {
 // userPair returns a pair for a name that lasts 90 days, and its root.
 func userPair(t testing.TB, name string) (pair []byte, root string) {
 	key, _, _ := newKey()
-	text, _ := makeRoot(key, []string{"example.com"}, time.Now())
+	text, _ := makeRootCertificate(key, []string{"example.com"}, time.Now())
 	pair, err := issueFromMeshCA(name, string(text), key, time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -196,8 +196,8 @@ func TestCertificateOfAUser(t *testing.T) {
 
 func TestRootVouchesOnlyForItsZones(t *testing.T) {
 	key, _, _ := newKey()
-	text, _ := makeRoot(key, []string{"main.internal"}, time.Now())
-	root, _ := x509.ParseCertificate(firstBlock(text))
+	text, _ := makeRootCertificate(key, []string{"main.internal"}, time.Now())
+	root, _ := x509.ParseCertificate(firstPEMBlock(text))
 	for name, want := range map[string]bool{web: true, "www.example.com": false, "domain.internal": false, "10.0.0.1": false, "fd00::1": false} {
 		leafKey, keyPEM, _ := newKey()
 		template := &x509.Certificate{DNSNames: []string{name}, NotAfter: time.Now().Add(day)}
@@ -212,11 +212,11 @@ func TestRootVouchesOnlyForItsZones(t *testing.T) {
 }
 
 func TestFailedValidationsKeepWithinTheLimits(t *testing.T) {
-	n, start := need{name: "app.example.com", issuer: "x", settings: "s"}, time.Unix(1e9, 0)
+	n, start := neededCertificate{name: "app.example.com", issuer: "x", settings: "s"}, time.Unix(1e9, 0)
 	var c topology.Certificate
 	var tried []time.Time
 	for now := start; now.Sub(start) < 365*day; now = nextAttempt(n, c, true, now) {
-		c = applyOutcome(c, outcome{need: n, at: now, failure: failure{why: "closed", validations: 1}})
+		c = applyOutcome(c, certificateJobResult{neededCertificate: n, at: now, failure: attemptFailure{why: "closed", validations: 1}})
 		if tried = append(tried, now); len(tried) > 5 && now.Sub(tried[len(tried)-6]) < time.Hour {
 			t.Fatalf("six failures within an hour, up to %v", now.Sub(start))
 		}
@@ -264,7 +264,7 @@ func FuzzCauses(f *testing.F) {
 		for _, why := range []string{
 			explainOrderError(acme.Problem{Type: kind, Detail: text, Resource: acme.Authorization{}}, "app.example.com", intent.Ingress{}, time.Time{}).why,
 			explainOrderError(errors.New(text), "app.example.com", intent.Ingress{}, time.Time{}).why,
-			userSecretOutcome(need{name: "other.example.com"}, []byte(text), time.Now()).failure.why,
+			checkUserCertificate(neededCertificate{name: "other.example.com"}, []byte(text), time.Now()).failure.why,
 		} {
 			if why == "" || len(why) > 500 || !utf8.ValidString(why) || strings.ContainsFunc(why, func(r rune) bool { return !unicode.IsPrint(r) }) {
 				t.Errorf("cause %q", why)

@@ -37,8 +37,8 @@ func newKey() (*ecdsa.PrivateKey, []byte, error) {
 	return key, pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der}), err
 }
 
-// firstBlock returns the content of the first PEM block; nil if there is none.
-func firstBlock(text []byte) []byte {
+// firstPEMBlock returns the content of the first PEM block; nil if there is none.
+func firstPEMBlock(text []byte) []byte {
 	if block, _ := pem.Decode(text); block != nil {
 		return block.Bytes
 	}
@@ -53,9 +53,9 @@ func sign(template, parent *x509.Certificate, key *ecdsa.PublicKey, signer *ecds
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), nil
 }
 
-// makeRoot returns a root certificate that can sign only for server names in zones. Its subject depends only on the key, so
+// makeRootCertificate returns a root certificate that can sign only for server names in zones. Its subject depends only on the key, so
 // all roots of one key verify each other's certificates.
-func makeRoot(key *ecdsa.PrivateKey, zones []string, now time.Time) ([]byte, error) {
+func makeRootCertificate(key *ecdsa.PrivateKey, zones []string, now time.Time) ([]byte, error) {
 	public, err := key.PublicKey.Bytes()
 	if err != nil || len(zones) == 0 { // without zones the root would vouch for all names
 		return nil, errors.New("make the root of the mesh's CA: it has no valid key, or no zones")
@@ -74,14 +74,14 @@ func makeRoot(key *ecdsa.PrivateKey, zones []string, now time.Time) ([]byte, err
 
 // isRootCurrent reports whether a PEM root certificate permits exactly these zones, and is not due for renewal.
 func isRootCurrent(text string, zones []string, now time.Time) bool {
-	root, err := x509.ParseCertificate(firstBlock([]byte(text)))
+	root, err := x509.ParseCertificate(firstPEMBlock([]byte(text)))
 	return err == nil && now.Before(defaultRenewalTime(root.NotBefore, root.NotAfter)) &&
 		slices.Equal(slices.Sorted(slices.Values(root.PermittedDNSDomains)), slices.Sorted(slices.Values(zones)))
 }
 
 // issueFromMeshCA returns a certificate for name and its private key as PEM, signed by the mesh's own CA.
 func issueFromMeshCA(name, rootPEM string, signer *ecdsa.PrivateKey, now time.Time) ([]byte, error) {
-	root, err := x509.ParseCertificate(firstBlock([]byte(rootPEM)))
+	root, err := x509.ParseCertificate(firstPEMBlock([]byte(rootPEM)))
 	if err != nil {
 		return nil, fmt.Errorf("read the root of the mesh's CA: %w", err)
 	}
@@ -99,8 +99,8 @@ func issueFromMeshCA(name, rootPEM string, signer *ecdsa.PrivateKey, now time.Ti
 	return append(leaf, keyPEM...), err
 }
 
-// leafOf returns the leaf certificate of a PEM chain with its key, if it is valid for name. No error quotes the PEM, which
-// may be any secret.
+// leafOf parses a PEM certificate chain with its key, and returns the leaf certificate if it is valid for name. Errors never
+// quote the input, which may be the value of any secret.
 func leafOf(pair []byte, name string) (*x509.Certificate, error) {
 	parsed, err := tls.X509KeyPair(pair, pair)
 	if err != nil {
@@ -113,24 +113,24 @@ func leafOf(pair []byte, name string) (*x509.Certificate, error) {
 	return leaf, nil
 }
 
-// issuedOutcome returns the outcome for a certificate and key that a CA has issued, or a failure if they are unusable.
-func issuedOutcome(n need, pair []byte, now time.Time) outcome {
+// checkIssuedCertificate returns the outcome for a certificate and key that a CA has issued, or a failure if they are unusable.
+func checkIssuedCertificate(n neededCertificate, pair []byte, now time.Time) certificateJobResult {
 	leaf, err := leafOf(pair, n.name)
 	if len(pair) > topology.MaxPairBytes {
 		err = fmt.Errorf("it has %d bytes, the limit is %d", len(pair), topology.MaxPairBytes)
 	}
 	if err != nil {
-		return outcome{need: n, failure: failure{why: "the CA's answer is unusable: " + err.Error() + "; check ingress.authority", notBefore: now.Add(time.Hour)}}
+		return certificateJobResult{neededCertificate: n, failure: attemptFailure{why: "the CA's answer is unusable: " + err.Error() + "; check ingress.authority", notBefore: now.Add(time.Hour)}}
 	}
-	return outcome{need: n, pair: pair, from: leaf.NotBefore, until: leaf.NotAfter, renew: defaultRenewalTime(leaf.NotBefore, leaf.NotAfter)}
+	return certificateJobResult{neededCertificate: n, pair: pair, from: leaf.NotBefore, until: leaf.NotAfter, renew: defaultRenewalTime(leaf.NotBefore, leaf.NotAfter)}
 }
 
-// userSecretOutcome checks the certificate and key in a user's secret, and returns the outcome. A certificate that expires
+// checkUserCertificate checks the certificate and key in a user's secret, and returns the outcome. A certificate that expires
 // soon is used, but also gives a failure as a warning.
-func userSecretOutcome(n need, pair []byte, now time.Time) outcome {
-	o := outcome{need: n}
-	fail := func(until time.Time, format string, args ...any) outcome {
-		o.failure = failure{why: fmt.Sprintf(format, args...) + "; run ganglion secret set " + n.secret.Name, notBefore: until}
+func checkUserCertificate(n neededCertificate, pair []byte, now time.Time) certificateJobResult {
+	o := certificateJobResult{neededCertificate: n}
+	fail := func(until time.Time, format string, args ...any) certificateJobResult {
+		o.failure = attemptFailure{why: fmt.Sprintf(format, args...) + "; run ganglion secret set " + n.secret.Name, notBefore: until}
 		return o
 	}
 
@@ -141,7 +141,7 @@ func userSecretOutcome(n need, pair []byte, now time.Time) outcome {
 	case now.After(leaf.NotAfter):
 		return fail(now.Add(maxRetryAfter), "the certificate in secret %v has ended at %s", n.secret, timeText(leaf.NotAfter))
 	case now.Before(leaf.NotBefore):
-		o.failure = failure{why: fmt.Sprintf("the certificate in secret %v begins only at %s", n.secret, timeText(leaf.NotBefore)), notBefore: leaf.NotBefore}
+		o.failure = attemptFailure{why: fmt.Sprintf("the certificate in secret %v begins only at %s", n.secret, timeText(leaf.NotBefore)), notBefore: leaf.NotBefore}
 		return o
 	}
 

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// Bounds of the doubling delay after a failure that did not use up one of the CA's validations.
+	// Bounds of the doubling retry delay, for failures that do not count towards the CA's limit on failed validations.
 	firstRetry   = 5 * time.Second
 	longestRetry = 15 * time.Minute
 	// maxRetryAfter bounds the delay that a CA can ask for.
@@ -34,19 +34,19 @@ const (
 	fromSecret
 )
 
-// need is a DNS name that routes serve with TLS, and for which a certificate is therefore needed.
-type need struct {
+// neededCertificate is a DNS name that routes serve with TLS, and for which a certificate is therefore needed.
+type neededCertificate struct {
 	name     string
 	source   certSource
 	secret   topology.SecretRef // the secret's current value, if the source is fromSecret
-	issuer   string             // the Certificate.Issuer that a suitable certificate has
-	settings string             // see CertificateFailure.Settings
+	issuer   string             // the Issuer that a recorded certificate must have to be suitable
+	settings string             // digest of the settings for an attempt; see CertificateFailure.Settings
 }
 
-func (n need) isWildcard() bool { return strings.HasPrefix(n.name, "*.") }
+func (n neededCertificate) isWildcard() bool { return strings.HasPrefix(n.name, "*.") }
 
-// needsOf returns the names that need a certificate in a state, ordered by name.
-func needsOf(s *topology.State) (list []need) {
+// neededCertificates returns the names that need a certificate in a state, ordered by name.
+func neededCertificates(s *topology.State) (list []neededCertificate) {
 	routes := topology.RoutesOf(s)
 	if len(routes) == 0 {
 		return nil
@@ -61,8 +61,8 @@ func needsOf(s *topology.State) (list []need) {
 			acme = append(acme, variable, currentSecretRef(s, hook.Secrets[variable]).ID)
 		}
 	}
-	byACME := need{source: fromACME, issuer: spec.Authority, settings: digest(acme...)}
-	byMesh := need{source: fromMesh, issuer: "mesh " + digest(authority.Secret.ID), settings: digest(authority.Secret.ID, spec.Zones)}
+	byACME := neededCertificate{source: fromACME, issuer: spec.Authority, settings: digest(acme...)}
+	byMesh := neededCertificate{source: fromMesh, issuer: "mesh " + digest(authority.Secret.ID), settings: digest(authority.Secret.ID, spec.Zones)}
 
 	for _, r := range routes {
 		n := byACME
@@ -73,7 +73,7 @@ func needsOf(s *topology.State) (list []need) {
 			n = byMesh
 		case r.Secret() != "":
 			ref := currentSecretRef(s, r.Secret())
-			n = need{source: fromSecret, secret: ref, issuer: "secret " + ref.String(), settings: digest(ref.ID)}
+			n = neededCertificate{source: fromSecret, secret: ref, issuer: "secret " + ref.String(), settings: digest(ref.ID)}
 		}
 		n.name = r.Name
 		list = append(list, n)
@@ -92,15 +92,15 @@ func digest(parts ...any) string {
 }
 
 // isMetBy reports whether a recorded certificate comes from the source that the route asks for.
-func (n need) isMetBy(c topology.Certificate) bool {
+func (n neededCertificate) isMetBy(c topology.Certificate) bool {
 	return c.Issuer == n.issuer && (n.source != fromSecret || c.Pair == n.secret)
 }
 
 // nextAttempt returns when the next attempt for a name should begin; the zero time means at once. lost says that no voter
 // can decrypt the current certificate's key.
-func nextAttempt(n need, c topology.Certificate, lost bool, now time.Time) time.Time {
+func nextAttempt(n neededCertificate, c topology.Certificate, lost bool, now time.Time) time.Time {
 	switch f := c.Failure; {
-	case f.Settings == n.settings && time.Unix(f.Retry, 0).Sub(now) <= maxRetryAfter: // else the clock was set back
+	case f.Settings == n.settings && time.Unix(f.Retry, 0).Sub(now) <= maxRetryAfter: // a retry time further ahead means that the clock was set back
 		return time.Unix(f.Retry, 0)
 	case f.Why != "" && n.source != fromACME, !n.isMetBy(c), lost:
 		return time.Time{}
@@ -143,28 +143,28 @@ func backoff(f topology.CertificateFailure, validated bool) time.Duration {
 	return min(15*time.Second<<(2*min(f.Validations-1, 4)), time.Hour)
 }
 
-// failure is the outcome of an attempt that brought no certificate.
-type failure struct {
+// attemptFailure is the outcome of an attempt that brought no certificate.
+type attemptFailure struct {
 	why         string
-	link        string    // URL that a person must open; it is too long for why
+	link        string    // URL that a person must open to unpause orders; too long for the field why
 	validations int       // number of validations that failed at the CA
 	notBefore   time.Time // the earliest time at which another attempt makes sense
 }
 
-// outcome is the result of a job for one name.
-type outcome struct {
-	need
+// certificateJobResult is the result of a job for one name.
+type certificateJobResult struct {
+	neededCertificate
 	at time.Time
 
-	pair               []byte // newly issued, as PEM
+	pair               []byte // the newly issued certificate chain and its key, as PEM
 	from, until, renew time.Time
-	advice             topology.SecretRef // set if the outcome only changes the renewal time of this certificate
-	failure            failure
+	advice             topology.SecretRef // set if the job only asked when to renew; names the certificate that it asked about
+	failure            attemptFailure
 }
 
 // applyOutcome returns a certificate's record after an outcome. It does not set the reference to a newly issued
 // certificate's secret.
-func applyOutcome(c topology.Certificate, o outcome) topology.Certificate {
+func applyOutcome(c topology.Certificate, o certificateJobResult) topology.Certificate {
 	c.Name = o.name
 	switch {
 	case o.advice.ID != "":
@@ -186,7 +186,7 @@ func applyOutcome(c topology.Certificate, o outcome) topology.Certificate {
 	}
 	f.Why, f.Since, f.Count, f.Validations = o.failure.why, cmp.Or(f.Since, o.at.Unix()), f.Count+1, f.Validations+o.failure.validations
 	wait := max(backoff(f, o.failure.validations > 0), min(o.failure.notBefore.Sub(o.at), maxRetryAfter-time.Minute))
-	f.Retry = o.at.Add(wait).Unix() + 1 // rounded up
+	f.Retry = o.at.Add(wait).Unix() + 1 // rounded up to the next whole second
 	c.Failure = f
 	return c
 }
